@@ -1,7 +1,7 @@
 //! Derives the keyspace notifications of a command from its row, and from what it has done to its keys (rule R102).
 
 use crate::{
-    Change, Draft, Group, PagedChange, args::is, command::event::Event, items::moves::Move, table::resolve,
+    Change, Draft, Group, PagedChange, args::is, command::event::KeyEvent, items::moves::Move, table::resolve,
 };
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -24,7 +24,7 @@ struct Touch {
 /// A command that is running.
 #[derive(Debug)]
 pub(super) struct Notifier {
-    event: Event,
+    event: KeyEvent,
     class: EventClass,
     /// A second event for the same key.
     pub(super) second: Option<&'static str>,
@@ -33,7 +33,7 @@ pub(super) struct Notifier {
 }
 
 impl Notifier {
-    fn new(event: Event, class: EventClass) -> Notifier {
+    fn new(event: KeyEvent, class: EventClass) -> Notifier {
         Notifier { event, class, second: None, keeps_expiry: false, touches: Vec::new() }
     }
 
@@ -52,24 +52,24 @@ impl Notifier {
         };
         let mut notifier = Notifier::new(spec.event, class);
         match spec.event {
-            Event::None => return None,
-            Event::Move if Move::between_keys(spec.moves, args).is_some() => return None,
-            Event::Move => {
-                notifier.event = Event::OnSuccess(if has(4, "right") { "rpush" } else { "lpush" });
+            KeyEvent::None => return None,
+            KeyEvent::Move if Move::between_keys(spec.moves, args).is_some() => return None,
+            KeyEvent::Move => {
+                notifier.event = KeyEvent::OnSuccess(if has(4, "right") { "rpush" } else { "lpush" });
                 notifier.second = Some(if has(3, "left") { "lpop" } else { "rpop" });
             }
-            Event::Pop => {
+            KeyEvent::Pop => {
                 let sides = [("left", "lpop"), ("right", "rpop"), ("min", "zpopmin"), ("max", "zpopmax")];
                 let at = spec.key_indices(args, 0).last()? + 1;
-                notifier.event = Event::OnChange(sides.into_iter().find(|(side, _)| has(at, side))?.1);
+                notifier.event = KeyEvent::OnChange(sides.into_iter().find(|(side, _)| has(at, side))?.1);
             }
-            Event::OnChange("zadd") => {
+            KeyEvent::OnChange("zadd") => {
                 let mut options =
                     (2..).skip_while(|at| ["nx", "xx", "gt", "lt", "ch"].iter().any(|it| has(*at, it)));
-                notifier.event = Event::OnChange(if has(options.next()?, "incr") { "zincr" } else { "zadd" });
+                notifier.event = KeyEvent::OnChange(if has(options.next()?, "incr") { "zincr" } else { "zadd" });
             }
-            Event::OnSuccess("setrange") if has(3, "") => return None,
-            Event::Set => {
+            KeyEvent::OnSuccess("setrange") if has(3, "") => return None,
+            KeyEvent::Set => {
                 notifier.keeps_expiry = spec.name == "set" && (3..args.len()).any(|at| has(at, "keepttl"))
             }
             _ => {}
@@ -80,27 +80,27 @@ impl Notifier {
     /// For a change that has a code of its own.
     pub(super) fn of_change(change: &Change) -> Option<Notifier> {
         let (event, keeps_expiry) = match change {
-            Change::Set { keeps_expiry, .. } => (Event::Set, *keeps_expiry),
-            Change::Put { .. } => return Some(Notifier::new(Event::Store("restore"), EventClass::Generic)),
+            Change::Set { keeps_expiry, .. } => (KeyEvent::Set, *keeps_expiry),
+            Change::Put { .. } => return Some(Notifier::new(KeyEvent::Store("restore"), EventClass::Generic)),
             Change::Paged(paged) => {
                 return match &**paged {
                     PagedChange::Search { args, .. } | PagedChange::Remove { args, .. } => {
                         Notifier::of_command(args)
                     }
                     PagedChange::Adopt { .. } => {
-                        Some(Notifier::new(Event::Store("restore"), EventClass::Generic))
+                        Some(Notifier::new(KeyEvent::Store("restore"), EventClass::Generic))
                     }
                     _ => None,
                 };
             }
-            Change::IncrBy { .. } => (Event::OnSuccess("incrby"), false),
-            Change::IncrByFloat { .. } => (Event::OnSuccess("incrbyfloat"), false),
-            Change::MergeSketch(_) => (Event::OnSuccess("pfadd"), false),
-            Change::Append { .. } => (Event::OnSuccess("append"), false),
-            Change::SetRange { bytes, .. } if !bytes.is_empty() => (Event::OnSuccess("setrange"), false),
-            Change::SetBit { .. } | Change::BitField(_) => (Event::OnChange("setbit"), false),
-            Change::GetDel | Change::Delete => (Event::Delete, false),
-            Change::GetEx { .. } | Change::Expire { .. } | Change::Persist => (Event::Expiry, false),
+            Change::IncrBy { .. } => (KeyEvent::OnSuccess("incrby"), false),
+            Change::IncrByFloat { .. } => (KeyEvent::OnSuccess("incrbyfloat"), false),
+            Change::MergeSketch(_) => (KeyEvent::OnSuccess("pfadd"), false),
+            Change::Append { .. } => (KeyEvent::OnSuccess("append"), false),
+            Change::SetRange { bytes, .. } if !bytes.is_empty() => (KeyEvent::OnSuccess("setrange"), false),
+            Change::SetBit { .. } | Change::BitField(_) => (KeyEvent::OnChange("setbit"), false),
+            Change::GetDel | Change::Delete => (KeyEvent::Delete, false),
+            Change::GetEx { .. } | Change::Expire { .. } | Change::Persist => (KeyEvent::Expiry, false),
             _ => return None,
         };
         Some(Notifier { keeps_expiry, ..Notifier::new(event, EventClass::String) })
@@ -108,7 +108,7 @@ impl Notifier {
 
     /// Whether the command is `XADD`, which may also trim.
     pub(super) fn may_trim(&self) -> bool {
-        self.event == Event::OnChange("xadd")
+        self.event == KeyEvent::OnChange("xadd")
     }
 
     /// The command is about to use a key. Returns what [`Self::after`] needs.
@@ -129,7 +129,7 @@ impl Notifier {
     pub(super) fn after(&mut self, was_changed: bool, draft: &mut Draft) {
         let (touch, is_changed) = (self.touches.pop(), draft.swap_changed(true));
         draft.swap_changed(is_changed || was_changed);
-        let is_changed = is_changed && (self.event != Event::NewConsumer || draft.has_new_reader);
+        let is_changed = is_changed && (self.event != KeyEvent::NewConsumer || draft.has_new_reader);
         let (exists, expires) = (draft.exists(), draft.expires_ms().is_some());
         self.touches.extend(touch.filter(|it| key::is_namespaced(&it.key)).map(|it| Touch {
             exists,
@@ -144,7 +144,7 @@ impl Notifier {
         let counts = |(at, it): &(usize, &Touch)| {
             (it.existed || it.exists)
                 && (it.is_changed
-                    || matches!(self.event, Event::OnSuccess(_))
+                    || matches!(self.event, KeyEvent::OnSuccess(_))
                         && at + 1 == self.touches.len()
                         && !matches!(reply, Reply::Error(_)))
         };
@@ -154,34 +154,34 @@ impl Notifier {
         {
             let mut notify = |class, event| out.notify(flags, class, event, &touch.key);
             // Redis deletes the destination of these commands first.
-            let is_replaced = matches!(self.event, Event::Rename(..) | Event::Store("copy_to" | "restore"));
-            if exists && (!existed || is_replaced) && self.event != Event::Set {
+            let is_replaced = matches!(self.event, KeyEvent::Rename(..) | KeyEvent::Store("copy_to" | "restore"));
+            if exists && (!existed || is_replaced) && self.event != KeyEvent::Set {
                 notify(EventClass::New, "new");
             }
             match self.event {
-                Event::Set => out.notify_set(
+                KeyEvent::Set => out.notify_set(
                     flags,
                     &touch.key,
                     existed,
                     exists.then_some(expires && !self.keeps_expiry),
                 ),
-                Event::OnChange(event) | Event::OnSuccess(event) => {
+                KeyEvent::OnChange(event) | KeyEvent::OnSuccess(event) => {
                     [event].into_iter().chain(self.second).for_each(|event| notify(self.class, event));
                     if !exists {
                         notify(EventClass::Generic, "del");
                     }
                 }
-                Event::Rename(from, to) => {
+                KeyEvent::Rename(from, to) => {
                     if let Some(source) = source.replace(&touch.key) {
                         out.notify(flags, self.class, from, source);
                         out.notify(flags, self.class, to, &touch.key);
                     }
                 }
                 _ if !exists => notify(EventClass::Generic, "del"),
-                Event::NewConsumer => notify(self.class, "xgroup-createconsumer"),
-                Event::Store(event) => notify(self.class, event),
-                Event::Expiry => notify(EventClass::Generic, if expires { "expire" } else { "persist" }),
-                Event::Delete | Event::Pop | Event::Move | Event::None => {}
+                KeyEvent::NewConsumer => notify(self.class, "xgroup-createconsumer"),
+                KeyEvent::Store(event) => notify(self.class, event),
+                KeyEvent::Expiry => notify(EventClass::Generic, if expires { "expire" } else { "persist" }),
+                KeyEvent::Delete | KeyEvent::Pop | KeyEvent::Move | KeyEvent::None => {}
             }
         }
     }
@@ -194,7 +194,7 @@ mod tests {
     #[test]
     fn every_write_of_redis_names_its_event() {
         let silent = crate::all_specs().filter(|it| {
-            it.has_flag(crate::Flag::Write) && it.event == Event::None && !it.name.starts_with("cw.")
+            it.has_flag(crate::Flag::Write) && it.event == KeyEvent::None && !it.name.starts_with("cw.")
         });
         let mut names = Vec::from_iter(
             silent.filter(|it| it.has_keys() || it.has_flag(crate::Flag::MovableKeys)).map(|it| it.name),

@@ -33,7 +33,7 @@ pub(crate) static BITFIELD: CommandSpec = write("bitfield", Group::Bitmap, &[Den
         if writes { &[Rw, Access, Update] } else { &[Ro, Access] }
     })
     .parse(|args| parse_bitfield(args, false))
-    .event(Event::OnChange("setbit"));
+    .event(KeyEvent::OnChange("setbit"));
 
 pub(crate) static BITFIELD_RO: CommandSpec =
     readonly("bitfield_ro", Group::Bitmap, &[Fast], Metric::Bitfield)

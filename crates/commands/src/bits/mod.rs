@@ -43,7 +43,7 @@ pub(crate) static SETBIT: CommandSpec = write("setbit", Group::Bitmap, &[DenyOom
     .args(4, "key offset value")
     .docs("2.2.0", "Sets a bit of a value, and answers the old one")
     .parse(parse_setbit)
-    .event(Event::OnChange("setbit"));
+    .event(KeyEvent::OnChange("setbit"));
 
 fn parse_setbit(args: &Args) -> Result<Command, WireError> {
     let offset = bit_offset(args)?;
@@ -216,7 +216,7 @@ pub(crate) static BITOP: CommandSpec = write("bitop", Group::Bitmap, &[DenyOom],
     .key_flags(&[Ow, Update])
     .flags_by_key(|_, index| if index == 2 { &[Ow, Update] } else { &[Ro, Access] })
     .parse(parse_bitop)
-    .event(Event::Store("set"));
+    .event(KeyEvent::Store("set"));
 
 fn parse_bitop(args: &Args) -> Result<Command, WireError> {
     let word = args.get(1).unwrap_or_default();

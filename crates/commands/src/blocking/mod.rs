@@ -53,7 +53,7 @@ pub(crate) static BLPOP: CommandSpec = list_row("blpop", &[Blocking])
     .docs("2.0.0", "Removes the first element of the first list that has one, or waits for one")
     .key_range(1, -2, 1)
     .parse(|args| parse_one(args, Side::Left))
-    .event(Event::OnChange("lpop"));
+    .event(KeyEvent::OnChange("lpop"));
 
 pub(crate) static BRPOP: CommandSpec = list_row("brpop", &[Blocking])
     .split(Division::Never)
@@ -61,7 +61,7 @@ pub(crate) static BRPOP: CommandSpec = list_row("brpop", &[Blocking])
     .docs("2.0.0", "Removes the last element of the first list that has one, or waits for one")
     .key_range(1, -2, 1)
     .parse(|args| parse_one(args, Side::Right))
-    .event(Event::OnChange("rpop"));
+    .event(KeyEvent::OnChange("rpop"));
 
 pub(crate) static BZPOPMIN: CommandSpec = sorted_row("bzpopmin", &[Blocking, Fast])
     .split(Division::Never)
@@ -69,7 +69,7 @@ pub(crate) static BZPOPMIN: CommandSpec = sorted_row("bzpopmin", &[Blocking, Fas
     .docs("5.0.0", "Removes the lowest member of the first sorted set that has one, or waits for one")
     .key_range(1, -2, 1)
     .parse(|args| parse_one(args, Side::Lowest))
-    .event(Event::OnChange("zpopmin"));
+    .event(KeyEvent::OnChange("zpopmin"));
 
 pub(crate) static BZPOPMAX: CommandSpec = sorted_row("bzpopmax", &[Blocking, Fast])
     .split(Division::Never)
@@ -77,7 +77,7 @@ pub(crate) static BZPOPMAX: CommandSpec = sorted_row("bzpopmax", &[Blocking, Fas
     .docs("5.0.0", "Removes the highest member of the first sorted set that has one, or waits for one")
     .key_range(1, -2, 1)
     .parse(|args| parse_one(args, Side::Highest))
-    .event(Event::OnChange("zpopmax"));
+    .event(KeyEvent::OnChange("zpopmax"));
 
 pub(crate) static LMPOP: CommandSpec = list_row("lmpop", &[MovableKeys])
     .split(Division::Pop { arguments: 6 })
@@ -86,7 +86,7 @@ pub(crate) static LMPOP: CommandSpec = list_row("lmpop", &[MovableKeys])
     .key_range(0, 0, 0)
     .counted_keys(1)
     .parse(|args| parse_many(args, 1, LIST_SIDES))
-    .event(Event::Pop);
+    .event(KeyEvent::Pop);
 
 pub(crate) static BLMPOP: CommandSpec = list_row("blmpop", &[Blocking, MovableKeys])
     .split(Division::Pop { arguments: 7 })
@@ -95,7 +95,7 @@ pub(crate) static BLMPOP: CommandSpec = list_row("blmpop", &[Blocking, MovableKe
     .key_range(0, 0, 0)
     .counted_keys(2)
     .parse(|args| parse_many(args, 2, LIST_SIDES))
-    .event(Event::Pop);
+    .event(KeyEvent::Pop);
 
 pub(crate) static ZMPOP: CommandSpec = sorted_row("zmpop", &[MovableKeys])
     .split(Division::Pop { arguments: 6 })
@@ -104,7 +104,7 @@ pub(crate) static ZMPOP: CommandSpec = sorted_row("zmpop", &[MovableKeys])
     .key_range(0, 0, 0)
     .counted_keys(1)
     .parse(|args| parse_many(args, 1, SORTED_SIDES))
-    .event(Event::Pop);
+    .event(KeyEvent::Pop);
 
 pub(crate) static BZMPOP: CommandSpec = sorted_row("bzmpop", &[Blocking, MovableKeys])
     .split(Division::Pop { arguments: 7 })
@@ -113,7 +113,7 @@ pub(crate) static BZMPOP: CommandSpec = sorted_row("bzmpop", &[Blocking, Movable
     .key_range(0, 0, 0)
     .counted_keys(2)
     .parse(|args| parse_many(args, 2, SORTED_SIDES))
-    .event(Event::Pop);
+    .event(KeyEvent::Pop);
 
 pub(crate) static BLMOVE: CommandSpec = move_row("blmove")
     .split(Division::Never)
@@ -122,7 +122,7 @@ pub(crate) static BLMOVE: CommandSpec = move_row("blmove")
     .args(6, "source destination LEFT|RIGHT LEFT|RIGHT timeout")
     .docs("6.2.0", "Like LMOVE, but waits for an element; both keys must be in one slot")
     .parse(|args| parse_move(args, side_at(args, 3, LIST_SIDES)?, side_at(args, 4, LIST_SIDES)?))
-    .event(Event::Move);
+    .event(KeyEvent::Move);
 
 pub(crate) static BRPOPLPUSH: CommandSpec = move_row("brpoplpush")
     .split(Division::Never)
@@ -131,7 +131,7 @@ pub(crate) static BRPOPLPUSH: CommandSpec = move_row("brpoplpush")
     .args(4, "source destination timeout")
     .docs("2.2.0", "Like RPOPLPUSH, but waits for an element; both keys must be in one slot")
     .parse(|args| parse_move(args, Side::Right, Side::Left))
-    .event(Event::Move);
+    .event(KeyEvent::Move);
 
 /// The words for the sides of a type.
 type Sides = [(&'static str, Side); 2];

@@ -63,7 +63,7 @@ pub(crate) static SUNIONSTORE: CommandSpec = stores("sunionstore", Group::Set, &
     .docs("1.0.0", "Stores the members that are in any of the sets, and answers their number")
     .key_range(1, -1, 1)
     .parse(|args| of_sets(Operation::Union, Output::Collection, args))
-    .event(Event::Store("sunionstore"));
+    .event(KeyEvent::Store("sunionstore"));
 
 pub(crate) static SINTERSTORE: CommandSpec = stores("sinterstore", Group::Set, &[])
     .split(Division::Steps)
@@ -72,7 +72,7 @@ pub(crate) static SINTERSTORE: CommandSpec = stores("sinterstore", Group::Set, &
     .key_range(1, -1, 1)
     .destination(&[Rw, Update])
     .parse(|args| of_sets(Operation::Intersection, Output::Collection, args))
-    .event(Event::Store("sinterstore"));
+    .event(KeyEvent::Store("sinterstore"));
 
 pub(crate) static SDIFFSTORE: CommandSpec = stores("sdiffstore", Group::Set, &[])
     .split(Division::Steps)
@@ -80,7 +80,7 @@ pub(crate) static SDIFFSTORE: CommandSpec = stores("sdiffstore", Group::Set, &[]
     .docs("1.0.0", "Stores the members of the first set that are in no other, and answers their number")
     .key_range(1, -1, 1)
     .parse(|args| of_sets(Operation::Difference, Output::Collection, args))
-    .event(Event::Store("sdiffstore"));
+    .event(KeyEvent::Store("sdiffstore"));
 
 pub(crate) static SINTERCARD: CommandSpec = reads_counted("sintercard", Group::Set)
     .args(-3, "numkeys key [key ...] [LIMIT limit]")
@@ -113,7 +113,7 @@ pub(crate) static ZUNIONSTORE: CommandSpec = stores("zunionstore", Group::Sorted
     .docs("2.0.0", "Stores the members that are in any of the sorted sets, and answers their number")
     .counted_keys(2)
     .parse(|args| of_sorted_sets(Operation::Union, Output::Collection, args))
-    .event(Event::Store("zunionstore"));
+    .event(KeyEvent::Store("zunionstore"));
 
 pub(crate) static ZINTERSTORE: CommandSpec = stores("zinterstore", Group::SortedSet, &[MovableKeys])
     .split(Division::Steps)
@@ -121,7 +121,7 @@ pub(crate) static ZINTERSTORE: CommandSpec = stores("zinterstore", Group::Sorted
     .docs("2.0.0", "Stores the members that are in all of the sorted sets, and answers their number")
     .counted_keys(2)
     .parse(|args| of_sorted_sets(Operation::Intersection, Output::Collection, args))
-    .event(Event::Store("zinterstore"));
+    .event(KeyEvent::Store("zinterstore"));
 
 pub(crate) static ZDIFFSTORE: CommandSpec = stores("zdiffstore", Group::SortedSet, &[MovableKeys])
     .split(Division::Steps)
@@ -132,7 +132,7 @@ pub(crate) static ZDIFFSTORE: CommandSpec = stores("zdiffstore", Group::SortedSe
     )
     .counted_keys(2)
     .parse(|args| of_sorted_sets(Operation::Difference, Output::Collection, args))
-    .event(Event::Store("zdiffstore"));
+    .event(KeyEvent::Store("zdiffstore"));
 
 pub(crate) static ZRANGESTORE: CommandSpec = stores("zrangestore", Group::SortedSet, &[])
     .split(Division::Steps)
@@ -145,7 +145,7 @@ pub(crate) static ZRANGESTORE: CommandSpec = stores("zrangestore", Group::Sorted
         let selection = Selection { function: stored_range, args: args.clone() };
         derive(args, 2..3, true, Recipe::Select(selection))
     })
-    .event(Event::Store("zrangestore"));
+    .event(KeyEvent::Store("zrangestore"));
 
 /// The command with the sources at these indices. The destination is the first argument.
 fn derive(args: &Args, sources: Range<usize>, stores: bool, recipe: Recipe) -> Result<Command, WireError> {

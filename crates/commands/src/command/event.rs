@@ -2,7 +2,7 @@
 
 /// Unless a variant says otherwise, the class of an event is that of its command's group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Event {
+pub(crate) enum KeyEvent {
     /// If the command has changed its key. `del` follows if the key has become empty.
     OnChange(&'static str),
     /// Also if the value has stayed the same.

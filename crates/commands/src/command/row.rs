@@ -5,7 +5,7 @@
 
 pub(crate) use super::attributes::{Category, Flag::*, Group, KeyFlag::*, Tip::*};
 pub(crate) use super::division::{Division, HandOver, ListSearch};
-pub(crate) use super::event::Event;
+pub(crate) use super::event::KeyEvent;
 pub(crate) use crate::{CommandSpec, Metric, items::moves::MoveKind};
 pub(crate) use clockwise_core::gossip::ProtocolLevel;
 
@@ -65,7 +65,7 @@ pub(crate) const fn command(name: &'static str, group: Group, flags: &[Flag]) ->
         division: None,
         hand_over: HandOver::Never,
         moves: None,
-        event: Event::None,
+        event: KeyEvent::None,
         has_two_databases: false,
         level: match group {
             Group::Hash | Group::Set | Group::SortedSet | Group::List | Group::PubSub => {
@@ -148,7 +148,7 @@ impl CommandSpec {
         reads_age() { reads_age: true }
         split(division: Division) { division: Some(division) }
         hands_over(hand_over: HandOver) { hand_over }
-        event(event: Event) { event }
+        event(event: KeyEvent) { event }
         moves(kind: MoveKind) { moves: Some(kind) }
         two_databases() { has_two_databases: true }
         subcommands(subcommands: &'static [CommandSpec]) { subcommands }

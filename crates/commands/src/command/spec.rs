@@ -74,7 +74,7 @@ pub struct CommandSpec {
     /// Its wave in a transaction across slots.
     pub(crate) hand_over: HandOver,
     /// Its keyspace notification.
-    pub(crate) event: super::event::Event,
+    pub(crate) event: super::event::KeyEvent,
     /// The command moves an item from its first key to its second.
     pub(crate) moves: Option<MoveKind>,
     /// The command uses its key in two databases.

@@ -62,7 +62,7 @@ pub(crate) static GEOADD: CommandSpec = write("geoadd", Group::Geo, &[DenyOom], 
     .complexity(LOOKUP)
     .key_flags(&[Rw, Update])
     .modify(add)
-    .event(Event::OnChange("zadd"));
+    .event(KeyEvent::OnChange("zadd"));
 
 fn add(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let options = || args.iter().skip(2).take_while(|word| ADD_OPTIONS.iter().any(|option| is(word, option)));
@@ -126,7 +126,7 @@ pub(crate) static GEORADIUS: CommandSpec = may_store("georadius")
         Some(to) => store(args, 1, to, |args, source| stored(SearchForm::AroundPosition, args, source)),
         None => Command::read(args, 1, AROUND_POSITION),
     })
-    .event(Event::Store("georadiusstore"));
+    .event(KeyEvent::Store("georadiusstore"));
 
 pub(crate) static GEORADIUS_RO: CommandSpec = reads("georadius_ro", SEARCH)
     .args(-6, search_syntax!("key longitude latitude radius M|KM|FT|MI", ""))
@@ -140,7 +140,7 @@ pub(crate) static GEORADIUSBYMEMBER: CommandSpec = may_store("georadiusbymember"
         Some(to) => store(args, 1, to, |args, source| stored(SearchForm::AroundMember, args, source)),
         None => Command::read(args, 1, AROUND_MEMBER),
     })
-    .event(Event::Store("georadiusstore"));
+    .event(KeyEvent::Store("georadiusstore"));
 
 pub(crate) static GEORADIUSBYMEMBER_RO: CommandSpec = reads("georadiusbymember_ro", SEARCH)
     .args(-5, search_syntax!("key member radius M|KM|FT|MI", ""))
@@ -167,7 +167,7 @@ pub(crate) static GEOSEARCHSTORE: CommandSpec = stores("geosearchstore", &[DenyO
     .docs("6.2.0", "Stores the members within a circle or a box, and answers their number")
     .key_range(1, 2, 1)
     .destination(&[Ow, Update])
-    .parse(|args| store(args, 2, 1, |args, source| stored(SearchForm::Options, args, source))).event(Event::Store("geosearchstore"));
+    .parse(|args| store(args, 2, 1, |args, source| stored(SearchForm::Options, args, source))).event(KeyEvent::Store("geosearchstore"));
 
 /// The key of the last `STORE` or `STOREDIST` in the command that begins with argument `at`. Rights and the write both follow this.
 fn destination_index(args: &Args, at: usize) -> Option<usize> {

@@ -30,7 +30,7 @@ pub(crate) static HSET: CommandSpec = row("hset", &[DenyOom, Fast])
     .docs("2.0.0", "Sets fields of a hash, and answers how many are new")
     .key_flags(&[Rw, Update])
     .modify(|args, draft| set_fields("hset", args, draft).map(integer))
-    .event(Event::OnSuccess("hset"));
+    .event(KeyEvent::OnSuccess("hset"));
 
 pub(crate) static HMSET: CommandSpec = row("hmset", &[DenyOom, Fast])
     .split(Division::items(2))
@@ -38,7 +38,7 @@ pub(crate) static HMSET: CommandSpec = row("hmset", &[DenyOom, Fast])
     .docs("2.0.0", "Sets fields of a hash")
     .key_flags(&[Rw, Update])
     .modify(|args, draft| set_fields("hmset", args, draft).map(|_| ok()))
-    .event(Event::OnSuccess("hset"));
+    .event(KeyEvent::OnSuccess("hset"));
 
 /// Returns the number of new fields.
 fn set_fields(name: &str, args: &Args, draft: &mut Draft) -> Result<usize, WireError> {
@@ -99,7 +99,7 @@ pub(crate) static HSETNX: CommandSpec = row("hsetnx", &[DenyOom, Fast])
         }
         Ok(integer(is_new))
     })
-    .event(Event::OnChange("hset"));
+    .event(KeyEvent::OnChange("hset"));
 
 pub(crate) static HDEL: CommandSpec = row("hdel", &[Fast])
     .split(Division::counted(1))
@@ -107,7 +107,7 @@ pub(crate) static HDEL: CommandSpec = row("hdel", &[Fast])
     .docs("2.0.0", "Deletes fields of a hash, and answers how many existed")
     .key_flags(&[Rw, Delete])
     .modify(|args, draft| remove_all(args, draft, ValueType::Hash))
-    .event(Event::OnChange("hdel"));
+    .event(KeyEvent::OnChange("hdel"));
 
 pub(crate) static HGETDEL: CommandSpec = row("hgetdel", &[Fast])
     .needs(ProtocolLevel::V10)
@@ -116,7 +116,7 @@ pub(crate) static HGETDEL: CommandSpec = row("hgetdel", &[Fast])
     .docs("8.0.0", "Answers the values of fields, and deletes the fields")
     .key_flags(&[Rw, Access, Delete])
     .modify(get_del)
-    .event(Event::OnChange("hdel"));
+    .event(KeyEvent::OnChange("hdel"));
 
 fn get_del(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     if !is(args.get(2).unwrap_or_default(), "fields") {
@@ -150,7 +150,7 @@ pub(crate) static HINCRBY: CommandSpec = row("hincrby", &[DenyOom, Fast])
     .args(4, "key field increment")
     .docs("2.0.0", "Adds to the number in a field, and answers the new number")
     .modify(incr_by)
-    .event(Event::OnSuccess("hincrby"));
+    .event(KeyEvent::OnSuccess("hincrby"));
 
 fn incr_by(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let by = integer_at(args, 3)?;
@@ -175,7 +175,7 @@ pub(crate) static HINCRBYFLOAT: CommandSpec = row("hincrbyfloat", &[DenyOom, Fas
     .args(4, "key field increment")
     .docs("2.6.0", "Adds to the number in a field, which may have a fraction, and answers the new number")
     .modify(incr_by_float)
-    .event(Event::OnSuccess("hincrbyfloat"));
+    .event(KeyEvent::OnSuccess("hincrbyfloat"));
 
 fn incr_by_float(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let Item { key: field, value: by } = pair_at(args, 2);

@@ -36,7 +36,7 @@ pub(crate) static PFADD: CommandSpec = writes("pfadd", &[DenyOom, Fast])
     .complexity("O(N) for N elements")
     .key_flags(&[Rw, Insert])
     .modify(add)
-    .event(Event::OnChange("pfadd"));
+    .event(KeyEvent::OnChange("pfadd"));
 
 fn add(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     // All arguments are valid.
@@ -77,7 +77,7 @@ pub(crate) static PFMERGE: CommandSpec = writes("pfmerge", &[DenyOom])
     .key_flags(&[Ro, Access])
     .destination(&[Rw, Access, Insert])
     .parse(|args| unite(args, Some(args.key(1)?)))
-    .event(Event::OnSuccess("pfadd"));
+    .event(KeyEvent::OnSuccess("pfadd"));
 
 fn unite(args: &Args, destination: Option<Bytes>) -> Result<Command, WireError> {
     let derivation = Derivation::new(args.clone(), args.keys()?, destination, Recipe::Sketches);

@@ -44,7 +44,7 @@ pub(crate) static RESTORE: CommandSpec = write("restore", Group::Generic, &[Deny
     .key_flags(&[Ow, Update])
     .categories(&[Category::Keyspace, Category::Dangerous])
     .parse(parse_restore)
-    .event(Event::Store("restore"));
+    .event(KeyEvent::Store("restore"));
 
 pub(crate) static RESTORE_ASKING: CommandSpec =
     write("restore-asking", Group::Server, &[DenyOom, Asking], Metric::Set)
@@ -54,7 +54,7 @@ pub(crate) static RESTORE_ASKING: CommandSpec =
         .key_flags(&[Ow, Update])
         .categories(&[Category::Keyspace, Category::Dangerous])
         .parse(parse_restore)
-        .event(Event::Store("restore"));
+        .event(KeyEvent::Store("restore"));
 
 /// Whether `REPLACE` and `ABSTTL` are given.
 fn restore_options(args: &Args) -> Result<(bool, bool), WireError> {

@@ -18,35 +18,35 @@ pub(crate) static EXPIRE: CommandSpec = write("expire", Group::Generic, &[Fast],
     .docs("1.0.0", "Has a key expire after so many seconds")
     .key_flags(&[Rw, Update])
     .parse(|args| parse_expire(args, 1_000, true, "expire"))
-    .event(Event::Expiry);
+    .event(KeyEvent::Expiry);
 
 pub(crate) static PEXPIRE: CommandSpec = write("pexpire", Group::Generic, &[Fast], Metric::Expire)
     .args(-3, "key milliseconds [NX|XX|GT|LT]")
     .docs("2.6.0", "Has a key expire after so many milliseconds")
     .key_flags(&[Rw, Update])
     .parse(|args| parse_expire(args, 1, true, "pexpire"))
-    .event(Event::Expiry);
+    .event(KeyEvent::Expiry);
 
 pub(crate) static EXPIREAT: CommandSpec = write("expireat", Group::Generic, &[Fast], Metric::Expire)
     .args(-3, "key unix-seconds [NX|XX|GT|LT]")
     .docs("1.2.0", "Has a key expire at an instant in seconds since 1970")
     .key_flags(&[Rw, Update])
     .parse(|args| parse_expire(args, 1_000, false, "expireat"))
-    .event(Event::Expiry);
+    .event(KeyEvent::Expiry);
 
 pub(crate) static PEXPIREAT: CommandSpec = write("pexpireat", Group::Generic, &[Fast], Metric::Expire)
     .args(-3, "key unix-milliseconds [NX|XX|GT|LT]")
     .docs("2.6.0", "Has a key expire at an instant in milliseconds since 1970")
     .key_flags(&[Rw, Update])
     .parse(|args| parse_expire(args, 1, false, "pexpireat"))
-    .event(Event::Expiry);
+    .event(KeyEvent::Expiry);
 
 pub(crate) static PERSIST: CommandSpec = write("persist", Group::Generic, &[Fast], Metric::Persist)
     .args(2, "key")
     .docs("2.2.0", "Has a key not expire any more")
     .key_flags(&[Rw, Update])
     .parse(|args| Ok(Command::Modify { key: args.key(1)?, change: Change::Persist }))
-    .event(Event::Expiry);
+    .event(KeyEvent::Expiry);
 
 fn parse_expire(args: &Args, unit_ms: i64, from_now: bool, command: &str) -> Result<Command, WireError> {
     let only_if = condition(args)?;

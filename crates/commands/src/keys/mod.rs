@@ -32,7 +32,7 @@ pub(crate) static DEL: CommandSpec = write("del", Group::Generic, &[], Metric::D
     .key_flags(&[Rm, Delete])
     .tips(&[MultiShard, AggSum])
     .parse(parse_del)
-    .event(Event::Delete);
+    .event(KeyEvent::Delete);
 
 pub(crate) static UNLINK: CommandSpec = write("unlink", Group::Generic, &[Fast], Metric::Del)
     .hands_over(HandOver::AsLastWrite)
@@ -43,7 +43,7 @@ pub(crate) static UNLINK: CommandSpec = write("unlink", Group::Generic, &[Fast],
     .key_flags(&[Rm, Delete])
     .tips(&[MultiShard, AggSum])
     .parse(parse_del)
-    .event(Event::Delete);
+    .event(KeyEvent::Delete);
 
 fn parse_del(args: &Args) -> Result<Command, WireError> {
     Ok(Command::Delete { keys: args.keys()? })
@@ -92,7 +92,7 @@ pub(crate) static COPY: CommandSpec = write("copy", Group::Generic, &[DenyOom], 
     .key_flags(&[Ro, Access])
     .flags_by_key(|_, index| if index == 1 { &[Ro, Access] } else { &[Ow, Update] })
     .parse(parse_copy)
-    .event(Event::Store("copy_to"));
+    .event(KeyEvent::Store("copy_to"));
 
 pub(crate) static RENAME: CommandSpec = write("rename", Group::Generic, &[], Metric::Rename)
     .args(3, "key newkey")
@@ -101,7 +101,7 @@ pub(crate) static RENAME: CommandSpec = write("rename", Group::Generic, &[], Met
     .key_flags(&[Rw, Access, Update, Delete])
     .flags_by_key(|_, index| if index == 1 { &[Rw, Access, Delete] } else { &[Ow, Update] })
     .parse(|args| parse_rename(args, false))
-    .event(Event::Rename("rename_from", "rename_to"));
+    .event(KeyEvent::Rename("rename_from", "rename_to"));
 
 pub(crate) static RENAMENX: CommandSpec = write("renamenx", Group::Generic, &[Fast], Metric::Rename)
     .args(3, "key newkey")
@@ -110,7 +110,7 @@ pub(crate) static RENAMENX: CommandSpec = write("renamenx", Group::Generic, &[Fa
     .key_flags(&[Rw, Access, Update, Delete])
     .flags_by_key(|_, index| if index == 1 { &[Rw, Access, Delete] } else { &[Ow, Insert] })
     .parse(|args| parse_rename(args, true))
-    .event(Event::Rename("rename_from", "rename_to"));
+    .event(KeyEvent::Rename("rename_from", "rename_to"));
 
 pub(crate) static MOVE: CommandSpec = write("move", Group::Generic, &[Fast], Metric::Rename)
     .two_databases()
@@ -118,7 +118,7 @@ pub(crate) static MOVE: CommandSpec = write("move", Group::Generic, &[Fast], Met
     .docs("1.0.0", "Moves a value with its expiry to another database that lacks the key, in several steps")
     .key_flags(&[Rw, Access, Update])
     .parse(parse_move)
-    .event(Event::Rename("move_from", "move_to"));
+    .event(KeyEvent::Rename("move_from", "move_to"));
 
 fn parse_move(args: &Args) -> Result<Command, WireError> {
     let rename = Rename::to_database(args.key(1)?, Params::from(args, 2).database()?);

@@ -30,7 +30,7 @@ pub(crate) static SORT: CommandSpec = row("sort", &[Write, DenyOom, MovableKeys]
     .trailing_key(destination_index)
     .flags_by_key(|_, index| if index == 1 { &[Ro, Access] } else { &[Ow, Update] })
     .parse(|args| parse_sort(args, true))
-    .event(Event::Store("sortstore"));
+    .event(KeyEvent::Store("sortstore"));
 
 pub(crate) static SORT_RO: CommandSpec = row("sort_ro", &[ReadOnly, MovableKeys], Metric::ListRead)
     .args(-2, "key [BY pattern] [LIMIT offset count] [GET pattern] [ASC|DESC] [ALPHA]")

@@ -29,28 +29,28 @@ pub(crate) static LPUSH: CommandSpec = push_row("lpush")
     .hands_over(HandOver::Always)
     .docs("1.0.0", "Adds elements at the head of a list, and answers the new length")
     .modify(|args, draft| push(args, draft, End::Left))
-    .event(Event::OnChange("lpush"));
+    .event(KeyEvent::OnChange("lpush"));
 
 pub(crate) static RPUSH: CommandSpec = push_row("rpush")
     .split(Division::items(1))
     .hands_over(HandOver::Always)
     .docs("1.0.0", "Adds elements at the tail of a list, and answers the new length")
     .modify(|args, draft| push(args, draft, End::Right))
-    .event(Event::OnChange("rpush"));
+    .event(KeyEvent::OnChange("rpush"));
 
 pub(crate) static LPUSHX: CommandSpec = push_row("lpushx")
     .split(Division::items(1))
     .hands_over(HandOver::Always)
     .docs("2.2.0", "Adds elements at the head of a list that exists, and answers the new length")
     .modify(|args, draft| push_if_exists(args, draft, End::Left))
-    .event(Event::OnChange("lpush"));
+    .event(KeyEvent::OnChange("lpush"));
 
 pub(crate) static RPUSHX: CommandSpec = push_row("rpushx")
     .split(Division::items(1))
     .hands_over(HandOver::Always)
     .docs("2.2.0", "Adds elements at the tail of a list that exists, and answers the new length")
     .modify(|args, draft| push_if_exists(args, draft, End::Right))
-    .event(Event::OnChange("rpush"));
+    .event(KeyEvent::OnChange("rpush"));
 
 fn push(args: &Args, draft: &mut Draft, end: End) -> Result<Reply, WireError> {
     let mut list = draft.entries(ValueType::List)?;
@@ -78,7 +78,7 @@ pub(crate) static LPOP: CommandSpec = row("lpop", &[Fast])
     .docs("1.0.0", "Removes and answers the first elements of a list")
     .key_flags(&[Rw, Access, Delete])
     .modify(|args, draft| pop_command("lpop", args, draft, End::Left))
-    .event(Event::OnChange("lpop"));
+    .event(KeyEvent::OnChange("lpop"));
 
 pub(crate) static RPOP: CommandSpec = row("rpop", &[Fast])
     .split(Division::Pop { arguments: 3 })
@@ -86,7 +86,7 @@ pub(crate) static RPOP: CommandSpec = row("rpop", &[Fast])
     .docs("1.0.0", "Removes and answers the last elements of a list")
     .key_flags(&[Rw, Access, Delete])
     .modify(|args, draft| pop_command("rpop", args, draft, End::Right))
-    .event(Event::OnChange("rpop"));
+    .event(KeyEvent::OnChange("rpop"));
 
 fn pop_command(name: &str, args: &Args, draft: &mut Draft, end: End) -> Result<Reply, WireError> {
     let count = match args.len() {
@@ -114,7 +114,7 @@ pub(crate) static LMOVE: CommandSpec = move_row("lmove")
         let (from, to) = (End::at(args, 3)?, End::at(args, 4)?);
         rotate(draft, from, to)
     })
-    .event(Event::Move);
+    .event(KeyEvent::Move);
 
 pub(crate) static RPOPLPUSH: CommandSpec = move_row("rpoplpush")
     .split(Division::Never)
@@ -122,7 +122,7 @@ pub(crate) static RPOPLPUSH: CommandSpec = move_row("rpoplpush")
     .moves(MoveKind::TailToHead)
     .args(3, "source destination")
     .docs("1.2.0", "Moves the last element of a list to the head of a list, and answers it; both keys must be in one slot")
-    .modify(|_, draft| rotate(draft, End::Right, End::Left)).event(Event::Move);
+    .modify(|_, draft| rotate(draft, End::Right, End::Left)).event(KeyEvent::Move);
 
 pub(crate) static LSET: CommandSpec = row("lset", &[DenyOom])
     .split(Division::Never)
@@ -141,7 +141,7 @@ pub(crate) static LSET: CommandSpec = row("lset", &[DenyOom])
         draft.save(list)?;
         Ok(ok())
     })
-    .event(Event::OnSuccess("lset"));
+    .event(KeyEvent::OnSuccess("lset"));
 
 pub(crate) static LINSERT: CommandSpec = row("linsert", &[DenyOom])
     .split(Division::Search(ListSearch::Insert))
@@ -150,7 +150,7 @@ pub(crate) static LINSERT: CommandSpec = row("linsert", &[DenyOom])
     .docs("2.2.0", "Adds an element beside another, and answers the new length, or -1 without the other")
     .key_flags(&[Rw, Insert])
     .modify(|args, draft| insert(args, draft, None))
-    .event(Event::OnChange("linsert"));
+    .event(KeyEvent::OnChange("linsert"));
 
 pub(super) fn insert(
     args: &Args,
@@ -181,7 +181,7 @@ pub(crate) static LREM: CommandSpec = row("lrem", &[])
     )
     .key_flags(&[Rw, Delete])
     .modify(|args, draft| remove(args, draft, None))
-    .event(Event::OnChange("lrem"));
+    .event(KeyEvent::OnChange("lrem"));
 
 pub(super) fn remove(
     args: &Args,
@@ -209,7 +209,7 @@ pub(crate) static LTRIM: CommandSpec = row("ltrim", &[])
     .docs("1.0.0", "Keeps only the elements between two indices, both included")
     .key_flags(&[Rw, Delete])
     .modify(trim)
-    .event(Event::OnSuccess("ltrim"));
+    .event(KeyEvent::OnSuccess("ltrim"));
 
 fn trim(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let (start, stop) = (integer_at(args, 2)?, integer_at(args, 3)?);

@@ -35,7 +35,7 @@ pub(crate) static SADD: CommandSpec = write_row("sadd", &[DenyOom, Fast])
     .docs("1.0.0", "Adds members to a set, and answers how many are new")
     .key_flags(&[Rw, Insert])
     .modify(add)
-    .event(Event::OnChange("sadd"));
+    .event(KeyEvent::OnChange("sadd"));
 
 fn add(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let mut set = draft.entries(ValueType::Set)?;
@@ -87,7 +87,7 @@ pub(crate) static SREM: CommandSpec = write_row("srem", &[Fast])
     .docs("1.0.0", "Removes members from a set, and answers how many existed")
     .key_flags(&[Rw, Delete])
     .modify(|args, draft| remove_all(args, draft, ValueType::Set))
-    .event(Event::OnChange("srem"));
+    .event(KeyEvent::OnChange("srem"));
 
 pub(crate) static SPOP: CommandSpec = write_row("spop", &[Fast])
     .split(Division::Pop { arguments: 3 })
@@ -100,7 +100,7 @@ pub(crate) static SPOP: CommandSpec = write_row("spop", &[Fast])
         3 => pop(draft, count_at(args, 2)?).map(Reply::Set),
         _ => Err(syntax()),
     })
-    .event(Event::OnChange("spop"));
+    .event(KeyEvent::OnChange("spop"));
 
 fn pop(draft: &mut Draft, count: usize) -> Result<Vec<Reply>, WireError> {
     let mut entries = draft.entries(ValueType::Set)?;

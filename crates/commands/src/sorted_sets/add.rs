@@ -25,7 +25,7 @@ pub(crate) static ZADD: CommandSpec = writes("zadd", &[DenyOom, Fast])
         |args, _| if Options::read(args).increments { &[Rw, Access, Update] } else { &[Rw, Update] },
     )
     .modify(zadd)
-    .event(Event::OnChange("zadd"));
+    .event(KeyEvent::OnChange("zadd"));
 
 pub(crate) fn zadd(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     add(Options::read(args), args, draft)
@@ -36,7 +36,7 @@ pub(crate) static ZINCRBY: CommandSpec = writes("zincrby", &[DenyOom, Fast])
     .args(4, "key increment member")
     .docs("1.2.0", "Adds a number to the score of a member, and answers the sum")
     .modify(|args, draft| add(Options { increments: true, ..Options::read(args) }, args, draft))
-    .event(Event::OnChange("zincr"));
+    .event(KeyEvent::OnChange("zincr"));
 
 #[derive(Clone, Copy, Default)]
 struct Options {

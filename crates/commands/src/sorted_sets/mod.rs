@@ -99,7 +99,7 @@ pub(crate) static ZREM: CommandSpec = writes("zrem", &[Fast])
     .docs("1.2.0", "Removes members, and answers how many existed")
     .key_flags(&[Rw, Delete])
     .modify(|args, draft| remove_all(args, draft, ValueType::SortedSet))
-    .event(Event::OnChange("zrem"));
+    .event(KeyEvent::OnChange("zrem"));
 
 pub(crate) static ZRANDMEMBER: CommandSpec = reads("zrandmember", &[])
     .split(Division::Picks)
@@ -124,7 +124,7 @@ pub(crate) static ZPOPMIN: CommandSpec = writes("zpopmin", &[Fast])
     .docs("5.0.0", "Removes and answers the members with the lowest scores")
     .key_flags(&[Rw, Access, Delete])
     .modify(|args, draft| pop_command(args, draft, false))
-    .event(Event::OnChange("zpopmin"));
+    .event(KeyEvent::OnChange("zpopmin"));
 
 pub(crate) static ZPOPMAX: CommandSpec = writes("zpopmax", &[Fast])
     .split(Division::Pop { arguments: 3 })
@@ -132,7 +132,7 @@ pub(crate) static ZPOPMAX: CommandSpec = writes("zpopmax", &[Fast])
     .docs("5.0.0", "Removes and answers the members with the highest scores")
     .key_flags(&[Rw, Access, Delete])
     .modify(|args, draft| pop_command(args, draft, true))
-    .event(Event::OnChange("zpopmax"));
+    .event(KeyEvent::OnChange("zpopmax"));
 
 fn pop_command(args: &Args, draft: &mut Draft, highest: bool) -> Result<Reply, WireError> {
     match args.len() {

@@ -136,7 +136,7 @@ pub(crate) static ZREMRANGEBYRANK: CommandSpec = writes("zremrangebyrank", &[])
     .docs("2.0.0", "Removes the members between two ranks, and answers their number")
     .key_flags(&[Rw, Delete])
     .modify(|args, draft| remove(By::Rank, args, draft))
-    .event(Event::OnChange("zremrangebyrank"));
+    .event(KeyEvent::OnChange("zremrangebyrank"));
 
 pub(crate) static ZREMRANGEBYSCORE: CommandSpec = writes("zremrangebyscore", &[])
     .split(Division::Span)
@@ -144,7 +144,7 @@ pub(crate) static ZREMRANGEBYSCORE: CommandSpec = writes("zremrangebyscore", &[]
     .docs("1.2.0", "Removes the members between two scores, and answers their number")
     .key_flags(&[Rw, Delete])
     .modify(|args, draft| remove(By::Score, args, draft))
-    .event(Event::OnChange("zremrangebyscore"));
+    .event(KeyEvent::OnChange("zremrangebyscore"));
 
 pub(crate) static ZREMRANGEBYLEX: CommandSpec = writes("zremrangebylex", &[])
     .split(Division::Span)
@@ -155,7 +155,7 @@ pub(crate) static ZREMRANGEBYLEX: CommandSpec = writes("zremrangebylex", &[])
     )
     .key_flags(&[Rw, Delete])
     .modify(|args, draft| remove(By::Lex, args, draft))
-    .event(Event::OnChange("zremrangebylex"));
+    .event(KeyEvent::OnChange("zremrangebylex"));
 
 fn remove(by: By, args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let span = Span::parse(by, args, 2, 3)?;

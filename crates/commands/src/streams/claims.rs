@@ -38,7 +38,7 @@ pub(crate) static XCLAIM: CommandSpec = write("xclaim", Group::Stream, &[Fast], 
     .key_flags(&[Rw, Update])
     .tips(&[Nondeterministic])
     .modify(claim)
-    .event(Event::NewConsumer);
+    .event(KeyEvent::NewConsumer);
 
 pub(crate) static XAUTOCLAIM: CommandSpec = write("xautoclaim", Group::Stream, &[Fast], Metric::StreamWrite)
     .split(Division::Never)
@@ -48,7 +48,7 @@ pub(crate) static XAUTOCLAIM: CommandSpec = write("xautoclaim", Group::Stream, &
     .key_flags(&[Rw, Delete])
     .tips(&[Nondeterministic])
     .modify(auto_claim)
-    .event(Event::NewConsumer);
+    .event(KeyEvent::NewConsumer);
 
 #[derive(Default, Debug)]
 struct ClaimOptions {

@@ -58,7 +58,7 @@ pub(crate) static XREADGROUP: CommandSpec = write("xreadgroup", Group::Stream, &
     .keys_after_streams()
     .key_flags(&[Ro, Access])
     .parse(parse_read)
-    .event(Event::NewConsumer);
+    .event(KeyEvent::NewConsumer);
 
 fn length(draft: &Draft) -> Result<Reply, WireError> {
     draft.len_of(ValueType::Stream)?;

@@ -33,7 +33,7 @@ pub(crate) static XADD: CommandSpec = write("xadd", Group::Stream, &[DenyOom, Fa
     .complexity("O(log N + M) for N entries, of which M are trimmed")
     .key_flags(&[Rw, Update])
     .tips(&[Nondeterministic])
-    .modify(add).event(Event::OnChange("xadd"));
+    .modify(add).event(KeyEvent::OnChange("xadd"));
 
 pub(crate) static XTRIM: CommandSpec = write("xtrim", Group::Stream, &[], Metric::StreamWrite)
     .split(Division::Span)
@@ -43,7 +43,7 @@ pub(crate) static XTRIM: CommandSpec = write("xtrim", Group::Stream, &[], Metric
     .key_flags(&[Rw, Delete])
     .tips(&[Nondeterministic])
     .modify(trim)
-    .event(Event::OnChange("xtrim"));
+    .event(KeyEvent::OnChange("xtrim"));
 
 pub(crate) static XDEL: CommandSpec = write("xdel", Group::Stream, &[Fast], Metric::StreamWrite)
     .split(Division::counted(1))
@@ -52,7 +52,7 @@ pub(crate) static XDEL: CommandSpec = write("xdel", Group::Stream, &[Fast], Metr
     .complexity("O(M log N) for M ids and N entries")
     .key_flags(&[Rw, Delete])
     .modify(delete)
-    .event(Event::OnChange("xdel"));
+    .event(KeyEvent::OnChange("xdel"));
 
 pub(crate) static XSETID: CommandSpec = write("xsetid", Group::Stream, &[DenyOom, Fast], Metric::StreamWrite)
     .split(Division::Never)
@@ -61,7 +61,7 @@ pub(crate) static XSETID: CommandSpec = write("xsetid", Group::Stream, &[DenyOom
     .complexity("O(log N) for N entries")
     .key_flags(&[Rw, Update])
     .modify(set_id)
-    .event(Event::OnSuccess("xsetid"));
+    .event(KeyEvent::OnSuccess("xsetid"));
 
 #[derive(Clone, Copy, Debug)]
 enum Threshold {

@@ -71,7 +71,7 @@ pub(crate) static SET: CommandSpec = write("set", Group::String, &[DenyOom], Met
     })
     .option_level(|command| compares(command).then_some(ProtocolLevel::V10))
     .parse(parse_set)
-    .event(Event::Set);
+    .event(KeyEvent::Set);
 
 fn parse_set(args: &Args) -> Result<Command, WireError> {
     let SetOptions { expiry, keeps_expiry, only_if, returns_old, expected } = set_options(args)?;
@@ -166,14 +166,14 @@ pub(crate) static SETEX: CommandSpec = write("setex", Group::String, &[DenyOom],
     .docs("2.0.0", "Sets a key to a value that expires after so many seconds")
     .key_flags(&[Ow, Update])
     .parse(|args| parse_setex(args, Clause::Ex, "setex"))
-    .event(Event::Set);
+    .event(KeyEvent::Set);
 
 pub(crate) static PSETEX: CommandSpec = write("psetex", Group::String, &[DenyOom], Metric::Set)
     .args(4, "key milliseconds value")
     .docs("2.6.0", "Sets a key to a value that expires after so many milliseconds")
     .key_flags(&[Ow, Update])
     .parse(|args| parse_setex(args, Clause::Px, "psetex"))
-    .event(Event::Set);
+    .event(KeyEvent::Set);
 
 fn parse_setex(args: &Args, clause: Clause, command: &str) -> Result<Command, WireError> {
     let expiry = Some(clause.read(args.get(2).ok_or_else(syntax)?, command)?);
@@ -184,14 +184,14 @@ pub(crate) static GETSET: CommandSpec = write("getset", Group::String, &[DenyOom
     .args(3, "key value")
     .docs("1.0.0", "Sets a key to a value, and answers the old one")
     .parse(|args| conditional_set(args, None, SetReply::Old))
-    .event(Event::Set);
+    .event(KeyEvent::Set);
 
 pub(crate) static SETNX: CommandSpec = write("setnx", Group::String, &[DenyOom, Fast], Metric::Set)
     .args(3, "key value")
     .docs("1.0.0", "Sets a key to a value if the key does not exist; answers 1 if it did")
     .key_flags(&[Ow, Insert])
     .parse(|args| conditional_set(args, Some(false), SetReply::Number))
-    .event(Event::Set);
+    .event(KeyEvent::Set);
 
 pub(crate) static GETDEL: CommandSpec = write("getdel", Group::String, &[Fast], Metric::Getdel)
     .hands_over(HandOver::AsLastWrite)
@@ -199,13 +199,13 @@ pub(crate) static GETDEL: CommandSpec = write("getdel", Group::String, &[Fast], 
     .docs("6.2.0", "Answers a value, and deletes the key")
     .key_flags(&[Rw, Access, Delete])
     .parse(|args| Ok(Command::Modify { key: args.key(1)?, change: Change::GetDel }))
-    .event(Event::Delete);
+    .event(KeyEvent::Delete);
 
 pub(crate) static GETEX: CommandSpec = write("getex", Group::String, &[Fast], Metric::Getex)
     .args(-2, "key [EX seconds|PX milliseconds|EXAT unix-seconds|PXAT unix-milliseconds|PERSIST]")
     .docs("6.2.0", "Answers a value, and changes when it expires")
     .parse(parse_getex)
-    .event(Event::Expiry);
+    .event(KeyEvent::Expiry);
 
 fn conditional_set(args: &Args, only_if: Option<bool>, reply: SetReply) -> Result<Command, WireError> {
     let value: Bytes = args.value(2)?;
@@ -262,7 +262,7 @@ pub(crate) static DELIFEQ: CommandSpec = write("delifeq", Group::String, &[Fast]
     // The reply confirms a guess of the value.
     .flags_by_key(|_, _| &[Rw, Access, Delete])
     .modify(del_if_eq)
-    .event(Event::Delete);
+    .event(KeyEvent::Delete);
 
 fn del_if_eq(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     Ok(integer(equals(draft, &args.value(2)?)? && draft.delete()))
@@ -292,7 +292,7 @@ pub(crate) static MSET: CommandSpec = write("mset", Group::String, &[DenyOom], M
     .key_flags(&[Ow, Update])
     .tips(&[MultiShard, AllSucceeded])
     .parse(|args| Ok(Command::MultiSet { pairs: pairs(args, "mset")? }))
-    .event(Event::Set);
+    .event(KeyEvent::Set);
 
 /// The keys with their values, in order.
 fn pairs(args: &Args, name: &str) -> Result<Vec<(Bytes, Bytes)>, WireError> {
@@ -309,4 +309,4 @@ pub(crate) static MSETNX: CommandSpec = write("msetnx", Group::String, &[DenyOom
     .key_range(1, -1, 2)
     .key_flags(&[Ow, Insert])
     .parse(|args| Ok(Command::Steps(Steps::SetNew(SetNew::new(pairs(args, "msetnx")?)))))
-    .event(Event::Set);
+    .event(KeyEvent::Set);

@@ -20,19 +20,19 @@ pub(crate) static INCR: CommandSpec = write("incr", Group::String, &[DenyOom, Fa
     .args(2, "key")
     .docs("1.0.0", "Adds 1 to the number in a value, and answers the new number")
     .parse(|args| add_command(args, 1))
-    .event(Event::OnSuccess("incrby"));
+    .event(KeyEvent::OnSuccess("incrby"));
 
 pub(crate) static DECR: CommandSpec = write("decr", Group::String, &[DenyOom, Fast], Metric::Incr)
     .args(2, "key")
     .docs("1.0.0", "Subtracts 1 from the number in a value, and answers the new number")
     .parse(|args| add_command(args, -1))
-    .event(Event::OnSuccess("incrby"));
+    .event(KeyEvent::OnSuccess("incrby"));
 
 pub(crate) static INCRBY: CommandSpec = write("incrby", Group::String, &[DenyOom, Fast], Metric::Incr)
     .args(3, "key increment")
     .docs("1.0.0", "Adds to the number in a value, and answers the new number")
     .parse(|args| add_command(args, integer_at(args, 2)?))
-    .event(Event::OnSuccess("incrby"));
+    .event(KeyEvent::OnSuccess("incrby"));
 
 pub(crate) static DECRBY: CommandSpec = write("decrby", Group::String, &[DenyOom, Fast], Metric::Incr)
     .args(3, "key decrement")
@@ -41,7 +41,7 @@ pub(crate) static DECRBY: CommandSpec = write("decrby", Group::String, &[DenyOom
         let negative = integer_at(args, 2)?.checked_neg();
         add_command(args, negative.ok_or(WireError::answer("ERR decrement would overflow"))?)
     })
-    .event(Event::OnSuccess("incrby"));
+    .event(KeyEvent::OnSuccess("incrby"));
 
 pub(crate) static INCRBYFLOAT: CommandSpec =
     write("incrbyfloat", Group::String, &[DenyOom, Fast], Metric::Incr)
@@ -54,7 +54,7 @@ pub(crate) static INCRBYFLOAT: CommandSpec =
                 false => Err(WireError::answer("ERR value is not a valid float")),
             }
         })
-        .event(Event::OnSuccess("incrbyfloat"));
+        .event(KeyEvent::OnSuccess("incrbyfloat"));
 
 fn add_command(args: &Args, by: i64) -> Result<Command, WireError> {
     Ok(Command::Modify { key: args.key(1)?, change: Change::IncrBy { by } })

@@ -71,7 +71,7 @@ pub(crate) static APPEND: CommandSpec = write("append", Group::String, &[DenyOom
     .docs("2.0.0", "Appends to a value, and answers its new length")
     .key_flags(&[Rw, Insert])
     .parse(|args| Ok(Command::Modify { key: args.key(1)?, change: Change::Append { bytes: args.value(2)? } }))
-    .event(Event::OnSuccess("append"));
+    .event(KeyEvent::OnSuccess("append"));
 
 pub(crate) fn append(part: &[u8], draft: &mut Draft) -> Reply {
     overwrite(StringReader::of(draft).map_or(0, StringReader::length), part, draft)
@@ -93,7 +93,7 @@ pub(crate) static SETRANGE: CommandSpec = write("setrange", Group::String, &[Den
     .docs("2.2.0", "Overwrites a part of a value, and answers the new length")
     .key_flags(&[Rw, Update])
     .parse(parse_setrange)
-    .event(Event::OnSuccess("setrange"));
+    .event(KeyEvent::OnSuccess("setrange"));
 
 fn parse_setrange(args: &Args) -> Result<Command, WireError> {
     let offset = integer_at(args, 2)?;

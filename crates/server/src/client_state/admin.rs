@@ -19,6 +19,9 @@ use std::sync::{
     },
 };
 
+/// The namespace, the shard and the place of a connection.
+type ConnectionPlace = (Option<Namespace>, u16, ConnectionId);
+
 /// State that all Redis connections of a server share.
 #[derive(Debug, Default)]
 pub(crate) struct Admin {
@@ -28,8 +31,8 @@ pub(crate) struct Admin {
     pub(crate) blocked: super::blocked::BlockedClients,
     pub(crate) scripts: Scripts,
     pub(crate) namespace_clients: NamespaceClients,
-    /// The namespace, the shard and the place of each connection, by its id.
-    pub(crate) connections: Mutex<std::collections::BTreeMap<u64, (Option<Namespace>, u16, ConnectionId)>>,
+    /// By their ids.
+    pub(crate) connections: Mutex<std::collections::BTreeMap<u64, ConnectionPlace>>,
     pub(crate) maps: Maps,
     pub(crate) fetches: Fetches,
     pub(crate) look_ahead: clockwise_commands::Permits,

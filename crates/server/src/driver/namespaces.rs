@@ -121,6 +121,9 @@ impl Driver {
                     .note_eviction(EvictionCause::Namespace, self.reading.now.wall_ms);
             }
         }
+        for (namespace, keys) in self.core.iter_mut().flat_map(|core| core.take_expired()) {
+            self.shared.admin.namespace_clients.count_keys(namespace, Total::ExpiredKeys, keys);
+        }
         if self.id == 0 {
             let passed_ms = (now_ms - replace(&mut self.namespaces.rates_ms, now_ms)).max(1);
             let mut reports = Vec::new();

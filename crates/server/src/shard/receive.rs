@@ -129,28 +129,13 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::PolicyMessages(sends) => driver().send_policy_messages(sends),
         ShardMessage::PolicyRequest(request) => on_policy_request(shard, *request),
         ShardMessage::PolicyChanged => on_policy_changed(shard),
-        ShardMessage::Published(..)
-        | ShardMessage::Delivered(..)
-        | ShardMessage::CallEnded(_)
-        | ShardMessage::SubscriptionsKnown(_)
-        | ShardMessage::MessageGap(_)
-        | ShardMessage::DropCaches(_)
-        | ShardMessage::Invalidated(..)
-        | ShardMessage::PubSubQuery(..)
-        | ShardMessage::Installed { .. }
-        | ShardMessage::Answer { .. }
-        | ShardMessage::Worked { .. }
-        | ShardMessage::PopNotice { .. }
-        | ShardMessage::PolicyEdited { .. }
-        | ShardMessage::ListClients(..)
-        | ShardMessage::DescribeClients(..)
-        | ShardMessage::ClientLines { .. } => handle_for_clients(shard, message),
         ShardMessage::Client(socket, port) => redis::welcome(&shard.clients, socket, port),
         ShardMessage::Link(handover) => peer::take_over(&shard.links, *handover),
         ShardMessage::PeerShards => peer::follow(&shard.links),
         ShardMessage::Announcement => review_masters(shard),
         ShardMessage::CutOff { is_new } => clients().on_cut_off(&mut driver(), is_new),
         ShardMessage::Stop => on_stop(shard),
+message => handle_for_clients(shard, message),
     }
     if changes_links {
         peer::follow(&shard.links);

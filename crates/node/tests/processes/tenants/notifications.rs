@@ -1,7 +1,7 @@
 //! Keyspace notifications (rules R102 and R104).
 
 use super::{expect, four_servers};
-use crate::harness::{Client, RedisServer, add_namespace, namespace_client, text};
+use crate::harness::{Client, RedisServer, add_namespace, namespace_client, text, wait_until};
 use fastrand::Rng;
 
 /// The messages up to one that `client` publishes now.
@@ -80,6 +80,8 @@ fn keys_expire_and_are_evicted_without_a_read_and_only_those_who_may_read_them_a
     );
     assert_eq!(received(&mut client, &mut narrow), ["__keyevent@2__:expired own"]);
     assert_eq!(text(&subscriber.reply()), "pmessage * end end");
+
+    wait_until("INFO counts each expiry once", || client.text("INFO stats").contains("expired_keys:2\r"));
 
     expect(&mut admin, "CW.NAMESPACE SET app MAXBYTES 100000 EVICTION all => OK");
     (0..30).for_each(|key| expect(&mut client, &format!("SET {key} {} => OK", "v".repeat(10_000))));

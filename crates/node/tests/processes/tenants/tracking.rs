@@ -90,7 +90,12 @@ fn each_mode_gets_its_invalidations() {
             .for_each(|write| drop(writer.say(write)));
         assert_eq!(caching.until("z"), expected, "{options}");
     }
+}
 
+#[test]
+fn tracking_covers_own_writes_expiries_blocking_reads_rights_and_redirection() {
+    let (cluster, [mut writer, ..]) = four_servers(&[]);
+    let connect = |server| namespace_client(cluster.plain(server), "app");
     let mut caching = Caching::new(connect(1), "ON");
     caching.get("a");
     caching.run("SET a own PX 200");

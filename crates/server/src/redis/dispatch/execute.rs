@@ -166,12 +166,7 @@ impl Handler<'_> {
         if self.client.has_hung_up && call.spec.has_flag(Flag::ReadOnly) {
             return Step::Taken;
         }
-        if self.waits_in_pipeline(&call)
-            || needs_map(&call.command) && self.waits_for_map()
-            || self.is_paused(&call.command)
-            || self.waits_for_login(&call.command)
-            || matches!(call.command, Command::Server(_)) && all_servers::waits(self, &call.command)
-        {
+        if self.must_wait(&call) {
             return Step::Wait(call);
         }
         let admission = match (written_key, write_size(&call.command)) {
@@ -200,6 +195,16 @@ impl Handler<'_> {
         }
         self.start_in_order(call, args)
     }
+
+    /// The call to other servers comes last, because it has effects.
+    #[inline(always)]
+    fn must_wait(&mut self, call: &Call) -> bool {
+self.waits_in_pipeline(call)
+            || needs_map(&call.command) && self.waits_for_map()
+            || self.is_paused(&call.command)
+            || self.waits_for_login(&call.command)
+            || matches!(call.command, Command::Server(_)) && all_servers::waits(self, &call.command)
+        }
 
     /// Replies with an error if some member lacks what a command needs. Returns whether the command was refused.
     fn refuses_during_upgrade(&mut self, call: &Call, args: &Args) -> bool {

@@ -239,9 +239,10 @@ fn deliver(payload: &Bytes, notices: &mut Vec<Notice>) {
     for it in messages(payload) {
         match it.channel == INVALIDATIONS {
             true if it.message.is_empty() => notices.push(Notice::Stale),
-            true => {
-                notices.extend(invalidated_keys(&it.message).map(|(_, key)| Notice::Invalidated(text(&key))))
-            }
+            true => notices.extend(
+                invalidated_keys(&it.message)
+                    .map(|(_, key)| Notice::Invalidated(text(clockwise_core::key::name(&key)))),
+            ),
             false => notices.push(Notice::Message(name(&it))),
         }
     }
