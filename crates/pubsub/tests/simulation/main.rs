@@ -1,4 +1,5 @@
 //! Runs the buses of a namespace under faults (rules R98 to R100). `CLOCKWISE_PUBSUB_SEEDS=FIRST..END` chooses other seeds.
+#![allow(clippy::unwrap_used, reason = "all of this is test code")]
 
 mod history;
 mod world;

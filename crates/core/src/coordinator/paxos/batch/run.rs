@@ -109,8 +109,7 @@ impl Run {
         let budget = Budget::of(is_large, cx);
         let mut keys = Keys::new(self.slot, budget, cx);
         keys.used = self.keys;
-        (keys.usage, keys.flushes) = (self.usage, self.flushes);
-        keys.expires_ms = self.expires_ms;
+        (keys.usage, keys.flushes, keys.expires_ms) = (self.usage, self.flushes, self.expires_ms);
         keys.undo = (tried > 0).then(Vec::new);
         (keys.source.work, keys.source.spent_us) = (self.work, self.spent_us);
         keys.source.undecided = if let RunMode::After(batch) = mode { Some(batch) } else { None };
