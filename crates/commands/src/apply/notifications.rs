@@ -66,7 +66,8 @@ impl Notifier {
             KeyEvent::OnChange("zadd") => {
                 let mut options =
                     (2..).skip_while(|at| ["nx", "xx", "gt", "lt", "ch"].iter().any(|it| has(*at, it)));
-                notifier.event = KeyEvent::OnChange(if has(options.next()?, "incr") { "zincr" } else { "zadd" });
+                notifier.event =
+                    KeyEvent::OnChange(if has(options.next()?, "incr") { "zincr" } else { "zadd" });
             }
             KeyEvent::OnSuccess("setrange") if has(3, "") => return None,
             KeyEvent::Set => {
@@ -81,7 +82,9 @@ impl Notifier {
     pub(super) fn of_change(change: &Change) -> Option<Notifier> {
         let (event, keeps_expiry) = match change {
             Change::Set { keeps_expiry, .. } => (KeyEvent::Set, *keeps_expiry),
-            Change::Put { .. } => return Some(Notifier::new(KeyEvent::Store("restore"), EventClass::Generic)),
+            Change::Put { .. } => {
+                return Some(Notifier::new(KeyEvent::Store("restore"), EventClass::Generic));
+            }
             Change::Paged(paged) => {
                 return match &**paged {
                     PagedChange::Search { args, .. } | PagedChange::Remove { args, .. } => {
@@ -154,7 +157,8 @@ impl Notifier {
         {
             let mut notify = |class, event| out.notify(flags, class, event, &touch.key);
             // Redis deletes the destination of these commands first.
-            let is_replaced = matches!(self.event, KeyEvent::Rename(..) | KeyEvent::Store("copy_to" | "restore"));
+            let is_replaced =
+                matches!(self.event, KeyEvent::Rename(..) | KeyEvent::Store("copy_to" | "restore"));
             if exists && (!existed || is_replaced) && self.event != KeyEvent::Set {
                 notify(EventClass::New, "new");
             }

@@ -36,4 +36,3 @@ impl Script {
         &self.args[self.names().len()..]
     }
 }
-

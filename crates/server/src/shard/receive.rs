@@ -135,7 +135,7 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::Announcement => review_masters(shard),
         ShardMessage::CutOff { is_new } => clients().on_cut_off(&mut driver(), is_new),
         ShardMessage::Stop => on_stop(shard),
-message => handle_for_clients(shard, message),
+        message => handle_for_clients(shard, message),
     }
     if changes_links {
         peer::follow(&shard.links);

@@ -73,8 +73,8 @@ pub(crate) fn render_replies(
         };
         driver.metrics.traffic.replied(&out[begin..]);
         if let Some(counters) = client.session.login.counters() {
-let took_us = |it: &Pending| cx.reading.mono_us.saturating_sub(it.started_us);
-counters.count_reply(&out[begin..], counted.map(|(it, _)| (it.metric, it.command, took_us(it))));
+            let took_us = |it: &Pending| cx.reading.mono_us.saturating_sub(it.started_us);
+            counters.count_reply(&out[begin..], counted.map(|(it, _)| (it.metric, it.command, took_us(it))));
         }
         if let Some((pending, verdict)) = counted {
             if begin == 0 {
@@ -82,7 +82,7 @@ counters.count_reply(&out[begin..], counted.map(|(it, _)| (it.metric, it.command
             }
             cx.count(pending.metric, verdict);
             ended.push((pending.metric, pending.started_us));
-note_if_slow(pending, client, &cx);
+            note_if_slow(pending, client, &cx);
         }
         // For a command over several keys, the size per key.
         let bytes = (client.output.buffer().len() - begin) / parts;
@@ -98,12 +98,12 @@ note_if_slow(pending, client, &cx);
 
 #[inline(always)]
 fn note_if_slow(pending: &Pending, client: &Connection, cx: &RenderContext<'_>) {
-            cx.shared.admin.slow_log.note(
-                pending.metric,
-                &pending.key,
-                cx.reading.mono_us.saturating_sub(pending.started_us),
-                || (client.session.database.namespace(), client.remote, &client.session.name),
-            );
+    cx.shared.admin.slow_log.note(
+        pending.metric,
+        &pending.key,
+        cx.reading.mono_us.saturating_sub(pending.started_us),
+        || (client.session.database.namespace(), client.remote, &client.session.name),
+    );
 }
 
 /// Prepares the output for a large reply. A rendered reply becomes the buffer of an empty output, which saves a copy.

@@ -199,12 +199,12 @@ impl Handler<'_> {
     /// The call to other servers comes last, because it has effects.
     #[inline(always)]
     fn must_wait(&mut self, call: &Call) -> bool {
-self.waits_in_pipeline(call)
+        self.waits_in_pipeline(call)
             || needs_map(&call.command) && self.waits_for_map()
             || self.is_paused(&call.command)
             || self.waits_for_login(&call.command)
             || matches!(call.command, Command::Server(_)) && all_servers::waits(self, &call.command)
-        }
+    }
 
     /// Replies with an error if some member lacks what a command needs. Returns whether the command was refused.
     fn refuses_during_upgrade(&mut self, call: &Call, args: &Args) -> bool {
