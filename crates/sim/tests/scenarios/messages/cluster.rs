@@ -4,7 +4,7 @@ use bytes::Bytes;
 use clockwise_commands::{Publication, Topic};
 use clockwise_core::{
     events::{EventFlags, INVALIDATIONS, Observers, invalidated_keys},
-    key::Namespace,
+    key::{self, Namespace},
     request::Level,
     slot::Slot,
 };
@@ -240,8 +240,7 @@ fn deliver(payload: &Bytes, notices: &mut Vec<Notice>) {
         match it.channel == INVALIDATIONS {
             true if it.message.is_empty() => notices.push(Notice::Stale),
             true => notices.extend(
-                invalidated_keys(&it.message)
-                    .map(|(_, key)| Notice::Invalidated(text(clockwise_core::key::name(&key)))),
+                invalidated_keys(&it.message).map(|(_, it)| Notice::Invalidated(text(key::name(&it)))),
             ),
             false => notices.push(Notice::Message(name(&it))),
         }

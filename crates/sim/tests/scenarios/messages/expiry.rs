@@ -141,8 +141,8 @@ fn an_owner_that_has_missed_tombstones_does_not_hold_gc_back() {
 /// No owner gets the attached batch with the tombstones, so its proposer overtakes it with a seal.
 #[test]
 fn a_seal_loses_no_event() {
-    for (bug, events) in [(Bug::None, 5), (Bug::SealExpiresSilently, 4)] {
-        let mut cluster = Cluster::without_events(plan(bug));
+    let events = |seed, bug| {
+        let mut cluster = Cluster::without_events(RunPlan { seed, ..plan(bug) });
         cluster.listen();
         cluster.wait(4 * SECOND_US);
         cluster.fill("e", 5, 100);
@@ -152,6 +152,9 @@ fn a_seal_loses_no_event() {
         cluster.wait(100_000);
         cluster.world.heal();
         cluster.wait(4 * SECOND_US);
-        assert_eq!(cluster.expired_events(), events, "{bug:?}");
-    }
+        cluster.expired_events()
+    };
+    // Whether it comes to a seal depends on when the links return.
+    let seed = (0..30).find(|seed| events(*seed, Bug::SealExpiresSilently) == 4).expect("a seed has a seal");
+    assert_eq!(events(seed, Bug::None), 5);
 }
