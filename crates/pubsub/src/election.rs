@@ -23,6 +23,7 @@ enum Role {
     Candidate {
         term: Term,
         grants: BTreeMap<MemberNumber, Vec<Term>>,
+        since_ms: u64,
     },
     /// With the members whose grants were missing, and which have not been told of a gap yet.
     Sequencer {
@@ -102,7 +103,7 @@ impl Election {
         self.clock += 1;
         let term = Term { number: self.clock, member: peers.me, process: peers.process };
         peers.broadcast(&Item::Request(term));
-        self.role = Role::Candidate { term, grants: BTreeMap::new() };
+        self.role = Role::Candidate { term, grants: BTreeMap::new(), since_ms: peers.now_ms };
         true
     }
 
@@ -141,7 +142,9 @@ impl Election {
         self.clock = self.clock.max(grant.begun.number);
         self.begun = self.begun.max(grant.begun);
         match &mut self.role {
-            Role::Candidate { term, grants } if *term == grant.term => _ = grants.insert(from, grant.open),
+            Role::Candidate { term, grants, .. } if *term == grant.term => {
+                _ = grants.insert(from, grant.open)
+            }
             // An absent member is back. The next term includes it.
             Role::Sequencer { term, .. } if *term == grant.term => self.resign(),
             _ => {}
@@ -150,7 +153,7 @@ impl Election {
 
     /// Begins the term of a candidate that has waited enough. Returns it, and whether this server's subscribers have a gap.
     pub(crate) fn conclude(&mut self, view: &View, peers: &mut Peers) -> Option<(Term, bool)> {
-        let Role::Candidate { term, ref grants } = self.role else { return None };
+        let Role::Candidate { term, ref grants, since_ms } = self.role else { return None };
         if term < self.begun {
             // A new process has no clock yet.
             self.resign();
@@ -166,7 +169,15 @@ impl Election {
         let lost = Vec::from_iter(
             reported.chain(self.open.iter().map(|it| (peers.me, *it))).filter(|(_, it)| !has_granted(it)),
         );
+        // A restarted server may have reached others first. How long its previous process has been away says nothing about it.
+        let is_restarted = |it: &Term| {
+            peers
+                .all
+                .get(&it.member)
+                .is_some_and(|peer| !peer.is_reachable() && peer.session.id.peer != it.process)
+        };
         if absent.iter().any(|it| peers.all[it].is_reachable())
+            || peers.now_ms < since_ms + TAKEOVER_MS && lost.iter().any(|(_, it)| is_restarted(it))
             || lost.iter().filter_map(|(_, it)| peers.unreached_ms(it)).any(|ms| ms < TAKEOVER_MS)
         {
             return None;

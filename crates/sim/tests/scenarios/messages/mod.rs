@@ -266,6 +266,11 @@ fn messages_and_caches_survive_faults() {
     pass(0..9);
 }
 
+#[test]
+fn a_restarted_candidate_with_a_late_link_is_no_gap() {
+    run(1_297, Bug::None).unwrap();
+}
+
 /// `CLOCKWISE_FIRST_SEED` and `CLOCKWISE_FRESH_SEEDS` choose other seeds.
 #[test]
 #[ignore = "long: many seeds"]
