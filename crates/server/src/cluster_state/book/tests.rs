@@ -16,7 +16,7 @@ fn at(peer: &str) -> Addresses {
 }
 
 /// A, B and C are listed at a, b and c.
-pub(in crate::cluster_state) fn layout() -> LayoutRecord {
+pub(crate) fn layout() -> LayoutRecord {
     let members = [(A, "a"), (B, "b"), (C, "c")].map(|(number, listed)| Member {
         number,
         node: NodeId([number.0 as u8; 20]),
