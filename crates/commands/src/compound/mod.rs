@@ -283,26 +283,31 @@ impl BitOperation {
 pub struct SetNew {
     /// In the order of their distinct keys.
     pub(crate) pairs: Vec<(Bytes, Bytes)>,
-    checked: usize,
+    /// The pairs in the order of the arguments, which is that of their notifications.
+    order: Box<[usize]>,
+    /// Each pair is read, and then each of `order` is written.
+    step: usize,
 }
 
 impl SetNew {
     pub(crate) fn new(pairs: Vec<(Bytes, Bytes)>) -> SetNew {
         // For a repeated key, the last value wins.
-        let pairs: BTreeMap<_, _> = pairs.into_iter().collect();
-        SetNew { pairs: pairs.into_iter().collect(), checked: 0 }
+        let distinct = Vec::from_iter(BTreeMap::from_iter(pairs.iter().cloned()));
+        let order = pairs.iter().map(|(key, _)| distinct.partition_point(|(it, _)| it < key)).collect();
+        SetNew { pairs: distinct, order, step: 0 }
     }
 
     fn next(&mut self, answer: StepOutcome) -> Step {
         match answer {
-            StepOutcome::Value(None) => self.checked += 1,
+            StepOutcome::Value(None) | StepOutcome::Changed(_) => self.step += 1,
             StepOutcome::Value(Some(_)) => return Step::Reply(Reply::Integer(0)),
-            StepOutcome::Begun | StepOutcome::Changed(_) => {}
+            StepOutcome::Begun => {}
         }
-        if let Some((key, _)) = self.pairs.get(self.checked) {
+        if let Some((key, _)) = self.pairs.get(self.step) {
             return Step::Read(key.clone());
         }
-        self.pairs.pop().map_or(Step::Reply(Reply::Integer(1)), |(key, value)| {
+        let next = self.order.get(self.step - self.pairs.len()).map(|at| self.pairs[*at].clone());
+        next.map_or(Step::Reply(Reply::Integer(1)), |(key, value)| {
             Step::Change(key, Change::set(value, None))
         })
     }

@@ -109,7 +109,7 @@ fn tracking_covers_own_writes_expiries_blocking_reads_rights_and_redirection() {
     caching.client.send(&["XREAD BLOCK 0 STREAMS s 0".into()]);
     wait_until("the read blocks", || writer.text("INFO clients").contains("blocked_clients:1"));
     writer.say("SET b 1");
-    assert_eq!(text(&caching.client.reply()), "invalidate b");
+    assert!(matches!(caching.client.reply(), Reply::Push(parts) if text(&parts[1]) == "b"));
     writer.say("XADD s * f 1");
     caching.client.reply();
     writer.say("XADD s * f 2");
