@@ -31,6 +31,8 @@ const SCAN_PAUSE_MS: u64 = 500;
 const SCAN_DOUBLINGS: u8 = 7;
 /// GC waits at most this long for the decision of an expiry, in milliseconds. Then the disk matters more than the event.
 const GC_HOLD_MS: u64 = 600_000;
+/// After an outage or a pause, the owners get this long to catch up, in milliseconds.
+const CATCH_UP_MS: u64 = 60_000;
 
 /// In place of a writer: the write changes nothing for clients.
 pub(crate) const UNCHANGED: u64 = u64::MAX;
@@ -48,6 +50,8 @@ struct ObservedSlot {
     failed_scans: u8,
     /// GC does not wait for the keys that have expired before this wall-clock time. Set by the first tick.
     since_ms: Option<u64>,
+    /// The first and the last tick of the time in which all owners have worked, in monotonic milliseconds.
+    working_ms: (u64, u64),
 }
 
 impl ObservedSlot {
@@ -60,6 +64,7 @@ impl ObservedSlot {
             is_scan_incomplete: false,
             failed_scans: 0,
             since_ms: None,
+            working_ms: (0, 0),
         }
     }
 
@@ -83,8 +88,9 @@ fn needs_expiries(observers: Observers) -> bool {
     observers.tracks || observers.events.has(EventClass::Expired)
 }
 
+/// With the number of expiry indexes at the last tick.
 #[derive(Debug, Default)]
-pub(crate) struct ObservedSlots(BTreeMap<Slot, ObservedSlot>);
+pub(crate) struct ObservedSlots(BTreeMap<Slot, ObservedSlot>, usize);
 
 impl ObservedSlots {
     pub(crate) fn set(observers: Observers, cx: &mut Context<'_>) {
@@ -129,7 +135,7 @@ impl ObservedSlots {
     }
 
     fn share_bytes(&self) -> usize {
-        SHARD_BYTES / self.0.len().max(1)
+        SHARD_BYTES / self.1.max(1)
     }
 
     #[inline(never)]
@@ -151,7 +157,15 @@ impl ObservedSlots {
                 continue;
             }
             it.since_ms.get_or_insert(cx.now.wall_ms);
-            if it.owed_from_ms().is_some_and(|from_ms| cx.now.wall_ms.saturating_sub(from_ms) >= GC_HOLD_MS) {
+            let all_work = cx.now.mono_ms < it.working_ms.1 + CATCH_UP_MS
+                && cx.clocks.may_collect()
+                && cx.other_owners(slot).iter().all(|owner| cx.is_live(*owner));
+            it.working_ms = (if all_work { it.working_ms.0 } else { cx.now.mono_ms }, cx.now.mono_ms);
+            if it.working_ms.0 + CATCH_UP_MS <= cx.now.mono_ms
+                && it
+                    .owed_from_ms()
+                    .is_some_and(|from_ms| cx.now.wall_ms.saturating_sub(from_ms) >= GC_HOLD_MS)
+            {
                 it.since_ms = Some(cx.now.wall_ms);
                 cx.out.actions.push(Action::Publish(it.observers.namespace, Bytes::new()));
             }
@@ -165,7 +179,7 @@ impl ObservedSlots {
             }
             indexed.push(slot);
         }
-        cx.replica.observed_slots = all;
+        cx.replica.observed_slots = ObservedSlots(all.0, indexed.len());
         indexed
     }
 

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     bug::Bug,
-    coordinator::{ActiveExpiry, Again, Origin, OwnerAnswer, ShortAnswer, count_live},
+    coordinator::{Again, Origin, OwnerAnswer, ShortAnswer, count_live},
     counts::DatabaseCounts,
     hlc::{Hlc, Now},
     ids::{Actor, Dot, MemberNumber},
@@ -245,7 +245,7 @@ impl Machines {
                 self.task(slot, key, Task::AnswerRead(Requester { from, op, until_ms }, digest, durable), cx);
             }
             Body::Repair { op, key, records } => {
-                ActiveExpiry::answer_report(from, (slot, &key), &records, cx);
+                self.active_expiry.answer_report(from, (slot, &key), &records, cx);
                 self.task(slot, key, Task::TakeRepair(from, op, records), cx);
             }
             Body::Prepare { op, number, watermarks, key } if Slot::of(&key) == slot => {

@@ -61,7 +61,7 @@ impl Broadcast {
         let accepts = shared.pubsub.takes_foreign()
             && batch_number(batch).is_some_and(|it| {
                 window.accept(it, may_skip, now_ms)
-                    || window.gives_up(it, batch.len(), RETRANSMIT_BYTES / usize::from(shared.shards), now_ms)
+                    || window.gives_up(it, batch.len(), RETRANSMIT_BYTES, now_ms)
             });
         report_gap(window, shared, now_ms);
         accepts

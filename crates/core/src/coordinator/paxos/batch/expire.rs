@@ -21,40 +21,48 @@ const REPORT_AFTER_MS: u64 = 500;
 /// ... and so many keys in a tick. The proposer may merely have a backlog.
 const REPORTED_KEYS: usize = 8;
 
-/// The request of each slot that has one.
 #[derive(Debug, Default)]
-pub(crate) struct ActiveExpiry(BTreeMap<Slot, OpId>);
+pub(crate) struct ActiveExpiry {
+    /// The request of each slot that has one.
+    requests: BTreeMap<Slot, OpId>,
+    /// The reports answered since the last tick. Two owners that both propose would answer each other without a pause.
+    answers: usize,
+}
 
 impl ActiveExpiry {
     /// Whether ticks should not be rare.
     pub(crate) fn has_work(&self) -> bool {
-        !self.0.is_empty()
+        !self.requests.is_empty()
     }
 
     /// An owner has sent its record of a key. If that is a report, the owner may have missed the tombstone, and holds GC back.
     pub(crate) fn answer_report(
+        &mut self,
         from: MemberNumber,
         (slot, key): (Slot, &Bytes),
         records: &[StampedRecord],
         cx: &mut Context<'_>,
     ) {
         if ObservedSlots::include(key, cx)
+            && self.answers < KEYS
             && is_proposer(slot, cx)
             && let [StampedRecord { record, .. }] = records
             && Record::decode(record.clone()).is_ok_and(|it| cx.is_overdue(slot, key, &it))
         {
+            self.answers += 1;
             cx.look_up(slot, key.clone(), Task::GiveRecord(from, Box::new(record.clone())));
         }
     }
 
     /// Time passed.
     pub(crate) fn tick(&mut self, mut proposer: BatchProposer<'_>, cx: &mut Context<'_>) {
-        self.0.retain(|_, op| proposer.operations.get(*op).is_some());
+        self.requests.retain(|_, op| proposer.operations.get(*op).is_some());
+        self.answers = 0;
         for slot in ObservedSlots::tick(cx) {
             if !is_proposer(slot, cx) {
                 report_overdue(slot, cx);
             } else if cx.clocks.may_collect()
-                && !self.0.contains_key(&slot)
+                && !self.requests.contains_key(&slot)
                 && proposer.operations.has_capacity()
             {
                 let keys = ObservedSlots::take_expired(
@@ -65,7 +73,7 @@ impl ActiveExpiry {
                 );
                 if !keys.is_empty() {
                     // Any run writes the tombstones of the expired keys that it meets.
-                    self.0.insert(
+                    self.requests.insert(
                         slot,
                         proposer.queue_own(
                             slot,
