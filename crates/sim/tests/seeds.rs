@@ -418,3 +418,8 @@ fn a_repeat_leaves_a_proposer_that_was_silent_already() {
 fn a_read_that_began_before_a_rename_waits_for_it() {
     run_seeds(Profile::CommandsFive, 1_799_200_001_359..=1_799_200_001_359);
 }
+
+#[test]
+fn a_read_repair_that_finds_its_link_full_is_sent_again() {
+    run_seeds(Profile::AppsRestarts, 1_800_300_000_527..=1_800_300_000_527);
+}

@@ -151,7 +151,7 @@ fn is_in_join(read: &ReadOp, answer: &ReplicaRead) -> bool {
 }
 
 /// The records of all owners except `member`. Leaves out owners without a record, and owners that answered "same digest".
-fn answers_of_others(read: &ReadOp, member: MemberNumber) -> Vec<StampedRecord> {
+pub(super) fn answers_of_others(read: &ReadOp, member: MemberNumber) -> Vec<StampedRecord> {
     let others = owners(read).filter(|answer| answer.member != member && !answer.encoded.is_empty());
     others.filter_map(stamped).collect()
 }

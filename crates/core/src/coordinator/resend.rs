@@ -19,6 +19,7 @@
 use super::{
     Again, Coordinator, Fallback, OwnerAnswer,
     operation::{IN_FLIGHT, OperationKind},
+    read_repair::answers_of_others,
 };
 use crate::{
     bug::Bug,
@@ -84,6 +85,9 @@ impl Coordinator {
             },
             OperationKind::Read(read) if read.outstanding.contains(&to) => {
                 Body::Read { op, key, digest: None, durable }
+            }
+            OperationKind::Read(read) if read.repairing.contains(&to) => {
+                Body::Repair { op: Some(op), key, records: answers_of_others(read, to) }
             }
             OperationKind::Forward(forward) if forward.to.is_empty() => return self.forward_next(op, cx),
             OperationKind::Direct(_) => return self.fall_back(op, Fallback::SlowPath, cx),

@@ -278,6 +278,7 @@ impl Shard {
             | Body::SharedWrite { op, .. }
             | Body::Read { op, .. }
             | Body::Probe { op, .. }
+            | Body::Repair { op: Some(op), .. }
             | Body::Forward { op, .. }
                 if self.is_live(peer) =>
             {
