@@ -10,7 +10,11 @@ const { Queue, Worker } = require("bullmq");
  */
 async function expectListed(queue, workers) {
   const expected = workers.map((worker) => worker.opts.name).join();
-  const listed = async () => (await queue.getWorkers()).map((client) => client.rawname?.split(":w:")[1]).sort().join();
+  const listed = async () =>
+    (await queue.getWorkers())
+      .map((client) => client.rawname?.split(":w:")[1])
+      .sort()
+      .join();
   // A worker names and closes its connection in the background.
   for (let attempt = 0; attempt < 300 && (await listed()) !== expected; attempt++) await pause(100);
   assert.equal(await listed(), expected);
