@@ -45,6 +45,7 @@ mod expected;
 mod filter_budget;
 pub mod job;
 mod large;
+mod log_growth;
 mod lookup;
 mod memory;
 pub(crate) mod memtable;
@@ -128,6 +129,7 @@ pub struct Engine {
     space: SpaceWatch,
     failed: bool,
     damages: damage::Damages,
+    log_growth: log_growth::LogGrowth,
     /// Refusals since the last tick. A `std::cell::Cell`, because [`Storage::admits`] has only a shared reference.
     refusals: std::cell::Cell<u64>,
     /// All refusals because of a backlog.
@@ -147,6 +149,7 @@ impl Engine {
         options: &Options,
         space: Space,
         gate: Arc<MergeGate>,
+        logged_bytes: Arc<std::sync::atomic::AtomicU64>,
     ) -> Engine {
         let shards = options.shards;
         let settings = Settings::new(options, cells.len());
@@ -177,6 +180,7 @@ impl Engine {
             slices: Vec::new(),
             savings: erase::Savings::new(),
             full_merges: shrink::FullMerges::new(gate, options.serial_full_merges),
+            log_growth: log_growth::LogGrowth::new(logged_bytes),
             work_due: true,
             flushing: false,
             installing: false,
@@ -308,6 +312,8 @@ impl Engine {
         self.copies.release();
         self.searches.release();
         self.savings.earn();
+        self.log_growth.exchange(self.stats.logged_bytes);
+        self.freeze_oldest_of_long_log();
         self.space.due = true;
         self.work_due = true;
         self.refusals.set(0);
@@ -386,7 +392,7 @@ impl Engine {
         let cell = &mut self.cells[place];
         let before = cell.active.bytes();
         if cell.active.is_untouched() {
-            cell.oldest_mark = cost;
+            (cell.oldest_mark, cell.others_mark) = (cost, self.log_growth.others());
         }
         let taken = cell.replay(self.settings.hash_seed, applied, follows_gap);
         self.active_bytes = self.active_bytes + cell.active.bytes() - before;
@@ -473,6 +479,7 @@ impl Storage for Engine {
         self.stats.applies += 1;
         if self.cells[place].active.is_untouched() {
             self.cells[place].oldest_mark = self.replay_cost();
+            self.cells[place].others_mark = self.log_growth.others();
         }
         let (cell, seed) = (&mut self.cells[place], self.settings.hash_seed);
         if self.deltas.is_idle() {

@@ -182,8 +182,9 @@ fn create_engines(cells: Vec<Cell>, options: &Options, space: Space) -> Vec<Engi
     for cell in cells {
         hands[usize::from(cell.number) % options.shards].push(cell);
     }
-    let gate = Arc::new(crate::engine::MergeGate::default());
-    let engine = |(shard, cells)| Engine::new(shard, cells, options, space, Arc::clone(&gate));
+    let (gate, logged) = (Arc::new(crate::engine::MergeGate::default()), Arc::default());
+    let engine =
+        |(shard, cells)| Engine::new(shard, cells, options, space, Arc::clone(&gate), Arc::clone(&logged));
     hands.into_iter().enumerate().map(engine).collect()
 }
 

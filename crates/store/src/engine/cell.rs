@@ -79,6 +79,8 @@ pub(crate) struct Cell {
     pub(crate) next_number: u64,
     /// The engine's [replay cost](super::Engine::replay_cost) when the active memtable got its first change.
     pub(crate) oldest_mark: u64,
+    /// The bytes that the other shards had logged then.
+    pub(crate) others_mark: u64,
     pub(crate) work: CellWork,
 }
 
@@ -176,6 +178,7 @@ impl Cell {
             merged: Lsn(0),
             next_number: manifest.next_number,
             oldest_mark: 0,
+            others_mark: 0,
             work: CellWork { reclaim_due: true, ..CellWork::default() },
         }
     }

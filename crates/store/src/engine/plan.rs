@@ -69,9 +69,12 @@ impl Engine {
         if self.space.nearly_full {
             bound = bound.min(self.space.reserve_bytes / LOG_PART_WHEN_FULL / self.settings.shards as u64);
         }
+        let (others, whole) = (self.log_growth.others(), bound.saturating_mul(self.settings.shards as u64));
         for at in 0..self.cells.len() {
             let cell = &mut self.cells[at];
-            if !cell.active.is_untouched() && logged.saturating_sub(cell.oldest_mark) > bound {
+            if !cell.active.is_untouched()
+                && (logged.saturating_sub(cell.oldest_mark) > bound || others - cell.others_mark > whole)
+            {
                 cell.to_retain = Some(cell.active.last());
                 self.freeze(at);
             }

@@ -45,3 +45,16 @@ fn a_start_merges_if_its_flushes_would_wait_forever() {
     let stats = server.engines[0].stats();
     assert!(stats.compactions > 0 && stats.backlog == 0, "{stats:?}");
 }
+
+#[test]
+fn an_idle_shard_does_not_keep_the_log_of_a_busy_one() {
+    let options = small(2);
+    let mut server = Server::open(Arc::new(SimDisk::new(1)), &options).expect("an empty disk opens");
+    server.apply(&Op { slot: Slot::LAST, changes: vec![Change::Put(vec![1], vec![7], 1)] });
+    for round in 0..40 {
+        put(&mut server, round * 200..(round + 1) * 200);
+        server.engines.iter_mut().for_each(|engine| engine.tick());
+        server.settle();
+        assert!(server.log.stats().kept_bytes < 3 * options.log_bytes, "round {round}");
+    }
+}
