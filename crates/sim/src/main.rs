@@ -24,7 +24,8 @@ usage: cargo run --release -p clockwise-sim --example sim --
                  batches-healthy, batches-three, batches-five, batches-layout, batches-deletes, batches-storm,
                  batches-members or batches-upgrade;
                  commands-healthy, commands-three, commands-five, commands-slow or commands-members;
-                 namespaces-healthy, namespaces-three, namespaces-five, namespaces-members or namespaces-upgrade;
+                 namespaces-healthy, namespaces-three, namespaces-five, namespaces-members,
+                 namespaces-moves, namespaces-calm-moves or namespaces-upgrade;
                  `apps`, `batches`, `commands` and `namespaces` run the profiles that begin so in turn (default: each in turn)
   --bug NAME     switch on a known bug; `all` runs the same seeds with each of them
   --operations N more client operations in each seed than the thousand that it has by itself

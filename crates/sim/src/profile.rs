@@ -108,11 +108,15 @@ pub enum Profile {
     NamespacesMembers,
     /// Namespaces during a rolling upgrade from release 0.4, under faults of servers and links.
     NamespacesUpgrade,
+    /// Namespaces move among seven servers, also to all new owners, under faults.
+    NamespacesMoves,
+    /// The same moves, and no fault: no outcome may be unknown.
+    NamespacesCalmMoves,
 }
 
 /// How many seeds of each profile the tests run, from 1 on. `clock` has many because few of its seeds need
 /// the second round of a plain write.
-pub const TESTED: [(Profile, u64); 40] = [
+pub const TESTED: [(Profile, u64); 42] = [
     (Profile::Calm, 30),
     (Profile::Network, 100),
     (Profile::Crash, 100),
@@ -153,6 +157,8 @@ pub const TESTED: [(Profile, u64); 40] = [
     (Profile::NamespacesFive, 24),
     (Profile::NamespacesMembers, 8),
     (Profile::NamespacesUpgrade, 12),
+    (Profile::NamespacesMoves, 12),
+    (Profile::NamespacesCalmMoves, 8),
 ];
 
 impl Profile {
@@ -189,6 +195,11 @@ impl Profile {
     /// Whether its clients send their commands to namespaces.
     pub fn has_namespaces(self) -> bool {
         self.name().starts_with("namespaces-")
+    }
+
+    /// Whether its layout changes move namespaces, and nothing else.
+    pub fn moves_namespaces(self) -> bool {
+        matches!(self, Profile::NamespacesMoves | Profile::NamespacesCalmMoves)
     }
 
     /// Its name on the command line.
@@ -234,6 +245,8 @@ impl Profile {
             Profile::NamespacesFive => "namespaces-five",
             Profile::NamespacesMembers => "namespaces-members",
             Profile::NamespacesUpgrade => "namespaces-upgrade",
+            Profile::NamespacesMoves => "namespaces-moves",
+            Profile::NamespacesCalmMoves => "namespaces-calm-moves",
         }
     }
 

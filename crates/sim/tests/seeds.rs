@@ -92,7 +92,10 @@ fn pass_some(profile: Profile, seeds: RangeInclusive<u64>) {
         assert!(3 * sum(|it| it.outcomes[0]) > operations, "many operations are done");
         assert!(sum(|it| it.probes.snapshots) > 2 * reports.len() as u64, "snapshots are read during faults");
         assert!(sum(|it| it.probes.at_limit) > 0, "size limits are reached");
-        assert!(epochs > 0 || profile != Profile::NamespacesMembers, "the layout changes");
+        assert!(
+            epochs > 0 || profile != Profile::NamespacesMembers && !profile.moves_namespaces(),
+            "the layout changes"
+        );
     }
     if profile.has_batches() {
         assert!(2 * sum(|it| it.outcomes[0]) > operations, "most operations are done");

@@ -12,6 +12,7 @@ mod holders;
 mod lanes;
 mod map;
 mod member;
+mod pins;
 mod positions;
 mod ring;
 mod spread;
@@ -22,6 +23,7 @@ mod tests;
 pub use holders::Holders;
 pub use map::{MapRow, RoutingMap};
 pub use member::{Addresses, Member};
+pub use pins::{OwnerRule, SlotPin};
 pub use positions::{Placement, Position, PositionError};
 
 use crate::{
@@ -51,6 +53,8 @@ struct Tables {
     dcs: Vec<u16>,
     /// All members are in one data centre.
     one_dc: bool,
+    /// The slots that have a [`SlotPin`], in rising order.
+    pinned: Vec<Slot>,
     /// Checksum of the table of owners, for the stored form.
     checksum: u64,
 }
@@ -62,7 +66,7 @@ impl Tables {
         let dcs = member::dcs(&spec.members);
         let one_dc = dcs.iter().all(|dc| *dc == 0);
         let lanes = one_dc.then(|| lanes::Lanes::new(spec, &owners)).flatten();
-        Tables { owners, stand_ins, lanes, dcs, one_dc, checksum }
+        Tables { owners, stand_ins, lanes, dcs, one_dc, pinned: spec.pins().into_keys().collect(), checksum }
     }
 }
 
@@ -152,10 +156,12 @@ impl LayoutSpec {
 
     /// Places the virtual nodes like those of `present`, so that little data moves. A member continues the member of `present` with
     /// the same token seed. With allocated positions, members that are `down` gain slots only if the load would be uneven otherwise.
+    /// The result has no pins.
     pub fn placed_after(self, present: &Layout, down: &[MemberNumber]) -> Result<LayoutSpec, LayoutError> {
         let spec = self.placed(Placement::Hashed)?;
         Ok(if present.spec.placement() == Placement::Allocated {
-            allocate::after(spec, present, down)
+            let unpinned = present.spec.clone().with_pins(&BTreeMap::new())?;
+            allocate::after(spec, &Layout::like(unpinned, &[present])?, down)
         } else {
             spec
         })

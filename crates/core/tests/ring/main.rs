@@ -7,3 +7,4 @@ mod cluster;
 mod layout;
 mod map;
 mod measure;
+mod pins;

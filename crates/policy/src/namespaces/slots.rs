@@ -33,6 +33,8 @@ impl SlotChooser {
             self.layout.owners(slot).iter().for_each(|owner| *owned.entry(*owner).or_default() += 1);
         }
         taken.extend(namespaces.removed().iter().map(|it| Slot::of_namespace(it.namespace)));
+        // The pin of a removed namespace stays until the next layout change.
+        taken.extend(self.layout.spec().pins().into_keys());
         // A busy namespace must not delay the edit that limits it.
         taken.insert(Slot::of(key::POLICY));
         let load = |counts: &BTreeMap<MemberNumber, u64>, member| {

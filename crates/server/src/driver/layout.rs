@@ -97,7 +97,7 @@ impl Driver {
     }
 
     /// Passes a new routing map to `core`. The map's masters are the Paxos proposers of their slots, except where the
-    /// Sentinels have led the clients of a namespace to another owner.
+    /// layout pins a slot, or the Sentinels have led the clients of a namespace to another owner.
     pub(super) fn choose_proposers(&mut self) {
         let number = self.shared.map_number() + self.shared.sentinel.proposer_changes();
         if let Some(core) = self.core.as_mut().filter(|_| self.proposers_map != Some(number)) {
@@ -106,7 +106,9 @@ impl Driver {
                 .topology()
                 .filter(|_| self.shared.membership().protocol().at_most >= ProtocolLevel::V5);
             let masters = self.shared.sentinel.proposers();
-            core.set_routing_map(topology.map(|topology| Arc::new(topology.map.with_masters(&masters))));
+            core.set_routing_map(
+                topology.map(|it| Arc::new(it.layout.proposers(&it.map).with_masters(&masters))),
+            );
             self.proposers_map = Some(number);
         }
     }

@@ -4,7 +4,7 @@ use super::{
     announcement::{Announcement, ITEMS, Nomination, Nominations},
     reach::Majority,
 };
-use clockwise_core::ids::MemberNumber;
+use clockwise_core::ids::{Epoch, MemberNumber};
 use std::collections::BTreeMap;
 
 /// How long a master that still answers may seem unfit, in milliseconds. Its next announcement may be on the way. Also the least
@@ -28,6 +28,9 @@ pub(super) struct Nominees<'a> {
     pub(super) majority: &'a Majority<'a>,
     /// The master of the slot in the routing map.
     pub(super) usual: Option<MemberNumber>,
+    /// The proposer that the layout pins, while no layout change is under way.
+    pub(super) pinned: Option<MemberNumber>,
+    pub(super) epoch: Epoch,
     /// Only a server with a port for this namespace will do.
     pub(super) needed_port: Option<&'a str>,
 }
@@ -70,6 +73,25 @@ struct Tenure {
     nomination: Nomination,
     doubted_ms: Option<u64>,
     next_switch_ms: u64,
+    /// The last layout whose pinned proposer has had its turn.
+    epoch: Option<Epoch>,
+}
+
+impl Tenure {
+    /// Hands over to the pinned proposer, once for each layout change.
+    fn follow_layout(&mut self, nominees: &Nominees<'_>) {
+        if *self.epoch.get_or_insert(nominees.epoch) == nominees.epoch {
+            return;
+        }
+        if let Some(member) = nominees.pinned.filter(|it| *it != self.nomination.member) {
+            // A server that has just joined may not have announced itself yet.
+            if nominees.fitness(member) != Fitness::Works {
+                return;
+            }
+            self.nomination = Nomination { term: self.nomination.term.saturating_add(1), member };
+        }
+        self.epoch = Some(nominees.epoch);
+    }
 }
 
 /// The masters that this server knows, by the ids of [`Nominations`].
@@ -85,7 +107,7 @@ impl MasterChoices {
                 (known.nomination, known.doubted_ms) = (nomination, None)
             }
             None if has_room => {
-                _ = self.0.insert(id, Tenure { nomination, doubted_ms: None, next_switch_ms: 0 })
+                _ = self.0.insert(id, Tenure { nomination, doubted_ms: None, next_switch_ms: 0, epoch: None })
             }
             _ => {}
         }
@@ -100,12 +122,16 @@ impl MasterChoices {
         now_ms: u64,
     ) -> Option<Nomination> {
         let Some(tenure) = self.0.get_mut(&id) else {
-            let first = Nomination { term: is_used.into(), member: nominees.best(nominees.usual)? };
+            let first = Nomination {
+                term: is_used.into(),
+                member: nominees.best(nominees.pinned.or(nominees.usual))?,
+            };
             if is_used {
                 self.adopt(id, first);
             }
             return Some(first);
         };
+        tenure.follow_layout(nominees);
         let Nomination { term, member } = tenure.nomination;
         // Not the usual one: routing maps differ just after a failure, and all servers should pick the same successor.
         let successor = || nominees.best(None);
@@ -124,7 +150,7 @@ impl MasterChoices {
             let member = successor()
                 .filter(|next| now_ms >= tenure.next_switch_ms && (owns(*next) || !needs_owner))?;
             let nomination = Nomination { term: term.saturating_add(1), member };
-            *tenure = Tenure { nomination, doubted_ms: None, next_switch_ms: now_ms + DOUBT_MS };
+            *tenure = Tenure { nomination, doubted_ms: None, next_switch_ms: now_ms + DOUBT_MS, ..*tenure };
         }
         Some(tenure.nomination)
     }
@@ -146,12 +172,16 @@ mod tests {
     struct Sentinels {
         choices: Vec<MasterChoices>,
         now_ms: u64,
+        pinned: Option<MemberNumber>,
     }
 
     impl Sentinels {
         fn new(count: usize) -> Sentinels {
-            let mut new =
-                Sentinels { choices: (0..count).map(|_| MasterChoices::default()).collect(), now_ms: 0 };
+            let mut new = Sentinels {
+                choices: (0..count).map(|_| MasterChoices::default()).collect(),
+                now_ms: 0,
+                pinned: None,
+            };
             assert_eq!(new.run(1, |_, _| false), vec![Some((1, 1)); count]);
             new
         }
@@ -182,6 +212,8 @@ mod tests {
                         announcements,
                         majority,
                         usual: Some(MemberNumber(1)),
+                        pinned: self.pinned,
+                        epoch: Epoch(self.pinned.is_some().into()),
                         needed_port: None,
                     };
                     let chosen =
@@ -198,6 +230,16 @@ mod tests {
         let mut sentinels = Sentinels::new(3);
         assert_eq!(sentinels.run(1, |a, b| a == 1 || b == 1), [Some((0, 2)), None, Some((0, 2))]);
         assert_eq!(sentinels.run(20, |_, _| false), [Some((0, 2)); 3]);
+    }
+
+    #[test]
+    fn a_layout_change_hands_over_to_the_pinned_proposer_once() {
+        let mut sentinels = Sentinels::new(3);
+        sentinels.run(1, |_, _| false);
+        sentinels.pinned = Some(MemberNumber(2));
+        assert_eq!(sentinels.run(9, |_, _| false), [Some((2, 2)); 3]);
+        sentinels.run(1, |_, b| b == 2);
+        assert_eq!(sentinels.run(20, |_, _| false), [Some((0, 3)); 3]);
     }
 
     #[test]

@@ -194,8 +194,18 @@ impl Sentinel {
             // At a plain port without a password, a client that does not log in would silently get the sharded keyspace.
             let needs_port = shared.settings.password.is_none()
                 && announcements.values().any(|it| it.namespace_ports.contains_key(name));
-            let nominees =
-                Nominees { own, announcements, majority, usual, needed_port: needs_port.then_some(name) };
+            let pinned = namespace
+                .filter(|_| record.next().is_none())
+                .and_then(|it| record.layout().pinned_proposer(slot_of(it)));
+            let nominees = Nominees {
+                own,
+                announcements,
+                majority,
+                usual,
+                pinned,
+                epoch: record.epoch(),
+                needed_port: needs_port.then_some(name),
+            };
             let chosen = self.choices.choose(
                 namespace.map_or(0, Namespace::id),
                 &nominees,

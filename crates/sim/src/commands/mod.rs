@@ -100,7 +100,7 @@ impl CommandClients {
             plan: plan.clone(),
             health: match plan.profile {
                 Profile::CommandsHealthy | Profile::NamespacesHealthy => Health::Healthy,
-                Profile::CommandsMembers => Health::Restarts,
+                Profile::CommandsMembers | Profile::NamespacesCalmMoves => Health::Restarts,
                 _ => Health::Faults,
             },
             composer: Composer::new(rng.fork()),

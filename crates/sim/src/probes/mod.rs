@@ -82,6 +82,7 @@ impl Probes {
             plan.rmw == Rmw::Linearizable && plan.capacity.promises == Capacity::default().promises;
         // An owner that has lost data or is being replaced would be a second fault.
         let has_all_owners = plan.spares == 0
+            && !plan.profile.moves_namespaces()
             && [FaultKind::Lost, FaultKind::Rot].iter().all(|kind| plan.weights[*kind as usize] == 0);
         let onset = if has_batches && plan.faults > 0 && has_all_owners && rng.bool() {
             Some(Onset::AfterFaults)

@@ -25,7 +25,8 @@ pub fn plan(base: RunPlan) -> RunPlan {
         | Profile::BatchesHealthy
         | Profile::CommandsHealthy
         | Profile::NamespacesHealthy
-        | Profile::CommandsMembers => Health::Healthy,
+        | Profile::CommandsMembers
+        | Profile::NamespacesCalmMoves => Health::Healthy,
         Profile::AppsRestarts => Health::Restarts,
         _ => Health::Faults,
     };

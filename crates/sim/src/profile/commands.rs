@@ -10,6 +10,7 @@ use clockwise_core::{
     eviction::{Eviction, Quota, UseOrder},
     hints::HintBudget,
     key::Namespace,
+    layout::Placement,
     limits::{OPERATIONS, SLOTS},
     shard::Capacity,
 };
@@ -22,6 +23,7 @@ pub fn plan(base: RunPlan) -> RunPlan {
         Profile::CommandsThree | Profile::NamespacesThree => (3, 0),
         Profile::CommandsFive | Profile::NamespacesFive => (5, 0),
         Profile::CommandsMembers | Profile::NamespacesMembers => (5, 2),
+        Profile::NamespacesMoves | Profile::NamespacesCalmMoves => (7, 0),
         _ => (base.shards.len(), 0),
     };
     let has_failures = matches!(
@@ -34,7 +36,8 @@ pub fn plan(base: RunPlan) -> RunPlan {
         apps: None,
         shards: (0..servers).map(|_| rng.u16(1..=2)).collect(),
         spares,
-        faults: if spares > 0 { FAULTS } else { base.faults },
+        placement: if base.profile.moves_namespaces() { Placement::Allocated } else { base.placement },
+        faults: if spares > 0 || base.profile.moves_namespaces() { FAULTS } else { base.faults },
         style: match has_failures {
             true => base.style,
             false => Style { straggle_per_mille: 0, budget: 512, answer_budget: OPERATIONS, ..base.style },

@@ -125,9 +125,11 @@ impl Profile {
                 (FaultKind::Restart, 1),
             ],
             Profile::Everything | Profile::Decide => EVERYTHING,
-            Profile::Layout | Profile::Members | Profile::BatchesMembers | Profile::NamespacesMembers => {
-                LAYOUT
-            }
+            Profile::Layout
+            | Profile::Members
+            | Profile::BatchesMembers
+            | Profile::NamespacesMembers
+            | Profile::NamespacesMoves => LAYOUT,
             Profile::DataCentres => DATA_CENTRES,
             Profile::AppsThree | Profile::BatchesThree => &APPS[..APPS.len() - OF_MORE_SERVERS],
             Profile::AppsFive | Profile::AppsStrict | Profile::BatchesFive => APPS,
@@ -138,7 +140,7 @@ impl Profile {
             | Profile::NamespacesHealthy => &[],
             Profile::CommandsThree | Profile::CommandsFive | Profile::NamespacesThree => COMMANDS,
             Profile::CommandsSlow => APPS_LINKS_STAY,
-            Profile::CommandsMembers => &[(FaultKind::Operators, 1)],
+            Profile::CommandsMembers | Profile::NamespacesCalmMoves => &[(FaultKind::Operators, 1)],
             Profile::AppsRestarts => &[(FaultKind::Orderly, 1)],
             Profile::Upgrade
             | Profile::AppsUpgrade

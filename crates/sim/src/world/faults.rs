@@ -82,6 +82,7 @@ impl World {
                 | Profile::BatchesLayout
                 | Profile::BatchesMembers
                 | Profile::NamespacesMembers
+                | Profile::NamespacesMoves
         ) && chance(&mut self.fault_rng, CHANGE_STRIKES_PER_MILLE)
         {
             let kind = IN_CHANGES[self.fault_rng.usize(0..IN_CHANGES.len())];

@@ -118,6 +118,9 @@ impl World {
             Some(_) => return,
             None => {
                 let (wanted, dead) = match self.plan.spares {
+                    0 if self.plan.profile.moves_namespaces() => {
+                        (self.target_pins(newest.layout()), Vec::new())
+                    }
                     0 => (self.target_layout(newest.layout()), Vec::new()),
                     _ => self.target_members(&newest),
                 };

@@ -6,7 +6,7 @@ use crate::{
 };
 use clockwise_core::{
     ids::MemberNumber,
-    layout::{Addresses, Layout, LayoutSpec, Member, Placement},
+    layout::{Addresses, Layout, LayoutSpec, Member, OwnerRule, Placement, SlotPin},
     layout_log::LayoutRecord,
     slot::Slot,
 };
@@ -52,6 +52,20 @@ impl World {
             }
         }
         best.1
+    }
+
+    /// A layout that pins the slots in use to random owners. Half of the slots keep none of their owners.
+    pub fn target_pins(&mut self, present: &Layout) -> LayoutSpec {
+        let mut pins = BTreeMap::new();
+        for slot in self.slots_in_use() {
+            let mut members = Vec::from_iter(present.spec().members.iter().map(|it| it.number));
+            self.fault_rng.shuffle(&mut members);
+            if self.fault_rng.bool() {
+                members.sort_by_key(|it| present.owners(slot).contains(it));
+            }
+            pins.insert(slot, SlotPin { owners: OwnerRule::of(present).choose(&members), is_manual: true });
+        }
+        present.spec().clone().with_pins(&pins).expect("the layout is allocated")
     }
 
     /// A layout in which a server joins, leaves or is replaced, or a member has another weight. Also returns who leaves as

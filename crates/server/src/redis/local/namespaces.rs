@@ -64,6 +64,10 @@ fn slot_chooser(shared: &Shared) -> Result<SlotChooser, String> {
     // Each data centre has its own routing map, so with several the first owner proposes.
     let follows_map = layout.has_one_dc();
     Ok(SlotChooser::new(Arc::clone(&layout), |slot| {
-        if follows_map { topology.map.row(slot).master } else { layout.owners(slot)[0] }
+        if follows_map && layout.pinned_proposer(slot).is_none() {
+            topology.map.row(slot).master
+        } else {
+            layout.owners(slot)[0]
+        }
     }))
 }
