@@ -4,9 +4,10 @@ use crate::{
     client::{Client, connect},
     error::{Error, ErrorKind, Result, err},
     members::{Answers, Members},
-    view::{Capacity, Identified, MetricGroup, NamespaceUsage, StatusView},
+    names::find_member,
+    view::{Capacity, Identified, MetricGroup, NamespaceUsage, NamespaceView, StatusView},
 };
-use clockwise_core::{ids::MemberNumber, layout_log::LayoutRecord, slot::Slot};
+use clockwise_core::{ids::MemberNumber, layout::Member, layout_log::LayoutRecord, slot::Slot};
 use std::collections::BTreeMap;
 
 /// The state of the cluster and of the new servers, from which a plan is made.
@@ -16,8 +17,10 @@ pub(super) struct ClusterFacts {
     pub(super) record: LayoutRecord,
     /// Every member.
     pub(super) members: BTreeMap<MemberNumber, MemberFacts>,
-    /// The keys and bytes of the namespaces, by their slots.
-    pub(super) namespaces: BTreeMap<Slot, [u64; 2]>,
+    /// The namespaces, by their slots.
+    pub(super) namespaces: BTreeMap<Slot, NamespaceUsage>,
+    /// Their present proposers, where known.
+    pub(super) proposers: BTreeMap<Slot, MemberNumber>,
     /// The lowest rate limit for copying among the members, in bytes per second.
     pub(super) pace: Option<u64>,
     /// New servers, by their addresses in the request.
@@ -60,11 +63,19 @@ impl ClusterFacts {
             new_free_bytes.extend(free_bytes.map(|bytes| (identified.node.clone(), bytes)));
             new.push((server, identified));
         }
-        let namespaces = NamespaceUsage::of_cluster(views.values().flatten()).into_values();
+        let used = NamespaceUsage::of_cluster(views.values().flatten()).into_values();
+        let mut namespaces = BTreeMap::from_iter(used.filter_map(|it| Some((Slot::new(it.slot)?, it))));
+        let mut proposers = BTreeMap::new();
+        for view in list_namespaces(members)? {
+            let Some(slot) = Slot::new(view.slot) else { continue };
+            let proposer =
+                view.owners.first().cloned().and_then(|name| find_member(members.record.everyone(), &name));
+            proposers.extend(proposer.map(|it| (slot, it)));
+            namespaces.entry(slot).or_default().name = view.name;
+        }
         Ok(ClusterFacts {
-            namespaces: namespaces
-                .filter_map(|it| Some((Slot::new(it.slot)?, [it.keys, it.bytes])))
-                .collect(),
+            namespaces,
+            proposers,
             record: members.record.clone(),
             members: views.keys().map(|member| (*member, member_facts(*member, &views))).collect(),
             pace: changes.values().flatten().filter_map(|view| view.pace_after_pause).min(),
@@ -73,9 +84,30 @@ impl ClusterFacts {
         })
     }
 
+    /// The free disk space of a member or a new server, if it is known.
+    pub(super) fn free_bytes(&self, member: &Member) -> Option<u64> {
+        if let Some(state) = self.members.get(&member.number) {
+            return state.free_bytes;
+        }
+        let node = member.node.to_string();
+        let (_, identified) = self.new.iter().find(|(_, new)| new.node == node)?;
+        self.new_free_bytes.get(&node).copied().or_else(|| Some(identified.capacity?.disk_free_bytes))
+    }
+
     /// Whether this is a member that is up.
     pub(super) fn is_up(&self, member: MemberNumber) -> bool {
         self.members.get(&member).is_some_and(|facts| facts.up)
+    }
+}
+
+/// All namespaces, also the empty ones.
+fn list_namespaces(members: &Members) -> Result<Vec<NamespaceView>> {
+    let listed =
+        members.connect_at(&members.entry, None).and_then(|(mut it, _)| it.json(&[b"CW.NAMESPACE", b"LIST"]));
+    match listed {
+        // Releases before 0.4 have no such command. But a plan must not take a pinned namespace for removed.
+        Err(_) if members.record.layout().spec().pins().is_empty() => Ok(Vec::new()),
+        listed => listed,
     }
 }
 

@@ -3,9 +3,12 @@
 //!
 //! Plan and progress are data with a JSON form. Tables and progress bars are left to the caller.
 
+mod balance;
+mod disks;
 mod facts;
 mod follow;
 mod moves;
+mod placement;
 mod plan;
 mod possible;
 mod progress;
@@ -17,13 +20,15 @@ mod target_layout;
 mod warnings;
 
 #[cfg(test)]
+mod placement_tests;
+#[cfg(test)]
 mod tests;
 
 pub use follow::follow;
-pub use moves::Move;
+pub use moves::{Move, NamespaceMove};
 pub use plan::{ChangePlan, Share, plan};
 pub use progress::{ChangeProgress, MemberProgress, Obstacle};
 pub use recover::{Recovery, slot_ranges};
-pub use request::{ChangeRequest, WAITING};
+pub use request::{ChangeRequest, NamespaceTarget, WAITING};
 pub use summary::summary;
 pub use target_layout::TargetLayout;

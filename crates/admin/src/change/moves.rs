@@ -1,7 +1,7 @@
 //! Who copies how much from whom in a change.
 
 use super::facts::ClusterFacts;
-use clockwise_core::{ids::MemberNumber, layout_log::LayoutRecord, slot::Slot};
+use clockwise_core::{ids::MemberNumber, layout::Layout, layout_log::LayoutRecord, slot::Slot};
 use std::collections::BTreeMap;
 
 /// What one member copies from another.
@@ -17,6 +17,43 @@ pub struct Move {
     pub keys: u64,
     /// Number of bytes, estimated in the same way.
     pub bytes: u64,
+}
+
+/// A namespace that gets other owners or another proposer.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct NamespaceMove {
+    /// Its name.
+    pub name: String,
+    /// Its size.
+    pub bytes: u64,
+    /// Its rate.
+    pub commands_per_s: u64,
+    /// Its owners before and after.
+    pub owners: [Vec<MemberNumber>; 2],
+    /// Its next proposer, if the layout pins one.
+    pub proposer: Option<MemberNumber>,
+}
+
+/// The namespaces that move under the `next` layout, the largest first.
+pub(super) fn namespace_moves(facts: &ClusterFacts, next: &Layout) -> Vec<NamespaceMove> {
+    let (present, mut moves) = (&**facts.record.layout(), Vec::new());
+    for (slot, it) in &facts.namespaces {
+        let mut owners = [present, next].map(|layout| layout.owners(*slot).to_vec());
+        let (before, proposer) =
+            (*facts.proposers.get(slot).unwrap_or(&owners[0][0]), next.pinned_proposer(*slot));
+        owners.iter_mut().for_each(|owners| owners.sort_unstable());
+        if owners[0] != owners[1] || proposer.is_some_and(|it| it != before) {
+            moves.push(NamespaceMove {
+                name: it.name.clone(),
+                bytes: it.bytes,
+                commands_per_s: it.commands_per_s,
+                owners,
+                proposer,
+            });
+        }
+    }
+    moves.sort_by_key(|it| std::cmp::Reverse(it.bytes));
+    moves
 }
 
 /// All moves of a change that begins with this record.
@@ -45,7 +82,7 @@ pub(super) fn moves(facts: &ClusterFacts, copy: &LayoutRecord) -> Vec<Move> {
                     .namespaces
                     .iter()
                     .filter(|(slot, _)| has(slot))
-                    .map(|(_, size)| u128::from(size[measure]))
+                    .map(|(_, it)| u128::from([it.keys, it.bytes][measure]))
                     .sum()
             };
             let (total, held) = (

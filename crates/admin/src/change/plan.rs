@@ -1,8 +1,9 @@
 //! A planned change: what it leads to, what it costs, and what may go wrong.
 
 use super::{
+    disks::DiskForecast,
     facts::ClusterFacts,
-    moves::{Move, moves, received},
+    moves::{Move, NamespaceMove, moves, namespace_moves, received},
     possible,
     request::ChangeRequest,
     target_layout::{TargetLayout, target_layout},
@@ -30,6 +31,10 @@ pub struct ChangePlan {
     pub target: TargetLayout,
     /// The data that is copied.
     pub moves: Vec<Move>,
+    /// The namespaces that move.
+    pub namespaces: Vec<NamespaceMove>,
+    /// The members whose disks will be full.
+    pub full: Vec<MemberNumber>,
     /// The members before and after.
     pub shares: Vec<Share>,
     /// Copies of every key, before and after.
@@ -86,13 +91,16 @@ pub(super) fn plan_from(
     let moves = moves(facts, &copy);
     let next = &*copy.next().expect("the record begins a change").layout;
     let layouts = [&**facts.record.layout(), next];
+    let full = DiskForecast::new(facts).full(next);
     Ok(ChangePlan {
+        namespaces: namespace_moves(facts, next),
+        full: full.keys().copied().collect(),
         shares: shares(facts.record.layout(), next, &target.dead),
         replicas: layouts.map(|layout| layout.spec().replicas),
         by_dc: layouts.map(|layout| layout.spec().replicas_by_dc.clone()),
         tolerance: layouts.map(FaultTolerance::of),
         takes_ms: takes_ms(received(&moves).into_values(), facts.pace),
-        warnings: warnings(facts, &copy, &moves),
+        warnings: warnings(facts, &copy, &moves).into_iter().chain(full.into_values()).collect(),
         moves,
         target,
     })
@@ -152,6 +160,13 @@ impl ChangePlan {
                 "slots": moved.slots, "keys": moved.keys, "bytes": moved.bytes,
             })
         };
+        let namespace = |it: &NamespaceMove| {
+            let owners = it.owners.each_ref().map(|owners| owners.iter().map(ToString::to_string).collect());
+            json!({
+                "name": it.name, "bytes": it.bytes, "commands_per_s": it.commands_per_s,
+                "owners": before_after(owners), "proposer": it.proposer.map(|it| it.to_string()),
+            })
+        };
         let [slots, keys, bytes] = self.total();
         json!({
             "epoch": self.target.spec.epoch.0,
@@ -160,6 +175,7 @@ impl ChangePlan {
             "fault_tolerance": before_after(self.tolerance.each_ref().map(|tolerance| json!(tolerance))),
             "members": self.shares.iter().map(share).collect::<Vec<_>>(),
             "moves": self.moves.iter().map(moved).collect::<Vec<_>>(),
+            "namespaces": self.namespaces.iter().map(namespace).collect::<Vec<_>>(),
             "slots": slots,
             "keys": keys,
             "bytes": bytes,

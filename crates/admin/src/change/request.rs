@@ -25,6 +25,19 @@ pub struct ChangeRequest {
     pub replicas: Option<Replicas>,
     /// Place all virtual nodes anew, in this way.
     pub placement: Option<Placement>,
+    /// Even out the namespaces, as every change of the shares does.
+    pub balance: bool,
+    /// Move one namespace.
+    pub namespace: Option<NamespaceTarget>,
+}
+
+/// Where a namespace is to move.
+#[derive(Clone, Debug)]
+pub struct NamespaceTarget {
+    /// The namespace.
+    pub name: String,
+    /// Its proposer, and some or all of its other owners. Empty: plans choose them.
+    pub servers: Vec<String>,
 }
 
 /// A placeholder for all new servers that wait to be added.
@@ -80,12 +93,27 @@ impl ChangeRequest {
 
     /// Whether nothing is requested.
     pub(super) fn is_empty(&self) -> bool {
-        self.replace.is_empty() && self.keeps_shares()
+        self.replace.is_empty() && self.keeps_shares() && !self.concerns_namespaces()
     }
 
-    /// Whether nothing but replacements is requested.
+    /// Whether the request itself asks for namespaces to move.
+    pub(super) fn concerns_namespaces(&self) -> bool {
+        self.balance || self.namespace.is_some()
+    }
+
+    /// Whether the ranges of the ring stay as they are.
     pub(super) fn keeps_shares(&self) -> bool {
-        let ChangeRequest { add, remove, replace: _, weight, rack, replicas, placement } = self;
+        let ChangeRequest {
+            add,
+            remove,
+            replace: _,
+            weight,
+            rack,
+            replicas,
+            placement,
+            balance: _,
+            namespace: _,
+        } = self;
         let lists = [add.is_empty(), remove.is_empty(), weight.is_empty(), rack.is_empty()];
         lists.iter().all(|empty| *empty) && replicas.is_none() && placement.is_none()
     }

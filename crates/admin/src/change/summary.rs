@@ -26,6 +26,9 @@ pub fn summary(old: &LayoutSpec, new: &LayoutSpec) -> String {
     if old.placement() != new.placement() {
         parts.push(format!("use {} virtual nodes", new.placement()));
     }
+    if parts.is_empty() && old.pins() != new.pins() {
+        parts.push("move namespaces".to_owned());
+    }
     if parts.is_empty() { "change the layout".to_owned() } else { parts.join("; ") }
 }
 

@@ -1,6 +1,6 @@
 //! The layout that a request leads to. Does no I/O.
 
-use super::{facts::ClusterFacts, request::ChangeRequest};
+use super::{facts::ClusterFacts, placement::place, request::ChangeRequest};
 use crate::{
     address::without_password,
     error::{Result, bail, ensure, err},
@@ -42,7 +42,7 @@ pub(super) fn target_layout(
     if request.is_empty() {
         bail!(
             Invalid,
-            "say what to change: --add, --remove, --replace, --weight, --rack, --replicas or --placement"
+            "say what to change: --add, --remove, --replace, --weight, --rack, --replicas, --placement or --balance"
         );
     }
     let present = facts.record.layout().spec();
@@ -70,7 +70,17 @@ pub(super) fn target_layout(
         None => spec.placed_after(facts.record.layout(), &down),
     };
     let spec = placed.map_err(|error| err!(Invalid, "{}", InvalidStep::Layout(error)))?;
-    ensure!(spec != *present, Invalid, "this changes nothing: the cluster is like that already");
+    let spec = place(facts, request, spec)?;
+    // After a failover, a new epoch alone leads the Sentinels back to the pinned proposers.
+    let is_astray = |(slot, proposer): (&_, &_)| {
+        facts.record.layout().pinned_proposer(*slot).is_some_and(|it| it != *proposer)
+    };
+    let hands_over = request.concerns_namespaces() && facts.proposers.iter().any(is_astray);
+    ensure!(
+        spec != *present || hands_over,
+        Invalid,
+        "this changes nothing: the cluster is like that already"
+    );
     Ok(TargetLayout { spec, dead: left.into_iter().filter(|number| !facts.is_up(*number)).collect() })
 }
 

@@ -11,7 +11,7 @@ use crate::{
     fixtures::{addresses, counting, identified, member, spec},
     members::{Answers, stranger},
     replicas::Replicas,
-    view::{Capacity, ChangeView, Identified, PartView, WorkView},
+    view::{Capacity, ChangeView, Identified, NamespaceUsage, PartView, WorkView},
 };
 use clockwise_core::{
     ids::{Epoch, MemberNumber, NodeId},
@@ -29,7 +29,7 @@ const CAPACITY: Capacity = Capacity {
     disk_free_bytes: 50 << 30,
 };
 
-fn cluster(count: u32, replicas: u8) -> ClusterFacts {
+pub(super) fn cluster(count: u32, replicas: u8) -> ClusterFacts {
     let state = MemberFacts {
         up: true,
         keys: 60_000,
@@ -46,28 +46,29 @@ fn cluster(count: u32, replicas: u8) -> ClusterFacts {
         members: (1..=count).map(|number| (MemberNumber(number), state.clone())).collect(),
         pace: None,
         namespaces: BTreeMap::new(),
+        proposers: BTreeMap::new(),
         new: Vec::new(),
         new_free_bytes: BTreeMap::new(),
     }
 }
 
 /// A new server, with the address by which it is named.
-fn new_server(facts: &mut ClusterFacts, number: u32) -> String {
+pub(super) fn new_server(facts: &mut ClusterFacts, number: u32) -> String {
     let address = addresses(number).cluster;
     let identified = Identified { capacity: Some(CAPACITY), ..identified(number) };
     facts.new.push((address.clone(), identified));
     address
 }
 
-fn planned(facts: &ClusterFacts, request: ChangeRequest) -> Result<ChangePlan, String> {
+pub(super) fn planned(facts: &ClusterFacts, request: ChangeRequest) -> Result<ChangePlan, String> {
     plan_from(facts, &request, &mut counting()).map_err(|error| error.message)
 }
 
-fn names(names: &[&str]) -> Vec<String> {
+pub(super) fn names(names: &[&str]) -> Vec<String> {
     names.iter().map(|name| (*name).to_owned()).collect()
 }
 
-fn down(facts: &mut ClusterFacts, number: u32) {
+pub(super) fn down(facts: &mut ClusterFacts, number: u32) {
     facts.members.get_mut(&MemberNumber(number)).unwrap().up = false;
 }
 
@@ -81,7 +82,10 @@ fn a_namespace_counts_whole_if_its_slot_moves_and_else_not_at_all() {
     let next = Layout::new(plan(&facts).target.spec.clone()).unwrap();
     for (moves, expected) in [(true, [60_000, 600 << 20]), (false, [0; 2])] {
         let slot = Slot::all().find(|slot| next.owners(*slot).contains(&MemberNumber(4)) == moves).unwrap();
-        facts.namespaces = BTreeMap::from([(slot, [60_000, 900 << 20])]);
+        facts.namespaces = BTreeMap::from([(
+            slot,
+            NamespaceUsage { keys: 60_000, bytes: 900 << 20, ..NamespaceUsage::default() },
+        )]);
         assert_eq!(plan(&facts).total()[1..], expected);
     }
 }

@@ -3,6 +3,7 @@
 use super::{
     facts::ClusterFacts,
     moves::{Move, received},
+    placement::obstacle,
 };
 use crate::{
     amounts::size,
@@ -71,8 +72,25 @@ pub(super) fn warnings(facts: &ClusterFacts, copy: &LayoutRecord, moves: &[Move]
     let alike_before = alike(&copy.layout().spec().members);
     warnings.extend(alike(members).into_iter().filter(|warning| !alike_before.contains(warning)));
     warnings.extend(full_disks(facts, copy, moves));
+    warnings.extend(unplaced_namespaces(facts, next.layout.spec()));
     warnings.extend(shared_racks(&next.layout));
     warnings
+}
+
+/// Warns if namespaces are left to the ring, or lose the servers that an operator has chosen.
+fn unplaced_namespaces(facts: &ClusterFacts, next: &LayoutSpec) -> Vec<String> {
+    if let Some(why) = obstacle(facts, next).filter(|_| !facts.namespaces.is_empty()) {
+        return vec![format!("the plan ignores the size and load of namespaces, because {why}")];
+    }
+    let [before, after] = [facts.record.layout().spec(), next].map(LayoutSpec::pins);
+    let ends =
+        |slot| [&before, &after].map(|pins| pins.get(slot).is_some_and(|pin| pin.is_manual)) == [true, false];
+    let released = facts.namespaces.iter().filter(|(slot, _)| ends(*slot));
+    released
+        .map(|(_, it)| {
+            format!("the namespace {} was placed by hand; from now on plans choose its servers", it.name)
+        })
+        .collect()
 }
 
 /// Warns of copies that the change deletes, in total and in each data centre.
@@ -137,16 +155,8 @@ fn few_servers(next: &LayoutSpec) -> Vec<String> {
 
 /// Members whose disk has too little space for the data that they get.
 fn full_disks(facts: &ClusterFacts, copy: &LayoutRecord, moves: &[Move]) -> Vec<String> {
-    let free = |member: MemberNumber| match facts.members.get(&member) {
-        Some(state) => state.free_bytes,
-        None => {
-            let node = copy.member(member)?.node.to_string();
-            let (_, identified) = facts.new.iter().find(|(_, new)| new.node == node)?;
-            facts.new_free_bytes.get(&node).copied().or_else(|| Some(identified.capacity?.disk_free_bytes))
-        }
-    };
     let full = |(member, (_, bytes)): (MemberNumber, (u64, u64))| {
-        let free = free(member).filter(|free| *free < bytes)?;
+        let free = facts.free_bytes(copy.member(member)?).filter(|free| *free < bytes)?;
         let (bytes, free) = (size(bytes), size(free));
         Some(format!("the disk of {member} has no room: it gets about {bytes}, and {free} are free for data"))
     };

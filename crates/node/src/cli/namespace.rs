@@ -54,6 +54,8 @@ enum NamespaceAction {
         #[command(flatten)]
         flags: NamespaceFlags,
     },
+    /// Take a namespace to other servers while it serves
+    Move(super::cluster::NamespaceMoveFlags),
     /// Delete a namespace with all its keys and users
     Remove {
         /// The namespace
@@ -100,6 +102,7 @@ impl NamespaceCommands {
                 _ = flags.apply(("SET", "changed"), new_password || flags.source.is_given())?
             }
             NamespaceAction::List(report) => list(&report)?,
+            NamespaceAction::Move(flags) => flags.run()?,
             NamespaceAction::Remove { name, yes, report } => remove(&name, yes, &report)?,
         }
         Ok(ExitCode::SUCCESS)

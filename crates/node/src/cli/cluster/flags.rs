@@ -41,13 +41,16 @@ pub(super) struct ChangeFlags {
     /// Place all virtual nodes anew, which moves most of the data: `allocated` as in a new cluster, or `hashed` as in release 0.3
     #[arg(long, value_name = "KIND")]
     placement: Option<Placement>,
+    /// Even out the size and load of namespaces, as every plan does that changes the shares of the servers
+    #[arg(long)]
+    balance: bool,
 }
 
 impl From<ChangeFlags> for ChangeRequest {
     fn from(
-        ChangeFlags { add, remove, replace, weight, rack, replicas, placement }: ChangeFlags,
+        ChangeFlags { add, remove, replace, weight, rack, replicas, placement, balance }: ChangeFlags,
     ) -> ChangeRequest {
-        ChangeRequest { add, remove, replace, weight, rack, replicas, placement }
+        ChangeRequest { add, remove, replace, weight, rack, replicas, placement, balance, namespace: None }
     }
 }
 

@@ -12,14 +12,14 @@ mod stored;
 mod fixtures;
 
 use crate::{
-    flags::ReportFlags,
+    flags::{ReportFlags, parse_namespace},
     out::{self, CommandResult},
 };
 use clap::{Args, Subcommand};
 use clockwise_admin::{
     amounts::size,
     change::{
-        ChangeProgress, ChangeRequest, TargetLayout, plan,
+        ChangeProgress, ChangeRequest, NamespaceTarget, TargetLayout, plan,
         propose::{self, PaceChange},
     },
     members::{Members, failures},
@@ -75,6 +75,26 @@ struct PlanFlags {
     wait: bool,
     #[command(flatten)]
     new_servers: NewServerFlags,
+    #[command(flatten)]
+    report: ReportFlags,
+}
+
+/// Flags of `namespace move`, which is a layout change too.
+#[derive(Args)]
+pub(super) struct NamespaceMoveFlags {
+    /// The namespace
+    #[arg(value_parser = parse_namespace)]
+    name: String,
+    /// Its new owners, such as s4,s5,s6. The first one becomes its proposer, and present owners complete a short list. With
+    /// `auto`, this and later plans choose by size and load
+    #[arg(long, value_name = "SERVERS", value_delimiter = ',', default_value = "auto")]
+    to: Vec<String>,
+    /// Only show the plan, and keep it for `clockwise cluster commit`
+    #[arg(long)]
+    plan: bool,
+    /// Return when the move has begun
+    #[arg(long, conflicts_with = "plan")]
+    no_wait: bool,
     #[command(flatten)]
     report: ReportFlags,
 }
@@ -140,22 +160,39 @@ impl PlanFlags {
         let PlanFlags { change, commit, wait, new_servers, report } = self;
         let (mut request, mut members) = (ChangeRequest::from(change), new_servers.members(&report.server)?);
         request.resolve(&mut members)?;
-        let plan = plan(&members, &request)?;
-        if commit {
-            if !report.json {
-                out::line(plan_page(&plan))?;
-            }
-            return carry_out(&mut members, &plan.target, wait, &report, plan.json());
-        }
-        stored::save(&plan.target)?;
-        report.print(plan.json(), || {
-            format!(
-                "{}\nTo begin: clockwise cluster commit --server {}",
-                plan_page(&plan),
-                report.server.server
-            )
-        })
+        show_or_begin(&mut members, &request, commit.then_some(wait), &report)
     }
+}
+
+impl NamespaceMoveFlags {
+    pub(super) fn run(self) -> CommandResult<()> {
+        let NamespaceMoveFlags { name, to, plan, no_wait, report } = self;
+        let servers =
+            to.iter().map(|it| it.trim().to_owned()).filter(|it| it != "auto" || to.len() > 1).collect();
+        let request =
+            ChangeRequest { namespace: Some(NamespaceTarget { name, servers }), ..ChangeRequest::default() };
+        show_or_begin(&mut report.server.members()?, &request, (!plan).then_some(!no_wait), &report)
+    }
+}
+
+/// Plans a change. `commit` tells whether to wait for its end; with `None` the plan is only kept.
+fn show_or_begin(
+    members: &mut Members,
+    request: &ChangeRequest,
+    commit: Option<bool>,
+    report: &ReportFlags,
+) -> CommandResult<()> {
+    let plan = plan(members, request)?;
+    if let Some(wait) = commit {
+        if !report.json {
+            out::line(plan_page(&plan))?;
+        }
+        return carry_out(members, &plan.target, wait, report, plan.json());
+    }
+    stored::save(&plan.target)?;
+    report.print(plan.json(), || {
+        format!("{}\nTo begin: clockwise cluster commit --server {}", plan_page(&plan), report.server.server)
+    })
 }
 
 impl CommitFlags {

@@ -59,12 +59,28 @@ pub(super) fn plan_page(plan: &ChangePlan) -> String {
             span(plan.takes_ms.max(1_000))
         ));
     }
+    text.push_str(&namespace_table(plan));
     text.push_str(&match &plan.tolerance {
         [before, after] if before == after => format!("\nbefore and after: {after}\n"),
         [before, after] => format!("\nbefore: {before}\nafter: {after}\n"),
     });
     text.extend(plan.warnings.iter().map(|warning| format!("\nWARNING: {warning}")));
     text.trim_end().to_owned() + "\n"
+}
+
+/// The namespaces that move. Empty if none does.
+fn namespace_table(plan: &ChangePlan) -> String {
+    let mut rows =
+        vec![["namespace", "size", "commands/s", "from", "to", "proposer"].map(str::to_owned).to_vec()];
+    for it in &plan.namespaces {
+        let [from, to] = it
+            .owners
+            .each_ref()
+            .map(|owners| Vec::from_iter(owners.iter().map(ToString::to_string)).join(" "));
+        let proposer = it.proposer.map_or("any".to_owned(), |it| it.to_string());
+        rows.push(vec![it.name.clone(), size(it.bytes), it.commands_per_s.to_string(), from, to, proposer]);
+    }
+    if plan.namespaces.is_empty() { String::new() } else { format!("\n{}", columns(&rows)) }
 }
 
 /// The progress in one line of at most `width` characters. The amounts are left out first, so that the time and the reason stay.

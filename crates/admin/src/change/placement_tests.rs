@@ -1,0 +1,143 @@
+//! Where plans put namespaces.
+
+use super::{
+    ChangePlan, ChangeRequest, NamespaceTarget,
+    facts::ClusterFacts,
+    tests::{cluster, down, names, new_server, planned},
+};
+use crate::view::NamespaceUsage;
+use clockwise_core::{
+    ids::MemberNumber,
+    layout::{Layout, LayoutSpec, Placement},
+    layout_log::LayoutRecord,
+    slot::Slot,
+};
+use std::sync::Arc;
+
+/// Servers in so many racks, with namespaces `n0`, `n1` … of these MiB and commands a second.
+fn teams(servers: u32, racks: u32, namespaces: &[[u64; 2]]) -> ClusterFacts {
+    let mut facts = cluster(servers, 3);
+    for (at, [mib, rate]) in (0..).zip(namespaces) {
+        let usage = NamespaceUsage {
+            name: format!("n{at}"),
+            bytes: mib << 20,
+            commands_per_s: *rate,
+            ..NamespaceUsage::default()
+        };
+        facts.namespaces.insert(Slot::new(at * 1_111).unwrap(), usage);
+    }
+    let mut spec = facts.record.layout().spec().clone();
+    spec.members.iter_mut().for_each(|it| it.rack = format!("rack{}", it.number.0 % racks));
+    enter(&mut facts, spec.placed(Placement::Allocated).unwrap());
+    facts
+}
+
+fn enter(facts: &mut ClusterFacts, spec: LayoutSpec) {
+    let (layout, mut state) = (Layout::new(spec).unwrap(), facts.members.pop_first().unwrap().1);
+    facts.members.clear();
+    facts.new.clear();
+    for member in &layout.spec().members {
+        let owned =
+            facts.namespaces.iter().filter(|(slot, _)| layout.owners(**slot).contains(&member.number));
+        state.bytes = owned.map(|(_, it)| it.bytes).sum();
+        facts.members.insert(member.number, state.clone());
+    }
+    facts.record = LayoutRecord::first(Arc::new(layout));
+}
+
+fn grow(facts: &mut ClusterFacts, by: u32, racks: u32) -> ChangePlan {
+    facts.new.clear();
+    let add = (0..by).map(|at| new_server(facts, 20 + at)).collect();
+    for (at, (_, server)) in (0..).zip(&mut facts.new) {
+        (server.layout_format, server.rack) = (3, format!("rack{}", at % racks));
+    }
+    planned(facts, ChangeRequest { add, ..ChangeRequest::default() }).unwrap()
+}
+
+fn move_to(facts: &ClusterFacts, name: &str, servers: &[&str]) -> Result<ChangePlan, String> {
+    let namespace = Some(NamespaceTarget { name: name.to_owned(), servers: names(servers) });
+    planned(facts, ChangeRequest { namespace, ..ChangeRequest::default() })
+}
+
+#[test]
+fn twelve_unequal_namespaces_spread_over_six_servers_and_then_stay() {
+    for seed in 0..4 {
+        let (mut rng, racks) = (fastrand::Rng::with_seed(seed), [1, 3][seed as usize % 2]);
+        // The largest is a sixth of the whole.
+        let sizes = [10, 20, 30, 40, 50, 60, 60, 70, 80, 90, 90, 120];
+        let mut rates = sizes;
+        rng.shuffle(&mut rates);
+        let mut facts = teams(3, racks, &Vec::from_iter((0..12).map(|at| [sizes[at], rates[at]])));
+        let plan = grow(&mut facts, 3, racks);
+        assert!(plan.total()[2] <= (3 * 400) << 20, "little more than half is copied");
+        enter(&mut facts, plan.target.spec);
+        for (member, state) in &facts.members {
+            let rate = |owners: usize| -> u64 {
+                let own = facts
+                    .namespaces
+                    .iter()
+                    .filter(|(slot, _)| facts.record.layout().owners(**slot)[..owners].contains(member));
+                own.map(|(_, it)| it.commands_per_s).sum()
+            };
+            let loads = [state.bytes >> 20, rate(3), 3 * rate(1)];
+            assert!(loads.iter().all(|it| *it <= 360 * 13 / 10), "{seed} {member} {loads:?}");
+        }
+        let again = planned(&facts, ChangeRequest { balance: true, ..ChangeRequest::default() });
+        assert!(again.unwrap_err().contains("changes nothing"));
+    }
+}
+
+#[test]
+fn a_namespace_leaves_full_disks_or_the_plan_names_it() {
+    let mut facts = teams(3, 1, &[[900, 0], [1, 500], [1, 500]]);
+    facts.members.values_mut().for_each(|it| it.free_bytes = Some(0));
+    let plan = grow(&mut facts, 3, 1);
+    assert_eq!(
+        (&plan.namespaces[0].owners[1][..], &plan.warnings[..]),
+        (&[4, 5, 6].map(MemberNumber)[..], &[][..])
+    );
+    let plan = grow(&mut facts, 1, 1);
+    assert_eq!(plan.full.len(), 2);
+    assert!(plan.warnings.iter().all(|it| it.contains("largest namespace is n0")), "{:?}", plan.warnings);
+}
+
+#[test]
+fn an_operators_choice_lasts_until_one_of_its_servers_leaves() {
+    let mut facts = teams(6, 1, &[[100, 900], [100, 900]]);
+    for name in ["n0", "n1"] {
+        let plan = move_to(&facts, name, &["s6", "s1", "s2"]).unwrap();
+        assert!(plan.total()[0] <= 3, "no other slot moves");
+        enter(&mut facts, plan.target.spec);
+    }
+    assert_eq!(grow(&mut facts, 2, 1).namespaces, []);
+    assert_eq!(move_to(&facts, "n1", &[]).unwrap().namespaces[0].owners[1], [3, 4, 5].map(MemberNumber));
+    let replace = vec![("s6".to_owned(), facts.new[0].0.clone())];
+    let plan = planned(&facts, ChangeRequest { replace, balance: true, ..ChangeRequest::default() }).unwrap();
+    assert_eq!(plan.namespaces[1].proposer, Some(MemberNumber(7)));
+    let plan = planned(&facts, ChangeRequest { remove: names(&["s6"]), ..ChangeRequest::default() }).unwrap();
+    assert!(plan.warnings[0].contains("n0 was placed by hand"), "{:?}", plan.warnings);
+    assert_ne!(plan.namespaces[0].proposer, plan.namespaces[1].proposer);
+}
+
+#[test]
+fn an_impossible_move_is_refused_with_its_reason() {
+    let mut facts = teams(9, 3, &[[100, 0]]);
+    let plan = move_to(&facts, "n0", &["s1", "s2", "s3"]).unwrap();
+    enter(&mut facts, plan.target.spec);
+    down(&mut facts, 8);
+    facts.members.get_mut(&MemberNumber(9)).unwrap().free_bytes = Some(1 << 20);
+    for (name, servers, reason) in [
+        ("other", &["s1"][..], "no namespace other"),
+        ("n0", &["s10"], "no member s10"),
+        ("n0", &["s4", "S4"], "s4 twice"),
+        ("n0", &["s1", "s2", "s3", "s4"], "has 3 copies"),
+        ("n0", &["s4", "s7"], "s7 (rack rack1 in dc1)"),
+        ("n0", &["s8"], "s8 is down"),
+        ("n0", &["s9"], "s9 has no room"),
+        ("n0", &["s1"], "changes nothing"),
+    ] {
+        let refusal = move_to(&facts, name, servers).unwrap_err();
+        assert!(refusal.contains(reason), "{refusal}");
+    }
+    assert!(move_to(&cluster(6, 3), "n0", &["s1"]).unwrap_err().contains("--placement allocated"));
+}
