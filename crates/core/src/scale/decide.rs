@@ -2,6 +2,7 @@
 
 use super::{
     decision::{Decision, Direction, More, Need, Pressure, Stay},
+    indivisible::set_aside,
     load::Resource,
     policy::Policy,
     situation::{DataCentre, ScaledServer, Situation},
@@ -54,12 +55,22 @@ fn least(policy: &Policy, situation: &Situation) -> u16 {
 }
 
 fn by_load(policy: &Policy, situation: &Situation, dcs: &[DataCentre<'_>], least: u16) -> Decision {
-    let highest = dcs.iter().map(|dc| dc.pressure(policy, |it| it.soon)).max_by_key(|it| it.permille);
-    let now = highest.expect("a layout has members");
-    if now.permille > 1_000 {
-        return grow(policy, situation, dcs, now);
+    let highest = |dcs: &[DataCentre<'_>]| {
+        let all = dcs.iter().map(|dc| dc.pressure(policy, |it| it.soon));
+        all.max_by_key(|it| it.permille).expect("a layout has members")
+    };
+    let now = highest(dcs);
+    if now.permille <= 1_000 {
+        return shrink(policy, situation, dcs, least, now);
     }
-    shrink(policy, situation, dcs, least, now)
+    let (limiting, rest) = set_aside(policy, situation);
+    let dcs = rest.dcs().expect("the same servers are measured");
+    match limiting.iter().find(|it| it.resource == now.resource) {
+        Some(share) if highest(&dcs).permille <= 1_000 => {
+            Decision::Stay(Stay::OneNamespace { slot: share.slot, now })
+        }
+        _ => grow(policy, situation, &dcs, highest(&dcs)),
+    }
 }
 
 fn grow(policy: &Policy, situation: &Situation, dcs: &[DataCentre<'_>], now: Pressure) -> Decision {

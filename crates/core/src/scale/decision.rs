@@ -1,7 +1,7 @@
 //! Scaling decisions, with their reasons as data. The caller turns them into text.
 
 use super::load::Resource;
-use crate::ids::MemberNumber;
+use crate::{ids::MemberNumber, slot::Slot};
 use alloc::vec::Vec;
 
 /// A data centre's use of one resource, relative to the target for that resource.
@@ -93,6 +93,13 @@ pub enum Stay {
     },
     /// More servers are needed, but the policy allows no more.
     AtMost(Pressure),
+    /// One namespace alone causes the load, and further servers could take none of it.
+    OneNamespace {
+        /// The slot of the namespace.
+        slot: Slot,
+        /// The load.
+        now: Pressure,
+    },
     /// No more servers are needed, and none may be removed: the policy, the replicas or the data centres need them all.
     AtLeast(Pressure),
     /// The number of servers fits the load.

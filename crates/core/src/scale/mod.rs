@@ -21,6 +21,7 @@
 //! | `history` | the time since the last change, and how long the cluster waits before it shrinks |
 //! | `situation` | the cluster as the decision sees it, and the load of each data centre |
 //! | `gain` | measures what a new server adds |
+//! | `indivisible` | load that new servers cannot share |
 //! | `decision` | what is decided, with reasons |
 //! | `decide` | the decision |
 //! | `turn` | which server carries it out |
@@ -36,6 +37,7 @@ mod decide;
 mod decision;
 mod gain;
 mod history;
+mod indivisible;
 mod late;
 mod load;
 mod meter;
@@ -55,4 +57,4 @@ pub use meter::{Meter, Sample};
 pub use order::{Order, Tally, Trouble, View};
 pub use policy::{BadPolicy, Policy, Targets};
 pub use scaler::{Scaler, Task};
-pub use situation::{ScaledServer, Situation};
+pub use situation::{NamespaceShare, ScaledServer, Situation};

@@ -1,6 +1,9 @@
 //! What the scaler sees of the cluster, what it orders, and what can go wrong.
 
-use super::{decision::More, situation::ScaledServer};
+use super::{
+    decision::More,
+    situation::{NamespaceShare, ScaledServer},
+};
 use crate::ids::MemberNumber;
 use alloc::{string::String, vec::Vec};
 
@@ -15,6 +18,8 @@ pub struct View {
     pub replicas: u8,
     /// The replicas in each data centre, if the layout has such numbers.
     pub replicas_by_dc: Vec<(u16, u8)>,
+    /// What the largest namespace causes at each server. Needed only while a target is exceeded.
+    pub largest_namespaces: Vec<NamespaceShare>,
     /// A layout change is under way.
     pub changing: bool,
     /// New servers that wait to be added.

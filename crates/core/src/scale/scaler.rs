@@ -205,6 +205,7 @@ impl Scaler {
             servers: view.servers.clone(),
             replicas: view.replicas,
             replicas_by_dc: view.replicas_by_dc.clone(),
+            largest_namespaces: view.largest_namespaces.clone(),
             changing: view.changing,
             calm_ms: self.history.calm_ms(now_ms),
             shrink_after_ms: self.history.shrink_after_ms(),
@@ -575,7 +576,9 @@ fn needs_no_more(decision: &Decision) -> bool {
     match decision {
         Decision::Shrink { .. } => true,
         Decision::Stay(Stay::Resting { then, .. }) => *then == Direction::Shrink,
-        Decision::Stay(why) => matches!(why, Stay::Fits { .. } | Stay::AtLeast(_) | Stay::AtMost(_)),
+        Decision::Stay(why) => {
+            matches!(why, Stay::Fits { .. } | Stay::AtLeast(_) | Stay::AtMost(_) | Stay::OneNamespace { .. })
+        }
         Decision::Grow { .. } => false,
     }
 }

@@ -7,7 +7,7 @@ use super::{
     load::{Resource, ResourceLoad, ScaleReport, Usage},
     policy::Policy,
 };
-use crate::ids::MemberNumber;
+use crate::{ids::MemberNumber, slot::Slot};
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,
@@ -31,6 +31,19 @@ pub struct ScaledServer {
     pub report: ScaleReport,
 }
 
+/// The part that one namespace has in a server's use of a resource.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct NamespaceShare {
+    /// The server.
+    pub server: MemberNumber,
+    /// The resource.
+    pub resource: Resource,
+    /// The slot of the namespace.
+    pub slot: Slot,
+    /// Its part.
+    pub permille: u32,
+}
+
 /// What a decision depends on, besides the policy.
 #[derive(Clone, Debug)]
 pub struct Situation {
@@ -40,6 +53,8 @@ pub struct Situation {
     pub replicas: u8,
     /// The replicas in each data centre, if the layout has such numbers.
     pub replicas_by_dc: Vec<(u16, u8)>,
+    /// What the largest namespace causes at each server. Needed only while a target is exceeded.
+    pub largest_namespaces: Vec<NamespaceShare>,
     /// A layout change is under way.
     pub changing: bool,
     /// The time since the last change, from [`History`](super::History).

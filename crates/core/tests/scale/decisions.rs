@@ -3,9 +3,10 @@
 use clockwise_core::{
     ids::MemberNumber,
     scale::{
-        BadPolicy, Decision, Direction, GainMeter, More, Need, Policy, Resource, ResourceLoad, ScaleReport,
-        ScaledServer, Situation, Stay, Targets, Usage, decide,
+        BadPolicy, Decision, Direction, GainMeter, More, NamespaceShare, Need, Policy, Resource,
+        ResourceLoad, ScaleReport, ScaledServer, Situation, Stay, Targets, Usage, decide,
     },
+    slot::Slot,
 };
 
 const TARGETS: Targets =
@@ -36,6 +37,7 @@ fn situation(servers: &[(u16, u32)]) -> Situation {
         servers: (1..).zip(servers).map(server).collect(),
         replicas: 3,
         replicas_by_dc: Vec::new(),
+        largest_namespaces: Vec::new(),
         changing: false,
         calm_ms: 3_600_000,
         shrink_after_ms: 300_000,
@@ -270,4 +272,28 @@ fn bad_policies_are_refused() {
     let none = Targets { operations: Some(0), ..TARGETS };
     assert_eq!(refused(1, 5, none, 300_000), Some(BadPolicy::Target(Resource::Operations)));
     assert!(BadPolicy::Target(Resource::Cpu).to_string().contains("5 to 95 percent"));
+}
+
+#[test]
+fn no_server_is_added_where_one_namespace_alone_is_the_limit() {
+    let is_limit = |cpu: [u32; 4], permille| {
+        let share = |it| NamespaceShare {
+            server: MemberNumber(it),
+            resource: Resource::Cpu,
+            slot: Slot::LAST,
+            permille,
+        };
+        let four = Situation {
+            largest_namespaces: [1, 2, 3].map(share).into(),
+            ..situation(&cpu.map(|it| (0, it)))
+        };
+        match decide(&policy(1, 20), &four) {
+            Decision::Stay(Stay::OneNamespace { slot: Slot::LAST, .. }) => true,
+            other => grown(other).is_empty(),
+        }
+    };
+    assert!(is_limit([1_000, 600, 600, 100], 900));
+    assert!(!is_limit([1_000, 600, 600, 100], 600), "other keyspaces can move away");
+    assert!(!is_limit([1_000, 600, 600, 700], 900), "another server needs help");
+    assert!(!is_limit([520, 520, 520, 500], 800), "alone it would fit");
 }

@@ -137,6 +137,7 @@ impl Model {
             servers: self.machines.iter().map(server).collect(),
             replicas: self.replicas,
             replicas_by_dc: Vec::new(),
+            largest_namespaces: Vec::new(),
             changing: self.work.is_some(),
             calm_ms: self.history.calm_ms(self.now_ms),
             shrink_after_ms: self.history.shrink_after_ms(),

@@ -188,6 +188,7 @@ impl World {
             names: self.members.values().cloned().collect(),
             replicas: 3,
             replicas_by_dc: Vec::new(),
+            largest_namespaces: Vec::new(),
             changing: self.change.is_some(),
             waiting: self.waiting.iter().cloned().collect(),
             lost: adds.filter(|_| self.provider == Provider::Breaks).cloned().collect(),

@@ -5,7 +5,7 @@
 
 use crate::{server::ServerHandle, settings::Settings};
 use clockwise_admin::{
-    change::{ChangeRequest, plan, propose},
+    change::{ChangePlan, ChangeRequest, plan, propose},
     error::{Error, ErrorKind, Result},
     hex::hex,
     members::{Members, identify_each},
@@ -53,7 +53,16 @@ impl ClusterAccess {
     pub(super) fn change(&self, me: MemberNumber, add: Vec<String>, remove: Vec<String>) -> Result<()> {
         let mut members = self.members(me)?;
         members.refresh();
-        let target = plan(&members, &ChangeRequest { add, remove, ..ChangeRequest::default() })?.target;
+        let shrinks = !remove.is_empty();
+        let ChangePlan { target, full, .. } =
+            plan(&members, &ChangeRequest { add, remove, ..ChangeRequest::default() })?;
+        // The scaler assumes that the data spreads evenly, but a namespace goes to one server whole.
+        if let Some(full) = full.first().filter(|_| shrinks) {
+            return Err(Error {
+                kind: ErrorKind::Invalid,
+                message: format!("the disk of {full} would be full"),
+            });
+        }
         // An operator may remove a dead server and lose what only that server has. Automatic scaling must not.
         if let Some(dead) = target.dead.first() {
             return Err(Error { kind: ErrorKind::DataLoss, message: format!("{dead} does not answer") });

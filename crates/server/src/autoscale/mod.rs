@@ -5,6 +5,7 @@
 //! it, so it may block.
 
 mod members;
+mod namespaces;
 mod provider;
 mod text;
 
@@ -19,6 +20,7 @@ use clockwise_core::{
     scale::{Consent, More, Order, Policy, Pressure, Scaler, Tally, Task, Trouble, View},
 };
 use members::ClusterAccess;
+use namespaces::LargestNamespaces;
 use provider::{Call, started, veto};
 use serde_json::{Value, json};
 use std::{
@@ -45,6 +47,7 @@ pub fn start(settings: &Settings, server: ServerHandle) -> io::Result<()> {
             .map(|(host, _)| host.to_owned())
             .unwrap_or_default(),
         cluster: ClusterAccess::new(settings, server.clone()),
+        namespaces: LargestNamespaces::default(),
         next_search_ms: 0,
         waiting: Vec::new(),
         candidate: String::new(),
@@ -65,6 +68,7 @@ struct Autoscaler {
     /// The host that this server advertises.
     host: String,
     cluster: ClusterAccess,
+    namespaces: LargestNamespaces,
     /// When the members are next asked for new servers.
     next_search_ms: u64,
     /// The new servers that the members knew of.
@@ -126,6 +130,12 @@ impl Autoscaler {
         scaler.set_policy(policy);
         self.poll_provider(&mut scaler, now_ms);
         self.find_new_servers(me, &mut scaler, &mut view, now_ms);
+        if scaler.pressures().iter().any(|it| it.permille > 1_000)
+            && !view.changing
+            && view.servers.iter().all(|it| it.up)
+        {
+            self.namespaces.complete(&mut view, || self.cluster.members(me).ok(), now_ms);
+        }
         let before = scaler.trouble(now_ms).map(|(trouble, _)| trouble.clone());
         let late: Vec<String> = scaler.late().cloned().collect();
         let order = scaler.on_tick(&view, now_ms);
@@ -312,7 +322,8 @@ impl Autoscaler {
     /// Publishes the state of the scaler, and logs the decision if its reason has changed.
     fn publish(&mut self, scaler: &Scaler, cluster: &View, now_ms: u64) {
         let decision = scaler.decision();
-        let reason = text::reason(decision, &|dc| self.server.dc_name(dc));
+        let reason =
+            text::reason(decision, &|dc| self.server.dc_name(dc), &|slot| self.namespaces.name(slot));
         let word = text::word(decision);
         if self.logged.replace(text::reason_key(decision)) != Some(text::reason_key(decision)) {
             tracing::info!(decision = word, "autoscale: {reason}");

@@ -3,6 +3,7 @@
 use clockwise_core::{
     ids::MemberNumber,
     scale::{Decision, Direction, More, Need, Pressure, Resource, Stay, Task, Trouble},
+    slot::Slot,
 };
 use std::mem::{Discriminant, discriminant};
 
@@ -15,8 +16,12 @@ pub(super) fn word(decision: &Decision) -> &'static str {
     }
 }
 
-/// The reason for a decision. `dc` gives the name of a data centre.
-pub(super) fn reason(decision: &Decision, dc: &dyn Fn(u16) -> String) -> String {
+/// The reason for a decision. `dc` and `namespace` give names.
+pub(super) fn reason(
+    decision: &Decision,
+    dc: &dyn Fn(u16) -> String,
+    namespace: &dyn Fn(Slot) -> String,
+) -> String {
     let pressure = |load: &Pressure| pressure(load, dc);
     match decision {
         Decision::Grow { more, need } => {
@@ -55,6 +60,12 @@ pub(super) fn reason(decision: &Decision, dc: &dyn Fn(u16) -> String) -> String 
                 )
             }
             Stay::AtMost(now) => format!("{} is expected, but the maximum is reached", pressure(now)),
+            Stay::OneNamespace { slot, now } => format!(
+                "{} is expected, but the namespace {} alone is the limit, and more servers would not help it: divide the \
+                 namespace, or move it to larger servers",
+                pressure(now),
+                namespace(*slot)
+            ),
             Stay::AtLeast(now) => {
                 format!(
                     "{} is expected, and the minimum, the replicas or a data centre need all servers",
@@ -191,14 +202,17 @@ mod tests {
             need: Need::Load { now, gain_permille: 1_000 },
         };
         assert_eq!(
-            reason(&grow, &dc),
+            reason(&grow, &dc, &|_| String::new()),
             "CPU in dc1 at 134 % of its target is expected: 2 servers in dc1 to add"
         );
         let more = Decision::Grow {
             more: vec![More { dc: 0, servers: 3 }],
             need: Need::Load { now, gain_permille: 600 },
         };
-        assert!(reason(&more, &|_| "dc1".into()).contains("a new server counts as 60 % of a present one"));
+        assert!(
+            reason(&more, &|_| "dc1".into(), &|_| String::new())
+                .contains("a new server counts as 60 % of a present one")
+        );
         assert_ne!(
             reason_key(&grow),
             reason_key(&more),
@@ -206,11 +220,11 @@ mod tests {
         );
         let then = Pressure { dc: 0, resource: Resource::Operations, permille: 650 };
         assert_eq!(
-            reason(&Decision::Shrink { server: MemberNumber(4), then }, &dc),
+            reason(&Decision::Shrink { server: MemberNumber(4), then }, &dc, &|_| String::new()),
             "s4 is not needed: without it, the rate of operations in dc1 would reach at most 65 % of the target"
         );
         let down = Decision::Stay(Stay::Down(MemberNumber(3)));
-        assert!(reason(&down, &dc).starts_with("s3 is down"));
+        assert!(reason(&down, &dc, &|_| String::new()).starts_with("s3 is down"));
         assert_ne!(reason_key(&grow), reason_key(&down));
         assert_eq!((word(&grow), word(&down)), ("grow", "stay"));
     }

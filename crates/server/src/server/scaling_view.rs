@@ -42,6 +42,7 @@ pub(super) fn view(shared: &Shared) -> Option<(MemberNumber, View)> {
             names: members.iter().map(name).collect(),
             replicas: layout.spec().replicas,
             replicas_by_dc: by_dc.filter_map(|(dc, &count)| Some((layout.dc_named(dc)?, count))).collect(),
+            largest_namespaces: Vec::new(),
             changing: record.next().is_some(),
             waiting: shared.new_servers(),
             lost: lost(&record, &is_down),

@@ -1,0 +1,84 @@
+//! Finds out which part of each server's load its largest namespace causes. Gossip does not carry that, so the members are asked,
+//! and only while a target is exceeded.
+
+use clockwise_admin::{
+    client::Client,
+    members::Members,
+    view::{MetricGroup, NamespaceUsage},
+};
+use clockwise_core::{
+    scale::{NamespaceShare, Resource, View},
+    slot::Slot,
+};
+use std::collections::BTreeMap;
+
+/// The least time between two surveys. Every server makes them, so in a large cluster it is a second for each member.
+const EVERY_S: u64 = 5;
+
+/// The result of the last survey.
+#[derive(Default)]
+pub(super) struct LargestNamespaces {
+    shares: Vec<NamespaceShare>,
+    names: BTreeMap<Slot, String>,
+    next_ms: u64,
+}
+
+impl LargestNamespaces {
+    /// Adds the shares to `view`. If the members cannot be asked, the last shares stay.
+    pub(super) fn complete(
+        &mut self,
+        view: &mut View,
+        members: impl FnOnce() -> Option<Members>,
+        now_ms: u64,
+    ) {
+        if now_ms >= self.next_ms {
+            self.next_ms = now_ms + 1_000 * EVERY_S.max(view.servers.len() as u64);
+            if let Some(members) = members() {
+                self.survey(&members, view);
+            }
+        }
+        view.largest_namespaces.clone_from(&self.shares);
+    }
+
+    pub(super) fn name(&self, slot: Slot) -> String {
+        self.names.get(&slot).cloned().unwrap_or_default()
+    }
+
+    fn survey(&mut self, members: &Members, view: &View) {
+        let (statuses, layout) = (members.each(Client::status), members.record.layout());
+        let all = NamespaceUsage::of_cluster(statuses.values().flatten()).into_values();
+        let all = Vec::from_iter(all.filter_map(|it| Some((Slot::new(it.slot)?, it))));
+        let rates = view.servers.iter().filter_map(|it| Some(it.report.load?.of(Resource::Operations)));
+        let operations: u64 = rates.map(|it| u64::from(it.soon.min(it.peak))).sum();
+        let sharded_rate = operations.saturating_sub(all.iter().map(|(_, it)| it.commands_per_s).sum())
+            * layout.replicas() as u64
+            / view.servers.len() as u64;
+        self.shares.clear();
+        for (server, status) in statuses {
+            let Ok(status) = status else { continue };
+            let owned = || all.iter().filter(|(slot, _)| layout.owners(*slot).contains(&server));
+            let beside = |total: u64, of: fn(&NamespaceUsage) -> u64| {
+                total.saturating_sub(owned().map(|(_, it)| of(it)).sum())
+            };
+            let sharded_keys = beside(status.metrics.total(MetricGroup::Own, "live_keys"), |it| it.keys);
+            // Without sharded keys, the rest of the tables is garbage of the namespaces.
+            let table_bytes =
+                if sharded_keys == 0 { 0 } else { status.metrics.total(MetricGroup::Engine, "table_bytes") };
+            for resource in Resource::ALL {
+                let (of, sharded): (fn(&NamespaceUsage) -> u64, u64) = match resource {
+                    Resource::Disk => (|it| it.bytes, beside(table_bytes, |it| it.bytes)),
+                    Resource::Memory => (|it| it.keys, sharded_keys),
+                    Resource::Cpu | Resource::Operations => (|it| it.commands_per_s, sharded_rate),
+                };
+                let whole = (sharded + owned().map(|(_, it)| of(it)).sum::<u64>()).max(1);
+                self.shares.extend(owned().max_by_key(|(_, it)| of(it)).map(|(slot, it)| NamespaceShare {
+                    server,
+                    resource,
+                    slot: *slot,
+                    permille: (of(it).saturating_mul(1_000) / whole) as u32,
+                }));
+            }
+        }
+        self.names = all.into_iter().map(|(slot, it)| (slot, it.name)).collect();
+    }
+}
