@@ -48,6 +48,7 @@ mod membership;
 mod migrating;
 mod moving;
 mod namespace_failover;
+mod namespace_moves;
 mod namespace_order;
 mod namespace_sizes;
 mod outside;
