@@ -1,6 +1,6 @@
 //! Runs the commands of `docs/start/tutorial.md` on ports of its own, and looks for each line that the page shows.
 
-use super::harness::{Pipe, Ports, Process, clockwise, eventually, send_signal};
+use super::harness::{Pipe, Ports, Process, clockwise, eventually, send_signal, skipped};
 use std::{
     collections::BTreeMap,
     process::Command,
@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 const PAGE: &str = include_str!("../../../../docs/start/tutorial.md");
 /// Words that the reader copies from an output into later commands.
-const PLACEHOLDERS: [&str; 2] = ["PID", "CONTEXT"];
+const PLACEHOLDERS: [&str; 3] = ["PID", "PORT", "CONTEXT"];
 /// Subcommands that change nothing. They are repeated until the cluster has caught up with the page.
 const REPEATABLE: [&str; 3] = ["get", "status", "explain"];
 const LIMIT: Duration = Duration::from_secs(30);
@@ -41,10 +41,10 @@ fn line_matches(shown: &[&str], printed: &[&str], copied: &mut Copied) -> bool {
         (["…", rest @ ..], _) => {
             (0..=printed.len()).any(|skip| line_matches(rest, &printed[skip..], copied))
         }
-        ([name, shown @ ..], [value, printed @ ..]) if PLACEHOLDERS.contains(name) => {
+        ([name, shown @ ..], [value, printed @ ..]) if PLACEHOLDERS.contains(&name.trim_matches('"')) => {
             let matches = line_matches(shown, printed, copied);
             if matches {
-                copied.insert((*name).to_owned(), (*value).to_owned());
+                copied.insert(name.trim_matches('"').to_owned(), value.trim_matches('"').to_owned());
             }
             matches
         }
@@ -99,8 +99,15 @@ impl Terminals {
         let words = self.words(command);
         match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
             ["kill", signal, pid] => send_signal(signal, pid),
-            ["clockwise", "dev"] => {
-                self.start(&["dev", "--port", &self.ports.base.to_string()]);
+            ["redis-cli", ref arguments @ ..] => {
+                // Without a terminal, redis-cli would leave out quotes and types.
+                let output = Command::new("redis-cli").arg("--no-raw").args(arguments).output().unwrap();
+                let text = String::from_utf8([output.stderr, output.stdout].concat()).unwrap();
+                assert!(shows(shown, &text, &mut self.copied), "$ {command}\n{text}");
+                assert_eq!(text.lines().count(), shown.len(), "$ {command}\n{text}");
+            }
+            ["clockwise", "dev", ref flags @ ..] => {
+                self.start(&[&["dev", "--port", &self.ports.base.to_string()], flags].concat());
                 let dev = self.background.last_mut().unwrap();
                 eventually("dev is ready", LIMIT, || dev.out().contains("Ctrl-C") || !dev.is_running());
                 assert!(shows(shown, &dev.out(), &mut self.copied), "{}{}", dev.out(), dev.err());
@@ -131,15 +138,25 @@ impl Terminals {
     }
 }
 
+/// The page with its Sentinel, namespace, plain and cluster ports moved as `dev --port` moves them.
+fn page_with_ports(base: u16) -> String {
+    let runs = PAGE.as_bytes().chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit());
+    runs.map(|run| str::from_utf8(run).unwrap())
+        .map(|run| match run.parse::<u16>() {
+            Ok(port @ 4001..=7004) => (base - 7001 + port).to_string(),
+            _ => run.to_owned(),
+        })
+        .collect()
+}
+
 #[test]
-#[ignore = "long: runs servers for ten seconds or more"]
+#[ignore = "long: needs redis-cli, and runs servers for ten seconds or more"]
 fn the_tutorial_prints_what_it_shows() {
-    let ports = Ports::reserve();
-    // Two passes, because a port of the test may contain the digits of one of the page.
-    let mut page = PAGE.replace(" 700", " {port}").replace(":700", ":{port}");
-    for server in 0..4 {
-        page = page.replace(&format!("{{port}}{}", server + 1), &ports.of(server)[0].port().to_string());
+    if Command::new("redis-cli").arg("--version").output().is_err() {
+        return skipped("the_tutorial_prints_what_it_shows", "redis-cli is not installed");
     }
+    let ports = Ports::reserve_with_namespace();
+    let page = page_with_ports(ports.base);
     let examples = examples(&page);
     assert_eq!(examples.len(), PAGE.matches("\n$ ").count(), "a command is outside a `console` block");
     let folder = tempfile::tempdir().unwrap();
@@ -156,6 +173,8 @@ fn other_output_than_the_shown_one_is_noticed() {
     let mut copied = Copied::new();
     assert!(shows(&["2 pid PID b …", "OK"], "OK\n2 pid 5 a\n2  pid 7 b c d", &mut copied));
     assert_eq!(copied["PID"], "7");
+    assert!(shows(&["2) \"PORT\""], "1) \"host\"\n2) \"5\"", &mut copied));
+    assert_eq!(copied["PORT"], "5");
     for output in ["", "value", "value hello again", "a value hello"] {
         assert!(!shows(&["value  hello"], output, &mut copied), "{output}");
     }
