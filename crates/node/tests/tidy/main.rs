@@ -23,7 +23,7 @@ use repository::{Finding, Repository};
 type Rule = fn(&Repository) -> Vec<Finding>;
 
 /// Every rule, by name.
-const RULES: [(&str, Rule); 23] = [
+const RULES: [(&str, Rule); 24] = [
     ("dependencies", dependencies::check),
     ("circles", modules::circles),
     ("layers", modules::layers),
@@ -45,6 +45,7 @@ const RULES: [(&str, Rule); 23] = [
     ("stopwatches", tiers::stopwatches),
     ("skips", tiers::hidden_skips),
     ("summary", documents::summary),
+    ("length", documents::length),
     ("links", links::links),
     ("citations", links::citations),
 ];
