@@ -184,3 +184,34 @@ tests:
       - expr: count(ALERTS{alertname="ClockwisePasswordFileChanged", alertstate="firing"})
         eval_time: 16m
         exp_samples: [{ value: 1 }]
+  - interval: 1m
+    input_series:
+      - { series: 'clockwise_missing_copies{job="clockwise", instance="a"}', values: "0 2x5" }
+    alert_rule_test: [{ alertname: ClockwiseCopiesMissing, eval_time: 5m }]
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="ClockwiseCopiesMissing", alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{ value: 1 }]
+  - interval: 1m
+    input_series:
+      - { series: 'clockwise_namespace_used_bytes{job="clockwise", instance="a", name="jobs"}', values: "80 95x5" }
+      - { series: 'clockwise_namespace_limit_bytes{job="clockwise", instance="a", name="jobs"}', values: "100x6" }
+      - { series: 'clockwise_namespace_used_bytes{job="clockwise", instance="a", name="idle-cache"}', values: "80 95x5" }
+      - { series: 'clockwise_namespace_limit_bytes{job="clockwise", instance="a", name="idle-cache"}', values: "100x6" }
+      - { series: 'clockwise_namespace_used_bytes{job="clockwise", instance="a", name="cache"}', values: "80 95x5" }
+      - { series: 'clockwise_namespace_limit_bytes{job="clockwise", instance="a", name="cache"}', values: "100x6" }
+      - { series: 'clockwise_namespace_evicts_any_key{job="clockwise", instance="a", name="idle-cache"}', values: "1x6" }
+      - { series: 'clockwise_namespace_evicted_keys_total{job="clockwise", instance="a", name="cache"}', values: "0+9x6" }
+    alert_rule_test: [{ alertname: ClockwiseNamespaceNearlyFull, eval_time: 5m }]
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="ClockwiseNamespaceNearlyFull", alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{ value: 1 }]
+  - interval: 1m
+    input_series:
+      - { series: 'clockwise_namespace_full{job="clockwise", instance="a", name="jobs"}', values: "0 1 1" }
+    alert_rule_test: [{ alertname: ClockwiseNamespaceFull, eval_time: 1m }]
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="ClockwiseNamespaceFull", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{ value: 1 }]

@@ -1,13 +1,17 @@
 //! Finds what is wrong with a cluster. Older servers report less about their health, so their metrics are read too.
 
 use crate::{
+    amounts::{first_names, size},
     error::ErrorKind,
     survey::{StatusReply, Survey},
-    view::{MetricGroup, StatusView},
+    tolerance::missing_copies,
+    view::{MetricGroup, NamespaceUsage, NamespaceView, StatusView},
 };
 
 /// A certificate that expires within this many days gets a warning, as in the shipped alerts.
 const EXPIRY_WARNING_DAYS: i64 = 7;
+/// So does a namespace that has used this share of its size limit.
+const NEARLY_FULL: f64 = 0.9;
 
 /// The health of a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -56,6 +60,10 @@ pub enum Cause {
     Certificate,
     /// The server holds writes for another one.
     Hints,
+    /// Too few servers are left for the number of replicas.
+    MissingCopies,
+    /// A namespace refuses writes for its size limit.
+    NamespaceFull,
 }
 
 impl Cause {
@@ -95,6 +103,14 @@ impl Cause {
                 ("Put a valid certificate and its key into the files. The server reads them by itself.", None)
             }
             Cause::Hints => ("The writes are delivered once their owner is back.", WAIT),
+            Cause::MissingCopies => (
+                "Add servers with `clockwise cluster plan --add`, or accept fewer copies with `--replicas`.",
+                None,
+            ),
+            Cause::NamespaceFull => (
+                "Delete keys, or change `--max-size` or `--eviction` with `clockwise namespace set`.",
+                Some("clockwise namespace list"),
+            ),
         }
     }
 }
@@ -156,6 +172,22 @@ impl Findings {
                 }
             }
         }
+        let of_cluster = |grade, cause, reason| Finding { grade, server: None, cause, reason };
+        if all.iter().any(|finding| finding.cause == Cause::NoQuorum) {
+            all.extend(
+                stopped_namespaces(survey).map(|why| of_cluster(Grade::Unavailable, Cause::NoQuorum, why)),
+            );
+        }
+        if survey.record.as_ref().is_some_and(|record| missing_copies(record) > 0) {
+            all.extend(
+                too_few_copies(survey).map(|why| of_cluster(Grade::Degraded, Cause::MissingCopies, why)),
+            );
+        }
+        for usage in usages(survey).filter(|usage| usage.full) {
+            let why =
+                format!("the namespace {} is full, and refuses writes: {}", usage.name, filling(&usage));
+            all.push(of_cluster(Grade::Degraded, Cause::NamespaceFull, why));
+        }
         all.sort_by_key(|finding| std::cmp::Reverse(finding.grade));
         Findings(all)
     }
@@ -174,6 +206,34 @@ impl Findings {
     pub fn reasons(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(|finding| finding.reason.as_str())
     }
+}
+
+/// Says so if keys have fewer owners than the layout asks for, also in a cluster that never had more.
+pub fn too_few_copies(survey: &Survey) -> Option<String> {
+    let layout = survey.record.as_ref()?.layout();
+    let (has, wants) = (layout.replicas(), usize::from(layout.spec().replicas));
+    (has < wants).then(|| format!("every key has only {has} of {wants} copies, for lack of servers"))
+}
+
+/// Names the namespaces without a majority of owners that answer and have disk space.
+fn stopped_namespaces(survey: &Survey) -> Option<String> {
+    let able =
+        Vec::from_iter(survey.views().filter(|(_, view)| !view.metrics.disk_full()).map(|(name, _)| name));
+    let is_stopped = |it: &&NamespaceView| {
+        2 * it.owners.iter().filter(|owner| able.contains(&owner.as_str())).count() <= it.owners.len()
+    };
+    let all = survey.first.view.namespace_list.iter().flatten();
+    let names = Vec::from_iter(all.filter(is_stopped).map(|it| it.name.clone()));
+    (!names.is_empty())
+        .then(|| format!("namespaces with too few owners that take writes: {}", first_names(&names)))
+}
+
+fn usages(survey: &Survey) -> impl Iterator<Item = NamespaceUsage> {
+    NamespaceUsage::of_cluster(survey.views().map(|(_, view)| view)).into_values()
+}
+
+fn filling(usage: &NamespaceUsage) -> String {
+    format!("{} of {}", size(usage.bytes), size(usage.max_bytes.unwrap_or(0)))
 }
 
 /// Why reads at quorum fail through a server.
@@ -245,12 +305,17 @@ pub fn warnings(survey: &Survey, now_s: i64) -> Vec<String> {
             all.push(format!("{name}: its TLS certificate expires at {}: renew it", tls.expires));
         }
     }
+    for usage in usages(survey).filter(|usage| !usage.full && !usage.evicts_any_key) {
+        if usage.max_bytes.is_some_and(|limit| usage.bytes as f64 > NEARLY_FULL * limit as f64) {
+            all.push(format!("the namespace {} is nearly full: {}", usage.name, filling(&usage)));
+        }
+    }
     all
 }
 
-/// Why the cluster is not healthy.
+/// Why the cluster is not healthy. A full namespace does not count: one application must not hold up restarts and backups.
 pub fn unhealthy(survey: &Survey) -> Option<String> {
-    Findings::of(survey).reasons().next().map(str::to_owned)
+    Findings::of(survey).0.into_iter().find(|it| it.cause != Cause::NamespaceFull).map(|it| it.reason)
 }
 
 /// Why the cluster is not healthy, or is still changing.

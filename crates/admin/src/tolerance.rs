@@ -3,6 +3,7 @@
 use clockwise_core::{
     ids::MemberNumber,
     layout::{Layout, Member},
+    layout_log::LayoutRecord,
     slot::Slot,
 };
 use serde::Serialize;
@@ -93,6 +94,14 @@ impl Survivable {
     }
 }
 
+/// The copies that each key lacks because servers have left. A cluster that has only grown lacks none: `init` allows fewer servers
+/// than replicas.
+pub fn missing_copies(record: &LayoutRecord) -> usize {
+    let (layout, has_shrunk) =
+        (record.layout(), record.highest_number().0 as usize > record.everyone().len());
+    if has_shrunk { usize::from(layout.spec().replicas).saturating_sub(layout.replicas()) } else { 0 }
+}
+
 fn binomial(all: usize, chosen: usize) -> f64 {
     (0..chosen).fold(1.0, |product, at| product * (all - at) as f64 / (at + 1) as f64)
 }
@@ -148,6 +157,20 @@ mod tests {
         // 12 of 66 pairs and 4 of 220 triples are within a group.
         assert_eq!(majority.to_string(), "any 1 server, or any 1 rack, or 81.8 % of the sets of 2 servers");
         assert_eq!(data.to_string(), "any 2 servers, or any 2 racks, or 98.1 % of the sets of 3 servers");
+    }
+
+    #[test]
+    fn copies_are_missing_from_a_loss_until_replicas_are_lowered() {
+        let first = |servers| LayoutRecord::first(Layout::new(spec(servers, 3)).unwrap().into());
+        let done = |record: &LayoutRecord, target| {
+            record.begin(target, Vec::new()).unwrap().advance().unwrap().advance().unwrap()
+        };
+        let shrunk = |servers| done(&first(servers), spec(servers - 1, 3));
+        let recovered = first(3).recover(&[MemberNumber(2), MemberNumber(3)]).unwrap();
+        let (lowered, growing) =
+            (done(&recovered, spec(1, 1)), first(1).begin(spec(2, 3), Vec::new()).unwrap());
+        let records = [first(1), growing, shrunk(4), shrunk(3), recovered, lowered];
+        assert_eq!(records.each_ref().map(missing_copies), [0, 0, 0, 1, 2, 0]);
     }
 
     #[test]

@@ -7,7 +7,7 @@ import { route } from "./lib/route.js";
 import { accessPage, mayOpenAccess } from "./pages/access.js";
 import { keysPage } from "./pages/keys.js";
 import { loginPage } from "./pages/login.js";
-import { namespacesPage } from "./pages/namespaces.js";
+import { namespacesPage, ownNamespacePage } from "./pages/namespaces.js";
 import { overviewPage } from "./pages/overview.js";
 import { ringPage } from "./pages/ring.js";
 import { dropScan } from "./pages/scan.js";
@@ -42,9 +42,9 @@ const PAGES = [
   {
     id: "namespaces",
     title: "Namespaces",
-    question: "Which application uses how much?",
+    question: "Which team loads the cluster?",
     view: namespacesPage,
-    role: "admin",
+    role: "monitor",
     may: (me) => me.may.namespaces,
   },
   {
@@ -57,10 +57,24 @@ const PAGES = [
   },
 ];
 
+/** For the user of a namespace. @type {Page[]} */
+const TEAM_PAGES = [
+  {
+    id: "namespaces",
+    title: "Namespace",
+    question: "How large and how busy is it?",
+    view: ownNamespacePage,
+    role: "read",
+    may: (me) => me.may.namespaces,
+  },
+  ...PAGES.filter(({ id }) => id === "keys"),
+];
+
 function view() {
-  const session = live("whoami");
+  const session = live("session");
   const me = session.data;
-  const page = PAGES.find(({ id }) => id === route().page) ?? PAGES.find(({ may }) => me && may(me)) ?? PAGES[0];
+  const pages = me?.namespace ? TEAM_PAGES : PAGES;
+  const page = pages.find(({ id }) => id === route().page) ?? pages.find(({ may }) => me && may(me)) ?? pages[0];
   const isRefused = session.failure?.status === 401;
   const needsLogin = isRefused || route().page === "login";
   // A password that has stopped working is not sent again.
@@ -74,7 +88,7 @@ function view() {
       when(session, () => null),
     );
   const refusal = h("div.card", forbidden("This page needs the rights of the role ", h("code", page.role), "."));
-  return shell(PAGES, page, me, page.may(me) ? page.view(me) : refusal);
+  return shell(pages, page, me, page.may(me) ? page.view(me) : refusal);
 }
 
 const root = /** @type {HTMLElement} */ (document.getElementById("console"));

@@ -27,7 +27,7 @@ const OTHER_CONSOLES = 5;
 
 /** @param {Page[]} pages @param {Page} page @param {WhoAmI} me @param {Child} content */
 export function shell(pages, page, me, content) {
-  const { failure } = live("whoami");
+  const { failure } = live("session");
   const cluster = me.may.cluster ? live("cluster") : null;
   const links = pages.map(({ id, title, may }) =>
     h("a", { href: linkTo(id), "aria-current": id === page.id && "page" }, icon(may(me) ? id : "lock"), title),
@@ -41,7 +41,11 @@ export function shell(pages, page, me, content) {
       "header.side",
       h("div.brand", h("img", { src: "ui/icon.svg", alt: "", width: 28, height: 28 }), "Clockwise"),
       h("nav", { "aria-label": "Pages" }, links),
-      h("div.session", h("div.user", name(me.user), h("small", me.role ?? "own rules")), tools()),
+      h(
+        "div.session",
+        h("div.user", name(me.user), h("small", me.namespace ? `namespace ${me.namespace}` : (me.role ?? "own rules"))),
+        tools(),
+      ),
       h("small.about", `${me.server ?? "No member"} · version ${me.version}`),
     ),
     h(
@@ -75,7 +79,7 @@ function tools() {
 
 /** @param {WhoAmI} me */
 function banner(me) {
-  const { failure, answeredAt } = live("whoami");
+  const { failure, answeredAt } = live("session");
   // Asked on every page, so that the addresses are at hand when this server is gone.
   const servers = (me.may.cluster && live("servers").data?.servers) || [];
   if (!failure) return null;

@@ -114,7 +114,7 @@ pub struct EventView {
     pub member: Option<String>,
     /// The epoch with which a change has begun or ended.
     pub epoch: Option<u64>,
-    /// What the change does, such as `add s4`, or why keys are evicted.
+    /// What the change does, such as `add s4`, why keys are evicted, or the name of the namespace.
     pub summary: Option<String>,
 }
 
@@ -142,6 +142,14 @@ pub enum EventKind {
     DiskFreed,
     /// The server has begun to evict keys.
     Eviction,
+    /// A namespace was added.
+    NamespaceAdded,
+    /// A namespace was removed.
+    NamespaceRemoved,
+    /// A namespace has begun to refuse writes for its size limit.
+    NamespaceFull,
+    /// That namespace is no longer full.
+    NamespaceFreed,
     /// An event of a newer version.
     #[serde(other)]
     Unknown,

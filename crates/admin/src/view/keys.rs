@@ -36,6 +36,9 @@ pub struct PlacedKey {
     pub slot: u16,
     /// The members that own the slot.
     pub owners: Vec<String>,
+    /// The namespace, in a report that covers several keyspaces.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub namespace: Option<String>,
 }
 
 /// The members whose part a report lacks.
@@ -61,6 +64,9 @@ pub struct HotKeysView {
     /// The members whose requests are missing.
     #[serde(flatten)]
     pub unanswered: Unanswered,
+    /// The namespaces that a report about the sharded keyspace does not cover, if the user may list them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub namespaces_left_out: Vec<String>,
 }
 
 /// The estimated requests for one key.
@@ -99,6 +105,9 @@ pub struct FoundKeysView {
     /// The members that could not be read. Other owners of their slots were read instead.
     #[serde(flatten)]
     pub unanswered: Unanswered,
+    /// The namespaces that a report about the sharded keyspace does not cover, if the user may list them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub namespaces_left_out: Vec<String>,
 }
 
 /// What one owner holds of a key.

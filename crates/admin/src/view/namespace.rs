@@ -20,4 +20,6 @@ pub struct NamespaceView {
     pub users: Vec<String>,
     /// The members that hold its keys.
     pub owners: Vec<String>,
+    /// The owner to which the answering server sends its writes, if one can be reached.
+    pub proposer: Option<String>,
 }

@@ -70,6 +70,9 @@ pub struct StatusView {
     /// Its part of the use of namespaces. Those of which it has seen neither keys nor commands are left out.
     #[serde(default)]
     pub namespaces: Vec<NamespaceUsage>,
+    /// All namespaces, without their users; `null` for an older server.
+    #[serde(default)]
+    pub namespace_list: Option<Vec<super::NamespaceView>>,
     /// `null` without a Sentinel port.
     #[serde(default)]
     pub sentinel: Option<super::SentinelView>,
@@ -277,6 +280,8 @@ pub struct HealthView {
     pub slots_without_write_quorum: u64,
     /// Slots that the server owns but cannot serve reads from.
     pub incomplete_slots: u64,
+    /// The copies that each key lacks because servers have left the cluster.
+    pub missing_copies: u64,
     /// For each shard the milliseconds since it last ran.
     pub tick_ages_ms: Vec<u64>,
     /// For how many milliseconds another member has had a newer layout than this server; 0 if none has.

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// The use of one namespace, at one server or in the cluster. Expired keys count until they are collected.
-#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
 #[serde(default)]
 pub struct NamespaceUsage {
     /// Its name.
@@ -22,6 +22,18 @@ pub struct NamespaceUsage {
     pub commands_per_s: u64,
     /// Keys that were evicted for the limit since the server has started.
     pub evicted_keys: u64,
+    /// CPU time for its requests and their replication since the server has started, in microseconds.
+    pub cpu_us: u64,
+    /// CPU seconds per second, over the last five seconds.
+    pub cpu_cores: f64,
+    /// Error replies to its clients since the server has started.
+    pub errors: u64,
+    /// Their rate over the last five seconds.
+    pub errors_per_s: f64,
+    /// Whether any key may be evicted, so that reaching the limit is normal.
+    pub evicts_any_key: bool,
+    /// Whether writes are refused for the limit.
+    pub full: bool,
 }
 
 impl NamespaceUsage {
@@ -31,5 +43,10 @@ impl NamespaceUsage {
         self.commands = self.commands.saturating_add(part.commands);
         self.commands_per_s = self.commands_per_s.saturating_add(part.commands_per_s);
         self.evicted_keys = self.evicted_keys.saturating_add(part.evicted_keys);
+        self.cpu_us = self.cpu_us.saturating_add(part.cpu_us);
+        self.cpu_cores += part.cpu_cores;
+        self.errors = self.errors.saturating_add(part.errors);
+        self.errors_per_s += part.errors_per_s;
+        self.full |= part.full;
     }
 }

@@ -6,9 +6,9 @@ use crate::{
 };
 use clap::{ArgGroup, Args, value_parser};
 use clockwise_admin::{
-    amounts::{size, span},
+    amounts::{first_names, size, span},
     client::Client,
-    view::{FoundKeyView, FoundKeysView, HotKeysView},
+    view::{FoundKeyView, FoundKeysView, HotKeysView, NamespaceView, PlacedKey, Unanswered},
 };
 use clockwise_core::{key::Database, limits::SLOTS};
 use std::{
@@ -54,6 +54,9 @@ pub struct Keys {
     /// End the scan after this time, such as 30s, and show what it has found until then
     #[arg(long, value_name = "TIME", value_parser = clockwise::settings::parse_ms, conflicts_with = "hot")]
     stop_after: Option<u64>,
+    /// Cover the sharded keyspace and every namespace, as an administrator
+    #[arg(long, conflicts_with = "namespace")]
+    all_namespaces: bool,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -65,15 +68,17 @@ impl Keys {
     /// Sends `CW.KEYS`, and prints the keys.
     pub fn run(self) -> CommandResult {
         let mut client = self.keyspace.server().connect()?.wait_up_to(ANSWER_TIMEOUT)?;
+        let namespaces: Vec<NamespaceView> =
+            if self.all_namespaces { client.json(&[b"CW.NAMESPACE", b"LIST"])? } else { Vec::new() };
         if self.hot {
-            let hot: HotKeysView = self.ask(&mut client, &[])?;
+            let hot = self.hottest(&mut client, &namespaces)?;
             hot.unanswered
                 .warnings
                 .iter()
                 .for_each(|why| out::complain(&format!("requests are missing: {why}")));
             return out::done(if self.json { serde_json::to_string_pretty(&hot)? } else { hot_text(&hot) });
         }
-        let found = self.scan(&mut client)?;
+        let found = self.scan_all(&mut client, &namespaces)?;
         found.unanswered.warnings.iter().for_each(|why| out::complain(&format!("not read: {why}")));
         out::line(if self.json { serde_json::to_string_pretty(&found)? } else { self.found_text(&found) })?;
         match found.missing_slots {
@@ -100,12 +105,46 @@ impl Keys {
         Ok(client.json(&words)?)
     }
 
-    /// Follows the cursor, and merges the parts.
-    fn scan(&self, client: &mut Client) -> CommandResult<FoundKeysView> {
-        let (began, mut all) = (Instant::now(), FoundKeysView::default());
-        let mut progress = Progress { shown: began, has_line: false };
+    /// The hot keys of the connection's keyspace and of `namespaces`.
+    fn hottest(&self, client: &mut Client, namespaces: &[NamespaceView]) -> CommandResult<HotKeysView> {
+        let mut all: HotKeysView = self.ask(client, &[])?;
+        for NamespaceView { name, .. } in namespaces {
+            client.call_words(&["CW.NAMESPACE", "USE", name])?;
+            let mut part: HotKeysView = self.ask(client, &[])?;
+            part.keys.iter_mut().for_each(|it| it.key.namespace = Some(name.clone()));
+            all.namespaces_left_out.retain(|it| it != name);
+            all.requests_per_second += part.requests_per_second;
+            merge_unanswered(&mut all.unanswered, part.unanswered);
+            all.keys.extend(part.keys);
+            all.keys.sort_by(|a, b| b.requests_per_second.total_cmp(&a.requests_per_second));
+            all.keys.truncate(self.limit.into());
+            all.keys
+                .iter_mut()
+                .for_each(|it| it.share = (it.requests_per_second / all.requests_per_second).min(1.0));
+        }
+        Ok(all)
+    }
+
+    /// Scans the connection's keyspace, and then `namespaces` until the time is up.
+    fn scan_all(&self, client: &mut Client, namespaces: &[NamespaceView]) -> CommandResult<FoundKeysView> {
+        let began = Instant::now();
         let left_ms =
             || self.stop_after.map_or(u64::MAX, |ms| ms.saturating_sub(began.elapsed().as_millis() as u64));
+        let mut all = self.scan(client, left_ms)?;
+        for NamespaceView { name, .. } in namespaces.iter().take_while(|_| left_ms() > 0) {
+            client.call_words(&["CW.NAMESPACE", "USE", name])?;
+            let mut part = self.scan(client, left_ms)?;
+            part.keys.iter_mut().for_each(|it| it.key.namespace = Some(name.clone()));
+            all.namespaces_left_out.retain(|it| it != name || part.cursor.is_some());
+            self.merge(&mut all, part);
+        }
+        Ok(all)
+    }
+
+    /// Follows the cursor, and merges the parts.
+    fn scan(&self, client: &mut Client, left_ms: impl Fn() -> u64) -> CommandResult<FoundKeysView> {
+        let mut all = FoundKeysView::default();
+        let mut progress = Progress { shown: Instant::now(), has_line: false };
         loop {
             let budget_ms = left_ms().clamp(1, 1_000).to_string();
             let mut more = vec![b"BUDGET", budget_ms.as_bytes()];
@@ -114,6 +153,8 @@ impl Keys {
             if part.cursor.is_some() && part.progress <= all.progress {
                 thread::sleep(BUSY_PAUSE);
             }
+            (all.cursor, all.progress) = (part.cursor.clone(), part.progress);
+            all.namespaces_left_out.clone_from(&part.namespaces_left_out);
             self.merge(&mut all, part);
             if all.cursor.is_none() || left_ms() == 0 {
                 return Ok(all);
@@ -123,16 +164,10 @@ impl Keys {
     }
 
     fn merge(&self, all: &mut FoundKeysView, part: FoundKeysView) {
-        (all.cursor, all.progress) = (part.cursor, part.progress);
         all.examined += part.examined;
         all.matched += part.matched;
         all.missing_slots += part.missing_slots;
-        for (member, why) in part.unanswered.unanswered.into_iter().zip(part.unanswered.warnings) {
-            if !all.unanswered.unanswered.contains(&member) {
-                all.unanswered.unanswered.push(member);
-                all.unanswered.warnings.push(why);
-            }
-        }
+        merge_unanswered(&mut all.unanswered, part.unanswered);
         all.keys.extend(part.keys);
         let rank = |key: &FoundKeyView| Reverse((if self.siblings { key.values } else { 0 }, key.bytes));
         all.keys.sort_by(|a, b| (rank(a), &a.key.name).cmp(&(rank(b), &b.key.name)));
@@ -150,7 +185,7 @@ impl Keys {
                 ttl,
                 owners,
                 database,
-                out::quoted(&place.name.bytes()),
+                key_text(place),
             ]
         };
         let table =
@@ -163,7 +198,33 @@ impl Keys {
         if found.cursor.is_some() {
             summary.push_str(&format!(". Stopped after {:.1} % of the slots", found.progress * 100.0));
         }
-        table + &summary
+        table + &left_out(&found.namespaces_left_out) + &summary
+    }
+}
+
+fn merge_unanswered(all: &mut Unanswered, part: Unanswered) {
+    for (member, why) in part.unanswered.into_iter().zip(part.warnings) {
+        if !all.unanswered.contains(&member) {
+            all.unanswered.push(member);
+            all.warnings.push(why);
+        }
+    }
+}
+
+fn key_text(key: &PlacedKey) -> String {
+    let mut text = out::quoted(&key.name.bytes());
+    text.extend(key.namespace.iter().map(|name| format!(" in namespace {name}")));
+    text
+}
+
+/// A line that names the namespaces, if there are any.
+fn left_out(namespaces: &[String]) -> String {
+    match namespaces {
+        [] => String::new(),
+        _ => format!(
+            "namespaces left out: {}. See --all-namespaces and --namespace\n",
+            first_names(namespaces)
+        ),
     }
 }
 
@@ -203,14 +264,16 @@ fn hot_text(hot: &HotKeysView) -> String {
             format!("{:.1} %", key.share * 100.0),
             key.key.owners.join(" "),
             key.key.name.db.to_string(),
-            out::quoted(&key.key.name.bytes()),
+            key_text(&key.key),
         ]
     });
     format!(
-        "{}{}about {:.0} requests a second for all keys, in the last {} seconds; estimated from one request in {}",
+        "{}{}{}about {:.0} requests a second for {}, in the last {} seconds; estimated from one request in {}",
         table(&["REQUESTS/S", "READS/S", "WRITES/S", "SHARE", "OWNERS", "DB", "KEY"], rows),
+        left_out(&hot.namespaces_left_out),
         if hot.keys.is_empty() { "no key is hot: " } else { "" },
         hot.requests_per_second,
+        if hot.namespaces_left_out.is_empty() { "all keys" } else { "the sharded keyspace" },
         hot.window_ms / 1_000,
         hot.sample_one_in
     )

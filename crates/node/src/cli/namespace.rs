@@ -43,7 +43,7 @@ pub struct NamespaceCommands {
 enum NamespaceAction {
     /// Create a namespace with a user of the same name, and print its URL
     Add(NamespaceFlags),
-    /// Show all namespaces with their keys, size, rate and owners
+    /// Show all namespaces with their keys, size, load, errors and servers
     List(ReportFlags),
     /// Change the limit or the password of a namespace
     #[command(group(ArgGroup::new("change").required(true).multiple(true).args(["max_size", "eviction", "new_password", "new_password_file"])))]
@@ -190,9 +190,16 @@ fn warn_of_default(client: &mut Client) {
 
 /// Each namespace with its use. `None`: no owner has answered.
 fn survey(report: &ReportFlags) -> CommandResult<Vec<(NamespaceView, Option<NamespaceUsage>)>> {
-    let all: Vec<NamespaceView> = report.server.connect()?.json(&[b"CW.NAMESPACE", b"LIST"])?;
+    let listed = report.server.connect()?.json::<Vec<NamespaceView>>(&[b"CW.NAMESPACE", b"LIST"]);
     let credentials = report.server.credentials()?;
     let survey = Survey::around(ask_first(&report.server.server, &credentials)?.1, &credentials);
+    // The role `monitor` gets the list from the status, without the users.
+    let all = listed.or_else(|error| {
+        survey.first.view.namespace_list.clone().filter(|_| error.reply().is_some()).ok_or(error)
+    })?;
+    for server in survey.servers.iter().filter(|server| server.answer.is_err()) {
+        out::complain(&format!("warning: {} does not answer, so its load is missing", server.member.member));
+    }
     let mut usages = NamespaceUsage::of_cluster(survey.views().map(|(_, view)| view));
     let with_usage = |view: NamespaceView| {
         let is_known = survey.views().any(|(member, _)| view.owners.iter().any(|owner| owner == member));
@@ -203,25 +210,36 @@ fn survey(report: &ReportFlags) -> CommandResult<Vec<(NamespaceView, Option<Name
 }
 
 fn list(report: &ReportFlags) -> CommandResult<()> {
-    let heads = ["namespace", "keys", "size", "limit", "eviction", "commands/s", "owners"];
+    let heads = [
+        "namespace",
+        "keys",
+        "size",
+        "limit",
+        "eviction",
+        "commands/s",
+        "cpu",
+        "errors/s",
+        "proposer",
+        "owners",
+    ];
     let (mut rows, mut objects) = (vec![heads.map(str::to_owned).to_vec()], Vec::new());
     for (view, usage) in survey(report)? {
-        let [keys, bytes, rate] =
-            usage.map_or([None; 3], |it| [it.keys, it.bytes, it.commands_per_s].map(Some));
-        let mut object = json!(view);
-        (object["keys"], object["bytes"], object["commands_per_s"]) =
-            (keys.into(), bytes.into(), rate.into());
+        let (mut object, figures) = (json!(view), json!(usage));
+        for field in ["keys", "bytes", "commands_per_s", "cpu_cores", "errors", "errors_per_s", "full"] {
+            object[field] = figures[field].clone();
+        }
         objects.push(object);
-        let number = |number: Option<u64>| number.map_or("?".to_owned(), |it| it.to_string());
-        let (bytes, limit) =
-            (bytes.map_or("?".to_owned(), size), view.max_bytes.map_or("none".to_owned(), size));
+        let cell = |show: fn(&NamespaceUsage) -> String| usage.as_ref().map_or("?".to_owned(), show);
         rows.push(vec![
             view.name,
-            number(keys),
-            bytes,
-            limit,
+            cell(|it| it.keys.to_string()),
+            cell(|it| size(it.bytes) + if it.full { " FULL" } else { "" }),
+            view.max_bytes.map_or("none".to_owned(), size),
             view.eviction,
-            number(rate),
+            cell(|it| it.commands_per_s.to_string()),
+            cell(|it| format!("{:.1} %", it.cpu_cores * 100.0)),
+            cell(|it| format!("{:.1}", it.errors_per_s)),
+            view.proposer.unwrap_or_else(|| "?".to_owned()),
             view.owners.join(" "),
         ]);
     }

@@ -110,6 +110,10 @@ fn page(server: &str, survey: &Survey) -> String {
             text.push_str(&format!("\n{}: {why}", server.member.member));
         }
     }
+    for finding in Findings::of(survey).iter().filter(|finding| finding.server.is_none()) {
+        let (grade, (remedy, _)) = (finding.grade.name().to_uppercase(), finding.cause.remedy());
+        text.push_str(&format!("\n{grade}: {}. {remedy}", finding.message()));
+    }
     text.extend(warnings(survey, now_s()).iter().map(|why| format!("\nwarning: {why}")));
     text.extend(survey.weakenings().iter().map(weakening));
     text.push_str(&last_backup(survey));

@@ -56,7 +56,7 @@ enum Goal {
     Ready,
     /// It is ready, and sees a quorum for every slot
     Quorum,
-    /// `status --check` finds nothing wrong in the cluster
+    /// `status --check` finds nothing wrong in the cluster, except for full namespaces
     Healthy,
     /// The cluster is healthy, and no change is under way
     Stable,

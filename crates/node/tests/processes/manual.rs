@@ -1,4 +1,4 @@
-//! The tables in `docs/reference/settings.md` and `docs/reference/metrics.md` list all settings and metrics, and no others.
+//! The tables in the manual list all settings and metrics, and no others.
 
 use super::{
     harness::{HANG_GUARD, PATIENT, TestCluster, comes_true, finish, http, ok},
@@ -9,7 +9,10 @@ use std::collections::BTreeSet;
 type Names = BTreeSet<String>;
 
 const SETTINGS: &str = include_str!("../../../../docs/reference/settings.md");
-const METRICS: &str = include_str!("../../../../docs/reference/metrics.md");
+const METRICS: &str = concat!(
+    include_str!("../../../../docs/reference/metrics.md"),
+    include_str!("../../../../docs/internals/diagnostics.md")
+);
 /// Low, because the disk of a test machine may be nearly full, and that is not tested here.
 const FLAGS: [&str; 4] = ["--disk-reserve", "16MiB", "--autoscale-max", "4"];
 const KEYS: usize = 60;

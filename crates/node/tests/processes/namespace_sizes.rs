@@ -177,7 +177,7 @@ fn a_cache_evicts_its_own_keys_in_the_order_of_its_policy() {
     wait_until("the eviction is an event", || {
         crate::harness::http::get(hosting.cluster.http(0), "/v1/events", &[])
             .body
-            .contains("a namespace is at its size limit")
+            .contains("the namespace app is at its size limit")
     });
 
     hosting.limit(MAX_BYTES, "volatile");

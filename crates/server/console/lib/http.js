@@ -41,7 +41,7 @@ export function hasLogin() {
 /** Checks a password, and keeps it until the tab is closed. @param {string} user @param {string} password */
 export async function logIn(user, password) {
   const header = `Basic ${btoa(String.fromCharCode(...new TextEncoder().encode(`${user}:${password}`)))}`;
-  await get("whoami", {}, header);
+  await get("session", {}, header);
   authorization = header;
   storage("sessionStorage")?.setItem(LOGIN, header);
 }

@@ -102,6 +102,7 @@ function slowLog({ entries }) {
     ["Time", ({ time_ms }) => time(time_ms)],
     ["Took", ({ took_us }) => latency(took_us), "number"],
     ["Command", ({ command }) => name(command)],
+    ["Namespace", ({ namespace }) => name(namespace)],
     ["Key", ({ key, redacted }) => (redacted ? h("span.quiet", "Hidden") : name(key)), "wide"],
     ["Client", ({ address, client }) => [name(address), client && h("small", name(client))], "wide"],
   ]);

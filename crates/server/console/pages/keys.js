@@ -10,6 +10,7 @@ import { typeName } from "../parts/collection.js";
 import { action, commands } from "../parts/command.js";
 import { badge } from "../parts/state.js";
 import { keyDetails } from "./key.js";
+import { busiestFirst } from "./namespaces.js";
 import { prefixesView } from "./prefixes.js";
 import { dropScan, LIMIT, scan, stopScan } from "./scan.js";
 
@@ -17,6 +18,7 @@ import { dropScan, LIMIT, scan, stopScan } from "./scan.js";
 /** @import { Filter, Scan } from "./scan.js" */
 
 const DATABASES = 16;
+const NAMED_NAMESPACES = 5;
 /** A rate from fewer samples is marked as rough. */
 const FEW_SAMPLES = 10;
 const LISTS = /** @type {const} */ ([
@@ -29,7 +31,8 @@ const LISTS = /** @type {const} */ ([
 
 /** @param {WhoAmI} me */
 export function keysPage(me) {
-  const { list, match, db, namespace, prefix, delimiter, key, in: database } = route().parameters;
+  const { list, match, db, prefix, delimiter, key, in: database } = route().parameters;
+  const namespace = me.namespace ?? route().parameters.namespace;
   // A scan runs only while its progress and its button Stop are shown.
   if (database !== undefined) {
     stopScan();
@@ -49,6 +52,7 @@ export function keysPage(me) {
   const running = id !== "hot" && scan(id, { ...filter, ...grouping });
   return [
     h("div.toolbar", tabs("Lists of keys", links), filterForm({ ...filter, ...grouping }, me)),
+    !namespace && me.may.namespaces && leftOut(id === "hot", me),
     running
       ? card(heading, scanButton(running), scanned(running), footer)
       : card(
@@ -60,9 +64,26 @@ export function keysPage(me) {
   ];
 }
 
+/** Names the busiest or largest namespaces beside a list of the sharded keyspace. @param {boolean} byLoad @param {WhoAmI} me */
+function leftOut(byLoad, me) {
+  const all = live("namespaces").data?.namespaces ?? [];
+  const first = (byLoad ? busiestFirst(all) : all.toSorted((a, b) => b.bytes - a.bytes)).slice(0, NAMED_NAMESPACES);
+  const named = first.map((it, at) => [
+    at > 0 && ", ",
+    me.may.enter_namespaces ? h("a", { href: linkWith({ namespace: it.name }) }, it.name) : it.name,
+    ` (${byLoad ? `${about(it.commands_per_second)} commands/s` : bytes(it.bytes)})`,
+  ]);
+  const more = all.length - first.length;
+  return (
+    all.length > 0 &&
+    h("p.quiet", "Only the sharded keyspace. Namespaces left out: ", named, more > 0 && ` and ${count(more)} more`)
+  );
+}
+
 /** @param {Filter} filter @param {WhoAmI} me */
 function filterForm({ match, db, namespace, delimiter }, me) {
-  const names = (me.may.namespaces && live("namespaces").data?.namespaces.map(({ name }) => name)) || [];
+  const names =
+    (me.may.namespaces && me.may.enter_namespaces && live("namespaces").data?.namespaces.map(({ name }) => name)) || [];
   // The namespace of the link is there before the list has arrived.
   const namespaces = [...new Set(["", namespace ?? "", ...names])].map((name) => [name, visible(name) || "None (sharded)"]);
   const onsubmit = (/** @type {SubmitEvent} */ event) => {
@@ -76,7 +97,7 @@ function filterForm({ match, db, namespace, delimiter }, me) {
     h("label.field.grows", h("span", "Pattern"), pattern),
     delimiter &&
       h("label.field", h("span", "Split at"), h("input", { name: "delimiter", value: delimiter, maxlength: 1, size: 1 })),
-    namespaces.length > 1 && select("Namespace", namespaces, { name: "namespace", value: namespace ?? "" }),
+    !me.namespace && namespaces.length > 1 && select("Namespace", namespaces, { name: "namespace", value: namespace ?? "" }),
     select("Database", databases, { name: "db", value: db ?? "" }),
     h("button", "Apply"),
   );

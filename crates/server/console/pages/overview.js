@@ -32,6 +32,10 @@ const EVENT_TONES = {
   disk_full: "bad",
   disk_freed: "good",
   eviction: "warn",
+  namespace_added: "good",
+  namespace_removed: "warn",
+  namespace_full: "bad",
+  namespace_freed: "good",
 };
 
 /** @param {WhoAmI} me */
@@ -92,7 +96,7 @@ function findingsWithOneRemedy(findings) {
 /** Servers whose answers differ only in numbers share a line. @param {Cluster} cluster */
 function stopping({ servers }) {
   const title = "May I stop a server?";
-  if (live("whoami").failure || isOutdated(live("cluster")))
+  if (live("session").failure || isOutdated(live("cluster")))
     return card(title, null, notice("warn", "Not known without a current report."));
   const answering = servers.filter(({ safe_to_stop }) => safe_to_stop !== null);
   const answers = Map.groupBy(answering, ({ not_safe_to_stop }) => not_safe_to_stop?.replace(/\b\d+/g, "") ?? "");

@@ -56,7 +56,7 @@ export function failed(failure) {
 export function when(source, view) {
   const { data, failure } = source;
   // The shell has a banner for a server that does not answer at all.
-  if (data) return [isOutdated(source) && !live("whoami").failure && outdatedMark(source), view(data)];
+  if (data) return [isOutdated(source) && !live("session").failure && outdatedMark(source), view(data)];
   return failure ? failed(failure) : h("div.loading", { role: "status", "aria-label": "Loading" }, h("i"), h("i"), h("i"));
 }
 

@@ -14,7 +14,7 @@ let copied = "";
 
 /** The flags that reach this cluster as this user. The password is left to `CLOCKWISE_PASSWORD`. @param {string} [address] */
 export function connection(address) {
-  const me = live("whoami").data;
+  const me = live("session").data;
   const servers = me?.may.cluster ? live("servers").data?.servers : null;
   const server = address ?? servers?.find(({ name }) => name === me?.server)?.address;
   return [

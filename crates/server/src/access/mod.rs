@@ -3,6 +3,7 @@
 pub(crate) mod audit;
 mod client_tls;
 pub(crate) mod logins;
+pub(crate) mod namespaces;
 pub(crate) mod secrets;
 
 pub use client_tls::ClientTls;

@@ -1,8 +1,8 @@
 //! Threads for the jobs of the storage engines. Each lane has its own threads, so that no job waits for a job of
 //! another lane.
 
-use crate::{shared::Shared, threads::ShardMessage};
-use clockwise_store::{Disk, DiskFile, Lane as JobLane};
+use crate::{shared::Shared, telemetry::cpu_time, threads::ShardMessage};
+use clockwise_store::{Disk, DiskFile, JobKind, Lane as JobLane};
 use std::{
     io,
     sync::Arc,
@@ -73,8 +73,10 @@ fn run_lane(shared: &Shared, disk: &dyn Disk, lane: JobLane) {
         let mut since = Instant::now();
         // The block that was asked for last tends to arrive last. A thread that begins with that block sleeps only once.
         for (shard, job) in jobs.drain(..).rev() {
-            let result = job.run_with_pauses(disk, &mut || pause_if_due(&mut since));
-            done[usize::from(shard)].push(ShardMessage::JobDone(Box::new(result)));
+            let (result, scan_ns) = cpu_time::measured(job.kind() == JobKind::Scan, || {
+                job.run_with_pauses(disk, &mut || pause_if_due(&mut since))
+            });
+            done[usize::from(shard)].push(ShardMessage::JobDone(Box::new(result), scan_ns));
         }
         for (mailbox, done) in shared.mailboxes.iter().zip(&mut done) {
             mailbox.post_all(done, &mut Vec::new());

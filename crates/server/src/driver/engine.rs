@@ -4,10 +4,10 @@ use super::Driver;
 use crate::{
     folder::kept::BACKUP,
     limits::{SETTLE_BYTES, SETTLE_MS},
-    telemetry::metrics::Gauges,
+    telemetry::{cpu_time, metrics::Gauges},
     threads::{LogMessage, ShardMessage},
 };
-use clockwise_core::{ids::Lsn, shard::Durability, upgrade::FormatVersion};
+use clockwise_core::{ids::Lsn, shard::Durability, storage::Loaded, upgrade::FormatVersion};
 use clockwise_store::{Flushed, Job, JobDone, checkpoint::Part};
 use std::{
     io,
@@ -129,10 +129,15 @@ impl Driver {
         self.flush_later();
     }
 
-    /// Handles the result of a job of the engine.
-    pub(crate) fn on_job_done(&mut self, done: JobDone) {
+    /// Handles the result of a job of the engine. `scan_ns` is the CPU time of a scan.
+    pub(crate) fn on_job_done(&mut self, done: JobDone, scan_ns: u64) {
         let mut loaded = Vec::new();
         self.store.engine.on_job_done(done, &mut loaded);
+        if let Some(Loaded::Page(page)) = loaded.first() {
+            let namespace = self.namespaces.in_slot(page.slot);
+            cpu_time::work_for(namespace);
+            namespace.into_iter().for_each(|it| self.shared.admin.namespace_usage.add_cpu(it, scan_ns));
+        }
         self.store.touch();
         if let Some(core) = &mut self.core {
             for loaded in loaded.into_iter().filter_map(|loaded| self.report_pages.deliver(loaded)) {
@@ -244,7 +249,7 @@ impl Driver {
                     thread::sleep(POLL_INTERVAL);
                 }
                 for message in messages.drain(..) {
-                    if let ShardMessage::JobDone(job) = message {
+                    if let ShardMessage::JobDone(job, _) = message {
                         self.store.engine.on_job_done(*job, &mut done);
                         done.clear();
                     }

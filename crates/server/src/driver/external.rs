@@ -46,6 +46,9 @@ impl Driver {
         if let Some(deadline_ms) = deadline_ms {
             request.timeout_ms = deadline_ms.saturating_sub(waited_ms).max(1);
         }
+        if request.op != Op::Explain {
+            self.count_for_hot_keys(&request.key, request.op.is_write());
+        }
         let reply_to = ExternalReply {
             metric: Metric::of_request(&request.op),
             started_us: self.reading.mono_us,

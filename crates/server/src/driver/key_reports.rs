@@ -4,13 +4,15 @@
 
 use super::Driver;
 use crate::threads::copy_reads::{CopyRead, CopyState};
+use bytes::Bytes;
+use clockwise_commands::{Call, Command, KeyFlag, resolve};
 use clockwise_core::{
-    key::StoredKey,
-    limits::{SCRUB_BYTES, SCRUB_RECORDS},
-    request::Op,
+    key::{self, Database, StoredKey},
+    limits::{KEY_BYTES, SCRUB_BYTES, SCRUB_RECORDS},
     slot::Slot,
     storage::{JobId, Loaded, Page, PageLimit, Storage},
 };
+use clockwise_wire::resp::Args;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::mpsc::Sender,
@@ -35,20 +37,45 @@ impl ReportPages {
 }
 
 impl Driver {
-    /// Counts a request for the hot keys. Only the shard that owns the key does so, and only on the server that the client has
-    /// asked. So each request is counted once.
+    /// Counts a command for the hot keys. Requests would not do: one request may carry a whole pipeline, and may be repeated.
     #[inline(always)]
-    pub(super) fn count_for_hot_keys(&mut self, key: &[u8], op: &Op) {
+    pub(crate) fn count_call_for_hot_keys(&mut self, call: &Call, args: &Args, database: Database) {
         if self.sampler.is_due() {
-            self.sample(key, op);
+            self.sample_call(call, args, database);
+        }
+    }
+
+    /// The same for a command that bypasses the parser.
+    #[inline(always)]
+    pub(crate) fn count_for_hot_keys(&mut self, stored_key: &[u8], is_write: bool) {
+        if self.sampler.is_due() {
+            self.sample(stored_key, is_write);
         }
     }
 
     #[cold]
-    fn sample(&mut self, key: &[u8], op: &Op) {
-        match (StoredKey::parse(key), op) {
-            (StoredKey::Internal, _) | (_, Op::Explain) => self.sampler.skip(),
-            _ => self.sampler.sample(key, op.is_write(), self.reading.now.mono_ms),
+    fn sample_call(&mut self, call: &Call, args: &Args, database: Database) {
+        self.sampler.skip();
+        let args = match &call.command {
+            Command::Explain { .. } => return,
+            // It may name another database.
+            Command::Dump { key, .. } => return self.sample(key, false),
+            _ if args.get(0).is_some_and(|name| name.eq_ignore_ascii_case(b"cw.once")) => &args.tail(2),
+            _ => args,
+        };
+        let Ok(spec) = resolve(args) else { return };
+        for index in spec.key_indices(args, 0) {
+            let Some(name) = args.get(index).filter(|name| name.len() <= KEY_BYTES) else { continue };
+            let is_write = call.metric().is_write() && !spec.flags_of_key(args, index).contains(&KeyFlag::Ro);
+            self.sample(&key::stored(database, Bytes::copy_from_slice(name)), is_write);
+        }
+    }
+
+    #[cold]
+    fn sample(&mut self, key: &[u8], is_write: bool) {
+        match StoredKey::parse(key) {
+            StoredKey::Internal => self.sampler.skip(),
+            StoredKey::Client(..) => self.sampler.sample(key, is_write, self.reading.now.mono_ms),
         }
     }
 

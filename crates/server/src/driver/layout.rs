@@ -1,6 +1,7 @@
 //! Starts `core` with the first layout, and passes later changes of the cluster to `core`.
 
 use super::{Driver, settings::shard_limits};
+use crate::telemetry::cpu_time;
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
@@ -18,6 +19,8 @@ use std::time::Instant;
 fn apply(change: &Bytes, target: Target<'_>, conditions: Conditions) -> Changed {
     // A step of the shard reads the clock once, so `wall_ms` identifies the step.
     clockwise_script::begin_in(conditions.wall_ms);
+    // A queued change may run on an input of another keyspace.
+    cpu_time::work_for_key(target.key);
     let began = clockwise_core::key::is_namespaced(target.key).then(Instant::now);
     let changed = clockwise_commands::apply(change, target, conditions, clockwise_script::run);
     began.into_iter().for_each(|began| target.others.note_time(began.elapsed().as_micros() as u64));

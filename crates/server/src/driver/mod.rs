@@ -34,7 +34,7 @@ use crate::{
     clock::Reading,
     limits::LATE_TICK_MS,
     shared::Shared,
-    telemetry::{hot_keys::Sampler, metrics::ShardMetrics},
+    telemetry::{cpu_time, hot_keys::Sampler, metrics::ShardMetrics},
     threads::{Crossing, ShardMessage},
 };
 use admission::AdmissionControl;
@@ -197,6 +197,7 @@ impl Driver {
 
     /// Passes the time to `core`.
     pub(crate) fn on_tick(&mut self) {
+        cpu_time::work_for(None);
         self.stalls_at_ms = self.reading.now.mono_ms + LATE_TICK_MS;
         self.choose_proposers();
         self.store.stop_deferring();

@@ -4,13 +4,14 @@ use super::Driver;
 use crate::{
     client_state::server_call::ServerCall,
     purge::purge,
-    telemetry::{namespace_clients::Total, space_events::EvictionCause},
+    telemetry::{cpu_time, namespace_clients::Total},
 };
 use clockwise_commands::{Change, ChangeResult, Topic};
 use clockwise_core::{
     eviction::{Eviction, Quota, UseScope, UseTracking},
     key::{Databases, Namespace},
     limits::CELLS,
+    slot::Slot,
     storage::Storage,
 };
 use clockwise_policy::{NamespaceEntry, Namespaces};
@@ -24,12 +25,26 @@ const SKETCH_PART: usize = 32;
 #[derive(Default)]
 pub(super) struct ShardNamespaces {
     live: Vec<Namespace>,
+    /// The same by the number of their slot, up to the last of them.
+    by_slot: Vec<Option<Namespace>>,
     removed: Vec<Namespace>,
     /// The engine's count of changes when the sizes were last published.
     applies: Option<u64>,
     /// When the rates were last published, in monotonic milliseconds.
     rates_ms: u64,
     purge: Option<JoinHandle<()>>,
+}
+
+impl ShardNamespaces {
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        self.live.is_empty()
+    }
+
+    #[inline]
+    pub(super) fn in_slot(&self, slot: Slot) -> Option<Namespace> {
+        *self.by_slot.get(usize::from(slot.number()))?
+    }
 }
 
 fn quota(namespace: Namespace, max_bytes: u64, eviction: Eviction, refusal: String) -> Quota {
@@ -98,11 +113,22 @@ impl Driver {
         self.shared.admin.namespace_usage.keep_only(namespaces);
         let own = &mut self.namespaces;
         (own.live, own.removed, own.applies) = (live.iter().map(|it| it.namespace).collect(), removed, None);
+        own.by_slot = vec![None; own.live.iter().max().map_or(0, |last| usize::from(last.slot_number()) + 1)];
+        own.live.iter().for_each(|it| own.by_slot[usize::from(it.slot_number())] = Some(*it));
     }
 
     /// Called once a second, with the engine's count of changes.
     pub(super) fn tend_namespaces(&mut self, applies: u64) {
-        let (board, now_ms) = (&self.shared.admin.namespace_usage, self.reading.now.mono_ms);
+        let (board, now) = (&self.shared.admin.namespace_usage, self.reading.now);
+        cpu_time::take().into_iter().for_each(|(namespace, cpu_ns)| board.add_cpu(namespace, cpu_ns));
+        if let Some(core) = &mut self.core {
+            for &namespace in &self.namespaces.live {
+                board.set_proposer(
+                    namespace,
+                    core.proposer_of(namespace, now, &mut self.store, &mut self.outbox),
+                );
+            }
+        }
         if self.namespaces.applies.replace(applies) != Some(applies) {
             for &namespace in &self.namespaces.live {
                 let counts = self.store.hidden(namespace.into());
@@ -112,45 +138,48 @@ impl Driver {
         }
         for (namespace, keys) in self.core.iter_mut().flat_map(|core| core.take_evicted()) {
             board.update(namespace, |usage| usage.evicted_keys += keys);
-            if keys > 0 {
+            if keys > 0
+                && let Some(entry) = self.shared.policy.current().namespaces.find(namespace)
+            {
                 self.shared.admin.namespace_clients.count_keys(namespace, Total::EvictedKeys, keys);
-                self.shared
-                    .history
-                    .space
-                    .lock()
-                    .note_eviction(EvictionCause::Namespace, self.reading.now.wall_ms);
+                self.shared.history.space.lock().note_eviction(Some(&entry.name), now.wall_ms);
             }
         }
         for (namespace, keys) in self.core.iter_mut().flat_map(|core| core.take_expired()) {
             self.shared.admin.namespace_clients.count_keys(namespace, Total::ExpiredKeys, keys);
         }
         if self.id == 0 {
-            let passed_ms = (now_ms - replace(&mut self.namespaces.rates_ms, now_ms)).max(1);
-            let mut reports = Vec::new();
-            for (namespace, commands) in self.shared.admin.namespace_clients.commands() {
-                board.update(namespace, |usage| {
-                    usage.commands_per_s =
-                        (commands.saturating_sub(usage.commands) * 1_000 + passed_ms / 2) / passed_ms;
-                    usage.commands = commands;
-                });
-                let names = [Topic::Channel, Topic::Pattern, Topic::ShardChannel]
-                    .map(|topic| self.shared.pubsub.count_names(Some(namespace), topic) as u64);
-                let report = self.shared.admin.namespace_clients.take_report(
-                    namespace,
-                    board.of(namespace).commands_per_s,
-                    names,
-                );
-                reports.extend(report.map(|it| (namespace, ServerCall::Statistics(it))));
-            }
-            for (namespace, report) in reports {
-                self.send_call(Some(namespace), 0, &report);
-            }
+            self.review_namespaces();
             self.repeat_script_flushes();
         }
         if !self.namespaces.removed.is_empty()
             && self.namespaces.purge.as_ref().is_none_or(JoinHandle::is_finished)
         {
             self.begin_purge();
+        }
+    }
+
+    /// Computes the rates of all namespaces, notes those that fill up, and tells the other servers what their clients have done.
+    fn review_namespaces(&mut self) {
+        let (shared, now, me) = (Arc::clone(&self.shared), self.reading.now, self.me());
+        let (board, clients) = (&shared.admin.namespace_usage, &shared.admin.namespace_clients);
+        let before_ms = replace(&mut self.namespaces.rates_ms, now.mono_ms);
+        for entry in shared.policy.current().namespaces.iter() {
+            let (namespace, totals) = (entry.namespace, clients.totals(entry.namespace));
+            // The copy of a former owner shrinks although the namespace does not.
+            if let Some(is_full) = board.review(entry, totals.unwrap_or_default(), before_ms, now.mono_ms)
+                && shared.layout().zip(me).is_some_and(|(it, me)| it.owners(namespace.into()).contains(&me))
+            {
+                shared.history.space.lock().note_namespace(&entry.name, is_full, now.wall_ms);
+            }
+            if totals.is_none() {
+                continue;
+            }
+            let names = [Topic::Channel, Topic::Pattern, Topic::ShardChannel]
+                .map(|topic| shared.pubsub.count_names(Some(namespace), topic) as u64);
+            if let Some(report) = clients.take_report(namespace, board.of(namespace).commands_per_s, names) {
+                self.send_call(Some(namespace), 0, &ServerCall::Statistics(report));
+            }
         }
     }
 

@@ -5,6 +5,7 @@
 use super::Driver;
 use crate::{
     client_state::pubsub,
+    telemetry::cpu_time,
     threads::{Crossed, Crossing, ShardMessage},
 };
 use bytes::Bytes;
@@ -60,6 +61,7 @@ impl Driver {
     pub(crate) fn on_messages(&mut self, from: MemberNumber, messages: impl IntoIterator<Item = Message>) {
         let Some(core) = &mut self.core else { return };
         for message in messages {
+            cpu_time::work_for(message.slot.and_then(|slot| self.namespaces.in_slot(slot)));
             core.on_message(from, message, self.reading.now, &mut self.store, &mut self.outbox);
         }
 
@@ -116,7 +118,16 @@ impl Driver {
     /// Like [`Self::on_messages`], for the messages of a batch.
     pub(crate) fn on_batch(&mut self, from: MemberNumber, messages: &[MessageRef<'_>]) {
         let Some(core) = self.core.as_mut().filter(|_| !messages.is_empty()) else { return };
-        core.on_batch(from, messages, self.reading.now, &mut self.store, &mut self.outbox);
+        let namespace_of = |message: &MessageRef<'_>| self.namespaces.in_slot(message.slot);
+        let mut handle = |run: &[MessageRef<'_>]| {
+            cpu_time::work_for(namespace_of(&run[0]));
+            core.on_batch(from, run, self.reading.now, &mut self.store, &mut self.outbox);
+        };
+        if self.namespaces.is_empty() {
+            handle(messages);
+        } else {
+            messages.chunk_by(|a, b| namespace_of(a) == namespace_of(b)).for_each(handle);
+        }
         self.flush_later();
     }
 

@@ -4,6 +4,7 @@ use super::{Driver, ReplySize, external::ExternalReply};
 use crate::{
     cluster_state::policy::PolicyEvent,
     limits::LARGE_BYTES,
+    telemetry::cpu_time,
     threads::{ConnectionId, CountTargets, Seq, ShardMessage},
 };
 use bytes::Bytes;
@@ -107,7 +108,7 @@ impl Driver {
                 let is_small = request.op.is_write() && !request.op.is_decided();
                 self.store.take_found();
                 if owner == self.id {
-                    self.count_for_hot_keys(&request.key, &request.op);
+                    cpu_time::work_for_key(&request.key);
                     let core = self.core.as_mut().expect("checked above");
                     core.on_request(
                         (ticket, detail),
@@ -139,7 +140,6 @@ impl Driver {
             self.core.as_mut()?.read_from_memory(key, level, now, &mut self.store, &mut self.outbox)?;
         self.admission.ended(false, 0, now.mono_ms);
         self.admission.pace.ended(0);
-        self.count_for_hot_keys(key, &Op::Get);
         Some(answer)
     }
 
@@ -161,7 +161,6 @@ impl Driver {
         )?;
         self.admission.ended(false, 0, now.mono_ms);
         self.admission.pace.ended(0);
-        self.count_for_hot_keys(key, &Op::Get);
         Some(value)
     }
 
@@ -272,6 +271,7 @@ impl Driver {
         let owner = self.owner_of(request.from.slot);
         match &mut self.core {
             Some(core) if owner == self.id && !is_too_late => {
+                cpu_time::work_for(request.scope.databases.namespace());
                 core.on_list(ticket, request, self.reading.now, &mut self.store, &mut self.outbox);
             }
             Some(_) if !is_too_late => {

@@ -6,6 +6,7 @@ use super::{
     keys::{self, Failure, Login},
     web_pages,
 };
+use crate::access::namespaces::may_list;
 use axum::{
     http::{HeaderMap, HeaderValue, StatusCode, Uri, header, request::Parts},
     response::{IntoResponse, Response},
@@ -55,7 +56,7 @@ impl<'a> Viewer<'a> {
         Viewer::of_keys(served, head).await?.outside_namespaces()
     }
 
-    /// Like [`Viewer::of`] for any user. The route must show only keys of [`Viewer::namespace`].
+    /// Like [`Viewer::of`] for any user. The route must show nothing outside of [`Viewer::namespace`].
     pub(super) async fn of_keys(served: &'a dyn Served, head: &'a Parts) -> Result<Viewer<'a>, Refusal> {
         let (service, state) = (served.keys().map_err(Failure::not_ready)?, connection(head));
         Viewer::admit(service, head, Login::of(service, head, state).await?)
@@ -64,18 +65,22 @@ impl<'a> Viewer<'a> {
     /// Like [`Viewer::of`], but judges by this server's copy of the users even if that may be outdated, as `CW.STATUS`
     /// does. The status is needed most when the server cannot reach the others.
     pub(super) async fn of_status(served: &'a dyn Served, head: &'a Parts) -> Result<Viewer<'a>, Refusal> {
+        Viewer::of_session(served, head).await?.outside_namespaces()
+    }
+
+    /// Like [`Viewer::of_status`] for any user.
+    pub(super) async fn of_session(served: &'a dyn Served, head: &'a Parts) -> Result<Viewer<'a>, Refusal> {
         let service = served.keys().map_err(Failure::not_ready)?;
         Viewer::admit(
             service,
             head,
             Login::under(service.known_policy(), service, head, connection(head)).await?,
-        )?
-        .outside_namespaces()
+        )
     }
 
     /// Such a user may run `CLIENT LIST` or `SLOWLOG`, but a route would show all clients.
     fn outside_namespaces(self) -> Result<Viewer<'a>, Refusal> {
-        let why = "the user of a namespace may use only /v1/kv and /v1/keys";
+        let why = "the user of a namespace may use only /v1/kv, /v1/keys, /v1/namespaces and /v1/session";
         if self.user().namespace().is_none() {
             Ok(self)
         } else {
@@ -135,6 +140,12 @@ impl<'a> Viewer<'a> {
         let guard = keys::reserve_memory(self.service, self.state, bytes).await?;
         Ok(keys::with_guard(guard, self.state, response).await)
     }
+}
+
+/// Whether a request for the metrics, which needs no login, comes from a user who may list all namespaces.
+pub(super) async fn may_list_namespaces(served: &dyn Served, head: &Parts) -> bool {
+    let Ok(service) = served.keys() else { return false };
+    Login::optional(service, head, connection(head)).await.is_some_and(|user| may_list(&user))
 }
 
 fn connection(head: &Parts) -> &ConnectionState {

@@ -256,6 +256,7 @@ fn health(status: &StatusView, change: &ChangeView) -> Vec<Family> {
         gauge "slots_without_write_quorum" health.slots_without_write_quorum,
             "Slots that may have no quorum of owners that can serve and have disk space";
         gauge "incomplete_slots" health.incomplete_slots, "Slots that this server owns and cannot answer reads from";
+        gauge "missing_copies" health.missing_copies, "Copies that each key lacks because servers have left the cluster";
     });
     families.push(Family::new("shard_tick_age", "Time since a shard last ran", ages).in_unit("seconds"));
     families.extend(singles! {

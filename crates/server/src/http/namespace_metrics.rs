@@ -3,12 +3,40 @@
 use super::{Family, Sample, SampleValue};
 use clockwise_admin::view::NamespaceUsage;
 
+type ValueOf = dyn Fn(&NamespaceUsage) -> Option<SampleValue>;
+
+fn gauge(value: u64) -> SampleValue {
+    SampleValue::Gauge(value as f64)
+}
+
+fn family(namespaces: &[NamespaceUsage], name: &'static str, help: &'static str, value: &ValueOf) -> Family {
+    let sample = |usage: &NamespaceUsage| Some(Sample::new([("name", &usage.name)], value(usage)?));
+    Family::new(name, help, namespaces.iter().filter_map(sample))
+}
+
+/// What the users of one namespace must not learn of another.
+pub(super) fn for_monitors(namespaces: &[NamespaceUsage]) -> [Family; 4] {
+    let family = |name, help, value: &ValueOf| family(namespaces, name, help, value);
+    [
+        family("namespace_cpu", "CPU time of this server for a namespace", &|it| {
+            Some(SampleValue::Seconds(it.cpu_us as f64 / 1e6))
+        })
+        .in_unit("seconds"),
+        family("namespace_errors", "Error replies to this server's clients in a namespace", &|it| {
+            Some(SampleValue::Counter(it.errors))
+        }),
+        family("namespace_full", "1 while a namespace refuses writes for its limit", &|it| {
+            Some(gauge(it.full.into()))
+        }),
+        family("namespace_evicts_any_key", "1 if a namespace may evict any key for its limit", &|it| {
+            Some(gauge(it.evicts_any_key.into()))
+        }),
+    ]
+}
+
+/// The metrics that need no login.
 pub(super) fn families(namespaces: &[NamespaceUsage]) -> [Family; 5] {
-    let gauge = |value: u64| SampleValue::Gauge(value as f64);
-    let family = |name, help, value: &dyn Fn(&NamespaceUsage) -> Option<SampleValue>| {
-        let sample = |usage: &NamespaceUsage| Some(Sample::new([("name", &usage.name)], value(usage)?));
-        Family::new(name, help, namespaces.iter().filter_map(sample))
-    };
+    let family = |name, help, value: &ValueOf| family(namespaces, name, help, value);
     [
         family("namespace_keys", "Keys in this server's copy of a namespace", &|it| Some(gauge(it.keys))),
         family("namespace_used", "The size of that copy, as the limit counts it", &|it| {

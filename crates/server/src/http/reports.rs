@@ -6,7 +6,10 @@ use super::{
     guard::{self, Refusal, Viewer},
     keys::Failure,
 };
-use crate::report::{self, Listing, Reports, Snapshot};
+use crate::{
+    access::namespaces::{may_enter, may_list},
+    report::{self, Listing, Reports, Snapshot},
+};
 use axum::{
     Router,
     extract::State,
@@ -28,12 +31,15 @@ const STATUS: &[&[u8]] = &[b"cw.status"];
 const CHANGE: &[&[u8]] = &[b"cw.change", b"status"];
 const USERS: &[&[u8]] = &[b"acl", b"list"];
 const NAMESPACES: &[&[u8]] = &[b"cw.namespace", b"list"];
+/// Shows the user of a namespace its own figures.
+const INFO: &[&[u8]] = &[b"info"];
 const POLICY: &[&[u8]] = &[b"cw.policy"];
 
 pub(super) fn routes() -> Router<Arc<dyn Served>> {
     Router::new()
         .route("/v1/openapi.json", get(openapi))
         .route("/v1/whoami", get(who_am_i))
+        .route("/v1/session", get(session))
         .route("/v1/cluster", get(|served, head| naming_clients(served, head, report::cluster)))
         .route("/v1/servers", get(|served, head| surveyed(served, head, STATUS, report::servers)))
         .route("/v1/events", get(|served, head| naming_clients(served, head, report::events)))
@@ -54,25 +60,36 @@ async fn openapi(State(served): Backend, head: Parts) -> Response {
     })
 }
 
+/// Refuses the user of a namespace, as released versions do.
 async fn who_am_i(State(served): Backend, head: Parts) -> Answer {
-    let viewer = Viewer::of_status(&*served, &head).await?;
+    describe(&Viewer::of_status(&*served, &head).await?, &*served, &head)
+}
+
+async fn session(State(served): Backend, head: Parts) -> Answer {
+    describe(&Viewer::of_session(&*served, &head).await?, &*served, &head)
+}
+
+fn describe(viewer: &Viewer<'_>, served: &dyn Served, head: &Parts) -> Answer {
     guard::parameters(&head.uri, &[])?;
     let user = viewer.user();
+    let may = |words| user.namespace().is_none() && viewer.may(words);
     Ok(guard::json(&json!({
         "user": String::from_utf8_lossy(user.name()),
         "role": Role::of(user).map(Role::name),
         "has_password": !viewer.needs_no_password(),
-        "server": reports(&*served)?.own_name(),
+        "namespace": user.namespace(),
+        "server": reports(served)?.own_name(),
         "version": env!("CARGO_PKG_VERSION"),
         "may": {
-            "cluster": viewer.may(STATUS),
-            "change": viewer.may(CHANGE),
-            "namespaces": viewer.may(NAMESPACES),
-            "users": viewer.may(USERS),
-            "policy": viewer.may(POLICY),
-            "clients": viewer.may(Listing::Clients.command()),
-            "settings": viewer.may(Listing::Settings.command()),
-            "slowlog": viewer.may(Listing::SlowLog.command()),
+            "cluster": may(STATUS),
+            "change": may(CHANGE),
+            "namespaces": may_list(user) || user.namespace().is_some() && viewer.may(INFO),
+            "enter_namespaces": may_enter(user),
+            "users": may(USERS),
+            "policy": may(POLICY),
+            "clients": may(Listing::Clients.command()),
+            "settings": may(Listing::Settings.command()),
+            "slowlog": may(Listing::SlowLog.command()),
             "keys": viewer.may(&[b"cw.keys", b"search"]),
         },
     })))
@@ -114,12 +131,19 @@ async fn ring(State(served): Backend, head: Parts) -> Answer {
 }
 
 async fn namespaces(State(served): Backend, head: Parts) -> Answer {
-    let viewer = Viewer::of(&*served, &head).await?;
-    viewer.require(NAMESPACES)?;
+    let viewer = Viewer::of_keys(&*served, &head).await?;
+    let own = viewer.namespace(None)?;
+    if !may_list(viewer.user()) {
+        viewer.require(if own.is_some() { INFO } else { NAMESPACES })?;
+    }
     guard::parameters(&head.uri, &[])?;
     let reports = Arc::clone(reports(&*served)?);
     let snapshot = reports.snapshot().await.ok_or_else(stopping)?;
-    answer(&viewer, move || reports.namespaces(&snapshot)).await
+    answer(&viewer, move || match own {
+        Some(own) => reports.one_namespace(&snapshot, own),
+        None => reports.namespaces(&snapshot),
+    })
+    .await
 }
 
 async fn of_policy(

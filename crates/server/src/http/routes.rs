@@ -1,10 +1,12 @@
 //! The routes of the HTTP listener.
 
-use super::{Check, ErrorBody, Served, console, exposition, keys, plain_text, reports, tls};
+use super::{
+    Check, ErrorBody, Served, console, exposition, guard, keys, namespace_metrics, plain_text, reports, tls,
+};
 use axum::{
     Router,
     extract::{Request, State},
-    http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header},
+    http::{HeaderValue, Method, StatusCode, Uri, header, request::Parts},
     middleware::{self, Next},
     response::{IntoResponse, Response},
     routing::get,
@@ -97,9 +99,14 @@ fn verdict(answer: Result<(), String>, code: &str, yes: &'static str) -> Respons
 }
 
 /// The metrics in OpenMetrics, unless the client accepts only the older text format.
-async fn metrics(State(served): State<Backend>, headers: HeaderMap) -> Response {
-    let families = served.families();
-    let (kind, text) = if plain_text::is_requested(&headers) {
+async fn metrics(State(served): State<Backend>, head: Parts) -> Response {
+    let mut families = served.families();
+    if let Some(usage) = served.reports().map(|it| it.own_usage()).filter(|it| !it.is_empty())
+        && guard::may_list_namespaces(&*served, &head).await
+    {
+        families.extend(namespace_metrics::for_monitors(&usage));
+    }
+    let (kind, text) = if plain_text::is_requested(&head.headers) {
         (plain_text::CONTENT_TYPE, plain_text::encode(&families))
     } else {
         (exposition::CONTENT_TYPE, exposition::encode(families))

@@ -54,6 +54,7 @@ pub(super) fn report(
     query: &KeyQuery,
     mut question: Question,
     mut members: MemberClients<'_>,
+    namespaces_left_out: Vec<String>,
 ) -> HotKeysView {
     question.limit += SPARE_KEYS;
     let numbers = members.layout.spec().members.iter().map(|member| member.number);
@@ -88,6 +89,7 @@ pub(super) fn report(
         sample_one_in: SAMPLE_ONE_IN,
         window_ms: WINDOW_MS,
         unanswered: members.unanswered(),
+        namespaces_left_out,
     }
 }
 

@@ -15,7 +15,7 @@ mod scan;
 
 pub(crate) use prefixes::Grouping;
 
-use crate::shared::Shared;
+use crate::{access::namespaces::may_list, shared::Shared};
 use bytes::Bytes;
 use clockwise_admin::view::{KeyName, PlacedKey};
 use clockwise_commands::{KeyQuery, KeyReport};
@@ -66,9 +66,13 @@ impl KeyReports {
         let make = move |shared: &Shared, layout: Arc<Layout>| {
             let (question, members) =
                 (Question::new(&query, grouping, &user), MemberClients::new(shared, layout));
+            let mut left_out = Vec::new();
+            if query.namespace.is_none() && may_list(&user) {
+                left_out.extend(shared.policy.current().namespaces.iter().map(|it| it.name.to_string()));
+            }
             match query.report {
-                KeyReport::Hot => json(&hot::report(&query, question, members)),
-                _ => json(&scan::report(&query, question, members)),
+                KeyReport::Hot => json(&hot::report(&query, question, members, left_out)),
+                _ => json(&scan::report(&query, question, members, left_out)),
             }
         };
         self.spawn(self.permit()?, make, done)
@@ -133,5 +137,5 @@ fn json(value: &impl Serialize) -> String {
 pub(crate) fn placed(layout: &Layout, database: Database, name: &[u8]) -> PlacedKey {
     let slot = Slot::of(&key::stored(database, Bytes::copy_from_slice(name)));
     let owners = layout.owners(slot).iter().map(ToString::to_string).collect();
-    PlacedKey { name: KeyName::new(database.number(), name), slot: slot.number(), owners }
+    PlacedKey { name: KeyName::new(database.number(), name), slot: slot.number(), owners, namespace: None }
 }

@@ -1,6 +1,7 @@
 //! What a server asks the members for a report, and the filter that a member makes of it. `docs/internals/formats/key-reports.md` has the format.
 
 use super::prefixes::Grouping;
+use crate::access::namespaces::may_enter;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clockwise_commands::{KeyQuery, KeyReport};
 use clockwise_core::{
@@ -8,7 +9,7 @@ use clockwise_core::{
     limits::KEY_BYTES,
 };
 use clockwise_policy::{KeyAccess, User};
-use clockwise_wire::{glob::Pattern, resp::Args};
+use clockwise_wire::glob::Pattern;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -70,10 +71,10 @@ impl Question {
 
     /// The keys that the question is about and that `caller` may read. `None`: the question is invalid.
     pub(super) fn filter(&self, caller: Option<Arc<User>>) -> Option<KeyFilter> {
-        let may_enter =
-            |caller: &Arc<User>| caller.check(&Args::from_slices(&[b"cw.namespace", b"use", b""])).is_ok();
         let namespace = match self.namespace {
-            Some((id, slot)) => Some(Namespace::new(id, slot).filter(|_| caller.iter().all(may_enter))?),
+            Some((id, slot)) => {
+                Some(Namespace::new(id, slot).filter(|_| caller.iter().all(|it| may_enter(it)))?)
+            }
             None => None,
         };
         if self.version != version_for(namespace, self.grouping.as_ref())

@@ -37,7 +37,12 @@ struct ClusterScan<'a> {
     missing: Vec<Slot>,
 }
 
-pub(super) fn report(query: &KeyQuery, question: Question, members: MemberClients<'_>) -> GroupedKeys {
+pub(super) fn report(
+    query: &KeyQuery,
+    question: Question,
+    members: MemberClients<'_>,
+    namespaces_left_out: Vec<String>,
+) -> GroupedKeys {
     let (until, is_search) =
         (Instant::now() + Duration::from_millis(query.budget_ms), query.report == KeyReport::Search);
     let (ranking, tally) = (Ranking::new(query.limit), PrefixTally::default());
@@ -74,6 +79,7 @@ pub(super) fn report(query: &KeyQuery, question: Question, members: MemberClient
         matched: if is_search { keys.len() as u64 } else { scan.matched },
         missing_slots: scan.missing.iter().filter(|slot| slot.number() < end).count() as u32,
         unanswered: scan.members.unanswered(),
+        namespaces_left_out,
         keys,
     };
     GroupedKeys { found, sums: scan.question.grouping.map(|_| scan.tally.into_sums()) }

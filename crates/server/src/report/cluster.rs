@@ -2,7 +2,7 @@
 
 use super::{Snapshot, ring, servers, traffic};
 use clockwise_admin::{
-    findings::{Cause, Finding, Findings, Grade, unsafe_to_stop_of},
+    findings::{Cause, Finding, Findings, Grade, too_few_copies, unsafe_to_stop_of},
     survey::{Survey, Surveyed},
     view::{MetricGroup, WeakeningView},
 };
@@ -36,7 +36,7 @@ pub(crate) fn cluster(snapshot: &Snapshot, may_list_clients: bool) -> Value {
         "replicas": own.replicas,
         "changing": survey.changes(),
         "grade": findings.grade().name(),
-        "summary": summary(findings.grade()),
+        "summary": summary(findings.grade(), survey),
         "findings": findings.iter().filter(|it| !is_repetition(survey, it)).map(finding).collect::<Vec<_>>(),
         "weakenings": weakenings,
         "servers": survey.servers.iter().map(server).collect::<Vec<_>>(),
@@ -51,8 +51,11 @@ pub(crate) fn cluster(snapshot: &Snapshot, may_list_clients: bool) -> Value {
     })
 }
 
-fn summary(grade: Grade) -> &'static str {
+fn summary(grade: Grade, survey: &Survey) -> &'static str {
     match grade {
+        Grade::Healthy if too_few_copies(survey).is_some() => {
+            "All servers answer, but the cluster was made with fewer servers than replicas"
+        }
         Grade::Healthy => "All servers answer, and every slot has all its copies",
         Grade::Degraded => "Requests are served, but something needs attention",
         Grade::Unavailable => "Some requests fail",

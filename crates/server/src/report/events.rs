@@ -28,11 +28,34 @@ pub(crate) fn events(snapshot: &Snapshot, may_list_clients: bool) -> Value {
         })
     };
     // Each list has its own limit, so that frequent flushes do not displace an outage.
-    let lists = [merged(snapshot), flushes(snapshot, may_list_clients)];
+    let is_frequent = |seen: &SeenEvent<'_>| {
+        matches!(seen.event.kind, EventKind::NamespaceFull | EventKind::NamespaceFreed | EventKind::Eviction)
+    };
+    let (frequent, rare) = merged(snapshot).into_iter().partition(is_frequent);
+    let lists = [rare, frequent, flushes(snapshot, may_list_clients), namespace_edits(snapshot)];
     let mut events =
         Vec::from_iter(lists.into_iter().flat_map(|list| list.into_iter().rev().take(2 * HISTORY_EVENTS)));
     events.sort_by_key(|seen| Reverse(seen.event.time_ms));
     json!({ "now_ms": snapshot.now_ms, "events": Vec::from_iter(events.into_iter().map(show)) })
+}
+
+/// The added and removed namespaces, oldest first. The policy's list of changes has each once, and survives restarts.
+fn namespace_edits(snapshot: &Snapshot) -> Vec<SeenEvent<'_>> {
+    let events = snapshot.policy.changes.iter().filter_map(|change| {
+        let (kind, name) = match Vec::from_iter(change.summary.splitn(4, ' '))[..] {
+            ["add", "namespace", name, ..] => (EventKind::NamespaceAdded, name),
+            ["remove", "namespace", name] => (EventKind::NamespaceRemoved, name),
+            _ => return None,
+        };
+        Some(EventView {
+            time_ms: change.time_ms,
+            kind,
+            member: None,
+            epoch: None,
+            summary: Some(name.to_owned()),
+        })
+    });
+    events.map(|event| SeenEvent { event, by: Vec::from_iter(snapshot.own_name()) }).collect()
 }
 
 /// The flushes at all servers, oldest first.
@@ -59,8 +82,8 @@ fn merge<'a>(servers: impl Iterator<Item = (&'a str, &'a [EventView])>) -> Vec<S
     let all = servers.flat_map(|(name, events)| events.iter().map(move |event| (name, event)));
     let mut all: Vec<_> = all.filter(|(_, event)| event.kind != EventKind::Unknown).collect();
     all.sort_by_key(|(_, event)| event.time_ms);
-    // The place in `merged` of the latest verdict on each member, and of the event of each epoch.
-    let mut latest: BTreeMap<(Option<&str>, Option<u64>), usize> = BTreeMap::new();
+    // The place in `merged` of the latest verdict on each member or namespace, and of the event of each epoch.
+    let mut latest: BTreeMap<_, usize> = BTreeMap::new();
     let mut merged: Vec<SeenEvent<'a>> = Vec::new();
     for (name, event) in all {
         if matches!(
@@ -71,7 +94,11 @@ fn merge<'a>(servers: impl Iterator<Item = (&'a str, &'a [EventView])>) -> Vec<S
             merged.push(SeenEvent { event, by: vec![name] });
             continue;
         }
-        let subject = (event.member.as_deref(), event.epoch);
+        let subject = (
+            event.member.as_deref(),
+            event.epoch,
+            event.summary.as_deref().filter(|_| event.epoch.is_none()),
+        );
         let is_same = |seen: &&mut SeenEvent<'_>| {
             let is_near = event.epoch.is_some() || event.time_ms - seen.event.time_ms <= SAME_VERDICT_MS;
             seen.event.kind == event.kind && is_near && !seen.by.contains(&name)
@@ -101,6 +128,10 @@ fn message(event: &EventView) -> String {
         EventKind::DiskFull => format!("the disk of {member} is full"),
         EventKind::DiskFreed => format!("the disk of {member} has room again"),
         EventKind::Eviction => format!("{member} has begun to evict keys, because {summary}"),
+        EventKind::NamespaceAdded => format!("the namespace {summary} was added"),
+        EventKind::NamespaceRemoved => format!("the namespace {summary} was removed"),
+        EventKind::NamespaceFull => format!("the namespace {summary} is full"),
+        EventKind::NamespaceFreed => format!("the namespace {summary} no longer refuses writes"),
         EventKind::Unknown => String::new(),
     }
 }

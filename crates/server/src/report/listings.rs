@@ -3,9 +3,11 @@
 
 use super::members;
 use crate::{
+    access::namespaces::may_enter,
     limits::{LISTED_CLIENTS, SLOW_ARGUMENT_BYTES, SURVEY_STEP_MS},
     shared::Shared,
     status,
+    telemetry::slow_log::{IN_NAMESPACE, SlowScope},
     threads::ShardMessage,
 };
 use bytes::BytesMut;
@@ -50,7 +52,12 @@ impl Listing {
             Listing::SlowLog => {
                 let mut bytes = Vec::new();
                 let writer = &mut ReplyWriter::new(&mut bytes, Protocol::Resp2);
-                shared.admin.slow_log.write(None, SlowLogCommand::Get(usize::MAX), |_| true, writer);
+                shared.admin.slow_log.write(
+                    SlowScope::All,
+                    SlowLogCommand::Get(usize::MAX),
+                    |_| true,
+                    writer,
+                );
                 let reply = ReplyParser::new().next(&mut BytesMut::from(&bytes[..]));
                 Ok(reply.ok().flatten().expect("the slow log writes one whole reply"))
             }
@@ -151,6 +158,12 @@ fn slow_command(entry: &Reply, user: &User) -> Option<Value> {
     else {
         return None;
     };
+    let client = text(client);
+    let (client, namespace) = match client.rsplit_once(IN_NAMESPACE) {
+        Some(_) if !may_enter(user) => return None,
+        Some((client, namespace)) => (client.trim_end(), Some(namespace)),
+        None => (&client[..], None),
+    };
     let words = words.as_elements()?;
     let key = words.get(1).and_then(Reply::as_bytes);
     // A pattern cannot be judged on a key that was truncated.
@@ -167,6 +180,7 @@ fn slow_command(entry: &Reply, user: &User) -> Option<Value> {
         "key": shown.map(String::from_utf8_lossy),
         "redacted": key.is_some() && shown.is_none(),
         "address": text(address),
-        "client": text(client),
+        "client": client,
+        "namespace": namespace,
     }))
 }

@@ -31,6 +31,7 @@ use clockwise_admin::{
     error::Result,
     view::{NamespaceUsage, NamespaceView},
 };
+use clockwise_core::key::Namespace;
 use clockwise_policy::{Role, User};
 use clockwise_wire::resp::Reply;
 use serde_json::{Value, json};
@@ -93,9 +94,21 @@ impl Reports {
 
     /// All namespaces, with the usage that the members have reported.
     pub(crate) fn namespaces(&self, snapshot: &Snapshot) -> Value {
+        Self::with_usage(status::namespaces(&self.shared), snapshot)
+    }
+
+    /// The same list with only this namespace.
+    pub(crate) fn one_namespace(&self, snapshot: &Snapshot, namespace: Namespace) -> Value {
+        let mut views = status::namespaces(&self.shared);
+        views.retain(|view| view.id == namespace.id());
+        Self::with_usage(views, snapshot)
+    }
+
+    fn with_usage(views: Vec<NamespaceView>, snapshot: &Snapshot) -> Value {
         let mut usage = NamespaceUsage::of_cluster(snapshot.survey.views().map(|(_, view)| view));
         let show = |view: NamespaceView| {
-            let usage = usage.remove(&view.name).unwrap_or_default();
+            // The survey may still have a removed namespace of the same name.
+            let usage = usage.remove(&view.name).filter(|it| it.slot == view.slot).unwrap_or_default();
             json!({
                 "name": view.name,
                 "slot": view.slot,
@@ -105,9 +118,19 @@ impl Reports {
                 "keys": usage.keys,
                 "bytes": usage.bytes,
                 "commands_per_second": usage.commands_per_s,
+                "cpu_cores": usage.cpu_cores,
+                "errors": usage.errors,
+                "errors_per_second": usage.errors_per_s,
+                "proposer": view.proposer,
+                "full": usage.full,
             })
         };
-        json!({ "namespaces": status::namespaces(&self.shared).into_iter().map(show).collect::<Vec<_>>() })
+        json!({ "namespaces": views.into_iter().map(show).collect::<Vec<_>>() })
+    }
+
+    /// This server's part of the use of namespaces.
+    pub(crate) fn own_usage(&self) -> Vec<NamespaceUsage> {
+        self.shared.admin.namespace_usage.of_server(&self.shared.policy.current().namespaces)
     }
 
     /// The answer of `CW.POLICY`.

@@ -16,6 +16,7 @@ use clockwise_admin::{
     view::{ChangeView, HistoryView, Identified, MemberView, StatusView},
 };
 use clockwise_core::layout_log::LayoutRecord;
+use clockwise_policy::ClusterPolicy;
 use serde_json::Value;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{
@@ -50,6 +51,8 @@ pub(crate) struct Snapshot {
     pub(super) slots: Vec<SlotHealth>,
     /// A member that has not answered in time, but was live when the others gave their answers.
     pub(super) hanging: Option<String>,
+    /// This server's copy.
+    pub(super) policy: Arc<ClusterPolicy>,
 }
 
 /// The last survey, and the contacts to the other members by their names.
@@ -113,7 +116,8 @@ impl Surveyor {
             servers.push(Surveyed { member, joins, answer });
         }
         let survey = Survey { first: reply(&own.status), record, servers };
-        let snapshot = Arc::new(Snapshot { now_ms, survey, answers, slots, hanging });
+        let snapshot =
+            Arc::new(Snapshot { now_ms, survey, answers, slots, hanging, policy: shared.policy.current() });
         self.last = Some((Instant::now(), Arc::clone(&snapshot)));
         Some(snapshot)
     }

@@ -13,6 +13,8 @@ use crate::{
     status::{change, health, status},
     threads::ResourceGuard,
 };
+use bytes::Bytes;
+use clockwise_commands::{ChangeResult, Failure};
 use clockwise_core::{
     gossip::ProtocolLevel,
     ids::MemberNumber,
@@ -20,6 +22,7 @@ use clockwise_core::{
     request::{Level, Outcome, Request},
 };
 use clockwise_policy::{ClusterPolicy, Denial, User, Users};
+use clockwise_wire::resp::Reply;
 use std::{
     net::SocketAddr,
     os::fd::RawFd,
@@ -174,7 +177,27 @@ impl KeyService for ServerHandle {
         deadline_ms: Option<u64>,
         memory: Option<ResourceGuard>,
     ) -> BoxFuture<'_, Outcome> {
-        Box::pin(self.submit(request, deadline_ms, memory))
+        Box::pin(async move {
+            let namespace = clockwise_core::key::namespace_of(&request.key);
+            let outcome = self.submit(request, deadline_ms, memory).await;
+            if let Some(namespace) = namespace {
+                self.shared.admin.namespace_clients.count_request(namespace, error_of(&outcome).as_deref());
+            }
+            outcome
+        })
+    }
+}
+
+/// The beginning of the error that a Redis client would get.
+fn error_of(outcome: &Outcome) -> Option<Bytes> {
+    match outcome {
+        Outcome::Rejected(why) => Some(Failure::Rejected(*why).text().into()),
+        Outcome::Unknown { .. } => Some("UNKNOWN".into()),
+        Outcome::Changed(changed) => match ChangeResult::decode(&changed.reply)? {
+            ChangeResult::Reply(Reply::Error(text)) => Some(text),
+            _ => None,
+        },
+        _ => None,
     }
 }
 

@@ -7,7 +7,7 @@ use crate::{
     shared::Shared,
     telemetry::condition::Condition,
 };
-use clockwise_admin::view::HealthView;
+use clockwise_admin::{tolerance::missing_copies, view::HealthView};
 use clockwise_core::{
     hlc::Hlc,
     ids::MemberNumber,
@@ -181,6 +181,7 @@ pub(crate) fn view(shared: &Shared) -> HealthView {
         no_quorum: reads.map(|shortfall| shortfall.why),
         no_write_quorum: writes.map(|shortfall| shortfall.why),
         incomplete_slots: shared.condition(now_ms).map_or(0, |own| own.incomplete.count.into()),
+        missing_copies: shared.record().map_or(0, |record| missing_copies(&record) as u64),
         tick_ages_ms: board.tick_ages_ms(now_ms).collect(),
         layout_lag_ms: board.lag().map_or(0, |lag| now_ms.saturating_sub(lag.since_ms)),
         change_stage_ms: changes.then(|| board.record_age_ms(now_ms)),

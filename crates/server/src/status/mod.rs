@@ -16,8 +16,8 @@ use capacity::capacity;
 use clockwise_admin::{
     hex::hex,
     view::{
-        DefaultUserView, HintsView, Identified, LoadView, MemberView, MetricsSnapshot, SentinelView,
-        StatusView, WaitView, WeakeningView,
+        DefaultUserView, HintsView, Identified, LoadView, MemberView, MetricsSnapshot, NamespaceView,
+        SentinelView, StatusView, WaitView, WeakeningView,
     },
 };
 use clockwise_core::{
@@ -124,6 +124,9 @@ pub(crate) fn status(shared: &Shared) -> StatusView {
         password_file_changed: shared.logins.password_file.has_changed(),
         last_backup_ms: last_backup::time(&shared.settings.data_dir).map(|time| time.as_millis() as u64),
         namespaces: shared.admin.namespace_usage.of_server(&shared.policy.current().namespaces),
+        namespace_list: Some(
+            namespaces(shared).into_iter().map(|it| NamespaceView { users: Vec::new(), ..it }).collect(),
+        ),
         sentinel: shared.settings.sentinel_socket.map(|_| SentinelView {
             addresses: shared
                 .sentinel

@@ -9,6 +9,7 @@ use crate::{
         health::Peer,
     },
 };
+use clockwise_admin::tolerance::missing_copies;
 use clockwise_core::{
     ids::{Epoch, MemberNumber},
     layout::Layout,
@@ -59,11 +60,12 @@ pub(crate) fn slot_health(shared: &Shared) -> Vec<SlotHealth> {
     let Some(topology) = shared.topology() else {
         return Slot::all().map(|_| SlotHealth::NoQuorum).collect();
     };
+    let at_best = if missing_copies(&record) > 0 { SlotHealth::Short } else { SlotHealth::Whole };
     let owners = Owners::now(shared, record, &topology, QuorumFor::Reads);
     let layouts = owners.needed_layouts();
     let lacks = |slot, need| layouts.iter().flatten().any(|layout| owners.is_short(layout, slot, need));
     let health = |slot| match !owners.obstacles.is_empty() && lacks(slot, Need::All) {
-        false => SlotHealth::Whole,
+        false => at_best,
         true if lacks(slot, Need::Quorum) => SlotHealth::NoQuorum,
         true => SlotHealth::Short,
     };

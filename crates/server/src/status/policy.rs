@@ -49,6 +49,7 @@ pub(crate) fn namespaces(shared: &Shared) -> Vec<NamespaceView> {
             eviction: entry.eviction.text().to_owned(),
             users: users.remove(&Some(&*entry.name)).unwrap_or_default(),
             owners: owners.map(ToString::to_string).collect(),
+            proposer: shared.admin.namespace_usage.proposer(entry.namespace).map(|it| it.to_string()),
         }
     });
     views.collect()

@@ -107,6 +107,7 @@ impl History {
         events.extend(self.verdicts.lock().iter().cloned());
         events.extend(self.changes.lock().iter().cloned());
         events.extend(self.space.lock().events.iter().cloned());
+        events.extend(self.space.lock().of_namespaces.iter().cloned());
         HistoryView {
             samples: self.samples.lock().closed.iter().cloned().collect(),
             events,

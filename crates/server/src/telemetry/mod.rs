@@ -1,7 +1,9 @@
 //! What the server counts and remembers about its own work.
 
 pub(crate) mod condition;
+pub(crate) mod cpu_time;
 mod flushes;
+mod fullness;
 pub(crate) mod health;
 pub(crate) mod history;
 pub(crate) mod hot_keys;

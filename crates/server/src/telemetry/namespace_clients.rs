@@ -19,6 +19,8 @@ use std::{
 const REPORT_MS: u64 = 3_000;
 /// Scripts choose error codes freely. Further ones count only in the total.
 const ERROR_CODES: usize = 64;
+/// The counter of writes beyond the size limit. Health depends on it, so it is always kept.
+const REFUSALS: &str = "errorstat_OOM";
 /// The counters of each command, as `commandstats` names them.
 const COMMAND_FIELDS: [&str; 3] = ["calls", "usec", "failed_calls"];
 /// The names of the [`Total`]s in `INFO`.
@@ -82,10 +84,21 @@ impl ClientReport {
     fn add(&mut self, name: &str, count: u64) {
         if let Some(sum) = self.counters.get_mut(name) {
             *sum = sum.saturating_add(count);
-        } else if !name.starts_with("errorstat_") || self.errors().count() < ERROR_CODES {
+        } else if !name.starts_with("errorstat_") || name == REFUSALS || self.errors().count() < ERROR_CODES {
             self.counters.insert(name.into(), count);
         }
     }
+}
+
+/// Counts since this server's start, which `CONFIG RESETSTAT` leaves alone.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ClientTotals {
+    /// At this server.
+    pub(crate) commands: u64,
+    /// At this server.
+    pub(crate) errors: u64,
+    /// `OOM` replies of all servers: the owners, which know the size, may have no client.
+    pub(crate) refusals: u64,
 }
 
 #[derive(Debug, Default)]
@@ -94,7 +107,7 @@ struct Sums {
     all: ClientReport,
     /// What this server has counted since its last report, and the gauges of that report.
     unreported: ClientReport,
-    own_commands: u64,
+    totals: ClientTotals,
     /// The last count of keys.
     tally: KeyTally,
     /// With the monotonic time of their arrival.
@@ -103,6 +116,7 @@ struct Sums {
 
 impl Sums {
     fn add_own(&mut self, name: &str, count: u64) {
+        self.totals.refusals += if name == REFUSALS { count } else { 0 };
         self.all.add(name, count);
         self.unreported.add(name, count);
     }
@@ -134,7 +148,8 @@ impl Default for Counters {
 impl Counters {
     fn with_sums<T>(&self, read: impl FnOnce(&mut Sums) -> T) -> T {
         let (sums, totals) = (&mut self.sums.lock(), self.totals.each_ref().map(|it| it.swap(0, Relaxed)));
-        sums.own_commands += totals[Total::Commands as usize];
+        sums.totals.commands += totals[Total::Commands as usize];
+        sums.totals.errors += totals[Total::Errors as usize];
         TOTALS
             .iter()
             .zip(totals)
@@ -147,6 +162,11 @@ impl Counters {
             }
         }
         read(sums)
+    }
+
+    fn count_error(&self, error: &[u8]) {
+        self.totals[Total::Errors as usize].fetch_add(1, Relaxed);
+        self.sums.lock().add_own(&format!("errorstat_{}", error_code(error)), 1);
     }
 
     /// The table has one reference, and each connection another.
@@ -181,13 +201,17 @@ impl NamespaceClients {
         self.0.lock().get(&namespace).map_or(0, |it| it.gauges(0).connected as usize)
     }
 
-    /// The commands of each namespace at this server.
-    pub(crate) fn commands(&self) -> Vec<(Namespace, u64)> {
-        self.0
-            .lock()
-            .iter()
-            .map(|(namespace, it)| (*namespace, it.with_sums(|sums| sums.own_commands)))
-            .collect()
+    /// `None` if the namespace has had no client.
+    pub(crate) fn totals(&self, namespace: Namespace) -> Option<ClientTotals> {
+        Some(self.0.lock().get(&namespace)?.with_sums(|sums| sums.totals))
+    }
+
+    /// Counts a request that has come over HTTP, with the text of its error.
+    pub(crate) fn count_request(&self, namespace: Namespace, error: Option<&[u8]>) {
+        let mut all = self.0.lock();
+        let counters = all.entry(namespace).or_default();
+        counters.totals[Total::Commands as usize].fetch_add(1, Relaxed);
+        error.into_iter().for_each(|error| counters.count_error(error));
     }
 
     pub(crate) fn count_trackers(&self, namespace: Namespace, by: i32) {
@@ -226,6 +250,7 @@ impl NamespaceClients {
     ) {
         self.0.lock().entry(namespace).or_default().with_sums(|sums| {
             report.counters.iter().for_each(|(name, count)| sums.all.add(name, *count));
+            sums.totals.refusals = sums.totals.refusals.saturating_add(report.get(REFUSALS));
             sums.peers.retain(|_, (at_ms, _)| now_ms < *at_ms + REPORT_MS);
             sums.peers.insert(from, (now_ms, report.gauges));
         });
@@ -279,8 +304,7 @@ impl NamespaceClient {
     pub(crate) fn count_reply(&self, reply: &[u8], command: Option<(Metric, Option<u16>, u64)>) {
         let error = reply.strip_prefix(b"-");
         if let Some(error) = error {
-            self.add(Total::Errors, 1);
-            self.0.sums.lock().add_own(&format!("errorstat_{}", error_code(error)), 1);
+            self.0.count_error(error);
         }
         let Some((metric, command, took_us)) = command else { return };
         self.count_call(command, reply, took_us);

@@ -20,8 +20,18 @@ use std::{
 /// The most entries of one namespace.
 const NAMESPACE_COMMANDS: usize = 128;
 
-/// The namespace, the address and the name of a client.
-type SlowClient<'a> = (Option<Namespace>, SocketAddr, &'a [u8]);
+/// Joins the names of a client and of its namespace, because parsers expect six fields. Neither name has a space.
+pub(crate) const IN_NAMESPACE: &str = "in namespace ";
+
+/// The namespace with its name, the address and the name of a client.
+type SlowClient<'a> = (Option<(Namespace, &'a str)>, SocketAddr, &'a [u8]);
+
+/// Whose commands a user sees.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum SlowScope {
+    Keyspace(Option<Namespace>),
+    All,
+}
 
 /// The latest slow commands of the sharded keyspace and of each namespace.
 #[derive(Debug)]
@@ -38,9 +48,18 @@ struct Entries {
     next: i64,
     /// The latest first.
     slow: VecDeque<SlowCommand>,
+    /// Only for the sharded keyspace: copies for administrators. They displace none of `slow`, and no namespace can reset them.
+    of_namespaces: VecDeque<SlowCommand>,
 }
 
-#[derive(Debug)]
+impl Entries {
+    fn numbered(&mut self, command: SlowCommand) -> SlowCommand {
+        self.next += 1;
+        SlowCommand { number: self.next - 1, ..command }
+    }
+}
+
+#[derive(Clone, Debug)]
 struct SlowCommand {
     number: i64,
     ended_s: u64,
@@ -85,15 +104,26 @@ impl SlowLog {
         if !key.is_empty() {
             arguments.push(shortened(clockwise_core::key::name(key)));
         }
+        let (ended_s, client) = (wall_ms() / 1000, client.to_vec());
+        let mut command = SlowCommand { number: 0, ended_s, took_us, arguments, remote, client };
+        let push = |command, list: &mut VecDeque<SlowCommand>, most: usize| {
+            list.push_front(command);
+            list.truncate(self.most.load(Relaxed).min(most));
+        };
         let mut all = self.entries.lock();
-        let entries = all.entry(namespace).or_default();
-        let number = entries.next;
-        entries.next += 1;
-        let ended_s = wall_ms() / 1000;
-        let client = client.to_vec();
-        entries.slow.push_front(SlowCommand { number, ended_s, took_us, arguments, remote, client });
-        let most = if namespace.is_some() { NAMESPACE_COMMANDS } else { SLOW_COMMANDS };
-        entries.slow.truncate(self.most.load(Relaxed).min(most));
+        if let Some((namespace, name)) = namespace {
+            let own = all.entry(Some(namespace)).or_default();
+            push(own.numbered(command.clone()), &mut own.slow, NAMESPACE_COMMANDS);
+            let space = if command.client.is_empty() { "" } else { " " };
+            command.client.extend(format!("{space}{IN_NAMESPACE}{name}").bytes());
+        }
+        let common = all.entry(None).or_default();
+        let command = common.numbered(command);
+        push(
+            command,
+            if namespace.is_some() { &mut common.of_namespaces } else { &mut common.slow },
+            SLOW_COMMANDS,
+        );
     }
 
     pub(crate) fn keep_only(&self, namespaces: &Namespaces) {
@@ -103,22 +133,27 @@ impl SlowLog {
     /// Answers `SLOWLOG`. A key for which `may_see` is false is redacted; it gets `None` for a key that was truncated.
     pub(crate) fn write(
         &self,
-        namespace: Option<Namespace>,
+        scope: SlowScope,
         command: SlowLogCommand,
         may_see: impl Fn(Option<&[u8]>) -> bool,
         writer: &mut ReplyWriter<'_>,
     ) {
         let mut all = self.entries.lock();
-        let entries = all.entry(namespace).or_default();
+        let entries = all.entry(if let SlowScope::Keyspace(it) = scope { it } else { None }).or_default();
+        let mut lists = vec![&mut entries.slow];
+        lists.extend((scope == SlowScope::All).then_some(&mut entries.of_namespaces));
         match command {
-            SlowLogCommand::Length => writer.integer(entries.slow.len() as i64),
+            SlowLogCommand::Length => writer.integer(lists.iter().map(|list| list.len() as i64).sum()),
             SlowLogCommand::Reset => {
-                entries.slow.clear();
+                lists.into_iter().for_each(VecDeque::clear);
                 writer.ok();
             }
             SlowLogCommand::Get(count) => {
-                writer.array(entries.slow.len().min(count));
-                for slow in entries.slow.iter().take(count) {
+                let mut latest = Vec::from_iter(lists.iter().flat_map(|list| list.iter().take(count)));
+                latest.sort_by_key(|slow| -slow.number);
+                latest.truncate(count);
+                writer.array(latest.len());
+                for slow in latest {
                     writer.array(6);
                     writer.integer(slow.number);
                     writer.integer(slow.ended_s as i64);
@@ -157,7 +192,7 @@ mod tests {
         let remote = SocketAddr::from(([127, 0, 0, 1], 5));
         let write = |command| {
             let mut out = Vec::new();
-            log.write(None, command, |_| true, &mut ReplyWriter::new(&mut out, Protocol::Resp2));
+            log.write(SlowScope::All, command, |_| true, &mut ReplyWriter::new(&mut out, Protocol::Resp2));
             String::from_utf8(out).unwrap()
         };
         let ended =

@@ -1,59 +1,63 @@
-//! The events of a server that is short of space: a full disk, and eviction.
+//! The events of a server that is short of space: a full disk or namespace, and eviction.
 
 use crate::limits::HISTORY_EVENTS;
 use clockwise_admin::view::{EventKind, EventView};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 /// A full cache evicts all the time. So eviction is an event only after this long without any.
 const QUIET_MS: u64 = 600_000;
-
-/// Why keys are evicted.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum EvictionCause {
-    Disk,
-    Namespace,
-}
 
 /// Turns observations into events.
 #[derive(Debug, Default)]
 pub(crate) struct SpaceEvents {
     is_full: bool,
     evicted_keys: u64,
-    /// The latest eviction for each cause.
-    evicted_ms: [Option<u64>; 2],
+    /// The latest eviction for each namespace, and for the disk.
+    evicted_ms: BTreeMap<Option<String>, u64>,
     pub(super) events: VecDeque<EventView>,
+    /// Apart from the others, so that no application displaces the events of the disk.
+    pub(super) of_namespaces: VecDeque<EventView>,
 }
 
 impl SpaceEvents {
     /// `evicted_keys`: those for disk space, since the start.
     pub(super) fn note_disk(&mut self, is_full: bool, evicted_keys: u64, time_ms: u64) {
+        self.evicted_ms.retain(|_, last| last.abs_diff(time_ms) <= QUIET_MS);
         if std::mem::replace(&mut self.is_full, is_full) != is_full {
-            self.push(if is_full { EventKind::DiskFull } else { EventKind::DiskFreed }, None, time_ms);
+            push(
+                &mut self.events,
+                if is_full { EventKind::DiskFull } else { EventKind::DiskFreed },
+                None,
+                time_ms,
+            );
         }
         if std::mem::replace(&mut self.evicted_keys, evicted_keys) < evicted_keys {
-            self.note_eviction(EvictionCause::Disk, time_ms);
+            self.note_eviction(None, time_ms);
         }
     }
 
-    pub(crate) fn note_eviction(&mut self, cause: EvictionCause, time_ms: u64) {
-        if self.evicted_ms[cause as usize]
-            .replace(time_ms)
-            .is_none_or(|last| last.abs_diff(time_ms) > QUIET_MS)
-        {
-            let why = match cause {
-                EvictionCause::Disk => "disk space is short",
-                EvictionCause::Namespace => "a namespace is at its size limit",
+    /// Keys were evicted for the limit of a namespace, or else for disk space.
+    pub(crate) fn note_eviction(&mut self, namespace: Option<&str>, time_ms: u64) {
+        if self.evicted_ms.insert(namespace.map(str::to_owned), time_ms).is_none() {
+            let (events, why) = match namespace {
+                None => (&mut self.events, "disk space is short".to_owned()),
+                Some(name) => (&mut self.of_namespaces, format!("the namespace {name} is at its size limit")),
             };
-            self.push(EventKind::Eviction, Some(why.to_owned()), time_ms);
+            push(events, EventKind::Eviction, Some(why), time_ms);
         }
     }
 
-    fn push(&mut self, kind: EventKind, summary: Option<String>, time_ms: u64) {
-        if self.events.len() == HISTORY_EVENTS {
-            self.events.pop_front();
-        }
-        self.events.push_back(EventView { time_ms, kind, member: None, epoch: None, summary });
+    pub(crate) fn note_namespace(&mut self, name: &str, is_full: bool, time_ms: u64) {
+        let kind = if is_full { EventKind::NamespaceFull } else { EventKind::NamespaceFreed };
+        push(&mut self.of_namespaces, kind, Some(name.to_owned()), time_ms);
     }
+}
+
+fn push(events: &mut VecDeque<EventView>, kind: EventKind, summary: Option<String>, time_ms: u64) {
+    if events.len() == HISTORY_EVENTS {
+        events.pop_front();
+    }
+    events.push_back(EventView { time_ms, kind, member: None, epoch: None, summary });
 }
 
 #[cfg(test)]

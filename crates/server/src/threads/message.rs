@@ -59,7 +59,8 @@ pub(crate) enum ShardMessage {
     /// the old segments can be removed.
     Flush,
     /// A job of this shard's engine is done.
-    JobDone(Box<JobDone>),
+    /// A scan comes with its CPU time in nanoseconds.
+    JobDone(Box<JobDone>, u64),
     /// A client connected.
     Client(Detached, Port),
     /// A peer has connected and proved its identity.

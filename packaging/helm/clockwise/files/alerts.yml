@@ -69,6 +69,32 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of disk space left"
           description: "Enlarge the disk, delete keys or add servers. If eviction is on, clockwise status says what blocks it. See docs/operate/monitoring.md#alerts."
+      - alert: ClockwiseCopiesMissing
+        expr: max by (namespace, job) (clockwise_missing_copies{job=~".*clockwise.*"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Every key of {{ $labels.job }} lacks {{ $value }} of its copies"
+          description: "Add servers, or lower the replicas with `clockwise cluster plan`. See docs/operate/monitoring.md#alerts."
+      - alert: ClockwiseNamespaceNearlyFull
+        # A cache works at its limit. A scrape without a login knows a cache only by its evictions.
+        expr: >-
+          max by (namespace, job, name) (clockwise_namespace_used_bytes{job=~".*clockwise.*"}
+          / clockwise_namespace_limit_bytes{job=~".*clockwise.*"}) > 0.9
+          unless max by (namespace, job, name) (clockwise_namespace_evicts_any_key{job=~".*clockwise.*"}) > 0
+          unless max by (namespace, job, name) (increase(clockwise_namespace_evicted_keys_total{job=~".*clockwise.*"}[1h])) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The namespace {{ $labels.name }} of {{ $labels.job }} has used {{ $value | humanizePercentage }} of its size limit"
+          description: "Delete keys, or raise --max-size with `clockwise namespace set`. See docs/operate/monitoring.md#alerts."
+      - alert: ClockwiseNamespaceFull
+        expr: max by (namespace, job, name) (clockwise_namespace_full{job=~".*clockwise.*"}) > 0
+        for: 30s
+        labels: { severity: warning }
+        annotations:
+          summary: "The namespace {{ $labels.name }} of {{ $labels.job }} is full, and refuses writes"
+          description: "Delete keys, or raise --max-size with `clockwise namespace set`. See docs/operate/monitoring.md#alerts."
       - alert: ClockwiseDiskSlow
         expr: histogram_quantile(0.99, rate(clockwise_log_sync_seconds_bucket{job=~".*clockwise.*"}[5m])) > 0.5
         for: 10m

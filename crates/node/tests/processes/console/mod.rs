@@ -3,7 +3,9 @@
 mod browser;
 mod files;
 
-use super::harness::{Pipe, TestCluster, add_namespace, eventually, finish, lock_interfaces, ok};
+use super::harness::{
+    Pipe, TestCluster, add_namespace, eventually, finish, lock_interfaces, namespace_password, ok,
+};
 use browser::Browser;
 use clockwise_wire::resp::Reply;
 use serde_json::{Value, json};
@@ -108,6 +110,33 @@ fn the_console_shows_prefixes_pages_and_json() {
     assert_eq!(tenant.say(&format!("XGROUP CREATE jobs/mail {MARKUP} 0")), ok());
     tenant.say(&format!("XREADGROUP GROUP {MARKUP} worker COUNT 2 STREAMS jobs/mail >"));
     ["prefixes", "pages", "json", "cache"].into_iter().for_each(|step| browser.step(step));
+    browser.finish();
+}
+
+#[test]
+#[ignore = "long: needs Chromium and playwright-core"]
+fn a_team_sees_its_own_keys_and_figures_and_a_monitor_all_figures() {
+    let _interfaces = lock_interfaces();
+    let cluster = TestCluster::ready(1, &["--durability", "periodic", "--timeout-ms", "10000"]);
+    let facts = json!({
+        "url": format!("http://{}", cluster.http(0)), "markup": MARKUP, "hotKey": HOT_KEY, "password": PASSWORD,
+        "teamPassword": namespace_password("shop"),
+    });
+    let test = "a_team_sees_its_own_keys_and_figures_and_a_monitor_all_figures";
+    let Some(mut browser) = Browser::start(test, cluster.folder.path(), &facts) else { return };
+    for name in ["shop", "foreign"] {
+        assert_eq!(
+            add_namespace(cluster.plain(0), name).text(&format!("HSET {name}:1 {name} {MARKUP}")),
+            "1"
+        );
+    }
+    assert_eq!(cluster.call_when_able(0, &["SET", "foreign:sharded", "v"]), ok());
+    operate(&cluster, &["namespace", "set", "shop", "--max-size", "100"]);
+    let mut client = cluster.pipe(0);
+    assert_eq!(client.call(&[b"AUTH", namespace_password("shop").as_bytes()]).unwrap(), ok());
+    add_users(&cluster);
+    browser.step("allTeams");
+    with_hot_key(&mut client, || browser.step("ownTeam"));
     browser.finish();
 }
 

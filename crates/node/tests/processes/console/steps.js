@@ -123,7 +123,7 @@ async function keys(tab) {
 async function namespaces(tab) {
   const { markup } = tab.facts;
   await tab.open("namespaces");
-  await tab.sees("Namespaces", /app 1 \d+ B None none \S+ s\d, s\d, s\d/);
+  await tab.sees("Namespaces", /app 1 \d+ B None none \S+ \S+% \S+ s\d s\d, s\d, s\d/);
   await tab.shoot("namespaces");
   await tab.page.click("tbody a");
   await tab.sees("Keys that match", `${markup} Stream`, "1 key found");
@@ -132,6 +132,48 @@ async function namespaces(tab) {
   await tab.sees("Key", "Keyspace app", `1-1 ${markup} ${markup}`, "1 entry");
   await tab.shoot("stream");
   assert.match(await tab.runCommand("Show its copies"), /stream/);
+}
+
+/** @param {Tab} tab */
+async function allTeams(tab) {
+  tab.expected = /status of 401/;
+  await tab.load(`${tab.facts.url}/ui#/namespaces`);
+  await tab.logIn("monitor", tab.facts.password);
+  await tab.sees("Namespaces", /foreign 1 \d+ B None none \S+ \S+% 0 s1 s1/, "shop Full 1");
+  await tab.has("tbody a", 0);
+  await tab.fits("all teams");
+  await tab.open("overview");
+  await tab.sees("main", "Degraded", "namespace shop is full, and refuses writes", "namespace foreign was added");
+  await tab.page.click('[aria-label="Log out"]');
+  await tab.logIn("admin", tab.facts.password);
+  await tab.open("keys?list=largest");
+  await tab.sees("main", "foreign:sharded", /left out: foreign \(\d+ B\), shop/);
+  await tab.fits("left out");
+  await tab.page.getByRole("link", { name: "foreign", exact: true }).click();
+  await tab.sees("Largest keys", "foreign:1");
+  await tab.page.click('[aria-label="Log out"]');
+}
+
+/** The tab still has the administrator's link to another namespace. Any 403 fails the step. @param {Tab} tab */
+async function ownTeam(tab) {
+  const seesOnly = async (/** @type {(string | RegExp)[]} */ ...parts) => {
+    await tab.sees("main", ...parts);
+    assert.doesNotMatch(await tab.page.locator("body").innerText(), /foreign|sharded/i);
+  };
+  await tab.logIn("shop", tab.facts.teamPassword);
+  await seesOnly("shop:1 Hash", "1 key examined");
+  await tab.sees("nav", /^Namespace Keys$/);
+  await tab.page.click("tbody a");
+  await seesOnly("Keyspace shop", `shop ${tab.facts.markup}`);
+  for (const [list, text] of Object.entries({ hot: tab.facts.hotKey, prefixes: "shop: 1", search: "1 key found" })) {
+    await tab.open(`keys?list=${list}`);
+    await seesOnly(text);
+  }
+  for (const place of ["overview", "servers", "ring", "access?list=clients", "namespaces"]) {
+    await tab.open(place);
+    await seesOnly("is full", "Keys 1", "Limit 100 B", /Commands\/s [1-9]/, /CPU \S+%/, "Proposer s1");
+  }
+  await tab.fits("own team");
 }
 
 /** @param {Tab} tab */
@@ -230,12 +272,12 @@ async function endlessScan(tab) {
     await tab.has(".notice", 1);
     await tab.open(place);
     // Requests are reported in their order, so no earlier step is counted.
-    await page.waitForRequest(/v1\/whoami/);
+    await page.waitForRequest(/v1\/session/);
     let steps = 0;
     page.on("request", (request) => {
       if (request.url().includes("v1/keys/largest")) steps++;
     });
-    await page.waitForRequest(/v1\/whoami/);
+    await page.waitForRequest(/v1\/session/);
     assert.equal(steps, 0, place);
   }
   await page.unrouteAll({ behavior: "ignoreErrors" });
@@ -428,6 +470,8 @@ module.exports = {
   hotKey,
   keys,
   namespaces,
+  allTeams,
+  ownTeam,
   prefixes,
   pages,
   json,

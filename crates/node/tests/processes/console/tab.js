@@ -4,7 +4,7 @@ const assert = require("node:assert/strict");
 const { spawnSync } = require("node:child_process");
 const path = require("node:path");
 
-/** @typedef {{ url: string, markup: string, hotKey: string, password: string, program: string }} Facts */
+/** @typedef {{ url: string, markup: string, hotKey: string, password: string, teamPassword: string, program: string }} Facts */
 
 const PATIENCE_MS = 90000;
 const SIZES = { desktop: { width: 1440, height: 900 }, phone: { width: 360, height: 740 } };

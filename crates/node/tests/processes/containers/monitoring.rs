@@ -2,7 +2,7 @@
 
 use super::{curl, has_tools, list, output, packaged, retry, run, text, tool};
 use crate::{
-    harness::{Ports, Process, TestCluster, finish},
+    harness::{Ports, Process, TestCluster, add_namespace, finish, ok},
     tls::Pki,
 };
 use serde_json::{Value, json};
@@ -148,6 +148,12 @@ fn prometheus_has_data_for_the_board_and_alerts_when_a_server_is_killed() {
     let (pki, backups) = (Pki::new(), tempfile::tempdir().unwrap());
     let mut cluster = pki.cluster(3, &["--tls", "optional", "--disk-reserve", "16MiB"]);
     cluster.wait_until_all_meet();
+    let mut app = add_namespace(cluster.plain(0), "app");
+    let limit = |bytes| {
+        assert_eq!(cluster.call_when_able(0, &["CW.NAMESPACE", "SET", "app", "MAXBYTES", bytes]), ok())
+    };
+    limit("1000");
+    assert_eq!(app.say("SET key value"), ok());
     let prometheus = Prometheus::start(&cluster, &pki);
     prometheus.expect_data("count(count_over_time(clockwise_ready[5m]) > 1) == 3");
     prometheus.expect_alerts(&["ClockwiseBackupIsOld"]);
@@ -166,6 +172,10 @@ fn prometheus_has_data_for_the_board_and_alerts_when_a_server_is_killed() {
     assert!(of_rules.len() >= rules.len(), "{of_rules:?}");
     of_rules.into_iter().for_each(|selector| prometheus.expect_data(selector));
     queries_of_board().iter().for_each(|query| prometheus.expect_data(query));
+
+    limit("10");
+    prometheus.expect_alerts(&["ClockwiseNamespaceNearlyFull", "ClockwiseNamespaceFull"]);
+    limit("1000");
 
     cluster.kill(2);
     prometheus.expect_data(r#"ALERTS{alertname="ClockwiseServerDown", alertstate="firing", member="s3"}"#);

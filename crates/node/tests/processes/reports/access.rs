@@ -51,8 +51,8 @@ fn each_role_sees_what_its_commands_show() {
         for (route, flag) in ROUTES {
             let may = match role {
                 Role::Read | Role::Write => false,
-                Role::Monitor => ["cluster", "change"].contains(&flag),
-                Role::Backup => ["cluster", "change", "policy"].contains(&flag),
+                Role::Monitor => ["cluster", "change", "namespaces"].contains(&flag),
+                Role::Backup => ["cluster", "change", "namespaces", "policy"].contains(&flag),
                 Role::Admin => true,
             };
             let answer = send(cluster.http(0), &format!("GET /v1/{route}"), &[login, "Host: db.example"]);
@@ -145,7 +145,7 @@ fn without_a_password_only_own_names_are_served() {
     let cluster = TestCluster::ready(1, &FLAGS);
     assert_eq!(cluster.call_when_able(0, &["ACL", "SETUSER", "open", "on", "nopass", "+@all"]), ok());
     let status = |request: &str, headers: &[&str]| send(cluster.http(0), request, headers).status;
-    let routes = ROUTES.iter().map(|(route, _)| *route).chain(["whoami", "openapi.json"]);
+    let routes = ROUTES.iter().map(|(route, _)| *route).chain(["whoami", "session", "openapi.json"]);
     for request in routes.map(|route| format!("GET /v1/{route}")) {
         for host in ["Host: localhost:8001", "Host: 127.0.0.1", "Host: [::1]:8001"] {
             assert_eq!(status(&request, &[host]), 200, "{request} {host}");

@@ -42,7 +42,8 @@ fn requests_and_reports_stay_in_one_keyspace() {
     let is_of_cluster =
         |path: &&String| path.starts_with("/v1/") && !path.starts_with("/v1/k") && !path.ends_with(".json");
     for path in DESCRIPTION["paths"].as_object().unwrap().keys().filter(is_of_cluster) {
-        assert_eq!(request(&format!("GET {path}"), &[&user]).status, 403, "{path}");
+        let status = if ["/v1/session", "/v1/namespaces"].contains(&path.as_str()) { 200 } else { 403 };
+        assert_eq!(request(&format!("GET {path}"), &[&user]).status, status, "{path}");
     }
 
     let listed = report(&cluster, "/v1/namespaces", |it| column(&it["namespaces"], "keys") == json!([1, 1]));

@@ -10,12 +10,14 @@ use clockwise_core::key::Namespace;
 use clockwise_policy::{ClusterPolicy, DEFAULT_USER, Denial, User};
 use clockwise_wire::resp::Args;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 /// How long a request waits for a current policy. Meanwhile its connection may hold a permit that is meant for health checks.
 const POLICY_WAIT_MS: u64 = 1_000;
 /// How often a waiting request looks for a current policy.
 const POLICY_POLL_MS: u64 = 10;
+/// How long an optional login may be throttled before the request goes on without it.
+const OPTIONAL_WAIT: Duration = Duration::from_millis(500);
 
 /// The user of one request.
 pub(in crate::http) struct Login {
@@ -84,6 +86,21 @@ impl Login {
             }
         };
         Ok(Login { user, address, policy })
+    }
+
+    /// The user of a request that needs none. Credentials that name no user may be meant for a proxy, and are no failed login.
+    pub(in crate::http) async fn optional(
+        keys: &dyn KeyService,
+        head: &Parts,
+        state: &ConnectionState,
+    ) -> Option<Arc<User>> {
+        let users = &keys.known_policy().users;
+        let Some(header) = head.headers.get(header::AUTHORIZATION) else {
+            return keys.log_in_without_password(users, None, state.remote);
+        };
+        let Authorization { name, password } = Authorization::parse(header.as_bytes())?;
+        let name = name.filter(|name| users.get(name).is_some())?;
+        timeout(OPTIONAL_WAIT, keys.log_in(&name, &password, state.remote)).await.ok()?.ok()
     }
 
     pub(in crate::http) fn user(&self) -> &Arc<User> {

@@ -9,7 +9,7 @@ use crate::{
         requests::{Handler, blocking},
     },
     shared::RequestDefaults,
-    telemetry::namespace_clients::Total,
+    telemetry::{cpu_time, namespace_clients::Total},
     threads::{ConnectionId, Port, Seq},
     transport::{Output, WriteResult},
 };
@@ -69,6 +69,7 @@ impl Clients {
     ) -> Option<Handler<'a>> {
         let connections = self.connections.len();
         let client = self.connections.get_mut(connection)?;
+        cpu_time::work_for(client.session.database.namespace());
         Some(Handler {
             connection,
             client,

@@ -102,7 +102,13 @@ fn note_if_slow(pending: &Pending, client: &Connection, cx: &RenderContext<'_>) 
         pending.metric,
         &pending.key,
         cx.reading.mono_us.saturating_sub(pending.started_us),
-        || (client.session.database.namespace(), client.remote, &client.session.name),
+        || {
+            (
+                client.session.database.namespace().zip(client.session.login.namespace()),
+                client.remote,
+                &client.session.name,
+            )
+        },
     );
 }
 

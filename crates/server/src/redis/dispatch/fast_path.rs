@@ -241,6 +241,7 @@ impl Handler<'_> {
             return None;
         }
         (self.client.active_ms, self.client.last_command) = (self.driver.reading.now.mono_ms, "get");
+        self.driver.count_for_hot_keys(key, false);
         self.driver.metrics.traffic.looked_up(value.is_some());
         if !self.client.replies.is_empty() {
             self.keep_value(value);
@@ -333,6 +334,7 @@ impl Handler<'_> {
         input.advance(length);
         (*expires_ms, self.client.last_command) = (Some(at_ms), name);
         let key = request.key.clone();
+        self.driver.count_for_hot_keys(&key, true);
         self.begin_request(request, uses, ReplyKind::Done, set_expire::PART);
         let started_us = self.driver.reading.mono_us;
         let pending = Pending {

@@ -12,6 +12,7 @@ use crate::{
         requests::Handler,
         session::environment,
     },
+    telemetry::namespace_clients::Total,
     threads::Port,
 };
 use bytes::{Buf, Bytes, BytesMut};
@@ -213,6 +214,12 @@ fn check_and_parse(handler: &mut Handler<'_>, args: &Args) -> Result<Call, Optio
         .inspect_err(|error| client.audit_failure(&shared.audit, args, error.text()))?;
     client.session.enter_database(shared, &mut call)?;
     if client.session.database.namespace().is_some() {
+        // The check of rights has counted the commands of other users.
+        if client.session.login.is_unrestricted()
+            && let Some(counters) = client.session.login.counters()
+        {
+            counters.add(Total::Commands, 1);
+        }
         join_namespace(&mut call, args, handler.driver)?;
     } else if matches!(call.command, Command::Steps(_)) && shared.allows_batches() {
         call.join_steps(args, ChangeLimits::at(shared.membership().protocol().at_most));
@@ -220,6 +227,9 @@ fn check_and_parse(handler: &mut Handler<'_>, args: &Args) -> Result<Call, Optio
     // Channels are checked apart, so that a user who lacks only channels needs no check for other commands.
     if matches!(call.command, Command::PubSub(_)) && client.session.login.lacks_only_channels() {
         check_rights(handler, args)?;
+    }
+    if handler.client.session.login.is_authenticated() {
+        handler.driver.count_call_for_hot_keys(&call, args, handler.client.session.database);
     }
     Ok(call)
 }

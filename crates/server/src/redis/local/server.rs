@@ -2,6 +2,7 @@
 
 use super::{config, namespaces, reply::LocalReply, scripts::ScriptRunner, users};
 use crate::{
+    access::namespaces::may_enter,
     driver::Driver,
     process,
     redis::{
@@ -10,6 +11,7 @@ use crate::{
     },
     shared::Shared,
     status::snapshot,
+    telemetry::slow_log::SlowScope,
     threads::Port,
 };
 use clockwise_commands::{ClusterCommand, ServerCommand, write_help};
@@ -45,7 +47,9 @@ pub(crate) fn run(command: ServerCommand, client: &mut Connection, driver: &Driv
         ServerCommand::SlowLog(command) => {
             let (shared, keys) = (Arc::clone(&driver.shared), client.session.login.keys());
             let may_see = move |key: Option<&[u8]>| key.map_or(keys.reads_all(), |key| keys.may_read(key));
-            LocalReply::with(move |writer| shared.admin.slow_log.write(namespace, command, may_see, writer))
+            let sees_all = namespace.is_none() && may_enter(client.session.login.user());
+            let scope = if sees_all { SlowScope::All } else { SlowScope::Keyspace(namespace) };
+            LocalReply::with(move |writer| shared.admin.slow_log.write(scope, command, may_see, writer))
         }
         ServerCommand::Users(command) => users::run(command, &client.session.login, &driver.shared),
         ServerCommand::Config(command) => config::run(command, &client.session.login, &driver.shared),

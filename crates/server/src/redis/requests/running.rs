@@ -9,6 +9,7 @@ use crate::{
         PACED_REPLY_BYTES, WHOLE_REPLY_BYTES,
     },
     redis::connection::PendingRun,
+    telemetry::cpu_time,
     threads::{RunEnd, Seq, ShardMessage, WorkedRun},
 };
 use clockwise_commands::{Answer, ChangeResult, Dispatch, Ending, Failure, RunState, RunThread, Runner};
@@ -217,13 +218,15 @@ impl RunHost<'_, '_> {
         let Handler { connection, ref client, ref driver, .. } = *self.handler;
         let (shared, shard, seq, protocol) =
             (Arc::clone(&driver.shared), usize::from(driver.id), self.seq, client.session.protocol);
-        let wall_ms = driver.reading.now.wall_ms;
+        let (wall_ms, namespace) = (driver.reading.now.wall_ms, client.session.database.namespace());
         self.run.lent_bytes = runner.memory_bytes();
         driver.shared.workers.run(move || {
-            let worked = match runner.advance(wall_ms, RunThread::Worker) {
+            let work = move || match runner.advance(wall_ms, RunThread::Worker) {
                 RunState::Ended(ending) => WorkedRun::Ended(Box::new(end_of(&runner, ending, protocol))),
                 _ => WorkedRun::Running(Box::new(runner)),
             };
+            let (worked, cpu_ns) = cpu_time::measured(namespace.is_some(), work);
+            namespace.into_iter().for_each(|it| shared.admin.namespace_usage.add_cpu(it, cpu_ns));
             shared.mailboxes[shard].post(ShardMessage::Worked { connection, seq, worked });
         });
     }
