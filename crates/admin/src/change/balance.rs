@@ -2,6 +2,7 @@
 //!
 //! Servers are indexes. The search is seeded, so the same figures give the same plan.
 
+use super::disks::FULL;
 use fastrand::Rng;
 
 /// A server may have this multiple of its share at no cost.
@@ -10,6 +11,8 @@ const TOLERATED: f64 = 1.08;
 const TOLERATED_FILL: f64 = 0.6;
 /// A full disk outweighs any imbalance.
 const FILL_COST: f64 = 100.0;
+/// The cost of each namespace on a full disk, where even the smallest gets its writes refused.
+const REFUSAL_COST: f64 = 0.5;
 /// The cost of copying all data of all namespaces.
 const COPY_COST: f64 = 0.01;
 /// The cost of changing all namespaces, whose clients may have to reconnect.
@@ -37,6 +40,8 @@ pub(super) struct Host {
 pub(super) struct Demand {
     /// The bytes of one copy.
     pub(super) bytes: f64,
+    /// The free space that a new owner needs.
+    pub(super) most_bytes: f64,
     /// Its share of the bytes of all namespaces.
     pub(super) size: f64,
     /// Its share of their load.
@@ -51,6 +56,7 @@ pub(super) struct Demand {
 /// The sums of a server's namespaces.
 #[derive(Clone, Copy, Default)]
 struct Burden {
+    namespaces: f64,
     size: f64,
     replicated: f64,
     proposed: f64,
@@ -66,7 +72,9 @@ impl Burden {
         let fill = (host.other_bytes + self.bytes) / host.capacity_bytes.max(1.0);
         // The sums have rounding errors.
         let stalls = if self.received_bytes > host.free_bytes + 1.0 { 1.0 } else { 0.0 };
-        uneven(self.size)
+        let refusals = if fill > FULL { REFUSAL_COST * self.namespaces } else { 0.0 };
+        refusals
+            + uneven(self.size)
             + uneven(self.replicated)
             + uneven(self.proposed)
             + FILL_COST * (excess(fill.min(1e3), TOLERATED_FILL) + stalls)
@@ -90,6 +98,7 @@ impl Annealing<'_> {
         for &owner in owners {
             let (burden, host) = (&mut self.burdens[owner], &self.hosts[owner]);
             self.cost -= burden.cost(host);
+            burden.namespaces += sign;
             burden.size += part * demand.size;
             burden.replicated += part * demand.load;
             burden.bytes += sign * demand.bytes;
@@ -97,7 +106,7 @@ impl Annealing<'_> {
                 burden.proposed += sign * demand.load;
             }
             if !demand.holders.contains(&owner) {
-                burden.received_bytes += sign * demand.bytes;
+                burden.received_bytes += sign * demand.most_bytes;
                 self.cost += part * demand.size * COPY_COST;
             }
             self.cost += burden.cost(host);

@@ -6,11 +6,11 @@ use clockwise_core::{
     ids::MemberNumber,
     layout::{Layout, Member},
     limits::SLOTS,
+    slot::Slot,
 };
-use std::collections::BTreeMap;
 
 /// From this share of its capacity on, a disk counts as full.
-const FULL: f64 = 0.9;
+pub(super) const FULL: f64 = 0.9;
 
 /// The data of the cluster, divided into namespaces and an even rest.
 pub(super) struct DiskForecast<'a> {
@@ -39,6 +39,13 @@ impl<'a> DiskForecast<'a> {
         namespace.bytes as f64 * self.scale
     }
 
+    /// The room that a new owner of a namespace must have. The namespace may compress less than the others.
+    pub(super) fn most_bytes_of(&self, slot: Slot, namespace: &NamespaceUsage) -> u64 {
+        let holders =
+            self.facts.record.layout().owners(slot).iter().filter_map(|it| self.facts.members.get(it));
+        holders.map(|it| it.bytes).max().unwrap_or(0).min(namespace.bytes)
+    }
+
     /// The sharded data in so many slots.
     pub(super) fn bytes_in(&self, slots: u32) -> f64 {
         self.sharded_bytes * f64::from(slots) / f64::from(SLOTS)
@@ -50,25 +57,40 @@ impl<'a> DiskForecast<'a> {
         self.facts.free_bytes(member).map_or(f64::INFINITY, |free| free as f64 + held as f64)
     }
 
-    /// The servers whose disks will be full under a layout, each with a warning.
-    pub(super) fn full(&self, next: &Layout) -> BTreeMap<MemberNumber, String> {
-        let warn = |(member, (number, slots)): (&Member, (MemberNumber, u32))| {
-            let owned =
-                self.facts.namespaces.iter().filter(|(slot, _)| next.owners(**slot).contains(&number));
-            let bytes = self.bytes_in(slots) + owned.clone().map(|(_, it)| self.bytes_of(it)).sum::<f64>();
-            let capacity = Some(self.capacity(member)).filter(|capacity| bytes > FULL * capacity)?;
-            let largest = owned.map(|(_, it)| it).max_by_key(|it| it.bytes);
+    /// The share of its capacity that each member fills under a layout.
+    fn fills<'b>(&self, layout: &'b Layout) -> impl Iterator<Item = (&'b Member, f64)> {
+        layout.spec().members.iter().zip(layout.shares()).map(|(member, (_, slots))| {
+            let bytes = self.bytes_in(slots)
+                + self.owned(layout, member.number).map(|it| self.bytes_of(it)).sum::<f64>();
+            (member, bytes / self.capacity(member).max(1.0))
+        })
+    }
+
+    fn owned(&self, layout: &Layout, member: MemberNumber) -> impl Iterator<Item = &NamespaceUsage> {
+        self.facts
+            .namespaces
+            .iter()
+            .filter(move |(slot, _)| layout.owners(**slot).contains(&member))
+            .map(|(_, it)| it)
+    }
+
+    /// How full the fullest disk is under a layout, in permille.
+    pub(super) fn fullest_permille(&self, layout: &Layout) -> u32 {
+        self.fills(layout).map(|(_, fill)| (1e3 * fill) as u32).max().unwrap_or(0)
+    }
+
+    /// A warning for each disk that is full under a layout.
+    pub(super) fn warnings(&self, layout: &Layout) -> Vec<String> {
+        let warn = |(member, fill): (&Member, f64)| {
+            let largest = self.owned(layout, member.number).max_by_key(|it| it.bytes);
             let cause =
                 largest.map(|it| format!(". Its largest namespace is {}, with {}", it.name, size(it.bytes)));
-            let (bytes, capacity, cause) =
-                (size(bytes as u64), size(capacity as u64), cause.unwrap_or_default());
-            Some((
-                number,
-                format!(
-                    "the disk of {number} will be full after the change, with about {bytes} of {capacity}{cause}"
-                ),
-            ))
+            let [bytes, capacity] = [fill, 1.0].map(|part| size((part * self.capacity(member)) as u64));
+            let (number, cause) = (member.number, cause.unwrap_or_default());
+            format!(
+                "the disk of {number} will be full after the change, with about {bytes} of {capacity}{cause}"
+            )
         };
-        next.spec().members.iter().zip(next.shares()).filter_map(warn).collect()
+        self.fills(layout).filter(|(_, fill)| *fill > FULL).map(warn).collect()
     }
 }

@@ -8,7 +8,7 @@ use crate::{
     view::{Capacity, Identified, MetricGroup, NamespaceUsage, NamespaceView, StatusView},
 };
 use clockwise_core::{ids::MemberNumber, layout::Member, layout_log::LayoutRecord, slot::Slot};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The state of the cluster and of the new servers, from which a plan is made.
 #[derive(Clone, Debug)]
@@ -19,7 +19,9 @@ pub(super) struct ClusterFacts {
     pub(super) members: BTreeMap<MemberNumber, MemberFacts>,
     /// The namespaces, by their slots.
     pub(super) namespaces: BTreeMap<Slot, NamespaceUsage>,
-    /// Their present proposers, where known.
+    /// Also has the slots of removed namespaces that still hold keys.
+    pub(super) slots_in_use: BTreeSet<Slot>,
+    /// The present proposers of the namespaces, where known.
     pub(super) proposers: BTreeMap<Slot, MemberNumber>,
     /// The lowest rate limit for copying among the members, in bytes per second.
     pub(super) pace: Option<u64>,
@@ -66,16 +68,25 @@ impl ClusterFacts {
         let used = NamespaceUsage::of_cluster(views.values().flatten()).into_values();
         let mut namespaces = BTreeMap::from_iter(used.filter_map(|it| Some((Slot::new(it.slot)?, it))));
         let mut proposers = BTreeMap::new();
-        for view in list_namespaces(members)? {
+        let listed: Result<Vec<NamespaceView>> = members
+            .connect_at(&members.entry, None)
+            .and_then(|(mut it, _)| it.json(&[b"CW.NAMESPACE", b"LIST"]));
+        // The list only adds proposers and empty namespaces. Older releases lack it, and a user may lack the right.
+        for view in listed.unwrap_or_default() {
             let Some(slot) = Slot::new(view.slot) else { continue };
-            let proposer =
-                view.owners.first().cloned().and_then(|name| find_member(members.record.everyone(), &name));
+            let proposer = view.proposer.and_then(|name| find_member(members.record.everyone(), &name));
             proposers.extend(proposer.map(|it| (slot, it)));
             namespaces.entry(slot).or_default().name = view.name;
         }
         Ok(ClusterFacts {
             namespaces,
             proposers,
+            slots_in_use: views
+                .values()
+                .flatten()
+                .flat_map(|it| &it.namespace_slots)
+                .filter_map(|it| Slot::new(*it))
+                .collect(),
             record: members.record.clone(),
             members: views.keys().map(|member| (*member, member_facts(*member, &views))).collect(),
             pace: changes.values().flatten().filter_map(|view| view.pace_after_pause).min(),
@@ -97,17 +108,6 @@ impl ClusterFacts {
     /// Whether this is a member that is up.
     pub(super) fn is_up(&self, member: MemberNumber) -> bool {
         self.members.get(&member).is_some_and(|facts| facts.up)
-    }
-}
-
-/// All namespaces, also the empty ones.
-fn list_namespaces(members: &Members) -> Result<Vec<NamespaceView>> {
-    let listed =
-        members.connect_at(&members.entry, None).and_then(|(mut it, _)| it.json(&[b"CW.NAMESPACE", b"LIST"]));
-    match listed {
-        // Releases before 0.4 have no such command. But a plan must not take a pinned namespace for removed.
-        Err(_) if members.record.layout().spec().pins().is_empty() => Ok(Vec::new()),
-        listed => listed,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::{
     balance::{Demand, Host, balance},
-    disks::DiskForecast,
+    disks::{DiskForecast, FULL},
     facts::ClusterFacts,
     request::{ChangeRequest, NamespaceTarget},
 };
@@ -27,6 +27,7 @@ const LEAST_WEIGHED: f64 = 0.01;
 const MOST_WEIGHED: usize = 256;
 /// Less load than this, in all namespaces together, is not worth a move.
 const IDLE_COMMANDS_PER_S: f64 = 50.0;
+const IDLE_CORES: f64 = 0.05;
 /// Nor are bytes, if all namespaces together have less than this part of the sharded keyspace.
 const NEGLIGIBLE_SIZE: f64 = 0.05;
 
@@ -71,15 +72,17 @@ struct PinPlanner<'a> {
 }
 
 impl<'a> PinPlanner<'a> {
-    /// Begins with the present pins of the namespaces that still exist.
+    /// Begins with the present pins of the namespaces that still exist or have keys.
     fn new(facts: &'a ClusterFacts, ring: &'a Layout) -> PinPlanner<'a> {
         let (rule, disks) = (OwnerRule::of(ring), DiskForecast::new(facts));
         let mut planner = PinPlanner { facts, ring, rule, disks, pins: BTreeMap::new() };
         for (slot, pin) in facts.record.layout().spec().pins() {
-            if facts.namespaces.contains_key(&slot) {
+            if facts.namespaces.contains_key(&slot) || facts.slots_in_use.contains(&slot) {
                 let (owners, chosen) = (planner.unmoved(slot), planner.successors(&pin.owners));
                 // The operator's choice ends when the layout no longer allows it.
-                planner.pins.insert(slot, SlotPin { is_manual: pin.is_manual && owners == chosen, owners });
+                let lasts = chosen.len() == pin.owners.len()
+                    && owners.iter().zip(&chosen).all(|(one, other)| one == other);
+                planner.pins.insert(slot, SlotPin { is_manual: pin.is_manual && lasts, owners });
             }
         }
         planner
@@ -130,14 +133,14 @@ impl<'a> PinPlanner<'a> {
             );
         }
         let (bytes, holders) =
-            (self.disks.bytes_of(namespace) as u64, self.facts.record.layout().owners(slot));
+            (self.disks.most_bytes_of(slot, namespace), self.facts.record.layout().owners(slot));
         for member in owners.iter().filter(|it| !holders.contains(it)).filter_map(|it| self.ring.member(*it))
         {
             if let Some(free) = self.facts.free_bytes(member).filter(|free| *free <= bytes) {
                 let (number, bytes, free) = (member.number, size(bytes), size(free));
                 bail!(
                     Invalid,
-                    "the disk of {number} has no room for {name}: it needs about {bytes}, and {free} are free for data"
+                    "the disk of {number} has no room for {name}: it needs up to {bytes}, and {free} are free for data"
                 );
             }
         }
@@ -178,9 +181,7 @@ impl<'a> PinPlanner<'a> {
         let allows = |demand: &Demand, owners: &[usize]| {
             let (chosen, first) = (numbers(owners), demand.owners[0]);
             let gets_work = |at: &usize| !demand.owners.contains(at) || *at == owners[0] && *at != first;
-            // The clients are probably near the proposer.
-            members[owners[0]].dc == members[first].dc
-                && !owners.iter().any(|at| gets_work(at) && self.is_down(members[*at].number))
+            !owners.iter().any(|at| gets_work(at) && self.is_down(members[*at].number))
                 && self.rule.choose(&chosen) == chosen
         };
         let demands = self.demands(only);
@@ -215,11 +216,22 @@ impl<'a> PinPlanner<'a> {
         let total = |of: fn(&NamespaceUsage) -> f64| all.values().map(of).sum::<f64>();
         let bytes = total(|it| it.bytes as f64).max(NEGLIGIBLE_SIZE * self.disks.sharded_bytes).max(1.0);
         let commands = total(|it| it.commands_per_s as f64).max(IDLE_COMMANDS_PER_S);
-        let shares = |it: &NamespaceUsage| (it.bytes as f64 / bytes, it.commands_per_s as f64 / commands);
+        let cores = total(|it| it.cpu_cores);
+        // CPU time shows what commands cost, but their rate is steadier. Small CPU figures are mostly noise.
+        let by_cpu = if cores < IDLE_CORES { 0.0 } else { 0.5 };
+        let load = |it: &NamespaceUsage| {
+            by_cpu * it.cpu_cores / cores.max(IDLE_CORES)
+                + (1.0 - by_cpu) * it.commands_per_s as f64 / commands
+        };
+        let shares = |it: &NamespaceUsage| (it.bytes as f64 / bytes, load(it));
+        // On a full disk even an idle namespace gets its writes refused.
+        let has_full_disk = f64::from(self.disks.fullest_permille(self.facts.record.layout())) > 1e3 * FULL;
         let mut weights =
             Vec::from_iter(all.iter().map(|(slot, it)| (shares(it).0.max(shares(it).1), *slot)));
         weights.retain(|(weight, slot)| {
-            self.pins.get(slot).map_or(weight * members.len() as f64 >= LEAST_WEIGHED, |pin| !pin.is_manual)
+            self.pins
+                .get(slot)
+                .map_or(has_full_disk || weight * members.len() as f64 >= LEAST_WEIGHED, |pin| !pin.is_manual)
         });
         weights.sort_by(|one, other| other.0.total_cmp(&one.0));
         let weighed = BTreeSet::from_iter(weights.iter().take(MOST_WEIGHED).map(|(_, slot)| *slot));
@@ -235,7 +247,15 @@ impl<'a> PinPlanner<'a> {
             let stays = may_move || only.is_some() || self.pins.contains_key(slot);
             let owners = if stays { indexes(&self.unmoved(*slot)) } else { indexes(self.ring.owners(*slot)) };
             let holders = indexes(self.facts.record.layout().owners(*slot));
-            Demand { bytes: self.disks.bytes_of(namespace), size, load, holders, owners, may_move }
+            Demand {
+                most_bytes: self.disks.most_bytes_of(*slot, namespace) as f64,
+                bytes: self.disks.bytes_of(namespace),
+                size,
+                load,
+                holders,
+                owners,
+                may_move,
+            }
         };
         all.iter().map(demand).collect()
     }

@@ -5,7 +5,7 @@ use super::{
     facts::ClusterFacts,
     tests::{cluster, down, names, new_server, planned},
 };
-use crate::view::NamespaceUsage;
+use crate::{fixtures::identified, view::NamespaceUsage};
 use clockwise_core::{
     ids::MemberNumber,
     layout::{Layout, LayoutSpec, Placement},
@@ -97,8 +97,19 @@ fn a_namespace_leaves_full_disks_or_the_plan_names_it() {
         (&[4, 5, 6].map(MemberNumber)[..], &[][..])
     );
     let plan = grow(&mut facts, 1, 1);
-    assert_eq!(plan.full.len(), 2);
+    assert_eq!(plan.warnings.len(), 2);
     assert!(plan.warnings.iter().all(|it| it.contains("largest namespace is n0")), "{:?}", plan.warnings);
+}
+
+#[test]
+fn idle_namespaces_leave_a_neighbour_that_fills_any_disk() {
+    let mut facts = teams(3, 1, &[[900, 0], [0, 0], [1, 0], [0, 0], [1, 0]]);
+    facts.members.values_mut().for_each(|it| it.free_bytes = Some(0));
+    facts.new_free_bytes = (20..23).map(|it| (identified(it).node, 902 << 20)).collect();
+    let mut pins = grow(&mut facts, 3, 1).target.spec.pins();
+    let (_, large) = pins.pop_first().unwrap();
+    let apart = pins.values().filter(|pin| pin.owners.iter().all(|it| !large.owners.contains(it)));
+    assert_eq!(apart.count(), 4);
 }
 
 #[test]

@@ -33,8 +33,8 @@ pub struct ChangePlan {
     pub moves: Vec<Move>,
     /// The namespaces that move.
     pub namespaces: Vec<NamespaceMove>,
-    /// The members whose disks will be full.
-    pub full: Vec<MemberNumber>,
+    /// An estimate of how full the fullest disk is before and after, in permille.
+    pub fullest_permille: [u32; 2],
     /// The members before and after.
     pub shares: Vec<Share>,
     /// Copies of every key, before and after.
@@ -91,16 +91,16 @@ pub(super) fn plan_from(
     let moves = moves(facts, &copy);
     let next = &*copy.next().expect("the record begins a change").layout;
     let layouts = [&**facts.record.layout(), next];
-    let full = DiskForecast::new(facts).full(next);
+    let disks = DiskForecast::new(facts);
     Ok(ChangePlan {
         namespaces: namespace_moves(facts, next),
-        full: full.keys().copied().collect(),
+        fullest_permille: layouts.map(|layout| disks.fullest_permille(layout)),
         shares: shares(facts.record.layout(), next, &target.dead),
         replicas: layouts.map(|layout| layout.spec().replicas),
         by_dc: layouts.map(|layout| layout.spec().replicas_by_dc.clone()),
         tolerance: layouts.map(FaultTolerance::of),
         takes_ms: takes_ms(received(&moves).into_values(), facts.pace),
-        warnings: warnings(facts, &copy, &moves).into_iter().chain(full.into_values()).collect(),
+        warnings: [warnings(facts, &copy, &moves), disks.warnings(next)].concat(),
         moves,
         target,
     })

@@ -47,6 +47,7 @@ pub(super) fn cluster(count: u32, replicas: u8) -> ClusterFacts {
         pace: None,
         namespaces: BTreeMap::new(),
         proposers: BTreeMap::new(),
+        slots_in_use: [].into(),
         new: Vec::new(),
         new_free_bytes: BTreeMap::new(),
     }

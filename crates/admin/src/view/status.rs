@@ -70,6 +70,9 @@ pub struct StatusView {
     /// Its part of the use of namespaces. Those of which it has seen neither keys nor commands are left out.
     #[serde(default)]
     pub namespaces: Vec<NamespaceUsage>,
+    /// The slots of all namespaces, also of removed ones whose keys are not deleted yet.
+    #[serde(default)]
+    pub namespace_slots: Vec<u16>,
     /// All namespaces, without their users; `null` for an older server.
     #[serde(default)]
     pub namespace_list: Option<Vec<super::NamespaceView>>,

@@ -160,7 +160,8 @@ fn twelve_namespaces_spread_over_new_servers_without_an_error_reply() {
         let mastered =
             teams.iter().filter(|(name, ..)| fleet.master(name) == Some(fleet.cluster.plain(server)));
         let load = mastered.map(|(.., rate)| *rate as f64).sum::<f64>() / (2.0 * 72.0 / 6.0);
-        let bytes = fleet.cluster.metric(server, "clockwise_namespace_bytes") / f64::from((3 * 72 / 2) << 15);
+        let bytes =
+            fleet.cluster.metric(server, "clockwise_namespace_used_bytes") / f64::from((3 * 72 / 2) << 15);
         println!("s{}: {bytes:.2} of the mean bytes, {load:.2} of the mean load", server + 1);
         assert!((0.5..=1.3).contains(&bytes) && load <= 1.3, "{plan}");
     }
@@ -224,13 +225,36 @@ fn a_namespace_moves_off_full_disks() {
 #[test]
 #[ignore = "long: servers measure their load for a while"]
 fn automatic_scaling_names_the_namespace_that_is_the_limit() {
-    let mut fleet = Fleet::planned(3, &["--autoscale-max", "6", "--autoscale-operations", "10"]);
-    fleet.init(3);
+    let mut fleet = Fleet::planned(4, &["--autoscale-max", "6", "--autoscale-operations", "10"]);
+    fleet.init(4);
     let (_client, entry) = (fleet.filled("hot", 0), fleet.cluster.plain(0));
+    // The server of the client owns nothing of it.
+    fleet.run("namespace move hot --to s2,s3,s4");
     let writer = Incrementer::start("hot", 100, move || Some(entry));
     eventually("the reason names it", Duration::from_secs(120), || {
         thread::sleep(Duration::from_secs(1));
         fleet.run("autoscale status").to_string().contains("the namespace hot alone is the limit")
     });
     writer.stop();
+}
+
+#[test]
+#[ignore = "long: mounts a small disk, and waits for a cool-down"]
+fn automatic_scaling_relieves_a_disk_without_a_new_server() {
+    let flags = "--autoscale-min 4 --autoscale-max 4 --autoscale-cool-down-ms 60000 --autoscale-command /bin/false --disk-reserve 16MiB";
+    let mut fleet = Fleet::planned(4, &Vec::from_iter(flags.split(' ')));
+    let disk = SmallDisk::mount_sized(&fleet.cluster.data(3), 64 << 20);
+    let Ok(_disk) = disk.map_err(|why| skipped("automatic_scaling_relieves_a_disk", &why)) else { return };
+    fleet.init(4);
+    let mut client = fleet.filled("app", 0);
+    fleet.run("namespace move app --to s1,s2,s4");
+    fleet.run("namespace move app --to auto");
+    let is_on_small_disk = || fleet.run("namespace list")[0]["owners"].to_string().contains("s4");
+    assert!(is_on_small_disk());
+    (0..1_200).for_each(|key| assert_eq!(set_random(&mut client, key), ok()));
+    eventually("the namespace moves", Duration::from_secs(180), || {
+        thread::sleep(Duration::from_secs(1));
+        !is_on_small_disk()
+    });
+    assert_eq!(client.text("DBSIZE"), "1200");
 }

@@ -11,7 +11,13 @@ use clockwise_admin::{
     members::{Members, identify_each},
     view::Identified,
 };
-use clockwise_core::ids::{MemberNumber, NodeId};
+use clockwise_core::{
+    ids::{MemberNumber, NodeId},
+    scale::{Resource, View},
+};
+
+/// Automatic moves must free this much of the fullest disk, so that they come to an end.
+const LEAST_RELIEF_PERMILLE: u32 = 30;
 
 /// What a server is to this cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -54,13 +60,13 @@ impl ClusterAccess {
         let mut members = self.members(me)?;
         members.refresh();
         let shrinks = !remove.is_empty();
-        let ChangePlan { target, full, .. } =
+        let ChangePlan { target, fullest_permille: [_, fullest], .. } =
             plan(&members, &ChangeRequest { add, remove, ..ChangeRequest::default() })?;
         // The scaler assumes that the data spreads evenly, but a namespace goes to one server whole.
-        if let Some(full) = full.first().filter(|_| shrinks) {
+        if shrinks && fullest > self.disk_target() {
             return Err(Error {
                 kind: ErrorKind::Invalid,
-                message: format!("the disk of {full} would be full"),
+                message: format!("a disk would be {} % full", fullest / 10),
             });
         }
         // An operator may remove a dead server and lose what only that server has. Automatic scaling must not.
@@ -68,6 +74,31 @@ impl ClusterAccess {
             return Err(Error { kind: ErrorKind::DataLoss, message: format!("{dead} does not answer") });
         }
         propose::begin(&mut members, &target)
+    }
+
+    fn disk_target(&self) -> u32 {
+        self.server.scale_policy().and_then(|it| it.target(Resource::Disk)).unwrap_or(1_000)
+    }
+
+    /// Begins to move namespaces if that relieves the fullest disk, and returns their names. With `must_suffice`, the disk must get below
+    /// its target.
+    pub(super) fn relieve_disks(&self, me: MemberNumber, must_suffice: bool) -> Result<Vec<String>> {
+        let mut members = self.members(me)?;
+        members.refresh();
+        let plan = plan(&members, &ChangeRequest { balance: true, ..ChangeRequest::default() })?;
+        let [before, after] = plan.fullest_permille;
+        if after + LEAST_RELIEF_PERMILLE > before || must_suffice && after > self.disk_target() {
+            return Ok(Vec::new());
+        }
+        propose::begin(&mut members, &plan.target)?;
+        Ok(plan.namespaces.into_iter().map(|it| it.name).collect())
+    }
+
+    /// Whether an operator has moved a namespace to the member with this name.
+    pub(super) fn is_chosen(&self, name: &str, view: &View) -> bool {
+        let member = view.names.iter().position(|it| it == name).map(|at| view.servers[at].number);
+        let pins = self.server.layout().map(|it| it.spec().pins()).unwrap_or_default();
+        member.is_some_and(|it| pins.values().any(|pin| pin.is_manual && pin.owners.contains(&it)))
     }
 
     /// The names that lead to new servers, each with the name that its server advertises.

@@ -7,21 +7,24 @@
 mod members;
 mod namespaces;
 mod provider;
+mod relief;
 mod text;
 
 use crate::{server::ServerHandle, settings::Settings};
 use clockwise_admin::{
     change::propose,
     error::Error,
+    names::listed,
     view::{ScaleLoad, ScaleView},
 };
 use clockwise_core::{
     ids::MemberNumber,
-    scale::{Consent, More, Order, Policy, Pressure, Scaler, Tally, Task, Trouble, View},
+    scale::{Consent, Decision, More, Order, Policy, Pressure, Scaler, Tally, Task, Trouble, View},
 };
 use members::ClusterAccess;
 use namespaces::LargestNamespaces;
 use provider::{Call, started, veto};
+use relief::ReliefTimer;
 use serde_json::{Value, json};
 use std::{
     io,
@@ -48,6 +51,7 @@ pub fn start(settings: &Settings, server: ServerHandle) -> io::Result<()> {
             .unwrap_or_default(),
         cluster: ClusterAccess::new(settings, server.clone()),
         namespaces: LargestNamespaces::default(),
+        relief: ReliefTimer::default(),
         next_search_ms: 0,
         waiting: Vec::new(),
         candidate: String::new(),
@@ -68,6 +72,7 @@ struct Autoscaler {
     /// The host that this server advertises.
     host: String,
     cluster: ClusterAccess,
+    relief: ReliefTimer,
     namespaces: LargestNamespaces,
     /// When the members are next asked for new servers.
     next_search_ms: u64,
@@ -150,6 +155,13 @@ impl Autoscaler {
         if let Some(order) = order {
             self.execute(order, me, &view, &mut scaler);
             self.publish(&scaler, &view, now_ms);
+        } else if self.relief.is_due(me, &scaler, &view, now_ms) {
+            // A move delays growth by a cool-down.
+            match self.cluster.relieve_disks(me, matches!(scaler.decision(), Decision::Grow { .. })) {
+                Ok(names) if names.is_empty() => {}
+                Ok(names) => self.note(format!("relieves a disk by moving {}", listed(names))),
+                Err(why) => tracing::info!("autoscale moves no namespace: {why}"),
+            }
         }
         self.scaler = Some((me, scaler));
     }
@@ -250,6 +262,10 @@ impl Autoscaler {
                 if !self.call_provider(order, request) {
                     scaler.started(order, Err(()), self.server.now_ms());
                 }
+            }
+            Order::Ask { order, server } if self.cluster.is_chosen(&server, view) => {
+                self.refusal.get_or_insert(format!("an operator has moved a namespace to {server}"));
+                scaler.answered(order, Consent::No);
             }
             Order::Ask { order, server } => {
                 // Not `servers`: a program that does not know this action must not take it for `stop`.

@@ -7,6 +7,7 @@ use clockwise_admin::{
     view::{MetricGroup, NamespaceUsage},
 };
 use clockwise_core::{
+    ids::MemberNumber,
     scale::{NamespaceShare, Resource, View},
     slot::Slot,
 };
@@ -64,6 +65,11 @@ impl LargestNamespaces {
             // Without sharded keys, the rest of the tables is garbage of the namespaces.
             let table_bytes =
                 if sharded_keys == 0 { 0 } else { status.metrics.total(MetricGroup::Engine, "table_bytes") };
+            self.note_clients(
+                server,
+                &status.namespaces,
+                sharded_rate + owned().map(|(_, it)| it.commands_per_s).sum::<u64>(),
+            );
             for resource in Resource::ALL {
                 let (of, sharded): (fn(&NamespaceUsage) -> u64, u64) = match resource {
                     Resource::Disk => (|it| it.bytes, beside(table_bytes, |it| it.bytes)),
@@ -80,5 +86,15 @@ impl LargestNamespaces {
             }
         }
         self.names = all.into_iter().map(|(slot, it)| (slot, it.name)).collect();
+    }
+
+    /// Clients also load the server that they are connected to, which need not be an owner.
+    fn note_clients(&mut self, server: MemberNumber, local: &[NamespaceUsage], other_rate: u64) {
+        let Some(busiest) = local.iter().max_by_key(|it| it.commands_per_s) else { return };
+        let Some(slot) = Slot::new(busiest.slot) else { return };
+        let whole = (other_rate + local.iter().map(|it| it.commands_per_s).sum::<u64>()).max(1);
+        let permille = (busiest.commands_per_s * 1_000 / whole) as u32;
+        let share = |resource| NamespaceShare { server, resource, slot, permille };
+        self.shares.extend([Resource::Cpu, Resource::Operations].map(share));
     }
 }

@@ -123,6 +123,7 @@ pub(crate) fn status(shared: &Shared) -> StatusView {
         default_user: Some(default_user(shared)),
         password_file_changed: shared.logins.password_file.has_changed(),
         last_backup_ms: last_backup::time(&shared.settings.data_dir).map(|time| time.as_millis() as u64),
+        namespace_slots: policy::namespace_slots(shared),
         namespaces: shared.admin.namespace_usage.of_server(&shared.policy.current().namespaces),
         namespace_list: Some(
             namespaces(shared).into_iter().map(|it| NamespaceView { users: Vec::new(), ..it }).collect(),

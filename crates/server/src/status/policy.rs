@@ -54,3 +54,13 @@ pub(crate) fn namespaces(shared: &Shared) -> Vec<NamespaceView> {
     });
     views.collect()
 }
+
+/// The slots that hold keys of namespaces, or may do so.
+pub(super) fn namespace_slots(shared: &Shared) -> Vec<u16> {
+    let all = &shared.policy.current().namespaces;
+    all.iter()
+        .map(|it| it.namespace)
+        .chain(all.removed().iter().map(|it| it.namespace))
+        .map(|it| it.slot_number())
+        .collect()
+}
