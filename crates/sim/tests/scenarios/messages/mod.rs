@@ -7,7 +7,11 @@ mod expiry;
 mod history;
 
 use clients::Clients;
-use clockwise_core::{bug::Bug, layout_log::LayoutChange};
+use clockwise_core::{
+    bug::Bug,
+    layout::{Placement, SlotPin},
+    layout_log::LayoutChange,
+};
 use clockwise_sim::{
     Profile,
     event::{Event, FaultEnd},
@@ -20,12 +24,17 @@ use fastrand::Rng;
 use history::require;
 use std::ops::Range;
 
-/// The kind of faults in a seed. The first three allow no gap.
+/// The seeds in which the namespace moves between six servers.
+const MOVE_SEEDS: Range<u64> = 1_000_000..2_000_000;
+
+/// The kind of faults in a seed. The first four allow no gap.
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Faults {
     None,
     OrderlyStops,
     Layouts,
+    /// The namespace gets all new owners.
+    Moves,
     Crashes,
     Links,
     /// The usual proposer restarts, and cannot reach one server.
@@ -38,6 +47,9 @@ enum Faults {
 impl Faults {
     fn of(seed: u64) -> Faults {
         use Faults::*;
+        if MOVE_SEEDS.contains(&seed) {
+            return Moves;
+        }
         [None, OrderlyStops, Layouts, Crashes, Links, HiddenProposer, Mixed, StalledDisks, Mixed]
             [seed as usize % 9]
     }
@@ -54,7 +66,8 @@ struct Scene {
 
 impl Scene {
     fn new(seed: u64, bug: Bug) -> Scene {
-        let (mut rng, servers) = (Rng::with_seed(seed), if seed.is_multiple_of(2) { 3 } else { 5 });
+        let (mut rng, moves) = (Rng::with_seed(seed), MOVE_SEEDS.contains(&seed));
+        let servers = if moves { 6 } else { [3, 5][seed as usize % 2] };
         let mut plan = RunPlan {
             profile: Profile::NamespacesThree,
             seed,
@@ -66,6 +79,9 @@ impl Scene {
             lasts_us: 8 * SECOND_US,
             ..RunPlan::quiet(servers, bug)
         };
+        if moves {
+            (plan.placement, plan.replicas) = (Placement::Allocated, 3);
+        }
         plan.style.delay_high_us = rng.u64(200..2_000);
         Scene { cluster: Cluster::new(plan), clients: Clients::new(rng.fork()), rng, servers, quiet: None }
     }
@@ -119,6 +135,25 @@ impl Scene {
             .change_layout(server, LayoutChange::Begin { on: record.epoch(), wanted, dead: Vec::new() });
     }
 
+    fn move_namespace(&mut self, server: usize) -> Result<(), String> {
+        let (record, slot) = (self.cluster.world.record.clone(), namespace().into());
+        let mut owners = record.members();
+        owners.retain(|it| !record.layout().owners(slot).contains(it));
+        self.rng.shuffle(&mut owners);
+        let wanted = record
+            .layout()
+            .spec()
+            .clone()
+            .with_pins(&[(slot, SlotPin { owners, is_manual: true })].into())
+            .unwrap();
+        _ = self
+            .cluster
+            .world
+            .change_layout(server, LayoutChange::Begin { on: record.epoch(), wanted, dead: Vec::new() });
+        self.work(100_000, 10)?;
+        if self.rng.bool() { self.write_through_layout_change() } else { self.work(2 * SECOND_US, 400) }
+    }
+
     /// Slow links keep a batch between its decision and its commit for much of the time.
     fn write_through_layout_change(&mut self) -> Result<(), String> {
         let proposer = self.cluster.owners()[0];
@@ -165,6 +200,7 @@ impl Scene {
                     self.write_through_layout_change()?;
                 }
             }
+            Faults::Moves => self.move_namespace(server)?,
             Faults::Crashes => {
                 let for_us = self.rng.choice([20_000, 400_000, 4 * SECOND_US]).unwrap();
                 self.crash(server, for_us);
@@ -210,7 +246,8 @@ impl Scene {
             let for_us = self.rng.choice([50_000, 700_000, 2 * SECOND_US, 6 * SECOND_US]).unwrap();
             self.work(for_us, 30)?;
         }
-        let may_have_gaps = !matches!(faults, Faults::None | Faults::OrderlyStops | Faults::Layouts);
+        let may_have_gaps =
+            !matches!(faults, Faults::None | Faults::OrderlyStops | Faults::Layouts | Faults::Moves);
         if may_have_gaps {
             self.cluster.world.heal();
         }
@@ -264,6 +301,12 @@ fn pass(seeds: Range<u64>) {
 #[test]
 fn messages_and_caches_survive_faults() {
     pass(0..9);
+}
+
+#[test]
+#[ignore = "long: many seeds"]
+fn a_move_to_all_new_owners_is_no_gap() {
+    pass(MOVE_SEEDS.start..MOVE_SEEDS.start + 60);
 }
 
 #[test]

@@ -113,8 +113,9 @@ pub(super) struct Clients {
     pub(super) results: Results,
     /// See [`Run::writers`].
     pub(super) writers: Vec<(Bytes, u64)>,
-    /// The owners of the slot in each layout since the proposal. A majority of any of them may have committed the batch.
-    pub(super) owners: Vec<Members>,
+    /// The owners of the slot in each layout record since the proposal. A release under a record needs majorities of both sets, which
+    /// differ only in Joint.
+    pub(super) owners: Vec<[Members; 2]>,
     /// The batch was attached or GC has advanced since its check, and no owner is known to hold it.
     pub(super) is_unchecked: bool,
 }

@@ -363,7 +363,7 @@ fn question(slot: Slot, purpose: Purpose, keys: Vec<Bytes>, cx: &Context<'_>) ->
 }
 
 /// What the reports of a fetch say together. A batch is released only when a majority of some layout has committed it, so it was not
-/// released if a majority of each layout has not.
+/// released if a majority of each layout has not. For Joint the new owners are enough: after a move, the old ones are not asked.
 fn fate(clients: &Clients, reports: &[KeysReport]) -> BatchFate {
     let says =
         |owner: &MemberNumber, fate| reports.iter().any(|it| it.stamp.sender == *owner && it.fate == fate);
@@ -372,7 +372,7 @@ fn fate(clients: &Clients, reports: &[KeysReport]) -> BatchFate {
     };
     if reports.iter().any(|report| report.fate == BatchFate::Committed) {
         BatchFate::Committed
-    } else if clients.owners.iter().all(denies) {
+    } else if clients.owners.iter().all(|needed| needed.iter().any(denies)) {
         BatchFate::NotCommitted
     } else {
         BatchFate::Forgotten
