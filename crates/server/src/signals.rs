@@ -12,15 +12,26 @@ const DEBOUNCE_MS: u64 = 500;
 
 /// What happens when the terminal is closed.
 pub enum Hangup {
-    /// The process ends as with SIGTERM.
+    /// The process ends as with SIGTERM, unless it was started with `nohup`.
     Stops,
+    /// The process calls this to end with a failure, unless it was started with `nohup`.
+    Fails(Box<dyn Fn() + Send>),
     /// The process calls this to read its certificates and secrets again, and goes on, so that a server that was started in a
     /// shell with `&` survives its terminal.
     Reloads(Box<dyn Fn() + Send>),
 }
 
+/// Whether the process ignores SIGHUP. Only Linux tells that without unsafe code.
+fn ignores_hangup() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask =
+        status.lines().find_map(|line| u128::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & 1 != 0)
+}
+
 /// Calls `stop` on SIGTERM and SIGINT from now on, and passes it the number of earlier calls.
 pub fn on_stop(hangup: Hangup, mut stop: impl FnMut(usize) + Send + 'static) -> io::Result<()> {
+    let is_detached = ignores_hangup();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let inside = runtime.enter();
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
@@ -41,6 +52,11 @@ pub fn on_stop(hangup: Hangup, mut stop: impl FnMut(usize) + Send + 'static) -> 
                     _ = second.recv() => Some("SIGUSR2"),
                 };
                 match (other, &hangup) {
+                    (Some("SIGHUP"), Hangup::Stops | Hangup::Fails(_)) if is_detached => continue,
+                    (Some("SIGHUP"), Hangup::Fails(fail)) => {
+                        fail();
+                        continue;
+                    }
                     (None, _) | (Some("SIGHUP"), Hangup::Stops) => {}
                     (Some("SIGHUP"), Hangup::Reloads(reload)) => {
                         tracing::info!(

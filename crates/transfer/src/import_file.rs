@@ -8,7 +8,11 @@ use crate::{
 use bytes::Bytes;
 use clockwise_wire::glob::Pattern;
 use flate2::bufread::MultiGzDecoder;
-use std::io::{self, BufReader, Cursor, Read, Take};
+use std::{
+    fs,
+    io::{self, BufReader, Cursor, Read, Take},
+    path::Path,
+};
 
 const GZIP: &[u8] = b"\x1f\x8b";
 /// The first bytes of compressed files, with the program that unpacks them.
@@ -24,6 +28,8 @@ const PACKED: [(&[u8], &str); 7] = [
 /// The bytes that tell all formats apart. In a tar archive they end with [`TAR`].
 const HEAD_BYTES: u64 = 262;
 const TAR: &[u8] = b"\0ustar";
+/// Most names that are looked at in a folder.
+const FOLDER_NAMES: usize = 10_000;
 
 /// Unpacks gzip, and says where that fails.
 struct GzipReader<R>(MultiGzDecoder<Take<BufReader<R>>>);
@@ -100,10 +106,26 @@ fn other_format(head: &[u8]) -> Option<String> {
     if let Some((_, program)) = PACKED.iter().find(|(start, _)| head.starts_with(start)) {
         return Some(format!("the file is compressed: use `{program} FILE | clockwise import -`"));
     }
+    if head.starts_with(b"VCS") {
+        return Some("this snapshot of Valkey is compressed as a whole (VCS): use --from, or save it again after `CONFIG SET rdbcompression yes`".to_owned());
+    }
     if head.ends_with(TAR) {
         return Some("this is a tar archive: use `tar -xOf FILE MEMBER | clockwise import -`".to_owned());
     }
     let is_manifest = head.starts_with(b"file ") && memchr::memmem::find(head, b" seq ").is_some();
     (is_manifest || rdb::begins_commands(head))
         .then(|| format!("this is an append-only file (AOF) of Redis, or its manifest: {}", rdb::AOF_ADVICE))
+}
+
+/// What to do with a folder that was given in place of a file.
+pub fn advice_for_folder(folder: &Path) -> String {
+    let entries = fs::read_dir(folder).into_iter().flatten().take(FOLDER_NAMES).flatten();
+    let names = Vec::from_iter(entries.map(|it| it.file_name().to_string_lossy().into_owned()));
+    let find = |ends: &[&str]| names.iter().find(|name| ends.iter().any(|end| name.ends_with(end)));
+    // An AOF is newer than the snapshots beside it.
+    match (find(&[".aof", ".aof.manifest", "appendonlydir"]), find(&[".rdb", ".rdb.gz"])) {
+        (Some(_), _) => format!("It has an append-only file (AOF) of Redis: {}", rdb::AOF_ADVICE),
+        (None, Some(name)) => format!("Name a snapshot in it, such as {name:?}"),
+        (None, None) => "For a backup, use `clockwise restore --from`".to_owned(),
+    }
 }

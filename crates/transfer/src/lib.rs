@@ -8,10 +8,11 @@
 //! | `namespaces` | finding and creating namespaces |
 //! | `retry`, `error` | which failures are retried, and shared errors |
 //! | [`reader`], [`writer`], `large` | reading and writing the entries of a cluster |
-//! | `later_siblings`, `evictions` | adding siblings to a key that was missing; noticing that the target evicts |
+//! | `later_siblings`, `evictions`, [`first_keys`] | adding siblings to a key that was missing; noticing that the target evicts or is flushed |
 //! | [`spooled`], `parts` | large collections in temporary files; joining and dividing them |
 //! | [`lines`], [`rdb`], [`import_file`] | entries as JSON lines; the snapshots of Redis; telling such files apart |
 //! | [`redis`], [`skipped`] | copying a running Redis; keys that are left out |
+//! | `foreign` | the login, `INFO` and error codes of a Redis |
 //! | [`follow`] | keeping a cluster equal to a Redis, and comparing both |
 //! | [`progress`], [`pace`] | how far a transfer is, and how fast it may go |
 //! | [`to_redis`], [`acl_file`] | writing entries to a Redis; reading the users of one |
@@ -24,7 +25,9 @@ pub mod cluster;
 pub mod entry;
 mod error;
 mod evictions;
+pub mod first_keys;
 pub mod follow;
+mod foreign;
 pub mod import_file;
 mod large;
 mod later_siblings;

@@ -26,6 +26,11 @@ impl Pace {
         )
     }
 
+    /// `u64::MAX` without a limit.
+    pub(crate) fn bytes_per_second(&self) -> u64 {
+        self.0.as_ref().map_or(u64::MAX, |(rate, _)| rate.get())
+    }
+
     /// Counts bytes, and sleeps if the transfer is ahead of the limit.
     pub fn take(&self, bytes: usize) {
         let Some((rate, due)) = &self.0 else { return };

@@ -67,6 +67,8 @@ pub struct Written {
     pub damaged: u64,
     /// Keys that were left out because they [exist](Writer::only_missing).
     pub kept: u64,
+    /// The cluster was [seen](Writer::watch_evictions) to evict keys, perhaps some of these.
+    pub has_evicted: bool,
 }
 
 impl std::ops::AddAssign for Written {
@@ -77,6 +79,7 @@ impl std::ops::AddAssign for Written {
         self.trimmed += more.trimmed;
         self.damaged += more.damaged;
         self.kept += more.kept;
+        self.has_evicted |= more.has_evicted;
     }
 }
 
@@ -118,7 +121,7 @@ pub struct Writer {
     only_missing: bool,
     /// Conditional writes with an unknown outcome. The second attempt may find the key of the first.
     in_doubt: u64,
-    evictions: EvictionWatch,
+    evictions: Option<EvictionWatch>,
 }
 
 fn is_damaged_stream(sibling: &Sibling) -> bool {
@@ -149,7 +152,7 @@ impl Writer {
             written: Written::default(),
             only_missing: false,
             in_doubt: 0,
-            evictions: EvictionWatch::begin(cluster, &options.progress),
+            evictions: None,
             options,
         })
     }
@@ -164,6 +167,21 @@ impl Writer {
         Writer { only_missing, ..self }
     }
 
+    /// Notices when the cluster evicts keys. Unless that is allowed, the writer then fails, if possible beforehand.
+    pub fn watch_evictions(self, is_allowed: bool) -> Result<Writer> {
+        let evictions = EvictionWatch::begin(&self.cluster, &self.options.progress, is_allowed)?;
+        Ok(Writer { evictions, ..self })
+    }
+
+    /// See [`EvictionWatch::has_evicted`].
+    pub(crate) fn has_evicted(&mut self) -> Result<bool> {
+        self.evictions.as_mut().map_or(Ok(false), EvictionWatch::has_evicted)
+    }
+
+    pub(crate) fn cluster_time_ms(&self) -> u64 {
+        now_ms().saturating_add_signed(self.clock_offset_ms)
+    }
+
     /// Queues an entry, and blocks while the queue is full. An error may be that of an earlier entry, and ends the writer.
     pub fn write(&mut self, mut entry: Entry) -> Result<()> {
         assert!(
@@ -171,7 +189,7 @@ impl Writer {
             "a key stays in a namespace"
         );
         entry.key = entry.key.within(self.cluster.namespace());
-        let has_expired = |at_ms: u64| at_ms <= now_ms().saturating_add_signed(self.clock_offset_ms);
+        let has_expired = |at_ms: u64| at_ms <= self.cluster_time_ms();
         entry.siblings.retain(|sibling| !sibling.expires_ms.is_some_and(has_expired));
         if entry.siblings.is_empty() {
             self.written.expired += 1;
@@ -201,6 +219,10 @@ impl Writer {
             entry.siblings[0].kind = Kind::Register;
         }
         self.options.pace.take(entry.bytes());
+        if self.evictions.as_mut().is_some_and(|watch| !watch.admits(&entry)) {
+            self.flush()?;
+            self.evictions.iter_mut().try_for_each(|watch| watch.look(&entry, self.only_missing))?;
+        }
         if self.only_missing && entry.siblings.len() > 1 {
             return self.create_with_siblings(entry);
         }
@@ -262,7 +284,7 @@ impl Writer {
         if let keys @ 1.. = self.in_doubt.min(self.written.kept) {
             self.options.progress.warn(format!("replies were lost, so up to {keys} of the keys that count as kept were written by this command"));
         }
-        self.evictions.end(&self.cluster, &self.options.progress);
+        self.written.has_evicted = self.evictions.is_some_and(EvictionWatch::end);
         Ok(self.written)
     }
 

@@ -12,7 +12,11 @@ pub const INCOMPLETE: u8 = 3;
 
 /// The exit code of a command whose writer has finished.
 pub fn exit_code(written: &Written) -> ExitCode {
-    if written.trimmed + written.damaged == 0 { ExitCode::SUCCESS } else { ExitCode::from(INCOMPLETE) }
+    if written.trimmed + written.damaged == 0 && !written.has_evicted {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::from(INCOMPLETE)
+    }
 }
 
 /// Speed, retries and progress.

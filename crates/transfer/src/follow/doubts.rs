@@ -4,6 +4,8 @@
 use crate::{Cluster, Key};
 use std::{
     collections::{HashMap, HashSet},
+    io,
+    net::{TcpStream, ToSocketAddrs},
     sync::Arc,
     thread::{self, JoinHandle},
     time::Duration,
@@ -31,11 +33,7 @@ impl AbandonedWrites {
         let (cluster, alive) = (cluster.clone(), Arc::new(()));
         let wanted = Arc::downgrade(&alive);
         let wait = move || {
-            while wanted.strong_count() > 0
-                && cluster
-                    .open(&address, 0)
-                    .is_err_and(|error| !error.message.ends_with("no server listens there"))
-            {
+            while wanted.strong_count() > 0 && cluster.open(&address, 0).is_err() && !has_ended(&address) {
                 thread::sleep(DRAIN / 4);
             }
             thread::sleep(DRAIN);
@@ -53,4 +51,12 @@ impl AbandonedWrites {
     pub(super) fn silent_servers(&self) -> impl Iterator<Item = &String> {
         self.servers.keys()
     }
+}
+
+/// Whether nothing listens at an address. A name may also have addresses of a family that this machine lacks.
+fn has_ended(address: &str) -> bool {
+    let attempt = |it| TcpStream::connect_timeout(&it, DRAIN).err().map(|error| error.kind());
+    let failures = Vec::from_iter(address.to_socket_addrs().into_iter().flatten().map(attempt));
+    failures.contains(&Some(io::ErrorKind::ConnectionRefused))
+        && !failures.iter().any(|it| matches!(it, None | Some(io::ErrorKind::TimedOut)))
 }

@@ -1,7 +1,7 @@
 //! Decides which keys are read and written, and how current the cluster is. All I/O is behind [`Sides`].
 
 use super::{
-    ledger::{CopyLedger, IN_DOUBT, SKIPPED, UNREADABLE},
+    ledger::{CopyLedger, CopyRecord, CopyState},
     streams::KnownStreams,
     throttle::KeyThrottle,
 };
@@ -22,8 +22,10 @@ use std::{
 const SCAN_SLICE: Duration = Duration::from_millis(500);
 /// The pause between two reads of the streams, or two scans.
 const REREAD_PAUSE: Duration = Duration::from_millis(500);
-/// A skipped key may have cost a large `DUMP`, so it is throttled like a key of this size.
+/// Even measuring a skipped key costs the source time, so it is throttled at least like a key of this size.
 const SKIPPED_BYTES: usize = 2 << 20;
+/// Lost keys are copied again so many times in a row.
+const REPAIRS: u32 = 3;
 
 /// Why a round has ended early.
 #[derive(Debug)]
@@ -42,14 +44,18 @@ impl From<Error> for RoundError {
 /// The source and the cluster. All keys are named as in the source.
 pub(super) trait Sides {
     fn now(&self) -> Instant;
+    /// The time by which the cluster lets keys expire.
+    fn wall_ms(&self) -> u64;
     fn changes(&mut self) -> Result<SourceChanges>;
-    /// Begins the listings of both sides.
+    /// Begins the listing of the source.
     fn begin_scan(&mut self);
     /// Asks for the next keys of the source's listing. False: it has ended.
     fn ask_next_page(&mut self) -> Result<bool>;
     fn ask(&mut self, keys: Vec<SourceKey>);
     /// Reads some of the keys that were asked for. `None`: all are read.
     fn next_batch(&mut self) -> Result<Option<SourceBatch>>;
+    /// Begins the listing of the cluster.
+    fn begin_listing(&mut self);
     /// The next keys of the cluster's listing.
     fn list_cluster(&mut self) -> Result<Option<Vec<SourceKey>>>;
     fn write(&mut self, entry: Entry) -> Result<()>;
@@ -59,6 +65,8 @@ pub(super) trait Sides {
     /// Keys on which an abandoned write may have overtaken a later one.
     fn take_doubtful(&mut self) -> Vec<SourceKey>;
     fn report(&mut self, skipped: SkippedKey) -> Result<()>;
+    /// The cluster lacks so many copies. Returns whether they are to be written again.
+    fn report_lost(&mut self, keys: u64) -> Result<bool>;
 }
 
 /// A scan of the source, and then of the cluster for keys that the source lacks.
@@ -70,7 +78,7 @@ struct FullScan {
 
 pub(super) struct Follower {
     deletes_extra: bool,
-    ledger: CopyLedger,
+    pub(super) ledger: CopyLedger,
     streams: KnownStreams,
     throttle: KeyThrottle,
     scan: Option<FullScan>,
@@ -83,7 +91,15 @@ pub(super) struct Follower {
     doubtful: Vec<SourceKey>,
     /// The cluster has all writes before this moment. `None` until the first scan has ended.
     pub(super) current_at: Option<Instant>,
-    pub(super) written_keys: u64,
+    /// The source may have lost writes. Until a scan has ended, no copy may be changed.
+    pub(super) distrusts_source: bool,
+    /// The latest listings that have all missed keys.
+    pub(super) lossy_listings: u32,
+    /// A listing of the cluster is under way.
+    pub(super) is_listing: bool,
+    /// How often a client of the source was seen to have changed a key.
+    pub(super) source_writes: u64,
+    written_keys: u64,
     pub(super) deleted_keys: u64,
     /// Keys of the cluster that the source lacked in the last scan, and that stay.
     pub(super) extra_keys: u64,
@@ -107,6 +123,10 @@ impl Follower {
             heard_at: now,
             doubtful: Vec::new(),
             current_at: None,
+            distrusts_source: false,
+            lossy_listings: 0,
+            is_listing: false,
+            source_writes: 0,
             written_keys: 0,
             deleted_keys: 0,
             extra_keys: 0,
@@ -121,14 +141,55 @@ impl Follower {
     pub(super) fn round(&mut self, sides: &mut impl Sides, is_urgent: bool) -> Result<(), RoundError> {
         self.try_round(sides, is_urgent).inspect_err(|_| {
             // Changes are lost, and the cursor may be of another process.
-            (self.scan, self.next_reread) = (None, sides.now());
-            self.untold = Some((Untold::Keys, self.heard_at));
+            self.scan_again(sides);
         })
+    }
+
+    /// Has the next round begin a scan.
+    pub(super) fn scan_again(&mut self, sides: &impl Sides) {
+        (self.scan, self.is_listing, self.next_reread) = (None, false, sides.now());
+        self.untold = Some((Untold::Keys, self.heard_at));
+    }
+
+    /// The next keys of the cluster. `None`: the listing has ended, and a scan will write the copies that it has missed.
+    pub(super) fn list_page(&mut self, sides: &mut impl Sides) -> Result<Option<Vec<SourceKey>>> {
+        // The listing must show the writes and deletes so far.
+        sides.flush()?;
+        if !std::mem::replace(&mut self.is_listing, true) {
+            sides.begin_listing();
+            self.ledger.begin_listing();
+        }
+        if let Some(keys) = sides.list_cluster()? {
+            keys.iter().for_each(|key| self.ledger.note_listed(key));
+            return Ok(Some(keys));
+        }
+        self.is_listing = false;
+        if self.is_scanning() {
+            self.ledger.end_scan();
+        }
+        let lost = self.ledger.end_listing(sides.wall_ms());
+        if lost == 0 || !sides.report_lost(lost)? {
+            self.lossy_listings = 0;
+        } else if self.lossy_listings < REPAIRS {
+            self.lossy_listings += 1;
+            self.scan_again(sides);
+        } else {
+            let message = format!(
+                "the cluster keeps losing copied keys, and lacks {lost}: stop the clients that delete them"
+            );
+            return Err(Error { kind: ErrorKind::DataLoss, message });
+        }
+        Ok(None)
     }
 
     fn try_round(&mut self, sides: &mut impl Sides, is_urgent: bool) -> Result<(), RoundError> {
         let began = sides.now();
-        let SourceChanges { keys, untold, complete_at } = sides.changes().map_err(RoundError::Source)?;
+        let SourceChanges { keys, gone, untold, complete_at } =
+            sides.changes().map_err(RoundError::Source)?;
+        for key in &gone {
+            self.ledger.remove(key);
+            self.throttle.note_read(key, 0, began);
+        }
         let since = std::mem::replace(&mut self.heard_at, complete_at);
         if let Some(untold) = untold {
             self.untold =
@@ -141,6 +202,7 @@ impl Follower {
             Some((untold, _)) if untold == Untold::Keys || self.streams.has_overflowed => {
                 sides.begin_scan();
                 self.ledger.begin_scan();
+                self.is_listing = false;
                 self.scan = Some(FullScan { is_at_cluster: false, extra_keys: 0 });
             }
             Some((untold, since)) => due.extend(
@@ -151,7 +213,7 @@ impl Follower {
         self.throttle.release(began, is_urgent, &mut due);
         self.doubtful.extend(sides.take_doubtful());
         for key in &self.doubtful {
-            self.ledger.insert(key, IN_DOUBT);
+            self.ledger.insert(key, CopyRecord::without_value(CopyState::InDoubt));
             due.insert(key.clone());
         }
         sides.ask(due.into_iter().collect());
@@ -168,7 +230,7 @@ impl Follower {
         if rereads {
             self.next_reread = sides.now() + REREAD_PAUSE;
         }
-        if self.scan.is_none() {
+        if self.scan.is_none() && self.lossy_listings == 0 {
             let waiting = self.untold.map(|(_, since)| since).into_iter().chain(self.throttle.since());
             self.current_at = self.current_at.max(waiting.chain([complete_at]).min());
         }
@@ -186,10 +248,8 @@ impl Follower {
             self.copy_asked(sides, false)?;
             return Ok(Some(scan));
         }
-        // The listing must show the writes and deletes so far.
-        sides.flush()?;
-        let Some(mut keys) = sides.list_cluster()? else {
-            self.ledger.end_scan();
+        let Some(mut keys) = self.list_page(sides)? else {
+            self.distrusts_source = false;
             self.extra_keys = scan.extra_keys;
             return Ok(None);
         };
@@ -197,7 +257,7 @@ impl Follower {
             let message = "the source has no keys, so --delete-extra would delete all keys of the cluster: check --from".to_owned();
             return Err(Error { kind: ErrorKind::DataLoss, message }.into());
         }
-        keys.retain(|key| !self.ledger.is_seen(key));
+        keys.retain(|key| !self.ledger.get(key).is_some_and(|it| it.is_seen));
         sides.ask(keys);
         scan.extra_keys += self.copy_asked(sides, self.deletes_extra)?;
         Ok(Some(scan))
@@ -206,15 +266,24 @@ impl Follower {
     /// Gives the keys that were asked for their state in the source. Returns how many absent ones were left alone because they were never copied.
     fn copy_asked(&mut self, sides: &mut impl Sides, deletes_unknown: bool) -> Result<u64, RoundError> {
         let mut unknown = 0;
-        while let Some(SourceBatch { entries, skipped, absent }) =
+        while let Some(SourceBatch { entries, skipped, skipped_bytes, absent }) =
             sides.next_batch().map_err(RoundError::Source)?
         {
             entries.into_iter().try_for_each(|entry| self.copy(sides, entry))?;
-            skipped.into_iter().try_for_each(|key| self.skip(sides, key))?;
+            for key in skipped {
+                let bytes = skipped_bytes.get(&key.name).copied().unwrap_or(0);
+                self.skip(sides, key, bytes)?;
+            }
             for key in absent {
                 let named = SourceKey::of(&key);
                 self.streams.note(&named, None);
-                if self.ledger.remove(&named).is_some_and(|it| it != SKIPPED) || deletes_unknown {
+                self.throttle.note_read(&named, 0, sides.now());
+                let copy = self.ledger.remove(&named).filter(|it| it.state != CopyState::Skipped);
+                if copy.is_some() || deletes_unknown {
+                    if !copy.is_some_and(|it| it.may_have_expired(sides.wall_ms())) {
+                        self.require_trust(&key)?;
+                        self.source_writes += u64::from(copy.is_some_and(|it| it.state == CopyState::Copied));
+                    }
                     self.deleted_keys += 1;
                     sides.delete(key)?;
                 } else {
@@ -229,11 +298,21 @@ impl Follower {
     }
 
     fn copy(&mut self, sides: &mut impl Sides, entry: Entry) -> Result<()> {
-        let (key, fingerprint) = (SourceKey::of(&entry.key), self.ledger.fingerprint(&entry)?);
+        let key = SourceKey::of(&entry.key);
+        let record = self.ledger.record_of(&key, &entry)?;
         self.streams
             .note(&key, entry.siblings[0].value.stream_state()?.map(|state| !state.groups.is_empty()));
         let bytes = entry.bytes();
-        if self.ledger.insert(&key, fingerprint) != Some(fingerprint) {
+        let earlier = self.ledger.insert(&key, record);
+        if !earlier.is_some_and(|it| it.resembles(&record)) {
+            // A key without a record may be one that was deleted.
+            if earlier.is_some() || self.deleted_keys > 0 || self.ledger.has_overflowed {
+                self.require_trust(&entry.key)?;
+            }
+            let is_known = !self.ledger.has_overflowed || !self.is_scanning();
+            self.source_writes += u64::from(earlier.map_or(is_known, |it| it.state == CopyState::Copied));
+        }
+        if earlier.is_none_or(|it| it.state != CopyState::Copied || it.fingerprint != record.fingerprint) {
             self.written_keys += 1;
             sides.write(entry)?;
         }
@@ -241,22 +320,35 @@ impl Follower {
         Ok(())
     }
 
+    /// Fails instead of changing a copy that may be newer than the source.
+    fn require_trust(&self, key: &Key) -> Result<()> {
+        if !self.distrusts_source {
+            return Ok(());
+        }
+        let message = format!(
+            "the source may have lost writes in a restart or failover: key {key} differs from its copy. The cluster keeps the copy, \
+             which export --to can write back. To take the source as it is, follow it with --delete-extra --accept-restart"
+        );
+        Err(Error { kind: ErrorKind::DataLoss, message })
+    }
+
     /// Names a key once. An earlier copy would pass for its value, so that copy is deleted, unless only a right is missing.
-    fn skip(&mut self, sides: &mut impl Sides, skipped: SkippedKey) -> Result<()> {
+    fn skip(&mut self, sides: &mut impl Sides, skipped: SkippedKey, bytes: usize) -> Result<()> {
         let key = SourceKey { database: skipped.database, name: skipped.name.clone() };
-        self.throttle.note_read(&key, SKIPPED_BYTES, sides.now());
-        let earlier = self.ledger.insert(&key, SKIPPED);
-        let was_copied = earlier.is_some_and(|it| it != SKIPPED);
+        self.throttle.note_read(&key, bytes.max(SKIPPED_BYTES), sides.now());
+        let earlier = self.ledger.insert(&key, CopyRecord::without_value(CopyState::Skipped));
+        let was_copied = earlier.is_some_and(|it| it.state != CopyState::Skipped);
         if was_copied && skipped.reason == SkipReason::NoPermission {
-            self.ledger.insert(&key, UNREADABLE);
+            self.ledger.insert(&key, CopyRecord::without_value(CopyState::Unreadable));
         } else if let Some(key) = key.storable()
             && (was_copied
                 || earlier.is_none() && self.deletes_extra && skipped.reason != SkipReason::NoPermission)
         {
+            self.require_trust(&key)?;
             self.deleted_keys += u64::from(was_copied);
             sides.delete(key)?;
         }
-        if matches!(earlier, Some(SKIPPED | UNREADABLE)) { Ok(()) } else { sides.report(skipped) }
+        if earlier.is_some_and(|it| it.is_skipped()) { Ok(()) } else { sides.report(skipped) }
     }
 }
 

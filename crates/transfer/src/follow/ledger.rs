@@ -1,5 +1,6 @@
-//! A fingerprint of what was last written to each key, so that a scan writes only what has changed.
+//! A fingerprint of what was last written to each key, so that a scan writes only what has changed, and a listing shows what is lost.
 
+use super::throttle::LARGE_BYTES;
 use crate::{Entry, Result, Value, redis::SourceKey};
 use clockwise_commands::collection::ValueType;
 use std::{
@@ -7,38 +8,90 @@ use std::{
     hash::{BuildHasher, Hash, Hasher, RandomState},
 };
 
-/// The mark of a key that the current scan has read.
-const SEEN: u64 = 1;
-/// Instead of a fingerprint: the key was named as skipped.
-pub(super) const SKIPPED: u64 = 2;
-/// Instead of a fingerprint: the key was written, but its value in the cluster is not known.
-pub(super) const IN_DOUBT: u64 = 4;
-/// Instead of a fingerprint: the key was written, and later named as one that the user may not read.
-pub(super) const UNREADABLE: u64 = 6;
+/// Before Redis 7 an expiry is off by the time that a reply takes.
+pub(super) const INEXACT_EXPIRY_MS: u64 = 2_000;
+
+/// What the cluster has of a key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum CopyState {
+    /// The value with the fingerprint.
+    Copied,
+    /// Nothing, although that value was written.
+    Lost,
+    /// Any value that was written.
+    InDoubt,
+    /// Nothing. The key was named as skipped.
+    Skipped,
+    /// An earlier value. The key was named as one that the user may not read.
+    Unreadable,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct CopyRecord {
+    pub(super) state: CopyState,
+    /// A hash of key and value, plus the expiry in milliseconds.
+    pub(super) fingerprint: u64,
+    expires_s: u32,
+    pub(super) is_large: bool,
+    /// The current scan has read the key.
+    pub(super) is_seen: bool,
+    /// The current listing of the cluster has shown the key, or may have passed it before it was written.
+    is_listed: bool,
+}
+
+impl CopyRecord {
+    pub(super) fn without_value(state: CopyState) -> CopyRecord {
+        CopyRecord {
+            state,
+            fingerprint: 0,
+            expires_s: u32::MAX,
+            is_large: false,
+            is_seen: true,
+            is_listed: true,
+        }
+    }
+
+    /// Whether both have the same value, and about the same expiry.
+    pub(super) fn resembles(&self, other: &CopyRecord) -> bool {
+        self.fingerprint.abs_diff(other.fingerprint) <= INEXACT_EXPIRY_MS
+    }
+
+    pub(super) fn may_have_expired(&self, wall_ms: u64) -> bool {
+        u64::from(self.expires_s) * 1_000 <= wall_ms + INEXACT_EXPIRY_MS
+    }
+
+    pub(super) fn is_skipped(&self) -> bool {
+        matches!(self.state, CopyState::Skipped | CopyState::Unreadable)
+    }
+}
 
 pub(super) struct CopyLedger {
     /// By a hash of the key. A fingerprint covers the key too, so a collision hides no write.
-    fingerprints: HashMap<u64, u64>,
+    records: HashMap<u64, CopyRecord>,
     /// With a random key, so that no data can be made to collide.
     hasher: RandomState,
     most_keys: usize,
     /// Some keys that were written are not here.
     pub(super) has_overflowed: bool,
+    /// How often a skipped key found no room.
+    unrecorded_skips: u64,
 }
 
 impl CopyLedger {
     pub(super) fn new(most_keys: usize) -> CopyLedger {
         CopyLedger {
-            fingerprints: HashMap::new(),
+            records: HashMap::new(),
             hasher: RandomState::new(),
             most_keys,
             has_overflowed: false,
+            unrecorded_skips: 0,
         }
     }
 
-    pub(super) fn fingerprint(&self, Entry { key, siblings }: &Entry) -> Result<u64> {
-        let (mut hasher, value) = (self.hasher.build_hasher(), &siblings[0].value);
-        (key, siblings[0].expires_ms, value.type_name()).hash(&mut hasher);
+    pub(super) fn record_of(&self, key: &SourceKey, entry: &Entry) -> Result<CopyRecord> {
+        let (value, expires_ms) = (&entry.siblings[0].value, entry.siblings[0].expires_ms);
+        let mut hasher = self.hasher.build_hasher();
+        (key, entry.siblings.len(), expires_ms.is_some(), value.type_name()).hash(&mut hasher);
         match value {
             Value::String(bytes) => bytes.hash(&mut hasher),
             _ if value.kind() == ValueType::Stream => {
@@ -48,37 +101,76 @@ impl CopyLedger {
             }
             _ => value.fingerprint()?.hash(&mut hasher),
         }
-        Ok(hasher.finish() & !SEEN)
+        Ok(CopyRecord {
+            fingerprint: hasher.finish().wrapping_add(expires_ms.unwrap_or(0)),
+            expires_s: expires_ms.and_then(|ms| u32::try_from(ms / 1_000).ok()).unwrap_or(u32::MAX),
+            is_large: entry.bytes() >= LARGE_BYTES,
+            ..CopyRecord::without_value(CopyState::Copied)
+        })
     }
 
-    /// Returns the earlier fingerprint.
-    pub(super) fn insert(&mut self, key: &SourceKey, fingerprint: u64) -> Option<u64> {
+    /// Returns the earlier record.
+    pub(super) fn insert(&mut self, key: &SourceKey, mut record: CopyRecord) -> Option<CopyRecord> {
         let hash = self.hasher.hash_one(key);
-        if self.fingerprints.len() >= self.most_keys && !self.fingerprints.contains_key(&hash) {
+        if let Some(old) = self.records.get_mut(&hash) {
+            // An unchanged key is not written, so it may still be missing.
+            record.is_listed =
+                old.is_listed || (old.state, old.fingerprint) != (record.state, record.fingerprint);
+            return Some(std::mem::replace(old, record));
+        }
+        if self.records.len() >= self.most_keys {
             self.has_overflowed = true;
+            self.unrecorded_skips += u64::from(record.is_skipped());
             return None;
         }
-        self.fingerprints.insert(hash, fingerprint | SEEN).map(|old| old & !SEEN)
+        self.records.insert(hash, record)
     }
 
-    pub(super) fn remove(&mut self, key: &SourceKey) -> Option<u64> {
-        self.fingerprints.remove(&self.hasher.hash_one(key)).map(|old| old & !SEEN)
+    pub(super) fn get(&self, key: &SourceKey) -> Option<CopyRecord> {
+        self.records.get(&self.hasher.hash_one(key)).copied()
     }
 
-    pub(super) fn is_seen(&self, key: &SourceKey) -> bool {
-        self.fingerprints.get(&self.hasher.hash_one(key)).is_some_and(|it| it & SEEN != 0)
+    pub(super) fn remove(&mut self, key: &SourceKey) -> Option<CopyRecord> {
+        self.records.remove(&self.hasher.hash_one(key))
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.fingerprints.is_empty()
+        self.records.is_empty()
+    }
+
+    /// The keys that are skipped now.
+    pub(super) fn skipped_keys(&self) -> u64 {
+        self.unrecorded_skips + self.records.values().filter(|it| it.is_skipped()).count() as u64
     }
 
     pub(super) fn begin_scan(&mut self) {
-        self.fingerprints.values_mut().for_each(|it| *it &= !SEEN);
+        self.records.values_mut().for_each(|it| it.is_seen = false);
     }
 
     /// Forgets the keys that neither side has listed.
     pub(super) fn end_scan(&mut self) {
-        self.fingerprints.retain(|_, it| *it & SEEN != 0);
+        self.records.retain(|_, it| it.is_seen);
+    }
+
+    pub(super) fn begin_listing(&mut self) {
+        self.records.values_mut().for_each(|it| it.is_listed = false);
+    }
+
+    pub(super) fn note_listed(&mut self, key: &SourceKey) {
+        if let Some(record) = self.records.get_mut(&self.hasher.hash_one(key)) {
+            record.is_listed = true;
+        }
+    }
+
+    /// Marks the copies that the listing has not shown as lost, and returns their number.
+    pub(super) fn end_listing(&mut self, wall_ms: u64) -> u64 {
+        let mut lost = 0;
+        for record in self.records.values_mut().filter(|it| it.state == CopyState::Copied) {
+            if !record.is_listed && !record.may_have_expired(wall_ms) {
+                record.state = CopyState::Lost;
+                lost += 1;
+            }
+        }
+        lost
     }
 }

@@ -5,8 +5,10 @@
 //! | `follower` | which keys are read and written, and the lag |
 //! | `ledger`, `streams`, `throttle` | what the follower remembers |
 //! | `sides`, `target`, `doubts` | its I/O |
+//! | `audit` | whether the cluster still has the copy |
 //! | [`verify`] | the comparison |
 
+mod audit;
 mod doubts;
 mod follower;
 mod ledger;
@@ -18,28 +20,39 @@ mod target;
 mod throttle;
 pub mod verify;
 
+pub use audit::AuditedValues;
 pub use target::has_keys;
 
 use crate::{
-    Cluster, ErrorKind, Progress, Result, Writer,
-    redis::{RedisSource, changes::WatchedSource},
+    Cluster, Error, ErrorKind, Progress, Result, Writer,
+    entry::now_ms,
+    foreign::code_of,
+    redis::{
+        FollowWay, RedisSource,
+        changes::{Continuity, WatchedSource},
+    },
     retry::Backoff,
     skipped::SkippedKey,
     writer::Written,
 };
-use follower::{Follower, RoundError};
+use audit::PeriodicAudit;
+use follower::{Follower, RoundError, Sides};
 use sides::LiveSides;
 use std::{
     io, thread,
     time::{Duration, Instant},
 };
 
-/// Most keys whose fingerprints are remembered. They take 544 MiB.
+/// Most keys whose fingerprints are remembered. They take 800 MiB.
 const LEDGER_KEYS: usize = 25_000_000;
 /// Most memory of the names of streams.
 const STREAM_BYTES: usize = 256 << 20;
 /// The shortest time of a round. All changes of a key within it cost one copy.
 const ROUND: Duration = Duration::from_millis(100);
+/// The pace does not count `INFO`. So that it stays a small part, a round lasts as long as these bytes would, up to a second.
+const ROUND_BYTES: u64 = 64 * 1024;
+/// How long the source is watched for further writes at the end.
+const LAST_WATCH: Duration = Duration::from_millis(1_500);
 
 /// What a [`Mirror`] does besides one copy.
 #[derive(Clone, Copy, Debug)]
@@ -48,10 +61,12 @@ pub struct MirrorOptions {
     pub follows: bool,
     /// Deletes all selected keys that the source lacks, not only the ones that were copied.
     pub deletes_extra: bool,
+    /// Follows a source that may have lost writes in a restart or failover.
+    pub accepts_restart: bool,
 }
 
 /// What a [`Mirror`] has done.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Default, Debug)]
 pub struct Mirrored {
     /// A key counts each time that it was written.
     pub written: Written,
@@ -59,6 +74,14 @@ pub struct Mirrored {
     pub deleted: u64,
     /// Keys that only the cluster has.
     pub extra: u64,
+    /// Keys that are still skipped at the end.
+    pub skipped: u64,
+    /// See [`Mirror::complete_at_ms`].
+    pub complete_at_ms: Option<u64>,
+    /// What a follower has found in the cluster at its end.
+    pub values: AuditedValues,
+    /// The copy may differ from the source in other keys too. A warning says why.
+    pub is_doubtful: bool,
 }
 
 /// Makes a cluster equal to a source, round by round.
@@ -66,6 +89,8 @@ pub struct Mirror<'a> {
     follower: Follower,
     sides: LiveSides<'a>,
     follows: bool,
+    accepts_restart: bool,
+    audit: PeriodicAudit,
     backoff: Backoff,
     /// The last failure of the source was neither a broken connection nor a change of its masters.
     was_refused: bool,
@@ -81,7 +106,7 @@ impl<'a> Mirror<'a> {
         progress: &Progress,
         skip: &'a mut dyn FnMut(SkippedKey) -> io::Result<()>,
     ) -> Result<Mirror<'a>> {
-        let MirrorOptions { follows, deletes_extra } = options;
+        let MirrorOptions { follows, deletes_extra, accepts_restart } = options;
         if !deletes_extra && source.selection.pattern.is_none() && source.keys() > LEDGER_KEYS as u64 {
             return Err(follower::too_many_keys());
         }
@@ -109,6 +134,8 @@ impl<'a> Mirror<'a> {
                 skip,
             },
             follows,
+            accepts_restart,
+            audit: PeriodicAudit::new(),
             was_refused: false,
             backoff: Backoff::new(cluster.patience(), progress),
         })
@@ -119,9 +146,19 @@ impl<'a> Mirror<'a> {
         self.follower.current_at.is_some()
     }
 
+    /// While a source is followed: its writes before this time have been copied, in milliseconds since 1970.
+    pub fn complete_at_ms(&self) -> Option<u64> {
+        let current_at = self.follower.current_at.filter(|_| self.follows)?;
+        Some(now_ms().saturating_sub(current_at.elapsed().as_millis() as u64))
+    }
+
     /// Works for a short time.
     pub fn step(&mut self) -> Result<()> {
-        self.round(false)
+        self.round(false)?;
+        if self.follows && self.has_copied() {
+            self.audit.step(&mut self.follower, &mut self.sides)?;
+        }
+        Ok(())
     }
 
     fn round(&mut self, is_urgent: bool) -> Result<()> {
@@ -132,19 +169,7 @@ impl<'a> Mirror<'a> {
                 self.sides.progress.set_obstacle(None)
             }
             Ok(()) => self.backoff.succeeded(),
-            Err(RoundError::Source(mut error)) if self.follows => {
-                self.was_refused = !matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Conflict);
-                loop {
-                    if matches!(error.kind, ErrorKind::DataLoss | ErrorKind::Local)
-                        || error.reply().is_some_and(|it| it.starts_with("NOPERM"))
-                    {
-                        return Err(error);
-                    }
-                    self.backoff.failed(error)?;
-                    let Err(next) = self.sides.watched.reconnect() else { return Ok(()) };
-                    error = next;
-                }
-            }
+            Err(RoundError::Source(error)) if self.follows => return self.reconnect(error),
             Err(RoundError::Source(error) | RoundError::Final(error)) => return Err(error),
         }
         if let (false, extra @ 1..) = (had_extra, self.follower.extra_keys) {
@@ -152,8 +177,41 @@ impl<'a> Mirror<'a> {
         }
         if let Some(current_at) = self.follower.current_at.filter(|_| self.follows) {
             self.sides.progress.set_following(current_at, self.follower.is_scanning());
-            thread::sleep(ROUND.saturating_sub(began.elapsed()));
+            let paced_ms =
+                (ROUND_BYTES * 1_000 / self.sides.source.limits.pace.bytes_per_second()).min(1_000);
+            let round = if is_urgent { ROUND } else { ROUND.max(Duration::from_millis(paced_ms)) };
+            thread::sleep(round.saturating_sub(began.elapsed()));
         }
+        Ok(())
+    }
+
+    fn reconnect(&mut self, mut error: Error) -> Result<()> {
+        // The queue may have the only copy of the last writes.
+        self.sides.flush()?;
+        self.was_refused = !matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Conflict);
+        let continuity = loop {
+            if matches!(error.kind, ErrorKind::DataLoss | ErrorKind::Local) || code_of(&error) == "NOPERM" {
+                return Err(error);
+            }
+            self.backoff.failed(error)?;
+            match self.sides.watched.reconnect() {
+                Ok(continuity) => break continuity,
+                Err(next) => error = next,
+            }
+        };
+        let consequence = match continuity {
+            Continuity::Same => return Ok(()),
+            Continuity::Proven => "It has all writes that were copied",
+            Continuity::Unknown if self.accepts_restart => "Its keys replace their copies, even newer ones",
+            Continuity::Unknown => {
+                self.follower.distrusts_source = true;
+                "It is compared with the copy"
+            }
+        };
+        let time = crate::utc::format(now_ms());
+        self.sides
+            .progress
+            .warn(format!("the source seems to have restarted or failed over before {time}. {consequence}"));
         Ok(())
     }
 
@@ -166,31 +224,60 @@ impl<'a> Mirror<'a> {
         Ok(())
     }
 
+    /// Copies the last writes, and checks both sides.
+    fn end_following(&mut self, result: &mut Mirrored) -> Result<()> {
+        if self.sides.watched.may_miss_changes() {
+            self.follower.scan_again(&self.sides);
+        }
+        self.catch_up()?;
+        let (caught_up_at, source_writes) = (Instant::now(), self.follower.source_writes);
+        while self.sides.abandoned.silent_servers().next().is_some()
+            && caught_up_at.elapsed() < 2 * doubts::DRAIN
+        {
+            self.catch_up()?;
+        }
+        result.values = AuditedValues::find(&mut self.follower, &mut self.sides)?;
+        // The last round must begin after that time.
+        let mut is_last = false;
+        while !is_last {
+            is_last = caught_up_at.elapsed() >= LAST_WATCH;
+            self.round(true)?;
+        }
+        // Without a feed, this takes another scan.
+        if self.sides.watched.way() != FollowWay::Scans
+            || self.follower.lossy_listings > 0
+            || self.follower.distrusts_source
+        {
+            self.catch_up()?;
+        }
+        if self.follower.source_writes > source_writes {
+            result.is_doubtful = true;
+            self.sides
+                .progress
+                .warn("the source still gets writes, and the cluster lacks all later ones".to_owned());
+        }
+        Ok(())
+    }
+
     /// Ends. A mirror that follows first copies all writes that the source has acknowledged before this call.
     pub fn finish(mut self) -> Result<Mirrored> {
+        let mut result =
+            Mirrored { is_doubtful: self.sides.watched.session.may_have_restarted, ..Mirrored::default() };
         if self.follows {
-            let deadline = Instant::now() + 2 * doubts::DRAIN;
-            self.catch_up()?;
-            while self.sides.abandoned.silent_servers().next().is_some() && Instant::now() < deadline {
-                self.catch_up()?;
-            }
-            if self.sides.watched.has_feeds() {
-                let written_keys = self.follower.written_keys;
-                self.catch_up()?;
-                if self.follower.written_keys > written_keys {
-                    self.sides.progress.warn(
-                        "the source still gets writes, and the cluster lacks all later ones".to_owned(),
-                    );
-                }
-            }
+            self.end_following(&mut result)?;
         }
         for server in self.sides.abandoned.silent_servers() {
+            // A single copy gives each key only one value.
+            result.is_doubtful |= self.follows;
             self.sides.progress.warn(format!("{server} has left writes unanswered, and may still apply them. Restart it, and run --verify before you switch"));
         }
         Ok(Mirrored {
+            complete_at_ms: self.complete_at_ms(),
             written: self.sides.writer.finish()?,
             deleted: self.follower.deleted_keys,
             extra: self.follower.extra_keys,
+            skipped: self.follower.ledger.skipped_keys(),
+            ..result
         })
     }
 }

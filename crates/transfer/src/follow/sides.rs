@@ -32,12 +32,19 @@ impl Sides for LiveSides<'_> {
         Instant::now()
     }
 
+    fn wall_ms(&self) -> u64 {
+        self.writer.cluster_time_ms()
+    }
+
     fn changes(&mut self) -> Result<SourceChanges> {
         self.watched.changes()
     }
 
     fn begin_scan(&mut self) {
         self.watched.session.begin_scan();
+    }
+
+    fn begin_listing(&mut self) {
         self.listing = listed_keys(self.source, self.cluster, &self.progress);
     }
 
@@ -75,6 +82,15 @@ impl Sides for LiveSides<'_> {
 
     fn take_doubtful(&mut self) -> Vec<SourceKey> {
         self.abandoned.take_settled().iter().filter_map(|key| source_of(self.source, key)).collect()
+    }
+
+    fn report_lost(&mut self, keys: u64) -> Result<bool> {
+        // Writing evicted keys again would only evict others.
+        if self.writer.has_evicted()? {
+            return Ok(false);
+        }
+        self.progress.warn(format!("copied keys that the cluster has lost: {keys}. They are copied again; let no application use the copy yet"));
+        Ok(true)
     }
 
     fn report(&mut self, skipped: SkippedKey) -> Result<()> {

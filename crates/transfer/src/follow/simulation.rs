@@ -40,6 +40,7 @@ enum Hidden {
     LateWrites,
     FeedDelay,
     ClusterKeys,
+    LostKeys,
 }
 
 struct SimulatedSides {
@@ -143,19 +144,28 @@ impl Sides for SimulatedSides {
         self.now
     }
 
+    fn wall_ms(&self) -> u64 {
+        0
+    }
+
     fn changes(&mut self) -> Result<SourceChanges> {
         let asked_at = self.now;
         self.call_source()?;
         let told = self.feed.drain(..self.feed.partition_point(|(at, _)| *at < asked_at));
         Ok(SourceChanges {
             keys: told.filter(|_| self.has_feed).map(|(_, key)| name(key)).collect(),
+            gone: Vec::new(),
             untold: if self.has_feed { self.untold.take() } else { Some(Untold::Keys) },
             complete_at: if self.hidden == Hidden::FeedDelay { self.now } else { asked_at },
         })
     }
 
     fn begin_scan(&mut self) {
-        self.cursors = [0; 2];
+        self.cursors[0] = 0;
+    }
+
+    fn begin_listing(&mut self) {
+        self.cursors[1] = 0;
     }
 
     fn ask_next_page(&mut self) -> Result<bool> {
@@ -221,6 +231,11 @@ impl Sides for SimulatedSides {
         late.iter().filter(|_| self.hidden != Hidden::LateWrites).map(|(key, _)| name(*key)).collect()
     }
 
+    fn report_lost(&mut self, _: u64) -> Result<bool> {
+        assert!(self.is_calm || self.hidden != Hidden::Nothing, "no key was lost");
+        Ok(self.hidden == Hidden::Nothing)
+    }
+
     fn report(&mut self, _: SkippedKey) -> Result<()> {
         Ok(())
     }
@@ -254,6 +269,9 @@ fn run(seed: u64, hidden: Hidden) -> Result<(), String> {
                 if let Some(key) = follower.current_at.and_then(|at| sides.stale_key(at)) {
                     return Err(format!("after round {round}, key {key} is older than the lag says"));
                 }
+                if !follower.is_scanning() {
+                    follower.list_page(&mut sides).unwrap();
+                }
             }
             Err(RoundError::Source(_)) => {}
             Err(RoundError::Final(error)) => return Err(error.message),
@@ -272,8 +290,41 @@ fn run(seed: u64, hidden: Hidden) -> Result<(), String> {
         None if extra != [u64::from(!deletes_extra); 2] => {
             Err(format!("extra keys, kept and counted: {extra:?}"))
         }
-        None => Ok(()),
+        None if follower.ledger.has_overflowed => Ok(()),
+        None => lose_data(follower, sides),
     }
+}
+
+/// First the cluster loses a key, which must come back. Then the source is set back, which must not change the cluster.
+fn lose_data(mut follower: Follower, mut sides: SimulatedSides) -> Result<(), String> {
+    let catch_up = |follower: &mut Follower, sides: &mut SimulatedSides| {
+        let now = Some(sides.now);
+        while follower.current_at < now {
+            follower.round(sides, true)?;
+        }
+        Ok::<_, RoundError>(())
+    };
+    let (whole, key) = (sides.cluster.clone(), sides.random.usize(1..KEYS));
+    (sides.cluster[key], follower.is_listing) = (None, false);
+    while follower.list_page(&mut sides).unwrap().is_some() {}
+    catch_up(&mut follower, &mut sides).unwrap();
+    let unfit = (0..KEYS).filter(|key| sides.value(*key) == Some(UNFIT)).count() as u64;
+    if sides.cluster != whole || follower.ledger.skipped_keys() != unfit {
+        return Err(format!("key {key} stays lost, or the skipped keys are miscounted"));
+    }
+    let older = sides.history[key][sides.random.usize(..sides.history[key].len())].1;
+    let is_intact = older == sides.value(key);
+    sides.history[key].push((sides.now, older));
+    follower.distrusts_source = true;
+    follower.scan_again(&sides);
+    let has_stopped = catch_up(&mut follower, &mut sides).is_err();
+    sides.flush().unwrap();
+    if is_intact && has_stopped
+        || (whole[key].is_some() || follower.deleted_keys > 0) && sides.cluster != whole
+    {
+        return Err(format!("a restart with key {key} at {older:?} is misjudged"));
+    }
+    Ok(())
 }
 
 #[test]
@@ -286,9 +337,14 @@ fn the_lag_is_true_and_both_sides_become_equal() {
 
 #[test]
 fn the_checker_notices_each_kind_of_missed_change() {
-    for hidden in
-        [Hidden::Flushes, Hidden::GroupChanges, Hidden::LateWrites, Hidden::FeedDelay, Hidden::ClusterKeys]
-    {
+    for hidden in [
+        Hidden::Flushes,
+        Hidden::GroupChanges,
+        Hidden::LateWrites,
+        Hidden::FeedDelay,
+        Hidden::ClusterKeys,
+        Hidden::LostKeys,
+    ] {
         assert!((0..100).any(|seed| run(seed, hidden).is_err()), "{hidden:?}");
     }
 }

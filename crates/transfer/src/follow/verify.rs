@@ -1,8 +1,8 @@
 //! Compares every key of a source with the cluster, and the reverse. Neither side is changed.
 
-use super::target::listed_keys;
+use super::{ledger::INEXACT_EXPIRY_MS, target::listed_keys};
 use crate::{
-    Cluster, Entry, Error, ErrorKind, Key, Reader, Result, Sibling, Value,
+    Cluster, Entry, Error, ErrorKind, Key, Progress, Reader, Result, Sibling, Value,
     entry::Quoted,
     lines::write_bytes,
     reader::ReadOptions,
@@ -15,8 +15,6 @@ use std::{collections::BTreeMap, fmt, io, ops::Range, thread, time::Duration};
 const SUSPECTS: usize = 50_000;
 /// A key may expire between the two reads, or be on its way through a follower. So it is compared again after each of these pauses.
 const PAUSES: [Duration; 3] = [Duration::ZERO, Duration::from_millis(300), Duration::from_secs(1)];
-/// Before Redis 7 an expiry is off by the time that a reply takes.
-const INEXACT_EXPIRY_MS: u64 = 2_000;
 /// Where a HyperLogLog caches its count. `PFCOUNT` may write there.
 const CACHED_COUNT: Range<usize> = 8..16;
 
@@ -54,11 +52,11 @@ impl fmt::Display for DifferentKey {
 pub fn compare(
     source: &RedisSource,
     cluster: &Cluster,
-    options: ReadOptions,
+    progress: &Progress,
     report: &mut dyn FnMut(DifferentKey) -> io::Result<()>,
 ) -> Result<u64> {
-    let progress = options.progress.clone();
-    let (session, reader) = (SourceSession::new(source, &progress), Reader::new(cluster, options));
+    let options = ReadOptions { progress: progress.clone(), ..ReadOptions::default() };
+    let (session, reader) = (SourceSession::new(source, progress), Reader::new(cluster, options));
     let mut sides = SideComparison { source, cluster, session, reader, suspects: BTreeMap::new(), report };
     progress.begin("comparing");
     while sides.session.ask_next_page()? {
@@ -66,10 +64,15 @@ pub fn compare(
         progress.add(keys, bytes);
         sides.report_from(SUSPECTS)?;
     }
+    if sides.session.may_have_restarted {
+        let message =
+            "the source may have restarted, so not all keys may be compared: repeat the command".to_owned();
+        return Err(Error { kind: ErrorKind::Conflict, message });
+    }
     let keys = progress.view().keys;
     progress.begin("listing the cluster");
-    for page in listed_keys(source, cluster, &progress) {
-        let (existing, absent) = sides.session.partition_existing(page?)?;
+    for page in listed_keys(source, cluster, progress) {
+        let (existing, absent) = sides.session.partition_existing(page?, false)?;
         progress.add((existing.len() + absent.len()) as u64, 0);
         sides.session.ask(absent);
         sides.compare_asked()?;
@@ -91,7 +94,7 @@ impl SideComparison<'_> {
     /// Returns the number and the bytes of the keys that the source has.
     fn compare_asked(&mut self) -> Result<(u64, u64)> {
         let (mut keys, mut bytes) = (0, 0);
-        while let Some(SourceBatch { mut entries, skipped, absent }) = self.session.next_batch()? {
+        while let Some(SourceBatch { mut entries, skipped, absent, .. }) = self.session.next_batch()? {
             keys += (entries.len() + skipped.len()) as u64;
             bytes += entries.iter().map(Entry::bytes).sum::<usize>() as u64;
             for it in skipped {
@@ -110,6 +113,11 @@ impl SideComparison<'_> {
             for (entry, target) in entries.iter().zip(targets) {
                 let copy =
                     copies.next_if(|copy| !copy.as_ref().is_ok_and(|it| it.key != target)).transpose()?;
+                // The bytes of the original have been counted.
+                self.source
+                    .limits
+                    .pace
+                    .take(copy.as_ref().map_or(0, Entry::bytes).saturating_sub(entry.bytes()));
                 let how = difference(
                     entry.siblings.first(),
                     copy.as_ref().map_or(&[], |it| &it.siblings),

@@ -2,7 +2,7 @@
 
 use super::{
     RedisSource, SourceKey,
-    feed::{ChangeFeed, notification_channels},
+    feed::{ASSUMED_CHANNELS, ChangeFeed, FollowWay, notification_channels},
     server::{RedisServer, Topology, resharding, unfit},
     session::SourceSession,
 };
@@ -44,9 +44,22 @@ pub(crate) enum Untold {
 /// The changes since the last question.
 pub(crate) struct SourceChanges {
     pub(crate) keys: Vec<SourceKey>,
+    /// Deleted keys whose names or databases Clockwise cannot store.
+    pub(crate) gone: Vec<SourceKey>,
     pub(crate) untold: Option<Untold>,
     /// These and the earlier answers cover all writes before this moment.
     pub(crate) complete_at: Instant,
+}
+
+/// What a new connection to the source has found.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Continuity {
+    /// No master was replaced.
+    Same,
+    /// New masters have all writes that were read.
+    Proven,
+    /// The source may lack writes that were copied.
+    Unknown,
 }
 
 /// A source, and what is known of its changes.
@@ -76,7 +89,12 @@ impl WatchedSource {
             let mut server = RedisServer::open(address, &source.credentials)?;
             require_master(&server)?;
             let counts = count_calls(&mut server)?;
-            feeds.push(ChangeFeed::start(server, counts.is_some(), source.selection.pattern.clone())?);
+            feeds.push(ChangeFeed::start(
+                server,
+                counts.is_some(),
+                source.assumes_notifications,
+                source.selection.pattern.clone(),
+            )?);
             calls.push(counts);
         }
         let mut unwatched =
@@ -87,8 +105,19 @@ impl WatchedSource {
         Ok(WatchedSource { feeds: feeds.into_iter().collect(), calls, ..unwatched })
     }
 
-    pub(crate) fn has_feeds(&self) -> bool {
-        self.feeds.is_some()
+    /// The worst way of any master.
+    pub(crate) fn way(&self) -> FollowWay {
+        match &self.feeds {
+            None => FollowWay::Scans,
+            Some(feeds) if feeds.iter().any(|it| it.channels.is_some()) => FollowWay::Notifications,
+            Some(_) => FollowWay::Tracking,
+        }
+    }
+
+    /// Whether keys can change without any sign.
+    pub(crate) fn may_miss_changes(&self) -> bool {
+        let mut feeds = self.feeds.iter().flatten().zip(&self.calls);
+        feeds.any(|(feed, calls)| calls.is_none() || feed.channels == Some(ASSUMED_CHANNELS))
     }
 
     /// What the operator should know about the way in which changes are found.
@@ -96,30 +125,32 @@ impl WatchedSource {
         match self.feeds {
             None => Some(
                 "the source does not tell which keys change, so it is scanned again and again, and the lag is up to two scans. \
-                Allow CLIENT ID, CLIENT TRACKING and SUBSCRIBE, or set notify-keyspace-events to EA",
+                Allow CLIENT ID, CLIENT TRACKING and SUBSCRIBE, or set notify-keyspace-events to EA. \
+                If CONFIG GET cannot show that setting, add --assume-notifications",
             ),
             Some(_) if self.calls.contains(&None) => {
-                Some("the source has no INFO commandstats, so a SWAPDB would not be followed")
+                Some("the source has no INFO commandstats, so a SWAPDB is found only by a scan at the end")
             }
             Some(_) => None,
         }
     }
 
     /// Finds the masters again, through any server that is known.
-    pub(crate) fn reconnect(&mut self) -> Result<()> {
+    pub(crate) fn reconnect(&mut self) -> Result<Continuity> {
         let old = &self.session.source;
         let connect =
             |address: &str| RedisSource::connect(address, old.credentials.clone(), old.selection.clone());
         let mut others = old.topology.masters().iter().filter(|it| **it != old.address);
         let new =
             connect(&old.address).or_else(|error| others.find_map(|it| connect(it).ok()).ok_or(error))?;
-        let new = new.with_string_bytes(old.string_bytes);
+        let new = new
+            .with_string_bytes(old.string_bytes)
+            .with_limits(old.limits.clone())
+            .assuming_notifications(old.assumes_notifications);
         let replaced = |these: &RedisSource, others: &RedisSource| -> u64 {
-            let masters = these
-                .masters
-                .iter()
-                .zip(&these.run_ids)
-                .filter(|(_, id)| id.is_none() || !others.run_ids.contains(id));
+            let masters = these.masters.iter().zip(&these.histories).filter(|(_, it)| {
+                it.run_id.is_none() || others.histories.iter().all(|other| other.run_id != it.run_id)
+            });
             masters.flat_map(|((_, databases), _)| databases).map(|(_, keys)| keys).sum()
         };
         let (before, after) = (replaced(old, &new), replaced(&new, old));
@@ -129,16 +160,27 @@ impl WatchedSource {
             );
             return Err(Error { kind: ErrorKind::DataLoss, message });
         }
+        let (earlier, later) = (&old.histories, &new.histories);
+        let is_kept = earlier.iter().all(|old| later.iter().any(|new| new.is_still(old)));
+        // A master that leaves without a successor has handed over its slots.
+        let continuity = if is_kept || later.iter().all(|new| earlier.iter().any(|old| new.is_still(old))) {
+            Continuity::Same
+        } else if earlier.iter().all(|old| later.iter().any(|new| new.continues(old))) {
+            Continuity::Proven
+        } else {
+            Continuity::Unknown
+        };
         let had = self.shortcoming();
         *self = WatchedSource::start(&new, &self.progress)?;
         self.shortcoming().filter(|it| Some(*it) != had).inspect(|it| self.progress.warn((*it).to_owned()));
-        Ok(())
+        Ok(continuity)
     }
 
     /// After an error, changes are lost.
     pub(crate) fn changes(&mut self) -> Result<SourceChanges> {
         let mut changes = SourceChanges {
             keys: Vec::new(),
+            gone: Vec::new(),
             untold: self.feeds.is_none().then_some(Untold::Keys),
             complete_at: Instant::now(),
         };
@@ -156,7 +198,9 @@ impl WatchedSource {
                 let keys = heard.names.iter().map(|name| SourceKey { database, name: name.clone() });
                 let (storable, others): (Vec<_>, _) = keys.partition(|key| key.storable().is_some());
                 // A read would name the others as skipped without a look at them.
-                changes.keys.extend(storable.into_iter().chain(self.session.partition_existing(others)?.0));
+                let (existing, gone) = self.session.partition_existing(others, true)?;
+                changes.keys.extend(storable.into_iter().chain(existing));
+                changes.gone.extend(gone);
             }
         }
         Ok(changes)
@@ -167,7 +211,7 @@ impl WatchedSource {
         let (source, channels) =
             (&self.session.source, self.feeds.as_ref().and_then(|feeds| feeds[master].channels));
         let (only, topology) = (source.selection.database, (master == 0).then(|| source.topology.clone()));
-        let (calls, databases) = self.session.at(master, |server| {
+        let (calls, databases, info) = self.session.at(master, |server| {
             // Before the databases, because a `SWAPDB` can fill one.
             let calls = count_calls(server)?;
             server.refresh().and_then(|()| require_master(server))?;
@@ -176,11 +220,15 @@ impl WatchedSource {
             {
                 return Err(resharding(server.client.address()));
             }
-            if channels.is_some() && (calls.is_none() || notification_channels(server)? != channels) {
+            let can_ask = channels != Some(ASSUMED_CHANNELS);
+            if channels.is_some()
+                && (calls.is_none() || can_ask && notification_channels(server, false)? != channels)
+            {
                 return Err(unfit(server.client.address(), "has changed its notifications"));
             }
-            Ok((calls, server.databases(only)?))
+            Ok((calls, server.databases(only)?, server.info.clone()))
         })?;
+        self.session.note_history(master, &info, false)?;
         // A database that has become empty stays, because the last deletes there may still be unread.
         let known = &mut self.session.source.masters[master].1;
         let emptied =

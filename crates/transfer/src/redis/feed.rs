@@ -7,6 +7,7 @@ use super::server::RedisServer;
 use crate::{Error, ErrorKind, Result, error::strange_reply};
 use bytes::Bytes;
 use clockwise_wire::{glob::Pattern, resp::Reply};
+use serde::Serialize;
 use std::{
     collections::HashSet,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -21,6 +22,20 @@ const SILENCE: Duration = Duration::from_secs(15);
 const NAME_BYTES: usize = 64 << 20;
 /// Memory of a waiting name besides its bytes.
 const NAME_OVERHEAD_BYTES: usize = 64;
+/// The channels of both kinds of notifications, for a source that does not tell which it sends.
+pub(super) const ASSUMED_CHANNELS: &str = "__key*@*__:*";
+
+/// How a follower learns of changes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FollowWay {
+    /// Client tracking.
+    Tracking,
+    /// Keyspace notifications.
+    Notifications,
+    /// Repeated scans.
+    Scans,
+}
 
 /// What a master has told.
 pub(super) struct HeardChanges {
@@ -61,6 +76,7 @@ impl ChangeFeed {
     pub(super) fn start(
         mut server: RedisServer,
         counts_commands: bool,
+        assumes_notifications: bool,
         pattern: Option<Bytes>,
     ) -> Result<Option<ChangeFeed>> {
         if server.call_optional(&[b"PING"])?.is_none() {
@@ -68,7 +84,7 @@ impl ChangeFeed {
         }
         let mut channels = None;
         if !start_tracking(&mut server)? {
-            channels = notification_channels(&mut server)?.filter(|_| counts_commands);
+            channels = notification_channels(&mut server, assumes_notifications)?.filter(|_| counts_commands);
             let Some(channels) = channels else { return Ok(None) };
             if server.call_optional(&[b"PSUBSCRIBE", channels.as_bytes()])?.is_none() {
                 return Ok(None);
@@ -109,12 +125,16 @@ fn start_tracking(server: &mut RedisServer) -> Result<bool> {
 }
 
 /// The channels on which the server announces the changes of all types, if there are such.
-pub(super) fn notification_channels(server: &mut RedisServer) -> Result<Option<&'static str>> {
+pub(super) fn notification_channels(
+    server: &mut RedisServer,
+    are_assumed: bool,
+) -> Result<Option<&'static str>> {
     let reply = server.call_optional(&[b"CONFIG", b"GET", b"notify-keyspace-events"])?;
-    let classes = reply.as_ref().and_then(|it| it.as_elements()?.get(1)?.as_bytes()).unwrap_or_default();
+    let Some(classes) = reply.as_ref().and_then(|it| it.as_elements()?.get(1)?.as_bytes()) else {
+        return Ok(are_assumed.then_some(ASSUMED_CHANNELS));
+    };
     let mut kinds = [(b'E', "__keyevent@*"), (b'K', "__keyspace@*")].into_iter();
-    // With `m`, each read of a deleted key would announce that key again.
-    let fits = classes.contains(&b'A') && !classes.contains(&b'm');
+    let fits = classes.contains(&b'A');
     Ok(kinds.find(|(kind, _)| fits && classes.contains(kind)).map(|(_, channels)| channels))
 }
 
@@ -136,11 +156,17 @@ fn listen(
                 }
                 // A flush.
                 [_, _, _] => heard.has_gap = true,
-                [_, _, Reply::Bulk(channel), Reply::Bulk(name)] if channel.starts_with(b"__keyevent") => {
-                    heard.add(name, pattern)
-                }
-                [_, _, Reply::Bulk(channel), _] => {
-                    heard.add(channel.splitn(2, |byte| *byte == b':').last().unwrap_or_default(), pattern)
+                [_, _, Reply::Bulk(channel), Reply::Bulk(text)] => {
+                    let suffix = channel.splitn(2, |byte| *byte == b':').last().unwrap_or_default();
+                    let (event, name) = if channel.starts_with(b"__keyevent") {
+                        (suffix, &text[..])
+                    } else {
+                        (&text[..], suffix)
+                    };
+                    // Each read of a deleted key would announce that key again.
+                    if event != b"keymiss" {
+                        heard.add(name, pattern);
+                    }
                 }
                 _ => return Err(strange_reply(server.client.address(), "PING")),
             }

@@ -2,6 +2,8 @@
 //!
 //! Redis counts unsent replies towards `maxmemory`. A reply that exceeds the free memory makes it evict keys or refuse writes.
 
+use crate::foreign::{field, free_bytes, number};
+
 /// Redis gives each connection a buffer of this size anyway.
 const LEAST_REPLY_BYTES: u64 = 16 * 1024;
 /// A full cache has no free memory at all. Items up to this size are read all the same, as its applications read them.
@@ -18,17 +20,16 @@ pub(super) enum Headroom {
 }
 
 impl Headroom {
-    /// `field` looks up a field of `INFO`.
-    pub(super) fn of<'a>(field: impl Fn(&str) -> Option<&'a str>) -> Headroom {
-        let number = |name| field(name)?.parse::<u64>().ok();
-        match (number("maxmemory"), number("used_memory")) {
-            (Some(0), _) => Headroom::Unlimited,
-            (Some(limit), Some(used)) => {
-                let counted = used.saturating_sub(number("mem_not_counted_for_evict").unwrap_or(0));
-                Headroom::Bytes(limit.saturating_sub(counted))
-            }
-            _ => Headroom::Unknown,
+    pub(super) fn of(info: &str) -> Headroom {
+        match number(info, "maxmemory") {
+            Some(0) => Headroom::Unlimited,
+            _ => free_bytes(info).map_or(Headroom::Unknown, Headroom::Bytes),
         }
+    }
+
+    /// Whether replies of this size went well beyond the limit.
+    pub(super) fn is_exceeded_by(self, bytes: u64) -> bool {
+        matches!(self, Headroom::Bytes(free) if bytes.saturating_sub(free) > 4 * LEAST_ITEM_BYTES)
     }
 
     pub(super) fn free_bytes(self) -> u64 {
@@ -53,4 +54,13 @@ impl Headroom {
     pub(super) fn is_exhausted(self) -> bool {
         self.free_bytes() < 2 * LEAST_ITEM_BYTES
     }
+}
+
+/// Whether a source has evicted keys between two answers to `INFO`, although neither a write nor a lower limit made it do so.
+pub(super) fn evicted_for_reads(before: &str, after: &str) -> bool {
+    let is_same = |name| field(before, name).is_some() && field(before, name) == field(after, name);
+    number(after, "evicted_keys") > number(before, "evicted_keys")
+        && ["run_id", "maxmemory", "rdb_changes_since_last_save", "rdb_last_save_time"]
+            .into_iter()
+            .all(is_same)
 }

@@ -6,20 +6,31 @@ pub(crate) mod changes;
 pub mod check;
 mod feed;
 mod headroom;
+mod history;
 mod paged;
 mod plain;
 mod server;
 pub(crate) mod session;
 mod values;
 
+pub use feed::FollowWay;
+pub use server::SourceLimits;
+
 use crate::{
-    Entry, Error, ErrorKind, Key, Progress, Result, Writer, cluster::PATIENCE, entry::Database,
-    skipped::SkippedKey,
+    Entry, Error, ErrorKind, Key, Progress, Result, cluster::PATIENCE, entry::Database, skipped::SkippedKey,
 };
 use bytes::Bytes;
 use clockwise_admin::Credentials;
+use headroom::{Headroom, evicted_for_reads};
+use history::MasterHistory;
 use server::{RedisServer, Topology};
-use std::{collections::BTreeSet, io, sync::mpsc, thread, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    sync::mpsc,
+    thread,
+    time::Duration,
+};
 
 /// Batches that wait for the writer, besides the one that the reading thread holds. A batch may end with a large collection.
 const QUEUED_BATCHES: usize = 0;
@@ -29,6 +40,8 @@ const QUEUED_BATCHES: usize = 0;
 pub(crate) struct SourceBatch {
     pub(crate) entries: Vec<Entry>,
     pub(crate) skipped: Vec<SkippedKey>,
+    /// The sizes of the skipped keys whose values were read, by name.
+    pub(crate) skipped_bytes: BTreeMap<Bytes, usize>,
     pub(crate) absent: Vec<Key>,
 }
 
@@ -68,8 +81,12 @@ pub struct RedisSource {
     topology: Topology,
     /// Each master with its databases and their numbers of keys.
     masters: Vec<(String, Vec<(u32, u64)>)>,
-    /// For each master, what tells its process from others.
-    run_ids: Vec<Option<String>>,
+    /// One for each master.
+    histories: Vec<MasterHistory>,
+    /// Each master with a limit on its memory, and its first `INFO`.
+    limited: Vec<(String, String)>,
+    pub(crate) limits: SourceLimits,
+    assumes_notifications: bool,
     pub(crate) selection: SourceSelection,
     /// The database that gets the keys of the selected one.
     pub(crate) moved_to: Option<Database>,
@@ -86,20 +103,26 @@ impl RedisSource {
         selection: SourceSelection,
     ) -> Result<RedisSource> {
         let topology = RedisServer::open(address, &credentials)?.topology()?;
-        let (mut masters, mut run_ids) = (Vec::new(), Vec::new());
+        let (mut masters, mut histories, mut limited) = (Vec::new(), Vec::new(), Vec::new());
         let mut side_effects = BTreeSet::new();
         for master in topology.masters() {
             let mut server = RedisServer::open(master, &credentials)?;
             masters.push((master.clone(), server.databases(selection.database)?));
             side_effects.extend(server.side_effects());
-            run_ids.push(server.field("run_id").map(str::to_owned));
+            histories.push(MasterHistory::of(&server.info));
+            if let Headroom::Bytes(_) = Headroom::of(&server.info) {
+                limited.push((master.clone(), server.info));
+            }
         }
         let source = RedisSource {
             address: address.to_owned(),
             credentials,
             topology,
             masters,
-            run_ids,
+            histories,
+            limited,
+            limits: SourceLimits::default(),
+            assumes_notifications: false,
             selection,
             moved_to: None,
             string_bytes: clockwise_core::limits::STRING_BYTES,
@@ -112,6 +135,16 @@ impl RedisSource {
     /// Sets how long a broken connection is retried.
     pub fn with_patience(self, patience: Duration) -> RedisSource {
         RedisSource { patience, ..self }
+    }
+
+    /// Sets how much load the source may get.
+    pub fn with_limits(self, limits: SourceLimits) -> RedisSource {
+        RedisSource { limits, ..self }
+    }
+
+    /// Whether keyspace notifications count as switched on where `CONFIG GET` does not tell.
+    pub fn assuming_notifications(self, assumes_notifications: bool) -> RedisSource {
+        RedisSource { assumes_notifications, ..self }
     }
 
     /// Sets the longest string that is copied.
@@ -138,38 +171,49 @@ impl RedisSource {
         self.moved_to.map(|database| Key::new(database, key.name().clone())).unwrap_or(key)
     }
 
-    /// Passes all keys that Clockwise can store to `writer`, and the others to `skip`.
+    /// Passes all keys that Clockwise can store to `write`, and the others to `skip`. True: the scan may have missed keys, as a warning says.
     pub fn copy(
         &self,
-        writer: &mut Writer,
+        mut write: impl FnMut(Entry) -> Result<()>,
         progress: &Progress,
         mut skip: impl FnMut(SkippedKey) -> io::Result<()>,
-    ) -> Result<()> {
+    ) -> Result<bool> {
         let local = |error: io::Error| Error { kind: ErrorKind::Local, message: error.to_string() };
         thread::scope(|scope| {
             let (sender, batches) = mpsc::sync_channel(QUEUED_BATCHES);
             let read = move || {
                 // The receiver is gone if the writer has failed.
                 let mut deliver = |batch| sender.send(Ok(batch)).is_ok();
-                if let Err(error) = session::SourceSession::new(self, progress).read_all(&mut deliver) {
+                let mut session = session::SourceSession::new(self, progress);
+                if let Err(error) = session.read_all(&mut deliver) {
                     let _ = sender.send(Err(error));
                 }
+                session.may_have_restarted
             };
-            thread::Builder::new().spawn_scoped(scope, read).map_err(local)?;
+            let reader = thread::Builder::new().spawn_scoped(scope, read).map_err(local)?;
             for batch in batches {
                 let SourceBatch { entries, skipped, .. } = batch?;
                 skipped.into_iter().try_for_each(&mut skip).map_err(local)?;
                 entries
                     .into_iter()
-                    .try_for_each(|entry| writer.write(Entry { key: self.target_of(entry.key), ..entry }))?;
+                    .try_for_each(|entry| write(Entry { key: self.target_of(entry.key), ..entry }))?;
             }
-            Ok(())
+            Ok(reader.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
         })
     }
 
     /// Warns of the harm that reading may do to this source.
     pub fn warn_of_side_effects(&self, progress: &Progress) {
         self.side_effects.iter().for_each(|it| progress.warn_once((*it).to_owned()));
+    }
+
+    /// Says so if reads have made a master evict keys since the start.
+    pub fn harm(&self) -> Option<String> {
+        let (address, _) = self.limited.iter().find(|(address, before)| {
+            RedisServer::open(address, &self.credentials)
+                .is_ok_and(|now| evicted_for_reads(before, &now.info))
+        })?;
+        Some(format!("reading has made the source {address} evict keys: raise its maxmemory"))
     }
 
     /// Fails if slots of a cluster are moving or have moved: a key that has gone to a master which was read before is missing.

@@ -1,7 +1,7 @@
 //! Reads a collection with `HGETALL` and its relatives, where `DUMP` is missing or has an unknown encoding.
 
-use super::server::{RedisServer, lacks_command};
-use crate::{Result, error::strange_reply};
+use super::server::RedisServer;
+use crate::{Result, error::strange_reply, foreign::code_of};
 use clockwise_commands::{
     collection::{Collection, Score, ValueType},
     rdb::{ItemBuffer, ItemsError, PayloadError},
@@ -62,13 +62,7 @@ pub(super) fn has_expiring_fields(server: &mut RedisServer, name: &[u8], pairs: 
             Ok(times.as_elements().unwrap_or_default().iter().any(|time| matches!(time, Reply::Integer(0..))))
         }
         // `NOPERM` would hide the expiries, so it stays an error.
-        Err(error)
-            if error.reply().is_some_and(|it| {
-                lacks_command(it) && !it.starts_with("NOPERM") || it.starts_with("WRONGTYPE")
-            }) =>
-        {
-            Ok(false)
-        }
+        Err(error) if matches!(code_of(&error), "ERR" | "WRONGTYPE") => Ok(false),
         Err(error) => Err(error),
     }
 }

@@ -1,9 +1,13 @@
 //! One connection to the source: login, what the server is, and errors in the terms of the source.
 
 use super::headroom::Headroom;
-use crate::{Error, ErrorKind, Result, slot_map::SlotMap};
+use crate::{
+    Error, ErrorKind, Pace, Result,
+    foreign::{code_of, field, log_in},
+    slot_map::SlotMap,
+};
 use clockwise_admin::{Credentials, client::Client};
-use clockwise_wire::resp::Reply;
+use clockwise_wire::resp::{Reply, encode_command};
 use std::time::{Duration, Instant};
 
 const CONNECT: Duration = Duration::from_secs(10);
@@ -11,6 +15,10 @@ const CONNECT: Duration = Duration::from_secs(10);
 const ANSWER: Duration = Duration::from_secs(60);
 /// The free memory is asked for again after this time.
 const HEADROOM_AGE: Duration = Duration::from_millis(50);
+/// The same for a source without a limit.
+const UNLIMITED_AGE: Duration = Duration::from_secs(1);
+/// The replies to one pipeline may have this size at any pace.
+const LEAST_BURST_BYTES: u64 = 64 * 1024;
 /// Most databases with keys on one server.
 const DATABASES: usize = 65_536;
 
@@ -30,13 +38,22 @@ impl Topology {
     }
 }
 
+/// How much load a source may get.
+#[derive(Clone, Default, Debug)]
+pub struct SourceLimits {
+    /// Counts all replies about keys, also those that lead to no write.
+    pub pace: Pace,
+    /// Reading goes on after a reply has made the source evict keys or refuse writes.
+    pub allows_eviction: bool,
+}
+
 /// A connection that speaks RESP2, as every version of Redis does.
 pub(super) struct RedisServer {
     pub(super) client: Client,
     /// Whether the server knows `PEXPIRETIME`, as Redis does from version 7.
     pub(super) tells_expiry_time: bool,
     /// Empty if the source lacks `INFO`.
-    info: String,
+    pub(super) info: String,
     info_at: Instant,
     headroom: Headroom,
     /// The count of evicted keys when the connection was opened.
@@ -44,6 +61,11 @@ pub(super) struct RedisServer {
     /// Whether a read counts as a use of its key, for LRU and LFU.
     touches_keys: bool,
     database: u32,
+    pub(super) limits: SourceLimits,
+    /// The bytes of all replies but those to `INFO`.
+    pub(super) received_bytes: u64,
+    /// Their number at the last [`RedisServer::keep_limits`].
+    paced_bytes: u64,
 }
 
 impl RedisServer {
@@ -51,19 +73,7 @@ impl RedisServer {
         let explained = |error| explain(address, error);
         let dialed = Client::dial(address, credentials.tls.as_ref(), CONNECT);
         let mut client = dialed.and_then(|client| client.wait_up_to(ANSWER)).map_err(explained)?;
-        if let Some(password) = &credentials.password {
-            let command: Vec<&String> = credentials.user.iter().chain([password]).collect();
-            let command: Vec<&str> =
-                ["AUTH"].into_iter().chain(command.into_iter().map(String::as_str)).collect();
-            client.call_words(&command).map_err(|error| match error.reply() {
-                // The reply is not shown: a server that lacks `AUTH` repeats the arguments.
-                Some(reply) if !reply.starts_with("DENIED") => unfit(
-                    address,
-                    "refuses the login: check the user and the password, and that it needs them",
-                ),
-                _ => explained(error),
-            })?;
-        }
+        log_in(&mut client, credentials).map_err(explained)?;
         // `COMMAND INFO` would need another right. In a cluster, a known command may get `MOVED` here.
         let tells_expiry_time = match client.call(&[b"PEXPIRETIME", b""]) {
             Ok(_) => true,
@@ -82,6 +92,9 @@ impl RedisServer {
             first_evicted_keys: None,
             touches_keys,
             database: 0,
+            limits: SourceLimits::default(),
+            received_bytes: 0,
+            paced_bytes: 0,
         };
         server.refresh()?;
         server.first_evicted_keys = server.evicted_keys();
@@ -90,16 +103,53 @@ impl RedisServer {
 
     /// The free memory now. No reply may be outstanding.
     pub(super) fn headroom(&mut self) -> Result<Headroom> {
-        if self.headroom != Headroom::Unknown && self.info_at.elapsed() >= HEADROOM_AGE {
+        self.keep_limits()?;
+        let age = if self.headroom == Headroom::Unlimited { UNLIMITED_AGE } else { HEADROOM_AGE };
+        if self.headroom != Headroom::Unknown && self.info_at.elapsed() >= age {
             self.read_info()?;
         }
         Ok(self.headroom)
     }
 
+    /// Waits for the pace, and fails if the last replies have done harm. No reply may be outstanding.
+    pub(super) fn keep_limits(&mut self) -> Result<()> {
+        let bytes = self.received_bytes - std::mem::replace(&mut self.paced_bytes, self.received_bytes);
+        if self.headroom.is_exceeded_by(bytes) && !self.limits.allows_eviction {
+            let before = self.info.clone();
+            self.read_info()?;
+            if ["evicted_keys", "errorstat_OOM"].iter().any(|name| field(&before, name) != self.field(name)) {
+                let why = format!(
+                    "has evicted keys or refused writes while it sent {bytes} bytes: raise its maxmemory, or give --allow-eviction"
+                );
+                return Err(Error { kind: ErrorKind::DataLoss, ..unfit(self.client.address(), &why) });
+            }
+        }
+        self.limits.pace.take(bytes as usize);
+        Ok(())
+    }
+
+    /// The bytes that the pace allows at once.
+    pub(super) fn burst_bytes(&self) -> u64 {
+        (self.limits.pace.bytes_per_second() / 8).max(LEAST_BURST_BYTES)
+    }
+
+    /// For each key, whether the user may read its value. `NOPERM` does not say whether it is about a key or a command.
+    pub(super) fn may_read(&mut self, names: &[&[u8]]) -> Result<Vec<bool>> {
+        let mut pipeline = Vec::new();
+        names.iter().for_each(|name| encode_command(&mut pipeline, &[&b"GETRANGE"[..], name, b"0", b"0"]));
+        self.send(&pipeline)?;
+        let is_allowed = |_| match self.receive() {
+            Err(error) if lacks_command(&error) => Ok(false),
+            Err(error) if code_of(&error) != "WRONGTYPE" => Err(error),
+            _ => Ok(true),
+        };
+        names.iter().map(is_allowed).collect()
+    }
+
     fn read_info(&mut self) -> Result<()> {
         self.info = self.optional_text(&[b"INFO"])?;
         self.info_at = Instant::now();
-        self.headroom = Headroom::of(|name| self.field(name));
+        self.headroom = Headroom::of(&self.info);
         Ok(())
     }
 
@@ -143,7 +193,7 @@ impl RedisServer {
     /// `None`: the source lacks the command, or forbids it.
     pub(super) fn call_optional(&mut self, command: &[&[u8]]) -> Result<Option<Reply>> {
         match self.call(command) {
-            Err(error) if error.reply().is_some_and(lacks_command) => Ok(None),
+            Err(error) if lacks_command(&error) => Ok(None),
             reply => reply.map(Some),
         }
     }
@@ -163,7 +213,7 @@ impl RedisServer {
     }
 
     pub(super) fn field(&self, name: &str) -> Option<&str> {
-        self.info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
+        field(&self.info, name)
     }
 
     /// Why a copy from this server would silently lack data.
@@ -266,7 +316,7 @@ impl RedisServer {
                 Err(error) if error.reply().is_some_and(|reply| reply.starts_with("ERR")) => {
                     return Ok(databases);
                 }
-                Err(error) if error.reply().is_some_and(lacks_command) => break,
+                Err(error) if lacks_command(&error) => break,
                 selected => selected?,
             }
             // Some servers answer `DBSIZE` from old statistics, so only a scan shows that a database is empty.
@@ -286,7 +336,19 @@ impl RedisServer {
     }
 
     pub(super) fn call(&mut self, command: &[&[u8]]) -> Result<Reply> {
-        self.client.call(command).map_err(|error| self.explain(error))
+        let reply = self.client.call(command).map_err(|error| self.explain(error))?;
+        // At a low pace, the questions about free memory would leave nothing for keys.
+        if command[0] != b"INFO" {
+            self.received_bytes += sent_bytes(&reply);
+        }
+        Ok(reply)
+    }
+
+    pub(super) fn receive(&mut self) -> Result<Reply> {
+        let reply = self.client.receive();
+        self.received_bytes +=
+            reply.as_ref().map_or_else(|error| error.reply().map_or(0, str::len) as u64, sent_bytes);
+        reply.map_err(|error| self.explain(error))
     }
 
     pub(super) fn explain(&self, error: Error) -> Error {
@@ -298,8 +360,21 @@ impl RedisServer {
 }
 
 /// Whether an error reply says that a command is unknown, switched off or forbidden.
-pub(super) fn lacks_command(reply: &str) -> bool {
-    reply.starts_with("NOPERM") || reply.starts_with("ERR") && !reply.starts_with("ERR max number of clients")
+pub(super) fn lacks_command(error: &Error) -> bool {
+    matches!(code_of(error), "NOPERM" | "ERR")
+}
+
+/// About the size of a reply in the protocol.
+fn sent_bytes(reply: &Reply) -> u64 {
+    let line_bytes = |number: u64| 4 + u64::from(number.max(1).ilog10());
+    match reply {
+        Reply::Integer(number) => line_bytes(number.unsigned_abs()),
+        Reply::Array(all) => line_bytes(all.len() as u64) + all.iter().map(sent_bytes).sum::<u64>(),
+        _ => {
+            let length = reply.as_bytes().map_or(0, <[u8]>::len) as u64;
+            line_bytes(length) + length + 2
+        }
+    }
 }
 
 pub(super) fn unfit(address: &str, why: &str) -> Error {

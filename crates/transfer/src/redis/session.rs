@@ -6,9 +6,10 @@ use super::{
     values::PendingKeys,
 };
 use crate::{
-    Error, ErrorKind, Key, Progress, Result,
+    Entry, Error, ErrorKind, Key, Progress, Result,
     entry::Database,
     error::strange_reply,
+    foreign::code_of,
     retry::{Backoff, Setback},
 };
 use bytes::Bytes;
@@ -32,6 +33,8 @@ pub(crate) struct SourceSession {
     pub(super) is_watched: bool,
     /// Whether a value that is read in pages is read twice, to see whether it has changed.
     pub(super) confirms_pages: bool,
+    /// A connection broke, and the source does not tell whether the cursor of the scan was still valid.
+    pub(crate) may_have_restarted: bool,
     asked: VecDeque<PendingKeys>,
     /// Keys that were asked for in databases without keys.
     lacking: Vec<Key>,
@@ -47,6 +50,7 @@ impl SourceSession {
             listed_keys: 0,
             is_watched: false,
             confirms_pages: true,
+            may_have_restarted: false,
             asked: VecDeque::new(),
             lacking: Vec::new(),
         };
@@ -122,21 +126,43 @@ impl SourceSession {
         let Some(mut keys) = self.asked.pop_front() else { return Ok(None) };
         let (confirms_pages, progress) = (self.confirms_pages, self.progress.clone());
         let string_bytes = self.source.string_bytes;
-        let batch = self.at(keys.master, |server| {
-            server
-                .select(keys.database)
-                .and_then(|()| keys.next_batch(server, confirms_pages, string_bytes, &progress))
+        let (batch, sent_bytes) = self.at(keys.master, |server| {
+            let began_bytes = server.received_bytes;
+            server.select(keys.database)?;
+            let batch = keys.next_batch(server, confirms_pages, string_bytes, &progress)?;
+            Ok((batch, (server.received_bytes - began_bytes) as usize))
         })?;
+        if self.is_watched && self.source.histories[keys.master].run_id.is_some() {
+            let info = self.at(keys.master, |server| server.optional_text(&[b"INFO", b"replication"]))?;
+            self.note_history(keys.master, &info, true)?;
+        }
+        self.keep_limits(keys.master)?;
+        // A `DUMP` is compressed, and the pace holds for the cluster too.
+        self.source
+            .limits
+            .pace
+            .take(batch.entries.iter().map(Entry::bytes).sum::<usize>().saturating_sub(sent_bytes));
         if !keys.is_empty() {
             self.asked.push_front(keys);
         }
         Ok(Some(batch))
     }
 
-    /// The keys that exist, and the others. A key that the user may not read counts as existing.
+    fn keep_limits(&mut self, master: usize) -> Result<()> {
+        self.at(master, RedisServer::keep_limits)
+    }
+
+    /// Notes how far a master's writes have been read, and fails if it has been a replica meanwhile.
+    pub(super) fn note_history(&mut self, master: usize, info: &str, has_read: bool) -> Result<()> {
+        let is_master = self.source.histories[master].advance(info, has_read);
+        if is_master { Ok(()) } else { Err(replaced(&self.source.masters[master].0)) }
+    }
+
+    /// The keys that exist, and the others. `forbidden_exists`: where a key goes about which the user may not ask.
     pub(crate) fn partition_existing(
         &mut self,
         keys: Vec<SourceKey>,
+        forbidden_exists: bool,
     ) -> Result<(Vec<SourceKey>, Vec<SourceKey>)> {
         let (mut absent, keys): (Vec<_>, _) = keys.into_iter().partition(|key| !self.may_have(key));
         let mut existing = Vec::new();
@@ -145,20 +171,13 @@ impl SourceSession {
             names.iter().for_each(|name| encode_command(&mut pipeline, &[&b"EXISTS"[..], name]));
             let answers: Vec<bool> = self.at(master, |server| {
                 server.select(database).and_then(|()| server.send(&pipeline))?;
-                let exists = |_| match server.client.receive() {
-                    Err(error)
-                        if error
-                            .reply()
-                            .is_some_and(|it| it.starts_with("NOPERM") && it.contains("to access")) =>
-                    {
-                        Ok(true)
-                    }
-                    reply => {
-                        reply.map(|count| count != Reply::Integer(0)).map_err(|error| server.explain(error))
-                    }
+                let exists = |_| match server.receive() {
+                    Err(error) if code_of(&error) == "NOPERM" => Ok(forbidden_exists),
+                    reply => reply.map(|count| count != Reply::Integer(0)),
                 };
                 names.iter().map(exists).collect()
             })?;
+            self.keep_limits(master)?;
             for (name, exists) in names.into_iter().zip(answers) {
                 if exists { &mut existing } else { &mut absent }.push(SourceKey { database, name });
             }
@@ -227,20 +246,27 @@ impl SourceSession {
     /// A cursor is valid only in the process that has made it.
     fn open(&mut self, master: usize, is_retry: bool) -> Result<RedisServer> {
         let address = &self.source.masters[master].0;
-        let server = RedisServer::open(address, &self.source.credentials)?;
+        let mut server = RedisServer::open(address, &self.source.credentials)?;
+        server.limits = self.source.limits.clone();
         let run_id = server.field("run_id");
         // Behind a load balancer, the first connection of a scan may reach any replica.
         if !is_retry && !self.is_watched {
-            self.source.run_ids[master] = run_id.map(str::to_owned);
+            self.source.histories[master].run_id = run_id.map(str::to_owned);
         }
-        if run_id != self.source.run_ids[master].as_deref() || is_retry && self.is_watched && run_id.is_none()
+        if run_id != self.source.histories[master].run_id.as_deref()
+            || is_retry && self.is_watched && run_id.is_none()
         {
-            let message = format!("the source {address} has restarted or failed over: repeat the command");
-            return Err(Error { kind: ErrorKind::Conflict, message });
+            return Err(replaced(address));
         }
         if is_retry && run_id.is_none() {
             self.progress.warn(format!("the connection to the source {address} broke. If it has restarted, keys may be missing: use --verify"));
+            self.may_have_restarted = true;
         }
         Ok(server)
     }
+}
+
+fn replaced(address: &str) -> Error {
+    let message = format!("the source {address} has restarted or failed over: repeat the command");
+    Error { kind: ErrorKind::Conflict, message }
 }

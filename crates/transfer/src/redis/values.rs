@@ -11,9 +11,10 @@ use super::{
     server::{RedisServer, lacks_command},
 };
 use crate::{
-    Entry, Key, Progress, Result, Value,
+    Entry, Error, Key, Progress, Result, Value,
     entry::{Database, now_ms},
     error::{strange_reply, within},
+    foreign::code_of,
     parts::{PartJoiner, distinct},
     skipped::{SkipReason, SkippedKey},
 };
@@ -76,9 +77,8 @@ type SourceValue = Result<Value, SkipReason>;
 enum KeyAnswer {
     Reply(Reply),
     WrongType,
-    NoPermission,
-    /// The source lacks `DUMP`, or forbids it.
-    NoDump,
+    /// The user lacks the right to the key or to the command, or the source lacks the command.
+    Refused(Error),
 }
 
 /// Keys of one database of one master that are still to be read.
@@ -116,11 +116,13 @@ impl PendingKeys {
             database,
             unread,
             retyped: Vec::new(),
+            refused: Vec::new(),
             batch: SourceBatch::default(),
         };
         let keys = read.storable(&self.names);
         read.measure(keys)?;
         read.read_values()?;
+        read.skip_forbidden()?;
         self.names = read.retyped.iter().map(|key| key.name().clone()).collect();
         self.measured = read.unread;
         Ok(read.batch)
@@ -137,6 +139,7 @@ struct BatchRead<'a> {
     unread: VecDeque<Measured>,
     /// Keys that got another type between two commands. They are measured again.
     retyped: Vec<Key>,
+    refused: Vec<(Key, Error)>,
     batch: SourceBatch,
 }
 
@@ -173,9 +176,9 @@ impl BatchRead<'_> {
                         bytes: Some(length as u64),
                     });
                 }
-                KeyAnswer::Reply(_) | KeyAnswer::NoDump => return Err(self.strange("STRLEN")),
+                KeyAnswer::Reply(_) => return Err(self.strange("STRLEN")),
                 KeyAnswer::WrongType => others.push(key),
-                KeyAnswer::NoPermission => self.skip(key.name(), SkipReason::NoPermission),
+                KeyAnswer::Refused(error) => self.refused.push((key, error)),
             }
         }
         let collections = self.find_collections(others)?;
@@ -192,7 +195,11 @@ impl BatchRead<'_> {
                 KeyAnswer::Reply(reply) => {
                     String::from_utf8_lossy(reply.as_bytes().unwrap_or_default()).into_owned()
                 }
-                _ => "unknown".to_owned(),
+                KeyAnswer::Refused(error) => {
+                    self.refused.push((key, error));
+                    continue;
+                }
+                KeyAnswer::WrongType => "unknown".to_owned(),
             };
             match ValueType::from_name(name.as_bytes()) {
                 Some(ValueType::String) => self.retyped.push(key),
@@ -220,9 +227,9 @@ impl BatchRead<'_> {
                 KeyAnswer::Reply(Reply::Integer(items @ 0..)) => {
                     counted.push(Measured { key, kind, items: items as u64, bytes: None });
                 }
-                KeyAnswer::Reply(_) | KeyAnswer::NoDump => return Err(self.strange(command(&kind))),
+                KeyAnswer::Reply(_) => return Err(self.strange(command(&kind))),
                 KeyAnswer::WrongType => self.retyped.push(key),
-                KeyAnswer::NoPermission => self.skip(key.name(), SkipReason::NoPermission),
+                KeyAnswer::Refused(error) => self.refused.push((key, error)),
             }
         }
         Ok(counted)
@@ -236,9 +243,9 @@ impl BatchRead<'_> {
             collections.iter().map(|it| [b"MEMORY", &b"USAGE"[..], it.key.name(), b"SAMPLES", samples]),
         )?;
         for mut measured in collections {
-            match self.server.client.receive() {
+            match self.server.receive() {
                 Ok(Reply::Integer(bytes @ 0..)) => measured.bytes = Some(bytes as u64),
-                Err(error) if error.reply().is_none() => return Err(self.server.explain(error)),
+                Err(error) if error.reply().is_none() => return Err(error),
                 // The key is gone, or the source lacks the command.
                 _ => {}
             }
@@ -250,7 +257,7 @@ impl BatchRead<'_> {
     fn read_values(&mut self) -> Result<()> {
         let (mut keys, mut bytes) = (Vec::new(), 0);
         let most_bytes = self.server.headroom()?.reply_bytes();
-        while bytes < BATCH_BYTES
+        while bytes < BATCH_BYTES.min(self.server.burst_bytes())
             && self.unread.front().is_some_and(|next| next.reply_bytes() <= most_bytes - bytes)
             && let Some(measured) = self.unread.pop_front()
         {
@@ -267,10 +274,11 @@ impl BatchRead<'_> {
         let mut undumped = Vec::new();
         for measured in keys {
             let named = |error| within(format_args!("key {} could not be read", measured.key), error);
+            let began_bytes = self.server.received_bytes;
             match (self.value(&measured).map_err(named)?, self.answer()?) {
                 (Err(KeyAnswer::WrongType), _) => self.retyped.push(measured.key),
-                (Err(KeyAnswer::NoPermission), _) | (_, KeyAnswer::NoPermission) => {
-                    self.skip(measured.key.name(), SkipReason::NoPermission);
+                (Err(KeyAnswer::Refused(error)), _) | (_, KeyAnswer::Refused(error)) => {
+                    self.refused.push((measured.key, error))
                 }
                 // The key was deleted or has expired since it was listed.
                 (Err(KeyAnswer::Reply(Reply::Null)), _) | (_, KeyAnswer::Reply(Reply::Integer(-2))) => {
@@ -285,7 +293,7 @@ impl BatchRead<'_> {
                         {
                             undumped.push((measured, expires_ms))
                         }
-                        Err(reason) => self.skip(measured.key.name(), reason),
+                        Err(reason) => self.skip_read(&measured, began_bytes, reason),
                     }
                 }
                 _ => return Err(self.strange(measured.command())),
@@ -295,8 +303,9 @@ impl BatchRead<'_> {
     }
 
     fn read_plainly(&mut self, measured: Measured, expires_ms: Option<u64>) -> Result<()> {
+        let began_bytes = self.server.received_bytes;
         if measured.items > plain::ITEMS || measured.bytes > Some(WHOLE_BYTES as u64) {
-            self.skip(measured.key.name(), SkipReason::NoDump);
+            self.skip_read(&measured, began_bytes, SkipReason::NoDump);
             return Ok(());
         }
         // A packed number takes less memory than its digits.
@@ -307,7 +316,7 @@ impl BatchRead<'_> {
             Some(Ok(all)) => {
                 self.batch.entries.push(Entry::single(measured.key, Value::Collection(all), expires_ms))
             }
-            Some(Err(error)) => self.skip(measured.key.name(), measured.skip_reason(error)),
+            Some(Err(error)) => self.skip_read(&measured, began_bytes, measured.skip_reason(error)),
             None => self.retyped.push(measured.key),
         }
         Ok(())
@@ -319,10 +328,23 @@ impl BatchRead<'_> {
     }
 
     fn read_in_pages(&mut self, measured: Measured) -> Result<()> {
+        let began_bytes = self.server.received_bytes;
         match self.paged_entry(&measured) {
             Ok(entry) => self.batch.entries.push(entry),
             Err(Unread::Replaced) => self.retyped.push(measured.key),
-            Err(Unread::Skipped(reason)) => self.skip(measured.key.name(), reason),
+            Err(Unread::Skipped(reason)) => self.skip_read(&measured, began_bytes, reason),
+            Err(Unread::Refused) => {
+                let name = measured.key.name();
+                if self.server.may_read(&[name])? == [false] {
+                    self.skip(name, SkipReason::NoPermission);
+                } else if self.server.call(&[b"TYPE", name])?.as_bytes()
+                    == Some(measured.kind.name().as_bytes())
+                {
+                    self.skip_read(&measured, began_bytes, SkipReason::NoHeadroom);
+                } else {
+                    self.retyped.push(measured.key);
+                }
+            }
             Err(Unread::Failed(error)) => {
                 return Err(within(format_args!("key {} could not be read", measured.key), error));
             }
@@ -374,7 +396,7 @@ impl BatchRead<'_> {
                 Ok(Err(SkipReason::ValueTooLong(read.len() as u64)))
             }
             KeyAnswer::Reply(Reply::Bulk(read)) => Ok(Ok(Value::String(read))),
-            KeyAnswer::NoDump => Ok(Err(SkipReason::NoDump)),
+            KeyAnswer::Refused(_) if measured.kind != ValueType::String => Ok(Err(SkipReason::NoDump)),
             other => Err(other),
         })
     }
@@ -383,6 +405,7 @@ impl BatchRead<'_> {
     fn payload(&mut self) -> Result<Option<Result<Value, PayloadError>>> {
         let (mut cutter, mut parts, mut state) = (PayloadCutter::default(), PartJoiner::default(), Ok(()));
         let received = self.server.client.receive_in_pieces(|piece| {
+            self.server.received_bytes += piece.len() as u64;
             let part = state.and_then(|()| cutter.push(piece));
             state = part.map(|part| part.iter().filter_map(Collection::of).for_each(|part| parts.push(part)));
         });
@@ -406,27 +429,39 @@ impl BatchRead<'_> {
     }
 
     fn answer(&mut self) -> Result<KeyAnswer> {
-        self.server.client.receive().map(KeyAnswer::Reply).or_else(|error| match error.reply() {
-            Some(reply) if reply.starts_with("WRONGTYPE") => Ok(KeyAnswer::WrongType),
-            // The lack of a right to the command is an error of the whole copy.
-            Some(reply) if reply.starts_with("NOPERM") && reply.contains("to access") => {
-                Ok(KeyAnswer::NoPermission)
+        match self.server.receive() {
+            Err(error) if code_of(&error) == "WRONGTYPE" => Ok(KeyAnswer::WrongType),
+            Err(error) if lacks_command(&error) => Ok(KeyAnswer::Refused(error)),
+            reply => reply.map(KeyAnswer::Reply),
+        }
+    }
+
+    /// Skips the keys that the user may not read. Any other refusal is an error of the whole copy.
+    fn skip_forbidden(&mut self) -> Result<()> {
+        let refused = std::mem::take(&mut self.refused);
+        let readable =
+            self.server.may_read(&Vec::from_iter(refused.iter().map(|(key, _)| &key.name()[..])))?;
+        for ((key, error), is_readable) in refused.into_iter().zip(readable) {
+            if is_readable || code_of(&error) != "NOPERM" {
+                return Err(error);
             }
-            Some(reply)
-                if lacks_command(reply)
-                    && reply.split("with args").take(1).any(|head| head.to_lowercase().contains("dump")) =>
-            {
-                Ok(KeyAnswer::NoDump)
-            }
-            _ => Err(self.server.explain(error)),
-        })
+            self.skip(key.name(), SkipReason::NoPermission);
+        }
+        Ok(())
+    }
+
+    /// Skips a key whose value the source has sent since `began_bytes`, perhaps compressed.
+    fn skip_read(&mut self, measured: &Measured, began_bytes: u64, reason: SkipReason) {
+        let bytes = measured.bytes.unwrap_or(0).max(self.server.received_bytes - began_bytes);
+        self.batch.skipped_bytes.insert(measured.key.name().clone(), bytes as usize);
+        self.skip(measured.key.name(), reason);
     }
 
     fn skip(&mut self, name: &Bytes, reason: SkipReason) {
         self.batch.skipped.push(SkippedKey { database: self.database, name: name.clone(), reason });
     }
 
-    fn strange(&self, command: &str) -> crate::Error {
+    fn strange(&self, command: &str) -> Error {
         strange_reply(self.server.client.address(), command)
     }
 }

@@ -47,6 +47,7 @@ impl<'a> StagedWrite<'a> {
         let length = build(name, value, target.version(), &mut |command| {
             if commands.bytes.len() >= ROUND_BYTES {
                 end_round(&mut commands);
+                target.require_room(route, &commands.bytes)?;
                 target.run(route, &mut commands)?;
                 commands.push(&[b"MULTI"]);
             }
@@ -55,6 +56,7 @@ impl<'a> StagedWrite<'a> {
         })?;
         end_round(&mut commands);
         commands.push(&[command_names(value.kind()).1, name]);
+        target.require_room(route, &commands.bytes)?;
         if target.run(route, &mut commands)? != Reply::Integer(length as i64) {
             let message = "ERR it was evicted or deleted while it was written".to_owned();
             return Err(Error { kind: ErrorKind::Refused(message.clone()), message });

@@ -1,7 +1,11 @@
 //! The masters of the Redis that is written, and the connections to them.
 
 use super::commands::{CommandBuffer, RedisVersion};
-use crate::{Error, ErrorKind, Key, Result, slot_map::SlotMap};
+use crate::{
+    Error, ErrorKind, Key, Result,
+    foreign::{field, free_bytes, log_in, may_evict},
+    slot_map::SlotMap,
+};
 use clockwise_admin::{Credentials, client::Client};
 use clockwise_wire::resp::Reply;
 use std::{collections::BTreeMap, time::Duration};
@@ -9,6 +13,10 @@ use std::{collections::BTreeMap, time::Duration};
 const CONNECT: Duration = Duration::from_secs(10);
 /// Longest wait for a reply, or for room in the socket.
 const ANSWER: Duration = Duration::from_secs(60);
+/// The memory that an argument may take in Redis, besides its bytes in the command and in the value.
+const ARGUMENT_BYTES: usize = 96;
+/// Memory that is left for connections, and for the pipelines of other databases.
+const SPARE_BYTES: usize = 256 * 1024;
 
 /// The index of a master, and a database. Each has its own connection: after a refused `SELECT` in a pipeline, keys would go to the
 /// wrong database.
@@ -24,10 +32,8 @@ pub struct RedisTarget {
     connections: BTreeMap<TargetRoute, Client>,
     /// The `INFO` of each master at the start.
     infos: Vec<(String, String)>,
-}
-
-fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
-    info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
+    /// A master evicts at its limit, and must not be made to.
+    pub(super) checks_room: bool,
 }
 
 fn info(client: &mut Client) -> Result<String> {
@@ -35,11 +41,14 @@ fn info(client: &mut Client) -> Result<String> {
 }
 
 impl RedisTarget {
-    /// Logs in at `address`, and in a cluster at all masters.
-    pub fn connect(address: &str, credentials: Credentials) -> Result<RedisTarget> {
+    /// Logs in at `address`, and in a cluster at all masters. Without `allows_eviction`, a write fails if it could make one evict keys.
+    pub fn connect(address: &str, credentials: Credentials, allows_eviction: bool) -> Result<RedisTarget> {
         let (address, connections, infos) = (address.to_owned(), BTreeMap::new(), Vec::new());
-        let mut target = RedisTarget { address, credentials, slots: None, connections, infos };
+        let mut target =
+            RedisTarget { address, credentials, slots: None, connections, infos, checks_room: false };
         target.discover().map_err(|error| target.explain(error))?;
+        target.checks_room = !allows_eviction
+            && target.infos.iter().any(|(_, info)| may_evict(info) && free_bytes(info).is_some());
         Ok(target)
     }
 
@@ -69,20 +78,9 @@ impl RedisTarget {
     }
 
     fn open(&self, address: &str) -> Result<Client> {
-        let Credentials { user, password, tls, .. } = &self.credentials;
-        let mut client = Client::dial(address, tls.as_ref(), CONNECT)?;
+        let mut client = Client::dial(address, self.credentials.tls.as_ref(), CONNECT)?;
         client.set_patience(ANSWER)?;
-        if let Some(password) = password {
-            let words = Vec::from_iter(["AUTH"].into_iter().chain(user.as_deref()).chain([&password[..]]));
-            client.call_words(&words).map_err(|error| match error.reply() {
-                // The reply is not shown: a server that lacks `AUTH` repeats the arguments.
-                Some(reply) if !reply.starts_with("DENIED") && !reply.starts_with("ERR max number") => Error {
-                    kind: ErrorKind::Invalid,
-                    message: format!("{address} refuses the login: check the user and the password, and that it needs them"),
-                },
-                _ => error,
-            })?;
-        }
+        log_in(&mut client, &self.credentials)?;
         Ok(client)
     }
 
@@ -131,6 +129,32 @@ impl RedisTarget {
         if let Some(slots) = known.find_map(|address| SlotMap::fetch(&mut self.open(address).ok()?).ok()) {
             self.slots = Some(slots);
         }
+    }
+
+    /// Fails if these commands could make the master evict keys. No reply may be outstanding on the route.
+    pub(super) fn require_room(&mut self, route: TargetRoute, commands: &[u8]) -> Result<()> {
+        if !self.checks_room {
+            return Ok(());
+        }
+        let reply = self.call(route, &[b"INFO", b"memory"])?;
+        let info = String::from_utf8_lossy(reply.as_bytes().unwrap_or_default());
+        let arguments = memchr::memmem::find_iter(commands, b"\r\n$").count();
+        // The allocator rounds up by a quarter at most.
+        let needed_bytes = commands.len() * 5 / 2 + arguments * ARGUMENT_BYTES + SPARE_BYTES;
+        if !may_evict(&info) || free_bytes(&info).is_none_or(|free| free >= needed_bytes as u64) {
+            return Ok(());
+        }
+        let master = &self.masters()[route.0];
+        let message = format!(
+            "{master} is nearly full, and would evict keys: raise its maxmemory, or give --allow-eviction"
+        );
+        Err(Error { kind: ErrorKind::DataLoss, message })
+    }
+
+    pub(super) fn call(&mut self, route: TargetRoute, command: &[&[u8]]) -> Result<Reply> {
+        let mut commands = CommandBuffer::default();
+        commands.push(command);
+        self.run(route, &mut commands)
     }
 
     pub(super) fn send(&mut self, route: TargetRoute, commands: &[u8]) -> Result<()> {

@@ -9,6 +9,7 @@ use crate::{
     Cluster, Entry, Error, ErrorKind, Key, Progress, Result, Sibling,
     entry::Database,
     error::within,
+    foreign::code_of,
     retry::Setback,
     skipped::{SkipReason, SkippedKey},
 };
@@ -21,12 +22,14 @@ use std::{
 
 /// A batch ends when its commands have this size.
 const BATCH_BYTES: usize = 512 * 1024;
+/// The same where each batch needs free memory for its worst case.
+const CHECKED_BATCH_BYTES: usize = 32 * 1024;
 /// The largest collection that is written in one transaction.
 const TRANSACTION_BYTES: usize = 1024 * 1024;
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// Replies of Redis while a slot moves or a master changes, besides those that Clockwise has too.
-const PASSING: [&str; 4] = ["ASK ", "MASTERDOWN", "NOREPLICAS", "READONLY"];
+const PASSING: [&str; 4] = ["ASK", "MASTERDOWN", "NOREPLICAS", "READONLY"];
 
 /// What a [`RedisWriter`] has written.
 #[derive(Clone, Copy, Default, Debug)]
@@ -103,7 +106,8 @@ impl<'a> RedisWriter<'a> {
             .map_err(|error| within(format_args!("key {key}"), error))?;
         self.batch_bytes += commands.bytes.len();
         self.batch.push((outgoing, commands));
-        if self.batch_bytes < BATCH_BYTES { Ok(()) } else { self.flush() }
+        let most_bytes = if self.target.checks_room { CHECKED_BATCH_BYTES } else { BATCH_BYTES };
+        if self.batch_bytes < most_bytes { Ok(()) } else { self.flush() }
     }
 
     /// Writes the last batch.
@@ -143,13 +147,18 @@ impl<'a> RedisWriter<'a> {
         for (outgoing, commands) in &self.batch {
             pipelines.entry(self.target.route(&outgoing.key)).or_default().extend_from_slice(&commands.bytes);
         }
-        let sent: BTreeMap<_, _> =
-            pipelines.into_iter().map(|(route, bytes)| (route, self.target.send(route, &bytes))).collect();
-        let mut obstacle = None;
-        for (outgoing, commands) in std::mem::take(&mut self.batch) {
+        let mut send = |route, bytes: &[u8]| {
+            self.target.require_room(route, bytes).and_then(|()| self.target.send(route, bytes))
+        };
+        let sent =
+            BTreeMap::from_iter(pipelines.into_iter().map(|(route, bytes)| (route, send(route, &bytes))));
+        let outcomes = Vec::from_iter(self.batch.iter().map(|(outgoing, commands)| {
             let route = self.target.route(&outgoing.key);
-            let outcome = sent[&route].clone().and_then(|()| self.target.receive(route, commands.count));
-            if let Some(error) = self.settle(&outgoing, outcome.map(drop))? {
+            sent[&route].clone().and_then(|()| self.target.receive(route, commands.count)).map(drop)
+        }));
+        let mut obstacle = None;
+        for ((outgoing, commands), outcome) in std::mem::take(&mut self.batch).into_iter().zip(outcomes) {
+            if let Some(error) = self.settle(&outgoing, outcome)? {
                 obstacle.get_or_insert(error);
                 self.batch.push((outgoing, commands));
             }
@@ -166,7 +175,7 @@ impl<'a> RedisWriter<'a> {
                 (outgoing.siblings > 1).then_some(SkipReason::Siblings(outgoing.siblings))
             }
             Err(error) if may_pass(&error) => return Ok(Some(error)),
-            Err(error) => match error.reply().filter(|reply| is_about_the_key(reply)) {
+            Err(error) => match error.reply().filter(|_| self.is_about_the_key(&error, &outgoing.key)) {
                 Some(reply) => Some(SkipReason::Refused(reply.to_owned())),
                 None => return Err(within(format_args!("key {}", outgoing.key), self.target.explain(error))),
             },
@@ -180,6 +189,14 @@ impl<'a> RedisWriter<'a> {
                 .map_err(|error| Error { kind: ErrorKind::Local, message: error.to_string() })?;
         }
         Ok(None)
+    }
+
+    /// `NOPERM` is about a command if the user may ask for the key with another one.
+    fn is_about_the_key(&mut self, error: &Error, key: &Key) -> bool {
+        match code_of(error) {
+            "NOPERM" => self.target.call(self.target.route(key), &[b"EXISTS", key.name()]).is_err(),
+            code => code == "ERR",
+        }
     }
 
     fn pause(&mut self, obstacle: Error) -> Result<()> {
@@ -196,13 +213,8 @@ impl<'a> RedisWriter<'a> {
 }
 
 fn may_pass(error: &Error) -> bool {
-    let reply = error.reply().unwrap_or_default();
-    // An `EXEC` that is refused itself gives the reason after its own code.
-    let reply = reply.strip_prefix("EXECABORT Transaction discarded because of: ").unwrap_or(reply);
-    PASSING.iter().any(|code| reply.starts_with(code)) || Setback::from(error.clone()).may_pass()
-}
-
-fn is_about_the_key(reply: &str) -> bool {
-    reply.starts_with("ERR") && !reply.starts_with("ERR unknown command")
-        || reply.starts_with("NOPERM") && reply.contains("to access")
+    // An `EXEC` that is refused itself has the code of the reason after its own.
+    let words = if code_of(error) == "EXECABORT" { usize::MAX } else { 1 };
+    error.reply().unwrap_or_default().split(' ').take(words).any(|code| PASSING.contains(&code))
+        || Setback::from(error.clone()).may_pass()
 }

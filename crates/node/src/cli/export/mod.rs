@@ -90,7 +90,10 @@ impl Export {
             }
             None => match write_all(&reader, io::stdout().lock()) {
                 // The reader has enough, as `head` does.
-                Err(error) if is_broken_pipe(&*error) => return Ok(ExitCode::SUCCESS),
+                Err(error) if is_broken_pipe(&*error) => {
+                    progress.warn("the reader has closed the pipe, so not all keys were exported".to_owned());
+                    return Ok(ExitCode::SUCCESS);
+                }
                 written => written.map_err(|error| named(error, "standard output"))?,
             },
         };
@@ -183,6 +186,8 @@ fn to_file(reader: &Reader, path: &Path) -> CommandResult<Exported> {
     let written = write_all(reader, &file).and_then(|exported| {
         file.sync_all()?;
         fs::rename(&partial, &path)?;
+        // The new name must outlast a power loss too. Not every folder can be opened and synced.
+        let _ = File::open(path.with_file_name(".")).and_then(|folder| folder.sync_all());
         Ok(exported)
     });
     written.inspect_err(|_| drop(fs::remove_file(&partial)))

@@ -14,7 +14,8 @@ use std::{process::ExitCode, time::Instant};
 
 pub(super) fn export(flags: &Export, url: &str) -> CommandResult {
     let (began, url) = (Instant::now(), parse_redis_url("--to", url)?);
-    let target = RedisTarget::connect(&url.servers[0], flags.target.credentials(&url)?)?;
+    let target =
+        RedisTarget::connect(&url.servers[0], flags.target.credentials(&url)?, flags.target.allow_eviction)?;
     let cluster = flags.transfer.cluster(&flags.keyspace.server())?;
     let (line, mut report) = (flags.transfer.show_progress(), SkipReport { json: flags.json, count: 0 });
     let (progress, database) = (line.progress(), url.database.and_then(Database::new));
@@ -27,7 +28,7 @@ pub(super) fn export(flags: &Export, url: &str) -> CommandResult {
     }
     if target.keys_before() > 0 {
         progress.warn(format!(
-            "the target had {} already. Keys that only the target has stay, also those that were deleted in Clockwise",
+            "the target had {} already, and those of the cluster replace them. Keys that only the target has stay, also those that were deleted in Clockwise",
             out::counted(target.keys_before(), "key")
         ));
     }

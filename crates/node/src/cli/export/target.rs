@@ -16,6 +16,9 @@ pub(super) struct TargetFlags {
     /// Redis or Valkey to write to, as redis[s]://HOST:PORT. A path such as /3 selects one database
     #[arg(long, value_name = "URL")]
     pub(super) to: Option<String>,
+    /// Go on although that makes the target evict keys
+    #[arg(long, requires = "to")]
+    pub(super) allow_eviction: bool,
     /// User at the target
     #[arg(long, value_name = "NAME", requires = "to")]
     to_user: Option<String>,

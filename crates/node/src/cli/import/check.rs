@@ -6,30 +6,27 @@ use crate::{
     out::{self, CommandResult},
 };
 use clockwise_admin::amounts::size;
-use clockwise_transfer::redis::{
-    RedisSource, SourceSelection,
-    check::{NamespaceNeed, SourceCheck, SourceFinding, SourceFindings},
-};
+use clockwise_transfer::redis::check::{NamespaceNeed, SourceCheck, SourceFinding, SourceFindings};
 use std::process::ExitCode;
 
+/// The topic of the harm that the check has done.
+const HARM: &str = "source_memory";
+
 pub(super) fn check(flags: &Import, url: &str) -> CommandResult {
-    let url = parse_url(url)?;
-    let selection = SourceSelection { database: url.database.map(u32::from), pattern: flags.pattern() };
-    let source = RedisSource::connect(&url.servers[0], flags.source.credentials(&url)?, selection)?;
-    let source =
-        source.with_patience(flags.transfer.patience()).with_string_bytes(flags.checked_string_bytes());
+    let source = flags.connect_source(&parse_url(url)?)?.with_string_bytes(flags.checked_string_bytes());
     let (line, mut report) = (flags.transfer.show_progress(), SkipReport { json: flags.json, count: 0 });
     let progress = line.progress();
     source.warn_of_side_effects(&progress);
     line.print_warnings();
     progress.begin("checking");
-    let checked = source.check(&progress, &flags.transfer.pace(), |key| line.suspend(|| report.add(&key)));
+    let checked = source.check(&progress, |key| line.suspend(|| report.add(&key)));
     drop(line);
     let mut check = report.unless_failed(checked)?;
     if report.count > 0 {
         let message = format!("a copy skips {}, named above", out::counted(report.count, "key"));
         check.findings.problems.push(SourceFinding { topic: "keys", message });
     }
+    check.findings.problems.extend(source.harm().map(|message| SourceFinding { topic: HARM, message }));
     match flags.json {
         true => report.close_json(serde_json::to_value(&check)?)?,
         false => out::line(page(&check))?,
@@ -61,10 +58,8 @@ fn page(check: &SourceCheck) -> String {
         NamespaceNeed::Unknown => "A namespace is the safe choice",
     };
     lines.push(format!("\n{verdict}:\n  {}", namespace_reasons.join("\n  ")));
+    let effect = if problems.iter().any(|it| it.topic == HARM) { "" } else { " Nothing was changed." };
     let scope = if unchecked.is_empty() { "" } else { " in what could be checked" };
-    lines.push(format!(
-        "\nFound {}{scope}. Nothing was changed.",
-        out::counted(problems.len() as u64, "problem")
-    ));
+    lines.push(format!("\nFound {}{scope}.{effect}", out::counted(problems.len() as u64, "problem")));
     lines.join("\n")
 }

@@ -8,8 +8,8 @@ use crate::{
 use clockwise_admin::amounts::size;
 use clockwise_core::key::Database;
 use clockwise_transfer::{
-    Entry, Progress, Writer, entry::now_ms, import_file, lines::TargetDatabase, rdb::FileRecord,
-    writer::Written,
+    Entry, Progress, Writer, entry::now_ms, first_keys::FirstKeys, import_file, lines::TargetDatabase,
+    rdb::FileRecord, writer::Written,
 };
 use std::{
     fs::File,
@@ -61,7 +61,7 @@ fn open(path: Option<&Path>) -> CommandResult<(File, String)> {
     }
     let file = File::open(path).map_err(|error| format!("{name}: {error}"))?;
     if file.metadata()?.is_dir() {
-        return Err(format!("{name} is a folder. For a backup, use `clockwise restore --from`").into());
+        return Err(format!("{name} is a folder. {}", import_file::advice_for_folder(path)).into());
     }
     Ok((file, name))
 }
@@ -160,14 +160,17 @@ pub(super) fn import(flags: &Import) -> CommandResult {
         (&file).seek(SeekFrom::Start(start))?;
     }
     progress.begin(if flags.check { "checking" } else { "importing" });
-    let mut writer = cluster.map(|cluster| flags.writer(&cluster, &progress)).transpose()?;
-    let keys = SkipReport { json: flags.json, count: 0 };
+    let mut writer = cluster.as_ref().map(|cluster| flags.writer(cluster, &progress)).transpose()?;
+    let (keys, mut first) = (SkipReport { json: flags.json, count: 0 }, FirstKeys::default());
     let (mut report, mut counts) =
         (FileReport { keys, omissions: 0, listed: Vec::new() }, Written::default());
     let read = records()?.try_for_each(|record| -> CommandResult<()> {
         match record {
             Ok(FileRecord::Entry(entry)) => match &mut writer {
-                Some(writer) => writer.write(entry)?,
+                Some(writer) => {
+                    first.note(&entry);
+                    writer.write(entry)?
+                }
                 None => count(entry, &mut counts, &progress),
             },
             Ok(FileRecord::Skipped(key)) => line.suspend(|| report.keys.add(&key))?,
@@ -177,10 +180,15 @@ pub(super) fn import(flags: &Import) -> CommandResult {
         }
         Ok(())
     });
-    let written = read.and_then(|()| Ok(writer.map_or(Ok(counts), Writer::finish)?));
+    let written = read.and_then(|()| match writer.zip(cluster) {
+        Some((writer, cluster)) => {
+            Ok((writer.finish()?, first.are_gone(&cluster, &progress, flags.only_missing)?))
+        }
+        None => Ok((counts, false)),
+    });
     if report.is_empty()
         && flags.pattern.is_none()
-        && written.as_ref().is_ok_and(|it| *it == Written::default())
+        && written.as_ref().is_ok_and(|it| it.0 == Written::default())
     {
         progress.warn(format!("{name} has no keys: check that the command that made it has succeeded"));
     }
@@ -191,8 +199,9 @@ pub(super) fn import(flags: &Import) -> CommandResult {
     {
         report.keys.close_json(serde_json::json!({ "error": error.to_string() }))?;
     }
-    let written = written?;
-    let code = if report.is_empty() { exit_code(&written) } else { ExitCode::from(INCOMPLETE) };
+    let (written, is_flushed) = written?;
+    let code =
+        if report.is_empty() && !is_flushed { exit_code(&written) } else { ExitCode::from(INCOMPLETE) };
     let (json, text) = summary(written, &progress, began);
     report.print(json, if flags.check { checked(&written) } else { text })?;
     Ok(code)

@@ -15,10 +15,14 @@ use crate::{
 };
 use bytes::Bytes;
 use clap::Args;
-use clockwise_admin::amounts::{size, span};
+use clockwise_admin::{
+    address::ServerList,
+    amounts::{size, span},
+};
 use clockwise_core::key::Database;
 use clockwise_transfer::{
-    Cluster, Progress, Writer,
+    Cluster, Pace, Progress, Writer,
+    redis::{RedisSource, SourceLimits, SourceSelection},
     writer::{WriteOptions, Written},
 };
 use serde_json::{Value, json};
@@ -26,9 +30,7 @@ use std::{ffi::OsString, os::unix::ffi::OsStringExt, path::PathBuf, time::Instan
 
 /// The flags of `import`.
 #[derive(Args)]
-#[command(
-    after_help = "Exit codes: 0 done, 1 failed, 2 wrong usage, 3 done, except for the keys that are named."
-)]
+#[command(after_help = "Exit codes: 0 done, 1 failed, 2 wrong usage, 3 done, except for what is named.")]
 pub struct Import {
     /// RDB file, or JSON lines as `export` writes them, also gzipped; - is standard input [default: standard input]
     #[arg(conflicts_with = "from")]
@@ -55,6 +57,15 @@ pub struct Import {
     /// Write only keys that do not exist. The others keep their values, also while clients write
     #[arg(long, conflicts_with_all = ["follow", "verify", "delete_extra"])]
     only_missing: bool,
+    /// Go on although that makes the cluster or the source evict keys
+    #[arg(long)]
+    allow_eviction: bool,
+    /// Keep following a source that may have lost writes in a restart or failover. Its keys replace newer copies
+    #[arg(long, requires = "follow")]
+    accept_restart: bool,
+    /// Rely on keyspace notifications (EA or KA) although CONFIG GET cannot show them. A follower then ends with a scan
+    #[arg(long, requires = "from")]
+    assume_notifications: bool,
     /// Print the result as JSON
     #[arg(long)]
     json: bool,
@@ -81,9 +92,20 @@ impl Import {
         }
     }
 
+    fn connect_source(&self, url: &ServerList) -> CommandResult<RedisSource> {
+        let selection = SourceSelection { database: url.database.map(u32::from), pattern: self.pattern() };
+        Ok(RedisSource::connect(&url.servers[0], self.source.credentials(url)?, selection)?
+            .with_patience(self.transfer.patience())
+            .with_limits(SourceLimits { pace: self.transfer.pace(), allows_eviction: self.allow_eviction })
+            .assuming_notifications(self.assume_notifications))
+    }
+
     fn writer(&self, cluster: &Cluster, progress: &Progress) -> CommandResult<Writer> {
-        Ok(Writer::new(cluster, WriteOptions { pace: self.transfer.pace(), progress: progress.clone() })?
-            .only_missing(self.only_missing))
+        // A Redis is paced where it is read.
+        let pace = if self.source.from.is_some() { Pace::default() } else { self.transfer.pace() };
+        Ok(Writer::new(cluster, WriteOptions { pace, progress: progress.clone() })?
+            .only_missing(self.only_missing)
+            .watch_evictions(self.allow_eviction)?)
     }
 
     fn pattern(&self) -> Option<Bytes> {
@@ -93,7 +115,7 @@ impl Import {
 
 /// The result of an import as JSON, and as a sentence.
 fn summary(
-    Written { keys, bytes, expired, trimmed, damaged, kept }: Written,
+    Written { keys, bytes, expired, trimmed, damaged, kept, .. }: Written,
     progress: &Progress,
     began: Instant,
 ) -> (Value, String) {

@@ -8,8 +8,9 @@ use crate::{
 use clockwise_core::key::Database;
 use clockwise_transfer::{
     Cluster,
+    first_keys::FirstKeys,
     follow::{Mirror, MirrorOptions, Mirrored, has_keys},
-    redis::{RedisSource, SourceSelection},
+    redis::RedisSource,
 };
 use std::{process::ExitCode, time::Instant};
 
@@ -28,9 +29,7 @@ pub(super) fn import(flags: &Import, url: &str) -> CommandResult {
             "--db takes the keys of one database: name it in --from, such as redis://HOST:PORT/3".into()
         );
     }
-    let selection = SourceSelection { database: url.database.map(u32::from), pattern: flags.pattern() };
-    let source = RedisSource::connect(&url.servers[0], flags.source.credentials(&url)?, selection)?;
-    let source = source.with_patience(flags.transfer.patience()).moved_to(flags.db.and_then(Database::new));
+    let source = flags.connect_source(&url)?.moved_to(flags.db.and_then(Database::new));
     let cluster = flags.transfer.cluster(&flags.keyspace.server())?;
     let source = source.with_string_bytes(cluster.string_bytes());
     if flags.verify {
@@ -44,40 +43,75 @@ fn copy(flags: &Import, source: &RedisSource, cluster: &Cluster, began: Instant)
     let progress = line.progress();
     source.warn_of_side_effects(&progress);
     source.warn_of_leftovers(&progress);
+    // The user need not have the right to list keys.
+    if !flags.only_missing && !flags.delete_extra && has_keys(source, cluster) == Ok(true) {
+        progress.warn("the cluster has keys already, and those of the source replace them. Keys that the source lacks stay, unless you give --delete-extra".to_owned());
+    }
     line.print_warnings();
     progress.begin("copying");
     let mut writer = flags.writer(cluster, &progress)?;
     let mut report = SkipReport { json: flags.json, count: 0 };
     let mut skip = |key| line.suspend(|| report.add(&key));
     let written = if flags.follow || flags.delete_extra {
-        let options = MirrorOptions { follows: flags.follow, deletes_extra: flags.delete_extra };
+        let options = MirrorOptions {
+            follows: flags.follow,
+            deletes_extra: flags.delete_extra,
+            accepts_restart: flags.accept_restart,
+        };
         Mirror::start(source, cluster, writer, options, &progress, &mut skip)
             .and_then(|mirror| follow::run(mirror, flags.follow, &line))
     } else {
-        // The user need not have the right to list keys.
-        if !flags.only_missing && has_keys(source, cluster) == Ok(true) {
-            progress.warn("the cluster has keys already. Keys that the source lacks stay, unless you give --delete-extra".to_owned());
-            line.print_warnings();
-        }
-        source.copy(&mut writer, &progress, skip).and_then(|()| writer.finish()).map(|written| Mirrored {
-            written,
-            deleted: 0,
-            extra: 0,
+        let mut first = FirstKeys::default();
+        let write = |entry| {
+            first.note(&entry);
+            writer.write(entry)
+        };
+        source.copy(write, &progress, skip).and_then(|may_lack_keys| {
+            let written = writer.finish()?;
+            let is_doubtful = first.are_gone(cluster, &progress, flags.only_missing)? || may_lack_keys;
+            Ok(Mirrored { written, skipped: report.count, is_doubtful, ..Mirrored::default() })
         })
     };
+    let harm = source.harm().inspect(|it| progress.warn(it.clone()));
     drop(line);
-    let Mirrored { written, deleted, extra } = report.unless_failed(written)?;
-    let (mut json, mut text) = summary(written, &progress, began);
+    let result = report.unless_failed(written)?;
+    let code = print(flags, &report, result, summary(result.written, &progress, began))?;
+    Ok(if harm.is_some() { ExitCode::from(INCOMPLETE) } else { code })
+}
+
+fn print(
+    flags: &Import,
+    report: &SkipReport,
+    result: Mirrored,
+    (mut json, mut text): (serde_json::Value, String),
+) -> CommandResult {
+    let Mirrored { written, deleted, extra, skipped, complete_at_ms, values, is_doubtful } = result;
     if flags.follow || flags.delete_extra {
         (json["deleted"], json["extra"]) = (deleted.into(), extra.into());
         text += &format!(" Deleted {}.", out::counted(deleted, "key"));
     }
-    match ((json, text), report.count) {
-        ((json, _), _) if flags.json => report.close_json(json)?,
-        ((_, text), 0) => out::line(text)?,
-        ((_, text), count) => {
-            out::line(format!("{text} Skipped {}, named above.", out::counted(count, "key")))?
-        }
+    json["skipped"] = skipped.into();
+    if skipped > 0 {
+        text += &format!(" Skipped {}, named above.", out::counted(skipped, "key"));
     }
-    Ok(if report.count == 0 { exit_code(&written) } else { ExitCode::from(INCOMPLETE) })
+    if skipped < report.count {
+        text += " Keys that were copied or deleted later do not count as skipped.";
+    }
+    if let Some(at_ms) = complete_at_ms {
+        (json["complete_at_ms"], json["changed"], json["unread"]) =
+            (at_ms.into(), values.changed.into(), values.unread.into());
+        text += &format!(" {}.", follow::moment(at_ms));
+    }
+    if values.changed > 0 {
+        text += &format!(" Clients of the cluster have changed {}.", out::counted(values.changed, "key"));
+    }
+    if values.unread > 0 {
+        text += &format!(
+            " Did not read back the values of {}; --verify does.",
+            out::counted(values.unread, "key")
+        );
+    }
+    if flags.json { report.close_json(json) } else { out::line(text) }?;
+    let is_whole = skipped + values.changed == 0 && !is_doubtful;
+    Ok(if is_whole { exit_code(&written) } else { ExitCode::from(INCOMPLETE) })
 }

@@ -35,9 +35,11 @@ impl SkipReport {
         Ok(result?)
     }
 
-    /// Ends the JSON object with the fields of `rest`.
+    /// Ends the JSON object with the fields of `rest`, which may have its own count.
     pub fn close_json(&self, mut rest: serde_json::Value) -> io::Result<()> {
-        rest["skipped"] = self.count.into();
+        if rest["skipped"].is_null() {
+            rest["skipped"] = self.count.into();
+        }
         let start = if self.count == 0 { SkipReport::JSON_START } else { "\n" };
         out::line(format!("{start}],{}", &rest.to_string()[1..]))
     }

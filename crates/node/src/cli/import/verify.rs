@@ -5,7 +5,7 @@ use crate::{
     cli::transfer_flags::INCOMPLETE,
     out::{self, CommandResult},
 };
-use clockwise_transfer::{Cluster, follow::verify::compare, reader::ReadOptions, redis::RedisSource};
+use clockwise_transfer::{Cluster, follow::verify::compare, redis::RedisSource};
 use serde_json::json;
 use std::process::ExitCode;
 
@@ -16,9 +16,7 @@ pub(super) fn run(flags: &Import, source: &RedisSource, cluster: &Cluster) -> Co
     let (line, mut different) = (flags.transfer.show_progress(), 0_u64);
     source.warn_of_side_effects(&line.progress());
     line.print_warnings();
-    let options =
-        ReadOptions { pace: flags.transfer.pace(), progress: line.progress(), ..ReadOptions::default() };
-    let compared = compare(source, cluster, options, &mut |key| {
+    let compared = compare(source, cluster, &line.progress(), &mut |key| {
         different += 1;
         if !flags.json {
             return line.suspend(|| out::line(format!("Different {key}")));
@@ -26,6 +24,7 @@ pub(super) fn run(flags: &Import, source: &RedisSource, cluster: &Cluster) -> Co
         let mut text = Vec::from(if different == 1 { "\n" } else { ",\n" });
         key.write_json(&mut text).and_then(|()| line.suspend(|| out::raw(&text)))
     });
+    let harm = source.harm().inspect(|it| line.progress().warn(it.clone()));
     let mut result = json!({ "different": different, "warnings": line.progress().warnings() });
     drop(line);
     match &compared {
@@ -43,5 +42,5 @@ pub(super) fn run(flags: &Import, source: &RedisSource, cluster: &Cluster) -> Co
             out::counted(different, "difference")
         ))?,
     }
-    Ok(if different == 0 { ExitCode::SUCCESS } else { ExitCode::from(INCOMPLETE) })
+    Ok(if different == 0 && harm.is_none() { ExitCode::SUCCESS } else { ExitCode::from(INCOMPLETE) })
 }

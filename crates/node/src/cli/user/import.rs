@@ -17,6 +17,7 @@ use clockwise_policy::User;
 use clockwise_transfer::acl_file::{AclFile, RedisUser};
 use serde::Serialize;
 use std::{
+    collections::HashMap,
     fs::File,
     io::{self, IsTerminal, Read},
     path::{Path, PathBuf},
@@ -40,8 +41,16 @@ pub(super) struct ImportUsers {
     /// Import `default` under this name. In a namespace, its password then works without a name
     #[arg(long, value_name = "NAME", value_parser = parse_name)]
     default_as: Option<String>,
+    /// Import a user under another name. Repeat the flag for more
+    #[arg(long, value_name = "OLD=NEW", value_parser = parse_renaming)]
+    rename: Vec<(String, String)>,
     #[command(flatten)]
     report: ReportFlags,
+}
+
+fn parse_renaming(text: &str) -> Result<(String, String), &'static str> {
+    let (old, new) = text.rsplit_once('=').ok_or("write OLD=NEW, such as worker=shop-worker")?;
+    Ok((parse_name(old)?, parse_name(new)?))
 }
 
 /// A message about a line of the file.
@@ -119,23 +128,42 @@ impl ImportUsers {
         if file.users.is_empty() && file.left_out.is_empty() {
             return Err("it has no line `user NAME RULE ...`".into());
         }
-        if let Some(name) = &self.default_as {
-            if let Some((line, _)) = file.users.iter().find(|(_, user)| user.name == *name) {
-                return Err(format!("line {line} has the user {name}: give --default-as another name").into());
-            }
-            let is_open = |user: &RedisUser| {
-                user.name == "default"
-                    && user.rules.iter().flatten().any(|rule| rule.eq_ignore_ascii_case("nopass"))
-            };
-            if let Some((line, _)) = file.users.iter().find(|(_, user)| is_open(user)) {
-                return Err(format!("line {line}: `default` has no password, so anybody could log in as {name}. Leave out --default-as").into());
-            }
-            file.users
-                .iter_mut()
-                .filter(|(_, user)| user.name == "default")
-                .for_each(|(_, user)| user.name.clone_from(name));
-        }
+        self.rename_users(&mut file)?;
         Ok(file)
+    }
+
+    fn rename_users(&self, file: &mut AclFile) -> Result<(), String> {
+        let mut new_names = HashMap::new();
+        new_names.extend(self.default_as.iter().map(|new| ("default", new)));
+        for (old, new) in &self.rename {
+            if file.users.iter().all(|(_, user)| user.name != *old) {
+                return Err(format!("it has no user {old}, which --rename names"));
+            }
+            if new_names.insert(old, new).is_some() {
+                return Err(format!("the user {old} is renamed twice"));
+            }
+        }
+        let mut taken = HashMap::new();
+        for (line, user) in &mut file.users {
+            let old = user.name.clone();
+            if let Some(new) = new_names.get(&old[..]) {
+                if old == "default"
+                    && user.rules.iter().flatten().any(|rule| rule.eq_ignore_ascii_case("nopass"))
+                {
+                    return Err(format!(
+                        "line {line}: `default` has no password, so anybody could log in as {new}. Do not rename it"
+                    ));
+                }
+                user.name.clone_from(new);
+            }
+            if let Some(other) = taken.insert(user.name.clone(), old.clone()).filter(|other| *other != old) {
+                return Err(format!(
+                    "line {line}: both {other} and {old} would be called {}. Choose another name",
+                    user.name
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Gives the user exactly these rules, or returns why not.
@@ -162,11 +190,13 @@ impl ImportUsers {
             _ if name == "default" && wanted.is_enabled() && wanted.is_nopass(None) => {
                 "clients would need no login"
             }
-            Some(user) if user.namespace() != wanted.namespace() => "a user of another keyspace has its name",
+            Some(user) if user.namespace() != wanted.namespace() => {
+                "a user of another keyspace has its name: give --rename OLD=NEW"
+            }
             Some(_) if accounts.is_logged_in_as(name)? => {
                 "you are logged in as this user: log in as another administrator, and give --replace"
             }
-            Some(_) if !self.replace => "it exists with other rules or passwords: give --replace",
+            Some(_) if !self.replace => "it exists with other rules or passwords: give --replace or --rename",
             _ => {
                 let Err(error) = accounts.set(name, &all) else { return Ok(None) };
                 let refusal =

@@ -36,4 +36,11 @@ fn users_are_imported_and_the_administrator_stays() {
     assert_eq!(done.code, Some(0), "{done:?}");
     assert_eq!([ask("four", "SET k inside"), tenant.text("GET k")], ["OK", "inside"]);
     assert_eq!(Client::connect(server).text("ACL USERS"), "app default jobs shop");
+
+    let text = "user shop on >five ~* +get\nuser other on >six";
+    for wrong in ["shop=other", "absent=new"] {
+        assert_eq!(import(&["--rename", wrong], text).code, Some(1), "{wrong}");
+    }
+    let done = import(&["--namespace", "jobs", "--rename", "shop=jobs-shop"], text);
+    assert_eq!((done.code, &ask("jobs-shop five", "GET k")[..]), (Some(0), "inside"), "{done:?}");
 }

@@ -190,3 +190,29 @@ fn an_address_in_the_map_that_leads_to_another_cluster_is_not_used() {
     assert_eq!(Reader::new(&target, ReadOptions::default()).entries(ALL).map(Result::unwrap).count(), 100);
     assert_eq!(succeed(cluster.cluster(2), &["export"]), "");
 }
+
+#[test]
+fn the_folders_of_redis_and_a_compressed_snapshot_get_their_own_advice() {
+    let folder = tempfile::tempdir().unwrap();
+    let refusal = |name: &str| finish(["import", "--check", folder.path().join(name).to_str().unwrap()]).err;
+    for (name, advice) in [("other", "restore"), ("dump.rdb", "dump.rdb"), ("a.aof.1.incr.aof", "(AOF)")] {
+        std::fs::write(folder.path().join(name), b"VCS\x01\x01\0\0\x04\x22\x4d\x18").unwrap();
+        assert!(refusal("").contains(advice), "{name}");
+    }
+    assert!(refusal("dump.rdb").contains("rdbcompression yes"));
+}
+
+#[test]
+fn a_flush_during_an_import_is_no_success() {
+    let cluster = TestCluster::ready(1, &FLAGS);
+    let (mut import, mut pipe) = (spawn(cluster.cluster(0), &["import"]), connect(cluster.plain(0)));
+    let mut lines = (0..).map(|at| plain_line(&format!("k{at}"), "v"));
+    eventually("the first keys have arrived", PATIENCE, || {
+        let more = String::from_iter(lines.by_ref().take(20));
+        import.stdin.as_mut().unwrap().write_all(more.as_bytes()).unwrap();
+        (0..20).all(|at| say(&mut pipe, &format!("GET k{at}")) != Reply::Null)
+    });
+    say(&mut pipe, "FLUSHALL");
+    let done = end_with(import, &plain_line("last", "v"));
+    assert!(done.code == Some(3) && done.err.contains("flushed"), "{done:?}");
+}

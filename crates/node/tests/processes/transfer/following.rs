@@ -27,18 +27,18 @@ pub(super) fn lag_s(follower: &mut Process) -> Option<f32> {
     follower.err().lines().last()?.strip_prefix("following: lag ")?.split_once("s,")?.0.parse().ok()
 }
 
-fn following(cluster: &TestCluster, url: &str, flags: &[&str]) -> Process {
+pub(super) fn following(cluster: &TestCluster, url: &str, flags: &[&str]) -> Process {
     let mut follower = follow(cluster, url, flags);
     wait_until("the copy is complete", || lag_s(&mut follower).is_some());
     follower
 }
 
-fn say_all(pipe: &mut Pipe, lines: &str) {
+pub(super) fn say_all(pipe: &mut Pipe, lines: &str) {
     lines.split(';').for_each(|line| drop(say(pipe, line)));
 }
 
 #[track_caller]
-fn become_equal(cluster: &TestCluster, url: &str, what: &str) {
+pub(super) fn become_equal(cluster: &TestCluster, url: &str, what: &str) {
     wait_until(what, || run(cluster.cluster(0), &["import", "--verify", "--from", url]).code == Some(0));
 }
 
@@ -51,12 +51,19 @@ fn each_way_of_following_finds_each_kind_of_change() {
         "--rename-command CLIENT hidden --notify-keyspace-events EA",
         "--rename-command CLIENT hidden --notify-keyspace-events KA",
         "--rename-command CLIENT hidden --rename-command INFO secret",
+        "--rename-command CLIENT hidden --rename-command CONFIG secret --notify-keyspace-events KAm",
     ];
     for (at, flags) in ways.into_iter().enumerate() {
         let Some(mut redis) = start_redis(&ports, at, flags) else { return };
         let url = format!("redis://{}", redis.address);
         say_all(&mut redis.pipe, "MSET a 1 b:c 2 d 3;XADD s 1-1 f v;RPUSH jobs 1");
-        let follower = following(&cluster, &url, &[]);
+        let check = run(
+            cluster.cluster(0),
+            &["import", "--check", "--json", "--assume-notifications", "--from", &url],
+        );
+        let way = ["tracking", "notifications", "notifications", "scans", "notifications"][at];
+        assert_eq!(json(&check.out)["follow"], way);
+        let follower = following(&cluster, &url, if at == 4 { &["--assume-notifications"] } else { &[] });
         for lines in [
             "INCR a;RENAME b:c e;EXPIRE d 9999;LPOP jobs",
             "XGROUP CREATE s g 0",

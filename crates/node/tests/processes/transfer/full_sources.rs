@@ -23,7 +23,7 @@ const FILL: &str = "
     end";
 const FREE_BYTES: u64 = 1 << 20;
 
-fn info(redis: &mut Pipe, name: &str) -> u64 {
+pub(super) fn info(redis: &mut Pipe, name: &str) -> u64 {
     let text = String::from_utf8_lossy(say(redis, "INFO").as_bytes().unwrap()).into_owned();
     text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.parse().ok()).unwrap()
 }
@@ -93,4 +93,30 @@ fn keys_stay_idle_or_a_warning_says_why_not() {
     let done = finish(["import", "--check", "--from", &format!("redis://{}", redis.address)]);
     assert_eq!(done.err.contains("NO-TOUCH"), !has_no_touch, "{done:?}");
     assert!(!has_no_touch || matches!(say(&mut redis.pipe, "OBJECT IDLETIME cold"), Reply::Integer(3..)));
+}
+
+#[test]
+#[ignore = "long: needs redis-server"]
+fn a_check_that_makes_the_source_evict_does_not_succeed() {
+    for (flag, code) in [("--quiet", 1), ("--allow-eviction", 3)] {
+        let ports = Ports::reserve();
+        let Some(mut redis) = start_redis(&ports, 0, "") else { return };
+        // The average of the items hides the large one.
+        say(&mut connect(redis.address), &format!("RPUSH lump {}{}", "x".repeat(7 << 20), " x".repeat(99)));
+        (0..100).for_each(|at| drop(say(&mut redis.pipe, &format!("SET {at} v EX 9999"))));
+        let limit = info(&mut redis.pipe, "used_memory") + FREE_BYTES;
+        say(&mut redis.pipe, &format!("CONFIG SET maxmemory {limit} maxmemory-policy volatile-ttl"));
+        let url = format!("redis://{}", redis.address);
+        // Eviction needs a command while the reply waits.
+        wait_until("the source evicts", || {
+            let mut check = spawn(redis.address, &["import", "--check", "--from", &url, flag]);
+            while check.try_wait().unwrap().is_none() {
+                say(&mut redis.pipe, "GET 1");
+            }
+            let (done, has_evicted) = (end_with(check, ""), info(&mut redis.pipe, "evicted_keys") > 0);
+            assert_eq!(done.code, Some(if has_evicted { code } else { 0 }), "{done:?}");
+            assert_eq!(done.out.contains("Nothing was changed"), !has_evicted);
+            has_evicted
+        });
+    }
 }

@@ -8,6 +8,7 @@ mod files;
 mod following;
 mod from_redis;
 mod full_sources;
+mod full_targets;
 mod large;
 mod measured;
 mod mistakes;
@@ -18,6 +19,7 @@ mod only_missing;
 mod rdb_files;
 mod streams;
 mod to_redis;
+mod whole_copies;
 mod workload;
 
 use crate::harness::{Finished, Pipe, TestCluster, clockwise, eventually, finish};

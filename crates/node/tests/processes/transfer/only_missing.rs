@@ -67,10 +67,20 @@ fn import(cluster: &TestCluster, lines: &str, planned: Interferences) -> Value {
             thread::spawn(move || relay(stream.unwrap(), server, &planned));
         }
     });
-    let Finished { code, out: result, err } =
-        run(address, &["import", &save(cluster, "lines", lines), "--only-missing", "--json"]);
+    let Finished { code, out: result, err } = run(
+        address,
+        &["import", &save(cluster, "lines", lines), "--only-missing", "--json", "--allow-eviction"],
+    );
     assert_eq!(left.lock().unwrap().first().map(|it| it.0), None, "{result}");
-    assert_eq!(code, Some(if result.contains("only its oldest sibling") { 3 } else { 0 }), "{err}");
+    assert_eq!(
+        code,
+        Some(if result.contains("only its oldest sibling") || result.contains("has evicted") {
+            3
+        } else {
+            0
+        }),
+        "{err}"
+    );
     json(&result)
 }
 

@@ -5,8 +5,8 @@ mod survey;
 
 pub use findings::{NamespaceNeed, SourceFinding, SourceFindings};
 
-use super::{RedisSource, SourceBatch, session::SourceSession};
-use crate::{Error, ErrorKind, Pace, Progress, Result, skipped::SkippedKey};
+use super::{FollowWay, RedisSource, SourceBatch, changes::WatchedSource, session::SourceSession};
+use crate::{Error, ErrorKind, Progress, Result, skipped::SkippedKey};
 use serde::Serialize;
 use std::{collections::BTreeMap, io};
 use survey::SourceSurvey;
@@ -24,6 +24,8 @@ pub struct SourceCheck {
     pub types: BTreeMap<&'static str, u64>,
     /// Their number for each database.
     pub databases: BTreeMap<u8, u64>,
+    /// The way that a follower would take. `None`: it would fail.
+    pub follow: Option<FollowWay>,
     /// All the rest.
     #[serde(flatten)]
     pub findings: SourceFindings,
@@ -35,11 +37,11 @@ impl RedisSource {
     pub fn check(
         &self,
         progress: &Progress,
-        pace: &Pace,
         mut skip: impl FnMut(SkippedKey) -> io::Result<()>,
     ) -> Result<SourceCheck> {
         let (mut check, mut printed) =
             (SourceCheck { findings: self.findings()?, ..SourceCheck::default() }, Ok(()));
+        self.try_following(&mut check, progress);
         let mut session = SourceSession::new(self, progress);
         session.confirms_pages = false;
         session.read_all(&mut |batch: SourceBatch| {
@@ -54,12 +56,27 @@ impl RedisSource {
                     .for_each(|it| *check.types.entry(it.value.type_name()).or_default() += 1);
                 *check.databases.entry(entry.key.database().number()).or_default() += 1;
                 progress.add(1, bytes);
-                pace.take(entry.bytes());
             }
             printed = batch.skipped.into_iter().try_for_each(&mut skip);
             printed.is_ok()
         })?;
         printed.map(|()| check).map_err(|error| Error { kind: ErrorKind::Local, message: error.to_string() })
+    }
+
+    /// Only a subscription shows whether a service allows it.
+    fn try_following(&self, check: &mut SourceCheck, progress: &Progress) {
+        let watched = WatchedSource::start(self, progress);
+        check.follow = watched.as_ref().ok().map(WatchedSource::way);
+        let way = match check.follow {
+            Some(FollowWay::Tracking) => "use client tracking",
+            Some(FollowWay::Notifications) => "use keyspace notifications",
+            Some(FollowWay::Scans) => "use repeated scans",
+            None => "fail",
+        };
+        let why = watched.as_ref().map_or_else(|error| Some(&error.message[..]), |it| it.shortcoming());
+        let message =
+            format!("--follow would {way}{}", why.map(|why| format!(": {why}")).unwrap_or_default());
+        check.findings.notes.push(SourceFinding { topic: "follow", message });
     }
 
     /// Warns of what a copy of the keys leaves behind, as far as the source tells.

@@ -1,7 +1,7 @@
 //! Asks the masters of a source about everything but their keys. Managed services refuse some of the questions.
 
 use super::super::server::RedisServer;
-use crate::Result;
+use crate::{Result, foreign::field};
 use clockwise_admin::Credentials;
 use clockwise_wire::resp::Reply;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,10 +33,6 @@ fn elements(reply: &Reply) -> &[Reply] {
 /// The value of `name` in a list of names and values.
 fn value_of(pairs: &Reply, name: &str) -> Option<String> {
     elements(pairs).chunks(2).find(|pair| text(&pair[0]) == name)?.get(1).map(text)
-}
-
-fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
-    info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
 }
 
 impl SourceSurvey {

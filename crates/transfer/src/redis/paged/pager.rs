@@ -1,7 +1,7 @@
 //! Asks for the pages of one key, and chooses their sizes. Redis limits a page by its items, and does not tell their sizes beforehand.
 
 use super::super::server::{RedisServer, lacks_command};
-use crate::{Error, error::strange_reply, skipped::SkipReason};
+use crate::{Error, error::strange_reply, foreign::code_of, skipped::SkipReason};
 use clockwise_wire::resp::Reply;
 
 const PAGE_BYTES: u64 = 1024 * 1024;
@@ -17,22 +17,17 @@ pub(in super::super) const FRAME_BYTES: u64 = 16;
 pub(in super::super) enum Unread {
     /// The key is gone, or has another type.
     Replaced,
+    /// The source lacks a command, the user lacks a right, or a stream is gone.
+    Refused,
     Skipped(SkipReason),
     Failed(Error),
 }
 
 impl From<Error> for Unread {
     fn from(error: Error) -> Unread {
-        match error.reply() {
-            Some(reply)
-                if ["WRONGTYPE", "NOGROUP", "ERR no such key"].iter().any(|it| reply.starts_with(it)) =>
-            {
-                Unread::Replaced
-            }
-            Some(reply) if reply.starts_with("NOPERM") && reply.contains("to access") => {
-                Unread::Skipped(SkipReason::NoPermission)
-            }
-            Some(reply) if lacks_command(reply) => Unread::Skipped(SkipReason::NoHeadroom),
+        match code_of(&error) {
+            "WRONGTYPE" | "NOGROUP" => Unread::Replaced,
+            _ if lacks_command(&error) => Unread::Refused,
             _ => Unread::Failed(error),
         }
     }
@@ -53,7 +48,7 @@ impl<'a> Pager<'a> {
     }
 
     pub(super) fn page_bytes(&mut self) -> Result<u64, Unread> {
-        Ok(self.server.headroom()?.reply_bytes().min(PAGE_BYTES))
+        Ok(self.server.headroom()?.reply_bytes().min(PAGE_BYTES).min(self.server.burst_bytes()))
     }
 
     /// The items of the next page of a scan, whose order spreads large items evenly. Pages begin with one item, and double at most.
