@@ -20,6 +20,16 @@ import { shell } from "./shell.js";
 
 const monitor = { role: "monitor", may: (/** @type {WhoAmI} */ me) => me.may.cluster };
 
+/** @type {Page} */
+const NAMESPACES = {
+  id: "namespaces",
+  title: "Namespaces",
+  question: "Which team loads the cluster?",
+  view: namespacesPage,
+  role: "monitor",
+  may: (me) => me.may.namespaces,
+};
+
 /** @type {Page[]} */
 const PAGES = [
   {
@@ -39,14 +49,7 @@ const PAGES = [
     role: "read",
     may: (me) => me.may.keys,
   },
-  {
-    id: "namespaces",
-    title: "Namespaces",
-    question: "Which team loads the cluster?",
-    view: namespacesPage,
-    role: "monitor",
-    may: (me) => me.may.namespaces,
-  },
+  NAMESPACES,
   {
     id: "access",
     title: "Admin",
@@ -59,14 +62,7 @@ const PAGES = [
 
 /** For the user of a namespace. @type {Page[]} */
 const TEAM_PAGES = [
-  {
-    id: "namespaces",
-    title: "Namespace",
-    question: "How large and how busy is it?",
-    view: ownNamespacePage,
-    role: "read",
-    may: (me) => me.may.namespaces,
-  },
+  { ...NAMESPACES, title: "Namespace", question: "How large and how busy is it?", view: ownNamespacePage, role: "read" },
   ...PAGES.filter(({ id }) => id === "keys"),
 ];
 

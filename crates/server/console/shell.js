@@ -41,11 +41,7 @@ export function shell(pages, page, me, content) {
       "header.side",
       h("div.brand", h("img", { src: "ui/icon.svg", alt: "", width: 28, height: 28 }), "Clockwise"),
       h("nav", { "aria-label": "Pages" }, links),
-      h(
-        "div.session",
-        h("div.user", name(me.user), h("small", me.namespace ? `namespace ${me.namespace}` : (me.role ?? "own rules"))),
-        tools(),
-      ),
+      h("div.session", h("div.user", name(me.user), h("small", me.namespace ?? me.role ?? "own rules")), tools()),
       h("small.about", `${me.server ?? "No member"} · version ${me.version}`),
     ),
     h(

@@ -1,10 +1,10 @@
-// Namespaces: which team loads the cluster? A team sees only its own figures.
+// Namespaces: which team loads the cluster?
 
 import { h } from "../lib/dom.js";
 import { about, bytes, count } from "../lib/format.js";
 import { live } from "../lib/live.js";
 import { linkTo } from "../lib/route.js";
-import { card, empty, meter, name, notice, table, when } from "../parts/blocks.js";
+import { card, empty, facts, meter, name, notice, table, when } from "../parts/blocks.js";
 import { action, commands } from "../parts/command.js";
 import { badge } from "../parts/state.js";
 
@@ -15,17 +15,12 @@ import { badge } from "../parts/state.js";
 /** @type {[title: string, cell: (row: Namespace) => Child, kind?: "number"][]} */
 const FIGURES = [
   ["Keys", ({ keys }) => count(keys), "number"],
-  [
-    "Size",
-    (row) =>
-      h("span.gauge", bytes(row.bytes), row.max_bytes ? meter(row.bytes / row.max_bytes, row.full ? "bad" : "busy") : null),
-    "number",
-  ],
+  ["Size", (row) => h("span.gauge", bytes(row.bytes), row.max_bytes ? meter(row.bytes / row.max_bytes) : null), "number"],
   ["Limit", ({ max_bytes }) => (max_bytes === null ? "None" : bytes(max_bytes)), "number"],
   ["Eviction", ({ eviction }) => eviction],
-  ["Commands/s", ({ commands_per_second }) => about(commands_per_second), "number"],
+  ["Commands/s", (row) => about(row.commands_per_second), "number"],
   ["CPU", ({ cpu_cores }) => `${(cpu_cores * 100).toFixed(1)}%`, "number"],
-  ["Errors/s", ({ errors_per_second }) => about(errors_per_second), "number"],
+  ["Errors/s", (row) => about(row.errors_per_second), "number"],
   ["Proposer", ({ proposer }) => proposer ?? "–"],
   ["Owners", ({ owners }) => owners.join(", ")],
 ];
@@ -44,9 +39,9 @@ export function ownNamespacePage() {
   return when(live("namespaces"), ({ namespaces }) =>
     namespaces.map((own) => [
       own.full && notice("bad", "The namespace is full, and refuses writes. Delete keys, or ask for a higher limit."),
-      h(
-        "dl.card.tiles",
-        FIGURES.map(([title, cell]) => h("div", h("dt", title), h("dd", cell(own)))),
+      facts(
+        FIGURES.map(([title, cell]) => [title, cell(own)]),
+        "card.tiles",
       ),
     ]),
   );
@@ -61,9 +56,7 @@ export function busiestFirst(namespaces) {
 function list({ namespaces }, me) {
   if (namespaces.length === 0) return empty("namespaces", "No namespaces", "A namespace behaves like one Redis server.");
   const link = (/** @type {string} */ namespace) =>
-    me.may.keys && me.may.enter_namespaces
-      ? h("a", { href: linkTo("keys", { list: "search", namespace }) }, name(namespace))
-      : name(namespace);
+    me.may.enter_namespaces ? h("a", { href: linkTo("keys", { list: "search", namespace }) }, name(namespace)) : name(namespace);
   return table(busiestFirst(namespaces), (row) => row.name, [
     ["Namespace", (row) => [link(row.name), row.full && [" ", badge("bad", "Full")]], "wide"],
     ...FIGURES,

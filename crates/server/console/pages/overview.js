@@ -5,7 +5,7 @@ import { about, bytes, count, counted, duration, latency, sentence, time } from 
 import { isOutdated, live } from "../lib/live.js";
 import { linkTo } from "../lib/route.js";
 import { visible } from "../lib/text.js";
-import { card, message, name, notice, table, when } from "../parts/blocks.js";
+import { card, facts, message, name, notice, table, when } from "../parts/blocks.js";
 import { chart } from "../parts/chart.js";
 import { action, command, commands, connection, shellLine } from "../parts/command.js";
 import { icon } from "../parts/icons.js";
@@ -131,10 +131,7 @@ function figures({ servers, keys, data_bytes, hints, last_backup_at_ms: backup, 
     ["Last backup", backup === null ? h("span.quiet", "None") : `${duration(now_ms - backup)} ago`],
     ["Certificate valid for", certificate ? expiry : h("span.quiet", "No TLS")],
   ];
-  return h(
-    "dl.card.tiles",
-    all.map(([label, value]) => h("div", h("dt", label), h("dd", value))),
-  );
+  return facts(all, "card.tiles");
 }
 
 /** @param {Cluster} cluster */

@@ -72,9 +72,9 @@ export function meter(share, tone = "busy") {
 }
 
 /** @param {[label: string, value: Child][]} pairs */
-export function facts(pairs) {
+export function facts(pairs, style = "facts") {
   return h(
-    "dl.facts",
+    `dl.${style}`,
     pairs.map(([label, value]) => h("div", h("dt", label), h("dd", value))),
   );
 }

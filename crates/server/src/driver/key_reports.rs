@@ -64,9 +64,11 @@ impl Driver {
             _ => args,
         };
         let Ok(spec) = resolve(args) else { return };
+        // A script gets its metric only when it starts.
+        let may_write = call.metric().is_write() || matches!(call.command, Command::Eval(_));
         for index in spec.key_indices(args, 0) {
             let Some(name) = args.get(index).filter(|name| name.len() <= KEY_BYTES) else { continue };
-            let is_write = call.metric().is_write() && !spec.flags_of_key(args, index).contains(&KeyFlag::Ro);
+            let is_write = may_write && !spec.flags_of_key(args, index).contains(&KeyFlag::Ro);
             self.sample(&key::stored(database, Bytes::copy_from_slice(name)), is_write);
         }
     }

@@ -115,20 +115,22 @@ impl Driver {
         (own.live, own.removed, own.applies) = (live.iter().map(|it| it.namespace).collect(), removed, None);
         own.by_slot = vec![None; own.live.iter().max().map_or(0, |last| usize::from(last.slot_number()) + 1)];
         own.live.iter().for_each(|it| own.by_slot[usize::from(it.slot_number())] = Some(*it));
+        self.publish_proposers();
+    }
+
+    fn publish_proposers(&mut self) {
+        let Some(core) = &mut self.core else { return };
+        for &namespace in &self.namespaces.live {
+            let proposer = core.proposer_of(namespace, self.reading.now, &mut self.store, &mut self.outbox);
+            self.shared.admin.namespace_usage.set_proposer(namespace, proposer);
+        }
     }
 
     /// Called once a second, with the engine's count of changes.
     pub(super) fn tend_namespaces(&mut self, applies: u64) {
+        self.publish_proposers();
         let (board, now) = (&self.shared.admin.namespace_usage, self.reading.now);
         cpu_time::take().into_iter().for_each(|(namespace, cpu_ns)| board.add_cpu(namespace, cpu_ns));
-        if let Some(core) = &mut self.core {
-            for &namespace in &self.namespaces.live {
-                board.set_proposer(
-                    namespace,
-                    core.proposer_of(namespace, now, &mut self.store, &mut self.outbox),
-                );
-            }
-        }
         if self.namespaces.applies.replace(applies) != Some(applies) {
             for &namespace in &self.namespaces.live {
                 let counts = self.store.hidden(namespace.into());
