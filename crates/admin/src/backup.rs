@@ -4,7 +4,8 @@ use crate::{
     Credentials,
     client::{Client, connect},
     error::{Result, bail, err},
-    view::{BACKUP_UNDER_WAY, Identified, MemberView, Mismatch, StatusView},
+    reply_error::ReplyError,
+    view::{Identified, MemberView, Mismatch, StatusView},
 };
 use serde::Deserialize;
 use std::{
@@ -76,7 +77,7 @@ pub fn checkpoint(client: &mut Client, on_wait: impl FnOnce()) -> Result<(Identi
     loop {
         let before = client.identify()?;
         match client.json(&[b"CW.BACKUP"]) {
-            Err(error) if error.message.contains(BACKUP_UNDER_WAY) && began.elapsed() < OTHER_BACKUP => {
+            Err(error) if error.is(ReplyError::BackupUnderWay) && began.elapsed() < OTHER_BACKUP => {
                 if let Some(on_wait) = on_wait.take() {
                     on_wait();
                 }

@@ -1,5 +1,6 @@
 //! The error of an operation: a kind for programs, and a message for the operator.
 
+use crate::reply_error::ReplyError;
 use std::fmt;
 
 /// The result of an operation.
@@ -45,6 +46,16 @@ impl Error {
     /// The error reply of a server, if that is the cause.
     pub fn reply(&self) -> Option<&str> {
         if let ErrorKind::Refused(reply) = &self.kind { Some(reply) } else { None }
+    }
+
+    /// What that reply means.
+    pub fn decoded(&self) -> Option<ReplyError> {
+        self.reply().map(ReplyError::decode)
+    }
+
+    /// Whether the cause is a reply with this meaning.
+    pub fn is(&self, meaning: ReplyError) -> bool {
+        self.decoded() == Some(meaning)
     }
 
     /// Prefixes the message with `context`.

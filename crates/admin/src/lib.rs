@@ -16,7 +16,7 @@
 //! | [`backup`], [`restore`] | checkpoints of running servers, and the layout of a restored cluster |
 //! | [`replicas`], `weights`, [`names`] | replica counts, weights, and names of members, data centres and racks |
 //! | [`address`], [`amounts`], [`hex`] | addresses, sizes, times and bytes as text |
-//! | [`error`] | the error type |
+//! | [`error`], [`reply_error`] | the error type; what the error replies of servers mean |
 //! | [`random`] | random bytes for ids, keys and seeds |
 #![forbid(unsafe_code)]
 
@@ -38,6 +38,7 @@ pub mod proof;
 pub mod random;
 pub mod rejoin;
 pub mod replicas;
+pub mod reply_error;
 pub mod restore;
 pub mod survey;
 pub mod tolerance;

@@ -174,6 +174,8 @@ impl PolicyThread {
                             "new users and settings are in force"
                         );
                     }
+                    let (before, after) = (self.shared.policy.current(), record.policy());
+                    self.shared.admin.scripts.follow_replacements(&before.namespaces, &after.namespaces);
                     self.shared.policy.publish(record);
                     self.shared.admin.keep_only(&self.shared.policy.current().namespaces);
                     crate::shared::run_time::refresh(&self.shared);

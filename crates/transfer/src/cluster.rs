@@ -3,7 +3,7 @@
 //! Every server serves every key. So the routing map only saves a hop, and one reachable server is enough.
 
 use crate::{
-    Error, ErrorKind, Key, Result,
+    Error, ErrorKind, Key, ReplyError, Result,
     entry::{Namespace, now_ms},
     namespaces,
     slot_map::SlotMap,
@@ -80,7 +80,7 @@ impl Cluster {
                 return Err(Error { kind: ErrorKind::NotFound, message });
             }
             Ok(id) => id.unwrap_or_default(),
-            Err(error) if error.reply().is_some_and(|reply| reply.starts_with("NOPERM")) => String::new(),
+            Err(error) if error.is(ReplyError::NoPermission) => String::new(),
             Err(error) => return Err(error),
         };
         let mut given: Vec<String> = servers.split(',').map(str::to_owned).collect();
@@ -130,6 +130,20 @@ impl Cluster {
     /// `None`: the sharded keyspace.
     pub(crate) fn namespace(&self) -> Option<Namespace> {
         self.namespace
+    }
+
+    /// Fails if the namespace that was chosen by name has other keys by now. New connections would silently go on with those.
+    pub(crate) fn check_not_replaced(&self) -> Result<()> {
+        let Some((name, own)) = self.credentials.namespace.as_ref().zip(self.namespace) else {
+            return Ok(());
+        };
+        match self.outside().client().and_then(|mut client| namespaces::find(&mut client, name)) {
+            Ok(found) if found.place.id() > own.id() => Err(Error {
+                kind: ErrorKind::Conflict,
+                message: format!("namespace {name} was replaced meanwhile"),
+            }),
+            _ => Ok(()),
+        }
     }
 
     /// The longest string that the keyspace takes.
@@ -212,7 +226,9 @@ impl Cluster {
             return;
         }
         let map = match SlotMap::fetch(client) {
-            Err(error) if error.reply().is_some_and(|reply| reply.starts_with("ERR")) => {
+            Err(error)
+                if error.decoded().is_some_and(|it| !it.may_pass() && it != ReplyError::NoPermission) =>
+            {
                 self.map_of_cluster_port(client)
             }
             fetched => fetched.ok(),

@@ -3,7 +3,7 @@
 //! A failed request is repeated by itself, so that a restart of a server does not lose the parts before it.
 
 use crate::{
-    Cluster, Error, ErrorKind, Key, Kind, Progress, Result, Sibling, Value,
+    Cluster, Error, ErrorKind, Key, Kind, Progress, ReplyError, Result, Sibling, Value,
     pipelines::Pipelines,
     retry::{Retry, Setback},
     spooled::{regroup, sorted},
@@ -40,9 +40,7 @@ impl<'a> LargeTransfer<'a> {
         loop {
             let command = fetch_command(self.key.name(), &change).expect("a client's read only fetches");
             let result = match self.call(&command) {
-                Err(error) if error.reply().is_some_and(|reply| reply.starts_with("TOOLARGE")) => {
-                    ChangeResult::TooLarge(Box::default())
-                }
+                Err(error) if error.is(ReplyError::TooLarge) => ChangeResult::TooLarge(Box::default()),
                 reply => ChangeResult::Reply(reply?),
             };
             match read.on_result(result).map_err(failed)? {

@@ -46,7 +46,10 @@ pub mod to_redis;
 pub mod utc;
 pub mod writer;
 
-pub use clockwise_admin::error::{Error, ErrorKind, Result};
+pub use clockwise_admin::{
+    error::{Error, ErrorKind, Result},
+    reply_error::ReplyError,
+};
 pub use cluster::{Cluster, string_bytes};
 pub use entry::{Digest, Entry, Key, Kind, Sibling, Value};
 pub use pace::Pace;

@@ -1,6 +1,6 @@
 //! Finds and creates the namespaces of a cluster, with `CW.NAMESPACE`.
 
-use crate::{Error, ErrorKind, Result, entry::Namespace};
+use crate::{Error, ErrorKind, ReplyError, Result, entry::Namespace};
 use clockwise_admin::client::Client;
 use serde::{Deserialize, Deserializer, de};
 use std::time::Duration;
@@ -16,6 +16,18 @@ pub(crate) struct NamespaceDefinition {
     pub(crate) place: Namespace,
     #[serde(flatten)]
     pub(crate) limits: SavedLimits,
+    /// `notify-keyspace-events`. Release 0.4 has neither this field nor the next.
+    pub(crate) events: Option<String>,
+    pub(crate) first_id: Option<u32>,
+    #[serde(default)]
+    pub(crate) owners: Vec<String>,
+}
+
+impl NamespaceDefinition {
+    /// The id that stays when the content is replaced.
+    pub(crate) fn lasting_id(&self) -> u32 {
+        self.first_id.unwrap_or(self.place.id())
+    }
 }
 
 /// The size limit of a namespace, and what happens there.
@@ -23,6 +35,12 @@ pub(crate) struct NamespaceDefinition {
 pub(crate) struct SavedLimits {
     pub(crate) max_bytes: Option<u64>,
     pub(crate) eviction: String,
+}
+
+impl SavedLimits {
+    pub(crate) fn evicts(&self) -> bool {
+        self.max_bytes.is_some() && self.eviction != "none"
+    }
 }
 
 fn id_and_slot<'de, D: Deserializer<'de>>(input: D) -> Result<Namespace, D::Error> {
@@ -45,7 +63,7 @@ pub(crate) struct OnlyNamespaces {
 /// The role `backup` learns the namespaces only with the policy.
 pub(crate) fn list(client: &mut Client) -> Result<Vec<NamespaceDefinition>> {
     match client.json(&[b"CW.NAMESPACE", b"LIST"]) {
-        Err(error) if error.reply().is_some_and(|reply| reply.starts_with("NOPERM")) => {
+        Err(error) if error.is(ReplyError::NoPermission) => {
             let policy = client.json(&[b"CW.BACKUP", b"POLICY", b"NAMESPACES"]);
             policy.map(|it: OnlyNamespaces| it.namespaces).map_err(|_| error)
         }

@@ -14,6 +14,8 @@ pub struct Progress {
     view: Arc<Mutex<ProgressView>>,
     /// The first warnings, and the number of the others.
     warnings: Arc<Mutex<(Vec<String>, u64)>>,
+    /// The warnings of [`Progress::warn_of_gap`], which other warnings must not displace.
+    gaps: Arc<Mutex<Vec<String>>>,
 }
 
 /// The progress at one moment.
@@ -76,6 +78,19 @@ impl Progress {
         if !is_known {
             self.warn(warning);
         }
+    }
+
+    /// Warns that acknowledged writes may not have been read. The text names no key or namespace, because a manifest keeps it unencrypted.
+    pub(crate) fn warn_of_gap(&self, warning: String) {
+        self.warn(warning.clone());
+        let mut gaps = self.gaps.lock().unwrap_or_else(PoisonError::into_inner);
+        if gaps.len() < WARNINGS {
+            gaps.push(warning);
+        }
+    }
+
+    pub(crate) fn gaps(&self) -> Vec<String> {
+        self.gaps.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// The warnings of all stages.

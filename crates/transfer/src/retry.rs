@@ -3,11 +3,11 @@
 //! Retries are safe: reads change nothing, and an entry replaces whatever an earlier attempt has left.
 
 use crate::{
-    Cluster, Error, ErrorKind, Progress, Result,
+    Cluster, Error, ErrorKind, Progress, ReplyError, Result,
     cluster::{AVOID_FAILED, AVOID_UNFIT},
     error::within,
 };
-use clockwise_admin::amounts::span;
+use clockwise_admin::{amounts::span, client::Client};
 use std::{
     thread,
     time::{Duration, Instant},
@@ -15,19 +15,6 @@ use std::{
 
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
-/// How the replies begin after which another attempt may succeed.
-const PASSING: [&str; 10] = [
-    "BUSY ",
-    "CLUSTERDOWN",
-    "DAMAGED",
-    "ERR max number of clients",
-    "LOADING",
-    "MOVED",
-    "OVERLOADED",
-    "READTIMEOUT",
-    "TRYAGAIN",
-    "UNKNOWN",
-];
 
 /// An error, and the server that has caused it. `None`: no server could be reached.
 #[derive(Debug)]
@@ -45,7 +32,7 @@ impl Setback {
     pub(crate) fn may_pass(&self) -> bool {
         match &self.error.kind {
             ErrorKind::Unavailable | ErrorKind::WrongServer => true,
-            ErrorKind::Refused(reply) => PASSING.iter().any(|code| reply.starts_with(code)),
+            ErrorKind::Refused(reply) => ReplyError::decode(reply).may_pass(),
             _ => false,
         }
     }
@@ -116,17 +103,32 @@ impl Retry {
     pub(crate) fn failed(&mut self, setback: Setback) -> Result<()> {
         let may_pass = setback.may_pass();
         let Setback { server, error } = setback;
-        let reply = error.reply().unwrap_or_default();
         match server {
-            Some(server) if reply.starts_with("ERR unknown command") => return self.avoid_outdated(&server),
+            Some(server) if error.is(ReplyError::UnknownCommand) => return self.avoid_outdated(&server),
             _ if !may_pass => return Err(error),
             // Other servers would pass the load on to the same owners.
-            Some(server) if !reply.starts_with("OVERLOADED") => self.cluster.avoid(&server, AVOID_FAILED),
+            Some(server) if !error.is(ReplyError::Overloaded) => self.cluster.avoid(&server, AVOID_FAILED),
             _ => {}
         }
         self.backoff.failed(error)?;
         self.cluster.refresh();
-        Ok(())
+        self.cluster.check_not_replaced()
+    }
+
+    /// Repeats an idempotent request, each time on a new connection.
+    pub(crate) fn call<T>(&mut self, request: impl Fn(&mut Client) -> Result<T>) -> Result<T> {
+        loop {
+            let answer = self.cluster.client().map_err(Setback::from).and_then(|mut client| {
+                request(&mut client).map_err(|error| Setback::at(client.address(), error))
+            });
+            match answer {
+                Err(setback) if setback.may_pass() => self.failed(setback)?,
+                answer => {
+                    self.succeeded();
+                    return answer.map_err(|setback| setback.error);
+                }
+            }
+        }
     }
 
     /// During an upgrade, the servers that know the command serve all keys.

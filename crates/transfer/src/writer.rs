@@ -385,10 +385,10 @@ impl Writer {
             error: within(format_args!("key {} could not be written", entry.key), with_advice(error)),
         });
         if let Some(refusal) =
-            next.as_ref().err().and_then(|it| it.error.reply()).filter(|_| self.only_missing)
+            next.as_ref().err().and_then(|it| it.error.decoded()).filter(|_| self.only_missing)
         {
             // The next reply is that of the next entry, and `take_back` reads on.
-            self.in_doubt += u64::from(refusal.starts_with("UNKNOWN"));
+            self.in_doubt += u64::from(refusal == crate::ReplyError::UnknownOutcome);
             self.backlog.push_front(sent.pop_front().expect("the entry was just seen").0);
         }
         let next = next?;
@@ -455,7 +455,7 @@ impl Writer {
 }
 
 fn is_busy(error: &Error) -> bool {
-    error.reply().is_some_and(|reply| reply.starts_with("BUSYKEY"))
+    error.is(crate::ReplyError::KeyExists)
 }
 
 /// Adds what to do to the refusal of an older server.

@@ -41,6 +41,3 @@ pub use status::{
 pub use tls::TlsView;
 pub use usage::NamespaceUsage;
 pub use weakening::{WeakenedClient, WeakeningView};
-
-/// The refusal of `CW.BACKUP` while another backup uses the server's snapshot.
-pub const BACKUP_UNDER_WAY: &str = "a backup is being made already: wait until it is done";

@@ -16,6 +16,12 @@ pub struct NamespaceView {
     pub max_bytes: Option<u64>,
     /// Which keys go at that limit: `none`, `volatile`, `all`, or Redis' name for LRU or LFU.
     pub eviction: String,
+    /// The letters of `notify-keyspace-events`.
+    pub events: String,
+    /// Its id before any replacement of its content.
+    pub first_id: u32,
+    /// The namespace whose next content a restore writes here.
+    pub staged_for: Option<String>,
     /// The names of its users.
     pub users: Vec<String>,
     /// The members that hold its keys.

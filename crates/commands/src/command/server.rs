@@ -55,6 +55,10 @@ pub enum NamespaceCommand {
     Set(String, Option<Bytes>, NamespaceLimits),
     /// `REMOVE`.
     Remove(String),
+    /// `STAGE`: a namespace, and the name of a new one for its next content.
+    Stage(String, String),
+    /// `REPLACE`: a namespace, and the id of the one that is staged for it.
+    Replace(String, u32),
     /// `LIST`.
     List,
     /// `USE`. `None`: the sharded keyspace.

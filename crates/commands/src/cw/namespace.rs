@@ -37,9 +37,22 @@ pub(crate) static CW_NAMESPACE: CommandSpec = command("cw.namespace", Group::Clu
         row("cw.namespace|remove", "Deletes a namespace with its keys and users")
             .args(3, "name")
             .parse(|args| Ok(NamespaceCommand::Remove(name(args)?).into())),
+        row("cw.namespace|replace", "")
+            .docs("0.5.0", "Gives a namespace the keys of the one that is staged for it")
+            .args(4, "name id")
+            .parse(|args| {
+                let id =
+                    decimal::parse_u64(args.get(3).unwrap_or_default()).and_then(|id| id.try_into().ok());
+                let id = id.ok_or_else(|| WireError::answer("ERR invalid id of a namespace"))?;
+                Ok(NamespaceCommand::Replace(name(args)?, id).into())
+            }),
         row("cw.namespace|set", "Changes the limits or the password of a namespace")
             .args(-5, OPTIONS)
             .parse(|args| with_options(args, NamespaceCommand::Set)),
+        row("cw.namespace|stage", "")
+            .docs("0.5.0", "Makes a namespace for the next content of another")
+            .args(4, "name staging")
+            .parse(|args| Ok(NamespaceCommand::Stage(name(args)?, name_at(args, 3)?).into())),
         row("cw.namespace|use", "Moves the connection into a namespace, or back without a name")
             .args(-2, "[name]")
             .parse(|args| match args.len() {
@@ -60,7 +73,11 @@ fn refusal(why: String) -> WireError {
 }
 
 fn name(args: &Args) -> Result<String, WireError> {
-    let name = String::from_utf8_lossy(args.get(2).unwrap_or_default());
+    name_at(args, 2)
+}
+
+fn name_at(args: &Args, at: usize) -> Result<String, WireError> {
+    let name = String::from_utf8_lossy(args.get(at).unwrap_or_default());
     check_name(&name).map(|()| name.into_owned()).map_err(refusal)
 }
 

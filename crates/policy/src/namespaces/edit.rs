@@ -6,7 +6,7 @@ use super::{
 };
 use crate::acl::{Rules, Users};
 use clockwise_commands::NamespaceLimits;
-use clockwise_core::{events::EventFlags, eviction::Eviction, key::Namespace};
+use clockwise_core::{events::EventFlags, key::Namespace, slot::Slot};
 use clockwise_wire::namespace::unknown;
 
 /// The most namespaces, including removed ones whose keys are not deleted yet.
@@ -26,6 +26,10 @@ pub enum NamespaceEdit {
     SetEvents(String, EventFlags),
     /// Deletes its users, and lists it as removed.
     Remove(String),
+    /// Makes a namespace with the second name, for the next content of the first. An earlier one for that purpose is removed.
+    Stage(String, String, SlotChooser),
+    /// Gives a namespace the keys of the staged one with this id, and lists its own keys as removed.
+    Replace(String, u32),
     /// Forgets removed namespaces whose keys are deleted, which frees their slots.
     Purged(Vec<Namespace>),
 }
@@ -40,21 +44,11 @@ impl NamespaceEdit {
         random: u64,
     ) -> Result<(), String> {
         let (mut entry, password, limits) = match self {
-            NamespaceEdit::Add(name, ..) if namespaces.get(name).is_some() => {
-                return Err(format!("ERR the namespace '{name}' exists already"));
-            }
-            NamespaceEdit::Add(name, password, limits, slots) => {
-                let (name, namespace) = (name.as_str().into(), place(namespaces, slots, time_ms, random)?);
-                let entry = NamespaceEntry {
-                    name,
-                    namespace,
-                    max_bytes: None,
-                    eviction: Eviction::None,
-                    events: EventFlags::default(),
-                    later: Default::default(),
-                };
-                (entry, password, limits)
-            }
+            NamespaceEdit::Add(name, password, limits, slots) => (
+                new_entry(namespaces, name, slots.choose(namespaces, None, random), time_ms)?,
+                password,
+                limits,
+            ),
             NamespaceEdit::Set(name, password, limits) => {
                 (NamespaceEntry::clone(namespaces.get(name).ok_or_else(|| unknown(name))?), password, limits)
             }
@@ -64,11 +58,22 @@ impl NamespaceEdit {
                 return Ok(());
             }
             NamespaceEdit::Remove(name) => {
-                namespaces.remove(name, time_ms).ok_or_else(|| unknown(name))?;
-                let own = users.iter().filter(|user| user.namespace() == Some(name));
-                let names: Vec<_> = own.map(|user| user.name().clone()).collect();
-                return users.delete(&names).map(drop);
+                remove_staged(namespaces, users, name, time_ms)?;
+                return remove(namespaces, users, name, time_ms);
             }
+            NamespaceEdit::Stage(name, staging, slots) => {
+                let target =
+                    namespaces.get(name).filter(|it| it.staged_for.is_none()).ok_or_else(|| unknown(name))?;
+                let slot = slots.choose(namespaces, Some(target.namespace.into()), random);
+                // A repeat after a lost reply changes nothing.
+                if namespaces.staged_for(name).is_none_or(|it| *it.name != **staging) {
+                    remove_staged(namespaces, users, name, time_ms)?;
+                    let entry = new_entry(namespaces, staging, slot, time_ms)?;
+                    namespaces.insert(NamespaceEntry { staged_for: Some(name.clone()), ..entry });
+                }
+                return Ok(());
+            }
+            NamespaceEdit::Replace(name, id) => return replace(namespaces, users, name, *id, time_ms),
             NamespaceEdit::Purged(purged) => {
                 namespaces.removed.retain(|removed| !purged.contains(&removed.namespace));
                 return Ok(());
@@ -92,6 +97,8 @@ impl NamespaceEdit {
                 return format!("set namespace {name} notify-keyspace-events '{}'", events.text());
             }
             NamespaceEdit::Remove(name) => return format!("remove namespace {name}"),
+            NamespaceEdit::Stage(name, staging, _) => return format!("stage {staging} for namespace {name}"),
+            NamespaceEdit::Replace(name, _) => return format!("replace the keys of namespace {name}"),
             NamespaceEdit::Purged(_) => {
                 return "forget removed namespaces, whose keys are deleted".to_owned();
             }
@@ -104,13 +111,52 @@ impl NamespaceEdit {
     }
 }
 
-/// The id and the slot of a new namespace.
-fn place(
-    namespaces: &Namespaces,
-    slots: &SlotChooser,
+fn remove(namespaces: &mut Namespaces, users: &mut Users, name: &str, time_ms: u64) -> Result<(), String> {
+    namespaces.remove(name, time_ms).ok_or_else(|| unknown(name))?;
+    let own = users.iter().filter(|user| user.namespace() == Some(name));
+    let names: Vec<_> = own.map(|user| user.name().clone()).collect();
+    users.delete(&names).map(drop)
+}
+
+fn remove_staged(
+    namespaces: &mut Namespaces,
+    users: &mut Users,
+    name: &str,
     time_ms: u64,
-    random: u64,
-) -> Result<Namespace, String> {
+) -> Result<(), String> {
+    namespaces.staged_for(name).map_or(Ok(()), |staged| remove(namespaces, users, &staged.name, time_ms))
+}
+
+fn replace(
+    namespaces: &mut Namespaces,
+    users: &mut Users,
+    name: &str,
+    id: u32,
+    time_ms: u64,
+) -> Result<(), String> {
+    let old = NamespaceEntry::clone(namespaces.get(name).ok_or_else(|| unknown(name))?);
+    // A repeat after a lost reply changes nothing.
+    if old.namespace.id() == id {
+        return Ok(());
+    }
+    let staged = namespaces.staged_for(name).filter(|it| it.namespace.id() == id);
+    let staged = staged.ok_or_else(|| format!("ERR no namespace with the id {id} is staged for '{name}'"))?;
+    // The two exchange their keys, so that the old keys go with the staging name.
+    namespaces.insert(NamespaceEntry::new(&staged.name, old.namespace));
+    namespaces.insert(NamespaceEntry { namespace: staged.namespace, ..old });
+    remove(namespaces, users, &staged.name, time_ms)
+}
+
+/// A namespace with a new id.
+fn new_entry(
+    namespaces: &Namespaces,
+    name: &str,
+    slot: Option<Slot>,
+    time_ms: u64,
+) -> Result<NamespaceEntry, String> {
+    if namespaces.get(name).is_some() {
+        return Err(format!("ERR the namespace '{name}' exists already"));
+    }
     if namespaces.iter().len() + namespaces.removed().len() >= NAMESPACES {
         return Err(format!(
             "ERR there may be at most {NAMESPACES} namespaces, including removed ones whose keys are not deleted yet"
@@ -119,8 +165,10 @@ fn place(
     // `recover` can set the policy back, while the keys of a namespace that it has forgotten stay. The clock is not set back.
     let now_s = u32::try_from(time_ms / 1_000).ok().filter(|now_s| *now_s <= LATEST_S).unwrap_or(0);
     let id = namespaces.last_id.checked_add(1).map(|next| next.max(now_s));
-    let place = id.and_then(|id| Namespace::new(id, slots.choose(namespaces, random)?.number()));
-    place.ok_or_else(|| "ERR no id or slot is left for a namespace".to_owned())
+    let place = id.and_then(|id| Namespace::new(id, slot?.number()));
+    place
+        .map(|it| NamespaceEntry::new(name, it))
+        .ok_or_else(|| "ERR no id or slot is left for a namespace".to_owned())
 }
 
 /// Makes the user with the namespace's name if necessary. An existing one keeps its rights.

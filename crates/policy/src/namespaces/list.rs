@@ -18,8 +18,32 @@ pub struct NamespaceEntry {
     pub eviction: Eviction,
     /// `notify-keyspace-events`.
     pub events: EventFlags,
+    /// The id with which it was made. A replacement of its content gives it another id, and keeps this one.
+    pub first_id: u32,
+    /// The namespace whose next content this one holds.
+    pub staged_for: Option<String>,
     /// Fields of later releases.
     pub(super) later: Map<String, Value>,
+}
+
+impl NamespaceEntry {
+    /// Whether `earlier`, which had this name, is a former content of this namespace, and not a namespace that was removed.
+    pub fn has_replaced(&self, earlier: Namespace) -> bool {
+        (self.first_id..self.namespace.id()).contains(&earlier.id())
+    }
+
+    pub(super) fn new(name: &str, namespace: Namespace) -> NamespaceEntry {
+        NamespaceEntry {
+            name: name.into(),
+            namespace,
+            max_bytes: None,
+            eviction: Eviction::None,
+            events: EventFlags::default(),
+            first_id: namespace.id(),
+            staged_for: None,
+            later: Map::new(),
+        }
+    }
 }
 
 /// A namespace whose keys are still to be deleted.
@@ -80,6 +104,11 @@ impl Namespaces {
         self.by_name.insert(Arc::clone(&entry.name), entry);
     }
 
+    /// The namespace that holds the next content of `name`.
+    pub(super) fn staged_for(&self, name: &str) -> Option<Arc<NamespaceEntry>> {
+        self.iter().find(|it| it.staged_for.as_deref() == Some(name)).cloned()
+    }
+
     /// `None`: there is no such namespace.
     pub(super) fn remove(&mut self, name: &str, time_ms: u64) -> Option<()> {
         let namespace = self.by_name.remove(name)?.namespace;
@@ -105,6 +134,10 @@ struct StoredEntry {
     eviction: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     events: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    first_id: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    staged_for: Option<String>,
     #[serde(flatten)]
     later: Map<String, Value>,
 }
@@ -112,10 +145,23 @@ struct StoredEntry {
 impl From<Namespaces> for StoredList {
     fn from(namespaces: Namespaces) -> StoredList {
         let live = namespaces.iter().map(|entry| {
-            let NamespaceEntry { name, namespace, max_bytes, eviction, events, later } =
+            let NamespaceEntry { name, namespace, max_bytes, eviction, events, first_id, staged_for, later } =
                 NamespaceEntry::clone(entry);
             let (id, slot, eviction) = (namespace.id(), namespace.slot_number(), eviction.text().to_owned());
-            (name.to_string(), StoredEntry { id, slot, max_bytes, eviction, events: events.text(), later })
+            let first_id = Some(first_id).filter(|it| *it != id);
+            (
+                name.to_string(),
+                StoredEntry {
+                    id,
+                    slot,
+                    max_bytes,
+                    eviction,
+                    events: events.text(),
+                    first_id,
+                    staged_for,
+                    later,
+                },
+            )
         });
         let removed =
             namespaces.removed.iter().map(|it| (it.namespace.id(), it.namespace.slot_number(), it.time_ms));
@@ -129,7 +175,9 @@ impl TryFrom<StoredList> for Namespaces {
     fn try_from(stored: StoredList) -> Result<Namespaces, String> {
         let place = |id, slot| Namespace::new(id, slot).ok_or("a namespace has an invalid id or slot");
         let mut namespaces = Namespaces { last_id: stored.last_id, ..Namespaces::default() };
-        for (name, StoredEntry { id, slot, max_bytes, eviction, events, later }) in stored.live {
+        for (name, StoredEntry { id, slot, max_bytes, eviction, events, first_id, staged_for, later }) in
+            stored.live
+        {
             let events =
                 EventFlags::parse(events.as_bytes()).ok_or("a namespace has unknown keyspace events")?;
             let (namespace, eviction) = (place(id, slot)?, Eviction::parse(&eviction)?);
@@ -139,6 +187,8 @@ impl TryFrom<StoredList> for Namespaces {
                 max_bytes,
                 eviction,
                 events,
+                first_id: first_id.unwrap_or(id),
+                staged_for,
                 later,
             });
         }

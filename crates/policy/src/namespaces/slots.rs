@@ -22,7 +22,14 @@ impl SlotChooser {
     }
 
     /// A free slot in the cell with the fewest namespaces. `random` chooses among equally good ones.
-    pub(super) fn choose(&self, namespaces: &Namespaces, random: u64) -> Option<Slot> {
+    ///
+    /// The successor of a `replaced` slot stays on its servers as far as possible, because an operator may have chosen them.
+    pub(super) fn choose(
+        &self,
+        namespaces: &Namespaces,
+        replaced: Option<Slot>,
+        random: u64,
+    ) -> Option<Slot> {
         let proposer = |slot: Slot| self.proposers[usize::from(slot.number())];
         let mut taken: BTreeSet<Slot> =
             namespaces.iter().map(|it| Slot::of_namespace(it.namespace)).collect();
@@ -35,6 +42,18 @@ impl SlotChooser {
         taken.extend(namespaces.removed().iter().map(|it| Slot::of_namespace(it.namespace)));
         // A busy namespace must not delay the edit that limits it.
         taken.insert(Slot::of(key::POLICY));
+        if let Some(old) = replaced {
+            return Slot::all().filter(|slot| !taken.contains(slot)).min_by_key(|&slot| {
+                let new_owners =
+                    self.layout.owners(slot).iter().filter(|it| !self.layout.owners(old).contains(it));
+                (
+                    new_owners.count(),
+                    proposer(slot) != proposer(old),
+                    slot.cell() != old.cell(),
+                    u64::from(slot.number()) ^ random,
+                )
+            });
+        }
         let load = |counts: &BTreeMap<MemberNumber, u64>, member| {
             let weight = self.layout.member(member).map_or(1, |it| u64::from(it.weight).max(1));
             ((counts.get(&member).unwrap_or(&0) + 1) << 32) / weight

@@ -103,3 +103,29 @@ fn a_user_keeps_its_namespace_and_shares_no_password() {
     assert_eq!(User::from_line(&user.line(None)).expect("valid").namespace(), Some("app"));
     assert!(user.restoring_rules().contains(&b"namespace=app".to_vec()));
 }
+
+#[test]
+fn only_the_last_staged_content_replaces_a_namespace() {
+    let mut all = Namespaces::default();
+    let old = add(&mut all, "app", 0);
+    let apply = |all: &mut Namespaces, edit: NamespaceEdit| edit.apply(all, &mut Users::default(), 0, 0);
+    let slots = SlotChooser::new(Arc::clone(&LAYOUT), |slot| LAYOUT.owners(slot)[0]);
+    let stage = |name: &str| NamespaceEdit::Stage("app".into(), name.into(), slots.clone());
+    assert!(apply(&mut all, stage("app")).is_err());
+    for name in ["first", "second", "second"] {
+        assert_eq!(apply(&mut all, stage(name)), Ok(()));
+    }
+    let text = serde_json::to_string(&all).expect("valid");
+    assert!(text.contains(r#""staged_for":"app""#), "{text}");
+    all = serde_json::from_str(&text).expect("valid");
+    let replaced = [2, 3, 3].map(|id| apply(&mut all, NamespaceEdit::Replace("app".into(), id)).is_ok());
+    assert_eq!(replaced, [false, true, true]);
+    let text = serde_json::to_string(&all).expect("valid");
+    assert!(text.contains(r#""first_id":1"#), "{text}");
+    assert_eq!(all, serde_json::from_str(&text).expect("valid"));
+    let new = all.get("app").expect("it stays").namespace;
+    assert!(LAYOUT.owners(new.into()).iter().all(|it| LAYOUT.owners(old.into()).contains(it)));
+    assert_eq!(apply(&mut all, stage("third")), Ok(()));
+    assert_eq!(apply(&mut all, NamespaceEdit::Remove("app".into())), Ok(()));
+    assert_eq!(Vec::from_iter(all.removed().iter().map(|it| it.namespace.id())), [2, 1, 4, 3]);
+}

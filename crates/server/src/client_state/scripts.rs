@@ -150,6 +150,18 @@ impl Scripts {
         result
     }
 
+    /// A namespace keeps its scripts when its content is replaced.
+    pub(crate) fn follow_replacements(&self, before: &Namespaces, after: &Namespaces) {
+        let mut all = self.known.lock();
+        for old in before.iter() {
+            if let Some(new) = after.get(&old.name).filter(|it| it.has_replaced(old.namespace))
+                && let Some(known) = all.remove(&Some(old.namespace))
+            {
+                all.insert(Some(new.namespace), known);
+            }
+        }
+    }
+
     pub(super) fn keep_only(&self, namespaces: &Namespaces) {
         self.known.lock().retain(|namespace, _| namespace.is_none_or(|it| namespaces.find(it).is_some()));
     }

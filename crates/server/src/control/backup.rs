@@ -16,7 +16,7 @@ use crate::{
     shared::Shared,
     threads::{Control, ReplyTo, ShardMessage},
 };
-use clockwise_admin::view::BACKUP_UNDER_WAY;
+use clockwise_admin::reply_error::BACKUP_UNDER_WAY;
 use clockwise_store::{Disk, Options, checkpoint};
 use serde_json::json;
 use std::{

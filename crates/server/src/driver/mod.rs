@@ -13,6 +13,7 @@ mod effects;
 mod engine;
 mod eviction;
 mod external;
+mod fence;
 mod key_reports;
 mod layout;
 mod local_pages;

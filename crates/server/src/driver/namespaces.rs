@@ -1,6 +1,6 @@
 //! A shard's part in namespaces: it passes their limits to `core`, publishes their use, and starts the purge of removed ones.
 
-use super::Driver;
+use super::{Driver, fence::RemovalFence};
 use crate::{
     client_state::server_call::ServerCall,
     purge::purge,
@@ -25,6 +25,7 @@ const SKETCH_PART: usize = 32;
 pub(super) struct ShardNamespaces {
     live: Vec<Namespace>,
     removed: Vec<Namespace>,
+    pub(super) fence: RemovalFence,
     /// The engine's count of changes when the sizes were last published.
     applies: Option<u64>,
     /// When the rates were last published, in monotonic milliseconds.
@@ -73,7 +74,8 @@ fn sketches(namespaces: &Namespaces, cluster: Eviction, memory_bytes: usize) -> 
 impl Driver {
     /// The policy has changed, or `core` has started. `eviction` is the cluster's setting.
     pub(super) fn follow_namespaces(&mut self, eviction: Eviction) {
-        let namespaces = &self.shared.policy.current().namespaces;
+        let policy = self.shared.policy.current();
+        let namespaces = &policy.namespaces;
         let is_own = |namespace: &Namespace| self.owner_of((*namespace).into()) == self.id;
         let live: Vec<_> = namespaces.iter().filter(|it| is_own(&it.namespace)).collect();
         let removed: Vec<_> = namespaces.removed().iter().map(|it| it.namespace).filter(is_own).collect();
@@ -97,6 +99,7 @@ impl Driver {
         self.flush_if_needed();
         self.shared.admin.namespace_usage.keep_only(namespaces);
         let own = &mut self.namespaces;
+        own.fence.follow(&removed, policy.version);
         (own.live, own.removed, own.applies) = (live.iter().map(|it| it.namespace).collect(), removed, None);
     }
 
@@ -161,7 +164,16 @@ impl Driver {
             topology.layout.owners((*namespace).into()).iter().find(|it| **it == me || topology.is_live(**it))
                 == Some(&me)
         };
-        let due: Vec<_> = self.namespaces.removed.iter().copied().filter(is_first).collect();
+        // Before that, the clients of other servers could see some keys go.
+        let versions = self.shared.policy.peer_versions();
+        let is_fenced = |namespace: &Namespace| {
+            let (slot, fence) = ((*namespace).into(), &self.namespaces.fence);
+            let owners = topology.layout.owners(slot);
+            2 * owners.iter().filter(|it| **it == me || fence.is_known_to(**it, slot, &versions)).count()
+                > owners.len()
+        };
+        let due: Vec<_> =
+            self.namespaces.removed.iter().copied().filter(is_first).filter(is_fenced).collect();
         if !due.is_empty() && !self.stopping {
             self.namespaces.purge = Some(spawn_local(purge(Arc::clone(&self.shared), self.id, due)));
         }

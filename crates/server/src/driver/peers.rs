@@ -60,7 +60,9 @@ impl Driver {
     pub(crate) fn on_messages(&mut self, from: MemberNumber, messages: impl IntoIterator<Item = Message>) {
         let Some(core) = &mut self.core else { return };
         for message in messages {
-            core.on_message(from, message, self.reading.now, &mut self.store, &mut self.outbox);
+            if !self.namespaces.fence.stops(from, &message, || self.shared.policy.peer_versions()) {
+                core.on_message(from, message, self.reading.now, &mut self.store, &mut self.outbox);
+            }
         }
 
         self.flush_later();
@@ -115,6 +117,9 @@ impl Driver {
 
     /// Like [`Self::on_messages`], for the messages of a batch.
     pub(crate) fn on_batch(&mut self, from: MemberNumber, messages: &[MessageRef<'_>]) {
+        if self.namespaces.fence.covers_any(messages.iter().map(|it| it.slot)) {
+            return self.on_messages(from, messages.iter().map(|it| it.to_message()));
+        }
         let Some(core) = self.core.as_mut().filter(|_| !messages.is_empty()) else { return };
         core.on_batch(from, messages, self.reading.now, &mut self.store, &mut self.outbox);
         self.flush_later();

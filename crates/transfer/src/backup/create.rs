@@ -6,7 +6,7 @@ use super::{
     earlier::EarlierKeys,
     error::{BackupError, Result},
     flushes,
-    manifest::{CHAIN, MANIFEST, Manifest, NotedFlush, POLICY, Summary, new_id},
+    manifest::{CHAIN, MANIFEST, Manifest, NamespaceKeys, NotedFlush, POLICY, Summary, new_id},
     object::{Location, Objects},
     prune::remove,
     record::Content,
@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     Cluster, Digest, Entry, Key, Pace, Progress, Reader,
-    entry::now_ms,
+    entry::{Namespace, now_ms},
     namespaces::NamespaceDefinition,
     parts::take_leading_parts,
     reader::{self, EntrySource, ReadOptions},
@@ -24,6 +24,7 @@ use clockwise_admin::{
     Credentials,
     members::{Members, failures},
 };
+use std::collections::BTreeMap;
 
 /// How to back up.
 #[derive(Clone, Debug, Default)]
@@ -178,14 +179,24 @@ fn write_objects(
     let [data, index] = Part::ALL.map(|part| StreamWriter::new(objects, part));
     options.progress.begin(if chain.is_empty() { "reading" } else { "comparing" });
     let earlier = (!chain.is_empty()).then(|| Merge::new(location, &chain, Part::Index)).transpose()?;
-    let mut run = Run { earlier: EarlierKeys::new(earlier, lease), data, index, summary, last: None };
+    let mut run = Run {
+        earlier: EarlierKeys::new(earlier, lease),
+        data,
+        index,
+        summary,
+        last: None,
+        keys: BTreeMap::new(),
+    };
     run.store_changes(origin.entries(&namespaces))?;
-    warn_of_changes(&namespaces, &users::namespaces_in(&origin.policy()?)?, &options.progress);
+    warn_of_changes(&namespaces, &users::namespaces_in(&origin.policy()?)?, &options.progress)?;
     let (data, index) = (run.data.finish()?, run.index.finish()?);
     run.summary.flushes = origin.flushes(&namespaces);
-    let mut warnings = options.progress.warnings();
-    // The manifest is not encrypted, and other warnings name keys.
-    warnings.retain(|warning| warning.ends_with("may be missing"));
+    run.summary.namespace_keys.extend(namespaces.iter().map(|it| NamespaceKeys {
+        id: it.lasting_id(),
+        name: location.key.is_none().then(|| it.name.clone()),
+        keys: run.keys.get(&Some(it.place)).copied().unwrap_or(0),
+    }));
+    let warnings = options.progress.gaps();
     let manifest =
         Manifest { summary: Summary { finished_ms: now_ms(), warnings, ..run.summary }, policy, data, index };
     for needed in chain.iter().chain([&manifest]) {
@@ -200,17 +211,27 @@ fn write_objects(
     Ok(manifest)
 }
 
-/// Warns of namespaces that were added or removed during the backup.
-fn warn_of_changes(before: &[NamespaceDefinition], after: &[NamespaceDefinition], progress: &Progress) {
+/// Warns of namespaces that were added or removed during the backup. A replaced one may have been read while its old keys were purged.
+fn warn_of_changes(
+    before: &[NamespaceDefinition],
+    after: &[NamespaceDefinition],
+    progress: &Progress,
+) -> Result<()> {
     let lacks =
         |all: &[NamespaceDefinition], one: &NamespaceDefinition| all.iter().all(|it| it.place != one.place);
     for added in after.iter().filter(|it| lacks(before, it)) {
+        if before.iter().any(|it| it.lasting_id() == added.lasting_id()) {
+            return Err(
+                format!("namespace {} was replaced during the backup: back up again", added.name).into()
+            );
+        }
         progress.warn(format!("namespace {} was added during the backup, and is not in it", added.name));
     }
     if before.iter().any(|it| lacks(after, it)) {
-        // Without the name, because the manifest keeps this warning.
-        progress.warn("a namespace was removed during the backup, so its keys may be missing".to_owned());
+        progress
+            .warn_of_gap("a namespace was removed during the backup, so its keys may be missing".to_owned());
     }
+    Ok(())
 }
 
 /// Returns the manifests to build on, and notes the backup's place in `summary`.
@@ -244,6 +265,8 @@ struct Run<'a, 'b> {
     index: StreamWriter<'a>,
     summary: Summary,
     last: Option<Key>,
+    /// The keys of each keyspace.
+    keys: BTreeMap<Option<Namespace>, u64>,
 }
 
 impl Run<'_, '_> {
@@ -278,6 +301,7 @@ impl Run<'_, '_> {
                 self.push(key, &Content::Deleted, &Content::Deleted)?;
             }
             let Some((entry, digest)) = next else { return Ok(()) };
+            *self.keys.entry(entry.key.namespace()).or_default() += 1;
             match self.earlier.next_if(|key| *key == entry.key)? {
                 Some((_, Content::Digest(earlier))) if earlier == digest => self.summary.keys += 1,
                 _ => self.store((entry, digest))?,

@@ -1,13 +1,18 @@
 //! Where the keyspaces of a backup are restored. A namespace is found by its name: id and slot differ between clusters.
 
-use super::{error::Result, present::PresentEntries};
+use super::{
+    error::Result,
+    present::{PresentEntries, RestoreMode},
+    replacement::Replacement,
+};
 use crate::{
     Cluster, Progress, Reader,
     entry::Namespace,
     namespaces::{self, EDIT_TIMEOUT, NamespaceDefinition},
     reader::{self, ReadOptions},
+    retry::Retry,
 };
-use bytes::Bytes;
+use clockwise_admin::client::Client;
 use std::collections::BTreeMap;
 
 /// A keyspace as the backup has it. `None` is the sharded one.
@@ -20,6 +25,8 @@ struct NamespaceDestination {
     /// What the cluster has of that name.
     found: Option<NamespaceDefinition>,
     is_new: bool,
+    /// Takes the keys instead of `found`.
+    replacement: Option<Replacement>,
 }
 
 /// The keyspaces that are restored.
@@ -43,17 +50,11 @@ impl<'a> Destinations<'a> {
                 .into());
         }
         if let Some((name, new_name)) = only {
-            let Some(at) = saved.iter().position(|it| it.name == name) else {
-                let names =
-                    Vec::from_iter(saved.iter().map(|it| it.name.escape_debug().to_string())).join(", ");
-                let names = if saved.is_empty() { "none" } else { &names };
-                return Err(format!("the backup has no namespace {name}; it has {names}").into());
-            };
-            saved = vec![saved.swap_remove(at)];
-            saved[0].name = new_name.to_owned();
+            saved.retain(|it| it.name == name);
+            saved.iter_mut().for_each(|it| it.name = new_name.to_owned());
         }
         let destination = |wanted: NamespaceDefinition| {
-            (wanted.place, NamespaceDestination { wanted, found: None, is_new: false })
+            (wanted.place, NamespaceDestination { wanted, found: None, is_new: false, replacement: None })
         };
         let namespaces = saved.into_iter().map(destination).collect();
         let mut all = Destinations { cluster, has_sharded: only.is_none(), namespaces };
@@ -86,22 +87,77 @@ impl<'a> Destinations<'a> {
 
     /// The connections for one of the [keyspaces](Self::keyspaces). `None`: the cluster lacks the namespace.
     pub(super) fn cluster_of(&self, keyspace: SavedKeyspace) -> Option<Cluster> {
-        let Some(namespace) = keyspace else { return Some(self.cluster.clone()) };
-        self.namespaces[&namespace].found.as_ref().map(|found| self.cluster.within(&found.name, found.place))
+        if keyspace.is_none() {
+            return Some(self.cluster.clone());
+        }
+        self.target(keyspace).map(|it| self.cluster.within(&it.name, it.place))
     }
 
-    /// Begins to read what the destination of a keyspace holds. A merge looks only at the keys that match `pattern`.
+    /// The namespace that takes the keys of a keyspace.
+    pub(super) fn target(&self, keyspace: SavedKeyspace) -> Option<&NamespaceDefinition> {
+        let destination = &self.namespaces[&keyspace?];
+        destination.replacement.as_ref().map(|it| &it.staged).or(destination.found.as_ref())
+    }
+
+    pub(super) fn targets(&self) -> impl Iterator<Item = &NamespaceDefinition> {
+        self.keyspaces().filter_map(|it| self.target(it))
+    }
+
+    /// Begins to read what the destination of a keyspace holds, as far as `mode` depends on that.
     pub(super) fn present(
         &self,
         keyspace: SavedKeyspace,
-        merges: bool,
-        pattern: Option<Bytes>,
+        mode: RestoreMode,
+        room_bytes: Option<i64>,
+        mut reading: ReadOptions,
     ) -> PresentEntries {
-        let reading = ReadOptions { pattern: pattern.filter(|_| merges), ..ReadOptions::default() };
-        let entries = self.cluster_of(keyspace).map(|it| Reader::new(&it, reading).entries(reader::ALL));
+        let pattern = reading.pattern.clone();
+        reading.pattern.take_if(|_| mode == RestoreMode::Fill);
+        let is_read =
+            mode != RestoreMode::Replace && (mode != RestoreMode::OnlyMissing || room_bytes.is_some());
+        let entries = self
+            .cluster_of(keyspace)
+            .filter(|_| is_read)
+            .map(|it| Reader::new(&it, reading).entries(reader::ALL));
         let title = keyspace
             .map_or("the cluster".to_owned(), |it| format!("namespace {}", self.namespaces[&it].wanted.name));
-        PresentEntries::new(Box::new(entries.into_iter().flatten()), title, merges)
+        PresentEntries::new(Box::new(entries.into_iter().flatten()), title, mode)
+            .with_room(room_bytes, pattern)
+    }
+
+    /// How many bytes a restore may add to a keyspace. `None`: any number.
+    pub(super) fn room_bytes(
+        &self,
+        keyspace: SavedKeyspace,
+        mode: RestoreMode,
+        allows_eviction: bool,
+    ) -> Result<Option<i64>> {
+        let limited = self.target(keyspace).filter(|it| !(allows_eviction && it.limits.evicts()));
+        let Some((max_bytes, cluster)) =
+            limited.and_then(|it| it.limits.max_bytes).zip(self.cluster_of(keyspace))
+        else {
+            return Ok(None);
+        };
+        let used_bytes = match mode {
+            RestoreMode::Replace => 0,
+            _ => Retry::new(&cluster, &Progress::default())
+                .call(|it| info_number(it, "memory", "used_memory"))?,
+        };
+        Ok(Some(max_bytes.cast_signed().saturating_sub_unsigned(used_bytes)))
+    }
+
+    /// From now on the keys of the namespaces go into staging namespaces.
+    pub(super) fn stage(&mut self, progress: &Progress) -> Result<()> {
+        for destination in self.namespaces.values_mut() {
+            destination.replacement =
+                Some(Replacement::stage(self.cluster, &destination.wanted.name, progress)?);
+        }
+        Ok(())
+    }
+
+    /// Gives the namespaces the keys that were staged for them.
+    pub(super) fn switch(&mut self) -> Result<()> {
+        self.namespaces.values_mut().filter_map(|it| it.replacement.take()).try_for_each(Replacement::switch)
     }
 
     /// Adds the namespaces that the cluster lacks. They get their limits last, so that no key is evicted or refused meanwhile.
@@ -116,13 +172,18 @@ impl<'a> Destinations<'a> {
         Ok(())
     }
 
-    /// A namespace that was there before keeps a limit that it has. After a `merge` it gets none, because it may have further keys.
-    pub(super) fn set_limits(&self, merge: bool, progress: &Progress) -> Result<()> {
-        for NamespaceDestination { wanted, found, is_new } in self.namespaces.values() {
+    /// Gives the namespaces their settings.
+    pub(super) fn configure(&self, mode: RestoreMode, progress: &Progress) -> Result<()> {
+        self.set_limits(mode, progress).and_then(|()| self.set_events(mode, progress))
+    }
+
+    /// A namespace that was there before keeps a limit that it has. It gets one only if it was empty.
+    fn set_limits(&self, mode: RestoreMode, progress: &Progress) -> Result<()> {
+        for NamespaceDestination { wanted, found, is_new, .. } in self.namespaces.values() {
             let Some(found) = found.as_ref().filter(|found| found.limits != wanted.limits) else { continue };
-            if *is_new || !merge && found.limits.max_bytes.is_none() {
+            if *is_new || mode == RestoreMode::Fill && found.limits.max_bytes.is_none() {
                 namespaces::set_limits(&mut self.cluster.client()?.wait_up_to(EDIT_TIMEOUT)?, wanted)
-                    .map_err(|error| format!("the limit of namespace {} is not: {error}", wanted.name))?;
+                    .map_err(|error| format!("the limit of namespace {} is not set: {error}", wanted.name))?;
             } else {
                 let (name, eviction) = (&wanted.name, &wanted.limits.eviction);
                 let size = wanted.limits.max_bytes.map_or("none".to_owned(), |bytes| bytes.to_string());
@@ -134,4 +195,35 @@ impl<'a> Destinations<'a> {
         }
         Ok(())
     }
+
+    /// Likewise for `notify-keyspace-events`.
+    fn set_events(&self, mode: RestoreMode, progress: &Progress) -> Result<()> {
+        for NamespaceDestination { wanted, found, is_new, .. } in self.namespaces.values() {
+            let present = found.as_ref().and_then(|it| it.events.as_deref()).unwrap_or_default();
+            let (Some(events), name) = (wanted.events.as_deref().filter(|it| *it != present), &wanted.name)
+            else {
+                continue;
+            };
+            if *is_new || mode == RestoreMode::Fill && present.is_empty() {
+                let set = Retry::new(self.cluster, progress).call(|client| {
+                    client.set_patience(EDIT_TIMEOUT)?;
+                    client.call_words(&["CW.NAMESPACE", "USE", name])?;
+                    client.call_words(&["CONFIG", "SET", "notify-keyspace-events", events])
+                });
+                set.map_err(|error| format!("the notifications of namespace {name} are not set: {error}"))?;
+            } else {
+                progress.warn(format!(
+                    "namespace {name} keeps its notify-keyspace-events; the backup has {events:?}"
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A number in a section of `INFO`; 0 if the server lacks it.
+pub(super) fn info_number(client: &mut Client, section: &str, name: &str) -> crate::Result<u64> {
+    let reply = client.call_words(&["INFO", section])?;
+    let text = String::from_utf8_lossy(reply.as_bytes().unwrap_or_default());
+    Ok(text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.parse().ok()).unwrap_or(0))
 }

@@ -49,6 +49,9 @@ pub struct Summary {
     /// The number of namespaces, if the cluster had any. Their names are in the policy, which may be encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub namespaces: Option<NonZeroUsize>,
+    /// The keys of each namespace. Release 0.4 has not counted them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub namespace_keys: Vec<NamespaceKeys>,
     /// The public name of the key that encrypts it.
     pub key_id: Option<String>,
     /// Why it may lack acknowledged writes.
@@ -57,6 +60,17 @@ pub struct Summary {
     /// The latest flushes that the servers knew when it ended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub flushes: Vec<NotedFlush>,
+}
+
+/// How many keys a backup has of one namespace.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NamespaceKeys {
+    /// The id with which the namespace was made.
+    pub id: u32,
+    /// `None` in an encrypted backup.
+    pub name: Option<String>,
+    /// The number.
+    pub keys: u64,
 }
 
 /// A flush. It has no names, because a manifest is not encrypted.

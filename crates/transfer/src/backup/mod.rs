@@ -7,41 +7,50 @@
 //! |---|---|
 //! | `record`, `object`, `manifest`, `key` | the bytes, and their encryption |
 //! | `stream` | records in objects of bounded size, and the merge of a chain's streams |
-//! | `catalog` | what a location holds |
+//! | `catalog`, `contents` | what a location holds, and the namespaces of a backup |
 //! | `destinations` | the keyspace into which each keyspace of a backup is restored |
 //! | `present` | what a restore would overwrite |
-//! | `flushes` | which backup is the last before a flush |
+//! | `filling`, `watch` | writing beside clients; noticing flushes and evictions meanwhile |
+//! | `replacement` | the atomic switch of a namespace to restored keys |
+//! | `flushes`, `losses` | which backup is the last before a flush, and which ones pruning keeps for that |
 //! | `claim` | the marker of a running backup |
 //! | `create`, `restore`, `verify`, `prune`, `users` | the operations |
 
 mod catalog;
 mod claim;
+mod contents;
 mod create;
 mod destinations;
 mod earlier;
 mod error;
+mod filling;
 mod flushes;
 mod key;
+mod losses;
 mod manifest;
 mod object;
 mod present;
 mod prune;
 mod record;
+mod replacement;
 mod restore;
 mod stream;
 mod users;
 mod verify;
+mod watch;
 
 #[cfg(test)]
 mod tests;
 
 pub use catalog::{BackupState, Catalog, Choice, Listing};
+pub use contents::namespace_names;
 pub use create::{BackupOptions, Created, back_up, report};
 pub use error::BackupError;
 pub use flushes::LastBefore;
 pub use key::BackupKey;
-pub use manifest::{NotedFlush, Summary};
+pub use manifest::{NamespaceKeys, NotedFlush, Summary};
 pub use object::Location;
+pub use present::RestoreMode;
 pub use prune::{PruneOptions, Pruned, Retention, prune};
 pub use restore::{RestoreOptions, Restored, restore};
 pub use verify::{Verdict, verify};

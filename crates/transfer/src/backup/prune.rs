@@ -4,6 +4,7 @@ use super::{
     catalog::{BackupState, Catalog, Files, PRUNED, RUNNING, is_own},
     claim::{ABANDONED_MS, Claim},
     error::{BackupError, Result},
+    losses::key_losses,
     manifest::{MANIFEST, StoredManifest, Summary, id_time},
 };
 use crate::{Progress, entry::now_ms, storage::Storage, utc::DAY_MS};
@@ -30,7 +31,7 @@ pub struct PruneOptions {
     pub retention: Option<Retention>,
     /// Only backups of the cluster whose id begins so.
     pub cluster: Option<String>,
-    /// Also removes backups that have at least twice the keys of the newest.
+    /// Also removes backups that have at least twice the keys of the newest, in all or in one keyspace.
     pub accept_fewer_keys: bool,
     /// Removes nothing, and reports what would be removed.
     pub dry_run: bool,
@@ -47,7 +48,7 @@ pub struct Pruned {
     pub freed_bytes: u64,
     /// How many complete backups the location still has.
     pub kept: u64,
-    /// For each cluster that has lost half of its keys or more, which backups stay because of that.
+    /// For each cluster or keyspace that has lost half of its keys or more, which backups stay because of that.
     pub warnings: Vec<String>,
 }
 
@@ -67,16 +68,12 @@ pub fn prune(storage: &dyn Storage, options: &PruneOptions) -> Result<Pruned> {
         for cluster in catalog.clusters(options.cluster.as_deref()) {
             let backups = catalog.of_cluster(cluster);
             let mut kept = retention.chains(&backups);
-            let larger = before_key_loss(&backups);
-            if let Some(last) = larger.first()
-                && !options.accept_fewer_keys
-            {
-                kept.extend(larger.iter().map(|it| it.full()));
+            for loss in key_losses(&backups).into_iter().filter(|_| !options.accept_fewer_keys) {
+                kept.extend(loss.backups.iter().map(|it| it.full()));
                 warnings.push(format!(
-                    "the cluster has lost half of its keys or more since backup {}, which has {}. Such backups are not pruned. \
-                     If the loss is intended, run `clockwise backups prune` with --accept-fewer-keys",
-                    last.id, last.keys
-                ));
+        "{}. Such backups are not pruned. If the loss is intended, run `clockwise backups prune` with --accept-fewer-keys",
+        loss.description
+    ));
             }
             let is_needed =
                 |chain: &String| kept.contains(chain) || claims.iter().any(|it| it.covers(cluster, chain));
@@ -123,14 +120,6 @@ fn remove_all(
     failed.into_values().next().map_or(Ok(()), |error| {
         Err(format!("{count} of the old chains could not be removed: {error}").into())
     })
-}
-
-/// The backups with at least twice the keys of the newest complete one. After an accidental flush only they have the data,
-/// however many backups follow. `backups` are those of one cluster, newest first.
-fn before_key_loss<'a>(backups: &[(&'a Summary, bool)]) -> Vec<&'a Summary> {
-    let mut older = backups.iter().skip_while(|(_, is_complete)| !is_complete).map(|(it, _)| *it);
-    let Some(newest) = older.next() else { return Vec::new() };
-    older.filter(|it| it.keys > 0 && it.keys / 2 >= newest.keys).collect()
 }
 
 /// Lists the location again. Returns the claims of the backups that the catalog does not know as finished, and the ids of

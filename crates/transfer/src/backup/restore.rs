@@ -2,19 +2,23 @@
 
 use super::{
     catalog::{Catalog, Choice},
+    contents::lacks_namespace,
     destinations::{Destinations, SavedKeyspace},
     error::{BackupError, Result},
+    filling::KeyspaceWriter,
     flushes::{self, LastBefore},
     manifest::{MANIFEST, Manifest, POLICY, Summary},
     object::Location,
-    present::PresentEntries,
+    present::{PresentEntries, RestoreMode},
     record::Content,
     stream::{Merge, Part},
     users::{Policy, namespaces_in},
     verify::check_objects,
+    watch::RestoreWatch,
 };
 use crate::{
-    Cluster, Entry, Pace, Progress, Writer,
+    Cluster, Entry, Pace, Progress,
+    reader::ReadOptions,
     writer::{WriteOptions, Written},
 };
 use bytes::Bytes;
@@ -32,16 +36,22 @@ pub struct RestoreOptions {
     pub namespace: Option<String>,
     /// Another name for that namespace.
     pub new_name: Option<String>,
-    /// Also writes into a cluster that has other keys or values.
-    pub merge: bool,
-    /// Writes only the keys that the cluster lacks.
-    pub only_missing: bool,
+    /// What becomes of the keys that are there.
+    pub mode: RestoreMode,
+    /// Goes on although keys are evicted to make room.
+    pub allow_eviction: bool,
     /// Also restores the users and the settings.
     pub with_users: bool,
-    /// Limits the writing.
+    /// Limits the reading of the backup, and so the writing, and the reading of the cluster.
     pub pace: Pace,
     /// Gets the keys that were checked, and then those that were written.
     pub progress: Progress,
+}
+
+impl RestoreOptions {
+    fn reading(&self) -> ReadOptions {
+        ReadOptions { pattern: self.pattern.clone(), pace: self.pace.clone(), ..ReadOptions::default() }
+    }
 }
 
 /// What was restored.
@@ -51,6 +61,8 @@ pub struct Restored {
     pub summary: Summary,
     /// The keys.
     pub written: Written,
+    /// Keys were evicted meanwhile, perhaps restored ones.
+    pub has_evicted: bool,
     /// The names of the namespaces in the cluster.
     pub namespaces: Vec<String>,
     /// The number of users.
@@ -59,7 +71,7 @@ pub struct Restored {
     pub settings: usize,
     /// The numbers of users and settings that were not asked for.
     pub left_out: (usize, usize),
-    /// The keys that had other values before the writing began. `None`: they could not be read.
+    /// The keys that had other values before the writing began. `None`: they were not read.
     pub overwritten: Option<u64>,
     /// The last backups before losses of keys.
     pub last_before: Vec<LastBefore>,
@@ -72,33 +84,57 @@ pub fn restore(
     options: &RestoreOptions,
     announce: impl FnOnce(&Summary, &[LastBefore]),
 ) -> Result<Restored> {
-    let progress = &options.progress;
+    let (progress, mode) = (&options.progress, options.mode);
+    assert!(mode != RestoreMode::Replace || options.namespace.is_some(), "only a namespace can be replaced");
     // The users would leave the namespace that is copied, if the cluster has it.
     if options.with_users && options.new_name.is_some() {
         return Err("users keep their namespace, so --with-users cannot go with --into".to_owned().into());
     }
-    let backup = Restorable::open(location, &options.choice)?;
+    let backup = Restorable { pace: options.pace.clone(), ..Restorable::open(location, &options.choice)? };
     let summary = &backup.last().summary;
     let (json, only) = (backup.policy()?, options.namespace.as_deref());
     let saved = namespaces_in(&json)?;
+    if let Some(name) = only.filter(|name| saved.iter().all(|it| it.name != *name)) {
+        return Err(lacks_namespace(location, &backup.catalog, summary, name).into());
+    }
     let asked = if cluster.id() == summary.cluster { flushes::ask(cluster, &saved) } else { Vec::new() };
     let last_before = flushes::last_before_losses(&backup.catalog, summary, asked, &saved, only);
     announce(summary, &last_before);
     let policy = options.with_users.then(|| Policy::decode(&json)).transpose()?;
     let names = only.map(|name| (name, options.new_name.as_deref().unwrap_or(name)));
     let mut destinations = Destinations::new(cluster, saved, names)?;
-    let compared = destinations.keyspaces().filter(|_| !options.only_missing);
-    let present = |keyspace| Ok(destinations.present(keyspace, options.merge, options.pattern.clone()));
-    let overwritten = backup.check(compared.collect(), present, progress)?;
+    let present = |keyspace| {
+        let room_bytes = destinations.room_bytes(keyspace, mode, options.allow_eviction)?;
+        Ok(destinations.present(keyspace, mode, room_bytes, options.reading()))
+    };
+    let differing = backup.check(destinations.keyspaces().collect(), present, progress)?;
+    let overwritten = match mode {
+        RestoreMode::Fill | RestoreMode::Merge => differing,
+        RestoreMode::OnlyMissing => Some(0),
+        RestoreMode::Replace => None,
+    };
 
     progress.begin("writing");
     destinations.create()?;
+    let state = if mode == RestoreMode::Replace {
+        // The staging namespace has no limit, and a repeat would not know that the namespace is new.
+        destinations.configure(mode, progress)?;
+        destinations.stage(progress)?;
+        "The namespace is unchanged"
+    } else {
+        "The restore is incomplete"
+    };
     // Without the id, a repeat could choose a newer backup, even one of the half-filled cluster.
-    let repeat = |error| format!("{error}. The restore is incomplete: run it again with --id {}", summary.id);
-    let written = backup.write(&destinations, options).map_err(repeat)?;
-    let applied = destinations
-        .set_limits(options.merge || options.only_missing, progress)
-        .and_then(|()| policy.map(|policy| policy.apply(cluster, only)).transpose());
+    let repeat = |error| format!("{error}. {state}: run it again with --id {}", summary.id);
+    let (written, has_evicted) = backup.write(cluster, &destinations, options).map_err(repeat)?;
+    if mode == RestoreMode::Replace && written.trimmed + written.damaged > 0 {
+        return Err(format!("not all keys can be restored. {state}: --into NAME restores the others").into());
+    }
+    let configured = match mode {
+        RestoreMode::Replace => destinations.switch().map(Ok)?,
+        _ => destinations.configure(mode, progress),
+    };
+    let applied = configured.and_then(|()| policy.map(|policy| policy.apply(cluster, only)).transpose());
     let (users, settings) =
         applied.map_err(|why| format!("the keys are restored, but {why}"))?.unwrap_or_default();
     let unasked = Policy::decode(&json).ok().filter(|_| !options.with_users && options.new_name.is_none());
@@ -106,6 +142,7 @@ pub fn restore(
     Ok(Restored {
         summary: summary.clone(),
         written,
+        has_evicted,
         namespaces: destinations.names(),
         users,
         settings,
@@ -120,13 +157,19 @@ pub(super) struct Restorable<'a> {
     location: &'a Location,
     chain: Vec<Manifest>,
     catalog: Catalog,
+    pace: Pace,
 }
 
 impl<'a> Restorable<'a> {
     pub(super) fn open(location: &'a Location, choice: &Choice) -> Result<Restorable<'a>> {
         let catalog = Catalog::read(&*location.storage)?;
         let id = catalog.choose(choice)?.to_owned();
-        let backup = Restorable { location, chain: Manifest::open_chain(location, &id)?, catalog };
+        let backup = Restorable {
+            location,
+            chain: Manifest::open_chain(location, &id)?,
+            catalog,
+            pace: Pace::default(),
+        };
         // Whoever can write to the storage could have put this backup there.
         if location.key.is_some() && backup.last().summary.key_id.is_none() {
             return Err(BackupError::Key(format!(
@@ -148,7 +191,9 @@ impl<'a> Restorable<'a> {
     pub(super) fn each(&self, progress: &Progress, mut visit: impl FnMut(Entry) -> Result<()>) -> Result<()> {
         let (mut data, mut keys) = (Merge::new(self.location, &self.chain, Part::Data)?, 0);
         while let Some((key, Content::Siblings(siblings))) = data.next_record()? {
-            visit(Entry { key, siblings })?;
+            let entry = Entry { key, siblings };
+            self.pace.take(entry.bytes());
+            visit(entry)?;
             keys += 1;
             progress.set_share(keys, self.last().summary.keys);
         }
@@ -191,20 +236,38 @@ impl<'a> Restorable<'a> {
         wanted.into_iter().try_for_each(|empty| close(open(empty)?))
     }
 
-    fn write(&self, destinations: &Destinations<'_>, options: &RestoreOptions) -> Result<Written> {
+    /// Also returns whether keys were evicted.
+    fn write(
+        &self,
+        cluster: &Cluster,
+        destinations: &Destinations<'_>,
+        options: &RestoreOptions,
+    ) -> Result<(Written, bool)> {
         let (pattern, mut written) = (options.pattern.clone().map(Pattern::new), Written::default());
-        let writing = WriteOptions { pace: options.pace.clone(), progress: options.progress.clone() };
+        let writing = WriteOptions { progress: options.progress.clone(), ..WriteOptions::default() };
+        let mut watch = RestoreWatch::begin(cluster, destinations, options.allow_eviction)?;
         let open = |keyspace| {
             let cluster = destinations.cluster_of(keyspace).expect("the namespaces were created");
-            Ok(Writer::new(&cluster, writing.clone())?.only_missing(options.only_missing))
+            Ok(KeyspaceWriter::new(&cluster, options.mode, &writing)?)
         };
-        let write = |writer: Option<&mut Writer>, entry: Entry| {
+        let write = |writer: Option<&mut KeyspaceWriter>, entry: Entry| {
             let is_wanted = pattern.as_ref().is_none_or(|pattern| pattern.matches(entry.key.name()));
-            Ok(writer.filter(|_| is_wanted).map_or(Ok(()), |writer| writer.write(entry))?)
+            let Some(writer) = writer.filter(|_| is_wanted) else { return Ok(()) };
+            watch.note(&entry)?;
+            Ok(writer.write(entry)?)
         };
-        let finish = |writer: Writer| Ok(writer.finish().map(|more| written += more)?);
+        let finish = |writer: KeyspaceWriter| Ok(writer.finish().map(|more| written += more)?);
         self.each_by_keyspace(destinations.keyspaces().collect(), &options.progress, open, write, finish)?;
-        Ok(written)
+        if options.mode == RestoreMode::Fill && written.kept > 0 {
+            // Keys of an interrupted run, or of a write whose reply was lost, count as restored.
+            let present = |it| Ok(destinations.present(it, RestoreMode::Merge, None, options.reading()));
+            let differing = self.check(destinations.keyspaces().collect(), present, &options.progress)?;
+            let newer = differing
+                .ok_or_else(|| "the keys that were there cannot be read".to_owned())?
+                .min(written.kept);
+            (written.keys, written.kept) = (written.keys + written.kept - newer, newer);
+        }
+        watch.finish(&options.progress).map(|has_evicted| (written, has_evicted))
     }
 
     /// Checks all objects, and compares the `compared` keyspaces with their destinations. Returns the sum of [`PresentEntries::finish`].

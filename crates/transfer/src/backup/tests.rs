@@ -277,7 +277,11 @@ fn only_a_cluster_with_a_part_of_the_backup_is_not_refused() {
     let backup = Restorable::open(&location, &Choice::default()).unwrap();
     let passes = |cluster: &Model| {
         let present = |_| {
-            Ok(present::PresentEntries::new(stream(cluster.entries.values().cloned()), String::new(), false))
+            Ok(present::PresentEntries::new(
+                stream(cluster.entries.values().cloned()),
+                String::new(),
+                RestoreMode::Fill,
+            ))
         };
         backup.check([None].into(), present, &Progress::default()).is_ok()
     };
@@ -417,8 +421,8 @@ fn pruning_keeps_a_damaged_chain_for_the_time_of_the_retention() {
 fn the_manifest_keeps_a_warning_of_missing_writes_but_none_that_names_a_key() {
     let folder = tempdir().unwrap();
     let (location, options) = (at(folder.path(), None), BackupOptions::default());
-    options.progress.warn("key secret has too many siblings".into());
-    options.progress.warn("writes may be missing".into());
+    (0..2_000).for_each(|_| options.progress.warn("key secret may be missing".into()));
+    options.progress.warn_of_gap("writes may be missing".into());
     let id = create(&Model::new("a", 1), &location, &options, 1).unwrap().summary.id;
     assert_eq!(Manifest::open(&location, &id).unwrap().summary.warnings, ["writes may be missing"]);
 }

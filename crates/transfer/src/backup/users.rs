@@ -2,43 +2,34 @@
 
 use super::error::{BackupError, Result};
 use crate::{
-    Cluster, Progress,
+    Cluster, Progress, ReplyError,
     namespaces::{EDIT_TIMEOUT, NamespaceDefinition, OnlyNamespaces},
-    retry::{Retry, Setback},
+    retry::Retry,
 };
+use clockwise_admin::client::Client;
 use clockwise_policy::{DEFAULT_USER, Users};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
 /// Asks a server for the content of the object `policy`.
 pub(super) fn read(cluster: &Cluster, progress: &Progress) -> Result<Vec<u8>> {
-    let mut retry = Retry::new(cluster, progress);
-    loop {
-        let answer = cluster.client().map_err(Setback::from).and_then(|mut client| {
-            let address = client.address().to_owned();
-            let reply = match client.call(&[b"CW.BACKUP", b"POLICY", b"NAMESPACES"]) {
-                Err(error) if error.reply() == Some("ERR syntax error") => {
-                    client.call(&[b"CW.BACKUP", b"POLICY"])
-                }
-                reply => reply,
-            };
-            let reply = reply.map_err(|error| Setback::at(&address, error))?;
-            Ok((address, reply))
-        });
-        match answer {
-            Ok((address, reply)) => {
-                retry.succeeded();
-                return Ok(reply
-                    .as_bytes()
-                    .ok_or_else(|| format!("{address} gave no users and settings"))?
-                    .to_vec());
+    let ask = |client: &mut Client| {
+        let reply = match client.call(&[b"CW.BACKUP", b"POLICY", b"NAMESPACES"]) {
+            Err(error) if error.is(ReplyError::UnknownArguments) => client.call(&[b"CW.BACKUP", b"POLICY"]),
+            reply => reply,
+        };
+        let address = client.address();
+        Ok(match reply {
+            Err(error) if error.is(ReplyError::UnknownArguments) => {
+                Err(format!("{address} runs a release without `backup --to`: upgrade it"))
             }
-            Err(Setback { server: Some(address), error }) if error.reply() == Some("ERR syntax error") => {
-                return Err(format!("{address} runs a release without `backup --to`: upgrade it").into());
-            }
-            Err(setback) => retry.failed(setback)?,
-        }
-    }
+            reply => reply?
+                .as_bytes()
+                .map(<[u8]>::to_vec)
+                .ok_or_else(|| format!("{address} gave no users and settings")),
+        })
+    };
+    Ok(Retry::new(cluster, progress).call(ask)??)
 }
 
 /// The namespaces in the object `policy`.
@@ -94,10 +85,11 @@ impl Policy {
             let words =
                 [b"ACL", &b"SETUSER"[..], user.name()].into_iter().chain(rules.iter().map(Vec::as_slice));
             client.call(&words.collect::<Vec<_>>()).map_err(|error| {
-                let advice = match error.message.contains("started without a password") {
-                    true => ". The servers of the backup had a --password: start these with one too",
-                    false => "",
-                };
+                let advice =
+                    match error.is(ReplyError::Other) && rules.iter().any(|it| it == b"startup-password") {
+                        true => ". The servers of the backup had a --password: start these with one too",
+                        false => "",
+                    };
                 format!("the user `{}` is not: {error}{advice}", user.name().escape_ascii())
             })?;
         }

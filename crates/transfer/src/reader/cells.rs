@@ -12,7 +12,7 @@ use super::{
     window::{WindowReader, lost},
 };
 use crate::{
-    Cluster, Key, Result,
+    Cluster, Key, ReplyError, Result,
     cluster::AVOID_FAILED,
     entry::{CELL_SLOTS, Namespace, rank_of},
     error::within,
@@ -36,7 +36,6 @@ const FIRST_WAIT_MS: u64 = SNAPSHOT_WAIT_MS / 16;
 const ATTEMPTS: usize = 3;
 /// Attempts to take the snapshots of all cells at one moment.
 const JOINT_ATTEMPTS: usize = 7;
-/// The manifest keeps the warnings that end like this.
 const CONSEQUENCE: &str = "so what moved between the keys of a slot may be there twice or may be missing";
 
 /// The databases whose keys are read. A snapshot lists those of all keyspaces.
@@ -53,6 +52,20 @@ impl WantedDatabases {
         self.keyspaces.contains(&key.namespace())
             && self.number.is_none_or(|it| it == key.database().number())
     }
+}
+
+/// The only errors after which keys are read one by one at once.
+fn why_no_snapshots(error: &crate::Error) -> Option<&'static str> {
+    Some(match error.decoded()? {
+        ReplyError::SnapshotHasNamespaces => {
+            "the cluster has namespaces, which are left out, and with them CW.SNAPSHOT needs the role `backup`"
+        }
+        ReplyError::NoPermission => "this user may not run CW.SNAPSHOT, which reads all keys",
+        ReplyError::NoSnapshots | ReplyError::UnknownCommand => {
+            "not all servers are known to have these snapshots"
+        }
+        _ => return None,
+    })
 }
 
 pub(super) struct CellScan {
@@ -110,16 +123,25 @@ impl CellScan {
         (self.next_rank + 1).next_multiple_of(CELL_SLOTS).min(self.all.end)
     }
 
-    /// If this fails, each cell gets a snapshot of its own.
-    fn take_joint_snapshots(&mut self, baseline: &mut dyn Baseline) {
+    /// If the servers cannot do this, each cell gets a snapshot of its own.
+    fn take_joint_snapshots(&mut self, baseline: &mut dyn Baseline) -> Result<()> {
         for attempt in 1..=JOINT_ATTEMPTS {
             let wait_ms = (FIRST_WAIT_MS << (attempt - 1)).min(SNAPSHOT_WAIT_MS);
             match self.try_joint_snapshots(wait_ms, attempt < ATTEMPTS, baseline) {
-                Ok(true) => return self.why_separate = Some("a snapshot was lost".to_owned()),
+                Ok(true) => {
+                    self.why_separate = Some("a snapshot was lost".to_owned());
+                    break;
+                }
                 Ok(false) => {}
                 Err(setback) if !setback.may_pass() => {
-                    return self.why_separate =
+                    if !setback.error.is(ReplyError::UnknownArguments)
+                        && why_no_snapshots(&setback.error).is_none()
+                    {
+                        return Err(setback.error);
+                    }
+                    self.why_separate =
                         Some("not all servers are known to run release 0.5 or later".to_owned());
+                    break;
                 }
                 Err(Setback { server, error }) => {
                     server.inspect(|server| self.cluster.avoid(server, AVOID_FAILED));
@@ -131,6 +153,7 @@ impl CellScan {
                 wait_ms + SnapshotSession::new_id().unwrap_or(0) % wait_ms,
             ));
         }
+        Ok(())
     }
 
     /// False: all members are wanted, and one is lacking.
@@ -215,9 +238,9 @@ impl CellScan {
         let window =
             snapshot.next_window(is_wanted, baseline).map_err(|error| Setback::at(&server, error))?;
         if let Some(slot) = torn_slot {
-            self.options
-                .progress
-                .warn(format!("slot {slot} is not of one moment: its snapshot was lost, {CONSEQUENCE}"));
+            self.options.progress.warn_of_gap(format!(
+                "slot {slot} is not of one moment: its snapshot was lost, {CONSEQUENCE}"
+            ));
         }
         let end = self.end_of_cell();
         (self.next_rank, self.after) = match window.entries.last() {
@@ -234,21 +257,15 @@ impl CellScan {
     /// Prepares another attempt, or goes on without a snapshot.
     fn recover(&mut self, setback: Setback, baseline: &dyn Baseline) -> Result<()> {
         let cause = setback.error.clone();
-        let (why, end) = match setback.error.reply().filter(|_| !setback.may_pass()) {
-            Some(reply) if reply.starts_with("NOPERM") && reply.contains("namespaces") => (
-                "the cluster has namespaces, which are left out, and with them CW.SNAPSHOT needs the role `backup`",
-                self.all.end,
-            ),
-            Some(reply) if reply.starts_with("NOPERM") => {
-                ("this user may not run CW.SNAPSHOT, which reads all keys", self.all.end)
-            }
-            Some(reply) if reply.starts_with("ERR") => {
-                ("not all servers are known to have these snapshots", self.all.end)
-            }
+        let (why, end) = match why_no_snapshots(&cause) {
+            Some(why) => (why, self.all.end),
             _ if !setback.may_pass() => return Err(setback.error),
             _ => {
                 self.wait_ms = (self.wait_ms * 2).min(SNAPSHOT_WAIT_MS);
                 let Err(error) = self.retry.failed(setback) else { return Ok(()) };
+                if error.kind == crate::ErrorKind::Conflict {
+                    return Err(error);
+                }
                 // Owners that cannot vote still answer reads.
                 let (end, impatient) =
                     (self.end_of_cell(), self.cluster.clone().with_patience(Duration::ZERO));
@@ -270,7 +287,7 @@ impl CellScan {
     }
 
     fn read_by_key(&mut self, why: &str, end: u16, baseline: &dyn Baseline) {
-        self.options.progress.warn(match self.cluster.namespace() {
+        self.options.progress.warn_of_gap(match self.cluster.namespace() {
             Some(_) => format!("the namespace is not of one moment: {why}, so what moved between its keys may be there twice or may be missing"),
             None => format!("slots are not of one moment: {why}, {CONSEQUENCE}"),
 });
@@ -289,7 +306,7 @@ impl EntrySource for CellScan {
         if !std::mem::replace(&mut self.has_begun, true) && self.cluster.namespace().is_none() {
             hints::await_delivery(&self.cluster, &self.options.progress);
             if self.all == ALL && !self.cluster.is_confined() {
-                self.take_joint_snapshots(baseline);
+                self.take_joint_snapshots(baseline)?;
             }
         }
         while self.ready.is_empty() {

@@ -4,7 +4,7 @@
 
 use super::ReadOptions;
 use crate::{
-    Cluster, Digest, Entry, Error, Key, Kind, Pace, Progress, Result, Sibling, Value,
+    Cluster, Digest, Entry, Error, Key, Kind, Pace, Progress, ReplyError, Result, Sibling, Value,
     entry::Database,
     error::{strange_reply, within},
     large::LargeTransfer,
@@ -85,7 +85,7 @@ fn measure(cluster: &Cluster, address: &str, key: &Key) -> Option<usize> {
 
 /// Explains the refusal of a collection that is too large. The server's own advice is for applications.
 fn with_remedy(mut error: Error) -> Error {
-    if error.reply().is_some_and(|reply| reply.starts_with("TOOLARGE")) {
+    if error.is(ReplyError::TooLarge) {
         error.message = format!(
             "a newer sibling hides its collection, and a hidden collection can be read only up to {} MiB. Merge the siblings, \
              or make a local copy with `clockwise backup DIR`, which has no such limit",

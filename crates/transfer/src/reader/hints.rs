@@ -1,7 +1,7 @@
 //! Waits for hinted hand-off before a cluster is read. A strict read asks only owners, so it can miss a write that stand-ins have
 //! acknowledged until they have delivered it.
 
-use crate::{Cluster, Progress};
+use crate::{Cluster, Progress, ReplyError};
 use clockwise_admin::view::{HintsView, MemberView};
 use std::{
     thread,
@@ -37,8 +37,9 @@ pub(crate) fn await_delivery(cluster: &Cluster, progress: &Progress) {
                 continue;
             }
             Some(Doubt::Passing(why) | Doubt::Lasting(why)) => {
-                progress
-                    .warn(format!("{why}, so writes that only stand-ins have acknowledged may be missing"));
+                progress.warn_of_gap(format!(
+                    "{why}, so writes that only stand-ins have acknowledged may be missing"
+                ));
             }
             None => {}
         }
@@ -53,7 +54,7 @@ fn ask_servers(cluster: &Cluster) -> (Vec<HintStatus>, bool) {
         match cluster.open(&address, 0).and_then(|mut client| client.status()) {
             Ok(status) => statuses.push(HintStatus { members: status.members, hints: status.hints }),
             // Each further refusal would add a line to the audit log.
-            Err(error) if error.reply().is_some_and(|reply| reply.starts_with("NOPERM")) => {
+            Err(error) if error.is(ReplyError::NoPermission) => {
                 return (statuses, true);
             }
             // The gossip of the others stands in for this server.

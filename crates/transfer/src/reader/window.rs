@@ -72,12 +72,9 @@ impl WindowReader {
         let mut keys: Vec<ListedKey> = self.listed.drain(..end).collect();
         let ends_within_slot =
             keys.last().zip(self.listed.first()).is_some_and(|(a, b)| a.key.rank() == b.key.rank());
-        self.fetch_values(&mut keys)?;
+        self.fetch_values(&mut keys, baseline)?;
         let (mut entries, bytes) = (Vec::new(), keys.iter().map(|it| it.bytes as u64).sum());
         for ListedKey { key, listed, digest, is_known, .. } in keys {
-            let values = listed.record.versions.iter().filter_map(|it| Some(it.entry()?.bytes.len()));
-            self.options.pace.take(key.name().len() + listed.omitted_bytes as usize + values.sum::<usize>());
-            baseline.keep_alive();
             let slot = Slot::new(key.slot()).expect("a key has a slot");
             let versions =
                 if is_known { Vec::new() } else { listed.record.siblings(self.snapshot.wall_ms()) };
@@ -132,13 +129,19 @@ impl WindowReader {
         let mut held_bytes: usize = self.listed.iter().map(weight).sum();
         while let Some((position, listed)) = self.snapshot.next_key().map_err(lost)? {
             let key = Key::new(position.database, position.name);
-            let Some(digest) = self.digest(&listed.record).filter(|_| is_wanted(&key)) else { continue };
+            let digest = self.digest(&listed.record).filter(|_| is_wanted(&key));
+            let is_known = digest.is_some_and(|digest| baseline.has(&key, digest));
+            // The owners have also read what is not wanted. A value that is still to be fetched counts then.
+            let unfetched = if digest.is_none() || is_known { listed.omitted_bytes as usize } else { 0 };
+            let sent = listed.record.versions.iter().filter_map(|it| Some(it.entry()?.bytes.len()));
+            self.options.pace.take(key.name().len() + unfetched + sent.sum::<usize>());
+            baseline.keep_alive();
+            let Some(digest) = digest else { continue };
             let values = listed.record.versions.iter().filter_map(Version::entry);
             let values =
                 values.map(|value| Root::of(&value).map_or(value.bytes.len(), |root| root.whole_bytes()));
             let bytes = key.name().len() + listed.omitted_bytes as usize + values.sum::<usize>();
-            let next =
-                detached(ListedKey { is_known: baseline.has(&key, digest), key, listed, digest, bytes });
+            let next = detached(ListedKey { is_known, key, listed, digest, bytes });
             let (rank, is_full) = (next.key.rank(), held_bytes >= WINDOW_BYTES);
             held_bytes += weight(&next);
             self.listed.push(next);
@@ -159,7 +162,7 @@ impl WindowReader {
     }
 
     /// Gets the values that the list has left out.
-    fn fetch_values(&mut self, keys: &mut Vec<ListedKey>) -> Result<()> {
+    fn fetch_values(&mut self, keys: &mut Vec<ListedKey>, baseline: &mut dyn Baseline) -> Result<()> {
         let is_lacking = |it: &&mut ListedKey| !it.is_known && it.listed.omitted_bytes > 0;
         loop {
             let lacking: Vec<_> = keys.iter_mut().filter(is_lacking).collect();
@@ -172,6 +175,8 @@ impl WindowReader {
                 lacking.iter().map(|it| key::stored(it.key.database(), it.key.name().clone())).collect();
             for (key, record) in lacking.into_iter().zip(self.snapshot.get(&names).map_err(lost)?) {
                 let Some(record) = record else { continue };
+                self.options.pace.take(key.listed.omitted_bytes as usize);
+                baseline.keep_alive();
                 key.digest = self.digest(&record).unwrap_or(key.digest);
                 key.listed = JoinedRecord { record, omitted_bytes: 0 };
             }

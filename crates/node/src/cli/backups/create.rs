@@ -5,7 +5,7 @@ use super::{
     pages,
 };
 use crate::{
-    cli::transfer_flags::TransferFlags,
+    cli::transfer_flags::{INCOMPLETE, TransferFlags},
     flags::ServerFlags,
     out::{self, CommandResult},
 };
@@ -79,7 +79,7 @@ impl BackupTo {
             good_pruning.map_or(Ok(()), |pruned| out::line(pages::pruned(pruned, false)))?;
         }
         pruned.transpose().map_err(|why| format!("the backup is complete, but pruning has failed: {why}"))?;
-        Ok(ExitCode::SUCCESS)
+        Ok(if created.summary.warnings.is_empty() { ExitCode::SUCCESS } else { INCOMPLETE.into() })
     }
 }
 

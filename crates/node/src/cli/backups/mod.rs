@@ -11,10 +11,10 @@ pub(super) use restore::RestoreFrom;
 use super::progress_line::ProgressLine;
 use crate::out::{self, CommandResult};
 use clap::{Arg, Args, Command, Subcommand};
-use clockwise_transfer::backup::{self, Catalog, PruneOptions, Verdict};
+use clockwise_transfer::backup::{self, BackupKey, Catalog, Listing, Location, PruneOptions, Verdict};
 use flags::{LocationFlags, RetentionFlags, StorageFlags};
 use serde_json::json;
-use std::process::ExitCode;
+use std::{path::PathBuf, process::ExitCode};
 
 /// The command line without the variables `CLOCKWISE_BACKUP_*`. clap counts a variable as a conflict with `backup DIR` and
 /// `restore COPY`, but only a flag that was typed is one.
@@ -53,6 +53,9 @@ enum BackupsCommand {
         place: Place,
         #[command(flatten)]
         storage: StorageFlags,
+        /// The key of encrypted backups, to show the names of their namespaces
+        #[arg(long, value_name = "FILE")]
+        key_file: Option<PathBuf>,
     },
     /// Read every object, and check it. Exit code 1 if a backup cannot be restored
     Verify {
@@ -76,7 +79,7 @@ enum BackupsCommand {
         /// Only backups of the cluster whose id begins so
         #[arg(long, value_name = "ID")]
         cluster: Option<String>,
-        /// Also remove old backups that have at least twice the keys of the newest
+        /// Also remove old backups that have at least twice the keys of the newest, in all or in one keyspace
         #[arg(long)]
         accept_fewer_keys: bool,
         /// Show what would be removed, and remove nothing
@@ -94,16 +97,18 @@ impl Backups {
     /// Runs the subcommand. It contacts no server of the cluster.
     pub fn run(self) -> CommandResult {
         match self.command {
-            BackupsCommand::List { place, storage } => {
-                let storage = storage.open(&place.location)?;
-                let Catalog { backups, .. } = Catalog::read(&*storage)?;
+            BackupsCommand::List { place, storage, key_file } => {
+                let key = key_file.as_deref().map(BackupKey::read).transpose()?;
+                let location = Location { storage: storage.open(&place.location)?, key };
+                let Catalog { backups, .. } = Catalog::read(&*location.storage)?;
+                let names = |it: &Listing| backup::namespace_names(&location, it.summary.as_ref()?);
                 out::done(match place.json {
                     true => format!(
                         "{:#}",
-                        json!({ "backups": Vec::from_iter(backups.iter().map(pages::listing_json)) })
+                        json!({ "backups": Vec::from_iter(backups.iter().map(|it| pages::listing_json(it, names(it)))) })
                     ),
-                    false if backups.is_empty() => format!("{storage} has no backup"),
-                    false => pages::list(&backups).trim_end().to_owned(),
+                    false if backups.is_empty() => format!("{} has no backup", location.storage),
+                    false => pages::list(&backups, names).trim_end().to_owned(),
                 })
             }
             BackupsCommand::Verify { place, id, location, quiet } => {

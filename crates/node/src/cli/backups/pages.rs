@@ -49,23 +49,32 @@ fn state(listing: &Listing) -> (&'static str, Option<String>) {
     }
 }
 
-pub(super) fn listing_json(listing: &Listing) -> Value {
+pub(super) fn listing_json(listing: &Listing, names: Option<Vec<String>>) -> Value {
     let mut json = listing.summary.as_ref().map_or_else(|| json!({ "id": listing.id }), summary_json);
     let (state, problem) = state(listing);
     json["stored_bytes"] = json!(listing.stored_bytes);
+    json["namespace_names"] = json!(names);
     json["state"] = json!(state);
     json["problem"] = json!(problem);
     json
 }
 
-pub(super) fn list(backups: &[Listing]) -> String {
-    let mut rows =
-        vec![["id", "state", "stored", "began", "cluster", "keys", "kind"].map(str::to_owned).to_vec()];
+pub(super) fn list(backups: &[Listing], names: impl Fn(&Listing) -> Option<Vec<String>>) -> String {
+    let mut rows = vec![
+        ["id", "state", "stored", "began", "cluster", "keys", "kind", "namespaces"]
+            .map(str::to_owned)
+            .to_vec(),
+    ];
     for listing in backups {
         let mut row = vec![listing.id.clone(), state(listing).0.to_owned(), size(listing.stored_bytes)];
         if let Some(summary) = &listing.summary {
             let cluster = summary.cluster.chars().take(CLUSTER_CHARS).collect();
             row.extend([utc::format(summary.started_ms), cluster, summary.keys.to_string(), kind(summary)]);
+            row.extend(summary.namespaces.map(|count| match names(listing) {
+                Some(names) => names.join(",").replace(char::is_control, "?"),
+                None if summary.key_id.is_some() => format!("{count}, named with --key-file"),
+                None => count.to_string(),
+            }));
         }
         rows.push(row);
     }

@@ -2,14 +2,14 @@
 
 use super::{flags::LocationFlags, pages};
 use crate::{
-    cli::transfer_flags::{TransferFlags, exit_code},
+    cli::transfer_flags::{INCOMPLETE, TransferFlags, exit_code},
     flags::ServerFlags,
     out::{self, CommandResult},
 };
 use clap::Args;
 use clockwise_admin::amounts::size;
 use clockwise_transfer::{
-    backup::{self, Choice, LastBefore, RestoreOptions, Restored, Summary},
+    backup::{self, Choice, LastBefore, RestoreMode, RestoreOptions, Restored, Summary},
     utc,
 };
 use serde_json::json;
@@ -45,6 +45,12 @@ pub struct RestoreFrom {
     /// Write only keys that do not exist, as after an accidental flush. The others keep their values, also while clients write
     #[arg(long, conflicts_with = "merge")]
     only_missing: bool,
+    /// Set that namespace back to the backup in one step, which deletes its other keys. Its URL, users and limits stay
+    #[arg(long, requires = "namespace", conflicts_with_all = ["merge", "only_missing", "pattern"])]
+    replace: bool,
+    /// Go on although keys are evicted to make room, also newer ones
+    #[arg(long)]
+    allow_eviction: bool,
     /// Also restore the users, with their passwords, and the settings of the cluster
     #[arg(long)]
     with_users: bool,
@@ -61,7 +67,7 @@ pub struct RestoreFrom {
 
 impl RestoreFrom {
     /// The ids of the flags that `restore COPY` refuses.
-    pub const FLAGS: [&str; 13] = [
+    pub const FLAGS: [&str; 15] = [
         "from",
         "at",
         "id",
@@ -71,6 +77,8 @@ impl RestoreFrom {
         "new_name",
         "merge",
         "only_missing",
+        "replace",
+        "allow_eviction",
         "with_users",
         "key_file",
         "pace",
@@ -87,8 +95,13 @@ impl RestoreFrom {
             pattern: self.pattern.map(|pattern| pattern.into_encoded_bytes().into()),
             namespace: self.namespace,
             new_name: self.new_name,
-            merge: self.merge,
-            only_missing: self.only_missing,
+            mode: match () {
+                () if self.replace => RestoreMode::Replace,
+                () if self.merge => RestoreMode::Merge,
+                () if self.only_missing => RestoreMode::OnlyMissing,
+                () => RestoreMode::Fill,
+            },
+            allow_eviction: self.allow_eviction,
             with_users: self.with_users,
             pace: self.transfer.pace(),
             progress: line.progress(),
@@ -98,7 +111,11 @@ impl RestoreFrom {
         })?;
         drop(line);
         let Restored { summary, written, namespaces, users, settings, .. } = &restored;
-        let code = exit_code(written);
+        let code = if restored.has_evicted || options.mode == RestoreMode::Fill && written.kept > 0 {
+            INCOMPLETE.into()
+        } else {
+            exit_code(written)
+        };
         if self.json {
             let json = json!({
                 "backup": pages::summary_json(summary),
@@ -107,6 +124,7 @@ impl RestoreFrom {
                 "expired": written.expired,
                 "trimmed": written.trimmed,
                 "damaged": written.damaged,
+                "evicted": restored.has_evicted,
                 "kept": written.kept,
                 "overwritten": restored.overwritten,
                 "last_before": restored.last_before,
@@ -125,6 +143,9 @@ fn page(restored: &Restored, options: &RestoreOptions) -> String {
     let Restored { summary, written, namespaces, users, settings, .. } = restored;
     let mut text =
         format!("Restored {} keys ({}) from backup {}", written.keys, size(written.bytes), summary.id);
+    if restored.has_evicted {
+        text += "; keys were evicted meanwhile";
+    }
     if written.expired > 0 {
         text += &format!("; {} had expired", written.expired);
     }
@@ -134,22 +155,29 @@ fn page(restored: &Restored, options: &RestoreOptions) -> String {
     if written.damaged > 0 {
         text += &format!("; left out {}", out::counted(written.damaged, "damaged stream"));
     }
-    if options.only_missing {
+    if options.mode == RestoreMode::OnlyMissing {
         text += &format!("; kept {} that existed", out::counted(written.kept, "key"));
+    } else if written.kept > 0 {
+        text += &format!(
+            "; left out {} that clients had written meanwhile, which --merge overwrites",
+            out::counted(written.kept, "key")
+        );
     }
-    if options.merge {
+    if options.mode == RestoreMode::Merge {
         let keys =
             restored.overwritten.map_or("an unknown number of keys".to_owned(), |it| out::counted(it, "key"));
         text += &format!("; overwrote {keys} that had other values");
     }
-    if !namespaces.is_empty() {
+    if options.mode == RestoreMode::Replace {
+        text += &format!("; they have replaced all keys of namespace {}", namespaces.join(", "));
+    } else if !namespaces.is_empty() {
         let users = if options.with_users { "" } else { ", without their users" };
         text += &format!("; namespaces{users}: {}", namespaces.join(", "));
     }
     if options.with_users {
         text += &format!("; {users} users and {settings} settings");
     }
-    if !namespaces.is_empty() && !options.with_users {
+    if !namespaces.is_empty() && !options.with_users && options.mode != RestoreMode::Replace {
         text += "\nFor a new namespace, `clockwise namespace set NAME --new-password` makes a login";
     }
     if restored.left_out != (0, 0) {

@@ -16,6 +16,8 @@ mod moving;
 mod namespaces;
 mod only_missing;
 mod rdb_files;
+mod replacing;
+mod restoring;
 mod streams;
 mod to_redis;
 mod workload;

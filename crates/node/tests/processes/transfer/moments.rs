@@ -189,7 +189,9 @@ fn a_slot_that_is_not_of_one_moment_gives_a_warning() {
     for command in ["SET {q}job7 new", "DEL {q}job8", "ACL SETUSER default -cw.snapshot"] {
         say(&mut connect(cluster.plain(0)), command);
     }
-    let made = json(&succeed(server, &["backup", "--to", &location, "--json"]));
+    let done = run(server, &["backup", "--to", &location, "--json"]);
+    assert_eq!(done.code, Some(3), "{done:?}");
+    let made = json(&done.out);
     assert!(made["changed_keys"] == 1 && made["deleted_keys"] == 1 && made["keys"] == KEYS + 5, "{made}");
     let listed = finish(["backups", "list", &location]);
     assert!((listed.out + &listed.err).contains("slots are not of one moment"));

@@ -11,7 +11,7 @@ use std::{
     thread,
 };
 
-enum Interference {
+pub(super) enum Interference {
     /// Another client runs these commands first.
     Before(&'static str),
     After(&'static str),
@@ -23,7 +23,7 @@ enum Interference {
 use Interference::{After, Answer, Before, LoseReply};
 
 /// Each happens once, at the first command that begins with its text.
-type Interferences = Vec<(&'static str, Interference)>;
+pub(super) type Interferences = Vec<(&'static str, Interference)>;
 
 fn relay(mut stream: TcpStream, server: SocketAddr, planned: &Mutex<Interferences>) -> Option<()> {
     let (mut pipe, mut parser, mut input) = (connect(server), RequestParser::new(true), BytesMut::new());
@@ -58,8 +58,8 @@ fn relay(mut stream: TcpStream, server: SocketAddr, planned: &Mutex<Interference
     }
 }
 
-/// Returns the result as JSON.
-fn import(cluster: &TestCluster, lines: &str, planned: Interferences) -> Value {
+/// Runs a command through the relay.
+pub(super) fn run_relayed(cluster: &TestCluster, arguments: &[&str], planned: Interferences) -> Finished {
     let (listener, planned) = (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::new(Mutex::new(planned)));
     let (address, server, left) = (listener.local_addr().unwrap(), cluster.plain(0), Arc::clone(&planned));
     thread::spawn(move || {
@@ -67,9 +67,18 @@ fn import(cluster: &TestCluster, lines: &str, planned: Interferences) -> Value {
             thread::spawn(move || relay(stream.unwrap(), server, &planned));
         }
     });
-    let Finished { code, out: result, err } =
-        run(address, &["import", &save(cluster, "lines", lines), "--only-missing", "--json"]);
-    assert_eq!(left.lock().unwrap().first().map(|it| it.0), None, "{result}");
+    let done = run(address, arguments);
+    assert_eq!(left.lock().unwrap().first().map(|it| it.0), None, "{done:?}");
+    done
+}
+
+/// Returns the result as JSON.
+fn import(cluster: &TestCluster, lines: &str, planned: Interferences) -> Value {
+    let Finished { code, out: result, err } = run_relayed(
+        cluster,
+        &["import", &save(cluster, "lines", lines), "--only-missing", "--json"],
+        planned,
+    );
     assert_eq!(code, Some(if result.contains("only its oldest sibling") { 3 } else { 0 }), "{err}");
     json(&result)
 }

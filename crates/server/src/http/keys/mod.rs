@@ -143,7 +143,7 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> R
     let timeout_ms = options.timeout_ms.unwrap_or(defaults.timeout_ms);
     let request = KeyRequest { key: key.clone(), op, level, timeout_ms };
     let outcome = keys.request(request, options.timeout_ms, guard).await;
-    match outcome {
+    match unless_replaced(keys, namespace, outcome) {
         Outcome::Read(mut read) => {
             let wall_ms = keys.wall_ms();
             if has_collection(&read.record, wall_ms) {
@@ -156,6 +156,13 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> R
         Outcome::Written(written) => Ok(answer::written(keys, &key, &written, form)),
         other => Err(Failure::of(&other)),
     }
+}
+
+/// If the namespace was replaced meanwhile, the outcome is that of keys which no client sees any more.
+fn unless_replaced(keys: &dyn KeyService, namespace: Option<key::Namespace>, outcome: Outcome) -> Outcome {
+    let is_gone =
+        namespace.is_some_and(|it| keys.policy().is_some_and(|now| now.namespaces.find(it).is_none()));
+    if is_gone { Outcome::Rejected(clockwise_core::request::Rejected::NotReady) } else { outcome }
 }
 
 /// A client that names a weak level expects an answer without a majority, which a namespace does not give.

@@ -4,7 +4,7 @@ use crate::shared::Shared;
 use clockwise_commands::{Call, Command, ServerCommand};
 use std::sync::atomic::Ordering::Relaxed;
 
-pub(crate) const TOO_MANY: &str = "ERR max number of clients reached";
+pub(crate) const TOO_MANY: &str = clockwise_admin::reply_error::TOO_MANY_CLIENTS;
 /// What `clockwise config` needs to find the servers.
 const LOOKS: [&str; 2] = ["cw.identify", "cw.status"];
 

@@ -98,7 +98,9 @@ fn policy_for_backup(with_namespaces: bool, login: &Login, shared: &Shared) -> L
                 "ERR this backup would lack the namespaces: upgrade the program that makes it",
             );
         }
-        json["namespaces"] = serde_json::json!(crate::status::namespaces(shared));
+        let mut namespaces = crate::status::namespaces(shared);
+        namespaces.retain(|it| it.staged_for.is_none());
+        json["namespaces"] = serde_json::json!(namespaces);
     }
     LocalReply::json(&json)
 }

@@ -38,6 +38,15 @@ pub(super) fn run(
         }
         NamespaceCommand::Set(name, password, limits) => NamespaceEdit::Set(name, rules(password)?, limits),
         NamespaceCommand::Remove(name) => NamespaceEdit::Remove(name),
+        NamespaceCommand::Stage(name, staging) => {
+            // Release 0.4 would go on serving the old content to a server that has missed the replacement.
+            shared.membership().require(ProtocolLevel::V11, "cannot replace a namespace")?;
+            if shared.upgrade.own_level() < ProtocolLevel::V11 {
+                return Err("TRYAGAIN the upgrade is not finished: a namespace can be replaced a few seconds after all servers run this version".to_owned());
+            }
+            NamespaceEdit::Stage(name, staging, slot_chooser(shared)?)
+        }
+        NamespaceCommand::Replace(name, id) => NamespaceEdit::Replace(name, id),
     };
     Ok(LocalReply::edit_policy(&client.session.login, PolicyEdit::Namespace(edit)))
 }

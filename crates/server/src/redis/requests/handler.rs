@@ -322,7 +322,13 @@ impl Handler<'_> {
     fn update_login(&mut self, now_ms: u64) {
         let client = &mut *self.client;
         client.wake();
-        if client.session.login.update(&self.driver.shared, now_ms) {
+        let is_valid = client.session.login.update(&self.driver.shared, now_ms);
+        // As after a failover, the client connects again, and drops what it has cached, watched or scanned.
+        if client.session.login.tenancy().is_some_and(|it| it.is_replaced) {
+            client.held.kill();
+            return self.disconnect();
+        }
+        if is_valid {
             client.follow_namespace(&self.driver.shared);
             return self.pubsub(|it| it.follow_rights());
         }

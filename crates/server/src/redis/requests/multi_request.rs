@@ -13,6 +13,7 @@ use crate::{
     threads::{CountTargets, Port, Seq},
 };
 use bytes::Bytes;
+use clockwise_admin::reply_error::{NO_SNAPSHOTS, SNAPSHOT_HAS_NAMESPACES};
 use clockwise_commands::{Command, Cursor, FlushScope, KeySelection, Runner, Scan, ScanGoal, Steps};
 use clockwise_core::{
     gossip::ProtocolLevel,
@@ -113,7 +114,7 @@ impl Handler<'_> {
     pub(crate) fn ask_snapshot(&mut self, query: Box<SnapshotQuery>) {
         let protocol = self.driver.shared.membership().protocol();
         if !allows_snapshots(protocol) {
-            return self.reply(|writer| writer.error("ERR a member may run a version that has no snapshots"));
+            return self.reply(|writer| writer.error(NO_SNAPSHOTS));
         }
         // A snapshot has all keyspaces of its slots, and a page does not say whose it is.
         let namespaces = &self.driver.shared.policy.current().namespaces;
@@ -121,9 +122,7 @@ impl Handler<'_> {
         if !(namespaces.is_empty() && namespaces.removed().is_empty())
             && self.client.session.login.user().check(&backup).is_err()
         {
-            return self.reply(|writer| {
-                writer.error("NOPERM a snapshot includes the namespaces, so it needs the right to CW.BACKUP")
-            });
+            return self.reply(|writer| writer.error(SNAPSHOT_HAS_NAMESPACES));
         }
         let seq = self.begin_barrier(PendingWork::One(ReplyKind::Snapshot));
         self.driver.submit_snapshot(self.requester(seq, 0), query);

@@ -22,21 +22,26 @@ pub(crate) struct Tenancy {
     /// The first namespace that had the name while the connection was open.
     found: Option<(Namespace, NamespaceClient)>,
     exists: bool,
+    /// The namespace has got another content than that of `found`.
+    pub(crate) is_replaced: bool,
 }
 
 impl Tenancy {
     pub(crate) fn new(name: &str, entrance: Entrance, policy: &ClusterPolicy, shared: &Shared) -> Tenancy {
-        let mut tenancy = Tenancy { name: name.into(), entrance, found: None, exists: false };
+        let mut tenancy =
+            Tenancy { name: name.into(), entrance, found: None, exists: false, is_replaced: false };
         tenancy.follow(policy, shared);
         tenancy
     }
 
     pub(super) fn follow(&mut self, policy: &ClusterPolicy, shared: &Shared) {
-        let named = policy.namespaces.get(&self.name).map(|entry| entry.namespace);
+        let entry = policy.namespaces.get(&self.name);
+        let named = entry.map(|entry| entry.namespace);
         if self.found.is_none() {
             self.found = named.map(|namespace| (namespace, shared.admin.namespace_clients.enter(namespace)));
         }
         self.exists = named.is_some() && named == self.namespace();
+        self.is_replaced = entry.zip(self.namespace()).is_some_and(|(entry, own)| entry.has_replaced(own));
     }
 
     /// `None` at the port of a namespace that does not exist yet.

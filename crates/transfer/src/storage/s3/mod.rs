@@ -142,19 +142,29 @@ impl Bucket {
         body: &[u8],
         most_bytes: u64,
     ) -> Result<Option<Vec<u8>>, String> {
+        let response = self.request(method, [group, file], body, most_bytes)?;
+        match response.status {
+            200..300 => Ok(Some(response.body)),
+            404 if method != "PUT" && xml::refusal(404, &response.body).0 != "NoSuchBucket" => Ok(None),
+            _ => Err(self.failure(method, [group, file], &self.refusal(&response))),
+        }
+    }
+
+    fn request(
+        &self,
+        method: &str,
+        [group, file]: [&str; 2],
+        body: &[u8],
+        most_bytes: u64,
+    ) -> Result<Response, String> {
         let key = format!("{}{group}/{file}", self.prefix);
         let path = format!("{}/{}", self.path, key.split('/').map(encode).collect::<Vec<_>>().join("/"));
-        let result =
-            self.send(&Request { method, path: &path, query: "", body, most_bytes }).and_then(|response| {
-                match response.status {
-                    200..300 => Ok(Some(response.body)),
-                    404 if method != "PUT" && xml::refusal(404, &response.body).0 != "NoSuchBucket" => {
-                        Ok(None)
-                    }
-                    _ => Err(self.refusal(&response)),
-                }
-            });
-        result.map_err(|why| format!("{method} s3://{}/{key} failed: {why}", self.name))
+        self.send(&Request { method, path: &path, query: "", body, most_bytes })
+            .map_err(|why| self.failure(method, [group, file], &why))
+    }
+
+    fn failure(&self, method: &str, [group, file]: [&str; 2], why: &str) -> String {
+        format!("{method} s3://{}/{}{group}/{file} failed: {why}", self.name, self.prefix)
     }
 
     fn refusal(&self, response: &Response) -> String {
@@ -238,13 +248,12 @@ impl Storage for Bucket {
 
     /// A write-once bucket refuses the retry of a request whose answer was lost.
     fn put_new(&self, group: &str, file: &str, bytes: &[u8]) -> Result<(), String> {
-        self.put(group, file, bytes).or_else(|why| {
-            if why.contains("status 4") && self.has(group, file, bytes) == Ok(true) {
-                Ok(())
-            } else {
-                Err(why)
-            }
-        })
+        let response = self.request("PUT", [group, file], bytes, 0)?;
+        match response.status {
+            200..300 => Ok(()),
+            400..500 if self.has(group, file, bytes) == Ok(true) => Ok(()),
+            _ => Err(self.failure("PUT", [group, file], &self.refusal(&response))),
+        }
     }
 
     fn get(&self, group: &str, file: &str, most_bytes: u64) -> Result<Option<Vec<u8>>, String> {

@@ -1,0 +1,179 @@
+//! Notices what makes a restore incomplete or harmful although every write is acknowledged: flushes, evictions, and namespaces that go.
+
+use super::{destinations::Destinations, error::Result};
+use crate::{
+    Cluster, Entry, Key, Progress,
+    entry::{Database, now_ms},
+    namespaces,
+    retry::Retry,
+};
+use clockwise_admin::{
+    client::Client,
+    view::{FlushView, HistoryView},
+};
+use clockwise_wire::resp::Reply;
+use std::{
+    collections::{BTreeMap, HashMap},
+    thread,
+    time::{Duration, Instant},
+};
+
+/// The least time between two looks for evictions.
+const POLL: Duration = Duration::from_millis(500);
+/// Servers publish the evictions of namespaces once a second.
+const PUBLICATION: Duration = Duration::from_millis(1_200);
+/// How many of the first keys of each database are remembered.
+const SAMPLE_KEYS: usize = 8;
+
+pub(super) struct RestoreWatch<'a> {
+    cluster: &'a Cluster,
+    destinations: &'a Destinations<'a>,
+    /// The namespaces that evict at their limits.
+    caches: Vec<String>,
+    /// The keys that each server has evicted.
+    evicted: HashMap<String, u64>,
+    allows_eviction: bool,
+    has_evicted: bool,
+    due_at: Instant,
+    /// By the cluster's clock.
+    began_ms: u64,
+    earlier_flushes: HashMap<String, Vec<FlushView>>,
+    /// Keys with their expiries, by their databases in the backup.
+    samples: BTreeMap<Database, Vec<(Key, u64)>>,
+}
+
+fn flushes(cluster: &Cluster) -> HashMap<String, Vec<FlushView>> {
+    cluster.ask_each(|client| Ok(client.json::<HistoryView>(&[b"CW.STATUS", b"HISTORY"])?.flushes))
+}
+
+impl<'a> RestoreWatch<'a> {
+    pub(super) fn begin(
+        cluster: &'a Cluster,
+        destinations: &'a Destinations<'a>,
+        allows_eviction: bool,
+    ) -> Result<Self> {
+        let mut watch = RestoreWatch {
+            cluster,
+            destinations,
+            caches: destinations
+                .targets()
+                .filter(|it| it.limits.evicts())
+                .map(|it| it.name.clone())
+                .collect(),
+            evicted: HashMap::new(),
+            allows_eviction,
+            has_evicted: false,
+            due_at: Instant::now(),
+            began_ms: now_ms().saturating_add_signed(cluster.clock_offset_ms()),
+            earlier_flushes: flushes(cluster),
+            samples: BTreeMap::new(),
+        };
+        watch.check_settled_evictions().map(|()| watch)
+    }
+
+    /// Called before an entry is written.
+    pub(super) fn note(&mut self, entry: &Entry) -> Result<()> {
+        let sample = self.samples.entry(entry.key.database()).or_default();
+        let expires_ms = entry.siblings.last().and_then(|it| it.expires_ms).unwrap_or(u64::MAX);
+        if sample.len() < SAMPLE_KEYS && expires_ms > self.began_ms {
+            // A copy, because the name would keep a whole object in memory.
+            sample.push((Key::new(entry.key.database(), entry.key.name().to_vec().into()), expires_ms));
+        }
+        if Instant::now() < self.due_at { Ok(()) } else { self.check_evictions() }
+    }
+
+    /// Called when all writes are acknowledged. Returns whether keys were evicted.
+    pub(super) fn finish(mut self, progress: &Progress) -> Result<bool> {
+        self.check_settled_evictions()?;
+        if self.destinations.targets().next().is_some() {
+            let listed = Retry::new(self.cluster, progress).call(namespaces::list)?;
+            if let Some(gone) =
+                self.destinations.targets().find(|own| listed.iter().all(|it| it.place != own.place))
+            {
+                return Err(format!("namespace {} was removed or replaced meanwhile", gone.name).into());
+            }
+        }
+        let answers = flushes(self.cluster);
+        for (server, all) in &answers {
+            let is_new = |flush: &&FlushView| match self.earlier_flushes.get(server) {
+                Some(earlier) => !earlier.contains(flush),
+                None => flush.time_ms >= self.began_ms,
+            };
+            if let Some(flush) = all.iter().filter(is_new).find(|it| self.has_written_to(it)) {
+                return Err(format!("restored keys were deleted meanwhile, by {flush}").into());
+            }
+        }
+        let map = self.cluster.map();
+        let have_all_answered =
+            !map.servers().is_empty() && map.servers().iter().all(|it| answers.contains_key(it));
+        if !have_all_answered && !self.has_evicted {
+            self.check_samples(progress)?;
+        }
+        Ok(self.has_evicted)
+    }
+
+    fn has_written_to(&self, flush: &FlushView) -> bool {
+        self.samples.keys().any(|database| {
+            flush.database.is_none_or(|it| it == database.number())
+                && flush.namespace.as_ref()
+                    == self.destinations.target(database.namespace()).map(|it| &it.name)
+        })
+    }
+
+    /// A flush at a server that cannot be asked shows in the keys that were written first.
+    fn check_samples(&self, progress: &Progress) -> Result<()> {
+        let offset_ms = self.cluster.clock_offset_ms();
+        for (database, sample) in &self.samples {
+            let cluster =
+                self.destinations.cluster_of(database.namespace()).expect("keys were written to it");
+            let is_any_left = Retry::new(&cluster, progress).call(|client| {
+                if database.number() > 0 {
+                    client.call_words(&["SELECT", &database.number().to_string()])?;
+                }
+                sample.iter().try_fold(false, |is_found, (key, _)| {
+                    Ok(is_found || client.call(&[b"EXISTS", key.name()])? != Reply::Integer(0))
+                })
+            })?;
+            if !is_any_left && sample.iter().any(|it| it.1 > now_ms().saturating_add_signed(offset_ms)) {
+                return Err(format!(
+                    "restored keys were deleted meanwhile, in database {}",
+                    database.number()
+                )
+                .into());
+            }
+        }
+        Ok(())
+    }
+
+    fn check_settled_evictions(&mut self) -> Result<()> {
+        if !self.caches.is_empty() {
+            thread::sleep(PUBLICATION);
+        }
+        self.check_evictions()
+    }
+
+    fn check_evictions(&mut self) -> Result<()> {
+        let began = Instant::now();
+        for (server, keys) in self.cluster.ask_each(|client| evicted_keys(client, &self.caches)) {
+            self.has_evicted |= self.evicted.insert(server, keys).is_some_and(|before| before < keys);
+            if self.has_evicted && !self.allows_eviction {
+                return Err(
+                    "keys are evicted to make room, perhaps newer ones: make room, or add --allow-eviction"
+                        .to_owned()
+                        .into(),
+                );
+            }
+        }
+        // A server that hangs must not take most of the time.
+        self.due_at = Instant::now() + POLL.max(began.elapsed() * 10);
+        Ok(())
+    }
+}
+
+/// What a server has evicted for its disk, and for the limits of these namespaces.
+fn evicted_keys(client: &mut Client, caches: &[String]) -> crate::Result<u64> {
+    let usage = if caches.is_empty() { Vec::new() } else { client.status()?.namespaces };
+    let for_limits = usage.iter().filter(|it| caches.contains(&it.name)).map(|it| it.evicted_keys);
+    Ok(for_limits
+        .fold(super::destinations::info_number(client, "stats", "evicted_keys")?, u64::saturating_add))
+}
