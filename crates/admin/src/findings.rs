@@ -314,8 +314,13 @@ pub fn warnings(survey: &Survey, now_s: i64) -> Vec<String> {
 }
 
 /// Why the cluster is not healthy. A full namespace does not count: one application must not hold up restarts and backups.
+/// Nor do the copies that are missing after a shrink, because no waiting brings them back.
 pub fn unhealthy(survey: &Survey) -> Option<String> {
-    Findings::of(survey).0.into_iter().find(|it| it.cause != Cause::NamespaceFull).map(|it| it.reason)
+    Findings::of(survey)
+        .0
+        .into_iter()
+        .find(|it| !matches!(it.cause, Cause::NamespaceFull | Cause::MissingCopies))
+        .map(|it| it.reason)
 }
 
 /// Why the cluster is not healthy, or is still changing.

@@ -11,6 +11,7 @@ use crate::{
 use clockwise_admin::{
     Credentials,
     client::{Client, connect},
+    members::Members,
 };
 use clockwise_wire::{decimal::parse_u64, resp::Reply};
 use std::{
@@ -55,6 +56,8 @@ pub struct Cluster {
     namespace: Option<Namespace>,
     /// The name of that namespace.
     namespace_name: Option<String>,
+    /// Its id, which rises when its keys are replaced. `None` also if a server of 0.4 has not told it.
+    namespace_id: Option<u32>,
     patience: Duration,
     known: Arc<Mutex<KnownServers>>,
 }
@@ -85,7 +88,7 @@ impl Cluster {
         };
         let mut given: Vec<String> = servers.split(',').map(str::to_owned).collect();
         given.sort_by_key(|server| server != client.address());
-        // A namespace's user learns neither id nor slot. For the order of keys it only matters that all have the same.
+        // A namespace's user does not learn its slot. For the order of keys it only matters that all have the same.
         let (namespace, known) = (own.as_ref().and(Namespace::new(1, 0)), Arc::default());
         let cluster = Cluster {
             given,
@@ -93,6 +96,7 @@ impl Cluster {
             id,
             namespace,
             namespace_name: own.clone(),
+            namespace_id: if own.is_some() { namespace_id(&mut client)? } else { None },
             patience: PATIENCE,
             known,
         };
@@ -114,6 +118,7 @@ impl Cluster {
             credentials,
             namespace: Some(namespace),
             namespace_name: Some(name.to_owned()),
+            namespace_id: Some(namespace.id()),
             ..self.clone()
         }
     }
@@ -124,7 +129,7 @@ impl Cluster {
             return self.clone();
         }
         let credentials = Credentials { namespace: None, ..self.credentials.clone() };
-        Cluster { credentials, namespace: None, namespace_name: None, ..self.clone() }
+        Cluster { credentials, namespace: None, namespace_name: None, namespace_id: None, ..self.clone() }
     }
 
     /// `None`: the sharded keyspace.
@@ -132,16 +137,13 @@ impl Cluster {
         self.namespace
     }
 
-    /// Fails if the namespace that was chosen by name has other keys by now. New connections would silently go on with those.
+    /// Fails if the namespace that was chosen by name has other keys by now. For snapshots, whose connections are outside it.
     pub(crate) fn check_not_replaced(&self) -> Result<()> {
         let Some((name, own)) = self.credentials.namespace.as_ref().zip(self.namespace) else {
             return Ok(());
         };
         match self.outside().client().and_then(|mut client| namespaces::find(&mut client, name)) {
-            Ok(found) if found.place.id() > own.id() => Err(Error {
-                kind: ErrorKind::Conflict,
-                message: format!("namespace {name} was replaced meanwhile"),
-            }),
+            Ok(found) if found.place.id() > own.id() => Err(replaced(name)),
             _ => Ok(()),
         }
     }
@@ -185,6 +187,11 @@ impl Cluster {
     /// A new connection to a server that answers, for other commands.
     pub fn client(&self) -> Result<Client> {
         self.open_any(None, |address| self.open(address, 0))
+    }
+
+    /// The members as this server knows them, for a layout change.
+    pub(crate) fn members(&self, address: &str) -> Result<Members> {
+        Members::of(address, self.outside().credentials)
     }
 
     /// Asks each server that is not avoided, and returns the answers by address. A server may have two addresses.
@@ -307,6 +314,7 @@ impl Cluster {
         for address in self.candidates(key).0 {
             match open(&address) {
                 Ok(opened) => return Ok(opened),
+                Err(error) if error.kind == ErrorKind::Conflict => return Err(error),
                 Err(error) => {
                     self.avoid(&address, AVOID_FAILED);
                     first.get_or_insert(error);
@@ -319,7 +327,7 @@ impl Cluster {
         Err(first.expect("at least one server is given"))
     }
 
-    /// Connects to one server of this cluster, and selects the database.
+    /// Connects to one server of this cluster, and selects the database. Fails if the namespace was replaced.
     pub(crate) fn open(&self, address: &str, database: u8) -> Result<Client> {
         let mut client =
             Client::open(address, &Credentials { database, ..self.credentials.clone() }, CONNECT)?;
@@ -333,12 +341,27 @@ impl Cluster {
             let message = format!("{address} serves another keyspace than {}", self.given[0]);
             return Err(Error { kind: ErrorKind::WrongServer, message });
         }
+        if let Some(name) = &self.namespace_name
+            && self.namespace_id.is_some()
+            && !self.id.is_empty()
+            && namespace_id(&mut client)? > self.namespace_id
+        {
+            return Err(replaced(name));
+        }
         client.wait_up_to(ANSWER)
     }
 
     fn lock(&self) -> MutexGuard<'_, KnownServers> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn namespace_id(client: &mut Client) -> Result<Option<u32>> {
+    Ok(client.info_field("namespace_id")?.and_then(|id| id.parse().ok()))
+}
+
+fn replaced(name: &str) -> Error {
+    Error { kind: ErrorKind::Conflict, message: format!("namespace {name} was replaced meanwhile") }
 }
 
 /// Longest wait for the reply to a command that reads or writes this many bytes.

@@ -75,6 +75,8 @@ impl EvictionWatch {
                 watch.counters.push((outside, HashMap::new()));
             }
         }
+        // The copy stays whole then, so that is only reported at the end.
+        watch.is_allowed |= !may_evict(&memory);
         watch.count();
         Ok((!watch.counters.is_empty()).then_some(watch))
     }

@@ -50,7 +50,7 @@ impl FirstKeys {
                 }
             };
             if is_gone {
-                progress.warn(format!("the first keys of database {database} were flushed or deleted meanwhile: repeat the import"));
+                progress.warn(format!("the first keys of database {database} were flushed or deleted meanwhile: repeat the import only if no clients have consumed them, or jobs run twice"));
                 return Ok(true);
             }
         }

@@ -281,6 +281,10 @@ impl Writer {
     /// Waits until the cluster has acknowledged all entries.
     pub fn finish(mut self) -> Result<Written> {
         self.flush()?;
+        if self.cluster.namespace().is_some() {
+            // A new connection notices if the namespace was replaced after the last write.
+            Retry::new(&self.cluster, &self.options.progress).call(|_| Ok(()))?;
+        }
         if let keys @ 1.. = self.in_doubt.min(self.written.kept) {
             self.options.progress.warn(format!("replies were lost, so up to {keys} of the keys that count as kept were written by this command"));
         }

@@ -141,6 +141,9 @@ restore:
 serviceMonitor:
   enabled: false
   interval: 15s
+  # The metrics and alerts of namespaces need a login. Both parts are keys of a Secret:
+  # { username: { name: metrics, key: user }, password: { name: metrics, key: password } }
+  basicAuth: {}
   labels: {}
 prometheusRule:
   enabled: false

@@ -146,6 +146,8 @@ pub enum EventKind {
     NamespaceAdded,
     /// A namespace was removed.
     NamespaceRemoved,
+    /// A restore has replaced the keys of a namespace.
+    NamespaceReplaced,
     /// A namespace has begun to refuse writes for its size limit.
     NamespaceFull,
     /// That namespace is no longer full.

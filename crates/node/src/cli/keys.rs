@@ -68,8 +68,9 @@ impl Keys {
     /// Sends `CW.KEYS`, and prints the keys.
     pub fn run(self) -> CommandResult {
         let mut client = self.keyspace.server().connect()?.wait_up_to(ANSWER_TIMEOUT)?;
-        let namespaces: Vec<NamespaceView> =
+        let mut namespaces: Vec<NamespaceView> =
             if self.all_namespaces { client.json(&[b"CW.NAMESPACE", b"LIST"])? } else { Vec::new() };
+        namespaces.retain(|it| it.staged_for.is_none());
         if self.hot {
             let hot = self.hottest(&mut client, &namespaces)?;
             hot.unanswered

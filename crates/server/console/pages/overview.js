@@ -34,6 +34,7 @@ const EVENT_TONES = {
   eviction: "warn",
   namespace_added: "good",
   namespace_removed: "warn",
+  namespace_replaced: "warn",
   namespace_full: "bad",
   namespace_freed: "good",
 };

@@ -39,12 +39,13 @@ pub(crate) fn events(snapshot: &Snapshot, may_list_clients: bool) -> Value {
     json!({ "now_ms": snapshot.now_ms, "events": Vec::from_iter(events.into_iter().map(show)) })
 }
 
-/// The added and removed namespaces, oldest first. The policy's list of changes has each once, and survives restarts.
+/// The added, replaced and removed namespaces, oldest first. The policy's list of changes has each once, and survives restarts.
 fn namespace_edits(snapshot: &Snapshot) -> Vec<SeenEvent<'_>> {
     let events = snapshot.policy.changes.iter().filter_map(|change| {
-        let (kind, name) = match Vec::from_iter(change.summary.splitn(4, ' '))[..] {
+        let (kind, name) = match Vec::from_iter(change.summary.splitn(6, ' '))[..] {
             ["add", "namespace", name, ..] => (EventKind::NamespaceAdded, name),
             ["remove", "namespace", name] => (EventKind::NamespaceRemoved, name),
+            ["replace", "the", "keys", "of", "namespace", name] => (EventKind::NamespaceReplaced, name),
             _ => return None,
         };
         Some(EventView {
@@ -130,6 +131,7 @@ fn message(event: &EventView) -> String {
         EventKind::Eviction => format!("{member} has begun to evict keys, because {summary}"),
         EventKind::NamespaceAdded => format!("the namespace {summary} was added"),
         EventKind::NamespaceRemoved => format!("the namespace {summary} was removed"),
+        EventKind::NamespaceReplaced => format!("the namespace {summary} was set back to a backup"),
         EventKind::NamespaceFull => format!("the namespace {summary} is full"),
         EventKind::NamespaceFreed => format!("the namespace {summary} no longer refuses writes"),
         EventKind::Unknown => String::new(),

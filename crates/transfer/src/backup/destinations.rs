@@ -146,6 +146,27 @@ impl<'a> Destinations<'a> {
         Ok(Some(max_bytes.cast_signed().saturating_sub_unsigned(used_bytes)))
     }
 
+    /// Whether a cache has more staged than its size allows. It evicts that only after the switch.
+    pub(super) fn overfills_cache(&self) -> Result<bool> {
+        for (place, destination) in &self.namespaces {
+            let limits = &destination
+                .found
+                .as_ref()
+                .filter(|_| !destination.is_new)
+                .unwrap_or(&destination.wanted)
+                .limits;
+            if let Some(max_bytes) = limits.max_bytes.filter(|_| limits.evicts())
+                && let Some(staged) = self.cluster_of(Some(*place))
+                && Retry::new(&staged, &Progress::default())
+                    .call(|it| info_number(it, "memory", "used_memory"))?
+                    > max_bytes
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// From now on the keys of the namespaces go into staging namespaces.
     pub(super) fn stage(&mut self, progress: &Progress) -> Result<()> {
         for destination in self.namespaces.values_mut() {

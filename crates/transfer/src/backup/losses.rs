@@ -5,8 +5,19 @@ use std::collections::BTreeMap;
 
 /// A loss, and the backups that must stay for it.
 pub(super) struct KeyLoss<'a> {
+    /// What has lost keys, such as `namespace shop`.
+    subject: String,
     pub(super) description: String,
     pub(super) backups: Vec<&'a Summary>,
+}
+
+impl KeyLoss<'_> {
+    /// Whether the namespace with this name has lost the keys. Encrypted backups tell only its id.
+    pub(super) fn is_of(&self, name: &str) -> bool {
+        ["namespace ", "the namespace with the id "]
+            .into_iter()
+            .any(|it| self.subject.strip_prefix(it) == Some(name))
+    }
 }
 
 /// `backups` are those of one cluster, newest first, and whether each is complete.
@@ -18,7 +29,11 @@ pub(super) fn key_losses<'a>(backups: &[(&'a Summary, bool)]) -> Vec<KeyLoss<'a>
     let (mut losses, mut later_keys) = (BTreeMap::new(), by_keyspace(newest, &names));
     for &(backup, is_complete) in older {
         let mut keep = |what: &str, how: String| {
-            let loss = || KeyLoss { description: format!("{what} {how}"), backups: Vec::new() };
+            let loss = || KeyLoss {
+                subject: what.to_owned(),
+                description: format!("{what} {how}"),
+                backups: Vec::new(),
+            };
             losses.entry(what.to_owned()).or_insert_with(loss).backups.push(backup);
         };
         let halved =
@@ -90,6 +105,17 @@ mod tests {
     fn kept(backups: &[Summary]) -> Vec<u64> {
         let losses = key_losses(&Vec::from_iter(backups.iter().map(|it| (it, true))));
         losses.iter().flat_map(|it| &it.backups).map(|it| it.keys - 10_000).collect()
+    }
+
+    #[test]
+    fn a_loss_belongs_to_one_namespace() {
+        let (new, mut old) = (backup(0, None), backup(0, Some(5)));
+        let owners = |old: &Summary| {
+            ["1", "2", "shop"].map(|it| key_losses(&[(&new, true), (old, true)])[0].is_of(it))
+        };
+        assert_eq!(owners(&old), [false, true, false]);
+        old.namespace_keys[1].name = Some("shop".into());
+        assert_eq!(owners(&old), [false, false, true]);
     }
 
     #[test]

@@ -33,6 +33,8 @@ pub struct PruneOptions {
     pub cluster: Option<String>,
     /// Also removes backups that have at least twice the keys of the newest, in all or in one keyspace.
     pub accept_fewer_keys: bool,
+    /// The same for only these namespaces, as the warnings name them.
+    pub accept_loss: Vec<String>,
     /// Removes nothing, and reports what would be removed.
     pub dry_run: bool,
     /// Gets the share of the backups that are removed.
@@ -68,10 +70,12 @@ pub fn prune(storage: &dyn Storage, options: &PruneOptions) -> Result<Pruned> {
         for cluster in catalog.clusters(options.cluster.as_deref()) {
             let backups = catalog.of_cluster(cluster);
             let mut kept = retention.chains(&backups);
-            for loss in key_losses(&backups).into_iter().filter(|_| !options.accept_fewer_keys) {
+            for loss in key_losses(&backups).into_iter().filter(|loss| {
+                !options.accept_fewer_keys && !options.accept_loss.iter().any(|name| loss.is_of(name))
+            }) {
                 kept.extend(loss.backups.iter().map(|it| it.full()));
                 warnings.push(format!(
-        "{}. Such backups are not pruned. If the loss is intended, run `clockwise backups prune` with --accept-fewer-keys",
+        "{}. Such backups are not pruned. If the loss is intended, run `clockwise backups prune` with --accept-fewer-keys, or for one namespace with --accept-loss NAME",
         loss.description
     ));
             }

@@ -130,6 +130,8 @@ pub fn restore(
     if mode == RestoreMode::Replace && written.trimmed + written.damaged > 0 {
         return Err(format!("not all keys can be restored. {state}: --into NAME restores the others").into());
     }
+    let has_evicted =
+        has_evicted || mode == RestoreMode::Replace && destinations.overfills_cache().map_err(repeat)?;
     let configured = match mode {
         RestoreMode::Replace => destinations.switch().map(Ok)?,
         _ => destinations.configure(mode, progress),
@@ -267,7 +269,9 @@ impl<'a> Restorable<'a> {
                 .min(written.kept);
             (written.keys, written.kept) = (written.keys + written.kept - newer, newer);
         }
-        watch.finish(&options.progress).map(|has_evicted| (written, has_evicted))
+        watch
+            .finish(&options.progress, options.mode == RestoreMode::OnlyMissing)
+            .map(|has_evicted| (written, has_evicted))
     }
 
     /// Checks all objects, and compares the `compared` keyspaces with their destinations. Returns the sum of [`PresentEntries::finish`].

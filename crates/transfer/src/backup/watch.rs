@@ -23,7 +23,7 @@ const POLL: Duration = Duration::from_millis(500);
 /// Servers publish the evictions of namespaces once a second.
 const PUBLICATION: Duration = Duration::from_millis(1_200);
 /// How many of the first keys of each database are remembered.
-const SAMPLE_KEYS: usize = 8;
+const SAMPLE_KEYS: usize = 16;
 
 pub(super) struct RestoreWatch<'a> {
     cluster: &'a Cluster,
@@ -68,6 +68,8 @@ impl<'a> RestoreWatch<'a> {
             earlier_flushes: flushes(cluster),
             samples: BTreeMap::new(),
         };
+        // Namespaces without eviction lose no keys for disk space. What others lose is reported at the end.
+        watch.allows_eviction |= watch.caches.is_empty() && destinations.keyspaces().all(|it| it.is_some());
         watch.check_settled_evictions().map(|()| watch)
     }
 
@@ -82,8 +84,8 @@ impl<'a> RestoreWatch<'a> {
         if Instant::now() < self.due_at { Ok(()) } else { self.check_evictions() }
     }
 
-    /// Called when all writes are acknowledged. Returns whether keys were evicted.
-    pub(super) fn finish(mut self, progress: &Progress) -> Result<bool> {
+    /// Called when all writes are acknowledged. Returns whether keys were evicted. `has_clients`: the loss of a few keys is no sign of a flush.
+    pub(super) fn finish(mut self, progress: &Progress, has_clients: bool) -> Result<bool> {
         self.check_settled_evictions()?;
         if self.destinations.targets().next().is_some() {
             let listed = Retry::new(self.cluster, progress).call(namespaces::list)?;
@@ -107,6 +109,7 @@ impl<'a> RestoreWatch<'a> {
         let have_all_answered =
             !map.servers().is_empty() && map.servers().iter().all(|it| answers.contains_key(it));
         if !have_all_answered && !self.has_evicted {
+            self.samples.retain(|_, sample| !has_clients || sample.len() == SAMPLE_KEYS);
             self.check_samples(progress)?;
         }
         Ok(self.has_evicted)
@@ -136,7 +139,7 @@ impl<'a> RestoreWatch<'a> {
             })?;
             if !is_any_left && sample.iter().any(|it| it.1 > now_ms().saturating_add_signed(offset_ms)) {
                 return Err(format!(
-                    "restored keys were deleted meanwhile, in database {}",
+                    "restored keys were deleted meanwhile, in database {}. If workers have consumed them, a repeat runs their jobs twice",
                     database.number()
                 )
                 .into());

@@ -36,6 +36,8 @@ const FIRST_WAIT_MS: u64 = SNAPSHOT_WAIT_MS / 16;
 const ATTEMPTS: usize = 3;
 /// Attempts to take the snapshots of all cells at one moment.
 const JOINT_ATTEMPTS: usize = 7;
+/// The one reason for separate snapshots that is no failure.
+const OLDER_SERVERS: &str = "not all servers are known to run release 0.5 or later";
 const CONSEQUENCE: &str = "so what moved between the keys of a slot may be there twice or may be missing";
 
 /// The databases whose keys are read. A snapshot lists those of all keyspaces.
@@ -139,8 +141,7 @@ impl CellScan {
                     {
                         return Err(setback.error);
                     }
-                    self.why_separate =
-                        Some("not all servers are known to run release 0.5 or later".to_owned());
+                    self.why_separate = Some(OLDER_SERVERS.to_owned());
                     break;
                 }
                 Err(Setback { server, error }) => {
@@ -224,7 +225,14 @@ impl CellScan {
         let snapshot = SnapshotReader::new(session, sources, slots, after)
             .map_err(|why| Setback::at(&server, lost(why)))?;
         if let Some(why) = self.why_separate.take() {
-            self.options.progress.warn(format!("not all slots are read as of the same time: {why}. This can miss a value that is renamed across slots meanwhile"));
+            let warning = format!(
+                "not all slots are read as of the same time: {why}. This can miss a value that is renamed across slots meanwhile"
+            );
+            if why == OLDER_SERVERS {
+                self.options.progress.warn(warning);
+            } else {
+                self.options.progress.warn_of_gap(warning);
+            }
         }
         Ok((WindowReader::new(snapshot, self.options.clone()), server))
     }

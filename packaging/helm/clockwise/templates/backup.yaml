@@ -11,6 +11,11 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 3
+      # With 3 a backup was made, and each repeat would prune.
+      podFailurePolicy:
+        rules:
+          - action: FailJob
+            onExitCodes: { containerName: backup, operator: In, values: [3] }
       activeDeadlineSeconds: {{ int $backup.deadlineSeconds }}
       template:
         {{- include "clockwise.backupPod" (list . "backup") | nindent 8 }}

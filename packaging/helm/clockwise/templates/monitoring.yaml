@@ -14,6 +14,10 @@ spec:
   endpoints:
     - port: http
       interval: {{ quote .Values.serviceMonitor.interval }}
+      {{- with .Values.serviceMonitor.basicAuth }}
+      basicAuth:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
       relabelings:
         - { action: replace, targetLabel: job, replacement: {{ include "clockwise.job" . | quote }} }
         # The address of a pod changes with each restart.

@@ -82,6 +82,9 @@ enum BackupsCommand {
         /// Also remove old backups that have at least twice the keys of the newest, in all or in one keyspace
         #[arg(long)]
         accept_fewer_keys: bool,
+        /// Accept only the loss of this namespace, by the name or id in the warning. May be repeated
+        #[arg(long, value_name = "NAME")]
+        accept_loss: Vec<String>,
         /// Show what would be removed, and remove nothing
         #[arg(long)]
         dry_run: bool,
@@ -122,6 +125,7 @@ impl Backups {
                 retention,
                 cluster,
                 accept_fewer_keys,
+                accept_loss,
                 dry_run,
                 storage,
                 quiet,
@@ -131,6 +135,7 @@ impl Backups {
                     retention: retention.retention(),
                     cluster,
                     accept_fewer_keys,
+                    accept_loss,
                     dry_run,
                     progress: line.progress(),
                 };

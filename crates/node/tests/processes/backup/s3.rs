@@ -98,7 +98,14 @@ fn a_backup_under_writes_and_a_kill_is_restored_into_one_server_and_into_five() 
     during.wait_for(20);
     let mut backup = s3.place.begin_backup(&source, 2, "400KiB");
     source.kill(2);
-    assert!(backup.wait(LIMIT).success(), "{}", backup.err());
+    // The server may die before the snapshots are taken.
+    let code = backup.wait(LIMIT).code();
+    assert_eq!(
+        code,
+        Some(if backup.err().contains("a snapshot was lost") { 3 } else { 0 }),
+        "{}",
+        backup.err()
+    );
     during.finish();
     assert!(source.metric(1, "clockwise_last_backup_timestamp_seconds") > 1e9, "{}", backup.err());
     source.kill(1);

@@ -82,6 +82,12 @@ fn the_chart_passes_lint_and_refuses_bad_values() {
     let folder = tempfile::tempdir().unwrap();
     let home = folder.path();
     let all = Manifests::render(home, &all_options());
+    let job = &all.get("CronJob", "backup")["spec"]["jobTemplate"]["spec"];
+    assert_eq!(job["podFailurePolicy"]["rules"][0]["onExitCodes"]["values"], json!([3]));
+    let login = json!({ "username": { "name": "m", "key": "u" }, "password": { "name": "m", "key": "p" } });
+    let monitored =
+        Manifests::render(home, &json!({ "serviceMonitor": { "enabled": true, "basicAuth": login } }));
+    assert_eq!(monitored.get("ServiceMonitor", "monitoring")["spec"]["endpoints"][0]["basicAuth"], login);
     // With `--reuse-values`, an upgrade from an older chart lacks the value.
     let older = [json!({}), json!({ "sentinel": null })].map(|values| Manifests::render(home, &values));
     for (kind, component) in [("StatefulSet", "server"), ("Service", "server"), ("Service", "clients")] {

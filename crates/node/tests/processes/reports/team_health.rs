@@ -69,6 +69,7 @@ fn a_recovered_cluster_is_degraded_until_its_replicas_fit() {
     let succeed = |line| wait_until(line, || operate(&cluster, line).code == Some(0));
     succeed("cluster recover --accept-loss");
     wait_for_check(&cluster, 3, "only 1 of 3 copies");
+    succeed("wait --for stable");
     report(&cluster, "/v1/cluster", |it| it["grade"] == "degraded" && it["slots"]["whole"] == 0);
     assert_eq!(cluster.metric(0, "clockwise_missing_copies"), 2.0);
     succeed("cluster plan --replicas 1 --commit");

@@ -68,17 +68,30 @@ fn a_namespace_is_set_back_whole_or_not_at_all() {
 }
 
 #[test]
+fn a_replacement_above_the_size_of_a_cache_counts_as_an_eviction() {
+    let cluster = TestCluster::ready(1, &FLAGS);
+    let mut app = add_namespace(cluster.plain(0), "app");
+    harness::run(&mut app, "SETRANGE a 700000 v; SETRANGE b 700000 v");
+    let (location, _) = back_up(&cluster, &[]);
+    send(&cluster, "CW.NAMESPACE SET app MAXBYTES 1048576 EVICTION all");
+    let words = [&replace(&location)[..], &["--allow-eviction"]].concat();
+    assert_ends(run(cluster.cluster(0), &words), 3, "evicted");
+    let info = namespace_client(cluster.plain(0), "app").text("INFO clockwise");
+    assert!(info.contains(&format!("namespace_id:{}", listed(&cluster)[0]["id"])), "{info}");
+}
+
+#[test]
 fn a_replacement_fails_a_backup_or_an_import_that_is_under_way() {
     let cluster = TestCluster::ready(1, &FLAGS);
     let (location, file) = (spoil(&cluster), save(&cluster, "lines", plain_line("k", "v")));
     for (words, at) in [
         (&["backup", "--to", &location][..], "CW.BACKUP POLICY"),
         (&["import", &file, "--namespace", "app"], "CW.NAMESPACE LIST"),
+        (&["import", &file, "--namespace", "app"], "SET k"),
     ] {
         send(&cluster, "CW.NAMESPACE STAGE app next");
-        let mut planned =
+        let planned =
             vec![(at, After(format!("CW.NAMESPACE REPLACE app {}", listed(&cluster)[1]["id"]).leak()))];
-        planned.extend((words[0] == "import").then_some(("SET k", LoseReply)));
         assert_ends(run_relayed(&cluster, words, planned), 1, "namespace app was replaced");
     }
 }

@@ -79,6 +79,9 @@ fn a_restore_yields_to_clients_and_notices_flushes_and_evictions() {
     assert_eq!(send(&cluster, "MGET k a"), "new new");
     assert_ends(restore(vec![("SET k", After("FLUSHALL"))]), 1, "deleted meanwhile, by FLUSHALL");
     assert_ends(restore(vec![("EXISTS", Before("DEL k a causal"))]), 1, "deleted meanwhile, in database 0");
+    let drained =
+        vec![("CW.STATUS HISTORY", Before("PING")), ("CW.STATUS HISTORY", Before("DEL k a causal"))];
+    assert_ends(run_relayed(&cluster, &[&words[..], &["--only-missing"]].concat(), drained), 0, "Restored");
     let evicting = vec![("INFO stats", Before("PING")), ("INFO stats", Answer("$14\r\nevicted_keys:7\r\n"))];
     assert_ends(restore(evicting), 1, "--allow-eviction");
     assert_ends(restore(vec![("SET k", After("SELECT 3; FLUSHDB"))]), 0, "Restored 3 keys");

@@ -42,6 +42,7 @@ pub(super) fn section(section: &str, driver: &Driver, login: &Login) -> Option<L
         "cpu" => vec![("used_cpu_sys", "0.000000".to_owned()), ("used_cpu_user", "0.000000".to_owned())],
         "clockwise" => vec![
             ("namespace", entry.name.to_string()),
+            ("namespace_id", entry.namespace.id().to_string()),
             ("cluster_id", shared.layout().map(|layout| hex(&layout.spec().cluster)).unwrap_or_default()),
             ("epoch", shared.layout().map_or(0, |layout| layout.epoch().0).to_string()),
         ],
