@@ -7,6 +7,7 @@ mod balance;
 mod disks;
 mod facts;
 mod follow;
+mod inherit;
 mod moves;
 mod placement;
 mod plan;
@@ -25,6 +26,7 @@ mod placement_tests;
 mod tests;
 
 pub use follow::follow;
+pub use inherit::inherit_pin;
 pub use moves::{Move, NamespaceMove};
 pub use plan::{ChangePlan, Share, plan};
 pub use progress::{ChangeProgress, MemberProgress, Obstacle};

@@ -138,6 +138,20 @@ fn a_namespace_moves_and_its_sentinel_master_follows() {
 }
 
 #[test]
+#[ignore = "long: two layout changes, a backup and a restore"]
+fn a_namespace_that_is_set_back_keeps_its_servers() {
+    let mut fleet = Fleet::planned(6, &[]);
+    fleet.init(6);
+    let (_client, location) = (fleet.filled("app", 2), fleet.cluster.folder.path().join("backups"));
+    fleet.run("namespace move app --to s6,s5,s1");
+    fleet.run(&format!("backup --to {}", location.display()));
+    fleet.run(&format!("restore --from {} --namespace app --replace", location.display()));
+    assert_eq!(fleet.run("namespace list")[0]["owners"], serde_json::json!(["s6", "s5", "s1"]));
+    wait_until("the master is the same", || fleet.master("app") == Some(fleet.cluster.plain(5)));
+    assert_eq!(namespace_client(fleet.cluster.plain(5), "app").text("DBSIZE"), "2");
+}
+
+#[test]
 #[ignore = "long: six servers under load"]
 fn twelve_namespaces_spread_over_new_servers_without_an_error_reply() {
     const PARTS: [u64; 12] = [1, 2, 3, 4, 5, 6, 6, 7, 8, 9, 9, 12];

@@ -6,7 +6,7 @@ use crate::{
     namespaces::{self, EDIT_TIMEOUT, NamespaceDefinition},
     retry::Retry,
 };
-use clockwise_admin::{client::Client, hex::hex, random::os_random, view::PolicyView};
+use clockwise_admin::{change::inherit_pin, client::Client, hex::hex, random::os_random, view::PolicyView};
 
 /// A staging namespace. It is removed when this is dropped before the switch.
 pub(super) struct Replacement {
@@ -36,6 +36,14 @@ impl Replacement {
             true => "a server runs a version that cannot replace a namespace: upgrade it first".to_owned(),
             false => error.message,
         })?;
+        let inherited = cluster.client().and_then(|mut client| {
+            let old = namespaces::find(&mut client, name)?.place;
+            inherit_pin(&mut cluster.members(client.address())?, old.into(), staged.place.into())
+        });
+        // A restore may be urgent, so a server that is down must not prevent it.
+        if let Err(why) = inherited {
+            progress.warn(format!("namespace {name} may get other servers, which `clockwise namespace move` can correct: {why}"));
+        }
         Ok(Replacement {
             cluster: cluster.clone(),
             progress: progress.clone(),
