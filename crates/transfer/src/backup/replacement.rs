@@ -42,7 +42,9 @@ impl Replacement {
         });
         // A restore may be urgent, so a server that is down must not prevent it.
         if let Err(why) = inherited {
-            progress.warn(format!("namespace {name} may get other servers, which `clockwise namespace move` can correct: {why}"));
+            progress.warn(format!(
+                "namespace {name} may get other servers, which `clockwise namespace move` can correct: {why}"
+            ));
         }
         Ok(Replacement {
             cluster: cluster.clone(),
