@@ -103,7 +103,7 @@ fn a_killed_replacement_is_repeated_with_a_server_down_and_the_space_returns() {
     let location = spoil(&cluster);
     let mut slow = spawn(cluster.cluster(0), &[&replace(&location)[..], &["--pace", "3"]].concat());
     wait_until("it has begun to write", || listed(&cluster).len() == 2);
-    harness::send_signal("HUP", &slow.id().to_string());
+    slow.kill().unwrap();
     assert!(!slow.wait().unwrap().success());
     assert_eq!(values(&cluster, 2), SPOILED);
     cluster.kill(2);
@@ -159,7 +159,7 @@ fn a_server_that_has_missed_the_replacement_serves_nothing_of_the_old_keys() {
 
 #[test]
 #[ignore = "long: needs the binary of release 0.4"]
-fn beside_release_0_4_a_backup_works_and_a_replacement_is_refused() {
+fn during_an_upgrade_from_release_0_4_a_backup_works_and_a_replacement_is_refused() {
     let Some(released) = crate::released::release_binary("0.4", "a replacement during an upgrade") else {
         return;
     };

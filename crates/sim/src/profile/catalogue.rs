@@ -1,0 +1,233 @@
+//! The profiles, their names, and how many seeds of each the tests run.
+
+/// A fault profile: what a run is mostly about.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Profile {
+    /// Clean restarts, short pauses and reset links.
+    Calm,
+    /// Cuts, partitions, slow, lossy and duplicating links.
+    Network,
+    /// Kills and power cuts of one, some and all servers, slow disks.
+    Crash,
+    /// Skewed, drifting and jumping wall clocks over slow links.
+    Clock,
+    /// Slots move to other servers again and again, also with one or two owners, under faults of single servers and links.
+    Layout,
+    /// Servers join, leave and are replaced, under faults of single servers and links.
+    Members,
+    /// Two data centres that are cut off from each other again and again, under faults of single servers. Clients use the
+    /// servers of one of them.
+    DataCentres,
+    /// The faults of the profiles `calm`, `network`, `crash` and `clock` together, and layout changes.
+    Everything,
+    /// All owners of a key are down or cut off at the same time, again and again, so that stand-ins take the writes.
+    StandIn,
+    /// Read-modify-writes, under faults of servers, links and clocks, and layout changes.
+    Decide,
+    /// Many kinds of faults, each for many seconds: gossip declares servers down and takes them back.
+    Long,
+    /// For more than a minute, keys are deleted, left alone until they are collected, and written again.
+    Deletes,
+    /// Bits flip in the files of one server, again and again, while others are killed and cut off.
+    Rot,
+    /// All kinds of faults together, including disks that rot or get lost, on five or seven servers.
+    Storm,
+    /// A rolling upgrade from release 0.1 or 0.2, under faults of servers and links.
+    Upgrade,
+    /// Servers evict keys that clients keep writing, under faults of servers and links.
+    Eviction,
+    /// Applications at the default level on three servers, under faults of servers and links.
+    AppsThree,
+    /// Like `AppsThree`, with more servers than replicas, and layout changes.
+    AppsFive,
+    /// Applications at a strict level on three or five servers, under the same faults.
+    AppsStrict,
+    /// Applications at the default level, and no fault: no outcome may be unknown.
+    AppsHealthy,
+    /// Like `AppsHealthy`, during a rolling restart.
+    AppsRestarts,
+    /// Applications during a rolling upgrade from release 0.2, under faults of servers and links.
+    AppsUpgrade,
+    /// Batches and large collections, and no fault: no outcome may be unknown.
+    BatchesHealthy,
+    /// Batches on three servers, under faults of servers and links.
+    BatchesThree,
+    /// Like `BatchesThree`, with five owners.
+    BatchesFive,
+    /// Batches while their slots move, under faults of servers and links. A server loses its disk.
+    BatchesLayout,
+    /// Batches on keys that are left alone until their deletes are collected.
+    BatchesDeletes,
+    /// Batches under all kinds of faults together.
+    BatchesStorm,
+    /// Batches while servers join, leave and are replaced.
+    BatchesMembers,
+    /// Batches during a rolling upgrade from release 0.4, under faults of servers and links.
+    BatchesUpgrade,
+    /// Redis commands within and across slots, and no fault: no request may have an unknown outcome.
+    CommandsHealthy,
+    /// Redis commands on three servers, under partitions, reset links and crashes.
+    CommandsThree,
+    /// Like `CommandsThree`, with more servers than replicas.
+    CommandsFive,
+    /// Redis commands while servers, links and disks are slow.
+    CommandsSlow,
+    /// Redis commands while servers join and leave: no outcome may be unknown.
+    CommandsMembers,
+    /// Redis commands on any keys of two namespaces and of the sharded keyspace, and no fault.
+    NamespacesHealthy,
+    /// Namespaces on three servers, under faults of servers, links and clocks.
+    NamespacesThree,
+    /// Like `NamespacesThree`, with more servers than replicas, and layout changes.
+    NamespacesFive,
+    /// Namespaces while servers join, leave and are replaced, under faults.
+    NamespacesMembers,
+    /// Namespaces during a rolling upgrade from release 0.4, under faults of servers and links.
+    NamespacesUpgrade,
+    /// Namespaces move among seven servers, also to all new owners, under faults.
+    NamespacesMoves,
+    /// The same moves, and no fault: no outcome may be unknown.
+    NamespacesCalmMoves,
+}
+
+/// How many seeds of each profile the tests run, from 1 on. `clock` has many because few of its seeds need
+/// the second round of a plain write.
+pub const TESTED: [(Profile, u64); 42] = [
+    (Profile::Calm, 30),
+    (Profile::Network, 100),
+    (Profile::Crash, 100),
+    (Profile::Clock, 160),
+    (Profile::Layout, 40),
+    (Profile::Members, 60),
+    (Profile::DataCentres, 20),
+    (Profile::Everything, 50),
+    (Profile::StandIn, 162),
+    (Profile::Decide, 20),
+    (Profile::Long, 20),
+    (Profile::Deletes, 30),
+    (Profile::Rot, 20),
+    (Profile::Storm, 188),
+    (Profile::Upgrade, 20),
+    (Profile::Eviction, 30),
+    (Profile::AppsThree, 150),
+    (Profile::AppsFive, 100),
+    (Profile::AppsStrict, 60),
+    (Profile::AppsHealthy, 100),
+    (Profile::AppsRestarts, 40),
+    (Profile::AppsUpgrade, 20),
+    (Profile::BatchesHealthy, 30),
+    (Profile::BatchesThree, 100),
+    (Profile::BatchesFive, 30),
+    (Profile::BatchesLayout, 40),
+    (Profile::BatchesDeletes, 10),
+    (Profile::BatchesStorm, 40),
+    (Profile::BatchesMembers, 20),
+    (Profile::BatchesUpgrade, 12),
+    (Profile::CommandsHealthy, 40),
+    (Profile::CommandsThree, 80),
+    (Profile::CommandsFive, 80),
+    (Profile::CommandsSlow, 20),
+    (Profile::CommandsMembers, 10),
+    (Profile::NamespacesHealthy, 12),
+    (Profile::NamespacesThree, 32),
+    (Profile::NamespacesFive, 24),
+    (Profile::NamespacesMembers, 8),
+    (Profile::NamespacesUpgrade, 12),
+    (Profile::NamespacesMoves, 12),
+    (Profile::NamespacesCalmMoves, 8),
+];
+
+impl Profile {
+    /// How many seeds of the profile the tests run.
+    pub fn tested(self) -> u64 {
+        TESTED.iter().find(|(profile, _)| *profile == self).map_or(0, |(_, seeds)| *seeds)
+    }
+
+    /// All profiles.
+    pub const ALL: [Profile; TESTED.len()] = {
+        let (mut all, mut at) = ([Profile::Calm; TESTED.len()], 0);
+        while at < all.len() {
+            all[at] = TESTED[at].0;
+            at += 1;
+        }
+        all
+    };
+
+    /// Whether its clients are applications.
+    pub fn has_apps(self) -> bool {
+        self.name().starts_with("apps-")
+    }
+
+    /// Whether its clients use batches.
+    pub fn has_batches(self) -> bool {
+        self.name().starts_with("batches-")
+    }
+
+    /// Whether its clients send Redis commands.
+    pub fn has_commands(self) -> bool {
+        self.name().starts_with("commands-") || self.has_namespaces()
+    }
+
+    /// Whether its clients send their commands to namespaces.
+    pub fn has_namespaces(self) -> bool {
+        self.name().starts_with("namespaces-")
+    }
+
+    /// Whether its layout changes move namespaces, and nothing else.
+    pub fn moves_namespaces(self) -> bool {
+        matches!(self, Profile::NamespacesMoves | Profile::NamespacesCalmMoves)
+    }
+
+    /// Its name on the command line.
+    pub fn name(self) -> &'static str {
+        match self {
+            Profile::Calm => "calm",
+            Profile::Network => "network",
+            Profile::Crash => "crash",
+            Profile::Clock => "clock",
+            Profile::Layout => "layout",
+            Profile::Members => "members",
+            Profile::DataCentres => "data-centres",
+            Profile::Everything => "everything",
+            Profile::StandIn => "stand-in",
+            Profile::Decide => "decide",
+            Profile::Long => "long",
+            Profile::Rot => "rot",
+            Profile::Storm => "storm",
+            Profile::Deletes => "deletes",
+            Profile::Upgrade => "upgrade",
+            Profile::Eviction => "eviction",
+            Profile::AppsUpgrade => "apps-upgrade",
+            Profile::AppsThree => "apps-three",
+            Profile::AppsFive => "apps-five",
+            Profile::AppsStrict => "apps-strict",
+            Profile::AppsHealthy => "apps-healthy",
+            Profile::AppsRestarts => "apps-restarts",
+            Profile::BatchesHealthy => "batches-healthy",
+            Profile::BatchesThree => "batches-three",
+            Profile::BatchesFive => "batches-five",
+            Profile::BatchesLayout => "batches-layout",
+            Profile::BatchesDeletes => "batches-deletes",
+            Profile::BatchesStorm => "batches-storm",
+            Profile::BatchesMembers => "batches-members",
+            Profile::BatchesUpgrade => "batches-upgrade",
+            Profile::CommandsHealthy => "commands-healthy",
+            Profile::CommandsThree => "commands-three",
+            Profile::CommandsFive => "commands-five",
+            Profile::CommandsSlow => "commands-slow",
+            Profile::CommandsMembers => "commands-members",
+            Profile::NamespacesHealthy => "namespaces-healthy",
+            Profile::NamespacesThree => "namespaces-three",
+            Profile::NamespacesFive => "namespaces-five",
+            Profile::NamespacesMembers => "namespaces-members",
+            Profile::NamespacesUpgrade => "namespaces-upgrade",
+            Profile::NamespacesMoves => "namespaces-moves",
+            Profile::NamespacesCalmMoves => "namespaces-calm-moves",
+        }
+    }
+
+    /// The profile with this name.
+    pub fn parse(name: &str) -> Option<Profile> {
+        Profile::ALL.into_iter().find(|profile| profile.name() == name)
+    }
+}
