@@ -8,6 +8,7 @@ use clockwise_core::{
     limits::SLOTS,
     slot::Slot,
 };
+use std::collections::BTreeMap;
 
 /// From this share of its capacity on, a disk counts as full.
 pub(super) const FULL: f64 = 0.9;
@@ -80,7 +81,7 @@ impl<'a> DiskForecast<'a> {
     }
 
     /// A warning for each disk that is full under a layout.
-    pub(super) fn warnings(&self, layout: &Layout) -> Vec<String> {
+    pub(super) fn warnings(&self, layout: &Layout) -> BTreeMap<MemberNumber, String> {
         let warn = |(member, fill): (&Member, f64)| {
             let largest = self.owned(layout, member.number).max_by_key(|it| it.bytes);
             let cause =
@@ -91,6 +92,6 @@ impl<'a> DiskForecast<'a> {
                 "the disk of {number} will be full after the change, with about {bytes} of {capacity}{cause}"
             )
         };
-        self.fills(layout).filter(|(_, fill)| *fill > FULL).map(warn).collect()
+        self.fills(layout).filter(|(_, fill)| *fill > FULL).map(|it| (it.0.number, warn(it))).collect()
     }
 }

@@ -100,7 +100,7 @@ pub(super) fn plan_from(
         by_dc: layouts.map(|layout| layout.spec().replicas_by_dc.clone()),
         tolerance: layouts.map(FaultTolerance::of),
         takes_ms: takes_ms(received(&moves).into_values(), facts.pace),
-        warnings: [warnings(facts, &copy, &moves), disks.warnings(next)].concat(),
+        warnings: warnings(facts, &copy, &moves),
         moves,
         target,
     })

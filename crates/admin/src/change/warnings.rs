@@ -1,6 +1,7 @@
 //! What an operator should know before a change is made. Does no I/O.
 
 use super::{
+    disks::DiskForecast,
     facts::ClusterFacts,
     moves::{Move, received},
     placement::obstacle,
@@ -153,14 +154,20 @@ fn few_servers(next: &LayoutSpec) -> Vec<String> {
     numbers.too_many(&servers).map(warn).collect()
 }
 
-/// Members whose disk has too little space for the data that they get.
+/// Members whose disk has too little space for the data that they get, or stays full.
 fn full_disks(facts: &ClusterFacts, copy: &LayoutRecord, moves: &[Move]) -> Vec<String> {
     let full = |(member, (_, bytes)): (MemberNumber, (u64, u64))| {
         let free = facts.free_bytes(copy.member(member)?).filter(|free| *free < bytes)?;
         let (bytes, free) = (size(bytes), size(free));
-        Some(format!("the disk of {member} has no room: it gets about {bytes}, and {free} are free for data"))
+        Some((
+            member,
+            format!("the disk of {member} has no room: it gets about {bytes}, and {free} are free for data"),
+        ))
     };
-    received(moves).into_iter().filter_map(full).collect()
+    let mut warnings =
+        DiskForecast::new(facts).warnings(&copy.next().expect("the record begins a change").layout);
+    warnings.extend(received(moves).into_iter().filter_map(full));
+    warnings.into_values().collect()
 }
 
 /// Warns of racks that hold two replicas of some slots, if there are several racks. With replica counts per data centre,

@@ -64,7 +64,7 @@ export function keysPage(me) {
   ];
 }
 
-/** Names the busiest or largest namespaces beside a list of the sharded keyspace. @param {boolean} byLoad @param {WhoAmI} me */
+/** Names the busiest or largest namespaces. @param {boolean} byLoad @param {WhoAmI} me */
 function leftOut(byLoad, me) {
   const all = live("namespaces").data?.namespaces ?? [];
   const first = (byLoad ? busiestFirst(all) : all.toSorted((a, b) => b.bytes - a.bytes)).slice(0, NAMED_NAMESPACES);
