@@ -239,7 +239,7 @@ fn a_namespace_moves_off_full_disks() {
 #[test]
 #[ignore = "long: servers measure their load for a while"]
 fn automatic_scaling_names_the_namespace_that_is_the_limit() {
-    let mut fleet = Fleet::planned(4, &["--autoscale-max", "6", "--autoscale-operations", "10"]);
+    let mut fleet = Fleet::planned(4, &["--autoscale-max", "6", "--autoscale-operations", "2"]);
     fleet.init(4);
     let (_client, entry) = (fleet.filled("hot", 0), fleet.cluster.plain(0));
     // The server of the client owns nothing of it.
@@ -247,7 +247,9 @@ fn automatic_scaling_names_the_namespace_that_is_the_limit() {
     let writer = Incrementer::start("hot", 100, move || Some(entry));
     eventually("the reason names it", Duration::from_secs(120), || {
         thread::sleep(Duration::from_secs(1));
-        fleet.run("autoscale status").to_string().contains("the namespace hot alone is the limit")
+        let reason = fleet.run("autoscale status")["s1"]["scaling"]["reason"].to_string();
+        println!("{reason}");
+        reason.contains("the namespace hot alone is the limit")
     });
     writer.stop();
 }
