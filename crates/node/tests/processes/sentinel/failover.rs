@@ -94,7 +94,12 @@ fn a_server_that_is_cut_off_sends_applications_away_and_keeps_operators() {
     staying.iter_mut().for_each(|client| assert_eq!(client.text("PING"), "PONG"));
     assert_eq!((named(&cluster, 0, "app"), ask(&cluster, 0, "SENTINEL masters")), (None, String::new()));
     assert_eq!(health(&cluster, 0), [200, 503, 503]);
-    wait_until("the closes are counted", || cluster.metric(0, "clockwise_cut_off_clients_total") == 7.0);
+    // The subscriber of the namespace goes earlier if its server has lost the sequencer.
+    wait_until("the closes are counted", || {
+        cluster.metric(0, "clockwise_cut_off_clients_total")
+            + cluster.metric(0, "clockwise_pubsub_gaps_total")
+            == 7.0
+    });
     (1..3).for_each(|server| cluster.process(server).signal("-CONT"));
     agreed(&cluster, &[0, 1, 2]);
     wait_until("the server is back", || health(&cluster, 0) == [200; 3]);
