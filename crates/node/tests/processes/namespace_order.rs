@@ -122,7 +122,7 @@ fn what_exceeds_a_batch_is_refused_whole() {
     let cluster = TestCluster::ready(3, &[]);
     let client = &mut add_namespace(cluster.plain(0), "app");
     client.set_timeout(Duration::from_secs(120));
-    let pairs: String = (0..140_000).map(|n| format!(" k{n} v")).collect();
+    let pairs: String = (0..200_000).map(|n| format!(" k{n} v")).collect();
     for commands in
         [format!("MSET{pairs}"), format!("MGET{pairs}"), format!("MULTI; SET a 1; MSET{pairs}; EXEC")]
     {
