@@ -20,6 +20,8 @@ pub struct NamespaceUsage {
     pub commands: u64,
     /// Their rate in the last second.
     pub commands_per_s: u64,
+    /// Their rate over the last five seconds. Servers of 0.4 do not report it.
+    pub mean_commands_per_s: f64,
     /// Keys that were evicted for the limit since the server has started.
     pub evicted_keys: u64,
     /// CPU time for its requests and their replication since the server has started, in microseconds.
@@ -37,6 +39,11 @@ pub struct NamespaceUsage {
 }
 
 impl NamespaceUsage {
+    /// The commands a second that a plan counts. A single second may have a burst, or a pause.
+    pub(crate) fn steady_rate(&self) -> f64 {
+        if self.mean_commands_per_s > 0.0 { self.mean_commands_per_s } else { self.commands_per_s as f64 }
+    }
+
     /// Adds the part of another server. Each owner has all keys, so the largest copy counts.
     pub(super) fn add(&mut self, part: &NamespaceUsage) {
         (self.keys, self.bytes) = (self.keys.max(part.keys), self.bytes.max(part.bytes));
@@ -44,6 +51,7 @@ impl NamespaceUsage {
         self.commands_per_s = self.commands_per_s.saturating_add(part.commands_per_s);
         self.evicted_keys = self.evicted_keys.saturating_add(part.evicted_keys);
         self.cpu_us = self.cpu_us.saturating_add(part.cpu_us);
+        self.mean_commands_per_s += part.mean_commands_per_s;
         self.cpu_cores += part.cpu_cores;
         self.errors = self.errors.saturating_add(part.errors);
         self.errors_per_s += part.errors_per_s;

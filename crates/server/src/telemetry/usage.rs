@@ -7,7 +7,7 @@ use clockwise_core::{eviction::Eviction, ids::MemberNumber, key::Namespace};
 use clockwise_policy::{NamespaceEntry, Namespaces};
 use std::collections::{BTreeMap, VecDeque};
 
-/// The rates of CPU time and errors cover this many reviews.
+/// The mean rates cover this many reviews.
 const RATE_REVIEWS: usize = 5;
 
 /// What this server knows of the use of each namespace.
@@ -18,8 +18,8 @@ pub(crate) struct UsageBoard(Mutex<BTreeMap<Namespace, UsageRow>>);
 struct UsageRow {
     usage: NamespaceUsage,
     proposer: Option<MemberNumber>,
-    /// The time, the CPU time and the errors at the last reviews, oldest first.
-    reviews: VecDeque<(u64, u64, u64)>,
+    /// The time, the CPU time, the errors and the commands at the last reviews, oldest first.
+    reviews: VecDeque<(u64, u64, u64, u64)>,
     fullness: Fullness,
 }
 
@@ -31,13 +31,14 @@ impl UsageRow {
             (totals.commands.saturating_sub(usage.commands) * 1_000 + passed_ms / 2) / passed_ms;
         (usage.commands, usage.errors) = (totals.commands, totals.errors);
         if reviews.is_empty() {
-            reviews.push_back((before_ms, 0, 0));
+            reviews.push_back((before_ms, 0, 0, 0));
         }
-        let (since_ms, cpu_us, errors) = reviews[0];
+        let (since_ms, cpu_us, errors, commands) = reviews[0];
         let per_s = |count: u64| count as f64 * 1e3 / (now_ms - since_ms).max(1) as f64;
         usage.cpu_cores = per_s(usage.cpu_us - cpu_us).round() / 1e6;
         usage.errors_per_s = (per_s(usage.errors.saturating_sub(errors)) * 10.0).round() / 10.0;
-        reviews.push_back((now_ms, usage.cpu_us, usage.errors));
+        usage.mean_commands_per_s = (per_s(usage.commands.saturating_sub(commands)) * 10.0).round() / 10.0;
+        reviews.push_back((now_ms, usage.cpu_us, usage.errors, usage.commands));
         if reviews.len() > RATE_REVIEWS {
             reviews.pop_front();
         }
@@ -117,8 +118,16 @@ mod tests {
                 (second - 1) * 1_000,
                 second * 1_000,
             );
-            (row.usage.commands_per_s, row.usage.cpu_cores, row.usage.errors_per_s)
+            (
+                row.usage.commands_per_s,
+                row.usage.mean_commands_per_s,
+                row.usage.cpu_cores,
+                row.usage.errors_per_s,
+            )
         });
-        assert_eq!([rates[0], rates[4], rates[5]], [(70, 0.5, 10.0), (0, 0.1, 2.0), (0, 0.0, 0.0)]);
+        assert_eq!(
+            [rates[0], rates[4], rates[5]],
+            [(70, 70.0, 0.5, 10.0), (0, 14.0, 0.1, 2.0), (0, 0.0, 0.0, 0.0)]
+        );
     }
 }
