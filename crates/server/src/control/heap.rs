@@ -62,6 +62,7 @@ impl EnginePeaks {
 pub(super) struct HeapTrimmer {
     /// Bytes received and sent up to the last check.
     bytes: u64,
+    policy_generation: u64,
     checked_at: Instant,
     worked_at: Instant,
     /// How many times memory was returned since the last work.
@@ -76,12 +77,20 @@ impl HeapTrimmer {
     pub(super) fn new(now: Instant) -> HeapTrimmer {
         HeapTrimmer {
             bytes: 0,
+            policy_generation: 0,
             checked_at: now,
             worked_at: now,
             times: AFTER.len(),
             engines: EnginePeaks { highest: 0, last: 0, present: 0, window_ends: now },
             overhead: 0,
             pause_ends: now,
+        }
+    }
+
+    /// An edit of the policy counts as work: its request is short, but it copies all users and namespaces several times.
+    pub(super) fn note_policy(&mut self, generation: u64, now: Instant) {
+        if std::mem::replace(&mut self.policy_generation, generation) != generation {
+            (self.worked_at, self.times) = (now, 0);
         }
     }
 
@@ -134,6 +143,18 @@ mod tests {
             }
         }
         assert_eq!(given, [34, 59, 79, 115, 140, 160]);
+    }
+
+    #[test]
+    fn memory_is_returned_after_edits_of_the_policy_without_traffic() {
+        let began = Instant::now();
+        let mut heap = HeapTrimmer::new(began);
+        let given = (1..200_u64).filter(|&second| {
+            let now = began + Duration::from_secs(second);
+            heap.note_policy(second.min(20), now);
+            heap.is_due(0, || Usage { resident: 0, engines: 0 }, now)
+        });
+        assert_eq!(Vec::from_iter(given), [25, 50, 70]);
     }
 
     /// The seconds at which a busy server returns memory. Its engines have a peak, and its free pages come back at 1 MiB a second.

@@ -71,6 +71,7 @@ pub(crate) fn start_control_thread(
             // Storing a layout may have raised the format.
             control.shared.upgrade.note_raised(control.folder.format);
             control.backups.poll(&control.shared, &control.folder);
+            heap.note_policy(control.shared.policy.generation(), Instant::now());
             heap.poll(&control.shared.metrics);
         }
         control.folder

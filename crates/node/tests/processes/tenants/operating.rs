@@ -2,7 +2,10 @@
 
 use super::{expect, one_server};
 use crate::{
-    harness::{Client, PATIENT, TestCluster, add_namespace, finish, namespace_client, wait_until},
+    harness::{
+        Client, HANG_GUARD, PATIENT, TestCluster, add_namespace, comes_true, finish, namespace_client,
+        wait_until,
+    },
     released::release_binary,
 };
 use serde_json::Value;
@@ -98,6 +101,6 @@ fn a_thousand_idle_namespaces_add_at_most_20_mib() {
     });
     let added = || cluster.process(0).memory_bytes().saturating_sub(before);
     println!("{} KiB more after the last edit", added() >> 10);
-    wait_until("the memory of the edits is returned", || added() <= 20 << 20);
+    assert!(comes_true(HANG_GUARD, || added() <= 20 << 20), "{} KiB more stay resident", added() >> 10);
     println!("{} KiB more when idle", added() >> 10);
 }
