@@ -10,7 +10,7 @@ use clockwise_policy::Namespaces;
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
@@ -23,6 +23,8 @@ const ERROR_CODES: usize = 64;
 const REFUSALS: &str = "errorstat_OOM";
 /// The counters of each command, as `commandstats` names them.
 const COMMAND_FIELDS: [&str; 3] = ["calls", "usec", "failed_calls"];
+/// The counters of so many commands are allocated together, at the first call of one. Those of all would take 6 KiB for each namespace.
+const CHUNK_COMMANDS: usize = 16;
 /// The names of the [`Total`]s in `INFO`.
 pub(crate) const TOTALS: [&str; 9] = [
     "total_connections_received",
@@ -122,11 +124,13 @@ impl Sums {
     }
 }
 
+type CounterChunk = [[AtomicU64; COMMAND_FIELDS.len()]; CHUNK_COMMANDS];
+
 /// Commands add to the atomics, and readers move these to the sums.
 #[derive(Debug)]
 struct Counters {
     totals: [AtomicU64; TOTALS.len()],
-    commands: Box<[[AtomicU64; COMMAND_FIELDS.len()]]>,
+    commands: Box<[OnceLock<Box<CounterChunk>>]>,
     blocked: AtomicU64,
     tracking: AtomicU64,
     sums: Mutex<Sums>,
@@ -137,7 +141,7 @@ impl Default for Counters {
         let (totals, blocked, tracking, sums) = Default::default();
         Counters {
             totals,
-            commands: COMMANDS.iter().map(|_| Default::default()).collect(),
+            commands: COMMANDS.chunks(CHUNK_COMMANDS).map(|_| OnceLock::new()).collect(),
             blocked,
             tracking,
             sums,
@@ -155,7 +159,9 @@ impl Counters {
             .zip(totals)
             .filter(|(_, count)| *count > 0)
             .for_each(|(name, count)| sums.add_own(name, count));
-        for (spec, counters) in COMMANDS.iter().zip(&self.commands) {
+        let chunks = COMMANDS.chunks(CHUNK_COMMANDS).zip(&self.commands);
+        let used = chunks.filter_map(|(specs, chunk)| Some(specs.iter().zip(chunk.get()?.iter())));
+        for (spec, counters) in used.flatten() {
             for (field, counter) in COMMAND_FIELDS.iter().zip(counters).filter(|(_, it)| it.load(Relaxed) > 0)
             {
                 sums.add_own(&format!("{}:{field}", spec.name), counter.swap(0, Relaxed));
@@ -284,7 +290,9 @@ impl NamespaceClient {
 
     /// `command` is a position in [`COMMANDS`].
     pub(crate) fn count_call(&self, command: Option<u16>, reply: &[u8], took_us: u64) {
-        let Some([calls, usec, failed]) = command.map(|at| &self.0.commands[usize::from(at)]) else { return };
+        let Some(at) = command.map(usize::from) else { return };
+        let chunk = self.0.commands[at / CHUNK_COMMANDS].get_or_init(Box::default);
+        let [calls, usec, failed] = &chunk[at % CHUNK_COMMANDS];
         calls.fetch_add(1, Relaxed);
         usec.fetch_add(took_us, Relaxed);
         if reply.starts_with(b"-") {
@@ -354,5 +362,21 @@ fn look_ups(metric: Metric, mut reply: &[u8], mut count: impl FnMut(bool)) {
             count(length.is_some());
         }
         reply = reply.get(end + 2 + length.map_or(0, |length| length + 2)..).unwrap_or_default();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn counters_are_allocated_on_use_and_keep_their_commands() {
+        let client = NamespaceClient(Arc::default());
+        for (at, spec) in (0..).zip(COMMANDS) {
+            client.count_call(Some(at), b"-ERR", 7);
+            assert_eq!(client.statistics(0).of_command(spec.name), [1, 7, 1], "{}", spec.name);
+            let allocated = client.0.commands.iter().filter_map(OnceLock::get).count();
+            assert_eq!(allocated, usize::from(at) / CHUNK_COMMANDS + 1);
+        }
     }
 }
