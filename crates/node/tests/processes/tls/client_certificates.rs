@@ -88,4 +88,21 @@ fn optional_certificates_name_users_by_uri() {
     assert_eq!(redis(Some(&shop)).text(&["ACL", "WHOAMI"]), uri);
     assert_eq!(redis(None).text(&["ACL", "WHOAMI"]), "default");
     assert!(redis(Some(&old)).try_call(&["PING"]).is_err());
+
+    let mut admin = redis(None);
+    wait_until("the namespace is added", || {
+        admin.call(&["CW.NAMESPACE", "ADD", "app"]);
+        admin.call(&["CW.NAMESPACE", "USE", "app"]) == ok()
+    });
+    assert_eq!(admin.call(&["SET", "key", "value"]), ok());
+    let shows_cpu = |own, headers: &[&str]| {
+        let scraper = TlsClient::new(pki.config(&TLS13, own), cluster.http(0)).http();
+        scraper.try_send("GET /metrics", headers, "").unwrap().body.contains("clockwise_namespace_cpu")
+    };
+    let for_proxy = ["Authorization: Bearer token"];
+    wait_until("an open cluster shows all metrics", || shows_cpu(None, &for_proxy));
+    assert_eq!(redis(None).call(&["ACL", "SETUSER", "root", "on", ">a-long-password", "+@all"]), ok());
+    assert_eq!(redis(Some(&shop)).call(&["ACL", "SETUSER", "default", "off"]), ok());
+    assert!(shows_cpu(Some(&shop), &[]) && shows_cpu(Some(&shop), &for_proxy));
+    assert!(!shows_cpu(None, &[]) && !shows_cpu(None, &for_proxy));
 }

@@ -95,12 +95,15 @@ impl Login {
         state: &ConnectionState,
     ) -> Option<Arc<User>> {
         let users = &keys.known_policy().users;
-        let Some(header) = head.headers.get(header::AUTHORIZATION) else {
-            return keys.log_in_without_password(users, None, state.remote);
-        };
-        let Authorization { name, password } = Authorization::parse(header.as_bytes())?;
-        let name = name.filter(|name| users.get(name).is_some())?;
-        timeout(OPTIONAL_WAIT, keys.log_in(&name, &password, state.remote)).await.ok()?.ok()
+        let given =
+            head.headers.get(header::AUTHORIZATION).and_then(|it| Authorization::parse(it.as_bytes()));
+        if let Some(Authorization { name: Some(name), password }) = given
+            && users.get(&name).is_some()
+        {
+            return timeout(OPTIONAL_WAIT, keys.log_in(&name, &password, state.remote)).await.ok()?.ok();
+        }
+        let certificate = head.extensions.get::<CertificateName>().map(|name| &*name.0);
+        keys.log_in_without_password(users, certificate, state.remote)
     }
 
     pub(in crate::http) fn user(&self) -> &Arc<User> {
