@@ -7,8 +7,6 @@ use fastrand::Rng;
 
 /// A server may have this multiple of its share at no cost.
 const TOLERATED: f64 = 1.08;
-/// A disk may be this full at no cost. Less than the default target of automatic scaling.
-const TOLERATED_FILL: f64 = 0.6;
 /// A full disk outweighs any imbalance.
 const FILL_COST: f64 = 100.0;
 /// The cost of each namespace on a full disk, where even the smallest gets its writes refused.
@@ -31,6 +29,8 @@ pub(super) struct Host {
     pub(super) other_bytes: f64,
     /// The bytes that it can hold.
     pub(super) capacity_bytes: f64,
+    /// The part of them that it may hold at no cost.
+    pub(super) tolerated_fill: f64,
     /// The bytes that it can receive. The data that it gives away stays until the change is complete.
     pub(super) free_bytes: f64,
 }
@@ -44,8 +44,8 @@ pub(super) struct Demand {
     pub(super) most_bytes: f64,
     /// Its share of the bytes of all namespaces.
     pub(super) size: f64,
-    /// Its share of their load.
-    pub(super) load: f64,
+    /// Its shares of their commands and of their CPU time. In a mean of the two, one could hide an excess of the other.
+    pub(super) load: [f64; 2],
     /// The servers that have its data.
     pub(super) holders: Vec<usize>,
     /// Its owners unless a move is worthwhile. The first one is the proposer.
@@ -58,8 +58,8 @@ pub(super) struct Demand {
 struct Burden {
     namespaces: f64,
     size: f64,
-    replicated: f64,
-    proposed: f64,
+    replicated: [f64; 2],
+    proposed: [f64; 2],
     bytes: f64,
     received_bytes: f64,
 }
@@ -69,15 +69,16 @@ impl Burden {
         let excess = |used: f64, limit: f64| if used > limit { (used - limit) * (used - limit) } else { 0.0 };
         let share = host.share.max(1e-6);
         let uneven = |part: f64| share * excess(part / share, TOLERATED);
+        let overloaded = |[commands, cpu]: [f64; 2]| 0.5 * (uneven(commands) + uneven(cpu));
         let fill = (host.other_bytes + self.bytes) / host.capacity_bytes.max(1.0);
         // The sums have rounding errors.
         let stalls = if self.received_bytes > host.free_bytes + 1.0 { 1.0 } else { 0.0 };
         let refusals = if fill > FULL { REFUSAL_COST * self.namespaces } else { 0.0 };
         refusals
             + uneven(self.size)
-            + uneven(self.replicated)
-            + uneven(self.proposed)
-            + FILL_COST * (excess(fill.min(1e3), TOLERATED_FILL) + stalls)
+            + overloaded(self.replicated)
+            + overloaded(self.proposed)
+            + FILL_COST * (excess(fill.min(1e3), host.tolerated_fill) + stalls)
     }
 }
 
@@ -95,15 +96,16 @@ impl Annealing<'_> {
     fn count(&mut self, at: usize, sign: f64) {
         let (demand, owners) = (&self.demands[at], &self.owners[at]);
         let part = sign / owners.len() as f64;
+        let with_load = |sum: [f64; 2], by: f64| [sum[0] + by * demand.load[0], sum[1] + by * demand.load[1]];
         for &owner in owners {
             let (burden, host) = (&mut self.burdens[owner], &self.hosts[owner]);
             self.cost -= burden.cost(host);
             burden.namespaces += sign;
             burden.size += part * demand.size;
-            burden.replicated += part * demand.load;
+            burden.replicated = with_load(burden.replicated, part);
             burden.bytes += sign * demand.bytes;
             if owner == owners[0] {
-                burden.proposed += sign * demand.load;
+                burden.proposed = with_load(burden.proposed, sign);
             }
             if !demand.holders.contains(&owner) {
                 burden.received_bytes += sign * demand.most_bytes;

@@ -6,6 +6,7 @@ use clockwise_core::{
     ids::MemberNumber,
     layout::{Layout, Member},
     limits::SLOTS,
+    scale::DiskFills,
     slot::Slot,
 };
 use std::collections::BTreeMap;
@@ -75,9 +76,11 @@ impl<'a> DiskForecast<'a> {
             .map(|(_, it)| it)
     }
 
-    /// How full the fullest disk is under a layout, in permille.
-    pub(super) fn fullest_permille(&self, layout: &Layout) -> u32 {
-        self.fills(layout).map(|(_, fill)| (1e3 * fill) as u32).max().unwrap_or(0)
+    /// How full the disks are under a layout.
+    pub(super) fn under(&self, layout: &Layout) -> DiskFills {
+        let full = self.fills(layout).filter(|(_, fill)| *fill > FULL);
+        let copies = full.map(|(member, _)| self.owned(layout, member.number).count()).sum();
+        DiskFills::new(self.fills(layout).map(|(_, fill)| (1e3 * fill) as u32).collect(), copies)
     }
 
     /// A warning for each disk that is full under a layout.

@@ -16,7 +16,7 @@ use crate::{
 use clockwise_core::{
     ids::MemberNumber,
     layout::{Layout, LayoutSpec, Member, OwnerRule, Placement, SlotPin},
-    limits::SLOTS,
+    limits::{SCALE_AIM_PERMILLE, SLOTS},
     slot::Slot,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,6 +30,8 @@ const IDLE_COMMANDS_PER_S: f64 = 50.0;
 const IDLE_CORES: f64 = 0.05;
 /// Nor are bytes, if all namespaces together have less than this part of the sharded keyspace.
 const NEGLIGIBLE_SIZE: f64 = 0.05;
+/// A disk may be this full at no cost. Less than the default target of automatic scaling.
+const TOLERATED_FILL: f64 = 0.6;
 
 /// Why namespaces cannot have owners of their own in this layout.
 pub(super) fn obstacle(facts: &ClusterFacts, next: &LayoutSpec) -> Option<&'static str> {
@@ -54,7 +56,9 @@ pub(super) fn place(facts: &ClusterFacts, request: &ChangeRequest, next: LayoutS
     }
     let invalid = |error| err!(Invalid, "the layout is not valid: {error}");
     let ring = next.with_pins(&BTreeMap::new()).and_then(Layout::new).map_err(invalid)?;
-    let mut planner = PinPlanner::new(facts, &ring);
+    let aim =
+        request.disk_target_permille.map_or(1.0, |it| f64::from(it) * f64::from(SCALE_AIM_PERMILLE) / 1e6);
+    let mut planner = PinPlanner::new(facts, &ring, TOLERATED_FILL.min(aim));
     match &request.namespace {
         Some(target) => planner.move_one(target)?,
         None => planner.rebalance(None),
@@ -68,14 +72,15 @@ struct PinPlanner<'a> {
     ring: &'a Layout,
     rule: OwnerRule<'a>,
     disks: DiskForecast<'a>,
+    tolerated_fill: f64,
     pins: BTreeMap<Slot, SlotPin>,
 }
 
 impl<'a> PinPlanner<'a> {
     /// Begins with the present pins of the namespaces that still exist or have keys.
-    fn new(facts: &'a ClusterFacts, ring: &'a Layout) -> PinPlanner<'a> {
+    fn new(facts: &'a ClusterFacts, ring: &'a Layout, tolerated_fill: f64) -> PinPlanner<'a> {
         let (rule, disks) = (OwnerRule::of(ring), DiskForecast::new(facts));
-        let mut planner = PinPlanner { facts, ring, rule, disks, pins: BTreeMap::new() };
+        let mut planner = PinPlanner { facts, ring, rule, disks, tolerated_fill, pins: BTreeMap::new() };
         for (slot, pin) in facts.record.layout().spec().pins() {
             if facts.namespaces.contains_key(&slot) || facts.slots_in_use.contains(&slot) {
                 let (owners, chosen) = (planner.unmoved(slot), planner.successors(&pin.owners));
@@ -201,6 +206,7 @@ impl<'a> PinPlanner<'a> {
                 share: f64::from(slots) / f64::from(SLOTS) / self.ring.replicas() as f64,
                 other_bytes: self.disks.bytes_in(slots),
                 capacity_bytes: self.disks.capacity(member),
+                tolerated_fill: self.tolerated_fill,
                 free_bytes: self
                     .facts
                     .free_bytes(member)
@@ -215,19 +221,20 @@ impl<'a> PinPlanner<'a> {
         let (all, members) = (&self.facts.namespaces, &self.ring.spec().members);
         let total = |of: fn(&NamespaceUsage) -> f64| all.values().map(of).sum::<f64>();
         let bytes = total(|it| it.bytes as f64).max(NEGLIGIBLE_SIZE * self.disks.sharded_bytes).max(1.0);
-        let commands = total(|it| it.commands_per_s as f64).max(IDLE_COMMANDS_PER_S);
+        let commands = total(NamespaceUsage::steady_rate).max(IDLE_COMMANDS_PER_S);
         let cores = total(|it| it.cpu_cores);
         // CPU time shows what commands cost, but their rate is steadier. Small CPU figures are mostly noise.
-        let by_cpu = if cores < IDLE_CORES { 0.0 } else { 0.5 };
         let load = |it: &NamespaceUsage| {
-            by_cpu * it.cpu_cores / cores.max(IDLE_CORES)
-                + (1.0 - by_cpu) * it.commands_per_s as f64 / commands
+            let by_rate = it.steady_rate() / commands;
+            [by_rate, if cores < IDLE_CORES { by_rate } else { it.cpu_cores / cores }]
         };
         let shares = |it: &NamespaceUsage| (it.bytes as f64 / bytes, load(it));
         // On a full disk even an idle namespace gets its writes refused.
-        let has_full_disk = f64::from(self.disks.fullest_permille(self.facts.record.layout())) > 1e3 * FULL;
-        let mut weights =
-            Vec::from_iter(all.iter().map(|(slot, it)| (shares(it).0.max(shares(it).1), *slot)));
+        let has_full_disk =
+            f64::from(self.disks.under(self.facts.record.layout()).fullest_permille()) > 1e3 * FULL;
+        let mut weights = Vec::from_iter(
+            all.iter().map(|(slot, it)| (load(it).into_iter().fold(shares(it).0, f64::max), *slot)),
+        );
         weights.retain(|(weight, slot)| {
             self.pins
                 .get(slot)

@@ -15,7 +15,7 @@ use crate::{
     random::{FillRandom, os_random},
     tolerance::FaultTolerance,
 };
-use clockwise_core::{ids::MemberNumber, layout::Layout, layout_log::InvalidStep};
+use clockwise_core::{ids::MemberNumber, layout::Layout, layout_log::InvalidStep, scale::DiskFills};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,8 +33,8 @@ pub struct ChangePlan {
     pub moves: Vec<Move>,
     /// The namespaces that move.
     pub namespaces: Vec<NamespaceMove>,
-    /// An estimate of how full the fullest disk is before and after, in permille.
-    pub fullest_permille: [u32; 2],
+    /// An estimate of how full the disks are before and after.
+    pub disks: [DiskFills; 2],
     /// The members before and after.
     pub shares: Vec<Share>,
     /// Copies of every key, before and after.
@@ -94,7 +94,7 @@ pub(super) fn plan_from(
     let disks = DiskForecast::new(facts);
     Ok(ChangePlan {
         namespaces: namespace_moves(facts, next),
-        fullest_permille: layouts.map(|layout| disks.fullest_permille(layout)),
+        disks: layouts.map(|layout| disks.under(layout)),
         shares: shares(facts.record.layout(), next, &target.dead),
         replicas: layouts.map(|layout| layout.spec().replicas),
         by_dc: layouts.map(|layout| layout.spec().replicas_by_dc.clone()),

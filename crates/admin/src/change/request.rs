@@ -29,6 +29,8 @@ pub struct ChangeRequest {
     pub balance: bool,
     /// Move one namespace.
     pub namespace: Option<NamespaceTarget>,
+    /// The target of automatic scaling, which the disks should stay below.
+    pub disk_target_permille: Option<u32>,
 }
 
 /// Where a namespace is to move.
@@ -113,6 +115,7 @@ impl ChangeRequest {
             placement,
             balance: _,
             namespace: _,
+            disk_target_permille: _,
         } = self;
         let lists = [add.is_empty(), remove.is_empty(), weight.is_empty(), rack.is_empty()];
         lists.iter().all(|empty| *empty) && replicas.is_none() && placement.is_none()

@@ -100,7 +100,7 @@ pub enum Stay {
         /// The load.
         now: Pressure,
     },
-    /// No more servers are needed, and none may be removed: the policy, the replicas or the data centres need them all.
+    /// No more servers are needed, and none may be removed: the policy, the replicas, the data centres or moved namespaces need them all.
     AtLeast(Pressure),
     /// The number of servers fits the load.
     Fits {
@@ -109,4 +109,16 @@ pub enum Stay {
         /// The load after removing the best candidate.
         then: Pressure,
     },
+}
+
+/// Whether the cluster is known to have enough servers.
+pub(super) fn needs_no_more(decision: &Decision) -> bool {
+    match decision {
+        Decision::Shrink { .. } => true,
+        Decision::Stay(Stay::Resting { then, .. }) => *then == Direction::Shrink,
+        Decision::Stay(why) => {
+            matches!(why, Stay::Fits { .. } | Stay::AtLeast(_) | Stay::AtMost(_) | Stay::OneNamespace { .. })
+        }
+        Decision::Grow { .. } => false,
+    }
 }

@@ -4,7 +4,10 @@
 //! load does not keep moving data. A new process knows nothing of earlier layout changes, and counts its start as a
 //! change.
 
-use crate::limits::{SCALE_LONGER, SCALE_LONGEST, SCALE_SOON};
+use crate::{
+    ids::Epoch,
+    limits::{SCALE_LONGER, SCALE_LONGEST, SCALE_SOON},
+};
 
 /// The times of the last layout changes, and the resulting wait before the cluster shrinks.
 #[derive(Clone, Debug)]
@@ -13,6 +16,7 @@ pub struct History {
     /// When the last change was under way.
     changed_ms: u64,
     servers: Option<usize>,
+    epoch: Option<Epoch>,
     /// When the cluster shrank last, if it has not grown since.
     shrunk_ms: Option<u64>,
     shrink_after_ms: u64,
@@ -25,6 +29,7 @@ impl History {
             cool_down_ms,
             changed_ms: now_ms,
             servers: None,
+            epoch: None,
             shrunk_ms: None,
             shrink_after_ms: cool_down_ms,
         }
@@ -52,6 +57,13 @@ impl History {
             let soon = now_ms.saturating_sub(shrunk_ms) < self.cool_down_ms * SCALE_SOON;
             let longer_ms = (self.shrink_after_ms * SCALE_LONGER).min(self.cool_down_ms * SCALE_LONGEST);
             self.shrink_after_ms = if soon { longer_ms } else { self.cool_down_ms };
+        }
+    }
+
+    /// Notices a change that began and ended between two observations, as the move of a small namespace may.
+    pub(super) fn see_epoch(&mut self, epoch: Epoch, now_ms: u64) {
+        if self.epoch.replace(epoch).is_some_and(|before| before != epoch) {
+            self.changed_ms = now_ms;
         }
     }
 

@@ -25,6 +25,7 @@
 //! | `decision` | what is decided, with reasons |
 //! | `decide` | the decision |
 //! | `turn` | which server carries it out |
+//! | `relief` | moves namespaces off full disks |
 //! | `order` | what the scaler sees and orders, and what can go wrong |
 //! | `scaler` | carries decisions out, with time limits |
 //! | `choice` | asks the provider which member may leave |
@@ -43,6 +44,7 @@ mod load;
 mod meter;
 mod order;
 mod policy;
+mod relief;
 mod scaler;
 mod situation;
 mod turn;
@@ -54,7 +56,8 @@ pub use gain::GainMeter;
 pub use history::History;
 pub use load::{Resource, ResourceLoad, ScaleReport, Usage};
 pub use meter::{Meter, Sample};
-pub use order::{Order, Tally, Trouble, View};
+pub use order::{Order, Tally, Task, Trouble, View};
 pub use policy::{BadPolicy, Policy, Targets};
-pub use scaler::{Scaler, Task};
+pub use relief::{DiskFills, ReliefGoal};
+pub use scaler::Scaler;
 pub use situation::{NamespaceShare, ScaledServer, Situation};

@@ -2,14 +2,17 @@
 
 use super::{
     decision::More,
+    relief::ReliefGoal,
     situation::{NamespaceShare, ScaledServer},
 };
-use crate::ids::MemberNumber;
+use crate::ids::{Epoch, MemberNumber};
 use alloc::{string::String, vec::Vec};
 
 /// The cluster as a server sees it now. Servers are named by their cluster ports, `host:port`.
 #[derive(Clone, Debug, Default)]
 pub struct View {
+    /// The epoch of the layout.
+    pub epoch: Epoch,
     /// The members of the layout, by number.
     pub servers: Vec<ScaledServer>,
     /// The members' names, in the same order.
@@ -26,6 +29,36 @@ pub struct View {
     pub waiting: Vec<String>,
     /// New servers that the change under way adds, and that do not answer.
     pub lost: Vec<String>,
+}
+
+/// What the scaler is doing.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Task {
+    /// Nothing.
+    None,
+    /// Waiting for the provider to start servers.
+    Starting {
+        /// The number of the order.
+        order: u64,
+    },
+    /// Waiting for servers to announce themselves to the cluster.
+    Arriving,
+    /// Making these servers members.
+    Adding(Vec<String>),
+    /// Finding a member that the provider can stop.
+    Asking {
+        /// The number of the order. `None`: the provider has answered it.
+        order: Option<u64>,
+    },
+    /// Removing a member.
+    Removing(MemberNumber, String),
+    /// Waiting for a proposed move of namespaces to begin.
+    Moving,
+    /// Waiting for the provider to stop servers.
+    Stopping {
+        /// The number of the order.
+        order: u64,
+    },
 }
 
 /// What the program must do now.
@@ -59,8 +92,10 @@ pub enum Order {
     },
     /// Propose a layout with these new servers.
     Add(Vec<String>),
-    /// Propose a layout without this member.
+    /// Propose a layout without this member, or call [`Scaler::no_room`](super::Scaler::no_room).
     Remove(MemberNumber),
+    /// Plan to even out the namespaces. If the goal accepts the plan, call [`Scaler::moving`](super::Scaler::moving) and propose it.
+    Relieve(ReliefGoal),
     /// Abort the layout change that is under way: it waits for dead servers.
     Abort,
 }
@@ -84,6 +119,8 @@ pub enum Trouble {
     NotAsked,
     /// The provider has refused to stop any of the candidates for removal.
     Vetoed,
+    /// The other disks have no room for the data of the candidates for removal.
+    NoRoom,
     /// The cluster did not remove this server.
     NotRemoved(MemberNumber),
     /// The provider did not stop these servers, which are not members any more. They may still cost money.

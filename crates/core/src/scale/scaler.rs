@@ -9,13 +9,13 @@ use super::{
     backoff::Backoff,
     choice::{Candidate, Choice, Consent, Next},
     decide::{decide, spare},
-    decision::{Decision, Direction, More, Pressure, Stay},
+    decision::{Decision, More, Pressure, Stay, needs_no_more},
     gain::GainMeter,
     history::History,
     late::Late,
-    order::Tally,
-    order::{Order, Trouble, View},
+    order::{Order, Tally, Task, Trouble, View},
     policy::Policy,
+    relief::{ReliefGoal, ReliefTurn},
     situation::Situation,
     turn::{ActingTurn, actors, another_acts},
 };
@@ -24,34 +24,6 @@ use crate::{
     limits::{SCALE_HELD, SCALE_KEEP_MS, SCALE_LEAVE_MS, SCALE_PROPOSE_MS, SCALE_STOPS},
 };
 use alloc::{string::String, vec::Vec};
-
-/// What the scaler is doing.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Task {
-    /// Nothing.
-    None,
-    /// Waiting for the provider to start servers.
-    Starting {
-        /// The number of the order.
-        order: u64,
-    },
-    /// Waiting for servers to announce themselves to the cluster.
-    Arriving,
-    /// Making these servers members.
-    Adding(Vec<String>),
-    /// Finding a member that the provider can stop.
-    Asking {
-        /// The number of the order. `None`: the provider has answered it.
-        order: Option<u64>,
-    },
-    /// Removing a member.
-    Removing(MemberNumber, String),
-    /// Waiting for the provider to stop servers.
-    Stopping {
-        /// The number of the order.
-        order: u64,
-    },
-}
 
 /// The state machine that carries out scaling decisions on one server.
 #[derive(Clone, Debug)]
@@ -66,6 +38,7 @@ pub struct Scaler {
     decision: Decision,
     pressures: Vec<Pressure>,
     turn: ActingTurn,
+    relief: ReliefTurn,
     task: Task,
     /// The deadline of the task.
     until_ms: u64,
@@ -106,6 +79,7 @@ impl Scaler {
             decision: Decision::Stay(Stay::Changing),
             pressures: Vec::new(),
             turn: ActingTurn::default(),
+            relief: ReliefTurn::default(),
             task: Task::None,
             until_ms: 0,
             began: false,
@@ -198,8 +172,9 @@ impl Scaler {
         !self.held.is_empty() || !matches!(self.task, Task::None | Task::Stopping { .. })
     }
 
-    /// Time passed; to be called about every second.
-    pub fn on_tick(&mut self, view: &View, now_ms: u64) -> Option<Order> {
+    /// Decides anew.
+    fn observe(&mut self, view: &View, now_ms: u64) {
+        self.history.see_epoch(view.epoch, now_ms);
         self.history.see(view.changing, view.servers.len(), now_ms);
         let mut situation = Situation {
             servers: view.servers.clone(),
@@ -215,11 +190,18 @@ impl Scaler {
         self.decision = decide(&self.policy, &situation);
         self.pressures = situation.pressures(&self.policy);
         self.list_candidates(&situation, view);
+        let goal = ReliefGoal::of(&self.policy, &situation, &self.decision, self.changes.failures() > 0);
+        self.relief.see(self.me, goal, &view.servers, now_ms);
         let is_settled = matches!(self.decision, Decision::Stay(Stay::Fits { .. } | Stay::AtLeast(_)));
         if is_settled && !matches!(self.trouble, Some(Trouble::NotStopped(_))) {
             // Another server has carried the decision out, or the need is gone.
             self.trouble = None;
         }
+    }
+
+    /// Time passed; to be called about every second.
+    pub fn on_tick(&mut self, view: &View, now_ms: u64) -> Option<Order> {
+        self.observe(view, now_ms);
         let timeout_ms = self.timeout_ms?;
         self.held.retain(|name| !view.names.contains(name));
         // An operator may have added a server that was to be stopped.
@@ -255,6 +237,7 @@ impl Scaler {
             Task::Arriving => self.await_arrival(view, now_ms),
             Task::Adding(names) => self.add(names, view, now_ms, timeout_ms),
             Task::Removing(server, name) => self.remove(server, name, view, now_ms),
+            Task::Moving if self.history.calm_ms(now_ms) == 0 || now_ms >= self.until_ms => None,
             task => {
                 self.task = task;
                 None
@@ -298,6 +281,19 @@ impl Scaler {
         }
     }
 
+    /// The plan for [`Order::Relieve`] meets its goal, and is proposed now.
+    pub fn moving(&mut self, now_ms: u64) {
+        self.propose(Task::Moving, now_ms);
+    }
+
+    /// The plan for [`Order::Remove`] would fill a disk, and is not proposed.
+    pub fn no_room(&mut self) {
+        if matches!(self.task, Task::Removing(..)) {
+            self.choice.no_room();
+            self.task = Task::Asking { order: None };
+        }
+    }
+
     /// The provider has stopped the servers of an order, or has failed.
     pub fn stopped(&mut self, order: u64, result: Result<(), ()>, now_ms: u64) {
         if self.task != (Task::Stopping { order }) {
@@ -320,6 +316,11 @@ impl Scaler {
         self.give_back(now_ms);
         if let Some(order) = self.settle_late(view, now_ms) {
             return Some(order);
+        }
+        if self.held.is_empty()
+            && let Some(goal) = self.relief.take_due(&self.policy, now_ms)
+        {
+            return Some(Order::Relieve(goal));
         }
         match &self.decision {
             Decision::Grow { more, .. } if !self.held.is_empty() && may_try => {
@@ -372,7 +373,7 @@ impl Scaler {
             self.candidates.extend(spare(&self.policy, situation).into_iter().filter_map(named));
         } else {
             self.asks.succeeded();
-            self.trouble.take_if(|trouble| *trouble == Trouble::Vetoed);
+            self.trouble.take_if(|trouble| matches!(trouble, Trouble::Vetoed | Trouble::NoRoom));
         }
     }
 
@@ -390,8 +391,8 @@ impl Scaler {
                 self.propose(Task::Removing(server, name), now_ms);
                 Some(Order::Remove(server))
             }
-            Next::Nobody => {
-                self.nobody_leaves(Trouble::Vetoed, now_ms);
+            Next::Nobody(why) => {
+                self.nobody_leaves(why, now_ms);
                 None
             }
         }
@@ -568,18 +569,6 @@ impl Scaler {
             self.trouble = Some(Trouble::NotStopped(core::mem::take(&mut self.unwanted)));
             self.stops.succeeded();
         }
-    }
-}
-
-/// Whether the cluster is known to have enough servers.
-fn needs_no_more(decision: &Decision) -> bool {
-    match decision {
-        Decision::Shrink { .. } => true,
-        Decision::Stay(Stay::Resting { then, .. }) => *then == Direction::Shrink,
-        Decision::Stay(why) => {
-            matches!(why, Stay::Fits { .. } | Stay::AtLeast(_) | Stay::AtMost(_) | Stay::OneNamespace { .. })
-        }
-        Decision::Grow { .. } => false,
     }
 }
 

@@ -27,6 +27,8 @@ pub struct ScaledServer {
     pub weight: u16,
     /// The member answers, and its heartbeat increases.
     pub up: bool,
+    /// An operator has moved a namespace to the member, so it stays.
+    pub is_chosen: bool,
     /// The member's last report.
     pub report: ScaleReport,
 }
@@ -120,11 +122,12 @@ impl DataCentre<'_> {
         })
     }
 
-    /// The servers, the cheapest to remove first: from the rack with the most servers, because replicas are spread over
+    /// The servers that may leave, the cheapest first: from the rack with the most servers, because replicas are spread over
     /// racks; then with the lowest weight, and so the least data; then the newest.
     pub(super) fn cheapest_first(&self) -> Vec<&ScaledServer> {
         let in_rack = |rack| self.servers.iter().filter(|server| server.rack == rack).count();
         let mut servers = self.servers.clone();
+        servers.retain(|it| !it.is_chosen);
         servers.sort_by_cached_key(|it| (Reverse(in_rack(it.rack)), it.weight, Reverse(it.number)));
         servers
     }

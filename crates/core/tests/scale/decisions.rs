@@ -31,6 +31,7 @@ fn situation(servers: &[(u16, u32)]) -> Situation {
         rack: 0,
         weight: 1,
         up: true,
+        is_chosen: false,
         report: ScaleReport { load: Some(load(cpu)), scales: true, ..ScaleReport::default() },
     };
     Situation {

@@ -3,8 +3,10 @@
 mod acting;
 mod curves;
 mod decisions;
+mod disks;
 mod late;
 mod leaving;
 mod load;
 mod model;
+mod namespaces;
 mod world;

@@ -129,6 +129,7 @@ impl Model {
             rack: 0,
             weight: 1,
             up: !self.down || machine.number > 1,
+            is_chosen: false,
             report: ScaleReport::decode(
                 ScaleReport { load: machine.meter.load(), scales: true, paused: false, acts: false }.encode(),
             ),

@@ -1,10 +1,11 @@
 //! Several scalers, the cluster that they change, and a provider that can fail in different ways.
 
-use super::model::policy;
+use super::{disks::Disks, model::policy};
 use clockwise_core::{
-    ids::MemberNumber,
+    ids::{Epoch, MemberNumber},
     scale::{
-        Consent, More, Order, Resource, ResourceLoad, ScaleReport, ScaledServer, Scaler, Trouble, Usage, View,
+        Consent, More, Order, ReliefGoal, Resource, ResourceLoad, ScaleReport, ScaledServer, Scaler, Trouble,
+        Usage, View,
     },
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,6 +29,8 @@ pub type Say = fn(&str, &[&String]) -> Option<Consent>;
 
 /// How long the provider may take.
 pub const TIMEOUT_MS: u64 = 120_000;
+/// How long an old owner keeps the data of a namespace.
+const CLEANUP_MS: u64 = 100_000;
 
 /// What the provider will answer, and when.
 struct Answer {
@@ -71,6 +74,16 @@ pub struct World {
     pub orders: Vec<(u64, u32, Order)>,
     /// Scalers that stand still.
     pub stopped: BTreeSet<u32>,
+    pub down: BTreeSet<u32>,
+    /// Members to which an operator has moved a namespace.
+    pub chosen: BTreeSet<u32>,
+    pub disks: Disks,
+    /// How long a move of namespaces takes.
+    pub move_ms: u64,
+    /// The second at which each move began, and who proposed it.
+    pub moves: Vec<(u64, u32)>,
+    /// When each layout change ended, and the disks before it.
+    earlier: Vec<(u64, Disks)>,
     /// What the others know of each one's [`Scaler::acts`], which is a few seconds old.
     acts: BTreeMap<u32, bool>,
     change: Option<Change>,
@@ -106,6 +119,12 @@ impl World {
             waiting: BTreeSet::new(),
             orders: Vec::new(),
             stopped: BTreeSet::new(),
+            down: BTreeSet::new(),
+            chosen: BTreeSet::new(),
+            disks: Disks::default(),
+            move_ms: 20_000,
+            moves: Vec::new(),
+            earlier: Vec::new(),
             acts: BTreeMap::new(),
             change: None,
             answers: Vec::new(),
@@ -165,18 +184,24 @@ impl World {
 
     fn view(&self) -> View {
         let cpu = (self.demand / self.members.len() as u32).min(1_000);
-        let load = ResourceLoad::new(|resource| match resource {
-            Resource::Cpu => Usage { soon: cpu, peak: cpu },
-            _ => Usage::default(),
-        });
+        let uncleaned = self.earlier.last().filter(|(ended_ms, _)| self.now_ms < ended_ms + CLEANUP_MS);
+        let load = |number: u32| {
+            let disk = self.disks.fill(number).max(uncleaned.map_or(0, |(_, disks)| disks.fill(number)));
+            ResourceLoad::new(|resource| match resource {
+                Resource::Cpu => Usage { soon: cpu, peak: cpu },
+                Resource::Disk => Usage { soon: disk, peak: disk },
+                _ => Usage::default(),
+            })
+        };
         let server = |number: &u32| ScaledServer {
             number: MemberNumber(*number),
             dc: 0,
             rack: self.places.get(number).map_or(0, |place| place.0),
             weight: self.places.get(number).map_or(1, |place| place.1),
-            up: true,
+            up: !self.down.contains(number),
+            is_chosen: self.chosen.contains(number),
             report: ScaleReport {
-                load: Some(load),
+                load: Some(load(*number)),
                 scales: self.scalers.contains_key(number),
                 paused: false,
                 acts: self.acts.get(number).copied().unwrap_or(false),
@@ -184,6 +209,7 @@ impl World {
         };
         let adds = self.change.iter().flat_map(|change| &change.adds);
         View {
+            epoch: Epoch(self.earlier.len() as u64),
             servers: self.members.keys().map(server).collect(),
             names: self.members.values().cloned().collect(),
             replicas: 3,
@@ -246,14 +272,34 @@ impl World {
                 let all_wait = adds.iter().all(|name| self.waiting.contains(name));
                 self.begin_change(all_wait, Change { adds, removes: None, done_ms: self.now_ms + 40_000 });
             }
-            Order::Remove(server) => {
-                assert_ne!(server.0, by, "a server removes itself");
-                self.check_consent(server);
-                let done_ms = self.now_ms + 20_000;
-                self.begin_change(true, Change { adds: Vec::new(), removes: Some(server), done_ms });
-            }
+            Order::Remove(server) => self.remove(by, server),
+            Order::Relieve(goal) => self.relieve(by, goal),
             Order::Abort => self.change = None,
         }
+    }
+
+    fn remove(&mut self, by: u32, server: MemberNumber) {
+        assert_ne!(server.0, by, "a server removes itself");
+        self.check_consent(server);
+        let rest = Vec::from_iter(self.members.keys().copied().filter(|it| *it != server.0));
+        if !self.disks.confined_to(&rest).fills(&rest).allow_shrinking(&self.scalers[&by].policy()) {
+            return self.scaler(by).no_room();
+        }
+        let done_ms = self.now_ms + 20_000;
+        self.begin_change(true, Change { adds: Vec::new(), removes: Some(server), done_ms });
+    }
+
+    fn relieve(&mut self, by: u32, goal: ReliefGoal) {
+        let (members, now_ms) = (self.numbers(), self.now_ms);
+        let next = self.disks.balanced(&members);
+        if !goal.accepts(&[self.disks.fills(&members), next.fills(&members)]) {
+            return;
+        }
+        assert!(self.change.is_none() && !self.scalers.values().any(Scaler::acts), "two servers act at once");
+        assert!(self.earlier.iter().all(|(_, disks)| *disks != next), "a placement comes back: {next:?}");
+        self.scaler(by).moving(now_ms);
+        self.moves.push((now_ms / 1_000, by));
+        self.begin_change(true, Change { adds: Vec::new(), removes: None, done_ms: now_ms + self.move_ms });
     }
 
     /// The first proposal wins.
@@ -272,9 +318,13 @@ impl World {
             self.waiting.remove(&name);
             self.members.insert(self.highest, name);
         }
+        self.earlier.push((now_ms, self.disks.clone()));
         if let Some(left) = change.removes {
             self.members.remove(&left.0);
             self.scalers.remove(&left.0);
+            self.disks = self.disks.confined_to(&self.numbers());
+        } else {
+            self.disks = self.disks.balanced(&self.numbers());
         }
     }
 

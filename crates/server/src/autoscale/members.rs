@@ -5,7 +5,7 @@
 
 use crate::{server::ServerHandle, settings::Settings};
 use clockwise_admin::{
-    change::{ChangePlan, ChangeRequest, plan, propose},
+    change::{ChangePlan, ChangeRequest, plan},
     error::{Error, ErrorKind, Result},
     hex::hex,
     members::{Members, identify_each},
@@ -13,11 +13,8 @@ use clockwise_admin::{
 };
 use clockwise_core::{
     ids::{MemberNumber, NodeId},
-    scale::{Resource, View},
+    scale::Resource,
 };
-
-/// Automatic moves must free this much of the fullest disk, so that they come to an end.
-const LEAST_RELIEF_PERMILLE: u32 = 30;
 
 /// What a server is to this cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -55,50 +52,17 @@ impl ClusterAccess {
         Members::of(address, self.server.credentials())
     }
 
-    /// Begins to add new servers and to remove members.
-    pub(super) fn change(&self, me: MemberNumber, add: Vec<String>, remove: Vec<String>) -> Result<()> {
+    /// Plans a change, and returns the members to propose it to.
+    pub(super) fn plan(&self, me: MemberNumber, request: ChangeRequest) -> Result<(Members, ChangePlan)> {
         let mut members = self.members(me)?;
         members.refresh();
-        let shrinks = !remove.is_empty();
-        let ChangePlan { target, fullest_permille: [_, fullest], .. } =
-            plan(&members, &ChangeRequest { add, remove, ..ChangeRequest::default() })?;
-        // The scaler assumes that the data spreads evenly, but a namespace goes to one server whole.
-        if shrinks && fullest > self.disk_target() {
-            return Err(Error {
-                kind: ErrorKind::Invalid,
-                message: format!("a disk would be {} % full", fullest / 10),
-            });
-        }
+        let disk_target_permille = self.server.scale_policy().and_then(|it| it.target(Resource::Disk));
+        let plan = plan(&members, &ChangeRequest { disk_target_permille, ..request })?;
         // An operator may remove a dead server and lose what only that server has. Automatic scaling must not.
-        if let Some(dead) = target.dead.first() {
+        if let Some(dead) = plan.target.dead.first() {
             return Err(Error { kind: ErrorKind::DataLoss, message: format!("{dead} does not answer") });
         }
-        propose::begin(&mut members, &target)
-    }
-
-    fn disk_target(&self) -> u32 {
-        self.server.scale_policy().and_then(|it| it.target(Resource::Disk)).unwrap_or(1_000)
-    }
-
-    /// Begins to move namespaces if that relieves the fullest disk, and returns their names. With `must_suffice`, the disk must get below
-    /// its target.
-    pub(super) fn relieve_disks(&self, me: MemberNumber, must_suffice: bool) -> Result<Vec<String>> {
-        let mut members = self.members(me)?;
-        members.refresh();
-        let plan = plan(&members, &ChangeRequest { balance: true, ..ChangeRequest::default() })?;
-        let [before, after] = plan.fullest_permille;
-        if after + LEAST_RELIEF_PERMILLE > before || must_suffice && after > self.disk_target() {
-            return Ok(Vec::new());
-        }
-        propose::begin(&mut members, &plan.target)?;
-        Ok(plan.namespaces.into_iter().map(|it| it.name).collect())
-    }
-
-    /// Whether an operator has moved a namespace to the member with this name.
-    pub(super) fn is_chosen(&self, name: &str, view: &View) -> bool {
-        let member = view.names.iter().position(|it| it == name).map(|at| view.servers[at].number);
-        let pins = self.server.layout().map(|it| it.spec().pins()).unwrap_or_default();
-        member.is_some_and(|it| pins.values().any(|pin| pin.is_manual && pin.owners.contains(&it)))
+        Ok((members, plan))
     }
 
     /// The names that lead to new servers, each with the name that its server advertises.

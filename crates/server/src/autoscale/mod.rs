@@ -7,24 +7,23 @@
 mod members;
 mod namespaces;
 mod provider;
-mod relief;
 mod text;
 
 use crate::{server::ServerHandle, settings::Settings};
 use clockwise_admin::{
-    change::propose,
+    change::{ChangePlan, ChangeRequest, propose},
     error::Error,
+    members::Members,
     names::listed,
     view::{ScaleLoad, ScaleView},
 };
 use clockwise_core::{
     ids::MemberNumber,
-    scale::{Consent, Decision, More, Order, Policy, Pressure, Scaler, Tally, Task, Trouble, View},
+    scale::{Consent, More, Order, Policy, Pressure, ReliefGoal, Scaler, Tally, Task, Trouble, View},
 };
 use members::ClusterAccess;
 use namespaces::LargestNamespaces;
 use provider::{Call, started, veto};
-use relief::ReliefTimer;
 use serde_json::{Value, json};
 use std::{
     io,
@@ -51,7 +50,6 @@ pub fn start(settings: &Settings, server: ServerHandle) -> io::Result<()> {
             .unwrap_or_default(),
         cluster: ClusterAccess::new(settings, server.clone()),
         namespaces: LargestNamespaces::default(),
-        relief: ReliefTimer::default(),
         next_search_ms: 0,
         waiting: Vec::new(),
         candidate: String::new(),
@@ -72,7 +70,6 @@ struct Autoscaler {
     /// The host that this server advertises.
     host: String,
     cluster: ClusterAccess,
-    relief: ReliefTimer,
     namespaces: LargestNamespaces,
     /// When the members are next asked for new servers.
     next_search_ms: u64,
@@ -155,13 +152,6 @@ impl Autoscaler {
         if let Some(order) = order {
             self.execute(order, me, &view, &mut scaler);
             self.publish(&scaler, &view, now_ms);
-        } else if self.relief.is_due(me, &scaler, &view, now_ms) {
-            // A move delays growth by a cool-down.
-            match self.cluster.relieve_disks(me, matches!(scaler.decision(), Decision::Grow { .. })) {
-                Ok(names) if names.is_empty() => {}
-                Ok(names) => self.note(format!("relieves a disk by moving {}", listed(names))),
-                Err(why) => tracing::info!("autoscale moves no namespace: {why}"),
-            }
         }
         self.scaler = Some((me, scaler));
     }
@@ -263,10 +253,6 @@ impl Autoscaler {
                     scaler.started(order, Err(()), self.server.now_ms());
                 }
             }
-            Order::Ask { order, server } if self.cluster.is_chosen(&server, view) => {
-                self.refusal.get_or_insert(format!("an operator has moved a namespace to {server}"));
-                scaler.answered(order, Consent::No);
-            }
             Order::Ask { order, server } => {
                 // Not `servers`: a program that does not know this action must not take it for `stop`.
                 let request = json!({ "action": "may-stop", "candidate": server });
@@ -284,12 +270,10 @@ impl Autoscaler {
             }
             Order::Add(names) => {
                 self.note(format!("adds {}", names.join(", ")));
-                self.proposed(self.cluster.change(me, names, Vec::new()));
+                self.propose(self.cluster.plan(me, ChangeRequest { add: names, ..ChangeRequest::default() }));
             }
-            Order::Remove(server) => {
-                self.note(format!("removes {server}"));
-                self.proposed(self.cluster.change(me, Vec::new(), vec![server.to_string()]));
-            }
+            Order::Remove(server) => self.remove(me, server, scaler),
+            Order::Relieve(goal) => self.relieve(me, goal, view, scaler),
             Order::Abort => {
                 self.note("gives the change up: it waits for new servers that are down".to_owned());
                 if let Err(error) =
@@ -312,10 +296,49 @@ impl Autoscaler {
         self.call.is_some()
     }
 
-    /// Reports a failed proposal. The scaler still waits for a while, because a proposal that timed out may yet take effect.
-    fn proposed(&mut self, done: Result<(), Error>) {
-        if let Err(why) = done {
-            self.fail(format!("the cluster was not changed: {why}"));
+    fn remove(&mut self, me: MemberNumber, server: MemberNumber, scaler: &mut Scaler) {
+        let request = ChangeRequest { remove: vec![server.to_string()], ..ChangeRequest::default() };
+        match self.cluster.plan(me, request) {
+            Ok((_, plan)) if !plan.disks[1].allow_shrinking(&scaler.policy()) => {
+                let percent = plan.disks[1].fullest_permille() / 10;
+                tracing::info!("autoscale keeps {server}: without it, a disk would be {percent} % full");
+                scaler.no_room();
+            }
+            planned => {
+                self.note(format!("removes {server}"));
+                self.propose(planned);
+            }
+        }
+    }
+
+    fn relieve(&mut self, me: MemberNumber, goal: ReliefGoal, view: &View, scaler: &mut Scaler) {
+        match self.cluster.plan(me, ChangeRequest { balance: true, ..ChangeRequest::default() }) {
+            Ok((members, plan)) if goal.accepts(&plan.disks) => {
+                let now_ms = self.server.now_ms();
+                scaler.moving(now_ms);
+                self.publish(scaler, view, now_ms);
+                self.note("relieves a disk".to_owned());
+                self.propose(Ok((members, plan)));
+            }
+            Ok(_) => tracing::info!("autoscale moves no namespace: that would not free enough space"),
+            Err(why) => tracing::info!("autoscale moves no namespace: {why}"),
+        }
+    }
+
+    /// After a failure the scaler still waits for a while, because a proposal that timed out may yet take effect.
+    fn propose(&mut self, planned: Result<(Members, ChangePlan), Error>) {
+        let begun =
+            planned.and_then(|(mut members, plan)| propose::begin(&mut members, &plan.target).map(|()| plan));
+        match begun {
+            Ok(plan) => {
+                if !plan.namespaces.is_empty() {
+                    self.note(format!("moves {}", listed(plan.namespaces.iter().map(|it| &it.name))));
+                }
+                for warning in &plan.warnings {
+                    tracing::warn!("autoscale: {warning}");
+                }
+            }
+            Err(why) => self.fail(format!("the cluster was not changed: {why}")),
         }
     }
 

@@ -11,7 +11,7 @@ use clockwise_core::{
     scale::{NamespaceShare, Resource, View},
     slot::Slot,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The least time between two surveys. Every server makes them, so in a large cluster it is a second for each member.
 const EVERY_S: u64 = 5;
@@ -21,6 +21,8 @@ const EVERY_S: u64 = 5;
 pub(super) struct LargestNamespaces {
     shares: Vec<NamespaceShare>,
     names: BTreeMap<Slot, String>,
+    /// The namespaces whose shares include others.
+    grouped: BTreeSet<Slot>,
     next_ms: u64,
 }
 
@@ -42,7 +44,9 @@ impl LargestNamespaces {
     }
 
     pub(super) fn name(&self, slot: Slot) -> String {
-        self.names.get(&slot).cloned().unwrap_or_default()
+        let others =
+            if self.grouped.contains(&slot) { " (with those moved to the same servers)" } else { "" };
+        self.names.get(&slot).cloned().unwrap_or_default() + others
     }
 
     fn survey(&mut self, members: &Members, view: &View) {
@@ -54,6 +58,9 @@ impl LargestNamespaces {
         let sharded_rate = operations.saturating_sub(all.iter().map(|(_, it)| it.commands_per_s).sum())
             * layout.replicas() as u64
             / view.servers.len() as u64;
+        let pins = layout.spec().pins();
+        let is_manual = |slot: Slot| pins.get(&slot).is_some_and(|it| it.is_manual);
+        self.grouped.clear();
         self.shares.clear();
         for (server, status) in statuses {
             let Ok(status) = status else { continue };
@@ -77,12 +84,13 @@ impl LargestNamespaces {
                     Resource::Cpu | Resource::Operations => (|it| it.commands_per_s, sharded_rate),
                 };
                 let whole = (sharded + owned().map(|(_, it)| of(it)).sum::<u64>()).max(1);
-                self.shares.extend(owned().max_by_key(|(_, it)| of(it)).map(|(slot, it)| NamespaceShare {
-                    server,
-                    resource,
-                    slot: *slot,
-                    permille: (of(it).saturating_mul(1_000) / whole) as u32,
-                }));
+                let uses = Vec::from_iter(owned().map(|(slot, it)| (of(it), *slot)));
+                let Some((used, slot)) = largest_unit(&uses, is_manual) else { continue };
+                if !uses.contains(&(used, slot)) {
+                    self.grouped.insert(slot);
+                }
+                let permille = (used.saturating_mul(1_000) / whole) as u32;
+                self.shares.push(NamespaceShare { server, resource, slot, permille });
             }
         }
         self.names = all.into_iter().map(|(slot, it)| (slot, it.name)).collect();
@@ -96,5 +104,26 @@ impl LargestNamespaces {
         let permille = (busiest.commands_per_s * 1_000 / whole) as u32;
         let share = |resource| NamespaceShare { server, resource, slot, permille };
         self.shares.extend([Resource::Cpu, Resource::Operations].map(share));
+    }
+}
+
+/// The largest use of a server that no plan can divide, and the largest namespace in it. Plans leave all namespaces that an operator has
+/// moved there, so these count as one.
+fn largest_unit(uses: &[(u64, Slot)], is_manual: impl Fn(Slot) -> bool) -> Option<(u64, Slot)> {
+    let manual = || uses.iter().copied().filter(|(_, slot)| is_manual(*slot));
+    let together = manual().max().map(|(_, slot)| (manual().map(|(used, _)| used).sum::<u64>(), slot));
+    uses.iter().copied().chain(together).max()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn namespaces_that_an_operator_has_moved_count_as_one() {
+        let [small, medium, large] = [1, 2, 3].map(|it| Slot::new(it).unwrap());
+        let uses = [(20, small), (30, medium), (40, large)];
+        assert_eq!(largest_unit(&uses, |slot| slot == small), Some((40, large)));
+        assert_eq!(largest_unit(&uses, |slot| slot != large), Some((50, medium)));
     }
 }

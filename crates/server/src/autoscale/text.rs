@@ -68,7 +68,7 @@ pub(super) fn reason(
             ),
             Stay::AtLeast(now) => {
                 format!(
-                    "{} is expected, and the minimum, the replicas or a data centre need all servers",
+                    "{} is expected, and the minimum, the replicas, a data centre or moved namespaces need all servers",
                     pressure(now)
                 )
             }
@@ -124,6 +124,7 @@ pub(super) fn task(task: &Task) -> Option<String> {
         Task::Adding(names) => format!("adds {}", names.join(", ")),
         Task::Asking { .. } => "asks the provider which server it can stop".to_owned(),
         Task::Removing(server, name) => format!("removes {server} at {name}"),
+        Task::Moving => "moves namespaces".to_owned(),
         Task::Stopping { .. } => "has the provider stop servers that are not needed any more".to_owned(),
     })
 }
@@ -148,6 +149,7 @@ pub(super) fn trouble(trouble: &Trouble) -> String {
         Trouble::Vetoed => {
             "the provider agrees to stop none of the servers that this one could remove".to_owned()
         }
+        Trouble::NoRoom => "with a server less, a disk would be too full".to_owned(),
         Trouble::NotRemoved(server) => format!("{server} was not removed: another change was decided"),
         Trouble::NotStopped(names) => {
             format!("the provider does not stop {}: stop them yourself", names.join(", "))

@@ -3,10 +3,11 @@
 use crate::shared::Shared;
 use clockwise_core::{
     ids::MemberNumber,
-    layout::Member,
+    layout::{Layout, Member},
     layout_log::LayoutRecord,
     scale::{ScaledServer, View},
 };
+use std::collections::BTreeSet;
 
 /// The cluster as this server sees it, and this server's number. `None` while this server is not a member.
 pub(super) fn view(shared: &Shared) -> Option<(MemberNumber, View)> {
@@ -17,12 +18,14 @@ pub(super) fn view(shared: &Shared) -> Option<(MemberNumber, View)> {
     let is_down = |number| membership.member(number).is_some_and(|gossip| gossip.state == "down");
     let members = &layout.spec().members;
     let rack = |name: &str| members.iter().position(|member| member.rack == name).unwrap_or(0) as u16;
+    let chosen = chosen(shared, layout);
     let servers = members.iter().map(|member| ScaledServer {
         number: member.number,
         dc: layout.dc(member.number).unwrap_or(0),
         rack: rack(&member.rack),
         weight: member.weight,
         up: member.number == me || topology.is_live(member.number) && !is_down(member.number),
+        is_chosen: chosen.contains(&member.number),
         report: match member.number == me {
             // Gossip's report of this server is a few seconds old, but an operator's pause must take effect immediately.
             true => shared.scaling.report(membership.report(me).load),
@@ -38,6 +41,7 @@ pub(super) fn view(shared: &Shared) -> Option<(MemberNumber, View)> {
     Some((
         me,
         View {
+            epoch: record.epoch(),
             servers: servers.collect(),
             names: members.iter().map(name).collect(),
             replicas: layout.spec().replicas,
@@ -48,6 +52,16 @@ pub(super) fn view(shared: &Shared) -> Option<(MemberNumber, View)> {
             lost: lost(&record, &is_down),
         },
     ))
+}
+
+/// The members to which an operator has moved a namespace. The pin of a removed namespace lasts until the next plan, and does not count.
+fn chosen(shared: &Shared, layout: &Layout) -> BTreeSet<MemberNumber> {
+    let namespaces = &shared.policy.current().namespaces;
+    let slots: BTreeSet<u16> = namespaces.iter().map(|it| it.namespace.slot_number()).collect();
+    let pins = layout.spec().pins().into_iter();
+    pins.filter(|(slot, pin)| pin.is_manual && slots.contains(&slot.number()))
+        .flat_map(|(_, pin)| pin.owners)
+        .collect()
 }
 
 /// New servers of the change under way that are down.

@@ -50,7 +50,17 @@ impl From<ChangeFlags> for ChangeRequest {
     fn from(
         ChangeFlags { add, remove, replace, weight, rack, replicas, placement, balance }: ChangeFlags,
     ) -> ChangeRequest {
-        ChangeRequest { add, remove, replace, weight, rack, replicas, placement, balance, namespace: None }
+        ChangeRequest {
+            add,
+            remove,
+            replace,
+            weight,
+            rack,
+            replicas,
+            placement,
+            balance,
+            ..ChangeRequest::default()
+        }
     }
 }
 

@@ -202,7 +202,7 @@ mod tests {
     fn a_plan_shows_what_changes() {
         let (member, address, dc) = (MemberNumber(4), "127.0.0.1:7008".to_owned(), "east".to_owned());
         let plan = ChangePlan {
-            fullest_permille: [0; 2],
+            disks: Default::default(),
             namespaces: Vec::new(),
             target: TargetLayout { spec: spec(), dead: Vec::new() },
             moves: vec![Move { from: MemberNumber(1), to: member, slots: 9, keys: 90, bytes: 900 }],
