@@ -87,6 +87,86 @@ fn twelve_unequal_namespaces_spread_over_six_servers_and_then_stay() {
     }
 }
 
+/// The highest sum of `of` at any member, over the mean. A namespace counts at its first `owners`.
+fn imbalance(facts: &ClusterFacts, owners: usize, of: fn(&NamespaceUsage) -> f64) -> f64 {
+    let sums = Vec::from_iter(facts.members.keys().map(|member| {
+        let owns = |slot: Slot| facts.record.layout().owners(slot)[..owners].contains(member);
+        facts.namespaces.iter().filter(|(slot, _)| owns(**slot)).map(|(_, it)| of(it)).sum::<f64>()
+    }));
+    sums.iter().copied().fold(0.0, f64::max) * sums.len() as f64 / sums.iter().sum::<f64>()
+}
+
+/// Twelve uniform, skewed or bimodal numbers, none above a sixth of their sum.
+fn twelve_parts(rng: &mut fastrand::Rng) -> [u64; 12] {
+    let kind = rng.u8(..3);
+    loop {
+        let parts = [(); 12].map(|()| match kind {
+            0 => rng.u64(1..400),
+            1 => rng.u64(1..20).pow(2),
+            _ => rng.u64(1..50) + 350 * u64::from(rng.bool()),
+        });
+        if parts.iter().all(|it| 6 * it <= parts.iter().sum::<u64>()) {
+            return parts;
+        }
+    }
+}
+
+fn check_balance_after_growth(seed: u64) {
+    let (mut rng, racks) = (fastrand::Rng::with_seed(seed), [1, 3][seed as usize % 2]);
+    let (sizes, mut rates) = (twelve_parts(&mut rng), twelve_parts(&mut rng));
+    let mut facts = teams(3, racks, &Vec::from_iter((0..12).map(|at| [sizes[at], rates[at]])));
+    let plan = grow(&mut facts, 3, racks);
+    enter(&mut facts, plan.target.spec);
+    // Two of seven busy namespaces must share a proposer. So proposers are compared with longest-processing-time scheduling.
+    let mut scheduled = [0_u64; 6];
+    rates.sort_unstable();
+    for rate in rates.iter().rev() {
+        scheduled[0] += rate;
+        scheduled.sort_unstable();
+    }
+    let reference = 6.0 * scheduled[5] as f64 / rates.iter().sum::<u64>() as f64;
+    let bytes = imbalance(&facts, 3, |it| it.bytes as f64);
+    let [owned, proposed] = [3, 1].map(|owners| imbalance(&facts, owners, |it| it.commands_per_s as f64));
+    assert!(bytes <= 1.3 && owned <= 1.3, "seed {seed}: {bytes} of the bytes, {owned} of the load");
+    assert!(proposed <= (reference + 0.05).max(1.3), "seed {seed}: {proposed} against {reference}");
+}
+
+#[test]
+fn random_namespaces_spread_evenly() {
+    (0..6).for_each(check_balance_after_growth);
+}
+
+#[test]
+#[ignore = "long: a hundred plans"]
+fn random_namespaces_spread_evenly_with_more_seeds() {
+    (6..106).for_each(check_balance_after_growth);
+}
+
+#[test]
+fn commands_and_cpu_time_are_each_evened_out() {
+    // The mean of the two shares is the same for all namespaces.
+    let mut facts = teams(3, 1, &[[10, 100], [10, 300]].repeat(6));
+    facts.namespaces.values_mut().for_each(|it| it.cpu_cores = (400 - it.commands_per_s) as f64 / 1e3);
+    let plan = grow(&mut facts, 3, 1);
+    enter(&mut facts, plan.target.spec);
+    for owners in [1, 3] {
+        assert!(imbalance(&facts, owners, |it| it.commands_per_s as f64) <= 1.3);
+        assert!(imbalance(&facts, owners, |it| it.cpu_cores) <= 1.3);
+    }
+}
+
+#[test]
+fn a_low_target_for_disks_moves_a_namespace_earlier() {
+    let mut facts = teams(6, 1, &[[100, 0]]);
+    let owner = facts.record.layout().owners(Slot::FIRST)[0];
+    facts.members.get_mut(&owner).unwrap().free_bytes = Some(100 << 20);
+    for (target, after) in [(700, 500), (400, 1)] {
+        let request =
+            ChangeRequest { balance: true, disk_target_permille: Some(target), ..ChangeRequest::default() };
+        assert_eq!(planned(&facts, request).unwrap().disks.map(|it| it.fullest_permille()), [500, after]);
+    }
+}
+
 #[test]
 fn a_namespace_leaves_full_disks_or_the_plan_names_it() {
     let mut facts = teams(3, 1, &[[900, 0], [1, 500], [1, 500]]);
