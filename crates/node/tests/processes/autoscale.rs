@@ -1,6 +1,6 @@
 //! `clockwise autoscale` and providers against real servers. How the size follows the load is tested in `core/tests/scale`.
 
-use super::harness::{PATIENT, TestCluster, eventually, finish};
+use super::harness::{PATIENT, TestCluster, add_namespace, eventually, finish};
 use serde_json::{Value, json};
 use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf, time::Duration};
 use tempfile::TempDir;
@@ -136,6 +136,26 @@ fn the_server_leaves_that_the_provider_agrees_to() {
     let asked: Vec<Value> = provider.requests("may-stop").iter().map(|it| it["candidate"].clone()).collect();
     assert!(asked.contains(&json!(fourth)) && asked.contains(&json!(third)), "{asked:?}");
     assert!(cluster.wait(1, STEP).success());
+}
+
+#[test]
+#[ignore = "long: the shortest cool-down is a minute"]
+fn shrinking_spares_the_servers_of_a_moved_namespace_but_not_of_a_removed_one() {
+    let provider = Provider::new("case $request in *may-stop*) exit 1 ;; esac");
+    let flags = ["--autoscale-max", "4", "--autoscale-cool-down-ms", "60000", "--autoscale-cpu", "95%"];
+    let mut cluster = provider.cluster(4, &[&flags[..], &["--autoscale-disk", "95%"]].concat());
+    (0..4).for_each(|server| cluster.start(server, &["--weight", "1"]));
+    cluster.init();
+    let [mut client, _] = ["app", "old"].map(|name| add_namespace(cluster.plain(0), name));
+    assert_eq!(client.text("SET key value"), "OK");
+    let server = cluster.cluster(0).to_string();
+    for line in ["move app --to s4,s3,s1", "move old --to s2", "remove old --yes"] {
+        let done = finish(format!("namespace {line} --server {server}").split(' '));
+        assert_eq!(done.code, Some(0), "{line}: {done:?}");
+    }
+    eventually("a stop", STEP * 2, || !provider.requests("stop").is_empty());
+    assert_eq!(provider.requests("stop")[0]["servers"], json!([cluster.cluster(1).to_string()]));
+    assert_eq!(client.text("GET key"), "value");
 }
 
 #[test]
