@@ -81,15 +81,30 @@ fn master(sentinel: &mut Client, name: &str) -> Option<SocketAddr> {
     format!("{}:{}", text(&parts[0]), text(&parts[1])).parse().ok()
 }
 
-/// Sends `INCR` at a steady rate, and fails on any reply but the next number.
-struct Incrementer(Arc<AtomicU64>, JoinHandle<()>);
+/// A client in a thread, and the rounds that it has done.
+struct Worker(Arc<AtomicU64>, JoinHandle<()>);
 
-impl Incrementer {
-    fn start(
+impl Worker {
+    /// Calls `round` with 0, 1, 2 and so on.
+    fn repeating(mut round: impl FnMut(u64) + Send + 'static) -> Worker {
+        let done = Arc::new(AtomicU64::new(0));
+        let count = Arc::downgrade(&done);
+        let run = move || {
+            while let Some(count) = count.upgrade() {
+                round(count.load(Relaxed));
+                count.fetch_add(1, Relaxed);
+                thread::sleep(Duration::from_millis(20));
+            }
+        };
+        Worker(done, thread::spawn(run))
+    }
+
+    /// Sends `INCR` at a steady rate, and fails on any reply but the next number.
+    fn incrementing(
         name: &str,
         rate: u64,
         mut server: impl FnMut() -> Option<SocketAddr> + Send + 'static,
-    ) -> Incrementer {
+    ) -> Worker {
         let (done, name, began) = (Arc::new(AtomicU64::new(0)), name.to_owned(), Instant::now());
         let (count, mut connected) = (Arc::downgrade(&done), None::<(SocketAddr, Client)>);
         let run = move || {
@@ -102,13 +117,16 @@ impl Incrementer {
                     connected = Some((address, client));
                 }
                 let Some((_, client)) = &mut connected else { continue };
+                // All commands that are due share a pipeline, so a slow machine keeps the rate.
                 let next = count.load(Relaxed) + 1;
-                assert_eq!(client.text("INCR count"), next.to_string(), "{name}");
-                count.store(next, Relaxed);
-                thread::sleep(Duration::from_millis(next * 1_000 / rate).saturating_sub(began.elapsed()));
+                let last = (began.elapsed().as_millis() as u64 * rate / 1_000).clamp(next, next + 99);
+                client.send(&Vec::from_iter((next..=last).map(|_| "INCR count".to_owned())));
+                (next..=last).for_each(|it| assert_eq!(text(&client.reply()), it.to_string(), "{name}"));
+                count.store(last, Relaxed);
+                thread::sleep(Duration::from_millis(last * 1_000 / rate).saturating_sub(began.elapsed()));
             }
         };
-        Incrementer(done, thread::spawn(run))
+        Worker(done, thread::spawn(run))
     }
 
     fn advance(&self, by: u64) {
@@ -164,12 +182,12 @@ fn twelve_namespaces_spread_over_new_servers_without_an_error_reply() {
     let writers = Vec::from_iter(teams.iter().map(|(name, _, rate)| {
         (0..3).for_each(|server| drop(namespace_client(fleet.cluster.plain(server), name)));
         let (mut sentinel, asked) = (Client::connect(fleet.sentinels.of(0)[0]), name.clone());
-        Incrementer::start(name, *rate, move || master(&mut sentinel, &asked))
+        Worker::incrementing(name, *rate, move || master(&mut sentinel, &asked))
     }));
     writers[0].advance(24);
     let plan = fleet.run(&format!("cluster plan --add {new} --commit --wait"));
     writers[0].advance(10);
-    writers.into_iter().for_each(Incrementer::stop);
+    writers.into_iter().for_each(Worker::stop);
     for server in 0..6 {
         let mastered =
             teams.iter().filter(|(name, ..)| fleet.master(name) == Some(fleet.cluster.plain(server)));
@@ -181,6 +199,79 @@ fn twelve_namespaces_spread_over_new_servers_without_an_error_reply() {
     }
 }
 
+/// Rounds of two clients at different servers, which check every reply.
+const WORKLOADS: [fn(&mut Client, &mut Client, u64); 5] = [
+    |one, _, round| {
+        one.send(&vec!["INCR count".to_owned(); 100]);
+        (1..=100).for_each(|at| assert_eq!(text(&one.reply()), (100 * round + at).to_string()));
+    },
+    |one, other, round| {
+        let mut value = vec![0_u8; 2 << 20];
+        fastrand::Rng::with_seed(round).fill(&mut value);
+        assert_eq!(one.call(&[b"SET", b"large", &value]), ok());
+        let reply = other.say("GET large");
+        assert!(reply == Reply::Bulk(value.into()), "{:.100}", text(&reply));
+        thread::sleep(Duration::from_millis(300));
+    },
+    |one, other, round| {
+        assert_eq!(one.text("LMOVE list list LEFT RIGHT"), element(round));
+        assert_eq!(other.text("LINDEX list -1"), element(round));
+    },
+    |one, other, round| {
+        other.send(&["BLPOP jobs 0".to_owned()]);
+        assert_eq!(one.text(&format!("RPUSH jobs {round}")), "1");
+        assert_eq!(text(&other.reply()), format!("jobs {round}"));
+    },
+    |one, other, round| {
+        if round == 0 {
+            assert_eq!(other.text("SUBSCRIBE news"), "subscribe news 1");
+        }
+        assert_eq!(one.text(&format!("PUBLISH news {round}")), "1");
+        assert_eq!(text(&other.reply()), format!("message news {round}"));
+    },
+];
+
+const ELEMENTS: u64 = 20_000;
+
+fn element(at: u64) -> String {
+    format!("{:0100}", at % ELEMENTS)
+}
+
+#[test]
+#[ignore = "long: three moves under five workloads"]
+fn pipelines_large_data_blocked_pops_and_subscribers_notice_no_move() {
+    let mut fleet = Fleet::planned(6, &[]);
+    fleet.init(6);
+    let mut client = fleet.filled("app", 0);
+    fleet.run("namespace move app --to s1,s2,s3");
+    let elements = |from: u64, count: u64| Vec::from_iter((from..from + count).map(element)).join(" ");
+    for from in (0..ELEMENTS).step_by(1_000) {
+        assert_eq!(client.text(&format!("RPUSH list {}", elements(from, 1_000))), (from + 1_000).to_string());
+    }
+    let connect = |server: usize| namespace_client(fleet.cluster.plain(server), "app");
+    let workers = WORKLOADS.map(|workload| {
+        let (mut one, mut other) = (connect(0), connect(3));
+        Worker::repeating(move |round| workload(&mut one, &mut other, round))
+    });
+    // All owners change, then two, then only the proposer.
+    for to in ["s4,s5,s6", "s2,s1,s4", "s1"] {
+        let mut blocked = Vec::from_iter((0..6).map(connect));
+        for (at, waiter) in blocked.iter_mut().enumerate() {
+            waiter.send(&[format!("BLPOP idle{at} 0")]);
+        }
+        workers.iter().for_each(|it| it.advance(3));
+        assert_eq!(fleet.run(&format!("namespace move app --to {to}"))["complete"], true);
+        for (at, waiter) in blocked.iter_mut().enumerate() {
+            assert_eq!(client.text(&format!("RPUSH idle{at} {to}")), "1");
+            assert_eq!(text(&waiter.reply()), format!("idle{at} {to}"));
+        }
+    }
+    workers.into_iter().for_each(Worker::stop);
+    let first: u64 = client.text("LINDEX list 0").parse().unwrap();
+    assert!(client.text("LRANGE list 0 -1") == elements(first, ELEMENTS), "the list is whole");
+    assert_eq!(client.text("DBSIZE"), "3");
+}
+
 #[test]
 #[ignore = "long: each of six servers is killed during a move"]
 fn a_move_survives_the_death_of_any_server() {
@@ -188,7 +279,7 @@ fn a_move_survives_the_death_of_any_server() {
     fleet.init(7);
     let (mut client, entry) = (fleet.filled("app", 60), fleet.cluster.plain(0));
     fleet.run("namespace move app --to s2,s3,s4");
-    let writer = Incrementer::start("app", 50, move || Some(entry));
+    let writer = Worker::incrementing("app", 50, move || Some(entry));
     // Each of the three dies once as an old owner, and once as a new one.
     for (round, victim) in [1, 1, 2, 2, 3, 3].into_iter().enumerate() {
         fleet.run("cluster pace 256KiB");
@@ -244,7 +335,7 @@ fn automatic_scaling_names_the_namespace_that_is_the_limit() {
     let (_client, entry) = (fleet.filled("hot", 0), fleet.cluster.plain(0));
     // The server of the client owns nothing of it.
     fleet.run("namespace move hot --to s2,s3,s4");
-    let writer = Incrementer::start("hot", 100, move || Some(entry));
+    let writer = Worker::incrementing("hot", 100, move || Some(entry));
     eventually("the reason names it", Duration::from_secs(120), || {
         thread::sleep(Duration::from_secs(1));
         let reason = fleet.run("autoscale status")["s1"]["scaling"]["reason"].to_string();
