@@ -1,6 +1,6 @@
 //! Notices a flush during an import, by the keys that were written first. That needs no right beyond reading them.
 
-use crate::{Cluster, Entry, Progress, Result, entry::now_ms, retry::Retry};
+use crate::{Cluster, Entry, Progress, ReplyError, Result, entry::now_ms, retry::Retry};
 use clockwise_wire::resp::Reply;
 use std::{
     collections::BTreeMap,
@@ -44,7 +44,7 @@ impl FirstKeys {
             let is_gone = loop {
                 match sample.is_gone(cluster, *database) {
                     // The user may only write.
-                    Err(error) if crate::foreign::code_of(&error) == "NOPERM" => break false,
+                    Err(error) if error.is(ReplyError::NoPermission) => break false,
                     Err(error) => retry.failed(error.into())?,
                     Ok(is_gone) => break is_gone,
                 }

@@ -3,7 +3,7 @@
 use crate::{Error, ErrorKind, Result};
 use clockwise_admin::{Credentials, client::Client};
 
-/// The first word of an error reply. Empty for other errors.
+/// The code of an error reply, for those of Redis that [`ReplyError`](crate::ReplyError) lacks. Empty for other errors.
 pub(crate) fn code_of(error: &Error) -> &str {
     error.reply().and_then(|reply| reply.split(' ').next()).unwrap_or_default()
 }

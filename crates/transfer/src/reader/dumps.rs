@@ -53,7 +53,8 @@ impl Dumped {
     }
 }
 
-fn parse_sibling(reply: &Reply) -> Option<Sibling> {
+/// One value in the reply to `CW.DUMP`.
+pub(crate) fn parse_sibling(reply: &Reply) -> Option<Sibling> {
     let [type_name, kind, expiry, content, ..] = reply.as_elements()? else { return None };
     let value = match (type_name.as_bytes()?, content) {
         (b"string", Reply::Bulk(bytes)) => Value::String(bytes.clone()),
@@ -198,9 +199,7 @@ impl<I: Iterator<Item = Result<Key>>> Dumps<I> {
             reply = pipeline.wait_longer(bytes);
         }
         let reply = reply.map_err(|setback| {
-            let is_of_slot = setback.may_pass()
-                && !setback.error.reply().is_some_and(|reply| reply.contains("collection"));
-            let what = if is_of_slot { format!("slot {}", key.slot()) } else { format!("key {key}") };
+            let what = format!("key {key} in slot {}", key.slot());
             Setback {
                 error: within(format_args!("{what} could not be read"), with_remedy(setback.error)),
                 ..setback

@@ -24,7 +24,7 @@ pub(super) fn read(
         _ => &[b"LRANGE", name, b"0", b"-1"],
     };
     let reply = match server.call(command) {
-        Err(error) if error.reply().is_some_and(|reply| reply.starts_with("WRONGTYPE")) => return Ok(None),
+        Err(error) if code_of(&error) == "WRONGTYPE" => return Ok(None),
         reply => reply?,
     };
     let strings: Option<Vec<&[u8]>> =

@@ -77,7 +77,8 @@ impl RedisServer {
         // `COMMAND INFO` would need another right. In a cluster, a known command may get `MOVED` here.
         let tells_expiry_time = match client.call(&[b"PEXPIRETIME", b""]) {
             Ok(_) => true,
-            Err(error) => error.reply().ok_or_else(|| explained(error.clone()))?.starts_with("MOVED"),
+            Err(error) if error.reply().is_none() => return Err(explained(error)),
+            Err(error) => code_of(&error) == "MOVED",
         };
         let touches_keys = match client.call(&[b"CLIENT", b"NO-TOUCH", b"ON"]) {
             Err(error) if error.reply().is_none() => return Err(explained(error)),
@@ -313,7 +314,7 @@ impl RedisServer {
         let mut databases = Vec::new();
         for number in 0..=DATABASES as u32 {
             match self.select(number) {
-                Err(error) if error.reply().is_some_and(|reply| reply.starts_with("ERR")) => {
+                Err(error) if code_of(&error) == "ERR" => {
                     return Ok(databases);
                 }
                 Err(error) if lacks_command(&error) => break,
@@ -391,8 +392,8 @@ pub(super) fn resharding(address: &str) -> Error {
 /// Replaces the client's advice, which is about Clockwise and its flags.
 fn explain(address: &str, error: Error) -> Error {
     let message = match error.reply() {
-        Some(reply) if reply.starts_with("MOVED") || reply.starts_with("ASK") => return resharding(address),
-        Some(reply) if reply.starts_with("NOAUTH") => {
+        _ if matches!(code_of(&error), "MOVED" | "ASK") => return resharding(address),
+        _ if code_of(&error) == "NOAUTH" => {
             format!("the source {address} needs a password: give it with --from-password-file FILE")
         }
         Some(reply) => {

@@ -6,10 +6,9 @@ use super::{
     values::PendingKeys,
 };
 use crate::{
-    Entry, Error, ErrorKind, Key, Progress, Result,
+    Entry, Error, ErrorKind, Key, Progress, ReplyError, Result,
     entry::Database,
     error::strange_reply,
-    foreign::code_of,
     retry::{Backoff, Setback},
 };
 use bytes::Bytes;
@@ -172,7 +171,7 @@ impl SourceSession {
             let answers: Vec<bool> = self.at(master, |server| {
                 server.select(database).and_then(|()| server.send(&pipeline))?;
                 let exists = |_| match server.receive() {
-                    Err(error) if code_of(&error) == "NOPERM" => Ok(forbidden_exists),
+                    Err(error) if error.is(ReplyError::NoPermission) => Ok(forbidden_exists),
                     reply => reply.map(|count| count != Reply::Integer(0)),
                 };
                 names.iter().map(exists).collect()

@@ -11,7 +11,7 @@ use super::{
     server::{RedisServer, lacks_command},
 };
 use crate::{
-    Entry, Error, Key, Progress, Result, Value,
+    Entry, Error, Key, Progress, ReplyError, Result, Value,
     entry::{Database, now_ms},
     error::{strange_reply, within},
     foreign::code_of,
@@ -442,7 +442,7 @@ impl BatchRead<'_> {
         let readable =
             self.server.may_read(&Vec::from_iter(refused.iter().map(|(key, _)| &key.name()[..])))?;
         for ((key, error), is_readable) in refused.into_iter().zip(readable) {
-            if is_readable || code_of(&error) != "NOPERM" {
+            if is_readable || !error.is(ReplyError::NoPermission) {
                 return Err(error);
             }
             self.skip(key.name(), SkipReason::NoPermission);

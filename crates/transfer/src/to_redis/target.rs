@@ -3,7 +3,7 @@
 use super::commands::{CommandBuffer, RedisVersion};
 use crate::{
     Error, ErrorKind, Key, Result,
-    foreign::{field, free_bytes, log_in, may_evict},
+    foreign::{code_of, field, free_bytes, log_in, may_evict},
     slot_map::SlotMap,
 };
 use clockwise_admin::{Credentials, client::Client};
@@ -207,7 +207,7 @@ impl RedisTarget {
         let address = &self.address;
         let text = match (error.reply(), error.message.split_once(": it stopped, or")) {
             _ if error.kind == ErrorKind::Local => return error,
-            (Some(reply), _) if reply.starts_with("NOAUTH") => {
+            _ if code_of(&error) == "NOAUTH" => {
                 format!("{address} needs a password: give it with --to-password-file FILE")
             }
             (Some(reply), _) => format!("{address} answers: {reply}"),

@@ -214,7 +214,24 @@ impl<'a> RedisWriter<'a> {
 
 fn may_pass(error: &Error) -> bool {
     // An `EXEC` that is refused itself has the code of the reason after its own.
-    let words = if code_of(error) == "EXECABORT" { usize::MAX } else { 1 };
-    error.reply().unwrap_or_default().split(' ').take(words).any(|code| PASSING.contains(&code))
-        || Setback::from(error.clone()).may_pass()
+    let is_code = |word: &&str| word.len() > 1 && word.bytes().all(|byte| byte.is_ascii_uppercase());
+    let code = match code_of(error) {
+        "EXECABORT" => error.reply().and_then(|it| it.split([' ', '-']).skip(1).find(is_code)),
+        code => Some(code),
+    };
+    code.is_some_and(|it| PASSING.contains(&it)) || Setback::from(error.clone()).may_pass()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_code_of_its_reason_has_a_transaction_retried() {
+        for (reason, passes) in [("READONLY no writes", true), ("NOPERM User READONLY has no rights", false)]
+        {
+            let message = format!("EXECABORT Transaction discarded because of: {reason}");
+            assert_eq!(may_pass(&Error { kind: ErrorKind::Refused(message.clone()), message }), passes);
+        }
+    }
 }

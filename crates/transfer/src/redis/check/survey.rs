@@ -1,7 +1,7 @@
 //! Asks the masters of a source about everything but their keys. Managed services refuse some of the questions.
 
 use super::super::server::RedisServer;
-use crate::{Result, foreign::field};
+use crate::{ReplyError, Result, foreign::field};
 use clockwise_admin::Credentials;
 use clockwise_wire::resp::Reply;
 use std::collections::{BTreeMap, BTreeSet};
@@ -103,8 +103,9 @@ impl SourceSurvey {
     /// A refusal is noted, and gives an empty reply.
     fn ask(&mut self, server: &mut RedisServer, topic: &'static str, command: &str) -> Result<Reply> {
         server.call(&Vec::from_iter(command.split(' ').map(str::as_bytes))).or_else(|error| {
-            let Some(reply) = error.reply() else { return Err(error) };
-            let why = if reply.starts_with("NOPERM") { "the user may not run" } else { "the source refuses" };
+            let Some(reply) = error.decoded() else { return Err(error) };
+            let why =
+                if reply == ReplyError::NoPermission { "the user may not run" } else { "the source refuses" };
             self.lacks(topic, &format!("{why} {command}"));
             Ok(Reply::Null)
         })
