@@ -10,6 +10,9 @@ use clockwise_commands::{
 };
 use std::collections::HashSet;
 
+/// Coding a part takes several times its size, and the allocator keeps much of that.
+const PART_BYTES: usize = UNDIVIDED_BYTES / 8;
+
 /// Gathers the parts of a collection: up to [`UNDIVIDED_BYTES`] in memory, and beyond that in a temporary file.
 #[derive(Default)]
 pub(crate) struct PartJoiner {
@@ -29,7 +32,7 @@ impl PartJoiner {
         self.is_mixed |= *self.kind.get_or_insert(part.kind()) != part.kind();
         self.held_bytes += part.item_bytes();
         self.held.push(part);
-        if self.held_bytes > if self.spooler.blocks() == 0 { UNDIVIDED_BYTES } else { UNDIVIDED_BYTES / 8 } {
+        if self.held_bytes > if self.spooler.blocks() == 0 { UNDIVIDED_BYTES } else { PART_BYTES } {
             self.spill();
         }
     }
@@ -93,8 +96,20 @@ pub(crate) fn first_collection(siblings: &mut [Sibling]) -> Option<&mut Value> {
     siblings.iter_mut().map(|sibling| &mut sibling.value).find(|value| value.is_collection())
 }
 
-/// Divides the first collection of the siblings. The sibling keeps the last part, and `visit` gets the parts before it.
+/// Like [`divide`] with small parts, if the collection has more than `most_bytes`.
 pub(crate) fn take_leading_parts<E: From<Error>>(
+    siblings: &mut [Sibling],
+    most_bytes: usize,
+    visit: impl FnMut(Collection) -> Result<(), E>,
+) -> Result<(), E> {
+    if first_collection(siblings).is_none_or(|it| it.bytes() <= most_bytes) {
+        return Ok(());
+    }
+    divide(siblings, most_bytes.min(PART_BYTES), visit)
+}
+
+/// Divides the first collection of the siblings. The sibling keeps the last part, and `visit` gets the parts before it.
+pub(crate) fn divide<E: From<Error>>(
     siblings: &mut [Sibling],
     part_bytes: usize,
     mut visit: impl FnMut(Collection) -> Result<(), E>,

@@ -12,7 +12,7 @@ use clockwise_wire::limits::PAYLOAD_BYTES;
 const QUICKLIST: u8 = 14;
 const QUICKLIST_2: u8 = 18;
 /// A part is decoded when this much has arrived. Compressed strings may grow 88 times.
-const PART_BYTES: usize = 128 * 1024;
+const PART_BYTES: usize = 32 * 1024;
 
 /// Cuts a payload between its elements. Redis uses the encodings that cannot be cut only for small collections.
 #[derive(Debug, Default)]

@@ -3,7 +3,7 @@
 use super::{PartNumber, VERSION, stream::write_stream};
 use crate::{
     Entry, Kind, Sibling, Value,
-    parts::{first_collection, take_leading_parts},
+    parts::{divide, first_collection},
     spooled::{regroup, sorted},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -34,7 +34,7 @@ pub(super) fn write_parts(out: &mut impl Write, mut entry: Entry, part_bytes: us
     let parts =
         first_collection(&mut entry.siblings).map_or(1, |all| regroup(all.blocks(), part_bytes).count());
     let mut number = PartNumber { part: 1, parts: parts as u64 };
-    let written = take_leading_parts(&mut entry.siblings, part_bytes, |items| {
+    let written = divide(&mut entry.siblings, part_bytes, |items| {
         write_line(out, &Entry::single(entry.key.clone(), Value::Collection(items), None), Some(number))?;
         number.part += 1;
         Ok::<(), Box<dyn std::error::Error + Send + Sync>>(())
