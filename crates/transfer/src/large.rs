@@ -1,9 +1,11 @@
-//! Writes one large collection or long string in parts, and reads one where there is no snapshot. Such a read holds the whole collection.
+//! Writes one large collection or long string in parts, and reads one where there is no snapshot. Such a read holds the whole collection
+//! only if that changes meanwhile.
 //!
 //! A failed request is repeated by itself, so that a restart of a server does not lose the parts before it.
 
 use crate::{
     Cluster, Error, ErrorKind, Key, Kind, Progress, ReplyError, Result, Sibling, Value,
+    parts::{PartJoiner, distinct},
     pipelines::Pipelines,
     retry::{Retry, Setback},
     spooled::{regroup, sorted},
@@ -12,13 +14,18 @@ use bytes::Bytes;
 use clockwise_admin::random::os_random;
 use clockwise_commands::{
     ChangeResult, LOAD_LOST, ReadProgress, WholeRead,
-    collection::{Collection, ItemOrder, segments},
+    collection::{Collection, ItemOrder, LeafWalk, Root, ValueType, segments},
     fetch_command,
     limits::LOAD_PART_BYTES,
     load_commands, load_encoder,
 };
 use clockwise_core::change;
 use clockwise_wire::{error::WireError, resp::Reply};
+
+/// About the size of the pages of one `CW.FETCH`, ...
+const FETCHED_BYTES: usize = 1024 * 1024;
+/// ... and the most that it takes.
+const FETCHED_PAGES: usize = 512;
 
 /// The transfer of one key's collection, on a connection of its own.
 pub(crate) struct LargeTransfer<'a> {
@@ -36,6 +43,9 @@ impl<'a> LargeTransfer<'a> {
     pub(crate) fn fetch(&mut self, root: Bytes) -> Result<Sibling> {
         let failed = |error: WireError| refused(error.text());
         let root = change::Entry { bytes: root, expires_ms: None, typed: true };
+        if let Some(sibling) = self.fetch_unchanged(&root)? {
+            return Ok(sibling);
+        }
         let (mut read, mut change) = WholeRead::begin_in_client(&root).map_err(failed)?;
         loop {
             let command = fetch_command(self.key.name(), &change).expect("a client's read only fetches");
@@ -59,6 +69,50 @@ impl<'a> LargeTransfer<'a> {
                 }
             }
         }
+    }
+
+    /// Reads the pages in order, into a temporary file. `None`: it takes a [`WholeRead`], which follows changes and explains damage.
+    fn fetch_unchanged(&mut self, stored: &change::Entry) -> Result<Option<Sibling>> {
+        let Some(root) = Root::of(stored).filter(|it| it.kind() != ValueType::String) else {
+            return Ok(None);
+        };
+        let Some(mut walk) = LeafWalk::new(&root) else { return Ok(None) };
+        let count = (FETCHED_BYTES * root.pages() / root.stored_bytes().max(1)).clamp(1, FETCHED_PAGES);
+        let (mut parts, mut expires_ms) = (PartJoiner::default(), None);
+        while walk.wanted().next().is_some() {
+            let wanted = Vec::from_iter(walk.wanted_versions().take(count));
+            let mut command = vec![Bytes::from("CW.FETCH"), self.key.name().clone()];
+            for (first, second) in [(root.generation(), root.changes())].iter().chain(&wanted) {
+                command.extend([first, second].map(|bits| Bytes::from(bits.cast_signed().to_string())));
+            }
+            let reply = match self.call(&command) {
+                Err(error) if error.is(ReplyError::TooLarge) => return Ok(None),
+                reply => reply?,
+            };
+            let Some([Reply::Bulk(present), expiry, pages @ ..]) = reply.as_elements() else {
+                return Ok(None);
+            };
+            let found = Vec::from_iter(wanted.iter().map_while(|(number, _)| {
+                pages.chunks(2).find_map(|pair| match pair {
+                    [Reply::Integer(its), Reply::Bulk(page)] if its.cast_unsigned() == *number => Some(page),
+                    _ => None,
+                })
+            }));
+            if *present != stored.bytes || found.is_empty() {
+                return Ok(None);
+            }
+            expires_ms = if let Reply::Integer(ms) = expiry { Some(ms.cast_unsigned()) } else { None };
+            for page in found {
+                let Some(items) = walk.take(page) else { return Ok(None) };
+                parts.push(items);
+            }
+        }
+        let value = match parts.finish() {
+            // Pages have the members in the order of their hashes.
+            Some(set @ Value::Collection(_)) if root.kind() == ValueType::Set => Some(distinct(set)?),
+            other => other,
+        };
+        Ok(value.map(|value| Sibling { value, kind: Kind::Register, expires_ms }))
     }
 
     /// Stores all parts but the last, which no client sees. Returns the command that completes the collection and replaces the key.

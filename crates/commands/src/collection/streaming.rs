@@ -56,8 +56,13 @@ impl LeafWalk {
 
     /// The numbers of the next pages, up to the first that is no leaf. Empty at the end.
     pub fn wanted(&self) -> impl Iterator<Item = u64> {
+        self.wanted_versions().map(|(number, _)| number)
+    }
+
+    /// The same, each with its version.
+    pub fn wanted_versions(&self) -> impl Iterator<Item = (u64, u64)> {
         let leaves = self.pending.iter().rev().take_while(|(_, height)| *height == 1).count();
-        self.pending.iter().rev().take(leaves + 1).map(|(child, _)| child.number)
+        self.pending.iter().rev().take(leaves + 1).map(|(child, _)| (child.number, child.version))
     }
 
     /// Takes the next page, and returns its items. `None`: it is not the page that its parent names.
