@@ -5,6 +5,7 @@
 use crate::{
     Error, ErrorKind, Key, ReplyError, Result,
     entry::{Namespace, now_ms},
+    foreign::field,
     namespaces,
     slot_map::SlotMap,
 };
@@ -76,7 +77,6 @@ impl Cluster {
         let (chosen, credentials) =
             (&credentials.namespace, Credentials { namespace: None, ..credentials.clone() });
         let mut client = connect(servers, &credentials)?;
-        let own = client.namespace()?;
         let id = match client.info_field("cluster_id") {
             Ok(Some(id)) if id.is_empty() => {
                 let message = format!("{} belongs to no cluster yet: see `clockwise init`", client.address());
@@ -86,6 +86,7 @@ impl Cluster {
             Err(error) if error.is(ReplyError::NoPermission) => String::new(),
             Err(error) => return Err(error),
         };
+        let (own, namespace_id) = namespace_of(&mut client, !id.is_empty())?;
         let mut given: Vec<String> = servers.split(',').map(str::to_owned).collect();
         given.sort_by_key(|server| server != client.address());
         // A namespace's user does not learn its slot. For the order of keys it only matters that all have the same.
@@ -96,7 +97,7 @@ impl Cluster {
             id,
             namespace,
             namespace_name: own.clone(),
-            namespace_id: if own.is_some() { namespace_id(&mut client)? } else { None },
+            namespace_id,
             patience: PATIENCE,
             known,
         };
@@ -343,8 +344,7 @@ impl Cluster {
         }
         if let Some(name) = &self.namespace_name
             && self.namespace_id.is_some()
-            && !self.id.is_empty()
-            && namespace_id(&mut client)? > self.namespace_id
+            && namespace_of(&mut client, !self.id.is_empty())?.1 > self.namespace_id
         {
             return Err(replaced(name));
         }
@@ -356,8 +356,23 @@ impl Cluster {
     }
 }
 
-fn namespace_id(client: &mut Client) -> Result<Option<u32>> {
-    Ok(client.info_field("namespace_id")?.and_then(|id| id.parse().ok()))
+/// The name and the id of the connection's namespace, as far as the server tells them.
+fn namespace_of(client: &mut Client, has_info: bool) -> Result<(Option<String>, Option<u32>)> {
+    let text = |reply: &Reply| String::from_utf8_lossy(reply.as_bytes().unwrap_or_default()).into_owned();
+    if has_info {
+        let info = text(&client.call(&[b"INFO", b"clockwise"])?);
+        let id = field(&info, "namespace_id").and_then(|id| id.parse().ok());
+        return Ok((field(&info, "namespace").map(str::to_owned), id));
+    }
+    let reply = match client.call(&[b"HELLO", b"3", b"CW.NAMESPACE"]) {
+        // Release 0.4 lacks the option, and replaces no namespace.
+        Err(error) if error.decoded().is_some_and(|it| !it.may_pass()) => Reply::Null,
+        reply => reply?,
+    };
+    Ok(match reply.as_elements() {
+        Some([name, Reply::Integer(id)]) => (Some(text(name)), u32::try_from(*id).ok()),
+        _ => (None, None),
+    })
 }
 
 fn replaced(name: &str) -> Error {

@@ -72,6 +72,8 @@ pub struct Hello {
     pub credentials: Option<(Bytes, Bytes)>,
     /// The connection's name.
     pub name: Option<Bytes>,
+    /// `CW.NAMESPACE`: the reply is the connection's namespace. No rule can forbid `HELLO`, so tools can always ask.
+    pub asks_namespace: bool,
 }
 
 /// One `CLIENT` subcommand.

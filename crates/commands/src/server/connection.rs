@@ -110,6 +110,8 @@ fn parse_hello(args: &Args) -> Result<Command, WireError> {
             let name = params.bytes().map_err(|_| bad_option())?;
             check_name(&name)?;
             hello.name = Some(name);
+        } else if is(word, "cw.namespace") {
+            hello.asks_namespace = true;
         } else {
             return Err(bad_option());
         }

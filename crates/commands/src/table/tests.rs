@@ -155,7 +155,8 @@ fn plain_commands_are_parsed() {
         Ok(Command::Connection(ConnectionCommand::Hello(Hello {
             protocol: Some(Protocol::Resp3),
             credentials: Some(("u".into(), "p".into())),
-            name: Some("me".into())
+            name: Some("me".into()),
+            asks_namespace: false
         })))
     );
     assert!(

@@ -245,3 +245,23 @@ fn a_namespace_is_read_in_several_pages_and_at_one_moment() {
     assert_eq!(namespace_client(cluster.plain(0), "app").text("RENAME k a"), "OK");
     assert_same_lines(&rest().out, &lines);
 }
+
+#[test]
+#[ignore = "long: runs a server"]
+fn a_user_without_info_exports_its_namespace_and_notices_a_replacement() {
+    use super::only_missing::{Interference::After, run_relayed};
+    let cluster = filled(1);
+    let (mut pipe, password) = (connect(cluster.plain(0)), namespace_password("app"));
+    say(&mut pipe, "ACL SETUSER app -info");
+    say(&mut pipe, "ACL SETUSER default -info");
+    let own = ["--user", "app", "--password", &password];
+    assert_eq!(succeed(cluster.plain(0), &[&["export"][..], &own[..]].concat()), export(&cluster, "app"));
+    let file = save(&cluster, "lines", plain_line("k", "v"));
+    for login in [&own[..], &["--namespace", "app"]] {
+        say(&mut pipe, "CW.NAMESPACE STAGE app next");
+        let staged = listed(&cluster).as_array().unwrap().iter().filter_map(|it| it["id"].as_u64()).max();
+        let planned = vec![("SET k", After(format!("CW.NAMESPACE REPLACE app {}", staged.unwrap()).leak()))];
+        let done = run_relayed(&cluster, &[&["import", &file][..], login].concat(), planned);
+        assert_refused(done, "namespace app was replaced");
+    }
+}

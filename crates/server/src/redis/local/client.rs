@@ -11,6 +11,7 @@ use crate::{
 };
 use clockwise_commands::{ClientCommand, Hello, HelloReply, ReplyMode, SessionChange};
 use clockwise_core::request::{Level, Rejected};
+use clockwise_wire::resp::Reply;
 
 pub(crate) fn hello(hello: Hello, client: &mut Connection, driver: &Driver) -> LocalReply {
     if let Some((user, password)) = &hello.credentials
@@ -29,6 +30,13 @@ pub(crate) fn hello(hello: Hello, client: &mut Connection, driver: &Driver) -> L
     session.protocol = hello.protocol.unwrap_or(session.protocol);
     if let Some(name) = hello.name {
         session.name = name.to_vec();
+    }
+    if hello.asks_namespace {
+        let place = session.login.tenancy().and_then(|it| it.namespace());
+        let reply = session.login.namespace().zip(place).map_or(Reply::Null, |(name, place)| {
+            Reply::Array(vec![Reply::Bulk(name.to_owned().into()), Reply::Integer(place.id().into())])
+        });
+        return LocalReply::with(move |writer| writer.reply(&reply));
     }
     let reply = HelloReply {
         has_tracking: client.session.login.tenancy().is_some(),
