@@ -305,6 +305,8 @@ pub struct ListRequest {
 pub struct KeyPage {
     /// Stored keys that exist, in no particular order.
     pub keys: Vec<Bytes>,
+    /// The listed digest of the key at the same index. 0 or missing: too few owners have listed the same one.
+    pub digests: Vec<u64>,
     /// So many keys at the front are known to be strings. The others may have any type.
     pub strings: usize,
     /// Keys of a namespace that some clock takes for expired. The shard has them decided before it answers, so callers find none (rule R76).

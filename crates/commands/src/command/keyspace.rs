@@ -41,6 +41,8 @@ pub enum KeyspaceCommand {
         pattern: Option<Bytes>,
         /// About how many keys to examine.
         count: u64,
+        /// `DIGESTS`.
+        with_digests: bool,
     },
     /// `CW.SNAPSHOT`.
     Snapshot(Box<clockwise_core::snapshot::SnapshotQuery>),

@@ -34,7 +34,7 @@ const DEFAULT_COUNT: u64 = 1_000;
 const MOST_COUNT: u64 = 10_000;
 
 pub(crate) static CW_LIST: CommandSpec = command("cw.list", Group::Generic, &[ReadOnly])
-    .args(-2, "cursor [MATCH pattern] [COUNT count]")
+    .args(-2, "cursor [MATCH pattern] [COUNT count] [DIGESTS]")
     .docs("0.1.0", "Like SCAN, for all databases and all slots, at strict quorum")
     .complexity("O(N) for N keys")
     .tips(&[Nondeterministic])
@@ -45,7 +45,7 @@ pub(crate) static CW_LIST: CommandSpec = command("cw.list", Group::Generic, &[Re
 fn parse_list(args: &Args) -> Result<Command, WireError> {
     let cursor = Cursor::parse(args.get(1).unwrap_or_default()).flatten();
     let from = cursor.ok_or(WireError::answer("ERR invalid cursor"))?;
-    let (mut pattern, mut count) = (None, DEFAULT_COUNT);
+    let (mut pattern, mut count, mut with_digests) = (None, DEFAULT_COUNT, false);
     let mut params = Params::from(args, 2);
     while let Some(word) = params.next() {
         match word {
@@ -53,6 +53,7 @@ fn parse_list(args: &Args) -> Result<Command, WireError> {
                 pattern = Some(args.pattern(params.position())?);
                 params.next();
             }
+            word if is(word, "digests") => with_digests = true,
             word if is(word, "count") => {
                 count =
                     u64::try_from(params.integer()?).ok().filter(|count| *count > 0).ok_or_else(syntax)?;
@@ -60,7 +61,7 @@ fn parse_list(args: &Args) -> Result<Command, WireError> {
             _ => return Err(syntax()),
         }
     }
-    Ok(Command::Keyspace(KeyspaceCommand::List { from, pattern, count: count.min(MOST_COUNT) }))
+    Ok(Command::Keyspace(KeyspaceCommand::List { from, pattern, count: count.min(MOST_COUNT), with_digests }))
 }
 
 pub(crate) static CW_SNAPSHOT: CommandSpec = command("cw.snapshot", Group::Generic, &[ReadOnly, NoScript])

@@ -69,8 +69,8 @@ fn first_of(cell: u16) -> Option<Point> {
 pub enum ScanGoal {
     /// `SCAN`: ends after examining about this many keys. Returns only keys of the type, if there is one.
     Some(u64, Option<ValueType>),
-    /// `CW.LIST`: the same for all databases and slots, at strict quorum.
-    List(u64),
+    /// `CW.LIST`: the same for all databases and slots, at strict quorum. True: with digests.
+    List(u64, bool),
     /// `KEYS`.
     All,
     /// `RANDOMKEY`.
@@ -116,6 +116,8 @@ pub(crate) struct KeyScan {
     looked: u64,
     /// As they are stored.
     keys: Vec<Bytes>,
+    /// For `CW.LIST`: one for each key.
+    digests: Vec<u64>,
     /// For `SCAN … TYPE`: the keys whose type only a read can tell.
     unread: Vec<Bytes>,
     /// The length of all these keys.
@@ -160,6 +162,7 @@ impl KeyScan {
             has_jumped: false,
             looked: 0,
             keys: Vec::new(),
+            digests: Vec::new(),
             unread: Vec::new(),
             bytes: 0,
             after,
@@ -186,7 +189,7 @@ impl KeyScan {
     /// The cells after `cell` that will probably be needed, if each has as many `keys`.
     fn cells_after(&self, cell: u16, keys: usize) -> Vec<u16> {
         let cells = match self.goal {
-            ScanGoal::Some(..) | ScanGoal::List(_) | ScanGoal::Random => {
+            ScanGoal::Some(..) | ScanGoal::List(..) | ScanGoal::Random => {
                 self.next_count().checked_div(keys).map_or(usize::MAX, |it| it + 1)
             }
             ScanGoal::All | ScanGoal::Delete | ScanGoal::DeleteAll => usize::MAX,
@@ -210,7 +213,7 @@ impl KeyScan {
         };
         Query::List(
             list,
-            if matches!(self.goal, ScanGoal::List(_)) || self.only_slot().is_some() {
+            if matches!(self.goal, ScanGoal::List(..)) || self.only_slot().is_some() {
                 ReadFor::Transfer
             } else {
                 ReadFor::Client
@@ -219,7 +222,9 @@ impl KeyScan {
     }
 
     fn key_bytes(&self) -> usize {
-        self.bytes + (self.keys.len() + self.unread.len()) * size_of::<Bytes>()
+        self.bytes
+            + (self.keys.len() + self.unread.len()) * size_of::<Bytes>()
+            + size_of_val(&self.digests[..])
     }
 
     /// Adds the matching keys of a page. Returns where the next page begins, if there is one.
@@ -228,7 +233,7 @@ impl KeyScan {
         let least = match self.goal {
             _ if page.next.is_none_or(|next| next.hash == 0) => 0,
             // Clients of one Redis expect a few keys in one reply, so a namespace goes through several such pages.
-            ScanGoal::Some(count, _) | ScanGoal::List(count) if self.only_slot().is_some() => {
+            ScanGoal::Some(count, _) | ScanGoal::List(count, _) if self.only_slot().is_some() => {
                 count.min(LIST_KEYS as u64).div_ceil(16) as usize
             }
             _ if page.keys.is_empty() => self.next_count(),
@@ -246,6 +251,9 @@ impl KeyScan {
             };
             self.bytes += key.len();
             keys.push(key);
+            if let ScanGoal::List(..) = self.goal {
+                self.digests.push(page.digests.get(at).copied().unwrap_or(0));
+            }
         }
         if let Some(names) = &mut self.names {
             names.after = page.last?;
@@ -270,7 +278,7 @@ impl KeyScan {
 
     fn is_done(&self) -> bool {
         match self.goal {
-            ScanGoal::Some(count, _) | ScanGoal::List(count) => {
+            ScanGoal::Some(count, _) | ScanGoal::List(count, _) => {
                 self.looked >= count.min(SCAN_KEYS) || self.bytes > SCAN_BYTES
             }
             ScanGoal::All | ScanGoal::Delete | ScanGoal::DeleteAll => false,
@@ -281,7 +289,7 @@ impl KeyScan {
     /// How many keys the next page should have.
     fn next_count(&self) -> usize {
         let left = match self.goal {
-            ScanGoal::Some(count, _) | ScanGoal::List(count) => {
+            ScanGoal::Some(count, _) | ScanGoal::List(count, _) => {
                 count.min(SCAN_KEYS).saturating_sub(self.looked)
             }
             ScanGoal::All | ScanGoal::Delete | ScanGoal::DeleteAll => LIST_KEYS as u64,
@@ -301,16 +309,18 @@ impl KeyScan {
             ScanGoal::Delete | ScanGoal::DeleteAll => return ok(),
             ScanGoal::All => return Reply::Array(self.keys.iter().map(name).collect()),
             ScanGoal::Some(..) => self.keys.iter().map(name).collect(),
-            ScanGoal::List(_) => {
+            ScanGoal::List(_, with_digests) => {
                 let allowed: Vec<bool> =
                     Database::all().map(|it| self.selection.rights.allows_database(it)).collect();
-                let with_database = |key: &Bytes| match StoredKey::parse(key) {
+                let row = |(key, digest): (&Bytes, &u64)| match StoredKey::parse(key) {
                     StoredKey::Client(database, _) if allowed[usize::from(database.number())] => {
-                        Some([integer(database.number()), name(key)])
+                        let all =
+                            [integer(database.number()), name(key), Reply::Integer(digest.cast_signed())];
+                        Some(all.into_iter().take(2 + usize::from(with_digests)))
                     }
                     StoredKey::Client(..) | StoredKey::Internal => None,
                 };
-                self.keys.iter().filter_map(with_database).flatten().collect()
+                self.keys.iter().zip(&self.digests).filter_map(row).flatten().collect()
             }
         };
         let cursor = self.after.map_or(0, |point| Cursor { point, part: self.part }.number());
@@ -395,7 +405,7 @@ impl KeyScan {
 
     fn on_ended(&mut self, ending: Ending) -> Result<Next, Failure> {
         let answer = ending.map_err(|failure| match (self.goal, self.after) {
-            (ScanGoal::List(_), Some(from)) => {
+            (ScanGoal::List(..), Some(from)) => {
                 Failure::Refused(format!("{} slot={}", failure.text(), from.slot.number()).into())
             }
             _ if self.has_deleted => {

@@ -163,14 +163,16 @@ impl ListOp {
                 ListStep::Finish(Outcome::Rejected(Rejected::NoQuorum { required, alive }))
             }
             Sources::Known(gap) => {
-                let Compared { keys, strings, overdue, disputed, upto, last } = compare(self, level, gap, cx);
+                let Compared { keys, digests, strings, overdue, disputed, upto, last } =
+                    compare(self, level, gap, cx);
                 let behind = || self.slots.last().and_then(|slot| following(*slot)).map(Point::first);
                 let tallies = self
                     .lists
                     .iter_mut()
                     .filter_map(|(member, list)| Some((*member, *list.tally.take()?)))
                     .collect();
-                self.page = KeyPage { keys, strings, overdue, next: upto.or_else(behind), last, tallies };
+                self.page =
+                    KeyPage { keys, digests, strings, overdue, next: upto.or_else(behind), last, tallies };
                 (self.lists, self.reading, self.disputed) = (Vec::new(), disputed.len(), disputed);
                 let read = |key: &Bytes| Request {
                     key: key.clone(),
@@ -191,10 +193,12 @@ impl ListOp {
         match outcome {
             Outcome::Read(read) => {
                 if let Some(newest) = read.record.plain(cx.now.wall_ms).filter(|_| !read.may_be_flushed) {
-                    let KeyPage { keys, strings, .. } = &mut self.page;
+                    let KeyPage { keys, digests, strings, .. } = &mut self.page;
                     let last = keys.len();
                     keys.push(core::mem::take(&mut self.disputed[usize::from(number)]));
+                    digests.push(0);
                     if !newest.typed {
+                        digests.swap(*strings, last);
                         keys.swap(*strings, last);
                         *strings += 1;
                     }
@@ -330,6 +334,8 @@ struct Compared {
     /// Keys of which enough owners have the same record.
     keys: Vec<Bytes>,
     /// As in [`KeyPage`].
+    digests: Vec<u64>,
+    /// As in [`KeyPage`].
     strings: usize,
     /// As in [`KeyPage`].
     overdue: Vec<Bytes>,
@@ -374,15 +380,15 @@ fn compare(list: &ListOp, level: Level, gap: Option<Slot>, cx: &Context<'_>) -> 
         previous = Some(key);
         match agreed_digest(point.slot, &holders, level, cx) {
             Some(OVERDUE_DIGEST) if crate::key::is_namespaced(key) => overdue.push(key.clone()),
-            Some(digest) if digest & TYPED_MARK == TYPED_MARK => marked.push(key.clone()),
-            Some(_) => keys.push(key.clone()),
-            None if list.request.scope.kind == ListKind::Stored => marked.push(key.clone()),
+            Some(digest) if digest & TYPED_MARK == TYPED_MARK => marked.push((key.clone(), digest)),
+            Some(digest) => keys.push((key.clone(), digest)),
+            None if list.request.scope.kind == ListKind::Stored => marked.push((key.clone(), 0)),
             None => disputed.push(key.clone()),
         }
     }
     let strings = keys.len();
-    keys.append(&mut marked);
-    Compared { keys, strings, overdue, disputed, upto, last: last.cloned() }
+    let (keys, digests) = keys.into_iter().chain(marked).unzip();
+    Compared { keys, digests, strings, overdue, disputed, upto, last: last.cloned() }
 }
 
 /// The digest of a key's record, if enough owners have the same one.

@@ -349,11 +349,13 @@ impl Handler<'_> {
         match command {
             KeyspaceCommand::CountKeys => self.count_keys(None),
             KeyspaceCommand::Scan(scan) => self.scan(scan),
-            KeyspaceCommand::List { from, pattern, count } => match self.driver.shared.allows_hidden_keys() {
-                // Otherwise the list could silently lack the databases above 0.
-                Err(text) => self.reply(|writer| writer.error(&text)),
-                Ok(()) => self.start_scan(ScanGoal::List(count), from, pattern),
-            },
+            KeyspaceCommand::List { from, pattern, count, with_digests } => {
+                match self.driver.shared.allows_hidden_keys() {
+                    // Otherwise the list could silently lack the databases above 0.
+                    Err(text) => self.reply(|writer| writer.error(&text)),
+                    Ok(()) => self.start_scan(ScanGoal::List(count, with_digests), from, pattern),
+                }
+            }
             KeyspaceCommand::Snapshot(query) => self.ask_snapshot(query),
             KeyspaceCommand::Keys { pattern } => self.start_scan(ScanGoal::All, Cursor::START, Some(pattern)),
             KeyspaceCommand::RandomKey => self.start_scan(ScanGoal::Random, random_cursor(), None),

@@ -155,7 +155,7 @@ impl Handler<'_> {
             Err(text) => return self.reply(|writer| writer.error(&text)),
         };
         // Members of older versions have only database 0, and do not know the message that asks for all.
-        let is_all = matches!(goal, ScanGoal::DeleteAll | ScanGoal::List(_))
+        let is_all = matches!(goal, ScanGoal::DeleteAll | ScanGoal::List(..))
             && (self.client.session.database.namespace().is_some()
                 || self.driver.shared.allows_hidden_keys().is_ok());
         let database = self.client.session.database;

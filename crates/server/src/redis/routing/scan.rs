@@ -23,7 +23,7 @@ pub(crate) fn slots_of(
     from: Cursor,
 ) -> Result<(Ranges, u16), String> {
     let all = || (vec![(Slot::FIRST, Slot::LAST)], from.part);
-    if client.map.is_none() || matches!(goal, ScanGoal::List(_)) {
+    if client.map.is_none() || matches!(goal, ScanGoal::List(..)) {
         return Ok(all());
     }
     let begins = from == Cursor::START || goal == ScanGoal::Random;
