@@ -1,7 +1,7 @@
 //! How far a transfer is, and its warnings. The transfer counts, and another thread shows the counts.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
     time::Instant,
 };
 
@@ -16,6 +16,10 @@ pub struct Progress {
     warnings: Arc<Mutex<(Vec<String>, u64)>>,
     /// The warnings of [`Progress::warn_of_gap`], which other warnings must not displace.
     gaps: Arc<Mutex<Vec<String>>>,
+    /// Set when a failure has caused one of them.
+    failure: Arc<OnceLock<()>>,
+    /// Set when a server has refused to list digests.
+    no_digests: Arc<OnceLock<()>>,
 }
 
 /// The progress at one moment.
@@ -33,6 +37,8 @@ pub struct ProgressView {
     pub obstacle: Option<String>,
     /// While a source is followed: the cluster has all its writes before this moment.
     pub current_at: Option<Instant>,
+    /// A follower has not read back its first copy yet, so its end would take longer.
+    pub is_reading_back: bool,
 }
 
 impl Progress {
@@ -61,6 +67,10 @@ impl Progress {
         view.current_at = Some(current_at);
     }
 
+    pub(crate) fn set_reading_back(&self, is_reading_back: bool) {
+        self.lock().is_reading_back = is_reading_back;
+    }
+
     /// Notes the failure that is being retried, or with `None` that the transfer goes on.
     pub fn set_obstacle(&self, obstacle: Option<String>) {
         self.lock().obstacle = obstacle;
@@ -87,6 +97,24 @@ impl Progress {
         if gaps.len() < WARNINGS {
             gaps.push(warning);
         }
+    }
+
+    /// Notes that a gap is due to a failure, and not to the user's rights or the servers' release.
+    pub(crate) fn note_failure(&self) {
+        let _ = self.failure.set(());
+    }
+
+    /// Whether a failure may have hidden acknowledged writes from a reader. A warning says which.
+    pub fn may_lack_writes(&self) -> bool {
+        self.failure.get().is_some()
+    }
+
+    pub(crate) fn note_lack_of_digests(&self) {
+        let _ = self.no_digests.set(());
+    }
+
+    pub(crate) fn lacks_digests(&self) -> bool {
+        self.no_digests.get().is_some()
     }
 
     pub(crate) fn gaps(&self) -> Vec<String> {

@@ -129,6 +129,9 @@ fn line(view: &ProgressView, elapsed: Duration, columns: usize) -> String {
         text += &format!("waiting: {obstacle}");
     } else if view.current_at.is_some() {
         text += &format!("{} keys written", view.keys);
+        if view.is_reading_back {
+            text += ", reading back";
+        }
     } else {
         let rate = u128::from(view.keys) * 1_000 / elapsed_ms;
         text += &format!("{} keys, {}, {rate} keys/s", view.keys, size(view.bytes));

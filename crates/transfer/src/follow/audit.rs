@@ -1,21 +1,17 @@
 //! Checks that the cluster still has what the follower has written. Its clients may have flushed, deleted or changed the copy.
 
-use super::{follower::Follower, ledger::CopyState, sides::LiveSides, target::source_of};
-use crate::{Reader, Result, reader::ReadOptions, redis::SourceKey};
+use super::{
+    follower::Follower,
+    read_back::{CopyComparison, PAUSE, PAUSE_FACTOR},
+    sides::LiveSides,
+};
+use crate::Result;
 use std::time::{Duration, Instant};
 
-/// The shortest time between two listings.
-const PAUSE: Duration = Duration::from_secs(5);
-/// A pause lasts at least so many times as long as the work before it.
-const PAUSE_FACTOR: u32 = 20;
 /// The time that a round spends on the listing.
 const SLICE: Duration = Duration::from_millis(20);
-/// How long the last audit reads values. The application is stopped meanwhile.
-const VALUES_TIME: Duration = Duration::from_secs(1);
-/// Keys whose values are read at once.
-const VALUES_KEYS: usize = 512;
-/// Most changed keys that are named.
-const NAMED_KEYS: u64 = 20;
+/// The last audit gathers so many keys before it reads them, because each batch opens connections.
+const GATHERED_KEYS: usize = 2_048;
 
 /// Lists the cluster now and then.
 pub(super) struct PeriodicAudit {
@@ -51,57 +47,33 @@ impl PeriodicAudit {
 pub struct AuditedValues {
     /// Keys that a client of the cluster has changed. Their values are newer, so they stay.
     pub changed: u64,
-    /// Keys that exist, but whose values were not read.
+    /// Keys for which the ledger had no room, so that their values cannot be compared.
     pub unread: u64,
 }
 
 impl AuditedValues {
-    /// Lists the whole cluster, and reads as many values as a short time allows. No scan may be under way.
+    /// Lists the whole cluster, and reads each copy that was written since it was last read back. No scan may be under way.
     pub(super) fn find(follower: &mut Follower, sides: &mut LiveSides<'_>) -> Result<AuditedValues> {
-        let (mut found, mut spent, mut small) = (AuditedValues::default(), Duration::ZERO, Vec::new());
+        let (mut found, mut unknown, mut gathered) = (CopyComparison::default(), 0, Vec::new());
         follower.is_listing = false;
         loop {
-            for key in follower.list_page(sides)?.unwrap_or_default() {
-                match follower.ledger.get(&key).filter(|it| it.state == CopyState::Copied) {
-                    Some(copy) if copy.is_large => found.unread += 1,
-                    Some(_) => small.push(key),
-                    None => {}
+            for (key, digest) in follower.list_page(sides)?.unwrap_or_default() {
+                match follower.ledger.get(&key) {
+                    Some(copy) if copy.needs_read(digest) => gathered.push((key, digest)),
+                    Some(_) => {}
+                    None => unknown += 1,
                 }
             }
-            while small.len() >= VALUES_KEYS || !follower.is_listing && !small.is_empty() {
-                let (keys, began) =
-                    (small.split_off(small.len().saturating_sub(VALUES_KEYS)), Instant::now());
-                if spent < VALUES_TIME {
-                    found.compare(&keys, follower, sides)?;
-                } else {
-                    found.unread += keys.len() as u64;
-                }
-                spent += began.elapsed();
+            while gathered.len() >= GATHERED_KEYS || !follower.is_listing && !gathered.is_empty() {
+                found.read_batch(&mut gathered, &mut follower.ledger, sides)?;
             }
             if !follower.is_listing {
-                return Ok(found);
+                break;
             }
         }
-    }
-
-    fn compare(&mut self, keys: &[SourceKey], follower: &Follower, sides: &LiveSides<'_>) -> Result<()> {
-        let targets = keys.iter().filter_map(SourceKey::storable);
-        let targets = targets.map(|key| sides.source.target_of(key).within(sides.cluster.namespace()));
-        let options = ReadOptions { progress: sides.progress.clone(), ..ReadOptions::default() };
-        for entry in Reader::new(sides.cluster, options).entries_of(targets.collect()) {
-            let entry = entry?;
-            let key = source_of(sides.source, &entry.key).expect("only selected keys are read");
-            let found = follower.ledger.record_of(&key, &entry)?;
-            if follower.ledger.get(&key).is_some_and(|written| !written.resembles(&found)) {
-                self.changed += 1;
-                if self.changed <= NAMED_KEYS {
-                    sides.progress.warn_once(format!(
-                        "key {} was changed in the cluster, and differs from the source: see --verify",
-                        entry.key
-                    ));
-                }
-            }
+        if !follower.ledger.has_overflowed {
+            follower.extra_keys = std::mem::take(&mut unknown);
         }
-        Ok(())
+        Ok(AuditedValues { changed: found.changed + found.vanished, unread: unknown })
     }
 }

@@ -3,6 +3,7 @@
 use super::{
     ledger::{CopyLedger, CopyRecord, CopyState},
     streams::KnownStreams,
+    target::ListedCopy,
     throttle::KeyThrottle,
 };
 use crate::{
@@ -25,7 +26,7 @@ const REREAD_PAUSE: Duration = Duration::from_millis(500);
 /// Even measuring a skipped key costs the source time, so it is throttled at least like a key of this size.
 const SKIPPED_BYTES: usize = 2 << 20;
 /// Lost keys are copied again so many times in a row.
-const REPAIRS: u32 = 3;
+pub(super) const REPAIRS: u32 = 3;
 
 /// Why a round has ended early.
 #[derive(Debug)]
@@ -57,7 +58,7 @@ pub(super) trait Sides {
     /// Begins the listing of the cluster.
     fn begin_listing(&mut self);
     /// The next keys of the cluster's listing.
-    fn list_cluster(&mut self) -> Result<Option<Vec<SourceKey>>>;
+    fn list_cluster(&mut self) -> Result<Option<Vec<ListedCopy>>>;
     fn write(&mut self, entry: Entry) -> Result<()>;
     fn delete(&mut self, key: Key) -> Result<()>;
     /// Waits for the cluster's acknowledgements.
@@ -77,7 +78,7 @@ struct FullScan {
 }
 
 pub(super) struct Follower {
-    deletes_extra: bool,
+    pub(super) deletes_extra: bool,
     pub(super) ledger: CopyLedger,
     streams: KnownStreams,
     throttle: KeyThrottle,
@@ -152,7 +153,7 @@ impl Follower {
     }
 
     /// The next keys of the cluster. `None`: the listing has ended, and a scan will write the copies that it has missed.
-    pub(super) fn list_page(&mut self, sides: &mut impl Sides) -> Result<Option<Vec<SourceKey>>> {
+    pub(super) fn list_page(&mut self, sides: &mut impl Sides) -> Result<Option<Vec<ListedCopy>>> {
         // The listing must show the writes and deletes so far.
         sides.flush()?;
         if !std::mem::replace(&mut self.is_listing, true) {
@@ -160,7 +161,7 @@ impl Follower {
             self.ledger.begin_listing();
         }
         if let Some(keys) = sides.list_cluster()? {
-            keys.iter().for_each(|key| self.ledger.note_listed(key));
+            keys.iter().for_each(|(key, digest)| self.ledger.note_listed(key, *digest));
             return Ok(Some(keys));
         }
         self.is_listing = false;
@@ -248,7 +249,7 @@ impl Follower {
             self.copy_asked(sides, false)?;
             return Ok(Some(scan));
         }
-        let Some(mut keys) = self.list_page(sides)? else {
+        let Some(keys) = self.list_page(sides)? else {
             self.distrusts_source = false;
             self.extra_keys = scan.extra_keys;
             return Ok(None);
@@ -257,8 +258,8 @@ impl Follower {
             let message = "the source has no keys, so --delete-extra would delete all keys of the cluster: check --from".to_owned();
             return Err(Error { kind: ErrorKind::DataLoss, message }.into());
         }
-        keys.retain(|key| !self.ledger.get(key).is_some_and(|it| it.is_seen));
-        sides.ask(keys);
+        let keys = keys.into_iter().map(|(key, _)| key);
+        sides.ask(keys.filter(|key| !self.ledger.get(key).is_some_and(|it| it.is_seen)).collect());
         scan.extra_keys += self.copy_asked(sides, self.deletes_extra)?;
         Ok(Some(scan))
     }

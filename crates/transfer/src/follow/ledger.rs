@@ -1,7 +1,6 @@
-//! A fingerprint of what was last written to each key, so that a scan writes only what has changed, and a listing shows what is lost.
+//! A fingerprint of what was last written to each key, so that a scan writes only what has changed, and a listing shows what is lost or changed.
 
-use super::throttle::LARGE_BYTES;
-use crate::{Entry, Result, Value, redis::SourceKey};
+use crate::{Entry, Result, Value, reader::ListedDigest, redis::SourceKey};
 use clockwise_commands::collection::ValueType;
 use std::{
     collections::HashMap,
@@ -10,6 +9,8 @@ use std::{
 
 /// Before Redis 7 an expiry is off by the time that a reply takes.
 pub(super) const INEXACT_EXPIRY_MS: u64 = 2_000;
+/// Reading a key costs at least as much as this many bytes.
+const LEAST_READ_BYTES: usize = 1024;
 
 /// What the cluster has of a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,7 +33,10 @@ pub(super) struct CopyRecord {
     /// A hash of key and value, plus the expiry in milliseconds.
     pub(super) fingerprint: u64,
     expires_s: u32,
-    pub(super) is_large: bool,
+    /// The digest that the copy had before it was read back and found equal.
+    confirmed: ListedDigest,
+    /// The logarithm of [`CopyRecord::read_bytes`].
+    size_class: u8,
     /// The current scan has read the key.
     pub(super) is_seen: bool,
     /// The current listing of the cluster has shown the key, or may have passed it before it was written.
@@ -45,7 +49,8 @@ impl CopyRecord {
             state,
             fingerprint: 0,
             expires_s: u32::MAX,
-            is_large: false,
+            confirmed: None,
+            size_class: 0,
             is_seen: true,
             is_listed: true,
         }
@@ -54,6 +59,16 @@ impl CopyRecord {
     /// Whether both have the same value, and about the same expiry.
     pub(super) fn resembles(&self, other: &CopyRecord) -> bool {
         self.fingerprint.abs_diff(other.fingerprint) <= INEXACT_EXPIRY_MS
+    }
+
+    /// Whether only a read can tell that a copy with this digest is what was written.
+    pub(super) fn needs_read(&self, digest: ListedDigest) -> bool {
+        self.state == CopyState::Copied && (digest.is_none() || digest != self.confirmed)
+    }
+
+    /// About what that read costs.
+    pub(super) fn read_bytes(&self) -> u64 {
+        1 << self.size_class
     }
 
     pub(super) fn may_have_expired(&self, wall_ms: u64) -> bool {
@@ -75,6 +90,8 @@ pub(super) struct CopyLedger {
     pub(super) has_overflowed: bool,
     /// How often a skipped key found no room.
     unrecorded_skips: u64,
+    /// About how much has come to need a read since the last pass of reading back began. A key may count several times.
+    pub(super) unconfirmed_bytes: u64,
 }
 
 impl CopyLedger {
@@ -85,6 +102,7 @@ impl CopyLedger {
             most_keys,
             has_overflowed: false,
             unrecorded_skips: 0,
+            unconfirmed_bytes: 0,
         }
     }
 
@@ -104,7 +122,7 @@ impl CopyLedger {
         Ok(CopyRecord {
             fingerprint: hasher.finish().wrapping_add(expires_ms.unwrap_or(0)),
             expires_s: expires_ms.and_then(|ms| u32::try_from(ms / 1_000).ok()).unwrap_or(u32::MAX),
-            is_large: entry.bytes() >= LARGE_BYTES,
+            size_class: entry.bytes().max(LEAST_READ_BYTES).ilog2() as u8,
             ..CopyRecord::without_value(CopyState::Copied)
         })
     }
@@ -113,9 +131,12 @@ impl CopyLedger {
     pub(super) fn insert(&mut self, key: &SourceKey, mut record: CopyRecord) -> Option<CopyRecord> {
         let hash = self.hasher.hash_one(key);
         if let Some(old) = self.records.get_mut(&hash) {
-            // An unchanged key is not written, so it may still be missing.
-            record.is_listed =
-                old.is_listed || (old.state, old.fingerprint) != (record.state, record.fingerprint);
+            if (old.state, old.fingerprint) == (record.state, record.fingerprint) {
+                // An unchanged key is not written, so it may still be missing.
+                (record.is_listed, record.confirmed) = (old.is_listed, old.confirmed);
+            } else {
+                self.unconfirmed_bytes += record.read_bytes();
+            }
             return Some(std::mem::replace(old, record));
         }
         if self.records.len() >= self.most_keys {
@@ -123,6 +144,7 @@ impl CopyLedger {
             self.unrecorded_skips += u64::from(record.is_skipped());
             return None;
         }
+        self.unconfirmed_bytes += record.read_bytes();
         self.records.insert(hash, record)
     }
 
@@ -156,10 +178,22 @@ impl CopyLedger {
         self.records.values_mut().for_each(|it| it.is_listed = false);
     }
 
-    pub(super) fn note_listed(&mut self, key: &SourceKey) {
+    pub(super) fn note_listed(&mut self, key: &SourceKey, digest: ListedDigest) {
         if let Some(record) = self.records.get_mut(&self.hasher.hash_one(key)) {
             record.is_listed = true;
+            if digest.is_some() && record.needs_read(digest) {
+                self.unconfirmed_bytes += record.read_bytes();
+            }
         }
+    }
+
+    /// Whether a copy is what was written. The digest must be from before the read, so that it covers no later write.
+    pub(super) fn confirm(&mut self, key: &SourceKey, digest: ListedDigest, copy: &Entry) -> Result<bool> {
+        let found = self.record_of(key, copy)?;
+        let record = self.records.get_mut(&self.hasher.hash_one(key));
+        let Some(record) = record.filter(|it| it.resembles(&found)) else { return Ok(false) };
+        record.confirmed = digest;
+        Ok(true)
     }
 
     /// Marks the copies that the listing has not shown as lost, and returns their number.
@@ -172,5 +206,26 @@ impl CopyLedger {
             }
         }
         lost
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_needs_a_read_unless_it_was_equal_at_the_same_digest() {
+        let (key, mut ledger) = (SourceKey { database: 0, name: "k".into() }, CopyLedger::new(1));
+        let [old, new] = ["old", "new"].map(|it| Entry::plain(key.storable().unwrap(), it.into(), None));
+        let digests = [0, 1, 2].map(std::num::NonZeroI64::new);
+        let needs_read = |ledger: &CopyLedger| digests.map(|it| ledger.get(&key).unwrap().needs_read(it));
+        ledger.insert(&key, ledger.record_of(&key, &old).unwrap());
+        assert_eq!(needs_read(&ledger), [true; 3]);
+        assert!(ledger.confirm(&key, digests[1], &old).unwrap());
+        assert!(!ledger.confirm(&key, digests[2], &new).unwrap());
+        ledger.insert(&key, ledger.record_of(&key, &old).unwrap());
+        assert_eq!(needs_read(&ledger), [true, false, true]);
+        ledger.insert(&key, ledger.record_of(&key, &new).unwrap());
+        assert_eq!(needs_read(&ledger), [true; 3]);
     }
 }

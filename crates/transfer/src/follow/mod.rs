@@ -5,13 +5,14 @@
 //! | `follower` | which keys are read and written, and the lag |
 //! | `ledger`, `streams`, `throttle` | what the follower remembers |
 //! | `sides`, `target`, `doubts` | its I/O |
-//! | `audit` | whether the cluster still has the copy |
+//! | `audit`, `read_back` | whether the cluster still has the copy |
 //! | [`verify`] | the comparison |
 
 mod audit;
 mod doubts;
 mod follower;
 mod ledger;
+mod read_back;
 mod sides;
 #[cfg(test)]
 mod simulation;
@@ -24,9 +25,8 @@ pub use audit::AuditedValues;
 pub use target::has_keys;
 
 use crate::{
-    Cluster, Error, ErrorKind, Progress, Result, Writer,
+    Cluster, Error, ErrorKind, Progress, ReplyError, Result, Writer,
     entry::now_ms,
-    foreign::code_of,
     redis::{
         FollowWay, RedisSource,
         changes::{Continuity, WatchedSource},
@@ -37,13 +37,14 @@ use crate::{
 };
 use audit::PeriodicAudit;
 use follower::{Follower, RoundError, Sides};
+use read_back::ReadBack;
 use sides::LiveSides;
 use std::{
     io, thread,
     time::{Duration, Instant},
 };
 
-/// Most keys whose fingerprints are remembered. They take 800 MiB.
+/// Most keys whose fingerprints are remembered. They take 1.1 GiB.
 const LEDGER_KEYS: usize = 25_000_000;
 /// Most memory of the names of streams.
 const STREAM_BYTES: usize = 256 << 20;
@@ -91,6 +92,7 @@ pub struct Mirror<'a> {
     follows: bool,
     accepts_restart: bool,
     audit: PeriodicAudit,
+    read_back: ReadBack,
     backoff: Backoff,
     /// The last failure of the source was neither a broken connection nor a change of its masters.
     was_refused: bool,
@@ -121,18 +123,20 @@ impl<'a> Mirror<'a> {
         writer.abandoned = Some(Vec::new());
         let (ledger, streams) =
             (ledger::CopyLedger::new(LEDGER_KEYS), streams::KnownStreams::new(STREAM_BYTES));
+        let sides = LiveSides {
+            source,
+            watched,
+            cluster,
+            writer,
+            listing: Box::new(std::iter::empty()),
+            abandoned: Default::default(),
+            progress: progress.clone(),
+            skip,
+        };
         Ok(Mirror {
             follower: Follower::new(deletes_extra, ledger, streams, Instant::now()),
-            sides: LiveSides {
-                source,
-                watched,
-                cluster,
-                writer,
-                listing: Box::new(std::iter::empty()),
-                abandoned: Default::default(),
-                progress: progress.clone(),
-                skip,
-            },
+            read_back: ReadBack::new(&sides),
+            sides,
             follows,
             accepts_restart,
             audit: PeriodicAudit::new(),
@@ -157,6 +161,7 @@ impl<'a> Mirror<'a> {
         self.round(false)?;
         if self.follows && self.has_copied() {
             self.audit.step(&mut self.follower, &mut self.sides)?;
+            self.read_back.step(&mut self.follower.ledger, &self.sides)?;
         }
         Ok(())
     }
@@ -172,8 +177,8 @@ impl<'a> Mirror<'a> {
             Err(RoundError::Source(error)) if self.follows => return self.reconnect(error),
             Err(RoundError::Source(error) | RoundError::Final(error)) => return Err(error),
         }
-        if let (false, extra @ 1..) = (had_extra, self.follower.extra_keys) {
-            self.sides.progress.warn(format!("keys that only the cluster has: {extra}. They stay; --verify names them, and --delete-extra deletes them"));
+        if !had_extra && self.follower.extra_keys > 0 {
+            self.warn_of_extra_keys();
         }
         if let Some(current_at) = self.follower.current_at.filter(|_| self.follows) {
             self.sides.progress.set_following(current_at, self.follower.is_scanning());
@@ -190,7 +195,9 @@ impl<'a> Mirror<'a> {
         self.sides.flush()?;
         self.was_refused = !matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Conflict);
         let continuity = loop {
-            if matches!(error.kind, ErrorKind::DataLoss | ErrorKind::Local) || code_of(&error) == "NOPERM" {
+            if matches!(error.kind, ErrorKind::DataLoss | ErrorKind::Local)
+                || error.is(ReplyError::NoPermission)
+            {
                 return Err(error);
             }
             self.backoff.failed(error)?;
@@ -224,6 +231,29 @@ impl<'a> Mirror<'a> {
         Ok(())
     }
 
+    fn warn_of_extra_keys(&self) {
+        let extra = self.follower.extra_keys;
+        self.sides.progress.warn_once(format!("keys that only the cluster has: {extra}. They stay; --verify names them, and --delete-extra deletes them"));
+    }
+
+    /// Checks the whole copy, and again after lost keys were rewritten: the client that has consumed them may still be at work.
+    fn audit_last(&mut self, result: &mut Mirrored) -> Result<()> {
+        for _ in 0..=follower::REPAIRS {
+            result.values = AuditedValues::find(&mut self.follower, &mut self.sides)?;
+            if self.follower.lossy_listings == 0 {
+                if self.follower.extra_keys > 0 {
+                    result.is_doubtful |= self.follower.deletes_extra;
+                    self.warn_of_extra_keys();
+                }
+                return Ok(());
+            }
+            self.catch_up()?;
+        }
+        // Each loss has had its warning.
+        result.is_doubtful = true;
+        Ok(())
+    }
+
     /// Copies the last writes, and checks both sides.
     fn end_following(&mut self, result: &mut Mirrored) -> Result<()> {
         if self.sides.watched.may_miss_changes() {
@@ -236,7 +266,7 @@ impl<'a> Mirror<'a> {
         {
             self.catch_up()?;
         }
-        result.values = AuditedValues::find(&mut self.follower, &mut self.sides)?;
+        self.audit_last(result)?;
         // The last round must begin after that time.
         let mut is_last = false;
         while !is_last {

@@ -3,7 +3,7 @@
 use super::{
     doubts::AbandonedWrites,
     follower::Sides,
-    target::{listed_keys, source_of},
+    target::{ListedCopy, listed_keys, source_of},
 };
 use crate::{
     Cluster, Entry, Error, ErrorKind, Key, Progress, Result, Writer,
@@ -21,7 +21,7 @@ pub(super) struct LiveSides<'a> {
     pub(super) watched: WatchedSource,
     pub(super) cluster: &'a Cluster,
     pub(super) writer: Writer,
-    pub(super) listing: Stream<Vec<SourceKey>>,
+    pub(super) listing: Stream<Vec<ListedCopy>>,
     pub(super) abandoned: AbandonedWrites,
     pub(super) progress: Progress,
     pub(super) skip: &'a mut dyn FnMut(SkippedKey) -> io::Result<()>,
@@ -60,7 +60,7 @@ impl Sides for LiveSides<'_> {
         self.watched.session.next_batch()
     }
 
-    fn list_cluster(&mut self) -> Result<Option<Vec<SourceKey>>> {
+    fn list_cluster(&mut self) -> Result<Option<Vec<ListedCopy>>> {
         self.listing.next().transpose()
     }
 

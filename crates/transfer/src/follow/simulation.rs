@@ -7,6 +7,7 @@ use super::{
     follower::{Follower, RoundError, Sides},
     ledger::CopyLedger,
     streams::KnownStreams,
+    target::ListedCopy,
     throttle::LARGE_BYTES,
 };
 use crate::{
@@ -196,14 +197,14 @@ impl Sides for SimulatedSides {
         Ok(Some(batch))
     }
 
-    fn list_cluster(&mut self) -> Result<Option<Vec<SourceKey>>> {
+    fn list_cluster(&mut self) -> Result<Option<Vec<ListedCopy>>> {
         self.pass_time();
         let page = self.cursors[1]..self.cluster.len().min(self.cursors[1] + 4);
         self.cursors[1] = page.end;
         let is_listed = |key: &usize| {
             self.cluster[*key].is_some() && (self.hidden != Hidden::ClusterKeys || *key == KEYS)
         };
-        Ok((!page.is_empty()).then(|| page.filter(is_listed).map(name).collect()))
+        Ok((!page.is_empty()).then(|| page.filter(is_listed).map(|key| (name(key), None)).collect()))
     }
 
     fn write(&mut self, entry: Entry) -> Result<()> {

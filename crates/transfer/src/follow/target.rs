@@ -2,9 +2,12 @@
 
 use crate::{
     Cluster, Key, Progress, Reader, Result,
-    reader::{ReadOptions, Stream},
+    reader::{ListedDigest, ReadOptions, Stream},
     redis::{RedisSource, SourceKey},
 };
+
+/// A key of the cluster, named as in the source.
+pub(super) type ListedCopy = (SourceKey, ListedDigest);
 
 /// The key of the source that a key of the cluster stands for. `None`: its database is not selected.
 pub(super) fn source_of(source: &RedisSource, key: &Key) -> Option<SourceKey> {
@@ -19,14 +22,16 @@ pub(super) fn listed_keys(
     source: &RedisSource,
     cluster: &Cluster,
     progress: &Progress,
-) -> Stream<Vec<SourceKey>> {
+) -> Stream<Vec<ListedCopy>> {
     let options = ReadOptions {
         pattern: source.selection.pattern.clone(),
         progress: progress.clone(),
         ..ReadOptions::default()
     };
     let (source, pages) = (source.clone(), Reader::new(cluster, options).key_pages());
-    Box::new(pages.map(move |page| Ok(page?.iter().filter_map(|key| source_of(&source, key)).collect())))
+    Box::new(pages.map(move |page| {
+        Ok(page?.iter().filter_map(|(key, digest)| Some((source_of(&source, key)?, *digest))).collect())
+    }))
 }
 
 /// Whether the cluster has one of the selected keys.

@@ -72,7 +72,8 @@ pub fn compare(
     let keys = progress.view().keys;
     progress.begin("listing the cluster");
     for page in listed_keys(source, cluster, progress) {
-        let (existing, absent) = sides.session.partition_existing(page?, false)?;
+        let listed = page?.into_iter().map(|(key, _)| key).collect();
+        let (existing, absent) = sides.session.partition_existing(listed, false)?;
         progress.add((existing.len() + absent.len()) as u64, 0);
         sides.session.ask(absent);
         sides.compare_asked()?;

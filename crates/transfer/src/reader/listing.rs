@@ -5,7 +5,7 @@
 
 use super::ReadOptions;
 use crate::{
-    Cluster, Error, ErrorKind, Key, Result,
+    Cluster, Error, ErrorKind, Key, Progress, ReplyError, Result,
     entry::{Database, Namespace},
     error::{strange_reply, within},
     retry::{Retry, Setback},
@@ -13,7 +13,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_admin::client::Client;
 use clockwise_wire::{decimal::parse_u64, resp::Reply};
-use std::{collections::BTreeSet, ops::Range};
+use std::{collections::BTreeSet, num::NonZeroI64, ops::Range};
 
 /// A cursor has the rank of its slot above this many bits.
 const RANK_SHIFT: u32 = 39;
@@ -24,23 +24,29 @@ const SORT_BYTES: usize = 32 * 1024 * 1024;
 /// Memory of a held key besides its name.
 const KEY_OVERHEAD_BYTES: usize = 96;
 
+/// Changes with every write of a key. `None`: its owners disagree, or the server does not tell.
+pub(crate) type ListedDigest = Option<NonZeroI64>;
+
 /// One reply. `next` is `None` at the end of the cluster.
 pub(super) struct ListedPage {
-    pub(super) keys: Vec<Key>,
+    pub(super) keys: Vec<(Key, ListedDigest)>,
     pub(super) next: Option<u64>,
 }
 
 impl ListedPage {
-    fn parse(reply: &Reply, namespace: Option<Namespace>) -> Option<ListedPage> {
+    fn parse(reply: &Reply, namespace: Option<Namespace>, with_digests: bool) -> Option<ListedPage> {
         let [cursor, keys] = reply.as_elements()? else { return None };
-        let key = |pair: &[Reply]| match pair {
+        let key = |row: &[Reply]| match row {
             // A copy, so that a held key does not keep the connection's buffer.
-            [Reply::Integer(database), Reply::Bulk(name)] => {
-                Some(Key::new(Database::new(*database)?.within(namespace), Bytes::copy_from_slice(name)))
+            [Reply::Integer(database), Reply::Bulk(name), rest @ ..] => {
+                let digest = if let [Reply::Integer(bits)] = rest { NonZeroI64::new(*bits) } else { None };
+                let database = Database::new(*database)?.within(namespace);
+                Some((Key::new(database, Bytes::copy_from_slice(name)), digest))
             }
             _ => None,
         };
-        let keys = keys.as_elements()?.chunks(2).map(key).collect::<Option<_>>()?;
+        let keys =
+            keys.as_elements()?.chunks(2 + usize::from(with_digests)).map(key).collect::<Option<_>>()?;
         Some(ListedPage { keys, next: Some(parse_u64(cursor.as_bytes()?)?).filter(|cursor| *cursor != 0) })
     }
 }
@@ -80,7 +86,7 @@ impl Sorter {
     }
 
     fn add(&mut self, page: ListedPage) {
-        for key in page.keys {
+        for (key, _) in page.keys {
             let is_wanted = key.rank() < self.end_rank
                 && self.resumed_at.as_ref().is_none_or(|lowest| key >= *lowest)
                 && self.dropped_from.as_ref().is_none_or(|dropped| key < *dropped);
@@ -121,7 +127,9 @@ fn memory_bytes(key: &Key) -> usize {
 pub(super) struct Listing {
     cluster: Cluster,
     pattern: Option<Bytes>,
+    with_digests: bool,
     client: Option<Client>,
+    progress: Progress,
     retry: Retry,
     sorter: Sorter,
 }
@@ -131,13 +139,19 @@ impl Listing {
         Listing {
             cluster: cluster.clone(),
             pattern: options.pattern.clone(),
+            with_digests: false,
             client: None,
+            progress: options.progress.clone(),
             retry: Retry::new(cluster, &options.progress),
             sorter: match cluster.namespace() {
                 Some(_) => Sorter { is_namespace: true, ..Sorter::new(super::ALL, SORT_BYTES) },
                 None => Sorter::new(ranks, SORT_BYTES),
             },
         }
+    }
+
+    pub(super) fn with_digests(self) -> Listing {
+        Listing { with_digests: true, ..self }
     }
 
     /// The page at a cursor, with retries.
@@ -147,6 +161,11 @@ impl Listing {
                 Ok(page) => {
                     self.retry.succeeded();
                     return Ok(page);
+                }
+                // Release 0.4 has no digests.
+                Err(setback) if self.with_digests && setback.error.is(ReplyError::UnknownArguments) => {
+                    self.with_digests = false;
+                    self.progress.note_lack_of_digests();
                 }
                 Err(setback) => self.retry.failed(setback)?,
             }
@@ -158,15 +177,16 @@ impl Listing {
         let (first_rank, cursor) = (cursor >> RANK_SHIFT, cursor.to_string());
         let mut command = vec![&b"CW.LIST"[..], cursor.as_bytes(), b"COUNT", COUNT];
         command.extend(self.pattern.iter().flat_map(|pattern| [&b"MATCH"[..], pattern]));
+        command.extend(self.with_digests.then_some(&b"DIGESTS"[..]));
         let page = client
             .call(&command)
             .and_then(|reply| {
-                ListedPage::parse(&reply, self.cluster.namespace())
+                ListedPage::parse(&reply, self.cluster.namespace(), self.with_digests)
                     .ok_or_else(|| strange_reply(client.address(), "CW.LIST"))
             })
             .map_err(|error| Setback::at(client.address(), within("keys could not be listed", error)))?;
         // The sorter could lose keys that come in another order than that of their slots.
-        if !self.sorter.is_namespace && page.keys.iter().any(|key| u64::from(key.rank()) < first_rank) {
+        if !self.sorter.is_namespace && page.keys.iter().any(|(key, _)| u64::from(key.rank()) < first_rank) {
             let message =
                 "keys come out of order. In a namespace, the user needs the right to INFO".to_owned();
             return Err(Error { kind: ErrorKind::Invalid, message }.into());
@@ -218,7 +238,7 @@ mod tests {
             result.extend(std::iter::from_fn(|| sorter.pop()));
             let Some(cursor) = sorter.cursor else { return (result, most) };
             let mut rest = stored.iter().filter(|(at, _)| *at >= cursor);
-            let keys = rest.by_ref().take(7).map(|(_, key)| key.clone()).collect();
+            let keys = rest.by_ref().take(7).map(|(_, key)| (key.clone(), None)).collect();
             sorter.add(ListedPage { keys, next: rest.next().map(|(at, _)| *at) });
             most = most.max(sorter.held.len());
         }

@@ -20,6 +20,8 @@ mod relay;
 mod window;
 
 pub(crate) use baseline::{Baseline, EntrySource};
+pub(crate) use dumps::parse_sibling;
+pub(crate) use listing::ListedDigest;
 
 use crate::{
     Cluster, Digest, Entry, Key, Pace, Progress, Result,
@@ -76,8 +78,9 @@ impl Reader {
     }
 
     /// The keys of all databases in no order, some at a time.
-    pub(crate) fn key_pages(&self) -> Stream<Vec<Key>> {
-        let (mut listing, mut cursor) = (listing::Listing::new(&self.cluster, &self.options, ALL), Some(0));
+    pub(crate) fn key_pages(&self) -> Stream<Vec<(Key, ListedDigest)>> {
+        let mut listing = listing::Listing::new(&self.cluster, &self.options, ALL).with_digests();
+        let mut cursor = Some(0);
         Box::new(std::iter::from_fn(move || {
             Some(listing.page(cursor.take()?).map(|page| {
                 cursor = page.next;

@@ -197,3 +197,51 @@ fn a_forbidden_command_is_told_from_a_forbidden_key() {
         assert!(done.code == Some(code) && format!("{done:?}").contains(text), "{rules}: {done:?}");
     }
 }
+
+#[test]
+#[ignore = "long: needs redis-server"]
+fn every_value_is_read_back_and_only_changed_ones_in_the_pause() {
+    let (ports, cluster) = (Ports::reserve(), TestCluster::ready(1, &FLAGS));
+    let Some(mut redis) = start_redis(&ports, 0, "") else { return };
+    crate::harness::add_namespace(cluster.plain(0), "app");
+    fill(&mut redis.pipe, 100);
+    let item = "x".repeat(30_000);
+    for at in 1..=300 {
+        say_all(&mut redis.pipe, &format!("RPUSH jobs {item};XADD events {at} f {item}"));
+    }
+    say_all(&mut redis.pipe, "SETRANGE long 300000 x;XGROUP CREATE events g 0");
+    let rehearsal =
+        "LSET jobs 150 done;SETRANGE long 7 y;SET 8 9;XREADGROUP GROUP g c COUNT 1 STREAMS events >";
+    for (keyspace, commands, code, text) in [
+        (&[][..], rehearsal.to_owned(), 3, "\"changed\":4"),
+        (&["--namespace", "app"], format!("CW.NAMESPACE USE app;{rehearsal}"), 3, "\"changed\":4"),
+        (&["--delete-extra", "--match", "8*"], "SET 8 8;SET 8:new 1".to_owned(), 3, "\"extra\":1"),
+        (&["--match", "8*"], "SET 8 8".to_owned(), 0, "\"changed\":0"),
+        // Any read in the pause would fail.
+        (&["--namespace", "app"], "ACL SETUSER default -cw.dump".to_owned(), 0, "\"unread\":0"),
+    ] {
+        let follower = following(&cluster, &url(&redis), &[keyspace, &["--json"]].concat());
+        wait_until("the copy is read back", || follower.err().contains("keys written\n"));
+        say_all(&mut connect(cluster.plain(0)), &commands);
+        assert_stops(follower, code, text);
+    }
+}
+
+#[test]
+#[ignore = "long: needs redis-server"]
+fn a_server_without_digests_is_listed_without_them() {
+    use super::only_missing::{Interference::Answer, run_relayed};
+    let (ports, cluster) = (Ports::reserve(), TestCluster::ready(1, &FLAGS));
+    let Some(mut redis) = start_redis(&ports, 0, "") else { return };
+    say_all(&mut connect(cluster.plain(0)), "SET a 1;SET b 2;SET c 3");
+    let planned = vec![("CW.LIST", Answer("-ERR syntax error\r\n"))];
+    let done = run_relayed(&cluster, &["import", "--verify", "--from", &url(&redis)], planned);
+    assert!(done.out.contains("Found 3 differences"), "{done:?}");
+
+    // The second error ends the follower when it reads the copy back.
+    say_all(&mut redis.pipe, "SET a 1");
+    let planned = vec![("CW.LIST", Answer("-ERR syntax error\r\n")), ("CW.DUMP", Answer("-ERR strange\r\n"))];
+    let done =
+        run_relayed(&cluster, &["import", "--follow", "--delete-extra", "--from", &url(&redis)], planned);
+    assert!(done.err.contains("all values are read back in the pause"), "{done:?}");
+}
