@@ -231,6 +231,7 @@ impl CellScan {
             if why == OLDER_SERVERS {
                 self.options.progress.warn(warning);
             } else {
+                self.options.progress.note_failure();
                 self.options.progress.warn_of_gap(warning);
             }
         }
@@ -246,6 +247,7 @@ impl CellScan {
         let window =
             snapshot.next_window(is_wanted, baseline).map_err(|error| Setback::at(&server, error))?;
         if let Some(slot) = torn_slot {
+            self.options.progress.note_failure();
             self.options.progress.warn_of_gap(format!(
                 "slot {slot} is not of one moment: its snapshot was lost, {CONSEQUENCE}"
             ));
@@ -281,6 +283,7 @@ impl CellScan {
                     .try_for_each(|key| key.map(drop))
                     .map_err(|_| error)?;
                 self.retry.succeeded();
+                self.options.progress.note_failure();
                 ("no quorum has kept a snapshot", end)
             }
         };

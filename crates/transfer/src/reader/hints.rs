@@ -37,6 +37,9 @@ pub(crate) fn await_delivery(cluster: &Cluster, progress: &Progress) {
                 continue;
             }
             Some(Doubt::Passing(why) | Doubt::Lasting(why)) => {
+                if !is_refused {
+                    progress.note_failure();
+                }
                 progress.warn_of_gap(format!(
                     "{why}, so writes that only stand-ins have acknowledged may be missing"
                 ));

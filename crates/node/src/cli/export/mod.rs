@@ -3,7 +3,10 @@
 mod redis;
 mod target;
 
-use super::{progress_line::ProgressLine, transfer_flags::TransferFlags};
+use super::{
+    progress_line::ProgressLine,
+    transfer_flags::{INCOMPLETE, TransferFlags},
+};
 use crate::{
     flags::KeyspaceFlags,
     out::{self, CommandResult},
@@ -34,9 +37,7 @@ const BUFFER_BYTES: usize = 64 * 1024;
 
 /// The flags of `export`.
 #[derive(Args)]
-#[command(
-    after_help = "Exit codes: 0 done, 1 failed, 2 wrong usage, 3 done with --to, except for what is named."
-)]
+#[command(after_help = "Exit codes: 0 done, 1 failed, 2 wrong usage, 3 done, except for what is named.")]
 pub struct Export {
     /// File to write, as JSON lines. It appears only when it is complete [default: standard output]
     #[arg(conflicts_with = "to")]
@@ -101,10 +102,11 @@ impl Export {
         let (json, text) = summary(exported, &progress, began);
         let summary = if self.json { json.to_string() } else { text };
         if file.is_some_and(|file| !is_stream(file)) {
-            return out::done(summary);
+            out::line(summary)?;
+        } else {
+            stderr::write_line(&summary);
         }
-        stderr::write_line(&summary);
-        Ok(ExitCode::SUCCESS)
+        Ok(if progress.may_lack_writes() { ExitCode::from(INCOMPLETE) } else { ExitCode::SUCCESS })
     }
 
     fn database(&self) -> Option<Database> {

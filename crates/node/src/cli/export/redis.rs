@@ -45,5 +45,6 @@ pub(super) fn export(flags: &Export, url: &str) -> CommandResult {
             out::line(format!("{text} Skipped all or part of {}, named above.", out::counted(count, "key")))?
         }
     }
-    Ok(if report.count > 0 || may_lack_keys { ExitCode::from(INCOMPLETE) } else { ExitCode::SUCCESS })
+    let is_incomplete = report.count > 0 || may_lack_keys || progress.may_lack_writes();
+    Ok(if is_incomplete { ExitCode::from(INCOMPLETE) } else { ExitCode::SUCCESS })
 }

@@ -179,7 +179,7 @@ fn a_slot_that_is_not_of_one_moment_gives_a_warning() {
     cluster.stop(0);
     cluster.start(0, &[]);
     let done = rest();
-    assert!(done.code == Some(0) && done.err.contains("its snapshot was lost"), "{}", done.err);
+    assert!(done.code == Some(3) && done.err.contains("its snapshot was lost"), "{}", done.err);
     assert_eq!(done.out, succeed(cluster.cluster(0), &["export"]));
 
     // Both ways of reading have the same digests.
