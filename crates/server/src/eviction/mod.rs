@@ -55,6 +55,10 @@ const RATE_TIME: Duration = Duration::from_secs(1);
 const FAST_WITHIN: Duration = Duration::from_secs(8);
 /// While the log takes the space, the shards are asked to flush this often.
 const FLUSH_EVERY: Duration = Duration::from_millis(200);
+/// The least time between two flushes that only make room for an import or a restore, ...
+const EARLY_FLUSH_EVERY: Duration = Duration::from_secs(1);
+/// ... and between a turn and such a flush. A cache that stays full would only get smaller tables.
+const EARLY_FLUSH_AFTER_TURN: Duration = Duration::from_secs(30);
 /// The log has at most one line about evicted keys in this time.
 const LOG_EVERY: Duration = Duration::from_secs(60);
 
@@ -102,6 +106,7 @@ struct Evictor<'a> {
     bytes_per_s: f64,
     last_turn: Duration,
     last_flush: Option<Instant>,
+    next_early_flush: Instant,
     /// The turns in a row that have freed nothing.
     fruitless_turns: u16,
     /// The highest rank that the last turn with deletes has evicted.
@@ -122,6 +127,7 @@ impl<'a> Evictor<'a> {
             bytes_per_s: 0.0,
             last_turn: Duration::ZERO,
             last_flush: None,
+            next_early_flush: Instant::now(),
             fruitless_turns: 0,
             reached: Rank::default(),
             logged: (None, shared.metrics.evicted_keys()),
@@ -143,12 +149,14 @@ impl<'a> Evictor<'a> {
                 }
             }
         }
+        self.shared.eviction.set_room_bytes(None);
         self.publish(None);
     }
 
     /// Looks at the disk, and takes a turn if space is short.
     fn step(&mut self) -> Result<Next, Interrupted> {
         let disk = self.shards.measure()?;
+        self.shared.eviction.set_room_bytes(Some(disk.room_before_eviction()));
         let (looked, logged_before) = std::mem::replace(&mut self.last_look, (Instant::now(), disk.logged));
         self.most_own_bytes = self.most_own_bytes.max(disk.own());
         let passed_s = looked.elapsed().as_secs_f64().max(1e-3);
@@ -167,6 +175,10 @@ impl<'a> Evictor<'a> {
         let level = if self.eviction.use_order().is_some() { ProtocolLevel::V11 } else { ProtocolLevel::V8 };
         let blocked = match remedy {
             Remedy::Nothing => {
+                if Instant::now() >= self.next_early_flush && disk.may_gain_room_by_flush() {
+                    self.next_early_flush = Instant::now() + EARLY_FLUSH_EVERY;
+                    self.shared.mailboxes.broadcast(|| ShardMessage::Flush);
+                }
                 self.fruitless_turns = 0;
                 self.publish(None);
                 self.shards.pace_writes(&disk, None);
@@ -217,6 +229,7 @@ impl<'a> Evictor<'a> {
         let result =
             turn::run(&mut self.shards, cell.cell, self.eviction, (&mut self.reached, spares), hurries)?;
         self.last_turn = began.elapsed();
+        self.next_early_flush = Instant::now() + EARLY_FLUSH_AFTER_TURN;
         tracing::debug!(cell = cell.cell, ?result, took = ?self.last_turn, disk.free, "a turn of eviction has ended");
         self.fruitless_turns = if result.is_ok() { 0 } else { self.fruitless_turns.saturating_add(1) };
         let blocked = result.err().filter(|_| self.fruitless_turns >= CELLS);

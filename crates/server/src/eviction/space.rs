@@ -9,6 +9,10 @@ const MARGIN_PARTS: (u64, u64) = (16, 4);
 const LEAST_DATA_PART: u64 = 4;
 /// A cell below this part of the average cell has no turn.
 const SMALL_CELL_PART: u64 = 4;
+/// About the most that the proposals of one value add to the keys for a while.
+const PROPOSAL_BYTES: u64 = 8 << 20;
+/// About the most that the commit log and the memtables hold of one value.
+const UNFLUSHED_BYTES: u64 = 256 << 20;
 
 /// What takes the space of the disk, in bytes.
 #[derive(Clone, Debug, Default)]
@@ -67,15 +71,46 @@ impl DiskUse {
 
     /// How much can be written before a flush and a merge would reach the reserve, or the keys would be one margin above their limit.
     pub(super) fn slack(&self) -> u64 {
+        self.slack_of_disk().min(self.slack_of_limit())
+    }
+
+    fn slack_of_disk(&self) -> u64 {
         let largest = self.cells.iter().map(|cell| cell.merge_bytes).max().unwrap_or(0);
-        let of_disk = self.free.saturating_sub(self.reserve.saturating_add(self.unflushed() + largest));
+        self.free.saturating_sub(self.reserve.saturating_add(self.unflushed() + largest))
+    }
+
+    fn slack_of_limit(&self) -> u64 {
         let most = self.limit.unwrap_or(u64::MAX).saturating_add(self.margin());
-        of_disk.min(most.saturating_sub(self.keys() + self.unflushed()))
+        most.saturating_sub(self.keys() + self.unflushed())
     }
 
     /// Whether eviction should begin now if writes are fast. The second margin lets them go on at their rate during a turn.
     pub(super) fn is_short_for_fast_writes(&self) -> bool {
         self.slack() <= 2 * self.margin() && self.keys() >= self.room() / 2
+    }
+
+    /// The largest value that can be written at any rate before eviction may begin.
+    pub(super) fn room_before_eviction(&self) -> u64 {
+        let (of_disk, of_limit) = (self.usable(self.slack_of_disk()), self.usable(self.slack_of_limit()));
+        // A proposal and its record may both be in the log and in a table. The limit does not cover the log.
+        let on_disk = (of_disk / 4).max(of_disk.saturating_sub(UNFLUSHED_BYTES));
+        on_disk.min((of_limit / 2).max(of_limit.saturating_sub(PROPOSAL_BYTES)))
+    }
+
+    /// Whether a flush could add more than a quarter to that room. It compresses, and drops replaced records.
+    pub(super) fn may_gain_room_by_flush(&self) -> bool {
+        let (room, bytes) = (self.room_before_eviction(), self.unflushed());
+        let flushed =
+            DiskUse { memtables: 0, log: self.log - bytes, free: self.free + bytes, ..self.clone() };
+        flushed.room_before_eviction().saturating_sub(room) > room / 4
+    }
+
+    /// The part of a slack that causes no eviction. A part of the margin covers the writes since this measurement.
+    fn usable(&self, slack: u64) -> u64 {
+        let when_slow = slack.saturating_sub(self.margin());
+        let to_half = (self.room() / 2).saturating_sub(self.keys() + self.unflushed());
+        let when_fast = when_slow.saturating_sub(self.margin()).max(to_half);
+        when_slow.min(when_fast).saturating_sub(self.margin() / 4)
     }
 
     /// `most_own`: the highest [`DiskUse::own`] under the present settings. With it, a foreign file that grows slowly is noticed too.
@@ -150,6 +185,34 @@ mod tests {
         assert_eq!(DiskUse { hints: 50, ..limited(7) }.remedy(0), Remedy::Nothing);
         assert_eq!(DiskUse { log: 90, memtables: 90, ..limited(2) }.remedy(0), Remedy::Flush);
         assert_eq!(DiskUse { limit: Some(u64::MAX), ..disk(52, 0) }.remedy(0), Remedy::Evict);
+    }
+
+    #[test]
+    fn the_room_ends_before_eviction_begins() {
+        for (limit, roomy) in [(None, 45), (Some(100), 5)] {
+            let disks = Vec::from_iter((0..60).map(|bytes| DiskUse { limit, ..disk(bytes, 0) }));
+            assert!(disks[roomy].room_before_eviction() > 0);
+            for disk in disks.iter().filter(|it| it.room_before_eviction() > 0) {
+                assert!(disk.remedy(0) == Remedy::Nothing && !disk.is_short_for_fast_writes(), "{disk:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_log_takes_room_only_from_the_disk() {
+        let limited = DiskUse { free: 1 << 40, limit: Some(100 << 20), ..DiskUse::default() };
+        assert_eq!(limited.room_before_eviction() >> 20, 85);
+        assert_eq!(DiskUse { free: 100 << 20, ..limited }.room_before_eviction() >> 20, 21);
+    }
+
+    #[test]
+    fn memtables_are_flushed_early_only_if_they_take_the_room() {
+        let unflushed = |cell_bytes, limit| DiskUse { limit, log: 63, memtables: 63, ..disk(cell_bytes, 0) };
+        let short = unflushed(2, Some(100));
+        assert_eq!((short.remedy(0), short.room_before_eviction()), (Remedy::Nothing, 0));
+        assert!(short.may_gain_room_by_flush());
+        assert!(!unflushed(2, None).may_gain_room_by_flush(), "there is much room");
+        assert!(!unflushed(6, Some(100)).may_gain_room_by_flush(), "tables take the room");
     }
 
     #[test]

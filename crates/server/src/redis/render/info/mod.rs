@@ -138,7 +138,7 @@ fn clients(driver: &Driver, metrics: &MetricsSnapshot) -> Lines {
 fn memory(driver: &Driver) -> Lines {
     let memory = process::memory();
     let machine = process::machine_memory();
-    vec![
+    let mut lines = vec![
         // The allocator does not report how much memory is allocated.
         ("used_memory", memory.resident.to_string()),
         ("used_memory_human", human(memory.resident)),
@@ -155,7 +155,9 @@ fn memory(driver: &Driver) -> Lines {
         ("maxmemory", "0".to_owned()),
         ("maxmemory_human", human(0)),
         ("maxmemory_policy", driver.shared.run_time.current().values.eviction.redis_text().to_owned()),
-    ]
+    ];
+    lines.extend(driver.shared.eviction.room_bytes().map(|it| ("clockwise_eviction_room", it.to_string())));
+    lines
 }
 
 fn persistence(driver: &Driver, metrics: &MetricsSnapshot, login: &Login) -> Lines {
