@@ -2,6 +2,7 @@
 
 mod failover;
 mod port;
+mod replacement;
 
 use crate::harness::{Client, TestCluster, text, wait_until};
 use clockwise_wire::resp::Reply;

@@ -130,7 +130,7 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> R
                 let login = Login::of(keys, head, state).await?;
                 login.check(keys, verb, &target, &head.headers)?;
                 if login.namespace(keys, target.namespace.as_deref())? != namespace {
-                    return Err(Failure::no_namespace());
+                    return Err(Failure::not_ready(REPLACED));
                 }
             }
             Op::Set { basis, value, expires_ms: expiry.map(|expiry| expiry.at_ms(keys.wall_ms())) }
@@ -141,15 +141,16 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> R
         }
     };
     let timeout_ms = options.timeout_ms.unwrap_or(defaults.timeout_ms);
-    let request = KeyRequest { key: key.clone(), op, level, timeout_ms };
-    let outcome = keys.request(request, options.timeout_ms, guard).await;
-    match unless_replaced(keys, namespace, outcome) {
+    let request = |op| KeyRequest { key: key.clone(), op, level, timeout_ms };
+    let outcome = keys.request(request(op), options.timeout_ms, guard).await;
+    refuse_replaced(keys, namespace)?;
+    match outcome {
         Outcome::Read(mut read) => {
             let wall_ms = keys.wall_ms();
             if has_collection(&read.record, wall_ms) {
                 login.check_collection(keys, &target)?;
-                let get = KeyRequest { key: key.clone(), op: Op::Get, level, timeout_ms };
-                complete(keys, &get, &mut read).await?;
+                let completed = complete(keys, &request(Op::Get), &mut read).await;
+                refuse_replaced(keys, namespace).and(completed)?;
             }
             answer::read(keys, state, (&key, read), wall_ms, form).await
         }
@@ -158,11 +159,13 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> R
     }
 }
 
+const REPLACED: &str = "the namespace was replaced or removed meanwhile; nothing was applied";
+
 /// If the namespace was replaced meanwhile, the outcome is that of keys which no client sees any more.
-fn unless_replaced(keys: &dyn KeyService, namespace: Option<key::Namespace>, outcome: Outcome) -> Outcome {
+fn refuse_replaced(keys: &dyn KeyService, namespace: Option<key::Namespace>) -> Result<(), Failure> {
     let is_gone =
         namespace.is_some_and(|it| keys.policy().is_some_and(|now| now.namespaces.find(it).is_none()));
-    if is_gone { Outcome::Rejected(clockwise_core::request::Rejected::NotReady) } else { outcome }
+    if is_gone { Err(Failure::not_ready(REPLACED)) } else { Ok(()) }
 }
 
 /// A client that names a weak level expects an answer without a majority, which a namespace does not give.
