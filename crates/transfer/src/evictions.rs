@@ -1,34 +1,47 @@
-//! Keeps an import from making the cluster evict keys.
+//! Keeps an import or a restore from making the cluster evict keys.
 //!
-//! A namespace tells its free room, so the import stops before the first eviction. Eviction for disk space shows only afterwards.
+//! Namespaces and disks tell their free room, so the writing stops before the first eviction. The counters of evicted keys show what other
+//! clients cause meanwhile.
+
+mod servers;
 
 use crate::{
-    Cluster, Entry, Error, ErrorKind, Progress, Result,
-    foreign::{code_of, free_bytes, may_evict, number},
+    Cluster, Entry, Error, ErrorKind, Progress, ReplyError, Result,
+    foreign::{free_bytes, may_evict, number},
     retry::{Retry, Setback},
 };
 use clockwise_admin::client::Client;
-use clockwise_commands::limits::UNPAGED_BYTES;
+use clockwise_commands::{collection::ValueType, limits::UNPAGED_BYTES};
 use clockwise_wire::resp::Reply;
+use servers::{ServerWatch, WatchedCaches, info};
 use std::{
-    collections::HashMap,
-    time::{Duration, Instant},
+    collections::BTreeSet,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    thread,
+    time::Duration,
 };
 
-/// The least time between two looks at the counters.
-const POLL: Duration = Duration::from_millis(500);
 /// What a key counts in a namespace beyond its name and value (rule R65).
 const KEY_OVERHEAD_BYTES: u64 = 64;
+/// Servers count the evictions of namespaces once a second.
+const PUBLICATION: Duration = Duration::from_millis(1_200);
+
+#[derive(Clone, Copy, Debug)]
+enum WatchScope {
+    Import,
+    Restore { has_caches: bool },
+    RestoredKeyspace,
+}
 
 #[derive(Debug)]
 pub(crate) struct EvictionWatch {
     cluster: Cluster,
     progress: Progress,
     client: Option<Client>,
+    scope: WatchScope,
+    servers: Arc<Mutex<ServerWatch>>,
+    /// Also set for namespaces without eviction. Their copy stays whole, so what others lose is only reported at the end.
     is_allowed: bool,
-    /// The keyspaces that evict, each with the count of every server.
-    counters: Vec<(Cluster, HashMap<String, u64>)>,
-    due_at: Instant,
     /// What may be written before the next look. `None`: the keyspace does not evict at a size.
     budget_bytes: Option<u64>,
     has_evicted: bool,
@@ -36,64 +49,116 @@ pub(crate) struct EvictionWatch {
 
 impl EvictionWatch {
     /// `None`: there is nothing to watch.
-    pub(crate) fn begin(
+    pub(crate) fn of_import(
         cluster: &Cluster,
         progress: &Progress,
         is_allowed: bool,
     ) -> Result<Option<EvictionWatch>> {
-        let mut watch = EvictionWatch {
-            cluster: cluster.clone(),
-            progress: progress.clone(),
-            client: None,
-            is_allowed,
-            counters: Vec::new(),
-            due_at: Instant::now(),
-            budget_bytes: None,
-            has_evicted: false,
-        };
-        let memory = match watch.ask(|client| info(client, "memory")) {
-            Err(error) if code_of(&error) == "NOPERM" => {
-                progress.warn(
+        let memory = match Retry::new(cluster, progress).call(|client| info(client, "memory")) {
+            Err(error) if error.is(ReplyError::NoPermission) => {
+                progress.warn_once(
                     "this user may not run INFO, so evictions in the cluster are not noticed".to_owned(),
                 );
                 return Ok(None);
             }
             memory => memory?,
         };
-        if may_evict(&memory) {
-            watch.budget_bytes = free_bytes(&memory).map(|_| 0);
-            watch.counters.push((cluster.clone(), HashMap::new()));
+        let is_cache = cluster.namespace().is_some() && may_evict(&memory);
+        let keeps_keys = cluster.namespace().is_some() && !is_cache;
+        if keeps_keys && is_allowed {
+            return Ok(None);
         }
+        let caches =
+            if is_cache { WatchedCaches::One(Box::new(cluster.clone())) } else { WatchedCaches::None };
+        let mut watch = EvictionWatch::begin(cluster, progress, WatchScope::Import, caches, is_allowed);
+        watch.is_allowed |= keeps_keys;
+        watch.budget_bytes = (is_cache && free_bytes(&memory).is_some()).then_some(0);
         // A namespace that keeps its own keys may still displace those of others from the disks.
-        if cluster.namespace().is_some() && !cluster.is_confined() && (may_evict(&memory) || !is_allowed) {
-            let outside = cluster.outside();
-            if outside
-                .client()
-                .and_then(|mut client| info(&mut client, "memory"))
-                .is_ok_and(|it| may_evict(&it))
-            {
-                watch.counters.push((outside, HashMap::new()));
-            }
+        let is_needed = may_evict(&memory) || watch.servers().has_evicting_disk();
+        Ok(is_needed.then_some(watch))
+    }
+
+    /// Also notices eviction that is enabled meanwhile, and can still fail at its end. `caches`: the namespaces that evict at a size.
+    pub(crate) fn of_restore(
+        cluster: &Cluster,
+        progress: &Progress,
+        caches: BTreeSet<String>,
+        has_sharded: bool,
+        is_allowed: bool,
+    ) -> EvictionWatch {
+        let has_caches = !caches.is_empty();
+        if has_caches {
+            // Earlier evictions must not count.
+            thread::sleep(PUBLICATION);
         }
-        // The copy stays whole then, so that is only reported at the end.
-        watch.is_allowed |= !may_evict(&memory);
-        watch.count();
-        Ok((!watch.counters.is_empty()).then_some(watch))
+        let caches = if has_caches { WatchedCaches::Named(caches) } else { WatchedCaches::None };
+        let mut watch =
+            EvictionWatch::begin(cluster, progress, WatchScope::Restore { has_caches }, caches, is_allowed);
+        watch.is_allowed |= !(has_caches || has_sharded);
+        watch
+    }
+
+    /// The watch for one writer of a restore. It sends nothing at its start and its end.
+    pub(crate) fn for_keyspace(&self, cluster: &Cluster, is_cache: bool) -> EvictionWatch {
+        EvictionWatch {
+            cluster: cluster.clone(),
+            progress: self.progress.clone(),
+            client: None,
+            scope: WatchScope::RestoredKeyspace,
+            servers: Arc::clone(&self.servers),
+            is_allowed: self.is_allowed,
+            budget_bytes: is_cache.then_some(0),
+            has_evicted: false,
+        }
+    }
+
+    fn begin(
+        cluster: &Cluster,
+        progress: &Progress,
+        scope: WatchScope,
+        caches: WatchedCaches,
+        is_allowed: bool,
+    ) -> EvictionWatch {
+        let mut servers = ServerWatch::new(cluster, progress, caches, !is_allowed);
+        servers.poll();
+        EvictionWatch {
+            cluster: cluster.clone(),
+            progress: progress.clone(),
+            client: None,
+            scope,
+            servers: Arc::new(Mutex::new(servers)),
+            is_allowed,
+            budget_bytes: None,
+            has_evicted: false,
+        }
     }
 
     /// Counts an entry. False: it needs a [look](EvictionWatch::look) first.
     pub(crate) fn admits(&mut self, entry: &Entry) -> bool {
         let fits = self.budget_bytes.is_none_or(|budget| budget >= size(entry));
         self.budget_bytes = self.budget_bytes.map(|budget| budget.saturating_sub(size(entry)));
-        self.has_evicted || fits && Instant::now() < self.due_at
+        let mut servers = self.servers();
+        (fits || self.has_evicted) && !servers.is_due() && servers.admits(&entry.key, disk_size(entry))
     }
 
     /// Fails if keys were evicted, or would be for this entry, unless that is allowed. All earlier entries must be acknowledged.
     pub(crate) fn look(&mut self, entry: &Entry, only_missing: bool) -> Result<()> {
-        if Instant::now() >= self.due_at && self.has_evicted()? || self.budget_bytes.is_none() {
+        let is_due = self.servers().is_due();
+        if is_due {
+            self.has_evicted()?;
+        }
+        let fits = self.servers().admits(&entry.key, disk_size(entry));
+        if !(fits || only_missing && self.growth(entry, true)? == 0) {
+            self.servers().await_room(&entry.key, disk_size(entry))?;
+        }
+        if self.has_evicted || self.budget_bytes.is_none() {
             return Ok(());
         }
-        let memory = self.ask(|client| info(client, "memory"))?;
+        let memory = match self.ask(|client| info(client, "memory")) {
+            // The poll has warned.
+            Err(error) if error.is(ReplyError::NoPermission) => String::new(),
+            memory => memory?,
+        };
         let free = free_bytes(&memory).filter(|_| may_evict(&memory)).unwrap_or(u64::MAX);
         let needed = if size(entry) <= free { size(entry) } else { self.growth(entry, only_missing)? };
         // The other half is for the clients of the namespace.
@@ -110,7 +175,11 @@ impl EvictionWatch {
         let database = entry.key.database().to_string();
         let reply = self.ask(|client| {
             client.call(&[b"CW.DUMP", entry.key.name(), b"DB", database.as_bytes(), b"DIGEST"])
-        })?;
+        });
+        let reply = match reply {
+            Err(error) if error.is(ReplyError::NoPermission) => Reply::Null,
+            reply => reply?,
+        };
         Ok(match reply.as_elements() {
             Some(_) if only_missing => 0,
             // A larger value is loaded beside the old one.
@@ -123,17 +192,33 @@ impl EvictionWatch {
 
     /// Asks the servers. Fails in place of a yes, unless eviction is allowed.
     pub(crate) fn has_evicted(&mut self) -> Result<bool> {
-        self.count();
+        self.servers().poll();
+        let is_counted = self.servers().has_evicted();
+        self.has_evicted |= is_counted;
         self.judge("the cluster has evicted keys meanwhile: make room").map(|()| self.has_evicted)
     }
 
     /// Warns and returns true if keys were evicted.
-    pub(crate) fn end(mut self) -> bool {
-        self.count();
-        if self.has_evicted {
-            self.progress.warn("the cluster has evicted keys meanwhile, so it may not have all that was written: see `clockwise status`".to_owned());
+    pub(crate) fn end(mut self) -> Result<bool> {
+        let awaits_counts = match self.scope {
+            WatchScope::Import => {
+                self.is_allowed = true;
+                // A namespace that has just evicted is still rather full.
+                let is_full = |memory: String| free_bytes(&memory) < number(&memory, "used_memory");
+                self.budget_bytes.is_some()
+                    && !self.has_evicted
+                    && self.ask(|client| info(client, "memory")).map(is_full)?
+            }
+            WatchScope::Restore { has_caches } => has_caches,
+            WatchScope::RestoredKeyspace => return Ok(self.has_evicted),
+        };
+        if awaits_counts {
+            thread::sleep(PUBLICATION);
         }
-        self.has_evicted
+        if self.has_evicted()? {
+            self.progress.warn_once("the cluster has evicted keys meanwhile, so it may not have all that was written: see `clockwise status`".to_owned());
+        }
+        Ok(self.has_evicted)
     }
 
     fn judge(&self, why: impl std::fmt::Display) -> Result<()> {
@@ -143,18 +228,8 @@ impl EvictionWatch {
         Err(Error { kind: ErrorKind::DataLoss, message: format!("{why}, or give --allow-eviction") })
     }
 
-    fn count(&mut self) {
-        let began = Instant::now();
-        for (keyspace, counts) in &mut self.counters {
-            for (server, now) in
-                keyspace.ask_each(|client| Ok(number(&info(client, "stats")?, "evicted_keys").unwrap_or(0)))
-            {
-                // A server that has restarted counts from 0.
-                self.has_evicted |= counts.insert(server, now).is_some_and(|before| now > 0 && before != now);
-            }
-        }
-        // A server that hangs must not take most of the time.
-        self.due_at = Instant::now() + POLL.max(10 * began.elapsed());
+    fn servers(&self) -> MutexGuard<'_, ServerWatch> {
+        self.servers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Keeps the connection, because a nearly full namespace is asked for each key.
@@ -185,7 +260,8 @@ fn size(entry: &Entry) -> u64 {
     (entry.bytes() + headers) as u64 + KEY_OVERHEAD_BYTES
 }
 
-fn info(client: &mut Client, section: &str) -> Result<String> {
-    Ok(String::from_utf8_lossy(client.call_words(&["INFO", section])?.as_bytes().unwrap_or_default())
-        .into_owned())
+/// The size in a table, without compression. A server allows for proposals and for its commit log when it tells its room.
+fn disk_size(entry: &Entry) -> u64 {
+    let has_two_trees = entry.siblings.iter().any(|it| it.value.kind() == ValueType::SortedSet);
+    size(entry) * (1 + u64::from(has_two_trees)) + KEY_OVERHEAD_BYTES
 }

@@ -11,13 +11,18 @@
 //! A writer of [only missing keys](Writer::only_missing) uses the conditional forms of these commands. It repeats no entry that has a good
 //! reply, because a client may have consumed the key since.
 
+mod commands;
+mod filling;
+
+pub(crate) use filling::RefusedKeys;
+
 use crate::{
     Cluster, Entry, Error, Key, Kind, Pace, Progress, Result, Sibling, Value,
     entry::now_ms,
     error::within,
     evictions::EvictionWatch,
     large::LargeTransfer,
-    later_siblings::{Added, LaterSiblings, STRICT_QUORUM},
+    later_siblings::{Added, LaterSiblings},
     pipelines::{Pipeline, Pipelines},
     reader::hints::await_delivery,
     retry::{Retry, Setback},
@@ -26,8 +31,11 @@ use bytes::Bytes;
 use clockwise_commands::limits::UNPAGED_BYTES;
 use clockwise_commands::{LOAD_LOST, collection::ValueType, limits::UNDIVIDED_BYTES, rdb};
 use clockwise_wire::resp::Reply;
+use commands::{push_plain, push_siblings};
+use filling::HeldEntries;
 use std::{
     collections::{HashSet, VecDeque},
+    mem::take,
     time::{Duration, Instant},
 };
 
@@ -121,6 +129,9 @@ pub struct Writer {
     only_missing: bool,
     /// Conditional writes with an unknown outcome. The second attempt may find the key of the first.
     in_doubt: u64,
+    held: HeldEntries,
+    /// Only while a keyspace is [filled](Writer::filling).
+    refused: Option<RefusedKeys>,
     evictions: Option<EvictionWatch>,
 }
 
@@ -152,6 +163,8 @@ impl Writer {
             written: Written::default(),
             only_missing: false,
             in_doubt: 0,
+            held: HeldEntries::default(),
+            refused: None,
             evictions: None,
             options,
         })
@@ -163,14 +176,35 @@ impl Writer {
         // A conditional write asks only owners. Namespaces have no stand-ins.
         if only_missing && self.cluster.namespace().is_none() {
             await_delivery(&self.cluster, &self.options.progress);
+            let rmw = self.cluster.client().and_then(|mut it| it.call_words(&["CONFIG", "GET", "cw-rmw"]));
+            if rmw.is_ok_and(|it| it.field(b"cw-rmw").and_then(Reply::as_bytes) == Some(&b"available"[..])) {
+                self.options.progress.warn_once("with rmw = available, one owner alone checks that a key is missing, so a concurrent write that has not reached it can be overwritten".to_owned());
+            }
         }
         Writer { only_missing, ..self }
     }
 
+    /// Like [`Writer::only_missing`], but causal values stay causal, and a key that has only its older siblings gets the others.
+    /// No key may come twice.
+    pub(crate) fn filling(self) -> Writer {
+        Writer { refused: Some(RefusedKeys::default()), ..self.only_missing(true) }
+    }
+
+    /// Waits for all replies. These keys count as kept, although they may have the values of their entries.
+    pub(crate) fn take_refused(&mut self) -> Result<RefusedKeys> {
+        self.flush()?;
+        Ok(self.refused.as_mut().map(take).unwrap_or_default())
+    }
+
     /// Notices when the cluster evicts keys. Unless that is allowed, the writer then fails, if possible beforehand.
     pub fn watch_evictions(self, is_allowed: bool) -> Result<Writer> {
-        let evictions = EvictionWatch::begin(&self.cluster, &self.options.progress, is_allowed)?;
+        let evictions = EvictionWatch::of_import(&self.cluster, &self.options.progress, is_allowed)?;
         Ok(Writer { evictions, ..self })
+    }
+
+    /// The same for one keyspace of a restore.
+    pub(crate) fn share_watch(self, watch: &EvictionWatch, is_cache: bool) -> Writer {
+        Writer { evictions: Some(watch.for_keyspace(&self.cluster, is_cache)), ..self }
     }
 
     /// See [`EvictionWatch::has_evicted`].
@@ -215,7 +249,7 @@ impl Writer {
             entry.siblings.drain(..excess);
             self.written.trimmed += 1;
         }
-        if entry.key.namespace().is_some() || self.only_missing {
+        if entry.key.namespace().is_some() || self.only_missing && self.refused.is_none() {
             entry.siblings[0].kind = Kind::Register;
         }
         self.options.pace.take(entry.bytes());
@@ -223,48 +257,61 @@ impl Writer {
             self.flush()?;
             self.evictions.iter_mut().try_for_each(|watch| watch.look(&entry, self.only_missing))?;
         }
-        if self.only_missing && entry.siblings.len() > 1 {
-            return self.create_with_siblings(entry);
+        if !self.only_missing || plain_value(&entry).is_some() {
+            self.backlog.push_back(entry);
+        } else if self.refused.is_some() {
+            self.held.push(entry);
+        } else {
+            self.flush()?;
+            match self.later_siblings().key_exists(&entry.key)? {
+                true => self.written.kept += 1,
+                false => self.create_with_siblings(&[entry])?,
+            }
         }
-        self.backlog.push_back(entry);
-        self.run(self.received_at.elapsed() > SETTLE)
+        if self.held.is_due() { self.flush() } else { self.run(self.received_at.elapsed() > SETTLE) }
     }
 
-    fn create_with_siblings(&mut self, Entry { key, siblings }: Entry) -> Result<()> {
-        let failed = |error| within(format_args!("the siblings of key {key} could not be written"), error);
-        self.flush()?;
-        let (before, mut added) = (self.written, Added::Overtaken);
-        if !self.later_siblings(&key).key_exists().map_err(failed)? {
-            self.backlog.push_back(Entry { key: key.clone(), siblings: siblings[..1].to_vec() });
-            self.flush()?;
-            let is_created = self.written.keys > before.keys;
-            added =
-                self.later_siblings(&key).add(&siblings[0], &siblings[1..], is_created).map_err(failed)?;
+    /// All earlier entries must be acknowledged.
+    fn create_with_siblings(&mut self, entries: &[Entry]) -> Result<()> {
+        // The reads of `LaterSiblings` tell what has become of these writes.
+        let counts = (self.written, self.in_doubt, self.refused.take());
+        let plain = entries.iter().filter(|it| it.siblings[0].kind == Kind::Register);
+        self.backlog
+            .extend(plain.map(|it| Entry { key: it.key.clone(), siblings: it.siblings[..1].to_vec() }));
+        self.run(true)?;
+        (self.written, self.in_doubt, self.refused) = counts;
+        let results = self.later_siblings().add(entries)?;
+        for (entry, added) in entries.iter().zip(results) {
+            let (key, progress) = (&entry.key, &self.options.progress);
+            self.written += match added {
+                Added::All => {
+                    if entry.siblings[0].kind == Kind::Causal {
+                        progress.add(1, entry.bytes() as u64);
+                    }
+                    Written { keys: 1, bytes: entry.bytes() as u64, ..Written::default() }
+                }
+                Added::Overtaken => Written { kept: 1, ..Written::default() },
+                Added::Cut => {
+                    progress.warn(format!(
+                        "key {key} was written meanwhile, so only its oldest sibling was added"
+                    ));
+                    Written { kept: 1, trimmed: 1, ..Written::default() }
+                }
+                Added::Mixed => {
+                    progress.warn(format!("key {key} was written meanwhile, and an old sibling may have hidden that value: check it with CW.GET"));
+                    Written { kept: 1, trimmed: 1, ..Written::default() }
+                }
+            };
         }
-        self.retry.succeeded();
-        if let Added::Mixed = added {
-            self.options.progress.warn(format!(
-                "key {key} was written meanwhile, and may have an old sibling beside that value"
-            ));
-        }
-        self.written = before;
-        self.written += match added {
-            Added::All => {
-                Written { keys: 1, bytes: Entry { key, siblings }.bytes() as u64, ..Written::default() }
-            }
-            Added::Cut => {
-                self.options
-                    .progress
-                    .warn(format!("key {key} was written meanwhile, so only its oldest sibling was added"));
-                Written { kept: 1, trimmed: 1, ..Written::default() }
-            }
-            Added::Overtaken | Added::Mixed => Written { kept: 1, ..Written::default() },
-        };
         Ok(())
     }
 
-    fn later_siblings<'a>(&'a mut self, key: &'a Key) -> LaterSiblings<'a> {
-        LaterSiblings { key, pipelines: &mut self.pipelines, retry: &mut self.retry }
+    fn later_siblings(&mut self) -> LaterSiblings<'_> {
+        LaterSiblings {
+            pipelines: &mut self.pipelines,
+            retry: &mut self.retry,
+            clock_offset_ms: self.clock_offset_ms,
+        }
     }
 
     /// Queues the deletion of a key, in order with the entries.
@@ -275,7 +322,9 @@ impl Writer {
 
     /// Waits until the cluster has acknowledged all that is queued.
     pub(crate) fn flush(&mut self) -> Result<()> {
-        self.run(true)
+        self.run(true)?;
+        let held = take(&mut self.held).entries;
+        if held.is_empty() { Ok(()) } else { self.create_with_siblings(&held) }
     }
 
     /// Waits until the cluster has acknowledged all entries.
@@ -285,10 +334,12 @@ impl Writer {
             // A new connection notices if the namespace was replaced after the last write.
             Retry::new(&self.cluster, &self.options.progress).call(|_| Ok(()))?;
         }
-        if let keys @ 1.. = self.in_doubt.min(self.written.kept) {
+        if self.refused.is_none()
+            && let keys @ 1.. = self.in_doubt.min(self.written.kept)
+        {
             self.options.progress.warn(format!("replies were lost, so up to {keys} of the keys that count as kept were written by this command"));
         }
-        self.written.has_evicted = self.evictions.is_some_and(EvictionWatch::end);
+        self.written.has_evicted = self.evictions.map_or(Ok(false), EvictionWatch::end)?;
         Ok(self.written)
     }
 
@@ -321,6 +372,7 @@ impl Writer {
                 let began = Instant::now();
                 self.last_part = match self.stage(entry) {
                     Err(error) if is_busy(&error) => {
+                        self.refused.iter_mut().for_each(|it| it.insert(entry));
                         self.backlog.pop_front();
                         self.written.kept += 1;
                         self.retry.succeeded();
@@ -430,6 +482,7 @@ impl Writer {
         self.sent_weight -= weight(&entry);
         self.window = (self.window + 1).min(WINDOW);
         if is_kept {
+            self.refused.iter_mut().for_each(|it| it.insert(&entry));
             self.written.kept += 1;
         } else if !entry.siblings.is_empty() {
             self.written.keys += 1;
@@ -489,7 +542,7 @@ fn with_advice(mut error: Error) -> Error {
     if error.reply().is_some_and(|reply| reply.starts_with("ERR only strings can be restored")) {
         error.message += ". For hashes, sets, sorted sets and lists, upgrade all servers";
     } else if error.reply().is_some_and(|reply| reply.starts_with("ERR wrong number of arguments")) {
-        error.message += ". For --only-missing with a collection of this size, upgrade all servers";
+        error.message += ". To write a collection of this size only if it is missing, upgrade all servers; `restore --merge` works without that";
     }
     error
 }
@@ -519,76 +572,4 @@ fn weight(entry: &Entry) -> usize {
         None => CAUSAL_WEIGHT * entry.siblings.len(),
     };
     commands + entry.bytes() / WEIGHT_BYTES
-}
-
-/// Queues the writes that replace what `context` covers with the siblings, the oldest first. Returns their number.
-///
-/// A plain value that is not the oldest becomes a causal one, because `SET` would replace the older siblings. Only the
-/// oldest can be a collection: see [`Entry::excess_siblings`].
-fn push_siblings(
-    pipeline: &mut Pipeline,
-    entry: &Entry,
-    context: &Reply,
-    last_part: Option<&[Bytes]>,
-) -> Result<usize, Setback> {
-    let (key, name) = (&entry.key, &entry.key.name()[..]);
-    let (oldest, later) = entry.siblings.split_first().expect("entries without siblings are not queued");
-    let replacing =
-        context.as_bytes().map(|context| [&[&b"CONTEXT"[..], context][..], &STRICT_QUORUM].concat());
-    let deletes = match (&replacing, oldest.kind) {
-        (Some(_), Kind::Causal) => false,
-        (Some(options), Kind::Register) => {
-            pipeline.push(&[&[&b"CW.DEL"[..], name], &options[..]].concat()).map(|()| true)?
-        }
-        // The context is too long to be sent.
-        (None, _) => pipeline.push(&[b"DEL", name]).map(|()| true)?,
-    };
-    match oldest.kind {
-        Kind::Register => push_plain(pipeline, key, oldest, last_part, false)?,
-        Kind::Causal => {
-            push_write(pipeline, b"CW.SET", key, oldest, replacing.as_deref().unwrap_or(&STRICT_QUORUM))?
-        }
-    }
-    later.iter().try_for_each(|sibling| push_write(pipeline, b"CW.SET", key, sibling, &STRICT_QUORUM))?;
-    Ok(usize::from(deletes) + entry.siblings.len())
-}
-
-fn push_plain(
-    pipeline: &mut Pipeline,
-    key: &Key,
-    sibling: &Sibling,
-    last_part: Option<&[Bytes]>,
-    only_missing: bool,
-) -> Result<(), Setback> {
-    match (last_part, sibling.value.is_collection(), only_missing) {
-        (Some(command), ..) => pipeline.push_owned(command),
-        (None, false, false) => push_write(pipeline, b"SET", key, sibling, &[]),
-        (None, false, true) => push_write(pipeline, b"SET", key, sibling, &[b"NX"]),
-        (None, true, false) => push_write(pipeline, b"RESTORE", key, sibling, &[b"REPLACE"]),
-        (None, true, true) => push_write(pipeline, b"RESTORE", key, sibling, &[]),
-    }
-}
-
-/// Queues the write of a sibling.
-fn push_write(
-    pipeline: &mut Pipeline,
-    command: &[u8],
-    key: &Key,
-    sibling: &Sibling,
-    options: &[&[u8]],
-) -> Result<(), Setback> {
-    let expiry = sibling.expires_ms.map(|at_ms| at_ms.to_string());
-    let value = match &sibling.value {
-        Value::String(value) => value,
-        Value::Spooled(_) => unreachable!("a collection of this size is staged"),
-        Value::Collection(collection) => {
-            let (at_ms, payload) = (expiry.as_deref().unwrap_or("0"), rdb::encode_collection(collection));
-            return pipeline
-                .push(&[&[command, key.name(), at_ms.as_bytes(), &payload, b"ABSTTL"], options].concat());
-        }
-    };
-    let mut arguments = vec![command, key.name(), value];
-    arguments.extend(expiry.iter().flat_map(|at_ms| [&b"PXAT"[..], at_ms.as_bytes()]));
-    arguments.extend(options);
-    pipeline.push(&arguments)
 }

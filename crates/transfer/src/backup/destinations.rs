@@ -243,7 +243,7 @@ impl<'a> Destinations<'a> {
 }
 
 /// A number in a section of `INFO`; 0 if the server lacks it.
-pub(super) fn info_number(client: &mut Client, section: &str, name: &str) -> crate::Result<u64> {
+fn info_number(client: &mut Client, section: &str, name: &str) -> crate::Result<u64> {
     let reply = client.call_words(&["INFO", section])?;
     let text = String::from_utf8_lossy(reply.as_bytes().unwrap_or_default());
     Ok(text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.parse().ok()).unwrap_or(0))

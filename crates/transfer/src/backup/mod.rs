@@ -10,7 +10,7 @@
 //! | `catalog`, `contents` | what a location holds, and the namespaces of a backup |
 //! | `destinations` | the keyspace into which each keyspace of a backup is restored |
 //! | `present` | what a restore would overwrite |
-//! | `filling`, `watch` | writing beside clients; noticing flushes and evictions meanwhile |
+//! | `watch` | noticing flushes and removals during a restore |
 //! | `replacement` | the atomic switch of a namespace to restored keys |
 //! | `flushes`, `losses` | which backup is the last before a flush, and which ones pruning keeps for that |
 //! | `claim` | the marker of a running backup |
@@ -23,7 +23,6 @@ mod create;
 mod destinations;
 mod earlier;
 mod error;
-mod filling;
 mod flushes;
 mod key;
 mod losses;

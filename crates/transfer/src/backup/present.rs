@@ -87,6 +87,18 @@ impl PresentEntries {
         if is_written { self.take_room(needed_bytes, added_bytes) } else { Ok(()) }
     }
 
+    /// Whether the key of the backup's next entry is absent, or has another value.
+    pub(super) fn lacks(&mut self, entry: &Entry) -> Result<bool> {
+        let beside = |found: &Entry| entry.key.clone().within(found.key.namespace());
+        while let Some(next) = self.rest.next_if(|next| !matches!(next, Ok((it, _)) if it.key > beside(it))) {
+            let (found, _) = next?;
+            if found.key == beside(&found) {
+                return Ok(!are_among(&found.siblings, &entry.siblings)?);
+            }
+        }
+        Ok(true)
+    }
+
     fn take_room(&mut self, needed_bytes: i64, added_bytes: i64) -> Result<()> {
         let fits = self.room_bytes.is_none_or(|room| needed_bytes <= room.max(0));
         self.room_bytes = self.room_bytes.map(|room| room.saturating_sub(added_bytes));
@@ -120,11 +132,11 @@ impl PresentEntries {
     }
 }
 
-pub(super) fn is_live(entry: &Entry) -> bool {
+fn is_live(entry: &Entry) -> bool {
     entry.siblings.iter().any(|it| it.expires_ms.is_none_or(|at_ms| at_ms > now_ms()))
 }
 
-pub(super) fn are_among(found: &[Sibling], saved: &[Sibling]) -> crate::Result<bool> {
+fn are_among(found: &[Sibling], saved: &[Sibling]) -> crate::Result<bool> {
     for sibling in found {
         let alike = saved.iter().filter(|it| it.expires_ms == sibling.expires_ms);
         if !alike

@@ -5,7 +5,6 @@ use super::{
     contents::lacks_namespace,
     destinations::{Destinations, SavedKeyspace},
     error::{BackupError, Result},
-    filling::KeyspaceWriter,
     flushes::{self, LastBefore},
     manifest::{MANIFEST, Manifest, POLICY, Summary},
     object::Location,
@@ -17,9 +16,11 @@ use super::{
     watch::RestoreWatch,
 };
 use crate::{
-    Cluster, Entry, Pace, Progress,
+    Cluster, Entry, Pace, Progress, Writer,
+    evictions::EvictionWatch,
+    later_siblings::is_surely_live,
     reader::ReadOptions,
-    writer::{WriteOptions, Written},
+    writer::{RefusedKeys, WriteOptions, Written},
 };
 use bytes::Bytes;
 use clockwise_wire::glob::Pattern;
@@ -103,6 +104,7 @@ pub fn restore(
     let policy = options.with_users.then(|| Policy::decode(&json)).transpose()?;
     let names = only.map(|name| (name, options.new_name.as_deref().unwrap_or(name)));
     let mut destinations = Destinations::new(cluster, saved, names)?;
+    policy.iter().try_for_each(|it| it.check_names(cluster, only, progress))?;
     let present = |keyspace| {
         let room_bytes = destinations.room_bytes(keyspace, mode, options.allow_eviction)?;
         Ok(destinations.present(keyspace, mode, room_bytes, options.reading()))
@@ -126,12 +128,12 @@ pub fn restore(
     };
     // Without the id, a repeat could choose a newer backup, even one of the half-filled cluster.
     let repeat = |error| format!("{error}. {state}: run it again with --id {}", summary.id);
-    let (written, has_evicted) = backup.write(cluster, &destinations, options).map_err(repeat)?;
+    let written = backup.write(cluster, &destinations, options).map_err(repeat)?;
     if mode == RestoreMode::Replace && written.trimmed + written.damaged > 0 {
         return Err(format!("not all keys can be restored. {state}: --into NAME restores the others").into());
     }
-    let has_evicted =
-        has_evicted || mode == RestoreMode::Replace && destinations.overfills_cache().map_err(repeat)?;
+    let has_evicted = written.has_evicted
+        || mode == RestoreMode::Replace && destinations.overfills_cache().map_err(repeat)?;
     let configured = match mode {
         RestoreMode::Replace => destinations.switch().map(Ok)?,
         _ => destinations.configure(mode, progress),
@@ -209,13 +211,15 @@ impl<'a> Restorable<'a> {
     }
 
     /// Visits the entries with the state of their keyspace, or with `None` if that is not `wanted`. Each wanted keyspace is opened and
-    /// closed once. A slot has at most one namespace, so only one is open at a time.
+    /// closed once. A slot has at most one namespace, so only one is open at a time. The sharded keyspace stays open, and
+    /// gets a `pause` before each namespace.
     fn each_by_keyspace<T>(
         &self,
         mut wanted: BTreeSet<SavedKeyspace>,
         progress: &Progress,
         open: impl Fn(SavedKeyspace) -> Result<T>,
         mut visit: impl FnMut(Option<&mut T>, Entry) -> Result<()>,
+        pause: impl Fn(&mut T) -> Result<()>,
         mut close: impl FnMut(T) -> Result<()>,
     ) -> Result<()> {
         let mut unseen: BTreeSet<_> = namespaces_in(&self.policy()?)?.iter().map(|it| it.place).collect();
@@ -230,6 +234,7 @@ impl<'a> Restorable<'a> {
                         .damaged(POLICY, "lacks the namespace of a key"));
                 }
                 state.take().map(&mut close).transpose()?;
+                sharded.iter_mut().try_for_each(&pause)?;
                 state = wanted.take(&current).map(&open).transpose()?;
             }
             visit(state.as_mut(), entry)
@@ -238,40 +243,72 @@ impl<'a> Restorable<'a> {
         wanted.into_iter().try_for_each(|empty| close(open(empty)?))
     }
 
-    /// Also returns whether keys were evicted.
     fn write(
         &self,
         cluster: &Cluster,
         destinations: &Destinations<'_>,
         options: &RestoreOptions,
-    ) -> Result<(Written, bool)> {
+    ) -> Result<Written> {
         let (pattern, mut written) = (options.pattern.clone().map(Pattern::new), Written::default());
         let writing = WriteOptions { progress: options.progress.clone(), ..WriteOptions::default() };
-        let mut watch = RestoreWatch::begin(cluster, destinations, options.allow_eviction)?;
+        let (mut watch, mut refused) = (RestoreWatch::begin(cluster, destinations), RefusedKeys::default());
+        let is_wanted = |entry: &Entry| pattern.as_ref().is_none_or(|it| it.matches(entry.key.name()));
+        let caches =
+            destinations.targets().filter(|it| it.limits.evicts()).map(|it| it.name.clone()).collect();
+        let has_sharded = destinations.keyspaces().any(|it| it.is_none());
+        let evictions = EvictionWatch::of_restore(
+            cluster,
+            &options.progress,
+            caches,
+            has_sharded,
+            options.allow_eviction,
+        );
         let open = |keyspace| {
             let cluster = destinations.cluster_of(keyspace).expect("the namespaces were created");
-            Ok(KeyspaceWriter::new(&cluster, options.mode, &writing)?)
+            let writer = Writer::new(&cluster, writing.clone())?;
+            let writer = match options.mode {
+                RestoreMode::Fill => writer.filling(),
+                mode => writer.only_missing(mode == RestoreMode::OnlyMissing),
+            };
+            Ok(writer
+                .share_watch(&evictions, destinations.target(keyspace).is_some_and(|it| it.limits.evicts())))
         };
-        let write = |writer: Option<&mut KeyspaceWriter>, entry: Entry| {
-            let is_wanted = pattern.as_ref().is_none_or(|pattern| pattern.matches(entry.key.name()));
-            let Some(writer) = writer.filter(|_| is_wanted) else { return Ok(()) };
-            watch.note(&entry)?;
+        let write = |writer: Option<&mut Writer>, entry: Entry| {
+            let Some(writer) = writer.filter(|_| is_wanted(&entry)) else { return Ok(()) };
+            watch.note(&entry);
             Ok(writer.write(entry)?)
         };
-        let finish = |writer: KeyspaceWriter| Ok(writer.finish().map(|more| written += more)?);
-        self.each_by_keyspace(destinations.keyspaces().collect(), &options.progress, open, write, finish)?;
-        if options.mode == RestoreMode::Fill && written.kept > 0 {
+        let finish = |mut writer: Writer| {
+            refused.append(writer.take_refused()?);
+            Ok(writer.finish().map(|more| written += more)?)
+        };
+        // Queued entries would be missing when the next writer measures the disks.
+        let pause = |writer: &mut Writer| Ok(writer.flush()?);
+        let all = || destinations.keyspaces().collect();
+        self.each_by_keyspace(all(), &options.progress, open, write, pause, finish)?;
+        written.has_evicted |= evictions.end()?;
+        if refused.keys > 0 {
             // Keys of an interrupted run, or of a write whose reply was lost, count as restored.
-            let present = |it| Ok(destinations.present(it, RestoreMode::Merge, None, options.reading()));
-            let differing = self.check(destinations.keyspaces().collect(), present, &options.progress)?;
-            let newer = differing
-                .ok_or_else(|| "the keys that were there cannot be read".to_owned())?
-                .min(written.kept);
-            (written.keys, written.kept) = (written.keys + written.kept - newer, newer);
+            options.progress.begin("checking");
+            let (mut keys, mut bytes, offset_ms) = (refused.keys, refused.bytes, cluster.clock_offset_ms());
+            let open = |it| Ok(destinations.present(it, RestoreMode::Merge, None, options.reading()));
+            let compare = |present: Option<&mut PresentEntries>, entry: Entry| {
+                options.progress.add(1, entry.bytes() as u64);
+                if let Some(present) = present.filter(|_| is_wanted(&entry))
+                    && present.lacks(&entry)?
+                    && refused.may_contain(&entry.key)
+                    && entry.siblings.iter().any(|it| is_surely_live(it, offset_ms))
+                {
+                    (keys, bytes) = (keys.saturating_sub(1), bytes.saturating_sub(entry.bytes() as u64));
+                }
+                Ok(())
+            };
+            self.each_by_keyspace(all(), &options.progress, open, compare, |_| Ok(()), |_| Ok(()))?;
+            written += Written { keys, bytes, ..Written::default() };
+            written.kept -= keys;
         }
-        watch
-            .finish(&options.progress, options.mode == RestoreMode::OnlyMissing)
-            .map(|has_evicted| (written, has_evicted))
+        watch.finish(&options.progress, options.mode == RestoreMode::OnlyMissing, written.has_evicted)?;
+        Ok(written)
     }
 
     /// Checks all objects, and compares the `compared` keyspaces with their destinations. Returns the sum of [`PresentEntries::finish`].
@@ -288,7 +325,7 @@ impl<'a> Restorable<'a> {
             progress.add(1, entry.bytes() as u64);
             present.map_or(Ok(()), |present| present.compare(entry))
         };
-        self.each_by_keyspace(compared, progress, present, compare, finish)?;
+        self.each_by_keyspace(compared, progress, present, compare, |_| Ok(()), finish)?;
         for manifest in &self.chain {
             if let Some(damage) =
                 check_objects(self.location, manifest, &[Part::Index], &mut |_, _| ())?.pop()

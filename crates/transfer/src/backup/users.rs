@@ -38,6 +38,31 @@ pub(super) fn namespaces_in(policy: &[u8]) -> Result<Vec<NamespaceDefinition>> {
     parsed.map_err(|_| BackupError::TooNew("a namespace in the backup".to_owned()))
 }
 
+/// The namespace of each user of the cluster. The right to set users does not include either way of listing them.
+fn keyspaces_of_users(cluster: &Cluster, progress: &Progress) -> Result<BTreeMap<Vec<u8>, Option<String>>> {
+    if let Ok(policy) = read(cluster, progress).and_then(|json| Policy::decode(&json)) {
+        return Ok(policy
+            .users
+            .iter()
+            .map(|it| (it.name().to_vec(), it.namespace().map(str::to_owned)))
+            .collect());
+    }
+    let lines = match Retry::new(cluster, progress).call(|client| client.call_words(&["ACL", "LIST"])) {
+        Err(error) if error.is(ReplyError::NoPermission) => {
+            progress.warn("this user may not run ACL LIST, so a namespace's user may get the passwords of a restored user of the same name".to_owned());
+            return Ok(BTreeMap::new());
+        }
+        lines => lines?,
+    };
+    let users = lines.as_elements().unwrap_or_default().iter().filter_map(|line| {
+        let mut words = line.as_bytes()?.split(|byte| *byte == b' ');
+        let name = words.nth(1)?.to_vec();
+        let namespace = words.find_map(|word| word.strip_prefix(b"namespace="));
+        Some((name, namespace.map(|it| String::from_utf8_lossy(it).into_owned())))
+    });
+    Ok(users.collect())
+}
+
 #[derive(Deserialize)]
 pub(super) struct Policy {
     users: Users,
@@ -57,6 +82,26 @@ impl Policy {
             users.filter(|user| user.name() != DEFAULT_USER).count(),
             if only.is_none() { self.settings.len() } else { 0 },
         )
+    }
+
+    /// Fails if the cluster has given the name of a user to another keyspace. That user would stay there, with the restored passwords.
+    pub(super) fn check_names(
+        &self,
+        cluster: &Cluster,
+        only: Option<&str>,
+        progress: &Progress,
+    ) -> Result<()> {
+        let present = keyspaces_of_users(cluster, progress)?;
+        for user in self.users.iter().filter(|user| only.is_none() || user.namespace() == only) {
+            if present.get(&user.name()[..]).is_some_and(|it| it.as_deref() != user.namespace()) {
+                return Err(BackupError::Failed(format!(
+                    "the cluster's user `{}` is of another keyspace than in the backup, and nothing was written: \
+                     remove that user, or leave out --with-users",
+                    user.name().escape_ascii()
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Sets the settings and the users one by one; those that only the cluster has stay. Returns the numbers of users and settings.

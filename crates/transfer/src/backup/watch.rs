@@ -1,4 +1,4 @@
-//! Notices what makes a restore incomplete or harmful although every write is acknowledged: flushes, evictions, and namespaces that go.
+//! Notices what makes a restore incomplete although every write is acknowledged: flushes, and namespaces that go.
 
 use super::{destinations::Destinations, error::Result};
 use crate::{
@@ -7,34 +7,16 @@ use crate::{
     namespaces,
     retry::Retry,
 };
-use clockwise_admin::{
-    client::Client,
-    view::{FlushView, HistoryView},
-};
+use clockwise_admin::view::{FlushView, HistoryView};
 use clockwise_wire::resp::Reply;
-use std::{
-    collections::{BTreeMap, HashMap},
-    thread,
-    time::{Duration, Instant},
-};
+use std::collections::{BTreeMap, HashMap};
 
-/// The least time between two looks for evictions.
-const POLL: Duration = Duration::from_millis(500);
-/// Servers publish the evictions of namespaces once a second.
-const PUBLICATION: Duration = Duration::from_millis(1_200);
 /// How many of the first keys of each database are remembered.
 const SAMPLE_KEYS: usize = 16;
 
 pub(super) struct RestoreWatch<'a> {
     cluster: &'a Cluster,
     destinations: &'a Destinations<'a>,
-    /// The namespaces that evict at their limits.
-    caches: Vec<String>,
-    /// The keys that each server has evicted.
-    evicted: HashMap<String, u64>,
-    allows_eviction: bool,
-    has_evicted: bool,
-    due_at: Instant,
     /// By the cluster's clock.
     began_ms: u64,
     earlier_flushes: HashMap<String, Vec<FlushView>>,
@@ -47,46 +29,28 @@ fn flushes(cluster: &Cluster) -> HashMap<String, Vec<FlushView>> {
 }
 
 impl<'a> RestoreWatch<'a> {
-    pub(super) fn begin(
-        cluster: &'a Cluster,
-        destinations: &'a Destinations<'a>,
-        allows_eviction: bool,
-    ) -> Result<Self> {
-        let mut watch = RestoreWatch {
+    pub(super) fn begin(cluster: &'a Cluster, destinations: &'a Destinations<'a>) -> Self {
+        RestoreWatch {
             cluster,
             destinations,
-            caches: destinations
-                .targets()
-                .filter(|it| it.limits.evicts())
-                .map(|it| it.name.clone())
-                .collect(),
-            evicted: HashMap::new(),
-            allows_eviction,
-            has_evicted: false,
-            due_at: Instant::now(),
             began_ms: now_ms().saturating_add_signed(cluster.clock_offset_ms()),
             earlier_flushes: flushes(cluster),
             samples: BTreeMap::new(),
-        };
-        // Namespaces without eviction lose no keys for disk space. What others lose is reported at the end.
-        watch.allows_eviction |= watch.caches.is_empty() && destinations.keyspaces().all(|it| it.is_some());
-        watch.check_settled_evictions().map(|()| watch)
+        }
     }
 
     /// Called before an entry is written.
-    pub(super) fn note(&mut self, entry: &Entry) -> Result<()> {
+    pub(super) fn note(&mut self, entry: &Entry) {
         let sample = self.samples.entry(entry.key.database()).or_default();
         let expires_ms = entry.siblings.last().and_then(|it| it.expires_ms).unwrap_or(u64::MAX);
         if sample.len() < SAMPLE_KEYS && expires_ms > self.began_ms {
             // A copy, because the name would keep a whole object in memory.
             sample.push((Key::new(entry.key.database(), entry.key.name().to_vec().into()), expires_ms));
         }
-        if Instant::now() < self.due_at { Ok(()) } else { self.check_evictions() }
     }
 
-    /// Called when all writes are acknowledged. Returns whether keys were evicted. `has_clients`: the loss of a few keys is no sign of a flush.
-    pub(super) fn finish(mut self, progress: &Progress, has_clients: bool) -> Result<bool> {
-        self.check_settled_evictions()?;
+    /// Called when all writes are acknowledged. `has_clients`: the loss of a few keys is no sign of a flush.
+    pub(super) fn finish(mut self, progress: &Progress, has_clients: bool, has_evicted: bool) -> Result<()> {
         if self.destinations.targets().next().is_some() {
             let listed = Retry::new(self.cluster, progress).call(namespaces::list)?;
             if let Some(gone) =
@@ -108,11 +72,11 @@ impl<'a> RestoreWatch<'a> {
         let map = self.cluster.map();
         let have_all_answered =
             !map.servers().is_empty() && map.servers().iter().all(|it| answers.contains_key(it));
-        if !have_all_answered && !self.has_evicted {
+        if !have_all_answered && !has_evicted {
             self.samples.retain(|_, sample| !has_clients || sample.len() == SAMPLE_KEYS);
             self.check_samples(progress)?;
         }
-        Ok(self.has_evicted)
+        Ok(())
     }
 
     fn has_written_to(&self, flush: &FlushView) -> bool {
@@ -147,36 +111,4 @@ impl<'a> RestoreWatch<'a> {
         }
         Ok(())
     }
-
-    fn check_settled_evictions(&mut self) -> Result<()> {
-        if !self.caches.is_empty() {
-            thread::sleep(PUBLICATION);
-        }
-        self.check_evictions()
-    }
-
-    fn check_evictions(&mut self) -> Result<()> {
-        let began = Instant::now();
-        for (server, keys) in self.cluster.ask_each(|client| evicted_keys(client, &self.caches)) {
-            self.has_evicted |= self.evicted.insert(server, keys).is_some_and(|before| before < keys);
-            if self.has_evicted && !self.allows_eviction {
-                return Err(
-                    "keys are evicted to make room, perhaps newer ones: make room, or add --allow-eviction"
-                        .to_owned()
-                        .into(),
-                );
-            }
-        }
-        // A server that hangs must not take most of the time.
-        self.due_at = Instant::now() + POLL.max(began.elapsed() * 10);
-        Ok(())
-    }
-}
-
-/// What a server has evicted for its disk, and for the limits of these namespaces.
-fn evicted_keys(client: &mut Client, caches: &[String]) -> crate::Result<u64> {
-    let usage = if caches.is_empty() { Vec::new() } else { client.status()?.namespaces };
-    let for_limits = usage.iter().filter(|it| caches.contains(&it.name)).map(|it| it.evicted_keys);
-    Ok(for_limits
-        .fold(super::destinations::info_number(client, "stats", "evicted_keys")?, u64::saturating_add))
 }

@@ -129,7 +129,10 @@ pub(super) fn write_special_keys(cluster: &TestCluster) {
 
 pub(super) fn check_special_keys(cluster: &TestCluster, server: usize) {
     let both = finish(["get", "both", "--json", "--server", &cluster.cluster(server).to_string()]);
-    let both = good(both)["values"].as_array().unwrap().clone();
+    let mut both = good(both)["values"].as_array().unwrap().clone();
+    // The list is in the order of the dots, which name the writers. `GET` shows which sibling is the newest.
+    both.sort_by_key(|it| it["kind"] == "causal");
+    assert_eq!(cluster.call_when_able(server, &["GET", "both"]), Reply::Bulk("causal".into()));
     let both = Vec::from_iter(both.iter().map(|it| json!([it["value"], it["kind"], it["ttl_ms"].is_null()])));
     assert_eq!(both, [json!(["plain", "register", true]), json!(["causal", "causal", false])]);
     assert_eq!(cluster.call_when_able(server, &["PEXPIRETIME", "session"]), Reply::Integer(FAR_MS));

@@ -2,7 +2,7 @@
 
 use super::{
     only_missing::{
-        Interference::{After, Answer, Before},
+        Interference::{After, Answer, Before, LoseReply},
         run_relayed,
     },
     *,
@@ -72,11 +72,9 @@ fn a_restore_yields_to_clients_and_notices_flushes_and_evictions() {
         send(&cluster, "FLUSHALL");
         run_relayed(&cluster, &words, planned)
     };
-    assert_ends(restore(vec![("CW.DUMP", Before("SET k new; SET causal new"))]), 3, "left out 2 keys");
-    assert_eq!(send(&cluster, "MGET k causal"), "new new");
-    let racing = vec![("CW.DUMP", Before("SET k new")), ("SET a", Before("SET a new"))];
+    let racing = vec![("SET k", Before("SET k new")), ("CW.SET causal", Before("SET causal new"))];
     assert_ends(restore(racing), 3, "left out 2 keys");
-    assert_eq!(send(&cluster, "MGET k a"), "new new");
+    assert_eq!(send(&cluster, "MGET k causal a"), "new new old");
     assert_ends(restore(vec![("SET k", After("FLUSHALL"))]), 1, "deleted meanwhile, by FLUSHALL");
     assert_ends(restore(vec![("EXISTS", Before("DEL k a causal"))]), 1, "deleted meanwhile, in database 0");
     let drained =
@@ -86,6 +84,115 @@ fn a_restore_yields_to_clients_and_notices_flushes_and_evictions() {
     assert_ends(restore(evicting), 1, "--allow-eviction");
     assert_ends(restore(vec![("SET k", After("SELECT 3; FLUSHDB"))]), 0, "Restored 3 keys");
     assert_ends(run(cluster.cluster(0), &words), 0, "Restored 3 keys");
+}
+
+#[test]
+#[ignore = "long: restores many times"]
+fn a_restore_tells_the_writes_of_clients_from_its_own() {
+    for rmw in ["linearizable", "available"] {
+        let cluster = TestCluster::ready(1, &[&FLAGS[..], &["--rmw", rmw]].concat());
+        send(&cluster, "SET k old; RPUSH jobs old; CW.SET c a; CW.SET c b; CW.SET c a; SET p a; CW.SET p b");
+        let words = ["restore", "--from", &back_up(&cluster, &[]).0];
+        let saved = succeed(cluster.cluster(0), &["export"]);
+        let restore = |planned| {
+            send(&cluster, "FLUSHALL");
+            run_relayed(&cluster, &words, planned)
+        };
+        for (at, race, values) in [
+            ("SET k", "CW.SET k new", "new a b"),
+            ("CW.DUMP c", "SET c b", "old b b"),
+            ("CW.SET c a", "CW.SET c new", "old new b"),
+            ("CW.SET c b", "SET c new", "old new b"),
+            ("CW.SET c b", "DEL c", "old (nil) b"),
+            ("SET p", "SET p new", "old a new"),
+            ("CW.SET p b", "APPEND p +", "old a a+"),
+        ] {
+            assert_ends(restore(vec![(at, Before(race))]), 3, "left out 1 key");
+            assert_eq!(send(&cluster, "MGET k c p"), values, "{race}");
+        }
+        assert_ends(restore(vec![("CW.SET p b", After("APPEND p +"))]), 3, "may have hidden");
+        // A client's queue was in the way, and is empty again.
+        assert_ends(restore(vec![("RESTORE jobs", Answer("-BUSYKEY\r\n"))]), 3, "left out 1 key");
+        for at in ["SET k", "RESTORE jobs", "SET p", "CW.SET c b"] {
+            for (failure, code) in [(LoseReply, 0), (Answer("-UNKNOWN\r\n"), 0), (Answer("-DISKFULL\r\n"), 1)]
+            {
+                let mut done = restore(vec![(at, failure)]);
+                assert_eq!(done.code, Some(code), "{done:?}");
+                if code == 1 {
+                    done = run(cluster.cluster(0), &words);
+                }
+                assert_eq!(done.err.contains("rmw = available"), rmw == "available");
+                assert_ends(done, 0, "Restored 4 keys");
+                assert_same_lines(&succeed(cluster.cluster(0), &["export"]), &saved);
+            }
+        }
+    }
+}
+
+#[test]
+#[ignore = "long: writes strings of several MiB"]
+fn a_long_string_yields_to_a_client() {
+    let cluster = TestCluster::ready(1, &FLAGS);
+    let mut app = add_namespace(cluster.plain(0), "app");
+    app.say("SETRANGE k 9000000 v");
+    send(&cluster, "SETRANGE k 5000000 v");
+    let words = ["restore", "--from", &back_up(&cluster, &[]).0];
+    let racing = vec![("SET k", Before("SET k new")), ("CW.LOAD", After("CW.NAMESPACE USE app; SET k new"))];
+    for (planned, code, lengths) in
+        [(racing, 3, ["3", "3"]), (vec![("SET k", LoseReply)], 0, ["5000001", "9000001"])]
+    {
+        assert_eq!([send(&cluster, "DEL k"), app.text("DEL k")], ["1", "1"]);
+        assert_ends(run_relayed(&cluster, &words, planned), code, "Restored");
+        assert_eq!([send(&cluster, "STRLEN k"), app.text("STRLEN k")], lengths);
+    }
+}
+
+#[test]
+#[ignore = "long: starts its own servers for a special case"]
+fn a_restored_user_does_not_take_over_the_user_of_a_team() {
+    let cluster = TestCluster::ready(1, &FLAGS);
+    assert_eq!(send(&cluster, "SET k v; ACL SETUSER shop on >stranger ~* +@all"), "OK");
+    let words = ["restore", "--with-users", "--from", &back_up(&cluster, &[]).0];
+    send(&cluster, "DEL k; ACL DELUSER shop");
+    add_namespace(cluster.plain(0), "shop");
+    assert_ends(run(cluster.cluster(0), &words), 1, "`shop` is of another keyspace");
+    assert_eq!(send(&cluster, "EXISTS k"), "0");
+    assert!(send(&cluster, "AUTH shop stranger").starts_with("WRONGPASS"));
+
+    send(&cluster, "ACL SETUSER operator on >sesame ~* +@all -cw.backup");
+    let restore =
+        || run(cluster.cluster(0), &[&words[..], &["--user", "operator", "--password", "sesame"]].concat());
+    assert_ends(restore(), 1, "`shop` is of another keyspace");
+    send(&cluster, "ACL DELUSER shop");
+    assert_ends(restore(), 0, "Restored 1 key");
+    send(&cluster, "ACL SETUSER operator -acl|list");
+    assert_ends(restore(), 0, "may not run ACL LIST");
+}
+
+#[test]
+#[ignore = "long: fills a cluster"]
+fn a_restore_and_an_import_stop_before_a_disk_evicts() {
+    let source = TestCluster::ready(1, &FLAGS);
+    let value = || String::from_iter(std::iter::repeat_with(fastrand::alphanumeric).take(50_000));
+    let file =
+        save(&source, "lines", String::from_iter((0..600).map(|at| plain_line(&format!("k{at}"), &value()))));
+    succeed(source.cluster(0), &["import", &file]);
+    let restore = ["restore", "--merge", "--from", &back_up(&source, &[]).0];
+    for words in [&restore[..], &["import", &file], &["import", &file, "--namespace", "app"]] {
+        let cache =
+            TestCluster::ready(1, &[&FLAGS[..], &["--eviction", "all", "--evict-above", "16MiB"]].concat());
+        let mut app = add_namespace(cache.plain(0), "app");
+        send(&cache, "SET newer 1");
+        harness::wait_until("the disk is measured", || {
+            let memory = cache.call(0, &["INFO", "memory"]);
+            harness::text(&memory).contains("clockwise_eviction_room")
+        });
+        assert_ends(run(cache.cluster(0), words), 1, "is nearly full");
+        let keys = [send(&cache, "DBSIZE"), app.text("DBSIZE")].map(|it| it.parse::<u64>().unwrap());
+        assert!(keys[0] + keys[1] > 50, "{keys:?}");
+        assert_eq!(send(&cache, "GET newer"), "1");
+        assert!(send(&cache, "INFO stats").contains("evicted_keys:0"));
+    }
 }
 
 #[test]
@@ -106,7 +213,7 @@ fn a_restore_evicts_from_a_cache_only_if_asked() {
     assert_ends(restore(&["--merge", "--allow-eviction"]), 3, "evicted meanwhile");
     assert_eq!(cache.text("DEL old"), "1");
     let filling = vec![("SET old", Before("CW.NAMESPACE USE cache; SETRANGE new 60000 v"))];
-    assert_ends(run_relayed(&cluster, &words, filling), 1, "keys are evicted");
+    assert_ends(run_relayed(&cluster, &words, filling), 1, "has evicted keys");
     send(&cluster, "CW.NAMESPACE SET cache MAXBYTES 50000");
     assert_ends(restore(&["--replace"]), 1, "does not fit");
 }
@@ -121,4 +228,18 @@ fn keys_that_are_only_read_count_for_the_pace() {
         succeed(cluster.cluster(0), &[words, &["--match", "other", "--pace", "100KiB"]].concat());
         assert!(began.elapsed() > Duration::from_secs(2), "{words:?}");
     }
+}
+
+#[test]
+#[ignore = "long: reads a stopwatch"]
+fn a_restore_waits_once_for_the_counters_of_all_caches() {
+    let cluster = TestCluster::ready(1, &FLAGS);
+    for at in 0..20 {
+        add_namespace(cluster.plain(0), &format!("cache{at}")).say("SET k v");
+        send(&cluster, &format!("CW.NAMESPACE SET cache{at} MAXBYTES 100000 EVICTION all"));
+    }
+    let words = ["restore", "--merge", "--from", &back_up(&cluster, &[]).0];
+    let began = Instant::now();
+    assert_ends(run(cluster.cluster(0), &words), 0, "Restored 20 keys");
+    assert!(began.elapsed() < Duration::from_secs(20));
 }
