@@ -1,7 +1,7 @@
 //! The messages of a namespace have one order, true counts, and no silent gap (rules R98 to R101).
 
 use super::{expect, four_servers};
-use crate::harness::{Client, TestCluster, namespace_client};
+use crate::harness::{Client, TestCluster, finish, namespace_client, wait_until};
 use clockwise_wire::resp::Reply;
 use std::thread;
 
@@ -11,6 +11,17 @@ fn subscribe(cluster: &TestCluster, server: usize, command: &str) -> Client {
     let mut client = namespace_client(cluster.plain(server), "app");
     assert_eq!(client.say(command).as_elements().unwrap()[2], Reply::Integer(1));
     client
+}
+
+fn proposer(cluster: &TestCluster) -> usize {
+    let mut found = None;
+    wait_until("a proposer is named", || {
+        let list = finish(["namespace", "list", "--json", "--server", &cluster.cluster(0).to_string()]);
+        let list: serde_json::Value = serde_json::from_str(&list.out).unwrap();
+        found = (0..4).find(|server| list[0]["proposer"] == format!("s{}", server + 1));
+        found.is_some()
+    });
+    found.unwrap()
 }
 
 /// Fewer if the connection ends.
@@ -62,13 +73,13 @@ fn subscribers_at_all_servers_are_counted_and_see_the_order_of_the_writes() {
 }
 
 #[test]
-#[ignore = "long: restarts each server twice"]
+#[ignore = "long: restarts servers eight times"]
 fn an_orderly_stop_has_no_gap_and_a_killed_sequencer_disconnects_subscribers() {
     let (mut cluster, _) = four_servers(&["--close-when-cut-off", "true"]);
     let (mut next, mut gaps) = (1, 0);
-    for (is_killed, failing) in
-        [false, true].into_iter().flat_map(|it| (0..4).map(move |server| (it, server)))
-    {
+    for (is_killed, offset) in [false, true].into_iter().flat_map(|it| (0..4).map(move |at| (it, at))) {
+        // Restarts move the proposer, so a fixed order of servers could miss it each time.
+        let failing = (proposer(&cluster) + offset) % 4;
         let mut subscriber = subscribe(&cluster, (failing + 1) % 4, "SUBSCRIBE c");
         let mut publisher = namespace_client(cluster.plain((failing + 2) % 4), "app");
         let publishing =
