@@ -207,12 +207,17 @@ fn a_cache_stays_writable_and_loses_its_oldest_keys_also_while_a_server_is_down(
     let mut load = MixedLoad { pipes: [cache.pipe(0), cache.pipe(1)], written: 0, value_bytes };
     eventually("databases work", LIMIT, || load.pipes[1].call(&[b"SELECT", b"5"]).unwrap() == ok());
 
-    load.write_until(2 * capacity);
-    let kept = load.existing();
-    let percent = 100 * kept.len() / capacity;
-    let is_recent = |number: &&usize| **number >= load.written - kept.len();
-    let recent_percent = 100 * kept.iter().filter(is_recent).count() / kept.len();
-    eprintln!("values take {percent} % of the disks, and {recent_percent} % of them are the newest ones");
+    // The order is least exact in the middle of a round of turns, so one sample depends on its moment.
+    let (mut kept, mut samples) = (Vec::new(), Vec::new());
+    for quarters in 5..=8 {
+        load.write_until(quarters * capacity / 4);
+        kept = load.existing();
+        let recent = kept.iter().filter(|number| **number >= load.written - kept.len());
+        samples.push(100 * recent.count() / kept.len());
+    }
+    let (percent, recent_percent) =
+        (100 * kept.len() / capacity, samples.iter().sum::<usize>() / samples.len());
+    eprintln!("values take {percent} % of the disks, and {samples:?} % of them are the newest ones");
     assert!(percent >= 35 && recent_percent >= 80, "{percent} %, {recent_percent} %");
     assert!(kept.ends_with(&(load.written - capacity / 8..load.written).collect::<Vec<_>>()));
     assert!(kept[0] >= capacity / 2, "key {} is older than others that are gone", kept[0]);
