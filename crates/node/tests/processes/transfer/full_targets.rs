@@ -1,6 +1,11 @@
 //! A copy makes its target evict keys only if it is asked to.
 
-use super::{following::start_redis, full_sources::info, *};
+use super::{
+    following::start_redis,
+    full_sources::info,
+    restoring::{assert_ends, back_up, send},
+    *,
+};
 use crate::harness::{Ports, add_namespace, wait_until};
 
 fn lines(keys: usize, bytes: usize) -> String {
@@ -67,4 +72,52 @@ fn an_export_stops_before_a_redis_evicts_and_when_it_lacks_a_command() {
     say(&mut redis.pipe, "ACL SETUSER default -set");
     let done = run(server, &["export", "--to", &url, "--match", "k*"]);
     assert!(done.code == Some(1) && done.err.contains("NOPERM"), "{done:?}");
+}
+
+fn await_room(cluster: &TestCluster, server: usize) {
+    wait_until("the disk is measured", || {
+        crate::harness::text(&cluster.call(server, &["INFO", "memory"])).contains("clockwise_eviction_room")
+    });
+}
+
+#[test]
+#[ignore = "long: fills a cluster"]
+fn an_import_that_fits_is_not_refused() {
+    let cluster =
+        TestCluster::ready(1, &[&FLAGS[..], &["--eviction", "all", "--evict-above", "16MiB"]].concat());
+    await_room(&cluster, 0);
+    let compressible =
+        String::from_iter((0..400).map(|at| plain_line(&format!("c{at}"), &"v".repeat(50_000))));
+    for (text, flag) in
+        [(lines(1, 6_000_000), "--quiet"), (lines(1, 8_000_000), "--only-missing"), (compressible, "--quiet")]
+    {
+        succeed(cluster.cluster(0), &["import", &save(&cluster, "lines", text), flag]);
+    }
+    assert_eq!(send(&cluster, "DBSIZE"), "401");
+}
+
+#[test]
+#[ignore = "long: starts its own servers for a special case"]
+fn only_the_owners_of_a_namespace_need_room() {
+    let mut cluster = TestCluster::ready(4, &FLAGS);
+    add_namespace(cluster.plain(0), "app");
+    let owners = json(&send(&cluster, "CW.NAMESPACE LIST"))[0]["owners"].as_array().unwrap().clone();
+    let is_owner = |server: usize| {
+        let status = json(&crate::harness::text(&cluster.call(server, &["CW.STATUS"])));
+        status["members"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .any(|it| it["own"] == true && owners.contains(&it["member"]))
+    };
+    let other = (0..4).find(|server| !is_owner(*server)).unwrap();
+    cluster.stop(other);
+    cluster.start(other, &["--eviction", "all", "--evict-above", "16MiB"]);
+    cluster.wait_until_ready();
+    cluster.wait_until_all_meet();
+    await_room(&cluster, other);
+    let (server, file) = (cluster.cluster(other), save(&cluster, "lines", lines(1, 8_000_000)));
+    assert_ends(run(server, &["import", &file]), 1, "is nearly full");
+    succeed(server, &["import", &file, "--namespace", "app"]);
+    succeed(server, &["restore", "--merge", "--from", &back_up(&cluster, &[]).0]);
 }
