@@ -158,7 +158,12 @@ pub(super) fn has_moved(operation: &Operation, cx: &Context<'_>) -> bool {
     let me = cx.config.me;
     let sender_agrees = match operation.origin {
         Origin::Client(ticket) => ticket.attempt() != AttemptKind::Only,
-        Origin::Peer(..) => link_ends(ORDERED_BROKEN_LINK_MS, cx).any(|end| end == me),
+        Origin::Peer(..) if cx.liveness.connectivity.has_ends() => {
+            link_ends(ORDERED_BROKEN_LINK_MS, cx).any(|end| end == me)
+        }
+        // Servers notice a failure one after the other, so a link may have seemed broken when the request was sent. The wait gives a
+        // sender that still prefers this server some attempts here.
+        Origin::Peer(..) => operation.began_ms + UNRESPONSIVE_MS.0 <= cx.now.mono_ms,
         _ => false,
     };
     let (key, op) = (operation.key.clone(), Op::Rmw { change: Default::default() });

@@ -264,6 +264,12 @@ fn no_single_fault_causes_an_error_or_a_long_wait() {
     assert_eq!(failed, []);
 }
 
+/// The proposer notices the pause first, so for a moment its link seems broken, and some requests go to the third owner.
+#[test]
+fn requests_do_not_starve_at_an_owner_that_proposed_for_a_moment() {
+    assert!(longest_wait_ms(5, Fault::Pause, 1, 4, Bug::None) <= LONGEST_MS);
+}
+
 #[test]
 fn a_failover_at_the_deadline_is_too_slow() {
     assert!(longest_wait_ms(3, Fault::Pause, 0, 0, Bug::FailoverAtDeadline) > LONGEST_MS);
@@ -343,7 +349,7 @@ fn a_repeat_that_exceeds_a_batch_is_refused_for_certain() {
     let mut scene = Scene::new(3, 0, Bug::None);
     // Only this database has the real limits.
     scene.env.database = Database::new(PROBED_DATABASE).unwrap().within(scene.env.database.namespace());
-    let pairs: String = (0..140_000).map(|number| format!(" k{number} v")).collect();
+    let pairs: String = (0..200_000).map(|number| format!(" k{number} v")).collect();
     scene.inflict(Fault::Pause, scene.roles[0]);
     let reply = scene.ask(scene.roles[1], &format!("MSET{pairs}"));
     assert!(matches!(&reply, Reply::Error(text) if text.starts_with(b"TOOLARGE")), "{reply:?}");
