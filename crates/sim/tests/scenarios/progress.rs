@@ -3,7 +3,7 @@
 use clockwise_core::{bug::Bug, key::Namespace, request::Level, slot::Slot};
 use clockwise_sim::{
     probes::{Calls, ProbeTarget},
-    profile::RunPlan,
+    profile::{Profile, RunPlan},
     server::Stop,
     world::World,
 };
@@ -30,7 +30,9 @@ pub fn succeed(world: &mut World, calls: &mut Calls, target: ProbeTarget, comman
 #[ignore = "long: values of 8 MiB"]
 fn a_flush_of_many_keys_and_a_long_value_ends() {
     for seed in [1, 6, 8, 9] {
-        let mut world = World::new(RunPlan { seed, ..RunPlan::quiet(3, Bug::None) }, false);
+        // `FLUSHALL` is a change of database 0, which holds Redis commands only in such a profile.
+        let plan = RunPlan { seed, profile: Profile::NamespacesThree, ..RunPlan::quiet(3, Bug::None) };
+        let mut world = World::new(plan, false);
         let mut calls = Calls::new(Rng::with_seed(seed));
         world.run_for(1_000_000);
         let namespace = Namespace::new(1, 77).filter(|_| seed % 4 > 0);
