@@ -1,7 +1,8 @@
-//! One fault of one system: its course, and its row of the table.
+//! One fault of one system: its course, and its rows of the tables.
 
 use crate::{
     deployment::{Deployment, Fault},
+    jobs::{JobFigures, JobQueue},
     network::{HOSTS, Network},
     system::{System, data_client},
     writer::{History, Route, Writer},
@@ -32,6 +33,7 @@ pub struct Figures {
     /// The Sentinel client is first. The others are at healthy servers.
     histories: Vec<History>,
     lost: usize,
+    jobs: Option<JobFigures>,
 }
 
 impl Case {
@@ -39,6 +41,10 @@ impl Case {
         let network = Network::create(self.number)?;
         let mut deployment = Deployment::start(self.system, network, program, folder)?;
         let victim = deployment.settle()?;
+        // BullMQ sends no `WAIT`.
+        let has_jobs =
+            self.system != System::RedisWait && matches!(self.fault, Fault::Killed | Fault::CutOff);
+        let queue = has_jobs.then(|| JobQueue::start(network, victim, folder)).transpose()?;
         let mut routes = vec![Route::Sentinel(victim)];
         // The replicas of Redis take no writes.
         if self.system == System::Clockwise {
@@ -53,13 +59,14 @@ impl Case {
             result
                 .map(|()| writers.into_iter().map(|it| it.join().expect("a writer does not panic")).collect())
         })?;
+        let jobs = queue.map(JobQueue::finish).transpose()?;
         let mut reader = data_client(network, deployment.settle()?)?;
         let mut lost = 0;
         for history in &histories {
             ensure!(!history.acknowledged.is_empty(), "no write was acknowledged");
             lost += history.lost(&reader.list(&["LRANGE", &history.key, "0", "-1"])?);
         }
-        Ok(Figures { histories, lost })
+        Ok(Figures { histories, lost, jobs })
     }
 
     fn fail_and_recover(self, deployment: &mut Deployment, victim: usize) -> Result<()> {
@@ -73,8 +80,12 @@ impl Case {
         Ok(())
     }
 
-    /// Prints the row. It is an error if Clockwise has lost a write.
-    pub fn report(self, Figures { histories, lost }: &Figures) -> Result<()> {
+    /// Prints the row of the writes, and adds that of the jobs. It is an error if Clockwise has lost either.
+    pub fn report(
+        self,
+        Figures { histories, lost, jobs }: &Figures,
+        job_rows: &mut Vec<String>,
+    ) -> Result<()> {
         let (system, fault, pause_s) =
             (self.system.label(), self.fault.label(), histories[0].pause.as_secs_f64());
         let acknowledged: usize = histories.iter().map(|it| it.acknowledged.len()).sum();
@@ -82,7 +93,11 @@ impl Case {
         let wait = histories[1..].iter().map(|it| it.pause).max();
         let healthy = wait.map_or("|".to_owned(), |wait| format!("{:.2} | {errors}", wait.as_secs_f64()));
         println!("| {system} | {fault} | {pause_s:.2} | {acknowledged} | {lost} | {healthy} |");
-        ensure!(self.system != System::Clockwise || *lost == 0, "acknowledged writes are lost");
+        job_rows.extend(jobs.iter().map(|jobs| format!("| {system} | {fault} | {jobs} |")));
+        if self.system == System::Clockwise {
+            ensure!(*lost == 0, "acknowledged writes are lost");
+            ensure!(jobs.as_ref().is_none_or(JobFigures::is_complete), "jobs are lost or not completed");
+        }
         Ok(())
     }
 }

@@ -1,9 +1,10 @@
-//! `failover-bench`: the pause and the lost writes when a client's server fails, in Clockwise and in Redis with Sentinel.
+//! `failover-bench`: the pause and the lost writes and jobs when a client's server fails, in Clockwise and in Redis with Sentinel.
 //!
-//! `docs/performance/failover.md` has the method, and the table that this program prints.
+//! `docs/performance/failover.md` has the method, and the tables that this program prints.
 
 mod case;
 mod deployment;
+mod jobs;
 mod network;
 mod system;
 mod writer;
@@ -16,7 +17,7 @@ use harness::{launcher::clockwise_binary, machine, output};
 use std::{path::PathBuf, process::ExitCode, thread, time::Duration};
 use system::System;
 
-/// Measures failovers through Sentinel. Needs root, ip, nft and redis-server.
+/// Measures failovers through Sentinel. Needs root, ip, nft, redis-server, node, and BullMQ in NODE_PATH.
 #[derive(Parser)]
 #[command(name = "failover-bench", version)]
 struct Options {
@@ -57,7 +58,7 @@ fn run(options: &Options) -> Result<()> {
     }
     println!("\n{}", case::HEADER);
     let folder = output::fresh_folder(options.data.as_deref(), "failover-data")?;
-    let (mut failures, mut number) = (Vec::new(), 0);
+    let (mut failures, mut job_rows, mut number) = (Vec::new(), Vec::new(), 0);
     // Cases mostly wait, so those of one program run side by side.
     for (systems, program) in &groups {
         thread::scope(|scope| {
@@ -73,12 +74,13 @@ fn run(options: &Options) -> Result<()> {
             }
             for (case, thread) in running {
                 let figures = thread.join().expect("a case does not panic");
-                if let Err(error) = figures.and_then(|figures| case.report(&figures)) {
+                if let Err(error) = figures.and_then(|figures| case.report(&figures, &mut job_rows)) {
                     failures.push(format!("{}, {}: {error:#}", case.system.label(), case.fault.label()));
                 }
             }
         });
     }
+    println!("\n{}\n{}", jobs::HEADER, job_rows.join("\n"));
     output::print_gaps(&[], &failures);
     ensure!(failures.is_empty(), "the logs are in {}", folder.display());
     output::remove_folder(&folder)

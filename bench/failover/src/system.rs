@@ -9,7 +9,7 @@ use std::{fs, path::Path, time::Duration};
 /// The master name, and the namespace of Clockwise.
 pub const NAME: &str = "bench";
 const DATA_PORT: u16 = 6379;
-const SENTINEL_PORT: u16 = 26379;
+pub const SENTINEL_PORT: u16 = 26379;
 /// The timeouts of `docs/develop/clients.md`.
 const DATA_TIMEOUT: Duration = Duration::from_secs(2);
 const SENTINEL_TIMEOUT: Duration = Duration::from_secs(1);

@@ -22,8 +22,16 @@ async function waitForBacklog(queue, most) {
 /** @param {string} target A URL, or Sentinel addresses. */
 function connectionTo(target) {
   const { MASTER_NAME: name, SHOP_PASSWORD: password } = process.env;
-  if (!name || !password) return { url: target };
-  const urls = target.split(",").map((address) => new URL(`redis://${address}`));
+  return name && password ? throughSentinels(target, name, password) : { url: target };
+}
+
+/**
+ * @param {string} addresses
+ * @param {string} name
+ * @param {string} [password]
+ */
+function throughSentinels(addresses, name, password) {
+  const urls = addresses.split(",").map((address) => new URL(`redis://${address}`));
   const sentinels = urls.map((url) => ({ host: url.hostname, port: Number(url.port) }));
   // As in docs/develop/clients.md:
   const connection = {
@@ -63,4 +71,5 @@ async function main() {
   process.exit(0);
 }
 
-main();
+module.exports = { report, throughSentinels, waitForBacklog };
+if (require.main?.filename === __filename) main();
