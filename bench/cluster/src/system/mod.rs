@@ -40,6 +40,8 @@ use std::{
 pub const SERVERS: u16 = 3;
 /// The distance from a cluster port of `clockwise dev --namespace` to the port of the namespace.
 pub const NAMESPACE_PORT_OFFSET: i16 = -2_000;
+/// By default a server has one shard for each core, up to this number.
+const MOST_SHARDS: usize = 16;
 /// A file in the folder of a system that says that all keys were written.
 const LOADED_MARK: &str = "loaded";
 /// The distance from a port of Redis to its port for TLS.
@@ -95,7 +97,7 @@ pub enum Setup {
     ClockwisePlain,
     /// The same of another build.
     BaselinePlain,
-    /// Three Clockwise servers with `sync`, and ports for a namespace.
+    /// Three Clockwise servers with the defaults of `clockwise start`, and ports for a namespace.
     ClockwiseNamespace,
     /// Three Clockwise servers with encrypted links, and `periodic`.
     Encrypted,
@@ -329,10 +331,15 @@ impl System {
                 | Setup::BaselinePlain
         );
         let (count, certificate) = (SERVERS.to_string(), self.certificate_flags());
+        let shards = std::thread::available_parallelism()?.get().min(MOST_SHARDS).to_string();
         let mut arguments =
             vec!["--servers", &count, "--durability", if is_sync { "sync" } else { "periodic" }];
         if self.setup == Setup::ClockwiseNamespace {
             arguments.extend(["--namespace", "bench"]);
+            // `dev` would divide the cores among the servers.
+            if !programs.clockwise_arguments.iter().any(|argument| argument.starts_with("--shards")) {
+                arguments.extend(["--shards", shards.as_str()]);
+            }
         }
         arguments.extend(programs.clockwise_arguments.iter().map(String::as_str));
         if matches!(self.setup, Setup::Encrypted | Setup::ClockwiseTls) {

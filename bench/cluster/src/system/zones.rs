@@ -117,7 +117,7 @@ impl Zones {
             relay.delay(DELAY);
             relays.push(relay);
             let line = format!(
-                "start --port {port} --data {port} --shards 1 --rack zone{port} --namespace-port bench={namespace} \
+                "start --port {port} --data {port} --rack zone{port} --namespace-port bench={namespace} \
                  --advertise-host 127.0.0.1 --listen-peer {BEHIND_RELAY}:{peer}"
             );
             servers.spawn(server_command(program, "KILL").args(line.split(' ')), &format!("{port}.log"))?;
