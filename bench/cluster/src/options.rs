@@ -176,6 +176,9 @@ pub struct Options {
     /// Only the comparisons whose name contains this text; may be repeated
     #[arg(long, value_name = "TEXT")]
     pub only: Vec<String>,
+    /// Not the comparisons whose name contains this text; may be repeated
+    #[arg(long, value_name = "TEXT")]
+    pub skip: Vec<String>,
     /// One more argument for `clockwise dev`; may be repeated
     #[arg(long, value_name = "ARG", allow_hyphen_values = true)]
     pub clockwise_arg: Vec<String>,
@@ -267,7 +270,8 @@ impl Options {
 
     /// Whether the run includes the comparison with this name.
     pub fn chooses(&self, name: &str) -> bool {
-        self.only.is_empty() || self.only.iter().any(|text| name.contains(text))
+        let has_any = |texts: &[String]| texts.iter().any(|text| name.contains(text));
+        (self.only.is_empty() || has_any(&self.only)) && !has_any(&self.skip)
     }
 }
 
@@ -365,6 +369,7 @@ mod tests {
             rows("--scenario changes,cassandra --only EXPIRE --only writes"),
             ["SET then EXPIRE / Redis, depth 16", "uniform writes / Cassandra"]
         );
+        assert_eq!(rows("--scenario cassandra --skip YCSB"), ["uniform writes / Cassandra"]);
         assert!(rows("--scenario changes --only writes").is_empty());
         assert_eq!(
             rows("--scenario scaling --sizes 12 --commands get --depths 16"),
