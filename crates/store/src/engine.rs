@@ -225,6 +225,7 @@ impl Engine {
         self.freeze_oldest_of_long_log();
         if self.stats.logged_bytes - self.space.checked_at_bytes >= self.settings.space_check_bytes {
             self.space.checked_at_bytes = self.stats.logged_bytes;
+            self.log_growth.exchange(self.stats.logged_bytes);
             self.space.due = true;
             self.work_due = true;
         }
@@ -312,8 +313,7 @@ impl Engine {
         self.copies.release();
         self.searches.release();
         self.savings.earn();
-        self.log_growth.exchange(self.stats.logged_bytes);
-        self.freeze_oldest_of_long_log();
+        self.bound_log();
         self.space.due = true;
         self.work_due = true;
         self.refusals.set(0);

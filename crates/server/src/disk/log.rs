@@ -54,6 +54,7 @@ pub(crate) fn start_log_thread(shared: &Arc<Shared>, mut log: Log) -> io::Result
             reported_written: reported_durable.clone(),
             reported_durable,
             unwritten_bytes: 0,
+            kept_mib: 0,
             unsynced: false,
             synced_at: Instant::now(),
             note_at: None,
@@ -84,6 +85,8 @@ struct LogWriter {
     reported_written: Vec<Lsn>,
     /// Bytes that were appended but not written yet.
     unwritten_bytes: usize,
+    /// The size of the log at the last look.
+    kept_mib: u64,
     /// There are written bytes that are not synced.
     unsynced: bool,
     synced_at: Instant,
@@ -219,7 +222,12 @@ impl LogWriter {
         if self.with_log(|log| log.wants_preparing() || log.wants_removing()) {
             self.preparer.wake();
         }
-        self.shared.metrics.set_log(self.with_log(|log| log.stats()));
+        let stats = self.with_log(|log| log.stats());
+        let kept_mib = stats.kept_bytes >> 20;
+        if std::mem::replace(&mut self.kept_mib, kept_mib) < kept_mib {
+            self.shared.mailboxes.broadcast(|| ShardMessage::LogGrew);
+        }
+        self.shared.metrics.set_log(stats);
         Ok(())
     }
 

@@ -122,6 +122,13 @@ impl Driver {
         self.flush_later();
     }
 
+    /// Flushes the memtables that keep too much of the log.
+    pub(crate) fn on_log_grew(&mut self) {
+        self.store.engine.bound_log();
+        self.store.touch();
+        self.flush_later();
+    }
+
     /// Writes all memtables to tables.
     pub(crate) fn on_flush(&mut self) {
         self.store.engine.freeze_all();

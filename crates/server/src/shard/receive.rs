@@ -107,6 +107,7 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::Durable(lsn) => driver().on_durable(lsn),
         ShardMessage::Written(lsn) => driver().on_written(lsn),
         ShardMessage::Flush => driver().on_flush(),
+        ShardMessage::LogGrew => driver().on_log_grew(),
         ShardMessage::JobDone(done, scan_ns) => driver().on_job_done(*done, scan_ns),
         ShardMessage::Checkpoint(to) => driver().on_checkpoint(to),
         ShardMessage::LayoutLog(sends) => driver().send_layout_messages(sends),

@@ -58,6 +58,8 @@ pub(crate) enum ShardMessage {
     /// The commit log has begun a new segment to get rid of deleted data. The shard must flush its memtables, so that
     /// the old segments can be removed.
     Flush,
+    /// The commit log has grown by a MiB or more. An idle shard may be what keeps it.
+    LogGrew,
     /// A job of this shard's engine is done.
     /// A scan comes with its CPU time in nanoseconds.
     JobDone(Box<JobDone>, u64),

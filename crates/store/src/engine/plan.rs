@@ -63,6 +63,12 @@ impl Engine {
         }
     }
 
+    /// Flushes what keeps too much of the other shards' log. Call it as the log grows: a small disk can fill between two ticks.
+    pub fn bound_log(&mut self) {
+        self.log_growth.exchange(self.stats.logged_bytes);
+        self.freeze_oldest_of_long_log();
+    }
+
     /// Closes memtables whose oldest change is too far back in the log, so that segments can be freed.
     pub(super) fn freeze_oldest_of_long_log(&mut self) {
         let (logged, mut bound) = (self.replay_cost(), self.settings.log_bytes);

@@ -53,7 +53,8 @@ fn an_idle_shard_does_not_keep_the_log_of_a_busy_one() {
     server.apply(&Op { slot: Slot::LAST, changes: vec![Change::Put(vec![1], vec![7], 1)] });
     for round in 0..40 {
         put(&mut server, round * 200..(round + 1) * 200);
-        server.engines.iter_mut().for_each(|engine| engine.tick());
+        // No tick comes between such fast writes.
+        server.engine(Slot::LAST).bound_log();
         server.settle();
         assert!(server.log.stats().kept_bytes < 3 * options.log_bytes, "round {round}");
     }
