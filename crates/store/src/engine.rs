@@ -15,6 +15,7 @@ use crate::{
     limits::PENDING_LOG_BYTES,
     log::{Flushed, LogBatch, deltas::DeltaEncoder},
     options::Options,
+    shortage::Shortage,
     table::{KeyRef, Table},
 };
 use bytes::Bytes;
@@ -150,6 +151,7 @@ impl Engine {
         space: Space,
         gate: Arc<MergeGate>,
         logged_bytes: Arc<std::sync::atomic::AtomicU64>,
+        shortage: Arc<Shortage>,
     ) -> Engine {
         let shards = options.shards;
         let settings = Settings::new(options, cells.len());
@@ -192,7 +194,7 @@ impl Engine {
             flushed: Vec::new(),
             checkpoint: None,
             checkpointed: None,
-            space: SpaceWatch::new(space, options),
+            space: SpaceWatch::new(space, options, shortage),
             failed: false,
             damages: damage::Damages::default(),
             refusals: std::cell::Cell::new(0),
@@ -314,6 +316,7 @@ impl Engine {
         self.searches.release();
         self.savings.earn();
         self.bound_log();
+        self.free_log_if_exhausted();
         self.space.due = true;
         self.work_due = true;
         self.refusals.set(0);

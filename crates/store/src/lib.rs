@@ -41,6 +41,7 @@ pub mod manifest;
 pub mod meta;
 pub mod open;
 pub mod options;
+mod shortage;
 pub mod spare;
 pub mod table;
 mod vacant;

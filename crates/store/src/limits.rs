@@ -36,6 +36,12 @@ pub const PAUSE_BYTES: usize = 16 * 1024;
 pub const STREAM_BYTES: usize = 256 * 1024;
 /// Space that a data folder reserves for starts, stops and its small records on a full disk, in bytes.
 pub const SPARE_BYTES: u64 = 1024 * 1024;
+/// How much of the spare file a flush leaves, in bytes.
+pub const SPARE_AFTER_FLUSH_BYTES: u64 = SPARE_BYTES / 2;
+/// How much of it manifests leave, in bytes.
+pub const SPARE_AFTER_MANIFEST_BYTES: u64 = SPARE_BYTES / 4;
+/// How much of it the unwritten batches of a stop leave for the next start, in bytes.
+pub const SPARE_AFTER_STOP_BYTES: u64 = SPARE_BYTES / 8;
 /// How much of the spare file is released at a time, in bytes.
 pub const SPARE_PIECE_BYTES: u64 = 32 * 1024;
 /// The disk's free space is checked once for this many bytes of the log.

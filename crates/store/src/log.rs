@@ -8,6 +8,7 @@
 use crate::{
     disk::{Disk, DiskFile},
     error::LogError,
+    shortage::Shortage,
     spare,
 };
 use batch::LogBatch as Batch;
@@ -21,6 +22,7 @@ use std::{
 };
 
 pub(crate) mod batch;
+mod close;
 pub(crate) mod deltas;
 mod erase;
 mod prepare;
@@ -88,6 +90,7 @@ pub struct Log {
     frames: Vec<u8>,
     /// The last batch that was written, wiped, for its buffer.
     spent: Option<Batch>,
+    shortage: Arc<Shortage>,
     stats: LogStats,
 }
 
@@ -155,6 +158,7 @@ pub(crate) struct Start {
     pub(crate) floor: Lsn,
     pub(crate) flushed: [Lsn; CELLS as usize],
     pub(crate) found: recover::Recovered,
+    pub(crate) shortage: Arc<Shortage>,
 }
 
 /// The result of [`Log::try_write`].
@@ -202,6 +206,7 @@ impl Log {
             failed: None,
             frames: Vec::new(),
             spent: None,
+            shortage: start.shortage,
             stats: LogStats { segments_begun: 1, ..LogStats::default() },
         };
         log.free();
@@ -386,25 +391,6 @@ impl Log {
         self.free();
     }
 
-    /// Syncs everything and writes the clean-stop marker, which the next recovery reports. On a full disk it takes the
-    /// necessary space from the [`spare`] file.
-    pub fn close(mut self) -> Result<(), LogError> {
-        self.most_unused = 0;
-        self.remove_unused(0);
-        self.with_spare(Log::sync)?;
-        self.pending.push_back(Batch { last: self.highest(), closes: true, ..Batch::default() });
-        self.with_spare(Log::sync)
-    }
-
-    fn with_spare(&mut self, act: impl Fn(&mut Log) -> Result<(), LogError>) -> Result<(), LogError> {
-        loop {
-            match act(self) {
-                Err(error) if error.waits && spare::give_back(&*self.disk) => {}
-                other => return other,
-            }
-        }
-    }
-
     /// Statistics since the log was opened.
     pub fn stats(&self) -> LogStats {
         let kept_bytes = self.old.iter().map(|kept| kept.length).sum::<u64>() + self.current.length;
@@ -446,8 +432,9 @@ impl Log {
             self.current.synced = self.current.end;
             self.stats.syncs += 1;
         }
-        let next = Arc::clone(&self.next);
+        let (next, shortage) = (Arc::clone(&self.next), Arc::clone(&self.shortage));
         let mut next = next.lock().unwrap_or_else(PoisonError::into_inner);
+        let _no_loans = shortage.exclude_loans(&*self.disk);
         next.make(&*self.disk, self.next_length())
             .map_err(LogError::unless_it_waits("making the file of a segment"))?;
         let Some(mut blank) = next.blank.take() else { return Ok(()) };
@@ -491,10 +478,13 @@ impl Log {
     }
 
     /// Frees the oldest segments that no cell needs. While writes go on, those of the full length are kept to be
-    /// reused; when everything is in tables, they are removed.
+    /// reused; when everything is in tables or the disk is short of space, they are removed.
     fn free(&mut self) {
+        let mut blocking = 0;
         while let Some(oldest) = self.old.front() {
-            if oldest.last.iter().zip(&self.flushed).any(|(last, flushed)| last > flushed) {
+            let cells = oldest.last.iter().zip(&self.flushed).rev();
+            blocking = cells.fold(0u16, |bits, (last, flushed)| (bits << 1) | u16::from(last > flushed));
+            if blocking != 0 {
                 break;
             }
             let (number, length) = (oldest.number, oldest.length);
@@ -505,8 +495,9 @@ impl Log {
                 self.remove(number);
             }
         }
+        self.shortage.set_blocking_cells(blocking);
         self.recycle();
-        self.remove_spares(if self.old.is_empty() { 0 } else { SPARES });
+        self.remove_spares(if self.shortage.take_report() || self.old.is_empty() { 0 } else { SPARES });
     }
 
     /// Removes files that wait to be reused until at most this many are left.

@@ -52,6 +52,11 @@ pub(crate) fn prepare_all<'a>(
     Ok(())
 }
 
+/// Frees the space that a failed [`prepare_all`] has taken for a record.
+pub(crate) fn discard_prepared(disk: &dyn Disk, name: &str) {
+    let _garbage_until_the_next_save = remove_if_there(disk, &temporary(name));
+}
+
 /// The second half of [`save_all`]. After an error either form may be found.
 pub(crate) fn replace_all<'a>(
     disk: &dyn Disk,

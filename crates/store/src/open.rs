@@ -15,6 +15,7 @@ use crate::{
     },
     manifest::{self, Manifest},
     options::Options,
+    shortage::Shortage,
     table,
 };
 use clockwise_core::{bug::Bug, ids::Lsn, limits::CELLS, slot::Slot, storage::LoadError, varint::Malformed};
@@ -75,10 +76,10 @@ pub fn open(disk: Arc<dyn Disk>, options: Options) -> Result<Opened, OpenError> 
 
     let space = disk.space()?;
     let options = options.fitting(space);
-    let engines = create_engines(cells, &options, space);
+    let shortage = Arc::new(Shortage::default());
     let mut replaying = Replaying {
         disk: &*disk,
-        engines,
+        engines: create_engines(cells, &options, space, &shortage),
         shards: options.shards,
         replayed: 0,
         has_flushed_base: false,
@@ -122,6 +123,7 @@ pub fn open(disk: Arc<dyn Disk>, options: Options) -> Result<Opened, OpenError> 
         floor,
         flushed: positions,
         found,
+        shortage,
     };
     let log = Log::begin(disk, start)?;
     for engine in &mut engines {
@@ -177,14 +179,28 @@ fn open_cells(
 }
 
 /// Gives each shard its cells.
-fn create_engines(cells: Vec<Cell>, options: &Options, space: Space) -> Vec<Engine> {
+fn create_engines(
+    cells: Vec<Cell>,
+    options: &Options,
+    space: Space,
+    shortage: &Arc<Shortage>,
+) -> Vec<Engine> {
     let mut hands: Vec<Vec<Cell>> = (0..options.shards).map(|_| Vec::new()).collect();
     for cell in cells {
         hands[usize::from(cell.number) % options.shards].push(cell);
     }
     let (gate, logged) = (Arc::new(crate::engine::MergeGate::default()), Arc::default());
-    let engine =
-        |(shard, cells)| Engine::new(shard, cells, options, space, Arc::clone(&gate), Arc::clone(&logged));
+    let engine = |(shard, cells)| {
+        Engine::new(
+            shard,
+            cells,
+            options,
+            space,
+            Arc::clone(&gate),
+            Arc::clone(&logged),
+            Arc::clone(shortage),
+        )
+    };
     hands.into_iter().enumerate().map(engine).collect()
 }
 

@@ -2,21 +2,28 @@
 //! cannot do without: its small records, the first segment of the log at a start, the last frames at a stop. So a server can be stopped and
 //! started on a full disk, and its clock reservation can still be renewed.
 //!
-//! It does not help with tables, or with segments while the engine runs. These wait until there is space.
+//! Manifests, and flushes that free the log, may borrow a part of it. Other tables, and segments while the engine runs, wait for space.
 
 use crate::{
     disk::{Disk, DiskFile},
     error::is_full_or_read_only,
     limits::{SPARE_BYTES, SPARE_PIECE_BYTES},
 };
-use std::io;
+use std::{
+    io,
+    sync::{Mutex, PoisonError},
+};
 
 /// The file's name in the data folder.
 pub const NAME: &str = "spare";
 
+/// Truncating the file while another thread extends it would leave a hole, which takes up no space.
+static RESIZING: Mutex<()> = Mutex::new(());
+
 /// Makes the file as long as it should be, or as long as there is space. This needs no sync: after a power loss the file may be
 /// shorter, and the next call extends it again.
 pub fn keep(disk: &dyn Disk) -> io::Result<()> {
+    let _resizing = RESIZING.lock().unwrap_or_else(PoisonError::into_inner);
     let file = match disk.open(NAME) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => disk.create(NAME)?,
         other => other?,
@@ -35,20 +42,21 @@ pub fn keep(disk: &dyn Disk) -> io::Result<()> {
 pub fn with_room<T>(disk: &dyn Disk, mut act: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     loop {
         match act() {
-            Err(error) if is_full_or_read_only(error.kind()) && give_back(disk) => {}
+            Err(error) if is_full_or_read_only(error.kind()) && give_back(disk, SPARE_PIECE_BYTES, 0) => {}
             other => return other,
         }
     }
 }
 
-/// Gives one piece back; false if none is left.
-pub(crate) fn give_back(disk: &dyn Disk) -> bool {
+/// Gives up to `bytes` back; false if no more than `floor_bytes` are left.
+pub(crate) fn give_back(disk: &dyn Disk, bytes: u64, floor_bytes: u64) -> bool {
+    let _resizing = RESIZING.lock().unwrap_or_else(PoisonError::into_inner);
     let shorten = |file: &dyn DiskFile| {
         let length = file.len()?;
-        if length > 0 {
-            file.set_len(length.saturating_sub(SPARE_PIECE_BYTES))?;
+        if length > floor_bytes {
+            file.set_len(length.saturating_sub(bytes).max(floor_bytes))?;
         }
-        Ok::<_, io::Error>(length > 0)
+        Ok::<_, io::Error>(length > floor_bytes)
     };
     disk.open(NAME).and_then(|file| shorten(&*file)).unwrap_or(false)
 }

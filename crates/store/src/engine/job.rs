@@ -6,8 +6,9 @@ use crate::{
     checkpoint::Part,
     disk::{Disk, Space},
     engine::Draft,
-    limits::PAUSE_BYTES,
+    limits::{PAUSE_BYTES, SPARE_AFTER_MANIFEST_BYTES},
     manifest, meta,
+    shortage::Shortage,
     table::{Damage, Table},
 };
 use clockwise_core::{
@@ -130,7 +131,7 @@ pub(crate) enum Work {
     Compact(Box<CompactJob>),
     Checkpoint(CheckpointJob),
     /// Manifests of cells.
-    Install(Vec<(u16, Draft)>),
+    Install(Vec<(u16, Draft)>, Arc<Shortage>),
     /// The memory of a flushed memtable.
     Free(FreeJob),
     /// A table that nothing reads any more: its file, and the memory of its index and filter.
@@ -139,7 +140,7 @@ pub(crate) enum Work {
         urgent: bool,
     },
     Truncate(TruncateJob),
-    Space,
+    Space(Arc<Shortage>),
     Survey(Arc<Table>),
 }
 
@@ -201,11 +202,11 @@ impl Job {
             Work::Flush(_) => JobKind::Flush,
             Work::Compact(_) => JobKind::Compact,
             Work::Checkpoint(_) => JobKind::Checkpoint,
-            Work::Install(_) => JobKind::Install,
+            Work::Install(..) => JobKind::Install,
             Work::Free(_) => JobKind::Free,
             Work::Remove { .. } => JobKind::Remove,
             Work::Truncate(_) => JobKind::Truncate,
-            Work::Space => JobKind::Space,
+            Work::Space(_) => JobKind::Space,
             Work::Survey(_) => JobKind::Survey,
         }
     }
@@ -246,14 +247,17 @@ impl Job {
             Work::Flush(job) => job.run(disk, pacer),
             Work::Compact(job) => job.run(disk, pacer),
             Work::Checkpoint(job) => Done::Checkpoint(job.run(disk)),
-            Work::Install(manifests) => {
+            Work::Install(manifests, shortage) => {
                 let cells = manifests.iter().map(|(cell, _)| *cell).collect();
-                Done::Install { cells, result: install(disk, &manifests) }
+                Done::Install { cells, result: install(disk, &manifests, &shortage) }
             }
             Work::Free(job) => job.run(),
             Work::Remove { table, urgent } => remove::remove(disk, table, urgent),
             Work::Truncate(job) => job.run(pacer),
-            Work::Space => Done::Space(disk.space()),
+            Work::Space(shortage) => {
+                shortage.repay(disk);
+                Done::Space(disk.space())
+            }
             Work::Survey(table) => Done::Survey { owner: table.owner(), damage: table.damage() },
         };
         JobDone { shard: self.shard, done }
@@ -278,10 +282,14 @@ impl Pacer<'_> {
     }
 }
 
-fn install(disk: &dyn Disk, manifests: &[(u16, Draft)]) -> Installed {
+fn install(disk: &dyn Disk, manifests: &[(u16, Draft)], shortage: &Shortage) -> Installed {
     let records: Vec<(String, Vec<u8>)> =
         manifests.iter().map(|(cell, manifest)| (manifest::name(*cell), manifest.encode())).collect();
-    match meta::prepare_all(disk, records.iter().map(|(name, bytes)| (name.as_str(), bytes.as_slice()))) {
+    let prepare = || {
+        meta::prepare_all(disk, records.iter().map(|(name, bytes)| (name.as_str(), bytes.as_slice())))
+            .inspect_err(|_| records.iter().for_each(|(name, _)| meta::discard_prepared(disk, name)))
+    };
+    match shortage.with_loan(disk, SPARE_AFTER_MANIFEST_BYTES, prepare) {
         Err(error) => Installed::Not(error),
         Ok(()) => match meta::replace_all(disk, records.iter().map(|(name, _)| name.as_str())) {
             Err(_) => Installed::Perhaps,

@@ -87,6 +87,21 @@ impl Engine {
         }
     }
 
+    /// Flushes what keeps the oldest segment, because no further writes will cause that.
+    pub(super) fn free_log_if_exhausted(&mut self) {
+        if self.space.is_exhausted(self.settings.options.fitting_segment_bytes()) {
+            for at in 0..self.cells.len() {
+                let cell = &self.cells[at];
+                if cell.frozen.is_empty() && self.space.shortage.is_blocking(cell.number) {
+                    self.freeze(at);
+                }
+            }
+            self.space.shortage.report();
+            // A repeated notice makes an idle log see the report.
+            self.flushed.push(Flushed { cell: self.cells[0].number, lsn: self.cells[0].flushed });
+        }
+    }
+
     pub(super) fn freeze(&mut self, at: usize) {
         if !self.cells[at].active.is_untouched() {
             let bytes = self.cells[at].freeze();
@@ -124,7 +139,7 @@ impl Engine {
     pub(super) fn plan(&mut self, jobs: &mut Vec<Job>) {
         if std::mem::take(&mut self.space.due) && !self.space.running {
             self.space.running = true;
-            jobs.push(Job::of(self.shard, Work::Space));
+            jobs.push(Job::of(self.shard, Work::Space(Arc::clone(&self.space.shortage))));
         }
         self.remove_unused(jobs);
         self.plan_surveys(jobs);
@@ -253,11 +268,13 @@ impl Engine {
         if self.installing || self.failed {
             return;
         }
-        let changed = self.cells.iter_mut().filter(|cell| cell.wants_install());
+        // Each manifest frees the space of its old version for the next one.
+        let most = if self.space.refuses { 1 } else { usize::MAX };
+        let changed = self.cells.iter_mut().filter(|cell| cell.wants_install()).take(most);
         let manifests: Vec<_> = changed.map(|cell| (cell.number, cell.begin_install())).collect();
         if !manifests.is_empty() {
             self.installing = true;
-            jobs.push(Job::of(self.shard, Work::Install(manifests)));
+            jobs.push(Job::of(self.shard, Work::Install(manifests, Arc::clone(&self.space.shortage))));
         }
     }
 
@@ -286,7 +303,8 @@ impl Engine {
             self.flushing = true;
             let keys = memtables.iter().map(|flushing| flushing.frozen.memtable.len() as u64).sum();
             let builder = self.promise(Builds::Flush, keys, memtables.len());
-            let job = FlushJob { memtables, builder, urgent: self.pressure() > 0 };
+            let shortage = Arc::clone(&self.space.shortage);
+            let job = FlushJob { memtables, builder, shortage, urgent: self.pressure() > 0 };
             jobs.push(Job::of(self.shard, Work::Flush(job)));
         }
     }

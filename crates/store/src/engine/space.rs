@@ -1,7 +1,8 @@
 //! The free space of the disk, and the writes that it allows.
 
-use crate::{disk::Space, options::Options};
+use crate::{disk::Space, options::Options, shortage::Shortage};
 use clockwise_core::storage::SpaceUse;
+use std::sync::Arc;
 
 /// What the engine knows about the disk's free space, and when to check it again.
 pub(super) struct SpaceWatch {
@@ -15,10 +16,11 @@ pub(super) struct SpaceWatch {
     pub(super) due: bool,
     pub(super) running: bool,
     pub(super) checked_at_bytes: u64,
+    pub(super) shortage: Arc<Shortage>,
 }
 
 impl SpaceWatch {
-    pub(super) fn new(last: Space, options: &Options) -> SpaceWatch {
+    pub(super) fn new(last: Space, options: &Options, shortage: Arc<Shortage>) -> SpaceWatch {
         let (nearly_full, reserve_bytes) = (options.nearly_full(last), options.reserve(last));
         SpaceWatch {
             nearly_full,
@@ -28,11 +30,17 @@ impl SpaceWatch {
             due: false,
             running: false,
             checked_at_bytes: 0,
+            shortage,
         }
     }
 
     pub(super) fn is_full(&self) -> bool {
         self.nearly_full || self.refuses
+    }
+
+    /// Whether even deletes are refused, or the log has no space for another segment.
+    pub(super) fn is_exhausted(&self, segment_bytes: u64) -> bool {
+        !self.admits(SpaceUse::Delete) || self.last.available_bytes < segment_bytes
     }
 
     /// How much writers are slowed down while merges free space on a full disk, from 0 to 1,000. Pops leave replaced pages behind, and should

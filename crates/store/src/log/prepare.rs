@@ -5,6 +5,7 @@ use super::{Log, NextSegment};
 use crate::{
     disk::Disk,
     error::{LogError, is_full_or_read_only},
+    shortage::Shortage,
 };
 use std::{
     io,
@@ -23,6 +24,7 @@ const BLANK_STEP_BYTES: u64 = 64 * 1024;
 pub struct Preparing {
     disk: Arc<dyn Disk>,
     next: Arc<Mutex<NextSegment>>,
+    shortage: Arc<Shortage>,
     length: u64,
     goal: u64,
 }
@@ -32,6 +34,7 @@ impl Preparing {
     /// that needs the next segment meanwhile waits for this step.
     pub fn run(&self) -> io::Result<()> {
         let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
+        let _no_loans = self.shortage.exclude_loans(&*self.disk);
         let Some(blank) = &mut next.blank else {
             // Creating the file is a whole step. Under bulk writes the preparation ends here.
             return next.make(&*self.disk, self.length);
@@ -59,7 +62,7 @@ impl Log {
             return None;
         }
         let (disk, next) = (Arc::clone(&self.disk), Arc::clone(&self.next));
-        Some(Preparing { disk, next, length: self.next_length(), goal })
+        Some(Preparing { disk, next, shortage: Arc::clone(&self.shortage), length: self.next_length(), goal })
     }
 
     /// Whether it is time for [`Log::begin_preparing`]. Waits until there is enough to do, so that no thread is woken

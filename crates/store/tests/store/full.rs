@@ -1,11 +1,15 @@
-//! A disk that another program fills to the last byte, and empties again.
+//! A disk that is filled to the last byte.
 
 use crate::{
     faults::put,
     harness::{Server, key, small},
 };
 use clockwise_core::storage::{Refusal, Storage};
-use clockwise_store::{Disk, Options, SimDisk, spare};
+use clockwise_store::{
+    Disk, Options, SimDisk,
+    limits::{SPARE_AFTER_MANIFEST_BYTES, SPARE_BYTES},
+    spare,
+};
 use std::sync::Arc;
 
 /// Leaves no room for another byte.
@@ -34,6 +38,8 @@ fn a_disk_filled_to_the_last_byte_and_emptied_again() {
         server.commit().expect("there is room");
         server.settle();
     }
+    // Loans have taken all that they may. The rest must do for starts and stops.
+    disk.truncate(spare::NAME, SPARE_AFTER_MANIFEST_BYTES);
     fill(&disk);
     // Writes that were accepted before the engine noticed must wait, and are not lost.
     let mut waits = false;
@@ -111,4 +117,78 @@ fn what_waits_for_room_in_the_log_is_written_once_there_is_some() {
     for number in 0..=number {
         assert_eq!(value(&mut server, number), Some(vec![7; 300]));
     }
+}
+
+fn open_roomy(disk: &SimDisk) -> Server {
+    let options = Options { memtable_bytes: 64 << 20, log_bytes: 64 << 20, ..options() };
+    Server::open(Arc::new(disk.clone()), &options).expect("it opens")
+}
+
+/// A stalled log, whose segments are all kept by one value of an idle shard. `waiting`: how many further batches of 20 kB it cannot write.
+fn stalled(disk: &SimDisk, idle_bytes: usize, waiting: usize) -> Server {
+    let (mut server, mut rng) = (open_roomy(disk), fastrand::Rng::with_seed(1));
+    spare::keep(disk).expect("there is room");
+    server.apply(&put(1, &Vec::from_iter((0..idle_bytes).map(|_| rng.u8(..)))));
+    let write = |server: &mut Server| {
+        server.apply(&put(0, &[7; 20_000]));
+        server.commit()
+    };
+    (0..60).for_each(|_| write(&mut server).expect("there is room"));
+    fill(disk);
+    while write(&mut server).is_ok() {}
+    fill(disk);
+    (0..waiting).for_each(|_| assert!(write(&mut server).is_err_and(|error| error.waits)));
+    server
+}
+
+/// Lets some seconds pass. The log tries again after each step, so it takes whatever space it can get.
+fn retry(server: &mut Server) {
+    let mut rng = fastrand::Rng::with_seed(1);
+    for _ in 0..8 {
+        server.engines.iter_mut().for_each(|engine| engine.tick());
+        while server.step(&mut rng) {
+            assert!(server.commit().err().is_none_or(|error| error.waits));
+        }
+    }
+}
+
+fn spare_bytes(disk: &SimDisk) -> u64 {
+    disk.bytes(spare::NAME).expect("it exists").len() as u64
+}
+
+#[test]
+fn a_disk_that_the_log_has_filled_recovers_by_itself() {
+    for restarts in [false, true] {
+        let disk = SimDisk::new(1);
+        let mut server = stalled(&disk, 100_000, 40);
+        if restarts {
+            drop(server);
+            disk.kill();
+            server = open_roomy(&disk);
+        }
+        retry(&mut server);
+        server.commit().expect("the old segments are freed");
+        assert!(server.engines.iter().all(|engine| engine.admits() == Ok(())));
+        assert_eq!(spare_bytes(&disk), SPARE_BYTES);
+        drop(server);
+        disk.power_loss();
+        let mut server = open_roomy(&disk);
+        assert!(server.report.damaged_slots.is_empty());
+        assert_eq!(
+            [0, 1].map(|number| value(&mut server, number).map(|it| it.len())),
+            [Some(20_000), Some(100_000)]
+        );
+    }
+}
+
+#[test]
+fn a_flush_and_a_stop_that_do_not_fit_leave_room_for_a_start() {
+    let disk = SimDisk::new(1);
+    let mut server = stalled(&disk, 900_000, 80);
+    retry(&mut server);
+    assert!(spare_bytes(&disk) > SPARE_BYTES / 4 * 3, "the log got nothing of the loans");
+    assert!(server.log.close().is_err_and(|error| error.waits));
+    disk.kill();
+    fill(&disk);
+    assert_eq!(value(&mut open_roomy(&disk), 1).map(|it| it.len()), Some(900_000));
 }

@@ -6,6 +6,8 @@ use super::{Done, Output, Pacer};
 use crate::{
     disk::Disk,
     engine::cell::Frozen,
+    limits::SPARE_AFTER_FLUSH_BYTES,
+    shortage::Shortage,
     table::{self, Builder, BuilderOptions, LsnSpan, Table},
 };
 use std::{io, sync::Arc};
@@ -13,6 +15,7 @@ use std::{io, sync::Arc};
 pub(crate) struct FlushJob {
     pub(crate) memtables: Vec<Flushing>,
     pub(crate) builder: BuilderOptions,
+    pub(crate) shortage: Arc<Shortage>,
     /// Writers are being slowed down until flushes have caught up.
     pub(crate) urgent: bool,
 }
@@ -34,10 +37,12 @@ impl FlushJob {
     pub(super) fn run(self, disk: &dyn Disk, pacer: &mut Pacer<'_>) -> Done {
         let mut done: Vec<FlushDone> = Vec::with_capacity(self.memtables.len());
         for Flushing { output, frozen } in self.memtables {
-            let result = build(disk, &output, &frozen, self.builder, pacer);
-            if result.is_err() {
-                output.discard(disk);
-            }
+            let mut write =
+                || build(disk, &output, &frozen, self.builder, pacer).inspect_err(|_| output.discard(disk));
+            let result = match self.shortage.is_blocking(output.cell) {
+                true => self.shortage.with_loan(disk, SPARE_AFTER_FLUSH_BYTES, write),
+                false => write(),
+            };
             done.push(FlushDone { cell: output.cell, frozen, result });
         }
         if done.iter().any(|one| one.result.as_ref().is_ok_and(|tables| !tables.is_empty()))
