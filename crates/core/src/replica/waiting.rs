@@ -9,10 +9,10 @@ use crate::{
     bug::Bug,
     config::Durability,
     ids::{Lsn, MemberNumber},
-    limits::BACKGROUND_LOOKUPS,
-    message::{Body, OpId, ReadVerdict, RepairVerdict, WriteVerdict},
+    limits::{BACKGROUND_LOOKUPS, DEFAULT_TIMEOUT_MS},
+    message::{BatchAnswer, Body, OpId, ReadVerdict, RepairVerdict, Vote, WriteVerdict},
     slot::Slot,
-    storage::{Found, JobId, LoadError, Lookup, Probe},
+    storage::{Found, JobId, LoadError, Lookup, Probe, Refusal, SpaceUse},
     task::{BufferTask, HintTask, Step, Task, Waiter},
 };
 use alloc::{
@@ -126,6 +126,24 @@ pub(super) struct LogWaiters {
     queue: VecDeque<(Lsn, Waiter, u64)>,
     /// Waiters that need a sync although other answers do not. Only used with periodic durability.
     for_sync: VecDeque<(Lsn, Waiter)>,
+}
+
+impl LogWaiters {
+    /// A log without space may wait for hours. Writes are refused meanwhile, but each read of an unwritten record would add a waiter.
+    #[cold]
+    fn drop_late_reads(&mut self, now_ms: u64) {
+        let only_reads = |waiter: &Waiter| match waiter {
+            Waiter::OwnRead(..)
+            | Waiter::Answer(.., Body::ReadAck { .. })
+            | Waiter::Vote(.., Vote::Promised { .. }) => true,
+            Waiter::Batch(.., answer) => {
+                matches!(**answer, BatchAnswer::Report(_) | BatchAnswer::ReportInChain { .. })
+            }
+            _ => false,
+        };
+        self.queue
+            .retain(|(_, waiter, since_ms)| now_ms < since_ms + DEFAULT_TIMEOUT_MS || !only_reads(waiter));
+    }
 }
 
 impl Context<'_> {
@@ -310,6 +328,11 @@ impl Context<'_> {
 
     /// Time passed: resumes reads that no longer need to wait.
     pub(crate) fn reads_tick(&mut self) {
+        if self.replica.awaits_log_since_ms().is_some_and(|ms| ms + DEFAULT_TIMEOUT_MS <= self.now.mono_ms)
+            && self.admits_for(SpaceUse::Cleanup) == Err(Refusal::DiskFull)
+        {
+            self.replica.waiting.drop_late_reads(self.now.mono_ms);
+        }
         if self.replica.awaited.reads.is_empty() {
             return;
         }
@@ -348,5 +371,19 @@ pub(crate) fn refusal(body: Body) -> Body {
         Body::ReadAck { op, .. } => Body::ReadAck { op, verdict: ReadVerdict::Refused },
         Body::RepairAck { op, .. } => Body::RepairAck { op, verdict: RepairVerdict::Refused },
         other => other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stalled_log_keeps_only_writes_and_recent_reads_waiting() {
+        let read = || Waiter::OwnRead(OpId(1), Box::default(), Bytes::new());
+        let queue = [(Lsn(1), Waiter::OwnWrite(OpId(2)), 0), (Lsn(2), read(), 0), (Lsn(3), read(), 1)];
+        let mut waiters = LogWaiters { queue: queue.into(), ..LogWaiters::default() };
+        waiters.drop_late_reads(DEFAULT_TIMEOUT_MS);
+        assert!(waiters.queue.iter().map(|it| it.0).eq([Lsn(1), Lsn(3)]));
     }
 }
