@@ -9,7 +9,7 @@ use super::{
     Coordinator,
     operation::{Again, ForwardOp, IN_FLIGHT, Operation, OperationKind, Origin},
     remaining_ms,
-    roles::{healthy_stand_ins, proposer, reaches_majority, reaches_owners},
+    roles::{healthy_stand_ins, is_exhausted, proposer, reaches_majority, reaches_owners},
     take,
 };
 use crate::{
@@ -87,8 +87,10 @@ impl Coordinator {
         if is_rmw && operation.is_late(cx.now.mono_ms) {
             return self.finish(op, Outcome::Rejected(forward.reason.unwrap_or(Rejected::Overloaded)), cx);
         }
+        let lacks_space = forward.reason == Some(Rejected::DiskFull) && request.key != crate::key::POLICY;
         let next = match is_rmw {
-            true => proposer(request, slot, &forward.refused, cx),
+            true => proposer(request, slot, &forward.refused, cx)
+                .filter(|it| !(lacks_space && is_exhausted(*it, cx))),
             false => forward_target(slot, request.level, &forward.refused, cx),
         };
         // The owners may not reach each other, although this server reaches them.

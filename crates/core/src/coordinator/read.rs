@@ -483,7 +483,10 @@ impl Coordinator {
         current: Current,
         cx: &mut Context<'_>,
     ) {
-        let result = cx.join_records(slot, key, records, current, SpaceUse::Data);
+        // A proposer cannot even delete a key before it has the latest record.
+        let proposes = op.is_none() && self.batches().has_queue(slot);
+        let usage = if proposes { SpaceUse::Shrink } else { SpaceUse::Data };
+        let result = cx.join_records(slot, key, records, current, usage);
         let Some(op) = op else { return };
         let durable = cx.answers_are_durable();
         match result {

@@ -162,6 +162,11 @@ pub(crate) fn proposer(
         .find(|owner| is_fit(owner) && is_willing(owner) && (!steps_aside(*owner, cx) || may_be_plain()))
         .or_else(|| owners().find(|owner| is_fit(owner) && is_willing(owner)))
         .or_else(|| owners().find(is_fit))
+        .or_else(|| {
+            owners()
+                .filter(keeps)
+                .find(|it| !(is_exhausted(*it, cx) || is_ordered && cx.liveness.is_unresponsive(*it)))
+        })
         .or_else(|| owners().find(|owner| is_ordered && keeps(owner) && !cx.liveness.is_unresponsive(*owner)))
         .or_else(|| owners().find(keeps))
         .or_else(|| owners().find(serves))
@@ -193,12 +198,22 @@ fn is_full(member: MemberNumber, cx: &Context<'_>) -> bool {
     if member == cx.config.me { cx.admits() == Err(Refusal::DiskFull) } else { cx.is_full(member) }
 }
 
+/// Whether the disk of a member is too full even for deletes. Its log may be stalled, and then its requests wait until their deadlines.
+pub(super) fn is_exhausted(member: MemberNumber, cx: &Context<'_>) -> bool {
+    match member == cx.config.me {
+        true => cx.admits_for(SpaceUse::Delete) == Err(Refusal::DiskFull),
+        false => cx.lacks_space(member, SpaceUse::Delete),
+    }
+}
+
 /// Whether enough owners have disk space for a proposal. An owner that proposes must have space itself: it cannot withdraw a proposal that
 /// other owners have stored.
 pub(super) fn has_space(slot: Slot, level: Level, usage: SpaceUse, cx: &Context<'_>) -> bool {
     let owners = cx.counted_owners(slot);
-    let with_space = owners.iter().copied().filter(|owner| !cx.lacks_space(*owner, usage));
-    cx.tally(slot, level, with_space) >= cx.needed(slot, level.need)
+    // An owner that is down cannot take the place of a full one.
+    let all_have_space = !owners.iter().any(|owner| cx.lacks_space(*owner, usage));
+    let counts = |it: &MemberNumber| all_have_space || !cx.lacks_space(*it, usage) && cx.is_live(*it);
+    cx.tally(slot, level, owners.iter().copied().filter(counts)) >= cx.needed(slot, level.need)
         && !(owners.contains(&cx.config.me) && cx.admits_for(usage) == Err(Refusal::DiskFull))
 }
 

@@ -56,6 +56,8 @@ pub struct ShardStore {
     paused: Option<Lsn>,
     /// The log is to get the changes now. As in a server, decided writes wait for another write, an answer or a tick.
     pub is_due: bool,
+    /// The log has no space: changes stay unwritten, and new ones are refused.
+    pub is_stalled: bool,
     /// The memtables were too full for a write, since this was last reset.
     pub had_backlog: Cell<bool>,
     /// The bytes that lookups and scans have returned.
@@ -111,6 +113,7 @@ impl Disk {
             jobs: 0,
             paused: None,
             is_due: true,
+            is_stalled: false,
             had_backlog: Cell::new(false),
             loaded_bytes: 0,
             unreadable_pages: 0,
@@ -129,7 +132,7 @@ impl Disk {
         stores: impl Iterator<Item = &'a mut ShardStore>,
     ) -> Result<bool, String> {
         let mut due = false;
-        for store in stores {
+        for store in stores.filter(|store| !store.is_stalled) {
             due |= std::mem::take(&mut store.is_due) && self.files.write(&mut store.engine);
         }
         if due {
@@ -375,6 +378,9 @@ impl Storage for ShardStore {
     }
 
     fn admits_for(&self, usage: SpaceUse) -> Result<(), Refusal> {
+        if self.is_stalled {
+            return Err(Refusal::DiskFull);
+        }
         self.engine
             .admits_for(usage)
             .inspect_err(|why| self.had_backlog.update(|had| had || *why == Refusal::Backlog))

@@ -32,6 +32,7 @@ enum Fault {
     /// Only the link to the first, or to the last, of the other servers.
     Link(bool),
     HungDisk,
+    StalledLog,
 }
 
 struct Client {
@@ -183,6 +184,7 @@ impl Scene {
             Fault::Stop => return self.lab.world.begin_stop(victim - 1),
             Fault::Pause => return self.lab.world.servers[victim - 1].state = ProcessState::Paused,
             Fault::HungDisk => return self.lab.world.servers[victim - 1].disk_slowness = 8_000,
+            Fault::StalledLog => return self.stall_log(victim, true),
             Fault::Link(is_first) => others = vec![others[if is_first { 0 } else { others.len() - 1 }]],
             Fault::Partition | Fault::Deaf | Fault::Mute => {}
         }
@@ -201,8 +203,30 @@ impl Scene {
         match fault {
             Fault::Kill => self.lab.world.start_server(victim - 1),
             Fault::Pause => self.lab.world.resume(victim - 1),
+            Fault::StalledLog => self.stall_log(victim, false),
             _ => {}
         }
+    }
+
+    fn stall_log(&mut self, server: usize, is_stalled: bool) {
+        self.lab.world.overload.applies = false;
+        let units = &mut self.lab.world.servers[server - 1].process.as_mut().unwrap().units;
+        units.iter_mut().for_each(|unit| unit.store.is_stalled = is_stalled);
+    }
+
+    /// Leaves these servers only their reserve, and waits until all know.
+    fn fill(&mut self, servers: &[usize]) {
+        servers.iter().for_each(|server| self.lab.world.servers[server - 1].disk.files.fill(true));
+        self.run(2_500);
+    }
+
+    fn expect_disk_full(&mut self, server: usize) {
+        let (began_ms, reply) = (self.now_ms, self.ask(server, "SET n 0"));
+        assert!(
+            matches!(&reply, Reply::Error(text) if text.starts_with(b"DISKFULL")),
+            "s{server}: {reply:?}"
+        );
+        assert!(self.now_ms - began_ms <= LONGEST_MS);
     }
 
     /// Connects a client for each pipeline to these servers, and lets them begin.
@@ -354,4 +378,37 @@ fn a_repeat_that_exceeds_a_batch_is_refused_for_certain() {
     let reply = scene.ask(scene.roles[1], &format!("MSET{pairs}"));
     assert!(matches!(&reply, Reply::Error(text) if text.starts_with(b"TOOLARGE")), "{reply:?}");
     assert!(scene.repeats > 0);
+}
+
+#[test]
+fn a_namespace_goes_on_beside_a_stalled_log() {
+    for role in [0, 1] {
+        assert!(longest_wait_ms(3, Fault::StalledLog, role, 0, Bug::None) <= LONGEST_MS);
+    }
+}
+
+#[test]
+fn full_disks_refuse_at_once_and_delete_beside_an_owner_that_is_behind() {
+    for (role, is_stalled) in [(0, true), (1, true), (0, false)] {
+        let mut scene = Scene::new(3, 0, Bug::None);
+        let roles = scene.roles.clone();
+        scene.stall_log(roles[role], is_stalled);
+        scene.fill(&[roles[role]]);
+        assert_eq!(scene.ask(roles[2], "INCR n"), Reply::Integer(1));
+        scene.fill(&roles);
+        roles.iter().for_each(|server| scene.expect_disk_full(*server));
+        assert_eq!(scene.ask(roles[2], "DEL n"), Reply::Integer(1), "{role}, {is_stalled}");
+    }
+}
+
+#[test]
+fn full_disks_refuse_at_once_although_no_check_succeeds() {
+    let mut scene = Scene::new(3, 0, Bug::None);
+    let roles = scene.roles.clone();
+    scene.fill(&roles[2..]);
+    assert_eq!(scene.ask(roles[0], "INCR n"), Reply::Integer(1));
+    scene.run(100);
+    scene.inflict(Fault::Kill, roles[1]);
+    scene.run(1_500);
+    scene.expect_disk_full(roles[0]);
 }

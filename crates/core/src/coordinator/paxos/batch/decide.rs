@@ -14,6 +14,7 @@ use crate::{
         roles::{has_space, voters},
         stand_in::hint,
     },
+    hlc::Hlc,
     ids::{Actor, Dot, MemberNumber},
     limits::{BATCH_COMMIT_TRIES, LARGE_PATIENCE_MS, LATE_VOTE_BYTES, RELEASED_BATCHES},
     message::{Batch, BatchAnswer, BatchId, BatchRequest, KeysQuestion, Purpose},
@@ -31,6 +32,26 @@ use crate::{
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 
 impl Job {
+    fn has_space_for(&self, batch: &Batch, run: &Run, cx: &Context<'_>) -> bool {
+        let shrinks = || Growth::of_batch(batch, run.records()).shrinks(run.results.len());
+        let fits = |usage| has_space(self.slot, self.level, usage, cx);
+        fits(space_use(batch)) || fits(SpaceUse::Shrink) && shrinks()
+    }
+
+    /// Whether a run would be rejected for lack of space if its check succeeded.
+    #[cold]
+    pub(super) fn would_lack_space(&self, check: &Check, cx: &mut Context<'_>) -> bool {
+        let Some(ballot) = check.question.purpose.ballot() else { return false };
+        if has_space(self.slot, self.level, SpaceUse::Data, cx) {
+            return false;
+        }
+        let dot = Dot { actor: Actor::decider(cx.layout.epoch()), counter: next_number(ballot) };
+        let (origin, watermark) =
+            (BatchId { dot, proposer: cx.config.me }, check.question.watermarks.watermark);
+        let (reads, writes) = check.run.proposal(dot.counter, watermark, Hlc::ZERO, cx);
+        !self.has_space_for(&Batch { origin, predecessor: None, watermark, reads, writes }, &check.run, cx)
+    }
+
     /// From now on every read finds the writes of the batch (rule R103).
     fn invalidate(&self, batch: &Batch, cx: &mut Context<'_>) {
         let writers = self.clients.as_ref().map_or(&[][..], |it| &it.writers);
@@ -110,9 +131,7 @@ impl BatchProposer<'_> {
         };
         let batch =
             Arc::new(Batch { origin: BatchId { dot, proposer: me }, predecessor, watermark, reads, writes });
-        let shrinks = || Growth::of_batch(&batch, run.records()).shrinks(run.results.len());
-        let fits = |usage| has_space(slot, job.level, usage, cx);
-        if !(fits(space_use(&batch)) || fits(SpaceUse::Shrink) && shrinks()) {
+        if !job.has_space_for(&batch, &run, cx) {
             return self.reject_for_space(job, &run, cx);
         }
         if attaches {
@@ -183,7 +202,7 @@ impl BatchProposer<'_> {
     }
 
     /// The disks have no space for a batch. Its requests run again one by one, because reads and deletes among them need none.
-    fn reject_for_space(&mut self, job: Job, run: &Run, cx: &mut Context<'_>) {
+    pub(super) fn reject_for_space(&mut self, job: Job, run: &Run, cx: &mut Context<'_>) {
         match run.results[..] {
             [(op, _)] => self.end_request(op, Outcome::Rejected(Rejected::DiskFull), cx),
             _ => self.run_one_by_one(job.slot, run.results.len()),

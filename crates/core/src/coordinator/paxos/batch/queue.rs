@@ -201,6 +201,10 @@ impl BatchProposer<'_> {
         self.paxos.batches.queues.entry(slot).or_default()
     }
 
+    pub(crate) fn has_queue(&self, slot: Slot) -> bool {
+        self.paxos.batches.has_queue(slot)
+    }
+
     /// The longest run of a namespace since the last call, in milliseconds.
     pub(crate) fn take_longest_run_ms(&mut self) -> u64 {
         core::mem::take(&mut self.paxos.batches.longest_run_ms)
@@ -423,6 +427,13 @@ impl BatchProposer<'_> {
         }
         self.paxos.batches.longest_run_ms = self.paxos.batches.longest_run_ms.max(spent_ms);
         let check = Check { run, question, is_blocked: false, attaches };
+        // Full owners may neither take repairs nor settle what they hold, so the check could fail until the deadline.
+        if job.failures > 0 && job.would_lack_space(&check, cx) {
+            self.reject_for_space(job, &check.run, cx);
+            // The requests behind it need no failed check of their own.
+            self.queue(slot).failures = 1;
+            return;
+        }
         if let Some(ballot) = check.question.purpose.ballot()
             && attaches
             && confirms_own(slot, &check.question, check.run.logged_records(), cx)
