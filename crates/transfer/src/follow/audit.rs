@@ -2,8 +2,9 @@
 
 use super::{
     follower::Follower,
-    read_back::{CopyComparison, PAUSE, PAUSE_FACTOR},
+    read_back::{CopyComparison, NAMED_KEYS, PAUSE, PAUSE_FACTOR},
     sides::LiveSides,
+    verify::compare,
 };
 use crate::Result;
 use std::time::{Duration, Instant};
@@ -47,8 +48,6 @@ impl PeriodicAudit {
 pub struct AuditedValues {
     /// Keys that a client of the cluster has changed. Their values are newer, so they stay.
     pub changed: u64,
-    /// Keys for which the ledger had no room, so that their values cannot be compared.
-    pub unread: u64,
 }
 
 impl AuditedValues {
@@ -72,8 +71,30 @@ impl AuditedValues {
             }
         }
         if !follower.ledger.has_overflowed {
-            follower.extra_keys = std::mem::take(&mut unknown);
+            follower.extra_keys = unknown;
         }
-        Ok(AuditedValues { changed: found.changed + found.vanished, unread: unknown })
+        Ok(AuditedValues { changed: found.changed + found.vanished })
+    }
+
+    /// Keys for which the ledger had no room have no fingerprints, so only the source can tell that they are changed or lost.
+    pub(super) fn compare_unrecorded(&mut self, follower: &Follower, sides: &LiveSides<'_>) -> Result<()> {
+        // The session knows the present masters and databases, but not where keys go.
+        let source = sides
+            .watched
+            .session
+            .source
+            .clone()
+            .moved_to(sides.source.moved_to)
+            .with_patience(sides.cluster.patience());
+        compare(&source, sides.cluster, &sides.progress, &mut |different| {
+            if !different.is_skipped() && follower.ledger.get(&different.key).is_none() {
+                self.changed += 1;
+                if self.changed <= NAMED_KEYS {
+                    sides.progress.warn(different.to_string());
+                }
+            }
+            Ok(())
+        })
+        .map(drop)
     }
 }

@@ -145,6 +145,13 @@ impl<'a> Mirror<'a> {
         })
     }
 
+    /// Sets how many fingerprints are remembered. Call it before the first step.
+    #[must_use]
+    pub fn with_ledger_keys(mut self, keys: usize) -> Mirror<'a> {
+        self.follower.ledger = ledger::CopyLedger::new(keys);
+        self
+    }
+
     /// Whether every key has been copied once.
     pub fn has_copied(&self) -> bool {
         self.follower.current_at.is_some()
@@ -160,6 +167,9 @@ impl<'a> Mirror<'a> {
     pub fn step(&mut self) -> Result<()> {
         self.round(false)?;
         if self.follows && self.has_copied() {
+            if self.follower.ledger.has_overflowed {
+                self.sides.progress.warn_once("the source has too many keys to remember, so the pause of the switch will take as long as --verify".to_owned());
+            }
             self.audit.step(&mut self.follower, &mut self.sides)?;
             self.read_back.step(&mut self.follower.ledger, &self.sides)?;
         }
@@ -267,6 +277,9 @@ impl<'a> Mirror<'a> {
             self.catch_up()?;
         }
         self.audit_last(result)?;
+        if self.follower.ledger.has_overflowed {
+            result.values.compare_unrecorded(&self.follower, &self.sides)?;
+        }
         // The last round must begin after that time.
         let mut is_last = false;
         while !is_last {

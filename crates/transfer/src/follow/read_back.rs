@@ -27,7 +27,7 @@ const SLICE: Duration = Duration::from_millis(100);
 /// A batch has this much, besides its last value.
 const BATCH_BYTES: u64 = 2 << 20;
 /// Most changed keys that are named.
-const NAMED_KEYS: u64 = 20;
+pub(super) const NAMED_KEYS: u64 = 20;
 
 /// What reads of copies have found.
 #[derive(Default)]

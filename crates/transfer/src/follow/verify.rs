@@ -21,14 +21,20 @@ const CACHED_COUNT: Range<usize> = 8..16;
 /// A key that is not the same on both sides.
 #[derive(Debug)]
 pub struct DifferentKey {
-    key: SourceKey,
+    pub(super) key: SourceKey,
     /// A word for programs, and a text.
     how: Difference,
 }
 
 type Difference = (&'static str, String);
 
+const SKIPPED: &str = "skipped";
+
 impl DifferentKey {
+    pub(super) fn is_skipped(&self) -> bool {
+        self.how.0 == SKIPPED
+    }
+
     /// Writes a JSON object, with the name as in an export.
     pub fn write_json(&self, out: &mut impl io::Write) -> io::Result<()> {
         write!(out, "{{\"db\":{},", self.key.database)?;
@@ -101,7 +107,7 @@ impl SideComparison<'_> {
             for it in skipped {
                 self.suspects.insert(
                     SourceKey { database: it.database, name: it.name },
-                    ("skipped", format!("it cannot be copied: {}", it.reason)),
+                    (SKIPPED, format!("it cannot be copied: {}", it.reason)),
                 );
             }
             entries.extend(absent.into_iter().map(|key| Entry { key, siblings: Vec::new() }));

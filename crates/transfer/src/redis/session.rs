@@ -22,7 +22,7 @@ const PAGE_KEYS: usize = 1_000;
 const FEW_KEYS: u64 = 32;
 
 pub(crate) struct SourceSession {
-    pub(super) source: RedisSource,
+    pub(crate) source: RedisSource,
     servers: Vec<Option<RedisServer>>,
     progress: Progress,
     /// The masters and databases that the scan has not finished, each with its cursor.

@@ -98,18 +98,11 @@ fn print(
         text += " Keys that were copied or deleted later do not count as skipped.";
     }
     if let Some(at_ms) = complete_at_ms {
-        (json["complete_at_ms"], json["changed"], json["unread"]) =
-            (at_ms.into(), values.changed.into(), values.unread.into());
+        (json["complete_at_ms"], json["changed"]) = (at_ms.into(), values.changed.into());
         text += &format!(" {}.", follow::moment(at_ms));
     }
     if values.changed > 0 {
         text += &format!(" Clients of the cluster have changed {}.", out::counted(values.changed, "key"));
-    }
-    if values.unread > 0 {
-        text += &format!(
-            " Did not read back the values of {}; --verify does.",
-            out::counted(values.unread, "key")
-        );
     }
     if flags.json { report.close_json(json) } else { out::line(text) }?;
     let is_whole = skipped + values.changed == 0 && !is_doubtful;

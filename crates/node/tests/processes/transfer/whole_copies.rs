@@ -218,7 +218,7 @@ fn every_value_is_read_back_and_only_changed_ones_in_the_pause() {
         (&["--delete-extra", "--match", "8*"], "SET 8 8;SET 8:new 1".to_owned(), 3, "\"extra\":1"),
         (&["--match", "8*"], "SET 8 8".to_owned(), 0, "\"changed\":0"),
         // Any read in the pause would fail.
-        (&["--namespace", "app"], "ACL SETUSER default -cw.dump".to_owned(), 0, "\"unread\":0"),
+        (&["--namespace", "app"], "ACL SETUSER default -cw.dump".to_owned(), 0, "\"changed\":0"),
     ] {
         let follower = following(&cluster, &url(&redis), &[keyspace, &["--json"]].concat());
         wait_until("the copy is read back", || follower.err().contains("keys written\n"));
@@ -244,4 +244,45 @@ fn a_server_without_digests_is_listed_without_them() {
     let done =
         run_relayed(&cluster, &["import", "--follow", "--delete-extra", "--from", &url(&redis)], planned);
     assert!(done.err.contains("all values are read back in the pause"), "{done:?}");
+}
+
+#[test]
+#[ignore = "long: needs redis-server"]
+fn keys_beyond_the_ledger_are_compared_with_the_source() {
+    use clockwise_transfer::{
+        Cluster, Progress, Writer,
+        follow::{Mirror, MirrorOptions},
+        redis::RedisSource,
+    };
+    let (ports, cluster) = (Ports::reserve(), TestCluster::ready(1, &FLAGS));
+    let Some(mut redis) = start_redis(&ports, 0, "") else { return };
+    let target = Cluster::connect(&cluster.cluster(0).to_string(), &Default::default()).unwrap();
+    let options = MirrorOptions { follows: true, deletes_extra: true, accepts_restart: false };
+    for (rehearsal, changed) in [("PING", 0), ("SET first 2;SELECT 1;SET a 2;DEL b;SET new 1", 4)] {
+        say_all(&mut redis.pipe, "FLUSHALL;SELECT 0;SET first 1");
+        let source =
+            RedisSource::connect(&redis.address.to_string(), Default::default(), Default::default()).unwrap();
+        let (writer, progress) = (Writer::new(&target, Default::default()).unwrap(), Progress::default());
+        let mut skip = |_| Ok(());
+        let mut mirror = Mirror::start(&source, &target, writer, options, &progress, &mut skip)
+            .unwrap()
+            .with_ledger_keys(1);
+        // The later keys are in a database that was empty at the start.
+        for writes in ["PING", "SELECT 1;MSET a 1 b 1 c 1"] {
+            say_all(&mut redis.pipe, writes);
+            let written_at = Some(Instant::now());
+            wait_until("the keys are copied", || {
+                mirror.step().unwrap();
+                progress.view().current_at > written_at
+            });
+        }
+        say_all(&mut connect(cluster.plain(0)), rehearsal);
+        let result = mirror.finish().unwrap();
+        assert_eq!(
+            (result.values.changed, result.is_doubtful),
+            (changed, false),
+            "{:?}",
+            progress.warnings()
+        );
+    }
 }
