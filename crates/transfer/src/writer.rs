@@ -13,6 +13,7 @@
 
 mod commands;
 mod filling;
+mod other_clients;
 
 pub(crate) use filling::RefusedKeys;
 
@@ -24,7 +25,6 @@ use crate::{
     large::LargeTransfer,
     later_siblings::{Added, LaterSiblings},
     pipelines::{Pipeline, Pipelines},
-    reader::hints::await_delivery,
     retry::{Retry, Setback},
 };
 use bytes::Bytes;
@@ -33,6 +33,7 @@ use clockwise_commands::{LOAD_LOST, collection::ValueType, limits::UNDIVIDED_BYT
 use clockwise_wire::resp::Reply;
 use commands::{push_plain, push_siblings};
 use filling::HeldEntries;
+use other_clients::OtherClients;
 use std::{
     collections::{HashSet, VecDeque},
     mem::take,
@@ -77,6 +78,8 @@ pub struct Written {
     pub kept: u64,
     /// The cluster was [seen](Writer::watch_evictions) to evict keys, perhaps some of these.
     pub has_evicted: bool,
+    /// A client's write that was to be [kept](Writer::only_missing) may be overwritten or hidden. A warning says why.
+    pub may_have_overwritten: bool,
 }
 
 impl std::ops::AddAssign for Written {
@@ -88,6 +91,7 @@ impl std::ops::AddAssign for Written {
         self.damaged += more.damaged;
         self.kept += more.kept;
         self.has_evicted |= more.has_evicted;
+        self.may_have_overwritten |= more.may_have_overwritten;
     }
 }
 
@@ -133,6 +137,7 @@ pub struct Writer {
     /// Only while a keyspace is [filled](Writer::filling).
     refused: Option<RefusedKeys>,
     evictions: Option<EvictionWatch>,
+    others: Option<OtherClients>,
 }
 
 fn is_damaged_stream(sibling: &Sibling) -> bool {
@@ -166,6 +171,7 @@ impl Writer {
             held: HeldEntries::default(),
             refused: None,
             evictions: None,
+            others: None,
             options,
         })
     }
@@ -173,15 +179,9 @@ impl Writer {
     /// Whether keys that exist stay as they are, also those that clients create meanwhile.
     #[must_use]
     pub fn only_missing(self, only_missing: bool) -> Writer {
-        // A conditional write asks only owners. Namespaces have no stand-ins.
-        if only_missing && self.cluster.namespace().is_none() {
-            await_delivery(&self.cluster, &self.options.progress);
-            let rmw = self.cluster.client().and_then(|mut it| it.call_words(&["CONFIG", "GET", "cw-rmw"]));
-            if rmw.is_ok_and(|it| it.field(b"cw-rmw").and_then(Reply::as_bytes) == Some(&b"available"[..])) {
-                self.options.progress.warn_once("with rmw = available, one owner alone checks that a key is missing, so a concurrent write that has not reached it can be overwritten".to_owned());
-            }
-        }
-        Writer { only_missing, ..self }
+        let others = (only_missing && self.cluster.namespace().is_none())
+            .then(|| OtherClients::watch(&self.cluster, &self.options.progress));
+        Writer { only_missing, others, ..self }
     }
 
     /// Like [`Writer::only_missing`], but causal values stay causal, and a key that has only its older siblings gets the others.
@@ -339,6 +339,11 @@ impl Writer {
         {
             self.options.progress.warn(format!("replies were lost, so up to {keys} of the keys that count as kept were written by this command"));
         }
+        self.written.may_have_overwritten = self.written.keys + self.in_doubt > 0
+            && self
+                .others
+                .as_ref()
+                .is_some_and(|it| it.may_have_lost_writes(&self.cluster, &self.options.progress));
         self.written.has_evicted = self.evictions.map_or(Ok(false), EvictionWatch::end)?;
         Ok(self.written)
     }

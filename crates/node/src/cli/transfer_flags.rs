@@ -12,7 +12,7 @@ pub const INCOMPLETE: u8 = 3;
 
 /// The exit code of a command whose writer has finished.
 pub fn exit_code(written: &Written) -> ExitCode {
-    if written.trimmed + written.damaged == 0 && !written.has_evicted {
+    if written.trimmed + written.damaged == 0 && !written.has_evicted && !written.may_have_overwritten {
         ExitCode::SUCCESS
     } else {
         ExitCode::from(INCOMPLETE)

@@ -146,6 +146,9 @@ fn page(restored: &Restored, options: &RestoreOptions) -> String {
     if restored.has_evicted {
         text += "; keys were evicted meanwhile";
     }
+    if written.may_have_overwritten {
+        text += "; writes of clients may be overwritten or hidden";
+    }
     if written.expired > 0 {
         text += &format!("; {} had expired", written.expired);
     }

@@ -130,6 +130,49 @@ fn a_restore_tells_the_writes_of_clients_from_its_own() {
 }
 
 #[test]
+#[ignore = "long: restores many times"]
+fn with_rmw_available_only_a_restore_without_other_writers_succeeds() {
+    let mut cluster = TestCluster::ready(3, &[&FLAGS[..], &["--rmw", "available"]].concat());
+    send(&cluster, "MSET a v b v c v; RPUSH c1 v; CW.SET c2 v");
+    let location = back_up(&cluster, &[]).0;
+    let restore = |pattern| ["restore", "--from", location.as_str(), "--match", pattern];
+    send(&cluster, "FLUSHALL");
+    let racing = || vec![("SET", Before("SET other v PX 1"))];
+    assert_ends(run_relayed(&cluster, &restore("a"), racing()), 3, "other clients wrote");
+    let import = ["import", "--only-missing", &save(&cluster, "lines", plain_line("c", "v"))];
+    assert_ends(run_relayed(&cluster, &import, racing()), 3, "other clients wrote");
+    assert_ends(run_relayed(&cluster, &restore("b"), vec![("SET", Before("GET b"))]), 0, "Restored 1 key");
+    cluster.kill(2);
+    assert_ends(run(cluster.plain(0), &restore("c*")), 0, "Restored 3 keys");
+}
+
+#[test]
+#[ignore = "long: waits for a server to be down"]
+fn siblings_are_in_doubt_only_if_clients_write_beside_stand_ins() {
+    // A strict write makes no hints while all servers are up. The key expires, because the next restore would refuse it.
+    const CAUSAL: &str = "CW.SET other v PX 1 W QUORUM STRICT";
+    let source = TestCluster::ready(1, &FLAGS);
+    for at in 0..50 {
+        send(&source, &format!("CW.SET a{at} v; CW.SET b{at} v; CW.SET c{at} v; MSET d{at} v e{at} v"));
+    }
+    let location = back_up(&source, &[]).0;
+    let restore = |pattern| ["restore", "--from", location.as_str(), "--match", pattern];
+    let beside = |cluster: &TestCluster, pattern, at, write| {
+        run_relayed(cluster, &restore(pattern), vec![(at, Before(write))])
+    };
+    let mut cluster = TestCluster::ready(4, &FLAGS);
+    assert_ends(beside(&cluster, "a*", "CW.SET", CAUSAL), 0, "Restored 50 keys");
+    cluster.kill(3);
+    harness::wait_until("the server is down", || {
+        (0..3).all(|at| cluster.metric(at, "clockwise_members{state=\"down\"}") == 1.0)
+    });
+    assert_ends(beside(&cluster, "b*", "CW.SET", "SET other v PX 1"), 3, "while stand-ins held writes");
+    assert_ends(run(cluster.cluster(0), &restore("c*")), 0, "Restored 50 keys");
+    assert_ends(beside(&cluster, "d*", "SET", "SET other v PX 1"), 0, "Restored 50 keys");
+    assert_ends(beside(&cluster, "e*", "SET", CAUSAL), 3, "while stand-ins held writes");
+}
+
+#[test]
 #[ignore = "long: writes strings of several MiB"]
 fn a_long_string_yields_to_a_client() {
     let cluster = TestCluster::ready(1, &FLAGS);
