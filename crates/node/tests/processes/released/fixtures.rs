@@ -1,8 +1,10 @@
 //! The data folder, the backup and the export of each release from 0.3 on. `fixtures/README.md` says what they hold.
 
-use super::{RELEASES, assert_undamaged, call, succeed, unpack};
-use crate::harness::{PATIENT, TestCluster, ok};
+use super::{RELEASES, assert_undamaged, call, connect, succeed, unpack};
+use crate::harness::{PATIENT, TestCluster, ok, text};
+use clockwise_admin::{Credentials, members::Members};
 use clockwise_wire::resp::Reply;
+use serde_json::{Value, json};
 use std::{collections::BTreeSet, fs};
 
 /// A single server that is not started yet, beside the unpacked archive of a release.
@@ -18,6 +20,10 @@ fn empty(release: &str, flags: &[&str]) -> TestCluster {
     cluster.start(0, flags);
     cluster.init();
     cluster
+}
+
+fn is_at_least(release: &str, first: &str) -> bool {
+    RELEASES.iter().skip_while(|it| **it != first).any(|it| *it == release)
 }
 
 fn path(cluster: &TestCluster, name: &str) -> String {
@@ -95,6 +101,52 @@ fn assert_namespace_and_streams(cluster: &TestCluster) {
     }
 }
 
+/// Of database 5, only the key is left that the flush's own batch wrote after it.
+fn assert_flushed(cluster: &TestCluster, namespace: &str, part: &str) {
+    let mut pipe = connect(cluster.plain(0), Some(namespace)).unwrap();
+    assert_eq!(pipe.call(&[b"SELECT", b"5"]).unwrap(), ok());
+    assert_eq!(pipe.call(&[b"GET", format!("{part}:flushed").as_bytes()]).unwrap(), Reply::Null);
+    assert_eq!(text(&pipe.call(&[b"KEYS", b"*"]).unwrap()), format!("{part}:after"));
+}
+
+/// The namespace `cache`, which folders and backups have from 0.5 on. Returns its row of `namespace list`.
+fn assert_cache(cluster: &TestCluster) -> Value {
+    for (command, expected) in [
+        ("MGET state newer", "restored (nil)"),
+        ("GETRANGE paged 0 5", "begin\0"),
+        ("APPEND paged !", "8400004"),
+        ("GETRANGE paged -5 -1", "\0end!"),
+    ] {
+        assert_eq!(text(&call(cluster.plain(0), Some("cache"), command)), expected, "{command}");
+    }
+    assert_flushed(cluster, "cache", "early");
+    let listed: Vec<Value> = serde_json::from_str(&run(cluster, &["namespace", "list", "--json"])).unwrap();
+    let cache = listed.into_iter().find(|it| it["name"] == "cache").unwrap();
+    assert_eq!(cache["eviction"], "allkeys-lru");
+    assert_eq!(cache["events"], "xE");
+    cache
+}
+
+/// What folders have from 0.5 on.
+fn assert_format_6(cluster: &TestCluster) {
+    let cache = assert_cache(cluster);
+    assert!(cache["first_id"].as_u64().unwrap() < cache["id"].as_u64().unwrap(), "replaced: {cache}");
+    let members = Members::of(&cluster.plain(0).to_string(), Credentials::default()).unwrap();
+    let pins = members.record.layout().spec().pins();
+    assert!(
+        pins.iter().any(|(slot, pin)| cache["slot"] == slot.number() && pin.is_manual),
+        "pinned: {cache}"
+    );
+
+    let held = |command| text(&call(cluster.plain(0), Some("held"), command));
+    let numbers = Vec::from_iter((3..=300).map(|it: u32| it.to_string())).join("-");
+    assert_eq!(held("GET edited"), format!("1-X-{numbers}-end"));
+    assert_eq!(held("HGET logged:paged-hash item-with-a-long-name-7"), "edited");
+    assert_eq!(held("RPUSH trimmed new"), "351");
+    assert_eq!(held("LRANGE trimmed 0 -1"), ("x".repeat(1_000) + " ").repeat(349) + "last new");
+    assert_flushed(cluster, "held", "logged");
+}
+
 fn assert_user_and_setting(cluster: &TestCluster) {
     let mut pipe = cluster.pipe(0);
     let setting = pipe.call(&[b"CONFIG", b"GET", b"cw-timeout-ms"]).unwrap();
@@ -120,13 +172,16 @@ fn the_data_folder_of_each_release_opens_without_loss() {
         cluster.wait_until_ready();
         assert_keys(&cluster);
         assert_user_and_setting(&cluster);
-        if release != "0.3" {
+        if is_at_least(release, "0.4") {
             assert_namespace_and_streams(&cluster);
             let held = |command| call(cluster.plain(0), Some("held"), command);
             assert_eq!(held("XACK logged:stream workers 1-1 2-1 3-1"), Reply::Integer(2));
             assert_eq!(held("HINCRBY logged:paged-hash item-with-a-long-name-600 1"), Reply::Integer(601));
             assert_eq!(held("INCR second"), Reply::Integer(3));
             assert_eq!(held("GET first"), Reply::Bulk("only-in-a-held-batch".into()));
+        }
+        if is_at_least(release, "0.5") {
+            assert_format_6(&cluster);
         }
 
         let changed = run(&cluster, &["export"]);
@@ -147,8 +202,14 @@ fn the_backup_of_each_release_is_restored_without_loss() {
         run(&cluster, &["restore", "--with-users", "--from", &path(&cluster, "backup")]);
         assert_keys(&cluster);
         assert_user_and_setting(&cluster);
-        if release != "0.3" {
+        if is_at_least(release, "0.4") {
             assert_namespace_and_streams(&cluster);
+        }
+        if is_at_least(release, "0.5") {
+            assert_cache(&cluster);
+            let listed = succeed(&["backups", "list", "--json", &path(&cluster, "backup")]);
+            let listed: Value = serde_json::from_str(&listed).unwrap();
+            assert_eq!(listed["backups"][1]["namespace_names"], json!(["cache", "held", "shop"]));
         }
     }
 }

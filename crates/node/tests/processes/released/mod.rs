@@ -11,7 +11,7 @@ use clockwise_wire::resp::Reply;
 use std::{env, ffi::OsString, fs, io, net::SocketAddr, path::Path, process::Command};
 
 /// The releases whose archives `fixtures/make` wrote, the oldest first.
-const RELEASES: [&str; 2] = ["0.3", "0.4"];
+const RELEASES: [&str; 3] = ["0.3", "0.4", "0.5"];
 
 /// The binary of a release, from a variable such as `CLOCKWISE_TEST_RELEASE_0_3`. Reports the skip if that is not set.
 pub fn release_binary(release: &str, test: &str) -> Option<OsString> {
