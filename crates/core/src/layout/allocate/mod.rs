@@ -32,6 +32,8 @@ const FEW_RANGES: usize = 128;
 const SLACK: Load = FULL * 8 / 100;
 /// The lowest load of a server.
 const LEAST_LOAD: Load = FULL * 60 / 100;
+/// The lowest load while there are fewer than [`FEW_RANGES`].
+const LEAST_LOAD_WITH_FEW: Load = FULL * 92 / 100;
 /// A new cluster has at least so many virtual nodes per member, so that the hints for a failed server go to several stand-ins.
 const LEAST_PER_MEMBER: usize = 8;
 /// With so many ranges per member, rounding cannot put a server above [`MOST_LOAD`].
@@ -83,11 +85,15 @@ fn search<'a>(
     let enough = (ENOUGH_PER_MEMBER * domains.shares.len()).clamp(FEW_RANGES, SLOTS.into());
     let mut last = None;
     for ranges in successors(Some(least), |&ranges| (ranges < enough).then_some(2 * ranges)) {
-        let limit = if ranges < FEW_RANGES { MOST_LOAD_WITH_FEW } else { MOST_LOAD };
+        let even = if ranges < FEW_RANGES {
+            LEAST_LOAD_WITH_FEW..=MOST_LOAD_WITH_FEW
+        } else {
+            LEAST_LOAD..=MOST_LOAD
+        };
         let mut assignment =
             Assignment::new(domains, before(ranges), down, if ranges > FEW_RANGES { SLACK } else { 0 });
-        assignment.balance(limit);
-        if assignment.loads().all(|load| (LEAST_LOAD..=limit).contains(&load)) {
+        assignment.balance(*even.end());
+        if assignment.loads().all(|load| even.contains(&load)) {
             return Ok(assignment);
         }
         last = Some(assignment);
