@@ -13,6 +13,7 @@ use crate::{
 };
 use alloc::{collections::BTreeMap, vec, vec::Vec};
 use bytes::Bytes;
+use core::ops::Range;
 
 /// First byte of a whole batch. Hints and proposals of one key begin with other ones.
 const WHOLE: u8 = 3;
@@ -66,49 +67,45 @@ impl StoredBatch {
 
     /// Stores a batch, in place of an earlier proposal of the same origin.
     pub(super) fn put(slot: Slot, batch: &Batch, old: Option<StoredBatch>, cx: &mut Context<'_>) -> Placed {
+        let small_keys = cx.config.capacity.small_batch_keys;
+        if old.map_or_else(|| batch.is_large(small_keys), StoredBatch::is_large) {
+            return StoredBatch::put_parts(slot, batch, old.map_or(0, |it| it.parts), cx);
+        }
         let mut whole = Vec::with_capacity(batch.bytes() + 96 * batch.key_count());
         whole.push(WHOLE);
         batch.encode_head(&mut whole);
-        let mut values = Vec::new();
+        let mut value_offsets = Vec::new();
         for (at, write) in batch.writes.iter().enumerate() {
             let start = whole.len();
             write.encode(&mut whole);
-            values.extend(write.long_part(start..whole.len()).map(|part| (at, part)));
-        }
-        let small_keys = cx.config.capacity.small_batch_keys;
-        if !old.map_or_else(|| batch.is_large(small_keys), StoredBatch::is_large) {
-            let new = old.unwrap_or_else(|| StoredBatch::of(slot, batch, 0, cx));
-            let mut value_offsets = vec![0; if values.is_empty() { 0 } else { batch.writes.len() }];
-            for (at, part) in values {
+            if let Some(part) = write.long_part(start..whole.len()) {
+                value_offsets.resize(batch.writes.len(), 0);
                 value_offsets[at] = part.start as u32;
-                cx.note_similar(Similarity {
-                    mutation: 0,
-                    part,
-                    slot,
-                    key: batch.writes[at].key.clone(),
-                    from: 0,
-                });
+                cx.note_similar(Similarity { mutation: 0, part, slot, key: write.key.clone(), from: 0 });
             }
-            let put = Mutation::Put { key: &new.name, record: &whole, live: old.is_none().into(), sums: &[] };
-            return Placed { stored: new, lsn: cx.store.apply(slot.hints(), &[put]), value_offsets };
         }
-        let part_bytes = small_keys * PART_BYTES_PER_KEY;
-        for (at, value) in values {
-            let (start, end) = (value.start - 1, value.end - 1);
+        let new = old.unwrap_or_else(|| StoredBatch::of(slot, batch, 0, cx));
+        let put = Mutation::Put { key: &new.name, record: &whole, live: old.is_none().into(), sums: &[] };
+        Placed { stored: new, lsn: cx.store.apply(slot.hints(), &[put]), value_offsets }
+    }
+
+    fn put_parts(slot: Slot, batch: &Batch, old_parts: u32, cx: &mut Context<'_>) -> Placed {
+        let part_bytes = cx.config.capacity.small_batch_keys * PART_BYTES_PER_KEY;
+        let mut writer = PartWriter { part_bytes, ..PartWriter::default() };
+        writer.append(|out| batch.encode_head(out));
+        for write in &batch.writes {
+            let encoded = writer.append(|out| write.encode(out));
+            let Some(Range { start, end }) = write.long_part(encoded) else { continue };
             for mutation in start / part_bytes..end.div_ceil(part_bytes) {
                 let offset = mutation * part_bytes;
                 let part = PART_HEAD_BYTES + start.saturating_sub(offset)
                     ..PART_HEAD_BYTES + part_bytes.min(end - offset);
-                let (key, from) = (batch.writes[at].key.clone(), offset.saturating_sub(start));
+                let (key, from) = (write.key.clone(), offset.saturating_sub(start));
                 cx.note_similar(Similarity { mutation, part, slot, key, from });
             }
         }
-        let chunks = whole[1..].chunks(part_bytes);
-        let (new, old_parts) =
-            (StoredBatch::of(slot, batch, chunks.len() as u32, cx), old.map_or(0, |it| it.parts));
-        let parts: Vec<_> =
-            chunks.map(|chunk| [&[PART], &new.parts.to_be_bytes()[..], chunk].concat()).collect();
-        drop(whole);
+        let parts = writer.finish();
+        let new = StoredBatch::of(slot, batch, parts.len() as u32, cx);
         let names: Vec<_> = (0..new.parts.max(old_parts)).map(|number| new.part_name(slot, number)).collect();
         let mutations = names.iter().enumerate().map(|(at, key)| match parts.get(at) {
             Some(record) => Mutation::Put { key, record, live: (at >= old_parts as usize).into(), sums: &[] },
@@ -155,6 +152,43 @@ impl StoredBatch {
     }
 }
 
+/// Cuts a batch into parts while it is encoded. A copy of the whole batch would hold up the shard with page faults.
+#[derive(Default)]
+struct PartWriter {
+    /// The length of a full part, without its head.
+    part_bytes: usize,
+    parts: Vec<Vec<u8>>,
+    written: usize,
+    scratch: Vec<u8>,
+}
+
+impl PartWriter {
+    /// Returns where the new bytes are in the encoded batch.
+    fn append(&mut self, encode: impl FnOnce(&mut Vec<u8>)) -> Range<usize> {
+        self.scratch.clear();
+        encode(&mut self.scratch);
+        let (start, mut rest) = (self.written, &self.scratch[..]);
+        while !rest.is_empty() {
+            let (number, used) = (self.written / self.part_bytes, self.written % self.part_bytes);
+            if used == 0 {
+                self.parts.push(Vec::with_capacity(PART_HEAD_BYTES + self.part_bytes));
+                self.parts[number].resize(PART_HEAD_BYTES, PART);
+            }
+            let (fitting, later) = rest.split_at(rest.len().min(self.part_bytes - used));
+            self.parts[number].extend_from_slice(fitting);
+            self.written += fitting.len();
+            rest = later;
+        }
+        start..self.written
+    }
+
+    fn finish(mut self) -> Vec<Vec<u8>> {
+        let count = (self.parts.len() as u32).to_be_bytes();
+        self.parts.iter_mut().for_each(|part| part[1..PART_HEAD_BYTES].copy_from_slice(&count));
+        self.parts
+    }
+}
+
 /// The parts that were read so far, by the names of their batches and their numbers. Slots are read one after another.
 #[derive(Debug, Default)]
 pub(in super::super) struct ReadParts(BTreeMap<Vec<u8>, BTreeMap<Vec<u8>, Bytes>>);
@@ -179,5 +213,25 @@ impl ReadParts {
     /// The slot is read. Returns whether a batch lacks parts.
     pub(in super::super) fn give_up(&mut self) -> bool {
         !core::mem::take(&mut self.0).is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_keep_their_bytes_wherever_a_write_ends() {
+        for (encoded, last) in
+            [(&b"abcdefgh"[..], &b"\x04\0\0\0\x03gh"[..]), (b"abcdefghi", b"\x04\0\0\0\x03ghi")]
+        {
+            for cut in 0..=encoded.len() {
+                let mut writer = PartWriter { part_bytes: 3, ..PartWriter::default() };
+                for range in [0..cut, cut..encoded.len()] {
+                    assert_eq!(writer.append(|out| out.extend(&encoded[range.clone()])), range);
+                }
+                assert_eq!(writer.finish(), [b"\x04\0\0\0\x03abc", b"\x04\0\0\0\x03def", last]);
+            }
+        }
     }
 }
