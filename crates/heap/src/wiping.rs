@@ -2,7 +2,12 @@
 //! as something else on the same page is in use.
 
 use crate::thread_cache::{self, SizeClass};
-use std::alloc::{GlobalAlloc, Layout, System};
+use std::{
+    alloc::{GlobalAlloc, Layout, System},
+    hint::black_box,
+    mem::MaybeUninit,
+    ptr,
+};
 
 /// Larger blocks are overwritten at both ends only: the whole pages between them go back to the system, see
 /// [`give_back`](crate::give_back).
@@ -41,13 +46,51 @@ unsafe impl GlobalAlloc for Wiping {
                 block.add(size - PAGE).write_bytes(0, PAGE);
             }
             // Without `black_box` the compiler removes the writes, because nobody reads what they write.
-            let block = std::hint::black_box(block);
+            let block = black_box(block);
             match SizeClass::of(layout) {
                 Some(class) => thread_cache::keep(class, block),
                 None => System.dealloc(block, layout),
             }
         }
     }
+
+    #[inline]
+    unsafe fn realloc(&self, block: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
+        unsafe {
+            if layout.size() > WHOLE && new_size > layout.size() {
+                return grow_large(block, layout, new_size);
+            }
+            let new = self.alloc(Layout::from_size_align_unchecked(new_size, layout.align()));
+            if !new.is_null() {
+                new.copy_from_nonoverlapping(block, layout.size().min(new_size));
+                self.dealloc(block, layout);
+            }
+            new
+        }
+    }
+}
+
+/// Lets the system extend or remap a block, which saves a copy and its page faults. The system may also free the block, so the ends
+/// are overwritten first, and restored afterwards.
+///
+/// # Safety
+///
+/// As for [`GlobalAlloc::realloc`]. The block must be larger than [`WHOLE`], and must not shrink.
+#[cold]
+#[expect(unsafe_code, reason = "a part of the allocator")]
+unsafe fn grow_large(block: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
+    let (offsets, mut ends) = ([0, layout.size() - PAGE], [MaybeUninit::<[u8; PAGE]>::zeroed(); 2]);
+    let mut swap_ends = |block: *mut u8| {
+        for (offset, end) in offsets.into_iter().zip(&mut ends) {
+            unsafe { ptr::swap_nonoverlapping(block.add(offset).cast(), end, 1) };
+        }
+        // The second swap overwrites the copy on the stack, which the compiler must not leave out.
+        black_box(&mut ends);
+    };
+    swap_ends(block);
+    let new = unsafe { System.realloc(black_box(block), layout, new_size) };
+    swap_ends(if new.is_null() { block } else { new });
+    new
 }
 
 #[cfg(all(test, target_os = "linux"))]
@@ -59,6 +102,21 @@ mod tests {
     fn look(from: u64, bytes: &mut [u8]) {
         let memory = File::open("/proc/self/mem").expect("Linux has it");
         memory.read_exact_at(bytes, from).expect("it is on a page that is in use");
+    }
+
+    #[test]
+    fn a_block_keeps_its_bytes_when_it_grows_shrinks_or_cannot_grow() {
+        for size in [100, super::WHOLE, super::WHOLE + 1] {
+            let expected = Vec::from_iter((0..size).map(|at| (at % 251) as u8 + 1));
+            let mut block = expected.clone();
+            assert!(block.try_reserve_exact(1 << 60).is_err() && block == expected, "{size} bytes");
+            for more in [1, 3 * size] {
+                block.reserve_exact(more);
+                assert!(block == expected, "{size} bytes and {more} more");
+            }
+            block.shrink_to_fit();
+            assert!(block == expected, "{size} bytes");
+        }
     }
 
     #[test]
