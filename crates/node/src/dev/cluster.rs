@@ -9,6 +9,7 @@ use super::{
 use crate::out::CommandResult;
 use clockwise::{folder, stderr};
 use clockwise_admin::{
+    Credentials,
     client::{Client, has_quorum, is_ready},
     contacts::Contact,
     init::initialise,
@@ -17,6 +18,7 @@ use clockwise_admin::{
 };
 use std::{
     io,
+    net::SocketAddr,
     sync::mpsc::Receiver,
     thread,
     time::{Duration, Instant},
@@ -27,6 +29,8 @@ use std::{
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Longest wait, once requests are served, until all servers are connected.
 const MEET_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// Longest wait until the Sentinels name a master. A Sentinel listens for up to 1.5 s after its start.
+const SENTINEL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout of each request to a server.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -95,7 +99,7 @@ impl<'a> DevCluster<'a> {
         if again { self.wait_until_served() } else { Ok(()) }
     }
 
-    /// Makes the namespace unless it exists, and waits until the servers know it.
+    /// Makes the namespace unless it exists, and waits until the servers know it and their Sentinels name its master.
     pub(super) fn make_namespace(&mut self, name: &str) -> CommandResult<()> {
         let (plan, mut refusal) = (self.plan, None);
         self.wait(plan.members.len(), "lacks the namespace", |_, server| {
@@ -109,7 +113,15 @@ impl<'a> DevCluster<'a> {
             refusal = error.reply().filter(is_final).map(|reply| format!("--namespace {name}: {reply}"));
             Err(error.into())
         })?;
-        refusal.map_or(Ok(()), |why| Err(why.into()))
+        if refusal.is_some() || self.stopping {
+            return refusal.map_or(Ok(()), |why| Err(why.into()));
+        }
+        // While servers are down, a namespace may have no master.
+        let limit = Instant::now() + SENTINEL_TIMEOUT;
+        self.wait(plan.members.len(), "names no master", |_, server| match server.member.sentinel_socket {
+            Some(socket) if Instant::now() < limit && lacks_master(plan, socket, name) => Err("".into()),
+            _ => Ok(()),
+        })
     }
 
     /// Reports that a server has ended, and how to restart it. If its data is outdated, restarts it immediately on an empty
@@ -235,6 +247,18 @@ pub(super) fn address(server: &ServerProcess) -> String {
 
 pub(super) fn connect(plan: &DevPlan, server: &ServerProcess) -> CommandResult<Client> {
     Ok(Client::open(&address(server), &plan.credentials(), REQUEST_TIMEOUT)?)
+}
+
+/// Whether a Sentinel says that it names no master for the namespace. False if it demands a login.
+fn lacks_master(plan: &DevPlan, sentinel: SocketAddr, name: &str) -> bool {
+    // The Sentinel port does not know `CW.PROVE`.
+    let anonymous = Credentials { secrets: Vec::new(), password: None, ..plan.credentials() };
+    let client = Client::open(&sentinel.to_string(), &anonymous, REQUEST_TIMEOUT);
+    // Unlike `SENTINEL`, `INFO` causes no nomination (rule R85).
+    let info = client.and_then(|mut client| client.call_words(&["INFO", "sentinel"]));
+    info.is_ok_and(|info| {
+        !String::from_utf8_lossy(info.as_bytes().unwrap_or_default()).contains(&format!(":name={name},"))
+    })
 }
 
 /// How a server ended, with the last error of its log.

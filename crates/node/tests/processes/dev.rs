@@ -345,9 +345,10 @@ fn a_namespace_has_its_ports_also_after_a_restart() {
     assert_eq!(dev.call(first, &[b"SET", b"k", b"v"]), ok());
     let sentinel = SocketAddr::new(last.ip(), last.port() - 1_000);
     assert!(dev.process.out().contains(&sentinel.to_string()), "{}", dev.process.out());
-    crate::harness::wait_until("the Sentinel names a master", || {
-        dev.call(sentinel, &[b"SENTINEL", b"get-master-addr-by-name", b"app"]) != Reply::Null
-    });
+    for socket in (0..3).map(|back| SocketAddr::new(sentinel.ip(), sentinel.port() - back)) {
+        let master = dev.call(socket, &[b"SENTINEL", b"get-master-addr-by-name", b"app"]);
+        assert!(matches!(master, Reply::Array(_)), "`dev` is ready, but {socket} answers {master:?}");
+    }
     let (ports, folder) = dev.stop();
     let _taken = std::net::TcpListener::bind(sentinel).unwrap();
     let dev = Dev::start(ports, folder);
