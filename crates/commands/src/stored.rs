@@ -196,6 +196,11 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
+    /// Whether [`Draft::store`] is certain to build pages of this collection. The order of a set's members then does not matter.
+    pub(crate) fn stores_in_pages(&self, collection: &Collection) -> bool {
+        needs_pages(collection) && self.place().is_some_and(|(slot, _)| slot.conditions().allows_batches)
+    }
+
     #[inline(never)]
     fn store_large(&mut self, collection: Collection) -> Result<(), WireError> {
         let (kind, bytes) = (collection.kind(), collection.stored_bytes());

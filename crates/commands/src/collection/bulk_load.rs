@@ -3,7 +3,7 @@
 //! The items come from a client, so everything that commands rely on is checked here. See `docs/internals/pages.md`.
 
 use super::{
-    Collection, Item, Root, ValueType,
+    Collection, Root, ValueType,
     node::{CHILDREN, Child, Inner, Node, Order, Probe, page_entry, take_number, take_size},
     pager::Pager,
 };
@@ -36,12 +36,9 @@ pub(crate) struct BulkLoad {
 impl BulkLoad {
     /// The items of a collection as [`BulkLoad::append`] takes them, in parts of at most `part_bytes` or one item.
     pub(crate) fn parts(collection: &Collection, part_bytes: usize) -> Vec<Collection> {
-        let parts = |order: &Order| {
-            let place = |item: &Item<'_>| order.major(item);
-            if *order == Order::Rank || collection.iter().is_sorted_by_key(|item| (place(&item), item.key)) {
-                return collection.pieces(part_bytes, part_bytes);
-            }
-            collection.sorted_by(|item| (place(item), item.key)).pieces(part_bytes, part_bytes)
+        let parts = |order: &Order| match order {
+            Order::Rank => collection.pieces(part_bytes, part_bytes),
+            _ => collection.sorted_by(|item| order.major(item)).pieces(part_bytes, part_bytes),
         };
         Order::all(collection.kind()).iter().flat_map(parts).collect()
     }

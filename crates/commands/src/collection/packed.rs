@@ -313,17 +313,28 @@ impl Collection {
         }
     }
 
-    /// The same items in the order of a key.
+    /// The same items in the order of a sort key, and then of their own keys.
     pub(super) fn sorted_by<'a, K: Ord>(&'a self, key: impl Fn(&Item<'a>) -> K) -> Collection {
-        let mut items: Vec<_> = self.iter().map(|item| (key(&item), item)).collect();
-        items.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
+        if self.iter().is_sorted_by_key(|item| (key(&item), item.key)) {
+            return self.clone();
+        }
+        // The sort moves ranges of bytes, which have a quarter of the size of an item.
+        let (mut items, mut places) = (self.iter(), Vec::with_capacity(self.len));
+        let offset = |items: &Items<'_>| (self.bytes.len() - items.rest.len()) as u32;
+        while let (start, Some(item)) = (offset(&items), items.next()) {
+            places.push((key(&item), start..offset(&items)));
+        }
+        let own_key = |range: &Range<u32>| self.item_at(range.start).map(|item| item.key);
+        places.sort_unstable_by(|a, b| a.0.cmp(&b.0).then_with(|| own_key(&a.1).cmp(&own_key(&b.1))));
         let mut out = Collection::buffer(self.item_bytes());
-        items.iter().for_each(|(_, item)| item.put(self.kind, &mut out));
-        Collection::finish(self.kind, items.len(), out)
+        for (_, range) in &places {
+            out.extend_from_slice(&self.bytes[range.start as usize..range.end as usize]);
+        }
+        Collection::finish(self.kind, places.len(), out)
     }
 
     /// Sorts the members of a set that come from pages. Other types stay as they are.
-    pub(super) fn in_member_order(self) -> Collection {
+    pub(crate) fn in_member_order(self) -> Collection {
         if self.kind == ValueType::Set { self.sorted_by(|item| member_sort_key(item.key)) } else { self }
     }
 
@@ -450,6 +461,19 @@ mod tests {
             assert_eq!(list.len(), model.len());
             assert!(list.iter().map(|item| item.key).eq(model.iter().map(Vec::as_slice)));
         }
+    }
+
+    #[test]
+    fn items_with_the_same_sort_key_are_ordered_by_their_own_keys() {
+        let (mut random, value) = (fastrand::Rng::with_seed(1), [7; 200]);
+        let keys = Vec::from_iter((0..300u16).map(u16::to_le_bytes));
+        let mut items =
+            Vec::from_iter(keys.iter().map(|key| Item { key, value: &value[random.usize(..200)..] }));
+        let sort_key = |item: &Item<'_>| item.value.len() % 3;
+        let sorted = Collection::pack(ValueType::Hash, items.clone()).unwrap().sorted_by(sort_key);
+        items.sort_by_key(|item| (sort_key(item), item.key));
+        assert_eq!(sorted, Collection::pack(ValueType::Hash, items).unwrap());
+        assert_eq!(sorted.sorted_by(sort_key), sorted);
     }
 
     #[test]

@@ -308,7 +308,7 @@ pub fn build(collection: &Collection, generation: u64) -> (Entry, Vec<(u64, Byte
     let mut tops = vec![];
     for order in Order::all(kind) {
         let all = if *order == Order::Name {
-            collection.sorted_by(|item| (Order::Name.major(item), item.key))
+            collection.sorted_by(|item| Order::Name.major(item))
         } else {
             collection.clone()
         };

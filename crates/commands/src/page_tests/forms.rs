@@ -55,6 +55,26 @@ fn the_bytes_of_roots_and_pages_are_golden() {
 }
 
 #[test]
+fn a_long_sadd_stores_the_same_set_inline_and_in_pages() {
+    for (distinct, is_paged) in [(20, false), (3_000, true)] {
+        let line = format!("sadd k {}", names((0..6_000).map(|nth| nth * 7 % distinct)));
+        let (mut shelf, expected) = (Shelf::default(), numbered(ValueType::Set, distinct));
+        assert_eq!(shelf.run(&format!("sadd k {}", names(3..6))), integer(3));
+        assert_eq!(shelf.run(&line), integer(distinct - 3));
+        assert_eq!(shelf.root().is_some(), is_paged);
+        let Some(generation) = shelf.root().map(|root| root.generation()) else {
+            assert_eq!(shelf.entry(&KEY), Some(expected.into_entry(None)));
+            continue;
+        };
+        let (root, pages) = build(&expected, generation);
+        assert_eq!(shelf.entry(&KEY), Some(root));
+        for (number, page) in pages {
+            assert_eq!(shelf.entry(&page_key(generation, number)), Some(page_entry(page)));
+        }
+    }
+}
+
+#[test]
 fn a_collection_gets_pages_and_loses_them_and_keeps_its_expiry() {
     let (mut shelf, element) = (Shelf::default(), "e".repeat(100));
     for len in 1..=129 {

@@ -14,12 +14,15 @@ use crate::{
 };
 use alloc::vec::Vec;
 use bytes::Bytes;
+use clockwise_core::pages::name_hash;
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},
 };
 
 const COMPLEXITY: &str = "O(log N) for each member that is named or answered, with N members in the set";
+/// A `SADD` with more arguments probably makes a set that needs pages.
+const MANY_MEMBERS: usize = 4_096;
 
 const fn read_row(name: &'static str, flags: &[crate::Flag]) -> CommandSpec {
     readonly(name, Group::Set, flags, Metric::SetRead).complexity(COMPLEXITY)
@@ -62,6 +65,10 @@ fn add(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
             };
             *old = old.splice(rank..rank, [Item::member(member)])?;
         }
+        Entries::Inline(old) if args.len() > MANY_MEMBERS => {
+            let all = in_page_order(old, args)?;
+            *old = if draft.stores_in_pages(&all) { all } else { all.in_member_order() };
+        }
         Entries::Inline(old) => {
             let members = old.iter().map(|item| item.key).chain(args.iter().skip(2));
             let mut members: Vec<_> = members.map(|member| (member_sort_key(member), member)).collect();
@@ -79,6 +86,17 @@ fn add(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
         draft.save(set)?;
     }
     Ok(integer(added))
+}
+
+/// The old and the new members, each once, in the order of their hashes. Building pages of them needs no second sort.
+#[inline(never)]
+fn in_page_order(old: &Collection, args: &Args) -> Result<Collection, WireError> {
+    let all = old.iter().map(|item| item.key).chain(args.iter().skip(2));
+    let mut members = Vec::with_capacity(old.len() + args.len());
+    members.extend(all.map(|member| (name_hash(member), member)));
+    members.sort_unstable();
+    members.dedup();
+    Collection::pack(ValueType::Set, members.into_iter().map(|(_, member)| Item::member(member)))
 }
 
 pub(crate) static SREM: CommandSpec = write_row("srem", &[Fast])
