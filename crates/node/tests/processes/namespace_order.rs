@@ -118,7 +118,7 @@ fn scripts_list_keys(client: &mut Client) {
 
 #[test]
 #[ignore = "long: sends commands beyond the limits of a batch"]
-fn what_exceeds_a_batch_is_refused_whole() {
+fn timed_what_exceeds_a_batch_is_refused_whole() {
     let cluster = TestCluster::ready(3, &[]);
     let client = &mut add_namespace(cluster.plain(0), "app");
     client.set_timeout(Duration::from_secs(120));
