@@ -22,13 +22,20 @@ pub struct Counts {
     pub with_calls: BTreeMap<String, u64>,
 }
 
-/// Counts the instructions of each case. All cases run at the same time, each with a processor of its own if there are
-/// enough.
+/// Counts the instructions of each case. The cases in virtual time run together. The whole server runs without them: its
+/// timers wake it in real time, so a slower run counts more instructions for the same requests.
 pub fn count(cases: &[Case]) -> Result<Vec<Counts>> {
     let folder = tempfile::tempdir()?;
     let file = |case: &Case| folder.path().join(case.name());
-    let running: Vec<Child> = cases.iter().map(|case| start(*case, &file(case))).collect::<Result<_>>()?;
-    running.into_iter().zip(cases).map(|(child, case)| finish(child, &file(case))).collect()
+    let mut counts = Vec::new();
+    for group in cases.chunk_by(|one, next| *one != Case::Node && *next != Case::Node) {
+        let running: Vec<Child> =
+            group.iter().map(|case| start(*case, &file(case))).collect::<Result<_>>()?;
+        for (child, case) in running.into_iter().zip(group) {
+            counts.push(finish(child, &file(case))?);
+        }
+    }
+    Ok(counts)
 }
 
 /// The flags that tell callgrind what to count. It switches when a named function begins and ends.
