@@ -486,12 +486,17 @@ impl Storage for Engine {
         }
         let (cell, seed) = (&mut self.cells[place], self.settings.hash_seed);
         if self.deltas.is_idle() {
-            self.batch.push(lsn, slot, mutations, &[]);
+            self.batch.push(lsn, slot, mutations, |_, _, _| false);
         } else {
-            let pieces = self
-                .deltas
-                .encode(mutations, |key| cell.active.get(memtable::hash(seed, key), key)?.record());
-            self.batch.push(lsn, slot, mutations, &pieces);
+            self.batch.push(lsn, slot, mutations, |at, record, pieces| {
+                self.deltas.encode(
+                    at,
+                    record,
+                    |key| cell.active.get(memtable::hash(seed, key), key)?.record(),
+                    pieces,
+                )
+            });
+            self.deltas.clear();
         }
         let before = cell.active.bytes();
         for mutation in mutations {

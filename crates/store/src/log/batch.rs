@@ -135,14 +135,16 @@ impl LogBatch {
         self.payload.is_empty()
     }
 
-    /// Adds the changes of one `apply`. Positions must increase.
+    /// Adds the changes of one `apply`. Positions must increase. `encode` may put the [pieces](super::deltas) of a record into a buffer.
+    /// All records share that buffer: another copy of a large change would hold up the shard with page faults.
     pub(crate) fn push(
         &mut self,
         lsn: Lsn,
         slot: Slot,
         mutations: &[Mutation<'_>],
-        pieces: &[(usize, Vec<u8>)],
+        mut encode: impl FnMut(usize, &[u8], &mut Vec<u8>) -> bool,
     ) {
+        let mut pieces = Vec::new();
         self.applied += 1;
         if self.payload.is_empty() {
             self.first = lsn;
@@ -156,10 +158,8 @@ impl LogBatch {
         for (at, mutation) in mutations.iter().enumerate() {
             match *mutation {
                 Mutation::Put { key, record, live, sums } => {
-                    let (form, record) = match pieces.iter().find(|(of, _)| *of == at) {
-                        Some((_, pieces)) => (PIECES, &pieces[..]),
-                        None => (0, record),
-                    };
+                    let (form, record) =
+                        if encode(at, record, &mut pieces) { (PIECES, &pieces[..]) } else { (0, record) };
                     self.payload.push(tag(PUT, live) | form);
                     put_deltas(&mut self.payload, sums);
                     put_bytes(&mut self.payload, key);

@@ -8,7 +8,7 @@ use clockwise_core::{
     delta,
     limits::RECORD_BYTES,
     slot::Slot,
-    storage::{Mutation, Similarity},
+    storage::Similarity,
     varint::{Malformed, Reader, put_bytes, put_u64},
 };
 
@@ -20,9 +20,6 @@ pub(crate) struct DeltaEncoder {
     pub(crate) saved_bytes: u64,
 }
 
-/// The position of each mutation that is logged as pieces, with these pieces.
-pub(crate) type EncodedPuts = Vec<(usize, Vec<u8>)>;
-
 impl DeltaEncoder {
     pub(crate) fn note(&mut self, similarity: Similarity) {
         self.similar.push(similarity);
@@ -33,37 +30,43 @@ impl DeltaEncoder {
         self.similar.is_empty()
     }
 
-    /// Uses up what was noted. `base_of` finds records as they are before the mutations.
+    /// Ends an `apply`.
+    pub(crate) fn clear(&mut self) {
+        self.similar.clear();
+    }
+
+    /// Replaces `pieces` by those of one mutation's record, and returns whether they are worth logging. `base_of` finds records as
+    /// they are before all mutations.
     #[inline(never)]
     pub(crate) fn encode<'a>(
         &mut self,
-        mutations: &[Mutation<'_>],
+        mutation: usize,
+        record: &[u8],
         base_of: impl Fn(KeyRef<'_>) -> Option<&'a [u8]>,
-    ) -> EncodedPuts {
-        let mut encoded = EncodedPuts::new();
-        for parts in self.similar.chunk_by(|a, b| a.mutation == b.mutation) {
-            let Mutation::Put { record, .. } = mutations[parts[0].mutation] else { continue };
-            let (mut pieces, mut difference, mut done) = (Vec::new(), Vec::new(), 0);
-            for Similarity { part, slot, key, from, .. } in parts {
-                let base = base_of(KeyRef { slot: *slot, key }).and_then(|base| base.get(*from..));
-                if base.is_some_and(|base| delta::encode(base, &record[part.clone()], &mut difference)) {
-                    pieces.reserve(part.start - done + key.len() + difference.len() + 16);
-                    put_bytes(&mut pieces, &record[done..part.start]);
-                    pieces.extend_from_slice(&slot.number().to_le_bytes());
-                    put_bytes(&mut pieces, key);
-                    put_u64(&mut pieces, *from as u64);
-                    pieces.append(&mut difference);
-                    done = part.end;
-                }
-            }
-            if pieces.len() + size_of::<u32>() < done {
-                put_bytes(&mut pieces, &record[done..]);
-                self.saved_bytes += (record.len() - pieces.len()) as u64;
-                encoded.push((parts[0].mutation, pieces));
+        pieces: &mut Vec<u8>,
+    ) -> bool {
+        let first = self.similar.partition_point(|it| it.mutation < mutation);
+        let parts = self.similar[first..].iter().take_while(|it| it.mutation == mutation);
+        let (mut difference, mut done) = (Vec::new(), 0);
+        pieces.clear();
+        for Similarity { part, slot, key, from, .. } in parts {
+            let base = base_of(KeyRef { slot: *slot, key }).and_then(|base| base.get(*from..));
+            if base.is_some_and(|base| delta::encode(base, &record[part.clone()], &mut difference)) {
+                pieces.reserve(part.start - done + key.len() + difference.len() + 16);
+                put_bytes(pieces, &record[done..part.start]);
+                pieces.extend_from_slice(&slot.number().to_le_bytes());
+                put_bytes(pieces, key);
+                put_u64(pieces, *from as u64);
+                pieces.append(&mut difference);
+                done = part.end;
             }
         }
-        self.similar.clear();
-        encoded
+        let is_shorter = pieces.len() + size_of::<u32>() < done;
+        if is_shorter {
+            put_bytes(pieces, &record[done..]);
+            self.saved_bytes += (record.len() - pieces.len()) as u64;
+        }
+        is_shorter
     }
 }
 
@@ -93,12 +96,16 @@ mod tests {
         let (base, slot) = (Vec::from_iter(0..100), Slot::new(5).unwrap());
         let (record, mut encoder, mut difference) =
             ([b"ab", &base[3..], b"c"].concat(), DeltaEncoder::default(), Vec::new());
-        encoder.note(Similarity { mutation: 0, part: 2..99, slot, key: "k".into(), from: 3 });
-        let encoded = encoder
-            .encode(&[Mutation::Put { key: b"n", record: &record, live: 0, sums: &[] }], |_| Some(&base));
+        for mutation in [0, 1, 3] {
+            encoder.note(Similarity { mutation, part: 2..99, slot, key: "k".into(), from: 3 });
+        }
         assert!(delta::encode(&base[3..], &base[3..], &mut difference));
         let pieces = [&b"\x02ab\x05\x00\x01k\x03"[..], &difference, b"\x01c"].concat();
-        assert_eq!(encoded, [(0, pieces.clone())]);
+        let mut buffer = Vec::new();
+        for (mutation, is_noted) in [true, true, false, true, false].into_iter().enumerate() {
+            let is_shorter = encoder.encode(mutation, &record, |_| Some(&base), &mut buffer);
+            assert_eq!(is_shorter.then_some(&buffer), is_noted.then_some(&pieces), "mutation {mutation}");
+        }
         assert_eq!(decode(pieces.into(), |_| Some(base.clone().into())), Ok(record.into()));
     }
 }
