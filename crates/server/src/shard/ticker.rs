@@ -8,6 +8,7 @@ use crate::{
     process::monotonic_ns as now_ns,
 };
 use std::{io, rc::Rc};
+use tokio::task::yield_now;
 
 const NS_A_MS: u64 = 1_000_000;
 
@@ -64,6 +65,10 @@ pub(super) async fn tick_loop(shard: Rc<ShardThread>) {
     };
     // The loop ends only with the runtime.
     while ticks.next().await.is_ok() {
+        // Requests that have waited for a long step get their replies first, because the tick may begin the next long step.
+        if shard.ticker.borrow().late_ms().is_some_and(|late_ms| late_ms >= TICK_MS) {
+            yield_now().await;
+        }
         let mut step = shard.step();
         step.driver.begin();
         // The timer was early, or another task has set it again in the same wake-up.
