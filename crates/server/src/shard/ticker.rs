@@ -67,6 +67,8 @@ pub(super) async fn tick_loop(shard: Rc<ShardThread>) {
     while ticks.next().await.is_ok() {
         // Requests that have waited for a long step get their replies first, because the tick may begin the next long step.
         if shard.ticker.borrow().late_ms().is_some_and(|late_ms| late_ms >= TICK_MS) {
+            // The sockets may not have been polled since that step. The first yield polls them, and the second lets the flush run.
+            yield_now().await;
             yield_now().await;
         }
         let mut step = shard.step();
