@@ -42,7 +42,7 @@ impl FormatVersion {
             FormatVersion::V2 => ProtocolLevel::V8Ready,
             FormatVersion::V3 | FormatVersion::V4 => ProtocolLevel::V9,
             FormatVersion::V5 => ProtocolLevel::V11Ready,
-            FormatVersion::V6 => ProtocolLevel::V11,
+            FormatVersion::V6 => ProtocolLevel::V12,
         }
     }
 
@@ -139,9 +139,10 @@ impl Upgrade {
         };
         let lift = |level| match level {
             // A server that joins announces V9 until it has raised its format a moment later, and must not lower the limits meanwhile.
-            ProtocolLevel::V9 => self.reached.max(level),
+            // Its program may be that of 0.5.
+            ProtocolLevel::V9 => self.reached.clamp(level, ProtocolLevel::V11),
             // Its program knows V11, and it may go down before it announces so.
-            ProtocolLevel::V11Ready => self.own_level().max(level),
+            ProtocolLevel::V11Ready => self.own_level().clamp(level, ProtocolLevel::V11),
             _ if self.format >= FormatVersion::V5 && may_be_outdated(level) => {
                 self.reached.min(self.proven(heard)).max(level)
             }
@@ -250,6 +251,15 @@ mod tests {
         for (lowest, effective) in [(V11Ready, V11), (V9, V11), (V10, V10), (V9, V10), (V11, V11)] {
             let heard = heard(ClusterProtocol::exactly(lowest), V11);
             assert_eq!(upgrade.follow(heard), None);
+            assert_eq!(upgrade.effective(heard), ClusterProtocol::exactly(effective));
+        }
+    }
+
+    #[test]
+    fn only_what_is_heard_shows_that_all_members_run_0_6() {
+        let upgrade = started(FormatVersion::V6);
+        for (lowest, effective) in [(V9, V11), (V11Ready, V11), (V11, V11), (V12, V12)] {
+            let heard = heard(ClusterProtocol::exactly(lowest), V12);
             assert_eq!(upgrade.effective(heard), ClusterProtocol::exactly(effective));
         }
     }

@@ -107,6 +107,9 @@ pub enum ProtocolLevel {
     V11Ready,
     /// The messages and changes of release 0.5. The folder has format 6, which older programs refuse.
     V11,
+    /// Lists of keys are complete, and transfers are audited. Release 0.6 announces this level with folder format 6. No folder proves
+    /// it, so the cluster falls back to V11 while a member has not been heard.
+    V12,
 }
 
 impl ProtocolLevel {
@@ -115,6 +118,7 @@ impl ProtocolLevel {
 
     /// The gossip bits that each level adds, newest first. Older servers test single bits, so all of them are sent.
     const LEVELS: &[(ProtocolLevel, u64)] = &[
+        (ProtocolLevel::V12, 1 << 21),
         (ProtocolLevel::V11, 1 << 20),
         (ProtocolLevel::V11Ready, 1 << 19),
         (ProtocolLevel::V10, 1 << 18),
@@ -305,13 +309,13 @@ impl GossipMessage {
 
 #[cfg(test)]
 mod tests {
-    use super::ProtocolLevel::{self, V1, V2, V5, V8, V8Ready, V9, V10, V11, V11Ready};
+    use super::ProtocolLevel::{self, V1, V2, V5, V8, V8Ready, V9, V10, V11, V11Ready, V12};
 
     #[test]
     fn levels_keep_their_released_bits_and_partial_bits_count_as_the_level_below() {
         assert_eq!(
-            [V1, V2, V5, V8Ready, V8, V9, V10, V11Ready, V11].map(ProtocolLevel::bits),
-            [0, 927, 8095, 65439, 130_975, 262_047, 524_191, 1_048_479, 2_097_055]
+            [V1, V2, V5, V8Ready, V8, V9, V10, V11Ready, V11, V12].map(ProtocolLevel::bits),
+            [0, 927, 8095, 65439, 130_975, 262_047, 524_191, 1_048_479, 2_097_055, 4_194_207]
         );
         assert_eq!([0, 415, 927, 1024, 3999, 32671].map(ProtocolLevel::from_bits), [V1, V1, V2, V1, V2, V5]);
         assert_eq!(ProtocolLevel::from_bits(u64::MAX), ProtocolLevel::CURRENT);

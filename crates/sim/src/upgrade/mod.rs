@@ -78,7 +78,7 @@ impl Releases {
     /// The format that `init` of the first program gives the folders.
     pub fn first_format(plan: &RunPlan) -> FormatVersion {
         match plan.upgrade_from {
-            None => FormatVersion::NEWEST,
+            None | Some(ProtocolLevel::V11) => FormatVersion::NEWEST,
             Some(ProtocolLevel::V10) => FormatVersion::V5,
             Some(_) => FormatVersion::V1,
         }
@@ -137,8 +137,9 @@ impl Releases {
         own.is_done |= level == ProtocolLevel::CURRENT;
         if level < *floor {
             self.broken.get_or_insert(format!("{} falls back from {floor:?} to {level:?}", server.number));
-        } else if [ProtocolLevel::V10, ProtocolLevel::CURRENT].contains(&level) {
-            *floor = level;
+        } else if level == ProtocolLevel::V10 || level >= ProtocolLevel::V11 {
+            // No folder proves a higher level.
+            *floor = level.min(ProtocolLevel::V11);
         }
     }
 
