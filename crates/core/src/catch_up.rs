@@ -100,7 +100,7 @@ impl CatchUp {
         });
         let live = |owner: MemberNumber| cx.liveness.is_live(owner);
         let due = self.groups.iter().filter(|(group, due_ms)| **due_ms <= now_ms && live(group.owner));
-        let free = CATCH_UP_FETCHES.saturating_sub(self.asked.len());
+        let free = CATCH_UP_FETCHES.get().saturating_sub(self.asked.len());
         for group in due.map(|(group, _)| *group).take(free).collect::<Vec<_>>() {
             self.groups.remove(&group);
             let session = cx.next_request_id();
@@ -108,7 +108,7 @@ impl CatchUp {
             let ask = Exchange::Slots { session, group: group.group };
             cx.send(group.owner, Slot::new(group.cell), 0, Body::Exchange(ask));
         }
-        let free = CATCH_UP_FETCHES.saturating_sub(self.open.len());
+        let free = CATCH_UP_FETCHES.get().saturating_sub(self.open.len());
         let due = self.differ.iter().filter(|((slot, owner), due_ms)| {
             // A copy that is damaged is rebuilt first.
             **due_ms <= now_ms

@@ -97,7 +97,7 @@ impl Default for Capacity {
             rmw_batch: limits::RMW_BATCH,
             small_batch_keys: limits::SMALL_BATCH_KEYS,
             attached_keys: limits::SMALL_BATCH_KEYS,
-            large_slot_keys: limits::LARGE_SLOT_KEYS,
+            large_slot_keys: limits::LARGE_SLOT_KEYS.get(),
         }
     }
 }

@@ -236,7 +236,7 @@ impl Fetch {
         if self.to_request.is_empty() {
             return self.ask_unlisted();
         }
-        let count = self.to_request.len().min(EXCHANGE_RECORDS);
+        let count = self.to_request.len().min(EXCHANGE_RECORDS.get());
         let keys: Vec<Bytes> = self.to_request.drain(..count).collect();
         self.awaited = keys.iter().cloned().collect();
         self.asked = true;

@@ -61,12 +61,13 @@
 //! | [`delta`] | a value as its differences from an earlier one |
 //! | [`varint`] | integers and byte strings in all formats |
 //! | [`config`], [`limits`], [`sizes`] | settings of a shard; all limits and timeouts; the lower limits during an upgrade |
+//! | `knobs` | [`Knob`]: a limit that the simulator can make tiny |
 //! | [`bug`] | bugs that tests inject to prove that they are caught |
 #![no_std]
 #![forbid(unsafe_code)]
 
 extern crate alloc;
-#[cfg(test)]
+#[cfg(any(test, feature = "bugs"))]
 extern crate std;
 
 pub mod anti_entropy;
@@ -95,6 +96,7 @@ pub mod identity;
 pub mod ids;
 mod incarnations;
 pub mod key;
+mod knobs;
 pub mod layout;
 pub mod layout_log;
 pub mod limits;
@@ -126,3 +128,5 @@ pub mod upgrade;
 pub mod varint;
 pub mod version;
 pub mod witness;
+
+pub use knobs::{Knob, KnobSpec};

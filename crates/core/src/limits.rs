@@ -17,6 +17,8 @@ pub use failover::{
     ORDERED_BROKEN_LINK_MS, ORPHAN_TURN_MS, UNRESPONSIVE_MS,
 };
 
+use crate::{Knob, knob};
+
 /// Partitions of the key space, as in Redis Cluster.
 pub const SLOTS: u16 = 16_384;
 /// Slots as they are stored: after the slots of keys there is one more for the hints of each.
@@ -51,19 +53,19 @@ pub const REPLICAS: usize = 16;
 /// A slot has this many times N stand-ins, if there are so many servers.
 pub const STAND_INS_PER_REPLICA: usize = 2;
 /// Deliveries of hints that an owner works on at a time.
-pub const DELIVERIES: usize = 256;
+pub const DELIVERIES: Knob = knob!(DELIVERIES, 256, 1..=4);
 /// A delivery of hints takes no more writes once it has this many bytes.
-pub const DELIVERY_BYTES: usize = 32 * 1024;
+pub const DELIVERY_BYTES: Knob = knob!(DELIVERY_BYTES, 32 * 1024, 1..=256);
 /// Backpressure: bytes of hint deliveries that an owner's shard acknowledges per tick of 10 ms.
-pub const DELIVERY_TICK_BYTES: usize = 96 * 1024;
+pub const DELIVERY_TICK_BYTES: Knob = knob!(DELIVERY_TICK_BYTES, 96 * 1024, 512..=4_096);
 /// Ticks per [`DELIVERY_TICK_BYTES`] while the shard serves clients: 1.2 MB/s.
 pub const DELIVERY_TICKS: u32 = 8;
 /// An owner with this many unanswered bytes refuses further deliveries: their senders would time out before the answer.
-pub const UNANSWERED_BYTES: usize = 4 * 1024 * 1024;
+pub const UNANSWERED_BYTES: Knob = knob!(UNANSWERED_BYTES, 4 * 1024 * 1024, 256..=4_096);
 /// A delivery without an answer is repeated after this, in milliseconds.
 pub const DELIVERY_TIMEOUT_MS: u64 = 5_000;
 /// Bytes of hints that are read at a time.
-pub const HINT_PAGE_BYTES: usize = 256 * 1024;
+pub const HINT_PAGE_BYTES: Knob = knob!(HINT_PAGE_BYTES, 256 * 1024, 1..=512);
 /// Pause between two passes over the hints for an owner, in milliseconds.
 pub const HINT_REST_MS: u64 = 500;
 /// After this time without an answer, a read asks other servers too and a sloppy write uses stand-ins, in milliseconds.
@@ -92,7 +94,7 @@ pub const ASK_LAST_MS: u64 = 20;
 /// A stand-in that has refused hints for an owner is not asked again for this long, in milliseconds.
 pub const REFUSAL_MS: u64 = 1_000;
 /// Most hints in one delivery.
-pub const DELIVERED_WRITES: usize = 256;
+pub const DELIVERED_WRITES: Knob = knob!(DELIVERED_WRITES, 256, 1..=4);
 /// Most members of a layout.
 pub const MEMBERS: usize = 4_096;
 /// Hashed virtual nodes per unit of weight.
@@ -123,24 +125,22 @@ pub const CLOCK_LEAP_REST_MS: u64 = 3_600_000;
 pub const TREE_DEPTH_LEAST: u8 = 2;
 /// Most leaves of a slot's digest tree, as a power of two.
 pub const TREE_DEPTH: u8 = 10;
-/// With more live keys than this for each 4 leaves, the leaves of a slot are split.
-pub const TREE_SPLIT_KEYS: u64 = 500;
-/// With fewer live keys than this for each 4 leaves, the leaves of a slot are merged.
-pub const TREE_MERGE_KEYS: u64 = 125;
+/// With more live keys than this for each 4 leaves, the leaves of a slot are split. Below a quarter of it they are merged.
+pub const TREE_SPLIT_KEYS: Knob<u64> = knob!(TREE_SPLIT_KEYS, 500, 4..=16);
 /// A slot with more live keys gets range sums and a hash index.
-pub const LARGE_SLOT_KEYS: u64 = 16_000;
+pub const LARGE_SLOT_KEYS: Knob<u64> = knob!(LARGE_SLOT_KEYS, 16_000, 1..=16);
 /// Fewest ranges of a large slot, as a power of two. They double with its keys.
-pub const RANGE_DEPTH_LEAST: u8 = 7;
+pub const RANGE_DEPTH_LEAST: Knob<u8> = knob!(RANGE_DEPTH_LEAST, 7, 1..=4);
 /// Most ranges of a slot, as a power of two.
 pub const RANGE_DEPTH: u8 = 18;
 /// Most spans of hashes that one page reads.
-pub const RANGE_SPANS: usize = 64;
+pub const RANGE_SPANS: Knob = knob!(RANGE_SPANS, 64, 1..=4);
 /// If more than one in this many ranges must be read, reading the whole slot in key order is cheaper.
-pub const RANGE_SHARE: usize = 8;
+pub const RANGE_SHARE: Knob = knob!(RANGE_SHARE, 8, 1..=2);
 /// Records in one page of a scrub, which reads a slot through to count its sums.
-pub const SCRUB_RECORDS: usize = 1_000;
+pub const SCRUB_RECORDS: Knob = knob!(SCRUB_RECORDS, 1_000, 1..=8);
 /// Bytes in one page of a scrub.
-pub const SCRUB_BYTES: usize = 256 * 1024;
+pub const SCRUB_BYTES: Knob = knob!(SCRUB_BYTES, 256 * 1024, 1..=1_024);
 /// Pause between two pages of the regular scrub, in milliseconds.
 pub const SCRUB_PAUSE_MS: u64 = 1_000;
 /// The regular scrub waits for at most this many pauses for a page that would close a memtable.
@@ -148,28 +148,28 @@ pub const SCRUB_WAITS: u32 = 60;
 /// A slot that could not be read through is tried again after this, in milliseconds.
 pub const SCRUB_AGAIN_MS: u64 = 10_000;
 /// Most slots that wait for a scrub, and most changes of records that a scrub keeps pending. More are left for later.
-pub const SCRUB_WAITING: usize = 4_096;
+pub const SCRUB_WAITING: Knob = knob!(SCRUB_WAITING, 4_096, 1..=8);
 /// Neighbouring slots of a cell whose roots are compared as one sum.
 pub const EXCHANGE_GROUP: usize = 128;
 /// Slots that an exchange compares concurrently.
-pub const EXCHANGE_WINDOW: usize = 8;
+pub const EXCHANGE_WINDOW: Knob = knob!(EXCHANGE_WINDOW, 8, 1..=2);
 /// Most slots that an exchange with another data centre compares concurrently, to hide the round trips.
-pub const EXCHANGE_FAR_WINDOW: usize = 128;
+pub const EXCHANGE_FAR_WINDOW: Knob = knob!(EXCHANGE_FAR_WINDOW, 128, 32..=48);
 /// An exchange with another data centre narrows its window when it overdraws its budget by this many bytes.
-pub const EXCHANGE_FAR_DEBT_BYTES: usize = 256 * 1024;
+pub const EXCHANGE_FAR_DEBT_BYTES: Knob = knob!(EXCHANGE_FAR_DEBT_BYTES, 256 * 1024, 1..=1_024);
 /// Lists of keys and of records that a shard prepares for other servers' exchanges at a time.
-pub const EXCHANGE_SERVED: usize = 32;
+pub const EXCHANGE_SERVED: Knob = knob!(EXCHANGE_SERVED, 32, 1..=4);
 /// Most sums of a slot, or names of sums, in one message. With more, all keys are compared.
-pub const EXCHANGE_SUMS: usize = 2_000;
+pub const EXCHANGE_SUMS: Knob = knob!(EXCHANGE_SUMS, 2_000, 1..=8);
 /// The sums of a slot with more than a page of keys are compared this often before keys are listed. Only sums that
 /// differ every time are listed.
-pub const EXCHANGE_COMPARISONS: u8 = 4;
+pub const EXCHANGE_COMPARISONS: Knob<u8> = knob!(EXCHANGE_COMPARISONS, 4, 1..=2);
 /// Keys in one list.
-pub const EXCHANGE_KEYS: usize = 512;
+pub const EXCHANGE_KEYS: Knob = knob!(EXCHANGE_KEYS, 512, 1..=4);
 /// A list of keys, or an answer with records, ends once it has this many bytes.
-pub const EXCHANGE_BYTES: usize = 256 * 1024;
+pub const EXCHANGE_BYTES: Knob = knob!(EXCHANGE_BYTES, 256 * 1024, 1..=512);
 /// Records that are requested at a time.
-pub const EXCHANGE_RECORDS: usize = 64;
+pub const EXCHANGE_RECORDS: Knob = knob!(EXCHANGE_RECORDS, 64, 1..=4);
 /// Pause between two exchanges of a shard, in milliseconds.
 pub const EXCHANGE_PAUSE_MS: u64 = 100;
 /// The pause grows up to this factor with each round that finds no difference while no record changes.
@@ -181,28 +181,28 @@ pub const EXCHANGE_BUSY_PAUSE_MS: u64 = 4_000;
 /// An exchange without progress is given up after this, in milliseconds.
 pub const EXCHANGE_TIMEOUT_MS: u64 = 5_000;
 /// Bytes that a shard's exchange may receive per tick.
-pub const EXCHANGE_TICK_BYTES: usize = 128 * 1024;
+pub const EXCHANGE_TICK_BYTES: Knob = knob!(EXCHANGE_TICK_BYTES, 128 * 1024, 2_048..=8_192);
 /// Ticks per [`EXCHANGE_TICK_BYTES`] while the shard serves clients.
 pub const EXCHANGE_SERVING_TICKS: u32 = 8;
 /// Ticks per [`EXCHANGE_TICK_BYTES`] while the shard also receives hints, which may contain the same records.
 pub const EXCHANGE_HINTED_TICKS: u32 = 32;
 /// Most unused budget that an exchange may save up, in bytes.
-pub const EXCHANGE_SAVED_BYTES: usize = 1024 * 1024;
-/// Most excess bytes that are subtracted from the budget of later ticks. With more, a shard that serves clients would
+pub const EXCHANGE_SAVED_BYTES: Knob = knob!(EXCHANGE_SAVED_BYTES, 1024 * 1024, 1..=8_192);
+/// Excess bytes are subtracted from at most this many later budgets. With more, a shard that serves clients would
 /// wait so long that its exchange times out.
-pub const EXCHANGE_DEBT_BYTES: usize = 1024 * 1024;
+pub const EXCHANGE_DEBT_TICKS: usize = 8;
 /// A slot whose sums are not known is compared key by key with each other owner, at most this often, in milliseconds.
 pub const EXCHANGE_FULL_SCAN_MS: u64 = 60_000;
 /// Slots that a shard salvages or rebuilds at a time.
-pub const REBUILD_WINDOW: usize = 64;
+pub const REBUILD_WINDOW: Knob = knob!(REBUILD_WINDOW, 64, 2..=8);
 /// [`REBUILD_WINDOW`] while the shard is busy.
-pub const REBUILD_WINDOW_BUSY: usize = 8;
+pub const REBUILD_WINDOW_BUSY: Knob = knob!(REBUILD_WINDOW_BUSY, 8, 1..=2);
 /// [`REBUILD_WINDOW`] for a layout change while the shard serves clients, whose replies queue behind the pages.
-pub const REBUILD_WINDOW_MOVING: usize = 4;
+pub const REBUILD_WINDOW_MOVING: Knob = knob!(REBUILD_WINDOW_MOVING, 4, 1..=2);
 /// Most requests for pages that a shard has queued or in progress.
-pub const REBUILD_SERVED: usize = 128;
+pub const REBUILD_SERVED: Knob = knob!(REBUILD_SERVED, 128, 2..=8);
 /// Most concurrent fetches, and most concurrent comparisons, of a shard that catches up.
-pub const CATCH_UP_FETCHES: usize = 64;
+pub const CATCH_UP_FETCHES: Knob = knob!(CATCH_UP_FETCHES, 64, 1..=4);
 /// Catch-up repeats an unanswered request after this long, in milliseconds.
 pub const CATCH_UP_TIMEOUT_MS: u64 = 2_000;
 /// Catch-up repeats a failed request after this long, in milliseconds.
@@ -210,12 +210,13 @@ pub const CATCH_UP_REST_MS: u64 = 200;
 /// How often a shard checks which slots have caught up, in milliseconds.
 pub const CATCH_UP_CHECK_MS: u64 = 50;
 /// Slots that a shard has lost by a layout change and whose data it removes in one tick.
-pub const LOST_SLOTS_A_TICK: usize = 64;
+pub const LOST_SLOTS_A_TICK: Knob = knob!(LOST_SLOTS_A_TICK, 64, 4..=16);
 /// Records in one page for an owner that rebuilds a slot.
-pub const REBUILD_RECORDS: usize = 256;
+pub const REBUILD_RECORDS: Knob = knob!(REBUILD_RECORDS, 256, 1..=4);
 /// Most lookups of rebuilds, exchanges, deliveries and GC that wait for the disk in a shard.
 /// A page is requested again if one of its lookups is refused.
-pub const BACKGROUND_LOOKUPS: usize = REBUILD_WINDOW * REBUILD_RECORDS;
+pub const BACKGROUND_LOOKUPS: Knob =
+    knob!(BACKGROUND_LOOKUPS, REBUILD_WINDOW.real * REBUILD_RECORDS.real, 4..=32);
 /// Bytes that a shard may receive, and bytes that it may send, for rebuilds per tick.
 pub const REBUILD_TICK_BYTES: usize = 512 * 1024;
 /// Most bytes per tick for a layout change while the shard serves clients.
@@ -229,7 +230,7 @@ pub const REBUILD_PAGE_BYTES: usize = 512;
 /// A tick is late if it follows the previous one by more than this, in milliseconds.
 pub const REBUILD_LATE_MS: u64 = 11;
 /// Most unused budget that rebuilds may save up, in bytes.
-pub const REBUILD_SAVED_BYTES: usize = 4 * 1024 * 1024;
+pub const REBUILD_SAVED_BYTES: Knob = knob!(REBUILD_SAVED_BYTES, 4 * 1024 * 1024, 16_384..=65_536);
 /// A rebuild that cannot continue at the moment is tried again after this, in milliseconds.
 pub const REBUILD_REST_MS: u64 = 200;
 /// When no owner of a slot has a complete copy, the other owners are polled this often, in milliseconds.
@@ -242,9 +243,9 @@ pub const SALVAGE_PATIENCE_MS: u64 = 5_000;
 /// A GC round covers only writes that are at least this old, in milliseconds.
 pub const ROUND_MARGIN_MS: u64 = 2_000;
 /// GC rounds that a shard coordinates at a time; a quarter of it while the shard is busy.
-pub const ROUNDS: usize = 256;
+pub const ROUNDS: Knob = knob!(ROUNDS, 256, 4..=8);
 /// GC rounds of other coordinators that a shard takes part in at a time.
-pub const ROUND_PARTICIPATIONS: usize = 2_048;
+pub const ROUND_PARTICIPATIONS: Knob = knob!(ROUND_PARTICIPATIONS, 2_048, 1..=4);
 /// A GC round is void if it has not ended this long after its start or its last fetch, in milliseconds.
 pub const ROUND_TIMEOUT_MS: u64 = 10_000;
 /// An owner that fetches for a GC round tells the others this often, in milliseconds.
@@ -256,13 +257,13 @@ pub const ROUND_TURN_MS: u64 = 4_000;
 /// If a slot has waited for a GC round for this long, any owner may coordinate it, in milliseconds.
 pub const ROUND_SILENCE_MS: u64 = 60_000;
 /// Steps of rounds in one message.
-pub const ROUND_STEPS: usize = 256;
+pub const ROUND_STEPS: Knob = knob!(ROUND_STEPS, 256, 1..=4);
 /// Slots that a shard fetches for GC rounds at a time, as coordinator or as another owner.
-pub const ROUND_FETCHES: usize = 8;
+pub const ROUND_FETCHES: Knob = knob!(ROUND_FETCHES, 8, 1..=2);
 /// A fetch of a GC round without progress has failed after this, in milliseconds.
 pub const ROUND_FETCH_MS: u64 = 5_000;
 /// Most fetches of other owners for which this server tracks whether a repair changes the slot. Further fetches get all keys of the slot.
-pub const ROUND_WATCHED: usize = 128;
+pub const ROUND_WATCHED: Knob = knob!(ROUND_WATCHED, 128, 1..=2);
 /// Slots that GC checks for garbage per tick.
 pub const GC_TICK_SLOTS: usize = 256;
 /// Least pause between two sweeps of a slot, in milliseconds.
@@ -272,39 +273,39 @@ pub const SWEEP_RECORDS_PER_PAUSE_MS: u64 = 10;
 /// Records that a sweep may read per collected record before the rest count as read in vain.
 pub const SWEEP_READS_PER_KEY: usize = 32;
 /// Slots that a shard sweeps concurrently; an eighth of it while the shard is busy.
-pub const SWEEPS: usize = 64;
+pub const SWEEPS: Knob = knob!(SWEEPS, 64, 8..=9);
 /// Records that sweeps read per tick; an eighth of it while the shard is busy.
-pub const SWEEP_TICK_RECORDS: usize = 2_000;
+pub const SWEEP_TICK_RECORDS: Knob = knob!(SWEEP_TICK_RECORDS, 2_000, 8..=64);
 /// What a page of a sweep is charged, in records.
 pub const SWEEP_PAGE_RECORDS: usize = 30;
 /// Most GC candidates that are collected per tick; half as many while the shard is busy.
-pub const GC_TICK_KEYS: usize = 500;
+pub const GC_TICK_KEYS: Knob = knob!(GC_TICK_KEYS, 500, 2..=4);
 /// A server's memory for GC candidates, in bytes.
-pub const GC_CANDIDATE_BYTES: usize = 16 * 1024 * 1024;
+pub const GC_CANDIDATE_BYTES: Knob = knob!(GC_CANDIDATE_BYTES, 16 * 1024 * 1024, 1..=1_024);
 /// A key becomes a GC candidate only if it is collectable within this time, in milliseconds.
 pub const GC_CANDIDATE_MS: u64 = 300_000;
 /// Most keys in one list.
-pub const LIST_KEYS: usize = 4_096;
+pub const LIST_KEYS: Knob = knob!(LIST_KEYS, 4_096, 2..=8);
 /// Most bytes of keys in one list. The rest is left for the next list.
-pub const LIST_BYTES: usize = 128 * 1024;
+pub const LIST_BYTES: Knob = knob!(LIST_BYTES, 128 * 1024, 128..=512);
 /// Slots that are read for one list, so that it is ready long before its deadline on a busy machine too.
-pub const LIST_SLOTS: usize = 128;
+pub const LIST_SLOTS: Knob = knob!(LIST_SLOTS, 128, 1..=4);
 /// Lists that a shard coordinates at a time. Further ones are refused.
-pub const LISTS: usize = 240;
+pub const LISTS: Knob = knob!(LISTS, 240, 2..=8);
 /// Lists that a shard builds for coordinators concurrently.
-pub const LISTS_SERVED: usize = 32;
+pub const LISTS_SERVED: Knob = knob!(LISTS_SERVED, 32, 1..=2);
 /// Pages that a shard reads for lists concurrently, besides one for each list.
-pub const LIST_PAGES: usize = 64;
+pub const LIST_PAGES: Knob = knob!(LIST_PAGES, 64, 1..=2);
 /// Most queued requests for lists.
-pub const LISTS_WAITING: usize = 1_024;
+pub const LISTS_WAITING: Knob = knob!(LISTS_WAITING, 1_024, 1..=8);
 /// Most bytes of a question about a snapshot, and of an answer with several records.
-pub const SNAPSHOT_PAGE_BYTES: usize = 512 * 1024;
+pub const SNAPSHOT_PAGE_BYTES: Knob = knob!(SNAPSHOT_PAGE_BYTES, 512 * 1024, 1..=1_024);
 /// Longest wait for the members to pin a snapshot. Writes are not acknowledged meanwhile.
 pub const SNAPSHOT_WAIT_MS: u64 = 800;
 /// A snapshot ends when its client has been silent for this long.
 pub const SNAPSHOT_IDLE_MS: u64 = 30_000;
 /// Keys that are read for one list, because its owners do not agree about them. The rest is left for the next list.
-pub const LIST_READS: usize = 64;
+pub const LIST_READS: Knob = knob!(LIST_READS, 64, 1..=4);
 /// With more operations in flight, a shard is busy and background work waits.
 pub const BUSY_OPERATIONS: usize = 4;
 /// A shard without a request for this long does not count as serving clients, in milliseconds.
@@ -541,23 +542,24 @@ pub const HLC_MARGIN_MS: u64 = 100;
 const _: () = assert!(SLOTS.is_multiple_of(CELLS) && STORED_SLOTS == 2 * SLOTS);
 const _: () = assert!(RECORD_BYTES > VALUE_BYTES + STORED_KEY_BYTES + TOKEN_BYTES);
 const _: () = assert!(PING_MS * 3 < SILENT_MS && PING_MS + SLOW_MS < SILENT_MS);
-const _: () = assert!(LIST_BYTES >= 16 * STORED_KEY_BYTES && LISTS + LIST_READS * LISTS <= OPERATIONS);
 const _: () = assert!(
-    UNANSWERED_BYTES / DELIVERY_TICK_BYTES * DELIVERY_TICKS as usize * 10 < DELIVERY_TIMEOUT_MS as usize
+    LIST_BYTES.real >= 16 * STORED_KEY_BYTES && LISTS.real + LIST_READS.real * LISTS.real <= OPERATIONS
 );
 const _: () = assert!(
-    EXCHANGE_DEBT_BYTES / EXCHANGE_TICK_BYTES * EXCHANGE_HINTED_TICKS as usize * 10
-        < EXCHANGE_TIMEOUT_MS as usize
+    UNANSWERED_BYTES.real / DELIVERY_TICK_BYTES.real * DELIVERY_TICKS as usize * 10
+        < DELIVERY_TIMEOUT_MS as usize
 );
 const _: () =
-    assert!(EXCHANGE_WINDOW * 4 <= EXCHANGE_FAR_WINDOW && EXCHANGE_FAR_DEBT_BYTES < EXCHANGE_DEBT_BYTES);
+    assert!(EXCHANGE_DEBT_TICKS * EXCHANGE_HINTED_TICKS as usize * 10 < EXCHANGE_TIMEOUT_MS as usize);
+const _: () = assert!(EXCHANGE_WINDOW.real * 4 <= EXCHANGE_FAR_WINDOW.real);
+const _: () = assert!(EXCHANGE_FAR_DEBT_BYTES.real < EXCHANGE_DEBT_TICKS * EXCHANGE_TICK_BYTES.real);
 const _: () = assert!(SLOTS as u64 / GC_TICK_SLOTS as u64 * 10 + ROUND_BACKOFF_MS < ROUND_TURN_MS);
 const _: () = assert!(ROUND_FETCH_MS < ROUND_TIMEOUT_MS && ROUND_TIMEOUT_MS < ROUND_SILENCE_MS);
 const _: () = assert!(ROUND_MARGIN_MS > 2 * CLOCK_SKEW_MS && ROUND_MARGIN_MS <= HLC_RESERVE_MS);
 const _: () = assert!(DEFAULT_TIMEOUT_MS <= MAX_TIMEOUT_MS && SILENT_MS < DEFAULT_TIMEOUT_MS);
 const _: () = assert!(HEDGE_MS < RELAY_MS && RELAY_BYTES > VALUE_BYTES + STORED_KEY_BYTES);
 const _: () = assert!(HEDGE_MS * 4 < DEFAULT_TIMEOUT_MS && DEFAULT_TIMEOUT_MS < 2_000);
-const _: () = assert!(TREE_DEPTH_LEAST < TREE_DEPTH && TREE_MERGE_KEYS * 2 < TREE_SPLIT_KEYS);
+const _: () = assert!(TREE_DEPTH_LEAST < TREE_DEPTH);
 const _: () = assert!(GOSSIP_INTERVALS * GOSSIP_INTERVAL_MS < DOWN_AFTER_MS && SILENT_MS < DOWN_AFTER_MS);
 const _: () = assert!(GOSSIP_STALL_MS * 2 < DOWN_AFTER_MS);
 const _: () = assert!(BALLOT_FINISH_MS > 2 * BALLOT_TRY_MS, "a proposer gets time to try again itself");

@@ -10,9 +10,11 @@
 //! The lister does not decide whether a key exists. The coordinator does, by comparing the lists of several owners.
 
 use crate::{
+    Knob,
     bug::Bug,
     counts::KeyTally,
     key::{self, Databases, Namespace, StoredKey},
+    knob,
     limits::{
         CELLS, EARLY_OWNERS, LIST_BYTES, LIST_KEYS, LIST_PAGES, LIST_SLOTS, LISTS_SERVED, LISTS_WAITING,
         SCRUB_BYTES, SCRUB_RECORDS,
@@ -129,12 +131,12 @@ impl Lister {
             // A small slot would be read whole anyway.
             () if index_state(&question, cx) == IndexState::Building
                 && cx.range_sums(question.from.slot).is_none()
-                && self.unindexed.len() < LISTS_WAITING =>
+                && self.unindexed.len() < LISTS_WAITING.get() =>
             {
                 self.unindexed.push(question)
             }
-            () if self.lists.len() < LISTS_SERVED => self.begin(question, cx),
-            () if self.waiting.len() < LISTS_WAITING => self.waiting.push_back(question),
+            () if self.lists.len() < LISTS_SERVED.get() => self.begin(question, cx),
+            () if self.waiting.len() < LISTS_WAITING.get() => self.waiting.push_back(question),
             () => answer(&question, None, cx),
         }
     }
@@ -163,7 +165,7 @@ impl Lister {
     /// complete when no slot is left.
     fn advance(&mut self, number: u64, cx: &mut Context<'_>) {
         let list = self.lists.get_mut(&number).expect("only a running list advances");
-        while list.reading == 0 || self.pages.len() < LIST_PAGES {
+        while list.reading == 0 || self.pages.len() < LIST_PAGES.get() {
             let Some(slot) = list.next_slot() else { break };
             // The proposals come first: one that is committed while the pages are read is in none of them.
             let is_known = list.take_proposals(slot, cx);
@@ -216,7 +218,7 @@ impl Lister {
             match (page.result, page.records.last()) {
                 (Ok(PageEnd::More), Some((last, _))) if list.goes_past(last) => {
                     let after = list.resume_after(slot, last);
-                    self.pages.insert(cx.page(page.slot, Some(after), PAGE), (number, slot));
+                    self.pages.insert(cx.page(page.slot, Some(after), full_page()), (number, slot));
                 }
                 _ => {
                     list.reading -= 1;
@@ -224,7 +226,7 @@ impl Lister {
                 }
             }
         }
-        while self.lists.len() < LISTS_SERVED
+        while self.lists.len() < LISTS_SERVED.get()
             && let Some(question) = self.waiting.pop_front()
         {
             if question.requester.until_ms > cx.now.mono_ms {
@@ -238,19 +240,21 @@ impl Lister {
 /// Listed in place of the digest for a key of a namespace whose expiry is due, but not decided (rule R76).
 pub(crate) const OVERDUE_DIGEST: u64 = 1;
 
-const PAGE: PageLimit = PageLimit { records: SCRUB_RECORDS, bytes: SCRUB_BYTES };
+fn full_page() -> PageLimit {
+    PageLimit { records: SCRUB_RECORDS.get(), bytes: SCRUB_BYTES.get() }
+}
 
 /// Fewest records of a page by hash. Smaller pages would save little, and cost more round trips.
-const LEAST_RECORDS: u64 = 32;
+const LEAST_RECORDS: Knob<u64> = knob!(LEAST_RECORDS, 32, 1..=4);
 
 /// Most records of such a page in a large namespace. Other namespaces of the shard wait while a page is compared.
-const NAMESPACE_RECORDS: u64 = 256;
+const NAMESPACE_RECORDS: Knob<u64> = knob!(NAMESPACE_RECORDS, 256, 1..=8);
 
 /// A list in the order of names ends after so many pages, however few keys match.
-const NAME_PAGES: usize = 32;
+const NAME_PAGES: Knob = knob!(NAME_PAGES, 32, 1..=4);
 
 /// Clients of one Redis expect a few keys in one reply. So up to this many keys of a namespace are listed at once, whatever is wanted.
-pub(crate) const NAMESPACE_PAGE_KEYS: usize = 512;
+pub(crate) const NAMESPACE_PAGE_KEYS: Knob = knob!(NAMESPACE_PAGE_KEYS, 512, 1..=8);
 
 impl Listing {
     /// With a name filter: how all listed stored keys begin.
@@ -270,17 +274,17 @@ impl Listing {
             return false;
         }
         self.pages += 1;
-        if self.pages == NAME_PAGES {
+        if self.pages == NAME_PAGES.get() {
             self.keys.retain(|(_, listed), _| listed <= key);
             self.last = Some(key.clone());
         }
-        self.pages < NAME_PAGES
+        self.pages < NAME_PAGES.get()
     }
 
     fn take_index(&mut self, slot: Slot, cx: &Context<'_>) {
-        let is_small =
-            count_keys(slot, self.question.scope.databases, &self.flushes, cx) <= NAMESPACE_PAGE_KEYS as u64;
-        let wanted = self.keys.len() + self.question.wanted.max(LEAST_RECORDS as usize);
+        let is_small = count_keys(slot, self.question.scope.databases, &self.flushes, cx)
+            <= NAMESPACE_PAGE_KEYS.get() as u64;
+        let wanted = self.keys.len() + self.question.wanted.max(LEAST_RECORDS.get() as usize);
         for (&(hash, ref key), summary) in NameIndexes::keys(slot, self.question.from.hash, cx) {
             let is_full = self.keys.len() >= wanted && !is_small && self.question.names.is_none();
             if is_full && hash > self.question.from.hash || self.upto.is_some_and(|upto| upto.hash <= hash) {
@@ -311,22 +315,23 @@ impl Listing {
     fn read_first_page(&self, stored: Slot, cx: &mut Context<'_>) -> JobId {
         let KeyListRequest { from, wanted, scope: ListScope { databases, .. }, .. } = self.question;
         if let Some((prefix, names)) = self.stored_prefix().zip(self.question.names.as_ref()) {
-            return cx.page(stored, Some(key::before(&prefix).max(names.after.clone())), PAGE);
+            return cx.page(stored, Some(key::before(&prefix).max(names.after.clone())), full_page());
         }
         if cx.range_sums(stored).is_none() {
-            return cx.page(stored, databases.namespace().map(Namespace::key_prefix), PAGE);
+            return cx.page(stored, databases.namespace().map(Namespace::key_prefix), full_page());
         }
         let span = HashSpan::starting_at(if from.slot == stored { from.hash } else { 0 });
-        let keys = (wanted as u64).saturating_sub(self.expected).max(LEAST_RECORDS);
+        let keys = (wanted as u64).saturating_sub(self.expected).max(LEAST_RECORDS.get());
         // Tombstones count towards the limit.
         let needed = keys.saturating_mul(cx.record_count(stored)) / cx.live(stored).max(1);
         let records = match databases.namespace() {
             // A few keys should fit into one list, however often they were overwritten.
             Some(_) if cx.hidden(stored).keys_in(0, databases) <= keys => u64::MAX,
-            Some(_) => needed.min(NAMESPACE_RECORDS),
+            Some(_) => needed.min(NAMESPACE_RECORDS.get()),
             None => needed,
         };
-        let limit = PageLimit { records: records.clamp(LEAST_RECORDS, PAGE.records as u64) as usize, ..PAGE };
+        let records = records.max(LEAST_RECORDS.get()).min(SCRUB_RECORDS.get() as u64) as usize;
+        let limit = PageLimit { records, ..full_page() };
         cx.page_by_hash(stored, alloc::vec![span], KeyScope::Clients(databases), limit)
     }
 
@@ -348,7 +353,7 @@ impl Listing {
         loop {
             let slot = self.next.filter(|slot| self.upto.is_none_or(|upto| Point::first(*slot) < upto))?;
             if self.question.ranges.iter().any(|(first, last)| (*first..=*last).contains(&slot)) {
-                if self.expected >= self.question.wanted as u64 || self.begun >= LIST_SLOTS {
+                if self.expected >= self.question.wanted as u64 || self.begun >= LIST_SLOTS.get() {
                     self.upto = Some(Point::first(slot));
                     return None;
                 }
@@ -414,7 +419,7 @@ impl Listing {
             self.bytes += key.len();
             digest
         });
-        while self.keys.len() > LIST_KEYS || self.bytes > LIST_BYTES {
+        while self.keys.len() > LIST_KEYS.get() || self.bytes > LIST_BYTES.get() {
             self.leave_last();
         }
     }

@@ -68,29 +68,29 @@ pub const PUBSUB_MESSAGE_BYTES: usize = 8 * 1024 * 1024;
 /// The same for a batch of published messages, which holds the longest string and its channel. From protocol level V11.
 pub const PUBSUB_BATCH_BYTES: usize = clockwise_core::limits::VALUE_BYTES;
 /// Longest message about a snapshot.
-pub const SNAPSHOT_MESSAGE_BYTES: usize = RECORD_BYTES + clockwise_core::limits::SNAPSHOT_PAGE_BYTES;
+pub const SNAPSHOT_MESSAGE_BYTES: usize = RECORD_BYTES + clockwise_core::limits::SNAPSHOT_PAGE_BYTES.real;
 /// Most slot ranges in a `Count` message.
 pub const COUNT_RANGES: usize = 16_384;
 /// Most keys in one server's reply to a `List` message.
-pub const LIST_KEYS: usize = core_limits::LIST_KEYS;
+pub const LIST_KEYS: usize = core_limits::LIST_KEYS.real;
 /// Most slots that a server may report as impossible to list: all slots of a cell.
 pub const LIST_SLOTS: usize = (core_limits::SLOTS / core_limits::CELLS) as usize;
 /// Most keys in one page that a coordinator has put together.
-pub const LISTED_KEYS: usize = core_limits::LIST_KEYS + core_limits::LIST_READS;
+pub const LISTED_KEYS: usize = core_limits::LIST_KEYS.real + core_limits::LIST_READS.real;
 /// Most roots in one step of an exchange.
 pub const EXCHANGE_ROOTS: usize = 1_024;
 /// Most sums, or names of sums, in one step of an exchange.
-pub const EXCHANGE_SUMS: usize = core_limits::EXCHANGE_SUMS;
+pub const EXCHANGE_SUMS: usize = core_limits::EXCHANGE_SUMS.real;
 /// Most keys in one list of an exchange.
-pub const EXCHANGE_KEYS: usize = core_limits::EXCHANGE_KEYS;
+pub const EXCHANGE_KEYS: usize = core_limits::EXCHANGE_KEYS.real;
 /// Most records in one request or reply of an exchange.
-pub const EXCHANGE_RECORDS: usize = core_limits::EXCHANGE_RECORDS;
+pub const EXCHANGE_RECORDS: usize = core_limits::EXCHANGE_RECORDS.real;
 /// Most records in one answer during a rebuild.
-pub const REBUILD_RECORDS: usize = core_limits::REBUILD_RECORDS;
+pub const REBUILD_RECORDS: usize = core_limits::REBUILD_RECORDS.real;
 /// Most writes in one reply during a rebuild: `REBUILD_RECORDS` keys, each with the maximum number of siblings.
-pub const REBUILD_WRITES: usize = core_limits::REBUILD_RECORDS * core_limits::SIBLINGS;
+pub const REBUILD_WRITES: usize = core_limits::REBUILD_RECORDS.real * core_limits::SIBLINGS;
 /// Most steps of GC rounds in one message.
-pub const ROUND_STEPS: usize = core_limits::ROUND_STEPS;
+pub const ROUND_STEPS: usize = core_limits::ROUND_STEPS.real;
 /// Longest encoded layout, in bytes.
 pub const LAYOUT_BYTES: usize = 8 * 1024 * 1024;
 /// Longest layout record, in bytes: it can hold two layouts.

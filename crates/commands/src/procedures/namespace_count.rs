@@ -65,7 +65,7 @@ impl NamespaceCount {
             ranges: vec![(from.slot, from.slot)],
             scope,
             names: None,
-            wanted: LIST_KEYS,
+            wanted: LIST_KEYS.get(),
             level: Level::MAJORITY,
             timeout_ms: 0,
         };

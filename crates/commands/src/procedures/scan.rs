@@ -234,7 +234,7 @@ impl KeyScan {
             _ if page.next.is_none_or(|next| next.hash == 0) => 0,
             // Clients of one Redis expect a few keys in one reply, so a namespace goes through several such pages.
             ScanGoal::Some(count, _) | ScanGoal::List(count, _) if self.only_slot().is_some() => {
-                count.min(LIST_KEYS as u64).div_ceil(16) as usize
+                count.min(LIST_KEYS.get() as u64).div_ceil(16) as usize
             }
             _ if page.keys.is_empty() => self.next_count(),
             _ => 0,
@@ -292,10 +292,10 @@ impl KeyScan {
             ScanGoal::Some(count, _) | ScanGoal::List(count, _) => {
                 count.min(SCAN_KEYS).saturating_sub(self.looked)
             }
-            ScanGoal::All | ScanGoal::Delete | ScanGoal::DeleteAll => LIST_KEYS as u64,
+            ScanGoal::All | ScanGoal::Delete | ScanGoal::DeleteAll => LIST_KEYS.get() as u64,
             ScanGoal::Random => RANDOM_KEYS,
         };
-        left.clamp(1, LIST_KEYS as u64) as usize
+        left.clamp(1, LIST_KEYS.get() as u64) as usize
     }
 
     fn reply(&mut self, random: u64) -> Reply {

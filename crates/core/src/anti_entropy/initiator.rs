@@ -16,7 +16,7 @@ use crate::{
     hints::Hints,
     ids::{Epoch, MemberNumber},
     limits::{
-        EXCHANGE_BUSY_PAUSE_MS, EXCHANGE_CHANGES_A_MS, EXCHANGE_DEBT_BYTES, EXCHANGE_FAR_DEBT_BYTES,
+        EXCHANGE_BUSY_PAUSE_MS, EXCHANGE_CHANGES_A_MS, EXCHANGE_DEBT_TICKS, EXCHANGE_FAR_DEBT_BYTES,
         EXCHANGE_GROUP, EXCHANGE_HINTED_TICKS, EXCHANGE_PAUSE_MS, EXCHANGE_QUIET, EXCHANGE_SAVED_BYTES,
         EXCHANGE_SERVING_TICKS, EXCHANGE_TICK_BYTES, EXCHANGE_TIMEOUT_MS,
     },
@@ -163,16 +163,16 @@ impl Initiator {
             return;
         }
         self.ticks = 0;
-        let owed = self.debt.min(EXCHANGE_TICK_BYTES);
+        let owed = self.debt.min(EXCHANGE_TICK_BYTES.get());
         self.debt -= owed;
-        let max = (EXCHANGE_SAVED_BYTES / ticks as usize).max(EXCHANGE_TICK_BYTES);
-        self.budget = (self.budget + EXCHANGE_TICK_BYTES - owed).min(max);
+        let max = (EXCHANGE_SAVED_BYTES.get() / ticks as usize).max(EXCHANGE_TICK_BYTES.get());
+        self.budget = (self.budget + EXCHANGE_TICK_BYTES.get() - owed).min(max);
     }
 
     fn spend(&mut self, bytes: usize) {
         let paid = self.budget.min(bytes);
         self.budget -= paid;
-        self.debt = (self.debt + bytes - paid).min(EXCHANGE_DEBT_BYTES);
+        self.debt = (self.debt + bytes - paid).min(EXCHANGE_DEBT_TICKS * EXCHANGE_TICK_BYTES.get());
     }
 
     /// The session with this id, if it is still under way. Resets the session's timeout.
@@ -296,7 +296,7 @@ impl AntiEntropy {
     /// Narrows the window if replies overdraw the budget: too many requests are in flight for their size.
     fn narrow_if_overdrawn(&mut self) {
         if let Some(session) =
-            self.initiator.session.as_mut().filter(|_| self.initiator.debt > EXCHANGE_FAR_DEBT_BYTES)
+            self.initiator.session.as_mut().filter(|_| self.initiator.debt > EXCHANGE_FAR_DEBT_BYTES.get())
         {
             session.window.narrow();
         }

@@ -7,9 +7,11 @@ use super::{
     shared_slots::{SlotSet, group},
 };
 use crate::{
+    Knob,
     bug::Bug,
     hlc::Hlc,
     ids::MemberNumber,
+    knob,
     limits::{
         EXCHANGE_BYTES, EXCHANGE_KEYS, EXCHANGE_RECORDS, EXCHANGE_SERVED, EXCHANGE_SUMS, ROUND_WATCHED,
         SCRUB_BYTES, SCRUB_RECORDS,
@@ -73,7 +75,7 @@ pub(crate) struct Responder {
 }
 
 /// A list of keys ends after this many pages, however few keys it has.
-const LIST_PAGES: usize = 16;
+const LIST_PAGES: Knob = knob!(LIST_PAGES, 16, 1..=4);
 
 impl Responder {
     /// The layout has changed. Requests under the old layout get no reply.
@@ -85,7 +87,7 @@ impl Responder {
     }
 
     fn watch(&mut self, requester: Requester) {
-        if self.watched.len() >= ROUND_WATCHED {
+        if self.watched.len() >= ROUND_WATCHED.get() {
             self.watched.pop_first();
         }
         self.watched.insert((requester.from, requester.session), (requester.slot, false));
@@ -104,7 +106,7 @@ impl Responder {
     }
 
     fn is_full(&self) -> bool {
-        self.listings.len() + self.range_lists.len() + self.batches.len() >= EXCHANGE_SERVED
+        self.listings.len() + self.range_lists.len() + self.batches.len() >= EXCHANGE_SERVED.get()
     }
 }
 
@@ -146,7 +148,8 @@ impl AntiEntropy {
                 }
                 cx.raise_watermarks(slot, watermarks);
                 let watermarks = cx.watermarks(slot);
-                let sums = cx.sums(slot).filter(|sums| sums.len() <= EXCHANGE_SUMS).map(Cow::into_owned);
+                let sums =
+                    cx.sums(slot).filter(|sums| sums.len() <= EXCHANGE_SUMS.get()).map(Cow::into_owned);
                 self.reply(requester, Exchange::SlotSums { session, watermarks, sums }, cx);
             }
             Exchange::Ranges { step, names, .. } => {
@@ -162,7 +165,7 @@ impl AntiEntropy {
                 self.read_next_page(listing, after, cx);
             }
             Exchange::RangeKeys { step, spans, .. } => {
-                let limit = PageLimit { records: EXCHANGE_KEYS, bytes: EXCHANGE_BYTES };
+                let limit = PageLimit { records: EXCHANGE_KEYS.get(), bytes: EXCHANGE_BYTES.get() };
                 self.responder
                     .range_lists
                     .insert(cx.page_by_hash(slot, spans, KeyScope::All, limit), (requester, step));
@@ -178,7 +181,7 @@ impl AntiEntropy {
     }
 
     fn read_next_page(&mut self, listing: KeyListing, after: Option<Bytes>, cx: &mut Context<'_>) {
-        let limit = PageLimit { records: SCRUB_RECORDS, bytes: SCRUB_BYTES };
+        let limit = PageLimit { records: SCRUB_RECORDS.get(), bytes: SCRUB_BYTES.get() };
         let job = cx.page(listing.requester.slot, after, limit);
         self.responder.listings.insert(job, listing);
     }
@@ -211,7 +214,7 @@ impl AntiEntropy {
         // Injected bug: while some writes are not on disk yet, the page lists no keys.
         let hides = cx.config.bug.is(Bug::AnsweredFromDisk) && cx.answerable() > cx.durable();
         for (key, record) in page.records.into_iter().filter(|_| !hides) {
-            if listing.keys.len() >= EXCHANGE_KEYS || listing.bytes >= EXCHANGE_BYTES {
+            if listing.keys.len() >= EXCHANGE_KEYS.get() || listing.bytes >= EXCHANGE_BYTES.get() {
                 let requester = listing.requester;
                 let answer = Exchange::KeyList { session: requester.session, keys: listing.keys, upto };
                 self.reply(requester, answer, cx);
@@ -220,7 +223,7 @@ impl AntiEntropy {
             list_key(&mut listing, &key, record, cx);
             upto = Some(key);
         }
-        if more && upto.is_some() && listing.pages < LIST_PAGES {
+        if more && upto.is_some() && listing.pages < LIST_PAGES.get() {
             self.read_next_page(listing, upto, cx);
             return true;
         }
@@ -244,7 +247,7 @@ impl AntiEntropy {
         let stamp = cx.stamp(requester.slot);
         self.responder.lists += 1;
         let list = self.responder.lists;
-        let keys: Vec<Bytes> = keys.into_iter().take(EXCHANGE_RECORDS).collect();
+        let keys: Vec<Bytes> = keys.into_iter().take(EXCHANGE_RECORDS.get()).collect();
         // The extra count keeps the batch open until all lookups have started.
         let batch = RecordBatch { requester, stamp, left: keys.len() + 1, records: Vec::new(), bytes: 0 };
         self.responder.batches.insert(list, batch);
@@ -261,7 +264,7 @@ impl AntiEntropy {
         batch.left -= 1;
         if let Some((key, record)) = record
             && !record.is_empty()
-            && batch.bytes < EXCHANGE_BYTES
+            && batch.bytes < EXCHANGE_BYTES.get()
         {
             batch.bytes += key.len() + record.len();
             batch.records.push((key, record));
@@ -294,7 +297,8 @@ pub(super) fn groups(shared_slots: SlotSet, cell: u16, cx: &Context<'_>) -> [u12
 /// The answer to [`Exchange::RangeKeys`]. Collectable records are left out: the requester may have collected them already.
 fn range_list(session: u64, step: u64, page: Page, cx: &Context<'_>) -> Exchange {
     let Page { slot, records, result, .. } = page;
-    let Some(end) = result.ok().filter(|_| !cx.withholds(slot) && records.len() <= EXCHANGE_KEYS) else {
+    let Some(end) = result.ok().filter(|_| !cx.withholds(slot) && records.len() <= EXCHANGE_KEYS.get())
+    else {
         return Exchange::Incomplete { session };
     };
     let watermark = cx.watermarks(slot).watermark;

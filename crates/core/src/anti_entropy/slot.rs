@@ -65,7 +65,7 @@ impl AntiEntropy {
     ) {
         let Some(work) = self.work(slot) else { return };
         match work.fetch.differing(watermarks, theirs, cx) {
-            Some(names) if names.len() <= EXCHANGE_SUMS => {
+            Some(names) if names.len() <= EXCHANGE_SUMS.get() => {
                 work.comparisons += 1;
                 match work.comparisons {
                     1 => work.fetch.names = names,
@@ -76,7 +76,8 @@ impl AntiEntropy {
                     self.initiator.lacking.remove(&(peer, slot));
                     return self.end_slot(slot);
                 }
-                if cx.live(slot) > SCRUB_RECORDS as u64 && work.comparisons < EXCHANGE_COMPARISONS {
+                if cx.live(slot) > SCRUB_RECORDS.get() as u64 && work.comparisons < EXCHANGE_COMPARISONS.get()
+                {
                     // Listing the keys may read the whole slot. Compare the sums again first: the difference may only be
                     // writes in flight.
                     let ask = work.fetch.ask_sums(cx);

@@ -17,8 +17,8 @@ impl Window {
     /// The window at the start of a session.
     pub(super) fn new(is_near: bool) -> Window {
         match is_near {
-            true => Window { slots: EXCHANGE_WINDOW, max: EXCHANGE_WINDOW },
-            false => Window { slots: 4 * EXCHANGE_WINDOW, max: EXCHANGE_FAR_WINDOW },
+            true => Window { slots: EXCHANGE_WINDOW.get(), max: EXCHANGE_WINDOW.get() },
+            false => Window { slots: 4 * EXCHANGE_WINDOW.get(), max: EXCHANGE_FAR_WINDOW.get() },
         }
     }
 
@@ -29,7 +29,7 @@ impl Window {
 
     /// Backpressure: halves the window.
     pub(super) fn narrow(&mut self) {
-        self.slots = (self.slots / 2).max(EXCHANGE_WINDOW);
+        self.slots = (self.slots / 2).max(EXCHANGE_WINDOW.get());
     }
 }
 
@@ -44,11 +44,11 @@ mod tests {
             near.widen();
             far.widen();
         }
-        assert_eq!((near.slots, far.slots), (EXCHANGE_WINDOW, EXCHANGE_FAR_WINDOW));
+        assert_eq!((near.slots, far.slots), (EXCHANGE_WINDOW.real, EXCHANGE_FAR_WINDOW.real));
         for _ in 0..10 {
             near.narrow();
             far.narrow();
         }
-        assert_eq!((near.slots, far.slots), (EXCHANGE_WINDOW, EXCHANGE_WINDOW));
+        assert_eq!((near.slots, far.slots), (EXCHANGE_WINDOW.real, EXCHANGE_WINDOW.real));
     }
 }

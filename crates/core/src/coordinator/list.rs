@@ -369,11 +369,11 @@ fn compare(list: &ListOp, level: Level, gap: Option<Slot>, cx: &Context<'_>) -> 
     let (mut keys, mut marked, mut disputed) = (Vec::new(), Vec::new(), Vec::new());
     let (mut overdue, mut previous) = (Vec::new(), None);
     let most = match list.request.scope.databases.namespace() {
-        Some(_) => list.request.wanted.clamp(NAMESPACE_PAGE_KEYS, LIST_KEYS),
-        None => LIST_KEYS,
+        Some(_) => list.request.wanted.max(NAMESPACE_PAGE_KEYS.get()).min(LIST_KEYS.get()),
+        None => LIST_KEYS.get(),
     };
     for ((point, key), holders) in found {
-        if keys.len() + marked.len() + overdue.len() >= most || disputed.len() >= LIST_READS {
+        if keys.len() + marked.len() + overdue.len() >= most || disputed.len() >= LIST_READS.get() {
             (upto, last) = if only_point.is_some() { (upto, previous) } else { (Some(point), None) };
             break;
         }

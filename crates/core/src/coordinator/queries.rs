@@ -150,7 +150,7 @@ impl Coordinator {
     pub(crate) fn begin_list(&mut self, ticket: Ticket, request: ListRequest, cx: &mut Context<'_>) {
         let (origin, ListRequest { from, level, timeout_ms, .. }) = (Origin::Client(ticket), &request);
         let (slot, level, timeout_ms) = (from.slot, *level, *timeout_ms);
-        if self.lists >= LISTS || !self.operations.has_capacity() {
+        if self.lists >= LISTS.get() || !self.operations.has_capacity() {
             return origin.reply(Outcome::Rejected(Rejected::Overloaded), cx);
         }
         let replicas = cx.layout.replicas();

@@ -3,13 +3,14 @@
 //! A range whose sums are equal once is done: this server then has every record that the peer had in that range.
 
 use crate::{
+    Knob, knob,
     limits::{EXCHANGE_SUMS, RANGE_SHARE},
     tree::{HashSpan, RangeSums, UnreadSpans},
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 
 /// A range that differs is split into this many parts, as a power of two.
-const STEP_DEPTH: u32 = 4;
+const STEP_DEPTH: Knob<u32> = knob!(STEP_DEPTH, 4, 1..=2);
 /// How often a narrowest range must differ before it is listed. A short difference is a write under way.
 const COMPARISONS: u8 = 3;
 
@@ -38,7 +39,7 @@ impl Descent {
 
     /// The ranges to ask for next.
     pub(super) fn names(&self) -> Vec<u32> {
-        self.open.keys().take(EXCHANGE_SUMS).copied().collect()
+        self.open.keys().take(EXCHANGE_SUMS.get()).copied().collect()
     }
 
     /// Takes the peer's sums for [`Descent::names`].
@@ -48,7 +49,7 @@ impl Descent {
         let depth = u32::from(own.depth().min(their_depth));
         for (name, theirs) in names.into_iter().zip(theirs) {
             let times = self.open.remove(&name).expect("it was asked for") + 1;
-            match depth.saturating_sub(name.ilog2()).min(STEP_DEPTH) {
+            match depth.saturating_sub(name.ilog2()).min(STEP_DEPTH.get()) {
                 _ if own.sum(name) == Some(*theirs) => {}
                 0 if times < COMPARISONS => _ = self.open.insert(name, times),
                 0 => self.differing.push(RangeSums::span(name)),
@@ -56,7 +57,7 @@ impl Descent {
             }
         }
         match () {
-            () if self.differing.len() * RANGE_SHARE > 1 << depth => Descended::InVain,
+            () if self.differing.len() * RANGE_SHARE.get() > 1 << depth => Descended::InVain,
             () if self.open.is_empty() => {
                 Descended::To(UnreadSpans::new(core::mem::take(&mut self.differing)))
             }

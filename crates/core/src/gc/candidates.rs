@@ -4,7 +4,7 @@
 //! The list is in memory, bounded and inexact. It may have a key twice, or a key whose record stays. It may lack a key
 //! after a restart or when it is full. Then the slot's sums show remaining garbage, and the slot is swept.
 
-use crate::{hlc::Hlc, slot::Slot};
+use crate::{Knob, hlc::Hlc, knob, slot::Slot};
 use alloc::{boxed::Box, collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 
@@ -12,8 +12,8 @@ use bytes::Bytes;
 const KEY_OVERHEAD_BYTES: usize = 32;
 
 /// Beside clients, a tick collects one key for so many bytes of the list. That halves the list in about eight seconds.
-const PACED_BYTES: usize = 64 * 1024;
-const LEAST_PACED_KEYS: usize = 32;
+const PACED_BYTES: Knob = knob!(PACED_BYTES, 64 * 1024, 64..=256);
+const LEAST_PACED_KEYS: Knob = knob!(LEAST_PACED_KEYS, 32, 1..=2);
 
 /// The GC candidates of a shard.
 #[derive(Debug, Default)]
@@ -44,7 +44,7 @@ impl Candidates {
     /// How many keys a tick must collect to keep up. Many become due at once, and to collect them at once would hold up clients.
     pub(super) fn paced_keys(&self, most_bytes: usize) -> usize {
         let is_nearly_full = self.bytes > most_bytes / 8 * 7;
-        if is_nearly_full { usize::MAX } else { (self.bytes / PACED_BYTES).max(LEAST_PACED_KEYS) }
+        if is_nearly_full { usize::MAX } else { (self.bytes / PACED_BYTES.get()).max(LEAST_PACED_KEYS.get()) }
     }
 
     /// Whether the slot has a candidate.

@@ -72,7 +72,7 @@ impl GarbageCollector {
     }
 
     fn request_round(&mut self, slot: Slot, target: Hlc, past: Hlc, hints: &mut Hints, cx: &mut Context<'_>) {
-        let most = if cx.load.busy { ROUNDS / 4 } else { ROUNDS };
+        let most = if cx.load.busy { ROUNDS.get() / 4 } else { ROUNDS.get() };
         let backs_off = self.backoffs.get(&slot).is_some_and(|until_ms| cx.now.mono_ms < *until_ms);
         let taken = self.has_round(slot) || self.participations.contains_key(&slot);
         let is_ready = !cx.incarnations.is_changing() && cx.clocks.may_collect() && cx.config.confirmed;

@@ -39,7 +39,7 @@ impl RangeExpiries {
     /// The ranges that are due, unless they are none or too many. The sweep must note their remaining records again.
     pub(super) fn take_due(&mut self, watermark: Hlc) -> Option<UnreadSpans> {
         let (all, due) = (self.ends.len(), self.ends.iter().filter(|end| **end <= watermark).count());
-        if due == 0 || due * RANGE_SHARE > all {
+        if due == 0 || due * RANGE_SHARE.get() > all {
             return None;
         }
         let mut spans = Vec::with_capacity(due);

@@ -50,7 +50,7 @@ pub(super) struct RoundFetch {
 impl GarbageCollector {
     /// Begins a fetch, or queues it while too many others are under way.
     pub(super) fn fetch(&mut self, spec: FetchSpec, cx: &mut Context<'_>) {
-        if self.fetches.len() >= ROUND_FETCHES {
+        if self.fetches.len() >= ROUND_FETCHES.get() {
             return self.queue.push_back(spec);
         }
         let session = cx.next_request_id();
@@ -84,7 +84,7 @@ impl GarbageCollector {
                 FetchPurpose::CatchUp => {}
             }
         }
-        while self.fetches.len() < ROUND_FETCHES
+        while self.fetches.len() < ROUND_FETCHES.get()
             && let Some(spec) = self.queue.pop_front()
         {
             if self.is_needed(&spec) {
@@ -155,7 +155,7 @@ impl GarbageCollector {
                 if names.as_ref().is_some_and(Vec::is_empty) {
                     return self.end_fetch(session, true, cx);
                 }
-                fetch.names = names.filter(|names| names.len() <= EXCHANGE_SUMS).unwrap_or_default();
+                fetch.names = names.filter(|names| names.len() <= EXCHANGE_SUMS.get()).unwrap_or_default();
                 let ask = fetch.ask_keys(cx);
                 return self.ask(spec.peer, spec.slot, ask, cx);
             }

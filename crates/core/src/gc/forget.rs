@@ -49,7 +49,7 @@ impl GarbageCollector {
         if self.candidates.has_before(slot, watermark) {
             return self.collect_candidates(slot, watermark);
         }
-        let most = if busy { SWEEPS / 8 } else { SWEEPS };
+        let most = if busy { SWEEPS.get() / 8 } else { SWEEPS.get() };
         let backs_off = self.swept.get(&slot).is_some_and(|until_ms| cx.now.mono_ms < *until_ms);
         if self.sweeps.len() >= most || self.sweeps.contains_key(&slot) {
             return;
@@ -88,21 +88,21 @@ impl GarbageCollector {
     /// Time passed: removes some records and reads some pages, fewer while the server is busy.
     pub(super) fn advance_sweeps(&mut self, cx: &mut Context<'_>) {
         let busy = cx.load.busy;
-        let grant = (if busy { SWEEP_TICK_RECORDS / 8 } else { SWEEP_TICK_RECORDS }) as i64;
+        let grant = (if busy { SWEEP_TICK_RECORDS.get() / 8 } else { SWEEP_TICK_RECORDS.get() }) as i64;
         self.budget = (self.budget + grant).min(grant);
         if self.collecting.is_empty() && self.sweeps.is_empty() || !cx.admits_cleanup() {
             return;
         }
         let paced =
             if cx.load.serving { self.candidates.paced_keys(candidate_bytes(cx)) } else { usize::MAX };
-        self.forget_candidates(paced.min(if busy { GC_TICK_KEYS / 2 } else { GC_TICK_KEYS }), cx);
+        self.forget_candidates(paced.min(if busy { GC_TICK_KEYS.get() / 2 } else { GC_TICK_KEYS.get() }), cx);
         let waiting = self.sweeps.iter().filter(|(_, sweep)| sweep.job.is_none());
         for slot in waiting.map(|(&slot, _)| slot).collect::<Vec<_>>() {
             if self.budget <= 0 {
                 break;
             }
             self.budget -= SWEEP_PAGE_RECORDS as i64;
-            let limit = PageLimit { records: SCRUB_RECORDS, bytes: SCRUB_BYTES };
+            let limit = PageLimit { records: SCRUB_RECORDS.get(), bytes: SCRUB_BYTES.get() };
             if let Some(sweep) = self.sweeps.get_mut(&slot) {
                 sweep.job = Some(match &sweep.spans {
                     Some(spans) => cx.page_by_hash(slot, spans.front(), KeyScope::All, limit),
@@ -223,7 +223,7 @@ fn gc_watermark(slot: Slot, cx: &Context<'_>) -> Hlc {
 
 /// Each shard's memory for candidates, in bytes.
 fn candidate_bytes(cx: &Context<'_>) -> usize {
-    GC_CANDIDATE_BYTES / usize::from(cx.config.shards)
+    GC_CANDIDATE_BYTES.get() / usize::from(cx.config.shards)
 }
 
 /// Whether a record may be removed: all its versions have expired, no older write that the record must suppress can

@@ -136,7 +136,7 @@ impl GarbageCollector {
     fn queue_step(&mut self, to: MemberNumber, slot: Slot, step: RoundStep, cx: &mut Context<'_>) {
         let steps = self.outgoing.entry((to, slot.cell())).or_default();
         steps.push((slot, step));
-        if steps.len() >= ROUND_STEPS {
+        if steps.len() >= ROUND_STEPS.get() {
             let steps = core::mem::take(steps);
             self.send_steps(to, steps, cx);
         }

@@ -108,8 +108,8 @@ impl GarbageCollector {
         }
         // A write fence ahead of this server's clock would refuse new writes.
         let ahead = upto.max(watermark) > cx.clock.read(cx.now);
-        let full =
-            self.participations.len() >= ROUND_PARTICIPATIONS && !self.participations.contains_key(&slot);
+        let full = self.participations.len() >= ROUND_PARTICIPATIONS.get()
+            && !self.participations.contains_key(&slot);
         let is_listed = cx.incarnations.accept(coordinator, coordinator_incarnation)
             && self.takes_part(slot, own_incarnation, cx);
         // An undecided proposal may still become a write below the round's fence.

@@ -6,7 +6,9 @@
 //! hints only when it reads the key itself.
 
 use crate::{
+    Knob,
     ids::{Dot, MemberNumber},
+    knob,
     limits::{MEMBERS, REPLICAS, SIBLINGS},
     task::Targets,
     varint::{Malformed, Reader, put_u64},
@@ -18,7 +20,7 @@ use bytes::Bytes;
 /// First byte of the stored form.
 const FORMAT: u8 = 1;
 /// The maximum number of hints for one key. Further hints are refused.
-pub(crate) const HINTS_PER_KEY: usize = SIBLINGS;
+pub(crate) const HINTS_PER_KEY: Knob = knob!(HINTS_PER_KEY, SIBLINGS, 1..=4);
 
 /// A write that a stand-in holds for owners.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -52,7 +54,7 @@ impl KeyHints {
             hint.targets.retain(|target| !ours.contains(target));
         }
         self.hints.retain(|hint| !hint.targets.is_empty());
-        if self.hints.len() >= HINTS_PER_KEY {
+        if self.hints.len() >= HINTS_PER_KEY.get() {
             return false;
         }
         self.hints.push(Hint { write: write.clone(), targets: ours });
@@ -146,7 +148,7 @@ impl KeyHints {
             return Err(Malformed);
         }
         let count = reader.u64()?;
-        if count == 0 || count > HINTS_PER_KEY as u64 {
+        if count == 0 || count > HINTS_PER_KEY.real as u64 {
             return Err(Malformed);
         }
         let mut hints = Vec::new();

@@ -5,7 +5,9 @@
 
 use super::Hints;
 use crate::{
+    Knob,
     ids::{Lsn, MemberNumber},
+    knob,
     limits::{DELIVERIES, DELIVERY_TICK_BYTES, DELIVERY_TICKS, UNANSWERED_BYTES},
     liveness::Liveness,
     message::{Body, Delivered, OpId, WriteVerdict},
@@ -23,9 +25,9 @@ use alloc::{
 };
 
 /// How many unacknowledged bytes a stand-in may have in flight while this owner is not busy.
-const IDLE_CREDIT_BYTES: u32 = 128 * 1024;
+const IDLE_CREDIT_BYTES: Knob<u32> = knob!(IDLE_CREDIT_BYTES, 128 * 1024, 1..=512);
 /// How many unacknowledged bytes a stand-in may have in flight while this owner is busy.
-const BUSY_CREDIT_BYTES: u32 = 32 * 1024;
+const BUSY_CREDIT_BYTES: Knob<u32> = knob!(BUSY_CREDIT_BYTES, 32 * 1024, 1..=512);
 
 /// Deliveries that are not answered yet.
 #[derive(Debug, Default)]
@@ -72,7 +74,8 @@ impl Hints {
     ) {
         let owner = cx.holds(slot);
         let receiving = &self.receiving;
-        let full = receiving.open.len() >= DELIVERIES || receiving.throttled_bytes >= UNANSWERED_BYTES;
+        let full =
+            receiving.open.len() >= DELIVERIES.get() || receiving.throttled_bytes >= UNANSWERED_BYTES.get();
         let receipt = Receipt {
             to: from,
             op,
@@ -118,7 +121,7 @@ impl Hints {
             && let Some(receipt) = self.receiving.open.get_mut(&(from, op))
         {
             // The full price of the longest value would delay the next answer beyond its sender's timeout.
-            receipt.bytes += write.key.len() + write.value_bytes().min(UNANSWERED_BYTES / 4);
+            receipt.bytes += write.key.len() + write.value_bytes().min(UNANSWERED_BYTES.get() / 4);
         }
         self.hint_judged((from, op, at), verdict, lsn, cx);
     }
@@ -170,7 +173,7 @@ impl Hints {
             return;
         }
         receiving.ticks = 0;
-        let granted = DELIVERY_TICK_BYTES as i64;
+        let granted = DELIVERY_TICK_BYTES.get() as i64;
         receiving.budget = (receiving.budget + granted).min(granted);
         self.send_receipts(cx);
     }
@@ -192,7 +195,7 @@ impl Hints {
 
     fn send_receipt(&mut self, receipt: Receipt, cx: &mut Context<'_>) {
         let Receipt { to, op, slot, verdicts, .. } = receipt;
-        let credit_bytes = if cx.load.busy { BUSY_CREDIT_BYTES } else { IDLE_CREDIT_BYTES };
+        let credit_bytes = if cx.load.busy { BUSY_CREDIT_BYTES.get() } else { IDLE_CREDIT_BYTES.get() };
         if to == cx.config.me {
             return self.delivery_answered(to, op, &verdicts, credit_bytes, cx);
         }

@@ -5,8 +5,10 @@
 
 use super::{Hints, key_hints::KeyHints};
 use crate::{
+    Knob,
     bug::Bug,
     ids::{Dot, MemberNumber},
+    knob,
     limits::{DELIVERED_WRITES, DELIVERY_BYTES, DELIVERY_TIMEOUT_MS, HINT_REST_MS},
     message::{Body, Delivered, OpId},
     replica::{Context, Cursor, Progress},
@@ -22,9 +24,9 @@ use alloc::{
 use bytes::Bytes;
 
 /// The maximum number of `Behind` notifications per tick, each for one owner and slot.
-const BEHIND_PER_TICK: usize = 64;
+const BEHIND_PER_TICK: Knob = knob!(BEHIND_PER_TICK, 64, 1..=4);
 /// The credit of an owner that has not granted any yet.
-const FIRST_CREDIT_BYTES: usize = 64 * 1024;
+const FIRST_CREDIT_BYTES: Knob = knob!(FIRST_CREDIT_BYTES, 64 * 1024, 1..=512);
 
 /// Why a page of hints is read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -81,7 +83,7 @@ impl Default for Walk {
             reading: false,
             queue: VecDeque::new(),
             unanswered_bytes: 0,
-            credit_bytes: FIRST_CREDIT_BYTES,
+            credit_bytes: FIRST_CREDIT_BYTES.get(),
             paused_until_ms: 0,
         }
     }
@@ -131,7 +133,7 @@ impl Hints {
     /// the same differences later.
     fn notify_behind(&mut self, cx: &mut Context<'_>) {
         let live = self.behind.iter().filter(|(owner, _)| cx.liveness.is_live(*owner));
-        let told: Vec<(MemberNumber, Slot)> = live.take(BEHIND_PER_TICK).collect();
+        let told: Vec<(MemberNumber, Slot)> = live.take(BEHIND_PER_TICK.get()).collect();
         for (owner, slot) in told {
             self.behind.notified(owner, slot);
             cx.send(owner, Some(slot), 0, Body::Behind);
@@ -286,7 +288,7 @@ impl Hints {
                 break;
             }
             let (mut writes, mut bytes) = (Vec::new(), 0);
-            while writes.len() < DELIVERED_WRITES && bytes < DELIVERY_BYTES {
+            while writes.len() < DELIVERED_WRITES.get() && bytes < DELIVERY_BYTES.get() {
                 let Some(write) = walk.queue.pop_front() else { break };
                 bytes += write.key.len() + write.value_bytes();
                 writes.push(write);

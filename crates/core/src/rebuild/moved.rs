@@ -87,7 +87,7 @@ impl Rebuilds {
         if cx.config.bug.is(Bug::GainedSlotKeepsData) {
             return;
         }
-        for slot in self.lost.iter().copied().take(LOST_SLOTS_A_TICK).collect::<Vec<_>>() {
+        for slot in self.lost.iter().copied().take(LOST_SLOTS_A_TICK.get()).collect::<Vec<_>>() {
             self.lost.remove(&slot);
             let mut meta = cx.stored_meta(slot);
             meta.state = SlotState::Complete;

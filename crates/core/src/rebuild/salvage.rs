@@ -64,7 +64,7 @@ impl Salvage {
     /// Takes the next batch from the queue.
     fn next_batch(&mut self, now_ms: u64) {
         let mut bytes = 0;
-        while self.batch.len() < DELIVERED_WRITES && bytes < DELIVERY_BYTES {
+        while self.batch.len() < DELIVERED_WRITES.get() && bytes < DELIVERY_BYTES.get() {
             let Some(write) = self.queue.pop_front() else { break };
             bytes += write.key.len() + write.value_bytes() + write.retry_bytes();
             self.batch.push(write);

@@ -75,7 +75,7 @@ impl Served {
     }
 
     fn may_read(&self) -> bool {
-        let expected = if self.page_bytes == 0 { EXCHANGE_BYTES } else { self.page_bytes };
+        let expected = if self.page_bytes == 0 { EXCHANGE_BYTES.get() } else { self.page_bytes };
         self.budget > (self.pages.len() * expected) as i64
     }
 
@@ -93,7 +93,7 @@ impl Rebuilds {
         // An owner that times out repeats its request, and ignores the reply to the earlier request.
         let same =
             |(other, _): &&mut (PageRequest, u64)| (other.from, other.slot) == (question.from, question.slot);
-        let is_full = self.served.pages.len() + self.served.waiting.len() >= REBUILD_SERVED;
+        let is_full = self.served.pages.len() + self.served.waiting.len() >= REBUILD_SERVED.get();
         match self.served.waiting.iter_mut().find(same) {
             Some(earlier) => *earlier = (question, cx.now.mono_ms),
             None if is_full => {
@@ -130,8 +130,9 @@ impl Rebuilds {
     fn serve(&mut self, question: PageRequest, cx: &mut Context<'_>) {
         let PageRequest { from, slot, session, watermarks, after } = question;
         // Replies for clients queue behind a whole page on the link, so a layout change uses small pages while clients are served.
-        let bytes = if is_copying(cx) && cx.load.serving { REBUILD_LEAST_BYTES } else { EXCHANGE_BYTES };
-        let limit = PageLimit { records: REBUILD_RECORDS, bytes };
+        let bytes =
+            if is_copying(cx) && cx.load.serving { REBUILD_LEAST_BYTES } else { EXCHANGE_BYTES.get() };
+        let limit = PageLimit { records: REBUILD_RECORDS.get(), bytes };
         let (place, stamp) = if cx.is_complete(slot) {
             // Rule R5: raise the watermarks first, then read.
             cx.raise_watermarks(slot, watermarks);

@@ -252,7 +252,7 @@ impl Rebuilds {
             return;
         }
         // While a layout change copies and clients are served, unused budget does not accumulate: a burst would delay the clients.
-        let saved = if moves && cx.load.serving { share } else { REBUILD_SAVED_BYTES };
+        let saved = if moves && cx.load.serving { share } else { REBUILD_SAVED_BYTES.get() };
         self.budget = (self.budget + share as i64).min(saved as i64);
         self.copies.refill(now_ms);
         self.wake(now_ms);
@@ -278,13 +278,13 @@ impl Rebuilds {
     /// Continues with slots that are due, as many at a time as the window and the budget allow.
     pub(super) fn advance_due(&mut self, cx: &mut Context<'_>) {
         let window = match () {
-            () if is_copying(cx) && cx.load.serving => REBUILD_WINDOW_MOVING,
-            () if cx.load.busy => REBUILD_WINDOW_BUSY,
-            () => REBUILD_WINDOW,
+            () if is_copying(cx) && cx.load.serving => REBUILD_WINDOW_MOVING.get(),
+            () if cx.load.busy => REBUILD_WINDOW_BUSY.get(),
+            () => REBUILD_WINDOW.get(),
         };
         let mut slowed = 0;
         while self.active.len() < window
-            && slowed < REBUILD_WINDOW
+            && slowed < REBUILD_WINDOW.get()
             && self.may_ask()
             && let Some(slot) = self.due.pop_front()
         {

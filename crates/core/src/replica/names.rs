@@ -30,7 +30,7 @@ const IDLE_MS: u64 = 600_000;
 const IDLE_WRITES: u32 = 1_000_000;
 /// An index that could not be built or did not fit is not tried again for this time, in milliseconds.
 const RETRY_MS: u64 = 60_000;
-const PAGE: PageLimit = PageLimit { records: SCRUB_RECORDS, bytes: 2 << 20 };
+const PAGE: PageLimit = PageLimit { records: SCRUB_RECORDS.real, bytes: 2 << 20 };
 
 /// What a listing needs of a record with a value.
 #[derive(Clone, Copy, Debug)]

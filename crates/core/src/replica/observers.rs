@@ -24,7 +24,7 @@ use bytes::Bytes;
 
 /// The memory of all expiry indexes of a shard.
 const SHARD_BYTES: usize = 16 << 20;
-const PAGE: PageLimit = PageLimit { records: SCRUB_RECORDS, bytes: 2 << 20 };
+const PAGE: PageLimit = PageLimit { records: SCRUB_RECORDS.real, bytes: 2 << 20 };
 /// The least time between two scans of a namespace, in milliseconds.
 const SCAN_PAUSE_MS: u64 = 500;
 /// Each failed scan doubles that pause, at most so many times.

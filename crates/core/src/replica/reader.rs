@@ -29,7 +29,7 @@ pub(crate) enum Progress {
 impl Cursor {
     /// Where the next page begins, and its limits.
     pub(crate) fn next(&self) -> (Option<Bytes>, PageLimit) {
-        (self.after.clone(), PageLimit { records: DELIVERED_WRITES, bytes: HINT_PAGE_BYTES })
+        (self.after.clone(), PageLimit { records: DELIVERED_WRITES.get(), bytes: HINT_PAGE_BYTES.get() })
     }
 
     /// Advances past a page. Returns its records, and how reading continues.

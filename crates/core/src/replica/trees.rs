@@ -135,7 +135,7 @@ impl Context<'_> {
         let depth = self.store.tree_depth(slot);
         if let Some(depth) = depth.filter(|_| live != 0) {
             let keys = self.live(slot).saturating_add_signed(i64::from(live));
-            if tree::depth_for(keys, depth) != depth && self.replica.trees.due.len() < SCRUB_WAITING {
+            if tree::depth_for(keys, depth) != depth && self.replica.trees.due.len() < SCRUB_WAITING.get() {
                 self.replica.trees.due.insert(slot);
             }
         }
@@ -187,7 +187,7 @@ impl Context<'_> {
         let mut large = self.store.large_slots(self.config.capacity.large_slot_keys);
         large.sort_unstable();
         for &slot in &large {
-            if self.replica.trees.due.len() < SCRUB_WAITING && self.needs_other_ranges(slot) {
+            if self.replica.trees.due.len() < SCRUB_WAITING.get() && self.needs_other_ranges(slot) {
                 self.replica.trees.due.insert(slot);
             }
         }
@@ -358,7 +358,7 @@ impl Context<'_> {
 
 impl Recount {
     fn ask(&mut self, store: &mut dyn Storage) {
-        let limit = PageLimit { records: SCRUB_RECORDS, bytes: SCRUB_BYTES };
+        let limit = PageLimit { records: SCRUB_RECORDS.get(), bytes: SCRUB_BYTES.get() };
         self.job = Some(store.page(self.slot, self.after.clone(), limit));
     }
 
@@ -385,7 +385,7 @@ impl Recount {
         if self.job.is_some() {
             self.pending.push(PendingDelta { key: Bytes::copy_from_slice(key), live, deltas, bytes });
         }
-        if self.pending.len() > SCRUB_WAITING {
+        if self.pending.len() > SCRUB_WAITING.get() {
             // Only this page is read again: the count of a large, busy slot would never end if it started anew.
             (self.job, self.pending) = (None, Vec::new());
         }

@@ -47,7 +47,7 @@ impl Parked {
     /// Counts a task, unless too many wait. Requests and background work have a limit each, so neither starves the other.
     fn admit(&mut self, task: &Task, most_requests: usize) -> bool {
         let has_room = match task.is_background() {
-            true => self.background < BACKGROUND_LOOKUPS,
+            true => self.background < BACKGROUND_LOOKUPS.get(),
             false => self.tasks - self.background < most_requests,
         };
         self.tasks += usize::from(has_room);

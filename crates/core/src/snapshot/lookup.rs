@@ -2,9 +2,11 @@
 
 use super::query::{Position, SnapshotQuestion, VERSION};
 use crate::{
+    Knob,
     change::Entry,
     flush::FlushMarker,
     key::{self, Database, Namespace, POLICY, RenameKey, StoredKey},
+    knob,
     limits::SNAPSHOT_PAGE_BYTES,
     message::Batch,
     pages::{SnapshotRoot, generation_of},
@@ -18,11 +20,11 @@ use alloc::{boxed::Box, sync::Arc, vec, vec::Vec};
 use bytes::Bytes;
 
 /// A list has the values of records up to this size, which saves a second question.
-const LISTED_BYTES: usize = 320;
+const LISTED_BYTES: Knob = knob!(LISTED_BYTES, 320, 1..=64);
 /// An answer ends when this much was read for it, ...
-const READ_BYTES: usize = 16 * 1024 * 1024;
+const READ_BYTES: Knob = knob!(READ_BYTES, 16 * 1024 * 1024, 1..=512);
 /// ... or with this many rows.
-const ROWS: usize = 4_096;
+const ROWS: Knob = knob!(ROWS, 4_096, 1..=4);
 
 /// What an owner had of a cell at one moment.
 pub(super) struct PinnedState {
@@ -50,8 +52,8 @@ struct RowWriter {
 impl RowWriter {
     /// False: the answer is full, and does not have this row.
     fn push(&mut self, key: &[u8], number: usize, content: &[u8]) -> bool {
-        let is_long = self.out.len() + key.len() + content.len() > SNAPSHOT_PAGE_BYTES;
-        if self.rows == ROWS || self.rows > 0 && (is_long || self.read_bytes > READ_BYTES) {
+        let is_long = self.out.len() + key.len() + content.len() > SNAPSHOT_PAGE_BYTES.get();
+        if self.rows == ROWS.get() || self.rows > 0 && (is_long || self.read_bytes > READ_BYTES.get()) {
             self.out[1] = 1;
             return false;
         }
@@ -104,7 +106,7 @@ impl RowWriter {
     fn push_head(&mut self, key: &[u8], stored: Bytes) -> Result<bool, LoadError> {
         let stored = self.shown(stored);
         self.read_bytes += stored.len();
-        if stored.len() <= LISTED_BYTES {
+        if stored.len() <= LISTED_BYTES.get() {
             return Ok(self.push(key, 0, &stored));
         }
         let mut record = Record::decode(stored).map_err(|_| LoadError::Damaged)?;

@@ -6,8 +6,10 @@ use super::{
     query::{CHAINED, SnapshotQuery, SnapshotQuestion, VERSION},
 };
 use crate::{
+    Knob,
     bug::Bug,
     ids::MemberNumber,
+    knob,
     limits::SNAPSHOT_IDLE_MS,
     replica::Context,
     slot::Slot,
@@ -24,7 +26,7 @@ use bytes::Bytes;
 /// Most ids among the pins of a shard. Each may keep the memtables of its cells in memory.
 const IDS: usize = 4;
 /// Most jobs that read pins.
-const JOBS: usize = 16;
+const JOBS: Knob = knob!(JOBS, 16, 1..=4);
 /// Acknowledgements pause for twice the coordinator's wait at most, plus this time for its tick.
 const PAUSE_MARGIN_MS: u64 = 50;
 
@@ -72,7 +74,7 @@ impl Pins {
                 None
             }
             question => {
-                let Some(pin) = self.keep(name, cx).filter(|_| self.jobs.len() < JOBS) else {
+                let Some(pin) = self.keep(name, cx).filter(|_| self.jobs.len() < JOBS.get()) else {
                     return Some(Bytes::new());
                 };
                 self.jobs.insert(

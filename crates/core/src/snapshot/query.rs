@@ -146,7 +146,9 @@ impl SnapshotQuery {
         let (cell, id, kind) = (slot(input)?, input.u64()?, input.u64()?);
         let (member, number) = (MemberNumber(input.u32()?), input.u64()?);
         let question = match kind {
-            _ if cell.number() >= CELLS || input.remaining() > SNAPSHOT_PAGE_BYTES => return Err(Malformed),
+            _ if cell.number() >= CELLS || input.remaining() > SNAPSHOT_PAGE_BYTES.real => {
+                return Err(Malformed);
+            }
             0 if number <= SNAPSHOT_WAIT_MS => SnapshotQuestion::Take(number),
             1 => SnapshotQuestion::Resume,
             2 => SnapshotQuestion::Keep,

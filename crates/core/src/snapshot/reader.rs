@@ -172,7 +172,7 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
             lagging.iter().for_each(|at| records[*at] = JoinedRecord::default());
             let mut bytes = 0;
             for at in lagging {
-                if bytes > SNAPSHOT_PAGE_BYTES && at > 0 {
+                if bytes > SNAPSHOT_PAGE_BYTES.get() && at > 0 {
                     read.retain(|other| *other < at);
                     continue;
                 }
@@ -383,7 +383,7 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
         let (mut bytes, mut count) = (0, 0);
         let fitting = asked.iter().take(LIST_LENGTH).map(|at| keys[*at].clone()).take_while(|key| {
             bytes += key.len();
-            bytes <= SNAPSHOT_PAGE_BYTES / 8
+            bytes <= (SNAPSHOT_PAGE_BYTES.get() / 8).max(key.len())
         });
         let question = if with_values { SnapshotQuestion::Records } else { SnapshotQuestion::Heads };
         self.rows(question(member, fitting.collect()), |_, omitted_bytes, record| {

@@ -32,7 +32,7 @@ impl RangeSums {
     /// The depth for a slot with this many keys. `None`: it has at most `large_slot_keys`, and needs no range sums.
     pub(crate) fn depth_for(keys: u64, large_slot_keys: u64) -> Option<u8> {
         let doublings = (keys.saturating_sub(1) / large_slot_keys.max(1)).checked_ilog2().unwrap_or(0);
-        (keys > large_slot_keys).then(|| (RANGE_DEPTH_LEAST + doublings as u8).min(RANGE_DEPTH))
+        (keys > large_slot_keys).then(|| (RANGE_DEPTH_LEAST.get() + doublings as u8).min(RANGE_DEPTH))
     }
 
     /// The key of the hashes.

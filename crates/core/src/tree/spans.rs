@@ -51,15 +51,15 @@ impl UnreadSpans {
 
     /// The spans for the next page.
     pub(crate) fn front(&self) -> Vec<HashSpan> {
-        self.0.iter().take(RANGE_SPANS).copied().collect()
+        self.0.iter().take(RANGE_SPANS.get()).copied().collect()
     }
 
     /// The page for [`UnreadSpans::front`] has ended before this hash. `None`: it has covered all its spans.
     pub(crate) fn advance(&mut self, before: Option<u32>) {
-        let asked = self.0.iter().take(RANGE_SPANS);
+        let asked = self.0.iter().take(RANGE_SPANS.get());
         let read = asked.take_while(|span| before.is_none_or(|before| span.to <= before)).count();
         self.0.drain(..read);
-        if let Some(next) = self.0.front_mut().filter(|_| read < RANGE_SPANS) {
+        if let Some(next) = self.0.front_mut().filter(|_| read < RANGE_SPANS.get()) {
             next.from = next.from.max(before.unwrap_or(0));
         }
     }

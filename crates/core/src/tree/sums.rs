@@ -3,7 +3,7 @@
 use super::name::{FIRST_BUCKET, Item, depth_of, end, records, start};
 use crate::{
     hlc::Hlc,
-    limits::{TREE_DEPTH, TREE_DEPTH_LEAST, TREE_MERGE_KEYS, TREE_SPLIT_KEYS},
+    limits::{TREE_DEPTH, TREE_DEPTH_LEAST, TREE_SPLIT_KEYS},
 };
 use alloc::vec::Vec;
 use smallvec::SmallVec;
@@ -90,10 +90,10 @@ pub fn only_leaves(sums: &[Sum]) -> bool {
 pub fn depth_for(keys: u64, depth: u8) -> u8 {
     let mut depth = depth.clamp(TREE_DEPTH_LEAST, TREE_DEPTH);
     let parts = |depth: u8| depth - TREE_DEPTH_LEAST;
-    while depth < TREE_DEPTH && keys > TREE_SPLIT_KEYS << parts(depth) {
+    while depth < TREE_DEPTH && keys > TREE_SPLIT_KEYS.get() << parts(depth) {
         depth += 1;
     }
-    while depth > TREE_DEPTH_LEAST && keys < TREE_MERGE_KEYS << parts(depth) {
+    while depth > TREE_DEPTH_LEAST && keys < (TREE_SPLIT_KEYS.get() / 4) << parts(depth) {
         depth -= 1;
     }
     depth

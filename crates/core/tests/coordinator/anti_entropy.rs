@@ -215,7 +215,7 @@ fn sums_that_are_not_known_are_counted_while_writes_go_on() {
 #[test]
 fn a_slot_with_many_keys_is_counted_no_faster_than_many_slots_with_few() {
     let mut cluster = cluster(Bug::None);
-    for key in 0..SCRUB_RECORDS * 7 / 2 {
+    for key in 0..SCRUB_RECORDS.real * 7 / 2 {
         set(&mut cluster, 1, &format!("{{tag}}{key}"), "1");
     }
     cluster.pass_with_disks(1_000);

@@ -382,7 +382,7 @@ fn grant(cluster: &mut Cluster, answers: Vec<Sent>, credit: u32) {
 fn an_owner_gets_no_more_at_a_time_than_it_grants_and_grants_less_while_it_is_busy() {
     const VALUE_BYTES: usize = 10_000;
     /// The last delivery may begin below the credit and end above it.
-    const OVER_BYTES: usize = DELIVERY_BYTES + VALUE_BYTES + 10;
+    const OVER_BYTES: usize = DELIVERY_BYTES.real + VALUE_BYTES + 10;
     let Five { mut cluster, owners, others } = five();
     let owner = owners[2];
     pass(&mut cluster, 50);

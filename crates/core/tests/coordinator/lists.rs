@@ -69,7 +69,7 @@ pub(super) fn scan(
             match page(cluster, at, from, wanted, Level::DEFAULT) {
                 Outcome::Listed(KeyPage { keys, next: then, .. }) => {
                     assert!(then.is_none_or(|then| then > from), "each page gets further");
-                    assert!(keys.len() <= LIST_KEYS + LIST_READS);
+                    assert!(keys.len() <= LIST_KEYS.real + LIST_READS.real);
                     found.extend(keys);
                     next = then;
                 }
@@ -130,7 +130,7 @@ fn a_page_tells_strings_from_typed_values() {
 fn a_large_slot_is_listed_in_parts_while_it_changes() {
     let mut cluster = Cluster::new(3, 3, Bug::None);
     let name = |number: usize| format!("{{tag}}{number}");
-    let kept = LIST_KEYS + 200;
+    let kept = LIST_KEYS.real + 200;
     for number in 0..kept {
         cluster.set(1, &name(number), "v", Basis::Plain, level(3, false));
     }

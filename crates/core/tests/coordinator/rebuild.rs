@@ -153,7 +153,7 @@ fn a_large_slot_is_fetched_at_the_same_pace_as_many_small_ones() {
     }
     assert_eq!((state(&cluster, 1), fetched), (SlotState::Complete, 3_000), "two owners gave all of it");
     // What one tick grants, and one page of each of the two owners beyond that.
-    let bound = (REBUILD_TICK_BYTES + 2 * EXCHANGE_BYTES) / VALUE_BYTES;
+    let bound = (REBUILD_TICK_BYTES + 2 * EXCHANGE_BYTES.real) / VALUE_BYTES;
     assert!(most as usize <= bound + 2, "{most} records in a tick, {bound} fit");
 }
 

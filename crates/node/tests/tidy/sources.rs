@@ -31,7 +31,7 @@ fn lines<'a>(
     findings
 }
 
-/// `core`, `wire` and `commands` are `no_std`; only their tests may have the standard library.
+/// `core`, `wire` and `commands` are `no_std`; only their tests and the simulator's knobs may have the standard library.
 pub fn std_in_no_std(repository: &Repository) -> Vec<Finding> {
     let mut findings = Vec::new();
     for name in ["core", "wire", "commands"] {
@@ -45,7 +45,7 @@ pub fn std_in_no_std(repository: &Repository) -> Vec<Finding> {
             let all: Vec<&str> = code.lines().map(str::trim).collect();
             for (at, line) in all.iter().enumerate().filter(|(_, line)| has_word(line, "extern crate std")) {
                 let before = at.checked_sub(1).map_or("", |at| all[at]);
-                if before != "#[cfg(test)]" {
+                if before != "#[cfg(test)]" && !before.starts_with("#[cfg(any(test, feature = ") {
                     findings.push(finding(path, at + 1, format!("`{line}` outside tests")));
                 }
             }

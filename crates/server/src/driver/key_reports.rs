@@ -18,7 +18,7 @@ use std::{
     sync::mpsc::Sender,
 };
 
-const PAGE: PageLimit = PageLimit { records: SCRUB_RECORDS, bytes: SCRUB_BYTES };
+const PAGE: PageLimit = PageLimit { records: SCRUB_RECORDS.real, bytes: SCRUB_BYTES.real };
 
 /// The pages that are being read for reports. Each report has only a few.
 #[derive(Default)]

@@ -51,7 +51,7 @@ variants! {
         15 => Incomplete { session: u64 },
         16 => Ranges { session: u64, step: u64, names: List<u32, EXCHANGE_SUMS> where names.is_sorted_by(|a, b| a < b) },
         17 => RangeSums { session: u64, step: u64, depth: u8, sums: List<Fixed<u64>, EXCHANGE_SUMS> },
-        18 => RangeKeys { session: u64, step: u64, spans: List<HashSpan, RANGE_SPANS> where HashSpan::are_ordered(&spans) },
+        18 => RangeKeys { session: u64, step: u64, spans: List<HashSpan, { RANGE_SPANS.real }> where HashSpan::are_ordered(&spans) },
         19 => RangeList { session: u64, step: u64, keys: List<(Key, Fixed<u64>), EXCHANGE_KEYS>, next: Option<u32> },
     }
 }

@@ -48,12 +48,12 @@ fn a_plain_write_carries_those_before_it_along_for_the_owners_that_get_it() {
 #[test]
 fn blind_writes_are_held_beside_each_other_up_to_a_limit() {
     let (mut record, mut held) = (Record::default(), KeyHints::default());
-    for time in 0..HINTS_PER_KEY as u64 {
+    for time in 0..HINTS_PER_KEY.real as u64 {
         let write = minted(&mut record, Intent::Causal(&Token::EMPTY), time + 1);
         assert!(held.add(&write, &[member(2)]));
     }
     let view = held.view();
-    assert_eq!(view.versions.len(), HINTS_PER_KEY);
+    assert_eq!(view.versions.len(), HINTS_PER_KEY.real);
     let seen = view.token();
     let over = minted(&mut view.clone(), Intent::Causal(&seen), 1_000);
     assert!(held.add(&over, &[member(2)]), "it replaces all that is held");

@@ -20,9 +20,9 @@ use crate::{
 use alloc::{collections::BTreeMap, vec, vec::Vec};
 use bytes::Bytes;
 
-const PAGE: PageLimit = PageLimit { records: SCRUB_RECORDS, bytes: 1 << 20 };
+const PAGE: PageLimit = PageLimit { records: SCRUB_RECORDS.real, bytes: 1 << 20 };
 /// Most records that a scan meets are the tombstones of earlier victims, and each page sorts the newest records again.
-const SCAN_PAGE: PageLimit = PageLimit { records: 8 * SCRUB_RECORDS, bytes: 768 << 10 };
+const SCAN_PAGE: PageLimit = PageLimit { records: 8 * SCRUB_RECORDS.real, bytes: 768 << 10 };
 /// A sample in the order of hashes ends with so many keys, ...
 const SAMPLE_KEYS: usize = 500;
 /// ... and any sample with so many, ...

@@ -176,7 +176,7 @@ fn a_burst_of_writes_repeats_only_one_page_of_a_count() {
     cluster.pass(10);
     assert!((1..=3).all(|number| cluster.load(number)));
     take_read(&mut cluster);
-    (0..=SCRUB_WAITING).for_each(|_| set(&mut cluster, 1, &key(999), "new"));
+    (0..=SCRUB_WAITING.real).for_each(|_| set(&mut cluster, 1, &key(999), "new"));
     cluster.pass_with_disks(100);
     assert!(has_ranges(&cluster));
     assert_eq!(take_read(&mut cluster), 3 * (KEYS - 1_000));

@@ -18,7 +18,7 @@ use crate::{
 use alloc::{collections::BTreeSet, vec::Vec};
 use bytes::Bytes;
 
-const PAGE_LIMIT: PageLimit = PageLimit { records: 128, bytes: SCRUB_BYTES };
+const PAGE_LIMIT: PageLimit = PageLimit { records: 128, bytes: SCRUB_BYTES.real };
 
 /// A shard's search for unfinished renames.
 #[derive(Debug, Default)]

@@ -101,7 +101,8 @@ impl PageSweep {
             let after = self.after.clone().unwrap_or_else(|| PageId::header(0).key(slot));
             let part = if takes_short_steps(cx) && !self.is_behind(cx) { SHORT_STEP_PART } else { 1 };
             let records = if self.skips { 2 } else { PAGE_SWEEP_PAGES / part };
-            self.job = Some(cx.page(slot, Some(after), PageLimit { records, bytes: 2 * SCRUB_BYTES / part }));
+            self.job =
+                Some(cx.page(slot, Some(after), PageLimit { records, bytes: 2 * SCRUB_BYTES.get() / part }));
         }
         self.judge(slot, &mut proposer, cx);
     }
