@@ -9,6 +9,8 @@ pub enum Bug {
     /// The unmodified code.
     #[default]
     None,
+    /// A list of keys that becomes full with the last record of a page counts as complete, as in the releases up to 0.5.
+    FullListEnds,
     /// Writes are acknowledged before the commit log is synced.
     AckBeforeSync,
     /// A request is answered with one answer fewer than its level requires.
@@ -522,6 +524,10 @@ impl Bug {
     /// Bugs in the flush of a namespace.
     pub const OF_FLUSHES: [Bug; 3] =
         [Bug::MarkerNotConfirmed, Bug::ProposedFlushIgnored, Bug::CutoffNotFixed];
+
+    pub(crate) fn ends_full_lists(self) -> bool {
+        self.is(Bug::FullListEnds)
+    }
 
     /// Whether `bug` is the injected one. Always false without the feature `bugs`.
     #[inline(always)]

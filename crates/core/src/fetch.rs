@@ -14,7 +14,7 @@ use crate::{
     gossip::ProtocolLevel,
     hlc::Hlc,
     limits::EXCHANGE_RECORDS,
-    message::{Exchange, RepairVerdict, Stamp, StampedRecord, Watermarks},
+    message::{Exchange, ListEnd, RepairVerdict, Stamp, StampedRecord, Watermarks},
     replica::{Context, Current},
     slot::Slot,
     storage::{LoadError, SpaceUse},
@@ -156,8 +156,11 @@ impl Fetch {
     /// Compares range sums or a list of keys with this server's. Returns the number of keys. A repeated answer is ignored.
     pub(crate) fn compare(&mut self, answer: Exchange, cx: &mut Context<'_>) -> usize {
         let keys = match (answer, &mut self.unlisted) {
-            (Exchange::KeyList { keys, upto, .. }, Unlisted::Keys(_)) => {
-                self.unlisted = if upto.is_some() { Unlisted::Keys(upto) } else { Unlisted::Nothing };
+            (Exchange::KeyList { keys, end, .. }, Unlisted::Keys(_)) if self.awaited.is_empty() => {
+                self.unlisted = match end {
+                    ListEnd::More(last) => Unlisted::Keys(Some(last)),
+                    ListEnd::Complete => Unlisted::Nothing,
+                };
                 keys
             }
             (Exchange::RangeSums { step, depth, sums, .. }, Unlisted::Searched(descent))
@@ -170,8 +173,8 @@ impl Fetch {
                 }
                 Vec::new()
             }
-            (Exchange::RangeList { step, keys, next, .. }, Unlisted::Spans(spans)) if step == self.step => {
-                spans.advance(next);
+            (Exchange::RangeList { step, keys, end, .. }, Unlisted::Spans(spans)) if step == self.step => {
+                spans.advance(end);
                 keys
             }
             _ => return 0,

@@ -44,7 +44,7 @@
 //! | [`hlc`], `clock` | hybrid logical time, and the clock that gives it out |
 //! | [`identity`], `incarnations` | what must be on disk before a server creates writes; incarnations of all servers |
 //! | [`witness`] | detects data folders that are copies or outdated |
-//! | [`message`] | messages between servers |
+//! | [`message`], `list_end` | messages between servers; how one page of a transfer ends |
 //! | [`flush`] | the record that deletes all older keys of a namespace |
 //! | `expiry` | reads of namespaces that wait until an expiry is decided |
 //! | `lister`, [`point`] | lists the keys of slots; the order in which keys are listed |
@@ -100,6 +100,7 @@ mod knobs;
 pub mod layout;
 pub mod layout_log;
 pub mod limits;
+mod list_end;
 mod lister;
 mod liveness;
 pub mod message;

@@ -19,7 +19,7 @@ use crate::{
         CELLS, EARLY_OWNERS, LIST_BYTES, LIST_KEYS, LIST_PAGES, LIST_SLOTS, LISTS_SERVED, LISTS_WAITING,
         SCRUB_BYTES, SCRUB_RECORDS,
     },
-    message::{Body, KeyList},
+    message::{Body, KeyCursor, KeyList, ListEnd},
     pages::PageId,
     point::Point,
     replica::{Context, IndexState, KeySummary, KnownFlushes, NameIndexes},
@@ -124,7 +124,8 @@ impl Lister {
                     .and_then(|it| tally(it, cx));
                 answer(
                     &question,
-                    tally.map(|it| KeyList { tally: Some(Box::new(it)), ..KeyList::default() }),
+                    tally
+                        .map(|it| KeyList { tally: Some(Box::new(it)), ..KeyList::empty(ListEnd::Complete) }),
                     cx,
                 );
             }
@@ -189,10 +190,16 @@ impl Lister {
         if list.reading > 0 {
             return;
         }
-        let Listing { question, keys, upto, last, lacking, .. } =
+        let Listing { question, keys, next, upto, last, lacking, .. } =
             self.lists.remove(&number).expect("only a running list advances");
         let keys = keys.into_iter().map(|((_, key), digest)| (key, digest)).collect();
-        answer(&question, Some(KeyList { keys, upto, last, lacking, tally: None }), cx);
+        let end = match (last, upto.or(next.map(Point::first))) {
+            (Some(key), _) => ListEnd::More(KeyCursor::Last(key)),
+            (None, Some(point)) => ListEnd::More(KeyCursor::Before(point)),
+            // No slot is left, and no key was left out.
+            (None, None) => ListEnd::Complete,
+        };
+        answer(&question, Some(KeyList { keys, end, lacking, tally: None }), cx);
     }
 
     /// Adds a page to its list. Returns false if the page was read for something else.
@@ -428,7 +435,8 @@ impl Listing {
     fn leave_last(&mut self) {
         if self.question.names.is_some() {
             self.bytes -= self.keys.pop_last().map_or(0, |((_, key), _)| key.len());
-            self.last = self.keys.last_key_value().map(|((_, key), _)| key.clone());
+            let ((_, last), _) = self.keys.last_key_value().expect("one key alone fits into a list");
+            self.last = Some(last.clone());
             return;
         }
         let upto = self

@@ -9,6 +9,7 @@ use crate::{
     counts::HiddenCounts,
     ids::Lsn,
     key::{Database, Databases, StoredKey},
+    list_end::ListEnd,
     slot::Slot,
     tree::{HashSpan, RangeSums, Sum, point_hash},
     version::DigestKey,
@@ -126,13 +127,6 @@ pub enum PageEnd {
     Done,
     /// Only for [`Storage::page_by_hash`]: the page has all selected records with a lower hash, and may be empty.
     Before(u32),
-}
-
-impl PageEnd {
-    /// The hash with which the next page by hash begins, if there is one.
-    pub fn next_hash(self) -> Option<u32> {
-        if let PageEnd::Before(hash) = self { Some(hash) } else { None }
-    }
 }
 
 /// The records that [`Storage::page_by_hash`] reads.
@@ -331,6 +325,24 @@ pub trait Pinning {
 }
 
 impl Page {
+    /// The key after which a scan in key order goes on.
+    pub fn end_by_key(&self) -> Result<ListEnd<Bytes>, LoadError> {
+        if self.result? == PageEnd::Done {
+            return Ok(ListEnd::Complete);
+        }
+        let (last, _) = self.records.last().expect("only the last page may be empty");
+        Ok(ListEnd::More(last.clone()))
+    }
+
+    /// The hash with which a scan by hash goes on.
+    pub fn end_by_hash(&self) -> Result<ListEnd<u32>, LoadError> {
+        match self.result? {
+            PageEnd::Done => Ok(ListEnd::Complete),
+            PageEnd::Before(hash) => Ok(ListEnd::More(hash)),
+            PageEnd::More => unreachable!("a page by hash names the next hash"),
+        }
+    }
+
     /// Does the work. Its result is the only record.
     pub fn of_work(job: JobId, slot: Slot, work: PinnedWork) -> Page {
         let mut records = Vec::new();

@@ -16,10 +16,10 @@ use crate::{
         EXCHANGE_BYTES, EXCHANGE_KEYS, EXCHANGE_RECORDS, EXCHANGE_SERVED, EXCHANGE_SUMS, ROUND_WATCHED,
         SCRUB_BYTES, SCRUB_RECORDS,
     },
-    message::{Body, Exchange, Stamp, Watermarks},
+    message::{Body, Exchange, ListEnd, Stamp, Watermarks},
     replica::Context,
     slot::Slot,
-    storage::{JobId, KeyScope, Page, PageEnd, PageLimit},
+    storage::{JobId, KeyScope, Page, PageLimit},
     task::{ExchangeTask, Task},
     tree::{self, RangeSums},
     version::Record,
@@ -48,6 +48,49 @@ struct KeyListing {
     keys: Vec<(Bytes, u64)>,
     bytes: usize,
     pages: usize,
+}
+
+impl KeyListing {
+    fn is_full(&self) -> bool {
+        self.keys.len() >= EXCHANGE_KEYS.get() || self.bytes >= EXCHANGE_BYTES.get()
+    }
+
+    /// Lists the keys of a page until the list is full, and returns how far the slot is listed. The error is the answer to send.
+    fn add_page(&mut self, page: &Page, cx: &mut Context<'_>) -> Result<ListEnd<Bytes>, Exchange> {
+        let Requester { session, slot, .. } = self.requester;
+        let mut end = match page.end_by_key() {
+            _ if cx.withholds(slot) => return Err(Exchange::Incomplete { session }),
+            Ok(end) => end,
+            Err(_) if self.above.is_some() => return Err(Exchange::Unreadable { session }),
+            Err(_) => return Err(Exchange::Incomplete { session }),
+        };
+        self.pages += 1;
+        if cx.config.bug.is(Bug::AnsweredFromDisk) && cx.answerable() > cx.durable() {
+            return Ok(ListEnd::Complete);
+        }
+        for (key, record) in &page.records {
+            self.add_key(key, record.clone(), cx);
+            if self.is_full() {
+                // Also after the slot's last key: during an upgrade, the requester believes no full list to be complete.
+                let here = ListEnd::More(key.clone());
+                end = if cx.config.bug.ends_full_lists() && here == end { ListEnd::Complete } else { here };
+                break;
+            }
+        }
+        Ok(end)
+    }
+
+    /// Adds a key to the list if the request covers it.
+    fn add_key(&mut self, key: &Bytes, record: Bytes, cx: &Context<'_>) {
+        let Some(record) = listed_record(record, cx) else { return };
+        let item = cx.item(self.requester.slot, key, &record);
+        let hash = tree::key_hash(&cx.layout.spec().digest_key, key);
+        let later = self.above.is_some_and(|above| record.hi > above);
+        if self.names.is_empty() || later || tree::holds(&self.names, item, hash) {
+            self.bytes += key.len() + 9;
+            self.keys.push((key.clone(), (item.digest >> 64) as u64));
+        }
+    }
 }
 
 /// A list of records that is being prepared.
@@ -193,44 +236,19 @@ impl AntiEntropy {
             return true;
         }
         let Some(mut listing) = self.responder.listings.remove(&page.job) else { return false };
-        listing.pages += 1;
-        if cx.withholds(listing.requester.slot) {
-            let requester = listing.requester;
-            self.reply(requester, Exchange::Incomplete { session: requester.session }, cx);
-            return true;
-        }
-        if listing.above.is_some() {
-            if page.result.is_err() {
-                let requester = listing.requester;
-                self.reply(requester, Exchange::Unreadable { session: requester.session }, cx);
-                return true;
-            }
-            if !self.responder.is_unmoved(listing.requester) {
-                listing.names.clear();
-            }
-        }
-        let mut upto = None;
-        let more = page.result == Ok(PageEnd::More);
-        // Injected bug: while some writes are not on disk yet, the page lists no keys.
-        let hides = cx.config.bug.is(Bug::AnsweredFromDisk) && cx.answerable() > cx.durable();
-        for (key, record) in page.records.into_iter().filter(|_| !hides) {
-            if listing.keys.len() >= EXCHANGE_KEYS.get() || listing.bytes >= EXCHANGE_BYTES.get() {
-                let requester = listing.requester;
-                let answer = Exchange::KeyList { session: requester.session, keys: listing.keys, upto };
-                self.reply(requester, answer, cx);
-                return true;
-            }
-            list_key(&mut listing, &key, record, cx);
-            upto = Some(key);
-        }
-        if more && upto.is_some() && listing.pages < LIST_PAGES.get() {
-            self.read_next_page(listing, upto, cx);
-            return true;
-        }
-        // A read error ends the list.
-        let upto = upto.filter(|_| more);
         let requester = listing.requester;
-        let answer = Exchange::KeyList { session: requester.session, keys: listing.keys, upto };
+        let session = requester.session;
+        if listing.above.is_some() && !self.responder.is_unmoved(requester) {
+            listing.names.clear();
+        }
+        let answer = match listing.add_page(&page, cx) {
+            Ok(ListEnd::More(last)) if !listing.is_full() && listing.pages < LIST_PAGES.get() => {
+                self.read_next_page(listing, Some(last), cx);
+                return true;
+            }
+            Ok(end) => Exchange::KeyList { session, keys: listing.keys, end },
+            Err(refusal) => refusal,
+        };
         self.reply(requester, answer, cx);
         true
     }
@@ -296,7 +314,8 @@ pub(super) fn groups(shared_slots: SlotSet, cell: u16, cx: &Context<'_>) -> [u12
 
 /// The answer to [`Exchange::RangeKeys`]. Collectable records are left out: the requester may have collected them already.
 fn range_list(session: u64, step: u64, page: Page, cx: &Context<'_>) -> Exchange {
-    let Page { slot, records, result, .. } = page;
+    let result = page.end_by_hash();
+    let Page { slot, records, .. } = page;
     let Some(end) = result.ok().filter(|_| !cx.withholds(slot) && records.len() <= EXCHANGE_KEYS.get())
     else {
         return Exchange::Incomplete { session };
@@ -306,12 +325,7 @@ fn range_list(session: u64, step: u64, page: Page, cx: &Context<'_>) -> Exchange
         let item = cx.item(slot, &key, &listed_record(record, cx)?);
         item.ends().is_none_or(|end| end > watermark).then_some((key, (item.digest >> 64) as u64))
     };
-    Exchange::RangeList {
-        session,
-        step,
-        keys: records.into_iter().filter_map(listed).collect(),
-        next: end.next_hash(),
-    }
+    Exchange::RangeList { session, step, keys: records.into_iter().filter_map(listed).collect(), end }
 }
 
 /// Records that cannot be decoded are in no list: finding damage is the job of the storage engine.
@@ -319,16 +333,4 @@ fn listed_record(record: Bytes, cx: &Context<'_>) -> Option<Record> {
     let is_ignored =
         |record: &Record| record.versions.is_empty() && cx.config.bug.is(Bug::ExchangeIgnoresTombstones);
     Record::decode(record).ok().filter(|record| !is_ignored(record))
-}
-
-/// Adds a key to the list if the request covers it.
-fn list_key(listing: &mut KeyListing, key: &Bytes, record: Bytes, cx: &Context<'_>) {
-    let Some(record) = listed_record(record, cx) else { return };
-    let item = cx.item(listing.requester.slot, key, &record);
-    let hash = tree::key_hash(&cx.layout.spec().digest_key, key);
-    let later = listing.above.is_some_and(|above| record.hi > above);
-    if listing.names.is_empty() || later || tree::holds(&listing.names, item, hash) {
-        listing.bytes += key.len() + 9;
-        listing.keys.push((key.clone(), (item.digest >> 64) as u64));
-    }
 }

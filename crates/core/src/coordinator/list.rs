@@ -256,7 +256,7 @@ fn is_source(member: MemberNumber, slot: Slot, level: Level, cx: &Context<'_>) -
 
 /// Checks, slot by slot, whether enough servers have answered. Stops where the shortest list ends.
 fn sources(list: &ListOp, level: Level, is_starting: bool, cx: &Context<'_>) -> Sources {
-    let upto = list.lists.iter().filter_map(|(_, list)| list.upto).min();
+    let upto = list.lists.iter().filter_map(|(_, list)| list.upto()).min();
     let (mut more, mut waits, mut gap) = (Members::new(), false, None);
     for &slot in &list.slots {
         if upto.is_some_and(|upto| upto <= Point::first(slot)) {
@@ -352,9 +352,9 @@ type Holders = SmallVec<[(MemberNumber, u64); 3]>;
 
 /// Compares the lists in all slots before `gap`.
 fn compare(list: &ListOp, level: Level, gap: Option<Slot>, cx: &Context<'_>) -> Compared {
-    let ends = list.lists.iter().filter_map(|(_, list)| list.upto);
+    let ends = list.lists.iter().filter_map(|(_, list)| list.upto());
     let mut upto = ends.chain(gap.map(Point::first)).min();
-    let mut last = list.lists.iter().filter_map(|(_, list)| list.last.as_ref()).min();
+    let mut last = list.lists.iter().filter_map(|(_, list)| list.last()).min();
     let only_point = list.request.names.as_ref().map(|_| list.request.from);
     let mut found: BTreeMap<(Point, &Bytes), Holders> = BTreeMap::new();
     for (member, list) in &list.lists {

@@ -1,7 +1,7 @@
 //! Decides which slots need a GC round, and which have records to collect. Each tick checks a few slots, cell by cell.
 //! The coordinator of a round is the first healthy owner in the preference list.
 
-use super::GarbageCollector;
+use super::{GarbageCollector, participant::awaits_upgrade};
 use crate::{
     bug::Bug,
     hints::Hints,
@@ -76,7 +76,7 @@ impl GarbageCollector {
         let backs_off = self.backoffs.get(&slot).is_some_and(|until_ms| cx.now.mono_ms < *until_ms);
         let taken = self.has_round(slot) || self.participations.contains_key(&slot);
         let is_ready = !cx.incarnations.is_changing() && cx.clocks.may_collect() && cx.config.confirmed;
-        if backs_off || taken || !is_ready || self.rounds.len() >= most {
+        if backs_off || taken || !is_ready || awaits_upgrade(cx) || self.rounds.len() >= most {
             return;
         }
         let silent = past.wall_ms().saturating_sub(target.wall_ms()) > ROUND_SILENCE_MS;

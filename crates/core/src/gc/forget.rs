@@ -155,8 +155,10 @@ impl GarbageCollector {
         sweep.job = None;
         sweep.read += page.records.len();
         sweep.collectable += collectable;
-        if let (Some(spans), Ok(end)) = (&mut sweep.spans, page.result) {
-            spans.advance(end.next_hash());
+        if let Some(spans) = &mut sweep.spans
+            && let Ok(end) = page.end_by_hash()
+        {
+            spans.advance(end);
             if !spans.is_empty() {
                 return true;
             }

@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     bug::Bug,
+    gossip::ProtocolLevel,
     hlc::Hlc,
     ids::MemberNumber,
     limits::{ROUND_PARTICIPATIONS, ROUND_RENEW_MS, ROUND_TIMEOUT_MS},
@@ -75,6 +76,7 @@ impl GarbageCollector {
             && incarnation == cx.actor().incarnation
             && !cx.incarnations.is_changing()
             && cx.admits_cleanup()
+            && !awaits_upgrade(cx)
     }
 
     pub(super) fn pull_asked(
@@ -230,4 +232,9 @@ impl GarbageCollector {
             cx,
         );
     }
+}
+
+/// Whether a member runs a release up to 0.5. One such owner may skip keys of another, and confirm the round all the same.
+pub(super) fn awaits_upgrade(cx: &Context<'_>) -> bool {
+    cx.protocol.at_most < ProtocolLevel::V12
 }

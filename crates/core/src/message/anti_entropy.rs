@@ -3,14 +3,21 @@
 //!
 //! Every request carries the requester's session id, which the answer echoes. The slot is in the enclosing message.
 
-use super::Stamp;
+use super::{ListEnd, Stamp};
 use crate::{
     hlc::Hlc,
+    limits::{EXCHANGE_BYTES, EXCHANGE_KEYS},
     tree::{HashSpan, Sum},
     version::Write,
 };
 use alloc::vec::Vec;
 use bytes::Bytes;
+
+/// With so many keys or bytes, a list of a release up to 0.5 is full. No knob: these releases have fixed it.
+const RELEASED_FULL_LIST: (usize, usize) = (512, 256 * 1024);
+// A complete list of this release must not look like a full one.
+const _: () =
+    assert!(EXCHANGE_KEYS.real <= RELEASED_FULL_LIST.0 && EXCHANGE_BYTES.real <= RELEASED_FULL_LIST.1);
 
 /// Write fence and GC watermark of a slot at one owner.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -93,7 +100,7 @@ pub enum Exchange {
         /// Keys in order, with the upper half of the digest of each record.
         keys: Vec<(Bytes, u64)>,
         /// The key after which the next list begins, if there is more.
-        upto: Option<Bytes>,
+        end: ListEnd<Bytes>,
     },
     /// Asks for range sums of a large slot.
     Ranges {
@@ -133,7 +140,7 @@ pub enum Exchange {
         /// Keys with the upper half of the digest of each record.
         keys: Vec<(Bytes, u64)>,
         /// The hash with which the next list begins, if the spans have more keys.
-        next: Option<u32>,
+        end: ListEnd<u32>,
     },
     /// Asks for records of a slot.
     Want {
@@ -171,7 +178,7 @@ pub enum Exchange {
         /// Keys in order with their encoded records.
         records: Vec<(Bytes, Bytes)>,
         /// The key after which the next page begins, if there is more.
-        upto: Option<Bytes>,
+        end: ListEnd<Bytes>,
     },
     /// The answer of an owner that is rebuilding the slot itself: the writes in its buffer.
     Buffered {
@@ -180,7 +187,7 @@ pub enum Exchange {
         /// In the order of their keys.
         writes: Vec<Write>,
         /// The key after which the next page begins, if there is more.
-        upto: Option<Bytes>,
+        end: ListEnd<Bytes>,
     },
     /// The answering owner's copy of the slot is incomplete, so nothing can be compared.
     Incomplete {
@@ -223,6 +230,16 @@ impl Exchange {
             | Exchange::Incomplete { .. }
             | Exchange::Busy { .. }
             | Exchange::Unreadable { .. } => true,
+        }
+    }
+
+    /// Releases up to 0.5 call a full list of keys complete if it ends with a page of storage. So such a list goes on after its last key.
+    pub(crate) fn distrust_full_list(&mut self) {
+        let Exchange::KeyList { keys, end: end @ ListEnd::Complete, .. } = self else { return };
+        let Some((last, _)) = keys.last() else { return };
+        let (full_keys, full_bytes) = RELEASED_FULL_LIST;
+        if keys.len() >= full_keys || keys.iter().map(|(key, _)| key.len() + 9).sum::<usize>() >= full_bytes {
+            *end = ListEnd::More(last.clone());
         }
     }
 

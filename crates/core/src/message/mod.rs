@@ -15,6 +15,7 @@ mod straggler;
 mod verdicts;
 mod vote;
 
+pub use crate::list_end::ListEnd;
 pub use anti_entropy::{Exchange, Watermarks};
 pub use batch::{
     Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, CompressedBatch, HeldProposal, KeysQuestion,
@@ -25,7 +26,7 @@ pub use gossip::{
     Beat, ClusterProtocol, GossipEntry, GossipMessage, GossipState, MemberProgress, ProtocolLevel, Suspicion,
 };
 pub(crate) use gossip::{CONDITION, FRAME_BYTES, HINTS, PROTOCOL, READY, REPORT, first_load, member_bytes};
-pub use keys::KeyList;
+pub use keys::{KeyCursor, KeyList};
 pub use layout_log::{AcceptedRecord, BallotMessage, BallotStep, LayoutMessage, ProposalNumber};
 pub use rounds::RoundStep;
 pub use straggler::{Reach, StragglerMessage, Waits};

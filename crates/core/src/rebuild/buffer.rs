@@ -47,7 +47,8 @@ impl Absorbing {
     /// Reading or joining takes too long. The buffer is read again from the start, after a pause.
     pub(super) fn give_up(&mut self) {
         (self.cursor, self.reading, self.read) = (Cursor::default(), false, false);
-        (self.left, self.failed) = (0, true);
+        // Lookups that are under way stay counted: their results must not stand for those of the next pass.
+        self.failed = true;
     }
 }
 

@@ -161,7 +161,7 @@ impl Rebuilds {
         }
         let phase = match self.work(slot).map(|work| &work.phase) {
             Some(Phase::Marking | Phase::Salvaging(_)) => Phase::Marking,
-            Some(Phase::Keeping(_)) => Phase::Keeping(Keeping::default()),
+            Some(Phase::Keeping(keeping)) => Phase::Keeping(keeping.restarted()),
             Some(Phase::Dropping { has_watermarks }) => Phase::Dropping { has_watermarks: *has_watermarks },
             Some(Phase::Rebuilding(rebuilding)) => {
                 Phase::Dropping { has_watermarks: rebuilding.has_watermarks }

@@ -5,13 +5,13 @@
 use super::{
     Rebuilds,
     moved::copies,
-    source::{Rebuilding, SourceProgress},
+    source::{Rebuilding, ReceivedPage, SourceProgress},
     work::{Next, Phase},
 };
 use crate::{
     bug::Bug,
     ids::MemberNumber,
-    message::{Exchange, Stamp, StampedRecord},
+    message::{Exchange, ListEnd, Stamp, StampedRecord},
     replica::{Context, Current},
     slot::Slot,
     storage::SpaceUse,
@@ -37,13 +37,13 @@ impl Rebuilds {
             self.copies.spend(answer.bytes());
         }
         match answer {
-            Exchange::Rebuilt { stamp, records, upto, .. } => {
-                self.records_given(slot, (from, session), stamp, records, upto, cx);
+            Exchange::Rebuilt { stamp, records, end, .. } => {
+                self.records_given(slot, (from, session), stamp, records, end, cx);
             }
             // A layout change copies only from a complete source.
             Exchange::Buffered { .. } if copies(slot, cx) => self.source_refused(slot, from, session, cx),
-            Exchange::Buffered { writes, upto, .. } => {
-                self.writes_given(slot, (from, session), writes, upto, cx);
+            Exchange::Buffered { writes, end, .. } => {
+                self.writes_given(slot, (from, session), writes, end, cx);
             }
             // The source is salvaging the slot, or is too busy.
             _ => self.source_refused(slot, from, session, cx),
@@ -56,7 +56,7 @@ impl Rebuilds {
         (from, session): (MemberNumber, u64),
         stamp: Stamp,
         records: Vec<(Bytes, Bytes)>,
-        upto: Option<Bytes>,
+        end: ListEnd<Bytes>,
         cx: &mut Context<'_>,
     ) {
         let strays = records.iter().any(|(key, _)| Slot::of(key) != slot);
@@ -68,10 +68,8 @@ impl Rebuilds {
         let rebuilding = self.rebuilding(slot).expect("`may_take` has found it");
         let round = rebuilding.round;
         let source = rebuilding.sources.get_mut(&from).expect("`may_take` has found it");
-        (source.open, source.upto, source.failed) = (None, upto, false);
+        (source.open, source.storing) = (None, Some(ReceivedPage::new(records.len(), end)));
         (source.incarnation, source.complete) = (Some(stamp.incarnation), true);
-        // The extra count keeps the page open until all lookups have started.
-        source.left = records.len() + 1;
         for (key, record) in records {
             let record = StampedRecord { stamp, record };
             let task = RebuildTask::Join { round, from, record };
@@ -86,7 +84,7 @@ impl Rebuilds {
         slot: Slot,
         (from, session): (MemberNumber, u64),
         writes: Vec<Write>,
-        upto: Option<Bytes>,
+        end: ListEnd<Bytes>,
         cx: &mut Context<'_>,
     ) {
         self.asked.remove(&session);
@@ -104,8 +102,7 @@ impl Rebuilds {
             (source.open, source.refused) = (None, true);
             return self.on_progress(slot, cx);
         }
-        (source.open, source.upto, source.failed) = (None, upto, false);
-        source.left = writes.len() + 1;
+        (source.open, source.storing) = (None, Some(ReceivedPage::new(writes.len(), end)));
         for write in writes {
             let key = write.key.clone();
             cx.look_up_buffer(slot, key, BufferTask::Adopt(round, from, Arc::new(write)));
@@ -208,16 +205,15 @@ impl Rebuilds {
             return;
         };
         let Some(source) = rebuilding.sources.get_mut(&from) else { return };
-        source.left = source.left.saturating_sub(1);
-        source.failed |= !ok;
-        if source.left > 0 {
-            return;
-        }
-        match (core::mem::take(&mut source.failed), source.upto.take()) {
+        let Some(page) = &mut source.storing else { return };
+        page.left -= 1;
+        page.failed |= !ok;
+        let Some(page) = source.storing.take_if(|page| page.left == 0) else { return };
+        match page.end {
             // The same page is requested again.
-            (true, _) => source.refused = true,
-            (false, Some(upto)) => source.after = Some(upto),
-            (false, None) => source.done = true,
+            _ if page.failed => source.refused = true,
+            ListEnd::More(last) => source.after = Some(last),
+            ListEnd::Complete => source.done = true,
         }
         self.on_progress(slot, cx);
     }

@@ -14,10 +14,10 @@ use crate::{
         EXCHANGE_BYTES, REBUILD_LEAST_BYTES, REBUILD_PAGE_BYTES, REBUILD_RECORDS, REBUILD_SERVED,
         REBUILD_TICK_BYTES,
     },
-    message::{Body, Exchange, Stamp, Watermarks},
+    message::{Body, Exchange, ListEnd, Stamp, Watermarks},
     replica::Context,
     slot::Slot,
-    storage::{JobId, LoadError, Page, PageEnd, PageLimit},
+    storage::{JobId, LoadError, Page, PageLimit},
 };
 use alloc::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
@@ -157,18 +157,17 @@ impl Rebuilds {
         let Some(serving) = self.served.pages.remove(&page.job) else { return false };
         let PageRead { to, session, slot, stamp } = serving;
         self.served.spend(page.records.iter().map(|(key, record)| key.len() + record.len()).sum());
-        let last = page.records.last().map(|(key, _)| key.clone());
-        // More records may follow the damage.
-        let upto = last.filter(|_| matches!(page.result, Ok(PageEnd::More) | Err(LoadError::Damaged)));
-        let complete = cx.is_complete(slot);
-        let answer = match (stamp, page.result) {
-            (Some(stamp), Ok(_)) if complete => {
-                Exchange::Rebuilt { session, stamp, records: page.records.clone(), upto }
+        let buffered = |end| Exchange::Buffered { session, writes: buffered_writes(page, cx.config.me), end };
+        let answer = match (stamp, page.end_by_key()) {
+            (Some(stamp), Ok(end)) if cx.is_complete(slot) => {
+                Exchange::Rebuilt { session, stamp, records: page.records.clone(), end }
             }
-            // Unreadable parts of a buffer are left out.
-            (None, Ok(_) | Err(LoadError::Damaged)) => {
-                Exchange::Buffered { session, writes: buffered_writes(page, cx.config.me), upto }
-            }
+            (None, Ok(end)) => buffered(end),
+            // Unreadable parts of a buffer are left out. More may follow the damage, unless the page is empty.
+            (None, Err(LoadError::Damaged)) => match page.records.last() {
+                Some((last, _)) => buffered(ListEnd::More(last.clone())),
+                None => buffered(ListEnd::Complete),
+            },
             _ => Exchange::Incomplete { session },
         };
         // The requester has lost its votes. So it must not become the only owner with the writes of a batch (rule R44).

@@ -40,7 +40,12 @@ pub(super) struct Keeping {
 impl Keeping {
     /// Reading or buffering takes too long. The copy is read again from the start, after a pause.
     pub(super) fn give_up(&mut self) {
-        *self = Keeping { failed: true, ..Keeping::default() };
+        *self = Keeping { failed: true, ..self.restarted() };
+    }
+
+    /// Another pass. Lookups that are under way stay counted: their results must not stand for those of that pass.
+    pub(super) fn restarted(&self) -> Keeping {
+        Keeping { left: self.left, ..Keeping::default() }
     }
 }
 
@@ -87,7 +92,7 @@ impl Rebuilds {
     pub(super) fn advance_keeping(&mut self, slot: Slot, cx: &mut Context<'_>) -> Next {
         let keeping = self.keeping(slot).expect("the caller has matched the phase");
         if core::mem::take(&mut keeping.failed) {
-            *keeping = Keeping::default();
+            *keeping = keeping.restarted();
             return Next::BacksOff;
         }
         if keeping.read && keeping.left == 0 {

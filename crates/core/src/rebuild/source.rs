@@ -15,12 +15,29 @@ use super::{
 use crate::{
     ids::MemberNumber,
     limits::{CELLS, REBUILD_AGAIN_MS},
-    message::{Body, Exchange, OpId, Watermarks},
+    message::{Body, Exchange, ListEnd, OpId, Watermarks},
     replica::Context,
     slot::Slot,
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
+
+/// A page of a source that is being stored.
+#[derive(Debug)]
+pub(super) struct ReceivedPage {
+    pub(super) end: ListEnd<Bytes>,
+    /// How many of its records or writes are not stored yet.
+    pub(super) left: usize,
+    /// One of them could not be stored. The page is requested again.
+    pub(super) failed: bool,
+}
+
+impl ReceivedPage {
+    /// One item more is counted, which keeps the page open until all lookups have started.
+    pub(super) fn new(items: usize, end: ListEnd<Bytes>) -> ReceivedPage {
+        ReceivedPage { end, left: items + 1, failed: false }
+    }
+}
 
 /// Progress in fetching from one source.
 #[derive(Debug, Default)]
@@ -29,14 +46,10 @@ pub(super) struct SourceProgress {
     pub(super) incarnation: Option<u32>,
     /// Everything up to this key is stored here.
     pub(super) after: Option<Bytes>,
-    /// The last key of the page that is being stored; `None` if the page is the last one.
-    pub(super) upto: Option<Bytes>,
     /// The session of the pending request.
     pub(super) open: Option<u64>,
-    /// How many records or writes of the last answer are not stored yet.
-    pub(super) left: usize,
-    /// A record or write of the last answer could not be stored. The page is requested again.
-    pub(super) failed: bool,
+    /// The last answer, until all of it is stored.
+    pub(super) storing: Option<ReceivedPage>,
     /// The source could not answer. It is asked again after a pause.
     pub(super) refused: bool,
     /// The source sends records, not its buffer.
@@ -62,10 +75,10 @@ impl Rebuilding {
         Rebuilding { round, has_watermarks, sources: BTreeMap::new(), again_ms: 0 }
     }
 
-    /// Answers did not arrive, or were not stored, in time. The sources are asked again.
+    /// Answers did not arrive in time. The sources are asked again. A page that is being stored stays, because its lookups will end.
     pub(super) fn give_up(&mut self) {
         for source in self.sources.values_mut().filter(|source| !source.done) {
-            (source.open, source.left, source.refused) = (None, 0, true);
+            (source.open, source.refused) = (None, source.storing.is_none());
         }
     }
 
@@ -125,7 +138,7 @@ impl Rebuilds {
         let mut ask = Vec::new();
         for &owner in &live {
             let source = rebuilding.sources.entry(owner).or_default();
-            if !source.done && source.open.is_none() && source.left == 0 && !source.refused {
+            if !source.done && source.open.is_none() && source.storing.is_none() && !source.refused {
                 ask.push((owner, source.after.clone()));
             }
         }
@@ -141,7 +154,8 @@ impl Rebuilds {
         let rebuilding = self.rebuilding(slot).expect("the caller has matched the phase");
         let done = |owner: &MemberNumber| rebuilding.sources.get(owner).is_some_and(|source| source.done);
         let complete = rebuilding.sources.values().any(|source| source.done && source.complete);
-        let busy = rebuilding.sources.values().any(|source| source.open.is_some() || source.left > 0);
+        let busy =
+            rebuilding.sources.values().any(|source| source.open.is_some() || source.storing.is_some());
         let lacks: Vec<MemberNumber> = owners.iter().copied().filter(|owner| !done(owner)).collect();
         let has: Vec<MemberNumber> = owners.iter().copied().filter(done).collect();
         // This server may have been part of a write quorum and has lost its copy, so the sources must overlap every quorum.

@@ -394,18 +394,7 @@ impl Machines {
             Body::DeliverAck { op, verdicts, credit_bytes } => {
                 self.hints.delivery_answered(from, op, &verdicts, credit_bytes, cx);
             }
-            Body::Exchange(answer) => {
-                let session = answer.session();
-                if self.rebuilds.is_rebuild_session(session) {
-                    self.rebuilds.answered(from, answer, cx);
-                } else if self.catch_up.is_asked(session) {
-                    self.catch_up.answered(from, answer, cx);
-                } else if self.gc.is_fetch(session) {
-                    self.gc.fetch_answered(from, message.slot, answer, cx);
-                } else {
-                    self.comparer.answered(from, message.slot, answer, cx);
-                }
-            }
+            Body::Exchange(answer) => self.exchange_answered(from, message.slot, answer, cx),
             Body::StaleEpoch { op } => {
                 self.layouts.peer_has_newer(from, message.epoch, cx);
                 if let Some(op) = op {
@@ -518,6 +507,29 @@ impl Machines {
             Body::Deliver { op, .. } if self.rebuilds.salvage_failed(*op, cx) => {}
             Body::Deliver { op, .. } => self.hints.delivery_failed(*op, peer, cx.now.mono_ms),
             _ => {}
+        }
+    }
+
+    /// Passes an answer to the state machine that has its session.
+    fn exchange_answered(
+        &mut self,
+        from: MemberNumber,
+        slot: Option<Slot>,
+        mut answer: Exchange,
+        cx: &mut Context<'_>,
+    ) {
+        if !cx.all_speak(crate::gossip::ProtocolLevel::V12) {
+            answer.distrust_full_list();
+        }
+        let session = answer.session();
+        if self.rebuilds.is_rebuild_session(session) {
+            self.rebuilds.answered(from, answer, cx);
+        } else if self.catch_up.is_asked(session) {
+            self.catch_up.answered(from, answer, cx);
+        } else if self.gc.is_fetch(session) {
+            self.gc.fetch_answered(from, slot, answer, cx);
+        } else {
+            self.comparer.answered(from, slot, answer, cx);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Intervals of key hashes, by which parts of a large slot are read.
 
 use super::key_hash;
-use crate::{limits::RANGE_SPANS, version::DigestKey};
+use crate::{limits::RANGE_SPANS, list_end::ListEnd, version::DigestKey};
 use alloc::{collections::VecDeque, vec::Vec};
 
 /// Bits of a [`point_hash`].
@@ -25,6 +25,14 @@ impl HashSpan {
     /// All hashes from this one on.
     pub fn starting_at(from: u32) -> HashSpan {
         HashSpan { from, to: 1 << POINT_HASH_BITS }
+    }
+
+    /// What is left of a span that was asked for, after a page with this end.
+    pub(crate) fn unread(self, end: ListEnd<u32>) -> Option<HashSpan> {
+        match end {
+            ListEnd::More(next) if next < self.to => Some(HashSpan { from: self.from.max(next), ..self }),
+            ListEnd::More(_) | ListEnd::Complete => None,
+        }
     }
 
     /// Whether the spans ascend without overlap, and none is empty.
@@ -54,13 +62,15 @@ impl UnreadSpans {
         self.0.iter().take(RANGE_SPANS.get()).copied().collect()
     }
 
-    /// The page for [`UnreadSpans::front`] has ended before this hash. `None`: it has covered all its spans.
-    pub(crate) fn advance(&mut self, before: Option<u32>) {
-        let asked = self.0.iter().take(RANGE_SPANS.get());
-        let read = asked.take_while(|span| before.is_none_or(|before| span.to <= before)).count();
-        self.0.drain(..read);
-        if let Some(next) = self.0.front_mut().filter(|_| read < RANGE_SPANS.get()) {
-            next.from = next.from.max(before.unwrap_or(0));
+    /// The page for [`UnreadSpans::front`] has ended.
+    pub(crate) fn advance(&mut self, end: ListEnd<u32>) {
+        for _ in 0..RANGE_SPANS.get() {
+            let Some(span) = self.0.front_mut() else { return };
+            if let Some(unread) = span.unread(end) {
+                *span = unread;
+                return;
+            }
+            self.0.pop_front();
         }
     }
 }

@@ -9,7 +9,7 @@ use clockwise_core::{
     hlc::Hlc,
     ids::{Actor, Dot, Epoch, MemberNumber},
     limits::{EXCHANGE_BYTES, HEDGE_MS, REBUILD_REST_MS, REBUILD_TICK_BYTES},
-    message::{Body, Message, OpId, Watermarks, WriteVerdict},
+    message::{Body, ListEnd, Message, OpId, Watermarks, WriteVerdict},
     outbox::{Event, Outbox},
     request::{Basis, Level, Op, Outcome},
     shard::{Capacity, LinkState},
@@ -415,16 +415,14 @@ fn a_damaged_piece_of_a_buffer_does_not_hide_the_rest_of_it() {
         cluster.with(2, |shard, now, store, out| shard.on_message(MemberNumber(1), ask, now, store, out));
         while cluster.load(2) {}
         let mut answers = cluster.hold(|body| matches!(body, Body::Exchange(Exchange::Buffered { .. })));
-        let Some((.., Message { body: Body::Exchange(Exchange::Buffered { writes, upto, .. }), .. })) =
+        let Some((.., Message { body: Body::Exchange(Exchange::Buffered { writes, end, .. }), .. })) =
             answers.pop()
         else {
             panic!("s2 sends its buffer");
         };
         sent += writes.len();
-        after = upto;
-        if after.is_none() {
-            break;
-        }
+        let ListEnd::More(last) = end else { break };
+        after = Some(last);
     }
     assert_eq!(sent, 299);
 }

@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 use clockwise_core::{
     hlc::Hlc,
     limits::RANGE_SPANS,
-    message::{Exchange, Stamp, Watermarks},
+    message::{Exchange, ListEnd, Stamp, Watermarks},
     tree::{self, HashSpan, Sum},
     varint::{Malformed, Reader},
     version::Write,
@@ -35,7 +35,7 @@ variants! {
             after: Option<Key>,
             above: Option<Hlc>,
         },
-        7 => KeyList { session: u64, keys: List<(Key, Fixed<u64>), EXCHANGE_KEYS>, upto: Option<Key> },
+        7 => KeyList { session: u64, keys: List<(Key, Fixed<u64>), EXCHANGE_KEYS>, end: ListEnd<Key> },
         8 => Want { session: u64, watermarks: Watermarks, keys: List<Key, EXCHANGE_RECORDS> },
         9 => Records { session: u64, stamp: Stamp, records: List<(Key, EncodedRecord), EXCHANGE_RECORDS> },
         10 => Busy { session: u64 },
@@ -45,16 +45,34 @@ variants! {
             session: u64,
             stamp: Stamp,
             records: List<(Key, EncodedRecord), REBUILD_RECORDS>,
-            upto: Option<Key>,
+            end: ListEnd<Key>,
         },
-        14 => Buffered { session: u64, writes: List<Write, REBUILD_WRITES>, upto: Option<Key> },
+        14 => Buffered { session: u64, writes: List<Write, REBUILD_WRITES>, end: ListEnd<Key> },
         15 => Incomplete { session: u64 },
         16 => Ranges { session: u64, step: u64, names: List<u32, EXCHANGE_SUMS> where names.is_sorted_by(|a, b| a < b) },
         17 => RangeSums { session: u64, step: u64, depth: u8, sums: List<Fixed<u64>, EXCHANGE_SUMS> },
         18 => RangeKeys { session: u64, step: u64, spans: List<HashSpan, { RANGE_SPANS.real }> where HashSpan::are_ordered(&spans) },
-        19 => RangeList { session: u64, step: u64, keys: List<(Key, Fixed<u64>), EXCHANGE_KEYS>, next: Option<u32> },
+        19 => RangeList { session: u64, step: u64, keys: List<(Key, Fixed<u64>), EXCHANGE_KEYS>, end: ListEnd<u32> },
     }
 }
 
 fields! { HashSpan { from: u32, to: u32 } }
 fields! { Sum { name: u64, value: u128 } }
+
+impl<F: Field> Field for ListEnd<F> {
+    type Value = ListEnd<F::Value>;
+
+    fn put(end: &Self::Value, out: &mut Vec<u8>) {
+        match end {
+            ListEnd::Complete => out.push(0),
+            ListEnd::More(cursor) => {
+                out.push(1);
+                F::put(cursor, out);
+            }
+        }
+    }
+
+    fn get(reader: &mut Reader) -> Result<Self::Value, Malformed> {
+        if bool::get(reader)? { F::get(reader).map(ListEnd::More) } else { Ok(ListEnd::Complete) }
+    }
+}

@@ -10,7 +10,7 @@ use clockwise_core::{
     counts::{DatabaseCounts, KeyTally},
     hlc::Hlc,
     key::{Database, Databases},
-    message::KeyList,
+    message::{KeyCursor, KeyList, ListEnd},
     point::Point,
     request::{ListKind, ListScope, NameFilter},
     slot::Slot,
@@ -57,26 +57,31 @@ impl Field for ListAnswer {
     type Value = Option<KeyList>;
 
     fn put(list: &Option<KeyList>, out: &mut Vec<u8>) {
-        let Some(KeyList { keys, upto, last, lacking, tally }) = list else { return out.push(0) };
+        let Some(list @ KeyList { keys, lacking, tally, .. }) = list else { return out.push(0) };
+        let last = list.last();
         out.push(1 + u8::from(tally.is_some()) + 2 * u8::from(last.is_some()));
         ListedKeys::put(keys, out);
-        Option::<Point>::put(upto, out);
+        Option::<Point>::put(&list.upto(), out);
         List::<Slot, LIST_SLOTS>::put(lacking, out);
         tally.iter().for_each(|tally| KeyTally::put(tally, out));
         last.iter().for_each(|last| Key::put(last, out));
     }
 
     fn get(reader: &mut Reader) -> Result<Option<KeyList>, Malformed> {
-        match reader.u8()? {
-            0 => Ok(None),
-            form @ 1..=4 => Ok(Some(KeyList {
-                keys: ListedKeys::get(reader)?,
-                upto: Option::<Point>::get(reader)?,
-                lacking: List::<Slot, LIST_SLOTS>::get(reader)?,
-                tally: (form % 2 == 0).then(|| KeyTally::get(reader).map(Box::new)).transpose()?,
-                last: (form > 2).then(|| Key::get(reader)).transpose()?,
-            })),
-            _ => Err(Malformed),
-        }
+        let form = match reader.u8()? {
+            0 => return Ok(None),
+            form @ 1..=4 => form,
+            _ => return Err(Malformed),
+        };
+        let (keys, upto) = (ListedKeys::get(reader)?, Option::<Point>::get(reader)?);
+        let lacking = List::<Slot, LIST_SLOTS>::get(reader)?;
+        let tally = (form % 2 == 0).then(|| KeyTally::get(reader).map(Box::new)).transpose()?;
+        let end = match (upto, form > 2) {
+            (None, false) => ListEnd::Complete,
+            (None, true) => ListEnd::More(KeyCursor::Last(Key::get(reader)?)),
+            (Some(point), false) => ListEnd::More(KeyCursor::Before(point)),
+            (Some(_), true) => return Err(Malformed),
+        };
+        Ok(Some(KeyList { keys, end, lacking, tally }))
     }
 }

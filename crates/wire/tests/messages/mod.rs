@@ -12,9 +12,9 @@ use clockwise_core::{
     key::{Database, Databases, Namespace},
     layout::Addresses,
     message::{
-        AcceptedRecord, BallotMessage, BallotStep, Body, Delivered, KeyList, LayoutMessage, Message, OpId,
-        ProposalNumber, ReadVerdict, RepairVerdict, Stamp, StampedRecord, StragglerMessage, Vote, Waits,
-        WriteVerdict,
+        AcceptedRecord, BallotMessage, BallotStep, Body, Delivered, KeyCursor, KeyList, LayoutMessage,
+        ListEnd, Message, OpId, ProposalNumber, ReadVerdict, RepairVerdict, Stamp, StampedRecord,
+        StragglerMessage, Vote, Waits, WriteVerdict,
     },
     point::{POINT_HASH_BITS, Point},
     request::{
@@ -250,7 +250,7 @@ fn exchange(rng: &mut Rng) -> Exchange {
         }
         7 => {
             let keys = (0..rng.usize(..5)).map(|_| (key(rng), rng.u64(..))).collect();
-            Exchange::KeyList { session, keys, upto: rng.bool().then(|| key(rng)) }
+            Exchange::KeyList { session, keys, end: list_end(rng, key) }
         }
         8 => Exchange::Want { session, watermarks, keys: (0..rng.usize(..5)).map(|_| key(rng)).collect() },
         9 => {
@@ -260,11 +260,11 @@ fn exchange(rng: &mut Rng) -> Exchange {
         10 => Exchange::Rebuild { session, watermarks, after: rng.bool().then(|| key(rng)) },
         11 => {
             let records = (0..rng.usize(..4)).map(|_| (key(rng), encoded_record(rng))).collect();
-            Exchange::Rebuilt { session, stamp: stamp(rng), records, upto: rng.bool().then(|| key(rng)) }
+            Exchange::Rebuilt { session, stamp: stamp(rng), records, end: list_end(rng, key) }
         }
         12 => {
             let writes = (0..rng.usize(..4)).map(|_| write(rng)).collect();
-            Exchange::Buffered { session, writes, upto: rng.bool().then(|| key(rng)) }
+            Exchange::Buffered { session, writes, end: list_end(rng, key) }
         }
         13 => Exchange::Incomplete { session },
         14 => Exchange::Unreadable { session },
@@ -407,14 +407,17 @@ fn list_scope(rng: &mut Rng) -> ListScope {
     ListScope { databases: one.unwrap_or(Databases::All(namespace)), kind }
 }
 
+fn list_end<T>(rng: &mut Rng, cursor: impl Fn(&mut Rng) -> T) -> ListEnd<T> {
+    if rng.bool() { ListEnd::More(cursor(rng)) } else { ListEnd::Complete }
+}
+
 fn key_list(rng: &mut Rng, counts: bool) -> KeyList {
     let tally =
         counts.then(|| KeyTally { bytes: number(rng), digest: Some(rng.u128(..)), ..KeyTally::default() });
     KeyList {
-        last: None,
         tally: tally.filter(|_| rng.bool()).map(Box::new),
         keys: (0..rng.usize(..5)).map(|_| (key(rng), rng.u64(..))).collect(),
-        upto: rng.bool().then(|| point(rng)),
+        end: list_end(rng, |rng| KeyCursor::Before(point(rng))),
         lacking: (0..rng.usize(..3)).map(|_| slot(rng)).collect(),
     }
 }

@@ -7,7 +7,7 @@ use clockwise_core::{
     hlc::Hlc,
     ids::{Epoch, MemberNumber},
     layout::Addresses,
-    message::{Body, KeyList, Message, OpId, RoundStep},
+    message::{Body, KeyCursor, KeyList, ListEnd, Message, OpId, RoundStep},
     point::{POINT_HASH_BITS, Point},
     request::{Level, Need, Op, Request},
     slot::Slot,
@@ -174,10 +174,9 @@ fn golden_lists() {
     assert_eq!(body(Body::DatabasesAck { op: OpId(258), keys }), (60, [&op[..], &[2, 0, 0xac, 2]].concat()));
     let list = KeyList {
         keys: vec![("ab".into(), 5)],
-        upto: Some(from),
+        end: ListEnd::More(KeyCursor::Before(from)),
         lacking: vec![last],
         tally: None,
-        last: None,
     };
     let keys = [1, 2, b'a', b'b', 5, 0, 0, 0, 0, 0, 0, 0];
     let content = [&op[..], &[1], &keys, &[1], &point, &[1, 0xa6, 0x2f]].concat();
@@ -192,10 +191,10 @@ fn golden_lists() {
         clockwise_core::request::NameFilter { prefix: "p".into(), infix: "i".into(), after: "a".into() };
     let ask = Body::ListNames { op: OpId(258), database: database.unwrap(), names: names.into() };
     assert_eq!(body(ask), (62, [&op[..], b"\x03\x01p\x01i\x01a"].concat()));
-    let list = Some(KeyList { last: Some("k".into()), ..KeyList::default() });
+    let list = Some(KeyList::empty(ListEnd::More(KeyCursor::Last("k".into()))));
     assert_eq!(body(Body::ListAck { op: OpId(258), list }), (29, [&op[..], &[3, 0, 0, 0, 1, b'k']].concat()));
     let tally = clockwise_core::counts::KeyTally { bytes: 9, ..Default::default() };
-    let list = Some(KeyList { tally: Some(tally.into()), ..KeyList::default() });
+    let list = Some(KeyList { tally: Some(tally.into()), ..KeyList::empty(ListEnd::Complete) });
     assert_eq!(
         body(Body::ListAck { op: OpId(258), list }),
         (29, [&op[..], &[2, 0, 0, 0, 0, 0, 9, 0, 0]].concat())
@@ -220,7 +219,7 @@ fn golden_ranges() {
     let sums = Exchange::RangeSums { session, step, depth: 9, sums: vec![5] };
     assert_eq!(content(sums), [17, 7, 3, 9, 1, 5, 0, 0, 0, 0, 0, 0, 0]);
     assert_eq!(content(Exchange::RangeKeys { session, step, spans }), [18, 7, 3, 1, 4, 0xac, 2]);
-    let list = Exchange::RangeList { session, step, keys: vec![("a".into(), 5)], next: Some(6) };
+    let list = Exchange::RangeList { session, step, keys: vec![("a".into(), 5)], end: ListEnd::More(6) };
     assert_eq!(content(list), [19, 7, 3, 1, 1, b'a', 5, 0, 0, 0, 0, 0, 0, 0, 1, 6]);
 }
 

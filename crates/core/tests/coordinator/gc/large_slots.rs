@@ -153,6 +153,7 @@ fn range_sums_wait_for_the_new_format_and_go_with_the_keys() {
     cluster.speak(ProtocolLevel::V10);
     cluster.pass_with_disks(1_100);
     assert!(has_ranges(&cluster));
+    cluster.speak(ProtocolLevel::CURRENT);
     (0..200).for_each(|number| delete(&mut cluster, 1, &key(number)));
     cluster.pass_with_disks(COLLECTED_MS);
     assert!(!has_ranges(&cluster));
