@@ -50,6 +50,8 @@ pub enum Cause {
     Misses(String),
     /// Slots are being rebuilt.
     Filling,
+    /// Transfers of slots have failed their audit.
+    TransferMismatch,
     /// The disk takes no more data.
     DiskFull,
     /// Disk space is short, and eviction frees none.
@@ -94,6 +96,10 @@ impl Cause {
                 ("If this lasts, check the network between the peer ports, and the cluster secret.", None)
             }
             Cause::Filling => ("Keep the other owners running until the slots are filled.", WAIT),
+            Cause::TransferMismatch => (
+                "All data is kept, and the transfers are repeated. If this lasts, keep all servers, compare the copies, and report a bug.",
+                Some("clockwise verify"),
+            ),
             Cause::DiskFull => ("Make room on the disk, or add a server.", None),
             Cause::EvictionBlocked => {
                 ("Remove the cause, or make room on the disk before writes are refused.", None)
@@ -278,6 +284,13 @@ fn flaws(view: &StatusView, joins: bool, changes: bool) -> Vec<(Cause, String)> 
     }
     let incomplete = incomplete_slots(view, changes);
     flaws.extend((incomplete > 0).then(|| (Cause::Filling, format!("{incomplete} slots are being filled"))));
+    let mismatches = view.metrics.total(MetricGroup::Exchange, "mismatches");
+    if mismatches > 0 {
+        flaws.push((
+            Cause::TransferMismatch,
+            format!("{mismatches} transfers of slots have failed their audit"),
+        ));
+    }
     flaws.extend(view.metrics.disk_full().then(|| (Cause::DiskFull, "its disk is full".to_owned())));
     let blocked = view.metrics.eviction_blocked.iter();
     flaws.extend(blocked.map(|why| (Cause::EvictionBlocked, format!("disk space is short: {why}"))));

@@ -11,6 +11,14 @@ pub enum Bug {
     None,
     /// A list of keys that becomes full with the last record of a page counts as complete, as in the releases up to 0.5.
     FullListEnds,
+    /// The same, and the sender's audit is off.
+    FullListEndsUnaudited,
+    /// R105: the sender leaves out the first record of each page of a copy or of ranges.
+    RecordNotSent,
+    /// R105: the receiver stops after the first page.
+    CursorDropped,
+    /// R105: the receiver does not store the last record of a page.
+    RecordNotStored,
     /// Writes are acknowledged before the commit log is synced.
     AckBeforeSync,
     /// A request is answered with one answer fewer than its level requires.
@@ -525,8 +533,22 @@ impl Bug {
     pub const OF_FLUSHES: [Bug; 3] =
         [Bug::MarkerNotConfirmed, Bug::ProposedFlushIgnored, Bug::CutoffNotFixed];
 
+    /// Bugs in transfers between owners. Random runs catch them, and `core/tests/coordinator/audits.rs` does at real sizes.
+    pub const OF_TRANSFERS: [Bug; 5] = [
+        Bug::FullListEnds,
+        Bug::FullListEndsUnaudited,
+        Bug::RecordNotSent,
+        Bug::CursorDropped,
+        Bug::RecordNotStored,
+    ];
+
     pub(crate) fn ends_full_lists(self) -> bool {
-        self.is(Bug::FullListEnds)
+        self.is(Bug::FullListEnds) || self.is(Bug::FullListEndsUnaudited)
+    }
+
+    /// Whether the bug is to show its effect, which the sender's audit would prevent.
+    pub(crate) fn skips_audit(self) -> bool {
+        self.is(Bug::FullListEndsUnaudited) || self.is(Bug::AnsweredFromDisk)
     }
 
     /// Whether `bug` is the injected one. Always false without the feature `bugs`.

@@ -11,6 +11,7 @@
 mod descent;
 
 use crate::{
+    bug::Bug,
     gossip::ProtocolLevel,
     hlc::Hlc,
     limits::EXCHANGE_RECORDS,
@@ -113,12 +114,12 @@ impl Fetch {
     pub(crate) fn differing(
         &self,
         watermarks: Watermarks,
-        theirs: Option<Vec<Sum>>,
+        theirs: Option<&[Sum]>,
         cx: &mut Context<'_>,
     ) -> Option<Vec<u64>> {
         cx.raise_watermarks(self.slot, watermarks);
         let watermark = cx.slot_meta(self.slot).watermark;
-        Some(tree::differing(&cx.sums(self.slot)?, &theirs?, watermark))
+        Some(tree::differing(&cx.sums(self.slot)?, theirs?, watermark))
     }
 
     /// The first request after the sums.
@@ -155,7 +156,7 @@ impl Fetch {
 
     /// Compares range sums or a list of keys with this server's. Returns the number of keys. A repeated answer is ignored.
     pub(crate) fn compare(&mut self, answer: Exchange, cx: &mut Context<'_>) -> usize {
-        let keys = match (answer, &mut self.unlisted) {
+        let mut keys = match (answer, &mut self.unlisted) {
             (Exchange::KeyList { keys, end, .. }, Unlisted::Keys(_)) if self.awaited.is_empty() => {
                 self.unlisted = match end {
                     ListEnd::More(last) => Unlisted::Keys(Some(last)),
@@ -179,6 +180,12 @@ impl Fetch {
             }
             _ => return 0,
         };
+        if cx.config.bug.is(Bug::CursorDropped) && !keys.is_empty() {
+            self.unlisted = Unlisted::Nothing;
+        }
+        if cx.config.bug.is(Bug::RecordNotStored) {
+            keys.pop();
+        }
         self.step += 1;
         (self.asked, self.tasks) = (false, keys.len());
         for (key, digest) in keys {

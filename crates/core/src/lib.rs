@@ -23,6 +23,7 @@
 //! | `fetch` | fetches from another owner what this one lacks of a slot, for an exchange or a GC round |
 //! | [`rebuild`] | slots whose copy is damaged, lost or outdated: salvage, then a new copy from the other owners |
 //! | `catch_up` | new owners fetch what they lack before the old owners give a slot up |
+//! | `audit` | checks each transfer between owners before a copy counts or data is dropped |
 //! | `drain` | the orderly stop of a server |
 //! | [`gc`] | GC rounds, and the removal of deleted and expired records |
 //! | [`events`] | keyspace notifications and invalidations, as messages |
@@ -71,6 +72,7 @@ extern crate alloc;
 extern crate std;
 
 pub mod anti_entropy;
+mod audit;
 pub mod awaited;
 pub mod bug;
 mod catch_up;

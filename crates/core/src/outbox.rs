@@ -109,6 +109,13 @@ pub enum Event {
     Damaged,
     /// The sums of a slot did not match its records and were corrected.
     TreeRepaired,
+    /// A transfer has failed its audit, so it does not count and is repeated (rule R105).
+    TransferMismatch {
+        /// The slot that was sent or received.
+        slot: Slot,
+        /// The other end.
+        peer: MemberNumber,
+    },
     /// This shard has become a straggler, so other servers are preferred to it.
     Straggling {
         /// What its work waits for.

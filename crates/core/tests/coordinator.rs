@@ -8,6 +8,8 @@ mod anti_entropy;
 mod at_v2;
 #[path = "coordinator/attached.rs"]
 mod attached;
+#[path = "coordinator/audits.rs"]
+mod audits;
 #[path = "coordinator/batches/mod.rs"]
 mod batches;
 #[path = "coordinator/chains.rs"]

@@ -111,6 +111,7 @@ fn bugs(name: &str) -> Option<Vec<Bug>> {
     let all = std::iter::once(Bug::None)
         .chain(Bug::ALL)
         .chain(Bug::OF_DAMAGE)
+        .chain(Bug::OF_TRANSFERS)
         .chain(Bug::OF_UPGRADES)
         .chain(Bug::OF_EVICTION)
         .chain(Bug::OF_BALLOTS)

@@ -142,6 +142,11 @@ fn judge(world: &mut World) -> Vec<Violation> {
         violations.extend(applications.judge(&mut |line| world.note(line)));
     }
     violations.extend(world.releases.judge());
+    violations.extend(world.mismatch.take().map(|what| Violation {
+        checker: "audit",
+        key: String::new(),
+        what,
+    }));
     if let Some(what) = world.broken.take() {
         violations.insert(0, Violation { checker: "run", key: String::new(), what });
     }

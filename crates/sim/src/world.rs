@@ -132,6 +132,8 @@ pub struct World {
     reach: reach::ReachCheck,
     /// Why the run cannot go on.
     pub broken: Option<String>,
+    /// The first transfer that has failed its audit. The run goes on, to show whether anything is lost.
+    pub mismatch: Option<String>,
 }
 
 impl World {
@@ -173,6 +175,7 @@ impl World {
             large_change_until_us: 0,
             reach: Default::default(),
             broken: None,
+            mismatch: None,
             servers,
             plan,
         };

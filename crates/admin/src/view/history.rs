@@ -140,6 +140,8 @@ pub enum EventKind {
     DiskFull,
     /// That disk has room again.
     DiskFreed,
+    /// The transfer of a slot has failed its audit, and is repeated.
+    TransferMismatch,
     /// The server has begun to evict keys.
     Eviction,
     /// A namespace was added.

@@ -1,6 +1,6 @@
 //! The responder of exchanges. Roots and sums are answered from memory. A list of keys needs a scan of the slot, and
 //! records need lookups. Only a few such replies are prepared at a time; further requests get [`Exchange::Busy`]. No
-//! state is kept between requests, except for GC rounds (`watched`).
+//! state is kept between requests, except for GC rounds (`watched`) and in the [audit](crate::audit).
 
 use super::{
     AntiEntropy, GROUPS,
@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     Knob,
+    audit::{HashedItem, Transfer, TransferKind},
     bug::Bug,
     hlc::Hlc,
     ids::MemberNumber,
@@ -19,7 +20,7 @@ use crate::{
     message::{Body, Exchange, ListEnd, Stamp, Watermarks},
     replica::Context,
     slot::Slot,
-    storage::{JobId, KeyScope, Page, PageLimit},
+    storage::{JobId, Page, PageLimit},
     task::{ExchangeTask, Task},
     tree::{self, RangeSums},
     version::Record,
@@ -36,6 +37,12 @@ struct Requester {
     from: MemberNumber,
     session: u64,
     slot: Slot,
+}
+
+impl Requester {
+    fn transfer(self) -> Transfer {
+        Transfer { slot: self.slot, peer: self.from, kind: TransferKind::Lists(self.session) }
+    }
 }
 
 /// A list of keys that is being prepared.
@@ -68,8 +75,9 @@ impl KeyListing {
         if cx.config.bug.is(Bug::AnsweredFromDisk) && cx.answerable() > cx.durable() {
             return Ok(ListEnd::Complete);
         }
+        let mut listed = Vec::new();
         for (key, record) in &page.records {
-            self.add_key(key, record.clone(), cx);
+            listed.extend(self.add_key(key, record.clone(), cx));
             if self.is_full() {
                 // Also after the slot's last key: during an upgrade, the requester believes no full list to be complete.
                 let here = ListEnd::More(key.clone());
@@ -77,19 +85,24 @@ impl KeyListing {
                 break;
             }
         }
+        if self.above.is_some() && self.requester.transfer().check_page(page.job, &listed, &end, cx).is_err()
+        {
+            return Err(Exchange::Unreadable { session });
+        }
         Ok(end)
     }
 
-    /// Adds a key to the list if the request covers it.
-    fn add_key(&mut self, key: &Bytes, record: Bytes, cx: &Context<'_>) {
-        let Some(record) = listed_record(record, cx) else { return };
-        let item = cx.item(self.requester.slot, key, &record);
-        let hash = tree::key_hash(&cx.layout.spec().digest_key, key);
+    /// Adds a key to the list if the request covers it, and then returns its item.
+    fn add_key(&mut self, key: &Bytes, record: Bytes, cx: &Context<'_>) -> Option<HashedItem> {
+        let record = listed_record(record, cx)?;
+        let listed @ HashedItem { hash, item } = HashedItem::of(self.requester.slot, key, &record, cx);
         let later = self.above.is_some_and(|above| record.hi > above);
-        if self.names.is_empty() || later || tree::holds(&self.names, item, hash) {
-            self.bytes += key.len() + 9;
-            self.keys.push((key.clone(), (item.digest >> 64) as u64));
+        if !self.names.is_empty() && !later && !tree::holds(&self.names, item, hash) {
+            return None;
         }
+        self.bytes += key.len() + 9;
+        self.keys.push((key.clone(), (item.digest >> 64) as u64));
+        Some(listed)
     }
 }
 
@@ -204,6 +217,10 @@ impl AntiEntropy {
             }
             _ if self.responder.is_full() => self.reply(requester, Exchange::Busy { session }, cx),
             Exchange::Keys { names, after, above, .. } => {
+                // Nothing is dropped on the word of an exchange, and its lists must work without sums.
+                let after =
+                    if above.is_some() { requester.transfer().resume(after, &names, cx) } else { Ok(after) };
+                let Ok(after) = after else { return self.reply(requester, Exchange::Busy { session }, cx) };
                 let listing = KeyListing { requester, names, above, keys: Vec::new(), bytes: 0, pages: 0 };
                 self.read_next_page(listing, after, cx);
             }
@@ -211,7 +228,7 @@ impl AntiEntropy {
                 let limit = PageLimit { records: EXCHANGE_KEYS.get(), bytes: EXCHANGE_BYTES.get() };
                 self.responder
                     .range_lists
-                    .insert(cx.page_by_hash(slot, spans, KeyScope::All, limit), (requester, step));
+                    .insert(requester.transfer().read_spans(&spans, limit, cx), (requester, step));
             }
             Exchange::Want { watermarks, keys, .. } => self.look_up_records(requester, watermarks, keys, cx),
             _ => {}
@@ -225,14 +242,14 @@ impl AntiEntropy {
 
     fn read_next_page(&mut self, listing: KeyListing, after: Option<Bytes>, cx: &mut Context<'_>) {
         let limit = PageLimit { records: SCRUB_RECORDS.get(), bytes: SCRUB_BYTES.get() };
-        let job = cx.page(listing.requester.slot, after, limit);
+        let job = listing.requester.transfer().read_page(after, limit, cx);
         self.responder.listings.insert(job, listing);
     }
 
     /// Adds a page to a list of keys. Returns false if the page was read for something else.
     pub(crate) fn listed_page(&mut self, page: Page, cx: &mut Context<'_>) -> bool {
         if let Some((requester, step)) = self.responder.range_lists.remove(&page.job) {
-            self.reply(requester, range_list(requester.session, step, page, cx), cx);
+            self.reply(requester, range_list(requester, step, page, cx), cx);
             return true;
         }
         let Some(mut listing) = self.responder.listings.remove(&page.job) else { return false };
@@ -313,19 +330,26 @@ pub(super) fn groups(shared_slots: SlotSet, cell: u16, cx: &Context<'_>) -> [u12
 }
 
 /// The answer to [`Exchange::RangeKeys`]. Collectable records are left out: the requester may have collected them already.
-fn range_list(session: u64, step: u64, page: Page, cx: &Context<'_>) -> Exchange {
-    let result = page.end_by_hash();
-    let Page { slot, records, .. } = page;
-    let Some(end) = result.ok().filter(|_| !cx.withholds(slot) && records.len() <= EXCHANGE_KEYS.get())
-    else {
+fn range_list(requester: Requester, step: u64, page: Page, cx: &mut Context<'_>) -> Exchange {
+    let Requester { session, slot, .. } = requester;
+    let Ok(end) = page.end_by_hash() else { return Exchange::Incomplete { session } };
+    if cx.withholds(slot) || page.records.len() > EXCHANGE_KEYS.real {
         return Exchange::Incomplete { session };
-    };
+    }
     let watermark = cx.watermarks(slot).watermark;
-    let listed = |(key, record): (Bytes, Bytes)| {
-        let item = cx.item(slot, &key, &listed_record(record, cx)?);
-        item.ends().is_none_or(|end| end > watermark).then_some((key, (item.digest >> 64) as u64))
-    };
-    Exchange::RangeList { session, step, keys: records.into_iter().filter_map(listed).collect(), end }
+    let (mut keys, mut items) = (Vec::new(), Vec::new());
+    for (key, record) in page.records.into_iter().skip(cx.config.bug.is(Bug::RecordNotSent).into()) {
+        let Some(record) = listed_record(record, cx) else { continue };
+        let hashed @ HashedItem { item, .. } = HashedItem::of(slot, &key, &record, cx);
+        items.push(hashed);
+        if item.ends().is_none_or(|end| end > watermark) {
+            keys.push((key, (item.digest >> 64) as u64));
+        }
+    }
+    match requester.transfer().check_spans(page.job, &items, end, cx) {
+        Ok(()) => Exchange::RangeList { session, step, keys, end },
+        Err(_) => Exchange::Incomplete { session },
+    }
 }
 
 /// Records that cannot be decoded are in no list: finding damage is the job of the storage engine.

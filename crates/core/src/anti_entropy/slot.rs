@@ -64,7 +64,7 @@ impl AntiEntropy {
         cx: &mut Context<'_>,
     ) {
         let Some(work) = self.work(slot) else { return };
-        match work.fetch.differing(watermarks, theirs, cx) {
+        match work.fetch.differing(watermarks, theirs.as_deref(), cx) {
             Some(names) if names.len() <= EXCHANGE_SUMS.get() => {
                 work.comparisons += 1;
                 match work.comparisons {

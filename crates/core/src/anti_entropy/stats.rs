@@ -37,6 +37,8 @@ pub struct AntiEntropyStats {
     pub slots_counted: u64,
     /// Slots whose sums turned out to be wrong.
     pub trees_repaired: u64,
+    /// Transfers of slots that have failed their audit lately, and have not succeeded since.
+    pub mismatches: u64,
     /// Slots that wait for an urgent comparison, or for their sums to be recomputed.
     pub slots_waiting: u64,
 }
@@ -55,6 +57,7 @@ impl AntiEntropy {
             oldest_lack_ms: self.oldest_lack_ms(),
             slots_counted,
             trees_repaired,
+            mismatches: replica.audits.mismatches() as u64,
             slots_waiting: initiator.urgent.len() as u64 + to_count,
             ..initiator.stats
         }

@@ -2,12 +2,13 @@
 
 use super::GarbageCollector;
 use crate::{
+    audit::FetchReceipt,
     fetch::{Fetch, FetchResult},
     hlc::Hlc,
     ids::MemberNumber,
     limits::{EXCHANGE_SUMS, ROUND_FETCH_MS, ROUND_FETCHES},
-    message::Exchange,
-    replica::{Context, Current},
+    message::{Body, Exchange},
+    replica::{Context, Current, report_receipt},
     slot::Slot,
     storage::{LoadError, SpaceUse},
     task::{FetchTask, GcTask, Step},
@@ -45,6 +46,9 @@ pub(super) struct RoundFetch {
     spec: FetchSpec,
     progress_ms: u64,
     fetch: Fetch,
+    receipt: FetchReceipt,
+    /// The sums have arrived, so the fetch has chosen what it lists.
+    has_sums: bool,
 }
 
 impl GarbageCollector {
@@ -56,7 +60,16 @@ impl GarbageCollector {
         let session = cx.next_request_id();
         let mut fetch = Fetch::new(session, spec.slot, Some(spec.upto));
         let ask = fetch.ask_sums(cx);
-        self.fetches.insert(session, RoundFetch { spec, progress_ms: cx.now.mono_ms, fetch });
+        self.fetches.insert(
+            session,
+            RoundFetch {
+                spec,
+                progress_ms: cx.now.mono_ms,
+                fetch,
+                receipt: FetchReceipt::default(),
+                has_sums: false,
+            },
+        );
         self.counters.fetches += 1;
         self.ask(spec.peer, spec.slot, ask, cx);
     }
@@ -113,10 +126,15 @@ impl GarbageCollector {
     }
 
     /// Ends a fetch. If it has failed, its round is void.
-    fn end_fetch(&mut self, session: u64, ok: bool, cx: &mut Context<'_>) {
+    fn end_fetch(&mut self, session: u64, mut ok: bool, cx: &mut Context<'_>) {
         let fetch = self.fetches.remove(&session).expect("only a running fetch ends");
-        self.counters.failed_fetches += u64::from(!ok);
         let FetchSpec { slot, peer, round, purpose, .. } = fetch.spec;
+        if ok {
+            // Rule R105.
+            ok = fetch.receipt.is_complete();
+            report_receipt(slot, peer, ok, cx);
+        }
+        self.counters.failed_fetches += u64::from(!ok);
         match purpose {
             FetchPurpose::Pull => self.pulled(slot, peer, round, ok, cx),
             FetchPurpose::Push => self.pushed(slot, peer, round, ok, cx),
@@ -139,7 +157,10 @@ impl GarbageCollector {
     ) {
         let session = answer.session();
         let is_needed = self.is_fetch_needed(session);
-        let Some(RoundFetch { spec, progress_ms, fetch }) = self.fetches.get_mut(&session) else { return };
+        let Some(RoundFetch { spec, progress_ms, fetch, receipt, has_sums }) = self.fetches.get_mut(&session)
+        else {
+            return;
+        };
         let spec = *spec;
         if spec.peer != from || slot != Some(spec.slot) || !fetch.asked {
             return;
@@ -149,9 +170,16 @@ impl GarbageCollector {
         if !is_needed {
             return self.end_fetch(session, false, cx);
         }
+        receipt.note_answer(&answer, cx.range_sums(spec.slot));
         match answer {
+            // A duplicate must not start the lists again with other names.
+            Exchange::SlotSums { .. } if *has_sums => return,
             Exchange::SlotSums { watermarks, sums, .. } => {
-                let names = fetch.differing(watermarks, sums, cx);
+                *has_sums = true;
+                let names = fetch.differing(watermarks, sums.as_deref(), cx);
+                if let (Some(own), Some(theirs), Some(names)) = (cx.sums(spec.slot), &sums, &names) {
+                    receipt.note_sums([&own, theirs], cx.watermarks(spec.slot).watermark, names);
+                }
                 if names.as_ref().is_some_and(Vec::is_empty) {
                     return self.end_fetch(session, true, cx);
                 }
@@ -183,6 +211,11 @@ impl GarbageCollector {
         // Nothing is joined for a round that has ended.
         if self.is_fetch_needed(session) || matches!(task, FetchTask::Compare { .. }) {
             let result = task.run(slot, key, current, SpaceUse::CatchUp, cx);
+            if let (FetchResult::Same | FetchResult::Joined, Some(fetch)) =
+                (&result, self.fetches.get_mut(&session))
+            {
+                fetch.receipt.note_stored(key);
+            }
             self.fetch_task_ended(session, result, cx);
         }
     }
@@ -199,6 +232,13 @@ impl GarbageCollector {
         *progress_ms = cx.now.mono_ms;
         fetch.task_ended(result);
         self.advance_fetch(session, cx);
+    }
+
+    /// Sends a request of a fetch.
+    fn ask(&mut self, peer: MemberNumber, slot: Slot, ask: Exchange, cx: &mut Context<'_>) {
+        self.fetches.get_mut(&ask.session()).expect("only a running fetch asks").receipt.note_request(&ask);
+        self.counters.sent_bytes += ask.bytes() as u64;
+        cx.send(peer, Some(slot), 0, Body::Exchange(ask));
     }
 
     /// Asks for what is needed next, or ends the fetch. Does nothing while an answer is awaited.

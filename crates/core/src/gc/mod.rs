@@ -40,7 +40,7 @@ use crate::{
     hints::Hints,
     ids::MemberNumber,
     limits::ROUND_STEPS,
-    message::{Body, Exchange, RoundStep},
+    message::{Body, RoundStep},
     replica::Context,
     slot::Slot,
 };
@@ -201,12 +201,6 @@ impl GarbageCollector {
     pub(crate) fn peer_lost(&mut self, peer: MemberNumber, cx: &mut Context<'_>) {
         self.void_rounds_with(peer, cx);
         self.fail_fetches_from(peer, cx);
-    }
-
-    /// Sends a request of a fetch.
-    fn ask(&mut self, peer: MemberNumber, slot: Slot, ask: Exchange, cx: &mut Context<'_>) {
-        self.counters.sent_bytes += ask.bytes() as u64;
-        cx.send(peer, Some(slot), 0, Body::Exchange(ask));
     }
 
     /// Bytes sent in the requests of fetches.

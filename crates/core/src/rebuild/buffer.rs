@@ -120,6 +120,9 @@ impl Rebuilds {
                 let closed = write.time <= cx.stored_meta(slot).watermark;
                 if self.rebuilding(slot).is_some_and(|rebuilding| rebuilding.round == round) {
                     let held = at.is_some_and(|at| closed || self.hold(at, &write, hints, cx).is_some());
+                    if held {
+                        self.note_stored(slot, from, &write.key);
+                    }
                     self.source_item_stored(slot, round, from, held, cx);
                 }
             }

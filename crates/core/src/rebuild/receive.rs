@@ -55,7 +55,7 @@ impl Rebuilds {
         slot: Slot,
         (from, session): (MemberNumber, u64),
         stamp: Stamp,
-        records: Vec<(Bytes, Bytes)>,
+        mut records: Vec<(Bytes, Bytes)>,
         end: ListEnd<Bytes>,
         cx: &mut Context<'_>,
     ) {
@@ -68,6 +68,10 @@ impl Rebuilds {
         let rebuilding = self.rebuilding(slot).expect("`may_take` has found it");
         let round = rebuilding.round;
         let source = rebuilding.sources.get_mut(&from).expect("`may_take` has found it");
+        source.receipt.note_page(records.iter().map(|(key, _)| key), &end);
+        if cx.config.bug.is(Bug::RecordNotStored) {
+            records.pop();
+        }
         (source.open, source.storing) = (None, Some(ReceivedPage::new(records.len(), end)));
         (source.incarnation, source.complete) = (Some(stamp.incarnation), true);
         for (key, record) in records {
@@ -102,6 +106,7 @@ impl Rebuilds {
             (source.open, source.refused) = (None, true);
             return self.on_progress(slot, cx);
         }
+        source.receipt.note_page(writes.iter().map(|write| &write.key), &end);
         (source.open, source.storing) = (None, Some(ReceivedPage::new(writes.len(), end)));
         for write in writes {
             let key = write.key.clone();
@@ -178,6 +183,9 @@ impl Rebuilds {
                     return;
                 }
                 let joined = cx.join_records(slot, key, &[record], current, SpaceUse::Data).is_ok();
+                if joined {
+                    self.note_stored(slot, from, key);
+                }
                 self.source_item_stored(slot, round, from, joined, cx);
             }
             RebuildTask::Absorb { round, write } => self.absorb(slot, round, &write, current, cx),
@@ -189,6 +197,13 @@ impl Rebuilds {
         match task {
             RebuildTask::Join { round, from, .. } => self.source_item_stored(slot, round, from, false, cx),
             RebuildTask::Absorb { round, .. } => self.absorbed(slot, round, false, cx),
+        }
+    }
+
+    /// Tells the receipt of a source that what it has sent for a key is stored.
+    pub(super) fn note_stored(&mut self, slot: Slot, from: MemberNumber, key: &[u8]) {
+        if let Some(source) = self.rebuilding(slot).and_then(|rebuilding| rebuilding.sources.get_mut(&from)) {
+            source.receipt.note_stored(key);
         }
     }
 
@@ -212,6 +227,7 @@ impl Rebuilds {
         match page.end {
             // The same page is requested again.
             _ if page.failed => source.refused = true,
+            _ if cx.config.bug.is(Bug::CursorDropped) => source.done = true,
             ListEnd::More(last) => source.after = Some(last),
             ListEnd::Complete => source.done = true,
         }

@@ -9,6 +9,8 @@ use super::{
     work::Phase,
 };
 use crate::{
+    audit::{HashedItem, Transfer, TransferKind},
+    bug::Bug,
     ids::MemberNumber,
     limits::{
         EXCHANGE_BYTES, REBUILD_LEAST_BYTES, REBUILD_PAGE_BYTES, REBUILD_RECORDS, REBUILD_SERVED,
@@ -18,8 +20,12 @@ use crate::{
     replica::Context,
     slot::Slot,
     storage::{JobId, LoadError, Page, PageLimit},
+    version::Record,
 };
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::{
+    collections::{BTreeMap, VecDeque},
+    vec::Vec,
+};
 use bytes::Bytes;
 
 /// A page that is being read for another owner.
@@ -133,18 +139,21 @@ impl Rebuilds {
         let bytes =
             if is_copying(cx) && cx.load.serving { REBUILD_LEAST_BYTES } else { EXCHANGE_BYTES.get() };
         let limit = PageLimit { records: REBUILD_RECORDS.get(), bytes };
-        let (place, stamp) = if cx.is_complete(slot) {
+        let (job, stamp) = if cx.is_complete(slot) {
             // Rule R5: raise the watermarks first, then read.
             cx.raise_watermarks(slot, watermarks);
-            (slot, Some(cx.stamp(slot)))
+            let transfer = Transfer { slot, peer: from, kind: TransferKind::Copy };
+            let Ok(after) = transfer.resume(after, &[], cx) else {
+                return self.answer_rebuild(from, slot, Exchange::Busy { session }, cx);
+            };
+            (transfer.read_page(after, limit, cx), Some(cx.stamp(slot)))
         } else {
             let phase = self.slots.get(&slot).map(|work| &work.phase);
             if !matches!(phase, Some(Phase::Rebuilding(_) | Phase::Absorbing(_))) {
                 return self.answer_rebuild(from, slot, Exchange::Incomplete { session }, cx);
             }
-            (slot.hints(), None)
+            (cx.page(slot.hints(), after, limit), None)
         };
-        let job = cx.page(place, after, limit);
         self.served.pages.insert(job, PageRead { to: from, session, slot, stamp });
     }
 
@@ -157,10 +166,21 @@ impl Rebuilds {
         let Some(serving) = self.served.pages.remove(&page.job) else { return false };
         let PageRead { to, session, slot, stamp } = serving;
         self.served.spend(page.records.iter().map(|(key, record)| key.len() + record.len()).sum());
-        let buffered = |end| Exchange::Buffered { session, writes: buffered_writes(page, cx.config.me), end };
+        let me = cx.config.me;
+        let buffered = |end| Exchange::Buffered { session, writes: buffered_writes(page, me), end };
         let answer = match (stamp, page.end_by_key()) {
             (Some(stamp), Ok(end)) if cx.is_complete(slot) => {
-                Exchange::Rebuilt { session, stamp, records: page.records.clone(), end }
+                let skipped = cx.config.bug.is(Bug::RecordNotSent).into();
+                let records = Vec::from_iter(page.records.iter().skip(skipped).cloned());
+                let item = |(key, record): &(Bytes, Bytes)| {
+                    Some(HashedItem::of(slot, key, &Record::decode(record.clone()).ok()?, cx))
+                };
+                let sent = Vec::from_iter(records.iter().filter_map(item));
+                let transfer = Transfer { slot, peer: to, kind: TransferKind::Copy };
+                match transfer.check_page(page.job, &sent, &end, cx) {
+                    Ok(()) => Exchange::Rebuilt { session, stamp, records, end },
+                    Err(_) => Exchange::Busy { session },
+                }
             }
             (None, Ok(end)) => buffered(end),
             // Unreadable parts of a buffer are left out. More may follow the damage, unless the page is empty.

@@ -13,10 +13,11 @@ use super::{
     work::{Next, Phase},
 };
 use crate::{
+    audit::PageReceipt,
     ids::MemberNumber,
     limits::{CELLS, REBUILD_AGAIN_MS},
     message::{Body, Exchange, ListEnd, OpId, Watermarks},
-    replica::Context,
+    replica::{Context, report_receipt},
     slot::Slot,
 };
 use alloc::{collections::BTreeMap, vec::Vec};
@@ -56,6 +57,7 @@ pub(super) struct SourceProgress {
     pub(super) complete: bool,
     /// Everything that the source has is stored here.
     pub(super) done: bool,
+    pub(super) receipt: PageReceipt,
 }
 
 /// Progress in fetching a slot.
@@ -100,6 +102,17 @@ impl Rebuilding {
         begun.or_else(|| live.iter().find(usable)).copied()
     }
 
+    /// Rule R105: a source is done only if its receipt agrees. Otherwise it is fetched again after a pause.
+    fn check_receipts(&mut self, slot: Slot, cx: &mut Context<'_>) {
+        for (&owner, source) in self.sources.iter_mut().filter(|(_, source)| source.done) {
+            report_receipt(slot, owner, source.receipt.is_complete(), cx);
+            if !source.receipt.is_complete() {
+                (source.done, source.refused, source.after) = (false, true, None);
+                source.receipt = PageReceipt::default();
+            }
+        }
+    }
+
     /// No source is complete: asks the sources again later, because an operator may declare a copy complete or restore it.
     fn ask_again(&mut self, now_ms: u64) {
         if self.again_ms != 0 && now_ms >= self.again_ms {
@@ -132,6 +145,7 @@ impl Rebuilds {
             owners.iter().copied().filter(|&owner| cx.liveness.is_live(owner)).collect();
         let copies = copies(slot, cx);
         let rebuilding = self.rebuilding(slot).expect("the caller has matched the phase");
+        rebuilding.check_receipts(slot, cx);
         if copies {
             live = rebuilding.only_source(slot, live, cx).into_iter().collect();
         }
@@ -188,6 +202,7 @@ impl Rebuilds {
         if let Some(source) = self.rebuilding(slot).and_then(|rebuilding| rebuilding.sources.get_mut(&owner))
         {
             source.open = Some(session);
+            source.receipt.note_request(after.as_ref());
         }
         self.asked.insert(session, (slot, owner));
         let ask = Exchange::Rebuild { session, watermarks, after };

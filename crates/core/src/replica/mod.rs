@@ -24,6 +24,7 @@
 //! | `waiting` | tasks that wait for the disk or for a Paxos decision, and answers that wait for the commit log |
 //! | `intents` | which intents of `RENAME` are in the records |
 //! | `reader` | reading a slot page by page, past damage |
+//! | `audited` | reading pages for a peer under an audit |
 //! | `pinning` | what a snapshot pins |
 //! | `places` | the slots of this shard, in scan order |
 //!
@@ -32,6 +33,7 @@
 mod context;
 mod quorum;
 
+mod audited;
 mod expiries;
 mod fast;
 mod flushes;
@@ -59,6 +61,7 @@ mod waiting;
 
 pub(crate) use context::{Context, Load, ShardEnv};
 
+pub(crate) use audited::report_receipt;
 pub(crate) use fast::{RecordUse, Replacement};
 pub(crate) use flushes::{FlushMarkers, KnownFlushes};
 pub(crate) use growth::{Growth, use_of_change};
@@ -74,7 +77,7 @@ pub(crate) use slot_meta::Partial;
 pub use slow_reason::{SlowCounts, SlowPathStats, SlowReason};
 pub(crate) use waiting::{LookupResult, refusal};
 
-use crate::{copies::Copies, hlc::Hlc, key::Namespace};
+use crate::{audit::Audits, copies::Copies, hlc::Hlc, key::Namespace};
 use alloc::{collections::BTreeMap, vec::Vec};
 
 use observed::Observed;
@@ -90,6 +93,7 @@ pub(crate) struct Replica {
     waiting: LogWaiters,
     partials: Partials,
     trees: Trees,
+    pub(crate) audits: Audits,
     pub(crate) acceptor: Acceptor,
     awaited: DecisionWaiters,
     observed: Observed,
@@ -124,6 +128,7 @@ impl Replica {
     /// Drops what is kept in memory of a slot's records.
     fn records_lost(&mut self, slot: crate::slot::Slot) {
         self.acceptor.records_lost(slot);
+        self.audits.records_lost(slot);
         self.flushes.forget(slot);
         self.names.forget(slot);
         self.observed_slots.records_lost(slot);

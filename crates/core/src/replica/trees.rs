@@ -61,6 +61,8 @@ pub(super) struct Trees {
     urgent: Option<Recount>,
     regular: Option<Recount>,
     due: BTreeSet<Slot>,
+    /// Slots whose sums an audit needs, or has found not to match. They are counted first.
+    suspects: BTreeSet<Slot>,
     /// The large slots in order, and when to look for them again.
     large: Vec<Slot>,
     large_ms: u64,
@@ -87,6 +89,11 @@ pub(super) struct Trees {
 }
 
 impl Trees {
+    /// Has the sums of a slot counted soon.
+    pub(super) fn suspect(&mut self, slot: Slot) {
+        self.suspects.insert(slot);
+    }
+
     /// Applies a change of a key's size to a running count of its slot.
     pub(super) fn resized(&mut self, slot: Slot, key: &[u8], bytes: i64) {
         for count in self.urgent.iter_mut().chain(&mut self.regular).filter(|count| count.slot == slot) {
@@ -126,6 +133,9 @@ impl Context<'_> {
             return Deltas::new();
         }
         self.replica.trees.changes += 1;
+        if !self.replica.audits.is_idle() {
+            self.replica.audits.record_changed(slot, key, hash, old, new);
+        }
         if let Some(end) = new.ends()
             && self.config.gc
             && (self.expires_soon(end) || self.replica.trees.large.binary_search(&slot).is_ok())
@@ -147,9 +157,11 @@ impl Context<'_> {
         depth.map_or(Deltas::new(), |depth| tree::delta(old, new, hash, depth))
     }
 
-    /// Time passed: begins an urgent count if a slot is due, and continues the regular one.
+    /// Time passed: begins an urgent count if a slot is due, and continues the regular one. Without anti-entropy only suspects are counted.
     pub(crate) fn scrub(&mut self) {
-        self.check_large_slots();
+        if self.config.anti_entropy {
+            self.check_large_slots();
+        }
         if self.replica.trees.urgent.is_none()
             && let Some(slot) = self.slot_that_is_due()
         {
@@ -159,7 +171,7 @@ impl Context<'_> {
         if let Some(count) = self.replica.trees.urgent.as_mut().filter(|count| count.job.is_none()) {
             count.ask(self.store);
         }
-        if self.now.mono_ms < self.replica.trees.regular_ms || self.load.busy {
+        if self.now.mono_ms < self.replica.trees.regular_ms || self.load.busy || !self.config.anti_entropy {
             return;
         }
         if self.replica.trees.regular.is_none() {
@@ -237,6 +249,15 @@ impl Context<'_> {
 
     /// The next slot for an urgent count.
     fn slot_that_is_due(&mut self) -> Option<Slot> {
+        while let Some(slot) = self.replica.trees.suspects.pop_first() {
+            let retry_ms = self.replica.trees.unreadable.get(&slot);
+            if !self.is_partial(slot) && retry_ms.is_none_or(|retry_ms| *retry_ms <= self.now.mono_ms) {
+                return Some(slot);
+            }
+        }
+        if !self.config.anti_entropy {
+            return None;
+        }
         while let Some(slot) = self.replica.trees.due.pop_first() {
             if !self.is_partial(slot) && self.needs_other_leaves(slot) || self.needs_other_ranges(slot) {
                 return Some(slot);
@@ -322,6 +343,7 @@ impl Context<'_> {
 
     fn count_done(&mut self, count: Recount) {
         self.replica.trees.counted += 1;
+        self.replica.trees.suspects.remove(&count.slot);
         self.replica.trees.unreadable.remove(&count.slot);
         let (slot, live) = (count.slot, count.live.max(0) as u64);
         let known = self.store.sums(slot);

@@ -201,6 +201,7 @@ impl Shard {
         let own = (0..CELLS)
             .find(|cell| cell % self.env.config.shards == self.env.config.shard)
             .and_then(Slot::new);
+        self.env.replica.audits.tick(now.mono_ms);
         self.report_reach(own, now, store, out);
         self.tick_detector(own, now, store, out);
         self.input(now, store, out, |machines, cx| {
@@ -216,8 +217,8 @@ impl Shard {
             cx.shrink_scratch();
             machines.coordinator.begin_tick(cx);
             machines.rebuilds.tick(cx);
+            cx.scrub();
             if cx.config.anti_entropy {
-                cx.scrub();
                 machines.comparer.tick(&machines.hints, cx);
             }
             machines.coordinator.tick(cx);

@@ -41,6 +41,7 @@ pub(crate) use proof::SumProof;
 pub use ranges::RangeSums;
 pub(crate) use spans::UnreadSpans;
 pub use spans::{HashSpan, POINT_HASH_BITS, point_hash};
+pub(crate) use sums::total_of;
 pub use sums::{
     Deltas, Sum, Sums, add, are_names, bucket_ends, delta, depth, depth_for, differing, gone, holds,
     is_sound, lasting, lasting_change, only_leaves, total,

@@ -2,10 +2,7 @@
 //!
 //! A sum adds up keyed hashes of records. So an owner whose sum equals the coordinator's has the same records in that sum.
 
-use super::{
-    Item, Sum,
-    name::{depth_of, records},
-};
+use super::{Item, Sum, name::records, sums::value_of};
 use alloc::vec::Vec;
 
 /// The record that a coordinator has overwritten, and the sum that the record was in.
@@ -54,14 +51,6 @@ impl SumProof {
         let sum = Sum { name: u64::from_le_bytes(*name), value: u128::from_le_bytes(*value) };
         Some((SumProof { sum, digest: u128::from_le_bytes(*digest), had_version: had_version == 1 }, rest))
     }
-}
-
-/// The value of a bucket or leaf. In a deeper tree it is the total of the leaves below that leaf.
-fn value_of(sums: &[Sum], name: u64) -> u128 {
-    let deeper = depth_of(name).map_or(0, |depth| super::depth(sums).saturating_sub(depth));
-    let first = sums.partition_point(|sum| sum.name >> deeper < name);
-    let below = sums[first..].iter().take_while(|sum| sum.name >> deeper == name);
-    below.fold(0, |total, sum| total.wrapping_add(sum.value))
 }
 
 #[cfg(test)]

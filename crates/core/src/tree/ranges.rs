@@ -62,6 +62,16 @@ impl RangeSums {
         Some(self.sums[first..first + (1 << below)].iter().fold(0, |all, sum| sum.wrapping_add(all)))
     }
 
+    /// The sum of a span. `None`: the span does not consist of whole ranges.
+    pub(crate) fn sum_of(&self, span: HashSpan) -> Option<u64> {
+        let width = 1 << (POINT_HASH_BITS - u32::from(self.depth()));
+        if !span.from.is_multiple_of(width) || !span.to.is_multiple_of(width) {
+            return None;
+        }
+        let sums = self.sums.get((span.from / width) as usize..(span.to / width) as usize)?;
+        Some(sums.iter().fold(0, |all, sum| sum.wrapping_add(all)))
+    }
+
     /// The hashes of a range.
     pub(crate) fn span(name: u32) -> HashSpan {
         let below = POINT_HASH_BITS - name.ilog2();

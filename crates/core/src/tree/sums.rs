@@ -129,6 +129,23 @@ pub fn total(sums: &[Sum], watermark: Hlc) -> u128 {
     counting(sums, watermark).fold(0, |total, sum| total.wrapping_add(sum.value))
 }
 
+/// The value of a bucket or leaf. In a deeper tree it is the total of the leaves below that leaf.
+pub(super) fn value_of(sums: &[Sum], name: u64) -> u128 {
+    let deeper = depth_of(name).map_or(0, |of_name| depth(sums).saturating_sub(of_name));
+    let first = sums.partition_point(|sum| sum.name >> deeper < name);
+    let below = sums[first..].iter().take_while(|sum| sum.name >> deeper == name);
+    below.fold(0, |total, sum| total.wrapping_add(sum.value))
+}
+
+/// The total of the sums with these names. `None`: the tree is too shallow to tell.
+pub(crate) fn total_of(sums: &[Sum], names: &[u64]) -> Option<u128> {
+    let of_names = names.first().and_then(|first| depth_of(*first));
+    if depth_of_any(sums).is_some_and(|own| Some(own) < of_names) {
+        return None;
+    }
+    Some(names.iter().fold(0, |total, name| value_of(sums, *name).wrapping_add(total)))
+}
+
 /// The names of the sums that differ at the GC watermark `watermark`, at the lower of the two depths. Empty if the copies
 /// are equal.
 pub fn differing(own: &[Sum], theirs: &[Sum], watermark: Hlc) -> Vec<u64> {

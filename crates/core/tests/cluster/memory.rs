@@ -32,6 +32,8 @@ pub struct Memory {
     ranges: BTreeMap<Slot, RangeSums>,
     /// How many records all pages have had.
     pub paged_records: usize,
+    /// Pages in key order end after so many records, as if the values were long.
+    pub most_page_records: Option<usize>,
     /// Slots whose sums are unknown.
     pub unknown: BTreeSet<Slot>,
     /// Keys whose records cannot be read.
@@ -131,7 +133,8 @@ impl Storage for Memory {
         }
     }
 
-    fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
+    fn page(&mut self, slot: Slot, after: Option<Bytes>, mut limit: PageLimit) -> JobId {
+        limit.records = limit.records.min(self.most_page_records.unwrap_or(usize::MAX));
         self.next_job += 1;
         let job = JobId(self.next_job);
         let above = |key: &[u8]| after.as_ref().is_none_or(|after| key > &after[..]);
@@ -166,8 +169,9 @@ impl Storage for Memory {
     }
 
     fn page_by_hash(&mut self, slot: Slot, selection: HashSelection, limit: PageLimit) -> JobId {
-        let before = self.paged_records;
+        let (before, most) = (self.paged_records, self.most_page_records.take());
         let job = self.page(slot, None, PageLimit { records: usize::MAX, ..limit });
+        self.most_page_records = most;
         let Some(Loaded::Page(page)) = self.jobs.back_mut() else { panic!("the page is the last job") };
         let hash = |(key, _): &(Bytes, Bytes)| selection.hash_of(key);
         page.records.retain(|it| hash(it).is_some());

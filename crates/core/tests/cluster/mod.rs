@@ -383,12 +383,12 @@ impl Cluster {
     }
 
     /// Like [`Cluster::collect`], with another size from which a slot is large.
-    pub fn collect_large(&mut self, large_slot_keys: u64) {
+    pub fn collect_large(&mut self, large_slot_keys: u64, bug: Bug) {
         let capacity = Capacity { large_slot_keys, ..Capacity::default() };
         for number in 1..=self.servers.len() as u32 {
             self.start_process(
                 number,
-                ShardConfig { anti_entropy: true, gc: true, capacity, ..config(number, Bug::None) },
+                ShardConfig { anti_entropy: true, gc: true, capacity, ..config(number, bug) },
             );
         }
     }

@@ -18,7 +18,7 @@ use clockwise_core::{
 const MAJORITY: Level = level(2, true);
 const ALL: Level = level(3, true);
 /// Longer than a bucket, the safety margin, a pass over all slots and the GC rounds take together.
-const COLLECTED_MS: u64 = 16_000 + 2_000 + 2 * 2_600 + 2_000;
+pub const COLLECTED_MS: u64 = 16_000 + 2_000 + 2 * 2_600 + 2_000;
 
 fn cluster(servers: u32, bug: Bug) -> Cluster {
     let mut cluster = Cluster::new(servers, 3, bug);
@@ -26,16 +26,16 @@ fn cluster(servers: u32, bug: Bug) -> Cluster {
     cluster
 }
 
-fn set(cluster: &mut Cluster, at: u32, key: &str, value: &str) {
+pub fn set(cluster: &mut Cluster, at: u32, key: &str, value: &str) {
     cluster.set(at, key, value, Basis::Plain, MAJORITY);
 }
 
-fn delete(cluster: &mut Cluster, at: u32, key: &str) {
+pub fn delete(cluster: &mut Cluster, at: u32, key: &str) {
     let end = cluster.run(at, key, Op::Delete { basis: Basis::Plain }, MAJORITY);
     assert!(matches!(end, Outcome::Written(_)), "{end:?}");
 }
 
-fn held(cluster: &Cluster) -> Vec<usize> {
+pub fn held(cluster: &Cluster) -> Vec<usize> {
     cluster.servers.iter().map(|server| server.store.records().len()).collect()
 }
 
@@ -43,7 +43,7 @@ fn collected(cluster: &Cluster) -> u64 {
     cluster.servers.iter().map(|server| server.shard.stats().collect.collected).sum()
 }
 
-fn away(cluster: &mut Cluster, number: u32) {
+pub fn away(cluster: &mut Cluster, number: u32) {
     for other in (1..=cluster.servers.len() as u32).filter(|&other| other != number) {
         cluster.link(other, number, LinkState::Down);
         cluster.link(number, other, LinkState::Down);
@@ -51,7 +51,7 @@ fn away(cluster: &mut Cluster, number: u32) {
     }
 }
 
-fn back(cluster: &mut Cluster, number: u32) {
+pub fn back(cluster: &mut Cluster, number: u32) {
     cluster.cut.clear();
     for other in (1..=cluster.servers.len() as u32).filter(|&other| other != number) {
         cluster.link(other, number, LinkState::Up);

@@ -31,6 +31,7 @@ const EVENT_TONES = {
   flush: "warn",
   disk_full: "bad",
   disk_freed: "good",
+  transfer_mismatch: "bad",
   eviction: "warn",
   namespace_added: "good",
   namespace_removed: "warn",

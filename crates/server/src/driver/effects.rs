@@ -142,6 +142,9 @@ impl Driver {
         }
         for event in std::mem::take(&mut self.outbox.events) {
             self.metrics.event(event);
+            if let Event::TransferMismatch { slot, peer } = event {
+                self.shared.history.note_mismatch(slot, peer, self.shared.clock.read().now.wall_ms);
+            }
             if let Event::Straggling { resource, own_ms, peers_ms } = event {
                 tracing::info!(
                     shard = self.id,

@@ -89,7 +89,11 @@ fn merge<'a>(servers: impl Iterator<Item = (&'a str, &'a [EventView])>) -> Vec<S
     for (name, event) in all {
         if matches!(
             event.kind,
-            EventKind::Started | EventKind::DiskFull | EventKind::DiskFreed | EventKind::Eviction
+            EventKind::Started
+                | EventKind::DiskFull
+                | EventKind::DiskFreed
+                | EventKind::Eviction
+                | EventKind::TransferMismatch
         ) {
             let event = EventView { member: Some(name.to_owned()), ..event.clone() };
             merged.push(SeenEvent { event, by: vec![name] });
@@ -134,6 +138,9 @@ fn message(event: &EventView) -> String {
         EventKind::NamespaceReplaced => format!("the namespace {summary} was set back to a backup"),
         EventKind::NamespaceFull => format!("the namespace {summary} is full"),
         EventKind::NamespaceFreed => format!("the namespace {summary} no longer refuses writes"),
+        EventKind::TransferMismatch => {
+            format!("{member} repeats the transfer of {summary}, which has failed its audit")
+        }
         EventKind::Unknown => String::new(),
     }
 }

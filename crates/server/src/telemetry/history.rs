@@ -11,8 +11,11 @@ use clockwise_admin::{
     view::{Durations, EventKind, EventView, HistogramSnapshot, HistoryView, SampleView},
 };
 use clockwise_commands::{Access, Metric};
-use clockwise_core::{gossip::Verdict, hlc::Now, ids::MemberNumber, layout_log::LayoutRecord};
+use clockwise_core::{gossip::Verdict, hlc::Now, ids::MemberNumber, layout_log::LayoutRecord, slot::Slot};
 use std::collections::VecDeque;
+
+/// One cause may fail the transfers of thousands of slots. So there is at most one such event in this time.
+const MISMATCH_QUIET_MS: u64 = 60_000;
 
 /// The recent traffic and events of this server.
 #[derive(Debug)]
@@ -22,6 +25,7 @@ pub(crate) struct History {
     verdicts: Mutex<VecDeque<EventView>>,
     /// Apart from the verdicts, so that a member that flaps does not displace the changes.
     changes: Mutex<VecDeque<EventView>>,
+    mismatches: Mutex<VecDeque<EventView>>,
     pub(crate) space: Mutex<SpaceEvents>,
     pub(crate) flushes: FlushLog,
 }
@@ -50,6 +54,7 @@ impl History {
             samples: Mutex::default(),
             verdicts: Mutex::default(),
             changes: Mutex::default(),
+            mismatches: Mutex::default(),
             space: Mutex::default(),
             flushes: FlushLog::default(),
         }
@@ -83,6 +88,20 @@ impl History {
         push(&mut self.verdicts.lock(), event, HISTORY_EVENTS);
     }
 
+    /// Notes and logs that the transfer of a slot from or to a peer has failed its audit.
+    pub(crate) fn note_mismatch(&self, slot: Slot, peer: MemberNumber, time_ms: u64) {
+        let events = &mut *self.mismatches.lock();
+        if events.back().is_some_and(|last| last.time_ms.abs_diff(time_ms) < MISMATCH_QUIET_MS) {
+            return;
+        }
+        let slot = slot.number();
+        tracing::error!(slot, %peer, "a transfer has failed its audit: all data is kept, and the transfer is repeated");
+        let summary = Some(format!("slot {slot} with {peer}"));
+        let event =
+            EventView { time_ms, kind: EventKind::TransferMismatch, member: None, epoch: None, summary };
+        push(events, event, HISTORY_EVENTS);
+    }
+
     /// Notes the step from one record of the layout to the next, if a change begins or ends with it.
     pub(crate) fn note_record(&self, before: &LayoutRecord, record: &LayoutRecord, time_ms: u64) {
         let (old, new) = (before.layout(), record.layout());
@@ -106,6 +125,7 @@ impl History {
             vec![EventView { time_ms: self.started_ms, kind, member: None, epoch: None, summary: None }];
         events.extend(self.verdicts.lock().iter().cloned());
         events.extend(self.changes.lock().iter().cloned());
+        events.extend(self.mismatches.lock().iter().cloned());
         events.extend(self.space.lock().events.iter().cloned());
         events.extend(self.space.lock().of_namespaces.iter().cloned());
         HistoryView {

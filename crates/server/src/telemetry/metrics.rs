@@ -60,7 +60,7 @@ impl std::ops::Index<CommandMetric> for PerCommand {
 }
 
 /// Names of events, in the order of [`event_number`].
-const EVENTS: [&str; 15] = [
+const EVENTS: [&str; 16] = [
     "peer_suspected",
     "peer_alive",
     "peer_skewed",
@@ -76,6 +76,7 @@ const EVENTS: [&str; 15] = [
     "tree_repaired",
     "changes_undone",
     "straggling",
+    "transfer_mismatch",
 ];
 
 fn event_number(event: Event) -> usize {
@@ -95,6 +96,7 @@ fn event_number(event: Event) -> usize {
         Event::TreeRepaired => 12,
         Event::ChangesUndone => 13,
         Event::Straggling { .. } => 14,
+        Event::TransferMismatch { .. } => 15,
     }
 }
 

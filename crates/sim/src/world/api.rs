@@ -167,6 +167,12 @@ impl World {
         match event {
             outbox::Event::SecondRound => self.stats.second_rounds += 1,
             outbox::Event::ReadRepair => self.stats.read_repairs += 1,
+            outbox::Event::TransferMismatch { slot, peer } => {
+                self.mismatch.get_or_insert(format!(
+                    "the transfer of slot {} with {peer} has failed its audit",
+                    slot.number()
+                ));
+            }
             outbox::Event::Amnesia => self.stats.amnesia += 1,
             _ => {}
         }

@@ -21,7 +21,7 @@ fn key(name: u8) -> bytes::Bytes {
 
 fn limited(max_bytes: u64, eviction: Eviction, large_slot_keys: u64) -> BatchScene {
     let mut cluster = Cluster::new(3, 3, Bug::None);
-    cluster.collect_large(large_slot_keys);
+    cluster.collect_large(large_slot_keys, Bug::None);
     let quota =
         Quota { namespace: namespace(), max_bytes, eviction, refusal: "OOM".into(), is_exempt: |_| false };
     cluster.servers.iter_mut().for_each(|server| server.shard.set_quotas(vec![quota.clone()]));

@@ -62,7 +62,7 @@ struct CacheScene {
 impl CacheScene {
     fn new(order: UseOrder, room: usize) -> CacheScene {
         let mut cluster = Cluster::new(3, 3, Bug::None);
-        cluster.collect_large(1_000);
+        cluster.collect_large(1_000, Bug::None);
         let exact = ExactCache { order, room, time: 0, ranks: BTreeMap::new(), by_rank: BTreeSet::new() };
         let mut cache = CacheScene {
             scene: BatchScene::of(cluster),

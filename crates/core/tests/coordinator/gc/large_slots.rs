@@ -21,7 +21,7 @@ fn key(number: usize) -> String {
 
 fn empty(anti_entropy: bool) -> Cluster {
     let mut cluster = Cluster::new(3, 3, Bug::None);
-    cluster.collect_large(128);
+    cluster.collect_large(128, Bug::None);
     if !anti_entropy {
         cluster.lost = Some(|_, body| matches!(body, Body::Exchange(Exchange::Roots { .. })));
     }

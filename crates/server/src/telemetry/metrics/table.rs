@@ -234,6 +234,8 @@ numbers! {
         "slots_counted" shard.exchange.slots_counted;
         "trees_repaired" shard.exchange.trees_repaired;
         "slots_waiting" shard.exchange.slots_waiting;
+        "mismatches" shard.exchange.mismatches
+            => gauge("exchange_mismatches", "Transfers of slots that have failed their audit, and are repeated");
     }
     Fill |_, Gauges { shard, .. }| {
         "slots_salvaging" shard.rebuild.slots_salvaging;

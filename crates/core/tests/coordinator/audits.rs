@@ -1,0 +1,262 @@
+//! Transfers at the real sizes of lists and pages, and their audit (rule R105): a bug in a transfer is reported, and loses nothing.
+
+use crate::{
+    cluster::Cluster,
+    gc::{COLLECTED_MS, away, back, delete, held, set},
+    layout_changes::Change,
+};
+use clockwise_core::{
+    bug::Bug,
+    gossip::ProtocolLevel,
+    limits::{EXCHANGE_KEYS, REBUILD_RECORDS, REBUILD_TIMEOUT_MS},
+    message::{Body, Exchange},
+    outbox::Event,
+    slot::Slot,
+    storage::{Mutation, Refusal, Storage},
+    tree::Sum,
+};
+
+const LIST: usize = EXCHANGE_KEYS.real;
+const PAGE: usize = REBUILD_RECORDS.real;
+
+fn key(number: usize) -> String {
+    format!("{{app}}{number:04}")
+}
+
+fn slot() -> Slot {
+    Slot::of(b"app")
+}
+
+/// As with values of 4 KB: eight pages of storage fill a list exactly.
+fn shorten_pages(cluster: &mut Cluster) {
+    cluster.servers.iter_mut().for_each(|server| server.store.most_page_records = Some(LIST / 8));
+}
+
+fn has_event(cluster: &Cluster) -> bool {
+    cluster.events.iter().any(|(_, event)| matches!(event, Event::TransferMismatch { .. }))
+}
+
+fn mismatches(cluster: &Cluster) -> u64 {
+    cluster.servers.iter().map(|server| server.shard.stats().exchange.mismatches).sum()
+}
+
+/// What has become of a step that relies on a transfer.
+#[derive(PartialEq, Eq, Debug)]
+enum Ending {
+    Right,
+    /// The step was not taken, and the mismatch is reported.
+    Stopped,
+    Wrong,
+}
+
+fn ending(cluster: &Cluster, is_taken: bool, is_right: bool) -> Ending {
+    assert_eq!((has_event(cluster), mismatches(cluster) > 0), (!is_taken, !is_taken));
+    match (is_taken, is_right) {
+        (false, _) => Ending::Stopped,
+        (true, true) => Ending::Right,
+        (true, false) => Ending::Wrong,
+    }
+}
+
+/// The only owner gets keys after the new one has copied the slot.
+fn move_slot(bug: Bug, level: ProtocolLevel, padding: usize, keys: usize) -> Ending {
+    let mut change = Change::begin(&[1], &[2], (1, 1), bug);
+    change.cluster.speak(level);
+    shorten_pages(&mut change.cluster);
+    change.copy();
+    assert!((0..keys).all(|number| change.writes(1, &(key(number) + &" ".repeat(padding)), "v")));
+    change.join();
+    change.cluster.pass_with_disks(500);
+    ending(&change.cluster, change.is_ready(), held(&change.cluster) == [keys; 2])
+}
+
+#[test]
+fn a_move_ends_only_when_the_new_owner_has_all_keys() {
+    let moved = |bug| move_slot(bug, ProtocolLevel::CURRENT, 0, LIST + 1);
+    assert_eq!(moved(Bug::None), Ending::Right);
+    assert_eq!(moved(Bug::FullListEndsUnaudited), Ending::Wrong);
+    for bug in [Bug::FullListEnds, Bug::CursorDropped, Bug::RecordNotStored] {
+        assert_eq!(moved(bug), Ending::Stopped, "{bug:?}");
+    }
+}
+
+#[test]
+fn a_full_list_of_an_older_release_is_continued() {
+    // With the long keys, 256 of them fill a list to its last byte.
+    for (padding, keys) in [(0, LIST + 1), (1_006, 257)] {
+        assert_eq!(move_slot(Bug::FullListEndsUnaudited, ProtocolLevel::V11, padding, keys), Ending::Right);
+    }
+    assert_eq!(move_slot(Bug::None, ProtocolLevel::V11, 0, LIST), Ending::Right);
+}
+
+/// Server 3 misses the deletes of the first keys, and only GC rounds bring them.
+fn missed_deletes(bug: Bug, large_slot_keys: u64, keys: usize, deleted: usize) -> Cluster {
+    let mut cluster = Cluster::new(3, 3, bug);
+    cluster.collect_large(large_slot_keys, bug);
+    cluster.lost = Some(|_, body| matches!(body, Body::Exchange(Exchange::Roots { .. }) | Body::Behind));
+    shorten_pages(&mut cluster);
+    (0..keys).for_each(|number| set(&mut cluster, 1, &key(number), "v"));
+    cluster.pass_with_disks(1_100);
+    away(&mut cluster, 3);
+    (0..deleted).for_each(|number| delete(&mut cluster, 1, &key(number)));
+    cluster.mono_ms += COLLECTED_MS;
+    back(&mut cluster, 3);
+    cluster
+}
+
+fn collect(bug: Bug, large_slot_keys: u64, keys: usize, deleted: usize) -> Ending {
+    let mut cluster = missed_deletes(bug, large_slot_keys, keys, deleted);
+    cluster.pass_with_disks(6_000);
+    ending(&cluster, held(&cluster) != [keys; 3], held(&cluster) == [keys - deleted; 3])
+}
+
+#[test]
+fn tombstones_go_only_when_every_owner_has_them() {
+    for keys in [LIST - 1, LIST, LIST + 1, 2 * LIST] {
+        assert_eq!(collect(Bug::None, u64::MAX, keys, keys), Ending::Right, "{keys}");
+    }
+    let collected = |bug| collect(bug, u64::MAX, LIST + 1, LIST + 1);
+    assert_eq!(collected(Bug::FullListEndsUnaudited), Ending::Wrong);
+    for bug in [Bug::FullListEnds, Bug::CursorDropped, Bug::RecordNotStored] {
+        assert_eq!(collected(bug), Ending::Stopped, "{bug:?}");
+    }
+}
+
+#[test]
+fn the_ranges_of_a_large_slot_are_audited() {
+    assert_eq!(collect(Bug::None, 128, 1_200, 90), Ending::Right);
+    for bug in [Bug::RecordNotSent, Bug::CursorDropped, Bug::RecordNotStored] {
+        assert_eq!(collect(bug, 128, 1_200, 90), Ending::Stopped, "{bug:?}");
+    }
+}
+
+#[test]
+fn tombstones_stay_while_an_older_release_runs() {
+    let mut cluster = missed_deletes(Bug::None, u64::MAX, 2, 1);
+    // An older coordinator would begin rounds, so one owner that knows of it must be enough.
+    for aware in 0..3 {
+        cluster.speak(ProtocolLevel::CURRENT);
+        let older = clockwise_core::gossip::ClusterProtocol::exactly(ProtocolLevel::V11);
+        cluster.servers[aware].shard.set_protocol(older);
+        cluster.pass_with_disks(6_000);
+        assert_eq!(held(&cluster), [2; 3]);
+    }
+    cluster.speak(ProtocolLevel::CURRENT);
+    cluster.pass_with_disks(6_000);
+    assert_eq!(held(&cluster), [1; 3]);
+}
+
+/// Server 1 has lost the slot, and is about to ask for it.
+fn rebuilding(bug: Bug, keys: usize) -> Cluster {
+    let mut cluster = Cluster::new(3, 3, bug);
+    cluster.pass_with_disks(20);
+    (0..keys).for_each(|number| set(&mut cluster, 2, &key(number), "v"));
+    cluster.with(1, |shard, now, store, out| {
+        store.apply(slot(), &[Mutation::DropSlot]);
+        shard.on_slots_damaged([slot()].into_iter(), now, store, out);
+    });
+    cluster
+}
+
+fn is_rebuilt(cluster: &Cluster) -> bool {
+    cluster.servers[0].shard.stats().rebuild.slots_rebuilt == 1
+}
+
+fn finish(cluster: &mut Cluster) -> Ending {
+    cluster.pass_with_disks(1_000);
+    ending(
+        cluster,
+        is_rebuilt(cluster),
+        cluster.servers[0].store.records() == cluster.servers[1].store.records(),
+    )
+}
+
+/// Each source sends one page, and begins to read the next.
+fn send_page(cluster: &mut Cluster) {
+    while cluster.servers[1].store.jobs.is_empty() {
+        cluster.pass(10);
+        cluster.settle_with_disk(1);
+    }
+    (2..=3).for_each(|source| _ = cluster.load(source));
+    cluster.settle();
+}
+
+#[test]
+fn a_rebuilt_owner_counts_only_with_all_records() {
+    for keys in [PAGE - 1, PAGE, PAGE + 1] {
+        assert_eq!(finish(&mut rebuilding(Bug::None, keys)), Ending::Right, "{keys}");
+    }
+    for bug in [Bug::RecordNotSent, Bug::CursorDropped, Bug::RecordNotStored] {
+        assert_eq!(finish(&mut rebuilding(bug, PAGE + 1)), Ending::Stopped, "{bug:?}");
+    }
+}
+
+#[test]
+fn writes_before_at_and_behind_the_cursor_cause_no_mismatch() {
+    let mut cluster = rebuilding(Bug::None, 3 * PAGE + 9);
+    for page in 1..=3 {
+        send_page(&mut cluster);
+        for border in [PAGE, 2 * PAGE, 3 * PAGE] {
+            (border - 2..border + 2).for_each(|number| set(&mut cluster, 2, &key(number), "new"));
+            delete(&mut cluster, 2, &key(border + 2 + page));
+        }
+        set(&mut cluster, 3, &key(9_000 + page), "new");
+    }
+    assert_eq!(finish(&mut cluster), Ending::Right);
+    assert_eq!(cluster.servers[1].store.paged_records, 3 * PAGE + 11, "each record is read once");
+}
+
+#[test]
+fn a_repeated_request_costs_only_its_page() {
+    for refused in 1..=2 {
+        let mut cluster = rebuilding(Bug::None, 2 * PAGE + 9);
+        (0..refused).for_each(|_| send_page(&mut cluster));
+        cluster.servers[0].store.refusal = Some(Refusal::Backlog);
+        send_page(&mut cluster);
+        cluster.servers[0].store.refusal = None;
+        set(&mut cluster, 2, &key(refused * PAGE), "new");
+        assert_eq!(finish(&mut cluster), Ending::Right);
+        assert!(cluster.servers[1].store.paged_records <= 3 * PAGE + 9);
+    }
+}
+
+#[test]
+fn a_source_that_has_lost_its_audit_starts_again() {
+    let mut cluster = rebuilding(Bug::None, 2 * PAGE + 9);
+    (0..2).for_each(|_| send_page(&mut cluster));
+    cluster.restart(2);
+    cluster.servers[1].store.paged_records = 0;
+    cluster.pass_with_disks(REBUILD_TIMEOUT_MS);
+    assert_eq!(finish(&mut cluster), Ending::Right);
+    assert_eq!(cluster.servers[1].store.paged_records, 2 * PAGE + 9);
+}
+
+#[test]
+fn lookups_that_outlast_the_timeout_do_not_end_a_source() {
+    let mut cluster = rebuilding(Bug::None, PAGE + 9);
+    // Only server 3 has this key, in its second page.
+    away(&mut cluster, 3);
+    cluster.set(3, &key(9_000), "v", crate::cluster::BLIND, crate::cluster::level(1, false));
+    back(&mut cluster, 3);
+    for _ in 0..30 {
+        cluster.pass(10);
+        (1..=2).for_each(|number| cluster.settle_with_disk(number));
+    }
+    cluster.servers[0].store.flush();
+    assert!(cluster.load(3));
+    cluster.pass(REBUILD_TIMEOUT_MS + 20);
+    assert_eq!(cluster.servers[0].store.jobs.len(), PAGE, "the lookups for the first page of server 3");
+    cluster.pass_with_disks(1_000);
+    assert_eq!(ending(&cluster, is_rebuilt(&cluster), held(&cluster)[0] == PAGE + 10), Ending::Right);
+}
+
+#[test]
+fn wrong_or_unknown_sums_are_counted_again() {
+    let mut cluster = rebuilding(Bug::None, 9);
+    let wrong = Mutation::Forget { key: b"{app}none", live: 0, sums: &[Sum { name: 4, value: 1 << 40 }] };
+    cluster.servers[1].store.apply(slot(), &[wrong]);
+    cluster.servers[2].store.unknown.insert(slot());
+    cluster.pass_with_disks(1_000);
+    assert!(is_rebuilt(&cluster) && has_event(&cluster));
+    assert_eq!((held(&cluster), mismatches(&cluster)), (vec![9; 3], 0));
+}
