@@ -249,6 +249,10 @@ settings! {
         /// that wait behind these; beyond it the connections that hold most are closed [default: 256MiB]
         #[arg(long = "client-memory")]
         client_memory_bytes as "client_memory": usize = CLIENT_MEMORY_BYTES => Size<usize>, "SIZE", "CLOCKWISE_CLIENT_MEMORY";
+        /// Whether each of several namespaces leaves some of --max-connections and --client-memory to the others
+        /// [default: true]
+        #[arg(action = ArgAction::Set)]
+        namespace_reserve: bool = true => bool, "BOOL", "CLOCKWISE_NAMESPACE_RESERVE";
     }
 
     heading("TLS for clients") {

@@ -109,3 +109,24 @@ fn a_namespace_that_fills_the_memory_loses_only_its_own_connections() {
     });
     assert_eq!(text(&other.say("EXEC").as_elements().unwrap()[0]), "OK");
 }
+
+#[test]
+fn a_namespace_gets_the_whole_limits_if_it_is_alone_or_the_reserve_is_off() {
+    for names in [&["app"][..], &["app", "idle"]] {
+        let cluster = Cluster::start_with(&[1], |settings| {
+            settings.own.set("max-connections", "64").unwrap();
+            (settings.client_memory_bytes, settings.namespace_reserve) = (16 * MIB, names.len() == 1);
+        });
+        let (address, value) = (address(&cluster, 0), vec![b'v'; 230_000]);
+        let mut first = Vec::from_iter(names.iter().map(|name| add_namespace(address, name)));
+        let clients = [(); 59].map(|()| {
+            let mut client = namespace_client(address, "app");
+            client.say("MULTI");
+            assert_eq!(text(&client.call(&[b"SET", b"k", &value])), "QUEUED");
+            client
+        });
+        // Ticks end this pop, and would close connections.
+        first[0].say("BLPOP none 0.2");
+        clients.into_iter().for_each(|mut client| assert_eq!(client.text("DISCARD"), "OK"));
+    }
+}

@@ -17,6 +17,7 @@ const ASSUMED_VALUE_BYTES: usize = 1024 * 1024;
 #[derive(Debug)]
 pub(crate) struct ClientMemory {
     pub(crate) most: usize,
+    namespace_share: AtomicUsize,
     pub(crate) accounts: MemoryAccounts,
     /// The memory of the largest connection of each shard, while the limit is exceeded.
     pub(crate) largest: [AtomicUsize; SHARDS],
@@ -34,6 +35,7 @@ impl ClientMemory {
         let largest = [const { AtomicUsize::new(0) }; SHARDS];
         ClientMemory {
             most,
+            namespace_share: AtomicUsize::new(most),
             accounts: MemoryAccounts::default(),
             largest,
             aside: Arc::default(),
@@ -55,7 +57,12 @@ impl ClientMemory {
 
     /// The limit of one namespace.
     pub(crate) fn namespace_share(&self) -> usize {
-        self.most - self.most / 4
+        self.namespace_share.load(Relaxed)
+    }
+
+    /// Sets whether a namespace must leave a quarter of the limit to the others.
+    pub(crate) fn set_reserve(&self, is_kept: bool) {
+        self.namespace_share.store(if is_kept { self.most - self.most / 4 } else { self.most }, Relaxed);
     }
 
     /// Whether a connection may get a large reply now (rule R91). The last reply may exceed the limit: only then are the clients

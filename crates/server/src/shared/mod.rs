@@ -251,6 +251,12 @@ impl Shared {
         self.clients.has_room(self.run_time.client_limit(), may_be_spare) && self.files.allow_client(socket)
     }
 
+    /// Whether a namespace must leave connections and memory to others (rule R92). The staging namespace of a restore is no neighbour.
+    fn keeps_namespace_reserve(&self) -> bool {
+        self.settings.namespace_reserve
+            && self.policy.current().namespaces.iter().filter(|it| it.staged_for.is_none()).nth(1).is_some()
+    }
+
     /// Whether a namespace may have so many connections, of which this socket is the latest (rule R92). Counts a refusal.
     pub(crate) fn admit_to_namespace(&self, connections: usize, socket: RawFd) -> bool {
         let free = self
@@ -260,7 +266,7 @@ impl Shared {
             .min(self.files.left_after(socket))
             .saturating_add(self.clients.arriving.load(Relaxed));
         let fits = connections <= free.saturating_mul(crate::limits::CONNECTIONS_PER_FREE).max(1)
-            || self.policy.current().namespaces.iter().len() < 2;
+            || !self.keeps_namespace_reserve();
         self.metrics.refused_clients.fetch_add(u64::from(!fits), Relaxed);
         fits
     }

@@ -133,6 +133,7 @@ pub(crate) fn refresh(shared: &Shared) -> Arc<Effective> {
     // The policy is read under the lock, so that a slow thread cannot bring back older values.
     let mut state = run_time.state.lock();
     let (policy, before) = (shared.policy.current(), Arc::clone(&state.effective));
+    shared.client_memory.set_reserve(shared.keeps_namespace_reserve());
     state.temporary.retain(|name, _| policy.settings.get(name) == before.stored.get(name));
     let replicas = shared.layout().map(|layout| layout.replicas());
     let after = Effective::new(&shared.settings.own, &state.temporary, &policy.settings, replicas);

@@ -40,7 +40,11 @@ impl MemoryShortage {
         let (total, share) = (memory.total(), memory.namespace_share());
         let (namespace, largest) = (total.all > share).then(|| memory.accounts.largest())?;
         let (namespace, used, most) = match namespace {
-            Some(_) if largest.all > share && total.all - largest.all < memory.most / 2 => {
+            Some(_)
+                if share < memory.most
+                    && largest.all > share
+                    && total.all - largest.all < memory.most / 2 =>
+            {
                 (namespace, largest, share)
             }
             _ => (None, total, memory.most),

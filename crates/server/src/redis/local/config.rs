@@ -129,6 +129,7 @@ fn fixed(settings: &Settings) -> Vec<(&'static str, String)> {
         ("cw-durability", durability_text(settings.durability).to_owned()),
         ("cw-gossip-interval-ms", settings.gossip_interval_ms.to_string()),
         ("cw-memory", settings.memory_bytes.to_string()),
+        ("cw-namespace-reserve", settings.namespace_reserve.to_string()),
         ("cw-peer-encryption", settings.peer_encryption.text().to_owned()),
         ("cw-rack", settings.rack.clone()),
         ("cw-rmw", rmw_text(settings.rmw).to_owned()),
