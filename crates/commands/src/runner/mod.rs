@@ -205,6 +205,13 @@ impl Runner {
         self.cx.is_cancelled
     }
 
+    /// The client has closed at least its sending side, and may still await replies. Like [`Runner::cancel_retries`], but a request may
+    /// go to another proposer for as long as its first attempt could have taken effect.
+    pub fn limit_retries(&mut self, wall_ms: u64) -> bool {
+        self.cx.wall_ms = wall_ms;
+        (self.cx.is_cancelled || !self.requests.keep_first_deadlines(&self.cx)) && self.cancel_retries()
+    }
+
     /// Whether the command has sent all its reads and lacks the outcome of some, so that a further value changes nothing yet.
     pub fn awaits_more(&self) -> bool {
         self.in_flight() > 0 && self.frames.len() == 1 && self.ready.is_empty() && self.peek().is_none()

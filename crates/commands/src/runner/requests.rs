@@ -253,6 +253,26 @@ impl OpenRequests {
         self.open[id].attempt
     }
 
+    /// Makes the retries in a namespace end by the deadlines of their first attempts. False: one is too late for that, or has lacked a
+    /// majority, which is when clients give up and write through another server.
+    pub(super) fn keep_first_deadlines(&mut self, cx: &RunContext) -> bool {
+        let left_ms =
+            |query: &OpenQuery| cx.env.timeout_ms.saturating_sub(cx.wall_ms.abs_diff(query.since_ms));
+        let is_late = |query: &OpenQuery| {
+            left_ms(query) == 0 || query.failure.as_ref().is_some_and(Failure::lacks_majority)
+        };
+        if !cx.env.is_namespaced() || self.resting.iter().any(|id| is_late(&self.open[*id])) {
+            return false;
+        }
+        for &id in &self.resting {
+            let left_ms = left_ms(&self.open[id]);
+            if let Dispatch::Request(request) = &mut self.open[id].dispatch {
+                request.timeout_ms = left_ms;
+            }
+        }
+        true
+    }
+
     /// Keeps the writes that wait for a retry from taking effect. One in doubt is repeated without its change, which rules out the earlier
     /// attempts. Returns the others, which the caller must end.
     pub(super) fn cancel(&mut self, cx: &mut RunContext) -> Vec<(usize, Rejected)> {
@@ -267,6 +287,8 @@ impl OpenRequests {
                 cx.is_cancelled |= !is_recent || query.failure.as_ref().is_some_and(Failure::lacks_majority);
                 continue;
             };
+            // What only rules out earlier attempts cannot be late.
+            request.timeout_ms = request.timeout_ms.max(cx.env.timeout_ms);
             match (query.attempt, &query.failure) {
                 (AttemptKind::LateAnswer, _) => {}
                 (AttemptKind::Repeat, _) => {

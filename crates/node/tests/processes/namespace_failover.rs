@@ -67,3 +67,21 @@ fn timed_a_read_waits_for_a_majority_but_the_writes_of_a_gone_client_do_not() {
     wait_until("the connection has ended", || reader.text("CLIENT LIST").lines().count() == 1);
     assert_eq!(reader.text("GET k"), "kept");
 }
+
+#[test]
+#[ignore = "long: a failover must end within the deadline of a request"]
+fn timed_a_pipeline_runs_through_a_failover_after_its_client_has_closed_its_sending_side() {
+    let mut cluster = TestCluster::ready(3, &[]);
+    add_namespace(cluster.plain(0), "app");
+    // One of them is the proposer.
+    for victim in 0..3 {
+        let mut client = namespace_client(cluster.plain((victim + 1) % 3), "app");
+        client.send(&vec![format!("INCR n{victim}"); 3_000]);
+        client.stream.shutdown(std::net::Shutdown::Write).unwrap();
+        cluster.kill(victim);
+        (1..=3_000).for_each(|count| assert_eq!(text(&client.reply()), count.to_string()));
+        cluster.start(victim, &[]);
+        cluster.wait_until_ready();
+        cluster.wait_until_all_meet();
+    }
+}

@@ -169,11 +169,11 @@ impl SimConnection {
         }
     }
 
-    /// A tick is about to pass, and the client has gone.
-    pub fn cancel_retries(&mut self) {
+    /// A tick is about to pass, and the client has closed at least its sending side.
+    pub fn limit_retries(&mut self, wall_ms: u64) {
         for (state, _) in self.jobs.values_mut() {
             if let JobState::Running(runner) = state {
-                runner.cancel_retries();
+                runner.limit_retries(wall_ms);
             }
         }
     }

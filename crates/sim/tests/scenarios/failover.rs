@@ -147,7 +147,7 @@ impl Scene {
         let mut requests = client.connection.advance(wall_ms);
         if self.now_ms.is_multiple_of(10) {
             if client.has_gone {
-                client.connection.cancel_retries();
+                client.connection.limit_retries(wall_ms);
                 requests.extend(client.connection.advance(wall_ms));
             }
             client.connection.tick();
@@ -340,6 +340,22 @@ fn a_result_that_is_too_long_to_store_survives_a_stall_of_the_proposer() {
     scene.run(800);
     scene.lab.heal(proposer, server, cut);
     assert!(scene.reply_of(client) == Reply::Bulk(value.into()) && scene.repeats > 0);
+}
+
+#[test]
+fn the_commands_of_a_half_closed_connection_survive_a_failover() {
+    for (fault, role) in
+        [Fault::Kill, Fault::Stop, Fault::Pause].into_iter().flat_map(|it| [(it, 1), (it, 4)])
+    {
+        let mut scene = Scene::new(5, 0, Bug::None);
+        let server = scene.roles[role];
+        let client = scene.connect(server, "GET n, INCR n, INCR n, MULTI, INCR n, EXEC", false);
+        scene.clients[client].has_gone = true;
+        scene.run(1);
+        scene.inflict(fault, scene.roles[0]);
+        assert_eq!(scene.reply_of(client), Reply::Null, "{fault:?}, {role}");
+        assert_eq!(scene.ask(server, "GET n"), Reply::Bulk("3".into()), "{fault:?}, {role}");
+    }
 }
 
 #[test]

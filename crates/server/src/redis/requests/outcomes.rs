@@ -88,11 +88,18 @@ impl Handler<'_> {
         // Elements go back to their key because their client has gone.
         let is_pushing_back =
             client.blocking_pop().is_some_and(|pop| matches!(pop.state, PopState::PushingBack));
-        let cancels = !is_pushing_back && client.has_gone();
+        let may_have_gone = !is_pushing_back && client.has_gone();
+        // A client that waits for an element counts as gone when its input ends.
+        let may_read_on = !client.broken && !client.has_hung_up && client.blocking_pop().is_none();
         let Some(run) = client.runs.open.get_mut(&seq) else { return };
         run.is_asleep = false;
         if let Some(runner) = &mut run.runner {
-            if cancels && runner.cancel_retries() {
+            let is_cancelled = match (may_have_gone, may_read_on) {
+                (false, _) => false,
+                (true, true) => runner.limit_retries(self.driver.reading.now.wall_ms),
+                (true, false) => runner.cancel_retries(),
+            };
+            if is_cancelled {
                 client.held.kill();
                 client.ended = true;
             }
