@@ -58,6 +58,7 @@ impl ReplyError {
             ("TOOLARGE", _) => Self::TooLarge,
             ("ERR", BACKUP_UNDER_WAY) => Self::BackupUnderWay,
             ("ERR", "syntax error" | "this version does not understand the query") => Self::UnknownArguments,
+            ("ERR", "the server that changes this key does not know the command") => Self::UnknownArguments,
             ("ERR", text) if text.starts_with("key, value or level out of bounds") => Self::UnknownArguments,
             ("ERR", text)
                 if text.starts_with("unknown command") || text.starts_with("unknown subcommand") =>

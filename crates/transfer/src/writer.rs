@@ -31,7 +31,7 @@ use bytes::Bytes;
 use clockwise_commands::limits::UNPAGED_BYTES;
 use clockwise_commands::{LOAD_LOST, collection::ValueType, limits::UNDIVIDED_BYTES, rdb};
 use clockwise_wire::resp::Reply;
-use commands::{push_plain, push_siblings};
+use commands::{WriteCondition, push_plain, push_siblings};
 use filling::HeldEntries;
 use other_clients::OtherClients;
 use std::{
@@ -184,10 +184,12 @@ impl Writer {
         Writer { only_missing, others, ..self }
     }
 
-    /// Like [`Writer::only_missing`], but causal values stay causal, and a key that has only its older siblings gets the others.
+    /// Like [`Writer::only_missing`], but plain values stay plain, causal ones causal, and a key that has only its older siblings gets the others.
     /// No key may come twice.
     pub(crate) fn filling(self) -> Writer {
-        Writer { refused: Some(RefusedKeys::default()), ..self.only_missing(true) }
+        let writer = self.only_missing(true);
+        let others = writer.others.map(OtherClients::with_plain_strings);
+        Writer { refused: Some(RefusedKeys::default()), others, ..writer }
     }
 
     /// Waits for all replies. These keys count as kept, although they may have the values of their entries.
@@ -256,6 +258,10 @@ impl Writer {
         if self.evictions.as_mut().is_some_and(|watch| !watch.admits(&entry)) {
             self.flush()?;
             self.evictions.iter_mut().try_for_each(|watch| watch.look(&entry, self.only_missing))?;
+        }
+        if self.others.as_ref().is_some_and(OtherClients::is_due) {
+            self.flush()?;
+            self.others.iter_mut().for_each(OtherClients::look);
         }
         if !self.only_missing || plain_value(&entry).is_some() {
             self.backlog.push_back(entry);
@@ -340,10 +346,7 @@ impl Writer {
             self.options.progress.warn(format!("replies were lost, so up to {keys} of the keys that count as kept were written by this command"));
         }
         self.written.may_have_overwritten = self.written.keys + self.in_doubt > 0
-            && self
-                .others
-                .as_ref()
-                .is_some_and(|it| it.may_have_lost_writes(&self.cluster, &self.options.progress));
+            && self.others.as_mut().is_some_and(OtherClients::may_have_lost_writes);
         self.written.has_evicted = self.evictions.map_or(Ok(false), EvictionWatch::end)?;
         Ok(self.written)
     }
@@ -354,7 +357,9 @@ impl Writer {
             self.send_backlog().and_then(|()| if to_end { self.receive_down_to(0) } else { Ok(()) })
         {
             self.take_back(&setback);
-            self.retry.failed(setback)?;
+            if !self.others.as_mut().is_some_and(|it| it.falls_back_after(&setback.error)) {
+                self.retry.failed(setback)?;
+            }
             self.pipelines.reset();
         }
         Ok(())
@@ -394,7 +399,12 @@ impl Writer {
                 pipeline.push(&[b"DEL", entry.key.name()])?;
                 Awaited::Writes(1)
             } else if let Some(sibling) = plain_value(entry) {
-                push_plain(pipeline, &entry.key, sibling, self.last_part.as_deref(), self.only_missing)?;
+                let condition = match &mut self.others {
+                    Some(others) if !sibling.value.is_collection() => others.next_string(),
+                    _ if self.only_missing => WriteCondition::IfMissing,
+                    _ => WriteCondition::Always,
+                };
+                push_plain(pipeline, &entry.key, sibling, self.last_part.as_deref(), condition)?;
                 if self.only_missing { Awaited::Creation } else { Awaited::Writes(1) }
             } else {
                 pipeline.push(&[b"CW.DUMP", entry.key.name(), b"CONTEXT"])?;

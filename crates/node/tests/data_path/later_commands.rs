@@ -37,6 +37,13 @@ fn set_compares_the_old_value() {
         ("SET k v NX IFEQ f", "ERR syntax"),
         ("SET k v IFEQ f XX", "ERR syntax"),
         ("SET k v IFEQ", "ERR syntax"),
+        ("SET p a NX CW.PLAIN EXAT 9000000000", "OK"),
+        ("SET p b NX CW.PLAIN", "(nil)"),
+        ("EXPIRETIME p", "9000000000"),
+        ("GETDEL p", "a"),
+        ("EVAL return(redis.call('set',KEYS[1],'c','nx','cw.plain')) 1 p", "OK"),
+        ("SET p v CW.PLAIN", "ERR syntax"),
+        ("SET p v NX CW.PLAIN GET", "ERR syntax"),
         ("SADD s a", "1"),
         ("SET s v IFEQ a", "WRONGTYPE"),
     ];

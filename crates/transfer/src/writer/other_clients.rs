@@ -2,7 +2,10 @@
 //!
 //! An overwritten value leaves no trace in its key. So the evidence is a server that has counted more writes than the transfer has sent it.
 
-use crate::{Cluster, Progress, Result, cluster::WriteCounts, reader::hints::await_delivery};
+use super::commands::WriteCondition;
+use crate::{
+    Cluster, Error, Progress, ReplyError, Result, cluster::WriteCounts, reader::hints::await_delivery,
+};
 use clockwise_admin::{
     client::Client,
     view::{MetricGroup, StatusView},
@@ -17,6 +20,8 @@ use std::{
 
 /// Servers count their hints once a second.
 const PUBLICATION: Duration = Duration::from_millis(1_200);
+/// The least time between two polls while strings are written as plain values.
+const POLL: Duration = Duration::from_secs(1);
 
 /// What one server has counted since its start.
 #[derive(Default, Debug)]
@@ -27,6 +32,9 @@ struct ServerCounts {
     delivered_hints: u64,
     /// It holds hints, or gossip says that another live server does.
     knows_hints: bool,
+    /// Hints for a member that stays down do not count: every majority has those writes.
+    may_hold_unseen_writes: bool,
+    down_members: usize,
     has_stand_ins: bool,
     live_nodes: Vec<String>,
 }
@@ -40,7 +48,12 @@ impl ServerCounts {
         };
         let causal = calls(&Metric::CwSet);
         let live = || members.iter().filter(|it| it.live);
+        let down_members = members.len() - live().count();
         Ok(ServerCounts {
+            may_hold_unseen_writes: hints
+                .iter()
+                .any(|held| held.hints > 0 && live().any(|it| it.member == held.member)),
+            down_members,
             node: identity.node,
             uptime: Duration::from_millis(uptime_ms),
             writes: WriteCounts {
@@ -65,6 +78,10 @@ struct ClientActivity {
     has_writes: bool,
     has_causal_writes: bool,
     has_hints: bool,
+    /// A majority of the owners may have lacked an acknowledged write.
+    has_late_writes: bool,
+    /// Two servers that are cut off together acknowledge writes, which nobody else can count.
+    may_be_split: bool,
     /// The counters of a server are not known for the whole time.
     is_partial: bool,
 }
@@ -85,6 +102,9 @@ impl ClientActivity {
             // It has restarted, or has run without being asked.
             found.is_partial |= earlier.is_some() == is_new;
             found.has_hints |= now.knows_hints;
+            found.may_be_split |= now.down_members > 1;
+            found.has_late_writes |= now.may_hold_unseen_writes
+                || now.knows_hints && earlier.is_none_or(|it| it.live_nodes != now.live_nodes);
             let Some(earlier) = is_new.then_some(&zero).or(earlier) else { continue };
             let mut explained = earlier.writes;
             for (address, writes) in sent {
@@ -95,17 +115,47 @@ impl ClientActivity {
             found.has_writes |= now.writes.all > explained.all;
             found.has_causal_writes |= now.writes.causal > explained.causal;
             found.has_hints |= now.delivered_hints > earlier.delivered_hints;
+            found.has_late_writes |= now.delivered_hints > earlier.delivered_hints;
         }
+        // Gossip does not tell whom the hints of a server are for.
+        found.has_late_writes |=
+            found.is_partial && found.has_hints && after.values().all(|it| it.down_members == 0);
         found
     }
+}
+
+/// How missing strings are written.
+#[derive(Clone, Copy, Debug)]
+enum StringForm {
+    Decided,
+    /// They would win over a client's earlier `SET` that only stand-ins have, so the servers are polled.
+    Plain {
+        poll_at: Instant,
+    },
+    /// As decided values for this reason, of which the next string warns.
+    NotPlain(&'static str),
 }
 
 /// Only for the sharded keyspace. In a namespace, a majority of the owners decides every write.
 #[derive(Debug)]
 pub(super) struct OtherClients {
+    cluster: Cluster,
+    progress: Progress,
     is_rmw_available: bool,
     before: CountsByAddress,
     began: Instant,
+    sent: HashMap<String, WriteCounts>,
+    strings: StringForm,
+    has_plain_strings: bool,
+}
+
+/// Whether any server tells another value of a setting than this one.
+fn differs(cluster: &Cluster, setting: &str, value: &str) -> bool {
+    let answers = cluster.ask_each(|client| client.call_words(&["CONFIG", "GET", setting]));
+    answers
+        .values()
+        .filter_map(|it| it.field(setting.as_bytes()).and_then(Reply::as_bytes))
+        .any(|it| it != value.as_bytes())
 }
 
 impl OtherClients {
@@ -114,48 +164,134 @@ impl OtherClients {
         cluster.take_sent_writes();
         let (before, began) = (cluster.ask_each(ServerCounts::ask), Instant::now());
         await_delivery(cluster, progress);
-        let is_rmw_available = cluster
-            .ask_each(|client| client.call_words(&["CONFIG", "GET", "cw-rmw"]))
-            .values()
-            .any(|it| it.field(b"cw-rmw").and_then(Reply::as_bytes) == Some(&b"available"[..]));
+        let is_rmw_available = differs(cluster, "cw-rmw", "linearizable");
         if is_rmw_available {
             progress.warn_once("with rmw = available, one owner alone checks that a key is missing, so a write that has not reached it can be overwritten".to_owned());
         }
-        OtherClients { is_rmw_available, before, began }
+        OtherClients {
+            cluster: cluster.clone(),
+            progress: progress.clone(),
+            is_rmw_available,
+            before,
+            began,
+            sent: HashMap::new(),
+            strings: StringForm::Decided,
+            has_plain_strings: false,
+        }
+    }
+
+    /// Makes strings as easy to delete as those of `SET`, as long as that is no danger to the writes of clients.
+    pub(super) fn with_plain_strings(self) -> OtherClients {
+        // With other settings, what `DEL` needs does not depend on the value.
+        let strings = if self.is_rmw_available || differs(&self.cluster, "cw-write-level", "quorum") {
+            StringForm::Decided
+        } else if self.before.is_empty() && self.cluster.map().servers().len() != 1 {
+            StringForm::NotPlain("this user may not run CW.STATUS")
+        } else if self.progress.may_lack_writes() {
+            StringForm::NotPlain("stand-ins may hold writes of clients")
+        } else {
+            StringForm::Plain { poll_at: Instant::now() }
+        };
+        OtherClients { strings, ..self }
+    }
+
+    /// The condition for a string that is about to be sent.
+    pub(super) fn next_string(&mut self) -> WriteCondition {
+        match self.strings {
+            StringForm::Plain { .. } => {
+                self.has_plain_strings = true;
+                return WriteCondition::IfMissingAsPlain;
+            }
+            StringForm::NotPlain(why) => {
+                self.progress.warn(format!("{why}, so deleting a restored string may need a majority of its owners. A restore with --merge, while no client writes, avoids that"));
+                self.strings = StringForm::Decided;
+            }
+            StringForm::Decided => {}
+        }
+        WriteCondition::IfMissing
+    }
+
+    /// Whether this error is an older server's refusal of a plain string, which another attempt will not get.
+    pub(super) fn falls_back_after(&mut self, error: &Error) -> bool {
+        let is_older =
+            matches!(self.strings, StringForm::Plain { .. }) && error.is(ReplyError::UnknownArguments);
+        if is_older {
+            self.strings = StringForm::NotPlain("a server runs a release before 0.6");
+        }
+        is_older
+    }
+
+    fn has_stand_ins(&self) -> bool {
+        self.before.values().any(|it| it.has_stand_ins)
+    }
+
+    /// Whether it is time for a [look](OtherClients::look).
+    pub(super) fn is_due(&self) -> bool {
+        matches!(self.strings, StringForm::Plain { poll_at } if Instant::now() >= poll_at)
+            && self.has_stand_ins()
+    }
+
+    /// Ends plain strings if they have become a danger. All writes must be acknowledged.
+    pub(super) fn look(&mut self) {
+        let began = Instant::now();
+        let found = self.poll();
+        self.strings = if found.may_be_split || found.has_writes && found.has_late_writes {
+            StringForm::NotPlain("stand-ins may hold writes of clients")
+        } else {
+            // A server that hangs must not take most of the time.
+            StringForm::Plain { poll_at: Instant::now() + POLL.max(4 * began.elapsed()) }
+        };
+    }
+
+    fn count_sent(&mut self) {
+        for (address, writes) in self.cluster.take_sent_writes() {
+            *self.sent.entry(address).or_default() += writes;
+        }
+    }
+
+    fn poll(&mut self) -> ClientActivity {
+        self.count_sent();
+        let elapsed = self.began.elapsed();
+        ClientActivity::between(&self.before, &self.cluster.ask_all(ServerCounts::ask), &self.sent, elapsed)
     }
 
     /// Whether a client's write may be overwritten or hidden. A warning then says why. All writes must be acknowledged.
-    pub(super) fn may_have_lost_writes(&self, cluster: &Cluster, progress: &Progress) -> bool {
-        let sent = cluster.take_sent_writes();
+    pub(super) fn may_have_lost_writes(&mut self) -> bool {
+        self.count_sent();
+        let progress = self.progress.clone();
         // A decided value loses to a plain write that arrives late, and can hide only a causal one.
-        let risks_any_write = self.is_rmw_available || sent.values().any(|it| it.causal > 0);
+        let risks_any_write = self.is_rmw_available || self.sent.values().any(|it| it.causal > 0);
         if risks_any_write && progress.may_lack_writes() {
             progress.warn("earlier writes that only stand-ins held may be overwritten or hidden".to_owned());
             return true;
         }
-        if !self.is_rmw_available && !self.before.values().any(|it| it.has_stand_ins) {
+        if !self.is_rmw_available && !self.has_stand_ins() {
             return false;
         }
-        let poll = || {
-            let elapsed = self.began.elapsed();
-            ClientActivity::between(&self.before, &cluster.ask_all(ServerCounts::ask), &sent, elapsed)
-        };
-        let found = poll();
-        if found.has_causal_writes || risks_any_write && found.has_writes {
-            if self.is_rmw_available {
-                progress.warn("other clients wrote meanwhile, and with rmw = available their writes to the copied keys may be overwritten".to_owned());
+        let found = self.poll();
+        let may_hide = found.has_causal_writes || risks_any_write && found.has_writes;
+        let may_replace = self.has_plain_strings && found.has_writes;
+        if may_hide && self.is_rmw_available {
+            progress.warn("other clients wrote meanwhile, and with rmw = available their writes to the copied keys may be overwritten".to_owned());
+            return true;
+        }
+        if may_hide || may_replace {
+            thread::sleep(PUBLICATION);
+            let later = self.poll();
+            if may_replace && (found.has_late_writes || later.has_late_writes) {
+                progress.warn("other clients wrote while stand-ins held writes, so a restored value may have replaced or hidden a newer one".to_owned());
                 return true;
             }
-            let has_new_hints = || {
-                thread::sleep(PUBLICATION);
-                poll().has_hints
-            };
-            if found.has_hints || has_new_hints() {
+            if may_hide && (found.has_hints || later.has_hints) {
                 progress.warn("other clients wrote while stand-ins held writes, so a copied value may hide a newer one: CW.GET shows both".to_owned());
                 return true;
             }
         }
-        if found.is_partial && (self.is_rmw_available || risks_any_write && found.has_hints) {
+        let is_at_risk =
+            risks_any_write && found.has_hints || self.has_plain_strings && found.has_late_writes;
+        if found.is_partial && (self.is_rmw_available || is_at_risk)
+            || self.has_plain_strings && found.may_be_split
+        {
             progress.warn("a server has restarted or could not be asked, so the writes of its clients may be overwritten or hidden unnoticed".to_owned());
         }
         false
@@ -176,6 +312,20 @@ mod tests {
             ..ServerCounts::default()
         };
         servers.iter().map(|&(address, all)| (address.to_owned(), counts(&address[..1], all))).collect()
+    }
+
+    #[test]
+    fn only_hints_for_a_server_that_may_have_voted_are_late_writes() {
+        let is_late = |change: fn(&mut ServerCounts)| {
+            let mut after = poll(&[("a", 0)], 60);
+            after.values_mut().for_each(change);
+            ClientActivity::between(&poll(&[("a", 0)], 50), &after, &HashMap::new(), Duration::ZERO)
+                .has_late_writes
+        };
+        assert!(!is_late(|it| it.knows_hints = true));
+        assert!(is_late(|it| it.may_hold_unseen_writes = true));
+        assert!(is_late(|it| it.delivered_hints = 1));
+        assert!(is_late(|it| (it.knows_hints, it.live_nodes) = (true, Vec::new())));
     }
 
     #[test]
