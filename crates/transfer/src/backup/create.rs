@@ -26,6 +26,9 @@ use clockwise_admin::{
 };
 use std::collections::BTreeMap;
 
+/// This warning leaves a backup complete: if its snapshot lacks keys of the namespace, so did the cluster at that moment.
+const NAMESPACE_REMOVED: &str = "a namespace was removed during the backup, so its keys may be missing";
+
 /// How to back up.
 #[derive(Clone, Debug, Default)]
 pub struct BackupOptions {
@@ -46,6 +49,13 @@ pub struct Created {
     pub stored_bytes: u64,
     /// The damage of the newest chain, if the backup is a full one for that reason.
     pub damage: Option<String>,
+}
+
+impl Created {
+    /// Whether the backup may lack writes that the cluster has.
+    pub fn may_lack_writes(&self) -> bool {
+        self.summary.warnings.iter().any(|it| it != NAMESPACE_REMOVED)
+    }
 }
 
 /// The cluster, as a backup reads it.
@@ -228,8 +238,7 @@ fn warn_of_changes(
         progress.warn(format!("namespace {} was added during the backup, and is not in it", added.name));
     }
     if before.iter().any(|it| lacks(after, it)) {
-        progress
-            .warn_of_gap("a namespace was removed during the backup, so its keys may be missing".to_owned());
+        progress.warn_of_gap(NAMESPACE_REMOVED.to_owned());
     }
     Ok(())
 }

@@ -79,11 +79,12 @@ impl BackupTo {
             good_pruning.map_or(Ok(()), |pruned| out::line(pages::pruned(pruned, false)))?;
         }
         pruned.transpose().map_err(|why| format!("the backup is complete, but pruning has failed: {why}"))?;
-        Ok(if created.summary.warnings.is_empty() { ExitCode::SUCCESS } else { INCOMPLETE.into() })
+        Ok(if created.may_lack_writes() { INCOMPLETE.into() } else { ExitCode::SUCCESS })
     }
 }
 
-fn page(Created { summary, stored_bytes, .. }: &Created, location: &str) -> String {
+fn page(created: &Created, location: &str) -> String {
+    let Created { summary, stored_bytes, .. } = created;
     let changes = match summary.builds_on.is_empty() {
         true => String::new(),
         false => format!(", {} changed, {} deleted", summary.changed_keys, summary.deleted_keys),
@@ -98,6 +99,6 @@ fn page(Created { summary, stored_bytes, .. }: &Created, location: &str) -> Stri
         summary.keys,
         size(*stored_bytes),
         span(summary.finished_ms.saturating_sub(summary.started_ms)),
-        if summary.warnings.is_empty() { "" } else { "; writes may be missing: see the warning" }
+        if created.may_lack_writes() { "; writes may be missing: see the warning" } else { "" }
     )
 }
