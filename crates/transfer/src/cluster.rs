@@ -154,6 +154,10 @@ impl Cluster {
         self.namespace
     }
 
+    pub(crate) fn namespace_name(&self) -> Option<&str> {
+        self.namespace_name.as_deref()
+    }
+
     /// Fails if the namespace that was chosen by name has other keys by now. For snapshots, whose connections are outside it.
     pub(crate) fn check_not_replaced(&self) -> Result<()> {
         let Some((name, own)) = self.credentials.namespace.as_ref().zip(self.namespace) else {

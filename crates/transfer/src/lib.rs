@@ -6,9 +6,10 @@
 //! | [`entry`] | a key with its values, and the order of keys |
 //! | [`cluster`], `slot_map`, `pipelines` | the servers to talk to, and the connections to them |
 //! | `namespaces` | finding and creating namespaces |
+//! | `paging` | the end of a paged listing |
 //! | `retry`, `error` | which failures are retried, and shared errors |
 //! | [`reader`], [`writer`], `large` | reading and writing the entries of a cluster |
-//! | `later_siblings`, `evictions`, [`first_keys`] | adding siblings to a key that was missing; noticing that the target evicts or is flushed |
+//! | `later_siblings`, `evictions`, [`flush_watch`], `flush_records` | adding siblings to a key that was missing; noticing that the target evicts or is flushed |
 //! | [`spooled`], `parts` | large collections in temporary files; joining and dividing them |
 //! | [`lines`], [`rdb`], [`import_file`] | entries as JSON lines; the snapshots of Redis; telling such files apart |
 //! | [`redis`], [`skipped`] | copying a running Redis; keys that are left out |
@@ -25,7 +26,8 @@ pub mod cluster;
 pub mod entry;
 mod error;
 mod evictions;
-pub mod first_keys;
+mod flush_records;
+pub mod flush_watch;
 pub mod follow;
 mod foreign;
 pub mod import_file;
@@ -34,6 +36,7 @@ mod later_siblings;
 pub mod lines;
 mod namespaces;
 pub mod pace;
+mod paging;
 mod parts;
 mod pipelines;
 pub mod progress;

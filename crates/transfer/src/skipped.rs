@@ -94,7 +94,7 @@ impl fmt::Display for SkipReason {
             SkipReason::Encoding(error) => write!(f, "its DUMP cannot be read: {error}"),
             SkipReason::NoDump => f.write_str("it needs DUMP, and the source gives none that can be read"),
             SkipReason::NoHeadroom => f.write_str(
-                "the source has too little free memory to send it whole, and it keeps changing or cannot be read in pages: raise maxmemory"),
+                "the source has too little free memory to send it whole, and it keeps changing or cannot be read in pages: raise maxmemory, or give --allow-eviction"),
             SkipReason::Database => f.write_str("databases are numbered from 0 to 15"),
             SkipReason::NoPermission => f.write_str("the user of the source may not read it"),
         }

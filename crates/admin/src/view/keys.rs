@@ -92,7 +92,8 @@ pub struct HotKeyView {
 pub struct FoundKeysView {
     /// No key is in two parts of one scan.
     pub keys: Vec<FoundKeyView>,
-    /// Where the next part begins. `None`: the scan has ended.
+    /// Where the next part begins. `None`: the scan has ended. An answer without the field is invalid.
+    #[serde(deserialize_with = "Option::deserialize")]
     pub cursor: Option<String>,
     /// The share of all slots that lies before the cursor, from 0 to 1.
     pub progress: f64,
@@ -129,4 +130,16 @@ pub struct FoundKeyView {
 
 fn string_type() -> String {
     "string".to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_cursor_does_not_end_a_scan() {
+        let json = serde_json::to_string(&FoundKeysView::default()).unwrap();
+        assert_eq!(serde_json::from_str::<FoundKeysView>(&json).unwrap().cursor, None);
+        assert!(serde_json::from_str::<FoundKeysView>(&json.replace(r#""cursor":null,"#, "")).is_err());
+    }
 }

@@ -26,7 +26,7 @@ const COMMAND_FIELDS: [&str; 3] = ["calls", "usec", "failed_calls"];
 /// The counters of so many commands are allocated together, at the first call of one. Those of all would take 6 KiB for each namespace.
 const CHUNK_COMMANDS: usize = 16;
 /// The names of the [`Total`]s in `INFO`.
-pub(crate) const TOTALS: [&str; 9] = [
+pub(crate) const TOTALS: [&str; 10] = [
     "total_connections_received",
     "total_commands_processed",
     "total_net_input_bytes",
@@ -36,6 +36,7 @@ pub(crate) const TOTALS: [&str; 9] = [
     "keyspace_hits",
     "keyspace_misses",
     "total_error_replies",
+    "clockwise_flushes",
 ];
 
 #[derive(Clone, Copy)]
@@ -49,6 +50,8 @@ pub(crate) enum Total {
     Hits,
     Misses,
     Errors,
+    /// Also those in scripts, which `commandstats` lacks.
+    Flushes,
 }
 
 #[derive(Clone, Copy, PartialEq, Default, Debug)]

@@ -4,12 +4,13 @@ use super::{destinations::Destinations, error::Result};
 use crate::{
     Cluster, Entry, Key, Progress,
     entry::{Database, now_ms},
+    flush_records::{FlushRecords, FlushVerdict},
     namespaces,
     retry::Retry,
 };
-use clockwise_admin::view::{FlushView, HistoryView};
+use clockwise_admin::view::FlushView;
 use clockwise_wire::resp::Reply;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 /// How many of the first keys of each database are remembered.
 const SAMPLE_KEYS: usize = 16;
@@ -17,15 +18,9 @@ const SAMPLE_KEYS: usize = 16;
 pub(super) struct RestoreWatch<'a> {
     cluster: &'a Cluster,
     destinations: &'a Destinations<'a>,
-    /// By the cluster's clock.
-    began_ms: u64,
-    earlier_flushes: HashMap<String, Vec<FlushView>>,
+    records: FlushRecords,
     /// Keys with their expiries, by their databases in the backup.
     samples: BTreeMap<Database, Vec<(Key, u64)>>,
-}
-
-fn flushes(cluster: &Cluster) -> HashMap<String, Vec<FlushView>> {
-    cluster.ask_each(|client| Ok(client.json::<HistoryView>(&[b"CW.STATUS", b"HISTORY"])?.flushes))
 }
 
 impl<'a> RestoreWatch<'a> {
@@ -33,8 +28,7 @@ impl<'a> RestoreWatch<'a> {
         RestoreWatch {
             cluster,
             destinations,
-            began_ms: now_ms().saturating_add_signed(cluster.clock_offset_ms()),
-            earlier_flushes: flushes(cluster),
+            records: FlushRecords::read(cluster, destinations.targets().next().is_some()),
             samples: BTreeMap::new(),
         }
     }
@@ -43,7 +37,7 @@ impl<'a> RestoreWatch<'a> {
     pub(super) fn note(&mut self, entry: &Entry) {
         let sample = self.samples.entry(entry.key.database()).or_default();
         let expires_ms = entry.siblings.last().and_then(|it| it.expires_ms).unwrap_or(u64::MAX);
-        if sample.len() < SAMPLE_KEYS && expires_ms > self.began_ms {
+        if sample.len() < SAMPLE_KEYS && expires_ms > self.records.began_ms {
             // A copy, because the name would keep a whole object in memory.
             sample.push((Key::new(entry.key.database(), entry.key.name().to_vec().into()), expires_ms));
         }
@@ -59,24 +53,16 @@ impl<'a> RestoreWatch<'a> {
                 return Err(format!("namespace {} was removed or replaced meanwhile", gone.name).into());
             }
         }
-        let answers = flushes(self.cluster);
-        for (server, all) in &answers {
-            let is_new = |flush: &&FlushView| match self.earlier_flushes.get(server) {
-                Some(earlier) => !earlier.contains(flush),
-                None => flush.time_ms >= self.began_ms,
-            };
-            if let Some(flush) = all.iter().filter(is_new).find(|it| self.has_written_to(it)) {
-                return Err(format!("restored keys were deleted meanwhile, by {flush}").into());
+        match self.records.verdict(|flush| self.has_written_to(flush)) {
+            FlushVerdict::Flushed(flush) => {
+                Err(format!("restored keys were deleted meanwhile, by {flush}").into())
             }
+            FlushVerdict::Unknown if !has_evicted => {
+                self.samples.retain(|_, sample| !has_clients || sample.len() == SAMPLE_KEYS);
+                self.check_samples(progress)
+            }
+            FlushVerdict::Unknown | FlushVerdict::NotFlushed => Ok(()),
         }
-        let map = self.cluster.map();
-        let have_all_answered =
-            !map.servers().is_empty() && map.servers().iter().all(|it| answers.contains_key(it));
-        if !have_all_answered && !has_evicted {
-            self.samples.retain(|_, sample| !has_clients || sample.len() == SAMPLE_KEYS);
-            self.check_samples(progress)?;
-        }
-        Ok(())
     }
 
     fn has_written_to(&self, flush: &FlushView) -> bool {

@@ -73,6 +73,9 @@ impl AuditedValues {
         if !follower.ledger.has_overflowed {
             follower.extra_keys = unknown;
         }
+        if found.vanished > 0 && sides.writer.has_evicted()? {
+            found.vanished = 0;
+        }
         Ok(AuditedValues { changed: found.changed + found.vanished })
     }
 

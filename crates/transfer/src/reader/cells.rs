@@ -9,7 +9,7 @@ use super::{
     moment::take_together,
     parked::{CellSnapshots, parked_entries},
     relay::SnapshotSession,
-    window::{WindowReader, lost},
+    window::{WindowEnd, WindowReader, lost},
 };
 use crate::{
     Cluster, Key, ReplyError, Result,
@@ -253,11 +253,10 @@ impl CellScan {
             ));
         }
         let end = self.end_of_cell();
-        (self.next_rank, self.after) = match window.entries.last() {
-            Some((last, _)) if window.ends_within_slot => (last.key.rank(), Some(last.key.clone())),
-            Some((last, _)) => (last.key.rank() + 1, None),
-            None if window.has_more => (self.next_rank, self.after.take()),
-            None => (end, None),
+        (self.next_rank, self.after) = match window.end {
+            WindowEnd::WithinSlot(last) => (last.rank(), Some(last)),
+            WindowEnd::BeforeRank(rank) => (rank, None),
+            WindowEnd::Complete => (end, None),
         };
         (self.snapshot, self.ready) =
             ((self.next_rank < end).then_some((snapshot, server)), window.entries.into());

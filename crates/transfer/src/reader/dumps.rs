@@ -96,10 +96,11 @@ fn with_remedy(mut error: Error) -> Error {
     error
 }
 
-/// The keys of `I` that exist, with what they hold. It ends after an error.
+/// The keys of `I` that exist, with what they hold. After an error it gives only that error, because its end says that all were read.
 pub(super) struct Dumps<I> {
-    /// `None` after the last key or an error.
+    /// `None` after the last key.
     keys: Option<I>,
+    failure: Option<Error>,
     with_values: bool,
     cluster: Cluster,
     pipelines: Pipelines,
@@ -119,6 +120,7 @@ impl<I: Iterator<Item = Result<Key>>> Dumps<I> {
     pub(super) fn new(cluster: &Cluster, options: &ReadOptions, keys: I, with_values: bool) -> Dumps<I> {
         Dumps {
             keys: Some(keys),
+            failure: None,
             with_values,
             cluster: cluster.clone(),
             pipelines: Pipelines::new(cluster),
@@ -230,10 +232,9 @@ impl<I: Iterator<Item = Result<Key>>> Iterator for Dumps<I> {
     type Item = Result<Dumped>;
 
     fn next(&mut self) -> Option<Result<Dumped>> {
-        let read = self.read();
-        if read.is_err() {
-            (self.keys, self.backlog, self.asked) = (None, VecDeque::new(), VecDeque::new());
+        if let Some(error) = &self.failure {
+            return Some(Err(error.clone()));
         }
-        read.transpose()
+        self.read().inspect_err(|error| self.failure = Some(error.clone())).transpose()
     }
 }

@@ -8,6 +8,7 @@ use crate::{
     Cluster, Error, ErrorKind, Key, Progress, ReplyError, Result,
     entry::{Database, Namespace},
     error::{strange_reply, within},
+    paging::NextPage,
     retry::{Retry, Setback},
 };
 use bytes::Bytes;
@@ -27,10 +28,10 @@ const KEY_OVERHEAD_BYTES: usize = 96;
 /// Changes with every write of a key. `None`: its owners disagree, or the server does not tell.
 pub(crate) type ListedDigest = Option<NonZeroI64>;
 
-/// One reply. `next` is `None` at the end of the cluster.
+/// One reply.
 pub(super) struct ListedPage {
     pub(super) keys: Vec<(Key, ListedDigest)>,
-    pub(super) next: Option<u64>,
+    pub(super) next: NextPage<u64>,
 }
 
 impl ListedPage {
@@ -47,15 +48,18 @@ impl ListedPage {
         };
         let keys =
             keys.as_elements()?.chunks(2 + usize::from(with_digests)).map(key).collect::<Option<_>>()?;
-        Some(ListedPage { keys, next: Some(parse_u64(cursor.as_bytes()?)?).filter(|cursor| *cursor != 0) })
+        let next = match parse_u64(cursor.as_bytes()?)? {
+            0 => NextPage::Complete,
+            cursor => NextPage::At(cursor),
+        };
+        Some(ListedPage { keys, next })
     }
 }
 
 /// Turns pages into keys in order. It does no I/O.
 #[derive(Debug)]
 struct Sorter {
-    /// The next page to ask for. `None`: all are here.
-    cursor: Option<u64>,
+    cursor: NextPage<u64>,
     end_rank: u16,
     /// All keys have one rank, and cursors say nothing about it.
     is_namespace: bool,
@@ -73,7 +77,11 @@ struct Sorter {
 impl Sorter {
     fn new(ranks: Range<u16>, most_bytes: usize) -> Sorter {
         Sorter {
-            cursor: (!ranks.is_empty()).then_some(u64::from(ranks.start) << RANK_SHIFT),
+            cursor: if ranks.is_empty() {
+                NextPage::Complete
+            } else {
+                NextPage::At(u64::from(ranks.start) << RANK_SHIFT)
+            },
             end_rank: ranks.end,
             is_namespace: false,
             held: BTreeSet::new(),
@@ -99,9 +107,13 @@ impl Sorter {
                 self.held_bytes -= self.dropped_from.as_ref().map_or(0, memory_bytes);
             }
         }
-        self.listed_below =
-            page.next.map_or(u64::MAX, |cursor| if self.is_namespace { 0 } else { cursor >> RANK_SHIFT });
-        self.cursor = page.next.filter(|_| self.listed_below < u64::from(self.end_rank));
+        self.listed_below = match page.next {
+            NextPage::Complete => u64::MAX,
+            NextPage::At(_) if self.is_namespace => 0,
+            NextPage::At(cursor) => cursor >> RANK_SHIFT,
+        };
+        self.cursor =
+            if self.listed_below < u64::from(self.end_rank) { page.next } else { NextPage::Complete };
     }
 
     /// The next key. `None`: the page at the cursor is needed first, if there is a cursor.
@@ -112,7 +124,7 @@ impl Sorter {
         }
         if let Some(dropped) = self.dropped_from.take_if(|key| is_listed(key)) {
             self.listed_below = if self.is_namespace { 0 } else { u64::from(dropped.rank()) };
-            self.cursor = Some(self.listed_below << RANK_SHIFT);
+            self.cursor = NextPage::At(self.listed_below << RANK_SHIFT);
             self.resumed_at = Some(dropped);
         }
         None
@@ -123,7 +135,7 @@ fn memory_bytes(key: &Key) -> usize {
     key.name().len() + KEY_OVERHEAD_BYTES
 }
 
-/// The keys of a range of ranks, in order. It ends after an error.
+/// The keys of a range of ranks, in order. After an error it asks for the same page again, so it ends only when it is complete.
 pub(super) struct Listing {
     cluster: Cluster,
     pattern: Option<Bytes>,
@@ -211,12 +223,10 @@ impl Iterator for Listing {
             if let Some(key) = self.sorter.pop() {
                 return Some(Ok(key));
             }
-            match self.page(self.sorter.cursor?) {
+            let NextPage::At(cursor) = self.sorter.cursor else { return None };
+            match self.page(cursor) {
                 Ok(page) => self.sorter.add(page),
-                Err(error) => {
-                    self.sorter = Sorter::new(0..0, 0);
-                    return Some(Err(error));
-                }
+                Err(error) => return Some(Err(error)),
             }
         }
     }
@@ -236,11 +246,29 @@ mod tests {
         let (mut sorter, mut result, mut most) = (Sorter::new(ranks, most_bytes), Vec::new(), 0);
         loop {
             result.extend(std::iter::from_fn(|| sorter.pop()));
-            let Some(cursor) = sorter.cursor else { return (result, most) };
+            let NextPage::At(cursor) = sorter.cursor else { return (result, most) };
             let mut rest = stored.iter().filter(|(at, _)| *at >= cursor);
             let keys = rest.by_ref().take(7).map(|(_, key)| (key.clone(), None)).collect();
-            sorter.add(ListedPage { keys, next: rest.next().map(|(at, _)| *at) });
+            sorter.add(ListedPage {
+                keys,
+                next: rest.next().map_or(NextPage::Complete, |(at, _)| NextPage::At(*at)),
+            });
             most = most.max(sorter.held.len());
+        }
+    }
+
+    #[test]
+    fn memory_that_is_full_exactly_at_the_end_of_a_page_loses_no_key() {
+        for count in [6, 7, 8, 13, 14, 15, 21] {
+            let keys =
+                Vec::from_iter((0..count).map(|at| Key::new(Database::ZERO, format!("{{a}}{at:02}").into())));
+            for most_keys in [6, 7, 8, 14] {
+                assert_eq!(
+                    sorted(&keys, 0..16_384, most_keys * memory_bytes(&keys[0])).0,
+                    keys,
+                    "{most_keys}"
+                );
+            }
         }
     }
 

@@ -26,6 +26,7 @@ pub(crate) use listing::ListedDigest;
 use crate::{
     Cluster, Digest, Entry, Key, Pace, Progress, Result,
     entry::{Database, Namespace, rank_of},
+    paging::NextPage,
 };
 use bytes::Bytes;
 use cells::WantedDatabases;
@@ -34,7 +35,7 @@ use std::ops::Range;
 /// The [ranks](Key::rank) of all keys.
 pub const ALL: Range<u16> = 0..clockwise_core::limits::SLOTS;
 
-/// A stream of results. The first error ends the stream.
+/// A stream of results. It ends only when it is complete, so the reader must stop at the first error.
 pub type Stream<T> = Box<dyn Iterator<Item = Result<T>> + Send>;
 
 /// What a reader reads, and how.
@@ -71,19 +72,22 @@ impl Reader {
 
     /// The entries whose keys have these ranks, in order.
     pub fn entries(&self, ranks: Range<u16>) -> Stream<(Entry, Digest)> {
-        let mut source = Some(self.source(ranks));
-        Box::new(std::iter::from_fn(move || {
-            source.as_mut()?.next_entry(&mut ()).inspect_err(|_| source = None).transpose()
+        let (mut source, mut failure) = (self.source(ranks), None);
+        Box::new(std::iter::from_fn(move || match failure.clone() {
+            // The end would say that all entries were read.
+            Some(error) => Some(Err(error)),
+            None => source.next_entry(&mut ()).inspect_err(|error| failure = Some(error.clone())).transpose(),
         }))
     }
 
     /// The keys of all databases in no order, some at a time.
     pub(crate) fn key_pages(&self) -> Stream<Vec<(Key, ListedDigest)>> {
         let mut listing = listing::Listing::new(&self.cluster, &self.options, ALL).with_digests();
-        let mut cursor = Some(0);
+        let mut next = NextPage::At(0);
         Box::new(std::iter::from_fn(move || {
-            Some(listing.page(cursor.take()?).map(|page| {
-                cursor = page.next;
+            let NextPage::At(cursor) = next else { return None };
+            Some(listing.page(cursor).map(|page| {
+                next = page.next;
                 page.keys
             }))
         }))

@@ -46,10 +46,16 @@ struct ListedKey {
 /// Entries in order.
 pub(super) struct EntryWindow {
     pub(super) entries: Vec<ReadEntry>,
-    /// The cell has further keys.
-    pub(super) has_more: bool,
-    /// The slot of the last entry has further keys.
-    pub(super) ends_within_slot: bool,
+    pub(super) end: WindowEnd,
+}
+
+/// What is left of a cell behind a window. Its entries do not tell: a window may lose all of them to deletes.
+pub(super) enum WindowEnd {
+    /// Further keys of this key's slot.
+    WithinSlot(Key),
+    /// The slots from this rank on.
+    BeforeRank(u16),
+    Complete,
 }
 
 pub(super) struct WindowReader {
@@ -68,10 +74,8 @@ impl WindowReader {
         is_wanted: impl Fn(&Key) -> bool,
         baseline: &mut dyn Baseline,
     ) -> Result<EntryWindow> {
-        let end = self.list(is_wanted, baseline)?;
-        let mut keys: Vec<ListedKey> = self.listed.drain(..end).collect();
-        let ends_within_slot =
-            keys.last().zip(self.listed.first()).is_some_and(|(a, b)| a.key.rank() == b.key.rank());
+        let (count, end) = self.list(is_wanted, baseline)?;
+        let mut keys: Vec<ListedKey> = self.listed.drain(..count).collect();
         self.fetch_values(&mut keys, baseline)?;
         let (mut entries, bytes) = (Vec::new(), keys.iter().map(|it| it.bytes as u64).sum());
         for ListedKey { key, listed, digest, is_known, .. } in keys {
@@ -85,7 +89,7 @@ impl WindowReader {
             entries.push((Entry { key, siblings }, digest));
         }
         self.options.progress.add(entries.len() as u64, bytes);
-        Ok(EntryWindow { entries, has_more: !self.listed.is_empty(), ends_within_slot })
+        Ok(EntryWindow { entries, end })
     }
 
     /// The renames that were under way from this cell.
@@ -123,7 +127,11 @@ impl WindowReader {
     }
 
     /// Lists at least one key more than a window takes, and returns how many it takes.
-    fn list(&mut self, is_wanted: impl Fn(&Key) -> bool, baseline: &mut dyn Baseline) -> Result<usize> {
+    fn list(
+        &mut self,
+        is_wanted: impl Fn(&Key) -> bool,
+        baseline: &mut dyn Baseline,
+    ) -> Result<(usize, WindowEnd)> {
         let weight =
             |it: &ListedKey| KEY_OVERHEAD_BYTES + if it.is_known { it.key.name().len() } else { it.bytes };
         let mut held_bytes: usize = self.listed.iter().map(weight).sum();
@@ -147,10 +155,15 @@ impl WindowReader {
             self.listed.push(next);
             if is_full {
                 let whole_slots = self.listed.partition_point(|it| it.key.rank() < rank);
-                return Ok(if whole_slots > 0 { whole_slots } else { self.listed.len() - 1 });
+                return Ok(if whole_slots > 0 {
+                    (whole_slots, WindowEnd::BeforeRank(self.listed[whole_slots - 1].key.rank() + 1))
+                } else {
+                    let count = self.listed.len() - 1;
+                    (count, WindowEnd::WithinSlot(self.listed[count - 1].key.clone()))
+                });
             }
         }
-        Ok(self.listed.len())
+        Ok((self.listed.len(), WindowEnd::Complete))
     }
 
     /// The digest that `CW.DUMP` answers. `None`: the key does not exist.

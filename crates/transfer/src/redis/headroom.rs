@@ -50,6 +50,11 @@ impl Headroom {
         self == Headroom::Unknown || bytes <= (self.free_bytes() / 2).max(LEAST_ITEM_BYTES)
     }
 
+    /// Whether a value that pages cannot copy may be asked for in one reply. The rest is for the allocator's rounding.
+    pub(super) fn takes_alone(self, bytes: u64) -> bool {
+        bytes <= self.free_bytes() / 4 * 3
+    }
+
     /// Whether even a connection and its smallest replies may exceed the limit.
     pub(super) fn is_exhausted(self) -> bool {
         self.free_bytes() < 2 * LEAST_ITEM_BYTES

@@ -4,6 +4,7 @@
 
 pub(crate) mod changes;
 pub mod check;
+mod dump_size;
 mod feed;
 mod headroom;
 mod history;

@@ -9,6 +9,7 @@ use crate::{
     Entry, Error, ErrorKind, Key, Progress, ReplyError, Result,
     entry::Database,
     error::strange_reply,
+    paging::NextPage,
     retry::{Backoff, Setback},
 };
 use bytes::Bytes;
@@ -95,8 +96,8 @@ impl SourceSession {
         let names: Option<Vec<_>> =
             names.iter().map(|name| name.as_bytes().map(Bytes::copy_from_slice)).collect();
         let names = names.ok_or_else(strange)?;
-        if next != "0" {
-            self.unscanned.push_front((master, database, next.clone()));
+        if let NextPage::At(next) = NextPage::of_scan(next) {
+            self.unscanned.push_front((master, database, next));
         }
         // A pattern hides how many keys the source has examined.
         if pattern.is_none() {

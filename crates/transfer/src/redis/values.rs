@@ -1,10 +1,11 @@
 //! Reads named keys of one database of the source: the size of each value, then values and expiries.
 //!
 //! Redis buffers the replies of a whole pipeline. The sizes keep each pipeline of `GET`s and `DUMP`s within its free memory, and a value
-//! that does not fit is read in pages. A `DUMP` is decoded while it arrives.
+//! that does not fit is read in pages. If pages cannot copy it, it gets most of the free memory for itself. A `DUMP` is decoded while it arrives.
 
 use super::{
     SourceBatch,
+    dump_size::dump_bytes,
     headroom::Headroom,
     paged::{FRAME_BYTES, PagedKey, Unread},
     plain,
@@ -42,6 +43,8 @@ struct Measured {
     items: u64,
     /// The length of a string, or the memory of a collection. `None`: the source does not tell.
     bytes: Option<u64>,
+    /// Pages have given no exact copy.
+    is_undivided: bool,
 }
 
 impl Measured {
@@ -174,6 +177,7 @@ impl BatchRead<'_> {
                         kind: ValueType::String,
                         items: 0,
                         bytes: Some(length as u64),
+                        is_undivided: false,
                     });
                 }
                 KeyAnswer::Reply(_) => return Err(self.strange("STRLEN")),
@@ -225,7 +229,13 @@ impl BatchRead<'_> {
         for (key, kind) in collections {
             match self.answer()? {
                 KeyAnswer::Reply(Reply::Integer(items @ 0..)) => {
-                    counted.push(Measured { key, kind, items: items as u64, bytes: None });
+                    counted.push(Measured {
+                        key,
+                        kind,
+                        items: items as u64,
+                        bytes: None,
+                        is_undivided: false,
+                    });
                 }
                 KeyAnswer::Reply(_) => return Err(self.strange(command(&kind))),
                 KeyAnswer::WrongType => self.retyped.push(key),
@@ -267,6 +277,10 @@ impl BatchRead<'_> {
         if keys.is_empty() {
             return self.unread.pop_front().map_or(Ok(()), |large| self.read_in_pages(large));
         }
+        self.read_whole(keys)
+    }
+
+    fn read_whole(&mut self, keys: Vec<Measured>) -> Result<()> {
         let (expiry, base_ms) = self.expiry_command();
         self.ask(
             keys.iter().flat_map(|it| [it.command(), expiry].map(|name| [name.as_bytes(), it.key.name()])),
@@ -309,8 +323,14 @@ impl BatchRead<'_> {
             return Ok(());
         }
         // A packed number takes less memory than its digits.
-        if measured.reply_bytes() + measured.items * 4 * FRAME_BYTES > self.server.headroom()?.reply_bytes() {
+        let bytes = measured.reply_bytes() + measured.items * 4 * FRAME_BYTES;
+        let headroom = self.server.headroom()?;
+        if !measured.is_undivided && bytes > headroom.reply_bytes() {
             return self.read_in_pages(measured);
+        }
+        if measured.is_undivided && !headroom.takes_alone(bytes) && !self.server.limits.allows_eviction {
+            self.skip_read(&measured, began_bytes, SkipReason::NoHeadroom);
+            return Ok(());
         }
         match plain::read(self.server, measured.key.name(), measured.kind)? {
             Some(Ok(all)) => {
@@ -330,7 +350,11 @@ impl BatchRead<'_> {
     fn read_in_pages(&mut self, measured: Measured) -> Result<()> {
         let began_bytes = self.server.received_bytes;
         match self.paged_entry(&measured) {
-            Ok(entry) => self.batch.entries.push(entry),
+            Ok((entry, true)) => self.batch.entries.push(entry),
+            Ok((entry, false)) => self.read_changing(measured, entry, began_bytes)?,
+            Err(Unread::Skipped(SkipReason::NoHeadroom)) => {
+                self.read_alone(measured.reply_bytes(), measured, began_bytes)?
+            }
             Err(Unread::Replaced) => self.retyped.push(measured.key),
             Err(Unread::Skipped(reason)) => self.skip_read(&measured, began_bytes, reason),
             Err(Unread::Refused) => {
@@ -340,7 +364,7 @@ impl BatchRead<'_> {
                 } else if self.server.call(&[b"TYPE", name])?.as_bytes()
                     == Some(measured.kind.name().as_bytes())
                 {
-                    self.skip_read(&measured, began_bytes, SkipReason::NoHeadroom);
+                    self.read_alone(measured.reply_bytes(), measured, began_bytes)?;
                 } else {
                     self.retyped.push(measured.key);
                 }
@@ -352,7 +376,49 @@ impl BatchRead<'_> {
         Ok(())
     }
 
-    fn paged_entry(&mut self, measured: &Measured) -> Result<Entry, Unread> {
+    /// Reads a value in one reply of about this size, or skips it.
+    fn read_alone(&mut self, bytes: u64, measured: Measured, began_bytes: u64) -> Result<()> {
+        if self.server.headroom()?.takes_alone(bytes) || self.server.limits.allows_eviction {
+            return self.read_whole(vec![Measured { is_undivided: true, ..measured }]);
+        }
+        self.skip_read(&measured, began_bytes, SkipReason::NoHeadroom);
+        Ok(())
+    }
+
+    /// Reads a key again whose pages were of different moments.
+    fn read_changing(&mut self, measured: Measured, paged: Entry, began_bytes: u64) -> Result<()> {
+        let value = &paged.siblings[0].value;
+        let bytes = measured.bytes.unwrap_or(value.items() as u64 * FRAME_BYTES + value.bytes() as u64);
+        let measured = Measured { bytes: Some(bytes.max(value.bytes() as u64)), ..measured };
+        let mut bytes = measured.reply_bytes();
+        let fits = self.server.headroom()?.takes_alone(bytes);
+        // Their positions shift, so their pages are of no use.
+        if matches!(measured.kind, ValueType::String | ValueType::List) {
+            if !fits {
+                bytes = dump_bytes(self.server, value, bytes)?;
+            }
+            return self.read_alone(bytes, measured, began_bytes);
+        }
+        if fits {
+            let skipped = self.batch.skipped.len();
+            self.read_alone(bytes, measured, began_bytes)?;
+            if self.batch.skipped.len() == skipped {
+                return Ok(());
+            }
+            // The source has no readable `DUMP`, and the pages are better than nothing.
+            self.batch.skipped.truncate(skipped);
+            self.batch.skipped_bytes.remove(paged.key.name());
+        }
+        self.progress.warn_once(format!(
+            "key {} changed while it was read in pages, so its items are of different moments",
+            paged.key
+        ));
+        self.batch.entries.push(paged);
+        Ok(())
+    }
+
+    /// With false if a second pass has found another value.
+    fn paged_entry(&mut self, measured: &Measured) -> Result<(Entry, bool), Unread> {
         let key = &measured.key;
         let mut paged = PagedKey {
             server: self.server,
@@ -363,23 +429,19 @@ impl BatchRead<'_> {
         if let Some(bytes) = measured.bytes {
             paged.require_room(bytes, measured.items)?;
         }
-        let value = if self.confirms_pages {
-            let (value, is_same) = paged.read_confirmed()?;
-            if !is_same {
-                self.progress.warn_once(format!(
-                    "key {key} changed while it was read in pages, so its items are of different moments"
-                ));
-            }
-            value
+        let (value, is_same) = if self.confirms_pages {
+            paged.read_confirmed()?
         } else {
             let warning = "keys that may not fit into the source's free memory are read in pages: their copies are exact only once their writers stop";
             self.progress.warn_once(warning.to_owned());
-            paged.read()?
+            (paged.read()?, true)
         };
         let (command, base_ms) = self.expiry_command();
         match self.server.call(&[command.as_bytes(), key.name()])? {
             Reply::Integer(-2) => Err(Unread::Replaced),
-            Reply::Integer(expiry) => Ok(Entry::single(key.clone(), value, expiry_time_ms(expiry, base_ms))),
+            Reply::Integer(expiry) => {
+                Ok((Entry::single(key.clone(), value, expiry_time_ms(expiry, base_ms)), is_same))
+            }
             _ => Err(self.strange(command).into()),
         }
     }

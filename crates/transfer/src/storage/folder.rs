@@ -90,7 +90,9 @@ impl Storage for Folder {
                 .into_string()
                 .ok()
                 .filter(|name| name.starts_with(|c: char| c.is_ascii_digit()));
-            if let Some(name) = name.filter(|_| entry.path().is_dir()) {
+            let Some(name) = name else { continue };
+            // A backup that cannot be examined must not look absent.
+            if unless_missing(fs::metadata(entry.path())).map_err(unreadable)?.is_some_and(|it| it.is_dir()) {
                 self.list(Some(&name), visit)?;
             }
         }

@@ -111,10 +111,12 @@ impl RestoreFrom {
         })?;
         drop(line);
         let Restored { summary, written, namespaces, users, settings, .. } = &restored;
-        let code = if restored.has_evicted || options.mode == RestoreMode::Fill && written.kept > 0 {
+        let code = if restored.has_evicted && !options.allow_eviction
+            || options.mode == RestoreMode::Fill && written.kept > 0
+        {
             INCOMPLETE.into()
         } else {
-            exit_code(written)
+            exit_code(written, options.allow_eviction)
         };
         if self.json {
             let json = json!({

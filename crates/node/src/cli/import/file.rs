@@ -8,7 +8,7 @@ use crate::{
 use clockwise_admin::amounts::size;
 use clockwise_core::key::Database;
 use clockwise_transfer::{
-    Entry, Progress, Writer, entry::now_ms, first_keys::FirstKeys, import_file, lines::TargetDatabase,
+    Entry, Progress, Writer, entry::now_ms, flush_watch::FlushWatch, import_file, lines::TargetDatabase,
     rdb::FileRecord, writer::Written,
 };
 use std::{
@@ -160,15 +160,16 @@ pub(super) fn import(flags: &Import) -> CommandResult {
         (&file).seek(SeekFrom::Start(start))?;
     }
     progress.begin(if flags.check { "checking" } else { "importing" });
-    let mut writer = cluster.as_ref().map(|cluster| flags.writer(cluster, &progress)).transpose()?;
-    let (keys, mut first) = (SkipReport { json: flags.json, count: 0 }, FirstKeys::default());
+    let begin = |cluster| flags.writer(cluster, &progress).map(|it| (it, FlushWatch::begin(cluster)));
+    let mut writer = cluster.as_ref().map(begin).transpose()?;
+    let keys = SkipReport { json: flags.json, count: 0 };
     let (mut report, mut counts) =
         (FileReport { keys, omissions: 0, listed: Vec::new() }, Written::default());
     let read = records()?.try_for_each(|record| -> CommandResult<()> {
         match record {
             Ok(FileRecord::Entry(entry)) => match &mut writer {
-                Some(writer) => {
-                    first.note(&entry);
+                Some((writer, flushes)) => {
+                    flushes.note(&entry);
                     writer.write(entry)?
                 }
                 None => count(entry, &mut counts, &progress),
@@ -176,15 +177,14 @@ pub(super) fn import(flags: &Import) -> CommandResult {
             Ok(FileRecord::Skipped(key)) => line.suspend(|| report.keys.add(&key))?,
             Ok(FileRecord::Omission(what)) => line.suspend(|| report.omit(what))?,
             Ok(FileRecord::Warning(warning)) => progress.warn(warning),
-            Err(error) => return Err(stop(writer.take(), format!("{name}, {error}"))?.into()),
+            Err(error) => return Err(stop(writer.take().map(|it| it.0), format!("{name}, {error}"))?.into()),
         }
         Ok(())
     });
-    let written = read.and_then(|()| match writer.zip(cluster) {
-        Some((writer, cluster)) => {
-            Ok((writer.finish()?, first.are_gone(&cluster, &progress, flags.only_missing)?))
-        }
-        None => Ok((counts, false)),
+    let written = read.and_then(|()| {
+        let Some((writer, flushes)) = writer else { return Ok((counts, false)) };
+        let written = writer.finish()?;
+        Ok((written, flushes.finish(&progress, flags.only_missing, written.has_evicted)?))
     });
     if report.is_empty()
         && flags.pattern.is_none()
@@ -200,11 +200,10 @@ pub(super) fn import(flags: &Import) -> CommandResult {
         report.keys.close_json(serde_json::json!({ "error": error.to_string() }))?;
     }
     let (written, is_flushed) = written?;
-    let code =
-        if report.is_empty() && !is_flushed { exit_code(&written) } else { ExitCode::from(INCOMPLETE) };
+    let is_whole = report.is_empty() && !is_flushed;
     let (json, text) = summary(written, &progress, began);
     report.print(json, if flags.check { checked(&written) } else { text })?;
-    Ok(code)
+    Ok(if is_whole { exit_code(&written, flags.allow_eviction) } else { ExitCode::from(INCOMPLETE) })
 }
 
 /// Completes the writes before a fault in the input, and adds them to its message.

@@ -8,7 +8,7 @@ use crate::{
 use clockwise_core::key::Database;
 use clockwise_transfer::{
     Cluster,
-    first_keys::FirstKeys,
+    flush_watch::FlushWatch,
     follow::{Mirror, MirrorOptions, Mirrored, has_keys},
     redis::RedisSource,
 };
@@ -61,14 +61,15 @@ fn copy(flags: &Import, source: &RedisSource, cluster: &Cluster, began: Instant)
         Mirror::start(source, cluster, writer, options, &progress, &mut skip)
             .and_then(|mirror| follow::run(mirror, flags.follow, &line))
     } else {
-        let mut first = FirstKeys::default();
+        let mut flushes = FlushWatch::begin(cluster);
         let write = |entry| {
-            first.note(&entry);
+            flushes.note(&entry);
             writer.write(entry)
         };
         source.copy(write, &progress, skip).and_then(|may_lack_keys| {
             let written = writer.finish()?;
-            let is_doubtful = first.are_gone(cluster, &progress, flags.only_missing)? || may_lack_keys;
+            let is_doubtful =
+                flushes.finish(&progress, flags.only_missing, written.has_evicted)? || may_lack_keys;
             Ok(Mirrored { written, skipped: report.count, is_doubtful, ..Mirrored::default() })
         })
     };
@@ -106,5 +107,5 @@ fn print(
     }
     if flags.json { report.close_json(json) } else { out::line(text) }?;
     let is_whole = skipped + values.changed == 0 && !is_doubtful;
-    Ok(if is_whole { exit_code(&written) } else { ExitCode::from(INCOMPLETE) })
+    Ok(if is_whole { exit_code(&written, flags.allow_eviction) } else { ExitCode::from(INCOMPLETE) })
 }

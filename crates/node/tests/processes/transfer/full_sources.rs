@@ -84,6 +84,36 @@ fn a_shifting_list_and_an_item_beyond_the_free_memory_are_named() {
 
 #[test]
 #[ignore = "long: needs redis-server"]
+fn a_busy_key_is_copied_in_one_reply_if_that_fits_or_is_allowed() {
+    let (ports, cluster) = (Ports::reserve(), TestCluster::ready(1, &FLAGS));
+    let Some(mut redis) = start_redis(&ports, 0, "") else { return };
+    let (limit, url) = (fill_nearly(&mut redis.pipe), format!("redis://{}", redis.address));
+    let (roomy, shift) = (limit + 2 * FREE_BYTES, "LMOVE list list LEFT RIGHT");
+    for (key, change, limit, compression, flag) in [
+        ("list", shift, roomy, "no", "--quiet"),
+        ("string", "BITFIELD string INCRBY u32 0 1", roomy, "no", "--quiet"),
+        ("hash", "HINCRBY hash count 1", roomy, "no", "--quiet"),
+        ("list", shift, limit, "yes", "--quiet"),
+        ("list", shift, limit, "no maxmemory-policy noeviction", "--allow-eviction"),
+    ] {
+        say(&mut redis.pipe, &format!("CONFIG SET maxmemory {limit} rdbcompression {compression}"));
+        let mut import = spawn(cluster.cluster(0), &["import", "--match", key, "--from", &url, flag]);
+        while import.try_wait().unwrap().is_none() {
+            // The last reply exceeds the limit, so a change may get `OOM`.
+            redis.pipe.call(&Vec::from_iter(change.split(' ').map(str::as_bytes))).unwrap();
+        }
+        let done = end_with(import, "");
+        assert!(
+            done.code == Some(0) && done.out.contains("1 key") && !done.err.contains("moments"),
+            "{done:?}"
+        );
+        assert_eq!(info(&mut redis.pipe, "evicted_keys"), 0);
+        assert_eq!(say(&mut connect(cluster.plain(0)), "LLEN list"), Reply::Integer(1_500));
+    }
+}
+
+#[test]
+#[ignore = "long: needs redis-server"]
 fn keys_stay_idle_or_a_warning_says_why_not() {
     let ports = Ports::reserve();
     let Some(mut redis) = start_redis(&ports, 0, "--maxmemory-policy allkeys-lru") else { return };

@@ -30,7 +30,9 @@ fn an_import_stops_before_a_namespace_evicts() {
         assert_eq!((done.code, done.err.contains("--allow-eviction")), (Some(code), code == 1), "{done:?}");
         assert_eq!([cache.text("GET newer"), cache.text("DBSIZE")], ["1", "20"]);
     }
-    assert_eq!((import(30, "--allow-eviction").code, &cache.text("EXISTS k29")[..]), (Some(3), "1"));
+    assert_eq!((import(30, "--allow-eviction").code, &cache.text("EXISTS k29")[..]), (Some(0), "1"));
+    // All of the first keys are evicted, which is no flush.
+    assert_ends(import(90, "--allow-eviction"), 0, "has evicted keys");
 }
 
 #[test]

@@ -79,15 +79,7 @@ fn import(cluster: &TestCluster, lines: &str, planned: Interferences) -> Value {
         &["import", &save(cluster, "lines", lines), "--only-missing", "--json", "--allow-eviction"],
         planned,
     );
-    assert_eq!(
-        code,
-        Some(if result.contains("only its oldest sibling") || result.contains("has evicted") {
-            3
-        } else {
-            0
-        }),
-        "{err}"
-    );
+    assert_eq!(code, Some(if result.contains("only its oldest sibling") { 3 } else { 0 }), "{err}");
     json(&result)
 }
 

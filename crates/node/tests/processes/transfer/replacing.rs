@@ -75,7 +75,7 @@ fn a_replacement_above_the_size_of_a_cache_counts_as_an_eviction() {
     let (location, _) = back_up(&cluster, &[]);
     send(&cluster, "CW.NAMESPACE SET app MAXBYTES 1048576 EVICTION all");
     let words = [&replace(&location)[..], &["--allow-eviction"]].concat();
-    assert_ends(run(cluster.cluster(0), &words), 3, "evicted");
+    assert_ends(run(cluster.cluster(0), &words), 0, "evicted");
     let info = namespace_client(cluster.plain(0), "app").text("INFO clockwise");
     assert!(info.contains(&format!("namespace_id:{}", listed(&cluster)[0]["id"])), "{info}");
 }

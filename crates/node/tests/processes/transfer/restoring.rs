@@ -52,6 +52,35 @@ fn a_removed_namespace_keeps_its_backup_and_returns_with_its_settings() {
 }
 
 #[test]
+fn the_removal_of_a_namespace_leaves_a_backup_complete() {
+    let cluster = TestCluster::ready(1, &FLAGS);
+    add_namespace(cluster.plain(0), "preview").say("SET k v");
+    let words = ["backup", "--to", &back_up(&cluster, &[]).0];
+    let removal = vec![("CW.BACKUP POLICY", After("CW.NAMESPACE REMOVE preview"))];
+    assert_ends(run_relayed(&cluster, &words, removal), 0, "was removed during the backup");
+}
+
+#[test]
+#[ignore = "long: waits for servers to be down"]
+fn restored_strings_can_be_deleted_without_a_majority() {
+    let source = TestCluster::ready(1, &FLAGS);
+    (0..100).for_each(|at| drop(send(&source, &format!("SET a{at} v; SET b{at} v EX 9999"))));
+    let (location, mut cluster) = (back_up(&source, &[]).0, TestCluster::ready(4, &FLAGS));
+    // The second restore runs while a server is down.
+    for (down, pattern) in [(1, "a*"), (2, "b*")] {
+        succeed(cluster.cluster(0), &["restore", "--from", &location, "--match", pattern]);
+        assert_eq!(succeed(cluster.cluster(0), &["export"]).lines().count(), 100 * down);
+        cluster.stop(4 - down);
+        harness::wait_until("the server is down", || {
+            (0..2).all(|at| cluster.metric(at, "clockwise_members{state=\"down\"}") == down as f64)
+        });
+    }
+    for key in (0..100).flat_map(|at| [format!("a{at}"), format!("b{at}")]) {
+        assert_eq!(send(&cluster, &format!("DEL {key}")), "1", "{key}");
+    }
+}
+
+#[test]
 fn an_unknown_error_fails_a_backup() {
     let cluster = TestCluster::ready(1, &FLAGS);
     let words = ["backup", "--to", &back_up(&cluster, &[]).0];
@@ -82,6 +111,12 @@ fn a_restore_yields_to_clients_and_notices_flushes_and_evictions() {
     assert_ends(run_relayed(&cluster, &[&words[..], &["--only-missing"]].concat(), drained), 0, "Restored");
     let evicting = vec![("INFO stats", Before("PING")), ("INFO stats", Answer("$14\r\nevicted_keys:7\r\n"))];
     assert_ends(restore(evicting), 1, "--allow-eviction");
+    for refusal in
+        ["-ERR syntax error\r\n", "-ERR the server that changes this key does not know the command\r\n"]
+    {
+        assert_ends(restore(vec![("SET k old NX CW.PLAIN", Answer(refusal))]), 0, "a release before 0.6");
+        assert_eq!(send(&cluster, "MGET k a"), "old old");
+    }
     assert_ends(restore(vec![("SET k", After("SELECT 3; FLUSHDB"))]), 0, "Restored 3 keys");
     assert_ends(run(cluster.cluster(0), &words), 0, "Restored 3 keys");
 }
@@ -253,7 +288,7 @@ fn a_restore_evicts_from_a_cache_only_if_asked() {
         assert_ends(restore(&[mode]), 1, "does not fit into namespace cache");
         assert_eq!(cache.text("KEYS *"), "new");
     }
-    assert_ends(restore(&["--merge", "--allow-eviction"]), 3, "evicted meanwhile");
+    assert_ends(restore(&["--merge", "--allow-eviction"]), 0, "evicted meanwhile");
     assert_eq!(cache.text("DEL old"), "1");
     let filling = vec![("SET old", Before("CW.NAMESPACE USE cache; SETRANGE new 60000 v"))];
     assert_ends(run_relayed(&cluster, &words, filling), 1, "has evicted keys");

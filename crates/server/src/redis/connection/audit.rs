@@ -7,7 +7,7 @@ use super::{
 use crate::{
     access::audit::{Actor, Audit, AuditContext, AuditEvent, text},
     driver::Driver,
-    telemetry::ClientDescription,
+    telemetry::{ClientDescription, namespace_clients::Total},
     threads::Control,
 };
 use clockwise_admin::view::FlushView;
@@ -83,6 +83,9 @@ impl Connection {
             database: if let FlushScope::Database(number) = scope { Some(number) } else { None },
             client: Some(client.into()),
         };
+        if let Some(counters) = session.login.counters() {
+            counters.add(Total::Flushes, 1);
+        }
         shared.history.flushes.record(flush, || shared.control.send(Control::Flushes));
     }
 

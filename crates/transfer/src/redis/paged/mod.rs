@@ -11,6 +11,7 @@ pub(super) use pager::{FRAME_BYTES, Unread};
 use super::{plain, server::RedisServer};
 use crate::{
     Value,
+    paging::NextPage,
     parts::{PartJoiner, without_repeats},
     skipped::SkipReason,
 };
@@ -50,9 +51,11 @@ impl PagedKey<'_> {
     }
 
     /// Reads the value, and tells whether a second pass has found the same. If not, the value still has each item that was there
-    /// throughout. That does not hold for a string or list, whose positions shift, so those are skipped then.
+    /// throughout. That does not hold for a string or list, whose positions shift.
     pub(super) fn read_confirmed(&mut self) -> Result<(Value, bool), Unread> {
-        for _ in 0..ATTEMPTS {
+        let mut attempts = 0;
+        loop {
+            attempts += 1;
             let value = self.read()?;
             let again = match self.kind {
                 // Elements that were appended since do not matter.
@@ -60,11 +63,10 @@ impl PagedKey<'_> {
                 _ => self.read()?,
             };
             let is_same = value.equals(&again)?;
-            if is_same || !matches!(self.kind, ValueType::String | ValueType::List) {
+            if is_same || attempts == ATTEMPTS || !matches!(self.kind, ValueType::String | ValueType::List) {
                 return Ok((value, is_same));
             }
         }
-        Err(Unread::Skipped(SkipReason::NoHeadroom))
     }
 
     /// One pass.
@@ -124,11 +126,11 @@ fn scan(pager: &mut Pager<'_>, kind: ValueType, command: &str) -> Result<Value, 
         if !page.is_empty() {
             parts.push(items(pager, kind, page, command)?);
         }
-        if next == "0" {
+        match NextPage::of_scan(next) {
+            NextPage::At(next) => cursor = next.to_vec(),
             // A scan repeats items when the table shrinks.
-            return Ok(without_repeats(parts.finish().ok_or(Unread::Replaced)?)?);
+            NextPage::Complete => return Ok(without_repeats(parts.finish().ok_or(Unread::Replaced)?)?),
         }
-        cursor = next.to_vec();
     }
 }
 

@@ -12,7 +12,7 @@ mod xml;
 mod tests;
 
 use super::{Listed, Storage};
-use crate::{entry::now_ms, utc};
+use crate::{entry::now_ms, paging::NextPage, utc};
 use credentials::KeySource;
 use http::{HttpClient, Request, Response};
 use profile::{Profile, Variables};
@@ -198,13 +198,13 @@ impl Bucket {
         format!("{shown}. {advice}")
     }
 
-    /// Visits one page of a listing. Returns the token of the next page.
+    /// Visits one page of a listing.
     fn list_page(
         &self,
         prefix: &str,
         token: Option<&str>,
         visit: &mut dyn FnMut(Listed),
-    ) -> Result<Option<String>, String> {
+    ) -> Result<NextPage<String>, String> {
         const STRANGE: &str = "the answer is no listing of S3: see --s3-endpoint";
         let after = token.map(|token| format!("continuation-token={}&", encode(token))).unwrap_or_default();
         let query = format!("{after}list-type=2&prefix={}", encode(prefix));
@@ -227,11 +227,13 @@ impl Bucket {
                 xml::find(fields, "LastModified").and_then(|time| utc::parse(time).ok()).ok_or(STRANGE)?;
             visit(Listed { group: group.to_owned(), file: file.to_owned(), bytes, modified_ms });
         }
-        if xml::find(&elements, "IsTruncated") != Some("true") {
-            return Ok(None);
+        // With a part of the listing, a restore would take an older backup for the newest.
+        let is_truncated = xml::find(&elements, "IsTruncated").map(|it| it.trim().to_ascii_lowercase());
+        match (is_truncated.as_deref(), xml::find(&elements, "NextContinuationToken")) {
+            (Some("false" | "0"), _) => Ok(NextPage::Complete),
+            (_, Some(next)) if !next.is_empty() && Some(next) != token => Ok(NextPage::At(next.to_owned())),
+            _ => Err(format!("a page says neither that it is the last nor which is the next, so {STRANGE}")),
         }
-        let next = xml::find(&elements, "NextContinuationToken").filter(|next| Some(*next) != token);
-        Ok(Some(next.ok_or(STRANGE)?.to_owned()))
     }
 }
 
@@ -265,9 +267,9 @@ impl Storage for Bucket {
         let mut token = None;
         loop {
             let page = self.list_page(&prefix, token.as_deref(), visit);
-            token = page.map_err(|why| format!("{self} cannot be listed: {why}"))?;
-            if token.is_none() {
-                return Ok(());
+            match page.map_err(|why| format!("{self} cannot be listed: {why}"))? {
+                NextPage::At(next) => token = Some(next),
+                NextPage::Complete => return Ok(()),
             }
         }
     }

@@ -90,8 +90,10 @@ fn a_listing_follows_its_pages_and_skips_deeper_objects() {
         object("p&amp;/1/x"),
         object("p&#38;/eu/2/x")
     );
-    let second =
-        format!("<?xml version=\"1.0\"?>\n<ListBucketResult>{}</ListBucketResult>", object("p&#x26;/3/y"));
+    let second = format!(
+        "<?xml version=\"1.0\"?>\n<ListBucketResult><IsTruncated>false</IsTruncated>{}</ListBucketResult>",
+        object("p&#x26;/3/y")
+    );
     let (url, requests) =
         serve(&[(200, &first), (200, &second), (200, "<html></html>"), (200, &first), (200, &first)]);
     let (bucket, mut found) = (open("b/p&", &url, &KEYS).unwrap(), Vec::new());
@@ -110,6 +112,26 @@ fn a_listing_follows_its_pages_and_skips_deeper_objects() {
         requests.join().unwrap()[1]
             .starts_with("GET /b?continuation-token=a%2Fb%3D&list-type=2&prefix=p%26%2F ")
     );
+}
+
+#[test]
+fn only_the_word_of_the_storage_ends_a_listing() {
+    let object = "<Contents><Key>1/x</Key><LastModified>1970-01-01T00:00:02.000Z</LastModified><Size>7</Size></Contents>";
+    let count = |pages: &[(usize, &str)]| {
+        let pages = Vec::from_iter(pages.iter().map(|(objects, end)| {
+            format!("<ListBucketResult>{}{end}</ListBucketResult>", object.repeat(*objects))
+        }));
+        let (url, _) = serve(&Vec::from_iter(pages.iter().map(|page| (200, &page[..]))));
+        let mut count = 0;
+        open("b", &url, &KEYS).unwrap().list(None, &mut |_| count += 1).ok().map(|()| count)
+    };
+    let (token, last) =
+        ("<NextContinuationToken>t</NextContinuationToken>", "<IsTruncated>false</IsTruncated>");
+    assert_eq!(count(&[(1_000, last)]), Some(1_000));
+    assert_eq!(count(&[(1_000, token), (1, last)]), Some(1_001));
+    assert_eq!(count(&[(0, &format!("<IsTruncated> True </IsTruncated>{token}")), (1, last)]), Some(1));
+    assert_eq!(count(&[(1_000, "")]), None);
+    assert_eq!(count(&[(1_000, "<IsTruncated>true</IsTruncated><NextContinuationToken/>")]), None);
 }
 
 #[test]
