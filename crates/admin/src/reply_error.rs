@@ -59,6 +59,9 @@ impl ReplyError {
             ("ERR", BACKUP_UNDER_WAY) => Self::BackupUnderWay,
             ("ERR", "syntax error" | "this version does not understand the query") => Self::UnknownArguments,
             ("ERR", "the server that changes this key does not know the command") => Self::UnknownArguments,
+            ("ERR", text) if text.ends_with("does not know this command: upgrade it first") => {
+                Self::UnknownArguments
+            }
             ("ERR", text) if text.starts_with("key, value or level out of bounds") => Self::UnknownArguments,
             ("ERR", text)
                 if text.starts_with("unknown command") || text.starts_with("unknown subcommand") =>
@@ -91,6 +94,7 @@ mod tests {
             ("ERR max number of clients reached", Transient),
             ("BUSYKEY Target key name already exists.", KeyExists),
             ("ERR the namespace 'TRYAGAIN' does not exist", Other),
+            ("ERR s2 runs a version that does not know this command: upgrade it first", UnknownArguments),
             ("UNKNOWNISH", Other),
             ("", Other),
         ] {
