@@ -14,6 +14,7 @@
 //! | [`change`] | changes of the layout: plan, proposal, progress, recovery |
 //! | [`rejoin`] | the return of a member that has lost its disk |
 //! | [`backup`], [`restore`] | checkpoints of running servers, and the layout of a restored cluster |
+//! | [`verify`] | the comparison of the values that all owners store |
 //! | [`replicas`], `weights`, [`names`] | replica counts, weights, and names of members, data centres and racks |
 //! | [`address`], [`amounts`], [`hex`] | addresses, sizes, times and bytes as text |
 //! | [`error`], [`reply_error`] | the error type; what the error replies of servers mean |
@@ -42,6 +43,7 @@ pub mod reply_error;
 pub mod restore;
 pub mod survey;
 pub mod tolerance;
+pub mod verify;
 pub mod view;
 mod weights;
 

@@ -78,7 +78,7 @@ struct DatabaseFlush {
 
 /// The flushes of a namespace.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct FlushMarker {
+pub struct FlushMarker {
     pub(crate) namespace: Namespace,
     databases: BTreeMap<Database, DatabaseFlush>,
 }
@@ -89,7 +89,7 @@ impl FlushMarker {
     }
 
     /// `None`: no namespace of the slot was ever flushed.
-    pub(crate) fn of(record: &Record) -> Result<Option<FlushMarker>, Malformed> {
+    pub fn of(record: &Record) -> Result<Option<FlushMarker>, Malformed> {
         let Some(version) = record.plain(0) else { return Ok(None) };
         let input = &mut Reader::new(version.entry().ok_or(Malformed)?.bytes);
         if input.u8()? != VERSION {
@@ -134,7 +134,7 @@ impl FlushMarker {
     }
 
     /// Whether a record has a value, and that value is deleted.
-    pub(crate) fn deletes(&self, key: &[u8], record: &Record) -> bool {
+    pub fn deletes(&self, key: &[u8], record: &Record) -> bool {
         !record.versions.is_empty() && self.deletes_origin(key, latest_origin(record))
     }
 

@@ -240,6 +240,11 @@ pub enum AdminCommand {
     },
     /// `CW.BACKUP DONE`: a backup of the cluster is complete.
     BackupDone,
+    /// `CW.VERIFY question`.
+    Verify {
+        /// Which pages or keys to hash, as JSON.
+        question: Bytes,
+    },
     /// `CW.MEET address …`.
     Meet {
         /// `host:port` of other servers' peer ports.

@@ -1,7 +1,7 @@
-//! `CW.KEYS`: hot keys, largest keys, keys with siblings, and a search by pattern.
+//! `CW.KEYS`: hot keys, largest keys, keys with siblings, and a search by pattern. `CW.VERIFY`: hashes of stored values.
 
 use crate::{
-    Command, KeyQuery, KeyReport, KeyspaceCommand,
+    AdminCommand, Command, KeyQuery, KeyReport, KeyspaceCommand,
     args::{LimitedArgs, Params, is, syntax},
     command::row::*,
 };
@@ -58,6 +58,17 @@ pub(crate) static CW_KEYS: CommandSpec = container("cw.keys", Group::Generic)
         )
         .parse(|args| parse_query(args, KeyReport::Siblings)),
     ]);
+
+pub(crate) static CW_VERIFY: CommandSpec = command("cw.verify", Group::Cluster, ADMIN)
+    .args(2, "question")
+    .docs("0.6.0", "Answers hashes of the values that this server stores, as JSON")
+    .complexity("O(N) for N records")
+    .tips(&[Nondeterministic])
+    .barrier()
+    .parse(|args| {
+        let question = args.limited(1, "question", QUESTION_BYTES)?;
+        Ok(Command::Admin(AdminCommand::Verify { question }))
+    });
 
 /// A repeated option is a syntax error.
 fn parse_query(args: &Args, report: KeyReport) -> Result<Command, WireError> {

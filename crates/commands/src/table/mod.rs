@@ -85,6 +85,7 @@ pub static COMMANDS: &[&CommandSpec] = &[
     &cw::transfer::CW_SNAPSHOT,
     &admin::CW_STATUS,
     &once::CW_TOKEN,
+    &cw::key_reports::CW_VERIFY,
     &keyspace::DBSIZE,
     &diagnostics::DEBUG,
     &numbers::DECR,

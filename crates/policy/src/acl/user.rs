@@ -230,9 +230,11 @@ impl User {
             // These commands list names. Their categories must not give them to a user from whom `SCAN` was taken.
             "cw.list" | "cw.keys|hot" | "cw.keys|largest" | "cw.keys|local" | "cw.keys|search"
             | "cw.keys|siblings" => find(b"scan").map_or(Ok(()), |scan| self.check_command(scan)),
-            // A snapshot has the keys and values of all databases.
-            "cw.snapshot" if !self.may_read_all_keys() => Err(Denial::Key(Bytes::from_static(b"*"))),
-            "cw.snapshot" => {
+            // These commands show the keys of all databases, with their values or hashes of them.
+            "cw.snapshot" | "cw.verify" if !self.may_read_all_keys() => {
+                Err(Denial::Key(Bytes::from_static(b"*")))
+            }
+            "cw.snapshot" | "cw.verify" => {
                 self.check(&Args::from_slices(&[b"cw.list", b"0"]))?;
                 clockwise_core::key::Database::all().try_for_each(|database| {
                     self.check(&Args::from_slices(&[

@@ -3,14 +3,16 @@
 //! The shard does not look into a page. Records are decoded and names are matched on the report's thread.
 
 use super::Driver;
-use crate::threads::copy_reads::{CopyRead, CopyState};
+use crate::threads::copy_reads::{CopyRead, CopyState, SlotFacts, StoredPart};
 use bytes::Bytes;
+use clockwise_admin::verify::protocol::Unreadable;
 use clockwise_commands::{Call, Command, KeyFlag, resolve};
 use clockwise_core::{
     key::{self, Database, StoredKey},
     limits::{KEY_BYTES, SCRUB_BYTES, SCRUB_RECORDS},
     slot::Slot,
-    storage::{JobId, Loaded, Page, PageLimit, Storage},
+    storage::{Found, JobId, LoadError, Loaded, Lookup, Page, PageEnd, PageLimit, Storage},
+    version::SlotMeta,
 };
 use clockwise_wire::resp::Args;
 use std::{
@@ -22,18 +24,40 @@ const PAGE: PageLimit = PageLimit { records: SCRUB_RECORDS, bytes: SCRUB_BYTES }
 
 /// The pages that are being read for reports. Each report has only a few.
 #[derive(Default)]
-pub(super) struct ReportPages(BTreeMap<JobId, Sender<Page>>);
+pub(super) struct ReportPages(BTreeMap<JobId, (Slot, Sender<Page>)>);
 
 impl ReportPages {
     /// Passes a page to its report. Returns the result of a job that was for something else.
     #[inline]
     pub(super) fn deliver(&mut self, loaded: Loaded) -> Option<Loaded> {
-        let Loaded::Page(page) = loaded else { return Some(loaded) };
-        let Some(reply) = self.0.remove(&page.job) else { return Some(Loaded::Page(page)) };
+        if self.0.is_empty() {
+            return Some(loaded);
+        }
+        let Some((slot, reply)) = self.0.remove(&loaded.job()) else { return Some(loaded) };
         // The report may have given up.
-        let _ = reply.send(page);
+        let _ = reply.send(match loaded {
+            Loaded::Page(page) => page,
+            Loaded::Record(record) => page_of_lookup(slot, record.result),
+        });
         None
     }
+
+    fn read(&mut self, store: &mut impl Storage, slot: Slot, part: StoredPart, reply: Sender<Page>) {
+        let lookup = match part {
+            StoredPart::Page { after, limit } => Lookup::Job(store.page(slot, after, limit)),
+            StoredPart::Key(key) => store.get(slot, &key),
+        };
+        match lookup {
+            Lookup::Job(job) => _ = self.0.insert(job, (slot, reply)),
+            Lookup::Hit(found) => _ = reply.send(page_of_lookup(slot, Ok(Some(found)))),
+            Lookup::Miss(_) => _ = reply.send(page_of_lookup(slot, Ok(None))),
+        }
+    }
+}
+
+fn page_of_lookup(slot: Slot, found: Result<Option<Found>, LoadError>) -> Page {
+    let records = found.iter().flatten().map(|found| (Bytes::new(), found.record.clone())).collect();
+    Page { job: JobId(0), slot, records, result: found.map(|_| PageEnd::Done) }
 }
 
 impl Driver {
@@ -106,7 +130,26 @@ impl Driver {
                 let is_readable = owns(slot) && !incomplete.any(|other| other == slot);
                 drop(incomplete);
                 if is_readable {
-                    self.report_pages.0.insert(self.store.page(slot, after, PAGE), reply);
+                    self.report_pages.read(
+                        &mut self.store,
+                        slot,
+                        StoredPart::Page { after, limit: PAGE },
+                        reply,
+                    );
+                    self.flush_later();
+                }
+            }
+            CopyRead::Stored { slot, part, facts, reply } => {
+                let known = match self.store.slot_meta(slot).map_or(Ok(SlotMeta::default()), SlotMeta::decode)
+                {
+                    _ if !owns(slot) => Err(Unreadable::NotOwner),
+                    _ if incomplete.any(|other| other == slot) => Err(Unreadable::Incomplete),
+                    Ok(meta) => Ok(SlotFacts { live: self.store.live(slot), watermark: meta.watermark }),
+                    Err(_) => Err(Unreadable::Damaged),
+                };
+                drop(incomplete);
+                if facts.send(known).is_ok() && known.is_ok() {
+                    self.report_pages.read(&mut self.store, slot, part, reply);
                     self.flush_later();
                 }
             }

@@ -35,10 +35,10 @@ use std::{
 /// A member gives up after this time. Only a slot of many gigabytes, or a disk that hangs, takes so long.
 pub(super) const SCAN_TIMEOUT: Duration = Duration::from_secs(20);
 /// The pages that one scan reads at a time. All scans together begin no more pages in one step of a shard than `SCAN` does.
-const PAGES: usize = clockwise_core::limits::LIST_PAGES / crate::threads::copy_reads::KEY_REPORTS;
+pub(super) const PAGES: usize = clockwise_core::limits::LIST_PAGES / crate::threads::copy_reads::KEY_REPORTS;
 
-const TOO_SLOW: &str = "its slots could not be read within 20 seconds";
-const NOT_READY: &str = "it is starting, stopping or overloaded";
+pub(super) const TOO_SLOW: &str = "its slots could not be read within 20 seconds";
+pub(super) const NOT_READY: &str = "it is starting, stopping or overloaded";
 
 /// What one member has found in the slots of a question.
 #[derive(Serialize, Deserialize, Default)]

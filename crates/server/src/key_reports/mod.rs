@@ -12,6 +12,7 @@ mod prefixes;
 mod question;
 mod ranking;
 mod scan;
+mod stored_values;
 
 pub(crate) use prefixes::Grouping;
 
@@ -90,6 +91,18 @@ impl KeyReports {
             answer(shared, &layout, &question, Some(user))
         };
         self.spawn(self.0.report_permits.take_for_part().ok_or(ReportRefusal::Busy)?, make, done)
+    }
+
+    /// Begins to answer a question of `clockwise verify`.
+    pub(crate) fn begin_stored_values(
+        &self,
+        question: Bytes,
+        done: impl FnOnce(Result<String, String>) + Send + 'static,
+    ) -> Result<(), ReportRefusal> {
+        let make = move |shared: &Shared, layout: Arc<Layout>| {
+            stored_values::answer(shared, &layout, &question).map_err(str::to_owned)
+        };
+        self.spawn(self.permit()?, make, done)
     }
 
     fn spawn<T>(

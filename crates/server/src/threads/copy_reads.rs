@@ -1,7 +1,13 @@
 //! Requests with which another thread reads this server's copies of slots, and the limit on such threads.
 
 use bytes::Bytes;
-use clockwise_core::{key::Database, slot::Slot, storage::Page};
+use clockwise_admin::verify::protocol::Unreadable;
+use clockwise_core::{
+    hlc::Hlc,
+    key::Database,
+    slot::Slot,
+    storage::{Page, PageLimit},
+};
 use std::sync::{Arc, mpsc::Sender};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -15,6 +21,26 @@ pub(crate) enum CopyRead {
     States { slots: Vec<Slot>, database: Option<Database>, reply: Sender<Vec<(Slot, CopyState)>> },
     /// The records of a slot after a key.
     Page { slot: Slot, after: Option<Bytes>, reply: Sender<Page> },
+    /// Records for `CW.VERIFY`. `facts` is answered first, and `reply` only if the slot can be read.
+    Stored { slot: Slot, part: StoredPart, facts: Sender<Result<SlotFacts, Unreadable>>, reply: Sender<Page> },
+}
+
+/// Some records of a slot.
+#[derive(Debug)]
+pub(crate) enum StoredPart {
+    Page {
+        after: Option<Bytes>,
+        limit: PageLimit,
+    },
+    /// The answer is a page with at most one record, without its key.
+    Key(Bytes),
+}
+
+/// What an owner knows of a slot beside its records.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SlotFacts {
+    pub(crate) live: u64,
+    pub(crate) watermark: Hlc,
 }
 
 /// What a server has of a slot.

@@ -223,7 +223,7 @@ fn reveals_no_other_key(cluster: &TestCluster, target: &mut Target) {
         for address in [cluster.plain(0), cluster.cluster(0)] {
             let reply = Caller::log_in(address, "shop").call_words(&words);
             assert!(!reply.contains(MARK), "{words:?}: {reply}");
-            let needs_all_keys = words[0] == "cw.snapshot";
+            let needs_all_keys = words[0] == "cw.snapshot" || words[0] == "cw.verify";
             assert!(reply.starts_with("NOPERM") == needs_all_keys || words[0] == "acl", "{words:?}: {reply}");
         }
         if words.iter().any(|word| word.starts_with("reset")) {

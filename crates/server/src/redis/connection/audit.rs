@@ -17,7 +17,7 @@ use clockwise_policy::Rules;
 use clockwise_wire::resp::Args;
 
 /// Administration commands that change nothing and show no secret. Tools poll them, which would drown the log.
-const QUERIES: [&str; 18] = [
+const QUERIES: [&str; 19] = [
     "acl|dryrun",
     "acl|users",
     "client|list",
@@ -32,6 +32,7 @@ const QUERIES: [&str; 18] = [
     "cw.policy",
     "cw.scale|status",
     "cw.status",
+    "cw.verify",
     "module|list",
     "role",
     "slowlog|get",

@@ -37,6 +37,7 @@ pub(crate) fn run(command: AdminCommand, login: &Login, shared: &Shared) -> Loca
         AdminCommand::Backup { release } => ask_control(move |to| Control::Backup { release, to }),
         AdminCommand::BackupPolicy { with_namespaces } => policy_for_backup(with_namespaces, login, shared),
         AdminCommand::BackupDone => ask_control(|to| Control::BackupDone { to }),
+        AdminCommand::Verify { question } => super::key_reports::stored_values(question, login),
         AdminCommand::Meet { addresses } => {
             shared.book.add_given(&addresses);
             shared.store_addresses();

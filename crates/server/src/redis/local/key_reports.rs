@@ -1,4 +1,4 @@
-//! `CW.KEYS`: passes a report about keys to a thread of its own, which answers later.
+//! `CW.KEYS` and `CW.VERIFY`: passes a report about keys to a thread of its own, which answers later.
 
 use super::reply::LocalReply;
 use crate::{
@@ -35,6 +35,11 @@ pub(crate) fn report(mut query: KeyQuery, client: &Connection, driver: &Driver) 
 /// `CW.KEYS LOCAL`.
 pub(crate) fn local_report(question: Bytes, login: &Login) -> LocalReply {
     begin(login.user(), |reports, user, done| reports.begin_local(question, user, done))
+}
+
+/// `CW.VERIFY`.
+pub(super) fn stored_values(question: Bytes, login: &Login) -> LocalReply {
+    begin(login.user(), |reports, _, done| reports.begin_stored_values(question, done))
 }
 
 fn begin(
