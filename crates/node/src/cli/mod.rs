@@ -1,7 +1,7 @@
 //! The command line of `clockwise`: one module for each subcommand.
 //!
 //! Answers go to standard output, everything else to standard error. Exit codes: 0 done, 1 failed, 2 wrong usage, 4 the
-//! key has no value. `check`, `import`, `status --check`, `wait` and `start --supervised` have exit codes of their own.
+//! key has no value. `check`, `import`, `status --check`, `verify`, `wait` and `start --supervised` have exit codes of their own.
 
 mod autoscale;
 mod backup;
@@ -34,6 +34,7 @@ mod supervised;
 mod transfer_flags;
 mod usage;
 mod user;
+mod verify;
 mod wait;
 mod wait_local;
 
@@ -90,6 +91,8 @@ enum Command {
     Explain(explain::Explain),
     /// Show the hottest keys, the largest keys, or keys with siblings
     Keys(keys::Keys),
+    /// Compare the stored values of all owners, while the cluster serves
+    Verify(verify::Verify),
     /// Accept damaged data as it is, when no other server has a copy to repair it from
     ForceComplete(force_complete::ForceComplete),
     /// Prepare a new data folder for a member that has lost its disk
@@ -139,6 +142,7 @@ pub fn run() -> ExitCode {
         Command::Del(del) => del.run(),
         Command::Explain(explain) => explain.run(),
         Command::Keys(keys) => keys.run(),
+        Command::Verify(verify) => verify.run(),
         Command::ForceComplete(force) => force.run(),
         Command::Rejoin(rejoin) => rejoin.run(),
         Command::Meet(meet) => meet.run(),

@@ -6,6 +6,7 @@ use clockwise_transfer::{Progress, progress::ProgressView};
 use std::{
     collections::HashSet,
     io::{self, IsTerminal, Write},
+    ops::RangeInclusive,
     sync::{
         Arc, Mutex, PoisonError,
         mpsc::{self, RecvTimeoutError},
@@ -21,6 +22,8 @@ const NEXT_LINE: Duration = Duration::from_secs(10);
 const NEXT_LAG_LINE: Duration = Duration::from_secs(1);
 /// The line stays below the width of a usual terminal, because a wrapped line cannot be rewritten.
 const COLUMNS: usize = 79;
+/// The widths of the bar, without its brackets.
+const BAR_COLUMNS: RangeInclusive<usize> = 5..=20;
 /// Returns to the start of the line, and clears it.
 const CLEAR: &str = "\r\x1b[K";
 
@@ -99,7 +102,9 @@ fn show(progress: &Progress, is_drawn: &Mutex<bool>, stopped: &mpsc::Receiver<()
                 rustix::termios::tcgetwinsize(io::stderr()).map_or(0, |size| usize::from(size.ws_col));
             let columns = width.checked_sub(1).map_or(COLUMNS, |columns| columns.min(COLUMNS));
             let mut is_drawn = is_drawn.lock().unwrap_or_else(PoisonError::into_inner);
-            write(&format!("{CLEAR}{}", line(&view, now - stage.1, columns)));
+            let text = line(&view, now - stage.1, columns);
+            let room = width.checked_sub(1).unwrap_or(COLUMNS) - text.len();
+            write(&format!("{CLEAR}{text}{}", bar(view.share, room)));
             *is_drawn = true;
         } else if now >= due {
             write(&format!("{}\n", line(&view, now - stage.1, COLUMNS)));
@@ -145,6 +150,18 @@ fn line(view: &ProgressView, elapsed: Duration, columns: usize) -> String {
     text.chars().map(|c| if c.is_ascii_graphic() || c == ' ' { c } else { '?' }).take(columns).collect()
 }
 
+/// A bar for the end of the line, if it fits into `room` columns.
+fn bar(share: Option<(u64, u64)>, room: usize) -> String {
+    let width = room.saturating_sub(" []".len()).min(*BAR_COLUMNS.end());
+    match share {
+        Some((done, whole @ 1..)) if BAR_COLUMNS.contains(&width) => {
+            let filled = u128::from(done) * width as u128 / u128::from(whole);
+            format!(" [{:-<width$}]", "#".repeat(filled as usize))
+        }
+        _ => String::new(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -160,6 +177,7 @@ mod tests {
         };
         let shown = line(&view, Duration::from_secs(25), COLUMNS);
         assert_eq!(shown, "copying: 25%, 250000 keys, 30 MiB, 10000 keys/s, 1m15s left");
+        assert_eq!([bar(view.share, 11), bar(view.share, 7), bar(Some((0, 0)), 11)], [" [##------]", "", ""]);
         let waiting = ProgressView { obstacle: Some("\x1b[2J\n".repeat(40)), share: Some((0, 0)), ..view };
         let shown = line(&waiting, Duration::ZERO, COLUMNS);
         assert!(shown.starts_with("copying: waiting: ?[2J?") && shown.len() == COLUMNS, "{shown}");

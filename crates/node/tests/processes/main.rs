@@ -81,5 +81,6 @@ mod ttl;
 mod tutorial;
 mod typed_values;
 mod typing;
+mod verify;
 mod versions;
 mod wrong_clock;
