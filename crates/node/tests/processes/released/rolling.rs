@@ -25,6 +25,12 @@ fn a_rolling_upgrade_from_release_0_4_loses_nothing_under_load() {
     upgrade_under_load("0.4", &[None, Some("shop")]);
 }
 
+#[test]
+#[ignore = "long: needs the binary of release 0.5"]
+fn a_rolling_upgrade_from_release_0_5_loses_nothing_under_load() {
+    upgrade_under_load("0.5", &[None, Some("shop")]);
+}
+
 /// A cluster that the release has formed, with these namespaces.
 fn released_cluster(released: &OsStr, keyspaces: &[Option<&str>]) -> TestCluster {
     let mut cluster = TestCluster::planned(SERVERS, 2, &[]);
@@ -108,9 +114,16 @@ fn upgrade_under_load(release: &str, keyspaces: &[Option<&'static str>]) {
         cluster.stop(server);
         assert_undamaged(&cluster.data(server));
     }
+    if release == "0.5" {
+        // The folders still have its format, so it must be able to read them.
+        (0..SERVERS).for_each(|server| cluster.start_with(Command::new(&released), server, &[]));
+        wait_for(&cluster, 0, "healthy");
+        acknowledged.iter().for_each(|told| told.check(&mut cluster.pipe(0)).unwrap());
+        return;
+    }
     cluster.start_with(Command::new(&released), 0, &[]);
     assert!(!cluster.wait(0, Duration::from_secs(30)).success());
-    assert!(cluster.log(0).contains("`clockwise 6`"), "the last release names the format that it refuses");
+    assert!(cluster.log(0).contains("`clockwise 6`"), "the release names the format that it refuses");
 }
 
 #[test]
