@@ -3,14 +3,12 @@
 use super::{
     answer::{Said, ask, copies, versions},
     clients::OWNERS,
-    harness::{Pipe, TestCluster},
+    harness::{Pipe, TestCluster, unsettled},
     recorder::Recorder,
 };
-use clockwise_admin::client::Client;
 use clockwise_core::hlc::Hlc;
 use clockwise_sim::history::{Final, OwnerCopy, Seen};
 use clockwise_wire::resp::Reply;
-use serde_json::Value;
 use std::{
     collections::BTreeMap,
     thread,
@@ -29,19 +27,6 @@ const TRIES: usize = 50;
 /// The copy that each owner reports.
 type Copies = Vec<(u32, Option<OwnerCopy>)>;
 
-/// The sum of a number over the shards of a server.
-pub fn sum(status: &Value, name: &str) -> u64 {
-    let shards = status["metrics"]["shards"].as_array().map_or(&[][..], |shards| shards);
-    shards.iter().filter_map(|shard| shard[name].as_u64()).sum()
-}
-
-/// One of the metrics of anti-entropy, for each shard.
-fn exchange<'a>(status: &'a Value, name: &'a str) -> impl Iterator<Item = u64> + 'a {
-    let shards = status["metrics"]["shards"].as_array().map_or(&[][..], |shards| shards);
-    let numbers = shards.iter().filter_map(|shard| shard["exchange"].as_array()).flatten();
-    numbers.filter(move |pair| pair[0] == name).filter_map(|pair| pair[1].as_u64())
-}
-
 /// Waits until all servers are ready, no hints are left, and every server has compared all its slots with all other
 /// owners since the faults ended and found no difference.
 pub fn await_convergence(cluster: &TestCluster, healed: Instant) -> Result<(), String> {
@@ -58,24 +43,6 @@ pub fn await_convergence(cluster: &TestCluster, healed: Instant) -> Result<(), S
         }
         std::thread::sleep(Duration::from_millis(100));
     }
-}
-
-/// What a server still has to repair, or that it has not compared all slots since an instant. `None` if it is done.
-fn unsettled(cluster: &TestCluster, server: usize, since: Instant) -> Option<String> {
-    let address = cluster.cluster(server).to_string();
-    let status: Result<Value, _> = Client::connect(&address, None, Duration::from_secs(2))
-        .and_then(|mut client| client.json(&[b"CW.STATUS"]));
-    let since_ms = since.elapsed().as_millis() as u64;
-    let status = match status {
-        Ok(status) => status,
-        Err(error) => return Some(format!("server {server}: {error}")),
-    };
-    let hints = sum(&status, "hints");
-    let doubts: u64 = exchange(&status, "slots_in_doubt").sum();
-    let age_ms = exchange(&status, "round_age_ms").max()?;
-    (hints > 0 || doubts > 0 || age_ms > since_ms).then(|| {
-        format!("server {server} holds {hints} hints, has {doubts} slots in doubt, compared {age_ms} ms ago")
-    })
 }
 
 /// Asks each owner of each key what it holds, then reads every key at all owners, then through other servers, then asks

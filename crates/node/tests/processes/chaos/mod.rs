@@ -34,7 +34,7 @@ use crate::{
 };
 pub use between::Between;
 pub use faults::{FaultKind, Faults};
-pub use finale::sum;
+pub use harness::sum;
 pub use namespaces::Namespaces;
 pub use proxy::{FRONT, Proxy};
 use run::{Plan, Run};

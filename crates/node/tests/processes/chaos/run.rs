@@ -198,7 +198,7 @@ impl Run {
                 .and_then(|mut client| client.json(&[b"CW.STATUS"]))
                 .ok();
             let Some(status) = status else { continue };
-            let delivered = finale::sum(&status, "hints_delivered");
+            let delivered = crate::harness::sum(&status, "hints_delivered");
             self.delivered.insert((server, process_number), delivered);
         }
     }
