@@ -90,8 +90,8 @@ fn west() -> TestCluster {
 }
 
 #[test]
-#[ignore = "a measurement of four minutes: docs/performance/figures.md"]
-fn by_hand_a_cluster_spreads_over_three_data_centres_and_comes_back() {
+#[ignore = "long: four minutes, and needs a release build"]
+fn soak_a_cluster_spreads_over_three_data_centres_and_comes_back() {
     let mut cluster = west();
     let bulk = Bulk::write(&cluster, 20_000, 1_000);
     sleep(SETTLES);

@@ -87,8 +87,8 @@ fn same_everywhere(cluster: &TestCluster, told: &Told) {
 }
 
 #[test]
-#[ignore = "a measurement of three minutes: docs/performance/figures.md"]
-fn by_hand_a_data_centre_is_away_for_a_minute() {
+#[ignore = "long: three minutes, and needs a release build"]
+fn soak_a_data_centre_is_away_for_a_minute() {
     let mut cluster = three_by_two(&FLAGS);
     let mut everywhere = at_level(&cluster, 0, "each_quorum");
     let old: Vec<String> = (0..200).map(|number| format!("old-{number}")).collect();

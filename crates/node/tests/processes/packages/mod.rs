@@ -114,8 +114,8 @@ fn the_program_works_outside_the_checkout_without_variables() {
 }
 
 #[test]
-#[ignore = "compiles the last commit and all its dependencies"]
-fn by_hand_cargo_install_from_git_gives_a_program_that_works() {
+#[ignore = "long: compiles the last commit and all its dependencies"]
+fn soak_cargo_install_from_git_gives_a_program_that_works() {
     let folder = tempfile::tempdir().unwrap();
     let url = format!("file://{}", in_repository("").canonicalize().unwrap().display());
     let mut install = Command::new(env!("CARGO"));
