@@ -173,7 +173,8 @@ impl Clients {
                 is_stopped: false,
             }));
             let rng = rng.fork();
-            let pause = if is_small && !share.has_blocks { 5 * PAUSE } else { PAUSE };
+            let pause =
+                if is_small && !(share.has_blocks && share.namespace.is_some()) { 5 * PAUSE } else { PAUSE };
             (Arc::clone(&client), thread::spawn(move || write_until_stopped(&client, pause, rng)))
         };
         let (clients, threads) = shares.iter().map(start).unzip();

@@ -61,6 +61,25 @@ struct Run {
 }
 
 impl Run {
+    fn start(servers: usize, megabytes: u64, absence: Duration) -> Run {
+        let mut rng = Rng::with_seed(setting("CLOCKWISE_LEDGER_SEED", 1));
+        // Beside clients, servers copy little more than a megabyte a second.
+        let fleet = Fleet::start(servers, 2 * HANG_GUARD + Duration::from_secs(megabytes / 2));
+        for name in SHARES.iter().filter_map(|share| share.namespace) {
+            harness::add_namespace(fleet.cluster.plain(0), name);
+        }
+        let clients = Clients::start(&SHARES, fleet.addresses(), megabytes < 100, &mut rng);
+        Run { clients, fleet, rng, absence, began: Instant::now() }
+    }
+
+    fn finish(&mut self) {
+        // Deleted keys can only return once their tombstones are gone.
+        self.fleet.wait_until("tombstones are collected", Fleet::has_collected);
+        self.announce("the clients stop");
+        let ledger = self.clients.finish();
+        audit::stop_and_compare(&mut self.fleet, &ledger).assert_clean("the cluster");
+    }
+
     fn announce(&self, step: &str) {
         println!("{:5} s  {step} (so far {})", self.began.elapsed().as_secs(), self.clients.outcomes());
     }
@@ -136,21 +155,24 @@ impl Run {
     }
 }
 
+/// Rebuilds, joins and backups visit all 16,384 slots, which takes unoptimised servers minutes.
 #[test]
-#[ignore = "long: nine servers move data for a minute or more"]
-fn every_owner_has_what_the_ledger_says() {
-    let mut rng = Rng::with_seed(setting("CLOCKWISE_LEDGER_SEED", 1));
-    let megabytes = setting("CLOCKWISE_LEDGER_MB", 10);
-    let absence = Duration::from_secs(setting("CLOCKWISE_LEDGER_AWAY_SECONDS", 3));
-    // Beside clients, servers copy little more than a megabyte a second.
-    let patience = 2 * HANG_GUARD + Duration::from_secs(megabytes / 2);
+#[ignore = "long: six servers for about a minute"]
+fn every_owner_has_what_the_ledger_says_after_a_move() {
+    let mut run = Run::start(6, 4, Duration::from_secs(3));
+    run.fill(4_000_000);
+    run.stay_away(TestCluster::kill);
+    run.move_namespace();
+    run.finish();
+}
 
-    let fleet = Fleet::start(3, patience);
-    for name in SHARES.iter().filter_map(|share| share.namespace) {
-        harness::add_namespace(fleet.cluster.plain(0), name);
-    }
-    let clients = Clients::start(&SHARES, fleet.addresses(), megabytes < 100, &mut rng);
-    let mut run = Run { clients, fleet, rng, absence, began: Instant::now() };
+#[test]
+#[ignore = "long: moves gigabytes, and needs a release build"]
+fn soak_every_owner_has_what_the_ledger_says() {
+    let megabytes = setting("CLOCKWISE_LEDGER_MB", 2_000);
+    let absence = Duration::from_secs(setting("CLOCKWISE_LEDGER_AWAY_SECONDS", 120));
+    let mut run = Run::start(3, megabytes, absence);
+    let patience = run.fleet.patience;
     let mut absences: [fn(&mut Run); 2] =
         [|run| run.stay_away(TestCluster::kill), |run| run.stay_away(TestCluster::stop)];
     run.rng.shuffle(&mut absences);
@@ -173,11 +195,6 @@ fn every_owner_has_what_the_ledger_says() {
         run.rng.shuffle(&mut steps);
         steps.iter().for_each(|step| step(&mut run));
         run.leave();
-        // Deleted keys can only return once their tombstones are gone.
-        run.fleet.wait_until("tombstones are collected", Fleet::has_collected);
-
-        run.announce("the clients stop");
-        let ledger = run.clients.finish();
-        audit::stop_and_compare(&mut run.fleet, &ledger).assert_clean("the cluster");
+        run.finish();
     });
 }
