@@ -15,11 +15,11 @@ use alloc::{
     collections::{BTreeMap, VecDeque},
     vec::Vec,
 };
-use clockwise_core::{bug::Bug, key::is_namespaced, request::Op, shard::Rmw, slot::Slot};
+use clockwise_core::{Knob, bug::Bug, key::is_namespaced, knob, request::Op, shard::Rmw, slot::Slot};
 use hashbrown::HashTable;
 
 /// Lanes for which an idle connection keeps memory.
-const KEPT_LANES: usize = 64;
+const KEPT_LANES: Knob = knob!(KEPT_LANES, 64, 1..=2);
 
 /// What a command does with its key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -212,7 +212,7 @@ impl<T> Lanes<T> {
                 entry.remove();
                 if self.lanes.is_empty() {
                     self.has_writes = false;
-                    if self.lanes.capacity() > KEPT_LANES {
+                    if self.lanes.capacity() > KEPT_LANES.get() {
                         self.lanes = HashTable::new();
                     }
                 }
@@ -272,7 +272,7 @@ impl<T> Lanes<T> {
 /// How many commands at the front should share a change, or 0. Reads at either end need only one round trip without it.
 fn shared_commands<T>(held: &VecDeque<(LaneUse, Call, T)>, env: &Environment) -> usize {
     let (mut count, mut changes, mut has_several_keys) = (0, 0, false);
-    for (at, (uses, call, _)) in held.iter().take(ROUND_COMMANDS).enumerate() {
+    for (at, (uses, call, _)) in held.iter().take(ROUND_COMMANDS.get()).enumerate() {
         let is_read = uses.access == LaneAccess::Read;
         if !call.may_share_round() || is_read && (at == 0 || !env.reads_in_changes()) {
             break;
@@ -297,7 +297,7 @@ fn ordered_commands<T>(held: &VecDeque<(LaneUse, Call, T)>, env: &Environment) -
             _ if call.may_share_round() && (call.may_write() || env.reads_in_changes()) => 1,
             _ => return false,
         };
-        commands <= ROUND_COMMANDS
+        commands <= ROUND_COMMANDS.get()
     };
     match held.iter().take_while(joins).count() {
         // Only a runner repeats a change whose proposer has failed.
@@ -326,8 +326,10 @@ impl Call {
     /// Commands that may take long keep the limits of a change for themselves.
     fn may_share_round(&self) -> bool {
         let is_short = match &self.command {
-            Command::Modify { change: Change::Command(args), .. } => args.len() <= ROUND_COMMAND_ARGUMENTS,
-            Command::Read { read, .. } => read.args.len() <= ROUND_COMMAND_ARGUMENTS && !read.reads_age,
+            Command::Modify { change: Change::Command(args), .. } => {
+                args.len() <= ROUND_COMMAND_ARGUMENTS.get()
+            }
+            Command::Read { read, .. } => read.args.len() <= ROUND_COMMAND_ARGUMENTS.get() && !read.reads_age,
             Command::Modify {
                 change: Change::Eval(_) | Change::Transaction(_) | Change::Put { .. }, ..
             } => false,

@@ -1,6 +1,6 @@
 //! All limits of this crate, with the relations that must hold between them.
 
-use clockwise_core::{gossip::ProtocolLevel, limits::VALUE_BYTES, sizes::Sizes};
+use clockwise_core::{Knob, gossip::ProtocolLevel, knob, limits::VALUE_BYTES, sizes::Sizes};
 use clockwise_wire::limits::{CHANGE_BYTES, REPLY_ELEMENTS};
 use core::cmp::Ordering;
 
@@ -115,18 +115,18 @@ pub(crate) const SEGMENT_BYTES: usize = 4096;
 /// The longest element, member with its score, or field with its value. The rest of a stored value is for the head of a page.
 pub const ITEM_BYTES: usize = VALUE_BYTES - 32;
 /// In a tree with more pages than this, each item that a command names is likely to be in another page.
-pub(crate) const SCATTERED_PAGES: usize = 2_048;
+pub(crate) const SCATTERED_PAGES: Knob = knob!(SCATTERED_PAGES, 2_048, 1..=4);
 /// The most items of a piece in a collection with more than so many pages. A piece need not be as large as possible.
-pub(crate) const SCATTERED_PIECE_ITEMS: usize = 384;
-pub(crate) const SCATTERED_PIECE_PAGES: usize = 768;
+pub(crate) const SCATTERED_PIECE_ITEMS: Knob = knob!(SCATTERED_PIECE_ITEMS, 384, 1..=4);
+pub(crate) const SCATTERED_PIECE_PAGES: Knob = knob!(SCATTERED_PIECE_PAGES, 768, 1..=4);
 /// The client's server fetches the pages for a read of more pages than this, if it names more items than this, ...
-pub(crate) const SCATTERED_READS: usize = 512;
+pub(crate) const SCATTERED_READS: Knob = knob!(SCATTERED_READS, 512, 1..=4);
 /// ... or picks more than this. Random picks need all pages there.
-pub(crate) const SCATTERED_PICKS: usize = 1_024;
+pub(crate) const SCATTERED_PICKS: Knob = knob!(SCATTERED_PICKS, 1_024, 1..=4);
 /// A read that fits into one change never becomes a whole read of more bytes than this.
-pub(crate) const OPTIONAL_WHOLE_BYTES: usize = 64 * 1024 * 1024;
+pub(crate) const OPTIONAL_WHOLE_BYTES: Knob = knob!(OPTIONAL_WHOLE_BYTES, 64 * 1024 * 1024, 1..=4_096);
 /// A removal of most items from pages builds a new collection if about this many bytes or fewer stay.
-pub(crate) const REBUILT_BYTES: usize = 256 * 1024;
+pub(crate) const REBUILT_BYTES: Knob = knob!(REBUILT_BYTES, 256 * 1024, 64..=1_024);
 /// The largest collection that is stored as one value, or decoded while other clients wait, in bytes.
 pub const UNPAGED_BYTES: usize = 1024 * 1024;
 /// The longest published message below protocol level V11, in bytes. From then on it may be as long as a string.
@@ -144,9 +144,9 @@ pub(crate) const ITEMS_REPLY_BYTES: usize = CHANGE_BYTES;
 /// The maximum number of keys that the patterns of one `SORT` name. Each is a read of its own.
 pub(crate) const SORT_READS: usize = 131_072;
 /// A command on several collections combines the sources that it has read once they have this many bytes.
-pub(crate) const HELD_SOURCE_BYTES: usize = 8 * 1024 * 1024;
+pub(crate) const HELD_SOURCE_BYTES: Knob = knob!(HELD_SOURCE_BYTES, 8 * 1024 * 1024, 1..=256);
 /// The work that such a command does before it lets other clients run, in comparisons of members: about 2 milliseconds.
-pub(crate) const PORTION_WORK: usize = 160_000;
+pub(crate) const PORTION_WORK: Knob = knob!(PORTION_WORK, 160_000, 16..=256);
 /// The maximum number of members in a union. Each takes about 128 bytes while the union is made.
 pub(crate) const UNION_MEMBERS: usize = 1_500_000;
 /// The maximum length of these members together, in bytes.
@@ -162,12 +162,11 @@ pub const POP_KEYS: usize = 1_024;
 /// The longest name of a consumer group or a consumer, in bytes.
 pub(crate) const STREAM_NAME_BYTES: usize = 4 * 1024;
 /// A reply that a client continues with its next command, as that of `XREADGROUP`, ends with the entry that reaches this much memory.
-pub(crate) const STREAM_REPLY_BYTES: usize = 16 * 1024 * 1024;
+pub(crate) const STREAM_REPLY_BYTES: Knob = knob!(STREAM_REPLY_BYTES, 16 * 1024 * 1024, 1..=1_024);
 
-/// The answer to a reader of a whole collection ends with the page that reaches this many bytes.
-pub(crate) const FETCH_BYTES: usize = 2 * 1024 * 1024;
-/// The same for the part of that answer with the pages that have changed since the last one.
-pub(crate) const CHANGED_PAGE_BYTES: usize = FETCH_BYTES * 3 / 4;
+/// The answer to a reader of a whole collection ends with the page that reaches this many bytes. Pages that have changed since the
+/// last answer take up to three quarters of it.
+pub(crate) const FETCH_BYTES: Knob = knob!(FETCH_BYTES, 2 * 1024 * 1024, 4_096..=16_384);
 /// A reader gives up after this many times the requests that a collection without changes needs, ...
 pub(crate) const FETCH_ROUNDS: usize = 8;
 /// ... and this many more.
@@ -175,9 +174,9 @@ pub(crate) const SPARE_FETCHES: usize = 32;
 /// How often a command reads a key again whose collection was replaced during the read.
 pub(crate) const REPLACED_READS: usize = 16;
 /// A change that stores a part of a new collection ends with the page that reaches this many bytes, ...
-pub(crate) const LOAD_BYTES: usize = 2 * 1024 * 1024;
+pub(crate) const LOAD_BYTES: Knob = knob!(LOAD_BYTES, 2 * 1024 * 1024, 1..=4_096);
 /// ... or this many pages.
-pub(crate) const LOAD_PAGES: usize = 512;
+pub(crate) const LOAD_PAGES: Knob = knob!(LOAD_PAGES, 512, 1..=4);
 /// Backups, exports and imports move a collection with more bytes than this in parts, so that no server holds all of it.
 pub const UNDIVIDED_BYTES: usize = 8 * 1024 * 1024;
 // They move exactly the strings in pages in this way too.
@@ -187,41 +186,42 @@ pub const LOAD_PART_BYTES: usize = 512 * 1024;
 /// The pages of a new collection are given up if no further part arrives for this many milliseconds.
 pub(crate) const LOAD_EXPIRY_MS: u64 = 60_000;
 /// The most items, or commands of a transaction, in the first piece of a write that is too large for one change, ...
-pub(crate) const FIRST_PIECE_ITEMS: usize = 256;
+pub(crate) const FIRST_PIECE_ITEMS: Knob = knob!(FIRST_PIECE_ITEMS, 256, 1..=4);
 /// ... and in any piece.
-pub(crate) const PIECE_ITEMS: usize = 8_192;
+pub(crate) const PIECE_ITEMS: Knob = knob!(PIECE_ITEMS, 8_192, 2..=8);
 /// A piece ends with the item that reaches this many bytes.
-pub(crate) const PIECE_BYTES: usize = 1024 * 1024;
+pub(crate) const PIECE_BYTES: Knob = knob!(PIECE_BYTES, 1024 * 1024, 16..=256);
 /// How often a transaction in pieces starts again because another client has written what it has read.
 pub(crate) const PIECE_RESTARTS: usize = 3;
 /// One step of `LPOS`, `LREM` or `LINSERT` searches about this many bytes, ...
-pub(crate) const SEARCH_BYTES: usize = 1024 * 1024;
+pub(crate) const SEARCH_BYTES: Knob = knob!(SEARCH_BYTES, 1024 * 1024, 2_048..=8_192);
 /// ... and up to this many while other clients write more than that between two steps.
-pub(crate) const MOST_SEARCH_BYTES: usize = 8 * SEARCH_BYTES;
+pub(crate) const MOST_SEARCH_BYTES: Knob = knob!(MOST_SEARCH_BYTES, 8 * SEARCH_BYTES.real, 8_192..=16_384);
 /// A search gives up after this many steps that have not brought it closer to its end.
 pub(crate) const STALLED_SEARCHES: usize = 64;
 /// The most ranges that a search remembers as not searched. The last one covers all further ones.
-pub(crate) const UNSEARCHED_RANGES: usize = 1_024;
+pub(crate) const UNSEARCHED_RANGES: Knob = knob!(UNSEARCHED_RANGES, 1_024, 2..=4);
 /// The most leaves with matches that a search remembers.
-pub(crate) const MATCHED_PAGES: usize = 16_384;
+pub(crate) const MATCHED_PAGES: Knob = knob!(MATCHED_PAGES, 16_384, 1..=4);
 /// Steps whose values have more bytes than this take too long for a thread that serves other clients.
 pub(crate) const SHARD_VALUE_BYTES: usize = 128 * 1024;
 
 // The last page may be as long as a value.
-const _: () = assert!(FETCH_BYTES + VALUE_BYTES < CHANGE_BYTES && LOAD_BYTES + VALUE_BYTES < CHANGE_BYTES);
+const _: () =
+    assert!(FETCH_BYTES.real + VALUE_BYTES < CHANGE_BYTES && LOAD_BYTES.real + VALUE_BYTES < CHANGE_BYTES);
 
 /// Requests in flight for one command over many keys.
-pub const RUN_WINDOW: usize = 256;
+pub const RUN_WINDOW: Knob = knob!(RUN_WINDOW, 256, 1..=4);
 /// The same for the reads of watched keys, whose values may be large.
-pub(crate) const WATCH_WINDOW: usize = 16;
+pub(crate) const WATCH_WINDOW: Knob = knob!(WATCH_WINDOW, 16, 1..=2);
 /// Most keys that one `SCAN` examines, whatever its `COUNT` is, ...
-pub const SCAN_KEYS: u64 = 100_000;
+pub const SCAN_KEYS: Knob<u64> = knob!(SCAN_KEYS, 100_000, 1..=8);
 /// ... and bytes of keys after which it ends.
-pub const SCAN_BYTES: usize = 1024 * 1024;
+pub const SCAN_BYTES: Knob = knob!(SCAN_BYTES, 1024 * 1024, 1..=64);
 /// Most key scans on a server that list several cells concurrently. Further scans list one cell after another.
 pub const PREFETCHING_SCANS: usize = 8;
 /// An `MGET` of one slot with more bytes than this first learns their number, so that its server can reserve the memory.
-pub(crate) const UNRESERVED_BYTES: usize = 512 * 1024;
+pub(crate) const UNRESERVED_BYTES: Knob = knob!(UNRESERVED_BYTES, 512 * 1024, 1..=256);
 /// Reply bytes of one command with many keys.
 pub const GATHER_BYTES: usize = 48 * 1024 * 1024;
 /// A write that has waited this long for admission is refused, in milliseconds, unless the client has set a deadline.
@@ -229,13 +229,13 @@ pub const GATHER_BYTES: usize = 48 * 1024 * 1024;
 pub const SLOWED_MS: u64 = 10_000;
 
 /// The most pipelined commands that share a round, ...
-pub(crate) const ROUND_COMMANDS: usize = 1_000;
+pub(crate) const ROUND_COMMANDS: Knob = knob!(ROUND_COMMANDS, 1_000, 2..=4);
 /// ... and the most arguments of each.
-pub(crate) const ROUND_COMMAND_ARGUMENTS: usize = 256;
+pub(crate) const ROUND_COMMAND_ARGUMENTS: Knob = knob!(ROUND_COMMAND_ARGUMENTS, 256, 2..=4);
 /// A round hands over its results when they have this many bytes, ...
-pub(crate) const ROUND_RESULT_BYTES: usize = 1024 * 1024;
+pub(crate) const ROUND_RESULT_BYTES: Knob = knob!(ROUND_RESULT_BYTES, 1024 * 1024, 1..=64);
 /// ... and a change of its reads ends with the result that exceeds this many.
-pub(crate) const ROUND_READ_BYTES: usize = 4 * 1024 * 1024;
+pub(crate) const ROUND_READ_BYTES: Knob = knob!(ROUND_READ_BYTES, 4 * 1024 * 1024, 1..=64);
 
 /// How long the receipt of a `RENAME` is kept if its intent cannot be deleted, in milliseconds, ...
 pub(crate) const RECEIPT_MS: u64 = 30 * 24 * 3_600_000;
@@ -247,7 +247,7 @@ pub(crate) const RESERVATION_MS: u64 = 5_000;
 pub(crate) const RENAME_BYTES_PER_MS: usize = 4_096;
 
 /// A transaction or script with more commands runs as a large change, even if it uses few keys.
-pub(crate) const LONG_RUN_COMMANDS: usize = 10_000;
+pub(crate) const LONG_RUN_COMMANDS: Knob = knob!(LONG_RUN_COMMANDS, 10_000, 2..=4);
 
 /// A `SCAN` inside a change examines at least so many keys, because each page is a request of the client's server.
 pub(crate) const LISTING_PAGE_KEYS: u64 = 1_000;

@@ -2,10 +2,14 @@
 
 use alloc::{sync::Arc, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::change::{Unavailable, View};
+use clockwise_core::{
+    Knob,
+    change::{Unavailable, View},
+    knob,
+};
 
 /// The most keys in one question.
-const WINDOW_KEYS: usize = 1_024;
+const WINDOW_KEYS: Knob = knob!(WINDOW_KEYS, 1_024, 1..=4);
 
 /// Keys that a change is likely to delete one after another: those that it has listed, or those of one command.
 #[derive(Clone, Debug, Default)]
@@ -30,7 +34,7 @@ impl ReadAhead {
         };
         self.next += skipped + 1;
         if self.known.len() < self.next {
-            let end = self.keys.len().min(self.next + self.next.min(WINDOW_KEYS));
+            let end = self.keys.len().min(self.next + self.next.min(WINDOW_KEYS.get()));
             self.known.extend(view.exist(&self.keys[self.known.len()..end])?);
         }
         Ok(self.known[self.next - 1])

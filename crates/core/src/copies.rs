@@ -37,11 +37,11 @@ impl Copies {
     #[inline(always)]
     fn reserve(&mut self, length: usize) -> bool {
         if length > self.rest.capacity() {
-            if length > COPIES_BYTES / 4 {
+            if length > COPIES_BYTES.get() / 4 {
                 return false;
             }
-            if !self.rest.try_reclaim(COPIES_BYTES) {
-                self.rest = BytesMut::with_capacity(COPIES_BYTES);
+            if !self.rest.try_reclaim(COPIES_BYTES.get()) {
+                self.rest = BytesMut::with_capacity(COPIES_BYTES.get());
             }
         }
         true
@@ -55,7 +55,7 @@ impl Copies {
 
 /// For bytes that may point into the arena and are kept for long: a copy that does not pin the buffer.
 pub fn detached(bytes: &Bytes) -> Bytes {
-    if bytes.len() > COPIES_BYTES / 4 { bytes.clone() } else { Bytes::copy_from_slice(bytes) }
+    if bytes.len() > COPIES_BYTES.get() / 4 { bytes.clone() } else { Bytes::copy_from_slice(bytes) }
 }
 
 #[cfg(test)]
@@ -66,7 +66,7 @@ mod tests {
     #[test]
     fn copies_stay_as_they_are_while_others_come_and_go() {
         let (mut copies, mut kept) = (Copies::default(), Vec::new());
-        for length in (0..2 * COPIES_BYTES).step_by(7) {
+        for length in (0..2 * COPIES_BYTES.real).step_by(7) {
             let copy = copies.of(&vec![length as u8; length]);
             kept.extend((length % 10 == 0).then_some((length, copy)));
         }

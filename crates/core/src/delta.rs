@@ -3,21 +3,24 @@
 //! Changes of values and pages are few and keep the order of the rest. So the encoder compares in place, and searches only after a
 //! difference. It builds no index of the base, which would take longer than to send or log the whole target.
 
-use crate::varint::{Malformed, Reader, put_bytes, put_i64, put_u64};
+use crate::{
+    Knob, knob,
+    varint::{Malformed, Reader, put_bytes, put_i64, put_u64},
+};
 use alloc::vec::Vec;
 use bytes::Bytes;
 use memchr::memmem;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// A shorter target is not worth a delta.
-pub const MIN_TARGET_BYTES: usize = 256;
+pub const MIN_TARGET_BYTES: Knob = knob!(MIN_TARGET_BYTES, 256, 32..=64);
 /// The length of the strings that a search looks for.
 const NEEDLE_BYTES: usize = 16;
 /// A shorter match may be a neighbouring item with the same prefix, so the encoder searches for a better one.
 const SURE_MATCH_BYTES: usize = 32;
 /// How far a search goes in each direction: at first, and at most.
 const NEAR_BYTES: usize = 256;
-const WINDOW_BYTES: usize = 64 * 1024;
+const WINDOW_BYTES: Knob = knob!(WINDOW_BYTES, 64 * 1024, 256..=512);
 /// All searches together read at most so many bytes for each byte of the target.
 const SEARCH_FACTOR: usize = 12;
 
@@ -88,7 +91,8 @@ impl Matcher<'_> {
         let mut skip = NEEDLE_BYTES;
         // Most differences are one short item, so the first searches stay near.
         while skip <= last {
-            let reach = if skip < NEAR_BYTES { NEAR_BYTES } else { WINDOW_BYTES.min(8 * self.target.len()) };
+            let reach =
+                if skip < NEAR_BYTES { NEAR_BYTES } else { WINDOW_BYTES.get().min(8 * self.target.len()) };
             let found = self.match_at(at + skip, from + skip).filter(|it| it.length >= SURE_MATCH_BYTES);
             if let Some(found) = found.or_else(|| self.search(at + skip, reach)) {
                 return Some(found);

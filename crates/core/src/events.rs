@@ -1,7 +1,9 @@
 //! Keyspace notifications and the invalidations of client tracking. Both are published messages of a namespace (rules R102 and R103).
 
 use crate::{
+    Knob,
     key::{Database, Namespace, StoredKey},
+    knob,
     limits::CHANGE_BYTES,
     varint::{Reader, put_bytes, put_u64},
 };
@@ -16,7 +18,7 @@ pub const CHANNEL_PREFIX_BYTES: usize = 16;
 const LETTERS: &[u8; 13] = b"g$lshzxetdnKE";
 const ALL_CLASSES: u16 = (1 << 10) - 1;
 /// A message of invalidations takes no further key beyond this size.
-const INVALIDATION_BYTES: usize = 16 << 10;
+const INVALIDATION_BYTES: Knob = knob!(INVALIDATION_BYTES, 16 << 10, 1..=64);
 
 /// The kinds of events, in the order of their letters.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -162,7 +164,7 @@ impl Messages {
         while let Some((writer, key)) = keys.next() {
             put_u64(&mut list, writer);
             put_bytes(&mut list, key);
-            if list.len() >= INVALIDATION_BYTES || keys.peek().is_none() {
+            if list.len() >= INVALIDATION_BYTES.get() || keys.peek().is_none() {
                 self.publish(true, INVALIDATIONS, &core::mem::take(&mut list));
             }
         }

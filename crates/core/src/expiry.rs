@@ -4,7 +4,9 @@
 //! The further requests carry the ticket of the client's request, so they are forwarded like any other.
 
 use crate::{
+    Knob,
     hlc::Now,
+    knob,
     replica::Context,
     request::{Level, Op, Outcome, Rejected, Request, Ticket},
     slot::Slot,
@@ -13,7 +15,7 @@ use alloc::{boxed::Box, collections::BTreeMap, vec, vec::Vec};
 use bytes::Bytes;
 
 /// The most keys of one listing that are decided at a time. They fit into one batch.
-const DECIDED_KEYS: usize = 128;
+const DECIDED_KEYS: Knob = knob!(DECIDED_KEYS, 128, 1..=4);
 
 /// The proposer's answer. It names a key that exists, because the requests of a listing share their ticket.
 pub(crate) fn verdict(key: &Bytes, exists: bool) -> Bytes {
@@ -126,7 +128,7 @@ impl OpenRead {
     fn decide(&mut self, mut held: Box<HeldAnswer>, now: Now) -> ExpiryStep {
         let request =
             |key: &Bytes| self.request(key.clone(), Op::Rmw { change: Bytes::new() }, Level::MAJORITY, now);
-        let requests: Vec<_> = held.overdue.iter().rev().take(DECIDED_KEYS).map(request).collect();
+        let requests: Vec<_> = held.overdue.iter().rev().take(DECIDED_KEYS.get()).map(request).collect();
         (held.in_flight, held.failure, held.alive) = (requests.len(), None, Vec::new());
         self.held = Some(held);
         ExpiryStep::Ask(self.slot, requests)
@@ -158,7 +160,7 @@ impl OpenRead {
             (Some(reason), answer) => *answer = Outcome::Rejected(reason),
             (None, Outcome::Listed(page)) => {
                 page.keys.append(&mut held.alive);
-                held.overdue.truncate(held.overdue.len().saturating_sub(DECIDED_KEYS));
+                held.overdue.truncate(held.overdue.len().saturating_sub(DECIDED_KEYS.get()));
                 if !held.overdue.is_empty() {
                     self.deadline_ms = now.mono_ms.saturating_add(self.timeout_ms);
                     return self.decide(held, now);

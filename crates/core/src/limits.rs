@@ -37,7 +37,7 @@ pub const VALUE_BYTES: usize = STRING_BYTES + 64 * 1024;
 /// Longest encoded read-modify-write, and longest reply to one, in bytes. A transaction may carry several values.
 pub const CHANGE_BYTES: usize = 48 * 1024 * 1024;
 /// Smaller messages may overtake a message of this many bytes on a link between servers.
-pub const LARGE_MESSAGE_BYTES: usize = 16 * 1024;
+pub const LARGE_MESSAGE_BYTES: Knob = knob!(LARGE_MESSAGE_BYTES, 16 * 1024, 256..=2_048);
 /// Most concurrent versions of one key; a write that would add another is refused.
 pub const SIBLINGS: usize = 64;
 /// Longest encoded record, in bytes; a write that would exceed it is refused.
@@ -73,9 +73,9 @@ pub const HEDGE_MS: u64 = 250;
 /// An acknowledged write is kept this long while a relay in another data centre passes it on, in milliseconds.
 pub const RELAY_MS: u64 = 1_000;
 /// Most writes that a shard keeps for pending relays.
-pub const RELAY_WRITES: usize = 8_192;
+pub const RELAY_WRITES: Knob = knob!(RELAY_WRITES, 8_192, 1..=4);
 /// Most bytes of keys and values that a shard keeps for pending relays.
-pub const RELAY_BYTES: usize = 16 * 1024 * 1024;
+pub const RELAY_BYTES: Knob = knob!(RELAY_BYTES, 16 * 1024 * 1024, 64..=1_024);
 /// A forwarded read is hedged if its first owner is silent for this long, in milliseconds. That
 /// leaves the first owner time to ask a second one.
 pub const FORWARD_SILENT_MS: u64 = 20;
@@ -140,11 +140,11 @@ pub const RANGE_SHARE: Knob = knob!(RANGE_SHARE, 8, 1..=2);
 /// Records in one page of a scrub, which reads a slot through to count its sums.
 pub const SCRUB_RECORDS: Knob = knob!(SCRUB_RECORDS, 1_000, 1..=8);
 /// Bytes in one page of a scrub.
-pub const SCRUB_BYTES: Knob = knob!(SCRUB_BYTES, 256 * 1024, 1..=1_024);
+pub const SCRUB_BYTES: Knob = knob!(SCRUB_BYTES, 256 * 1024, 2..=1_024);
 /// Pause between two pages of the regular scrub, in milliseconds.
 pub const SCRUB_PAUSE_MS: u64 = 1_000;
 /// The regular scrub waits for at most this many pauses for a page that would close a memtable.
-pub const SCRUB_WAITS: u32 = 60;
+pub const SCRUB_WAITS: Knob<u32> = knob!(SCRUB_WAITS, 60, 1..=2);
 /// A slot that could not be read through is tried again after this, in milliseconds.
 pub const SCRUB_AGAIN_MS: u64 = 10_000;
 /// Most slots that wait for a scrub, and most changes of records that a scrub keeps pending. More are left for later.
@@ -271,7 +271,7 @@ pub const SWEEP_PAUSE_MS: u64 = 5_000;
 /// The pause grows by a millisecond for this many records that a sweep has read in vain.
 pub const SWEEP_RECORDS_PER_PAUSE_MS: u64 = 10;
 /// Records that a sweep may read per collected record before the rest count as read in vain.
-pub const SWEEP_READS_PER_KEY: usize = 32;
+pub const SWEEP_READS_PER_KEY: Knob = knob!(SWEEP_READS_PER_KEY, 32, 1..=2);
 /// Slots that a shard sweeps concurrently; an eighth of it while the shard is busy.
 pub const SWEEPS: Knob = knob!(SWEEPS, 64, 8..=9);
 /// Records that sweeps read per tick; an eighth of it while the shard is busy.
@@ -307,7 +307,7 @@ pub const SNAPSHOT_IDLE_MS: u64 = 30_000;
 /// Keys that are read for one list, because its owners do not agree about them. The rest is left for the next list.
 pub const LIST_READS: Knob = knob!(LIST_READS, 64, 1..=4);
 /// With more operations in flight, a shard is busy and background work waits.
-pub const BUSY_OPERATIONS: usize = 4;
+pub const BUSY_OPERATIONS: Knob = knob!(BUSY_OPERATIONS, 4, 0..=1);
 /// A shard without a request for this long does not count as serving clients, in milliseconds.
 pub const SERVING_MS: u64 = 200;
 /// Admission limit: most requests in flight per shard. Forwarded requests may use half of it; their
@@ -320,25 +320,25 @@ pub const ALL_OPERATIONS: usize = 2 * OPERATIONS;
 /// A proposer remembers for this long that a server waits for a key, and at most twice as long, in milliseconds (rule R46).
 pub const WAKE_NOTE_MS: u64 = 30_000;
 /// A shard remembers this many of the latest waiting servers with their keys, and at most twice as many.
-pub const WAKE_NOTES: usize = 32_768;
+pub const WAKE_NOTES: Knob = knob!(WAKE_NOTES, 32_768, 1..=4);
 /// The longest message about the uses of keys, in bytes.
 pub const USES_MESSAGE_BYTES: usize = 64 * 1024;
 /// Most read-modify-writes of a key that are batched into one proposal.
 pub const RMW_BATCH: usize = 128;
 /// Most pages that one batch of the sweep deletes.
-pub const PAGE_SWEEP_PAGES: usize = 128;
+pub const PAGE_SWEEP_PAGES: Knob = knob!(PAGE_SWEEP_PAGES, 128, 4..=8);
 /// The shortest pause between two passes of the sweep, in milliseconds.
 pub const PAGE_SWEEP_PAUSE_MS: u64 = 5_000;
 /// The pause between two batches of the sweep while the shard is busy, in milliseconds.
 pub const PAGE_SWEEP_BUSY_MS: u64 = 50;
 /// A slot whose scan would close a memtable is swept only in one of so many passes.
-pub const PAGE_SWEEP_WAITS: u64 = 12;
+pub const PAGE_SWEEP_WAITS: Knob<u64> = knob!(PAGE_SWEEP_WAITS, 12, 1..=2);
 /// How long the proposer of a slot waits before each attempt to finish a `RENAME` across slots, in milliseconds.
 pub const INTENT_WAIT_MS: u64 = 1_000;
 /// Most intents of such renames that a shard keeps in memory. A scan finds the others when half of these are gone.
-pub const NOTED_INTENTS: usize = 1_024;
+pub const NOTED_INTENTS: Knob = knob!(NOTED_INTENTS, 1_024, 2..=4);
 /// Most intents that a shard reports in one tick.
-pub const INTENTS_PER_TICK: usize = 16;
+pub const INTENTS_PER_TICK: Knob = knob!(INTENTS_PER_TICK, 16, 1..=2);
 /// With so many owners a proposer and any other owner are a majority, so a proposal can be attached to its prepare.
 pub const ATTACHING_OWNERS: usize = 3;
 /// How often a read-modify-write is recomputed because others have written the key meanwhile.
@@ -349,7 +349,7 @@ pub const PAXOS_BACKOFF_MS: u64 = 10;
 /// milliseconds. The time doubles with each of the first three failed rounds.
 pub const PAXOS_PATIENCE_MS: u64 = 50;
 /// Proposals of other servers that a proposer remembers, to find out whether one of its own has taken effect.
-pub const ATTEMPT_LINKS: usize = 4_096;
+pub const ATTEMPT_LINKS: Knob = knob!(ATTEMPT_LINKS, 4_096, 2..=16);
 /// If a proposer cannot tell in this many rounds whether its proposal took effect, the outcome is unknown.
 pub const UNCLEAR_TRIES: u8 = 16;
 /// A write is neither forwarded nor proposed in the last third of its timeout. That margin is capped at this many milliseconds.
@@ -359,7 +359,7 @@ pub const ANSWER_MS: u64 = 100;
 /// A plain write that one owner finds beaten waits this long for the other owners, in milliseconds.
 pub const CONTESTED_MS: u64 = 20;
 /// Recent plain writes whose fate a shard remembers at least. It remembers at most twice as many.
-pub const OBSERVED_WRITES: usize = 32_768;
+pub const OBSERVED_WRITES: Knob = knob!(OBSERVED_WRITES, 32_768, 2..=32);
 /// A full disk still accepts writes of other servers for this long, in milliseconds: their next ping tells them that it is full.
 pub const FULL_GRACE_MS: u64 = 2 * PING_MS;
 /// Retry tokens that a key remembers at least.
@@ -391,11 +391,11 @@ pub const EARLY_OWNERS: usize = 3;
 /// Replaces [`SETTLE_MS`] if a read waits for the decision. Longer than a proposer needs, even from another data centre.
 pub const SETTLE_AWAITED_MS: u64 = 250;
 /// With this many reads of a slot within a tick, reads of the same key are coalesced.
-pub const HOT_READS: u8 = 32;
+pub const HOT_READS: Knob<u8> = knob!(HOT_READS, 32, 1..=2);
 /// Size of a buffer that short-lived copies of records share, in bytes.
-pub const COPIES_BYTES: usize = 4 * 1024;
+pub const COPIES_BYTES: Knob = knob!(COPIES_BYTES, 4 * 1024, 16..=256);
 /// Keys of a shard whose reads are coalesced at a time.
-pub const COALESCED_KEYS: usize = 64;
+pub const COALESCED_KEYS: Knob = knob!(COALESCED_KEYS, 64, 1..=2);
 /// One of this many reads asks all owners although it need not, to sample for read repair.
 pub const REPAIR_SAMPLE_READS: u32 = 256;
 /// Sampled reads come in bursts of this many.
@@ -445,7 +445,7 @@ pub const GOSSIP_STALL_MS: u64 = 500;
 /// A newer layout is requested at most this often, in milliseconds.
 pub const GOSSIP_PULL_MS: u64 = 1_000;
 /// Longest gossip message, in bytes, without the frame around it.
-pub const GOSSIP_BYTES: usize = 8 * 1024;
+pub const GOSSIP_BYTES: Knob = knob!(GOSSIP_BYTES, 8 * 1024, 1_024..=2_048);
 /// Most members whose stale heartbeats an entry reports.
 pub const GOSSIP_SUSPECTS: usize = 32;
 /// Most numbers that an entry has about the load.
@@ -455,9 +455,9 @@ pub const GOSSIP_LOAD_MS: u64 = 5_000;
 /// Highest heartbeat. A counter above it is forged.
 pub const HEARTBEATS: u64 = 1 << 48;
 /// Most layout records in one message.
-pub const RECORDS: usize = 256;
+pub const RECORDS: Knob = knob!(RECORDS, 256, 1..=2);
 /// Most bytes of layout records in one message, unless a single record is larger.
-pub const RECORDS_BYTES: usize = 4 << 20;
+pub const RECORDS_BYTES: Knob = knob!(RECORDS_BYTES, 4 << 20, 1..=1_024);
 /// When a layout change can continue, a member proposes its next step within this time, in milliseconds.
 pub const ADVANCE_MS: u64 = 200;
 /// A proposal for the next layout that is not decided is tried again after this long or up to twice as long, in
@@ -557,7 +557,7 @@ const _: () = assert!(SLOTS as u64 / GC_TICK_SLOTS as u64 * 10 + ROUND_BACKOFF_M
 const _: () = assert!(ROUND_FETCH_MS < ROUND_TIMEOUT_MS && ROUND_TIMEOUT_MS < ROUND_SILENCE_MS);
 const _: () = assert!(ROUND_MARGIN_MS > 2 * CLOCK_SKEW_MS && ROUND_MARGIN_MS <= HLC_RESERVE_MS);
 const _: () = assert!(DEFAULT_TIMEOUT_MS <= MAX_TIMEOUT_MS && SILENT_MS < DEFAULT_TIMEOUT_MS);
-const _: () = assert!(HEDGE_MS < RELAY_MS && RELAY_BYTES > VALUE_BYTES + STORED_KEY_BYTES);
+const _: () = assert!(HEDGE_MS < RELAY_MS && RELAY_BYTES.real > VALUE_BYTES + STORED_KEY_BYTES);
 const _: () = assert!(HEDGE_MS * 4 < DEFAULT_TIMEOUT_MS && DEFAULT_TIMEOUT_MS < 2_000);
 const _: () = assert!(TREE_DEPTH_LEAST < TREE_DEPTH);
 const _: () = assert!(GOSSIP_INTERVALS * GOSSIP_INTERVAL_MS < DOWN_AFTER_MS && SILENT_MS < DOWN_AFTER_MS);

@@ -68,7 +68,7 @@ impl PageId {
 pub(crate) fn swept(slot: Slot, header: &[u8], mut numbers: &[u8]) -> Option<(u64, Vec<Bytes>)> {
     let (generation, mut keys) = (PageId::parse(slot, header)?.generation, Vec::new());
     while !numbers.is_empty() {
-        let (number, length) = front_u64(numbers).filter(|_| keys.len() < PAGE_SWEEP_PAGES)?;
+        let (number, length) = front_u64(numbers).filter(|_| keys.len() < PAGE_SWEEP_PAGES.real)?;
         keys.push(PageId { generation, number }.key(slot));
         numbers = &numbers[length..];
     }

@@ -1,11 +1,13 @@
 //! Sizes in bytes, and times in milliseconds.
 
+use clockwise_core::{Knob, knob};
+
 /// A frame takes no further item beyond this size.
-pub const FRAME_BYTES: usize = 64 << 10;
+pub const FRAME_BYTES: Knob = knob!(FRAME_BYTES, 64 << 10, 1..=256);
 /// A session sends no further frame while so much is unacknowledged.
-pub const WINDOW_BYTES: usize = 4 << 20;
+pub const WINDOW_BYTES: Knob = knob!(WINDOW_BYTES, 4 << 20, 256..=4_096);
 /// Backpressure: the sequencer waits while a reachable peer is so far behind.
-pub const LAG_BYTES: usize = 8 << 20;
+pub const LAG_BYTES: Knob = knob!(LAG_BYTES, 8 << 20, 1_024..=8_192);
 /// A session is reset when it keeps so much for its peer, ...
 pub const BACKLOG_BYTES: usize = 32 << 20;
 /// ... or has had no acknowledgement for this long.
@@ -27,7 +29,7 @@ pub const UNREACHED_MS: u64 = 30_000;
 /// Timeouts count at most so much of the time between two polls. After a stall of this server, answers wait in its sockets.
 pub const STALL_MS: u64 = 400;
 /// The batches that a server has on their way to the sequencer.
-pub const FORWARDED_BATCHES: usize = 256;
+pub const FORWARDED_BATCHES: Knob = knob!(FORWARDED_BATCHES, 256, 1..=4);
 /// The origins whose duplicates are detected: two for each process that has sent something lately.
 pub const ORIGINS: usize = 1_024;
 /// The memory for the subscriptions of one peer. Beyond it, that peer gets every message, and counts are too low.

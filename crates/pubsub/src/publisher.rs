@@ -49,7 +49,7 @@ impl<T> Publisher<T> {
     pub(crate) fn next_for(&mut self, sequencer: MemberNumber) -> Option<(BatchId, Bytes)> {
         self.forwarded.take_if(|(to, _)| *to != sequencer);
         let (_, count) = self.forwarded.get_or_insert((sequencer, 0));
-        if *count == FORWARDED_BATCHES {
+        if *count == FORWARDED_BATCHES.get() {
             return None;
         }
         let (payload, _) = self.pending.get(*count)?;

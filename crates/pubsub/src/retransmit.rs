@@ -5,11 +5,14 @@
 use crate::limits::{BACKLOG_MS, PROBE_MS, UNREACHED_MS};
 use alloc::{collections::VecDeque, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::varint::{Reader, put_u64};
+use clockwise_core::{
+    Knob, knob,
+    varint::{Reader, put_u64},
+};
 
 const HEARTBEAT_MS: u64 = 200;
 /// The answer to a NAK takes no further batch beyond this size.
-const WINDOW_BYTES: usize = 1 << 20;
+const WINDOW_BYTES: Knob = knob!(WINDOW_BYTES, 1 << 20, 1..=512);
 /// The memory of a kept batch, besides its bytes.
 const ENTRY_BYTES: usize = 128;
 
@@ -131,7 +134,7 @@ impl SendBuffer {
             self.kept.partition_point(|it| it.0 < since_ms).max(from.number.saturating_sub(first) as usize);
         let mut bytes = 0;
         let batches = self.kept.range(start..).map(|it| it.1.clone()).take_while(|it| {
-            let fits = bytes < WINDOW_BYTES;
+            let fits = bytes < WINDOW_BYTES.get();
             bytes += it.len() + ENTRY_BYTES;
             fits
         });

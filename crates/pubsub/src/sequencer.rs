@@ -47,7 +47,7 @@ impl Sequencer {
     /// Whether a batch waits, and no peer needs backpressure.
     pub(crate) fn is_ready(&self, peers: &Peers) -> bool {
         !self.is_idle()
-            && peers.all.values().all(|it| !it.is_reachable() || it.session.backlog_bytes() < LAG_BYTES)
+            && peers.all.values().all(|it| !it.is_reachable() || it.session.backlog_bytes() < LAG_BYTES.get())
     }
 
     /// Sends the next batch. The work of matching is added to `steps`.

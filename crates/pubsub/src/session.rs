@@ -133,7 +133,7 @@ impl Session {
             (self.nak, self.ack_ms) = (header.attempt, Some(now_ms));
             return Vec::new();
         };
-        let is_urgent = is_probe || self.received_bytes > WINDOW_BYTES / 8;
+        let is_urgent = is_probe || self.received_bytes > WINDOW_BYTES.get() / 8;
         self.ack_ms = if is_urgent { Some(now_ms) } else { self.ack_ms.or(Some(now_ms + ACK_DELAY_MS)) };
         let items = Vec::from_iter(core::iter::from_fn(|| Item::take(&mut input)).skip(known as usize));
         self.received += items.len() as u64;
@@ -163,7 +163,7 @@ impl Session {
         if !self.unacked.is_empty() && self.waits_since_ms.is_none() {
             (self.waits_since_ms, self.probe_ms) = (Some(now_ms), now_ms + PROBE_MS);
         }
-        let has_items = is_live && self.sent < self.unacked.len() && self.sent_bytes < WINDOW_BYTES;
+        let has_items = is_live && self.sent < self.unacked.len() && self.sent_bytes < WINDOW_BYTES.get();
         let asks = has_items || is_live && !self.unacked.is_empty() && self.probe_ms <= now_ms;
         if !asks && self.ack_ms.is_none_or(|due_ms| now_ms < due_ms) {
             return None;
@@ -186,7 +186,7 @@ impl Session {
         }
         let head_bytes = frame.len();
         for item in self.unacked.range(self.sent..) {
-            if !has_items || frame.len() > head_bytes && frame.len() + item.bytes() > FRAME_BYTES {
+            if !has_items || frame.len() > head_bytes && frame.len() + item.bytes() > FRAME_BYTES.get() {
                 break;
             }
             item.put(&mut frame);

@@ -179,7 +179,7 @@ pub const FILES_MANY: u64 = 1_024;
 pub const LINK_BYTES: usize = 8 * 1024 * 1024;
 /// Size from which a frame to a peer, or a value, counts as large. Other messages do not wait behind large frames, and
 /// clients that write large values are slowed down before anything is full.
-pub const LARGE_BYTES: usize = clockwise_core::limits::LARGE_MESSAGE_BYTES;
+pub const LARGE_BYTES: usize = clockwise_core::limits::LARGE_MESSAGE_BYTES.real;
 /// Large frames that may wait for one link to a peer, in bytes.
 pub const LINK_LARGE_BYTES: usize = 32 * 1024 * 1024;
 /// A frame of more bytes than this travels in fragments.
@@ -439,7 +439,7 @@ const _: () = assert!(LINK_LEAVES_MS >= DEFAULT_TIMEOUT_MS);
 const _: () = assert!(REST_MS - REST_EARLY_MS > PING_MS && PING_MS > GOSSIP_INTERVAL_MS * 9 / 8);
 const _: () = assert!(REST_MS * 3 < SILENT_MS && REST_MS * 2 < CLOCK_SETTLE_MS);
 const _: () = assert!(REST_MS * 4 < SHARD_STALL_MS && SHARD_STALL_MS < SHARD_HUNG_MS);
-const _: () = assert!(RUN_WINDOW <= CONNECTION_OPERATIONS && CONNECTION_OPERATIONS < OPERATIONS);
+const _: () = assert!(RUN_WINDOW.real <= CONNECTION_OPERATIONS && CONNECTION_OPERATIONS < OPERATIONS);
 const _: () = assert!(REDIAL_FIRST_MS < REDIAL_LAST_MS && REDIAL_LAST_MS <= SILENT_MS);
 // The longest key with every byte encoded as `%XX`, a context, a password in base64, and other headers.
 const _: () = assert!(HTTP_HEAD_BYTES > 3 * KEY_BYTES + CONTEXT_TEXT_BYTES + 2 * CREDENTIAL_BYTES + 4096);

@@ -468,7 +468,7 @@ impl Settings {
     pub fn store_options(&self, values: &RunTimeValues) -> Options {
         let shards = self.shard_count();
         let part_bytes = match self.durability {
-            Durability::Sync => clockwise_store::limits::PART_BYTES,
+            Durability::Sync => clockwise_store::limits::PART_BYTES.real,
             Durability::Periodic => clockwise_store::limits::LARGE_PART_BYTES,
         };
         let options = Options {

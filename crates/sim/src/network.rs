@@ -330,7 +330,7 @@ impl Direction {
             return at_us;
         }
         let at_us = at_us.max(self.last_us[lane] + 1);
-        if bytes >= LARGE_MESSAGE_BYTES {
+        if bytes >= LARGE_MESSAGE_BYTES.get() {
             let at_us = (at_us + rng.u64(0..LARGE_WAITS_US)).max(self.last_large_us[lane] + 1);
             self.last_large_us[lane] = at_us;
             return at_us;

@@ -12,6 +12,7 @@
 use crate::table::KeyRef;
 use blocks::{Blocks, Touched};
 use bytes::Bytes;
+use clockwise_core::{Knob, knob};
 use records::Records;
 
 mod blocks;
@@ -23,9 +24,9 @@ const BLOCK_PART: usize = 8;
 /// Below this budget, in bytes, the cache holds only blocks and no single records.
 const LEAST_FOR_RECORDS: usize = 8 * 1_024;
 /// How many blocks one call removes at most.
-const EVICTION_BATCH: usize = 1_024;
+const EVICTION_BATCH: Knob = knob!(EVICTION_BATCH, 1_024, 1..=4);
 /// The most segments of records that one call evicts. In the second half of a batch, even records that were used may be evicted.
-const SEGMENT_BATCH: usize = 8;
+const SEGMENT_BATCH: Knob = knob!(SEGMENT_BATCH, 8, 2..=4);
 
 /// Like [`SEGMENT_BATCH`], after a change of the budget, which is rare.
 const SEGMENTS_OF_A_NEW_BUDGET: usize = 64;
@@ -196,14 +197,14 @@ impl Cache {
     /// Removes blocks and records until `cost` bytes are free. False if that would be too much work for one call.
     #[inline]
     fn evict_for(&mut self, cost: usize) -> bool {
-        self.used_bytes() + cost <= self.budget_bytes || self.evict(cost, SEGMENT_BATCH)
+        self.used_bytes() + cost <= self.budget_bytes || self.evict(cost, SEGMENT_BATCH.get())
     }
 
     #[cold]
     fn evict(&mut self, cost: usize, most_segments: usize) -> bool {
         let (mut blocks, mut segments) = (0, 0);
         while self.used_bytes() + cost > self.budget_bytes {
-            if blocks == EVICTION_BATCH || segments == most_segments {
+            if blocks == EVICTION_BATCH.get() || segments == most_segments {
                 return false;
             }
             let many = self.blocks.used_bytes() > self.budget_bytes / BLOCK_PART;

@@ -21,9 +21,11 @@ use crate::{
 use bytes::Bytes;
 use cell::Cell;
 use clockwise_core::{
+    Knob,
     copies::Copies,
     counts::HiddenCounts,
     ids::Lsn,
+    knob,
     limits::CELLS,
     slot::Slot,
     storage::{
@@ -139,7 +141,7 @@ pub struct Engine {
 }
 
 /// After this many refusals an engine checks again whether the cause of the refusals still exists, even if nobody calls [`Engine::tick`].
-const REFUSALS_PER_TICK: u64 = 64;
+const REFUSALS_PER_TICK: Knob<u64> = knob!(REFUSALS_PER_TICK, 64, 1..=4);
 /// How many times each tick calls [`Cache::tend`].
 const SWEEPS_PER_TICK: usize = 32;
 
@@ -262,7 +264,7 @@ impl Engine {
 
     /// Takes back a batch that is written, so that a later one needs no allocation.
     pub fn reuse(&mut self, LogBatch { mut payload, .. }: LogBatch) {
-        if payload.capacity() <= crate::limits::REUSED_BATCH_BYTES {
+        if payload.capacity() <= crate::limits::REUSED_BATCH_BYTES.get() {
             // Wiped, so that no value that is deleted later stays in memory.
             payload.fill(0);
             payload.clear();
@@ -328,7 +330,7 @@ impl Engine {
         jobs.append(&mut self.reads);
         jobs.append(&mut self.slices);
         self.cache.tend();
-        if self.refusals.get() >= REFUSALS_PER_TICK {
+        if self.refusals.get() >= REFUSALS_PER_TICK.get() {
             self.tick();
         }
         if std::mem::take(&mut self.work_due) {
@@ -574,7 +576,7 @@ impl Storage for Engine {
             Refusal::DiskFull
         } else if memory
             > self.settings.memtable_bytes + self.settings.excess_bytes().max(self.settings.headroom_bytes)
-            || self.batch.bytes() > PENDING_LOG_BYTES
+            || self.batch.bytes() > PENDING_LOG_BYTES.get()
         {
             Refusal::Backlog
         } else {

@@ -2,13 +2,14 @@
 //! however many there are. It uses linear hashing over small tables, its parts. The caller computes the hashes. Their
 //! low and highest bits place an entry in its part, others choose the part.
 
+use clockwise_core::{Knob, knob};
 use hashbrown::HashTable;
 
 /// How many entries a part has on average. Each part has between half and twice as many. `MEAN` and twice `MEAN` are each just
 /// below a size at which a hash table grows, so parts are between half and nine tenths full most of the time.
-const MEAN: usize = 832;
-/// With fewer entries than this in each part on average, parts are joined again.
-const FEW: usize = MEAN / 4;
+const MEAN: Knob = knob!(MEAN, 832, 4..=16);
+/// With less than this part of [`MEAN`] in each part on average, parts are joined again.
+const JOIN_PART: usize = 4;
 
 /// A hash table with incremental resizing.
 pub(crate) struct LinearHashTable<T> {
@@ -26,7 +27,7 @@ pub(crate) struct LinearHashTable<T> {
 impl<T> LinearHashTable<T> {
     /// An empty table. It has no memory except for a list with one part.
     pub(crate) fn new() -> LinearHashTable<T> {
-        LinearHashTable { parts: vec![HashTable::new()], mask: 0, len: 0, most: MEAN, allocated: 0 }
+        LinearHashTable { parts: vec![HashTable::new()], mask: 0, len: 0, most: MEAN.get(), allocated: 0 }
     }
 
     /// How many entries there are.
@@ -88,7 +89,7 @@ impl<T> LinearHashTable<T> {
         let at = self.part_of(hash);
         let (entry, _) = self.parts[at].find_entry(hash, same).ok()?.remove();
         self.len -= 1;
-        if self.len < (self.parts.len() - 1) * FEW || self.len == 0 {
+        if self.len < (self.parts.len() - 1) * (MEAN.get() / JOIN_PART) || self.len == 0 {
             self.join(hash_of);
         }
         Some(entry)
@@ -101,7 +102,7 @@ impl<T> LinearHashTable<T> {
 
     fn count_parts(&mut self, parts: usize) {
         self.mask = parts.next_power_of_two() - 1;
-        self.most = parts * MEAN;
+        self.most = parts * MEAN.get();
     }
 
     /// Splits the next part in two.
@@ -141,7 +142,7 @@ impl<T> LinearHashTable<T> {
         for entry in last {
             origin.insert_unique(hash_of(&entry), entry, &hash_of);
         }
-        origin.shrink_to(MEAN, &hash_of);
+        origin.shrink_to(MEAN.get(), &hash_of);
         self.allocated += origin.allocation_size();
     }
 }

@@ -12,7 +12,7 @@ use crate::{
     spare,
 };
 use batch::LogBatch as Batch;
-use clockwise_core::{ids::Lsn, limits::CELLS};
+use clockwise_core::{Knob, ids::Lsn, knob, limits::CELLS};
 use recover::Kept;
 use segment::{Blank, Header};
 use std::{
@@ -50,14 +50,14 @@ pub(crate) use segment::{DIR, path as segment_path};
 const SHORT_SEGMENT_BYTES: u64 = 16 * 1024;
 /// From this many bytes on, the time of a sync depends on the bytes alone. Preallocated blocks would not make the sync faster,
 /// and preparing the next segment would only compete with it for the disk.
-const BULK_BYTES: u64 = 256 * 1024;
+const BULK_BYTES: Knob<u64> = knob!(BULK_BYTES, 256 * 1024, 64..=1_024);
 /// Fewer unsynced bytes than this are left to the sync at the end of a segment.
-const LAST_SYNC_BYTES: u64 = 64 * 1024;
+const LAST_SYNC_BYTES: Knob<u64> = knob!(LAST_SYNC_BYTES, 64 * 1024, 1..=1_024);
 /// The size of a block of common file systems, in bytes.
 const BLOCK_BYTES: u64 = 4096;
 /// Most files of freed segments that wait to be reused. Cells are flushed in bursts, so several segments may become
 /// free while one is filled.
-const SPARES: usize = 8;
+const SPARES: Knob = knob!(SPARES, 8, 1..=2);
 
 /// The commit log.
 pub struct Log {
@@ -333,7 +333,7 @@ impl Log {
     /// wait for that sync. So syncs come more and more often towards the end of a segment, and leave little to the last one.
     pub fn wants_sync(&self) -> bool {
         let Current { length, end, synced, .. } = self.current;
-        end - synced >= LAST_SYNC_BYTES.max(2 * length.saturating_sub(end))
+        end - synced >= LAST_SYNC_BYTES.get().max(2 * length.saturating_sub(end))
     }
 
     /// Whether [`Log::write`] would begin a new segment. That must not happen between [`Log::begin_sync`] and
@@ -349,7 +349,8 @@ impl Log {
             synced.map_err(LogError::of("syncing frames"))?;
             assert_eq!(syncing.segment, log.current.number, "no segment begins during a sync");
             // Early syncs near the end of a segment are small even under heavy writes, so they count as bulk too.
-            log.in_bulk = syncing.is_early || syncing.end.saturating_sub(log.current.synced) >= BULK_BYTES;
+            log.in_bulk =
+                syncing.is_early || syncing.end.saturating_sub(log.current.synced) >= BULK_BYTES.get();
             log.current.synced = syncing.end;
             log.stats.syncs += u64::from(syncing.file.is_some());
             for (shard, written) in log.shards.iter_mut().zip(syncing.written) {
@@ -497,7 +498,7 @@ impl Log {
         }
         self.shortage.set_blocking_cells(blocking);
         self.recycle();
-        self.remove_spares(if self.shortage.take_report() || self.old.is_empty() { 0 } else { SPARES });
+        self.remove_spares(if self.shortage.take_report() || self.old.is_empty() { 0 } else { SPARES.get() });
     }
 
     /// Removes files that wait to be reused until at most this many are left.

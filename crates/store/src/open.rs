@@ -18,11 +18,13 @@ use crate::{
     shortage::Shortage,
     table,
 };
-use clockwise_core::{bug::Bug, ids::Lsn, limits::CELLS, slot::Slot, storage::LoadError, varint::Malformed};
+use clockwise_core::{
+    Knob, bug::Bug, ids::Lsn, knob, limits::CELLS, slot::Slot, storage::LoadError, varint::Malformed,
+};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// With more segments than this, recovery flushes everything, so that restarts do not pile them up.
-const KEPT_SEGMENTS: usize = 8;
+const KEPT_SEGMENTS: Knob = knob!(KEPT_SEGMENTS, 8, 1..=2);
 
 /// An open data folder.
 pub struct Opened {
@@ -96,7 +98,7 @@ pub fn open(disk: Arc<dyn Disk>, options: Options) -> Result<Opened, OpenError> 
     if let Some(cell) = (0..CELLS).find(|cell| (found.manifests & !saved) >> cell & 1 == 1) {
         return Err(OpenError::Damaged { path: manifest::name(cell) });
     }
-    if found.kept.len() > KEPT_SEGMENTS || replaying.has_flushed_base && replaying.lacks_base == 0 {
+    if found.kept.len() > KEPT_SEGMENTS.get() || replaying.has_flushed_base && replaying.lacks_base == 0 {
         replaying.engines.iter_mut().for_each(Engine::freeze_all);
         replaying.flush()?;
     }

@@ -132,7 +132,7 @@ impl Options {
             hash_seed: 0,
             record_time: |_, _| None,
             sync_part: |file| file.sync(),
-            part_bytes: PART_BYTES,
+            part_bytes: PART_BYTES.get(),
             bug: Bug::None,
         }
     }

@@ -1,8 +1,11 @@
 //! All limits of this crate, with the relations that must hold between them.
 
-use clockwise_core::limits::{
-    self as core_limits, DOT_RANGES, GOSSIP_BYTES, KEY_BYTES, MEMBERS, NAME_BYTES, RECORD_BYTES, REPLICAS,
-    TOKEN_BYTES, VALUE_BYTES,
+use clockwise_core::{
+    Knob, knob,
+    limits::{
+        self as core_limits, DOT_RANGES, GOSSIP_BYTES, KEY_BYTES, MEMBERS, NAME_BYTES, RECORD_BYTES,
+        REPLICAS, TOKEN_BYTES, VALUE_BYTES,
+    },
 };
 
 /// Most arguments of one command.
@@ -48,9 +51,9 @@ pub const CREDENTIAL_BYTES: usize = 1024;
 pub const CONTEXT_TEXT_BYTES: usize = TOKEN_BYTES.div_ceil(3) * 4;
 
 /// A message with more bytes of key and records gets a frame of its own, because a receiver may have to copy batched messages.
-pub const BATCHED_BYTES: usize = 4 * 1024;
+pub const BATCHED_BYTES: Knob = knob!(BATCHED_BYTES, 4 * 1024, 16..=256);
 /// A batch of this length takes no further message, so that the receiver need not wait long for its checksum.
-pub const BATCH_BYTES: usize = 16 * 1024;
+pub const BATCH_BYTES: Knob = knob!(BATCH_BYTES, 16 * 1024, 64..=512);
 /// Longest frame between servers, in bytes, without its length field.
 pub const FRAME_BYTES: usize = 256 * 1024 * 1024;
 /// Longest frame before the peer is authenticated, in bytes.
@@ -96,9 +99,9 @@ pub const LAYOUT_BYTES: usize = 8 * 1024 * 1024;
 /// Longest layout record, in bytes: it can hold two layouts.
 pub const LAYOUT_RECORD_BYTES: usize = 2 * LAYOUT_BYTES + 64 * 1024;
 /// Most layout records in one message.
-pub const RECORDS: usize = core_limits::RECORDS;
+pub const RECORDS: usize = core_limits::RECORDS.real;
 /// Longest gossip message, in bytes.
-pub const GOSSIP_BODY_BYTES: usize = GOSSIP_BYTES;
+pub const GOSSIP_BODY_BYTES: usize = GOSSIP_BYTES.real;
 /// Longest reason in a refused handshake, in bytes.
 pub const REASON_BYTES: usize = 512;
 /// Most shards that a server may report in its hello.
@@ -119,4 +122,4 @@ const _: () = assert!(FRAME_BYTES > core_limits::BATCH_BYTES + core_limits::BATC
 const _: () = assert!(HANDSHAKE_BYTES > 8 * NAME_BYTES);
 const _: () = assert!(LAYOUT_BYTES > MEMBERS * 1600 + 4 * core_limits::POSITIONS);
 const _: () = assert!(DOT_RANGES * 30 < RECORD_BYTES);
-const _: () = assert!(BATCHED_BYTES <= KEY_BYTES && BATCHED_BYTES <= u16::MAX as usize);
+const _: () = assert!(BATCHED_BYTES.real <= KEY_BYTES && BATCHED_BYTES.real <= u16::MAX as usize);

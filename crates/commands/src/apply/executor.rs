@@ -370,7 +370,7 @@ impl<'a> Executor<'a> {
 
     /// Applies the changes of a transaction in order. As in Redis, a failed command does not stop the others.
     fn transaction(&mut self, key: &Bytes, changes: Vec<Change>) -> Result<ChangeResult, Abort> {
-        if changes.len() > crate::limits::LONG_RUN_COMMANDS {
+        if changes.len() > crate::limits::LONG_RUN_COMMANDS.get() {
             self.slot.ask_for_time().map_err(Abort::Fault)?;
         }
         self.has_pieces |= changes.iter().any(|change| change.target().0.is_some());

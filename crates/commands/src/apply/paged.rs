@@ -36,7 +36,11 @@ pub(super) fn apply(
             let reply = executor.args(key, &args)?;
             let bytes =
                 if args.get(0).is_some_and(|name| is(name, "mget")) { memory_bytes(&reply) } else { 0 };
-            return Ok(ChangeResult::from(if bytes > UNRESERVED_BYTES { integer(bytes) } else { reply }));
+            return Ok(ChangeResult::from(if bytes > UNRESERVED_BYTES.get() {
+                integer(bytes)
+            } else {
+                reply
+            }));
         }
         PagedChange::Search { budget_bytes, args, cursor } => {
             let command = list_search_of(&args).ok_or(Abort::UnknownCommand)?;
@@ -123,10 +127,10 @@ fn search_args(change: &Change) -> Option<&Args> {
 #[inline(never)]
 pub(super) fn limit_search(change: &mut Change, value: &Entry) {
     if let Some(args) = search_args(change)
-        && Root::of(value).is_some_and(|root| root.item_bytes() > SEARCH_BYTES)
+        && Root::of(value).is_some_and(|root| root.item_bytes() > SEARCH_BYTES.get())
     {
         let (args, cursor) = (args.clone(), SearchCursor::default());
-        *change = PagedChange::Search { budget_bytes: SEARCH_BYTES as u32, args, cursor }.into();
+        *change = PagedChange::Search { budget_bytes: SEARCH_BYTES.get() as u32, args, cursor }.into();
     }
 }
 

@@ -255,7 +255,7 @@ impl ScriptState {
 
     /// Runs a command whose keys are in the slot.
     fn run(&mut self, command: Command, args: &Args, slot: &SlotDraft<'_>) -> Result<Reply, ScriptRefusal> {
-        if self.calls == LONG_RUN_COMMANDS {
+        if self.calls == LONG_RUN_COMMANDS.get() {
             slot.ask_for_time().map_err(|fault| ScriptRefusal::End(ScriptEnd::Fault(fault)))?;
         }
         self.calls += 1;

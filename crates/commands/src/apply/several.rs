@@ -17,14 +17,14 @@ use crate::{
 };
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{change::Entry, key, pages::generation_of};
+use clockwise_core::{Knob, change::Entry, key, knob, pages::generation_of};
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},
 };
 
 /// How many members a step looks up together. Every kind of change may name so many.
-const MEMBERS_AT_ONCE: usize = 1_024;
+const MEMBERS_AT_ONCE: Knob = knob!(MEMBERS_AT_ONCE, 1_024, 1..=4);
 
 impl Executor<'_> {
     /// Runs all steps of a command.
@@ -64,7 +64,9 @@ impl Executor<'_> {
                 _ if self.slot.fault().is_some() => return Err(self.fault()),
                 Step::Change(key, change) => StepOutcome::Changed(self.write(&key, unconditional(change))?),
                 Step::Pause if !is_script && self.pauses == most_pauses => {
-                    return Err(Abort::TooLarge(Exceeded::Comparisons((most_pauses + 1) * PORTION_WORK)));
+                    return Err(Abort::TooLarge(Exceeded::Comparisons(
+                        (most_pauses + 1) * PORTION_WORK.get(),
+                    )));
                 }
                 Step::Pause => {
                     self.pauses += 1;
@@ -174,7 +176,7 @@ fn read(draft: &mut Draft, extent: Extent<'_>) -> Result<Option<Entry>, WireErro
         (Some(root), Extent::Whole) => Some(draft.whole(ValueType::of(root))?.into_entry(root.expires_ms)),
         (Some(root), Extent::Members(members)) => {
             let (all, mut found) = (draft.entries(ValueType::of(root))?, Vec::new());
-            for some in members.to_vec().chunks(MEMBERS_AT_ONCE) {
+            for some in members.to_vec().chunks(MEMBERS_AT_ONCE.get()) {
                 found.extend(all.get_all(some.iter().map(|item| item.key))?.into_iter().flatten());
             }
             Some(Collection::pack(ValueType::of(root), found)?.into_entry(root.expires_ms))

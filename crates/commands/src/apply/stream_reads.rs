@@ -44,7 +44,7 @@ pub(super) fn apply(read: &StreamRead, anchor: &Bytes, executor: &mut Executor<'
     {
         return Ok(failed);
     }
-    let (mut streams, mut left_bytes) = (Vec::new(), STREAM_REPLY_BYTES);
+    let (mut streams, mut left_bytes) = (Vec::new(), STREAM_REPLY_BYTES.get());
     for (at, (source, key)) in read.sources.iter().zip(stored_keys(read, anchor)).enumerate() {
         // Equal shares, so that a long stream does not hide the later ones.
         let mut budget = ReplyBudget::new(left_bytes.div_ceil(read.sources.len() - at));

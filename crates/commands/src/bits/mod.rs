@@ -11,6 +11,7 @@ use crate::{
     reply::integer,
     string_value::{StringEdit, StringReader},
 };
+use clockwise_core::{Knob, knob};
 use clockwise_wire::{
     decimal,
     error::WireError,
@@ -19,7 +20,7 @@ use clockwise_wire::{
 use core::{iter::once, ops::Range};
 
 /// `BITPOS` first searches this many bytes, and then as many as it has searched so far.
-const FIRST_SEARCHED_BYTES: usize = 4096;
+const FIRST_SEARCHED_BYTES: Knob = knob!(FIRST_SEARCHED_BYTES, 4096, 1..=8);
 
 pub(crate) static GETBIT: CommandSpec = readonly("getbit", Group::Bitmap, &[Fast], Metric::Getbit)
     .args(3, "key offset")
@@ -128,7 +129,7 @@ fn bit_pos(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
     let matching = |byte: u8, mask: u8| (if bit { byte } else { !byte }) & mask;
     let (mut rest, mut at) = (part.start / 8..part.end.div_ceil(8), None);
     while at.is_none() && !rest.is_empty() {
-        let end = rest.end.min(rest.start + FIRST_SEARCHED_BYTES.max(rest.start - part.start / 8));
+        let end = rest.end.min(rest.start + FIRST_SEARCHED_BYTES.get().max(rest.start - part.start / 8));
         string.visit(rest.start..end, |offset, bytes| {
             if at.is_none() {
                 let found =

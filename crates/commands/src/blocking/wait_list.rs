@@ -13,7 +13,7 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::{key::StoredKey, request::Outcome, slot::Slot};
+use clockwise_core::{Knob, key::StoredKey, knob, request::Outcome, slot::Slot};
 
 /// Time between two probes of a key, in milliseconds.
 const PROBE_MS: u64 = 1_000;
@@ -22,13 +22,13 @@ const RETRY_MS: u64 = 100;
 /// The most probes of all keys in a millisecond.
 const PROBES_PER_MS: u64 = 2;
 /// The most probes that one tick starts.
-const TICK_PROBES: u64 = 64;
+const TICK_PROBES: Knob<u64> = knob!(TICK_PROBES, 64, 1..=2);
 /// The most clients that one tick times out, or that one pop moves on to their next keys. Keeps each step short.
-const STEP_CLIENTS: usize = 256;
+const STEP_CLIENTS: Knob = knob!(STEP_CLIENTS, 256, 1..=4);
 /// After this many pops in a row have got elements, clients pop in parallel, and their order is not exact.
-const SERIAL_POPS: usize = 16;
+const SERIAL_POPS: Knob = knob!(SERIAL_POPS, 16, 1..=2);
 /// The most clients that have a turn at one key.
-const PARALLEL_POPS: usize = 64;
+const PARALLEL_POPS: Knob = knob!(PARALLEL_POPS, 64, 2..=4);
 
 /// Names a waiting client. A lower number has waited longer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -127,7 +127,7 @@ struct KeyQueue {
 impl KeyQueue {
     /// The client that gets a turn now.
     fn next(&self) -> Option<WaiterId> {
-        let most_turns = self.streak.saturating_sub(SERIAL_POPS).clamp(1, PARALLEL_POPS);
+        let most_turns = self.streak.saturating_sub(SERIAL_POPS.get()).clamp(1, PARALLEL_POPS.get());
         let is_due = (self.woken.is_some() || !self.unchecked.is_empty()) && self.turns < most_turns;
         // The level of one client may be out of reach while that of the next is not.
         let skipped = self.refusals.saturating_sub(1).checked_rem(self.idle.len()).filter(|_| is_due)?;
@@ -280,7 +280,7 @@ impl<A: Copy> WaitList<A> {
             queue.streak = 0;
             queue.woken.take_if(|woken| *woken <= began);
             let earlier = queue.unchecked.iter().take_while(|(asked, _)| *asked < began);
-            checked.extend(earlier.take(STEP_CLIENTS - checked.len()).map(|(_, other)| *other));
+            checked.extend(earlier.take(STEP_CLIENTS.get() - checked.len()).map(|(_, other)| *other));
             if matches!(finding, PopFinding::Refused | PopFinding::Failed) {
                 // After a failure the next client could get `UNKNOWN` too, so a probe goes first.
                 let probe_ms = queue.probe_ms.min(now_ms + RETRY_MS);
@@ -324,7 +324,7 @@ impl<A: Copy> WaitList<A> {
 
     /// Times out the clients whose deadline has passed. A client first finishes its turn, and has each of its keys checked.
     pub fn expire(&mut self, now_ms: u64) {
-        for _ in 0..STEP_CLIENTS {
+        for _ in 0..STEP_CLIENTS.get() {
             // The clock is rounded down, so only a later millisecond proves that the whole timeout has passed.
             let Some(&(_, id)) = self.deadlines.first().filter(|(at_ms, _)| *at_ms < now_ms) else { return };
             self.deadlines.pop_first();
@@ -339,7 +339,7 @@ impl<A: Copy> WaitList<A> {
 
     /// The probes to send now.
     pub fn due_probes(&mut self, now_ms: u64) -> Vec<KeyProbe> {
-        let most = (now_ms.saturating_sub(self.probed_ms) * PROBES_PER_MS).min(TICK_PROBES);
+        let most = (now_ms.saturating_sub(self.probed_ms) * PROBES_PER_MS).min(TICK_PROBES.get());
         self.probed_ms = self.probed_ms.max(now_ms);
         let due = self.probes.iter().take_while(|(at_ms, _)| *at_ms <= now_ms).take(POP_KEYS);
         let mut requests = BTreeMap::<_, Vec<QueueId>>::new();

@@ -5,8 +5,9 @@
 use alloc::vec::Vec;
 use bytes::Bytes;
 use clockwise_core::{
+    Knob,
     change::{Effect, Entry, Target},
-    key,
+    key, knob,
     slot::Slot,
     varint::{Reader, put_u64},
 };
@@ -15,7 +16,7 @@ use core::cmp::Ordering;
 /// How many connections share a record. Their ids differ only in the last byte, which is 0 in the id of the record.
 pub(crate) const SHARING_CONNECTIONS: u8 = 16;
 /// A longer result gets a record of its own.
-const SHARED_RESULT_BYTES: usize = 128;
+const SHARED_RESULT_BYTES: Knob = knob!(SHARED_RESULT_BYTES, 128, 1..=16);
 /// The last byte of the id, the length of the rest, and the expiry.
 const HEAD_BYTES: usize = 7;
 
@@ -107,7 +108,7 @@ impl<'a> LastReply<'a> {
     ) {
         let (command, request) = position;
         let value = if self.is_shared {
-            let is_long = result.len() > SHARED_RESULT_BYTES;
+            let is_long = result.len() > SHARED_RESULT_BYTES.get();
             if is_long {
                 LastReply::read(self.target, self.connection, false)
                     .replace(position, result, wall_ms, until_ms, writes);
@@ -170,7 +171,7 @@ mod tests {
 
     #[test]
     fn a_long_result_counts_only_for_its_own_write() {
-        let (keys, long) = (&mut BTreeMap::new(), [7; SHARED_RESULT_BYTES + 1]);
+        let (keys, long) = (&mut BTreeMap::new(), [7; SHARED_RESULT_BYTES.real + 1]);
         store(keys, 1, 1, &long, 0);
         store(keys, 2, 1, &long[1..], 0);
         assert_eq!([1, 2].map(|connection| last(keys, connection).result()), [&long[..], &long[1..]]);

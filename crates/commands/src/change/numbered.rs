@@ -153,7 +153,7 @@ impl Attempt {
             || !changed.others.is_empty()
             || changed.messages.bytes() > 0
         {
-            if (PREVIEW_BYTES..=STORED_REPLY_BYTES).contains(&changed.reply.len())
+            if (PREVIEW_BYTES.get()..=STORED_REPLY_BYTES).contains(&changed.reply.len())
                 && self.is_shared
                 && !self.is_repeat
                 && self.previewed.is_none()

@@ -8,15 +8,16 @@ use crate::{
 use alloc::vec::Vec;
 use bytes::Bytes;
 use clockwise_core::{
+    Knob, knob,
     limits::{BATCH_KEYS, STORED_KEY_BYTES, VALUE_BYTES},
     varint::{Reader, put_bytes, put_u64},
 };
 use clockwise_wire::{limits::ARGUMENTS, resp::Args};
 
 /// The most pages that one [`PagedChange::Fetch`] asks for.
-pub(crate) const WANTED_PAGES: usize = 512;
+pub(crate) const WANTED_PAGES: Knob = knob!(WANTED_PAGES, 512, 1..=4);
 /// The most pages in a [`SearchCursor`]: leaves, and the pages above them.
-const CURSOR_PAGES: usize = 4 * MATCHED_PAGES;
+const CURSOR_PAGES: usize = 4 * MATCHED_PAGES.real;
 const REPLIES: [SetReply; 4] = [SetReply::Status, SetReply::Old, SetReply::Number, SetReply::Busy];
 const CONDITIONS: [Option<bool>; 3] = [None, Some(false), Some(true)];
 
@@ -125,7 +126,7 @@ impl PagedChange {
                 tree: if kind == 1 { WhichTree::First } else { WhichTree::Second },
                 generation: number(input)?,
                 known_changes: number(input)?,
-                wanted: list(input, WANTED_PAGES, |input| Some((number(input)?, number(input)?)))?,
+                wanted: list(input, WANTED_PAGES.real, |input| Some((number(input)?, number(input)?)))?,
             },
             2 => PagedChange::Load {
                 is_first: variant(input, &[false, true])?,
@@ -153,7 +154,7 @@ impl PagedChange {
                 cursor: cursor(input)?,
             },
             6 => PagedChange::FetchHidden {
-                wanted: list(input, WANTED_PAGES, |input| Some((number(input)?, number(input)?)))?,
+                wanted: list(input, WANTED_PAGES.real, |input| Some((number(input)?, number(input)?)))?,
                 root: bytes(input, VALUE_BYTES)?,
             },
             _ => return None,
@@ -167,7 +168,7 @@ fn cursor(input: &mut Reader) -> Option<SearchCursor> {
         generation: input.u64().ok()?,
         changes: input.u64().ok()?,
         len: size(input)?,
-        unsearched: list(input, UNSEARCHED_RANGES, |input| Some(size(input)?..size(input)?))?,
+        unsearched: list(input, UNSEARCHED_RANGES.real, |input| Some(size(input)?..size(input)?))?,
         matches: list(input, CURSOR_PAGES, |input| Some((input.u64().ok()?, size(input)?)))?
             .into_iter()
             .collect(),

@@ -7,8 +7,10 @@ use super::ChangeResult;
 use alloc::{collections::BTreeMap, vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
+    Knob,
     bug::Bug,
     change::Entry,
+    knob,
     varint::{Reader, put_u64},
 };
 use clockwise_wire::resp::Reply;
@@ -17,18 +19,18 @@ use clockwise_wire::resp::Reply;
 const PREVIEW_CODE: u8 = 42;
 const REFERRING_CODE: u8 = 43;
 /// Fewer bytes are cheaper to store than a further round trip.
-pub(crate) const PREVIEW_BYTES: usize = 8 * 1024;
+pub(crate) const PREVIEW_BYTES: Knob = knob!(PREVIEW_BYTES, 8 * 1024, 1..=64);
 /// A shorter result is not worth its digest.
-const LONG_RESULT_BYTES: usize = 128;
+const LONG_RESULT_BYTES: Knob = knob!(LONG_RESULT_BYTES, 128, 1..=16);
 /// The most results in a preview.
-const PREVIEW_RESULTS: usize = 4_096;
+const PREVIEW_RESULTS: Knob = knob!(PREVIEW_RESULTS, 4_096, 1..=4);
 
 fn digest(result: &ChangeResult) -> [u8; 16] {
     Entry::string(result.encode(), None).digest().to_le_bytes()
 }
 
 fn is_long(result: &ChangeResult) -> bool {
-    result.value_bytes() >= LONG_RESULT_BYTES
+    result.value_bytes() >= LONG_RESULT_BYTES.get()
         && !matches!(result, ChangeResult::Denied(_) | ChangeResult::Published(_))
 }
 
@@ -45,8 +47,8 @@ impl Preview {
     pub(crate) fn of_result(reply: &Bytes, reads: impl Iterator<Item = bool>) -> Option<Bytes> {
         let long =
             parts_of(reply)?.into_iter().zip(reads).filter(|(result, is_read)| *is_read && is_long(result));
-        let long = Vec::from_iter(long.map(|(result, _)| result).take(PREVIEW_RESULTS));
-        (long.iter().map(ChangeResult::value_bytes).sum::<usize>() >= PREVIEW_BYTES)
+        let long = Vec::from_iter(long.map(|(result, _)| result).take(PREVIEW_RESULTS.get()));
+        (long.iter().map(ChangeResult::value_bytes).sum::<usize>() >= PREVIEW_BYTES.get())
             .then(|| [&[PREVIEW_CODE], &ChangeResult::Transaction(long).encode()[..]].concat().into())
     }
 

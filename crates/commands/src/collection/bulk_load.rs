@@ -14,7 +14,9 @@ use clockwise_core::{change::Entry, pages::name_hash, varint::put_u64};
 use clockwise_wire::error::WireError;
 
 /// An inner node is written when it has this many children, so that it has room for later inserts.
-const FILLED_CHILDREN: usize = CHILDREN / 4 * 3;
+fn filled_children() -> usize {
+    CHILDREN.get() / 4 * 3
+}
 
 /// A collection whose items are not complete yet.
 #[derive(Debug)]
@@ -168,7 +170,7 @@ impl BulkLoad {
         let begun = |child| Inner { height: level as u8 + 1, children: vec![child] };
         match self.levels.get_mut(level) {
             None => self.levels.push(begun(child)),
-            Some(last) if last.children.len() < FILLED_CHILDREN => last.children.push(child),
+            Some(last) if last.children.len() < filled_children() => last.children.push(child),
             Some(last) => {
                 let filled = core::mem::replace(last, begun(child));
                 self.push(level + 1, Child::new(order, Node::Inner(filled)), order);

@@ -3,13 +3,14 @@
 use super::{Collection, Item, SearchStep, Sought, tree::Tree};
 use alloc::{boxed::Box, vec, vec::Vec};
 use bytes::Bytes;
+use clockwise_core::{Knob, knob};
 use clockwise_wire::{error::WireError, resp::Reply};
 use core::ops::{ControlFlow, Range};
 
 /// A search of pages first reads this many items, and then twice as many each time, ...
-const FIRST_SEARCHED: usize = 16;
+const FIRST_SEARCHED: Knob = knob!(FIRST_SEARCHED, 16, 1..=2);
 /// ... up to about this many bytes of them.
-const SEARCHED_BYTES: usize = 1024 * 1024;
+const SEARCHED_BYTES: Knob = knob!(SEARCHED_BYTES, 1024 * 1024, 64..=512);
 
 /// A collection that a command works on. Changes count once [`Draft::save`](crate::Draft::save) has taken it.
 #[derive(Debug)]
@@ -151,9 +152,9 @@ impl Entries<'_> {
             let _ = leaves.try_for_each(|(first, leaf)| search_in(first, leaf, &ranks));
             return Ok(());
         }
-        let mut step = FIRST_SEARCHED;
+        let mut step = FIRST_SEARCHED.get();
         while !ranks.is_empty() {
-            let count = step.min(tree.items_in(SEARCHED_BYTES)).min(ranks.len());
+            let count = step.min(tree.items_in(SEARCHED_BYTES.get())).min(ranks.len());
             let split = if from_back { ranks.end - count } else { ranks.start + count };
             let (front, back) = (ranks.start..split, split..ranks.end);
             let (part, rest) = if from_back { (back, front) } else { (front, back) };

@@ -7,15 +7,15 @@ use super::{
 };
 use alloc::{vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{pages::PageId, varint::put_u64};
+use clockwise_core::{Knob, knob, pages::PageId, varint::put_u64};
 use clockwise_wire::error::WireError;
 
 /// The first byte. It is that of no type, root or node.
 const FREE_LIST_TAG: u8 = 0x3f;
 /// With more subtrees than this, a removal puts them below a common top page.
-const SUBTREES: usize = 512;
+const SUBTREES: Knob = knob!(SUBTREES, 512, 2..=4);
 /// Further spans are merged into the last one.
-const SPANS: usize = 8;
+const SPANS: Knob = knob!(SPANS, 8, 1..=2);
 /// A score and the start of a member.
 const PLACE_BYTES: usize = 48;
 
@@ -80,7 +80,7 @@ impl FreeList {
 
     pub(super) fn add_span(&mut self, span: MemberSpan) {
         self.laps = 0;
-        match self.spans.get_mut(SPANS - 1) {
+        match self.spans.get_mut(SPANS.get() - 1) {
             Some(last) => *last = MemberSpan(last.0.min(span.0), last.1.max(span.1)),
             None => self.spans.push(span),
         }
@@ -93,9 +93,9 @@ impl FreeList {
         pager: &Pager<'_>,
     ) -> Result<(), WireError> {
         self.subtrees.extend(numbers);
-        let is_long = self.subtrees.len() > SUBTREES;
+        let is_long = self.subtrees.len() > SUBTREES.get();
         while is_long && self.subtrees.len() > 1 {
-            for numbers in core::mem::take(&mut self.subtrees).chunks(CHILDREN) {
+            for numbers in core::mem::take(&mut self.subtrees).chunks(CHILDREN.get()) {
                 // The sweep uses only the numbers.
                 let child = |&number| Child { number, version: 1, len: 1, ..Child::default() };
                 let parent = Node::Inner(Inner { height: 1, children: numbers.iter().map(child).collect() });

@@ -4,18 +4,20 @@ use super::{Collection, Item, ValueType};
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
+    Knob,
     change::Entry,
+    knob,
     pages::name_hash,
     varint::{front_u64, put_bytes, put_u64},
 };
 use core::{cell::OnceCell, cmp::Ordering};
 
 /// A leaf with several items is cut above this size, ...
-const LEAF_BYTES: usize = 4096;
+const LEAF_BYTES: Knob = knob!(LEAF_BYTES, 4096, 256..=1_024);
 /// ... and an inner node above this number of children. The pieces are at most three quarters full.
-pub(super) const CHILDREN: usize = 128;
+pub(super) const CHILDREN: Knob = knob!(CHILDREN, 128, 8..=16);
 /// The size above which the leaf of a stream is cut. Each new entry writes the last leaf again.
-pub(super) const STREAM_LEAF_BYTES: usize = 2048;
+pub(super) const STREAM_LEAF_BYTES: Knob = knob!(STREAM_LEAF_BYTES, 2048, 128..=512);
 /// How much of its first key the entry of a child holds, in the orders of scores and of keys.
 const PREFIX_BYTES: usize = 16;
 /// The first byte of a page is this plus its height. It is neither a type nor a root.
@@ -169,7 +171,7 @@ pub(super) struct Inner {
 impl Inner {
     /// Adds levels above a top node until it is small enough.
     pub(super) fn grow(&mut self, order: Order) {
-        while self.children.len() > CHILDREN {
+        while self.children.len() > CHILDREN.get() {
             let height = self.height + 1;
             *self = Inner { height, children: Node::Inner(core::mem::take(self)).cut(order) };
         }
@@ -201,7 +203,7 @@ impl Inner {
     }
 
     pub(super) fn decode(order: Order, height: u8, input: &mut &[u8]) -> Option<Inner> {
-        let count = take_size(input).filter(|count| (1..=CHILDREN).contains(count))?;
+        let count = take_size(input).filter(|count| (1..=CHILDREN.real).contains(count))?;
         let mut children = Vec::with_capacity(count + 1);
         for _ in 0..count {
             let (number, version, len) = (take_number(input)?, take_number(input)?, take_size(input)?);
@@ -250,16 +252,17 @@ impl Node {
         match self {
             _ if self.len() == 0 => Vec::new(),
             // A stream grows at its end, so the last piece is the small one.
-            Node::Leaf(leaf) if order == Order::Key && leaf.item_bytes() > STREAM_LEAF_BYTES => {
-                let pieces = leaf.pieces(STREAM_LEAF_BYTES / 8 * 7, STREAM_LEAF_BYTES);
+            Node::Leaf(leaf) if order == Order::Key && leaf.item_bytes() > STREAM_LEAF_BYTES.get() => {
+                let pieces = leaf.pieces(STREAM_LEAF_BYTES.get() / 8 * 7, STREAM_LEAF_BYTES.get());
                 pieces.into_iter().map(Node::Leaf).map(child).collect()
             }
-            Node::Leaf(leaf) if leaf.item_bytes() > LEAF_BYTES && leaf.len() > 1 => {
-                let even = leaf.item_bytes().div_ceil(leaf.item_bytes().div_ceil(LEAF_BYTES / 4 * 3));
-                leaf.pieces(even, LEAF_BYTES).into_iter().map(Node::Leaf).map(child).collect()
+            Node::Leaf(leaf) if leaf.item_bytes() > LEAF_BYTES.get() && leaf.len() > 1 => {
+                let even = leaf.item_bytes().div_ceil(leaf.item_bytes().div_ceil(LEAF_BYTES.get() / 4 * 3));
+                leaf.pieces(even, LEAF_BYTES.get()).into_iter().map(Node::Leaf).map(child).collect()
             }
-            Node::Inner(Inner { height, children }) if children.len() > CHILDREN => {
-                let (pieces, mut rest) = (children.len().div_ceil(CHILDREN / 4 * 3), children.into_iter());
+            Node::Inner(Inner { height, children }) if children.len() > CHILDREN.get() => {
+                let (pieces, mut rest) =
+                    (children.len().div_ceil(CHILDREN.get() / 4 * 3), children.into_iter());
                 let piece = |left: usize| {
                     let count = rest.len().div_ceil(left);
                     Node::Inner(Inner { height, children: rest.by_ref().take(count).collect() })

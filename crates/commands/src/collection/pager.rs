@@ -7,12 +7,12 @@ use super::{
 use crate::slot_draft::{Fault, SlotDraft};
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{pages::PageId, slot::Slot};
+use clockwise_core::{Knob, knob, pages::PageId, slot::Slot};
 use clockwise_wire::error::WireError;
 use core::{cell::Cell, cmp::Ordering, ops::Range};
 
 /// The most pages that one search asks the proposer to load at the same time.
-const COLD_PAGES: usize = 1_024;
+const COLD_PAGES: Knob = knob!(COLD_PAGES, 1_024, 1..=4);
 
 /// Places in the order of a tree, each with what is to be done there.
 type Places<'p, 'k, T> = &'p [(Probe<'k>, T)];
@@ -80,7 +80,7 @@ impl<'a> Pager<'a> {
         for one in all {
             let cold_before = self.cold_pages.get();
             let Err(error) = visit(one) else { continue };
-            let was_cold = (cold_before + 1..COLD_PAGES).contains(&self.cold_pages.get());
+            let was_cold = (cold_before + 1..COLD_PAGES.get()).contains(&self.cold_pages.get());
             if !was_cold || self.draft.fault() != Some(Fault::Unavailable) {
                 return Err(error);
             }

@@ -10,18 +10,20 @@ use super::{
 use crate::slot_draft::SlotDraft;
 use alloc::vec::Vec;
 use clockwise_core::{
+    Knob,
     change::{Changed, Conditions, Effect, Entry, Target},
+    knob,
     limits::PAGE_SWEEP_PAGES,
     pages::{RECLAIM_FEW, SHORT_STEP_PART, name_hash},
 };
 use clockwise_wire::error::WireError;
 
 /// A step ends with the page that reaches this many bytes of items, ...
-const STEP_BYTES: usize = 512 * 1024;
+const STEP_BYTES: Knob = knob!(STEP_BYTES, 512 * 1024, 64..=1_024);
 /// ... or this many names, ...
-const STEP_NAMES: usize = 4_096;
+const STEP_NAMES: Knob = knob!(STEP_NAMES, 4_096, 4..=16);
 /// ... or this many names that were looked up and are not stale. Each may have been in another page.
-const STEP_LOOKUPS: usize = 128;
+const STEP_LOOKUPS: Knob = knob!(STEP_LOOKUPS, 128, 4..=8);
 /// The search for stale names begins anywhere, so it has seen all when it reaches the end for the second time.
 const LAPS: usize = 2;
 
@@ -69,7 +71,7 @@ fn step(mut root: Root, slot: &SlotDraft<'_>, part: usize) -> Result<Option<Entr
 fn delete_pages(list: &mut FreeList, pager: &Pager<'_>, part: usize) -> Result<(), WireError> {
     let (mut pages, mut bytes, mut loaded) = (0, 0, Ok(()));
     while pages < (list.step_pages / part).max(1)
-        && bytes < STEP_BYTES / part
+        && bytes < STEP_BYTES.get() / part
         && let Some(number) = list.subtrees.pop()
     {
         pages += 1;
@@ -87,23 +89,24 @@ fn delete_pages(list: &mut FreeList, pager: &Pager<'_>, part: usize) -> Result<(
     list.deleted_pages += pages;
     list.deleted_bytes += bytes;
     // The size of a page is unknown until it is loaded, and may be that of the longest item.
-    list.step_pages = (pages * STEP_BYTES / bytes.max(1)).min(4 * pages * part).min(PAGE_SWEEP_PAGES);
+    list.step_pages =
+        (pages * STEP_BYTES.get() / bytes.max(1)).min(4 * pages * part).min(PAGE_SWEEP_PAGES.get());
     loaded
 }
 
 /// Goes through the second tree in its own order, so that each of its pages is written once.
 fn next_stale_names(list: &mut FreeList, tree: &Tree<'_>, part: usize) -> Result<Collection, WireError> {
     let (start, len) = (tree.rank_of_hash(list.next_hash)?, tree.root().len + tree.root().stale_names());
-    let count = tree.items_in(STEP_BYTES).min(STEP_NAMES).div_ceil(part);
+    let count = tree.items_in(STEP_BYTES.get()).min(STEP_NAMES.get()).div_ceil(part);
     let (mut stale, mut lookups, mut end) = (Vec::<Item<'_>>::new(), 0, start);
-    for (first, leaf) in tree.leaves_up_to(1, start..len.min(start + count), STEP_BYTES)? {
+    for (first, leaf) in tree.leaves_up_to(1, start..len.min(start + count), STEP_BYTES.get())? {
         let covered: Vec<_> = leaf.iter().filter(|item| list.covers(item)).collect();
         for (item, is_live) in covered.iter().zip(tree.are_live(&covered)?) {
             if is_live { lookups += 1 } else { stale.push(*item) }
         }
         end = first + leaf.len();
         list.next_hash = leaf.iter().last().map_or(u64::MAX, |last| name_hash(last.key).saturating_add(1));
-        if lookups >= STEP_LOOKUPS / part {
+        if lookups >= STEP_LOOKUPS.get() / part {
             break;
         }
     }

@@ -8,23 +8,25 @@ use crate::limits::UNPAGED_BYTES;
 use alloc::{vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
+    Knob,
     change::Entry,
+    knob,
     pages::{ROOT_BIT, generation_of},
     varint::put_u64,
 };
 
 /// A collection gets pages if it has more than this many bytes ...
-const INLINE_BYTES: usize = 8 * 1024;
+const INLINE_BYTES: Knob = knob!(INLINE_BYTES, 8 * 1024, 64..=512);
 /// ... and more than this many items.
-const INLINE_ITEMS: usize = 128;
+const INLINE_ITEMS: Knob = knob!(INLINE_ITEMS, 128, 2..=8);
 
 /// A collection with fewer items gets pages when it is changed and has more than this many bytes. Not a hash: release 0.3 promises
 /// the order of its fields.
-const REWRITTEN_BYTES: usize = 20 * 1024;
+const REWRITTEN_BYTES: Knob = knob!(REWRITTEN_BYTES, 20 * 1024, 512..=1_024);
 
 #[inline]
 fn rewritten_bytes(kind: ValueType) -> usize {
-    if kind == ValueType::Stream { STREAM_LEAF_BYTES } else { REWRITTEN_BYTES }
+    if kind == ValueType::Stream { STREAM_LEAF_BYTES.get() } else { REWRITTEN_BYTES.get() }
 }
 
 /// Whether a further change would write much more of this collection as one value than in pages.
@@ -43,7 +45,7 @@ pub fn needs_pages(collection: &Collection) -> bool {
 
 #[inline]
 fn is_large(len: usize, bytes: usize) -> bool {
-    bytes > INLINE_BYTES && (len > INLINE_ITEMS || bytes > UNPAGED_BYTES)
+    bytes > INLINE_BYTES.get() && (len > INLINE_ITEMS.get() || bytes > UNPAGED_BYTES)
 }
 
 /// Begins a [`Detached`] in a root. Neither a height nor the offset of a bulk load is 0.

@@ -88,10 +88,10 @@ pub(super) fn matching_leaves<'n>(
         step.cursor.unsearched.push(0..len);
     }
     let most_leaves = match step.writes {
-        true => pager.draft.limits().sizes.batch_keys.min(MATCHED_PAGES),
+        true => pager.draft.limits().sizes.batch_keys.min(MATCHED_PAGES.get()),
         // A whole read is atomic too, and holds up nobody.
         false if root.item_bytes() <= WHOLE_BYTES => ChangeLimits::SMALL.sizes.batch_keys,
-        false => MATCHED_PAGES,
+        false => MATCHED_PAGES.get(),
     };
     let mut walk = Walk {
         pager,
@@ -200,7 +200,7 @@ impl<'n> Walk<'_, 'n> {
             None if is_leaf => self.search(child)?,
             _ => {
                 let (node, before) = (self.pager.node(child, parent_height), self.leaves.len());
-                if let Node::Inner(below) = node.inspect_err(|_| self.count_cold(SEARCH_BYTES / 4))? {
+                if let Node::Inner(below) = node.inspect_err(|_| self.count_cold(SEARCH_BYTES.get() / 4))? {
                     self.children(below)?;
                 }
                 self.next.matches.extend((self.leaves.len() > before).then_some((child.number, 0)));
@@ -218,7 +218,7 @@ impl<'n> Walk<'_, 'n> {
 
     /// This run will be repeated, and goes on only to ask for more pages. A first step asks for few, because the match may be near.
     fn count_cold(&mut self, bytes: usize) {
-        let ahead_bytes = if self.is_first { self.spent_bytes } else { SEARCH_BYTES };
+        let ahead_bytes = if self.is_first { self.spent_bytes } else { SEARCH_BYTES.get() };
         self.budget_bytes = self.budget_bytes.min(self.spent_bytes + ahead_bytes);
         self.spent_bytes += bytes;
     }
@@ -240,7 +240,8 @@ impl<'n> Walk<'_, 'n> {
     }
 
     fn leave_unsearched(&mut self, child: &Child) {
-        let (end, is_full) = (self.position + child.len, self.next.unsearched.len() == UNSEARCHED_RANGES);
+        let (end, is_full) =
+            (self.position + child.len, self.next.unsearched.len() == UNSEARCHED_RANGES.get());
         match self.next.unsearched.last_mut() {
             Some(last) if last.end == self.position || is_full => last.end = end,
             _ => self.next.unsearched.push(self.position..end),

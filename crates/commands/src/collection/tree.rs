@@ -20,29 +20,29 @@ use crate::{
 };
 use alloc::{boxed::Box, vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{change::Entry, gossip::ProtocolLevel, pages::name_hash};
+use clockwise_core::{Knob, change::Entry, gossip::ProtocolLevel, knob, pages::name_hash};
 use clockwise_wire::error::WireError;
 use core::{any::Any, cmp::Ordering, mem::take, ops::Range};
 
 /// The bits of a hash that a cursor lacks. The other 52 are exact in a double, which some clients use for cursors.
 const CURSOR_SHIFT: u32 = 12;
 /// One call of a scan ends after this many items, or after this many bytes of them.
-const SCAN_ITEMS: usize = 10_000;
-const SCAN_BYTES: usize = 256 * 1024;
+const SCAN_ITEMS: Knob = knob!(SCAN_ITEMS, 10_000, 1..=4);
+const SCAN_BYTES: Knob = knob!(SCAN_BYTES, 256 * 1024, 1..=256);
 /// A change that gives up a tree deletes its pages if there are at most this many. Otherwise the sweep does.
-const DELETED_PAGES: usize = 64;
+const DELETED_PAGES: Knob = knob!(DELETED_PAGES, 64, 1..=2);
 /// A removal of more bytes than this leaves its pages to the sweep.
-const DETACHED_BYTES: usize = 1024 * 1024;
+const DETACHED_BYTES: Knob = knob!(DETACHED_BYTES, 1024 * 1024, 256..=4_096);
 /// The same for a sorted set, whose whole second tree the sweep must then search. Also if it has more pages than this and loses more
 /// members, because each is in another page of that tree.
-const DETACHED_MEMBER_BYTES: usize = 2 * DETACHED_BYTES;
-const DETACHED_MEMBERS: usize = 2_048;
+const DETACHED_MEMBER_BYTES: Knob = knob!(DETACHED_MEMBER_BYTES, 2 * DETACHED_BYTES.real, 256..=4_096);
+const DETACHED_MEMBERS: Knob = knob!(DETACHED_MEMBERS, 2_048, 2..=16);
 /// In a very large sorted set that number rises, because the search would read more pages than this for each member.
 const SEARCHED_PAGES_PER_MEMBER: usize = 32;
 /// So many items fit into a change whatever their size.
 const FEW_ITEMS: usize = 2;
 /// A scan returns fewer items while it must look up each of them.
-const CHECKED_SCAN_ITEMS: usize = 256;
+const CHECKED_SCAN_ITEMS: Knob = knob!(CHECKED_SCAN_ITEMS, 256, 1..=4);
 
 /// The trees of a collection. Pages are read when they are needed, and written by [`Tree::write`].
 #[derive(Debug)]
@@ -126,7 +126,7 @@ impl<'a> Tree<'a> {
 
     /// Whether this is a read that the client's server can answer from a snapshot, which is atomic too and holds up nobody.
     fn has_other_way(&self) -> bool {
-        self.draft.scope == ChangeScope::Read && self.root.item_bytes <= OPTIONAL_WHOLE_BYTES
+        self.draft.scope == ChangeScope::Read && self.root.item_bytes <= OPTIONAL_WHOLE_BYTES.get()
     }
 
     fn limits(&self) -> &'static ChangeLimits {
@@ -138,8 +138,10 @@ impl<'a> Tree<'a> {
         let most = match self.draft.scope {
             // The items that a command on a stream names are mostly neighbours.
             _ if self.root.kind() == ValueType::Stream => self.limits().named_items,
-            ChangeScope::Piece if self.root.pages > SCATTERED_PIECE_PAGES => SCATTERED_PIECE_ITEMS,
-            ChangeScope::Write if self.root.pages / self.tops.len() > SCATTERED_PAGES => {
+            ChangeScope::Piece if self.root.pages > SCATTERED_PIECE_PAGES.get() => {
+                SCATTERED_PIECE_ITEMS.get()
+            }
+            ChangeScope::Write if self.root.pages / self.tops.len() > SCATTERED_PAGES.get() => {
                 self.limits().scattered_items
             }
             _ => self.limits().named_items,
@@ -320,13 +322,13 @@ impl<'a> Tree<'a> {
             Ok::<_, WireError>(leaves.into_iter().flat_map(|(_, leaf)| leaf).skip(skipped).take(ranks.len()))
         };
         let start = rank_at(cursor)?;
-        let most = if has_stale_names { CHECKED_SCAN_ITEMS } else { SCAN_ITEMS };
-        let count = count.min(most).min(self.items_in(SCAN_BYTES));
+        let most = if has_stale_names { CHECKED_SCAN_ITEMS.get() } else { SCAN_ITEMS.get() };
+        let count = count.min(most).min(self.items_in(SCAN_BYTES.get()));
         let mut bytes = 0;
         let fits = |item: &Item<'_>| {
             let before = bytes;
             bytes += item.key.len() + item.value.len();
-            before < SCAN_BYTES
+            before < SCAN_BYTES.get()
         };
         let mut items: Vec<_> = items_in(start..len.min(start + count))?.take_while(fits).collect();
         let Some(last) = items.last() else { return Ok((items, 0)) };
@@ -418,10 +420,10 @@ impl<'a> Tree<'a> {
     /// Removes any number of neighbouring items from a list, sorted set or stream (rule R93).
     pub(crate) fn remove_range(&mut self, ranks: Range<usize>) -> Result<(), WireError> {
         let has_names = self.root.kind() == ValueType::SortedSet;
-        let most_members =
-            (self.root.pages / SEARCHED_PAGES_PER_MEMBER).clamp(DETACHED_MEMBERS, 8 * DETACHED_MEMBERS);
+        let most_members = (self.root.pages / SEARCHED_PAGES_PER_MEMBER)
+            .clamp(DETACHED_MEMBERS.get(), 8 * DETACHED_MEMBERS.get());
         let is_scattered = has_names && ranks.len().min(self.root.pages) > most_members;
-        let most_bytes = if has_names { DETACHED_MEMBER_BYTES } else { DETACHED_BYTES };
+        let most_bytes = if has_names { DETACHED_MEMBER_BYTES.get() } else { DETACHED_BYTES.get() };
         if !self.may_detach() || !is_scattered && self.is_within(&ranks, most_bytes)? {
             return self.splice(ranks, &[]);
         }
@@ -441,11 +443,12 @@ impl<'a> Tree<'a> {
 
     /// Whether a removal that keeps only these ranks should copy them into a new collection.
     pub(crate) fn is_cheaper_to_rebuild(&self, kept: &[Range<usize>]) -> Result<bool, WireError> {
-        let most =
-            (self.root.len / 2).min(self.items_in(REBUILT_BYTES)).min(ChangeLimits::SMALL.slice_items / 2);
+        let most = (self.root.len / 2)
+            .min(self.items_in(REBUILT_BYTES.get()))
+            .min(ChangeLimits::SMALL.slice_items / 2);
         let mut is_cheaper = kept.iter().map(Range::len).sum::<usize>() <= most;
         for ranks in kept.iter().filter(|_| self.may_detach()) {
-            is_cheaper = is_cheaper && self.is_within(ranks, REBUILT_BYTES)?;
+            is_cheaper = is_cheaper && self.is_within(ranks, REBUILT_BYTES.get())?;
         }
         Ok(is_cheaper)
     }
@@ -499,8 +502,8 @@ impl<'a> Tree<'a> {
     pub(crate) fn discard(mut self, deletes_header: bool) -> Result<(), WireError> {
         let tops = take(&mut self.tops);
         // The batch would read each page that it deletes.
-        let is_long = self.may_detach() && self.root.stored_bytes() > DETACHED_BYTES;
-        if is_long || self.root.pages > DELETED_PAGES || self.root.detached.is_some() {
+        let is_long = self.may_detach() && self.root.stored_bytes() > DETACHED_BYTES.get();
+        if is_long || self.root.pages > DELETED_PAGES.get() || self.root.detached.is_some() {
             return Ok(());
         }
         let mut numbers = self.tally.freed.clone();

@@ -102,7 +102,7 @@ fn many_sources_take_bounded_memory() {
     store.put("a", ValueType::Set, ["x".repeat(500_000), "y".into()]);
     let reply = store.run(&format!("zinter 60{} withscores", " a".repeat(60)));
     assert!(reply.ends_with("x=60 y=60"));
-    assert!(store.peak_bytes < HELD_SOURCE_BYTES + 2 * UNPAGED_BYTES, "{}", store.peak_bytes);
+    assert!(store.peak_bytes < HELD_SOURCE_BYTES.real + 2 * UNPAGED_BYTES, "{}", store.peak_bytes);
 }
 
 #[test]

@@ -185,7 +185,7 @@ impl Combination {
     /// Does one portion of work. `has_all`: every source was added.
     pub(crate) fn advance(&mut self, formula: &Formula, has_all: bool) -> Result<PortionEnd, WireError> {
         if !self.is_folding {
-            if !has_all && self.held_bytes < HELD_SOURCE_BYTES {
+            if !has_all && self.held_bytes < HELD_SOURCE_BYTES.get() {
                 return Ok(PortionEnd::NeedsSource);
             }
             if formula.operation != Operation::Difference {
@@ -193,7 +193,7 @@ impl Combination {
             }
             self.is_folding = true;
         }
-        let mut portion = Portion(PORTION_WORK);
+        let mut portion = Portion(PORTION_WORK.get());
         self.fold(formula, &mut portion)?;
         if !self.held.is_empty() {
             return Ok(PortionEnd::Paused);

@@ -194,7 +194,7 @@ impl Pop {
     /// Asks for fewer elements, after a change that was too large. Returns whether that is possible.
     pub fn lower_count(&mut self) -> bool {
         let Take::Many(count @ 2..) = &mut self.take else { return false };
-        *count = (*count / 2).min(PIECE_ITEMS);
+        *count = (*count / 2).min(PIECE_ITEMS.get());
         let count = count.to_string();
         let args = self.args.iter().take(self.args.len() - 1).chain([count.as_bytes()]);
         self.args = Args::from_slices(&args.collect::<Vec<_>>());

@@ -7,7 +7,7 @@ use crate::{
     change::WANTED_PAGES,
     collection::{BulkLoad, Collection, Root, ValueType, WhichTree, changed_pages, read_page, segments},
     command::row::*,
-    limits::{CHANGED_PAGE_BYTES, FETCH_BYTES, LOAD_EXPIRY_MS, LOAD_PART_BYTES},
+    limits::{FETCH_BYTES, LOAD_EXPIRY_MS, LOAD_PART_BYTES},
     reply::{BUSY, error, ok},
     stored::{free_generation, write_header},
     stream_form::items::is_well_formed,
@@ -75,7 +75,7 @@ fn fetch(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
     if args.len() % 2 == 1 {
         return Err(syntax());
     }
-    if args.len() > 4 + 2 * WANTED_PAGES {
+    if args.len() > 4 + 2 * WANTED_PAGES.real {
         return Err(WireError::answer("ERR CW.FETCH takes at most 512 pages"));
     }
     let pair = |index| Ok((bits_at(args, index)?, bits_at(args, index + 1)?));
@@ -89,7 +89,7 @@ fn fetch(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
 }
 
 // The text above contains this number.
-const _: () = assert!(WANTED_PAGES == 512);
+const _: () = assert!(WANTED_PAGES.real == 512);
 
 /// Answers the root, its expiry, and the number and the bytes of each page. Null: the key has no root of this generation.
 pub(crate) fn fetch_pages(
@@ -104,12 +104,12 @@ pub(crate) fn fetch_pages(
         return Ok(Reply::Null);
     };
     // After an error the other pages are asked for too, so that all that are not in memory are loaded together.
-    let changed = changed_pages(&root, tree, known_changes, slot, CHANGED_PAGE_BYTES);
+    let changed = changed_pages(&root, tree, known_changes, slot, FETCH_BYTES.get() * 3 / 4);
     let mut failure = changed.as_ref().err().cloned();
     let mut pages: BTreeMap<u64, Bytes> = changed.into_iter().flatten().collect();
     let mut bytes: usize = pages.values().map(Bytes::len).sum();
     for &(number, version) in wanted {
-        if bytes >= FETCH_BYTES || slot.fault().is_some_and(|fault| fault != Fault::Unavailable) {
+        if bytes >= FETCH_BYTES.get() || slot.fault().is_some_and(|fault| fault != Fault::Unavailable) {
             break;
         }
         if pages.contains_key(&number) {

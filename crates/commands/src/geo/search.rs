@@ -11,13 +11,14 @@ use crate::{
 };
 use alloc::{format, vec, vec::Vec};
 use bytes::Bytes;
+use clockwise_core::{Knob, knob};
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},
 };
 
 /// With `ANY`, a search first reads this many members from pages, and then as many again as it has read.
-const FIRST_CANDIDATES: usize = 128;
+const FIRST_CANDIDATES: Knob = knob!(FIRST_CANDIDATES, 128, 1..=4);
 /// Computing a distance takes about as long as passing this many items.
 const DISTANCE_WORK: usize = 32;
 
@@ -47,8 +48,11 @@ fn find(
     let (mut places, mut candidates) = (Vec::new(), 0);
     for mut ranks in ranges {
         while !ranks.is_empty() && places.len() < enough {
-            let len =
-                if is_gradual { ranks.len().min(FIRST_CANDIDATES.max(candidates)) } else { ranks.len() };
+            let len = if is_gradual {
+                ranks.len().min(FIRST_CANDIDATES.get().max(candidates))
+            } else {
+                ranks.len()
+            };
             candidates += len;
             set.check_found(candidates)?;
             draft.count_scanned(len * DISTANCE_WORK);

@@ -7,11 +7,11 @@ use crate::{
 };
 use alloc::vec::Vec;
 use bytes::Bytes;
-use clockwise_core::limits::SMALL_BATCH_KEYS;
+use clockwise_core::{Knob, knob, limits::SMALL_BATCH_KEYS};
 
 /// The most keys in one batch. With the last reply of the connection it must stay a small change, or it would hold up its shard.
-pub(super) const DELETED_KEYS: usize = 1_000;
-const _: () = assert!(DELETED_KEYS < SMALL_BATCH_KEYS);
+pub(super) const DELETED_KEYS: Knob = knob!(DELETED_KEYS, 1_000, 1..=4);
+const _: () = assert!(DELETED_KEYS.real < SMALL_BATCH_KEYS);
 
 #[derive(Debug)]
 pub(super) struct BatchDelete {
@@ -22,7 +22,7 @@ pub(super) struct BatchDelete {
 
 impl BatchDelete {
     pub(super) fn new(keys: Vec<Bytes>) -> BatchDelete {
-        BatchDelete { keys, count: DELETED_KEYS }
+        BatchDelete { keys, count: DELETED_KEYS.get() }
     }
 }
 

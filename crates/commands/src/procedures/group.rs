@@ -252,7 +252,7 @@ impl CommandGroup {
         }
         limits.sizes.change_bytes -= envelope_bytes(limits.sizes.batch_keys);
         // The transaction is not atomic anyway, so a piece need not hold up others for long.
-        Ok(fitting(self.rest.iter().take(most.min(PIECE_ITEMS)), &cx.guards, &limits))
+        Ok(fitting(self.rest.iter().take(most.min(PIECE_ITEMS.get())), &cx.guards, &limits))
     }
 
     /// Whether the next piece may write. `count`: as in `sent`.
@@ -320,7 +320,7 @@ impl CommandGroup {
     fn send(&mut self, cx: &mut RunContext) -> Result<Next, Failure> {
         if self.cohesion == Cohesion::Pipeline && cx.reply_room.is_some() && !self.rest.is_empty() {
             let bytes = self.results.iter().flatten().map(ChangeResult::memory_bytes).sum();
-            if bytes >= ROUND_RESULT_BYTES {
+            if bytes >= ROUND_RESULT_BYTES.get() {
                 self.bytes -= bytes;
                 return Ok(Next::Pause(take(&mut self.results), bytes));
             }

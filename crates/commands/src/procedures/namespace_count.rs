@@ -5,18 +5,20 @@
 use crate::runner::{Answer, Event, Failure, Next, Procedure, Query, ReadFor, RunContext};
 use alloc::{boxed::Box, collections::BTreeMap, vec, vec::Vec};
 use clockwise_core::{
+    Knob,
     counts::{DatabaseCounts, KeyTally},
     hlc::Hlc,
     ids::MemberNumber,
     key::{Databases, Namespace, StoredKey},
+    knob,
     limits::LIST_KEYS,
     point::Point,
     request::{Level, ListKind, ListRequest, ListScope},
 };
 
 /// A namespace with at most so many keys and bytes is cheap to list, which leaves out expired keys.
-const SMALL_KEYS: u64 = 1_024;
-const SMALL_BYTES: u64 = 4 << 20;
+const SMALL_KEYS: Knob<u64> = knob!(SMALL_KEYS, 1_024, 1..=4);
+const SMALL_BYTES: Knob<u64> = knob!(SMALL_BYTES, 4 << 20, 1..=512);
 /// How often the owners of a larger namespace are asked before its first page is listed.
 const FIRST_ROUNDS: u32 = 4;
 /// `INFO` takes the highest counters after so many rounds. Clients send it when they connect.
@@ -73,7 +75,7 @@ impl NamespaceCount {
     }
 
     fn is_small(&self) -> bool {
-        self.highest.keys.total() <= SMALL_KEYS && self.highest.bytes <= SMALL_BYTES
+        self.highest.keys.total() <= SMALL_KEYS.get() && self.highest.bytes <= SMALL_BYTES.get()
     }
 
     /// Takes the answers of a majority. Returns the numbers if it agrees on them.

@@ -90,7 +90,7 @@ impl OrderedRound {
             let targets = parts(member).iter().map(Change::target);
             targets.map(|(key, change)| change.clone().on(key.unwrap_or(&member.key), &first.key))
         });
-        let bytes = if impact == Impact::Write { STORED_REPLY_BYTES } else { ROUND_READ_BYTES } as u32;
+        let bytes = if impact == Impact::Write { STORED_REPLY_BYTES } else { ROUND_READ_BYTES.get() } as u32;
         let condition = (cx.env.level >= ProtocolLevel::V11).then_some(Change::IfResultsFit { bytes });
         Next::change(&first.key, Change::Transaction(condition.into_iter().chain(changes).collect()), impact)
     }
@@ -115,7 +115,8 @@ impl OrderedRound {
     }
 
     fn on_result(&mut self, result: CommandResult, bytes: usize) {
-        for (most, limit) in [(&mut self.most, STORED_REPLY_BYTES), (&mut self.most_reads, ROUND_READ_BYTES)]
+        for (most, limit) in
+            [(&mut self.most, STORED_REPLY_BYTES), (&mut self.most_reads, ROUND_READ_BYTES.get())]
         {
             if 2 * bytes <= limit {
                 *most = (*most).max(2 * self.sent);
@@ -169,7 +170,7 @@ impl Procedure for OrderedRound {
             if !is_dropped {
                 self.on_result(result, bytes);
             }
-            let is_full = cx.reply_room.is_some() && self.result_bytes >= ROUND_RESULT_BYTES;
+            let is_full = cx.reply_room.is_some() && self.result_bytes >= ROUND_RESULT_BYTES.get();
             if is_dropped || is_full && !self.rest.is_empty() {
                 return Ok(Next::Pause(take(&mut self.results), bytes.max(take(&mut self.result_bytes))));
             }

@@ -71,11 +71,11 @@ impl KeyReading {
         let picks = args.get(2).and_then(decimal::parse_i64).map_or(0, i64::unsigned_abs);
         let needs_many = match self.division {
             Some(Division::Picks) => {
-                picks > SCATTERED_PICKS as u64 && root.item_bytes() <= OPTIONAL_WHOLE_BYTES
+                picks > SCATTERED_PICKS.get() as u64 && root.item_bytes() <= OPTIONAL_WHOLE_BYTES.get()
             }
-            _ => self.is_lookup() && root.stale_names() == 0 && args.len() > 2 + SCATTERED_READS,
+            _ => self.is_lookup() && root.stale_names() == 0 && args.len() > 2 + SCATTERED_READS.get(),
         };
-        needs_many && root.pages() > SCATTERED_READS
+        needs_many && root.pages() > SCATTERED_READS.get()
     }
 
     fn read_whole(&self) -> Next {
@@ -119,7 +119,9 @@ impl Procedure for KeyReading {
 impl KeyRead {
     /// The reply for a root, from copies of its pages that may be stale. `None`: `pages` lacks one in the version that its parent names.
     pub fn reply_from_copies(&self, key: &Bytes, root: Draft<'_>, pages: &dyn View) -> Option<Reply> {
-        if self.args.len() > SCATTERED_READS || matches!(division_of(&self.args), Some(Division::ByClient)) {
+        if self.args.len() > SCATTERED_READS.get()
+            || matches!(division_of(&self.args), Some(Division::ByClient))
+        {
             return None;
         }
         let mut slot = SlotDraft::new(key, pages, Conditions::at(root.wall_ms()));

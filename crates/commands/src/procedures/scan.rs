@@ -24,8 +24,10 @@ use crate::{
 use alloc::{boxed::Box, format, string::ToString, vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
+    Knob,
     gossip::ProtocolLevel,
     key::{self, Database, Databases, StoredKey},
+    knob,
     limits::{CELLS, LIST_KEYS},
     point::{POINT_HASH_BITS, Point},
     request::{KeyPage, Level, ListKind, ListRequest, ListScope, NameFilter},
@@ -35,7 +37,7 @@ use clockwise_wire::{glob::Pattern, resp::Reply};
 use core::{fmt::Debug, mem::take};
 
 /// Keys among which `RANDOMKEY` chooses. If there are no more, each is as likely as the others.
-const RANDOM_KEYS: u64 = 64;
+const RANDOM_KEYS: Knob<u64> = knob!(RANDOM_KEYS, 64, 1..=4);
 
 /// The rights of a user.
 pub trait KeyFilter: Debug + Send {
@@ -279,10 +281,10 @@ impl KeyScan {
     fn is_done(&self) -> bool {
         match self.goal {
             ScanGoal::Some(count, _) | ScanGoal::List(count, _) => {
-                self.looked >= count.min(SCAN_KEYS) || self.bytes > SCAN_BYTES
+                self.looked >= count.min(SCAN_KEYS.get()) || self.bytes > SCAN_BYTES.get()
             }
             ScanGoal::All | ScanGoal::Delete | ScanGoal::DeleteAll => false,
-            ScanGoal::Random => self.looked >= RANDOM_KEYS && !self.keys.is_empty(),
+            ScanGoal::Random => self.looked >= RANDOM_KEYS.get() && !self.keys.is_empty(),
         }
     }
 
@@ -290,10 +292,10 @@ impl KeyScan {
     fn next_count(&self) -> usize {
         let left = match self.goal {
             ScanGoal::Some(count, _) | ScanGoal::List(count, _) => {
-                count.min(SCAN_KEYS).saturating_sub(self.looked)
+                count.min(SCAN_KEYS.get()).saturating_sub(self.looked)
             }
             ScanGoal::All | ScanGoal::Delete | ScanGoal::DeleteAll => LIST_KEYS.get() as u64,
-            ScanGoal::Random => RANDOM_KEYS,
+            ScanGoal::Random => RANDOM_KEYS.get(),
         };
         left.clamp(1, LIST_KEYS.get() as u64) as usize
     }
@@ -353,7 +355,7 @@ impl KeyScan {
             self.names = Some(Box::new(NameFilter { prefix, infix, after: Bytes::new() }));
         }
         // The keys of several small pages are deleted together.
-        let together = if self.only_slot().is_some() { DELETED_KEYS } else { RUN_WINDOW };
+        let together = if self.only_slot().is_some() { DELETED_KEYS.get() } else { RUN_WINDOW.get() };
         if self.is_flush() && self.keys.len() >= if self.after.is_some() { together } else { 1 } {
             let keys = take(&mut self.keys);
             self.bytes = 0;

@@ -11,11 +11,11 @@ use crate::{
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{change::Entry, request::Rejected};
+use clockwise_core::{Knob, change::Entry, knob, request::Rejected};
 use clockwise_wire::resp::{Args, Reply};
 
 /// The longest command that is sent as one read. Every release takes a change of this size.
-const ONE_READ_BYTES: usize = 2 * 1024 * 1024;
+const ONE_READ_BYTES: Knob = knob!(ONE_READ_BYTES, 2 * 1024 * 1024, 16..=256);
 
 #[derive(Debug)]
 pub(super) struct Stepwise {
@@ -68,7 +68,7 @@ impl Stepwise {
         let change = |args| {
             if selection.is_some() { PagedChange::Select { args }.into() } else { Change::Command(args) }
         };
-        (cx.env.allows_batches && cx.env.reads_in_changes() && args.frame_bytes() <= ONE_READ_BYTES)
+        (cx.env.allows_batches && cx.env.reads_in_changes() && args.frame_bytes() <= ONE_READ_BYTES.get())
             .then(|| Next::change(key, change(args.clone()), Impact::Unseen))
     }
 

@@ -150,7 +150,7 @@ impl Procedure for StreamTurn {
         }
         let (key, part, change) = match (self.peeks.front(), self.reads.front()) {
             (Some((key, part)), _) => (key, part, Change::PeekStreams(self.read.args_for(part))),
-            (_, Some((key, part))) if self.is_due && self.found_bytes < STREAM_REPLY_BYTES => {
+            (_, Some((key, part))) if self.is_due && self.found_bytes < STREAM_REPLY_BYTES.get() => {
                 (key, part, Change::Command(self.read.args_for(part)))
             }
             _ => return Ok(self.finish()),

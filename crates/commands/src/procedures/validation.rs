@@ -41,7 +41,7 @@ impl Procedure for Validation {
         let (exists, mut bytes) = (Change::Command(Args::from_slices(&[b"exists", b""])), 0);
         let keys = self.keys.iter().rev().take(self.size.items()).take_while(|key| {
             bytes += key.len();
-            bytes < PIECE_BYTES
+            bytes < PIECE_BYTES.get()
         });
         let changes: Vec<Change> = keys.map(|key| exists.clone().on(key, anchor)).collect();
         self.sent = changes.len();

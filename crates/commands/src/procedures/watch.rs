@@ -41,7 +41,9 @@ impl Procedure for WatchKeys {
             return Ok(Next::Continue);
         }
         let at = self.asked_ms.len();
-        if let Some(key) = self.keys.get(at).filter(|_| self.failure.is_none() && self.open < WATCH_WINDOW) {
+        if let Some(key) =
+            self.keys.get(at).filter(|_| self.failure.is_none() && self.open < WATCH_WINDOW.get())
+        {
             self.asked_ms.push(cx.wall_ms);
             self.open += 1;
             return Ok(Next::Start(at, Query::Read(key.clone(), ReadFor::Write)));

@@ -139,7 +139,7 @@ impl Runner {
     /// Computes until the caller has something to do. `wall_ms`: the wall clock.
     pub fn advance(&mut self, wall_ms: u64, thread: RunThread) -> RunState {
         self.cx.wall_ms = wall_ms;
-        let most_unsent = if thread == RunThread::Worker { RUN_WINDOW } else { 1 };
+        let most_unsent = if thread == RunThread::Worker { RUN_WINDOW.get() } else { 1 };
         loop {
             if let Some(ending) = self.ending.take() {
                 return RunState::Ended(ending);
@@ -212,8 +212,8 @@ impl Runner {
 
     /// Makes room for about so many requests at once.
     pub fn reserve(&mut self, requests: usize) {
-        self.requests.reserve(requests.min(RUN_WINDOW));
-        self.outcomes.reserve(requests.min(RUN_WINDOW));
+        self.requests.reserve(requests.min(RUN_WINDOW.get()));
+        self.outcomes.reserve(requests.min(RUN_WINDOW.get()));
     }
 
     /// A tick has passed since [`RunState::Sleep`].

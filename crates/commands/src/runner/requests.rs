@@ -226,7 +226,7 @@ impl OpenRequests {
     pub(super) fn has_room(&self, most_unsent: usize) -> bool {
         self.unsent.len() < most_unsent
             && self.resting.is_empty()
-            && self.in_flight + self.unsent.len() < RUN_WINDOW
+            && self.in_flight + self.unsent.len() < RUN_WINDOW.get()
     }
 
     pub(super) fn peek(&self) -> Option<&Dispatch> {

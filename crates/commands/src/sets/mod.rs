@@ -14,7 +14,7 @@ use crate::{
 };
 use alloc::vec::Vec;
 use bytes::Bytes;
-use clockwise_core::pages::name_hash;
+use clockwise_core::{Knob, knob, pages::name_hash};
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},
@@ -22,7 +22,7 @@ use clockwise_wire::{
 
 const COMPLEXITY: &str = "O(log N) for each member that is named or answered, with N members in the set";
 /// A `SADD` with more arguments probably makes a set that needs pages.
-const MANY_MEMBERS: usize = 4_096;
+const MANY_MEMBERS: Knob = knob!(MANY_MEMBERS, 4_096, 1..=4);
 
 const fn read_row(name: &'static str, flags: &[crate::Flag]) -> CommandSpec {
     readonly(name, Group::Set, flags, Metric::SetRead).complexity(COMPLEXITY)
@@ -65,7 +65,7 @@ fn add(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
             };
             *old = old.splice(rank..rank, [Item::member(member)])?;
         }
-        Entries::Inline(old) if args.len() > MANY_MEMBERS => {
+        Entries::Inline(old) if args.len() > MANY_MEMBERS.get() => {
             let all = in_page_order(old, args)?;
             *old = if draft.stores_in_pages(&all) { all } else { all.in_member_order() };
         }

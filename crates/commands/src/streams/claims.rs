@@ -183,7 +183,7 @@ fn auto_claim(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let mut unexamined = group.pending_ranks(None, &(start..=StreamId::MAX), &stream)?;
     let mut ranks = leading(unexamined.clone(), count * EXAMINED_PER_COUNT);
     let (mut claimed, mut deleted, mut budget) =
-        (Vec::new(), Vec::new(), ReplyBudget::new(STREAM_REPLY_BYTES));
+        (Vec::new(), Vec::new(), ReplyBudget::new(STREAM_REPLY_BYTES.get()));
     while claimed.len() + deleted.len() < count
         && let Some(part) = budget.next_part(&mut ranks)
     {

@@ -15,6 +15,7 @@ use crate::{
     stream_form::{GroupPosition, items::ItemKey},
 };
 use alloc::vec::Vec;
+use clockwise_core::{Knob, knob};
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},
@@ -25,9 +26,9 @@ const NO_KEY: &str = "ERR The XGROUP subcommand requires the key to exist. Note 
                       to create an empty stream automatically.";
 
 /// A consumer's pending entries are removed as ranges if there are more than this many, ...
-const FEW_PENDING: usize = 128;
+const FEW_PENDING: Knob = knob!(FEW_PENDING, 128, 1..=2);
 /// ... or where they alternate with those of others, so many at a time.
-const MIXED_PENDING: usize = 65_536;
+const MIXED_PENDING: Knob = knob!(MIXED_PENDING, 65_536, 1..=4);
 
 const fn row(name: &'static str, flags: &[Flag], division: Division) -> CommandSpec {
     write(name, Group::Stream, flags, Metric::StreamWrite)
@@ -147,7 +148,7 @@ fn delete_consumer(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
         let Some(consumer) = group.consumer(word(args, 4), stream)? else { return Ok(integer(0)) };
         let ranks = leading(group.pending_ranks(Some(&consumer), &ALL_IDS, stream)?, limit);
         let count = ranks.len();
-        if count > FEW_PENDING && count < limit && stream.tree().is_some() {
+        if count > FEW_PENDING.get() && count < limit && stream.tree().is_some() {
             release_many(&group, ranks, stream)?;
         } else {
             let pending = group.pending(Some(&consumer), ranks, stream)?;
@@ -173,7 +174,7 @@ fn release_many(
         let pending = group.pending_ranks(None, &(first?[0]..=last?[0]), stream)?;
         if pending.len() == part.len() {
             ranges.push(pending);
-        } else if part.len() <= MIXED_PENDING {
+        } else if part.len() <= MIXED_PENDING.get() {
             mixed.push(owned_ids(part, stream)?);
         } else {
             let middle = part.start.midpoint(part.end);

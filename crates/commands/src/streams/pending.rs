@@ -13,13 +13,14 @@ use crate::{
     reply::{empty_array, integer},
 };
 use alloc::{string::ToString, vec, vec::Vec};
+use clockwise_core::{Knob, knob};
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},
 };
 
 /// A search for idle entries doubles its step up to this many pending entries.
-const SEARCH_STEP: usize = 8_192;
+const SEARCH_STEP: Knob = knob!(SEARCH_STEP, 8_192, 1..=4);
 
 pub(crate) static XACK: CommandSpec = write("xack", Group::Stream, &[Fast], Metric::StreamWrite)
     .split(Division::Never)
@@ -89,7 +90,7 @@ fn pending(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
     let (mut found, mut step) = (Vec::new(), filter.count);
     while !ranks.is_empty() && found.len() < filter.count {
         let part = leading(ranks.clone(), step);
-        (ranks.start, step) = (part.end, (2 * part.len()).min(SEARCH_STEP));
+        (ranks.start, step) = (part.end, (2 * part.len()).min(SEARCH_STEP.get()));
         let examined = group.pending(owner.as_ref(), part, &stream)?.into_iter();
         let idle = examined.filter(|pending| pending.idle_ms(wall_ms) >= filter.least_idle_ms);
         found.extend(idle.take(filter.count - found.len()).map(describe));

@@ -8,6 +8,7 @@ use crate::{
 };
 use alloc::{format, string::ToString, vec};
 use bytes::Bytes;
+use clockwise_core::{Knob, knob};
 use clockwise_wire::{
     error::{WireError, echo},
     resp::{Args, Reply},
@@ -42,7 +43,7 @@ impl ReplyBudget {
     /// What an entry takes beside its strings. It also limits the pending entries that one command changes.
     const ENTRY_BYTES: usize = 256;
     /// So many entries are read before their size is known.
-    const FIRST_ENTRIES: usize = 4;
+    const FIRST_ENTRIES: Knob = knob!(FIRST_ENTRIES, 4, 1..=2);
 
     pub(crate) fn new(most_bytes: usize) -> ReplyBudget {
         ReplyBudget { most_bytes, used_bytes: 0, entries: 0 }
@@ -66,7 +67,7 @@ impl ReplyBudget {
             Some(each) => {
                 self.most_bytes.saturating_sub(self.used_bytes).div_ceil(each).min(4 * self.entries)
             }
-            None => ReplyBudget::FIRST_ENTRIES,
+            None => ReplyBudget::FIRST_ENTRIES.get(),
         };
         let part = leading(ranks.clone(), count);
         ranks.start = part.end;

@@ -195,7 +195,7 @@ fn many_keys_are_refused_only_as_a_whole_and_slowed_down_by_overload() {
     let (mut store, pairs) =
         (Store::default(), (0..1_000).map(|key| format!(" {key} 1")).collect::<String>());
     store.run_with(&format!("MSET{pairs}"), fails(0, NO_QUORUM));
-    assert_eq!(store.keys.len(), RUN_WINDOW - 1, "nothing starts after a failure");
+    assert_eq!(store.keys.len(), RUN_WINDOW.real - 1, "nothing starts after a failure");
     store.run(&format!("SET large {}", "v".repeat(1 << 20)));
     assert_eq!(say(&mut store, &format!("MGET{}", " large".repeat(49))), Failure::ReplyTooLarge.text());
 }

@@ -122,7 +122,7 @@ impl Procedure for Waves {
     fn next(&mut self, event: Event, cx: &mut RunContext) -> Result<Next, Failure> {
         let (asked, is_comparing) = (self.asked_ms.len(), self.compared < self.watched.len());
         match event {
-            Event::Ready if asked < self.watched.len().min(self.compared + WATCH_WINDOW) => {
+            Event::Ready if asked < self.watched.len().min(self.compared + WATCH_WINDOW.get()) => {
                 self.asked_ms.push(cx.wall_ms);
                 Ok(Next::Start(asked, Query::Read(self.watched[asked].0.clone(), ReadFor::Write)))
             }

@@ -79,7 +79,7 @@ impl CoalescedReads {
 
     /// Whether the next read in this slot certainly will not be coalesced.
     pub(super) fn is_cool(&self, slot: Slot) -> bool {
-        self.heat[usize::from(slot.number()) % BUCKETS] < HOT_READS - 1
+        self.heat[usize::from(slot.number()) % BUCKETS] < HOT_READS.get() - 1
             && self.keys.iter().all(|hot| hot.slot != slot)
     }
 
@@ -102,7 +102,7 @@ impl CoalescedReads {
             return ReadPlace::Alone;
         }
         let heat = self.count(slot);
-        if heat < HOT_READS && self.keys.is_empty() {
+        if heat < HOT_READS.get() && self.keys.is_empty() {
             return ReadPlace::Alone;
         }
         let waiter = WaitingRead { origin, deadline_ms };
@@ -116,7 +116,7 @@ impl CoalescedReads {
             hot.waiting.push(waiter);
             return ReadPlace::Waits;
         }
-        if heat < HOT_READS || self.keys.len() >= COALESCED_KEYS {
+        if heat < HOT_READS.get() || self.keys.len() >= COALESCED_KEYS.get() {
             return ReadPlace::Alone;
         }
         self.next_id += 1;

@@ -85,7 +85,7 @@ impl Failover {
     pub(super) fn answered_late(&mut self, op: OpId, from: MemberNumber, outcome: Outcome) {
         let Some(mut abandoned) = self.abandoned.remove(&(from, op.0)) else { return };
         if let Outcome::Changed(answer) = outcome
-            && self.answer_bytes < LATE_ANSWER_BYTES
+            && self.answer_bytes < LATE_ANSWER_BYTES.get()
         {
             self.answer_bytes += answer.reply.len();
             abandoned.answer = Some(answer);

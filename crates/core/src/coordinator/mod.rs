@@ -195,7 +195,7 @@ impl Coordinator {
 
     /// Whether so many operations are in flight that background work should wait.
     pub(crate) fn is_busy(&self) -> bool {
-        self.operations.len() > BUSY_OPERATIONS
+        self.operations.len() > BUSY_OPERATIONS.get()
     }
 
     /// Whether any request is under way or waits to be started.

@@ -82,7 +82,7 @@ impl PendingRelays {
         let write = minted.write.clone();
         let pending = PendingWrite { slot, write, routes, silent_relays, since_ms: cx.now.mono_ms };
 
-        if self.writes.len() >= RELAY_WRITES || self.bytes + pending.bytes() > RELAY_BYTES {
+        if self.writes.len() >= RELAY_WRITES.get() || self.bytes + pending.bytes() > RELAY_BYTES.get() {
             return send_directly(op, &pending, cx);
         }
         self.bytes += pending.bytes();
@@ -121,7 +121,10 @@ impl PendingRelays {
     pub(super) fn check_invariants(&self) {
         let bytes: usize = self.writes.values().map(PendingWrite::bytes).sum();
         assert_eq!(self.bytes, bytes, "relayed writes are counted");
-        assert!(bytes <= RELAY_BYTES && self.writes.len() <= RELAY_WRITES, "relayed writes have a limit");
+        assert!(
+            bytes <= RELAY_BYTES.get() && self.writes.len() <= RELAY_WRITES.get(),
+            "relayed writes have a limit"
+        );
     }
 }
 

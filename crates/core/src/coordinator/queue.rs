@@ -71,13 +71,13 @@ impl Queue {
     /// one, and must wait.
     pub(super) fn send(&mut self, to: MemberNumber, bytes: usize) -> bool {
         let follows =
-            self.to == Some(to) && self.back == 0 && (self.large == 0 || bytes >= LARGE_MESSAGE_BYTES);
+            self.to == Some(to) && self.back == 0 && (self.large == 0 || bytes >= LARGE_MESSAGE_BYTES.get());
         if !self.sent.is_empty() && !follows {
             return false;
         }
         let op = self.waiting.pop_front().expect("the caller has found the next write");
         // Half the limit leaves a margin for the rest of the message, which is much smaller than that.
-        let is_large = bytes >= LARGE_MESSAGE_BYTES / 2;
+        let is_large = bytes >= LARGE_MESSAGE_BYTES.get() / 2;
         self.large += usize::from(is_large);
         self.to = Some(to);
         self.sent.push_back(Sent { op, is_large, is_handed_back: false, is_overtaken: false });

@@ -2,6 +2,7 @@
 
 use super::Rank;
 use crate::{
+    Knob, knob,
     limits::{DEFAULT_TIMEOUT_MS, PAGE_SWEEP_PAGES},
     pages::PageId,
     request::{Level, Op, Request},
@@ -12,9 +13,9 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 /// A request takes no further page once it has this many bytes, because its batch reads them.
-const REQUEST_BYTES: u64 = 1 << 20;
+const REQUEST_BYTES: Knob<u64> = knob!(REQUEST_BYTES, 1 << 20, 1..=512);
 /// A turn remembers at least this many requests, and at most twice as many. The next turn or the periodic sweep finds the other pages.
-const REQUESTS: usize = 65_536;
+const REQUESTS: Knob = knob!(REQUESTS, 65_536, 1..=4);
 
 /// Pages of one generation that one request deletes.
 #[derive(Debug)]
@@ -30,7 +31,10 @@ pub struct PageGroup {
 impl PageGroup {
     /// Adds a page to the groups of its generation.
     pub(super) fn add(groups: &mut Vec<PageGroup>, slot: Slot, page: PageId, bytes: u64) {
-        if groups.last().is_none_or(|group| group.count == PAGE_SWEEP_PAGES || group.bytes >= REQUEST_BYTES) {
+        if groups
+            .last()
+            .is_none_or(|group| group.count == PAGE_SWEEP_PAGES.get() || group.bytes >= REQUEST_BYTES.get())
+        {
             groups.reserve_exact(usize::from(groups.is_empty()));
             groups.push(PageGroup { slot, last: page, numbers: Vec::new(), count: 0, bytes: 0 });
         }
@@ -59,9 +63,9 @@ pub struct Sweeps(Vec<(Option<Rank>, PageGroup)>);
 impl Sweeps {
     pub(super) fn add(&mut self, rank: Option<Rank>, groups: Vec<PageGroup>) {
         self.0.extend(groups.into_iter().map(|group| (rank, group)));
-        if self.0.len() > 2 * REQUESTS {
-            self.0.select_nth_unstable_by_key(REQUESTS, |(rank, _)| *rank);
-            self.0.truncate(REQUESTS);
+        if self.0.len() > 2 * REQUESTS.get() {
+            self.0.select_nth_unstable_by_key(REQUESTS.get(), |(rank, _)| *rank);
+            self.0.truncate(REQUESTS.get());
         }
     }
 

@@ -165,7 +165,7 @@ impl GarbageCollector {
             (Ok(PageEnd::More), Some((last, _))) => sweep.after = Some(last.clone()),
             _ => {
                 // A large slot with little to collect is read less often.
-                let in_vain = sweep.read.saturating_sub(sweep.collectable * SWEEP_READS_PER_KEY) as u64;
+                let in_vain = sweep.read.saturating_sub(sweep.collectable * SWEEP_READS_PER_KEY.get()) as u64;
                 let backoff_ms = SWEEP_PAUSE_MS + in_vain / SWEEP_RECORDS_PER_PAUSE_MS;
                 self.sweeps.remove(&slot);
                 self.counters.sweeps += 1;

@@ -66,7 +66,7 @@ impl Gossip {
     /// The progress list of a digest: this server, and the next window of the other members.
     fn window(&mut self) -> Vec<MemberProgress> {
         let mut marks = Vec::new();
-        let mut left = GOSSIP_BYTES - FRAME_BYTES;
+        let mut left = GOSSIP_BYTES.get() - FRAME_BYTES;
         let own = self.place(self.config.me, 0);
         if let Some(own) = own {
             let mark = self.members[own].mark();
@@ -116,7 +116,7 @@ impl Gossip {
                     hint = at + 1;
                     requested.push(at);
                 }
-                let entries = self.gather(&requested, GOSSIP_BYTES - FRAME_BYTES);
+                let entries = self.gather(&requested, GOSSIP_BYTES.get() - FRAME_BYTES);
                 if !entries.is_empty() {
                     out.sends.push((smallvec![from], GossipMessage::Entries { entries }));
                 }
@@ -152,10 +152,11 @@ impl Gossip {
         self.take_marks(from, marks, now_ms, out);
         // A quarter of the message is reserved for requested members and a quarter for entries. If heartbeats could
         // fill the message, epochs and suspicions would not get through.
-        let quarter = GOSSIP_BYTES / 4;
+        let quarter = GOSSIP_BYTES.get() / 4;
         let wants = self.some_of(&wants, quarter, |&member| member_bytes(member));
-        let free_bytes =
-            GOSSIP_BYTES - FRAME_BYTES - wants.iter().map(|&member| member_bytes(member)).sum::<usize>();
+        let free_bytes = GOSSIP_BYTES.get()
+            - FRAME_BYTES
+            - wants.iter().map(|&member| member_bytes(member)).sum::<usize>();
         let kept = if lacks.is_empty() { 0 } else { quarter };
         let marks = self.some_of(&ahead, free_bytes - kept, MemberProgress::bytes);
         let entries =

@@ -281,7 +281,7 @@ impl LayoutLog {
         for epoch in after.0 + 1..=self.newest.epoch().0 {
             let Some(record) = stored(Epoch(epoch)) else { break };
             bytes += record.len();
-            if records.len() == RECORDS || bytes > RECORDS_BYTES && !records.is_empty() {
+            if records.len() == RECORDS.get() || bytes > RECORDS_BYTES.get() && !records.is_empty() {
                 break;
             }
             records.push(record);

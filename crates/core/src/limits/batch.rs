@@ -1,5 +1,7 @@
 //! The limits and timeouts of batches.
 
+use crate::{Knob, knob};
+
 /// Most keys that a batch reads or writes.
 pub const BATCH_KEYS: usize = 196_608;
 /// Most bytes of keys and values that one change may put into a batch, and most bytes of records that it may read.
@@ -11,7 +13,7 @@ pub const SMALL_BATCH_BYTES: usize = 6 * 1024 * 1024;
 /// ... or reads and answers more bytes, ...
 pub const SMALL_RUN_BYTES: usize = 12 * 1024 * 1024;
 /// ... or has run more often than this without having all its records.
-pub const SMALL_RUN_LOADS: u8 = 64;
+pub const SMALL_RUN_LOADS: Knob<u8> = knob!(SMALL_RUN_LOADS, 64, 1..=4);
 /// How far the deadlines in the slot of a large change are extended at a time, in milliseconds.
 pub const LARGE_EXTENSION_MS: u64 = 10_000;
 /// A request that has waited this long without being proposed gets no further extension, in milliseconds.
@@ -27,7 +29,7 @@ pub const LARGE_HELD_BYTES: usize = 2 * BATCH_BYTES;
 /// After a majority has accepted a large batch, the other owners are awaited for this long, in milliseconds.
 pub const LARGE_PATIENCE_MS: u64 = 2_000;
 /// No further change joins a batch whose changes have written, or read and answered, so many bytes. It bounds the time of one step.
-pub const BATCH_RUN_BYTES: usize = 4 * 1024 * 1024;
+pub const BATCH_RUN_BYTES: Knob = knob!(BATCH_RUN_BYTES, 4 * 1024 * 1024, 1..=1_024);
 /// The same for the time that the changes of a namespace have taken, in microseconds (rule R63).
 pub const BATCH_RUN_US: u64 = 10_000;
 /// After a run of at least the first time, its slot pauses for as long as the run took, up to the second time. In milliseconds.
@@ -50,28 +52,28 @@ pub const BATCH_COMMIT_TRIES: u8 = 3;
 /// How many failed rounds end an attempt to settle a proposal for which no client waits.
 pub const BATCH_SETTLE_TRIES: u8 = 3;
 /// Most bytes of requests about batches that wait for a shard's disk.
-pub const BATCH_INBOX_BYTES: usize = 64 * 1024 * 1024;
+pub const BATCH_INBOX_BYTES: Knob = knob!(BATCH_INBOX_BYTES, 64 * 1024 * 1024, 1_024..=16_384);
 /// Most released batches that a proposer keeps for owners that have not acknowledged the commit.
-pub const RELEASED_BATCHES: usize = 32;
+pub const RELEASED_BATCHES: Knob = knob!(RELEASED_BATCHES, 32, 1..=2);
 /// A chain keeps a further batch for the vote of a far owner, if all rounds with batches of that size would fit into so many bytes.
-pub const LATE_VOTE_BYTES: usize = 4 * 1024 * 1024;
+pub const LATE_VOTE_BYTES: Knob = knob!(LATE_VOTE_BYTES, 4 * 1024 * 1024, 1..=1_024);
 /// A batch that is committed so long after its proposal may use the disk space for catching up, in milliseconds.
 pub const LATE_COMMIT_MS: u64 = 5_000;
 /// How long after a slow run nothing runs during the votes, in milliseconds (rule R86).
 pub const EARLY_RUN_PAUSE_MS: u64 = 60_000;
 /// How many decided batches a shard remembers for proposers in doubt.
-pub const REMEMBERED_BATCHES: usize = 16_384;
+pub const REMEMBERED_BATCHES: Knob = knob!(REMEMBERED_BATCHES, 16_384, 2..=32);
 /// Most bytes of records that a shard keeps for batches after the disk has returned them.
-pub const LOADED_BYTES: usize = 64 * 1024 * 1024;
+pub const LOADED_BYTES: Knob = knob!(LOADED_BYTES, 64 * 1024 * 1024, 1_024..=16_384);
 /// A batch holds about so many bytes of values that it does not need. Further ones are replaced by placeholders (rule R89).
-pub const UNNEEDED_BYTES: usize = 8 * 1024 * 1024;
+pub const UNNEEDED_BYTES: Knob = knob!(UNNEEDED_BYTES, 8 * 1024 * 1024, 1..=512);
 /// Most records of one slot that the disk reads for batches at a time.
-pub const BATCH_LOADS: usize = 4_096;
+pub const BATCH_LOADS: Knob = knob!(BATCH_LOADS, 4_096, 1..=4);
 /// How long a loaded record is kept without use, and how long a request about a batch waits for records, in milliseconds.
 pub const LOADED_MS: u64 = 2_000;
 /// Most records in one report. Each may need two lookups at the proposer.
-pub const REPORTED_RECORDS: usize = 16_384;
+pub const REPORTED_RECORDS: Knob = knob!(REPORTED_RECORDS, 16_384, 1..=4);
 /// How long a chain waits for its next batch before it ends with an ordinary commit, in milliseconds.
 pub const CHAIN_LINGER_MS: u64 = 10;
 /// Most checks of reads that a slot has in flight beside its queue. Further reads wait, and share the next check.
-pub const PARALLEL_READS: usize = 4;
+pub const PARALLEL_READS: Knob = knob!(PARALLEL_READS, 4, 1..=2);

@@ -1,5 +1,7 @@
 //! The times and limits of a failover (rules R70 to R72).
 
+use crate::{Knob, knob};
+
 /// A peer that is awaited, and has been silent for this long, is pinged at once, in milliseconds.
 pub const EARLY_PING_MS: u64 = 30;
 /// A silent peer is unresponsive when its answer to a ping is this late, in milliseconds: the least time, and the most for a busy peer.
@@ -15,4 +17,4 @@ pub const ORDERED_BROKEN_LINK_MS: u64 = 30;
 /// The owners settle a batch whose proposer is unresponsive in turns of this length, plus round trips and work, in milliseconds.
 pub const ORPHAN_TURN_MS: u64 = 50;
 /// Most bytes of the late answers that a shard keeps.
-pub const LATE_ANSWER_BYTES: usize = 64 * 1024 * 1024;
+pub const LATE_ANSWER_BYTES: Knob = knob!(LATE_ANSWER_BYTES, 64 * 1024 * 1024, 1..=512);

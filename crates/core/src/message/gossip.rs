@@ -247,7 +247,7 @@ const ENTRY_BYTES: usize = MEMBER_BYTES
     + 4 * (2 + NAME_BYTES)
     + (1 + GOSSIP_SUSPECTS * (MEMBER_BYTES + BEAT_BYTES));
 
-const _: () = assert!(ENTRY_BYTES * 4 <= GOSSIP_BYTES, "every entry finds room in any message");
+const _: () = assert!(ENTRY_BYTES * 4 <= GOSSIP_BYTES.real, "every entry finds room in any message");
 
 /// Bytes of a LEB128 integer.
 fn varint_bytes(value: u64) -> usize {

@@ -85,7 +85,7 @@ impl NotedIntents {
 
     #[cold]
     fn note(&mut self, name: (Slot, u128), key: &[u8], record: &Record, now_ms: u64) {
-        if self.since_ms.len() >= NOTED_INTENTS {
+        if self.since_ms.len() >= NOTED_INTENTS.get() {
             self.unscanned.insert(name.0);
             return;
         }
@@ -110,8 +110,9 @@ impl NotedIntents {
         let intents = &mut cx.replica.intents;
         let awaited = cx.replica.awaited.slots().find(|slot| intents.unscanned.contains(slot));
         let next = awaited.or(intents.unscanned.first().copied());
-        intents.scanning =
-            next.filter(|slot| intents.since_ms.len() <= NOTED_INTENTS / 2 && intents.unscanned.remove(slot));
+        intents.scanning = next.filter(|slot| {
+            intents.since_ms.len() <= NOTED_INTENTS.get() / 2 && intents.unscanned.remove(slot)
+        });
         if intents.scanning.is_none() {
             intents.start_scan = StartScan::Ended;
         }

@@ -4,10 +4,12 @@
 
 use super::{Context, ObservedSlots};
 use crate::{
+    Knob,
     flush::latest_origin,
     hlc::Hlc,
     ids::Dot,
     key::{self, Databases, Namespace},
+    knob,
     limits::SCRUB_RECORDS,
     slot::Slot,
     storage::{JobId, Page, PageEnd, PageLimit},
@@ -21,16 +23,19 @@ use alloc::{
 use bytes::Bytes;
 
 /// The memory of all indexes of a shard.
-const SHARD_BYTES: usize = 8 << 20;
+const SHARD_BYTES: Knob = knob!(SHARD_BYTES, 8 << 20, 256..=4_096);
 /// What an entry takes beside its key.
 const ENTRY_BYTES: usize = 160;
 /// An index is dropped after this time without a listing, in milliseconds, ...
 const IDLE_MS: u64 = 600_000;
 /// ... or after so many writes.
-const IDLE_WRITES: u32 = 1_000_000;
+const IDLE_WRITES: Knob<u32> = knob!(IDLE_WRITES, 1_000_000, 1..=16);
 /// An index that could not be built or did not fit is not tried again for this time, in milliseconds.
 const RETRY_MS: u64 = 60_000;
-const PAGE: PageLimit = PageLimit { records: SCRUB_RECORDS.real, bytes: 2 << 20 };
+
+fn page_limit() -> PageLimit {
+    PageLimit { records: SCRUB_RECORDS.get(), bytes: 2 << 20 }
+}
 
 /// What a listing needs of a record with a value.
 #[derive(Clone, Copy, Debug)]
@@ -131,7 +136,7 @@ impl NameIndexes {
         {
             return IndexState::Absent;
         }
-        let scan = Some((cx.page(slot, Some(namespace.key_prefix()), PAGE), BTreeSet::new()));
+        let scan = Some((cx.page(slot, Some(namespace.key_prefix()), page_limit()), BTreeSet::new()));
         cx.replica
             .names
             .indexes
@@ -174,7 +179,7 @@ impl NameIndexes {
         }
         index.set(hash, key, summary);
         index.writes += 1;
-        if index.memory_bytes() > SHARD_BYTES || index.writes > IDLE_WRITES {
+        if index.memory_bytes() > SHARD_BYTES.get() || index.writes > IDLE_WRITES.get() {
             cx.replica.names.forget(slot);
         }
     }
@@ -200,12 +205,12 @@ impl NameIndexes {
                 );
             }
         }
-        if page.result.is_err() || index.bytes > SHARD_BYTES {
+        if page.result.is_err() || index.bytes > SHARD_BYTES.get() {
             cx.replica.names.bar(slot, cx.now.mono_ms);
             return true;
         }
         if let (Ok(PageEnd::More), Some((last, _))) = (page.result, page.records.last().filter(is_own)) {
-            index.scan = Some((cx.page(slot, Some(last.clone()), PAGE), BTreeSet::new()));
+            index.scan = Some((cx.page(slot, Some(last.clone()), page_limit()), BTreeSet::new()));
         }
         cx.replica.names.indexes.insert(slot, index);
         true
@@ -216,7 +221,7 @@ impl NameIndexes {
         let (all, now_ms) = (&mut cx.replica.names, cx.now.mono_ms);
         all.barred.retain(|_, until_ms| now_ms < *until_ms);
         all.indexes.retain(|_, index| now_ms < index.used_ms + IDLE_MS);
-        while all.indexes.values().map(NameIndex::memory_bytes).sum::<usize>() > SHARD_BYTES
+        while all.indexes.values().map(NameIndex::memory_bytes).sum::<usize>() > SHARD_BYTES.get()
             && let Some((&slot, _)) = all.indexes.iter().min_by_key(|(_, index)| index.used_ms)
         {
             all.bar(slot, now_ms);

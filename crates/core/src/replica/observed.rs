@@ -60,7 +60,7 @@ impl Observed {
             known.seen = known.seen.take().or_else(seen);
             return;
         }
-        if self.fates.newer_len() >= OBSERVED_WRITES {
+        if self.fates.newer_len() >= OBSERVED_WRITES.get() {
             self.fates.forget_older();
         }
         self.fates.push(hash, Observation { dot, fate, seen: seen() });

@@ -5,11 +5,12 @@ use super::{
     expiries::{ExpiryIndex, expiry_of},
 };
 use crate::{
+    Knob,
     bug::Bug,
     events::{EventClass, INVALIDATIONS, Messages, Observers},
     flush::FlushMarker,
     hlc::Hlc,
-    key,
+    key, knob,
     limits::SCRUB_RECORDS,
     outbox::Action,
     slot::Slot,
@@ -23,8 +24,7 @@ use alloc::{
 use bytes::Bytes;
 
 /// The memory of all expiry indexes of a shard.
-const SHARD_BYTES: usize = 16 << 20;
-const PAGE: PageLimit = PageLimit { records: SCRUB_RECORDS.real, bytes: 2 << 20 };
+const SHARD_BYTES: Knob = knob!(SHARD_BYTES, 16 << 20, 256..=4_096);
 /// The least time between two scans of a namespace, in milliseconds.
 const SCAN_PAUSE_MS: u64 = 500;
 /// Each failed scan doubles that pause, at most so many times.
@@ -33,6 +33,10 @@ const SCAN_DOUBLINGS: u8 = 7;
 const GC_HOLD_MS: u64 = 600_000;
 /// After an outage or a pause, the owners get this long to catch up, in milliseconds.
 const CATCH_UP_MS: u64 = 60_000;
+
+fn page_limit() -> PageLimit {
+    PageLimit { records: SCRUB_RECORDS.get(), bytes: 2 << 20 }
+}
 
 /// In place of a writer: the write changes nothing for clients.
 pub(crate) const UNCHANGED: u64 = u64::MAX;
@@ -135,7 +139,7 @@ impl ObservedSlots {
     }
 
     fn share_bytes(&self) -> usize {
-        SHARD_BYTES / self.1.max(1)
+        SHARD_BYTES.get() / self.1.max(1)
     }
 
     #[inline(never)]
@@ -174,8 +178,10 @@ impl ObservedSlots {
                 && it.expiries.needs_scan(cx.now.wall_ms, most_bytes)
             {
                 it.expiries.begin_scan();
-                it.scan =
-                    Some((cx.page(slot, Some(it.observers.namespace.key_prefix()), PAGE), BTreeSet::new()));
+                it.scan = Some((
+                    cx.page(slot, Some(it.observers.namespace.key_prefix()), page_limit()),
+                    BTreeSet::new(),
+                ));
             }
             indexed.push(slot);
         }
@@ -198,7 +204,7 @@ impl ObservedSlots {
         observed.is_scan_incomplete |= page.result.is_err();
         match (page.result, page.records.last().filter(is_own)) {
             (Ok(PageEnd::More) | Err(_), Some((last, _))) => {
-                let scan = Some((cx.page(page.slot, Some(last.clone()), PAGE), BTreeSet::new()));
+                let scan = Some((cx.page(page.slot, Some(last.clone()), page_limit()), BTreeSet::new()));
                 cx.replica.observed_slots.0.entry(page.slot).and_modify(|it| it.scan = scan);
             }
             _ => observed.end_scan(cx.now.mono_ms),

@@ -3,13 +3,13 @@
 //! Entries are found by a keyed hash of 64 bits, and the table stores no keys. The order of the entries is never visible, except among
 //! entries with the same hash.
 
-use crate::{prefetch::prefetch, version::DigestKey};
+use crate::{Knob, knob, prefetch::prefetch, version::DigestKey};
 use alloc::vec::Vec;
 
 /// The bits of a bucket that hold the position of its entry plus one. The other bits are from the hash.
 const POSITION_MASK: u32 = (1 << 20) - 1;
 /// The memory of a generation with more entries is not used again.
-const KEPT_ENTRIES: usize = 65_536;
+const KEPT_ENTRIES: Knob = knob!(KEPT_ENTRIES, 65_536, 1..=8);
 /// The fractional digits of pi, as arbitrary constants with mixed bits.
 const PI: [u64; 3] = [0x243f_6a88_85a3_08d3, 0x1319_8a2e_0370_7344, 0xa409_3822_299f_31d1];
 
@@ -153,7 +153,7 @@ impl<V> Recent<V> {
     /// Drops the older generation, and begins a new one.
     pub(super) fn forget_older(&mut self) {
         core::mem::swap(&mut self.newer, &mut self.older);
-        if self.newer.entries.len() > KEPT_ENTRIES {
+        if self.newer.entries.len() > KEPT_ENTRIES.get() {
             self.newer = Generation { buckets: Vec::new(), entries: Vec::new() };
         }
         self.newer.buckets.fill(0);

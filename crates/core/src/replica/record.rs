@@ -2,10 +2,12 @@
 
 use super::{Context, LookupResult, NameIndexes, size};
 use crate::{
+    Knob,
     bug::Bug,
     config::Rmw,
     delta::MIN_TARGET_BYTES,
     ids::Lsn,
+    knob,
     limits::RECORD_BYTES,
     outbox::Event,
     request::Rejected,
@@ -20,7 +22,7 @@ use bytes::Bytes;
 /// After a delete, the memory for encoding records is kept only up to this size, in bytes.
 pub(super) const SCRATCH_BYTES: usize = 256;
 /// A larger buffer for records is freed with the next tick.
-const KEPT_SCRATCH_BYTES: usize = 4 * 1024 * 1024;
+const KEPT_SCRATCH_BYTES: Knob = knob!(KEPT_SCRATCH_BYTES, 4 * 1024 * 1024, 1..=256);
 
 /// A record with the log position of its last write.
 #[derive(Clone, Debug)]
@@ -94,7 +96,7 @@ impl Context<'_> {
 
     /// Time passed: frees the buffer for records if a long one has enlarged it.
     pub(crate) fn shrink_scratch(&mut self) {
-        if self.replica.scratch.capacity() > KEPT_SCRATCH_BYTES {
+        if self.replica.scratch.capacity() > KEPT_SCRATCH_BYTES.get() {
             self.replica.scratch = Default::default();
         }
     }
@@ -134,7 +136,7 @@ impl Context<'_> {
             0..=RECORD_BYTES => {
                 let sums = self.tree_changed(slot, key, live, before.item, self.item(slot, key, new));
                 // A `SET` seldom resembles the value before it.
-                if encoded.len().min(before.encoded.len()) >= MIN_TARGET_BYTES
+                if encoded.len().min(before.encoded.len()) >= MIN_TARGET_BYTES.get()
                     && (new.mark.is_none_or(|(_, dot)| dot.actor.decides())
                         || self.config.rmw == Rmw::Available)
                 {

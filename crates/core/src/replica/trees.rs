@@ -168,7 +168,7 @@ impl Context<'_> {
         let trees = &mut self.replica.trees;
         match &mut trees.regular {
             Some(count) if count.job.is_some() => {}
-            Some(count) if trees.waits >= SCRUB_WAITS || !self.store.page_is_costly(count.slot) => {
+            Some(count) if trees.waits >= SCRUB_WAITS.get() || !self.store.page_is_costly(count.slot) => {
                 trees.waits = 0;
                 count.ask(self.store);
             }

@@ -7,8 +7,10 @@ use super::{
     query::{CHAINED, LIST_LENGTH, SnapshotQuery, SnapshotQuestion, SnapshotSources},
 };
 use crate::{
+    Knob,
     gossip::{ClusterProtocol, ProtocolLevel},
     ids::{Epoch, MemberNumber},
+    knob,
     message::Body,
     replica::Context,
     request::{Outcome, Receipt, Rejected, RmwAnswer, Ticket},
@@ -21,7 +23,7 @@ use alloc::{collections::BTreeMap, vec, vec::Vec};
 use bytes::Bytes;
 
 /// Most questions of clients that wait for members.
-const ROUNDS: usize = 64;
+const ROUNDS: Knob = knob!(ROUNDS, 64, 2..=4);
 /// Longest wait for a member that reads its pin, ...
 const READ_MS: u64 = 15_000;
 /// ... and for one that confirms its pause.
@@ -79,7 +81,7 @@ impl SnapshotService {
                 self.ask(awaited, 0, query, cx);
                 return reply(ticket, Bytes::new(), cx);
             }
-            _ if self.rounds.len() >= ROUNDS => Rejected::Overloaded,
+            _ if self.rounds.len() >= ROUNDS.get() => Rejected::Overloaded,
             ref question => {
                 let usual_ms = if *question == SnapshotQuestion::Release { RESUME_MS } else { READ_MS };
                 let until_ms = cx.now.mono_ms + question.wait_ms().unwrap_or(usual_ms);

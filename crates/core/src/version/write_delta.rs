@@ -16,7 +16,7 @@ impl Write {
     /// Whether [`Write::compressed`] is worth a try.
     #[inline]
     pub(crate) fn has_long_value(&self) -> bool {
-        self.value_bytes() >= MIN_TARGET_BYTES
+        self.value_bytes() >= MIN_TARGET_BYTES.get()
     }
 
     /// This write with a delta in place of its value. It must be [expanded](Write::expanded) before any use of the value.
@@ -49,6 +49,6 @@ impl Write {
     #[inline]
     pub(crate) fn long_part(&self, encoded: Range<usize>) -> Option<Range<usize>> {
         let start = if self.retries.is_some() { encoded.start } else { encoded.end - self.value_bytes() };
-        (encoded.end - start >= MIN_TARGET_BYTES).then_some(start..encoded.end)
+        (encoded.end - start >= MIN_TARGET_BYTES.get()).then_some(start..encoded.end)
     }
 }

@@ -235,7 +235,7 @@ fn a_regular_count_waits_for_a_page_that_is_costly_but_not_forever() {
     cluster.servers[0].store.pages_are_costly = true;
     cluster.pass_with_disks(2 * SCRUB_PAUSE_MS);
     let before = counted(&cluster);
-    cluster.pass_with_disks((u64::from(SCRUB_WAITS) - 5) * SCRUB_PAUSE_MS);
+    cluster.pass_with_disks((u64::from(SCRUB_WAITS.real) - 5) * SCRUB_PAUSE_MS);
     assert_eq!(counted(&cluster), before);
     cluster.pass_with_disks(10 * SCRUB_PAUSE_MS);
     assert_eq!(counted(&cluster), before + 1);
@@ -312,7 +312,7 @@ fn comparisons_yield_to_requests_and_go_on_afterwards() {
     back(&mut cluster, 3);
     // These requests are never answered, which keeps the server busy.
     cluster.lost = Some(|_, body| matches!(body, Body::Read { .. }));
-    for _ in 0..=BUSY_OPERATIONS {
+    for _ in 0..=BUSY_OPERATIONS.real {
         cluster.begin(3, "other", Op::Get, level(3, true));
     }
     say_behind(&mut cluster, 3, Slot::of(b"tag"));

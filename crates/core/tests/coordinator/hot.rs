@@ -35,11 +35,11 @@ fn reads_of_a_hot_key_share_their_questions() {
     let mut cluster = Cluster::new(3, 3, Bug::None);
     cluster.set(1, "k", "first", Basis::Plain, level(3, true));
     let (tickets, questions) = ask(&mut cluster, MANY);
-    assert!(questions <= 2 * usize::from(HOT_READS), "{questions} questions for {MANY} reads");
+    assert!(questions <= 2 * usize::from(HOT_READS.real), "{questions} questions for {MANY} reads");
     cluster.settle();
     assert_all_read(&cluster, &tickets, "first");
     let saved = cluster.servers[0].shard.stats().shared_reads;
-    assert_eq!(saved, (MANY - usize::from(HOT_READS)) as u64);
+    assert_eq!(saved, (MANY - usize::from(HOT_READS.real)) as u64);
     // When the key is no longer hot, each read asks for itself.
     cluster.pass(50);
     let (tickets, questions) = ask(&mut cluster, 3);

@@ -97,7 +97,7 @@ fn nothing_that_a_member_says_breaks_a_machine() {
             world.run(10);
         }
     }
-    assert!(world.traffic.longest_bytes <= GOSSIP_BYTES);
+    assert!(world.traffic.longest_bytes <= GOSSIP_BYTES.real);
 }
 
 fn arbitrary(rng: &mut Rng) -> GossipMessage {

@@ -38,7 +38,7 @@ fn a_thousand_members_learn_and_notice_within_bounded_messages() {
         bytes / 1_000 / 1_000
     );
     println!("1000 members: the oldest heartbeat that any server knew of another was {oldest_ms} ms old");
-    assert!(longest_bytes <= GOSSIP_BYTES);
+    assert!(longest_bytes <= GOSSIP_BYTES.real);
     assert!(oldest_ms < 1_500 && world.said.is_empty(), "{:?}", world.said.first());
     let at_ms = world.now_ms;
     (1..=3).for_each(|victim| world.set(victim, Process::Dead));
@@ -82,7 +82,7 @@ fn the_longest_entries_of_many_members_get_through() {
         assert!(world.now_ms < began_ms + 30_000, "all contents everywhere");
     }
     println!("200 members with the longest addresses: complete after {} ms", world.now_ms - began_ms);
-    assert!(world.traffic.longest_bytes <= GOSSIP_BYTES);
+    assert!(world.traffic.longest_bytes <= GOSSIP_BYTES.real);
     assert_eq!(world.said, [], "contents do not crowd out heartbeats");
 }
 

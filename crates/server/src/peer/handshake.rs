@@ -155,7 +155,7 @@ async fn read_record(
     Invitation { length, digest }: Invitation,
 ) -> Result<Bytes, Refusal> {
     let length = length as usize;
-    if length > RECORDS_BYTES {
+    if length > RECORDS_BYTES.real {
         return Err(Refusal::Ours("the record of the layout is too long".to_owned()));
     }
     while channel.input.len() < length {

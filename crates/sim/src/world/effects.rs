@@ -98,7 +98,7 @@ impl World {
         };
         self.stats.frames += 1;
         self.stats.batches += u64::from(crate::frame::batched(message).is_some());
-        self.stats.large_frames += u64::from(frame.bytes.len() >= LARGE_MESSAGE_BYTES);
+        self.stats.large_frames += u64::from(frame.bytes.len() >= LARGE_MESSAGE_BYTES.get());
         let sent = self.network.send(server, peer, frame, now_us);
         self.trace.line(now_us, || format!("{me} -> {to} {sent:?} {:?}", message.body));
         if let Sent::Arrives { session, at_us } = &sent {

@@ -5,7 +5,7 @@
 use super::pieces::Pieces;
 use crate::linear_hash::LinearHashTable;
 use bytes::Bytes;
-use clockwise_core::prefetch::prefetch;
+use clockwise_core::{Knob, knob, prefetch::prefetch};
 use std::collections::VecDeque;
 
 /// Overhead of a block's allocation, in bytes: the reference count and the allocator's header.
@@ -13,11 +13,11 @@ pub(super) const BLOCK_OVERHEAD_BYTES: usize = 64;
 /// How many passes of the CLOCK hand a much used block survives.
 pub(super) const MAX_USES: u8 = 3;
 /// How many blocks are sampled to choose the one to evict.
-pub(super) const CANDIDATES: usize = 64;
+pub(super) const CANDIDATES: Knob = knob!(CANDIDATES, 64, 1..=4);
 /// How many blocks are sampled for an unused one, before records are evicted instead.
-const FEW_CANDIDATES: usize = 8;
+const FEW_CANDIDATES: Knob = knob!(FEW_CANDIDATES, 8, 1..=2);
 /// How many blocks one sweep step checks against the deleted tables.
-pub(super) const SWEEP_BATCH: usize = 256;
+pub(super) const SWEEP_BATCH: Knob = knob!(SWEEP_BATCH, 256, 1..=4);
 
 pub(super) struct Blocks {
     /// Bytes of the blocks with their allocations.
@@ -104,7 +104,7 @@ impl Blocks {
     pub(super) fn sweep(&mut self) {
         let Some(Sweep { tables, from }) = self.sweeps.pop_front() else { return };
         let from = from.min(self.list.len());
-        let to = from.saturating_sub(SWEEP_BATCH);
+        let to = from.saturating_sub(SWEEP_BATCH.get());
         for at in (to..from).rev() {
             if tables.contains(&self.list.get(at).table) {
                 self.remove(at);
@@ -117,7 +117,7 @@ impl Blocks {
 
     /// Moves the hand a little. Removes the first block that was not used for some rounds; false if there was none.
     pub(super) fn evict_unused(&mut self) -> bool {
-        for _ in 0..FEW_CANDIDATES.min(self.list.len()) {
+        for _ in 0..FEW_CANDIDATES.get().min(self.list.len()) {
             if self.next_uses() == 0 {
                 self.remove(self.hand);
                 return true;
@@ -130,7 +130,7 @@ impl Blocks {
     /// hand has passed. There must be a block.
     pub(super) fn evict_one(&mut self) {
         let mut least = (u8::MAX, 0);
-        for _ in 0..CANDIDATES.min(self.list.len()) {
+        for _ in 0..CANDIDATES.get().min(self.list.len()) {
             let uses = self.next_uses();
             least = least.min((uses, self.hand));
             if uses == 0 {

@@ -98,7 +98,7 @@ fn forgets_tables_piece_by_piece_while_it_serves() {
     cache.purge(vec![5]);
     // Other blocks are removed meanwhile, so that blocks change their places.
     cache.set_budget(full * 9 / 10);
-    for number in 0..BLOCKS / blocks::SWEEP_BATCH as u32 * 2 + 4 {
+    for number in 0..BLOCKS / blocks::SWEEP_BATCH.real as u32 * 2 + 4 {
         cache.insert_block(77, number, Bytes::from(vec![7; 10]));
         cache.tend();
     }
@@ -114,7 +114,7 @@ fn a_much_smaller_budget_is_reached_step_by_step() {
     let mut cache = large(50_000);
     let (all, blocks) = (cache.used_bytes(), cache.blocks.list.len());
     cache.set_budget(all / 20);
-    assert!(cache.blocks.list.len() + super::EVICTION_BATCH >= blocks);
+    assert!(cache.blocks.list.len() + super::EVICTION_BATCH.real >= blocks);
     let steps = (1..1_000).take_while(|_| {
         cache.tend();
         cache.used_bytes() > cache.budget_bytes()
@@ -136,5 +136,5 @@ fn a_block_among_much_used_ones_is_taken_in_at_little_cost() {
     // The hand has moved on by its candidates at most.
     let looked_at =
         (0..cache.blocks.list.len()).filter(|&at| cache.blocks.list.get(at).uses < blocks::MAX_USES);
-    assert!(looked_at.count() <= 2 * blocks::CANDIDATES);
+    assert!(looked_at.count() <= 2 * blocks::CANDIDATES.real);
 }

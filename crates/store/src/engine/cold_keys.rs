@@ -8,13 +8,13 @@ use crate::{
     cache::Cache,
     table::{self, IndexStep, KeyRef},
 };
-use clockwise_core::slot::Slot;
+use clockwise_core::{Knob, knob, slot::Slot};
 use std::ops::Range;
 
 /// For how many batches keys are queued after a search of the tables.
 const BATCHES: u8 = 2;
 /// The longest key that is queued, in bytes.
-const KEY_BYTES: usize = 256;
+const KEY_BYTES: Knob = knob!(KEY_BYTES, 256, 8..=24);
 
 /// The queued keys; at most [`EXPECTED_KEYS`](crate::limits::EXPECTED_KEYS).
 #[derive(Default)]
@@ -52,7 +52,7 @@ impl ColdKeys {
 
     #[inline(never)]
     pub(super) fn push(&mut self, place: usize, key: KeyRef<'_>, record_hash: u64) {
-        if key.key.len() <= KEY_BYTES {
+        if key.key.len() <= KEY_BYTES.get() {
             let range = self.bytes.len()..self.bytes.len() + key.key.len();
             self.bytes.extend_from_slice(key.key);
             self.keys.push(ColdKey {

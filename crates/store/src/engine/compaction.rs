@@ -36,7 +36,7 @@ pub(crate) fn pick(runs: &[Run], short_of_memory: bool) -> usize {
             true => run.bytes,
             false => run.bytes.saturating_mul(DOMINANCE),
         };
-        if count >= COMPACT_RUNS && needed <= newer {
+        if count >= COMPACT_RUNS.get() && needed <= newer {
             best = count;
         }
         newer = newer.saturating_add(run.bytes);

@@ -29,18 +29,18 @@ pub(super) struct Savings {
 
 impl Savings {
     pub(super) fn new() -> Savings {
-        Savings { bytes: ERASE_SAVED_BYTES, due: false }
+        Savings { bytes: ERASE_SAVED_BYTES.get(), due: false }
     }
 
     /// Adds what is saved in one tick, which is about a second.
     pub(super) fn earn(&mut self) {
-        self.bytes = (self.bytes + ERASE_TICK_BYTES).min(ERASE_SAVED_BYTES);
+        self.bytes = (self.bytes + ERASE_TICK_BYTES.get()).min(ERASE_SAVED_BYTES.get());
         self.due = true;
     }
 
     /// Whether there are enough savings for this many bytes. A cost above the limit of the savings needs the full savings.
     fn suffice(&self, bytes: u64) -> bool {
-        self.bytes >= bytes.min(ERASE_SAVED_BYTES)
+        self.bytes >= bytes.min(ERASE_SAVED_BYTES.get())
     }
 }
 
@@ -122,8 +122,8 @@ mod tests {
         savings.bytes = 0;
         assert!(savings.suffice(0) && !savings.suffice(1));
         savings.earn();
-        assert!(savings.suffice(ERASE_TICK_BYTES) && !savings.suffice(ERASE_TICK_BYTES + 1));
-        (0..2 * ERASE_SAVED_BYTES / ERASE_TICK_BYTES).for_each(|_| savings.earn());
-        assert_eq!(savings.bytes, ERASE_SAVED_BYTES);
+        assert!(savings.suffice(ERASE_TICK_BYTES.real) && !savings.suffice(ERASE_TICK_BYTES.real + 1));
+        (0..2 * ERASE_SAVED_BYTES.real / ERASE_TICK_BYTES.real).for_each(|_| savings.earn());
+        assert_eq!(savings.bytes, ERASE_SAVED_BYTES.real);
     }
 }

@@ -12,7 +12,7 @@ impl Engine {
     /// Queues a prefetch for a key of this shard that will be looked up soon. `changes`: its record will be replaced too.
     #[inline]
     pub fn expect(&mut self, slot: Slot, key: &[u8], changes: bool) {
-        if self.expected.len() == EXPECTED_KEYS {
+        if self.expected.len() == EXPECTED_KEYS.get() {
             self.prefetch_expected();
         }
         let (place, hash) = (self.place(slot), memtable::hash(self.settings.hash_seed, KeyRef { slot, key }));

@@ -275,7 +275,7 @@ struct Pacer<'a> {
 impl Pacer<'_> {
     fn add(&mut self, bytes: usize) {
         self.bytes += bytes;
-        if self.bytes >= PAUSE_BYTES {
+        if self.bytes >= PAUSE_BYTES.get() {
             self.bytes = 0;
             self.pause.iter_mut().for_each(|pause| pause());
         }

@@ -2,10 +2,10 @@
 
 use super::cell::{Cell, place};
 use crate::table::{IndexedSlots, Table};
-use clockwise_core::{slot::Slot, tree::RangeSums};
+use clockwise_core::{Knob, knob, slot::Slot, tree::RangeSums};
 
 /// A table with at most this many entries of a slot is read through about as fast as a page, so it is not rewritten.
-const UNINDEXED_ENTRIES: u64 = 1_024;
+const UNINDEXED_ENTRIES: Knob<u64> = knob!(UNINDEXED_ENTRIES, 1_024, 1..=4);
 
 impl Cell {
     pub(super) fn range_sums(&self, slot: Slot) -> Option<&RangeSums> {
@@ -36,8 +36,9 @@ impl Cell {
                 && !self.hides(slot, table.info().newest)
         };
         let properties = table.properties().filter(|_| !self.trees.range_sums().is_empty());
-        properties
-            .is_some_and(|it| it.slots().any(|count| count.entries > UNINDEXED_ENTRIES && lacks(count.slot)))
+        properties.is_some_and(|it| {
+            it.slots().any(|count| count.entries > UNINDEXED_ENTRIES.get() && lacks(count.slot))
+        })
     }
 }
 

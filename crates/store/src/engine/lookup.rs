@@ -99,7 +99,7 @@ impl Engine {
 
     /// Searches the tables for a key that no memtable has.
     fn search(&mut self, place: usize, key: KeyRef<'_>) -> Search {
-        self.searches.reader.is_disk_busy = self.reads_running >= BUSY_READS;
+        self.searches.reader.is_disk_busy = self.reads_running >= BUSY_READS.get();
         self.searches.cold_keys.note_search();
         let searcher = Searcher {
             cell: &self.cells[place],

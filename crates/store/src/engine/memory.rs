@@ -11,12 +11,13 @@ use super::{
     filter_budget::{self, DataSize},
 };
 use crate::table::{BuilderOptions, Table};
+use clockwise_core::{Knob, knob};
 use std::{cmp::Reverse, sync::Arc};
 
 /// Indexes and filters are planned to take this many percent of their share. The rest is for tables that are being built.
 const PLANNED_PERCENT: usize = 85;
 /// The largest index that stays in memory as a whole if not all indexes can, in bytes.
-const SMALL_INDEX_BYTES: usize = 128 * 1024;
+const SMALL_INDEX_BYTES: Knob = knob!(SMALL_INDEX_BYTES, 128 * 1024, 1..=256);
 
 /// The kinds of jobs that build tables. At most one job of each kind runs at a time.
 #[derive(Clone, Copy)]
@@ -125,7 +126,7 @@ impl Engine {
         let filter_bytes = (keys * bits / 8) as usize;
         let index_bytes = match allowed.whole_index {
             true => (free - filter_bytes) / 2 / tables,
-            false => SMALL_INDEX_BYTES.min(free / 4 / tables),
+            false => SMALL_INDEX_BYTES.get().min(free / 4 / tables),
         };
         self.table_memory.promised_bytes[by as usize] = filter_bytes;
         self.fit_cache();

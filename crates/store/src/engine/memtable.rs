@@ -18,7 +18,7 @@ mod tests;
 use crate::table::KeyRef;
 use arena::{Arena, Place, size_for};
 use bytes::Bytes;
-use clockwise_core::{copies::Copies, ids::Lsn, slot::Slot};
+use clockwise_core::{Knob, copies::Copies, ids::Lsn, knob, slot::Slot};
 use index::Index;
 use large::LargeRecords;
 
@@ -26,7 +26,7 @@ pub(crate) use by_hash::HashOrders;
 pub(crate) use by_key::{KeyCursor, KeyOrders};
 
 /// How many entries one step of the engine may visit. That takes about a millisecond.
-pub(crate) const FEW_ENTRIES: usize = 4_096;
+pub(crate) const FEW_ENTRIES: Knob = knob!(FEW_ENTRIES, 4_096, 1..=16);
 /// The largest size at which a memtable may be closed, in bytes. An arena can address four times as much.
 pub(crate) const MOST_BYTES: u64 = 16 << 30;
 
@@ -34,7 +34,7 @@ pub(crate) const MOST_BYTES: u64 = 16 << 30;
 /// sorted list of a flush.
 const ENTRY_OVERHEAD_BYTES: usize = 48;
 /// The longest record that is stored inline in its entry, in bytes.
-const INLINE_BYTES: u32 = 512;
+const INLINE_BYTES: Knob<u32> = knob!(INLINE_BYTES, 512, 16..=128);
 const HEADER_BYTES: usize = 16;
 
 pub(crate) struct Memtable {
@@ -71,9 +71,9 @@ impl EntryHeader {
     fn read(entry: &[u8]) -> EntryHeader {
         let bits = u128::from_le_bytes(*entry.first_chunk().expect("an entry begins with its header"));
         let contents = match (bits >> 96) as u32 {
-            length @ ..=INLINE_BYTES => RecordPlace::Inline(length),
+            length if length <= INLINE_BYTES.get() => RecordPlace::Inline(length),
             u32::MAX => RecordPlace::Forgotten,
-            above => RecordPlace::Large(above - INLINE_BYTES - 1),
+            above => RecordPlace::Large(above - INLINE_BYTES.get() - 1),
         };
         EntryHeader {
             lsn: Lsn(bits as u64),
@@ -88,7 +88,7 @@ impl EntryHeader {
         let contents = match self.contents {
             RecordPlace::Inline(length) => length,
             RecordPlace::Forgotten => u32::MAX,
-            RecordPlace::Large(number) => INLINE_BYTES + 1 + number,
+            RecordPlace::Large(number) => INLINE_BYTES.get() + 1 + number,
         };
         let high = u64::from(contents) << 32 | u64::from(self.key_bytes) << 16 | u64::from(self.slot);
         (u128::from(high) << 64 | u128::from(self.lsn.0)).to_le_bytes()
@@ -262,7 +262,7 @@ impl Memtable {
         let old = self.find(hash, key).map(|place| (place, self.remove_record(place)));
         let (contents, inline) = match record {
             None => (RecordPlace::Forgotten, &[][..]),
-            Some(record) if record.len() <= INLINE_BYTES as usize => {
+            Some(record) if record.len() <= INLINE_BYTES.get() as usize => {
                 (RecordPlace::Inline(record.len() as u32), record)
             }
             Some(record) => (RecordPlace::Large(self.large.add(record, old.is_none())), &[][..]),
@@ -330,7 +330,7 @@ impl Memtable {
     /// Takes the memtable apart, so that it can be freed in small steps.
     pub(crate) fn into_freeing(self) -> Freeing {
         let mean_bytes =
-            self.arena.bytes().div_ceil(self.len().max(1)).clamp(HEADER_BYTES, INLINE_BYTES as usize);
+            self.arena.bytes().div_ceil(self.len().max(1)).clamp(HEADER_BYTES, INLINE_BYTES.get() as usize);
         let blocks =
             self.arena.into_blocks().into_iter().map(move |block| (block.len() / mean_bytes, block.len()));
         Box::new(blocks.chain(self.large.into_records().map(|record| (1, record.len()))))

@@ -23,7 +23,7 @@ use crate::{
         Output, Work,
     },
     error::is_full_or_read_only,
-    limits::{COMPACT_RUNS, FLUSH_BYTES, HELD_TABLES, RECLAIM_TABLES, SLOW_RUNS, STALL_RUNS, TABLES},
+    limits::{COMPACT_RUNS, FLUSH_BYTES, HELD_TABLES, RECLAIM_TABLES, SLOW_RUNS, TABLES, stall_runs},
     log::Flushed,
     table::Table,
 };
@@ -39,7 +39,7 @@ const LOG_PART_WHEN_FULL: u64 = 8;
 /// The most runs in a key range of a cell. A cell whose manifest is half full counts as stalled.
 fn most_runs(cell: &Cell) -> usize {
     let most = cell.ranges.iter().map(|range| runs(&cell.tables[range]).count()).max().unwrap_or(0);
-    if cell.tables.len() < TABLES / 2 { most } else { most.max(STALL_RUNS) }
+    if cell.tables.len() < TABLES / 2 { most } else { most.max(stall_runs()) }
 }
 
 /// Takes the numbers for the tables of a flush or merge.
@@ -114,7 +114,7 @@ impl Engine {
     /// Closes a cell's memtable if it has too many entries to visit in one step, or if very many drops of the same
     /// slots have piled up.
     pub(super) fn freeze_unless_small(&mut self, at: usize) {
-        self.freeze_if(at, self.cells[at].active.len() > FEW_ENTRIES);
+        self.freeze_if(at, self.cells[at].active.len() > FEW_ENTRIES.get());
     }
 
     /// Closes a cell's memtable if it has too many entries of a slot to visit them in one step.
@@ -126,11 +126,11 @@ impl Engine {
     pub(super) fn slot_is_large(&self, at: usize, slot: Slot) -> bool {
         let active = &self.cells[at].active;
         // Counting visits some thousand entries.
-        active.len() > FEW_ENTRIES && active.count_of(slot) > FEW_ENTRIES
+        active.len() > FEW_ENTRIES.get() && active.count_of(slot) > FEW_ENTRIES.get()
     }
 
     fn freeze_if(&mut self, at: usize, many: bool) {
-        if many || self.cells[at].earlier_drops() > FEW_ENTRIES {
+        if many || self.cells[at].earlier_drops() > FEW_ENTRIES.get() {
             self.freeze(at);
         }
     }
@@ -144,29 +144,29 @@ impl Engine {
         self.remove_unused(jobs);
         self.plan_surveys(jobs);
         let runs = self.cells.iter().map(most_runs).max().unwrap_or_default();
-        let slow = runs.saturating_sub(SLOW_RUNS) * 1_000 / (STALL_RUNS - SLOW_RUNS);
+        let slow = runs.saturating_sub(SLOW_RUNS.get()) * 1_000 / (stall_runs() - SLOW_RUNS.get());
         self.pressure_of_runs = slow.min(1_000) as u32;
         self.plan_install(jobs);
         self.plan_flush(jobs);
         self.plan_checkpoint(jobs);
         // A merge takes time in proportion to the data. The start does not wait for one, unless flushes have to.
-        if self.is_recovering() && runs < STALL_RUNS {
+        if self.is_recovering() && runs < stall_runs() {
             return;
         }
         if self.compacting.is_none() {
             self.adjust_ranges();
         }
         // These merges come in long series, during which flushes must not stall.
-        if self.compacting.is_none() && runs <= SLOW_RUNS {
+        if self.compacting.is_none() && runs <= SLOW_RUNS.get() {
             self.plan_shrink(jobs);
         }
-        if self.compacting.is_none() && runs <= SLOW_RUNS {
+        if self.compacting.is_none() && runs <= SLOW_RUNS.get() {
             self.plan_split(jobs);
         }
         if self.compacting.is_none() {
             self.plan_compaction(jobs);
         }
-        if self.compacting.is_none() && runs > SLOW_RUNS {
+        if self.compacting.is_none() && runs > SLOW_RUNS.get() {
             self.plan_shrink(jobs);
         }
         if self.compacting.is_none() && !self.failed {
@@ -283,7 +283,7 @@ impl Engine {
         if self.flushing || self.failed {
             return;
         }
-        let ready = |cell: &Cell| !cell.work.flushing && !cell.work.resting && most_runs(cell) < STALL_RUNS;
+        let ready = |cell: &Cell| !cell.work.flushing && !cell.work.resting && most_runs(cell) < stall_runs();
         let waiting = self.cells.iter().enumerate().filter(|(_, cell)| ready(cell));
         let mut oldest: Vec<(u64, usize)> =
             waiting.filter_map(|(at, cell)| Some((cell.frozen.back()?.oldest_mark, at))).collect();
@@ -293,7 +293,7 @@ impl Engine {
             let cell = &mut self.cells[at];
             let Some(frozen) = cell.frozen.back().map(Arc::clone) else { continue };
             bytes += frozen.memtable.bytes();
-            if bytes > FLUSH_BYTES && !memtables.is_empty() {
+            if bytes > FLUSH_BYTES.get() && !memtables.is_empty() {
                 break;
             }
             cell.work.flushing = true;
@@ -317,7 +317,7 @@ impl Engine {
         // The range with the most runs gains most.
         let candidates = self.key_ranges().filter_map(|(at, range)| {
             let cell = &self.cells[at];
-            if range.len() < COMPACT_RUNS || cell.work.resting {
+            if range.len() < COMPACT_RUNS.get() || cell.work.resting {
                 return None;
             }
             // The drops matter here only if some table is damaged.
@@ -372,7 +372,7 @@ impl Engine {
             if !std::mem::take(&mut cell.work.reclaim_due) || !cell.has_drops() {
                 continue;
             }
-            if cell.work.resting || tables >= RECLAIM_TABLES {
+            if cell.work.resting || tables >= RECLAIM_TABLES.get() {
                 // This cell is checked later.
                 cell.work.reclaim_due = true;
                 self.work_due |= !cell.work.resting;
@@ -401,7 +401,9 @@ impl Engine {
         jobs: &mut Vec<Job>,
     ) {
         // Replaced tables stay open as long as something reads them, so their number is limited.
-        if self.gone.len() + self.removing + tables.len().min(STALL_RUNS) > self.cells.len() * HELD_TABLES {
+        if self.gone.len() + self.removing + tables.len().min(stall_runs())
+            > self.cells.len() * HELD_TABLES.get()
+        {
             return;
         }
         let bottom = self.cells[at].ranges.is_bottom(&tables);

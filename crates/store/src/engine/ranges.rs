@@ -5,7 +5,7 @@
 //! after a restart the gaps between the tables show the bounds.
 
 use crate::{
-    limits::{KEY_RANGES, SLOW_RUNS, SPLIT_PARTS, STALL_RUNS},
+    limits::{KEY_RANGES, SLOW_RUNS, SPLIT_PARTS, stall_runs},
     table::{KeyRef, Table},
 };
 use bytes::Bytes;
@@ -84,7 +84,7 @@ impl KeyRanges {
 
     /// Finds the ranges of an earlier process.
     pub(super) fn recover(&mut self, tables: &mut [Arc<Table>], limit_bytes: u64) {
-        if file_bytes(tables) >= limit_bytes / JOIN_PART || tables.len() > STALL_RUNS {
+        if file_bytes(tables) >= limit_bytes / JOIN_PART || tables.len() > stall_runs() {
             let mut infos: Vec<_> = tables.iter().map(|table| table.info()).collect();
             infos.sort_unstable_by_key(|info| &info.first);
             let mut reached: Option<&Bytes> = None;
@@ -102,7 +102,7 @@ impl KeyRanges {
         for (number, (bound, _)) in self.bounds.iter().enumerate() {
             let next = self.range(number + 1);
             let both = &tables[start..next.end];
-            let is_small = file_bytes(both) < limit_bytes / JOIN_PART && both.len() <= SLOW_RUNS;
+            let is_small = file_bytes(both) < limit_bytes / JOIN_PART && both.len() <= SLOW_RUNS.get();
             match is_small || next.is_empty() || start == next.start {
                 true => self.cuts.retain(|cut| cut != bound),
                 false => start = next.start,
@@ -124,8 +124,8 @@ impl KeyRanges {
     /// Adds cuts that divide the tables of a range into even parts. If it returns true, the tables must be arranged again.
     pub(super) fn split(&mut self, range: &[Arc<Table>], limit_bytes: u64) -> bool {
         let (before, bytes) = (self.cuts.len(), file_bytes(range));
-        let parts = bytes.div_ceil(limit_bytes).min(SPLIT_PARTS);
-        if before + parts as usize > KEY_RANGES {
+        let parts = bytes.div_ceil(limit_bytes).min(SPLIT_PARTS.get());
+        if before + parts as usize > KEY_RANGES.get() {
             return false;
         }
         let mut samples: Vec<(Bytes, u64)> = range.iter().flat_map(|table| table.samples()).collect();

@@ -43,7 +43,7 @@ impl Settings {
             flush_bytes: ((memtable_bytes * cells / (cells + 1)) as u64).min(memtable::MOST_BYTES) as usize,
             cache_bytes: options.cache_bytes / shards,
             log_bytes: options.log_bytes / shards as u64,
-            space_check_bytes: crate::limits::SPACE_CHECK_BYTES.min(options.segment_bytes),
+            space_check_bytes: crate::limits::SPACE_CHECK_BYTES.get().min(options.segment_bytes),
             hash_seed: options.hash_seed,
             builder,
             options: options.clone(),

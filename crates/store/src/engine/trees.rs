@@ -147,7 +147,7 @@ impl Trees {
         for (place, &at) in self.list_of.iter().enumerate() {
             match self.lists.get(usize::from(at)) {
                 None => {}
-                Some(list) if list.len() <= SLOT_SUMS => kept.lists[usize::from(at)] = list.clone(),
+                Some(list) if list.len() <= SLOT_SUMS.get() => kept.lists[usize::from(at)] = list.clone(),
                 Some(_) => kept.set_depth(place, UNKNOWN),
             }
         }

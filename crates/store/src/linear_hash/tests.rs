@@ -77,11 +77,11 @@ fn no_change_moves_many_entries() {
     }
     assert!(fullness / f64::from(looks) > 0.6, "{} full", fullness / f64::from(looks));
     // At most one part grows and is split in the same step.
-    assert!(most <= 8 * MEAN, "{most} entries moved at once");
+    assert!(most <= 8 * MEAN.real, "{most} entries moved at once");
     assert!(all <= 500_000 * 4, "each was moved {} times", all / 500_000);
     for key in 0..500_000 {
         moved.set(0);
         assert!(table.remove(hash(key), |entry| entry.0 == key, counted).is_some());
-        assert!(moved.get() <= 4 * MEAN, "{} entries moved at once", moved.get());
+        assert!(moved.get() <= 4 * MEAN.real, "{} entries moved at once", moved.get());
     }
 }

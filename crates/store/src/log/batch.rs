@@ -124,7 +124,7 @@ impl LogBatch {
 
     /// The batch without its changes, so that no value that is deleted later stays in memory. `None`: its buffer is too large to keep.
     pub(super) fn wiped(mut self) -> Option<LogBatch> {
-        (self.payload.capacity() <= crate::limits::REUSED_BATCH_BYTES).then(|| {
+        (self.payload.capacity() <= crate::limits::REUSED_BATCH_BYTES.get()).then(|| {
             self.payload.fill(0);
             self.payload.clear();
             self

@@ -7,18 +7,19 @@ use crate::{
     error::{LogError, is_full_or_read_only},
     shortage::Shortage,
 };
+use clockwise_core::{Knob, knob};
 use std::{
     io,
     sync::{Arc, Mutex, PoisonError},
 };
 
 /// After how many bytes of zeros a prepared segment is synced, so that no sync has much to do.
-const BLANK_SYNC_BYTES: u64 = 1 << 20;
+const BLANK_SYNC_BYTES: Knob<u64> = knob!(BLANK_SYNC_BYTES, 1 << 20, 4_096..=8_192);
 /// The next segment is prepared this many times as fast as the second half of the current one fills. So it is ready in time,
 /// and a write that needs it early waits only briefly.
 const BLANK_PACE: u64 = 3;
 /// At least this many bytes of the next segment are prepared at a time.
-const BLANK_STEP_BYTES: u64 = 64 * 1024;
+const BLANK_STEP_BYTES: Knob<u64> = knob!(BLANK_STEP_BYTES, 64 * 1024, 4_096..=4_096);
 
 /// One step in preparing the next segment.
 pub struct Preparing {
@@ -40,8 +41,8 @@ impl Preparing {
             return next.make(&*self.disk, self.length);
         };
         let before = blank.ready;
-        let filled = blank.fill(self.goal.max(before + BLANK_STEP_BYTES));
-        let sync = before / BLANK_SYNC_BYTES != blank.ready / BLANK_SYNC_BYTES;
+        let filled = blank.fill(self.goal.max(before + BLANK_STEP_BYTES.get()));
+        let sync = before / BLANK_SYNC_BYTES.get() != blank.ready / BLANK_SYNC_BYTES.get();
         let synced = if sync { blank.sync() } else { Ok(()) };
         filled.and(synced)
     }
@@ -68,7 +69,7 @@ impl Log {
     /// Whether it is time for [`Log::begin_preparing`]. Waits until there is enough to do, so that no thread is woken
     /// for little.
     pub fn wants_preparing(&self) -> bool {
-        let slack = BLANK_SYNC_BYTES.min(self.current.length / 8);
+        let slack = BLANK_SYNC_BYTES.get().min(self.current.length / 8);
         self.prepared().is_some_and(|(ready, goal)| ready + slack <= goal)
     }
 

@@ -2,15 +2,16 @@
 //! that, without locking the log. Errors are ignored, because the next recovery frees the file again.
 
 use super::{Log, segment};
+use clockwise_core::{Knob, knob};
 use std::sync::Arc;
 
 /// Most files that wait for the other thread: as many as the longest log has with segments of the full length.
-const WAITING_FILES: usize = 32;
+const WAITING_FILES: Knob = knob!(WAITING_FILES, 32, 1..=2);
 
 impl Log {
     /// Declares that the caller runs [`Log::take_removal`] whenever [`Log::wants_removing`] says so.
     pub fn removes_in_background(&mut self) {
-        self.most_unused = WAITING_FILES;
+        self.most_unused = WAITING_FILES.get();
     }
 
     /// Whether files wait for [`Log::take_removal`].

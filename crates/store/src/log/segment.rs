@@ -8,7 +8,7 @@ use crate::{
     disk::{Disk, DiskFile, remove_if_there},
     error::is_full_or_read_only,
 };
-use clockwise_core::ids::Lsn;
+use clockwise_core::{Knob, ids::Lsn, knob};
 use std::io;
 
 /// The folder of the segments.
@@ -25,7 +25,7 @@ const UNNAMED: &str = "log/next.tmp";
 /// Version byte of the format.
 pub(super) const VERSION: u8 = 2;
 /// Zeros are written in pieces of this many bytes.
-const ZEROS_BYTES: usize = 256 * 1024;
+const ZEROS_BYTES: Knob = knob!(ZEROS_BYTES, 256 * 1024, 512..=4_096);
 
 /// The header of a segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -169,7 +169,7 @@ impl Blank {
         if self.ready >= goal {
             return Ok(());
         }
-        let zeros = vec![0; ZEROS_BYTES.min((goal - self.ready) as usize)];
+        let zeros = vec![0; ZEROS_BYTES.get().min((goal - self.ready) as usize)];
         self.changed = true;
         while self.ready < goal {
             let count = zeros.len().min((goal - self.ready) as usize);

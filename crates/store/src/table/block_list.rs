@@ -10,10 +10,10 @@ use super::{
     block::{get_varint, put_varint},
     fences::Fences,
 };
-use clockwise_core::prefetch::prefetch;
+use clockwise_core::{Knob, knob, prefetch::prefetch};
 
 /// How many blocks a group has. The bytes of a group are about two cache lines.
-const GROUP_BLOCKS: usize = 16;
+const GROUP_BLOCKS: Knob = knob!(GROUP_BLOCKS, 16, 2..=4);
 
 /// The list of all blocks.
 pub(super) struct BlockList {
@@ -60,7 +60,7 @@ impl BlockList {
 
     /// Adds the next block. Its fence must be greater than the last one.
     pub(super) fn add(&mut self, fence: &[u8], length: u64) {
-        if self.blocks.is_multiple_of(GROUP_BLOCKS) {
+        if self.blocks.is_multiple_of(GROUP_BLOCKS.get()) {
             self.firsts.push(fence);
             self.groups.push(Group { offset: self.end, at: self.packed.len() });
             self.last_fence.clear();
@@ -108,7 +108,7 @@ impl BlockList {
     fn walk(&self, group: usize) -> impl Iterator<Item = Listed<'_>> {
         let past = Group { offset: self.end, at: self.packed.len() };
         let Group { mut offset, mut at } = self.groups.get(group).copied().unwrap_or(past);
-        (group * GROUP_BLOCKS..self.blocks).map(move |number| {
+        (group * GROUP_BLOCKS.get()..self.blocks).map(move |number| {
             let mut next = || get_varint(&self.packed, &mut at).expect("the list has written it");
             let (shared, rest_bytes, length) = (next() as usize, next() as usize, next());
             let place = Place { number: number as u32, offset, length: length as u32 };
@@ -120,14 +120,14 @@ impl BlockList {
     /// The place of the block with this number; `None` after the last one.
     pub(super) fn place(&self, block: u32) -> Option<Place> {
         let block = block as usize;
-        self.walk(block / GROUP_BLOCKS).nth(block % GROUP_BLOCKS).map(|listed| listed.place)
+        self.walk(block / GROUP_BLOCKS.get()).nth(block % GROUP_BLOCKS.get()).map(|listed| listed.place)
     }
 
     /// The fence before the block with this number, which must exist.
     pub(super) fn fence(&self, block: u32) -> Vec<u8> {
         let (block, mut fence) = (block as usize, Vec::new());
-        let group = self.walk(block / GROUP_BLOCKS);
-        group.take(block % GROUP_BLOCKS + 1).for_each(|listed| listed.complete(&mut fence));
+        let group = self.walk(block / GROUP_BLOCKS.get());
+        group.take(block % GROUP_BLOCKS.get() + 1).for_each(|listed| listed.complete(&mut fence));
         fence
     }
 
@@ -158,7 +158,7 @@ impl BlockList {
         let byte = |at: usize| slot.get(at).or_else(|| key.key.get(at - slot.len()));
         // How many bytes the stored key shares with the fence of `found`.
         let (mut matched, mut found) = (0, None);
-        for Listed { shared, rest, place } in self.walk(self.firsts.floor(key)).take(GROUP_BLOCKS) {
+        for Listed { shared, rest, place } in self.walk(self.firsts.floor(key)).take(GROUP_BLOCKS.get()) {
             // A fence that leaves the one before it earlier than the key does is after the key. One that leaves it later is not.
             let mut is_after = shared < matched;
             if shared == matched {

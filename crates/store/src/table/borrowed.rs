@@ -6,11 +6,11 @@ use super::{
     envelope::{self, Contents},
 };
 use crate::limits::BLOCK_BYTES;
-use clockwise_core::storage::LoadError;
+use clockwise_core::{Knob, knob, storage::LoadError};
 use std::cell::RefCell;
 
 /// The largest buffer that a thread keeps, in bytes.
-const KEPT_BYTES: usize = 16 * 1024;
+const KEPT_BYTES: Knob = knob!(KEPT_BYTES, 16 * 1024, 1..=256);
 
 thread_local! {
     /// For the envelope and for the raw block. Both hold only zeros between two reads.
@@ -28,7 +28,7 @@ impl Table {
             let result = self.read_into(place, sealed, raw).and_then(take);
             for buffer in [sealed, raw] {
                 // The thread may sleep for long, and values that are deleted meanwhile must not stay in memory.
-                if buffer.capacity() > KEPT_BYTES { *buffer = Vec::new() } else { buffer.fill(0) }
+                if buffer.capacity() > KEPT_BYTES.get() { *buffer = Vec::new() } else { buffer.fill(0) }
             }
             result
         })

@@ -20,10 +20,11 @@ use crate::{
     options::{Compression, RecordTime, SyncPart},
 };
 use bytes::Bytes;
+use clockwise_core::{Knob, knob};
 use std::io;
 
 /// A record of this length gets a block of its own. Otherwise each lookup of a short neighbour would read and decompress it.
-const LONE_RECORD_BYTES: usize = 256 * 1024;
+const LONE_RECORD_BYTES: Knob = knob!(LONE_RECORD_BYTES, 256 * 1024, 64..=512);
 
 /// How to build a table.
 #[derive(Clone, Copy, Debug)]
@@ -94,16 +95,16 @@ impl Out {
         envelope::seal(self.owner, offset, raw, compressor, &mut self.bytes);
         self.kinds |= 1 << self.bytes[start];
         let length = (self.bytes.len() - start) as u64;
-        if self.bytes.len() >= STREAM_BYTES {
+        if self.bytes.len() >= STREAM_BYTES.get() {
             // Aligned pieces let the system use large pages for its cache, and no page is written twice.
-            self.write(self.bytes.len() / STREAM_BYTES * STREAM_BYTES)?
+            self.write(self.bytes.len() / STREAM_BYTES.get() * STREAM_BYTES.get())?
         }
         Ok(length)
     }
 
     /// Writes this many of the bytes that are not in the file yet.
     fn write(&mut self, count: usize) -> io::Result<()> {
-        for piece in self.bytes[..count].chunks(STREAM_BYTES) {
+        for piece in self.bytes[..count].chunks(STREAM_BYTES.get()) {
             self.file.write_at(piece, self.written)?;
             self.written += piece.len() as u64;
             if self.written - self.synced >= self.part_bytes as u64 {
@@ -163,7 +164,7 @@ impl Builder {
         if self.info.entries == 0 {
             self.info.first = Bytes::copy_from_slice(key);
         }
-        if value.is_some_and(|record| record.len() >= LONE_RECORD_BYTES) && !self.block.is_empty() {
+        if value.is_some_and(|record| record.len() >= LONE_RECORD_BYTES.get()) && !self.block.is_empty() {
             self.end_block()?;
         }
         if self.block.is_empty() {

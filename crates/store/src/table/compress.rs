@@ -1,6 +1,7 @@
 //! Compression of blocks. The envelope says which kind a block has.
 
 use crate::options::Compression;
+use clockwise_core::{Knob, knob};
 use lz4_flex::block::{CompressTable, compress_into_with_table, get_maximum_output_size};
 
 /// The kinds of compression, beginning with none.
@@ -9,11 +10,11 @@ const LZ4: u8 = 1;
 const ZSTD: u8 = 2;
 
 /// After this many blocks in a row that did not shrink, the data counts as incompressible.
-const FAILURES: u32 = 64;
+const FAILURES: Knob<u32> = knob!(FAILURES, 64, 1..=2);
 /// Of incompressible data one in this many blocks is still tried, to notice when the data changes.
 const RETRY_EVERY: u32 = 16;
 /// Blocks of this many bytes are always tried. They hold a large record, which may be unlike its neighbours.
-const ALWAYS_TRIED_BYTES: usize = 8 * 1024;
+const ALWAYS_TRIED_BYTES: Knob = knob!(ALWAYS_TRIED_BYTES, 8 * 1024, 64..=512);
 
 /// Whether this build can read all of these kinds, given as one bit each.
 pub(super) fn can_read(kinds: u64) -> bool {
@@ -49,9 +50,9 @@ impl Compressor {
     /// An attempt costs more than everything else that a merge does with a block, so incompressible data gets few.
     pub(super) fn append(&mut self, raw: &[u8], out: &mut Vec<u8>) -> u8 {
         let start = out.len();
-        let skips = self.failures >= FAILURES
+        let skips = self.failures >= FAILURES.get()
             && !self.failures.is_multiple_of(RETRY_EVERY)
-            && raw.len() < ALWAYS_TRIED_BYTES;
+            && raw.len() < ALWAYS_TRIED_BYTES.get();
         let done = match self.compression {
             _ if skips => None,
             Compression::None => None,
@@ -152,11 +153,11 @@ mod tests {
         let (mut compressor, mut rng) = (Compressor::new(Compression::Lz4), fastrand::Rng::with_seed(1));
         let mut kind = |raw: &[u8]| compressor.append(raw, &mut Vec::new());
         let random: Vec<u8> = (0..4_096).map(|_| rng.u8(..)).collect();
-        for (failures, next) in [(FAILURES - 1, 4_096), (FAILURES + 1, ALWAYS_TRIED_BYTES)] {
+        for (failures, next) in [(FAILURES.real - 1, 4_096), (FAILURES.real + 1, ALWAYS_TRIED_BYTES.real)] {
             assert!((0..failures).all(|_| kind(&random) == PLAIN));
             assert_eq!(kind(&vec![7; next]), LZ4, "{next} bytes after {failures} failures");
         }
-        assert!((0..=FAILURES).all(|_| kind(&random) == PLAIN));
+        assert!((0..=FAILURES.real).all(|_| kind(&random) == PLAIN));
         let kinds: Vec<u8> = (0..2 * RETRY_EVERY).map(|_| kind(&[7; 4_096])).collect();
         let (skipped, tried) = kinds.split_at(RETRY_EVERY as usize - 1);
         assert!(

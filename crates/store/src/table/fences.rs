@@ -5,11 +5,14 @@
 //! by numbers of eight bytes, and by whole keys only where the numbers are equal.
 
 use super::{IndexStep, KeyRef, key::slot_of};
-use clockwise_core::limits::{CELLS, STORED_SLOTS};
 use clockwise_core::prefetch::prefetch;
+use clockwise_core::{
+    Knob, knob,
+    limits::{CELLS, STORED_SLOTS},
+};
 
 /// From this many fences on, the list has an index by slot. Fewer fences are found about as fast by binary search alone.
-const BY_SLOT_FENCES: usize = 256;
+const BY_SLOT_FENCES: Knob = knob!(BY_SLOT_FENCES, 256, 1..=4);
 
 /// The fences of one index, with their search keys.
 #[derive(Default)]
@@ -46,7 +49,7 @@ impl Fences {
         });
         self.shared = first[..shared].to_vec();
         self.numbers = (0..self.len()).map(|at| self.number_of_fence(at)).collect();
-        if self.len() >= BY_SLOT_FENCES {
+        if self.len() >= BY_SLOT_FENCES.get() {
             let count = usize::from(STORED_SLOTS / CELLS);
             self.by_slot = (0..=count)
                 .map(|place| {
@@ -72,7 +75,8 @@ impl Fences {
 
     /// About what [`Fences::memory_bytes`] returns once the list is complete.
     pub(super) fn sealed_bytes(&self) -> usize {
-        let by_slot = if self.len() >= BY_SLOT_FENCES { usize::from(STORED_SLOTS / CELLS) + 1 } else { 0 };
+        let by_slot =
+            if self.len() >= BY_SLOT_FENCES.get() { usize::from(STORED_SLOTS / CELLS) + 1 } else { 0 };
         12 * self.len() + 4 * by_slot + self.keys.len()
     }
 

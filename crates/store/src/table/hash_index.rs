@@ -6,7 +6,9 @@
 use super::{KeyRef, Place, envelope};
 use bytes::Bytes;
 use clockwise_core::{
+    Knob,
     key::{Database, StoredKey},
+    knob,
     limits::{CELLS, SLOTS},
     slot::Slot,
     storage::{HashSelection, LoadError},
@@ -26,8 +28,8 @@ const ITEM_BYTES: usize = 8;
 const ENTRY_BITS: u32 = 16;
 const HASH_SHIFT: u32 = u64::BITS - POINT_HASH_BITS;
 /// Most items of a run. Each may have a block of its own.
-const RUN_ITEMS: usize = 1 << (HASH_SHIFT - ENTRY_BITS);
-const CHUNK_ITEMS: usize = 256;
+const RUN_ITEMS: Knob = knob!(RUN_ITEMS, 1 << (HASH_SHIFT - ENTRY_BITS), 2..=16);
+const CHUNK_ITEMS: Knob = knob!(CHUNK_ITEMS, 256, 1..=4);
 /// Marks a collected hash whose entry is in the block after that of the previous one.
 const NEXT_BLOCK: u32 = 1 << POINT_HASH_BITS;
 
@@ -105,7 +107,9 @@ impl HashIndexBuilder {
         }
         let (hash, database) = (point_hash(&self.slots.digest_key, key), StoredKey::parse(key).database());
         match self.runs.last_mut() {
-            Some(run) if (run.slot, run.database) == (slot, database) && run.hashes.len() < RUN_ITEMS => {
+            Some(run)
+                if (run.slot, run.database) == (slot, database) && run.hashes.len() < RUN_ITEMS.get() =>
+            {
                 run.hashes.push(if position.entry == 0 { hash | NEXT_BLOCK } else { hash });
             }
             _ => self.runs.push(CollectedRun { slot, database, first: position, hashes: vec![hash] }),
@@ -129,12 +133,12 @@ impl HashIndexBuilder {
             }
             items.sort_unstable();
             let mut offset = u64::MAX;
-            for chunk in items.chunks(CHUNK_ITEMS) {
+            for chunk in items.chunks(CHUNK_ITEMS.get()) {
                 let raw: Vec<u8> = chunk.iter().flat_map(|item| item.to_le_bytes()).collect();
                 offset = offset.min(write(&raw)?);
             }
             let first_hashes =
-                items.iter().step_by(CHUNK_ITEMS).map(|item| (item >> HASH_SHIFT) as u32).collect();
+                items.iter().step_by(CHUNK_ITEMS.get()).map(|item| (item >> HASH_SHIFT) as u32).collect();
             runs.push(HashRun {
                 slot,
                 database,
@@ -177,7 +181,7 @@ impl HashIndex {
             let database = Database::decode_optional(&mut reader)?;
             let (first_block, items, offset) = (reader.u32()?, reader.u32()? as usize, reader.u64()?);
             let first_hashes =
-                (0..items.div_ceil(CHUNK_ITEMS)).map(|_| reader.array().map(u32::from_le_bytes));
+                (0..items.div_ceil(CHUNK_ITEMS.get())).map(|_| reader.array().map(u32::from_le_bytes));
             let first_hashes = first_hashes.collect::<Result<_, _>>()?;
             runs.push(HashRun { slot, database, first_block, items, offset, first_hashes });
         }
@@ -214,9 +218,9 @@ impl HashIndex {
 
 impl HashRun {
     fn chunk(&self, number: usize) -> Place {
-        let bytes = |items: usize| envelope::HEADER_BYTES + items.min(CHUNK_ITEMS) * ITEM_BYTES;
-        let offset = self.offset.saturating_add((number * bytes(CHUNK_ITEMS)) as u64);
-        Place { number: 0, offset, length: bytes(self.items - number * CHUNK_ITEMS) as u32 }
+        let bytes = |items: usize| envelope::HEADER_BYTES + items.min(CHUNK_ITEMS.get()) * ITEM_BYTES;
+        let offset = self.offset.saturating_add((number * bytes(CHUNK_ITEMS.get())) as u64);
+        Place { number: 0, offset, length: bytes(self.items - number * CHUNK_ITEMS.get()) as u32 }
     }
 
     fn find(
@@ -232,7 +236,7 @@ impl HashRun {
                 for item in chunk.as_chunks().0.iter().map(|item| u64::from_le_bytes(*item)) {
                     let hash = (item >> HASH_SHIFT) as u32;
                     let block =
-                        self.first_block.saturating_add((item >> ENTRY_BITS) as u32 % RUN_ITEMS as u32);
+                        self.first_block.saturating_add((item >> ENTRY_BITS) as u32 % RUN_ITEMS.real as u32);
                     if (span.from..span.to).contains(&hash)
                         && !offer(hash, EntryPosition { block, entry: item as u16 })
                     {

@@ -9,10 +9,11 @@ use super::{
     block_list::BlockList,
     fences::Fences,
 };
+use clockwise_core::{Knob, knob};
 use std::{borrow::Cow, convert::Infallible};
 
 /// Raw size at which a partition ends, in bytes.
-pub(super) const PARTITION_BYTES: usize = 4096;
+pub(super) const PARTITION_BYTES: Knob = knob!(PARTITION_BYTES, 4096, 32..=256);
 /// First byte of the stored form: a list of blocks.
 const FLAT: u8 = 0;
 /// First byte of the stored form: a list of partitions.
@@ -88,7 +89,7 @@ impl Partitioned {
             put_varint(&mut value, place.offset - blocks_at);
             put_varint(&mut value, u64::from(place.length));
             builder.add(KeyRef::parse(fence).expect("a fence has the slot of a key"), 0, Some(&value));
-            if builder.is_full(PARTITION_BYTES) || place.number + 1 == blocks {
+            if builder.is_full(PARTITION_BYTES.get()) || place.number + 1 == blocks {
                 list.end += write(builder.finish())?;
                 builder.clear();
             }

@@ -7,15 +7,16 @@ use super::{
     compress::{self, PLAIN},
     envelope::{self, Contents},
 };
+use clockwise_core::{Knob, knob};
 
 /// The longest block that is read here, stored or decompressed, in bytes.
-const MOST_BYTES: usize = 128 * 1024;
+const MOST_BYTES: Knob = knob!(MOST_BYTES, 128 * 1024, 128..=1_024);
 /// How many bytes of blocks one step of a shard may read: about 2,000 blocks of the default size.
-const STEP_BYTES: usize = 8 * 1024 * 1024;
+const STEP_BYTES: Knob = knob!(STEP_BYTES, 8 * 1024 * 1024, 4_096..=16_384);
 /// What a read counts for at least, in bytes, because the system call takes time too.
 const LEAST_BYTES: usize = 4 * 1024;
 /// After a miss, the page cache is asked first until so many reads in a row have succeeded.
-const HITS_AFTER_MISS: u32 = 4_096;
+const HITS_AFTER_MISS: Knob<u32> = knob!(HITS_AFTER_MISS, 4_096, 1..=4);
 
 /// The buffers and the budget for one shard's reads from the page cache.
 #[derive(Default)]
@@ -35,7 +36,7 @@ impl PageCacheReader {
     /// Reads, verifies and decompresses a data block or a partition. `None`: a job must read the block.
     pub(crate) fn read(&mut self, table: &Table, place: Place) -> Option<&[u8]> {
         let length = place.length as usize;
-        if length > MOST_BYTES || self.spent_bytes >= STEP_BYTES {
+        if length > MOST_BYTES.get() || self.spent_bytes >= STEP_BYTES.get() {
             return None;
         }
         self.spent_bytes += length.max(LEAST_BYTES);
@@ -45,12 +46,12 @@ impl PageCacheReader {
         let is_doubtful = self.is_disk_busy || self.hits_needed > 0;
         let may_read = !is_doubtful || file.is_cached(length, place.offset).unwrap_or(!self.is_disk_busy);
         if !(may_read && file.read_cached(sealed, place.offset)) {
-            self.hits_needed = HITS_AFTER_MISS;
+            self.hits_needed = HITS_AFTER_MISS.get();
             return None;
         }
         self.hits_needed = self.hits_needed.saturating_sub(1);
         let Contents { kind, payload, raw_bytes } =
-            envelope::verify(table.owner, place.offset, sealed, MOST_BYTES)?;
+            envelope::verify(table.owner, place.offset, sealed, MOST_BYTES.get())?;
         if kind == PLAIN {
             return Some(payload);
         }

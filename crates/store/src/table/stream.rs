@@ -14,12 +14,12 @@ use crate::{
     limits::{BLOCK_BYTES, STREAM_BYTES},
 };
 use bytes::Bytes;
-use clockwise_core::{slot::Slot, storage::LoadError};
+use clockwise_core::{Knob, knob, slot::Slot, storage::LoadError};
 use std::{borrow::Cow, collections::VecDeque, ops::Range, sync::Arc};
 
 /// How many bytes a stream reads at first if it begins at a key. Each further piece is twice as large, because a stream
 /// that has gone on for a while is likely to go on.
-const FIRST_PIECE_BYTES: usize = 16 * 1024;
+const FIRST_PIECE_BYTES: Knob = knob!(FIRST_PIECE_BYTES, 16 * 1024, 64..=1_024);
 
 /// A stream of the entries of a table.
 pub struct Stream {
@@ -227,7 +227,7 @@ impl Stream {
             key.store(&mut stored);
             stored
         });
-        let piece_bytes = if from.is_some() { FIRST_PIECE_BYTES } else { STREAM_BYTES };
+        let piece_bytes = if from.is_some() { FIRST_PIECE_BYTES.get() } else { STREAM_BYTES.get() };
         let places = Places::new(drops, last);
         Stream {
             table,
@@ -309,7 +309,7 @@ impl Stream {
             // Perhaps only one of the blocks cannot be read, so each is read by itself.
             self.piece.clear();
         }
-        self.piece_bytes = (2 * self.piece_bytes).min(STREAM_BYTES);
+        self.piece_bytes = (2 * self.piece_bytes).min(STREAM_BYTES.get());
         Ok(!self.closed.is_empty())
     }
 

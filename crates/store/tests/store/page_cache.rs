@@ -152,7 +152,7 @@ fn damage_and_errors_are_left_to_a_job() {
 fn a_busy_disk_does_not_delay_what_the_page_cache_has() {
     let (mut server, disk) = server();
     disk.set_page_cache(0);
-    for (slot, key) in (0..BUSY_READS as u32 + 10).map(place) {
+    for (slot, key) in (0..BUSY_READS.real as u32 + 10).map(place) {
         assert!(matches!(server.engines[0].get(slot, &key), Lookup::Job(_)));
     }
     disk.set_page_cache(100);
@@ -178,7 +178,8 @@ fn expected_keys_get_the_same_answers() {
     let mut rng = Rng::with_seed(1);
     for _ in 0..50 {
         // Every other key is absent.
-        let numbers: Vec<u32> = (0..rng.usize(..2 * EXPECTED_KEYS)).map(|_| rng.u32(..2 * KEYS)).collect();
+        let numbers: Vec<u32> =
+            (0..rng.usize(..2 * EXPECTED_KEYS.real)).map(|_| rng.u32(..2 * KEYS)).collect();
         for (slot, key) in numbers.iter().copied().map(place) {
             server.engines[0].expect(slot, &key, rng.bool());
         }

@@ -33,8 +33,8 @@ fn server() -> Server {
 #[test]
 fn flushes_and_merges_pause_after_little_work() {
     let mut server = server();
-    assert_eq!(pauses(&mut server, 21 * PAUSE_BYTES / 2), [JobKind::Flush; 10]);
-    let mut later = (0..8).flat_map(|_| pauses(&mut server, 2 * PAUSE_BYTES));
+    assert_eq!(pauses(&mut server, 21 * PAUSE_BYTES.real / 2), [JobKind::Flush; 10]);
+    let mut later = (0..8).flat_map(|_| pauses(&mut server, 2 * PAUSE_BYTES.real));
     assert!(later.any(|kind| kind == JobKind::Compact));
 }
 
@@ -42,5 +42,5 @@ fn flushes_and_merges_pause_after_little_work() {
 fn a_flush_that_writers_wait_for_does_not_pause() {
     let bytes = MEMTABLE_BYTES * 5 / 4;
     // The memtable that was closed first is most of it. After its flush nobody waits.
-    assert!(pauses(&mut server(), bytes).len() < bytes / PAUSE_BYTES / 2);
+    assert!(pauses(&mut server(), bytes).len() < bytes / PAUSE_BYTES.real / 2);
 }

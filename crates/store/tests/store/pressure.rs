@@ -58,8 +58,11 @@ fn tables_that_wait_for_merges_are_felt_one_by_one() {
         }
         let stats = server.engines[0].stats();
         assert_eq!(stats.tables as usize, number.min(STALL_RUNS), "then flushes wait");
-        let step = 1_000 / (STALL_RUNS - SLOW_RUNS);
-        assert_eq!(stats.pressure as usize, stats.tables.saturating_sub(SLOW_RUNS as u64) as usize * step);
+        let step = 1_000 / (STALL_RUNS - SLOW_RUNS.real);
+        assert_eq!(
+            stats.pressure as usize,
+            stats.tables.saturating_sub(SLOW_RUNS.real as u64) as usize * step
+        );
         assert_eq!(server.engines[0].admits(), Ok(()), "memory decides about that");
     }
     server.jobs.append(&mut merges);

@@ -59,7 +59,7 @@ macro_rules! put {
 /// The form in which a message goes into a batch. `None`: it needs a frame of its own.
 #[inline]
 pub fn batchable(message: &Message) -> Option<MessageRef<'_>> {
-    message.borrowed().filter(|message| message.bytes() <= BATCHED_BYTES)
+    message.borrowed().filter(|message| message.bytes() <= BATCHED_BYTES.get())
 }
 
 /// Writes batches at the end of a buffer. [`BatchWriter::close`] must be called before anything else is done with the
@@ -74,8 +74,11 @@ impl BatchWriter {
     /// Appends a message that [`batchable`] has returned.
     #[inline]
     pub fn push(&mut self, message: &MessageRef<'_>, cluster_tag: u64, out: &mut Vec<u8>) {
-        assert!(message.bytes() <= BATCHED_BYTES, "the message needs a frame of its own");
-        if self.open.is_none_or(|(start, epoch)| epoch != message.epoch || out.len() - start >= BATCH_BYTES) {
+        assert!(message.bytes() <= BATCHED_BYTES.get(), "the message needs a frame of its own");
+        if self
+            .open
+            .is_none_or(|(start, epoch)| epoch != message.epoch || out.len() - start >= BATCH_BYTES.get())
+        {
             self.close(out);
             self.open = Some((envelope::open(out, KIND), message.epoch));
             put!(out, cluster_tag, message.epoch.0);
@@ -246,7 +249,7 @@ fn take_message<'a>(epoch: Epoch, rest: &mut &'a [u8]) -> Option<MessageRef<'a>>
         _ => return None,
     };
     Some(MessageRef { epoch, deadline_ms, time, slot, op, body })
-        .filter(|message| message.bytes() <= BATCHED_BYTES)
+        .filter(|message| message.bytes() <= BATCHED_BYTES.get())
 }
 
 #[inline]

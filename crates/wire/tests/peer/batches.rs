@@ -136,10 +136,13 @@ fn messages_keep_their_order_among_other_frames_and_epochs() {
 fn batches_and_their_messages_have_limits() {
     let write =
         |length| message(BodyRef::Overwrite { key: b"", over: b"", change: 0, record: &vec![1; length] });
-    assert_eq!((batchable(&write(BATCHED_BYTES + 1)), batchable(&ping())), (None, None));
-    let sent = vec![write(BATCHED_BYTES); 50];
+    assert_eq!((batchable(&write(BATCHED_BYTES.real + 1)), batchable(&ping())), (None, None));
+    let sent = vec![write(BATCHED_BYTES.real); 50];
     let bytes = encode(&sent);
-    assert_eq!(feed([&bytes[..BATCH_BYTES + BATCHED_BYTES]]).0.len(), BATCH_BYTES / BATCHED_BYTES);
+    assert_eq!(
+        feed([&bytes[..BATCH_BYTES.real + BATCHED_BYTES.real]]).0.len(),
+        BATCH_BYTES.real / BATCHED_BYTES.real
+    );
     assert_eq!(feed([&bytes[..]]), (sent, None));
 }
 

@@ -114,7 +114,7 @@ fn malformed_content_in_a_valid_envelope_closes_the_link() {
         (21, &[3, 0][..]),
         // Announced marks that are missing, and a body over the limit.
         (21, &[0, 0xff, 0xff, 0xff, 0xff, 0x0f][..]),
-        (21, &[0; GOSSIP_BYTES + 1][..]),
+        (21, &[0; GOSSIP_BYTES.real + 1][..]),
         (0xF0, &[][..]),
         (16, &[][..]),
         (16, &[0xac][..]),

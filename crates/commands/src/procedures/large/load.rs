@@ -83,8 +83,8 @@ impl StoreWhole {
     /// The change with the next pages, or else the last change.
     fn send(&mut self, is_first: bool) -> Next {
         let (mut pages, mut bytes) = (Vec::new(), 0);
-        while bytes < LOAD_BYTES
-            && pages.len() < LOAD_PAGES
+        while bytes < LOAD_BYTES.get()
+            && pages.len() < LOAD_PAGES.get()
             && let Some(page) = self.pages.next()
         {
             bytes += page.1.len();

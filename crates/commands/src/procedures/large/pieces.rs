@@ -35,7 +35,7 @@ pub(crate) struct PieceSize {
 impl PieceSize {
     /// `refused`: so many were too many for one change.
     pub(crate) fn below(refused: usize) -> PieceSize {
-        PieceSize { items: (refused / 2).clamp(1, FIRST_PIECE_ITEMS), was_too_large: false }
+        PieceSize { items: (refused / 2).clamp(1, FIRST_PIECE_ITEMS.get()), was_too_large: false }
     }
 
     pub(crate) fn items(self) -> usize {
@@ -45,7 +45,7 @@ impl PieceSize {
     /// Grows slowly after a refusal, because each refused piece costs as much as one that is applied.
     pub(crate) fn grow(&mut self) {
         let growth = if self.was_too_large { self.items.div_ceil(16) } else { self.items / 2 + 1 };
-        self.items = (self.items + growth).min(PIECE_ITEMS);
+        self.items = (self.items + growth).min(PIECE_ITEMS.get());
     }
 
     /// A piece of `refused` items was too large. Returns whether a smaller one is possible.
@@ -156,7 +156,7 @@ impl Pieces {
                 for item in (next..args.len()).step_by(width).take(self.asked) {
                     piece.extend((item..item + width).filter_map(|index| args.get(index)));
                     bytes += piece[piece.len() - width..].iter().map(|arg| arg.len()).sum::<usize>();
-                    if bytes >= PIECE_BYTES {
+                    if bytes >= PIECE_BYTES.get() {
                         break;
                     }
                 }

@@ -46,7 +46,7 @@ impl LongSearch {
             cursor,
             least_unsearched: usize::MAX,
             stalls: 0,
-            budget_bytes: SEARCH_BYTES,
+            budget_bytes: SEARCH_BYTES.get(),
             pieces: None,
         })
     }
@@ -100,7 +100,7 @@ impl LongSearch {
             (self.least_unsearched, self.stalls) = (unsearched, 0);
         } else {
             self.stalls += 1;
-            self.budget_bytes = (self.budget_bytes + SEARCH_BYTES).min(MOST_SEARCH_BYTES);
+            self.budget_bytes = (self.budget_bytes + SEARCH_BYTES.get()).min(MOST_SEARCH_BYTES.get());
         }
         self.cursor = cursor;
     }

@@ -80,7 +80,8 @@ impl WholeRead {
     ) -> Result<(WholeRead, Change), WireError> {
         check_size(&snapshot, most_bytes)?;
         let root = snapshot.root();
-        let wanted = (FETCH_BYTES * root.pages() / root.stored_bytes().max(1)).clamp(1, WANTED_PAGES);
+        let wanted =
+            (FETCH_BYTES.get() * root.pages() / root.stored_bytes().max(1)).clamp(1, WANTED_PAGES.get());
         let fetches_left = SPARE_FETCHES + FETCH_ROUNDS * root.pages() / wanted;
         let read = WholeRead { snapshot, wanted, fetches_left, hidden, most_bytes };
         let change = read.ask().ok_or_else(damaged)?;

@@ -259,7 +259,7 @@ impl Coordinator {
         match &request.op {
             Op::Get => self.read_directly(client, owners, cx),
             Op::Set { basis: Basis::Plain, value, .. }
-                if request.key.len() + value.len() < LARGE_MESSAGE_BYTES / 2 =>
+                if request.key.len() + value.len() < LARGE_MESSAGE_BYTES.get() / 2 =>
             {
                 self.forward_set(client, cx)
             }

@@ -33,7 +33,7 @@ pub(super) struct WakeNotes {
 impl WakeNotes {
     /// Notes that the server from which a request comes waits for this key.
     pub(super) fn note(&mut self, origin: Origin, key: &[u8], cx: &Context<'_>) {
-        if self.newer.len() >= WAKE_NOTES {
+        if self.newer.len() >= WAKE_NOTES.get() {
             self.rotate(cx);
         }
         self.newer

@@ -89,7 +89,7 @@ impl Attempts {
 
     /// Notes a proposal, with the dots and the mark that its proposer knew.
     pub(crate) fn note(&mut self, dot: Dot, seen: &DotSet, mark: Mark) {
-        if dot.actor.decides() && self.links.len() < ATTEMPT_LINKS {
+        if dot.actor.decides() && self.links.len() < ATTEMPT_LINKS.get() {
             self.links.insert(dot, Link::new(seen, mark));
         }
     }

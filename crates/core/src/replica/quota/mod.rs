@@ -7,10 +7,12 @@ mod victims;
 
 use super::{Context, growth::items_and_bytes, size, uses};
 use crate::{
+    Knob,
     bug::Bug,
     change::Entry,
     eviction::Quota,
     key::{self, Namespace},
+    knob,
     pages::generation_of,
     slot::Slot,
     storage::Page,
@@ -23,7 +25,7 @@ use ranking::Victim;
 use victims::Victims;
 
 /// A change that has made room for itself evicts up to so many keys, if the limit was lowered.
-const CATCH_UP_KEYS: usize = 128;
+const CATCH_UP_KEYS: Knob = knob!(CATCH_UP_KEYS, 128, 1..=4);
 
 /// With less than this part of its size free, a namespace is likely to need evictions.
 const ROOM_PART: u64 = 32;
@@ -231,7 +233,7 @@ impl RunUsage {
             let (mut last, mut chosen, mut freed) = (self.last_victim.clone(), BTreeMap::new(), 0);
             // The reads of this run are not in the sketch yet. Their keys go only if there are no others.
             let mut spares_read = quota.eviction.use_order().is_some();
-            while can_fit && (freed < needed || freed < excess && chosen.len() < CATCH_UP_KEYS) {
+            while can_fit && (freed < needed || freed < excess && chosen.len() < CATCH_UP_KEYS.get()) {
                 let Some(victim) = victims.after(last.as_deref()) else {
                     if !spares_read || freed >= needed || victims.may_find_more(quota, cx) {
                         break;

@@ -8,9 +8,11 @@ use super::{
     ranking::{Ranking, Victim},
 };
 use crate::{
+    Knob,
     eviction::{Eviction, Quota, Rank, fresh_from},
     hlc::Hlc,
     key::{Databases, namespace_of},
+    knob,
     limits::SCRUB_RECORDS,
     slot::Slot,
     storage::{JobId, KeyScope, Page, PageEnd, PageLimit},
@@ -20,25 +22,31 @@ use crate::{
 use alloc::{collections::BTreeMap, vec, vec::Vec};
 use bytes::Bytes;
 
-const PAGE: PageLimit = PageLimit { records: SCRUB_RECORDS.real, bytes: 1 << 20 };
-/// Most records that a scan meets are the tombstones of earlier victims, and each page sorts the newest records again.
-const SCAN_PAGE: PageLimit = PageLimit { records: 8 * SCRUB_RECORDS.real, bytes: 768 << 10 };
 /// A sample in the order of hashes ends with so many keys, ...
-const SAMPLE_KEYS: usize = 500;
+const SAMPLE_KEYS: Knob = knob!(SAMPLE_KEYS, 500, 1..=4);
 /// ... and any sample with so many, ...
-pub(super) const SEARCH_KEYS: usize = 16_384;
+pub(super) const SEARCH_KEYS: Knob = knob!(SEARCH_KEYS, 16_384, 4..=8);
 /// ... or once it has read so many bytes and has found something.
-const SEARCH_BYTES: usize = 32 << 20;
+const SEARCH_BYTES: Knob = knob!(SEARCH_BYTES, 32 << 20, 1..=1_024);
 /// A scan pauses when it has found so many keys.
-const SCAN_KEYS: usize = 16_384;
+const SCAN_KEYS: Knob = knob!(SCAN_KEYS, 16_384, 1..=4);
 /// A scan gives way to a sample after so many pages in a row without a key.
-const EMPTY_PAGES: usize = 64;
+const EMPTY_PAGES: Knob = knob!(EMPTY_PAGES, 64, 1..=2);
 /// A sample is slow after this time in milliseconds, ...
 const SLOW_MS: u64 = 250;
 /// ... if it has read so many pages. A stall alone must not refuse writes.
 const SLOW_PAGES: usize = 8;
 /// Keys with an expiry are easy to find if they are at least this part of all keys.
 const PLENTY_PART: u64 = 16;
+
+/// Most records that a scan meets are the tombstones of earlier victims, and each page sorts the newest records again.
+fn scan_page_limit() -> PageLimit {
+    PageLimit { records: 8 * SCRUB_RECORDS.get(), bytes: 768 << 10 }
+}
+
+fn page_limit() -> PageLimit {
+    PageLimit { records: SCRUB_RECORDS.get(), bytes: 1 << 20 }
+}
 
 /// Where the next page begins.
 #[derive(Clone, Debug)]
@@ -113,7 +121,7 @@ impl VictimSearch {
             self.sample = Some(VictimSample { has_start, began_ms, ..VictimSample::default() });
         }
         let (slot, databases) = (Slot::from(quota.namespace), Databases::All(Some(quota.namespace)));
-        let limit = if self.cutoff.is_some() { SCAN_PAGE } else { PAGE };
+        let limit = if self.cutoff.is_some() { scan_page_limit() } else { page_limit() };
         let hash = match position {
             Some(SearchPosition::AfterKey(key)) => return cx.page(slot, Some(key.clone()), limit),
             _ if self.cutoff.is_some() || !samples_by_hash(quota, cx) => {
@@ -122,7 +130,7 @@ impl VictimSearch {
             Some(SearchPosition::FromHash(hash)) => *hash,
             None => 0,
         };
-        cx.page_by_hash(slot, vec![HashSpan::starting_at(hash)], KeyScope::Clients(databases), PAGE)
+        cx.page_by_hash(slot, vec![HashSpan::starting_at(hash)], KeyScope::Clients(databases), page_limit())
     }
 
     pub(super) fn take(
@@ -141,9 +149,9 @@ impl VictimSearch {
         self.empty_pages = if known.len() > before.0 { 0 } else { self.empty_pages + 1 };
         self.scan_position = SearchPosition::after(page, quota);
         self.scanned = (self.scanned.0 + known.len() - before.0, self.scanned.1 + known.bytes() - before.1);
-        if self.scan_position.is_none() || self.empty_pages >= EMPTY_PAGES {
+        if self.scan_position.is_none() || self.empty_pages >= EMPTY_PAGES.get() {
             self.cutoff = None;
-        } else if self.scanned.0 < SCAN_KEYS && self.scanned.1 < SEARCH_BYTES as i64 {
+        } else if self.scanned.0 < SCAN_KEYS.get() && self.scanned.1 < SEARCH_BYTES.get() as i64 {
             return SearchStep::Reading { is_worth_waiting: true };
         }
         (self.scanned, self.empty_pages) = ((0, 0), 0);
@@ -171,12 +179,14 @@ impl VictimSearch {
         }
         let (by_hash, by_use) = (self.is_partial(), quota.eviction.use_order().is_some());
         let (is_slow, has_plenty) = (took_ms >= SLOW_MS && sample.pages >= SLOW_PAGES, has_plenty(quota, cx));
-        let is_long = is_slow || sample.read_bytes >= SEARCH_BYTES;
+        let is_long = is_slow || sample.read_bytes >= SEARCH_BYTES.get();
         // A few keys may all be in use, such as the locks before a long run of tombstones.
         let is_fair = !(by_use && has_plenty)
-            || by_hash && found >= SAMPLE_KEYS / 4
-            || sample.found_bytes >= SEARCH_BYTES as i64 && sample.read_bytes >= SEARCH_BYTES;
-        if !(found >= if by_hash { SAMPLE_KEYS } else { SEARCH_KEYS } || found > 0 && is_long && is_fair) {
+            || by_hash && found >= SAMPLE_KEYS.get() / 4
+            || sample.found_bytes >= SEARCH_BYTES.get() as i64 && sample.read_bytes >= SEARCH_BYTES.get();
+        if !(found >= if by_hash { SAMPLE_KEYS.get() } else { SEARCH_KEYS.get() }
+            || found > 0 && is_long && is_fair)
+        {
             self.sample = Some(sample);
             return SearchStep::Reading { is_worth_waiting: !is_slow || has_plenty };
         }

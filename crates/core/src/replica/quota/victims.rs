@@ -9,8 +9,10 @@ use super::{
     search::{SEARCH_KEYS, SearchStep, VictimSearch, expiring_keys},
 };
 use crate::{
+    Knob,
     eviction::{Eviction, Quota},
     hlc::Now,
+    knob,
     storage::{JobId, Page},
     version::Record,
 };
@@ -22,9 +24,9 @@ use alloc::{
 use bytes::Bytes;
 
 /// No search begins while so many keys are known.
-const MOST_KEYS: usize = 4 * SEARCH_KEYS;
+const MOST_KEYS: Knob = knob!(MOST_KEYS, 4 * SEARCH_KEYS.real, 16..=32);
 /// A complete ranking is given up when it has grown to so many keys.
-const COMPLETE_KEYS: usize = 2 * SEARCH_KEYS;
+const COMPLETE_KEYS: Knob = knob!(COMPLETE_KEYS, 2 * SEARCH_KEYS.real, 2..=8);
 /// A large namespace is searched again when fewer keys and bytes than these are left.
 const REFILL: (usize, i64) = (2_048, 4 << 20);
 /// A search that has found nothing is followed by this pause, in milliseconds, ...
@@ -101,10 +103,10 @@ impl Victims {
     pub(super) fn replace(&mut self, key: &[u8], present: Option<Victim>, eviction: Eviction) -> bool {
         self.known.remove(key);
         if let Some(OpenSearch { written, .. }) = &mut self.open {
-            written.take_if(|it| it.len() >= COMPLETE_KEYS);
+            written.take_if(|it| it.len() >= COMPLETE_KEYS.get());
             written.iter_mut().for_each(|it| _ = it.insert(Bytes::copy_from_slice(key), present.clone()));
         }
-        if self.is_complete && self.known.len() >= COMPLETE_KEYS {
+        if self.is_complete && self.known.len() >= COMPLETE_KEYS.get() {
             self.forget();
         } else if self.is_complete && present.is_some() {
             self.known.admit(present, eviction);
@@ -124,7 +126,7 @@ impl Victims {
         quota: &Quota,
         cx: &mut Context<'_>,
     ) -> Vec<Bytes> {
-        if self.chosen.len() >= MOST_KEYS {
+        if self.chosen.len() >= MOST_KEYS.get() {
             self.chosen.retain(|key| self.known.has(key));
         }
         self.chosen.extend(chosen.values().filter(|it| !it.has_expired()).map(|it| it.key.clone()));
@@ -141,7 +143,7 @@ impl Victims {
             return open.is_worth_waiting;
         }
         self.rests_until_ms <= cx.now.mono_ms
-            && self.known.len() < MOST_KEYS
+            && self.known.len() < MOST_KEYS.get()
             && (quota.eviction.gives_up(false) || expiring_keys(quota, cx) > 0)
     }
 

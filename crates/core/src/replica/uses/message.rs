@@ -1,13 +1,13 @@
 //! The content of [`Body::Uses`](crate::message::Body::Uses).
 
-use crate::{eviction::UseScope, key::Namespace, slot::Slot};
+use crate::{Knob, eviction::UseScope, key::Namespace, knob, slot::Slot};
 use alloc::vec::Vec;
 use bytes::{Buf, BufMut, Bytes};
 
 /// The most hashes in a message.
-pub(super) const MESSAGE_KEYS: usize = 4_096;
+pub(super) const MESSAGE_KEYS: Knob = knob!(MESSAGE_KEYS, 4_096, 1..=4);
 
-const _: () = assert!(32 + 12 * MESSAGE_KEYS <= crate::limits::USES_MESSAGE_BYTES);
+const _: () = assert!(32 + 12 * MESSAGE_KEYS.real <= crate::limits::USES_MESSAGE_BYTES);
 
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum UseMessage {

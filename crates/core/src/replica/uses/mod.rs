@@ -133,7 +133,7 @@ pub(crate) fn note(slot: Slot, key: &[u8], is_write: bool, cx: &mut Context<'_>)
             } else {
                 let unsent = cx.replica.uses.unsent.entry((scope, owner)).or_default();
                 unsent.push(hash);
-                is_full |= unsent.len() == MESSAGE_KEYS;
+                is_full |= unsent.len() == MESSAGE_KEYS.get();
             }
         }
         if is_full {
@@ -207,7 +207,7 @@ pub(crate) fn receive(peer: MemberNumber, slot: Option<Slot>, bytes: &[u8], cx: 
             hashes.into_iter().for_each(|it| sketch.note(it, now_ms))
         }
         (UseMessage::Ask { from }, Some(sketch)) => {
-            let (scores, next) = sketch.page(from, MESSAGE_KEYS);
+            let (scores, next) = sketch.page(from, MESSAGE_KEYS.get());
             let is_held = |slot| cx.layout_record.holders(slot).contains(&peer);
             let scores = scores.filter(|(hash, _)| slot_of(scope, *hash).is_some_and(is_held)).collect();
             let page = UseMessage::Page { from, next: next.unwrap_or(0), keys: sketch.keys() as u32, scores };

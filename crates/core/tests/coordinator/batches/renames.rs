@@ -215,17 +215,17 @@ fn intents_beyond_the_limit_are_reported_when_others_are_finished() {
     let reported = |cluster: &mut Cluster| {
         let mut ids = BTreeSet::new();
         for _ in 0..200 {
-            assert!(reports(cluster, 10, [first])[0] <= INTENTS_PER_TICK);
+            assert!(reports(cluster, 10, [first])[0] <= INTENTS_PER_TICK.real);
             ids.extend(
                 take(&mut cluster.renames).iter().map(|(_, key)| RenameKey::Intent.id(key).unwrap() as usize),
             );
         }
         ids
     };
-    batches(NOTED_INTENTS + 128).for_each(|ids| run(&mut cluster, A, "park", ids));
-    assert_eq!(reported(&mut cluster), (0..NOTED_INTENTS).collect());
-    batches(NOTED_INTENTS).for_each(|ids| run(&mut cluster, A, "finish", ids));
-    assert_eq!(reported(&mut cluster), (NOTED_INTENTS..NOTED_INTENTS + 128).collect());
+    batches(NOTED_INTENTS.real + 128).for_each(|ids| run(&mut cluster, A, "park", ids));
+    assert_eq!(reported(&mut cluster), (0..NOTED_INTENTS.real).collect());
+    batches(NOTED_INTENTS.real).for_each(|ids| run(&mut cluster, A, "finish", ids));
+    assert_eq!(reported(&mut cluster), (NOTED_INTENTS.real..NOTED_INTENTS.real + 128).collect());
 }
 
 #[test]

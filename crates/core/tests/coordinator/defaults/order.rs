@@ -11,14 +11,14 @@ fn is_forward(body: &Body) -> bool {
 fn a_small_write_does_not_overtake_a_large_one() {
     let scene = |bug| {
         let (mut cluster, _, others) = start(4, bug);
-        let values = ["x".repeat(LARGE_MESSAGE_BYTES), "small".to_owned()];
+        let values = ["x".repeat(LARGE_MESSAGE_BYTES.real), "small".to_owned()];
         let tickets = values.map(|value| begin(&mut cluster, others[0], set(&value)));
         // As a link does, if both messages wait for it.
         cluster.queue.make_contiguous().reverse();
         tickets.into_iter().for_each(|ticket| drop(end(&mut cluster, ticket)));
         value(&mut cluster, others[0]).unwrap().len()
     };
-    assert_eq!([Bug::None, Bug::ForwardsOvertake].map(scene), [5, LARGE_MESSAGE_BYTES]);
+    assert_eq!([Bug::None, Bug::ForwardsOvertake].map(scene), [5, LARGE_MESSAGE_BYTES.real]);
 }
 
 #[test]

@@ -133,7 +133,7 @@ impl CompactJob {
         let streams = plan.inputs.iter().map(|table| table.stream_past(&plan.drops, None, None));
         let merge = self.merge.get_or_insert_with(|| Merge::new(streams));
         let mut done = 0;
-        while done < SLICE_BYTES {
+        while done < SLICE_BYTES.get() {
             let Some(Merged { input, key: stored, record }) = merge.next_entry()? else { return Ok(true) };
             let Some(key) = KeyRef::parse(stored) else { continue };
             // A drop that hides the newest entry of a key hides the older ones too.

@@ -3,10 +3,11 @@
 
 use super::Done;
 use crate::engine::{cell::Frozen, memtable::Freeing};
+use clockwise_core::{Knob, knob};
 use std::sync::Arc;
 
 /// About how many entries a slice frees. That takes a fraction of a millisecond, here and at the next allocation elsewhere.
-const SLICE_ENTRIES: usize = 1_024;
+const SLICE_ENTRIES: Knob = knob!(SLICE_ENTRIES, 1_024, 4..=32);
 
 pub(crate) enum FreeJob {
     /// Nothing is freed yet.
@@ -29,14 +30,14 @@ impl FreeJob {
             FreeJob::Rest(rest, left) => (rest, left),
         };
         let (mut count, mut bytes) = (0, 0);
-        while count < SLICE_ENTRIES
+        while count < SLICE_ENTRIES.get()
             && let Some((entries, freed)) = rest.next()
         {
             count += entries;
             bytes += freed;
         }
         match left.checked_sub(bytes) {
-            Some(left) if count >= SLICE_ENTRIES => {
+            Some(left) if count >= SLICE_ENTRIES.get() => {
                 Done::Freeing { rest: Some(FreeJob::Rest(rest, left)), bytes }
             }
             _ => Done::Freeing { rest: None, bytes: left },

@@ -12,14 +12,16 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
+    Knob,
     copies::Copies,
+    knob,
     slot::Slot,
     storage::{HashSelection, JobId, LoadError, Page, PageEnd, PageLimit},
 };
 use std::{collections::BTreeMap, sync::Arc};
 
 /// How many blocks the disk is told of before the first of them is read.
-const PREFETCHED: usize = 16;
+const PREFETCHED: Knob = knob!(PREFETCHED, 16, 1..=2);
 
 pub(crate) struct HashPageJob {
     id: JobId,
@@ -125,7 +127,7 @@ impl HashPageJob {
         let (mut bytes, mut last_hash, mut seen) = (0, None, Vec::new());
         let mut ahead = self.lowest.entries.values();
         for (&(hash, _), entry) in &self.lowest.entries {
-            for next in ahead.by_ref().take(if last_hash.is_none() { PREFETCHED } else { 1 }) {
+            for next in ahead.by_ref().take(if last_hash.is_none() { PREFETCHED.get() } else { 1 }) {
                 if let HashedEntry::Stored(at, position) = *next {
                     self.tables[at].will_read_entry(position);
                 }

@@ -7,10 +7,11 @@ use crate::{
     disk::{Disk, DiskFile, remove_if_there},
     table::Table,
 };
+use clockwise_core::{Knob, knob};
 use std::sync::Arc;
 
 /// How many bytes a slice frees. That takes about a millisecond. A slice of a merge writes less, so removals keep up with merges.
-const SLICE_BYTES: u64 = 2 << 20;
+const SLICE_BYTES: Knob<u64> = knob!(SLICE_BYTES, 2 << 20, 1_024..=4_096);
 
 /// A file without a name.
 pub(crate) struct TruncateJob {
@@ -25,7 +26,7 @@ pub(super) fn remove(disk: &dyn Disk, table: Arc<Table>, urgent: bool) -> Done {
     let (result, length) = (remove_if_there(disk, table.path()), table.info().file_bytes);
     match Arc::into_inner(table).and_then(Table::into_file) {
         // A checkpoint may have another name for the file.
-        Some(file) if !urgent && length > SLICE_BYTES && file.is_unlinked() => {
+        Some(file) if !urgent && length > SLICE_BYTES.get() && file.is_unlinked() => {
             Done::Truncating(TruncateJob { file, length, urgent })
         }
         _ => Done::Remove(result),
@@ -34,12 +35,12 @@ pub(super) fn remove(disk: &dyn Disk, table: Arc<Table>, urgent: bool) -> Done {
 
 impl TruncateJob {
     pub(super) fn run(mut self, pacer: &mut Pacer<'_>) -> Done {
-        self.length = self.length.saturating_sub(SLICE_BYTES);
+        self.length = self.length.saturating_sub(SLICE_BYTES.get());
         if self.urgent || self.length == 0 || self.file.set_len(self.length).is_err() {
             // Closing the file frees the rest.
             return Done::Remove(Ok(()));
         }
-        pacer.add(SLICE_BYTES as usize);
+        pacer.add(SLICE_BYTES.get() as usize);
         Done::Truncating(self)
     }
 }

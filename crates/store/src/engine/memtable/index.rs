@@ -5,10 +5,10 @@
 //! insertion moves more than a few thousand buckets. It does not compare keys and does not shrink.
 
 use super::arena::Place;
-use clockwise_core::prefetch::prefetch;
+use clockwise_core::{Knob, knob, prefetch::prefetch};
 
 /// How many entries a part has on average. Each part has between half and twice as many.
-const MEAN: usize = 1_024;
+const MEAN: Knob = knob!(MEAN, 1_024, 4..=16);
 const EMPTY: u64 = 0;
 
 /// A hash table from the hash of a key to the place of its entry.
@@ -77,7 +77,7 @@ impl Index {
         let at = self.part_of(hash);
         self.parts[at].insert(bucket(hash, place));
         self.len += 1;
-        if self.len > self.parts.len() * MEAN {
+        if self.len > self.parts.len() * MEAN.get() {
             self.split();
         }
     }

@@ -5,6 +5,7 @@
 //! most one outdated record for each key. A chunk stays in memory as long as anything uses one of its records.
 
 use bytes::{Bytes, BytesMut};
+use clockwise_core::{Knob, knob};
 
 /// Sizes of the smallest and the largest chunk, in bytes. They are chosen like the sizes of the arena's blocks.
 const CHUNK_BYTES: (usize, usize) = (4 << 10, 32 << 10);
@@ -15,7 +16,7 @@ const LEAST_IN_CHUNK: usize = 4;
 /// Overhead of a record, in bytes: its item in the list, and the allocator's header.
 const OVERHEAD_BYTES: usize = 56;
 /// The list is in pieces of this many records, so that it is never copied as a whole.
-const PIECE: usize = 512;
+const PIECE: Knob = knob!(PIECE, 512, 1..=4);
 
 #[derive(Default)]
 struct Large {
@@ -43,11 +44,11 @@ impl LargeRecords {
 
     #[inline]
     pub(super) fn get(&self, number: u32) -> &Bytes {
-        &self.pieces[number as usize / PIECE][number as usize % PIECE].record
+        &self.pieces[number as usize / PIECE.get()][number as usize % PIECE.get()].record
     }
 
     fn get_mut(&mut self, number: u32) -> &mut Large {
-        &mut self.pieces[number as usize / PIECE][number as usize % PIECE]
+        &mut self.pieces[number as usize / PIECE.get()][number as usize % PIECE.get()]
     }
 
     /// Copies a record, and returns its number. `is_first`: the memtable has had no other record of its key.
@@ -61,12 +62,12 @@ impl LargeRecords {
             *self.get_mut(number) = large;
             return number;
         }
-        if self.pieces.last().is_none_or(|piece| piece.len() == PIECE) {
+        if self.pieces.last().is_none_or(|piece| piece.len() == PIECE.get()) {
             self.pieces.push(Vec::new());
         }
         let last = self.pieces.len() - 1;
         self.pieces[last].push(large);
-        (last * PIECE + self.pieces[last].len() - 1) as u32
+        (last * PIECE.get() + self.pieces[last].len() - 1) as u32
     }
 
     /// Copies a record into a chunk, unless it is too long for one.

@@ -3,11 +3,11 @@
 //!
 //! Keys are known by their hashes only. A key is removed only together with its whole slot, unless it was noted as removable.
 
-use clockwise_core::slot::Slot;
+use clockwise_core::{Knob, knob, slot::Slot};
 use std::collections::BTreeSet;
 
 /// How many keys are sorted at a time.
-const RUN: usize = 4_096;
+const RUN: Knob = knob!(RUN, 4_096, 2..=4);
 
 /// The keys of a memtable, by slot.
 #[derive(Default)]
@@ -23,7 +23,7 @@ impl Slots {
     #[inline]
     pub(super) fn note(&mut self, slot: Slot, hash: u64) {
         self.fresh.push((slot, hash));
-        if self.fresh.len() == RUN {
+        if self.fresh.len() == RUN.get() {
             self.close_run();
         }
     }
@@ -46,7 +46,7 @@ impl Slots {
 
     #[cold]
     fn close_run(&mut self) {
-        let mut run = std::mem::replace(&mut self.fresh, Vec::with_capacity(RUN));
+        let mut run = std::mem::replace(&mut self.fresh, Vec::with_capacity(RUN.get()));
         run.sort_unstable();
         self.runs.push(run);
     }
@@ -100,7 +100,7 @@ mod tests {
         let mut rng = fastrand::Rng::with_seed(3);
         let (mut slots, mut known) = (Slots::default(), BTreeMap::<Slot, BTreeSet<u64>>::new());
         let slot = |at: u16| Slot::stored(at * 16).expect("a slot");
-        for step in 0..3 * RUN {
+        for step in 0..3 * RUN.real {
             let (of, hash) = (slot(rng.u16(..50)), rng.u64(..1 << 40));
             if known.entry(of).or_default().insert(hash) {
                 slots.note(of, hash);

@@ -25,7 +25,7 @@ fn compare(keys: usize, mask: u64) {
             map.retain(|(slot, _), _| *slot != key.slot);
             continue;
         }
-        let length = [0, 100, 100, INLINE_BYTES as usize - 8, 9_000][rng.usize(..5)] + rng.usize(..17);
+        let length = [0, 100, 100, INLINE_BYTES.real as usize - 8, 9_000][rng.usize(..5)] + rng.usize(..17);
         let record = (rng.u8(..10) > 0).then(|| vec![step as u8; length]);
         memtable.put(hash, key, record.as_deref(), Lsn(step));
         map.insert(named, (record, Lsn(step)));

@@ -299,8 +299,8 @@ impl BatchProposer<'_> {
         votes.outstanding.retain(|owner| *owner != cx.config.me);
         let rounds = self.paxos.batches.rounds.len();
         if !votes.outstanding.is_empty()
-            && (rounds < RELEASED_BATCHES
-                || rounds * (batch.bytes() + 1024 * batch.key_count()) < LATE_VOTE_BYTES)
+            && (rounds < RELEASED_BATCHES.get()
+                || rounds * (batch.bytes() + 1024 * batch.key_count()) < LATE_VOTE_BYTES.get())
         {
             self.wait_in(Round { number, job, votes }, RoundPhase::LateVote(batch));
         }
@@ -416,7 +416,7 @@ impl BatchProposer<'_> {
         // A slow owner may still ask for the batch, but must not make this server keep many.
         let kept = self.paxos.batches.kept();
         let may_stay = || {
-            kept.clone().count() < RELEASED_BATCHES
+            kept.clone().count() < RELEASED_BATCHES.get()
                 && !(is_large(batch, cx) && kept.clone().any(|it| is_large(it, cx)))
         };
         let stays = !*is_released || job.clients.is_some() || !votes.outstanding.is_empty() && may_stay();

@@ -2,8 +2,10 @@
 //!
 //! Otherwise their next requests miss that batch by microseconds, and wait for two rounds.
 
+use crate::{Knob, knob};
+
 /// Fewer clients, or a shorter round, are not worth a delay.
-const LEAST_CLIENTS: usize = 4;
+const LEAST_CLIENTS: Knob = knob!(LEAST_CLIENTS, 4, 1..=2);
 const LEAST_ROUND_MS: u64 = 2;
 /// After so many delays in a row were in vain, only one batch in 64 is delayed.
 const MOST_MISSES: u8 = 7;
@@ -25,7 +27,7 @@ impl CommitDelay {
 
     /// A round has answered so many local clients. Returns whether a delay begins.
     pub(super) fn begin(&mut self, clients: usize, round_ms: u64) -> bool {
-        if self.skipped == 0 && clients >= LEAST_CLIENTS && round_ms >= LEAST_ROUND_MS {
+        if self.skipped == 0 && clients >= LEAST_CLIENTS.get() && round_ms >= LEAST_ROUND_MS {
             self.awaited = clients - clients / 8;
         }
         self.skipped = self.skipped.saturating_sub(1);

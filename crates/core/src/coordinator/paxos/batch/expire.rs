@@ -2,9 +2,11 @@
 
 use super::{BatchProposer, reclaim::is_proposer, sweep::usual_proposer};
 use crate::{
+    Knob,
     bug::Bug,
     coordinator::rmw::request::RmwRequest,
     ids::MemberNumber,
+    knob,
     message::{OpId, StampedRecord},
     replica::{Context, ObservedSlots},
     slot::Slot,
@@ -15,11 +17,11 @@ use alloc::{boxed::Box, collections::BTreeMap};
 use bytes::Bytes;
 
 /// The keys of one request. With ordinary values they fit into a small batch.
-const KEYS: usize = 256;
+const KEYS: Knob = knob!(KEYS, 256, 1..=4);
 /// Another owner reports a key to the proposer so long after its expiry, in milliseconds, ...
 const REPORT_AFTER_MS: u64 = 500;
 /// ... and so many keys in a tick. The proposer may merely have a backlog.
-const REPORTED_KEYS: usize = 8;
+const REPORTED_KEYS: Knob = knob!(REPORTED_KEYS, 8, 1..=2);
 
 #[derive(Debug, Default)]
 pub(crate) struct ActiveExpiry {
@@ -44,7 +46,7 @@ impl ActiveExpiry {
         cx: &mut Context<'_>,
     ) {
         if ObservedSlots::include(key, cx)
-            && self.answers < KEYS
+            && self.answers < KEYS.get()
             && is_proposer(slot, cx)
             && let [StampedRecord { record, .. }] = records
             && Record::decode(record.clone()).is_ok_and(|it| cx.is_overdue(slot, key, &it))
@@ -67,7 +69,7 @@ impl ActiveExpiry {
             {
                 let keys = ObservedSlots::take_expired(
                     slot,
-                    (cx.config.capacity.small_batch_keys - 1).clamp(1, KEYS),
+                    (cx.config.capacity.small_batch_keys - 1).clamp(1, KEYS.get()),
                     0,
                     cx,
                 );
@@ -92,7 +94,7 @@ fn report_overdue(slot: Slot, cx: &mut Context<'_>) {
     if let Some(proposer) = usual_proposer(slot, cx).filter(|it| *it != cx.config.me)
         && !cx.config.bug.is(Bug::MissedKeysNotReported)
     {
-        for key in ObservedSlots::take_expired(slot, REPORTED_KEYS, REPORT_AFTER_MS, cx) {
+        for key in ObservedSlots::take_expired(slot, REPORTED_KEYS.get(), REPORT_AFTER_MS, cx) {
             cx.look_up(slot, key, Task::GiveRecord(proposer, Box::default()));
         }
     }

@@ -3,8 +3,10 @@
 
 use super::{keys::Keys, pace::takes_short_steps};
 use crate::{
+    Knob,
     change::{Changed, Effect, Target, Unavailable, View},
     key::StoredKey,
+    knob,
     pages::{PageId, RECLAIM, RECLAIM_FEW, generation_of},
     replica::{
         Context,
@@ -17,7 +19,7 @@ use bytes::Bytes;
 use core::cell::RefCell;
 
 /// The sweep goes on to the next generation after so many steps, ...
-const STEPS: u32 = 4_096;
+const STEPS: Knob<u32> = knob!(STEPS, 4_096, 1..=4);
 /// ... or after so many in a row without an effect. A step may end before its writes are in the records.
 const IDLE_STEPS: u32 = 8;
 
@@ -42,7 +44,7 @@ impl ReclaimProgress {
         self.steps += 1;
         self.idle_steps = if free_list == self.free_list { self.idle_steps + 1 } else { 0 };
         self.free_list = free_list;
-        Ok(self.free_list.is_some() && self.steps <= STEPS && self.idle_steps < IDLE_STEPS)
+        Ok(self.free_list.is_some() && self.steps <= STEPS.get() && self.idle_steps < IDLE_STEPS)
     }
 }
 

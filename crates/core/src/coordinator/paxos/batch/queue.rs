@@ -338,7 +338,7 @@ impl BatchProposer<'_> {
             true if failures >= LARGE_TRIES || queue.loads == u8::MAX => {
                 Err(NotRun::Rejected(Rejected::Overloaded))
             }
-            false if queue.loads > SMALL_RUN_LOADS && cx.sizes() != Sizes::SMALL => Err(NotRun::Large),
+            false if queue.loads > SMALL_RUN_LOADS.get() && cx.sizes() != Sizes::SMALL => Err(NotRun::Large),
             true => begun.extend(requests, RunMode::Large, cx),
             false => begun.extend(requests, RunMode::Small, cx),
         };

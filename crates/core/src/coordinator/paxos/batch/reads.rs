@@ -76,7 +76,9 @@ impl ParallelReads {
     /// Whether [`ParallelReads::begin`] has something to do.
     pub(super) fn is_ready(&self, slot: Slot, cx: &Context<'_>) -> bool {
         self.slots.get(&slot).is_some_and(|it| {
-            !it.waiting.is_empty() && it.checks < PARALLEL_READS && !(it.loads > 0 && is_loading(slot, cx))
+            !it.waiting.is_empty()
+                && it.checks < PARALLEL_READS.get()
+                && !(it.loads > 0 && is_loading(slot, cx))
         })
     }
 

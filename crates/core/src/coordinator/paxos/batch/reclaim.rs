@@ -4,6 +4,7 @@
 
 use super::{BatchProposer, pace::is_full, sweep::usual_proposer};
 use crate::{
+    Knob,
     coordinator::{
         operation::{Operation, OperationKind, Origin},
         rmw::{Phase, RmwOp, request::RmwRequest},
@@ -11,6 +12,7 @@ use crate::{
     hlc::Hlc,
     ids::Dot,
     key::{self, StoredKey},
+    knob,
     limits::DEFAULT_TIMEOUT_MS,
     message::OpId,
     replica::{Context, FlushMarkers, KnownFlushes},
@@ -26,14 +28,17 @@ use alloc::{
 use bytes::Bytes;
 
 /// Most keys in one request. A tick begins one request.
-const REQUEST_KEYS: usize = 128;
+const REQUEST_KEYS: Knob = knob!(REQUEST_KEYS, 128, 1..=4);
 /// The same while clients are served, whose commands wait for each batch at each owner.
-const THROTTLED_KEYS: usize = 32;
-const PAGE: PageLimit = PageLimit { records: 8 * REQUEST_KEYS, bytes: 2 << 20 };
+const THROTTLED_KEYS: Knob = knob!(THROTTLED_KEYS, 32, 1..=2);
 /// How often the known markers are checked, in milliseconds, ...
 const CHECK_MS: u64 = 1_000;
 /// ... and after how many checks all slots are, for the flushes before a restart.
 const CHECKS_PER_SEARCH: u64 = 30;
+
+fn page_limit() -> PageLimit {
+    PageLimit { records: 8 * REQUEST_KEYS.get(), bytes: 2 << 20 }
+}
 
 /// One reading of the flushed databases of a slot.
 #[derive(Debug)]
@@ -54,7 +59,7 @@ impl ReclaimPass {
         // Flushes that come faster than their space returns would fill the disk.
         let is_behind =
             KnownFlushes::of(self.slot, cx).marker().and_then(|it| it.last_cutoff()) > Some(self.cutoff);
-        if cx.load.serving && !is_behind && !is_full(cx) { THROTTLED_KEYS } else { REQUEST_KEYS }
+        if cx.load.serving && !is_behind && !is_full(cx) { THROTTLED_KEYS.get() } else { REQUEST_KEYS.get() }
     }
 }
 
@@ -129,7 +134,7 @@ impl FlushReclaimer {
             return self.queue(slot, RmwRequest::Reclaim { flushed, finished: None }, proposer, cx);
         } else if pass.after.is_some() {
             let can_judge = !matches!(KnownFlushes::of(slot, cx), KnownFlushes::Unknown);
-            self.job = can_judge.then(|| cx.page(slot, pass.after.clone(), PAGE));
+            self.job = can_judge.then(|| cx.page(slot, pass.after.clone(), page_limit()));
             return;
         } else if !pass.must_repeat && pass.is_complete {
             self.queue(

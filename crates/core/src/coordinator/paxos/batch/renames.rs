@@ -18,7 +18,9 @@ use crate::{
 use alloc::{collections::BTreeSet, vec::Vec};
 use bytes::Bytes;
 
-const PAGE_LIMIT: PageLimit = PageLimit { records: 128, bytes: SCRUB_BYTES.real };
+fn page_limit() -> PageLimit {
+    PageLimit { records: 128, bytes: SCRUB_BYTES.get() }
+}
 
 /// A shard's search for unfinished renames.
 #[derive(Debug, Default)]
@@ -45,7 +47,7 @@ impl IntentFinder {
     fn scan_next_slot(&mut self, cx: &mut Context<'_>) {
         if let Some(slot) = NotedIntents::begin_scan(cx) {
             let before_intents = RenameKey::Value.key(slot.number(), u128::MAX);
-            self.job = Some(cx.page(slot, Some(before_intents), PAGE_LIMIT));
+            self.job = Some(cx.page(slot, Some(before_intents), page_limit()));
         }
     }
 
@@ -65,7 +67,7 @@ impl IntentFinder {
             }
             // The rebuild brings the intents that damage hides.
             (Ok(PageEnd::More) | Err(LoadError::Damaged), Some((key, _))) => {
-                self.job = Some(cx.page(page.slot, Some(Bytes::copy_from_slice(key)), PAGE_LIMIT));
+                self.job = Some(cx.page(page.slot, Some(Bytes::copy_from_slice(key)), page_limit()));
             }
             _ => self.scan_next_slot(cx),
         }
@@ -80,7 +82,7 @@ fn report_overdue(cx: &mut Context<'_>) {
     let mut due: Vec<_> = noted.filter(|(since_ms, _)| since_ms + INTENT_WAIT_MS <= now_ms).collect();
     due.retain(|&(since_ms, (slot, _))| since_ms + wait_ms(slot, cx) <= now_ms && !cx.withholds(slot));
     due.sort_unstable();
-    for (_, (slot, id)) in due.into_iter().take(INTENTS_PER_TICK) {
+    for (_, (slot, id)) in due.into_iter().take(INTENTS_PER_TICK.get()) {
         let key = RenameKey::Intent.key(slot.number(), id);
         match load(slot, &key, cx) {
             Err(NotLoaded::Pending) => {}

@@ -125,7 +125,7 @@ impl Run {
             let result = if keys.has_events() { keys.with_messages(result, key) } else { result };
             bytes += keys.added_bytes();
             let Source { work, spent_us, is_exhausted, missing, .. } = keys.source;
-            let most = if tried == 0 { budget.written_bytes } else { BATCH_RUN_BYTES };
+            let most = if tried == 0 { budget.written_bytes } else { BATCH_RUN_BYTES.get() };
             let is_exhausted =
                 is_exhausted || work > budget.read_bytes + if is_large { CHANGE_BYTES } else { 0 };
             let fits = !is_exhausted && keys.used.len() <= budget.keys && bytes <= most as isize;
@@ -144,7 +144,7 @@ impl Run {
             }
             keys.undo.get_or_insert_default().clear();
             tried += 1;
-            is_full = work > BATCH_RUN_BYTES || spent_us > BATCH_RUN_US || !fits;
+            is_full = work > BATCH_RUN_BYTES.get() || spent_us > BATCH_RUN_US || !fits;
             if is_full {
                 break;
             }

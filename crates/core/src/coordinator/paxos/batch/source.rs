@@ -46,7 +46,7 @@ impl Budget {
         let (keys, written_bytes, read_bytes, beyond) = match is_large {
             // The owners must keep all records in memory at once.
             _ if cx.sizes() == Sizes::SMALL => {
-                (SMALL_BATCH_KEYS, SMALL_BATCH_BYTES, LOADED_BYTES / 4 * 3, refused)
+                (SMALL_BATCH_KEYS, SMALL_BATCH_BYTES, LOADED_BYTES.get() / 4 * 3, refused)
             }
             true => (cx.sizes().batch_keys, BATCH_BYTES, BATCH_BYTES, refused),
             false => (cx.config.capacity.small_batch_keys, SMALL_BATCH_BYTES, SMALL_RUN_BYTES, NotRun::Large),
@@ -82,7 +82,7 @@ impl Source<'_, '_> {
             _ if needs_value || self.budget.read_bytes < BATCH_BYTES || !crate::key::is_namespaced(key) => {
                 ValueNeed::Required
             }
-            0..UNNEEDED_BYTES => ValueNeed::Optional,
+            bytes if bytes < UNNEEDED_BYTES.get() => ValueNeed::Optional,
             _ => ValueNeed::Unwanted,
         };
         let mut current = load_for(need, self.slot, key, self.cx).map_err(|why| {

@@ -100,7 +100,7 @@ impl PageSweep {
         if self.found.is_empty() {
             let after = self.after.clone().unwrap_or_else(|| PageId::header(0).key(slot));
             let part = if takes_short_steps(cx) && !self.is_behind(cx) { SHORT_STEP_PART } else { 1 };
-            let records = if self.skips { 2 } else { PAGE_SWEEP_PAGES / part };
+            let records = if self.skips { 2 } else { PAGE_SWEEP_PAGES.get() / part };
             self.job =
                 Some(cx.page(slot, Some(after), PageLimit { records, bytes: 2 * SCRUB_BYTES.get() / part }));
         }
@@ -120,7 +120,7 @@ impl PageSweep {
                 || proposer.paxos.batches.refused_by_proposer.contains(&slot)
         };
         let may_read = |slot: Slot| {
-            self.passes.is_multiple_of(PAGE_SWEEP_WAITS) || !cx.page_is_costly(slot) || is_full(cx)
+            self.passes.is_multiple_of(PAGE_SWEEP_WAITS.get()) || !cx.page_is_costly(slot) || is_full(cx)
         };
         let slots =
             cx.summed_slots(0).map(|(_, slot)| slot).filter(|slot| has_lasting_internal_keys(*slot, cx));

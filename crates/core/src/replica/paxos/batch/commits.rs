@@ -36,7 +36,7 @@ impl Commits {
     pub(super) fn note(&mut self, slot: Slot, origin: BatchId, news: Decision) {
         let known = self.batches.entry((origin, slot)).or_default();
         *known = Decision { released: known.released.max(news.released), time: known.time.max(news.time) };
-        if self.batches.len() > REMEMBERED_BATCHES
+        if self.batches.len() > REMEMBERED_BATCHES.get()
             && let Some(((oldest, _), _)) = self.batches.pop_first()
         {
             self.raise_floor(oldest.dot.counter);
@@ -68,7 +68,7 @@ mod tests {
             proposer: MemberNumber(1),
         };
         let mut commits = Commits::default();
-        (1..=REMEMBERED_BATCHES as u64 + 1)
+        (1..=REMEMBERED_BATCHES.real as u64 + 1)
             .for_each(|at| commits.note(Slot::FIRST, origin(2 * at), Decision::default()));
         let fates = [2, 3, 4].map(|counter| commits.fate(Slot::FIRST, origin(counter)));
         assert_eq!(fates, [BatchFate::Forgotten, BatchFate::NotCommitted, BatchFate::Committed]);

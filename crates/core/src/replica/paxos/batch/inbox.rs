@@ -139,7 +139,7 @@ fn memory(batch: &Batch) -> usize {
 /// How many bytes the waiting requests may have that are as small or large as this one.
 fn room(request: &BatchRequest, is_large: bool, cx: &Context<'_>) -> usize {
     match request {
-        _ if !is_large => BATCH_INBOX_BYTES,
+        _ if !is_large => BATCH_INBOX_BYTES.get(),
         BatchRequest::Accept(batch)
             if !cx.replica.acceptor.batches.held.large().any(|it| it.origin == batch.origin) =>
         {

@@ -135,7 +135,7 @@ impl LoadedRecords {
         now_ms: u64,
         reservations: &Reservations,
     ) {
-        let most = LOADED_BYTES + if reservations.is_empty() { 0 } else { BATCH_BYTES };
+        let most = LOADED_BYTES.get() + if reservations.is_empty() { 0 } else { BATCH_BYTES };
         if self.bytes > most {
             self.retain(|other, _, _| other == slot || reservations.has_large(other));
         }
@@ -150,7 +150,7 @@ impl LoadedRecords {
             self.expires_ms = 0;
         }
         let is_spare =
-            need == ValueNeed::Unwanted || need == ValueNeed::Optional && self.bytes > UNNEEDED_BYTES;
+            need == ValueNeed::Unwanted || need == ValueNeed::Optional && self.bytes > UNNEEDED_BYTES.get();
         let looked = if is_spare
             && let Ok(mut current) = Current::new(looked.clone(), Probe::default())
             && self.placeholders.replace(&mut current)
@@ -243,7 +243,7 @@ pub(super) fn load_to_change(
 fn find(need: ValueNeed, slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Result<Current, NotLoaded> {
     if let Some(keys) = cx.replica.acceptor.batches.loaded.pending.get_mut(&slot)
         && (keys.get_mut(key).map(|earlier| *earlier = need.max(*earlier)).is_some()
-            || keys.len() >= BATCH_LOADS)
+            || keys.len() >= BATCH_LOADS.get())
     {
         return Err(NotLoaded::Pending);
     }
@@ -293,7 +293,7 @@ impl BoundedLoader {
     ) -> Result<Current, NotLoaded> {
         let need = match self.held_bytes {
             _ if !crate::key::is_namespaced(key) => ValueNeed::Required,
-            0..UNNEEDED_BYTES => ValueNeed::Optional,
+            bytes if bytes < UNNEEDED_BYTES.get() => ValueNeed::Optional,
             _ => ValueNeed::Unwanted,
         };
         load(need).inspect(|current| self.held_bytes += current.encoded.len())

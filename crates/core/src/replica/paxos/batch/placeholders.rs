@@ -3,6 +3,7 @@
 //! A placeholder has the length of its value, so sizes stay right, and digests do not cover values. All placeholders share one buffer.
 
 use crate::{
+    Knob, knob,
     limits::VALUE_BYTES,
     pages::generation_of,
     replica::Current,
@@ -11,7 +12,7 @@ use crate::{
 use bytes::Bytes;
 
 /// A shorter record stays whole. The most keys of a batch fit into its budget with this size.
-const WHOLE_BYTES: usize = 256;
+const WHOLE_BYTES: Knob = knob!(WHOLE_BYTES, 256, 64..=128);
 
 /// How much a reader of a record needs its value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -49,7 +50,7 @@ impl Placeholders {
         };
         // The answer of a retry token would keep the whole record in memory.
         let has_tokens = retries.as_ref().is_some_and(|(_, retries)| !retries.list.is_empty());
-        if current.encoded.len() <= WHOLE_BYTES
+        if current.encoded.len() <= WHOLE_BYTES.get()
             || !version.dot.actor.decides()
             || has_tokens
             || generation_of(&entry).is_some()

@@ -244,7 +244,7 @@ fn add_differing(
             continue;
         }
         bytes += key.len() + current.encoded.len();
-        if (bytes > Sizes::SMALL.record_bytes || report.records.len() >= REPORTED_RECORDS)
+        if (bytes > Sizes::SMALL.record_bytes || report.records.len() >= REPORTED_RECORDS.get())
             && !report.records.is_empty()
             || Placeholders::of(cx).is_in(&current.record)
         {
