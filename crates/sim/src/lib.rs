@@ -11,6 +11,7 @@
 //! | [`mod@run`], [`mod@catch`] | one run from its plan to its report; how long an injected bug stays hidden |
 //! | `world` | the whole cluster: handles events, runs clients, injects faults, and heals at the end |
 //! | [`profile`] | fault profiles, and the plan of a run |
+//! | [`knobs`] | which limits are tiny in a run |
 //! | `server`, `clock` | one server: processes, disk and clocks |
 //! | `network`, `frame` | links and the frames on them |
 //! | [`apps`] | clients that use locks, counters, tokens, `WATCH` and pipelines, with their checkers |
@@ -42,6 +43,7 @@ mod eviction;
 #[doc(hidden)]
 pub mod frame;
 pub mod history;
+pub mod knobs;
 #[doc(hidden)]
 pub mod network;
 #[doc(hidden)]

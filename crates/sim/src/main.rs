@@ -7,15 +7,16 @@ use clockwise_sim::{
     catch::{
         BY_SCENARIO, Catch, OF_COMMANDS, OF_NAMESPACES, OF_PROBES, catch_often, median, profile_against,
     },
+    knobs::KnobChoice,
     probes::ProbeStats,
-    run,
+    run::run_with_knobs,
 };
 use std::{process::ExitCode, time::Instant};
 
 const USAGE: &str = "\
-usage: cargo run --release -p clockwise-sim --example sim --
+usage: cargo run -p clockwise-sim --example sim --
                      [--seeds N] [--seed S] [--profile NAME] [--bug NAME] [--operations N]
-                     [--trace] [--catch TIMES]
+                     [--knobs LIST] [--trace] [--catch TIMES]
 
   --seeds N      how many seeds to run, from --seed on (default 20)
   --seed S       the first seed (default 1)
@@ -25,10 +26,14 @@ usage: cargo run --release -p clockwise-sim --example sim --
                  batches-members or batches-upgrade;
                  commands-healthy, commands-three, commands-five, commands-slow or commands-members;
                  namespaces-healthy, namespaces-three, namespaces-five, namespaces-members,
-                 namespaces-moves, namespaces-calm-moves or namespaces-upgrade;
-                 `apps`, `batches`, `commands` and `namespaces` run the profiles that begin so in turn (default: each in turn)
+                 namespaces-moves, namespaces-calm-moves, namespaces-storm or namespaces-upgrade;
+                 `apps`, `batches`, `commands` and `namespaces` run the profiles that begin so in turn
+                 (default: all, with namespaces in a third of the seeds)
   --bug NAME     switch on a known bug; `all` runs the same seeds with each of them
   --operations N more client operations in each seed than the thousand that it has by itself
+  --knobs LIST   override the limits that the seed chooses, with commas between: NAME=NUMBER, NAME=real, NAME=LOW-HIGH
+                 for other tiny values, and `real` for all other knobs.
+                 NAME is the end of a knob's path, such as EXCHANGE_KEYS or limits::ROUNDS
   --trace        print what happens
   --catch TIMES  instead of that: how long each known bug stays hidden, caught so many times from different seeds on";
 
@@ -39,6 +44,7 @@ struct Arguments {
     profiles: Vec<Profile>,
     bugs: Vec<Bug>,
     operations: u64,
+    knobs: String,
     trace: bool,
     catch: Option<u64>,
 }
@@ -65,9 +71,10 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
     let mut arguments = Arguments {
         seeds: 20,
         first: 1,
-        profiles: Profile::ALL.to_vec(),
+        profiles: Profile::mix(),
         bugs: vec![Bug::None],
         operations: 0,
+        knobs: String::new(),
         trace: false,
         catch: None,
     };
@@ -96,6 +103,10 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
                 name => return Err(format!("there is no store {name}")),
             },
             "--operations" => arguments.operations = number(value()?)?,
+            "--knobs" => {
+                arguments.knobs = value()?;
+                KnobChoice::of(0).overridden(&arguments.knobs)?;
+            }
             "--trace" => arguments.trace = true,
             "--catch" => arguments.catch = Some(number(value()?)?.max(1)),
             _ => return Err(format!("{flag} is not known")),
@@ -194,10 +205,12 @@ fn run_seeds(arguments: &Arguments, bug: Bug) -> bool {
         // Plans depend on remainders of the seed. So each cycle is shifted, or a profile would always get the same remainders.
         let count = arguments.profiles.len() as u64;
         let profile = arguments.profiles[(seed.wrapping_add(seed / count) % count) as usize];
-        let report =
-            run(RunOptions { profile, seed, bug, operations: arguments.operations, trace: arguments.trace });
+        let options =
+            RunOptions { profile, seed, bug, operations: arguments.operations, trace: arguments.trace };
+        let knobs = KnobChoice::of(seed).overridden(&arguments.knobs).expect("the list was checked");
+        let report = run_with_knobs(options, knobs);
         totals.add(&report);
-        show(&report);
+        show(&report, &arguments.knobs);
     }
     let seconds = began.elapsed().as_secs_f64();
     let Totals { operations, outcomes: [done, rejected, unknown], faults, frames, .. } = totals;
@@ -267,7 +280,7 @@ impl Totals {
     }
 }
 
-fn show(report: &RunReport) {
+fn show(report: &RunReport, overrides: &str) {
     for line in &report.text {
         println!("{line}");
     }
@@ -286,5 +299,8 @@ fn show(report: &RunReport) {
     for violation in report.violations.iter().take(12) {
         println!("  {}: key {}: {}", violation.checker, violation.key, violation.what);
     }
-    println!("  again: {}", report.command());
+    let knobs: String = report.knobs.iter().map(|(name, value)| format!(",{name}={value}")).collect();
+    println!("  knobs: real{knobs}");
+    let flag = if overrides.is_empty() { "" } else { " --knobs " };
+    println!("  again: {}{flag}{overrides}", report.command());
 }

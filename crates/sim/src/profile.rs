@@ -72,6 +72,8 @@ pub struct RunPlan {
     pub weights: [u32; KINDS],
     /// How operations are spread over keys and levels.
     pub shares: Shares,
+    /// The keys of the clients share so many hash tags, and clients soon leave their own keys alone. With 0, keys have no tags.
+    pub hash_tags: usize,
     /// Whether every level is at least a majority. A write that only a minority has acknowledged may be lost with an
     /// old layout or a damaged disk.
     pub majorities: bool,
@@ -191,6 +193,7 @@ impl RunPlan {
             },
             weights: weights(if cuts_only { CUTS } else { profile.faults() }),
             shares: shares(profile, seed, &mut rng),
+            hash_tags: 0,
             majorities: matches!(
                 profile,
                 Profile::Layout | Profile::Members | Profile::DataCentres | Profile::Rot | Profile::Storm
@@ -216,6 +219,14 @@ impl RunPlan {
             batches: None,
         };
         for_its_clients(plan)
+    }
+
+    /// Puts dozens of keys into each used slot, so that tiny pages and lists fill. Most are written seldom, because a later write
+    /// would repair what a transfer has dropped.
+    pub(crate) fn crowd_slots(&mut self) {
+        let mut rng = stream(self.seed, "crowd", 0);
+        self.hash_tags = rng.usize(1..=3);
+        self.shares.many_plain |= chance(&mut rng, 300);
     }
 
     /// The plan of a cluster in which nothing happens unless a test does it. Clocks are right, links and disks are
@@ -323,9 +334,14 @@ fn budget(profile: Profile, seed: u64) -> HintBudget {
 }
 
 fn style(profile: Profile, seed: u64, rng: &mut Rng) -> Style {
-    let wild =
-        matches!(profile, Profile::Network | Profile::Everything | Profile::Storm | Profile::BatchesStorm)
-            && chance(rng, 350);
+    let wild = matches!(
+        profile,
+        Profile::Network
+            | Profile::Everything
+            | Profile::Storm
+            | Profile::BatchesStorm
+            | Profile::NamespacesStorm
+    ) && chance(rng, 350);
     Style {
         delay_low_us: 50,
         delay_high_us: [500, 3_000, 20_000][rng.usize(0..3)],

@@ -2,13 +2,17 @@
 
 use crate::{
     checkers::{self, Violation},
+    knobs::KnobChoice,
     probes::{ProbeStats, Probes},
     profile::{OPERATIONS, Profile, RunPlan},
     server::SimServer,
     world::World,
 };
 use clockwise_core::{bug::Bug, gossip::Verdict};
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::{
+    collections::BTreeMap,
+    panic::{AssertUnwindSafe, catch_unwind},
+};
 
 /// Which run to do.
 #[derive(Clone, Copy, Debug)]
@@ -36,6 +40,8 @@ pub struct RunReport {
     pub bug: Bug,
     /// The requested number of operations.
     pub requested_operations: u64,
+    /// The tiny knobs that the run has read.
+    pub knobs: BTreeMap<&'static str, u64>,
     /// Servers of the cluster.
     pub servers: usize,
     /// Client operations that a server took.
@@ -104,7 +110,7 @@ impl RunReport {
         };
         let (profile, seed) = (self.profile.name(), self.seed);
         format!(
-            "cargo run --release -p clockwise-sim --example sim -- --seeds 1 --seed {seed} --profile {profile}{bug}{more} --trace"
+            "cargo run -p clockwise-sim --example sim -- --seeds 1 --seed {seed} --profile {profile}{bug}{more} --trace"
         )
     }
 }
@@ -150,18 +156,28 @@ fn judge(world: &mut World) -> Vec<Violation> {
 
 /// Runs a plan to its end and checks what the clients saw.
 pub fn run(options: RunOptions) -> RunReport {
+    run_with_knobs(options, KnobChoice::of(options.seed))
+}
+
+/// Like [`run`], with other knobs than those of the seed. The plan stays the same.
+pub fn run_with_knobs(options: RunOptions, knobs: KnobChoice) -> RunReport {
+    let knobs = knobs.apply();
     let RunOptions { profile, seed, bug, operations, trace } = options;
     let mut plan = RunPlan::new(profile, seed, bug);
+    if !KnobChoice::of(seed).is_real() {
+        plan.crowd_slots();
+    }
     if operations > plan.operations {
         plan.operations = operations;
         // Much of the simulated work does not depend on the clients. With more clients, the run does more operations
         // for the same work.
         plan.clients *= CROWD;
     }
-    RunReport { requested_operations: operations, ..run_plan(plan, trace) }
+    let report = run_plan(plan, trace);
+    RunReport { requested_operations: operations, knobs: knobs.tiny(), ..report }
 }
 
-/// Runs the plan of a seed, which a test may have changed.
+/// Runs the plan of a seed, which a test may have changed. This alone makes no knob tiny.
 pub fn run_plan(plan: RunPlan, trace: bool) -> RunReport {
     let RunPlan { profile, seed, bug, .. } = plan;
     let mut probes = Probes::new(&plan);
@@ -180,6 +196,7 @@ pub fn run_plan(plan: RunPlan, trace: bool) -> RunReport {
         seed,
         bug,
         requested_operations: 0,
+        knobs: BTreeMap::new(),
         servers: world.servers.len(),
         operations: world.stats.operations,
         outcomes: world.stats.outcomes,

@@ -1,7 +1,10 @@
 //! Tests that runs are reproducible: the same seed gives the same bytes, another seed gives others.
 
-use clockwise_core::bug::Bug;
-use clockwise_sim::{Profile, RunOptions, run};
+use clockwise_core::{
+    bug::Bug,
+    limits::{EXCHANGE_KEYS, SCRUB_RECORDS},
+};
+use clockwise_sim::{Profile, RunOptions, knobs::KnobChoice, run};
 use std::collections::BTreeSet;
 
 fn hash(profile: Profile, seed: u64, trace: bool) -> u64 {
@@ -32,4 +35,25 @@ fn a_trace_changes_nothing() {
 fn another_seed_gives_other_bytes() {
     let hashes: BTreeSet<u64> = (1..=8).map(|seed| hash(Profile::AppsThree, seed, false)).collect();
     assert_eq!(hashes.len(), 8);
+}
+
+#[test]
+fn seeds_choose_the_knobs_of_their_own_run() {
+    let values = |overrides: &str| {
+        let value_of = |seed| {
+            let _knobs = KnobChoice::of(seed).overridden(overrides).unwrap().apply();
+            EXCHANGE_KEYS.get()
+        };
+        Vec::from_iter(BTreeSet::from_iter((0..200).map(value_of)))
+    };
+    let real = EXCHANGE_KEYS.real;
+    assert_eq!(values(""), [1, 2, 3, 4, real]);
+    assert_eq!(values("real,KEYS=7"), [real]);
+    assert_eq!(values("EXCHANGE_KEYS=real"), [real]);
+    assert_eq!(values("EXCHANGE_KEYS=8-9"), [8, 9, real]);
+    assert_eq!(values("limits::EXCHANGE_KEYS=7"), [7]);
+    assert_eq!((EXCHANGE_KEYS.get(), SCRUB_RECORDS.get()), (real, SCRUB_RECORDS.real));
+    for wrong in ["A", "A=", "A=x", "A=2-1"] {
+        assert!(KnobChoice::of(1).overridden(wrong).is_err(), "{wrong}");
+    }
 }

@@ -4,8 +4,9 @@
 use clockwise_core::bug::Bug;
 use clockwise_sim::{
     Profile, RunOptions, RunReport,
-    profile::{FAULTS, OPERATIONS, TESTED},
+    profile::{FAULTS, OPERATIONS, RunPlan, TESTED},
     run,
+    run::run_plan,
 };
 use std::ops::RangeInclusive;
 
@@ -47,6 +48,13 @@ fn run_seeds(profile: Profile, seeds: RangeInclusive<u64>) -> Vec<RunReport> {
     reports
 }
 
+/// Runs a seed with the real limits, under which it has shown a bug.
+fn replay(profile: Profile, seed: u64) -> RunReport {
+    let report = run_plan(RunPlan::new(profile, seed, Bug::None), false);
+    assert!(report.violations.is_empty(), "{:#?}", report.violations.first());
+    report
+}
+
 /// `CLOCKWISE_SEEDS_PERCENT` limits each profile to the first part of its seeds.
 fn percent() -> u64 {
     let percent = std::env::var("CLOCKWISE_SEEDS_PERCENT").map_or(Ok(100), |text| text.parse());
@@ -65,7 +73,7 @@ fn pass_some(profile: Profile, seeds: RangeInclusive<u64>) {
     let sum = |count: fn(&RunReport) -> u64| reports.iter().map(count).sum::<u64>();
     let (operations, faults) = (sum(|it| it.operations), sum(|it| it.faults));
     println!("{}: {} seeds, {operations} operations, {faults} faults", profile.name(), reports.len());
-    assert!(sum(|it| it.probes.outages) > 0 || reports.len() == 1, "progress is checked");
+    assert!(sum(|it| it.probes.outages) > 0, "progress is checked");
     let scarce = matches!(profile, Profile::StandIn | Profile::Storm);
     assert!(sum(|it| it.hints_refused) > 0 || !scarce, "the room for hints is used up in some seeds");
     let epochs = sum(|it| it.epochs);
@@ -80,7 +88,10 @@ fn pass_some(profile: Profile, seeds: RangeInclusive<u64>) {
         0 < declined && declined < attached || !repeats,
         "{declined} of {attached} proposals are declined"
     );
-    assert!(sum(|it| it.syncs_failed) > 0 || profile != Profile::Storm, "syncs fail in some seeds");
+    assert!(
+        sum(|it| it.syncs_failed) > 0 || !matches!(profile, Profile::Storm | Profile::NamespacesStorm),
+        "syncs fail in some seeds"
+    );
     assert!(
         sum(|it| it.evicted) > 10 * reports.len() as u64 || profile != Profile::Eviction,
         "many values are evicted"
@@ -126,20 +137,20 @@ fn the_first_seeds_of_the_profiles_with_applications() {
 /// In this seed a recovery decides a plain value again, while a causal write replaces that value (rule R68).
 #[test]
 fn a_replaced_value_does_not_return_by_a_recovery() {
-    run_seeds(Profile::Network, 1_798_550_359_333..=1_798_550_359_333);
+    replay(Profile::Network, 1_798_550_359_333);
 }
 
 /// In this seed a list of three items is large enough for pages.
 #[test]
 fn applications_read_a_list_in_pages() {
-    run_seeds(Profile::AppsHealthy, 5_000_279..=5_000_279);
+    replay(Profile::AppsHealthy, 5_000_279);
 }
 
 /// In this seed the retries of different keys can push each other out of a small table of promises (rule R30).
 #[test]
 fn retries_do_not_end_in_congestion_collapse() {
     let seed = 1_798_594_832_575;
-    let [done, rejected, _] = run_seeds(Profile::AppsHealthy, seed..=seed)[0].outcomes;
+    let [done, rejected, _] = replay(Profile::AppsHealthy, seed).outcomes;
     assert!(done > 20 * rejected, "{done} done, {rejected} rejected");
 }
 
@@ -147,26 +158,34 @@ fn retries_do_not_end_in_congestion_collapse() {
 #[test]
 fn a_peer_of_unknown_level_gets_no_prepare() {
     for seed in [1_798_594_832_722, 1_798_600_000_076] {
-        run_seeds(Profile::Upgrade, seed..=seed);
+        replay(Profile::Upgrade, seed);
     }
 }
 
 /// In this seed a new layout interrupts a seal, so the proposer settles the seal and the batch below it together (rule R53).
 #[test]
 fn a_proposer_does_not_preempt_its_own_seal() {
-    run_seeds(Profile::CommandsMembers, 1_798_620_000_483..=1_798_620_000_483);
+    replay(Profile::CommandsMembers, 1_798_620_000_483);
 }
 
 /// In this seed a link breaks in one direction while all peers count as late.
 #[test]
 fn requests_leave_a_proposer_that_they_do_not_reach() {
-    run_seeds(Profile::CommandsThree, 121..=121);
+    replay(Profile::CommandsThree, 121);
 }
 
 /// In this seed a proposer has no links whenever it sends a commit again.
 #[test]
 fn a_commit_without_links_does_not_hold_up_its_slot() {
-    run_seeds(Profile::NamespacesThree, 3..=3);
+    replay(Profile::NamespacesThree, 3);
+}
+
+#[test]
+fn namespaces_get_a_third_of_the_seeds() {
+    let fixed = TESTED.iter().flat_map(|(profile, seeds)| (0..*seeds).map(|_| *profile)).collect();
+    for profiles in [fixed, Profile::mix()] {
+        assert!(3 * profiles.iter().filter(|it| it.has_namespaces()).count() >= profiles.len());
+    }
 }
 
 #[test]
@@ -193,7 +212,11 @@ fn commands() {
 #[test]
 #[ignore = "long: all seeds of the profiles"]
 fn namespaces() {
-    Profile::ALL.into_iter().filter(|profile| profile.has_namespaces()).for_each(pass);
+    std::thread::scope(|scope| {
+        for profile in Profile::ALL.into_iter().filter(|profile| profile.has_namespaces()) {
+            scope.spawn(move || pass(profile));
+        }
+    });
 }
 
 #[test]
@@ -219,7 +242,7 @@ fn clock() {
 fn layout() {
     pass(Profile::Layout);
     // One shard reports an earlier record after another one has gone on.
-    pass_some(Profile::Layout, 1_001_499..=1_001_499);
+    replay(Profile::Layout, 1_001_499);
 }
 
 #[test]
@@ -401,28 +424,28 @@ fn storm_fourth() {
 /// A link breaks just after the third owner has restarted, and only the owner behind that link knows the fate of a batch.
 #[test]
 fn a_silent_owner_does_not_hold_up_a_slot_for_requests_that_have_ended() {
-    run_seeds(Profile::BatchesThree, 1_798_700_000_335..=1_798_700_000_335);
+    replay(Profile::BatchesThree, 1_798_700_000_335);
 }
 
 /// A server restarts just after an upgrade, and hears an outdated level of another member.
 #[test]
 fn outdated_gossip_causes_no_fallback() {
-    run_seeds(Profile::Upgrade, 1_799_000_001_770..=1_799_000_001_770);
+    replay(Profile::Upgrade, 1_799_000_001_770);
 }
 
 /// The proposer is paused just after a large change, so the first repeat of a write goes to it again.
 #[test]
 fn a_repeat_leaves_a_proposer_that_was_silent_already() {
-    run_seeds(Profile::BatchesDeletes, 1_799_100_000_728..=1_799_100_000_728);
+    replay(Profile::BatchesDeletes, 1_799_100_000_728);
 }
 
 /// A slow read joins its coordinator's record from before a `RENAME` with the empty source of an owner that lacks the intent.
 #[test]
 fn a_read_that_began_before_a_rename_waits_for_it() {
-    run_seeds(Profile::CommandsFive, 1_799_200_001_359..=1_799_200_001_359);
+    replay(Profile::CommandsFive, 1_799_200_001_359);
 }
 
 #[test]
 fn a_read_repair_that_finds_its_link_full_is_sent_again() {
-    run_seeds(Profile::AppsRestarts, 1_800_300_000_527..=1_800_300_000_527);
+    replay(Profile::AppsRestarts, 1_800_300_000_527);
 }

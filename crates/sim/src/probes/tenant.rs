@@ -257,8 +257,13 @@ impl<'a> Tenant<'a> {
         let (slots, mut found) = (vec![self.slot], SlotContents::new());
         let mut reader = SnapshotReader::new(self, sources, slots, None).ok()?;
         while let Some((position, listed)) = reader.next_key().ok()? {
-            // The values are so short that a listing has them.
-            let entry = listed.record.plain(reader.wall_ms()).and_then(|version| version.entry());
+            let record = match listed.omitted_bytes {
+                0 => listed.record,
+                _ => {
+                    reader.get(&[position.key()]).ok()?.pop().flatten().expect("the first key has its record")
+                }
+            };
+            let entry = record.plain(reader.wall_ms()).and_then(|version| version.entry());
             found.extend(entry.map(|entry| (position.key(), entry.bytes)));
         }
         Some(found)

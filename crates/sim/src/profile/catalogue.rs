@@ -88,11 +88,13 @@ pub enum Profile {
     NamespacesMoves,
     /// The same moves, and no fault: no outcome may be unknown.
     NamespacesCalmMoves,
+    /// Namespaces under all kinds of faults, most often those of disks: full, slow, rotting or lost, and failed syncs.
+    NamespacesStorm,
 }
 
 /// How many seeds of each profile the tests run, from 1 on. `clock` has many because few of its seeds need
 /// the second round of a plain write.
-pub const TESTED: [(Profile, u64); 42] = [
+pub const TESTED: [(Profile, u64); 43] = [
     (Profile::Calm, 30),
     (Profile::Network, 100),
     (Profile::Crash, 100),
@@ -128,13 +130,14 @@ pub const TESTED: [(Profile, u64); 42] = [
     (Profile::CommandsFive, 80),
     (Profile::CommandsSlow, 20),
     (Profile::CommandsMembers, 10),
-    (Profile::NamespacesHealthy, 12),
-    (Profile::NamespacesThree, 32),
-    (Profile::NamespacesFive, 24),
-    (Profile::NamespacesMembers, 8),
-    (Profile::NamespacesUpgrade, 12),
-    (Profile::NamespacesMoves, 12),
-    (Profile::NamespacesCalmMoves, 8),
+    (Profile::NamespacesHealthy, 200),
+    (Profile::NamespacesThree, 340),
+    (Profile::NamespacesFive, 140),
+    (Profile::NamespacesMembers, 40),
+    (Profile::NamespacesUpgrade, 66),
+    (Profile::NamespacesMoves, 50),
+    (Profile::NamespacesCalmMoves, 40),
+    (Profile::NamespacesStorm, 140),
 ];
 
 impl Profile {
@@ -152,6 +155,15 @@ impl Profile {
         }
         all
     };
+
+    /// The profiles through which consecutive seeds cycle. Those of namespaces repeat until they are a third.
+    pub fn mix() -> Vec<Profile> {
+        let (namespaces, mut mix): (Vec<_>, Vec<_>) =
+            Profile::ALL.into_iter().partition(|it| it.has_namespaces());
+        let count = mix.len().div_ceil(2);
+        mix.extend(namespaces.into_iter().cycle().take(count));
+        mix
+    }
 
     /// Whether its clients are applications.
     pub fn has_apps(self) -> bool {
@@ -223,6 +235,7 @@ impl Profile {
             Profile::NamespacesUpgrade => "namespaces-upgrade",
             Profile::NamespacesMoves => "namespaces-moves",
             Profile::NamespacesCalmMoves => "namespaces-calm-moves",
+            Profile::NamespacesStorm => "namespaces-storm",
         }
     }
 

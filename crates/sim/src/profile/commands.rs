@@ -1,6 +1,6 @@
 //! The plans of the profiles whose clients send Redis commands.
 
-use super::{FAULTS, Profile, RunPlan};
+use super::{FAULTS, Profile, RunPlan, faults::FaultKind};
 use crate::{
     network::Style,
     random::{chance, stream},
@@ -24,6 +24,7 @@ pub fn plan(base: RunPlan) -> RunPlan {
         Profile::CommandsFive | Profile::NamespacesFive => (5, 0),
         Profile::CommandsMembers | Profile::NamespacesMembers => (5, 2),
         Profile::NamespacesMoves | Profile::NamespacesCalmMoves => (7, 0),
+        Profile::NamespacesStorm => (rng.usize(3..=5), 0),
         _ => (base.shards.len(), 0),
     };
     let has_failures = matches!(
@@ -32,7 +33,7 @@ pub fn plan(base: RunPlan) -> RunPlan {
     );
     // A full table refuses requests in the middle of a command.
     let operations = if has_failures && chance(&mut rng, 300) { rng.usize(4..=8) } else { OPERATIONS };
-    RunPlan {
+    let plan = RunPlan {
         apps: None,
         shards: (0..servers).map(|_| rng.u16(1..=2)).collect(),
         spares,
@@ -53,7 +54,18 @@ pub fn plan(base: RunPlan) -> RunPlan {
         hints: HintBudget::default(),
         quota: base.profile.has_namespaces().then(|| quota(&mut rng)),
         ..base
+    };
+    if plan.profile == Profile::NamespacesStorm { storm(plan, &mut rng) } else { plan }
+}
+
+/// A run has only a few dozen faults, so those of disks get more weight.
+fn storm(mut plan: RunPlan, rng: &mut Rng) -> RunPlan {
+    for kind in [FaultKind::Full, FaultKind::Rot, FaultKind::Unsynced] {
+        plan.weights[kind as usize] *= 3;
     }
+    // The rebuild of all slots costs more than the rest of a run.
+    plan.weights[FaultKind::Lost as usize] *= if chance(rng, 250) { 6 } else { 0 };
+    RunPlan { anti_entropy: true, gap_us: plan.gap_us * rng.u64(1..=3), ..plan }
 }
 
 /// Room for about a dozen keys, in the last slot, which no other namespace has.

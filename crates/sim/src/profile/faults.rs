@@ -148,7 +148,7 @@ impl Profile {
             | Profile::NamespacesUpgrade => &APPS[..APPS.len() - OF_MORE_SERVERS],
             Profile::Eviction | Profile::NamespacesFive => APPS,
             Profile::Long => LONG,
-            Profile::Storm | Profile::BatchesStorm => STORM,
+            Profile::Storm | Profile::BatchesStorm | Profile::NamespacesStorm => STORM,
             Profile::Rot => ROT,
             Profile::Deletes | Profile::BatchesDeletes => DELETES,
             Profile::StandIn => STAND_IN,

@@ -2,7 +2,7 @@
 
 use crate::{profile::RunPlan, server::SimServer};
 use clockwise_core::{
-    limits::DEFAULT_TIMEOUT_MS,
+    limits::{BATCH_INBOX_BYTES, DEFAULT_TIMEOUT_MS, LISTS, LISTS_WAITING, LOADED_BYTES},
     request::{AttemptKind, Outcome, Rejected, Ticket},
     shard::Capacity,
 };
@@ -10,7 +10,7 @@ use clockwise_core::{
 /// When something was last full.
 #[derive(Debug)]
 pub struct OverloadCheck {
-    /// No fault has happened, and the tables of the shards have their real sizes.
+    /// No fault has happened, and the tables and queues of the shards have their real sizes.
     pub applies: bool,
     full_at_us: Option<u64>,
 }
@@ -19,7 +19,10 @@ impl OverloadCheck {
     pub(super) fn new(plan: &RunPlan) -> OverloadCheck {
         let tables =
             |it: Capacity| [it.operations, it.promises, it.proposals, it.rmw_batch, it.small_batch_keys];
-        let applies = plan.faults == 0 && tables(plan.capacity) == tables(Capacity::default());
+        let queues = [BATCH_INBOX_BYTES, LISTS, LISTS_WAITING, LOADED_BYTES];
+        let applies = plan.faults == 0
+            && queues.iter().all(|it| it.get() == it.real)
+            && tables(plan.capacity) == tables(Capacity::default());
         OverloadCheck { applies, full_at_us: None }
     }
 

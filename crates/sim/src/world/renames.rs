@@ -1,6 +1,6 @@
 //! Checks that every `RENAME` is finished after healing. No client can see intents and parked values, so this check reads the stores.
 
-use crate::{clock::WALL_BASE_MS, server::ProcessState, world::World};
+use crate::{clock::WALL_BASE_MS, profile::faults::FaultKind, server::ProcessState, world::World};
 use bytes::Bytes;
 use clockwise_core::{
     key::{self, RenameKey},
@@ -18,15 +18,17 @@ pub fn await_renames(world: &mut World) {
     let until_us = world.queue.now_us() + RECOVERY_US;
     let is_left = |key: &&Bytes| RenameKey::Intent.id(key).or(RenameKey::Value.id(key)).is_some();
     while world.broken.is_none() {
-        let copies = live_copies(world);
+        let (copies, is_damaged) = live_copies(world);
         // One owner may have missed a delete.
         let left = copies.keys().filter(is_left).find(|key| copies[*key] > 1);
-        if let Some(apps) = world.apps.as_mut().filter(|apps| left.is_none() && !apps.waits()) {
+        if let Some(apps) = world.apps.as_mut().filter(|apps| left.is_none() && !is_damaged && !apps.waits())
+        {
             return apps.see_keys(BTreeSet::from_iter(copies.into_keys().filter(|it| !key::is_hidden(it))));
         }
         if world.queue.now_us() >= until_us {
-            world.broken =
-                Some(format!("a command is not finished long after healing; left of a RENAME: {left:?}"));
+            world.broken = Some(format!(
+                "a command is not finished long after healing; left of a RENAME: {left:?}; damage: {is_damaged}"
+            ));
         }
         world.idle = true;
         world.run_for(STEP_US);
@@ -35,15 +37,19 @@ pub fn await_renames(world: &mut World) {
     }
 }
 
-/// For each key in the slots of the clients: how many owners have a value.
-fn live_copies(world: &mut World) -> BTreeMap<Bytes, usize> {
+/// For each key in the slots of the clients: how many owners have a value. True if the reads have met bit rot, which starts a rebuild.
+fn live_copies(world: &mut World) -> (BTreeMap<Bytes, usize>, bool) {
+    let mut is_damaged = false;
     let (at_us, mut copies) = (world.queue.now_us(), BTreeMap::new());
     for slot in BTreeSet::from_iter(world.slots_in_use()) {
         for at in 0..world.servers.len() {
             if world.servers[at].state != ProcessState::Running || !world.servers[at].owns(slot) {
                 continue;
             }
-            for (key, record) in world.servers[at].records_of(slot, at_us).expect("no disk is damaged") {
+            let records = world.servers[at].records_of(slot, at_us);
+            is_damaged |= records.is_none();
+            assert!(!is_damaged || world.plan.weights[FaultKind::Rot as usize] > 0, "no disk is damaged");
+            for (key, record) in records.unwrap_or_default() {
                 let record = Record::decode(record).expect("no disk is damaged");
                 if record.plain(WALL_BASE_MS + at_us / 1_000).is_some() {
                     *copies.entry(key).or_default() += 1;
@@ -52,5 +58,5 @@ fn live_copies(world: &mut World) -> BTreeMap<Bytes, usize> {
             world.settle(at);
         }
     }
-    copies
+    (copies, is_damaged)
 }

@@ -3,8 +3,8 @@
 use crate::{
     client::{ClientAnswer, Context, Own},
     event::Event,
-    history::{Class, End, Operation, What, Writing, value_of},
-    profile::Profile,
+    history::{Class, End, Key, Operation, What, Writing, value_of},
+    profile::{Profile, RunPlan},
     random::{chance, weighted},
     workload::{Intent, any_level, intent, level, overlapping, own_key, shared_keys},
     world::{World, retry},
@@ -31,6 +31,14 @@ const PHASE_OPERATIONS: u64 = 2_000;
 /// How many operations meet the data of the old program after an upgrade.
 const AFTER_UPGRADE_OPERATIONS: u64 = 150;
 
+/// Adds a key, with the next of the plan's hash tags.
+fn add_key(keys: &mut Vec<Key>, mut key: Key, plan: &RunPlan) {
+    if let Some(tag) = keys.len().checked_rem(plan.hash_tags) {
+        key.name = [&key.name[..], format!("{{{}.{tag}}}", plan.seed % 1_000).as_bytes()].concat().into();
+    }
+    keys.push(key);
+}
+
 impl World {
     /// Begins a new phase: from now on, clients use new keys.
     pub fn begin_phase(&mut self) {
@@ -38,7 +46,9 @@ impl World {
             self.history.phase += 1;
         }
         let keys = shared_keys(self.history.phase, self.plan.dcs, &self.plan.shares, &mut self.work_rng);
-        self.history.keys.extend(keys);
+        for key in keys {
+            add_key(&mut self.history.keys, key, &self.plan);
+        }
         for client in &mut self.clients {
             client.own = None;
             client.contexts.clear();
@@ -114,12 +124,17 @@ impl World {
     fn own_call(&mut self, client: usize) -> NextCall {
         let stand_ins = self.servers.len() > usize::from(self.plan.replicas);
         let who = &mut self.clients[client];
-        if who.own.is_none() || chance(&mut who.rng, 20) {
+        let new_key_per_mille = if self.plan.hash_tags > 0 { 250 } else { 20 };
+        if who.own.is_none() || chance(&mut who.rng, new_key_per_mille) {
             let class = if who.rng.bool() { Class::Chain } else { Class::Loner };
             let (read_level, write_level) =
                 overlapping(self.plan.replicas, self.plan.majorities, stand_ins, &mut who.rng);
             let key = self.history.keys.len();
-            self.history.keys.push(own_key(self.history.phase, client, class, &mut who.rng));
+            add_key(
+                &mut self.history.keys,
+                own_key(self.history.phase, client, class, &mut who.rng),
+                &self.plan,
+            );
             who.own = Some(Own { key, class, context: None, has_read: false, read_level, write_level });
         }
         let own = who.own.as_ref().expect("was put there above");

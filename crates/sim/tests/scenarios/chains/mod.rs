@@ -12,6 +12,7 @@ use clockwise_core::{bug::Bug, key::Namespace, request::Level, slot::Slot};
 use clockwise_sim::{
     Profile, RunOptions,
     event::FaultEnd,
+    knobs::KnobChoice,
     network::Cut,
     probes::ProbeTarget,
     profile::{RunPlan, faults::FaultKind},
@@ -224,9 +225,10 @@ fn run<W: Workload>(seed: u64, bug: Bug) -> Result<(), String> {
 }
 
 fn pass<W: Workload>(seeds: Range<u64>) {
-    let failed = Vec::from_iter(
-        seeds.filter_map(|seed| Some(format!("seed {seed}: {}", run::<W>(seed, Bug::None).err()?))),
-    );
+    let failed = Vec::from_iter(seeds.filter_map(|seed| {
+        let knobs = KnobChoice::of(seed).apply();
+        Some(format!("seed {seed}: {}\nknobs: {:?}", run::<W>(seed, Bug::None).err()?, knobs.tiny()))
+    }));
     assert!(failed.is_empty(), "{}", failed.join("\n"));
 }
 

@@ -15,6 +15,7 @@ use clockwise_core::{
 use clockwise_sim::{
     Profile,
     event::{Event, FaultEnd},
+    knobs::KnobChoice,
     network::Cut,
     profile::{RunPlan, faults::FaultKind},
     server::Stop,
@@ -294,7 +295,11 @@ fn run(seed: u64, bug: Bug) -> Result<(), String> {
 }
 
 fn pass(seeds: Range<u64>) {
-    let failed = seeds.filter_map(|seed| run(seed, Bug::None).err()).inspect(|why| println!("{why}"));
+    let failure = |seed| {
+        let knobs = KnobChoice::of(seed).apply();
+        run(seed, Bug::None).err().map(|why| format!("{why}\nknobs: {:?}", knobs.tiny()))
+    };
+    let failed = seeds.filter_map(failure).inspect(|why| println!("{why}"));
     assert_eq!(failed.count(), 0);
 }
 
