@@ -9,6 +9,7 @@ mod documents;
 mod exceptions;
 mod imports;
 mod licences;
+mod limits;
 mod links;
 mod modules;
 mod repository;
@@ -23,13 +24,14 @@ use repository::{Finding, Repository};
 type Rule = fn(&Repository) -> Vec<Finding>;
 
 /// Every rule, by name.
-const RULES: [(&str, Rule); 24] = [
+const RULES: [(&str, Rule); 25] = [
     ("dependencies", dependencies::check),
     ("circles", modules::circles),
     ("layers", modules::layers),
     ("spread", types::spread),
     ("namesakes", types::namesakes),
     ("std-in-no-std", sources::std_in_no_std),
+    ("limits", limits::check),
     ("floats", sources::floats),
     ("random-order", sources::random_order),
     ("size", sources::size),
