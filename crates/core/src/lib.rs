@@ -23,6 +23,7 @@
 //! | `fetch` | fetches from another owner what this one lacks of a slot, for an exchange or a GC round |
 //! | [`rebuild`] | slots whose copy is damaged, lost or outdated: salvage, then a new copy from the other owners |
 //! | `catch_up` | new owners fetch what they lack before the old owners give a slot up |
+//! | `audit` | checks each transfer between owners before a copy counts or data is dropped |
 //! | `drain` | the orderly stop of a server |
 //! | [`gc`] | GC rounds, and the removal of deleted and expired records |
 //! | [`events`] | keyspace notifications and invalidations, as messages |
@@ -44,7 +45,7 @@
 //! | [`hlc`], `clock` | hybrid logical time, and the clock that gives it out |
 //! | [`identity`], `incarnations` | what must be on disk before a server creates writes; incarnations of all servers |
 //! | [`witness`] | detects data folders that are copies or outdated |
-//! | [`message`] | messages between servers |
+//! | [`message`], `list_end` | messages between servers; how one page of a transfer ends |
 //! | [`flush`] | the record that deletes all older keys of a namespace |
 //! | `expiry` | reads of namespaces that wait until an expiry is decided |
 //! | `lister`, [`point`] | lists the keys of slots; the order in which keys are listed |
@@ -71,6 +72,7 @@ extern crate alloc;
 extern crate std;
 
 pub mod anti_entropy;
+mod audit;
 pub mod awaited;
 pub mod bug;
 mod catch_up;
@@ -100,6 +102,7 @@ mod knobs;
 pub mod layout;
 pub mod layout_log;
 pub mod limits;
+mod list_end;
 mod lister;
 mod liveness;
 pub mod message;

@@ -1,6 +1,6 @@
 //! The responder of exchanges. Roots and sums are answered from memory. A list of keys needs a scan of the slot, and
 //! records need lookups. Only a few such replies are prepared at a time; further requests get [`Exchange::Busy`]. No
-//! state is kept between requests, except for GC rounds (`watched`).
+//! state is kept between requests, except for GC rounds (`watched`) and in the [audit](crate::audit).
 
 use super::{
     AntiEntropy, GROUPS,
@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     Knob,
+    audit::{HashedItem, Transfer, TransferKind},
     bug::Bug,
     hlc::Hlc,
     ids::MemberNumber,
@@ -16,10 +17,10 @@ use crate::{
         EXCHANGE_BYTES, EXCHANGE_KEYS, EXCHANGE_RECORDS, EXCHANGE_SERVED, EXCHANGE_SUMS, ROUND_WATCHED,
         SCRUB_BYTES, SCRUB_RECORDS,
     },
-    message::{Body, Exchange, Stamp, Watermarks},
+    message::{Body, Exchange, ListEnd, Stamp, Watermarks},
     replica::Context,
     slot::Slot,
-    storage::{JobId, KeyScope, Page, PageEnd, PageLimit},
+    storage::{JobId, Page, PageLimit},
     task::{ExchangeTask, Task},
     tree::{self, RangeSums},
     version::Record,
@@ -38,6 +39,12 @@ struct Requester {
     slot: Slot,
 }
 
+impl Requester {
+    fn transfer(self) -> Transfer {
+        Transfer { slot: self.slot, peer: self.from, kind: TransferKind::Lists(self.session) }
+    }
+}
+
 /// A list of keys that is being prepared.
 #[derive(Debug)]
 struct KeyListing {
@@ -48,6 +55,55 @@ struct KeyListing {
     keys: Vec<(Bytes, u64)>,
     bytes: usize,
     pages: usize,
+}
+
+impl KeyListing {
+    fn is_full(&self) -> bool {
+        self.keys.len() >= EXCHANGE_KEYS.get() || self.bytes >= EXCHANGE_BYTES.get()
+    }
+
+    /// Lists the keys of a page until the list is full, and returns how far the slot is listed. The error is the answer to send.
+    fn add_page(&mut self, page: &Page, cx: &mut Context<'_>) -> Result<ListEnd<Bytes>, Exchange> {
+        let Requester { session, slot, .. } = self.requester;
+        let mut end = match page.end_by_key() {
+            _ if cx.withholds(slot) => return Err(Exchange::Incomplete { session }),
+            Ok(end) => end,
+            Err(_) if self.above.is_some() => return Err(Exchange::Unreadable { session }),
+            Err(_) => return Err(Exchange::Incomplete { session }),
+        };
+        self.pages += 1;
+        if cx.config.bug.is(Bug::AnsweredFromDisk) && cx.answerable() > cx.durable() {
+            return Ok(ListEnd::Complete);
+        }
+        let mut listed = Vec::new();
+        for (key, record) in &page.records {
+            listed.extend(self.add_key(key, record.clone(), cx));
+            if self.is_full() {
+                // Also after the slot's last key: during an upgrade, the requester believes no full list to be complete.
+                let here = ListEnd::More(key.clone());
+                end = if cx.config.bug.ends_full_lists() && here == end { ListEnd::Complete } else { here };
+                break;
+            }
+        }
+        if self.above.is_some() && self.requester.transfer().check_page(page.job, &listed, &end, cx).is_err()
+        {
+            return Err(Exchange::Unreadable { session });
+        }
+        Ok(end)
+    }
+
+    /// Adds a key to the list if the request covers it, and then returns its item.
+    fn add_key(&mut self, key: &Bytes, record: Bytes, cx: &Context<'_>) -> Option<HashedItem> {
+        let record = listed_record(record, cx)?;
+        let listed @ HashedItem { hash, item } = HashedItem::of(self.requester.slot, key, &record, cx);
+        let later = self.above.is_some_and(|above| record.hi > above);
+        if !self.names.is_empty() && !later && !tree::holds(&self.names, item, hash) {
+            return None;
+        }
+        self.bytes += key.len() + 9;
+        self.keys.push((key.clone(), (item.digest >> 64) as u64));
+        Some(listed)
+    }
 }
 
 /// A list of records that is being prepared.
@@ -161,6 +217,10 @@ impl AntiEntropy {
             }
             _ if self.responder.is_full() => self.reply(requester, Exchange::Busy { session }, cx),
             Exchange::Keys { names, after, above, .. } => {
+                // Nothing is dropped on the word of an exchange, and its lists must work without sums.
+                let after =
+                    if above.is_some() { requester.transfer().resume(after, &names, cx) } else { Ok(after) };
+                let Ok(after) = after else { return self.reply(requester, Exchange::Busy { session }, cx) };
                 let listing = KeyListing { requester, names, above, keys: Vec::new(), bytes: 0, pages: 0 };
                 self.read_next_page(listing, after, cx);
             }
@@ -168,7 +228,7 @@ impl AntiEntropy {
                 let limit = PageLimit { records: EXCHANGE_KEYS.get(), bytes: EXCHANGE_BYTES.get() };
                 self.responder
                     .range_lists
-                    .insert(cx.page_by_hash(slot, spans, KeyScope::All, limit), (requester, step));
+                    .insert(requester.transfer().read_spans(&spans, limit, cx), (requester, step));
             }
             Exchange::Want { watermarks, keys, .. } => self.look_up_records(requester, watermarks, keys, cx),
             _ => {}
@@ -182,55 +242,30 @@ impl AntiEntropy {
 
     fn read_next_page(&mut self, listing: KeyListing, after: Option<Bytes>, cx: &mut Context<'_>) {
         let limit = PageLimit { records: SCRUB_RECORDS.get(), bytes: SCRUB_BYTES.get() };
-        let job = cx.page(listing.requester.slot, after, limit);
+        let job = listing.requester.transfer().read_page(after, limit, cx);
         self.responder.listings.insert(job, listing);
     }
 
     /// Adds a page to a list of keys. Returns false if the page was read for something else.
     pub(crate) fn listed_page(&mut self, page: Page, cx: &mut Context<'_>) -> bool {
         if let Some((requester, step)) = self.responder.range_lists.remove(&page.job) {
-            self.reply(requester, range_list(requester.session, step, page, cx), cx);
+            self.reply(requester, range_list(requester, step, page, cx), cx);
             return true;
         }
         let Some(mut listing) = self.responder.listings.remove(&page.job) else { return false };
-        listing.pages += 1;
-        if cx.withholds(listing.requester.slot) {
-            let requester = listing.requester;
-            self.reply(requester, Exchange::Incomplete { session: requester.session }, cx);
-            return true;
-        }
-        if listing.above.is_some() {
-            if page.result.is_err() {
-                let requester = listing.requester;
-                self.reply(requester, Exchange::Unreadable { session: requester.session }, cx);
-                return true;
-            }
-            if !self.responder.is_unmoved(listing.requester) {
-                listing.names.clear();
-            }
-        }
-        let mut upto = None;
-        let more = page.result == Ok(PageEnd::More);
-        // Injected bug: while some writes are not on disk yet, the page lists no keys.
-        let hides = cx.config.bug.is(Bug::AnsweredFromDisk) && cx.answerable() > cx.durable();
-        for (key, record) in page.records.into_iter().filter(|_| !hides) {
-            if listing.keys.len() >= EXCHANGE_KEYS.get() || listing.bytes >= EXCHANGE_BYTES.get() {
-                let requester = listing.requester;
-                let answer = Exchange::KeyList { session: requester.session, keys: listing.keys, upto };
-                self.reply(requester, answer, cx);
-                return true;
-            }
-            list_key(&mut listing, &key, record, cx);
-            upto = Some(key);
-        }
-        if more && upto.is_some() && listing.pages < LIST_PAGES.get() {
-            self.read_next_page(listing, upto, cx);
-            return true;
-        }
-        // A read error ends the list.
-        let upto = upto.filter(|_| more);
         let requester = listing.requester;
-        let answer = Exchange::KeyList { session: requester.session, keys: listing.keys, upto };
+        let session = requester.session;
+        if listing.above.is_some() && !self.responder.is_unmoved(requester) {
+            listing.names.clear();
+        }
+        let answer = match listing.add_page(&page, cx) {
+            Ok(ListEnd::More(last)) if !listing.is_full() && listing.pages < LIST_PAGES.get() => {
+                self.read_next_page(listing, Some(last), cx);
+                return true;
+            }
+            Ok(end) => Exchange::KeyList { session, keys: listing.keys, end },
+            Err(refusal) => refusal,
+        };
         self.reply(requester, answer, cx);
         true
     }
@@ -295,22 +330,25 @@ pub(super) fn groups(shared_slots: SlotSet, cell: u16, cx: &Context<'_>) -> [u12
 }
 
 /// The answer to [`Exchange::RangeKeys`]. Collectable records are left out: the requester may have collected them already.
-fn range_list(session: u64, step: u64, page: Page, cx: &Context<'_>) -> Exchange {
-    let Page { slot, records, result, .. } = page;
-    let Some(end) = result.ok().filter(|_| !cx.withholds(slot) && records.len() <= EXCHANGE_KEYS.get())
-    else {
+fn range_list(requester: Requester, step: u64, page: Page, cx: &mut Context<'_>) -> Exchange {
+    let Requester { session, slot, .. } = requester;
+    let Ok(end) = page.end_by_hash() else { return Exchange::Incomplete { session } };
+    if cx.withholds(slot) || page.records.len() > EXCHANGE_KEYS.real {
         return Exchange::Incomplete { session };
-    };
+    }
     let watermark = cx.watermarks(slot).watermark;
-    let listed = |(key, record): (Bytes, Bytes)| {
-        let item = cx.item(slot, &key, &listed_record(record, cx)?);
-        item.ends().is_none_or(|end| end > watermark).then_some((key, (item.digest >> 64) as u64))
-    };
-    Exchange::RangeList {
-        session,
-        step,
-        keys: records.into_iter().filter_map(listed).collect(),
-        next: end.next_hash(),
+    let (mut keys, mut items) = (Vec::new(), Vec::new());
+    for (key, record) in page.records.into_iter().skip(cx.config.bug.is(Bug::RecordNotSent).into()) {
+        let Some(record) = listed_record(record, cx) else { continue };
+        let hashed @ HashedItem { item, .. } = HashedItem::of(slot, &key, &record, cx);
+        items.push(hashed);
+        if item.ends().is_none_or(|end| end > watermark) {
+            keys.push((key, (item.digest >> 64) as u64));
+        }
+    }
+    match requester.transfer().check_spans(page.job, &items, end, cx) {
+        Ok(()) => Exchange::RangeList { session, step, keys, end },
+        Err(_) => Exchange::Incomplete { session },
     }
 }
 
@@ -319,16 +357,4 @@ fn listed_record(record: Bytes, cx: &Context<'_>) -> Option<Record> {
     let is_ignored =
         |record: &Record| record.versions.is_empty() && cx.config.bug.is(Bug::ExchangeIgnoresTombstones);
     Record::decode(record).ok().filter(|record| !is_ignored(record))
-}
-
-/// Adds a key to the list if the request covers it.
-fn list_key(listing: &mut KeyListing, key: &Bytes, record: Bytes, cx: &Context<'_>) {
-    let Some(record) = listed_record(record, cx) else { return };
-    let item = cx.item(listing.requester.slot, key, &record);
-    let hash = tree::key_hash(&cx.layout.spec().digest_key, key);
-    let later = listing.above.is_some_and(|above| record.hi > above);
-    if listing.names.is_empty() || later || tree::holds(&listing.names, item, hash) {
-        listing.bytes += key.len() + 9;
-        listing.keys.push((key.clone(), (item.digest >> 64) as u64));
-    }
 }

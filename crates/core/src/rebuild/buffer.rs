@@ -47,7 +47,8 @@ impl Absorbing {
     /// Reading or joining takes too long. The buffer is read again from the start, after a pause.
     pub(super) fn give_up(&mut self) {
         (self.cursor, self.reading, self.read) = (Cursor::default(), false, false);
-        (self.left, self.failed) = (0, true);
+        // Lookups that are under way stay counted: their results must not stand for those of the next pass.
+        self.failed = true;
     }
 }
 
@@ -119,6 +120,9 @@ impl Rebuilds {
                 let closed = write.time <= cx.stored_meta(slot).watermark;
                 if self.rebuilding(slot).is_some_and(|rebuilding| rebuilding.round == round) {
                     let held = at.is_some_and(|at| closed || self.hold(at, &write, hints, cx).is_some());
+                    if held {
+                        self.note_stored(slot, from, &write.key);
+                    }
                     self.source_item_stored(slot, round, from, held, cx);
                 }
             }

@@ -21,7 +21,7 @@ fn key(number: usize) -> String {
 
 fn empty(anti_entropy: bool) -> Cluster {
     let mut cluster = Cluster::new(3, 3, Bug::None);
-    cluster.collect_large(128);
+    cluster.collect_large(128, Bug::None);
     if !anti_entropy {
         cluster.lost = Some(|_, body| matches!(body, Body::Exchange(Exchange::Roots { .. })));
     }
@@ -153,6 +153,7 @@ fn range_sums_wait_for_the_new_format_and_go_with_the_keys() {
     cluster.speak(ProtocolLevel::V10);
     cluster.pass_with_disks(1_100);
     assert!(has_ranges(&cluster));
+    cluster.speak(ProtocolLevel::CURRENT);
     (0..200).for_each(|number| delete(&mut cluster, 1, &key(number)));
     cluster.pass_with_disks(COLLECTED_MS);
     assert!(!has_ranges(&cluster));
