@@ -158,7 +158,11 @@ pub(crate) fn enter_own(
 
 /// A majority has all writes of a batch.
 pub(super) fn release(slot: Slot, origin: BatchId, dot: Dot, cx: &mut Context<'_>) {
-    cx.replica.acceptor.batches.commits.note(slot, origin, Decision { released: Some(dot), time: None });
+    let batches = &mut cx.replica.acceptor.batches;
+    batches.commits.note(slot, origin, Decision { released: Some(dot), time: None });
+    if let Some(held) = batches.held.batches.get_mut(&(slot, origin)) {
+        held.released = held.released.max(Some(dot));
+    }
     drop_if_done(slot, origin, cx);
 }
 
@@ -166,7 +170,7 @@ pub(super) fn release(slot: Slot, origin: BatchId, dot: Dot, cx: &mut Context<'_
 fn drop_if_done(slot: Slot, origin: BatchId, cx: &mut Context<'_>) {
     let (batches, bug) = (&cx.replica.acceptor.batches, cx.config.bug);
     let Some(held) = batches.held.batches.get(&(slot, origin)) else { return };
-    let is_released = batches.commits.of(slot, origin).released >= Some(held.batch.dot());
+    let is_released = batches.commits.of(slot, origin).released.max(held.released) >= Some(held.batch.dot());
     if (is_released || bug.is(Bug::DroppedWhenEntered))
         && (held.is_entered || bug.is(Bug::ReleasedWhileBehind))
     {

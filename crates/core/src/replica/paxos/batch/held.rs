@@ -13,7 +13,7 @@ use super::{
 use crate::{
     bug::Bug,
     hlc::Hlc,
-    ids::{Lsn, MemberNumber},
+    ids::{Dot, Lsn, MemberNumber},
     limits::{ORPHAN_TURN_MS, SETTLE_AWAITED_MS, SETTLE_MS},
     liveness::Liveness,
     message::{Batch, BatchId, HeldProposal},
@@ -38,6 +38,8 @@ pub(super) struct HeldBatch {
     since_ms: u64,
     /// This owner's records have all its writes.
     pub(super) is_entered: bool,
+    /// The highest dot under which it was released. A full table of commits forgets that at once for an old batch.
+    pub(super) released: Option<Dot>,
     /// The held batch whose predecessor it is. The keys that both use have the entries of the successor.
     pub(super) successor: Option<BatchId>,
     /// A record of one of its keys may have a write that the batch did not know.
@@ -374,6 +376,7 @@ fn list(
         accepted_ms: now_ms,
         since_ms: now_ms,
         is_entered: false,
+        released: None,
         successor: None,
         is_disturbed: adopts,
         orphan_turn_ms: None,
