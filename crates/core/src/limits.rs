@@ -128,7 +128,7 @@ pub const TREE_DEPTH: u8 = 10;
 /// With more live keys than this for each 4 leaves, the leaves of a slot are split. Below a quarter of it they are merged.
 pub const TREE_SPLIT_KEYS: Knob<u64> = knob!(TREE_SPLIT_KEYS, 500, 4..=16);
 /// A slot with more live keys gets range sums and a hash index.
-pub const LARGE_SLOT_KEYS: Knob<u64> = knob!(LARGE_SLOT_KEYS, 16_000, 1..=16);
+pub const LARGE_SLOT_KEYS: Knob<u64> = knob!(LARGE_SLOT_KEYS, 16_000, 1..=64);
 /// Fewest ranges of a large slot, as a power of two. They double with its keys.
 pub const RANGE_DEPTH_LEAST: Knob<u8> = knob!(RANGE_DEPTH_LEAST, 7, 1..=4);
 /// Most ranges of a slot, as a power of two.

@@ -203,9 +203,7 @@ fn run_seeds(arguments: &Arguments, bug: Bug) -> bool {
     let began = Instant::now();
     let mut totals = Totals::default();
     for seed in arguments.first..arguments.first.saturating_add(arguments.seeds) {
-        // Plans depend on remainders of the seed. So each cycle is shifted, or a profile would always get the same remainders.
-        let count = arguments.profiles.len() as u64;
-        let profile = arguments.profiles[(seed.wrapping_add(seed / count) % count) as usize];
+        let profile = Profile::in_turn(&arguments.profiles, seed);
         let options =
             RunOptions { profile, seed, bug, operations: arguments.operations, trace: arguments.trace };
         let knobs = KnobChoice::of(seed).overridden(&arguments.knobs).expect("the list was checked");

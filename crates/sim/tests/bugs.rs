@@ -315,3 +315,15 @@ fn an_injected_bug_leaves_the_fast_paths_on() {
 fn every_bug_has_a_test() {
     assert_eq!(Bug::ALL.len() + Bug::OF_DAMAGE.len() + Bug::OF_DEFAULTS.len(), BY_SEEDS + BY_SCENARIO.len());
 }
+
+/// Only tiny knobs fill a list of keys.
+#[test]
+#[ignore = "long: runs seeds until one finds the bug"]
+fn general_seeds_find_a_full_list_that_counts_as_complete() {
+    let (mix, bug) = (Profile::mix(), Bug::FullListEndsUnaudited);
+    let finds = |seed| {
+        let profile = Profile::in_turn(&mix, seed);
+        !run(RunOptions { profile, seed, bug, operations: 0, trace: false }).violations.is_empty()
+    };
+    assert!((1..=200).any(finds));
+}

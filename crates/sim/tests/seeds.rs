@@ -4,9 +4,10 @@
 use clockwise_core::bug::Bug;
 use clockwise_sim::{
     Profile, RunOptions, RunReport,
+    knobs::KnobChoice,
     profile::{FAULTS, OPERATIONS, RunPlan, TESTED},
     run,
-    run::run_plan,
+    run::{run_plan, run_with_knobs},
 };
 use std::ops::RangeInclusive;
 
@@ -123,7 +124,8 @@ fn pass_some(profile: Profile, seeds: RangeInclusive<u64>) {
 #[test]
 fn the_first_seeds_of_the_profiles_with_clients() {
     for profile in Profile::ALL.into_iter().filter(|profile| !profile.has_apps()) {
-        run_seeds(profile, 1..=1);
+        // Seed 1 has most knobs tiny, which takes twice as long.
+        run_seeds(profile, 2..=2);
     }
 }
 
@@ -448,4 +450,14 @@ fn a_read_that_began_before_a_rename_waits_for_it() {
 #[test]
 fn a_read_repair_that_finds_its_link_full_is_sent_again() {
     replay(Profile::AppsRestarts, 1_800_300_000_527);
+}
+
+/// The table of commits is full of newer batches when an old one is released.
+#[test]
+fn a_batch_is_dropped_although_its_release_is_forgotten() {
+    let options =
+        RunOptions { profile: Profile::CommandsThree, seed: 1, bug: Bug::None, operations: 0, trace: false };
+    let report = run_with_knobs(options, KnobChoice::of(1).overridden("real,REMEMBERED_BATCHES=2").unwrap());
+    assert_eq!(report.knobs.len(), 1);
+    assert!(report.violations.is_empty(), "{:#?}", report.violations.first());
 }

@@ -4,12 +4,10 @@
 
 use super::{Blocked, Eviction, PageGroup, Rank, Sweeps};
 use crate::{
-    Knob,
     bug::Bug,
     config::Rmw,
     hlc::Hlc,
     key::{StoredKey, is_namespaced},
-    knob,
     limits::DEFAULT_TIMEOUT_MS,
     pages::{PageId, generation_of},
     request::{Basis, Level, Op, Request},
@@ -32,7 +30,7 @@ const CLOCKS_APART_MS: u64 = 1_000;
 /// The bytes of the slot before each key in a table.
 const SLOT_BYTES: usize = 2;
 /// The distribution of ranks is kept in about this many steps.
-const STEPS: Knob = knob!(STEPS, 4_096, 2..=8);
+const STEPS: usize = 4_096;
 
 /// The policy, and the moment at which a turn has begun. Records that are written later stay.
 #[derive(Clone, Copy, Debug)]
@@ -247,9 +245,9 @@ impl Census {
     fn add_candidate(&mut self, rank: Rank, bytes: u64) {
         self.candidates += bytes;
         self.ranks.push((rank, bytes));
-        if self.ranks.len() >= 4 * STEPS.get() {
+        if self.ranks.len() >= 4 * STEPS {
             // Any two neighbours that remain are larger than a step, so at most half of the entries remain.
-            let step = self.candidates / STEPS.get() as u64;
+            let step = self.candidates / STEPS as u64;
             self.ranks.sort_unstable();
             self.ranks.dedup_by(|next, kept| {
                 let fits = kept.1 + next.1 <= step;

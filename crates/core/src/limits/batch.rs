@@ -51,8 +51,8 @@ pub const BATCH_QUICK_TRIES: u8 = 3;
 pub const BATCH_COMMIT_TRIES: u8 = 3;
 /// How many failed rounds end an attempt to settle a proposal for which no client waits.
 pub const BATCH_SETTLE_TRIES: u8 = 3;
-/// Most bytes of requests about batches that wait for a shard's disk.
-pub const BATCH_INBOX_BYTES: Knob = knob!(BATCH_INBOX_BYTES, 64 * 1024 * 1024, 1_024..=16_384);
+/// Most bytes of requests about batches that wait for a shard's disk. The largest small batch must fit.
+pub const BATCH_INBOX_BYTES: Knob = knob!(BATCH_INBOX_BYTES, 64 * 1024 * 1024, 131_072..=262_144);
 /// Most released batches that a proposer keeps for owners that have not acknowledged the commit.
 pub const RELEASED_BATCHES: Knob = knob!(RELEASED_BATCHES, 32, 1..=2);
 /// A chain keeps a further batch for the vote of a far owner, if all rounds with batches of that size would fit into so many bytes.
@@ -63,8 +63,8 @@ pub const LATE_COMMIT_MS: u64 = 5_000;
 pub const EARLY_RUN_PAUSE_MS: u64 = 60_000;
 /// How many decided batches a shard remembers for proposers in doubt.
 pub const REMEMBERED_BATCHES: Knob = knob!(REMEMBERED_BATCHES, 16_384, 2..=32);
-/// Most bytes of records that a shard keeps for batches after the disk has returned them.
-pub const LOADED_BYTES: Knob = knob!(LOADED_BYTES, 64 * 1024 * 1024, 1_024..=16_384);
+/// Most bytes of records that a shard keeps for batches after the disk has returned them. Those of one small batch must fit.
+pub const LOADED_BYTES: Knob = knob!(LOADED_BYTES, 64 * 1024 * 1024, 131_072..=262_144);
 /// A batch holds about so many bytes of values that it does not need. Further ones are replaced by placeholders (rule R89).
 pub const UNNEEDED_BYTES: Knob = knob!(UNNEEDED_BYTES, 8 * 1024 * 1024, 1..=512);
 /// Most records of one slot that the disk reads for batches at a time.

@@ -165,6 +165,12 @@ impl Profile {
         mix
     }
 
+    /// The profile of a seed. Plans depend on remainders of the seed. So each cycle is shifted, or a profile would always get the same ones.
+    pub fn in_turn(profiles: &[Profile], seed: u64) -> Profile {
+        let count = profiles.len() as u64;
+        profiles[(seed.wrapping_add(seed / count) % count) as usize]
+    }
+
     /// Whether its clients are applications.
     pub fn has_apps(self) -> bool {
         self.name().starts_with("apps-")
