@@ -19,7 +19,7 @@ use crate::{
     outbox::{Action, Outbox},
     point::Point,
     rebuild::PageRequest,
-    replica::{Context, batch, decision, uses},
+    replica::{Context, batch, decision, quota::Quotas, uses},
     request::{Outcome, Rejected, Request},
     slot::Slot,
     storage::{LoadError, Refusal, SpaceUse, Storage},
@@ -388,6 +388,7 @@ impl Machines {
                 self.coordinator.counted(op, Some(from), &DatabaseCounts::new(&[keys]), cx)
             }
             Body::DatabasesAck { op, keys } => self.coordinator.counted(op, Some(from), &keys, cx),
+            Body::ListAck { op, list } if Quotas::polled(op, from, list.as_ref(), cx) => {}
             Body::ListAck { op, list } => self.coordinator.listed(op, from, list, cx),
             Body::DeliverAck { op, verdicts, .. }
                 if self.rebuilds.salvage_answered(from, op, &verdicts, cx) => {}

@@ -1,6 +1,7 @@
 //! Keeps namespaces within their sizes (rule R65). The proposer asks here for each change of a batch. Keys that must make room are deleted by
 //! the same batch.
 
+mod poll;
 mod ranking;
 mod search;
 mod victims;
@@ -10,7 +11,9 @@ use crate::{
     bug::Bug,
     change::Entry,
     eviction::Quota,
+    ids::MemberNumber,
     key::{self, Namespace},
+    message::{KeyList, OpId},
     pages::generation_of,
     slot::Slot,
     storage::Page,
@@ -19,6 +22,7 @@ use crate::{
 };
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 use bytes::Bytes;
+use poll::{SizePoll, SizeVerdict};
 use ranking::Victim;
 use victims::Victims;
 
@@ -34,6 +38,8 @@ pub(crate) struct Quotas {
     limits: BTreeMap<Slot, Quota>,
     /// Only for namespaces that have been full lately.
     victims: BTreeMap<Slot, Victims>,
+    polls: BTreeMap<Slot, SizePoll>,
+    verdicts: BTreeMap<Slot, SizeVerdict>,
     evicted: BTreeMap<Namespace, u64>,
 }
 
@@ -45,6 +51,8 @@ impl Quotas {
         );
         let order = |quota: &Quota| (quota.namespace, quota.eviction);
         self.victims.retain(|slot, _| self.limits.get(slot).map(order) == old.get(slot).map(order));
+        self.polls.clear();
+        self.verdicts.clear();
     }
 
     /// The keys that this shard has evicted since the last call.
@@ -57,9 +65,52 @@ impl Quotas {
         self.limits.contains_key(&slot)
     }
 
-    /// Whether the first change in the queue of a slot waits for a search.
+    /// Whether the first change in the queue of a slot waits for a search or a poll.
     pub(super) fn hold_queue(&self, slot: Slot) -> bool {
-        self.victims.get(&slot).is_some_and(Victims::is_awaited)
+        self.victims.get(&slot).is_some_and(Victims::is_awaited) || self.polls.contains_key(&slot)
+    }
+
+    /// The size of a namespace, of which this server counts `own_bytes`. `None`: the other owners must be asked.
+    fn confirmed_bytes(&mut self, slot: Slot, own_bytes: u64, now_ms: u64) -> Option<u64> {
+        Some(self.verdicts.get_mut(&slot).filter(|it| it.is_valid(now_ms))?.apply(own_bytes, now_ms))
+    }
+
+    /// Sends the questions of a slot's poll, or ends it. The queue of the slot calls this with each tick.
+    #[inline]
+    pub(crate) fn advance_poll(slot: Slot, cx: &mut Context<'_>) {
+        let Some(mut poll) = cx.replica.quotas.polls.remove(&slot) else { return };
+        let quota = cx.replica.quotas.limits[&slot].clone();
+        if let Some(verdict) = poll.verdict(&quota, cx) {
+            cx.replica.quotas.verdicts.insert(slot, verdict);
+            cx.queue_step(Step::NextBatch(slot));
+        } else {
+            poll.ask(&quota, cx);
+            cx.replica.quotas.polls.insert(slot, poll);
+        }
+    }
+
+    /// Takes the count of another owner. Returns false if the list answers something else.
+    pub(crate) fn polled(op: OpId, from: MemberNumber, list: Option<&KeyList>, cx: &mut Context<'_>) -> bool {
+        let is_asked = |poll: &SizePoll| poll.op == op && !poll.is_over(cx.now.mono_ms);
+        let Some((&slot, poll)) = cx.replica.quotas.polls.iter_mut().find(|(_, it)| is_asked(it)) else {
+            return false;
+        };
+        poll.answered(from, list.and_then(|it| it.tally.as_deref()), cx.now.mono_ms);
+        Quotas::advance_poll(slot, cx);
+        true
+    }
+
+    /// A batch is under way. Only this server's own count follows its writes.
+    #[inline]
+    pub(crate) fn batch_begun(slot: Slot, cx: &mut Context<'_>) {
+        if cx.replica.quotas.verdicts.get(&slot).is_some_and(|it| it.bytes.is_some()) {
+            Quotas::forget_verdict(slot, cx);
+        }
+    }
+
+    /// The size may have changed without this server.
+    pub(crate) fn forget_verdict(slot: Slot, cx: &mut Context<'_>) {
+        cx.replica.quotas.verdicts.remove(&slot);
     }
 
     /// The size of a record has changed.
@@ -84,6 +135,7 @@ impl Context<'_> {
     /// Time passed: frees old lists of keys to evict, and tells the other owners which keys were used.
     pub(crate) fn eviction_tick(&mut self) {
         self.replica.quotas.victims.retain(|_, it| it.tick(self.now));
+        self.replica.quotas.polls.retain(|_, it| !it.is_over(self.now.mono_ms));
         uses::tick(self);
     }
 
@@ -174,7 +226,7 @@ pub(crate) enum Fit {
     Refused(Bytes),
     /// It must be the first of a batch.
     NextBatch,
-    /// It must run again after a search.
+    /// It must run again after a search or a poll.
     Later,
 }
 
@@ -204,6 +256,22 @@ impl RunUsage {
         })
     }
 
+    /// The size of the namespace after a change. `None`: it seems too large, and a poll must confirm that.
+    fn size_after(&self, slot: Slot, demand: &Demand, is_first: bool, cx: &mut Context<'_>) -> Option<u64> {
+        let quota = &cx.replica.quotas.limits[&slot];
+        let own_bytes = cx.hidden(slot).bytes_of(quota.namespace).saturating_add_signed(-self.flushed_bytes);
+        let after = |bytes: u64| bytes.saturating_add_signed(self.added_bytes + demand.added_bytes);
+        if demand.added_bytes <= 0 || after(own_bytes) <= quota.max_bytes {
+            return Some(after(own_bytes));
+        }
+        let confirmed = cx.replica.quotas.confirmed_bytes(slot, own_bytes, cx.now.mono_ms);
+        if confirmed.is_none() && is_first {
+            let poll = SizePoll::new(slot, own_bytes, cx);
+            cx.replica.quotas.polls.entry(slot).or_insert(poll);
+        }
+        confirmed.map(after)
+    }
+
     /// Judges a change in a slot with a limit. The functions tell whether the change or an earlier one of the run writes or reads a key.
     pub(crate) fn admit(
         &mut self,
@@ -215,11 +283,10 @@ impl RunUsage {
         if cx.config.bug.is(Bug::BatchSizeIgnored) {
             self.added_bytes = 0;
         }
+        let Some(bytes) = self.size_after(slot, demand, is_first, cx) else {
+            return if is_first { Fit::Later } else { Fit::NextBatch };
+        };
         let quota = &cx.replica.quotas.limits[&slot];
-        let bytes = cx
-            .hidden(slot)
-            .bytes_of(quota.namespace)
-            .saturating_add_signed(self.added_bytes + demand.added_bytes - self.flushed_bytes);
         let excess = i64::try_from(bytes.saturating_sub(quota.max_bytes)).unwrap_or(i64::MAX);
         let needed = excess.min(demand.added_bytes);
         if needed <= 0 {

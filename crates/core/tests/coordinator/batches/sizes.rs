@@ -75,3 +75,50 @@ fn repair_and_the_scrub_restore_the_size_and_a_checked_delete_frees_it() {
     scene.request(&[C, A, B], key(1), Op::Delete { basis });
     assert_eq!(sizes(&scene), [0; 3]);
 }
+
+fn set(scene: &mut BatchScene, servers: &[u32], name: u8) -> String {
+    let value = vec![b'v'; 35].into();
+    scene.request(servers, key(name), Op::Set { basis: Basis::Plain, value, expires_ms: None })
+}
+
+/// A namespace with ten keys of 100 bytes, which A has just found full.
+fn full(eviction: Eviction) -> BatchScene {
+    let mut scene = limited(1_000, eviction, 1_000);
+    (0..11).for_each(|name| _ = set(&mut scene, &ALL, name));
+    scene.pass(30, &ALL, &[]);
+    assert_eq!(sizes(&scene), [1_000; 3]);
+    scene
+}
+
+fn delete(scene: &mut BatchScene, servers: &[u32], names: std::ops::Range<u8>) {
+    names.for_each(|name| _ = scene.request(servers, key(name), Op::Delete { basis: Basis::Plain }));
+    scene.pass(150, servers, &[]);
+}
+
+fn existing(scene: &mut BatchScene) -> usize {
+    (0..40).filter(|name| !scene.get(&ALL, key(*name)).is_empty()).count()
+}
+
+#[test]
+fn a_proposer_that_has_missed_deletes_evicts_and_refuses_only_what_does_not_fit() {
+    for eviction in [Eviction::None, Eviction::All] {
+        for (servers, writes, refusals) in [(&ALL[..], 5, 0), (&[A, B], 5, 0), (&ALL, 7, 2)] {
+            let mut scene = full(eviction);
+            delete(&mut scene, &[B, C], 5..10);
+            assert_eq!(sizes(&scene), [1_000, 500, 500]);
+            let refused = (20..20 + writes).filter(|name| set(&mut scene, servers, *name) == "OOM").count();
+            let expected = if eviction == Eviction::None { refusals } else { 0 };
+            assert_eq!((refused, existing(&mut scene)), (expected, 10), "{eviction:?} {servers:?}");
+        }
+    }
+}
+
+#[test]
+fn owners_that_have_each_missed_deletes_refuse_nothing_that_fits_and_still_bound_the_size() {
+    let mut scene = full(Eviction::None);
+    delete(&mut scene, &[B, C], 0..3);
+    delete(&mut scene, &[C, A], 3..5);
+    assert_eq!(sizes(&scene), [800, 700, 500]);
+    let taken = (20..40).take_while(|name| set(&mut scene, &[A, B], *name) != "OOM").count();
+    assert!((5..=15).contains(&taken), "{taken}");
+}

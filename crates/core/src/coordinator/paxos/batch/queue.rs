@@ -29,6 +29,7 @@ use crate::{
     replica::{
         Context,
         batch::{Settlers, confirms_own, is_loading},
+        quota::Quotas,
     },
     request::{Acks, Level, Outcome, Rejected, WriteAnswer},
     sizes::Sizes,
@@ -276,6 +277,8 @@ impl BatchProposer<'_> {
         } else if queue.from_ms <= cx.now.mono_ms {
             self.run_next(slot, cx);
             self.paxos.batches.queues.entry(slot).and_modify(|queue| queue.chain.announce(slot, cx));
+            // After the announcement, so that the counts include the last batch.
+            Quotas::advance_poll(slot, cx);
         }
     }
 
@@ -419,6 +422,7 @@ impl BatchProposer<'_> {
         let queue = self.queue(slot);
         queue.state = QueueState::InProgress(Arc::clone(&question));
         queue.limit.note_run(run.results.len());
+        Quotas::batch_begun(slot, cx);
         let spent_ms = run.spent_us / 1_000;
         if spent_ms >= BATCH_PAUSE_MS.0 {
             // The clock was read before the run.
@@ -448,6 +452,7 @@ impl BatchProposer<'_> {
     /// Nothing of a run was proposed. Its requests run again. `must_wait`: a proposal is in the way, or an owner is not ready.
     pub(super) fn check_failed(&mut self, job: Job, must_wait: bool, cx: &mut Context<'_>) {
         let (slot, failures, preempted) = (job.slot, job.failures.saturating_add(1), job.preempted);
+        Quotas::forget_verdict(slot, cx);
         let is_seal = job.kind == JobKind::Seal;
         self.end_job(job, cx);
         if is_seal {
@@ -513,7 +518,7 @@ impl BatchProposer<'_> {
         }
         job.kind = JobKind::Released;
         let queue = self.queue(job.slot);
-        debug_assert!(queue.state.is_in_progress(), "a queue has one job at its head");
+        assert!(queue.state.is_in_progress(), "a queue has one job at its head");
         match core::mem::take(&mut queue.state) {
             QueueState::EndingChain(tail) => queue.chain.forget(tail),
             _ => queue.failures = 0,
