@@ -15,7 +15,7 @@ pub(crate) struct Drops {
 impl Drops {
     /// The slots must be in order, each once.
     pub(crate) fn new(drops: Vec<(Slot, Lsn)>) -> Drops {
-        debug_assert!(drops.is_sorted_by(|left, right| left.0 < right.0));
+        assert!(drops.is_sorted_by(|left, right| left.0 < right.0));
         let latest = drops.iter().map(|&(_, dropped)| dropped).max().unwrap_or_default();
         Drops { drops: drops.into(), latest }
     }

@@ -307,7 +307,7 @@ impl Cell {
                     key.len() <= STORED_KEY_BYTES && record_bytes <= RECORD_BYTES,
                     "core keeps these limits"
                 );
-                debug_assert!((-1..=1).contains(&live));
+                assert!((-1..=1).contains(&live));
                 if is_hidden(key) && !slot.keeps_hints() {
                     self.change_hidden(slot, |counts| counts.add(key, live, sums));
                 }

@@ -278,7 +278,7 @@ fn tag(kind: u8, live: i8) -> u8 {
 }
 
 fn put_deltas(out: &mut Vec<u8>, sums: &[Sum]) {
-    debug_assert!(sums.len() as u64 <= DELTAS, "a record is in one sum, and in one after a change");
+    assert!(sums.len() as u64 <= DELTAS, "a record is in one sum, and in one after a change");
     put_u64(out, sums.len() as u64);
     for sum in sums {
         put_u64(out, sum.name);

@@ -69,7 +69,7 @@ impl Header {
         for field in [self.number, self.previous, self.previous_end, self.floor.0, flags] {
             copy.extend_from_slice(&field.to_le_bytes());
         }
-        debug_assert_eq!(copy.len(), COPY_BYTES);
+        assert_eq!(copy.len(), COPY_BYTES);
         let sum = sum(&copy);
         copy[4..8].copy_from_slice(&sum.to_le_bytes());
         let mut bytes = vec![0; HEADER_BYTES as usize];
@@ -221,7 +221,7 @@ impl Blank {
     /// Makes a complete file durable, then writes the header and makes that durable too. The order matters: a file with
     /// a header must never be too short after a power loss.
     pub(super) fn begin(&mut self, header: &Header) -> io::Result<()> {
-        debug_assert!(self.is_whole());
+        assert!(self.is_whole());
         self.sync()?;
         self.write_header(header)?;
         self.sync_header()

@@ -228,7 +228,7 @@ impl Builder {
     /// Writes the index. Returns it in the form that stays in memory, with the place of its section.
     fn write_index(&mut self) -> io::Result<(Index, (u64, u64))> {
         let flat = std::mem::replace(&mut self.index, BlockList::new());
-        debug_assert_eq!(flat.end(), self.out.end());
+        assert_eq!(flat.end(), self.out.end());
         if flat.memory_bytes() <= self.options.flat_index_bytes {
             let place = self.section(&encode_flat(&flat), true)?;
             return Ok((Index::Flat(flat.seal()), place));

@@ -50,7 +50,7 @@ impl Footer {
         out.extend_from_slice(&sum.to_le_bytes());
         out.extend_from_slice(&MAGIC);
         out.push(version);
-        debug_assert_eq!(out.len() - start, FOOTER_BYTES);
+        assert_eq!(out.len() - start, FOOTER_BYTES);
     }
 
     fn decode(owner: u64, version: u8, offset: u64, bytes: &[u8; FOOTER_BYTES]) -> Option<Footer> {

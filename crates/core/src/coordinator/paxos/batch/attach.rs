@@ -151,11 +151,11 @@ impl BatchProposer<'_> {
     /// Another owner has checked an attached batch: the round becomes an ordinary accept, with this server's vote.
     pub(super) fn vote_last(&mut self, round: Round, batch: Arc<Batch>, cx: &mut Context<'_>) {
         let Round { number, job, votes: Votes { mut outstanding, counted, began_ms, .. } } = round;
-        debug_assert!(!job.is_unchecked(), "R50: the check is complete before the proposer votes");
+        assert!(!job.is_unchecked(), "R50: the check is complete before the proposer votes");
         if let Some(origin) = batch.predecessor
             && !is_entered(job.slot, origin, cx)
         {
-            debug_assert!(
+            assert!(
                 !counted.is_empty(),
                 "R74: only a durable vote shows that another owner has entered the predecessor"
             );

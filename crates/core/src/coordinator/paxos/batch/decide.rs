@@ -98,10 +98,7 @@ impl BatchProposer<'_> {
     /// The check of a run has succeeded: proposes its writes. This server votes first, over the same records, unless the batch is attached.
     pub(super) fn propose(&mut self, checked: Round, check: Check, ballot: u64, cx: &mut Context<'_>) {
         let Check { run, question, attaches, .. } = check;
-        debug_assert!(
-            attaches || checked.has_quorum(cx),
-            "R50: a majority has promised, and has the same records"
-        );
+        assert!(attaches || checked.has_quorum(cx), "R50: a majority has promised, and has the same records");
         let round_ms = checked.votes.next_round_ms(cx);
         let job = checked.job;
         let (slot, me) = (job.slot, cx.config.me);
@@ -241,10 +238,7 @@ impl BatchProposer<'_> {
 
     /// A majority has accepted the batch of a round.
     pub(super) fn decided(&mut self, round: Round, batch: Arc<Batch>, cx: &mut Context<'_>) {
-        debug_assert!(
-            round.has_quorum(cx) || cx.config.bug.is(Bug::AttachedWithFiveOwners),
-            "a majority decides"
-        );
+        assert!(round.has_quorum(cx) || cx.config.bug.is(Bug::AttachedWithFiveOwners), "a majority decides");
         let Round { number, mut job, mut votes } = round;
         self.paxos.batches.decided += 1;
         let (slot, may_hold): (_, Members) =

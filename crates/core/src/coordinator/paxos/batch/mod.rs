@@ -128,7 +128,7 @@ impl BatchProposer<'_> {
     /// Keeps a round until its next answer or its timeout.
     fn wait_in(&mut self, round: Round, phase: RoundPhase) {
         let other = self.paxos.batches.rounds.insert(round.number, (round, phase));
-        debug_assert!(other.is_none(), "a round is in one phase");
+        assert!(other.is_none(), "a round is in one phase");
     }
 
     /// Follows a proposer that has extended the deadlines of forwarded requests.
