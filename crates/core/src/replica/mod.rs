@@ -66,7 +66,7 @@ pub(crate) use intents::{NotedIntents, has_lasting_internal_keys};
 pub(crate) use names::{IndexState, KeySummary, NameIndexes};
 pub(crate) use observed::Fate;
 pub(crate) use observers::{ObservedSlots, UNCHANGED};
-pub(crate) use paxos::{PROPOSALS_PER_PROMISE, Replaced, batch, decision};
+pub(crate) use paxos::{PROPOSALS_PER_PROMISE, Replaced, batch, decision, grace};
 pub(crate) use reader::{Cursor, Progress};
 pub(crate) use recent::hash as key_hash;
 pub(crate) use record::Current;

@@ -24,7 +24,7 @@ use crate::{
     },
     hlc::Hlc,
     ids::MemberNumber,
-    limits::{PAXOS_BACKOFF_MS, SETTLE_MS},
+    limits::PAXOS_BACKOFF_MS,
     message::{OpId, Vote},
     pages::swept,
     replica::{Context, Current, Fate, use_of_change},
@@ -174,7 +174,8 @@ impl Coordinator {
         // This runs even if the operation table is full, because requests may wait for the proposal. Their number bounds recoveries.
         if !self.proposer().is_in_progress(&key) && cx.owns(slot) && self.operations.has_extra_capacity() {
             let op = Op::Rmw { change: Bytes::new() };
-            let request = Request { key, op, level: Level::MAJORITY, timeout_ms: SETTLE_MS };
+            let timeout_ms = cx.acceptor().recovery_ms(slot, &key);
+            let request = Request { key, op, level: Level::MAJORITY, timeout_ms };
             self.begin_rmw(Origin::NoClient, slot, request, cx);
         }
     }

@@ -15,7 +15,7 @@ use crate::{
     limits::{PAXOS_BACKOFF_MS, PAXOS_PATIENCE_MS, RMW_TRIES, UNCLEAR_TRIES},
     message::{Body, OpId, Watermarks},
     random::Random,
-    replica::{Context, batch::Settlers},
+    replica::{Context, batch::Settlers, grace::transfer_ms},
     request::{Level, Outcome, Rejected, Request},
     storage::SpaceUse,
     task::{Step, Task},
@@ -39,6 +39,18 @@ impl RmwOp {
             || matches!(self.phase, Phase::Fast(_) | Phase::InSlotQueue { is_proposed: true })
             || !self.attempts.is_empty()
             || !cx.may_answer(self.withdrawn)
+    }
+
+    /// The longest value that is known to travel in the current round.
+    fn round_bytes(&self) -> usize {
+        match &self.phase {
+            Phase::Accept(accept) => accept.proposal.write.value_bytes(),
+            Phase::Prepare(prepare) => {
+                let stored = prepare.base.versions.iter().filter_map(|it| Some(it.entry()?.bytes.len()));
+                stored.chain(prepare.accepted.iter().map(|it| it.value_bytes())).max().unwrap_or(0)
+            }
+            _ => 0,
+        }
     }
 
     /// Remembers a proposal whose round has ended without a majority, if some owner may hold it.
@@ -100,10 +112,12 @@ impl Proposer<'_> {
             return self.round_failed(op, cx);
         }
         let outstanding = rmw.round().into_iter().flat_map(|(_, outstanding)| outstanding);
+        let are_live = outstanding.clone().all(|member| cx.is_live(*member));
+        let work_ms = if are_live { transfer_ms(rmw.round_bytes()).into() } else { 0 };
         let trip_ms = outstanding.map(|member| cx.liveness.fastest_ms(*member)).max().unwrap_or(0);
         if rmw.retry_ms.is_none() {
             let patience_ms = PAXOS_PATIENCE_MS << rmw.failures.min(3);
-            rmw.retry_ms = Some(cx.now.mono_ms + patience_ms + trip_ms);
+            rmw.retry_ms = Some(cx.now.mono_ms + patience_ms + trip_ms + work_ms);
             self.paxos.timers.push(op);
         }
     }

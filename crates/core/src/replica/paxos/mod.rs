@@ -18,6 +18,7 @@
 mod attached;
 pub(crate) mod batch;
 pub(crate) mod decision;
+pub(crate) mod grace;
 mod promises;
 mod proposals;
 mod recovery;

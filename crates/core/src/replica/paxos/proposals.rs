@@ -3,6 +3,7 @@
 //! Every write and most reads ask whether their key has a proposal. Few slots have one at any time, so one number for each slot mostly
 //! answers that.
 
+use super::grace::Grace;
 use crate::{
     ids::Lsn,
     limits::{SETTLE_AWAITED_MS, SLOTS},
@@ -47,8 +48,9 @@ pub(super) struct Accepted {
     pub(super) value_offset: Option<u32>,
     pub(super) lsn: Lsn,
     pub(super) accepted_ms: u64,
-    /// When the proposal was accepted, or when this server last started its recovery.
+    /// When the proposal was accepted, or when this server last started its recovery. For a long value also the last promise.
     pub(super) since_ms: u64,
+    pub(super) grace: Grace,
     /// The record includes the decision, and lacks only the proposal's retry tokens.
     pub(super) known: bool,
     /// The key may have been decided under an earlier layout, with only the acceptors knowing the decision.
@@ -83,6 +85,7 @@ impl Accepted {
             lsn,
             accepted_ms,
             since_ms,
+            grace: Grace::NONE,
             known,
             unsettled,
             adopts,

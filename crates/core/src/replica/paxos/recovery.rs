@@ -1,6 +1,6 @@
 //! Accepted proposals after a restart, under a new layout, and when their proposer is gone (rule R33).
 
-use super::{FORMAT, batch::held, proposals::Accepted};
+use super::{Acceptor, FORMAT, batch::held, proposals::Accepted};
 use crate::{
     ids::Lsn,
     limits::{SETTLE_AWAITED_MS, SETTLE_MS},
@@ -11,6 +11,13 @@ use crate::{
     version::Write,
 };
 use alloc::{collections::BTreeSet, sync::Arc, vec::Vec};
+
+impl Acceptor {
+    /// How long the recovery of a key may take, in milliseconds. It has two rounds.
+    pub(crate) fn recovery_ms(&self, slot: Slot, key: &[u8]) -> u64 {
+        SETTLE_MS + 2 * self.proposals.get(slot, key).map_or(0, |it| it.grace.ms())
+    }
+}
 
 impl Context<'_> {
     /// Notes the slots that may have stored proposals from before this process started.
@@ -72,7 +79,9 @@ impl Context<'_> {
             let (owners, at) = (self.layout.owners(slot), (slot, accepted.write.key.clone()));
             let turn = owners.iter().position(|owner| *owner == self.config.me).unwrap_or(owners.len());
             let patience_ms = if self.replica.awaited.has(&at) { SETTLE_AWAITED_MS } else { SETTLE_MS };
-            if accepted.since_ms + patience_ms * (turn as u64 + 1) <= now_ms {
+            if accepted.since_ms + accepted.grace.wait_ms(self.liveness) + patience_ms * (turn as u64 + 1)
+                <= now_ms
+            {
                 accepted.since_ms = now_ms;
                 due.push(at);
             }

@@ -4,6 +4,7 @@ use super::{
     Acceptor, FORMAT, PROPOSALS_PER_PROMISE,
     batch::held,
     decision,
+    grace::Grace,
     proposals::{Accepted, Replaced, StoredName, stored_name},
 };
 use crate::{
@@ -116,6 +117,11 @@ impl Context<'_> {
         let lsn = accepted.as_ref().map_or(current.lsn, |accepted| accepted.lsn.max(current.lsn));
         let accepted = accepted.map(|accepted| {
             accepted.previous = None;
+            let bytes = accepted.write.value_bytes().max(current.encoded.len());
+            accepted.grace = accepted.grace.promised(requester.from, bytes);
+            if accepted.grace.ms() > 0 {
+                accepted.since_ms = self.now.mono_ms;
+            }
             Arc::clone(&accepted.write)
         });
         if let Some(write) = &accepted {
@@ -191,6 +197,7 @@ impl Context<'_> {
         let lsn = self.store_proposal(slot, &name, (write, None), i8::from(previous.is_none()));
         self.observe(&write.key, if is_own { None } else { write.cmark }, &write.ctx, Fate::Proposed);
         let unsettled = previous.as_ref().is_some_and(|it| it.unsettled);
+        let grace = previous.as_ref().map_or(Grace::NONE, |it| it.grace).accepted(from, write.value_bytes());
         let adopts = write.ctx.last_decided() > current.record.last_decided();
         let over = decision::replaced_by(slot, &current.record, None, write, self);
         let previous =
@@ -199,7 +206,7 @@ impl Context<'_> {
         self.replica
             .acceptor
             .proposals
-            .insert(slot, Accepted { unsettled, adopts, is_own, previous, over, ..new });
+            .insert(slot, Accepted { unsettled, adopts, is_own, previous, over, grace, ..new });
         (lsn, Vote::Accepted)
     }
 
@@ -230,7 +237,8 @@ impl Context<'_> {
         self.observe(key, if is_own { None } else { write.cmark }, &write.ctx, Fate::Proposed);
         let (previous, over) = (is_own.then_some(None), Some(replaced));
         let new = Accepted::new(Arc::clone(write), name, lsn, self.now.mono_ms);
-        let accepted = Accepted { unsettled: false, adopts: false, is_own, previous, over, ..new };
+        let grace = Grace::NONE.accepted(from, write.value_bytes());
+        let accepted = Accepted { unsettled: false, adopts: false, is_own, previous, over, grace, ..new };
         self.replica.acceptor.proposals.insert(slot, accepted);
         Some(lsn)
     }
@@ -466,7 +474,7 @@ impl Context<'_> {
 #[cold]
 fn is_decided_soon(slot: Slot, accepted: &Accepted, cx: &Context<'_>) -> bool {
     let has_majority = 2 * cx.live_owners(slot) > cx.layout.owners(slot).len();
-    let patience_ms = SETTLE_MS + HLC_RESERVE_MS;
+    let patience_ms = SETTLE_MS + HLC_RESERVE_MS + accepted.grace.ms();
     let is_worth_waiting = if has_majority {
         cx.now.mono_ms < accepted.accepted_ms + patience_ms || cx.liveness.has_new_peer(patience_ms, cx.now)
     } else {

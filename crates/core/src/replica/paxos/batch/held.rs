@@ -521,7 +521,8 @@ pub(super) fn overdue(cx: &mut Context<'_>) -> Vec<(Slot, Unsettled)> {
     replica.acceptor.batches.held.blockers.retain(|(slot, key), since_ms| {
         let is_same = |it: &&Accepted| it.batch.is_none() && it.accepted_ms == *since_ms;
         let Some(accepted) = replica.acceptor.proposals.get(*slot, key).filter(is_same) else { return false };
-        let is_due = is_due(*slot, accepted.since_ms, SETTLE_AWAITED_MS / 2);
+        let is_due =
+            is_due(*slot, accepted.since_ms + accepted.grace.wait_ms(cx.liveness), SETTLE_AWAITED_MS / 2);
         due.extend(is_due.then(|| (*slot, Unsettled::One(Arc::clone(&accepted.write)))));
         !is_due
     });
