@@ -270,7 +270,7 @@ pub enum Bug {
     RepeatRenumbered,
     /// The change of a transaction compares only the values of its watched keys.
     WatchComparesValues,
-    /// Each server hides the expired values of a namespace by its own clock.
+    /// Each server hides expired values by its own clock.
     ExpiryUndecided,
     /// A request of a namespace waits for a silent proposer until its deadline.
     FailoverAtDeadline,

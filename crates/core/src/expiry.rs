@@ -1,13 +1,19 @@
-//! Holds back the reads and listings of a namespace that have found an expired value, until the proposer has decided the expiry (rule R76).
+//! Holds back the reads and listings that have found an expired value, until the proposer has decided the expiry (rule R76).
 //! The proposer also judges the values that a flush may have deleted (rule R88).
 //!
 //! The further requests carry the ticket of the client's request, so they are forwarded like any other.
 
 use crate::{
+    bug::Bug,
+    config::Rmw,
+    gossip::ProtocolLevel,
     hlc::Now,
+    key::StoredKey,
+    limits::EXPIRY_DOUBT_MS,
     replica::Context,
-    request::{Level, Op, Outcome, Rejected, Request, Ticket},
+    request::{Level, Need, Op, Outcome, Rejected, Request, Ticket},
     slot::Slot,
+    version::{Kind, Record},
 };
 use alloc::{boxed::Box, collections::BTreeMap, vec, vec::Vec};
 use bytes::Bytes;
@@ -20,13 +26,51 @@ pub(crate) fn verdict(key: &Bytes, exists: bool) -> Bytes {
     if exists { key.clone() } else { Bytes::new() }
 }
 
+/// Whether servers may disagree on whether a value of the sharded keyspace has expired.
+#[inline]
+pub(crate) fn is_near(key: &[u8], expires_ms: Option<u64>, cx: &Context<'_>) -> bool {
+    expires_ms.is_some_and(|at_ms| at_ms.abs_diff(cx.now.wall_ms) < EXPIRY_DOUBT_MS)
+        && StoredKey::parse(key).database().is_some_and(|it| it.namespace().is_none())
+        && cx.config.rmw == Rmw::Linearizable
+        && cx.protocol.at_most >= ProtocolLevel::V11
+        && !cx.config.bug.is(Bug::ExpiryUndecided)
+}
+
+/// Whether the last value of a key of the sharded keyspace has expired so recently that it may yet be extended.
+#[inline]
+pub(crate) fn is_in_doubt(key: &[u8], record: &Record, cx: &Context<'_>) -> bool {
+    record.versions.iter().any(|it| is_near(key, it.expires_ms, cx)) && record.plain(cx.now.wall_ms).is_none()
+}
+
+/// Whether a proposer must decide such a key again, which deletes its plain value. After a leap of the clocks, values are kept.
+#[inline]
+pub(crate) fn needs_tombstone(key: &[u8], record: &Record, cx: &Context<'_>) -> bool {
+    is_in_doubt(key, record, cx)
+        && record.versions.iter().any(|it| it.kind == Kind::Register)
+        && cx.clocks.may_collect()
+}
+
+/// Whether a read of the sharded keyspace may ask the proposer. Lower levels are chosen so that no majority is awaited.
+pub(crate) fn asks_proposer(key: &[u8], level: Level, cx: &Context<'_>) -> bool {
+    level.need != Need::LocalQuorum && cx.overlaps(Slot::of(key), level.need)
+}
+
+/// Where a read or a listing takes place.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Keyspace {
+    /// Only the proposer's clock counts, and a read fails without a decision.
+    Namespace,
+    /// No read shows what this server's clock hides. Without a decision, that clock alone counts.
+    Sharded,
+}
+
 /// What follows an outcome.
 #[derive(Debug)]
 pub(crate) enum ExpiryStep {
     /// The outcome, as it is now, goes to the client.
     Answer,
-    /// The outcome is used up. These requests, if any, begin in the slot.
-    Ask(Slot, Vec<Request>),
+    /// The outcome is used up. These requests, if any, begin.
+    Ask(Vec<Request>),
 }
 
 /// An answer that waits for decisions.
@@ -44,17 +88,19 @@ struct HeldAnswer {
 /// A read or a listing.
 #[derive(Debug)]
 struct OpenRead {
-    slot: Slot,
-    /// The read, unless it has been repeated.
+    keyspace: Keyspace,
+    /// The read, unless it has been repeated in a namespace.
     read: Option<(Bytes, Level)>,
     decides_expiry: bool,
     timeout_ms: u64,
     /// Monotonic milliseconds.
     deadline_ms: u64,
     held: Option<Box<HeldAnswer>>,
+    /// The read is repeated with the next tick.
+    is_paused: bool,
 }
 
-/// The open reads and listings of namespaces. Each has a request at the coordinator, whose limits bound them.
+/// The open reads and listings. Each has a request at the coordinator, or had one since the last tick, so its limits bound them.
 #[derive(Debug, Default)]
 pub(crate) struct ExpiryGate {
     open: BTreeMap<Ticket, OpenRead>,
@@ -70,23 +116,49 @@ impl ExpiryGate {
     pub(crate) fn begin(
         &mut self,
         ticket: Ticket,
-        slot: Slot,
+        keyspace: Keyspace,
         read: Option<(Bytes, Level)>,
         timeout_ms: u64,
         cx: &Context<'_>,
     ) {
         let deadline_ms = cx.now.mono_ms.saturating_add(timeout_ms);
         let decides_expiry = read.as_ref().is_some_and(|(key, _)| cx.decides_expiry(key));
-        self.open
-            .insert(ticket, OpenRead { slot, read, decides_expiry, timeout_ms, deadline_ms, held: None });
+        let (held, is_paused) = (None, false);
+        self.open.insert(
+            ticket,
+            OpenRead { keyspace, read, decides_expiry, timeout_ms, deadline_ms, held, is_paused },
+        );
+    }
+
+    /// A read of the sharded keyspace enters only with its answer, so that other reads cost nothing here.
+    pub(crate) fn begin_sharded(&mut self, ticket: Ticket, read: Request, cx: &Context<'_>) {
+        if !self.open.contains_key(&ticket) && asks_proposer(&read.key, read.level, cx) {
+            self.begin(ticket, Keyspace::Sharded, Some((read.key, read.level)), read.timeout_ms, cx);
+        }
+    }
+
+    /// The reads that are to be repeated now.
+    pub(crate) fn take_paused(&mut self, now: Now) -> Vec<(Ticket, Request)> {
+        let mut reads = Vec::new();
+        for (ticket, open) in self.open.iter_mut().filter(|(_, it)| it.is_paused) {
+            open.is_paused = false;
+            let (key, level) = open.read.clone().expect("no listing is paused");
+            reads.push((*ticket, open.request(key, Op::Get, level, now)));
+        }
+        reads
     }
 
     /// Takes the reply with this index in the outbox.
     pub(crate) fn on_reply(&mut self, at: usize, cx: &mut Context<'_>) -> ExpiryStep {
-        let (ticket, outcome) = &mut cx.out.replies[at];
+        let (ticket, outcome) = &cx.out.replies[at];
         let Some(open) = self.open.get_mut(ticket) else { return ExpiryStep::Answer };
+        let is_doubted = match (open.keyspace, outcome, &open.read) {
+            (Keyspace::Sharded, Outcome::Read(found), Some((key, _))) => is_in_doubt(key, &found.record, cx),
+            _ => false,
+        };
+        let (ticket, outcome) = &mut cx.out.replies[at];
         let step = match open.held.take() {
-            None => open.on_found(outcome, cx.now),
+            None => open.on_found(outcome, is_doubted, cx.now),
             Some(held) => open.on_verdict(held, outcome, cx.now),
         };
         if matches!(step, ExpiryStep::Answer) {
@@ -97,10 +169,11 @@ impl ExpiryGate {
 }
 
 impl OpenRead {
-    fn on_found(&mut self, outcome: &mut Outcome, now: Now) -> ExpiryStep {
+    fn on_found(&mut self, outcome: &mut Outcome, is_doubted: bool, now: Now) -> ExpiryStep {
         let overdue = match (&mut *outcome, &self.read) {
             (Outcome::Read(found), Some((key, _)))
-                if found.may_be_flushed
+                if is_doubted
+                    || found.may_be_flushed
                     || self.decides_expiry
                         && found.record.versions.iter().any(|it| it.expired(now.wall_ms)) =>
             {
@@ -111,6 +184,10 @@ impl OpenRead {
                 found.record.versions.iter_mut().for_each(|version| version.is_found_alive = true);
                 return ExpiryStep::Answer;
             }
+            (Outcome::Read(found), _) if self.keyspace == Keyspace::Sharded => {
+                found.record.versions.iter_mut().for_each(|it| it.is_found_alive = !it.expired(now.wall_ms));
+                return ExpiryStep::Answer;
+            }
             (Outcome::Listed(page), _) if !page.overdue.is_empty() => core::mem::take(&mut page.overdue),
             _ => return ExpiryStep::Answer,
         };
@@ -119,8 +196,17 @@ impl OpenRead {
         self.decide(Box::new(held), now)
     }
 
+    /// Until when decisions are awaited. In the sharded keyspace, time is left to answer without one.
+    fn decides_until_ms(&self) -> u64 {
+        match self.keyspace {
+            Keyspace::Namespace => self.deadline_ms,
+            Keyspace::Sharded => self.deadline_ms - self.timeout_ms / 3,
+        }
+    }
+
     fn request(&self, key: Bytes, op: Op, level: Level, now: Now) -> Request {
-        Request { key, op, level, timeout_ms: self.deadline_ms.saturating_sub(now.mono_ms).max(1) }
+        let until_ms = if op == Op::Get { self.deadline_ms } else { self.decides_until_ms() };
+        Request { key, op, level, timeout_ms: until_ms.saturating_sub(now.mono_ms).max(1) }
     }
 
     fn decide(&mut self, mut held: Box<HeldAnswer>, now: Now) -> ExpiryStep {
@@ -129,7 +215,7 @@ impl OpenRead {
         let requests: Vec<_> = held.overdue.iter().rev().take(DECIDED_KEYS).map(request).collect();
         (held.in_flight, held.failure, held.alive) = (requests.len(), None, Vec::new());
         self.held = Some(held);
-        ExpiryStep::Ask(self.slot, requests)
+        ExpiryStep::Ask(requests)
     }
 
     fn on_verdict(&mut self, mut held: Box<HeldAnswer>, outcome: &mut Outcome, now: Now) -> ExpiryStep {
@@ -148,13 +234,22 @@ impl OpenRead {
         held.in_flight -= 1;
         if held.in_flight > 0 {
             self.held = Some(held);
-            return ExpiryStep::Ask(self.slot, Vec::new());
+            return ExpiryStep::Ask(Vec::new());
         }
+        let (is_sharded, has_time) =
+            (self.keyspace == Keyspace::Sharded, now.mono_ms < self.decides_until_ms());
         match (held.failure, &mut held.outcome) {
             // The proposer has failed. The next one can decide the same again.
-            (Some(Rejected::ReadTimeout { .. }), _) if now.mono_ms < self.deadline_ms => {
+            (Some(Rejected::ReadTimeout { .. }), _) if has_time => {
                 return self.decide(held, now);
             }
+            (Some(_), Outcome::Listed(page)) if is_sharded => page.keys.append(&mut held.alive),
+            // The key has been extended, or the proposer's clock will soon agree with this one.
+            (None, Outcome::Read(_)) if is_sharded && has_time && !held.alive.is_empty() => {
+                self.is_paused = true;
+                return ExpiryStep::Ask(Vec::new());
+            }
+            (_, Outcome::Read(_)) if is_sharded => {}
             (Some(reason), answer) => *answer = Outcome::Rejected(reason),
             (None, Outcome::Listed(page)) => {
                 page.keys.append(&mut held.alive);
@@ -168,7 +263,7 @@ impl OpenRead {
             // The proposer's clock is behind this one, or the key has been written meanwhile.
             (None, _) => {
                 let (key, level) = self.read.take().expect("only the first answer to a read is held");
-                return ExpiryStep::Ask(self.slot, vec![self.request(key, Op::Get, level, now)]);
+                return ExpiryStep::Ask(vec![self.request(key, Op::Get, level, now)]);
             }
         }
         *outcome = held.outcome;

@@ -300,6 +300,7 @@ impl Listing {
                 summary.digest | if summary.is_typed { TYPED_MARK } else { 0 }
             }
             _ if self.question.scope.kind == ListKind::Stored => 0,
+            _ if crate::expiry::is_near(key, Some(summary.expires_ms), cx) => 0,
             _ if cx.decides_expiry(key) && cx.watermarks(point.slot).watermark < summary.collectable_from => {
                 OVERDUE_DIGEST
             }

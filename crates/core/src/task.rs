@@ -6,6 +6,7 @@ use crate::{
     ids::{Dot, Lsn, MemberNumber},
     message::{BatchAnswer, Body, Delivered, KeyList, OpId, RepairVerdict, StampedRecord, Vote, Watermarks},
     point::Point,
+    request::{Request, Ticket},
     slot::Slot,
     version::{Record, SlotMeta, Write},
 };
@@ -31,6 +32,8 @@ pub(crate) enum Step {
     Joined(Slot),
     /// A record of the slot may be collected once the GC watermark reaches this time.
     Expires(Slot, Box<[u8]>, Hlc),
+    /// The answer to a client's read has a value of the sharded keyspace that is near its expiry.
+    NearExpiry(Ticket, Box<Request>),
     /// The GC watermark of a slot has risen.
     Collects(Slot, Hlc),
     /// The watermarks of another owner show that this server's copy of the slot is outdated.

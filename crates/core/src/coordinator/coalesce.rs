@@ -132,6 +132,9 @@ impl CoalescedReads {
         let at = self.keys.iter().position(|hot| hot.id == id)?;
         let hot = &mut self.keys[at];
         for waiter in core::mem::replace(&mut hot.served, core::mem::take(&mut hot.waiting)) {
+            if let Outcome::Read(found) = outcome {
+                waiter.origin.note_expiry(&found.record, (&hot.key, hot.level), waiter.deadline_ms, cx);
+            }
             waiter.origin.reply(outcome.clone(), cx);
         }
         self.waiting -= hot.served.len();

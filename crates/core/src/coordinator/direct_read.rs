@@ -154,6 +154,7 @@ impl Operations {
             if tree::collectable_from(&record).is_some_and(|from| from <= watermark) {
                 record = Record::default();
             }
+            operation.note_expiry(&record, cx);
             operation.origin.reply(Outcome::Read(ReadAnswer::new(record, receipt)), cx);
         }
         self.remove(op);

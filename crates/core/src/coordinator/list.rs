@@ -13,6 +13,7 @@ use super::{
     take,
 };
 use crate::{
+    expiry::{asks_proposer, is_in_doubt},
     ids::MemberNumber,
     key::{Database, Databases},
     limits::{LIST_KEYS, LIST_READS},
@@ -192,6 +193,7 @@ impl ListOp {
     pub(super) fn key_read(&mut self, number: u16, outcome: &Outcome, cx: &Context<'_>) -> Option<Outcome> {
         match outcome {
             Outcome::Read(read) => {
+                let key = &self.disputed[usize::from(number)];
                 if let Some(newest) = read.record.plain(cx.now.wall_ms).filter(|_| !read.may_be_flushed) {
                     let KeyPage { keys, digests, strings, .. } = &mut self.page;
                     let last = keys.len();
@@ -203,8 +205,8 @@ impl ListOp {
                         *strings += 1;
                     }
                 } else if read.may_be_flushed
-                    || !read.record.versions.is_empty()
-                        && cx.decides_expiry(&self.disputed[usize::from(number)])
+                    || !read.record.versions.is_empty() && cx.decides_expiry(key)
+                    || is_in_doubt(key, &read.record, cx) && asks_proposer(key, self.request.level, cx)
                 {
                     self.page.overdue.push(core::mem::take(&mut self.disputed[usize::from(number)]));
                 }

@@ -304,6 +304,9 @@ impl Coordinator {
             self.answer_decided(op, cx);
         }
         let Some(operation) = self.operations.remove(op) else { return };
+        if let Outcome::Read(found) = &outcome {
+            operation.note_expiry(&found.record, cx);
+        }
         match operation.kind {
             OperationKind::Forward(ref forward) if forward.is_queued => {
                 self.dequeue(&operation.queue(), op, &outcome, cx);

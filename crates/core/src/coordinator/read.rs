@@ -425,6 +425,7 @@ impl Coordinator {
         }
         read.answered = true;
         let record = read.joined.clone().unwrap_or_default();
+        operation.note_expiry(&record, cx);
         let (origin, outcome) = (operation.origin, outcome(operation, record));
         self.answer_origin(origin, outcome, cx);
     }
@@ -440,7 +441,7 @@ impl Coordinator {
 
     fn read_done(&mut self, op: OpId, record: Record, cx: &mut Context<'_>) {
         let operation = self.operations.remove(op).expect(IN_FLIGHT);
-
+        operation.note_expiry(&record, cx);
         self.answer_origin(operation.origin, outcome(&operation, record), cx);
     }
 

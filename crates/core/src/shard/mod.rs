@@ -225,6 +225,7 @@ impl Shard {
             machines.hints.tick(cx);
             cx.eviction_tick();
             machines.lister.tick(cx);
+            machines.repeat_held_reads(cx);
             machines.with_snapshots(cx, |snapshots, cx| snapshots.tick(cx));
             cx.votes_tick();
             cx.reads_tick();

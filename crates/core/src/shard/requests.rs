@@ -4,7 +4,7 @@ use super::{Machines, Shard};
 use crate::{
     coordinator::{ClientRequest, Origin, is_ordered},
     eviction::{Quota, UseTracking},
-    expiry::ExpiryStep,
+    expiry::{ExpiryStep, Keyspace},
     hlc::Now,
     ids::MemberNumber,
     key::Namespace,
@@ -26,15 +26,26 @@ impl Machines {
     #[inline(never)]
     pub(super) fn decide_expiries(&mut self, mut at: usize, cx: &mut Context<'_>) {
         while at < cx.out.replies.len() {
-            let ExpiryStep::Ask(slot, requests) = self.expiries.on_reply(at, cx) else {
+            let ExpiryStep::Ask(requests) = self.expiries.on_reply(at, cx) else {
                 at += 1;
                 continue;
             };
             let origin = Origin::Client(cx.out.replies.remove(at).0);
             for request in requests {
-                self.coordinator.begin_ordered((origin, Detail::Full), slot, request, cx);
+                if crate::key::is_namespaced(&request.key) {
+                    self.coordinator.begin_ordered((origin, Detail::Full), request.slot(), request, cx);
+                } else {
+                    self.coordinator.begin(origin, request, cx);
+                }
             }
             self.settle(cx);
+        }
+    }
+
+    /// Time passed: repeats the reads that wait for the clock of a proposer.
+    pub(super) fn repeat_held_reads(&mut self, cx: &mut Context<'_>) {
+        for (ticket, request) in self.expiries.take_paused(cx.now) {
+            self.coordinator.begin(Origin::Client(ticket), request, cx);
         }
     }
 }
@@ -68,7 +79,7 @@ impl Shard {
             if is_ordered(&request.key, cx) {
                 if request.op == Op::Get {
                     let read = Some((request.key.clone(), request.level));
-                    machines.expiries.begin(ticket, slot, read, request.timeout_ms, cx);
+                    machines.expiries.begin(ticket, Keyspace::Namespace, read, request.timeout_ms, cx);
                 }
                 machines.coordinator.begin_ordered((Origin::Client(ticket), detail), slot, request, cx);
             } else if !machines.coordinator.try_fast(
@@ -183,9 +194,9 @@ impl Shard {
     ) {
         self.asked_ms = Some(now.mono_ms);
         self.input(now, store, out, |machines, cx| {
-            if request.scope.databases.namespace().is_some() {
-                machines.expiries.begin(ticket, request.from.slot, None, request.timeout_ms, cx);
-            }
+            let is_sharded = request.scope.databases.namespace().is_none();
+            let keyspace = if is_sharded { Keyspace::Sharded } else { Keyspace::Namespace };
+            machines.expiries.begin(ticket, keyspace, None, request.timeout_ms, cx);
             machines.coordinator.begin_list(ticket, request, cx)
         });
     }

@@ -48,6 +48,7 @@ impl Machines {
                 }
                 Step::Joined(slot) => self.comparer.note_join(slot),
                 Step::Expires(slot, key, end) => self.gc.note_expiry(slot, key, end, cx),
+                Step::NearExpiry(ticket, read) => self.expiries.begin_sharded(ticket, *read, cx),
                 Step::Collects(slot, collect) => self.gc.collect_candidates(slot, collect),
                 Step::SetBack(slot, theirs) => self.rebuilds.note_set_back(slot, theirs),
                 Step::Deliver(target) => self.hints.walk(target, cx),

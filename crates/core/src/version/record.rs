@@ -52,7 +52,7 @@ pub struct Version {
     pub value: Value,
     /// As in [`Entry`]. The bit stays when the value is freed.
     pub typed: bool,
-    /// Only in the answer to a read of a namespace, and never encoded: the read has found the value alive, so no clock may hide it (rule R76).
+    /// Only in the answer to a read, and never encoded: the read has found the value alive, so no clock may hide it (rule R76).
     pub is_found_alive: bool,
 }
 

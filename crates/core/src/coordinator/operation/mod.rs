@@ -24,7 +24,7 @@ use crate::{
     replica::Context,
     request::{Acks, Basis, Detail, Holding, Level, Op, Outcome, Receipt, Rejected, Request, Ticket},
     slot::Slot,
-    task::Members,
+    task::{Members, Step},
     version::{Payload, Record, Token, Write},
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
@@ -59,6 +59,24 @@ impl Origin {
     /// The server that has forwarded the request.
     pub(super) fn peer(&self) -> Option<MemberNumber> {
         if let Origin::Peer(member, ..) = self { Some(*member) } else { None }
+    }
+
+    /// Has the answer to a client's read pass the gate for expired values, if its record needs that (rule R76).
+    #[inline]
+    pub(super) fn note_expiry(
+        self,
+        record: &Record,
+        (key, level): (&Bytes, Level),
+        deadline_ms: u64,
+        cx: &mut Context<'_>,
+    ) {
+        if let Origin::Client(ticket) = self
+            && record.versions.iter().any(|it| crate::expiry::is_near(key, it.expires_ms, cx))
+        {
+            let timeout_ms = remaining_ms(deadline_ms, cx.now.mono_ms).into();
+            let read = Request { key: key.clone(), op: Op::Get, level, timeout_ms };
+            cx.queue_step(Step::NearExpiry(ticket, Box::new(read)));
+        }
     }
 
     /// Sends an outcome to a client, or to the server that has forwarded the request.
@@ -161,6 +179,12 @@ impl Operation {
     /// The outcome of a write that may have been applied, with this many acknowledgements.
     pub(super) fn unknown(&self, acked: usize) -> Outcome {
         Outcome::Unknown { required: self.required.min(255) as u8, acked: acked.min(255) as u8 }
+    }
+
+    /// See [`Origin::note_expiry`].
+    #[inline]
+    pub(super) fn note_expiry(&self, record: &Record, cx: &mut Context<'_>) {
+        self.origin.note_expiry(record, (&self.key, self.level), self.deadline_ms, cx);
     }
 
     /// A read of the operation's key, with the time that is left.

@@ -20,6 +20,7 @@ use crate::{
         },
         roles::{has_space, voters},
     },
+    expiry::needs_tombstone,
     gossip::ProtocolLevel,
     hlc::Hlc,
     ids::{Actor, Dot, MemberNumber},
@@ -122,7 +123,7 @@ impl Proposer<'_> {
         }
         let Group { requests, early } = self.group(op, prepared.map_or(0, |prepared| prepared.arrivals), cx);
         base.is_current |= early == requests.len();
-        let Operation { key, kind, .. } = self.operations.in_flight(op);
+        let Operation { key, kind, slot, level, .. } = self.operations.in_flight(op);
         let rmw = kind.rmw();
         let is_decided = prepared.is_some_and(|prepared| !prepared.is_open);
         let is_final = is_decided && rmw.attempts.are_below(base.record.last_decided());
@@ -165,7 +166,9 @@ impl Proposer<'_> {
         // a strict read, which needs no such agreement.
         let is_agreed = prepared.is_some_and(|it| it.is_agreed)
             || matches!(applied.results[..], [(_, RmwResult::Outdated)]);
-        if applied.changes_nothing() && is_final && is_agreed {
+        let expires =
+            || needs_tombstone(key, &base.record, cx) && has_space(*slot, *level, SpaceUse::Data, cx);
+        if applied.changes_nothing() && is_final && is_agreed && !expires() {
             // A request that arrived after the prepare may have to see a write that the owners have stored since.
             let answered = if is_repeat { applied.results.len() } else { early };
             return Some(applied.results.into_iter().take(answered).collect());

@@ -23,7 +23,7 @@ use core::cell::Cell;
 /// What a read-modify-write does.
 #[derive(Clone, Debug)]
 pub(crate) enum RmwRequest {
-    /// An encoded operation for `config.apply`. Empty: the value is unchanged, and is only decided again.
+    /// An encoded operation for `config.apply`. Empty: the value is unchanged, and is only decided again. The reply is that of `Expire`.
     Apply(Bytes),
     /// The payload replaces all values, if the token covers them.
     Replace(Token, Payload),
@@ -311,7 +311,7 @@ fn apply_each(
     for (op, request) in requests {
         let change = match request {
             RmwRequest::Apply(change) if change.is_empty() => {
-                results.push((*op, RmwResult::Reply(Bytes::new())));
+                results.push((*op, RmwResult::Reply(crate::expiry::verdict(key, value.is_some()))));
                 continue;
             }
             // Owners do not know the writes that stand-ins hold. So at a sloppy level there is always something to delete.

@@ -7,7 +7,7 @@ use super::{
 use crate::{
     hlc::Hlc,
     ids::{Actor, Dot, MemberNumber},
-    limits::DOT_RANGES,
+    limits::{DOT_RANGES, EXPIRY_DOUBT_MS},
     varint::front_u64,
     version::{COUNTER_MAX, DotRange, DotSet, Mark, Record, RecordHeader},
 };
@@ -142,7 +142,8 @@ impl Record {
         let view = Record::glance(stored)?;
         if let Some(expires_ms) = view.expires_ms {
             if expires_ms <= wall_ms {
-                return Some(ValueView::default());
+                // The slow path has a recent expiry decided (rule R76).
+                return (wall_ms - expires_ms >= EXPIRY_DOUBT_MS).then(ValueView::default);
             }
             // Other owners may have collected the record already, if this server's clock is behind.
             if expires_ms <= watermark().wall_ms() {

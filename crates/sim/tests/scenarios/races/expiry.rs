@@ -1,4 +1,4 @@
-//! A key of a namespace that a client has seen as expired stays gone.
+//! A key that a client has seen as expired stays gone.
 
 use super::*;
 
@@ -25,13 +25,14 @@ fn expire(race: &mut Race, make: &str, ahead: usize) {
 }
 
 /// How often a key was missed, and how often it was then found through another server.
-fn misses_and_returns(bug: Bug) -> (usize, usize) {
+fn misses_and_returns(is_namespace: bool, bug: Bug) -> (usize, usize) {
     let (mut misses, mut returns) = (0, 0);
     for ahead in 1..=4 {
-        let mut race = Race::new(4, true, bug);
+        let mut race = Race::new(4, is_namespace, bug);
         race.lab.skew_ms(ahead, 400);
         race.lab.wait_ms(1_000);
         for (make, look, absent) in LOOKS {
+            let look = &look.replace("other", "{k}other");
             expire(&mut race, make, ahead);
             if race.send(ahead, look) == absent {
                 misses += 1;
@@ -45,8 +46,8 @@ fn misses_and_returns(bug: Bug) -> (usize, usize) {
 
 #[test]
 fn only_the_clock_of_the_proposer_ends_a_key() {
-    assert_eq!(misses_and_returns(Bug::None), (LOOKS.len(), 0));
-    assert!(misses_and_returns(Bug::ExpiryUndecided).1 > LOOKS.len());
+    assert_eq!(misses_and_returns(true, Bug::None), (LOOKS.len(), 0));
+    assert!(misses_and_returns(true, Bug::ExpiryUndecided).1 > LOOKS.len());
 }
 
 #[test]
@@ -68,10 +69,55 @@ fn a_new_proposer_with_a_slower_clock_brings_no_key_back() {
 
 #[test]
 fn a_read_of_an_expired_key_survives_the_loss_of_any_other_server() {
-    for lost in 1..=3 {
-        let (mut race, via) = (Race::new(3, true, Bug::None), lost % 3 + 1);
+    for (lost, is_namespace) in (1..=3).flat_map(|lost| [(lost, true), (lost, false)]) {
+        let (mut race, via) = (Race::new(3, is_namespace, Bug::None), lost % 3 + 1);
         expire(&mut race, "SET k 1", via);
         race.lab.stop(lost, Stop::Kill);
         assert_eq!(race.send(via, "GET k"), "nil");
     }
+}
+
+#[test]
+fn an_expired_key_of_the_sharded_keyspace_stays_gone() {
+    let (misses, returns) = misses_and_returns(false, Bug::None);
+    assert!(misses > 3 * LOOKS.len() && returns == 0, "{misses} {returns}");
+    assert!(misses_and_returns(false, Bug::ExpiryUndecided).1 > LOOKS.len());
+}
+
+#[test]
+fn a_read_does_not_miss_a_sharded_key_whose_extension_is_under_way() {
+    let returns = |bug, proposer: usize| {
+        let (mut race, via) = (Race::new(3, false, bug), proposer % 3 + 1);
+        race.send(via, "SET k 1 PX 30");
+        race.lab.wait_ms(5);
+        let cuts = [via, via % 3 + 1].map(|to| (to, race.lab.cut(proposer, to)));
+        let change = clockwise_commands::Change::Expire { ms: 9_000, from_now: true, only_if: None }.encode();
+        let request = Request { key: "k".into(), op: Op::Rmw { change }, level: QUORUM, timeout_ms: 1_000 };
+        race.lab.world.request_arrives(proposer - 1, 1_000, request, None);
+        for (to, cut) in cuts {
+            let end = clockwise_sim::event::FaultEnd::Link { from: proposer - 1, to: to - 1, cut };
+            race.lab.world.queue.after(90_000, Event::FaultEnds(end));
+        }
+        race.lab.wait_ms(30);
+        let first = race.send(via, "GET k");
+        race.lab.wait_ms(200);
+        first != race.send(via, "GET k")
+    };
+    assert_eq!(
+        [Bug::None, Bug::ExpiryUndecided].map(|bug| (1..=3).any(|at| returns(bug, at))),
+        [false, true]
+    );
+}
+
+#[test]
+fn a_sharded_key_expires_without_a_majority_of_its_owners() {
+    let mut race = Race::new(5, false, Bug::None);
+    let slot = clockwise_core::slot::Slot::of(b"k");
+    let owners = Vec::from_iter((1..=5).filter(|it| race.lab.world.servers[it - 1].owns(slot)));
+    race.send(owners[0], "SET k 1 PX 4000");
+    owners[1..].iter().for_each(|owner| race.lab.stop(*owner, Stop::Kill));
+    race.lab.wait_ms(3_900);
+    assert_eq!(race.send(owners[0], "GET k"), "1");
+    race.lab.wait_ms(200);
+    assert_eq!(race.send(owners[0], "GET k"), "nil");
 }

@@ -12,6 +12,7 @@ use crate::{
         request::{PublishingResult, look_up_token},
     },
     events::{EventClass, EventFlags, Messages},
+    expiry::needs_tombstone,
     flush::{DatabaseSet, FlushMarker},
     ids::{Dot, Lsn},
     key::{self, StoredKey},
@@ -205,6 +206,7 @@ impl<'a, 'b> Keys<'a, 'b> {
             self.messages.notify(self.events, EventClass::Expired, "expired", key);
             self.expired += usize::from(matches!(StoredKey::parse(key), StoredKey::Client(..)));
         }
+        let is_pinned = is_overdue || value.is_none() && needs_tombstone(key, &record, source.cx);
         undo.iter_mut().for_each(|undo| undo.push((key.clone(), None)));
         Ok(vacant.insert(KeyState {
             has_placeholder: !needs_value && Placeholders::of(source.cx).is_in(&record),
@@ -215,7 +217,7 @@ impl<'a, 'b> Keys<'a, 'b> {
             value,
             is_changed: false,
             is_reorganized: false,
-            is_pinned: is_overdue,
+            is_pinned,
             is_overdue: is_overdue || is_flushed,
             is_overwritten: false,
             plain_value: None,
