@@ -105,6 +105,14 @@ fn tracking_covers_own_writes_expiries_blocking_reads_rights_and_redirection() {
     expect(&mut writer, "FLUSHALL => OK");
     caching.until("(nil)");
 
+    // The second and third replies are stored ones.
+    let once = format!("CW.ONCE {} EVAL return(redis.call('get','b')) 1 a", writer.text("CW.TOKEN"));
+    for commands in [&once, &once, &format!("MULTI; {once}; EXEC")] {
+        caching.run(commands);
+        caching.invalidated.clear();
+        caching.until("(nil)");
+    }
+
     caching.run("GET b");
     caching.client.send(&["XREAD BLOCK 0 STREAMS s 0".into()]);
     wait_until("the read blocks", || writer.text("INFO clients").contains("blocked_clients:1"));

@@ -90,6 +90,14 @@ impl PubSubClient<'_> {
         for (spec, args) in commands.iter().filter_map(|args| Some((resolve(args).ok()?, args))) {
             tracks |= spec.name == "client|caching" && tracker.options.mode == TrackingMode::OptIn;
             is_used |= !spec.name.starts_with("client|");
+            if spec.name == "cw.once" && resolve(&args.tail(2)).is_ok_and(|it| it.group == Group::Scripting) {
+                // The reply may be a stored one, which does not tell what the script has read.
+                tracker.reads_end = end;
+                if tracks && !is_queuing {
+                    tracker.push(Vec::new());
+                }
+                continue;
+            }
             let (is_script, is_read) = (spec.group == Group::Scripting, spec.has_flag(Flag::ReadOnly));
             let counts = !is_script
                 && (is_read && (tracks || may_block && tracker.options.mode == TrackingMode::Broadcast)
