@@ -35,6 +35,8 @@ pub struct Bus<T> {
     viewed_ms: u64,
     /// The peers have been told that this server is stopping, and it has not been a candidate since.
     has_left: bool,
+    /// This server must not be the sequencer: if it then stopped, nobody would know of its messages.
+    abstains: bool,
     out: Vec<Effect<T>>,
 }
 
@@ -49,6 +51,7 @@ impl<T> Bus<T> {
             sequencer: Sequencer::default(),
             viewed_ms: 0,
             has_left: false,
+            abstains: false,
             out: Vec::new(),
         }
     }
@@ -115,9 +118,9 @@ impl<T> Bus<T> {
             && self.peers.all.values().all(|it| it.session.is_idle() || !it.is_reachable())
     }
 
-    /// Whether a stopping server can end without a gap.
+    /// Whether a stopping server can end without a gap, or would wait in vain.
     pub fn is_drained(&self) -> bool {
-        self.has_left && self.is_idle()
+        self.has_left && self.is_idle() || self.abstains && !self.sequencer.is_idle()
     }
 
     /// What is kept for each unreachable peer, in bytes.
@@ -252,6 +255,10 @@ impl<T> Bus<T> {
         Vec::from_iter(overdue.map(|(member, _)| *member))
             .into_iter()
             .for_each(|peer| self.drop_backlog(peer));
+        self.abstains = view.closes_when_cut_off && self.peers.is_cut_off(view);
+        if self.abstains {
+            self.election.resign();
+        }
         let target = self.peers.sequencer(view);
         self.sequence(target, view);
         self.election.grant(&self.sequencer.sequenced.0, &mut self.peers);
@@ -260,6 +267,7 @@ impl<T> Bus<T> {
             && !view.is_stopping
             && (has_subscribers || self.election.rivals().next().is_some());
         if (!self.sequencer.is_idle() || is_chosen && self.election.may_take_over_idly(&self.peers))
+            && !self.abstains
             && self.election.stand(&mut self.peers)
         {
             self.has_left = false;
@@ -267,6 +275,10 @@ impl<T> Bus<T> {
         }
         if view.is_stopping && self.sequencer.is_idle() && !core::mem::replace(&mut self.has_left, true) {
             self.election.resign();
+            // This server does not wait for unreachable peers, and may be gone before a candidate asks for their batches.
+            if self.peers.all.values().any(|it| !it.is_reachable()) {
+                self.peers.relay_to(target);
+            }
             self.peers.broadcast(&Item::Leave);
             self.peers.all.values_mut().for_each(|it| it.is_told_of_leave = true);
         }

@@ -124,6 +124,12 @@ impl Peers {
             || unreached.any(|(member, it)| it.is_live || is_heard(member))
     }
 
+    /// Whether the other owners could miss a term of this server. Half of them are enough: during a move, the owners are those of two layouts.
+    pub(crate) fn is_cut_off(&self, view: &View) -> bool {
+        let reached = view.owners.iter().filter(|it| self.all.get(it).is_none_or(Peer::is_reachable)).count();
+        2 * reached < view.owners.len() || reached < view.owners.len().min(2)
+    }
+
     fn gap(&mut self) -> Batch {
         self.gaps += 1;
         Batch {

@@ -19,6 +19,8 @@ pub struct View {
     pub is_stopping: bool,
     /// This server's subscribers are behind, so that it takes no further message.
     pub is_backlogged: bool,
+    /// This server sends its clients away when it is cut off, so it puts nothing in order then.
+    pub closes_when_cut_off: bool,
 }
 
 impl View {

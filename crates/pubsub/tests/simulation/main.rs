@@ -59,6 +59,7 @@ fn use_clients(world: &mut World) {
 fn run(seed: u64, profile: Profile, bug: Option<Bug>) -> Result<(), String> {
     let world = &mut World::new(seed, bug);
     world.loss_percent = world.rng.u8(..3) * 4;
+    world.closes_when_cut_off = seed % 2 == 1;
     let steps_per_fault = world.rng.u8(5..60);
     for _ in 0..world.rng.u16(100..600) {
         if world.rng.u8(..steps_per_fault) == 0 {
@@ -246,5 +247,43 @@ fn caches_are_dropped_while_an_owner_works_out_of_reach() {
         let before = world.step;
         world.run_ms(1_500);
         assert!(world.servers[4].stale_step >= before);
+    }
+}
+
+#[test]
+fn a_server_that_ends_while_it_is_cut_off_loses_no_answered_message_silently() {
+    // The publisher is the sequencer, another owner or no owner. It misses all servers, or only that of the subscriber.
+    for (publisher, missed) in
+        [(0, 0..SERVERS), (2, 0..SERVERS), (3, 0..SERVERS), (0, 4..SERVERS), (2, 4..SERVERS)]
+    {
+        for is_orderly in [true, false] {
+            let world = &mut with_subscriber();
+            world.closes_when_cut_off = true;
+            missed.clone().for_each(|other| cut(world, publisher, other, true));
+            world.servers[publisher].proposer = publisher;
+            for _ in 0..50 {
+                world.publish(publisher, 1, 0);
+                world.run_ms(100);
+                // A subscriber that has had a gap comes back.
+                if world.history.subscriptions.iter().all(|it| it.end.is_some()) {
+                    world.subscribe(4, Some(1));
+                }
+            }
+            if is_orderly {
+                world.servers[publisher].is_stopping = true;
+            } else {
+                world.crash(publisher);
+            }
+            world.run_ms(1_000);
+            assert!(world.servers[publisher].bus.is_none(), "the stop does not wait for the network");
+            missed.clone().for_each(|other| cut(world, publisher, other, false));
+            world.start(publisher);
+            world.run_ms(4_000);
+            assert_eq!(
+                world.history.check_open_subscriptions(),
+                Ok(()),
+                "{publisher} {missed:?} {is_orderly}"
+            );
+        }
     }
 }

@@ -37,6 +37,7 @@ pub struct World {
     pub rng: Rng,
     pub step: u64,
     pub loss_percent: u8,
+    pub closes_when_cut_off: bool,
     bug: Option<Bug>,
 }
 
@@ -47,7 +48,15 @@ pub fn member(server: usize) -> MemberNumber {
 impl World {
     pub fn new(seed: u64, bug: Option<Bug>) -> World {
         let (servers, history) = Default::default();
-        let mut world = World { servers, history, rng: Rng::with_seed(seed), step: 1, loss_percent: 0, bug };
+        let mut world = World {
+            servers,
+            history,
+            rng: Rng::with_seed(seed),
+            step: 1,
+            loss_percent: 0,
+            closes_when_cut_off: false,
+            bug,
+        };
         (0..SERVERS).for_each(|server| world.start(server));
         world
     }
@@ -160,6 +169,7 @@ impl World {
             proposer: Some(member(server.proposer)),
             is_stopping: server.is_stopping,
             is_backlogged: server.is_backlogged,
+            closes_when_cut_off: self.closes_when_cut_off,
         };
         let bus = server.bus.as_mut().unwrap();
         for (_, from, frame) in server.inbox.extract_if(.., |(arrival, ..)| *arrival <= self.step) {

@@ -262,6 +262,7 @@ impl BusHost<'_> {
             proposer,
             is_stopping: self.is_stopping,
             is_backlogged: self.shared.pubsub.is_backlogged(),
+            closes_when_cut_off: self.shared.settings.closes_when_cut_off(),
             ..View::of_members(self.core, namespace, is_starting)
         }
     }

@@ -115,7 +115,7 @@ impl<'a> ScriptRunner<'a> {
     fn script(&self, eval: Eval) -> Result<Script, WireError> {
         let rights = self.client.session.login.script_rights().cloned();
         let limits = ChangeLimits::at(self.shared.membership().protocol().at_most);
-        // A retry token has no room for a report.
+        // A retry token has no room for a report, so such a script drops its client's cache.
         let reports_keys = self.client.is_tracking() && eval.once.is_none();
         self.source(&eval.source)
             .and_then(|text| eval.with_text(text, rights, self.shared.allows_batches(), limits))
@@ -137,11 +137,14 @@ impl<'a> ScriptRunner<'a> {
         }
     }
 
-    /// Messages need no majority. So a server that is cut off runs a script itself that only publishes.
+    /// Messages need no majority. So a server that is cut off runs a script itself that only publishes, unless it
+    /// sends its clients away.
     fn publish_without_majority(&self, script: &Script) -> Option<ChangeResult> {
         let core = self.driver.core()?;
         let owners = core.layout().owners(self.namespace()?.into());
-        if 2 * owners.iter().filter(|it| core.is_live(**it)).count() > owners.len() {
+        if 2 * owners.iter().filter(|it| core.is_live(**it)).count() > owners.len()
+            || self.shared.settings.closes_when_cut_off()
+        {
             return None;
         }
         let state = ScriptState::without_slot(script, Conditions::at(self.wall_ms)).without_counts();
