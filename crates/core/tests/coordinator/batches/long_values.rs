@@ -6,7 +6,7 @@ use clockwise_core::{
     bug::Bug,
     message::{Body, Vote},
     request::{Basis, Detail, Level, Op, Outcome, Request, Ticket},
-    version::Token,
+    version::{Payload, Token},
 };
 use std::collections::BTreeMap;
 
@@ -15,9 +15,10 @@ const VALUE_BYTES: usize = 4 << 20;
 fn has_value(body: &Body) -> bool {
     match body {
         Body::Attached { write, .. } => write.len() >= VALUE_BYTES,
-        Body::Accept { write, .. } | Body::Write { write, .. } => write.has_value(),
+        Body::Accept { write, .. } | Body::Write { write, .. } => write.payload != Payload::Delete,
         Body::Vote { vote: Vote::Promised { record, accepted }, .. } => {
-            record.record.len() >= VALUE_BYTES || accepted.as_ref().is_some_and(|it| it.has_value())
+            record.record.len() >= VALUE_BYTES
+                || accepted.as_ref().is_some_and(|it| it.payload != Payload::Delete)
         }
         _ => false,
     }

@@ -88,7 +88,7 @@ fn an_expired_key_of_the_sharded_keyspace_stays_gone() {
 fn a_read_does_not_miss_a_sharded_key_whose_extension_is_under_way() {
     let returns = |bug, proposer: usize| {
         let (mut race, via) = (Race::new(3, false, bug), proposer % 3 + 1);
-        race.send(via, "SET k 1 PX 30");
+        race.send(via, "SET k 1, PEXPIRE k 30");
         race.lab.wait_ms(5);
         let cuts = [via, via % 3 + 1].map(|to| (to, race.lab.cut(proposer, to)));
         let change = clockwise_commands::Change::Expire { ms: 9_000, from_now: true, only_if: None }.encode();
@@ -114,7 +114,7 @@ fn a_sharded_key_expires_without_a_majority_of_its_owners() {
     let mut race = Race::new(5, false, Bug::None);
     let slot = clockwise_core::slot::Slot::of(b"k");
     let owners = Vec::from_iter((1..=5).filter(|it| race.lab.world.servers[it - 1].owns(slot)));
-    race.send(owners[0], "SET k 1 PX 4000");
+    race.send(owners[0], "SET k 1, PEXPIRE k 4000");
     owners[1..].iter().for_each(|owner| race.lab.stop(*owner, Stop::Kill));
     race.lab.wait_ms(3_900);
     assert_eq!(race.send(owners[0], "GET k"), "1");
