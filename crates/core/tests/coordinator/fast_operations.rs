@@ -84,7 +84,11 @@ fn take_replies(cluster: &mut Cluster) -> Vec<String> {
     }
     for (ticket, outcome) in std::mem::take(&mut cluster.replies) {
         replies.push(match outcome {
-            Outcome::Read(read) => format!("{ticket:?} {:?} {:?}", read.receipt.acks, read.record),
+            Outcome::Read(mut read) => {
+                // A fast outcome has this in its kind, and not in its record.
+                read.record.versions.iter_mut().for_each(|it| it.is_found_alive = false);
+                format!("{ticket:?} {:?} {:?}", read.receipt.acks, read.record)
+            }
             Outcome::Written(write) => {
                 format!("{ticket:?} {:?} {:?}", write.receipt.acks, write.reply.token())
             }

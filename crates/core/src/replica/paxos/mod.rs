@@ -13,6 +13,7 @@
 //! | `attached` | the answer to a prepare that carries its proposal |
 //! | `decision` | how a decided write enters the record |
 //! | `recovery` | proposals after a restart, under a new layout, and without their proposer |
+//! | `grace` | how long a recovery waits for the rounds of a long value |
 //! | `batch` | proposals for several keys |
 
 mod attached;

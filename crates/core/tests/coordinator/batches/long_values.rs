@@ -75,7 +75,8 @@ fn recoveries_of_a_long_value_end_on_slow_links_and_let_a_delete_pass() {
         let mut links =
             SlowLinks { scene: BatchScene::new(3, Bug::None), transfer_ms, free_ms, under_way, transfers };
         let value = vec![b'v'; VALUE_BYTES].into();
-        let set = links.run(Op::Set { basis: Basis::Checked(Token::EMPTY), value, expires_ms: None }, 1_500);
+        // The proposer gives up before the votes come.
+        let set = links.run(Op::Set { basis: Basis::Checked(Token::EMPTY), value, expires_ms: None }, 400);
         assert!(matches!(set, Outcome::Unknown { .. }));
         while !links.under_way.is_empty() {
             links.step();
