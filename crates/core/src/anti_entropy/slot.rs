@@ -87,12 +87,11 @@ impl AntiEntropy {
             Some(_) => {}
             None => {
                 let last = self.initiator.full_scans.get(&(peer, slot)).copied();
-                // The sums are unknown, so the slot is compared key by key, but only rarely. Any remaining difference
-                // shows once the sums are known.
-                self.initiator.known_diffs.remove(&(peer, slot));
+                // The sums are unknown or too many, so the slot is compared key by key, but only rarely. It stays in doubt until then.
                 if last.is_some_and(|last| cx.now.mono_ms < last + EXCHANGE_FULL_SCAN_MS) {
                     return self.end_slot(slot);
                 }
+                self.initiator.known_diffs.remove(&(peer, slot));
                 self.initiator.full_scans.insert((peer, slot), cx.now.mono_ms);
             }
         }
