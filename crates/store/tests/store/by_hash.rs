@@ -7,6 +7,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_core::{
     key::{self, Database},
+    message::ListEnd,
     slot::Slot,
     storage::{HashSelection, KeyScope, LoadError, Mutation, Page, PageLimit, Storage},
     tree::{HashSpan, RangeSums, Sum},
@@ -53,8 +54,9 @@ fn check_pages(server: &mut Server, model: &BTreeMap<Bytes, Bytes>, rng: &mut Rn
         let limit = PageLimit { records: rng.usize(1..200), bytes: rng.usize(1..4_000) };
         let page = page(server, rest.clone(), limit);
         assert!(page.records.len() <= limit.records);
+        let end = page.end_by_hash().expect("no fault");
         found.extend(page.records);
-        let Some(next) = page.result.expect("no fault").next_hash() else { break };
+        let ListEnd::More(next) = end else { break };
         rest.spans.retain(|span| span.to > next);
         rest.spans[0].from = next;
     }
