@@ -17,6 +17,8 @@ const LONGEST_VALUE_BYTES: usize = 10_240;
 const BLOCKS: usize = 1_100;
 /// The name and the value of a block.
 const BLOCK_BYTES: usize = 4_080;
+/// The same in a namespace, whose records have more overhead.
+const NAMESPACE_BLOCK_BYTES: usize = 4_030;
 
 /// Where a client writes, and its part of all data.
 #[derive(Clone, Copy)]
@@ -63,7 +65,8 @@ impl Workload {
     pub fn next_block(&mut self) -> Option<Write> {
         self.blocks_left = self.blocks_left.checked_sub(1)?;
         let key = self.key(&format!("block:{:04}", self.blocks_left));
-        let length = BLOCK_BYTES - key.name.len();
+        let bytes = if key.namespace.is_some() { NAMESPACE_BLOCK_BYTES } else { BLOCK_BYTES };
+        let length = bytes - key.name.len();
         Some(Write { is_last: true, ..self.set(key, length) })
     }
 
