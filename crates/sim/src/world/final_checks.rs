@@ -268,7 +268,7 @@ impl World {
         self.run_for(AGEING_US);
         self.idle = false;
         let until_us = self.queue.now_us() + COLLECT_US;
-        while self.uncollected() > 0 && self.queue.now_us() < until_us {
+        while self.uncollected() > 0 && self.broken.is_none() && self.queue.now_us() < until_us {
             self.run_for(DRAIN_STEP_US);
         }
         if self.broken.is_none() {
