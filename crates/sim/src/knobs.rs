@@ -2,7 +2,7 @@
 //! knob changes no other choice.
 
 use crate::random::{chance, stream};
-use clockwise_core::KnobSpec;
+use clockwise_core::{KnobSpec, limits};
 use std::{cell::RefCell, collections::BTreeMap};
 
 /// How many of a thousand knobs are tiny in a seed. One tiny limit often keeps another from being reached, so the share varies.
@@ -102,6 +102,16 @@ impl KnobChoice {
 }
 
 fn read_knob(spec: &'static KnobSpec) -> Option<u64> {
+    let value = chosen_value(spec)?;
+    if !spec.name.ends_with("::BACKGROUND_LOOKUPS") {
+        return Some(value);
+    }
+    // As on a server, the lookups of one answer must fit. Otherwise each repeat of a fetch is refused at the same key.
+    let answers = [limits::EXCHANGE_KEYS, limits::EXCHANGE_RECORDS, limits::REBUILD_RECORDS];
+    Some(answers.into_iter().fold(value, |most, knob| most.max(knob.get() as u64)))
+}
+
+fn chosen_value(spec: &'static KnobSpec) -> Option<u64> {
     IN_FORCE.with_borrow_mut(|in_force| {
         let InForce { choice, read } = in_force.as_mut()?;
         let (_, value) = read.entry(spec).or_insert_with(|| {
