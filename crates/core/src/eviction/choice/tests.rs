@@ -117,7 +117,7 @@ fn volatile_finds_nothing_among_keys_without_an_expiry() {
 #[test]
 fn a_large_cell_needs_bounded_memory_and_gets_nearly_the_exact_cutoff() {
     let census = census(Eviction::All, 80_000, 80_000, (0, 0));
-    assert!(census.ranks.len() < 4 * STEPS.real);
+    assert!(census.ranks.len() < 4 * STEPS);
     let keys = evicted(census, 10_000).unwrap();
     assert!((9_900..10_100).contains(&keys), "{keys}");
 }
