@@ -196,7 +196,7 @@ pub const EXCHANGE_DEBT_TICKS: usize = 8;
 /// A slot whose sums are not known is compared key by key with each other owner, at most this often, in milliseconds.
 pub const EXCHANGE_FULL_SCAN_MS: u64 = 60_000;
 /// Slots that a shard salvages or rebuilds at a time.
-pub const REBUILD_WINDOW: Knob = knob!(REBUILD_WINDOW, 64, 2..=8);
+pub const REBUILD_WINDOW: Knob = knob!(REBUILD_WINDOW, 64, 8..=16);
 /// [`REBUILD_WINDOW`] while the shard is busy.
 pub const REBUILD_WINDOW_BUSY: Knob = knob!(REBUILD_WINDOW_BUSY, 8, 1..=2);
 /// [`REBUILD_WINDOW`] for a layout change while the shard serves clients, whose replies queue behind the pages.
