@@ -1,4 +1,4 @@
-// Overview: is the cluster well, and may I stop a server?
+// Is the cluster well, and may I stop a server?
 
 import { h } from "../lib/dom.js";
 import { about, bytes, count, counted, duration, latency, sentence, time } from "../lib/format.js";
