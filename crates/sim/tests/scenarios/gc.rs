@@ -291,7 +291,8 @@ fn an_expiry_is_one_instant_within_the_distance_of_the_clocks() {
     lab.wait_ms(1_400);
     assert_eq!([hidden(&mut lab, 1), hidden(&mut lab, 2)], [false, false]);
     lab.wait_ms(250);
-    assert_eq!([hidden(&mut lab, 1), hidden(&mut lab, 2)], [true, false], "490 ms apart");
+    assert_eq!([hidden(&mut lab, 2), hidden(&mut lab, 1)], [false, true], "490 ms apart");
+    assert!(hidden(&mut lab, 2), "a value that one server has shown as expired stays gone");
     // A value that clients saw expire stays expired when the clock is set right.
     lab.skew_ms(1, -240);
     assert!(hidden(&mut lab, 1));
