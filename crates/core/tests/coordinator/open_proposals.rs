@@ -187,3 +187,40 @@ fn a_sloppy_read_of_two_owners_finds_an_answered_change_when_their_link_fails() 
     heal(&mut cluster);
     assert_eq!(cluster.value(third, "k", Level::DEFAULT).as_deref(), Some("1"));
 }
+
+/// The holder of the only proposal restarts after `fault`, and the proposer is gone. Returns the outcome of the next increment.
+fn increment_after_a_restart(fault: fn(&mut crate::cluster::Memory)) -> Outcome {
+    let (mut cluster, [first, second, third]) = answered_without_commit(Bug::None);
+    cluster.stop(first);
+    fault(&mut cluster.servers[second as usize - 1].store);
+    cluster.restart(second);
+    cluster.pass_with_disks(1_000);
+    cluster.run(third, "k", change("+1"), Level::DEFAULT)
+}
+
+#[test]
+fn an_owner_votes_again_after_a_read_error_at_its_start() {
+    let outcome = increment_after_a_restart(|store| store.failing_pages = 1);
+    assert!(matches!(&outcome, Outcome::Changed(answer) if answer.reply == "2"), "{outcome:?}");
+}
+
+#[test]
+fn an_owner_with_a_malformed_proposal_does_not_vote() {
+    use clockwise_core::storage::{Mutation, Storage};
+    let outcome = increment_after_a_restart(|store| {
+        let stored = store.records().into_iter().find(|((slot, _), _)| slot.keeps_hints());
+        let ((slot, key), record) = stored.expect("the proposal");
+        store.apply(slot, &[Mutation::Put { key: &key, record: &record[..2], live: 0, sums: &[] }]);
+    });
+    assert!(matches!(outcome, Outcome::Rejected(_) | Outcome::Unknown { .. }), "{outcome:?}");
+}
+
+#[test]
+fn a_proposal_goes_with_its_slot() {
+    let (mut cluster, [first, second, third]) = answered_without_commit(Bug::None);
+    let next = layout(2, &[first.min(third), first.max(third)], 2);
+    (1..=3).for_each(|number| cluster.install(number, next.clone()));
+    cluster.pass_with_disks(100);
+    assert!(cluster.servers[second as usize - 1].store.is_empty());
+    assert_eq!(increment(&mut cluster, third), "2");
+}

@@ -6,7 +6,7 @@ use crate::{
     limits::{SETTLE_AWAITED_MS, SETTLE_MS},
     replica::Context,
     slot::Slot,
-    storage::Page,
+    storage::{LoadError, Page},
     task::Step,
     version::Write,
 };
@@ -29,6 +29,10 @@ impl Context<'_> {
 
     /// Loads the stored proposals from a page of a slot for hints, after a restart.
     pub(crate) fn load_proposals(&mut self, page: &Page) {
+        if page.result == Err(LoadError::Io) {
+            // The same page is read again, and nothing is voted on until then.
+            return;
+        }
         let slot = page.slot.of_keys();
         for (_, record) in page.records.iter().filter(|(_, record)| record.first() == Some(&FORMAT)) {
             let mut reader = crate::varint::Reader::new(record.slice(1..));
