@@ -32,22 +32,13 @@ pub(crate) struct GroupReply {
 }
 
 impl Coordinator {
-    /// Commits the decided write of an operation: on the fast path, or after a lookup of the record.
+    /// Looks up the record into which the decided write of an operation is committed.
     pub(crate) fn commit(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get_mut(op) else { return };
-        let (slot, level) = (operation.slot, operation.level);
-        let OperationKind::Write(done) = &operation.kind else { return };
-        let Some(write) = &done.decided else { return };
-        if done.results.is_empty() || done.is_missed || !decision::commit_early(slot, write, level, None, cx)
+        if let Some(operation) = self.operations.get(op)
+            && matches!(&operation.kind, OperationKind::Write(write) if write.decided.is_some())
         {
-            return cx.look_up(slot, operation.key.clone(), Task::Commit(op));
+            cx.look_up(operation.slot, operation.key.clone(), Task::Commit(op));
         }
-        let write = self.take_decided(op).expect("the write was just found");
-        self.paxos.hot.insert(&write.key, write.dot, cx);
-        let reply = self.early_reply(op, &write, cx).expect("`commit_early` has checked the same");
-        self.operations.remove(op);
-        self.answer_group(reply, cx);
-        self.proposer().begin_next(&write.key, cx);
     }
 
     /// Joins a decided write into this server's record, which has just been looked up.
