@@ -148,6 +148,10 @@ impl BatchProposer<'_> {
     /// A majority has entered a predecessor: settles its successor.
     pub(super) fn predecessor_released(&mut self, slot: Slot, origin: BatchId, cx: &mut Context<'_>) {
         self.paxos.batches.queues.entry(slot).and_modify(|queue| queue.chain.forget(origin));
+        // This server's own release waits for its disk. Without the pause, the predecessor would be committed again and again meanwhile.
+        if Unsettled::is_paired(slot, origin, cx) {
+            return;
+        }
         for number in self.select(|round, phase| {
             round.job.slot == slot && matches!(phase, RoundPhase::Backoff(Unsettled::Batch(it)) if it.predecessor == Some(origin))
         }) {

@@ -459,6 +459,11 @@ impl Unsettled {
         (!held.is_paired(slot, next.batch.origin)).then(|| Unsettled::Batch(Arc::clone(&next.batch)))
     }
 
+    /// Whether this owner holds the batch together with its predecessor or successor.
+    pub(crate) fn is_paired(slot: Slot, origin: BatchId, cx: &Context<'_>) -> bool {
+        cx.replica.acceptor.batches.held.is_paired(slot, origin)
+    }
+
     /// Whether this owner holds exactly this proposal.
     pub(crate) fn is_held(&self, slot: Slot, cx: &Context<'_>) -> bool {
         highest(slot, [self.first_key()].into_iter(), cx) == Some(self.name())
