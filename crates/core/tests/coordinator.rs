@@ -70,6 +70,8 @@ mod rebuild;
 mod retries;
 #[path = "coordinator/set_back.rs"]
 mod set_back;
+#[path = "coordinator/single_faults/mod.rs"]
+mod single_faults;
 #[path = "coordinator/slow.rs"]
 mod slow;
 #[path = "coordinator/snapshots.rs"]
@@ -78,6 +80,8 @@ mod snapshots;
 mod speculative_reads;
 #[path = "coordinator/speed.rs"]
 mod speed;
+#[path = "coordinator/transfer_limits.rs"]
+mod transfer_limits;
 
 use clockwise_core::{
     bug::Bug,

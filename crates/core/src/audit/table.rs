@@ -241,3 +241,51 @@ impl Audits {
         Some(&mut open.audit)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::version::{DigestKey, Record};
+
+    fn transfer(session: u64) -> Transfer {
+        Transfer { slot: Slot::FIRST, peer: MemberNumber(2), kind: TransferKind::Lists(session) }
+    }
+
+    fn begin(audits: &mut Audits, session: u64) {
+        assert_eq!(audits.begin(transfer(session), &[], &[]), Ok(()));
+        audits.begin_page(transfer(session), JobId(session));
+    }
+
+    fn end(audits: &mut Audits, session: u64) -> Result<(), AuditFailure> {
+        audits.end_page(transfer(session), JobId(session), &[], &ListEnd::Complete)
+    }
+
+    #[test]
+    fn a_mismatch_is_reported_for_five_minutes() {
+        let mut audits = Audits::default();
+        audits.note_mismatch(Slot::FIRST, MemberNumber(2), TransferRole::Sender);
+        for (now_ms, mismatches) in [(299_000, 1), (300_000, 0)] {
+            audits.tick(now_ms);
+            assert_eq!(audits.mismatches(), mismatches);
+        }
+    }
+
+    #[test]
+    fn a_displaced_audit_confirms_nothing() {
+        let mut audits = Audits::default();
+        (0..=AUDITS_PER_PEER.real as u64).for_each(|session| begin(&mut audits, session));
+        assert_eq!(
+            [0, 1].map(|session| end(&mut audits, session)),
+            [Err(AuditFailure::Inconclusive), Ok(())]
+        );
+    }
+
+    #[test]
+    fn writes_that_change_no_audited_sum_do_not_void_a_page() {
+        let mut audits = Audits::default();
+        let item = Item::new(&DigestKey([0; 16]), Slot::FIRST, b"k", &Record::default());
+        begin(&mut audits, 1);
+        (0..100_000).for_each(|_| audits.record_changed(Slot::FIRST, b"k", 0, item, item));
+        assert_eq!(end(&mut audits, 1), Ok(()));
+    }
+}

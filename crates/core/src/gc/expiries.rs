@@ -50,3 +50,17 @@ impl RangeExpiries {
         Some(UnreadSpans::new(spans))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ranges_are_swept_singly_up_to_an_eighth_of_them() {
+        for (due, is_taken) in [(0, false), (1, true), (8, true), (9, false)] {
+            let mut expiries =
+                RangeExpiries { digest_key: DigestKey([0; 16]), ends: (1..=64).map(Hlc).collect() };
+            assert_eq!(expiries.take_due(Hlc(due)).is_some(), is_taken, "{due}");
+        }
+    }
+}

@@ -104,7 +104,26 @@ impl Memory {
     }
 }
 
+/// The first of these ascending slots that is in the cell of `from`.
+fn next_in_cell<'a>(from: Slot, slots: impl Iterator<Item = &'a Slot>) -> Option<Slot> {
+    slots.copied().find(|slot| slot.cell() == from.cell() && slot.keeps_hints() == from.keeps_hints())
+}
+
 impl Storage for Memory {
+    fn next_special(&self, from: Slot) -> Option<Slot> {
+        self.next_summed(from)
+    }
+
+    fn next_summed(&self, from: Slot) -> Option<Slot> {
+        let summed = next_in_cell(from, self.sums.range(from..).map(|(slot, _)| slot));
+        summed.into_iter().chain(next_in_cell(from, self.unknown.range(from..))).min()
+    }
+
+    fn next_kept(&self, from: Slot) -> Option<Slot> {
+        let with_meta = next_in_cell(from, self.meta.range(from..).map(|(slot, _)| slot));
+        with_meta.into_iter().chain(next_in_cell(from, self.live.range(from..).map(|(slot, _)| slot))).min()
+    }
+
     fn get(&mut self, slot: Slot, key: &[u8]) -> Lookup {
         let probe = Probe { memtable: true, ..Probe::default() };
         let name = (slot, key.to_vec());

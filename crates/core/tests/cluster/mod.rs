@@ -50,6 +50,8 @@ pub struct Server {
     pub up: bool,
     /// How far its wall clock is ahead of the common one, in milliseconds.
     pub skew_ms: i64,
+    /// What the next process gets after a kill.
+    config: ShardConfig,
 }
 
 /// All servers and the messages between them.
@@ -175,6 +177,7 @@ impl Cluster {
             store: Memory::new(),
             up: true,
             skew_ms: 0,
+            config: config(number, bug),
         };
         let mut cluster = Cluster {
             servers: numbers.iter().map(server).collect(),
@@ -248,7 +251,10 @@ impl Cluster {
         self.events.extend(out.events.into_iter().map(|event| (from, event)));
         for action in out.actions {
             match action {
-                Action::TakeIncarnation(incarnation, _) => server.shard.on_incarnation(incarnation),
+                Action::TakeIncarnation(incarnation, _) => {
+                    server.config.incarnation = incarnation;
+                    server.shard.on_incarnation(incarnation);
+                }
                 Action::ReserveHlc(reserved) => server.shard.on_hlc_reserved(reserved),
                 Action::PeerHasNewer(peer) => newer.push(peer.0),
                 Action::Ready(epoch) => {
@@ -312,6 +318,7 @@ impl Cluster {
     fn start_process(&mut self, number: u32, config: ShardConfig) {
         let server = &mut self.servers[number as usize - 1];
         let record = server.shard.record().clone();
+        server.config = config.clone();
         server.shard = Shard::new(config, record);
         server.shard.set_protocol(ClusterProtocol::exactly(self.protocol));
         for peer in 1..=self.servers.len() as u32 {
@@ -331,6 +338,29 @@ impl Cluster {
     pub fn restart_with_clock_floor(&mut self, number: u32) {
         let clock_floor = Hlc::from_wall_ms(self.now(number).wall_ms + 1);
         self.start_process(number, ShardConfig { starts: 2, clock_floor, ..config(number, Bug::None) });
+    }
+
+    /// Restarts a server with the same settings, in its next incarnation.
+    pub fn kill_and_restart(&mut self, number: u32) {
+        let clock_floor = Hlc::from_wall_ms(self.now(number).wall_ms + 1);
+        let Server { store, config, .. } = &mut self.servers[number as usize - 1];
+        (store.jobs, store.durable) = (VecDeque::new(), store.last);
+        let config = ShardConfig {
+            starts: config.starts + 1,
+            incarnation: config.incarnation + 1,
+            clock_floor,
+            ..*config
+        };
+        self.start_process(number, config);
+    }
+
+    /// Restarts all servers with changed settings.
+    pub fn reconfigure(&mut self, change: impl Fn(&mut ShardConfig)) {
+        for number in 1..=self.servers.len() as u32 {
+            let mut config = self.servers[number as usize - 1].config.clone();
+            change(&mut config);
+            self.start_process(number, config);
+        }
     }
 
     /// Restarts a server that has this record on its disk.

@@ -569,3 +569,16 @@ fn a_salvage_ends_although_a_delivery_has_more_keys_than_requests_may_wait_for_t
     cluster.pass_with_disks(10_000);
     assert_eq!(state(&cluster, 1), SlotState::Complete);
 }
+
+#[test]
+fn the_only_owner_serves_nothing_of_a_slot_whose_log_is_lost() {
+    let mut cluster = Cluster::new(1, 1, Bug::None);
+    ["{tag}a", "other"].into_iter().for_each(|key| drop(cluster.set(1, key, "v", Basis::Plain, ONE)));
+    cluster.with(1, |shard, now, store, out| shard.on_slots_lost([slot()].into_iter(), now, store, out));
+    cluster.pass_with_disks(500);
+    cluster.restart(1);
+    cluster.pass_with_disks(500);
+    assert!(matches!(cluster.run(1, "{tag}a", Op::Get, ONE), Outcome::Rejected(_)));
+    assert_eq!(cluster.value(1, "other", ONE).as_deref(), Some("v"));
+    assert_eq!(cluster.servers[0].store.live(slot()), 1, "the records stay for the operator");
+}

@@ -385,3 +385,49 @@ fn a_reader_that_knows_no_flushes_gets_no_majority_while_an_owner_lacks_one() {
     assert_eq!(read(&mut cluster, 1, 3), None);
     assert_eq!(read(&mut cluster, 2, 0), Some(Vec::new()));
 }
+
+fn reader_of(cluster: &mut Cluster) -> SnapshotReader<Tool<'_>> {
+    cluster.pass_with_disks(400);
+    let mut tool = Tool::new(cluster);
+    let sources = tool.take();
+    SnapshotReader::new(tool, sources, vec![slot()], None).expect("a majority")
+}
+
+#[test]
+fn a_value_that_several_owners_have_counts_once() {
+    let mut cluster = Cluster::new(3, 3, Bug::None);
+    cluster.run(1, "k", set(vec![7; 100_000]), Level::MAJORITY);
+    let (_, listed) = reader_of(&mut cluster).next_key().expect("a majority").expect("a key");
+    assert_eq!(listed.omitted_bytes, 99_999);
+}
+
+#[test]
+fn long_values_that_an_owner_has_missed_come_in_several_answers() {
+    let value = vec![7; clockwise_core::limits::SNAPSHOT_PAGE_BYTES.real * 2 / 3];
+    for behind in 1..=3 {
+        let (mut cluster, keys) = (Cluster::new(3, 3, Bug::None), ["{k}a", "{k}b", "{k}c", "{k}d"]);
+        crate::gc::away(&mut cluster, behind);
+        keys.iter()
+            .for_each(|key| drop(cluster.run(behind % 3 + 1, key, set(value.clone()), Level::MAJORITY)));
+        crate::gc::back(&mut cluster, behind);
+        let (mut reader, mut left) = (reader_of(&mut cluster), keys.map(Bytes::from).to_vec());
+        while !left.is_empty() {
+            let records =
+                Vec::from_iter(reader.get(&left).expect("a majority").into_iter().map_while(|it| it));
+            assert!((1..=2).contains(&records.len()), "{}", records.len());
+            assert!(records.iter().all(|it| it.versions[0].entry().is_some_and(|it| it.bytes == value)));
+            left.drain(..records.len());
+        }
+    }
+}
+
+#[test]
+fn a_snapshot_lists_the_unfinished_renames() {
+    let (mut cluster, _) = crate::commits::start(Bug::None);
+    for step in [">park 0 5", ">finish 1 4"] {
+        let outcome = cluster.run(1, "k", crate::paxos::change(step), Level::DEFAULT);
+        assert!(matches!(outcome, Outcome::Changed(_)), "{outcome:?}");
+    }
+    let open = [0, 4].map(|id| key::RenameKey::Intent.key(slot().number(), id));
+    assert_eq!(reader_of(&mut cluster).intent_keys(), Ok(open.into()));
+}

@@ -5,7 +5,7 @@ use clockwise_core::{
     slot::Slot,
     storage::{SpaceUse, Storage},
 };
-use clockwise_store::{Disk, Options, ScanRange, SimDisk};
+use clockwise_store::{Disk, Options, ScanRange, SimDisk, pinned::pin_cell};
 use fastrand::Rng;
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -126,5 +126,37 @@ fn ranges_that_split_and_join_behave_like_a_map_through_power_losses() {
             most_ranges = most_ranges.max(size.table_bytes / size.merge_bytes.max(1));
         }
         assert!(most_ranges >= 6, "{most_ranges}");
+    }
+}
+
+#[test]
+fn a_pin_reads_all_ranges_as_they_were() {
+    let options = Options { range_bytes: 4 << 10, flat_index_bytes: 1 << 20, ..small(1) };
+    let mut server = Server::open(Arc::new(SimDisk::new(1)), &options).expect("an empty disk opens");
+    let (mut rng, mut model, mut pins) = (Rng::with_seed(1), BTreeMap::new(), Vec::new());
+    for _ in 0..8 {
+        for _ in 0..rng.usize(50..400) {
+            let (number, length) = (rng.u32(..600), rng.usize(..200));
+            let record = if length < 40 { None } else { Some(noise(&mut rng, length)) };
+            model.insert(number.to_be_bytes(), record.clone());
+            write(&mut server, number, record);
+        }
+        pins.push((pin_cell(SLOT, &mut server.engines[0]), model.clone()));
+        server.engines[0].freeze_all();
+        server.engines[0].tick();
+        server.settle();
+    }
+    let size = server.engines[0].cell_sizes().next().unwrap();
+    assert!(size.merge_bytes < size.table_bytes / 2, "the cell is divided: {size:?}");
+    for (pin, model) in pins {
+        for from in [0, rng.u32(..600)].map(u32::to_be_bytes) {
+            let found = pin.scan(SLOT, &from).flatten().map(|(key, record)| (key.to_vec(), record.to_vec()));
+            let expected =
+                model.range(from..).filter_map(|(key, record)| Some((key.to_vec(), record.clone()?)));
+            assert!(found.eq(expected), "from {from:?}");
+        }
+        for (key, record) in model {
+            assert_eq!(pin.get(SLOT, &key), Ok(record.map(Into::into)));
+        }
     }
 }

@@ -34,3 +34,20 @@ fn any_majority_finds_the_predecessor_and_the_successor_whole_or_not_at_all() {
         assert_eq!(scene.run(&ALL, "0xyz"), found, "{survivors:?}");
     }
 }
+
+/// The folder of a server is restored from before a GC round, which has passed its pair of batches.
+#[test]
+fn a_pair_below_the_gc_watermark_is_dropped() {
+    let mut scene = with_pair(&[A, B]);
+    let old_folder = scene.cluster.servers[B as usize - 1].store.clone();
+    scene.end();
+    scene.write(&ALL, "{k}x", None);
+    let values = scene.run(&ALL, "0xyz");
+    scene.cluster.collect_as(2);
+    scene.cluster.pass_with_disks(crate::gc::COLLECTED_MS);
+    scene.cluster.servers[B as usize - 1].store = old_folder;
+    scene.cluster.collect_as(3);
+    scene.end();
+    assert_eq!(scene.cluster.servers[B as usize - 1].shard.stats().rebuild.slots_set_back, 1);
+    assert_eq!(scene.run(&[B, C, A], "0xyz"), values);
+}

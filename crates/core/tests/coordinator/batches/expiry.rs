@@ -21,7 +21,12 @@ fn key(number: usize) -> bytes::Bytes {
 }
 
 fn listed(scene: &mut BatchScene, at: u32) -> usize {
-    let (slot, mut count) = (Slot::of(&key(0)), 0);
+    pages(scene, at).iter().sum()
+}
+
+/// How many keys each page has.
+fn pages(scene: &mut BatchScene, at: u32) -> Vec<usize> {
+    let (slot, mut counts) = (Slot::of(&key(0)), Vec::new());
     let mut next = Some(Point::first(slot));
     while let Some(from) = next.filter(|next| next.slot == slot) {
         let ticket = Ticket(scene.cluster.mono_ms);
@@ -38,9 +43,19 @@ fn listed(scene: &mut BatchScene, at: u32) -> usize {
         scene.cluster.with(at, |shard, now, store, out| shard.on_list(ticket, request, now, store, out));
         scene.cluster.pass_with_disks(30);
         let Some(Outcome::Listed(page)) = scene.cluster.replies.remove(&ticket) else { panic!("no page") };
-        (count, next) = (count + page.keys.len(), page.next);
+        counts.push(page.keys.len());
+        next = page.next;
     }
-    count
+    counts
+}
+
+#[test]
+fn up_to_512_keys_are_listed_at_once() {
+    let (mut scene, set) = (BatchScene::new(3, Bug::None), crate::layout_changes::set("v"));
+    (0..512).for_each(|number| drop(scene.request(&ALL, key(number), set.clone())));
+    assert_eq!(pages(&mut scene, A), [512]);
+    scene.request(&ALL, key(512), set);
+    assert!(pages(&mut scene, A)[0] < 512);
 }
 
 #[test]
