@@ -232,6 +232,23 @@ fn a_source_that_has_lost_its_audit_starts_again() {
 }
 
 #[test]
+fn records_of_a_source_that_turns_out_damaged_are_discarded() {
+    let mut cluster = rebuilding(Bug::None, 2 * PAGE + 9);
+    send_page(&mut cluster);
+    // Without server 3, the second source stays incomplete, and sends its buffer.
+    cluster.stop(3);
+    cluster.with(2, |shard, now, store, out| {
+        store.apply(slot(), &[Mutation::DropSlot]);
+        shard.on_slots_damaged([slot()].into_iter(), now, store, out);
+    });
+    cluster.pass_with_disks(REBUILD_TIMEOUT_MS + 1_000);
+    assert_eq!(held(&cluster)[0], 0);
+    crate::hints::back(&mut cluster, 3);
+    assert_eq!(finish(&mut cluster), Ending::Right);
+    assert_eq!(held(&cluster), [2 * PAGE + 9; 3]);
+}
+
+#[test]
 fn lookups_that_outlast_the_timeout_do_not_end_a_source() {
     let mut cluster = rebuilding(Bug::None, PAGE + 9);
     // Only server 3 has this key, in its second page.

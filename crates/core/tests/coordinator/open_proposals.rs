@@ -224,3 +224,21 @@ fn a_proposal_goes_with_its_slot() {
     assert!(cluster.servers[second as usize - 1].store.is_empty());
     assert_eq!(increment(&mut cluster, third), "2");
 }
+
+#[test]
+fn a_repeated_proposal_is_accepted_again_and_applied_once() {
+    let mut cluster = Cluster::new(5, 5, Bug::None);
+    cluster.pass_with_disks(4_000);
+    let proposer = owners(&cluster, "k")[0];
+    let ticket = cluster.begin(proposer, "k", change("+1"), Level::DEFAULT);
+    let proposals = settle_without(&mut cluster, |body| matches!(body, Body::Accept { .. }));
+    cluster.queue.extend(proposals.clone());
+    proposals.iter().for_each(|_| cluster.deliver());
+    assert!(cluster.hold(|_| true).len() >= 2, "the first votes are lost");
+    // A running process would ignore the duplicate.
+    proposals.iter().for_each(|(_, voter, _)| cluster.restart(voter.0));
+    cluster.pass_with_disks(10);
+    cluster.queue.extend(proposals);
+    cluster.settle();
+    assert_eq!([rmw_reply(&mut cluster, ticket), increment(&mut cluster, proposer)], ["1", "2"]);
+}

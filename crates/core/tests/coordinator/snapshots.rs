@@ -431,3 +431,26 @@ fn a_snapshot_lists_the_unfinished_renames() {
     let open = [0, 4].map(|id| key::RenameKey::Intent.key(slot().number(), id));
     assert_eq!(reader_of(&mut cluster).intent_keys(), Ok(open.into()));
 }
+
+#[test]
+fn a_snapshot_applies_a_flush_that_is_answered_but_not_committed() {
+    let (mut cluster, [proposer, ..]) = crate::commits::start(Bug::None);
+    let key = key::stored(Database::ZERO.within(Namespace::new(1, slot().number())), "x".into());
+    for change in ["+1", "~flush"] {
+        let (ticket, op) = (new_ticket(), Op::Rmw { change: change.into() });
+        let request = Request { key: key.clone(), op, level: Level::MAJORITY, timeout_ms: 5_000 };
+        cluster.pass_with_disks(100);
+        cluster.with(proposer, |shard, now, store, out| {
+            shard.on_request((ticket, Detail::Full), slot(), request, now, store, out)
+        });
+        while !cluster.replies.contains_key(&ticket) {
+            assert!(!cluster.queue.is_empty(), "{change} is answered");
+            cluster.deliver();
+        }
+    }
+    cluster.stop(proposer);
+    cluster.lost = Some(|_, body| matches!(body, Body::Batch { .. }));
+    let (position, listed) =
+        reader_of(&mut cluster).next_key().expect("a majority").expect("the key is stored");
+    assert!(position.key() == key && listed.record.is_empty(), "{listed:?}");
+}

@@ -228,6 +228,31 @@ fn pages_and_keys_of_a_namespace_are_compared_at_the_pace() {
     }
 }
 
+#[test]
+#[ignore = "long: a layout change"]
+fn a_move_reports_the_source_that_lacks_a_record_and_loses_nothing() {
+    let mut cluster = TestCluster::ready(4, &[]);
+    let mut shop = add_namespace(cluster.plain(0), "shop");
+    let move_to = |cluster: &TestCluster, owners: &str| {
+        let done =
+            finish(format!("namespace move shop --to {owners} --server {}", cluster.plain(0)).split(' '));
+        assert_eq!(done.code, Some(0), "{done:?}");
+    };
+    move_to(&cluster, "s1,s2,s3");
+    send(&mut shop, (0..600).map(|number| format!("SET {number} v")));
+    assert_eq!(report(&cluster, "--namespace shop", 0)["keys"], 600);
+    let listed: Json = serde_json::from_str(&writer(&cluster).text("CW.NAMESPACE LIST")).unwrap();
+    let slot = Slot::new(listed[0]["slot"].as_u64().unwrap() as u16).unwrap();
+    StoppedStore::edit(&mut cluster, |store| {
+        let key = &store.find(slot, |stored| key::name(stored) == b"7").key;
+        store.0.engines[0].apply(slot, &[Mutation::Forget { key, live: 0, sums: &[] }]);
+    });
+    move_to(&cluster, "s1,s3,s4");
+    let events = || crate::harness::http::get(cluster.http(0), "/v1/events", &[]).body;
+    wait_until("the mismatch is an event", || events().contains(&format!("slot {} with s4", slot.number())));
+    assert_eq!(report(&cluster, "--namespace shop", 0)["keys"], 600);
+}
+
 /// Overwrites a few keys in all ways. Refusals do not matter.
 fn keep_busy(mut client: Client, flushes: bool, stop: &AtomicBool) {
     let commands =

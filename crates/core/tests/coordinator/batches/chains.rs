@@ -2,7 +2,15 @@
 
 use super::scene::{A, ALL, B, BatchScene, C, Step};
 
-use clockwise_core::{bug::Bug, message::Body, shard::Capacity};
+use clockwise_core::{
+    bug::Bug,
+    hlc::Hlc,
+    message::Body,
+    shard::Capacity,
+    slot::Slot,
+    storage::{Mutation, Storage},
+    version::SlotMeta,
+};
 
 /// `voters` decide a batch for x and y, which the first of them proposes. Only the second gets its successor for y and z.
 pub fn with_pair(voters: &[u32]) -> BatchScene {
@@ -50,4 +58,19 @@ fn a_pair_below_the_gc_watermark_is_dropped() {
     scene.end();
     assert_eq!(scene.cluster.servers[B as usize - 1].shard.stats().rebuild.slots_set_back, 1);
     assert_eq!(scene.run(&[B, C, A], "0xyz"), values);
+}
+
+/// As after a rebuild from owners that lacked the writes.
+#[test]
+fn a_predecessor_that_a_write_fence_keeps_out_does_not_block_its_keys() {
+    let mut scene = with_pair(&[A, B]);
+    scene.cluster.with(B, |_, now, store, _| {
+        let mut meta = Vec::new();
+        SlotMeta { fence: Hlc::from_wall_ms(now.wall_ms + 1), ..SlotMeta::default() }.encode(&mut meta);
+        store.apply(Slot::of(b"k"), &[Mutation::DropSlot, Mutation::SlotMeta(&meta)]);
+    });
+    scene.cluster.restart(B);
+    scene.end();
+    let found = scene.run(&[B, C], "0xyz");
+    assert!(["1,1,", "1,12,2"].contains(&&*found), "{found}");
 }

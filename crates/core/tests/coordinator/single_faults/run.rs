@@ -5,7 +5,8 @@ use crate::cluster::{Cluster, Sent, Server, layout};
 use clockwise_core::{
     limits::ROUND_TIMEOUT_MS,
     message::Body,
-    storage::{LoadError, Loaded, Refusal, Storage},
+    storage::{LoadError, Loaded, Mutation, Refusal, Storage},
+    version::SlotMeta,
 };
 use std::sync::Arc;
 
@@ -34,10 +35,12 @@ pub enum Fault {
     NewEpoch,
     /// A change to four owners begins, and is given up.
     AbortedMove,
+    /// The write fence rises a little, as by another GC round.
+    HigherFence,
 }
 
 impl Fault {
-    pub const ALL: [Fault; 8] = [
+    pub const ALL: [Fault; 9] = [
         Fault::Lost,
         Fault::Late,
         Fault::Doubled,
@@ -46,6 +49,7 @@ impl Fault {
         Fault::Damage,
         Fault::NewEpoch,
         Fault::AbortedMove,
+        Fault::HigherFence,
     ];
 }
 
@@ -198,11 +202,20 @@ impl Run {
                 self.lasting = Some(LastingFault { server, until_ms: now_ms + FULL_MS, delayed: None });
             }
             (Fault::Damage, _) => self.scene.damage(server),
+            (Fault::HigherFence, _) => raise_fence(self.server(server)),
             (Fault::NewEpoch, _) => raise_epoch(&mut self.scene.cluster),
             (Fault::AbortedMove, _) => abort_move(&mut self.scene.cluster),
         }
         self.take(server, step);
     }
+}
+
+fn raise_fence(Server { store, .. }: &mut Server) {
+    let stored = store.slot_meta(slot()).map(|it| SlotMeta::decode(it).expect("it was encoded"));
+    let (mut meta, mut encoded) = (stored.unwrap_or_default(), Vec::new());
+    meta.fence.0 += 1;
+    meta.encode(&mut encoded);
+    store.apply(slot(), &[Mutation::SlotMeta(&encoded)]);
 }
 
 fn raise_epoch(cluster: &mut Cluster) {

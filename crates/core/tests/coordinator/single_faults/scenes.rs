@@ -277,11 +277,13 @@ pub fn plain_requests() -> Scene {
     scene
 }
 
-/// A read-modify-write and a batch. Each gives a wrong value if it is applied twice.
+/// Two read-modify-writes, one at a proposer that is behind, and a batch. Each gives a wrong value if it is applied twice.
 pub fn decided_requests() -> Scene {
     let mut scene = Scene::new(3, Cluster::exchange);
     scene.cluster.mono_ms += 4_000;
     scene.cluster.pass_with_disks(20);
+    scene.write_without(0, "e", OLD);
+    scene.call(scene.owners[0], 'e', change("+11"), Level::DEFAULT, "e");
     scene.call(scene.owners[0], 'a', change("+11"), Level::DEFAULT, "a");
     scene.call(scene.owners[1], 'b', change("&2BC"), Level::DEFAULT, "bc");
     scene
