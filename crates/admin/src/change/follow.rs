@@ -30,7 +30,7 @@ pub fn follow<E: From<Error>>(
     mut on_progress: impl FnMut(&ChangeProgress) -> Result<(), E>,
 ) -> Result<(), E> {
     let mut speed = Speed::default();
-    let (mut last_step, mut last_state) = (Instant::now(), (0, 0, 0));
+    let (mut last_step, mut last_state) = (Instant::now(), [0; 4]);
     loop {
         let views = members.refresh();
         let mut progress = ChangeProgress::of(&members.record, &views);
@@ -46,7 +46,7 @@ pub fn follow<E: From<Error>>(
         if is_stable && (all_know || last_step.elapsed() > STALL_WITH_SILENT) {
             return Ok(());
         }
-        let state = (progress.epoch, progress.work_left(), progress.bytes().0);
+        let state = progress.counters();
         if state != last_state || progress.pace == Some(0) {
             (last_step, last_state) = (Instant::now(), state);
         }

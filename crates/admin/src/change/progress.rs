@@ -121,10 +121,11 @@ impl ChangeProgress {
         (all.saturating_sub(left), all)
     }
 
-    /// The slots and hints that are left. While this number changes, the layout change makes progress.
-    pub(super) fn work_left(&self) -> u64 {
-        let left = self.members.iter().map(|part| part.left);
-        left.map(|left| left.slots_to_copy + left.slots_behind + left.hints).sum()
+    /// While any of these figures changes, the layout change makes progress.
+    pub(super) fn counters(&self) -> [u64; 4] {
+        let sum = |count: fn(&WorkView) -> u64| self.members.iter().map(|part| count(&part.left)).sum();
+        let work_left = sum(|left| left.slots_to_copy + left.slots_behind + left.hints);
+        [self.epoch, work_left, self.bytes().0, sum(|left| left.fetched_records)]
     }
 
     /// The number of bytes copied so far, and the total, as far as known.

@@ -364,6 +364,9 @@ fn progress_is_put_together_from_all_members() {
     views.insert(MemberNumber(4), Ok(view(4, 0)));
     let progress = ChangeProgress::of(&record, &views);
     assert_eq!(progress.slots(), (150, 300));
+    let mut later = progress.clone();
+    later.members[0].left.fetched_records += 1;
+    assert_ne!(later.counters(), progress.counters(), "the copy of one large slot is no stall");
     let line = progress.waits_for();
     for text in ["s1 (25 slots)", "s3 (does not answer)", "s4 (5 hints)"] {
         assert!(line.contains(text), "{text} is not in {line}");

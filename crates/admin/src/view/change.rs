@@ -69,4 +69,6 @@ pub struct WorkView {
     pub copied_bytes: Option<u64>,
     /// Bytes that it still has to copy, estimated in the same way.
     pub left_bytes: Option<u64>,
+    /// Records that its process has fetched for copies and rebuilds. Only this figure grows within one large slot.
+    pub fetched_records: u64,
 }

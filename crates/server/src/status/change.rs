@@ -89,6 +89,7 @@ fn work(shared: &Shared, record: &LayoutRecord, me: MemberNumber, slots: u64) ->
         hint_bytes,
         copied_bytes: bytes(copied),
         left_bytes: bytes(slots_to_copy),
+        fetched_records: shared.metrics.fetched_records(),
     }
 }
 

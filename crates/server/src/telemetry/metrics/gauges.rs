@@ -78,6 +78,11 @@ impl Metrics {
         })
     }
 
+    /// Records that other owners have sent for copies and rebuilds.
+    pub(crate) fn fetched_records(&self) -> u64 {
+        self.shards.iter().map(|shard| shard.gauges().shard.rebuild.records_fetched).sum()
+    }
+
     /// Bytes of all data, on the disk and in memory.
     pub(crate) fn data_bytes(&self) -> u64 {
         let engines = self.shards.iter().map(|shard| shard.gauges().engine);
