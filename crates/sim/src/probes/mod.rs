@@ -114,6 +114,10 @@ impl Probes {
 
     /// The other clients have read all their keys.
     pub fn at_the_end(&mut self, world: &mut World) {
+        if world.plan.weights[FaultKind::Full as usize] > 0 && world.broken.is_none() {
+            // A server must first notice its free space, and the peers must miss its notice. Until then the fault lasts.
+            world.run_for(2 * FULL_GRACE_MS * 1_000);
+        }
         let tenant = Tenant::new(world, &mut self.calls, &mut self.ledger, self.rng.fork());
         self.violations.extend(tenant.and_then(|tenant| tenant.fill().err()));
         self.stats.snapshots = self.ledger.snapshots;
@@ -124,10 +128,6 @@ impl Probes {
     fn check_progress(&mut self, onset: Onset, world: &mut World) {
         if self.onset != Some(onset) || world.broken.is_some() {
             return;
-        }
-        if onset == Onset::AtTheEnd && world.plan.weights[FaultKind::Full as usize] > 0 {
-            // A server must first notice its free space, and the peers must miss its notice. Until then it is a second fault.
-            world.run_for(2 * FULL_GRACE_MS * 1_000);
         }
         self.stats.outages += 1;
         match ProgressCheck::new(world, &mut self.calls, self.rng.fork()).run(onset == Onset::AtTheEnd) {
