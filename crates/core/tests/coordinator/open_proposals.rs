@@ -9,8 +9,8 @@ use clockwise_core::{
     bug::Bug,
     hlc::Hlc,
     ids::MemberNumber,
-    message::{Body, Message, OpId},
-    request::{Level, Op, Outcome, Request},
+    message::{Body, Message, OpId, Vote},
+    request::{Basis, Level, Op, Outcome, Request},
     shard::LinkState,
     slot::Slot,
 };
@@ -241,4 +241,32 @@ fn a_repeated_proposal_is_accepted_again_and_applied_once() {
     cluster.queue.extend(proposals);
     cluster.settle();
     assert_eq!([rmw_reply(&mut cluster, ticket), increment(&mut cluster, proposer)], ["1", "2"]);
+}
+
+#[test]
+fn a_delete_that_another_owner_has_finished_is_answered_with_its_time_and_context() {
+    let mut cluster = Cluster::new(2, 2, Bug::None);
+    cluster.pass_with_disks(4_000);
+    let [first, second] = owners(&cluster, "k")[..] else { panic!("two owners") };
+    let set = cluster.set(first, "k", "v", Basis::Plain, Level::MAJORITY);
+    let ticket = cluster.begin(first, "k", Op::Delete { basis: Basis::Plain }, Level::MAJORITY);
+    assert_eq!(
+        settle_without(&mut cluster, |body| matches!(body, Body::Vote { vote: Vote::Accepted, .. })).len(),
+        1
+    );
+    // Only the second owner notices that time passes.
+    while cluster.servers[second as usize - 1].shard.stats().proposals > 0 {
+        assert!(cluster.mono_ms < 9_000, "the second owner recovers the proposal");
+        cluster.mono_ms += 10;
+        cluster.with(second, |shard, now, store, out| shard.on_tick(now, store, out));
+        cluster.settle();
+    }
+    part(&mut cluster, first, second);
+    heal(&mut cluster);
+    cluster.pass_with_disks(200);
+    let Some(Outcome::Written(answer)) = cluster.replies.get(&ticket) else {
+        panic!("{:?}", cluster.replies)
+    };
+    assert!(answer.existed && answer.time > set.time, "{answer:?}");
+    assert!(answer.reply.token().mark > set.reply.token().mark);
 }

@@ -113,6 +113,8 @@ pub(crate) enum RmwResult {
     Written(Option<Arc<Write>>),
     /// The key is deleted or overwritten. True if it had a value.
     Deleted(bool),
+    /// The same, through this earlier proposal.
+    DeletedBy(bool, Arc<Write>),
     /// The checked write had no effect, because its token does not cover all values. The client gets the current values.
     Outdated,
     /// The request has taken effect before, but its answer is not known any more.
@@ -164,6 +166,9 @@ impl RmwResult {
                 Outcome::Written(WriteAnswer { time: write.time, reply: Reply::To(write), ..answer })
             }
             RmwResult::Deleted(existed) => Outcome::Written(WriteAnswer { existed, ..answer }),
+            RmwResult::DeletedBy(existed, write) => {
+                Outcome::Written(WriteAnswer { time: write.time, reply: Reply::To(write), existed, ..answer })
+            }
             RmwResult::Unclear => Outcome::Unknown { required: answer.receipt.required, acked: 0 },
             RmwResult::NotApplied => Outcome::Rejected(Rejected::Overloaded),
             RmwResult::Outdated => return None,
@@ -172,7 +177,11 @@ impl RmwResult {
 
     /// This result, for a request that took effect through `write`, an earlier proposal than the decided one.
     pub(crate) fn by(self, write: &Arc<Write>) -> RmwResult {
-        if self == RmwResult::Written(None) { RmwResult::Written(Some(Arc::clone(write))) } else { self }
+        match self {
+            RmwResult::Written(None) => RmwResult::Written(Some(Arc::clone(write))),
+            RmwResult::Deleted(existed) => RmwResult::DeletedBy(existed, Arc::clone(write)),
+            other => other,
+        }
     }
 }
 
