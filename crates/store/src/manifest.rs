@@ -166,7 +166,8 @@ impl Manifest {
             let dropped = Lsn(if has & HAS_DROP == 0 { 0 } else { reader.u64()? });
             let sums = match has & (HAS_SUMS | SUMS_UNKNOWN) {
                 0 => Some(Arc::default()),
-                HAS_SUMS => Some(get_sums(&mut reader)?.into()),
+                // If a damaged log has lost the split of a tree, its replay leaves sums of two depths. They are counted again.
+                HAS_SUMS => get_sums(&mut reader)?.map(Arc::from),
                 _ => None,
             };
             let hidden = match has & HAS_HIDDEN {
@@ -179,5 +180,21 @@ impl Manifest {
         }
         reader.end()?;
         Ok(manifest)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sums_of_two_depths_are_read_as_unknown() {
+        let with_sums = |sums| {
+            let (slot, hidden, dropped) = (Slot::FIRST, HiddenCounts::default(), Lsn(0));
+            let info = SlotInfo { slot, live: 2, hidden, slot_meta: None, dropped, sums, ranges: None };
+            Manifest { slots: vec![info], ..Manifest::default() }
+        };
+        let mixed = with_sums(Some([4, 16].map(|name| Sum { name, value: 1 }).into()));
+        assert_eq!(Manifest::decode(mixed.encode().into()), Ok(with_sums(None)));
     }
 }

@@ -313,15 +313,15 @@ pub(crate) fn put_sums(out: &mut Vec<u8>, sums: &[Sum]) {
     }
 }
 
-/// Reads a slot's sums.
-pub(crate) fn get_sums(reader: &mut Reader) -> Result<Vec<Sum>, Malformed> {
+/// Reads a slot's sums. `None`: they form no tree.
+pub(crate) fn get_sums(reader: &mut Reader) -> Result<Option<Vec<Sum>>, Malformed> {
     let mut sums = Vec::new();
     let mut last = 0u64;
     for _ in 0..reader.u64()? {
         last = last.checked_add(reader.u64()?).ok_or(Malformed)?;
         sums.push(Sum { name: last, value: u128::from_le_bytes(reader.array()?) });
     }
-    if tree::is_sound(&sums) { Ok(sums) } else { Err(Malformed) }
+    if tree::is_sound(&sums) { Ok(Some(sums)) } else { Ok(None) }
 }
 
 /// Decodes a payload whose first position is `first`. After an error it also returns what was decoded before the first
@@ -355,7 +355,7 @@ fn decode_one(reader: &mut Reader, last: Lsn) -> Result<Applied, Malformed> {
 
 fn decode_change(reader: &mut Reader, tag: u8) -> Result<Change, Malformed> {
     if tag == TREE || tag == TREE_AND_HIDDEN {
-        let (live, sums) = (reader.u64()?, get_sums(reader)?);
+        let (live, sums) = (reader.u64()?, get_sums(reader)?.ok_or(Malformed)?);
         let hidden = if tag == TREE { HiddenCounts::default() } else { HiddenCounts::decode(reader)? };
         return Ok(Change::Tree { live, hidden, sums });
     }
