@@ -306,6 +306,8 @@ fn sources(list: &ListOp, level: Level, is_starting: bool, cx: &Context<'_>) -> 
         let mut free: Members = owners().filter(|member| *member == me).collect();
         free.extend(owners().filter(near));
         free.extend(owners().filter(far));
+        // Otherwise every page would wait for its hedge while a link is broken in one direction.
+        free.sort_by_key(|owner| cx.liveness.is_unresponsive(*owner));
         free.extend(healthy_stand_ins(slot, cx).filter(live).filter(counts));
         let mut added = Members::new();
         for member in free {

@@ -298,3 +298,16 @@ fn each_database_lists_and_counts_only_its_keys() {
     let Some(Outcome::Counted(counts)) = cluster.replies.remove(&Ticket(0)) else { panic!("no count") };
     assert_eq!(counts.numbers(), [1, 0, 2]);
 }
+
+#[test]
+fn a_page_does_not_wait_for_an_owner_that_requests_do_not_reach() {
+    for unreached in [2, 3] {
+        let mut cluster = Cluster::new(3, 3, Bug::None);
+        cluster.pass_with_disks(2_000);
+        cluster.cut.push((1, unreached));
+        cluster.pass_with_disks(2_000);
+        let began_ms = cluster.mono_ms;
+        let outcome = page(&mut cluster, 1, Point::first(Slot::FIRST), 10, Level::MAJORITY);
+        assert!(matches!(outcome, Outcome::Listed(_)) && cluster.mono_ms < began_ms + 10, "{outcome:?}");
+    }
+}
