@@ -58,9 +58,11 @@ pub fn profile_against(bug: Bug) -> Profile {
         | Bug::RetriesNotAdopted
         | Bug::NumberUsedTwice
         | Bug::DecisionsNotAwaited => Profile::Decide,
-        Bug::LateChangesAnswered | Bug::SecondRoundUnchecked | Bug::AdoptionNotNoticed => Profile::AppsThree,
+        Bug::LateChangesAnswered | Bug::AdoptionNotNoticed => Profile::AppsThree,
         Bug::DigestNotCompared => Profile::AppsThree,
-        Bug::ForwardsOvertake | Bug::DecidedValueDeletedPlainly => Profile::AppsFive,
+        Bug::ForwardsOvertake | Bug::SecondRoundUnchecked | Bug::DecidedValueDeletedPlainly => {
+            Profile::AppsFive
+        }
         Bug::DeleteAnywhere | Bug::AllPromisesForgotten | Bug::RefusalLeavesDoubt => Profile::AppsHealthy,
         Bug::BatchNeedsAllOwners | Bug::UnheardMemberIsOldest => Profile::BatchesThree,
         Bug::SnapshotOfOneOwner => Profile::NamespacesThree,

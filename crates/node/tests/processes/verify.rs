@@ -71,15 +71,19 @@ struct StoppedStore(Opened);
 impl StoppedStore {
     /// Stops the second server for `edit`.
     fn edit<T>(cluster: &mut TestCluster, edit: impl FnOnce(&mut StoppedStore) -> T) -> T {
-        cluster.stop(1);
+        StoppedStore::edit_at(cluster, 1, edit)
+    }
+
+    fn edit_at<T>(cluster: &mut TestCluster, server: usize, edit: impl FnOnce(&mut StoppedStore) -> T) -> T {
+        cluster.stop(server);
         let options = Options { reserve_bytes: 0, reserve_percent: 0, ..Options::default() };
-        let disk = Arc::new(RealDisk::open(&cluster.data(1)).unwrap());
+        let disk = Arc::new(RealDisk::open(&cluster.data(server)).unwrap());
         let mut store = StoppedStore(clockwise_store::open(disk, options).unwrap());
         let result = edit(&mut store);
         let Opened { mut engines, mut log, .. } = store.0;
         engines.remove(0).take_batch().into_iter().for_each(|batch| log.append(batch));
         log.close().unwrap();
-        cluster.start(1, &[]);
+        cluster.start(server, &[]);
         cluster.wait_until_ready();
         result
     }
@@ -243,14 +247,19 @@ fn a_move_reports_the_source_that_lacks_a_record_and_loses_nothing() {
     assert_eq!(report(&cluster, "--namespace shop", 0)["keys"], 600);
     let listed: Json = serde_json::from_str(&writer(&cluster).text("CW.NAMESPACE LIST")).unwrap();
     let slot = Slot::new(listed[0]["slot"].as_u64().unwrap() as u16).unwrap();
-    StoppedStore::edit(&mut cluster, |store| {
-        let key = &store.find(slot, |stored| key::name(stored) == b"7").key;
-        store.0.engines[0].apply(slot, &[Mutation::Forget { key, live: 0, sums: &[] }]);
-    });
+    // Any owner may be the source, so each loses another key.
+    for server in 0..3 {
+        StoppedStore::edit_at(&mut cluster, server, |store| {
+            let key = &store.find(slot, |stored| key::name(stored) == server.to_string().as_bytes()).key;
+            store.0.engines[0].apply(slot, &[Mutation::Forget { key, live: 0, sums: &[] }]);
+        });
+    }
     move_to(&cluster, "s1,s3,s4");
     let events = || crate::harness::http::get(cluster.http(0), "/v1/events", &[]).body;
     wait_until("the mismatch is an event", || events().contains(&format!("slot {} with s4", slot.number())));
-    assert_eq!(report(&cluster, "--namespace shop", 0)["keys"], 600);
+    let found: Json =
+        serde_json::from_str(&verify(&cluster, "--json --namespace shop --settle 1s").out).unwrap();
+    assert!(found["keys"] == 600 && !differences(&found).concat().contains("s4"), "{found}");
 }
 
 /// Overwrites a few keys in all ways. Refusals do not matter.
