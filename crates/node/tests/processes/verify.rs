@@ -243,6 +243,8 @@ fn a_move_reports_the_source_that_lacks_a_record_and_loses_nothing() {
         assert_eq!(done.code, Some(0), "{done:?}");
     };
     move_to(&cluster, "s1,s2,s3");
+    // Other slots keep the scrub from correcting the sums first.
+    send(&mut writer(&cluster), (0..30_000).map(|number| format!("SET {number} v")));
     send(&mut shop, (0..600).map(|number| format!("SET {number} v")));
     assert_eq!(report(&cluster, "--namespace shop", 0)["keys"], 600);
     let listed: Json = serde_json::from_str(&writer(&cluster).text("CW.NAMESPACE LIST")).unwrap();
