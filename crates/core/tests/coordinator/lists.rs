@@ -166,6 +166,9 @@ fn owners_that_missed_a_write_or_a_delete_do_not_matter() {
         keys.insert(key.into());
     }
     cluster.cut.clear();
+    // After the next pings s3 is asked again.
+    cluster.pass(300);
+    assert_eq!(cluster.servers[2].store.records().len(), 200, "s3 is still behind");
     for at in 1..=3 {
         assert_eq!(set_of(scan(&mut cluster, at, 50, |_| {})), keys, "through s{at}");
     }
