@@ -240,7 +240,7 @@ fn a_repeated_proposal_is_accepted_again_and_applied_once() {
     cluster.pass_with_disks(10);
     cluster.queue.extend(proposals);
     cluster.settle();
-    assert_eq!([rmw_reply(&mut cluster, ticket), increment(&mut cluster, proposer)], ["1", "2"]);
+    assert_eq!([rmw_reply(&cluster, ticket), increment(&mut cluster, proposer)], ["1", "2"]);
 }
 
 #[test]
