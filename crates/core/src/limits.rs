@@ -195,14 +195,14 @@ pub const EXCHANGE_SAVED_BYTES: Knob = knob!(EXCHANGE_SAVED_BYTES, 1024 * 1024, 
 pub const EXCHANGE_DEBT_TICKS: usize = 8;
 /// A slot whose sums are not known is compared key by key with each other owner, at most this often, in milliseconds.
 pub const EXCHANGE_FULL_SCAN_MS: u64 = 60_000;
-/// Slots that a shard salvages or rebuilds at a time.
-pub const REBUILD_WINDOW: Knob = knob!(REBUILD_WINDOW, 64, 8..=16);
+/// Slots that a shard salvages or rebuilds at a time. A simulated server has all 16,384 too, so only the next two windows get tiny.
+pub const REBUILD_WINDOW: Knob = knob!(REBUILD_WINDOW, 64, 32..=48);
 /// [`REBUILD_WINDOW`] while the shard is busy.
 pub const REBUILD_WINDOW_BUSY: Knob = knob!(REBUILD_WINDOW_BUSY, 8, 1..=2);
 /// [`REBUILD_WINDOW`] for a layout change while the shard serves clients, whose replies queue behind the pages.
 pub const REBUILD_WINDOW_MOVING: Knob = knob!(REBUILD_WINDOW_MOVING, 4, 1..=2);
 /// Most requests for pages that a shard has queued or in progress.
-pub const REBUILD_SERVED: Knob = knob!(REBUILD_SERVED, 128, 2..=8);
+pub const REBUILD_SERVED: Knob = knob!(REBUILD_SERVED, 128, 24..=32);
 /// Most concurrent fetches, and most concurrent comparisons, of a shard that catches up.
 pub const CATCH_UP_FETCHES: Knob = knob!(CATCH_UP_FETCHES, 64, 1..=4);
 /// Catch-up repeats an unanswered request after this long, in milliseconds.
