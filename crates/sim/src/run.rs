@@ -167,7 +167,8 @@ pub fn run(options: RunOptions) -> RunReport {
 /// Like [`run`], with other knobs than those of the seed. The plan stays the same.
 pub fn run_with_knobs(options: RunOptions, knobs: KnobChoice) -> RunReport {
     // The small tables of applications cannot serve in time if each of their transactions is a large change.
-    let exempt = if options.profile.has_apps() { "LONG_RUN_COMMANDS=real" } else { "" };
+    // Applications also accept no unknown outcome, which is the right answer once a proposer's links are full.
+    let exempt = if options.profile.has_apps() { "LONG_RUN_COMMANDS=real,ATTEMPT_LINKS=real" } else { "" };
     let knobs = knobs.overridden(exempt).expect("a valid list").apply();
     let RunOptions { profile, seed, bug, operations, trace } = options;
     let mut plan = RunPlan::new(profile, seed, bug);
