@@ -85,10 +85,13 @@ impl Rebuilding {
     }
 
     /// The single source of a slot that a layout change copies. A source that has begun to send stays. Otherwise the
-    /// choice rotates by slot, to spread the work. Owners in the same data centre come first.
+    /// choice rotates by slot and by new owner, to spread the work. Owners in the same data centre come first.
     fn only_source(&self, slot: Slot, mut live: Vec<MemberNumber>, cx: &Context<'_>) -> Option<MemberNumber> {
         if !live.is_empty() {
-            let first = usize::from(slot.number() / CELLS) % live.len();
+            let holders = cx.layout_record.holders(slot).iter();
+            let rank =
+                holders.filter(|it| **it < cx.config.me && !cx.layout.owners(slot).contains(it)).count();
+            let first = (usize::from(slot.number() / CELLS) + rank) % live.len();
             live.rotate_left(first);
             live.sort_by_key(|&owner| !cx.is_near(owner));
         }
