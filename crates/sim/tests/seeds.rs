@@ -461,3 +461,9 @@ fn a_batch_is_dropped_although_its_release_is_forgotten() {
     assert_eq!(report.knobs.len(), 1);
     assert!(report.violations.is_empty(), "{:#?}", report.violations.first());
 }
+
+/// Both live owners have forgotten whether they committed an overtaken batch.
+#[test]
+fn a_slot_does_not_wait_for_the_report_of_a_dead_owner() {
+    replay(Profile::NamespacesFive, 35);
+}

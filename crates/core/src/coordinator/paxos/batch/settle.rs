@@ -299,15 +299,17 @@ impl BatchProposer<'_> {
         if let Some(clients) = job.clients.take() {
             let needed = |level: Level| cx.needed(job.slot, level.need);
             let is_majority = !job.level.need.is_by_dc() && needed(job.level) <= needed(Level::MAJORITY);
-            let has_reported = |owner: &MemberNumber| reports.iter().any(|it| it.stamp.sender == *owner);
+            let may_still_report = |owner: &MemberNumber| {
+                cx.is_live(*owner) && !reports.iter().any(|it| it.stamp.sender == *owner)
+            };
             match fate(&clients, &reports) {
                 // An overtaken batch that was decided is in the records of a majority. A higher level may not be met.
                 BatchFate::Committed if is_majority => self.answer(clients.results, &Acks::new(), cx),
                 BatchFate::NotCommitted if fetch.is_obsolete => {
                     self.set_proposed(job.slot, &clients.results, false, cx)
                 }
-                // No later answer can say more, and the queue of the slot waits for these requests.
-                _ if fetch.is_obsolete && cx.counted_owners(job.slot).iter().all(has_reported) => {
+                // No live owner can say more, and the queue of the slot waits for these requests.
+                _ if fetch.is_obsolete && !cx.counted_owners(job.slot).iter().any(may_still_report) => {
                     clients.report_lost_messages(cx);
                     for (op, _) in clients.results {
                         if let Some(outcome) = self.operations.get(op).map(|it| it.unknown(0)) {
