@@ -465,5 +465,13 @@ fn a_batch_is_dropped_although_its_release_is_forgotten() {
 /// Both live owners have forgotten whether they committed an overtaken batch.
 #[test]
 fn a_slot_does_not_wait_for_the_report_of_a_dead_owner() {
-    replay(Profile::NamespacesFive, 35);
+    let options = RunOptions {
+        profile: Profile::NamespacesFive,
+        seed: 35,
+        bug: Bug::None,
+        operations: 0,
+        trace: false,
+    };
+    let report = run_with_knobs(options, KnobChoice::of(35).overridden("REMEMBERED_BATCHES=3").unwrap());
+    assert!(report.violations.is_empty(), "{:#?}", report.violations.first());
 }
