@@ -23,6 +23,53 @@ fn a_write_that_a_change_was_computed_from_has_no_second_round() {
     assert_eq!([Bug::None, Bug::SecondRoundUnchecked].map(scene), ["6", "5"]);
 }
 
+/// The coordinator of `SET 5` reads its record for a second round. Meanwhile it learns of an increment of the first round.
+/// Returns how the write ends, and the value.
+fn change_arrives_during_the_second_lookup(is_decided: bool, bug: Bug) -> [String; 2] {
+    let mut cluster = Cluster::new(5, 5, bug);
+    cluster.pass(4_000);
+    let [first, second, third, fourth, fifth] = owners(&cluster, "k")[..] else { panic!("five owners") };
+    // Only the second owner has a later value. Three others can decide without it and the coordinator.
+    cluster.cut = [first, third, fourth, fifth].map(|other| (second, other)).into();
+    cluster.servers[second as usize - 1].skew_ms = 400;
+    cluster.run(second, "k", set("100"), level(1, true));
+    cluster.cut = if is_decided { vec![(first, second)] } else { vec![(first, second), (first, fifth)] };
+    let ticket = begin(&mut cluster, third, set("5"));
+    let mut late_acks = settle_without(&mut cluster, |body| matches!(body, Body::WriteAck { .. }));
+    late_acks.retain(|(from, ..)| [second, fourth].contains(&from.0));
+
+    begin(&mut cluster, first, change("+1"));
+    let mut late_change = Vec::new();
+    while let Some((_, to, message)) = cluster.queue.front() {
+        if to.0 == third && (is_decided || is_proposal(&message.body)) {
+            late_change.extend(cluster.queue.pop_front());
+        } else {
+            cluster.deliver();
+        }
+    }
+
+    cluster.cut.extend([(third, first), (third, fifth)]);
+    cluster.servers[third as usize - 1].store.flush();
+    // The change needs the record too, and its lookup is the earlier one.
+    cluster.queue.extend(late_change.into_iter().chain(late_acks));
+    cluster.pass(50);
+    assert!(!cluster.replies.contains_key(&ticket));
+    cluster.settle_with_disk(third);
+    [end(&mut cluster, ticket), cluster.value(second, "k", level(1, true)).unwrap()]
+}
+
+#[test]
+fn a_proposal_that_arrives_during_the_lookup_prevents_the_second_round() {
+    let scene = |bug| change_arrives_during_the_second_lookup(false, bug);
+    assert_eq!([Bug::None, Bug::SecondRoundUnchecked].map(scene), [["Unknown", "100"], ["new", "5"]]);
+}
+
+#[test]
+fn a_decision_that_arrives_during_the_lookup_prevents_the_second_round() {
+    let scene = |bug| change_arrives_during_the_second_lookup(true, bug);
+    assert_eq!([Bug::None, Bug::SecondRoundUnchecked].map(scene), [["new", "100"], ["new", "5"]]);
+}
+
 #[test]
 fn a_stand_in_with_the_result_of_a_change_causes_no_second_round() {
     let (mut cluster, [first, second, third], _) = start(4, Bug::None);
