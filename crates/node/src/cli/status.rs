@@ -394,7 +394,7 @@ mod tests {
             .collect();
         let metrics = json!({ "clients": 4, "oldest_unreplicated_ms": 68_000, "shards": [
             { "live_keys": 3, "engine": [["disk_full", 1], ["disk_free_bytes", 3_145_728], ["disk_reserve_bytes", 104_857_600]],
-              "exchange": [["round_age_ms", 7_000], ["slots_in_doubt", 2], ["oldest_doubt_ms", 61_000]],
+              "exchange": [["round_age_ms", 7_000], ["slots_in_doubt", 2], ["oldest_doubt_ms", 61_000], ["mismatches", 2]],
               "fill": [["slots_filling", 5], ["slots_salvaging", 1]], "fill_waits": [["s2", 6]],
               "collect": [["slots_waiting", 3], ["oldest_wait_ms", 62_000]] },
             { "live_keys": 4 },
@@ -443,6 +443,7 @@ mod tests {
             "s1: not every slot has a quorum",
             "s1: sees s2 as down",
             "s1: 6 slots are being filled",
+            "s1: 2 transfers of slots have failed their audit",
             "s1: its disk is full",
             "s1: holds 4096 bytes of writes for s2",
             "s2: s2:1: refused",
