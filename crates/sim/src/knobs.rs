@@ -106,9 +106,10 @@ fn read_knob(spec: &'static KnobSpec) -> Option<u64> {
     if !spec.name.ends_with("::BACKGROUND_LOOKUPS") {
         return Some(value);
     }
-    // As on a server, the lookups of one answer must fit. Otherwise each repeat of a fetch is refused at the same key.
-    let answers = [limits::EXCHANGE_KEYS, limits::EXCHANGE_RECORDS, limits::REBUILD_RECORDS];
-    Some(answers.into_iter().fold(value, |most, knob| most.max(knob.get() as u64)))
+    // As on a server, the lookups of one message must fit. Otherwise each repeat of a fetch or an offer is refused at the same key.
+    let messages =
+        [limits::DELIVERED_WRITES, limits::EXCHANGE_KEYS, limits::EXCHANGE_RECORDS, limits::REBUILD_RECORDS];
+    Some(messages.into_iter().fold(value, |most, knob| most.max(knob.get() as u64)))
 }
 
 fn chosen_value(spec: &'static KnobSpec) -> Option<u64> {

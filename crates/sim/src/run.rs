@@ -195,7 +195,8 @@ pub fn run_plan(plan: RunPlan, trace: bool) -> RunReport {
     if let Err(panic) = ran {
         let text = panic.downcast_ref::<String>().cloned();
         let text = text.or(panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
-        world.broken = Some(format!("panic: {}", text.unwrap_or_default()));
+        let earlier = world.broken.take().map_or(String::new(), |what| format!(", after: {what}"));
+        world.broken = Some(format!("panic: {}{earlier}", text.unwrap_or_default()));
     }
     let mut violations = judge(&mut world);
     violations.append(&mut probes.violations);
