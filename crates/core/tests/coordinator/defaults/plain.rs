@@ -55,7 +55,7 @@ fn change_arrives_during_the_second_lookup(is_decided: bool, bug: Bug) -> [Strin
     cluster.pass(50);
     assert!(!cluster.replies.contains_key(&ticket));
     cluster.settle_with_disk(third);
-    [end(&mut cluster, ticket), cluster.value(second, "k", level(1, true)).unwrap()]
+    [end(&mut cluster, ticket), cluster.value(second, "k", level(1, true)).expect("a value")]
 }
 
 #[test]
