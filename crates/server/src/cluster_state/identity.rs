@@ -23,6 +23,9 @@ const CONFIRM_MS: u64 = 3_000;
 /// Replaces `CONFIRM_MS` while a write waits only for the confirmation.
 const CONFIRM_URGENT_MS: u64 = 400;
 
+/// Session numbers begin here. Only release 0.1 sends lower ones, which it makes from the wall clock.
+pub(crate) const FIRST_SESSION: u64 = 1 << 63;
+
 /// What is known about a peer's process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Judged {
@@ -130,10 +133,9 @@ impl Identity {
     }
 
     /// A number for a session with a peer. It is higher than all earlier ones, even those of earlier starts, whatever
-    /// the clocks say. The highest bit puts it above the numbers of earlier versions, which were made from the wall
-    /// clock.
+    /// the clocks say.
     pub(crate) fn next_session(&self) -> u64 {
-        (1 << 63) + (u64::from(self.start_state().starts) << 31) + self.next_session.fetch_add(1, Relaxed)
+        FIRST_SESSION + (u64::from(self.start_state().starts) << 31) + self.next_session.fetch_add(1, Relaxed)
     }
 
     /// The identity of this process.

@@ -95,7 +95,8 @@ impl Channel {
         }
     }
 
-    async fn fall_back(address: SocketAddr) -> io::Result<Channel> {
+    /// Opens a connection to a server that does not know TLS.
+    pub(super) async fn fall_back(address: SocketAddr) -> io::Result<Channel> {
         Ok(Channel::plain(socket::prepare(TcpStream::connect(address).await?)?, PlainMark::Fallback))
     }
 
