@@ -79,7 +79,7 @@ impl HeardLevels {
         };
         HeardLevels {
             lowest: ClusterProtocol {
-                at_least: lowest(ProtocolLevel::V1),
+                at_least: lowest(ProtocolLevel::V2),
                 at_most: lowest(ProtocolLevel::CURRENT),
             },
             highest: members().filter(|member| *member != gossip.me()).filter_map(level).max(),
@@ -158,11 +158,11 @@ impl Upgrade {
     /// The level that the programs of all members knew when the folder got its format.
     fn proven(&self, heard: HeardLevels) -> ProtocolLevel {
         match self.format {
-            _ if self.bug.is(Bug::UnheardMemberIsOldest) => ProtocolLevel::V1,
-            FormatVersion::V1 => ProtocolLevel::V1,
+            _ if self.bug.is(Bug::UnheardMemberIsOldest) => ProtocolLevel::V2,
+            FormatVersion::V1 => ProtocolLevel::V2,
             FormatVersion::V2 => ProtocolLevel::V5,
             // A new folder has this format in any cluster, so a second folder must confirm it.
-            FormatVersion::V3 if heard.highest < Some(ProtocolLevel::V8) => ProtocolLevel::V1,
+            FormatVersion::V3 if heard.highest < Some(ProtocolLevel::V8) => ProtocolLevel::V2,
             FormatVersion::V3 | FormatVersion::V4 => ProtocolLevel::V8,
             FormatVersion::V5 => ProtocolLevel::V10,
             FormatVersion::V6 => ProtocolLevel::V11,
@@ -200,7 +200,7 @@ mod tests {
     }
 
     fn unheard(at_most: ProtocolLevel) -> ClusterProtocol {
-        ClusterProtocol { at_least: V1, at_most }
+        ClusterProtocol { at_least: V2, at_most }
     }
 
     fn heard(lowest: ClusterProtocol, highest: ProtocolLevel) -> HeardLevels {
@@ -210,16 +210,16 @@ mod tests {
     #[test]
     fn an_unheard_member_has_the_level_that_the_folder_proves() {
         for (format, alone, with_peer) in [
-            (FormatVersion::V1, V1, V1),
+            (FormatVersion::V1, V2, V2),
             (FormatVersion::V2, V5, V5),
-            (FormatVersion::V3, V1, V8),
+            (FormatVersion::V3, V2, V8),
             (FormatVersion::V5, V10, V10),
             (FormatVersion::V6, V11, V11),
         ] {
             let (upgrade, own) = (started(format), format.level());
             assert_eq!(upgrade.effective(HeardLevels::default()).at_least, alone);
             assert_eq!(upgrade.effective(heard(unheard(own), own)).at_least, with_peer);
-            assert!(upgrade.effective(heard(unheard(V2), own)).at_least <= V2, "what is heard wins");
+            assert_eq!(upgrade.effective(heard(unheard(V2), own)).at_least, V2, "what is heard wins");
         }
     }
 

@@ -211,7 +211,7 @@ impl RunPlan {
             hints: budget(profile, seed),
             capacity: Capacity::default(),
             rmw: Rmw::Linearizable,
-            upgrade_from: upgrade_from(profile, seed),
+            upgrade_from: upgrade_from(profile),
             eviction: Eviction::None,
             quota: None,
             maps: Maps::None,
@@ -277,10 +277,9 @@ fn for_its_clients(plan: RunPlan) -> RunPlan {
     }
 }
 
-/// Applications need read-modify-writes, which V1 lacks.
-fn upgrade_from(profile: Profile, seed: u64) -> Option<ProtocolLevel> {
+/// The level of the release with which the servers begin, if the run upgrades them.
+fn upgrade_from(profile: Profile) -> Option<ProtocolLevel> {
     match profile {
-        Profile::Upgrade if seed.is_multiple_of(2) => Some(ProtocolLevel::V1),
         Profile::Upgrade | Profile::AppsUpgrade => Some(ProtocolLevel::V2),
         Profile::BatchesUpgrade | Profile::NamespacesUpgrade => Some(ProtocolLevel::V10),
         _ => None,

@@ -5,8 +5,6 @@
 //! it would otherwise reject, and starts each as soon as it can be served. A request that is still deferred at its deadline is rejected
 //! with the reason for the wait. Nothing was applied.
 //!
-//! During an upgrade, requests for a proposer also wait until the protocol level of a new peer is known.
-//!
 //! Requests for the same key start in the order in which they came. Once missing peers are no longer expected, a
 //! request that too few servers can answer is refused immediately.
 
@@ -19,7 +17,6 @@ use super::{
     stand_in::{StandIns, coordinates_as_stand_in},
 };
 use crate::{
-    gossip::ProtocolLevel,
     hlc::Now,
     ids::MemberNumber,
     limits::{AWAIT_MS, STARTING_MS, STARTING_PROPOSER_MS},
@@ -121,10 +118,6 @@ impl DeferredRequests {
         WaitingRequest { origin, mut request, deadline_ms }: WaitingRequest,
         cx: &Context<'_>,
     ) -> Option<(Origin, Result<Request, Rejected>)> {
-        // The server has admitted the request before it knew the level.
-        if request.op.is_decided() && cx.protocol.at_most < ProtocolLevel::V2 {
-            return Some((origin, Err(Rejected::NotReady)));
-        }
         let follows = self.keys.contains(&request.key);
         match self.obstacle(stand_ins, &origin, &request, cx).or(follows.then_some(Rejected::NotReady)) {
             None => {
@@ -141,7 +134,7 @@ impl DeferredRequests {
         }
     }
 
-    /// Whether a request must wait. That is only possible for a short time after the start, the loss or the arrival of a server, or
+    /// Whether a request must wait. That is only possible for a short time after the start or the loss of a server, or
     /// until this process is confirmed.
     pub(super) fn must_wait(
         &self,
@@ -150,7 +143,7 @@ impl DeferredRequests {
         request: &Request,
         cx: &Context<'_>,
     ) -> bool {
-        let expects = self.is_expecting(cx.now) || !cx.config.confirmed || cx.awaits_level();
+        let expects = self.is_expecting(cx.now) || !cx.config.confirmed;
         if !expects && self.waiting.is_empty() {
             return false;
         }
@@ -180,7 +173,7 @@ impl DeferredRequests {
         // An owner without a link to this server may still propose for the key. That owner would miss this server's proposals, which it
         // needs to learn whether its own proposals took effect (rule R39).
         let awaits_owner = starting && self.is_younger(STARTING_PROPOSER_MS, cx.now);
-        if (awaits_owner || cx.awaits_level()) && needs_proposer(request, slot, cx) {
+        if awaits_owner && needs_proposer(request, slot, cx) {
             return Some(no_quorum(required, live.min(required.saturating_sub(1))));
         }
         let is_owner = owners.contains(&cx.config.me) && !cx.withholds(slot);

@@ -48,8 +48,6 @@ pub(crate) struct ListOp {
     disputed: Vec<Bytes>,
     /// How many reads of disputed keys are in flight.
     reading: usize,
-    /// The list has waited for the protocol level of a peer.
-    has_waited: bool,
 }
 
 /// What the coordinator must do next for a list.
@@ -72,8 +70,8 @@ impl ListOp {
         request.ranges.retain(|range| range.0 <= last && range.1 >= first);
         request.ranges.iter_mut().for_each(|range| range.1 = range.1.min(last));
         let (outstanding, slow, failed) = Default::default();
-        let (lists, page, disputed, reading, has_waited) = Default::default();
-        Some(ListOp { request, slots, lists, outstanding, slow, failed, page, disputed, reading, has_waited })
+        let (lists, page, disputed, reading) = Default::default();
+        Some(ListOp { request, slots, lists, outstanding, slow, failed, page, disputed, reading })
     }
 
     fn question(&self, op: OpId) -> Body {
@@ -131,13 +129,6 @@ impl ListOp {
         let left_ms = remaining_ms(deadline_ms, cx.now.mono_ms);
         if self.reading > 0 {
             return ListStep::Wait;
-        }
-        if cx.awaits_level() {
-            self.has_waited = true;
-            return ListStep::Wait;
-        }
-        if self.has_waited && cx.protocol.at_most < ProtocolLevel::V2 {
-            return ListStep::Finish(Outcome::Rejected(Rejected::NotReady));
         }
         match sources(self, level, is_starting, cx) {
             Sources::Lacking(members) => {

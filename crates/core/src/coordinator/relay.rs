@@ -4,7 +4,6 @@
 //! long, its targets get the write directly. Receiving a write twice does no harm.
 
 use crate::{
-    gossip::ProtocolLevel,
     ids::MemberNumber,
     limits::REPLICAS,
     message::{Body, OpId},
@@ -32,7 +31,7 @@ impl Relays {
     ) -> Relays {
         let mut routes = SmallVec::<[(MemberNumber, MemberNumber); 2]>::new();
         let mut direct = to;
-        if cx.all_speak(ProtocolLevel::V2) && !cx.has_one_dc() {
+        if !cx.has_one_dc() {
             let far = |&member: &MemberNumber| !cx.is_near(member) && cx.liveness.is_live(member);
             let mut far: Members = direct.iter().copied().filter(far).collect();
             while let Some(relay) = far.first().copied() {

@@ -78,7 +78,7 @@ impl Membership {
     pub fn of(record: &LayoutRecord) -> Membership {
         Membership {
             epoch: record.epoch(),
-            // Servers of the first release know only the first layout, and compare the hash of the layout, not of the record.
+            // In the first epoch, all releases compare the hash of the layout, not of the record.
             digest: match record.epoch() {
                 Epoch(1) => SipHasher24::new().hash(&record.layout().encode()),
                 _ => record.digest() as u64,

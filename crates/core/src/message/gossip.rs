@@ -84,8 +84,8 @@ const _: () = assert!(CONDITION < GOSSIP_LOADS);
 pub enum ProtocolLevel {
     /// Quorum reads and writes under one fixed layout. Release 0.1.
     V1,
-    /// Layout changes, levels and replicas by data centre, relayed writes, key listing, Paxos, overwrites, and frames with
-    /// several messages. Release 0.2.
+    /// Quorum reads and writes, layout changes, levels and replicas by data centre, relayed writes, key listing, Paxos, overwrites, and
+    /// frames with several messages. Release 0.2, the oldest that gets a link.
     V2,
     /// Drain notices, proposers by routing map, read-modify-writes that carry a command, TLS between servers, the messages of the
     /// policy, and what keeps locks, watched keys and retry tokens right at every consistency level. Release 0.3 announces
@@ -133,10 +133,10 @@ impl ProtocolLevel {
         ProtocolLevel::LEVELS.iter().filter(|(level, _)| *level <= self).map(|(_, bits)| bits).sum()
     }
 
-    /// The highest level of which all bits are set.
+    /// The highest level of which all bits are set. A member below V2 gets no link, so it counts like one at V2 that is down.
     fn from_bits(bits: u64) -> ProtocolLevel {
         let mut levels = ProtocolLevel::LEVELS.iter().map(|(level, _)| *level);
-        levels.find(|level| bits & level.bits() == level.bits()).unwrap_or(ProtocolLevel::V1)
+        levels.find(|level| bits & level.bits() == level.bits()).unwrap_or(ProtocolLevel::V2)
     }
 }
 
@@ -171,7 +171,7 @@ impl ClusterProtocol {
 impl Default for ClusterProtocol {
     /// Nothing is known of the other members.
     fn default() -> ClusterProtocol {
-        ClusterProtocol { at_least: ProtocolLevel::V1, at_most: ProtocolLevel::CURRENT }
+        ClusterProtocol { at_least: ProtocolLevel::V2, at_most: ProtocolLevel::CURRENT }
     }
 }
 
@@ -309,15 +309,15 @@ impl GossipMessage {
 
 #[cfg(test)]
 mod tests {
-    use super::ProtocolLevel::{self, V1, V2, V5, V8, V8Ready, V9, V10, V11, V11Ready, V12};
+    use super::ProtocolLevel::{self, V2, V5, V8, V8Ready, V9, V10, V11, V11Ready, V12};
 
     #[test]
     fn levels_keep_their_released_bits_and_partial_bits_count_as_the_level_below() {
         assert_eq!(
-            [V1, V2, V5, V8Ready, V8, V9, V10, V11Ready, V11, V12].map(ProtocolLevel::bits),
-            [0, 927, 8095, 65439, 130_975, 262_047, 524_191, 1_048_479, 2_097_055, 4_194_207]
+            [V2, V5, V8Ready, V8, V9, V10, V11Ready, V11, V12].map(ProtocolLevel::bits),
+            [927, 8095, 65439, 130_975, 262_047, 524_191, 1_048_479, 2_097_055, 4_194_207]
         );
-        assert_eq!([0, 415, 927, 1024, 3999, 32671].map(ProtocolLevel::from_bits), [V1, V1, V2, V1, V2, V5]);
+        assert_eq!([0, 927, 1024, 3999, 32671].map(ProtocolLevel::from_bits), [V2, V2, V2, V2, V5]);
         assert_eq!(ProtocolLevel::from_bits(u64::MAX), ProtocolLevel::CURRENT);
     }
 }

@@ -333,7 +333,7 @@ impl Shard {
         self.env.reports.insert(member, epoch);
     }
 
-    /// Sets the members' protocol levels, as known from gossip. If a member's level has no Paxos, `DEL` is a plain write.
+    /// Sets the members' protocol levels, as known from gossip.
     pub fn set_protocol(&mut self, protocol: ClusterProtocol) {
         self.env.protocol = protocol;
         if self.env.config.bug.is(Bug::OlderMembersIgnored) {

@@ -7,7 +7,6 @@ use super::{
 };
 use clockwise_core::{
     bug::Bug,
-    gossip::{ClusterProtocol, ProtocolLevel},
     ids::MemberNumber,
     limits::HEDGE_MS,
     outbox::Event,
@@ -65,9 +64,10 @@ fn a_beaten_write_that_another_server_overwrote_meanwhile_is_done() {
 fn a_set_does_not_come_back_after_the_delete_behind_it() {
     // A client sends SET and DEL through s3 in one pipeline. The plain delete is created before the second round of the SET.
     let mut cluster = with_fast("k");
-    cluster.servers[2].shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V1));
-    let set = cluster.begin(3, "k", plain("beaten"), Level::DEFAULT);
-    let delete = cluster.begin(3, "k", Op::Delete { basis: Basis::Plain }, Level::DEFAULT);
+    // At this level a delete needs no proposer.
+    let local = Level { need: Need::LocalQuorum, strict: false };
+    let set = cluster.begin(3, "k", plain("beaten"), local);
+    let delete = cluster.begin(3, "k", Op::Delete { basis: Basis::Plain }, local);
     cluster.settle();
     assert_eq!(second_rounds(&cluster), 2, "both were beaten");
     assert_eq!(values(&cluster.get(2, "k", ALL).record), [""; 0]);

@@ -348,7 +348,7 @@ fn pins_are_few_expire_and_give_way_on_a_full_disk() {
 fn a_member_that_may_be_older_gets_no_question() {
     let mut cluster = with_keys(&[]);
     for (at_most, is_asked) in [(ProtocolLevel::V9, false), (ProtocolLevel::V10, true)] {
-        cluster.servers[0].shard.set_protocol(ClusterProtocol { at_least: ProtocolLevel::V1, at_most });
+        cluster.servers[0].shard.set_protocol(ClusterProtocol { at_least: ProtocolLevel::V2, at_most });
         Tool::new(&mut cluster).begin(SnapshotQuestion::Take(50));
         assert_eq!(cluster.queue.is_empty(), !is_asked);
     }

@@ -2,7 +2,7 @@
 
 use super::world::World;
 use clockwise_core::{
-    gossip::{Beat, GossipEntry, GossipMessage, GossipState, Membership, ProtocolLevel},
+    gossip::Membership,
     ids::{Epoch, MemberNumber, NodeId},
     layout::{Addresses, Layout, LayoutSpec, Member},
     layout_log::LayoutRecord,
@@ -12,23 +12,7 @@ use clockwise_core::{
 use std::sync::Arc;
 
 #[test]
-fn the_others_know_who_cannot_change_the_layout() {
-    let mut world = World::new(3, 1);
-    world.run(2_000);
-    // The first release says three numbers of itself.
-    let contents =
-        GossipState { epoch: Epoch(1), load: [1, 2, 3].into_iter().collect(), ..GossipState::default() };
-    let entry =
-        GossipEntry { member: MemberNumber(3), written: Beat { generation: 9, heartbeat: 1 }, contents };
-    world.deliver(3, 1, GossipMessage::Entries { entries: vec![entry] });
-    let gossip = world.gossip(1);
-    let can = |member| gossip.contents(MemberNumber(member)).unwrap().protocol() >= ProtocolLevel::V2;
-    assert_eq!([can(1), can(2), can(3)], [true, true, false]);
-    assert_eq!(gossip.contents(MemberNumber(3)).unwrap().ready(), Epoch(0));
-}
-
-#[test]
-fn the_hash_of_the_first_layout_is_that_of_the_first_release() {
+fn the_hash_of_the_first_layout_is_that_of_all_releases() {
     let member = |number: u32| Member {
         number: MemberNumber(number),
         node: NodeId([number as u8; 20]),

@@ -32,7 +32,7 @@ pub enum Profile {
     Rot,
     /// All kinds of faults together, including disks that rot or get lost, on five or seven servers.
     Storm,
-    /// A rolling upgrade from release 0.1 or 0.2, under faults of servers and links.
+    /// A rolling upgrade from release 0.2, under faults of servers and links.
     Upgrade,
     /// Servers evict keys that clients keep writing, under faults of servers and links.
     Eviction,

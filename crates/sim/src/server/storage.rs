@@ -80,7 +80,7 @@ impl Disk {
         Disk {
             files: Files::new(rng.u64(..)),
             format: FormatVersion::OF_NEW,
-            worked_at: ProtocolLevel::V1,
+            worked_at: ProtocolLevel::V2,
             cold,
             rng,
         }

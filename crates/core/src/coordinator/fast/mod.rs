@@ -364,7 +364,7 @@ fn mint_overwrite(
     let input = MintInput { key: &request.key, me, meta: &meta, clock, residue, intent, payload, epoch };
     let write = before.mint(input).ok_or(SlowReason::Record)?;
     cx.clock.observe(write.time, cx.now);
-    let shares = cx.all_speak(ProtocolLevel::V2) && cx.has_one_dc();
+    let shares = cx.has_one_dc();
     let replacement = cx.overwrite(slot, &write, stored, &before, shares).ok_or(SlowReason::Record)?;
     cx.incarnations.note_use();
     Ok((write, before.has_value(cx.now.wall_ms), replacement))

@@ -6,7 +6,6 @@ mod order;
 mod outcomes;
 mod plain;
 mod stand_ins;
-mod upgrades;
 
 use super::{
     cluster::{Cluster, kinds::*, level},
