@@ -164,8 +164,11 @@ impl<T> Lanes<T> {
 
     /// How many commands are running or held on the slot of a key. 0 if lanes do not keep the order of a slot.
     pub fn commands_on_slot(&self, key: &[u8]) -> usize {
+        if self.is_by_key {
+            return 0;
+        }
         let id = LaneId(Slot::of(key).number());
-        let lane = self.lanes.find(id.hash(), |lane| lane.current.lane == id).filter(|_| !self.is_by_key);
+        let lane = self.lanes.find(id.hash(), |lane| lane.current.lane == id);
         lane.map_or(0, |lane| lane.running as usize + self.held.get(&id).map_or(0, VecDeque::len))
     }
 

@@ -165,7 +165,11 @@ impl<'a> SlotDraft<'a> {
     fn known(&self, key: &Bytes) -> Option<Option<Entry>> {
         let contents = self.contents.borrow();
         let all = contents.as_ref()?;
-        all.used.get(key).map(|used| used.entry.clone()).or_else(|| all.flushed.has_key(key).then_some(None))
+        match all.used.get(key) {
+            Some(used) => Some(used.entry.clone()),
+            None if all.flushed.has_key(key) => Some(None),
+            None => None,
+        }
     }
 
     pub(crate) fn limits(&self) -> &'static ChangeLimits {

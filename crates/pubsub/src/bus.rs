@@ -172,9 +172,12 @@ impl<T> Bus<T> {
                 let idle_ms = self.sequencer.active_ms.map_or(u64::MAX, |at_ms| now_ms - at_ms);
                 peer.session.push(Item::Synced { number, idle_ms });
             }
-            Item::Synced { number, idle_ms } => self
-                .out
-                .extend(self.subscriber.on_synced(from, number, idle_ms, now_ms).then_some(Effect::Gap)),
+            Item::Synced { number, idle_ms } => {
+                let has_gap = self.subscriber.on_synced(from, number, idle_ms, now_ms);
+                if has_gap {
+                    self.out.push(Effect::Gap);
+                }
+            }
             // `Leave` is on its way, and makes the publisher choose another server.
             Item::Forward(..) if peer.is_told_of_leave => {}
             Item::Forward(id, payload) => self.sequencer.push(from, id, payload),
@@ -282,12 +285,14 @@ impl<T> Bus<T> {
             self.peers.broadcast(&Item::Leave);
             self.peers.all.values_mut().for_each(|it| it.is_told_of_leave = true);
         }
-        self.out.extend(self.election.becomes_cut_off(&self.peers).then_some(Effect::Gap));
+        if self.election.becomes_cut_off(&self.peers) {
+            self.out.push(Effect::Gap);
+        }
         let lacks_sequencer =
             self.election.rivals().any(|it| self.peers.all.get(&it).is_some_and(|peer| !peer.is_reachable()));
-        self.out.extend(
-            self.subscriber.becomes_stale(view, &self.peers, lacks_sequencer).then_some(Effect::Stale),
-        );
+        if self.subscriber.becomes_stale(view, &self.peers, lacks_sequencer) {
+            self.out.push(Effect::Stale);
+        }
         self.peers.report_suspects(view);
         self.subscriber.poll(view, &mut self.peers, &mut self.out);
         for (member, peer) in &mut self.peers.all {

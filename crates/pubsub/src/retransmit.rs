@@ -272,7 +272,9 @@ mod tests {
                             listening_ms.is_none(),
                             now_ms,
                         );
-                        received.extend((accepts && listening_ms.is_some()).then_some(number));
+                        if accepts && listening_ms.is_some() {
+                            received.push(number);
+                        }
                     }
                     Frame::Control(Control::Heartbeat(latest, at_ms)) => sent.extend(
                         receiver.on_heartbeat(latest, at_ms, listening_ms, now_ms).map(Frame::Control),
@@ -284,12 +286,21 @@ mod tests {
                         sent.extend(batches.into_iter().map(Frame::Batch).chain([Frame::Control(heartbeat)]));
                     }
                 }
-                received.extend(receiver.take_gap(now_ms).then_some(0));
+                if receiver.take_gap(now_ms) {
+                    received.push(0);
+                }
             }
-            for frame in sent.into_iter().filter(|_| !outage.contains(&now_ms)) {
+            if outage.contains(&now_ms) {
+                continue;
+            }
+            for frame in sent {
                 let fault = if now_ms < 6_000 { rng.u8(..40) } else { 39 };
-                link.extend((1..3).contains(&fault).then(|| (now_ms + rng.u64(..300), frame.clone())));
-                link.extend((fault > 1).then_some((now_ms, frame)));
+                if (1..3).contains(&fault) {
+                    link.push((now_ms + rng.u64(..300), frame.clone()));
+                }
+                if fault > 1 {
+                    link.push((now_ms, frame));
+                }
             }
         }
         received

@@ -31,7 +31,9 @@ impl View {
         let members = BTreeSet::from_iter(layouts().flat_map(|it| &it.spec().members).map(|it| it.number));
         let mut owners = Vec::new();
         for owner in layouts().flat_map(|it| it.owners(namespace.into())) {
-            owners.extend((!owners.contains(owner)).then_some(*owner));
+            if !owners.contains(owner) {
+                owners.push(*owner);
+            }
         }
         let peers = members.into_iter().filter(|it| *it != core.me());
         View {

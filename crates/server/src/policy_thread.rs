@@ -108,7 +108,8 @@ impl PolicyThread {
             shared.policy.suspend();
             shared.policy.count(|counts| counts.stalls += 1);
         }
-        for input in has_stalled.then_some(Input::Stalled).into_iter().chain([input]) {
+        let inputs = if has_stalled { vec![Input::Stalled, input] } else { vec![input] };
+        for input in inputs {
             let effects = keeper.step(input, &situation);
             // Before the answer to an edit, whose client may ask at once who has the new version.
             shared.policy.set_peer_versions(keeper.peer_versions());

@@ -76,7 +76,8 @@ impl ThreadPolicy {
     /// Changes the policy if that is due. To be called after every wake-up.
     pub(crate) fn adapt(&mut self, now_ms: u64) {
         if let Some(next) = self.next_policy(now_ms, used_us) {
-            self.present = (Policy::of_thread() == self.present && next.apply().is_ok()).then_some(next);
+            let is_applied = Policy::of_thread() == self.present && next.apply().is_ok();
+            self.present = if is_applied { Some(next) } else { None };
         }
     }
 
@@ -90,7 +91,10 @@ impl ThreadPolicy {
     /// The policy to change to.
     fn next_policy(&mut self, now_ms: u64, used_us: impl FnOnce() -> u64) -> Option<Policy> {
         let passed_ms = now_ms.saturating_sub(self.sampled_ms);
-        let present = self.present.filter(|_| passed_ms >= POLICY_SAMPLE_MS)?;
+        if passed_ms < POLICY_SAMPLE_MS {
+            return None;
+        }
+        let present = self.present?;
         let has_requests = self.requests > 0;
         let are_full = self.requests >= POLICY_FULL_BATCH * self.batches;
         let are_batched = 10 * self.requests > POLICY_BATCH_TENTHS * self.batches;

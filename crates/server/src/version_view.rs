@@ -43,7 +43,7 @@ impl Viewer<'_> {
         let retired = |actor: Actor| self.layout.is_some_and(|layout| layout.member(actor.member).is_none());
         let clock = print_clock(version, self.clock_threshold, &retired);
         VersionView {
-            string: bytes_of(version).filter(|_| !version.typed),
+            string: if version.typed { None } else { bytes_of(version) },
             bytes: long_string_bytes(version).unwrap_or_else(|| value_bytes(version) as usize),
             dot: format!("[{},{}]", version.dot.actor, version.dot.counter),
             kind: kind_name(version.kind),

@@ -396,7 +396,11 @@ impl<'a> Executor<'a> {
             named != key && self.slot.conditions().allows_batches && self.slot.contains(named)
         };
         for change in &changes {
-            named_keys(key, change, &mut |named, _| others.extend(is_usable(named).then(|| named.clone())));
+            named_keys(key, change, &mut |named, _| {
+                if is_usable(named) {
+                    others.push(named.clone());
+                }
+            });
         }
         self.slot.load(&others).map_err(|_| self.fault())?;
         for change in &changes {
@@ -506,7 +510,7 @@ pub(super) fn change_value(change: Change, draft: &mut Draft) -> Reply {
         Change::SetBit { offset, bit } => bits::set_bit(offset as usize, bit, draft),
         Change::BitField(steps) => fields::bit_field(&steps, draft),
         Change::Set { value, expiry, keeps_expiry, only_if, reply } => {
-            let kept_ms = draft.expires_ms().filter(|_| keeps_expiry);
+            let kept_ms = if keeps_expiry { draft.expires_ms() } else { None };
             let expires_ms = expiry.map(|expiry| expiry.at_ms(draft.wall_ms())).or(kept_ms);
             strings::set(Entry::string(value, expires_ms), only_if, reply, draft)
         }

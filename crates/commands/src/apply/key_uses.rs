@@ -48,9 +48,11 @@ pub(crate) fn named_keys(key: &Bytes, change: &Change, visit: &mut dyn FnMut(&By
                 let reads = !writes || spec.flags_of_key(args, index).contains(&KeyFlag::Access);
                 let uses = KeyUse { has_unnamed_keys, ..plain(reads, writes) };
                 // The encoding of some reads leaves out their only key.
-                match args.bytes(index).filter(|_| spec.has_several_keys() && args.len() > 2) {
-                    Some(name) => visit(&key::stored(database_of(key), name), uses),
-                    None => visit(key, uses),
+                match args.bytes(index) {
+                    Some(name) if spec.has_several_keys() && args.len() > 2 => {
+                        visit(&key::stored(database_of(key), name), uses)
+                    }
+                    _ => visit(key, uses),
                 }
             }
         }

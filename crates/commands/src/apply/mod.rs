@@ -60,7 +60,8 @@ fn apply_decoded(
     let (result, effect, others, messages) = decoded.run(target, conditions, run).unwrap_or_else(|abort| {
         let result = match abort {
             Abort::NeedsListing(query) => ask_for_listing(change, &query, conditions),
-            abort => abort.result((!is_script).then_some(change), conditions),
+            abort if is_script => abort.result(None, conditions),
+            abort => abort.result(Some(change), conditions),
         };
         (result, Effect::None, Vec::new(), Messages::default())
     });

@@ -89,7 +89,10 @@ pub(super) fn apply(
             executor.on(key, |draft| load(draft, slot, root, is_first, pages))?
         }
         PagedChange::Adopt { temporary, expiry, only_if, reply } => {
-            let taken = executor.on(&temporary, |draft| draft.entry().cloned().filter(|_| draft.delete()))?;
+            let taken = executor.on(&temporary, |draft| {
+                let entry = draft.entry().cloned()?;
+                if draft.delete() { Some(entry) } else { None }
+            })?;
             // The other changes of a transaction rely on the value, so none may be applied without it.
             let root = taken.ok_or(Abort::LoadLost)?;
             let expires_ms = expiry.map(|expiry| expiry.at_ms(executor.own.wall_ms()));

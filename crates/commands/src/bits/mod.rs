@@ -141,8 +141,12 @@ fn bit_pos(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
         rest.start = end;
     }
     // Without an end argument, the value counts as padded with zeros.
-    let behind = (!bit && span.end.is_none() && !part.is_empty()).then_some(part.end);
-    Ok(at.or(behind).map_or(Reply::Integer(-1), integer))
+    let is_padded = !bit && span.end.is_none() && !part.is_empty();
+    Ok(match at {
+        Some(at) => integer(at),
+        None if is_padded => integer(part.end),
+        None => Reply::Integer(-1),
+    })
 }
 
 /// A part of a value, as given by the client.

@@ -129,8 +129,11 @@ impl KeyQueue {
     fn next(&self) -> Option<WaiterId> {
         let most_turns = self.streak.saturating_sub(SERIAL_POPS.get()).clamp(1, PARALLEL_POPS.get());
         let is_due = (self.woken.is_some() || !self.unchecked.is_empty()) && self.turns < most_turns;
+        if !is_due {
+            return None;
+        }
         // The level of one client may be out of reach while that of the next is not.
-        let skipped = self.refusals.saturating_sub(1).checked_rem(self.idle.len()).filter(|_| is_due)?;
+        let skipped = self.refusals.saturating_sub(1).checked_rem(self.idle.len())?;
         let next = *self.idle.iter().nth(skipped)?;
         (most_turns > 1 || self.away.first().is_none_or(|away| next < *away)).then_some(next)
     }
@@ -487,8 +490,10 @@ impl<A: Copy> WaitList<A> {
         let began = self.next_moment();
         let waiter = self.waiters.get_mut(&id).expect(WAITS);
         waiter.turn = Some(Turn { key, began, is_direct });
-        for queue_id in waiter.span(key).iter().filter(|_| is_direct) {
-            self.queues.get_mut(queue_id).expect(JOINED).direct_turns += 1;
+        if is_direct {
+            for queue_id in waiter.span(key) {
+                self.queues.get_mut(queue_id).expect(JOINED).direct_turns += 1;
+            }
         }
         let queue = self.queues.get_mut(&waiter.queues[key]).expect(JOINED);
         queue.turns += 1;
@@ -506,8 +511,10 @@ impl<A: Copy> WaitList<A> {
         let turn = waiter.turn.take()?;
         let queue = self.queues.get_mut(&waiter.queues[turn.key]).expect(JOINED);
         queue.turns -= 1;
-        for queue_id in waiter.span(turn.key).iter().filter(|_| turn.is_direct) {
-            self.queues.get_mut(queue_id).expect(JOINED).direct_turns -= 1;
+        if turn.is_direct {
+            for queue_id in waiter.span(turn.key) {
+                self.queues.get_mut(queue_id).expect(JOINED).direct_turns -= 1;
+            }
         }
         for queue_id in waiter.joined() {
             self.queues.get_mut(queue_id).expect(JOINED).away.remove(&id);

@@ -96,8 +96,9 @@ impl Attempt {
 
     /// The head and the change. `None`: the bytes have no such envelope.
     pub(crate) fn open(bytes: &Bytes) -> Option<(Attempt, Bytes)> {
-        (bytes.len() > Attempt::BYTES && bytes[0] == NUMBERED_CODE && bytes[1] < 2 * PREVIEWED)
-            .then_some(())?;
+        if bytes.len() <= Attempt::BYTES || bytes[0] != NUMBERED_CODE || bytes[1] >= 2 * PREVIEWED {
+            return None;
+        }
         let mut rest = bytes.slice(2..);
         let number =
             WriteNumber { connection: rest.get_u128(), command: rest.get_u64(), request: rest.get_u32() };

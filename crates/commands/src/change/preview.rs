@@ -97,7 +97,9 @@ impl Preview {
 
 /// The positions of each reference in the result and in the preview, and the encoded rest of the result.
 pub(super) fn references(reply: &Bytes) -> Option<(Vec<(usize, usize)>, Bytes)> {
-    (reply.first() == Some(&REFERRING_CODE)).then_some(())?;
+    if reply.first() != Some(&REFERRING_CODE) {
+        return None;
+    }
     let (mut reader, mut references) = (Reader::new(reply.slice(1..)), Vec::new());
     while let Some(at) = reader.u32().ok()?.checked_sub(1) {
         references.push((at as usize, reader.u32().ok()? as usize));

@@ -78,11 +78,12 @@ impl ValueType {
     /// The type of a value.
     #[inline]
     pub fn of(entry: &Entry) -> ValueType {
-        let number = entry.bytes.first().filter(|_| entry.typed);
-        number
-            .and_then(|number| ValueType::ALL.get(usize::from(number & !ROOT_BIT)))
-            .copied()
-            .unwrap_or(ValueType::String)
+        match entry.bytes.first() {
+            Some(number) if entry.typed => {
+                ValueType::ALL.get(usize::from(number & !ROOT_BIT)).copied().unwrap_or(ValueType::String)
+            }
+            _ => ValueType::String,
+        }
     }
 
     /// The name that `TYPE` answers.

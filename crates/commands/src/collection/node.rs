@@ -126,7 +126,7 @@ impl Separator {
     /// Like [`Probe::side`]. `None`: only the whole key can tell.
     pub(super) fn side(&self, order: Order, probe: &Probe<'_>) -> Option<Ordering> {
         let by_major = probe.major.map_or(Ordering::Equal, |major| self.major.cmp(&major));
-        let Some(key) = probe.key.filter(|_| by_major.is_eq()) else { return Some(by_major) };
+        let (Some(key), Ordering::Equal) = (probe.key, by_major) else { return Some(by_major) };
         let is_whole = order.has_prefix() && self.prefix().len() < PREFIX_BYTES;
         (is_whole || !key.starts_with(self.prefix())).then(|| self.prefix().cmp(key))
     }

@@ -185,7 +185,7 @@ impl<'n> Walk<'_, 'n> {
 
     fn visit(&mut self, child: &'n Child, parent_height: u8) -> Result<(), WireError> {
         let is_old = child.version <= self.last.changes;
-        let known = self.last.matches.get(&child.number).copied().filter(|_| is_old);
+        let known = if is_old { self.last.matches.get(&child.number).copied() } else { None };
         let (ranges, old) = (&self.last.unsearched, self.old_position..self.old_position + child.len);
         // The first items from here on that may be unsearched, by their positions among the old items.
         let doubtful = ranges.get(ranges.partition_point(|range| range.end <= old.start));
@@ -203,7 +203,9 @@ impl<'n> Walk<'_, 'n> {
                 if let Node::Inner(below) = node.inspect_err(|_| self.count_cold(SEARCH_BYTES.get() / 4))? {
                     self.children(below)?;
                 }
-                self.next.matches.extend((self.leaves.len() > before).then_some((child.number, 0)));
+                if self.leaves.len() > before {
+                    self.next.matches.insert(child.number, 0);
+                }
             }
         }
         Ok(())

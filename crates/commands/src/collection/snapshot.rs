@@ -231,7 +231,9 @@ fn named_items<'a>(leaf: &'a Collection, names: &[u64]) -> Vec<Item<'a>> {
     while let Some(first) = rest.first() {
         let hash = name_hash(first.key);
         let Some(&name) = names.get(names.partition_point(|name| *name < hash)) else { break };
-        found.extend((name == hash).then_some(*first));
+        if name == hash {
+            found.push(*first);
+        }
         let passed = if name == hash { 1 } else { rest.partition_point(|item| name_hash(item.key) < name) };
         // The items of a damaged leaf may be in any order.
         rest = &rest[passed.max(1)..];

@@ -176,7 +176,9 @@ impl<'a> Tree<'a> {
         if self.root.stale_names() > 0 {
             let are_live = self.are_live(&Vec::from_iter(found.iter().flatten().copied()))?;
             for (item, is_live) in found.iter_mut().filter(|item| item.is_some()).zip(are_live) {
-                *item = item.filter(|_| is_live);
+                if !is_live {
+                    *item = None;
+                }
             }
         }
         Ok(found)
@@ -447,8 +449,10 @@ impl<'a> Tree<'a> {
             .min(self.items_in(REBUILT_BYTES.get()))
             .min(ChangeLimits::SMALL.slice_items / 2);
         let mut is_cheaper = kept.iter().map(Range::len).sum::<usize>() <= most;
-        for ranks in kept.iter().filter(|_| self.may_detach()) {
-            is_cheaper = is_cheaper && self.is_within(ranks, REBUILT_BYTES.get())?;
+        if self.may_detach() {
+            for ranks in kept.iter() {
+                is_cheaper = is_cheaper && self.is_within(ranks, REBUILT_BYTES.get())?;
+            }
         }
         Ok(is_cheaper)
     }
@@ -510,7 +514,9 @@ impl<'a> Tree<'a> {
         for (index, top) in tops.iter().enumerate() {
             self.pager(index).numbers(top, &mut numbers)?;
         }
-        numbers.extend(deletes_header.then_some(0));
+        if deletes_header {
+            numbers.push(0);
+        }
         let pager = self.pager(0);
         numbers.into_iter().try_for_each(|number| self.draft.put(&pager.key(number), None))
     }

@@ -63,8 +63,10 @@ impl KeyCursor {
 
     fn parse(text: &[u8]) -> Option<KeyCursor> {
         let is_digit = |byte: &u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
-        let text =
-            core::str::from_utf8(text).ok().filter(|_| text.len() == 20 && text.iter().all(is_digit))?;
+        if text.len() != 20 || !text.iter().all(is_digit) {
+            return None;
+        }
+        let text = core::str::from_utf8(text).ok()?;
         let slot = Slot::new(u16::from_str_radix(&text[..4], 16).ok()?)?;
         Some(KeyCursor { slot, hash: u64::from_str_radix(&text[4..], 16).ok()? })
     }

@@ -251,7 +251,7 @@ impl Call {
 
     /// The key for which a cluster client may get `MOVED` instead of a reply.
     pub fn redirected_key(&self) -> Option<&Bytes> {
-        self.command.key().filter(|_| self.spec.redirects)
+        if self.spec.redirects { self.command.key() } else { None }
     }
 
     /// Whether the command is accepted before authentication.
@@ -283,8 +283,9 @@ impl Command {
             | Command::CausalDelete { key, .. }
             | Command::Dump { key, .. }
             | Command::Explain { key } => Some(key),
-            Command::Delete { keys } => keys.first().filter(|_| keys.len() == 1),
-            Command::Exists { .. }
+            Command::Delete { keys } if keys.len() == 1 => keys.first(),
+            Command::Delete { .. }
+            | Command::Exists { .. }
             | Command::MultiGet { .. }
             | Command::MultiSet { .. }
             | Command::Lcs { .. }

@@ -181,14 +181,16 @@ impl CommandSpec {
         });
         let last = if self.last < 0 { arguments as i64 + self.last } else { self.last };
         // Counted keys follow the destination, if there is one.
-        let destination = counted.filter(|_| !self.destination_flags.is_empty()).map(|_| at + 1);
+        let has_destination = counted.is_some() && !self.destination_flags.is_empty();
+        let destination = if has_destination { Some(at + 1) } else { None };
         let (first, last) = counted.unwrap_or((self.first, last));
-        let indices = (first..=last.min(arguments as i64 - 1)).step_by(self.step.max(1) as usize);
         let has_keys = first > 0 && !self.names_channels();
+        let end = if has_keys { last.min(arguments as i64 - 1) + 1 } else { first };
+        let indices = (first..end).step_by(self.step.max(1) as usize);
         let trailing = self.trailing_key.and_then(|find| find(args, at));
         destination
             .into_iter()
-            .chain(indices.filter(move |_| has_keys).map(move |index| at + index as usize))
+            .chain(indices.map(move |index| at + index as usize))
             .chain(trailing)
             .chain(if self.has_keys_after_streams { stream_keys(args, at) } else { 0..0 })
     }

@@ -39,7 +39,7 @@ impl SourceOrder {
             return Some(self.seen);
         }
         let is_decided = self.candidates.as_ref().is_some_and(Collection::is_empty);
-        self.deferred.first().filter(|_| !is_decided).map(|(_, index)| *index)
+        if is_decided { None } else { self.deferred.first().map(|(_, index)| *index) }
     }
 
     /// What is needed of the current source.

@@ -135,7 +135,10 @@ impl StreamRead {
 
     /// Replaces `$` with these ids in the sources with these indices.
     pub(crate) fn resolve(&mut self, part: impl IntoIterator<Item = usize>, ids: &[Reply]) {
-        for (index, id) in part.into_iter().zip(ids).filter(|_| self.group.is_none()) {
+        if self.group.is_some() {
+            return;
+        }
+        for (index, id) in part.into_iter().zip(ids) {
             self.sources[index].after = id.as_bytes().and_then(StreamId::parse);
         }
     }
@@ -150,7 +153,9 @@ impl StreamRead {
         let (sources, count) = (part.iter().map(|index| &self.sources[*index]), self.count.to_string());
         let ids: Vec<String> =
             sources.clone().map(|it| it.after.map_or_else(|| newest.into(), |id| id.to_string())).collect();
-        words.extend((!self.awaits_acks).then_some(&b"noack"[..]));
+        if !self.awaits_acks {
+            words.push(&b"noack"[..]);
+        }
         words.extend(["count", &count, "streams"].map(str::as_bytes));
         words.extend(sources.map(|source| &source.name[..]).chain(ids.iter().map(String::as_bytes)));
         Args::from_slices(&words)

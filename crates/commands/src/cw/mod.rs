@@ -159,9 +159,12 @@ fn causal_options(args: &Args, at: usize, accepts: &Accepts) -> Result<CausalOpt
             once(&mut options.context, Bytes::from(context::from_text(params.value()?)?))?;
         } else if accepts.context && is(word, "if") && !options.checked {
             options.checked = true;
-        } else {
-            let clause = Clause::of(word).filter(|_| accepts.expiry).ok_or_else(syntax)?;
+        } else if accepts.expiry
+            && let Some(clause) = Clause::of(word)
+        {
             once(&mut options.expiry, clause.read(params.value()?, accepts.command)?)?;
+        } else {
+            return Err(syntax());
         }
     }
     Ok(options)

@@ -22,7 +22,8 @@ pub(super) fn position_at(args: &Args, index: usize) -> Result<Position, WireErr
 pub(super) fn unit_at(args: &Args, index: usize) -> Result<f64, WireError> {
     let mut units = [("m", 1.0), ("km", 1_000.0), ("ft", 0.3048), ("mi", 1_609.34)].into_iter();
     units
-        .find_map(|(name, metres)| is(args.get(index)?, name).then_some(metres))
+        .find(|(name, _)| args.get(index).is_some_and(|word| is(word, name)))
+        .map(|(_, metres)| metres)
         .ok_or(WireError::answer("ERR unsupported unit provided. please use M, KM, FT, MI"))
 }
 

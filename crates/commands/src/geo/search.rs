@@ -36,7 +36,10 @@ fn find(
 ) -> Result<(GeoQuery, Vec<Nearby>), WireError> {
     let set = draft.entries(ValueType::SortedSet)?;
     let query = GeoQuery::parse(form, stores, args, &set)?;
-    let enough = query.count.filter(|_| query.takes_any).unwrap_or(usize::MAX);
+    let enough = match query.count {
+        Some(count) if query.takes_any => count,
+        _ => usize::MAX,
+    };
     // All searches run before one fails, so that their pages are loaded together.
     let ranges: Vec<_> =
         query.area.scores().into_iter().map(|scores| ranks_of_scores(&set, scores)).collect();
@@ -66,7 +69,8 @@ fn find(
         }
     }
     // `COUNT` alone asks for the nearest.
-    match query.is_descending.or((query.count.is_some() && !query.takes_any).then_some(false)) {
+    let default_order = if query.count.is_some() && !query.takes_any { Some(false) } else { None };
+    match query.is_descending.or(default_order) {
         Some(false) => places.sort_by(|a, b| a.distance_m.total_cmp(&b.distance_m)),
         Some(true) => places.sort_by(|a, b| b.distance_m.total_cmp(&a.distance_m)),
         None => {}
@@ -83,9 +87,15 @@ pub(super) fn answered(form: SearchForm, args: &Args, draft: &Draft) -> Result<R
             return Reply::Bulk(member);
         }
         let mut parts = vec![Reply::Bulk(member)];
-        parts.extend(query.with_distance.then(|| distance_reply(distance_m / query.unit_m)));
-        parts.extend(query.with_score.then_some(Reply::Integer(score as i64)));
-        parts.extend(query.with_position.then(|| position_reply(Position::of_score(score))));
+        if query.with_distance {
+            parts.push(distance_reply(distance_m / query.unit_m));
+        }
+        if query.with_score {
+            parts.push(Reply::Integer(score as i64));
+        }
+        if query.with_position {
+            parts.push(position_reply(Position::of_score(score)));
+        }
         Reply::Array(parts)
     };
     Ok(Reply::Array(places.into_iter().map(reply).collect()))

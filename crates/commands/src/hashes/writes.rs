@@ -136,8 +136,12 @@ fn get_del(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let (mut hash, mut taken) = (draft.entries(ValueType::Hash)?, BTreeSet::new());
     let found = hash.get_all(args.iter().skip(4))?.into_iter().zip(args.iter().skip(4));
     // A repeated field is gone at its second turn.
-    let first = found.map(|(item, field)| item.filter(|_| taken.insert(field)));
-    let values = first.map(|item| item.map_or(Reply::Null, |item| hash.bulk(item.value))).collect();
+    let values = found
+        .map(|(item, field)| match item {
+            Some(item) if taken.insert(field) => hash.bulk(item.value),
+            _ => Reply::Null,
+        })
+        .collect();
     if !taken.is_empty() {
         hash.remove_all(taken.into_iter().collect())?;
         draft.save(hash)?;

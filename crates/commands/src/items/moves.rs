@@ -52,12 +52,7 @@ impl Move {
             }
         };
         let destination = args.bytes(2).filter(|destination| args.get(1) != Some(destination))?;
-        Some(Move {
-            destination,
-            member: args.bytes(3).filter(|_| kind == Some(MoveKind::Member)),
-            length,
-            take,
-            add,
-        })
+        let member = if kind == Some(MoveKind::Member) { args.bytes(3) } else { None };
+        Some(Move { destination, member, length, take, add })
     }
 }

@@ -44,7 +44,7 @@ fn parse_scan(args: &Args) -> Result<Command, WireError> {
             }
             word if is(word, "type") => {
                 scan.value_type = ValueType::from_name(params.value()?);
-                scan.from = from.filter(|_| scan.value_type.is_some());
+                scan.from = if scan.value_type.is_some() { from } else { None };
             }
             _ => return Err(syntax()),
         }

@@ -98,7 +98,9 @@ fn occurrences(
 ) -> Result<Vec<usize>, WireError> {
     let (mut found, mut seen, mut checked) = (Vec::new(), 0, Ok(()));
     list.search(sought, step, |rank| {
-        found.extend((seen >= skipped).then_some(rank));
+        if seen >= skipped {
+            found.push(rank);
+        }
         seen += 1;
         checked = list.check_found(found.len());
         if seen < sought.most_matches && checked.is_ok() {

@@ -65,7 +65,10 @@ pub(super) fn positions(
 ) -> Result<Reply, WireError> {
     let (mut rank, mut count, mut max_length) = (1, None, 0);
     for index in (4..=args.len()).step_by(2) {
-        match args.get(index - 1).filter(|_| index < args.len()).ok_or_else(syntax)? {
+        if index == args.len() {
+            return Err(syntax());
+        }
+        match args.get(index - 1).ok_or_else(syntax)? {
             word if is(word, "rank") => rank = negatable_at(args, index)?,
             word if is(word, "count") => {
                 count = Some(not_negative_at(args, index, "ERR COUNT can't be negative")?)

@@ -217,7 +217,7 @@ fn trim(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let (len, limit) = (list.len(), draft.removal_limit());
     let kept = rank_range(start, stop, len);
     // Removing all elements only deletes the key.
-    let most = limit.filter(|_| !kept.is_empty()).unwrap_or(usize::MAX);
+    let most = if kept.is_empty() { usize::MAX } else { limit.unwrap_or(usize::MAX) };
     let front = kept.start.min(most);
     let back = (len - kept.end).min(most - front);
     draft.remove_ranges(list, [0..front, len - back..len])?;

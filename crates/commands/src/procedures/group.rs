@@ -224,7 +224,10 @@ impl CommandGroup {
 
     /// How many commands the next change has. Begins the read set if these are not all.
     fn next_count(&mut self, cx: &mut RunContext) -> Result<usize, Failure> {
-        let Some(first) = self.rest.front().filter(|_| self.apart == 0) else { return Ok(0) };
+        if self.apart > 0 {
+            return Ok(0);
+        }
+        let Some(first) = self.rest.front() else { return Ok(0) };
         let most = if self.oversized.is_some() { 0 } else { self.size.map_or(usize::MAX, PieceSize::items) };
         let mut limits = *cx.env.limits();
         if self.checked.is_none() {
@@ -275,7 +278,9 @@ impl CommandGroup {
         // A command that runs by itself may read without a change, which would leave no note.
         if let (0, Some(first)) = (count, self.rest.front()) {
             named_keys(&first.key, &first.change, &mut |key, uses| {
-                keys.extend(uses.reads.then(|| key.clone()))
+                if uses.reads {
+                    keys.insert(key.clone());
+                }
             });
         }
         (checked.is_validated, checked.is_validating) = (!keys.is_empty(), !keys.is_empty());
@@ -340,8 +345,10 @@ impl CommandGroup {
             return Ok(first.divide(error));
         }
         if count == 0 {
-            let plain =
-                first.plain.clone().filter(|_| self.apart > 0).and_then(|plain| procedure_of(plain, &cx.env));
+            let plain = match &first.plain {
+                Some(plain) if self.apart > 0 => procedure_of(plain.clone(), &cx.env),
+                _ => None,
+            };
             return Ok(match plain {
                 Some(procedure) => Next::Ask(Query::Run(procedure)),
                 None if self.apart > 0

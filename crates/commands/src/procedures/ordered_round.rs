@@ -76,15 +76,13 @@ impl OrderedRound {
         let members = self.rest.range(..self.sent);
         let impact = if members.clone().any(|member| member.writes) { Impact::Write } else { Impact::Unseen };
         if self.sent == 1 {
-            return match first
-                .plain
-                .clone()
-                .filter(|_| !first.writes)
-                .and_then(|plain| procedure_of(plain, &cx.env))
+            if !first.writes
+                && let Some(plain) = &first.plain
+                && let Some(procedure) = procedure_of(plain.clone(), &cx.env)
             {
-                Some(procedure) => Next::Ask(Query::Run(procedure)),
-                None => Next::run(OneChange::new(first.key.clone(), first.change.clone(), impact)),
-            };
+                return Next::Ask(Query::Run(procedure));
+            }
+            return Next::run(OneChange::new(first.key.clone(), first.change.clone(), impact));
         }
         let changes = members.flat_map(|member| {
             let targets = parts(member).iter().map(Change::target);

@@ -35,8 +35,8 @@ impl KeyReading {
 
     fn on_value(&mut self, value: Option<Entry>, age_ms: u64, cx: &mut RunContext) -> Next {
         let root = value.as_ref().and_then(Root::of);
-        self.root =
-            value.clone().filter(|_| root.is_some() && !matches!(self.division, Some(Division::ByClient)));
+        let keeps_root = root.is_some() && !matches!(self.division, Some(Division::ByClient));
+        self.root = if keeps_root { value.clone() } else { None };
         let mut slot = SlotDraft::new(
             &self.key,
             &NoKeys,

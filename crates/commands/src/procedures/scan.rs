@@ -197,7 +197,7 @@ impl KeyScan {
             ScanGoal::All | ScanGoal::Delete | ScanGoal::DeleteAll => usize::MAX,
         };
         let wraps = self.goal == ScanGoal::Random && !self.began.1;
-        let again = (0..=self.began.0).filter(|_| wraps);
+        let again = if wraps { 0..self.began.0 + 1 } else { 0..0 };
         (cell + 1..CELLS).chain(again).take(cells).collect()
     }
 
@@ -369,7 +369,8 @@ impl KeyScan {
         if self.goal == ScanGoal::Random && self.is_done() && !self.has_jumped {
             self.jump(cx);
         }
-        let Some(from) = self.after.filter(|_| self.looked == 0 || !self.is_done()) else {
+        let next = if self.looked > 0 && self.is_done() { None } else { self.after };
+        let Some(from) = next else {
             return Ok(match (self.goal, take(&mut self.unread)) {
                 (ScanGoal::Some(_, Some(wanted)), unread) if !unread.is_empty() => {
                     self.fan_out(unread, EachKey::HasType(wanted))

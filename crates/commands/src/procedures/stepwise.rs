@@ -62,7 +62,7 @@ impl Stepwise {
     /// The whole command as one change that only reads, so that all its sources are from one moment. Or the selection from its source.
     fn as_one_read(&self, cx: &RunContext) -> Option<Next> {
         let Steps::Derive(derivation) = &self.steps else { return None };
-        let selection = derivation.selection_in_pages().filter(|_| !derivation.reads_destination());
+        let selection = if derivation.reads_destination() { None } else { derivation.selection_in_pages() };
         let (key, args) =
             selection.map(|(key, selection)| (key, &selection.args)).or(derivation.as_read_of_slot())?;
         let change = |args| {

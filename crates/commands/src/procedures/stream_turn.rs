@@ -50,7 +50,9 @@ impl StreamTurn {
             parts.entry(domain(key)).or_insert_with(|| (key.clone(), Vec::new())).1.push(index);
         }
         let (mut peeks, mut reads, in_group) = (VecDeque::new(), VecDeque::new(), read.group.is_some());
-        if let Some(woken) = turn.filter(|_| read.is_waiting) {
+        if read.is_waiting
+            && let Some(woken) = turn
+        {
             let key = &pop.keys[woken];
             let (_, all) = parts.remove(&domain(key)).expect("each key has a source");
             let own: Vec<usize> = all
@@ -58,7 +60,9 @@ impl StreamTurn {
                 .copied()
                 .filter(|at| pop.spans.are_joined() || read.sources[*at].name == pop.names[woken])
                 .collect();
-            peeks.extend((in_group || own != all).then(|| (key.clone(), own)));
+            if in_group || own != all {
+                peeks.push_back((key.clone(), own));
+            }
             reads.push_back((key.clone(), all));
         } else {
             reads.extend(parts.into_values());
@@ -72,12 +76,11 @@ impl StreamTurn {
         StreamTurn {
             read: read.clone(),
             may_wait: turn.is_some(),
-            awaited: read
-                .sources
-                .iter()
-                .filter(|_| pop.spans.are_joined())
-                .map(|it| stored[&it.name].clone())
-                .collect(),
+            awaited: if pop.spans.are_joined() {
+                read.sources.iter().map(|it| stored[&it.name].clone()).collect()
+            } else {
+                Vec::new()
+            },
             peeks,
             reads,
             is_due,

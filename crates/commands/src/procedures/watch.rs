@@ -41,8 +41,9 @@ impl Procedure for WatchKeys {
             return Ok(Next::Continue);
         }
         let at = self.asked_ms.len();
-        if let Some(key) =
-            self.keys.get(at).filter(|_| self.failure.is_none() && self.open < WATCH_WINDOW.get())
+        if self.failure.is_none()
+            && self.open < WATCH_WINDOW.get()
+            && let Some(key) = self.keys.get(at)
         {
             self.asked_ms.push(cx.wall_ms);
             self.open += 1;

@@ -65,23 +65,22 @@ impl Guards {
         let Some(named_keys) = self.0.iter().find_map(|guard| guard.written_by) else {
             return Guards::default();
         };
-        let (mut written, mut writes_any) = (BTreeSet::new(), false);
+        let (mut written_keys, mut written_names) = (BTreeSet::new(), BTreeSet::new());
+        let mut writes_any = false;
         named_keys(key, change, &mut |key, uses| {
-            // By name, because `COPY` and `MOVE` can write a key of another database.
-            written.extend(uses.writes.then(|| {
-                if uses.has_unnamed_keys {
-                    (true, key.slice_ref(key::name(key)))
-                } else {
-                    (false, key.clone())
-                }
-            }));
-            writes_any |= uses.writes && uses.is_script;
+            if !uses.writes {
+                return;
+            }
+            if uses.has_unnamed_keys {
+                // By name, because `COPY` and `MOVE` can write a key of another database.
+                written_names.insert(key.slice_ref(key::name(key)));
+            } else {
+                written_keys.insert(key.clone());
+            }
+            writes_any |= uses.is_script;
         });
-        let is_written = |key: &Bytes| {
-            writes_any
-                || written.contains(&(false, key.clone()))
-                || written.contains(&(true, key.slice_ref(key::name(key))))
-        };
+        let is_written =
+            |key: &Bytes| writes_any || written_keys.contains(key) || written_names.contains(key::name(key));
         let is_left = |guard: &&Guard| guard.written_by.is_some() && !is_written(&guard.key);
         Guards(self.0.iter().filter(is_left).cloned().collect())
     }

@@ -155,7 +155,7 @@ impl Runner {
                 if let Some((caller, ending, trace)) = self.requests.end(id, outcome, &mut self.cx) {
                     self.answer(caller, ending, trace, thread);
                 }
-            } else if let Some(frame) = self.ready.pop_if(|_| may_start) {
+            } else if may_start && let Some(frame) = self.ready.pop() {
                 self.deliver(frame, Event::Ready, thread);
             } else if let Some(caller) = self.requests.give_up(&self.cx) {
                 self.answer(caller, Err(Failure::Rejected(Rejected::Overloaded)), Trace::Nothing, thread);

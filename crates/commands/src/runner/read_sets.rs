@@ -43,7 +43,9 @@ impl ReadSets {
             && env.level >= ProtocolLevel::V9
             && !self.0.contains_key(&slot)
             && !env.bug.is(Bug::PiecesUnchecked);
-        self.0.extend(begins.then(|| (slot, ReadSet { named_keys, ..ReadSet::default() })));
+        if begins {
+            self.0.insert(slot, ReadSet { named_keys, ..ReadSet::default() });
+        }
         begins
     }
 

@@ -83,6 +83,6 @@ impl SentinelQuery<'_> {
         let wrong = || {
             WireError::Answer(format!("ERR wrong number of arguments for 'sentinel|{word}' command").into())
         };
-        (args.len() == arguments).then_some(query).ok_or_else(wrong)
+        if args.len() == arguments { Ok(query) } else { Err(wrong()) }
     }
 }

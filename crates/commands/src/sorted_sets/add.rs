@@ -100,7 +100,8 @@ impl Options {
         if new.is_nan() {
             return Err(WireError::answer("ERR resulting score is not a number (NaN)"));
         }
-        Ok((!(self.only_greater && new <= old || self.only_less && new >= old)).then_some(new))
+        let is_excluded = self.only_greater && new <= old || self.only_less && new >= old;
+        Ok(if is_excluded { None } else { Some(new) })
     }
 }
 
@@ -127,7 +128,9 @@ fn add(options: Options, args: &Args, draft: &mut Draft) -> Result<Reply, WireEr
     let (mut moved, mut new) = (Vec::new(), Vec::new());
     for (named, score) in named.iter().zip(scores) {
         let (rank, old) = named.found.unzip();
-        if let Some(score) = score.filter(|_| score != old) {
+        if score != old
+            && let Some(score) = score
+        {
             moved.extend(rank.flatten());
             // Redis stores −0 as 0 in all but large sets.
             new.push((named.member, Score::new(score + 0.0)));

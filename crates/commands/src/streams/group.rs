@@ -212,16 +212,16 @@ impl ReadCounter {
     fn counted(&self, position: GroupPosition) -> Option<u64> {
         let has_gaps =
             self.first.is_some_and(|first| first.max(position.last_id) <= self.head.max_deleted_id);
-        position.entries_read.filter(|_| !has_gaps)
+        if has_gaps { None } else { position.entries_read }
     }
 
     /// The position after the next entry.
     pub(super) fn advance(&self, position: GroupPosition, id: StreamId) -> GroupPosition {
         // A trim may have removed entries that the group has not counted.
-        let counted = self
-            .counted(position)
-            .filter(|_| Some(position.last_id) >= self.first)
-            .map(|read| read.saturating_add(1));
+        let counted = match self.counted(position) {
+            Some(read) if Some(position.last_id) >= self.first => Some(read.saturating_add(1)),
+            _ => None,
+        };
         GroupPosition {
             last_id: id,
             entries_read: counted.or_else(|| self.head.added_up_to(id, self.first, self.len)),

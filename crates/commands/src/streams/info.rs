@@ -115,7 +115,9 @@ fn pending_fields(
 ) -> Result<[(&'static str, Reply); 2], WireError> {
     let describe = |pending: PendingItem| {
         let mut parts = vec![id_reply(pending.id)];
-        parts.extend(owner.is_none().then_some(Reply::Bulk(pending.entry.consumer)));
+        if owner.is_none() {
+            parts.push(Reply::Bulk(pending.entry.consumer));
+        }
         parts.extend([pending.entry.delivered_ms, pending.entry.deliveries].map(integer));
         Reply::Array(parts)
     };

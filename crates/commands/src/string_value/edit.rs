@@ -107,7 +107,8 @@ impl<R: Iterator<Item = Range<usize>>> StringEdit<R> {
                 segments::trimmed(place)
             });
             match old.get(index) {
-                Some(old) => replaced.extend((*old != new).then_some((rank, new))),
+                Some(old) if *old == new => {}
+                Some(_) => replaced.push((rank, new)),
                 None => added[rank - old_count] = new,
             }
         }

@@ -106,7 +106,7 @@ pub(crate) fn set_if_equal(args: &Args, draft: &mut Draft) -> Result<Reply, Wire
     if !equals(draft, expected.unwrap_or_default())? {
         return Ok(if returns_old { get(draft) } else { Reply::Null });
     }
-    let kept_ms = draft.expires_ms().filter(|_| keeps_expiry);
+    let kept_ms = if keeps_expiry { draft.expires_ms() } else { None };
     let entry = Entry::string(args.value(2)?, expiry.map(|expiry| expiry.at_ms(draft.wall_ms())).or(kept_ms));
     Ok(set(entry, None, if returns_old { SetReply::Old } else { SetReply::Status }, draft))
 }
@@ -130,7 +130,7 @@ fn set_options(args: &Args) -> Result<SetOptions<'_>, WireError> {
     let (mut only_if, mut keeps_expiry, mut returns_old, mut is_plain) = (None, false, false, false);
     let mut params = Params::from(args, 3);
     while let Some(word) = params.next() {
-        if let Some(found) = Clause::of(word).filter(|_| !keeps_expiry) {
+        if !keeps_expiry && let Some(found) = Clause::of(word) {
             (clause, number) = (exclusive_option(clause, found)?, Some(params.value()?));
         } else if let Some((_, exists)) =
             [("nx", false), ("xx", true)].iter().find(|(name, _)| is(word, name) && expected.is_none())
@@ -239,7 +239,7 @@ fn parse_getex(args: &Args) -> Result<Command, WireError> {
     while let Some(word) = params.next() {
         if is(word, "persist") && clause.is_none() {
             persists = true;
-        } else if let Some(found) = Clause::of(word).filter(|_| !persists) {
+        } else if !persists && let Some(found) = Clause::of(word) {
             (clause, number) = (exclusive_option(clause, found)?, Some(params.value()?));
         } else {
             return Err(syntax());

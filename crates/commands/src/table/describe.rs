@@ -101,7 +101,8 @@ fn keys_of(args: &Args) -> Result<Vec<(Bytes, &'static [KeyFlag])>, WireError> {
     if !spec.takes(args.len() - 2) {
         return Err(WireError::answer("ERR Invalid number of arguments specified for command"));
     }
-    if let Some(index) = spec.counted_keys.filter(|_| !spec.has_flag(Flag::NoMandatoryKeys))
+    if let Some(index) = spec.counted_keys
+        && !spec.has_flag(Flag::NoMandatoryKeys)
         && !integer_at(args, 2 + index)
             .is_ok_and(|count| (1..(args.len() - 2 - index) as i64).contains(&count))
     {

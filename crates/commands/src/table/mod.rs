@@ -421,7 +421,10 @@ impl Call {
 pub fn resolve(args: &Args) -> Result<&'static CommandSpec, WireError> {
     let spec = find(args.get(0).unwrap_or_default()).ok_or_else(|| unknown_command(args))?;
     spec.check_arity(args.len())?;
-    match args.get(1).filter(|_| !spec.subcommands.is_empty()) {
+    if spec.subcommands.is_empty() {
+        return Ok(spec);
+    }
+    match args.get(1) {
         Some(word) if is(word, "help") && args.len() > 2 => Err(WireError::Refuse(
             format!("ERR wrong number of arguments for '{}|help' command", spec.name).into(),
         )),

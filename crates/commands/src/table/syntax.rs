@@ -128,9 +128,11 @@ fn read(syntax: &str) -> Vec<Argument> {
         for letter in word.chars() {
             depth += i32::from(letter == '[') - i32::from(letter == ']');
             let stands_alone = matches!(letter, '[' | ']' | '|') && !is_choice;
-            spaced.extend(stands_alone.then_some(' '));
-            spaced.push(letter);
-            spaced.extend(stands_alone.then_some(' '));
+            if stands_alone {
+                spaced.extend([' ', letter, ' ']);
+            } else {
+                spaced.push(letter);
+            }
         }
         spaced.push(' ');
     }

@@ -90,7 +90,9 @@ pub(super) fn plan(
             });
         }
         weakenings.push(Weakening::NonAtomicTransaction);
-        weakenings.extend((!is_exact).then_some(Weakening::WatchAcrossSlots));
+        if !is_exact {
+            weakenings.push(Weakening::WatchAcrossSlots);
+        }
     }
     let (mut units, cohesion) = (units.list, cohesion.unwrap_or(Cohesion::Slot));
     let is_whole = |unit: &Unit| {
@@ -168,7 +170,9 @@ fn guards_of(calls: &[Call], keys: &[Vec<Bytes>], watched: &Watched, env: &Envir
         for key in keys {
             *used.entry(Domain::of(key, env)).or_insert(false) |=
                 call.may_write() && call.uses_several_keys();
-            written.extend(call.may_write().then_some(key));
+            if call.may_write() {
+                written.insert(key);
+            }
         }
     }
     let has_revision =
@@ -288,7 +292,9 @@ fn stages(
             // Nothing waits for the last wave, so its single commands can take the fast path. Only waves wait for earlier stages.
             let may_follow = wave.0 == WaveKind::Data || wave.0 != WaveKind::Deciding && position == 0;
             if Some(wave) == last && may_follow && !publishes && is_one_request(&unit, calls) {
-                stage.followers.extend((wave != (WaveKind::Data, 0)).then_some(first));
+                if wave != (WaveKind::Data, 0) {
+                    stage.followers.push(first);
+                }
                 continue;
             }
             let results = stage.places.len()..stage.places.len() + unit.places.len();

@@ -56,7 +56,9 @@ impl Unit {
                 HandOver::AsLastWrite => !keys.contains_key(&member.key),
             };
             let last: &mut Option<usize> = keys.entry(&member.key).or_default();
-            *last = last.or(hands_over.then_some(*position));
+            if hands_over && last.is_none() {
+                *last = Some(*position);
+            }
         }
         Some((keys.values().all(Option::is_some), *keys.values().flatten().max()?))
     }

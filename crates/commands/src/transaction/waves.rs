@@ -82,7 +82,9 @@ impl Waves {
             ending => vec![ending.and_then(Answer::into_result); unit.results.len()],
         };
         self.open -= 1;
-        self.failed.extend(results.iter().any(Result::is_err).then_some(unit.number));
+        if results.iter().any(Result::is_err) {
+            self.failed.insert(unit.number);
+        }
         self.bytes += results.iter().flatten().map(ChangeResult::memory_bytes).sum::<usize>();
         self.results.splice(unit.results.clone(), results);
         Ok(())

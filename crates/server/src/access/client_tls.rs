@@ -78,11 +78,15 @@ impl Loaded {
     ) -> Result<Loaded, String> {
         let authorities = contents.authorities.as_ref();
         let optional = authorities.map_or(ClientCertificates::Ignored, ClientCertificates::Optional);
-        let required =
-            authorities.filter(|_| auth_clients == AuthClients::Yes).map(ClientCertificates::Required);
+        let for_redis = match authorities {
+            Some(authorities) if auth_clients == AuthClients::Yes => {
+                ClientCertificates::Required(authorities)
+            }
+            _ => optional,
+        };
         let secrets =
             Arc::new(move || secrets.iter().flat_map(|secrets| secrets.current().non_empty()).collect());
-        let redis = config_with_secrets(&contents.pair, required.unwrap_or(optional), secrets)?;
+        let redis = config_with_secrets(&contents.pair, for_redis, secrets)?;
         Ok(Loaded { redis, http: config(&contents.pair, optional)?, contents })
     }
 }

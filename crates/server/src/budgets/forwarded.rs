@@ -32,7 +32,9 @@ impl ForwardedChanges {
     pub(crate) fn admit(&self, id: ForwardId, bytes: usize, most_bytes: usize, now_ms: u64) -> bool {
         let mut open = self.open.lock();
         let fits = open.is_empty() || open.iter().map(|it| it.bytes).sum::<usize>() + bytes <= most_bytes;
-        open.extend(fits.then_some(OpenForward { id, bytes, until_ms: now_ms + MAX_TIMEOUT_MS }));
+        if fits {
+            open.push(OpenForward { id, bytes, until_ms: now_ms + MAX_TIMEOUT_MS });
+        }
         self.has_any.store(true, Relaxed);
         fits
     }

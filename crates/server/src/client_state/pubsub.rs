@@ -126,7 +126,9 @@ impl PubSub {
         }
         if names.iter().all(BTreeMap::is_empty) {
             all.remove(&namespace);
-            self.listening_since.lock().take_if(|_| namespace.is_none());
+            if namespace.is_none() {
+                *self.listening_since.lock() = None;
+            }
         }
     }
 

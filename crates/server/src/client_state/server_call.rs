@@ -90,6 +90,7 @@ impl ServerCall {
             1 => ServerCall::FlushScripts(input.u64().ok()?),
             2 => ServerCall::Clients(Purpose::List(filter(input)?)),
             3 => {
+                // An absent field is encoded too, so it is read in either case.
                 let id = (input.u8().ok()? > 0).then_some(input.u64().ok()?);
                 let mut text = || Some((input.u8().ok()? > 0).then_some(input.bytes().ok()?));
                 let (address, local, user) = (text()?, text()?, text()?);

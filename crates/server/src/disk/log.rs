@@ -254,7 +254,10 @@ impl LogWriter {
 
     /// When to begin a new segment, so that old segments with removed keys can be deleted. Not during a sync.
     fn next_erasure(&self) -> Option<Instant> {
-        let (first, last) = self.forgotten.filter(|_| !self.is_syncing())?;
+        if self.is_syncing() {
+            return None;
+        }
+        let (first, last) = self.forgotten?;
         Some((first + ERASE_AFTER).min(last + ERASE_QUIET))
     }
 

@@ -79,7 +79,10 @@ impl Broadcast {
         match control {
             Control::Heartbeat(latest, sent_ms) => {
                 let nak = window.on_heartbeat(latest, sent_ms, shared.pubsub.listening_ms(), now_ms);
-                Vec::from_iter(nak.filter(|_| shared.pubsub.takes_foreign()).map(encode))
+                match nak {
+                    Some(nak) if shared.pubsub.takes_foreign() => vec![encode(nak)],
+                    _ => Vec::new(),
+                }
             }
             Control::Nak(from, since_ms) => {
                 let answer = self.sent.on_nak(from, since_ms, now_ms);

@@ -63,7 +63,9 @@ impl Driver {
         messages: Vec<u8>,
         publishers: Publishers,
     ) {
-        if let Some(namespace) = namespace.filter(|_| self.has_buses()) {
+        if let Some(namespace) = namespace
+            && self.has_buses()
+        {
             self.shared.pubsub.hold(messages.len());
             return self.ask_bus(namespace, BusRequest::Publish(messages.into(), publishers));
         }

@@ -107,9 +107,10 @@ impl Driver {
 
     /// Answers the thread of a report, or begins to read a page for that thread.
     pub(crate) fn on_copy_read(&mut self, read: CopyRead) {
-        let (Some(core), Some(me)) = (self.core.as_ref().filter(|_| !self.stopping), self.me()) else {
+        if self.stopping {
             return;
-        };
+        }
+        let (Some(core), Some(me)) = (&self.core, self.me()) else { return };
         let Some(mut incomplete) = core.incomplete_slots() else { return };
         let owns = |slot: Slot| core.layout().owners(slot).contains(&me);
         match read {

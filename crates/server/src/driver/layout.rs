@@ -103,11 +103,11 @@ impl Driver {
     /// layout pins a slot, or the Sentinels have led the clients of a namespace to another owner.
     pub(super) fn choose_proposers(&mut self) {
         let number = self.shared.map_number() + self.shared.sentinel.proposer_changes();
-        if let Some(core) = self.core.as_mut().filter(|_| self.proposers_map != Some(number)) {
-            let topology = self
-                .shared
-                .topology()
-                .filter(|_| self.shared.membership().protocol().at_most >= ProtocolLevel::V5);
+        if self.proposers_map != Some(number)
+            && let Some(core) = &mut self.core
+        {
+            let follows_map = self.shared.membership().protocol().at_most >= ProtocolLevel::V5;
+            let topology = if follows_map { self.shared.topology() } else { None };
             let masters = self.shared.sentinel.proposers();
             core.set_routing_map(
                 topology.map(|it| Arc::new(it.layout.proposers(&it.map).with_masters(&masters))),
@@ -157,8 +157,9 @@ impl Driver {
 
 /// The injected bug of this process. Always `None` except in builds with the feature `bugs`.
 fn bug() -> Bug {
-    let Some(name) = std::env::var_os("CLOCKWISE_CANARY").filter(|_| cfg!(feature = "bugs")) else {
+    if !cfg!(feature = "bugs") {
         return Bug::None;
-    };
+    }
+    let Some(name) = std::env::var_os("CLOCKWISE_CANARY") else { return Bug::None };
     Bug::ALL.into_iter().find(|bug| *format!("{bug:?}") == *name).unwrap_or_default()
 }

@@ -122,7 +122,10 @@ impl Driver {
         if self.namespaces.fence.covers_any(messages.iter().map(|it| it.slot)) {
             return self.on_messages(from, messages.iter().map(|it| it.to_message()));
         }
-        let Some(core) = self.core.as_mut().filter(|_| !messages.is_empty()) else { return };
+        if messages.is_empty() {
+            return;
+        }
+        let Some(core) = &mut self.core else { return };
         let namespace_of = |message: &MessageRef<'_>| self.namespaces.in_slot(message.slot);
         let mut handle = |run: &[MessageRef<'_>]| {
             cpu_time::work_for(namespace_of(&run[0]));
@@ -235,7 +238,9 @@ impl Driver {
 
     /// Sends a message of publish and subscribe.
     pub(crate) fn send_pubsub(&mut self, to: &[MemberNumber], cell: Slot, bytes: Bytes) {
-        if let Some(core) = self.core.as_mut().filter(|_| !to.is_empty()) {
+        if !to.is_empty()
+            && let Some(core) = &mut self.core
+        {
             core.send_pubsub((to, cell), bytes, self.reading.now, &mut self.store, &mut self.outbox);
             self.flush_later();
         }

@@ -285,7 +285,8 @@ impl Driver {
     /// Passes a question about a snapshot to the shard that owns the cell.
     pub(crate) fn submit_snapshot(&mut self, requester: Requester, query: Box<SnapshotQuery>) {
         let (ticket, owner) = (self.open_ticket(requester, 0), self.owner_of(query.cell));
-        match self.core.as_mut().filter(|_| !self.stopping) {
+        let core = if self.stopping { None } else { self.core.as_mut() };
+        match core {
             Some(core) if owner == self.id => {
                 core.on_snapshot(ticket, *query, self.reading.now, &mut self.store, &mut self.outbox);
             }

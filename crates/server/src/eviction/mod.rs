@@ -232,7 +232,7 @@ impl<'a> Evictor<'a> {
         self.next_early_flush = Instant::now() + EARLY_FLUSH_AFTER_TURN;
         tracing::debug!(cell = cell.cell, ?result, took = ?self.last_turn, disk.free, "a turn of eviction has ended");
         self.fruitless_turns = if result.is_ok() { 0 } else { self.fruitless_turns.saturating_add(1) };
-        let blocked = result.err().filter(|_| self.fruitless_turns >= CELLS);
+        let blocked = if self.fruitless_turns >= CELLS { result.err() } else { None };
         self.publish(blocked);
         let pause =
             (self.last_turn * FRUITLESS_PAUSE).clamp(FRUITLESS_PAUSE_BOUNDS.0, FRUITLESS_PAUSE_BOUNDS.1);

@@ -81,7 +81,7 @@ pub(super) fn run(
     }
     // A member that has not been heard yet may run 0.3, unless this folder shows that all were upgraded.
     if shards.shared.has_large_sizes() {
-        let groups = sweeps.up_to(choice.cutoff.filter(|_| deletes.failures == 0));
+        let groups = sweeps.up_to(if deletes.failures == 0 { choice.cutoff } else { None });
         deletes.send(
             shards,
             groups

@@ -147,7 +147,7 @@ impl LocalScan<'_> {
         let mut pages = VecDeque::new();
         loop {
             // A search needs no slot behind its cut.
-            let cut = self.ranking.cut().filter(|_| self.report == KeyReport::Search);
+            let cut = if self.report == KeyReport::Search { self.ranking.cut() } else { None };
             while pages.len() < PAGES
                 && let Some(slot) = slots.pop_first()
                 && cut.is_none_or(|cut| u64::from(slot.number()) <= cut.0)

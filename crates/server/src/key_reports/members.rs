@@ -87,8 +87,11 @@ impl<'a> MemberClients<'a> {
                 match result {
                     Ok((answer, client)) => {
                         answers.insert(member, answer);
-                        let client = client.filter(|_| self.clients.len() < CONNECTIONS);
-                        self.clients.extend(client.map(|client| (member, client)));
+                        if self.clients.len() < CONNECTIONS
+                            && let Some(client) = client
+                        {
+                            self.clients.insert(member, client);
+                        }
                     }
                     Err(why) => drop(self.failed.insert(member, why)),
                 }

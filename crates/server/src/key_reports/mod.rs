@@ -111,8 +111,10 @@ impl KeyReports {
         make: impl FnOnce(&Shared, Arc<Layout>) -> T + Send + 'static,
         done: impl FnOnce(T) + Send + 'static,
     ) -> Result<(), ReportRefusal> {
-        let layout =
-            self.0.layout().filter(|_| !self.0.lifecycle.stopping()).ok_or(ReportRefusal::NotReady)?;
+        if self.0.lifecycle.stopping() {
+            return Err(ReportRefusal::NotReady);
+        }
+        let layout = self.0.layout().ok_or(ReportRefusal::NotReady)?;
         let shared = Arc::clone(&self.0);
         let run = move || {
             let _guard = shared.panic_guard("a report about keys");

@@ -72,9 +72,8 @@ impl Question {
     /// The keys that the question is about and that `caller` may read. `None`: the question is invalid.
     pub(super) fn filter(&self, caller: Option<Arc<User>>) -> Option<KeyFilter> {
         let namespace = match self.namespace {
-            Some((id, slot)) => {
-                Some(Namespace::new(id, slot).filter(|_| caller.iter().all(|it| may_enter(it)))?)
-            }
+            Some((id, slot)) if caller.iter().all(|it| may_enter(it)) => Some(Namespace::new(id, slot)?),
+            Some(_) => return None,
             None => None,
         };
         if self.version != version_for(namespace, self.grouping.as_ref())

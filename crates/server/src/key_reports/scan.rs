@@ -62,7 +62,7 @@ pub(super) fn report(
             break if is_first { Some(query.from) } else { Slot::new(next).map(KeyCursor::first) };
         }
         (next, slots) = (end, next_size(slots, began.elapsed()));
-        if let Some((slot, hash)) = scan.ranking.cut().filter(|_| is_search) {
+        if is_search && let Some((slot, hash)) = scan.ranking.cut() {
             break u16::try_from(slot).ok().and_then(Slot::new).map(|slot| KeyCursor { slot, hash });
         }
         // After a change of the layout, the next request finds the new owners.

@@ -2,7 +2,7 @@
 
 use super::Snapshot;
 use crate::limits::HISTORY_EVENTS;
-use clockwise_admin::view::{EventKind, EventView, FlushView};
+use clockwise_admin::view::{EventKind, EventView};
 use serde_json::{Value, json};
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -63,8 +63,10 @@ fn namespace_edits(snapshot: &Snapshot) -> Vec<SeenEvent<'_>> {
 fn flushes(snapshot: &Snapshot, may_list_clients: bool) -> Vec<SeenEvent<'_>> {
     let mut all = Vec::new();
     for (name, answer) in &snapshot.answers {
-        for flush in answer.history.flushes.iter().cloned() {
-            let flush = FlushView { client: flush.client.filter(|_| may_list_clients), ..flush };
+        for mut flush in answer.history.flushes.iter().cloned() {
+            if !may_list_clients {
+                flush.client = None;
+            }
             let (time_ms, member, summary) = (flush.time_ms, Some(name.clone()), Some(flush.to_string()));
             let event = EventView { time_ms, kind: EventKind::Flush, member, epoch: None, summary };
             all.push(SeenEvent { event, by: vec![name] });
@@ -99,11 +101,8 @@ fn merge<'a>(servers: impl Iterator<Item = (&'a str, &'a [EventView])>) -> Vec<S
             merged.push(SeenEvent { event, by: vec![name] });
             continue;
         }
-        let subject = (
-            event.member.as_deref(),
-            event.epoch,
-            event.summary.as_deref().filter(|_| event.epoch.is_none()),
-        );
+        let summary = if event.epoch.is_none() { event.summary.as_deref() } else { None };
+        let subject = (event.member.as_deref(), event.epoch, summary);
         let is_same = |seen: &&mut SeenEvent<'_>| {
             let is_near = event.epoch.is_some() || event.time_ms - seen.event.time_ms <= SAME_VERDICT_MS;
             seen.event.kind == event.kind && is_near && !seen.by.contains(&name)

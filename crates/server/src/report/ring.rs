@@ -31,7 +31,8 @@ pub(crate) fn ring(snapshot: &Snapshot, known_epoch: Option<u64>) -> Value {
         })
     });
     let is_whole = snapshot.slots.iter().all(|slot| *slot == SlotHealth::Whole);
-    let digits = snapshot.slots.iter().filter(|_| !is_whole).map(|slot| char::from(b'0' + *slot as u8));
+    let listed: &[SlotHealth] = if is_whole { &[] } else { &snapshot.slots };
+    let digits = listed.iter().map(|slot| char::from(b'0' + *slot as u8));
     json!({
         "now_ms": snapshot.now_ms,
         "epoch": snapshot.epoch(),

@@ -120,7 +120,7 @@ fn link(view: &StatusView, to: &MemberView) -> Value {
     json!({
         "to": to.member,
         "state": to.state(),
-        "round_trip_ms": to.round_trip_ms.filter(|_| to.live),
+        "round_trip_ms": if to.live { to.round_trip_ms } else { None },
         "encrypted": open.map(|links| links.plain == 0),
         "error": to.unreached,
     })

@@ -56,7 +56,10 @@ impl MasterMonitor {
 
     /// `has_news`: an announcement or a policy has arrived, or the server stops.
     pub(crate) fn run(&mut self, driver: &mut Driver, has_news: bool) {
-        let Some(core) = driver.core().filter(|_| driver.id == 0) else { return };
+        if driver.id != 0 {
+            return;
+        }
+        let Some(core) = driver.core() else { return };
         let (shared, record, now) =
             (Arc::clone(&driver.shared), Arc::clone(core.record()), driver.reading.now);
         let unreached = record.members().into_iter().filter(|member| !core.reaches(*member, now)).collect();
@@ -146,9 +149,9 @@ impl Sentinel {
         let directory = self.directory(keyspaces, record, shared, now_ms);
         self.publisher.publish(directory, driver);
         let nominations = self.choices.nominations();
-        let namespaces = keyspaces.iter().filter_map(|it| it.namespace).filter(|_| masters_propose);
+        let namespaces = keyspaces.iter().filter_map(|it| it.namespace);
         let proposers = namespaces.filter_map(|it| Some((slot_of(it), nominations.get(&it.id())?.member)));
-        shared.sentinel.set_proposers(proposers.collect());
+        shared.sentinel.set_proposers(if masters_propose { proposers.collect() } else { Default::default() });
         if let Some((peers, bytes)) =
             self.exchange.due(&self.own, &nominations, driver.pubsub_peers(), now_ms)
         {
@@ -180,7 +183,7 @@ impl Sentinel {
         now_ms: u64,
     ) -> MasterDirectory {
         let (own, announcements) = (&self.own, self.exchange.known());
-        let topology = shared.topology().filter(|_| record.layout().has_one_dc());
+        let topology = if record.layout().has_one_dc() { shared.topology() } else { None };
         let endpoint = |member, announced: &Announcement, port| {
             Some(Endpoint { node: record.member(member)?.node, host: Arc::clone(&announced.host), port })
         };
@@ -194,9 +197,10 @@ impl Sentinel {
             // At a plain port without a password, a client that does not log in would silently get the sharded keyspace.
             let needs_port = shared.settings.password.is_none()
                 && announcements.values().any(|it| it.namespace_ports.contains_key(name));
-            let pinned = namespace
-                .filter(|_| record.next().is_none())
-                .and_then(|it| record.layout().pinned_proposer(slot_of(it)));
+            let pinned = match namespace {
+                Some(it) if record.next().is_none() => record.layout().pinned_proposer(slot_of(it)),
+                _ => None,
+            };
             let nominees = Nominees {
                 own,
                 announcements,

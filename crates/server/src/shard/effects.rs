@@ -114,7 +114,9 @@ impl EventLoop<'_> {
         self.admit_waiters(false);
         self.end_rest();
         self.io.policy.adapt(self.driver.reading.now.mono_ms);
-        if let Some(moment) = self.io.policy.sleep_for().filter(|_| self.driver.is_idle()) {
+        if let Some(moment) = self.io.policy.sleep_for()
+            && self.driver.is_idle()
+        {
             // A timer of the runtime would not keep sockets from waking the thread.
             std::thread::sleep(moment);
         }

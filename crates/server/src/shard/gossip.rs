@@ -81,8 +81,10 @@ impl GossipHost {
     /// Starts gossip with the first layout record. Passes a newer record to gossip only when all shards work under it,
     /// because gossip reports the epoch to the other servers.
     pub(super) fn follow_layout(&mut self, driver: &Driver, record: &LayoutRecord) {
-        let me = record.by_node(driver.shared.node).map(|member| member.number);
-        let Some(me) = me.filter(|_| driver.id == 0) else { return };
+        if driver.id != 0 {
+            return;
+        }
+        let Some(me) = record.by_node(driver.shared.node).map(|member| member.number) else { return };
         let (membership, now_ms) = (Membership::of(record), driver.reading.now.mono_ms);
         if let Some(gossip) = &mut self.gossip {
             gossip.on_layout(&membership, now_ms);

@@ -51,7 +51,7 @@ impl Shared {
 
     /// The cluster port of a member of the cluster for which this new server waits. `None` once it is a member.
     pub(crate) fn joins(&self) -> Option<String> {
-        self.joining.target().filter(|_| self.record().is_none())
+        if self.record().is_none() { self.joining.target() } else { None }
     }
 
     /// The cluster ports of new servers that wait, by their node ids.

@@ -76,8 +76,13 @@ fn work(shared: &Shared, record: &LayoutRecord, me: MemberNumber, slots: u64) ->
     // Before the shards have counted, nothing of this stage is done.
     let all = if record.stage() == Stage::Copy { (slots, 0) } else { (0, slots) };
     let (slots_to_copy, slots_behind) = shared.metrics.slots_to_move(record.epoch()).unwrap_or(all);
-    let queues = shared.metrics.hints_by_target().into_values().filter(|_| record.leaves(me));
-    let (hints, hint_bytes) = queues.fold((0, 0), |all, queue| (all.0 + queue.hints, all.1 + queue.bytes));
+    let (mut hints, mut hint_bytes) = (0, 0);
+    if record.leaves(me) {
+        for queue in shared.metrics.hints_by_target().into_values() {
+            hints += queue.hints;
+            hint_bytes += queue.bytes;
+        }
+    }
     let copied = slots.saturating_sub(slots_to_copy);
     let has = u64::from(record.layout().slots_owned(me)) + copied;
     let per_slot = shared.metrics.data_bytes().checked_div(has).or_else(|| others_per_slot(shared, record));

@@ -93,7 +93,9 @@ fn ready_but_for_policy(shared: &Shared) -> Result<(), String> {
     if !shared.lifecycle.was_ready() {
         let waits = shared.clock.read().now.mono_ms < since_ms + MEET_MS;
         let reason = quorum(shared).err().or_else(|| clock_waits(shared)).or_else(|| unknown_version(shared));
-        reason.filter(|_| waits).map_or(Ok(()), Err)?;
+        if waits && let Some(reason) = reason {
+            return Err(reason);
+        }
         shared.lifecycle.note_ready();
     }
     Ok(())
@@ -144,7 +146,9 @@ pub(crate) fn safe_to_stop(shared: &Shared) -> Result<(), String> {
         (defaults.read, "too few owners for --read-level"),
         (defaults.write, "too few owners for --write-level"),
     ] {
-        needs.extend((level.need != Need::Quorum).then_some((level.need, lacks)));
+        if level.need != Need::Quorum {
+            needs.push((level.need, lacks));
+        }
     }
     for (need, lacks) in needs {
         let slots = owners.slots_short_of(need);
@@ -282,7 +286,10 @@ fn clock_waits(shared: &Shared) -> Option<String> {
 /// Names a member that answers, but whose version gossip has not reported yet. Until then this server follows the rules of the
 /// oldest version. Only a server that was never ready waits for this: a member that joins later must not make it unready.
 fn unknown_version(shared: &Shared) -> Option<String> {
-    let topology = shared.topology().filter(|_| !shared.lifecycle.was_ready())?;
+    if shared.lifecycle.was_ready() {
+        return None;
+    }
+    let topology = shared.topology()?;
     let (own, membership) = (topology.layout.by_node(shared.node)?.number, shared.membership());
     let member = topology.live.iter().find(|&&member| member != own && !membership.has_heard(member))?;
     Some(format!("the version of {member} is not known yet"))

@@ -48,11 +48,10 @@ pub(crate) fn identify(shared: &Shared) -> Identified {
         newest_folder_format: crate::folder::FormatVersion::NEWEST as u8,
         record: shared.record().map(|record| hex(&record.encode())),
         joins: shared.joins(),
-        missed_member: shared
-            .own_address
-            .awaited_member()
-            .filter(|_| layout.is_none())
-            .map(|(member, _)| member.to_string()),
+        missed_member: match shared.own_address.awaited_member() {
+            Some((member, _)) if layout.is_none() => Some(member.to_string()),
+            _ => None,
+        },
         unresolved: shared.own_address.unresolved(),
     }
 }
@@ -208,12 +207,13 @@ fn members(shared: &Shared) -> Vec<MemberView> {
             } else {
                 shared.book.addresses(member.number)
             };
+            let live = own || is_live(member.number);
             MemberView {
                 member: member.number.to_string(),
                 node: member.node.to_string(),
                 own,
-                live: own || is_live(member.number),
-                unreached: shared.book.trouble(member.number).filter(|_| !own && !is_live(member.number)),
+                live,
+                unreached: if live { None } else { shared.book.trouble(member.number) },
                 clock_off_ms: match own {
                     true => Some(shared.clock.status().off_ms),
                     false => clocks.iter().find(|(of, _)| *of == member.number).map(|(_, off_ms)| *off_ms),

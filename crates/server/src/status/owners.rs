@@ -116,7 +116,7 @@ impl Owners {
 
     /// The layouts whose owners requests need: in the last stage of a change, the next one too.
     fn needed_layouts(&self) -> [Option<&Layout>; 2] {
-        let next = self.record.next().filter(|_| self.record.stage() == Stage::Joint);
+        let next = if self.record.stage() == Stage::Joint { self.record.next() } else { None };
         [Some(&**self.record.layout()), next.map(|next| &*next.layout)]
     }
 
@@ -179,7 +179,8 @@ fn of_condition(condition: Option<Condition>, quorum_for: QuorumFor) -> Option<O
         Some(it) if it.stalled => Some(Obstacle::Stalled),
         Some(it) if it.disk_full && quorum_for != QuorumFor::Reads => Some(Obstacle::DiskFull),
         Some(it) if it.starting && quorum_for == QuorumFor::Stop => Some(Obstacle::Starting),
-        Some(it) => (it.incomplete.count > 0).then_some(Obstacle::Incomplete(it.incomplete)),
+        Some(it) if it.incomplete.count > 0 => Some(Obstacle::Incomplete(it.incomplete)),
+        Some(_) => None,
     }
 }
 

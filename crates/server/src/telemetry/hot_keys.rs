@@ -195,7 +195,10 @@ impl HotKeys {
                     None => period.samples - period.of_namespaces.values().sum::<u64>(),
                 };
                 all += weight * samples as f64;
-                for entry in period.sets.into_iter().flatten().filter(|_| weight > 0.0) {
+                if weight <= 0.0 {
+                    continue;
+                }
+                for entry in period.sets.into_iter().flatten() {
                     let Some(key) = entry.key else { continue };
                     let counts = keys.entry(key).or_default();
                     counts.reads += weight * f64::from(entry.reads);

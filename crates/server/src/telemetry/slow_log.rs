@@ -141,7 +141,9 @@ impl SlowLog {
         let mut all = self.entries.lock();
         let entries = all.entry(if let SlowScope::Keyspace(it) = scope { it } else { None }).or_default();
         let mut lists = vec![&mut entries.slow];
-        lists.extend((scope == SlowScope::All).then_some(&mut entries.of_namespaces));
+        if scope == SlowScope::All {
+            lists.push(&mut entries.of_namespaces);
+        }
         match command {
             SlowLogCommand::Length => writer.integer(lists.iter().map(|list| list.len() as i64).sum()),
             SlowLogCommand::Reset => {

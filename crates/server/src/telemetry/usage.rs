@@ -49,7 +49,10 @@ impl UsageBoard {
     /// The namespaces of which this server has keys or has seen work, with their names and limits.
     pub(crate) fn of_server(&self, namespaces: &Namespaces) -> Vec<NamespaceUsage> {
         let named = |(namespace, row): (&Namespace, &UsageRow)| {
-            let entry = namespaces.find(*namespace).filter(|_| row.usage != NamespaceUsage::default())?;
+            if row.usage == NamespaceUsage::default() {
+                return None;
+            }
+            let entry = namespaces.find(*namespace)?;
             Some(NamespaceUsage {
                 name: entry.name.to_string(),
                 slot: namespace.slot_number(),

@@ -65,8 +65,9 @@ impl Default for ReportPermits {
 impl ReportPermits {
     /// `None`: too many reports are being made.
     pub(crate) fn take(&self) -> Option<OwnedSemaphorePermit> {
+        let permit = self.take_for_part()?;
         // Otherwise servers that are full of their own reports would refuse each other's parts, and no scan would move on.
-        self.take_for_part().filter(|_| self.0.available_permits() >= KEY_REPORTS / 2)
+        (self.0.available_permits() >= KEY_REPORTS / 2).then_some(permit)
     }
 
     /// Like [`Self::take`], for a part of another server's report. Half of the permits are only for parts.

@@ -83,7 +83,10 @@ impl JobQueue {
         while waiting.jobs.is_empty() && !waiting.closed {
             waiting = lane.sleep(waiting);
         }
-        let Some((_, first)) = waiting.jobs.front().filter(|_| !waiting.closed) else { return false };
+        if waiting.closed {
+            return false;
+        }
+        let Some((_, first)) = waiting.jobs.front() else { return false };
         // The first job, and the following jobs of the same kind, up to the number that one thread should take in a batch.
         let kind = first.kind();
         let same = waiting.jobs.iter().take(kind.concurrency()).take_while(|(_, job)| job.kind() == kind);

@@ -47,7 +47,9 @@ impl Ring {
 
     /// Does [`Transport::try_read`] for each input, with or without a ring, and sets its result.
     pub(crate) fn receive<T>(&mut self, batch: &mut [T], input_of: impl Fn(&mut T) -> &mut Input) {
-        if let Some(calls) = self.calls.as_mut().filter(|_| batch.len() > 1) {
+        if batch.len() > 1
+            && let Some(calls) = &mut self.calls
+        {
             let receives = batch
                 .iter_mut()
                 .map(&input_of)

@@ -296,7 +296,7 @@ impl Encoder {
         Script { text, key, keys, has_names, args, reads_only, reports_keys, rights }: &Script,
     ) -> &mut Self {
         let is_same = |source: &Bytes| source.as_ptr_range() == text.as_ptr_range() || source == text;
-        let earlier = self.1.iter().position(is_same).filter(|_| is_namespaced(key));
+        let earlier = if is_namespaced(key) { self.1.iter().position(is_same) } else { None };
         match earlier {
             Some(at) => _ = self.byte(SAME_SOURCE_CODE).byte(at as u8),
             None if self.1.len() < SOURCES => self.1.push(text.clone()),
@@ -377,7 +377,8 @@ struct Decoder(Reader, Vec<Bytes>);
 impl Decoder {
     fn all<T>(bytes: &Bytes, get: impl FnOnce(&mut Self) -> Option<T>) -> Option<T> {
         let mut input = Decoder(Reader::new(bytes.clone()), Vec::new());
-        get(&mut input).filter(|_| input.0.remaining() == 0)
+        let value = get(&mut input)?;
+        (input.0.remaining() == 0).then_some(value)
     }
 
     fn byte(&mut self) -> Option<u8> {

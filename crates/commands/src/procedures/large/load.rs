@@ -91,14 +91,13 @@ impl StoreWhole {
             pages.push(page);
         }
         self.page_bytes -= bytes;
-        match self.change.take_if(|_| pages.is_empty()) {
-            Some(change) => Next::change(&self.key, change, self.impact),
-            None => Next::change(
-                &self.temporary,
-                PagedChange::Load { root: self.root.clone(), is_first, pages }.into(),
-                Impact::Unseen,
-            ),
+        if pages.is_empty()
+            && let Some(change) = self.change.take()
+        {
+            return Next::change(&self.key, change, self.impact);
         }
+        let load = PagedChange::Load { root: self.root.clone(), is_first, pages };
+        Next::change(&self.temporary, load.into(), Impact::Unseen)
     }
 }
 

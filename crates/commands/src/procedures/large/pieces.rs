@@ -98,12 +98,10 @@ impl Pieces {
             Division::Items { options, width, sums_replies } => {
                 let first =
                     2 + args.iter().skip(2).take_while(|word| options.iter().any(|it| is(word, it))).count();
-                (args.len() - first).is_multiple_of(width).then_some(Rest::Items {
-                    first,
-                    next: first,
-                    width,
-                    adds_replies: sums_replies,
-                })?
+                if !(args.len() - first).is_multiple_of(width) {
+                    return None;
+                }
+                Rest::Items { first, next: first, width, adds_replies: sums_replies }
             }
             Division::Pop { arguments } if args.len() == arguments => {
                 Rest::Pop { count: number(arguments - 1)?.try_into().ok()?, popped: None }
@@ -207,7 +205,7 @@ impl Pieces {
                 let added = append(popped, reply);
                 self.popped_bytes += reply_bytes + added * size_of::<Reply>();
                 *count -= asked;
-                popped.take_if(|_| added < asked || *count == 0)
+                if added < asked || *count == 0 { popped.take() } else { None }
             }
             Rest::Occurrences { count, .. } => {
                 *count -= asked;

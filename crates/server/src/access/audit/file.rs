@@ -150,7 +150,9 @@ fn line(actor: &Actor, event: &AuditEvent) -> (usize, Vec<u8>) {
             COMMANDS
         }
         AuditEvent::FailedLogin { user_exists } => {
-            line.user = line.user.filter(|_| *user_exists);
+            if !user_exists {
+                line.user = None;
+            }
             1
         }
         AuditEvent::Refusal { command, key, context } => {

@@ -88,7 +88,8 @@ impl Logins {
         if default.has_password(&hash, self.startup()) {
             return Some(default);
         }
-        users.with_password(&hash).or(Some(default).filter(|_| !is_for_namespace(password)))
+        let fallback = if is_for_namespace(password) { None } else { Some(default) };
+        users.with_password(&hash).or(fallback)
     }
 
     /// Whether a password logs the user in. The caller has a turn from the throttle.

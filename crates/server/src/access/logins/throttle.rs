@@ -160,7 +160,9 @@ impl Failures {
 fn make_room(addresses: &mut HashMap<IpAddr, Failures>, now_ms: u64) {
     addresses.retain(|_, failures| failures.latest_ms > now_ms);
     let least = addresses.iter().min_by_key(|(_, failures)| failures.latest_ms).map(|(address, _)| *address);
-    if let Some(address) = least.filter(|_| addresses.len() >= ADDRESSES) {
+    if addresses.len() >= ADDRESSES
+        && let Some(address) = least
+    {
         addresses.remove(&address);
     }
 }

@@ -119,11 +119,8 @@ pub(super) async fn serve(State(served): State<Arc<dyn Served>>, head: Parts) ->
     };
     let (clock_threshold, wall_ms) = (keys.settings().clock_threshold, keys.wall_ms());
     let versions = version_view::Viewer { layout: Some(&layout), clock_threshold, wall_ms };
-    let sealed = record
-        .token()
-        .seal(&layout.spec().token_key, &key)
-        .ok()
-        .filter(|_| read_error.is_none() && !key::is_namespaced(&key));
+    let has_context = read_error.is_none() && !key::is_namespaced(&key);
+    let sealed = if has_context { record.token().seal(&layout.spec().token_key, &key).ok() } else { None };
     if version_view::has_collection(&record, wall_ms) {
         viewer.require(&[b"cw.read", &target.name])?;
     }

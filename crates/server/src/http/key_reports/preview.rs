@@ -53,7 +53,10 @@ impl<'a> Preview<'a> {
         let (mut shown, mut left, mut element_cut) = (Vec::new(), limit, false);
         let size = |element: Element<'_>| element.strings().0.len() + element.strings().1.len();
         for whole in collection_view::elements(collection) {
-            let Some(room) = left.checked_sub(ELEMENT_BYTES).filter(|_| !element_cut) else { break };
+            if element_cut {
+                break;
+            }
+            let Some(room) = left.checked_sub(ELEMENT_BYTES) else { break };
             let element = match whole {
                 Element::Field(name, _) | Element::EntryField(_, name, _) if name.len() > room => break,
                 Element::Field(name, value) => Element::Field(name, beginning(value, room - name.len()).1),

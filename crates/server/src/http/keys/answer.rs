@@ -153,7 +153,10 @@ pub(super) fn written(keys: &dyn KeyService, key: &[u8], written: &WriteAnswer, 
 
 /// The context as text. `None` if it is too long, and in a namespace.
 fn seal(keys: &dyn KeyService, token: &Token, key: &[u8]) -> Option<String> {
-    let layout = keys.layout().filter(|_| !clockwise_core::key::is_namespaced(key))?;
+    if clockwise_core::key::is_namespaced(key) {
+        return None;
+    }
+    let layout = keys.layout()?;
     token.seal(&layout.spec().token_key, key).ok().map(|sealed| context::to_text(&sealed))
 }
 

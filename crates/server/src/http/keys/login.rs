@@ -204,7 +204,10 @@ impl Authorization {
         if scheme.eq_ignore_ascii_case(b"bearer") {
             return Some(Authorization { name: None, password: rest.to_vec() });
         }
-        let pair = STANDARD.decode(rest).ok().filter(|_| scheme.eq_ignore_ascii_case(b"basic"))?;
+        if !scheme.eq_ignore_ascii_case(b"basic") {
+            return None;
+        }
+        let pair = STANDARD.decode(rest).ok()?;
         let name_ends = pair.iter().position(|byte| *byte == b':')?;
         let name = (name_ends > 0).then(|| pair[..name_ends].to_vec());
         Some(Authorization { name, password: pair[name_ends + 1..].to_vec() })

@@ -111,7 +111,7 @@ impl Clients {
         let popping = self.iter().find(|(_, client)| client.id == id && client.blocking_pop().is_some());
         if let Some(mut handler) = popping.map(|(key, _)| key).and_then(|key| self.handler(driver, key)) {
             let reply = if error { Reply::Error(UNBLOCKED.into()) } else { Reply::NullArray };
-            return blocking::interrupt(&mut handler, reply).then_some(id).into_iter().collect();
+            return if blocking::interrupt(&mut handler, reply) { vec![id] } else { Vec::new() };
         }
         let is_meant = |(connection, _): &&(ConnectionId, Seq)| {
             self.connections.get(*connection).is_some_and(|client| client.id == id && !client.broken)

@@ -116,8 +116,8 @@ impl Clients {
         let memory = &driver.shared.client_memory;
         let mine = &memory.largest[usize::from(driver.id)];
         let now_ms = driver.reading.now.mono_ms;
-        self.doubled_since_ms =
-            self.doubled_since_ms.or(Some(now_ms)).filter(|_| memory.held() / 2 > memory.most);
+        let is_doubled = memory.held() / 2 > memory.most;
+        self.doubled_since_ms = if is_doubled { self.doubled_since_ms.or(Some(now_ms)) } else { None };
         let spares_nobody =
             self.doubled_since_ms.is_some_and(|since_ms| since_ms + READER_PATIENCE_MS < now_ms);
         let Some(mut shortage) = MemoryShortage::find(memory) else { return mine.store(0, Relaxed) };

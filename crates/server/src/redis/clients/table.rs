@@ -118,7 +118,9 @@ impl Clients {
                 .is_some_and(|next| !client.broken && client.cork.holds(next, client.output.waiting()));
             if waits {
                 client.output.dirty = false;
-                self.queues.corked.extend(client.cork.enlist().then_some(connection));
+                if client.cork.enlist() {
+                    self.queues.corked.push(connection);
+                }
             }
             !waits
         });

@@ -53,7 +53,7 @@ pub(crate) fn check(client: &mut Connection, driver: &Driver, args: &Args) -> Cl
     if lacks_policy && login.waited_ms(now_ms) < POLICY_WAIT_MS {
         return Clearance::WaitForPolicy;
     }
-    if let Some(text) = login.namespace_error().filter(|_| !lacks_policy) {
+    if !lacks_policy && let Some(text) = login.namespace_error() {
         return Clearance::Refused(WireError::Close(text.into()));
     }
     let refusal = match () {

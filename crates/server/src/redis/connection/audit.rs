@@ -66,8 +66,10 @@ impl Connection {
     /// Logs an administration command that its parser has refused.
     #[cold]
     pub(crate) fn audit_failure(&self, audit: &Audit, args: &Args, error: &str) {
-        let spec = resolve(args).ok().filter(|_| audit.file.is_open());
-        if let Some(command) = spec.and_then(|spec| self.audited_command(spec, args)) {
+        if audit.file.is_open()
+            && let Ok(spec) = resolve(args)
+            && let Some(command) = self.audited_command(spec, args)
+        {
             command.end(audit, failure(error.as_bytes()));
         }
     }

@@ -220,9 +220,10 @@ impl Connection {
             && self.session.watched.is_empty()
             && !self.is_subscribed()
             && !self.is_tracking();
-        is_free
-            .then_some(())
-            .ok_or("ERR a connection cannot change its namespace during MULTI, WATCH or a subscription")
+        if !is_free {
+            return Err("ERR a connection cannot change its namespace during MULTI, WATCH or a subscription");
+        }
+        Ok(())
     }
 
     /// Whether the connection's budgets allow another command. `crowded`: clients use more than half of their memory limit.

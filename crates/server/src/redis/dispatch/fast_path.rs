@@ -119,9 +119,9 @@ impl Handler<'_> {
                 let expires_ms = expiry.map(|expiry| expiry.at_ms(now.wall_ms));
                 let op = Op::Set { basis: Basis::Plain, value, expires_ms };
                 let request = Request { key, op, level: write, timeout_ms };
-                match peek_expire(input).filter(|_| expiry.is_none()) {
-                    Some(length) => self.begin_with_expire(request, uses, input, length),
-                    None => self.begin_request(request, uses, ReplyKind::Done, 0),
+                match peek_expire(input) {
+                    Some(length) if expiry.is_none() => self.begin_with_expire(request, uses, input, length),
+                    _ => self.begin_request(request, uses, ReplyKind::Done, 0),
                 }
             }
             _ => unreachable!("other commands were given back"),
@@ -206,8 +206,8 @@ impl Handler<'_> {
     #[inline]
     pub(crate) fn try_get(&mut self, input: &[u8]) -> Option<usize> {
         let level = self.client.session.read;
-        let (key, length) = RequestParser::leading_get(input).filter(|_| self.needs_one(level))?;
-        if !self.client.session.login.may_get(key) {
+        let (key, length) = RequestParser::leading_get(input)?;
+        if !self.needs_one(level) || !self.client.session.login.may_get(key) {
             return None;
         }
         let database = self.client.session.database;

@@ -61,7 +61,7 @@ impl WaitingCommand {
     fn resume(self, handler: &Handler<'_>) -> (Option<Call>, Option<Args>) {
         let is_checked =
             self.revision == handler.client.session.login.revision() || handler.client.due.is_some();
-        (self.call.filter(|_| is_checked), Some(self.args))
+        (if is_checked { self.call } else { None }, Some(self.args))
     }
 }
 

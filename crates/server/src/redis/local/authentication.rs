@@ -92,10 +92,11 @@ pub(super) fn log_in(
     }
     let login = &client.session.login;
     let is_full = |name: &str| {
-        policy.namespaces.get(name).filter(|_| client.port != Port::Sentinel).is_some_and(|entry| {
-            let connections = shared.admin.namespace_clients.connected(entry.namespace) + 1;
-            !shared.admit_to_namespace(connections, client.output.transport().file_number())
-        })
+        client.port != Port::Sentinel
+            && policy.namespaces.get(name).is_some_and(|entry| {
+                let connections = shared.admin.namespace_clients.connected(entry.namespace) + 1;
+                !shared.admit_to_namespace(connections, client.output.transport().file_number())
+            })
     };
     let user = match shared
         .authenticator()

@@ -203,8 +203,10 @@ impl PubSubClient<'_> {
         }
         let is_restricted =
             self.subscriber.as_ref().is_some_and(|it| it.is_restricted(self.session.protocol));
-        let spec = resolve(args).ok().filter(|_| is_restricted);
-        let Some(spec) = spec.filter(|spec| !ALLOWED_IN_RESP2.contains(&spec.name)) else { return Ok(()) };
+        let spec = match resolve(args) {
+            Ok(spec) if is_restricted && !ALLOWED_IN_RESP2.contains(&spec.name) => spec,
+            _ => return Ok(()),
+        };
         let code = if spec.name == "exec" { "EXECABORT Transaction discarded because of:" } else { "ERR" };
         let help = if spec.subcommands.is_empty() || args.len() == 1 { "" } else { "|help" };
         let text = format!(

@@ -67,9 +67,10 @@ impl PubSubClient<'_> {
         let (&Recipient { interest, number, .. }, message, protocol) =
             (recipient, &run[0].0, self.session.protocol);
         let (defers, unsent_bytes) = (self.defers_messages(), self.output.waiting());
-        let Some(subscriber) = self.subscriber.as_mut().filter(|_| !self.broken && !self.ended) else {
+        if self.broken || self.ended {
             return 0;
-        };
+        }
+        let Some(subscriber) = self.subscriber.as_mut() else { return 0 };
         if unsent_bytes + subscriber.deferred.len() > SUBSCRIBER_OUTPUT_BYTES {
             self.driver.metrics.slow_clients.one();
             self.close("it does not read its messages");

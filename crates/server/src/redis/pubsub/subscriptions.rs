@@ -97,9 +97,11 @@ impl Subscriptions {
     /// The patterns with this prefix, each with its compiled rest.
     pub(super) fn patterns(&self, prefix: Bytes) -> impl Iterator<Item = (&Bytes, &Pattern)> {
         let from = self.by_topic[Topic::Pattern as usize].range((prefix.clone(), Bytes::new())..);
-        from.map_while(move |((indexed, name), rest)| {
-            Some((name, rest.as_ref()?)).filter(|_| *indexed == prefix)
-        })
+        from.map_while(
+            move |((indexed, name), rest)| {
+                if *indexed == prefix { Some((name, rest.as_ref()?)) } else { None }
+            },
+        )
     }
 }
 

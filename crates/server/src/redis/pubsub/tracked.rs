@@ -54,7 +54,9 @@ impl TrackedKeys {
         keys.clients.remove(&connection);
         keys.broadcast.remove(&connection);
         if let Some(client) = client {
-            keys.broadcast.extend((!client.prefixes.is_empty()).then_some(connection));
+            if !client.prefixes.is_empty() {
+                keys.broadcast.insert(connection);
+            }
             keys.clients.insert(connection, client);
         } else if keys.clients.is_empty() {
             self.namespaces.remove(&namespace);

@@ -82,7 +82,7 @@ fn values(
     }
     let (mut value_bytes, mut values) = (0, Vec::new());
     for version in &live {
-        let entry = whole.take_if(|_| is_root(version)).or_else(|| version.entry());
+        let entry = if whole.is_some() && is_root(version) { whole.take() } else { version.entry() };
         let (root, collection) = (entry.as_ref().and_then(Root::of), entry.as_ref().and_then(Collection::of));
         if entry.as_ref().is_some_and(|entry| entry.typed) && root.is_none() && collection.is_none() {
             return Reply::Error("ERR the key has a value of a type that this server does not know".into());

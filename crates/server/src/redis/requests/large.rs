@@ -71,7 +71,8 @@ pub(super) fn goes_on(seq: Seq, outcome: &Outcome, handler: &mut Handler<'_>) ->
         (PendingWork::One(ReplyKind::Dump(..)), Outcome::Read(read)) => {
             let dump = Box::new(WholeDump { key: key.clone(), record: read.record.clone(), wall_ms });
             let is_hidden = !read.record.plain(wall_ms).is_some_and(is_root);
-            let hidden = live_root(&read.record, wall_ms).filter(|_| is_hidden).and_then(Version::entry);
+            let hidden =
+                if is_hidden { live_root(&read.record, wall_ms).and_then(Version::entry) } else { None };
             Some(Runner::of_whole_reply(key, hidden, dump, env))
         }
         (PendingWork::One(ReplyKind::Versions { .. }), Outcome::Read(read)) => {
@@ -160,11 +161,15 @@ fn follows_root(seq: Seq, root: Entry, acks: &[Ack], handler: &mut Handler<'_>) 
     // A short collection is read at the connection's level in either form.
     let most_bytes = match Root::of(&root) {
         Some(short) if short.is_short() => Some(LOCAL_PAGE_BYTES + short.stored_bytes()),
-        _ => has_majority.then_some(LOCAL_PAGE_BYTES),
+        _ if has_majority => Some(LOCAL_PAGE_BYTES),
+        _ => None,
     };
     let has_room = client.output.waiting() + client.replies.bytes() < CONNECTION_REPLY_BYTES;
     let draft = draft_for_read(Some(root.clone()), &driver.reading);
-    let pages = most_bytes.filter(|_| has_room).and_then(|most| LocalPages::new(Slot::of(key), most, driver));
+    let pages = match most_bytes {
+        Some(most) if has_room => LocalPages::new(Slot::of(key), most, driver),
+        _ => None,
+    };
     match pages.and_then(|pages| read.reply_from_copies(key, draft, &pages)) {
         Some(reply) => handler.answer(seq, Ok(ChangeResult::Reply(reply)), 1),
         None => {

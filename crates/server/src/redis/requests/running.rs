@@ -154,7 +154,9 @@ impl RunHost<'_, '_> {
             && forecast.is_fan_out
             && !queues.large_gathers.may_go_on(client.id, forecast.rest_bytes, driver)
         {
-            queues.large_gathers.waiting.extend((in_flight == 0).then_some((*connection, self.seq)));
+            if in_flight == 0 {
+                queues.large_gathers.waiting.push((*connection, self.seq));
+            }
             return false;
         }
         run.running_bytes < CONNECTION_REPLY_BYTES
@@ -164,7 +166,10 @@ impl RunHost<'_, '_> {
 
     /// A connection has one place in the queue of admission control. So only its barrier asks: other commands were admitted as a whole.
     fn admit(&mut self, runner: &Runner) -> Admission {
-        let (key, bytes) = match runner.peek().filter(|_| self.handler.client.barrier == Some(self.seq)) {
+        if self.handler.client.barrier != Some(self.seq) {
+            return Admission::Granted(0);
+        }
+        let (key, bytes) = match runner.peek() {
             Some(Dispatch::Request(Request {
                 key,
                 op: Op::Set { value, .. } | Op::Rmw { change: value },

@@ -83,13 +83,18 @@ impl ClientMap {
 
     /// The oldest map that the client may have. `fetch`: what its program has fetched here.
     pub(super) fn since(&self, history: &MapHistory, fetch: Option<Fetch>) -> u64 {
-        let fetched = fetch.filter(|_| !self.is_confirmed).map_or(u64::MAX, |fetch| fetch.number);
-        self.oldest(history).min(fetched)
+        match fetch {
+            Some(fetch) if !self.is_confirmed => self.oldest(history).min(fetch.number),
+            _ => self.oldest(history),
+        }
     }
 
     /// Like `since`, but assumes that the client has fetched the map after each refused `DBSIZE`.
     pub(super) fn since_warning(&self, history: &MapHistory, fetch: Option<Fetch>) -> u64 {
-        let fetched = fetch.filter(|_| !self.is_confirmed).map_or(u64::MAX, |it| it.number.max(it.warned));
+        let fetched = match fetch {
+            Some(fetch) if !self.is_confirmed => fetch.number.max(fetch.warned),
+            _ => u64::MAX,
+        };
         self.oldest(history).min(fetched).max(self.warned)
     }
 }

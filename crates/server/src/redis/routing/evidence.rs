@@ -129,7 +129,7 @@ impl KeyEvidence {
             let old = &history.outdated[candidate.at];
             let fits = history.was_mine(old, slot);
             let factor = if is_new { old.share } else { 1.0 };
-            candidate.chance = candidate.chance.filter(|_| fits).map(|chance| chance * factor);
+            candidate.chance = if fits { candidate.chance.map(|chance| chance * factor) } else { None };
             if is_stray {
                 candidate.against = 0.0;
             } else if is_new_lately {
@@ -140,7 +140,7 @@ impl KeyEvidence {
         let fits_any = !is_stray || history.outdated.iter().any(|old| history.was_mine(old, slot));
         let if_numbered = if self.has_fetched { CERTAIN_IF_FETCHED } else { CERTAIN_IF_NUMBERED };
         let found = || self.oldest_fitting(history, CERTAIN, if_numbered);
-        self.proven = self.proven.or_else(found).filter(|_| fits_any);
+        self.proven = if fits_any { self.proven.or_else(found) } else { None };
         let has_left = self.seen_lately.independent() >= INDEPENDENT_SLOTS
             && self.candidates.iter().all(|it| it.against >= MISSING_KEYS);
         self.idle_keys = if is_stray && self.proven.is_some() { 0 } else { self.idle_keys + 1 };
@@ -161,8 +161,10 @@ impl KeyEvidence {
 
     /// The number of the outdated map that the client probably has.
     pub(super) fn suspected(&self, history: &MapHistory) -> Option<u64> {
-        self.proven
-            .or_else(|| self.oldest_fitting(history, LIKELY, 1.0).filter(|_| self.number == history.number))
+        match self.proven {
+            None if self.number == history.number => self.oldest_fitting(history, LIKELY, 1.0),
+            proven => proven,
+        }
     }
 
     /// The oldest map whose chance of an accidental fit is below `most` for all slots, and below `most_if_numbered` for independent ones.

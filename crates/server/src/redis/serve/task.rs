@@ -56,7 +56,7 @@ pub(crate) fn welcome(shard: &ClientsRef, socket: Detached, port: Port) {
         return;
     };
     let plain_client =
-        shared.tls.as_ref().filter(|_| !transport.is_encrypted()).map(ClientTls::count_plain_client);
+        if transport.is_encrypted() { None } else { shared.tls.as_ref().map(ClientTls::count_plain_client) };
     let input = ClientInput::new(transport.clone());
     let session = Session::new(shared, remote, port);
     let member = shared.record().and_then(|it| Some(it.by_node(shared.node)?.number.0)).unwrap_or(0);

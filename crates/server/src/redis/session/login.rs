@@ -215,8 +215,10 @@ impl Login {
     fn try_certificate(&mut self, shared: &Shared) {
         let is_anonymous =
             matches!(self.proof, Proof::None | Proof::Implicit | Proof::Required | Proof::Port);
-        let name = self.certificate_name.take().filter(|_| is_anonymous);
-        let Some(name) = name else { return };
+        let Some(name) = self.certificate_name.take() else { return };
+        if !is_anonymous {
+            return;
+        }
         let policy = shared.policy.current();
         match shared
             .logins
@@ -224,7 +226,8 @@ impl Login {
             .filter(|user| self.may_become(user))
         {
             Some(user) => self.log_in(user, &policy, shared),
-            None => self.certificate_name = Some(name).filter(|_| !self.seen.is_current),
+            None if !self.seen.is_current => self.certificate_name = Some(name),
+            None => {}
         }
     }
 
@@ -244,7 +247,9 @@ impl Login {
     pub(crate) fn update(&mut self, shared: &Shared, now_ms: u64) -> bool {
         let before = std::mem::replace(&mut self.seen, PolicyState::of(&shared.policy, now_ms));
         self.is_provisional |= shared.policy.precedes_join(before.generation);
-        self.waits_since_ms.take_if(|_| self.seen.is_current);
+        if self.seen.is_current {
+            self.waits_since_ms = None;
+        }
         let policy = shared.policy.current();
         let since = std::mem::replace(&mut self.version, policy.version.number);
         if self.proof == Proof::Revoked {

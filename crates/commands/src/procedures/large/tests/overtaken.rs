@@ -14,7 +14,9 @@ fn each_race(full: &Store, lines: &[String], other: &[&str], mut check: impl FnM
         let (mut store, mut seen) = (Store { keys: full.keys.clone(), failure: None, ..*full }, 0);
         let reply = store.exec(Watched::new(), lines, |store, _| {
             seen += 1;
-            other.iter().filter(|_| seen == request).for_each(|line| drop(store.run(line)));
+            if seen == request {
+                other.iter().for_each(|line| drop(store.run(line)));
+            }
         });
         let replies = reply.as_elements().unwrap();
         if seen < request {
