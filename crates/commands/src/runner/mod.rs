@@ -10,6 +10,7 @@ mod procedure;
 mod read_sets;
 mod repeats;
 mod requests;
+mod retry;
 
 pub use environment::Environment;
 pub(crate) use environment::ReadFor;
@@ -29,7 +30,7 @@ use clockwise_core::{
     bug::Bug,
     request::{AttemptKind, Detail, Outcome, Rejected},
 };
-use requests::{Caller, OpenRequests, Trace};
+use requests::{Caller, OpenRequests, WriteEffect};
 use slab::Slab;
 
 /// What the caller of [`Runner::advance`] must do.
@@ -62,7 +63,7 @@ struct Frame {
     procedure: Box<dyn Procedure>,
     /// `None`: the command itself.
     caller: Option<Caller>,
-    trace: Trace,
+    effect: WriteEffect,
     /// Queries that have not ended.
     open: usize,
     bytes: usize,
@@ -139,7 +140,7 @@ impl Runner {
     /// Computes until the caller has something to do. `wall_ms`: the wall clock.
     pub fn advance(&mut self, wall_ms: u64, thread: RunThread) -> RunState {
         self.cx.wall_ms = wall_ms;
-        let most_unsent = if thread == RunThread::Worker { RUN_WINDOW.get() } else { 1 };
+        let max_unsent = if thread == RunThread::Worker { RUN_WINDOW.get() } else { 1 };
         loop {
             if let Some(ending) = self.ending.take() {
                 return RunState::Ended(ending);
@@ -147,18 +148,23 @@ impl Runner {
             if self.paused.is_some() {
                 return RunState::Wait;
             }
-            let may_start = !self.ready.is_empty() && self.requests.has_room(most_unsent);
+            let may_start = !self.ready.is_empty() && self.requests.has_room(max_unsent);
             if thread == RunThread::Shared && self.is_slow() && (may_start || !self.outcomes.is_empty()) {
                 return RunState::Slow;
             }
             if let Some((id, outcome)) = self.outcomes.pop_front() {
-                if let Some((caller, ending, trace)) = self.requests.end(id, outcome, &mut self.cx) {
-                    self.answer(caller, ending, trace, thread);
+                if let Some((caller, ending, effect)) = self.requests.end(id, outcome, &mut self.cx) {
+                    self.answer(caller, ending, effect, thread);
                 }
             } else if may_start && let Some(frame) = self.ready.pop() {
                 self.deliver(frame, Event::Ready, thread);
             } else if let Some(caller) = self.requests.give_up(&self.cx) {
-                self.answer(caller, Err(Failure::Rejected(Rejected::Overloaded)), Trace::Nothing, thread);
+                self.answer(
+                    caller,
+                    Err(Failure::Rejected(Rejected::Overloaded)),
+                    WriteEffect::Nothing,
+                    thread,
+                );
             } else if self.requests.peek().is_some() {
                 return RunState::Send;
             } else if self.requests.is_stalled() || !self.sleeping.is_empty() {
@@ -275,16 +281,16 @@ impl Runner {
         self.ready.push(self.frames.insert(Frame {
             procedure,
             caller,
-            trace: Trace::Nothing,
+            effect: WriteEffect::Nothing,
             open: 0,
             bytes,
         }));
     }
 
-    fn answer(&mut self, (id, tag): Caller, ending: Ending, trace: Trace, thread: RunThread) {
+    fn answer(&mut self, (id, tag): Caller, ending: Ending, effect: WriteEffect, thread: RunThread) {
         let frame = &mut self.frames[id];
         frame.open -= 1;
-        frame.trace = frame.trace.max(trace);
+        frame.effect = frame.effect.max(effect);
         self.ready.retain(|other| *other != id);
         self.deliver(id, Event::Ended(tag, ending), thread);
     }
@@ -310,8 +316,8 @@ impl Runner {
             Ok(Next::Wait) => {}
             Ok(Next::Done(answer)) => self.end(id, Ok(answer), thread),
             Ok(Next::Undone(ending)) => {
-                if frame.trace == Trace::Applied {
-                    frame.trace = Trace::Nothing;
+                if frame.effect == WriteEffect::Applied {
+                    frame.effect = WriteEffect::Nothing;
                 }
                 self.end(id, ending, thread);
             }
@@ -329,10 +335,10 @@ impl Runner {
 
     /// Ends a procedure. Once it has written, no error may say that nothing was applied.
     fn end(&mut self, id: usize, ending: Ending, thread: RunThread) {
-        let Frame { caller, trace, open, bytes, .. } = self.frames.remove(id);
+        let Frame { caller, effect, open, bytes, .. } = self.frames.remove(id);
         self.bytes -= bytes;
         let ending = match ending {
-            _ if trace == Trace::Nothing || self.cx.env.bug.is(Bug::PartRefused) => ending,
+            _ if effect == WriteEffect::Nothing || self.cx.env.bug.is(Bug::PartRefused) => ending,
             Ok(Answer::Result(result)) if result.is_error() => Err(Failure::of_error(result).in_part()),
             ending => ending.map_err(Failure::in_part),
         };
@@ -341,6 +347,6 @@ impl Runner {
             return;
         };
         assert_eq!(open, 0, "only a whole command may abandon its reads");
-        self.answer(caller, ending, trace, thread);
+        self.answer(caller, ending, effect, thread);
     }
 }

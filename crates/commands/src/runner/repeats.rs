@@ -19,7 +19,7 @@ pub(super) struct NumberedWrites {
     /// A later number would rule out this write, so further ones get none meanwhile.
     is_open: bool,
     /// The first attempt of the open write, while that is the only one with an unknown outcome.
-    only_doubt: Option<Bytes>,
+    unknown_first: Option<Bytes>,
     /// What the result of the open write may refer to.
     preview: Preview,
 }
@@ -68,7 +68,7 @@ impl NumberedWrites {
         let change = change_of(request).expect("only changes are numbered");
         let (mut attempt, inner) = Attempt::open(change).expect("it has its envelope");
         if instead.is_none() {
-            self.only_doubt = (!attempt.is_repeat).then(|| change.clone());
+            self.unknown_first = (!attempt.is_repeat).then(|| change.clone());
         }
         if cx.env.bug.is(Bug::RepeatRenumbered) {
             (attempt.number.request, self.count) = (self.count, self.count + 1);
@@ -76,18 +76,24 @@ impl NumberedWrites {
         *change = Attempt { is_repeat: true, ..attempt }.wrap(&instead.unwrap_or(inner));
     }
 
-    /// Turns the open write back into its first attempt. False: a repeat may have taken effect, so that attempt's answer proves nothing.
-    pub(super) fn recall_first(&mut self, request: &mut Request) -> bool {
-        let Some(first) = self.only_doubt.take() else { return false };
+    /// False if a repeat may have taken effect. The answer to the first attempt proves nothing then.
+    pub(super) fn only_first_is_unknown(&self) -> bool {
+        self.unknown_first.is_some()
+    }
+
+    /// Turns the open write back into its first attempt.
+    pub(super) fn restore_first(&mut self, request: &mut Request) {
+        let first = self.unknown_first.take().expect("only the first attempt is unknown");
         *change_of(request).expect("only changes are numbered") = first;
-        true
     }
 
     /// Takes the open write out of its envelope.
     pub(super) fn end(&mut self, request: &mut Request) {
-        change_of(request).into_iter().for_each(|change| *change = crate::without_envelope(change));
+        if let Some(change) = change_of(request) {
+            *change = crate::without_envelope(change);
+        }
         self.is_open = false;
-        self.only_doubt = None;
+        self.unknown_first = None;
         self.preview = Preview::default();
     }
 }

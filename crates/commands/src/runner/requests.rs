@@ -7,11 +7,12 @@ use super::{
     procedure::{Answer, Ending, Impact, Query, RunContext},
     read_sets::PieceReads,
     repeats::NumberedWrites,
+    retry::{self, RetryAction, RetryFacts, RetryState},
 };
 use crate::{
     Change, ChangeResult, PagedChange, Watched,
     change::{numbered::Attempt, piece::OVERTAKEN},
-    limits::{FAILOVER_MS, RUN_WINDOW},
+    limits::RUN_WINDOW,
     reply::integer,
     without_envelope,
 };
@@ -65,10 +66,19 @@ pub(super) type Caller = (usize, usize);
 
 /// What a request or a procedure has done to the data of clients.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Trace {
+pub(super) enum WriteEffect {
     Nothing,
     Applied,
-    InDoubt,
+    Unknown,
+}
+
+/// The guards of `WATCH` that a change carries.
+#[derive(Debug)]
+struct AttachedGuards {
+    /// Those that still apply once the change has taken effect.
+    remaining: Guards,
+    /// The change became a transaction only to carry the guards, so its result must be unwrapped.
+    is_wrapped: bool,
 }
 
 #[derive(Debug)]
@@ -77,27 +87,29 @@ struct OpenQuery {
     dispatch: Dispatch,
     impact: Impact,
     detail: Detail,
-    /// If the change carries guards: those that are left after it, and whether they have made it a transaction.
-    guarded: Option<(Guards, bool)>,
+    guards: Option<AttachedGuards>,
     piece: Option<PieceReads>,
     /// The further keys of an [`Op::Await`].
     awaited: Vec<Bytes>,
-    /// The outcome of an earlier attempt, if that was unknown.
-    doubt: Option<Failure>,
+    retry: RetryState,
+    /// The wall-clock time from which retries are limited.
     since_ms: u64,
-    is_numbered: bool,
-    attempt: AttemptKind,
     /// Why the last attempt has failed.
     failure: Option<Failure>,
 }
 
 impl OpenQuery {
+    fn numbered_request(&mut self) -> &mut Request {
+        let Dispatch::Request(request) = &mut self.dispatch else { unreachable!("only writes are numbered") };
+        request
+    }
+
     fn ending(&self, mut outcome: Outcome, numbered: &NumberedWrites, cx: &mut RunContext) -> Ending {
-        if self.is_numbered {
-            match (&mut outcome, self.attempt == AttemptKind::Repeat) {
+        if self.retry.is_numbered() {
+            match (&mut outcome, self.retry.attempt() == AttemptKind::Repeat) {
                 (Outcome::Changed(changed), is_repeat) => match Attempt::result_of_repeat(&changed.reply) {
                     Some(result) => changed.reply = result,
-                    // The caller reports the doubt instead of any failure.
+                    // The caller reports the unknown outcome instead of any failure.
                     None if is_repeat => {
                         return Err(match ChangeResult::decode(&changed.reply) {
                             Some(ChangeResult::Reply(Reply::Error(error))) => Failure::Refused(error),
@@ -142,7 +154,7 @@ pub(super) struct OpenRequests {
     open: Slab<OpenQuery>,
     unsent: VecDeque<usize>,
     /// Failed requests that are sent again with the next tick.
-    resting: Vec<usize>,
+    retry_queue: Vec<usize>,
     in_flight: usize,
     /// When a request last succeeded, in wall-clock milliseconds.
     progress_ms: u64,
@@ -155,7 +167,7 @@ pub(super) struct OpenRequests {
 
 impl OpenRequests {
     pub(super) fn add(&mut self, caller: Caller, query: Query, cx: &RunContext) {
-        let (env, mut guarded, mut piece, mut awaited) = (&cx.env, None, None, Vec::new());
+        let (env, mut guards, mut piece, mut awaited) = (&cx.env, None, None, Vec::new());
         let request = |key, op, level| Request { key, op, level, timeout_ms: env.timeout_ms };
         let is_value = matches!(query, Query::Read(_, ReadFor::ClientValue));
         let (mut dispatch, impact) = match query {
@@ -178,10 +190,10 @@ impl OpenRequests {
             }
             Query::Change(key, mut change, impact) => {
                 if cx.guards.cover(&key, env.allows_batches) {
-                    guarded = Some((
-                        cx.guards.after(&key, &change).compared_at(cx.wall_ms),
-                        !matches!(change, Change::Transaction(_)),
-                    ));
+                    guards = Some(AttachedGuards {
+                        remaining: cx.guards.after(&key, &change).compared_at(cx.wall_ms),
+                        is_wrapped: !matches!(change, Change::Transaction(_)),
+                    });
                     change = cx.guards.attach(&key, change);
                 }
                 let (change, reads) = cx.read_sets.encode(&key, &change, env);
@@ -195,37 +207,39 @@ impl OpenRequests {
             Query::Count { cell, expiring } => (Dispatch::Count { cell, expiring }, Impact::Read),
             Query::Run(_) => unreachable!("the runner starts procedures"),
         };
-        let is_numbered = match (&mut dispatch, impact) {
-            (Dispatch::Request(request), Impact::Write | Impact::Conditional) => {
-                self.numbered.begin(request, cx)
-            }
-            _ => false,
-        };
-        let is_repeatable = is_numbered
-            || env.is_namespaced()
-                && matches!(impact, Impact::Read | Impact::Unseen | Impact::Idempotent)
-                && matches!(&dispatch, Dispatch::Request(it) | Dispatch::Unseen(it) if it.op.is_write());
         let query = OpenQuery {
-            attempt: if is_repeatable { AttemptKind::First } else { AttemptKind::Only },
+            retry: self.prepare_retries(&mut dispatch, impact, cx),
             failure: None,
-            is_numbered,
             caller,
             dispatch,
             impact,
             detail: if is_value { Detail::ValueOnly } else { Detail::Full },
-            guarded,
+            guards,
             piece,
             awaited,
-            doubt: None,
             since_ms: cx.wall_ms,
         };
         self.unsent.push_back(self.open.insert(query));
     }
 
-    /// Whether a procedure may start a further query, while at most `most_unsent` wait for the caller.
-    pub(super) fn has_room(&self, most_unsent: usize) -> bool {
-        self.unsent.len() < most_unsent
-            && self.resting.is_empty()
+    /// Gives a write its number if possible, and returns the first state of the request.
+    fn prepare_retries(&mut self, dispatch: &mut Dispatch, impact: Impact, cx: &RunContext) -> RetryState {
+        match (dispatch, impact) {
+            (Dispatch::Request(request), Impact::Write | Impact::Conditional) => {
+                if self.numbered.begin(request, cx) { RetryState::Numbered } else { RetryState::Plain }
+            }
+            (
+                Dispatch::Request(request) | Dispatch::Unseen(request),
+                Impact::Read | Impact::Unseen | Impact::Idempotent,
+            ) if cx.env.is_namespaced() && request.op.is_write() => RetryState::Repeatable,
+            _ => RetryState::Plain,
+        }
+    }
+
+    /// Whether a procedure may start a further query, while at most `max_unsent` wait for the caller.
+    pub(super) fn has_room(&self, max_unsent: usize) -> bool {
+        self.unsent.len() < max_unsent
+            && self.retry_queue.is_empty()
             && self.in_flight + self.unsent.len() < RUN_WINDOW.get()
     }
 
@@ -250,7 +264,7 @@ impl OpenRequests {
     }
 
     pub(super) fn attempt_of(&self, id: usize) -> AttemptKind {
-        self.open[id].attempt
+        self.open[id].retry.attempt()
     }
 
     /// Makes the retries in a namespace end by the deadlines of their first attempts. False: one is too late for that, or has lacked a
@@ -261,10 +275,10 @@ impl OpenRequests {
         let is_late = |query: &OpenQuery| {
             left_ms(query) == 0 || query.failure.as_ref().is_some_and(Failure::lacks_majority)
         };
-        if !cx.env.is_namespaced() || self.resting.iter().any(|id| is_late(&self.open[*id])) {
+        if !cx.env.is_namespaced() || self.retry_queue.iter().any(|id| is_late(&self.open[*id])) {
             return false;
         }
-        for &id in &self.resting {
+        for &id in &self.retry_queue {
             let left_ms = left_ms(&self.open[id]);
             if let Dispatch::Request(request) = &mut self.open[id].dispatch {
                 request.timeout_ms = left_ms;
@@ -273,11 +287,11 @@ impl OpenRequests {
         true
     }
 
-    /// Keeps the writes that wait for a retry from taking effect. One in doubt is repeated without its change, which rules out the earlier
+    /// Keeps the writes that wait for a retry from taking effect. One with an unknown outcome is repeated without its change, which rules out the earlier
     /// attempts. Returns the others, which the caller must end.
     pub(super) fn cancel(&mut self, cx: &mut RunContext) -> Vec<(usize, Rejected)> {
         let mut refused = Vec::new();
-        for &id in &self.resting {
+        for &id in &self.retry_queue {
             let query = &mut self.open[id];
             let is_recent = cx.wall_ms.abs_diff(query.since_ms) < cx.env.timeout_ms / 2;
             let (Dispatch::Request(request), Impact::Write | Impact::Conditional) =
@@ -287,9 +301,9 @@ impl OpenRequests {
                 cx.is_cancelled |= !is_recent || query.failure.as_ref().is_some_and(Failure::lacks_majority);
                 continue;
             };
-            // What only rules out earlier attempts cannot be late.
+            // A repeat that only rules out earlier attempts applies nothing, so it gets the full timeout.
             request.timeout_ms = request.timeout_ms.max(cx.env.timeout_ms);
-            match (query.attempt, &query.failure) {
+            match (query.retry.attempt(), &query.failure) {
                 (AttemptKind::LateAnswer, _) => {}
                 (AttemptKind::Repeat, _) => {
                     let refusal = Change::Error { error: Failure::cancelled().text().into() };
@@ -304,7 +318,7 @@ impl OpenRequests {
             }
             cx.is_cancelled = true;
         }
-        self.resting.retain(|id| refused.iter().all(|(other, _)| other != id));
+        self.retry_queue.retain(|id| refused.iter().all(|(other, _)| other != id));
         self.in_flight += refused.len();
         refused
     }
@@ -319,21 +333,21 @@ impl OpenRequests {
 
     /// Whether only retries are left.
     pub(super) fn is_stalled(&self) -> bool {
-        !self.resting.is_empty() && self.in_flight == 0 && self.unsent.is_empty()
+        !self.retry_queue.is_empty() && self.in_flight == 0 && self.unsent.is_empty()
     }
 
     pub(super) fn wake(&mut self) {
-        self.unsent.extend(self.resting.drain(..));
+        self.unsent.extend(self.retry_queue.drain(..));
     }
 
-    /// A request that has waited to see whether another one is applied. None was, so the command can be refused as a whole.
+    /// Removes a request that waits for a retry, if nothing was applied and nothing is in flight. Its caller can then refuse the whole command.
     pub(super) fn give_up(&mut self, cx: &RunContext) -> Option<Caller> {
         if !self.is_stalled() || self.has_applied || cx.is_patient || cx.env.is_namespaced() {
             return None;
         }
         let is_repeatable = |id: &usize| matches!(self.open[*id].impact, Impact::Unseen | Impact::Idempotent);
-        let at = self.resting.iter().rposition(|id| !is_repeatable(id))?;
-        Some(self.open.remove(self.resting.remove(at)).caller)
+        let at = self.retry_queue.iter().rposition(|id| !is_repeatable(id))?;
+        Some(self.open.remove(self.retry_queue.remove(at)).caller)
     }
 
     /// Takes the outcome of a request. `None`: the request is going to be sent again.
@@ -342,14 +356,10 @@ impl OpenRequests {
         id: usize,
         arrival: Arrival,
         cx: &mut RunContext,
-    ) -> Option<(Caller, Ending, Trace)> {
+    ) -> Option<(Caller, Ending, WriteEffect)> {
         self.in_flight -= 1;
-        if let OpenQuery {
-            is_numbered: true,
-            attempt: AttemptKind::First,
-            dispatch: Dispatch::Request(request),
-            ..
-        } = &mut self.open[id]
+        if let OpenQuery { retry: RetryState::Numbered, dispatch: Dispatch::Request(request), .. } =
+            &mut self.open[id]
             && let Arrival::Outcome(outcome) = &arrival
             && let Outcome::Changed(changed) = &**outcome
             && self.numbered.take_preview(&changed.reply, request)
@@ -362,14 +372,16 @@ impl OpenRequests {
             Arrival::Value(value) => Ok(Answer::Value(value)),
         };
         match &ending {
-            Err(failure) if self.retries(id, failure, cx) => return None,
+            Err(failure) if self.schedule_retry(id, failure, cx) => return None,
             Err(_) => {}
             Ok(_) => self.progress_ms = cx.wall_ms,
         }
-        let OpenQuery { caller, impact, guarded, doubt, is_numbered, dispatch, .. } = self.open.remove(id);
-        if let (true, Dispatch::Request(mut request)) = (is_numbered, dispatch) {
+        let OpenQuery { caller, impact, guards, retry, dispatch, .. } = self.open.remove(id);
+        if retry.is_numbered()
+            && let Dispatch::Request(mut request) = dispatch
+        {
             self.numbered.end(&mut request);
-            ending = ending.map_err(|failure| doubt.clone().unwrap_or(failure));
+            ending = ending.map_err(|failure| retry.unknown_outcome().unwrap_or(failure));
         }
         // A procedure may answer an error in a result with further writes, but not a failure.
         if cx.is_cancelled
@@ -377,13 +389,13 @@ impl OpenRequests {
         {
             ending = Err(Failure::cancelled());
         }
-        match (&guarded, &mut ending) {
+        match (&guards, &mut ending) {
             (Some(_), Ok(Answer::Result(ChangeResult::Conflict))) => {
-                // What is left of the command takes its writes back.
+                // The rest of the command is a rollback, which must not be guarded.
                 cx.guards = Guards::default();
                 ending = Err(Failure::Conflict);
             }
-            (Some((_, true)), Ok(Answer::Result(ChangeResult::Transaction(results)))) => {
+            (Some(guards), Ok(Answer::Result(ChangeResult::Transaction(results)))) if guards.is_wrapped => {
                 ending = results.pop().map(Answer::Result).ok_or_else(Failure::mismatch);
             }
             _ => {}
@@ -394,86 +406,66 @@ impl OpenRequests {
         }
         let is_refused =
             matches!(&ending, Ok(Answer::Result(result)) if result.is_error()) || ending.is_err();
-        match (impact, doubt, &ending) {
-            (Impact::Unseen, _, &Err(Failure::Unknown { required, acked })) => {
+        match (impact, &ending) {
+            (Impact::Unseen, &Err(Failure::Unknown { required, acked })) => {
                 ending = Err(Failure::Rejected(Rejected::ReadTimeout { required, acked }));
             }
-            (Impact::Idempotent, Some(doubt), _) if is_refused => ending = Err(doubt),
+            (Impact::Idempotent, _) if is_refused => {
+                if let Some(unknown) = retry.unknown_outcome() {
+                    ending = Err(unknown);
+                }
+            }
             _ => {}
         }
-        let trace = trace_of(impact, &ending);
-        self.may_have_applied |= trace != Trace::Nothing;
-        if trace == Trace::Applied {
+        let effect = effect_of(impact, &ending);
+        self.may_have_applied |= effect != WriteEffect::Nothing;
+        if effect == WriteEffect::Applied {
             self.has_applied = true;
-            if let Some((left, _)) = guarded {
-                cx.guards = left;
+            if let Some(guards) = guards {
+                cx.guards = guards.remaining;
             }
         }
-        Some((caller, ending, trace))
+        Some((caller, ending, effect))
     }
 
     /// Queues a failed request for the next tick, if a second attempt is safe and may help.
-    fn retries(&mut self, id: usize, failure: &Failure, cx: &RunContext) -> bool {
+    fn schedule_retry(&mut self, id: usize, failure: &Failure, cx: &RunContext) -> bool {
         let query = &mut self.open[id];
         let is_namespaced = cx.env.is_namespaced();
-        // Beside a large change, the first attempt may have taken all the time for repeats.
-        if query.failure.replace(failure.clone()).is_none() && is_namespaced && cx.env.deadline_ms.is_none() {
+        let is_first_failure = query.failure.replace(failure.clone()).is_none();
+        // A first attempt that has waited for a large change must not use up the time for retries.
+        if is_first_failure && is_namespaced && cx.env.deadline_ms.is_none() {
             query.since_ms = query.since_ms.max(cx.wall_ms.saturating_sub(cx.env.timeout_ms));
         }
-        if query.attempt == AttemptKind::First && matches!(failure, Failure::Unknown { .. }) {
-            query.attempt = AttemptKind::Repeat;
-        }
-        let may_help = match (failure, &mut query.dispatch) {
-            _ if query.attempt == AttemptKind::LateAnswer => {
-                *failure == Failure::Rejected(Rejected::Overloaded)
-            }
-            _ if cx.is_cancelled && query.attempt != AttemptKind::Repeat => false,
-            (Failure::Unknown { .. }, Dispatch::Request(request)) if query.is_numbered => {
-                self.numbered.repeat(request, None, cx);
-                (query.doubt, self.may_have_applied) = (Some(failure.clone()), true);
-                true
-            }
-            // The repeat is too large, or a full namespace has refused it with its last reply. The refusal is certain once it is stored.
-            (Failure::Refused(error), Dispatch::Request(request))
-                if query.is_numbered && query.doubt.is_some() =>
-            {
-                self.numbered.repeat(request, Some(Change::Error { error: error.clone() }.encode()), cx);
-                true
-            }
-            // The last reply takes space, which a delete must not need.
-            (Failure::Rejected(Rejected::DiskFull), Dispatch::Request(request))
-                if query.is_numbered && query.doubt.is_none() =>
-            {
-                self.numbered.end(request);
-                query.is_numbered = false;
-                query.attempt = AttemptKind::Only;
-                true
-            }
-            // Software for one Redis takes an error for final, so a failover must not show.
-            _ if is_namespaced
-                && (failure.lacks_majority() || *failure == Failure::Rejected(Rejected::NotReady)) =>
-            {
-                query.doubt.is_some()
-                    || cx.env.closes_when_cut_off
-                    || cx.wall_ms.abs_diff(query.since_ms) < FAILOVER_MS
-            }
-            (Failure::Rejected(Rejected::Overloaded), _) => true,
-            (Failure::Rejected(Rejected::ReadTimeout { .. }), _) => self.has_applied,
-            (Failure::Unknown { .. }, _) => {
-                query.doubt = Some(failure.clone());
-                matches!(query.impact, Impact::Unseen | Impact::Idempotent)
-                    || is_namespaced && query.impact == Impact::Read
-            }
-            // No repeat can tell the result, but the first proposer may only have stalled.
-            (_, Dispatch::Request(request)) if query.is_numbered => {
-                query.attempt = AttemptKind::LateAnswer;
-                self.numbered.recall_first(request)
-            }
-            _ => false,
+        let facts = RetryFacts {
+            impact: query.impact,
+            is_namespaced,
+            is_cancelled: cx.is_cancelled,
+            closes_when_cut_off: cx.env.closes_when_cut_off,
+            has_applied: self.has_applied,
+            only_first_is_unknown: self.numbered.only_first_is_unknown(),
+            elapsed_ms: cx.wall_ms.abs_diff(query.since_ms),
         };
-        let retries = may_help && cx.env.has_patience(query.since_ms.max(self.progress_ms), cx.wall_ms);
-        self.resting.extend(retries.then_some(id));
-        retries
+        let (state, action) = retry::decide(query.retry, failure, facts);
+        query.retry = state;
+        match action {
+            RetryAction::Fail => return false,
+            RetryAction::Resend => {}
+            RetryAction::Repeat => {
+                self.numbered.repeat(query.numbered_request(), None, cx);
+                self.may_have_applied = true;
+            }
+            RetryAction::StoreRefusal(error) => {
+                self.numbered.repeat(query.numbered_request(), Some(Change::Error { error }.encode()), cx);
+            }
+            RetryAction::DropNumber => self.numbered.end(query.numbered_request()),
+            RetryAction::AskForLateAnswer => self.numbered.restore_first(query.numbered_request()),
+        }
+        if !cx.env.has_patience(query.since_ms.max(self.progress_ms), cx.wall_ms) {
+            return false;
+        }
+        self.retry_queue.push(id);
+        true
     }
 }
 
@@ -524,18 +516,18 @@ pub(crate) fn ending_of(outcome: Outcome) -> Ending {
     }
 }
 
-fn trace_of(impact: Impact, ending: &Ending) -> Trace {
+fn effect_of(impact: Impact, ending: &Ending) -> WriteEffect {
     match (impact, ending) {
-        (Impact::Read | Impact::Unseen, _) => Trace::Nothing,
-        (_, Err(Failure::Unknown { .. })) => Trace::InDoubt,
-        (_, Err(_)) => Trace::Nothing,
+        (Impact::Read | Impact::Unseen, _) => WriteEffect::Nothing,
+        (_, Err(Failure::Unknown { .. })) => WriteEffect::Unknown,
+        (_, Err(_)) => WriteEffect::Nothing,
         (_, Ok(Answer::Result(result))) if result.is_error() || *result == ChangeResult::Conflict => {
-            Trace::Nothing
+            WriteEffect::Nothing
         }
         (
             Impact::Conditional,
             Ok(Answer::Result(ChangeResult::Reply(Reply::Null | Reply::NullArray | Reply::Integer(0)))),
-        ) => Trace::Nothing,
-        (_, Ok(_)) => Trace::Applied,
+        ) => WriteEffect::Nothing,
+        (_, Ok(_)) => WriteEffect::Applied,
     }
 }
