@@ -99,34 +99,28 @@ impl MembershipView {
         }
     }
 
-    /// Fails unless all members are known to take part in layout changes. `counts` leaves out members that have left or
-    /// are dead. `answers` tells whether a member answers this server.
+    /// Fails unless the levels of all members are known, since each must be able to read the next layout. `counts` leaves out
+    /// members that have left or are dead. `answers` tells whether a member answers this server.
     pub(crate) fn may_change_layout(
         &self,
         counts: &dyn Fn(MemberNumber) -> bool,
         answers: &dyn Fn(MemberNumber) -> bool,
     ) -> Result<(), String> {
-        let names = |level: Option<ProtocolLevel>, named: &dyn Fn(MemberNumber) -> bool| {
+        let unheard = |named: &dyn Fn(MemberNumber) -> bool| {
             let members = self
                 .levels
                 .iter()
-                .filter(|(member, known)| *known == level && counts(*member) && named(*member));
+                .filter(|(member, known)| known.is_none() && counts(*member) && named(*member));
             members.map(|(member, _)| member.to_string()).collect::<Vec<_>>().join(", ")
         };
-        let old = names(Some(ProtocolLevel::V1), &|_| true);
-        if !old.is_empty() {
-            return Err(format!(
-                "{old} cannot change the layout, because the version is too old: upgrade first"
-            ));
-        }
-        let silent = names(None, &|member| !answers(member));
+        let silent = unheard(&|member| !answers(member));
         if !silent.is_empty() {
             return Err(format!(
                 "the version of {silent} is not known, and may be too old: nothing has been heard from there since this \
                  server started. Start what is down, or remove it first"
             ));
         }
-        match names(None, answers) {
+        match unheard(answers) {
             new if new.is_empty() => Ok(()),
             new => Err(format!("the version of {new} is not known yet: {AGAIN_SOON}")),
         }
@@ -178,7 +172,7 @@ fn gossip_view(view: MemberView) -> GossipView {
 #[cfg(test)]
 mod tests {
     use super::{
-        ProtocolLevel::{V1, V2},
+        ProtocolLevel::{V2, V5},
         *,
     };
 
@@ -187,23 +181,22 @@ mod tests {
         let (old, silent, new) = (MemberNumber(2), MemberNumber(3), MemberNumber(4));
         let answers = |member| member != silent;
         let all = MembershipView {
-            levels: vec![(old, Some(V1)), (silent, None), (new, None)],
-            protocol: ClusterProtocol::exactly(V1),
+            levels: vec![(old, Some(V2)), (silent, None), (new, None)],
+            protocol: ClusterProtocol::exactly(V2),
             ..MembershipView::default()
         };
         assert_eq!(
-            all.require(V2, "is old").unwrap_err(),
+            all.require(V5, "is old").unwrap_err(),
             "ERR s2 runs a version that is old: upgrade it first"
         );
-        assert_eq!(MembershipView::default().require(V2, "is old"), Ok(()));
+        assert_eq!(MembershipView::default().require(V5, "is old"), Ok(()));
         let checked = |gone: &[_]| all.may_change_layout(&|member| !gone.contains(&member), &answers);
         let refused = |gone: &[_]| checked(gone).unwrap_err();
-        assert!(refused(&[]).starts_with("s2 cannot change the layout"), "{}", refused(&[]));
-        let unknown = refused(&[old]);
+        let unknown = refused(&[]);
         assert!(unknown.contains("version of s3 is not known") && unknown.contains("remove it"), "{unknown}");
-        let soon = refused(&[old, silent]);
+        let soon = refused(&[silent]);
         assert!(soon.contains("s4 is not known yet") && soon.ends_with(AGAIN_SOON), "{soon}");
-        assert_eq!(checked(&[old, silent, new]), Ok(()));
+        assert_eq!(checked(&[silent, new]), Ok(()));
         assert_eq!(MembershipView::default().may_change_layout(&|_| true, &answers), Ok(()));
     }
 }

@@ -22,8 +22,8 @@ pub(super) struct Link {
     output: Output,
     /// The batch at the end of the output.
     batch: BatchWriter,
-    /// How many consecutive checks of gossip have confirmed that the peer can read batches, and batches with forwarded requests.
-    batch_confirmations: [u8; 2],
+    /// How many consecutive checks of gossip have confirmed that the peer can read batches with forwarded requests.
+    batch_confirmations: u8,
     pub(super) session: u64,
     /// Large frames that are not in the output yet.
     pub(super) large: LargeFrames,
@@ -85,7 +85,7 @@ impl Link {
         Link {
             output,
             batch: BatchWriter::default(),
-            batch_confirmations: [0; 2],
+            batch_confirmations: 0,
             session,
             large: LargeFrames::default(),
             pubsub: VecDeque::new(),
@@ -133,17 +133,14 @@ impl Link {
 
     /// Records the lowest protocol level of the members, as gossip reports it.
     pub(super) fn note_protocol(&mut self, level: ProtocolLevel) {
-        for (count, least) in
-            self.batch_confirmations.iter_mut().zip([ProtocolLevel::V2, ProtocolLevel::V8Ready])
-        {
-            *count = if level >= least { count.saturating_add(1) } else { 0 };
-        }
+        self.batch_confirmations =
+            if level >= ProtocolLevel::V8Ready { self.batch_confirmations.saturating_add(1) } else { 0 };
     }
 
     /// Whether a message may be sent in a batch. A new connection may come from an older release before gossip has reported that.
     #[inline]
     pub(super) fn takes_batched(&self, message: &MessageRef<'_>) -> bool {
-        self.batch_confirmations[usize::from(message.body.is_forwarding())] >= BATCHES_AFTER_CHECKS
+        self.batch_confirmations >= BATCHES_AFTER_CHECKS || !message.body.is_forwarding()
     }
 
     /// Queues a message in a batch.

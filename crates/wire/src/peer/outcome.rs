@@ -178,9 +178,8 @@ impl Field for Rejected {
             4 => Rejected::TooManySiblings,
             5 => Rejected::RecordTooLarge,
             6 => Rejected::BadContext,
-            // 7 is never written and must not get another meaning: servers of the first release send it while their
-            // clock is wrong. They have applied nothing then, and another server can take the request.
-            7 | 8 => Rejected::NotReady,
+            // 7 is retired.
+            8 => Rejected::NotReady,
             9 => Rejected::Damaged,
             10 => Rejected::BadRequest,
             11 => Rejected::ReadTimeout { required: reader.u8()?, acked: reader.u8()? },

@@ -8,7 +8,6 @@ use clockwise_core::{
     ids::{Epoch, MemberNumber},
     limits::{GOSSIP_BYTES, RECORD_BYTES},
     message::{Body, Message, OpId, ReadVerdict, Stamp, StampedRecord},
-    request::{Outcome, Rejected},
 };
 use clockwise_wire::{
     error::WireError,
@@ -148,15 +147,6 @@ fn another_set_of_replicas_closes_the_link() {
     assert_eq!(feed([&changed(&ping(), 24, 0)[..]]), (vec![ping()], None));
     let text = "peer frame of kind 16 is malformed";
     assert_eq!(feed([&changed(&ping(), 24, 1)[..]]), (vec![], Some(WireError::Close(text.into()))));
-}
-
-#[test]
-fn a_wrong_clock_at_the_first_release_is_read_as_not_ready() {
-    let outcome = Outcome::Rejected(Rejected::NotReady);
-    let answer = Message { body: Body::ForwardAck { op: OpId(1), outcome: outcome.into() }, ..ping() };
-    let code = frame(&answer).len() - 4 - 1;
-    assert_eq!(frame(&answer)[code], 8);
-    assert_eq!(feed([&changed(&answer, code, 7)[..]]), (vec![answer], None));
 }
 
 #[test]

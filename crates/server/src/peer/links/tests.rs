@@ -138,7 +138,7 @@ fn is_batched(links: &mut Links, body: Body) -> bool {
 }
 
 #[test]
-fn a_peer_that_may_run_an_older_version_gets_no_batches() {
+fn a_peer_that_may_run_an_older_version_gets_no_forwarded_requests_in_batches() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
         let (outputs, _others) = outputs(2).await;
@@ -148,14 +148,12 @@ fn a_peer_that_may_run_an_older_version_gets_no_batches() {
         for (session, output) in (1..).zip(outputs) {
             links.connect(PEER, 0, session, output).expect("it is needed");
             for _ in 0..BATCHES_AFTER_CHECKS {
-                assert_eq!(are_batched(&mut links), [false, false]);
+                assert_eq!(are_batched(&mut links), [true, false]);
                 links.note_protocol(ProtocolLevel::V8Ready);
             }
             assert_eq!(are_batched(&mut links), [true, true]);
         }
         links.note_protocol(ProtocolLevel::V5);
         assert_eq!(are_batched(&mut links), [true, false]);
-        links.note_protocol(ProtocolLevel::V1);
-        assert_eq!(are_batched(&mut links), [false, false]);
     });
 }

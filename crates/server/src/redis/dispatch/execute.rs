@@ -21,10 +21,7 @@ use clockwise_commands::{
     Call, ClusterCommand, Command, ConnectionCommand, Cursor, Expiry, Flag, KeyspaceCommand, Metric,
     PipelineOrder, PopTimeout, RequestOptions, ScanGoal, ServerCommand, Steps,
 };
-use clockwise_core::{
-    gossip::ProtocolLevel,
-    request::{Level, Op, Rejected},
-};
+use clockwise_core::request::{Level, Op, Rejected};
 use clockwise_wire::{
     error::{NOT_AUTHENTICATED, WireError},
     resp::Args,
@@ -285,15 +282,15 @@ impl Handler<'_> {
 
     /// Whether nothing but its lane keeps a command from becoming a request.
     fn may_hold(&self, call: &Call) -> bool {
-        let level = if let Command::Modify { change, .. } = &call.command {
-            protocol_level(change)
-        } else {
-            ProtocolLevel::V2
-        };
         call.command.is_simple()
             && self.client.held.has_room()
             && (self.client.session.watched.is_empty() || call.is_namespaced())
-            && lacking_level(level, &self.driver.shared).is_none()
+            && match &call.command {
+                Command::Modify { change, .. } => {
+                    lacking_level(protocol_level(change), &self.driver.shared).is_none()
+                }
+                _ => true,
+            }
     }
 
     fn start(&mut self, command: Command) -> Step {
@@ -365,8 +362,6 @@ impl Handler<'_> {
             KeyspaceCommand::LocalReport { question } => {
                 self.run_local(|client, _| key_reports::local_report(question, &client.session.login))
             }
-            KeyspaceCommand::Delete | KeyspaceCommand::DeleteAll
-                if self.refuses_level(self.client.session.write) => {}
             KeyspaceCommand::Delete => self.start_scan(ScanGoal::Delete, Cursor::START, None),
             KeyspaceCommand::DeleteAll => self.start_scan(ScanGoal::DeleteAll, Cursor::START, None),
         }

@@ -156,7 +156,7 @@ impl<'a> ScriptRunner<'a> {
         let scripts = &self.shared.admin.scripts;
         // Over the limit the script is not shared: a client sends the source again to a server that does not know it.
         let fits = scripts.sharing.load(Relaxed) + times * text.len() <= SCRIPTS_BYTES;
-        if times > 0 && fits && self.shared.membership().protocol().at_least >= ProtocolLevel::V2 {
+        if times > 0 && fits {
             scripts.sharing.fetch_add(times * text.len(), Relaxed);
             for text in std::iter::repeat_n(Bytes::copy_from_slice(text), times) {
                 self.shared.mailboxes[0].post(ShardMessage::Script(self.namespace(), text));

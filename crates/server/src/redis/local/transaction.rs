@@ -8,9 +8,7 @@ use crate::{
     limits::{INPUT_LARGE_BYTES, TRANSACTION_BYTES},
     redis::{
         connection::{Connection, access},
-        session::{
-            DueTransaction, Session, Transaction, check_level, environment, lacking_level, protocol_level,
-        },
+        session::{DueTransaction, Session, Transaction, environment, lacking_level, protocol_level},
     },
 };
 use clockwise_commands::{
@@ -117,8 +115,6 @@ pub(crate) fn plan(client: &mut Connection, driver: &Driver) -> Result<DueTransa
     {
         return Err(format!("EXECABORT Transaction discarded because of: {error}"));
     }
-    check_level(client.session.write, &driver.shared)?;
-    check_level(client.session.read, &driver.shared)?;
     let Transaction { mut commands, arguments, bytes: queued_bytes, .. } = *transaction;
     ScriptRunner::new(driver, client).prepare(&mut commands, !watched.is_empty());
     let counted = client.session.login.counters().map(|it| {

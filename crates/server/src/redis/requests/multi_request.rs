@@ -33,8 +33,7 @@ impl Handler<'_> {
         let (session, mut first) = (&self.client.session, None);
         let writes =
             if let Command::Steps(steps) = &command { steps.writes() } else { self.metric.is_write() };
-        let level = if writes { session.write } else { session.read };
-        let (mut protocol, mut reads) = (ProtocolLevel::V1, 0);
+        let mut reads = 0;
         match &command {
             Command::Steps(Steps::Watch { .. }) if session.transaction.is_some() => {
                 return self.reply(|writer| writer.error("ERR WATCH inside MULTI is not allowed"));
@@ -43,8 +42,6 @@ impl Handler<'_> {
                 let text = format!("ERR a connection can watch at most {WATCHED_KEYS} keys");
                 return self.reply(|writer| writer.error(&text));
             }
-            Command::Steps(Steps::Restore(_)) => protocol = ProtocolLevel::V8,
-            Command::Steps(_) if writes => protocol = ProtocolLevel::V2,
             Command::MultiGet { keys } | Command::Lcs { keys, .. } => {
                 keys.iter()
                     .take(PREFETCH_KEYS)
@@ -54,7 +51,7 @@ impl Handler<'_> {
             }
             _ => {}
         }
-        if self.refuses_command(protocol) || self.refuses_level(level) {
+        if matches!(command, Command::Steps(Steps::Restore(_))) && self.refuses_command(ProtocolLevel::V8) {
             return;
         }
         let session = &self.client.session;
@@ -143,13 +140,6 @@ impl Handler<'_> {
 
     /// Starts a command that goes through the keys.
     pub(crate) fn start_scan(&mut self, goal: ScanGoal, from: Cursor, pattern: Option<Bytes>) {
-        if let Err(text) = self.driver.shared.membership().require(ProtocolLevel::V2, "cannot list its keys")
-        {
-            return self.reply(|writer| writer.error(&text));
-        }
-        if self.refuses_level(self.client.session.read) {
-            return;
-        }
         let (ranges, part) = match slots_of(self.client.routing(), self.driver, goal, from) {
             Ok(slots) => slots,
             Err(text) => return self.reply(|writer| writer.error(&text)),

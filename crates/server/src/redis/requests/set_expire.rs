@@ -5,16 +5,12 @@
 
 use crate::{
     driver::Driver,
-    redis::{
-        connection::{Connection, Pending, Ready},
-        session::lacking_level,
-    },
+    redis::connection::{Connection, Pending, Ready},
     threads::Seq,
 };
 use bytes::{Bytes, BytesMut};
 use clockwise_commands::{Call, Change, Command};
 use clockwise_core::{
-    gossip::ProtocolLevel,
     request::{Level, Outcome, Request},
     slot::Slot,
 };
@@ -45,9 +41,8 @@ pub(crate) fn expiry(
     let wall_ms = driver.reading.now.wall_ms;
     let at_ms = u64::try_from(ms).ok()?.saturating_add(if from_now { wall_ms } else { 0 });
     let is_allowed = session.login.is_unrestricted() || session.login.user().check(&args).is_ok();
-    let is_known = lacking_level(ProtocolLevel::V2, &driver.shared).is_none();
     // An instant in the past deletes the key.
-    (key == request.key && at_ms > wall_ms && is_allowed && is_known).then_some((call.spec.name, at_ms))
+    (key == request.key && at_ms > wall_ms && is_allowed).then_some((call.spec.name, at_ms))
 }
 
 /// Whether a write of the connection is done only when a majority of the key's owners has it.

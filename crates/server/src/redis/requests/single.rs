@@ -13,7 +13,6 @@ use crate::{
 use bytes::Bytes;
 use clockwise_commands::{Change, Environment, LaneAccess, LaneUse, RequestOptions};
 use clockwise_core::{
-    gossip::ProtocolLevel,
     limits::RETRY_AHEAD_MS,
     request::{Basis, Op, Outcome, Rejected, Request},
     shard::Rmw,
@@ -41,9 +40,6 @@ impl Handler<'_> {
         } else {
             options.level(default)
         };
-        if self.refuses_level(level) {
-            return;
-        }
         if op == Op::Get
             && let Some(answer) = self.driver.read_from_memory(&key, level)
         {
@@ -111,7 +107,7 @@ impl Handler<'_> {
         self.account();
     }
 
-    /// Starts a read-modify-write, if all members can decode it and take part in its Paxos round.
+    /// Starts a read-modify-write, if all members can decode it.
     pub(crate) fn modify(&mut self, key: Bytes, change: &Change) {
         if self.refuses_command(protocol_level(change)) {
             return;
@@ -152,9 +148,6 @@ impl Handler<'_> {
             let text =
                 "ERR IF needs the setting rmw = linearizable: otherwise no majority compares the context";
             return self.reply(|writer| writer.error(text));
-        }
-        if checked && self.refuses_command(ProtocolLevel::V2) {
-            return;
         }
         let token = match self.open_context(&key, context) {
             Ok(token) => token,
