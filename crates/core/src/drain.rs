@@ -39,7 +39,8 @@ pub(crate) struct Drain {
 impl Drain {
     /// This server begins to stop.
     pub(crate) fn begin(&mut self, cx: &mut Context<'_>) {
-        let peers: Members = cx.liveness.linked().filter(|_| cx.all_speak(ProtocolLevel::V5)).collect();
+        let peers =
+            if cx.all_speak(ProtocolLevel::V5) { cx.liveness.linked().collect() } else { Members::new() };
         let awaited = self.awaited.insert(BTreeSet::new());
         let (shard, shards) = (cx.config.shard, cx.config.shards);
         for cell in (0..CELLS).filter(|cell| cell % shards == shard).filter_map(Slot::new) {

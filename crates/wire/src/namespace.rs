@@ -21,7 +21,10 @@ pub fn check_name(name: &str) -> Result<(), String> {
     let is_valid = name.len() <= NAME_BYTES
         && name.starts_with(|first: char| first.is_ascii_alphanumeric())
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
-    is_valid.then_some(()).ok_or_else(|| format!(
+    if is_valid {
+        return Ok(());
+    }
+    Err(format!(
         "'{}' is no name for a namespace: take 1 to {NAME_BYTES} letters, digits, '-', '_' and '.', with a letter or digit first",
         echo(name.as_bytes())
     ))

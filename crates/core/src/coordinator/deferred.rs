@@ -118,15 +118,19 @@ impl DeferredRequests {
         WaitingRequest { origin, mut request, deadline_ms }: WaitingRequest,
         cx: &Context<'_>,
     ) -> Option<(Origin, Result<Request, Rejected>)> {
-        let follows = self.keys.contains(&request.key);
-        match self.obstacle(stand_ins, &origin, &request, cx).or(follows.then_some(Rejected::NotReady)) {
+        let is_behind_same_key = self.keys.contains(&request.key);
+        let mut obstacle = self.obstacle(stand_ins, &origin, &request, cx);
+        if obstacle.is_none() && is_behind_same_key {
+            obstacle = Some(Rejected::NotReady);
+        }
+        match obstacle {
             None => {
                 request.timeout_ms = u64::from(remaining_ms(deadline_ms, cx.now.mono_ms));
                 Some((origin, Ok(request)))
             }
             Some(reason) if deadline_ms <= cx.now.mono_ms => Some((origin, Err(reason))),
             Some(reason) => {
-                self.unconfirmed |= reason == Rejected::NotReady && !follows;
+                self.unconfirmed |= reason == Rejected::NotReady && !is_behind_same_key;
                 self.keys.insert(request.key.clone());
                 self.waiting.push(WaitingRequest { origin, request, deadline_ms });
                 None
@@ -191,8 +195,10 @@ impl DeferredRequests {
         if alive < required && stand_ins.required(level, slot, writes, cx) != Err(Rejected::DiskFull) {
             return Some(no_quorum(required, alive));
         }
-        (writes && !may_mint_now(cx) && !may_forward(origin, slot, level.need, cx))
-            .then_some(Rejected::NotReady)
+        if writes && !may_mint_now(cx) && !may_forward(origin, slot, level.need, cx) {
+            return Some(Rejected::NotReady);
+        }
+        None
     }
 }
 

@@ -109,10 +109,11 @@ impl ListOp {
     /// Records a member's list, or with `None` its failure. Returns false if no answer was expected from the member.
     pub(super) fn answered(&mut self, from: MemberNumber, list: Option<KeyList>) -> bool {
         let is_expected = take(&mut self.outstanding, from) || take(&mut self.slow, from);
-        match list {
-            _ if !is_expected => {}
-            Some(list) => self.lists.push((from, list)),
-            None => self.failed.push(from),
+        if is_expected {
+            match list {
+                Some(list) => self.lists.push((from, list)),
+                None => self.failed.push(from),
+            }
         }
         is_expected
     }
@@ -149,14 +150,14 @@ impl ListOp {
                 ListStep::Wait
             }
             Sources::Asked => ListStep::Wait,
-            Sources::Known(gap) if gap.is_some() && gap == self.slots.first().copied() => {
+            Sources::Known { first_gap: Some(gap) } if self.slots.first() == Some(&gap) => {
                 let required = cx.needed(from.slot, level.need).min(255) as u8;
                 let alive = cx.live_owners(from.slot).min(usize::from(required) - 1) as u8;
                 ListStep::Finish(Outcome::Rejected(Rejected::NoQuorum { required, alive }))
             }
-            Sources::Known(gap) => {
+            Sources::Known { first_gap } => {
                 let Compared { keys, digests, strings, overdue, disputed, upto, last } =
-                    compare(self, level, gap, cx);
+                    compare(self, level, first_gap, cx);
                 let behind = || self.slots.last().and_then(|slot| following(*slot)).map(Point::first);
                 let tallies = self
                     .lists
@@ -185,7 +186,9 @@ impl ListOp {
         match outcome {
             Outcome::Read(read) => {
                 let key = &self.disputed[usize::from(number)];
-                if let Some(newest) = read.record.plain(cx.now.wall_ms).filter(|_| !read.may_be_flushed) {
+                if let Some(newest) = read.record.plain(cx.now.wall_ms)
+                    && !read.may_be_flushed
+                {
                     let KeyPage { keys, digests, strings, .. } = &mut self.page;
                     let last = keys.len();
                     keys.push(core::mem::take(&mut self.disputed[usize::from(number)]));
@@ -220,14 +223,16 @@ enum Sources {
     Lacking(Members),
     /// Enough members have been asked, and some have not answered yet.
     Asked,
-    /// Enough members have answered for all slots before this slot. `None`: for all slots of the page.
-    Known(Option<Slot>),
+    /// Enough members have answered for all slots of the page, or for those before `first_gap`.
+    Known { first_gap: Option<Slot> },
 }
 
 /// The next requested slots: just enough to fill the page, judging by this server's own key counts.
 fn slots(request: &ListRequest, cx: &Context<'_>) -> Vec<Slot> {
     let (mut slots, mut keys, mut next) = (Vec::new(), 0, Some(request.from.slot));
-    while let Some(slot) = next.filter(|_| keys < request.wanted.max(1) as u64) {
+    while let Some(slot) = next
+        && keys < request.wanted.max(1) as u64
+    {
         if request.ranges.iter().any(|(first, last)| (*first..=*last).contains(&slot)) {
             slots.push(slot);
             keys += if cx.hidden(slot).has_keys(cx.live(slot), request.scope.databases) {
@@ -317,10 +322,12 @@ fn sources(list: &ListOp, level: Level, is_starting: bool, cx: &Context<'_>) -> 
             break;
         }
     }
-    match () {
-        () if !more.is_empty() => Sources::Lacking(more),
-        () if waits => Sources::Asked,
-        () => Sources::Known(gap),
+    if !more.is_empty() {
+        Sources::Lacking(more)
+    } else if waits {
+        Sources::Asked
+    } else {
+        Sources::Known { first_gap: gap }
     }
 }
 

@@ -35,30 +35,30 @@ impl Gossip {
     /// Chooses the members to contact: random ones that answer, one that is down but answers again, and now and then
     /// one that does not answer.
     fn partners(&mut self, answers: &dyn Fn(MemberNumber) -> bool) -> SmallVec<[MemberNumber; 4]> {
-        let (mut good, mut back, mut poor) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut healthy, mut returning, mut silent) = (Vec::new(), Vec::new(), Vec::new());
         for known in self.members.iter().filter(|known| known.member != self.config.me) {
             match (known.down.is_some(), answers(known.member)) {
-                (false, true) => good.push(known.member),
-                (true, true) => back.push(known.member),
-                _ => poor.push(known.member),
+                (false, true) => healthy.push(known.member),
+                (true, true) => returning.push(known.member),
+                _ => silent.push(known.member),
             }
         }
         let mut to = SmallVec::new();
-        for place in 0..FANOUT.min(good.len()) {
-            let chosen = place + self.random.below(good.len() - place);
-            good.swap(place, chosen);
-            to.push(good[place]);
+        for place in 0..FANOUT.min(healthy.len()) {
+            let chosen = place + self.random.below(healthy.len() - place);
+            healthy.swap(place, chosen);
+            to.push(healthy[place]);
         }
-        if !back.is_empty() {
-            to.push(back[self.random.below(back.len())]);
+        if !returning.is_empty() {
+            to.push(returning[self.random.below(returning.len())]);
         }
         // A member that this server cannot hear may still hear this server. So members that do not answer fill the rest
         // of the fan-out.
         let spare = FANOUT.saturating_sub(to.len()).max(usize::from(self.random.below(RETRY_ROUNDS) == 0));
-        for place in 0..spare.min(poor.len()) {
-            let chosen = place + self.random.below(poor.len() - place);
-            poor.swap(place, chosen);
-            to.push(poor[place]);
+        for place in 0..spare.min(silent.len()) {
+            let chosen = place + self.random.below(silent.len() - place);
+            silent.swap(place, chosen);
+            to.push(silent[place]);
         }
         to
     }
@@ -67,7 +67,7 @@ impl Gossip {
     fn window(&mut self) -> Vec<MemberProgress> {
         let mut marks = Vec::new();
         let mut left = GOSSIP_BYTES.get() - FRAME_BYTES;
-        let own = self.place(self.config.me, 0);
+        let own = self.index_of(self.config.me, 0);
         if let Some(own) = own {
             let mark = self.members[own].mark();
             left -= mark.bytes();
@@ -89,7 +89,7 @@ impl Gossip {
     }
 
     /// Merges a message into the local state, and answers it.
-    pub(super) fn take(
+    pub(super) fn merge(
         &mut self,
         from: MemberNumber,
         message: GossipMessage,
@@ -98,7 +98,8 @@ impl Gossip {
     ) {
         match message {
             GossipMessage::Digest { marks } => {
-                if let Some((own, at)) = marks.first().filter(|it| it.member == from).zip(self.place(from, 0))
+                if let Some((own, at)) =
+                    marks.first().filter(|it| it.member == from).zip(self.index_of(from, 0))
                 {
                     self.members[at].met_generation = own.beat.generation;
                 }
@@ -107,12 +108,12 @@ impl Gossip {
                 }
             }
             GossipMessage::News { marks, entries, wants } => {
-                self.take_marks(from, &marks, now_ms, out);
-                self.take_entries(entries, now_ms, out);
+                self.merge_marks(from, &marks, now_ms, out);
+                self.merge_entries(entries, now_ms, out);
                 let mut hint = 0;
                 let mut requested = Vec::new();
                 for member in wants {
-                    let Some(at) = self.place(member, hint) else { continue };
+                    let Some(at) = self.index_of(member, hint) else { continue };
                     hint = at + 1;
                     requested.push(at);
                 }
@@ -121,7 +122,7 @@ impl Gossip {
                     out.sends.push((smallvec![from], GossipMessage::Entries { entries }));
                 }
             }
-            GossipMessage::Entries { entries } => self.take_entries(entries, now_ms, out),
+            GossipMessage::Entries { entries } => self.merge_entries(entries, now_ms, out),
         }
     }
 
@@ -135,8 +136,8 @@ impl Gossip {
     ) -> Option<GossipMessage> {
         let (mut ahead, mut lacks, mut wants) = (Vec::new(), Vec::new(), Vec::new());
         let mut hint = 0;
-        for mark in marks.iter().filter(|mark| is_sane(mark)) {
-            let Some(at) = self.place(mark.member, hint) else { continue };
+        for mark in marks.iter().filter(|mark| is_valid(mark)) {
+            let Some(at) = self.index_of(mark.member, hint) else { continue };
             hint = at + 1;
             let known = &self.members[at];
             let held = Beat { generation: mark.beat.generation, heartbeat: mark.held };
@@ -149,16 +150,16 @@ impl Gossip {
                 wants.push(mark.member);
             }
         }
-        self.take_marks(from, marks, now_ms, out);
+        self.merge_marks(from, marks, now_ms, out);
         // A quarter of the message is reserved for requested members and a quarter for entries. If heartbeats could
         // fill the message, epochs and suspicions would not get through.
         let quarter = GOSSIP_BYTES.get() / 4;
-        let wants = self.some_of(&wants, quarter, |&member| member_bytes(member));
+        let wants = self.fitting_subset(&wants, quarter, |&member| member_bytes(member));
         let free_bytes = GOSSIP_BYTES.get()
             - FRAME_BYTES
             - wants.iter().map(|&member| member_bytes(member)).sum::<usize>();
         let kept = if lacks.is_empty() { 0 } else { quarter };
-        let marks = self.some_of(&ahead, free_bytes - kept, MemberProgress::bytes);
+        let marks = self.fitting_subset(&ahead, free_bytes - kept, MemberProgress::bytes);
         let entries =
             self.gather(&lacks, free_bytes - marks.iter().map(MemberProgress::bytes).sum::<usize>());
         let empty = marks.is_empty() && entries.is_empty() && wants.is_empty();
@@ -166,7 +167,12 @@ impl Gossip {
     }
 
     /// As many items as fit, from a random start, so that no item starves.
-    fn some_of<T: Clone>(&mut self, all: &[T], free_bytes: usize, bytes: impl Fn(&T) -> usize) -> Vec<T> {
+    fn fitting_subset<T: Clone>(
+        &mut self,
+        all: &[T],
+        free_bytes: usize,
+        bytes: impl Fn(&T) -> usize,
+    ) -> Vec<T> {
         let (behind, before) = all.split_at(if all.is_empty() { 0 } else { self.random.below(all.len()) });
         let mut left = free_bytes;
         let fits = |item: &&T| {
@@ -198,10 +204,16 @@ impl Gossip {
         entries
     }
 
-    fn take_marks(&mut self, from: MemberNumber, marks: &[MemberProgress], now_ms: u64, out: &mut GossipOut) {
+    fn merge_marks(
+        &mut self,
+        from: MemberNumber,
+        marks: &[MemberProgress],
+        now_ms: u64,
+        out: &mut GossipOut,
+    ) {
         let mut hint = 0;
-        for mark in marks.iter().filter(|mark| is_sane(mark)) {
-            let Some(at) = self.place(mark.member, hint) else { continue };
+        for mark in marks.iter().filter(|mark| is_valid(mark)) {
+            let Some(at) = self.index_of(mark.member, hint) else { continue };
             hint = at + 1;
             if mark.member == self.config.me {
                 self.on_own_beat(mark.beat, out);
@@ -217,9 +229,9 @@ impl Gossip {
         }
     }
 
-    fn take_entries(&mut self, entries: Vec<GossipEntry>, now_ms: u64, out: &mut GossipOut) {
+    fn merge_entries(&mut self, entries: Vec<GossipEntry>, now_ms: u64, out: &mut GossipOut) {
         for entry in entries {
-            let Some(at) = self.place(entry.member, 0) else { continue };
+            let Some(at) = self.index_of(entry.member, 0) else { continue };
             if entry.member == self.config.me {
                 self.on_own_beat(entry.written, out);
                 continue;
@@ -250,7 +262,7 @@ impl Gossip {
         if beat.generation > self.config.starts {
             out.outlived |= !core::mem::replace(&mut self.outlived, true);
         }
-        if let Some(own) = self.place(self.config.me, 0)
+        if let Some(own) = self.index_of(self.config.me, 0)
             && beat.generation == self.members[own].beat.generation
             && beat.heartbeat <= HEARTBEATS
         {
@@ -272,7 +284,7 @@ impl Gossip {
 }
 
 /// Whether a member's reported progress is valid.
-fn is_sane(mark: &MemberProgress) -> bool {
+fn is_valid(mark: &MemberProgress) -> bool {
     mark.beat.heartbeat <= HEARTBEATS && mark.held <= mark.beat.heartbeat
 }
 

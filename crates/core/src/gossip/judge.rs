@@ -28,27 +28,22 @@ impl Gossip {
             if number == self.config.me {
                 continue;
             }
-            let verdict = match self.members[at].down {
-                None => self.is_lost(at, now_ms, answers).then_some(Verdict::Down),
-                Some(_) => self.has_returned(at, now_ms, answers(number)).then_some(Verdict::Up),
-            };
-            let Some(verdict) = verdict else { continue };
-            let known = &mut self.members[at];
-            known.down = (verdict == Verdict::Down).then_some(Down {
-                at: known.beat,
-                since_ms: now_ms,
-                moved: 0,
-                answers_ms: None,
-            });
-            if verdict == Verdict::Up {
+            let is_down = self.members[at].down.is_some();
+            if !is_down && self.has_failed(at, now_ms, answers) {
+                let known = &mut self.members[at];
+                known.down = Some(Down { at: known.beat, since_ms: now_ms, increases: 0, answers_ms: None });
+                out.verdicts.push((number, Verdict::Down));
+            } else if is_down && self.has_returned(at, now_ms, answers(number)) {
+                let known = &mut self.members[at];
+                known.down = None;
                 // The member may be up only because it answers, so its heartbeat gets a full time limit again.
                 known.increased_ms = now_ms;
+                out.verdicts.push((number, Verdict::Up));
             }
-            out.verdicts.push((number, verdict));
         }
     }
 
-    fn is_lost(&self, at: usize, now_ms: u64, answers: &dyn Fn(MemberNumber) -> bool) -> bool {
+    fn has_failed(&self, at: usize, now_ms: u64, answers: &dyn Fn(MemberNumber) -> bool) -> bool {
         let known = &self.members[at];
         known.is_stale(self.config.down_after_ms, now_ms)
             && !answers(known.member)
@@ -61,7 +56,7 @@ impl Gossip {
         let Some(down) = &mut known.down else { return false };
         if !answers {
             down.answers_ms = None;
-            return down.moved >= 2;
+            return down.increases >= 2;
         }
         let since_ms = *down.answers_ms.get_or_insert(now_ms);
         known.beat > down.at || now_ms.saturating_sub(since_ms) >= window_ms

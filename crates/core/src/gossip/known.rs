@@ -15,7 +15,7 @@ pub(super) struct Down {
     /// Since when, in monotonic milliseconds.
     pub(super) since_ms: u64,
     /// How often the beat has increased since.
-    pub(super) moved: u8,
+    pub(super) increases: u8,
     /// Since when the member answers again, in monotonic milliseconds.
     pub(super) answers_ms: Option<u64>,
 }
@@ -78,7 +78,7 @@ impl KnownMember {
         self.increased_ms = now_ms;
         self.agreed = None;
         if let Some(down) = &mut self.down {
-            down.moved = down.moved.saturating_add(1);
+            down.increases = down.increases.saturating_add(1);
         }
         true
     }

@@ -41,7 +41,7 @@ use smallvec::SmallVec;
 /// How many members a round contacts.
 pub const FANOUT: usize = 3;
 
-/// How many entries `place` scans from the expected position before it falls back to binary search.
+/// How many entries `index_of` scans from the expected position before it falls back to binary search.
 const NEAR: usize = 8;
 
 /// Settings, fixed at the start.
@@ -213,7 +213,7 @@ impl Gossip {
 
     /// Time passed; to be called about every 10 ms. `answers` says whether a member answers this server's pings.
     pub fn on_tick(&mut self, now_ms: u64, answers: &dyn Fn(MemberNumber) -> bool, out: &mut GossipOut) {
-        self.wake(now_ms);
+        self.detect_own_stall(now_ms);
         if now_ms >= self.next_round_ms {
             // Jitter, so that servers that started together do not all send at the same time.
             let interval_ms = self.config.interval_ms;
@@ -233,15 +233,15 @@ impl Gossip {
         now_ms: u64,
         out: &mut GossipOut,
     ) {
-        self.wake(now_ms);
-        if from == self.config.me || self.place(from, 0).is_none() {
+        self.detect_own_stall(now_ms);
+        if from == self.config.me || self.index_of(from, 0).is_none() {
             return;
         }
-        self.take(from, message, now_ms, out);
+        self.merge(from, message, now_ms, out);
     }
 
     /// If this server itself was stalled, restarts the time limits of all members.
-    fn wake(&mut self, now_ms: u64) {
+    fn detect_own_stall(&mut self, now_ms: u64) {
         let before_ms = self.awake_ms.replace(now_ms).unwrap_or(now_ms);
         if now_ms.saturating_sub(before_ms) <= GOSSIP_STALL_MS {
             return;
@@ -254,7 +254,7 @@ impl Gossip {
     fn beat(&mut self, now_ms: u64) {
         let suspects = self.suspicions(now_ms);
         let starts = self.config.starts;
-        let Some(own) = self.place(self.config.me, 0) else { return };
+        let Some(own) = self.index_of(self.config.me, 0) else { return };
         let contents = &self.members[own].contents;
         let is_ready = contents.ready().0 != self.load[READY];
         let load_due = is_ready || now_ms >= self.load_due_ms && contents.load != self.load;
@@ -288,7 +288,7 @@ impl Gossip {
 
     /// The index of a member in the list. Messages list members in the same order, with gaps. So a short scan from the
     /// index `hint` comes first, and binary search is the fallback.
-    fn place(&self, member: MemberNumber, hint: usize) -> Option<usize> {
+    fn index_of(&self, member: MemberNumber, hint: usize) -> Option<usize> {
         let near = self.members.iter().enumerate().skip(hint).take(NEAR);
         let found = near.take_while(|(_, known)| known.member <= member).last();
         match found {

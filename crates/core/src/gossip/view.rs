@@ -46,7 +46,7 @@ impl Gossip {
 
     /// One member.
     pub fn view(&self, member: MemberNumber, now_ms: u64) -> Option<MemberView> {
-        self.place(member, 0).map(|at| self.view_at(at, now_ms))
+        self.index_of(member, 0).map(|at| self.view_at(at, now_ms))
     }
 
     fn view_at(&self, at: usize, now_ms: u64) -> MemberView {
@@ -76,24 +76,24 @@ impl Gossip {
 
     /// The state that a member gossips; `None` if it has not arrived.
     pub fn contents(&self, member: MemberNumber) -> Option<&GossipState> {
-        let known = &self.members[self.place(member, 0)?];
+        let known = &self.members[self.index_of(member, 0)?];
         (known.written.generation > 0).then_some(&known.contents)
     }
 
     /// Whether the member itself has confirmed that its [`Gossip::contents`] are not those of an earlier process.
     pub(crate) fn has_met(&self, member: MemberNumber) -> bool {
-        let known = self.place(member, 0).map(|at| &self.members[at]);
+        let known = self.index_of(member, 0).map(|at| &self.members[at]);
         known.is_some_and(|it| (1..=it.written.generation).contains(&it.met_generation))
     }
 
     /// Which process of a member wrote its [`Gossip::contents`], counted from 1; 0 if none have arrived.
     pub fn written_by(&self, member: MemberNumber) -> u32 {
-        self.place(member, 0).map_or(0, |at| self.members[at].written.generation)
+        self.index_of(member, 0).map_or(0, |at| self.members[at].written.generation)
     }
 
     /// Whether a member is down.
     pub fn is_down(&self, member: MemberNumber) -> bool {
-        self.place(member, 0).is_some_and(|at| self.members[at].down.is_some())
+        self.index_of(member, 0).is_some_and(|at| self.members[at].down.is_some())
     }
 
     /// How often this server stalled for so long that the time limits of all members were restarted.

@@ -3,7 +3,7 @@
 use crate::message::{Body, OpId};
 
 /// Whether a message belongs to a request of a client.
-pub(super) fn serves(body: &Body) -> bool {
+pub(super) fn is_for_client(body: &Body) -> bool {
     matches!(
         body,
         Body::Write { .. }
@@ -20,13 +20,19 @@ pub(super) fn serves(body: &Body) -> bool {
     )
 }
 
-/// For requests that are valid only under one layout: their operation, if they name one. `None` for other messages.
-pub(super) fn asks(body: &Body) -> Option<Option<OpId>> {
-    match body {
-        Body::Exchange(exchange) => (!exchange.is_answer()).then_some(None),
+/// A request that is valid only under the layout of its epoch.
+pub(super) struct EpochBoundRequest {
+    /// The sender's operation, if the request names one.
+    pub(super) op: Option<OpId>,
+}
+
+/// `None` for answers, and for messages that hold under any layout.
+pub(super) fn epoch_bound_request(body: &Body) -> Option<EpochBoundRequest> {
+    let op = match body {
+        Body::Exchange(exchange) if !exchange.is_answer() => None,
         // Both requests and answers of GC rounds are valid only under one layout.
-        Body::Rounds(_) => Some(None),
-        Body::Batch { request, .. } => request.is_answered().then_some(None),
+        Body::Rounds(_) => None,
+        Body::Batch { request, .. } if request.is_answered() => None,
         Body::Write { op, .. }
         | Body::Overwrite { op, .. }
         | Body::SharedWrite { op, .. }
@@ -41,14 +47,15 @@ pub(super) fn asks(body: &Body) -> Option<Option<OpId>> {
         | Body::Count { op, .. }
         | Body::List { op, .. }
         | Body::ListDatabase { op, .. }
-        | Body::ListNames { op, .. } => Some(Some(*op)),
-        Body::Repair { op, .. } | Body::Hint { op, .. } => Some(*op),
-        _ => None,
-    }
+        | Body::ListNames { op, .. } => Some(*op),
+        Body::Repair { op, .. } | Body::Hint { op, .. } => *op,
+        _ => return None,
+    };
+    Some(EpochBoundRequest { op })
 }
 
 /// Whether a message is an answer that only counts under the layout under which it was given.
-pub(super) fn answers(body: &Body) -> bool {
+pub(super) fn is_epoch_bound_answer(body: &Body) -> bool {
     matches!(
         body,
         Body::WriteAck { .. }

@@ -2,7 +2,7 @@
 
 use super::{
     Machines, Shard, layouts,
-    message_kinds::{answers, asks, serves},
+    message_kinds::{EpochBoundRequest, epoch_bound_request, is_epoch_bound_answer, is_for_client},
     stragglers,
 };
 use crate::{
@@ -42,7 +42,7 @@ impl Shard {
     ) {
         self.env.liveness.received(from, &message.body, now, &mut out.events);
         self.env.clock.observe(message.time, now);
-        if serves(&message.body) {
+        if is_for_client(&message.body) {
             self.asked_ms = Some(now.mono_ms);
         }
         self.input(now, store, out, |machines, cx| machines.message(from, message, cx));
@@ -140,9 +140,9 @@ impl Machines {
     /// Handles any message.
     fn message(&mut self, from: MemberNumber, message: Message, cx: &mut Context<'_>) {
         let epoch = cx.layout.epoch();
-        let old_is_fine = cx.config.bug.is(Bug::StaleEpochAccepted);
-        if let Some(op) = asks(&message.body) {
-            if message.epoch != epoch && !(message.epoch < epoch && old_is_fine) {
+        let accepts_stale = cx.config.bug.is(Bug::StaleEpochAccepted);
+        if let Some(EpochBoundRequest { op }) = epoch_bound_request(&message.body) {
+            if message.epoch != epoch && !(message.epoch < epoch && accepts_stale) {
                 self.layouts.peer_has_newer(from, message.epoch, cx);
                 self.coordinator.proposer().saw_refused(&message.body);
                 let requester = match message.body {
@@ -170,7 +170,7 @@ impl Machines {
         }
         // An answer that was given under another layout does not count. The operation starts again with the newer
         // layout.
-        if message.epoch == epoch || old_is_fine || !answers(&message.body) {
+        if message.epoch == epoch || accepts_stale || !is_epoch_bound_answer(&message.body) {
             self.answer(from, message, cx);
         }
     }
@@ -238,7 +238,9 @@ impl Machines {
                 self.task(slot, write.key.clone(), Task::TakeWrite(coordinator, op, write), cx);
             }
             Body::Read { op, key, digest, durable } => {
-                if let Some(digest) = digest.filter(|_| !durable) {
+                if let Some(digest) = digest
+                    && !durable
+                {
                     let Err(reason) = cx.try_fast_read(from, op, (slot, &key), digest) else { return };
                     cx.count_slow(reason);
                 }

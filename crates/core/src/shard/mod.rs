@@ -555,16 +555,22 @@ impl Shard {
     pub fn rests(&self, now: Now) -> bool {
         let Machines { coordinator, hints, rebuilds, comparer, gc, .. } = &self.machines;
         let waits = self.env.replica.parked() > 0 || self.env.replica.awaits_decisions();
-        let asks = coordinator.has_work() || self.machines.drain.has_work() || waits || self.is_serving(now);
-        let moves = comparer.is_asking()
+        let has_requests =
+            coordinator.has_work() || self.machines.drain.has_work() || waits || self.is_serving(now);
+        let has_background_work = comparer.is_asking()
             || self.machines.catch_up.left() > 0
             || rebuilds.has_work()
             || self.machines.reclaimer.has_work()
             || self.machines.active_expiry.has_work()
             || self.machines.snapshots.has_work()
             || hints.are_moving(&self.env.liveness);
-        let begins = self.env.incarnations.is_changing() || self.env.clocks.standing != Standing::Right;
-        let straggles = self.machines.detector.left_ms(now.mono_ms).is_some();
-        !(asks || moves || begins || straggles || gc.has_work() || self.machines.sweep.has_work())
+        let is_starting = self.env.incarnations.is_changing() || self.env.clocks.standing != Standing::Right;
+        let is_straggler = self.machines.detector.left_ms(now.mono_ms).is_some();
+        !(has_requests
+            || has_background_work
+            || is_starting
+            || is_straggler
+            || gc.has_work()
+            || self.machines.sweep.has_work())
     }
 }

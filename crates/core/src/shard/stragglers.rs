@@ -109,7 +109,9 @@ pub(super) fn announce(
     slot: Option<Slot>,
     cx: &mut Context<'_>,
 ) {
-    if let Some(for_ms) = detector.left_ms(cx.now.mono_ms).filter(|_| cx.all_speak(ProtocolLevel::V9)) {
+    if let Some(for_ms) = detector.left_ms(cx.now.mono_ms)
+        && cx.all_speak(ProtocolLevel::V9)
+    {
         cx.send(to, slot, 0, Body::Straggler(StragglerMessage::Avoid { for_ms }));
     }
     if !cx.liveness.connectivity.own().is_whole() && cx.all_speak(ProtocolLevel::V11) {

@@ -191,7 +191,10 @@ impl PeerBook {
 
 impl Book {
     fn hear(&mut self, peer: MemberNumber, addresses: &Addresses) {
-        let Some(entry) = self.entries.get_mut(&peer).filter(|_| !addresses.peer.is_empty()) else { return };
+        if addresses.peer.is_empty() {
+            return;
+        }
+        let Some(entry) = self.entries.get_mut(&peer) else { return };
         if entry.announced.as_ref() != Some(addresses) {
             entry.announced = Some(addresses.clone());
             self.unsaved = true;

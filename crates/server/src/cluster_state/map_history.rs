@@ -84,7 +84,10 @@ impl MapHistory {
         let since = |master| last.map_or(0, |last| last.named_since.get(&master).copied().unwrap_or(number));
         let named_since: BTreeMap<_, _> = masters(map).into_iter().map(|it| (it, since(it))).collect();
         let has_grown = named_since.values().any(|since| *since == number);
-        let grown_ms = last.filter(|_| !has_grown).map_or(now_ms, |last| last.grown_ms);
+        let grown_ms = match last {
+            Some(last) if !has_grown => last.grown_ms,
+            _ => now_ms,
+        };
         let mut former = Vec::new();
         if let Some(last) = last {
             former.extend(last.former.iter().cloned());

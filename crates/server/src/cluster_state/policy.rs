@@ -191,8 +191,10 @@ impl PolicyCopy {
     /// A server without peers cannot miss an edit, so its lease does not end.
     pub(crate) fn set_alone(&self, is_alone: bool, now_ms: u64) {
         let _unchanged = self.current_until_ms.fetch_update(Release, Acquire, |until_ms| match until_ms {
-            u64::MAX => (!is_alone).then_some(now_ms + LEASE_MS),
-            _ => (is_alone && now_ms < until_ms).then_some(u64::MAX),
+            u64::MAX if is_alone => None,
+            u64::MAX => Some(now_ms + LEASE_MS),
+            _ if is_alone && now_ms < until_ms => Some(u64::MAX),
+            _ => None,
         });
     }
 
@@ -202,7 +204,8 @@ impl PolicyCopy {
         let next = |until_ms: u64| match until_ms {
             0 => None,
             _ if until_ms <= now_ms => Some(0),
-            _ => (until_ms <= now_ms + LEASE_MS - LEASE_STEP_MS).then_some(now_ms + LEASE_MS),
+            _ if until_ms <= now_ms + LEASE_MS - LEASE_STEP_MS => Some(now_ms + LEASE_MS),
+            _ => None,
         };
         if self.current_until_ms.fetch_update(Release, Acquire, next).is_ok_and(|until_ms| until_ms <= now_ms)
         {

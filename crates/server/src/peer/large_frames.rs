@@ -22,7 +22,7 @@ impl LargeFrames {
 
     /// Queues a frame, unless the queue is full. `fragment_tag`: the cluster tag, if the peer knows fragments.
     pub(super) fn push(&mut self, frame: &Bytes, is_answer: bool, fragment_tag: Option<u64>) -> bool {
-        let tag = fragment_tag.filter(|_| frame.len() > FRAGMENTED_BYTES);
+        let tag = if frame.len() > FRAGMENTED_BYTES { fragment_tag } else { None };
         let (queued, most) = match tag {
             Some(_) => (self.fragmented_bytes, LINK_FRAGMENTED_BYTES),
             None => (self.bytes - self.fragmented_bytes, LINK_LARGE_BYTES),
@@ -31,7 +31,9 @@ impl LargeFrames {
             return false;
         }
         self.bytes += frame.len();
-        self.fragmented_bytes += tag.map_or(0, |_| frame.len());
+        if tag.is_some() {
+            self.fragmented_bytes += frame.len();
+        }
         self.frames.push_back((frame.clone(), tag));
         true
     }

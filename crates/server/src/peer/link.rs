@@ -172,7 +172,9 @@ impl Link {
         // higher limit.
         match &frame.large {
             Some(frame) => {
-                self.large.push(frame, is_answer, fragment_tag).then_some(()).ok_or(Unsent::Full)?
+                if !self.large.push(frame, is_answer, fragment_tag) {
+                    return Err(Unsent::Full);
+                }
             }
             None => {
                 self.check_capacity(is_answer)?;

@@ -408,7 +408,9 @@ impl Peer {
             // Ends the task that dials. If the link is needed again, a new task is started.
             std::mem::take(&mut remote.changed).notify_one();
             (remote.leaving, remote.dialing) = (true, false);
-            leaving.extend(remote.link.is_some().then_some(shard));
+            if remote.link.is_some() {
+                leaving.push(shard);
+            }
             remote.link.is_some()
         });
         leaving
@@ -418,7 +420,7 @@ impl Peer {
     fn lost(&mut self) -> LinkChange {
         let was_up = std::mem::take(&mut self.up);
         LinkChange {
-            states: was_up.then_some(LinkState::Down).into_iter().collect(),
+            states: if was_up { vec![LinkState::Down] } else { Vec::new() },
             concerns_all: self.pairing.is_some_and(|pairing| pairing.form() == Form::EachServer),
         }
     }

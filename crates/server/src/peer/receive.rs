@@ -126,7 +126,9 @@ async fn read_messages(
         wait_for_gates(&shared.gates, crossed).await;
         let pause = shard.driver.borrow().backpressure_pause(SLOW_PEER_MS, read, &mut owed);
         // A pause for each fragment would hold up the pings behind them for seconds.
-        if let Some(pause) = pause.filter(|_| !frames.1.is_open()) {
+        if let Some(pause) = pause
+            && !frames.1.is_open()
+        {
             sleep(pause).await;
         }
         if input.capacity() - input.len() < PEER_SPARE_BYTES {

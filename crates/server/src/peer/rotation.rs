@@ -113,7 +113,9 @@ pub(crate) fn check_links(links: &mut Links, driver: &mut Driver, dirty: &mut Ve
         });
         if let Some(proofs) = trust.unsent_proofs(&secrets) {
             proofs.encode(cluster_tag, link.output().buffer());
-            dirty.extend(link.mark().then_some((peer, shard)));
+            if link.mark() {
+                dirty.push((peer, shard));
+            }
             driver.flush_later();
         }
     }

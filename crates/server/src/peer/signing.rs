@@ -43,7 +43,9 @@ impl Signing {
             return self.channel.send(&step(mac(secret, &self.transcript, side))).await;
         }
         let SecretProofs { main, extra } = prove(&self.secrets, &self.transcript, side);
-        if let Some(extra) = extra.filter(|_| self.transcript.both_rotate()) {
+        if let Some(extra) = extra
+            && self.transcript.both_rotate()
+        {
             self.channel.send(&Handshake::ExtraProof(extra)).await?;
         }
         self.channel.send(&step(main)).await

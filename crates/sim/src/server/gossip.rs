@@ -30,10 +30,10 @@ impl SimServer {
         let Some(process) = &mut self.process else { return };
         process.gossip.set_protocol(own);
         self.protocol = members.limited_to(own);
+        let map = if self.protocol.at_most >= ProtocolLevel::V5 { self.map.as_ref() } else { None };
         for unit in &mut process.units {
             unit.shard.set_protocol(self.protocol);
-            unit.shard
-                .set_routing_map(self.map.clone().filter(|_| self.protocol.at_most >= ProtocolLevel::V5));
+            unit.shard.set_routing_map(map.cloned());
         }
     }
 }

@@ -240,7 +240,10 @@ impl ShardStore {
     }
 
     fn note_written(&mut self, mutations: &[Mutation<'_>]) {
-        for mutation in mutations.iter().filter(|_| self.cold) {
+        if !self.cold {
+            return;
+        }
+        for mutation in mutations {
             if let Mutation::Put { key, .. } | Mutation::Forget { key, .. } = mutation {
                 self.written.push(key.to_vec());
             }

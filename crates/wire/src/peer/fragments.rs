@@ -42,7 +42,9 @@ impl Reassembly {
         match parser.next(&mut self.0)? {
             None => {
                 // The parser has checked the length.
-                if let Some(length) = self.0.first_chunk().filter(|_| arrived >= PROVEN_BYTES) {
+                if let Some(length) = self.0.first_chunk()
+                    && arrived >= PROVEN_BYTES
+                {
                     self.0.reserve(LENGTH_BYTES + u32::from_le_bytes(*length) as usize - arrived);
                 }
                 Ok(None)

@@ -139,7 +139,7 @@ impl Handler<'_> {
             self.reply(|writer| writer.error(TOO_MANY));
             return Step::Close;
         }
-        let written_key = call.command.key().filter(|_| self.metric.is_write());
+        let written_key = if self.metric.is_write() { call.command.key() } else { None };
         let is_queued = self.client.session.transaction.is_some() && call.spec.queued;
         let has_small_reply = is_queued || written_key.is_some() && !returns_value(&call.command);
         // Commands that are answered immediately must wait too: while the client reads nothing, their replies would grow
@@ -213,7 +213,10 @@ impl Handler<'_> {
 
     /// Starts a command that has passed all checks, or holds it.
     fn start_in_order(&mut self, call: Call, args: &Args) -> Step {
-        if let Some(key) = call.command.key().filter(|_| call.is_namespaced() && self.may_hold(&call)) {
+        if let Some(key) = call.command.key()
+            && call.is_namespaced()
+            && self.may_hold(&call)
+        {
             self.gather(self.client.held.lanes.use_of(call.lane_access(), key));
         }
         let lanes = &self.client.held.lanes;

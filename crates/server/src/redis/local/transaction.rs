@@ -122,7 +122,9 @@ pub(crate) fn plan(client: &mut Connection, driver: &Driver) -> Result<DueTransa
     });
     match Execution::plan(commands, arguments, watched, &environment(&client.session, driver)) {
         Ok(execution) => {
-            if let Some((counters, commands)) = counted.filter(|_| execution.is_one_change()) {
+            if let Some((counters, commands)) = counted
+                && execution.is_one_change()
+            {
                 commands.into_iter().for_each(|command| counters.count_call(command, &[], 0));
             }
             Ok(DueTransaction { execution, queued_bytes })

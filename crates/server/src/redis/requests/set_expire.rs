@@ -32,7 +32,10 @@ pub(crate) fn expiry(
         return None;
     }
     let mut command = BytesMut::from(command);
-    let args = RequestParser::new(true).next(&mut command).ok()?.filter(|_| command.is_empty())?;
+    let args = RequestParser::new(true).next(&mut command).ok()??;
+    if !command.is_empty() {
+        return None;
+    }
     let mut call = Call::parse(&args).ok()?;
     session.enter_database(&driver.shared, &mut call).ok()?;
     let Command::Modify { key, change: Change::Expire { ms, from_now, only_if: None } } = call.command else {
