@@ -279,7 +279,7 @@ impl CommandGroup {
         if let (0, Some(first)) = (count, self.rest.front()) {
             named_keys(&first.key, &first.change, &mut |key, uses| {
                 if uses.reads {
-                    keys.insert(key.clone());
+                    keys.push(key.clone());
                 }
             });
         }
