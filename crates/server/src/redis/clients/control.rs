@@ -79,8 +79,7 @@ impl Clients {
         let is_meant = |client: &Connection| {
             let remote = client.remote.to_string();
             let local = || client.output.transport().local_address().map(|local| local.to_string());
-            !client.broken
-                && !client.ended
+            !client.lifecycle.is_closing()
                 && is_seen_from(namespace, client)
                 && passes(client, &kill.kind)
                 && kill.id.is_none_or(|id| id == client.id)
@@ -114,7 +113,9 @@ impl Clients {
             return if blocking::interrupt(&mut handler, reply) { vec![id] } else { Vec::new() };
         }
         let is_meant = |(connection, _): &&(ConnectionId, Seq)| {
-            self.connections.get(*connection).is_some_and(|client| client.id == id && !client.broken)
+            self.connections
+                .get(*connection)
+                .is_some_and(|client| client.id == id && !client.lifecycle.is_disconnected())
         };
         let Some(&(connection, seq)) = self.queues.waits.iter().find(is_meant) else { return Vec::new() };
         self.queues.waits.retain(|&(waiter, _)| waiter != connection);
@@ -168,7 +169,7 @@ impl Clients {
         handler.finish(seq, Counted::No, bytes);
         if leaves {
             // A connection that has killed itself is closed once its reply is sent.
-            handler.client.ended = true;
+            handler.client.lifecycle.drain();
             handler.queues.leaving.push(connection);
         }
     }

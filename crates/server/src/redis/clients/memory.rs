@@ -80,7 +80,7 @@ impl MemoryShortage {
         let is_one_command =
             self.namespace.is_some() && !client.output.blocked && client.input > self.most / 2;
         match () {
-            () if client.broken => 0,
+            () if client.lifecycle.is_disconnected() => 0,
             () if spares_nobody => all,
             // The readers of its keyspace wait for this client, whoever has caused the shortage.
             () if self.namespace.is_none()
@@ -122,7 +122,8 @@ impl Clients {
             self.doubled_since_ms.is_some_and(|since_ms| since_ms + READER_PATIENCE_MS < now_ms);
         let Some(mut shortage) = MemoryShortage::find(memory) else { return mine.store(0, Relaxed) };
         // A closed connection that is still finishing a command will free its memory, so that memory is not part of the excess.
-        let closed = self.iter().filter(|(_, client)| client.broken && shortage.concerns(client));
+        let closed =
+            self.iter().filter(|(_, client)| client.lifecycle.is_disconnected() && shortage.concerns(client));
         let closed_bytes = closed.map(|(_, client)| client.memory.charged().all).sum();
         shortage.used.all = shortage.used.all.saturating_sub(closed_bytes);
         let mut excess = shortage.used.all.saturating_sub(shortage.most);
@@ -162,7 +163,7 @@ impl Clients {
             None => ("all connections together", "--client-memory"),
         };
         let client = self.connections.get(connection).expect("the caller has just listed it");
-        if !client.ended {
+        if !client.lifecycle.is_draining() {
             tracing::warn!(
                 remote = %client.remote,
                 held = client.memory.charged().all,

@@ -18,7 +18,7 @@ impl Clients {
     pub(crate) fn on_cut_off(&mut self, driver: &mut Driver, is_new: bool) {
         let Some(closed) = ClosedKeyspaces::now(&driver.shared) else { return };
         let leaves = |client: &Connection| {
-            !client.broken
+            !client.lifecycle.is_disconnected()
                 && (closed.include(client)
                     || is_new && client.port == Port::Sentinel && client.is_subscribed())
         };

@@ -112,10 +112,9 @@ impl Clients {
         std::mem::swap(&mut self.queues.dirty, empty);
         empty.retain(|&connection| {
             let Some(client) = self.connections.get_mut(connection) else { return false };
-            let waits = client
-                .replies
-                .first()
-                .is_some_and(|next| !client.broken && client.cork.holds(next, client.output.waiting()));
+            let waits = client.replies.first().is_some_and(|next| {
+                !client.lifecycle.is_disconnected() && client.cork.holds(next, client.output.waiting())
+            });
             if waits {
                 client.output.dirty = false;
                 if client.cork.enlist() {
@@ -171,7 +170,7 @@ impl Clients {
             self.with(driver, connection, |handler| match handler.client.session.database.namespace() {
                 // Software for one Redis connects again after a close, but may exit after an error.
                 Some(_) => {
-                    handler.client.ended = true;
+                    handler.client.lifecycle.drain();
                     handler.client.begun_before_stop = Some(Seq::MAX);
                     blocking::finish_turn(handler);
                     handler.queues.leaving.push(connection);
@@ -183,7 +182,8 @@ impl Clients {
 
     /// Whether no command is in flight and every reply is written. A client that is sent away also gets the time to read its replies.
     pub(crate) fn is_drained(&self, now_ms: u64) -> bool {
-        let may_read = |client: &Connection| client.ended && now_ms < client.took_ms + LAST_READ_MS;
+        let may_read =
+            |client: &Connection| client.lifecycle.is_draining() && now_ms < client.took_ms + LAST_READ_MS;
         self.iter().all(|(_, client)| client.is_idle() && !client.is_writing() && !may_read(client))
     }
 

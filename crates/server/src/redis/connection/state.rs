@@ -37,7 +37,7 @@ use crate::{
         pubsub::Subscriber,
         render::ReplyKind,
         routing::{ClientMap, RoutedClient},
-        session::{DueTransaction, Session, Tenancy},
+        session::{ConnectionLifecycle, DueTransaction, Session, Tenancy},
     },
     shared::Shared,
     telemetry::ClientDescription,
@@ -74,7 +74,6 @@ pub(crate) struct Connection {
     pub(crate) barrier: Option<Seq>,
     /// Set while the connection is beyond `max-connections`.
     pub(crate) is_spare: bool,
-    /// The namespace of a login has too many connections, so this one is closed.
     pub(crate) is_refused: bool,
     /// Wakes the connection's task while the task waits to continue.
     pub(crate) resume: Option<Waker>,
@@ -91,12 +90,8 @@ pub(crate) struct Connection {
     pub(crate) begun_before_stop: Option<Seq>,
     /// The transaction that is being executed.
     pub(crate) due: Option<Box<DueTransaction>>,
-    /// The client has closed its socket. The commands that have arrived still run, and their replies are dropped.
     pub(crate) has_hung_up: bool,
-    /// The server has closed the socket. Only what has begun is finished: see [`Connection::is_writing`].
-    pub(crate) broken: bool,
-    /// The client was informed that the connection ends; nothing more starts.
-    pub(crate) ended: bool,
+    pub(crate) lifecycle: ConnectionLifecycle,
     /// Bytes that the client has sent and that are not executed yet.
     pub(crate) input: usize,
     /// When the socket last accepted bytes, in monotonic milliseconds.
@@ -156,8 +151,7 @@ impl Connection {
             has_hung_up: false,
             begun_before_stop: None,
             due: None,
-            broken: false,
-            ended: false,
+            lifecycle: ConnectionLifecycle::default(),
             input: 0,
             took_ms: 0,
             memory: shared.client_memory.accounts.open(None),
@@ -304,11 +298,7 @@ impl Connection {
     /// Whether to read commands ahead because the client does not read its replies: many clients send all their
     /// commands before they read the first reply. Never true for a client that is not authenticated.
     pub(crate) fn may_send_ahead(&self) -> bool {
-        self.output.blocked
-            && self.session.login.is_authenticated()
-            && !self.ended
-            && !self.broken
-            && !self.has_hung_up
+        self.output.blocked && self.session.login.is_authenticated() && self.lifecycle.is_open()
     }
 
     /// The memory that the connection uses, in bytes.
@@ -348,12 +338,12 @@ impl Connection {
 
     /// Whether the connection starts no further command.
     pub(crate) fn is_closed(&self) -> bool {
-        (self.broken || self.ended) && !self.is_executing()
+        self.lifecycle.is_closing() && !self.is_executing()
     }
 
     /// Whether the client has gone. One that has closed only its sending side looks the same.
     pub(crate) fn has_gone(&self) -> bool {
-        self.broken || self.has_hung_up || self.output.transport().has_ended()
+        !self.lifecycle.can_send() || self.output.transport().has_ended()
     }
 
     /// Whether a command is under way that may write in several steps. The connection is kept until the command is finished, also
@@ -386,7 +376,7 @@ impl Connection {
 
     /// Starts nothing more and drops all replies that are not rendered yet.
     pub(crate) fn end(&mut self) {
-        self.ended = true;
+        self.lifecycle.drain();
         self.replies = ReplyQueue::new();
         self.held.clear();
         self.runs = Runs::default();
@@ -414,7 +404,8 @@ impl Connection {
         let waits =
             barrier.is_some_and(|pending| matches!(pending.work, PendingWork::Wait(_) | PendingWork::Pop(_)));
         let is_popping = self.blocking_pop().is_some_and(PendingPop::has_last_turn);
-        !self.broken && (is_popping || self.output.waiting() > 0 || !self.replies.is_empty() && !waits)
+        !self.lifecycle.is_disconnected()
+            && (is_popping || self.output.waiting() > 0 || !self.replies.is_empty() && !waits)
     }
 
     /// Wakes the connection's task, so that it checks again whether it may go on.
@@ -493,7 +484,7 @@ impl Connection {
     #[inline]
     pub(crate) fn may_keep_reading(&self, driver: &Driver) -> bool {
         self.input + self.session.transaction.as_ref().map_or(0, |it| it.bytes()) <= INPUT_LARGE_BYTES
-            || self.broken
+            || self.lifecycle.is_disconnected()
             || driver.shared.client_memory.may_read_on(self.id, &self.memory, driver.reading.now.mono_ms)
     }
 

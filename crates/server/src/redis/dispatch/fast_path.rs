@@ -51,10 +51,7 @@ impl Handler<'_> {
         require(session.transaction.is_none() && session.watched.is_empty(), SlowReason::Transaction)?;
         require(session.silence == Silence::Nothing && client.subscriber.is_none(), SlowReason::ReplyMode)?;
         require(!session.read.need.is_by_dc() && !session.write.need.is_by_dc(), SlowReason::DcLevel)?;
-        require(
-            !client.broken && !client.ended && !client.has_hung_up && !client.is_spare,
-            SlowReason::Closing,
-        )?;
+        require(client.lifecycle.is_open() && !client.is_spare, SlowReason::Closing)?;
         require(client.barrier.is_none() && !client.held.is_paused, SlowReason::Ordering)?;
         require(client.admission == Admission::None && client.waited_ms == 0, SlowReason::Admission)?;
         let owes_little = replies.len() < CONNECTION_READS

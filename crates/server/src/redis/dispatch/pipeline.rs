@@ -346,7 +346,7 @@ pub(crate) fn prefetch_keys(driver: &mut Driver, database: Database, input: &[u8
 /// ends.
 fn may_reply(handler: &Handler<'_>) -> bool {
     let client = &handler.client;
-    client.broken || client.ended || client.has_budget(true, handler.driver.shared.client_memory.is_crowded())
+    client.lifecycle.is_closing() || client.has_budget(true, handler.driver.shared.client_memory.is_crowded())
 }
 
 /// What a connection has to execute before its further input.

@@ -121,7 +121,10 @@ pub(super) fn log_in(
         Ok(user) => Ok(user),
     };
     // A client that leaks connections would keep this one too.
-    client.is_refused |= user.as_ref().is_err_and(|text| *text == TOO_MANY);
+    if user.as_ref().is_err_and(|text| *text == TOO_MANY) {
+        client.lifecycle.refuse();
+        client.is_refused = true;
+    }
     if user.is_err() && is_for_namespace {
         client.session.login.require_credentials();
     }

@@ -6,7 +6,7 @@
 use super::{shard::ShardPubSub, subscriber::Subscriber, subscriptions::Subscription, time_slice::TimeSlice};
 use crate::{
     driver::Driver,
-    redis::session::Session,
+    redis::session::{ConnectionLifecycle, Session},
     telemetry::metrics::ShardMetrics,
     threads::{ConnectionId, Seq},
     transport::Output,
@@ -41,10 +41,8 @@ pub(crate) struct PubSubClient<'a> {
     pub(crate) subscriber: &'a mut Option<Box<Subscriber>>,
     pub(crate) shard: &'a mut ShardPubSub,
     pub(crate) driver: &'a mut Driver,
-    /// The socket is closed.
-    pub(crate) broken: bool,
-    /// The client was informed that the connection ends.
-    pub(crate) ended: bool,
+    /// A copy. The connection's own state changes through `effects`.
+    pub(crate) lifecycle: ConnectionLifecycle,
     /// A transaction has begun, and has commands that have not started.
     pub(crate) is_executing: bool,
     pub(crate) owes_replies: bool,
@@ -145,7 +143,8 @@ impl PubSubClient<'_> {
         tracing::warn!(remote = %self.remote, "a subscriber is disconnected: {why}");
         self.driver.metrics.pubsub.closed.one();
         self.leave();
-        (self.broken, self.effects.disconnect) = (true, true);
+        self.lifecycle.disconnect();
+        self.effects.disconnect = true;
     }
 
     /// Messages of the connection's keyspace may be lost. Software for Redis learns that only from the end of its connection.
@@ -187,7 +186,7 @@ impl PubSubClient<'_> {
         }
         // In RESP2, a client without subscriptions would take a message for a reply.
         let expects_messages = is_subscribed || self.session.protocol == Protocol::Resp3;
-        if !deferred.is_empty() && expects_messages && !self.broken && !self.ended {
+        if !deferred.is_empty() && expects_messages && !self.lifecycle.is_closing() {
             self.output.buffer().extend_from_slice(&deferred);
             self.effects.flush = true;
         }

@@ -60,7 +60,7 @@ impl PubSubClient<'_> {
     pub(crate) fn advance(&mut self, slice: &mut TimeSlice) -> Option<(Seq, Vec<u8>)> {
         let mut command = self.subscriber.as_mut()?.command.take()?;
         self.effects.flush = true;
-        while !self.broken && self.step(&mut command, slice) {
+        while !self.lifecycle.is_disconnected() && self.step(&mut command, slice) {
             if slice.is_over() {
                 self.subscriber.as_mut().expect("no step removes it").command = Some(command);
                 self.shard.busy.push_back(self.connection);

@@ -67,7 +67,7 @@ impl PubSubClient<'_> {
         let (&Recipient { interest, number, .. }, message, protocol) =
             (recipient, &run[0].0, self.session.protocol);
         let (defers, unsent_bytes) = (self.defers_messages(), self.output.waiting());
-        if self.broken || self.ended {
+        if self.lifecycle.is_closing() {
             return 0;
         }
         let Some(subscriber) = self.subscriber.as_mut() else { return 0 };

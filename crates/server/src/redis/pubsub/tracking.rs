@@ -220,7 +220,7 @@ impl PubSubClient<'_> {
     }
 
     fn push(&mut self, words: &[&str], last: &Reply) {
-        if self.broken || self.ended {
+        if self.lifecycle.is_closing() {
             return;
         }
         if self.output.waiting() + self.subscriber.as_ref().map_or(0, |it| it.deferred.len())

@@ -37,7 +37,7 @@ fn update<T>(driver: &Driver, input: impl FnOnce(&mut WaitList<PopAddress>) -> T
 
 /// Starts a blocking pop. All commands before it are finished.
 pub(crate) fn begin(handler: &mut Handler<'_>, mut pop: Pop) {
-    if handler.client.has_hung_up {
+    if handler.client.lifecycle.has_hung_up() {
         return handler.disconnect();
     }
     if pop.writes() && handler.refuses_level(handler.client.session.write) {
@@ -88,7 +88,7 @@ fn take_turn(handler: &mut Handler<'_>, seq: Seq, key: usize) {
     let (client, reading) = (&*handler.client, handler.driver.reading);
     let pending = client.blocking_pop().expect("the caller has found the pop");
     let allowed = match () {
-        () if client.broken || client.ended => return answer(handler, seq, &Reply::NullArray),
+        () if client.lifecycle.is_closing() => return answer(handler, seq, &Reply::NullArray),
         () if client.session.login.revision() == pending.revision => Ok(()),
         () => access::check_held(client, handler.driver, pending.pop.args()),
     };
@@ -127,8 +127,7 @@ fn run(client: &mut Connection, seq: Seq, runner: Runner, state: PopState) {
 /// The runner of the pop at `seq` has ended. Returns the result if it is the reply.
 pub(super) fn on_ending(handler: &mut Handler<'_>, seq: Seq, ending: Ending) -> Option<CommandResult> {
     let is_last = handler.client.blocking_pop().is_some_and(PendingPop::has_last_turn);
-    let is_gone =
-        if is_last { handler.client.has_gone() } else { handler.client.broken || handler.client.ended };
+    let is_gone = if is_last { handler.client.has_gone() } else { handler.client.lifecycle.is_closing() };
     let gone = is_gone.then(|| environment(&handler.client.session, handler.driver));
     let pending = pop_at(handler.client, seq).expect("the caller has found the pop");
     let (finding, result) =

@@ -234,7 +234,7 @@ impl Handler<'_> {
 
     /// Closes the socket; the connection's task sees the end and cleans up.
     pub(crate) fn disconnect(&mut self) {
-        self.client.broken = true;
+        self.client.lifecycle.disconnect();
         self.client.output.shut_down();
         self.client.wake();
         if self.client.is_writing() {
@@ -260,7 +260,7 @@ impl Handler<'_> {
     /// Closes a connection with an error in place of its next reply. Replies that are not rendered yet are dropped. If
     /// much output is already waiting, the socket is closed immediately, without the error.
     pub(crate) fn close_with_error(&mut self, text: &str) {
-        if self.client.ended || self.client.output.waiting() > CONNECTION_REPLY_BYTES {
+        if self.client.lifecycle.is_draining() || self.client.output.waiting() > CONNECTION_REPLY_BYTES {
             return self.disconnect();
         }
         if self.client.is_writing() {
@@ -282,8 +282,7 @@ impl Handler<'_> {
     pub(crate) fn pubsub<T>(&mut self, step: impl FnOnce(&mut PubSubClient<'_>) -> T) -> T {
         let client = &mut *self.client;
         let mut lent = PubSubClient {
-            broken: client.broken,
-            ended: client.ended,
+            lifecycle: client.lifecycle,
             is_executing: client.is_executing(),
             owes_replies: !client.replies.is_empty(),
             is_blocked: client.replies.len() == 1 && client.blocking_pop().is_some(),
@@ -336,7 +335,7 @@ impl Handler<'_> {
             return self.disconnect();
         }
         // Commands that have started get their replies, such as the `ACL DELUSER` of the user itself.
-        client.ended = true;
+        client.lifecycle.drain();
         self.queues.leaving.push(self.connection);
     }
 

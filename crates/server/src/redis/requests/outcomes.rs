@@ -90,7 +90,7 @@ impl Handler<'_> {
             client.blocking_pop().is_some_and(|pop| matches!(pop.state, PopState::PushingBack));
         let may_have_gone = !is_pushing_back && client.has_gone();
         // A client that waits for an element counts as gone when its input ends.
-        let may_read_on = !client.broken && !client.has_hung_up && client.blocking_pop().is_none();
+        let may_read_on = client.lifecycle.can_send() && client.blocking_pop().is_none();
         let Some(run) = client.runs.open.get_mut(&seq) else { return };
         run.is_asleep = false;
         if let Some(runner) = &mut run.runner {
@@ -101,7 +101,7 @@ impl Handler<'_> {
             };
             if is_cancelled {
                 client.held.kill();
-                client.ended = true;
+                client.lifecycle.drain();
             }
             runner.wake();
         }
@@ -326,9 +326,13 @@ impl Handler<'_> {
                 it.settle();
             });
         }
-        if self.client.subscriber.is_some() || self.client.blocking_pop().is_some() || self.client.broken {
+        if self.client.subscriber.is_some()
+            || self.client.blocking_pop().is_some()
+            || self.client.lifecycle.is_disconnected()
+        {
             return self.disconnect();
         }
+        self.client.lifecycle.hang_up();
         self.client.has_hung_up = true;
         self.client.output.discard();
         self.after_write();

@@ -228,10 +228,10 @@ impl ConnectionTask {
     async fn linger(&self, input: &mut ClientInput) {
         let owed = || {
             self.with(|handler| match &handler.client {
-                client if client.broken => (0, DRAIN_MS),
+                client if client.lifecycle.is_disconnected() => (0, DRAIN_MS),
                 client => (
                     client.replies.len() + client.output.waiting(),
-                    if client.ended { LINGER_MS } else { DRAIN_MS },
+                    if client.lifecycle.is_draining() { LINGER_MS } else { DRAIN_MS },
                 ),
             })
         };
@@ -248,7 +248,8 @@ impl ConnectionTask {
     /// Ends when everything is sent and the client has closed its side.
     async fn last_replies(&self, input: &mut ClientInput) {
         let drained = async {
-            while !self.with(|handler| handler.client.broken || handler.client.is_idle()) {
+            while !self.with(|handler| handler.client.lifecycle.is_disconnected() || handler.client.is_idle())
+            {
                 self.resumed().await;
             }
         };
@@ -261,11 +262,11 @@ impl ConnectionTask {
             () = drop_input => {}
         }
         // Its place is for other keyspaces.
-        if self.with(|handler| handler.client.is_refused) {
+        if self.with(|handler| handler.client.lifecycle.is_refused()) {
             return;
         }
         self.with(|handler| {
-            if !handler.client.broken {
+            if !handler.client.lifecycle.is_disconnected() {
                 handler.client.output.finish();
             }
         });
@@ -318,7 +319,7 @@ impl ConnectionTask {
             self.with(|handler| {
                 let client = &mut *handler.client;
                 if !std::mem::replace(&mut registered, true) {
-                    if client.broken && !client.is_writing() {
+                    if client.lifecycle.is_disconnected() && !client.is_writing() {
                         return Poll::Ready(());
                     }
                     client.resume = Some(cx.waker().clone());

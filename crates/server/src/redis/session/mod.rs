@@ -1,7 +1,9 @@
-//! What a client has chosen or proven: its user, its database, its levels, and the transaction that it is sending.
+//! What a client has chosen or proven: its user, its database, its levels, and the transaction that it is sending. Also
+//! whether its connection is still open.
 
 mod database;
 mod environment;
+mod lifecycle;
 mod login;
 mod random;
 mod settings;
@@ -10,6 +12,7 @@ mod transaction;
 mod upgrade;
 
 pub(super) use environment::environment;
+pub(super) use lifecycle::ConnectionLifecycle;
 pub(super) use login::{CLUSTER_SECRET, Login};
 pub(super) use random::{next_seed, random_cursor};
 pub(super) use settings::{Session, Silence};
