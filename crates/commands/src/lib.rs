@@ -125,7 +125,7 @@ pub use compound::{
     watched::{Observation, Watch, Watched},
 };
 pub use cw::{
-    large::{LOAD_LOST, fetch_command, load_commands, load_encoder},
+    fetch_load::{LOAD_LOST, fetch_command, load_commands, load_encoder},
     read_need, read_timeout_ms,
 };
 pub use draft::Draft;
@@ -134,7 +134,7 @@ pub use fault::{Exceeded, Fault};
 pub use lanes::{LaneAccess, LaneId, LaneRound, LaneUse, Lanes};
 pub use listing::{FlushScope, ListingQuery, Listings};
 pub use metric::{Access, Metric};
-pub use procedures::large::{ReadProgress, WholeRead};
+pub use procedures::paged::{ReadProgress, WholeRead};
 pub use procedures::{KeyFilter, KeySelection, Permits, ScanGoal, WholeReply};
 pub use runner::{
     Answer, Arrival, CommandResult, Dispatch, Ending, Environment, Failure, Forecast, RunState, RunThread,

@@ -71,7 +71,7 @@ pub const READ_AHEAD_AFTER_MS: u64 = 20;
 pub const STALLED_MS: u64 = 1_000;
 /// The same for a client that holds mostly replies, while the memory limit is only slightly exceeded. Also how long clients may hold twice
 /// that limit.
-pub const READER_PATIENCE_MS: u64 = 5_000;
+pub const READER_GRACE_MS: u64 = 5_000;
 /// While client memory is exceeded, large replies of a keyspace wait if it is sending this part of that memory.
 pub(crate) const SENDING_PART: usize = 64;
 /// A reply of more bytes than this is made only if there is memory for it.
@@ -82,7 +82,7 @@ pub const REPLIES_AHEAD_BYTES: usize = 32 * 1024 * 1024;
 pub const CONNECTIONS_PER_FREE: usize = 8;
 /// Longest time that a large command or reply over several keys waits for others that make no progress, in
 /// milliseconds.
-pub const GATHER_PATIENCE_MS: u64 = 1_500;
+pub const GATHER_WAIT_MS: u64 = 1_500;
 /// Connections that use less memory than this do not count towards the limit of all clients, in bytes.
 pub const UNCOUNTED_BYTES: usize = 16 * 1024;
 /// Time in which all connections of a shard with waiting commands should have had a turn, in microseconds.

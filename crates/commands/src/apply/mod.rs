@@ -25,7 +25,7 @@ use crate::{
     Change, ChangeResult, Draft, Exceeded, Fault, ListingQuery, PagedChange, SlotDraft,
     change::{ChangeRefusal, preview::Preview},
     collection::ValueType,
-    cw::large::LOAD_LOST,
+    cw::fetch_load::LOAD_LOST,
     limits::{ChangeLimits, ENCODING_BYTES},
     slot_draft::ChangeScope,
     table::resolve,

@@ -6,7 +6,7 @@ use crate::{
     args::is,
     collection::{Root, SearchCursor, SearchStep, WhichTree, page_entry},
     command::Handler,
-    cw::large::{LOAD_LOST, fetch_pages},
+    cw::fetch_load::{LOAD_LOST, fetch_pages},
     limits::{LOAD_EXPIRY_MS, SEARCH_BYTES, UNRESERVED_BYTES},
     reply::{error, integer, memory_bytes, ok},
     strings,

@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_wraps_stops_or_fails() {
+    fn an_overflow_wraps_saturates_or_fails() {
         let add = |kind, by, overflow| step(kind, 0, FieldOp::Add(by), overflow);
         let of = |kind, by, overflow| run(&[add(kind, by, overflow)], "\x7f").0.remove(0);
         assert_eq!(of("i8", 1, Overflow::Wrap), Reply::Integer(-128));

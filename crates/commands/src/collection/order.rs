@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_beyond_a_double_are_no_scores() {
+    fn scores_outside_the_range_of_a_double_are_refused() {
         for text in ["", " 1", "1 ", "nan", "1e999", "1e-999", "one"] {
             assert_eq!(Score::parse(text.as_bytes()), None, "{text}");
         }

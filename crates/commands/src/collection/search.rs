@@ -188,9 +188,9 @@ impl<'n> Walk<'_, 'n> {
         let known = if is_old { self.last.matches.get(&child.number).copied() } else { None };
         let (ranges, old) = (&self.last.unsearched, self.old_position..self.old_position + child.len);
         // The first items from here on that may be unsearched, by their positions among the old items.
-        let doubtful = ranges.get(ranges.partition_point(|range| range.end <= old.start));
-        let doubtful = doubtful.map(|range| range.start.saturating_sub(self.lost_items)..range.end);
-        let (is_touched, is_covered) = doubtful
+        let unsearched = ranges.get(ranges.partition_point(|range| range.end <= old.start));
+        let unsearched = unsearched.map(|range| range.start.saturating_sub(self.lost_items)..range.end);
+        let (is_touched, is_covered) = unsearched
             .map_or((false, false), |it| (it.start < old.end, it.start <= old.start && old.end <= it.end));
         let (is_leaf, is_spent) = (parent_height == 1, self.spent_bytes >= self.budget_bytes);
         match known {

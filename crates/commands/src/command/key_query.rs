@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cursor_comes_back_as_it_was_sent() {
+    fn a_cursor_round_trips() {
         let cursor = KeyCursor { slot: Slot::LAST, hash: 0xab };
         assert_eq!(cursor.text(), "3fff00000000000000ab");
         assert_eq!(KeyCursor::parse(cursor.text().as_bytes()), Some(cursor));

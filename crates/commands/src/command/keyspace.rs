@@ -131,7 +131,7 @@ mod tests {
     use alloc::string::ToString;
 
     #[test]
-    fn cursors_come_back_as_they_were_sent_and_rise() {
+    fn cursors_round_trip_and_increase() {
         let mut last = None;
         for slot in (0..CELLS).flat_map(Slot::of_cell) {
             for hash in [0, 1, (1 << POINT_HASH_BITS) - 1] {

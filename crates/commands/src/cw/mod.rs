@@ -1,8 +1,8 @@
 //! The `CW.` commands for data: causal reads and writes with their options, `CW.EXPLAIN` and `CW.SESSION`.
 
 pub(crate) mod admin;
+pub(crate) mod fetch_load;
 pub(crate) mod key_reports;
-pub(crate) mod large;
 pub(crate) mod namespace;
 pub(crate) mod prove;
 pub(crate) mod transfer;

@@ -14,7 +14,7 @@ use crate::{
     limits::{
         ChangeLimits, ENCODING_BYTES, PIECE_ITEMS, PIECE_RESTARTS, ROUND_RESULT_BYTES, SHARD_VALUE_BYTES,
     },
-    procedures::large::PieceSize,
+    procedures::paged::PieceSize,
     resolve,
     runner::{
         Answer, CommandResult, Ending, Event, Failure, Guards, Impact, Next, Procedure, Query, RunContext,
@@ -459,7 +459,7 @@ impl CommandGroup {
             Cohesion::Pipeline if failure.may_be_applied() => {
                 self.finish(core::iter::repeat_n(Err(failure), self.sent))
             }
-            // Each command gets the reply that it would get without its neighbours.
+            // Each command gets the reply that it would get if it ran alone.
             Cohesion::Pipeline => self.apart = self.sent,
             Cohesion::Slot if is_unavailable && self.rest.iter().all(|member| member.plain.is_some()) => {
                 self.apart = self.rest.len()

@@ -4,11 +4,11 @@ mod batch_delete;
 mod count;
 mod fan_out;
 mod group;
-pub(crate) mod large;
 mod listed_change;
 mod look_ahead;
 mod namespace_count;
 mod ordered_round;
+pub(crate) mod paged;
 mod pop;
 mod reading;
 mod rename;
@@ -39,7 +39,7 @@ use clockwise_core::{
     key::{Databases, Namespace},
 };
 use fan_out::{EachKey, FanOut};
-use large::ReadWhole;
+use paged::ReadWhole;
 use slot_keys::SlotKeys;
 
 impl Runner {

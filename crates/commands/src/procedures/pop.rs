@@ -67,12 +67,12 @@ pub(super) struct PushBack {
 
 impl Procedure for PushBack {
     fn next(&mut self, event: Event, cx: &mut RunContext) -> Result<Next, Failure> {
-        let has_patience = cx.env.has_patience(*self.since_ms.get_or_insert(cx.wall_ms), cx.wall_ms);
+        let may_keep_waiting = cx.env.may_keep_waiting(*self.since_ms.get_or_insert(cx.wall_ms), cx.wall_ms);
         match event {
             Event::Ready => Ok(Next::change(&self.key, self.change.clone(), Impact::Write)),
             // No client can repeat this command, so it also waits for a majority to return.
             Event::Ended(_, ending)
-                if has_patience && PopFinding::of_ending(&ending) == PopFinding::Refused =>
+                if may_keep_waiting && PopFinding::of_ending(&ending) == PopFinding::Refused =>
             {
                 Ok(Next::Sleep)
             }

@@ -5,7 +5,7 @@ use crate::{
     collection::Root,
     command::division::Division,
     limits::{ChangeLimits, OPTIONAL_WHOLE_BYTES, SCATTERED_PICKS, SCATTERED_READS},
-    procedures::large::{LongSearch, ReadCopies, ReadWhole},
+    procedures::paged::{LongSearch, ReadCopies, ReadWhole},
     runner::{Answer, Event, Failure, Impact, Next, Procedure, ReadFor, RunContext},
     slot_draft::ChangeScope,
     table::division_of,

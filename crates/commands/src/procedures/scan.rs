@@ -234,7 +234,7 @@ impl KeyScan {
         // A page that ends within a slot has examined records, even if all were deleted. There may be millions more of those.
         let least = match self.goal {
             _ if page.next.is_none_or(|next| next.hash == 0) => 0,
-            // Clients of one Redis expect a few keys in one reply, so a namespace goes through several such pages.
+            // Standalone clients expect a few keys in one reply, so a namespace goes through several such pages.
             ScanGoal::Some(count, _) | ScanGoal::List(count, _) if self.only_slot().is_some() => {
                 count.min(LIST_KEYS.get() as u64).div_ceil(16) as usize
             }

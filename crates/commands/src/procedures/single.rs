@@ -13,7 +13,7 @@ use super::{
 use crate::{
     Call, Change, ChangeResult, Command, Draft, KeyRead, ListingQuery, PagedChange, Steps, Weakening,
     apply::database_of,
-    procedures::large::{LongSearch, Pieces, StoreWhole},
+    procedures::paged::{LongSearch, Pieces, StoreWhole},
     reply::ok,
     runner::{Answer, Environment, Event, Failure, Impact, Next, Procedure, Query, ReadFor, RunContext},
     strings,
@@ -137,7 +137,7 @@ impl OneChange {
         let _is_hidden = command.enter(database_of(key));
         match &mut command {
             Command::Modify { .. } => return Ok(indivisible),
-            // Its keys would not be from one moment.
+            // Its keys would not be a consistent snapshot.
             command
                 if cx.env.is_namespaced()
                     && command.key().is_none()

@@ -6,7 +6,7 @@ use crate::{
     collection::{Collection, ValueType},
     compound::Extent,
     limits::SHARD_VALUE_BYTES,
-    procedures::large::{Pieces, ReadWhole, StoreWhole},
+    procedures::paged::{Pieces, ReadWhole, StoreWhole},
     runner::{Answer, Event, Failure, Impact, Next, Procedure, ReadFor, RunContext},
 };
 use alloc::{collections::BTreeMap, vec::Vec};
@@ -125,7 +125,7 @@ impl Procedure for Stepwise {
         if begins && matches!(self.steps, Steps::Restore(_)) {
             // A short payload may be a large collection that is compressed.
             cx.work_bytes += SHARD_VALUE_BYTES + 1;
-            cx.is_patient = true;
+            cx.retries_overload = true;
             return Ok(Next::Continue);
         }
         self.is_key_by_key |= self.is_one_read && !self.steps.writes();

@@ -3,7 +3,7 @@
 use crate::{
     Change, ChangeResult,
     limits::PIECE_BYTES,
-    procedures::large::PieceSize,
+    procedures::paged::PieceSize,
     reply::ok,
     runner::{Event, Failure, Impact, Next, Procedure, RunContext},
 };

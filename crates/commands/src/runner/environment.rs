@@ -24,7 +24,7 @@ pub struct Environment {
     pub timeout_ms: u64,
     /// The deadline that the client has set, if any. It limits retries too.
     pub deadline_ms: Option<u64>,
-    /// The server closes the connection if it stays without a majority, so that lack need not end a command of a namespace.
+    /// The server closes the connection if it stays without a majority, so a command of a namespace may keep waiting for one.
     pub closes_when_cut_off: bool,
     /// How many owners a slot has.
     pub replicas: usize,
@@ -153,7 +153,7 @@ impl Environment {
     }
 
     /// Whether a command without progress since `since_ms` should keep waiting. Times are wall-clock milliseconds.
-    pub fn has_patience(&self, since_ms: u64, wall_ms: u64) -> bool {
+    pub fn may_keep_waiting(&self, since_ms: u64, wall_ms: u64) -> bool {
         wall_ms.abs_diff(since_ms) < self.deadline_ms.unwrap_or(SLOWED_MS)
     }
 

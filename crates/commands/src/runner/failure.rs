@@ -98,7 +98,7 @@ impl Failure {
         Failure::Refused("ERR internal: an outcome that does not fit its command".into())
     }
 
-    /// Whether the client must reckon with an effect.
+    /// Whether the command may have been applied.
     pub fn may_be_applied(&self) -> bool {
         matches!(self, Failure::Unknown { .. } | Failure::InPart(_))
     }

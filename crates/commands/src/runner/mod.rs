@@ -95,7 +95,7 @@ impl Runner {
             forecast: Forecast::default(),
             reply_room: None,
             work_bytes: 0,
-            is_patient: false,
+            retries_overload: false,
             is_cancelled: false,
             exceeded: None,
             weakenings: Vec::new(),

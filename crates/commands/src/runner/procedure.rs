@@ -56,7 +56,7 @@ pub(crate) enum Next {
     /// client has room for them.
     Pause(Vec<CommandResult>, usize),
     Done(Answer),
-    /// The procedure has taken all its writes back, and ends as if it had made none.
+    /// The procedure has rolled back all its writes, and ends as if it had made none.
     Undone(Ending),
 }
 
@@ -197,8 +197,8 @@ pub(crate) struct RunContext {
     pub(crate) reply_room: Option<usize>,
     /// The size of the values that the command computes on.
     pub(crate) work_bytes: usize,
-    /// Overload only slows the command down.
-    pub(crate) is_patient: bool,
+    /// Requests that meet overload are retried, even if the command could still be refused as a whole.
+    pub(crate) retries_overload: bool,
     /// A write has failed after its client had gone, so no later command may start (rule R72).
     pub(crate) is_cancelled: bool,
     /// The error that names the last limit which the command has passed.

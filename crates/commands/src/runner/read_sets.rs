@@ -23,7 +23,7 @@ struct ReadSet {
     is_overtaken: bool,
 }
 
-/// What a piece that is under way reads.
+/// The keys that a piece in flight reads.
 #[derive(Debug)]
 pub(super) struct PieceReads {
     slot: Slot,

@@ -16,7 +16,7 @@ use clockwise_core::{
 #[derive(Debug, Default)]
 pub(super) struct NumberedWrites {
     count: u32,
-    /// A later number would rule out this write, so further ones get none meanwhile.
+    /// A numbered write is in flight. A higher number would supersede it, so further writes get none meanwhile.
     is_open: bool,
     /// The first attempt of the open write, while that is the only one with an unknown outcome.
     unknown_first: Option<Bytes>,

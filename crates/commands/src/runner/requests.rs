@@ -297,7 +297,7 @@ impl OpenRequests {
             let (Dispatch::Request(request), Impact::Write | Impact::Conditional) =
                 (&mut query.dispatch, query.impact)
             else {
-                // The writes behind a read would be just as late.
+                // If a read is too late, so are the writes that follow it.
                 cx.is_cancelled |= !is_recent || query.failure.as_ref().is_some_and(Failure::lacks_majority);
                 continue;
             };
@@ -342,7 +342,7 @@ impl OpenRequests {
 
     /// Removes a request that waits for a retry, if nothing was applied and nothing is in flight. Its caller can then refuse the whole command.
     pub(super) fn give_up(&mut self, cx: &RunContext) -> Option<Caller> {
-        if !self.is_stalled() || self.has_applied || cx.is_patient || cx.env.is_namespaced() {
+        if !self.is_stalled() || self.has_applied || cx.retries_overload || cx.env.is_namespaced() {
             return None;
         }
         let is_repeatable = |id: &usize| matches!(self.open[*id].impact, Impact::Unseen | Impact::Idempotent);
@@ -461,7 +461,7 @@ impl OpenRequests {
             RetryAction::DropNumber => self.numbered.end(query.numbered_request()),
             RetryAction::AskForLateAnswer => self.numbered.restore_first(query.numbered_request()),
         }
-        if !cx.env.has_patience(query.since_ms.max(self.progress_ms), cx.wall_ms) {
+        if !cx.env.may_keep_waiting(query.since_ms.max(self.progress_ms), cx.wall_ms) {
             return false;
         }
         self.retry_queue.push(id);

@@ -5,7 +5,7 @@ use crate::{
     collection::{Collection, Item, ValueType},
     load_commands,
     memory_store::{Store, args, words},
-    procedures::large::Pieces,
+    procedures::paged::Pieces,
     stream_form::*,
 };
 use alloc::{format, string::String, vec, vec::Vec};

@@ -159,7 +159,7 @@ fn a_recovery_keeps_what_was_written_after_the_crash() {
 }
 
 #[test]
-fn msetnx_takes_back_only_its_own_values() {
+fn msetnx_rolls_back_only_its_own_values() {
     for (other, reply, values) in [
         ("SET x 0", "1", "4 2 3"),
         ("SET c 7", "0", "nil nil 7"),

@@ -102,7 +102,7 @@ impl Waves {
         if unit.wave.0 != WaveKind::Deciding {
             cx.guards = Guards::default();
             // Other slots are going to be written, so the transaction cannot be refused as a whole.
-            cx.is_patient = true;
+            cx.retries_overload = true;
         } else if at == 0 {
             cx.guards =
                 take(&mut self.guards).compared_at(self.asked_ms.first().copied().unwrap_or(cx.wall_ms));

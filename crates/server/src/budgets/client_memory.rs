@@ -4,7 +4,7 @@ use super::{
     input_turn::InputTurn,
     memory_accounts::{MemoryAccount, MemoryAccounts, MemoryUse},
 };
-use crate::limits::{CLIENT_MEMORY_EXCESS, GATHER_FIRST, GATHER_PATIENCE_MS, SHARDS};
+use crate::limits::{CLIENT_MEMORY_EXCESS, GATHER_FIRST, GATHER_WAIT_MS, SHARDS};
 use std::sync::{
     Arc,
     atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
@@ -79,7 +79,7 @@ impl ClientMemory {
     /// Whether a connection may go on with a large command or reply over several keys. While much memory is in use,
     /// connections take turns, or else all would run out of memory and none would finish. A connection gets the turn if
     /// its remaining bytes fit or it has `waited` for long. A slow connection keeps the turn only for a while.
-    pub(crate) fn may_go_on(&self, client: u64, to_come: usize, waited: bool, now_ms: u64) -> bool {
+    pub(crate) fn may_continue(&self, client: u64, to_come: usize, waited: bool, now_ms: u64) -> bool {
         if !self.is_crowded() {
             return true;
         }
@@ -87,7 +87,7 @@ impl ClientMemory {
         if holder == client {
             return true;
         }
-        let is_free = holder == 0 || self.turn_ms.load(Relaxed) + GATHER_PATIENCE_MS < now_ms;
+        let is_free = holder == 0 || self.turn_ms.load(Relaxed) + GATHER_WAIT_MS < now_ms;
         let has_room = waited || self.held() + to_come <= self.most;
         let takes =
             is_free && has_room && self.turn.compare_exchange(holder, client, Relaxed, Relaxed).is_ok();
@@ -99,7 +99,7 @@ impl ClientMemory {
 
     /// Whether a connection may read more of a large command or transaction. Turns begin at a quarter of the limit, because the rest is
     /// needed for the largest transaction, its encoding and its reply.
-    pub(crate) fn may_read_on(&self, client: u64, account: &MemoryAccount, now_ms: u64) -> bool {
+    pub(crate) fn may_keep_reading(&self, client: u64, account: &MemoryAccount, now_ms: u64) -> bool {
         // A keyspace that holds little does not queue behind the slow clients of another.
         let holds_little = account.of_keyspace().all <= self.most / 16 && !self.is_nearly_full(account);
         self.held() <= self.most / 4

@@ -2,7 +2,7 @@
 //! their first halves, and none would finish.
 
 use crate::{
-    limits::{GATHER_PATIENCE_MS, SLOWED_MS},
+    limits::{GATHER_WAIT_MS, SLOWED_MS},
     sync::Mutex,
 };
 
@@ -13,9 +13,9 @@ pub(crate) struct InputTurn(Mutex<Option<(u64, u64)>>);
 impl InputTurn {
     /// Whether a connection has the turn or gets it now. A slow holder loses it soon if the memory `has_room` for a further command.
     pub(super) fn take(&self, client: u64, has_room: bool, now_ms: u64) -> bool {
-        let patience_ms = if has_room { GATHER_PATIENCE_MS } else { SLOWED_MS };
+        let grace_ms = if has_room { GATHER_WAIT_MS } else { SLOWED_MS };
         let mut turn = self.0.lock();
-        turn.take_if(|(holder, since_ms)| *holder != client && *since_ms + patience_ms < now_ms);
+        turn.take_if(|(holder, since_ms)| *holder != client && *since_ms + grace_ms < now_ms);
         turn.get_or_insert((client, now_ms)).0 == client
     }
 
@@ -34,7 +34,7 @@ mod tests {
         let turn = InputTurn::default();
         assert!(turn.take(1, true, 0));
         turn.end(2);
-        assert!(!turn.take(2, true, GATHER_PATIENCE_MS) && !turn.take(2, false, SLOWED_MS));
+        assert!(!turn.take(2, true, GATHER_WAIT_MS) && !turn.take(2, false, SLOWED_MS));
         assert!(turn.take(2, true, SLOWED_MS) && !turn.take(1, true, SLOWED_MS));
         turn.end(2);
         assert!(turn.take(3, false, SLOWED_MS) && turn.take(1, false, 2 * SLOWED_MS + 1));

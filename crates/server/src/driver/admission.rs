@@ -254,7 +254,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn large_values_rest_only_while_small_requests_are_served() {
+    fn large_writes_pause_only_while_small_requests_are_served() {
         let mut admission = AdmissionControl::new();
         admission.ended(true, 20, 1_000);
         assert_eq!(admission.large_from_ms, 0, "there are no small requests");

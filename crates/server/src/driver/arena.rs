@@ -83,7 +83,7 @@ mod tests {
     use super::Arena;
 
     #[test]
-    fn a_key_of_a_removed_value_finds_nothing_in_its_successor() {
+    fn a_stale_key_does_not_find_the_value_that_reuses_its_place() {
         let mut arena = Arena::<u64, _>::new();
         let first = arena.insert("first");
         assert_eq!(arena.remove(first), Some("first"));

@@ -308,7 +308,7 @@ mod tests {
     use clockwise_store::{Options, SimDisk};
 
     #[test]
-    fn a_log_that_is_behind_is_felt_long_before_it_refuses() {
+    fn a_lagging_log_causes_backpressure_long_before_refusals() {
         let options = Options { reserve_bytes: 0, reserve_percent: 0, ..Options::default() };
         let opened = clockwise_store::open(Arc::new(SimDisk::new(1)), options).unwrap();
         let log = Arc::new(LogQueue::default());
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_begins_small_and_ends_at_the_most() {
+    fn pauses_grow_up_to_their_maximum() {
         assert_eq!(pause(0, 50), None);
         assert_eq!(pause(1, 50), Some(Duration::ZERO), "less than a microsecond");
         assert_eq!(pause(10, 50), Some(Duration::from_micros(5)));

@@ -46,9 +46,9 @@ const BURST_FACTOR: f64 = 16.0;
 /// Nor would a burst at this rate, which an idle server must expect at any time.
 const BURST_BYTES_PER_S: f64 = 1e9;
 /// While turns free nothing, each is followed by a pause that is this many times as long.
-const FRUITLESS_PAUSE: u32 = 4;
+const BACKOFF_FACTOR: u32 = 4;
 /// The bounds of that pause.
-const FRUITLESS_PAUSE_BOUNDS: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(300));
+const BACKOFF_BOUNDS: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(300));
 /// The rate of writes is averaged over about this time.
 const RATE_TIME: Duration = Duration::from_secs(1);
 /// Writes are fast if they would use up the margin within a round of turns, or within this time.
@@ -108,7 +108,7 @@ struct Evictor<'a> {
     last_flush: Option<Instant>,
     next_early_flush: Instant,
     /// The turns in a row that have freed nothing.
-    fruitless_turns: u16,
+    failed_turns: u16,
     /// The highest rank that the last turn with deletes has evicted.
     reached: Rank,
     /// When evicted keys were last logged, and their number until then.
@@ -128,7 +128,7 @@ impl<'a> Evictor<'a> {
             last_turn: Duration::ZERO,
             last_flush: None,
             next_early_flush: Instant::now(),
-            fruitless_turns: 0,
+            failed_turns: 0,
             reached: Rank::default(),
             logged: (None, shared.metrics.evicted_keys()),
         }
@@ -137,7 +137,7 @@ impl<'a> Evictor<'a> {
     fn run(mut self) {
         let settings = (self.eviction, inputs(self.shared).1);
         while !self.shared.lifecycle.stopping() && inputs(self.shared) == settings {
-            let next = self.step().unwrap_or(Next::Stuck(FRUITLESS_PAUSE_BOUNDS.0));
+            let next = self.step().unwrap_or(Next::Stuck(BACKOFF_BOUNDS.0));
             self.log_evicted_keys();
             match next {
                 Next::Turn => {}
@@ -166,7 +166,7 @@ impl<'a> Evictor<'a> {
             Remedy::Nothing
                 if self.writes_are_fast(&disk)
                     && disk.is_short_for_fast_writes()
-                    && self.fruitless_turns < CELLS / 4 =>
+                    && self.failed_turns < CELLS / 4 =>
             {
                 Remedy::Evict
             }
@@ -179,7 +179,7 @@ impl<'a> Evictor<'a> {
                     self.next_early_flush = Instant::now() + EARLY_FLUSH_EVERY;
                     self.shared.mailboxes.broadcast(|| ShardMessage::Flush);
                 }
-                self.fruitless_turns = 0;
+                self.failed_turns = 0;
                 self.publish(None);
                 self.shards.pace_writes(&disk, None);
                 let pause_s = disk.slack() as f64 / (BURST_FACTOR * bytes_per_s).max(BURST_BYTES_PER_S);
@@ -196,7 +196,7 @@ impl<'a> Evictor<'a> {
             Remedy::Blocked(blocked) => blocked,
             // A server that has just started does not know the versions of the others yet.
             Remedy::Evict if !self.shared.identity.is_confirmed() => {
-                return Ok(Next::Stuck(FRUITLESS_PAUSE_BOUNDS.0));
+                return Ok(Next::Stuck(BACKOFF_BOUNDS.0));
             }
             Remedy::Evict if self.shared.membership().protocol().at_most < level => Blocked::OldMember,
             // The backup has hard links to the tables, so a merge would take space instead of freeing it.
@@ -219,23 +219,22 @@ impl<'a> Evictor<'a> {
         };
         let began = Instant::now();
         // Clients wait only for space that will come.
-        match self.fruitless_turns < CELLS {
+        match self.failed_turns < CELLS {
             true => self.shards.pace_writes(disk, Some(self.last_turn)),
             false => self.shards.release_writes(),
         }
         // If the other keys bring no space, even a new collection must go.
-        let spares = self.fruitless_turns < CELLS / 2;
+        let spares = self.failed_turns < CELLS / 2;
         let hurries = self.writes_are_fast(disk);
         let result =
             turn::run(&mut self.shards, cell.cell, self.eviction, (&mut self.reached, spares), hurries)?;
         self.last_turn = began.elapsed();
         self.next_early_flush = Instant::now() + EARLY_FLUSH_AFTER_TURN;
         tracing::debug!(cell = cell.cell, ?result, took = ?self.last_turn, disk.free, "a turn of eviction has ended");
-        self.fruitless_turns = if result.is_ok() { 0 } else { self.fruitless_turns.saturating_add(1) };
-        let blocked = if self.fruitless_turns >= CELLS { result.err() } else { None };
+        self.failed_turns = if result.is_ok() { 0 } else { self.failed_turns.saturating_add(1) };
+        let blocked = if self.failed_turns >= CELLS { result.err() } else { None };
         self.publish(blocked);
-        let pause =
-            (self.last_turn * FRUITLESS_PAUSE).clamp(FRUITLESS_PAUSE_BOUNDS.0, FRUITLESS_PAUSE_BOUNDS.1);
+        let pause = (self.last_turn * BACKOFF_FACTOR).clamp(BACKOFF_BOUNDS.0, BACKOFF_BOUNDS.1);
         Ok(blocked.map_or(Next::Turn, |_| Next::Stuck(pause)))
     }
 

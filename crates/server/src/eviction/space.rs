@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_do_not_pay_for_the_log_or_for_hints() {
+    fn no_keys_are_evicted_for_the_log_or_for_hints() {
         let long_log = DiskUse { log: 500, memtables: 400, free: 484, ..disk(1, 0) };
         assert_eq!(long_log.remedy(0), Remedy::Flush);
         assert_eq!(DiskUse { hints: 700, ..disk(55, 0) }.remedy(0), Remedy::Blocked(Blocked::NoKeys));

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pause_may_be_long_and_a_head_may_not() {
+    fn idle_time_may_be_long_but_slow_headers_time_out() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         runtime.block_on(async {
             let (head, long) = (Duration::from_millis(1), Duration::from_secs(600));

@@ -1,7 +1,7 @@
-//! Keeps the web pages of strangers away from what needs no password.
+//! Keeps third-party web pages away from what needs no password.
 //!
 //! A page can send requests to this server's address. It can also point its own name at this server (DNS rebinding), and then
-//! read the answers and use any method. So without a password only names are served that no stranger controls.
+//! read the answers and use any method. So without a password only names are served that no third party controls.
 
 use crate::settings::Settings;
 use axum::http::{HeaderMap, header};
@@ -73,7 +73,7 @@ mod tests {
     use super::is_own_name;
 
     #[test]
-    fn only_names_that_no_stranger_controls_are_own() {
+    fn only_host_names_that_no_third_party_controls_are_trusted() {
         let is_own = |host| is_own_name(host, "db1.example:8001");
         for host in [
             "localhost",

@@ -9,14 +9,14 @@ use std::collections::BTreeMap;
 
 /// How long a master that still answers may seem unfit, in milliseconds. Its next announcement may be on the way. Also the least
 /// time between two switches by one server, so that servers that disagree do not flood each other.
-const DOUBT_MS: u64 = 500;
+const SUSPICION_MS: u64 = 500;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Fitness {
     Works,
     /// This server does not reach it, but another one does, and can replace it if necessary.
     LeftToOthers,
-    Doubtful,
+    Suspected,
     Failed,
 }
 
@@ -57,7 +57,7 @@ impl Nominees<'_> {
                 Fitness::Failed
             }
             Some(it) if has_majority(it) => Fitness::Works,
-            _ => Fitness::Doubtful,
+            _ => Fitness::Suspected,
         }
     }
 
@@ -71,7 +71,7 @@ impl Nominees<'_> {
 /// The nomination of one keyspace. Times are monotonic milliseconds.
 struct Tenure {
     nomination: Nomination,
-    doubted_ms: Option<u64>,
+    suspected_since_ms: Option<u64>,
     next_switch_ms: u64,
     /// The last layout whose pinned proposer has had its turn.
     epoch: Option<Epoch>,
@@ -104,10 +104,13 @@ impl MasterChoices {
         let has_room = self.0.len() < ITEMS;
         match self.0.get_mut(&id) {
             Some(known) if known.nomination < nomination => {
-                (known.nomination, known.doubted_ms) = (nomination, None)
+                (known.nomination, known.suspected_since_ms) = (nomination, None)
             }
             None if has_room => {
-                _ = self.0.insert(id, Tenure { nomination, doubted_ms: None, next_switch_ms: 0, epoch: None })
+                _ = self.0.insert(
+                    id,
+                    Tenure { nomination, suspected_since_ms: None, next_switch_ms: 0, epoch: None },
+                )
             }
             _ => {}
         }
@@ -137,12 +140,13 @@ impl MasterChoices {
         let successor = || nominees.best(None);
         let owns = |member| nominees.majority.members.contains(&member);
         let fitness = match nominees.fitness(member) {
-            Fitness::Works if !owns(member) && successor().is_some_and(owns) => Fitness::Doubtful,
+            Fitness::Works if !owns(member) && successor().is_some_and(owns) => Fitness::Suspected,
             fitness => fitness,
         };
-        tenure.doubted_ms = (fitness == Fitness::Doubtful).then(|| tenure.doubted_ms.unwrap_or(now_ms));
+        tenure.suspected_since_ms =
+            (fitness == Fitness::Suspected).then(|| tenure.suspected_since_ms.unwrap_or(now_ms));
         if fitness == Fitness::Failed
-            || tenure.doubted_ms.is_some_and(|since_ms| now_ms >= since_ms + DOUBT_MS)
+            || tenure.suspected_since_ms.is_some_and(|since_ms| now_ms >= since_ms + SUSPICION_MS)
         {
             // Two servers that own nothing and do not reach each other would take turns for ever.
             let needs_owner =
@@ -150,7 +154,12 @@ impl MasterChoices {
             let member = successor()
                 .filter(|next| now_ms >= tenure.next_switch_ms && (owns(*next) || !needs_owner))?;
             let nomination = Nomination { term: term.saturating_add(1), member };
-            *tenure = Tenure { nomination, doubted_ms: None, next_switch_ms: now_ms + DOUBT_MS, ..*tenure };
+            *tenure = Tenure {
+                nomination,
+                suspected_since_ms: None,
+                next_switch_ms: now_ms + SUSPICION_MS,
+                ..*tenure
+            };
         }
         Some(tenure.nomination)
     }

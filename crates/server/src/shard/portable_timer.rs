@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_time_that_was_set_holds_once() {
+    fn the_timer_fires_once_at_the_time_that_was_set_last() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
         runtime.block_on(async {
             let timer = Timer::new().expect("a timer");

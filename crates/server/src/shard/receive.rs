@@ -174,7 +174,7 @@ fn handle_for_clients(shard: &ShardThread, message: ShardMessage) {
             clients().with(&mut driver(), connection, |client| client.on_answer(seq, result))
         }
         ShardMessage::Worked { connection, seq, worked } => {
-            clients().with(&mut driver(), connection, |client| client.on_worked(seq, worked))
+            clients().with(&mut driver(), connection, |client| client.on_worker_done(seq, worked))
         }
         ShardMessage::PopNotice { connection, seq, notice } => {
             clients().with(&mut driver(), connection, |client| client.on_pop_notice(seq, notice))
@@ -237,7 +237,7 @@ fn review_masters(shard: &ShardThread) {
 }
 
 fn on_stop(shard: &ShardThread) {
-    // The successor is named first, so that the clients that are sent away find it.
+    // The successor is named first, so that the clients that are disconnected find it.
     review_masters(shard);
     let mut driver = shard.driver.borrow_mut();
     driver.stop();

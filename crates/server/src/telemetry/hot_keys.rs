@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_fades_and_its_name_is_dropped() {
+    fn the_count_of_a_key_decays_until_it_is_dropped() {
         let hot = HotKeys::new(1);
         let mut sampler = hot.sampler(0, 1);
         load(&mut sampler, 0, 500_000, |_| ("hot".to_owned(), false));

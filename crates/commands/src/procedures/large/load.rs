@@ -67,7 +67,7 @@ impl StoreWhole {
         }
         if !core::mem::replace(&mut self.is_counted, true) {
             cx.work_bytes = cx.work_bytes.max(value.len());
-            cx.is_patient = true;
+            cx.retries_overload = true;
             return Ok(false);
         }
         let id = cx.unique_id();

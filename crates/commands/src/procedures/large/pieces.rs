@@ -240,7 +240,7 @@ impl Procedure for Pieces {
                 cx.weaken(Weakening::WriteInPieces)?;
                 // Without a worker between them, the pieces of a server that is alone would leave no time for other clients.
                 cx.work_bytes += SHARD_VALUE_BYTES + 1;
-                cx.is_patient = true;
+                cx.retries_overload = true;
                 self.has_read_set = cx.read_sets.begin(Slot::of(&self.key), None, &cx.env);
                 None
             }

@@ -110,7 +110,7 @@ impl Procedure for LongSearch {
     fn next(&mut self, event: Event, cx: &mut RunContext) -> Result<Next, Failure> {
         // Without a worker between them, the steps of a server that is alone would leave no time for other clients.
         cx.work_bytes = cx.work_bytes.max(SHARD_VALUE_BYTES + 1);
-        cx.is_patient = true;
+        cx.retries_overload = true;
         if let Event::Ended(_, ending) = event
             && let Some(result) = self.on_result(ending?.into_result()?)
         {

@@ -6,7 +6,7 @@ use crate::{
     Change, ChangeResult, Expiry, SetReply,
     compound::set_entry,
     limits::{RECEIPT_MS, SPENT_RECEIPT_MS},
-    procedures::large::{ReadWhole, StoreWhole},
+    procedures::paged::{ReadWhole, StoreWhole},
     reply::integer,
     runner::{Answer, Ending, Event, Failure, Impact, Next, Procedure, ReadFor, RunContext},
 };

@@ -14,7 +14,7 @@ use crate::{
     change::ChangeRefusal,
     compound::rename::NO_SUCH_KEY,
     limits::RESERVATION_MS,
-    procedures::large::WholeRead,
+    procedures::paged::WholeRead,
     reply::{error, integer, ok},
     runner::{Answer, Ending, Event, Failure, Impact, Next, Procedure, ReadFor, RunContext},
 };
@@ -77,7 +77,7 @@ impl Renaming {
         match result.into_reply().as_elements() {
             None => Ok(Next::reply(integer(0))),
             Some([Reply::Bulk(holder)]) if *holder != self.reservation() => {
-                match cx.env.has_patience(0, self.intent.age_ms(cx.wall_ms)) {
+                match cx.env.may_keep_waiting(0, self.intent.age_ms(cx.wall_ms)) {
                     true => Ok(self.enter(RenamePhase::Reserve, Next::Sleep)),
                     false => Err(Failure::Rejected(Rejected::Overloaded)),
                 }
@@ -150,7 +150,7 @@ impl Renaming {
             RenamePhase::Destination => {
                 self.intent.replaced = ending?.into_value(cx.wall_ms)?.map(|value| value.digest());
                 self.intent.id = cx.unique_id();
-                cx.is_patient = true;
+                cx.retries_overload = true;
                 Ok(match (self.command.only_new, self.intent.replaced) {
                     (true, Some(_)) => Next::reply(integer(0)),
                     (true, None) => self.reserve(),

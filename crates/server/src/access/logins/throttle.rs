@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_burst_each_guess_waits_and_the_cost_runs_out() {
+    fn login_throttle_delays_then_recovers() {
         let throttle = slowed(HERE);
         let end_ms = (100..200).fold(0, |now_ms, number| guess(&throttle, HERE, number, now_ms));
         assert_eq!(end_ms, 100 * GUESS_MS);
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_right_password_waits_too_but_neither_costs_nor_forgives() {
+    fn a_correct_password_is_delayed_and_leaves_the_throttle_unchanged() {
         let throttle = slowed(HERE);
         for _ in 0..3 {
             let turn = begin(&throttle, HERE, 100, 0).expect("nobody waits");

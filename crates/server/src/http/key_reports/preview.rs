@@ -100,7 +100,7 @@ mod tests {
     use super::beginning;
 
     #[test]
-    fn text_stays_text_when_it_is_cut() {
+    fn truncated_text_stays_valid_utf8() {
         assert_eq!(beginning("aé".as_bytes(), 2), (Some("a"), &b"a"[..]));
         assert_eq!(beginning("aé".as_bytes(), 9), (Some("aé"), "aé".as_bytes()));
         assert_eq!(beginning(b"a\xc3", 9), (None, &b"a\xc3"[..]));

@@ -126,7 +126,7 @@ impl Login {
         entry.map(|entry| Some(entry.namespace)).ok_or_else(Failure::no_namespace)
     }
 
-    /// Refuses a stranger's web page unless it knows a password. Other programs may use any name for the server,
+    /// Refuses a third-party web page unless it knows a password. Other programs may use any name for the server,
     /// unless the operator has listed the names.
     pub(super) fn check_browser(&self, keys: &dyn KeyService, headers: &HeaderMap) -> Result<(), Failure> {
         let is_checked =

@@ -76,7 +76,7 @@ impl Clients {
         kill: &ClientKill,
         by: u64,
     ) -> Vec<u64> {
-        let is_meant = |client: &Connection| {
+        let is_target = |client: &Connection| {
             let remote = client.remote.to_string();
             let local = || client.output.transport().local_address().map(|local| local.to_string());
             !client.lifecycle.is_closing()
@@ -93,7 +93,7 @@ impl Clients {
         };
         let mut closed = Vec::new();
         for key in self.connections.keys() {
-            let Some(client) = self.connections.get(key).filter(|client| is_meant(client)) else { continue };
+            let Some(client) = self.connections.get(key).filter(|client| is_target(client)) else { continue };
             closed.push(client.id);
             if client.id != by {
                 self.with(driver, key, |handler| {
@@ -112,12 +112,12 @@ impl Clients {
             let reply = if error { Reply::Error(UNBLOCKED.into()) } else { Reply::NullArray };
             return if blocking::interrupt(&mut handler, reply) { vec![id] } else { Vec::new() };
         }
-        let is_meant = |(connection, _): &&(ConnectionId, Seq)| {
+        let is_target = |(connection, _): &&(ConnectionId, Seq)| {
             self.connections
                 .get(*connection)
                 .is_some_and(|client| client.id == id && !client.lifecycle.is_disconnected())
         };
-        let Some(&(connection, seq)) = self.queues.waits.iter().find(is_meant) else { return Vec::new() };
+        let Some(&(connection, seq)) = self.queues.waits.iter().find(is_target) else { return Vec::new() };
         self.queues.waits.retain(|&(waiter, _)| waiter != connection);
         driver.metrics.traffic.blocked.set(self.queues.waits.len() as u64);
         self.with(driver, connection, |handler| {

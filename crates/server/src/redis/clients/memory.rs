@@ -18,7 +18,7 @@ use super::table::Clients;
 use crate::{
     budgets::{ClientMemory, memory_accounts::MemoryUse},
     driver::Driver,
-    limits::{CLIENT_MEMORY_EXCESS, CONNECTION_REPLY_BYTES, READER_PATIENCE_MS, SENDING_PART, STALLED_MS},
+    limits::{CLIENT_MEMORY_EXCESS, CONNECTION_REPLY_BYTES, READER_GRACE_MS, SENDING_PART, STALLED_MS},
     redis::connection::Connection,
     threads::ConnectionId,
 };
@@ -67,12 +67,12 @@ impl MemoryShortage {
     /// Whether a client has replies to read, and does not.
     fn is_stalled(&self, client: &Connection, now_ms: u64) -> bool {
         let MemoryUse { all, kept, .. } = client.memory.charged();
-        let patience_ms = if self.is_slight() && kept < all / 2 { READER_PATIENCE_MS } else { STALLED_MS };
-        client.output.waiting() > 0 && client.took_ms + patience_ms < now_ms
+        let grace_ms = if self.is_slight() && kept < all / 2 { READER_GRACE_MS } else { STALLED_MS };
+        client.output.waiting() > 0 && client.last_sent_ms + grace_ms < now_ms
     }
 
-    /// Connections are closed in descending order of this number, and never with 0. `spares_nobody`: pacing has not bounded the memory.
-    fn rank(&self, client: &Connection, spares_nobody: bool, now_ms: u64) -> usize {
+    /// Connections are closed in descending order of this number, and never with 0. `may_close_any`: pacing has not bounded the memory.
+    fn rank(&self, client: &Connection, may_close_any: bool, now_ms: u64) -> usize {
         let MemoryUse { all, kept, .. } = client.memory.charged();
         // Shared messages are not in the account of a connection.
         let all = all.max(client.output.waiting());
@@ -81,7 +81,7 @@ impl MemoryShortage {
             self.namespace.is_some() && !client.output.blocked && client.input > self.most / 2;
         match () {
             () if client.lifecycle.is_disconnected() => 0,
-            () if spares_nobody => all,
+            () if may_close_any => all,
             // The readers of its keyspace wait for this client, whoever has caused the shortage.
             () if self.namespace.is_none()
                 && self.is_stalled(client, now_ms)
@@ -118,8 +118,7 @@ impl Clients {
         let now_ms = driver.reading.now.mono_ms;
         let is_doubled = memory.held() / 2 > memory.most;
         self.doubled_since_ms = if is_doubled { self.doubled_since_ms.or(Some(now_ms)) } else { None };
-        let spares_nobody =
-            self.doubled_since_ms.is_some_and(|since_ms| since_ms + READER_PATIENCE_MS < now_ms);
+        let may_close_any = self.doubled_since_ms.is_some_and(|since_ms| since_ms + READER_GRACE_MS < now_ms);
         let Some(mut shortage) = MemoryShortage::find(memory) else { return mine.store(0, Relaxed) };
         // A closed connection that is still finishing a command will free its memory, so that memory is not part of the excess.
         let closed =
@@ -129,7 +128,7 @@ impl Clients {
         let mut excess = shortage.used.all.saturating_sub(shortage.most);
         let keys = self.connections.keys().into_iter();
         let bytes_of =
-            |key| self.connections.get(key).map_or(0, |it| shortage.rank(it, spares_nobody, now_ms));
+            |key| self.connections.get(key).map_or(0, |it| shortage.rank(it, may_close_any, now_ms));
         let mut clients: Vec<(usize, ConnectionId)> = keys.map(|key| (bytes_of(key), key)).collect();
         clients.sort_unstable_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
         let before = mine.swap(clients.first().map_or(0, |(bytes, _)| *bytes), Relaxed);

@@ -25,7 +25,7 @@ impl Clients {
         let leaving: Vec<_> =
             self.iter().filter(|(_, client)| leaves(client)).map(|(connection, _)| connection).collect();
         for connection in leaving {
-            self.with(driver, connection, |handler| handler.send_away());
+            self.with(driver, connection, |handler| handler.close_cut_off());
         }
     }
 

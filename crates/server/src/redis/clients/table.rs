@@ -143,7 +143,7 @@ impl Clients {
             counters.add(Total::OutputBytes, bytes);
         }
         if bytes > 0 {
-            handler.client.took_ms = handler.driver.reading.now.mono_ms;
+            handler.client.last_sent_ms = handler.driver.reading.now.mono_ms;
         }
         handler.after_write();
         result
@@ -161,14 +161,14 @@ impl Clients {
         let reply = Reply::Error(Failure::Rejected(Rejected::NotReady).text().into());
         for connection in self.connections.keys() {
             let client = self.connections.get_mut(connection).expect("it was just listed");
-            // It has yet to hear of the successor.
+            // A Sentinel client must still be told of the new master.
             if client.port == Port::Sentinel {
                 continue;
             }
             client.begun_before_stop = client.last_begun();
             client.wake();
             self.with(driver, connection, |handler| match handler.client.session.database.namespace() {
-                // Software for one Redis connects again after a close, but may exit after an error.
+                // Standalone clients reconnect after a close, but may exit after an error.
                 Some(_) => {
                     handler.client.lifecycle.drain();
                     handler.client.begun_before_stop = Some(Seq::MAX);
@@ -180,10 +180,11 @@ impl Clients {
         }
     }
 
-    /// Whether no command is in flight and every reply is written. A client that is sent away also gets the time to read its replies.
+    /// Whether no command is in flight and every reply is written. A draining connection also gets the time to read its replies.
     pub(crate) fn is_drained(&self, now_ms: u64) -> bool {
-        let may_read =
-            |client: &Connection| client.lifecycle.is_draining() && now_ms < client.took_ms + LAST_READ_MS;
+        let may_read = |client: &Connection| {
+            client.lifecycle.is_draining() && now_ms < client.last_sent_ms + LAST_READ_MS
+        };
         self.iter().all(|(_, client)| client.is_idle() && !client.is_writing() && !may_read(client))
     }
 

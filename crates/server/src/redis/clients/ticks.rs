@@ -61,7 +61,7 @@ impl Clients {
         waits.retain(|&(connection, seq)| {
             self.handler(driver, connection).is_some_and(|mut handler| {
                 let is_answered = handler.poll_wait(seq);
-                handler.go_on();
+                handler.drive_runs();
                 !is_answered
             })
         });
@@ -93,7 +93,7 @@ impl Clients {
     fn resume(&mut self, driver: &mut Driver, connection: ConnectionId) {
         self.with(driver, connection, |handler| {
             handler.client.held.is_paused = false;
-            handler.go_on();
+            handler.drive_runs();
             handler.client.wake();
         });
     }

@@ -21,13 +21,13 @@ use clockwise_wire::{
 /// How long commands wait for the current policy before they are refused, in milliseconds. Longer than a server compares its
 /// copy with those of the others, so only a server whose copy is missing, damaged or known to be outdated refuses.
 const POLICY_WAIT_MS: u64 = 3_000;
-/// Commands that the last known policy judges without a wait, because health checks ask with a short timeout. They change
-/// nothing and show no key. `CW.PROVE` is the way to mend a server that lacks the policy.
+/// Commands that are checked against the last known policy without a wait, because health checks ask with a short timeout. They change
+/// nothing and show no key. `CW.PROVE` repairs a server that lacks the policy.
 const PROBES: [&str; 7] = ["ping", "quit", "info", "cw.status", "cw.identify", "cw.policy", "cw.prove"];
 
 /// The result of the check of a command.
 #[derive(Debug)]
-pub(crate) enum Clearance {
+pub(crate) enum AccessCheck {
     Allowed,
     /// It must be checked again when the connection is woken.
     Wait,
@@ -38,23 +38,23 @@ pub(crate) enum Clearance {
 
 /// Checks a command of a connection that lacks some right.
 #[inline(never)]
-pub(crate) fn check(client: &mut Connection, driver: &Driver, args: &Args) -> Clearance {
+pub(crate) fn check(client: &mut Connection, driver: &Driver, args: &Args) -> AccessCheck {
     let now_ms = driver.reading.now.mono_ms;
     let login = &mut client.session.login;
     if let Some(counted) = login.counters() {
         counted.add(Total::Commands, 1);
     }
     if login.allows_plain(args) {
-        return Clearance::Allowed;
+        return AccessCheck::Allowed;
     }
     // The parser refuses the command.
-    let Ok(spec) = resolve(args) else { return Clearance::Allowed };
+    let Ok(spec) = resolve(args) else { return AccessCheck::Allowed };
     let lacks_policy = login.awaits_policy() && !PROBES.contains(&spec.name);
     if lacks_policy && login.waited_ms(now_ms) < POLICY_WAIT_MS {
-        return Clearance::WaitForPolicy;
+        return AccessCheck::WaitForPolicy;
     }
     if !lacks_policy && let Some(text) = login.namespace_error() {
-        return Clearance::Refused(WireError::Close(text.into()));
+        return AccessCheck::Refused(WireError::Close(text.into()));
     }
     let refusal = match () {
         () if lacks_policy => {
@@ -62,14 +62,14 @@ pub(crate) fn check(client: &mut Connection, driver: &Driver, args: &Args) -> Cl
         }
         () if !login.is_authenticated() && !spec.has_flag(Flag::NoAuth) => Err(NOT_AUTHENTICATED.to_owned()),
         () => match login.user().check(args) {
-            Ok(()) => return Clearance::Allowed,
+            Ok(()) => return AccessCheck::Allowed,
             Err(denial) => Ok(denial),
         },
     };
     // An earlier command may still grant the right. And a write that was queued for admission must get the decision first,
     // or the next write would take it.
     if client.barrier.is_some() || client.admission == Admission::Queued {
-        return Clearance::Wait;
+        return AccessCheck::Wait;
     }
     (client.admission, client.last_command) = (Admission::None, spec.name);
     let mut text = refusal.map_or_else(std::convert::identity, |denial| {
@@ -83,7 +83,7 @@ pub(crate) fn check(client: &mut Connection, driver: &Driver, args: &Args) -> Cl
         client.session.watched.clear();
         text = format!("EXECABORT Transaction discarded because of: {text}");
     }
-    Clearance::Refused(WireError::Refuse(text.into()))
+    AccessCheck::Refused(WireError::Refuse(text.into()))
 }
 
 /// Checks a held command again, because the login has changed. The error is its reply.

@@ -16,7 +16,7 @@ use clockwise_core::request::Outcome;
 use clockwise_policy::Rules;
 use clockwise_wire::resp::Args;
 
-/// Administration commands that change nothing and show no secret. Tools poll them, which would drown the log.
+/// Administration commands that change nothing and show no secret. Tools poll them, which would flood the log.
 const QUERIES: [&str; 19] = [
     "acl|dryrun",
     "acl|users",

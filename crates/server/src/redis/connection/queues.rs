@@ -2,7 +2,7 @@
 
 use crate::{
     driver::Driver,
-    limits::{COLD_REPLY_BYTES, GATHER_PATIENCE_MS, REPLY_UNDERESTIMATE, SLOWED_MS},
+    limits::{COLD_REPLY_BYTES, GATHER_WAIT_MS, REPLY_UNDERESTIMATE, SLOWED_MS},
     redis::pubsub::ShardPubSub,
     threads::{ConnectionId, Seq},
 };
@@ -68,13 +68,12 @@ impl LargeGathers {
     }
 
     /// Whether a large reply, of which so many bytes are yet to come, need not wait for others. Checked with every answer and every tick.
-    pub(crate) fn may_go_on(&self, client: u64, rest_bytes: usize, driver: &Driver) -> bool {
+    pub(crate) fn may_continue(&self, client: u64, rest_bytes: usize, driver: &Driver) -> bool {
         let now_ms = driver.reading.now.mono_ms;
         // As long as clients read their replies, memory will become free.
-        let waited =
-            self.clients_read_ms + GATHER_PATIENCE_MS < now_ms || self.continued_ms + SLOWED_MS < now_ms;
+        let waited = self.clients_read_ms + GATHER_WAIT_MS < now_ms || self.continued_ms + SLOWED_MS < now_ms;
 
-        driver.shared.client_memory.may_go_on(client, rest_bytes, waited, now_ms)
+        driver.shared.client_memory.may_continue(client, rest_bytes, waited, now_ms)
     }
 
     /// Notes what a tick has changed. `waited`: how many commands waited before it. `clients_bytes`: the memory of all clients.

@@ -36,11 +36,11 @@ pub(crate) struct PendingRun {
     /// It may work on large values, which only the connection's first command does.
     pub(crate) has_turn: bool,
     pub(crate) awaits_turn: bool,
-    /// It goes on when the connection has room for a reply of this size, ...
+    /// It continues when the connection has room for a reply of this size.
     pub(crate) wanted_bytes: usize,
     /// For a shared round: one of its commands may write.
     pub(crate) may_write: bool,
-    /// ... which is then counted in advance.
+    /// The size of the awaited reply, which is counted in advance once there is room.
     pub(crate) expected_bytes: usize,
 }
 

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 pub(crate) const TOO_MANY: &str = clockwise_admin::reply_error::TOO_MANY_CLIENTS;
 /// What `clockwise config` needs to find the servers.
-const LOOKS: [&str; 2] = ["cw.identify", "cw.status"];
+const DISCOVERY_COMMANDS: [&str; 2] = ["cw.identify", "cw.status"];
 
 /// Whether a command of a spare connection gets the error of a full server. The
 /// connection becomes a regular one if there is room.
@@ -17,7 +17,7 @@ pub(crate) fn refuses(is_spare: &mut bool, shared: &Shared, call: &Call) -> bool
         return false;
     }
     let is_config = matches!(call.command, Command::Server(ServerCommand::Config(_)));
-    if is_config || call.needs_no_authentication() || LOOKS.contains(&call.spec.name) {
+    if is_config || call.needs_no_authentication() || DISCOVERY_COMMANDS.contains(&call.spec.name) {
         return false;
     }
     shared.metrics.refused_clients.fetch_add(1, Relaxed);

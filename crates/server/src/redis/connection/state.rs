@@ -95,7 +95,7 @@ pub(crate) struct Connection {
     /// Bytes that the client has sent and that are not executed yet.
     pub(crate) input: usize,
     /// When the socket last accepted bytes, in monotonic milliseconds.
-    pub(crate) took_ms: u64,
+    pub(crate) last_sent_ms: u64,
     /// The bytes that this connection adds to the memory total of all clients.
     pub(crate) memory: MemoryAccount,
     /// The writes that a later `WAIT` asks about.
@@ -153,7 +153,7 @@ impl Connection {
             due: None,
             lifecycle: ConnectionLifecycle::default(),
             input: 0,
-            took_ms: 0,
+            last_sent_ms: 0,
             memory: shared.client_memory.accounts.open(None),
             written: Written::default(),
             map: (port == Port::Cluster).then(|| ClientMap::new(shared.map_number())),
@@ -297,7 +297,7 @@ impl Connection {
 
     /// Whether to read commands ahead because the client does not read its replies: many clients send all their
     /// commands before they read the first reply. Never true for a client that is not authenticated.
-    pub(crate) fn may_send_ahead(&self) -> bool {
+    pub(crate) fn may_read_ahead(&self) -> bool {
         self.output.blocked && self.session.login.is_authenticated() && self.lifecycle.is_open()
     }
 
@@ -370,7 +370,7 @@ impl Connection {
     }
 
     /// Whether the unsent output exceeds the hard limit, so that the connection must be closed.
-    pub(crate) fn is_over(&self) -> bool {
+    pub(crate) fn exceeds_output_limit(&self) -> bool {
         self.output.waiting() > OUTPUT_HARD_BYTES + self.runs.reply_bytes
     }
 
@@ -485,7 +485,7 @@ impl Connection {
     pub(crate) fn may_keep_reading(&self, driver: &Driver) -> bool {
         self.input + self.session.transaction.as_ref().map_or(0, |it| it.bytes()) <= INPUT_LARGE_BYTES
             || self.lifecycle.is_disconnected()
-            || driver.shared.client_memory.may_read_on(self.id, &self.memory, driver.reading.now.mono_ms)
+            || driver.shared.client_memory.may_keep_reading(self.id, &self.memory, driver.reading.now.mono_ms)
     }
 
     /// The connection is closed, and its turns are free.

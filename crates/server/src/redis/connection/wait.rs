@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wait_asks_for_as_many_as_there_are_and_ends_with_its_time() {
+    fn wait_is_capped_by_the_replicas_and_ends_at_its_timeout() {
         let waiter = |replicas| PendingWait {
             local: None,
             replicas,

@@ -171,7 +171,7 @@ impl Handler<'_> {
         }
         let returned = self.begin_or_hold(call, args, uses);
         if !is_followed {
-            self.go_on();
+            self.drive_runs();
         }
         returned
     }
@@ -282,8 +282,8 @@ impl Handler<'_> {
             }
             FastKind::Typed => {
                 self.driver.metrics.traffic.looked_up(true);
-                if large::follows_fast_root(seq, &outcome, self) {
-                    return self.go_on();
+                if large::try_read_pages_fast(seq, &outcome, self) {
+                    return self.drive_runs();
                 }
                 (outcome.record.len(), Some(outcome))
             }
@@ -295,8 +295,8 @@ impl Handler<'_> {
                 (0, None)
             }
         };
-        if large::reads_later(seq, bytes, self) {
-            return self.go_on();
+        if large::try_postpone_read(seq, bytes, self) {
+            return self.drive_runs();
         }
         let next = self.client.finish(seq, bytes, |pending| match read {
             Some(read)
@@ -311,7 +311,7 @@ impl Handler<'_> {
             None => Ready::Done(pending),
         });
         self.render(next);
-        self.go_on();
+        self.drive_runs();
     }
 
     /// Begins a plain `SET` without an expiry, together with the command of `length` bytes at the start of `input` if that is possible.

@@ -19,10 +19,10 @@ impl Handler<'_> {
     /// Runs a local command, and carries out its answer.
     pub(super) fn run_local(&mut self, command: impl FnOnce(&mut Connection, &Driver) -> LocalReply) {
         let answer = command(self.client, self.driver);
-        self.give_reply(answer);
+        self.send_local_reply(answer);
     }
 
-    fn give_reply(&mut self, answer: LocalReply) {
+    fn send_local_reply(&mut self, answer: LocalReply) {
         match answer {
             LocalReply::Now(write) => self.reply(write),
             LocalReply::Silent => {

@@ -8,7 +8,7 @@ use crate::{
         TURN_LEAST_US, TURN_MOST_US,
     },
     redis::{
-        connection::{Clearance, PendingRun, PendingWork, access},
+        connection::{AccessCheck, PendingRun, PendingWork, access},
         requests::Handler,
         session::environment,
     },
@@ -99,7 +99,7 @@ impl Turn {
         self.expected = expected.saturating_sub(1);
     }
 
-    /// Applies the limits for strangers, or lifts them.
+    /// Applies the limits for unauthenticated clients, or lifts them.
     #[inline]
     fn follow_login(&mut self, handler: &Handler<'_>, parser: &mut RequestParser) {
         self.is_known = handler.client.session.login.is_authenticated();
@@ -163,7 +163,7 @@ pub(crate) fn run_commands(
                 None => continue,
             },
         };
-        // A client can delay its transaction for any time, so `EXEC` does not vouch for the right to administer.
+        // A client can delay its transaction for any time, so the right to administer is checked again after `EXEC`.
         // But a wave may already have applied a write such as `PFDEBUG`, which must not be parsed and run again.
         let checked =
             next.take().filter(|call| !call.spec.has_flag(Flag::Admin) || call.spec.has_flag(Flag::Write));
@@ -241,7 +241,7 @@ fn parse_for_sentinel(handler: &mut Handler<'_>, args: &Args) -> Result<Call, Op
         check_rights(handler, args)?;
     }
     handler.pubsub(|it| it.check_command(args))?;
-    // The reply is made here, and must not grow old or take memory while the client reads nothing.
+    // The reply is made here, and must not become stale or take memory while the client reads nothing.
     if !may_reply(handler) {
         return Err(None);
     }
@@ -261,13 +261,13 @@ fn join_namespace(call: &mut Call, args: &Args, driver: &Driver) -> Result<(), W
 #[inline(always)]
 fn check_rights(handler: &mut Handler<'_>, args: &Args) -> Result<(), Option<WireError>> {
     match access::check(handler.client, handler.driver, args) {
-        Clearance::Allowed => Ok(()),
-        Clearance::Wait => Err(None),
-        Clearance::WaitForPolicy => {
+        AccessCheck::Allowed => Ok(()),
+        AccessCheck::Wait => Err(None),
+        AccessCheck::WaitForPolicy => {
             handler.queues.paused.push(handler.connection);
             Err(None)
         }
-        Clearance::Refused(error) => Err(Some(error)),
+        AccessCheck::Refused(error) => Err(Some(error)),
     }
 }
 
@@ -284,7 +284,7 @@ fn execute(handler: &mut Handler<'_>, call: Call, args: &Args, is_followed: bool
     // A round that gathers commands stays open for the next one, until the flush.
     let client = &*handler.client;
     if !(is_followed && client.output.dirty && client.runs.due.is_empty()) {
-        handler.go_on();
+        handler.drive_runs();
     }
     if is_audited && !matches!(step, Step::Taken) {
         handler.client.audited.cancel();
@@ -342,7 +342,7 @@ pub(crate) fn prefetch_keys(driver: &mut Driver, database: Database, input: &[u8
     commands
 }
 
-/// Whether the connection may owe another small reply. Also true if it is closed or broken, so that its task goes on and
+/// Whether the connection may owe another small reply. Also true if it is closing, so that its task continues and
 /// ends.
 fn may_reply(handler: &Handler<'_>) -> bool {
     let client = &handler.client;
@@ -402,6 +402,6 @@ impl Handler<'_> {
             PendingWork::Waves,
             PendingRun::new(runner.expect("running waves have a place"), true),
         );
-        self.go_on();
+        self.drive_runs();
     }
 }

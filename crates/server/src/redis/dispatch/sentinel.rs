@@ -14,7 +14,7 @@ use clockwise_wire::{
 /// The commands that work as on the other ports.
 const COMMON: &str = "auth client|getname client|id client|info client|setinfo client|setname echo hello ping psubscribe punsubscribe \
                       quit reset subscribe unsubscribe";
-/// The most memory for the subscriptions of one connection, which may be a stranger's.
+/// The most memory for the subscriptions of one connection, which may be unauthenticated.
 const SUBSCRIPTIONS_BYTES: usize = 64 * 1024;
 
 pub(super) fn parse(args: &Args, client: &Connection, shared: &Shared) -> Result<Call, WireError> {
@@ -22,7 +22,7 @@ pub(super) fn parse(args: &Args, client: &Connection, shared: &Shared) -> Result
     let spec = if is_sentinel { &SENTINEL } else { resolve(args)? };
     let (replies, subscriber) = (SentinelReplies::new(shared), client.subscriber.as_ref());
     let reply = match spec.name {
-        // Lettuce asks only the first Sentinel whose handshake succeeds. Other libraries take this code for a failed connection.
+        // Lettuce asks only the first Sentinel whose handshake succeeds. Other libraries treat this code as a failed connection.
         "hello" if shared.sentinel.is_cut_off_from_all() => {
             return Err(WireError::answer("LOADING this server reaches no majority: ask another Sentinel"));
         }

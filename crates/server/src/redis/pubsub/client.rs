@@ -147,7 +147,7 @@ impl PubSubClient<'_> {
         self.effects.disconnect = true;
     }
 
-    /// Messages of the connection's keyspace may be lost. Software for Redis learns that only from the end of its connection.
+    /// Messages of the connection's keyspace may be lost. Redis clients learn that only from a closed connection.
     pub(crate) fn on_gap(&mut self) {
         if self.subscriber.as_ref().is_some_and(|it| it.is_confirmed) {
             self.driver.metrics.pubsub.gaps.one();

@@ -60,7 +60,7 @@ pub(crate) fn begin(handler: &mut Handler<'_>, mut pop: Pop) {
     handler.begin_barrier(PendingWork::Pop(Box::new(pending)));
     handler.queues.pops += 1;
     handler.account();
-    // The flush ends the rest of the shard, whose ticks bring the timeout.
+    // The flush returns an idle shard to short ticks, which check the timeout.
     handler.driver.flush_later();
 }
 

@@ -246,12 +246,12 @@ impl Handler<'_> {
     /// Closes the connection if the server is cut off from its keyspace.
     pub(crate) fn leave_if_cut_off(&mut self) {
         if ClosedKeyspaces::now(&self.driver.shared).is_some_and(|closed| closed.include(self.client)) {
-            self.send_away();
+            self.close_cut_off();
         }
     }
 
-    /// Closes without an error: software for one Redis connects again after a close, but may exit after an error.
-    pub(crate) fn send_away(&mut self) {
+    /// Closes without an error: standalone clients reconnect after a close, but may exit after an error.
+    pub(crate) fn close_cut_off(&mut self) {
         self.driver.metrics.cut_off_clients.one();
         self.client.held.kill();
         self.disconnect();

@@ -35,7 +35,7 @@ const LOCAL_PAGE_BYTES: usize = 128 * 1024;
 /// The least that is reserved for the reply to a range of a larger collection.
 const RANGE_REPLY_BYTES: usize = 1024 * 1024;
 
-/// Whether [`goes_on`] must see this outcome of the only request of a command.
+/// Whether [`try_continue`] must see this outcome of the only request of a command.
 #[inline]
 pub(super) fn is_involved(kind: &ReplyKind, outcome: &Outcome, wall_ms: u64) -> bool {
     match (kind, outcome) {
@@ -60,9 +60,9 @@ fn live_root(record: &Record, wall_ms: u64) -> Option<&Version> {
     record.versions.iter().find(|version| is_root(version) && !version.expired(wall_ms))
 }
 
-/// Goes on with the command at `seq`. Returns false if the command is to be answered with this outcome.
+/// Continues the command at `seq`. Returns false if the command is to be answered with this outcome.
 #[cold]
-pub(super) fn goes_on(seq: Seq, outcome: &Outcome, handler: &mut Handler<'_>) -> bool {
+pub(super) fn try_continue(seq: Seq, outcome: &Outcome, handler: &mut Handler<'_>) -> bool {
     let (client, driver) = (&mut *handler.client, &*handler.driver);
     let (env, wall_ms) = (environment(&client.session, driver), driver.reading.now.wall_ms);
     let pending = client.replies.get(seq).expect("the caller has seen the command");
@@ -88,7 +88,7 @@ pub(super) fn goes_on(seq: Seq, outcome: &Outcome, handler: &mut Handler<'_>) ->
         }
         (_, Outcome::Read(read)) => {
             return live_entry(&read.record, wall_ms)
-                .is_some_and(|root| follows_root(seq, root, &read.receipt.acks, handler));
+                .is_some_and(|root| try_read_pages(seq, root, &read.receipt.acks, handler));
         }
         (_, Outcome::Changed(changed)) => Runner::after_too_large(&key, &changed.reply, env),
         // A deadline that the client has chosen holds for the whole command.
@@ -104,12 +104,12 @@ pub(super) fn goes_on(seq: Seq, outcome: &Outcome, handler: &mut Handler<'_>) ->
         }
         _ => None,
     };
-    runner.map(|runner| hand_over(client, seq, runner, 0)).is_some()
+    runner.map(|runner| continue_in_runner(client, seq, runner, 0)).is_some()
 }
 
 /// Whether the command at `seq` is a read that has no room for a value of this size, and runs again when it has (rule R91).
 #[inline]
-pub(crate) fn reads_later(seq: Seq, bytes: usize, handler: &mut Handler<'_>) -> bool {
+pub(crate) fn try_postpone_read(seq: Seq, bytes: usize, handler: &mut Handler<'_>) -> bool {
     handler.client.lacks_room(seq, bytes, &handler.driver.shared.client_memory)
         && postpone(seq, bytes, handler)
 }
@@ -126,21 +126,21 @@ fn postpone(seq: Seq, bytes: usize, handler: &mut Handler<'_>) -> bool {
         _ => return false,
     };
     let runner = Runner::of_command(command, environment(&client.session, handler.driver));
-    hand_over(client, seq, runner.expect("a read names its key"), bytes);
+    continue_in_runner(client, seq, runner.expect("a read names its key"), bytes);
     client.replies.charge(seq, bytes);
     true
 }
 
 /// The read at `seq` has found a collection on the fast path. Returns whether that is in pages, and the read is answered or goes on.
 #[inline(never)]
-pub(crate) fn follows_fast_root(seq: Seq, outcome: &FastOutcome, handler: &mut Handler<'_>) -> bool {
+pub(crate) fn try_read_pages_fast(seq: Seq, outcome: &FastOutcome, handler: &mut Handler<'_>) -> bool {
     let first_byte = Record::glance(&outcome.record).and_then(|view| outcome.record.get(view.value?.start));
     first_byte.is_some_and(|byte| byte & ROOT_BIT != 0)
-        && outcome.clone().into_entry().is_some_and(|root| follows_root(seq, root, &outcome.acks, handler))
+        && outcome.clone().into_entry().is_some_and(|root| try_read_pages(seq, root, &outcome.acks, handler))
 }
 
 /// `acks`: the servers that have answered the read of the root.
-fn follows_root(seq: Seq, root: Entry, acks: &[Ack], handler: &mut Handler<'_>) -> bool {
+fn try_read_pages(seq: Seq, root: Entry, acks: &[Ack], handler: &mut Handler<'_>) -> bool {
     let (client, driver) = (&mut *handler.client, &mut *handler.driver);
     let Some(Pending { key, work: PendingWork::One(kind), .. }) = client.replies.get(seq) else {
         return false;
@@ -173,19 +173,19 @@ fn follows_root(seq: Seq, root: Entry, acks: &[Ack], handler: &mut Handler<'_>) 
     match pages.and_then(|pages| read.reply_from_copies(key, draft, &pages)) {
         Some(reply) => handler.answer(seq, Ok(ChangeResult::Reply(reply)), 1),
         None => {
-            // Lookups are taken to be like the recent replies.
+            // The size of a lookup's reply is estimated from recent replies.
             let is_lookup = resolve(read.args()).is_ok_and(|spec| spec.has_flag(Flag::Fast));
             let likely_bytes =
                 client.estimate(ReplySize::Foreign, if is_lookup { 0 } else { RANGE_REPLY_BYTES });
             let bytes = Root::of(&root).map_or(0, |root| root.stored_bytes()).min(likely_bytes);
             let runner = Runner::after_root(key.clone(), read.clone(), root, env);
-            hand_over(client, seq, runner, bytes);
+            continue_in_runner(client, seq, runner, bytes);
         }
     }
     true
 }
 
-fn hand_over(client: &mut Connection, seq: Seq, runner: Runner, wanted_bytes: usize) {
+fn continue_in_runner(client: &mut Connection, seq: Seq, runner: Runner, wanted_bytes: usize) {
     client.replies.charge(seq, runner.memory_bytes());
     let pending = client.replies.get_mut(seq).expect("the caller has seen the command");
     pending.work = PendingWork::Run;

@@ -1,6 +1,6 @@
 //! Passes each outcome to its command, and the end of each runner to the command that has started the runner.
 //!
-//! A command starts a runner by leaving it among the connection's runs. [`Handler::go_on`] then drives the runner.
+//! A command starts a runner by leaving it among the connection's runs. [`Handler::drive_runs`] then drives the runner.
 
 use super::{
     blocking,
@@ -47,18 +47,18 @@ impl Handler<'_> {
                 .on_outcome(part, outcome.into());
             return self.advance_run(seq);
         };
-        if !(large::is_involved(kind, &outcome, wall_ms) && large::goes_on(seq, &outcome, self)) {
+        if !(large::is_involved(kind, &outcome, wall_ms) && large::try_continue(seq, &outcome, self)) {
             if part == set_expire::PART {
                 set_expire::on_outcome(self.client, seq, &outcome);
             }
             let bytes = outcome_bytes(&outcome);
-            if large::reads_later(seq, bytes, self) {
-                return self.go_on();
+            if large::try_postpone_read(seq, bytes, self) {
+                return self.drive_runs();
             }
             let next = self.client.finish(seq, bytes, |pending| Ready::One(pending, Box::new(outcome)));
             self.render(next);
         }
-        self.go_on();
+        self.drive_runs();
     }
 
     /// Passes the value that a read has found on the fast path to the runner at `seq`.
@@ -90,11 +90,11 @@ impl Handler<'_> {
             client.blocking_pop().is_some_and(|pop| matches!(pop.state, PopState::PushingBack));
         let may_have_gone = !is_pushing_back && client.has_gone();
         // A client that waits for an element counts as gone when its input ends.
-        let may_read_on = client.lifecycle.can_send() && client.blocking_pop().is_none();
+        let may_keep_reading = client.lifecycle.can_send() && client.blocking_pop().is_none();
         let Some(run) = client.runs.open.get_mut(&seq) else { return };
         run.is_asleep = false;
         if let Some(runner) = &mut run.runner {
-            let is_cancelled = match (may_have_gone, may_read_on) {
+            let is_cancelled = match (may_have_gone, may_keep_reading) {
                 (false, _) => false,
                 (true, true) => runner.limit_retries(self.driver.reading.now.wall_ms),
                 (true, false) => runner.cancel_retries(),
@@ -109,7 +109,7 @@ impl Handler<'_> {
     }
 
     /// A worker thread has advanced a runner.
-    pub(crate) fn on_worked(&mut self, seq: Seq, worked: WorkedRun) {
+    pub(crate) fn on_worker_done(&mut self, seq: Seq, worked: WorkedRun) {
         let Some(run) = self.client.runs.open.get_mut(&seq) else { return };
         match worked {
             WorkedRun::Running(runner) => {
@@ -121,17 +121,17 @@ impl Handler<'_> {
             }
             WorkedRun::Ended(end) => self.end_run(seq, *end),
         }
-        self.go_on();
+        self.drive_runs();
     }
 
     pub(crate) fn advance_run(&mut self, seq: Seq) {
         self.client.runs.due.push(seq);
-        self.go_on();
+        self.drive_runs();
     }
 
     /// Drives the runners that are due, and starts the held commands whose lanes are idle.
     #[inline]
-    pub(crate) fn go_on(&mut self) {
+    pub(crate) fn drive_runs(&mut self) {
         if !self.client.runs.due.is_empty() || self.client.held.lanes.has_round() {
             self.run_due();
         }
@@ -292,12 +292,12 @@ impl Handler<'_> {
     /// Passes a notice of the wait list to the blocking pop at `seq`.
     pub(crate) fn on_pop_notice(&mut self, seq: Seq, notice: Notice) {
         blocking::on_notice(self, seq, notice);
-        self.go_on();
+        self.drive_runs();
     }
 
     /// After a write to the socket: wakes the connection's task, or closes the connection if too many bytes wait.
     pub(crate) fn after_write(&mut self) {
-        if self.client.is_over() {
+        if self.client.exceeds_output_limit() {
             self.driver.metrics.slow_clients.one();
             return self.disconnect();
         }
@@ -311,7 +311,7 @@ impl Handler<'_> {
             self.client.runs.reply_bytes = 0;
         }
         self.client.runs.offer_turn();
-        self.go_on();
+        self.drive_runs();
         if self.client.subscriber.is_some() {
             self.pubsub(|it| it.settle());
         }

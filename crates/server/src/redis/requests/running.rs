@@ -22,7 +22,7 @@ pub(super) fn drive(handler: &mut Handler<'_>, seq: Seq) -> Option<RunEnd> {
     let mut run = handler.client.runs.open.remove(&seq)?;
     let end = run.runner.take().and_then(|runner| RunHost { handler, seq, run: &mut run }.drive(runner));
     handler.client.runs.open.insert(seq, run);
-    // The values of an ended run stay counted until they are rendered. Otherwise other shards would take their memory for free.
+    // The values of an ended run stay counted until they are rendered. Otherwise other shards would count their memory as free.
     if end.is_none() {
         handler.account();
     }
@@ -49,13 +49,13 @@ impl RunHost<'_, '_> {
                 RunState::Ended(ending) => return Some(end_of(&runner, ending, protocol)),
                 RunState::Send | RunState::Slow if runner.is_slow() && !self.has_turn() => {}
                 RunState::Slow => {
-                    self.lend(runner);
+                    self.send_to_worker(runner);
                     return None;
                 }
                 RunState::Send if !self.reserve_whole(&runner) => {
                     if !runner
                         .environment()
-                        .has_patience(*self.run.starved_since_ms.get_or_insert(wall_ms), wall_ms)
+                        .may_keep_waiting(*self.run.starved_since_ms.get_or_insert(wall_ms), wall_ms)
                     {
                         return Some(end_of(&runner, Err(Failure::Rejected(Rejected::Overloaded)), protocol));
                     }
@@ -152,7 +152,7 @@ impl RunHost<'_, '_> {
             && runner.memory_bytes() + run.running_bytes > OUTPUT_CROWDED_BYTES;
         if is_large
             && forecast.is_fan_out
-            && !queues.large_gathers.may_go_on(client.id, forecast.rest_bytes, driver)
+            && !queues.large_gathers.may_continue(client.id, forecast.rest_bytes, driver)
         {
             if in_flight == 0 {
                 queues.large_gathers.waiting.push((*connection, self.seq));
@@ -219,7 +219,7 @@ impl RunHost<'_, '_> {
     }
 
     /// The end of a command frees its values on the worker too.
-    fn lend(&mut self, mut runner: Runner) {
+    fn send_to_worker(&mut self, mut runner: Runner) {
         let Handler { connection, ref client, ref driver, .. } = *self.handler;
         let (shared, shard, seq, protocol) =
             (Arc::clone(&driver.shared), usize::from(driver.id), self.seq, client.session.protocol);

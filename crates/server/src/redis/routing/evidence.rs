@@ -190,20 +190,20 @@ mod tests {
     }
 
     #[test]
-    fn a_client_with_the_old_map_is_found_out_after_a_few_keys() {
+    fn a_stale_routing_map_is_detected_after_a_few_keys() {
         let found = findings(5461, 0..300);
         assert!(found[..12].iter().all(|it| *it == Finding::Open) && !found.contains(&Finding::Current));
         assert!(found.contains(&Finding::Misrouted), "{found:?}");
     }
 
     #[test]
-    fn a_client_with_the_present_map_is_cleared() {
+    fn a_current_routing_map_is_recognised() {
         let found = findings(4096, 0..300);
         assert!(found.contains(&Finding::Current) && !found.contains(&Finding::Misrouted));
     }
 
     #[test]
-    fn numbered_keys_seldom_mislead() {
+    fn numbered_keys_cause_few_false_positives() {
         let history = history(&[&[1, 2], &[1, 2, 3]]);
         let ends_with = |family: u32, end: u16, wrong: Finding| {
             let mut evidence = KeyEvidence::new(&history, 0, false).expect("the first map is outdated");

@@ -194,7 +194,7 @@ impl ConnectionTask {
     /// client may start to read only after it has sent everything. Behind a blocking pop the input is read too, to notice its end.
     async fn wait(&self, input: &mut ClientInput) -> io::Result<()> {
         let (sends_ahead, pops) =
-            self.with(|handler| (handler.client.may_send_ahead(), handler.client.blocking_pop().is_some()));
+            self.with(|handler| (handler.client.may_read_ahead(), handler.client.blocking_pop().is_some()));
         let read_ahead = async {
             if !pops {
                 sleep(Duration::from_millis(READ_AHEAD_AFTER_MS)).await;
@@ -236,8 +236,8 @@ impl ConnectionTask {
             })
         };
         loop {
-            let (before, patience_ms) = owed();
-            if timeout(Duration::from_millis(patience_ms), self.last_replies(input)).await.is_ok()
+            let (before, grace_ms) = owed();
+            if timeout(Duration::from_millis(grace_ms), self.last_replies(input)).await.is_ok()
                 || owed().0 >= before
             {
                 return;
@@ -261,7 +261,7 @@ impl ConnectionTask {
             () = drained => {}
             () = drop_input => {}
         }
-        // Its place is for other keyspaces.
+        // A refused connection does not linger: clients of other keyspaces need its place.
         if self.with(|handler| handler.client.lifecycle.is_refused()) {
             return;
         }

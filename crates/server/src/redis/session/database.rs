@@ -25,7 +25,7 @@ impl Session {
 
     fn check_hidden_keys(&self, shared: &Shared) -> Result<(), WireError> {
         shared.allows_hidden_keys().map_err(|why| {
-            // The reason names a member, which is not for strangers.
+            // The reason names a member, which unauthenticated clients must not learn.
             WireError::Refuse(Text::Owned(if self.login.is_authenticated() {
                 why
             } else {

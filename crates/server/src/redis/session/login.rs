@@ -67,8 +67,8 @@ pub(crate) struct Login {
     tenancy: Option<Box<Tenancy>>,
     /// At the Sentinel port a login gives neither keys nor a namespace, and the user's rules do not matter.
     is_at_sentinel: bool,
-    /// The port answers without a login, within the limits for strangers.
-    admits_strangers: bool,
+    /// The port answers without a login, within the limits for unauthenticated clients.
+    admits_unauthenticated: bool,
     address: IpAddr,
     /// The name in the client's certificate, while an outdated policy lacks such a user.
     certificate_name: Option<Box<str>>,
@@ -104,7 +104,7 @@ impl Login {
             proof: if is_open { Proof::Implicit } else { Proof::None },
             tenancy: None,
             is_at_sentinel: port == Port::Sentinel,
-            admits_strangers: port == Port::Sentinel && !shared.settings.sentinel_login,
+            admits_unauthenticated: port == Port::Sentinel && !shared.settings.sentinel_login,
             address,
             certificate_name: None,
             seen,
@@ -119,7 +119,7 @@ impl Login {
             script_rights: None,
         };
         login.derive(is_open);
-        if login.is_at_sentinel && !login.admits_strangers {
+        if login.is_at_sentinel && !login.admits_unauthenticated {
             login.require_credentials();
         }
         if let Port::Namespace(index) = port {
@@ -333,7 +333,7 @@ impl Login {
     /// Whether the connection may send the commands of its port.
     #[inline]
     pub(crate) fn is_admitted(&self) -> bool {
-        self.is_authenticated || self.admits_strangers
+        self.is_authenticated || self.admits_unauthenticated
     }
 
     pub(crate) fn may_subscribe(&self, topic: Topic, name: &[u8]) -> bool {
