@@ -3,6 +3,7 @@
 //! Any server may propose. Two proposers of one key are safe, but preempt each other, so all servers try to choose the same proposer. The
 //! first choice is the slot's master in the routing map: cluster clients send their requests there.
 
+use super::proposer_rank::{Drawback, ProposerRank, best};
 use crate::{
     bug::Bug,
     config::Rmw,
@@ -41,7 +42,7 @@ pub(super) fn candidates<'a>(slot: Slot, cx: &'a Context<'_>) -> impl Iterator<I
     let owners = cx.layout.owners(slot);
     // Each data centre has its own routing map. Also, two servers may briefly have different maps, which is safe only with Paxos.
     let follows_map = cx.layout.has_one_dc() && cx.config.rmw == Rmw::Linearizable;
-    let map = cx.map.filter(|_| follows_map && !cx.config.bug.is(Bug::MasterDoesNotPropose));
+    let map = if follows_map && !cx.config.bug.is(Bug::MasterDoesNotPropose) { cx.map } else { None };
     let master = map.map(|map| map.row(slot).master).filter(|master| owners.contains(master));
     master.into_iter().chain(owners.iter().copied().filter(move |owner| Some(*owner) != master))
 }
@@ -58,7 +59,7 @@ pub(super) fn may_propose(request: &Request, slot: Slot, cx: &Context<'_>) -> bo
 
 /// Whether an owner leaves its proposals to the next one because it is a straggler. With several data centres the next one may be far away.
 #[inline]
-pub(super) fn steps_aside(owner: MemberNumber, cx: &Context<'_>) -> bool {
+fn yields_as_straggler(owner: MemberNumber, cx: &Context<'_>) -> bool {
     cx.is_straggler(owner) && cx.config.rmw == Rmw::Linearizable && cx.layout.has_one_dc()
 }
 
@@ -66,7 +67,7 @@ pub(super) fn steps_aside(owner: MemberNumber, cx: &Context<'_>) -> bool {
 #[inline]
 pub(super) fn is_replaced(slot: Slot, cx: &Context<'_>) -> bool {
     let replaces = |owner| cx.is_live_with_good_clock(owner) && !cx.is_straggler(owner);
-    steps_aside(cx.config.me, cx)
+    yields_as_straggler(cx.config.me, cx)
         && candidates(slot, cx).next() == Some(cx.config.me)
         && candidates(slot, cx).skip(1).all(replaces)
 }
@@ -85,92 +86,112 @@ pub(super) fn link_ends(for_ms: u64, cx: &Context<'_>) -> impl Iterator<Item = M
     cx.liveness.connectivity.ends_since(cx.now.mono_ms.saturating_sub(for_ms))
 }
 
-/// While a link is broken: the first suitable owner that all servers reach (rule R71). The routing maps of the two ends differ from the
-/// others in any slot, so the order is that of the layout.
-#[cold]
-fn reached_by_all(
-    slot: Slot,
-    is_ordered: bool,
-    is_suitable: &dyn Fn(&MemberNumber) -> bool,
-    cx: &Context<'_>,
-) -> Option<MemberNumber> {
-    let ends = link_ends(if is_ordered { ORDERED_BROKEN_LINK_MS } else { BROKEN_LINK_MS }, cx);
-    if ends.clone().next().is_none()
-        || cx.config.rmw == Rmw::Available
-        || cx.config.bug.is(Bug::BrokenLinkIgnored)
-    {
-        return None;
-    }
-    let is_reached =
-        |owner: &MemberNumber| !cx.liveness.is_unresponsive(*owner) && ends.clone().all(|end| end != *owner);
-    cx.layout.owners(slot).iter().copied().filter(is_reached).find(is_suitable)
-}
-
-/// The owner that proposes a request: the first candidate that is healthy and has not refused the request.
+/// The owner that proposes a request. Owners that have refused it are left out.
 pub(crate) fn proposer(
     request: &Request,
     slot: Slot,
     refused: &Members,
     cx: &Context<'_>,
 ) -> Option<MemberNumber> {
-    let owners = || candidates(slot, cx).filter(|owner| !refused.contains(owner));
-    if let Some(holder) = reserved_for(slot, cx).filter(|holder| !refused.contains(holder)) {
+    if let Some(holder) = reserved_for(slot, cx)
+        && !refused.contains(&holder)
+    {
         return Some(holder);
     }
-    let (me, is_ordered) = (cx.config.me, is_ordered(&request.key, cx));
-    let serves = |owner: &MemberNumber| match *owner == me {
-        true => may_propose(request, slot, cx) && cx.config.confirmed,
-        false => cx.is_live_with_good_clock(*owner),
-    };
-    // Servers often disagree on who is slow. Without Paxos that would lose updates, and a plain delete would count twice.
-    let lags = |owner: MemberNumber| match (cx.config.rmw, &request.op) {
-        (Rmw::Available, _) => false,
-        (Rmw::Linearizable, Op::Delete { basis: Basis::Plain }) if !is_ordered => {
-            cx.liveness.is_stalled(owner, cx.now)
-        }
-        // While all peers have been late, none counts as slow, not even one that this server's messages do not reach.
-        (Rmw::Linearizable, _) => {
-            cx.is_slow(owner)
-                || owner != me
-                    && cx.liveness.is_unresponsive(owner)
-                    && (is_ordered || cx.liveness.is_deaf(owner, cx.now))
-        }
-    };
-    // An owner that loses the slot sees no further proposals, which it needs to learn an outcome (rule R39).
-    let next = cx.layout_record.joint_owners(slot).filter(|_| cx.config.rmw == Rmw::Linearizable);
-    let keeps = |owner: &MemberNumber| serves(owner) && next.is_none_or(|next| next.contains(owner));
-    // An owner that leaves may be gone before it knows the outcome.
-    let is_fit = |owner: &MemberNumber| {
-        let leaves = cx.config.rmw == Rmw::Linearizable && cx.layout_record.leaves(*owner);
-        keeps(owner) && !lags(*owner) && !leaves && !is_full(*owner, cx)
-    };
-    // A sloppy delete may be a plain write. The straggler passes it on if it is not.
-    let may_be_plain = || matches!(request.op, Op::Delete { basis: Basis::Plain }) && !request.level.strict;
-    let connectivity = &cx.liveness.connectivity;
-    let is_willing = |owner: &MemberNumber| !(is_ordered && connectivity.steps_aside(*owner, me));
-    if connectivity.has_ends()
-        && let Some(owner) = reached_by_all(
-            slot,
-            is_ordered,
-            &|it| !refused.contains(it) && keeps(it) && is_willing(it) && !is_full(*it, cx),
-            cx,
-        )
+    let choice = ProposerChoice { request, slot, is_ordered: is_ordered(&request.key, cx), cx };
+    if cx.liveness.connectivity.has_ends()
+        && let Some(owner) = choice.reached_by_all(refused)
     {
         return Some(owner);
     }
-    owners()
-        .find(|owner| is_fit(owner) && is_willing(owner) && (!steps_aside(*owner, cx) || may_be_plain()))
-        .or_else(|| owners().find(|owner| is_fit(owner) && is_willing(owner)))
-        .or_else(|| owners().find(is_fit))
-        .or_else(|| {
-            owners()
-                .filter(keeps)
-                .find(|it| !(is_exhausted(*it, cx) || is_ordered && cx.liveness.is_unresponsive(*it)))
+    let owners = candidates(slot, cx).filter(|owner| !refused.contains(owner));
+    best(owners.filter_map(|owner| Some((owner, choice.rank(owner)?))))
+}
+
+/// What the choice of a proposer depends on.
+struct ProposerChoice<'a, 'b> {
+    request: &'a Request,
+    slot: Slot,
+    is_ordered: bool,
+    cx: &'a Context<'b>,
+}
+
+impl ProposerChoice<'_, '_> {
+    fn rank(&self, owner: MemberNumber) -> Option<ProposerRank> {
+        // Inlining reduces each call of `has` to one of its arms.
+        ProposerRank::of(
+            #[inline(always)]
+            |drawback| self.has(owner, drawback),
+        )
+    }
+
+    #[inline(always)]
+    fn has(&self, owner: MemberNumber, drawback: Drawback) -> bool {
+        let ProposerChoice { request, slot, is_ordered, cx } = *self;
+        let (me, uses_paxos) = (cx.config.me, cx.config.rmw == Rmw::Linearizable);
+        match drawback {
+            Drawback::Unavailable if owner == me => !(may_propose(request, slot, cx) && cx.config.confirmed),
+            Drawback::Unavailable => !cx.liveness.is_live(owner),
+            Drawback::WrongClock => owner != me && cx.clocks.is_wrong(owner, me),
+            Drawback::LosingSlot => {
+                uses_paxos && cx.layout_record.joint_owners(slot).is_some_and(|next| !next.contains(&owner))
+            }
+            // Servers often disagree on who lags. Without Paxos that would lose updates.
+            Drawback::Lagging => uses_paxos && self.lags(owner),
+            Drawback::Leaving => uses_paxos && cx.layout_record.leaves(owner),
+            Drawback::Full => is_full(owner, cx),
+            Drawback::Exhausted => is_exhausted(owner, cx),
+            Drawback::Unresponsive => is_ordered && cx.liveness.is_unresponsive(owner),
+            Drawback::SteppingAside => is_ordered && cx.liveness.connectivity.steps_aside(owner, me),
+            // A sloppy delete may be a plain write. The straggler passes it on if it is not.
+            Drawback::Straggler => yields_as_straggler(owner, cx) && (request.level.strict || !self.is_del()),
+        }
+    }
+
+    fn is_del(&self) -> bool {
+        matches!(self.request.op, Op::Delete { basis: Basis::Plain })
+    }
+
+    #[inline]
+    fn lags(&self, owner: MemberNumber) -> bool {
+        let cx = self.cx;
+        if self.is_del() && !self.is_ordered {
+            // Servers often disagree on who is slow, and with two proposers a plain delete would count twice.
+            return cx.liveness.is_stalled(owner, cx.now);
+        }
+        if cx.is_slow(owner) {
+            return true;
+        }
+        // While all peers have been late, none counts as slow, not even one that this server's messages do not reach.
+        owner != cx.config.me
+            && cx.liveness.is_unresponsive(owner)
+            && (self.is_ordered || cx.liveness.is_deaf(owner, cx.now))
+    }
+
+    /// While a link is broken: the first suitable owner that all servers reach (rule R71). The routing maps of the two ends differ from the
+    /// others in any slot, so the order is that of the layout.
+    #[cold]
+    fn reached_by_all(&self, refused: &Members) -> Option<MemberNumber> {
+        let cx = self.cx;
+        let ends = link_ends(if self.is_ordered { ORDERED_BROKEN_LINK_MS } else { BROKEN_LINK_MS }, cx);
+        if ends.clone().next().is_none()
+            || cx.config.rmw == Rmw::Available
+            || cx.config.bug.is(Bug::BrokenLinkIgnored)
+        {
+            return None;
+        }
+        let unsuitable = [
+            Drawback::Unavailable,
+            Drawback::WrongClock,
+            Drawback::LosingSlot,
+            Drawback::SteppingAside,
+            Drawback::Full,
+        ];
+        cx.layout.owners(self.slot).iter().copied().find(|&owner| {
+            let is_reached = !cx.liveness.is_unresponsive(owner) && ends.clone().all(|end| end != owner);
+            is_reached && !refused.contains(&owner) && !unsuitable.iter().any(|it| self.has(owner, *it))
         })
-        .or_else(|| owners().find(|owner| is_ordered && keeps(owner) && !cx.liveness.is_unresponsive(*owner)))
-        .or_else(|| owners().find(keeps))
-        .or_else(|| owners().find(serves))
-        .or_else(|| owners().find(|owner| *owner != me && cx.liveness.is_live(*owner)))
+    }
 }
 
 /// Paxos rounds need a majority of all owners at least, in each layout that is valid. Stand-ins do not vote.
