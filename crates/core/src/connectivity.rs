@@ -36,12 +36,12 @@ impl Connectivity {
         self.steps_aside_until_ms = now_ms + SLOW_MEMORY_MS;
     }
 
-    /// Time passed. `witnesses`: the peers that answer. Returns whether this shard's report has changed.
+    /// Time passed. `reporters`: the peers that answer. Returns whether this shard's report has changed.
     pub(crate) fn tick(
         &mut self,
         me: MemberNumber,
         unreached: Vec<MemberNumber>,
-        witnesses: impl Iterator<Item = MemberNumber>,
+        reporters: impl Iterator<Item = MemberNumber>,
         now_ms: u64,
     ) -> bool {
         let own = Reach { unreached, steps_aside: now_ms < self.steps_aside_until_ms };
@@ -50,7 +50,7 @@ impl Connectivity {
         self.reports.retain(|_, (_, until_ms)| now_ms < *until_ms);
         let earlier = core::mem::take(&mut self.broken);
         if !(self.own.is_whole() && self.reports.is_empty()) {
-            let links = self.find_broken(me, witnesses).into_iter();
+            let links = self.find_broken(me, reporters).into_iter();
             self.broken = links.map(|link| (link, earlier.get(&link).copied().unwrap_or(now_ms))).collect();
         }
         has_changed
@@ -69,8 +69,8 @@ impl Connectivity {
         }
         views.insert(me, &self.own.unreached);
         let mut missed_by = BTreeMap::<MemberNumber, Vec<MemberNumber>>::new();
-        for (witness, view) in &views {
-            view.iter().for_each(|member| missed_by.entry(*member).or_default().push(*witness));
+        for (reporter, view) in &views {
+            view.iter().for_each(|member| missed_by.entry(*member).or_default().push(*reporter));
         }
         // A member that all others miss has failed.
         missed_by.retain(|member, by| by.len() + usize::from(views.contains_key(member)) < views.len());

@@ -4,11 +4,19 @@
 //! those that are down according to gossip, are asked last and left out of the routing map. This changes neither who owns a slot nor how
 //! many answers are a quorum. The owners of a slot with a large change may be silent for [`LONG_STEP_MS`].
 //!
-//! A peer that answers pings [`SLOW_MS`] later than it has before is *slow*, unless all peers are: then this server is more
-//! likely the cause. Another server is preferred to a slow one where there is a choice, for [`SLOW_MEMORY_MS`] from then on.
-//! That catches a server that stalls. Smaller delays that last are found by [`crate::straggler`].
+//! A peer that is not suspected or down is *live*. It can still be in any of these states, also in several. Delays count beyond the
+//! fastest round trip of the link.
 //!
-//! A peer that leaves a ping unanswered for [`UNRESPONSIVE_MS`] is *unresponsive*, and loses the requests of namespaces (rule R70).
+//! | state | meaning | ends | effect |
+//! |---|---|---|---|
+//! | *slow* | a ping has taken [`SLOW_MS`] too long, and some other peer was on time | after [`SLOW_MEMORY_MS`] | others are preferred where there is a choice |
+//! | *unresponsive* | a ping is unanswered for [`UNRESPONSIVE_MS`], which adapts to the peer's load | with the answer | it loses the requests of namespaces (rule R70) |
+//! | *stalled* | a ping is unanswered for [`STALLED_MS`], so the peer probably makes no progress | with the answer | it loses the deletes of the sharded keyspace, which a slow peer keeps |
+//! | *deaf* | a ping is unanswered for [`SILENT_MS`]. If the peer is live, the link works in one direction only | with the answer | no quorum is expected to include it |
+//! | *straggler* | it has announced that [its own waits are long](crate::straggler) | at the announced time | others are preferred, by all servers at once |
+//!
+//! If all peers are late, none is slow, because this server is more likely the cause. During a large change, a peer is unresponsive or
+//! deaf only after [`LONG_STEP_MS`].
 
 use crate::{
     connectivity::Connectivity,
@@ -46,7 +54,7 @@ struct Peer {
     fastest_ms: Option<u64>,
     /// The round trip of the last ping that was answered.
     trip_ms: Option<u64>,
-    /// The peer was slow, and is avoided until then.
+    /// A ping has taken too long, so the peer is *late* until then. A late peer is slow unless all peers are late.
     late_until_ms: u64,
     /// A silence that begins before this time may be a long step of a large change.
     busy_until_ms: u64,
@@ -62,7 +70,7 @@ struct Peer {
     behind_ms: Option<i64>,
     lateness: Lateness,
     is_unresponsive: bool,
-    /// The peer was silent until it was suspected, and has been slow since.
+    /// The peer was silent until it was suspected, and has been late since.
     was_lost: bool,
 }
 
@@ -98,22 +106,22 @@ impl Peer {
     }
 
     /// Whether the peer was unresponsive at this time. While other messages arrive, the answer may be queued behind them.
-    fn is_overdue(&self, at_ms: u64) -> bool {
+    fn was_unresponsive_at(&self, at_ms: u64) -> bool {
         let patience_ms =
             if self.answered_ms < self.busy_until_ms { LONG_STEP_MS } else { self.lateness.patience_ms() };
         self.answer_due_ms()
             .is_some_and(|due_ms| self.heard_ms.clamp(due_ms, due_ms + patience_ms) + patience_ms <= at_ms)
     }
 
-    /// Marks the peer as slow if a ping, answered or still pending, takes much longer than the fastest one.
-    fn took(&mut self, trip_ms: u64, now: Now) {
+    /// Marks the peer as late if a ping, answered or still pending, takes much longer than the fastest one.
+    fn note_round_trip(&mut self, trip_ms: u64, now: Now) {
         if trip_ms >= self.fastest_ms.unwrap_or(SILENT_MS) + SLOW_MS {
             self.late_until_ms = now.mono_ms + SLOW_MEMORY_MS;
         }
     }
 
     /// How long a silence may last that has begun at this time, in milliseconds.
-    fn patience_ms(&self, since_ms: u64) -> u64 {
+    fn silence_limit_ms(&self, since_ms: u64) -> u64 {
         if since_ms < self.busy_until_ms { LONG_STEP_MS } else { SILENT_MS }
     }
 
@@ -170,13 +178,13 @@ impl Liveness {
         // A peer is avoided for a while after its link has healed, so the others must still know. But while another link is broken,
         // that report could leave no owner that all reach. It is also needless then, because rule R71 ignores slowness.
         let responds = |peer: &Peer| peer.live && !peer.is_unresponsive;
-        let is_whole = |end: MemberNumber| end == me || self.peers.get(&end).is_some_and(responds);
-        let names_healed = self.connectivity.ends_since(now.mono_ms).all(is_whole);
-        let is_reached = |peer: &Peer| responds(peer) && !(peer.was_lost && names_healed);
+        let end_responds = |end: MemberNumber| end == me || self.peers.get(&end).is_some_and(responds);
+        let reports_healed = self.connectivity.ends_since(now.mono_ms).all(end_responds);
+        let is_reached = |peer: &Peer| responds(peer) && !(peer.was_lost && reports_healed);
         let unreached = members.filter(|it| *it != me && !self.peers.get(it).is_some_and(is_reached));
         // A report comes before the first answer to a ping.
-        let witnesses = self.peers.iter().filter(|(_, peer)| peer.live && peer.trip_ms.is_some());
-        self.connectivity.tick(me, unreached.collect(), witnesses.map(|(number, _)| *number), now.mono_ms)
+        let reporters = self.peers.iter().filter(|(_, peer)| peer.live && peer.trip_ms.is_some());
+        self.connectivity.tick(me, unreached.collect(), reporters.map(|(number, _)| *number), now.mono_ms)
     }
 
     /// Whether the peer answers and is not down according to gossip.
@@ -206,7 +214,8 @@ impl Liveness {
 
     /// The peers that answer, in ascending order, each with its last round trip in milliseconds.
     pub(crate) fn round_trips(&self) -> impl Iterator<Item = (MemberNumber, u64)> + '_ {
-        self.peers.iter().filter_map(|(number, peer)| Some((*number, peer.trip_ms.filter(|_| peer.live)?)))
+        let live = self.peers.iter().filter(|(_, peer)| peer.live);
+        live.filter_map(|(number, peer)| Some((*number, peer.trip_ms?)))
     }
 
     /// Whether a peer answers much later than usual, while some other peer does not.
@@ -228,17 +237,17 @@ impl Liveness {
 
     /// Whether a ping has been without an answer for [`SILENT_MS`]. Messages of the peer may arrive all the same.
     pub(crate) fn is_deaf(&self, peer: MemberNumber, now: Now) -> bool {
-        self.is_unanswered(peer, SILENT_MS, now) && self.is_beyond_patience(peer, now)
+        self.is_unanswered(peer, SILENT_MS, now) && self.exceeds_silence_limit(peer, now)
     }
 
     #[cold]
-    fn is_beyond_patience(&self, number: MemberNumber, now: Now) -> bool {
+    fn exceeds_silence_limit(&self, number: MemberNumber, now: Now) -> bool {
         self.peers
             .get(&number)
-            .is_some_and(|peer| self.is_unanswered(number, peer.patience_ms(peer.answered_ms), now))
+            .is_some_and(|peer| self.is_unanswered(number, peer.silence_limit_ms(peer.answered_ms), now))
     }
 
-    /// A peer works on a large change, and may begin a long step soon. That is no excuse for a peer that is suspected already, or
+    /// A peer works on a large change, and may begin a long step soon. This gives no more time to a peer that is suspected already, or
     /// that answers other servers and not this one.
     pub(crate) fn expect_long_steps(&mut self, number: MemberNumber, now: Now) {
         let is_deaf = self.is_deaf(number, now);
@@ -272,10 +281,10 @@ impl Liveness {
     }
 
     /// A peer is shutting down. It is suspected until it has a new link.
-    fn stops(&mut self, number: MemberNumber, now: Now, events: &mut Vec<Event>) {
+    fn note_stopping(&mut self, number: MemberNumber, now: Now, events: &mut Vec<Event>) {
         if let Some(peer) = self.peers.get_mut(&number) {
             peer.stopping = true;
-            Self::judge(number, peer, now, events);
+            Self::update_live(number, peer, now, events);
         }
     }
 
@@ -285,7 +294,7 @@ impl Liveness {
     }
 
     /// A peer's disk is full. The peer repeats that with each answer to a ping.
-    fn fills(&mut self, number: MemberNumber, exhausted: bool, now: Now) {
+    fn note_disk_full(&mut self, number: MemberNumber, exhausted: bool, now: Now) {
         if let Some(peer) = self.peers.get_mut(&number) {
             self.full_until_ms = now.mono_ms + 2 * PING_MS;
             (peer.full_until_ms, peer.exhausted) = (self.full_until_ms, exhausted);
@@ -371,7 +380,7 @@ impl Liveness {
                 ..Peer::default()
             };
         }
-        Self::judge(number, peer, now, events);
+        Self::update_live(number, peer, now, events);
     }
 
     /// Something arrived from a peer.
@@ -379,7 +388,7 @@ impl Liveness {
         let peer = self.peers.entry(number).or_default();
         peer.heard_ms = now.mono_ms;
         if !peer.live {
-            Self::judge(number, peer, now, events);
+            Self::update_live(number, peer, now, events);
         }
     }
 
@@ -389,9 +398,9 @@ impl Liveness {
         self.heard(from, now, events);
         match *body {
             Body::Pong { sent_ms, wall_ms } => self.answered(from, sent_ms, wall_ms, now),
-            Body::DiskFull => self.fills(from, false, now),
-            Body::DiskExhausted => self.fills(from, true, now),
-            Body::Stopping => self.stops(from, now, events),
+            Body::DiskFull => self.note_disk_full(from, false, now),
+            Body::DiskExhausted => self.note_disk_full(from, true, now),
+            Body::Stopping => self.note_stopping(from, now, events),
             Body::Straggler(StragglerMessage::Avoid { for_ms }) => {
                 self.stragglers.avoid(from, for_ms, now.mono_ms)
             }
@@ -406,7 +415,7 @@ impl Liveness {
     fn answered(&mut self, number: MemberNumber, sent_ms: u64, wall_ms: u64, now: Now) {
         let Some(peer) = self.peers.get_mut(&number) else { return };
         let Some(trip_ms) = now.mono_ms.checked_sub(sent_ms) else { return };
-        peer.took(trip_ms, now);
+        peer.note_round_trip(trip_ms, now);
         if let Some(due_ms) = peer.answer_due_ms() {
             peer.lateness.note(now.mono_ms.saturating_sub(due_ms), now.mono_ms);
         }
@@ -430,12 +439,12 @@ impl Liveness {
         // What has arrived since the last tick may be unread, if this shard has stalled itself.
         let read_ms = core::mem::replace(&mut self.ticked_ms, now.mono_ms);
         for (&number, peer) in &mut self.peers {
-            Self::judge(number, peer, now, events);
+            Self::update_live(number, peer, now, events);
             if let Some(asked_ms) = peer.asked_ms {
-                peer.took(now.mono_ms.saturating_sub(asked_ms), now);
+                peer.note_round_trip(now.mono_ms.saturating_sub(asked_ms), now);
                 self.late_until_ms = self.late_until_ms.max(peer.late_until_ms);
             }
-            peer.is_unresponsive = peer.is_overdue(read_ms);
+            peer.is_unresponsive = peer.was_unresponsive_at(read_ms);
             peer.was_lost = peer.is_late(now) && (peer.was_lost || peer.is_unresponsive && !peer.live);
             if peer.up && peer.pinged_ms.is_none_or(|pinged_ms| now.mono_ms >= pinged_ms + PING_MS) {
                 peer.pinged_ms = Some(now.mono_ms);
@@ -452,10 +461,10 @@ impl Liveness {
         self.down.retain(|&number| member(number));
     }
 
-    fn judge(number: MemberNumber, peer: &mut Peer, now: Now, events: &mut Vec<Event>) {
+    fn update_live(number: MemberNumber, peer: &mut Peer, now: Now, events: &mut Vec<Event>) {
         let live = peer.up
             && !peer.stopping
-            && now.mono_ms.saturating_sub(peer.heard_ms) < peer.patience_ms(peer.heard_ms);
+            && now.mono_ms.saturating_sub(peer.heard_ms) < peer.silence_limit_ms(peer.heard_ms);
         if live != peer.live {
             (peer.live, peer.live_since_ms) = (live, now.mono_ms);
             events.push(if live { Event::PeerAlive(number) } else { Event::PeerSuspected(number) });
@@ -510,12 +519,12 @@ mod tests {
 
     #[test]
     fn a_large_change_does_not_hide_a_broken_link() {
-        let (me, witness, mut liveness) = (MemberNumber(2), MemberNumber(3), silent());
-        liveness.link(witness, true, at(0), &mut Vec::new());
+        let (me, reporter, mut liveness) = (MemberNumber(2), MemberNumber(3), silent());
+        liveness.link(reporter, true, at(0), &mut Vec::new());
         for now_ms in (10..SILENT_MS).step_by(10) {
             counts(&mut liveness, now_ms);
-            liveness.answered(witness, now_ms, 0, at(now_ms));
-            liveness.compare_reach(me, [A, me, witness].into_iter(), at(now_ms));
+            liveness.answered(reporter, now_ms, 0, at(now_ms));
+            liveness.compare_reach(me, [A, me, reporter].into_iter(), at(now_ms));
             if now_ms > SILENT_MS - 100 {
                 liveness.expect_long_steps(A, at(now_ms));
             }

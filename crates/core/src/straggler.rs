@@ -15,7 +15,7 @@ use crate::{
 use alloc::{collections::BTreeMap, vec::Vec};
 
 const WINDOW_MS: u64 = 250;
-/// The usual time between two ticks of a shard that does not rest.
+/// The usual time between two ticks of a shard that is not idle.
 const TICK_MS: u64 = 10;
 const FACTOR: u64 = 2;
 const MARGIN_MS: u64 = 5;
@@ -23,7 +23,7 @@ const MARGIN_MS: u64 = 5;
 const COMPARED_PEERS: usize = 8;
 /// So many bad windows among the last 16 make a straggler.
 const BAD_TO_BEGIN: u32 = 4;
-/// So many keep it one.
+/// With so many it stays a straggler.
 const BAD_TO_STAY: u32 = 2;
 /// How long a straggler is avoided after its last bad window: the first time, and after one or more relapses. A server may seem well
 /// only because it is avoided.
@@ -77,7 +77,7 @@ pub(crate) struct StragglerDetector {
     /// The longest run of a namespace in the open window, and in the one before it.
     runs_ms: [u64; 2],
     opened_ms: u64,
-    /// When the next tick is due. `None`: the shard may rest.
+    /// When the next tick is due. `None`: the shard may be idle.
     tick_due_ms: Option<u64>,
     /// The peers that were asked when the last window closed, with their answers.
     asked: BTreeMap<MemberNumber, Waits>,
@@ -113,8 +113,9 @@ impl StragglerDetector {
     pub(crate) fn tick(&mut self, is_serving: bool, now_ms: u64) -> bool {
         let late_ms = self.tick_due_ms.map(|due_ms| now_ms.saturating_sub(due_ms));
         self.windows[0].cpu_ms = self.windows[0].cpu_ms.max(late_ms);
-        // A straggler may get no requests, but does not rest.
-        self.tick_due_ms = (is_serving || self.left_ms(now_ms).is_some()).then_some(now_ms + TICK_MS);
+        // A straggler may get no requests, but keeps its ticks.
+        let keeps_ticking = is_serving || self.left_ms(now_ms).is_some();
+        self.tick_due_ms = if keeps_ticking { Some(now_ms + TICK_MS) } else { None };
         now_ms >= self.opened_ms + WINDOW_MS
     }
 
@@ -135,7 +136,10 @@ impl StragglerDetector {
         self.bad = self.bad << 1 | u16::from(finding.is_some());
         let is_new = self.left_ms(now_ms).is_none();
         let needed = if is_new { BAD_TO_BEGIN } else { BAD_TO_STAY };
-        let finding = finding.filter(|_| self.bad.count_ones() >= needed)?;
+        let finding = finding?;
+        if self.bad.count_ones() < needed {
+            return None;
+        }
         if is_new {
             let is_relapse = self.until_ms.is_some_and(|until_ms| now_ms < until_ms + RELAPSE_MS);
             self.relapses = if is_relapse { (self.relapses + 1).min(HOLDS_MS.len() - 1) } else { 0 };
@@ -149,7 +153,10 @@ impl StragglerDetector {
         let mut others: Vec<u64> = self.asked.values().filter_map(|it| wait_ms(it, resource)).collect();
         others.sort_unstable();
         // One peer alone may be unusually fast.
-        let peers_ms = *others.get(others.len() / 2).filter(|_| others.len() >= self.asked.len().min(2))?;
+        if others.len() < self.asked.len().min(2) {
+            return None;
+        }
+        let peers_ms = *others.get(others.len() / 2)?;
         let is_bad =
             own_ms >= peers_ms.saturating_mul(FACTOR).saturating_add(MARGIN_MS + FACTOR * self.runs_ms[1]);
         is_bad.then_some(Event::Straggling { resource, own_ms, peers_ms })
