@@ -236,7 +236,8 @@ impl Proposer<'_> {
         let Applied { results, payload, retries, .. } = applied;
         let record = &base.record;
         let repeats = payload.is_none() && !cx.config.bug.is(Bug::SiblingsDecidedAway);
-        let deletes_from = payload.as_ref().and_then(|_| deletes_from(requests)).unwrap_or(Hlc::ZERO);
+        let deletes_from =
+            if payload.is_some() { deletes_from(requests).unwrap_or(Hlc::ZERO) } else { Hlc::ZERO };
         let (ctx, payload) = match payload {
             Some(payload) => (record.seen.clone(), payload),
             None if repeats => (record.seen_without_causal(), register(record, cx)),
@@ -292,7 +293,9 @@ impl Proposer<'_> {
         let left_ms = remaining_ms(operation.deadline_ms, cx.now.mono_ms);
         let rmw = operation.kind.rmw();
         let Phase::Accept(accept) = &mut rmw.phase else { unreachable!("the caller has checked the phase") };
-        accept.holders.extend(is_held_here.then_some(cx.config.me));
+        if is_held_here {
+            accept.holders.push(cx.config.me);
+        }
         if accept.attachment.is_some() {
             return;
         }
@@ -368,7 +371,7 @@ impl Proposer<'_> {
             }
             return;
         }
-        let own_vote = accept.lacks_own_vote().then_some(cx.config.me);
+        let own_vote = if accept.lacks_own_vote() { Some(cx.config.me) } else { None };
         let expected = accept.accepted.iter().chain(&accept.outstanding).copied().chain(own_vote);
         let may_succeed = cx.tally(slot, level, expected) >= required;
         if own_vote.is_some() && !accept.accepted.is_empty() {

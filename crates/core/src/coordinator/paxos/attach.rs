@@ -60,7 +60,9 @@ impl DeferredVotes {
     /// Lets this server's vote on a proposal wait for the answer of an owner. False: it must not wait.
     pub(super) fn defer(&mut self, op: OpId, owner: MemberNumber, cx: &Context<'_>) -> bool {
         let may_wait = self.may_wait(owner, cx);
-        self.waiting.extend(may_wait.then_some((cx.now.mono_ms, op)));
+        if may_wait {
+            self.waiting.push((cx.now.mono_ms, op));
+        }
         may_wait
     }
 
@@ -238,7 +240,9 @@ impl Accept {
 
     /// Asks this server's acceptor. It refuses if its promise no longer stands.
     fn vote_last(&mut self, op: OpId, slot: Slot, cx: &mut Context<'_>) {
-        self.attachment.iter_mut().for_each(|attachment| attachment.has_voted = true);
+        if let Some(attachment) = &mut self.attachment {
+            attachment.has_voted = true;
+        }
         self.outstanding.push(cx.config.me);
         let task = Task::Propose(own(op, cx), Box::new(self.proposal.clone()));
         cx.look_up(slot, self.proposal.write.key.clone(), task);

@@ -56,12 +56,17 @@ impl Coordinator {
         let has_space =
             has_voted || matches!(cx.admits_for(decision::space_use(&write)), Ok(()) | Err(Refusal::Backlog));
         cx.observe(&key, write.cmark, &write.ctx, Fate::Decided);
-        let kept = current.ok().filter(|_| cx.owns(slot) && has_space).and_then(|mut current| {
+        let kept = if let Ok(mut current) = current
+            && cx.owns(slot)
+            && has_space
+        {
             cx.count_undone_rmws(&current.record, write.cmark, write.has_value());
             let before = cx.before(slot, &key, &current);
             current.record.join_write(&write);
             cx.keep(slot, &key, &before, &current.record).ok()
-        });
+        } else {
+            None
+        };
         // The other owners get the write even if this server cannot store it, because it is decided.
         let (lsn, is_stored) = (kept.unwrap_or_default(), kept.is_some());
         if is_stored {
@@ -70,20 +75,18 @@ impl Coordinator {
         let existed = matches!(self.operations.get(op).map(|it| &it.kind), Some(OperationKind::Write(it)) if it.existed);
         // Before V8Ready, lists of keys leave out proposals. Then an early reply requires that the key has a value before and after the write.
         let is_listed = existed && write.has_value() || cx.all_speak(ProtocolLevel::V8Ready);
-        let early = (is_stored && is_listed).then(|| self.early_reply(op, &write, cx)).flatten();
+        let early = if is_stored && is_listed { self.early_reply(op, &write, cx) } else { None };
         let operation = self.operations.in_flight(op);
         let (level, is_missed) =
             (operation.level, matches!(&operation.kind, OperationKind::Write(it) if it.is_missed));
-        match early
-            .as_ref()
-            .filter(|_| !is_missed)
-            .and_then(|_| decision::owners_to_notify(slot, &write, level, cx))
+        if early.is_some()
+            && !is_missed
+            && let Some(owners) = decision::owners_to_notify(slot, &write, level, cx)
         {
-            Some(owners) => {
-                decision::notify_decided(owners, slot, &write, has_voted, cx);
-                self.operations.remove(op);
-            }
-            None => self.offer(op, Minted { write, lsn, is_hint: !is_stored }, existed, None, cx),
+            decision::notify_decided(owners, slot, &write, has_voted, cx);
+            self.operations.remove(op);
+        } else {
+            self.offer(op, Minted { write, lsn, is_hint: !is_stored }, existed, None, cx);
         }
         if let Some(reply) = early {
             self.answer_group(reply, cx);

@@ -150,12 +150,13 @@ impl Coordinator {
                 RmwRequest::Expire
             }
             Op::Sweep { pages } => {
-                let Some(pages) =
-                    swept(slot, &request.key, &pages).filter(|_| cx.conditions().allows_batches)
-                else {
-                    return self.answer_origin(origin, Outcome::Rejected(Rejected::BadRequest), cx);
-                };
-                PageSweep::delete((origin, request.timeout_ms), slot, pages, &mut self.batches(), cx);
+                if let Some(pages) = swept(slot, &request.key, &pages)
+                    && cx.conditions().allows_batches
+                {
+                    PageSweep::delete((origin, request.timeout_ms), slot, pages, &mut self.batches(), cx);
+                } else {
+                    self.answer_origin(origin, Outcome::Rejected(Rejected::BadRequest), cx);
+                }
                 return;
             }
             op => RmwRequest::of(op).expect("only read-modify-writes have a proposer"),

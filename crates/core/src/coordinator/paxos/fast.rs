@@ -64,27 +64,31 @@ impl RmwOp {
 }
 
 impl Proposer<'_> {
-    /// Begins the first round of a request that may be attached. `None`: nothing has changed, and the request takes the slow path.
-    pub(super) fn try_fast(&mut self, op: OpId, cx: &mut Context<'_>) -> Option<()> {
-        let others = self.fast_guard(op, cx)?;
+    /// Begins the first round of a request that may be attached. False: nothing has changed, and the request takes the slow path.
+    pub(super) fn try_fast(&mut self, op: OpId, cx: &mut Context<'_>) -> bool {
+        let Some(others) = self.fast_guard(op, cx) else { return false };
         let operation = self.operations.get_mut(op).expect(IN_FLIGHT);
         let (slot, key, rmw) = (operation.slot, &operation.key, operation.kind.rmw());
-        let stored = cx.fast_record(slot, key, RecordUse::Local).ok()?;
-        let header = RecordHeader::of(&stored)?;
+        let Ok(stored) = cx.fast_record(slot, key, RecordUse::Local) else { return false };
+        let Some(header) = RecordHeader::of(&stored) else { return false };
         let existed = header.has_value(cx.now.wall_ms);
-        let Ok((result, payload, deletes_from)) = apply_to_stored(&rmw.request, key, &stored, &header, cx)?
-        else {
-            self.move_to_slot(op, cx);
-            return Some(());
-        };
-        let Some(payload) = payload else {
-            self.send_prepare(op, cx);
-            return Some(());
+        let (result, payload, deletes_from) = match apply_to_stored(&rmw.request, key, &stored, &header, cx) {
+            FastEffect::Write { result, payload, deletes_from } => (result, payload, deletes_from),
+            FastEffect::Unchanged => {
+                self.send_prepare(op, cx);
+                return true;
+            }
+            FastEffect::NeedsBatch => {
+                self.move_to_slot(op, cx);
+                return true;
+            }
+            FastEffect::NeedsSlowPath => return false,
         };
         let meta = cx.slot_meta(slot);
         let watermarks = Watermarks { fence: meta.fence, watermark: meta.watermark };
         let ballot = self.paxos.next_ballot(header.seen.top(Actor::decider(cx.layout.epoch())), cx);
-        let (number, clock) = (attached_number(ballot, slot, cx)?, cx.clock.mint(cx.now)?);
+        let Some(number) = attached_number(ballot, slot, cx) else { return false };
+        let Some(clock) = cx.clock.mint(cx.now) else { return false };
         let draft = Draft {
             key: key.clone(),
             number,
@@ -97,8 +101,10 @@ impl Proposer<'_> {
         let write =
             draft.over((&header.seen, header.mark, header.hi), meta.watermark, clock.max(floor.next()), cx);
         let digest = cx.layout.spec().digest_key.digest_of(slot, key, &header.seen, header.mark, None);
-        let replaced = Replaced::of(&header, digest, &write)?;
-        cx.promise_to_attach(slot, key, ballot).then_some(())?;
+        let Some(replaced) = Replaced::of(&header, digest, &write) else { return false };
+        if !cx.promise_to_attach(slot, key, ballot) {
+            return false;
+        }
         let base = if write.has_long_value() { Record::decode(stored.clone()).ok() } else { None };
         let body =
             Body::Attached { op, watermarks, digest, write: cx.encode_attached(&write, base.as_ref()) };
@@ -119,7 +125,7 @@ impl Proposer<'_> {
         rmw.phase = Phase::Fast(fast);
         rmw.followers = Some(Vec::new());
         self.proposal_attached(op, cx);
-        Some(())
+        true
     }
 
     /// The guard of the fast path. Returns the other owners.
@@ -155,32 +161,36 @@ impl Proposer<'_> {
         }
     }
 
-    /// An owner has accepted the proposal with this number. `None`: nothing has changed, and the vote takes the slow path.
+    /// An owner has accepted the proposal with this number. False: nothing has changed, and the vote takes the slow path.
     pub(super) fn fast_accepted(
         &mut self,
         op: OpId,
         from: MemberNumber,
         number: u64,
         cx: &mut Context<'_>,
-    ) -> Option<()> {
-        let operation = self.operations.get_mut(op)?;
-        let OperationKind::Rmw(rmw) = &mut operation.kind else { return None };
-        let Phase::Fast(fast) = &mut rmw.phase else { return None };
-        let at = fast
-            .outstanding
-            .iter()
-            .position(|owner| *owner == from)
-            .filter(|_| number == fast.write.dot.counter)?;
+    ) -> bool {
+        let Some(operation) = self.operations.get_mut(op) else { return false };
+        let OperationKind::Rmw(rmw) = &mut operation.kind else { return false };
+        let Phase::Fast(fast) = &mut rmw.phase else { return false };
+        let Some(at) = fast.outstanding.iter().position(|owner| *owner == from) else { return false };
+        if number != fast.write.dot.counter {
+            return false;
+        }
         let Some(first) = fast.first else {
-            self.paxos.deferred_votes.defer(op, fast.outstanding[1 - at], cx).then_some(())?;
+            if !self.paxos.deferred_votes.defer(op, fast.outstanding[1 - at], cx) {
+                return false;
+            }
             fast.first = Some(fast.outstanding.swap_remove(at));
-            return Some(());
+            return true;
         };
         let (slot, key) = (operation.slot, &operation.key);
         let is_unchanged =
             cx.fast_record(slot, key, RecordUse::Local).is_ok_and(|stored| stored == fast.stored);
-        (is_unchanged && decision::commit_early(slot, &fast.write, operation.level, Some(fast.replaced), cx))
-            .then_some(())?;
+        if !is_unchanged
+            || !decision::commit_early(slot, &fast.write, operation.level, Some(fast.replaced), cx)
+        {
+            return false;
+        }
         self.paxos.wake_notes.written(&fast.write, cx);
         ObservedSlots::invalidate_one(&fast.write, cx);
         let (result, existed) = (core::mem::replace(&mut fast.result, RmwResult::Done), fast.existed);
@@ -191,33 +201,45 @@ impl Proposer<'_> {
         let operation = self.operations.remove(op).expect(IN_FLIGHT);
         let queued = self.paxos.queues.remove(&operation.key, op);
         self.committed(&operation.key, dot, false, queued, cx);
-        Some(())
+        true
     }
 }
 
-/// The request uses other keys.
-struct NeedsBatch;
+/// What a request does to a stored record.
+enum FastEffect {
+    /// Plain writes before `deletes_from` lose to the write.
+    Write {
+        result: RmwResult,
+        payload: Payload,
+        deletes_from: Hlc,
+    },
+    /// There is nothing to propose, so a prepare must confirm the record.
+    Unchanged,
+    /// The request uses other keys.
+    NeedsBatch,
+    NeedsSlowPath,
+}
 
-/// The result of a request, what it writes, and the time before which plain writes lose to it.
-type FastResult = (RmwResult, Option<Payload>, Hlc);
-
-/// Applies a request to a stored record. `None`: the request needs the slow path.
+/// Applies a request to a stored record.
 fn apply_to_stored(
     request: &RmwRequest,
     key: &Bytes,
     stored: &Bytes,
     header: &RecordHeader,
     cx: &Context<'_>,
-) -> Option<Result<FastResult, NeedsBatch>> {
+) -> FastEffect {
     let exists = header.has_value(cx.now.wall_ms);
     match request {
         RmwRequest::Apply(change) if !change.is_empty() => {
-            let ValueView { value, expires_ms, typed } = Record::glance(stored)?;
-            let old = value.filter(|_| exists).map(|value| Entry {
-                bytes: narrow(stored.clone(), value),
-                expires_ms,
-                typed,
-            });
+            let Some(ValueView { value, expires_ms, typed }) = Record::glance(stored) else {
+                return FastEffect::NeedsSlowPath;
+            };
+            let old = match value {
+                Some(value) if exists => {
+                    Some(Entry { bytes: narrow(stored.clone(), value), expires_ms, typed })
+                }
+                _ => None,
+            };
             let history = || {
                 let watermark = cx.watermarks(Slot::of(key)).watermark;
                 Record::decode(stored.clone())
@@ -225,25 +247,35 @@ fn apply_to_stored(
             };
             let Some(Changed { effect, reply, .. }) = apply_alone(change, key, old.as_ref(), &history, cx)
             else {
-                return Some(Err(NeedsBatch));
+                return FastEffect::NeedsBatch;
             };
             let payload = match effect {
-                Effect::None => None,
-                Effect::Set(entry) => Some(entry.into()),
-                Effect::Delete => Some(Payload::Delete),
+                Effect::None => return FastEffect::Unchanged,
+                Effect::Set(entry) => entry.into(),
+                Effect::Delete => Payload::Delete,
             };
-            Some(Ok((RmwResult::Reply(reply), payload, Hlc::ZERO)))
+            FastEffect::Write { result: RmwResult::Reply(reply), payload, deletes_from: Hlc::ZERO }
         }
         // Rule R38: a sloppy delete of a plain value is a plain write.
         RmwRequest::Delete { at, strict } => {
             let is_decided = header.mark.is_some_and(|(_, dot)| dot.actor.decides());
             let may_be_plain = exists && !is_decided || cx.config.bug.is(Bug::DecidedValueDeletedPlainly);
-            let payload = (exists || !strict).then_some(Payload::Delete);
-            (*strict || !may_be_plain).then_some(Ok((RmwResult::Deleted(exists), payload, *at)))
+            if !strict && may_be_plain {
+                return FastEffect::NeedsSlowPath;
+            }
+            if *strict && !exists {
+                return FastEffect::Unchanged;
+            }
+            FastEffect::Write {
+                result: RmwResult::Deleted(exists),
+                payload: Payload::Delete,
+                deletes_from: *at,
+            }
         }
         RmwRequest::Replace(token, Payload::Delete) if exists && header.seen == token.seen => {
-            Some(Ok((RmwResult::Written(None), Some(Payload::Delete), Hlc::ZERO)))
+            let result = RmwResult::Written(None);
+            FastEffect::Write { result, payload: Payload::Delete, deletes_from: Hlc::ZERO }
         }
-        _ => None,
+        _ => FastEffect::NeedsSlowPath,
     }
 }

@@ -72,7 +72,7 @@ impl Proposer<'_> {
         }
         rmw.phase = Phase::Lookup;
         let may_pass_on = may_be_plain && is_replaced(slot, cx);
-        if !may_attach || is_hot || may_pass_on || rmw.failures > 0 || self.try_fast(op, cx).is_none() {
+        if !may_attach || is_hot || may_pass_on || rmw.failures > 0 || !self.try_fast(op, cx) {
             cx.look_up(slot, self.get(op).0.key.clone(), Task::SkipPrepare(op));
         }
     }

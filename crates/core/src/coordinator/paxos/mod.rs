@@ -217,14 +217,17 @@ impl Proposer<'_> {
         vote: Vote,
         cx: &mut Context<'_>,
     ) -> Option<Results> {
-        if matches!(vote, Vote::Accepted) && self.fast_accepted(op, from, number, cx).is_some() {
+        if matches!(vote, Vote::Accepted) && self.fast_accepted(op, from, number, cx) {
             return None;
         }
         let rmw = self.rmw(op)?;
         if !matches!(vote, Vote::Accepted) && !cx.config.bug.is(Bug::RefusalLeavesDoubt) {
             rmw.attempts.refused(number, from);
         }
-        rmw.round().filter(|round| round.0 == number)?;
+        let (current_number, _) = rmw.round()?;
+        if current_number != number {
+            return None;
+        }
         self.round_answered(op, from, Some(vote), cx)
     }
 

@@ -148,9 +148,10 @@ impl Proposer<'_> {
         };
         let write = &accept.proposal.write;
         let is_only_here = accept.holders[..] == [cx.config.me];
-        match is_only_here.then(|| cx.withdraw_proposal(slot, write)).flatten() {
-            Some(lsn) => rmw.withdrawn = lsn,
-            None => rmw.keep_attempt(&mut accept, cx),
+        if is_only_here && let Some(lsn) = cx.withdraw_proposal(slot, write) {
+            rmw.withdrawn = lsn;
+        } else {
+            rmw.keep_attempt(&mut accept, cx);
         }
         self.paxos.attached.declined += u64::from(accept.attachment.is_some());
         Some(accept)

@@ -11,7 +11,7 @@ use crate::{
     ids::{Dot, Lsn, MemberNumber},
     limits::{EARLY_OWNERS, RECORD_BYTES},
     message::{Body, StampedRecord},
-    replica::{Context, Current, Fate, NameIndexes, record::SCRATCH_BYTES, size},
+    replica::{Context, Current, Fate, NameIndexes, SlowReason, record::SCRATCH_BYTES, size},
     request::Level,
     slot::Slot,
     storage::{Mutation, Similarity, SpaceUse},
@@ -149,7 +149,7 @@ pub(crate) fn commit_early(
     let accepted = cx.replica.acceptor.proposals.get(slot, &write.key);
     let has_voted = accepted.is_some();
     let replaced = match accepted {
-        Some(accepted) if accepted.write.dot == write.dot => accepted.over,
+        Some(accepted) if accepted.write.dot == write.dot => accepted.replaces,
         None if replaced.is_some() && cx.admits_for(space_use(write)).is_ok() => replaced,
         _ => None,
     };
@@ -197,7 +197,7 @@ pub(crate) fn try_fast_decided(slot: Slot, key: &[u8], dot: Dot, digest: u128, c
     if !is_named {
         return false;
     }
-    let Some(replaced) = accepted.over else { return false };
+    let Some(replaced) = accepted.replaces else { return false };
     let (write, meta) = (Arc::clone(&accepted.write), cx.stored_meta(slot));
     // Rule R4.
     write.time > meta.fence.max(meta.watermark)
@@ -250,7 +250,8 @@ fn replace_record(
     debug_assert!(is_delta(write, &record), "the fast path gives the same record");
     let mut lsn = None;
     if record.len() <= RECORD_BYTES {
-        let resize = if crate::key::is_namespaced(key) { resized(slot, write, &replaced, cx)? } else { None };
+        let resize =
+            if crate::key::is_namespaced(key) { resized(slot, write, &replaced, cx).ok()? } else { None };
         cx.observe(key, write.cmark, &write.ctx, Fate::Decided);
         let expires_ms =
             if let Payload::Value { expires_ms, .. } = write.payload { expires_ms } else { None };
@@ -287,18 +288,19 @@ fn note_base(slot: Slot, write: &Write, part: Range<usize>, cx: &mut Context<'_>
     cx.note_similar(Similarity { mutation: 0, part, slot, key, from });
 }
 
-/// Notes a write of a namespace, and returns what it does to the size. The outer `None`: only the slow path can tell.
+/// Notes a write of a namespace, and returns what it does to the size. Fails if only the slow path can tell.
 #[cold]
 fn resized(
     slot: Slot,
     write: &Write,
     replaced: &Replaced,
     cx: &mut Context<'_>,
-) -> Option<Option<Mutation<'static>>> {
+) -> Result<Option<Mutation<'static>>, SlowReason> {
     let key = &write.key;
     let old = match replaced.bytes {
         0 if replaced.had_version => {
-            size::of_record(key, &Record::decode(cx.store.get_from_memory(slot, key)?).ok()?)
+            let stored = cx.store.get_from_memory(slot, key).ok_or(SlowReason::NotInMemory)?;
+            size::of_record(key, &Record::decode(stored).or(Err(SlowReason::Record))?)
         }
         bytes => bytes,
     };
@@ -309,7 +311,7 @@ fn resized(
         Payload::Delete => None,
     };
     NameIndexes::record_changed(slot, key, || Cow::Owned(write.delta()), cx);
-    Some(size::changed(slot, key, (old, size::of_entry(key, new.as_ref())), cx))
+    Ok(size::changed(slot, key, (old, size::of_entry(key, new.as_ref())), cx))
 }
 
 /// An owner's slow path of a commit: joins the proposal with this dot into the record, or asks the proposer for the write.

@@ -63,13 +63,16 @@ impl Acceptor {
 
     /// The number of accepted proposals whose decision is not in the records yet. A batch counts until it is dropped.
     pub(crate) fn proposals(&self) -> usize {
-        self.proposals.iter().filter(|(_, it)| !it.known && it.batch.is_none()).count() + self.batches.len()
+        self.proposals.iter().filter(|(_, it)| !it.is_learned && it.batch.is_none()).count()
+            + self.batches.len()
     }
 
     /// The accepted proposal for a key, unless its decision is in the record.
     pub(crate) fn open_proposal(&self, key: &Bytes) -> Option<&Write> {
-        let proposals = Some(&self.proposals).filter(|proposals| proposals.len() > 0)?;
-        proposals.get(Slot::of(key), key).filter(|it| !it.known).map(|it| &*it.write)
+        if self.proposals.len() == 0 {
+            return None;
+        }
+        self.proposals.get(Slot::of(key), key).filter(|it| !it.is_learned).map(|it| &*it.write)
     }
 
     /// Whether this server has accepted a proposal for a key, and keeps it. Then the record must change only through `Context::keep`.
@@ -85,7 +88,7 @@ impl Acceptor {
 
     /// Any record of a slot may have been dropped or damaged.
     pub(super) fn records_lost(&mut self, slot: Slot) {
-        self.proposals.of_slot_mut(slot).iter_mut().for_each(|it| it.over = None);
+        self.proposals.of_slot_mut(slot).iter_mut().for_each(|it| it.replaces = None);
         self.batches.loaded.count_change(slot);
         self.batches.loaded.retain(|other, _, _| other != slot);
     }
@@ -107,7 +110,7 @@ impl Acceptor {
     pub(crate) fn newest_uncommitted(&self, slot: Slot, answered_ms: Option<u64>) -> Option<u64> {
         // A later proposal that adopts an answered one has replaced it here.
         let may_be_answered = |it: &Accepted| {
-            !it.known && answered_ms.is_some_and(|by_ms| it.accepted_ms <= by_ms || it.adopts)
+            !it.is_learned && answered_ms.is_some_and(|by_ms| it.accepted_ms <= by_ms || it.adopts)
         };
         let proposals = self.proposals.of_slot(slot).iter();
         proposals.filter(|it| it.unsettled || may_be_answered(it)).map(|it| it.accepted_ms).max()

@@ -39,6 +39,17 @@ pub(crate) struct Replaced {
     pub(super) bytes: i64,
 }
 
+/// How this server can withdraw an accepted proposal.
+#[derive(Debug)]
+pub(super) enum Withdrawal {
+    /// Another server has made the proposal, or a promise may have reported it.
+    Impossible,
+    /// The key had no proposal before.
+    Remove,
+    /// The proposal has replaced this one.
+    Restore(Box<Accepted>),
+}
+
 /// An accepted proposal.
 #[derive(Debug)]
 pub(super) struct Accepted {
@@ -52,17 +63,16 @@ pub(super) struct Accepted {
     pub(super) since_ms: u64,
     pub(super) grace: Grace,
     /// The record includes the decision, and lacks only the proposal's retry tokens.
-    pub(super) known: bool,
+    pub(super) is_learned: bool,
     /// The key may have been decided under an earlier layout, with only the acceptors knowing the decision.
     pub(super) unsettled: bool,
     /// The proposal was computed from a proposal that the record does not have, and whose requests may have been answered.
     pub(super) adopts: bool,
     /// This process has made the proposal.
     pub(super) is_own: bool,
-    /// `Some` for a proposal of this server that no promise has reported, so that it can be withdrawn: the proposal that it replaced.
-    pub(super) previous: Option<Option<Box<Accepted>>>,
+    pub(super) withdrawal: Withdrawal,
     /// `Some` if the write replaces the whole record, and the record has not changed since the vote.
-    pub(super) over: Option<Replaced>,
+    pub(super) replaces: Option<Replaced>,
     /// `Some` if the entry stands for one key of a batch. Then only the whole batch is dropped.
     pub(super) batch: Option<Arc<BatchId>>,
 }
@@ -76,22 +86,20 @@ impl Accepted {
     /// A proposal of which nothing else is known, as after a restart.
     #[inline]
     pub(super) fn new(write: Arc<Write>, name: StoredName, lsn: Lsn, now_ms: u64) -> Accepted {
-        let (accepted_ms, since_ms, previous, over) = (now_ms, now_ms, None, None);
-        let (known, unsettled, adopts, is_own) = (false, true, true, false);
         Accepted {
             write,
             name,
             value_offset: Some(0),
             lsn,
-            accepted_ms,
-            since_ms,
+            accepted_ms: now_ms,
+            since_ms: now_ms,
             grace: Grace::NONE,
-            known,
-            unsettled,
-            adopts,
-            is_own,
-            previous,
-            over,
+            is_learned: false,
+            unsettled: true,
+            adopts: true,
+            is_own: false,
+            withdrawal: Withdrawal::Impossible,
+            replaces: None,
             batch: None,
         }
     }
@@ -174,7 +182,7 @@ impl Proposals {
         }
         let entry = &mut list[*next];
         *next += 1;
-        if Arc::ptr_eq(&entry.write, write) { entry.over.take() } else { None }
+        if Arc::ptr_eq(&entry.write, write) { entry.replaces.take() } else { None }
     }
 
     /// Adds the proposal of a key, or replaces it.

@@ -5,7 +5,7 @@ use super::{
     batch::held,
     decision,
     grace::Grace,
-    proposals::{Accepted, Replaced, StoredName, stored_name},
+    proposals::{Accepted, Replaced, StoredName, Withdrawal, stored_name},
 };
 use crate::{
     bug::Bug,
@@ -116,7 +116,7 @@ impl Context<'_> {
         let accepted = self.replica.acceptor.proposals.get_mut(slot, key);
         let lsn = accepted.as_ref().map_or(current.lsn, |accepted| accepted.lsn.max(current.lsn));
         let accepted = accepted.map(|accepted| {
-            accepted.previous = None;
+            accepted.withdrawal = Withdrawal::Impossible;
             let bytes = accepted.write.value_bytes().max(current.encoded.len());
             accepted.grace = accepted.grace.promised(requester.from, bytes);
             if accepted.grace.ms() > 0 {
@@ -199,14 +199,20 @@ impl Context<'_> {
         let unsettled = previous.as_ref().is_some_and(|it| it.unsettled);
         let grace = previous.as_ref().map_or(Grace::NONE, |it| it.grace).accepted(from, write.value_bytes());
         let adopts = write.ctx.last_decided() > current.record.last_decided();
-        let over = decision::replaced_by(slot, &current.record, None, write, self);
-        let previous =
-            is_own.then(|| previous.map(|it| Box::new(Accepted { previous: None, over: None, ..it })));
+        let replaces = decision::replaced_by(slot, &current.record, None, write, self);
+        let withdrawal = match previous {
+            _ if !is_own => Withdrawal::Impossible,
+            None => Withdrawal::Remove,
+            Some(it) => {
+                let previous = Accepted { withdrawal: Withdrawal::Impossible, replaces: None, ..it };
+                Withdrawal::Restore(Box::new(previous))
+            }
+        };
         let new = Accepted::new(proposal.write, name, lsn, self.now.mono_ms);
         self.replica
             .acceptor
             .proposals
-            .insert(slot, Accepted { unsettled, adopts, is_own, previous, over, grace, ..new });
+            .insert(slot, Accepted { unsettled, adopts, is_own, withdrawal, replaces, grace, ..new });
         (lsn, Vote::Accepted)
     }
 
@@ -235,10 +241,12 @@ impl Context<'_> {
         let name = self.name_of_proposal(slot, key);
         let lsn = self.store_proposal(slot, &name, (write, encoded), 1);
         self.observe(key, if is_own { None } else { write.cmark }, &write.ctx, Fate::Proposed);
-        let (previous, over) = (is_own.then_some(None), Some(replaced));
+        let withdrawal = if is_own { Withdrawal::Remove } else { Withdrawal::Impossible };
+        let replaces = Some(replaced);
         let new = Accepted::new(Arc::clone(write), name, lsn, self.now.mono_ms);
         let grace = Grace::NONE.accepted(from, write.value_bytes());
-        let accepted = Accepted { unsettled: false, adopts: false, is_own, previous, over, grace, ..new };
+        let accepted =
+            Accepted { unsettled: false, adopts: false, is_own, withdrawal, replaces, grace, ..new };
         self.replica.acceptor.proposals.insert(slot, accepted);
         Some(lsn)
     }
@@ -318,7 +326,11 @@ impl Context<'_> {
         let proposals = &mut self.replica.acceptor.proposals;
         let accepted =
             proposals.get_mut(slot, &write.key).filter(|accepted| accepted.write.dot == write.dot)?;
-        let Some(previous) = accepted.previous.take()? else { return self.drop_proposal(slot, &write.key) };
+        let previous = match core::mem::replace(&mut accepted.withdrawal, Withdrawal::Impossible) {
+            Withdrawal::Impossible => return None,
+            Withdrawal::Remove => return self.drop_proposal(slot, &write.key),
+            Withdrawal::Restore(previous) => previous,
+        };
         let unsettled = accepted.unsettled;
         let lsn = self.store_proposal(slot, &previous.name, (&previous.write, None), 0);
         self.replica.acceptor.proposals.insert(slot, Accepted { lsn, unsettled, ..*previous });
@@ -332,8 +344,9 @@ impl Context<'_> {
             Some(unread) => !unread.contains(&slot),
             None => self.live(slot.hints()) == 0,
         };
-        is_read
-            .then(|| acceptor.proposals.of_slot(slot).iter().filter(|it| !it.known).map(|it| &it.write.key))
+        is_read.then(|| {
+            acceptor.proposals.of_slot(slot).iter().filter(|it| !it.is_learned).map(|it| &it.write.key)
+        })
     }
 
     /// Gives a vote to the server that has asked for it, once answers may rely on `lsn`.
@@ -406,7 +419,7 @@ impl Context<'_> {
     pub(in crate::replica) fn record_changed(&mut self, slot: Slot, key: &[u8], record: &Record, lsn: Lsn) {
         let Some(accepted) = self.replica.acceptor.proposals.get_mut(slot, key) else { return };
         if !self.config.bug.is(Bug::CommitOverChangedRecord) {
-            accepted.over = None;
+            accepted.replaces = None;
         }
         // A repair may have brought a write of a held batch.
         self.replica.acceptor.batches.entered_lsn = lsn;
@@ -426,8 +439,8 @@ impl Context<'_> {
         let has_tokens = !record.lacks_retries(&accepted.write);
         // Decisions under a later layout have higher dots.
         let later = last > Some(dot);
-        accepted.known = last >= Some(dot);
-        if !accepted.known {
+        accepted.is_learned = last >= Some(dot);
+        if !accepted.is_learned {
             return;
         }
         if later || has_tokens {
@@ -458,7 +471,7 @@ impl Context<'_> {
             let is_unanswered = it.is_own && !it.adopts && self.holds_promise(key, it.write.dot.counter);
             let is_ignored = self.config.bug.is(Bug::BatchNotAwaited) && it.batch.is_some();
             let is_awaited = || recent(it.accepted_ms) || is_decided_soon(slot, it, self);
-            !it.known && !is_unanswered && !is_ignored && is_awaited()
+            !it.is_learned && !is_unanswered && !is_ignored && is_awaited()
         });
         is_open || !unread.is_empty() && unread.contains(&slot) && recent(acceptor.began_ms)
     }

@@ -7,7 +7,7 @@ use super::{
     super::attach::{SECOND_OWNER_MS, may_attach},
     BatchProposer,
     check::confirms,
-    round::{Attachment, Check, Job, JobKind, Round, RoundPhase, Votes, send},
+    round::{Attachment, Check, Job, JobKind, Rerun, Round, RoundPhase, Votes, send},
     run::Run,
     sweep::usual_proposer,
 };
@@ -55,7 +55,7 @@ impl BatchProposer<'_> {
         let mut others = voters(job.slot, cx);
         others.retain(|owner| *owner != cx.config.me);
         if others.is_empty() {
-            return self.check_failed(job, false, cx);
+            return self.check_failed(job, Rerun::Now, cx);
         }
         let request = BatchRequest::Attached { question: Arc::clone(&question), batch: Arc::clone(&batch) };
         let number = cx.next_request_id();
@@ -176,8 +176,8 @@ impl BatchProposer<'_> {
         if attachment.may_hold.is_empty()
             && let Some(clients) = job.clients.take()
         {
-            self.set_proposed(job.slot, &clients.results, false, cx);
-            self.check_failed(job, false, cx);
+            self.requeue(job.slot, &clients.results, cx);
+            self.check_failed(job, Rerun::Now, cx);
         } else {
             self.settle_later(job, Unsettled::Batch(attachment.batch), cx);
         }
@@ -187,7 +187,8 @@ impl BatchProposer<'_> {
     /// the next attempt to settle it ends the doubt.
     pub(super) fn rule_out(&mut self, job: Job, batch: &Arc<Batch>, cx: &mut Context<'_>) {
         let (slot, subject) = (job.slot, Unsettled::Batch(Arc::clone(batch)));
-        let Some(run) = cx.owns(slot).then(|| Run::seal(slot, &batch.writes[0].key, cx)).flatten() else {
+        let run = if cx.owns(slot) { Run::seal(slot, &batch.writes[0].key, cx) } else { None };
+        let Some(run) = run else {
             return self.settle_later(job, subject, cx);
         };
         let seal = Job { level: Level::MAJORITY, kind: JobKind::Seal, clients: None, ..job };
@@ -198,7 +199,7 @@ impl BatchProposer<'_> {
         let request = BatchRequest::Ask(Arc::clone(&question));
         self.begin_round(
             seal,
-            RoundPhase::Check(Check { run, question, is_blocked: false, attaches: false }),
+            RoundPhase::Check(Check { run, question, rerun: Rerun::Now, attaches: false }),
             request,
             cx,
         );

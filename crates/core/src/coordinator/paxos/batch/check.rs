@@ -3,7 +3,7 @@
 use super::{
     super::prepare::lead,
     BatchProposer,
-    round::{Check, Job, Round, RoundPhase},
+    round::{Check, Job, Rerun, Round, RoundPhase},
     run::Run,
 };
 use crate::{
@@ -44,16 +44,20 @@ impl BatchProposer<'_> {
         cx: &mut Context<'_>,
     ) {
         let is_confirmed = if let BatchAnswer::Report(report) = &answer {
-            check.is_blocked |= report.held.is_some();
+            if report.held.is_some() {
+                check.rerun = Rerun::AfterBackoff;
+            }
             confirms(round.job.slot, &check.question, from, report, cx)
         } else {
-            check.is_blocked |= answer == BatchAnswer::Refused;
+            if answer == BatchAnswer::Refused {
+                check.rerun = Rerun::AfterBackoff;
+            }
             false
         };
         if is_confirmed {
             round.votes.counted.push(from);
         } else if !round.votes.may_succeed(&round.job, cx) {
-            return self.check_failed(round.job, check.is_blocked, cx);
+            return self.check_failed(round.job, check.rerun, cx);
         }
         let is_complete = is_confirmed && (check.attaches || round.has_quorum(cx));
         if !is_complete {

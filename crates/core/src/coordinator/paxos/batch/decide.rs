@@ -3,7 +3,7 @@
 use super::{
     super::{attach::attached_number, commit::accepted, next_number},
     BatchProposer,
-    round::{Check, Clients, Commit, Job, JobKind, Round, RoundPhase, Votes, send},
+    round::{Check, Clients, Commit, Job, JobKind, Rerun, Round, RoundPhase, Votes, send},
     run::Run,
 };
 use crate::{
@@ -112,9 +112,11 @@ impl BatchProposer<'_> {
                 .is_some_and(|it| !it.is_late(cx.now.mono_ms) && answer_ms <= it.deadline_ms)
         };
         if !run.results.iter().all(|(op, _)| is_in_time(*op)) {
-            return self.check_failed(job, false, cx);
+            return self.check_failed(job, Rerun::Now, cx);
         }
-        let Some(clock) = cx.clock.mint(cx.now) else { return self.check_failed(job, true, cx) };
+        let Some(clock) = cx.clock.mint(cx.now) else {
+            return self.check_failed(job, Rerun::AfterBackoff, cx);
+        };
         let (meta, watermark) = (cx.slot_meta(slot), question.watermarks.watermark);
         let attached = if attaches { attached_number(ballot, slot, cx) } else { None };
         let counter = attached.unwrap_or(next_number(ballot));
@@ -152,9 +154,9 @@ impl BatchProposer<'_> {
             Ok((lsn, BatchAnswer::Stored)) => lsn,
             Ok((_, BatchAnswer::Preempted { number })) => {
                 job.preempted = job.preempted.max(number);
-                return self.check_failed(job, false, cx);
+                return self.check_failed(job, Rerun::Now, cx);
             }
-            _ => return self.check_failed(job, false, cx),
+            _ => return self.check_failed(job, Rerun::Now, cx),
         };
         let request = BatchRequest::Accept(Arc::clone(&batch));
         let mut first_request = request.clone();
@@ -188,7 +190,7 @@ impl BatchProposer<'_> {
         cx: &mut Context<'_>,
     ) -> &'j mut Clients {
         let (writers, results) = (run.writers(cx), run.results);
-        self.set_proposed(job.slot, &results, true, cx);
+        self.mark_proposed(job.slot, &results);
         let clients =
             job.clients.insert(Clients { results, writers, owners: Vec::new(), is_unchecked: false });
         clients.note_owners(job.slot, cx);
@@ -398,7 +400,9 @@ impl BatchProposer<'_> {
         }
         if !*is_released && votes.meet(slot, Level::MAJORITY, cx) {
             *is_released = true;
-            job.clients.iter_mut().for_each(|clients| clients.publish(cx));
+            if let Some(clients) = &mut job.clients {
+                clients.publish(cx);
+            }
             let is_up = |owner: &MemberNumber| *owner == cx.config.me || cx.liveness.is_up(*owner);
             let owners: Members = cx.counted_owners(slot).iter().copied().filter(is_up).collect();
             send(&owners, (slot, number), BatchRequest::Release { origin, dot }, cx);

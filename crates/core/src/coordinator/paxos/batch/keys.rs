@@ -19,7 +19,7 @@ use crate::{
     pages::{PageId, generation_of, names},
     replica::{
         Context, FlushMarkers, ObservedSlots,
-        batch::{NotLoaded, Placeholders, prefetch},
+        batch::{NotLoaded, Placeholders, ValueNeed, prefetch},
         quota::{Demand, Fit, RunUsage},
     },
     slot::Slot,
@@ -85,19 +85,24 @@ impl KeyState {
 
     /// About how many bytes the key adds to the batch.
     fn bytes(&self, key: &[u8]) -> usize {
-        let value = match () {
-            () if self.is_changed || self.is_overdue => {
-                self.value.as_ref().map_or(0, |entry| entry.bytes.len())
-            }
-            () if self.is_pinned || self.needs_seal() => {
-                let plain = self.record.versions.iter().find(|version| version.kind == Kind::Register);
-                plain.and_then(Version::entry).map_or(0, |entry| entry.bytes.len())
-            }
-            () => return key.len(),
+        let value = if self.is_changed || self.is_overdue {
+            self.value.as_ref().map_or(0, |entry| entry.bytes.len())
+        } else if self.is_pinned || self.needs_seal() {
+            let plain = self.record.versions.iter().find(|version| version.kind == Kind::Register);
+            plain.and_then(Version::entry).map_or(0, |entry| entry.bytes.len())
+        } else {
+            return key.len();
         };
         let tokens = self.retries.as_ref().map_or(0, |retries| retries.list.len());
         key.len() + value + 64 + 32 * self.record.seen.ranges().len() + 112 * tokens
     }
+}
+
+/// What a request does with the state of a key. A change needs an entry in the undo log.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum StateAccess {
+    Read,
+    Change,
 }
 
 /// The keys that the requests of a run have used so far.
@@ -147,16 +152,16 @@ impl<'a, 'b> Keys<'a, 'b> {
 
     /// Makes a key a part of the batch.
     pub(super) fn state(&mut self, key: &Bytes) -> Result<&mut KeyState, Unavailable> {
-        self.enter(key, false, true)
+        self.include(key, StateAccess::Read, ValueNeed::Required)
     }
 
     /// Like [`Keys::state`], for a caller that changes the state.
     fn state_to_change(&mut self, key: &Bytes) -> Result<&mut KeyState, Unavailable> {
-        self.enter(key, true, true)
+        self.include(key, StateAccess::Change, ValueNeed::Required)
     }
 
     /// Makes the flush marker a part of the batch. It stays if the present request is taken back.
-    fn enter_marker(&mut self) -> Result<&mut RunFlushes, Unavailable> {
+    fn include_marker(&mut self) -> Result<&mut RunFlushes, Unavailable> {
         if self.flushes.is_none() {
             let (key, undo) = (FlushMarkers::key(self.source.slot, self.source.cx), self.undo.take());
             let marker = self.state(&key).map(|state| FlushMarker::of(&state.record));
@@ -169,10 +174,15 @@ impl<'a, 'b> Keys<'a, 'b> {
         self.flushes.as_mut().ok_or(Unavailable)
     }
 
-    fn enter(&mut self, key: &Bytes, changes: bool, needs_value: bool) -> Result<&mut KeyState, Unavailable> {
+    fn include(
+        &mut self,
+        key: &Bytes,
+        access: StateAccess,
+        need: ValueNeed,
+    ) -> Result<&mut KeyState, Unavailable> {
         // Without the marker the run is repeated. It goes on all the same, so that its other records are loaded meanwhile.
         if self.flushes.is_none() && key::is_namespaced(key) {
-            let _is_noted = self.enter_marker();
+            let _is_noted = self.include_marker();
         }
         let Keys { source, used, undo, peeked, expires_ms, flushes, .. } = self;
         source.is_exhausted |= used.len() > source.budget.keys;
@@ -180,25 +190,27 @@ impl<'a, 'b> Keys<'a, 'b> {
             btree_map::Entry::Vacant(vacant) => vacant,
             btree_map::Entry::Occupied(known) => {
                 let state = known.into_mut();
-                if needs_value && state.holds_placeholder() {
-                    state.record = source.load(key, true)?.0;
+                if need == ValueNeed::Required && state.holds_placeholder() {
+                    state.record = source.load(key, ValueNeed::Required)?.0;
                     state.value = state.record.plain(0).and_then(Version::entry);
                     state.has_placeholder = false;
                 }
-                if changes && let Some(undo) = undo {
+                if access == StateAccess::Change
+                    && let Some(undo) = undo
+                {
                     undo.push((key.clone(), Some(state.clone())));
                 }
                 return Ok(state);
             }
         };
         assert_eq!(Slot::of(key), source.slot, "a change stays in the slot of its key");
-        let (mut record, lsn) = peeked.remove(key).map_or_else(|| source.load(key, needs_value), Ok)?;
+        let (mut record, lsn) = peeked.remove(key).map_or_else(|| source.load(key, need), Ok)?;
         let wall_ms = source.cx.now.wall_ms;
         if let Some((_, retries)) = &mut Arc::make_mut(&mut record).retries {
             Arc::make_mut(retries).prepare_next_write(false, wall_ms);
         }
         let is_flushed = flushes.as_ref().is_some_and(|it| it.deletes(key, &record));
-        let value = record.plain(wall_ms).filter(|_| !is_flushed).and_then(Version::entry);
+        let value = if is_flushed { None } else { record.plain(wall_ms).and_then(Version::entry) };
         *expires_ms = expiry_ms(&value).min(*expires_ms);
         let retries = record.retries.as_ref().map(|(_, retries)| Arc::clone(retries));
         let is_overdue = value.is_none() && !is_flushed && source.cx.is_overdue(source.slot, key, &record);
@@ -207,9 +219,11 @@ impl<'a, 'b> Keys<'a, 'b> {
             self.expired += usize::from(matches!(StoredKey::parse(key), StoredKey::Client(..)));
         }
         let is_pinned = is_overdue || value.is_none() && needs_tombstone(key, &record, source.cx);
-        undo.iter_mut().for_each(|undo| undo.push((key.clone(), None)));
+        if let Some(undo) = undo {
+            undo.push((key.clone(), None));
+        }
         Ok(vacant.insert(KeyState {
-            has_placeholder: !needs_value && Placeholders::of(source.cx).is_in(&record),
+            has_placeholder: need != ValueNeed::Required && Placeholders::of(source.cx).is_in(&record),
             is_flushed,
             record,
             lsn,
@@ -259,7 +273,7 @@ impl<'a, 'b> Keys<'a, 'b> {
             Effect::Delete => None,
         };
         self.expires_ms = expiry_ms(&value).min(self.expires_ms);
-        let state = self.enter(key, true, false)?;
+        let state = self.include(key, StateAccess::Change, ValueNeed::Optional)?;
         state.writer = if state.is_changed && state.writer != writer { 0 } else { writer };
         // A key that a change has created and deleted gets a tombstone, for clients that watch it.
         state.is_changed |=
@@ -279,10 +293,10 @@ impl<'a, 'b> Keys<'a, 'b> {
         }
         let (mut demand, mut written) = (Demand::default(), BTreeSet::new());
         for (key, effect) in effects.filter(|(_, effect)| **effect != Effect::None) {
-            let Ok(state) = self.enter(key, false, false) else { continue };
+            let Ok(state) = self.include(key, StateAccess::Read, ValueNeed::Optional) else { continue };
             let new = if let Effect::Set(entry) = effect { Some(entry) } else { None };
-            let counts = !state.is_changed && !state.is_flushed;
-            demand.add(key, counts.then_some(&state.record), state.value.as_ref(), new);
+            let counted = if state.is_changed || state.is_flushed { None } else { Some(&*state.record) };
+            demand.add(key, counted, state.value.as_ref(), new);
             written.insert(key);
         }
         let Keys { source, used, usage, undo, flushes, .. } = self;
@@ -340,7 +354,7 @@ impl<'a, 'b> Keys<'a, 'b> {
         if self.source.is_exhausted {
             return Err(Unavailable);
         }
-        let flushes = self.enter_marker()?;
+        let flushes = self.include_marker()?;
         let before = flushes.clone();
         if let (Some(namespace), Effect::Set(request)) = (key::namespace_of(anchor), request) {
             flushes.flush(namespace, DatabaseSet::of_request(request));
@@ -355,24 +369,24 @@ impl<'a, 'b> Keys<'a, 'b> {
         for (key, state) in used {
             state.is_flushed = flushes.deletes(key, &state.record);
             state.is_overdue = state.is_flushed || state.is_pinned;
-            state.value = state
-                .record
-                .plain(source.cx.now.wall_ms)
-                .filter(|_| !state.is_flushed)
-                .and_then(Version::entry);
+            let version = if state.is_flushed { None } else { state.record.plain(source.cx.now.wall_ms) };
+            state.value = version.and_then(Version::entry);
         }
     }
 
     /// Writes tombstones for the flushed ones among some keys. `finished`: the cutoff of a flush that has no keys left.
     pub(super) fn reclaim(&mut self, keys: &[Bytes], finished: Option<Dot>) -> Result<(), Unavailable> {
-        let flushes = self.enter_marker()?;
+        let flushes = self.include_marker()?;
         if let Some(marker) =
             flushes.marker.as_mut().filter(|it| it.last_cutoff() == finished && !flushes.is_changed)
         {
             marker.note_reclaimed();
             flushes.is_changed = true;
         }
-        let pin = |key| self.enter(key, true, false).map(|state| state.is_pinned |= state.is_flushed);
+        let pin = |key| {
+            self.include(key, StateAccess::Change, ValueNeed::Optional)
+                .map(|state| state.is_pinned |= state.is_flushed)
+        };
         keys.iter().map(pin).fold(Ok(()), Result::and)
     }
 
@@ -419,7 +433,9 @@ impl<'a, 'b> Keys<'a, 'b> {
             // A server with a slower clock must not bring an expired root back.
             state.is_pinned |= state.record.versions.iter().any(|it| it.typed && it.expired(wall_ms));
         }
-        (missing == 0).then_some(()).ok_or(Unavailable)?;
+        if missing > 0 {
+            return Err(Unavailable);
+        }
         pages.iter().chain([&header]).try_for_each(|page| self.write(page, Effect::Delete))
     }
 }
@@ -434,14 +450,14 @@ impl View for RefCell<Keys<'_, '_>> {
     }
 
     fn exists(&self, key: &Bytes) -> Result<bool, Unavailable> {
-        Ok(self.borrow_mut().enter(key, false, false)?.value.is_some())
+        Ok(self.borrow_mut().include(key, StateAccess::Read, ValueNeed::Optional)?.value.is_some())
     }
 
     fn preload(&self, keys: &[&Bytes]) -> Result<(), Unavailable> {
         let Keys { source, used, peeked, .. } = &mut *self.borrow_mut();
         let preload = |key: &&Bytes| {
             if let btree_map::Entry::Vacant(vacant) = peeked.entry(Bytes::clone(key))
-                && let (record, lsn) = source.load(key, false)?
+                && let (record, lsn) = source.load(key, ValueNeed::Optional)?
                 && !Placeholders::of(source.cx).is_in(&record)
             {
                 vacant.insert((record, lsn));
@@ -482,7 +498,7 @@ impl View for RefCell<Keys<'_, '_>> {
     }
 
     fn overwrite(&self, key: &Bytes, value: Option<Entry>) {
-        if let Ok(state) = self.borrow_mut().enter(key, true, false) {
+        if let Ok(state) = self.borrow_mut().include(key, StateAccess::Change, ValueNeed::Optional) {
             // The effect of the change replaces a placeholder, unless the change is refused.
             state.is_changed |= !state.holds_placeholder();
             state.is_overwritten = true;
@@ -501,7 +517,7 @@ impl View for RefCell<Keys<'_, '_>> {
         }
         let (record, _) = match keys.peeked.entry(key.clone()) {
             btree_map::Entry::Occupied(known) => known.into_mut(),
-            btree_map::Entry::Vacant(vacant) => vacant.insert(keys.source.load(key, true)?),
+            btree_map::Entry::Vacant(vacant) => vacant.insert(keys.source.load(key, ValueNeed::Required)?),
         };
         Ok(record.plain(keys.source.cx.now.wall_ms).and_then(Version::entry))
     }

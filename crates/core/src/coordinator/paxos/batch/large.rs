@@ -120,7 +120,9 @@ impl LargeTurns {
             }
         }
         for (member, extended) in notices {
-            turn.notified.extend((!turn.notified.contains(&member)).then_some(member));
+            if !turn.notified.contains(&member) {
+                turn.notified.push(member);
+            }
             notify(member, slot, BatchRequest::Reserve { is_active: true, extended }, cx);
         }
     }

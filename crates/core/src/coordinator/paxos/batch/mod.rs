@@ -223,7 +223,7 @@ impl BatchProposer<'_> {
     /// A round has taken too long, or its layout is outdated.
     fn round_failed(&mut self, job: Job, phase: RoundPhase, cx: &mut Context<'_>) {
         match phase {
-            RoundPhase::Check(check) => self.check_failed(job, check.is_blocked, cx),
+            RoundPhase::Check(check) => self.check_failed(job, check.rerun, cx),
             RoundPhase::Commit(commit) => self.commit_again(job, commit, cx),
             RoundPhase::Attached(attachment) => self.attached_failed(job, attachment, cx),
             RoundPhase::LateVote(_) => {}

@@ -8,11 +8,12 @@ use super::{
     chain::Chain,
     delay::CommitDelay,
     reads::ReadsEnd,
-    round::{Check, Job, JobKind, Round, RoundPhase, Votes, backoff_end_ms},
+    round::{Check, Job, JobKind, Rerun, Round, RoundPhase, Votes, backoff_end_ms},
     run::{Run, RunMode},
     source::NotRun,
 };
 use crate::{
+    bug::Bug,
     coordinator::{
         failover::has_moved,
         operation::{Operation, Operations, Origin},
@@ -197,6 +198,15 @@ impl Batches {
     }
 }
 
+/// Whether this server can propose a batch for a slot, and vote on it.
+fn is_ready(slot: Slot, cx: &Context<'_>) -> bool {
+    if cx.config.bug.is(Bug::BatchNeedsAllOwners) && !cx.layout.owners(slot).iter().all(|it| cx.is_live(*it))
+    {
+        return false;
+    }
+    cx.owns(slot) && !cx.withholds(slot) && !cx.acceptor().is_barred(slot)
+}
+
 impl BatchProposer<'_> {
     pub(super) fn queue(&mut self, slot: Slot) -> &mut SlotQueue {
         self.paxos.batches.queues.entry(slot).or_default()
@@ -371,25 +381,17 @@ impl BatchProposer<'_> {
     fn reject_hopeless(&mut self, slot: Slot, cx: &mut Context<'_>) {
         let may_have_rival = self.queue(slot).failures > 1;
         while let Some(&op) = self.queue(slot).waiting.front() {
-            let reason =
-                self.operations.get(op).map(|operation| match reaches_majority(slot, operation.level, cx) {
-                    Err(reason) => Some(reason),
-                    Ok(())
-                        if cx.config.bug.is(crate::bug::Bug::BatchNeedsAllOwners)
-                            && !cx.layout.owners(slot).iter().all(|it| cx.is_live(*it)) =>
-                    {
-                        Some(Rejected::NotReady)
-                    }
-                    Ok(()) if !cx.owns(slot) || cx.withholds(slot) || cx.acceptor().is_barred(slot) => {
-                        Some(Rejected::NotReady)
-                    }
-                    Ok(()) if may_have_rival && has_moved(operation, cx) => Some(Rejected::Overloaded),
-                    Ok(()) => operation.is_late(cx.now.mono_ms).then_some(Rejected::Overloaded),
-                });
-            match reason {
-                Some(None) => return,
-                Some(Some(reason)) => self.end_request(op, Outcome::Rejected(reason), cx),
-                None => {}
+            if let Some(operation) = self.operations.get(op) {
+                let reason = if let Err(reason) = reaches_majority(slot, operation.level, cx) {
+                    reason
+                } else if !is_ready(slot, cx) {
+                    Rejected::NotReady
+                } else if may_have_rival && has_moved(operation, cx) || operation.is_late(cx.now.mono_ms) {
+                    Rejected::Overloaded
+                } else {
+                    return;
+                };
+                self.end_request(op, Outcome::Rejected(reason), cx);
             }
             self.queue(slot).waiting.pop_front();
         }
@@ -430,7 +432,7 @@ impl BatchProposer<'_> {
             self.paxos.batches.runs_early_from_ms = now_ms + EARLY_RUN_PAUSE_MS;
         }
         self.paxos.batches.longest_run_ms = self.paxos.batches.longest_run_ms.max(spent_ms);
-        let check = Check { run, question, is_blocked: false, attaches };
+        let check = Check { run, question, rerun: Rerun::Now, attaches };
         // Full owners may neither take repairs nor settle what they hold, so the check could fail until the deadline.
         if job.failures > 0 && job.would_lack_space(&check, cx) {
             self.reject_for_space(job, &check.run, cx);
@@ -449,8 +451,8 @@ impl BatchProposer<'_> {
         self.begin_round(job, RoundPhase::Check(check), request, cx);
     }
 
-    /// Nothing of a run was proposed. Its requests run again. `must_wait`: a proposal is in the way, or an owner is not ready.
-    pub(super) fn check_failed(&mut self, job: Job, must_wait: bool, cx: &mut Context<'_>) {
+    /// Nothing of a run was proposed. Its requests run again.
+    pub(super) fn check_failed(&mut self, job: Job, rerun: Rerun, cx: &mut Context<'_>) {
         let (slot, failures, preempted) = (job.slot, job.failures.saturating_add(1), job.preempted);
         Quotas::forget_verdict(slot, cx);
         let is_seal = job.kind == JobKind::Seal;
@@ -470,7 +472,7 @@ impl BatchProposer<'_> {
         // until the request with that key is alone.
         let (is_stuck, is_alone) = (failures > BATCH_QUICK_TRIES, queue.limit.last <= 1);
         queue.limit.next = (is_stuck && !is_alone).then(|| queue.limit.last.div_ceil(2));
-        if must_wait || is_stuck && is_alone {
+        if rerun == Rerun::AfterBackoff || is_stuck && is_alone {
             queue.from_ms = backoff_end_ms(failures, cx);
         }
         if is_stuck && is_alone {
@@ -486,25 +488,27 @@ impl BatchProposer<'_> {
         waiting.make_contiguous().sort_by_key(|op| key_of(op) == first);
     }
 
-    /// Notes whether a proposal with these requests may take effect, and removes them from their queue or puts them back.
-    pub(super) fn set_proposed(
-        &mut self,
-        slot: Slot,
-        results: &Results,
-        is_proposed: bool,
-        cx: &mut Context<'_>,
-    ) {
+    /// No proposal with these requests can take effect: puts them back at the front of their queue.
+    pub(super) fn requeue(&mut self, slot: Slot, results: &Results, cx: &mut Context<'_>) {
+        let queue = self.paxos.batches.queues.entry(slot).or_default();
         for (op, _) in results.iter().rev() {
-            let Some(rmw) = self.operations.get_mut(*op).and_then(|it| it.kind.as_rmw()) else { continue };
-            rmw.phase = Phase::InSlotQueue { is_proposed };
-            if !is_proposed {
-                self.queue(slot).waiting.push_front(*op);
+            if let Some(rmw) = self.operations.get_mut(*op).and_then(|it| it.kind.as_rmw()) {
+                rmw.phase = Phase::InSlotQueue { is_proposed: false };
+                queue.waiting.push_front(*op);
                 cx.queue_step(Step::NextBatch(slot));
             }
         }
+    }
+
+    /// A proposal with these requests may take effect: removes them from their queue.
+    pub(super) fn mark_proposed(&mut self, slot: Slot, results: &Results) {
+        for (op, _) in results {
+            if let Some(rmw) = self.operations.get_mut(*op).and_then(|it| it.kind.as_rmw()) {
+                rmw.phase = Phase::InSlotQueue { is_proposed: true };
+            }
+        }
         let waiting = &mut self.queue(slot).waiting;
-        if is_proposed
-            && let Some((last, _)) = results.last()
+        if let Some((last, _)) = results.last()
             && let Some(at) = waiting.iter().position(|op| op == last)
         {
             waiting.drain(..=at);

@@ -154,7 +154,9 @@ impl ParallelReads {
             return Some(ReadsEnd::Queued(slot, results.into_iter().map(|(op, _)| op).collect()));
         }
         check.outstanding.retain(|owner| *owner != from);
-        check.outstanding.is_empty().then_some(())?;
+        if !check.outstanding.is_empty() {
+            return None;
+        }
         self.end(number, cx).map(|check| ReadsEnd::Confirmed(check.results))
     }
 

@@ -133,8 +133,9 @@ impl FlushReclaimer {
             let flushed = self.found.split_off(self.found.len().saturating_sub(count)).into();
             return self.queue(slot, RmwRequest::Reclaim { flushed, finished: None }, proposer, cx);
         } else if pass.after.is_some() {
-            let can_judge = !matches!(KnownFlushes::of(slot, cx), KnownFlushes::Unknown);
-            self.job = can_judge.then(|| cx.page(slot, pass.after.clone(), page_limit()));
+            if !matches!(KnownFlushes::of(slot, cx), KnownFlushes::Unknown) {
+                self.job = Some(cx.page(slot, pass.after.clone(), page_limit()));
+            }
             return;
         } else if !pass.must_repeat && pass.is_complete {
             self.queue(
@@ -162,7 +163,8 @@ impl FlushReclaimer {
             if is_proposer(slot, cx)
                 && self.passes.iter().all(|pass| pass.slot != slot)
                 && let KnownFlushes::Marker(marker) = KnownFlushes::of(slot, cx)
-                && let Some((_, cutoff)) = marker.unreclaimed().next().zip(marker.last_cutoff())
+                && marker.unreclaimed().next().is_some()
+                && let Some(cutoff) = marker.last_cutoff()
             {
                 let is_complete = cx.watermarks(slot).watermark > Hlc(cutoff.counter);
                 if is_complete || self.awaiting_gc.get(&slot) != Some(&cutoff) {
@@ -210,14 +212,16 @@ impl FlushReclaimer {
         self.found =
             page.records.iter().filter(is_flushed).map(|(key, _)| Bytes::copy_from_slice(key)).collect();
         pass.must_repeat |= !self.found.is_empty();
-        pass.after =
-            page.records.last().filter(|_| page.result == Ok(PageEnd::More)).and_then(|(last, _)| {
-                let reached = StoredKey::parse(last)
-                    .database()
-                    .filter(|it| it.namespace() == Some(marker.namespace))?;
-                let next = marker.unreclaimed().find(|database| *database >= reached)?;
-                Some(key::before(&key::stored(next, Bytes::new())).max(Bytes::copy_from_slice(last)))
-            });
+        pass.after = None;
+        if page.result == Ok(PageEnd::More)
+            && let Some((last, _)) = page.records.last()
+            && let Some(reached) = StoredKey::parse(last).database()
+            && reached.namespace() == Some(marker.namespace)
+            && let Some(next) = marker.unreclaimed().find(|database| *database >= reached)
+        {
+            pass.after =
+                Some(key::before(&key::stored(next, Bytes::new())).max(Bytes::copy_from_slice(last)));
+        }
         true
     }
 }

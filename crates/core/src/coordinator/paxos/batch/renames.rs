@@ -92,7 +92,9 @@ fn report_overdue(cx: &mut Context<'_>) {
             // Other owners may be able to read the intent.
             Ok(_) | Err(NotLoaded::Failed(_)) => {
                 NotedIntents::of(cx).since_ms.insert((slot, id), now_ms);
-                cx.out.actions.extend(cx.holds(slot).then_some(Action::FinishRename(key)));
+                if cx.holds(slot) {
+                    cx.out.actions.push(Action::FinishRename(key));
+                }
             }
         }
     }

@@ -48,10 +48,18 @@ pub(super) enum RoundPhase {
 pub(super) struct Check {
     pub(super) run: Run,
     pub(super) question: Arc<KeysQuestion>,
-    /// A proposal is in the way, or an owner is not ready.
-    pub(super) is_blocked: bool,
+    pub(super) rerun: Rerun,
     /// Only this server is asked. The other owners get the question together with the batch.
     pub(super) attaches: bool,
+}
+
+/// When the requests of a failed check run again.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Rerun {
+    /// At once, unless their checks keep failing.
+    Now,
+    /// An open proposal holds one of the keys, or an owner is not ready.
+    AfterBackoff,
 }
 
 /// A decided batch.
@@ -299,7 +307,8 @@ impl Votes {
 
     /// The owners whose answers count or still may. For an attached batch this server votes last.
     fn possible(&self, cx: &Context<'_>) -> impl Iterator<Item = MemberNumber> + Clone {
-        let last = matches!(self.request, Some(BatchRequest::Attached { .. })).then_some(cx.config.me);
+        let is_attached = matches!(self.request, Some(BatchRequest::Attached { .. }));
+        let last = if is_attached { Some(cx.config.me) } else { None };
         self.counted.iter().chain(&self.outstanding).copied().chain(last)
     }
 }

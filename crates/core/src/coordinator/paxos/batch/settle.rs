@@ -79,7 +79,7 @@ impl BatchProposer<'_> {
         if cx.config.bug.is(Bug::BatchOutcomeGuessed)
             && let Some(clients) = job.clients.take()
         {
-            self.set_proposed(job.slot, &clients.results, false, cx);
+            self.requeue(job.slot, &clients.results, cx);
         }
         // Two owners that keep preempting each other would never finish, so the one without clients waits for its next turn.
         let tries = if job.preempted > 0 { 1 } else { BATCH_SETTLE_TRIES };
@@ -96,9 +96,10 @@ impl BatchProposer<'_> {
 
     /// Asks for promises on exactly the keys of a proposal.
     pub(super) fn settle(&mut self, job: Job, subject: Unsettled, cx: &mut Context<'_>) {
-        let held = subject.as_held(job.slot, cx);
-        let Some(subject) = held.or(self.has_clients(&job).then_some(subject)) else {
-            return self.end_job(job, cx);
+        let subject = match subject.as_held(job.slot, cx) {
+            Some(held) => held,
+            None if self.has_clients(&job) => subject,
+            None => return self.end_job(job, cx),
         };
         let tail =
             if job.kind == JobKind::HeadOfQueue { self.queue(job.slot).chain.tail().cloned() } else { None };
@@ -305,9 +306,7 @@ impl BatchProposer<'_> {
             match fate(&clients, &reports) {
                 // An overtaken batch that was decided is in the records of a majority. A higher level may not be met.
                 BatchFate::Committed if is_majority => self.answer(clients.results, &Acks::new(), cx),
-                BatchFate::NotCommitted if fetch.is_obsolete => {
-                    self.set_proposed(job.slot, &clients.results, false, cx)
-                }
+                BatchFate::NotCommitted if fetch.is_obsolete => self.requeue(job.slot, &clients.results, cx),
                 // No live owner can say more, and the queue of the slot waits for these requests.
                 _ if fetch.is_obsolete && !cx.counted_owners(job.slot).iter().any(may_still_report) => {
                     clients.report_lost_messages(cx);
@@ -393,7 +392,7 @@ fn renumbered(batch: &Batch, number: u64, earliest: Hlc, watermark: Hlc, cx: &Co
         let lo = (write.ctx.top(dot.actor) + 1).min(number);
         // Clients may have read the value under its first dot (rule R68). They have no contexts for pages, nor in a namespace.
         let has_contexts = StoredKey::parse(&write.key).database().is_some_and(|it| it.namespace().is_none());
-        let retries = (has_contexts && cx.names_origins()).then(|| write.retries_of_repeat()).flatten();
+        let retries = if has_contexts && cx.names_origins() { write.retries_of_repeat() } else { None };
         let retries = retries.or_else(|| write.retries.clone());
         Arc::new(Write { dot, lo, time, epoch, retries, ..Write::clone(write) })
     };

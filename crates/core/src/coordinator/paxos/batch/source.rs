@@ -72,18 +72,19 @@ pub(super) struct Source<'a, 'b> {
 }
 
 impl Source<'_, '_> {
-    /// Without `needs_value`, a large change of a namespace may get a placeholder for the value (rule R89).
-    pub(super) fn load(&mut self, key: &Bytes, needs_value: bool) -> Result<(Arc<Record>, Lsn), Unavailable> {
+    /// Unless the value is required, a large change of a namespace may get a placeholder for it (rule R89).
+    pub(super) fn load(&mut self, key: &Bytes, need: ValueNeed) -> Result<(Arc<Record>, Lsn), Unavailable> {
         self.is_exhausted |= self.work > self.budget.read_bytes;
         if self.is_exhausted {
             return Err(Unavailable);
         }
-        let need = match self.work {
-            _ if needs_value || self.budget.read_bytes < BATCH_BYTES || !crate::key::is_namespaced(key) => {
-                ValueNeed::Required
-            }
-            bytes if bytes < UNNEEDED_BYTES.get() => ValueNeed::Optional,
-            _ => ValueNeed::Unwanted,
+        let is_small = self.budget.read_bytes < BATCH_BYTES;
+        let need = if need == ValueNeed::Required || is_small || !crate::key::is_namespaced(key) {
+            ValueNeed::Required
+        } else if self.work < UNNEEDED_BYTES.get() {
+            ValueNeed::Optional
+        } else {
+            ValueNeed::Unwanted
         };
         let mut current = load_for(need, self.slot, key, self.cx).map_err(|why| {
             self.missing = self.missing.filter(|first| *first != NotLoaded::Pending).or(Some(why));

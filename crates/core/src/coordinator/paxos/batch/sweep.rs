@@ -189,23 +189,26 @@ impl PageSweep {
                 Err(NotLoaded::Pending) => return,
                 result => result != Ok(false),
             };
-            match has_root.then(|| found.reclaim.goes_on(slot, generation, cx)) {
-                Some(Err(NotLoaded::Pending)) => return,
-                Some(Ok(true)) => {
-                    let steps = if takes_short_steps(cx) && self.is_behind(cx) { SHORT_STEP_PART } else { 1 };
-                    return (0..steps)
-                        .for_each(|_| self.nominate(slot, (generation, Vec::new()), proposer, cx));
-                }
-                _ => {}
-            }
-            let Found { pages, .. } = self.found.pop_front().expect("it was just found");
-            if has_root {
-                self.skips = true;
-                self.live += 1;
-                self.after = self.after.take().max(Some(PageId::free_list(generation).key(slot)));
-            } else {
+            if !has_root {
+                let Found { pages, .. } = self.found.pop_front().expect("it was just found");
                 self.nominate(slot, (generation, pages), proposer, cx);
+                continue;
             }
+            match found.reclaim.goes_on(slot, generation, cx) {
+                Err(NotLoaded::Pending) => return,
+                Ok(true) => {
+                    let steps = if takes_short_steps(cx) && self.is_behind(cx) { SHORT_STEP_PART } else { 1 };
+                    for _ in 0..steps {
+                        self.nominate(slot, (generation, Vec::new()), proposer, cx);
+                    }
+                    return;
+                }
+                Ok(false) | Err(NotLoaded::Failed(_)) => {}
+            }
+            self.found.pop_front();
+            self.skips = true;
+            self.live += 1;
+            self.after = self.after.take().max(Some(PageId::free_list(generation).key(slot)));
         }
     }
 

@@ -73,7 +73,8 @@ fn promise_and_vote(
     };
     let Some(batch) = expand(slot, sent, cx)? else { return REFUSED };
     let base = question.keys.iter().zip(&records);
-    let base = base.map(|((key, digest), own)| (key, &own.record, is_confirmed.then_some(*digest)));
+    let base =
+        base.map(|((key, digest), own)| (key, &own.record, if is_confirmed { Some(*digest) } else { None }));
     if !is_confirmed || !is_prepare_of(asked, &batch, cx) {
         return vote(from, slot, &batch, base, cx);
     }

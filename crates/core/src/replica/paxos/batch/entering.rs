@@ -74,9 +74,13 @@ impl Commit<'_> {
         for (at, write) in batch.writes.iter().enumerate() {
             let own = own.get(at).copied().flatten();
             let replaced = cx.replica.acceptor.proposals.take_replaced(slot, write, own, &mut next);
-            match is_above_fence.then(|| decision::enter_write(slot, write, replaced?, cx)).flatten() {
-                Some(entered) => lsn = entered,
-                None => joined.push(write),
+            if is_above_fence
+                && let Some(replaced) = replaced
+                && let Some(entered) = decision::enter_write(slot, write, replaced, cx)
+            {
+                lsn = entered;
+            } else {
+                joined.push(write);
             }
         }
         let mut loader = BoundedLoader::default();

@@ -197,7 +197,7 @@ pub(super) fn note_entered(slot: Slot, origin: BatchId, cx: &mut Context<'_>) {
     let acceptor = &mut cx.replica.acceptor;
     acceptor.batches.held.batches.entry((slot, origin)).and_modify(|held| held.is_entered = true);
     let entries = acceptor.proposals.of_slot_mut(slot).iter_mut();
-    entries.filter(|it| it.batch.as_deref() == Some(&origin)).for_each(|it| it.known = true);
+    entries.filter(|it| it.batch.as_deref() == Some(&origin)).for_each(|it| it.is_learned = true);
 }
 
 /// The predecessor of the pair that holds a key.
@@ -209,10 +209,11 @@ pub(super) fn predecessor_at(slot: Slot, key: &[u8], cx: &Context<'_>) -> Option
 fn pair(slot: Slot, batch: &Batch, cx: &mut Context<'_>) -> Option<BatchId> {
     let origin = batch.predecessor?;
     let first = cx.replica.acceptor.batches.held.batches.get_mut(&(slot, origin))?;
-    (first.batch.dot() == origin.dot && first.successor.is_none()).then(|| {
-        first.successor = Some(batch.origin);
-        origin
-    })
+    if first.batch.dot() != origin.dot || first.successor.is_some() {
+        return None;
+    }
+    first.successor = Some(batch.origin);
+    Some(origin)
 }
 
 /// Whatever this owner holds for a key has blocked another proposal, and is to be settled soon.
@@ -303,14 +304,20 @@ fn batch_of(slot: Slot, key: &[u8], cx: &Context<'_>) -> Option<BatchId> {
 /// Whether a batch keeps a proposer of one key from getting a promise. The proposer must not adopt a part of the batch.
 #[inline]
 pub(in super::super) fn blocks(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> bool {
-    batch_of(slot, key, cx).inspect(|_| note_blocker(slot, key, cx)).is_some()
+    let is_blocked = batch_of(slot, key, cx).is_some();
+    if is_blocked {
+        note_blocker(slot, key, cx);
+    }
+    is_blocked
 }
 
 /// Whether a proposal of one key may be stored: no batch is held for the key.
 #[inline]
 pub(in super::super) fn makes_way(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> bool {
-    if cx.config.bug.is(Bug::PartAdopted) || cx.config.bug.is(Bug::BatchReplaced) {
-        batch_of(slot, key, cx).into_iter().for_each(|origin| drop_batch(slot, origin, cx));
+    if (cx.config.bug.is(Bug::PartAdopted) || cx.config.bug.is(Bug::BatchReplaced))
+        && let Some(origin) = batch_of(slot, key, cx)
+    {
+        drop_batch(slot, origin, cx);
     }
     !blocks(slot, key, cx)
 }
@@ -328,7 +335,7 @@ pub(in super::super) fn record_changed(slot: Slot, key: &[u8], record: &Record, 
             .and_modify(|held| held.is_disturbed = true);
     }
     if record.last_decided() >= Some(accepted.write.dot) {
-        accepted.known = true;
+        accepted.is_learned = true;
         cx.resume_reads(slot, key);
     }
 }
@@ -360,10 +367,12 @@ fn list(
         (Arc::new(Write { key, dot, lo, ctx, cmark: None, time, kind, payload, epoch, retries: None }), true)
     };
     let writes = batch.writes.iter().map(|write| (Arc::clone(write), false));
-    let entries = writes.chain(batch.reads.iter().map(read)).enumerate().map(|(at, (write, known))| {
-        let (new, over) = (Accepted::new(write, name, lsn, now_ms), replaced.get(at).copied().flatten());
+    let entries = writes.chain(batch.reads.iter().map(read)).enumerate().map(|(at, (write, is_learned))| {
+        let new = Accepted::new(write, name, lsn, now_ms);
+        let replaces = replaced.get(at).copied().flatten();
         let value_offset = value_offsets.get(at).copied();
-        Accepted { value_offset, known, unsettled, adopts, over, batch: Some(Arc::clone(&origin)), ..new }
+        let batch = Some(Arc::clone(&origin));
+        Accepted { value_offset, is_learned, unsettled, adopts, replaces, batch, ..new }
     });
     let proposals = &mut cx.replica.acceptor.proposals;
     proposals.extend(slot, entries);
@@ -531,7 +540,9 @@ pub(super) fn overdue(cx: &mut Context<'_>) -> Vec<(Slot, Unsettled)> {
         let Some(accepted) = replica.acceptor.proposals.get(*slot, key).filter(is_same) else { return false };
         let is_due =
             is_due(*slot, accepted.since_ms + accepted.grace.wait_ms(cx.liveness), SETTLE_AWAITED_MS / 2);
-        due.extend(is_due.then(|| (*slot, Unsettled::One(Arc::clone(&accepted.write)))));
+        if is_due {
+            due.push((*slot, Unsettled::One(Arc::clone(&accepted.write))));
+        }
         !is_due
     });
     due

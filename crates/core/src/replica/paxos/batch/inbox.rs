@@ -6,6 +6,7 @@ use super::{
     entering::{self, Commit},
     loaded::{NotLoaded, is_loading},
     reports::{Answered, Asked, REFUSED},
+    reservations::ReservedBy,
     settlers::Settlers,
     votes,
 };
@@ -64,7 +65,10 @@ impl Waiting {
             &BatchRequest::Commit { origin, dot, ref batch } => {
                 Commit { slot, origin, dot, sent: batch.as_ref() }.enter(&[], cx)
             }
-            BatchRequest::Decided(origin) => Err(entering::decided(slot, *origin, cx).err()?),
+            BatchRequest::Decided(origin) => match entering::decided(slot, *origin, cx) {
+                Ok(()) => return None,
+                Err(not_loaded) => Err(not_loaded),
+            },
             BatchRequest::Release { origin, dot } => {
                 entering::release(slot, *origin, *dot, cx);
                 return None;
@@ -82,7 +86,7 @@ impl Waiting {
     fn accept_compressed(&self, slot: Slot, sent: &CompressedBatch, cx: &mut Context<'_>) -> Answered {
         let Some(batch) = votes::expand(slot, sent, cx)? else { return Ok((Lsn(0), BatchAnswer::NotHeld)) };
         if batch.is_large(cx.config.capacity.small_batch_keys) {
-            Reservations::renew(slot, None, cx);
+            Reservations::renew(slot, ReservedBy::Request, cx);
             if self.awaits_flush(cx) {
                 return Err(NotLoaded::Pending);
             }
@@ -111,24 +115,25 @@ impl Inbox {
 
 /// The memory of a request. `None`: it names a key of another slot.
 fn size(slot: Slot, request: &BatchRequest) -> Option<usize> {
-    let of_question = |question: &KeysQuestion| {
-        question
-            .keys
-            .iter()
-            .map(|(key, _)| (Slot::of(key) == slot).then_some(key.len() + 48))
-            .sum::<Option<usize>>()
-    };
-    let asked = match request {
-        BatchRequest::Ask(question)
-        | BatchRequest::Attached { question, .. }
-        | BatchRequest::Offer { question: Some(question), .. } => of_question(question)?,
-        _ => 0,
-    };
-    let carried = match request.batch() {
-        Some(batch) => batch.keys().all(|key| Slot::of(key) == slot).then(|| memory(batch))?,
-        None => 0,
-    };
-    Some(asked + carried + 1_024)
+    let mut bytes = 1_024;
+    if let BatchRequest::Ask(question)
+    | BatchRequest::Attached { question, .. }
+    | BatchRequest::Offer { question: Some(question), .. } = request
+    {
+        for (key, _) in &question.keys {
+            if Slot::of(key) != slot {
+                return None;
+            }
+            bytes += key.len() + 48;
+        }
+    }
+    if let Some(batch) = request.batch() {
+        if batch.keys().any(|key| Slot::of(key) != slot) {
+            return None;
+        }
+        bytes += memory(batch);
+    }
+    Some(bytes)
 }
 
 /// About how much memory a batch takes, with its entries in the table of proposals.
@@ -163,14 +168,16 @@ pub(crate) fn receive(
 ) {
     let small_keys = cx.config.capacity.small_batch_keys;
     let is_large = match &request {
-        BatchRequest::Reserve { is_active: true, .. } => return Reservations::renew(slot, Some(from), cx),
+        BatchRequest::Reserve { is_active: true, .. } => {
+            return Reservations::renew(slot, ReservedBy::Proposer(from), cx);
+        }
         BatchRequest::Reserve { .. } => return cx.replica.acceptor.batches.reservations.end(slot, from),
         BatchRequest::Ask(question) => question.keys.len() > small_keys,
         other => other.batch().is_some_and(|batch| batch.is_large(small_keys)),
     };
     Settlers::note(from, slot, &request, cx);
     if is_large {
-        Reservations::renew(slot, None, cx);
+        Reservations::renew(slot, ReservedBy::Request, cx);
     }
     let until_ms =
         cx.now.mono_ms + if Reservations::of(cx).has_large(slot) { LARGE_EXTENSION_MS } else { LOADED_MS };

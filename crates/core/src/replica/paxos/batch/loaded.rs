@@ -217,7 +217,7 @@ fn find_blocking(
     key: &Bytes,
     cx: &mut Context<'_>,
 ) -> Result<Current, NotLoaded> {
-    let read = (!cx.is_parked(slot, key)).then(|| cx.store.get_blocking(slot, key)).flatten();
+    let read = if cx.is_parked(slot, key) { None } else { cx.store.get_blocking(slot, key) };
     // A failed read is repeated as a job, which reports the damage.
     let Some(read) = read.filter(|it| it.result.is_ok()) else { return find(need, slot, key, cx) };
     if read.probe.tables_read > 0 {
@@ -241,11 +241,14 @@ pub(super) fn load_to_change(
 }
 
 fn find(need: ValueNeed, slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Result<Current, NotLoaded> {
-    if let Some(keys) = cx.replica.acceptor.batches.loaded.pending.get_mut(&slot)
-        && (keys.get_mut(key).map(|earlier| *earlier = need.max(*earlier)).is_some()
-            || keys.len() >= BATCH_LOADS.get())
-    {
-        return Err(NotLoaded::Pending);
+    if let Some(keys) = cx.replica.acceptor.batches.loaded.pending.get_mut(&slot) {
+        if let Some(earlier) = keys.get_mut(key) {
+            *earlier = need.max(*earlier);
+            return Err(NotLoaded::Pending);
+        }
+        if keys.len() >= BATCH_LOADS.get() {
+            return Err(NotLoaded::Pending);
+        }
     }
     let mut task = Some(Task::Load(key.clone()));
     match (cx.find(slot, key, &mut task), task) {

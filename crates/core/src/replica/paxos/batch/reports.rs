@@ -50,6 +50,14 @@ pub(super) fn promise_all(hashes: &[u64], ballot: u64, to: MemberNumber, cx: &mu
     }
 }
 
+/// Why an owner gives no promise.
+enum NoPromise {
+    /// The ballot is beyond the persisted range of the clock, so a restart could break the promise.
+    ClockNotReserved,
+    /// The owner has promised, accepted or learned this number.
+    Preempted(u64),
+}
+
 /// A question at this owner.
 #[derive(Clone, Copy)]
 pub(super) struct Asked<'q> {
@@ -110,11 +118,10 @@ impl<'q> Asked<'q> {
     pub(super) fn report(self, records: &[Current], cx: &mut Context<'_>) -> (Lsn, BatchAnswer) {
         let Asked { from, slot, question } = self;
         let (held, held_lsn) = self.highest_held(cx);
-        if let Err(refusal) = self.promise(held, records.iter().map(|it| &it.record), cx) {
-            return (
-                Lsn(0),
-                refusal.map_or(BatchAnswer::Refused, |number| BatchAnswer::Preempted { number }),
-            );
+        match self.promise(held, records.iter().map(|it| &it.record), cx) {
+            Ok(()) => {}
+            Err(NoPromise::ClockNotReserved) => return (Lsn(0), BatchAnswer::Refused),
+            Err(NoPromise::Preempted(number)) => return (Lsn(0), BatchAnswer::Preempted { number }),
         }
         if question.purpose.checks_run() && held.is_some() {
             self.keys().for_each(|key| held::note_blocker(slot, key, cx));
@@ -163,17 +170,17 @@ impl<'q> Asked<'q> {
         obstacles.fold((None, Lsn(0)), |(held, lsn), it| (held.max(Some(it.proposal())), lsn.max(it.lsn)))
     }
 
-    /// Gives the promise, if the question asks for one. The error has the number that preempts it, if that is the reason.
+    /// Gives the promise, if the question asks for one.
     fn promise<'r>(
         self,
         held: Option<HeldProposal>,
         records: impl Iterator<Item = &'r Record>,
         cx: &mut Context<'_>,
-    ) -> Result<(), Option<u64>> {
+    ) -> Result<(), NoPromise> {
         let Some(ballot) = self.question.purpose.ballot() else { return Ok(()) };
         if !cx.clock.covers(Hlc(ballot)) {
             cx.clock.need(Hlc(ballot), cx.now);
-            return Err(None);
+            return Err(NoPromise::ClockNotReserved);
         }
         let hashes = hashes(self.keys(), cx);
         let promised = hashes.iter().map(|hash| cx.replica.acceptor.promises.of(*hash));
@@ -183,7 +190,7 @@ impl<'q> Asked<'q> {
         let highest =
             rivals.chain(accepted.map(|dot| dot.counter)).fold(highest_decided(records, cx), u64::max);
         if highest >= ballot {
-            return Err(Some(highest));
+            return Err(NoPromise::Preempted(highest));
         }
         promise_all(&hashes, ballot, self.from, cx);
         Ok(())

@@ -11,9 +11,17 @@ use crate::{
 };
 use alloc::collections::BTreeMap;
 
-/// When each reservation ends, in monotonic milliseconds. An entry without a proposer stands for a large request that this owner has got.
+/// What shows that a slot has a large change.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum ReservedBy {
+    /// This owner has received a large request.
+    Request,
+    Proposer(MemberNumber),
+}
+
+/// When each reservation ends, in monotonic milliseconds.
 #[derive(Debug, Default)]
-pub(crate) struct Reservations(BTreeMap<(Slot, Option<MemberNumber>), u64>);
+pub(crate) struct Reservations(BTreeMap<(Slot, ReservedBy), u64>);
 
 impl Reservations {
     #[inline]
@@ -24,22 +32,28 @@ impl Reservations {
     /// The proposer that gets the requests of a slot: the lowest one that has reserved it.
     #[inline]
     pub(crate) fn holder(&self, slot: Slot) -> Option<MemberNumber> {
-        if self.0.is_empty() { None } else { self.first_from(slot, Some(MemberNumber(0)))? }
+        if self.0.is_empty() {
+            return None;
+        }
+        match self.first_from(slot, ReservedBy::Proposer(MemberNumber(0)))? {
+            ReservedBy::Proposer(proposer) => Some(proposer),
+            ReservedBy::Request => None,
+        }
     }
 
     #[cold]
-    fn first_from(&self, slot: Slot, from: Option<MemberNumber>) -> Option<Option<MemberNumber>> {
+    fn first_from(&self, slot: Slot, from: ReservedBy) -> Option<ReservedBy> {
         self.0.range((slot, from)..).next().filter(|(entry, _)| entry.0 == slot).map(|(entry, _)| entry.1)
     }
 
     pub(super) fn is_held_by(&self, slot: Slot, proposer: MemberNumber) -> bool {
-        self.0.contains_key(&(slot, Some(proposer)))
+        self.0.contains_key(&(slot, ReservedBy::Proposer(proposer)))
     }
 
     /// Whether a large batch of the slot may be in progress, also one that is being settled.
     #[inline]
     pub(super) fn has_large(&self, slot: Slot) -> bool {
-        !self.0.is_empty() && self.first_from(slot, None).is_some()
+        !self.0.is_empty() && self.first_from(slot, ReservedBy::Request).is_some()
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -47,8 +61,8 @@ impl Reservations {
     }
 
     /// Begins or renews an entry.
-    pub(super) fn renew(slot: Slot, proposer: Option<MemberNumber>, cx: &mut Context<'_>) {
-        cx.replica.acceptor.batches.reservations.0.insert((slot, proposer), cx.now.mono_ms + RESERVATION_MS);
+    pub(super) fn renew(slot: Slot, by: ReservedBy, cx: &mut Context<'_>) {
+        cx.replica.acceptor.batches.reservations.0.insert((slot, by), cx.now.mono_ms + RESERVATION_MS);
         cx.replica.acceptor.batches.delays_until_ms = cx.now.mono_ms + RESERVATION_MS;
         cx.replica.acceptor.promises.extra_keys = 3 * BATCH_KEYS;
         cx.out.actions.push(Action::LongSteps(slot));
@@ -56,15 +70,20 @@ impl Reservations {
 
     /// A proposer has no large change for the slot any more.
     pub(super) fn end(&mut self, slot: Slot, proposer: MemberNumber) {
-        self.0.remove(&(slot, Some(proposer)));
-        self.0.remove(&(slot, None));
+        self.0.remove(&(slot, ReservedBy::Proposer(proposer)));
+        self.0.remove(&(slot, ReservedBy::Request));
     }
 
     /// Time passed: drops the entries that are over, and those of proposers that are down.
     pub(super) fn expire(cx: &mut Context<'_>) {
-        let is_up = |it| it == cx.config.me || cx.liveness.is_up(it) && !cx.liveness.is_down(it);
+        let is_valid = |by| match by {
+            ReservedBy::Request => true,
+            ReservedBy::Proposer(it) => {
+                it == cx.config.me || cx.liveness.is_up(it) && !cx.liveness.is_down(it)
+            }
+        };
         let all = &mut cx.replica.acceptor.batches.reservations.0;
-        all.retain(|(_, proposer), until_ms| cx.now.mono_ms < *until_ms && proposer.is_none_or(is_up));
+        all.retain(|(_, by), until_ms| cx.now.mono_ms < *until_ms && is_valid(*by));
         if all.is_empty() {
             cx.replica.acceptor.promises.extra_keys = 0;
         }

@@ -62,30 +62,16 @@ pub(crate) fn accept(
     }
     let Some(base) = base else {
         let records = BoundedLoader::load_all(slot, batch.keys(), cx)?;
-        return vote(
-            from,
-            slot,
-            batch,
-            batch.keys().zip(&records).map(|(key, own)| (key, &own.record, None)),
-            cx,
-        );
+        let base = batch.keys().zip(&records).map(|(key, own)| (key, &own.record, None));
+        return vote(from, slot, batch, base, cx);
     };
     let (keys, digest_key) = (base.iter().map(|(key, _)| key), &cx.layout.spec().digest_key);
     let records = BoundedLoader::load_all(slot, keys, cx)?;
-    match base
-        .iter()
-        .zip(&records)
-        .all(|((key, digest), own)| digest_key.digest(slot, key, &own.record) == *digest)
-    {
-        true => vote(
-            from,
-            slot,
-            batch,
-            base.iter().zip(&records).map(|((key, digest), own)| (key, &own.record, Some(*digest))),
-            cx,
-        ),
-        false => REFUSED,
+    let pairs = base.iter().zip(&records);
+    if pairs.clone().any(|((key, digest), own)| digest_key.digest(slot, key, &own.record) != *digest) {
+        return REFUSED;
     }
+    vote(from, slot, batch, pairs.map(|((key, digest), own)| (key, &own.record, Some(*digest))), cx)
 }
 
 /// The answer for a proposal that this owner holds already.
@@ -135,7 +121,9 @@ pub(super) fn store<'k>(
     cx: &mut Context<'_>,
 ) -> Option<Lsn> {
     let growth = || Growth::of_batch(batch, base.clone().map(|(key, record, _)| (key, record)));
-    is_admitted(slot, batch, from == cx.config.me, growth, cx).then_some(())?;
+    if !is_admitted(slot, batch, from == cx.config.me, growth, cx) {
+        return None;
+    }
     batch.writes.iter().for_each(|write| cx.observe(&write.key, write.cmark, &write.ctx, Fate::Proposed));
     let replaced = replaced_records(slot, batch, base, cx);
     Some(held::hold(slot, batch, &replaced, cx))
@@ -151,7 +139,10 @@ pub(crate) fn replaced_records<'k>(
     let replaced = batch.writes.iter().map(|write| {
         let (key, record, digest) = base.find(|(key, ..)| **key == write.key)?;
         // Only the slow path of a commit notes intents.
-        RenameKey::Intent.id(key).is_none().then(|| decision::replaced_by(slot, record, digest, write, cx))?
+        if RenameKey::Intent.id(key).is_some() {
+            return None;
+        }
+        decision::replaced_by(slot, record, digest, write, cx)
     });
     replaced.collect()
 }
@@ -189,16 +180,15 @@ fn make_room(slot: Slot, batch: &Batch, cx: &mut Context<'_>) -> bool {
     let mut is_free =
         !cx.replica.acceptor.batches.held.is_paired(slot, batch.origin) || bug.is(Bug::SuccessorSettledFirst);
     for key in batch.keys() {
-        let held = held::highest(slot, [key].into_iter(), cx);
-        match held.map(|held| held.origin).filter(|origin| *origin != Some(batch.origin)) {
-            None => {}
-            Some(Some(origin)) if batch.predecessor == Some(origin) && held::is_entered(slot, origin, cx) => {
-            }
-            Some(origin) if bug.is(Bug::BatchReplaced) || bug.is(Bug::OpenProposalIgnored) => match origin {
+        let Some(held) = held::highest(slot, [key].into_iter(), cx) else { continue };
+        match held.origin {
+            Some(origin) if origin == batch.origin => {}
+            Some(origin) if batch.predecessor == Some(origin) && held::is_entered(slot, origin, cx) => {}
+            origin if bug.is(Bug::BatchReplaced) || bug.is(Bug::OpenProposalIgnored) => match origin {
                 Some(origin) => drop_batch(slot, origin, cx),
                 None => _ = cx.drop_proposal(slot, key),
             },
-            Some(_) => {
+            _ => {
                 held::note_blocker(slot, key, cx);
                 is_free = false;
             }
