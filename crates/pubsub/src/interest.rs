@@ -110,8 +110,12 @@ impl Interest {
             return self.is_partial.then_some(0);
         }
         let mut count = self.get(&Name::Channel(xxh3_64_with_seed(channel, is_sharded.into())));
+        if is_sharded {
+            // Patterns do not match shard channels.
+            return (count > 0 || self.is_partial).then_some(count);
+        }
         let most_steps = *steps + MATCH_STEPS;
-        for (&length, _) in self.prefix_lengths.range(..=channel.len()).take_while(|_| !is_sharded) {
+        for (&length, _) in self.prefix_lengths.range(..=channel.len()) {
             for (subscriptions, pattern) in
                 self.patterns.get(&channel[..length]).into_iter().flat_map(BTreeMap::values)
             {

@@ -70,9 +70,11 @@ impl ScriptKeys {
     /// `None`: the script has used no key.
     pub fn into_message(self) -> Option<Publication> {
         let mut list = Vec::new();
-        for (is_read, name) in self.keys.iter().take_while(|_| self.bytes <= ScriptKeys::MOST_BYTES) {
-            list.push((*is_read).into());
-            put_bytes(&mut list, name);
+        if self.bytes <= ScriptKeys::MOST_BYTES {
+            for (is_read, name) in &self.keys {
+                list.push((*is_read).into());
+                put_bytes(&mut list, name);
+            }
         }
         (self.bytes > 0).then(|| Publication {
             is_sharded: true,

@@ -222,7 +222,10 @@ impl Combination {
                 Operation::Intersection => self.common == 0,
                 Operation::Difference => self.tallies.is_empty(),
             };
-            for item in source.iter().skip(self.position).take_while(|_| !stays_empty) {
+            for item in source.iter().skip(self.position) {
+                if stays_empty {
+                    break;
+                }
                 if !portion.is_left() {
                     return Ok(());
                 }
