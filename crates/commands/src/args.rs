@@ -197,9 +197,8 @@ pub(crate) fn exclusive_option<T: PartialEq>(before: Option<T>, now: T) -> Resul
 
 /// Decodes hex digits. `None` if the text is empty, too long or not hex.
 pub(crate) fn unhex(text: &[u8]) -> Option<Vec<u8>> {
-    if text.is_empty() || !text.len().is_multiple_of(2) || text.len() > BULK_BYTES {
+    if text.is_empty() || text.len() > BULK_BYTES {
         return None;
     }
-    let digit = |byte: u8| char::from(byte).to_digit(16).map(|digit| digit as u8);
-    text.chunks_exact(2).map(|pair| Some((digit(pair[0])? << 4) | digit(pair[1])?)).collect()
+    hex::decode(text).ok()
 }

@@ -11,14 +11,8 @@ pub struct NodeId(pub [u8; 20]);
 impl NodeId {
     /// Reads 40 hex digits; `None` for anything else.
     pub fn parse(text: &str) -> Option<NodeId> {
-        let text = text.as_bytes();
-        if text.len() != 40 {
-            return None;
-        }
         let mut id = [0; 20];
-        for (byte, pair) in id.iter_mut().zip(text.chunks_exact(2)) {
-            *byte = (hex_digit(pair[0])? << 4) | hex_digit(pair[1])?;
-        }
+        hex::decode_to_slice(text, &mut id).ok()?;
         Some(NodeId(id))
     }
 
@@ -34,15 +28,6 @@ impl NodeId {
     /// Whether the folders with these ids belong to one server.
     pub fn is_of_server(self, other: NodeId) -> bool {
         self.0[..16] == other.0[..16]
-    }
-}
-
-fn hex_digit(digit: u8) -> Option<u8> {
-    match digit {
-        b'0'..=b'9' => Some(digit - b'0'),
-        b'a'..=b'f' => Some(digit - b'a' + 10),
-        b'A'..=b'F' => Some(digit - b'A' + 10),
-        _ => None,
     }
 }
 

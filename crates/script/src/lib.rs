@@ -16,7 +16,6 @@ mod lua;
 use clockwise_commands::{ChangeResult, Script, ScriptEnd, ScriptState};
 use clockwise_core::change::View;
 use sha1::{Digest, Sha1};
-use std::fmt::Write;
 
 /// The stack that a thread needs to run scripts, in bytes. The deepest calls take less than half of it in an unoptimised build.
 pub const STACK_BYTES: usize = 8 * 1024 * 1024;
@@ -68,8 +67,5 @@ pub fn check(text: &[u8]) -> Result<(), String> {
 
 /// The SHA-1 digest of a text, in hex digits.
 pub fn digest(text: &[u8]) -> String {
-    Sha1::digest(text).iter().fold(String::with_capacity(40), |mut hex, byte| {
-        let _never_fails = write!(hex, "{byte:02x}");
-        hex
-    })
+    hex::encode(Sha1::digest(text))
 }

@@ -90,7 +90,7 @@ fn read_signed_part(reader: BERReader<'_, '_>, whole: &CertificateDer<'_>) -> AS
             all => all,
         };
         Ok(CertificateFacts {
-            serial: serial.iter().map(|byte| format!("{byte:02X}")).collect(),
+            serial: hex::encode_upper(serial),
             not_before_s,
             not_after_s,
             common_name,

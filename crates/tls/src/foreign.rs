@@ -18,7 +18,7 @@ pub struct Fingerprint(String);
 
 impl Fingerprint {
     fn of(certificate: &[u8]) -> Fingerprint {
-        Fingerprint(digest(&SHA256, certificate).as_ref().iter().map(|byte| format!("{byte:02X}")).collect())
+        Fingerprint(hex::encode_upper(digest(&SHA256, certificate)))
     }
 }
 

@@ -13,12 +13,16 @@ const ALLOWED: [(&str, &[&str], Outside); 16] = [
     ("kernel", &[], Outside::Only(&["bytes", "io-uring", "libc"])),
     ("heap", &[], Outside::Only(&[])),
     ("tls", &[], Outside::Except(NETWORK)),
-    ("core", &[], Outside::Only(&["bytes", "memchr", "safe_arch", "siphasher", "smallvec", "xxhash-rust"])),
+    (
+        "core",
+        &[],
+        Outside::Only(&["bytes", "hex", "memchr", "safe_arch", "siphasher", "smallvec", "xxhash-rust"]),
+    ),
     ("wire", &["core"], Outside::Only(&["base64", "bytes", "crc32c", "memchr", "smallvec"])),
     (
         "commands",
         &["core", "wire"],
-        Outside::Only(&["base64", "bytes", "hashbrown", "memchr", "slab", "smallvec"]),
+        Outside::Only(&["base64", "bytes", "hashbrown", "hex", "memchr", "slab", "smallvec"]),
     ),
     ("store", &["core", "kernel"], Outside::Except(NETWORK)),
     ("script", &["core", "wire", "commands", "policy"], Outside::Except(NETWORK)),

@@ -19,15 +19,15 @@ impl PasswordHash {
 
     /// Reads 64 hex digits in lower case.
     pub(super) fn from_hex(text: &[u8]) -> Option<PasswordHash> {
-        let digit = |byte: u8| b"0123456789abcdef".iter().position(|digit| *digit == byte);
-        let (pairs, []) = text.as_chunks::<2>() else { return None };
-        let bytes = pairs.iter().map(|[high, low]| u8::try_from(digit(*high)? << 4 | digit(*low)?).ok());
-        bytes.collect::<Option<Vec<u8>>>()?.try_into().ok().map(PasswordHash)
+        if text.iter().any(u8::is_ascii_uppercase) {
+            return None;
+        }
+        hex::decode(text).ok()?.try_into().ok().map(PasswordHash)
     }
 
     /// 64 hex digits, as in the rule `#hash`.
     pub fn to_hex(&self) -> String {
-        self.0.as_chunks().0.iter().map(|half| format!("{:032x}", u128::from_be_bytes(*half))).collect()
+        hex::encode(self.0)
     }
 }
 

@@ -1,14 +1,8 @@
-//! Metrics in the text format of OpenMetrics.
+//! Metrics as text: OpenMetrics, or the older format of Prometheus.
 
-use prometheus_client::{
-    collector::Collector,
-    encoding::{DescriptorEncoder, MetricEncoder, NoLabelSet, text},
-    metrics::MetricType,
-    registry::{Registry, Unit},
-};
-use std::fmt;
+use std::fmt::{self, Write};
 
-/// Media type of the text.
+/// Media type of OpenMetrics.
 pub const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// One number, or one histogram.
@@ -77,55 +71,126 @@ impl Family {
 }
 
 /// Prefix of a family's name. Metrics of the process have none, so that dashboards for other programs find them.
-pub(super) fn prefix(name: &str) -> &'static str {
+fn prefix(name: &str) -> &'static str {
     if name.starts_with("process_") { "" } else { "clockwise_" }
 }
 
-/// Encodes the families as OpenMetrics text.
-pub(super) fn encode(families: Vec<Family>) -> Result<String, fmt::Error> {
-    let (common, own) = families.into_iter().partition(|family| prefix(family.name).is_empty());
-    let mut registry = Registry::default();
-    registry.register_collector(Box::new(Snapshot(common)));
-    registry.sub_registry_with_prefix("clockwise").register_collector(Box::new(Snapshot(own)));
-    let mut out = String::new();
-    text::encode(&mut out, &registry)?;
-    Ok(out)
+/// Encodes the families as OpenMetrics text, those of the process first.
+pub(super) fn encode(mut families: Vec<Family>) -> Result<String, fmt::Error> {
+    families.sort_by_key(|family| prefix(family.name));
+    Ok(TextFormat::OpenMetrics.encode(&families)? + "# EOF\n")
 }
 
-#[derive(Debug)]
-struct Snapshot(Vec<Family>);
+/// Samples have the same names in both formats. Comments, the form of numbers and the order in histograms differ.
+#[derive(Clone, Copy)]
+pub(super) enum TextFormat {
+    OpenMetrics,
+    Prometheus,
+}
 
-impl Collector for Snapshot {
-    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        for family in &self.0 {
-            let kind = match family.samples.first().map(|sample| &sample.value) {
-                Some(SampleValue::Counter(_) | SampleValue::Seconds(_)) => MetricType::Counter,
-                Some(SampleValue::Gauge(_)) => MetricType::Gauge,
-                Some(SampleValue::Histogram { .. }) => MetricType::Histogram,
+impl TextFormat {
+    pub(super) fn encode(self, families: &[Family]) -> Result<String, fmt::Error> {
+        let mut text = String::new();
+        for Family { name, help, unit, samples } in families {
+            let (kind, total) = match samples.first().map(|sample| &sample.value) {
+                Some(SampleValue::Counter(_) | SampleValue::Seconds(_)) => ("counter", "_total"),
+                Some(SampleValue::Gauge(_)) => ("gauge", ""),
+                Some(SampleValue::Histogram { .. }) => ("histogram", ""),
                 None => continue,
             };
-            let unit = family.unit.map(|unit| Unit::Other(unit.to_owned()));
-            let mut metric = encoder.encode_descriptor(family.name, family.help, unit.as_ref(), kind)?;
-            for sample in &family.samples {
-                if sample.labels.is_empty() {
-                    write_value(&mut metric, &sample.value)?;
-                } else {
-                    write_value(&mut metric.encode_family(&sample.labels)?, &sample.value)?;
+            let suffix = unit.map(|unit| format!("_{unit}")).unwrap_or_default();
+            let family = format!("{}{name}{suffix}", prefix(name));
+            let name = format!("{family}{total}");
+            match self {
+                TextFormat::OpenMetrics => {
+                    writeln!(text, "# HELP {family} {help}\n# TYPE {family} {kind}")?;
+                    if let Some(unit) = unit {
+                        writeln!(text, "# UNIT {family} {unit}")?;
+                    }
+                }
+                TextFormat::Prometheus => {
+                    writeln!(text, "# HELP {name} {}.\n# TYPE {name} {kind}", escape(help))?;
                 }
             }
+            text.extend(samples.iter().map(|sample| self.sample(&name, sample)));
         }
-        Ok(())
+        Ok(text)
+    }
+
+    fn sample(self, name: &str, sample: &Sample) -> String {
+        let labels: Vec<String> = sample.labels.iter().map(|(name, value)| label(name, value)).collect();
+        match &sample.value {
+            SampleValue::Counter(count) => line(name, &labels, count),
+            SampleValue::Seconds(now) | SampleValue::Gauge(now) => line(name, &labels, self.float(*now)),
+            SampleValue::Histogram { sum, buckets } => self.histogram(name, &labels, *sum, buckets),
+        }
+    }
+
+    fn histogram(self, name: &str, labels: &[String], sum: f64, buckets: &[(f64, u64)]) -> String {
+        let (mut lines, mut below) = (String::new(), 0);
+        for (bound, count) in buckets {
+            below += count;
+            let bound = if bound.is_infinite() { "+Inf".to_owned() } else { self.float(*bound) };
+            let mut labels = labels.to_vec();
+            match self {
+                TextFormat::OpenMetrics => labels.insert(0, label("le", &bound)),
+                TextFormat::Prometheus => labels.push(label("le", &bound)),
+            }
+            lines += &line(&format!("{name}_bucket"), &labels, below);
+        }
+        let sum = line(&format!("{name}_sum"), labels, self.float(sum));
+        let count = line(&format!("{name}_count"), labels, below);
+        match self {
+            TextFormat::OpenMetrics => [sum, count, lines].concat(),
+            TextFormat::Prometheus => [lines, sum, count].concat(),
+        }
+    }
+
+    /// The form must not change: `le="1.0"` and `le="1"` name different series.
+    fn float(self, number: f64) -> String {
+        match self {
+            TextFormat::OpenMetrics => dtoa::Buffer::new().format(number).to_owned(),
+            TextFormat::Prometheus => number.to_string(),
+        }
     }
 }
 
-fn write_value(metric: &mut MetricEncoder<'_>, value: &SampleValue) -> Result<(), fmt::Error> {
-    match value {
-        SampleValue::Counter(count) => metric.encode_counter::<NoLabelSet, _, u64>(count, None),
-        SampleValue::Seconds(time) => metric.encode_counter::<NoLabelSet, _, f64>(time, None),
-        SampleValue::Gauge(now) => metric.encode_gauge(now),
-        SampleValue::Histogram { sum, buckets } => {
-            let count = buckets.iter().map(|(_, count)| count).sum();
-            metric.encode_histogram::<NoLabelSet>(*sum, count, buckets, None)
-        }
+fn escape(text: &str) -> String {
+    text.replace('\\', "\\\\").replace('\n', "\\n")
+}
+
+fn label(name: &str, value: &str) -> String {
+    format!("{name}=\"{}\"", escape(value).replace('"', "\\\""))
+}
+
+fn line(name: &str, labels: &[String], value: impl fmt::Display) -> String {
+    match labels {
+        [] => format!("{name} {value}\n"),
+        labels => format!("{name}{{{}}} {value}\n", labels.join(",")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn openmetrics_has_its_order_and_its_numbers() {
+        let histogram = SampleValue::Histogram { sum: 4.0, buckets: vec![(1.0, 2), (f64::INFINITY, 1)] };
+        let took = Family::new("took", "Times", [Sample::new([("of", "a\"")], histogram)]).in_unit("seconds");
+        let text = encode(vec![took, Family::one("process_reads", "Reads", SampleValue::Counter(7))]);
+        let expected = r#"# HELP process_reads Reads
+# TYPE process_reads counter
+process_reads_total 7
+# HELP clockwise_took_seconds Times
+# TYPE clockwise_took_seconds histogram
+# UNIT clockwise_took_seconds seconds
+clockwise_took_seconds_sum{of="a\""} 4.0
+clockwise_took_seconds_count{of="a\""} 3
+clockwise_took_seconds_bucket{le="1.0",of="a\""} 2
+clockwise_took_seconds_bucket{le="+Inf",of="a\""} 3
+# EOF
+"#;
+        assert_eq!(text.unwrap(), expected);
     }
 }

@@ -3,10 +3,10 @@
 
 use super::{
     accept,
-    exposition::{Family, SampleValue, prefix},
+    exposition::{Family, TextFormat},
 };
 use axum::http::HeaderMap;
-use std::fmt::{self, Write};
+use std::fmt;
 
 /// Media type of the text.
 pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -17,67 +17,13 @@ pub(super) fn is_requested(headers: &HeaderMap) -> bool {
 }
 
 pub(super) fn encode(families: &[Family]) -> Result<String, fmt::Error> {
-    let mut text = String::new();
-    for family in families {
-        let kind = match family.samples.first().map(|sample| &sample.value) {
-            Some(SampleValue::Counter(_) | SampleValue::Seconds(_)) => "counter",
-            Some(SampleValue::Gauge(_)) => "gauge",
-            Some(SampleValue::Histogram { .. }) => "histogram",
-            None => continue,
-        };
-        let unit = family.unit.map(|unit| format!("_{unit}")).unwrap_or_default();
-        let total = if kind == "counter" { "_total" } else { "" };
-        let name = format!("{}{}{unit}{total}", prefix(family.name), family.name);
-        let help = family.help.replace('\\', "\\\\").replace('\n', "\\n");
-        write!(text, "# HELP {name} {help}.\n# TYPE {name} {kind}\n")?;
-        for sample in &family.samples {
-            let labels = sample.labels.iter().map(|(label, value)| format!("{label}=\"{}\"", escape(value)));
-            let labels: Vec<String> = labels.collect();
-            match &sample.value {
-                SampleValue::Counter(count) => line(&mut text, &name, &labels, count)?,
-                SampleValue::Seconds(now) | SampleValue::Gauge(now) => line(&mut text, &name, &labels, now)?,
-                SampleValue::Histogram { sum, buckets } => {
-                    histogram(&mut text, &name, &labels, *sum, buckets)?
-                }
-            }
-        }
-    }
-    Ok(text)
-}
-
-fn escape(value: &str) -> String {
-    value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
-}
-
-fn line(text: &mut String, name: &str, labels: &[String], value: impl fmt::Display) -> fmt::Result {
-    match labels {
-        [] => writeln!(text, "{name} {value}"),
-        labels => writeln!(text, "{name}{{{}}} {value}", labels.join(",")),
-    }
-}
-
-fn histogram(
-    text: &mut String,
-    name: &str,
-    labels: &[String],
-    sum: f64,
-    buckets: &[(f64, u64)],
-) -> fmt::Result {
-    let mut below = 0;
-    for (bound, count) in buckets {
-        below += count;
-        let bound = if bound.is_infinite() { "+Inf".to_owned() } else { bound.to_string() };
-        let labels = [labels, &[format!("le=\"{bound}\"")]].concat();
-        line(text, &format!("{name}_bucket"), &labels, below)?;
-    }
-    line(text, &format!("{name}_sum"), labels, sum)?;
-    line(text, &format!("{name}_count"), labels, below)
+    TextFormat::Prometheus.encode(families)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::Sample;
+    use crate::http::{Sample, SampleValue};
 
     #[test]
     fn only_who_asks_for_nothing_newer_gets_it() {

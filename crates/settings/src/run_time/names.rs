@@ -47,9 +47,10 @@ pub fn find_row(name: &str) -> Option<&'static Row> {
 /// The run-time setting that a name resembles most, if any does.
 pub fn suggestion(name: &str) -> Option<&'static Row> {
     let name = normalised(name);
+    let distance = |other: &str| strsim::generic_levenshtein(&Vec::from(name.as_str()), &Vec::from(other));
     let typos = |row: &Row| match row.name.strip_suffix("-ms") == Some(&name) {
         true => 0,
-        false => edit_distance(&name, row.name).min(edit_distance(&name, &redis_name(row))),
+        false => distance(row.name).min(distance(&redis_name(row))),
     };
     RUN_TIME_ROWS.iter().min_by_key(|row| typos(row)).filter(|row| typos(row) <= TYPOS)
 }
@@ -74,18 +75,4 @@ pub fn unknown_name(name: &str) -> String {
             format!("`{quoted}` is no setting. These can be set for the cluster: {}", names.join(", "))
         }
     }
-}
-
-/// The Levenshtein distance of two texts, in bytes.
-fn edit_distance(one: &str, other: &str) -> usize {
-    let mut above: Vec<usize> = (0..=other.len()).collect();
-    for (line, letter) in one.bytes().enumerate() {
-        let mut row = vec![line + 1];
-        for (at, other_letter) in other.bytes().enumerate() {
-            let replaced = above[at] + usize::from(letter != other_letter);
-            row.push(replaced.min(above[at + 1] + 1).min(row[at] + 1));
-        }
-        above = row;
-    }
-    above[other.len()]
 }
