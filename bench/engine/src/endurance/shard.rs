@@ -3,7 +3,7 @@
 use super::steps::{Step, Steps};
 use crate::{
     load::{Key, key},
-    store::clockwise::threads::{Event, Merging, Threads},
+    threads::{Event, Threads},
 };
 use anyhow::{Context, Result, anyhow, bail};
 use clockwise_core::{
@@ -64,7 +64,7 @@ impl Shard {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk::open(folder)?);
         let opened = open(Arc::clone(&disk), Options { shards: 1, ..options })?;
         let (sender, inbox) = mpsc::channel();
-        let threads = Threads::start(opened.log, false, Merging::Throttled, &disk, &[sender])?;
+        let threads = Threads::start(opened.log, &disk, &sender)?;
         let engine = opened.engines.into_iter().next().context("there is one shard")?;
         let steps = Steps::new(Arc::clone(&threads.shared));
         let (loaded, jobs, ticked) = (Vec::new(), Vec::new(), Instant::now());

@@ -5,14 +5,11 @@ use super::{
     shard::{GetResult, Shard},
     steps::LONGEST_CPU,
 };
-use crate::{
-    load::{KEY_BYTES, Values, mixed},
-    measure::{resident_bytes, written_bytes},
-};
+use crate::load::{KEY_BYTES, Values, mixed};
 use anyhow::{Result, ensure};
 use clap::Args;
 use clockwise_core::storage::Loaded;
-use harness::output::remove_folder;
+use harness::{output::remove_folder, process};
 use rustix::fs::statvfs;
 use serde_json::{Value, json};
 use std::{
@@ -176,7 +173,7 @@ impl MemorySamples {
 
     /// Measures the memory. Prints a line now and then, or if `line` is set.
     fn sample(&mut self, shard: &mut Shard, put: u64, line: bool) -> Result<()> {
-        let resident = resident_bytes()?;
+        let resident = process::status_bytes("self", "VmRSS")?;
         let peak = if put <= self.growing { &mut self.first } else { &mut self.later };
         *peak = resident.max(*peak);
         self.sampled_at = Instant::now();
@@ -187,7 +184,7 @@ impl MemorySamples {
         let stats = shard.stats();
         let rate = (put - self.last_line.0) as f64 / 1e6 / self.last_line.1.elapsed().as_secs_f64();
         self.last_line = (put, self.sampled_at);
-        let amplification = written_bytes()? as f64 / put.max(1) as f64;
+        let amplification = process::field("/proc/self/io", "wchar")? as f64 / put.max(1) as f64;
         let seconds = self.began.elapsed().as_secs_f64();
         println!(
             "| {seconds:.0} | {:.1} | {rate:.0} | {} | {} | {} | {} | {} | {} | {amplification:.2} |",

@@ -4,7 +4,7 @@
 //! If a hypervisor takes a processor away from a virtual machine, that time counts as CPU time of the running thread.
 //! Steps that are too long only because of this are counted separately.
 
-use crate::store::clockwise::{Snapshot, threads::Shared};
+use crate::threads::{Shared, Snapshot};
 use anyhow::{Context, Result, anyhow};
 use harness::{process::thread_cpu, stats::Histogram};
 use serde_json::{Value, json};

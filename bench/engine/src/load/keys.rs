@@ -7,20 +7,8 @@ pub type Key = [u8; KEY_BYTES];
 
 /// The key of a number: its double in 16 hexadecimal digits.
 pub fn key(number: u64) -> Key {
-    hexadecimal(number * 2)
-}
-
-/// A key that is never put. It is between two keys that are put, so the key range of a table does not rule it out.
-pub fn absent_key(number: u64) -> Key {
-    hexadecimal(number * 2 + 1)
-}
-
-fn hexadecimal(mut number: u64) -> Key {
-    let mut key = [b'0'; KEY_BYTES];
-    for digit in key.iter_mut().rev() {
-        *digit = b"0123456789abcdef"[(number & 15) as usize];
-        number >>= 4;
-    }
+    let mut key = [0; KEY_BYTES];
+    hex::encode_to_slice((number * 2).to_be_bytes(), &mut key).expect("8 bytes are 16 digits");
     key
 }
 
@@ -72,7 +60,7 @@ impl Shuffle {
 
 #[cfg(test)]
 mod tests {
-    use super::{Shuffle, absent_key, key};
+    use super::{Shuffle, key};
 
     #[test]
     fn a_shuffle_gives_each_number_once() {
@@ -85,8 +73,8 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_ordered_like_their_numbers_and_absent_ones_lie_between() {
-        assert!(key(9) < absent_key(9) && absent_key(9) < key(10));
+    fn keys_are_ordered_like_their_numbers() {
+        assert!(key(9) < key(10));
         assert!(key(255) < key(256));
     }
 }

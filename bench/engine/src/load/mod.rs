@@ -1,9 +1,9 @@
-//! The load, which is the same for every engine: keys, values and their order.
+//! The load: keys, values and their order.
 
 mod keys;
 mod values;
 
-pub use keys::{Key, Shuffle, absent_key, key, mixed};
+pub use keys::{Key, Shuffle, key, mixed};
 pub use values::Values;
 
 /// Bytes of a key.

@@ -1,15 +1,17 @@
-//! The threads around the Clockwise engine, as in the server: one for the commit log, which syncs once for all waiting
+//! The threads around the engine, as in the server: one for the commit log, which syncs once for all waiting
 //! batches; many for cold reads; one for flushes and for making their results visible; one for merges; and one that
 //! frees memory.
 
-use super::{
-    activity::{Activity, Work},
-    queue::Queue,
-};
-use crate::setup::BACKGROUND_THREADS;
+mod activity;
+mod queue;
+
+pub use activity::Snapshot;
+
+use activity::{Activity, Work};
 use anyhow::{Context, Result};
 use clockwise_core::ids::Lsn;
 use clockwise_store::{Disk, Flushed, Job, JobDone, JobKind, Lane, Log, LogBatch, LogError};
+use queue::Queue;
 use std::{
     collections::VecDeque,
     sync::{
@@ -37,7 +39,6 @@ const fn threads_of(lane: Lane) -> (&'static str, usize) {
 const TURN: Duration = Duration::from_micros(200);
 /// ... for as long as it has run, but no longer than this.
 const LONGEST_PAUSE: Duration = Duration::from_millis(2);
-const _: () = assert!(threads_of(Lane::Flush).1 + threads_of(Lane::Merge).1 == BACKGROUND_THREADS);
 
 /// A message for the log thread.
 enum LogInput {
@@ -45,24 +46,15 @@ enum LogInput {
     Flushed(Flushed),
 }
 
-/// A message for a driver.
+/// A message for the shard.
 pub enum Event {
-    /// The driver's changes up to this position are durable.
+    /// The shard's changes up to this position are durable.
     Durable(Lsn),
     /// These jobs are done.
     Done(Vec<JobDone>),
 }
 
-/// How fast merges run.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Merging {
-    /// Without pauses, so that the cost of merges is part of their row.
-    Unthrottled,
-    /// With the same pauses as in the server.
-    Throttled,
-}
-
-/// The state that drivers and threads share.
+/// The state that the shard and the threads share.
 pub struct Shared {
     log: Queue<LogInput>,
     /// Bytes that wait for the log thread.
@@ -74,7 +66,7 @@ pub struct Shared {
 
 /// The running threads.
 pub struct Threads {
-    /// The part that drivers use.
+    /// The part that the shard uses.
     pub shared: Arc<Shared>,
     log: JoinHandle<Result<(), LogError>>,
     others: Vec<JoinHandle<()>>,
@@ -114,14 +106,8 @@ impl Shared {
 }
 
 impl Threads {
-    /// Starts all threads. The result of a job goes to the inbox of its shard.
-    pub fn start(
-        log: Log,
-        durable: bool,
-        merging: Merging,
-        disk: &Arc<dyn Disk>,
-        inboxes: &[Sender<Event>],
-    ) -> Result<Threads> {
+    /// Starts all threads. The result of a job goes to the inbox of the shard.
+    pub fn start(log: Log, disk: &Arc<dyn Disk>, inbox: &Sender<Event>) -> Result<Threads> {
         let shared = Arc::new(Shared {
             log: Queue::new(),
             log_backlog_bytes: AtomicUsize::new(0),
@@ -131,9 +117,8 @@ impl Threads {
         let writer = LogWriter {
             shared: Arc::clone(&shared),
             log,
-            sync_every: if durable { Duration::ZERO } else { SYNC_EVERY },
-            inboxes: inboxes.to_vec(),
-            reported: vec![Lsn(0); inboxes.len()],
+            inbox: inbox.clone(),
+            reported: Lsn(0),
             unsynced: false,
             synced_at: Instant::now(),
         };
@@ -142,9 +127,9 @@ impl Threads {
         for lane in Lane::ALL {
             let (name, count) = threads_of(lane);
             for number in 0..count {
-                let (shared, disk, inboxes) = (Arc::clone(&shared), Arc::clone(disk), inboxes.to_vec());
+                let (shared, disk, inbox) = (Arc::clone(&shared), Arc::clone(disk), inbox.clone());
                 let thread = thread::Builder::new().name(format!("{name}-{number}"));
-                let thread_of = LaneThread { shared, lane, disk, inboxes, merging };
+                let thread_of = LaneThread { shared, lane, disk, inbox };
                 others.push(thread.spawn(move || thread_of.run())?);
             }
         }
@@ -172,8 +157,7 @@ struct LaneThread {
     shared: Arc<Shared>,
     lane: Lane,
     disk: Arc<dyn Disk>,
-    inboxes: Vec<Sender<Event>>,
-    merging: Merging,
+    inbox: Sender<Event>,
 }
 
 impl LaneThread {
@@ -182,27 +166,25 @@ impl LaneThread {
             job.kind() == first.kind() && count < job.kind().concurrency()
         };
         let mut jobs = Vec::new();
-        let mut done: Vec<Vec<JobDone>> = self.inboxes.iter().map(|_| Vec::new()).collect();
         while self.shared.lanes[self.lane as usize].pop_some(&mut jobs, joins_batch) {
             // The first job reads immediately, so only the others announce their reads.
             jobs.iter().skip(1).for_each(Job::prefetch);
             let mut since = Instant::now();
             let mut pause = || {
-                if self.merging == Merging::Throttled && since.elapsed() >= TURN {
+                if since.elapsed() >= TURN {
                     thread::sleep(since.elapsed().min(LONGEST_PAUSE));
                     since = Instant::now();
                 }
             };
+            let mut done = Vec::new();
             for job in jobs.drain(..) {
                 let work = Work::of(job.kind());
                 let result =
                     self.shared.activity.during(work, || job.run_with_pauses(&*self.disk, &mut pause));
-                done[result.shard()].push(result);
+                done.push(result);
             }
-            for (inbox, done) in self.inboxes.iter().zip(&mut done).filter(|(_, done)| !done.is_empty()) {
-                // A driver that has ended needs no results.
-                let _ended = inbox.send(Event::Done(std::mem::take(done)));
-            }
+            // A shard that has ended needs no results.
+            let _ended = self.inbox.send(Event::Done(done));
         }
     }
 }
@@ -210,9 +192,8 @@ impl LaneThread {
 struct LogWriter {
     shared: Arc<Shared>,
     log: Log,
-    sync_every: Duration,
-    inboxes: Vec<Sender<Event>>,
-    reported: Vec<Lsn>,
+    inbox: Sender<Event>,
+    reported: Lsn,
     unsynced: bool,
     synced_at: Instant,
 }
@@ -244,20 +225,18 @@ impl LogWriter {
     }
 
     fn next_sync(&self) -> Option<Instant> {
-        self.unsynced.then(|| self.synced_at + self.sync_every)
+        self.unsynced.then(|| self.synced_at + SYNC_EVERY)
     }
 
     fn sync(&mut self) -> Result<(), LogError> {
         self.shared.activity.during(Work::LogSync, || self.log.sync())?;
         self.synced_at = Instant::now();
         self.unsynced = false;
-        for (shard, reported) in self.reported.iter_mut().enumerate() {
-            let synced = self.log.synced(shard);
-            if synced > *reported {
-                *reported = synced;
-                // A driver that has ended needs no message.
-                let _ended = self.inboxes[shard].send(Event::Durable(synced));
-            }
+        let synced = self.log.synced(0);
+        if synced > self.reported {
+            self.reported = synced;
+            // A shard that has ended needs no message.
+            let _ended = self.inbox.send(Event::Durable(synced));
         }
         Ok(())
     }

@@ -1,5 +1,5 @@
-//! A queue between threads. It has no limit of its own: engines limit their jobs, and drivers wait while the log is
-//! behind.
+//! A queue between threads. It has no limit of its own: the engine limits its jobs, and the shard waits while the log
+//! is behind.
 
 use std::{
     collections::VecDeque,
