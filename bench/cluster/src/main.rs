@@ -52,9 +52,9 @@ fn run(options: Options) -> Result<()> {
     bench.note(
         "options",
         json!({
-            "stretch_s": bench.options.stretch().as_secs_f64(), "rounds": bench.options.rounds,
+            "rounds": bench.options.rounds,
             "connections": bench.options.connections, "value_bytes": bench.options.value,
-            "keys": bench.options.key_count(), "depths": bench.options.depths,
+            "keys": bench.options.keys, "depths": bench.options.depths,
         }),
     );
     let disk = disk::sync_latency(&bench.data)?;

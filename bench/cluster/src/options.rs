@@ -12,12 +12,12 @@ use harness::{
     machine::{self, find_program},
     output,
 };
-use std::{path::PathBuf, time::Duration};
+use std::path::PathBuf;
 
 /// A part of the run that can be chosen alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Scenario {
-    /// The main ratios, measured second by second in turn, also against Valkey if it is installed
+    /// The main ratios, measured second by second in turn
     Pairs,
     /// INCR, EXPIRE, locks, hashes, and durability=sync, against Redis with two replicas and WAIT 1
     Changes,
@@ -29,20 +29,8 @@ pub enum Scenario {
     Zones,
     /// CPU time and written bytes of a namespace, against Redis with two replicas
     Namespace,
-    /// Quorum SET against Redis' SET closed by WAIT 1
-    Set,
-    /// GET at R=1 and at a quorum against GET on one Redis
-    Get,
-    /// Latency at half of the top rate, at a constant rate
-    Tail,
-    /// durability=sync against periodic, with 48 and 256 connections
-    Sync,
     /// Memory of servers that do nothing
     Idle,
-    /// The figures of redis-benchmark
-    Tools,
-    /// Outcome and latency of all (R, W) pairs with 0, 1 and 2 servers stopped
-    Levels,
     /// Keys in tables and in the page cache against keys in memory
     Tables,
     /// Keys in tables against Cassandra, with the workloads of YCSB; needs JDK 17, Maven and 10 GB of memory
@@ -98,16 +86,13 @@ pub fn word(value: &impl ValueEnum) -> String {
 #[derive(Parser, Clone)]
 #[command(name = "cluster-bench", version)]
 pub struct Options {
-    /// Short runs, fewer keys, no pairs, changes, tools and levels: under two minutes
-    #[arg(long)]
-    pub quick: bool,
     /// Write all figures to this file
     #[arg(long, value_name = "FILE")]
     pub json: Option<PathBuf>,
-    /// Seconds of a measured stretch [default: 8, quick 1, large 30]
+    /// Seconds of a latency run in `large` [default: 30]
     #[arg(long, value_name = "S", value_parser = seconds)]
     pub duration: Option<f64>,
-    /// Rounds; medians are taken over them
+    /// Rounds of `bullmq`; medians are taken over them
     #[arg(long, default_value_t = 3)]
     pub rounds: u32,
     /// Client connections; in `scaling`, for every three servers or shards
@@ -116,9 +101,9 @@ pub struct Options {
     /// Bytes of a value
     #[arg(long, default_value_t = 100)]
     pub value: usize,
-    /// Distinct keys [default: 200000, quick 50000]
-    #[arg(long)]
-    pub keys: Option<u64>,
+    /// Distinct keys
+    #[arg(long, default_value_t = 200_000, value_parser = value_parser!(u64).range(1..))]
+    pub keys: u64,
     /// Keys of `tables` and `cassandra`
     #[arg(long, default_value_t = 4_000_000, value_parser = value_parser!(u64).range(1..=1_000_000_000))]
     pub table_keys: u64,
@@ -131,7 +116,7 @@ pub struct Options {
     /// Bytes of a value in `tables`, `cassandra` and `large`
     #[arg(long, default_value_t = 200)]
     pub table_value: usize,
-    /// Commands in one batch of a connection
+    /// Commands in one batch of a connection, in `scaling`
     #[arg(long, value_delimiter = ',', default_value = "1,16")]
     pub depths: Vec<u32>,
     /// Clusters of `scaling`: SERVERS or SERVERSxSHARDS
@@ -155,8 +140,8 @@ pub struct Options {
     /// Requests per second in `slow-server`
     #[arg(long, default_value_t = 1000, value_parser = value_parser!(u32).range(100..=1_000_000))]
     pub rate: u32,
-    /// Only these parts [default: all but applications, bullmq, zones, namespace, tables, cassandra, large, scaling and slow-server]
-    #[arg(long, value_delimiter = ',', value_name = "NAME")]
+    /// The parts to run
+    #[arg(long, value_delimiter = ',', value_name = "NAME", default_value = "pairs,changes,idle")]
     pub scenario: Vec<Scenario>,
     /// The clockwise binary [default: ../../target/dist/clockwise, built first]
     #[arg(long, value_name = "PATH")]
@@ -210,24 +195,9 @@ fn seconds(text: &str) -> Result<f64, &'static str> {
 }
 
 impl Options {
-    /// Length of a measured stretch.
-    pub fn stretch(&self) -> Duration {
-        Duration::from_secs_f64(self.duration.unwrap_or(if self.quick { 1.0 } else { 8.0 }))
-    }
-
-    /// Load before a measured stretch that is not counted.
-    pub fn warm_up(&self) -> Duration {
-        (self.stretch() / 4).min(Duration::from_secs(2))
-    }
-
-    /// Distinct keys.
-    pub fn key_count(&self) -> u64 {
-        self.keys.unwrap_or(if self.quick { 50_000 } else { 200_000 }).max(1)
-    }
-
     /// Plain keys that the memory of the servers holds.
     pub fn in_memory(&self) -> Data {
-        Data { size: Size::Memory, keys: self.key_count(), value_bytes: self.value, kinds: &[Kind::Set] }
+        Data { size: Size::Memory, keys: self.keys, value_bytes: self.value, kinds: &[Kind::Set] }
     }
 
     /// The keys of `tables` and `cassandra`.
@@ -252,20 +222,7 @@ impl Options {
 
     /// Whether the run includes this part.
     pub fn includes(&self, scenario: Scenario) -> bool {
-        match scenario {
-            _ if !self.scenario.is_empty() => self.scenario.contains(&scenario),
-            Scenario::Applications
-            | Scenario::Bullmq
-            | Scenario::Zones
-            | Scenario::Namespace
-            | Scenario::Tables
-            | Scenario::Cassandra
-            | Scenario::Large
-            | Scenario::Scaling
-            | Scenario::SlowServer => false,
-            Scenario::Pairs | Scenario::Changes | Scenario::Tools | Scenario::Levels => !self.quick,
-            _ => true,
-        }
+        self.scenario.contains(&scenario)
     }
 
     /// Whether the run includes the comparison with this name.
@@ -286,10 +243,6 @@ pub struct Programs {
     pub clockwise_arguments: Vec<String>,
     /// `redis-server`.
     pub redis_server: Option<PathBuf>,
-    /// `valkey-server`. It is compared too if it is there.
-    pub valkey_server: Option<PathBuf>,
-    /// `redis-benchmark`.
-    pub redis_benchmark: Option<PathBuf>,
     /// The JVM for Cassandra, if the run includes it.
     pub java: Option<PathBuf>,
     /// Why programs are missing.
@@ -314,13 +267,8 @@ impl Programs {
             machine::install("redis-server");
         }
         programs.redis_server = find_program("redis-server");
-        programs.valkey_server = find_program("valkey-server");
-        programs.redis_benchmark = find_program("redis-benchmark");
         if programs.redis_server.is_none() {
             programs.absent.push("the comparison: redis-server is absent and could not be installed".into());
-        }
-        if programs.redis_benchmark.is_none() {
-            programs.absent.push("tools: redis-benchmark is absent and could not be installed".into());
         }
         if options.includes(Scenario::Cassandra) {
             programs.java = cassandra::find_java();
@@ -336,7 +284,7 @@ impl Programs {
         };
         serde_json::json!({
             "clockwise": version(&self.clockwise), "redis": version(&self.redis_server),
-            "valkey": version(&self.valkey_server), "java": version(&self.java),
+            "java": version(&self.java),
             "cassandra": self.java.as_ref().map(|_| cassandra::VERSION),
         })
     }
@@ -353,13 +301,12 @@ mod tests {
 
     #[test]
     fn scenarios_with_much_data_run_only_by_name() {
-        let [all, quick, named] = ["", "--quick", "--scenario tables,large"].map(|line| parse(line).unwrap());
+        let [all, named] = ["", "--scenario tables,large"].map(|line| parse(line).unwrap());
         for scenario in [Scenario::Tables, Scenario::Cassandra, Scenario::Large] {
-            assert!(!all.includes(scenario) && !quick.includes(scenario));
+            assert!(!all.includes(scenario));
             assert_eq!(named.includes(scenario), scenario != Scenario::Cassandra);
         }
-        assert!(all.includes(Scenario::Changes) && !quick.includes(Scenario::Changes));
-        assert!(quick.includes(Scenario::Set) && !named.includes(Scenario::Set));
+        assert!(all.includes(Scenario::Changes) && !named.includes(Scenario::Changes));
     }
 
     #[test]

@@ -67,12 +67,7 @@ impl Deployment {
     }
 
     fn administer(&mut self, arguments: &[&str]) -> Result<()> {
-        self.hosts[0].servers.retry(POLL, || {
-            let output = Command::new(&self.program).args(arguments).output()?;
-            let error = String::from_utf8_lossy(&output.stderr);
-            ensure!(output.status.success() || error.contains("exists already"), "{arguments:?}: {error}");
-            Ok(())
-        })
+        self.hosts[0].servers.administer(Command::new(&self.program).args(arguments))
     }
 
     fn start_host(&mut self, host: usize, log: &str) -> Result<()> {

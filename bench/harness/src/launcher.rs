@@ -60,6 +60,13 @@ pub fn server_command(program: &Path, signal: &str) -> Command {
     command
 }
 
+/// Runs a command to its end. An error has what the command wrote to stderr.
+pub fn succeed(command: &mut Command) -> Result<()> {
+    let output = command.output()?;
+    ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(())
+}
+
 /// Server processes with one folder for their data and logs. They stop when this is dropped; the folder stays.
 pub struct Servers {
     folder: PathBuf,
@@ -95,7 +102,7 @@ impl Servers {
         self.spawn(command.args(arguments), "dev.log")
     }
 
-    /// Starts Redis or Valkey. It writes an append-only file and syncs it every second, and takes no snapshots.
+    /// Starts Redis. It writes an append-only file and syncs it every second, and takes no snapshots.
     /// Flags in `more` take precedence.
     pub fn start_redis(
         &mut self,
@@ -134,6 +141,14 @@ impl Servers {
             client.must(&["SET", "bench:ready", "1"])
         };
         self.retry(Duration::from_millis(20), probe).map(drop).with_context(|| format!("port {port}"))
+    }
+
+    /// Repeats a command of `clockwise` until the new cluster takes it. A try that failed may have had its effect.
+    pub fn administer(&mut self, command: &mut Command) -> Result<()> {
+        self.retry(Duration::from_millis(200), || match succeed(command) {
+            Err(error) if error.to_string().contains("exists already") => Ok(()),
+            result => result,
+        })
     }
 
     /// Repeats `probe`, with pauses, until it succeeds or a server ends. An error has the last lines of the logs.

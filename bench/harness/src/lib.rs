@@ -8,3 +8,4 @@ pub mod process;
 pub mod replies;
 pub mod stats;
 pub mod svg;
+pub mod time_plot;

@@ -158,16 +158,7 @@ pub fn prefer_threads(pid: i32, prefixes: &[&str]) -> bool {
 /// CPU time of this thread.
 #[inline]
 pub fn thread_cpu() -> Duration {
-    cpu(ClockId::ThreadCPUTime)
-}
-
-/// CPU time of all threads of this process, ended ones included.
-pub fn own_cpu() -> Duration {
-    cpu(ClockId::ProcessCPUTime)
-}
-
-fn cpu(clock: ClockId) -> Duration {
-    let time = clock_gettime(clock);
+    let time = clock_gettime(ClockId::ThreadCPUTime);
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 

@@ -1,9 +1,9 @@
 //! Three servers that can be killed one by one, with a port for each namespace.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use harness::{
     client::Client,
-    launcher::{Servers, free_ports, server_command},
+    launcher::{Servers, free_ports, server_command, succeed},
     process::status_bytes,
 };
 use std::{
@@ -109,10 +109,9 @@ impl NamespaceCluster {
         command
     }
 
-    /// Repeats a command until the new cluster takes it.
     fn administer(&mut self, words: &[&str]) -> Result<()> {
         let mut command = self.command(0, words);
-        self.servers[0].retry(RETRY, || succeed(&mut command))
+        self.servers[0].administer(&mut command)
     }
 
     pub fn limit(&mut self, name: &str, bytes: usize, policy: &str) -> Result<()> {
@@ -152,10 +151,4 @@ impl NamespaceCluster {
 fn allocated_bytes(path: &Path) -> u64 {
     let within = fs::read_dir(path).into_iter().flatten().flatten().map(|it| allocated_bytes(&it.path()));
     path.metadata().map_or(0, |it| it.blocks() * 512) + within.sum::<u64>()
-}
-
-pub fn succeed(command: &mut Command) -> Result<()> {
-    let output = command.output()?;
-    ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(())
 }

@@ -1,13 +1,13 @@
 //! Four applications at a constant rate. Nothing may fail, and nothing may keep growing.
 
 use crate::{
-    cluster::{NamespaceCluster, SERVERS, succeed},
+    cluster::{NamespaceCluster, SERVERS},
     plot,
     workloads::{self, CacheUser, Workload},
 };
 use anyhow::{Context, Result};
 use clap::{Args, value_parser};
-use harness::{client::Client, stats::Histogram};
+use harness::{client::Client, launcher::succeed, stats::Histogram};
 use std::{
     fs,
     ops::Range,

@@ -21,7 +21,7 @@ pub use workload::{Distribution, Kind, Workload};
 
 use anyhow::{Context, Result, bail};
 use connection::Connection;
-use harness::{process::thread_cpu, stats::Histogram};
+use harness::stats::Histogram;
 use request::Encoder;
 use rustix::{
     event::{
@@ -62,8 +62,6 @@ pub struct Stretch {
     pub delay: Histogram,
     /// The wrong replies.
     pub faults: Faults,
-    /// CPU seconds that the generator used.
-    pub generator_cpu_s: f64,
 }
 
 impl Stretch {
@@ -143,16 +141,16 @@ impl Load {
 
     /// Runs a closed loop for `length`, and waits for the last replies. The stretch has all requests that were sent.
     pub fn closed_and_drained(&mut self, length: Duration) -> Result<Stretch> {
-        let (began, cpu) = (Instant::now(), thread_cpu());
+        let began = Instant::now();
         self.closed(length)?;
         self.drain()?;
-        Ok(self.stretch(began, cpu))
+        Ok(self.stretch(began))
     }
 
     /// Runs a closed loop for `length`. Replies may be missing at the end (see [`Load::drain`]).
     pub fn closed(&mut self, length: Duration) -> Result<Stretch> {
         self.reset();
-        let (began, cpu) = (Instant::now(), thread_cpu());
+        let began = Instant::now();
         let end = began + length;
         self.start_idle()?;
         let mut finished = Vec::with_capacity(EVENTS);
@@ -163,7 +161,7 @@ impl Load {
             }
             self.turn(left, &mut finished)?;
         }
-        Ok(self.stretch(began, cpu))
+        Ok(self.stretch(began))
     }
 
     /// Runs an open loop: batches at a constant rate for `length`. Returns when the last one is answered.
@@ -176,7 +174,7 @@ impl Load {
     /// then counts in the latency of this one.
     pub fn open_from(&mut self, began: Instant, batches_per_s: f64, length: Duration) -> Result<Stretch> {
         self.reset();
-        let (called, cpu) = (Instant::now(), thread_cpu());
+        let called = Instant::now();
         let total = (batches_per_s * length.as_secs_f64()) as u64;
         let due = |index: u64| began + Duration::from_secs_f64(index as f64 / batches_per_s);
         let mut idle: VecDeque<_> = (0..self.connections.len()).map(|index| (index, called)).collect();
@@ -200,7 +198,7 @@ impl Load {
             done += finished.len() as u64;
             idle.extend(finished.drain(..).map(|index| (index, Instant::now())));
         }
-        Ok(self.stretch(began, cpu))
+        Ok(self.stretch(began))
     }
 
     /// Waits for all missing replies, and releases all locks.
@@ -228,14 +226,13 @@ impl Load {
         self.last_reply = Instant::now();
     }
 
-    fn stretch(&self, began: Instant, cpu_before: Duration) -> Stretch {
+    fn stretch(&self, began: Instant) -> Stretch {
         Stretch {
             operations: self.operations,
             wall: began.elapsed(),
             latency: self.latency.clone(),
             delay: self.delay.clone(),
             faults: self.faults.clone(),
-            generator_cpu_s: (thread_cpu() - cpu_before).as_secs_f64(),
         }
     }
 

@@ -2,13 +2,10 @@
 
 use super::comparison::{Comparison, Figure, Side};
 use crate::{
-    load::{Kind, Workload},
+    load::Kind,
     options::Options,
     system::{Data, Durability, Setup},
 };
-
-/// The share of `INCR`s beside the `SET`s.
-const INCR_PERCENT: u8 = 10;
 
 /// All rows. Each command is one operation, so a lock is two.
 pub fn rows(options: &Options) -> Vec<Comparison> {
@@ -23,16 +20,6 @@ pub fn rows(options: &Options) -> Vec<Comparison> {
         let sides = setups.map(|setup| Side::new(setup, data, kind)).to_vec();
         row(&format!("{name} / Redis"), sides, Figure::PerCpu, depth, target)
     };
-    // Each side has its own servers, so nothing that an `INCR` leaves behind can slow down the `SET`s alone.
-    let beside = |depth| {
-        let mix = Workload { beside: Some((Kind::Incr, INCR_PERCENT)), ..Kind::Set.into() };
-        let sides =
-            [(data(&[Kind::Set, Kind::Zero]), mix), (plain, Kind::Set.into()), (counters, Kind::Incr.into())];
-        let sides =
-            sides.map(|(data, workload)| Side::new(Setup::Clockwise(Durability::Periodic), data, workload));
-        let name = format!("cost of SET beside {INCR_PERCENT} % INCR / alone");
-        row(&name, sides.to_vec(), Figure::Beside(INCR_PERCENT), depth, Some(1.1))
-    };
     let hashes = data(&[Kind::Hash]);
     let field_read = |depth| {
         let both = data(&[Kind::Set, Kind::Hash]);
@@ -44,8 +31,6 @@ pub fn rows(options: &Options) -> Vec<Comparison> {
     vec![
         redis("periodic INCR", periodic, counters, Kind::Incr, 1, Some(0.6)),
         redis("periodic INCR", periodic, counters, Kind::Incr, 16, Some(0.4)),
-        beside(1),
-        beside(16),
         redis("SET EX", periodic, expiring, Kind::SetEx, 1, None),
         redis("SET EX", periodic, expiring, Kind::SetEx, 16, None),
         redis("SET then EXPIRE", periodic, expiring, Kind::SetBeforeExpire, 16, Some(0.5)),

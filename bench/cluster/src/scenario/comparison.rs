@@ -50,9 +50,6 @@ pub enum Figure {
     OneClient,
     /// Operations per second, of the first side over the second.
     Rate,
-    /// What the usual request of a mix costs, over its cost alone. The sides are the mix, the usual request and the
-    /// other one, which has this share in percent. All that the mix costs beyond its parts counts for the usual request.
-    Beside(u8),
 }
 
 impl Figure {
@@ -61,10 +58,6 @@ impl Figure {
         match self {
             Figure::PerCpu | Figure::Rate => us[1] / us[0],
             Figure::Cost | Figure::Tail | Figure::IdleLatency | Figure::OneClient => us[0] / us[1],
-            Figure::Beside(percent) => {
-                let share = f64::from(percent) / 100.0;
-                (us[0] - share * us[2]) / ((1.0 - share) * us[1])
-            }
         }
     }
 }
@@ -73,7 +66,7 @@ impl Figure {
 pub struct Comparison {
     /// The name, from which `--only` chooses.
     pub name: String,
-    /// Two sides, or three for [`Figure::Beside`].
+    /// The two sides.
     pub sides: Vec<Side>,
     /// The ratio.
     pub figure: Figure,
@@ -118,14 +111,7 @@ fn measure(bench: &mut Bench, row: &Comparison, mut turns: Turns) -> Result<Valu
     let us = Vec::from_iter(sides.iter().map(|side| side.us));
     // A median leaves out a rare merge. This ratio does not.
     let overall = row.figure.ratio(&us);
-    let mut line = format!("{}: {value:.2} ({low:.2} to {high:.2}), all turns {overall:.2}", row.name);
-    if let Figure::Beside(percent) = row.figure {
-        let share = f64::from(percent) / 100.0;
-        line.push_str(&format!(
-            ", mix / weighted sum {:.2}",
-            us[0] / ((1.0 - share) * us[1] + share * us[2])
-        ));
-    }
+    let line = format!("{}: {value:.2} ({low:.2} to {high:.2}), all turns {overall:.2}", row.name);
     println!("{line}{}", if is_warm { "" } else { ", NOT WARM" });
     for (side, measured) in row.sides.iter().zip(&sides) {
         println!("    {:<18} {:>9} keys {measured}", side.setup.name(), side.data.keys);
@@ -153,8 +139,5 @@ mod tests {
     #[test]
     fn ratios_have_their_direction() {
         assert_eq!((Figure::PerCpu.ratio(&[2.0, 8.0]), Figure::Cost.ratio(&[2.0, 8.0])), (4.0, 0.25));
-        // Nine requests of 10 us and one of 50 us take 140 us. With 9 us more, each of the nine costs a tenth more.
-        assert!((Figure::Beside(10).ratio(&[14.0, 10.0, 50.0]) - 1.0).abs() < 1e-9);
-        assert!((Figure::Beside(10).ratio(&[14.9, 10.0, 50.0]) - 1.1).abs() < 1e-9);
     }
 }

@@ -1,4 +1,4 @@
-//! The main ratios: `SET` and `GET` of keys in memory against Redis, Valkey and another build, and the cost of TLS.
+//! The main ratios: `SET` and `GET` of keys in memory against Redis and another build, and the cost of TLS.
 
 use super::comparison::{Comparison, Figure, Side};
 use crate::{
@@ -45,9 +45,7 @@ pub fn rows(options: &Options) -> Vec<Comparison> {
         [set, replicated(Setup::RedisReplicated(Durability::Periodic))],
         &[1.5, 1.6, 1.0].map(Some),
     );
-    add("quorum SET / Valkey SET + WAIT 1", [set, replicated(Setup::ValkeyReplicated)], &[None; 2]);
     add("GET at R=1 / Redis GET", [one, alone(Setup::RedisAlone)], &[1.1, 1.2, 1.0].map(Some));
-    add("GET at R=1 / Valkey GET", [one, alone(Setup::ValkeyAlone)], &[None; 2]);
     add("cost of a quorum GET / GET at R=1", [quorum, one], &[2.2, 3.0].map(Some));
     add("durability sync / periodic", [synced, set], &[Some(0.7)]);
     let (tls_set, tls_one) =

@@ -192,7 +192,7 @@ impl<'a> Turns<'a> {
             us: match self.row.figure {
                 Figure::Tail | Figure::IdleLatency | Figure::OneClient => median(turns_us.clone()),
                 Figure::Rate => sum(&|turn| turn.stretch.wall.as_secs_f64()) * 1e6 / operations,
-                Figure::PerCpu | Figure::Cost | Figure::Beside(_) => sum(&cpu_s) * 1e6 / operations,
+                Figure::PerCpu | Figure::Cost => sum(&cpu_s) * 1e6 / operations,
             },
             turns_us,
             failure: faults.failure(may_miss),

@@ -9,7 +9,7 @@ use crate::{
 use anyhow::{Context, Result, ensure};
 use harness::{
     client::Client,
-    launcher::{PEER_PORT_OFFSET, PLAIN_PORT_OFFSET, PORT_OFFSETS, free_ports, server_command},
+    launcher::{PEER_PORT_OFFSET, PLAIN_PORT_OFFSET, PORT_OFFSETS, free_ports, server_command, succeed},
 };
 use std::{collections::BTreeMap, fs, net::Ipv4Addr, path::Path, process::Command, rc::Rc, time::Duration};
 
@@ -40,8 +40,7 @@ pub(super) fn create_cluster(program: &Path, ports: &[u16], step: usize) -> Resu
                 servers.join(" --add ")
             ),
         };
-        let output = Command::new(program).args(line.split(' ')).output()?;
-        ensure!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+        succeed(Command::new(program).args(line.split(' ')))?;
     }
     Ok(())
 }

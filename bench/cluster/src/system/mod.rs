@@ -1,4 +1,4 @@
-//! The systems that are measured: Clockwise, Redis, Valkey and Cassandra, in their setups.
+//! The systems that are measured: Clockwise, Redis and Cassandra, in their setups.
 //!
 //! A started system answers SET on each of its ports. It has a fresh folder, and it stops when the value is dropped.
 //! The folder stays until the next start, so that a failed run leaves its logs.
@@ -113,10 +113,6 @@ pub enum Setup {
     RedisReplicated(Durability),
     /// One Redis server.
     RedisAlone,
-    /// A Valkey primary with two replicas.
-    ValkeyReplicated,
-    /// One Valkey server.
-    ValkeyAlone,
     /// Three nodes of Cassandra.
     Cassandra,
     /// Clusters of any size.
@@ -144,8 +140,6 @@ impl Setup {
             Setup::RedisReplicated(Durability::Sync) => "redis 1+2 always",
             Setup::Cassandra => "cassandra",
             Setup::RedisAlone => "redis",
-            Setup::ValkeyReplicated => "valkey 1+2",
-            Setup::ValkeyAlone => "valkey",
             Setup::Zones(Zoned::Sharded) => "zones sharded",
             Setup::Zones(Zoned::Namespace) => "zones namespace",
             Setup::Zones(Zoned::OwnerDown) => "zones owner down",
@@ -192,7 +186,6 @@ impl Setup {
             | Setup::RedisReplicatedTls
             | Setup::Zones(Zoned::Redis)
             | Setup::RedisAloneTls => programs.redis_server.as_deref(),
-            Setup::ValkeyReplicated | Setup::ValkeyAlone => programs.valkey_server.as_deref(),
             Setup::Cassandra => programs.java.as_deref(),
             Setup::Clusters(topology) => match topology.software {
                 Software::Clockwise | Software::Synced(_) => programs.clockwise.as_deref(),
@@ -313,8 +306,8 @@ impl System {
                 self.ports = (first..first + SERVERS).collect();
                 return self.start_clockwise(programs);
             }
-            Setup::RedisReplicated(_) | Setup::ValkeyReplicated | Setup::RedisReplicatedTls => 2,
-            Setup::RedisAlone | Setup::ValkeyAlone | Setup::RedisAloneTls => 0,
+            Setup::RedisReplicated(_) | Setup::RedisReplicatedTls => 2,
+            Setup::RedisAlone | Setup::RedisAloneTls => 0,
         };
         self.dialect = if replicas > 0 { Dialect::RespThenWait } else { Dialect::Resp };
         self.start_redis(program, options.port, replicas)
@@ -466,11 +459,6 @@ impl System {
             ensure!(&reply == b"+OK\r\n", "{session:?} is refused");
         }
         Ok(socket)
-    }
-
-    /// Connects the client with this number. Clients are spread over the ports.
-    pub fn connect(&self, client: usize) -> Result<Client> {
-        Client::connect(self.ports[client % self.ports.len()], REPLY_TIMEOUT)
     }
 }
 

@@ -125,13 +125,8 @@ impl Zones {
                 .retry(RETRY_PAUSE, || Client::connect(port, REPLY_TIMEOUT)?.must(&["INFO", "clockwise"]))?;
         }
         create_cluster(program, ports, ports.len())?;
-        servers.retry(RETRY_PAUSE, || {
-            let line = format!("namespace add bench --server 127.0.0.1:{}", ports[0]);
-            let output = Command::new(program).args(line.split(' ')).output()?;
-            let error = String::from_utf8_lossy(&output.stderr);
-            ensure!(output.status.success() || error.contains("exists already"), "{line}: {error}");
-            Ok(())
-        })?;
+        let server = format!("127.0.0.1:{}", ports[0]);
+        servers.administer(Command::new(program).args(["namespace", "add", "bench", "--server", &server]))?;
         let ports = Vec::from_iter(ports.iter().map(|port| port.saturating_add_signed(load_offset)));
         ports.iter().try_for_each(|&port| servers.wait_until_ready(port, |_| Ok(())))?;
         Ok(Zones { ports, relays })
