@@ -14,7 +14,7 @@ fn connections_act_on_others() {
     // Kill, by number and by address, and itself.
     assert_eq!(clients[0].text(&format!("CLIENT KILL ID {}", ids[1])), "1");
     assert!(clients[1].try_reply().is_none(), "it is closed");
-    let address = clients[2].stream.local_addr().unwrap();
+    let address = clients[2].pipe.stream.local_addr().unwrap();
     assert_eq!(clients[0].text(&format!("CLIENT KILL {address}")), "OK");
     assert_eq!(clients[0].text(&format!("CLIENT KILL {address}")), "ERR No such client");
     assert_eq!(clients[0].text(&format!("CLIENT KILL ID {}", ids[0])), "0", "SKIPME is the default");
@@ -90,11 +90,11 @@ fn raw(client: &mut Client, line: &str) -> Vec<u8> {
         encode_command(&mut bytes, &words);
     }
     encode_command(&mut bytes, &[b"PING", b"that's it"]);
-    client.stream.write_all(&bytes).unwrap();
+    client.pipe.stream.write_all(&bytes).unwrap();
     let mut reply = Vec::new();
     while !reply.ends_with(MARK) {
         let mut chunk = [0; 4096];
-        let read = crate::harness::read_some(&mut client.stream, &mut chunk).unwrap();
+        let read = crate::harness::read_some(&mut client.pipe.stream, &mut chunk).unwrap();
         assert!(read > 0, "{line}: closed after {:?}", String::from_utf8_lossy(&reply));
         reply.extend_from_slice(&chunk[..read]);
     }

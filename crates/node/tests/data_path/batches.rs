@@ -37,12 +37,12 @@ fn each_client_gets_its_own_replies(io_uring: bool) {
         clients
             .iter_mut()
             .zip(0..)
-            .for_each(|(client, at)| client.stream.write_all(&input(at)[..cuts[at]]).unwrap());
+            .for_each(|(client, at)| client.pipe.stream.write_all(&input(at)[..cuts[at]]).unwrap());
         clients.iter_mut().zip(&values).for_each(|(client, value)| assert_eq!(text(&client.reply()), *value));
         clients
             .iter_mut()
             .zip(0..)
-            .for_each(|(client, at)| client.stream.write_all(&input(at)[cuts[at]..]).unwrap());
+            .for_each(|(client, at)| client.pipe.stream.write_all(&input(at)[cuts[at]..]).unwrap());
         for (at, client) in clients.iter_mut().enumerate() {
             assert_eq!([text(&client.reply()), text(&client.reply())], [get(at), values[at].clone()]);
         }
@@ -51,7 +51,7 @@ fn each_client_gets_its_own_replies(io_uring: bool) {
     // The end of the input may arrive in the same event as the last command.
     for client in &mut clients {
         client.send(&["GET none".to_owned()]);
-        client.stream.shutdown(Shutdown::Write).unwrap();
+        client.pipe.stream.shutdown(Shutdown::Write).unwrap();
     }
     for client in &mut clients {
         assert_eq!(text(&client.reply()), "(nil)");

@@ -211,7 +211,7 @@ fn timed_elements_go_back_if_the_client_leaves_during_its_pop() {
         let id = client.text("CLIENT ID");
         client.send(&[pop.to_owned()]);
         wait_until("the pop begins", || other.text(&format!("CLIENT LIST ID {id}")).contains("cmd=b"));
-        client.stream.shutdown(Shutdown::Write).unwrap();
+        client.pipe.stream.shutdown(Shutdown::Write).unwrap();
         // On a busy machine the pop may end before the server sees the end of the connection.
         if client.try_reply().is_none() {
             wait_until("the connection ends", || other.text(&format!("CLIENT LIST ID {id}")).is_empty());

@@ -20,7 +20,7 @@ fn a_client_may_send_everything_before_it_reads() {
     let cluster = Cluster::start_with(&[1], |_| {});
     let mut client = cluster.servers[0].client();
     // Neither the commands nor the replies fit into the socket buffers.
-    client.stream.write_all(&echo().repeat(300)).unwrap();
+    client.pipe.stream.write_all(&echo().repeat(300)).unwrap();
     client.send(&["SET after 1".to_owned()]);
     for at in 0..300 {
         assert!(matches!(client.reply(), Reply::Bulk(bytes) if bytes.len() == 100_000), "reply {at}");
@@ -36,7 +36,7 @@ fn the_largest_connection_is_closed_with_a_reason_if_all_together_use_too_much_m
     let mut other = cluster.servers[0].client();
     assert_eq!(other.text("SET a 1"), "OK");
     let mut client = cluster.servers[0].client();
-    client.stream.write_all(&echo().repeat(600)).unwrap();
+    client.pipe.stream.write_all(&echo().repeat(600)).unwrap();
     let mut replies = 0;
     let last = loop {
         match client.reply() {
@@ -64,10 +64,10 @@ fn timed_unauthenticated_clients_do_not_delay_others() {
     let mut strangers: Vec<Client> = (0..50).map(|_| cluster.servers[0].client()).collect();
     let pings = b"*1\r\n$4\r\nPING\r\n".repeat(5_000);
     for stranger in &mut strangers {
-        stranger.stream.set_nonblocking(true).unwrap();
+        stranger.pipe.stream.set_nonblocking(true).unwrap();
         // It does not matter if the server accepts only a part.
-        let _ = stranger.stream.write(&pings);
-        stranger.stream.set_nonblocking(false).unwrap();
+        let _ = stranger.pipe.stream.write(&pings);
+        stranger.pipe.stream.set_nonblocking(false).unwrap();
     }
     let began = Instant::now();
     assert_eq!(other.text("SET a 1"), "OK");
@@ -91,7 +91,7 @@ fn too_large_commands_are_refused_and_those_around_them_succeed() {
         encode_command(&mut commands, &[b"SET", b"a", &large]);
         encode_command(&mut commands, &[b"GET", &large]);
         encode_command(&mut commands, &[b"GET", b"a"]);
-        client.stream.write_all(&commands).unwrap();
+        client.pipe.stream.write_all(&commands).unwrap();
         assert_eq!(text(&client.reply()), "OK");
         let (value, key) = (text(&client.reply()), text(&client.reply()));
         assert!(value.starts_with("ERR ") && value.contains("8388608"), "{value}");
@@ -177,7 +177,8 @@ fn silent_clients_are_checked_by_keepalive() {
     let mut client = cluster.servers[0].client();
     assert_eq!(client.text("PING"), "PONG");
     let port = |address: std::net::SocketAddr| format!(":{:04X}", address.port());
-    let (here, there) = (port(client.stream.peer_addr().unwrap()), port(client.stream.local_addr().unwrap()));
+    let (here, there) =
+        (port(client.pipe.stream.peer_addr().unwrap()), port(client.pipe.stream.local_addr().unwrap()));
     wait_until("a keepalive timer runs", || {
         let sockets = std::fs::read_to_string("/proc/net/tcp").unwrap();
         sockets.lines().any(|line| {

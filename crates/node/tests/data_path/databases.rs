@@ -68,9 +68,7 @@ fn client_in(cluster: &Cluster, server: usize, database: u8) -> Client {
 
 /// Sends the commands, separated by `; `, as one pipeline, and joins the replies likewise.
 fn pipeline(client: &mut Client, commands: &str) -> String {
-    let lines: Vec<String> = commands.split("; ").map(str::to_owned).collect();
-    client.send(&lines);
-    lines.iter().map(|_| text(&client.reply())).collect::<Vec<_>>().join("; ")
+    crate::harness::pipeline(client, commands).join("; ")
 }
 
 /// Four servers, so that each one forwards some keys.

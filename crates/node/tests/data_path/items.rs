@@ -99,7 +99,7 @@ fn replies_that_repeat_items_have_a_limit() {
 fn commands_take_a_hundred_thousand_arguments() {
     let (_cluster, mut client) = start(&[1]);
     // An unoptimised program on a busy machine needs seconds.
-    client.stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    client.pipe.stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     assert_eq!(client.text("CW.SESSION TIMEOUT 60000"), "OK");
     let all = numbers(100_000);
     let mut ask = |line: &str| client.text(&line.replace('#', &all));

@@ -5,7 +5,7 @@ use crate::harness::{Cluster, add_namespace, namespace_client, wait_until};
 #[test]
 fn a_pop_sees_its_keys_at_one_moment_and_passes_other_types_once_it_waits() {
     let cluster = Cluster::start([1, 2, 1]);
-    let address = |at: usize| cluster.servers[at].plain_client().stream.peer_addr().unwrap();
+    let address = |at: usize| cluster.servers[at].plain_client().pipe.stream.peer_addr().unwrap();
     let mut producer = add_namespace(address(0), "app");
     let [mut worker, mut observer] = [(); 2].map(|()| namespace_client(address(1), "app"));
     for (wait, writes, expected) in [

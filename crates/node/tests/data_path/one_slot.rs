@@ -20,7 +20,7 @@ fn non_atomic(cluster: &Cluster) -> u64 {
 fn moves_need_a_hash_tag_only_in_the_sharded_keyspace() {
     let cluster = start(NonAtomicTransactions::Refuse);
     let mut sharded = cluster.servers[0].plain_client();
-    let mut tenant = add_namespace(sharded.stream.peer_addr().unwrap(), "shop");
+    let mut tenant = add_namespace(sharded.pipe.stream.peer_addr().unwrap(), "shop");
     assert_eq!(run(&mut tenant, "SADD s x; RPUSH a 8 7 6 5 4 3 2"), "7");
     let once = format!("CW.ONCE {} RPOPLPUSH a b", tenant.text("CW.TOKEN"));
     let moves = [

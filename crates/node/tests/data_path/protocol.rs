@@ -187,7 +187,7 @@ fn before_a_layout_only_questions_about_the_server_are_answered() {
     assert!(client.text("CW.IDENTIFY").contains(&cluster.servers[0].node.to_string()));
     assert!(client.text("CW.STATUS").contains("\"epoch\":0"));
     let layout = cluster.layout([9; 16]).encode();
-    let hex: String = layout.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(layout);
     for server in &cluster.servers {
         let mut client = server.client();
         assert_eq!(client.text(&format!("CW.INSTALL {hex}")), "OK");
@@ -195,7 +195,7 @@ fn before_a_layout_only_questions_about_the_server_are_answered() {
     }
     cluster.wait_ready();
     assert_eq!(client.text("SET a 1"), "OK");
-    let other: String = cluster.layout([8; 16]).encode().iter().map(|byte| format!("{byte:02x}")).collect();
+    let other = hex::encode(cluster.layout([8; 16]).encode());
     assert_eq!(client.text(&format!("CW.INSTALL {other}")), "ERR this server belongs to another cluster");
     assert_eq!(client.text("CW.INSTALL 00"), "ERR the layout is malformed");
 }
@@ -222,7 +222,7 @@ fn garbage_is_answered_and_the_connection_closed() {
     let cluster = Cluster::start_with(&[1], |_| {});
     for garbage in [&b"*1\r\n$-5\r\n"[..], b"*9999999999\r\n", b"*2\r\n+x\r\n"] {
         let mut client: Client = cluster.servers[0].client();
-        client.stream.write_all(garbage).unwrap();
+        client.pipe.stream.write_all(garbage).unwrap();
         assert!(matches!(client.try_reply(), Some(Reply::Error(_))), "{garbage:?}");
         assert_eq!(client.try_reply(), None);
     }

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 const MIB: usize = 1024 * 1024;
 
 fn address(cluster: &Cluster, server: usize) -> SocketAddr {
-    cluster.servers[server].plain_client().stream.peer_addr().unwrap()
+    cluster.servers[server].plain_client().pipe.stream.peer_addr().unwrap()
 }
 
 fn client_bytes(client: &mut Client) -> usize {

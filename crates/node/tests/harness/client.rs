@@ -1,52 +1,39 @@
 //! A Redis client that takes commands as lines of text, and panics if its connection fails.
 
-use super::{read_some, socket};
-use bytes::BytesMut;
-use clockwise_wire::resp::{Reply, ReplyParser, encode_command};
-use std::{
-    io::Write,
-    net::{SocketAddr, TcpStream},
-    time::Duration,
-};
+use super::{Pipe, socket};
+use clockwise_wire::resp::Reply;
+use std::{io::ErrorKind, net::SocketAddr, time::Duration};
 
 pub struct Client {
-    pub stream: TcpStream,
-    parser: ReplyParser,
-    input: BytesMut,
+    pub pipe: Pipe,
 }
 
 impl Client {
     pub fn connect(address: SocketAddr) -> Client {
-        Client { stream: socket(address).unwrap(), parser: ReplyParser::new(), input: BytesMut::new() }
+        Client { pipe: Pipe::over(socket(address).unwrap()) }
     }
 
     /// Waits this long for each reply.
     pub fn set_timeout(&self, timeout: Duration) {
-        self.stream.set_read_timeout(Some(timeout)).unwrap();
+        self.pipe.stream.set_read_timeout(Some(timeout)).unwrap();
     }
 
     /// Sends the words of a line as the arguments of a command.
     pub fn say(&mut self, line: &str) -> Reply {
-        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        self.call(&words)
+        self.pipe.say(line).unwrap()
     }
 
     pub fn call(&mut self, arguments: &[&[u8]]) -> Reply {
-        let mut bytes = Vec::new();
-        encode_command(&mut bytes, arguments);
-        self.stream.write_all(&bytes).unwrap();
-        self.reply()
+        self.pipe.call(arguments).unwrap()
     }
 
     /// Sends all lines in one write.
     pub fn send(&mut self, lines: &[String]) {
-        self.send_all(lines.iter().map(|line| line.split(' ').map(str::as_bytes).collect()));
+        self.pipe.send_lines(lines).unwrap();
     }
 
     pub fn send_all<'a>(&mut self, commands: impl Iterator<Item = Vec<&'a [u8]>>) {
-        let mut bytes = Vec::new();
-        commands.for_each(|words| encode_command(&mut bytes, &words));
-        self.stream.write_all(&bytes).unwrap();
+        self.pipe.send(&Vec::from_iter(commands)).unwrap();
     }
 
     pub fn reply(&mut self) -> Reply {
@@ -55,16 +42,9 @@ impl Client {
 
     /// `None`: the server closed the connection.
     pub fn try_reply(&mut self) -> Option<Reply> {
-        loop {
-            if let Some(reply) = self.parser.next(&mut self.input).unwrap() {
-                return Some(reply);
-            }
-            let mut chunk = [0; 16 * 1024];
-            match read_some(&mut self.stream, &mut chunk) {
-                Ok(0) => return None,
-                Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => return None,
-                read => self.input.extend_from_slice(&chunk[..read.unwrap()]),
-            }
+        match self.pipe.receive_or_end() {
+            Err(error) if error.kind() == ErrorKind::ConnectionReset => None,
+            received => received.unwrap(),
         }
     }
 
@@ -84,9 +64,14 @@ pub fn text(reply: &Reply) -> String {
     }
 }
 
-/// Sends commands that are separated by semicolons, without waiting. Returns the last answer.
+/// Sends commands that are separated by semicolons, without waiting. Returns all answers.
+pub fn pipeline(client: &mut Client, commands: &str) -> Vec<String> {
+    let lines = Vec::from_iter(commands.split("; "));
+    client.pipe.send_lines(&lines).unwrap();
+    lines.iter().map(|_| text(&client.reply())).collect()
+}
+
+/// The last answer of a [`pipeline`].
 pub fn run(client: &mut Client, commands: &str) -> String {
-    let lines: Vec<String> = commands.split("; ").map(str::to_owned).collect();
-    client.send(&lines);
-    lines.iter().map(|_| text(&client.reply())).last().unwrap_or_default()
+    pipeline(client, commands).pop().unwrap_or_default()
 }

@@ -42,6 +42,21 @@ impl TestCluster {
         cluster
     }
 
+    /// Starts servers with one shard and no cluster secret. They are not a cluster yet.
+    pub fn without_secret(count: usize, flags: &[&str]) -> TestCluster {
+        let mut cluster = TestCluster::planned(count, 1, &[]);
+        for server in 0..count {
+            let mut command = clockwise();
+            command
+                .args(["start", "--stop-on-stdin-eof", "--shards", "1", "--data"])
+                .arg(cluster.data(server));
+            command.args(["--port", &cluster.cluster(server).port().to_string()]).args(flags);
+            let log = cluster.folder.path().join(format!("server{server}.log"));
+            cluster.servers[server] = Some(Process::start(&mut command, &log));
+        }
+        cluster
+    }
+
     /// Reserves ports and folders for servers without starting them.
     pub fn planned(count: usize, shards: u16, flags: &[&str]) -> TestCluster {
         let cluster = TestCluster {
@@ -200,8 +215,7 @@ impl TestCluster {
 
     /// Sends one command to one server.
     pub fn call(&self, server: usize, command: &[&str]) -> Reply {
-        let words: Vec<&[u8]> = command.iter().map(|word| word.as_bytes()).collect();
-        self.pipe(server).call(&words).unwrap_or_else(|error| panic!("{command:?}: {error}"))
+        self.pipe(server).call_words(command).unwrap_or_else(|error| panic!("{command:?}: {error}"))
     }
 
     /// The same, but repeated while too few servers seem to answer: on a busy machine a link may look silent for a

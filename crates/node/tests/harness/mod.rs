@@ -1,5 +1,5 @@
 //! The test kit of `processes` and `data_path`: servers as processes ([`TestCluster`]) or in this process
-//! ([`Cluster`]), ports, Redis and HTTP clients, and waits.
+//! ([`Cluster`]), ports, Redis and HTTP clients, a relay, and waits.
 #![allow(dead_code, unused_imports, reason = "each test program uses a part of the kit")]
 
 mod client;
@@ -11,6 +11,7 @@ mod pipe;
 mod ports;
 mod process;
 mod redis_server;
+mod relay;
 mod repairs;
 mod sockets;
 mod static_program;
@@ -18,7 +19,7 @@ mod tenants;
 mod wait;
 mod writers;
 
-pub use client::{Client, run, text};
+pub use client::{Client, pipeline, run, text};
 pub use cluster::{SECRET, TestCluster, ok};
 pub use in_process::{Cluster, RunningServer};
 pub use notify::NotifySocket;
@@ -26,6 +27,7 @@ pub use pipe::Pipe;
 pub use ports::Ports;
 pub use process::{Finished, Process, clockwise, clockwise_in, finish, send_signal};
 pub use redis_server::{RedisServer, SourceRedis};
+pub use relay::{FRONT, Relay, forward};
 pub use repairs::{sum, unsettled};
 pub use sockets::{read_some, socket};
 pub use static_program::{in_repository, static_program};

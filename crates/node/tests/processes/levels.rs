@@ -10,8 +10,7 @@ use std::time::{Duration, Instant};
 const ROUNDS: usize = 100;
 
 fn call(pipe: &mut Pipe, command: &[&str]) -> Reply {
-    let words: Vec<&[u8]> = command.iter().map(|word| word.as_bytes()).collect();
-    pipe.call(&words).unwrap_or_else(|error| panic!("{command:?}: {error}"))
+    pipe.call_words(command).unwrap_or_else(|error| panic!("{command:?}: {error}"))
 }
 
 /// The median time of a command that must succeed, or the error that it must give.

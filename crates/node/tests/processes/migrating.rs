@@ -9,7 +9,7 @@ use std::{net::SocketAddr, time::Duration};
 const PASSWORD: &str = "the password of the target";
 
 fn call(pipe: &mut Pipe, words: &[&str]) -> Reply {
-    pipe.call(&words.iter().map(|word| word.as_bytes()).collect::<Vec<_>>()).unwrap()
+    pipe.call_words(words).unwrap()
 }
 
 /// A Redis without data. One in a cluster sends `RESTORE-ASKING`, any other `RESTORE`.

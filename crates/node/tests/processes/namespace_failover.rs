@@ -77,7 +77,7 @@ fn timed_a_pipeline_runs_through_a_failover_after_its_client_has_closed_its_send
     for victim in 0..3 {
         let mut client = namespace_client(cluster.plain((victim + 1) % 3), "app");
         client.send(&vec![format!("INCR n{victim}"); 3_000]);
-        client.stream.shutdown(std::net::Shutdown::Write).unwrap();
+        client.pipe.stream.shutdown(std::net::Shutdown::Write).unwrap();
         cluster.kill(victim);
         (1..=3_000).for_each(|count| assert_eq!(text(&client.reply()), count.to_string()));
         cluster.start(victim, &[]);

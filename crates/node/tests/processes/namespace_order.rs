@@ -1,6 +1,6 @@
 //! The one order of a namespace with real servers: pipelines, limits, listings, fairness and failover.
 
-use crate::harness::{Client, TestCluster, add_namespace, namespace_client, run, text};
+use crate::harness::{Client, TestCluster, add_namespace, namespace_client, pipeline, run, text};
 use clockwise_wire::resp::Reply;
 use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
@@ -10,12 +10,6 @@ use std::{
 
 fn eval(client: &mut Client, script: &str) -> String {
     text(&client.call(&[b"EVAL", script.as_bytes(), b"0"]))
-}
-
-fn pipeline(client: &mut Client, commands: &str) -> Vec<String> {
-    let lines: Vec<String> = commands.split("; ").map(str::to_owned).collect();
-    client.send(&lines);
-    lines.iter().map(|_| text(&client.reply())).collect()
 }
 
 #[test]

@@ -37,11 +37,10 @@ fn running(cluster: &TestCluster) -> Vec<usize> {
 
 /// Sends an edit that may be repeated, until it is acknowledged.
 fn edit(cluster: &TestCluster, server: usize, command: &[&str]) {
-    let words: Vec<&[u8]> = command.iter().map(|word| word.as_bytes()).collect();
     let mut pipe = cluster.pipe(server);
     pipe.set_patience(LIMIT).unwrap();
     eventually("the edit is done", LIMIT, || {
-        let reply = pipe.call(&words).unwrap();
+        let reply = pipe.call_words(command).unwrap();
         let may_repeat = is_error(&reply, "TRYAGAIN") || is_error(&reply, "UNKNOWN");
         assert!(may_repeat || !is_error(&reply, ""), "{command:?}: {reply:?}");
         !may_repeat

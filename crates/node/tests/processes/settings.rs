@@ -32,7 +32,7 @@ fn shown(cluster: &TestCluster, name: &str) -> Value {
 }
 
 fn ask(pipe: &mut Pipe, line: &str) -> Reply {
-    pipe.call(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>()).unwrap()
+    pipe.say(line).unwrap()
 }
 
 fn text(reply: &Reply) -> String {

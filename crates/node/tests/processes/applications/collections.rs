@@ -3,12 +3,11 @@
 
 use super::{
     Application, BOTH, PLAIN,
-    balancer::Balancer,
     compiled::{go, java},
     here,
 };
 use crate::{
-    harness::{Process, TestCluster, skipped},
+    harness::{Process, Relay, TestCluster, skipped},
     redis_clients::{is_here, output, redis_py},
 };
 use clockwise_wire::resp::Reply;
@@ -86,7 +85,7 @@ fn redisson_locks_and_a_long_celery_queue_outlast_a_killed_server() {
 fn outlast_a_killed_server(programs: Vec<Program>, outage: Duration) {
     let mut cluster = TestCluster::ready(3, &[]);
     // Plain clients begin on the server that is killed, and go on with the last one.
-    let balancer = Balancer::start(vec![cluster.plain(0), cluster.plain(2)]);
+    let balancer = Relay::balancer(vec![cluster.plain(0), cluster.plain(2)]);
     let addresses = |mode: &str| match mode {
         "plain" => vec![balancer.address],
         "two-servers" => vec![balancer.address, cluster.plain(1)],

@@ -2,7 +2,6 @@
 
 use super::{
     Application,
-    balancer::Balancer,
     collections::{python, script},
     compiled::{go, java},
     here,
@@ -10,7 +9,7 @@ use super::{
     missing_package,
 };
 use crate::harness::{
-    Client, HANG_GUARD, Process, TestCluster, add_namespace, comes_true, namespace_client,
+    Client, HANG_GUARD, Process, Relay, TestCluster, add_namespace, comes_true, namespace_client,
     namespace_password, skipped, wait_until,
 };
 use std::{ffi::OsString, net::SocketAddr, process::Command, time::Duration};
@@ -82,7 +81,7 @@ fn caches(words: Option<Vec<OsString>>) {
     let first = proposer(&cluster);
     let [doomed, second, third] = [0, 1, 2].map(|offset| cluster.plain((first + offset) % 3));
     // One reader loses its connection. The others keep theirs, so only their servers can tell them what is stale.
-    let balancer = Balancer::start(vec![doomed, second]);
+    let balancer = Relay::balancer(vec![doomed, second]);
     let readers =
         [("first", balancer.address), ("second", second), ("third", third)].map(|(name, address)| {
             let mut command = Command::new(&words[0]);

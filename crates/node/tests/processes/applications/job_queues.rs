@@ -6,13 +6,12 @@
 
 use super::{
     Application,
-    balancer::Balancer,
     collections::{python, script},
     here,
 };
 use crate::{
     chaos::setting,
-    harness::{Process, TestCluster, add_namespace, namespace_client, namespace_password, text},
+    harness::{Process, Relay, TestCluster, add_namespace, namespace_client, namespace_password, text},
 };
 use clockwise_wire::resp::Reply;
 use std::{
@@ -66,7 +65,7 @@ fn run(words: Option<Vec<OsString>>, allowed: &Allowance) {
     (0..3).for_each(|server| drop(namespace_client(cluster.plain(server), NAMESPACE)));
     let proposer = proposer(&cluster);
     // Half of the clients lose their connections. The others stay on a server whose requests lose their proposer.
-    let balancer = Balancer::start(vec![cluster.plain(proposer), cluster.plain((proposer + 1) % 3)]);
+    let balancer = Relay::balancer(vec![cluster.plain(proposer), cluster.plain((proposer + 1) % 3)]);
     let addresses: [_; WORKERS] = [balancer.address, cluster.plain((proposer + 2) % 3)];
     let urls =
         addresses.map(|address| format!("redis://{NAMESPACE}:{}@{address}", namespace_password(NAMESPACE)));

@@ -1,6 +1,5 @@
 //! What applications do with the libraries of Redis users, also while a server is killed.
 
-mod balancer;
 mod collections;
 mod compiled;
 mod events;

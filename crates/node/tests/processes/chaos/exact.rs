@@ -47,12 +47,11 @@ impl Caller {
 
     /// The answer to a command. An error says why there is no certain one.
     fn call(&mut self, command: &[&str]) -> Result<Reply, String> {
-        let words: Vec<&[u8]> = command.iter().map(|word| word.as_bytes()).collect();
         let server = self.servers[self.at % self.servers.len()];
         let pipe = self.pipe.take().map_or_else(|| Pipe::connect(server), Ok);
         let answered = pipe.and_then(|mut pipe| {
             pipe.set_patience(Duration::from_secs(2))?;
-            pipe.call(&words).map(|reply| (pipe, reply))
+            pipe.call_words(command).map(|reply| (pipe, reply))
         });
         match answered {
             Ok((pipe, Reply::Error(text))) => {

@@ -36,7 +36,7 @@ pub use between::Between;
 pub use faults::{FaultKind, Faults};
 pub use harness::sum;
 pub use namespaces::Namespaces;
-pub use proxy::{FRONT, Proxy};
+pub use proxy::Proxy;
 use run::{Plan, Run};
 use std::time::Duration;
 

@@ -5,7 +5,7 @@
 //! begins every connection. It does not look at other bytes, and while a connection is open none is lost or reordered.
 //! Bytes that a silent direction holds back are delivered when the silence ends, as TCP would deliver them late.
 
-use super::harness::TestCluster;
+use super::harness::{FRONT, Relay, TestCluster};
 use bytes::BytesMut;
 use clockwise_wire::peer::{Handshake, HandshakeParser};
 use socket2::SockRef;
@@ -29,8 +29,6 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
-/// The host that the servers must advertise. The proxy listens there.
-pub const FRONT: &str = "127.0.0.2";
 /// Bytes that are passed on at a time.
 const CHUNK_BYTES: usize = 16 * 1024;
 /// Chunks that a direction of a connection may hold back before it stops reading.
@@ -81,6 +79,8 @@ struct Net {
 pub struct Proxy {
     net: Arc<Net>,
     thread: Option<JoinHandle<()>>,
+    /// These have no faults.
+    _cluster_ports: Vec<Relay>,
 }
 
 impl Proxy {
@@ -100,10 +100,7 @@ impl Proxy {
             .iter()
             .map(|server| std::net::TcpListener::bind((FRONT, server.port())))
             .collect::<io::Result<Vec<_>>>()?;
-        let bypasses = (0..servers.len())
-            .map(|server| cluster.cluster(server))
-            .map(|target| Ok((std::net::TcpListener::bind((FRONT, target.port()))?, target)))
-            .collect::<io::Result<Vec<_>>>()?;
+        let cluster_ports = (0..servers.len()).map(|server| Relay::in_front_of(cluster.cluster(server)));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let shared = Arc::clone(&net);
         let thread = std::thread::Builder::new().name("proxy".to_owned()).spawn(move || {
@@ -111,15 +108,12 @@ impl Proxy {
                 for (server, listener) in listeners.into_iter().enumerate() {
                     tokio::spawn(accept(Arc::clone(&shared), nonblocking(listener), server));
                 }
-                for (listener, target) in bypasses {
-                    tokio::spawn(bypass(nonblocking(listener), target));
-                }
                 while !shared.ending.load(Relaxed) {
                     sleep(LOOK).await;
                 }
             });
         })?;
-        Ok(Proxy { net, thread: Some(thread) })
+        Ok(Proxy { net, thread: Some(thread), _cluster_ports: cluster_ports.collect() })
     }
 
     /// Changes one direction.
@@ -153,16 +147,6 @@ impl Drop for Proxy {
 fn nonblocking(listener: std::net::TcpListener) -> TcpListener {
     listener.set_nonblocking(true).expect("a socket takes this");
     TcpListener::from_std(listener).expect("a runtime is here")
-}
-
-/// Passes connections to a cluster port on, without faults: `clockwise cluster` asks members at the advertised host.
-async fn bypass(listener: TcpListener, target: SocketAddr) {
-    while let Ok((mut client, _)) = listener.accept().await {
-        tokio::spawn(async move {
-            let mut server = TcpStream::connect(target).await?;
-            tokio::io::copy_bidirectional(&mut client, &mut server).await
-        });
-    }
 }
 
 async fn accept(net: Arc<Net>, listener: TcpListener, to: usize) {

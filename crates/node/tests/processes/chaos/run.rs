@@ -8,9 +8,9 @@ use super::{
     disks::SmallDisk,
     faults::Faults,
     finale,
-    harness::{TestCluster, finish},
+    harness::{FRONT, TestCluster, finish},
     namespaces::Namespaces,
-    proxy::{FRONT, Proxy},
+    proxy::Proxy,
     recorder::{Recorded, Recorder},
     several_keys::SlotClients,
 };
@@ -277,10 +277,7 @@ fn layout(cluster: &TestCluster) -> Layout {
     let address = cluster.cluster(0).to_string();
     let mut client = Client::connect(&address, None, Duration::from_secs(2)).expect("it answers");
     let identified: Identified = client.json(&[b"CW.IDENTIFY"]).expect("it says who it is");
-    let hex = identified.layout.expect("it has a layout");
-    let bytes: Vec<u8> = (0..hex.len() / 2)
-        .map(|at| u8::from_str_radix(&hex[2 * at..2 * at + 2], 16).expect("hex digits"))
-        .collect();
+    let bytes = hex::decode(identified.layout.expect("it has a layout")).expect("hex digits");
     let layout = Layout::decode(bytes.into()).expect("the layout of this version");
     for (server, member) in layout.spec().members.iter().enumerate() {
         let port = cluster.peer(server).port().to_string();

@@ -1,7 +1,7 @@
 //! A user sees only the names of keys that the user may read, also those on other servers.
 
 use super::{FLAGS, PATIENCE, get_as, keys_command, names, parts, send_lines};
-use crate::harness::{Process, TestCluster, clockwise, eventually};
+use crate::harness::{TestCluster, eventually};
 use clockwise_policy::Role;
 use clockwise_wire::resp::Reply;
 
@@ -76,8 +76,7 @@ fn a_user_without_scan_lists_no_names() {
     }
     let refusal = Reply::Error("NOPERM User tokens has no permissions to run the 'scan' command".into());
     for line in lines {
-        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        assert_eq!(pipe.call(&words).unwrap(), refusal, "{line}");
+        assert_eq!(pipe.say(&line).unwrap(), refusal, "{line}");
     }
     assert_eq!(get_as(http, Some("tokens"), "/v1/whoami").1["may"]["keys"], false);
     assert_eq!(get_as(http, Some("tokens"), "/v1/keys/key?key=token").0, 200);
@@ -86,14 +85,7 @@ fn a_user_without_scan_lists_no_names() {
 #[test]
 #[ignore = "long: starts its own servers for a special case"]
 fn a_server_without_a_secret_tries_no_login_that_must_fail() {
-    let mut cluster = TestCluster::planned(2, 1, &[]);
-    for server in 0..2 {
-        let mut command = clockwise();
-        command.args(["start", "--stop-on-stdin-eof", "--shards", "1", "--data"]).arg(cluster.data(server));
-        command.args(["--port", &cluster.cluster(server).port().to_string()]).args(FLAGS);
-        let log = cluster.folder.path().join(format!("server{server}.log"));
-        cluster.servers[server] = Some(Process::start(&mut command, &log));
-    }
+    let cluster = TestCluster::without_secret(2, &FLAGS);
     cluster.init();
     let warnings = |user| get_as(cluster.http(0), user, "/v1/keys/hot").1["warnings"].to_string();
     eventually("`default` lets the servers ask each other", PATIENCE, || warnings(None) == "[]");

@@ -25,8 +25,8 @@ fn connect(cluster: &TestCluster, server: usize) -> Pipe {
 
 /// Sends the commands in `line`, which `; ` separates, in one go. Returns the last reply. An error fails the test.
 fn say(pipe: &mut Pipe, line: &str) -> Reply {
-    let commands = Vec::from_iter(line.split("; ").map(|it| it.split(' ').map(str::as_bytes).collect()));
-    pipe.send(&commands).unwrap();
+    let commands = Vec::from_iter(line.split("; "));
+    pipe.send_lines(&commands).unwrap();
     let mut reply = Reply::Null;
     for _ in commands {
         reply = pipe.receive().unwrap();

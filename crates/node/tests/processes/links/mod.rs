@@ -8,11 +8,11 @@ mod upgrade;
 
 use super::{
     cluster::{done, start_new, told},
-    harness::{TestCluster, eventually, finish, ok},
+    harness::{FRONT, TestCluster, eventually, finish, ok},
 };
 use clockwise_admin::view::{EncryptionView, StatusView};
 use clockwise_wire::resp::Reply;
-use relay::{FRONT, Mode, Relay};
+use relay::{LinkRelay, Mode};
 use std::{fs, io::Write, net::TcpStream, process::Command, time::Duration};
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -56,7 +56,7 @@ fn restart(cluster: &mut TestCluster, server: usize, flags: &[&str]) {
 }
 
 /// Writes a key to all owners, and returns whether the relay has seen the key, and its value.
-fn is_seen(cluster: &TestCluster, relay: &Relay, key: &str) -> [bool; 2] {
+fn is_seen(cluster: &TestCluster, relay: &LinkRelay, key: &str) -> [bool; 2] {
     let value = format!("the value of {}", key.to_uppercase());
     let before = relay.recorded_bytes();
     eventually("all owners take a write", LIMIT, || {
@@ -67,7 +67,7 @@ fn is_seen(cluster: &TestCluster, relay: &Relay, key: &str) -> [bool; 2] {
 }
 
 /// Lets every connection through the relay fail in this mode, and checks that none becomes a link.
-fn assert_no_link(cluster: &TestCluster, relay: &Relay, mode: Mode, reason: &str) {
+fn assert_no_link(cluster: &TestCluster, relay: &LinkRelay, mode: Mode, reason: &str) {
     let logged = |text: &str| (0..3).map(|server| cluster.log(server).matches(text).count()).sum::<usize>();
     let refusals = logged(reason);
     relay.switch_to(mode);
@@ -82,7 +82,7 @@ fn assert_no_link(cluster: &TestCluster, relay: &Relay, mode: Mode, reason: &str
 #[ignore = "long: runs servers for some seconds"]
 fn a_rolling_restart_encrypts_the_links_and_a_relay_neither_reads_nor_joins_them() {
     let mut cluster = TestCluster::planned(3, 2, &[&RESERVE[..], &["--advertise-host", FRONT]].concat());
-    let relay = Relay::start(&cluster);
+    let relay = LinkRelay::start(&cluster);
     (0..3).for_each(|server| cluster.start(server, &[]));
     // The servers also dial the hosts that `init` was given.
     let init = finish(cluster.init_command().iter().map(|word| word.replace("127.0.0.1", FRONT)));

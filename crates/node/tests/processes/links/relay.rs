@@ -1,20 +1,17 @@
 //! A relay in front of the peer ports of a test's servers. It records what passes, and can take TLS away.
 
-use crate::harness::{TestCluster, read_some};
+use crate::harness::{FRONT, Relay, TestCluster, forward};
 use bytes::BytesMut;
 use clockwise_tls::peer::PeerTls;
 use clockwise_wire::peer::{Handshake, HandshakeParser, encode_handshake};
 use rustls::{ClientConnection, ServerConnection, StreamOwned};
 use std::{
     io::{self, Read, Write},
-    net::{Shutdown, SocketAddr, TcpListener, TcpStream},
-    sync::{Arc, Mutex, Weak},
+    net::{Shutdown, SocketAddr, TcpStream},
+    sync::{Arc, Mutex},
     thread,
     time::Duration,
 };
-
-/// The host that the servers must advertise.
-pub const FRONT: &str = "127.0.0.2";
 
 /// What the relay does with connections between servers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -38,22 +35,18 @@ struct State {
     plain_connections: usize,
 }
 
-pub struct Relay {
+pub struct LinkRelay {
     state: Arc<Mutex<State>>,
-    fronts: Vec<SocketAddr>,
+    fronts: Vec<Relay>,
 }
 
-impl Relay {
-    /// Also passes the cluster ports on, because `status` asks members at the advertised host.
-    pub fn start(cluster: &TestCluster) -> Relay {
-        let mut relay = Relay { state: Arc::default(), fronts: Vec::new() };
+impl LinkRelay {
+    pub fn start(cluster: &TestCluster) -> LinkRelay {
+        let mut relay = LinkRelay { state: Arc::default(), fronts: Vec::new() };
         for server in 0..cluster.servers.len() {
-            for (target, is_peer) in [(cluster.peer(server), true), (cluster.cluster(server), false)] {
-                let listener = TcpListener::bind((FRONT, target.port())).unwrap();
-                relay.fronts.push(listener.local_addr().unwrap());
-                let state = Arc::downgrade(&relay.state);
-                thread::spawn(move || accept(&listener, target, is_peer, &state));
-            }
+            let (target, state) = (cluster.peer(server), Arc::clone(&relay.state));
+            relay.fronts.push(Relay::start((FRONT, target.port()), move |it| carry(it, target, &state)));
+            relay.fronts.push(Relay::in_front_of(cluster.cluster(server)));
         }
         relay
     }
@@ -82,35 +75,16 @@ impl Relay {
     }
 }
 
-impl Drop for Relay {
-    /// Wakes the threads that accept, which then find no state.
-    fn drop(&mut self) {
-        self.state = Arc::default();
-        self.fronts.iter().for_each(|front| drop(TcpStream::connect(front)));
-    }
-}
-
-fn accept(listener: &TcpListener, target: SocketAddr, is_peer: bool, state: &Weak<Mutex<State>>) {
-    for dialer in listener.incoming().flatten().take_while(|_| state.strong_count() > 0) {
-        let state = if is_peer { state.clone() } else { Weak::new() };
-        thread::spawn(move || {
-            // Connections are meant to break.
-            let _ = carry(&dialer, target, &state);
-            dialer.shutdown(Shutdown::Both)
-        });
-    }
-}
-
-fn carry(dialer: &TcpStream, target: SocketAddr, state: &Weak<Mutex<State>>) -> io::Result<()> {
+fn carry(dialer: &TcpStream, target: SocketAddr, state: &Mutex<State>) -> io::Result<()> {
     let mut first = [0; 2];
     dialer.peek(&mut first)?;
     let is_tls = first == [0x16, 0x03];
-    let mode = state.upgrade().map_or(Mode::Pass, |state| {
+    let mode = {
         let mut state = state.lock().unwrap();
         state.connections.push(dialer.try_clone().unwrap());
         state.plain_connections += usize::from(!is_tls);
         state.mode
-    });
+    };
     if is_tls && matches!(mode, Mode::DropTls | Mode::DropTlsAndMarks) {
         return Ok(());
     }
@@ -124,23 +98,10 @@ fn carry(dialer: &TcpStream, target: SocketAddr, state: &Weak<Mutex<State>>) -> 
             pass_steps(&mut dialer, &mut StreamOwned::new(client, &acceptor))
         }
         Mode::DropTlsAndMarks => pass_steps(&mut &*dialer, &mut &acceptor),
-        Mode::Pass | Mode::DropTls => thread::scope(|scope| {
-            scope.spawn(|| record(&acceptor, dialer, state));
-            record(dialer, &acceptor, state);
-            Ok(())
-        }),
-    }
-}
-
-fn record(mut from: &TcpStream, mut to: &TcpStream, state: &Weak<Mutex<State>>) {
-    let mut buffer = [0; 16 * 1024];
-    while let Ok(bytes @ 1..) = read_some(&mut from, &mut buffer) {
-        state.upgrade().inspect(|state| state.lock().unwrap().recording.extend(&buffer[..bytes]));
-        if to.write_all(&buffer[..bytes]).is_err() {
-            break;
+        Mode::Pass | Mode::DropTls => {
+            forward(dialer, &acceptor, |bytes| state.lock().unwrap().recording.extend(bytes))
         }
     }
-    let _ = to.shutdown(Shutdown::Both);
 }
 
 /// Passes on the four steps of a handshake, with hellos that have no mark.

@@ -61,10 +61,8 @@ impl Tenant<'_> {
     /// Sends a pipeline. The connection is kept only after a success, so no watch outlasts a failure.
     fn send(&mut self, lines: &[String]) -> Vec<SentCommand> {
         let mut pipe = self.pipe.take().expect("a client connects first");
-        let words: Vec<Vec<&[u8]>> =
-            lines.iter().map(|line| line.split(' ').map(str::as_bytes).collect()).collect();
         let (began_us, mut replies) = (self.world.now().as_micros() as u64, Vec::new());
-        if pipe.send(&words).is_ok() {
+        if pipe.send_lines(lines).is_ok() {
             replies.extend(lines.iter().map_while(|_| pipe.receive().ok()));
         }
         replies.resize(lines.len(), Reply::Error(CLOSED.into()));

@@ -62,11 +62,7 @@ impl Client<'_> {
             let pipe = Pipe::connect(self.world.plain[server]).ok()?;
             pipe.set_patience(PATIENCE).ok().map(|()| pipe)
         };
-        let called = self
-            .pipe
-            .take()
-            .or_else(connect)
-            .map(|mut pipe| (pipe.call(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>()), pipe));
+        let called = self.pipe.take().or_else(connect).map(|mut pipe| (pipe.say(line), pipe));
         let answer = match called {
             None => Answer::Refused,
             Some((Err(_), _)) => Answer::Doubtful,

@@ -12,9 +12,9 @@ use super::{
     world::World,
 };
 use crate::{
-    chaos::{Between, FRONT, FaultKind, Faults, Proxy, sum},
+    chaos::{Between, FaultKind, Faults, Proxy, sum},
     clocks::Clocks,
-    harness::{TestCluster, eventually, skipped},
+    harness::{FRONT, TestCluster, eventually, skipped},
 };
 use clockwise_admin::client::Client;
 use clockwise_sim::random::stream;

@@ -1,7 +1,7 @@
 //! Who may see which report, and under which names a server answers.
 
 use super::{FLAGS, column, list, login, report, send, until};
-use crate::harness::{Process, TestCluster, clockwise, ok};
+use crate::harness::{TestCluster, ok};
 use clockwise_policy::Role;
 use serde_json::{Value, json};
 
@@ -171,14 +171,7 @@ fn without_a_password_only_own_names_are_served() {
 #[test]
 #[ignore = "long: starts its own servers for a special case"]
 fn servers_without_a_secret_ask_each_other_only_while_default_lets_them() {
-    let mut cluster = TestCluster::planned(2, 1, &[]);
-    for server in 0..2 {
-        let mut command = clockwise();
-        command.args(["start", "--stop-on-stdin-eof", "--shards", "1", "--data"]).arg(cluster.data(server));
-        command.args(["--port", &cluster.cluster(server).port().to_string()]).args(FLAGS);
-        let log = cluster.folder.path().join(format!("server{server}.log"));
-        cluster.servers[server] = Some(Process::start(&mut command, &log));
-    }
+    let cluster = TestCluster::without_secret(2, &FLAGS);
     cluster.init();
     report(&cluster, "/v1/cluster", |it| it["grade"] == "healthy");
     let admin = add_user(&cluster, "admin", &["~*", "+@all"]);

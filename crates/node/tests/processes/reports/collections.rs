@@ -19,7 +19,7 @@ fn say(cluster: &TestCluster, line: &str) -> Value {
     pipe.call(&[b"HELLO", b"3"]).unwrap();
     let mut reply = Reply::Null;
     eventually(line, LIMIT, || {
-        reply = pipe.call(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>()).unwrap();
+        reply = pipe.say(line).unwrap();
         // The last error names the servers whose version this one does not know yet.
         let is_early = |text: &[u8]| {
             ["TRYAGAIN", "CLUSTERDOWN", "upgrade"]

@@ -10,7 +10,7 @@ fn send_transaction_across_slots(cluster: &TestCluster, server: usize, name: &st
     let mut client = cluster.pipe(server);
     let set_name = format!("CLIENT SETNAME {name}");
     for line in [&set_name, "CLIENT SETINFO LIB-NAME redis-py", "MULTI", "SET a 1", "SET b 1", "EXEC"] {
-        let reply = client.call(&Vec::from_iter(line.split(' ').map(str::as_bytes))).unwrap();
+        let reply = client.say(line).unwrap();
         assert!(!matches!(reply, Reply::Error(_)), "{line}: {reply:?}");
     }
 }

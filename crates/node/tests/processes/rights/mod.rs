@@ -30,8 +30,7 @@ impl Caller {
     }
 
     fn send(&mut self, lines: &[&str]) {
-        let commands = lines.iter().map(|line| line.split(' ').map(str::as_bytes).collect());
-        self.0.send(&commands.collect::<Vec<_>>()).unwrap();
+        self.0.send_lines(lines).unwrap();
     }
 
     fn receive(&mut self) -> String {

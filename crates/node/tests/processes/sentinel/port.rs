@@ -55,7 +55,7 @@ fn strangers_get_answers_within_small_limits() {
     let connect = || Client::connect(sentinel_port(&cluster, 0));
     for input in ["*65\r\n", "*1\r\n$100000\r\n", "*1\r\n:1\r\n", "*x\r\n"] {
         let mut client = connect();
-        client.stream.write_all(input.as_bytes()).unwrap();
+        client.pipe.stream.write_all(input.as_bytes()).unwrap();
         assert!(words(&client.reply()).starts_with("ERR Protocol error"), "{input}");
         assert_eq!(client.try_reply(), None);
     }

@@ -83,8 +83,8 @@ fn clients_without_tls_are_told_and_stalled_handshakes_lock_nobody_out() {
     // A record that was changed on its way ends that connection with an alert.
     let mut damaged = pki.client(cluster.plain(0));
     assert_eq!(damaged.text(&["PING"]), "PONG");
-    damaged.stream.sock.write_all(&[&[0x17, 3, 3, 0, 32][..], &[0; 32]].concat()).unwrap();
-    assert!(damaged.receive().unwrap_err().to_string().contains("BadRecordMac"));
+    damaged.pipe.stream.sock.write_all(&[&[0x17, 3, 3, 0, 32][..], &[0; 32]].concat()).unwrap();
+    assert!(damaged.pipe.receive().unwrap_err().to_string().contains("BadRecordMac"));
 
     // More than there are places, at each kind of port.
     let mut pooled = pki.client(cluster.plain(0));
@@ -129,7 +129,7 @@ fn a_client_with_tls_at_a_server_without_fails_at_once() {
     let mut answer = [0; 33];
     client.read_exact(&mut answer).unwrap();
     assert_eq!(&answer, b"-ERR this port does not speak TLS");
-    let error = Pki::new().client(cluster.plain(0)).try_call(&["PING"]).unwrap_err();
+    let error = Pki::new().client(cluster.plain(0)).pipe.call_words(&["PING"]).unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{error}");
 }
 
@@ -149,11 +149,11 @@ fn a_damaged_record_does_not_make_a_proof_of_plain_text_count() {
     let proof = hex(&unbound.sign(Prover::Client, &secret));
     let commands = format!("CW.PROVE {} {proof}\r\nSET key value\r\n", hex(&unbound.nonce));
     let mut sealed = Vec::new();
-    client.stream.conn.writer().write_all(commands.as_bytes()).unwrap();
-    client.stream.conn.write_tls(&mut sealed).unwrap();
+    client.pipe.stream.conn.writer().write_all(commands.as_bytes()).unwrap();
+    client.pipe.stream.conn.write_tls(&mut sealed).unwrap();
     // In the same segment, so that TLS has failed when the commands run.
     sealed.extend([&[0x17, 3, 3, 0, 32][..], &[0; 32]].concat());
-    client.stream.sock.write_all(&sealed).unwrap();
-    client.stream.sock.read_to_end(&mut Vec::new()).unwrap();
+    client.pipe.stream.sock.write_all(&sealed).unwrap();
+    client.pipe.stream.sock.read_to_end(&mut Vec::new()).unwrap();
     assert_eq!(reader.call(&["EXISTS", "key"]), Reply::Integer(0));
 }

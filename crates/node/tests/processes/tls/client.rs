@@ -1,21 +1,20 @@
 //! A Redis and HTTP client over TLS.
 
 use super::{Pki, socket};
-use crate::harness::http::{Http, RawHttp};
-use bytes::BytesMut;
+use crate::harness::{
+    Pipe,
+    http::{Http, RawHttp},
+};
 use clockwise_tls::{CertificateFacts, CertifiedPair, IssuedCertificate, PemFile, provider};
-use clockwise_wire::resp::{Reply, ReplyParser, encode_command};
+use clockwise_wire::resp::Reply;
 use rustls::{ClientConfig, ClientConnection, StreamOwned, SupportedProtocolVersion};
 use std::{
-    io::{self, Write},
     net::{SocketAddr, TcpStream},
     sync::Arc,
 };
 
 pub struct TlsClient {
-    pub stream: StreamOwned<ClientConnection, TcpStream>,
-    parser: ReplyParser,
-    input: BytesMut,
+    pub pipe: Pipe<StreamOwned<ClientConnection, TcpStream>>,
 }
 
 impl Pki {
@@ -50,43 +49,15 @@ impl TlsClient {
     /// The handshake runs with the first read or write.
     pub fn new(config: Arc<ClientConfig>, address: SocketAddr) -> TlsClient {
         let connection = ClientConnection::new(config, address.ip().into()).unwrap();
-        let stream = StreamOwned::new(connection, socket(address));
-        TlsClient { stream, parser: ReplyParser::new(), input: BytesMut::new() }
-    }
-
-    /// Sends all commands in one go.
-    pub fn send(&mut self, commands: &[Vec<&[u8]>]) -> io::Result<()> {
-        let mut bytes = Vec::new();
-        commands.iter().for_each(|command| encode_command(&mut bytes, command));
-        self.stream.write_all(&bytes)?;
-        self.stream.flush()
-    }
-
-    /// The next reply. `None` after the server's `close_notify`.
-    pub fn receive(&mut self) -> io::Result<Option<Reply>> {
-        loop {
-            if let Some(reply) = self.parser.next(&mut self.input).unwrap() {
-                return Ok(Some(reply));
-            }
-            let mut chunk = [0; 16 * 1024];
-            match crate::harness::read_some(&mut self.stream, &mut chunk)? {
-                0 => return Ok(None),
-                count => self.input.extend_from_slice(&chunk[..count]),
-            }
-        }
+        TlsClient { pipe: Pipe::over(StreamOwned::new(connection, socket(address))) }
     }
 
     pub fn reply(&mut self) -> Reply {
-        self.receive().unwrap().expect("the connection is open")
-    }
-
-    pub fn try_call(&mut self, command: &[&str]) -> io::Result<Reply> {
-        self.send(&[command.iter().map(|word| word.as_bytes()).collect()])?;
-        self.receive()?.ok_or(io::ErrorKind::UnexpectedEof.into())
+        self.pipe.receive().unwrap()
     }
 
     pub fn call(&mut self, command: &[&str]) -> Reply {
-        self.try_call(command).unwrap_or_else(|error| panic!("{command:?}: {error}"))
+        self.pipe.call_words(command).unwrap_or_else(|error| panic!("{command:?}: {error}"))
     }
 
     /// The reply as text, whatever its type.
@@ -109,15 +80,15 @@ impl TlsClient {
     /// The serial number of the certificate that the server has shown.
     pub fn server_serial(&mut self) -> String {
         assert_eq!(self.text(&["PING"]), "PONG");
-        CertificateFacts::of(&self.stream.conn.peer_certificates().unwrap()[0]).unwrap().serial
+        CertificateFacts::of(&self.pipe.stream.conn.peer_certificates().unwrap()[0]).unwrap().serial
     }
 
     pub fn http(self) -> Http {
-        Http::over(self.stream)
+        Http::over(self.pipe.stream)
     }
 
     /// The whole response to a request after which the server must end TLS cleanly.
     pub fn last_request(self, line: &str) -> String {
-        RawHttp::over(self.stream).finish(line)
+        RawHttp::over(self.pipe.stream).finish(line)
     }
 }

@@ -26,7 +26,7 @@ fn only_valid_certificates_of_the_authority_get_in_and_log_in_their_user() {
         for (own, alert) in
             [(None, "CertificateRequired"), (Some(&old), "CertificateExpired"), (Some(&foreign), "UnknownCA")]
         {
-            let error = redis(version, own).try_call(&["PING"]).unwrap_err();
+            let error = redis(version, own).pipe.call_words(&["PING"]).unwrap_err();
             assert!(error.to_string().contains(alert), "{alert}: {error}");
         }
     }
@@ -63,9 +63,11 @@ fn only_valid_certificates_of_the_authority_get_in_and_log_in_their_user() {
     pki.write("server.key", "");
     pki.write("ca.pem", &other.certificate_pem());
     cluster.process(0).signal("-HUP");
-    wait_until("the other authority counts", || redis(&TLS13, Some(&foreign)).try_call(&["PING"]).is_ok());
+    wait_until("the other authority counts", || {
+        redis(&TLS13, Some(&foreign)).pipe.call_words(&["PING"]).is_ok()
+    });
     assert!(
-        redis(&TLS13, Some(&shop)).try_call(&["PING"]).is_err()
+        redis(&TLS13, Some(&shop)).pipe.call_words(&["PING"]).is_err()
             && https(Some(&shop), "GET /metrics").is_err()
     );
     assert_eq!(admin.text(&["PING"]), "PONG", "open connections go on");
@@ -87,7 +89,7 @@ fn optional_certificates_name_users_by_uri() {
     });
     assert_eq!(redis(Some(&shop)).text(&["ACL", "WHOAMI"]), uri);
     assert_eq!(redis(None).text(&["ACL", "WHOAMI"]), "default");
-    assert!(redis(Some(&old)).try_call(&["PING"]).is_err());
+    assert!(redis(Some(&old)).pipe.call_words(&["PING"]).is_err());
 
     let mut admin = redis(None);
     wait_until("the namespace is added", || {

@@ -16,7 +16,7 @@ fn value(bytes: usize, seed: u64) -> Vec<u8> {
 fn large_values(client: &mut TlsClient, name: &str) {
     for bytes in [0, 1_000, 16_350, 16_384, 16_385, 70_000, 1_000_000] {
         let value = value(bytes, bytes as u64);
-        client.send(&[vec![b"SET", name.as_bytes(), &value], vec![b"GET", name.as_bytes()]]).unwrap();
+        client.pipe.send(&[vec![b"SET", name.as_bytes(), &value], vec![b"GET", name.as_bytes()]]).unwrap();
         assert_eq!(client.reply(), ok());
         assert!(client.reply() == Reply::Bulk(value.into()), "{bytes} bytes");
     }
@@ -25,7 +25,7 @@ fn large_values(client: &mut TlsClient, name: &str) {
 /// The client sends everything before it reads, and the replies are more than the sockets hold.
 fn deep_pipeline(client: &mut TlsClient) {
     let values: Vec<_> = (0..3_000).map(|at| value(3_000, at)).collect();
-    client.send(&values.iter().map(|value| vec![&b"ECHO"[..], value]).collect::<Vec<_>>()).unwrap();
+    client.pipe.send(&values.iter().map(|value| vec![&b"ECHO"[..], value]).collect::<Vec<_>>()).unwrap();
     for (at, value) in values.into_iter().enumerate() {
         assert!(client.reply() == Reply::Bulk(value.into()), "reply {at}");
     }
@@ -37,8 +37,8 @@ fn many_clients(pki: &Pki, address: SocketAddr) {
     for round in 0..20 {
         let text = |client: usize, at: u64| value(client * 40, round * 100 + at);
         for (number, client) in clients.iter_mut().enumerate() {
-            (0..4).for_each(|at| client.send(&[vec![b"ECHO", &text(number, at)]]).unwrap());
-            client.stream.conn.refresh_traffic_keys().unwrap();
+            (0..4).for_each(|at| client.pipe.send(&[vec![b"ECHO", &text(number, at)]]).unwrap());
+            client.pipe.stream.conn.refresh_traffic_keys().unwrap();
         }
         for (number, client) in clients.iter_mut().enumerate() {
             (0..4).for_each(|at| assert_eq!(client.reply(), Reply::Bulk(text(number, at).into())));
@@ -49,11 +49,11 @@ fn many_clients(pki: &Pki, address: SocketAddr) {
 /// The server answers what it has got, and then says `close_notify`.
 fn half_close(mut client: TlsClient) {
     assert_eq!(client.text(&["PING"]), "PONG");
-    client.stream.conn.writer().write_all(b"ECHO last\r\n").unwrap();
-    client.stream.conn.send_close_notify();
-    client.stream.flush().unwrap();
+    client.pipe.stream.conn.writer().write_all(b"ECHO last\r\n").unwrap();
+    client.pipe.stream.conn.send_close_notify();
+    client.pipe.stream.flush().unwrap();
     assert_eq!(client.reply(), Reply::Bulk("last".into()));
-    assert_eq!(client.receive().unwrap(), None);
+    assert_eq!(client.pipe.receive_or_end().unwrap(), None);
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn large_values_pipelines_and_many_clients_with_and_without_io_uring() {
         assert!(pki.client(cluster.http(0)).last_request("GET /v1/kv/page").ends_with(&text));
         let mut last = pki.client(cluster.plain(0));
         eventually("all other clients are released", LIMIT, || last.info("connected_clients") == "1");
-        assert_eq!((last.call(&["QUIT"]), last.receive().unwrap()), (ok(), None));
+        assert_eq!((last.call(&["QUIT"]), last.pipe.receive_or_end().unwrap()), (ok(), None));
         cluster.stop(0);
     }
 }
@@ -92,7 +92,7 @@ fn clients_that_do_not_read_are_closed_for_memory_and_others_go_on() {
     let mut good = pki.client(cluster.plain(0));
     let (mut deaf, large) = (pki.client(cluster.plain(0)), value(500_000, 1));
     let sent = (0..1_000).take_while(|_| {
-        deaf.send(&[vec![b"ECHO", &large]]).is_ok() && !cluster.log(0).contains("--client-memory")
+        deaf.pipe.send(&[vec![b"ECHO", &large]]).is_ok() && !cluster.log(0).contains("--client-memory")
     });
     assert!(sent.count() < 1_000, "500 MB were accepted");
     eventually("the client is closed", LIMIT, || cluster.log(0).contains("--client-memory"));

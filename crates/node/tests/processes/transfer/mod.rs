@@ -51,9 +51,9 @@ fn connect(address: SocketAddr) -> Pipe {
 /// Runs a command whose words are separated by spaces, again after `TRYAGAIN`. Any other error fails the test.
 #[track_caller]
 fn say(pipe: &mut Pipe, line: &str) -> Reply {
-    let (words, mut reply) = (Vec::from_iter(line.split(' ').map(str::as_bytes)), Reply::Null);
+    let mut reply = Reply::Null;
     eventually("enough servers answer", PATIENCE, || {
-        reply = pipe.call(&words).unwrap();
+        reply = pipe.say(line).unwrap();
         !matches!(&reply, Reply::Error(text) if text.starts_with(b"TRYAGAIN"))
     });
     assert!(!matches!(reply, Reply::Error(_)), "{line}: {reply:?}");

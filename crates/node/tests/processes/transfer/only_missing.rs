@@ -1,14 +1,13 @@
 //! `import --only-missing` beside clients and failures. A relay puts them at exact places between the commands of the import.
 
 use super::*;
-use crate::harness::{self, Client, add_namespace, text};
+use crate::harness::{self, Client, Relay, add_namespace, text};
 use bytes::BytesMut;
 use clockwise_wire::resp::{Protocol, ReplyWriter, RequestParser};
 use std::{
     io::Read,
-    net::{TcpListener, TcpStream},
+    net::TcpStream,
     sync::{Arc, Mutex},
-    thread,
 };
 
 pub(super) enum Interference {
@@ -25,7 +24,7 @@ use Interference::{After, Answer, Before, LoseReply};
 /// Each happens once, at the first command that begins with its text.
 pub(super) type Interferences = Vec<(&'static str, Interference)>;
 
-fn relay(mut stream: TcpStream, server: SocketAddr, planned: &Mutex<Interferences>) -> Option<()> {
+fn relay(mut stream: &TcpStream, server: SocketAddr, planned: &Mutex<Interferences>) -> Option<()> {
     let (mut pipe, mut parser, mut input) = (connect(server), RequestParser::new(true), BytesMut::new());
     let other = |commands| harness::run(&mut Client::connect(server), commands);
     loop {
@@ -60,14 +59,10 @@ fn relay(mut stream: TcpStream, server: SocketAddr, planned: &Mutex<Interference
 
 /// Runs a command through the relay.
 pub(super) fn run_relayed(cluster: &TestCluster, arguments: &[&str], planned: Interferences) -> Finished {
-    let (listener, planned) = (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::new(Mutex::new(planned)));
-    let (address, server, left) = (listener.local_addr().unwrap(), cluster.plain(0), Arc::clone(&planned));
-    thread::spawn(move || {
-        for (stream, planned) in listener.incoming().zip(std::iter::repeat(planned)) {
-            thread::spawn(move || relay(stream.unwrap(), server, &planned));
-        }
-    });
-    let done = run(address, arguments);
+    let planned = Arc::new(Mutex::new(planned));
+    let (server, left) = (cluster.plain(0), Arc::clone(&planned));
+    let front = Relay::start("127.0.0.1:0", move |stream| relay(stream, server, &planned));
+    let done = run(front.address, arguments);
     assert_eq!(left.lock().unwrap().first().map(|it| it.0), None, "{done:?}");
     done
 }

@@ -140,7 +140,7 @@ fn a_server_that_has_missed_the_replacement_serves_nothing_of_the_old_keys() {
         let mut pipes = ["GET a", "DEL b", "SET a late", "DBSIZE", "KEYS *", "MGET a b"].map(|command| {
             let mut pipe = connect(cluster.plain(late));
             say(&mut pipe, "CW.NAMESPACE USE app");
-            pipe.send(&[command.split(' ').map(str::as_bytes).collect()]).unwrap();
+            pipe.send_lines(&[command]).unwrap();
             (command, pipe)
         });
         std::thread::sleep(Duration::from_secs(3));

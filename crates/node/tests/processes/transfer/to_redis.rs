@@ -1,10 +1,11 @@
 //! `export --to` with a real Redis, compared by ordinary reads of both sides.
 
 use super::*;
-use crate::harness::{Client, Ports, RedisServer, add_namespace};
+use crate::harness::{Client, Ports, RedisServer, Relay, add_namespace};
 use std::{
     io::{self, Read},
-    net::{Shutdown, TcpListener, TcpStream},
+    net::{Shutdown, TcpStream},
+    sync::atomic::{AtomicU64, Ordering},
     thread,
 };
 
@@ -37,21 +38,17 @@ fn assert_equal(source: &mut Client, masters: &[SocketAddr]) {
 }
 
 /// Cuts each connection after more bytes than the one before. An ended connection loses the replies that are on their way.
-fn cutting_relay(address: SocketAddr, target: SocketAddr) {
-    let listener = TcpListener::bind(address).unwrap();
-    let relay = |client: TcpStream, server: TcpStream, bytes: u64| {
+fn cutting_relay(address: SocketAddr, target: SocketAddr) -> Relay {
+    let count = AtomicU64::new(1);
+    Relay::start(address, move |client| {
+        let bytes = count.fetch_add(1, Ordering::SeqCst) * 150_000;
+        let Ok(server) = TcpStream::connect(target) else { return };
         thread::scope(|scope| {
-            scope.spawn(|| io::copy(&mut &server, &mut &client));
-            let _ = io::copy(&mut (&client).take(bytes), &mut &server);
+            scope.spawn(|| io::copy(&mut &server, &mut &*client));
+            let _ = io::copy(&mut client.take(bytes), &mut &server);
             let _ = (client.shutdown(Shutdown::Both), server.shutdown(Shutdown::Write));
         });
-    };
-    thread::spawn(move || {
-        for (count, client) in (1..).zip(listener.incoming()) {
-            let Ok(server) = TcpStream::connect(target) else { return };
-            thread::spawn(move || relay(client.unwrap(), server, count * 150_000));
-        }
-    });
+    })
 }
 
 #[test]
@@ -67,7 +64,7 @@ fn all_types_reach_a_redis_over_broken_connections_and_the_rest_is_named() {
     let (server, mut source) = (cluster.cluster(0), Client::connect(cluster.plain(0)));
     fill(&mut source);
     say(&mut redis.pipe, "RPUSH l old");
-    cutting_relay(relay, address);
+    let _relay = cutting_relay(relay, address);
     let done = run(server, &["export", "--to", &format!("redis://{relay}")]);
     assert!(done.code == Some(0) && done.err.contains("only the target has stay"), "{done:?}");
     assert_equal(&mut source, &[address]);

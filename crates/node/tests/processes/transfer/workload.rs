@@ -32,8 +32,7 @@ fn line(form: &str, key: usize, number: usize) -> String {
 }
 
 fn pipeline(pipe: &mut Pipe, lines: &[String]) -> Vec<Reply> {
-    pipe.send(&Vec::from_iter(lines.iter().map(|line| line.split(' ').map(str::as_bytes).collect())))
-        .unwrap();
+    pipe.send_lines(lines).unwrap();
     lines.iter().map(|_| pipe.receive().unwrap()).collect()
 }
 

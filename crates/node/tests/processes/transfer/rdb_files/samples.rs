@@ -64,10 +64,7 @@ pub(super) fn gzip(bytes: &[u8]) -> Vec<u8> {
 /// The payloads of real servers, each with a file that has its value and then a string.
 pub(super) fn golden() -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
     include_str!("../../../../../commands/src/rdb/golden.txt").lines().map(|line| {
-        let hex = line.rsplit(' ').next().unwrap();
-        let payload = Vec::from_iter(
-            (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()),
-        );
+        let payload = hex::decode(line.rsplit(' ').next().unwrap()).unwrap();
         let header = if line.starts_with("valkey") { "VALKEY080" } else { "REDIS0014" };
         let file =
             file_of(header, &[&payload[..1], b"\x01k", &payload[1..payload.len() - 10], b"\0\x01z\x01v"]);
