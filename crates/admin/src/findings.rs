@@ -171,8 +171,11 @@ impl Findings {
                 Err(why) => all.push(found(Grade::Degraded, Cause::Silent(why.kind.clone()), &why.message)),
                 Ok(StatusReply { view, .. }) => {
                     // Clients are not sent to a server that joins.
-                    let refusal = refusal(view).filter(|_| !server.joins);
-                    all.extend(refusal.map(|why| found(Grade::Unavailable, Cause::NoQuorum, &why)));
+                    if !server.joins
+                        && let Some(why) = refusal(view)
+                    {
+                        all.push(found(Grade::Unavailable, Cause::NoQuorum, &why));
+                    }
                     let flaws = flaws(view, server.joins, survey.changes()).into_iter();
                     all.extend(flaws.map(|(cause, why)| found(Grade::Degraded, cause, &why)));
                 }

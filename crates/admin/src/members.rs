@@ -197,7 +197,7 @@ impl Members {
             // Older members do not report the node id.
             nodes.is_empty() || found().is_none_or(|(_, found)| nodes.contains(&&found.node))
         });
-        addresses.into_iter().zip(is_there).filter_map(|(address, there)| there.then_some(address)).collect()
+        addresses.into_iter().zip(is_there).filter(|(_, there)| *there).map(|(address, _)| address).collect()
     }
 }
 

@@ -124,9 +124,12 @@ impl ReplicaCounts {
 
     /// Fails if counts are set per data centre, but a data centre with servers has no count.
     pub(crate) fn covers(&self, servers: &ServersByDc) -> Result<()> {
+        if self.by_dc.is_empty() {
+            return Ok(());
+        }
         let lacks = |(dc, count): &(&String, &usize)| **count > 0 && !self.by_dc.contains_key(*dc);
         let lacking: Vec<&String> = servers.iter().filter(lacks).map(|(dc, _)| dc).collect();
-        let Some(dc) = lacking.first().filter(|_| !self.by_dc.is_empty()) else { return Ok(()) };
+        let Some(dc) = lacking.first() else { return Ok(()) };
         let mut by_dc = self.by_dc.clone();
         by_dc.extend(lacking.iter().map(|dc| ((*dc).clone(), 0)));
         Err(err!(

@@ -120,7 +120,9 @@ impl LoginFlags {
             return Err(why.into());
         }
         let mut secrets = Vec::new();
-        if let Some(path) = self.login_secret_file.as_ref().filter(|_| user.is_none()) {
+        if let Some(path) = self.login_secret_file.as_ref()
+            && user.is_none()
+        {
             let secret = read_secret_file("--login-secret-file", path)?;
             if secret.is_empty() {
                 return Err(format!("--login-secret-file {}: it is empty", path.display()).into());

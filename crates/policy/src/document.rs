@@ -172,7 +172,10 @@ impl Document {
 }
 
 fn split(bytes: &[u8]) -> Option<(PolicyVersion, &[u8])> {
-    let mut rest = bytes.strip_prefix(&[FORMAT]).filter(|_| bytes.len() <= POLICY_BYTES)?;
+    if bytes.len() > POLICY_BYTES {
+        return None;
+    }
+    let mut rest = bytes.strip_prefix(&[FORMAT])?;
     let version = PolicyVersion::get(&mut rest).filter(|version| version.number > 0)?;
     Some((version, rest))
 }

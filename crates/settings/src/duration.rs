@@ -30,7 +30,10 @@ fn with_units(mut rest: &str) -> Option<u64> {
         let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
         let scale = 10u64.checked_pow(u32::try_from(fraction.len()).ok()?)?;
         let scaled_ms = format!("{whole}{fraction}").parse::<u64>().ok()?.checked_mul(*unit_ms)?;
-        all_ms = all_ms.checked_add(scaled_ms.is_multiple_of(scale).then_some(scaled_ms / scale)?)?;
+        if !scaled_ms.is_multiple_of(scale) {
+            return None;
+        }
+        all_ms = all_ms.checked_add(scaled_ms / scale)?;
         rest = after.trim_start();
         if rest.is_empty() {
             return Some(all_ms);

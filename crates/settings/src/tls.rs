@@ -109,7 +109,7 @@ pub(super) fn client_tls(s: &Settings) -> Result<Option<TlsSettings>, SettingsEr
         user_field: s.tls_auth_clients_user,
         certificate,
         key,
-        authorities: authorities.filter(|_| auth_clients != AuthClients::No),
+        authorities: if auth_clients == AuthClients::No { None } else { authorities },
     }))
 }
 

@@ -159,7 +159,10 @@ impl EvictionWatch {
             Err(error) if error.is(ReplyError::NoPermission) => String::new(),
             memory => memory?,
         };
-        let free = free_bytes(&memory).filter(|_| may_evict(&memory)).unwrap_or(u64::MAX);
+        let free = match free_bytes(&memory) {
+            Some(free) if may_evict(&memory) => free,
+            _ => u64::MAX,
+        };
         let needed = if size(entry) <= free { size(entry) } else { self.growth(entry, only_missing)? };
         // The other half is for the clients of the namespace.
         self.budget_bytes = Some(free.saturating_sub(needed) / 2);

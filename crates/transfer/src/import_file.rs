@@ -74,7 +74,9 @@ fn read<'a>(
         head = read_head(&mut input).map_err(|error| invalid(error.to_string()))?;
     }
     let is_rdb = rdb::begins_file(&head);
-    if let Some(advice) = other_format(&head).filter(|_| !is_rdb) {
+    if let Some(advice) = other_format(&head)
+        && !is_rdb
+    {
         return Err(invalid(advice));
     }
     let input = Cursor::new(head).chain(input);

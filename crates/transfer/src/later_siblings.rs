@@ -105,7 +105,9 @@ impl LaterSiblings<'_> {
                 }
                 Err(setback) => {
                     addition.on_failure(setback.error.decoded());
-                    broken.extend(setback.error.reply().is_none().then_some(index));
+                    if setback.error.reply().is_none() {
+                        broken.push(index);
+                    }
                     failure.get_or_insert((addition.entry, setback));
                 }
             }

@@ -49,7 +49,10 @@ impl PartJoiner {
 
     /// `None`: there is no part, or their types differ.
     pub(crate) fn finish(mut self) -> Option<Value> {
-        let kind = self.kind.filter(|_| !self.is_mixed)?;
+        if self.is_mixed {
+            return None;
+        }
+        let kind = self.kind?;
         if self.spooler.blocks() == 0 {
             return Collection::concat(&self.held).map(Value::Collection);
         }
@@ -59,9 +62,10 @@ impl PartJoiner {
 
     /// Puts the parts before the items of the first collection. False: the siblings have no collection of the parts' type.
     pub(crate) fn prepend_to(mut self, siblings: &mut [Sibling]) -> Result<bool> {
-        let Some(value) = first_collection(siblings).filter(|_| !self.is_empty()) else {
-            return Ok(self.is_empty());
-        };
+        if self.is_empty() {
+            return Ok(true);
+        }
+        let Some(value) = first_collection(siblings) else { return Ok(false) };
         self.push_all(value)?;
         Ok(self.finish().map(|joined| *value = joined).is_some())
     }

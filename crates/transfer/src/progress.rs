@@ -63,7 +63,9 @@ impl Progress {
     pub(crate) fn set_following(&self, current_at: Instant, is_scanning: bool) {
         let mut view = self.lock();
         view.stage = if is_scanning { "scanning" } else { "following" };
-        view.share = view.share.filter(|_| is_scanning);
+        if !is_scanning {
+            view.share = None;
+        }
         view.current_at = Some(current_at);
     }
 

@@ -41,7 +41,9 @@ fn last_ms(text: &str) -> Option<u64> {
         None => (time.strip_suffix('Z').unwrap_or(time), 0),
     };
     let (time, fraction) = time.split_once('.').unwrap_or((time, "999"));
-    fraction.bytes().all(|byte| byte.is_ascii_digit()).then_some(())?;
+    if !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
     let millis: u64 = format!("{fraction:0<3}")[..3].parse().ok()?;
     let [hours, minutes, seconds] = numbers(time, ':', [23, 59, 59])
         .or_else(|| numbers(time, ':', [23, 59]).map(|[hours, minutes]| [hours, minutes, 59]))?;

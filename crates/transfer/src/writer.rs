@@ -477,8 +477,8 @@ impl Writer {
             server,
             error: within(format_args!("key {} could not be written", entry.key), with_advice(error)),
         });
-        if let Some(refusal) =
-            next.as_ref().err().and_then(|it| it.error.decoded()).filter(|_| self.only_missing)
+        if let Some(refusal) = next.as_ref().err().and_then(|it| it.error.decoded())
+            && self.only_missing
         {
             // The next reply is that of the next entry, and `take_back` reads on.
             self.in_doubt += u64::from(refusal == crate::ReplyError::UnknownOutcome);
@@ -542,7 +542,9 @@ impl Writer {
             self.in_doubt += u64::from(self.only_missing);
             self.backlog.push_front(entry);
         }
-        self.last_part.take_if(|_| setback.error.reply() == Some(LOAD_LOST));
+        if setback.error.reply() == Some(LOAD_LOST) {
+            self.last_part = None;
+        }
         self.in_two_steps.clear();
         (self.sent_weight, self.window) = (0, (self.window / 2).max(1));
     }

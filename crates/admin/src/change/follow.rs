@@ -50,7 +50,9 @@ pub fn follow<E: From<Error>>(
         if state != last_state || progress.pace == Some(0) {
             (last_step, last_state) = (Instant::now(), state);
         }
-        if let Some(why) = silent(&progress).filter(|_| last_step.elapsed() > STALL_WITH_SILENT) {
+        if let Some(why) = silent(&progress)
+            && last_step.elapsed() > STALL_WITH_SILENT
+        {
             bail!(Unavailable, "the change stands still, and {why}");
         }
         if last_step.elapsed() > STALL {

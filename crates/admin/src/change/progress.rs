@@ -96,22 +96,14 @@ impl ChangeProgress {
         let copies = |view: &&ChangeView| view.members.iter().any(|part| part.own && part.slots > 0);
         let pace = current().filter(copies).filter_map(|view| view.pace).min();
         let limit = pace.filter(|pace| *pace > 0);
-        let left_ms = (record.stage() == Stage::Copy).then(|| takes_ms(left, limit));
         let obstacles = Obstacle::all(record, views);
         let stands = |part: &MemberProgress| {
             part.awaited && obstacles.get(&part.member).is_some_and(Obstacle::stops_work)
         };
         let goes_on = pace != Some(0) && !members.iter().any(stands);
+        let left_ms = (goes_on && record.stage() == Stage::Copy).then(|| takes_ms(left, limit));
         let new_servers = new_servers(views);
-        ChangeProgress {
-            epoch,
-            stage: record.stage(),
-            members,
-            obstacles,
-            pace,
-            left_ms: left_ms.filter(|_| goes_on),
-            new_servers,
-        }
+        ChangeProgress { epoch, stage: record.stage(), members, obstacles, pace, left_ms, new_servers }
     }
 
     /// The number of slots copied so far, and the total to copy.

@@ -60,7 +60,10 @@ fn views(report: &ReportFlags) -> CommandResult<Views> {
     let first_failure = failures(&answers).next().map(|(_, why)| why.clone());
     let views: Views =
         answers.into_iter().filter_map(|(member, answer)| Some((member, answer.ok()?))).collect();
-    first_failure.filter(|_| views.is_empty()).map_or(Ok(views), |why| Err(why.into()))
+    match first_failure {
+        Some(why) if views.is_empty() => Err(why.into()),
+        _ => Ok(views),
+    }
 }
 
 fn status(report: &ReportFlags) -> CommandResult<()> {
@@ -89,7 +92,9 @@ fn send_to_all(report: &ReportFlags, verb: &str, done: &str) -> CommandResult<()
     let answers = report.server.members()?.each(|client| client.call_words(&["CW.SCALE", verb]).map(drop));
     let failed: Vec<String> = failures(&answers).map(|(member, why)| format!("{member}: {why}")).collect();
     let told = answers.len() - failed.len();
-    if let Some(why) = failed.first().filter(|_| told == 0) {
+    if let Some(why) = failed.first()
+        && told == 0
+    {
         return Err(why.as_str().into());
     }
     report.print(json!({ "done": done, "told": told, "not_told": failed }), || {

@@ -116,7 +116,7 @@ fn outline(value: &Value, depth: usize, out: &mut String) {
     match value {
         Value::Object(fields) => {
             for (name, field) in fields {
-                let time = field.as_str().filter(|_| name == "time").and_then(dated);
+                let time = if name == "time" { field.as_str().and_then(dated) } else { None };
                 match time.or_else(|| leaf(field)) {
                     Some(text) => out.push_str(&format!("{indent}{name}: {text}\n")),
                     None => {

@@ -68,11 +68,11 @@ impl Init {
     fn create(&self, contacts: &mut [Contact]) -> Result<String> {
         let FirstLayout { layout, missing } = initialise(contacts, &self.replicas)?;
         let (spec, servers) = (layout.spec(), contacts.len());
-        let too_few = too_few_servers(spec).into_iter().filter(|_| !self.accept_fewer_servers);
-        alike(&spec.members)
-            .into_iter()
-            .chain(too_few)
-            .for_each(|why| out::complain(&format!("warning: {why}")));
+        let warn = |why| out::complain(&format!("warning: {why}"));
+        alike(&spec.members).into_iter().for_each(warn);
+        if !self.accept_fewer_servers {
+            too_few_servers(spec).into_iter().for_each(warn);
+        }
         let (cluster, replicas, by_dc) =
             (hex(&spec.cluster), spec.replicas, in_brackets(&spec.replicas_by_dc));
         let made = match servers - missing.len() {

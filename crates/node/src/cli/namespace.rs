@@ -197,8 +197,9 @@ fn survey(report: &ReportFlags) -> CommandResult<Vec<(NamespaceView, Option<Name
     let credentials = report.server.credentials()?;
     let survey = Survey::around(ask_first(&report.server.server, &credentials)?.1, &credentials);
     // The role `monitor` gets the list from the status, without the users.
-    let all = listed.or_else(|error| {
-        survey.first.view.namespace_list.clone().filter(|_| error.reply().is_some()).ok_or(error)
+    let all = listed.or_else(|error| match &survey.first.view.namespace_list {
+        Some(list) if error.reply().is_some() => Ok(list.clone()),
+        _ => Err(error),
     })?;
     for server in survey.servers.iter().filter(|server| server.answer.is_err()) {
         out::complain(&format!("warning: {} does not answer, so its load is missing", server.member.member));

@@ -54,7 +54,10 @@ impl RejoinFlags {
         while self.rejoin_if_empty && server.layout().is_none() && !server.is_stopping() {
             sleep(POLL);
             polls_to_skip = polls_to_skip.saturating_sub(1);
-            let Some((member, by)) = server.awaited_member().filter(|_| polls_to_skip == 0) else { continue };
+            if polls_to_skip > 0 {
+                continue;
+            }
+            let Some((member, by)) = server.awaited_member() else { continue };
             match find(settings, &member.to_string(), &by).map_err(|why| why.to_string()) {
                 Ok(_) => {
                     tracing::warn!("the data folder is empty: restarting to rejoin as {member}");

@@ -129,9 +129,9 @@ impl Start {
         let restart = self.rejoin.watch(&settings, &handle);
         let exit = handle.wait();
         listener.close();
-        match restart.filter(|_| !stop_requested.load(Ordering::SeqCst)) {
-            Some(restart) => Err(restart.exec()),
-            None => Ok(exit),
+        match restart {
+            Some(restart) if !stop_requested.load(Ordering::SeqCst) => Err(restart.exec()),
+            _ => Ok(exit),
         }
     }
 }

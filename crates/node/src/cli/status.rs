@@ -198,7 +198,7 @@ fn certificate(name: &str, view: &StatusView) -> String {
 /// Why requests through a server fail.
 fn health(name: &str, view: &StatusView) -> String {
     let Some(health) = &view.health else { return String::new() };
-    let no_writes = health.no_write_quorum.as_ref().filter(|_| health.no_quorum.is_none());
+    let no_writes = if health.no_quorum.is_some() { None } else { health.no_write_quorum.as_ref() };
     let not_ready = health.not_ready.as_ref().filter(|why| Some(*why) != health.no_quorum.as_ref());
     let lines =
         [("NO QUORUM", health.no_quorum.as_ref()), ("NO WRITE QUORUM", no_writes), ("NOT READY", not_ready)];

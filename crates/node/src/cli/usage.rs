@@ -30,9 +30,13 @@ pub(super) fn explained(error: Error, words: &[String]) -> Error {
             "there is no {typed} here. For TLS, `start` takes --tls-cert-file and --tls-key-file, `dev` takes --tls, and the other \
              commands take rediss://, --cacert, --cert and --key\n"
         )
-    } else if let Some(flag) = secret_with(typed, words).filter(|_| unknown) {
+    } else if let Some(flag) = secret_with(typed, words)
+        && unknown
+    {
         format!("unexpected argument after {flag}: write {flag}='TEXT' with the quotes, or use {flag}-file\n")
-    } else if let Some(advice) = redis_advice(typed).filter(|_| is_server_flag) {
+    } else if let Some(advice) = redis_advice(typed)
+        && is_server_flag
+    {
         format!("unexpected argument '{typed}', a setting of Redis: {advice}\n")
     } else if without_password(typed) != typed {
         let text = error.render().to_string().replace(typed, &without_password(typed));

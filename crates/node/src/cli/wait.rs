@@ -88,7 +88,9 @@ impl Wait {
             return Err("--local needs --for ready".into());
         }
         let listen = local.then(listen_of_environment).transpose()?;
-        if let Some(listen) = listen.as_ref().filter(|_| server.server == DEFAULT_SERVER) {
+        if let Some(listen) = listen.as_ref()
+            && server.server == DEFAULT_SERVER
+        {
             server.server = wait_local::reachable(listen.cluster).to_string();
         }
         let http = listen.map(|listen| wait_local::reachable(listen.http));

@@ -127,7 +127,9 @@ impl Dev {
         })?;
         let mut cluster = DevCluster::start(&plan, self.verbose, stop)?;
         cluster.become_ready()?;
-        if let Some(name) = self.namespace.as_ref().filter(|_| !cluster.stopping) {
+        if let Some(name) = self.namespace.as_ref()
+            && !cluster.stopping
+        {
             cluster.make_namespace(name)?;
             place.keep_namespace(name)?;
         }

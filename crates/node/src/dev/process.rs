@@ -136,10 +136,12 @@ impl ServerProcess {
 
     pub(super) fn has_ended(&mut self) -> bool {
         if self.ended.is_none() {
-            self.ended = match &mut self.running {
-                Running::Child(child) => child.try_wait().ok().flatten().map(Some),
-                Running::Found(pid) => test_kill_process(*pid).is_err().then_some(None),
-            };
+            match &mut self.running {
+                Running::Child(child) => self.ended = child.try_wait().ok().flatten().map(Some),
+                // Only a parent learns the exit status.
+                Running::Found(pid) if test_kill_process(*pid).is_err() => self.ended = Some(None),
+                Running::Found(_) => {}
+            }
         }
         self.ended.is_some()
     }

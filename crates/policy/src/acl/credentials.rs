@@ -49,7 +49,7 @@ impl Credentials {
 
     /// The passwords that count on a server with this start-up password.
     pub(super) fn hashes(&self, startup: Option<&PasswordHash>) -> impl Iterator<Item = PasswordHash> {
-        let startup = startup.copied().filter(|_| self.startup != StartupPassword::Unused);
+        let startup = if self.startup == StartupPassword::Unused { None } else { startup.copied() };
         startup.into_iter().chain(self.passwords.iter().copied().filter(move |hash| Some(*hash) != startup))
     }
 

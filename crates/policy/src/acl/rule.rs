@@ -167,8 +167,11 @@ fn check_target(rule: &CommandRule) -> Result<(), &'static str> {
     if target.strip_prefix(b"@").and_then(Category::find).is_some() || is_command(target) {
         return Ok(());
     }
+    if !rule.allows {
+        return Err(UNKNOWN);
+    }
     // What is left is `+command|first-argument`.
-    let bar = target.iter().rposition(|byte| *byte == b'|').filter(|_| rule.allows).ok_or(UNKNOWN)?;
+    let bar = target.iter().rposition(|byte| *byte == b'|').ok_or(UNKNOWN)?;
     let (command, argument) = (&target[..bar], &target[bar + 1..]);
     let has_subcommands = find(command).is_some_and(|spec| !spec.subcommands.is_empty())
         || redis_commands::has_subcommands(command);

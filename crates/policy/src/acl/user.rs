@@ -346,14 +346,11 @@ impl User {
     pub fn restoring_rules(&self) -> Vec<Vec<u8>> {
         let (mut rules, as_new) =
             (self.stored_rules(), Rule::Startup(StartupPassword::AcceptedOrNoPass).shown());
-        let passwords =
-            (rules.extract_if(.., |rule| *rule == as_new).count() == 0).then_some(Rule::ResetPasswords);
-        let resets = passwords.into_iter().chain([
-            Rule::AllKeys(false),
-            Rule::AllChannels(false),
-            Rule::AllCommands(false),
-        ]);
-        resets.map(|rule| rule.shown()).chain(rules).collect()
+        let keeps_passwords = rules.contains(&as_new);
+        rules.retain(|rule| *rule != as_new);
+        let mut resets = if keeps_passwords { Vec::new() } else { vec![Rule::ResetPasswords] };
+        resets.extend([Rule::AllKeys(false), Rule::AllChannels(false), Rule::AllCommands(false)]);
+        resets.into_iter().map(|rule| rule.shown()).chain(rules).collect()
     }
 
     /// The user's line in `ACL LIST`.

@@ -139,7 +139,9 @@ impl Copies {
             (copy.is_relinked, copy.has_spoken) = (false, true);
             copy.heard_until_ms = situation.now_ms + HEARD_MS;
             copy.awaits_store |= is_news || !self.is_stored && message.asks != 0;
-            if let Some(check) = self.check.as_mut().filter(|_| message.answers == self.question) {
+            if let Some(check) = self.check.as_mut()
+                && message.answers == self.question
+            {
                 *check.answers.entry(from).or_default() |= message.is_current;
             }
         }
@@ -188,7 +190,9 @@ impl Copies {
         if document.version() <= self.record.version() {
             return false;
         }
-        if let Some(check) = self.check.as_mut().filter(|_| self.record.is_missing()) {
+        if let Some(check) = self.check.as_mut()
+            && self.record.is_missing()
+        {
             // The first document may come late and from an outdated peer, so the others get their time from now.
             check.since_ms = situation.now_ms;
         }
@@ -342,7 +346,7 @@ impl Copies {
     }
 
     fn message(&self, with_document: bool) -> PolicyMessage {
-        let document = self.record.document().filter(|_| with_document);
+        let document = if with_document { self.record.document() } else { None };
         PolicyMessage {
             version: self.record.version(),
             is_current: self.is_current(),

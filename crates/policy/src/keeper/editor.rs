@@ -111,7 +111,8 @@ impl Editor {
             return;
         }
         // A document proves that all members are upgraded.
-        let refusal = situation.key_refusal.as_ref().filter(|_| copies.record().document().is_none());
+        let refusal =
+            if copies.record().document().is_some() { None } else { situation.key_refusal.as_ref() };
         self.give_up(refusal, copies, situation, effects);
         // An edit of an outdated copy could replace a newer version, if the key has lost that version.
         let edits = if copies.is_current() { ROUND_EDITS } else { 0 };

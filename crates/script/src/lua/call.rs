@@ -195,7 +195,9 @@ impl Running {
         let receivers = self.keys.publish(&message, view).map_err(Refusal::End)?;
         *bytes += message.encoded_bytes();
         *count += 1;
-        self.messages.extend(receivers.is_none().then_some(message));
+        if receivers.is_none() {
+            self.messages.push(message);
+        }
         Ok(receivers.unwrap_or(Reply::Integer(0)))
     }
 

@@ -107,7 +107,7 @@ fn line(lua: &Lua, state: &State) -> Option<usize> {
     let found = (1..LEVELS).find_map(|level| {
         let found = lua.inspect_stack(level, |debug| {
             let source = debug.source();
-            debug.current_line().filter(|_| is_script(source.source.as_deref()))
+            if is_script(source.source.as_deref()) { debug.current_line() } else { None }
         });
         found.flatten()
     });

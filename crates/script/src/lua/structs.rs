@@ -187,7 +187,9 @@ fn packed(budget: &Budget, mut args: Arguments<'_>) -> Result<Vec<u8>> {
                     return Err(budget.exceed(Excess::Memory));
                 }
                 out.extend_from_slice(bytes);
-                out.extend((field.kind == Kind::Terminated).then_some(0));
+                if field.kind == Kind::Terminated {
+                    out.push(0);
+                }
             }
         }
     }

@@ -65,8 +65,8 @@ impl AclFile {
                 }
             }
         }
-        if let Some((number, password)) =
-            password.filter(|_| users.iter().all(|(_, name, _)| name != "default"))
+        if let Some((number, password)) = password
+            && users.iter().all(|(_, name, _)| name != "default")
         {
             users.push((
                 number,

@@ -89,8 +89,10 @@ impl RedisUser {
 
     /// Whether this is `default` as a new Redis has it. There is nothing to import then.
     pub fn is_open_default(&self) -> bool {
-        let user =
-            self.rules.as_deref().filter(|_| self.name == "default").and_then(|rules| apply(rules).ok());
+        if self.name != "default" {
+            return false;
+        }
+        let user = self.rules.as_deref().and_then(|rules| apply(rules).ok());
         user.is_some_and(|user| user.is_enabled() && user.is_nopass(None) && user.has_all_rules())
     }
 

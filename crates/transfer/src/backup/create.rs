@@ -248,7 +248,10 @@ fn choose_chain(location: &Location, summary: &mut Summary, full: bool) -> Resul
     let catalog = Catalog::read(&*location.storage)?;
     let newest = catalog.of_cluster(&summary.cluster).first().copied();
     summary.sequence = newest.map_or(0, |(newest, _)| newest.sequence).saturating_add(1);
-    let Some((newest, is_complete)) = newest.filter(|_| !full) else { return Ok(Vec::new()) };
+    if full {
+        return Ok(Vec::new());
+    }
+    let Some((newest, is_complete)) = newest else { return Ok(Vec::new()) };
     // A key file that was forgotten or mixed up must not begin a chain unnoticed.
     let advised = |error| BackupError::Key(format!("{error}. To change or drop the key, add --full"));
     newest.key(location.key.as_ref()).map_err(advised)?;

@@ -112,13 +112,15 @@ impl<'a> Destinations<'a> {
         mut reading: ReadOptions,
     ) -> PresentEntries {
         let pattern = reading.pattern.clone();
-        reading.pattern.take_if(|_| mode == RestoreMode::Fill);
+        if mode == RestoreMode::Fill {
+            reading.pattern = None;
+        }
         let is_read =
             mode != RestoreMode::Replace && (mode != RestoreMode::OnlyMissing || room_bytes.is_some());
-        let entries = self
-            .cluster_of(keyspace)
-            .filter(|_| is_read)
-            .map(|it| Reader::new(&it, reading).entries(reader::ALL));
+        let entries = match self.cluster_of(keyspace) {
+            Some(cluster) if is_read => Some(Reader::new(&cluster, reading).entries(reader::ALL)),
+            _ => None,
+        };
         let title = keyspace
             .map_or("the cluster".to_owned(), |it| format!("namespace {}", self.namespaces[&it].wanted.name));
         PresentEntries::new(Box::new(entries.into_iter().flatten()), title, mode)
@@ -149,13 +151,12 @@ impl<'a> Destinations<'a> {
     /// Whether a cache has more staged than its size allows. It evicts that only after the switch.
     pub(super) fn overfills_cache(&self) -> Result<bool> {
         for (place, destination) in &self.namespaces {
-            let limits = &destination
-                .found
-                .as_ref()
-                .filter(|_| !destination.is_new)
-                .unwrap_or(&destination.wanted)
-                .limits;
-            if let Some(max_bytes) = limits.max_bytes.filter(|_| limits.evicts())
+            let limits = match &destination.found {
+                Some(found) if !destination.is_new => &found.limits,
+                _ => &destination.wanted.limits,
+            };
+            if let Some(max_bytes) = limits.max_bytes
+                && limits.evicts()
                 && let Some(staged) = self.cluster_of(Some(*place))
                 && Retry::new(&staged, &Progress::default())
                     .call(|it| info_number(it, "memory", "used_memory"))?

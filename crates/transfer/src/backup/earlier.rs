@@ -45,7 +45,7 @@ impl<'a, 'b> EarlierKeys<'a, 'b> {
 
     /// False at the end of the index.
     fn read_ahead(&mut self) -> bool {
-        let Some(index) = self.index.as_mut().filter(|_| self.failure.is_none()) else { return false };
+        let (Some(index), None) = (&mut self.index, &self.failure) else { return false };
         let next = index.next_record().map_err(|error| self.failure = Some(error));
         next.ok().flatten().map(|record| self.ahead.push_back(record)).is_some()
     }

@@ -196,8 +196,11 @@ impl StoredManifest {
         let (text, last) =
             whole.and_then(|whole| Some(whole.split_at(whole.rfind('\n')? + 1))).ok_or_else(changed)?;
         let (checksum, mac) = last.split_once(' ').unwrap_or((last, ""));
+        if sha256(text.as_bytes()) != checksum {
+            return Err(changed());
+        }
         let lines = text.strip_prefix(FORMAT).and_then(|rest| rest.split_once('\n'));
-        let (version, json) = lines.filter(|_| sha256(text.as_bytes()) == checksum).ok_or_else(changed)?;
+        let (version, json) = lines.ok_or_else(changed)?;
         if !VERSIONS.contains(&version) {
             return Err(BackupError::TooNew(objects.place(MANIFEST)));
         }

@@ -65,10 +65,11 @@ impl Replacement {
             edit(client, &["REPLACE", name, &id])?;
             let PolicyView { members, .. } = client.json(&[b"CW.POLICY"])?;
             let behind = members.iter().filter(|it| !it.up_to_date && owners.contains(&it.member));
+            if 2 * behind.count() < owners.len() {
+                return Ok(());
+            }
             let message = "no majority of its owners has confirmed the switch".to_owned();
-            (2 * behind.count() < owners.len())
-                .then_some(())
-                .ok_or(Error { kind: ErrorKind::Unavailable, message })
+            Err(Error { kind: ErrorKind::Unavailable, message })
         });
         self.is_switched = switched.is_ok();
         Ok(switched.map_err(|why| format!("namespace {name} has either all its old keys or all of the backup: {why}. Run the command again"))?)

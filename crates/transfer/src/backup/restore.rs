@@ -141,8 +141,10 @@ pub fn restore(
     let applied = configured.and_then(|()| policy.map(|policy| policy.apply(cluster, only)).transpose());
     let (users, settings) =
         applied.map_err(|why| format!("the keys are restored, but {why}"))?.unwrap_or_default();
-    let unasked = Policy::decode(&json).ok().filter(|_| !options.with_users && options.new_name.is_none());
-    let left_out = unasked.map(|policy| policy.counts(only)).unwrap_or_default();
+    let left_out = match Policy::decode(&json) {
+        Ok(policy) if !options.with_users && options.new_name.is_none() => policy.counts(only),
+        _ => Default::default(),
+    };
     Ok(Restored {
         summary: summary.clone(),
         written,
@@ -274,9 +276,13 @@ impl<'a> Restorable<'a> {
                 .share_watch(&evictions, destinations.target(keyspace).is_some_and(|it| it.limits.evicts())))
         };
         let write = |writer: Option<&mut Writer>, entry: Entry| {
-            let Some(writer) = writer.filter(|_| is_wanted(&entry)) else { return Ok(()) };
-            watch.note(&entry);
-            Ok(writer.write(entry)?)
+            if let Some(writer) = writer
+                && is_wanted(&entry)
+            {
+                watch.note(&entry);
+                writer.write(entry)?;
+            }
+            Ok(())
         };
         let finish = |mut writer: Writer| {
             refused.append(writer.take_refused()?);
@@ -294,7 +300,8 @@ impl<'a> Restorable<'a> {
             let open = |it| Ok(destinations.present(it, RestoreMode::Merge, None, options.reading()));
             let compare = |present: Option<&mut PresentEntries>, entry: Entry| {
                 options.progress.add(1, entry.bytes() as u64);
-                if let Some(present) = present.filter(|_| is_wanted(&entry))
+                if let Some(present) = present
+                    && is_wanted(&entry)
                     && present.lacks(&entry)?
                     && refused.may_contain(&entry.key)
                     && entry.siblings.iter().any(|it| is_surely_live(it, offset_ms))

@@ -198,7 +198,8 @@ impl Follower {
         }
         let mut due =
             BTreeSet::from_iter(keys.into_iter().filter(|key| !self.throttle.holds(key, since, began)));
-        let reread = self.untold.take_if(|_| self.scan.is_none() && (is_urgent || began >= self.next_reread));
+        let may_reread = self.scan.is_none() && (is_urgent || began >= self.next_reread);
+        let reread = if may_reread { self.untold.take() } else { None };
         match reread {
             Some((untold, _)) if untold == Untold::Keys || self.streams.has_overflowed => {
                 sides.begin_scan();

@@ -117,7 +117,9 @@ impl<'a> Mirror<'a> {
         } else {
             WatchedSource::unwatched(source, progress)
         };
-        if let Some(shortcoming) = watched.shortcoming().filter(|_| follows) {
+        if let Some(shortcoming) = watched.shortcoming()
+            && follows
+        {
             progress.warn(shortcoming.to_owned());
         }
         writer.abandoned = Some(Vec::new());
@@ -159,7 +161,10 @@ impl<'a> Mirror<'a> {
 
     /// While a source is followed: its writes before this time have been copied, in milliseconds since 1970.
     pub fn complete_at_ms(&self) -> Option<u64> {
-        let current_at = self.follower.current_at.filter(|_| self.follows)?;
+        if !self.follows {
+            return None;
+        }
+        let current_at = self.follower.current_at?;
         Some(now_ms().saturating_sub(current_at.elapsed().as_millis() as u64))
     }
 
@@ -190,7 +195,9 @@ impl<'a> Mirror<'a> {
         if !had_extra && self.follower.extra_keys > 0 {
             self.warn_of_extra_keys();
         }
-        if let Some(current_at) = self.follower.current_at.filter(|_| self.follows) {
+        if let Some(current_at) = self.follower.current_at
+            && self.follows
+        {
             self.sides.progress.set_following(current_at, self.follower.is_scanning());
             let paced_ms =
                 (ROUND_BYTES * 1_000 / self.sides.source.limits.pace.bytes_per_second()).min(1_000);

@@ -81,9 +81,10 @@ impl MovedItems {
 
     fn enter(&mut self, before: &[u8]) {
         self.depth += 1;
-        let Some(before) = before.trim_ascii_end().strip_suffix(b":").filter(|_| self.open.is_none()) else {
+        if self.open.is_some() {
             return;
-        };
+        }
+        let Some(before) = before.trim_ascii_end().strip_suffix(b":") else { return };
         let quote = memchr::memrchr_iter(b'"', before).nth(1).unwrap_or(before.len());
         let name: String = serde_json::from_slice(&before[quote..]).unwrap_or_default();
         if let "value" | "value_base64" = &name[..] {

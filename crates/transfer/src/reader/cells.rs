@@ -239,7 +239,7 @@ impl CellScan {
     }
 
     fn read_window(&mut self, baseline: &mut dyn Baseline) -> Result<(), Setback> {
-        let torn_slot = self.after.as_ref().filter(|_| self.snapshot.is_none()).map(Key::slot);
+        let torn_slot = if self.snapshot.is_none() { self.after.as_ref().map(Key::slot) } else { None };
         let (mut snapshot, server) = self.snapshot.take().map_or_else(|| self.take_snapshot(), Ok)?;
         let pattern = self.options.pattern.clone().map(Pattern::new);
         let is_wanted =
@@ -258,8 +258,8 @@ impl CellScan {
             WindowEnd::BeforeRank(rank) => (rank, None),
             WindowEnd::Complete => (end, None),
         };
-        (self.snapshot, self.ready) =
-            ((self.next_rank < end).then_some((snapshot, server)), window.entries.into());
+        self.snapshot = if self.next_rank < end { Some((snapshot, server)) } else { None };
+        self.ready = window.entries.into();
         Ok(())
     }
 
@@ -322,7 +322,9 @@ impl EntrySource for CellScan {
         while self.ready.is_empty() {
             if let Some(by_key) = &mut self.by_key {
                 self.ready.extend(by_key.next_entry(baseline)?);
-                self.by_key.take_if(|_| self.ready.is_empty());
+                if self.ready.is_empty() {
+                    self.by_key = None;
+                }
             } else if self.next_rank >= self.all.end {
                 break;
             } else if self.cluster.is_confined() {

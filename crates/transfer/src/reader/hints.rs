@@ -100,7 +100,10 @@ fn doubt(statuses: &[HintStatus], age: Duration) -> Option<Doubt> {
         return Some(if down == 0 { Doubt::Passing(why) } else { Doubt::Lasting(why) });
     }
     // With one owner down, the others are a majority that has each write, or gets it as a hint.
-    let held = earlier.next().filter(|_| down >= 2)?;
+    if down < 2 {
+        return None;
+    }
+    let held = earlier.next()?;
     Some(Doubt::Lasting(format!("{down} servers are down, and stand-ins hold writes for {}", held.member)))
 }
 

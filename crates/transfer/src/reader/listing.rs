@@ -189,7 +189,9 @@ impl Listing {
         let (first_rank, cursor) = (cursor >> RANK_SHIFT, cursor.to_string());
         let mut command = vec![&b"CW.LIST"[..], cursor.as_bytes(), b"COUNT", COUNT];
         command.extend(self.pattern.iter().flat_map(|pattern| [&b"MATCH"[..], pattern]));
-        command.extend(self.with_digests.then_some(&b"DIGESTS"[..]));
+        if self.with_digests {
+            command.push(b"DIGESTS");
+        }
         let page = client
             .call(&command)
             .and_then(|reply| {

@@ -137,7 +137,7 @@ impl WindowReader {
         let mut held_bytes: usize = self.listed.iter().map(weight).sum();
         while let Some((position, listed)) = self.snapshot.next_key().map_err(lost)? {
             let key = Key::new(position.database, position.name);
-            let digest = self.digest(&listed.record).filter(|_| is_wanted(&key));
+            let digest = if is_wanted(&key) { self.digest(&listed.record) } else { None };
             let is_known = digest.is_some_and(|digest| baseline.has(&key, digest));
             // The owners have also read what is not wanted. A value that is still to be fetched counts then.
             let unfetched = if digest.is_none() || is_known { listed.omitted_bytes as usize } else { 0 };

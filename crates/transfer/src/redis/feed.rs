@@ -84,7 +84,10 @@ impl ChangeFeed {
         }
         let mut channels = None;
         if !start_tracking(&mut server)? {
-            channels = notification_channels(&mut server, assumes_notifications)?.filter(|_| counts_commands);
+            channels = notification_channels(&mut server, assumes_notifications)?;
+            if !counts_commands {
+                return Ok(None);
+            }
             let Some(channels) = channels else { return Ok(None) };
             if server.call_optional(&[b"PSUBSCRIBE", channels.as_bytes()])?.is_none() {
                 return Ok(None);

@@ -14,11 +14,11 @@ pub(super) struct MasterHistory {
 
 impl MasterHistory {
     pub(super) fn of(info: &str) -> MasterHistory {
+        let has_backlog = field(info, "repl_backlog_active") == Some("1");
         let position = |id, offset| Some((field(info, id)?.to_owned(), number(info, offset)?));
         MasterHistory {
             run_id: field(info, "run_id").map(str::to_owned),
-            position: position("master_replid", "master_repl_offset")
-                .filter(|_| field(info, "repl_backlog_active") == Some("1")),
+            position: if has_backlog { position("master_replid", "master_repl_offset") } else { None },
             inherited: position("master_replid2", "second_repl_offset")
                 .map(|(id, next)| (id, next.saturating_sub(1))),
         }

@@ -59,9 +59,10 @@ impl SourceKey {
     }
 
     pub(crate) fn storable(&self) -> Option<Key> {
-        let database =
-            Database::new(self.database).filter(|_| self.name.len() <= clockwise_core::limits::KEY_BYTES)?;
-        Some(Key::new(database, self.name.clone()))
+        if self.name.len() > clockwise_core::limits::KEY_BYTES {
+            return None;
+        }
+        Some(Key::new(Database::new(self.database)?, self.name.clone()))
     }
 }
 

@@ -182,7 +182,7 @@ impl RedisServer {
                 "the source is at its maxmemory, where any connection can make it evict keys or refuse writes: raise that limit",
             ),
         ];
-        effects.into_iter().filter_map(|(applies, text)| applies.then_some(text))
+        effects.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text)
     }
 
     /// Reads `INFO` again, and fails if the server is unfit as a source.

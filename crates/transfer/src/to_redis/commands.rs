@@ -93,7 +93,9 @@ pub(super) fn build(key: &[u8], value: &Value, version: RedisVersion, emit: Emit
             for (at, item) in piece.iter().enumerate() {
                 command.extend(scores.get(at).map(String::as_bytes));
                 command.push(item.key);
-                command.extend((kind == ValueType::Hash).then_some(item.value));
+                if kind == ValueType::Hash {
+                    command.push(item.value);
+                }
             }
             emit(&command)?;
         }
@@ -124,7 +126,9 @@ fn build_stream(
             if Some(id) != before {
                 emit(&[b"XADD", key, &text(id), b"", b""])?;
                 // The leading ones are trimmed, which leaves the highest deleted id as it is.
-                deleted.extend((!is_leading).then_some(id));
+                if !is_leading {
+                    deleted.push(id);
+                }
             }
         }
         Ok(())

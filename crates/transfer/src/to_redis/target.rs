@@ -125,7 +125,10 @@ impl RedisTarget {
     /// Closes all connections, and asks where the slots are now.
     pub(super) fn reset(&mut self) {
         self.connections.clear();
-        let mut known = std::iter::once(&self.address).chain(self.masters()).filter(|_| self.is_cluster());
+        if !self.is_cluster() {
+            return;
+        }
+        let mut known = std::iter::once(&self.address).chain(self.masters());
         if let Some(slots) = known.find_map(|address| SlotMap::fetch(&mut self.open(address).ok()?).ok()) {
             self.slots = Some(slots);
         }

@@ -175,9 +175,11 @@ impl<'a> RedisWriter<'a> {
                 (outgoing.siblings > 1).then_some(SkipReason::Siblings(outgoing.siblings))
             }
             Err(error) if may_pass(&error) => return Ok(Some(error)),
-            Err(error) => match error.reply().filter(|_| self.is_about_the_key(&error, &outgoing.key)) {
-                Some(reply) => Some(SkipReason::Refused(reply.to_owned())),
-                None => return Err(within(format_args!("key {}", outgoing.key), self.target.explain(error))),
+            Err(error) => match error.reply() {
+                Some(reply) if self.is_about_the_key(&error, &outgoing.key) => {
+                    Some(SkipReason::Refused(reply.to_owned()))
+                }
+                _ => return Err(within(format_args!("key {}", outgoing.key), self.target.explain(error))),
             },
         };
         if self.failing_since.take().is_some() {

@@ -105,7 +105,8 @@ impl ClientActivity {
             found.may_be_split |= now.down_members > 1;
             found.has_late_writes |= now.may_hold_unseen_writes
                 || now.knows_hints && earlier.is_none_or(|it| it.live_nodes != now.live_nodes);
-            let Some(earlier) = is_new.then_some(&zero).or(earlier) else { continue };
+            let earlier = if is_new { Some(&zero) } else { earlier };
+            let Some(earlier) = earlier else { continue };
             let mut explained = earlier.writes;
             for (address, writes) in sent {
                 if after.get(address).or(before.get(address)).is_none_or(|it| it.node == now.node) {

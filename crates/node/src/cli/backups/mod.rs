@@ -158,15 +158,14 @@ fn print_verdicts(verdicts: &[Verdict], as_json: bool, has_key: bool) -> Command
     let bad = verdicts.iter().filter(|verdict| !verdict.problems.is_empty()).count();
     if as_json {
         out::line(format!("{:#}", json!({ "good": bad == 0, "backups": verdicts })))?;
-    }
-    for Verdict { id, encrypted, problems } in verdicts.iter().filter(|_| !as_json) {
-        if problems.is_empty() {
-            out::line(format!(
-                "{id}: good{}",
-                if has_key && !encrypted { ", but not encrypted" } else { "" }
-            ))?;
+    } else {
+        for Verdict { id, encrypted, problems } in verdicts {
+            if problems.is_empty() {
+                let remark = if has_key && !encrypted { ", but not encrypted" } else { "" };
+                out::line(format!("{id}: good{remark}"))?;
+            }
+            problems.iter().try_for_each(|why| out::line(format!("{id}: {why}")))?;
         }
-        problems.iter().try_for_each(|why| out::line(format!("{id}: {why}")))?;
     }
     match verdicts.iter().find_map(|verdict| verdict.problems.first()) {
         None => Ok(ExitCode::SUCCESS),

@@ -160,7 +160,8 @@ impl PlanFlags {
         let PlanFlags { change, commit, wait, new_servers, report } = self;
         let (mut request, mut members) = (ChangeRequest::from(change), new_servers.members(&report.server)?);
         request.resolve(&mut members)?;
-        show_or_begin(&mut members, &request, commit.then_some(wait), &report)
+        let action = if commit { PlanAction::Begin { wait } } else { PlanAction::Save };
+        show_or_begin(&mut members, &request, action, &report)
     }
 }
 
@@ -171,19 +172,27 @@ impl NamespaceMoveFlags {
             to.iter().map(|it| it.trim().to_owned()).filter(|it| it != "auto" || to.len() > 1).collect();
         let request =
             ChangeRequest { namespace: Some(NamespaceTarget { name, servers }), ..ChangeRequest::default() };
-        show_or_begin(&mut report.server.members()?, &request, (!plan).then_some(!no_wait), &report)
+        let action = if plan { PlanAction::Save } else { PlanAction::Begin { wait: !no_wait } };
+        show_or_begin(&mut report.server.members()?, &request, action, &report)
     }
 }
 
-/// Plans a change. `commit` tells whether to wait for its end; with `None` the plan is only kept.
+/// What happens to a plan after it is shown.
+enum PlanAction {
+    /// It is kept for `cluster commit`.
+    Save,
+    /// With `wait`, the command ends when the change has ended.
+    Begin { wait: bool },
+}
+
 fn show_or_begin(
     members: &mut Members,
     request: &ChangeRequest,
-    commit: Option<bool>,
+    action: PlanAction,
     report: &ReportFlags,
 ) -> CommandResult<()> {
     let plan = plan(members, request)?;
-    if let Some(wait) = commit {
+    if let PlanAction::Begin { wait } = action {
         if !report.json {
             out::line(plan_page(&plan))?;
         }

@@ -123,7 +123,9 @@ impl SourceFindings {
             );
         }
         let uptime_s = survey.fields("uptime_in_seconds").filter_map(|it| it.parse::<u64>().ok()).min();
-        if let Some(uptime_s) = uptime_s.filter(|_| !survey.calls.is_empty()) {
+        if let Some(uptime_s) = uptime_s
+            && !survey.calls.is_empty()
+        {
             let time = span(uptime_s.saturating_add(1).saturating_mul(1_000));
             self.note(
                 "commands",

@@ -80,7 +80,7 @@ impl Bucket {
             KeySource::of_variables(variable, format!("https://sts.{}", aws_domain(region)?), ca_file)?;
         // A profile may describe other storage than the one for which the variables have a key.
         let uses_profile = keys.is_none();
-        let configured = |name: &str| profile.word(name).filter(|_| uses_profile);
+        let configured = |name: &str| if uses_profile { profile.word(name) } else { None };
         let url = given(&options.endpoint, ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"])
             .or_else(|| ["s3.endpoint_url", "endpoint_url"].into_iter().find_map(configured));
         let route = |region: &str| -> Result<BucketRoute, String> {
@@ -112,7 +112,8 @@ impl Bucket {
     fn send(&self, request: &Request<'_>) -> Result<Response, String> {
         let mut response = self.send_to(&self.route.borrow(), request)?;
         let is_refused = |response: &Response| matches!(response.status, 301 | 307 | 400 | 403);
-        if let Some(fallback) = self.fallback.take().filter(|_| is_refused(&response))
+        if let Some(fallback) = self.fallback.take()
+            && is_refused(&response)
             && let Some(second) = self.send_to(&fallback, request).ok().filter(|second| !is_refused(second))
         {
             self.route.replace(fallback);

@@ -6,7 +6,10 @@ use std::net::IpAddr;
 pub(super) fn covers(list: &str, host: &str, port: u16) -> bool {
     let port = format!(":{port}");
     list.to_ascii_lowercase().split([',', ' ', '\t']).filter(|entry| !entry.is_empty()).any(|entry| {
-        let entry = entry.strip_suffix(&port).filter(|_| entry.parse::<IpAddr>().is_err()).unwrap_or(entry);
+        let entry = match entry.strip_suffix(&port) {
+            Some(host) if entry.parse::<IpAddr>().is_err() => host,
+            _ => entry,
+        };
         entry == "*"
             || match host.parse() {
                 Ok(address) => is_in_range(address, entry) == Some(true),
