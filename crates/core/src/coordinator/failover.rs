@@ -97,9 +97,9 @@ impl Failover {
     #[cold]
     pub(super) fn late_answer(&self, request: &Request, cx: &Context<'_>) -> Outcome {
         let hash = change_hash(request, cx);
-        match self.abandoned.values().find(|it| it.change_hash == hash).map(|it| it.answer.clone()) {
-            Some(Some(answer)) => Outcome::Changed(answer),
-            Some(None) => Outcome::Rejected(Rejected::Overloaded),
+        match self.abandoned.values().find(|it| it.change_hash == hash) {
+            Some(Abandoned { answer: Some(answer), .. }) => Outcome::Changed(answer.clone()),
+            Some(Abandoned { answer: None, .. }) => Outcome::Rejected(Rejected::Overloaded),
             None => Outcome::Rejected(Rejected::BadRequest),
         }
     }

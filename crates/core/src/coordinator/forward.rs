@@ -99,10 +99,12 @@ impl Coordinator {
             let has_asked = matches!(forward.reason, Some(Rejected::NoQuorum { .. }));
             is_fit && has_asked && !cx.holds(slot) && reaches_majority(slot, Level::MAJORITY, cx).is_ok()
         };
-        match next.or_else(|| may_do_it().then_some(me)) {
-            None => self.finish(op, Outcome::Rejected(forward.refusal(operation.required)), cx),
+        match next {
             Some(next) if next != me => self.forward_to(op, next, cx),
-            Some(_) => match self.take_forward(op, cx) {
+            None if !may_do_it() => {
+                self.finish(op, Outcome::Rejected(forward.refusal(operation.required)), cx)
+            }
+            _ => match self.take_forward(op, cx) {
                 (origin, request) if is_rmw => self.propose_here(origin, slot, request, cx),
                 (origin, request) => self.begin_read(origin, slot, request, cx),
             },
@@ -211,13 +213,15 @@ impl Coordinator {
         let is_queued = forward.is_queued;
         // A new id, so that late answers to the old id are ignored.
         let renamed = self.operations.rename(op);
-        let queue = self.operations.get(renamed).filter(|_| is_queued).map(Operation::queue);
+        let queue = if is_queued { self.operations.get(renamed).map(Operation::queue) } else { None };
         match again {
             _ if queue.is_some_and(|id| !self.queues.hand_back(&id, op, renamed, again)) => {
                 self.finish(renamed, Outcome::Rejected(Rejected::Overloaded), cx);
             }
             Again::Elsewhere => self.forward_next(renamed, cx),
-            Again::Soon => self.resends.extend((!is_queued).then_some((renamed, member))),
+            // Its queue sends it again.
+            Again::Soon if is_queued => {}
+            Again::Soon => self.resends.push((renamed, member)),
         }
         true
     }

@@ -3,7 +3,7 @@
 
 use super::{
     Coordinator,
-    operation::{Minted, Operation, OperationKind, Origin},
+    operation::{Again, Minted, Operation, OperationKind, Origin},
 };
 use crate::{
     bug::Bug,
@@ -22,6 +22,13 @@ use crate::{
 use alloc::sync::Arc;
 use bytes::Bytes;
 
+/// A write that is minted, and not stored yet.
+struct NewWrite {
+    write: Write,
+    /// The key had a live value.
+    existed: bool,
+}
+
 impl Coordinator {
     /// Creates the write of an operation over this server's record and stores it.
     pub(crate) fn mint_write(
@@ -35,7 +42,7 @@ impl Coordinator {
         if let Some(operation) = self.operations.get(op).filter(|write| write.needs_read_phase(cx)) {
             // A new layout was installed during the disk read. The new owners may know a higher mark.
             let queue = operation.queue();
-            self.requeue(op, false, cx);
+            self.requeue(op, Again::Soon, cx);
             return self.advance(&queue, cx);
         }
         if self.skips_second_round(op, &current.record, cx) {
@@ -55,7 +62,8 @@ impl Coordinator {
     ) {
         let before = cx.before(slot, key, &current);
         let meta = cx.slot_meta(slot);
-        let Some((write, existed)) = self.mint_over(op, slot, &meta, key, &mut current.record, cx) else {
+        let Some(NewWrite { write, existed }) = self.mint_over(op, slot, &meta, key, &mut current.record, cx)
+        else {
             return;
         };
         let (lsn, parts) = match cx.overwrite_with_proof(slot, &write, &current.encoded) {
@@ -75,9 +83,9 @@ impl Coordinator {
         self.offer(op, Minted { write: Arc::new(write), lsn, is_hint: false }, existed, body, cx);
     }
 
-    /// Mints the write of an operation over `record`, the key's state in `place`: the key's slot, or its slot for hints. Also returns
-    /// whether the key had a live value. `None`: the operation has ended or was requeued, and `record` is unchanged.
-    pub(crate) fn mint_over(
+    /// Mints the write of an operation over `record`, the key's state in `place`: the key's slot, or its slot for hints.
+    /// `None`: the operation has ended or was requeued, and `record` is unchanged.
+    fn mint_over(
         &mut self,
         op: OpId,
         place: Slot,
@@ -85,7 +93,7 @@ impl Coordinator {
         key: &Bytes,
         record: &mut version::Record,
         cx: &mut Context<'_>,
-    ) -> Option<(Write, bool)> {
+    ) -> Option<NewWrite> {
         // Only an owner or a stand-in creates writes (rule R2). A new layout may have been installed during the disk read.
         let allowed = if place.keeps_hints() { cx.stands_in(place) } else { cx.owns(place) };
         if self.operations.get(op)?.deadline_ms <= cx.now.mono_ms {
@@ -109,7 +117,7 @@ impl Coordinator {
         let clock = match clock {
             Ok(clock) => clock,
             Err(Rejected::NotReady) if self.may_wait_for_identity(op, cx) => {
-                self.requeue(op, false, cx);
+                self.requeue(op, Again::Soon, cx);
                 return None;
             }
             Err(reason) => {
@@ -131,7 +139,7 @@ impl Coordinator {
             }
         };
         // The proposal may have been answered already, and then a plain write must win over it (rule R36).
-        let proposal = cx.acceptor().open_proposal(key).filter(|_| write.basis == Basis::Plain);
+        let proposal = if write.basis == Basis::Plain { cx.acceptor().open_proposal(key) } else { None };
         let clock = proposal.map_or(clock, |proposal| clock.max(proposal.rank().0.next()));
         let payload = write.payload.clone();
         let (existed, is_empty) = (record.plain(cx.now.wall_ms).is_some(), record.versions.is_empty());
@@ -142,7 +150,7 @@ impl Coordinator {
             Ok(mut write) => {
                 cx.clock.observe(write.time, cx.now);
                 bug.spoil_counter(is_empty, &mut write, record);
-                Some((write, existed))
+                Some(NewWrite { write, existed })
             }
             Err(error) => {
                 self.mint_failed(op, error, cx);
@@ -206,7 +214,8 @@ impl Coordinator {
         if self.skips_second_round(op, &view, cx) {
             return;
         }
-        let Some((write, existed)) = self.mint_over(op, at.slot.hints(), &meta, &at.key, &mut view, cx)
+        let Some(NewWrite { write, existed }) =
+            self.mint_over(op, at.slot.hints(), &meta, &at.key, &mut view, cx)
         else {
             return;
         };

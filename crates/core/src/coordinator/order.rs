@@ -7,7 +7,7 @@
 use super::{
     Coordinator, Place,
     forward::{forward_target, may_forward},
-    operation::{ForwardOp, IN_FLIGHT, Operation, OperationKind, Origin, QueueId},
+    operation::{Again, ForwardOp, IN_FLIGHT, Operation, OperationKind, Origin, QueueId},
     place,
 };
 use crate::{
@@ -21,6 +21,18 @@ use crate::{
 };
 use alloc::{boxed::Box, vec::Vec};
 
+/// What becomes of the first write of a queue.
+enum QueuedStep {
+    Wait,
+    MintHere,
+    /// `bytes`: the size of its key and value.
+    Forward {
+        to: MemberNumber,
+        bytes: usize,
+    },
+    Reject(Rejected),
+}
+
 impl Coordinator {
     /// Puts a write at the end of its queue.
     pub(super) fn enqueue(&mut self, origin: Origin, slot: Slot, request: Request, cx: &mut Context<'_>) {
@@ -31,8 +43,8 @@ impl Coordinator {
     }
 
     /// Puts a write that is not minted yet back into its queue, with all other unminted writes of the same key and source. They are retried
-    /// at the next tick. `elsewhere`: at another owner if possible. Returns how many writes were requeued.
-    pub(super) fn requeue(&mut self, op: OpId, elsewhere: bool, cx: &mut Context<'_>) -> usize {
+    /// at the next tick, or with [`Again::Elsewhere`] at another owner if possible. Returns how many writes were requeued.
+    pub(super) fn requeue(&mut self, op: OpId, again: Again, cx: &mut Context<'_>) -> usize {
         let Some(id) = self.operations.get(op).map(Operation::queue) else { return 0 };
         let arrival = |op: OpId| match &self.operations.get(op)?.kind {
             OperationKind::Write(write) if write.minted.is_none() && write.results.is_empty() => {
@@ -55,7 +67,7 @@ impl Coordinator {
             };
             let request = Request { key: operation.key.clone(), op, level: operation.level, timeout_ms: 0 };
             let mut forward = ForwardOp::new(request, true);
-            if elsewhere {
+            if again == Again::Elsewhere {
                 forward.refused.push(cx.config.me);
                 // The time was spent waiting for this server's disk, which does not predict a delay at the other owner.
                 operation.began_ms = cx.now.mono_ms.min(operation.deadline_ms);
@@ -73,7 +85,7 @@ impl Coordinator {
         let operation = self.operations.get(op).expect(IN_FLIGHT);
         let (id, need) = (operation.queue(), operation.level.need);
         if cx.parked_mints(id.0, &id.1).contains(&op) && may_forward(&operation.origin, id.0, need, cx) {
-            self.hedged += self.requeue(op, true, cx) as u64;
+            self.hedged += self.requeue(op, Again::Elsewhere, cx) as u64;
             self.advance(&id, cx);
         }
     }
@@ -99,25 +111,30 @@ impl Coordinator {
     pub(super) fn advance(&mut self, id: &QueueId, cx: &mut Context<'_>) {
         // The queue can be taken out: only writes that fail immediately would use it meanwhile, and a later step requeues those.
         let Some(mut queue) = self.queues.take(id) else { return };
-        let is_ordered = !cx.config.bug.is(Bug::ForwardsOvertake);
+        let keeps_order = !cx.config.bug.is(Bug::ForwardsOvertake);
         while let Some(op) = queue.next() {
-            let (to, bytes) = match self.place_of_queued(op, cx) {
-                None => break,
-                Some(Ok((Some(to), bytes))) => (to, bytes),
-                Some(Ok((None, _))) if !queue.is_idle() && is_ordered => break,
-                Some(outcome) => {
+            let (to, bytes) = match self.queued_step(op, cx) {
+                QueuedStep::Wait => break,
+                QueuedStep::Forward { to, bytes } => (to, bytes),
+                QueuedStep::MintHere if !queue.is_idle() && keeps_order => break,
+                QueuedStep::MintHere => {
                     queue.remove(op, false);
                     let (origin, request) = self.take_forward(op, cx);
-                    match outcome {
-                        Ok(_) => self.begin_write(origin, id.0, request, cx),
-                        Err(reason) => self.answer_origin(origin, Outcome::Rejected(reason), cx),
-                    }
+                    self.begin_write(origin, id.0, request, cx);
+                    continue;
+                }
+                QueuedStep::Reject(reason) => {
+                    queue.remove(op, false);
+                    let (origin, _) = self.take_forward(op, cx);
+                    self.answer_origin(origin, Outcome::Rejected(reason), cx);
                     continue;
                 }
             };
-            if !is_ordered {
+            if !keeps_order {
                 queue.remove(op, false);
-                self.operations.forward(op).into_iter().for_each(|forward| forward.is_queued = false);
+                if let Some(forward) = self.operations.forward(op) {
+                    forward.is_queued = false;
+                }
             } else if queue.is_idle() && self.operations.writes_of(id).next().is_some()
                 || !queue.send(to, bytes)
             {
@@ -128,39 +145,29 @@ impl Coordinator {
         self.queues.put_back(id, queue);
     }
 
-    /// The destination of the first write of a queue (`None`: this server), and the size of its key and value in bytes. The outer `None`:
-    /// the write must wait.
-    fn place_of_queued(
-        &self,
-        op: OpId,
-        cx: &Context<'_>,
-    ) -> Option<Result<(Option<MemberNumber>, usize), Rejected>> {
+    fn queued_step(&self, op: OpId, cx: &Context<'_>) -> QueuedStep {
         let operation = self.operations.get(op).expect("a write leaves its queue when it ends");
         let OperationKind::Forward(forward) = &operation.kind else { unreachable!("only these are queued") };
         let (origin, slot, request) = (&operation.origin, operation.slot, &forward.request);
-        let awaited = self
-            .deferred
-            .is_expecting(cx.now)
-            .then(|| self.deferred.obstacle(&self.stand_ins, origin, request, cx))
-            .flatten();
-        if operation.is_late(cx.now.mono_ms) {
-            return Some(Err(awaited.or(forward.reason).unwrap_or(Rejected::Overloaded)));
-        }
-        if awaited.is_some() {
-            return None;
-        }
-        let place = place(origin, slot, request, cx);
-        let other = || forward_target(slot, request.level, &forward.refused, cx);
-        let to = match place {
-            Place::Nowhere => return Some(Err(Rejected::NotReady)),
-            Place::Here if !forward.refused.contains(&cx.config.me) => None,
-            Place::Here => other(),
-            Place::Elsewhere => match other() {
-                None => return Some(Err(forward.refusal(operation.required))),
-                to => to,
-            },
+        let obstacle = if self.deferred.is_expecting(cx.now) {
+            self.deferred.obstacle(&self.stand_ins, origin, request, cx)
+        } else {
+            None
         };
+        if operation.is_late(cx.now.mono_ms) {
+            return QueuedStep::Reject(obstacle.or(forward.reason).unwrap_or(Rejected::Overloaded));
+        }
+        if obstacle.is_some() {
+            return QueuedStep::Wait;
+        }
+        let fallback = match place(origin, slot, request, cx) {
+            Place::Nowhere => return QueuedStep::Reject(Rejected::NotReady),
+            Place::Here if !forward.refused.contains(&cx.config.me) => return QueuedStep::MintHere,
+            Place::Here => QueuedStep::MintHere,
+            Place::Elsewhere => QueuedStep::Reject(forward.refusal(operation.required)),
+        };
+        let Some(to) = forward_target(slot, request.level, &forward.refused, cx) else { return fallback };
         let value_bytes = if let Op::Set { value, .. } = &request.op { value.len() } else { 0 };
-        Some(Ok((to, request.key.len() + value_bytes)))
+        QueuedStep::Forward { to, bytes: request.key.len() + value_bytes }
     }
 }

@@ -76,7 +76,10 @@ impl PendingRelays {
     pub(super) fn keep(&mut self, op: OpId, slot: Slot, write: &WriteOp, cx: &mut Context<'_>) {
         let waits = |member: &MemberNumber| write.outstanding.contains(member);
         let routes: SmallVec<_> = write.relays.0.iter().copied().filter(|(_, owner)| waits(owner)).collect();
-        let Some(minted) = write.minted.as_ref().filter(|_| !routes.is_empty()) else { return };
+        if routes.is_empty() {
+            return;
+        }
+        let Some(minted) = &write.minted else { return };
         let mut silent_relays: Members = routes.iter().map(|(relay, _)| *relay).filter(waits).collect();
         silent_relays.dedup();
         let write = minted.write.clone();

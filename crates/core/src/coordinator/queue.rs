@@ -55,7 +55,7 @@ impl Queue {
 
     /// The write that goes next, unless the queue is paused.
     pub(super) fn next(&self) -> Option<OpId> {
-        self.waiting.front().copied().filter(|_| !self.is_paused)
+        if self.is_paused { None } else { self.waiting.front().copied() }
     }
 
     pub(super) fn push(&mut self, op: OpId) {
@@ -109,7 +109,9 @@ impl Queue {
         for earlier in self.sent.iter_mut().take(at).filter(|earlier| may_be_applied && !earlier.is_overtaken)
         {
             earlier.is_overtaken = true;
-            overtaken.extend(earlier.is_handed_back.then_some(earlier.op));
+            if earlier.is_handed_back {
+                overtaken.push(earlier.op);
+            }
         }
         if let Some(sent) = self.sent.remove(at) {
             self.large -= usize::from(sent.is_large);

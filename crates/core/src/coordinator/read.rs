@@ -234,7 +234,9 @@ impl Coordinator {
         }
         let answer = match verdict {
             ReadVerdict::MaybeFlushed { stamp, record } => {
-                self.reading(op).into_iter().for_each(|read| read.may_be_flushed = true);
+                if let Some(read) = self.reading(op) {
+                    read.may_be_flushed = true;
+                }
                 let verdict = record.map_or(ReadVerdict::Same { stamp }, |record| {
                     ReadVerdict::Record(StampedRecord { stamp, record })
                 });
@@ -489,16 +491,9 @@ impl Coordinator {
         let usage = if proposes { SpaceUse::Shrink } else { SpaceUse::Data };
         let result = cx.join_records(slot, key, records, current, usage);
         let Some(op) = op else { return };
-        let durable = cx.answers_are_durable();
         match result {
-            Ok((lsn, newer)) => {
-                let verdict = if newer { RepairVerdict::Newer } else { RepairVerdict::Joined { durable } };
-                match cx.may_answer(lsn) {
-                    true => self.repair_answered(op, cx.config.me, verdict, cx),
-                    false => cx.wait(lsn, Waiter::OwnRepair(op, verdict)),
-                }
-            }
-            Err(verdict) => self.repair_answered(op, cx.config.me, verdict, cx),
+            Ok((lsn, verdict)) if !cx.may_answer(lsn) => cx.wait(lsn, Waiter::OwnRepair(op, verdict)),
+            Ok((_, verdict)) | Err(verdict) => self.repair_answered(op, cx.config.me, verdict, cx),
         }
     }
 

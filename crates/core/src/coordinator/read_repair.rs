@@ -62,7 +62,7 @@ impl ReadRepair<'_> {
         let read = &mut *self.read;
         let answer = read.answers.last().expect("an answer has arrived");
         let member = answer.member;
-        let news = stamped(answer).filter(|_| !is_in_join(read, answer));
+        let news = if is_in_join(read, answer) { None } else { stamped(answer) };
         let others: Members =
             owners(read).map(|answer| answer.member).filter(|&other| other != member).collect();
         if holds(read, answer) {
@@ -84,8 +84,11 @@ impl ReadRepair<'_> {
         counts: bool,
         cx: &mut Context<'_>,
     ) {
-        let awaited = (counts && !self.read.answered).then_some(self.op);
-        self.read.repairing.extend(awaited.map(|_| member));
+        let mut awaited = None;
+        if counts && !self.read.answered {
+            awaited = Some(self.op);
+            self.read.repairing.push(member);
+        }
         let (key, left_ms) = (self.key.clone(), remaining_ms(self.deadline_ms, cx.now.mono_ms));
         if member == cx.config.me {
             cx.look_up(self.slot, key, Task::ReadRepair(awaited, records));

@@ -114,7 +114,7 @@ impl Coordinator {
             OperationKind::Write(write) if write.decided.is_some() => operation.required = required,
             // This server may no longer mint the write, so a current owner does.
             OperationKind::Write(write) if write.minted.is_none() && !may_create => {
-                self.requeue(op, false, cx);
+                self.requeue(op, Again::Soon, cx);
             }
             // The write is not created yet, or its second round is being prepared. It will be created under the new
             // layout.
@@ -123,7 +123,7 @@ impl Coordinator {
             }
             OperationKind::Write(write) if cx.config.bug.is(Bug::WriteCreatedAgain) => {
                 write.minted = None;
-                self.requeue(op, false, cx);
+                self.requeue(op, Again::Soon, cx);
             }
             OperationKind::Write(write) => {
                 operation.required = required;

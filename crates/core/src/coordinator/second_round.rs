@@ -33,6 +33,20 @@ enum FirstRound {
     Open,
 }
 
+/// What a beaten write does about the owners that have not answered.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum MissingAnswers {
+    Await,
+    Ignore,
+}
+
+/// The write that has replaced a first round at this server.
+enum ReplacedBy {
+    /// The latest write of this server.
+    Own(Dot),
+    Other,
+}
+
 /// The majorities that count at a level.
 fn majority(level: Level) -> Level {
     if level.need.is_by_dc() { level } else { Level::MAJORITY }
@@ -46,10 +60,12 @@ fn first_round(write: &WriteOp, slot: Slot, level: Level, cx: &Context<'_>) -> F
         !write.uncompared.contains(owner)
             && write.acks.iter().chain(&write.first_acks).any(|ack| ack.member == *owner)
     };
-    match () {
-        () if cx.tally(slot, level, unbeaten.clone().filter(has_it)) >= needed => FirstRound::Stands,
-        () if cx.tally(slot, level, unbeaten) < needed => FirstRound::Beaten,
-        () => FirstRound::Open,
+    if cx.tally(slot, level, unbeaten.clone().filter(has_it)) >= needed {
+        FirstRound::Stands
+    } else if cx.tally(slot, level, unbeaten) < needed {
+        FirstRound::Beaten
+    } else {
+        FirstRound::Open
     }
 }
 
@@ -79,15 +95,15 @@ pub(super) fn awaits_marks(write: &mut WriteOp, slot: Slot, level: Level, cx: &C
 }
 
 impl Coordinator {
-    /// A write has enough acknowledgements, but some owners report it as beaten. `is_patient`: it may wait for the
-    /// other owners.
-    pub(super) fn first_round_beaten(&mut self, op: OpId, is_patient: bool, cx: &mut Context<'_>) {
+    /// A write has enough acknowledgements, but some owners report it as beaten.
+    pub(super) fn first_round_beaten(&mut self, op: OpId, missing: MissingAnswers, cx: &mut Context<'_>) {
         let operation = self.operations.in_flight(op);
         let (slot, level, me) = (operation.slot, operation.level, cx.config.me);
         let write = operation.kind.write();
-        let Some(first) = write.minted.as_ref().filter(|_| !write.second_round).map(|it| &it.write) else {
+        if write.second_round {
             return;
-        };
+        }
+        let Some(first) = write.minted.as_ref().map(|it| &it.write) else { return };
         let is_checked = !cx.config.bug.is(Bug::SecondRoundUnchecked);
         let fate = cx.fate_of(first);
         let answers = |owner: &MemberNumber| cx.is_live(*owner) && cx.counted_owners(slot).contains(owner);
@@ -97,17 +113,20 @@ impl Coordinator {
             FirstRound::Beaten => {}
             FirstRound::Open if fate == Some(Fate::Decided) => return self.write_done(op, cx),
             FirstRound::Open
-                if fate == Some(Fate::Proposed) || is_patient && write.outstanding.iter().any(answers) =>
+                if fate == Some(Fate::Proposed)
+                    || missing == MissingAnswers::Await && write.outstanding.iter().any(answers) =>
             {
-                let is_listed = write.contested_ms.is_some();
-                write.contested_ms.get_or_insert(cx.now.mono_ms);
-                return self.contested.extend((!is_listed).then_some((slot, op)));
+                if write.contested_ms.is_none() {
+                    write.contested_ms = Some(cx.now.mono_ms);
+                    self.contested.push((slot, op));
+                }
+                return;
             }
             FirstRound::Open => {
                 // This server and the owners that reported the write as beaten accept no proposal over it. Other owners may have.
                 // A stand-in does not vote, and its hint may be the result of such a proposal.
                 let beaten = write.beaten.iter().copied().filter(|it| cx.counted_owners(slot).contains(it));
-                let owners = beaten.chain(cx.owns(slot).then_some(me));
+                let owners = beaten.chain(if cx.owns(slot) { Some(me) } else { None });
                 let is_fenced =
                     cx.tally(slot, majority(level), owners) >= cx.needed(slot, majority(level).need);
                 let has_decided = |token: &Token| token.seen.last_decided().is_some();
@@ -141,7 +160,7 @@ impl Coordinator {
                 continue;
             };
             if write.contested_ms.is_some_and(|since_ms| cx.now.mono_ms >= since_ms + CONTESTED_MS) {
-                self.first_round_beaten(op, false, cx);
+                self.first_round_beaten(op, MissingAnswers::Ignore, cx);
             }
             self.contested.push((slot, op));
         }
@@ -161,12 +180,16 @@ impl Coordinator {
         let (slot, key, need) = (operation.slot, operation.key.clone(), operation.level.need);
         let write = operation.kind.write();
         let may_lead = write.basis == Basis::Plain && write.results.is_empty() && cx.overlaps(slot, need);
-        let Some(by) = write.minted.as_ref().filter(|_| may_lead).map(|minted| minted.write.dot) else {
-            return;
+        let by = match &write.minted {
+            Some(minted) if may_lead => minted.write.dot,
+            _ => return,
         };
         let is_replaced = |dot: Dot| dot.actor == by.actor && dot < by;
         let follows = |&mut (other, op): &mut (Slot, OpId)| {
-            let Some(operation) = self.operations.get_mut(op).filter(|_| other == slot) else { return false };
+            if other != slot {
+                return false;
+            }
+            let Some(operation) = self.operations.get_mut(op) else { return false };
             let OperationKind::Write(write) = &mut operation.kind else { return false };
             let follows = operation.key == key
                 && covers(need, operation.level.need)
@@ -187,10 +210,11 @@ impl Coordinator {
         let Some(first) = write.minted.as_ref().map(|minted| minted.write.clone()) else { return false };
         let is_open = first_round(write, operation.slot, operation.level, cx) == FirstRound::Open
             && !cx.config.bug.is(Bug::SecondRoundUnchecked);
-        match (cx.fate_of(&first), heir(&first, record, cx.actor(), write.has_read)) {
+        match (cx.fate_of(&first), replaced_by(&first, record, cx.actor(), write.has_read)) {
             (Some(Fate::Decided), _) if is_open => self.write_followed(op, cx),
             (Some(Fate::Proposed), _) if is_open => self.finish(op, operation.unknown(0), cx),
-            (_, Some(by)) => self.write_overtaken(op, by, cx),
+            (_, Some(ReplacedBy::Own(dot))) => self.write_overtaken(op, Some(dot), cx),
+            (_, Some(ReplacedBy::Other)) => self.write_overtaken(op, None, cx),
             (_, None) => {
                 cx.observe_beaten(&first);
                 return false;
@@ -261,9 +285,7 @@ impl Coordinator {
 /// Whether a write that had seen the plain write `first` has replaced it here and rules out a second round. That holds for a later write of
 /// this server, which may be the client's next command, and for a causal write. A plain write of another server counts until a majority was
 /// read (`has_read`). A read-modify-write does not count: it may have seen `first` without using its value.
-///
-/// The inner dot is that of the latest write of this server.
-fn heir(first: &Write, record: &Record, me: Actor, has_read: bool) -> Option<Option<Dot>> {
+fn replaced_by(first: &Write, record: &Record, me: Actor, has_read: bool) -> Option<ReplacedBy> {
     let own = Dot { actor: me, counter: record.seen.top(me) };
     // A connection holds a causal write back until its `SET` is answered (rule R41), so such siblings are concurrent with `first`.
     let is_sibling = |counter| {
@@ -274,7 +296,7 @@ fn heir(first: &Write, record: &Record, me: Actor, has_read: bool) -> Option<Opt
     let has_successor = !(first.dot.counter + 1..=record.seen.top(first.dot.actor)).all(is_sibling);
     let has_own = if first.dot.actor == me { has_successor } else { own.counter > 0 };
     if has_own {
-        return Some(Some(own));
+        return Some(ReplacedBy::Own(own));
     }
     let counts = |it: &Version| it.kind == Kind::Causal || !has_read && !it.dot.actor.decides();
     let is_replaced = record.versions.iter().any(|it| counts(it) && it.ctx.contains(first.dot));
@@ -283,7 +305,7 @@ fn heir(first: &Write, record: &Record, me: Actor, has_read: bool) -> Option<Opt
     let is_deleted = record.mark == Some((first.time, first.dot))
         && record.version(first.dot).is_none()
         && first.payload != Payload::Delete;
-    (is_replaced || is_deleted || has_successor).then_some(None)
+    (is_replaced || is_deleted || has_successor).then_some(ReplacedBy::Other)
 }
 
 /// Whether a read at `level` can rely on a write at the level `leader`, as far as data centres are concerned.

@@ -114,7 +114,10 @@ impl Operation {
         let left_ms = remaining_ms(self.deadline_ms, cx.now.mono_ms);
         let write = self.kind.write();
 
-        let Some(minted) = write.minted.as_ref().filter(|_| !owners_only(level, cx)) else { return };
+        let Some(minted) = &write.minted else { return };
+        if owners_only(level, cx) {
+            return;
+        }
         let owners = cx.counted_owners(slot);
         let (missing, expected): (Members, Members) =
             owners.iter().copied().partition(|&owner| !counts_on(write, owner, cx));

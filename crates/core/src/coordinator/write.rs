@@ -3,7 +3,11 @@
 
 use super::operation::{IN_FLIGHT, Minted, Operation, OperationKind, Origin, WriteOp};
 use super::{
-    Coordinator, enough, paxos::GroupReply, relay::Relays, remaining_ms, second_round::awaits_marks,
+    Coordinator, enough,
+    paxos::GroupReply,
+    relay::Relays,
+    remaining_ms,
+    second_round::{MissingAnswers, awaits_marks},
 };
 use crate::{
     bug::Bug,
@@ -231,15 +235,16 @@ impl Coordinator {
         write.outstanding.swap_remove(at);
         let owner = cx.layout_record.holders(slot).contains(&from);
         write.acks.push(Ack { member: from, owner, durable });
-        match beaten_by.filter(|_| write.asked.is_none()) {
-            Some(token) if *token == Token::EMPTY => {
-                write.uncompared.extend((!write.second_round).then_some(from))
-            }
-            Some(token) => {
+        if let Some(token) = beaten_by
+            && write.asked.is_none()
+        {
+            if *token != Token::EMPTY {
                 learn(&mut write.learned, *token);
                 write.beaten.push(from);
+            } else if !write.second_round {
+                // An owner that rebuilds the slot answers with an empty token.
+                write.uncompared.push(from);
             }
-            None => {}
         }
         self.advance_write(op, cx);
     }
@@ -257,7 +262,7 @@ impl Coordinator {
         }
         let beaten = !write.beaten.is_empty() && !write.second_round && write.basis == Basis::Plain;
         if beaten && cx.overlaps(slot, level.need) && !cx.config.bug.is(Bug::NoSecondRound) {
-            return self.first_round_beaten(op, true, cx);
+            return self.first_round_beaten(op, MissingAnswers::Await, cx);
         }
         if beaten {
             cx.out.events.push(Event::BeatenBelowMajority);

@@ -311,7 +311,9 @@ impl Context<'_> {
     pub(crate) fn take_incarnation(&mut self, why: Forgets) {
         if let Some(next) = self.incarnations.take_next() {
             // A planned layout change is not reported as a fault.
-            self.out.events.extend((why != Forgets::Moved).then_some(Event::Amnesia));
+            if why != Forgets::Moved {
+                self.out.events.push(Event::Amnesia);
+            }
             self.out.actions.push(Action::TakeIncarnation(next, why));
         }
     }

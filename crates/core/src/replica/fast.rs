@@ -174,7 +174,8 @@ impl Context<'_> {
         let (live, old, new) = match over.split_first() {
             Some((&WITH_DIGEST, rest)) => {
                 let (digest, head) = rest.split_first_chunk().ok_or(SlowReason::Record)?;
-                let old = Record::glance(&stored).filter(|_| is_same(head)).ok_or(SlowReason::Record)?;
+                SlowReason::Record.unless(is_same(head))?;
+                let old = Record::glance(&stored).ok_or(SlowReason::Record)?;
                 let (digest, had_version) = (u128::from_le_bytes(*digest), old.value.is_some());
                 let item = |hi| Item::of_parts(digest, had_version, old.expires_ms, hi);
                 let new = Item::of_parts(digest.wrapping_add(change), true, new.expires_ms, time);

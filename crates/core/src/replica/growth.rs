@@ -77,7 +77,8 @@ impl Growth {
             return;
         }
         let measure = |value: &[u8], typed: bool| {
-            let (items, bytes) = items_and_bytes(value).filter(|_| typed).unwrap_or((0, value.len() as u64));
+            let declared = if typed { items_and_bytes(value) } else { None };
+            let (items, bytes) = declared.unwrap_or((0, value.len() as u64));
             (items, bytes.saturating_add(key.len() as u64))
         };
         // An expired value counts too, so that the owners agree whatever their clocks say.

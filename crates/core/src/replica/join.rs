@@ -152,10 +152,10 @@ impl Context<'_> {
         current: Current,
     ) {
         let stamp = self.stamp(slot);
-        let own = digest.map(|_| self.layout.spec().digest_key.digest(slot, key, &current.record));
-        let is_same = digest.is_some() && digest == own;
+        let digest_key = &self.layout.spec().digest_key;
+        let is_same = digest.is_some_and(|theirs| theirs == digest_key.digest(slot, key, &current.record));
         let verdict = if KnownFlushes::may_cover(slot, key, &current.record, self) {
-            ReadVerdict::MaybeFlushed { stamp, record: (!is_same).then_some(current.encoded) }
+            ReadVerdict::MaybeFlushed { stamp, record: if is_same { None } else { Some(current.encoded) } }
         } else if is_same {
             ReadVerdict::Same { stamp }
         } else {
@@ -176,16 +176,12 @@ impl Context<'_> {
     ) {
         let result = self.join_records(slot, key, records, current, SpaceUse::Data);
         let Some(op) = op else { return };
-        let (lsn, verdict) = match result {
-            Ok((lsn, true)) => (lsn, RepairVerdict::Newer),
-            Ok((lsn, false)) => (lsn, RepairVerdict::Joined { durable: self.answers_are_durable() }),
-            Err(verdict) => (Lsn(0), verdict),
-        };
+        let (lsn, verdict) = result.unwrap_or_else(|refusal| (Lsn(0), refusal));
         self.answer(from, slot, lsn, Body::RepairAck { op, verdict });
     }
 
-    /// Joins records if rule R5 allows it. Returns the log position that the result relies on, and whether this server
-    /// has a later plain write than all of these records. After an error nothing was applied.
+    /// Joins records if rule R5 allows it. Returns the log position that the result relies on, and the verdict: `Newer` if this server
+    /// has a later plain write than all of these records, otherwise `Joined`. After an error nothing was applied.
     pub(crate) fn join_records(
         &mut self,
         slot: Slot,
@@ -193,7 +189,7 @@ impl Context<'_> {
         records: &[StampedRecord],
         mut current: Current,
         usage: SpaceUse,
-    ) -> Result<(Lsn, bool), RepairVerdict> {
+    ) -> Result<(Lsn, RepairVerdict), RepairVerdict> {
         let meta = self.slot_meta(slot);
         let mut changed = false;
         let mut highest = None;
@@ -231,9 +227,13 @@ impl Context<'_> {
             current.record.join(&record);
             changed = true;
         }
-        let newer = current.record.mark > highest;
+        let verdict = if current.record.mark > highest {
+            RepairVerdict::Newer
+        } else {
+            RepairVerdict::Joined { durable: self.answers_are_durable() }
+        };
         if !changed {
-            return Ok((current.lsn, newer));
+            return Ok((current.lsn, verdict));
         }
         let usage = if current.record.versions.is_empty() { SpaceUse::Delete } else { usage };
         if self.admits_for(usage.for_key(key)).is_err() {
@@ -242,6 +242,6 @@ impl Context<'_> {
         let lsn = self.keep(slot, key, &before, &current.record).map_err(|_| RepairVerdict::Refused)?;
         self.queue_step(Step::Joined(slot));
         self.out.events.push(Event::ReadRepair);
-        Ok((lsn, newer))
+        Ok((lsn, verdict))
     }
 }

@@ -54,7 +54,7 @@ impl Observed {
     }
 
     fn note(&mut self, (hash, dot): Name, fate: Fate, seen: Option<&DotSet>) {
-        let seen = || seen.filter(|_| dot.is_none()).cloned().map(Box::new);
+        let seen = || if dot.is_none() { seen.cloned().map(Box::new) } else { None };
         if let Some(known) = self.fates.find_mut(hash, |it| it.dot == dot) {
             known.fate = fate.max(known.fate);
             known.seen = known.seen.take().or_else(seen);
@@ -118,7 +118,8 @@ impl Context<'_> {
                 dot == write.dot || dot.actor.decides() && time == write.time && may_descend(&proposal.ctx)
             })
         });
-        by_dot.into_iter().chain(by_time).map(|it| it.fate).chain(is_proposed.then_some(Fate::Proposed)).max()
+        let noted = by_dot.into_iter().chain(by_time).map(|it| it.fate).max();
+        if is_proposed { noted.max(Some(Fate::Proposed)) } else { noted }
     }
 
     /// Whether a proposal was computed from a plain write whose coordinator may write it a second time.

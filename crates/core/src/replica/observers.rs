@@ -54,8 +54,10 @@ struct ObservedSlot {
     failed_scans: u8,
     /// GC does not wait for the keys that have expired before this wall-clock time. Set by the first tick.
     since_ms: Option<u64>,
-    /// The first and the last tick of the time in which all owners have worked, in monotonic milliseconds.
-    working_ms: (u64, u64),
+    /// Since when all owners have worked without a break, in monotonic milliseconds.
+    healthy_since_ms: u64,
+    /// The last tick, in monotonic milliseconds.
+    ticked_ms: u64,
 }
 
 impl ObservedSlot {
@@ -68,7 +70,8 @@ impl ObservedSlot {
             is_scan_incomplete: false,
             failed_scans: 0,
             since_ms: None,
-            working_ms: (0, 0),
+            healthy_since_ms: 0,
+            ticked_ms: 0,
         }
     }
 
@@ -92,13 +95,17 @@ fn needs_expiries(observers: Observers) -> bool {
     observers.tracks || observers.events.has(EventClass::Expired)
 }
 
-/// With the number of expiry indexes at the last tick.
+/// The observed namespaces of a shard.
 #[derive(Debug, Default)]
-pub(crate) struct ObservedSlots(BTreeMap<Slot, ObservedSlot>, usize);
+pub(crate) struct ObservedSlots {
+    slots: BTreeMap<Slot, ObservedSlot>,
+    /// The number of expiry indexes at the last tick.
+    index_count: usize,
+}
 
 impl ObservedSlots {
     pub(crate) fn set(observers: Observers, cx: &mut Context<'_>) {
-        let (all, slot) = (&mut cx.replica.observed_slots.0, observers.namespace.into());
+        let (all, slot) = (&mut cx.replica.observed_slots.slots, observers.namespace.into());
         match all.get_mut(&slot).filter(|it| it.observers.namespace == observers.namespace) {
             Some(known) if needs_expiries(observers) => known.observers = observers,
             _ if observers.tracks || observers.events.is_on() => {
@@ -111,19 +118,19 @@ impl ObservedSlots {
 
     #[inline]
     pub(crate) fn of(slot: Slot, cx: &Context<'_>) -> Option<Observers> {
-        cx.replica.observed_slots.0.get(&slot).map(|it| it.observers)
+        cx.replica.observed_slots.slots.get(&slot).map(|it| it.observers)
     }
 
     /// Whether a stored key is in an observed namespace.
     #[inline]
     pub(crate) fn include(key: &[u8], cx: &Context<'_>) -> bool {
-        !cx.replica.observed_slots.0.is_empty()
+        !cx.replica.observed_slots.slots.is_empty()
             && key::is_namespaced(key)
             && ObservedSlots::of(Slot::of(key), cx).is_some()
     }
 
     pub(super) fn records_lost(&mut self, slot: Slot) {
-        self.0.entry(slot).and_modify(|it| *it = ObservedSlot::new(it.observers));
+        self.slots.entry(slot).and_modify(|it| *it = ObservedSlot::new(it.observers));
     }
 
     #[inline]
@@ -134,20 +141,22 @@ impl ObservedSlots {
 
     /// The GC watermark must not pass this time, because nobody decides the expiry of a collectable record (rule R104).
     pub(crate) fn gc_floor(slot: Slot, cx: &Context<'_>) -> Option<Hlc> {
-        let from_ms = cx.replica.observed_slots.0.get(&slot)?.owed_from_ms()?;
+        let from_ms = cx.replica.observed_slots.slots.get(&slot)?.owed_from_ms()?;
         (!cx.config.bug.is(Bug::GcOvertakesExpiry)).then(|| Hlc::from_wall_ms(from_ms.saturating_sub(1)))
     }
 
     fn share_bytes(&self) -> usize {
-        SHARD_BYTES.get() / self.1.max(1)
+        SHARD_BYTES.get() / self.index_count.max(1)
     }
 
     #[inline(never)]
     pub(super) fn record_changed(slot: Slot, key: &[u8], record: &Record, cx: &mut Context<'_>) {
         let most_bytes = cx.replica.observed_slots.share_bytes();
-        let Some(observed) = cx.replica.observed_slots.0.get_mut(&slot) else { return };
-        observed.scan.iter_mut().for_each(|(_, changed)| _ = changed.insert(Bytes::copy_from_slice(key)));
-        let expires_ms = expiry_of(record).filter(|_| !cx.config.bug.is(Bug::ExpiryIndexNotUpdated));
+        let Some(observed) = cx.replica.observed_slots.slots.get_mut(&slot) else { return };
+        if let Some((_, changed)) = &mut observed.scan {
+            changed.insert(Bytes::copy_from_slice(key));
+        }
+        let expires_ms = if cx.config.bug.is(Bug::ExpiryIndexNotUpdated) { None } else { expiry_of(record) };
         observed.expiries.set(key, expires_ms, most_bytes);
     }
 
@@ -155,17 +164,20 @@ impl ObservedSlots {
     pub(crate) fn tick(cx: &mut Context<'_>) -> Vec<Slot> {
         let (mut all, mut indexed) = (core::mem::take(&mut cx.replica.observed_slots), Vec::new());
         let most_bytes = all.share_bytes();
-        for (&slot, it) in all.0.iter_mut().filter(|(_, it)| needs_expiries(it.observers)) {
+        for (&slot, it) in all.slots.iter_mut().filter(|(_, it)| needs_expiries(it.observers)) {
             if !cx.holds(slot) || cx.withholds(slot) || !cx.has_whole_state(slot) {
                 *it = ObservedSlot::new(it.observers);
                 continue;
             }
             it.since_ms.get_or_insert(cx.now.wall_ms);
-            let all_work = cx.now.mono_ms < it.working_ms.1 + CATCH_UP_MS
+            let all_work = cx.now.mono_ms < it.ticked_ms + CATCH_UP_MS
                 && cx.clocks.may_collect()
                 && cx.other_owners(slot).iter().all(|owner| cx.is_live(*owner));
-            it.working_ms = (if all_work { it.working_ms.0 } else { cx.now.mono_ms }, cx.now.mono_ms);
-            if it.working_ms.0 + CATCH_UP_MS <= cx.now.mono_ms
+            if !all_work {
+                it.healthy_since_ms = cx.now.mono_ms;
+            }
+            it.ticked_ms = cx.now.mono_ms;
+            if it.healthy_since_ms + CATCH_UP_MS <= cx.now.mono_ms
                 && it
                     .owed_from_ms()
                     .is_some_and(|from_ms| cx.now.wall_ms.saturating_sub(from_ms) >= GC_HOLD_MS)
@@ -185,14 +197,14 @@ impl ObservedSlots {
             }
             indexed.push(slot);
         }
-        cx.replica.observed_slots = ObservedSlots(all.0, indexed.len());
+        cx.replica.observed_slots = ObservedSlots { slots: all.slots, index_count: indexed.len() };
         indexed
     }
 
     /// Adds a page to its index. Returns false if the page was read for something else.
     pub(crate) fn paged(page: &Page, cx: &mut Context<'_>) -> bool {
         let most_bytes = cx.replica.observed_slots.share_bytes();
-        let Some(observed) = cx.replica.observed_slots.0.get_mut(&page.slot) else { return false };
+        let Some(observed) = cx.replica.observed_slots.slots.get_mut(&page.slot) else { return false };
         let Some((_, changed)) = observed.scan.take_if(|(job, _)| *job == page.job) else { return false };
         let namespace = Some(observed.observers.namespace);
         let is_own = |(key, _): &&(Bytes, Bytes)| key::namespace_of(key) == namespace;
@@ -205,7 +217,7 @@ impl ObservedSlots {
         match (page.result, page.records.last().filter(is_own)) {
             (Ok(PageEnd::More) | Err(_), Some((last, _))) => {
                 let scan = Some((cx.page(page.slot, Some(last.clone()), page_limit()), BTreeSet::new()));
-                cx.replica.observed_slots.0.entry(page.slot).and_modify(|it| it.scan = scan);
+                cx.replica.observed_slots.slots.entry(page.slot).and_modify(|it| it.scan = scan);
             }
             _ => observed.end_scan(cx.now.mono_ms),
         }
@@ -216,7 +228,7 @@ impl ObservedSlots {
     pub(crate) fn take_expired(slot: Slot, most: usize, age_ms: u64, cx: &mut Context<'_>) -> Vec<Bytes> {
         cx.replica
             .observed_slots
-            .0
+            .slots
             .get_mut(&slot)
             .map(|it| it.expiries.take_due(cx.now.wall_ms.saturating_sub(age_ms), most))
             .unwrap_or_default()

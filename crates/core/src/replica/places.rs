@@ -16,7 +16,10 @@ impl Context<'_> {
     fn slot_at(&self, place: usize) -> Option<Slot> {
         let cell = self.config.shard as usize + place / CELL_SLOTS * self.config.shards as usize;
         let number = cell + place % CELL_SLOTS * CELLS as usize;
-        u16::try_from(number).ok().filter(|_| cell < CELLS as usize).and_then(Slot::new)
+        if cell >= CELLS as usize {
+            return None;
+        }
+        Slot::new(u16::try_from(number).ok()?)
     }
 
     /// This shard's slots with their places, starting at place `from`. `next` filters: given a slot, it returns the first suitable slot of

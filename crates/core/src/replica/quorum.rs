@@ -43,7 +43,8 @@ impl Context<'_> {
         let count = members.clone().count();
         let by_dc = level.need.is_by_dc();
         if by_dc {
-            let joint = self.layout_record.next().filter(|_| self.layout_record.stage() == Stage::Joint);
+            let is_joint = self.layout_record.stage() == Stage::Joint;
+            let joint = if is_joint { self.layout_record.next() } else { None };
             let lacks = |layout: &Layout| self.lacking_by_dc(layout, slot, level.need, members.clone());
             let lacking = lacks(self.layout).max(joint.map_or(0, |next| lacks(&next.layout)));
             let required = self.needed(slot, level.need);

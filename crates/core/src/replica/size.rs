@@ -18,8 +18,11 @@ const KEY_OVERHEAD_BYTES: usize = 64;
 
 /// The size of a key with this value. 0 outside of namespaces.
 pub(crate) fn of_entry(key: &[u8], entry: Option<&Entry>) -> i64 {
-    let Some(entry) = entry.filter(|_| key::is_namespaced(key)) else { return 0 };
-    let in_pages = generation_of(entry).and_then(|_| items_and_bytes(&entry.bytes));
+    let Some(entry) = entry else { return 0 };
+    if !key::is_namespaced(key) {
+        return 0;
+    }
+    let in_pages = if generation_of(entry).is_some() { items_and_bytes(&entry.bytes) } else { None };
     // The bound keeps sums from overflowing.
     let value_bytes = in_pages.map_or(entry.bytes.len() as u64, |(_, bytes)| bytes.min(1 << 44));
     (KEY_OVERHEAD_BYTES + key::name(key).len()) as i64 + value_bytes as i64

@@ -143,7 +143,9 @@ impl Context<'_> {
             self.queue_step(Step::Expires(slot, key.into(), end));
         }
         let depth = self.store.tree_depth(slot);
-        if let Some(depth) = depth.filter(|_| live != 0) {
+        if let Some(depth) = depth
+            && live != 0
+        {
             let keys = self.live(slot).saturating_add_signed(i64::from(live));
             if tree::depth_for(keys, depth) != depth && self.replica.trees.due.len() < SCRUB_WAITING.get() {
                 self.replica.trees.due.insert(slot);

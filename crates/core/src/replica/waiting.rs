@@ -64,14 +64,18 @@ impl Parked {
     }
 }
 
-/// A read that waits, and whether its level is strict.
-type Read = (Task, bool);
+#[derive(Debug)]
+struct BlockedRead {
+    task: Task,
+    /// Its level is strict.
+    strict: bool,
+}
 
 /// Reads that wait for a Paxos decision (rule R36). A client may have its answer once a majority has accepted the proposal,
 /// and the write enters the records a moment later. Until then an acceptor must not answer reads from its record.
 #[derive(Debug, Default)]
 pub(super) struct DecisionWaiters {
-    reads: BTreeMap<(Slot, Bytes), Vec<Read>>,
+    reads: BTreeMap<(Slot, Bytes), Vec<BlockedRead>>,
     count: usize,
 }
 
@@ -313,7 +317,7 @@ impl Context<'_> {
             return Err(Box::new(task));
         }
         awaited.count += 1;
-        awaited.reads.entry((slot, key.clone())).or_default().push((task, strict));
+        awaited.reads.entry((slot, key.clone())).or_default().push(BlockedRead { task, strict });
         Ok(())
     }
 
@@ -321,7 +325,7 @@ impl Context<'_> {
     pub(super) fn decision_known(&mut self, at: &(Slot, Bytes)) {
         let reads = self.replica.awaited.reads.remove(at).unwrap_or_default();
         self.replica.awaited.count -= reads.len();
-        for (task, _) in reads {
+        for BlockedRead { task, .. } in reads {
             self.look_up(at.0, at.1.clone(), task);
         }
     }
@@ -338,11 +342,16 @@ impl Context<'_> {
         }
         let (all, now_ms) = (core::mem::take(&mut self.replica.awaited), self.now.mono_ms);
         for (at, reads) in all.reads {
-            for (task, strict) in reads.into_iter().filter(|(task, _)| !task.is_late(now_ms)) {
+            for BlockedRead { task, strict } in reads.into_iter().filter(|read| !read.task.is_late(now_ms)) {
                 match self.may_be_decided(at.0, &at.1, strict) {
                     true => {
                         self.replica.awaited.count += 1;
-                        self.replica.awaited.reads.entry(at.clone()).or_default().push((task, strict));
+                        self.replica
+                            .awaited
+                            .reads
+                            .entry(at.clone())
+                            .or_default()
+                            .push(BlockedRead { task, strict });
                     }
                     false => self.look_up(at.0, at.1.clone(), task),
                 }
@@ -355,9 +364,9 @@ impl Context<'_> {
         let mut refused = Vec::new();
         for (&(slot, _), reads) in &mut self.replica.awaited.reads {
             refused.extend(
-                reads.iter().filter_map(|(task, _)| task.requester()).map(|(from, op)| (slot, from, op)),
+                reads.iter().filter_map(|read| read.task.requester()).map(|(from, op)| (slot, from, op)),
             );
-            reads.retain(|(task, _)| task.requester().is_none());
+            reads.retain(|read| read.task.requester().is_none());
         }
         self.replica.awaited.count -= refused.len();
         refused

@@ -60,9 +60,13 @@ impl Operations {
         if !is_owner || first.is_some_and(|first| first.member == ack.member) {
             return false;
         }
-        let Some(first) = first.or(cx.config.bug.is(Bug::AckAtWMinusOne).then_some(ack)) else {
-            *first = Some(ack);
-            return true;
+        let first = match *first {
+            Some(first) => first,
+            None if cx.config.bug.is(Bug::AckAtWMinusOne) => ack,
+            None => {
+                *first = Some(ack);
+                return true;
+            }
         };
         // An owner that has gone down meanwhile needs a hint.
         if !are_live(fast.others, cx) {

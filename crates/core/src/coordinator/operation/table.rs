@@ -165,9 +165,8 @@ impl Operations {
     pub(crate) fn writes_of<'a>(&'a self, (slot, key, peer): &'a QueueId) -> impl Iterator<Item = OpId> + 'a {
         let local = usize::from(self.local[usize::from(slot.number())]);
         let all = self.entries.iter().enumerate().filter_map(|(index, entry)| {
-            let operation = entry.operation.as_ref().filter(|it| it.slot == *slot)?;
-            let id = OpId::new(self.starts, index as u32, entry.generation);
-            operation.kind.is_local().then_some((id, operation))
+            let operation = entry.operation.as_ref().filter(|it| it.slot == *slot && it.kind.is_local())?;
+            Some((OpId::new(self.starts, index as u32, entry.generation), operation))
         });
         all.take(local).filter_map(move |(id, operation)| {
             let writes = match &operation.kind {

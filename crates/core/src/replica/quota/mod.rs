@@ -209,8 +209,9 @@ impl Demand {
         if !key::is_namespaced(key) || old.or(new).is_none() {
             return;
         }
-        let items =
-            |entry: &Entry| items_and_bytes(&entry.bytes).filter(|_| entry.typed).map(|(items, _)| items);
+        let items = |entry: &Entry| {
+            if entry.typed { items_and_bytes(&entry.bytes).map(|(items, _)| items) } else { None }
+        };
         let bytes = size::of_entry(key, new);
         self.own_bytes += bytes;
         self.added_bytes +=

@@ -54,8 +54,12 @@ impl Victim {
 
     /// With the rank that it has if writes are fresh from this time on.
     pub(super) fn ranked(self, eviction: Eviction, fresh_from: Hlc) -> Victim {
-        let order = eviction.use_order().filter(|_| !self.has_expired());
-        Victim { rank: order.map_or(self.rank, |it| it.rank(self.score, self.written, fresh_from)), ..self }
+        match eviction.use_order() {
+            Some(order) if !self.has_expired() => {
+                Victim { rank: order.rank(self.score, self.written, fresh_from), ..self }
+            }
+            _ => self,
+        }
     }
 
     /// With its present score, if it was used since it was ranked and its rank depends on that.

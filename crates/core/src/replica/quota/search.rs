@@ -199,7 +199,7 @@ impl VictimSearch {
         for (at, victim) in ranked.into_iter().enumerate() {
             if at < found.div_ceil(4) && left_bytes > 0 || victim.has_expired() {
                 left_bytes -= victim.bytes;
-                self.cutoff = by_hash.then_some((victim.rank, fresh_from));
+                self.cutoff = if by_hash { Some((victim.rank, fresh_from)) } else { None };
                 known.insert(victim);
             }
         }

@@ -94,7 +94,9 @@ impl Victims {
 
     /// What a record that was just stored means for [`Victims::replace`].
     pub(super) fn rank(&self, key: &[u8], record: &[u8], quota: &Quota, cx: &Context<'_>) -> Option<Victim> {
-        self.follows_writes().then_some(())?;
+        if !self.follows_writes() {
+            return None;
+        }
         let record = Record::decode(Bytes::copy_from_slice(record)).ok()?;
         Victim::of(&Bytes::copy_from_slice(key), &record, quota.eviction, cx)
     }
@@ -104,7 +106,9 @@ impl Victims {
         self.known.remove(key);
         if let Some(OpenSearch { written, .. }) = &mut self.open {
             written.take_if(|it| it.len() >= COMPLETE_KEYS.get());
-            written.iter_mut().for_each(|it| _ = it.insert(Bytes::copy_from_slice(key), present.clone()));
+            if let Some(written) = written {
+                written.insert(Bytes::copy_from_slice(key), present.clone());
+            }
         }
         if self.is_complete && self.known.len() >= COMPLETE_KEYS.get() {
             self.forget();
@@ -116,7 +120,9 @@ impl Victims {
 
     fn forget(&mut self) {
         (self.known, self.is_complete) = (Ranking::default(), false);
-        self.open.iter_mut().for_each(|open| open.written = None);
+        if let Some(open) = &mut self.open {
+            open.written = None;
+        }
     }
 
     /// A run deletes these keys. They stay known, because the run may be repeated.

@@ -46,7 +46,9 @@ impl SketchCopies {
     pub(super) fn answered(&mut self, page: SketchCursor, next: u32) {
         if let Some(at) = self.due.iter().rposition(|it| *it == page) {
             self.due.remove(at);
-            self.due.extend((next > page.from).then_some(SketchCursor { from: next, ..page }));
+            if next > page.from {
+                self.due.push_back(SketchCursor { from: next, ..page });
+            }
             self.waits_until_ms = 0;
         }
     }
