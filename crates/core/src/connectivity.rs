@@ -72,7 +72,7 @@ impl Connectivity {
         for (reporter, view) in &views {
             view.iter().for_each(|member| missed_by.entry(*member).or_default().push(*reporter));
         }
-        // A member that all others miss has failed.
+        // A member that no other reaches has failed.
         missed_by.retain(|member, by| by.len() + usize::from(views.contains_key(member)) < views.len());
         missed_by
             .into_iter()
@@ -87,12 +87,12 @@ impl Connectivity {
 
     /// Whether any link may be broken.
     #[inline]
-    pub(crate) fn has_ends(&self) -> bool {
+    pub(crate) fn has_broken_link(&self) -> bool {
         !self.broken.is_empty()
     }
 
     /// The members that have been ends of broken links since this time or longer.
-    pub(crate) fn ends_since(&self, since_ms: u64) -> impl Iterator<Item = MemberNumber> + Clone {
+    pub(crate) fn broken_link_ends(&self, since_ms: u64) -> impl Iterator<Item = MemberNumber> + Clone {
         self.broken.iter().filter(move |(_, began_ms)| **began_ms <= since_ms).flat_map(|(ends, _)| *ends)
     }
 
@@ -123,7 +123,7 @@ mod tests {
             connectivity.reported(MemberNumber(peer), &Reach { unreached: of(peer), steps_aside: false }, 0);
         }
         connectivity.tick(MemberNumber(me), of(me), peers.map(MemberNumber), 1);
-        connectivity.ends_since(1).map(|end| end.0).collect()
+        connectivity.broken_link_ends(1).map(|end| end.0).collect()
     }
 
     #[test]

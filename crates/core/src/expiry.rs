@@ -62,7 +62,7 @@ pub(crate) fn asks_proposer(key: &[u8], level: Level, cx: &Context<'_>) -> bool 
 pub(crate) enum Keyspace {
     /// Only the proposer's clock counts, and a read fails without a decision.
     Namespace,
-    /// No read shows what this server's clock hides. Without a decision, that clock alone counts.
+    /// No read returns a value that has expired by this server's clock. Without a decision, that clock alone counts.
     Sharded,
 }
 
@@ -71,7 +71,7 @@ pub(crate) enum Keyspace {
 pub(crate) enum ExpiryStep {
     /// The outcome, as it is now, goes to the client.
     Answer,
-    /// The outcome is used up. These requests, if any, begin.
+    /// The outcome is consumed. These requests, if any, begin.
     Ask(Vec<Request>),
 }
 
@@ -154,13 +154,13 @@ impl ExpiryGate {
     pub(crate) fn on_reply(&mut self, at: usize, cx: &mut Context<'_>) -> ExpiryStep {
         let (ticket, outcome) = &cx.out.replies[at];
         let Some(open) = self.open.get_mut(ticket) else { return ExpiryStep::Answer };
-        let is_doubted = match (open.keyspace, outcome, &open.read) {
+        let is_just_expired = match (open.keyspace, outcome, &open.read) {
             (Keyspace::Sharded, Outcome::Read(found), Some((key, _))) => is_in_doubt(key, &found.record, cx),
             _ => false,
         };
         let (ticket, outcome) = &mut cx.out.replies[at];
         let step = match open.held.take() {
-            None => open.on_found(outcome, is_doubted, cx.now),
+            None => open.on_found(outcome, is_just_expired, cx.now),
             Some(held) => open.on_verdict(held, outcome, cx.now),
         };
         if matches!(step, ExpiryStep::Answer) {
@@ -171,10 +171,10 @@ impl ExpiryGate {
 }
 
 impl OpenRead {
-    fn on_found(&mut self, outcome: &mut Outcome, is_doubted: bool, now: Now) -> ExpiryStep {
+    fn on_found(&mut self, outcome: &mut Outcome, is_just_expired: bool, now: Now) -> ExpiryStep {
         let overdue = match (&mut *outcome, &self.read) {
             (Outcome::Read(found), Some((key, _)))
-                if is_doubted
+                if is_just_expired
                     || found.may_be_flushed
                     || self.decides_expiry
                         && found.record.versions.iter().any(|it| it.expired(now.wall_ms)) =>
@@ -182,7 +182,7 @@ impl OpenRead {
                 vec![key.clone()]
             }
             (Outcome::Read(found), _) if self.decides_expiry => {
-                // The reply is written later, when the time may have come.
+                // The reply is written later, when the value may have expired.
                 found.record.versions.iter_mut().for_each(|version| version.is_found_alive = true);
                 return ExpiryStep::Answer;
             }

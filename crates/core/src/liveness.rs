@@ -179,7 +179,7 @@ impl Liveness {
         // that report could leave no owner that all reach. It is also needless then, because rule R71 ignores slowness.
         let responds = |peer: &Peer| peer.live && !peer.is_unresponsive;
         let end_responds = |end: MemberNumber| end == me || self.peers.get(&end).is_some_and(responds);
-        let reports_healed = self.connectivity.ends_since(now.mono_ms).all(end_responds);
+        let reports_healed = self.connectivity.broken_link_ends(now.mono_ms).all(end_responds);
         let is_reached = |peer: &Peer| responds(peer) && !(peer.was_lost && reports_healed);
         let unreached = members.filter(|it| *it != me && !self.peers.get(it).is_some_and(is_reached));
         // A report comes before the first answer to a ping.
@@ -254,7 +254,7 @@ impl Liveness {
         let is_cut_off = self.is_unresponsive(number)
             && self
                 .connectivity
-                .ends_since(now.mono_ms.saturating_sub(ORDERED_BROKEN_LINK_MS))
+                .broken_link_ends(now.mono_ms.saturating_sub(ORDERED_BROKEN_LINK_MS))
                 .any(|end| end == number);
         if let Some(peer) = self.peers.get_mut(&number).filter(|peer| peer.live && !is_deaf && !is_cut_off) {
             peer.busy_until_ms = now.mono_ms + LONG_STEP_MS;
@@ -529,7 +529,7 @@ mod tests {
                 liveness.expect_long_steps(A, at(now_ms));
             }
         }
-        assert!(liveness.connectivity.has_ends());
+        assert!(liveness.connectivity.has_broken_link());
     }
 
     #[test]

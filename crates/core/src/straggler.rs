@@ -21,9 +21,9 @@ const FACTOR: u64 = 2;
 const MARGIN_MS: u64 = 5;
 /// Most peers that a shard compares itself with.
 const COMPARED_PEERS: usize = 8;
-/// So many bad windows among the last 16 make a straggler.
+/// This many bad windows among the last 16 make a straggler.
 const BAD_TO_BEGIN: u32 = 4;
-/// With so many it stays a straggler.
+/// With this many it stays a straggler.
 const BAD_TO_STAY: u32 = 2;
 /// How long a straggler is avoided after its last bad window: the first time, and after one or more relapses. A server may seem well
 /// only because it is avoided.

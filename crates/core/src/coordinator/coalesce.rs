@@ -47,7 +47,7 @@ struct HotKey {
 #[derive(Debug)]
 pub(crate) struct CoalescedReads {
     /// Reads since the last tick, by group of slots.
-    heat: Vec<u8>,
+    recent_reads: Vec<u8>,
     keys: Vec<HotKey>,
     next_id: u64,
     /// The number of waiting reads of all keys.
@@ -57,7 +57,13 @@ pub(crate) struct CoalescedReads {
 
 impl Default for CoalescedReads {
     fn default() -> CoalescedReads {
-        CoalescedReads { heat: alloc::vec![0; BUCKETS], keys: Vec::new(), next_id: 0, waiting: 0, saved: 0 }
+        CoalescedReads {
+            recent_reads: alloc::vec![0; BUCKETS],
+            keys: Vec::new(),
+            next_id: 0,
+            waiting: 0,
+            saved: 0,
+        }
     }
 }
 
@@ -79,15 +85,15 @@ impl CoalescedReads {
 
     /// Whether the next read in this slot certainly will not be coalesced.
     pub(super) fn is_cool(&self, slot: Slot) -> bool {
-        self.heat[usize::from(slot.number()) % BUCKETS] < HOT_READS.get() - 1
+        self.recent_reads[usize::from(slot.number()) % BUCKETS] < HOT_READS.get() - 1
             && self.keys.iter().all(|hot| hot.slot != slot)
     }
 
     /// Counts a read. Returns the number of reads in its group of slots since the last tick.
     pub(super) fn count(&mut self, slot: Slot) -> u8 {
-        let heat = &mut self.heat[usize::from(slot.number()) % BUCKETS];
-        *heat = heat.saturating_add(1);
-        *heat
+        let recent_reads = &mut self.recent_reads[usize::from(slot.number()) % BUCKETS];
+        *recent_reads = recent_reads.saturating_add(1);
+        *recent_reads
     }
 
     /// Decides what to do with a read that arrives now.
@@ -101,8 +107,8 @@ impl CoalescedReads {
         if !matches!(origin, Origin::Client(_) | Origin::Peer(..)) {
             return ReadPlace::Alone;
         }
-        let heat = self.count(slot);
-        if heat < HOT_READS.get() && self.keys.is_empty() {
+        let recent_reads = self.count(slot);
+        if recent_reads < HOT_READS.get() && self.keys.is_empty() {
             return ReadPlace::Alone;
         }
         let waiter = WaitingRead { origin, deadline_ms };
@@ -116,7 +122,7 @@ impl CoalescedReads {
             hot.waiting.push(waiter);
             return ReadPlace::Waits;
         }
-        if heat < HOT_READS.get() || self.keys.len() >= COALESCED_KEYS.get() {
+        if recent_reads < HOT_READS.get() || self.keys.len() >= COALESCED_KEYS.get() {
             return ReadPlace::Alone;
         }
         self.next_id += 1;
@@ -148,7 +154,7 @@ impl CoalescedReads {
 
     /// Rejects reads whose deadline has passed, and resets the read counters.
     pub(super) fn tick(&mut self, cx: &mut Context<'_>) {
-        self.heat.fill(0);
+        self.recent_reads.fill(0);
         let now_ms = cx.now.mono_ms;
         let late = |waiter: &mut WaitingRead| waiter.deadline_ms <= now_ms;
         for hot in &mut self.keys {

@@ -121,7 +121,7 @@ fn with_failed_proposer<'a>(
         return None;
     };
     let to = *forward.to.first()?;
-    let has_stalled = operation.began_ms + LOG_STALL_MS <= cx.now.mono_ms
+    let has_stepped_aside = operation.began_ms + LOG_STALL_MS <= cx.now.mono_ms
         && cx.liveness.connectivity.steps_aside(to, cx.config.me);
     // A read sends an empty change to have an expiry decided, and repeats it (rule R76).
     let is_empty = matches!(&forward.request.op, Op::Rmw { change } if change.is_empty());
@@ -129,13 +129,13 @@ fn with_failed_proposer<'a>(
     let was_silent_before = ticket.attempt() == AttemptKind::Repeat
         && cx.liveness.is_unanswered(to, cx.now.mono_ms - operation.began_ms + UNRESPONSIVE_MS.0, cx.now);
     let has_failed = (is_empty || was_silent_before || ticket.attempt() == AttemptKind::First)
-        && (has_stalled || cx.liveness.is_unresponsive(to))
+        && (has_stepped_aside || cx.liveness.is_unresponsive(to))
         && responsive_proposer(&forward.request, operation.slot, cx).is_ok_and(|next| next != to)
         && !cx.config.bug.is(Bug::FailoverAtDeadline);
     has_failed.then_some((to, &forward.request))
 }
 
-/// The proposer of a request, unless silence shows that the request would only wait there.
+/// The proposer of a request, unless unresponsive owners would make the request wait.
 pub(super) fn responsive_proposer(
     request: &Request,
     slot: Slot,
@@ -154,11 +154,11 @@ pub(super) fn responsive_proposer(
 
 /// Whether a request of a namespace that waits here has got another proposer, and its sender would send it there after a refusal.
 #[cold]
-pub(super) fn has_moved(operation: &Operation, cx: &Context<'_>) -> bool {
+pub(super) fn has_other_proposer(operation: &Operation, cx: &Context<'_>) -> bool {
     let me = cx.config.me;
     let sender_agrees = match operation.origin {
         Origin::Client(ticket) => ticket.attempt() != AttemptKind::Only,
-        Origin::Peer(..) if cx.liveness.connectivity.has_ends() => {
+        Origin::Peer(..) if cx.liveness.connectivity.has_broken_link() => {
             link_ends(ORDERED_BROKEN_LINK_MS, cx).any(|end| end == me)
         }
         // Servers notice a failure one after the other, so a link may have seemed broken when the request was sent. The wait gives a

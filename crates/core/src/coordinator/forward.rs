@@ -94,14 +94,14 @@ impl Coordinator {
             false => forward_target(slot, request.level, &forward.refused, cx),
         };
         // The owners may not reach each other, although this server reaches them.
-        let may_do_it = || {
+        let may_coordinate_here = || {
             let is_fit = if is_rmw { cx.config.rmw == Rmw::Linearizable } else { request.op == Op::Get };
             let has_asked = matches!(forward.reason, Some(Rejected::NoQuorum { .. }));
             is_fit && has_asked && !cx.holds(slot) && reaches_majority(slot, Level::MAJORITY, cx).is_ok()
         };
         match next {
             Some(next) if next != me => self.forward_to(op, next, cx),
-            None if !may_do_it() => {
+            None if !may_coordinate_here() => {
                 self.finish(op, Outcome::Rejected(forward.refusal(operation.required)), cx)
             }
             _ => match self.take_forward(op, cx) {
@@ -262,20 +262,20 @@ pub(super) fn forward_target(
     let owners = || all().filter(near).chain(all().filter(|owner| !near(owner)));
     let stand_in = || healthy_stand_ins(slot, cx).find(|member| !level.is_owners_only() && usable(member));
     // While all peers have been late, none counts as slow, not even one that this server's messages do not reach.
-    let is_deaf = |owner| cx.liveness.connectivity.has_ends() && cx.liveness.is_deaf(owner, cx.now);
+    let is_deaf = |owner| cx.liveness.connectivity.has_broken_link() && cx.liveness.is_deaf(owner, cx.now);
     // A member that leaves may be gone before it answers.
-    let stays = |owner: &MemberNumber| {
+    let is_healthy = |owner: &MemberNumber| {
         cx.is_live_with_good_clock(*owner)
             && !cx.layout_record.leaves(*owner)
             && !cx.is_full(*owner)
             && !is_deaf(*owner)
     };
-    let is_prompt = |owner: &MemberNumber| stays(owner) && !cx.is_slow(*owner);
+    let is_prompt = |owner: &MemberNumber| is_healthy(owner) && !cx.is_slow(*owner);
     // A straggler in this data centre may still be faster than an owner in another one.
     all()
         .find(|owner| near(owner) && is_prompt(owner) && !cx.is_straggler(*owner))
         .or_else(|| owners().find(is_prompt))
-        .or_else(|| owners().find(stays))
+        .or_else(|| owners().find(is_healthy))
         .or_else(|| owners().find(|&owner| cx.is_live_with_good_clock(owner)))
         .or_else(|| owners().find(|&owner| cx.liveness.is_live(owner)))
         .or_else(stand_in)
@@ -285,7 +285,7 @@ pub(super) fn forward_target(
 /// Whether a write at this level can be forwarded to another owner. A write that an owner has forwarded is not forwarded again.
 pub(super) fn may_forward(origin: &Origin, slot: Slot, need: Need, cx: &Context<'_>) -> bool {
     let owners = cx.layout.owners(slot);
-    let first_hand = match origin {
+    let is_first_hop = match origin {
         Origin::Client(_) => true,
         Origin::Peer(from, ..) => !owners.contains(from),
         Origin::Overtaken(_)
@@ -295,5 +295,5 @@ pub(super) fn may_forward(origin: &Origin, slot: Slot, need: Need, cx: &Context<
         | Origin::NoClient => false,
     };
     let takes = |&owner: &MemberNumber| cx.liveness.is_live(owner) && cx.may_coordinate(slot, need, owner);
-    first_hand && owners.iter().any(takes)
+    is_first_hop && owners.iter().any(takes)
 }

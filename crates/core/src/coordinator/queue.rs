@@ -35,8 +35,10 @@ pub(super) struct Queue {
     sent: VecDeque<Sent>,
     /// The server that has the sent writes.
     to: Option<MemberNumber>,
+    /// How many of the sent writes are large.
     large: usize,
-    back: usize,
+    /// How many of the sent writes are handed back.
+    handed_back: usize,
     /// Unsent writes. They are later than all sent ones.
     waiting: VecDeque<OpId>,
     /// Nothing is sent before the next tick.
@@ -70,8 +72,9 @@ impl Queue {
     /// Notes that the next write is sent, with this many bytes of key and value. False: it could overtake an earlier
     /// one, and must wait.
     pub(super) fn send(&mut self, to: MemberNumber, bytes: usize) -> bool {
-        let follows =
-            self.to == Some(to) && self.back == 0 && (self.large == 0 || bytes >= LARGE_MESSAGE_BYTES.get());
+        let follows = self.to == Some(to)
+            && self.handed_back == 0
+            && (self.large == 0 || bytes >= LARGE_MESSAGE_BYTES.get());
         if !self.sent.is_empty() && !follows {
             return false;
         }
@@ -92,8 +95,8 @@ impl Queue {
             return false;
         }
         sent.is_handed_back = true;
-        self.back += 1;
-        self.go_back();
+        self.handed_back += 1;
+        self.requeue_handed_back();
         true
     }
 
@@ -115,17 +118,17 @@ impl Queue {
         }
         if let Some(sent) = self.sent.remove(at) {
             self.large -= usize::from(sent.is_large);
-            self.back -= usize::from(sent.is_handed_back);
+            self.handed_back -= usize::from(sent.is_handed_back);
         }
-        self.go_back();
+        self.requeue_handed_back();
         overtaken
     }
 
     /// Once all sent writes are handed back, moves them to the front of the waiting writes.
-    fn go_back(&mut self) {
-        if self.back == self.sent.len() {
+    fn requeue_handed_back(&mut self) {
+        if self.handed_back == self.sent.len() {
             self.sent.drain(..).rev().for_each(|sent| self.waiting.push_front(sent.op));
-            (self.back, self.large) = (0, 0);
+            (self.handed_back, self.large) = (0, 0);
         }
     }
 }
@@ -156,7 +159,7 @@ impl Queues {
         self.sole.get(key).is_some_and(|(sole, _)| *sole == op) && self.sole.remove(key).is_some()
     }
 
-    /// The queues, of which this one does not have the short form.
+    /// Converts this queue from its short form, if it has that. Returns all general queues.
     fn expanded(&mut self, id: &QueueId) -> &mut BTreeMap<QueueId, Queue> {
         if id.2.is_none()
             && let Some((op, to)) = self.sole.remove(&id.1)
@@ -214,8 +217,12 @@ impl Queues {
         for (id, queue) in &self.queues {
             let sent = || queue.sent.iter();
             assert_eq!(queue.large, sent().filter(|it| it.is_large).count(), "large writes are counted");
-            assert_eq!(queue.back, sent().filter(|it| it.is_handed_back).count(), "refusals are counted");
-            assert!(queue.is_idle() || queue.back < queue.sent.len(), "refused writes are sent again");
+            assert_eq!(
+                queue.handed_back,
+                sent().filter(|it| it.is_handed_back).count(),
+                "refusals are counted"
+            );
+            assert!(queue.is_idle() || queue.handed_back < queue.sent.len(), "refused writes are sent again");
             for op in sent().map(|it| it.op).chain(queue.waiting.iter().copied()) {
                 let operation = operations.get(op).expect("a write leaves its queue when it ends");
                 assert!(matches!(operation.kind, OperationKind::Forward(_)), "a queued write is not minted");

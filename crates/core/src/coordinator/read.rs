@@ -38,7 +38,7 @@ impl Coordinator {
             0..=1 => origin,
             _ => match self.coalesced.place(origin, slot, &request, deadline_ms) {
                 ReadPlace::Alone => origin,
-                ReadPlace::First(line) => line,
+                ReadPlace::First(queue_origin) => queue_origin,
                 ReadPlace::Waits => return,
             },
         };
@@ -305,7 +305,7 @@ impl Coordinator {
         let have = cx.tally(slot, level, answered.iter().copied());
         let expected = cx.tally(slot, level, answered.iter().chain(&read.outstanding).copied());
         if read.answered {
-            return self.linger(op);
+            return self.remove_if_done(op);
         }
         if have >= required && read.joined.is_none() {
             return self.advance_read(op, cx);
@@ -413,7 +413,7 @@ impl Coordinator {
         {
             self.answer_now(op, cx);
         }
-        self.linger(op);
+        self.remove_if_done(op);
     }
 
     /// Answers the client. The operation stays for the replicas that have not answered yet.
@@ -433,7 +433,7 @@ impl Coordinator {
     }
 
     /// Ends a read whose client has its answer, if no replica is left to wait for or too many operations are in flight.
-    fn linger(&mut self, op: OpId) {
+    fn remove_if_done(&mut self, op: OpId) {
         let crowded = self.operations.is_crowded();
         let Some(read) = self.reading(op) else { return };
         if read.answered && (read.outstanding.is_empty() || crowded) {
@@ -468,7 +468,7 @@ impl Coordinator {
         drop_collectable(read);
         if read.answers.last().is_some_and(|answer| answer.stamp.is_none()) {
             // From a stand-in: its hints reach the owners by hand-off, not by read repair.
-            return self.linger(op);
+            return self.remove_if_done(op);
         }
         if read.last_is_newer() && self.read_again(op, cx) {
             return;

@@ -15,17 +15,17 @@ use bytes::Bytes;
 pub(super) fn drop_collectable(read: &mut ReadOp) {
     let watermarks = read.answers.iter().filter_map(|answer| Some(answer.stamp?.watermark));
     let Some(collect) = watermarks.max().filter(|collect| *collect > Hlc::ZERO) else { return };
-    let goes = |record: &Record| tree::is_collectable(record, collect);
-    let own_goes = read.own.as_ref().is_some_and(goes);
+    let may_be_collected = |record: &Record| tree::is_collectable(record, collect);
+    let own_may_be_collected = read.own.as_ref().is_some_and(may_be_collected);
     for answer in read.answers.iter_mut().filter(|answer| answer.stamp.is_some()) {
         match &mut answer.record {
-            Some(record) if goes(record) => *record = Record::default(),
-            None if own_goes => {}
+            Some(record) if may_be_collected(record) => *record = Record::default(),
+            None if own_may_be_collected => {}
             _ => continue,
         }
         answer.encoded = Bytes::new();
     }
-    for record in read.own.iter_mut().chain(&mut read.joined).filter(|record| goes(record)) {
+    for record in read.own.iter_mut().chain(&mut read.joined).filter(|record| may_be_collected(record)) {
         *record = Record::default();
     }
 }

@@ -14,7 +14,7 @@ pub(super) struct RepairSampler {
     reads: u32,
     began_ms: u64,
     /// Samples come in a burst: the last period was short, and this period is short so far.
-    together: bool,
+    is_bursting: bool,
     /// The shard was busy at the first read of the burst.
     was_busy: bool,
 }
@@ -23,7 +23,7 @@ impl RepairSampler {
     /// Whether the next read is sampled.
     #[inline]
     pub(super) fn is_due(&self) -> bool {
-        if self.together {
+        if self.is_bursting {
             self.reads < REPAIR_SAMPLE_BURST
         } else {
             (self.reads + 1).is_multiple_of(REPAIR_SAMPLE_READS)
@@ -36,16 +36,16 @@ impl RepairSampler {
         let is_due = self.is_due();
         self.reads += 1;
         let is_fast = now_ms < self.began_ms + REPAIR_SAMPLE_BURST_MS;
-        self.together &= is_fast;
+        self.is_bursting &= is_fast;
         if self.reads == PERIOD {
-            (self.together, self.reads, self.began_ms) = (is_fast, 0, now_ms);
+            (self.is_bursting, self.reads, self.began_ms) = (is_fast, 0, now_ms);
         }
         is_due
     }
 
     /// Like `count`, but a busy shard samples no reads. Load that a burst causes itself is ignored.
     pub(super) fn count_unless(&mut self, is_busy: bool, now_ms: u64) -> bool {
-        if !self.together || self.reads == 0 {
+        if !self.is_bursting || self.reads == 0 {
             self.was_busy = is_busy;
         }
         self.count(now_ms) && !self.was_busy
@@ -60,7 +60,7 @@ mod tests {
     #[test]
     fn only_other_work_keeps_reads_from_being_chosen() {
         for (busy_from, expected) in [(0, 0), (5, REPAIR_SAMPLE_BURST)] {
-            let mut sampler = RepairSampler { together: true, ..RepairSampler::default() };
+            let mut sampler = RepairSampler { is_bursting: true, ..RepairSampler::default() };
             assert_eq!(
                 (0..PERIOD).filter(|read| sampler.count_unless(*read >= busy_from, 0)).count() as u32,
                 expected

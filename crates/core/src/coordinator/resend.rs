@@ -137,7 +137,7 @@ impl Coordinator {
                     write.uncompared.clear();
                 }
                 write.contested_ms = None;
-                write.unwilling.clear();
+                write.refused_stand_ins.clear();
                 let (minted, existed) =
                     (write.minted.take().expect("other writes have matched above"), write.existed);
                 let op = self.operations.rename(op);
@@ -207,7 +207,7 @@ impl Coordinator {
         }
     }
 
-    /// Time passed: reads that were forwarded to an owner that seems stalled go to other owners too.
+    /// Time passed: reads that were forwarded to a silent owner go to other owners too.
     pub(super) fn hedge_forwarded(&mut self, cx: &mut Context<'_>) {
         let mut reads = core::mem::take(&mut self.forwarded_reads);
         let crowded = self.operations.is_crowded();
@@ -220,7 +220,7 @@ impl Coordinator {
             if crowded || !is_late || !cx.liveness.is_silent(owner, FORWARD_SILENT_MS, cx.now) {
                 return true;
             }
-            // Each owner first asks the `required - 1` owners after itself. So at least one of these owners does not ask the stalled owner.
+            // Each owner first asks the `required - 1` owners after itself. So at least one of these owners does not ask the silent owner.
             let asked = (0..operation.required).take_while(|_| self.forward_to_next(op, cx)).count();
             self.hedged += u64::from(asked > 0);
             false
@@ -251,7 +251,7 @@ impl Coordinator {
                 {
                     write.hedged = true;
                     let may_await_marks = !write.uncompared.is_empty() && !write.second_round;
-                    operation.reinforce(op, cx);
+                    operation.hint_if_needed(op, cx);
                     if may_await_marks {
                         self.advance_write(op, cx);
                     }

@@ -83,7 +83,7 @@ pub(super) fn reserved_for(slot: Slot, cx: &Context<'_>) -> Option<MemberNumber>
 
 /// The ends of the links that have been broken for so long.
 pub(super) fn link_ends(for_ms: u64, cx: &Context<'_>) -> impl Iterator<Item = MemberNumber> + Clone {
-    cx.liveness.connectivity.ends_since(cx.now.mono_ms.saturating_sub(for_ms))
+    cx.liveness.connectivity.broken_link_ends(cx.now.mono_ms.saturating_sub(for_ms))
 }
 
 /// The owner that proposes a request. Owners that have refused it are left out.
@@ -99,7 +99,7 @@ pub(crate) fn proposer(
         return Some(holder);
     }
     let choice = ProposerChoice { request, slot, is_ordered: is_ordered(&request.key, cx), cx };
-    if cx.liveness.connectivity.has_ends()
+    if cx.liveness.connectivity.has_broken_link()
         && let Some(owner) = choice.reached_by_all(refused)
     {
         return Some(owner);

@@ -29,13 +29,13 @@ pub(super) struct SpeculativeReads {
     /// Reads ask all owners before this time, in monotonic milliseconds.
     from_ms: u64,
     /// Whether the next tick comes soon. While a shard is idle, ticks are too rare to notice a slow server in time.
-    attended: bool,
+    ticks_soon: bool,
 }
 
 impl SpeculativeReads {
     /// Whether reads may keep owners in reserve at the moment.
     pub(super) fn allows(&self, cx: &Context<'_>) -> bool {
-        self.attended && cx.now.mono_ms >= self.from_ms && self.reads.len() < cx.config.capacity.operations
+        self.ticks_soon && cx.now.mono_ms >= self.from_ms && self.reads.len() < cx.config.capacity.operations
     }
 
     /// Notes a read that has owners in reserve.
@@ -53,12 +53,12 @@ impl SpeculativeReads {
         cx: &Context<'_>,
     ) -> Members {
         // While two layouts are valid, the level must be met in both; some levels need owners in each data centre.
-        let any_will_do = cx.layout_record.joint_owners(operation.slot).is_none()
+        let any_owner_counts = cx.layout_record.joint_owners(operation.slot).is_none()
             && operation.level.need != Need::EachQuorum;
         if needed == 0
             || others.len() <= needed
             || !self.allows(cx)
-            || !any_will_do
+            || !any_owner_counts
             || sampler.count(cx.now.mono_ms)
         {
             return Members::new();
@@ -71,7 +71,7 @@ impl SpeculativeReads {
     /// Time passed: reads that still lack an answer ask the owners that they have in reserve.
     pub(super) fn tick(&mut self, operations: &mut Operations, hedged: &mut u64, cx: &mut Context<'_>) {
         let now_ms = cx.now.mono_ms;
-        self.attended = cx.load.serving;
+        self.ticks_soon = cx.load.serving;
         let silent_ms = HEDGE_READ_SILENT_MS + operations.queueing_ms();
         self.reads.retain(|&(asked_ms, op)| {
             let is_silent = |member: MemberNumber| cx.liveness.is_silent(member, silent_ms, cx.now);
@@ -118,11 +118,13 @@ impl Operation {
 }
 
 /// Owners with a lower rank are asked first. The order is stable where possible, so that requests to one owner are batched.
+///
+/// The parts, by weight: whether the owner is avoided, is in another data centre, is a straggler; its distance in member numbers.
 pub(super) fn rank(owner: MemberNumber, cx: &Context<'_>) -> (bool, bool, bool, u32) {
-    let straggles = cx.is_straggler(owner);
+    let is_straggling = cx.is_straggler(owner);
     // A straggler in this data centre may still be faster than an owner in another one.
-    let is_doubtful = cx.liveness.is_silent(owner, ASK_LAST_MS, cx.now)
+    let is_avoided = cx.liveness.is_silent(owner, ASK_LAST_MS, cx.now)
         || cx.is_slow(owner)
-        || straggles && cx.layout.has_one_dc();
-    (is_doubtful, !cx.is_near(owner), straggles, owner.0.wrapping_sub(cx.config.me.0))
+        || is_straggling && cx.layout.has_one_dc();
+    (is_avoided, !cx.is_near(owner), is_straggling, owner.0.wrapping_sub(cx.config.me.0))
 }

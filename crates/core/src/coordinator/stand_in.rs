@@ -109,7 +109,7 @@ impl StandIns {
 
 impl Operation {
     /// Sends hints to stand-ins if too few owners have the write or are expected to acknowledge it.
-    pub(super) fn reinforce(&mut self, op: OpId, cx: &mut Context<'_>) {
+    pub(super) fn hint_if_needed(&mut self, op: OpId, cx: &mut Context<'_>) {
         let (slot, required, level) = (self.slot, self.required, self.level);
         let left_ms = remaining_ms(self.deadline_ms, cx.now.mono_ms);
         let write = self.kind.write();
@@ -204,5 +204,5 @@ fn pairs(
 
 /// Whether a stand-in has already been asked to keep this write.
 fn is_used(write: &WriteOp, member: MemberNumber) -> bool {
-    write.unwilling.contains(&member) || write.hinted.iter().any(|(stand_in, _)| *stand_in == member)
+    write.refused_stand_ins.contains(&member) || write.hinted.iter().any(|(stand_in, _)| *stand_in == member)
 }

@@ -168,14 +168,14 @@ impl Coordinator {
             None => write.relays = Relays::send(up, slot, left_ms, op, sent, cx),
         }
         if !owners_suffice {
-            operation.reinforce(op, cx);
+            operation.hint_if_needed(op, cx);
         }
         if !own {
-            return self.write_stuck(op, cx);
+            return self.end_if_no_quorum(op, cx);
         }
         self.count_own(op, lsn, cx);
         if !owners_suffice {
-            self.write_stuck(op, cx);
+            self.end_if_no_quorum(op, cx);
         }
     }
 
@@ -255,7 +255,7 @@ impl Coordinator {
         let (required, slot, level) = (operation.required, operation.slot, operation.level);
         let write = operation.kind.write();
         if cx.tally(slot, level, acked(write, &write.acks)) < enough(required, cx) {
-            return self.write_stuck(op, cx);
+            return self.end_if_no_quorum(op, cx);
         }
         if !write.uncompared.is_empty() && awaits_marks(write, slot, level, cx) {
             return;
@@ -313,16 +313,16 @@ impl Coordinator {
         let hints = write.hinted.len();
         write.hinted.retain(|(stand_in, _)| *stand_in != member);
         if write.hinted.len() < hints {
-            write.unwilling.push(member);
+            write.refused_stand_ins.push(member);
         }
         self.bypass_relay(op, member, cx);
-        self.operations.in_flight(op).reinforce(op, cx);
+        self.operations.in_flight(op).hint_if_needed(op, cx);
         self.advance_write(op, cx);
     }
 
     /// Ends a write that can no longer get enough acknowledgements. Some servers may have it, so the outcome is
     /// unknown.
-    fn write_stuck(&mut self, op: OpId, cx: &mut Context<'_>) {
+    fn end_if_no_quorum(&mut self, op: OpId, cx: &mut Context<'_>) {
         let Some(operation) = self.operations.expand_mut(op) else { return };
         let (required, slot, level) = (operation.required, operation.slot, operation.level);
         let OperationKind::Write(write) = &operation.kind else { unreachable!("{IN_FLIGHT}") };

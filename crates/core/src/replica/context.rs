@@ -236,7 +236,7 @@ impl Context<'_> {
         member == self.config.me || self.liveness.is_live(member)
     }
 
-    /// Whether another server answers much later than usual. Where there is a choice, others are preferred.
+    /// Whether another server is [slow](crate::liveness). Where there is a choice, others are preferred.
     pub(crate) fn is_slow(&self, member: MemberNumber) -> bool {
         self.liveness.is_slow(member, self.now)
     }
@@ -356,7 +356,7 @@ impl Context<'_> {
 
     /// Whether storage accepts a write or proposal that another server has begun. A full disk still accepts them for
     /// [`FULL_GRACE_MS`], from its reserved space, because the sender may not know yet that the disk is full.
-    pub(crate) fn admits_begun(&mut self, usage: SpaceUse) -> bool {
+    pub(crate) fn admits_from_peer(&mut self, usage: SpaceUse) -> bool {
         self.admits_for(usage).is_ok()
             || self.reports_full()
                 && self.replica.full_since_ms.is_some_and(|ms| self.now.mono_ms < ms + FULL_GRACE_MS)

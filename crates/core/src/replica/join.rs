@@ -29,7 +29,7 @@ impl Context<'_> {
     ) {
         // Space for a decided write was reserved with its proposal.
         let usage = decision::space_use(write);
-        let has_space = self.admits_begun(usage)
+        let has_space = self.admits_from_peer(usage)
             || self.replica.acceptor.open_proposal(&write.key).is_some_and(|it| it.dot == write.dot)
             || Growth::of(&write.key, &current.record, &write.payload).is_admitted(false, self);
         match self.take(slot, write, current, has_space) {
@@ -161,8 +161,8 @@ impl Context<'_> {
         } else {
             ReadVerdict::Record(StampedRecord { stamp, record: current.encoded })
         };
-        let stands_on = if durable { current.lsn } else { Lsn(0) };
-        self.answer(requester.from, slot, stands_on, Body::ReadAck { op: requester.op, verdict });
+        let relies_on = if durable { current.lsn } else { Lsn(0) };
+        self.answer(requester.from, slot, relies_on, Body::ReadAck { op: requester.op, verdict });
     }
 
     /// Joins the records that another server has sent for read repair, and answers it.

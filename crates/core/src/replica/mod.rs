@@ -20,7 +20,7 @@
 //! | `flushes`, `names` | the flush markers of namespaces; the names of their keys, in memory |
 //! | `uses` | which keys were used, for LRU and LFU |
 //! | `observers`, `expiries` | the namespaces with notifications or tracking, and when their keys expire |
-//! | `large` | which slots have range sums, and reading them by hash |
+//! | `range_sums` | which slots have range sums, and reading them by hash |
 //! | `waiting` | tasks that wait for the disk or for a Paxos decision, and answers that wait for the commit log |
 //! | `intents` | which intents of `RENAME` are in the records |
 //! | `reader` | reading a slot page by page, past damage |
@@ -40,13 +40,13 @@ mod flushes;
 mod growth;
 mod intents;
 mod join;
-mod large;
 mod names;
 mod observed;
 mod observers;
 mod pinning;
 mod places;
 pub(crate) mod quota;
+mod range_sums;
 mod reader;
 mod recent;
 mod record;

@@ -28,7 +28,7 @@ const SHARD_BYTES: Knob = knob!(SHARD_BYTES, 8 << 20, 256..=4_096);
 const ENTRY_BYTES: usize = 160;
 /// An index is dropped after this time without a listing, in milliseconds, ...
 const IDLE_MS: u64 = 600_000;
-/// ... or after so many writes.
+/// ... or after this many writes.
 const IDLE_WRITES: Knob<u32> = knob!(IDLE_WRITES, 1_000_000, 1..=16);
 /// An index that could not be built or did not fit is not tried again for this time, in milliseconds.
 const RETRY_MS: u64 = 60_000;

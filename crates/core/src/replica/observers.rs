@@ -27,7 +27,7 @@ use bytes::Bytes;
 const SHARD_BYTES: Knob = knob!(SHARD_BYTES, 16 << 20, 256..=4_096);
 /// The least time between two scans of a namespace, in milliseconds.
 const SCAN_PAUSE_MS: u64 = 500;
-/// Each failed scan doubles that pause, at most so many times.
+/// Each failed scan doubles that pause, at most this many times.
 const SCAN_DOUBLINGS: u8 = 7;
 /// GC waits at most this long for the decision of an expiry, in milliseconds. Then the disk matters more than the event.
 const GC_HOLD_MS: u64 = 600_000;
@@ -76,7 +76,7 @@ impl ObservedSlot {
     }
 
     /// The earliest expiry that clients may still have to be told of.
-    fn owed_from_ms(&self) -> Option<u64> {
+    fn earliest_unreported_ms(&self) -> Option<u64> {
         Some(self.since_ms?.max(self.expiries.earliest_ms()))
     }
 
@@ -141,7 +141,7 @@ impl ObservedSlots {
 
     /// The GC watermark must not pass this time, because nobody decides the expiry of a collectable record (rule R104).
     pub(crate) fn gc_floor(slot: Slot, cx: &Context<'_>) -> Option<Hlc> {
-        let from_ms = cx.replica.observed_slots.slots.get(&slot)?.owed_from_ms()?;
+        let from_ms = cx.replica.observed_slots.slots.get(&slot)?.earliest_unreported_ms()?;
         (!cx.config.bug.is(Bug::GcOvertakesExpiry)).then(|| Hlc::from_wall_ms(from_ms.saturating_sub(1)))
     }
 
@@ -179,7 +179,7 @@ impl ObservedSlots {
             it.ticked_ms = cx.now.mono_ms;
             if it.healthy_since_ms + CATCH_UP_MS <= cx.now.mono_ms
                 && it
-                    .owed_from_ms()
+                    .earliest_unreported_ms()
                     .is_some_and(|from_ms| cx.now.wall_ms.saturating_sub(from_ms) >= GC_HOLD_MS)
             {
                 it.since_ms = Some(cx.now.wall_ms);

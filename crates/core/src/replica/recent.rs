@@ -120,7 +120,7 @@ impl<V> Recent<V> {
         }
     }
 
-    /// Like [`Recent::find`], to change the entry. The entry gets no younger.
+    /// Like [`Recent::find`], to change the entry. The entry stays in its generation.
     #[inline]
     pub(super) fn find_mut(&mut self, hash: u64, wanted: impl Fn(&V) -> bool) -> Option<&mut V> {
         [&mut self.newer, &mut self.older].into_iter().find_map(|generation| {

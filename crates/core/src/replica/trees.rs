@@ -89,7 +89,7 @@ pub(super) struct Trees {
 }
 
 impl Trees {
-    /// Has the sums of a slot counted soon.
+    /// Schedules an urgent recount of a slot's sums.
     pub(super) fn suspect(&mut self, slot: Slot) {
         self.suspects.insert(slot);
     }
@@ -165,7 +165,7 @@ impl Context<'_> {
             self.check_large_slots();
         }
         if self.replica.trees.urgent.is_none()
-            && let Some(slot) = self.slot_that_is_due()
+            && let Some(slot) = self.next_urgent_slot()
         {
             self.replica.trees.regular.take_if(|count| count.slot == slot);
             self.replica.trees.urgent = Some(self.begin_count(slot));
@@ -177,7 +177,7 @@ impl Context<'_> {
             return;
         }
         if self.replica.trees.regular.is_none() {
-            self.replica.trees.regular = self.slot_in_turn().map(|slot| self.begin_count(slot));
+            self.replica.trees.regular = self.next_regular_slot().map(|slot| self.begin_count(slot));
         }
         let trees = &mut self.replica.trees;
         match &mut trees.regular {
@@ -250,7 +250,7 @@ impl Context<'_> {
     }
 
     /// The next slot for an urgent count.
-    fn slot_that_is_due(&mut self) -> Option<Slot> {
+    fn next_urgent_slot(&mut self) -> Option<Slot> {
         while let Some(slot) = self.replica.trees.suspects.pop_first() {
             let retry_ms = self.replica.trees.unreadable.get(&slot);
             if !self.is_partial(slot) && retry_ms.is_none_or(|retry_ms| *retry_ms <= self.now.mono_ms) {
@@ -275,7 +275,7 @@ impl Context<'_> {
         unknown
     }
 
-    fn slot_in_turn(&mut self) -> Option<Slot> {
+    fn next_regular_slot(&mut self) -> Option<Slot> {
         let counted = self.replica.trees.urgent.as_ref().map(|count| count.slot);
         let has_sums = |slot| match self.leaves_total(slot) {
             Some(total) => total != 0,

@@ -342,18 +342,12 @@ impl Context<'_> {
         }
         let (all, now_ms) = (core::mem::take(&mut self.replica.awaited), self.now.mono_ms);
         for (at, reads) in all.reads {
-            for BlockedRead { task, strict } in reads.into_iter().filter(|read| !read.task.is_late(now_ms)) {
-                match self.may_be_decided(at.0, &at.1, strict) {
-                    true => {
-                        self.replica.awaited.count += 1;
-                        self.replica
-                            .awaited
-                            .reads
-                            .entry(at.clone())
-                            .or_default()
-                            .push(BlockedRead { task, strict });
-                    }
-                    false => self.look_up(at.0, at.1.clone(), task),
+            for read in reads.into_iter().filter(|read| !read.task.is_late(now_ms)) {
+                if self.may_be_decided(at.0, &at.1, read.strict) {
+                    self.replica.awaited.count += 1;
+                    self.replica.awaited.reads.entry(at.clone()).or_default().push(read);
+                } else {
+                    self.look_up(at.0, at.1.clone(), read.task);
                 }
             }
         }

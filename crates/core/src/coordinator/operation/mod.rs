@@ -61,7 +61,7 @@ impl Origin {
         if let Origin::Peer(member, ..) = self { Some(*member) } else { None }
     }
 
-    /// Has the answer to a client's read pass the gate for expired values, if its record needs that (rule R76).
+    /// Routes the answer to a client's read through the expiry gate, if a version is near its expiry (rule R76).
     #[inline]
     pub(super) fn note_expiry(
         self,
@@ -249,7 +249,7 @@ pub(crate) struct WriteOp {
     /// Which stand-in keeps the write for which owner: (stand-in, owner).
     pub(crate) hinted: SmallVec<[(MemberNumber, MemberNumber); 2]>,
     /// Stand-ins that have refused to keep the write.
-    pub(crate) unwilling: Members,
+    pub(crate) refused_stand_ins: Members,
     /// The owners are too slow: stand-ins are used for all owners that have not answered.
     pub(crate) hedged: bool,
     /// Beaten writes that this write replaced before their second round. They complete together with this write.
@@ -289,7 +289,7 @@ impl WriteOp {
             has_read: false,
             first_acks: SmallVec::new(),
             hinted: SmallVec::new(),
-            unwilling: Members::new(),
+            refused_stand_ins: Members::new(),
             hedged: false,
             followers: Vec::new(),
             decided: None,

@@ -6,7 +6,7 @@
 use super::{
     Proposer,
     commit::{accepted, final_write},
-    prepare::{PrepareResult, known_watermarks, learn_watermarks, own},
+    prepare::{PrepareResult, known_watermarks, learn_watermarks, own_requester},
 };
 use crate::{
     bug::Bug,
@@ -145,7 +145,7 @@ impl Proposer<'_> {
                 match apply(&requests, (key, &base.record), watermark, cx) {
                     Some(applied) => (applied, false),
                     // An earlier proposal of the group must be ruled out first, by deciding the value again.
-                    None if rmw.is_in_doubt(cx) => {
+                    None if rmw.may_take_effect(cx) => {
                         let results = requests.iter().map(|(op, _)| (*op, RmwResult::NotApplied));
                         (repeat(results.collect(), &base.record, cx), false)
                     }
@@ -208,10 +208,11 @@ impl Proposer<'_> {
         }
         accept.outstanding.push(cx.config.me);
         let proposal = Box::new(accept.proposal.clone());
-        cx.look_up(slot, proposal.write.key.clone(), Task::Propose(own(op, cx), proposal));
+        cx.look_up(slot, proposal.write.key.clone(), Task::Propose(own_requester(op, cx), proposal));
     }
 
-    /// Creates the proposal, and enters the accept phase without asking anybody. `None`: the clock has no time, and the request backs off.
+    /// Creates the proposal, and enters the accept phase without asking anybody.
+    /// `None`: the clock can issue no timestamp, and the request backs off.
     pub(super) fn begin_accept(
         &mut self,
         op: OpId,

@@ -9,7 +9,7 @@
 use super::{
     Proposer,
     accept::{Group, show_to_stopping},
-    prepare::own,
+    prepare::own_requester,
 };
 use crate::{
     bug::Bug,
@@ -33,7 +33,7 @@ use alloc::{boxed::Box, sync::Arc, vec::Vec};
 
 /// After one owner has accepted, the proposer waits this long for the other before it votes itself, in milliseconds.
 pub(super) const SECOND_OWNER_MS: u64 = 5;
-/// After such a wait was in vain, the proposer votes without waiting for this long, in milliseconds.
+/// After such a wait has timed out, the proposer votes without waiting for this long, in milliseconds.
 const VOTE_AT_ONCE_MS: u64 = 100;
 
 /// Numbers about attached proposals, for metrics.
@@ -53,7 +53,7 @@ pub(super) struct DeferredVotes {
     /// No vote is deferred before this time, in monotonic milliseconds.
     from_ms: u64,
     /// Whether the next tick comes soon. While a shard is idle, ticks are too rare to end the wait in time.
-    attended: bool,
+    ticks_soon: bool,
 }
 
 impl DeferredVotes {
@@ -66,7 +66,7 @@ impl DeferredVotes {
         may_wait
     }
 
-    /// A wait for the second owner was in vain.
+    /// A wait for the second owner has timed out.
     pub(super) fn pause(&mut self, now_ms: u64) {
         self.from_ms = now_ms + VOTE_AT_ONCE_MS;
     }
@@ -74,7 +74,7 @@ impl DeferredVotes {
     /// Whether an owner is likely to answer in time.
     #[inline(always)]
     pub(super) fn may_wait(&self, owner: MemberNumber, cx: &Context<'_>) -> bool {
-        self.attended
+        self.ticks_soon
             && cx.now.mono_ms >= self.from_ms
             && self.waiting.len() < cx.config.capacity.operations
             && cx.is_live(owner)
@@ -172,9 +172,9 @@ impl Proposer<'_> {
 
     /// Time passed: this server votes on the proposals whose second owner is late.
     pub(super) fn cast_deferred_votes(&mut self, cx: &mut Context<'_>) {
-        let (DeferredVotes { waiting, from_ms, attended }, now_ms) =
+        let (DeferredVotes { waiting, from_ms, ticks_soon }, now_ms) =
             (&mut self.paxos.deferred_votes, cx.now.mono_ms);
-        *attended = cx.load.serving;
+        *ticks_soon = cx.load.serving;
         let wait_ms = SECOND_OWNER_MS + self.operations.queueing_ms();
         waiting.retain(|&(since_ms, op)| {
             let Some(operation) = self.operations.get_mut(op) else { return false };
@@ -244,7 +244,7 @@ impl Accept {
             attachment.has_voted = true;
         }
         self.outstanding.push(cx.config.me);
-        let task = Task::Propose(own(op, cx), Box::new(self.proposal.clone()));
+        let task = Task::Propose(own_requester(op, cx), Box::new(self.proposal.clone()));
         cx.look_up(slot, self.proposal.write.key.clone(), task);
     }
 }

@@ -98,9 +98,12 @@ impl Coordinator {
         if roles::is_ordered(&request.key, cx) {
             self.failover.watch();
         }
-        let first_hand = matches!(origin, Origin::Client(_));
-        let takes_all = cx.config.bug.is(Bug::ChangedAnywhere) && cx.owns(slot);
-        if first_hand && !takes_all && proposer(&request, slot, &Members::new(), cx) != Some(cx.config.me) {
+        let is_from_client = matches!(origin, Origin::Client(_));
+        let proposes_anywhere = cx.config.bug.is(Bug::ChangedAnywhere) && cx.owns(slot);
+        if is_from_client
+            && !proposes_anywhere
+            && proposer(&request, slot, &Members::new(), cx) != Some(cx.config.me)
+        {
             return self.forward(origin, slot, request, cx);
         }
         let is_rival = roles::reserved_for(slot, cx).is_some_and(|holder| holder != cx.config.me);

@@ -33,7 +33,7 @@ pub(super) struct PrepareResult {
 ///
 /// While ballots are ahead of the clock, as after a restart, they rise only by counting. The ballots of other keys may then raise an
 /// owner's floor during each back-off, and the next higher ballot would be preempted again and again.
-pub(super) fn lead(failures: u8) -> u64 {
+pub(super) fn ballot_margin(failures: u8) -> u64 {
     if failures < 4 { 0 } else { crate::replica::PROPOSALS_PER_PROMISE << failures.min(8) }
 }
 
@@ -46,7 +46,7 @@ impl Proposer<'_> {
         let operation = self.operations.in_flight(op);
         let (slot, key, deadline_ms) = (operation.slot, operation.key.clone(), operation.deadline_ms);
         let rmw = operation.kind.rmw();
-        let number = self.paxos.next_ballot(rmw.preempted.saturating_add(lead(rmw.failures)), cx);
+        let number = self.paxos.next_ballot(rmw.preempted.saturating_add(ballot_margin(rmw.failures)), cx);
         let watermarks = known_watermarks(slot, rmw.watermarks, cx);
         let mut outstanding = voters(slot, cx);
         if cx.tally(slot, operation.level, outstanding.iter().copied()) < operation.required {
@@ -74,7 +74,7 @@ impl Proposer<'_> {
             Body::Prepare { op, number, watermarks, key: key.clone() },
         );
         if votes_here {
-            cx.promise(own(op, cx), slot, key, number, watermarks);
+            cx.promise(own_requester(op, cx), slot, key, number, watermarks);
         }
     }
 
@@ -220,6 +220,6 @@ pub(super) fn learn_watermarks(slot: Slot, reported: Watermarks, cx: &mut Contex
 }
 
 /// This server as the sender of a message to its own acceptor.
-pub(super) fn own(op: OpId, cx: &Context<'_>) -> Requester {
+pub(super) fn own_requester(op: OpId, cx: &Context<'_>) -> Requester {
     Requester { from: cx.config.me, op, until_ms: u64::MAX }
 }

@@ -25,7 +25,7 @@ use alloc::{boxed::Box, vec::Vec};
 
 /// The longest back-off, in steps of [`PAXOS_BACKOFF_MS`], while `rivals` other requests of the shard wait to retry.
 ///
-/// Each retry takes an entry in the owners' tables of promises. Retries that turn a table over within one round preempt each other whatever
+/// Each retry takes an entry in the owners' tables of promises. Retries that replace all entries within one round preempt each other whatever
 /// their keys are, which ends in congestion collapse. So the retries of one step may use only a small part of a table.
 fn backoff_window(rivals: usize, promises: usize) -> usize {
     (32 * rivals / promises).clamp(4, 64)
@@ -33,7 +33,7 @@ fn backoff_window(rivals: usize, promises: usize) -> usize {
 
 impl RmwOp {
     /// Whether a proposal with the effect of the group may be stored at some owner.
-    pub(super) fn is_in_doubt(&self, cx: &Context<'_>) -> bool {
+    pub(super) fn may_take_effect(&self, cx: &Context<'_>) -> bool {
         let is_held = matches!(&self.phase, Phase::Accept(it) if it.applies && !it.holders.is_empty());
         is_held
             || matches!(self.phase, Phase::Fast(_) | Phase::InSlotQueue { is_proposed: true })
@@ -77,7 +77,7 @@ impl Proposer<'_> {
         let followers = rmw.followers.iter().flatten().filter_map(|follower| self.operations.get(*follower));
         let is_late = followers.chain([operation]).any(|it| it.is_late(cx.now.mono_ms));
         let reason = match reaches_majority(operation.slot, operation.level, cx) {
-            _ if rmw.is_in_doubt(cx) => return true,
+            _ if rmw.may_take_effect(cx) => return true,
             // A server that has just been lost may be back soon.
             Err(_) if rmw.failures > 0 && !is_late && self.deferred.is_expecting(cx.now) => return true,
             Err(reason) => reason,
@@ -96,8 +96,9 @@ impl Proposer<'_> {
         let settles = operation.origin == Origin::NoClient
             && rmw.followers.as_ref().is_none_or(Vec::is_empty)
             && usage == SpaceUse::CatchUp;
-        let may =
-            settles || rmw.is_in_doubt(cx) || roles::has_space(operation.slot, operation.level, usage, cx);
+        let may = settles
+            || rmw.may_take_effect(cx)
+            || roles::has_space(operation.slot, operation.level, usage, cx);
         if !may {
             self.end_group(op, Outcome::Rejected(Rejected::DiskFull), cx);
         }
@@ -173,8 +174,8 @@ impl Proposer<'_> {
         }
         let seed = u64::from(cx.config.me.0) << 48 ^ cx.now.mono_ms << 8 ^ u64::from(rmw.failures);
         rmw.phase = Phase::Backoff;
-        // A request in doubt goes first: at its deadline it would end as unknown, while any other is only rejected.
-        let rivals = if rmw.preempted == 0 || rmw.is_in_doubt(cx) { 0 } else { self.paxos.timers.len() };
+        // A request that may take effect goes first: at its deadline it would end as unknown, while any other is only rejected.
+        let rivals = if rmw.preempted == 0 || rmw.may_take_effect(cx) { 0 } else { self.paxos.timers.len() };
         let steps = 1 + Random::new(seed).below(backoff_window(rivals, cx.config.capacity.promises));
         rmw.retry_ms = Some(cx.now.mono_ms + PAXOS_BACKOFF_MS * steps as u64);
         self.paxos.timers.push(op);
@@ -227,11 +228,11 @@ impl Proposer<'_> {
             let Some(retry_ms) = rmw.retry_ms else { continue };
             // The withdrawal must be durable first: the next round may answer without a proposal, or end in a plain write.
             let is_unsafe = matches!(rmw.phase, Phase::Backoff) && !cx.may_answer(rmw.withdrawn);
-            // A recovery is part of the settling.
+            // A recovery does not wait, because settling may depend on it.
             let yields = || {
                 matches!(rmw.phase, Phase::Backoff)
                     && operation.origin != Origin::NoClient
-                    && Settlers::at_work(operation.slot, cx).next().is_some()
+                    && Settlers::active(operation.slot, cx).next().is_some()
             };
             if retry_ms > cx.now.mono_ms || is_unsafe || yields() {
                 self.paxos.timers.push(op);
@@ -252,7 +253,7 @@ impl Proposer<'_> {
     /// The deadline of a request has passed, or it is given up.
     pub(crate) fn timed_out(&mut self, op: OpId, cx: &mut Context<'_>) {
         let (operation, rmw) = self.get(op);
-        let is_in_doubt = match rmw.phase {
+        let may_take_effect = match rmw.phase {
             // The group may be decided already.
             Phase::Grouped => {
                 let leader = self.paxos.queues.first(&operation.key);
@@ -260,12 +261,12 @@ impl Proposer<'_> {
                 !matches!(leader, Some(OperationKind::Rmw(it))
                     if it.followers.as_ref().is_some_and(|followers| followers.contains(&op))
                         && !matches!(it.phase, Phase::Accept(_))
-                        && !it.is_in_doubt(cx))
+                        && !it.may_take_effect(cx))
             }
-            _ => rmw.is_in_doubt(cx),
+            _ => rmw.may_take_effect(cx),
         };
         let outcome =
-            if is_in_doubt { operation.unknown(0) } else { Outcome::Rejected(Rejected::Overloaded) };
+            if may_take_effect { operation.unknown(0) } else { Outcome::Rejected(Rejected::Overloaded) };
         self.end_group(op, outcome, cx);
     }
 
@@ -289,8 +290,8 @@ impl Proposer<'_> {
     pub(crate) fn layout_changed(&mut self, op: OpId, cx: &mut Context<'_>) -> Option<(Origin, Request)> {
         let operation = self.operations.in_flight(op);
         let (slot, rmw) = (operation.slot, operation.kind.rmw());
-        let is_led = rmw.followers.is_some();
-        if !is_led && !matches!(rmw.phase, Phase::Grouped | Phase::InSlotQueue { is_proposed: true }) {
+        let is_leader = rmw.followers.is_some();
+        if !is_leader && !matches!(rmw.phase, Phase::Grouped | Phase::InSlotQueue { is_proposed: true }) {
             if matches!(rmw.request, RmwRequest::Sweep { .. } | RmwRequest::Reclaim { .. })
                 && operation.origin == Origin::NoClient
             {
@@ -303,7 +304,7 @@ impl Proposer<'_> {
         rmw.watermarks = Watermarks::default();
         operation.level = roles::level(rmw.client_level, slot, cx);
         operation.required = cx.needed(slot, operation.level.need);
-        if is_led {
+        if is_leader {
             self.abandon_round(op, cx);
             self.back_off(op, cx);
         }

@@ -3,7 +3,7 @@
 //! | file | owns |
 //! |---|---|
 //! | `request` | read-modify-write requests, and their results |
-//! | `attempts` | whether a proposal without a majority has taken effect all the same |
+//! | `attempts` | whether a proposal without a majority has taken effect anyway |
 
 pub(super) mod attempts;
 pub(super) mod request;

@@ -58,7 +58,7 @@ fn replaces(write: &Write, seen: &DotSet, mark: Mark, hi: Hlc) -> bool {
         && write.rank().0 <= time
 }
 
-/// What a record has seen that holds nothing but this write.
+/// The seen dots of a record that holds only this write.
 #[inline]
 fn seen_after(write: &Write) -> DotSet {
     let mut seen = write.ctx.clone();
@@ -104,7 +104,8 @@ pub(crate) fn space_use(write: &Write) -> SpaceUse {
     SpaceUse::of_write(write.has_value()).for_key(&write.key)
 }
 
-/// Names a decided write to other owners. `has_voted`: this server has accepted it, so one of the others may not have.
+/// Tells other owners which proposal is decided, without its value.
+/// `has_voted`: this server has accepted it, so one of the others may not have.
 pub(crate) fn notify_decided(
     owners: Members,
     slot: Slot,
@@ -124,7 +125,7 @@ fn send_decided(
     has_voted: bool,
     cx: &mut Context<'_>,
 ) {
-    // A record cannot give a delete back as a write, and an owner that rebuilds the slot keeps only writes.
+    // A delete cannot be reconstructed from the record, and an owner that rebuilds the slot keeps only writes.
     let body = match has_voted && !write.has_value() {
         true => Body::Write { op: cx.next_delivery_id(), write: Arc::new(write.clone()) },
         false => Body::Decided { key: write.key.clone(), number: write.dot.counter, digest },

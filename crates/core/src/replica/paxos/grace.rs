@@ -1,4 +1,4 @@
-//! The further time that the rounds for a long value get before a recovery preempts them (rule R33).
+//! The grace period that the rounds for a long value get before a recovery preempts them (rule R33).
 //!
 //! Each promise and each proposal carries the value. If recoveries come faster than it travels, they preempt each other and slow the
 //! links further: a livelock. Safety does not depend on this wait.
@@ -18,7 +18,7 @@ pub(crate) fn transfer_ms(bytes: usize) -> u32 {
     if bytes < LONG_BYTES { 0 } else { (bytes / BYTES_PER_MS) as u32 }
 }
 
-/// The last proposer of a key, and its time.
+/// The last proposer of a key, and its grace period.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Grace {
     proposer: MemberNumber,
@@ -44,7 +44,7 @@ impl Grace {
         self.ms.into()
     }
 
-    /// Only a peer that answers is awaited. This server's own rounds keep its recoveries back anyway.
+    /// Only a peer that answers is awaited. This server's own rounds delay its recoveries anyway.
     pub(super) fn wait_ms(self, liveness: &Liveness) -> u64 {
         if self.ms > 0 && liveness.is_live(self.proposer) { self.ms() } else { 0 }
     }

@@ -102,18 +102,19 @@ impl Acceptor {
     /// Whether a key of the slot may have been decided under an earlier layout without being in this server's record. Until that is
     /// settled, no new owner can rely on this server's copy.
     pub(crate) fn has_unsettled(&self, slot: Slot) -> bool {
-        self.proposals.of_slot(slot).iter().any(|accepted| accepted.unsettled)
+        self.proposals.of_slot(slot).iter().any(|accepted| accepted.may_predate_layout)
     }
 
-    /// When this server accepted the newest proposal of a slot whose decision may be missing from all records. Those are the unsettled
-    /// proposals, and those that may have been answered early by the time `answered_ms` (rule R44). Both times are monotonic milliseconds.
+    /// When this server accepted the newest proposal of a slot whose decision may be missing from all records. Those are the proposals
+    /// that may be from an earlier layout, and those that may have been answered early by the time `answered_ms` (rule R44).
+    /// Both times are monotonic milliseconds.
     pub(crate) fn newest_uncommitted(&self, slot: Slot, answered_ms: Option<u64>) -> Option<u64> {
         // A later proposal that adopts an answered one has replaced it here.
         let may_be_answered = |it: &Accepted| {
             !it.is_learned && answered_ms.is_some_and(|by_ms| it.accepted_ms <= by_ms || it.adopts)
         };
         let proposals = self.proposals.of_slot(slot).iter();
-        proposals.filter(|it| it.unsettled || may_be_answered(it)).map(|it| it.accepted_ms).max()
+        proposals.filter(|it| it.may_predate_layout || may_be_answered(it)).map(|it| it.accepted_ms).max()
     }
 
     /// Up to this log position, a crash can take writes of batches out of the records again.

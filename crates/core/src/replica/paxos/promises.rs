@@ -17,7 +17,7 @@ pub(super) struct Promises {
     highest: [u64; 2],
     /// An upper bound on the ballots that were promised for unlisted keys.
     floor: u64,
-    /// The newer generation may have so many more keys. Without that room a large batch would push out its own promises.
+    /// The newer generation may have this many more keys. Without that room a large batch would push out its own promises.
     pub(super) extra_keys: usize,
 }
 

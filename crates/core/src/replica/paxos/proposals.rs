@@ -65,7 +65,7 @@ pub(super) struct Accepted {
     /// The record includes the decision, and lacks only the proposal's retry tokens.
     pub(super) is_learned: bool,
     /// The key may have been decided under an earlier layout, with only the acceptors knowing the decision.
-    pub(super) unsettled: bool,
+    pub(super) may_predate_layout: bool,
     /// The proposal was computed from a proposal that the record does not have, and whose requests may have been answered.
     pub(super) adopts: bool,
     /// This process has made the proposal.
@@ -95,7 +95,7 @@ impl Accepted {
             since_ms: now_ms,
             grace: Grace::NONE,
             is_learned: false,
-            unsettled: true,
+            may_predate_layout: true,
             adopts: true,
             is_own: false,
             withdrawal: Withdrawal::Impossible,
@@ -263,7 +263,7 @@ impl Proposals {
         self.lists.iter_mut().flat_map(|(slot, list)| list.iter_mut().map(|accepted| (*slot, accepted)))
     }
 
-    /// The proposals of one key, for a tick. Beside a large batch most ticks get none, because the search takes long.
+    /// The single-key proposals that this tick checks. While a large batch is held, most ticks check none, because the search takes long.
     pub(super) fn singles_to_check(&mut self, now_ms: u64) -> impl Iterator<Item = (Slot, &mut Accepted)> {
         let is_due = self.of_large == 0 || self.checked_ms + SETTLE_AWAITED_MS <= now_ms;
         self.checked_ms = if is_due { now_ms } else { self.checked_ms };

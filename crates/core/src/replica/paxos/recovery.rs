@@ -57,7 +57,7 @@ impl Context<'_> {
         if let Some(unread) = &mut acceptor.unread {
             unread.remove(&slot);
         }
-        if acceptor.batches.parts.give_up() {
+        if acceptor.batches.parts.drop_incomplete() {
             acceptor.barred.insert(slot);
         }
     }
@@ -70,7 +70,9 @@ impl Context<'_> {
         for (slot, key) in lost.map(|(slot, it)| (slot, it.write.key.clone())).collect::<Vec<_>>() {
             self.drop_proposal(slot, &key);
         }
-        self.replica.acceptor.proposals.iter_mut().for_each(|(_, accepted)| accepted.unsettled = true);
+        for (_, accepted) in self.replica.acceptor.proposals.iter_mut() {
+            accepted.may_predate_layout = true;
+        }
     }
 
     /// Time passed: starts the recovery of proposals whose proposer seems to be gone.

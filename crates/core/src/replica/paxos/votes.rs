@@ -112,7 +112,7 @@ impl Context<'_> {
             return self.vote((requester, slot, number), Lsn(0), Vote::Refused);
         }
         // The record may have learned the decision while the stored proposal was not read yet.
-        self.settle_vote(slot, key, &current.record);
+        self.learn_from_record(slot, key, &current.record);
         let accepted = self.replica.acceptor.proposals.get_mut(slot, key);
         let lsn = accepted.as_ref().map_or(current.lsn, |accepted| accepted.lsn.max(current.lsn));
         let accepted = accepted.map(|accepted| {
@@ -141,14 +141,14 @@ impl Context<'_> {
         current: Current,
     ) -> bool {
         let number = proposal.write.dot.counter;
-        let (lsn, vote) = self.judge(requester.from, slot, proposal, current);
+        let (lsn, vote) = self.try_accept(requester.from, slot, proposal, current);
         let is_accepted = vote == Vote::Accepted;
         self.vote((requester, slot, number), lsn, vote);
         is_accepted
     }
 
     /// The vote on a proposal, and the log position that the vote relies on.
-    fn judge(
+    fn try_accept(
         &mut self,
         from: MemberNumber,
         slot: Slot,
@@ -164,8 +164,8 @@ impl Context<'_> {
         if let Some((_, lsn)) = before.filter(|(dot, _)| *dot == write.dot) {
             return (lsn, Vote::Accepted);
         }
-        let broken = number / PROPOSALS_PER_PROMISE < promised / PROPOSALS_PER_PROMISE;
-        if broken && !self.config.bug.is(Bug::PromiseNotKept) || number < known.max(decided) {
+        let breaks_promise = number / PROPOSALS_PER_PROMISE < promised / PROPOSALS_PER_PROMISE;
+        if breaks_promise && !self.config.bug.is(Bug::PromiseNotKept) || number < known.max(decided) {
             return (Lsn(0), Vote::Preempted { number: promised.max(known).max(decided) });
         }
         if number == decided {
@@ -189,14 +189,14 @@ impl Context<'_> {
         if !self.has_space_for(write, is_own, proposal.repeats, before.is_some(), Some(&current.record)) {
             return (Lsn(0), Vote::Refused);
         }
-        if !held::makes_way(slot, &write.key, self) {
+        if !held::admits_single(slot, &write.key, self) {
             return (Lsn(0), Vote::Refused);
         }
         let previous = self.replica.acceptor.proposals.remove(slot, &write.key);
         let name = previous.as_ref().map_or_else(|| self.name_of_proposal(slot, &write.key), |it| it.name);
         let lsn = self.store_proposal(slot, &name, (write, None), i8::from(previous.is_none()));
         self.observe(&write.key, if is_own { None } else { write.cmark }, &write.ctx, Fate::Proposed);
-        let unsettled = previous.as_ref().is_some_and(|it| it.unsettled);
+        let may_predate_layout = previous.as_ref().is_some_and(|it| it.may_predate_layout);
         let grace = previous.as_ref().map_or(Grace::NONE, |it| it.grace).accepted(from, write.value_bytes());
         let adopts = write.ctx.last_decided() > current.record.last_decided();
         let replaces = decision::replaced_by(slot, &current.record, None, write, self);
@@ -209,10 +209,10 @@ impl Context<'_> {
             }
         };
         let new = Accepted::new(proposal.write, name, lsn, self.now.mono_ms);
-        self.replica
-            .acceptor
-            .proposals
-            .insert(slot, Accepted { unsettled, adopts, is_own, withdrawal, replaces, grace, ..new });
+        self.replica.acceptor.proposals.insert(
+            slot,
+            Accepted { may_predate_layout, adopts, is_own, withdrawal, replaces, grace, ..new },
+        );
         (lsn, Vote::Accepted)
     }
 
@@ -228,9 +228,9 @@ impl Context<'_> {
         encoded: Option<&[u8]>,
     ) -> Option<Lsn> {
         let (key, is_own) = (&write.key, from == self.config.me);
-        let broken =
+        let breaks_promise =
             write.dot.counter / PROPOSALS_PER_PROMISE < self.promised_to(key).0 / PROPOSALS_PER_PROMISE;
-        let may_accept = (!broken || self.config.bug.is(Bug::PromiseNotKept))
+        let may_accept = (!breaks_promise || self.config.bug.is(Bug::PromiseNotKept))
             && !self.replica.acceptor.holds_proposal(slot, key)
             && self.may_vote(slot)
             && self.is_above_watermarks(slot, write, watermark, write.ctx.is_empty())
@@ -246,7 +246,7 @@ impl Context<'_> {
         let new = Accepted::new(Arc::clone(write), name, lsn, self.now.mono_ms);
         let grace = Grace::NONE.accepted(from, write.value_bytes());
         let accepted =
-            Accepted { unsettled: false, adopts: false, is_own, withdrawal, replaces, grace, ..new };
+            Accepted { may_predate_layout: false, adopts: false, is_own, withdrawal, replaces, grace, ..new };
         self.replica.acceptor.proposals.insert(slot, accepted);
         Some(lsn)
     }
@@ -283,7 +283,7 @@ impl Context<'_> {
             }
             false => {
                 (is_listed || self.replica.acceptor.proposals.counted() < most)
-                    && (self.admits_begun(usage) || shrinks(self))
+                    && (self.admits_from_peer(usage) || shrinks(self))
             }
         }
     }
@@ -331,9 +331,9 @@ impl Context<'_> {
             Withdrawal::Remove => return self.drop_proposal(slot, &write.key),
             Withdrawal::Restore(previous) => previous,
         };
-        let unsettled = accepted.unsettled;
+        let may_predate_layout = accepted.may_predate_layout;
         let lsn = self.store_proposal(slot, &previous.name, (&previous.write, None), 0);
-        self.replica.acceptor.proposals.insert(slot, Accepted { lsn, unsettled, ..*previous });
+        self.replica.acceptor.proposals.insert(slot, Accepted { lsn, may_predate_layout, ..*previous });
         Some(lsn)
     }
 
@@ -423,18 +423,18 @@ impl Context<'_> {
         }
         // A repair may have brought a write of a held batch.
         self.replica.acceptor.batches.entered_lsn = lsn;
-        self.settle_vote(slot, key, record);
+        self.learn_from_record(slot, key, record);
     }
 
     /// An accepted proposal is removed once the record includes it or a later decision. If the record knows the proposal only from another
     /// write's context, it lacks the proposal's retry tokens, so the proposal stays.
-    fn settle_vote(&mut self, slot: Slot, key: &[u8], record: &Record) {
+    fn learn_from_record(&mut self, slot: Slot, key: &[u8], record: &Record) {
         let Some(accepted) = self.replica.acceptor.proposals.get_mut(slot, key) else { return };
         if accepted.batch.is_some() {
             return held::record_changed(slot, key, record, self);
         }
         let epoch = Actor::decider(self.layout.epoch());
-        accepted.unsettled &= record.seen.top(epoch) == 0;
+        accepted.may_predate_layout &= record.seen.top(epoch) == 0;
         let (dot, last) = (accepted.write.dot, record.last_decided());
         let has_tokens = !record.lacks_retries(&accepted.write);
         // Decisions under a later layout have higher dots.

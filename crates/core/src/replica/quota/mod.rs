@@ -28,7 +28,7 @@ use poll::{SizePoll, SizeVerdict};
 use ranking::Victim;
 use victims::Victims;
 
-/// A change that has made room for itself evicts up to so many keys, if the limit was lowered.
+/// A change that has made room for itself evicts up to this many keys, if the limit was lowered.
 const CATCH_UP_KEYS: Knob = knob!(CATCH_UP_KEYS, 128, 1..=4);
 
 /// With less than this part of its size free, a namespace is likely to need evictions.
@@ -63,12 +63,12 @@ impl Quotas {
     }
 
     /// Whether a namespace in the slot has a limit.
-    pub(crate) fn limit_slot(&self, slot: Slot) -> bool {
+    pub(crate) fn has_limit(&self, slot: Slot) -> bool {
         self.limits.contains_key(&slot)
     }
 
     /// Whether the first change in the queue of a slot waits for a search or a poll.
-    pub(super) fn hold_queue(&self, slot: Slot) -> bool {
+    pub(super) fn blocks_queue(&self, slot: Slot) -> bool {
         self.victims.get(&slot).is_some_and(Victims::is_awaited) || self.polls.contains_key(&slot)
     }
 

@@ -53,7 +53,7 @@ impl SizeVerdict {
     }
 }
 
-/// The question to the other owners. The queue of the slot waits meanwhile, so their counts come to rest.
+/// The question to the other owners. The queue of the slot waits meanwhile, so their counts stop changing.
 #[derive(Debug)]
 pub(super) struct SizePoll {
     pub(super) op: OpId,

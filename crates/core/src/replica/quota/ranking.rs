@@ -29,7 +29,7 @@ pub(super) struct Victim {
 }
 
 impl Victim {
-    /// The rank takes no write for fresh.
+    /// Ranks a key as if its last write were not fresh.
     pub(super) fn of(key: &Bytes, record: &Record, eviction: Eviction, cx: &Context<'_>) -> Option<Victim> {
         // Its space counts as free already.
         if cx.replica.flushes.deletes(key, record) {

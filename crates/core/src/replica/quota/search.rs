@@ -22,19 +22,19 @@ use crate::{
 use alloc::{collections::BTreeMap, vec, vec::Vec};
 use bytes::Bytes;
 
-/// A sample in the order of hashes ends with so many keys, ...
+/// A sample in the order of hashes ends with this many keys, ...
 const SAMPLE_KEYS: Knob = knob!(SAMPLE_KEYS, 500, 1..=4);
-/// ... and any sample with so many, ...
+/// ... and any sample with this many, ...
 pub(super) const SEARCH_KEYS: Knob = knob!(SEARCH_KEYS, 16_384, 4..=8);
-/// ... or once it has read so many bytes and has found something.
+/// ... or once it has read this many bytes and has found something.
 const SEARCH_BYTES: Knob = knob!(SEARCH_BYTES, 32 << 20, 1..=1_024);
-/// A scan pauses when it has found so many keys.
+/// A scan pauses when it has found this many keys.
 const SCAN_KEYS: Knob = knob!(SCAN_KEYS, 16_384, 1..=4);
-/// A scan gives way to a sample after so many pages in a row without a key.
+/// A scan is replaced by a sample after this many pages in a row without a key.
 const EMPTY_PAGES: Knob = knob!(EMPTY_PAGES, 64, 1..=2);
 /// A sample is slow after this time in milliseconds, ...
 const SLOW_MS: u64 = 250;
-/// ... if it has read so many pages. A stall alone must not refuse writes.
+/// ... if it has read this many pages. A stall alone must not refuse writes.
 const SLOW_PAGES: usize = 8;
 /// Keys with an expiry are easy to find if they are at least this part of all keys.
 const PLENTY_PART: u64 = 16;
@@ -194,7 +194,7 @@ impl VictimSearch {
         let mut ranked: Vec<_> =
             sample.found.into_values().map(|it| it.ranked(quota.eviction, fresh_from)).collect();
         ranked.sort_unstable();
-        // Many small keys in use must not reach into the quarter if a few large ones make the room.
+        // The lowest quarter is limited in bytes too: if a few large keys free enough, many small keys in use must stay.
         let mut left_bytes = if by_use { sample.found_bytes / 4 } else { i64::MAX };
         for (at, victim) in ranked.into_iter().enumerate() {
             if at < found.div_ceil(4) && left_bytes > 0 || victim.has_expired() {

@@ -1,4 +1,4 @@
-//! The keys that a full namespace gives up next, and when more of them are searched (rule R96).
+//! The keys that a full namespace evicts next, and when more of them are searched (rule R96).
 
 use super::{
     super::{
@@ -23,9 +23,9 @@ use alloc::{
 };
 use bytes::Bytes;
 
-/// No search begins while so many keys are known.
+/// No search begins while this many keys are known.
 const MOST_KEYS: Knob = knob!(MOST_KEYS, 4 * SEARCH_KEYS.real, 16..=32);
-/// A complete ranking is given up when it has grown to so many keys.
+/// A complete ranking is given up when it has grown to this many keys.
 const COMPLETE_KEYS: Knob = knob!(COMPLETE_KEYS, 2 * SEARCH_KEYS.real, 2..=8);
 /// A large namespace is searched again when fewer keys and bytes than these are left.
 const REFILL: (usize, i64) = (2_048, 4 << 20);
@@ -60,7 +60,7 @@ pub(super) struct Victims {
     search: VictimSearch,
     open: Option<OpenSearch>,
     /// The end of the last search, and of its pause.
-    rests_until_ms: u64,
+    paused_until_ms: u64,
     chosen_ms: u64,
     expired_ms: u64,
 }
@@ -70,7 +70,7 @@ impl Victims {
         self.known.after(last)
     }
 
-    /// Whether a key still deserves its rank. If not, it loses it.
+    /// Whether the rank of a key is still right. If not, the key is ranked again or removed.
     pub(super) fn confirm(&mut self, victim: &Victim, quota: &Quota, cx: &mut Context<'_>) -> bool {
         let present = match victim.used_again(cx) {
             Some(used) => Some(used),
@@ -87,7 +87,7 @@ impl Victims {
         false
     }
 
-    /// Whether [`Victims::replace`] has any use for a victim.
+    /// Whether [`Victims::replace`] needs the new rank of a written key.
     fn follows_writes(&self) -> bool {
         self.is_complete || self.open.as_ref().is_some_and(|it| it.written.is_some())
     }
@@ -148,7 +148,7 @@ impl Victims {
         if let Some(open) = &self.open {
             return open.is_worth_waiting;
         }
-        self.rests_until_ms <= cx.now.mono_ms
+        self.paused_until_ms <= cx.now.mono_ms
             && self.known.len() < MOST_KEYS.get()
             && (quota.eviction.gives_up(false) || expiring_keys(quota, cx) > 0)
     }
@@ -170,11 +170,11 @@ impl Victims {
         if self.is_complete && self.expired_ms + EXPIRY_MS <= now.mono_ms {
             self.expired_ms = now.mono_ms;
             self.known.expire(now.wall_ms);
-        } else if !self.is_complete && self.open.is_none() && self.rests_until_ms + KEPT_MS < now.mono_ms {
+        } else if !self.is_complete && self.open.is_none() && self.paused_until_ms + KEPT_MS < now.mono_ms {
             self.forget();
             self.search.forget_cutoff();
         }
-        self.open.is_some() || now.mono_ms < self.rests_until_ms.max(self.chosen_ms) + IDLE_MS
+        self.open.is_some() || now.mono_ms < self.paused_until_ms.max(self.chosen_ms) + IDLE_MS
     }
 
     fn begin(&mut self, quota: &Quota, cx: &mut Context<'_>) -> &mut OpenSearch {
@@ -189,7 +189,7 @@ impl Victims {
     /// Takes a page of the search, and reads the next one or ends the search.
     pub(super) fn take(&mut self, page: &Page, quota: &Quota, cx: &mut Context<'_>) {
         let Some(open) = self.open.take() else { return };
-        self.rests_until_ms = cx.now.mono_ms;
+        self.paused_until_ms = cx.now.mono_ms;
         let before = self.known.len();
         match self.search.take(page, &mut self.known, quota, cx) {
             SearchStep::Reading { is_worth_waiting } => {
@@ -205,7 +205,7 @@ impl Victims {
             }
             SearchStep::Done => self.is_complete = false,
             SearchStep::Whole { mut found, took_ms } => {
-                self.rests_until_ms += if found.is_empty() { PAUSE_MS + PAUSE_FACTOR * took_ms } else { 0 };
+                self.paused_until_ms += if found.is_empty() { PAUSE_MS + PAUSE_FACTOR * took_ms } else { 0 };
                 self.is_complete = open.written.is_some() && page.result.is_ok();
                 let written = open.written.unwrap_or_default();
                 found.retain(|it| !written.contains_key(&it.key));

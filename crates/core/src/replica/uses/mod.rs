@@ -25,7 +25,7 @@ use message::{MESSAGE_KEYS, UseMessage};
 /// Notes for cells are sent this often, because they go to many servers. Those for namespaces leave with each tick.
 const CELL_NOTES_MS: u64 = 100;
 const CELL_SLOTS: u32 = (SLOTS / CELLS) as u32;
-/// No number of uses takes a score further beyond the present.
+/// A score is at most this far ahead of the present time, however often its key is used.
 const AHEAD_MS: u64 = 3_600_000;
 
 /// The hash of a key. In a cell it includes the slot, so that a server can copy only the scores of its own slots.
@@ -85,7 +85,7 @@ impl UseTracker {
     }
 }
 
-/// All that a request pays without LRU and LFU.
+/// Whether any uses are tracked. Without LRU and LFU, a request costs only this check.
 #[inline(always)]
 pub(crate) fn are_tracked(cx: &Context<'_>) -> bool {
     !cx.replica.uses.sketches.is_empty()

@@ -39,7 +39,7 @@ impl BatchProposer<'_> {
             && !cx.liveness.has_full_peer(cx.now)
             // A new process could not say that it has never accepted the batch.
             && !cx.other_owners(job.slot).iter().any(|it| cx.liveness.may_have_restarted(*it, cx.now))
-            // A slow owner might miss the deadline, and only a prepare finds that out without doubt.
+            // A slow owner might miss the deadline, which leaves an attached batch with an unknown outcome.
             && cx.other_owners(job.slot).iter().any(|it| cx.is_live(*it) && !cx.is_slow(*it))
     }
 
@@ -90,8 +90,8 @@ impl BatchProposer<'_> {
         cx: &mut Context<'_>,
     ) {
         let Round { job, votes, .. } = &mut round;
-        match answer {
-            BatchAnswer::Stored => {
+        match *answer {
+            BatchAnswer::ACCEPTED => {
                 votes.counted.push(from);
                 if let Some(clients) = &mut job.clients {
                     clients.is_unchecked = false;
@@ -184,7 +184,7 @@ impl BatchProposer<'_> {
     }
 
     /// No owner that answers holds an unchecked batch, but a silent one may. A seal of one of its keys overtakes the batch, so that
-    /// the next attempt to settle it ends the doubt.
+    /// the next attempt to settle it learns the outcome.
     pub(super) fn rule_out(&mut self, job: Job, batch: &Arc<Batch>, cx: &mut Context<'_>) {
         let (slot, subject) = (job.slot, Unsettled::Batch(Arc::clone(batch)));
         let run = if cx.owns(slot) { Run::seal(slot, &batch.writes[0].key, cx) } else { None };
@@ -193,7 +193,7 @@ impl BatchProposer<'_> {
         };
         let seal = Job { level: Level::MAJORITY, kind: JobKind::Seal, clients: None, ..job };
         let question = self.question(&seal, &run, None, cx);
-        // The end of the seal's job cuts this pause short.
+        // The end of the seal's job ends this back-off early.
         let votes = Votes::expect(Members::new(), None, u8::MAX, cx);
         self.wait_in(Round { number: cx.next_request_id(), job, votes }, RoundPhase::Backoff(subject));
         let request = BatchRequest::Ask(Arc::clone(&question));

@@ -72,7 +72,7 @@ impl Chain {
     }
 
     /// Whether the owners hold a key for the tail.
-    pub(super) fn claims(&self, key: &Bytes) -> bool {
+    pub(super) fn uses_key(&self, key: &Bytes) -> bool {
         self.tail().is_some_and(|it| it.write_of(key).is_some() || it.reads.binary_search(key).is_ok())
     }
 
@@ -120,7 +120,7 @@ impl Chain {
     }
 
     /// The batch at the head is decided, which releases the tail. Returns whether the batch is the new tail. Otherwise it needs a commit.
-    pub(super) fn note_decision(&mut self, slot: Slot, may_go_on: bool, cx: &mut Context<'_>) -> bool {
+    pub(super) fn note_decision(&mut self, slot: Slot, may_continue: bool, cx: &mut Context<'_>) -> bool {
         self.tail = None;
         let early = core::mem::take(&mut self.early);
         let Some(Proposed { batch, is_attached: true, replaced, version }) = self.proposed.take() else {
@@ -128,7 +128,7 @@ impl Chain {
         };
         let before = SlotVersion::of(slot, cx);
         let replaced = if version == before { &replaced[..] } else { &[] };
-        if !(may_go_on && self.is_busy && enter_own(slot, &batch, replaced, cx)) {
+        if !(may_continue && self.is_busy && enter_own(slot, &batch, replaced, cx)) {
             return false;
         }
         if let EarlyRun::Running(mut run) = early
@@ -182,7 +182,7 @@ impl Chain {
         }
     }
 
-    /// The early run, if it still holds and has the first of these requests.
+    /// The early run, if it is still valid and its requests are a prefix of these.
     pub(super) fn take_early<'o>(
         &mut self,
         requests: impl Iterator<Item = (OpId, &'o Operation)>,

@@ -1,7 +1,7 @@
 //! The check of a run: a majority confirms its records, and promises if it writes (rule R50).
 
 use super::{
-    super::prepare::lead,
+    super::prepare::ballot_margin,
     BatchProposer,
     round::{Check, Job, Rerun, Round, RoundPhase},
     run::Run,
@@ -30,7 +30,7 @@ impl BatchProposer<'_> {
         }
         let actor = Actor::decider(cx.layout.epoch());
         let decided = run.records().map(|(_, record)| record.seen.top(actor)).max().unwrap_or(0);
-        let above = decided.max(job.preempted.saturating_add(lead(job.failures)));
+        let above = decided.max(job.preempted.saturating_add(ballot_margin(job.failures)));
         run.question(Purpose::prepare(self.paxos.next_ballot(above, cx), predecessor), cx)
     }
 

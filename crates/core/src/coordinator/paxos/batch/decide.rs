@@ -151,7 +151,7 @@ impl BatchProposer<'_> {
     ) {
         let (slot, me) = (job.slot, cx.config.me);
         let lsn = match accept(me, slot, &batch, Some(&question.keys), cx) {
-            Ok((lsn, BatchAnswer::Stored)) => lsn,
+            Ok((lsn, BatchAnswer::ACCEPTED)) => lsn,
             Ok((_, BatchAnswer::Preempted { number })) => {
                 job.preempted = job.preempted.max(number);
                 return self.check_failed(job, Rerun::Now, cx);
@@ -164,7 +164,7 @@ impl BatchProposer<'_> {
             let queue = self.queue(slot);
             queue.chain.note_proposal(slot, &batch, &run, None, cx);
             if cx.allows_deltas()
-                && queue.is_in_step(cx.now.mono_ms)
+                && queue.are_owners_in_sync(cx.now.mono_ms)
                 && let compressed = run.compress(&batch)
                 && !compressed.deltas.is_empty()
             {
@@ -177,7 +177,7 @@ impl BatchProposer<'_> {
         let others: Members = owners.iter().copied().filter(|owner| *owner != me).collect();
         let number = cx.next_request_id();
         send(&others, (slot, number), first_request, cx);
-        answer(me, (slot, number), lsn, BatchAnswer::Stored, cx);
+        answer(me, (slot, number), lsn, BatchAnswer::ACCEPTED, cx);
         let votes = Votes::expect(owners, Some(request), job.failures, cx);
         self.wait_in(Round { number, job, votes }, RoundPhase::Accept(batch));
     }
@@ -218,10 +218,10 @@ impl BatchProposer<'_> {
         answer: &BatchAnswer,
         cx: &mut Context<'_>,
     ) {
-        if *answer == BatchAnswer::Stored {
+        if *answer == BatchAnswer::ACCEPTED {
             round.votes.counted.push(from);
-        } else if *answer == BatchAnswer::NotHeld && batch.predecessor.is_none() {
-            // The owner lacks the base of a delta.
+        } else if *answer == BatchAnswer::DECLINED && batch.predecessor.is_none() {
+            // The owner lacks the base of a delta, or has declined the attached batch.
             round.votes.outstanding.push(from);
             send(&[from], (round.job.slot, round.number), BatchRequest::Accept(Arc::clone(&batch)), cx);
         } else if !round.votes.may_succeed(&round.job, cx) {
@@ -275,10 +275,10 @@ impl BatchProposer<'_> {
             self.answer(clients.results, &votes.counted.iter().map(|it| accepted(*it, cx)).collect(), cx);
         }
         let can_follow = |owner: &MemberNumber| may_hold.contains(owner) || !cx.liveness.is_up(*owner);
-        let may_go_on = job.clients.is_none() && cx.other_owners(slot).iter().all(can_follow);
+        let may_continue = job.clients.is_none() && cx.other_owners(slot).iter().all(can_follow);
         let is_tail = job.kind == JobKind::HeadOfQueue && {
             let queue = self.queue(slot);
-            queue.chain.note_decision(slot, may_go_on && queue.may_chain(cx.now.mono_ms), cx)
+            queue.chain.note_decision(slot, may_continue && queue.may_chain(cx.now.mono_ms), cx)
         };
         if !is_tail {
             return self.commit(
@@ -362,9 +362,9 @@ impl BatchProposer<'_> {
         let Round { number, ref mut job, ref mut votes } = round;
         let Commit { batch, is_released, is_invalidated } = &mut commit;
         let (slot, origin, dot) = (job.slot, batch.origin, batch.dot());
-        match answer {
-            BatchAnswer::Stored => votes.counted.push(from),
-            BatchAnswer::NotHeld => {
+        match *answer {
+            BatchAnswer::COMMITTED => votes.counted.push(from),
+            BatchAnswer::BATCH_MISSING => {
                 votes.outstanding.push(from);
                 self.stop_attaching(slot, from, cx);
                 let commit = BatchRequest::Commit { origin, dot, batch: Some(Arc::clone(batch)) };
@@ -412,7 +412,7 @@ impl BatchProposer<'_> {
             self.free_queue(job, cx);
         }
         // A slow owner may still ask for the batch, but must not make this server keep many.
-        let kept = self.paxos.batches.kept();
+        let kept = self.paxos.batches.released_commits();
         let may_stay = || {
             kept.clone().count() < RELEASED_BATCHES.get()
                 && !(is_large(batch, cx) && kept.clone().any(|it| is_large(it, cx)))

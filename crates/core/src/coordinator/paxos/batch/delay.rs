@@ -7,13 +7,13 @@ use crate::{Knob, knob};
 /// Fewer clients, or a shorter round, are not worth a delay.
 const LEAST_CLIENTS: Knob = knob!(LEAST_CLIENTS, 4, 1..=2);
 const LEAST_ROUND_MS: u64 = 2;
-/// After so many delays in a row were in vain, only one batch in 64 is delayed.
+/// After this many delays in a row have timed out, only one batch in 64 is delayed.
 const MOST_MISSES: u8 = 7;
 
 /// The delay of one slot.
 #[derive(Debug, Default)]
 pub(super) struct CommitDelay {
-    /// So many further requests end the delay.
+    /// This many further requests end the delay.
     awaited: usize,
     misses: u8,
     /// Exponential backoff: so many batches get no delay.

@@ -18,9 +18,9 @@ use crate::{
 use bytes::Bytes;
 use core::cell::RefCell;
 
-/// The sweep goes on to the next generation after so many steps, ...
+/// The sweep goes on to the next generation after this many steps, ...
 const STEPS: Knob<u32> = knob!(STEPS, 4_096, 1..=4);
-/// ... or after so many in a row without an effect. A step may end before its writes are in the records.
+/// ... or after this many in a row without an effect. A step may end before its writes are in the records.
 const IDLE_STEPS: u32 = 8;
 
 /// The steps for one generation in one pass of the sweep.
@@ -33,7 +33,7 @@ pub(super) struct ReclaimProgress {
 
 impl ReclaimProgress {
     /// Whether another step is due, by this server's records.
-    pub(super) fn goes_on(
+    pub(super) fn needs_step(
         &mut self,
         slot: Slot,
         generation: u64,

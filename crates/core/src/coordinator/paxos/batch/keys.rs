@@ -109,7 +109,7 @@ enum StateAccess {
 pub(super) struct Keys<'a, 'b> {
     pub(super) source: Source<'a, 'b>,
     pub(super) used: BTreeMap<Bytes, KeyState>,
-    /// What the present request has replaced in `used`. `None` for the first request, which is never taken back.
+    /// What the present request has replaced in `used`. `None` for the first request, which is never rolled back.
     pub(super) undo: Option<Vec<(Bytes, Option<KeyState>)>>,
     peeked: BTreeMap<Bytes, (Arc<Record>, Lsn)>,
     /// When the first value in `used` expires, in wall-clock milliseconds.
@@ -133,7 +133,7 @@ impl<'a, 'b> Keys<'a, 'b> {
             budget,
             work: 0,
             spent_us: 0,
-            is_exhausted: false,
+            is_over_budget: false,
             missing: None,
         };
         Keys {
@@ -160,7 +160,7 @@ impl<'a, 'b> Keys<'a, 'b> {
         self.include(key, StateAccess::Change, ValueNeed::Required)
     }
 
-    /// Makes the flush marker a part of the batch. It stays if the present request is taken back.
+    /// Makes the flush marker a part of the batch. It stays if the present request is rolled back.
     fn include_marker(&mut self) -> Result<&mut RunFlushes, Unavailable> {
         if self.flushes.is_none() {
             let (key, undo) = (FlushMarkers::key(self.source.slot, self.source.cx), self.undo.take());
@@ -180,12 +180,12 @@ impl<'a, 'b> Keys<'a, 'b> {
         access: StateAccess,
         need: ValueNeed,
     ) -> Result<&mut KeyState, Unavailable> {
-        // Without the marker the run is repeated. It goes on all the same, so that its other records are loaded meanwhile.
+        // Without the marker the run is repeated. It continues anyway, so that its other records are loaded meanwhile.
         if self.flushes.is_none() && key::is_namespaced(key) {
             let _is_noted = self.include_marker();
         }
         let Keys { source, used, undo, peeked, expires_ms, flushes, .. } = self;
-        source.is_exhausted |= used.len() > source.budget.keys;
+        source.is_over_budget |= used.len() > source.budget.keys;
         let vacant = match used.entry(key.clone()) {
             btree_map::Entry::Vacant(vacant) => vacant,
             btree_map::Entry::Occupied(known) => {
@@ -288,7 +288,7 @@ impl<'a, 'b> Keys<'a, 'b> {
         change: &Bytes,
         effects: impl Iterator<Item = (&'e Bytes, &'e Effect)>,
     ) -> Result<Option<Bytes>, Unavailable> {
-        if !self.source.cx.quotas().limit_slot(self.source.slot) {
+        if !self.source.cx.quotas().has_limit(self.source.slot) {
             return Ok(None);
         }
         let (mut demand, mut written) = (Demand::default(), BTreeSet::new());
@@ -318,7 +318,7 @@ impl<'a, 'b> Keys<'a, 'b> {
                 return victims.iter().map(evict).fold(Ok(()), Result::and).map(|()| None);
             }
             Fit::Refused(reply) => return Ok(Some(reply)),
-            Fit::NextBatch => source.is_exhausted = true,
+            Fit::NextBatch => source.is_over_budget = true,
             Fit::Later => source.missing = source.missing.or(Some(NotLoaded::Pending)),
         }
         Err(Unavailable)
@@ -349,9 +349,9 @@ impl<'a, 'b> Keys<'a, 'b> {
     /// Begins the flush that a change of `anchor` requests. Returns the marker as it was.
     #[cold]
     fn begin_flush(&mut self, anchor: &Bytes, request: &Effect) -> Result<RunFlushes, Unavailable> {
-        // Only the first request of a run is never taken back.
-        self.source.is_exhausted |= self.undo.is_some();
-        if self.source.is_exhausted {
+        // Only the first request of a run is never rolled back.
+        self.source.is_over_budget |= self.undo.is_some();
+        if self.source.is_over_budget {
             return Err(Unavailable);
         }
         let flushes = self.include_marker()?;
@@ -359,12 +359,12 @@ impl<'a, 'b> Keys<'a, 'b> {
         if let (Some(namespace), Effect::Set(request)) = (key::namespace_of(anchor), request) {
             flushes.flush(namespace, DatabaseSet::of_request(request));
         }
-        self.judge_flushed();
+        self.apply_marker();
         Ok(before)
     }
 
     /// The marker has changed before the first write of the run.
-    fn judge_flushed(&mut self) {
+    fn apply_marker(&mut self) {
         let Keys { used, flushes: Some(flushes), source, .. } = self else { return };
         for (key, state) in used {
             state.is_flushed = flushes.deletes(key, &state.record);
@@ -390,7 +390,7 @@ impl<'a, 'b> Keys<'a, 'b> {
         keys.iter().map(pin).fold(Ok(()), Result::and)
     }
 
-    /// Takes back what the present request has done.
+    /// Rolls back what the present request has done.
     pub(super) fn roll_back(&mut self) {
         while let Some((key, before)) = self.undo.as_mut().and_then(Vec::pop) {
             match before {
@@ -480,8 +480,8 @@ impl View for RefCell<Keys<'_, '_>> {
 
     fn begin_long_run(&self) -> Result<(), Unavailable> {
         let source = &mut self.borrow_mut().source;
-        source.is_exhausted |= source.budget.beyond == NotRun::Large;
-        if source.is_exhausted { Err(Unavailable) } else { Ok(()) }
+        source.is_over_budget |= source.budget.on_excess == NotRun::Large;
+        if source.is_over_budget { Err(Unavailable) } else { Ok(()) }
     }
 
     fn prefetch(&self, keys: &[Bytes]) {
@@ -554,7 +554,7 @@ pub(super) fn apply(
     if let Some(refusal) = keys.make_room(change, effects)? {
         if unflushed.is_some() {
             keys.flushes = unflushed;
-            keys.judge_flushed();
+            keys.apply_marker();
         }
         return Ok(RmwResult::Reply(refusal));
     }

@@ -11,17 +11,18 @@
 //! | `queue` | the requests of each slot |
 //! | `run`, `keys`, `source`, `flush` | the requests of one batch, and what they read and write |
 //! | `chain` | batches that do not wait for the commit of the one before |
+//! | `delay` | adaptive group commit |
 //! | `reads` | requests that only read, beside the queue |
 //! | `round` | one request to the owners, and their answers |
 //! | `check` | the check of a run, which is also the prepare |
 //! | `decide` | accept, commit and release |
 //! | `attach` | check and accept in one round trip |
-//! | `large` | the turns and deadlines of large changes |
+//! | `large_turns` | the turns and deadlines of large changes |
 //! | `settle` | proposals without a known decision |
 //! | `sweep`, `free_list` | the search for pages without a root, and the deletion of detached pages |
 //! | `reclaim` | the search for flushed keys |
 //! | `expire` | the tombstones of expired keys that clients observe |
-//! | `pace` | how much the sweep and the reclaim give way to clients |
+//! | `pace` | throttling of the sweep and the reclaim |
 //! | `renames` | the search for unfinished renames across slots |
 
 mod attach;
@@ -33,7 +34,7 @@ mod expire;
 mod flush;
 mod free_list;
 mod keys;
-mod large;
+mod large_turns;
 mod pace;
 mod queue;
 mod reads;
@@ -81,7 +82,7 @@ pub(super) struct Batches {
     lagging: BTreeMap<(u64, MemberNumber), u64>,
     /// Slots whose usual proposer has refused its vote. It may be unable to propose too, so this server sweeps them.
     refused_by_proposer: BTreeSet<Slot>,
-    large: large::LargeTurns,
+    large: large_turns::LargeTurns,
     pub(super) reads: reads::ParallelReads,
     /// The longest time that a run has reported since the last tick, in milliseconds.
     longest_run_ms: u64,
@@ -93,7 +94,7 @@ pub(super) struct Batches {
 
 impl Batches {
     /// The commits that are only kept for slow owners.
-    fn kept(&self) -> impl Iterator<Item = &Batch> + Clone {
+    fn released_commits(&self) -> impl Iterator<Item = &Batch> + Clone {
         self.rounds.values().filter_map(|(_, phase)| match phase {
             RoundPhase::Commit(Commit { batch, is_released: true, .. }) => Some(&**batch),
             _ => None,
@@ -134,7 +135,7 @@ impl BatchProposer<'_> {
     /// Follows a proposer that has extended the deadlines of forwarded requests.
     pub(crate) fn extend_forwarded(&mut self, from: MemberNumber, request: &BatchRequest, cx: &Context<'_>) {
         if let BatchRequest::Reserve { extended, .. } = request {
-            large::extend_forwarded(from, extended, self.operations, cx);
+            large_turns::extend_forwarded(from, extended, self.operations, cx);
         }
     }
 
@@ -172,7 +173,7 @@ impl BatchProposer<'_> {
         if answer == BatchAnswer::Checked && !cx.config.bug.is(Bug::CheckCountsAsVote) {
             return self.checked_early(round, phase, cx);
         }
-        let answer = if answer == BatchAnswer::Checked { BatchAnswer::Stored } else { answer };
+        let answer = if answer == BatchAnswer::Checked { BatchAnswer::ACCEPTED } else { answer };
         round.votes.outstanding.retain(|member| *member != from);
         if let BatchAnswer::Preempted { number } = answer {
             round.job.preempted = round.job.preempted.max(number);
@@ -183,7 +184,7 @@ impl BatchProposer<'_> {
             RoundPhase::Accept(batch) => self.accept_answered(round, batch, from, &answer, cx),
             RoundPhase::Commit(commit) => self.commit_answered(round, commit, from, &answer, cx),
             RoundPhase::Inquiry(inquiry) => self.report_arrived(round, inquiry, from, answer, cx),
-            RoundPhase::LateVote(_) if answer == BatchAnswer::Stored => {}
+            RoundPhase::LateVote(_) if answer == BatchAnswer::ACCEPTED => {}
             RoundPhase::LateVote(batch) => self.declined_late(round.job.slot, batch, from, cx),
             RoundPhase::Backoff(_) | RoundPhase::Join { .. } => unreachable!("these phases ask nobody"),
         }
@@ -197,11 +198,11 @@ impl BatchProposer<'_> {
         }
     }
 
-    /// The time of a round is over: repeats its request if answers are still of use.
+    /// The time of a round is over: repeats its request if the answers are still needed.
     fn round_overdue(&mut self, number: u64, cx: &mut Context<'_>) {
         let Some((mut round, phase)) = self.paxos.batches.rounds.remove(&number) else { return };
         let is_awaited = self.has_clients(&round.job);
-        let is_of_use = match phase {
+        let is_needed = match phase {
             RoundPhase::Accept(batch) if round.has_quorum(cx) => return self.decided(round, batch, cx),
             RoundPhase::Attached(attachment) if !round.votes.counted.is_empty() => {
                 self.paxos.deferred_votes.pause(cx.now.mono_ms);
@@ -213,7 +214,7 @@ impl BatchProposer<'_> {
             RoundPhase::Check(_) => reaches_majority(round.job.slot, round.job.level, cx).is_ok(),
             _ => true,
         };
-        if is_of_use && round.votes.repeat(number, &round.job, is_awaited, cx) {
+        if is_needed && round.votes.repeat(number, &round.job, is_awaited, cx) {
             self.wait_in(round, phase);
         } else {
             self.round_failed(round.job, phase, cx);
@@ -268,7 +269,7 @@ impl BatchProposer<'_> {
         for (number, silent) in self.paxos.batches.reads.tick(cx) {
             self.answered(number, silent, BatchAnswer::Refused, cx);
         }
-        self.tend_large(cx);
+        self.renew_reservations(cx);
         self.wake_queues(cx);
     }
 

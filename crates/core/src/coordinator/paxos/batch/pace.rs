@@ -1,4 +1,4 @@
-//! How much the batches that free space give way to clients.
+//! Throttles the batches that free space while clients are served.
 
 use crate::{replica::Context, storage::Refusal};
 

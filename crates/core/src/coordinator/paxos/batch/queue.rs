@@ -15,7 +15,7 @@ use super::{
 use crate::{
     bug::Bug,
     coordinator::{
-        failover::has_moved,
+        failover::has_other_proposer,
         operation::{Operation, Operations, Origin},
         rmw::{Phase, Results, RmwResult},
         roles::reaches_majority,
@@ -61,7 +61,7 @@ enum QueueState {
     },
     /// A job of the kind [`JobKind::HeadOfQueue`] works on the keys of this question.
     InProgress(Arc<KeysQuestion>),
-    /// Such a job commits the last batch of a chain.
+    /// A job of that kind commits the last batch of a chain.
     EndingChain(BatchId),
 }
 
@@ -74,8 +74,8 @@ impl QueueState {
         matches!(self, QueueState::Yielding { keys, .. } if keys.binary_search(key).is_ok())
     }
 
-    /// Whether the present or the next batch has a claim on a key.
-    fn claims(&self, key: &Bytes) -> bool {
+    /// Whether the present or the next batch uses a key.
+    fn uses_key(&self, key: &Bytes) -> bool {
         match self {
             QueueState::InProgress(question) => {
                 question.keys.binary_search_by(|(other, _)| other.cmp(key)).is_ok()
@@ -90,9 +90,9 @@ impl QueueState {
 struct RunLimit {
     /// How many requests the last run had.
     last: usize,
-    /// The next run has at most so many requests: those whose records are being loaded, or a part of a run that keeps failing.
+    /// The next run has at most this many requests: those whose records are being loaded, or a part of a run that keeps failing.
     next: Option<usize>,
-    /// So many further runs have one request each.
+    /// This many further runs have one request each.
     singles: usize,
 }
 
@@ -130,13 +130,13 @@ pub(super) struct SlotQueue {
 
 impl SlotQueue {
     /// Whether the other owners probably have this server's records.
-    pub(super) fn is_in_step(&self, now_ms: u64) -> bool {
+    pub(super) fn are_owners_in_sync(&self, now_ms: u64) -> bool {
         self.failures == 0 && self.attaches_from_ms <= now_ms
     }
 
-    /// Whether nothing speaks against a further batch in the chain.
+    /// Whether the chain may continue.
     pub(super) fn may_chain(&self, now_ms: u64) -> bool {
-        self.is_in_step(now_ms) && self.deferred_keys.is_empty() && self.from_ms <= now_ms
+        self.are_owners_in_sync(now_ms) && self.deferred_keys.is_empty() && self.from_ms <= now_ms
     }
 }
 
@@ -175,8 +175,8 @@ impl Batches {
             return false;
         };
         let Some(queue) = self.queues.get_mut(slot) else { return false };
-        let is_used = queue.state.claims(key)
-            || queue.chain.claims(key)
+        let is_used = queue.state.uses_key(key)
+            || queue.chain.uses_key(key)
             || queue.waiting.iter().filter_map(|op| operations.get(*op)).any(|it| it.key == *key);
         if is_used {
             queue.deferred_keys.insert(key.clone());
@@ -234,7 +234,7 @@ impl BatchProposer<'_> {
     }
 
     /// Keeps the slots of large changes reserved, and ends the turns of those that are done.
-    pub(super) fn tend_large(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn renew_reservations(&mut self, cx: &mut Context<'_>) {
         for (slot, op) in self.paxos.batches.large.all() {
             let Batches { queues, large, .. } = &mut self.paxos.batches;
             let queue = queues.get(&slot);
@@ -263,7 +263,7 @@ impl BatchProposer<'_> {
         idle.for_each(|(slot, _)| cx.queue_step(Step::NextBatch(*slot)));
     }
 
-    /// Does what the reads and the queue of a slot can do now.
+    /// Begins the reads and the next batch of a slot, if they are ready.
     pub(crate) fn advance(&mut self, slot: Slot, cx: &mut Context<'_>) {
         while self.paxos.batches.reads.is_ready(slot, cx) {
             let Batches { queues, reads, .. } = &mut self.paxos.batches;
@@ -312,7 +312,7 @@ impl BatchProposer<'_> {
 
     /// Runs the first requests of an idle queue, and begins their check.
     fn run_next(&mut self, slot: Slot, cx: &mut Context<'_>) {
-        self.reject_hopeless(slot, cx);
+        self.reject_undecidable(slot, cx);
         let queue = self.paxos.batches.queues.entry(slot).or_default();
         let mut operations =
             queue.waiting.iter().filter_map(|op| Some((*op, self.operations.get(*op)?))).peekable();
@@ -336,7 +336,7 @@ impl BatchProposer<'_> {
         if queue.failures > 0 && cx.admits() == Err(Refusal::Backlog) {
             return;
         }
-        if queue.failures > 0 && Settlers::at_work(slot, cx).next().is_some() {
+        if queue.failures > 0 && Settlers::active(slot, cx).next().is_some() {
             return;
         }
         // A batch is answered at one level.
@@ -361,7 +361,7 @@ impl BatchProposer<'_> {
             Err(NotRun::Large) => {
                 queue.failures = 0;
                 self.paxos.batches.large.push(slot, first, cx);
-                self.tend_large(cx);
+                self.renew_reservations(cx);
             }
             Ok(run) => self.check(
                 Job { slot, level, kind: JobKind::HeadOfQueue, clients: None, failures, preempted },
@@ -378,7 +378,7 @@ impl BatchProposer<'_> {
     }
 
     /// Rejects the requests at the front of a queue that are not likely to be decided in time.
-    fn reject_hopeless(&mut self, slot: Slot, cx: &mut Context<'_>) {
+    fn reject_undecidable(&mut self, slot: Slot, cx: &mut Context<'_>) {
         let may_have_rival = self.queue(slot).failures > 1;
         while let Some(&op) = self.queue(slot).waiting.front() {
             if let Some(operation) = self.operations.get(op) {
@@ -386,7 +386,9 @@ impl BatchProposer<'_> {
                     reason
                 } else if !is_ready(slot, cx) {
                     Rejected::NotReady
-                } else if may_have_rival && has_moved(operation, cx) || operation.is_late(cx.now.mono_ms) {
+                } else if may_have_rival && has_other_proposer(operation, cx)
+                    || operation.is_late(cx.now.mono_ms)
+                {
                     Rejected::Overloaded
                 } else {
                     return;
@@ -468,10 +470,10 @@ impl BatchProposer<'_> {
             queue.from_ms = backoff_end_ms(failures, cx) + PAXOS_PATIENCE_MS * u64::from(failures - 1);
             return;
         }
-        // One key that does not agree, such as the target of steady plain writes, must not stop the whole slot. So the run is halved
+        // One key whose replicas differ, such as the target of steady plain writes, must not stop the whole slot. So the run is halved
         // until the request with that key is alone.
         let (is_stuck, is_alone) = (failures > BATCH_QUICK_TRIES, queue.limit.last <= 1);
-        queue.limit.next = (is_stuck && !is_alone).then(|| queue.limit.last.div_ceil(2));
+        queue.limit.next = if is_stuck && !is_alone { Some(queue.limit.last.div_ceil(2)) } else { None };
         if rerun == Rerun::AfterBackoff || is_stuck && is_alone {
             queue.from_ms = backoff_end_ms(failures, cx);
         }

@@ -1,4 +1,4 @@
-//! Requests of a namespace that only read run beside the queue of their slot (rule R80). After any difficulty they join that queue.
+//! Requests of a namespace that only read run beside the queue of their slot (rule R80). If their run or check fails, they join that queue.
 
 use super::{
     check::confirms,
@@ -93,11 +93,11 @@ impl ParallelReads {
         let reads = self.slots.get_mut(&slot)?;
         reads.waiting.retain(|op| operations.get(*op).is_some());
         let level = operations.get(*reads.waiting.first()?)?.level;
-        let is_open = reads.from_ms <= cx.now.mono_ms
+        let may_run = reads.from_ms <= cx.now.mono_ms
             && cx.owns(slot)
             && !cx.withholds(slot)
             && !cx.acceptor().is_reserved(slot);
-        let (true, Some(others)) = (is_open, confirming_owners(slot, level, self.avoided, cx)) else {
+        let (true, Some(others)) = (may_run, confirming_owners(slot, level, self.avoided, cx)) else {
             return Some(ReadsEnd::Queued(slot, core::mem::take(&mut reads.waiting)));
         };
         let requests = reads.waiting.iter().take(cx.config.capacity.rmw_batch);

@@ -40,7 +40,7 @@ fn page_limit() -> PageLimit {
     PageLimit { records: 8 * REQUEST_KEYS.get(), bytes: 2 << 20 }
 }
 
-/// One reading of the flushed databases of a slot.
+/// One scan of the flushed databases of a slot.
 #[derive(Debug)]
 struct ReclaimPass {
     slot: Slot,
@@ -66,7 +66,7 @@ impl ReclaimPass {
 /// The progress of a shard.
 #[derive(Debug, Default)]
 pub(crate) struct FlushReclaimer {
-    /// They take turns, page by page.
+    /// Served round-robin, one page at a time.
     passes: VecDeque<ReclaimPass>,
     job: Option<JobId>,
     /// The flushed keys in the last page of the first pass.
@@ -128,7 +128,7 @@ impl FlushReclaimer {
         if !is_proposer(slot, cx) {
             self.found.clear();
         } else if !self.found.is_empty() {
-            // With the marker they are no large change, which would reserve the slot.
+            // The keys and the marker must fit into a small batch. A large change would reserve the slot.
             let count = (cx.config.capacity.small_batch_keys - 1).clamp(1, pass.request_keys(cx));
             let flushed = self.found.split_off(self.found.len().saturating_sub(count)).into();
             return self.queue(slot, RmwRequest::Reclaim { flushed, finished: None }, proposer, cx);

@@ -265,7 +265,7 @@ impl Votes {
         took_ms + took_ms.saturating_sub(trip_ms(&self.counted, cx))
     }
 
-    /// Waits for nobody, but only for a time with jitter, so that duelling proposers do not retry in lockstep.
+    /// A back-off, which awaits no answer. It has jitter, so that duelling proposers do not retry in lockstep.
     pub(super) fn pause(failures: u8, cx: &Context<'_>) -> Votes {
         Votes {
             outstanding: Members::new(),

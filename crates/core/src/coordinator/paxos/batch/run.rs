@@ -117,23 +117,23 @@ impl Run {
         for (op, Operation { key, kind, .. }) in requests {
             let request = kind.request();
             let result = match request {
-                _ if request.is_large() && !is_large && tried == 0 => return Err(budget.beyond),
+                _ if request.is_large() && !is_large && tried == 0 => return Err(budget.on_excess),
                 _ if request.is_large() && !is_large => break,
                 _ => run_request(request, key, &keys),
             };
             let keys = &mut *keys.borrow_mut();
             let result = if keys.has_events() { keys.with_messages(result, key) } else { result };
             bytes += keys.added_bytes();
-            let Source { work, spent_us, is_exhausted, missing, .. } = keys.source;
+            let Source { work, spent_us, is_over_budget, missing, .. } = keys.source;
             let most = if tried == 0 { budget.written_bytes } else { BATCH_RUN_BYTES.get() };
-            let is_exhausted =
-                is_exhausted || work > budget.read_bytes + if is_large { CHANGE_BYTES } else { 0 };
-            let fits = !is_exhausted && keys.used.len() <= budget.keys && bytes <= most as isize;
+            let is_over_budget =
+                is_over_budget || work > budget.read_bytes + if is_large { CHANGE_BYTES } else { 0 };
+            let fits = !is_over_budget && keys.used.len() <= budget.keys && bytes <= most as isize;
             match missing {
-                _ if tried == 0 && is_exhausted => return Err(budget.beyond),
+                _ if tried == 0 && is_over_budget => return Err(budget.on_excess),
                 Some(NotLoaded::Failed(error)) if tried == 0 => return Err(NotRun::Rejected(error.into())),
                 Some(NotLoaded::Failed(_)) => return Err(NotRun::Loading(tried)),
-                None if !fits && tried == 0 => return Err(budget.beyond),
+                None if !fits && tried == 0 => return Err(budget.on_excess),
                 None if !fits => {
                     keys.roll_back();
                     is_full = true;

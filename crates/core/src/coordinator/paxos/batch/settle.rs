@@ -4,7 +4,7 @@
 //! of the requests.
 
 use super::{
-    super::{next_number, prepare::lead},
+    super::{next_number, prepare::ballot_margin},
     BatchProposer,
     round::{
         Attachment, Clients, Commit, Fetch, Inquiry, Job, JobKind, Round, RoundPhase, SettleStep, Votes,
@@ -119,14 +119,14 @@ impl BatchProposer<'_> {
         if self.has_clients(&job) && rounds.any(|(_, phase)| phase.settles_above(subject.name().dot)) {
             return self.back_off(job, subject, cx);
         }
-        if job.preempted > 0 && Settlers::at_work(job.slot, cx).any(|it| it != cx.config.me) {
+        if job.preempted > 0 && Settlers::active(job.slot, cx).any(|it| it != cx.config.me) {
             return self.back_off(job, subject, cx);
         }
         // A preempted job without clients has one try left, and a request that the proposal blocks keeps raising the ballots meanwhile.
         let is_last_try =
             job.preempted > 0 && !self.has_clients(&job) && !cx.config.bug.is(Bug::SettleOutbid);
-        let lead = lead(if is_last_try { u8::MAX } else { job.failures });
-        let above = job.preempted.max(subject.name().dot.counter).saturating_add(lead);
+        let margin = ballot_margin(if is_last_try { u8::MAX } else { job.failures });
+        let above = job.preempted.max(subject.name().dot.counter).saturating_add(margin);
         let ballot = self.paxos.next_ballot(above, cx);
         let request = question(job.slot, Purpose::Settle { ballot }, subject.keys(), cx);
         let step = SettleStep::Prepare { subject, ballot };
@@ -228,7 +228,7 @@ impl BatchProposer<'_> {
         }
     }
 
-    /// A majority has promised: takes the highest proposal among this server's and those that it is told.
+    /// A majority has promised: takes the highest proposal among this server's and the reported ones.
     fn promised(
         &mut self,
         mut job: Job,
@@ -243,10 +243,10 @@ impl BatchProposer<'_> {
             return self.end_job(job, cx);
         }
         let considered = if bug.is(Bug::LowerBatchAdopted) { &[] } else { &reports[..] };
-        let told = considered.iter().filter_map(|report| report.held);
-        let highest = told.clone().fold(own, Ord::max);
-        // A busy rival always has a proposal above the latest decision. That must not keep this one in doubt.
-        let latest = told.filter(|it| it.origin == own.origin).fold(own, Ord::max);
+        let reported = considered.iter().filter_map(|report| report.held);
+        let highest = reported.clone().fold(own, Ord::max);
+        // A busy rival always has a proposal above the latest decision. That must not keep this one's outcome unknown.
+        let latest = reported.filter(|it| it.origin == own.origin).fold(own, Ord::max);
         let decided = reports.iter().filter_map(|report| report.decided).max();
         let is_obsolete = decided > Some(latest.dot) && !bug.is(Bug::ObsoleteBatchAdopted);
         if is_obsolete || highest.origin != own.origin {
@@ -258,7 +258,7 @@ impl BatchProposer<'_> {
             };
         }
         let Unsettled::Batch(batch) = &subject else {
-            // Proposals of one key adopt each other.
+            // Single-key Paxos adopts the proposal in its prepare phase.
             subject.keys().into_iter().for_each(|key| cx.queue_step(Step::Recover(slot, key)));
             return self.end_job(job, cx);
         };
@@ -370,14 +370,14 @@ fn question(slot: Slot, purpose: Purpose, keys: Vec<Bytes>, cx: &Context<'_>) ->
 /// What the reports of a fetch say together. A batch is released only when a majority of some layout has committed it, so it was not
 /// released if a majority of each layout has not. For Joint the new owners are enough: after a move, the old ones are not asked.
 fn fate(clients: &Clients, reports: &[KeysReport]) -> BatchFate {
-    let says =
+    let has_reported =
         |owner: &MemberNumber, fate| reports.iter().any(|it| it.stamp.sender == *owner && it.fate == fate);
-    let denies = |owners: &crate::task::Members| {
-        2 * owners.iter().filter(|owner| says(owner, BatchFate::NotCommitted)).count() > owners.len()
+    let majority_denies = |owners: &crate::task::Members| {
+        2 * owners.iter().filter(|owner| has_reported(owner, BatchFate::NotCommitted)).count() > owners.len()
     };
     if reports.iter().any(|report| report.fate == BatchFate::Committed) {
         BatchFate::Committed
-    } else if clients.owners.iter().all(|needed| needed.iter().any(denies)) {
+    } else if clients.owners.iter().all(|needed| needed.iter().any(majority_denies)) {
         BatchFate::NotCommitted
     } else {
         BatchFate::Forgotten

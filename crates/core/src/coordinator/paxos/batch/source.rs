@@ -37,13 +37,13 @@ pub(super) struct Budget {
     pub(super) written_bytes: usize,
     pub(super) read_bytes: usize,
     /// What becomes of a request that needs more.
-    pub(super) beyond: NotRun,
+    pub(super) on_excess: NotRun,
 }
 
 impl Budget {
     pub(super) fn of(is_large: bool, cx: &Context<'_>) -> Budget {
         let refused = NotRun::Rejected(Rejected::RecordTooLarge);
-        let (keys, written_bytes, read_bytes, beyond) = match is_large {
+        let (keys, written_bytes, read_bytes, on_excess) = match is_large {
             // The owners must keep all records in memory at once.
             _ if cx.sizes() == Sizes::SMALL => {
                 (SMALL_BATCH_KEYS, SMALL_BATCH_BYTES, LOADED_BYTES.get() / 4 * 3, refused)
@@ -51,7 +51,7 @@ impl Budget {
             true => (cx.sizes().batch_keys, BATCH_BYTES, BATCH_BYTES, refused),
             false => (cx.config.capacity.small_batch_keys, SMALL_BATCH_BYTES, SMALL_RUN_BYTES, NotRun::Large),
         };
-        Budget { keys, written_bytes, read_bytes, beyond }
+        Budget { keys, written_bytes, read_bytes, on_excess }
     }
 }
 
@@ -67,15 +67,15 @@ pub(super) struct Source<'a, 'b> {
     /// See `View::note_time`.
     pub(super) spent_us: u64,
     /// The present request has exceeded the budget, and gets no further record.
-    pub(super) is_exhausted: bool,
+    pub(super) is_over_budget: bool,
     pub(super) missing: Option<NotLoaded>,
 }
 
 impl Source<'_, '_> {
     /// Unless the value is required, a large change of a namespace may get a placeholder for it (rule R89).
     pub(super) fn load(&mut self, key: &Bytes, need: ValueNeed) -> Result<(Arc<Record>, Lsn), Unavailable> {
-        self.is_exhausted |= self.work > self.budget.read_bytes;
-        if self.is_exhausted {
+        self.is_over_budget |= self.work > self.budget.read_bytes;
+        if self.is_over_budget {
             return Err(Unavailable);
         }
         let is_small = self.budget.read_bytes < BATCH_BYTES;

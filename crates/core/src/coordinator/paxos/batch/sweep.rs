@@ -52,16 +52,17 @@ pub(crate) struct PageSweep {
     slots: VecDeque<Slot>,
     /// The last key that was read in that slot, or skipped. `None`: none yet.
     after: Option<Bytes>,
-    is_read: bool,
+    /// All pages of that slot were read.
+    is_slot_read: bool,
     /// The last generation had a root, so the next read needs only a header.
-    skips: bool,
+    reads_header_only: bool,
     job: Option<JobId>,
     found: VecDeque<Found>,
     deleting: Vec<OpId>,
     /// Nothing is done before this time, in monotonic milliseconds.
     from_ms: u64,
     /// Generations with a root in this pass. Each makes the next pause longer.
-    live: u64,
+    live_generations: u64,
     passes: u64,
     /// When the pass has begun, in monotonic milliseconds.
     began_ms: u64,
@@ -72,7 +73,7 @@ pub(crate) struct PageSweep {
 impl PageSweep {
     /// Whether garbage is being deleted, so that ticks should not be rare.
     pub(crate) fn has_work(&self) -> bool {
-        !self.deleting.is_empty() || !self.slots.is_empty() && !self.skips
+        !self.deleting.is_empty() || !self.slots.is_empty() && !self.reads_header_only
     }
 
     /// Time passed.
@@ -93,18 +94,18 @@ impl PageSweep {
         if !cx.owns(slot)
             || cx.withholds(slot)
             || cx.acceptor().is_barred(slot)
-            || self.is_read && self.found.is_empty()
+            || self.is_slot_read && self.found.is_empty()
         {
             return self.end_slot(cx);
         }
         if self.found.is_empty() {
             let after = self.after.clone().unwrap_or_else(|| PageId::header(0).key(slot));
             let part = if takes_short_steps(cx) && !self.is_behind(cx) { SHORT_STEP_PART } else { 1 };
-            let records = if self.skips { 2 } else { PAGE_SWEEP_PAGES.get() / part };
+            let records = if self.reads_header_only { 2 } else { PAGE_SWEEP_PAGES.get() / part };
             self.job =
                 Some(cx.page(slot, Some(after), PageLimit { records, bytes: 2 * SCRUB_BYTES.get() / part }));
         }
-        self.judge(slot, &mut proposer, cx);
+        self.nominate_found(slot, &mut proposer, cx);
     }
 
     /// Whether garbage may come faster than short steps delete it.
@@ -126,7 +127,7 @@ impl PageSweep {
             cx.summed_slots(0).map(|(_, slot)| slot).filter(|slot| has_lasting_internal_keys(*slot, cx));
         let may_sweep = cx.conditions().allows_batches;
         self.slots = slots.filter(|it| may_sweep && is_proposer(*it) && may_read(*it)).collect();
-        self.skips = true;
+        self.reads_header_only = true;
         if self.slots.is_empty() {
             self.from_ms = cx.now.mono_ms + PAGE_SWEEP_PAUSE_MS;
         }
@@ -135,11 +136,12 @@ impl PageSweep {
     fn end_slot(&mut self, cx: &Context<'_>) {
         self.slots.pop_front();
         self.after = None;
-        self.is_read = false;
-        self.skips = true;
+        self.is_slot_read = false;
+        self.reads_header_only = true;
         self.found.clear();
         if self.slots.is_empty() {
-            self.from_ms = cx.now.mono_ms + PAGE_SWEEP_PAUSE_MS + 20 * core::mem::take(&mut self.live);
+            self.from_ms =
+                cx.now.mono_ms + PAGE_SWEEP_PAUSE_MS + 20 * core::mem::take(&mut self.live_generations);
         }
     }
 
@@ -153,11 +155,11 @@ impl PageSweep {
         if self.job.take_if(|job| *job == page.job).is_none() {
             return false;
         }
-        self.is_read = page.result != Ok(PageEnd::More);
-        self.skips = false;
+        self.is_slot_read = page.result != Ok(PageEnd::More);
+        self.reads_header_only = false;
         for (key, record) in &page.records {
             let Some(PageId { generation, .. }) = PageId::parse(page.slot, key) else {
-                self.is_read = true;
+                self.is_slot_read = true;
                 break;
             };
             // A copy, so that the values of the scan are freed.
@@ -173,7 +175,7 @@ impl PageSweep {
                 }
             }
         }
-        self.judge(page.slot, &mut proposer, cx);
+        self.nominate_found(page.slot, &mut proposer, cx);
         if self.scans_left > 0 {
             self.scans_left -= 1;
             self.advance(proposer, cx);
@@ -182,7 +184,7 @@ impl PageSweep {
     }
 
     /// Nominates the generations that were found, as far as the records for that are in memory.
-    fn judge(&mut self, slot: Slot, proposer: &mut BatchProposer<'_>, cx: &mut Context<'_>) {
+    fn nominate_found(&mut self, slot: Slot, proposer: &mut BatchProposer<'_>, cx: &mut Context<'_>) {
         while let Some(found) = self.found.front_mut() {
             let generation = found.generation;
             let has_root = match has_root(slot, generation, cx) {
@@ -194,7 +196,7 @@ impl PageSweep {
                 self.nominate(slot, (generation, pages), proposer, cx);
                 continue;
             }
-            match found.reclaim.goes_on(slot, generation, cx) {
+            match found.reclaim.needs_step(slot, generation, cx) {
                 Err(NotLoaded::Pending) => return,
                 Ok(true) => {
                     let steps = if takes_short_steps(cx) && self.is_behind(cx) { SHORT_STEP_PART } else { 1 };
@@ -206,8 +208,8 @@ impl PageSweep {
                 Ok(false) | Err(NotLoaded::Failed(_)) => {}
             }
             self.found.pop_front();
-            self.skips = true;
-            self.live += 1;
+            self.reads_header_only = true;
+            self.live_generations += 1;
             self.after = self.after.take().max(Some(PageId::free_list(generation).key(slot)));
         }
     }
@@ -219,7 +221,7 @@ impl PageSweep {
         proposer: &mut BatchProposer<'_>,
         cx: &mut Context<'_>,
     ) {
-        self.skips = false;
+        self.reads_header_only = false;
         if proposer.operations.has_capacity() && cx.owns(slot) {
             self.deleting.push(Self::delete(
                 (Origin::NoClient, DEFAULT_TIMEOUT_MS),

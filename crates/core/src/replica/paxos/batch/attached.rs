@@ -32,7 +32,7 @@ impl JudgedBatches {
 
 /// Promises, and accepts the batch if the promise would tell its proposer nothing new. Then `checked` gets the log position that the
 /// check alone relies on.
-pub(super) fn judge(
+pub(super) fn check_and_vote(
     asked: Asked<'_>,
     batch: &CompressedBatch,
     checked: &mut Option<Lsn>,
@@ -45,7 +45,7 @@ pub(super) fn judge(
     }
     let answer = match promise_and_vote(asked, batch, checked, cx) {
         Err(NotLoaded::Pending) => return Err(NotLoaded::Pending),
-        Err(NotLoaded::Failed(_)) | Ok((_, BatchAnswer::Refused)) => (Lsn(0), BatchAnswer::NotHeld),
+        Err(NotLoaded::Failed(_)) | Ok((_, BatchAnswer::Refused)) => (Lsn(0), BatchAnswer::DECLINED),
         Ok(answer) => answer,
     };
     *cx.replica.acceptor.batches.judged.of(slot) = number;
@@ -80,7 +80,7 @@ fn promise_and_vote(
     }
     let Some(lsn) = store(from, slot, &batch, base, cx) else { return REFUSED };
     *checked = Some(check_lsn);
-    Ok((lsn, BatchAnswer::Stored))
+    Ok((lsn, BatchAnswer::ACCEPTED))
 }
 
 /// Whether a question has the ballot and the keys of a batch. Then its report has checked all that a vote would.

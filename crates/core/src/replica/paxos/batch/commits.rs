@@ -1,4 +1,4 @@
-//! The batches of which this owner has lately heard that they are decided. A proposer in doubt asks for that (rule R53).
+//! The recent batches that this owner knows to be decided. A proposer asks for them to resolve an unknown outcome (rule R53).
 
 use crate::{
     hlc::Hlc,
@@ -33,9 +33,10 @@ impl Commits {
     }
 
     /// A batch is decided.
-    pub(super) fn note(&mut self, slot: Slot, origin: BatchId, news: Decision) {
+    pub(super) fn note(&mut self, slot: Slot, origin: BatchId, learned: Decision) {
         let known = self.batches.entry((origin, slot)).or_default();
-        *known = Decision { released: known.released.max(news.released), time: known.time.max(news.time) };
+        *known =
+            Decision { released: known.released.max(learned.released), time: known.time.max(learned.time) };
         if self.batches.len() > REMEMBERED_BATCHES.get()
             && let Some(((oldest, _), _)) = self.batches.pop_first()
         {

@@ -38,7 +38,7 @@ pub(crate) fn space_use(batch: &Batch) -> SpaceUse {
     }
 }
 
-/// The news that a batch is decided.
+/// The commit of a decided batch.
 pub(super) struct Commit<'a> {
     pub(super) slot: Slot,
     pub(super) origin: BatchId,
@@ -65,7 +65,7 @@ impl Commit<'_> {
             // Each voter has entered it.
             release(slot, predecessor, predecessor.dot, cx);
         }
-        let Some(batch) = batch else { return Ok((Lsn(0), BatchAnswer::NotHeld)) };
+        let Some(batch) = batch else { return Ok((Lsn(0), BatchAnswer::BATCH_MISSING)) };
         let meta = cx.stored_meta(slot);
         // Rule R4.
         let is_above_fence = time > Some(meta.fence.max(meta.watermark));
@@ -95,9 +95,9 @@ impl Commit<'_> {
         // Space was reserved with the proposal.
         let has_space = is_held
             || !own.is_empty()
-            || cx.admits_begun(space_use(&batch))
+            || cx.admits_from_peer(space_use(&batch))
 // A predecessor is never proposed again, and its successor waits for this commit.
-|| batch.writes[0].time.wall_ms() + LATE_COMMIT_MS < cx.now.wall_ms && cx.admits_begun(SpaceUse::CatchUp)
+|| batch.writes[0].time.wall_ms() + LATE_COMMIT_MS < cx.now.wall_ms && cx.admits_from_peer(SpaceUse::CatchUp)
             || Growth::of_batch(&batch, batch.keys().zip(records.iter().map(|it| &it.record)))
                 .is_admitted(false, cx);
         for (write, current) in joined.into_iter().zip(records) {
@@ -118,7 +118,7 @@ impl Commit<'_> {
             batch.writes.iter().for_each(|write| cx.resume_reads(slot, &write.key));
             drop_if_done(slot, origin, cx);
         }
-        Ok((lsn, BatchAnswer::Stored))
+        Ok((lsn, BatchAnswer::COMMITTED))
     }
 }
 
@@ -157,7 +157,7 @@ pub(crate) fn enter_own(
     let commit = Commit { slot, origin: batch.origin, dot: batch.dot(), sent: Some(batch) };
     cx.replica.acceptor.batches.inbox.is_idle(slot)
         && cx.admits().is_ok()
-        && matches!(commit.enter(replaced, cx), Ok((_, BatchAnswer::Stored)))
+        && matches!(commit.enter(replaced, cx), Ok((_, BatchAnswer::COMMITTED)))
 }
 
 /// A majority has all writes of a batch.

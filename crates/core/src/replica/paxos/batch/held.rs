@@ -43,7 +43,7 @@ pub(super) struct HeldBatch {
     /// The held batch whose predecessor it is. The keys that both use have the entries of the successor.
     pub(super) successor: Option<BatchId>,
     /// A record of one of its keys may have a write that the batch did not know.
-    is_disturbed: bool,
+    may_have_concurrent_write: bool,
     /// It has blocked another proposal.
     is_awaited: bool,
     /// When this owner settles the batch because its proposer has fallen silent, in monotonic milliseconds.
@@ -51,7 +51,7 @@ pub(super) struct HeldBatch {
 }
 
 impl HeldBatch {
-    /// Whether it is this owner's turn to settle a small batch whose proposer some server misses (rule R70). A batch that was proposed
+    /// Whether it is this owner's turn to settle a small batch whose proposer some server cannot reach (rule R70). A batch that was proposed
     /// again has a new proposer, who gets the usual time.
     fn takes_orphan_turn(
         &mut self,
@@ -70,15 +70,15 @@ impl HeldBatch {
         {
             return false;
         }
-        let heirs = owners.iter().copied().filter(|it| *it != proposer && responds(*it));
-        let trip_ms = heirs.clone().map(|it| liveness.fastest_ms(it)).max().unwrap_or(0);
+        let settlers = owners.iter().copied().filter(|it| *it != proposer && responds(*it));
+        let trip_ms = settlers.clone().map(|it| liveness.fastest_ms(it)).max().unwrap_or(0);
         let turn_ms = ORPHAN_TURN_MS + 3 * trip_ms + self.work_ms;
-        let earlier = heirs.clone().take_while(|it| *it != me).count() as u64;
+        let earlier = settlers.clone().take_while(|it| *it != me).count() as u64;
         let is_due = *self.orphan_turn_ms.get_or_insert(now_ms + earlier * turn_ms) <= now_ms;
         if is_due {
             // The pauses grow, so that slow owners do not preempt each other for ever.
             self.orphan_turn_ms =
-                Some(now_ms + (heirs.count() as u64 * turn_ms).max((now_ms - self.accepted_ms) / 2));
+                Some(now_ms + (settlers.count() as u64 * turn_ms).max((now_ms - self.accepted_ms) / 2));
         }
         is_due
     }
@@ -145,7 +145,8 @@ impl HeldBatches {
     /// dropped: nobody could seal it (rule R54).
     fn stops_gc(&self, slot: Slot, origin: BatchId, now_ms: u64) -> bool {
         self.batches.get(&(slot, origin)).is_some_and(|held| {
-            !held.is_entered && (held.is_disturbed || held.accepted_ms + SETTLE_AWAITED_MS <= now_ms)
+            !held.is_entered
+                && (held.may_have_concurrent_write || held.accepted_ms + SETTLE_AWAITED_MS <= now_ms)
         })
     }
 
@@ -216,7 +217,7 @@ fn pair(slot: Slot, batch: &Batch, cx: &mut Context<'_>) -> Option<BatchId> {
     Some(origin)
 }
 
-/// Whatever this owner holds for a key has blocked another proposal, and is to be settled soon.
+/// The proposal that this owner holds for a key has blocked another proposal, and is to be settled soon.
 pub(super) fn note_blocker(slot: Slot, key: &Bytes, cx: &mut Context<'_>) {
     let Some(accepted) = cx.replica.acceptor.proposals.get(slot, key) else { return };
     let held = &mut cx.replica.acceptor.batches.held;
@@ -237,9 +238,9 @@ pub(super) fn hold(
     replaced: &[Option<Replaced>],
     cx: &mut Context<'_>,
 ) -> Lsn {
-    let unsettled =
-        cx.replica.acceptor.proposals.get(slot, &batch.writes[0].key).is_some_and(|it| it.unsettled);
-    let old = unlist(slot, batch.origin, cx).map(|held| held.stored);
+    let may_predate_layout =
+        cx.replica.acceptor.proposals.get(slot, &batch.writes[0].key).is_some_and(|it| it.may_predate_layout);
+    let old = unregister(slot, batch.origin, cx).map(|held| held.stored);
     debug_assert!(
         highest(slot, batch.keys(), cx)
             .is_none_or(|it| it.origin.is_some() && it.origin == batch.predecessor),
@@ -247,7 +248,7 @@ pub(super) fn hold(
     );
     let placed = StoredBatch::put(slot, batch, old, cx);
     let lsn = placed.lsn;
-    list(slot, batch, placed, unsettled, replaced, cx);
+    register(slot, batch, placed, may_predate_layout, replaced, cx);
     if batch.predecessor.is_some_and(|it| is_entered(slot, it, cx)) {
         pair(slot, batch, cx);
     }
@@ -287,7 +288,7 @@ fn restore_batch(slot: Slot, stored: StoredBatch, batch: Arc<Batch>, cx: &mut Co
     if !batch.keys().filter_map(|key| proposals.get(slot, key)).all(is_of_partner) {
         return;
     }
-    list(slot, &batch, Placed { stored, lsn: Lsn(0), value_offsets: Vec::new() }, true, &[], cx);
+    register(slot, &batch, Placed { stored, lsn: Lsn(0), value_offsets: Vec::new() }, true, &[], cx);
     let successor = partner.map(|it| if precedes(&batch, &it) { it } else { batch });
     if let Some(first) = successor.and_then(|it| pair(slot, &it, cx)) {
         // The log has its writes before the successor.
@@ -313,7 +314,7 @@ pub(in super::super) fn blocks(slot: Slot, key: &Bytes, cx: &mut Context<'_>) ->
 
 /// Whether a proposal of one key may be stored: no batch is held for the key.
 #[inline]
-pub(in super::super) fn makes_way(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> bool {
+pub(in super::super) fn admits_single(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> bool {
     if (cx.config.bug.is(Bug::PartAdopted) || cx.config.bug.is(Bug::BatchReplaced))
         && let Some(origin) = batch_of(slot, key, cx)
     {
@@ -332,7 +333,7 @@ pub(in super::super) fn record_changed(slot: Slot, key: &[u8], record: &Record, 
             .held
             .batches
             .entry((slot, *origin))
-            .and_modify(|held| held.is_disturbed = true);
+            .and_modify(|held| held.may_have_concurrent_write = true);
     }
     if record.last_decided() >= Some(accepted.write.dot) {
         accepted.is_learned = true;
@@ -348,17 +349,18 @@ pub(in super::super) fn drop_lost(cx: &mut Context<'_>) {
     }
 }
 
-fn list(
+/// Adds a stored batch to the tables in memory.
+fn register(
     slot: Slot,
     batch: &Arc<Batch>,
     Placed { stored, lsn, value_offsets }: Placed,
-    unsettled: bool,
+    may_predate_layout: bool,
     replaced: &[Option<Replaced>],
     cx: &mut Context<'_>,
 ) {
     let (now_ms, name, origin) = (cx.now.mono_ms, stored.name, Arc::new(batch.origin));
     // An earlier proposal of the batch may have been answered, and the records may have changed since it was computed.
-    let adopts = unsettled || batch.dot() != batch.origin.dot;
+    let adopts = may_predate_layout || batch.dot() != batch.origin.dot;
     let first = &batch.writes[0];
     // A key that is only read gets a write that nobody waits for, and that ranks below all plain writes.
     let read = |key: &Bytes| {
@@ -372,7 +374,7 @@ fn list(
         let replaces = replaced.get(at).copied().flatten();
         let value_offset = value_offsets.get(at).copied();
         let batch = Some(Arc::clone(&origin));
-        Accepted { value_offset, is_learned, unsettled, adopts, replaces, batch, ..new }
+        Accepted { value_offset, is_learned, may_predate_layout, adopts, replaces, batch, ..new }
     });
     let proposals = &mut cx.replica.acceptor.proposals;
     proposals.extend(slot, entries);
@@ -387,14 +389,15 @@ fn list(
         is_entered: false,
         released: None,
         successor: None,
-        is_disturbed: adopts,
+        may_have_concurrent_write: adopts,
         orphan_turn_ms: None,
         is_awaited: false,
     };
     cx.replica.acceptor.batches.held.batches.insert((slot, batch.origin), held);
 }
 
-fn unlist(slot: Slot, origin: BatchId, cx: &mut Context<'_>) -> Option<HeldBatch> {
+/// Removes a batch from the tables in memory. It stays in storage.
+fn unregister(slot: Slot, origin: BatchId, cx: &mut Context<'_>) -> Option<HeldBatch> {
     // Nothing ends a successor before a majority has entered its predecessor.
     if let Some(first) =
         cx.replica.acceptor.batches.held.first_of_pair(slot, origin).filter(|it| it.origin != origin)
@@ -410,7 +413,7 @@ fn unlist(slot: Slot, origin: BatchId, cx: &mut Context<'_>) -> Option<HeldBatch
 
 /// Removes a batch from memory and storage. The reads that have waited for it go on.
 pub(super) fn drop_batch(slot: Slot, origin: BatchId, cx: &mut Context<'_>) {
-    let Some(HeldBatch { batch, stored, is_entered, .. }) = unlist(slot, origin, cx) else { return };
+    let Some(HeldBatch { batch, stored, is_entered, .. }) = unregister(slot, origin, cx) else { return };
     stored.remove(slot, is_entered, cx);
     batch.writes.iter().for_each(|write| cx.resume_reads(slot, &write.key));
 }
@@ -514,7 +517,7 @@ pub(super) fn overdue(cx: &mut Context<'_>) -> Vec<(Slot, Unsettled)> {
         }
         // A proposer that is up gets the time for its accept and its commit. Sloppy reads would not wait that long.
         let proposer = held.batch.origin.proposer;
-        let is_at_work = cx.liveness.is_up(proposer)
+        let is_proposer_up = cx.liveness.is_up(proposer)
             && !cx.liveness.is_down(proposer)
             && !cx.config.bug.is(Bug::SlowRoundsAbandoned);
         let (work_ms, patience_ms) =
@@ -526,7 +529,7 @@ pub(super) fn overdue(cx: &mut Context<'_>) -> Vec<(Slot, Unsettled)> {
             // The owner before this one gets the time to finish.
             true => is_due(slot, held.since_ms, SETTLE_AWAITED_MS + work_ms / 4),
             false => {
-                is_due(slot, held.since_ms + if is_at_work { 2 * work_ms } else { 0 }, patience_ms)
+                is_due(slot, held.since_ms + if is_proposer_up { 2 * work_ms } else { 0 }, patience_ms)
                     || has_readers()
             }
         };

@@ -50,11 +50,11 @@ impl Waiting {
                 Err(NotLoaded::Pending)
             }
             BatchRequest::Attached { question, batch } => {
-                attached::judge(Asked { from, slot, question }, &batch.into(), &mut None, cx)
+                attached::check_and_vote(Asked { from, slot, question }, &batch.into(), &mut None, cx)
             }
             BatchRequest::Offer { question: Some(question), batch, reports_check } => {
                 let mut checked = None;
-                let vote = attached::judge(Asked { from, slot, question }, batch, &mut checked, cx);
+                let vote = attached::check_and_vote(Asked { from, slot, question }, batch, &mut checked, cx);
                 if *reports_check && let Some(lsn) = checked {
                     answer(from, (slot, self.round), lsn, BatchAnswer::Checked, cx);
                 }
@@ -84,13 +84,13 @@ impl Waiting {
 
     /// Only the values tell whether such a batch is large.
     fn accept_compressed(&self, slot: Slot, sent: &CompressedBatch, cx: &mut Context<'_>) -> Answered {
-        let Some(batch) = votes::expand(slot, sent, cx)? else { return Ok((Lsn(0), BatchAnswer::NotHeld)) };
+        let Some(batch) = votes::expand(slot, sent, cx)? else { return Ok((Lsn(0), BatchAnswer::DECLINED)) };
         if batch.is_large(cx.config.capacity.small_batch_keys) {
             Reservations::renew(slot, ReservedBy::Request, cx);
             if self.awaits_flush(cx) {
                 return Err(NotLoaded::Pending);
             }
-            if memory(&batch) > room(&BatchRequest::Accept(batch.clone()), true, cx) {
+            if memory(&batch) > limit_bytes(&BatchRequest::Accept(batch.clone()), true, cx) {
                 return REFUSED;
             }
         }
@@ -141,8 +141,8 @@ fn memory(batch: &Batch) -> usize {
     batch.bytes() + 512 * batch.key_count()
 }
 
-/// How many bytes the waiting requests may have that are as small or large as this one.
-fn room(request: &BatchRequest, is_large: bool, cx: &Context<'_>) -> usize {
+/// The byte limit of the inbox for the size class of this request: small or large.
+fn limit_bytes(request: &BatchRequest, is_large: bool, cx: &Context<'_>) -> usize {
     match request {
         _ if !is_large => BATCH_INBOX_BYTES.get(),
         BatchRequest::Accept(batch)
@@ -181,14 +181,14 @@ pub(crate) fn receive(
     }
     let until_ms =
         cx.now.mono_ms + if Reservations::of(cx).has_large(slot) { LARGE_EXTENSION_MS } else { LOADED_MS };
-    let (room, inbox) = (room(&request, is_large, cx), &mut cx.replica.acceptor.batches.inbox);
+    let (limit_bytes, inbox) = (limit_bytes(&request, is_large, cx), &mut cx.replica.acceptor.batches.inbox);
     // A repeated request that still waits for the disk gets its answer anyway.
     let is_same = |it: &Waiting| (it.from, it.round) == (from, round) && it.request == request;
     if inbox.slots.get(&slot).is_some_and(|queue| queue.iter().any(is_same)) {
         return;
     }
     let queued = &mut inbox.bytes[usize::from(is_large)];
-    let Some(bytes) = size(slot, &request).filter(|bytes| *queued + bytes <= room) else {
+    let Some(bytes) = size(slot, &request).filter(|bytes| *queued + bytes <= limit_bytes) else {
         return send_answer(from, slot, round, BatchAnswer::Refused, cx);
     };
     *queued += bytes;

@@ -1,6 +1,6 @@
 //! Gives a batch all its records at one instant, although the disk returns them one by one.
 //!
-//! A record that the disk has returned is kept until it changes, or for a short time. Whoever lacks a record tries again when no load of
+//! A record that the disk has returned is kept until it changes, or for a short time. A caller that lacks a record tries again when no load of
 //! the slot is left.
 
 use super::{
@@ -93,17 +93,17 @@ impl LoadedRecords {
 
     #[cold]
     fn remove(&mut self, slot: Slot, key: &[u8]) {
-        if let Some((looked, _)) = self.records.get_mut(&slot).and_then(|records| records.remove(key)) {
-            self.bytes -= size(key, &looked);
+        if let Some((lookup, _)) = self.records.get_mut(&slot).and_then(|records| records.remove(key)) {
+            self.bytes -= size(key, &lookup);
         }
     }
 
     /// Drops the records that `stays` refuses. It gets the slot, the result, and the time of the last use.
     pub(in super::super) fn retain(&mut self, stays: impl Fn(Slot, &KeptRecord, u64) -> bool) {
         self.records.retain(|slot, records| {
-            records.retain(|key, (looked, since_ms)| {
-                let stays = stays(*slot, looked, *since_ms);
-                self.bytes -= if stays { 0 } else { size(key, looked) };
+            records.retain(|key, (lookup, since_ms)| {
+                let stays = stays(*slot, lookup, *since_ms);
+                self.bytes -= if stays { 0 } else { size(key, lookup) };
                 stays
             });
             !records.is_empty()
@@ -118,8 +118,8 @@ impl LoadedRecords {
         }
         self.expires_ms = now_ms + LOADED_MS / 4;
         let pending = core::mem::take(&mut self.pending);
-        self.retain(|slot, looked, since_ms| {
-            !matches!(looked, KeptRecord::Whole(Err(_)))
+        self.retain(|slot, lookup, since_ms| {
+            !matches!(lookup, KeptRecord::Whole(Err(_)))
                 && (now_ms < since_ms + LOADED_MS
                     || pending.contains_key(&slot)
                     || reservations.has_large(slot))
@@ -131,7 +131,7 @@ impl LoadedRecords {
         &mut self,
         slot: Slot,
         key: &[u8],
-        (looked, need): (LookupResult, ValueNeed),
+        (lookup, need): (LookupResult, ValueNeed),
         now_ms: u64,
         reservations: &Reservations,
     ) {
@@ -146,22 +146,22 @@ impl LoadedRecords {
             self.retain(|_, _, _| false);
         }
         self.remove(slot, key);
-        if looked.is_err() {
+        if lookup.is_err() {
             self.expires_ms = 0;
         }
-        let is_spare =
+        let drops_value =
             need == ValueNeed::Unwanted || need == ValueNeed::Optional && self.bytes > UNNEEDED_BYTES.get();
-        let looked = if is_spare
-            && let Ok(mut current) = Current::new(looked.clone(), Probe::default())
+        let lookup = if drops_value
+            && let Ok(mut current) = Current::new(lookup.clone(), Probe::default())
             && self.placeholders.replace(&mut current)
         {
             KeptRecord::WithPlaceholder(Box::new(current))
         } else {
-            KeptRecord::Whole(looked)
+            KeptRecord::Whole(lookup)
         };
-        self.bytes += size(key, &looked);
+        self.bytes += size(key, &lookup);
         // A copy: the key may be a part of a large message.
-        self.records.entry(slot).or_default().insert(Bytes::copy_from_slice(key), (looked, now_ms));
+        self.records.entry(slot).or_default().insert(Bytes::copy_from_slice(key), (lookup, now_ms));
     }
 }
 
@@ -186,9 +186,9 @@ pub(crate) fn load_for(
     let kept =
         cx.replica.acceptor.batches.loaded.records.get_mut(&slot).and_then(|records| records.get_mut(key));
     let mut found = match kept {
-        Some((KeptRecord::Whole(looked), used_ms)) => {
+        Some((KeptRecord::Whole(lookup), used_ms)) => {
             *used_ms = cx.now.mono_ms;
-            Current::new(looked.clone(), Probe::default()).map_err(NotLoaded::Failed)
+            Current::new(lookup.clone(), Probe::default()).map_err(NotLoaded::Failed)
         }
         Some((KeptRecord::WithPlaceholder(current), used_ms)) if need != ValueNeed::Required => {
             *used_ms = cx.now.mono_ms;
@@ -207,7 +207,7 @@ pub(crate) fn load_for(
 
 /// Whether [`Step::SlotLoaded`] will follow, or the end of a search for keys to evict.
 pub(crate) fn is_loading(slot: Slot, cx: &Context<'_>) -> bool {
-    cx.replica.acceptor.batches.loaded.pending.contains_key(&slot) || cx.quotas().hold_queue(slot)
+    cx.replica.acceptor.batches.loaded.pending.contains_key(&slot) || cx.quotas().blocks_queue(slot)
 }
 
 /// Waits for the disk, so that a large change need not run again for each of its records.
@@ -223,9 +223,9 @@ fn find_blocking(
     if read.probe.tables_read > 0 {
         // A copy: the record may be a small part of its block.
         let copy = |found: Found| Found { record: Bytes::copy_from_slice(&found.record), ..found };
-        let (batches, looked) = (&mut cx.replica.acceptor.batches, read.result.map(|found| found.map(copy)));
-        batches.loaded.keep(slot, key, (looked.clone(), need), cx.now.mono_ms, &batches.reservations);
-        return Current::new(looked, read.probe).map_err(NotLoaded::Failed);
+        let (batches, lookup) = (&mut cx.replica.acceptor.batches, read.result.map(|found| found.map(copy)));
+        batches.loaded.keep(slot, key, (lookup.clone(), need), cx.now.mono_ms, &batches.reservations);
+        return Current::new(lookup, read.probe).map_err(NotLoaded::Failed);
     }
     Current::new(read.result, read.probe).map_err(NotLoaded::Failed)
 }
@@ -252,7 +252,7 @@ fn find(need: ValueNeed, slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Resul
     }
     let mut task = Some(Task::Load(key.clone()));
     match (cx.find(slot, key, &mut task), task) {
-        (Some((looked, probe)), _) => Current::new(looked, probe).map_err(NotLoaded::Failed),
+        (Some((lookup, probe)), _) => Current::new(lookup, probe).map_err(NotLoaded::Failed),
         (None, None) => {
             cx.replica.acceptor.batches.loaded.pending.entry(slot).or_default().insert(key.clone(), need);
             Err(NotLoaded::Pending)
@@ -313,11 +313,11 @@ impl BoundedLoader {
 }
 
 /// The disk has answered a [`Task::Load`].
-pub(crate) fn loaded(slot: Slot, key: Bytes, looked: LookupResult, cx: &mut Context<'_>) {
+pub(crate) fn loaded(slot: Slot, key: Bytes, lookup: LookupResult, cx: &mut Context<'_>) {
     let all = &mut cx.replica.acceptor.batches.loaded;
     let need = all.pending.get_mut(&slot).and_then(|keys| keys.remove(&key)).unwrap_or(ValueNeed::Required);
     let is_last = all.pending.get(&slot).is_none_or(BTreeMap::is_empty);
-    all.keep(slot, &key, (looked, need), cx.now.mono_ms, &cx.replica.acceptor.batches.reservations);
+    all.keep(slot, &key, (lookup, need), cx.now.mono_ms, &cx.replica.acceptor.batches.reservations);
     if is_last {
         all.pending.remove(&slot);
         cx.queue_step(Step::SlotLoaded(slot));

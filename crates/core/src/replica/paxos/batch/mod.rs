@@ -3,6 +3,7 @@
 //! | file | owns |
 //! |---|---|
 //! | `inbox` | the requests of each slot, in order |
+//! | `answers` | the names of the answers to accepts and commits |
 //! | `votes` | the answers to accepts |
 //! | `reports` | the answers to questions |
 //! | `entering` | commits and releases, also those that a chain implies |
@@ -12,7 +13,9 @@
 //! | `settlers` | the servers that are settling a proposal |
 //! | `commits` | which batches are known to be decided |
 //! | `loaded` | the records of a batch that come from the disk |
+//! | `placeholders` | substitutes for the values that a batch does not read |
 
+mod answers;
 mod attached;
 mod commits;
 mod entering;

@@ -1,4 +1,4 @@
-//! Stands in for the values that a batch deletes or replaces without reading them (rule R89).
+//! Placeholders for the values that a batch deletes or replaces without reading them (rule R89).
 //!
 //! A placeholder has the length of its value, so sizes stay right, and digests do not cover values. All placeholders share one buffer.
 
@@ -11,7 +11,7 @@ use crate::{
 };
 use bytes::Bytes;
 
-/// A shorter record stays whole. The most keys of a batch fit into its budget with this size.
+/// A shorter record stays whole. At this size, a batch with the maximum number of keys still fits into its budget.
 const WHOLE_BYTES: Knob = knob!(WHOLE_BYTES, 256, 64..=128);
 
 /// How much a reader of a record needs its value.
@@ -24,7 +24,7 @@ pub(crate) enum ValueNeed {
     Required,
 }
 
-/// Zeros that nobody touches. Empty before the first placeholder.
+/// The shared buffer of zeros, which is never written. Empty before the first placeholder.
 #[derive(Debug, Default)]
 pub(crate) struct Placeholders(Bytes);
 

@@ -145,7 +145,7 @@ impl<'q> Asked<'q> {
         (lsn.max(held_lsn), BatchAnswer::Report(report))
     }
 
-    /// The highest proposal that is in the asker's way, and the highest log position of such proposals.
+    /// The highest proposal that conflicts with the question, and the highest log position of such proposals.
     fn highest_held(self, cx: &Context<'_>) -> (Option<HeldProposal>, Lsn) {
         let is_entered = |origin| cx.replica.acceptor.batches.held.unentered(self.slot, origin).is_none();
         let is_ignored = |held: HeldProposal| match (self.question.purpose, held.origin) {
@@ -199,13 +199,12 @@ impl<'q> Asked<'q> {
     /// The log position up to which these records must be durable.
     fn relies_on<'r>(self, records: impl Iterator<Item = (&'r Record, Lsn)>, cx: &Context<'_>) -> Lsn {
         let answerable = cx.answerable();
-        let awaited =
-            records.filter(|(record, lsn)| *lsn > answerable && !self.is_safe_elsewhere(record, cx));
+        let awaited = records.filter(|(record, lsn)| *lsn > answerable && !self.survives_crash(record, cx));
         awaited.map(|(_, lsn)| lsn).max().unwrap_or_default()
     }
 
-    /// Whether a record has nothing but a write of one of the asker's batches, and a crash of this owner cannot take that back.
-    fn is_safe_elsewhere(self, record: &Record, cx: &Context<'_>) -> bool {
+    /// Whether a record has nothing but a write of one of the sender's batches, and a crash of this owner cannot undo that write.
+    fn survives_crash(self, record: &Record, cx: &Context<'_>) -> bool {
         let Some((_, dot)) = record.mark else { return false };
         let origin = BatchId { dot, proposer: self.from };
         let decision = cx.replica.acceptor.batches.commits.of(self.slot, origin);

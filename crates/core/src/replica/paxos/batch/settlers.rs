@@ -69,7 +69,7 @@ impl Settlers {
     }
 
     /// The servers for which the retries of a slot wait.
-    pub(crate) fn at_work<'a>(slot: Slot, cx: &'a Context<'_>) -> impl Iterator<Item = MemberNumber> + 'a {
+    pub(crate) fn active<'a>(slot: Slot, cx: &'a Context<'_>) -> impl Iterator<Item = MemberNumber> + 'a {
         let periods = cx
             .replica
             .acceptor

@@ -211,7 +211,7 @@ impl ReadParts {
     }
 
     /// The slot is read. Returns whether a batch lacks parts.
-    pub(in super::super) fn give_up(&mut self) -> bool {
+    pub(in super::super) fn drop_incomplete(&mut self) -> bool {
         !core::mem::take(&mut self.0).is_empty()
     }
 }

@@ -77,7 +77,7 @@ pub(crate) fn accept(
 /// The answer for a proposal that this owner holds already.
 pub(super) fn repeated_vote(slot: Slot, batch: &Batch, cx: &Context<'_>) -> Option<(Lsn, BatchAnswer)> {
     let held = cx.replica.acceptor.batches.held.batches.get(&(slot, batch.origin))?;
-    (held.batch.dot() == batch.dot()).then_some((held.lsn, BatchAnswer::Stored))
+    (held.batch.dot() == batch.dot()).then_some((held.lsn, BatchAnswer::ACCEPTED))
 }
 
 /// Votes on a batch whose records are loaded. Among the keys of `base`, those that are written are in order.
@@ -104,12 +104,12 @@ pub(super) fn vote<'k>(
     {
         return preempted(promised.max(decided).max(held.map_or(0, |held| held.dot.counter)));
     }
-    if held.is_some() && !make_room(slot, batch, cx) {
+    if held.is_some() && !has_no_conflict(slot, batch, cx) {
         return REFUSED;
     }
     let Some(lsn) = store(from, slot, batch, base, cx) else { return REFUSED };
     promise_all(&hashes, ballot, from, cx);
-    Ok((lsn, BatchAnswer::Stored))
+    Ok((lsn, BatchAnswer::ACCEPTED))
 }
 
 /// Accepts a batch that no promise, proposal or decision rules out, if there is room. Returns the log position.
@@ -169,12 +169,13 @@ fn is_admitted(
     batch.watermark >= meta.watermark
         && batch.writes[0].time > meta.fence
         && has_room
-        && (if is_own { cx.admits_for(usage).is_ok() } else { cx.admits_begun(usage) }
+        && (if is_own { cx.admits_for(usage).is_ok() } else { cx.admits_from_peer(usage) }
             || growth().is_admitted(batch.dot() != batch.origin.dot, cx))
 }
 
 /// Whether no other proposal is held for the keys of a batch. Nothing replaces a held batch, and a batch replaces nothing.
-fn make_room(slot: Slot, batch: &Batch, cx: &mut Context<'_>) -> bool {
+/// The proposals that conflict are marked to be settled soon.
+fn has_no_conflict(slot: Slot, batch: &Batch, cx: &mut Context<'_>) -> bool {
     let bug = cx.config.bug;
     // Rule R73: neither batch of a pair is proposed again before the first one is released.
     let mut is_free =

@@ -25,7 +25,7 @@ use alloc::{
     vec::Vec,
 };
 
-/// The place of a large change in the line.
+/// A large change that waits or runs.
 #[derive(Debug)]
 struct Turn {
     slot: Slot,
@@ -60,9 +60,9 @@ impl LargeTurns {
         self.0.remove(self.0.iter().position(|turn| turn.slot == slot)?)
     }
 
-    /// The first request of a slot is large. It goes to the end of the line.
+    /// The first request of a slot is large. It waits behind the other large changes.
     pub(super) fn push(&mut self, slot: Slot, op: OpId, cx: &Context<'_>) {
-        // Other servers must not take the long steps of the owners for failures either.
+        // Other servers must not mistake the long steps of the owners for failures either.
         let owners = cx.counted_owners(slot);
         let all =
             || owners.iter().copied().chain(cx.liveness.linked().filter(|it| !owners.contains(it))).collect();
