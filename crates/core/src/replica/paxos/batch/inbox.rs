@@ -13,7 +13,7 @@ use super::{
 use crate::{
     ids::{Lsn, MemberNumber},
     limits::{BATCH_INBOX_BYTES, LARGE_EXTENSION_MS, LARGE_HELD_BYTES, LOADED_MS},
-    message::{Batch, BatchAnswer, BatchRequest, Body, CompressedBatch, KeysQuestion},
+    message::{Batch, BatchAnswer, BatchRequest, Body, CompressedBatch},
     replica::Context,
     slot::Slot,
     storage::Refusal,
