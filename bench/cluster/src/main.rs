@@ -54,7 +54,7 @@ fn run(options: Options) -> Result<()> {
         json!({
             "rounds": bench.options.rounds,
             "connections": bench.options.connections, "value_bytes": bench.options.value,
-            "keys": bench.options.keys, "depths": bench.options.depths,
+            "keys": bench.options.in_memory().keys, "depths": bench.options.depths,
         }),
     );
     let disk = disk::sync_latency(&bench.data)?;

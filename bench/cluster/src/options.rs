@@ -101,9 +101,9 @@ pub struct Options {
     /// Bytes of a value
     #[arg(long, default_value_t = 100)]
     pub value: usize,
-    /// Distinct keys
-    #[arg(long, default_value_t = 200_000, value_parser = value_parser!(u64).range(1..))]
-    pub keys: u64,
+    /// Distinct keys [default: 200000, slow-server 20000]
+    #[arg(long, value_parser = value_parser!(u64).range(1..))]
+    pub keys: Option<u64>,
     /// Keys of `tables` and `cassandra`
     #[arg(long, default_value_t = 4_000_000, value_parser = value_parser!(u64).range(1..=1_000_000_000))]
     pub table_keys: u64,
@@ -197,7 +197,8 @@ fn seconds(text: &str) -> Result<f64, &'static str> {
 impl Options {
     /// Plain keys that the memory of the servers holds.
     pub fn in_memory(&self) -> Data {
-        Data { size: Size::Memory, keys: self.keys, value_bytes: self.value, kinds: &[Kind::Set] }
+        let keys = self.keys.unwrap_or(200_000);
+        Data { size: Size::Memory, keys, value_bytes: self.value, kinds: &[Kind::Set] }
     }
 
     /// The keys of `tables` and `cassandra`.

@@ -34,7 +34,7 @@ impl Bench {
     }
 
     /// Starts a system and writes each key once, unless its folder has the keys.
-    fn start_with(&self, setup: Setup, data: Data) -> Result<System> {
+    pub fn start_with(&self, setup: Setup, data: Data) -> Result<System> {
         let began = Instant::now();
         let system = System::start(setup, data, &self.programs, &self.options, &self.data)?;
         if setup.topology().is_some() {
