@@ -18,7 +18,7 @@ use crate::{
     message::{Body, Exchange},
     replica::Context,
     slot::Slot,
-    task::Members,
+    task::{FetchOutcome, Members},
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -34,7 +34,7 @@ struct Group {
 }
 
 impl Group {
-    /// The slots of the group that this server keeps and the old owner owns, in order.
+    /// The slots of the group that this server holds and the old owner owns, in order.
     fn slots(self, cx: &Context<'_>) -> impl Iterator<Item = Slot> {
         let first = u16::from(self.group) * EXCHANGE_GROUP as u16;
         let places = first..first + EXCHANGE_GROUP as u16;
@@ -55,13 +55,13 @@ pub(crate) struct CatchUp {
     /// Unanswered requests for groups, by session, and when they were sent.
     asked: BTreeMap<u64, (Group, u64)>,
     /// Slots that differ from an old owner's, and when they may be fetched.
-    differ: BTreeMap<(Slot, MemberNumber), u64>,
+    differing: BTreeMap<(Slot, MemberNumber), u64>,
     /// Fetches that have not ended.
-    open: BTreeSet<(Slot, MemberNumber)>,
+    fetching: BTreeSet<(Slot, MemberNumber)>,
     /// When it was last checked which slots have caught up.
-    looked_ms: u64,
+    checked_ms: u64,
     /// Everything that was fetched is in the log up to here.
-    fetched: Lsn,
+    fetched_lsn: Lsn,
 }
 
 impl CatchUp {
@@ -71,9 +71,9 @@ impl CatchUp {
         if cx.layout_record.stage() != Stage::Joint || cx.config.bug.is(Bug::CaughtUpEarly) {
             return;
         }
-        let own = Slot::all().filter(|slot| slot.cell() % cx.config.shards == cx.config.shard);
-        let rests = |slot: &Slot| cx.config.bug.is(Bug::RestNotCaughtUp) && cx.owns(*slot);
-        for slot in own.filter(|slot| cx.layout_record.must_fetch(cx.config.me, *slot) && !rests(slot)) {
+        let own = Slot::all().filter(|slot| cx.config.is_in_shard(*slot));
+        let is_skipped = |slot: &Slot| cx.config.bug.is(Bug::RestNotCaughtUp) && cx.owns(*slot);
+        for slot in own.filter(|slot| cx.layout_record.must_fetch(cx.config.me, *slot) && !is_skipped(slot)) {
             self.slots.insert(slot, Members::new());
             let (cell, group) = (slot.cell(), (slot.number() / CELLS / EXCHANGE_GROUP as u16) as u8);
             let groups = cx.other_owners(slot).into_iter().map(|owner| (Group { owner, cell, group }, 0));
@@ -108,22 +108,22 @@ impl CatchUp {
             let ask = Exchange::Slots { session, group: group.group };
             cx.send(group.owner, Slot::new(group.cell), 0, Body::Exchange(ask));
         }
-        let free = CATCH_UP_FETCHES.get().saturating_sub(self.open.len());
-        let due = self.differ.iter().filter(|((slot, owner), due_ms)| {
+        let free = CATCH_UP_FETCHES.get().saturating_sub(self.fetching.len());
+        let due = self.differing.iter().filter(|((slot, owner), due_ms)| {
             // A copy that is damaged is rebuilt first.
             **due_ms <= now_ms
                 && cx.liveness.is_live(*owner)
                 && !cx.withholds(*slot)
                 && !cx.awaits_ranges(*slot)
         });
-        for (slot, owner) in due.map(|(&with, _)| with).take(free).collect::<Vec<_>>() {
-            self.differ.remove(&(slot, owner));
-            self.open.insert((slot, owner));
+        for (slot, owner) in due.map(|(&pair, _)| pair).take(free).collect::<Vec<_>>() {
+            self.differing.remove(&(slot, owner));
+            self.fetching.insert((slot, owner));
             gc.catch_up(slot, owner, cx);
         }
-        if now_ms >= self.looked_ms + CATCH_UP_CHECK_MS {
-            self.looked_ms = now_ms;
-            self.end_slots(cx);
+        if now_ms >= self.checked_ms + CATCH_UP_CHECK_MS {
+            self.checked_ms = now_ms;
+            self.remove_caught_up(cx);
         }
     }
 
@@ -144,46 +144,42 @@ impl CatchUp {
         };
         for (at, slot) in group.slots(cx).enumerate() {
             let Some(done) = self.slots.get_mut(&slot) else { continue };
-            let known = !cx.withholds(slot) && cx.has_sums(slot);
-            match known && roots.get(at) == Some(&cx.root(slot)) {
-                true => done.push(from),
-                false => {
-                    self.differ.insert((slot, from), 0);
-                }
+            let is_comparable = !cx.withholds(slot) && cx.has_sums(slot);
+            if is_comparable && roots.get(at) == Some(&cx.root(slot)) {
+                done.push(from);
+            } else {
+                self.differing.insert((slot, from), 0);
             }
         }
     }
 
-    /// A fetch has ended. `ok`: this server has all of that owner's records.
-    pub(crate) fn fetched(&mut self, slot: Slot, from: MemberNumber, ok: bool, cx: &Context<'_>) {
-        if !self.open.remove(&(slot, from)) {
+    /// A fetch has ended.
+    pub(crate) fn fetched(
+        &mut self,
+        slot: Slot,
+        from: MemberNumber,
+        outcome: FetchOutcome,
+        cx: &Context<'_>,
+    ) {
+        if !self.fetching.remove(&(slot, from)) {
             return;
         }
-        match self.slots.get_mut(&slot) {
-            Some(done) if ok => done.push(from),
-            Some(_) => {
-                self.differ.insert((slot, from), cx.now.mono_ms + CATCH_UP_REST_MS);
+        let Some(done) = self.slots.get_mut(&slot) else { return };
+        match outcome {
+            FetchOutcome::Complete => done.push(from),
+            FetchOutcome::Failed => {
+                _ = self.differing.insert((slot, from), cx.now.mono_ms + CATCH_UP_REST_MS)
             }
-            None => {}
         }
     }
 
     /// Removes the slots that have caught up.
-    fn end_slots(&mut self, cx: &mut Context<'_>) {
-        let one = cx.config.bug.is(Bug::CaughtUpFromOne);
-        let last = self.slots.last_key_value().map(|(slot, _)| *slot);
-        self.slots.retain(|&slot, done| {
-            let owners = cx.layout.owners(slot);
-            let answers = |owner: &&MemberNumber| cx.liveness.is_live(**owner) && **owner != cx.config.me;
-            let all = owners.iter().filter(answers).all(|owner| done.contains(owner))
-                || cx.config.bug.is(Bug::CaughtUpFromEnough);
-            let mut have = done.clone();
-            have.extend(cx.owns(slot).then_some(cx.config.me));
-            !(all && cx.cover_quorums(slot, &have) || one && !have.is_empty())
-        });
-        if let (true, Some(slot)) = (self.slots.is_empty(), last) {
+    fn remove_caught_up(&mut self, cx: &mut Context<'_>) {
+        let Some((&slot, _)) = self.slots.last_key_value() else { return };
+        self.slots.retain(|&slot, done| !has_caught_up(slot, done, cx));
+        if self.slots.is_empty() {
             // This position covers all records that are here now.
-            self.fetched = cx.mark_slot(slot, &cx.slot_meta(slot), false);
+            self.fetched_lsn = cx.mark_slot(slot, &cx.slot_meta(slot), false);
         }
     }
 
@@ -196,6 +192,22 @@ impl CatchUp {
     pub(crate) fn is_over(&self, cx: &Context<'_>) -> bool {
         self.begun
             && self.slots.is_empty()
-            && (self.fetched <= cx.durable() || cx.config.bug.is(Bug::ReadyBeforeSync))
+            && (self.fetched_lsn <= cx.durable() || cx.config.bug.is(Bug::ReadyBeforeSync))
     }
+}
+
+/// Rule R25: this server has the records of every old owner that is up, and of enough owners to intersect every quorum.
+fn has_caught_up(slot: Slot, fetched_from: &[MemberNumber], cx: &Context<'_>) -> bool {
+    let mut sources = Members::from_slice(fetched_from);
+    if cx.owns(slot) {
+        sources.push(cx.config.me);
+    }
+    if cx.config.bug.is(Bug::CaughtUpFromOne) && !sources.is_empty() {
+        return true;
+    }
+    let is_missing = |owner| cx.liveness.is_live(owner) && !fetched_from.contains(&owner);
+    if cx.other_owners(slot).into_iter().any(is_missing) && !cx.config.bug.is(Bug::CaughtUpFromEnough) {
+        return false;
+    }
+    cx.cover_quorums(slot, &sources)
 }

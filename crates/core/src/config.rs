@@ -1,6 +1,6 @@
 //! Settings of a shard, fixed when it starts.
 
-use crate::{bug::Bug, change::Apply, hlc::Hlc, ids::MemberNumber, limits};
+use crate::{bug::Bug, change::Apply, hlc::Hlc, ids::MemberNumber, limits, slot::Slot};
 
 /// When a write counts as acknowledged by a replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -64,6 +64,13 @@ pub struct ShardConfig {
     pub snapshot_root: crate::pages::SnapshotRoot,
     /// The injected bug, for tests.
     pub bug: Bug,
+}
+
+impl ShardConfig {
+    /// Whether the slot is in one of this shard's cells.
+    pub(crate) fn is_in_shard(&self, slot: Slot) -> bool {
+        slot.cell() % self.shards == self.shard
+    }
 }
 
 /// The sizes of a shard's tables. Servers use the default; the simulator shrinks them, so that every table fills.

@@ -28,44 +28,59 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use descent::{Descended, Descent};
+use descent::{Descent, DescentStep};
 
 /// How often a strict fetch asks again for records whose stamp is below this server's watermarks.
 const RETRIES: u8 = 8;
+
+/// Whether a fetch may miss records.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum FetchMode {
+    /// For anti-entropy: a later exchange finds what was missed.
+    BestEffort,
+    /// For GC rounds and layout changes. Keys with a write after `above` are listed whichever sum they are in.
+    Strict { above: Hlc },
+}
+
+impl FetchMode {
+    pub(crate) fn is_strict(self) -> bool {
+        matches!(self, FetchMode::Strict { .. })
+    }
+}
 
 /// A fetch of one slot from one other owner.
 #[derive(Debug)]
 pub(crate) struct Fetch {
     session: u64,
     slot: Slot,
-    /// The instant up to which the GC round closes the slot; `None` if the fetch is not strict.
-    strict: Option<Hlc>,
+    mode: FetchMode,
     /// The names of the sums that differ; empty: all keys are compared.
     pub(crate) names: Vec<u64>,
-    /// A request is in flight.
-    pub(crate) asked: bool,
+    pub(crate) awaits_answer: bool,
     /// How many tasks have not ended yet.
     tasks: usize,
     /// Keys whose records are still to be requested.
     to_request: VecDeque<Bytes>,
     /// Keys whose records were requested.
-    awaited: BTreeSet<Bytes>,
+    requested: BTreeSet<Bytes>,
     unlisted: Unlisted,
     /// The number that the next answer about ranges must have. Such an answer does not name its ranges.
     step: u64,
     retries: u8,
     /// A record of the other owner could not be compared or joined. A strict fetch has failed then.
-    pub(crate) incomplete: bool,
+    pub(crate) has_missed_records: bool,
 }
 
 /// The keys that the peer has yet to list.
 #[derive(Debug)]
 enum Unlisted {
+    /// The list is complete, or has not begun.
     Nothing,
-    /// Those in the differing sums, after this key.
-    Keys(Option<Bytes>),
+    /// Those in the differing sums, after a key or from the start.
+    Keys { after: Option<Bytes> },
     /// Those in the differing ranges, which are not known yet.
-    Searched(Descent),
+    Searching(Descent),
+    /// Those in these ranges.
     Spans(UnreadSpans),
 }
 
@@ -85,28 +100,28 @@ pub(crate) enum FetchResult {
 }
 
 impl Fetch {
-    pub(crate) fn new(session: u64, slot: Slot, strict: Option<Hlc>) -> Fetch {
+    pub(crate) fn new(session: u64, slot: Slot, mode: FetchMode) -> Fetch {
         Fetch {
             session,
             slot,
-            strict,
+            mode,
             names: Vec::new(),
-            asked: false,
+            awaits_answer: false,
             tasks: 0,
             to_request: VecDeque::new(),
-            awaited: BTreeSet::new(),
+            requested: BTreeSet::new(),
             unlisted: Unlisted::Nothing,
             step: 0,
-            retries: if strict.is_some() { RETRIES } else { 0 },
-            incomplete: false,
+            retries: if mode.is_strict() { RETRIES } else { 0 },
+            has_missed_records: false,
         }
     }
 
     /// The request for the sums.
     pub(crate) fn ask_sums(&mut self, cx: &Context<'_>) -> Exchange {
-        self.asked = true;
+        self.awaits_answer = true;
         let watermarks = cx.watermarks(self.slot);
-        Exchange::Sums { session: self.session, watermarks, watch: self.strict.is_some() }
+        Exchange::Sums { session: self.session, watermarks, watch: self.mode.is_strict() }
     }
 
     /// Raises this server's watermarks to the peer's, and returns the names of the differing sums;
@@ -125,22 +140,25 @@ impl Fetch {
     /// The first request after the sums.
     pub(crate) fn ask_keys(&mut self, cx: &Context<'_>) -> Exchange {
         self.unlisted = match cx.range_sums(self.slot).is_some() && cx.all_speak(ProtocolLevel::V9) {
-            true => Unlisted::Searched(Descent::new()),
-            false => Unlisted::Keys(None),
+            true => Unlisted::Searching(Descent::new()),
+            false => Unlisted::Keys { after: None },
         };
         self.ask_unlisted().expect("nothing is listed yet")
     }
 
     fn ask_unlisted(&mut self) -> Option<Exchange> {
         let session = self.session;
-        let ask = match &self.unlisted {
-            Unlisted::Keys(after) => Exchange::Keys {
+        let request = match &self.unlisted {
+            Unlisted::Keys { after } => Exchange::Keys {
                 session,
                 names: self.names.clone(),
                 after: after.clone(),
-                above: self.strict,
+                above: match self.mode {
+                    FetchMode::Strict { above } => Some(above),
+                    FetchMode::BestEffort => None,
+                },
             },
-            Unlisted::Searched(descent) => {
+            Unlisted::Searching(descent) => {
                 self.step += 1;
                 Exchange::Ranges { session, step: self.step, names: descent.names() }
             }
@@ -150,27 +168,27 @@ impl Fetch {
             }
             Unlisted::Spans(_) | Unlisted::Nothing => return None,
         };
-        self.asked = true;
-        Some(ask)
+        self.awaits_answer = true;
+        Some(request)
     }
 
     /// Compares range sums or a list of keys with this server's. Returns the number of keys. A repeated answer is ignored.
     pub(crate) fn compare(&mut self, answer: Exchange, cx: &mut Context<'_>) -> usize {
         let mut keys = match (answer, &mut self.unlisted) {
-            (Exchange::KeyList { keys, end, .. }, Unlisted::Keys(_)) if self.awaited.is_empty() => {
+            (Exchange::KeyList { keys, end, .. }, Unlisted::Keys { .. }) if self.requested.is_empty() => {
                 self.unlisted = match end {
-                    ListEnd::More(last) => Unlisted::Keys(Some(last)),
+                    ListEnd::More(last) => Unlisted::Keys { after: Some(last) },
                     ListEnd::Complete => Unlisted::Nothing,
                 };
                 keys
             }
-            (Exchange::RangeSums { step, depth, sums, .. }, Unlisted::Searched(descent))
+            (Exchange::RangeSums { step, depth, sums, .. }, Unlisted::Searching(descent))
                 if step == self.step =>
             {
                 match descent.compare(cx.range_sums(self.slot), depth, &sums) {
-                    Descended::Partly => {}
-                    Descended::To(spans) => self.unlisted = Unlisted::Spans(spans),
-                    Descended::InVain => self.unlisted = Unlisted::Keys(None),
+                    DescentStep::Continue => {}
+                    DescentStep::Found(spans) => self.unlisted = Unlisted::Spans(spans),
+                    DescentStep::Abandoned => self.unlisted = Unlisted::Keys { after: None },
                 }
                 Vec::new()
             }
@@ -187,7 +205,7 @@ impl Fetch {
             keys.pop();
         }
         self.step += 1;
-        (self.asked, self.tasks) = (false, keys.len());
+        (self.awaits_answer, self.tasks) = (false, keys.len());
         for (key, digest) in keys {
             self.look_up(key.clone(), FetchTask::Compare { key, digest }, cx);
         }
@@ -196,16 +214,16 @@ impl Fetch {
 
     /// Joins the requested records, and returns their size in bytes.
     pub(crate) fn join(&mut self, stamp: Stamp, records: Vec<(Bytes, Bytes)>, cx: &mut Context<'_>) -> usize {
-        let mut awaited = core::mem::take(&mut self.awaited);
-        let records: Vec<_> = records.into_iter().filter(|(key, _)| awaited.remove(key)).collect();
-        (self.asked, self.tasks) = (false, records.len());
+        let mut requested = core::mem::take(&mut self.requested);
+        let records: Vec<_> = records.into_iter().filter(|(key, _)| requested.remove(key)).collect();
+        (self.awaits_answer, self.tasks) = (false, records.len());
         if records.is_empty() {
             // The other owner has collected the records meanwhile, or cannot read them.
-            self.incomplete |= self.strict.is_some() || !awaited.is_empty();
+            self.has_missed_records |= self.mode.is_strict() || !requested.is_empty();
             return 0;
         }
         // Records that did not fit into the answer are requested again.
-        self.to_request.extend(awaited);
+        self.to_request.extend(requested);
         let bytes = records.iter().map(|(key, record)| key.len() + record.len()).sum();
         for (key, record) in records {
             self.look_up(key, FetchTask::Join(StampedRecord { stamp, record }), cx);
@@ -214,9 +232,9 @@ impl Fetch {
     }
 
     fn look_up(&self, key: Bytes, task: FetchTask, cx: &mut Context<'_>) {
-        let task = match self.strict {
-            Some(_) => Task::Gc(Box::new(GcTask::Fetch(self.session, task))),
-            None => Task::Exchange(Box::new(ExchangeTask::Fetch(self.session, task))),
+        let task = match self.mode {
+            FetchMode::Strict { .. } => Task::Gc(Box::new(GcTask::Fetch(self.session, task))),
+            FetchMode::BestEffort => Task::Exchange(Box::new(ExchangeTask::Fetch(self.session, task))),
         };
         cx.look_up(self.slot, key, task);
     }
@@ -232,13 +250,13 @@ impl Fetch {
                 self.retries -= 1;
                 self.to_request.push_back(key);
             }
-            FetchResult::Outdated(_) | FetchResult::Failed => self.incomplete = true,
+            FetchResult::Outdated(_) | FetchResult::Failed => self.has_missed_records = true,
         }
     }
 
     /// Whether the fetch waits neither for an answer nor for a task.
     pub(crate) fn is_idle(&self) -> bool {
-        self.tasks == 0 && !self.asked
+        self.tasks == 0 && !self.awaits_answer
     }
 
     /// The next request of an idle fetch; `None` at its end.
@@ -248,8 +266,8 @@ impl Fetch {
         }
         let count = self.to_request.len().min(EXCHANGE_RECORDS.get());
         let keys: Vec<Bytes> = self.to_request.drain(..count).collect();
-        self.awaited = keys.iter().cloned().collect();
-        self.asked = true;
+        self.requested = keys.iter().cloned().collect();
+        self.awaits_answer = true;
         Some(Exchange::Want { session: self.session, watermarks: cx.watermarks(self.slot), keys })
     }
 }

@@ -58,8 +58,16 @@ pub(crate) enum Step {
     SlotLoaded(Slot),
     /// This server's acceptor has answered the round of its own proposer of batches with this number.
     BatchAnswered(u64, Box<BatchAnswer>),
-    /// The fetch from an old owner of a slot has ended. True if this server has all of that owner's records.
-    CaughtUp(Slot, MemberNumber, bool),
+    /// The fetch from an old owner of a slot has ended.
+    CaughtUp(Slot, MemberNumber, FetchOutcome),
+}
+
+/// How a strict fetch has ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum FetchOutcome {
+    /// This server has all of the peer's records.
+    Complete,
+    Failed,
 }
 
 /// An operation of another server that waits for an answer.
@@ -182,7 +190,7 @@ impl Task {
         match self {
             Task::Exchange(_) | Task::Rebuild(_) | Task::Gc(_) | Task::TakeHint(..) => true,
             Task::Hint(task) => {
-                matches!(**task, HintTask::Buffer(BufferTask::Adopt(..) | BufferTask::Keep(_)))
+                matches!(**task, HintTask::Buffer(BufferTask::Fetched(..) | BufferTask::FromOldCopy(_)))
             }
             _ => false,
         }
@@ -217,17 +225,17 @@ pub(crate) enum FetchTask {
 pub(crate) enum ExchangeTask {
     /// A part of the fetch in this session.
     Fetch(u64, FetchTask),
-    /// Adds the record to a list for another owner.
-    Give { list: u64 },
+    /// Adds the record to the reply with this number.
+    AddToBatch(u64),
 }
 
-/// A part of a rebuild that needs the record of a key. `round` identifies the rebuild.
+/// A part of a rebuild that needs the record of a key. The task is ignored if its attempt has ended.
 #[derive(Debug)]
 pub(crate) enum RebuildTask {
     /// Joins a record that another owner has sent.
-    Join { round: u64, from: MemberNumber, record: StampedRecord },
+    JoinFetched { attempt: u64, from: MemberNumber, record: StampedRecord },
     /// Joins a write from the buffer.
-    Absorb { round: u64, write: Arc<Write> },
+    JoinBuffered { attempt: u64, write: Arc<Write> },
 }
 
 /// A part of a GC round or of a collection that needs the record of a key.
@@ -236,7 +244,7 @@ pub(crate) enum GcTask {
     /// A part of the fetch in this session.
     Fetch(u64, FetchTask),
     /// Removes the record, if that is allowed.
-    Forget,
+    Collect,
 }
 
 /// What to do with the hints of a key once they have been looked up.
@@ -264,7 +272,7 @@ impl HintTask {
         match self {
             HintTask::Keep(from, op, ..) => Some((*from, *op)),
             HintTask::AnswerRead(requester) => Some((requester.from, Some(requester.op))),
-            HintTask::Buffer(BufferTask::Take(from, op, _)) => Some((*from, Some(*op))),
+            HintTask::Buffer(BufferTask::Incoming(from, op, _)) => Some((*from, Some(*op))),
             _ => None,
         }
     }
@@ -274,11 +282,11 @@ impl HintTask {
 #[derive(Debug)]
 pub(crate) enum BufferTask {
     /// Buffers a write from its coordinator.
-    Take(MemberNumber, OpId, Arc<Write>),
-    /// Buffers a write from another owner's buffer. The fields are the rebuild's round, that owner, and the write.
-    Adopt(u64, MemberNumber, Arc<Write>),
+    Incoming(MemberNumber, OpId, Arc<Write>),
+    /// Buffers a write from another owner's buffer. The fields are the rebuild's attempt, that owner, and the write.
+    Fetched(u64, MemberNumber, Arc<Write>),
     /// Buffers a write from this server's own, outdated copy of the slot.
-    Keep(Arc<Write>),
+    FromOldCopy(Arc<Write>),
 }
 
 /// What continues once a position of the commit log is on disk.

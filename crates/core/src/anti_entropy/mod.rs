@@ -21,15 +21,18 @@
 //!
 //! | file | owns |
 //! |---|---|
-//! | `initiator` | starts exchanges: rounds, byte budget, sessions |
+//! | `initiator` | when exchanges start, and their byte budget |
+//! | `session` | the initiator's steps of one exchange |
+//! | `slot` | whether the keys of a slot must be listed |
 //! | `window` | how many slots are compared concurrently |
-//! | `slot` | the initiator's steps for one slot: sums, keys, records |
+//! | `findings`, `stats` | known differences, and counters |
 //! | `responder` | answers the requests of peers |
 //! | `shared_slots` | the slots that two servers have in common |
-//! | `stats` | progress |
 
+mod findings;
 mod initiator;
 mod responder;
+mod session;
 mod shared_slots;
 mod slot;
 mod stats;
@@ -39,14 +42,16 @@ pub use crate::message::{Exchange, Watermarks};
 pub use stats::AntiEntropyStats;
 
 use crate::{
-    replica::{Context, Current},
+    hints::Hints,
+    ids::MemberNumber,
+    replica::{Context, Current, Replica},
     slot::Slot,
-    storage::{LoadError, SpaceUse},
+    storage::{LoadError, Page, SpaceUse},
     task::ExchangeTask,
 };
 use bytes::Bytes;
 use initiator::Initiator;
-use responder::Responder;
+use responder::{Requester, Responder};
 
 /// Compares slots with other owners, and answers their requests.
 #[derive(Debug)]
@@ -79,7 +84,62 @@ impl AntiEntropy {
 
     /// Notes that another owner's record was joined into a record of the slot.
     pub(crate) fn note_join(&mut self, slot: Slot) {
-        self.responder.joined(slot);
+        self.responder.note_join(slot);
+    }
+
+    pub(crate) fn slot_behind(&mut self, slot: Slot, cx: &Context<'_>) {
+        self.initiator.slot_behind(slot, cx);
+    }
+
+    pub(crate) fn tick(&mut self, hints: &Hints, cx: &mut Context<'_>) {
+        self.initiator.tick(hints, cx);
+    }
+
+    pub(crate) fn peer_lost(&mut self, peer: MemberNumber, cx: &mut Context<'_>) {
+        self.initiator.peer_lost(peer, cx);
+    }
+
+    /// Handles a peer's request.
+    pub(crate) fn asked(&mut self, from: MemberNumber, slot: Slot, request: Exchange, cx: &mut Context<'_>) {
+        self.initiator.shared.update(cx);
+        let shared = self.initiator.shared.get(from, slot.cell()).served;
+        let requester = Requester { from, session: request.session(), slot };
+        let Exchange::Roots { root, .. } = request else {
+            return self.responder.asked(requester, shared, request, cx);
+        };
+        let differs = self.responder.compare_root(requester, shared, root, cx);
+        if differs {
+            self.initiator.expect_differences();
+        }
+    }
+
+    /// Handles a peer's reply.
+    pub(crate) fn answered(
+        &mut self,
+        from: MemberNumber,
+        slot: Option<Slot>,
+        answer: Exchange,
+        cx: &mut Context<'_>,
+    ) {
+        self.initiator.answered(from, slot, answer, cx);
+    }
+
+    /// Returns false if the page was read for something else.
+    pub(crate) fn listed_page(&mut self, page: Page, cx: &mut Context<'_>) -> bool {
+        self.responder.listed_page(page, cx)
+    }
+
+    pub(crate) fn stats(&self, replica: &Replica) -> AntiEntropyStats {
+        let (slots_counted, trees_repaired, slots_to_count) = replica.counts();
+        let stats = self.initiator.stats();
+        AntiEntropyStats {
+            sent_bytes: stats.sent_bytes + self.responder.sent_bytes,
+            slots_counted,
+            trees_repaired,
+            mismatches: replica.audits.mismatches() as u64,
+            slots_waiting: stats.slots_waiting + slots_to_count,
+            ..stats
+        }
     }
 
     /// Runs a task with the record of its key.
@@ -94,17 +154,21 @@ impl AntiEntropy {
         match task {
             ExchangeTask::Fetch(session, task) => {
                 let result = task.run(slot, &key, current, SpaceUse::Data, cx);
-                self.task_ended(session, slot, result, cx);
+                self.initiator.task_ended(session, slot, result, cx);
             }
-            ExchangeTask::Give { list } => self.add_to_batch(list, Some((key, current.encoded)), cx),
+            ExchangeTask::AddToBatch(number) => {
+                self.responder.add_to_batch(number, Some((key, current.encoded)), cx)
+            }
         }
     }
 
     /// The record cannot or must not be read, so the task fails.
     pub(crate) fn refused(&mut self, slot: Slot, task: ExchangeTask, error: LoadError, cx: &mut Context<'_>) {
         match task {
-            ExchangeTask::Fetch(session, task) => self.task_ended(session, slot, task.refused(error), cx),
-            ExchangeTask::Give { list } => self.add_to_batch(list, None, cx),
+            ExchangeTask::Fetch(session, task) => {
+                self.initiator.task_ended(session, slot, task.refused(error), cx)
+            }
+            ExchangeTask::AddToBatch(number) => self.responder.add_to_batch(number, None, cx),
         }
     }
 }

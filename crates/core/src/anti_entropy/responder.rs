@@ -2,15 +2,12 @@
 //! records need lookups. Only a few such replies are prepared at a time; further requests get [`Exchange::Busy`]. No
 //! state is kept between requests, except for GC rounds (`watched`) and in the [audit](crate::audit).
 
-use super::{
-    AntiEntropy, GROUPS,
-    shared_slots::{SlotSet, group},
-};
+use super::shared_slots::SlotSet;
 use crate::{
     Knob,
     audit::{HashedItem, Transfer, TransferKind},
     bug::Bug,
-    hlc::Hlc,
+    fetch::FetchMode,
     ids::MemberNumber,
     knob,
     limits::{
@@ -33,10 +30,10 @@ const UNKNOWN_ROOT: u128 = u128::MAX;
 
 /// The peer, session and slot of a request.
 #[derive(Clone, Copy, Debug)]
-struct Requester {
-    from: MemberNumber,
-    session: u64,
-    slot: Slot,
+pub(super) struct Requester {
+    pub(super) from: MemberNumber,
+    pub(super) session: u64,
+    pub(super) slot: Slot,
 }
 
 impl Requester {
@@ -50,8 +47,7 @@ impl Requester {
 struct KeyListing {
     requester: Requester,
     names: Vec<u64>,
-    /// Set if the list must be complete. Records with writes after this time are always listed; see [`Exchange::Keys`].
-    above: Option<Hlc>,
+    mode: FetchMode,
     keys: Vec<(Bytes, u64)>,
     bytes: usize,
     pages: usize,
@@ -65,10 +61,12 @@ impl KeyListing {
     /// Lists the keys of a page until the list is full, and returns how far the slot is listed. The error is the answer to send.
     fn add_page(&mut self, page: &Page, cx: &mut Context<'_>) -> Result<ListEnd<Bytes>, Exchange> {
         let Requester { session, slot, .. } = self.requester;
+        if cx.withholds(slot) {
+            return Err(Exchange::Incomplete { session });
+        }
         let mut end = match page.end_by_key() {
-            _ if cx.withholds(slot) => return Err(Exchange::Incomplete { session }),
             Ok(end) => end,
-            Err(_) if self.above.is_some() => return Err(Exchange::Unreadable { session }),
+            Err(_) if self.mode.is_strict() => return Err(Exchange::Unreadable { session }),
             Err(_) => return Err(Exchange::Incomplete { session }),
         };
         self.pages += 1;
@@ -85,7 +83,7 @@ impl KeyListing {
                 break;
             }
         }
-        if self.above.is_some() && self.requester.transfer().check_page(page.job, &listed, &end, cx).is_err()
+        if self.mode.is_strict() && self.requester.transfer().check_page(page.job, &listed, &end, cx).is_err()
         {
             return Err(Exchange::Unreadable { session });
         }
@@ -96,8 +94,9 @@ impl KeyListing {
     fn add_key(&mut self, key: &Bytes, record: Bytes, cx: &Context<'_>) -> Option<HashedItem> {
         let record = listed_record(record, cx)?;
         let listed @ HashedItem { hash, item } = HashedItem::of(self.requester.slot, key, &record, cx);
-        let later = self.above.is_some_and(|above| record.hi > above);
-        if !self.names.is_empty() && !later && !tree::holds(&self.names, item, hash) {
+        let is_later = matches!(self.mode, FetchMode::Strict { above } if record.hi > above);
+        let is_requested = self.names.is_empty() || is_later || tree::holds(&self.names, item, hash);
+        if !is_requested {
             return None;
         }
         self.bytes += key.len() + 9;
@@ -117,17 +116,25 @@ struct RecordBatch {
     bytes: usize,
 }
 
+/// The slot of a peer's strict fetch.
+#[derive(Debug)]
+struct StrictFetchWatch {
+    slot: Slot,
+    /// A repair has changed the slot since the sums were sent.
+    is_repaired: bool,
+}
+
 /// The side of anti-entropy that answers: replies that wait for the disk.
 #[derive(Debug, Default)]
-pub(crate) struct Responder {
+pub(super) struct Responder {
     listings: BTreeMap<JobId, KeyListing>,
     /// Lists of the keys in ranges, each with the step of its request.
     range_lists: BTreeMap<JobId, (Requester, u64)>,
     batches: BTreeMap<u64, RecordBatch>,
-    lists: u64,
-    /// For each peer and session with a strict fetch: the slot, and whether a repair has changed it
-    /// since the sums were sent. If an entry was evicted, all keys are listed.
-    watched: BTreeMap<(MemberNumber, u64), (Slot, bool)>,
+    last_batch: u64,
+    /// By peer and session. If an entry was evicted, all keys are listed.
+    watched: BTreeMap<(MemberNumber, u64), StrictFetchWatch>,
+    pub(super) sent_bytes: u64,
 }
 
 /// A list of keys ends after this many pages, however few keys it has.
@@ -135,7 +142,7 @@ const LIST_PAGES: Knob = knob!(LIST_PAGES, 16, 1..=4);
 
 impl Responder {
     /// The layout has changed. Requests under the old layout get no reply.
-    pub(crate) fn forget(&mut self) {
+    pub(super) fn forget(&mut self) {
         self.listings.clear();
         self.range_lists.clear();
         self.batches.clear();
@@ -146,61 +153,71 @@ impl Responder {
         if self.watched.len() >= ROUND_WATCHED.get() {
             self.watched.pop_first();
         }
-        self.watched.insert((requester.from, requester.session), (requester.slot, false));
+        let Requester { from, session, slot } = requester;
+        self.watched.insert((from, session), StrictFetchWatch { slot, is_repaired: false });
     }
 
     /// Notes that another owner's record was joined into a record of the slot.
-    pub(crate) fn joined(&mut self, slot: Slot) {
-        for (watched, joined) in self.watched.values_mut() {
-            *joined |= *watched == slot;
+    pub(super) fn note_join(&mut self, slot: Slot) {
+        for watched in self.watched.values_mut() {
+            watched.is_repaired |= watched.slot == slot;
         }
     }
 
     /// Whether each record is still in the same sum as when the sums were sent, apart from records written since.
-    fn is_unmoved(&self, requester: Requester) -> bool {
-        self.watched.get(&(requester.from, requester.session)) == Some(&(requester.slot, false))
+    fn are_sums_stable(&self, requester: Requester) -> bool {
+        let watched = self.watched.get(&(requester.from, requester.session));
+        watched.is_some_and(|watched| watched.slot == requester.slot && !watched.is_repaired)
     }
 
     fn is_full(&self) -> bool {
         self.listings.len() + self.range_lists.len() + self.batches.len() >= EXCHANGE_SERVED.get()
     }
-}
 
-impl AntiEntropy {
-    /// Handles a peer's request.
-    pub(crate) fn asked(&mut self, from: MemberNumber, slot: Slot, ask: Exchange, cx: &mut Context<'_>) {
-        self.update_shared_slots(cx);
-        let requester = Requester { from, session: ask.session(), slot };
-        let both = cx.holds(slot) && cx.layout_record.holders(slot).contains(&from);
-        let session = requester.session;
-        match ask {
-            Exchange::Roots { root, .. } => {
-                let groups = groups(self.shared_with(slot.cell(), from).served, slot.cell(), cx);
-                let own = groups.iter().fold(0u128, |sum, root| sum.wrapping_add(*root));
-                if own != root {
-                    self.initiator.expect_differences();
-                }
-                let groups = if own == root { Vec::new() } else { groups.to_vec() };
-                self.reply(requester, Exchange::Groups { session, groups }, cx);
-            }
-            Exchange::Slots { group: of, .. } => {
-                let slots = self.shared_with(slot.cell(), from).served.of_group(slot.cell(), of);
+    /// Answers [`Exchange::Roots`]. Returns whether the roots differ.
+    pub(super) fn compare_root(
+        &mut self,
+        requester: Requester,
+        shared: SlotSet,
+        root: u128,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        let sums = shared.group_sums(requester.slot.cell(), cx);
+        let differs = sums.into_iter().fold(0, u128::wrapping_add) != root;
+        let groups = if differs { sums.to_vec() } else { Vec::new() };
+        self.reply(requester, Exchange::Groups { session: requester.session, groups }, cx);
+        differs
+    }
+
+    /// Handles any other request. `shared` are the slots of the cell that the peer compares against this server.
+    pub(super) fn asked(
+        &mut self,
+        requester: Requester,
+        shared: SlotSet,
+        request: Exchange,
+        cx: &mut Context<'_>,
+    ) {
+        let Requester { from, session, slot } = requester;
+        let is_shared = cx.holds(slot) && cx.layout_record.holders(slot).contains(&from);
+        match request {
+            Exchange::Slots { group, .. } => {
+                let slots = shared.of_group(slot.cell(), group);
                 // A new owner that catches up must not mistake an incomplete copy for an empty one.
                 let known = |slot: Slot| {
                     !cx.withholds(slot) && cx.has_sums(slot) && !cx.acceptor().has_unsettled(slot)
                 };
                 let roots =
                     slots.map(|slot| if known(slot) { cx.root(slot) } else { UNKNOWN_ROOT }).collect();
-                self.reply(requester, Exchange::SlotRoots { session, group: of, roots }, cx);
+                self.reply(requester, Exchange::SlotRoots { session, group, roots }, cx);
             }
             // Under the same layout, peers send all other requests only for shared slots.
-            _ if !both => {}
+            _ if !is_shared => {}
             _ if cx.withholds(slot) || cx.acceptor().has_unsettled(slot) => {
                 self.reply(requester, Exchange::Incomplete { session }, cx);
             }
             Exchange::Sums { watermarks, watch, .. } => {
                 if watch {
-                    self.responder.watch(requester);
+                    self.watch(requester);
                 }
                 cx.raise_watermarks(slot, watermarks);
                 let watermarks = cx.watermarks(slot);
@@ -215,19 +232,19 @@ impl AntiEntropy {
                 let (depth, sums) = cx.range_sums(slot).and_then(sums).unwrap_or_default();
                 self.reply(requester, Exchange::RangeSums { session, step, depth, sums }, cx);
             }
-            _ if self.responder.is_full() => self.reply(requester, Exchange::Busy { session }, cx),
+            _ if self.is_full() => self.reply(requester, Exchange::Busy { session }, cx),
             Exchange::Keys { names, after, above, .. } => {
-                // Nothing is dropped on the word of an exchange, and its lists must work without sums.
+                let mode = above.map_or(FetchMode::BestEffort, |above| FetchMode::Strict { above });
+                // A best-effort list is not audited: no data is dropped because of it, and it must work without sums.
                 let after =
-                    if above.is_some() { requester.transfer().resume(after, &names, cx) } else { Ok(after) };
+                    if mode.is_strict() { requester.transfer().resume(after, &names, cx) } else { Ok(after) };
                 let Ok(after) = after else { return self.reply(requester, Exchange::Busy { session }, cx) };
-                let listing = KeyListing { requester, names, above, keys: Vec::new(), bytes: 0, pages: 0 };
+                let listing = KeyListing { requester, names, mode, keys: Vec::new(), bytes: 0, pages: 0 };
                 self.read_next_page(listing, after, cx);
             }
             Exchange::RangeKeys { step, spans, .. } => {
                 let limit = PageLimit { records: EXCHANGE_KEYS.get(), bytes: EXCHANGE_BYTES.get() };
-                self.responder
-                    .range_lists
+                self.range_lists
                     .insert(requester.transfer().read_spans(&spans, limit, cx), (requester, step));
             }
             Exchange::Want { watermarks, keys, .. } => self.look_up_records(requester, watermarks, keys, cx),
@@ -236,26 +253,26 @@ impl AntiEntropy {
     }
 
     fn reply(&mut self, requester: Requester, answer: Exchange, cx: &mut Context<'_>) {
-        self.initiator.stats.sent_bytes += answer.bytes() as u64;
+        self.sent_bytes += answer.bytes() as u64;
         cx.send(requester.from, Some(requester.slot), 0, Body::Exchange(answer));
     }
 
     fn read_next_page(&mut self, listing: KeyListing, after: Option<Bytes>, cx: &mut Context<'_>) {
         let limit = PageLimit { records: SCRUB_RECORDS.get(), bytes: SCRUB_BYTES.get() };
         let job = listing.requester.transfer().read_page(after, limit, cx);
-        self.responder.listings.insert(job, listing);
+        self.listings.insert(job, listing);
     }
 
     /// Adds a page to a list of keys. Returns false if the page was read for something else.
-    pub(crate) fn listed_page(&mut self, page: Page, cx: &mut Context<'_>) -> bool {
-        if let Some((requester, step)) = self.responder.range_lists.remove(&page.job) {
+    pub(super) fn listed_page(&mut self, page: Page, cx: &mut Context<'_>) -> bool {
+        if let Some((requester, step)) = self.range_lists.remove(&page.job) {
             self.reply(requester, range_list(requester, step, page, cx), cx);
             return true;
         }
-        let Some(mut listing) = self.responder.listings.remove(&page.job) else { return false };
+        let Some(mut listing) = self.listings.remove(&page.job) else { return false };
         let requester = listing.requester;
         let session = requester.session;
-        if listing.above.is_some() && !self.responder.is_unmoved(requester) {
+        if listing.mode.is_strict() && !self.are_sums_stable(requester) {
             listing.names.clear();
         }
         let answer = match listing.add_page(&page, cx) {
@@ -280,22 +297,22 @@ impl AntiEntropy {
         // Rule R5: raise the watermarks first, then read.
         cx.raise_watermarks(requester.slot, watermarks);
         let stamp = cx.stamp(requester.slot);
-        self.responder.lists += 1;
-        let list = self.responder.lists;
+        self.last_batch += 1;
+        let number = self.last_batch;
         let keys: Vec<Bytes> = keys.into_iter().take(EXCHANGE_RECORDS.get()).collect();
         // The extra count keeps the batch open until all lookups have started.
         let batch = RecordBatch { requester, stamp, left: keys.len() + 1, records: Vec::new(), bytes: 0 };
-        self.responder.batches.insert(list, batch);
+        self.batches.insert(number, batch);
         for key in keys {
-            cx.look_up(requester.slot, key, Task::Exchange(Box::new(ExchangeTask::Give { list })));
+            cx.look_up(requester.slot, key, Task::Exchange(Box::new(ExchangeTask::AddToBatch(number))));
         }
-        self.add_to_batch(list, None, cx);
+        self.add_to_batch(number, None, cx);
     }
 
     /// Adds a looked-up record to its batch, and replies after the last one. `None` adds nothing.
-    pub(super) fn add_to_batch(&mut self, list: u64, record: Option<(Bytes, Bytes)>, cx: &mut Context<'_>) {
+    pub(super) fn add_to_batch(&mut self, number: u64, record: Option<(Bytes, Bytes)>, cx: &mut Context<'_>) {
         // A layout change discards open batches.
-        let Some(batch) = self.responder.batches.get_mut(&list) else { return };
+        let Some(batch) = self.batches.get_mut(&number) else { return };
         batch.left -= 1;
         if let Some((key, record)) = record
             && !record.is_empty()
@@ -308,25 +325,13 @@ impl AntiEntropy {
             return;
         }
         let RecordBatch { requester, stamp, records, .. } =
-            self.responder.batches.remove(&list).expect("it was found above");
+            self.batches.remove(&number).expect("it was found above");
         let answer = match cx.withholds(requester.slot) {
             true => Exchange::Incomplete { session: requester.session },
             false => Exchange::Records { session: requester.session, stamp, records },
         };
         self.reply(requester, answer, cx);
     }
-}
-
-/// For each group of a cell, the sum of the roots of its slots that are in the set.
-pub(super) fn groups(shared_slots: SlotSet, cell: u16, cx: &Context<'_>) -> [u128; GROUPS] {
-    let mut groups = [0u128; GROUPS];
-    // All other slots have root 0.
-    let summed = cx.summed_slots_of(cell);
-    for slot in summed.filter(|&slot| shared_slots.contains(slot)) {
-        let sum = &mut groups[usize::from(group(slot))];
-        *sum = sum.wrapping_add(cx.root(slot));
-    }
-    groups
 }
 
 /// The answer to [`Exchange::RangeKeys`]. Collectable records are left out: the requester may have collected them already.

@@ -1,13 +1,13 @@
 //! The slots of a cell that this server shares with a peer. Only shared slots are compared.
 
-use super::{AntiEntropy, GROUPS};
+use super::GROUPS;
 use crate::{
-    ids::MemberNumber,
+    ids::{Epoch, MemberNumber},
     limits::{CELLS, EXCHANGE_GROUP, SLOTS},
     replica::Context,
     slot::Slot,
 };
-use alloc::vec::Vec;
+use alloc::{collections::BTreeMap, vec::Vec};
 use core::iter;
 
 /// How many slots fit into a word.
@@ -58,13 +58,27 @@ impl SlotSet {
         self.0[place(slot) / WORD] >> (place(slot) % WORD) & 1 == 1
     }
 
+    /// For each group of a cell, the sum of the roots of its slots that are in the set.
+    pub(super) fn group_sums(&self, cell: u16, cx: &Context<'_>) -> [u128; GROUPS] {
+        let mut sums = [0u128; GROUPS];
+        // All other slots have root 0.
+        for slot in cx.summed_slots_of(cell).filter(|&slot| self.contains(slot)) {
+            let sum = &mut sums[usize::from(group(slot))];
+            *sum = sum.wrapping_add(cx.root(slot));
+        }
+        sums
+    }
+
     /// The slots of the set that are in a group, in order.
     pub(super) fn of_group(self, cell: u16, group: u8) -> impl Iterator<Item = Slot> {
         let first = usize::from(group) * GROUP_WORDS;
         (first..first + GROUP_WORDS).flat_map(move |at| {
             let mut word = self.0[at];
             iter::from_fn(move || {
-                let place = (word != 0).then(|| at * WORD + word.trailing_zeros() as usize)?;
+                if word == 0 {
+                    return None;
+                }
+                let place = at * WORD + word.trailing_zeros() as usize;
                 word &= word - 1;
                 Slot::new(cell + place as u16 * CELLS)
             })
@@ -72,20 +86,31 @@ impl SlotSet {
     }
 }
 
-impl AntiEntropy {
-    /// The slots of a cell that this server shares with a peer.
-    pub(super) fn shared_with(&self, cell: u16, peer: MemberNumber) -> SharedSlots {
-        self.initiator.shared_slots.get(&(peer, cell)).copied().unwrap_or_default()
+/// The shared slots for each peer and each cell of this shard.
+#[derive(Debug, Default)]
+pub(super) struct SharedSlotTable {
+    epoch: Epoch,
+    pairs: BTreeMap<(MemberNumber, u16), SharedSlots>,
+}
+
+impl SharedSlotTable {
+    pub(super) fn get(&self, peer: MemberNumber, cell: u16) -> SharedSlots {
+        self.pairs.get(&(peer, cell)).copied().unwrap_or_default()
+    }
+
+    /// Each peer and cell with shared slots.
+    pub(super) fn pairs(&self) -> impl ExactSizeIterator<Item = (MemberNumber, u16)> {
+        self.pairs.keys().copied()
     }
 
     /// Computes the shared slots once per epoch. Requests go only to owners in the current layout: a future owner has
     /// nothing that the current owners lack.
-    pub(super) fn update_shared_slots(&mut self, cx: &Context<'_>) {
+    pub(super) fn update(&mut self, cx: &Context<'_>) {
         let epoch = cx.layout.epoch();
-        if self.initiator.shared_epoch == epoch {
+        if self.epoch == epoch {
             return;
         }
-        self.initiator.shared_slots.clear();
+        self.pairs.clear();
         let members: Vec<MemberNumber> =
             cx.layout_record.everyone().iter().map(|member| member.number).collect();
         for cell in (cx.config.shard..CELLS).step_by(usize::from(cx.config.shards)) {
@@ -94,22 +119,22 @@ impl AntiEntropy {
             let mut slots = alloc::vec![(SlotSet::default(), SlotSet::default()); members.len()];
             for slot in Slot::of_cell(cell) {
                 for (rank, holder) in cx.layout_record.holders(slot).iter().enumerate() {
-                    let (kept, owned) = &mut slots[members.partition_point(|member| member < holder)];
-                    kept.insert(slot);
+                    let (held, owned) = &mut slots[members.partition_point(|member| member < holder)];
+                    held.insert(slot);
                     // The present owners come first.
                     if rank < cx.layout.replicas() {
                         owned.insert(slot);
                     }
                 }
             }
-            let (kept_here, owned_here) = slots[me];
-            for (&member, (kept, owned)) in members.iter().zip(slots) {
-                if member != cx.config.me && !kept.and(kept_here).is_empty() {
-                    let shared = SharedSlots { asked: owned.and(kept_here), served: kept.and(owned_here) };
-                    self.initiator.shared_slots.insert((member, cell), shared);
+            let (held_here, owned_here) = slots[me];
+            for (&member, (held, owned)) in members.iter().zip(slots) {
+                if member != cx.config.me && !held.and(held_here).is_empty() {
+                    let shared = SharedSlots { asked: owned.and(held_here), served: held.and(owned_here) };
+                    self.pairs.insert((member, cell), shared);
                 }
             }
         }
-        self.initiator.shared_epoch = epoch;
+        self.epoch = epoch;
     }
 }

@@ -1,9 +1,5 @@
 //! Statistics of anti-entropy.
 
-use super::AntiEntropy;
-use crate::{ids::MemberNumber, replica::Replica};
-use alloc::collections::BTreeMap;
-
 /// Counters of a shard's exchanges, and the differences that they have found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct AntiEntropyStats {
@@ -41,46 +37,4 @@ pub struct AntiEntropyStats {
     pub mismatches: u64,
     /// Slots that wait for an urgent comparison, or for their sums to be recomputed.
     pub slots_waiting: u64,
-}
-
-impl AntiEntropy {
-    /// The current figures.
-    pub(crate) fn stats(&self, replica: &Replica) -> AntiEntropyStats {
-        let initiator = &self.initiator;
-        let now_ms = initiator.now_ms;
-        let (slots_counted, trees_repaired, to_count) = replica.counts();
-        let oldest = initiator.known_diffs.values().min();
-        AntiEntropyStats {
-            slots_in_doubt: initiator.known_diffs.len() as u64,
-            oldest_doubt_ms: oldest.map_or(0, |since| now_ms.saturating_sub(*since)),
-            round_age_ms: self.rounds().values().copied().max().unwrap_or(0),
-            oldest_lack_ms: self.oldest_lack_ms(),
-            slots_counted,
-            trees_repaired,
-            mismatches: replica.audits.mismatches() as u64,
-            slots_waiting: initiator.urgent.len() as u64 + to_count,
-            ..initiator.stats
-        }
-    }
-
-    fn oldest_lack_ms(&self) -> u64 {
-        let initiator = &self.initiator;
-        let compared =
-            initiator.shared_slots.keys().map(|pair| initiator.compared.get(pair).copied().unwrap_or(0));
-        let oldest = compared.chain(initiator.lacking.values().copied()).min();
-        oldest.map_or(0, |since_ms| initiator.now_ms.saturating_sub(since_ms))
-    }
-
-    /// For each other owner: all cells were last compared with it at most this long ago, in milliseconds. `u64::MAX` if
-    /// one of these comparisons was never finished.
-    pub(crate) fn rounds(&self) -> BTreeMap<MemberNumber, u64> {
-        let mut ages = BTreeMap::new();
-        for &(peer, cell) in self.initiator.shared_slots.keys() {
-            let ended = self.initiator.ended.get(&(peer, cell));
-            let age_ms = ended.map_or(u64::MAX, |ended| self.initiator.now_ms.saturating_sub(*ended));
-            let oldest = ages.entry(peer).or_default();
-            *oldest = age_ms.max(*oldest);
-        }
-        ages
-    }
 }

@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_far_owners_are_asked_more_at_a_time() {
+    fn the_window_grows_only_for_remote_owners() {
         let (mut near, mut far) = (Window::new(true), Window::new(false));
         for _ in 0..1_000 {
             near.widen();

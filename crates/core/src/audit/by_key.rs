@@ -18,7 +18,7 @@ pub(crate) struct HashedItem {
     pub(crate) item: Item,
 }
 
-/// What the records behind a cursor must add up to at this moment.
+/// What the records after a cursor must add up to at this moment.
 #[derive(Clone, Debug)]
 struct Remainder {
     /// `None`: the start of the slot.

@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_displaced_audit_confirms_nothing() {
+    fn an_evicted_audit_is_inconclusive() {
         let mut audits = Audits::default();
         (0..=AUDITS_PER_PEER.real as u64).for_each(|session| begin(&mut audits, session));
         assert_eq!(

@@ -11,7 +11,7 @@ use alloc::{collections::BTreeMap, vec::Vec};
 
 /// A range that differs is split into this many parts, as a power of two.
 const STEP_DEPTH: Knob<u32> = knob!(STEP_DEPTH, 4, 1..=2);
-/// How often a narrowest range must differ before it is listed. A short difference is a write under way.
+/// How often a narrowest range must differ before it is listed. A transient difference is a write in flight.
 const COMPARISONS: u8 = 3;
 
 /// A search for differing ranges. It holds at most one entry for each range.
@@ -23,13 +23,13 @@ pub(super) struct Descent {
 }
 
 /// How a search goes on.
-pub(super) enum Descended {
+pub(super) enum DescentStep {
     /// More ranges must be compared.
-    Partly,
+    Continue,
     /// These spans differ.
-    To(UnreadSpans),
+    Found(UnreadSpans),
     /// Too much differs, or an owner lacks the sums.
-    InVain,
+    Abandoned,
 }
 
 impl Descent {
@@ -43,25 +43,35 @@ impl Descent {
     }
 
     /// Takes the peer's sums for [`Descent::names`].
-    pub(super) fn compare(&mut self, own: Option<&RangeSums>, their_depth: u8, theirs: &[u64]) -> Descended {
+    pub(super) fn compare(
+        &mut self,
+        own: Option<&RangeSums>,
+        their_depth: u8,
+        theirs: &[u64],
+    ) -> DescentStep {
         let names = self.names();
-        let Some(own) = own.filter(|_| theirs.len() == names.len()) else { return Descended::InVain };
+        let Some(own) = own else { return DescentStep::Abandoned };
+        if theirs.len() != names.len() {
+            return DescentStep::Abandoned;
+        }
         let depth = u32::from(own.depth().min(their_depth));
         for (name, theirs) in names.into_iter().zip(theirs) {
             let times = self.open.remove(&name).expect("it was asked for") + 1;
+            if own.sum(name) == Some(*theirs) {
+                continue;
+            }
             match depth.saturating_sub(name.ilog2()).min(STEP_DEPTH.get()) {
-                _ if own.sum(name) == Some(*theirs) => {}
                 0 if times < COMPARISONS => _ = self.open.insert(name, times),
                 0 => self.differing.push(RangeSums::span(name)),
                 step => self.open.extend((name << step..(name + 1) << step).map(|part| (part, 0))),
             }
         }
-        match () {
-            () if self.differing.len() * RANGE_SHARE.get() > 1 << depth => Descended::InVain,
-            () if self.open.is_empty() => {
-                Descended::To(UnreadSpans::new(core::mem::take(&mut self.differing)))
-            }
-            () => Descended::Partly,
+        if self.differing.len() * RANGE_SHARE.get() > 1 << depth {
+            DescentStep::Abandoned
+        } else if self.open.is_empty() {
+            DescentStep::Found(UnreadSpans::new(core::mem::take(&mut self.differing)))
+        } else {
+            DescentStep::Continue
         }
     }
 }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 /// The memory that a candidate needs in addition to its key.
 const KEY_OVERHEAD_BYTES: usize = 32;
 
-/// Beside clients, a tick collects one key for so many bytes of the list. That halves the list in about eight seconds.
+/// While clients are served, a tick collects one key for so many bytes of the list. That halves the list in about eight seconds.
 const PACED_BYTES: Knob = knob!(PACED_BYTES, 64 * 1024, 64..=256);
 const LEAST_PACED_KEYS: Knob = knob!(LEAST_PACED_KEYS, 32, 1..=2);
 
@@ -24,26 +24,19 @@ pub(super) struct Candidates {
 }
 
 impl Candidates {
-    /// Adds a key that becomes collectable at the GC watermark `end`. Returns the key if the list is full.
-    pub(super) fn add(
-        &mut self,
-        slot: Slot,
-        key: Box<[u8]>,
-        end: Hlc,
-        most_bytes: usize,
-    ) -> Option<Box<[u8]>> {
-        let bytes = key.len() + KEY_OVERHEAD_BYTES;
-        if self.bytes + bytes > most_bytes {
-            return Some(key);
-        }
-        self.bytes += bytes;
+    pub(super) fn has_room(&self, key: &[u8], max_bytes: usize) -> bool {
+        self.bytes + key.len() + KEY_OVERHEAD_BYTES <= max_bytes
+    }
+
+    /// Adds a key that becomes collectable at the GC watermark `end`.
+    pub(super) fn add(&mut self, slot: Slot, key: Box<[u8]>, end: Hlc) {
+        self.bytes += key.len() + KEY_OVERHEAD_BYTES;
         self.keys.entry((slot, end)).or_default().push(key);
-        None
     }
 
     /// How many keys a tick must collect to keep up. Many become due at once, and to collect them at once would hold up clients.
-    pub(super) fn paced_keys(&self, most_bytes: usize) -> usize {
-        let is_nearly_full = self.bytes > most_bytes / 8 * 7;
+    pub(super) fn paced_keys(&self, max_bytes: usize) -> usize {
+        let is_nearly_full = self.bytes > max_bytes / 8 * 7;
         if is_nearly_full { usize::MAX } else { (self.bytes / PACED_BYTES.get()).max(LEAST_PACED_KEYS.get()) }
     }
 
@@ -53,7 +46,7 @@ impl Candidates {
     }
 
     /// Whether a candidate of the slot is collectable at this GC watermark.
-    pub(super) fn has_before(&self, slot: Slot, watermark: Hlc) -> bool {
+    pub(super) fn has_due(&self, slot: Slot, watermark: Hlc) -> bool {
         self.first(slot).is_some_and(|end| end <= watermark)
     }
 

@@ -24,11 +24,11 @@ impl GarbageCollector {
         self.scan_from = end;
         if end >= cx.places() {
             self.scan_from = 0;
-            self.swept.retain(|_, until_ms| cx.now.mono_ms < *until_ms);
-            self.waits.retain(|slot, _| cx.leaves_total(*slot).is_none());
+            self.sweep_backoffs.retain(|_, until_ms| cx.now.mono_ms < *until_ms);
+            self.blockers.retain(|slot, _| cx.leaves_total(*slot).is_none());
             self.expiries
                 .retain(|slot, expiries| cx.range_sums(*slot).is_some_and(|ranges| expiries.fits(ranges)));
-            self.counters.end_pass();
+            self.backlog.end_pass(&mut self.counters);
         }
     }
 
@@ -39,52 +39,51 @@ impl GarbageCollector {
         // The wall clock, not the hybrid clock: the hybrid clock stays ahead when all wall clocks are set back, so live
         // records would be collected.
         let now = Hlc::from_wall_ms(cx.now.wall_ms);
-        let first_and_gone =
-            |sums: &[tree::Sum]| Some((tree::bucket_ends(sums).min()?, tree::gone(sums, now)));
-        let Some((first, gone)) = cx.sums(slot).and_then(|sums| first_and_gone(&sums)) else {
-            self.waits.remove(&slot);
+        let summarise = |sums: &[tree::Sum]| Some((tree::bucket_ends(sums).min()?, tree::gone(sums, now)));
+        let Some((first_end, uncollected)) = cx.sums(slot).and_then(|sums| summarise(&sums)) else {
+            self.blockers.remove(&slot);
             return;
         };
         if !cx.holds(slot) {
             return;
         }
-        self.counters.gone(gone);
+        self.backlog.uncollected += uncollected;
         if !cx.is_complete(slot) {
             return;
         }
-        let past = Hlc::from_wall_ms(now.wall_ms().saturating_sub(ROUND_MARGIN_MS));
+        let horizon = Hlc::from_wall_ms(now.wall_ms().saturating_sub(ROUND_MARGIN_MS));
         let watermark = match cx.config.bug.is(Bug::CollectEarly) {
-            true => past,
+            true => horizon,
             false => cx.slot_meta(slot).watermark,
         };
-        if first <= watermark {
+        if first_end <= watermark {
             self.collect_slot(slot, watermark, cx);
         }
-        let ends_later = |sums: &[tree::Sum]| tree::bucket_ends(sums).filter(|end| *end > watermark).min();
-        let target = cx.sums(slot).and_then(|sums| ends_later(&sums));
-        self.counters.look(target.filter(|end| *end <= past), now);
-        match target.filter(|end| *end <= past) {
-            Some(target) => self.request_round(slot, target, past, hints, cx),
-            None => {
-                self.waits.remove(&slot);
-            }
+        let next_end =
+            cx.sums(slot).and_then(|sums| tree::bucket_ends(&sums).filter(|end| *end > watermark).min());
+        let Some(target) = next_end.filter(|end| *end <= horizon) else {
+            self.blockers.remove(&slot);
+            return;
+        };
+        self.backlog.add_waiting_slot(target, now);
+        if !self.may_begin_round(slot, cx) {
+            return;
+        }
+        // Any owner takes over a slot whose first owner has not collected it for too long.
+        let is_overdue = horizon.wall_ms().saturating_sub(target.wall_ms()) > ROUND_SILENCE_MS;
+        if is_overdue || is_first_live_owner(slot, cx) {
+            self.begin_round(slot, target, hints, cx);
+        } else {
+            self.blockers.remove(&slot);
         }
     }
 
-    fn request_round(&mut self, slot: Slot, target: Hlc, past: Hlc, hints: &mut Hints, cx: &mut Context<'_>) {
-        let most = if cx.load.busy { ROUNDS.get() / 4 } else { ROUNDS.get() };
+    fn may_begin_round(&self, slot: Slot, cx: &Context<'_>) -> bool {
+        let max_rounds = if cx.load.busy { ROUNDS.get() / 4 } else { ROUNDS.get() };
         let backs_off = self.backoffs.get(&slot).is_some_and(|until_ms| cx.now.mono_ms < *until_ms);
-        let taken = self.has_round(slot) || self.participations.contains_key(&slot);
+        let is_in_round = self.has_round(slot) || self.participations.contains_key(&slot);
         let is_ready = !cx.incarnations.is_changing() && cx.clocks.may_collect() && cx.config.confirmed;
-        if backs_off || taken || !is_ready || awaits_upgrade(cx) || self.rounds.len() >= most {
-            return;
-        }
-        let silent = past.wall_ms().saturating_sub(target.wall_ms()) > ROUND_SILENCE_MS;
-        if silent || is_first_live_owner(slot, cx) {
-            self.begin_round(slot, target, hints, cx);
-        } else {
-            self.waits.remove(&slot);
-        }
+        is_ready && !awaits_upgrade(cx) && !backs_off && !is_in_round && self.rounds.len() < max_rounds
     }
 }
 

@@ -3,7 +3,7 @@
 use super::GarbageCollector;
 use crate::{
     audit::FetchReceipt,
-    fetch::{Fetch, FetchResult},
+    fetch::{Fetch, FetchMode, FetchResult},
     hlc::Hlc,
     ids::MemberNumber,
     limits::{EXCHANGE_SUMS, ROUND_FETCH_MS, ROUND_FETCHES},
@@ -11,32 +11,56 @@ use crate::{
     replica::{Context, Current, report_receipt},
     slot::Slot,
     storage::{LoadError, SpaceUse},
-    task::{FetchTask, GcTask, Step},
+    task::{FetchOutcome, FetchTask, GcTask, Step},
 };
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-/// Which side of a GC round fetches.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// The GC round that a fetch belongs to.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct FetchRound {
+    pub(super) id: u64,
+    /// The incarnation in which the peer takes part.
+    pub(super) incarnation: u32,
+    /// The time to which the round raises the GC watermark.
+    pub(super) upto: Hlc,
+}
+
+/// Who fetches, and why.
+#[derive(Clone, Copy, Debug)]
 pub(super) enum FetchPurpose {
     /// The coordinator fetches what an owner has.
-    Pull,
+    Pull(FetchRound),
     /// An owner fetches what the coordinator has.
-    Push,
-    /// A new owner fetches the records of an old owner, for a layout change and not for a round.
+    Push(FetchRound),
+    /// A new owner fetches the records of an old owner, for a layout change.
     CatchUp,
 }
 
-/// What a GC round has to fetch, and from which peer.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+impl FetchPurpose {
+    fn mode(self) -> FetchMode {
+        match self {
+            Self::Pull(round) | Self::Push(round) => FetchMode::Strict { above: round.upto },
+            // All keys are compared, not only the keys in differing sums: without a write fence, a late
+            // write can move a key to another sum meanwhile.
+            Self::CatchUp => FetchMode::Strict { above: Hlc::ZERO },
+        }
+    }
+
+    /// Whether records count that the peer has sent in this incarnation.
+    fn accepts(self, incarnation: u32) -> bool {
+        match self {
+            Self::Pull(round) | Self::Push(round) => round.incarnation == incarnation,
+            Self::CatchUp => true,
+        }
+    }
+}
+
+/// What to fetch, and from which peer.
+#[derive(Clone, Copy, Debug)]
 pub(super) struct FetchSpec {
     pub(super) slot: Slot,
     pub(super) peer: MemberNumber,
-    /// The incarnation in which the peer takes part in the round; `None` if there is no round.
-    pub(super) incarnation: Option<u32>,
-    /// The time to which the round raises the GC watermark.
-    pub(super) upto: Hlc,
-    pub(super) round: u64,
     pub(super) purpose: FetchPurpose,
 }
 
@@ -58,8 +82,8 @@ impl GarbageCollector {
             return self.queue.push_back(spec);
         }
         let session = cx.next_request_id();
-        let mut fetch = Fetch::new(session, spec.slot, Some(spec.upto));
-        let ask = fetch.ask_sums(cx);
+        let mut fetch = Fetch::new(session, spec.slot, spec.purpose.mode());
+        let request = fetch.ask_sums(cx);
         self.fetches.insert(
             session,
             RoundFetch {
@@ -71,15 +95,12 @@ impl GarbageCollector {
             },
         );
         self.counters.fetches += 1;
-        self.ask(spec.peer, spec.slot, ask, cx);
+        self.send_request(spec.peer, spec.slot, request, cx);
     }
 
     /// Fetches the records of a slot that an old owner has and this server lacks. The result is [`Step::CaughtUp`].
     pub(crate) fn catch_up(&mut self, slot: Slot, peer: MemberNumber, cx: &mut Context<'_>) {
-        // All keys are compared, not only the keys in differing sums: without a write fence, a late
-        // write can move a key to another sum meanwhile.
-        let (purpose, upto) = (FetchPurpose::CatchUp, Hlc::ZERO);
-        self.fetch(FetchSpec { slot, peer, incarnation: None, upto, round: 0, purpose }, cx);
+        self.fetch(FetchSpec { slot, peer, purpose: FetchPurpose::CatchUp }, cx);
     }
 
     /// Time passed: fails stalled fetches and starts queued ones.
@@ -87,13 +108,13 @@ impl GarbageCollector {
         let late = |fetch: &RoundFetch| fetch.progress_ms + ROUND_FETCH_MS < cx.now.mono_ms;
         let open = self.fetches.iter();
         let late: Vec<u64> = open.filter(|(_, fetch)| late(fetch)).map(|(&session, _)| session).collect();
-        late.into_iter().for_each(|session| self.end_fetch(session, false, cx));
+        late.into_iter().for_each(|session| self.end_fetch(session, FetchOutcome::Failed, cx));
         // A fetch in a large slot may take longer than a round may last.
         let running = self.fetches.values().map(|fetch| fetch.spec);
         for spec in running.filter(|spec| self.is_needed(spec)).collect::<Vec<_>>() {
             match spec.purpose {
-                FetchPurpose::Pull => self.renew_round(spec.slot, cx),
-                FetchPurpose::Push => self.renew_participation(spec.slot, cx),
+                FetchPurpose::Pull(_) => self.renew_round(spec.slot, cx),
+                FetchPurpose::Push(_) => self.renew_participation(spec.slot, cx),
                 FetchPurpose::CatchUp => {}
             }
         }
@@ -110,13 +131,13 @@ impl GarbageCollector {
         let open = self.fetches.iter();
         let lost: Vec<u64> =
             open.filter(|(_, fetch)| fetch.spec.peer == peer).map(|(&session, _)| session).collect();
-        lost.into_iter().for_each(|session| self.end_fetch(session, false, cx));
+        lost.into_iter().for_each(|session| self.end_fetch(session, FetchOutcome::Failed, cx));
     }
 
     fn is_needed(&self, spec: &FetchSpec) -> bool {
         match spec.purpose {
-            FetchPurpose::Pull => self.pulls(spec.slot, spec.round),
-            FetchPurpose::Push => self.is_pushed(spec.slot, spec.peer, spec.round),
+            FetchPurpose::Pull(round) => self.is_pulling(spec.slot, round.id),
+            FetchPurpose::Push(round) => self.is_in_push(spec.slot, spec.peer, round.id),
             FetchPurpose::CatchUp => true,
         }
     }
@@ -126,19 +147,21 @@ impl GarbageCollector {
     }
 
     /// Ends a fetch. If it has failed, its round is void.
-    fn end_fetch(&mut self, session: u64, mut ok: bool, cx: &mut Context<'_>) {
+    fn end_fetch(&mut self, session: u64, mut outcome: FetchOutcome, cx: &mut Context<'_>) {
         let fetch = self.fetches.remove(&session).expect("only a running fetch ends");
-        let FetchSpec { slot, peer, round, purpose, .. } = fetch.spec;
-        if ok {
-            // Rule R105.
-            ok = fetch.receipt.is_complete();
-            report_receipt(slot, peer, ok, cx);
+        let FetchSpec { slot, peer, purpose } = fetch.spec;
+        if outcome == FetchOutcome::Complete {
+            // Rule R105: the fetch counts only if its receipt agrees.
+            report_receipt(slot, peer, fetch.receipt.is_complete(), cx);
+            if !fetch.receipt.is_complete() {
+                outcome = FetchOutcome::Failed;
+            }
         }
-        self.counters.failed_fetches += u64::from(!ok);
+        self.counters.fetches_failed += u64::from(outcome == FetchOutcome::Failed);
         match purpose {
-            FetchPurpose::Pull => self.pulled(slot, peer, round, ok, cx),
-            FetchPurpose::Push => self.pushed(slot, peer, round, ok, cx),
-            FetchPurpose::CatchUp => cx.queue_step(Step::CaughtUp(slot, peer, ok)),
+            FetchPurpose::Pull(round) => self.pull_ended(slot, peer, round.id, outcome, cx),
+            FetchPurpose::Push(round) => self.push_ended(slot, peer, round.id, outcome, cx),
+            FetchPurpose::CatchUp => cx.queue_step(Step::CaughtUp(slot, peer, outcome)),
         }
     }
 
@@ -162,13 +185,13 @@ impl GarbageCollector {
             return;
         };
         let spec = *spec;
-        if spec.peer != from || slot != Some(spec.slot) || !fetch.asked {
+        if spec.peer != from || slot != Some(spec.slot) || !fetch.awaits_answer {
             return;
         }
         *progress_ms = cx.now.mono_ms;
-        self.counters.bytes += answer.bytes() as u64;
+        self.counters.fetched_bytes += answer.bytes() as u64;
         if !is_needed {
-            return self.end_fetch(session, false, cx);
+            return self.end_fetch(session, FetchOutcome::Failed, cx);
         }
         receipt.note_answer(&answer, cx.range_sums(spec.slot));
         match answer {
@@ -181,20 +204,20 @@ impl GarbageCollector {
                     receipt.note_sums([&own, theirs], cx.watermarks(spec.slot).watermark, names);
                 }
                 if names.as_ref().is_some_and(Vec::is_empty) {
-                    return self.end_fetch(session, true, cx);
+                    return self.end_fetch(session, FetchOutcome::Complete, cx);
                 }
                 fetch.names = names.filter(|names| names.len() <= EXCHANGE_SUMS.get()).unwrap_or_default();
-                let ask = fetch.ask_keys(cx);
-                return self.ask(spec.peer, spec.slot, ask, cx);
+                let request = fetch.ask_keys(cx);
+                return self.send_request(spec.peer, spec.slot, request, cx);
             }
             answer if answer.is_listing() => _ = fetch.compare(answer, cx),
             Exchange::Records { stamp, records, .. }
-                if stamp.sender == spec.peer && spec.incarnation.is_none_or(|it| it == stamp.incarnation) =>
+                if stamp.sender == spec.peer && spec.purpose.accepts(stamp.incarnation) =>
             {
                 fetch.join(stamp, records, cx);
             }
             // The peer is too busy, cannot read something, or answers in another incarnation.
-            _ => fetch.incomplete = true,
+            _ => fetch.has_missed_records = true,
         }
         self.advance_fetch(session, cx);
     }
@@ -211,8 +234,8 @@ impl GarbageCollector {
         // Nothing is joined for a round that has ended.
         if self.is_fetch_needed(session) || matches!(task, FetchTask::Compare { .. }) {
             let result = task.run(slot, key, current, SpaceUse::CatchUp, cx);
-            if let (FetchResult::Same | FetchResult::Joined, Some(fetch)) =
-                (&result, self.fetches.get_mut(&session))
+            if matches!(result, FetchResult::Same | FetchResult::Joined)
+                && let Some(fetch) = self.fetches.get_mut(&session)
             {
                 fetch.receipt.note_stored(key);
             }
@@ -235,26 +258,30 @@ impl GarbageCollector {
     }
 
     /// Sends a request of a fetch.
-    fn ask(&mut self, peer: MemberNumber, slot: Slot, ask: Exchange, cx: &mut Context<'_>) {
-        self.fetches.get_mut(&ask.session()).expect("only a running fetch asks").receipt.note_request(&ask);
-        self.counters.sent_bytes += ask.bytes() as u64;
-        cx.send(peer, Some(slot), 0, Body::Exchange(ask));
+    fn send_request(&mut self, peer: MemberNumber, slot: Slot, request: Exchange, cx: &mut Context<'_>) {
+        self.fetches
+            .get_mut(&request.session())
+            .expect("only a running fetch asks")
+            .receipt
+            .note_request(&request);
+        self.sent_bytes += request.bytes() as u64;
+        cx.send(peer, Some(slot), 0, Body::Exchange(request));
     }
 
     /// Asks for what is needed next, or ends the fetch. Does nothing while an answer is awaited.
     fn advance_fetch(&mut self, session: u64, cx: &mut Context<'_>) {
         let RoundFetch { spec, fetch, .. } =
             self.fetches.get_mut(&session).expect("only a running fetch advances");
-        if fetch.incomplete {
-            return self.end_fetch(session, false, cx);
+        if fetch.has_missed_records {
+            return self.end_fetch(session, FetchOutcome::Failed, cx);
         }
         if !fetch.is_idle() {
             return;
         }
         let (peer, slot) = (spec.peer, spec.slot);
         match fetch.ask_next(cx) {
-            Some(ask) => self.ask(peer, slot, ask, cx),
-            None => self.end_fetch(session, true, cx),
+            Some(request) => self.send_request(peer, slot, request, cx),
+            None => self.end_fetch(session, FetchOutcome::Complete, cx),
         }
     }
 }

@@ -13,12 +13,12 @@
 //! | `round` | the coordinator of a round |
 //! | `participant` | the other owners of a round |
 //! | `fetch` | fetching the records that a peer has and this server lacks |
-//! | `forget` | collecting records |
+//! | `collect` | collecting records |
 //! | `candidates` | keys whose records become collectable soon |
 //! | `expiries` | the ranges of a large slot that a sweep must read |
 //! | `stats` | counters, and the members that block GC |
 //!
-//! W never exceeds the write fence g. Any doubt voids the whole round: a restart, a new incarnation, a new layout, a
+//! W never exceeds the write fence g. Anything unexpected voids the whole round: a restart, a new incarnation, a new layout, a
 //! missing reply. A void round only has to be repeated. Clocks decide how soon a record is collected, never whether
 //! that is safe. Slots with nothing to collect cause no messages, so an idle cluster is silent.
 //!
@@ -26,10 +26,10 @@
 //! in the slot metadata.
 
 mod candidates;
+mod collect;
 mod due;
 mod expiries;
 mod fetch;
-mod forget;
 mod participant;
 mod round;
 mod stats;
@@ -43,18 +43,19 @@ use crate::{
     message::{Body, RoundStep},
     replica::Context,
     slot::Slot,
+    task::Members,
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     vec::Vec,
 };
 use candidates::Candidates;
+use collect::Sweep;
 use expiries::RangeExpiries;
 use fetch::{FetchSpec, RoundFetch};
-use forget::Sweep;
 use participant::Participation;
 use round::Round;
-use stats::Wait;
+use stats::GcBacklog;
 
 /// The GC rounds and collections of a shard.
 #[derive(Debug, Default)]
@@ -72,7 +73,7 @@ pub(crate) struct GarbageCollector {
     /// Until when a slot backs off after a failed round, in monotonic milliseconds.
     backoffs: BTreeMap<Slot, u64>,
     /// The members that block each slot whose rounds this server coordinates.
-    waits: BTreeMap<Slot, Wait>,
+    blockers: BTreeMap<Slot, Members>,
     candidates: Candidates,
     /// For large slots that a sweep has read, or is reading, from their start.
     expiries: BTreeMap<Slot, RangeExpiries>,
@@ -82,10 +83,12 @@ pub(crate) struct GarbageCollector {
     /// How many records sweeps may read before the next tick.
     budget: i64,
     /// When each swept slot may be swept again, in monotonic milliseconds.
-    swept: BTreeMap<Slot, u64>,
+    sweep_backoffs: BTreeMap<Slot, u64>,
     /// Where the next tick continues its scan over the slots.
     scan_from: usize,
-    counters: stats::Counters,
+    counters: GcStats,
+    backlog: GcBacklog,
+    sent_bytes: u64,
 }
 
 impl GarbageCollector {
@@ -98,14 +101,14 @@ impl GarbageCollector {
 
     /// The layout has changed: drops the rounds, fetches and candidates of the old layout.
     pub(crate) fn forget(&mut self) {
-        self.counters.void += self.rounds.len() as u64;
+        self.counters.rounds_void += self.rounds.len() as u64;
         self.rounds.clear();
         self.participations.clear();
         self.fetches.clear();
         self.queue.clear();
         self.outgoing.clear();
         self.backoffs.clear();
-        self.waits.clear();
+        self.blockers.clear();
         self.candidates.clear();
         self.expiries.clear();
         self.collecting.clear();
@@ -205,6 +208,6 @@ impl GarbageCollector {
 
     /// Bytes sent in the requests of fetches.
     pub(crate) fn sent_bytes(&self) -> u64 {
-        self.counters.sent_bytes
+        self.sent_bytes
     }
 }

@@ -6,7 +6,7 @@
 
 use super::{
     GarbageCollector,
-    fetch::{FetchPurpose, FetchSpec},
+    fetch::{FetchPurpose, FetchRound, FetchSpec},
 };
 use crate::{
     bug::Bug,
@@ -17,7 +17,7 @@ use crate::{
     message::{RoundStep, Watermarks},
     replica::Context,
     slot::Slot,
-    task::Waiter,
+    task::{FetchOutcome, Waiter},
 };
 
 /// A round that this owner takes part in.
@@ -32,7 +32,14 @@ pub(super) struct Participation {
     upto: Hlc,
     /// When the round began here, or was last known to fetch.
     renewed_ms: u64,
-    pushed: bool,
+    /// The coordinator has asked this server to fetch.
+    has_push: bool,
+}
+
+impl Participation {
+    fn is_of(&self, coordinator: MemberNumber, round: u64) -> bool {
+        self.coordinator == coordinator && self.round == round
+    }
 }
 
 impl GarbageCollector {
@@ -51,7 +58,7 @@ impl GarbageCollector {
         cx: &Context<'_>,
     ) {
         let part = self.participations.get_mut(&slot);
-        if let Some(part) = part.filter(|part| part.coordinator == coordinator && part.round == round) {
+        if let Some(part) = part.filter(|part| part.is_of(coordinator, round)) {
             part.renewed_ms = cx.now.mono_ms;
         }
     }
@@ -71,7 +78,7 @@ impl GarbageCollector {
     }
 
     /// Whether this server can take part in rounds of the slot, under the incarnation that the coordinator has listed.
-    fn takes_part(&self, slot: Slot, incarnation: u32, cx: &Context<'_>) -> bool {
+    fn can_take_part(&self, slot: Slot, incarnation: u32, cx: &Context<'_>) -> bool {
         cx.is_complete(slot)
             && incarnation == cx.actor().incarnation
             && !cx.incarnations.is_changing()
@@ -90,33 +97,31 @@ impl GarbageCollector {
     ) {
         let me = cx.config.me;
         let owners = cx.layout_record.holders(slot);
-        let incarnation_of =
-            |of| incarnations.iter().find(|(member, _)| *member == of).map(|(_, incarnation)| *incarnation);
-        let (Some(own_incarnation), Some(coordinator_incarnation), true) = (
-            incarnation_of(me),
-            incarnation_of(coordinator),
-            owners.contains(&me) && owners.contains(&coordinator),
-        ) else {
-            return;
+        let incarnation_of = |wanted| {
+            incarnations.iter().find(|(member, _)| *member == wanted).map(|(_, incarnation)| *incarnation)
         };
-        if let Some(part) = self.participations.get(&slot) {
-            if part.coordinator == coordinator && part.round >= round {
-                // A duplicate or an old message.
-                return;
-            }
-            if part.coordinator != coordinator {
+        let Some(own_incarnation) = incarnation_of(me) else { return };
+        let Some(coordinator_incarnation) = incarnation_of(coordinator) else { return };
+        if !owners.contains(&me) || !owners.contains(&coordinator) {
+            return;
+        }
+        let is_full = match self.participations.get(&slot) {
+            Some(part) if part.coordinator != coordinator => {
                 return self.refuse_round(coordinator, slot, round, cx);
             }
-        }
+            // A duplicate or an old message.
+            Some(part) if part.round >= round => return,
+            Some(_) => false,
+            None => self.participations.len() >= ROUND_PARTICIPATIONS.get(),
+        };
         // A write fence ahead of this server's clock would refuse new writes.
-        let ahead = upto.max(watermark) > cx.clock.read(cx.now);
-        let full = self.participations.len() >= ROUND_PARTICIPATIONS.get()
-            && !self.participations.contains_key(&slot);
+        let is_ahead = upto.max(watermark) > cx.clock.read(cx.now);
         let is_listed = cx.incarnations.accept(coordinator, coordinator_incarnation)
-            && self.takes_part(slot, own_incarnation, cx);
+            && self.can_take_part(slot, own_incarnation, cx);
         // An undecided proposal may still become a write below the round's fence.
-        let undecided = cx.oldest_proposal(slot).is_some_and(|time| time <= upto);
-        if ahead || full || cx.clocks.leapt || !is_listed || self.has_round(slot) || undecided {
+        let has_older_proposal = cx.oldest_proposal(slot).is_some_and(|time| time <= upto);
+        let is_fence_safe = !is_ahead && !cx.clocks.leapt && !has_older_proposal;
+        if !is_listed || !is_fence_safe || is_full || self.has_round(slot) {
             return self.refuse_round(coordinator, slot, round, cx);
         }
         cx.raise_watermarks(slot, Watermarks { fence: upto.max(watermark), watermark });
@@ -128,7 +133,7 @@ impl GarbageCollector {
             own_incarnation,
             upto,
             renewed_ms,
-            pushed: false,
+            has_push: false,
         };
         self.participations.insert(slot, part);
         let (watermarks, root) = (cx.watermarks(slot), cx.known_root(slot));
@@ -149,56 +154,45 @@ impl GarbageCollector {
         root: Option<u128>,
         cx: &mut Context<'_>,
     ) {
-        let mine = |part: &&mut Participation| part.coordinator == coordinator && part.round == round;
-        let Some(part) = self.participations.get_mut(&slot).filter(mine) else {
+        let Some(part) = self.participations.get_mut(&slot).filter(|part| part.is_of(coordinator, round))
+        else {
             return self.refuse_round(coordinator, slot, round, cx);
         };
-        if core::mem::replace(&mut part.pushed, true) {
+        if part.has_push {
             return;
         }
-        let (own_incarnation, coordinator_incarnation, upto) =
-            (part.own_incarnation, part.coordinator_incarnation, part.upto);
-        if !self.takes_part(slot, own_incarnation, cx) {
-            return self.pushed(slot, coordinator, round, false, cx);
+        part.has_push = true;
+        let Participation { own_incarnation, coordinator_incarnation, upto, .. } = *part;
+        if !self.can_take_part(slot, own_incarnation, cx) {
+            return self.push_ended(slot, coordinator, round, FetchOutcome::Failed, cx);
         }
         cx.raise_watermarks(slot, watermarks);
         if root.is_some() && root == cx.known_root(slot) {
-            return self.pushed(slot, coordinator, round, true, cx);
+            return self.push_ended(slot, coordinator, round, FetchOutcome::Complete, cx);
         }
-        let purpose = FetchPurpose::Push;
-        self.fetch(
-            FetchSpec {
-                slot,
-                peer: coordinator,
-                incarnation: Some(coordinator_incarnation),
-                upto,
-                round,
-                purpose,
-            },
-            cx,
-        );
+        let purpose =
+            FetchPurpose::Push(FetchRound { id: round, incarnation: coordinator_incarnation, upto });
+        self.fetch(FetchSpec { slot, peer: coordinator, purpose }, cx);
     }
 
     /// Whether this server still takes part in the round and was asked to fetch for it.
-    pub(super) fn is_pushed(&self, slot: Slot, coordinator: MemberNumber, round: u64) -> bool {
-        self.participations
-            .get(&slot)
-            .is_some_and(|part| part.coordinator == coordinator && part.round == round && part.pushed)
+    pub(super) fn is_in_push(&self, slot: Slot, coordinator: MemberNumber, round: u64) -> bool {
+        self.participations.get(&slot).is_some_and(|part| part.is_of(coordinator, round) && part.has_push)
     }
 
-    /// The fetch from the coordinator has ended. `ok`: this server has all of the coordinator's records.
-    pub(super) fn pushed(
+    /// The fetch from the coordinator has ended.
+    pub(super) fn push_ended(
         &mut self,
         slot: Slot,
         coordinator: MemberNumber,
         round: u64,
-        ok: bool,
+        outcome: FetchOutcome,
         cx: &mut Context<'_>,
     ) {
-        if !self.is_pushed(slot, coordinator, round) {
+        if !self.is_in_push(slot, coordinator, round) {
             return;
         }
-        if !ok || !cx.admits_cleanup() {
+        if outcome == FetchOutcome::Failed || !cx.admits_cleanup() {
             self.participations.remove(&slot);
             return self.refuse_round(coordinator, slot, round, cx);
         }
@@ -218,11 +212,11 @@ impl GarbageCollector {
         round: u64,
         cx: &mut Context<'_>,
     ) {
-        if !self.is_pushed(slot, coordinator, round) {
+        if !self.is_in_push(slot, coordinator, round) {
             return;
         }
         let part = self.participations.remove(&slot).expect("a pushed round is known");
-        if !self.takes_part(slot, part.own_incarnation, cx) {
+        if !self.can_take_part(slot, part.own_incarnation, cx) {
             return self.refuse_round(coordinator, slot, round, cx);
         }
         self.queue_step(

@@ -7,8 +7,7 @@
 
 use super::{
     GarbageCollector,
-    fetch::{FetchPurpose, FetchSpec},
-    stats::Wait,
+    fetch::{FetchPurpose, FetchRound, FetchSpec},
 };
 use crate::{
     bug::Bug,
@@ -19,7 +18,7 @@ use crate::{
     message::{RoundStep, Watermarks},
     replica::Context,
     slot::Slot,
-    task::Members,
+    task::{FetchOutcome, Members},
 };
 use alloc::vec::Vec;
 
@@ -37,7 +36,7 @@ enum RoundPhase {
 /// A GC round that this server coordinates.
 #[derive(Debug)]
 pub(super) struct Round {
-    round: u64,
+    id: u64,
     /// When the round began here, or was last known to fetch.
     renewed_ms: u64,
     phase: RoundPhase,
@@ -45,17 +44,34 @@ pub(super) struct Round {
     target: Hlc,
     /// The lowest floor so far, and the members whose floor is not above `target`.
     floor: Hlc,
-    low: Members,
+    blockers: Members,
     /// The time to which the round raises the GC watermark.
     upto: Hlc,
     /// The owners, and the incarnations in which they take part.
     incarnations: Vec<(MemberNumber, u32)>,
     /// Members that have not answered in this phase.
-    left: Members,
+    awaited: Members,
     /// Owners that have answered the pull. A second answer is ignored.
     answered: Members,
     /// This server's own log must be synced up to here before the round ends.
     lsn: Lsn,
+}
+
+impl Round {
+    fn owners(&self) -> impl Iterator<Item = MemberNumber> {
+        self.incarnations.iter().map(|(owner, _)| *owner)
+    }
+
+    /// Enters a phase in which all other owners must answer.
+    fn enter(&mut self, phase: RoundPhase, me: MemberNumber) {
+        self.phase = phase;
+        self.awaited = self.owners().filter(|&owner| owner != me).collect();
+    }
+
+    /// Whether this server still has the incarnation in which it began the round.
+    fn has_same_incarnation(&self, cx: &Context<'_>) -> bool {
+        self.incarnations.contains(&(cx.config.me, cx.actor().incarnation)) && !cx.incarnations.is_changing()
+    }
 }
 
 impl GarbageCollector {
@@ -65,38 +81,38 @@ impl GarbageCollector {
     }
 
     fn round(&mut self, slot: Slot, round: u64, phase: RoundPhase) -> Option<&mut Round> {
-        self.rounds.get_mut(&slot).filter(|it| it.round == round && it.phase == phase)
+        self.rounds.get_mut(&slot).filter(|state| state.id == round && state.phase == phase)
     }
 
     /// Begins a round that must raise the GC watermark of the slot to at least `target`.
     pub(super) fn begin_round(&mut self, slot: Slot, target: Hlc, hints: &mut Hints, cx: &mut Context<'_>) {
         let asked = asked_for_floors(slot, cx);
-        let away: Members = asked.iter().copied().filter(|&member| !cx.liveness.is_live(member)).collect();
-        if !away.is_empty() {
-            return self.round_waits(slot, away, cx);
+        let down: Members = asked.iter().copied().filter(|&member| !cx.liveness.is_live(member)).collect();
+        if !down.is_empty() {
+            return self.note_blocked(slot, down, cx);
         }
         let me = cx.config.me;
         let Some(floor) = hints.floor(slot, cx) else {
-            return self.round_waits(slot, Members::from_slice(&[me]), cx);
+            return self.note_blocked(slot, Members::from_slice(&[me]), cx);
         };
         let round = Round {
-            round: cx.next_request_id(),
+            id: cx.next_request_id(),
             renewed_ms: cx.now.mono_ms,
             phase: RoundPhase::Asking,
             target,
             floor,
-            low: if floor <= target { Members::from_slice(&[me]) } else { Members::new() },
+            blockers: if floor <= target { Members::from_slice(&[me]) } else { Members::new() },
             upto: Hlc::ZERO,
             incarnations: alloc::vec![(me, cx.actor().incarnation)],
-            left: asked.clone(),
+            awaited: asked.clone(),
             answered: Members::new(),
             lsn: Lsn(0),
         };
-        let name = round.round;
+        let id = round.id;
         self.rounds.insert(slot, round);
-        self.counters.begun += 1;
+        self.counters.rounds_begun += 1;
         for member in asked {
-            self.queue_step(member, slot, RoundStep::Ask { round: name }, cx);
+            self.queue_step(member, slot, RoundStep::Ask { round: id }, cx);
         }
         self.advance_round(slot, cx);
     }
@@ -110,20 +126,22 @@ impl GarbageCollector {
         floor: Option<Hlc>,
         cx: &mut Context<'_>,
     ) {
-        if let Some(it) = self.round(slot, round, RoundPhase::Pushing) {
-            it.renewed_ms = cx.now.mono_ms;
+        if let Some(state) = self.round(slot, round, RoundPhase::Pushing) {
+            // An owner that still fetches repeats this answer.
+            state.renewed_ms = cx.now.mono_ms;
         }
-        let owner = cx.layout_record.holders(slot).contains(&from);
-        let Some(it) = self.round(slot, round, RoundPhase::Asking) else { return };
-        let Some(at) = it.left.iter().position(|&member| member == from) else { return };
-        it.left.swap_remove(at);
+        let is_holder = cx.layout_record.holders(slot).contains(&from);
+        let Some(state) = self.round(slot, round, RoundPhase::Asking) else { return };
+        let Some(at) = state.awaited.iter().position(|&member| member == from) else { return };
+        state.awaited.swap_remove(at);
+        // A member that has not counted its hints yet may hold writes of any age.
         let floor = floor.unwrap_or(Hlc::ZERO);
-        it.floor = it.floor.min(floor);
-        if floor <= it.target {
-            it.low.push(from);
+        state.floor = state.floor.min(floor);
+        if floor <= state.target {
+            state.blockers.push(from);
         }
-        if owner {
-            it.incarnations.push((from, incarnation));
+        if is_holder {
+            state.incarnations.push((from, incarnation));
         }
         self.advance_round(slot, cx);
     }
@@ -138,53 +156,56 @@ impl GarbageCollector {
         root: Option<u128>,
         cx: &mut Context<'_>,
     ) {
-        let Some(it) = self.round(slot, round, RoundPhase::Pulling) else { return };
-        if it.answered.contains(&from) || !it.left.contains(&from) {
+        let Some(state) = self.round(slot, round, RoundPhase::Pulling) else { return };
+        if state.answered.contains(&from) || !state.awaited.contains(&from) {
             return;
         }
-        it.answered.push(from);
-        let upto = it.upto;
-        if !it.incarnations.contains(&(from, incarnation)) || !cx.incarnations.accept(from, incarnation) {
+        state.answered.push(from);
+        let upto = state.upto;
+        if !state.incarnations.contains(&(from, incarnation)) || !cx.incarnations.accept(from, incarnation) {
             return self.void_round(slot, cx);
         }
         cx.raise_watermarks(slot, watermarks);
         if root.is_some() && root == cx.known_root(slot) {
-            return self.pulled(slot, from, round, true, cx);
+            return self.pull_ended(slot, from, round, FetchOutcome::Complete, cx);
         }
-        let purpose = FetchPurpose::Pull;
-        self.fetch(FetchSpec { slot, peer: from, incarnation: Some(incarnation), upto, round, purpose }, cx);
+        let purpose = FetchPurpose::Pull(FetchRound { id: round, incarnation, upto });
+        self.fetch(FetchSpec { slot, peer: from, purpose }, cx);
     }
 
     /// This server still pulls. It repeats its first step, which renews the round at the other owners.
     pub(super) fn renew_round(&mut self, slot: Slot, cx: &mut Context<'_>) {
-        let it = self.rounds.get_mut(&slot).expect("only a running round fetches");
-        if cx.now.mono_ms >= it.renewed_ms + ROUND_RENEW_MS {
-            it.renewed_ms = cx.now.mono_ms;
-            let round = it.round;
-            for member in it.answered.clone() {
+        let state = self.rounds.get_mut(&slot).expect("only a running round fetches");
+        if cx.now.mono_ms >= state.renewed_ms + ROUND_RENEW_MS {
+            state.renewed_ms = cx.now.mono_ms;
+            let round = state.id;
+            for member in state.answered.clone() {
                 self.queue_step(member, slot, RoundStep::Ask { round }, cx);
             }
         }
     }
 
     /// Whether the round is still in its pull phase.
-    pub(super) fn pulls(&self, slot: Slot, round: u64) -> bool {
-        let it = self.rounds.get(&slot);
-        it.is_some_and(|it| it.round == round && it.phase == RoundPhase::Pulling)
+    pub(super) fn is_pulling(&self, slot: Slot, round: u64) -> bool {
+        let state = self.rounds.get(&slot);
+        state.is_some_and(|state| state.id == round && state.phase == RoundPhase::Pulling)
     }
 
-    /// The fetch from an owner has ended. `ok`: this server has all of that owner's records.
-    pub(super) fn pulled(
+    /// The fetch from an owner has ended.
+    pub(super) fn pull_ended(
         &mut self,
         slot: Slot,
         from: MemberNumber,
         round: u64,
-        ok: bool,
+        outcome: FetchOutcome,
         cx: &mut Context<'_>,
     ) {
-        let Some(it) = self.round(slot, round, RoundPhase::Pulling) else { return };
-        it.left.retain(|member| *member != from);
-        if ok { self.advance_round(slot, cx) } else { self.void_round(slot, cx) }
+        let Some(state) = self.round(slot, round, RoundPhase::Pulling) else { return };
+        state.awaited.retain(|member| *member != from);
+        match outcome {
+            FetchOutcome::Complete => self.advance_round(slot, cx),
+            FetchOutcome::Failed => self.void_round(slot, cx),
+        }
     }
 
     pub(super) fn confirmed(
@@ -195,21 +216,20 @@ impl GarbageCollector {
         incarnation: u32,
         cx: &mut Context<'_>,
     ) {
-        let Some(it) = self.round(slot, round, RoundPhase::Pushing) else { return };
-        if !it.incarnations.contains(&(from, incarnation)) {
+        let Some(state) = self.round(slot, round, RoundPhase::Pushing) else { return };
+        if !state.incarnations.contains(&(from, incarnation)) {
             return self.void_round(slot, cx);
         }
-        it.left.retain(|member| *member != from);
+        state.awaited.retain(|member| *member != from);
         self.advance_round(slot, cx);
     }
 
     /// An owner refuses to take part, so the round is void.
     pub(super) fn round_refused(&mut self, from: MemberNumber, slot: Slot, round: u64, cx: &mut Context<'_>) {
-        let it = self.rounds.get(&slot);
-        if it.is_some_and(|it| it.round == round && it.incarnations.iter().any(|(member, _)| *member == from))
-        {
+        let state = self.rounds.get(&slot);
+        if state.is_some_and(|state| state.id == round && state.owners().any(|owner| owner == from)) {
             self.void_round(slot, cx);
-            self.round_waits(slot, Members::from_slice(&[from]), cx);
+            self.note_blocked(slot, Members::from_slice(&[from]), cx);
         }
     }
 
@@ -217,15 +237,14 @@ impl GarbageCollector {
     pub(super) fn rounds_tick(&mut self, cx: &mut Context<'_>) {
         let now_ms = cx.now.mono_ms;
         let slots: Vec<Slot> = self.rounds.keys().copied().collect();
-        let incarnation = (cx.config.me, cx.actor().incarnation);
         for slot in slots {
-            let it = self.rounds.get(&slot).expect("each round ends only itself");
-            let late = now_ms >= it.renewed_ms + ROUND_TIMEOUT_MS;
-            if late || !it.incarnations.contains(&incarnation) || cx.incarnations.is_changing() {
-                let left = it.left.clone();
+            let state = self.rounds.get(&slot).expect("each round ends only itself");
+            let is_late = now_ms >= state.renewed_ms + ROUND_TIMEOUT_MS;
+            if is_late || !state.has_same_incarnation(cx) {
+                let awaited = state.awaited.clone();
                 self.void_round(slot, cx);
-                self.round_waits(slot, left, cx);
-            } else if it.phase == RoundPhase::Pushing {
+                self.note_blocked(slot, awaited, cx);
+            } else if state.phase == RoundPhase::Pushing {
                 self.advance_round(slot, cx);
             }
         }
@@ -234,7 +253,7 @@ impl GarbageCollector {
     /// Ends a round without a result, and backs off.
     pub(super) fn void_round(&mut self, slot: Slot, cx: &Context<'_>) {
         if self.rounds.remove(&slot).is_some() {
-            self.counters.void += 1;
+            self.counters.rounds_void += 1;
             self.back_off(slot, cx);
         }
     }
@@ -249,58 +268,55 @@ impl GarbageCollector {
 
     pub(super) fn void_rounds_with(&mut self, peer: MemberNumber, cx: &Context<'_>) {
         let rounds = self.rounds.iter();
-        let with =
-            rounds.filter(|(_, it)| it.left.contains(&peer) || it.incarnations.iter().any(|l| l.0 == peer));
-        let slots: Vec<Slot> = with.map(|(&slot, _)| slot).collect();
+        let affected = rounds
+            .filter(|(_, state)| state.awaited.contains(&peer) || state.owners().any(|owner| owner == peer));
+        let slots: Vec<Slot> = affected.map(|(&slot, _)| slot).collect();
         slots.into_iter().for_each(|slot| self.void_round(slot, cx));
     }
 
     /// Backs off, and notes which members block the rounds of a slot: they do not answer, refuse, or hold older writes.
-    fn round_waits(&mut self, slot: Slot, on: Members, cx: &Context<'_>) {
+    fn note_blocked(&mut self, slot: Slot, blockers: Members, cx: &Context<'_>) {
         self.back_off(slot, cx);
-        let wait = self.waits.entry(slot).or_insert(Wait { on: Members::new() });
-        if !on.is_empty() {
-            wait.on = on;
+        if !blockers.is_empty() {
+            self.blockers.insert(slot, blockers);
         }
     }
 
     /// Begins the next phase if all members have answered.
     fn advance_round(&mut self, slot: Slot, cx: &mut Context<'_>) {
-        let few = usize::from(cx.config.bug.is(Bug::RoundWithoutAll));
-        let it = self.rounds.get(&slot).expect("only a running round advances");
-        let lacking = it.left.len().saturating_sub(if it.phase == RoundPhase::Pushing { few } else { 0 });
-        if lacking > 0 {
+        let state = self.rounds.get(&slot).expect("only a running round advances");
+        let skips_one = cx.config.bug.is(Bug::RoundWithoutAll) && state.phase == RoundPhase::Pushing;
+        if state.awaited.len() > usize::from(skips_one) {
             return;
         }
-        match it.phase {
+        match state.phase {
             RoundPhase::Asking => self.begin_pull(slot, cx),
             RoundPhase::Pulling => self.begin_push(slot, cx),
-            RoundPhase::Pushing if it.lsn <= cx.durable() => self.round_done(slot, cx),
+            RoundPhase::Pushing if state.lsn <= cx.durable() => self.round_done(slot, cx),
             RoundPhase::Pushing => {}
         }
     }
 
     fn begin_pull(&mut self, slot: Slot, cx: &mut Context<'_>) {
-        let it = self.rounds.get_mut(&slot).expect("only a running round advances");
-        let past = Hlc::from_wall_ms(cx.now.wall_ms.saturating_sub(ROUND_MARGIN_MS));
-        let upto = past.min(Hlc(it.floor.0.saturating_sub(1)));
-        if upto < it.target {
-            let low = it.low.clone();
+        let state = self.rounds.get_mut(&slot).expect("only a running round advances");
+        let horizon = Hlc::from_wall_ms(cx.now.wall_ms.saturating_sub(ROUND_MARGIN_MS));
+        let upto = horizon.min(Hlc(state.floor.0.saturating_sub(1)));
+        if upto < state.target {
+            let blockers = state.blockers.clone();
             self.void_round(slot, cx);
-            return self.round_waits(slot, low, cx);
+            return self.note_blocked(slot, blockers, cx);
         }
-        let me = cx.config.me;
-        (it.upto, it.phase) = (upto, RoundPhase::Pulling);
-        it.left = it.incarnations.iter().map(|(member, _)| *member).filter(|&member| member != me).collect();
-        let (round, incarnations, left) = (it.round, it.incarnations.clone(), it.left.clone());
+        state.upto = upto;
+        state.enter(RoundPhase::Pulling, cx.config.me);
+        let (round, incarnations, awaited) = (state.id, state.incarnations.clone(), state.awaited.clone());
         let all_take_part = cx.layout_record.holders(slot).len() == incarnations.len();
-        let undecided = cx.oldest_proposal(slot).is_some_and(|time| time <= upto);
-        if undecided || !all_take_part || !cx.admits_cleanup() || !cx.is_complete(slot) {
+        let has_older_proposal = cx.oldest_proposal(slot).is_some_and(|time| time <= upto);
+        if has_older_proposal || !all_take_part || !cx.admits_cleanup() || !cx.is_complete(slot) {
             return self.void_round(slot, cx);
         }
         let watermark = cx.slot_meta(slot).watermark;
         cx.raise_watermarks(slot, Watermarks { fence: upto.max(watermark), watermark });
-        for member in left {
+        for member in awaited {
             self.queue_step(
                 member,
                 slot,
@@ -315,30 +331,29 @@ impl GarbageCollector {
         // This log position covers the write fence and all local records, fetched or not.
         let lsn = cx.mark_slot(slot, &cx.slot_meta(slot), false);
         let (watermarks, root) = (cx.watermarks(slot), cx.known_root(slot));
-        let me = cx.config.me;
-        let it = self.rounds.get_mut(&slot).expect("only a running round advances");
-        (it.lsn, it.phase) = (lsn, RoundPhase::Pushing);
-        it.left = it.incarnations.iter().map(|(member, _)| *member).filter(|&member| member != me).collect();
-        let (round, left) = (it.round, it.left.clone());
-        for member in left {
+        let state = self.rounds.get_mut(&slot).expect("only a running round advances");
+        state.lsn = lsn;
+        state.enter(RoundPhase::Pushing, cx.config.me);
+        let (round, awaited) = (state.id, state.awaited.clone());
+        for member in awaited {
             self.queue_step(member, slot, RoundStep::Push { round, watermarks, root }, cx);
         }
         self.advance_round(slot, cx);
     }
 
     fn round_done(&mut self, slot: Slot, cx: &mut Context<'_>) {
-        let incarnation = (cx.config.me, cx.actor().incarnation);
-        let it = self.rounds.get(&slot).expect("only a running round advances");
-        if !it.incarnations.contains(&incarnation) || cx.incarnations.is_changing() || !cx.admits_cleanup() {
+        let state = self.rounds.get(&slot).expect("only a running round advances");
+        if !state.has_same_incarnation(cx) || !cx.admits_cleanup() {
             return self.void_round(slot, cx);
         }
-        let it = self.rounds.remove(&slot).expect("only a running round advances");
-        let watermarks = Watermarks { fence: it.upto, watermark: it.upto };
+        let state = self.rounds.remove(&slot).expect("only a running round advances");
+        let watermarks = Watermarks { fence: state.upto, watermark: state.upto };
         cx.raise_watermarks(slot, watermarks);
-        self.counters.done += 1;
-        self.waits.remove(&slot);
+        self.counters.rounds_done += 1;
+        self.blockers.remove(&slot);
         self.backoffs.remove(&slot);
-        for (member, _) in it.incarnations.into_iter().filter(|(member, _)| *member != incarnation.0) {
+        let me = cx.config.me;
+        for member in state.owners().filter(|&owner| owner != me) {
             self.queue_step(member, slot, RoundStep::Fact { watermarks }, cx);
         }
     }
@@ -351,11 +366,11 @@ fn asked_for_floors(slot: Slot, cx: &Context<'_>) -> Members {
     let (holders, stand_ins) = (cx.layout_record.holders(slot), cx.layout_record.stand_ins(slot));
     let mut asked: Members = holders.iter().chain(stand_ins).copied().filter(|&it| it != me).collect();
     if cx.layout.epoch() > Epoch(1) {
-        let in_place = |member: &MemberNumber| {
+        let has_no_old_hints = |member: &MemberNumber| {
             cx.layout_record.next().is_none() && cx.reports.get(member) == Some(&cx.layout.epoch())
         };
         let members = cx.layout_record.everyone().into_iter().map(|member| member.number);
-        let others = members.filter(|it| *it != me && !asked.contains(it) && !in_place(it));
+        let others = members.filter(|it| *it != me && !asked.contains(it) && !has_no_old_hints(it));
         let others: Members = others.collect();
         asked.extend(others);
     }

@@ -1,7 +1,7 @@
 //! Counters of garbage collection, and the members that block it.
 
 use super::GarbageCollector;
-use crate::{hlc::Hlc, ids::MemberNumber, task::Members};
+use crate::{hlc::Hlc, ids::MemberNumber};
 use alloc::collections::BTreeMap;
 
 /// GC counters of a shard, and its backlog.
@@ -35,77 +35,32 @@ pub struct GcStats {
     pub oldest_wait_ms: u64,
 }
 
-/// Why the rounds of a slot fail.
-#[derive(Clone, Debug)]
-pub(super) struct Wait {
-    /// The members that do not answer, refuse, or hold older writes.
-    pub(super) on: Members,
-}
-
-/// Counters since the start.
+/// What a pass over the slots has counted so far.
 #[derive(Debug, Default)]
-pub(super) struct Counters {
-    pub(super) begun: u64,
-    pub(super) done: u64,
-    pub(super) void: u64,
-    pub(super) frames: u64,
-    pub(super) fetches: u64,
-    pub(super) failed_fetches: u64,
-    pub(super) bytes: u64,
-    pub(super) sent_bytes: u64,
-    pub(super) collected: u64,
-    pub(super) expired: u64,
-    pub(super) sweeps: u64,
-    /// The pass over the slots that is under way, and the last complete one.
-    pass: Pass,
-    last_pass: Pass,
+pub(super) struct GcBacklog {
+    pub(super) uncollected: u64,
+    slots_waiting: u64,
+    oldest_wait_ms: u64,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
-struct Pass {
-    gone: u64,
-    slots: u64,
-    oldest_ms: u64,
-}
-
-impl Counters {
-    /// Counts a slot whose GC watermark is too low. `since`: when its first record became due; `None` if none is due.
-    pub(super) fn look(&mut self, since: Option<Hlc>, now: Hlc) {
-        let Some(since) = since else { return };
-        self.pass.slots += 1;
-        self.pass.oldest_ms = self.pass.oldest_ms.max(now.wall_ms().saturating_sub(since.wall_ms()));
+impl GcBacklog {
+    /// Counts a slot whose GC watermark is too low. `since`: when its first record became due.
+    pub(super) fn add_waiting_slot(&mut self, since: Hlc, now: Hlc) {
+        self.slots_waiting += 1;
+        self.oldest_wait_ms = self.oldest_wait_ms.max(now.wall_ms().saturating_sub(since.wall_ms()));
     }
 
-    /// Counts the deleted and expired records of a slot.
-    pub(super) fn gone(&mut self, records: u64) {
-        self.pass.gone += records;
-    }
-
-    /// The pass over the slots is complete.
-    pub(super) fn end_pass(&mut self) {
-        self.last_pass = core::mem::take(&mut self.pass);
+    /// Publishes the counts, and starts again.
+    pub(super) fn end_pass(&mut self, stats: &mut GcStats) {
+        let GcBacklog { uncollected, slots_waiting, oldest_wait_ms } = core::mem::take(self);
+        *stats = GcStats { uncollected, slots_waiting, oldest_wait_ms, ..*stats };
     }
 }
 
 impl GarbageCollector {
     /// Numbers of rounds and collections.
     pub(crate) fn stats(&self) -> GcStats {
-        let counters = &self.counters;
-        GcStats {
-            rounds_begun: counters.begun,
-            rounds_done: counters.done,
-            rounds_void: counters.void,
-            frames: counters.frames,
-            fetches: counters.fetches,
-            fetches_failed: counters.failed_fetches,
-            fetched_bytes: counters.bytes,
-            collected: counters.collected,
-            expired: counters.expired,
-            uncollected: counters.last_pass.gone,
-            slots_swept: counters.sweeps,
-            slots_waiting: counters.last_pass.slots,
-            oldest_wait_ms: counters.last_pass.oldest_ms,
-        }
+        self.counters
     }
 
     /// Whether this shard is in the middle of a round, as the coordinator or as another owner.
@@ -116,7 +71,7 @@ impl GarbageCollector {
     /// The members that block the rounds that this shard coordinates, each with the number of blocked slots.
     pub(crate) fn waits_for(&self) -> BTreeMap<MemberNumber, u64> {
         let mut members = BTreeMap::new();
-        for member in self.waits.values().flat_map(|wait| &wait.on) {
+        for member in self.blockers.values().flatten() {
             *members.entry(*member).or_default() += 1;
         }
         members

@@ -1,16 +1,8 @@
-//! Damaged slots: how salvage and rebuild start, and how they start again after a restart or under a new layout.
+//! Damaged slots: how salvage and rebuild start, how they start again after a restart or under a new layout, and how an
+//! operator ends them.
 
-use super::{
-    Rebuilds,
-    salvage::Salvage,
-    set_back::Keeping,
-    source::Rebuilding,
-    work::{Next, Phase},
-};
-use crate::{
-    bug::Bug, ids::Lsn, layout_log::LayoutRecord, outbox::Forgets, replica::Context, slot::Slot,
-    version::SlotState,
-};
+use super::{phase::Phase, scan::WriteScan, work::Rebuilds};
+use crate::{layout_log::LayoutRecord, outbox::Forgets, replica::Context, slot::Slot, version::SlotState};
 use alloc::vec::Vec;
 
 impl Rebuilds {
@@ -19,8 +11,8 @@ impl Rebuilds {
     /// serves what can still be read; other reads fail.
     pub(crate) fn slots_damaged(&mut self, slots: impl Iterator<Item = Slot>, cx: &mut Context<'_>) {
         self.load_states(cx);
-        let begins = |slot: &Slot| !slot.keeps_hints() && cx.holds(*slot) && self.is_trusted(*slot);
-        let slots: Vec<Slot> = slots.filter(begins).collect();
+        let is_affected = |slot: &Slot| !slot.keeps_hints() && cx.holds(*slot) && self.is_trusted(*slot);
+        let slots: Vec<Slot> = slots.filter(is_affected).collect();
         if slots.is_empty() {
             return;
         }
@@ -37,8 +29,8 @@ impl Rebuilds {
     /// slots without another owner are not served until an operator accepts the loss.
     pub(crate) fn slots_lost(&mut self, slots: impl Iterator<Item = Slot>, cx: &mut Context<'_>) {
         self.load_states(cx);
-        let own = |slot: &Slot| !slot.keeps_hints() && cx.layout.owners(*slot) == [cx.config.me];
-        let slots: Vec<Slot> = slots.filter(own).collect();
+        let is_only_owner = |slot: &Slot| !slot.keeps_hints() && cx.layout.owners(*slot) == [cx.config.me];
+        let slots: Vec<Slot> = slots.filter(is_only_owner).collect();
         for slot in slots {
             self.slot_damaged(slot, cx);
         }
@@ -46,8 +38,7 @@ impl Rebuilds {
 
     /// Whether this server still relies on data that new damage may affect: the slot's own or fetched records.
     fn is_trusted(&self, slot: Slot) -> bool {
-        let phase = self.slots.get(&slot).map(|work| &work.phase);
-        !matches!(phase, Some(Phase::Marking | Phase::Salvaging(_) | Phase::Dropping { .. }))
+        !matches!(self.phase(slot), Some(Phase::Marking | Phase::Salvaging(_) | Phase::Dropping { .. }))
     }
 
     /// A lookup in this slot has found damage. The storage engine will report all affected slots, but this slot need
@@ -64,32 +55,33 @@ impl Rebuilds {
     }
 
     fn slot_damaged(&mut self, slot: Slot, cx: &mut Context<'_>) {
-        let phase = match self.work(slot).map(|work| &work.phase) {
-            None | Some(Phase::Keeping(_)) => Phase::Marking,
+        let phase = match self.phase(slot) {
+            None | Some(Phase::Buffering(_)) => Phase::Marking,
             Some(Phase::Marking | Phase::Salvaging(_) | Phase::Dropping { .. }) => return,
             // Fetched records may be lost, and the slot metadata may be outdated.
-            Some(Phase::Rebuilding(_) | Phase::Absorbing(_)) => Phase::Dropping { has_watermarks: false },
+            Some(Phase::Fetching(_) | Phase::Joining(_)) => Phase::Dropping { has_watermarks: false },
         };
         self.counts.slots_damaged += 1;
         cx.drop_count(slot);
         self.begin(slot, phase, cx);
         // The damage is recorded on disk immediately, because the slot may wait long for its turn.
-        if matches!(self.work(slot).map(|work| &work.phase), Some(Phase::Marking)) {
-            self.mark_damage(slot, cx);
+        if matches!(self.phase(slot), Some(Phase::Marking)) {
+            // If that fails, the turn repeats it.
+            _ = self.mark_damage(slot, cx);
         }
     }
 
     /// Reads the metadata of all slots once after a start, and resumes the slots that the last process left incomplete.
     pub(super) fn load_states(&mut self, cx: &mut Context<'_>) {
-        if self.known {
+        if self.has_loaded_states {
             return;
         }
-        self.known = true;
+        self.has_loaded_states = true;
         cx.know_partial_slots();
         let mut damaged = false;
         for slot in cx.kept_slots(false) {
             if !cx.holds(slot) {
-                self.lose(slot, cx);
+                self.schedule_drop(slot, cx);
                 continue;
             }
             match cx.stored_meta(slot).state {
@@ -98,7 +90,7 @@ impl Rebuilds {
                     damaged = true;
                     self.begin(slot, Phase::Marking, cx);
                 }
-                SlotState::SetBack => self.begin(slot, Phase::Keeping(Keeping::default()), cx),
+                SlotState::SetBack => self.begin(slot, Phase::Buffering(WriteScan::default()), cx),
                 // The progress of each source is not stored, so fetching starts again.
                 SlotState::Rebuilding { has_watermarks } => {
                     self.begin(slot, Phase::Dropping { has_watermarks }, cx)
@@ -111,43 +103,33 @@ impl Rebuilds {
         }
     }
 
-    /// Notes in the slot metadata that a slot is damaged, and starts salvage.
-    pub(super) fn mark_damage(&mut self, slot: Slot, cx: &mut Context<'_>) -> Next {
-        if !cx.admits_cleanup() {
-            return Next::BacksOff;
-        }
-        let mut meta = cx.stored_meta(slot);
-        if meta.state != SlotState::Salvaging {
-            meta.state = SlotState::Salvaging;
-            cx.mark_slot(slot, &meta, false);
-        }
-        self.set_phase(slot, Phase::Salvaging(Salvage::default()), cx)
-    }
-
-    /// Removes the old copy of a slot and starts to fetch the records of the other owners.
-    pub(super) fn begin_rebuilding(
+    /// An operator declares slots complete as they are. A damaged slot keeps its readable records. A slot that is being
+    /// rebuilt keeps the fetched records and the buffer. Returns how many slots were not complete.
+    ///
+    /// This is only for slots that no other server can restore. Acknowledged writes that can neither be read nor
+    /// fetched are lost, and deleted values may come back. Until the buffer is joined, reads at any level may miss
+    /// writes.
+    pub(crate) fn force_complete(
         &mut self,
-        slot: Slot,
-        has_watermarks: bool,
+        slots: impl Iterator<Item = Slot>,
         cx: &mut Context<'_>,
-    ) -> Next {
-        // Removing the old copy also removes this server's own counters. So a new incarnation must be on disk first, or
-        // a dot could be used twice.
-        let ready = !cx.incarnations.is_changing() && cx.admits_cleanup();
-        if !ready || !cx.holds_with_others(slot) {
-            return Next::BacksOff;
+    ) -> usize {
+        self.load_states(cx);
+        let slots: Vec<Slot> = slots.filter(|&slot| self.is_incomplete(slot)).collect();
+        for &slot in &slots {
+            self.counts.slots_forced += 1;
+            match self.phase(slot) {
+                Some(Phase::Fetching(_)) => {
+                    self.begin_joining(slot, cx);
+                    self.advance(slot, cx);
+                }
+                Some(Phase::Marking | Phase::Salvaging(_) | Phase::Buffering(_) | Phase::Dropping { .. }) => {
+                    _ = self.mark_complete(slot, cx);
+                }
+                Some(Phase::Joining(_)) | None => {}
+            }
         }
-        let mut meta = cx.stored_meta(slot);
-        meta.state = SlotState::Rebuilding { has_watermarks };
-        cx.drop_count(slot);
-        let keeps = cx.config.bug.is(Bug::GainedSlotKeepsData) && cx.gains(slot);
-        let dropped = cx.mark_slot(slot, &meta, !keeps);
-        if let Some(work) = self.work(slot) {
-            work.dropped = if keeps { Lsn(0) } else { dropped };
-        }
-        self.rounds += 1;
-        let rebuilding = Rebuilding::new(self.rounds, has_watermarks);
-        self.set_phase(slot, Phase::Rebuilding(rebuilding), cx)
+        slots.len()
     }
 
     /// The layout has changed for a slot that is being rebuilt. If the slot's owners are the same, the rebuild
@@ -156,17 +138,14 @@ impl Rebuilds {
         if before.layout().owners(slot) == cx.layout.owners(slot)
             && before.holders(slot) == cx.layout_record.holders(slot)
         {
-            self.forget_pending(slot);
             return self.time_out_pending(slot);
         }
-        let phase = match self.work(slot).map(|work| &work.phase) {
+        let phase = match self.phase(slot) {
             Some(Phase::Marking | Phase::Salvaging(_)) => Phase::Marking,
-            Some(Phase::Keeping(keeping)) => Phase::Keeping(keeping.restarted()),
-            Some(Phase::Dropping { has_watermarks }) => Phase::Dropping { has_watermarks: *has_watermarks },
-            Some(Phase::Rebuilding(rebuilding)) => {
-                Phase::Dropping { has_watermarks: rebuilding.has_watermarks }
+            Some(Phase::Buffering(scan)) => Phase::Buffering(scan.restarted()),
+            Some(phase @ (Phase::Dropping { .. } | Phase::Fetching(_) | Phase::Joining(_))) => {
+                Phase::Dropping { has_watermarks: phase.has_watermarks() }
             }
-            Some(Phase::Absorbing(absorbing)) => Phase::Dropping { has_watermarks: absorbing.has_watermarks },
             None => return,
         };
         self.begin(slot, phase, cx);

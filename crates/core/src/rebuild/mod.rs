@@ -12,22 +12,26 @@
 //!    acknowledged once the slot has the write fence and GC watermark of a complete owner.
 //! 3. **Joining the buffer.** Buffered writes above the GC watermark are joined (merged into the records). Then the slot is complete.
 //!
+//! Each file uses only those below it. `Rebuilds::finish_phase` in `work` shows the order of the phases.
+//!
 //! | file | owns |
 //! |---|---|
-//! | `work` | the phase of each slot that is not complete, and the order of work |
-//! | `damage` | damaged slots; rebuilds that start again after a restart or under a new layout |
+//! | `inputs` | passing ticks, pages, lookups and answers on |
 //! | `moved` | slots that a layout change gives to this server or takes from it |
+//! | `damage` | damaged slots; rebuilds that start again, or that an operator ends |
 //! | `set_back` | copies that are older than what this server had confirmed, as after a restore from a backup |
-//! | `vacant` | the slots of a server whose data folder is lost |
-//! | `salvage` | offering readable versions to the other owners |
-//! | `source` | asking the other owners for their records |
+//! | `buffer` | writes that arrive during a rebuild |
 //! | `receive` | storing the records that the other owners send |
-//! | `throttle` | how fast slots are copied while clients are served |
+//! | `work` | the transitions between phases, and the order of work |
 //! | `serve` | sending a slot to another owner that rebuilds it |
 //! | `undecided` | when open proposals keep a slot from being sent |
-//! | `buffer` | writes that arrive during a rebuild |
-//! | `end` | how a slot becomes complete: when the records and the buffer are joined, or by an operator's command |
-//! | `stats` | progress, and which owners are waited for |
+//! | `phase` | the phase of each slot that is not complete |
+//! | `salvage` | offering readable versions to the other owners |
+//! | `source` | asking the other owners for their records |
+//! | `scan` | copying writes into and out of the buffer |
+//! | `throttle` | how fast slots are copied while clients are served |
+//! | `pending`, `stats` | what slots wait for, and counters |
+//! | `vacant` | the slots of a server whose data folder is lost |
 //!
 //! What always holds:
 //!
@@ -42,10 +46,13 @@
 
 mod buffer;
 mod damage;
-mod end;
+mod inputs;
 mod moved;
+mod pending;
+mod phase;
 mod receive;
 mod salvage;
+mod scan;
 mod serve;
 mod set_back;
 mod source;

@@ -6,7 +6,7 @@
 //!
 //! The data of slots that this server no longer holds is removed a few slots per tick.
 
-use super::{Rebuilds, work::Phase};
+use super::{phase::Phase, work::Rebuilds};
 use crate::{
     bug::Bug,
     ids::{Lsn, MemberNumber},
@@ -25,70 +25,62 @@ impl Rebuilds {
     pub(crate) fn follow(&mut self, before: &LayoutRecord, cx: &mut Context<'_>) {
         self.load_states(cx);
         let me = cx.config.me;
-        let (mut owned, mut served) = (false, false);
-        for slot in Slot::all().filter(|slot| slot.cell() % cx.config.shards == cx.config.shard) {
-            match (before.holders(slot).contains(&me), cx.holds(slot)) {
-                (false, true) => self.gain(slot, cx),
-                (true, false) => {
-                    owned |= before.layout().owners(slot).contains(&me);
-                    self.leave(slot, cx);
-                    self.lose(slot, cx);
+        let (mut has_lost_ownership, mut has_resumed) = (false, false);
+        for slot in Slot::all().filter(|slot| cx.config.is_in_shard(*slot)) {
+            let was_held = before.holders(slot).contains(&me);
+            if !cx.holds(slot) {
+                if was_held {
+                    has_lost_ownership |= before.layout().owners(slot).contains(&me);
+                    self.end(slot, cx);
+                    self.schedule_drop(slot, cx);
                 }
-                (true, true) if has_missed_writes(slot, before, cx) => self.gain(slot, cx),
-                (true, true) if forgets_early(slot, cx) => self.lose(slot, cx),
-                (true, true) if self.holds(slot) => {
-                    served = true;
-                    self.resume_under(slot, before, cx);
-                }
-                _ => {}
+            } else if !was_held || has_missed_writes(slot, before, cx) {
+                self.gain(slot, cx);
+            } else if forgets_early(slot, cx) {
+                self.schedule_drop(slot, cx);
+            } else if self.is_incomplete(slot) {
+                has_resumed = true;
+                self.resume_under(slot, before, cx);
             }
         }
-        if owned && !cx.incarnations.is_unused() {
+        if has_lost_ownership && !cx.incarnations.is_unused() {
             // Removing the data also removes this server's own counters.
             cx.take_incarnation(Forgets::Moved);
         }
-        if served {
+        if has_resumed {
             self.advance_due(cx);
         }
-        self.served.forget();
+        self.server.forget();
     }
 
     /// This server has just become a member: rebuilds all slots that it holds.
     pub(crate) fn gain_all(&mut self, cx: &mut Context<'_>) {
         self.load_states(cx);
-        let own = |slot: &Slot| slot.cell() % cx.config.shards == cx.config.shard && cx.holds(*slot);
+        let own = |slot: &Slot| cx.config.is_in_shard(*slot) && cx.holds(*slot);
         for slot in Slot::all().filter(own).collect::<Vec<_>>() {
             self.gain(slot, cx);
         }
     }
 
     fn gain(&mut self, slot: Slot, cx: &mut Context<'_>) {
-        self.lost.remove(&slot);
+        self.to_drop.remove(&slot);
         let mut meta = cx.stored_meta(slot);
         meta.state = SlotState::Rebuilding { has_watermarks: false };
-        self.changed = cx.mark_slot(slot, &meta, false);
+        self.states_lsn = cx.mark_slot(slot, &meta, false);
         cx.drop_count(slot);
         self.begin(slot, Phase::Dropping { has_watermarks: false }, cx);
     }
 
-    /// Schedules the removal of a slot that this server no longer holds, unless nothing of the slot is stored.
-    pub(super) fn lose(&mut self, slot: Slot, cx: &Context<'_>) {
-        let is_empty = cx.sums(slot).is_some_and(|sums| sums.is_empty());
-        if !is_empty || cx.stored_meta(slot).state != SlotState::Complete {
-            self.lost.insert(slot);
-        }
-    }
-
     /// Time passed: removes the data of some slots that this server no longer holds.
-    pub(super) fn drop_lost(&mut self, cx: &mut Context<'_>) {
-        if self.lost.is_empty() || cx.incarnations.is_changing() || !cx.admits_cleanup() {
+    pub(super) fn drop_unheld_slots(&mut self, cx: &mut Context<'_>) {
+        if self.to_drop.is_empty() || cx.incarnations.is_changing() || !cx.admits_cleanup() {
             return;
         }
         if cx.config.bug.is(Bug::GainedSlotKeepsData) {
             return;
         }
-        for slot in self.lost.iter().copied().take(LOST_SLOTS_A_TICK.get()).collect::<Vec<_>>() {
-            self.lost.remove(&slot);
+        for slot in self.to_drop.iter().copied().take(LOST_SLOTS_A_TICK.get()).collect::<Vec<_>>() {
+            self.to_drop.remove(&slot);
             let mut meta = cx.stored_meta(slot);
             meta.state = SlotState::Complete;
             cx.drop_count(slot);
@@ -98,7 +90,7 @@ impl Rebuilds {
 
     /// Limits how many bytes a second this shard copies for layout changes. 0 pauses the copying.
     pub(crate) fn limit_copies(&mut self, bytes_per_s: Option<u64>) {
-        self.copies = RateLimit::new(bytes_per_s);
+        self.budget.moves = RateLimit::new(bytes_per_s);
     }
 
     /// How many slots that this server gains are not copied yet.
@@ -111,12 +103,14 @@ impl Rebuilds {
 
     /// Whether the states of all slots are on disk, given the log's `durable` position.
     pub(crate) fn is_marked(&self, durable: Lsn) -> bool {
-        self.changed <= durable
+        self.states_lsn <= durable
     }
 
     /// Whether all slots that this server gains are copied, and the copies are on disk.
     pub(crate) fn has_copied(&self, cx: &Context<'_>) -> bool {
-        self.known && self.changed <= cx.durable() && !self.slots.keys().any(|slot| cx.gains(*slot))
+        self.has_loaded_states
+            && self.states_lsn <= cx.durable()
+            && !self.slots.keys().any(|slot| cx.gains(*slot))
     }
 }
 
@@ -126,23 +120,13 @@ fn has_missed_writes(slot: Slot, before: &LayoutRecord, cx: &Context<'_>) -> boo
     if before.stage() != Stage::Copy {
         return false;
     }
-    let (owned, owners) = (before.layout().owners(slot), cx.layout.owners(slot));
-    let is_copy = !owned.contains(&cx.config.me);
-    is_copy && owners.contains(&cx.config.me) && owners.iter().any(|owner| owned.contains(owner))
+    let (old_owners, owners) = (before.layout().owners(slot), cx.layout.owners(slot));
+    let is_new = !old_owners.contains(&cx.config.me);
+    is_new && owners.contains(&cx.config.me) && owners.iter().any(|owner| old_owners.contains(owner))
 }
 
 /// An injected bug: whether this server deletes a slot that it will lose, although two layouts are valid.
 fn forgets_early(slot: Slot, cx: &Context<'_>) -> bool {
     cx.config.bug.is(Bug::OldOwnerForgetsEarly)
         && cx.layout_record.joint_owners(slot).is_some_and(|next| !next.contains(&cx.config.me))
-}
-
-/// Whether new owners copy slots for a layout change.
-pub(super) fn is_copying(cx: &Context<'_>) -> bool {
-    cx.layout_record.stage() == Stage::Copy
-}
-
-/// Whether a single complete owner is enough as the source of a slot.
-pub(super) fn copies(slot: Slot, cx: &Context<'_>) -> bool {
-    is_copying(cx) && cx.gains(slot)
 }

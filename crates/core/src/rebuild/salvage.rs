@@ -8,21 +8,21 @@
 //! owner, which gets the writes from the other owners later.
 
 use super::{
-    Rebuilds,
-    work::{Next, Phase},
+    pending::{PendingRequests, WaitFor},
+    stats::RebuildStats,
 };
 use crate::{
     bug::Bug,
     ids::MemberNumber,
     limits::{DELIVERED_WRITES, DELIVERY_BYTES, SALVAGE_PATIENCE_MS},
-    message::{Body, Delivered, OpId},
+    message::{Body, Delivered},
     replica::{Context, Cursor, Progress},
     slot::Slot,
     storage::Page,
     version::{Record, Write},
 };
 use alloc::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, VecDeque, btree_map::Entry},
     vec::Vec,
 };
 
@@ -32,6 +32,17 @@ enum Offer {
     Open,
     Settled,
     Refused,
+}
+
+/// How far the damaged copy is read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum CopyScan {
+    #[default]
+    Idle,
+    Reading,
+    /// The disk returned an error. The page is read again after a pause.
+    Failed,
+    Done,
 }
 
 /// Progress in salvaging a slot.
@@ -45,17 +56,15 @@ pub(super) struct Salvage {
     offers: BTreeMap<MemberNumber, Offer>,
     /// When the batch was first offered, in monotonic milliseconds.
     since_ms: u64,
-    reading: bool,
-    /// The disk returned an error. The page is read again after a pause.
-    retry: bool,
-    /// The whole slot was read.
-    read: bool,
+    scan: CopyScan,
 }
 
 impl Salvage {
     /// Answers did not arrive in time. The owners are asked again.
-    pub(super) fn give_up(&mut self) {
-        self.reading = false;
+    pub(super) fn time_out(&mut self) {
+        if self.scan == CopyScan::Reading {
+            self.scan = CopyScan::Idle;
+        }
         for offer in self.offers.values_mut().filter(|offer| **offer == Offer::Open) {
             *offer = Offer::Refused;
         }
@@ -72,144 +81,109 @@ impl Salvage {
         self.offers.clear();
         self.since_ms = now_ms;
     }
-}
 
-impl Rebuilds {
-    pub(super) fn advance_salvage(&mut self, slot: Slot, cx: &mut Context<'_>) -> Next {
+    /// Offers what was read, and reads on. `awaited` gets the owners that have not settled the current batch.
+    pub(super) fn advance(
+        &mut self,
+        slot: Slot,
+        awaited: &mut Vec<MemberNumber>,
+        pending: &mut PendingRequests,
+        counts: &mut RebuildStats,
+        cx: &mut Context<'_>,
+    ) -> Result<(), WaitFor> {
         if !cx.holds_with_others(slot) {
             // There is no other owner to offer writes to. The slot waits for an operator.
-            return Next::BacksOff;
+            return Err(WaitFor::Backoff);
         }
-        let now_ms = cx.now.mono_ms;
-        let skips = cx.config.bug.is(Bug::SalvageSkipped);
-        let salvage = self.salvage(slot).expect("the caller has matched the phase");
-        if salvage.batch.is_empty() && !salvage.queue.is_empty() {
-            salvage.next_batch(now_ms);
+        while !self.batch.is_empty() || !self.queue.is_empty() {
+            if self.batch.is_empty() {
+                self.next_batch(cx.now.mono_ms);
+            }
+            self.offer_batch(slot, awaited, pending, cx)?;
+            self.offers.clear();
+            counts.writes_salvaged += core::mem::take(&mut self.batch).len() as u64;
         }
-        if !salvage.batch.is_empty() {
-            return self.offer_batch(slot, cx);
+        if cx.config.bug.is(Bug::SalvageSkipped) {
+            return Ok(());
         }
-        if salvage.read || skips {
-            return self.set_phase(slot, Phase::Dropping { has_watermarks: false }, cx);
-        }
-        if core::mem::take(&mut salvage.retry) {
-            return Next::BacksOff;
-        }
-        if !salvage.reading {
-            salvage.reading = true;
-            let next = salvage.cursor.next();
-            self.read_for_rebuild(slot, slot, next, cx);
-        }
-        Next::Waits
-    }
-
-    fn salvage(&mut self, slot: Slot) -> Option<&mut Salvage> {
-        match &mut self.work(slot)?.phase {
-            Phase::Salvaging(salvage) => Some(salvage),
-            _ => None,
+        match self.scan {
+            CopyScan::Idle => {
+                self.scan = CopyScan::Reading;
+                pending.read_page(slot, &self.cursor, cx);
+                Err(WaitFor::Answer)
+            }
+            CopyScan::Reading => Err(WaitFor::Answer),
+            CopyScan::Failed => {
+                self.scan = CopyScan::Idle;
+                Err(WaitFor::Backoff)
+            }
+            CopyScan::Done => Ok(()),
         }
     }
 
     /// Queues the live versions in a page of the damaged copy.
-    pub(super) fn salvaged_page(&mut self, slot: Slot, page: &Page, cx: &Context<'_>) {
-        let epoch = cx.layout.epoch();
-        let mut lost = 0;
-        let salvage = self.salvage(slot).expect("the caller has matched the phase");
-        salvage.reading = false;
-        let (records, progress) = salvage.cursor.read(page);
+    pub(super) fn take_page(&mut self, page: &Page, counts: &mut RebuildStats, cx: &Context<'_>) {
+        let (records, progress) = self.cursor.read(page);
         for (key, record) in records {
             let Ok(record) = Record::decode(record.clone()) else {
-                lost += 1;
+                counts.versions_not_salvaged += 1;
                 continue;
             };
-            let writes = record.versions.iter().map(|version| Write::again(key, &record, version, epoch));
-            for write in writes {
-                match write {
-                    Some(write) => salvage.queue.push_back(write),
-                    None => lost += 1,
+            for version in &record.versions {
+                match Write::again(key, &record, version, cx.layout.epoch()) {
+                    Some(write) => self.queue.push_back(write),
+                    None => counts.versions_not_salvaged += 1,
                 }
             }
         }
-        match progress {
-            Progress::More => {}
-            Progress::Done => salvage.read = true,
-            Progress::Retry => salvage.retry = true,
-        }
-        self.counts.versions_not_salvaged += lost;
+        self.scan = match progress {
+            Progress::More => CopyScan::Idle,
+            Progress::Done => CopyScan::Done,
+            Progress::Retry => CopyScan::Failed,
+        };
     }
 
-    /// Offers the batch to every owner that can be reached and has not settled it.
-    fn offer_batch(&mut self, slot: Slot, cx: &mut Context<'_>) -> Next {
-        let owners = cx.other_owners(slot);
-        let live: Vec<MemberNumber> =
-            owners.iter().copied().filter(|&owner| cx.liveness.is_live(owner)).collect();
-        let now_ms = cx.now.mono_ms;
-        let salvage = self.salvage(slot).expect("the caller has matched the phase");
-        let of = |owner: &MemberNumber| salvage.offers.get(owner).copied();
-        let open = live.iter().any(|owner| of(owner) == Some(Offer::Open));
-        let settled = owners.iter().filter(|owner| of(owner) == Some(Offer::Settled)).count();
-        let patient = now_ms < salvage.since_ms + SALVAGE_PATIENCE_MS;
-        let lacks: Vec<MemberNumber> =
-            owners.iter().copied().filter(|owner| of(owner) != Some(Offer::Settled)).collect();
-        let awaited = lacks.iter().any(|owner| live.contains(owner)) && patient;
-        if settled > 0 && !awaited {
-            self.counts.writes_salvaged += self.salvage(slot).map_or(0, |salvage| {
-                salvage.offers.clear();
-                core::mem::take(&mut salvage.batch).len() as u64
-            });
-            return Next::On;
-        }
-        let ask: Vec<MemberNumber> =
-            lacks.iter().copied().filter(|owner| live.contains(owner) && of(owner).is_none()).collect();
-        let writes = salvage.batch.clone();
-        for &owner in &ask {
-            salvage.offers.insert(owner, Offer::Open);
-        }
-        let waits = open || !ask.is_empty();
-        if !waits {
-            // Owners that have refused the batch are asked again after the pause.
-            salvage.offers.retain(|_, offer| *offer != Offer::Refused);
-        }
-        for &owner in &ask {
-            let op = cx.next_delivery_id();
-            self.offers.insert(op, (slot, owner));
-            cx.send(owner, Some(slot), 0, Body::Deliver { op, writes: writes.clone() });
-        }
-        if let Some(work) = self.work(slot) {
-            work.lacks = lacks;
-        }
-        if waits { Next::Waits } else { Next::BacksOff }
-    }
-
-    /// An owner has answered a delivery. Returns false if that delivery was not an offer of salvage.
-    pub(crate) fn salvage_answered(
+    /// Offers the batch to every reachable owner that has not settled it. `Ok`: enough owners have.
+    fn offer_batch(
         &mut self,
-        from: MemberNumber,
-        op: OpId,
-        verdicts: &[Delivered],
+        slot: Slot,
+        awaited: &mut Vec<MemberNumber>,
+        pending: &mut PendingRequests,
         cx: &mut Context<'_>,
-    ) -> bool {
-        let Some(&(slot, owner)) = self.offers.get(&op) else { return false };
-        if owner != from {
-            return true;
+    ) -> Result<(), WaitFor> {
+        let (settled, unsettled): (Vec<_>, Vec<_>) = cx
+            .other_owners(slot)
+            .into_iter()
+            .partition(|owner| self.offers.get(owner) == Some(&Offer::Settled));
+        let reachable = Vec::from_iter(unsettled.iter().copied().filter(|&owner| cx.liveness.is_live(owner)));
+        let is_overdue = cx.now.mono_ms >= self.since_ms + SALVAGE_PATIENCE_MS;
+        if !settled.is_empty() && (reachable.is_empty() || is_overdue) {
+            return Ok(());
         }
-        self.offers.remove(&op);
-        if let Some(salvage) = self.salvage(slot) {
-            let all = verdicts.len() == salvage.batch.len()
-                && verdicts.iter().all(|verdict| *verdict == Delivered::Done);
-            salvage.offers.insert(from, if all { Offer::Settled } else { Offer::Refused });
+        *awaited = unsettled;
+        for &owner in &reachable {
+            if let Entry::Vacant(offer) = self.offers.entry(owner) {
+                offer.insert(Offer::Open);
+                let op = cx.next_delivery_id();
+                pending.offers.insert(op, (slot, owner));
+                cx.send(owner, Some(slot), 0, Body::Deliver { op, writes: self.batch.clone() });
+            }
         }
-        self.on_progress(slot, cx);
-        true
+        if reachable.iter().any(|owner| self.offers[owner] == Offer::Open) {
+            return Err(WaitFor::Answer);
+        }
+        // Owners that have refused the batch are asked again after the pause.
+        self.offers.retain(|_, offer| *offer != Offer::Refused);
+        Err(WaitFor::Backoff)
     }
 
-    /// A delivery did not arrive. Returns false if it was not an offer of salvage.
-    pub(crate) fn salvage_failed(&mut self, op: OpId, cx: &mut Context<'_>) -> bool {
-        let Some((slot, owner)) = self.offers.remove(&op) else { return false };
-        if let Some(salvage) = self.salvage(slot) {
-            salvage.offers.insert(owner, Offer::Refused);
-        }
-        self.on_progress(slot, cx);
-        true
+    pub(super) fn offer_answered(&mut self, owner: MemberNumber, verdicts: &[Delivered]) {
+        let is_settled =
+            verdicts.len() == self.batch.len() && verdicts.iter().all(|verdict| *verdict == Delivered::Done);
+        self.offers.insert(owner, if is_settled { Offer::Settled } else { Offer::Refused });
+    }
+
+    pub(super) fn offer_failed(&mut self, owner: MemberNumber) {
+        self.offers.insert(owner, Offer::Refused);
     }
 }

@@ -2,11 +2,10 @@
 //! before the read. A copy that is being rebuilt itself sends its buffer. Each request names the place of its page.
 
 use super::{
-    Rebuilds,
-    buffer::buffered_writes,
-    moved::is_copying,
+    phase::IncompleteSlots,
+    scan::buffered_writes,
+    throttle::yields_to_clients,
     undecided::{BlockedOwners, Verdict},
-    work::Phase,
 };
 use crate::{
     audit::{HashedItem, Transfer, TransferKind},
@@ -34,8 +33,14 @@ struct PageRead {
     to: MemberNumber,
     session: u64,
     slot: Slot,
-    /// The stamp of the slot, taken before the page was read; `None` if the page is from the buffer.
-    stamp: Option<Stamp>,
+    content: PageContent,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum PageContent {
+    /// Records of a complete copy, with the slot's stamp from before the read.
+    Records(Stamp),
+    Buffer,
 }
 
 /// Another owner's request for a page of a slot, with keys above `after`.
@@ -51,7 +56,7 @@ pub(crate) struct PageRequest {
 
 /// The pages that are being read for other owners, and requests that wait for the send budget or for a commit.
 #[derive(Debug, Default)]
-pub(crate) struct Served {
+pub(super) struct PageServer {
     pages: BTreeMap<JobId, PageRead>,
     /// Each request with the time of its arrival, in monotonic milliseconds.
     waiting: VecDeque<(PageRequest, u64)>,
@@ -62,7 +67,7 @@ pub(crate) struct Served {
     page_bytes: usize,
 }
 
-impl Served {
+impl PageServer {
     /// The layout has changed. Requests under the old layout get no reply.
     pub(super) fn forget(&mut self) {
         self.pages.clear();
@@ -91,85 +96,77 @@ impl Served {
         self.budget = (self.budget - bytes as i64).max(-(REBUILD_TICK_BYTES as i64));
         self.page_bytes = (3 * self.page_bytes + bytes) / 4;
     }
-}
 
-impl Rebuilds {
     /// Queues another owner's request for a page. Requests are served in order, as fast as the budget allows.
-    pub(crate) fn asked_for(&mut self, question: PageRequest, cx: &mut Context<'_>) {
+    pub(super) fn enqueue(&mut self, request: PageRequest, slots: &IncompleteSlots, cx: &mut Context<'_>) {
         // An owner that times out repeats its request, and ignores the reply to the earlier request.
         let same =
-            |(other, _): &&mut (PageRequest, u64)| (other.from, other.slot) == (question.from, question.slot);
-        let is_full = self.served.pages.len() + self.served.waiting.len() >= REBUILD_SERVED.get();
-        match self.served.waiting.iter_mut().find(same) {
-            Some(earlier) => *earlier = (question, cx.now.mono_ms),
+            |(other, _): &&mut (PageRequest, u64)| (other.from, other.slot) == (request.from, request.slot);
+        let is_full = self.pages.len() + self.waiting.len() >= REBUILD_SERVED.get();
+        match self.waiting.iter_mut().find(same) {
+            Some(earlier) => *earlier = (request, cx.now.mono_ms),
             None if is_full => {
-                let PageRequest { from, slot, session, .. } = question;
-                return self.answer_rebuild(from, slot, Exchange::Busy { session }, cx);
+                let PageRequest { from, slot, session, .. } = request;
+                return refuse(from, slot, Exchange::Busy { session }, cx);
             }
-            None => self.served.waiting.push_back((question, cx.now.mono_ms)),
+            None => self.waiting.push_back((request, cx.now.mono_ms)),
         }
-        self.serve_waiting(cx);
+        self.serve_waiting(slots, cx);
     }
 
     /// Serves queued requests while the budget lasts.
-    pub(super) fn serve_waiting(&mut self, cx: &mut Context<'_>) {
-        for _ in 0..self.served.waiting.len() {
-            if !self.served.may_read() {
+    pub(super) fn serve_waiting(&mut self, slots: &IncompleteSlots, cx: &mut Context<'_>) {
+        for _ in 0..self.waiting.len() {
+            if !self.may_read() {
                 return;
             }
-            let Some((question, asked_ms)) = self.served.waiting.pop_front() else { return };
-            let PageRequest { from, slot, session, .. } = question;
+            let Some((request, asked_ms)) = self.waiting.pop_front() else { return };
+            let PageRequest { from, slot, session, .. } = request;
             // A buffer does not claim to have all writes.
             let verdict = if cx.is_complete(slot) {
-                self.served.blocked.judge(&question, asked_ms, cx)
+                self.blocked.judge(from, slot, asked_ms, cx)
             } else {
                 Verdict::Serve
             };
             match verdict {
-                Verdict::Serve => self.serve(question, cx),
-                Verdict::Wait => self.served.waiting.push_back((question, asked_ms)),
-                Verdict::Busy => self.answer_rebuild(from, slot, Exchange::Busy { session }, cx),
+                Verdict::Serve => self.serve(request, slots, cx),
+                Verdict::Wait => self.waiting.push_back((request, asked_ms)),
+                Verdict::Busy => refuse(from, slot, Exchange::Busy { session }, cx),
             }
         }
     }
 
-    fn serve(&mut self, question: PageRequest, cx: &mut Context<'_>) {
-        let PageRequest { from, slot, session, watermarks, after } = question;
+    fn serve(&mut self, request: PageRequest, slots: &IncompleteSlots, cx: &mut Context<'_>) {
+        let PageRequest { from, slot, session, watermarks, after } = request;
         // Replies for clients queue behind a whole page on the link, so a layout change uses small pages while clients are served.
-        let bytes =
-            if is_copying(cx) && cx.load.serving { REBUILD_LEAST_BYTES } else { EXCHANGE_BYTES.get() };
+        let bytes = if yields_to_clients(cx) { REBUILD_LEAST_BYTES } else { EXCHANGE_BYTES.get() };
         let limit = PageLimit { records: REBUILD_RECORDS.get(), bytes };
-        let (job, stamp) = if cx.is_complete(slot) {
+        let (job, content) = if cx.is_complete(slot) {
             // Rule R5: raise the watermarks first, then read.
             cx.raise_watermarks(slot, watermarks);
             let transfer = Transfer { slot, peer: from, kind: TransferKind::Copy };
             let Ok(after) = transfer.resume(after, &[], cx) else {
-                return self.answer_rebuild(from, slot, Exchange::Busy { session }, cx);
+                return refuse(from, slot, Exchange::Busy { session }, cx);
             };
-            (transfer.read_page(after, limit, cx), Some(cx.stamp(slot)))
+            (transfer.read_page(after, limit, cx), PageContent::Records(cx.stamp(slot)))
         } else {
-            let phase = self.slots.get(&slot).map(|work| &work.phase);
-            if !matches!(phase, Some(Phase::Rebuilding(_) | Phase::Absorbing(_))) {
-                return self.answer_rebuild(from, slot, Exchange::Incomplete { session }, cx);
+            if !slots.get(&slot).is_some_and(|rebuild| rebuild.phase.has_new_copy()) {
+                return refuse(from, slot, Exchange::Incomplete { session }, cx);
             }
-            (cx.page(slot.hints(), after, limit), None)
+            (cx.page(slot.hints(), after, limit), PageContent::Buffer)
         };
-        self.served.pages.insert(job, PageRead { to: from, session, slot, stamp });
-    }
-
-    fn answer_rebuild(&mut self, to: MemberNumber, slot: Slot, answer: Exchange, cx: &mut Context<'_>) {
-        cx.send(to, Some(slot), 0, Body::Exchange(answer));
+        self.pages.insert(job, PageRead { to: from, session, slot, content });
     }
 
     /// Sends a page to the owner that has asked for it. Returns false if the page was read for something else.
-    pub(crate) fn send_served_page(&mut self, page: &Page, cx: &mut Context<'_>) -> bool {
-        let Some(serving) = self.served.pages.remove(&page.job) else { return false };
-        let PageRead { to, session, slot, stamp } = serving;
-        self.served.spend(page.records.iter().map(|(key, record)| key.len() + record.len()).sum());
+    pub(super) fn send_page(&mut self, page: &Page, cx: &mut Context<'_>) -> bool {
+        let Some(serving) = self.pages.remove(&page.job) else { return false };
+        let PageRead { to, session, slot, content } = serving;
+        self.spend(page.records.iter().map(|(key, record)| key.len() + record.len()).sum());
         let me = cx.config.me;
         let buffered = |end| Exchange::Buffered { session, writes: buffered_writes(page, me), end };
-        let answer = match (stamp, page.end_by_key()) {
-            (Some(stamp), Ok(end)) if cx.is_complete(slot) => {
+        let answer = match (content, page.end_by_key()) {
+            (PageContent::Records(stamp), Ok(end)) if cx.is_complete(slot) => {
                 let skipped = cx.config.bug.is(Bug::RecordNotSent).into();
                 let records = Vec::from_iter(page.records.iter().skip(skipped).cloned());
                 let item = |(key, record): &(Bytes, Bytes)| {
@@ -182,9 +179,9 @@ impl Rebuilds {
                     Err(_) => Exchange::Busy { session },
                 }
             }
-            (None, Ok(end)) => buffered(end),
+            (PageContent::Buffer, Ok(end)) => buffered(end),
             // Unreadable parts of a buffer are left out. More may follow the damage, unless the page is empty.
-            (None, Err(LoadError::Damaged)) => match page.records.last() {
+            (PageContent::Buffer, Err(LoadError::Damaged)) => match page.records.last() {
                 Some((last, _)) => buffered(ListEnd::More(last.clone())),
                 None => buffered(ListEnd::Complete),
             },
@@ -194,4 +191,8 @@ impl Rebuilds {
         cx.answer(to, slot, cx.acceptor().entered_lsn(), Body::Exchange(answer));
         true
     }
+}
+
+fn refuse(to: MemberNumber, slot: Slot, answer: Exchange, cx: &mut Context<'_>) {
+    cx.send(to, Some(slot), 0, Body::Exchange(answer));
 }

@@ -8,80 +8,217 @@
 //! owner needs only a single complete source.
 
 use super::{
-    Rebuilds,
-    moved::copies,
-    work::{Next, Phase},
+    pending::{ItemOutcome, PendingRequests, WaitFor},
+    throttle::{FetchBudget, is_moving_here},
 };
 use crate::{
     audit::PageReceipt,
+    bug::Bug,
+    hlc::Hlc,
     ids::MemberNumber,
     limits::{CELLS, REBUILD_AGAIN_MS},
-    message::{Body, Exchange, ListEnd, OpId, Watermarks},
+    message::{Body, Exchange, ListEnd, Stamp, Watermarks},
     replica::{Context, report_receipt},
     slot::Slot,
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 
-/// A page of a source that is being stored.
-#[derive(Debug)]
-pub(super) struct ReceivedPage {
-    pub(super) end: ListEnd<Bytes>,
-    /// How many of its records or writes are not stored yet.
-    pub(super) left: usize,
-    /// One of them could not be stored. The page is requested again.
-    pub(super) failed: bool,
-}
-
-impl ReceivedPage {
-    /// One item more is counted, which keeps the page open until all lookups have started.
-    pub(super) fn new(items: usize, end: ListEnd<Bytes>) -> ReceivedPage {
-        ReceivedPage { end, left: items + 1, failed: false }
-    }
+/// Where the fetch from one source stands.
+#[derive(PartialEq, Eq, Debug, Default)]
+enum SourceState {
+    /// The next page can be requested.
+    #[default]
+    Idle,
+    Requested {
+        session: u64,
+    },
+    /// A page is being stored. If one of its items fails, the page is requested again.
+    Storing {
+        end: ListEnd<Bytes>,
+        open_items: usize,
+        has_failed: bool,
+    },
+    /// The source is asked again after a pause.
+    Failed,
+    /// Everything that the source has is stored here.
+    Done,
 }
 
 /// Progress in fetching from one source.
 #[derive(Debug, Default)]
 pub(super) struct SourceProgress {
+    state: SourceState,
     /// The incarnation in which the source began to send records; `None` if it has sent none.
     pub(super) incarnation: Option<u32>,
     /// Everything up to this key is stored here.
-    pub(super) after: Option<Bytes>,
-    /// The session of the pending request.
-    pub(super) open: Option<u64>,
-    /// The last answer, until all of it is stored.
-    pub(super) storing: Option<ReceivedPage>,
-    /// The source could not answer. It is asked again after a pause.
-    pub(super) refused: bool,
-    /// The source sends records, not its buffer.
-    pub(super) complete: bool,
-    /// Everything that the source has is stored here.
-    pub(super) done: bool,
+    after: Option<Bytes>,
     pub(super) receipt: PageReceipt,
+}
+
+impl SourceProgress {
+    /// Only a complete copy sends records. Any other sends its buffer.
+    pub(super) fn has_sent_records(&self) -> bool {
+        self.incarnation.is_some()
+    }
+
+    fn is_done(&self) -> bool {
+        self.state == SourceState::Done
+    }
+
+    fn is_busy(&self) -> bool {
+        matches!(self.state, SourceState::Requested { .. } | SourceState::Storing { .. })
+    }
+
+    fn request_page(
+        &mut self,
+        slot: Slot,
+        owner: MemberNumber,
+        pending: &mut PendingRequests,
+        cx: &mut Context<'_>,
+    ) {
+        let session = cx.next_request_id();
+        let meta = cx.stored_meta(slot);
+        let watermarks = Watermarks { fence: meta.fence, watermark: meta.watermark };
+        self.state = SourceState::Requested { session };
+        self.receipt.note_request(self.after.as_ref());
+        pending.fetches.insert(session, (slot, owner));
+        let request = Exchange::Rebuild { session, watermarks, after: self.after.clone() };
+        cx.send(owner, Some(slot), 0, Body::Exchange(request));
+    }
+
+    pub(super) fn request_failed(&mut self, session: u64) {
+        if self.state == (SourceState::Requested { session }) {
+            self.state = SourceState::Failed;
+        }
+    }
+
+    /// One item more is counted, which the caller ends when all lookups have started.
+    pub(super) fn begin_storing(&mut self, items: usize, end: ListEnd<Bytes>) {
+        self.state = SourceState::Storing { end, open_items: items + 1, has_failed: false };
+    }
+
+    /// Returns whether that was the last item of its page.
+    pub(super) fn item_ended(&mut self, outcome: ItemOutcome, bug: Bug) -> bool {
+        let SourceState::Storing { end, open_items, has_failed } = &mut self.state else { return false };
+        *open_items -= 1;
+        *has_failed |= outcome == ItemOutcome::Failed;
+        if *open_items > 0 {
+            return false;
+        }
+        self.state = match end {
+            _ if *has_failed => SourceState::Failed,
+            _ if bug.is(Bug::CursorDropped) => SourceState::Done,
+            ListEnd::More(last) => {
+                self.after = Some(last.clone());
+                SourceState::Idle
+            }
+            ListEnd::Complete => SourceState::Done,
+        };
+        true
+    }
+}
+
+/// What happens to a page of records.
+pub(super) enum PageVerdict {
+    Join,
+    Reject,
+    /// All records fetched so far are dropped and fetched again, and this page too.
+    StartOver,
 }
 
 /// Progress in fetching a slot.
 #[derive(Debug)]
-pub(super) struct Rebuilding {
-    /// Identifies this rebuild within the process.
-    pub(super) round: u64,
+pub(super) struct Fetching {
+    /// Identifies this attempt within the process.
+    pub(super) attempt: u64,
     /// Whether the slot has the write fence and GC watermark of a complete owner.
     pub(super) has_watermarks: bool,
     pub(super) sources: BTreeMap<MemberNumber, SourceProgress>,
-    /// When sources that were not complete are asked again, in monotonic milliseconds; 0 if that is not planned.
-    again_ms: u64,
+    /// When sources that were not complete are asked again, in monotonic milliseconds.
+    retry_ms: Option<u64>,
 }
 
-impl Rebuilding {
-    pub(super) fn new(round: u64, has_watermarks: bool) -> Rebuilding {
-        Rebuilding { round, has_watermarks, sources: BTreeMap::new(), again_ms: 0 }
+impl Fetching {
+    pub(super) fn new(attempt: u64, has_watermarks: bool) -> Fetching {
+        Fetching { attempt, has_watermarks, sources: BTreeMap::new(), retry_ms: None }
     }
 
     /// Answers did not arrive in time. The sources are asked again. A page that is being stored stays, because its lookups will end.
-    pub(super) fn give_up(&mut self) {
-        for source in self.sources.values_mut().filter(|source| !source.done) {
-            (source.open, source.refused) = (None, source.storing.is_none());
+    pub(super) fn time_out(&mut self) {
+        for source in self.sources.values_mut() {
+            if matches!(source.state, SourceState::Idle | SourceState::Requested { .. }) {
+                source.state = SourceState::Failed;
+            }
         }
+    }
+
+    /// Asks sources for their next pages. `Ok`: everything is here. `awaited` gets the owners that have not sent everything.
+    pub(super) fn advance(
+        &mut self,
+        slot: Slot,
+        awaited: &mut Vec<MemberNumber>,
+        pending: &mut PendingRequests,
+        budget: &FetchBudget,
+        cx: &mut Context<'_>,
+    ) -> Result<(), WaitFor> {
+        let (owners, is_move) = (cx.other_owners(slot), is_moving_here(slot, cx));
+        let mut chosen = Vec::from_iter(owners.iter().copied().filter(|&owner| cx.liveness.is_live(owner)));
+        self.check_receipts(slot, cx);
+        if is_move {
+            chosen = self.only_source(slot, chosen, cx).into_iter().collect();
+        }
+        let mut is_throttled = false;
+        for &owner in &chosen {
+            let source = self.sources.entry(owner).or_default();
+            if source.state != SourceState::Idle {
+                continue;
+            }
+            // The budget is checked for each page, because a slot may have thousands of them.
+            if budget.allows(pending) && (!is_move || budget.moves.allows()) && cx.may_fetch_from(owner) {
+                source.request_page(slot, owner, pending, cx);
+            } else {
+                is_throttled = true;
+            }
+        }
+        let is_done = |owner: &MemberNumber| self.sources.get(owner).is_some_and(SourceProgress::is_done);
+        let (done, not_done): (Vec<_>, Vec<_>) = owners.into_iter().partition(is_done);
+        *awaited = not_done;
+        if self.sources.values().any(SourceProgress::is_busy) {
+            return Err(WaitFor::Answer);
+        }
+        if is_throttled {
+            return Err(if budget.allows(pending) { WaitFor::RateLimit } else { WaitFor::Budget });
+        }
+        let has_complete_source =
+            self.sources.values().any(|source| source.is_done() && source.has_sent_records());
+        // This server may have been part of a write quorum and has lost its copy, so the sources must overlap every quorum.
+        if has_complete_source && chosen.iter().all(is_done) && (is_move || cx.cover_quorums(slot, &done)) {
+            return Ok(());
+        }
+        for source in self.sources.values_mut().filter(|source| source.state == SourceState::Failed) {
+            source.state = SourceState::Idle;
+        }
+        if !has_complete_source {
+            self.retry_incomplete_sources(cx.now.mono_ms);
+        }
+        Err(WaitFor::Backoff)
+    }
+
+    /// Judges a page of records with a valid stamp. `watermark` is the GC watermark of the records fetched so far.
+    pub(super) fn judge_page(&mut self, stamp: Stamp, watermark: Hlc, bug: Bug) -> PageVerdict {
+        let Some(source) = self.sources.get_mut(&stamp.sender) else { return PageVerdict::Reject };
+        if !source.has_sent_records() && source.after.is_some() {
+            // So far the source has sent its buffer, so this page only has records after the last buffered key. The
+            // source must start again with its first record.
+            source.after = None;
+            return PageVerdict::Reject;
+        }
+        let has_new_incarnation = source.incarnation.is_some_and(|known| known != stamp.incarnation);
+        let are_records_outdated = stamp.watermark > watermark
+            && self.sources.values().any(SourceProgress::has_sent_records)
+            && !bug.is(Bug::FillKeptAboveItsLine);
+        if has_new_incarnation || are_records_outdated { PageVerdict::StartOver } else { PageVerdict::Join }
     }
 
     /// The single source of a slot that a layout change copies. A source that has begun to send stays. Otherwise the
@@ -95,151 +232,33 @@ impl Rebuilding {
             live.rotate_left(first);
             live.sort_by_key(|&owner| !cx.is_near(owner));
         }
-        let usable = |owner: &&MemberNumber| self.sources.get(owner).is_none_or(|source| !source.refused);
-        let begun = |owner: &&MemberNumber| {
-            self.sources
-                .get(owner)
-                .is_some_and(|source| source.done || source.complete || source.open.is_some())
+        live.retain(|owner| self.sources.get(owner).is_none_or(|source| source.state != SourceState::Failed));
+        let has_begun = |source: &SourceProgress| {
+            source.has_sent_records()
+                || matches!(source.state, SourceState::Requested { .. } | SourceState::Done)
         };
-        let begun = live.iter().filter(usable).find(begun);
-        begun.or_else(|| live.iter().find(usable)).copied()
+        let begun = live.iter().find(|owner| self.sources.get(owner).is_some_and(has_begun));
+        begun.or(live.first()).copied()
     }
 
     /// Rule R105: a source is done only if its receipt agrees. Otherwise it is fetched again after a pause.
     fn check_receipts(&mut self, slot: Slot, cx: &mut Context<'_>) {
-        for (&owner, source) in self.sources.iter_mut().filter(|(_, source)| source.done) {
+        for (&owner, source) in self.sources.iter_mut().filter(|(_, source)| source.is_done()) {
             report_receipt(slot, owner, source.receipt.is_complete(), cx);
             if !source.receipt.is_complete() {
-                (source.done, source.refused, source.after) = (false, true, None);
+                (source.state, source.after) = (SourceState::Failed, None);
                 source.receipt = PageReceipt::default();
             }
         }
     }
 
     /// No source is complete: asks the sources again later, because an operator may declare a copy complete or restore it.
-    fn ask_again(&mut self, now_ms: u64) {
-        if self.again_ms != 0 && now_ms >= self.again_ms {
-            self.sources.retain(|_, source| !source.done);
-            self.again_ms = 0;
+    fn retry_incomplete_sources(&mut self, now_ms: u64) {
+        match self.retry_ms {
+            Some(retry_ms) if now_ms < retry_ms => return,
+            Some(_) => self.sources.retain(|_, source| !source.is_done()),
+            None => {}
         }
-        if self.again_ms == 0 {
-            self.again_ms = now_ms + REBUILD_AGAIN_MS;
-        }
-    }
-
-    /// Whether a complete owner has sent anything.
-    pub(super) fn has_taken(&self) -> bool {
-        self.sources.values().any(|source| source.complete)
-    }
-}
-
-impl Rebuilds {
-    pub(super) fn rebuilding(&mut self, slot: Slot) -> Option<&mut Rebuilding> {
-        match &mut self.work(slot)?.phase {
-            Phase::Rebuilding(rebuilding) => Some(rebuilding),
-            _ => None,
-        }
-    }
-
-    /// Asks sources for their next pages, or ends the fetching if everything is here.
-    pub(super) fn ask_sources(&mut self, slot: Slot, cx: &mut Context<'_>) -> Next {
-        let owners = cx.other_owners(slot);
-        let mut live: Vec<MemberNumber> =
-            owners.iter().copied().filter(|&owner| cx.liveness.is_live(owner)).collect();
-        let copies = copies(slot, cx);
-        let rebuilding = self.rebuilding(slot).expect("the caller has matched the phase");
-        rebuilding.check_receipts(slot, cx);
-        if copies {
-            live = rebuilding.only_source(slot, live, cx).into_iter().collect();
-        }
-        let mut ask = Vec::new();
-        for &owner in &live {
-            let source = rebuilding.sources.entry(owner).or_default();
-            if !source.done && source.open.is_none() && source.storing.is_none() && !source.refused {
-                ask.push((owner, source.after.clone()));
-            }
-        }
-        // The budget is checked for each page, because a slot may have thousands of them.
-        let mut paced = false;
-        for (owner, after) in ask {
-            if self.may_ask() && (!copies || self.copies.allows()) && cx.may_fetch_from(owner) {
-                self.ask_source(slot, owner, after, cx);
-            } else {
-                paced = true;
-            }
-        }
-        let rebuilding = self.rebuilding(slot).expect("the caller has matched the phase");
-        let done = |owner: &MemberNumber| rebuilding.sources.get(owner).is_some_and(|source| source.done);
-        let complete = rebuilding.sources.values().any(|source| source.done && source.complete);
-        let busy =
-            rebuilding.sources.values().any(|source| source.open.is_some() || source.storing.is_some());
-        let lacks: Vec<MemberNumber> = owners.iter().copied().filter(|owner| !done(owner)).collect();
-        let has: Vec<MemberNumber> = owners.iter().copied().filter(done).collect();
-        // This server may have been part of a write quorum and has lost its copy, so the sources must overlap every quorum.
-        let enough = complete && (copies || cx.cover_quorums(slot, &has));
-        let reached = !lacks.iter().any(|owner| live.contains(owner));
-        let ends = enough && reached && !busy;
-        if !busy && !paced {
-            // Sources that could not answer are asked again after the pause.
-            rebuilding.sources.values_mut().for_each(|source| source.refused = false);
-            if !complete {
-                rebuilding.ask_again(cx.now.mono_ms);
-            }
-        }
-        if let Some(work) = self.work(slot) {
-            work.lacks = lacks;
-        }
-        match () {
-            () if ends => self.begin_absorbing(slot, cx),
-            () if busy => Next::Waits,
-            () if paced && self.may_ask() => Next::Slowed,
-            () if paced => Next::Paced,
-            () => Next::BacksOff,
-        }
-    }
-
-    fn ask_source(&mut self, slot: Slot, owner: MemberNumber, after: Option<Bytes>, cx: &mut Context<'_>) {
-        let session = cx.next_request_id();
-        let meta = cx.stored_meta(slot);
-        let watermarks = Watermarks { fence: meta.fence, watermark: meta.watermark };
-        if let Some(source) = self.rebuilding(slot).and_then(|rebuilding| rebuilding.sources.get_mut(&owner))
-        {
-            source.open = Some(session);
-            source.receipt.note_request(after.as_ref());
-        }
-        self.asked.insert(session, (slot, owner));
-        let ask = Exchange::Rebuild { session, watermarks, after };
-        cx.send(owner, Some(slot), 0, Body::Exchange(ask));
-    }
-
-    /// A peer cannot be reached. All requests and offers to it count as refused, and are repeated later.
-    pub(crate) fn peer_lost(&mut self, peer: MemberNumber, cx: &mut Context<'_>) {
-        let asked = self.asked.iter().filter(|(_, (_, of))| *of == peer);
-        let asked: Vec<(u64, Slot)> = asked.map(|(&session, &(slot, _))| (session, slot)).collect();
-        for (session, slot) in asked {
-            self.source_refused(slot, peer, session, cx);
-        }
-        let offers = self.offers.iter().filter(|(_, (_, of))| *of == peer);
-        let offers: Vec<OpId> = offers.map(|(&op, _)| op).collect();
-        for op in offers {
-            self.salvage_failed(op, cx);
-        }
-    }
-
-    /// A source cannot serve a request at the moment.
-    pub(super) fn source_refused(
-        &mut self,
-        slot: Slot,
-        from: MemberNumber,
-        session: u64,
-        cx: &mut Context<'_>,
-    ) {
-        self.asked.remove(&session);
-        if let Some(source) = self.rebuilding(slot).and_then(|rebuilding| rebuilding.sources.get_mut(&from))
-            && source.open == Some(session)
-        {
-            (source.open, source.refused) = (None, true);
-        }
-        self.on_progress(slot, cx);
+        self.retry_ms = Some(now_ms + REBUILD_AGAIN_MS);
     }
 }

@@ -1,8 +1,4 @@
-//! Statistics of incomplete slots, and the owners that they wait for.
-
-use super::{Rebuilds, work::Phase};
-use crate::{ids::MemberNumber, slot::Slot};
-use alloc::collections::BTreeMap;
+//! Statistics of rebuilds.
 
 /// Counters of a shard's rebuilds, and the number of its incomplete slots.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -33,33 +29,4 @@ pub struct RebuildStats {
     pub writes_buffered: u64,
     /// How often fetched records were dropped and fetched again.
     pub discarded: u64,
-}
-
-impl Rebuilds {
-    /// The current figures.
-    pub(crate) fn stats(&self) -> RebuildStats {
-        let works = || self.slots.values();
-        let rebuilding =
-            works().filter(|work| matches!(work.phase, Phase::Rebuilding(_) | Phase::Absorbing(_))).count();
-        RebuildStats {
-            slots_salvaging: (self.slots.len() - rebuilding) as u64,
-            slots_rebuilding: rebuilding as u64,
-            slots_waiting: works().filter(|work| !work.lacks.is_empty()).count() as u64,
-            ..self.counts
-        }
-    }
-
-    /// The slots that are not complete. `None` until the states of all slots were read.
-    pub(crate) fn incomplete(&self) -> Option<impl ExactSizeIterator<Item = Slot> + '_> {
-        self.known.then(|| self.slots.keys().copied())
-    }
-
-    /// For each other owner, how many slots that are not complete wait for it.
-    pub(crate) fn wait_for(&self) -> BTreeMap<MemberNumber, u64> {
-        let mut waits = BTreeMap::new();
-        for owner in self.slots.values().flat_map(|work| &work.lacks) {
-            *waits.entry(*owner).or_default() += 1;
-        }
-        waits
-    }
 }

@@ -6,7 +6,6 @@
 //! An owner that rebuilds does not vote. If a decision needs its vote, it gets the copy without the decision. No more owners get the copy
 //! than a majority needs, so every majority still includes this server and its proposal.
 
-use super::serve::PageRequest;
 use crate::{
     bug::Bug,
     ids::MemberNumber,
@@ -35,8 +34,13 @@ pub(super) struct BlockedOwners {
 
 impl BlockedOwners {
     /// Judges a request for a complete copy. The request has arrived at `asked_ms`, in monotonic milliseconds.
-    pub(super) fn judge(&mut self, request: &PageRequest, asked_ms: u64, cx: &Context<'_>) -> Verdict {
-        let &PageRequest { from, slot, .. } = request;
+    pub(super) fn judge(
+        &mut self,
+        from: MemberNumber,
+        slot: Slot,
+        asked_ms: u64,
+        cx: &Context<'_>,
+    ) -> Verdict {
         if cx.undecided_keys(slot).is_none() {
             return Verdict::Busy;
         }
@@ -45,30 +49,25 @@ impl BlockedOwners {
         // A new owner copies during a layout change, when nothing is answered early.
         let needs_answered =
             is_owner && owners.len() == EARLY_OWNERS && !cx.config.bug.is(Bug::RebuildIgnoresProposals);
-        let blocking_ms = cx.acceptor().newest_uncommitted(slot, needs_answered.then_some(asked_ms));
-        match blocking_ms.filter(|accepted_ms| !(is_owner && self.needs_vote(request, *accepted_ms, cx))) {
-            None => {
-                self.refused_ms.remove(&(slot, from));
-                Verdict::Serve
+        let answered_until_ms = if needs_answered { Some(asked_ms) } else { None };
+        if let Some(accepted_ms) = cx.acceptor().newest_uncommitted(slot, answered_until_ms)
+            && !(is_owner && self.needs_vote(from, slot, accepted_ms, cx))
+        {
+            if cx.now.mono_ms < accepted_ms.min(asked_ms) + SETTLE_AWAITED_MS {
+                return Verdict::Wait;
             }
-            Some(accepted_ms) if cx.now.mono_ms < accepted_ms.min(asked_ms) + SETTLE_AWAITED_MS => {
-                Verdict::Wait
+            if is_owner {
+                self.refused_ms.insert((slot, from), cx.now.mono_ms);
             }
-            Some(_) => {
-                self.refused_ms.extend(is_owner.then_some(((slot, from), cx.now.mono_ms)));
-                Verdict::Busy
-            }
+            return Verdict::Busy;
         }
+        self.refused_ms.remove(&(slot, from));
+        Verdict::Serve
     }
 
     /// Whether no majority can decide without the requester. Blocked owners with lower member numbers count as voters: they get the copy
     /// first, so that all sources choose the same owners.
-    fn needs_vote(
-        &self,
-        &PageRequest { from, slot, .. }: &PageRequest,
-        accepted_ms: u64,
-        cx: &Context<'_>,
-    ) -> bool {
+    fn needs_vote(&self, from: MemberNumber, slot: Slot, accepted_ms: u64, cx: &Context<'_>) -> bool {
         let is_blocked = |owner: MemberNumber| {
             self.refused_ms.get(&(slot, owner)).is_some_and(|at_ms| *at_ms >= accepted_ms)
         };

@@ -1,351 +1,325 @@
-//! The phase of each slot that is not complete, and the order of work. A few slots are worked on at a time, each as
+//! Takes each incomplete slot through its phases, and decides the order of work. A few slots are worked on at a time, each as
 //! fast as other owners answer. A slot that cannot continue pauses, and another one takes its turn.
 
 use super::{
-    buffer::Absorbing, moved::is_copying, salvage::Salvage, serve::Served, set_back::Keeping,
-    source::Rebuilding, stats::RebuildStats, throttle::CopyRate,
+    pending::{PendingRequests, WaitFor},
+    phase::{BufferJoin, IncompleteSlots, Phase, SlotRebuild},
+    salvage::Salvage,
+    scan::WriteScan,
+    serve::PageServer,
+    source::Fetching,
+    stats::RebuildStats,
+    throttle::{CopyRate, FetchBudget, yields_to_clients},
 };
 use crate::{
+    bug::Bug,
     ids::{Lsn, MemberNumber},
     limits::{
-        REBUILD_PAGE_BYTES, REBUILD_REST_MS, REBUILD_SAVED_BYTES, REBUILD_TIMEOUT_MS, REBUILD_WINDOW,
-        REBUILD_WINDOW_BUSY, REBUILD_WINDOW_MOVING,
+        REBUILD_REST_MS, REBUILD_TIMEOUT_MS, REBUILD_WINDOW, REBUILD_WINDOW_BUSY, REBUILD_WINDOW_MOVING,
     },
-    message::{OpId, Watermarks},
-    rate_limit::RateLimit,
-    replica::{Context, Partial},
+    message::Watermarks,
+    replica::Context,
     slot::Slot,
-    storage::{JobId, Page, PageLimit},
+    version::SlotState,
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     vec::Vec,
 };
-use bytes::Bytes;
-
-/// What is being done for a slot.
-#[derive(Debug)]
-pub(super) enum Phase {
-    /// The slot is damaged, and not yet marked so in its metadata.
-    Marking,
-    /// Readable versions are being offered to the other owners.
-    Salvaging(Salvage),
-    /// The copy is set back. Its writes above the GC watermark are being moved to the buffer.
-    Keeping(Keeping),
-    /// The old copy is not needed any more. It is removed once a new incarnation, if one is needed, is on disk.
-    /// `has_watermarks`: the slot already has the write fence and GC watermark of a complete owner.
-    Dropping { has_watermarks: bool },
-    /// Records are being fetched from the other owners.
-    Rebuilding(Rebuilding),
-    /// All records are fetched, and the buffer is being joined.
-    Absorbing(Absorbing),
-}
-
-/// A slot that is not complete.
-#[derive(Debug)]
-pub(super) struct SlotRebuild {
-    pub(super) phase: Phase,
-    /// When the slot's back-off ends, in monotonic milliseconds.
-    paused_until_ms: u64,
-    /// When the slot last made progress, in monotonic milliseconds.
-    pub(super) progress_ms: u64,
-    /// The log position at which the old copy was removed.
-    pub(super) dropped: Lsn,
-    /// The owners that the slot waits for.
-    pub(super) lacks: Vec<MemberNumber>,
-}
-
-impl SlotRebuild {
-    /// What the replica must know of the slot.
-    fn partial(&self) -> Partial {
-        match &self.phase {
-            Phase::Marking | Phase::Salvaging(_) | Phase::Keeping(_) => {
-                Partial { rebuilding: false, void_below: Lsn(u64::MAX) }
-            }
-            Phase::Dropping { has_watermarks } => {
-                Partial { rebuilding: *has_watermarks, void_below: Lsn(u64::MAX) }
-            }
-            Phase::Rebuilding(_) | Phase::Absorbing(_) => {
-                Partial { rebuilding: true, void_below: self.dropped }
-            }
-        }
-    }
-}
 
 /// The slots of a shard that are not complete.
 #[derive(Debug, Default)]
 pub(crate) struct Rebuilds {
     /// Whether the metadata of all slots was read since the start.
-    pub(super) known: bool,
-    pub(super) slots: BTreeMap<Slot, SlotRebuild>,
+    pub(super) has_loaded_states: bool,
+    pub(super) slots: IncompleteSlots,
     /// Slots found to be set back since the last tick, with the peers' watermarks that showed it.
     pub(super) set_back: BTreeMap<Slot, Watermarks>,
     /// Whether a slot was found to be set back since the start, so that a new incarnation was taken.
     pub(super) was_set_back: bool,
-    /// Slots that this server does not keep any more, and whose data is still here.
-    pub(super) lost: BTreeSet<Slot>,
-    /// The rate limit for copying slots in layout changes.
-    pub(super) copies: RateLimit,
+    /// Slots that this server does not hold any more, and whose data is still here.
+    pub(super) to_drop: BTreeSet<Slot>,
     /// The log position of the last change of a slot's state.
-    pub(super) changed: Lsn,
+    pub(super) states_lsn: Lsn,
     due: VecDeque<Slot>,
     backing_off: BTreeSet<(u64, Slot)>,
     /// Slots that wait for an answer.
     active: BTreeSet<Slot>,
-    /// Pending requests to sources, by session.
-    pub(super) asked: BTreeMap<u64, (Slot, MemberNumber)>,
-    /// Offers of salvaged writes that have no answer yet.
-    pub(super) offers: BTreeMap<OpId, (Slot, MemberNumber)>,
-    /// Pages that are being read from this server's storage.
-    pub(super) pages: BTreeMap<JobId, Slot>,
-    /// The number of the latest rebuild. Results of earlier rebuilds of a slot carry lower numbers, and are ignored.
-    pub(super) rounds: u64,
-    /// Bytes that may be received before the next tick.
-    pub(super) budget: i64,
-    /// The average size of recent replies in bytes: the estimate for each pending request.
-    answer_bytes: usize,
+    pub(super) pending: PendingRequests,
+    /// Results of earlier attempts to fetch a slot carry lower numbers, and are ignored.
+    last_attempt: u64,
+    pub(super) budget: FetchBudget,
+    pub(super) rate: CopyRate,
+    pub(super) server: PageServer,
     /// Figures since the start.
     pub(super) counts: RebuildStats,
-    pub(super) served: Served,
-    share: CopyRate,
-}
-
-/// How a slot continues.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Next {
-    /// Immediately, with its next step.
-    On,
-    /// When an answer arrives.
-    Waits,
-    /// When the budget allows more requests. No reply is pending.
-    Paced,
-    /// When the rate limit for layout changes or for other data centres allows more copying. Other slots go first.
-    Slowed,
-    /// After a pause.
-    BacksOff,
-    /// Not at all: no work is left.
-    Ended,
 }
 
 impl Rebuilds {
     /// Whether there are, or may be, slots that are not complete.
     pub(crate) fn has_work(&self) -> bool {
-        let rebuilds = !self.slots.is_empty() || !self.set_back.is_empty() || !self.lost.is_empty();
-        !self.known || rebuilds || self.served.has_work()
+        let rebuilds = !self.slots.is_empty() || !self.set_back.is_empty() || !self.to_drop.is_empty();
+        !self.has_loaded_states || rebuilds || self.server.has_work()
     }
 
     /// Whether a slot is known to be incomplete.
-    pub(crate) fn holds(&self, slot: Slot) -> bool {
+    pub(super) fn is_incomplete(&self, slot: Slot) -> bool {
         !self.slots.is_empty() && self.slots.contains_key(&slot)
     }
 
     /// Starts work on a slot, or starts it again, in this phase.
     pub(super) fn begin(&mut self, slot: Slot, phase: Phase, cx: &mut Context<'_>) {
-        self.leave(slot, cx);
-        let work =
-            SlotRebuild { phase, paused_until_ms: 0, progress_ms: 0, dropped: Lsn(0), lacks: Vec::new() };
-        cx.set_partial(slot, Some(work.partial()));
-        self.slots.insert(slot, work);
+        self.end(slot, cx);
+        let rebuild =
+            SlotRebuild { phase, paused_until_ms: 0, progress_ms: 0, dropped: Lsn(0), awaited: Vec::new() };
+        cx.set_partial(slot, Some(rebuild.partial()));
+        self.slots.insert(slot, rebuild);
         self.due.push_back(slot);
     }
 
     /// Moves a slot to another phase. Replies to its pending requests will be ignored.
-    pub(super) fn set_phase(&mut self, slot: Slot, phase: Phase, cx: &mut Context<'_>) -> Next {
-        self.forget_pending(slot);
-        let work = self.slots.get_mut(&slot).expect("only a slot in work has a phase");
-        work.phase = phase;
-        cx.set_partial(slot, Some(work.partial()));
-        Next::On
+    fn set_phase(&mut self, slot: Slot, phase: Phase, cx: &mut Context<'_>) {
+        self.pending.forget(slot);
+        let rebuild = self.slots.get_mut(&slot).expect("only an incomplete slot has a phase");
+        rebuild.phase = phase;
+        cx.set_partial(slot, Some(rebuild.partial()));
     }
 
     /// Ends the work on a slot. Replies to its pending requests will be ignored.
-    pub(super) fn leave(&mut self, slot: Slot, cx: &mut Context<'_>) {
+    pub(super) fn end(&mut self, slot: Slot, cx: &mut Context<'_>) {
         // Its entries in `due` and `backing_off` stay, and are skipped when their turn comes.
         self.slots.remove(&slot);
         self.active.remove(&slot);
-        self.forget_pending(slot);
+        self.pending.forget(slot);
         cx.set_partial(slot, None);
     }
 
-    /// Forgets the pending requests of a slot, so that replies to them are ignored.
-    pub(super) fn forget_pending(&mut self, slot: Slot) {
-        self.asked.retain(|_, (other, _)| *other != slot);
-        self.offers.retain(|_, (other, _)| *other != slot);
-        self.pages.retain(|_, other| *other != slot);
+    /// Schedules the removal of a slot that this server no longer holds, unless nothing of the slot is stored.
+    pub(super) fn schedule_drop(&mut self, slot: Slot, cx: &Context<'_>) {
+        let is_empty = cx.sums(slot).is_some_and(|sums| sums.is_empty());
+        if !is_empty || cx.stored_meta(slot).state != SlotState::Complete {
+            self.to_drop.insert(slot);
+        }
     }
 
-    pub(super) fn work(&mut self, slot: Slot) -> Option<&mut SlotRebuild> {
-        self.slots.get_mut(&slot)
+    pub(super) fn phase(&self, slot: Slot) -> Option<&Phase> {
+        Some(&self.slots.get(&slot)?.phase)
     }
 
-    /// Whether the budget allows another request, on top of the expected replies to the pending requests.
-    pub(super) fn may_ask(&self) -> bool {
-        self.budget > (self.asked.len() * self.answer_bytes) as i64
+    pub(super) fn phase_mut(&mut self, slot: Slot) -> Option<&mut Phase> {
+        Some(&mut self.slots.get_mut(&slot)?.phase)
     }
 
-    /// Subtracts an answer from the budget.
-    pub(super) fn spend(&mut self, bytes: usize) {
-        let bytes = bytes + REBUILD_PAGE_BYTES;
-        self.budget -= bytes as i64;
-        self.answer_bytes = (3 * self.answer_bytes + bytes) / 4;
+    pub(super) fn fetching(&mut self, slot: Slot) -> Option<&mut Fetching> {
+        if let Phase::Fetching(fetching) = self.phase_mut(slot)? { Some(fetching) } else { None }
     }
 
-    /// Queues a slot according to how it continues.
-    fn turn(&mut self, slot: Slot, next: Next, now_ms: u64) {
-        let Some(work) = self.slots.get_mut(&slot) else { return };
-        match next {
-            Next::Waits => {
-                self.active.insert(slot);
-            }
-            Next::On | Next::Ended => {
-                self.active.remove(&slot);
-            }
-            Next::Paced => {
-                self.active.remove(&slot);
-                // The slot goes before slots that have not begun: fetched records become void when the GC watermark of
-                // a source rises, so the slot should be finished soon.
-                self.due.push_front(slot);
-            }
-            Next::Slowed => {
-                self.active.remove(&slot);
-                self.due.push_back(slot);
-            }
-            Next::BacksOff => {
-                self.active.remove(&slot);
-                work.paused_until_ms = now_ms + REBUILD_REST_MS;
-                self.backing_off.insert((work.paused_until_ms, slot));
+    pub(super) fn joining(&mut self, slot: Slot) -> Option<&mut BufferJoin> {
+        if let Phase::Joining(joining) = self.phase_mut(slot)? { Some(joining) } else { None }
+    }
+
+    /// Whether this attempt to fetch the slot is still under way.
+    pub(super) fn is_fetching(&self, slot: Slot, attempt: u64) -> bool {
+        matches!(self.phase(slot), Some(Phase::Fetching(fetching)) if fetching.attempt == attempt)
+    }
+
+    /// Queues a slot according to what it waits for.
+    fn enqueue(&mut self, slot: Slot, wait: WaitFor, now_ms: u64) {
+        self.active.remove(&slot);
+        match wait {
+            WaitFor::Answer => _ = self.active.insert(slot),
+            // The slot goes before slots that have not begun: fetched records become void when the GC watermark of
+            // a source rises, so the slot should be finished soon.
+            WaitFor::Budget => self.due.push_front(slot),
+            WaitFor::RateLimit => self.due.push_back(slot),
+            WaitFor::Backoff => {
+                let rebuild = self.slots.get_mut(&slot).expect("only an incomplete slot waits");
+                rebuild.paused_until_ms = now_ms + REBUILD_REST_MS;
+                self.backing_off.insert((rebuild.paused_until_ms, slot));
             }
         }
     }
 
-    /// Queues slots whose pause is over.
-    fn wake(&mut self, now_ms: u64) {
+    /// Queues slots whose pause is over, and repeats the requests that have timed out.
+    pub(super) fn run_timers(&mut self, cx: &mut Context<'_>) {
+        let now_ms = cx.now.mono_ms;
         while let Some(&(until_ms, slot)) = self.backing_off.first()
             && until_ms <= now_ms
         {
             self.backing_off.pop_first();
-            if self.slots.get(&slot).is_some_and(|work| work.paused_until_ms == until_ms) {
+            if self.slots.get(&slot).is_some_and(|rebuild| rebuild.paused_until_ms == until_ms) {
                 self.due.push_back(slot);
             }
         }
-    }
-
-    /// Slots that have waited too long for an answer.
-    fn late(&self, now_ms: u64) -> Vec<Slot> {
-        let late = |slot: &&Slot| {
-            self.slots.get(*slot).is_some_and(|work| work.progress_ms + REBUILD_TIMEOUT_MS <= now_ms)
+        let is_late = |slot: &&Slot| {
+            self.slots.get(*slot).is_some_and(|rebuild| rebuild.progress_ms + REBUILD_TIMEOUT_MS <= now_ms)
         };
-        self.active.iter().filter(late).copied().collect()
-    }
-
-    /// Time passed: finds incomplete slots, and advances the slots that are due.
-    pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
-        self.load_states(cx);
-        self.handle_set_back(cx);
-        self.drop_lost(cx);
-        let now_ms = cx.now.mono_ms;
-        let moves = is_copying(cx);
-        let share = self.share.tick(now_ms, cx.load, moves);
-        self.served.refill(share);
-        self.serve_waiting(cx);
-        if self.slots.is_empty() {
-            return;
-        }
-        // While a layout change copies and clients are served, unused budget does not accumulate: a burst would delay the clients.
-        let saved = if moves && cx.load.serving { share } else { REBUILD_SAVED_BYTES.get() };
-        self.budget = (self.budget + share as i64).min(saved as i64);
-        self.copies.refill(now_ms);
-        self.wake(now_ms);
-        for slot in self.late(now_ms) {
+        for slot in self.active.iter().filter(is_late).copied().collect::<Vec<_>>() {
             self.time_out_pending(slot);
-            self.rebuild_step(slot, cx);
+            self.advance(slot, cx);
         }
-        self.advance_due(cx);
     }
 
     /// Replies for a slot did not arrive in time. Its requests will be repeated.
     pub(super) fn time_out_pending(&mut self, slot: Slot) {
-        self.forget_pending(slot);
-        match self.work(slot).map(|work| &mut work.phase) {
-            Some(Phase::Salvaging(salvage)) => salvage.give_up(),
-            Some(Phase::Keeping(keeping)) => keeping.give_up(),
-            Some(Phase::Rebuilding(rebuilding)) => rebuilding.give_up(),
-            Some(Phase::Absorbing(absorbing)) => absorbing.give_up(),
-            _ => {}
+        self.pending.forget(slot);
+        match self.phase_mut(slot) {
+            Some(Phase::Salvaging(salvage)) => salvage.time_out(),
+            Some(Phase::Buffering(scan) | Phase::Joining(BufferJoin { scan, .. })) => scan.time_out(),
+            Some(Phase::Fetching(fetching)) => fetching.time_out(),
+            Some(Phase::Marking | Phase::Dropping { .. }) | None => {}
         }
     }
 
     /// Continues with slots that are due, as many at a time as the window and the budget allow.
     pub(super) fn advance_due(&mut self, cx: &mut Context<'_>) {
-        let window = match () {
-            () if is_copying(cx) && cx.load.serving => REBUILD_WINDOW_MOVING.get(),
-            () if cx.load.busy => REBUILD_WINDOW_BUSY.get(),
-            () => REBUILD_WINDOW.get(),
+        let window = if yields_to_clients(cx) {
+            REBUILD_WINDOW_MOVING.get()
+        } else if cx.load.busy {
+            REBUILD_WINDOW_BUSY.get()
+        } else {
+            REBUILD_WINDOW.get()
         };
-        let mut slowed = 0;
+        let mut rate_limited = 0;
         while self.active.len() < window
-            && slowed < REBUILD_WINDOW.get()
-            && self.may_ask()
+            && rate_limited < REBUILD_WINDOW.get()
+            && self.budget.allows(&self.pending)
             && let Some(slot) = self.due.pop_front()
         {
-            if !self.active.contains(&slot) {
-                slowed += usize::from(self.rebuild_step(slot, cx) == Next::Slowed);
+            if !self.active.contains(&slot) && self.advance(slot, cx) == Some(WaitFor::RateLimit) {
+                rate_limited += 1;
             }
         }
-    }
-
-    /// Advances a slot until it has to wait.
-    pub(super) fn rebuild_step(&mut self, slot: Slot, cx: &mut Context<'_>) -> Next {
-        let next = loop {
-            let Some(work) = self.work(slot) else { return Next::Ended };
-            work.progress_ms = cx.now.mono_ms;
-            let next = match &work.phase {
-                Phase::Marking => self.mark_damage(slot, cx),
-                Phase::Salvaging(_) => self.advance_salvage(slot, cx),
-                Phase::Keeping(_) => self.advance_keeping(slot, cx),
-                Phase::Dropping { has_watermarks } => {
-                    let has_watermarks = *has_watermarks;
-                    self.begin_rebuilding(slot, has_watermarks, cx)
-                }
-                Phase::Rebuilding(_) => self.ask_sources(slot, cx),
-                Phase::Absorbing(_) => self.advance_absorbing(slot, cx),
-            };
-            if next != Next::On {
-                break next;
-            }
-        };
-        self.turn(slot, next, cx.now.mono_ms);
-        next
     }
 
     /// Advances a slot whose reply or page has arrived, and then the slots that are due.
     pub(super) fn on_progress(&mut self, slot: Slot, cx: &mut Context<'_>) {
-        self.rebuild_step(slot, cx);
+        self.advance(slot, cx);
         self.advance_due(cx);
     }
 
-    /// Handles a page that was read for a local rebuild. Returns false if the page was read for something else.
-    pub(crate) fn rebuild_paged(&mut self, page: &Page, cx: &mut Context<'_>) -> bool {
-        let Some(slot) = self.pages.remove(&page.job) else { return false };
-        match self.work(slot).map(|work| &work.phase) {
-            Some(Phase::Salvaging(_)) => self.salvaged_page(slot, page, cx),
-            Some(Phase::Keeping(_)) => self.kept_page(slot, page, cx),
-            Some(Phase::Absorbing(_)) => self.buffer_page(slot, page, cx),
-            _ => return true,
+    /// Advances a slot as far as possible. Returns what it waits for, if anything.
+    pub(super) fn advance(&mut self, slot: Slot, cx: &mut Context<'_>) -> Option<WaitFor> {
+        while self.is_incomplete(slot) {
+            if let Err(wait) = self.finish_phase(slot, cx) {
+                self.enqueue(slot, wait, cx.now.mono_ms);
+                return Some(wait);
+            }
         }
-        self.on_progress(slot, cx);
-        true
+        None
     }
 
-    /// Reads a page for a slot: from the slot itself, or from its buffer.
-    pub(super) fn read_for_rebuild(
-        &mut self,
-        slot: Slot,
-        from: Slot,
-        (after, limit): (Option<Bytes>, PageLimit),
-        cx: &mut Context<'_>,
-    ) {
-        let job = cx.page(from, after, limit);
-        self.pages.insert(job, slot);
+    /// Does the work of a slot's phase. If that is done, enters the next phase.
+    fn finish_phase(&mut self, slot: Slot, cx: &mut Context<'_>) -> Result<(), WaitFor> {
+        let rebuild = self.slots.get_mut(&slot).expect("only an incomplete slot has a phase");
+        rebuild.progress_ms = cx.now.mono_ms;
+        match &mut rebuild.phase {
+            Phase::Marking => self.mark_damage(slot, cx)?,
+            Phase::Salvaging(salvage) => {
+                salvage.advance(slot, &mut rebuild.awaited, &mut self.pending, &mut self.counts, cx)?;
+                self.set_phase(slot, Phase::Dropping { has_watermarks: false }, cx);
+            }
+            Phase::Buffering(scan) => {
+                scan.advance_in_copy(slot, &mut self.pending, cx)?;
+                self.set_phase(slot, Phase::Dropping { has_watermarks: false }, cx);
+            }
+            &mut Phase::Dropping { has_watermarks } => {
+                rebuild.dropped = drop_old_copy(slot, has_watermarks, cx)?;
+                self.begin_fetching(slot, has_watermarks, cx);
+            }
+            Phase::Fetching(fetching) => {
+                fetching.advance(slot, &mut rebuild.awaited, &mut self.pending, &self.budget, cx)?;
+                self.begin_joining(slot, cx);
+            }
+            Phase::Joining(joining) => {
+                joining.scan.advance_in_buffer(slot, &mut self.pending, cx)?;
+                self.mark_complete(slot, cx)?;
+            }
+        }
+        Ok(())
     }
+
+    /// Notes in the slot metadata that a slot is damaged, and starts salvage.
+    pub(super) fn mark_damage(&mut self, slot: Slot, cx: &mut Context<'_>) -> Result<(), WaitFor> {
+        if !cx.admits_cleanup() {
+            return Err(WaitFor::Backoff);
+        }
+        let mut meta = cx.stored_meta(slot);
+        if meta.state != SlotState::Salvaging {
+            meta.state = SlotState::Salvaging;
+            cx.mark_slot(slot, &meta, false);
+        }
+        self.set_phase(slot, Phase::Salvaging(Salvage::default()), cx);
+        Ok(())
+    }
+
+    pub(super) fn begin_fetching(&mut self, slot: Slot, has_watermarks: bool, cx: &mut Context<'_>) {
+        self.last_attempt += 1;
+        self.set_phase(slot, Phase::Fetching(Fetching::new(self.last_attempt, has_watermarks)), cx);
+    }
+
+    pub(super) fn begin_joining(&mut self, slot: Slot, cx: &mut Context<'_>) {
+        let Fetching { attempt, has_watermarks, .. } =
+            *self.fetching(slot).expect("the caller has matched the phase");
+        let joining = BufferJoin { attempt, has_watermarks, scan: WriteScan::default() };
+        self.set_phase(slot, Phase::Joining(joining), cx);
+    }
+
+    /// Notes in the slot metadata that the slot is complete. From then on it is served.
+    ///
+    /// A GC round could make a slot complete too, since it gives each owner what any other owner has. But a round needs all
+    /// owners, and when all are up, the rebuild soon finishes anyway. So a round for an incomplete slot is void (rule R7).
+    pub(super) fn mark_complete(&mut self, slot: Slot, cx: &mut Context<'_>) -> Result<(), WaitFor> {
+        if !cx.admits_cleanup() {
+            return Err(WaitFor::Backoff);
+        }
+        let mut meta = cx.stored_meta(slot);
+        meta.state = SlotState::Complete;
+        self.states_lsn = cx.mark_slot(slot, &meta, false);
+        self.counts.slots_rebuilt += 1;
+        // Anti-entropy fetches the writes that the other owners have accepted since they sent their records.
+        self.end(slot, cx);
+        Ok(())
+    }
+
+    /// The current figures.
+    pub(crate) fn stats(&self) -> RebuildStats {
+        let rebuilds = || self.slots.values();
+        let rebuilding = rebuilds().filter(|rebuild| rebuild.phase.has_new_copy()).count();
+        RebuildStats {
+            slots_salvaging: (self.slots.len() - rebuilding) as u64,
+            slots_rebuilding: rebuilding as u64,
+            slots_waiting: rebuilds().filter(|rebuild| !rebuild.awaited.is_empty()).count() as u64,
+            ..self.counts
+        }
+    }
+
+    /// The slots that are not complete. `None` until the states of all slots were read.
+    pub(crate) fn incomplete(&self) -> Option<impl ExactSizeIterator<Item = Slot> + '_> {
+        self.has_loaded_states.then(|| self.slots.keys().copied())
+    }
+
+    /// For each other owner, how many slots that are not complete wait for it.
+    pub(crate) fn wait_for(&self) -> BTreeMap<MemberNumber, u64> {
+        let mut waits = BTreeMap::new();
+        for owner in self.slots.values().flat_map(|rebuild| &rebuild.awaited) {
+            *waits.entry(*owner).or_default() += 1;
+        }
+        waits
+    }
+}
+
+/// Removes the old copy of a slot, and returns the log position of the removal.
+fn drop_old_copy(slot: Slot, has_watermarks: bool, cx: &mut Context<'_>) -> Result<Lsn, WaitFor> {
+    // Removing the old copy also removes this server's own counters. So a new incarnation must be on disk first, or
+    // a dot could be used twice.
+    if cx.incarnations.is_changing() || !cx.admits_cleanup() || !cx.holds_with_others(slot) {
+        return Err(WaitFor::Backoff);
+    }
+    let mut meta = cx.stored_meta(slot);
+    meta.state = SlotState::Rebuilding { has_watermarks };
+    cx.drop_count(slot);
+    let keeps_data = cx.config.bug.is(Bug::GainedSlotKeepsData) && cx.gains(slot);
+    let lsn = cx.mark_slot(slot, &meta, !keeps_data);
+    Ok(if keeps_data { Lsn(0) } else { lsn })
 }

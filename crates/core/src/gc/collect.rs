@@ -21,19 +21,43 @@ use crate::{
     tree::{self, UnreadSpans},
     version::Record,
 };
-use alloc::{boxed::Box, vec::Vec};
+use alloc::boxed::Box;
 use bytes::Bytes;
 
+/// What a sweep has yet to read.
+#[derive(Debug)]
+enum SweepScope {
+    /// The whole slot, after a key or from its start.
+    Slot { after: Option<Bytes> },
+    /// The ranges of a large slot that are due.
+    Ranges(UnreadSpans),
+}
+
+impl SweepScope {
+    /// Moves past a page. Returns whether more is left. A read error ends the sweep.
+    fn advance(&mut self, page: &Page) -> bool {
+        match self {
+            SweepScope::Slot { after } => {
+                *after = page.records.last().map(|(key, _)| key.clone());
+                page.result == Ok(PageEnd::More) && after.is_some()
+            }
+            SweepScope::Ranges(spans) => {
+                let Ok(end) = page.end_by_hash() else { return false };
+                spans.advance(end);
+                !spans.is_empty()
+            }
+        }
+    }
+}
+
 /// The progress of a scan for garbage in one slot.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Sweep {
     /// The pending read of a page.
     job: Option<JobId>,
-    after: Option<Bytes>,
-    /// The ranges that are left, if the sweep reads only a part of a large slot.
-    spans: Option<UnreadSpans>,
+    scope: SweepScope,
     /// The slot had no candidates when the sweep began, so the sweep adds the keys that become collectable soon.
-    lists: bool,
+    adds_candidates: bool,
     /// How many records were read, and how many of them were collectable.
     read: usize,
     collectable: usize,
@@ -46,41 +70,40 @@ impl GarbageCollector {
         if self.collecting.contains(&slot) {
             return;
         }
-        if self.candidates.has_before(slot, watermark) {
+        if self.candidates.has_due(slot, watermark) {
             return self.collect_candidates(slot, watermark);
         }
-        let most = if busy { SWEEPS.get() / 8 } else { SWEEPS.get() };
-        let backs_off = self.swept.get(&slot).is_some_and(|until_ms| cx.now.mono_ms < *until_ms);
-        if self.sweeps.len() >= most || self.sweeps.contains_key(&slot) {
+        let limit = if busy { SWEEPS.get() / 8 } else { SWEEPS.get() };
+        let backs_off = self.sweep_backoffs.get(&slot).is_some_and(|until_ms| cx.now.mono_ms < *until_ms);
+        if self.sweeps.len() >= limit || self.sweeps.contains_key(&slot) {
             return;
         }
-        let spans = self.expiries.get_mut(&slot).and_then(|expiries| expiries.take_due(watermark));
-        if spans.is_none() {
-            if backs_off {
-                return;
+        let scope = match self.expiries.get_mut(&slot).and_then(|expiries| expiries.take_due(watermark)) {
+            Some(spans) => SweepScope::Ranges(spans),
+            None if backs_off => return,
+            None => {
+                if let Some(ranges) = cx.range_sums(slot) {
+                    self.expiries.insert(slot, RangeExpiries::new(ranges));
+                }
+                SweepScope::Slot { after: None }
             }
-            self.expiries.extend(cx.range_sums(slot).map(|ranges| (slot, RangeExpiries::new(ranges))));
-        }
-        self.sweeps.insert(slot, Sweep { lists: !self.candidates.has(slot), spans, ..Sweep::default() });
+        };
+        let adds_candidates = !self.candidates.has(slot);
+        self.sweeps.insert(slot, Sweep { job: None, scope, adds_candidates, read: 0, collectable: 0 });
     }
 
     /// Notes a key that becomes collectable when the GC watermark reaches `end`.
     pub(crate) fn note_expiry(&mut self, slot: Slot, key: Box<[u8]>, end: Hlc, cx: &Context<'_>) {
-        let unlisted = if cx.expires_soon(end) {
-            self.candidates.add(slot, key, end, candidate_bytes(cx))
-        } else {
-            Some(key)
-        };
-        if let Some(key) = unlisted
-            && let Some(expiries) = self.expiries.get_mut(&slot)
-        {
+        if cx.expires_soon(end) && self.candidates.has_room(&key, candidate_bytes(cx)) {
+            self.candidates.add(slot, key, end);
+        } else if let Some(expiries) = self.expiries.get_mut(&slot) {
             expiries.note(&key, end);
         }
     }
 
     /// The GC watermark of a slot has risen: schedules the candidates that it has reached.
     pub(crate) fn collect_candidates(&mut self, slot: Slot, watermark: Hlc) {
-        if self.candidates.has_before(slot, watermark) {
+        if self.candidates.has_due(slot, watermark) {
             self.collecting.insert(slot);
         }
     }
@@ -95,25 +118,25 @@ impl GarbageCollector {
         }
         let paced =
             if cx.load.serving { self.candidates.paced_keys(candidate_bytes(cx)) } else { usize::MAX };
-        self.forget_candidates(paced.min(if busy { GC_TICK_KEYS.get() / 2 } else { GC_TICK_KEYS.get() }), cx);
-        let waiting = self.sweeps.iter().filter(|(_, sweep)| sweep.job.is_none());
-        for slot in waiting.map(|(&slot, _)| slot).collect::<Vec<_>>() {
+        self.look_up_candidates(
+            paced.min(if busy { GC_TICK_KEYS.get() / 2 } else { GC_TICK_KEYS.get() }),
+            cx,
+        );
+        for (&slot, sweep) in self.sweeps.iter_mut().filter(|(_, sweep)| sweep.job.is_none()) {
             if self.budget <= 0 {
                 break;
             }
             self.budget -= SWEEP_PAGE_RECORDS as i64;
             let limit = PageLimit { records: SCRUB_RECORDS.get(), bytes: SCRUB_BYTES.get() };
-            if let Some(sweep) = self.sweeps.get_mut(&slot) {
-                sweep.job = Some(match &sweep.spans {
-                    Some(spans) => cx.page_by_hash(slot, spans.front(), KeyScope::All, limit),
-                    None => cx.page(slot, sweep.after.clone(), limit),
-                });
-            }
+            sweep.job = Some(match &sweep.scope {
+                SweepScope::Ranges(spans) => cx.page_by_hash(slot, spans.front(), KeyScope::All, limit),
+                SweepScope::Slot { after } => cx.page(slot, after.clone(), limit),
+            });
         }
     }
 
-    fn forget_candidates(&mut self, most: usize, cx: &mut Context<'_>) {
-        let mut left = most;
+    fn look_up_candidates(&mut self, limit: usize, cx: &mut Context<'_>) {
+        let mut left = limit;
         while left > 0
             && let Some(&slot) = self.collecting.first()
         {
@@ -122,9 +145,9 @@ impl GarbageCollector {
                 && let Some(key) = self.candidates.take(slot, watermark)
             {
                 left -= 1;
-                cx.look_up(slot, key, Task::Gc(Box::new(GcTask::Forget)));
+                cx.look_up(slot, key, Task::Gc(Box::new(GcTask::Collect)));
             }
-            if !self.candidates.has_before(slot, watermark) {
+            if !self.candidates.has_due(slot, watermark) {
                 self.collecting.remove(&slot);
             }
         }
@@ -136,15 +159,15 @@ impl GarbageCollector {
         let Some(sweep) = self.sweeps.get(&slot).filter(|sweep| sweep.job == Some(page.job)) else {
             return false;
         };
-        let (lists, watermark) = (sweep.lists, gc_watermark(slot, cx));
+        let (adds_candidates, watermark) = (sweep.adds_candidates, gc_watermark(slot, cx));
         let mut collectable = 0;
         for (key, record) in &page.records {
             let Ok(record) = Record::decode(record.clone()) else { continue };
             let Some(from) = tree::collectable_from(&record) else { continue };
             if from <= watermark {
                 collectable += 1;
-                cx.look_up(slot, key.clone(), Task::Gc(Box::new(GcTask::Forget)));
-            } else if lists && cx.expires_soon(from) {
+                cx.look_up(slot, key.clone(), Task::Gc(Box::new(GcTask::Collect)));
+            } else if adds_candidates && cx.expires_soon(from) {
                 self.note_expiry(slot, key[..].into(), from, cx);
             } else if let Some(expiries) = self.expiries.get_mut(&slot) {
                 expiries.note(key, from);
@@ -155,27 +178,18 @@ impl GarbageCollector {
         sweep.job = None;
         sweep.read += page.records.len();
         sweep.collectable += collectable;
-        if let Some(spans) = &mut sweep.spans
-            && let Ok(end) = page.end_by_hash()
-        {
-            spans.advance(end);
-            if !spans.is_empty() {
-                return true;
-            }
-        }
-        match (page.result, page.records.last()) {
-            (Ok(PageEnd::More), Some((last, _))) => sweep.after = Some(last.clone()),
-            _ => {
-                // A large slot with little to collect is read less often.
-                let in_vain = sweep.read.saturating_sub(sweep.collectable * SWEEP_READS_PER_KEY.get()) as u64;
-                let backoff_ms = SWEEP_PAUSE_MS + in_vain / SWEEP_RECORDS_PER_PAUSE_MS;
-                self.sweeps.remove(&slot);
-                self.counters.sweeps += 1;
-                // Sweeps of ranges must not put off the sweep of the whole slot for ever.
-                let until_ms = self.swept.entry(slot).or_default();
-                if *until_ms <= cx.now.mono_ms {
-                    *until_ms = cx.now.mono_ms + backoff_ms;
-                }
+        let has_more = sweep.scope.advance(page);
+        if !has_more {
+            // A large slot with little to collect is read less often.
+            let wasted_reads =
+                sweep.read.saturating_sub(sweep.collectable * SWEEP_READS_PER_KEY.get()) as u64;
+            let backoff_ms = SWEEP_PAUSE_MS + wasted_reads / SWEEP_RECORDS_PER_PAUSE_MS;
+            self.sweeps.remove(&slot);
+            self.counters.slots_swept += 1;
+            // Sweeps of ranges must not put off the sweep of the whole slot for ever.
+            let until_ms = self.sweep_backoffs.entry(slot).or_default();
+            if *until_ms <= cx.now.mono_ms {
+                *until_ms = cx.now.mono_ms + backoff_ms;
             }
         }
         true
@@ -191,12 +205,12 @@ impl GarbageCollector {
         cx: &mut Context<'_>,
     ) {
         match task {
-            GcTask::Forget => self.forget_record(slot, key, &current, cx),
+            GcTask::Collect => self.collect_record(slot, key, &current, cx),
             GcTask::Fetch(session, task) => self.fetch_task(session, (slot, key), task, current, cx),
         }
     }
 
-    fn forget_record(&mut self, slot: Slot, key: &Bytes, current: &Current, cx: &mut Context<'_>) {
+    fn collect_record(&mut self, slot: Slot, key: &Bytes, current: &Current, cx: &mut Context<'_>) {
         // A pending proposal may have been computed from the value that this record deletes.
         let is_needed =
             cx.acceptor().may_hold_proposal(slot, key) && !cx.config.bug.is(Bug::CollectedUnderProposal);
@@ -231,6 +245,8 @@ fn candidate_bytes(cx: &Context<'_>) -> usize {
 /// Whether a record may be removed: all its versions have expired, no older write that the record must suppress can
 /// still arrive, and the digest trees of the other owners no longer count the record.
 fn is_collectable(slot: Slot, record: &Record, cx: &Context<'_>) -> bool {
-    let from = tree::collectable_from(record).filter(|_| !record.is_empty());
-    cx.holds(slot) && cx.is_complete(slot) && from.is_some_and(|from| from <= gc_watermark(slot, cx))
+    !record.is_empty()
+        && cx.holds(slot)
+        && cx.is_complete(slot)
+        && tree::collectable_from(record).is_some_and(|from| from <= gc_watermark(slot, cx))
 }
