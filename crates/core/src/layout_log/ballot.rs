@@ -87,6 +87,14 @@ pub struct BallotOut {
     pub decided: Option<Bytes>,
 }
 
+#[derive(Debug)]
+enum BallotPhase {
+    /// Collects promises, and the highest accepted record that they report.
+    Prepare { highest_accepted: Option<AcceptedRecord> },
+    /// Collects acceptances of this record.
+    Accept { record: Bytes },
+}
+
 /// A proposal of this member.
 #[derive(Debug)]
 struct Proposal {
@@ -94,20 +102,11 @@ struct Proposal {
     /// The record to propose unless a promise reports an accepted one.
     own_record: Bytes,
     acceptors: Vec<MemberNumber>,
-    /// The highest accepted record that the promises report.
-    highest_accepted: Option<AcceptedRecord>,
+    phase: BallotPhase,
     /// The acceptors that have agreed in the present phase.
     agreed: BTreeSet<MemberNumber>,
-    /// The record of the accept phase; `None` in the prepare phase.
-    proposed: Option<Bytes>,
     /// When to try again with a higher number, in monotonic milliseconds.
     retry_ms: u64,
-}
-
-impl Proposal {
-    fn has_majority(&self) -> bool {
-        2 * self.agreed.len() > self.acceptors.len()
-    }
 }
 
 /// One member's two roles in Paxos: acceptor and proposer.
@@ -251,9 +250,8 @@ impl Ballot {
             number,
             own_record,
             acceptors: acceptors.clone(),
-            highest_accepted: None,
+            phase: BallotPhase::Prepare { highest_accepted: None },
             agreed: BTreeSet::new(),
-            proposed: None,
             // Jitter, so that duelling proposers do not preempt each other for ever.
             retry_ms: now_ms + BALLOT_TRY_MS + self.random.below(BALLOT_TRY_MS as usize) as u64,
         });
@@ -361,31 +359,31 @@ impl Ballot {
         if !proposal.acceptors.contains(&from) {
             return;
         }
-        match (answer, &proposal.proposed) {
-            (BallotStep::Promise(accepted), None) => {
+        let majority = proposal.acceptors.len() / 2 + 1;
+        match (answer, &mut proposal.phase) {
+            (BallotStep::Promise(accepted), BallotPhase::Prepare { highest_accepted }) => {
                 proposal.agreed.insert(from);
-                let known = proposal
-                    .highest_accepted
-                    .as_ref()
-                    .map_or(ProposalNumber::NONE, |highest_accepted| highest_accepted.number);
-                proposal.highest_accepted =
-                    accepted.filter(|it| it.number > known).or(proposal.highest_accepted.take());
-                if !proposal.has_majority() {
+                let highest = highest_accepted.as_ref().map_or(ProposalNumber::NONE, |it| it.number);
+                if accepted.as_ref().is_some_and(|it| it.number > highest) {
+                    *highest_accepted = accepted;
+                }
+                if proposal.agreed.len() < majority {
                     return;
                 }
-                let highest_accepted =
-                    proposal.highest_accepted.take().filter(|_| !self.bug.is(Bug::FoundVoteIgnored));
-                let record = highest_accepted
-                    .map_or_else(|| proposal.own_record.clone(), |highest_accepted| highest_accepted.record);
-                proposal.proposed = Some(record.clone());
+                let record = match highest_accepted.take() {
+                    Some(accepted) if !self.bug.is(Bug::FoundVoteIgnored) => accepted.record,
+                    _ => proposal.own_record.clone(),
+                };
+                proposal.phase = BallotPhase::Accept { record: record.clone() };
                 proposal.agreed.clear();
                 let acceptors = proposal.acceptors.clone();
                 self.broadcast(&acceptors, number, &BallotStep::Accept(record), now_ms, is_valid, out);
             }
-            (BallotStep::Accepted, Some(_)) => {
+            (BallotStep::Accepted, BallotPhase::Accept { record }) => {
                 proposal.agreed.insert(from);
-                if proposal.has_majority() {
-                    out.decided = self.proposal.take().and_then(|proposal| proposal.proposed);
+                if proposal.agreed.len() >= majority {
+                    out.decided = Some(record.clone());
+                    self.proposal = None;
                 }
             }
             (BallotStep::Denied(promised), _) => {

@@ -77,9 +77,9 @@ pub struct LayoutLogOut {
 /// One server's replica of the layout log.
 #[derive(Debug)]
 pub struct LayoutLog {
-    pub(super) me: MemberNumber,
+    me: MemberNumber,
     /// The newest record that all shards work under.
-    pub(super) newest: Arc<LayoutRecord>,
+    newest: Arc<LayoutRecord>,
     /// The record after `newest`, while the shards switch to it.
     entering: Option<Arc<LayoutRecord>>,
     /// Received records that follow `entering`.
@@ -94,7 +94,7 @@ pub struct LayoutLog {
     random: Random,
     /// Records are not requested again before this time, in monotonic milliseconds.
     asked_until_ms: u64,
-    pub(super) leaving: Removal,
+    removal: Removal,
 }
 
 impl LayoutLog {
@@ -118,7 +118,7 @@ impl LayoutLog {
             advance_ms: None,
             random: Random::new(seed ^ 1),
             asked_until_ms: 0,
-            leaving: Removal::default(),
+            removal: Removal::default(),
         }
     }
 
@@ -130,6 +130,21 @@ impl LayoutLog {
     /// The newest record that all shards work under.
     pub fn newest(&self) -> &Arc<LayoutRecord> {
         &self.newest
+    }
+
+    /// Whether this server is no member in the newest record.
+    pub fn has_left(&self) -> bool {
+        self.newest.member(self.me).is_none()
+    }
+
+    /// Whether this server was removed and a majority of the members knows that.
+    pub fn may_stop(&self) -> bool {
+        self.has_left() && self.removal.is_known_to_majority(&self.newest)
+    }
+
+    /// A member knows that this server has left.
+    pub fn informed(&mut self, member: MemberNumber) {
+        self.removal.note_informed(member);
     }
 
     /// Proposes the record for an operator's request. It replaces an undecided proposal of this
@@ -239,7 +254,8 @@ impl LayoutLog {
     /// the change that is under way.
     pub fn on_tick(&mut self, now_ms: u64) -> LayoutLogOut {
         if self.has_left() {
-            return LayoutLogOut { sends: self.poll_members(now_ms), ..LayoutLogOut::default() };
+            let sends = self.removal.poll_members(&self.newest, now_ms);
+            return LayoutLogOut { sends, ..LayoutLogOut::default() };
         }
         let is_valid = |record: &Bytes| is_valid(&self.newest, &self.decoded, record);
         let out = self.ballot.on_tick(now_ms, &is_valid);

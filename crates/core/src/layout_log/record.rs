@@ -136,7 +136,7 @@ impl LayoutRecord {
     fn holders_of(&self, layout: &Layout, next: &Layout) -> Option<Arc<Holders>> {
         let known = self.next.as_ref()?;
         let same = known.layout.places_keys_like(next) && self.layout.places_keys_like(layout);
-        self.holders.as_ref().filter(|_| same).cloned()
+        if same { self.holders.clone() } else { None }
     }
 
     /// The epoch, which is also that of its layouts.
@@ -177,8 +177,8 @@ impl LayoutRecord {
 
     /// The next owners of a slot, if requests need their level among them as well.
     pub fn joint_owners(&self, slot: Slot) -> Option<&[MemberNumber]> {
-        let next = self.next.as_ref().filter(|_| self.stage == Stage::Joint)?;
-        Some(next.layout.owners(slot))
+        let next = self.next.as_ref()?;
+        if self.stage == Stage::Joint { Some(next.layout.owners(slot)) } else { None }
     }
 
     /// A member of the current or the next layout.
@@ -276,9 +276,11 @@ impl LayoutRecord {
     /// The layout from which a cluster recovers after losing half of its members (rule R28): the
     /// present layout, or the next layout if no present member survives.
     pub fn recovered_from(&self, lost: &[MemberNumber]) -> &Arc<Layout> {
-        let is_left = self.layout.spec().members.iter().any(|member| !lost.contains(&member.number));
-        let next = self.next.as_ref().filter(|_| !is_left).map(|next| &next.layout);
-        next.unwrap_or(&self.layout)
+        let has_survivor = self.layout.spec().members.iter().any(|member| !lost.contains(&member.number));
+        match &self.next {
+            Some(next) if !has_survivor => &next.layout,
+            _ => &self.layout,
+        }
     }
 
     /// The record under which the survivors continue without the lost members.
@@ -328,9 +330,9 @@ impl LayoutRecord {
         if !record.follows(self) {
             return Err(InvalidStep::NotTheNext);
         }
-        let fits = match (self.stage, record.stage) {
+        let is_valid = match (self.stage, record.stage) {
             (Stage::Stable, Stage::Copy) => {
-                self.begins(record)?;
+                self.check_begin(record)?;
                 is_same(&self.layout, &record.layout)
             }
             // A change advances, is completed, or is aborted.
@@ -343,11 +345,11 @@ impl LayoutRecord {
             (_, Stage::Stable) if self.give_up().is_some_and(|next| next.is_same(record)) => true,
             _ => self.replaces_one_node(record),
         };
-        if fits { Ok(()) } else { Err(InvalidStep::BadStep) }
+        if is_valid { Ok(()) } else { Err(InvalidStep::BadStep) }
     }
 
     /// Checks that `record` begins a valid change from the current layout.
-    fn begins(&self, record: &LayoutRecord) -> Result<(), InvalidStep> {
+    fn check_begin(&self, record: &LayoutRecord) -> Result<(), InvalidStep> {
         let NextLayout { layout, dead } = record.next.as_ref().ok_or(InvalidStep::BadStep)?;
         let (old, new) = (self.layout.spec(), layout.spec());
         let same_cluster = (old.cluster, old.token_key, old.digest_key)
