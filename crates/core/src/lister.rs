@@ -44,7 +44,7 @@ pub(crate) const TYPED_MARK: u64 = 0xffff << 48;
 /// A list that is being made.
 #[derive(Debug)]
 struct Listing {
-    question: KeyListRequest,
+    request: KeyListRequest,
     /// The next slot to check.
     next: Option<Slot>,
     /// Slots that are being read.
@@ -83,8 +83,8 @@ pub(crate) struct Lister {
 enum KeySource {
     /// There are none.
     Nothing,
-    /// This stored slot.
-    Stored(Slot),
+    /// The slot itself, or the slot of its hints.
+    Scan(Slot),
     /// This server cannot tell.
     Unknown,
 }
@@ -105,49 +105,41 @@ impl Lister {
     }
 
     fn resume_unindexed(&mut self, cx: &mut Context<'_>) {
-        for question in core::mem::take(&mut self.unindexed) {
-            if question.requester.until_ms > cx.now.mono_ms {
-                self.asked(question, cx);
+        for request in core::mem::take(&mut self.unindexed) {
+            if request.requester.until_ms > cx.now.mono_ms {
+                self.asked(request, cx);
             }
         }
     }
 
     /// A coordinator asks for a list.
-    pub(crate) fn asked(&mut self, question: KeyListRequest, cx: &mut Context<'_>) {
-        match () {
-            () if question.scope.kind == ListKind::Tally => {
-                let tally = question
-                    .scope
-                    .databases
-                    .namespace()
-                    .filter(|it| Slot::from(*it) == question.from.slot)
-                    .and_then(|it| tally(it, cx));
-                answer(
-                    &question,
-                    tally
-                        .map(|it| KeyList { tally: Some(Box::new(it)), ..KeyList::empty(ListEnd::Complete) }),
-                    cx,
-                );
-            }
-            // A small slot would be read whole anyway.
-            () if index_state(&question, cx) == IndexState::Building
-                && cx.range_sums(question.from.slot).is_none()
-                && self.unindexed.len() < LISTS_WAITING.get() =>
-            {
-                self.unindexed.push(question)
-            }
-            () if self.lists.len() < LISTS_SERVED.get() => self.begin(question, cx),
-            () if self.waiting.len() < LISTS_WAITING.get() => self.waiting.push_back(question),
-            () => answer(&question, None, cx),
+    pub(crate) fn asked(&mut self, request: KeyListRequest, cx: &mut Context<'_>) {
+        if request.scope.kind == ListKind::Tally {
+            let tally = namespace_of(&request).and_then(|namespace| tally(namespace, cx));
+            let list =
+                tally.map(|it| KeyList { tally: Some(Box::new(it)), ..KeyList::empty(ListEnd::Complete) });
+            return answer(&request, list, cx);
+        }
+        // A small slot would be read whole anyway.
+        let awaits_index =
+            index_state(&request, cx) == IndexState::Building && cx.range_sums(request.from.slot).is_none();
+        if awaits_index && self.unindexed.len() < LISTS_WAITING.get() {
+            self.unindexed.push(request);
+        } else if self.lists.len() < LISTS_SERVED.get() {
+            self.begin(request, cx);
+        } else if self.waiting.len() < LISTS_WAITING.get() {
+            self.waiting.push_back(request);
+        } else {
+            answer(&request, None, cx);
         }
     }
 
-    fn begin(&mut self, question: KeyListRequest, cx: &mut Context<'_>) {
+    fn begin(&mut self, request: KeyListRequest, cx: &mut Context<'_>) {
         self.last += 1;
         let list = Listing {
-            next: Some(question.from.slot),
-            flushes: flushes_of(question.from.slot, question.scope, cx),
-            question,
+            next: Some(request.from.slot),
+            flushes: flushes_of(request.from.slot, request.scope, cx),
+            request,
             reading: 0,
             begun: 0,
             expected: 0,
@@ -173,13 +165,13 @@ impl Lister {
             match if is_known { source(slot, list, cx) } else { KeySource::Unknown } {
                 KeySource::Nothing => {}
                 KeySource::Unknown => list.lacking.push(slot),
-                KeySource::Stored(stored)
-                    if stored == list.question.from.slot
-                        && index_state(&list.question, cx) == IndexState::Ready =>
+                KeySource::Scan(stored)
+                    if stored == list.request.from.slot
+                        && index_state(&list.request, cx) == IndexState::Ready =>
                 {
                     list.take_index(slot, cx)
                 }
-                KeySource::Stored(stored) => {
+                KeySource::Scan(stored) => {
                     list.reading += 1;
                     list.begun += 1;
                     self.pages.insert(list.read_first_page(stored, cx), (number, slot));
@@ -190,7 +182,7 @@ impl Lister {
         if list.reading > 0 {
             return;
         }
-        let Listing { question, keys, next, upto, last, lacking, .. } =
+        let Listing { request, keys, next, upto, last, lacking, .. } =
             self.lists.remove(&number).expect("only a running list advances");
         let keys = keys.into_iter().map(|((_, key), digest)| (key, digest)).collect();
         let end = match (last, upto.or(next.map(Point::first))) {
@@ -199,7 +191,7 @@ impl Lister {
             // No slot is left, and no key was left out.
             (None, None) => ListEnd::Complete,
         };
-        answer(&question, Some(KeyList { keys, end, lacking, tally: None }), cx);
+        answer(&request, Some(KeyList { keys, end, lacking, tally: None }), cx);
     }
 
     /// Adds a page to its list. Returns false if the page was read for something else.
@@ -210,7 +202,7 @@ impl Lister {
         }
         let Some((number, slot)) = self.pages.remove(&page.job) else { return false };
         let Some(list) = self.lists.get_mut(&number) else { return true };
-        if list.question.requester.until_ms <= cx.now.mono_ms {
+        if list.request.requester.until_ms <= cx.now.mono_ms {
             // Nobody waits for the answer any more.
             self.lists.remove(&number);
         } else if page.result.is_err() || cx.withholds(slot) {
@@ -223,7 +215,7 @@ impl Lister {
             }
             list.take(page, cx);
             match (page.result, page.records.last()) {
-                (Ok(PageEnd::More), Some((last, _))) if list.goes_past(last) => {
+                (Ok(PageEnd::More), Some((last, _))) if list.continues_after(last) => {
                     let after = list.resume_after(slot, last);
                     self.pages.insert(cx.page(page.slot, Some(after), full_page()), (number, slot));
                 }
@@ -234,15 +226,18 @@ impl Lister {
             }
         }
         while self.lists.len() < LISTS_SERVED.get()
-            && let Some(question) = self.waiting.pop_front()
+            && let Some(request) = self.waiting.pop_front()
         {
-            if question.requester.until_ms > cx.now.mono_ms {
-                self.begin(question, cx);
+            if request.requester.until_ms > cx.now.mono_ms {
+                self.begin(request, cx);
             }
         }
         true
     }
 }
+
+/// Listed in place of the digest if only a read can tell whether the key exists.
+const NO_DIGEST: u64 = 0;
 
 /// Listed in place of the digest for a key of a namespace whose expiry is due, but not decided (rule R76).
 pub(crate) const OVERDUE_DIGEST: u64 = 1;
@@ -260,14 +255,13 @@ const NAMESPACE_RECORDS: Knob<u64> = knob!(NAMESPACE_RECORDS, 256, 1..=8);
 /// A list in the order of names ends after so many pages, however few keys match.
 const NAME_PAGES: Knob = knob!(NAME_PAGES, 32, 1..=4);
 
-/// Clients of one Redis expect a few keys in one reply. So up to this many keys of a namespace are listed at once, whatever is wanted.
+/// Standalone clients expect a few keys in one reply. So up to this many keys of a namespace are listed at once, whatever is wanted.
 pub(crate) const NAMESPACE_PAGE_KEYS: Knob = knob!(NAMESPACE_PAGE_KEYS, 512, 1..=8);
 
 impl Listing {
     /// With a name filter: how all listed stored keys begin.
     fn stored_prefix(&self) -> Option<Bytes> {
-        let (names, Databases::One(database)) =
-            (self.question.names.as_ref()?, self.question.scope.databases)
+        let (names, Databases::One(database)) = (self.request.names.as_ref()?, self.request.scope.databases)
         else {
             return None;
         };
@@ -275,7 +269,7 @@ impl Listing {
     }
 
     /// Whether a further page is read after one that ends with this key.
-    fn goes_past(&mut self, key: &Bytes) -> bool {
+    fn continues_after(&mut self, key: &Bytes) -> bool {
         let Some(prefix) = self.stored_prefix() else { return true };
         if *key > prefix && !key.starts_with(&prefix) || self.last.as_ref().is_some_and(|last| last <= key) {
             return false;
@@ -289,12 +283,12 @@ impl Listing {
     }
 
     fn take_index(&mut self, slot: Slot, cx: &Context<'_>) {
-        let is_small = count_keys(slot, self.question.scope.databases, &self.flushes, cx)
+        let is_small = count_keys(slot, self.request.scope.databases, &self.flushes, cx)
             <= NAMESPACE_PAGE_KEYS.get() as u64;
-        let wanted = self.keys.len() + self.question.wanted.max(LEAST_RECORDS.get() as usize);
-        for (&(hash, ref key), summary) in NameIndexes::keys(slot, self.question.from.hash, cx) {
-            let is_full = self.keys.len() >= wanted && !is_small && self.question.names.is_none();
-            if is_full && hash > self.question.from.hash || self.upto.is_some_and(|upto| upto.hash <= hash) {
+        let wanted = self.keys.len() + self.request.wanted.max(LEAST_RECORDS.get() as usize);
+        for (&(hash, ref key), summary) in NameIndexes::keys(slot, self.request.from.hash, cx) {
+            let is_full = self.keys.len() >= wanted && !is_small && self.request.names.is_none();
+            if is_full && hash > self.request.from.hash || self.upto.is_some_and(|upto| upto.hash <= hash) {
                 return self.end_before(Point { slot, hash });
             }
             if let Some(point) = self.point_of(key, cx) {
@@ -306,12 +300,12 @@ impl Listing {
     fn add_summary(&mut self, point: Point, key: &[u8], summary: &KeySummary, cx: &Context<'_>) {
         let digest = match &self.flushes {
             KnownFlushes::Marker(marker) if marker.deletes_origin(key, Some(summary.origin)) => return,
-            KnownFlushes::Unknown => 0,
+            KnownFlushes::Unknown => NO_DIGEST,
             _ if cx.now.wall_ms < summary.expires_ms => {
                 summary.digest | if summary.is_typed { TYPED_MARK } else { 0 }
             }
-            _ if self.question.scope.kind == ListKind::Stored => 0,
-            _ if crate::expiry::is_near(key, Some(summary.expires_ms), cx) => 0,
+            _ if self.request.scope.kind == ListKind::Stored => NO_DIGEST,
+            _ if crate::expiry::is_near(key, Some(summary.expires_ms), cx) => NO_DIGEST,
             _ if cx.decides_expiry(key) && cx.watermarks(point.slot).watermark < summary.collectable_from => {
                 OVERDUE_DIGEST
             }
@@ -321,8 +315,8 @@ impl Listing {
     }
 
     fn read_first_page(&self, stored: Slot, cx: &mut Context<'_>) -> JobId {
-        let KeyListRequest { from, wanted, scope: ListScope { databases, .. }, .. } = self.question;
-        if let Some((prefix, names)) = self.stored_prefix().zip(self.question.names.as_ref()) {
+        let KeyListRequest { from, wanted, scope: ListScope { databases, .. }, .. } = self.request;
+        if let Some((prefix, names)) = self.stored_prefix().zip(self.request.names.as_ref()) {
             return cx.page(stored, Some(key::before(&prefix).max(names.after.clone())), full_page());
         }
         if cx.range_sums(stored).is_none() {
@@ -346,7 +340,7 @@ impl Listing {
     /// The key after which the next page begins. It skips the pages of collections and other namespaces, which may be large.
     fn resume_after(&self, slot: Slot, last: &Bytes) -> Bytes {
         match key::namespace_of(last) {
-            Some(other) if Some(other) != self.question.scope.databases.namespace() => {
+            Some(other) if Some(other) != self.request.scope.databases.namespace() => {
                 [&other.key_prefix()[..], &[u8::MAX]].concat().into()
             }
             None if PageId::parse(slot, last).is_some() => {
@@ -360,8 +354,8 @@ impl Listing {
     fn next_slot(&mut self) -> Option<Slot> {
         loop {
             let slot = self.next.filter(|slot| self.upto.is_none_or(|upto| Point::first(*slot) < upto))?;
-            if self.question.ranges.iter().any(|(first, last)| (*first..=*last).contains(&slot)) {
-                if self.expected >= self.question.wanted as u64 || self.begun >= LIST_SLOTS.get() {
+            if self.request.ranges.iter().any(|(first, last)| (*first..=*last).contains(&slot)) {
+                if self.expected >= self.request.wanted as u64 || self.begun >= LIST_SLOTS.get() {
                     self.upto = Some(Point::first(slot));
                     return None;
                 }
@@ -380,7 +374,7 @@ impl Listing {
         let Some(keys) = cx.undecided_keys(slot) else { return cx.layout.owners(slot).len() != EARLY_OWNERS };
         for key in keys {
             if let Some(point) = self.point_of(key, cx) {
-                self.add(point, key, 0);
+                self.add(point, key, NO_DIGEST);
             }
         }
         true
@@ -388,21 +382,21 @@ impl Listing {
 
     /// The point of a key that belongs into this list.
     fn point_of(&self, key: &[u8], cx: &Context<'_>) -> Option<Point> {
-        let is_asked = |database| self.question.scope.databases.include(database);
+        let is_asked = |database| self.request.scope.databases.include(database);
         if !matches!(StoredKey::parse(key), StoredKey::Client(database, _) if is_asked(database)) {
             return None;
         }
-        if let Some(names) = &self.question.names {
+        if let Some(names) = &self.request.names {
             let (name, infix) = (key::name(key), &names.infix[..]);
             let has_infix =
                 || infix.is_empty() || name.windows(infix.len()).any(|it| it[0] == infix[0] && it == infix);
             let is_within = || names.after < key && self.last.as_ref().is_none_or(|last| key <= last);
             // With one point for all keys, the list is in the order of names.
             return (name.starts_with(&names.prefix) && has_infix() && is_within())
-                .then_some(self.question.from);
+                .then_some(self.request.from);
         }
         let point = Point::of(&cx.layout.spec().digest_key, key);
-        (point >= self.question.from && self.upto.is_none_or(|upto| point < upto)).then_some(point)
+        (point >= self.request.from && self.upto.is_none_or(|upto| point < upto)).then_some(point)
     }
 
     fn take(&mut self, page: &Page, cx: &Context<'_>) {
@@ -410,7 +404,7 @@ impl Listing {
             let Some(point) = self.point_of(key, cx) else { continue };
             if page.slot.keeps_hints() {
                 // Only a read can tell what the hints of a key amount to.
-                self.add(point, key, 0);
+                self.add(point, key, NO_DIGEST);
             } else if let Some(summary) = Record::decode(record.clone())
                 .ok()
                 .filter(|it| !self.flushes.marker().is_some_and(|marker| marker.deletes(key, it)))
@@ -428,13 +422,13 @@ impl Listing {
             digest
         });
         while self.keys.len() > LIST_KEYS.get() || self.bytes > LIST_BYTES.get() {
-            self.leave_last();
+            self.defer_last_keys();
         }
     }
 
     /// Leaves the last keys for the next list: all that have the same point.
-    fn leave_last(&mut self) {
-        if self.question.names.is_some() {
+    fn defer_last_keys(&mut self) {
+        if self.request.names.is_some() {
             self.bytes -= self.keys.pop_last().map_or(0, |((_, key), _)| key.len());
             let ((_, last), _) = self.keys.last_key_value().expect("one key alone fits into a list");
             self.last = Some(last.clone());
@@ -465,7 +459,10 @@ pub(crate) fn following(slot: Slot) -> Option<Slot> {
 
 /// `None`: this server cannot tell.
 fn tally(namespace: Namespace, cx: &mut Context<'_>) -> Option<KeyTally> {
-    let slot = Some(Slot::from(namespace)).filter(|slot| cx.holds(*slot) && !cx.withholds(*slot))?;
+    let slot = Slot::from(namespace);
+    if !cx.holds(slot) || cx.withholds(slot) {
+        return None;
+    }
     let flushes = KnownFlushes::of(slot, cx);
     let times = cx
         .undecided_keys(slot)?
@@ -478,19 +475,26 @@ fn tally(namespace: Namespace, cx: &mut Context<'_>) -> Option<KeyTally> {
         && discounted != tally
     {
         // The sum changes with each flushed key that gets its tombstone, so the owners compare their numbers instead.
-        let numbers = discounted.keys.numbers().iter().chain([&discounted.bytes]);
-        digest = digest.map(|_| {
-            cx.layout.spec().digest_key.name(&Vec::from_iter(numbers.flat_map(|it| it.to_le_bytes())))
-        });
+        if let Some(digest) = &mut digest {
+            let numbers = discounted.keys.numbers().iter().chain([&discounted.bytes]);
+            *digest =
+                cx.layout.spec().digest_key.name(&Vec::from_iter(numbers.flat_map(|it| it.to_le_bytes())));
+        }
         tally = discounted;
     }
-    let digest = digest.filter(|_| !matches!(flushes, KnownFlushes::Unknown));
+    if matches!(flushes, KnownFlushes::Unknown) {
+        digest = None;
+    }
     Some(KeyTally { open: times.reduce(|all, one| (all.0.min(one.0), all.1.max(one.1))), digest, ..tally })
 }
 
-fn index_state(question: &KeyListRequest, cx: &mut Context<'_>) -> IndexState {
-    let namespace = question.scope.databases.namespace().filter(|it| Slot::from(*it) == question.from.slot);
-    namespace.map_or(IndexState::Absent, |it| NameIndexes::request(it, cx))
+/// The namespace of a request, if the request begins in its slot.
+fn namespace_of(request: &KeyListRequest) -> Option<Namespace> {
+    request.scope.databases.namespace().filter(|it| Slot::from(*it) == request.from.slot)
+}
+
+fn index_state(request: &KeyListRequest, cx: &mut Context<'_>) -> IndexState {
+    namespace_of(request).map_or(IndexState::Absent, |it| NameIndexes::request(it, cx))
 }
 
 /// The flushes whose keys a list leaves out.
@@ -504,29 +508,33 @@ fn flushes_of(slot: Slot, scope: ListScope, cx: &mut Context<'_>) -> KnownFlushe
 
 fn count_keys(slot: Slot, databases: Databases, flushes: &KnownFlushes, cx: &Context<'_>) -> u64 {
     // A key can enter the records before the count of its batch does.
-    let is_current = |_: &_| cx.acceptor().open_proposal(&key::flush_marker(slot.number())).is_none();
-    let discounted = flushes.marker().filter(is_current).map(|marker| marker.discount(cx.hidden(slot)));
-    discounted.as_ref().unwrap_or(cx.hidden(slot)).keys_in(cx.live(slot), databases)
+    if let Some(marker) = flushes.marker()
+        && cx.acceptor().open_proposal(&key::flush_marker(slot.number())).is_none()
+    {
+        return marker.discount(cx.hidden(slot)).keys_in(cx.live(slot), databases);
+    }
+    cx.hidden(slot).keys_in(cx.live(slot), databases)
 }
 
 fn source(slot: Slot, list: &Listing, cx: &Context<'_>) -> KeySource {
-    let has_keys = || count_keys(slot, list.question.scope.databases, &list.flushes, cx) > 0;
-    match () {
-        () if cx.withholds(slot) => KeySource::Unknown,
+    let has_keys = || count_keys(slot, list.request.scope.databases, &list.flushes, cx) > 0;
+    if cx.withholds(slot) {
+        KeySource::Unknown
+    } else if cx.holds(slot) {
         // Without sums, the number of live keys may be wrong too.
-        () if cx.holds(slot) && (has_keys() || !cx.has_sums(slot)) => KeySource::Stored(slot),
-        () if cx.holds(slot) => KeySource::Nothing,
-        () if !cx.stands_in(slot) => KeySource::Unknown,
-        () if cx.live(slot.hints()) > 0 => KeySource::Stored(slot.hints()),
-        () => KeySource::Nothing,
+        if has_keys() || !cx.has_sums(slot) { KeySource::Scan(slot) } else { KeySource::Nothing }
+    } else if cx.stands_in(slot) {
+        if cx.live(slot.hints()) > 0 { KeySource::Scan(slot.hints()) } else { KeySource::Nothing }
+    } else {
+        KeySource::Unknown
     }
 }
 
 /// Answers a coordinator. `None` refuses the request because the queue is full.
-fn answer(question: &KeyListRequest, list: Option<KeyList>, cx: &mut Context<'_>) {
-    let Requester { from, op, .. } = question.requester;
+fn answer(request: &KeyListRequest, list: Option<KeyList>, cx: &mut Context<'_>) {
+    let Requester { from, op, .. } = request.requester;
     match from == cx.config.me {
         true => cx.queue_step(Step::Listed(op, list)),
-        false => cx.send(from, Some(question.from.slot), 0, Body::ListAck { op, list }),
+        false => cx.send(from, Some(request.from.slot), 0, Body::ListAck { op, list }),
     }
 }

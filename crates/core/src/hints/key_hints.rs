@@ -86,7 +86,7 @@ impl KeyHints {
     }
 
     /// Adds targets to all hints, and drops those that a later hint then supersedes for all their targets.
-    pub(crate) fn widen(&mut self, targets: &[MemberNumber]) {
+    pub(crate) fn add_targets(&mut self, targets: &[MemberNumber]) {
         if targets.is_empty() {
             return;
         }
@@ -100,14 +100,14 @@ impl KeyHints {
         }
     }
 
-    /// Whether [`KeyHints::widen`] would change anything.
+    /// Whether [`KeyHints::add_targets`] would change anything.
     pub(crate) fn lacks_targets(&self, targets: &[MemberNumber]) -> bool {
         let lacks = |hint: &Hint| targets.iter().any(|target| !hint.targets.contains(target));
         self.hints.iter().any(lacks)
     }
 
     /// Drops the hints that have at most `most` targets left. Returns whether that changes anything.
-    pub(crate) fn drop_missed_by(&mut self, most: usize) -> bool {
+    pub(crate) fn drop_with_few_targets(&mut self, most: usize) -> bool {
         let before = self.hints.len();
         self.hints.retain(|hint| hint.targets.len() > most);
         before != self.hints.len()

@@ -3,9 +3,9 @@
 
 use super::{
     key_hints::{Hint, KeyHints},
-    moving::Moving,
+    moving::Retargeting,
 };
-use crate::{config::HintBudget, hlc::Hlc, ids::MemberNumber, slot::Slot};
+use crate::{config::HintBudget, hlc::Hlc, ids::MemberNumber, slot::Slot, version::Write};
 use alloc::collections::{BTreeMap, BTreeSet};
 
 /// What a hint costs in addition to its key and value.
@@ -87,13 +87,13 @@ impl Ledger {
     }
 
     /// Whether all hints are counted.
-    pub(super) fn is_counted(&self) -> bool {
+    pub(super) fn has_counted_all(&self) -> bool {
         self.uncounted.as_ref().is_some_and(BTreeSet::is_empty)
     }
 
     /// Whether this shard certainly has no hints. False until all slots are counted.
     pub(super) fn is_empty(&self) -> bool {
-        self.is_counted() && self.counts.is_empty()
+        self.has_counted_all() && self.counts.is_empty()
     }
 
     /// The slots that hold hints, or may hold some.
@@ -110,13 +110,13 @@ impl Ledger {
     }
 
     /// Whether all hints of the slot are counted.
-    pub(crate) fn knows(&self, slot: Slot) -> bool {
+    pub(crate) fn has_counted(&self, slot: Slot) -> bool {
         self.uncounted.as_ref().is_some_and(|slots| !slots.contains(&slot))
     }
 
-    /// Admission: whether the budget allows this hint for these owners.
-    pub(crate) fn admits(&self, budget: HintBudget, targets: &[MemberNumber], hint: &Hint) -> bool {
-        let bytes = bytes(hint);
+    /// Admission: whether the budget allows a hint with this write for these owners.
+    pub(crate) fn admits(&self, budget: HintBudget, targets: &[MemberNumber], write: &Write) -> bool {
+        let bytes = bytes(write);
         let held = |target| self.targets.get(target).map_or(0, |held| held.bytes);
         self.bytes + bytes * targets.len() as u64 <= budget.total_bytes
             && targets.iter().all(|target| held(target) + bytes <= budget.target_bytes)
@@ -129,7 +129,7 @@ impl Ledger {
     }
 
     pub(super) fn add(&mut self, slot: Slot, hint: &Hint) {
-        let bytes = bytes(hint);
+        let bytes = bytes(&hint.write);
         for &target in &hint.targets {
             let count = self.counts.entry((target, slot)).or_default();
             count.hints += 1;
@@ -145,29 +145,29 @@ impl Ledger {
     }
 
     fn remove(&mut self, slot: Slot, hint: &Hint) {
-        let bytes = bytes(hint);
+        let bytes = bytes(&hint.write);
         for &target in &hint.targets {
             self.forget_time(target, hint.write.time);
             let Some(count) = self.counts.get_mut(&(target, slot)) else { continue };
             if count.hints <= 1 || count.bytes <= bytes {
                 // Remove the whole count. It can be too low, if hints that were counted as lost are readable after all.
                 let count = self.counts.remove(&(target, slot)).unwrap_or_default();
-                self.spend(target, count);
+                self.subtract(target, count);
                 continue;
             }
             count.hints -= 1;
             count.bytes -= bytes;
-            self.spend(target, Count { hints: 1, bytes });
+            self.subtract(target, Count { hints: 1, bytes });
         }
         if let Some(times) = self.slot_times.get_mut(&slot) {
-            take(times, hint.write.time);
+            decrement(times, hint.write.time);
         }
         self.forget_times_if_empty(slot);
     }
 
     fn forget_time(&mut self, target: MemberNumber, time: Hlc) {
         if let Some(times) = self.times.get_mut(&target) {
-            take(times, time);
+            decrement(times, time);
         }
     }
 
@@ -180,7 +180,7 @@ impl Ledger {
     }
 
     /// The earliest time of the hints of a slot. Correct only once all hints of the slot are counted.
-    pub(crate) fn lowest(&self, slot: Slot) -> Option<Hlc> {
+    pub(crate) fn oldest_time(&self, slot: Slot) -> Option<Hlc> {
         self.slot_times.get(&slot)?.keys().next().copied()
     }
 
@@ -202,23 +202,28 @@ impl Ledger {
 
     /// The first slot from `from` on that holds hints for this owner. Slots that are not counted yet are left out,
     /// because hints that change during the counting would be counted twice.
-    pub(super) fn slot_for(&self, target: MemberNumber, from: Option<Slot>, moving: &Moving) -> Option<Slot> {
-        let first = (target, from.unwrap_or(Slot::FIRST));
+    pub(super) fn slot_for(
+        &self,
+        target: MemberNumber,
+        from: Slot,
+        retargeting: &Retargeting,
+    ) -> Option<Slot> {
+        let first = (target, from);
         let last = (target, Slot::LAST);
         let mut slots = self.counts.range(first..=last).map(|(&(_, slot), _)| slot);
-        slots.find(|&slot| self.knows(slot) && !moving.holds_back(slot))
+        slots.find(|&slot| self.has_counted(slot) && !retargeting.includes(slot))
     }
 
     /// The hints of a slot for this owner cannot be read: removes them from the ledger and counts them as lost.
-    pub(super) fn give_up(&mut self, target: MemberNumber, slot: Slot) {
+    pub(super) fn note_lost(&mut self, target: MemberNumber, slot: Slot) {
         let Some(count) = self.counts.remove(&(target, slot)) else { return };
-        self.spend(target, count);
+        self.subtract(target, count);
         self.lost += count.hints;
         self.forget_times_if_empty(slot);
     }
 
     /// Subtracts hints that are no longer held.
-    fn spend(&mut self, target: MemberNumber, Count { hints, bytes }: Count) {
+    fn subtract(&mut self, target: MemberNumber, Count { hints, bytes }: Count) {
         self.held -= hints;
         self.bytes -= bytes;
         if let Some(total) = self.targets.get_mut(&target) {
@@ -259,12 +264,12 @@ impl Ledger {
             let sum = slots.map(|(_, count)| count).fold((0, 0), add);
             assert_eq!((total.hints, total.bytes), sum, "the hints for {target} are counted");
         }
-        assert!(self.counts.keys().all(|(_, slot)| self.lowest(*slot).is_some()), "hints hold GC back");
+        assert!(self.counts.keys().all(|(_, slot)| self.oldest_time(*slot).is_some()), "hints hold GC back");
     }
 }
 
 /// Decrements the count for this timestamp.
-fn take(times: &mut BTreeMap<Hlc, u32>, time: Hlc) {
+fn decrement(times: &mut BTreeMap<Hlc, u32>, time: Hlc) {
     if let Some(count) = times.get_mut(&time) {
         *count -= 1;
         if *count == 0 {
@@ -274,6 +279,6 @@ fn take(times: &mut BTreeMap<Hlc, u32>, time: Hlc) {
 }
 
 /// The size that a hint is charged with, for each of its targets.
-fn bytes(hint: &Hint) -> u64 {
-    HINT_OVERHEAD_BYTES + (hint.write.key.len() + hint.write.value_bytes()) as u64
+fn bytes(write: &Write) -> u64 {
+    HINT_OVERHEAD_BYTES + (write.key.len() + write.value_bytes()) as u64
 }

@@ -41,7 +41,7 @@ use crate::{
 use alloc::collections::BTreeMap;
 use behind::Behind;
 use ledger::Ledger;
-use moving::Moving;
+use moving::Retargeting;
 use receive::Receiving;
 use replay::Replays;
 
@@ -56,7 +56,7 @@ pub(crate) struct Hints {
     pages: BTreeMap<JobId, replay::PagePurpose>,
     /// The floors that this server has promised as a stand-in since it started.
     promised: BTreeMap<Slot, Hlc>,
-    moving: Moving,
+    retargeting: Retargeting,
     /// The log position at which the last delivered hint was removed.
     handed_over: Lsn,
 }

@@ -18,17 +18,17 @@ use alloc::collections::BTreeSet;
 
 /// Slots whose hints get more targets.
 #[derive(Debug, Default)]
-pub(super) struct Moving {
+pub(super) struct Retargeting {
     slots: BTreeSet<Slot>,
     cursor: Cursor,
     reading: bool,
     /// The current pass over the slot has found a hint that lacks targets, so another pass follows.
-    changed: bool,
+    needs_another_pass: bool,
 }
 
-impl Moving {
-    /// Whether delivery of the slot's hints is suspended while their targets change.
-    pub(super) fn holds_back(&self, slot: Slot) -> bool {
+impl Retargeting {
+    /// Whether the targets of the slot's hints are changing. Their delivery is suspended meanwhile.
+    pub(super) fn includes(&self, slot: Slot) -> bool {
         !self.slots.is_empty() && self.slots.contains(&slot)
     }
 }
@@ -39,71 +39,74 @@ impl Hints {
         self.forget_deliveries(cx);
         let now = cx.clock.read(cx.now);
         let me = cx.config.me;
-        let old = |slot| before.stand_ins(slot).contains(&me);
+        let was_stand_in = |slot| before.stand_ins(slot).contains(&me);
         // For slots in which this server becomes a stand-in, GC rounds may have passed earlier times without asking it.
-        let begins = Slot::all().filter(|slot| slot.cell() % cx.config.shards == cx.config.shard);
-        let begins = begins.filter(|slot| cx.stands_in(*slot) && !old(*slot));
+        let slots = Slot::all().filter(|slot| cx.config.is_in_shard(*slot));
+        let slots = slots.filter(|slot| cx.stands_in(*slot) && !was_stand_in(*slot));
         if !cx.config.bug.is(Bug::NewStandInTakesOldWrites) {
-            self.promised.extend(begins.map(|slot| (slot, now)));
+            self.promised.extend(slots.map(|slot| (slot, now)));
         }
-        self.begin_moving(cx);
+        self.begin_retargeting(cx);
     }
 
     /// Finds the slots whose hints get more targets. Also runs after a start, which may fall into a layout change.
-    pub(super) fn begin_moving(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn begin_retargeting(&mut self, cx: &mut Context<'_>) {
         let me = cx.config.me;
-        self.moving = Moving::default();
+        self.retargeting = Retargeting::default();
         // A page of the previous pass may begin in the middle of its slot.
-        self.pages.retain(|_, purpose| *purpose != PagePurpose::Move);
-        let widens = cx.layout_record.stage() == Stage::Joint && !cx.config.bug.is(Bug::HintsNotForNewOwners);
-        let moves = |slot: &Slot| match widens {
+        self.pages.retain(|_, purpose| *purpose != PagePurpose::Retarget);
+        let adds_new_owners =
+            cx.layout_record.stage() == Stage::Joint && !cx.config.bug.is(Bug::HintsNotForNewOwners);
+        let needs_targets = |slot: &Slot| match adds_new_owners {
             true => cx.layout_record.holders(*slot).len() > cx.layout.owners(*slot).len(),
             false => cx.layout_record.leaves(me) && cx.layout_record.stage() == Stage::Copy,
         };
-        self.moving.slots = self.ledger.slots().into_iter().filter(moves).collect();
+        self.retargeting.slots = self.ledger.slots().into_iter().filter(needs_targets).collect();
     }
 
     /// The owners that every hint of a slot must have as targets, unless they have the write already.
     pub(super) fn added_targets(&self, slot: Slot, cx: &Context<'_>) -> Targets {
         let owners = cx.layout.owners(slot);
-        match () {
-            () if !self.moving.holds_back(slot) => Targets::new(),
-            () if cx.layout_record.leaves(cx.config.me) => owners.iter().copied().collect(),
-            () => cx.layout_record.holders(slot).iter().copied().filter(|it| !owners.contains(it)).collect(),
+        if !self.retargeting.includes(slot) {
+            Targets::new()
+        } else if cx.layout_record.leaves(cx.config.me) {
+            owners.iter().copied().collect()
+        } else {
+            cx.layout_record.holders(slot).iter().copied().filter(|it| !owners.contains(it)).collect()
         }
     }
 
     /// Time passed: reads the next slot whose hints get more targets.
     pub(super) fn advance_retargeting(&mut self, cx: &mut Context<'_>) {
-        let Some(&slot) = self.moving.slots.first() else { return };
-        if !self.moving.reading && self.ledger.knows(slot) && cx.admits_cleanup() {
-            self.moving.reading = true;
-            let (after, limit) = self.moving.cursor.next();
+        let Some(&slot) = self.retargeting.slots.first() else { return };
+        if !self.retargeting.reading && self.ledger.has_counted(slot) && cx.admits_cleanup() {
+            self.retargeting.reading = true;
+            let (after, limit) = self.retargeting.cursor.next();
             let job = cx.page(slot.hints(), after, limit);
-            self.pages.insert(job, PagePurpose::Move);
+            self.pages.insert(job, PagePurpose::Retarget);
         }
     }
 
     /// Handles a page of hints that may need more targets.
-    pub(super) fn moved_page(&mut self, page: &Page, cx: &mut Context<'_>) {
+    pub(super) fn retarget_page(&mut self, page: &Page, cx: &mut Context<'_>) {
         let slot = page.slot.of_keys();
-        self.moving.reading = false;
-        if self.moving.slots.first() != Some(&slot) {
+        self.retargeting.reading = false;
+        if self.retargeting.slots.first() != Some(&slot) {
             return;
         }
         let added = self.added_targets(slot, cx);
-        let (records, progress) = self.moving.cursor.read(page);
+        let (records, progress) = self.retargeting.cursor.read(page);
         for (key, record) in records {
             let held = KeyHints::decode(record.clone()).unwrap_or_default();
             if held.lacks_targets(&added) {
-                self.moving.changed = true;
+                self.retargeting.needs_another_pass = true;
                 cx.look_up_hints(slot, key.clone(), HintTask::Retarget);
             }
         }
         if progress == Progress::Done {
-            self.moving.cursor = Cursor::default();
-            if !core::mem::take(&mut self.moving.changed) {
-                self.moving.slots.remove(&slot);
+            self.retargeting.cursor = Cursor::default();
+            if !core::mem::take(&mut self.retargeting.needs_another_pass) {
+                self.retargeting.slots.remove(&slot);
             }
         }
         self.advance_retargeting(cx);
@@ -118,6 +121,6 @@ impl Hints {
     /// Whether this server has hints only in slots for which it is a stand-in. It accepts no other hints, so that stays
     /// true under this layout record.
     pub(crate) fn are_in_place(&self, cx: &Context<'_>) -> bool {
-        self.ledger.is_counted() && self.ledger.slots().iter().all(|slot| cx.stands_in(*slot))
+        self.ledger.has_counted_all() && self.ledger.slots().iter().all(|slot| cx.stands_in(*slot))
     }
 }

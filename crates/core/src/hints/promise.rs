@@ -15,20 +15,22 @@ use crate::{
 impl Hints {
     /// Below this time, this server neither accepts nor mints writes for the slot as a stand-in.
     pub(super) fn promised(&self, slot: Slot, cx: &Context<'_>) -> Hlc {
-        let before = crate::clock::promisable(cx.config.clock_floor);
-        self.promised.get(&slot).map_or(before, |promised| before.max(*promised))
+        let at_start = crate::clock::promisable(cx.config.clock_floor);
+        self.promised.get(&slot).map_or(at_start, |promised| at_start.max(*promised))
     }
 
     /// The floor of this server for a GC round: it will not send or create a write below it. If this server is a
     /// stand-in of the slot, that is a promise. `None`: the hints of the slot are not all counted yet.
     pub(crate) fn floor(&mut self, slot: Slot, cx: &Context<'_>) -> Option<Hlc> {
-        if !self.ledger.knows(slot) {
+        if !self.ledger.has_counted(slot) {
             return None;
         }
-        let ignores = cx.config.bug.is(Bug::FloorIgnoresHints);
         // An accepted proposal may still take effect, like a hint.
-        let oldest = self.ledger.lowest(slot).into_iter().chain(cx.oldest_proposal(slot)).min();
-        let held = oldest.filter(|_| !ignores).into_iter().chain(ObservedSlots::gc_floor(slot, cx)).min();
+        let mut oldest = self.ledger.oldest_time(slot).into_iter().chain(cx.oldest_proposal(slot)).min();
+        if cx.config.bug.is(Bug::FloorIgnoresHints) {
+            oldest = None;
+        }
+        let held = oldest.into_iter().chain(ObservedSlots::gc_floor(slot, cx)).min();
         if !cx.stands_in(slot) {
             // No promise is needed: an owner mints and accepts nothing below its write fence. Hints from an earlier layout count.
             return Some(held.unwrap_or(Hlc(u64::MAX)));

@@ -72,9 +72,9 @@ impl Hints {
         writes: Vec<Write>,
         cx: &mut Context<'_>,
     ) {
-        let owner = cx.holds(slot);
+        let is_holder = cx.holds(slot);
         let receiving = &self.receiving;
-        let full =
+        let is_full =
             receiving.open.len() >= DELIVERIES.get() || receiving.throttled_bytes >= UNANSWERED_BYTES.get();
         let receipt = Receipt {
             to: from,
@@ -85,8 +85,8 @@ impl Hints {
             left: writes.len(),
             lsn: Lsn(0),
         };
-        let strays = writes.iter().any(|write| Slot::of(&write.key) != slot);
-        if !owner || full || strays || writes.is_empty() {
+        let has_foreign_keys = writes.iter().any(|write| Slot::of(&write.key) != slot);
+        if !is_holder || is_full || has_foreign_keys || writes.is_empty() {
             return self.send_receipt(receipt, cx);
         }
         self.receiving.open.insert((from, op), receipt);
@@ -120,7 +120,7 @@ impl Hints {
             && lsn > Lsn(0)
             && let Some(receipt) = self.receiving.open.get_mut(&(from, op))
         {
-            // The full price of the longest value would delay the next answer beyond its sender's timeout.
+            // Charging a very long value in full would delay the next answer beyond its sender's timeout.
             receipt.bytes += write.key.len() + write.value_bytes().min(UNANSWERED_BYTES.get() / 4);
         }
         self.hint_judged((from, op, at), verdict, lsn, cx);

@@ -36,7 +36,7 @@ pub(super) enum PagePurpose {
     /// To deliver the hints for an owner.
     Walk(MemberNumber),
     /// To give the hints more targets.
-    Move,
+    Retarget,
 }
 
 /// All deliveries of a shard.
@@ -115,12 +115,12 @@ impl Hints {
             let held = held.collect();
             cx.begin_loading_proposals(&held);
             self.ledger.begin(held);
-            self.begin_moving(cx);
+            self.begin_retargeting(cx);
         }
         self.count_hints(cx);
         self.advance_retargeting(cx);
         self.grant_deliveries(cx);
-        self.give_up_deliveries(cx);
+        self.time_out_deliveries(cx);
         self.notify_behind(cx);
         let targets: Vec<MemberNumber> = self.ledger.targets().map(|(target, _)| target).collect();
         self.replays.walks.retain(|target, walk| walk.reading || targets.contains(target));
@@ -133,8 +133,8 @@ impl Hints {
     /// the same differences later.
     fn notify_behind(&mut self, cx: &mut Context<'_>) {
         let live = self.behind.iter().filter(|(owner, _)| cx.liveness.is_live(*owner));
-        let told: Vec<(MemberNumber, Slot)> = live.take(BEHIND_PER_TICK.get()).collect();
-        for (owner, slot) in told {
+        let behind: Vec<(MemberNumber, Slot)> = live.take(BEHIND_PER_TICK.get()).collect();
+        for (owner, slot) in behind {
             self.behind.notified(owner, slot);
             cx.send(owner, Some(slot), 0, Body::Behind);
         }
@@ -158,16 +158,16 @@ impl Hints {
         match purpose {
             PagePurpose::Ledger => {
                 cx.load_proposals(page);
-                self.hints_counted(page, cx);
+                self.count_page(page, cx);
                 self.count_hints(cx);
             }
-            PagePurpose::Walk(target) => self.walked(target, page, cx),
-            PagePurpose::Move => self.moved_page(page, cx),
+            PagePurpose::Walk(target) => self.take_walk_page(target, page, cx),
+            PagePurpose::Retarget => self.retarget_page(page, cx),
         }
         true
     }
 
-    fn hints_counted(&mut self, page: &Page, cx: &mut Context<'_>) {
+    fn count_page(&mut self, page: &Page, cx: &mut Context<'_>) {
         let slot = page.slot.of_keys();
         let replays = &mut self.replays;
         replays.counting = false;
@@ -197,7 +197,7 @@ impl Hints {
         if walk.reading || walk.paused_until_ms > now_ms {
             return;
         }
-        let next = walk.slot.or_else(|| self.ledger.slot_for(target, None, &self.moving));
+        let next = walk.slot.or_else(|| self.ledger.slot_for(target, Slot::FIRST, &self.retargeting));
         let Some(slot) = next else { return };
         let owns = cx.counted_owners(slot).contains(&target);
         if owns && target != me && !cx.liveness.is_live(target) {
@@ -225,7 +225,7 @@ impl Hints {
     }
 
     /// A page of the walk for an owner was read.
-    fn walked(&mut self, target: MemberNumber, page: &Page, cx: &mut Context<'_>) {
+    fn take_walk_page(&mut self, target: MemberNumber, page: &Page, cx: &mut Context<'_>) {
         let slot = page.slot.of_keys();
         let walk = self.replays.walks.get_mut(&target).expect("a walk stays while it reads");
         walk.reading = false;
@@ -235,12 +235,12 @@ impl Hints {
         }
         let (records, progress) = walk.cursor.read(page);
         let owners = cx.counted_owners(slot);
-        let mut strays = Vec::new();
+        let mut to_retarget = Vec::new();
         for (key, record) in records {
             let Ok(held) = KeyHints::decode(record.clone()) else { continue };
             if held.hints.iter().any(|hint| hint.targets.iter().any(|target| !owners.contains(target))) {
                 walk.found_hints = true;
-                strays.push(key.clone());
+                to_retarget.push(key.clone());
             } else {
                 let ours = held.hints.into_iter().filter(|hint| hint.targets.contains(&target));
                 walk.queue.extend(ours.map(|hint| hint.write));
@@ -254,13 +254,13 @@ impl Hints {
                 walk.done = true;
                 let lost = walk.cursor.damaged && !walk.found_hints;
                 if lost {
-                    self.ledger.give_up(target, slot);
+                    self.ledger.note_lost(target, slot);
                     self.behind.note(slot, &[target], cx.counted_owners(slot));
                 }
                 self.leave_slot(target, slot, cx.now.mono_ms);
             }
         }
-        for key in strays {
+        for key in to_retarget {
             cx.look_up_hints(slot, key, HintTask::Retarget);
         }
         self.walk(target, cx);
@@ -270,7 +270,7 @@ impl Hints {
     /// pauses: the remaining hints were refused or are not acknowledged yet.
     fn leave_slot(&mut self, target: MemberNumber, slot: Slot, now_ms: u64) {
         let next = Slot::new(slot.number() + 1);
-        let next = next.and_then(|next| self.ledger.slot_for(target, Some(next), &self.moving));
+        let next = next.and_then(|next| self.ledger.slot_for(target, next, &self.retargeting));
         let walk = self.replays.walks.get_mut(&target).expect("the caller works on this walk");
         if !walk.done || !walk.queue.is_empty() {
             return;
@@ -351,7 +351,7 @@ impl Hints {
     }
 
     /// Times out unacknowledged deliveries. Their hints will be sent again.
-    fn give_up_deliveries(&mut self, cx: &mut Context<'_>) {
+    fn time_out_deliveries(&mut self, cx: &mut Context<'_>) {
         let now_ms = cx.now.mono_ms;
         let late = |delivery: &Delivery| delivery.sent_ms + DELIVERY_TIMEOUT_MS <= now_ms;
         let open = self.replays.deliveries.iter();

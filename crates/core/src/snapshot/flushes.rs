@@ -48,7 +48,9 @@ pub(super) fn disputed<'a>(reports: impl Iterator<Item = &'a Bytes>) -> BTreeSet
     for report in reports.filter(|it| it.len() > LIST_LENGTH) {
         let mut input = Reader::new(report.slice(1 + LIST_LENGTH..));
         while let (Ok(at), Ok(has_keys), Ok(last)) = (input.u32(), input.u32(), input.u64()) {
-            with_keys.extend((has_keys > 0).then_some(at as usize));
+            if has_keys > 0 {
+                with_keys.insert(at as usize);
+            }
             if last == UNKNOWN || *first.entry(at).or_insert(last) != last {
                 differing.insert(at as usize);
             }

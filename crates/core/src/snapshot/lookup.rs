@@ -83,7 +83,9 @@ impl RowWriter {
     /// Returns whether a typed value has changed.
     fn convert_root(&self, bytes: &mut Bytes) -> bool {
         let shown = (self.shown_root)(&Entry { bytes: bytes.clone(), expires_ms: None, typed: true });
-        shown.map(|shown| *bytes = shown).is_some()
+        let Some(shown) = shown else { return false };
+        *bytes = shown;
+        true
     }
 
     /// A record with its roots converted.
@@ -150,14 +152,15 @@ impl PinnedState {
             SnapshotQuestion::Heads(_, keys) | SnapshotQuestion::Records(_, keys) => {
                 let is_whole = matches!(question, SnapshotQuestion::Records(..));
                 for key in keys {
+                    let stored = self.records.get(Slot::of(key), key)?.unwrap_or_default();
                     // The policy has the hashes of passwords, which need another right than keys.
-                    let stored =
-                        self.records.get(Slot::of(key), key)?.filter(|_| key != POLICY).unwrap_or_default();
-                    if !if is_whole {
+                    let stored = if key == POLICY { Bytes::new() } else { stored };
+                    let fits = if is_whole {
                         rows.push(&[], 0, &rows.shown(stored))
                     } else {
                         rows.push_head(&[], stored)?
-                    } {
+                    };
+                    if !fits {
                         break;
                     }
                 }
@@ -209,21 +212,21 @@ impl PinnedState {
     /// Merges the databases of a slot, also those of a namespace, by name. False: the answer is full.
     fn list(&self, slot: Slot, after: Option<&Position>, rows: &mut RowWriter) -> Result<bool, LoadError> {
         let name = after.map_or(&[][..], |after| &after.name);
-        let open = |from: &[u8], hidden| KeyRange::new(self.records.scan(slot, from), hidden);
-        // Plain keys lie before and behind the hidden ones, among which may be millions of pages.
-        let mut ranges = vec![open(name, None)?];
-        let (first_hidden, behind_hidden) = key::hidden_range();
-        if name < &behind_hidden[..]
-            && ranges[0].next.as_ref().is_some_and(|(key, _)| key[..] < behind_hidden[..])
+        let open = |from: &[u8], form| KeyRange::new(self.records.scan(slot, from), form);
+        // Plain keys lie before and after the hidden ones, among which may be millions of pages.
+        let mut ranges = vec![open(name, KeyForm::Plain)?];
+        let (first_hidden, after_hidden) = key::hidden_range();
+        if name < &after_hidden[..]
+            && ranges[0].next.as_ref().is_some_and(|(key, _)| key[..] < after_hidden[..])
         {
             ranges[0].end = Some(first_hidden);
-            ranges.push(open(&behind_hidden, None)?);
+            ranges.push(open(&after_hidden, KeyForm::Plain)?);
         }
         // Between the databases of the sharded keyspace and those of namespaces lie the pages.
         for first in [None, Namespace::new(1, slot.number())] {
             let mut database = Some(Database::ZERO.within(first));
             while let Some(current) = database {
-                let range = open(&key::hidden(current, name), Some(current))?;
+                let range = open(&key::hidden(current, name), KeyForm::Hidden(current))?;
                 let found = range.next.as_ref().filter(|(key, _)| key::is_hidden(key));
                 database = found
                     .and_then(|(key, _)| StoredKey::parse(key).database())
@@ -263,24 +266,32 @@ fn successor(database: Database) -> Option<Database> {
     Some(Database::ZERO.within(Namespace::new(namespace.id().checked_add(1)?, namespace.slot_number())))
 }
 
-/// Stored keys that are in the order of their names: plain ones, or the hidden ones of one database.
+#[derive(PartialEq, Eq)]
+enum KeyForm {
+    Plain,
+    /// With the prefix of this database.
+    Hidden(Database),
+}
+
+/// The stored keys of one form. They are in the order of their names.
 struct KeyRange<'a> {
     records: PinnedRecords<'a>,
-    hidden: Option<Database>,
+    form: KeyForm,
     end: Option<[u8; 8]>,
     next: Option<(Bytes, Bytes)>,
 }
 
 impl<'a> KeyRange<'a> {
-    fn new(mut records: PinnedRecords<'a>, hidden: Option<Database>) -> Result<KeyRange<'a>, LoadError> {
-        Ok(KeyRange { next: records.next().transpose()?, records, hidden, end: None })
+    fn new(mut records: PinnedRecords<'a>, form: KeyForm) -> Result<KeyRange<'a>, LoadError> {
+        Ok(KeyRange { next: records.next().transpose()?, records, form, end: None })
     }
 
     /// The name and the database of the next key. `None` at the end of the range.
     fn head(&self) -> Option<(&[u8], Database)> {
         let (key, _) = self.next.as_ref().filter(|(key, _)| self.end.is_none_or(|end| key[..] < end[..]))?;
         let StoredKey::Client(database, name) = StoredKey::parse(key) else { return None };
-        (key::is_hidden(key).then_some(database) == self.hidden).then_some((name, database))
+        let form = if key::is_hidden(key) { KeyForm::Hidden(database) } else { KeyForm::Plain };
+        (form == self.form).then_some((name, database))
     }
 
     fn advance(&mut self) -> Result<Option<(Bytes, Bytes)>, LoadError> {

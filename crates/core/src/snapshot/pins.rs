@@ -35,6 +35,13 @@ pub(super) type Asker = (MemberNumber, u64);
 /// The cell and the id of a snapshot.
 type PinName = (Slot, u64);
 
+/// Why a job of the storage runs.
+#[derive(Debug)]
+pub(super) enum PinJob {
+    Answer(Asker),
+    Free,
+}
+
 /// The pins of a shard.
 #[derive(Debug, Default)]
 pub(super) struct Pins {
@@ -42,8 +49,7 @@ pub(super) struct Pins {
     pins: BTreeMap<PinName, (Arc<PinnedState>, u64)>,
     /// The pins for which acknowledgements pause. Only those of one id at a time, so that pauses do not add up.
     pausing: BTreeSet<PinName>,
-    /// `None`: the job frees a pin.
-    jobs: BTreeMap<JobId, Option<Asker>>,
+    jobs: BTreeMap<JobId, PinJob>,
 }
 
 impl Pins {
@@ -51,7 +57,7 @@ impl Pins {
         !self.pausing.is_empty()
     }
 
-    /// Returns the answer, unless the question has none or a job gives it.
+    /// Returns the answer, unless the question has none or a job gives it. An empty answer is a refusal.
     pub(super) fn asked(
         &mut self,
         asker: Asker,
@@ -66,23 +72,24 @@ impl Pins {
             SnapshotQuestion::Resume | SnapshotQuestion::Release => {
                 self.resume(name, cx);
                 // A pin whose pause has ended too early is gone.
-                Some(self.keep(name, cx).map(|_| Bytes::from_static(&[VERSION])).unwrap_or_default())
+                Some(self.renew(name, cx).map(|_| Bytes::from_static(&[VERSION])).unwrap_or_default())
             }
-            SnapshotQuestion::Keep => self.keep(name, cx).and(None),
+            SnapshotQuestion::Keep => {
+                self.renew(name, cx);
+                None
+            }
             SnapshotQuestion::End => {
                 self.end(name, cx);
                 None
             }
-            question => {
-                let Some(pin) = self.keep(name, cx).filter(|_| self.jobs.len() < JOBS.get()) else {
-                    return Some(Bytes::new());
-                };
-                self.jobs.insert(
-                    cx.pinning()?.run(query.cell, Box::new(move || pin.answer(name.0, &question))),
-                    Some(asker),
-                );
-                None
-            }
+            question => match self.renew(name, cx) {
+                Some(pin) if self.jobs.len() < JOBS.get() => {
+                    let job = cx.pinning()?.run(query.cell, Box::new(move || pin.answer(name.0, &question)));
+                    self.jobs.insert(job, PinJob::Answer(asker));
+                    None
+                }
+                _ => Some(Bytes::new()),
+            },
         }
     }
 
@@ -93,7 +100,9 @@ impl Pins {
             return None;
         }
         let (bug, mut proposals) = (cx.config.bug, cx.acceptor().proposals_of_cell(cell.cell()));
-        proposals.retain(|_| !bug.is(Bug::ProposalsNotPinned));
+        if bug.is(Bug::ProposalsNotPinned) {
+            proposals.clear();
+        }
         let predecessors = cx.acceptor().predecessors_of_cell(cell.cell());
         let chained = BTreeSet::from_iter(
             predecessors.iter().flat_map(|it| it.writes.first()).map(|it| Slot::of(&it.key)),
@@ -104,13 +113,8 @@ impl Pins {
         if !self.is_pausing() {
             store.pause_log(!bug.is(Bug::PinnedWithoutPause));
         }
-        self.pins.insert(
-            name,
-            (
-                Arc::new(PinnedState { records: store.pin(cell), proposals, predecessors, shown_root }),
-                until_ms,
-            ),
-        );
+        let pin = PinnedState { records: store.pin(cell), proposals, predecessors, shown_root };
+        self.pins.insert(name, (Arc::new(pin), until_ms));
         self.pausing.insert(name);
         let mark = |slot| match cx.has_whole_state(slot) {
             true if chained.contains(&slot) => CHAINED,
@@ -121,8 +125,12 @@ impl Pins {
         Some(answer.into())
     }
 
-    fn keep(&mut self, name: PinName, cx: &Context<'_>) -> Option<Arc<PinnedState>> {
-        let (pin, until_ms) = self.pins.get_mut(&name).filter(|_| !self.pausing.contains(&name))?;
+    /// Extends the life of a pin whose pause has ended.
+    fn renew(&mut self, name: PinName, cx: &Context<'_>) -> Option<Arc<PinnedState>> {
+        if self.pausing.contains(&name) {
+            return None;
+        }
+        let (pin, until_ms) = self.pins.get_mut(&name)?;
         *until_ms = cx.now.mono_ms + SNAPSHOT_IDLE_MS;
         Some(Arc::clone(pin))
     }
@@ -144,7 +152,7 @@ impl Pins {
             drop(pin);
             Ok(Bytes::new())
         };
-        self.jobs.insert(store.run(name.0, Box::new(free)), None);
+        self.jobs.insert(store.run(name.0, Box::new(free)), PinJob::Free);
     }
 
     /// Ends the pins that have expired, or whose disk space the writers need.
@@ -157,8 +165,8 @@ impl Pins {
         }
     }
 
-    /// Who waits for the result of a job. `None`: the job is not one of these.
-    pub(super) fn job_done(&mut self, page: &Page) -> Option<Option<Asker>> {
+    /// `None`: the job is not one of these.
+    pub(super) fn job_done(&mut self, page: &Page) -> Option<PinJob> {
         self.jobs.remove(&page.job)
     }
 }

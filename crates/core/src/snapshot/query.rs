@@ -54,7 +54,7 @@ pub enum SnapshotQuestion {
     End,
     /// The keys of a member's open proposals, without this many at the front.
     Proposals(MemberNumber, u64),
-    /// A member's records of clients' keys in these slots, behind a position. Long values are left out.
+    /// A member's records of clients' keys in these slots, after a position. Long values are left out.
     List(MemberNumber, Vec<Slot>, Option<Position>),
     /// A member's records of the first of these stored keys. Long values are left out.
     Heads(MemberNumber, Vec<Bytes>),
@@ -232,7 +232,7 @@ impl SnapshotSources {
     }
 }
 
-/// The bytes behind the version.
+/// The bytes after the version.
 pub(super) fn open(bytes: Bytes) -> Result<Reader, Malformed> {
     let mut input = Reader::new(bytes);
     if input.u8()? == VERSION { Ok(input) } else { Err(Malformed) }

@@ -61,8 +61,22 @@ enum Interruption {
 
 /// The dot and the first key of a proposal. Proposals for different keys may have the same dot.
 type ProposalName = (Dot, Bytes);
-/// One key of a proposal, with its write unless the key is only read. A write that is known to be decided has no name.
-type ProposedKey = (Bytes, Option<ProposalName>, Option<Write>);
+
+/// One key of a proposal that a member holds.
+enum ProposedKey {
+    /// There is no write if the key is only read.
+    Open { name: ProposalName, write: Option<Write> },
+    /// The write of a predecessor in a chain.
+    Decided(Write),
+}
+
+/// How much of a record is fetched.
+#[derive(Clone, Copy)]
+enum RecordPart {
+    /// Without long values.
+    Head,
+    Whole,
+}
 
 /// How far one member's slots are listed.
 struct MemberListing {
@@ -92,7 +106,7 @@ pub struct SnapshotReader<R> {
 }
 
 impl<R: SnapshotRelay> SnapshotReader<R> {
-    /// Prepares to list these ascending slots, behind a position in the first one.
+    /// Prepares to list these ascending slots, after a position in the first one.
     pub fn new(
         relay: R,
         sources: SnapshotSources,
@@ -125,8 +139,8 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
     /// The next key of a client. It may be deleted or have expired.
     pub fn next_key(&mut self) -> Result<Option<(Position, JoinedRecord)>, NoMajority> {
         self.with_failover(Self::fill_listings)?;
-        let behind = (self.after.as_ref().map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
-        let adopted = self.adopted_keys.range::<Position, _>(behind).next();
+        let later = (self.after.as_ref().map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        let adopted = self.adopted_keys.range::<Position, _>(later).next();
         let heads = self.listings.iter().filter_map(|listing| Some(&listing.records.front()?.0));
         let Some(first) = heads.chain(adopted).min().cloned() else { return Ok(None) };
         let mut joined = JoinedRecord::default();
@@ -161,11 +175,11 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
         self.with_failover(|reader| {
             let (mut records, mut read) = (vec![JoinedRecord::default(); keys.len()], Vec::new());
             for (member, asked) in reader.assign(keys, 0..keys.len(), |owners| &owners[..1])? {
-                let count = reader.fetch(member, keys, &asked, true, &mut records)?;
+                let count = reader.fetch(member, keys, &asked, RecordPart::Whole, &mut records)?;
                 read.extend_from_slice(&asked[..count]);
             }
             let others = reader.assign(keys, read.iter().copied(), |owners| &owners[1..])?;
-            reader.fetch_all(others, keys, false, &mut records)?;
+            reader.fetch_all(others, keys, RecordPart::Head, &mut records)?;
             // The first owner lacks a value of these keys.
             let lagging: Vec<usize> =
                 read.iter().copied().filter(|at| records[*at].omitted_bytes > 0).collect();
@@ -176,7 +190,12 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
                     read.retain(|other| *other < at);
                     continue;
                 }
-                reader.fetch_all(reader.assign(keys, at..=at, |owners| owners)?, keys, true, &mut records)?;
+                reader.fetch_all(
+                    reader.assign(keys, at..=at, |owners| owners)?,
+                    keys,
+                    RecordPart::Whole,
+                    &mut records,
+                )?;
                 bytes += records[at]
                     .record
                     .versions
@@ -228,9 +247,10 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
         loop {
             match attempt(self) {
                 Ok(result) => return Ok(result),
+                Err(Interruption::Lost(lost)) if has_retried => return Err(lost),
                 // A member that has failed long ago may answer again.
                 Err(Interruption::Lost(lost)) => {
-                    self.sources = self.all_sources.clone().filter(|_| !has_retried).ok_or(lost)?;
+                    self.sources = self.all_sources.clone().ok_or(lost)?;
                     has_retried = true;
                 }
                 Err(Interruption::MemberFailed(member)) => {
@@ -250,52 +270,62 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
     fn adopt(&mut self) -> Result<BTreeMap<Bytes, Vec<Write>>, Interruption> {
         let members: BTreeSet<_> =
             self.sources.slots.iter().flat_map(|(_, owners)| owners).copied().collect();
-        let (mut highest, mut overtaken) = (BTreeMap::<Bytes, (ProposalName, _)>::new(), BTreeSet::new());
+        let (mut highest, mut superseded) = (BTreeMap::<Bytes, (ProposalName, _)>::new(), BTreeSet::new());
         let mut adopted = BTreeMap::<Bytes, Vec<Write>>::new();
         for member in members {
-            for (key, name, write) in self.proposals(member)? {
+            for (key, proposed) in self.proposals(member)? {
                 let slot = Slot::of(&key);
                 let (_, owners) = &self.sources.slots[usize::from(slot.number() / CELLS)];
                 if !owners.contains(&member) || self.slots.binary_search(&slot).is_err() {
                     continue;
                 }
-                let Some(name) = name else {
-                    adopted.entry(key).or_default().extend(write);
-                    continue;
+                let mut proposed = match proposed {
+                    ProposedKey::Open { name, write } => (name, write),
+                    ProposedKey::Decided(write) => {
+                        adopted.entry(key).or_default().push(write);
+                        continue;
+                    }
                 };
-                let mut proposed = (name, write);
                 let known = highest.entry(key).or_insert_with(|| proposed.clone());
                 if proposed.0 > known.0 {
                     core::mem::swap(known, &mut proposed);
                 }
-                overtaken.extend((proposed.0 < known.0).then_some(proposed.0));
+                if proposed.0 < known.0 {
+                    superseded.insert(proposed.0);
+                }
             }
         }
         let keys: Vec<Bytes> = highest.keys().cloned().collect();
         for keys in keys.chunks(LIST_LENGTH) {
             let mut records = vec![JoinedRecord::default(); keys.len()];
-            self.fetch_all(self.assign(keys, 0..keys.len(), |owners| owners)?, keys, false, &mut records)?;
+            self.fetch_all(
+                self.assign(keys, 0..keys.len(), |owners| owners)?,
+                keys,
+                RecordPart::Head,
+                &mut records,
+            )?;
             let names = keys.iter().map(|key| &highest[key].0).zip(records);
-            overtaken.extend(
+            superseded.extend(
                 names.filter(|(name, it)| it.record.last_decided() > Some(name.0)).map(|it| it.0.clone()),
             );
         }
-        highest.retain(|_, (name, _)| !overtaken.contains(name));
+        highest.retain(|_, (name, _)| !superseded.contains(name));
         for write in highest.into_values().filter_map(|(_, write)| write) {
             adopted.entry(write.key.clone()).or_default().push(write);
         }
         Ok(adopted)
     }
 
-    fn proposals(&mut self, member: MemberNumber) -> Result<Vec<ProposedKey>, Interruption> {
-        let mut keys: Vec<ProposedKey> = Vec::new();
+    fn proposals(&mut self, member: MemberNumber) -> Result<Vec<(Bytes, ProposedKey)>, Interruption> {
+        let mut keys: Vec<(Bytes, ProposedKey)> = Vec::new();
         while self.rows(SnapshotQuestion::Proposals(member, keys.len() as u64), |key, number, write| {
             let write = (!write.is_empty()).then(|| Write::decode(&mut Reader::new(write))).transpose()?;
-            let name = match number {
-                0 => Some((write.as_ref().ok_or(Malformed)?.dot, key.clone())),
-                _ => Some(keys.last().and_then(|(_, name, _)| name.clone()).ok_or(Malformed)?),
+            let name = match (number, keys.last()) {
+                (0, _) => (write.as_ref().ok_or(Malformed)?.dot, key.clone()),
+                (_, Some((_, ProposedKey::Open { name, .. }))) => name.clone(),
+                _ => return Err(Malformed),
             };
-            keys.push((key, name, write));
+            keys.push((key, ProposedKey::Open { name, write }));
             Ok(())
         })? {}
         let open = keys.len();
@@ -303,7 +333,7 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
             && self.rows(
                 SnapshotQuestion::Predecessors(member, (keys.len() - open) as u64),
                 |key, _, write| {
-                    keys.push((key, None, Some(Write::decode(&mut Reader::new(write))?)));
+                    keys.push((key, ProposedKey::Decided(Write::decode(&mut Reader::new(write))?)));
                     Ok(())
                 },
             )?
@@ -359,13 +389,13 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
         &mut self,
         assigned: BTreeMap<MemberNumber, Vec<usize>>,
         keys: &[Bytes],
-        with_values: bool,
+        part: RecordPart,
         records: &mut [JoinedRecord],
     ) -> Result<(), Interruption> {
         for (member, asked) in assigned {
             let mut done = 0;
             while done < asked.len() {
-                done += self.fetch(member, keys, &asked[done..], with_values, records)?;
+                done += self.fetch(member, keys, &asked[done..], part, records)?;
             }
         }
         Ok(())
@@ -377,7 +407,7 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
         member: MemberNumber,
         keys: &[Bytes],
         asked: &[usize],
-        with_values: bool,
+        part: RecordPart,
         records: &mut [JoinedRecord],
     ) -> Result<usize, Interruption> {
         let (mut bytes, mut count) = (0, 0);
@@ -385,7 +415,10 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
             bytes += key.len();
             bytes <= (SNAPSHOT_PAGE_BYTES.get() / 8).max(key.len())
         });
-        let question = if with_values { SnapshotQuestion::Records } else { SnapshotQuestion::Heads };
+        let question = match part {
+            RecordPart::Head => SnapshotQuestion::Heads,
+            RecordPart::Whole => SnapshotQuestion::Records,
+        };
         self.rows(question(member, fitting.collect()), |_, omitted_bytes, record| {
             let at = *asked.get(count).ok_or(Malformed)?;
             records[at].join(JoinedRecord { record: Record::decode(record)?, omitted_bytes });

@@ -3,7 +3,7 @@
 
 use super::{
     flushes,
-    pins::{Asker, Pins},
+    pins::{Asker, PinJob, Pins},
     query::{CHAINED, LIST_LENGTH, SnapshotQuery, SnapshotQuestion, SnapshotSources},
 };
 use crate::{
@@ -19,7 +19,11 @@ use crate::{
     task::Members,
     varint::{Reader, put_u64},
 };
-use alloc::{collections::BTreeMap, vec, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec,
+    vec::Vec,
+};
 use bytes::Bytes;
 
 /// Most questions of clients that wait for members.
@@ -131,7 +135,9 @@ impl SnapshotService {
             Some(query) => self.pins.asked((from, number), query, cx),
             None => Some(Bytes::new()),
         };
-        answer.into_iter().for_each(|answer| self.answer((from, number), cell, answer, cx));
+        if let Some(answer) = answer {
+            self.answer((from, number), cell, answer, cx);
+        }
     }
 
     /// A message could not be sent.
@@ -145,8 +151,8 @@ impl SnapshotService {
 
     /// Passes on the result of a job. False: it is the job of something else.
     pub(crate) fn paged(&mut self, page: &Page, cx: &mut Context<'_>) -> bool {
-        let Some(asker) = self.pins.job_done(page) else { return false };
-        if let Some(asker) = asker {
+        let Some(job) = self.pins.job_done(page) else { return false };
+        if let PinJob::Answer(asker) = job {
             let answer = page.records.first().map(|(_, answer)| answer.clone());
             self.answer(asker, page.slot, answer.unwrap_or_default(), cx);
         }
@@ -216,9 +222,13 @@ impl SnapshotRound {
     }
 
     fn reply(&self, cx: &Context<'_>) -> Bytes {
-        // A reader that gets such a slot asks a question of level V11.
-        let reports = self.answers.values().filter(|_| cx.all_speak(ProtocolLevel::V11));
-        self.sources(cx).encode(&flushes::disputed(reports))
+        // A reader that gets a disputed slot asks a question of level V11.
+        let disputed = if cx.all_speak(ProtocolLevel::V11) {
+            flushes::disputed(self.answers.values())
+        } else {
+            BTreeSet::new()
+        };
+        self.sources(cx).encode(&disputed)
     }
 
     fn sources(&self, cx: &Context<'_>) -> SnapshotSources {

@@ -128,7 +128,7 @@ fn overwrites_do_not_pile_up_while_hints_get_more_targets() {
     for time in 1..=3 {
         let write = minted(&mut record, Intent::Plain { learned: &Token::EMPTY }, time);
         assert!(held.add(&write, &[member(2)]));
-        held.widen(&[member(4)]);
+        held.add_targets(&[member(4)]);
         assert_eq!(held.hints.len(), 1);
         assert_eq!((&held.hints[0].write, &held.hints[0].targets[..]), (&write, &[member(2), member(4)][..]));
     }
