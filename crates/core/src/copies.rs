@@ -68,7 +68,9 @@ mod tests {
         let (mut copies, mut kept) = (Copies::default(), Vec::new());
         for length in (0..2 * COPIES_BYTES.real).step_by(7) {
             let copy = copies.of(&vec![length as u8; length]);
-            kept.extend((length % 10 == 0).then_some((length, copy)));
+            if length % 10 == 0 {
+                kept.push((length, copy));
+            }
         }
         copies.release();
         assert!(kept.iter().all(|(length, copy)| *copy == vec![*length as u8; *length]));

@@ -189,9 +189,11 @@ mod tests {
     fn delta_of(base: &[u8], target: &[u8]) -> Option<Vec<u8>> {
         let mut delta = Vec::new();
         assert_eq!(encode(base, target, &mut delta), !delta.is_empty());
-        (!delta.is_empty())
-            .then_some(delta)
-            .inspect(|delta| assert_eq!(target_of(base, delta).unwrap(), target))
+        if delta.is_empty() {
+            return None;
+        }
+        assert_eq!(target_of(base, &delta).unwrap(), target);
+        Some(delta)
     }
 
     fn noise(length: usize, rng: &mut Rng) -> Vec<u8> {

@@ -62,7 +62,8 @@ impl EventFlags {
         let rest = if has_all { self.0 & !ALL_CLASSES } else { self.0 };
         let letters =
             LETTERS.iter().enumerate().filter(|(bit, _)| rest >> bit & 1 == 1).map(|(_, it)| char::from(*it));
-        has_all.then_some('A').into_iter().chain(letters).collect()
+        let prefix = if has_all { "A" } else { "" };
+        prefix.chars().chain(letters).collect()
     }
 
     /// Whether any event can be sent.

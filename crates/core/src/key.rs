@@ -46,7 +46,8 @@ impl Namespace {
     /// `None`: the id is 0, or there is no such slot.
     #[inline]
     pub fn new(id: u32, slot_number: u16) -> Option<Namespace> {
-        NonZeroU32::new(id).filter(|_| slot_number < SLOTS).map(|id| Namespace { slot_number, id })
+        let id = NonZeroU32::new(id)?;
+        (slot_number < SLOTS).then_some(Namespace { slot_number, id })
     }
 
     /// No other namespace of the cluster ever has this id.

@@ -68,7 +68,10 @@ impl PageId {
 pub(crate) fn swept(slot: Slot, header: &[u8], mut numbers: &[u8]) -> Option<(u64, Vec<Bytes>)> {
     let (generation, mut keys) = (PageId::parse(slot, header)?.generation, Vec::new());
     while !numbers.is_empty() {
-        let (number, length) = front_u64(numbers).filter(|_| keys.len() < PAGE_SWEEP_PAGES.real)?;
+        if keys.len() >= PAGE_SWEEP_PAGES.real {
+            return None;
+        }
+        let (number, length) = front_u64(numbers)?;
         keys.push(PageId { generation, number }.key(slot));
         numbers = &numbers[length..];
     }
@@ -87,8 +90,11 @@ pub(crate) fn numbers_of(keys: &[Bytes]) -> Bytes {
 /// The generation that a value names, if the value is a root.
 #[inline]
 pub fn generation_of(entry: &Entry) -> Option<u64> {
-    let (first, rest) = entry.bytes.split_first().filter(|_| entry.typed)?;
-    rest.first_chunk().filter(|_| first & ROOT_BIT != 0).map(|bytes| u64::from_le_bytes(*bytes))
+    let (first, rest) = entry.bytes.split_first()?;
+    if !entry.typed || first & ROOT_BIT == 0 {
+        return None;
+    }
+    rest.first_chunk().map(|bytes| u64::from_le_bytes(*bytes))
 }
 
 /// Whether a record keeps the pages of a generation: a live version is their root, perhaps behind a sibling. While the clock cannot be trusted,

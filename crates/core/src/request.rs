@@ -559,8 +559,8 @@ impl FastOutcome {
 
     /// The value of any type that a read has found, with its expiry.
     pub fn into_entry(self) -> Option<Entry> {
-        let has_value = matches!(self.kind, FastKind::Read(Some(_)) | FastKind::Typed);
-        let ValueView { value, expires_ms, typed } = Record::glance(&self.record).filter(|_| has_value)?;
+        let (FastKind::Read(Some(_)) | FastKind::Typed) = self.kind else { return None };
+        let ValueView { value, expires_ms, typed } = Record::glance(&self.record)?;
         Some(Entry { bytes: narrow(self.record, value?), expires_ms, typed })
     }
 }

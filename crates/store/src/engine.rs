@@ -309,7 +309,7 @@ impl Engine {
         {
             // The entries that these drops hide may now be removed from tables. A check after each sync would take too long: it
             // visits all drops of a cell, and thousands of slots may be dropped together.
-            self.fresh_drops = (last > self.durable).then_some((last, last));
+            self.fresh_drops = if last > self.durable { Some((last, last)) } else { None };
             for cell in &mut self.cells {
                 cell.work.reclaim_due |= cell.has_drops();
             }

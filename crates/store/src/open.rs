@@ -240,7 +240,9 @@ impl Replaying<'_> {
         for change in &mut applied.changes {
             let Change::Put { record, is_in_pieces: is_in_pieces @ true, .. } = change else { continue };
             *record = deltas::decode(record.clone(), |base| {
-                (base.slot.cell() == applied.slot.cell()).then_some(())?;
+                if base.slot.cell() != applied.slot.cell() {
+                    return None;
+                }
                 let found = self.engines[shard].read_blocking(base.slot, base.key)?.result;
                 self.has_read_error |= found.as_ref().is_err_and(|error| *error != LoadError::Damaged);
                 let found = found.ok()??;

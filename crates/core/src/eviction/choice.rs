@@ -203,7 +203,10 @@ impl Census {
         let mut roots =
             record.versions.iter().filter(|it| it.typed).filter_map(|it| generation_of(&it.entry()?));
         let generation = page.map(|page| page.generation).or_else(|| roots.next());
-        let Some(generation) = generation.filter(|_| !record.is_tombstone()) else { return false };
+        let Some(generation) = generation else { return false };
+        if record.is_tombstone() {
+            return false;
+        }
         let value = self.paged.entry(Slot::of(key)).or_default().entry(generation).or_default();
         // A new record is not in the tables that `stored` counts.
         value.bytes += if self.order.is_new(record) { 0 } else { bytes };

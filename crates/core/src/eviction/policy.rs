@@ -52,7 +52,8 @@ impl Eviction {
     ) -> Option<Rank> {
         self.gives_up(expires_ms.is_some()).then(|| match self.use_order() {
             Some(order) => order.rank(score, written, fresh_from),
-            None => (expires_ms.filter(|_| self == Eviction::Volatile).unwrap_or(u64::MAX), written),
+            None if self == Eviction::Volatile => (expires_ms.unwrap_or(u64::MAX), written),
+            None => (u64::MAX, written),
         })
     }
 

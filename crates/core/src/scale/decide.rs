@@ -110,8 +110,10 @@ fn grow(policy: &Policy, situation: &Situation, dcs: &[DataCentre<'_>], now: Pre
 
 /// Data and operations are divided among the servers without a loss.
 fn gain_permille(situation: &Situation, pressure: Pressure) -> u32 {
-    let measured = situation.gains_permille.get(&pressure.dc).filter(|_| pressure.resource == Resource::Cpu);
-    measured.copied().unwrap_or(1_000)
+    match situation.gains_permille.get(&pressure.dc) {
+        Some(&measured) if pressure.resource == Resource::Cpu => measured,
+        _ => 1_000,
+    }
 }
 
 /// A data centre whose load is above the target, and the servers that it gets.

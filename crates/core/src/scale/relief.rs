@@ -118,11 +118,13 @@ impl ReliefTurn {
         servers: &[ScaledServer],
         now_ms: u64,
     ) {
-        let due_ms = self.0.map(|(_, due_ms)| due_ms);
-        self.0 = goal.filter(|_| !another_acts(me, servers)).and_then(|goal| {
-            let place = actors(servers, None).iter().position(|it| *it == me)? as u64;
-            Some((goal, due_ms.unwrap_or(now_ms + SCALE_SURE_MS + place * SCALE_TURN_MS)))
-        });
+        let due_ms = self.0.take().map(|(_, due_ms)| due_ms);
+        if let Some(goal) = goal
+            && !another_acts(me, servers)
+            && let Some(place) = actors(servers, None).iter().position(|it| *it == me)
+        {
+            self.0 = Some((goal, due_ms.unwrap_or(now_ms + SCALE_SURE_MS + place as u64 * SCALE_TURN_MS)));
+        }
     }
 
     /// The goal, if this server plans now.

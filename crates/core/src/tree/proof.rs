@@ -19,8 +19,11 @@ pub(crate) struct SumProof {
 impl SumProof {
     /// The proof for `old`, from the sums of its slot after `deltas` have replaced it. `None`: there was no record.
     pub(crate) fn new(old: Item, had_version: bool, sums: &[Sum], deltas: &[Sum]) -> Option<SumProof> {
+        if old.digest == 0 {
+            return None;
+        }
         // The first delta is that of the old record's sum.
-        let &Sum { name, value } = deltas.first().filter(|_| old.digest != 0)?;
+        let &Sum { name, value } = deltas.first()?;
         let sum = Sum { name, value: value_of(sums, name).wrapping_sub(value) };
         Some(SumProof { sum, digest: old.digest, had_version })
     }

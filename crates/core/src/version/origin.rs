@@ -67,10 +67,11 @@ impl Record {
 
     /// Drops the retry tokens from a copy that is only joined and read. The origin, which is stored with them, stays.
     pub fn drop_retry_tokens(&mut self) {
-        let is_repeat = self.repeat().is_some();
-        self.retries = self.retries.take().filter(|_| is_repeat).map(|(by, retries)| {
-            (by, Arc::new(Retries { by_use: true, repeated: retries.repeated, ..Retries::default() }))
-        });
+        if self.repeat().is_none() {
+            self.retries = None;
+        } else if let Some((_, retries)) = &mut self.retries {
+            *retries = Arc::new(Retries { by_use: true, repeated: retries.repeated, ..Retries::default() });
+        }
     }
 
     /// Whether a version of this record repeats the value that the key had at this mark.

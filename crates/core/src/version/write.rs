@@ -196,8 +196,10 @@ impl Write {
         let lo = range.lo.max(version.ctx.top(actor) + 1).min(counter);
         let mut seen = version.ctx.clone();
         seen.add_range(actor, lo, counter);
-        let is_all = version.kind == Kind::Register && seen == record.seen && record.retries.is_none();
-        Some(Write { lo, ..Write::again(&key, &record, version, epoch).filter(|_| is_all)? })
+        if version.kind != Kind::Register || seen != record.seen || record.retries.is_some() {
+            return None;
+        }
+        Some(Write { lo, ..Write::again(&key, &record, version, epoch)? })
     }
 
     /// The write that created a version of a record. Unlike the original, it has the given epoch, which no replica checks, and claims

@@ -21,7 +21,9 @@ impl Write {
 
     /// This write with a delta in place of its value. It must be [expanded](Write::expanded) before any use of the value.
     pub(crate) fn compressed(&self, base: &Record) -> Option<Write> {
-        self.has_long_value().then_some(())?;
+        if !self.has_long_value() {
+            return None;
+        }
         self.with_value(base, |base, value, out| delta::encode(base, value, out))
     }
 

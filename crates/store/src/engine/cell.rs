@@ -154,7 +154,9 @@ impl Cell {
             trees.set(place(info.slot), info.sums.as_deref());
             trees.set_ranges(place(info.slot), info.ranges.clone());
             slot_meta.extend(info.slot_meta.clone().map(|slot_meta| (place(info.slot), slot_meta)));
-            dropped.extend((info.dropped.0 > 0).then_some((place(info.slot), info.dropped)));
+            if info.dropped.0 > 0 {
+                dropped.insert(place(info.slot), info.dropped);
+            }
         }
         Cell {
             number,

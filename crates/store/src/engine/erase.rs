@@ -89,16 +89,15 @@ impl Engine {
             let clean =
                 runs(tables).take_while(|run| !frees && run.iter().all(|table| table.info().forgotten == 0));
             let first = range.start + clean.map(<[_]>::len).sum::<usize>();
-            let stained = Some(&cell.tables[first..end]).filter(|tables| !tables.is_empty())?;
-            let readable = || stained.iter().all(|table| self.damages.is_mergeable(table, &Drops::default()));
-            let cost_bytes = cost_bytes(stained);
+            let to_merge = Some(&cell.tables[first..end]).filter(|tables| !tables.is_empty())?;
+            let readable =
+                || to_merge.iter().all(|table| self.damages.is_mergeable(table, &Drops::default()));
+            let cost_bytes = cost_bytes(to_merge);
             let is_due = self.space.is_full() || self.savings.suffice(cost_bytes);
-            (!cell.work.resting && is_due && readable()).then_some(ErasureCandidate {
-                cost_bytes,
-                cell: at,
-                first,
-                end,
-            })
+            if cell.work.resting || !is_due || !readable() {
+                return None;
+            }
+            Some(ErasureCandidate { cost_bytes, cell: at, first, end })
         });
         let Some(ErasureCandidate { cost_bytes, cell: at, first, end }) = candidates.min() else {
             self.savings.due = false;

@@ -35,8 +35,10 @@ impl Cell {
                 && !table.has_hash_index(slot)
                 && !self.hides(slot, table.info().newest)
         };
-        let properties = table.properties().filter(|_| !self.trees.range_sums().is_empty());
-        properties.is_some_and(|it| {
+        if self.trees.range_sums().is_empty() {
+            return false;
+        }
+        table.properties().is_some_and(|it| {
             it.slots().any(|count| count.entries > UNINDEXED_ENTRIES.get() && lacks(count.slot))
         })
     }

@@ -238,12 +238,14 @@ impl Engine {
         is_alone: bool,
     ) {
         // Whether the record is too long to be cached apart from its block, which is the last one.
-        let mut large = false;
+        let mut needs_block = false;
         if let Ok(Some(record)) = result {
-            let block_bytes =
-                blocks.last().filter(|_| !is_alone).map_or(usize::MAX, |(_, _, block)| block.len());
+            let block_bytes = match blocks.last() {
+                Some((_, _, block)) if !is_alone => block.len(),
+                _ => usize::MAX,
+            };
             let is_taken = self.cache.takes_record(key, record, block_bytes);
-            large = !is_taken && !is_alone;
+            needs_block = !is_taken && !is_alone;
             if is_taken {
                 let hash = memtable::hash(self.settings.hash_seed, key);
                 self.cache.insert_record(hash, key, record, stage);
@@ -251,7 +253,7 @@ impl Engine {
         }
         let last = blocks.len().saturating_sub(1);
         for (at, (owner, block, bytes)) in blocks.into_iter().enumerate() {
-            let is_asked_for = block & Place::PARTITION != 0 || at == last && large;
+            let is_asked_for = block & Place::PARTITION != 0 || at == last && needs_block;
             // Blocks of a table that a merge has replaced meanwhile are not needed.
             if (is_asked_for || self.cache.admits_block(owner, block))
                 && self.cells[place].tables.iter().any(|table| table.owner() == owner)

@@ -238,13 +238,14 @@ impl Memtable {
         // The list of the slot knows only hashes, so it cannot tell two keys with the same hash apart.
         let only = places.next().filter(|place| places.next().is_none() && self.entry(*place).key() == key);
         drop(places);
-        match only.filter(|_| self.slots.remove(key.slot, hash)) {
-            Some(place) => {
-                let size = self.remove_record(place);
-                self.remove_key(key.slot, hash, place, size);
-                self.last = lsn;
-            }
-            None => self.put(hash, key, None, lsn),
+        if let Some(place) = only
+            && self.slots.remove(key.slot, hash)
+        {
+            let size = self.remove_record(place);
+            self.remove_key(key.slot, hash, place, size);
+            self.last = lsn;
+        } else {
+            self.put(hash, key, None, lsn);
         }
     }
 

@@ -226,9 +226,10 @@ impl Engine {
             (!uncut.is_empty() && !cell.work.resting && self.may_split(&cell.tables[uncut.clone()]))
                 .then_some((at, uncut))
         });
-        let Some((at, tables)) = next.filter(|_| !self.failed && self.full_merges.may_begin()) else {
+        let Some((at, tables)) = next else { return };
+        if self.failed || !self.full_merges.may_begin() {
             return;
-        };
+        }
         let until = Making::drops_until(self.checkpoint.as_ref(), at, self.durable);
         self.merge(at, tables, false, self.cells[at].durable_drops(until), jobs);
     }

@@ -205,7 +205,7 @@ impl Entries for Stream {
         // If no block waits to be opened, a partition of the index cannot be read, or nothing of the table can.
         let bad = self.closed.pop_front().or_else(|| {
             let partition = self.places.skip_partition(&self.table);
-            self.end = partition.is_none().then_some(Ok(false));
+            self.end = if partition.is_none() { Some(Ok(false)) } else { None };
             partition
         });
         self.table.readable_from(bad)
@@ -326,8 +326,10 @@ impl Stream {
                     Open::InPiece(end - payload.len()..end)
                 } else {
                     self.raw.resize(raw_bytes, 0);
-                    let is_sound = compress::decompress_into(kind, payload, &mut self.raw);
-                    is_sound.then_some(Open::InRaw).ok_or(LoadError::Damaged)?
+                    if !compress::decompress_into(kind, payload, &mut self.raw) {
+                        return Err(LoadError::Damaged);
+                    }
+                    Open::InRaw
                 }
             }
             None => {

@@ -69,8 +69,9 @@ impl Rest<'_> {
             member += head >> 2;
             let actor = self.actor(member, head & 2 != 0)?;
             let hi = self.u64().filter(|hi| (1..=COUNTER_MAX).contains(hi))?;
-            let fits = head & 1 == 0 && dots.try_push(DotRange { actor, lo: 1, hi });
-            fits.then_some(())?;
+            if head & 1 != 0 || !dots.try_push(DotRange { actor, lo: 1, hi }) {
+                return None;
+            }
         }
         Some(dots)
     }
@@ -123,7 +124,10 @@ impl RecordHeader {
                 rest.u64()?;
                 let expires_ms = if flags & EXPIRES != 0 { Some(rest.u64()?) } else { None };
                 // A value that was freed has expired.
-                (flags & FREED == 0).then_some((true, expires_ms))?
+                if flags & FREED != 0 {
+                    return None;
+                }
+                (true, expires_ms)
             }
             _ => return None,
         };

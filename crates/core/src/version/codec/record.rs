@@ -59,8 +59,8 @@ impl Record {
 
     /// The latest time (`hi`) in a stored record, without decoding the rest; `None` if it is not a record.
     pub fn time_of(stored: &[u8]) -> Option<Hlc> {
-        let (&format, rest) = stored.split_first()?;
-        let time = rest.first_chunk().filter(|_| matches!(format, FORMAT | WITH_RETRIES))?;
+        let [FORMAT | WITH_RETRIES, rest @ ..] = stored else { return None };
+        let time = rest.first_chunk()?;
         Some(Hlc(u64::from_le_bytes(*time)))
     }
 

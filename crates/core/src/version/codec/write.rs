@@ -71,7 +71,8 @@ impl Write {
         if Write::is_compressed(encoded) {
             reader.u8().ok()?;
         }
-        Write::decode(&mut reader).ok().filter(|_| reader.remaining() == 0)
+        let write = Write::decode(&mut reader).ok()?;
+        (reader.remaining() == 0).then_some(write)
     }
 
     /// The key in an encoded write, without checking the rest. `None` also for a key of 128 bytes or more.

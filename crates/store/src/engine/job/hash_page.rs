@@ -38,7 +38,7 @@ enum HashedEntry {
     /// A key of a memtable, and its record unless the key is forgotten.
     Copied(Bytes, Option<Bytes>),
     /// The index of a table in [`HashPageJob::tables`], and a position in that table.
-    Stored(usize, EntryPosition),
+    InTable(usize, EntryPosition),
 }
 
 impl HashedEntry {
@@ -121,14 +121,14 @@ impl HashPageJob {
             });
         }
         for (at, table) in self.tables.iter().enumerate() {
-            let mut offer = |hash, position| self.lowest.offer(hash, || HashedEntry::Stored(at, position));
+            let mut offer = |hash, position| self.lowest.offer(hash, || HashedEntry::InTable(at, position));
             table.find_by_hash(self.slot, &self.selection, &mut offer).map_err(|error| (at, error))?;
         }
         let (mut bytes, mut last_hash, mut seen) = (0, None, Vec::new());
         let mut ahead = self.lowest.entries.values();
         for (&(hash, _), entry) in &self.lowest.entries {
             for next in ahead.by_ref().take(if last_hash.is_none() { PREFETCHED.get() } else { 1 }) {
-                if let HashedEntry::Stored(at, position) = *next {
+                if let HashedEntry::InTable(at, position) = *next {
                     self.tables[at].will_read_entry(position);
                 }
             }
@@ -140,7 +140,7 @@ impl HashPageJob {
             }
             let (key, record) = match *entry {
                 HashedEntry::Copied(ref key, ref record) => (key.clone(), record.clone()),
-                HashedEntry::Stored(at, position) => {
+                HashedEntry::InTable(at, position) => {
                     self.tables[at].read_entry(position).map_err(|error| (at, error))?
                 }
             };
