@@ -89,10 +89,7 @@ pub(super) fn apply(
             executor.on(key, |draft| load(draft, slot, root, is_first, pages))?
         }
         PagedChange::Adopt { temporary, expiry, only_if, reply } => {
-            let taken = executor.on(&temporary, |draft| {
-                let entry = draft.entry().cloned()?;
-                if draft.delete() { Some(entry) } else { None }
-            })?;
+            let taken = executor.on(&temporary, take_entry)?;
             // The other changes of a transaction rely on the value, so none may be applied without it.
             let root = taken.ok_or(Abort::LoadLost)?;
             let expires_ms = expiry.map(|expiry| expiry.at_ms(executor.own.wall_ms()));
@@ -168,4 +165,10 @@ fn adopt(root: Entry, only_if: Option<bool>, reply: SetReply, draft: &mut Draft)
         draft.adopt(root)?;
     }
     Ok(reply)
+}
+
+/// Deletes a key, and returns its value.
+fn take_entry(draft: &mut Draft) -> Option<Entry> {
+    let entry = draft.entry().cloned()?;
+    draft.delete().then_some(entry)
 }
