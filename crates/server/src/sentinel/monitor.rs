@@ -197,7 +197,7 @@ impl Sentinel {
             // At a plain port without a password, a client that does not log in would silently get the sharded keyspace.
             let needs_port = shared.settings.password.is_none()
                 && announcements.values().any(|it| it.namespace_ports.contains_key(name));
-            let pinned = match namespace {
+            let pinned = match *namespace {
                 Some(it) if record.next().is_none() => record.layout().pinned_proposer(slot_of(it)),
                 _ => None,
             };
