@@ -323,12 +323,9 @@ fn sources(list: &ListOp, level: Level, is_starting: bool, cx: &Context<'_>) -> 
         }
     }
     if !more.is_empty() {
-        Sources::Lacking(more)
-    } else if waits {
-        Sources::Asked
-    } else {
-        Sources::Known { first_gap: gap }
+        return Sources::Lacking(more);
     }
+    if waits { Sources::Asked } else { Sources::Known { first_gap: gap } }
 }
 
 /// The result of comparing the lists of several servers.
