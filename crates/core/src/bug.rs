@@ -296,7 +296,7 @@ pub enum Bug {
     FormatRaisedEarly,
     /// A server sends new kinds of messages whatever the levels of the members are.
     OlderMembersIgnored,
-    /// A member that gossip has not heard counts as release 0.1, whatever the folder proves.
+    /// A member that gossip has not heard counts as release 0.2, whatever the folder proves.
     UnheardMemberIsOldest,
     /// A batch is refused unless its proposer reaches all owners.
     BatchNeedsAllOwners,

@@ -156,14 +156,6 @@ fn retries_do_not_end_in_congestion_collapse() {
     assert!(done > 20 * rejected, "{done} done, {rejected} rejected");
 }
 
-/// In these seeds an upgraded server gets a `DEL` before gossip has told that its peers run release 0.1.
-#[test]
-fn a_peer_of_unknown_level_gets_no_prepare() {
-    for seed in [1_798_594_832_722, 1_798_600_000_076] {
-        replay(Profile::Upgrade, seed);
-    }
-}
-
 /// In this seed a new layout interrupts a seal, so the proposer settles the seal and the batch below it together (rule R53).
 #[test]
 fn a_proposer_does_not_preempt_its_own_seal() {

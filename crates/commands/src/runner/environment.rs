@@ -34,8 +34,6 @@ pub struct Environment {
     pub level: ProtocolLevel,
     /// Whether a change may use several keys.
     pub allows_batches: bool,
-    /// Whether all members decode changes at all.
-    pub has_changes: bool,
     /// Whether all members decode [commands as arguments](crate::Change::needs_command_code).
     pub has_command_code: bool,
     /// The setting `non-atomic-transactions = refuse`.
@@ -84,7 +82,6 @@ impl Environment {
             rmw: Rmw::Linearizable,
             level: ProtocolLevel::CURRENT,
             allows_batches: true,
-            has_changes: true,
             has_command_code: true,
             refuses_non_atomic: false,
             refuses_pieces: false,

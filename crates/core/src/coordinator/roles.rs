@@ -7,7 +7,6 @@ use super::proposer_rank::{Drawback, ProposerRank, best};
 use crate::{
     bug::Bug,
     config::Rmw,
-    gossip::ProtocolLevel,
     ids::MemberNumber,
     limits::{BROKEN_LINK_MS, ORDERED_BROKEN_LINK_MS},
     replica::{Context, batch::Reservations},
@@ -31,7 +30,6 @@ pub(crate) fn needs_proposer(request: &Request, slot: Slot, cx: &Context<'_>) ->
     let Op::Delete { basis: Basis::Plain } = request.op else { return request.op.is_decided() };
     let need = request.level.need;
     cx.config.rmw == Rmw::Linearizable
-        && cx.protocol.at_most >= ProtocolLevel::V2
         && need != Need::LocalQuorum
         && cx.overlaps(slot, need)
         && !cx.config.bug.is(Bug::DeleteAnywhere)

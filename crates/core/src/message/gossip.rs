@@ -82,8 +82,6 @@ const _: () = assert!(CONDITION < GOSSIP_LOADS);
 /// A release adds at most one level, and a ready level before it if the format of the folder changes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ProtocolLevel {
-    /// Quorum reads and writes under one fixed layout. Release 0.1.
-    V1,
     /// Quorum reads and writes, layout changes, levels and replicas by data centre, relayed writes, key listing, Paxos, overwrites, and
     /// frames with several messages. Release 0.2, the oldest that gets a link.
     V2,
@@ -154,11 +152,6 @@ impl ClusterProtocol {
     /// The lowest level is known to be `level`.
     pub const fn exactly(level: ProtocolLevel) -> ClusterProtocol {
         ClusterProtocol { at_least: level, at_most: level }
-    }
-
-    /// Whether it is open if a member runs release 0.1. A server announces more than V5 only after all members have left that release.
-    pub(crate) fn may_be_v1(self) -> bool {
-        self.at_least == ProtocolLevel::V1 && (ProtocolLevel::V2..=ProtocolLevel::V5).contains(&self.at_most)
     }
 
     /// What is known if one member has this level.

@@ -147,13 +147,6 @@ impl Context<'_> {
         self.protocol.at_least >= level
     }
 
-    /// Whether Paxos and key lists wait for gossip to tell the level of a new peer, which may not understand their messages. The wait is
-    /// bounded, because the member that gossip has not heard may be another one, which is down.
-    #[inline]
-    pub(crate) fn awaits_level(&self) -> bool {
-        self.protocol.may_be_v1() && self.liveness.has_new_peer(crate::limits::STARTING_MS, self.now)
-    }
-
     /// Whether a repeat may name its origin (rule R68). A member that is down does not prevent that.
     pub(crate) fn names_origins(&self) -> bool {
         self.protocol.at_most >= ProtocolLevel::V10

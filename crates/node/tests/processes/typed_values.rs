@@ -1,6 +1,10 @@
 //! Collections keep their type on every way between servers and disks, and wait for the end of an upgrade.
 
 use super::harness::{TestCluster, eventually, finish, ok};
+use clockwise_core::{
+    slot::Slot,
+    snapshot::{SnapshotQuery, SnapshotQuestion},
+};
 use clockwise_store::{RealDisk, meta};
 use clockwise_wire::resp::Reply;
 use std::{fs, time::Duration};
@@ -148,7 +152,7 @@ fn collections_wait_until_every_member_has_been_seen_upgraded() {
     assert_eq!(cluster.call_when_able(0, &["HSET", "k", "g", "v"]), Reply::Integer(1));
 }
 
-/// Rule R79. Under the rules of release 0.1 a script stays on its server.
+/// Rule R79.
 #[test]
 fn a_new_cluster_has_the_newest_format_and_keeps_its_level_when_two_restart_without_the_third() {
     let mut cluster = TestCluster::planned(3, 1, &[]);
@@ -161,8 +165,8 @@ fn a_new_cluster_has_the_newest_format_and_keeps_its_level_when_two_restart_with
     (0..2).for_each(|server| cluster.start(server, &[]));
     cluster.wait_until_ready();
     assert_eq!(cluster.call_when_able(0, &["INCR", "k"]), Reply::Integer(1));
-    let Reply::Bulk(digest) = cluster.call(0, &["SCRIPT", "LOAD", "return 1"]) else { panic!("no digest") };
-    eventually("the other server has the script", Duration::from_secs(30), || {
-        cluster.call(1, &["EVALSHA", str::from_utf8(&digest).unwrap(), "0"]) == Reply::Integer(1)
+    let hold = SnapshotQuery { cell: Slot::FIRST, id: 1, question: SnapshotQuestion::Hold(50) }.encode();
+    eventually("a query that needs all members at V11 is answered", Duration::from_secs(30), || {
+        matches!(cluster.pipe(0).call(&[b"CW.SNAPSHOT", &hold]).unwrap(), Reply::Bulk(_))
     });
 }

@@ -42,9 +42,8 @@ pub(crate) use metrics::families;
 use crate::settings::Settings;
 pub use crate::shared::RequestDefaults;
 use clockwise_core::{
-    ids::MemberNumber,
     layout::Layout,
-    request::{Level, Outcome, Request},
+    request::{Outcome, Request},
 };
 use clockwise_policy::{ClusterPolicy, Denial, User, Users};
 use std::{net::SocketAddr, os::fd::RawFd, pin::Pin, sync::Arc};
@@ -129,8 +128,6 @@ pub trait KeyService: Send + Sync {
     fn layout(&self) -> Option<Arc<Layout>>;
     /// The server's time, in milliseconds since 1970.
     fn wall_ms(&self) -> u64;
-    /// A member whose release does not support this level, if there is one.
-    fn lacks_level(&self, level: Level) -> Option<MemberNumber>;
     /// Whether all members know databases. The error is that for Redis clients.
     fn allows_hidden_keys(&self) -> Result<(), String>;
     /// Counts a connection as a client. `None`: there are too many.

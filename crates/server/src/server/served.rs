@@ -16,10 +16,8 @@ use crate::{
 use bytes::Bytes;
 use clockwise_commands::{ChangeResult, Failure};
 use clockwise_core::{
-    gossip::ProtocolLevel,
-    ids::MemberNumber,
     layout::Layout,
-    request::{Level, Outcome, Request},
+    request::{Outcome, Request},
 };
 use clockwise_policy::{ClusterPolicy, Denial, User, Users};
 use clockwise_wire::resp::Reply;
@@ -145,10 +143,6 @@ impl KeyService for ServerHandle {
 
     fn wall_ms(&self) -> u64 {
         self.shared.clock.read().now.wall_ms
-    }
-
-    fn lacks_level(&self, level: Level) -> Option<MemberNumber> {
-        level.need.is_by_dc().then(|| self.shared.membership().first_below(ProtocolLevel::V2)).flatten()
     }
 
     fn allows_hidden_keys(&self) -> Result<(), String> {

@@ -3,7 +3,7 @@
 
 use clockwise_commands::{Change, without_envelope};
 use clockwise_core::{
-    gossip::ProtocolLevel::{self, V1, V2, V5, V8, V8Ready},
+    gossip::ProtocolLevel::{self, V2, V5, V8, V8Ready},
     message::{BatchAnswer, BatchRequest, Body, Exchange, Purpose},
     request::Op,
     version::{Payload, Write},
@@ -13,16 +13,11 @@ use clockwise_core::{
 pub fn level_of(body: &Body) -> ProtocolLevel {
     match body {
         _ if is_of_v11(body) => ProtocolLevel::V11,
-        Body::Write { write, .. } | Body::Hint { write, .. } => level_of_write(write),
-        Body::Deliver { writes, .. } => writes.iter().map(level_of_write).max().unwrap_or(V1),
+        Body::Deliver { writes, .. } => writes.iter().map(level_of_write).max().unwrap_or(V2),
         Body::Accept { write, current: true, .. } => level_of_write(write).max(V5),
-        Body::Accept { write, .. } | Body::SharedWrite { write, .. } | Body::PassedWrite { write, .. } => {
-            level_of_write(write).max(V2)
-        }
-
+        Body::Write { write, .. } | Body::Hint { write, .. } | Body::Accept { write, .. } | Body::SharedWrite { write, .. } | Body::PassedWrite { write, .. } => level_of_write(write),
         Body::Forward { request, .. } if matches!(request.op, Op::Sweep { .. }) => ProtocolLevel::V9,
         Body::Forward { request, .. } if matches!(request.op, Op::Await { .. }) => V8,
-        Body::Forward { request, .. } if request.op.is_decided() => V2,
         // The form with the digest of the old record.
         Body::Overwrite { over, .. } if over.first() == Some(&0) => V8Ready,
         Body::ListDatabase { scope, .. }
@@ -58,8 +53,8 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
         | Body::Rounds(_)
         | Body::Ping { .. }
         | Body::Pong { .. }
-        | Body::Gossip(_) => V1,
-        Body::Overwrite { .. }
+        | Body::Gossip(_)
+        | Body::Overwrite { .. }
         | Body::List { .. }
         | Body::ListAck { .. }
         | Body::Prepare { .. }
@@ -130,7 +125,6 @@ fn level_of_write(write: &Write) -> ProtocolLevel {
         (_, Some(retries)) if retries.repeated.is_some_and(|it| it.origin.is_some()) => ProtocolLevel::V10,
         (Payload::Value { typed: true, .. }, _) => V8,
         (_, Some(retries)) if retries.by_use => V5,
-        (_, Some(_)) => V2,
-        (_, None) => V1,
+        _ => V2,
     }
 }

@@ -1,4 +1,4 @@
-//! The fallback to plain text, with a mock that does the handshake of a release without TLS.
+//! The fallback to plain text and the refusal of release 0.1, with a mock that does the handshake of a release without TLS.
 
 use super::{
     ALWAYS, RESERVE, encryption, page,
@@ -38,15 +38,24 @@ fn hello_of(server: SocketAddr) -> Hello {
     let mut stream = TcpStream::connect(server).unwrap();
     write_step(&mut stream, &Handshake::Hello(ours)).unwrap();
     let Handshake::Hello(theirs) = read_step(&mut stream).unwrap() else { panic!("no hello") };
-    Hello { nonce: [2; 32], ..theirs }
+    Hello { nonce: [2; 32], session: 1 << 63, ..theirs }
 }
 
-/// Accepts one connection. TLS is no step of the handshake, so it is an error.
-fn accept(listener: &TcpListener, ours: &Hello) -> io::Result<TcpStream> {
+/// Accepts one connection, and answers its hello. TLS is no step of the handshake, so it is an error.
+fn answer_hello(listener: &TcpListener, answer: &Handshake) -> io::Result<(TcpStream, Hello)> {
     let mut stream = listener.accept()?.0;
     let Handshake::Hello(theirs) = read_step(&mut stream)? else { panic!("no hello") };
     assert_eq!(theirs.mark(), Some(PlainMark::Fallback));
-    write_step(&mut stream, &Handshake::Hello(ours.clone()))?;
+    write_step(&mut stream, answer)?;
+    Ok((stream, theirs))
+}
+
+/// Accepts a link as release 0.2 does.
+fn accept(listener: &TcpListener, ours: &Hello) -> io::Result<TcpStream> {
+    let hello = Handshake::Hello(ours.clone());
+    let (mut stream, theirs) = answer_hello(listener, &hello)?;
+    let (_second, release_check) = answer_hello(listener, &hello)?;
+    assert_eq!(release_check.cluster, NO_CLUSTER);
     assert_eq!(read_step(&mut stream)?, Handshake::Proof(mac(Side::Dialer, &theirs, ours)));
     write_step(&mut stream, &Handshake::Welcome(mac(Side::Acceptor, &theirs, ours)))?;
     Ok(stream)
@@ -102,4 +111,29 @@ fn an_older_server_gets_plain_links_until_all_are_upgraded() {
     cluster.start(1, &ALWAYS);
     wait_for_record(&cluster, 0);
     assert!(dial(cluster.peer(0), &old).unwrap_err().contains("takes encrypted links only"));
+}
+
+#[test]
+#[ignore = "long: runs servers for some seconds"]
+fn a_server_of_release_0_1_is_refused_in_both_directions() {
+    const CAUSE: &str = "s2 runs release 0.1";
+    let mut cluster = TestCluster::ready(2, &RESERVE);
+    let wall_ms: u64 = 1_798_000_000_000;
+    let old = Hello { session: wall_ms << 20, ..hello_of(cluster.peer(1)) };
+    (0..2).for_each(|server| cluster.stop(server));
+    let listener = TcpListener::bind(cluster.peer(1)).unwrap();
+    cluster.start(0, &ALWAYS);
+
+    let accept_as_0_1 = || -> io::Result<Handshake> {
+        let (mut stream, _) = answer_hello(&listener, &Handshake::Hello(old.clone()))?;
+        let _second = answer_hello(&listener, &Handshake::Refuse("the clusters differ".to_owned()))?;
+        read_step(&mut stream)
+    };
+    let step = (0..10).find_map(|_| accept_as_0_1().ok()).expect("plain text follows TLS");
+    assert!(matches!(&step, Handshake::Refuse(why) if why.contains(CAUSE)), "{step:?}");
+    wait_for_log(&cluster, 0, CAUSE);
+
+    assert!(dial(cluster.peer(0), &old).unwrap_err().contains(CAUSE));
+    wait_for_log(&cluster, 0, "a peer's connection is refused");
+    wait_for_links(&cluster, 0, (0, 0));
 }

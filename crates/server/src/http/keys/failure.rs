@@ -11,7 +11,6 @@ use axum::{
 };
 use clockwise_commands::ChangeResult;
 use clockwise_core::{
-    ids::MemberNumber,
     limits::SIBLINGS,
     request::{Outcome, Rejected},
 };
@@ -60,12 +59,6 @@ impl Failure {
     pub(super) fn no_namespace() -> Failure {
         let message = "there is no such namespace: see `clockwise namespace list`";
         Failure::rejected(StatusCode::BAD_REQUEST, "no_such_namespace", message)
-    }
-
-    pub(super) fn old_member(member: MemberNumber) -> Failure {
-        let message =
-            format!("{member} runs a version that does not know levels by data centre: upgrade it first");
-        Failure::rejected(StatusCode::BAD_REQUEST, "old_version", message)
     }
 
     /// `why` is the error for Redis clients.

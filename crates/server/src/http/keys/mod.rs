@@ -113,9 +113,6 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> R
     if namespace.is_some() {
         refuse_weak_level(keys, &key, options.level(Level::MAJORITY))?;
     }
-    if let Some(member) = keys.lacks_level(level) {
-        return Err(Failure::old_member(member));
-    }
     let form = Form::requested(&head.headers);
     let mut guard = None;
     let op = match verb {

@@ -115,10 +115,6 @@ impl KeyService for FakeServer {
         NOW_MS
     }
 
-    fn lacks_level(&self, level: Level) -> Option<MemberNumber> {
-        level.need.is_by_dc().then_some(MemberNumber(2))
-    }
-
     fn allows_hidden_keys(&self) -> Result<(), String> {
         Ok(())
     }
@@ -353,8 +349,6 @@ fn every_failure_says_whether_the_write_was_applied() {
         assert_eq!((&*error.code, &*error.applied), (code, applied));
         assert_eq!(head.contains("retry-after: "), status == "503", "{head}");
     }
-    let (head, body) = test.send("GET /v1/kv/k?r=local_quorum", "", b"");
-    assert!(head.starts_with("HTTP/1.1 400") && body.contains("s2 runs a version"), "{head}{body}");
     let (head, _) = test.send("POST /v1/kv/k", "", b"v");
     assert!(head.starts_with("HTTP/1.1 405") && header(&head, "allow").contains("PUT"), "{head}");
     test.listener.close();

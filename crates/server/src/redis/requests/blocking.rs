@@ -40,9 +40,6 @@ pub(crate) fn begin(handler: &mut Handler<'_>, mut pop: Pop) {
     if handler.client.lifecycle.has_hung_up() {
         return handler.disconnect();
     }
-    if pop.writes() && handler.refuses_level(handler.client.session.write) {
-        return;
-    }
     if handler.driver.is_stopping() || handler.driver.core().is_none() {
         return handler.refuse(Rejected::NotReady);
     }

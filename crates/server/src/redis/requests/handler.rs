@@ -6,7 +6,7 @@ use crate::{
     redis::{
         connection::{ClosedKeyspaces, Connection, Pending, PendingWork, Queues, Ready, render_replies},
         pubsub::{PubSubClient, SocketEffects},
-        session::{check_level, lacking_level},
+        session::{lacking_level},
     },
     telemetry::namespace_clients::Total,
     threads::{ConnectionId, Seq},
@@ -14,7 +14,7 @@ use crate::{
 use clockwise_commands::{Failure, Metric};
 use clockwise_core::{
     gossip::ProtocolLevel,
-    request::{AttemptKind, Detail, Level, Rejected, Request},
+    request::{AttemptKind, Detail, Rejected, Request},
     slot::Slot,
 };
 use clockwise_wire::resp::ReplyWriter;
@@ -344,12 +344,5 @@ impl Handler<'_> {
         lacking_level(level, &self.driver.shared)
             .map(|text| self.reply(|writer| writer.error(&text)))
             .is_some()
-    }
-
-    /// Refuses a command whose level some members do not know, because they run an older version.
-    pub(crate) fn refuses_level(&mut self, level: Level) -> bool {
-        check_level(level, &self.driver.shared)
-            .map_err(|text| self.reply(|writer| writer.error(&text)))
-            .is_err()
     }
 }

@@ -25,7 +25,6 @@ pub(crate) fn environment(session: &Session, driver: &Driver) -> Environment {
         rmw: settings.rmw,
         level: protocol.at_most,
         allows_batches,
-        has_changes: protocol.at_most >= ProtocolLevel::V2,
         has_command_code: allows_batches || protocol.at_least >= ProtocolLevel::V5,
         refuses_non_atomic: settings.non_atomic_transactions == NonAtomicTransactions::Refuse,
         refuses_pieces: settings.writes_in_pieces == WritesInPieces::Refuse,

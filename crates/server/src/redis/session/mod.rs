@@ -18,4 +18,4 @@ pub(super) use random::{next_seed, random_cursor};
 pub(super) use settings::{Session, Silence};
 pub(super) use tenancy::{Entrance, Tenancy};
 pub(super) use transaction::{DueTransaction, Transaction};
-pub(super) use upgrade::{check_level, lacking_level, lacking_sizes, protocol_level};
+pub(super) use upgrade::{lacking_level, lacking_sizes, protocol_level};

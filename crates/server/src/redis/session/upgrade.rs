@@ -2,7 +2,7 @@
 
 use crate::shared::Shared;
 use clockwise_commands::{Call, Change, Command, PubSubCommand, limits::SHORT_MESSAGE_BYTES};
-use clockwise_core::{gossip::ProtocolLevel, request::Level, sizes::Sizes};
+use clockwise_core::{gossip::ProtocolLevel, sizes::Sizes};
 use clockwise_wire::resp::Args;
 
 /// The protocol level that all members need for a change.
@@ -41,14 +41,4 @@ pub(crate) fn lacking_sizes(call: &Call, args: &Args, shared: &Shared) -> Option
         _ => false,
     };
     is_large.then(|| shared.why_no_large_sizes()).flatten()
-}
-
-/// Fails if some member does not know this level of reads or writes.
-#[inline]
-pub(crate) fn check_level(level: Level, shared: &Shared) -> Result<(), String> {
-    if !level.need.is_by_dc() {
-        return Ok(());
-    }
-    let need = crate::settings::need_text(level.need);
-    shared.membership().require(ProtocolLevel::V2, format_args!("does not know the level {need}"))
 }
