@@ -9,9 +9,9 @@ pub enum Bug {
     /// The unmodified code.
     #[default]
     None,
-    /// A list of keys that becomes full with the last record of a page counts as complete, as in the releases up to 0.5.
+    /// R105: a list of keys that becomes full with the last record of a page counts as complete, as in the releases up to 0.5.
     FullListEnds,
-    /// The same, and the sender's audit is off.
+    /// R105: the same, and the sender's audit is off.
     FullListEndsUnaudited,
     /// R105: the sender leaves out the first record of each page of a copy or of ranges.
     RecordNotSent,
@@ -19,320 +19,325 @@ pub enum Bug {
     CursorDropped,
     /// R105: the receiver does not store the last record of a page.
     RecordNotStored,
-    /// Writes are acknowledged before the commit log is synced.
+    /// Writes are acknowledged before the commit log is synced. See `docs/internals/quorums.md`.
     AckBeforeSync,
-    /// A request is answered with one answer fewer than its level requires.
+    /// A request is answered with one answer fewer than its level requires. See `docs/internals/quorums.md`.
     AckAtWMinusOne,
-    /// Counters start at 1 again whenever the record of the key has no version.
+    /// R13: counters start at 1 again whenever the record of the key has no version.
     CounterReset,
-    /// A start after an unclean stop keeps the old incarnation.
+    /// R18: a start after an unclean stop keeps the old incarnation.
     IncarnationNotDurable,
-    /// Of concurrent causal versions only the latest is kept.
+    /// R1, R15: of concurrent causal versions only the latest is kept.
     LastWriteWins,
-    /// A causal write's context is ignored, as if the write were blind.
+    /// R14: a causal write's context is ignored, as if the write were blind.
     ContextIgnored,
-    /// A plain write has no second round, although a replica has reported a later plain write.
+    /// R40: a plain write has no second round, although a replica has reported a later plain write.
     NoSecondRound,
-    /// A strict plain write is minted without first reading the key's mark from a majority.
+    /// A strict plain write is minted without first reading the key's mark from a majority. See `docs/internals/quorums.md`.
     MarkNotAsked,
-    /// A strict read is answered before its read repair is acknowledged.
+    /// R11: a strict read is answered before its read repair is acknowledged.
     ReadRepairNotAwaited,
-    /// A replica serves requests that were sent under an older layout.
+    /// R10: a replica serves requests that were sent under an older layout.
     StaleEpochAccepted,
-    /// An anti-entropy exchange does not list deleted keys.
+    /// An anti-entropy exchange does not list deleted keys. See `docs/internals/anti-entropy.md`.
     ExchangeIgnoresTombstones,
-    /// Writes do not update the sums of their slots, so that copies never seem to differ.
+    /// Writes do not update the sums of their slots, so that copies never seem to differ. See `docs/internals/anti-entropy.md`.
     SumsNotKept,
-    /// Recovery accepts the torn end of the commit log as valid.
+    /// Recovery accepts the torn end of the commit log as valid. See `docs/internals/quorums.md`.
     TornTailAccepted,
-    /// The acknowledgement of a stand-in counts at strict levels too.
+    /// The acknowledgement of a stand-in counts at strict levels too. See `docs/internals/quorums.md`.
     StandInsCountAtStrictLevels,
-    /// A hint is removed when it is sent, not when its owner has it on disk.
+    /// R6: a hint is removed when it is sent, not when its owner has it on disk.
     HintDroppedWhenSent,
-    /// Removing a hint does not record its counter and time in the slot metadata.
+    /// R16: removing a hint does not record its counter and time in the slot metadata.
     HintLeavesNoLines,
-    /// A stand-in mints writes without consulting the slot metadata.
+    /// R13: a stand-in mints writes without consulting the slot metadata.
     StandInForgetsUsed,
-    /// A hint replaces earlier hints of the same key even if it does not include them.
+    /// R6: a hint replaces earlier hints of the same key even if it does not include them.
     HintsReplaceEachOther,
-    /// While an owner rebuilds a slot, it acknowledges writes before it has the write fence and GC watermark of a
-    /// complete owner.
+    /// R9: while an owner rebuilds a slot, it acknowledges writes before it has the write fence and GC watermark of a complete
+    /// owner.
     FillAckBeforeItsLine,
-    /// While an owner rebuilds a slot, it serves requests as if its copy were complete.
+    /// R9: while an owner rebuilds a slot, it serves requests as if its copy were complete.
     FillingServes,
-    /// Records that were fetched for a rebuild under a lower GC watermark are kept when a source has a higher one.
+    /// R9: records that were fetched for a rebuild under a lower GC watermark are kept when a source has a higher one.
     FillKeptAboveItsLine,
-    /// The readable versions of a damaged slot are not offered to the other owners.
+    /// R9: the readable versions of a damaged slot are not offered to the other owners.
     SalvageSkipped,
-    /// Deleted records are collected by the server's own clock instead of the GC watermark.
+    /// R8: deleted records are collected by the server's own clock instead of the GC watermark.
     CollectEarly,
-    /// A GC round ends when all owners except one have confirmed.
+    /// R7: a GC round ends when all owners except one have confirmed.
     RoundWithoutAll,
-    /// The floor that a stand-in reports ignores the hints that it holds.
+    /// R6: the floor that a stand-in reports ignores the hints that it holds.
     FloorIgnoresHints,
-    /// An owner confirms a GC round before the records that it has fetched are on its disk.
+    /// R7: an owner confirms a GC round before the records that it has fetched are on its disk.
     ConfirmBeforeSync,
-    /// Collecting a record does not record its counter in the slot metadata.
+    /// R16: collecting a record does not record its counter in the slot metadata.
     CollectForgetsUsed,
-    /// The context of a write is cut to two ranges of dots.
+    /// R17: the context of a write is cut to two ranges of dots.
     PrunedToTwo,
-    /// A reply meant for an earlier process of a server is accepted by its current process.
+    /// A reply meant for an earlier process of a server is accepted by its current process. See `docs/internals/quorums.md`.
     OldSessionAccepted,
-    /// Each replica counts the time to live from the moment at which the write arrives there.
+    /// R12: each replica counts the time to live from the moment at which the write arrives there.
     ExpiryFromArrival,
-    /// A proposer ignores that an acceptor has accepted another record, and proposes its own.
+    /// R20: a proposer ignores that an acceptor has accepted another record, and proposes its own.
     FoundVoteIgnored,
-    /// An acceptor accepts a record although it has promised a higher proposal number.
+    /// R20: an acceptor accepts a record although it has promised a higher proposal number.
     VoteBelowPromise,
-    /// An acceptor that promises forgets which record it has accepted.
+    /// R20: an acceptor that promises forgets which record it has accepted.
     PromiseClearsVote,
-    /// A member votes on a record before it has entered the previous record.
+    /// R20: a member votes on a record before it has entered the previous record.
     VoteBeforeEntering,
-    /// Votes are not stored, so a restart loses them.
+    /// R20: votes are not stored, so a restart loses them.
     VoteNotKept,
-    /// The set of acceptors depends on the proposed record.
+    /// R20: the set of acceptors depends on the proposed record.
     VotersOfTheWish,
-    /// A member that has lost its disk votes immediately.
+    /// R20, R22: a member that has lost its disk votes immediately.
     LostDiskVotes,
-    /// A member that has lost its disk skips one decision, and then votes under its old node id.
+    /// R20, R22: a member that has lost its disk skips one decision, and then votes under its old node id.
     LostDiskWaitsOnce,
-    /// While two layouts are valid, operations need their level of the present owners only.
+    /// R24: while two layouts are valid, operations need their level of the present owners only.
     JointNeedsPresentOnly,
-    /// While two layouts are valid, operations need their level of the next owners only.
+    /// R24: while two layouts are valid, operations need their level of the next owners only.
     JointNeedsNextOnly,
-    /// While two layouts are valid, operations need a level of all owners together.
+    /// R24: while two layouts are valid, operations need a level of all owners together.
     JointNeedsQuorumOfAll,
-    /// A slot that a server gains keeps the data from the time when the server owned it before.
+    /// R23: a slot that a server gains keeps the data from the time when the server owned it before.
     GainedSlotKeepsData,
-    /// A new owner catches up with a single old owner.
+    /// R25: a new owner catches up with a single old owner.
     CaughtUpFromOne,
-    /// A new owner reports that it has caught up before that is on its disk.
+    /// R21: a new owner reports that it has caught up before that is on its disk.
     ReadyBeforeSync,
-    /// A member leaves although it holds hints.
+    /// R26: a member leaves although it holds hints.
     LeavesWithHints,
-    /// Hints do not go to the new owners of a slot.
+    /// R26: hints do not go to the new owners of a slot.
     HintsNotForNewOwners,
-    /// A server that becomes a stand-in accepts writes with timestamps that a GC round may have closed.
+    /// R26: a server that becomes a stand-in accepts writes with timestamps that a GC round may have closed.
     NewStandInTakesOldWrites,
-    /// A member's ready report for an earlier record counts for the current record.
+    /// R21: a member's ready report for an earlier record counts for the current record.
     OldReportCounts,
-    /// A layout change advances before the new owners have copied their slots.
+    /// R19: a layout change advances before the new owners have copied their slots.
     CopyNotAwaited,
-    /// A server that has missed a record skips it and enters the next one.
+    /// R19: a server that has missed a record skips it and enters the next one.
     RecordSkipped,
-    /// An old owner deletes its copy of a slot while two layouts are valid.
+    /// R23: an old owner deletes its copy of a slot while two layouts are valid.
     OldOwnerForgetsEarly,
-    /// Acknowledgements under the previous layout record count for the current one.
+    /// R10: acknowledgements under the previous layout record count for the current one.
     OldAcksCount,
-    /// A write that is retried under a new layout record is minted again, and so outranks later writes.
+    /// R10: a write that is retried under a new layout record is minted again, and so outranks later writes.
     WriteCreatedAgain,
-    /// A new owner that has copied before two layouts were valid counts as caught up.
+    /// R25: a new owner that has copied before two layouts were valid counts as caught up.
     CaughtUpEarly,
-    /// A new owner catches up with only the minimum of old owners, although more of them answer.
+    /// R25: a new owner catches up with only the minimum of old owners, although more of them answer.
     CaughtUpFromEnough,
-    /// If a slot will have fewer owners, the remaining owners do not catch up.
+    /// R25: if a slot will have fewer owners, the remaining owners do not catch up.
     RestNotCaughtUp,
-    /// A server works under a record that is not on its disk.
+    /// R19: a server works under a record that is not on its disk.
     RecordNotKept,
-    /// While two layouts are valid, a strict read awaits the read repair of the present owners only, not of the next owners.
+    /// R24: while two layouts are valid, a strict read awaits the read repair of the present owners only, not of the next
+    /// owners.
     NextOwnersNotRepaired,
-    /// A new owner gets only what an old owner has on disk, and misses the writes that are not synced yet.
+    /// R25: a new owner gets only what an old owner has on disk, and misses the writes that are not synced yet.
     AnsweredFromDisk,
-    /// A member that has lost its disk keeps its old node id, and no layout record notes the loss.
+    /// R21, R22: a member that has lost its disk keeps its old node id, and no layout record notes the loss.
     LostDiskKeepsName,
-    /// At levels by data centre, the answers of owners in any data centre count.
+    /// R29: at levels by data centre, the answers of owners in any data centre count.
     AllCountAsLocal,
-    /// An owner accepts proposals below the number that it has promised.
+    /// R30: an owner accepts proposals below the number that it has promised.
     PromiseNotKept,
-    /// An owner's promise does not report the proposal that the owner has accepted.
+    /// R30: an owner's promise does not report the proposal that the owner has accepted.
     AcceptedNotTold,
-    /// A checked write takes effect whatever its token covers.
+    /// R31: a checked write takes effect whatever its token covers.
     TokenNotCompared,
-    /// A read-modify-write that changes nothing still replaces the siblings by one of them.
+    /// R31: a read-modify-write that changes nothing still replaces the siblings by one of them.
     SiblingsDecidedAway,
-    /// Any owner applies read-modify-writes that need no vote, not only the first live owner.
+    /// Any owner applies read-modify-writes that need no vote, not only the first live owner. See `docs/internals/paxos.md`.
     ChangedAnywhere,
-    /// A proposer that adopts another proposer's proposal drops the retry tokens in it.
+    /// R34: a proposer that adopts another proposer's proposal drops the retry tokens in it.
     RetriesNotAdopted,
-    /// When a key has too many retry tokens, the oldest is dropped without a trace.
+    /// R34: when a key has too many retry tokens, the oldest is dropped without a trace.
     RetryFloorStays,
-    /// The results in a proposal stay valid although the proposal has missed a plain write.
+    /// R34: the results in a proposal stay valid although the proposal has missed a plain write.
     AnswersStay,
-    /// An owner answers reads although it has accepted a proposal that may be decided.
+    /// R36: an owner answers reads although it has accepted a proposal that may be decided.
     DecisionsNotAwaited,
-    /// The proposer of a hot key reuses the number of its previous proposal.
+    /// R35: the proposer of a hot key reuses the number of its previous proposal.
     NumberUsedTwice,
-    /// A read-modify-write that changes nothing is answered from promises that were given before it arrived.
+    /// R37: a read-modify-write that changes nothing is answered from promises that were given before it arrived.
     LateChangesAnswered,
-    /// Each write of a key is forwarded independently, so it can overtake the previous one.
+    /// R41: each write of a key is forwarded independently, so it can overtake the previous one.
     ForwardsOvertake,
-    /// A forwarded write is applied although its sender has stopped waiting.
+    /// R41: a forwarded write is applied although its sender has stopped waiting.
     LateForwardsApplied,
-    /// A plain write has a second round although a read-modify-write may have been computed from the first.
+    /// R40: a plain write has a second round although a read-modify-write may have been computed from the first.
     SecondRoundUnchecked,
-    /// Two owners may give the same timestamp to their writes of a key.
+    /// R45: two owners may give the same timestamp to their writes of a key.
     TimesShared,
-    /// `DEL` is a plain write, minted by whichever server receives it.
+    /// R38: `DEL` is a plain write, minted by whichever server receives it.
     DeleteAnywhere,
-    /// The proposer deletes with a plain write whatever its record holds.
+    /// R38: the proposer deletes with a plain write whatever its record holds.
     DecidedValueDeletedPlainly,
-    /// A full table of promises also evicts the promises for proposals under way, whose proposers then give up.
+    /// R30: a full table of promises also evicts the promises for proposals under way, whose proposers then give up.
     AllPromisesForgotten,
-    /// An owner that refuses a proposal or never receives it counts as possibly having accepted it, and the proposer gives up.
+    /// R39: an owner that refuses a proposal or never receives it counts as possibly having accepted it, and the proposer gives
+    /// up.
     RefusalLeavesDoubt,
-    /// A proposer applies requests again although another proposer has adopted its proposal.
+    /// R39: a proposer applies requests again although another proposer has adopted its proposal.
     AdoptionNotNoticed,
-    /// A request is rejected if the first owner that gets it has no quorum.
+    /// A request is rejected if the first owner that gets it has no quorum. See `docs/internals/paxos.md`.
     OnlyFirstOwnerAsked,
-    /// A read or a list counts stand-ins although the client's server reaches enough owners.
+    /// A read or a list counts stand-ins although the client's server reaches enough owners. See `docs/internals/quorums.md`.
     StandInsCountBesideOwners,
-    /// A tombstone is collected although a proposal for its key is pending.
+    /// R33: a tombstone is collected although a proposal for its key is pending.
     CollectedUnderProposal,
-    /// The first read-modify-write after GC ranks below the tombstone that some owners still have.
+    /// R32: the first read-modify-write after GC ranks below the tombstone that some owners still have.
     CollectedMarkForgotten,
-    /// The master in the routing map passes read-modify-writes on to the first owner.
+    /// The master in the routing map passes read-modify-writes on to the first owner. See `docs/internals/paxos.md`.
     MasterDoesNotPropose,
-    /// A proposal is attached to its prepare although the proposer and one other owner are no majority.
+    /// R43: a proposal is attached to its prepare although the proposer and one other owner are no majority.
     AttachedWithFiveOwners,
-    /// A proposer attaches a proposal without giving its own promise.
+    /// R43: a proposer attaches a proposal without giving its own promise.
     AttachedWithoutPromise,
-    /// An owner accepts an attached proposal although its record differs from the proposer's.
+    /// R43: an owner accepts an attached proposal although its record differs from the proposer's.
     AttachedDigestIgnored,
-    /// An owner accepts an attached proposal although it holds another proposal for the key.
+    /// R43: an owner accepts an attached proposal although it holds another proposal for the key.
     AttachedOverProposal,
-    /// A proposer accepts its attached proposal before any other owner has.
+    /// R43: a proposer accepts its attached proposal before any other owner has.
     ProposerVotesFirst,
-    /// A proposer prepares again without remembering that an owner may hold its attached proposal.
+    /// R43: a proposer prepares again without remembering that an owner may hold its attached proposal.
     AttachedForgotten,
-    /// The proposer does not wake the servers whose clients wait for a key.
+    /// R46: the proposer does not wake the servers whose clients wait for a key.
     WakeNotSent,
     /// On the fast path, a replica stores the coordinator's record although its own record differs from the overwritten one.
     OverwriteNotCompared,
-    /// An owner stores the coordinator's record without a lookup, although its sum differs from the coordinator's.
+    /// R56: an owner stores the coordinator's record without a lookup, although its sum differs from the coordinator's.
     SumNotCompared,
     /// On the fast path, a replica answers a read with "same digest" without comparing the digests.
     DigestNotCompared,
-    /// A direct read returns the record of one owner without comparing the head from the other.
+    /// A direct read returns the record of one owner without comparing the head from the other. See
+    /// `docs/internals/fast-path.md`.
     HeadsNotCompared,
-    /// An owner commits the proposal that it holds, although the proposer has named another one.
+    /// R44: an owner commits the proposal that it holds, although the proposer has named another one.
     AnyProposalCommitted,
-    /// An owner stores a decided write in place of a record that has changed since its vote.
+    /// R44: an owner stores a decided write in place of a record that has changed since its vote.
     CommitOverChangedRecord,
-    /// An owner that lacks a decided proposal does not ask for the write.
+    /// R44: an owner that lacks a decided proposal does not ask for the write.
     MissingProposalIgnored,
-    /// A list of keys leaves out keys that have only a proposal.
+    /// R36: a list of keys leaves out keys that have only a proposal.
     ProposalsNotListed,
-    /// An owner sends a slot for a rebuild although a proposal there is open.
+    /// R44: an owner sends a slot for a rebuild although a proposal there is open.
     RebuildIgnoresProposals,
-    /// A batch leaves out the keys that it only reads.
+    /// R49: a batch leaves out the keys that it only reads.
     ReadKeysFree,
-    /// A batch is proposed although the records of the owners differ from the proposer's.
+    /// R50: a batch is proposed although the records of the owners differ from the proposer's.
     BaseNotAgreed,
-    /// A batch is proposed although an owner holds another proposal for one of its keys.
+    /// R50: a batch is proposed although an owner holds another proposal for one of its keys.
     OpenProposalIgnored,
-    /// A proposer of one key adopts that key's write from a batch.
+    /// R50: a proposer of one key adopts that key's write from a batch.
     PartAdopted,
-    /// A batch does not seal the plain writes that it has read.
+    /// R51: a batch does not seal the plain writes that it has read.
     NoSeal,
-    /// A proposal with a higher number replaces a held batch.
+    /// R52: a proposal with a higher number replaces a held batch.
     BatchReplaced,
-    /// An owner drops a batch when its own records have the writes, without a release.
+    /// R52: an owner drops a batch when its own records have the writes, without a release.
     DroppedWhenEntered,
-    /// An owner drops a released batch although its own records lack the writes.
+    /// R52: an owner drops a released batch although its own records lack the writes.
     ReleasedWhileBehind,
-    /// An owner proposes its held batch again although another owner holds a higher proposal.
+    /// R53: an owner proposes its held batch again although another owner holds a higher proposal.
     LowerBatchAdopted,
-    /// An owner proposes its held batch again although one of the keys has a later decision.
+    /// R53: an owner proposes its held batch again although one of the keys has a later decision.
     ObsoleteBatchAdopted,
-    /// An owner drops an overtaken batch without fetching the records of a majority.
+    /// R53: an owner drops an overtaken batch without fetching the records of a majority.
     DroppedWithoutFetch,
-    /// An owner drops an overtaken batch with the records that came with the promises.
+    /// R53: an owner drops an overtaken batch with the records that came with the promises.
     FetchFromPromises,
-    /// An owner answers reads although it holds a batch that may be decided.
+    /// R54: an owner answers reads although it holds a batch that may be decided.
     BatchNotAwaited,
-    /// An owner acknowledges writes while the others are still pinning a snapshot.
+    /// R60: an owner acknowledges writes while the others are still pinning a snapshot.
     PinnedWithoutPause,
-    /// A snapshot has only the records.
+    /// R60: a snapshot has only the records.
     ProposalsNotPinned,
-    /// The sweep deletes pages without reading their root from a majority.
+    /// R55: the sweep deletes pages without reading their root from a majority.
     SweepAlone,
-    /// A proposer runs the requests of a batch again although the batch may be decided.
+    /// R53: a proposer runs the requests of a batch again although the batch may be decided.
     BatchOutcomeGuessed,
-    /// GC ignores held batches.
+    /// R54: GC ignores held batches.
     CollectedUnderBatch,
-    /// `RENAME` across slots copies the value first, and takes the copy back by its digest if the source has gone.
+    /// `RENAME` across slots copies the value first, and takes the copy back by its digest if the source has gone. See
+    /// `docs/internals/runner.md`.
     RenameRolledBack,
-    /// A read of the source of a `RENAME` across slots is answered before the value has reached its destination.
+    /// R83: a read of the source of a `RENAME` across slots is answered before the value has reached its destination.
     RenameNotAwaited,
-    /// `EXEC` goes on without its guard after a failed read of a watched key.
+    /// `EXEC` goes on without its guard after a failed read of a watched key. See `docs/internals/runner.md`.
     GuardDropped,
-    /// A transaction in pieces does not notice writes to what it has read.
+    /// A transaction in pieces does not notice writes to what it has read. See `docs/internals/large-commands.md`.
     PiecesUnchecked,
-    /// A transaction across slots runs all its waves at the same time.
+    /// A transaction across slots runs all its waves at the same time. See `docs/internals/runner.md`.
     WavesIgnored,
-    /// Pipelined commands wait only for those on their own key.
+    /// Pipelined commands wait only for those on their own key. See `docs/internals/runner.md`.
     SlotOrderIgnored,
-    /// `SET` and `DEL` in a namespace are plain writes at the level of their client.
+    /// R62: `SET` and `DEL` in a namespace are plain writes at the level of their client.
     NamespaceWrittenPlainly,
-    /// The pipelined reads of a namespace run at the same time.
+    /// R62: the pipelined reads of a namespace run at the same time.
     NamespaceReadsOverlap,
-    /// A write of a namespace whose outcome is unknown is sent again under a new number.
+    /// R67: a write of a namespace whose outcome is unknown is sent again under a new number.
     RepeatRenumbered,
-    /// The change of a transaction compares only the values of its watched keys.
+    /// R75: the change of a transaction compares only the values of its watched keys.
     WatchComparesValues,
-    /// Each server hides expired values by its own clock.
+    /// R76: each server hides expired values by its own clock.
     ExpiryUndecided,
-    /// A request of a namespace waits for a silent proposer until its deadline.
+    /// R70: a request of a namespace waits for a silent proposer until its deadline.
     FailoverAtDeadline,
-    /// The two ends of a broken link both propose.
+    /// R71: the two ends of a broken link both propose.
     BrokenLinkIgnored,
-    /// A write of a namespace is repeated although its client has gone.
+    /// R72: a write of a namespace is repeated although its client has gone.
     RepeatedWithoutClient,
-    /// What is written from a read is read at the connection's level.
+    /// What is written from a read is read at the connection's level. See `docs/internals/runner.md`.
     SourceReadSloppily,
-    /// A command that has applied a write answers the refusal of a later request.
+    /// A command that has applied a write answers the refusal of a later request. See `docs/internals/runner.md`.
     PartRefused,
     /// A server raises the format of its folder although it has not heard from every member.
     FormatRaisedEarly,
     /// A server sends new kinds of messages whatever the levels of the members are.
     OlderMembersIgnored,
-    /// A member that gossip has not heard counts as release 0.2, whatever the folder proves.
+    /// R79: a member that gossip has not heard counts as release 0.2, whatever the folder proves.
     UnheardMemberIsOldest,
     /// A batch is refused unless its proposer reaches all owners.
     BatchNeedsAllOwners,
-    /// A size limit overlooks the earlier changes of the same batch.
+    /// R65: a size limit overlooks the earlier changes of the same batch.
     BatchSizeIgnored,
-    /// Retries do not wait for an owner that settles a batch, and that owner takes the very next ballot after a preemption.
+    /// R53: retries do not wait for an owner that settles a batch, and that owner takes the very next ballot after a
+    /// preemption.
     SettleOutbid,
     /// A snapshot is read from one owner.
     SnapshotOfOneOwner,
-    /// Eviction deletes a key whatever value it has by then.
+    /// R48: eviction deletes a key whatever value it has by then.
     EvictionUnchecked,
-    /// Eviction deletes its whole share of a cell, although replaced records free a part of that.
+    /// R48: eviction deletes its whole share of a cell, although replaced records free a part of that.
     EvictionFreesTwice,
-    /// A round of a batch is given up after a fixed time, whatever its size, and its late answers do not count.
+    /// R53: a round of a batch is given up after a fixed time, whatever its size, and its late answers do not count.
     SlowRoundsAbandoned,
-    /// An owner accepts an attached batch although its records differ from the proposer's.
+    /// R57: an owner accepts an attached batch although its records differ from the proposer's.
     AttachedBatchUnchecked,
-    /// A proposer in doubt proposes an attached batch again that no other owner has checked.
+    /// R57: a proposer in doubt proposes an attached batch again that no other owner has checked.
     UncheckedBatchAdopted,
-    /// An owner that has declined an attached batch votes on it again.
+    /// R57: an owner that has declined an attached batch votes on it again.
     DeclinedBatchAccepted,
-    /// An owner drops a batch when the next one of its chain arrives.
+    /// R73: an owner drops a batch when the next one of its chain arrives.
     PredecessorDropped,
-    /// A batch is settled before its predecessor is released.
+    /// R73: a batch is settled before its predecessor is released.
     SuccessorSettledFirst,
-    /// The early report of a check counts as a vote.
+    /// R74: the early report of a check counts as a vote.
     CheckCountsAsVote,
-    /// A read beside the queue of its slot is answered whatever the other owner reports.
+    /// R80: a read beside the queue of its slot is answered whatever the other owner reports.
     ReadUnconfirmed,
-    /// Recovery skips the deltas in the log.
+    /// R81: recovery skips the deltas in the log.
     DeltasNotReplayed,
-    /// A run during the votes sees the versions of the undecided batch, but the values from before it.
+    /// R86: a run during the votes sees the versions of the undecided batch, but the values from before it.
     EarlyRunOnOldValues,
-    /// The connections that share a record of last replies share one entry in it.
+    /// R82: the connections that share a record of last replies share one entry in it.
     LastReplyShared,
-    /// The client gets a previewed result although the value has changed since.
+    /// R87: the client gets a previewed result although the value has changed since.
     PreviewTrusted,
     /// R88: a batch that does not write the flush marker leaves it out.
     MarkerNotConfirmed,

@@ -64,12 +64,12 @@ pub enum Effect<T> {
 /// A deliberate mistake, which the simulation must find.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Bug {
-    /// A sequencer hands over without its unacknowledged messages.
+    /// R98: a sequencer hands over without its unacknowledged messages.
     NoRelay,
-    /// A takeover from an unreachable sequencer signals no gap.
+    /// R100: a takeover from an unreachable sequencer signals no gap.
     SilentTakeover,
-    /// A subscription is confirmed before other servers know it.
+    /// R99: a subscription is confirmed before other servers know it.
     ConfirmedEarly,
-    /// A subscriber's server delivers duplicates.
+    /// R98: a subscriber's server delivers duplicates.
     DuplicatesDelivered,
 }
