@@ -11,7 +11,7 @@ use crate::{
     hlc::Now,
     key::StoredKey,
     knob,
-    limits::EXPIRY_DOUBT_MS,
+    limits::EXPIRY_WINDOW_MS,
     replica::Context,
     request::{Level, Need, Op, Outcome, Rejected, Request, Ticket},
     slot::Slot,
@@ -30,8 +30,8 @@ pub(crate) fn verdict(key: &Bytes, exists: bool) -> Bytes {
 
 /// Whether servers may disagree on whether a value of the sharded keyspace has expired.
 #[inline]
-pub(crate) fn is_near(key: &[u8], expires_ms: Option<u64>, cx: &Context<'_>) -> bool {
-    expires_ms.is_some_and(|at_ms| at_ms.abs_diff(cx.now.wall_ms) < EXPIRY_DOUBT_MS)
+pub(crate) fn is_near_expiry(key: &[u8], expires_ms: Option<u64>, cx: &Context<'_>) -> bool {
+    expires_ms.is_some_and(|at_ms| at_ms.abs_diff(cx.now.wall_ms) < EXPIRY_WINDOW_MS)
         && StoredKey::parse(key).database().is_some_and(|it| it.namespace().is_none())
         && cx.config.rmw == Rmw::Linearizable
         && cx.protocol.at_most >= ProtocolLevel::V11
@@ -40,14 +40,15 @@ pub(crate) fn is_near(key: &[u8], expires_ms: Option<u64>, cx: &Context<'_>) -> 
 
 /// Whether the last value of a key of the sharded keyspace has expired so recently that it may yet be extended.
 #[inline]
-pub(crate) fn is_in_doubt(key: &[u8], record: &Record, cx: &Context<'_>) -> bool {
-    record.versions.iter().any(|it| is_near(key, it.expires_ms, cx)) && record.plain(cx.now.wall_ms).is_none()
+pub(crate) fn has_just_expired(key: &[u8], record: &Record, cx: &Context<'_>) -> bool {
+    record.versions.iter().any(|it| is_near_expiry(key, it.expires_ms, cx))
+        && record.plain(cx.now.wall_ms).is_none()
 }
 
 /// Whether a proposer must decide such a key again, which deletes its plain value. After a leap of the clocks, values are kept.
 #[inline]
 pub(crate) fn needs_tombstone(key: &[u8], record: &Record, cx: &Context<'_>) -> bool {
-    is_in_doubt(key, record, cx)
+    has_just_expired(key, record, cx)
         && record.versions.iter().any(|it| it.kind == Kind::Register)
         && cx.clocks.may_collect()
 }
@@ -155,7 +156,9 @@ impl ExpiryGate {
         let (ticket, outcome) = &cx.out.replies[at];
         let Some(open) = self.open.get_mut(ticket) else { return ExpiryStep::Answer };
         let is_just_expired = match (open.keyspace, outcome, &open.read) {
-            (Keyspace::Sharded, Outcome::Read(found), Some((key, _))) => is_in_doubt(key, &found.record, cx),
+            (Keyspace::Sharded, Outcome::Read(found), Some((key, _))) => {
+                has_just_expired(key, &found.record, cx)
+            }
             _ => false,
         };
         let (ticket, outcome) = &mut cx.out.replies[at];

@@ -110,7 +110,7 @@ pub const NAME_BYTES: usize = 255;
 /// Clocks that are at most this far apart agree, in milliseconds. A timestamp that is further ahead is not adopted.
 pub const CLOCK_SKEW_MS: u64 = 500;
 /// For so long after an expiry, a server with a slower clock or a change under way may still extend the value. In milliseconds.
-pub const EXPIRY_DOUBT_MS: u64 = 2 * CLOCK_SKEW_MS + DEFAULT_TIMEOUT_MS;
+pub const EXPIRY_WINDOW_MS: u64 = 2 * CLOCK_SKEW_MS + DEFAULT_TIMEOUT_MS;
 /// Clocks are compared this often, in milliseconds.
 pub const CLOCK_JUDGE_MS: u64 = 50;
 /// A longer round trip says nothing about a clock, in milliseconds.
@@ -432,7 +432,7 @@ pub const PING_MS: u64 = 250;
 pub const SLOW_MS: u64 = 100;
 /// Other peers are preferred to a slow peer for this long, in milliseconds.
 pub const SLOW_MEMORY_MS: u64 = 5_000;
-/// A peer that leaves a ping unanswered for this long gets no deletes, in milliseconds.
+/// A peer that leaves a ping unanswered for this long is stalled, in milliseconds.
 pub const STALLED_MS: u64 = 500;
 /// Default milliseconds between two rounds of gossip.
 pub const GOSSIP_INTERVAL_MS: u64 = 200;

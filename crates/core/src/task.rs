@@ -136,13 +136,13 @@ pub(crate) enum Task {
     /// A proposer has named the decided proposal.
     TakeDecided(MemberNumber, Dot),
     /// This owner lacks a decided proposal.
-    GiveDecided(MemberNumber),
+    SendLastDecided(MemberNumber),
     /// A prepare with its proposal. The promise is given.
     Attached(Requester, Box<Attached>),
     /// A batch needs the record of this key.
     Load(Bytes),
     /// An owner has reported this record, and gets this server's if that differs.
-    GiveRecord(MemberNumber, Box<Bytes>),
+    SendOwnRecord(MemberNumber, Box<Bytes>),
     /// The coordinator reads.
     Read(OpId),
     /// The coordinator repairs this server's replica.

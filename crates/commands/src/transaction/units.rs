@@ -141,9 +141,7 @@ impl Units {
                         false => units.add_alone(position, keys, env),
                     }
                 }
-                command if command.runs_in_changes() => {
-                    units.add(position, call, args, keys, env)
-                }
+                command if command.runs_in_changes() => units.add(position, call, args, keys, env),
                 _ => units.add_barrier(position, call, keys, env),
             }
         }

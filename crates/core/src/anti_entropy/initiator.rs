@@ -83,7 +83,7 @@ impl Initiator {
     }
 
     /// Whether a session needs ticks, or an urgent one is due.
-    pub(super) fn is_asking(&self) -> bool {
+    pub(super) fn needs_ticks(&self) -> bool {
         self.session.as_ref().is_some_and(Session::needs_ticks) || !self.urgent.is_empty()
     }
 
@@ -173,7 +173,7 @@ impl Initiator {
             if changes > 0 {
                 self.quiet = 0;
             }
-            let more_ms = match self.urgent.is_empty() && hints.are_moving(cx.liveness) {
+            let more_ms = match self.urgent.is_empty() && hints.is_delivering(cx.liveness) {
                 true => EXCHANGE_BUSY_PAUSE_MS,
                 false => changes / EXCHANGE_CHANGES_A_MS,
             };

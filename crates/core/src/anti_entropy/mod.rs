@@ -73,8 +73,8 @@ impl AntiEntropy {
     }
 
     /// Whether a comparison needs ticks, or an urgent one is due.
-    pub(crate) fn is_asking(&self) -> bool {
-        self.initiator.is_asking()
+    pub(crate) fn needs_ticks(&self) -> bool {
+        self.initiator.needs_ticks()
     }
 
     /// Copies may differ from now on, so the next comparison begins soon.

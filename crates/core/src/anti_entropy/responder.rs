@@ -204,7 +204,7 @@ impl Responder {
                 let slots = shared.of_group(slot.cell(), group);
                 // A new owner that catches up must not mistake an incomplete copy for an empty one.
                 let known = |slot: Slot| {
-                    !cx.withholds(slot) && cx.has_sums(slot) && !cx.acceptor().has_unsettled(slot)
+                    !cx.withholds(slot) && cx.has_sums(slot) && !cx.acceptor().may_lack_earlier_decision(slot)
                 };
                 let roots =
                     slots.map(|slot| if known(slot) { cx.root(slot) } else { UNKNOWN_ROOT }).collect();
@@ -212,7 +212,7 @@ impl Responder {
             }
             // Under the same layout, peers send all other requests only for shared slots.
             _ if !is_shared => {}
-            _ if cx.withholds(slot) || cx.acceptor().has_unsettled(slot) => {
+            _ if cx.withholds(slot) || cx.acceptor().may_lack_earlier_decision(slot) => {
                 self.reply(requester, Exchange::Incomplete { session }, cx);
             }
             Exchange::Sums { watermarks, watch, .. } => {

@@ -84,7 +84,7 @@ impl CoalescedReads {
     }
 
     /// Whether the next read in this slot certainly will not be coalesced.
-    pub(super) fn is_cool(&self, slot: Slot) -> bool {
+    pub(super) fn is_uncoalesced(&self, slot: Slot) -> bool {
         self.recent_reads[usize::from(slot.number()) % BUCKETS] < HOT_READS.get() - 1
             && self.keys.iter().all(|hot| hot.slot != slot)
     }

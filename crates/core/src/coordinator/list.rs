@@ -13,7 +13,7 @@ use super::{
     take,
 };
 use crate::{
-    expiry::{asks_proposer, is_in_doubt},
+    expiry::{asks_proposer, has_just_expired},
     ids::MemberNumber,
     key::{Database, Databases},
     limits::{LIST_KEYS, LIST_READS},
@@ -38,8 +38,8 @@ pub(crate) struct ListOp {
     lists: Vec<(MemberNumber, KeyList)>,
     /// Members that have not answered yet.
     outstanding: Members,
-    /// Members that are slow to answer. Their answers still count, but other members are asked too.
-    slow: Members,
+    /// Members whose answers are late. Their answers still count, but other members are asked too.
+    late: Members,
     /// Members that will not answer.
     failed: Members,
     /// The reply, while the disputed keys are being read.
@@ -69,9 +69,9 @@ impl ListOp {
         let (first, last) = (*slots.first()?, *slots.last()?);
         request.ranges.retain(|range| range.0 <= last && range.1 >= first);
         request.ranges.iter_mut().for_each(|range| range.1 = range.1.min(last));
-        let (outstanding, slow, failed) = Default::default();
+        let (outstanding, late, failed) = Default::default();
         let (lists, page, disputed, reading) = Default::default();
-        Some(ListOp { request, slots, lists, outstanding, slow, failed, page, disputed, reading })
+        Some(ListOp { request, slots, lists, outstanding, late, failed, page, disputed, reading })
     }
 
     fn question(&self, op: OpId) -> Body {
@@ -92,23 +92,23 @@ impl ListOp {
     }
 
     pub(super) fn waits_for(&self, member: MemberNumber) -> bool {
-        self.outstanding.contains(&member) || self.slow.contains(&member)
+        self.outstanding.contains(&member) || self.late.contains(&member)
     }
 
-    /// Marks all members that have not answered as slow.
+    /// Marks all members that have not answered as late.
     pub(super) fn hedge(&mut self) {
-        self.slow.append(&mut self.outstanding);
+        self.late.append(&mut self.outstanding);
     }
 
     /// Forgets all answers, because the layout has changed.
     pub(super) fn forget(&mut self) {
-        (self.outstanding, self.slow, self.failed) = Default::default();
+        (self.outstanding, self.late, self.failed) = Default::default();
         (self.lists, self.disputed, self.page, self.reading) = Default::default();
     }
 
     /// Records a member's list, or with `None` its failure. Returns false if no answer was expected from the member.
     pub(super) fn answered(&mut self, from: MemberNumber, list: Option<KeyList>) -> bool {
-        let is_expected = take(&mut self.outstanding, from) || take(&mut self.slow, from);
+        let is_expected = take(&mut self.outstanding, from) || take(&mut self.late, from);
         if is_expected {
             match list {
                 Some(list) => self.lists.push((from, list)),
@@ -200,7 +200,7 @@ impl ListOp {
                     }
                 } else if read.may_be_flushed
                     || !read.record.versions.is_empty() && cx.decides_expiry(key)
-                    || is_in_doubt(key, &read.record, cx) && asks_proposer(key, self.request.level, cx)
+                    || has_just_expired(key, &read.record, cx) && asks_proposer(key, self.request.level, cx)
                 {
                     self.page.overdue.push(core::mem::take(&mut self.disputed[usize::from(number)]));
                 }
@@ -292,7 +292,7 @@ fn sources(list: &ListOp, level: Level, is_starting: bool, cx: &Context<'_>) -> 
         }
         let asked = |member: &MemberNumber| {
             list.lists.iter().any(|(asked, _)| asked == member)
-                || [&list.outstanding, &list.slow, &list.failed].iter().any(|them| them.contains(member))
+                || [&list.outstanding, &list.late, &list.failed].iter().any(|them| them.contains(member))
         };
         let live = |member: &MemberNumber| cx.is_live(*member) && !asked(member) && !having.contains(member);
         let owners = || cx.counted_owners(slot).iter().copied().filter(live);
@@ -315,7 +315,7 @@ fn sources(list: &ListOp, level: Level, is_starting: bool, cx: &Context<'_>) -> 
         }
         if enough(&having) {
             more.extend(added);
-        } else if expects_owner || list.slow.iter().any(counts) {
+        } else if expects_owner || list.late.iter().any(counts) {
             waits = true;
         } else {
             gap = Some(slot);

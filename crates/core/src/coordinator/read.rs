@@ -96,7 +96,7 @@ impl Coordinator {
 
     /// `Some` if the task is a read that must see all acknowledged read-modify-writes, with whether its level is strict. A sloppy read from
     /// one owner need not see them.
-    pub(crate) fn needs_decisions(&self, task: &Task) -> Option<bool> {
+    pub(crate) fn strictness_of_quorum_read(&self, task: &Task) -> Option<bool> {
         match task {
             Task::AnswerRead(.., strict) => Some(*strict),
             Task::Read(op) => {
@@ -160,7 +160,7 @@ impl Coordinator {
     }
 
     /// Takes the answer of this server as a stand-in, from its hints.
-    pub(crate) fn own_answer_of_hints(&mut self, op: OpId, view: Record, cx: &mut Context<'_>) {
+    pub(crate) fn read_own_hints(&mut self, op: OpId, view: Record, cx: &mut Context<'_>) {
         let me = cx.config.me;
         let Some(read) = self.reading(op) else { return };
         if !take(&mut read.outstanding, me) {

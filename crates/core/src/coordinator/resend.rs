@@ -60,7 +60,7 @@ impl Coordinator {
 
     /// A member has applied nothing of an operation, because it has another layout or its link is full. `is_due`: the same
     /// message may succeed with the next tick. Otherwise the operation starts again under the member's newer layout.
-    pub(crate) fn offer_later(&mut self, op: OpId, to: MemberNumber, is_due: bool, cx: &mut Context<'_>) {
+    pub(crate) fn resend_later(&mut self, op: OpId, to: MemberNumber, is_due: bool, cx: &mut Context<'_>) {
         if !self.hand_back(op, to, Again::Soon, cx) && is_due {
             self.resends.push((op, to));
         }

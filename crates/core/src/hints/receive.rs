@@ -59,7 +59,7 @@ impl Hints {
     }
 
     /// Whether hints are being delivered, to this owner or by this server.
-    pub(crate) fn are_moving(&self, liveness: &Liveness) -> bool {
+    pub(crate) fn is_delivering(&self, liveness: &Liveness) -> bool {
         self.is_throttling() || self.ledger.targets().any(|(target, _)| liveness.is_live(target))
     }
 

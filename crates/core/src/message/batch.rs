@@ -343,9 +343,9 @@ impl KeysReport {
 pub enum BatchAnswer {
     /// The answer to a question, with the promise if one was asked for.
     Report(KeysReport),
-    /// The batch is accepted, or committed, and that is on the owner's disk.
+    /// The request is done, and that is on the disk. The code says `ACCEPTED` for a vote, and `COMMITTED` for a commit.
     Stored,
-    /// The owner lacks the batch that a commit names, or cannot accept an attached batch.
+    /// The owner does not hold the batch. The code says `DECLINED` for a vote, and `BATCH_MISSING` for a commit.
     NotHeld,
     /// The owner has promised, accepted or learned a higher number.
     Preempted {

@@ -43,7 +43,7 @@ impl Rebuilds {
 
     /// A lookup in this slot has found damage. The storage engine will report all affected slots, but this slot need
     /// not wait for the report.
-    pub(crate) fn met_damage(&mut self, slot: Slot, cx: &mut Context<'_>) {
+    pub(crate) fn lookup_found_damage(&mut self, slot: Slot, cx: &mut Context<'_>) {
         if slot.keeps_hints() || !cx.holds_with_others(slot) || !self.is_trusted(slot) {
             return;
         }
@@ -77,7 +77,7 @@ impl Rebuilds {
             return;
         }
         self.has_loaded_states = true;
-        cx.know_partial_slots();
+        cx.mark_partials_known();
         let mut damaged = false;
         for slot in cx.kept_slots(false) {
             if !cx.holds(slot) {

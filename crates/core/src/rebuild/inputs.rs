@@ -30,7 +30,7 @@ impl Rebuilds {
     }
 
     /// Another owner requests a page.
-    pub(crate) fn asked_for(&mut self, request: PageRequest, cx: &mut Context<'_>) {
+    pub(crate) fn page_requested(&mut self, request: PageRequest, cx: &mut Context<'_>) {
         self.server.enqueue(request, &self.slots, cx);
     }
 
@@ -40,7 +40,7 @@ impl Rebuilds {
     }
 
     /// Returns false if the page was not read for a local rebuild.
-    pub(crate) fn rebuild_paged(&mut self, page: &Page, cx: &mut Context<'_>) -> bool {
+    pub(crate) fn take_local_page(&mut self, page: &Page, cx: &mut Context<'_>) -> bool {
         let Some(slot) = self.pending.pages.remove(&page.job) else { return false };
         match self.slots.get_mut(&slot).map(|rebuild| &mut rebuild.phase) {
             Some(Phase::Salvaging(salvage)) => salvage.take_page(page, &mut self.counts, cx),

@@ -138,7 +138,7 @@ impl Context<'_> {
     }
 
     /// Notes that the list of incomplete slots is exhaustive.
-    pub(crate) fn know_partial_slots(&mut self) {
+    pub(crate) fn mark_partials_known(&mut self) {
         self.replica.partials.known = true;
     }
 

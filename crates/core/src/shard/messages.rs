@@ -324,7 +324,7 @@ impl Machines {
             Body::Exchange(Exchange::Rebuild { session, watermarks, after })
                 if cx.holds(slot) && cx.layout_record.holders(slot).contains(&from) =>
             {
-                self.rebuilds.asked_for(PageRequest { from, slot, session, watermarks, after }, cx);
+                self.rebuilds.page_requested(PageRequest { from, slot, session, watermarks, after }, cx);
             }
             Body::Exchange(ask) => self.comparer.asked(from, slot, ask, cx),
             Body::Rounds(steps) => self.gc.arrived(from, slot, steps, &mut self.hints, cx),
@@ -402,10 +402,10 @@ impl Machines {
                 self.layouts.peer_has_newer(from, message.epoch, cx);
                 if let Some(op) = op {
                     // If the newer layout was installed in the meantime, the refused request can be sent again.
-                    self.coordinator.offer_later(op, from, message.epoch <= cx.layout.epoch(), cx);
+                    self.coordinator.resend_later(op, from, message.epoch <= cx.layout.epoch(), cx);
                 }
             }
-            Body::NeedLayout { op: Some(op) } => self.coordinator.offer_later(op, from, true, cx),
+            Body::NeedLayout { op: Some(op) } => self.coordinator.resend_later(op, from, true, cx),
             Body::NeedLayout { op: None } => {
                 message
                     .slot

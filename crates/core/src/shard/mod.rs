@@ -285,7 +285,7 @@ impl Shard {
                 if self.is_live(peer) =>
             {
                 self.input(now, store, out, |machines, cx| {
-                    machines.coordinator.offer_later(*op, peer, true, cx)
+                    machines.coordinator.resend_later(*op, peer, true, cx)
                 });
             }
             _ => self.on_send_failed(peer, message, now, store, out),
@@ -557,13 +557,13 @@ impl Shard {
         let waits = self.env.replica.parked() > 0 || self.env.replica.awaits_decisions();
         let has_requests =
             coordinator.has_work() || self.machines.drain.has_work() || waits || self.is_serving(now);
-        let has_background_work = comparer.is_asking()
+        let has_background_work = comparer.needs_ticks()
             || self.machines.catch_up.left() > 0
             || rebuilds.has_work()
             || self.machines.reclaimer.has_work()
             || self.machines.active_expiry.has_work()
             || self.machines.snapshots.has_work()
-            || hints.are_moving(&self.env.liveness);
+            || hints.is_delivering(&self.env.liveness);
         let is_starting = self.env.incarnations.is_changing() || self.env.clocks.standing != Standing::Right;
         let is_straggler = self.machines.detector.left_ms(now.mono_ms).is_some();
         !(has_requests

@@ -25,7 +25,7 @@ impl Machines {
                         self.refuse_withheld(slot, task, cx);
                         continue;
                     }
-                    if let Some(strict) = self.coordinator.needs_decisions(&task)
+                    if let Some(strict) = self.coordinator.strictness_of_quorum_read(&task)
                         && cx.awaits_decision(slot, &key, strict)
                     {
                         if let Err(task) = cx.await_decision(slot, &key, task, strict) {
@@ -63,7 +63,7 @@ impl Machines {
                 Step::BatchAnswered(round, answer) => {
                     self.coordinator.batches().answered(round, cx.config.me, *answer, cx)
                 }
-                Step::CaughtUp(slot, from, well) => self.catch_up.fetched(slot, from, well, cx),
+                Step::CaughtUp(slot, from, outcome) => self.catch_up.fetched(slot, from, outcome, cx),
             }
         }
     }
@@ -109,7 +109,7 @@ impl Machines {
             (Ok(current), _) => current,
             (Err(error), _) => return self.refuse(slot, task, error, cx),
         };
-        if let Some(strict) = self.coordinator.needs_decisions(&task)
+        if let Some(strict) = self.coordinator.strictness_of_quorum_read(&task)
             && NotedIntents::delays_read(slot, &key, &current.record, strict, cx)
         {
             if let Task::Read(op) = task
@@ -162,17 +162,17 @@ impl Machines {
                 cx.send(from, Some(slot), 0, body);
             }
             Task::TakeDecided(from, dot) => decision::take_decided(from, (slot, key), dot, current, cx),
-            Task::GiveDecided(to) => decision::give_decided(to, slot, key, current, cx),
-            Task::GiveRecord(to, theirs) => batch::give_record(to, (slot, key), &theirs, current, cx),
+            Task::SendLastDecided(to) => decision::send_last_decided(to, slot, key, current, cx),
+            Task::SendOwnRecord(to, theirs) => batch::send_own_record(to, (slot, key), &theirs, current, cx),
             Task::Promise(requester, number) => cx.promised(requester, slot, &key, number, current),
-            Task::Attached(requester, attached) => cx.judge_attached(requester, slot, *attached, current),
+            Task::Attached(requester, attached) => cx.vote_on_attached(requester, slot, *attached, current),
             Task::Propose(requester, proposal) if requester.from != cx.config.me => {
-                cx.judge_proposal(requester, slot, *proposal, current);
+                cx.vote_on_proposal(requester, slot, *proposal, current);
             }
             Task::Propose(requester, proposal) => {
                 let is_awaited =
                     self.coordinator.proposer().awaits_own_vote(requester.op, proposal.write.dot.counter);
-                if is_awaited && cx.judge_proposal(requester, slot, *proposal, current) {
+                if is_awaited && cx.vote_on_proposal(requester, slot, *proposal, current) {
                     self.coordinator.proposer().ask_other_voters(requester.op, true, cx);
                 }
             }
@@ -190,7 +190,7 @@ impl Machines {
     pub(super) fn refuse(&mut self, slot: Slot, task: Task, error: LoadError, cx: &mut Context<'_>) {
         if error == LoadError::Damaged {
             cx.out.events.push(Event::Damaged);
-            self.rebuilds.met_damage(slot, cx);
+            self.rebuilds.lookup_found_damage(slot, cx);
         }
         let (me, about) = (cx.config.me, Some(slot));
         match task {
@@ -236,7 +236,7 @@ impl Machines {
             Task::Load(key) => batch::loaded(slot, key, Err(error), cx),
             // No operation waits for these.
             Task::ReadRepair(None, _) | Task::TakeRepair(_, None, _) => {}
-            Task::TakeDecided(..) | Task::GiveDecided(_) | Task::GiveRecord(..) => {}
+            Task::TakeDecided(..) | Task::SendLastDecided(_) | Task::SendOwnRecord(..) => {}
         }
     }
 
@@ -256,7 +256,7 @@ impl Machines {
         match task {
             HintTask::Keep(from, op, targets, write) => self.hints.keep(from, op, &targets, &write, &at, cx),
             HintTask::Mint(op, past) => self.coordinator.mint_hint(op, &past, &at, &mut self.hints, cx),
-            HintTask::Read(op) => self.coordinator.own_answer_of_hints(op, at.held.view(), cx),
+            HintTask::Read(op) => self.coordinator.read_own_hints(op, at.held.view(), cx),
             HintTask::AnswerRead(requester) => self.hints.answer_read(requester, &at, cx),
             HintTask::Delivered(dot, target) => self.hints.delivered(&at, dot, target, cx),
             HintTask::Retarget => self.hints.retarget(&at, cx),
@@ -282,7 +282,7 @@ impl Machines {
     /// Passes a page to the state machine that requested it.
     pub(super) fn paged(&mut self, page: Page, cx: &mut Context<'_>) {
         let _taken = self.hints.hints_read(&page, cx)
-            || self.rebuilds.rebuild_paged(&page, cx)
+            || self.rebuilds.take_local_page(&page, cx)
             || self.rebuilds.send_served_page(&page, cx)
             || cx.counted_page(&page)
             || self.gc.swept_page(&page, cx)

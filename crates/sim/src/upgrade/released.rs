@@ -15,7 +15,11 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
         _ if is_of_v11(body) => ProtocolLevel::V11,
         Body::Deliver { writes, .. } => writes.iter().map(level_of_write).max().unwrap_or(V2),
         Body::Accept { write, current: true, .. } => level_of_write(write).max(V5),
-        Body::Write { write, .. } | Body::Hint { write, .. } | Body::Accept { write, .. } | Body::SharedWrite { write, .. } | Body::PassedWrite { write, .. } => level_of_write(write),
+        Body::Write { write, .. }
+        | Body::Hint { write, .. }
+        | Body::Accept { write, .. }
+        | Body::SharedWrite { write, .. }
+        | Body::PassedWrite { write, .. } => level_of_write(write),
         Body::Forward { request, .. } if matches!(request.op, Op::Sweep { .. }) => ProtocolLevel::V9,
         Body::Forward { request, .. } if matches!(request.op, Op::Await { .. }) => V8,
         // The form with the digest of the old record.

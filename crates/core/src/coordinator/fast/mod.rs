@@ -95,7 +95,7 @@ impl Coordinator {
             Access::QuorumRead => {
                 SlowReason::RepairSample.unless(!self.sampler.is_due())?;
                 SlowReason::Owners.unless(self.speculative.allows(cx))?;
-                SlowReason::HotKey.unless(self.coalesced.is_cool(slot))
+                SlowReason::HotKey.unless(self.coalesced.is_uncoalesced(slot))
             }
             Access::Write(ClientRequest { origin, request, .. }) => {
                 SlowReason::NotReady.unless(may_mint_now(cx))?;
@@ -274,7 +274,7 @@ impl Coordinator {
         cx: &mut Context<'_>,
     ) -> Result<(), SlowReason> {
         // An owner coalesces the reads of all servers.
-        SlowReason::HotKey.unless(self.coalesced.is_cool(slot))?;
+        SlowReason::HotKey.unless(self.coalesced.is_uncoalesced(slot))?;
         self.coalesced.count(slot);
         owners.sort_by_key(|owner| cx.is_slow(*owner) || cx.is_straggler(*owner));
         self.direct.begin(&mut self.operations, (origin, detail), (slot, request), owners, cx);

@@ -71,7 +71,7 @@ impl Origin {
         cx: &mut Context<'_>,
     ) {
         if let Origin::Client(ticket) = self
-            && record.versions.iter().any(|it| crate::expiry::is_near(key, it.expires_ms, cx))
+            && record.versions.iter().any(|it| crate::expiry::is_near_expiry(key, it.expires_ms, cx))
         {
             let timeout_ms = remaining_ms(deadline_ms, cx.now.mono_ms).into();
             let read = Request { key: key.clone(), op: Op::Get, level, timeout_ms };

@@ -125,7 +125,7 @@ impl Context<'_> {
     }
 
     /// The record for an attached proposal has been read: votes on the proposal, or declines it.
-    pub(crate) fn judge_attached(
+    pub(crate) fn vote_on_attached(
         &mut self,
         requester: Requester,
         slot: Slot,
@@ -142,7 +142,7 @@ impl Context<'_> {
         let Some(write) = write else { return self.promised(requester, slot, key, number, current) };
         let watermark = attached.watermarks.watermark;
         let proposal = Proposal { watermark, repeats: false, current: false, is_compressed: false, write };
-        self.judge_proposal(requester, slot, proposal, current);
+        self.vote_on_proposal(requester, slot, proposal, current);
     }
 
     /// Whether this owner, whose record has this digest, holds exactly what the proposal was computed from.

@@ -187,7 +187,7 @@ pub(crate) fn decided(
 /// Handles [`Body::NotHeld`].
 pub(crate) fn not_held(from: MemberNumber, (slot, key): (Option<Slot>, Bytes), cx: &mut Context<'_>) {
     if let Some(slot) = slot.filter(|slot| cx.holds(*slot) && Slot::of(&key) == *slot) {
-        cx.look_up(slot, key, Task::GiveDecided(from));
+        cx.look_up(slot, key, Task::SendLastDecided(from));
     }
 }
 
@@ -339,7 +339,13 @@ fn ask_for_decided(proposer: MemberNumber, slot: Slot, key: Bytes, cx: &mut Cont
 }
 
 /// Sends the last decided write of a key to an owner that does not hold its proposal. No answer is awaited.
-pub(crate) fn give_decided(to: MemberNumber, slot: Slot, key: Bytes, current: Current, cx: &mut Context<'_>) {
+pub(crate) fn send_last_decided(
+    to: MemberNumber,
+    slot: Slot,
+    key: Bytes,
+    current: Current,
+    cx: &mut Context<'_>,
+) {
     let body = match last_decided_write(&key, &current.record, cx) {
         Some(write) => Body::Write { op: cx.next_delivery_id(), write: Arc::new(write) },
         None if current.record.is_empty() => return,

@@ -101,7 +101,7 @@ impl Acceptor {
 
     /// Whether a key of the slot may have been decided under an earlier layout without being in this server's record. Until that is
     /// settled, no new owner can rely on this server's copy.
-    pub(crate) fn has_unsettled(&self, slot: Slot) -> bool {
+    pub(crate) fn may_lack_earlier_decision(&self, slot: Slot) -> bool {
         self.proposals.of_slot(slot).iter().any(|accepted| accepted.may_predate_layout)
     }
 

@@ -133,7 +133,7 @@ impl Context<'_> {
     }
 
     /// Votes on a proposal. Returns whether this server has accepted it.
-    pub(crate) fn judge_proposal(
+    pub(crate) fn vote_on_proposal(
         &mut self,
         requester: Requester,
         slot: Slot,

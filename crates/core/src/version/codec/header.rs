@@ -7,7 +7,7 @@ use super::{
 use crate::{
     hlc::Hlc,
     ids::{Actor, Dot, MemberNumber},
-    limits::{DOT_RANGES, EXPIRY_DOUBT_MS},
+    limits::{DOT_RANGES, EXPIRY_WINDOW_MS},
     varint::front_u64,
     version::{COUNTER_MAX, DotRange, DotSet, Mark, Record, RecordHeader},
 };
@@ -147,7 +147,7 @@ impl Record {
         if let Some(expires_ms) = view.expires_ms {
             if expires_ms <= wall_ms {
                 // The slow path has a recent expiry decided (rule R76).
-                return (wall_ms - expires_ms >= EXPIRY_DOUBT_MS).then(ValueView::default);
+                return (wall_ms - expires_ms >= EXPIRY_WINDOW_MS).then(ValueView::default);
             }
             // Other owners may have collected the record already, if this server's clock is behind.
             if expires_ms <= watermark().wall_ms() {

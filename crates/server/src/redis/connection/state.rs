@@ -74,7 +74,6 @@ pub(crate) struct Connection {
     pub(crate) barrier: Option<Seq>,
     /// Set while the connection is beyond `max-connections`.
     pub(crate) is_spare: bool,
-    pub(crate) is_refused: bool,
     /// Wakes the connection's task while the task waits to continue.
     pub(crate) resume: Option<Waker>,
     /// A write has started since the last read from the socket.
@@ -90,7 +89,6 @@ pub(crate) struct Connection {
     pub(crate) begun_before_stop: Option<Seq>,
     /// The transaction that is being executed.
     pub(crate) due: Option<Box<DueTransaction>>,
-    pub(crate) has_hung_up: bool,
     pub(crate) lifecycle: ConnectionLifecycle,
     /// Bytes that the client has sent and that are not executed yet.
     pub(crate) input: usize,
@@ -141,14 +139,12 @@ impl Connection {
             replies: ReplyQueue::new(),
             barrier: None,
             is_spare: false,
-            is_refused: false,
             resume: None,
             wrote: false,
             admission: Admission::None,
             waited_ms: 0,
             held: HeldCommands::new(shared.settings.rmw),
             runs: Runs::default(),
-            has_hung_up: false,
             begun_before_stop: None,
             due: None,
             lifecycle: ConnectionLifecycle::default(),

@@ -160,7 +160,7 @@ impl Handler<'_> {
         if is_queued {
             return Step::Queued(call);
         }
-        if self.client.has_hung_up && call.spec.has_flag(Flag::ReadOnly) {
+        if self.client.lifecycle.has_hung_up() && call.spec.has_flag(Flag::ReadOnly) {
             return Step::Taken;
         }
         if self.must_wait(&call) {
@@ -170,7 +170,7 @@ impl Handler<'_> {
             (Some(key), (bytes, timeout_ms))
                 if self.client.admission != Admission::None || !self.driver.admits_small_write(bytes) =>
             {
-                self.admit(WriteIntent::new(key, bytes, self.named_deadline_ms(timeout_ms)))
+                self.admit(WriteIntent::new(key, bytes, self.client_deadline_ms(timeout_ms)))
             }
             _ => Admission::Granted(0),
         };
@@ -435,13 +435,13 @@ impl Handler<'_> {
             }
             ConnectionCommand::Hello(hello) => {
                 self.run_local(|client, driver| client::hello(hello, client, driver));
-                self.leave_if_cut_off();
+                self.close_if_cut_off();
             }
             ConnectionCommand::Auth { user, password } => {
                 self.run_local(|client, driver| {
                     authentication::auth(user.as_deref(), &password, client, driver)
                 });
-                self.leave_if_cut_off();
+                self.close_if_cut_off();
             }
             ConnectionCommand::Prove(proof) => {
                 self.run_local(|client, driver| prove::run(proof.as_deref(), client, driver))
@@ -455,7 +455,7 @@ impl Handler<'_> {
             ConnectionCommand::Wait { local, replicas, timeout_ms } => self.wait(local, replicas, timeout_ms),
             ConnectionCommand::ReadOnly => self.reply(|writer| writer.ok()),
         }
-        if self.client.is_refused { Step::Close } else { Step::Taken }
+        if self.client.lifecycle.is_refused() { Step::Close } else { Step::Taken }
     }
 
     /// Whether the command is a login that must wait for its turn. The next tick wakes the connection.

@@ -8,7 +8,7 @@ use crate::{
     redis::{
         connection::{Pending, PendingRun, PendingWork, Ready, raise_estimate},
         render::ReplyKind,
-        requests::{Handler, held, large, set_expire},
+        requests::{Handler, continuation, held, set_expire},
         session::{Silence, lacking_level, protocol_level},
     },
     telemetry::metrics::SlowReason,
@@ -282,7 +282,7 @@ impl Handler<'_> {
             }
             FastKind::Typed => {
                 self.driver.metrics.traffic.looked_up(true);
-                if large::try_read_pages_fast(seq, &outcome, self) {
+                if continuation::try_read_pages_fast(seq, &outcome, self) {
                     return self.drive_runs();
                 }
                 (outcome.record.len(), Some(outcome))
@@ -295,7 +295,7 @@ impl Handler<'_> {
                 (0, None)
             }
         };
-        if large::try_postpone_read(seq, bytes, self) {
+        if continuation::try_postpone_read(seq, bytes, self) {
             return self.drive_runs();
         }
         let next = self.client.finish(seq, bytes, |pending| match read {

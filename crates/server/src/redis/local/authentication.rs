@@ -123,7 +123,6 @@ pub(super) fn log_in(
     // A client that leaks connections would keep this one too.
     if user.as_ref().is_err_and(|text| *text == TOO_MANY) {
         client.lifecycle.refuse();
-        client.is_refused = true;
     }
     if user.is_err() && is_for_namespace {
         client.session.login.require_credentials();

@@ -6,7 +6,7 @@ use crate::{
     redis::{
         connection::{ClosedKeyspaces, Connection, Pending, PendingWork, Queues, Ready, render_replies},
         pubsub::{PubSubClient, SocketEffects},
-        session::{lacking_level},
+        session::lacking_level,
     },
     telemetry::namespace_clients::Total,
     threads::{ConnectionId, Seq},
@@ -205,7 +205,7 @@ impl Handler<'_> {
     }
 
     /// The deadline that the client has set for the command or the connection.
-    pub(crate) fn named_deadline_ms(&self, command: Option<u64>) -> Option<u64> {
+    pub(crate) fn client_deadline_ms(&self, command: Option<u64>) -> Option<u64> {
         let is_other = |chosen: &u64| *chosen != self.driver.shared.run_time.requests().timeout_ms;
         command.or_else(|| self.client.session.chosen.timeout_ms.filter(is_other))
     }
@@ -244,7 +244,7 @@ impl Handler<'_> {
     }
 
     /// Closes the connection if the server is cut off from its keyspace.
-    pub(crate) fn leave_if_cut_off(&mut self) {
+    pub(crate) fn close_if_cut_off(&mut self) {
         if ClosedKeyspaces::now(&self.driver.shared).is_some_and(|closed| closed.include(self.client)) {
             self.close_cut_off();
         }

@@ -3,9 +3,9 @@
 //! [`Handler`] borrows one connection and the shard's driver for that. The command has passed all checks when it arrives here.
 
 pub(super) mod blocking;
+pub(super) mod continuation;
 mod handler;
 pub(super) mod held;
-pub(super) mod large;
 mod multi_request;
 mod outcomes;
 mod running;

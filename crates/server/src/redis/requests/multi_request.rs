@@ -200,7 +200,7 @@ impl Handler<'_> {
         let Some(Pending { work: PendingWork::Wait(wait), .. }) = client.replies.get_mut(seq) else {
             return true;
         };
-        match wait.poll(&client.written, driver, driver.is_stopping() || client.has_hung_up) {
+        match wait.poll(&client.written, driver, driver.is_stopping() || client.lifecycle.has_hung_up()) {
             WaitStep::Answer(replicas) => {
                 let reply = wait.reply(&client.written, replicas);
                 self.finish_with(seq, Counted::Done, |writer| writer.reply(&reply));

@@ -3,9 +3,9 @@
 //! A command starts a runner by leaving it among the connection's runs. [`Handler::drive_runs`] then drives the runner.
 
 use super::{
-    blocking,
+    blocking, continuation,
     handler::{Counted, Handler},
-    held, large, running, set_expire,
+    held, running, set_expire,
 };
 use crate::{
     driver::Admission,
@@ -47,12 +47,14 @@ impl Handler<'_> {
                 .on_outcome(part, outcome.into());
             return self.advance_run(seq);
         };
-        if !(large::is_involved(kind, &outcome, wall_ms) && large::try_continue(seq, &outcome, self)) {
+        if !(continuation::may_be_needed(kind, &outcome, wall_ms)
+            && continuation::try_continue(seq, &outcome, self))
+        {
             if part == set_expire::PART {
                 set_expire::on_outcome(self.client, seq, &outcome);
             }
             let bytes = outcome_bytes(&outcome);
-            if large::try_postpone_read(seq, bytes, self) {
+            if continuation::try_postpone_read(seq, bytes, self) {
                 return self.drive_runs();
             }
             let next = self.client.finish(seq, bytes, |pending| Ready::One(pending, Box::new(outcome)));
@@ -333,7 +335,6 @@ impl Handler<'_> {
             return self.disconnect();
         }
         self.client.lifecycle.hang_up();
-        self.client.has_hung_up = true;
         self.client.output.discard();
         self.after_write();
     }

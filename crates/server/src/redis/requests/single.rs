@@ -1,6 +1,6 @@
 //! Starts the commands that need one request.
 
-use super::{handler::Handler, large};
+use super::{continuation, handler::Handler};
 use crate::{
     limits::{CONNECTION_REPLY_BYTES, FIRST_READS, FOREIGN_REPLY_BYTES, PACED_REPLY_BYTES},
     redis::{
@@ -27,7 +27,7 @@ impl Handler<'_> {
         // The time that a write has waited for admission counts against a deadline that the client has set.
         if self.client.waited_ms > 0 {
             let waited_ms = std::mem::take(&mut self.client.waited_ms);
-            let named = self.named_deadline_ms(options.timeout_ms);
+            let named = self.client_deadline_ms(options.timeout_ms);
             options.timeout_ms = named.map(|named| named.saturating_sub(waited_ms).max(1));
         }
         let default = if op.is_write() { self.client.session.write } else { self.client.session.read };
@@ -44,7 +44,7 @@ impl Handler<'_> {
             && let Some(answer) = self.driver.read_from_memory(&key, level)
         {
             let outcome = Outcome::Read(answer);
-            if large::is_involved(&kind, &outcome, self.driver.reading.now.wall_ms)
+            if continuation::may_be_needed(&kind, &outcome, self.driver.reading.now.wall_ms)
                 || outcome_bytes(&outcome) > PACED_REPLY_BYTES
             {
                 let seq =

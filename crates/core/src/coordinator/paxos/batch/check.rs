@@ -92,7 +92,7 @@ pub(super) fn confirms(
             let theirs = vec![StampedRecord { stamp, record: record.clone() }];
             cx.look_up(slot, key.clone(), Task::ReadRepair(None, theirs));
         }
-        cx.look_up(slot, key.clone(), Task::GiveRecord(from, Box::new(record.clone())));
+        cx.look_up(slot, key.clone(), Task::SendOwnRecord(from, Box::new(record.clone())));
     }
     report.confirms(question, bug)
 }

@@ -379,7 +379,7 @@ impl BatchProposer<'_> {
                     && cx.holds(slot)
                 {
                     batch.writes.iter().for_each(|it| {
-                        cx.look_up(slot, it.key.clone(), Task::GiveRecord(from, Box::default()))
+                        cx.look_up(slot, it.key.clone(), Task::SendOwnRecord(from, Box::default()))
                     });
                 }
             }

@@ -52,7 +52,7 @@ impl ActiveExpiry {
             && Record::decode(record.clone()).is_ok_and(|it| cx.is_overdue(slot, key, &it))
         {
             self.answers += 1;
-            cx.look_up(slot, key.clone(), Task::GiveRecord(from, Box::new(record.clone())));
+            cx.look_up(slot, key.clone(), Task::SendOwnRecord(from, Box::new(record.clone())));
         }
     }
 
@@ -95,7 +95,7 @@ fn report_overdue(slot: Slot, cx: &mut Context<'_>) {
         && !cx.config.bug.is(Bug::MissedKeysNotReported)
     {
         for key in ObservedSlots::take_expired(slot, REPORTED_KEYS.get(), REPORT_AFTER_MS, cx) {
-            cx.look_up(slot, key, Task::GiveRecord(proposer, Box::default()));
+            cx.look_up(slot, key, Task::SendOwnRecord(proposer, Box::default()));
         }
     }
 }

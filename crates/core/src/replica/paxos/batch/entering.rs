@@ -209,7 +209,7 @@ pub(crate) fn join_all(
 }
 
 /// Sends this server's record to an owner that has reported another one, `theirs`. No answer is awaited.
-pub(crate) fn give_record(
+pub(crate) fn send_own_record(
     to: MemberNumber,
     (slot, key): (Slot, Bytes),
     theirs: &[u8],

@@ -29,7 +29,7 @@ mod settlers;
 mod stored;
 mod votes;
 
-pub(crate) use entering::{enter_own, give_record, join_all, space_use};
+pub(crate) use entering::{enter_own, join_all, send_own_record, space_use};
 pub(crate) use held::{Unsettled, is_entered};
 pub(crate) use inbox::{answer, drop_requests, receive, send_answer, serve};
 pub(crate) use loaded::{NotLoaded, SlotVersion, is_loading, load, load_for, loaded, prefetch};

@@ -37,7 +37,7 @@ const RANGE_REPLY_BYTES: usize = 1024 * 1024;
 
 /// Whether [`try_continue`] must see this outcome of the only request of a command.
 #[inline]
-pub(super) fn is_involved(kind: &ReplyKind, outcome: &Outcome, wall_ms: u64) -> bool {
+pub(super) fn may_be_needed(kind: &ReplyKind, outcome: &Outcome, wall_ms: u64) -> bool {
     match (kind, outcome) {
         (ReplyKind::Change, Outcome::Changed(changed)) => ChangeResult::is_too_large(&changed.reply),
         (ReplyKind::Dump(_, DumpDetail::Values), Outcome::Read(read)) => {
