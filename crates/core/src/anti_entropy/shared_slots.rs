@@ -69,11 +69,11 @@ impl SlotSet {
         sums
     }
 
-    /// The slots of the set that are in a group, in order.
+    /// The slots of the set that are in a group, in order. A peer names the group, so it may not exist.
     pub(super) fn of_group(self, cell: u16, group: u8) -> impl Iterator<Item = Slot> {
         let first = usize::from(group) * GROUP_WORDS;
         (first..first + GROUP_WORDS).flat_map(move |at| {
-            let mut word = self.0[at];
+            let mut word = self.0.get(at).copied().unwrap_or(0);
             iter::from_fn(move || {
                 if word == 0 {
                     return None;
@@ -136,5 +136,16 @@ impl SharedSlotTable {
             }
         }
         self.epoch = epoch;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_group_is_empty() {
+        let all = SlotSet([u64::MAX; GROUPS * GROUP_WORDS]);
+        assert_eq!([7, 8, 255].map(|group| all.of_group(0, group).count()), [128, 0, 0]);
     }
 }
