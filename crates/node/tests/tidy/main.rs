@@ -24,7 +24,7 @@ use repository::{Finding, Repository};
 type Rule = fn(&Repository) -> Vec<Finding>;
 
 /// Every rule, by name.
-const RULES: [(&str, Rule); 25] = [
+const RULES: [(&str, Rule); 26] = [
     ("dependencies", dependencies::check),
     ("circles", modules::circles),
     ("layers", modules::layers),
@@ -43,6 +43,7 @@ const RULES: [(&str, Rule); 25] = [
     ("module-docs", sources::module_docs),
     ("words", words::check),
     ("tiers", tiers::ignored),
+    ("unlisted", tiers::unlisted),
     ("timed", tiers::timed),
     ("stopwatches", tiers::stopwatches),
     ("skips", tiers::hidden_skips),
@@ -75,5 +76,5 @@ fn dependencies_have_known_licences() {
 #[cfg(test)]
 fn found(check: Rule, files: &[(&str, &str)]) -> Vec<(String, usize)> {
     let files = files.iter().map(|(path, text)| ((*path).to_owned(), (*text).to_owned())).collect();
-    check(&Repository { files }).into_iter().map(|finding| (finding.path, finding.line)).collect()
+    check(&Repository::of(files)).into_iter().map(|finding| (finding.path, finding.line)).collect()
 }

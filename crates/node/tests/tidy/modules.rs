@@ -112,7 +112,7 @@ mod tests {
                     c/deep.rs:1 uses crate::a";
         let files = [a, b, back].map(|(path, text)| (path.to_owned(), text.to_owned())).into();
         let finding = Finding { path: "crates/core/src/{a,b,c}".to_owned(), line: 0, what: text.to_owned() };
-        assert_eq!(circles(&Repository { files }), [finding]);
+        assert_eq!(circles(&Repository::of(files)), [finding]);
     }
 
     #[test]

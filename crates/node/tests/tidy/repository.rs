@@ -1,6 +1,7 @@
 //! The files of the repository, as text.
 
 use std::{
+    cell::OnceCell,
     collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
@@ -22,6 +23,7 @@ pub struct Finding {
 pub struct Repository {
     /// By path from the root.
     pub files: BTreeMap<String, String>,
+    test_modules: OnceCell<Vec<String>>,
 }
 
 /// The root of the repository.
@@ -34,7 +36,12 @@ impl Repository {
     pub fn read() -> Repository {
         let mut files = BTreeMap::new();
         walk(&root(), "", &mut files);
-        Repository { files }
+        Repository::of(files)
+    }
+
+    /// A repository with these files.
+    pub fn of(files: BTreeMap<String, String>) -> Repository {
+        Repository { files, test_modules: OnceCell::new() }
     }
 
     /// The folder names of the crates.
@@ -50,17 +57,17 @@ impl Repository {
     /// The same for one crate, named by its folder.
     pub fn crate_sources(&self, name: &str) -> impl Iterator<Item = (&str, &str)> {
         let folder = format!("crates/{name}");
-        let tests = self.test_modules();
+        let tests = self.test_modules.get_or_init(|| self.find_test_modules());
         self.files.iter().filter_map(move |(path, text)| {
             let own = path.starts_with(&folder) && path.contains("/src/") && path.ends_with(".rs");
-            let test =
+            let is_test = ||
                 tests.iter().any(|test| path.strip_prefix(test.as_str()).is_some_and(is_rest_of_module));
-            (own && !test).then_some((path.as_str(), text.as_str()))
+            (own && !is_test()).then_some((path.as_str(), text.as_str()))
         })
     }
 
     /// Modules that are declared behind `#[cfg(test)]`, as paths without `.rs`.
-    fn test_modules(&self) -> Vec<String> {
+    fn find_test_modules(&self) -> Vec<String> {
         let mut modules = Vec::new();
         for (path, text) in &self.files {
             let Some(stem) = path.strip_suffix(".rs") else { continue };

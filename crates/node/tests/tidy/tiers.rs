@@ -41,6 +41,29 @@ pub fn ignored(repository: &Repository) -> Vec<Finding> {
     findings
 }
 
+/// Where a folder of tests is a package, cargo runs only the programs that the manifest lists.
+pub fn unlisted(repository: &Repository) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for path in repository.files.keys().filter(|path| is_code(path)) {
+        if let Some((folder, file)) = path.split_once("/tests/")
+            && let Some(manifest) = repository.files.get(&format!("{folder}/tests/Cargo.toml"))
+            && !file.trim_end_matches("/main.rs").contains('/')
+            && !manifest.contains(&format!("path = \"{file}\""))
+        {
+            findings.push(Finding { path: path.clone(), line: 0, what: "is not in tests/Cargo.toml".to_owned() });
+        }
+    }
+    findings
+}
+
+#[test]
+fn an_unlisted_program_is_seen() {
+    let manifest = ("crates/a/tests/Cargo.toml", "path = \"x.rs\"");
+    for (file, count) in [("x.rs", 0), ("y.rs", 1), ("y/main.rs", 1), ("y/part.rs", 0)] {
+        assert_eq!(crate::found(unlisted, &[manifest, (&format!("crates/a/tests/{file}"), "")]).len(), count);
+    }
+}
+
 /// A test function, as `rustfmt` lays it out.
 struct Test<'a> {
     path: &'a str,

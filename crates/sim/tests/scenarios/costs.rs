@@ -15,7 +15,7 @@ use clockwise_sim::{
 use fastrand::Rng;
 
 /// The page whose table must have exactly the counted figures.
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/internals/write-costs.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/internals/write-costs.md");
 /// A slow step. It is much longer than a read from the disk, and shorter than any timeout.
 const STEP_US: u64 = 20_000;
 const WRITES: usize = 11;

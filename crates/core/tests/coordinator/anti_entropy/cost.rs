@@ -1,7 +1,7 @@
 //! Measures what anti-entropy costs, in bytes, listed keys and time, depending on how many writes one of three servers
 //! missed.
 //!
-//! `CLOCKWISE_COST_KEYS=1000000 cargo test --release -p clockwise-core --test coordinator -- --nocapture cost` measures
+//! `CLOCKWISE_COST_KEYS=1000000 cargo test --release -p clockwise-core-tests --test coordinator -- --nocapture cost` measures
 //! the full size. By default there are 20,000 keys. They are in fewer slots, so that a slot has as many keys as with
 //! the full size.
 

@@ -1,86 +1,47 @@
 //! Tests single rules of the coordinator and the replica, on a cluster without delay or loss.
 
+#[path = "../cluster/mod.rs"]
 mod cluster;
 
-#[path = "coordinator/anti_entropy.rs"]
 mod anti_entropy;
-#[path = "coordinator/at_v2.rs"]
 mod at_v2;
-#[path = "coordinator/attached.rs"]
 mod attached;
-#[path = "coordinator/audits.rs"]
 mod audits;
-#[path = "coordinator/batches/mod.rs"]
 mod batches;
-#[path = "coordinator/chains.rs"]
 mod chains;
-#[path = "coordinator/commits.rs"]
 mod commits;
-#[path = "coordinator/dcs.rs"]
 mod dcs;
-#[path = "coordinator/defaults/mod.rs"]
 mod defaults;
-#[path = "coordinator/deferred.rs"]
 mod deferred;
-#[path = "coordinator/doubts.rs"]
 mod doubts;
-#[path = "coordinator/epochs.rs"]
 mod epochs;
-#[path = "coordinator/far.rs"]
 mod far;
-#[path = "coordinator/fast_operations.rs"]
 mod fast_operations;
-#[path = "coordinator/fast_reads.rs"]
 mod fast_reads;
-#[path = "coordinator/fast_writes.rs"]
 mod fast_writes;
-#[path = "coordinator/full.rs"]
 mod full;
-#[path = "coordinator/gc.rs"]
 mod gc;
-#[path = "coordinator/hints.rs"]
 mod hints;
-#[path = "coordinator/hot.rs"]
 mod hot;
-#[path = "coordinator/large.rs"]
 mod large;
-#[path = "coordinator/layout_changes.rs"]
 mod layout_changes;
-#[path = "coordinator/layouts.rs"]
 mod layouts;
-#[path = "coordinator/lists.rs"]
 mod lists;
-#[path = "coordinator/not_owner.rs"]
 mod not_owner;
-#[path = "coordinator/open_proposals.rs"]
 mod open_proposals;
-#[path = "coordinator/origins.rs"]
 mod origins;
-#[path = "coordinator/overtaken.rs"]
 mod overtaken;
-#[path = "coordinator/paxos.rs"]
 mod paxos;
-#[path = "coordinator/pubsub.rs"]
 mod pubsub;
-#[path = "coordinator/read_phase.rs"]
 mod read_phase;
-#[path = "coordinator/rebuild.rs"]
 mod rebuild;
-#[path = "coordinator/retries.rs"]
 mod retries;
-#[path = "coordinator/set_back.rs"]
 mod set_back;
-#[path = "coordinator/single_faults/mod.rs"]
 mod single_faults;
-#[path = "coordinator/slow.rs"]
 mod slow;
-#[path = "coordinator/snapshots.rs"]
 mod snapshots;
-#[path = "coordinator/speculative_reads.rs"]
 mod speculative_reads;
-#[path = "coordinator/speed.rs"]
 mod speed;
-#[path = "coordinator/transfer_limits.rs"]
 mod transfer_limits;
 
 use clockwise_core::{
