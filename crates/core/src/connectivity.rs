@@ -3,7 +3,7 @@
 //! Each shard tells its peers which members it does not reach. If one server reaches a member and another does not, the link between
 //! those two is broken. All servers come to the same ends of broken links, so they agree on a proposer that is none of them.
 
-use crate::{
+use crate::{small_map::SmallMap, 
     ids::MemberNumber,
     limits::{SILENT_MS, SLOW_MEMORY_MS},
     message::Reach,
@@ -15,7 +15,7 @@ use alloc::{collections::BTreeMap, vec::Vec};
 pub(crate) struct Connectivity {
     own: Reach,
     /// The reports that name a problem, each with its end in monotonic milliseconds. Each answer to a ping renews a report.
-    reports: BTreeMap<MemberNumber, (Reach, u64)>,
+    reports: SmallMap<MemberNumber, (Reach, u64)>,
     /// The broken links, and since when they are broken, in monotonic milliseconds.
     broken: BTreeMap<[MemberNumber; 2], u64>,
     steps_aside_until_ms: u64,
@@ -68,7 +68,7 @@ impl Connectivity {
             return Vec::new();
         }
         views.insert(me, &self.own.unreached);
-        let mut missed_by = BTreeMap::<MemberNumber, Vec<MemberNumber>>::new();
+        let mut missed_by = SmallMap::<MemberNumber, Vec<MemberNumber>>::new();
         for (reporter, view) in &views {
             view.iter().for_each(|member| missed_by.entry(*member).or_default().push(*reporter));
         }

@@ -5,7 +5,7 @@
 //!
 //! This module does not limit how long that takes: the program does.
 
-use crate::{
+use crate::{small_map::SmallMap, 
     coordinator::Coordinator,
     gossip::ProtocolLevel,
     ids::MemberNumber,
@@ -16,7 +16,7 @@ use crate::{
     task::Members,
 };
 use alloc::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{ BTreeSet},
     vec::Vec,
 };
 
@@ -33,7 +33,7 @@ struct StoppingPeer {
 pub(crate) struct Drain {
     /// Once this server stops: the peers that have not answered, for each cell.
     awaited: Option<BTreeSet<(MemberNumber, Slot)>>,
-    leaving: BTreeMap<MemberNumber, StoppingPeer>,
+    leaving: SmallMap<MemberNumber, StoppingPeer>,
 }
 
 impl Drain {

@@ -1,7 +1,6 @@
 //! The incarnation under which this server creates writes, and the newest known incarnation of every other server.
 
-use crate::ids::{Actor, MemberNumber};
-use alloc::collections::BTreeMap;
+use crate::{small_map::SmallMap, ids::{Actor, MemberNumber}};
 
 /// The known incarnations of all servers.
 #[derive(Debug)]
@@ -12,13 +11,13 @@ pub(crate) struct Incarnations {
     /// The next incarnation, while it is not on disk yet. Until then no write is created.
     pending: Option<u32>,
     /// The newest incarnation of each member. Records from an older one are refused (rule R5).
-    known: BTreeMap<MemberNumber, u32>,
+    known: SmallMap<MemberNumber, u32>,
 }
 
 impl Incarnations {
     /// At the start of a process.
     pub(crate) fn new(own: Actor) -> Incarnations {
-        let known = BTreeMap::from([(own.member, own.incarnation)]);
+        let known = SmallMap::from([(own.member, own.incarnation)]);
         Incarnations { own, unused: false, pending: None, known }
     }
 

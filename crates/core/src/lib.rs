@@ -58,6 +58,8 @@
 //! | [`copies`] | short-lived copies of records, without an allocation for each |
 //! | [`prefetch`] | loads memory into the processor's cache ahead of its use |
 //! | [`random`] | pseudorandom numbers from a seed |
+//! | [`small_map`] | an ordered map for few keys, which compiles quickly |
+//! | [`small_sort`] | a sort for short lists, which compiles quickly |
 //! | `sip` | the keyed hash of keys and records |
 //! | [`delta`] | a value as its differences from an earlier one |
 //! | [`varint`] | integers and byte strings in all formats |
@@ -121,6 +123,8 @@ pub mod shard;
 mod sip;
 pub mod sizes;
 pub mod slot;
+pub mod small_map;
+pub mod small_sort;
 pub mod snapshot;
 pub mod storage;
 mod straggler;

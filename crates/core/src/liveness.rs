@@ -18,7 +18,7 @@
 //! If all peers are late, none is slow, because this server is more likely the cause. During a large change, a peer is unresponsive or
 //! deaf only after [`LONG_STEP_MS`].
 
-use crate::{
+use crate::{small_map::SmallMap, 
     connectivity::Connectivity,
     gossip::Verdict,
     hlc::{Hlc, Now},
@@ -32,7 +32,7 @@ use crate::{
     straggler::Stragglers,
 };
 use alloc::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{ BTreeSet},
     vec::Vec,
 };
 
@@ -133,7 +133,7 @@ impl Peer {
 /// What this shard knows of its peers.
 #[derive(Debug, Default)]
 pub(crate) struct Liveness {
-    peers: BTreeMap<MemberNumber, Peer>,
+    peers: SmallMap<MemberNumber, Peer>,
     /// Members that are down according to gossip.
     down: BTreeSet<MemberNumber>,
     /// The latest [`Peer::full_until_ms`].

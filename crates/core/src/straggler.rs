@@ -6,13 +6,13 @@
 //! A shard measures its [`Waits`] in windows of [`WINDOW_MS`]. It asks its peers for theirs only after a window with a wait of
 //! [`MARGIN_MS`] or more. The window is *bad* if a wait was at least [`FACTOR`] times the peers' median plus that margin.
 
-use crate::{
+use crate::{small_map::SmallMap, 
     ids::MemberNumber,
     message::Waits,
     outbox::{Event, Resource},
     task::Members,
 };
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::{ vec::Vec};
 
 const WINDOW_MS: u64 = 250;
 /// The usual time between two ticks of a shard that is not idle.
@@ -80,7 +80,7 @@ pub(crate) struct StragglerDetector {
     /// When the next tick is due. `None`: the shard may be idle.
     tick_due_ms: Option<u64>,
     /// The peers that were asked when the last window closed, with their answers.
-    asked: BTreeMap<MemberNumber, Waits>,
+    asked: SmallMap<MemberNumber, Waits>,
     /// One bit for each of the last windows: whether it was bad.
     bad: u16,
     /// Until when this shard is a straggler, or was one last.

@@ -14,7 +14,7 @@
 //!
 //! See `docs/internals/clocks.md`.
 
-use crate::{
+use crate::{small_map::SmallMap, 
     hlc::Now,
     ids::MemberNumber,
     limits::{
@@ -22,7 +22,7 @@ use crate::{
         CLOCK_SKEW_MS, CLOCK_TRIP_MS,
     },
 };
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::{ vec::Vec};
 
 /// Two clocks agree if these margins around them touch.
 const MARGIN_MS: i64 = CLOCK_SKEW_MS as i64 / 2;
@@ -124,7 +124,7 @@ struct Measured {
 #[derive(Debug)]
 pub struct Timekeeper {
     members: usize,
-    clocks: BTreeMap<MemberNumber, Measured>,
+    clocks: SmallMap<MemberNumber, Measured>,
     /// How far the server's effective time is ahead of its monotonic clock, in milliseconds.
     ahead_ms: i64,
     /// How far the machine's wall clock is ahead of the monotonic clock, in milliseconds.
@@ -144,7 +144,7 @@ impl Timekeeper {
         let own_ms = ahead(machine_ms, mono_ms);
         Timekeeper {
             members: 0,
-            clocks: BTreeMap::new(),
+            clocks: SmallMap::new(),
             ahead_ms: own_ms,
             own_ms,
             began_ms: None,

@@ -12,13 +12,13 @@
 //! "Met" means: connected over a link on which the other side has proven its identity. See "Witnesses" in
 //! `docs/internals/clocks.md`.
 
-use crate::{
+use crate::{small_map::SmallMap, 
     ids::MemberNumber,
     limits::MEMBERS,
     varint::{Malformed, Reader, put_u64},
 };
 use alloc::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{ BTreeSet},
     vec::Vec,
 };
 use bytes::Bytes;
@@ -49,7 +49,7 @@ pub enum Met {
 /// The latest known process of each member.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Witness {
-    latest: BTreeMap<MemberNumber, Process>,
+    latest: SmallMap<MemberNumber, Process>,
 }
 
 impl Witness {
@@ -106,7 +106,7 @@ impl Witness {
         if count > MEMBERS as u64 {
             return Err(Malformed);
         }
-        let mut latest = BTreeMap::new();
+        let mut latest = SmallMap::new();
         for _ in 0..count {
             let member = MemberNumber(reader.u32()?);
             let process = Process { starts: reader.u32()?, run: u64::from_le_bytes(reader.array()?) };

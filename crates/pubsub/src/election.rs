@@ -11,10 +11,10 @@ use crate::{
     view::{Bug, View},
 };
 use alloc::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{ BTreeSet},
     vec::Vec,
 };
-use clockwise_core::ids::MemberNumber;
+use clockwise_core::{small_map::SmallMap, ids::MemberNumber};
 
 #[derive(Debug)]
 enum Role {
@@ -22,7 +22,7 @@ enum Role {
     /// With the open terms that each grant has named.
     Candidate {
         term: Term,
-        grants: BTreeMap<MemberNumber, Vec<Term>>,
+        grants: SmallMap<MemberNumber, Vec<Term>>,
         since_ms: u64,
     },
     /// With the members whose grants were missing, and which have not been told of a gap yet.
@@ -40,7 +40,7 @@ pub(crate) struct Election {
     /// See [`Grant::open`]. One for each process.
     open: BTreeSet<Term>,
     /// The requests that have no grant yet.
-    deferred: BTreeMap<MemberNumber, Term>,
+    deferred: SmallMap<MemberNumber, Term>,
     /// When this server has last lost the role to another one.
     yielded_ms: Option<u64>,
     /// The subscribers have been told that the sequencer is unreachable.
@@ -103,7 +103,7 @@ impl Election {
         self.clock += 1;
         let term = Term { number: self.clock, member: peers.me, process: peers.process };
         peers.broadcast(&Item::Request(term));
-        self.role = Role::Candidate { term, grants: BTreeMap::new(), since_ms: peers.now_ms };
+        self.role = Role::Candidate { term, grants: SmallMap::new(), since_ms: peers.now_ms };
         true
     }
 

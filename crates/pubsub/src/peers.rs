@@ -8,9 +8,9 @@ use crate::{
     session::{Session, SessionId},
     view::View,
 };
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::{ vec::Vec};
 use bytes::Bytes;
-use clockwise_core::ids::MemberNumber;
+use clockwise_core::{small_map::SmallMap, ids::MemberNumber};
 
 #[derive(Debug, Default)]
 pub(crate) struct Peer {
@@ -50,7 +50,7 @@ impl Peer {
 pub(crate) struct Peers {
     pub(crate) me: MemberNumber,
     pub(crate) process: ProcessId,
-    pub(crate) all: BTreeMap<MemberNumber, Peer>,
+    pub(crate) all: SmallMap<MemberNumber, Peer>,
     /// The clock of all timeouts. It leaves out the stalls of this server.
     pub(crate) now_ms: u64,
     gaps: u64,
@@ -58,7 +58,7 @@ pub(crate) struct Peers {
 
 impl Peers {
     pub(crate) fn new(me: MemberNumber, process: ProcessId) -> Peers {
-        Peers { me, process, all: BTreeMap::new(), now_ms: 0, gaps: 0 }
+        Peers { me, process, all: SmallMap::new(), now_ms: 0, gaps: 0 }
     }
 
     /// Follows the server's view of who is live.

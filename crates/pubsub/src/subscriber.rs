@@ -9,10 +9,10 @@ use crate::{
     view::{Bug, Effect, View},
 };
 use alloc::{
-    collections::{BTreeMap, VecDeque},
+    collections::{ VecDeque},
     vec::Vec,
 };
-use clockwise_core::ids::MemberNumber;
+use clockwise_core::{small_map::SmallMap, ids::MemberNumber};
 
 /// What a peer knows of this server's subscriptions.
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ struct Replica {
 #[derive(Debug)]
 pub(crate) struct Subscriber<T> {
     pub(crate) interest: Interest,
-    replicas: BTreeMap<MemberNumber, Replica>,
+    replicas: SmallMap<MemberNumber, Replica>,
     /// Each with the number of its `Sync`, and whether it confirms a new subscription.
     waiters: VecDeque<(u64, bool, T)>,
     syncs: u64,

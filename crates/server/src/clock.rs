@@ -3,13 +3,13 @@
 
 use crate::{limits::ROUND_TRIP_KEEP_MS, sync::Mutex};
 use clockwise_admin::view::ClockView;
-use clockwise_core::{
+use clockwise_core::{small_map::SmallMap, 
     hlc::{Now, steady_ms},
     ids::MemberNumber,
     timekeeper::{self, Judgement, Pong, Timekeeper},
 };
 use std::{
-    collections::BTreeMap,
+    
     sync::atomic::{AtomicI64, AtomicU64, Ordering},
     time::{Instant, SystemTime, UNIX_EPOCH},
 };
@@ -26,7 +26,7 @@ pub(crate) struct Clock {
     /// Changed by shard 0, and read for the status.
     timekeeper: Mutex<Timekeeper>,
     /// The last answer of each member to a ping.
-    pongs: Mutex<BTreeMap<MemberNumber, Pong>>,
+    pongs: Mutex<SmallMap<MemberNumber, Pong>>,
 }
 
 /// One reading.

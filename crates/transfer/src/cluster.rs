@@ -2,6 +2,7 @@
 //!
 //! Every server serves every key. So the routing map only saves a hop, and one reachable server is enough.
 
+use clockwise_core::small_sort::SmallSort;
 use crate::{
     Error, ErrorKind, Key, ReplyError, Result,
     entry::{Namespace, now_ms},
@@ -104,7 +105,7 @@ impl Cluster {
         };
         let (own, namespace_id) = namespace_of(&mut client, !id.is_empty())?;
         let mut given: Vec<String> = servers.split(',').map(str::to_owned).collect();
-        given.sort_by_key(|server| server != client.address());
+        given.small_sort_by_key(|server| server != client.address());
         // A namespace's user does not learn its slot. For the order of keys it only matters that all have the same.
         let (namespace, known) = (own.as_ref().and(Namespace::new(1, 0)), Arc::default());
         let cluster = Cluster {
@@ -344,7 +345,7 @@ impl Cluster {
             }
         }
         let until = |address: &String| known.avoided_until.get(address).copied().filter(|until| *until > now);
-        servers.sort_by_key(until);
+        servers.small_sort_by_key(until);
         let avoided = servers.iter().filter_map(until).count();
         (servers, avoided)
     }

@@ -4,6 +4,7 @@
 //! The sources are folded into a map of members, the smallest source first: Redis does so, and a sum of scores depends on
 //! the order. Then the members are sorted, and turned into a reply or a collection.
 
+use clockwise_core::small_sort::SmallSort;
 use crate::{
     args::answer,
     collection::{Collection, Item, Score, ValueType, member_order, score_order},
@@ -189,7 +190,7 @@ impl Combination {
                 return Ok(PortionEnd::NeedsSource);
             }
             if formula.operation != Operation::Difference {
-                self.held.make_contiguous().sort_by_key(|(.., place)| *place);
+                self.held.make_contiguous().small_sort_by_key(|(.., place)| *place);
             }
             self.is_folding = true;
         }

@@ -3,8 +3,8 @@
 //! The owners' counters answer if a majority agrees on them. Until then the keys are listed, a page between two questions.
 
 use crate::runner::{Answer, Event, Failure, Next, Procedure, Query, ReadFor, RunContext};
-use alloc::{boxed::Box, collections::BTreeMap, vec, vec::Vec};
-use clockwise_core::{
+use alloc::{boxed::Box,  vec, vec::Vec};
+use clockwise_core::{small_map::SmallMap, 
     Knob,
     counts::{DatabaseCounts, KeyTally},
     hlc::Hlc,
@@ -38,7 +38,7 @@ pub(super) struct NamespaceCount {
     namespace: Namespace,
     is_info: bool,
     rounds: u32,
-    owners: BTreeMap<MemberNumber, OwnerCounts>,
+    owners: SmallMap<MemberNumber, OwnerCounts>,
     /// The answer with the most keys in the last round.
     highest: KeyTally,
     /// The keys before `from`.

@@ -16,7 +16,7 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::{request::Rejected, slot::Slot};
+use clockwise_core::{small_sort::SmallSort, request::Rejected, slot::Slot};
 use clockwise_wire::resp::Reply;
 
 /// The key of a request, and the indices of its sources.
@@ -66,7 +66,7 @@ impl StreamTurn {
             reads.push_back((key.clone(), all));
         } else {
             reads.extend(parts.into_values());
-            reads.make_contiguous().sort_by_key(|(_, sources)| sources[0]);
+            reads.make_contiguous().small_sort_by_key(|(_, sources)| sources[0]);
             if turn.is_some() && read.lacks_ids() || in_group && reads.len() > 1 {
                 peeks.clone_from(&reads);
             }

@@ -18,7 +18,7 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::{
+use clockwise_core::{small_sort::SmallSort, 
     bug::Bug,
     gossip::ProtocolLevel,
     key::{self, Database},
@@ -194,7 +194,7 @@ fn guards_of(calls: &[Call], keys: &[Vec<Bytes>], watched: &Watched, env: &Envir
     let mut guards =
         guards.into_values().min_by_key(|guards| guards.iter().all(is_unwritten)).unwrap_or_default();
     // A batch needs room for the commands too.
-    guards.sort_by_key(is_unwritten);
+    guards.small_sort_by_key(is_unwritten);
     guards.truncate(env.limits().sizes.batch_keys - 2);
     Guards(guards)
 }
@@ -284,7 +284,7 @@ fn stages(
     units.into_iter().enumerate().for_each(|unit| by_stage.entry(unit.1.stage).or_default().push(unit));
     let mut stages = VecDeque::new();
     for (position, mut units) in by_stage {
-        units.sort_by_key(|(number, _)| waves[*number]);
+        units.small_sort_by_key(|(number, _)| waves[*number]);
         let last = units.last().map(|(number, _)| waves[*number]);
         let (mut stage, mut list) = (ExecStage { position, ..ExecStage::default() }, Vec::new());
         for (number, unit) in units {

@@ -7,7 +7,7 @@ use super::{
     shared_slots::SharedSlotTable,
     stats::AntiEntropyStats,
 };
-use crate::{
+use crate::{small_sort::SmallSort, 
     fetch::FetchResult,
     hints::Hints,
     ids::MemberNumber,
@@ -131,7 +131,7 @@ impl Initiator {
             *time += 1;
             order.push((!is_near(peer), *time, (peer, cell)));
         }
-        order.sort_by_key(|(is_far, time, _)| (*is_far, *time));
+        order.small_sort_by_key(|(is_far, time, _)| (*is_far, *time));
         self.round = order.into_iter().rev().map(|(.., pair)| pair).collect();
     }
 

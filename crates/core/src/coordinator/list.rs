@@ -12,7 +12,7 @@ use super::{
     roles::{healthy_stand_ins, reaches_owners},
     take,
 };
-use crate::{
+use crate::{small_sort::SmallSort, 
     expiry::{asks_proposer, has_just_expired},
     ids::MemberNumber,
     key::{Database, Databases},
@@ -303,7 +303,7 @@ fn sources(list: &ListOp, level: Level, is_starting: bool, cx: &Context<'_>) -> 
         free.extend(owners().filter(near));
         free.extend(owners().filter(far));
         // Otherwise every page would wait for its hedge while a link is broken in one direction.
-        free.sort_by_key(|owner| cx.liveness.is_unresponsive(*owner));
+        free.small_sort_by_key(|owner| cx.liveness.is_unresponsive(*owner));
         free.extend(healthy_stand_ins(slot, cx).filter(live).filter(counts));
         let mut added = Members::new();
         for member in free {

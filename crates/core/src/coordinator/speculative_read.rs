@@ -11,7 +11,7 @@ use super::{
     remaining_ms,
     repair_sampling::RepairSampler,
 };
-use crate::{
+use crate::{small_sort::SmallSort, 
     ids::MemberNumber,
     limits::{ASK_ALL_MS, ASK_LAST_MS, HEDGE_READ_MS, HEDGE_READ_SILENT_MS},
     message::{Body, OpId},
@@ -63,7 +63,7 @@ impl SpeculativeReads {
         {
             return Members::new();
         }
-        others.sort_unstable_by_key(|&other| rank(other, cx));
+        others.small_sort_by_key(|&other| rank(other, cx));
         self.watch(op, cx);
         others.drain(needed..).collect()
     }

@@ -1,8 +1,7 @@
 //! Counters of garbage collection, and the members that block it.
 
 use super::GarbageCollector;
-use crate::{hlc::Hlc, ids::MemberNumber};
-use alloc::collections::BTreeMap;
+use crate::{small_map::SmallMap, hlc::Hlc, ids::MemberNumber};
 
 /// GC counters of a shard, and its backlog.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -69,8 +68,8 @@ impl GarbageCollector {
     }
 
     /// The members that block the rounds that this shard coordinates, each with the number of blocked slots.
-    pub(crate) fn waits_for(&self) -> BTreeMap<MemberNumber, u64> {
-        let mut members = BTreeMap::new();
+    pub(crate) fn waits_for(&self) -> SmallMap<MemberNumber, u64> {
+        let mut members = SmallMap::new();
         for member in self.blockers.values().flatten() {
             *members.entry(*member).or_default() += 1;
         }

@@ -8,7 +8,7 @@
 //! answered for a whole time limit, because its heartbeats may have started again at a lower number.
 
 use super::{Gossip, GossipOut, Suspicion, known::Down};
-use crate::{ids::MemberNumber, limits::GOSSIP_SUSPECTS};
+use crate::{small_sort::SmallSort, ids::MemberNumber, limits::GOSSIP_SUSPECTS};
 use alloc::vec::Vec;
 
 /// Whether this server considers a member up or down.
@@ -96,7 +96,7 @@ impl Gossip {
             known.member != self.config.me && known.is_stale(self.config.down_after_ms, now_ms)
         });
         let mut stale: Vec<_> = stale.collect();
-        stale.sort_by_key(|known| core::cmp::Reverse(known.increased_ms));
+        stale.small_sort_by_key(|known| core::cmp::Reverse(known.increased_ms));
         stale.truncate(GOSSIP_SUSPECTS);
         let mut suspicions: Vec<Suspicion> =
             stale.iter().map(|known| Suspicion { member: known.member, beat: known.beat }).collect();

@@ -5,7 +5,7 @@ use super::{
     key_hints::{Hint, KeyHints},
     moving::Retargeting,
 };
-use crate::{config::HintBudget, hlc::Hlc, ids::MemberNumber, slot::Slot, version::Write};
+use crate::{small_map::SmallMap, config::HintBudget, hlc::Hlc, ids::MemberNumber, slot::Slot, version::Write};
 use alloc::collections::{BTreeMap, BTreeSet};
 
 /// What a hint costs in addition to its key and value.
@@ -55,11 +55,11 @@ struct Count {
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     counts: BTreeMap<(MemberNumber, Slot), Count>,
-    targets: BTreeMap<MemberNumber, Count>,
+    targets: SmallMap<MemberNumber, Count>,
     bytes: u64,
     held: u64,
     /// For each owner, the number of hints per timestamp.
-    times: BTreeMap<MemberNumber, BTreeMap<Hlc, u32>>,
+    times: SmallMap<MemberNumber, BTreeMap<Hlc, u32>>,
     /// For each slot, the number of hints per timestamp.
     slot_times: BTreeMap<Slot, BTreeMap<Hlc, u32>>,
     /// Slots with hints that are not counted yet. `None` before [`Ledger::begin`].

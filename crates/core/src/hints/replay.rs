@@ -4,7 +4,7 @@
 //! continues where the last one stopped, also after a restart. A lost reply only causes a delay.
 
 use super::{Hints, key_hints::KeyHints};
-use crate::{
+use crate::{small_map::SmallMap, 
     Knob,
     bug::Bug,
     ids::{Dot, MemberNumber},
@@ -42,7 +42,7 @@ pub(super) enum PagePurpose {
 /// All deliveries of a shard.
 #[derive(Debug, Default)]
 pub(super) struct Replays {
-    walks: BTreeMap<MemberNumber, Walk>,
+    walks: SmallMap<MemberNumber, Walk>,
     deliveries: BTreeMap<OpId, Delivery>,
     /// A page is being read to count its hints.
     counting: bool,

@@ -2,7 +2,7 @@
 //! layout adds.
 
 use super::Layout;
-use crate::{ids::MemberNumber, slot::Slot};
+use crate::{small_map::SmallMap, ids::MemberNumber, slot::Slot};
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::ops::Range;
 
@@ -45,7 +45,7 @@ pub struct Holders {
     holders: Lists,
     stand_ins: Lists,
     /// How many slots each member gains.
-    gained: BTreeMap<MemberNumber, u32>,
+    gained: SmallMap<MemberNumber, u32>,
 }
 
 impl Holders {
@@ -85,7 +85,7 @@ impl Holders {
     }
 
     /// How many slots each member gains. Members that gain none are left out.
-    pub fn gained(&self) -> &BTreeMap<MemberNumber, u32> {
+    pub fn gained(&self) -> &SmallMap<MemberNumber, u32> {
         &self.gained
     }
 

@@ -5,8 +5,8 @@
 //! slot gets an equal part of the servers. With N equal racks, a server asks the owner in its own rack.
 
 use super::{LayoutSpec, Placement, ring::Table};
-use crate::{ids::MemberNumber, slot::Slot};
-use alloc::{collections::BTreeMap, vec::Vec};
+use crate::{small_sort::SmallSort, small_map::SmallMap, ids::MemberNumber, slot::Slot};
+use alloc::{ vec::Vec};
 
 #[derive(Debug)]
 pub(super) struct Lanes {
@@ -24,11 +24,11 @@ impl Lanes {
             return None;
         }
         let mut sorted = Vec::from_iter(&spec.members);
-        sorted.sort_by_key(|member| &member.rack);
-        let ranks: BTreeMap<MemberNumber, usize> =
+        sorted.small_sort_by_key(|member| &member.rack);
+        let ranks: SmallMap<MemberNumber, usize> =
             sorted.iter().map(|member| member.number).zip(0..).collect();
         let mut owners = owners.clone();
-        owners.sets.chunks_exact_mut(width).for_each(|set| set.sort_by_key(|owner| ranks[owner]));
+        owners.sets.chunks_exact_mut(width).for_each(|set| set.small_sort_by_key(|owner| ranks[owner]));
         Some(Lanes {
             owners,
             lanes: ranks.into_iter().map(|(member, rank)| (member, (rank * width / count) as u8)).collect(),

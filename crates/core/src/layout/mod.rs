@@ -26,7 +26,7 @@ pub use member::{Addresses, Member};
 pub use pins::{OwnerRule, SlotPin};
 pub use positions::{Placement, Position, PositionError};
 
-use crate::{
+use crate::{small_sort::SmallSort, 
     ids::{Epoch, MemberNumber, NodeId},
     limits::{MEMBERS, REPLICAS, TOTAL_WEIGHT},
     slot::Slot,
@@ -175,7 +175,7 @@ impl LayoutSpec {
         if self.replicas == 0 || usize::from(self.replicas) > REPLICAS {
             return Err(LayoutError::BadReplicas);
         }
-        self.members.sort_by_key(|member| member.number);
+        self.members.small_sort_by_key(|member| member.number);
         member::check(&self.members)?;
         member::check_positions(&self.members).map_err(LayoutError::BadPositions)?;
         by_dc::check(self)

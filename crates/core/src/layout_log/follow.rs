@@ -2,7 +2,7 @@
 //! shards work under it), and takes part in the ballot for the next record.
 
 use super::{Ballot, BallotOut, InvalidStep, LayoutRecord, Vote, leave::Removal};
-use crate::{
+use crate::{small_map::SmallMap, 
     bug::Bug,
     ids::{Epoch, MemberNumber, NodeId},
     layout::LayoutSpec,
@@ -12,7 +12,7 @@ use crate::{
     varint::Malformed,
 };
 use alloc::{
-    collections::{BTreeMap, VecDeque},
+    collections::{ VecDeque},
     sync::Arc,
     vec::Vec,
 };
@@ -113,7 +113,7 @@ impl LayoutLog {
             entering: None,
             waiting: VecDeque::new(),
             ballot,
-            reports: Reports { last: BTreeMap::new(), bug },
+            reports: Reports { last: SmallMap::new(), bug },
             decoded: RefCell::default(),
             advance_ms: None,
             random: Random::new(seed ^ 1),
@@ -355,7 +355,7 @@ impl LayoutLog {
 #[derive(Debug)]
 struct Reports {
     /// For each member the epoch of its last report.
-    last: BTreeMap<MemberNumber, Epoch>,
+    last: SmallMap<MemberNumber, Epoch>,
     bug: Bug,
 }
 

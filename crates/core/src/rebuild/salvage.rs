@@ -11,7 +11,7 @@ use super::{
     pending::{PendingRequests, WaitFor},
     stats::RebuildStats,
 };
-use crate::{
+use crate::{small_map::SmallMap, 
     bug::Bug,
     ids::MemberNumber,
     limits::{DELIVERED_WRITES, DELIVERY_BYTES, SALVAGE_PATIENCE_MS},
@@ -22,7 +22,7 @@ use crate::{
     version::{Record, Write},
 };
 use alloc::{
-    collections::{BTreeMap, VecDeque, btree_map::Entry},
+    collections::{ VecDeque, btree_map::Entry},
     vec::Vec,
 };
 
@@ -53,7 +53,7 @@ pub(super) struct Salvage {
     queue: VecDeque<Write>,
     /// The writes that are being offered.
     batch: Vec<Write>,
-    offers: BTreeMap<MemberNumber, Offer>,
+    offers: SmallMap<MemberNumber, Offer>,
     /// When the batch was first offered, in monotonic milliseconds.
     since_ms: u64,
     scan: CopyScan,

@@ -11,7 +11,7 @@ use super::{
     pending::{ItemOutcome, PendingRequests, WaitFor},
     throttle::{FetchBudget, is_moving_here},
 };
-use crate::{
+use crate::{small_sort::SmallSort, small_map::SmallMap, 
     audit::PageReceipt,
     bug::Bug,
     hlc::Hlc,
@@ -21,7 +21,7 @@ use crate::{
     replica::{Context, report_receipt},
     slot::Slot,
 };
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::{ vec::Vec};
 use bytes::Bytes;
 
 /// Where the fetch from one source stands.
@@ -134,14 +134,14 @@ pub(super) struct Fetching {
     pub(super) attempt: u64,
     /// Whether the slot has the write fence and GC watermark of a complete owner.
     pub(super) has_watermarks: bool,
-    pub(super) sources: BTreeMap<MemberNumber, SourceProgress>,
+    pub(super) sources: SmallMap<MemberNumber, SourceProgress>,
     /// When sources that were not complete are asked again, in monotonic milliseconds.
     retry_ms: Option<u64>,
 }
 
 impl Fetching {
     pub(super) fn new(attempt: u64, has_watermarks: bool) -> Fetching {
-        Fetching { attempt, has_watermarks, sources: BTreeMap::new(), retry_ms: None }
+        Fetching { attempt, has_watermarks, sources: SmallMap::new(), retry_ms: None }
     }
 
     /// Answers did not arrive in time. The sources are asked again. A page that is being stored stays, because its lookups will end.
@@ -230,7 +230,7 @@ impl Fetching {
                 holders.filter(|it| **it < cx.config.me && !cx.layout.owners(slot).contains(it)).count();
             let first = (usize::from(slot.number() / CELLS) + rank) % live.len();
             live.rotate_left(first);
-            live.sort_by_key(|&owner| !cx.is_near(owner));
+            live.small_sort_by_key(|&owner| !cx.is_near(owner));
         }
         live.retain(|owner| self.sources.get(owner).is_none_or(|source| source.state != SourceState::Failed));
         let has_begun = |source: &SourceProgress| {

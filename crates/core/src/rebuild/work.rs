@@ -11,7 +11,7 @@ use super::{
     stats::RebuildStats,
     throttle::{CopyRate, FetchBudget, yields_to_clients},
 };
-use crate::{
+use crate::{small_map::SmallMap, 
     bug::Bug,
     ids::{Lsn, MemberNumber},
     limits::{
@@ -300,7 +300,7 @@ impl Rebuilds {
     }
 
     /// For each other owner, how many slots that are not complete wait for it.
-    pub(crate) fn wait_for(&self) -> BTreeMap<MemberNumber, u64> {
+    pub(crate) fn wait_for(&self) -> SmallMap<MemberNumber, u64> {
         let mut waits = BTreeMap::new();
         for owner in self.slots.values().flat_map(|rebuild| &rebuild.awaited) {
             *waits.entry(*owner).or_default() += 1;

@@ -1,7 +1,7 @@
 //! The context that every state machine of a shard gets with each input.
 
 use super::Replica;
-use crate::{
+use crate::{small_map::SmallMap, 
     clock::Clock,
     config::{Durability, Rmw, ShardConfig},
     counts::HiddenCounts,
@@ -22,7 +22,7 @@ use crate::{
     timekeeper::Judgement,
     tree::Sum,
 };
-use alloc::{borrow::Cow, collections::BTreeMap, sync::Arc};
+use alloc::{borrow::Cow,  sync::Arc};
 use bytes::Bytes;
 use smallvec::smallvec;
 
@@ -36,7 +36,7 @@ pub(crate) struct Context<'a> {
     pub(crate) layout: &'a Layout,
     pub(crate) liveness: &'a Liveness,
     /// For each member, the last epoch in which the member finished its part of a layout change.
-    pub(crate) reports: &'a BTreeMap<MemberNumber, Epoch>,
+    pub(crate) reports: &'a SmallMap<MemberNumber, Epoch>,
     pub(crate) protocol: ClusterProtocol,
     /// The routing map that this server shows to cluster clients.
     pub(crate) map: Option<&'a RoutingMap>,
@@ -58,7 +58,7 @@ pub(crate) struct ShardEnv {
     pub(crate) config: ShardConfig,
     pub(crate) layout_record: Arc<LayoutRecord>,
     pub(crate) liveness: Liveness,
-    pub(crate) reports: BTreeMap<MemberNumber, Epoch>,
+    pub(crate) reports: SmallMap<MemberNumber, Epoch>,
     pub(crate) protocol: ClusterProtocol,
     pub(crate) map: Option<Arc<RoutingMap>>,
     pub(crate) clocks: Judgement,
@@ -75,7 +75,7 @@ impl ShardEnv {
     pub(crate) fn new(config: ShardConfig, record: Arc<LayoutRecord>) -> ShardEnv {
         ShardEnv {
             liveness: Liveness::new(config.clock_floor > Hlc::ZERO),
-            reports: BTreeMap::new(),
+            reports: SmallMap::new(),
             protocol: ClusterProtocol::default(),
             map: None,
             clocks: Judgement::default(),

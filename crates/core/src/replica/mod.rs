@@ -77,8 +77,8 @@ pub(crate) use slot_meta::Partial;
 pub use slow_reason::{SlowCounts, SlowPathStats, SlowReason};
 pub(crate) use waiting::{LookupResult, refusal};
 
-use crate::{audit::Audits, copies::Copies, hlc::Hlc, key::Namespace};
-use alloc::{collections::BTreeMap, vec::Vec};
+use crate::{small_map::SmallMap, audit::Audits, copies::Copies, hlc::Hlc, key::Namespace};
+use alloc::{ vec::Vec};
 
 use observed::Observed;
 use paxos::Acceptor;
@@ -104,7 +104,7 @@ pub(crate) struct Replica {
     names: NameIndexes,
     observed_slots: ObservedSlots,
     /// The expired keys that this shard has counted, and not reported yet.
-    pub(crate) expired: BTreeMap<Namespace, u64>,
+    pub(crate) expired: SmallMap<Namespace, u64>,
     pub(crate) subscriptions: Option<alloc::rc::Rc<dyn crate::change::Subscriptions>>,
     /// Since when the disk is known to be full, in monotonic milliseconds.
     full_since_ms: Option<u64>,

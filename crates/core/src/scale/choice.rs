@@ -4,7 +4,7 @@
 //! a provider has answered yes or no, its failures never count as consent.
 
 use super::order::Trouble;
-use crate::ids::MemberNumber;
+use crate::{small_sort::SmallSort, ids::MemberNumber};
 use alloc::{collections::VecDeque, string::String, vec::Vec};
 
 /// The most removals that one round plans. Each plan asks all members.
@@ -53,7 +53,7 @@ impl Choice {
     /// Begins with these candidates, the best first. This server cannot remove itself, but the provider is still asked
     /// about it, last: that answer may be the only sign that the provider supports the request.
     pub(super) fn begin(&mut self, mut candidates: Vec<Candidate>, me: MemberNumber) {
-        candidates.sort_by_key(|(number, _)| *number == me);
+        candidates.small_sort_by_key(|(number, _)| *number == me);
         self.fallback = candidates.iter().filter(|(number, _)| *number != me).cloned().collect();
         (self.open, self.agreed, self.without_room) = (candidates.into(), None, 0);
     }

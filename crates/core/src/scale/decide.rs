@@ -7,11 +7,11 @@ use super::{
     policy::Policy,
     situation::{DataCentre, ScaledServer, Situation},
 };
-use crate::{
+use crate::{small_sort::SmallSort, small_map::SmallMap, 
     ids::MemberNumber,
     limits::{SCALE_AIM_PERMILLE, SCALE_GROW_PART, SCALE_SETTLE_MS, SCALE_STEP_SERVERS},
 };
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::{ vec::Vec};
 
 /// How much a steady load may vary between reports, in permille of the target.
 const NOISE_PERMILLE: u32 = 20;
@@ -194,13 +194,13 @@ fn leavers(
         dc.cheapest_first().into_iter().map(|server| (server.number, dc.without(server, peak))).collect()
     };
     let mut by_dc: Vec<Vec<(MemberNumber, Pressure)>> = may_go.map(of_dc).collect();
-    by_dc.sort_by_key(|servers| servers.first().map(|(_, then)| then.permille));
+    by_dc.small_sort_by_key(|servers| servers.first().map(|(_, then)| then.permille));
     by_dc.concat()
 }
 
 /// Assigns each missing server to the data centre with the fewest servers.
 fn spread(servers: &[ScaledServer], missing: u16) -> Vec<More> {
-    let mut counts: BTreeMap<u16, (u16, u16)> = BTreeMap::new();
+    let mut counts: SmallMap<u16, (u16, u16)> = SmallMap::new();
     servers.iter().for_each(|server| counts.entry(server.dc).or_default().0 += 1);
     for _ in 0..missing {
         let fewest = counts.values_mut().min_by_key(|(has, gets)| *has + *gets);

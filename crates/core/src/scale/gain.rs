@@ -7,8 +7,7 @@ use super::{
     load::Resource,
     situation::{DataCentre, Situation},
 };
-use crate::limits::SCALE_SETTLE_MS;
-use alloc::collections::BTreeMap;
+use crate::{small_map::SmallMap, limits::SCALE_SETTLE_MS};
 
 /// The least gain in permille. A change in the mix of requests looks like a change of the gain, and must not order many servers.
 const LEAST_PERMILLE: u128 = 500;
@@ -48,13 +47,13 @@ impl Totals {
 #[derive(Clone, Default, Debug)]
 pub struct GainMeter {
     /// The last totals before the growth that is not measured yet.
-    before: BTreeMap<u16, Totals>,
-    gains_permille: BTreeMap<u16, u32>,
+    before: SmallMap<u16, Totals>,
+    gains_permille: SmallMap<u16, u32>,
 }
 
 impl GainMeter {
     /// Observes the load, and returns [`Situation::gains_permille`].
-    pub fn see(&mut self, situation: &Situation) -> BTreeMap<u16, u32> {
+    pub fn see(&mut self, situation: &Situation) -> SmallMap<u16, u32> {
         let is_settled = !situation.changing && situation.calm_ms >= SCALE_SETTLE_MS;
         if is_settled
             && situation.servers.iter().all(|server| server.up)

@@ -11,7 +11,7 @@ use super::{
     situation::{ScaledServer, Situation},
     turn::{actors, another_acts},
 };
-use crate::{
+use crate::{small_sort::SmallSort, 
     ids::MemberNumber,
     limits::{SCALE_ACTORS, SCALE_AIM_PERMILLE, SCALE_SURE_MS, SCALE_TURN_MS},
 };
@@ -32,7 +32,7 @@ pub struct DiskFills {
 impl DiskFills {
     /// `copies_on_full_disks` counts copies of namespaces.
     pub fn new(mut permille: Vec<u32>, copies_on_full_disks: usize) -> DiskFills {
-        permille.sort_unstable_by_key(|it| Reverse(*it));
+        permille.small_sort_by_key(|it| Reverse(*it));
         DiskFills { permille, copies_on_full_disks }
     }
 

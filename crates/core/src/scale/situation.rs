@@ -7,9 +7,9 @@ use super::{
     load::{Resource, ResourceLoad, ScaleReport, Usage},
     policy::Policy,
 };
-use crate::{ids::MemberNumber, slot::Slot};
+use crate::{small_map::SmallMap, ids::MemberNumber, slot::Slot};
 use alloc::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{ BTreeSet},
     vec::Vec,
 };
 use core::cmp::Reverse;
@@ -64,7 +64,7 @@ pub struct Situation {
     /// How long the layout must be unchanged before the cluster shrinks, from [`History`](super::History).
     pub shrink_after_ms: u64,
     /// What a new server adds to the CPU capacity of each data centre, relative to a present one, if a [`GainMeter`](super::GainMeter) knows that.
-    pub gains_permille: BTreeMap<u16, u32>,
+    pub gains_permille: SmallMap<u16, u32>,
 }
 
 /// The servers of one data centre.

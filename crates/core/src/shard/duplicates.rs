@@ -3,8 +3,8 @@
 //! A proposer applies its changes again if all owners have refused them (rule R39). So an owner must vote once: it must neither accept a
 //! duplicate after a refusal, nor refuse a duplicate after an acceptance.
 
-use crate::{ids::MemberNumber, message::OpId, slot::Slot};
-use alloc::collections::{BTreeMap, VecDeque};
+use crate::{small_map::SmallMap, ids::MemberNumber, message::OpId, slot::Slot};
+use alloc::collections::{ VecDeque};
 
 /// How many proposals of each peer are remembered.
 const WINDOW: usize = 128;
@@ -20,7 +20,7 @@ struct PeerProposals {
 /// The latest single-key proposals that a shard has received.
 #[derive(Debug, Default)]
 pub(super) struct ReceivedProposals {
-    peers: BTreeMap<MemberNumber, PeerProposals>,
+    peers: SmallMap<MemberNumber, PeerProposals>,
 }
 
 impl ReceivedProposals {

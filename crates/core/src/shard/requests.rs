@@ -1,7 +1,7 @@
 //! Routes the requests of clients to the coordinator.
 
 use super::{Machines, Shard};
-use crate::{
+use crate::{small_map::SmallMap, 
     coordinator::{ClientRequest, Origin, is_ordered},
     eviction::{Quota, UseTracking},
     expiry::{ExpiryStep, Keyspace},
@@ -18,7 +18,7 @@ use crate::{
     slot::Slot,
     storage::Storage,
 };
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::{ vec::Vec};
 use bytes::Bytes;
 
 impl Machines {
@@ -158,13 +158,13 @@ impl Shard {
     }
 
     /// How many keys this shard has evicted for these limits since the last call.
-    pub fn take_evicted(&mut self) -> BTreeMap<Namespace, u64> {
+    pub fn take_evicted(&mut self) -> SmallMap<Namespace, u64> {
         self.env.replica.quotas.take_evicted()
     }
 
     /// How many keys have expired since the last call. Only the proposer counts: when it decides the expiry, or else when GC removes
     /// the value.
-    pub fn take_expired(&mut self) -> BTreeMap<Namespace, u64> {
+    pub fn take_expired(&mut self) -> SmallMap<Namespace, u64> {
         core::mem::take(&mut self.env.replica.expired)
     }
 

@@ -1,7 +1,7 @@
 //! Numbers about a shard, for metrics.
 
 use super::{Machines, Shard};
-use crate::{
+use crate::{small_map::SmallMap, 
     anti_entropy::AntiEntropyStats,
     coordinator::AttachedStats,
     gc::GcStats,
@@ -11,7 +11,6 @@ use crate::{
     replica::SlowPathStats,
     slot::Slot,
 };
-use alloc::collections::BTreeMap;
 
 /// Numbers about a shard, for metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -99,7 +98,7 @@ impl Shard {
     }
 
     /// For each other owner, how many incomplete slots wait for that owner.
-    pub fn rebuilds_wait_for(&self) -> BTreeMap<MemberNumber, u64> {
+    pub fn rebuilds_wait_for(&self) -> SmallMap<MemberNumber, u64> {
         self.machines.rebuilds.wait_for()
     }
 
@@ -109,7 +108,7 @@ impl Shard {
     }
 
     /// For each member, how many slots wait for that member to take part in a GC round that this shard coordinates.
-    pub fn collect_waits(&self) -> BTreeMap<MemberNumber, u64> {
+    pub fn collect_waits(&self) -> SmallMap<MemberNumber, u64> {
         self.machines.gc.waits_for()
     }
 }

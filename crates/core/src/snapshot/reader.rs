@@ -4,7 +4,7 @@
 //! middle of a slot.
 
 use super::query::{LIST_LENGTH, Position, SnapshotQuestion, SnapshotSources, open};
-use crate::{
+use crate::{small_map::SmallMap, 
     flush::FlushMarker,
     ids::{Dot, MemberNumber},
     key::{self, RenameKey},
@@ -345,7 +345,7 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
     fn fill_listings(&mut self) -> Result<(), Interruption> {
         let first = self.after.as_ref().map_or(Slot::FIRST, |after| after.slot);
         if self.listings.is_empty() {
-            let mut assigned: BTreeMap<MemberNumber, Vec<Slot>> = BTreeMap::new();
+            let mut assigned: SmallMap<MemberNumber, Vec<Slot>> = SmallMap::new();
             for &slot in self.slots.iter().filter(|slot| **slot >= first) {
                 self.majority(slot)?.iter().for_each(|owner| assigned.entry(*owner).or_default().push(slot));
             }
@@ -375,7 +375,7 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
         keys: &[Bytes],
         wanted: impl Iterator<Item = usize>,
         choose: fn(&[MemberNumber]) -> &[MemberNumber],
-    ) -> Result<BTreeMap<MemberNumber, Vec<usize>>, Interruption> {
+    ) -> Result<SmallMap<MemberNumber, Vec<usize>>, Interruption> {
         let mut assigned: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for at in wanted {
             for owner in choose(self.majority(Slot::of(&keys[at]))?) {
@@ -387,7 +387,7 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
 
     fn fetch_all(
         &mut self,
-        assigned: BTreeMap<MemberNumber, Vec<usize>>,
+        assigned: SmallMap<MemberNumber, Vec<usize>>,
         keys: &[Bytes],
         part: RecordPart,
         records: &mut [JoinedRecord],

@@ -6,7 +6,7 @@ use super::{
     pins::{Asker, PinJob, Pins},
     query::{CHAINED, LIST_LENGTH, SnapshotQuery, SnapshotQuestion, SnapshotSources},
 };
-use crate::{
+use crate::{small_sort::SmallSort, small_map::SmallMap, 
     Knob,
     gossip::{ClusterProtocol, ProtocolLevel},
     ids::{Epoch, MemberNumber},
@@ -50,7 +50,7 @@ struct SnapshotRound {
     until_ms: u64,
     awaited: Members,
     /// The first answer of each member that has refused nothing.
-    answers: BTreeMap<MemberNumber, Bytes>,
+    answers: SmallMap<MemberNumber, Bytes>,
 }
 
 /// The snapshots of a shard.
@@ -241,7 +241,7 @@ impl SnapshotRound {
                     })
             };
             let mut owners: Vec<_> = cx.layout.owners(slot).iter().copied().filter(counts).collect();
-            owners.sort_by_key(|owner| (is_slow(*owner), *owner != cx.config.me, !cx.is_near(*owner)));
+            owners.small_sort_by_key(|owner| (is_slow(*owner), *owner != cx.config.me, !cx.is_near(*owner)));
             if cx.config.bug.is(crate::bug::Bug::SnapshotOfOneOwner) {
                 return (1, owners.pop().into_iter().collect());
             }

@@ -4,7 +4,7 @@
 //! back.
 
 use super::Version;
-use crate::ids::Actor;
+use crate::{small_sort::SmallSort, ids::Actor};
 use alloc::{string::String, vec::Vec};
 use core::fmt::Write;
 
@@ -36,7 +36,7 @@ pub fn print_clock(version: &Version, threshold: usize, retired: &dyn Fn(Actor) 
     let cut = pairs.len().saturating_sub(threshold.max(1));
     if cut > 0 {
         // Sorted by what to keep: the own pair, then actors that are not retired, then the highest counters.
-        pairs.sort_unstable_by_key(|&(actor, counter)| {
+        pairs.small_sort_by_key(|&(actor, counter)| {
             (actor != own.actor, retired(actor), u64::MAX - counter, core::cmp::Reverse(actor))
         });
         pairs.truncate(threshold.max(1));

@@ -6,7 +6,7 @@
 //! difference, so a record depends only on which writes it includes. The module `origin` adds the rule for a value that is decided again.
 
 use super::{COUNTER_MAX, DotRange, DotSet, Entry, Retries, Token, Write};
-use crate::{hlc::Hlc, ids::Dot};
+use crate::{small_sort::SmallSort, hlc::Hlc, ids::Dot};
 use alloc::{sync::Arc, vec::Vec};
 use bytes::Bytes;
 
@@ -138,7 +138,7 @@ impl Record {
     pub fn siblings(&self, wall_ms: u64) -> Vec<&Version> {
         let mut live: Vec<&Version> =
             self.versions.iter().filter(|version| !version.expired(wall_ms)).collect();
-        live.sort_unstable_by_key(|version| self.origin(version));
+        live.small_sort_by_key(|version| self.origin(version));
         live
     }
 
@@ -159,7 +159,7 @@ impl Record {
         let kept = self.versions.len();
         self.versions.extend(other.versions.iter().filter(|theirs| !self.seen.contains(theirs.dot)).cloned());
         if self.versions.len() > kept {
-            self.versions.sort_unstable_by_key(|version| version.dot);
+            self.versions.small_sort_by_key(|version| version.dot);
         }
         self.seen.union(&other.seen);
         self.mark = self.mark.max(other.mark);

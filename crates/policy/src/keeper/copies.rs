@@ -10,8 +10,7 @@ use crate::{
     record::PolicyRecord,
 };
 use bytes::Bytes;
-use clockwise_core::ids::MemberNumber;
-use std::collections::BTreeMap;
+use clockwise_core::{small_map::SmallMap, ids::MemberNumber};
 
 /// How long a check waits for peers that do not answer, in milliseconds. Covers a redial and its handshake.
 const CHECK_MS: u64 = 2_000;
@@ -49,7 +48,7 @@ struct PeerCopy {
 struct Check {
     since_ms: u64,
     /// The peers that have answered during this check, and whether each was current itself.
-    answers: BTreeMap<MemberNumber, bool>,
+    answers: SmallMap<MemberNumber, bool>,
 }
 
 /// This server's copy, and what it knows of the other copies.
@@ -60,7 +59,7 @@ pub(super) struct Copies {
     check: Option<Check>,
     /// The number in this server's questions. Each check has a new one, so that older answers do not count.
     question: u64,
-    peers: BTreeMap<MemberNumber, PeerCopy>,
+    peers: SmallMap<MemberNumber, PeerCopy>,
     /// A majority of the key's owners had no value during this process.
     key_was_empty: bool,
     fetch_from_ms: u64,
@@ -78,9 +77,9 @@ impl Copies {
         Copies {
             record,
             is_stored: true,
-            check: checks.then(|| Check { since_ms: now_ms, answers: BTreeMap::new() }),
+            check: checks.then(|| Check { since_ms: now_ms, answers: SmallMap::new() }),
             question: (seed >> 1) + 1,
-            peers: BTreeMap::new(),
+            peers: SmallMap::new(),
             key_was_empty: false,
             fetch_from_ms: 0,
             compare_from_ms: now_ms + COMPARE_MS,
@@ -98,7 +97,7 @@ impl Copies {
         self.check.is_none()
     }
 
-    pub(super) fn peer_versions(&self) -> BTreeMap<MemberNumber, PolicyVersion> {
+    pub(super) fn peer_versions(&self) -> SmallMap<MemberNumber, PolicyVersion> {
         self.peers.iter().filter_map(|(member, copy)| Some((*member, copy.version?))).collect()
     }
 
@@ -113,7 +112,7 @@ impl Copies {
     }
 
     pub(super) fn begin_check(&mut self, now_ms: u64) {
-        self.check = Some(Check { since_ms: now_ms, answers: BTreeMap::new() });
+        self.check = Some(Check { since_ms: now_ms, answers: SmallMap::new() });
         self.question += 1;
         self.peers.values_mut().for_each(|copy| copy.ask_from_ms = 0);
     }

@@ -13,10 +13,9 @@ use crate::{
     record::PolicyRecord,
 };
 use bytes::Bytes;
-use clockwise_core::ids::MemberNumber;
+use clockwise_core::{small_map::SmallMap, ids::MemberNumber};
 use copies::Copies;
 use editor::Editor;
-use std::collections::BTreeMap;
 
 /// The longest pause between two ticks while the keeper is busy, in milliseconds.
 const BUSY_TICK_MS: u64 = 20;
@@ -159,7 +158,7 @@ impl Keeper {
     }
 
     /// The version that each peer has reported last.
-    pub fn peer_versions(&self) -> BTreeMap<MemberNumber, PolicyVersion> {
+    pub fn peer_versions(&self) -> SmallMap<MemberNumber, PolicyVersion> {
         self.copies.peer_versions()
     }
 }

@@ -1,6 +1,6 @@
 //! All namespaces of a cluster, and their stored form.
 
-use clockwise_core::{events::EventFlags, eviction::Eviction, key::Namespace};
+use clockwise_core::{small_map::SmallMap, events::EventFlags, eviction::Eviction, key::Namespace};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::{collections::BTreeMap, sync::Arc};
@@ -60,7 +60,7 @@ pub struct RemovedNamespace {
 #[serde(try_from = "StoredList", into = "StoredList")]
 pub struct Namespaces {
     by_name: BTreeMap<Arc<str>, Arc<NamespaceEntry>>,
-    by_place: BTreeMap<Namespace, Arc<NamespaceEntry>>,
+    by_place: SmallMap<Namespace, Arc<NamespaceEntry>>,
     pub(super) removed: Vec<RemovedNamespace>,
     /// The highest id that a namespace has had.
     pub(super) last_id: u32,

@@ -1,9 +1,9 @@
 //! Chooses the slot of a new namespace, so that cells, proposers and owners get equal shares of the namespaces.
 
 use super::list::Namespaces;
-use clockwise_core::{ids::MemberNumber, key, layout::Layout, limits::CELLS, slot::Slot};
+use clockwise_core::{small_map::SmallMap, ids::MemberNumber, key, layout::Layout, limits::CELLS, slot::Slot};
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{ BTreeSet},
     sync::Arc,
 };
 
@@ -33,7 +33,7 @@ impl SlotChooser {
         let proposer = |slot: Slot| self.proposers[usize::from(slot.number())];
         let mut taken: BTreeSet<Slot> =
             namespaces.iter().map(|it| Slot::of_namespace(it.namespace)).collect();
-        let (mut in_cell, mut proposed, mut owned) = ([0; CELLS as usize], BTreeMap::new(), BTreeMap::new());
+        let (mut in_cell, mut proposed, mut owned) = ([0; CELLS as usize], SmallMap::new(), SmallMap::new());
         for &slot in &taken {
             in_cell[usize::from(slot.cell())] += 1;
             *proposed.entry(proposer(slot)).or_default() += 1;
@@ -56,7 +56,7 @@ impl SlotChooser {
                 )
             });
         }
-        let load = |counts: &BTreeMap<MemberNumber, u64>, member| {
+        let load = |counts: &SmallMap<MemberNumber, u64>, member| {
             let weight = self.layout.member(member).map_or(1, |it| u64::from(it.weight).max(1));
             ((counts.get(&member).unwrap_or(&0) + 1) << 32) / weight
         };

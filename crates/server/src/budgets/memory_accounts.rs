@@ -2,9 +2,9 @@
 
 use crate::sync::Mutex;
 use bytes::Bytes;
-use clockwise_core::key::Namespace;
+use clockwise_core::{small_map::SmallMap, key::Namespace};
 use std::{
-    collections::BTreeMap,
+    
     sync::{
         Arc, Weak,
         atomic::{AtomicUsize, Ordering::Relaxed},
@@ -49,7 +49,7 @@ impl MemorySum {
 #[derive(Debug, Default)]
 pub(crate) struct MemoryAccounts {
     pub(super) total: Arc<MemorySum>,
-    keyspaces: Mutex<BTreeMap<Option<Namespace>, Weak<MemorySum>>>,
+    keyspaces: Mutex<SmallMap<Option<Namespace>, Weak<MemorySum>>>,
 }
 
 impl MemoryAccounts {

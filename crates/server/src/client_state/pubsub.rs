@@ -13,7 +13,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{Publication, Topic};
-use clockwise_core::{key::Namespace, varint::Reader};
+use clockwise_core::{small_map::SmallMap, key::Namespace, varint::Reader};
 use clockwise_pubsub::retransmit::BatchNumber;
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -96,7 +96,7 @@ type SubscribedNames = [BTreeMap<Bytes, usize>; 3];
 /// The state of publish and subscribe that all shards share.
 #[derive(Debug, Default)]
 pub(crate) struct PubSub {
-    names: Mutex<BTreeMap<Option<Namespace>, SubscribedNames>>,
+    names: Mutex<SmallMap<Option<Namespace>, SubscribedNames>>,
     /// A bit for each shard that has subscribers.
     listening: AtomicU16,
     /// The memory of the batches that wait for shards, in bytes, for each [`BatchSource`].

@@ -7,7 +7,7 @@ use crate::{
     sync::Mutex,
 };
 use bytes::Bytes;
-use clockwise_core::{
+use clockwise_core::{small_map::SmallMap, 
     key::Namespace,
     varint::{Reader, put_u64},
 };
@@ -31,7 +31,7 @@ const LATE_SHARE: Duration = Duration::from_secs(1);
 /// The scripts that a server knows, apart for the sharded keyspace and each namespace.
 #[derive(Debug, Default)]
 pub(crate) struct Scripts {
-    known: Mutex<BTreeMap<Option<Namespace>, Known>>,
+    known: Mutex<SmallMap<Option<Namespace>, Known>>,
     /// Length of the scripts that wait to be sent to other servers, in bytes.
     pub(crate) sharing: AtomicUsize,
 }

@@ -11,9 +11,9 @@ use crate::{
     limits::{SEEDS, TROUBLE_BYTES},
     sync::Mutex,
 };
-use clockwise_core::{ids::MemberNumber, layout::Addresses, layout_log::LayoutRecord};
+use clockwise_core::{small_map::SmallMap, ids::MemberNumber, layout::Addresses, layout_log::LayoutRecord};
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{ BTreeSet},
     net::{IpAddr, SocketAddr},
 };
 
@@ -44,7 +44,7 @@ struct PeerEntry {
 
 #[derive(Debug, Default)]
 struct Book {
-    entries: BTreeMap<MemberNumber, PeerEntry>,
+    entries: SmallMap<MemberNumber, PeerEntry>,
     /// This server's own address, at which no peer can be.
     own: String,
     /// Addresses from `--seeds`.

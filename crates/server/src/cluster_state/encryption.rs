@@ -9,10 +9,10 @@ use crate::{
     threads::Control,
     threads::ControlQueue,
 };
-use clockwise_core::{gossip::ProtocolLevel, ids::MemberNumber};
+use clockwise_core::{small_map::SmallMap, gossip::ProtocolLevel, ids::MemberNumber};
 use clockwise_tls::peer::PeerTls;
 use std::{
-    collections::BTreeMap,
+    
     io,
     sync::{
         OnceLock,
@@ -40,7 +40,7 @@ pub(crate) struct LinkEncryption {
     is_recorded: AtomicBool,
     tls: OnceLock<Result<PeerTls, String>>,
     /// By shard; at most a second old.
-    links: Mutex<BTreeMap<u16, Vec<LinkReport>>>,
+    links: Mutex<SmallMap<u16, Vec<LinkReport>>>,
 }
 
 impl LinkEncryption {

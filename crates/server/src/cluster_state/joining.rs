@@ -5,7 +5,7 @@ use crate::{
     limits::{JOIN_AGAIN_MS, NEW_SERVERS},
     sync::Mutex,
 };
-use clockwise_core::{ids::NodeId, layout::Addresses, layout_log::LayoutRecord};
+use clockwise_core::{small_map::SmallMap, ids::NodeId, layout::Addresses, layout_log::LayoutRecord};
 use std::{
     collections::BTreeMap,
     time::{Duration, Instant},
@@ -18,7 +18,7 @@ const FORGET_AFTER: Duration = Duration::from_millis(10 * JOIN_AGAIN_MS);
 #[derive(Debug, Default)]
 pub(crate) struct Joining {
     /// New servers that have announced themselves to this member: their cluster ports, and the time of their last announcement.
-    waiting: Mutex<BTreeMap<NodeId, (String, Instant)>>,
+    waiting: Mutex<SmallMap<NodeId, (String, Instant)>>,
     /// The cluster for which this new server waits, and the cluster port of a member.
     target: Mutex<Option<([u8; 16], String)>>,
 }

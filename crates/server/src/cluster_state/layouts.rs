@@ -4,12 +4,12 @@ use crate::{
     sync::{Mutex, Published},
     threads::{Control, ControlQueue, Mailboxes, ShardMessage},
 };
-use clockwise_core::{
+use clockwise_core::{small_map::SmallMap, 
     ids::{Epoch, MemberNumber, NodeId},
     layout_log::LayoutRecord,
 };
 use std::{
-    collections::BTreeMap,
+    
     sync::{
         Arc,
         atomic::{
@@ -31,7 +31,7 @@ pub(crate) struct Layouts {
     /// The epoch of the last record that the folder notes as entered.
     entered: AtomicU64,
     /// The last epoch under which each member has reported its part as done.
-    reports: Mutex<BTreeMap<MemberNumber, Epoch>>,
+    reports: Mutex<SmallMap<MemberNumber, Epoch>>,
     mailboxes: Mailboxes,
     control: Arc<ControlQueue>,
 }
@@ -114,7 +114,7 @@ impl Layouts {
     }
 
     /// The last epoch under which each member has reported its part as done.
-    pub(crate) fn reports(&self) -> BTreeMap<MemberNumber, Epoch> {
+    pub(crate) fn reports(&self) -> SmallMap<MemberNumber, Epoch> {
         self.reports.lock().clone()
     }
 }

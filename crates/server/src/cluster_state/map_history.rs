@@ -6,7 +6,7 @@ use crate::{
     limits::{FORMER_MAPS, MAP_SPREAD_MS},
     sync::Published,
 };
-use clockwise_core::{
+use clockwise_core::{small_map::SmallMap, 
     ids::{MemberNumber, NodeId},
     layout::RoutingMap,
     limits::SLOTS,
@@ -47,7 +47,7 @@ pub(crate) struct MapHistory {
     /// `None` if this server is not a member.
     me: Option<MemberNumber>,
     /// The masters of the present map, each with the number of the map since which it is named. 0: since the first one.
-    named_since: BTreeMap<MemberNumber, u64>,
+    named_since: SmallMap<MemberNumber, u64>,
     /// When a map last gained a master (a newcomer), in monotonic milliseconds.
     grown_ms: u64,
     /// Oldest first, each with the number of the map that replaced it.

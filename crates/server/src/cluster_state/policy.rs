@@ -6,10 +6,10 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_admin::view::PolicyCounts;
-use clockwise_core::{ids::MemberNumber, limits::SILENT_MS, request::Outcome};
+use clockwise_core::{small_map::SmallMap, ids::MemberNumber, limits::SILENT_MS, request::Outcome};
 use clockwise_policy::{ClusterPolicy, EditError, EditResult, PolicyEdit, PolicyRecord, PolicyVersion};
 use std::{
-    collections::BTreeMap,
+    
     sync::{
         Arc,
         atomic::{
@@ -69,7 +69,7 @@ pub(crate) struct PolicyCopy {
     joined_generation: AtomicU64,
     /// The end of the lease, in monotonic milliseconds. 0 during a check. The maximum on a server without peers.
     current_until_ms: AtomicU64,
-    peer_versions: Published<BTreeMap<MemberNumber, PolicyVersion>>,
+    peer_versions: Published<SmallMap<MemberNumber, PolicyVersion>>,
     counts: Mutex<PolicyCounts>,
     events: Sender<PolicyEvent>,
     /// The other end of `events`, until the thread takes it.
@@ -238,11 +238,11 @@ impl PolicyCopy {
     }
 
     /// The version that each peer has reported last.
-    pub(crate) fn peer_versions(&self) -> BTreeMap<MemberNumber, PolicyVersion> {
+    pub(crate) fn peer_versions(&self) -> SmallMap<MemberNumber, PolicyVersion> {
         self.peer_versions.get()
     }
 
-    pub(crate) fn set_peer_versions(&self, versions: BTreeMap<MemberNumber, PolicyVersion>) {
+    pub(crate) fn set_peer_versions(&self, versions: SmallMap<MemberNumber, PolicyVersion>) {
         self.peer_versions.set(versions);
     }
 

@@ -2,7 +2,7 @@
 
 use crate::sync::{Mutex, Published};
 use bytes::Bytes;
-use clockwise_core::{
+use clockwise_core::{small_map::SmallMap, 
     ids::{MemberNumber, NodeId},
     key::Namespace,
     slot::Slot,
@@ -66,7 +66,7 @@ pub(crate) struct SentinelBoard {
     proposer_changes: AtomicU64,
     is_used: AtomicBool,
     /// The latest announcement of each member that shard 0 has yet to read.
-    inbox: Mutex<BTreeMap<MemberNumber, Bytes>>,
+    inbox: Mutex<SmallMap<MemberNumber, Bytes>>,
 }
 
 impl SentinelBoard {
@@ -89,7 +89,7 @@ impl SentinelBoard {
         self.inbox.lock().insert(from, Bytes::copy_from_slice(bytes)).is_none()
     }
 
-    pub(crate) fn take_received(&self) -> BTreeMap<MemberNumber, Bytes> {
+    pub(crate) fn take_received(&self) -> SmallMap<MemberNumber, Bytes> {
         std::mem::take(&mut self.inbox.lock())
     }
 

@@ -5,12 +5,12 @@
 //! their maps again and again.
 
 use crate::limits::MAP_RETURN_MS;
-use clockwise_core::{
+use clockwise_core::{small_map::SmallMap, 
     ids::{Epoch, MemberNumber},
     layout::{Layout, RoutingMap},
 };
 use std::{
-    collections::BTreeMap,
+    
     sync::Arc,
     thread::{self, JoinHandle},
 };
@@ -38,7 +38,7 @@ pub(crate) struct MapUpdater {
     /// When the first check was, in monotonic milliseconds.
     began_ms: Option<u64>,
     /// Members that have left the map, with the time since which they answer again, in monotonic milliseconds.
-    left: BTreeMap<MemberNumber, Option<u64>>,
+    left: SmallMap<MemberNumber, Option<u64>>,
 }
 
 impl MapUpdater {

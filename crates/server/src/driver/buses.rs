@@ -12,7 +12,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::Publication;
-use clockwise_core::{
+use clockwise_core::{small_map::SmallMap, 
     change::{Channel, Subscriptions},
     events::{EventFlags, Observers},
     gossip::ProtocolLevel,
@@ -27,7 +27,7 @@ use clockwise_core::{
 use clockwise_pubsub::{Bus, Effect, View, messages};
 use std::{
     cell::{Cell, RefCell},
-    collections::{BTreeMap, BTreeSet},
+    collections::{ BTreeSet},
     mem::take,
     rc::Rc,
 };
@@ -56,7 +56,7 @@ struct RunningBus {
 
 /// `core` reads the buses while it runs changes.
 #[derive(Debug, Default)]
-pub(super) struct BusTable(RefCell<BTreeMap<Namespace, RunningBus>>);
+pub(super) struct BusTable(RefCell<SmallMap<Namespace, RunningBus>>);
 
 impl Subscriptions for BusTable {
     fn count(&self, channel: &Channel) -> u32 {
@@ -83,14 +83,14 @@ pub(super) struct BusHost<'a> {
 pub(super) struct Buses {
     pub(super) table: Rc<BusTable>,
     /// The buses that the next flush polls, with their inputs. The senders bound them.
-    due: BTreeMap<Namespace, Vec<BusInput>>,
+    due: SmallMap<Namespace, Vec<BusInput>>,
     /// The buses that each tick polls.
     busy: BTreeSet<Namespace>,
     /// When `core` has started, and when all buses were last polled, in monotonic milliseconds.
     pub(super) started_ms: u64,
     swept_ms: u64,
     /// The namespaces with keyspace notifications.
-    events: BTreeMap<Namespace, EventFlags>,
+    events: SmallMap<Namespace, EventFlags>,
     is_enabled: Cell<bool>,
 }
 
@@ -122,7 +122,7 @@ impl Buses {
         !self.is_enabled.get() || self.table.0.borrow().values().all(|it| it.bus.is_drained())
     }
 
-    pub(super) fn set_events(&mut self, events: BTreeMap<Namespace, EventFlags>) {
+    pub(super) fn set_events(&mut self, events: SmallMap<Namespace, EventFlags>) {
         // Notifications must not wait for the first frame of a subscriber's server.
         events.keys().for_each(|namespace| _ = self.due.entry(*namespace).or_default());
         self.events = events;
@@ -186,7 +186,7 @@ impl Buses {
 }
 
 /// Drops the largest backlogs while all together are too large.
-fn limit_backlogs(table: &mut BTreeMap<Namespace, RunningBus>) {
+fn limit_backlogs(table: &mut SmallMap<Namespace, RunningBus>) {
     let mut backlogs = Vec::from_iter(
         table
             .iter()

@@ -1,7 +1,7 @@
 //! Fences the keys of removed and replaced namespaces: an owner ignores requests for them from a server that may not know of the removal.
 //! Once a majority of the owners does so, such a server can neither read the keys nor acknowledge a write.
 
-use clockwise_core::{
+use clockwise_core::{small_map::SmallMap, 
     ids::MemberNumber,
     key,
     message::{Body, Message},
@@ -11,7 +11,7 @@ use clockwise_policy::PolicyVersion;
 use std::collections::BTreeMap;
 
 /// The version of the policy that each peer has reported.
-type PeerVersions = BTreeMap<MemberNumber, PolicyVersion>;
+type PeerVersions = SmallMap<MemberNumber, PolicyVersion>;
 
 /// For the slot of each removed namespace, a version of the policy that has the removal.
 #[derive(Default)]

@@ -2,13 +2,12 @@
 //! Without this record, servers that have all moved since the layout was created would not find each other after all of
 //! them have restarted.
 
-use clockwise_core::{
+use clockwise_core::{small_map::SmallMap, 
     ids::MemberNumber,
     layout::Addresses,
     limits::{MEMBERS, NAME_BYTES},
     varint::{Malformed, Reader, put_bytes, put_u64},
 };
-use std::collections::BTreeMap;
 
 /// First byte of the stored form.
 const FORMAT: u8 = 1;
@@ -17,7 +16,7 @@ const FORMAT: u8 = 1;
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct KnownAddresses {
     /// The addresses that each member last announced.
-    pub announced: BTreeMap<MemberNumber, Addresses>,
+    pub announced: SmallMap<MemberNumber, Addresses>,
     /// Peer addresses that operators named, the latest first.
     pub given: Vec<String>,
 }

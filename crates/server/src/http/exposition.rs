@@ -1,5 +1,6 @@
 //! Metrics as text: OpenMetrics, or the older format of Prometheus.
 
+use clockwise_core::small_sort::SmallSort;
 use std::fmt::{self, Write};
 
 /// Media type of OpenMetrics.
@@ -77,7 +78,7 @@ fn prefix(name: &str) -> &'static str {
 
 /// Encodes the families as OpenMetrics text, those of the process first.
 pub(super) fn encode(mut families: Vec<Family>) -> Result<String, fmt::Error> {
-    families.sort_by_key(|family| prefix(family.name));
+    families.small_sort_by_key(|family| prefix(family.name));
     Ok(TextFormat::OpenMetrics.encode(&families)? + "# EOF\n")
 }
 

@@ -5,6 +5,7 @@
 //! A connection is too slow if it would need longer than `HTTP_REST_MS` for the rest of its answer. Small
 //! answers hold no memory and are left alone.
 
+use clockwise_core::small_sort::SmallSort;
 use crate::{
     limits::{HTTP_REST_MS, HTTP_SAMPLE_MS},
     sync::Mutex,
@@ -148,7 +149,7 @@ impl InFlight {
                 slow.push((rest_ms, *number));
             }
         }
-        slow.sort_unstable_by_key(|(rest_ms, number)| (std::cmp::Reverse(*rest_ms), *number));
+        slow.small_sort_by_key(|(rest_ms, number)| (std::cmp::Reverse(*rest_ms), *number));
         let mut freed = 0;
         for (_, number) in slow {
             if freed >= self.needed_bytes {

@@ -3,9 +3,9 @@
 use super::{answer, json, question::Question};
 use crate::shared::{Shared, connect_to_member};
 use clockwise_admin::{client::Client, error::Error, view::Unanswered};
-use clockwise_core::{ids::MemberNumber, layout::Layout};
+use clockwise_core::{small_map::SmallMap, ids::MemberNumber, layout::Layout};
 use serde::de::DeserializeOwned;
-use std::{collections::BTreeMap, sync::Arc, thread, time::Duration};
+use std::{ sync::Arc, thread, time::Duration};
 
 /// The most members that a report asks at a time, each on a thread. As many connections are kept for the next round.
 const CONNECTIONS: usize = 32;
@@ -19,9 +19,9 @@ pub(super) struct MemberClients<'a> {
     pub(super) shared: &'a Shared,
     /// The layout at the beginning of the report.
     pub(super) layout: Arc<Layout>,
-    clients: BTreeMap<MemberNumber, Client>,
+    clients: SmallMap<MemberNumber, Client>,
     /// Each member that has failed, with the rest of a sentence that says why.
-    failed: BTreeMap<MemberNumber, String>,
+    failed: SmallMap<MemberNumber, String>,
 }
 
 impl<'a> MemberClients<'a> {
@@ -29,7 +29,7 @@ impl<'a> MemberClients<'a> {
         let peers = shared.health.peers();
         let down = peers.iter().filter(|peer| !peer.answers && layout.member(peer.member).is_some());
         let failed = down.map(|peer| (peer.member, "is down".to_owned())).collect();
-        MemberClients { shared, layout, clients: BTreeMap::new(), failed }
+        MemberClients { shared, layout, clients: SmallMap::new(), failed }
     }
 
     pub(super) fn has_failed(&self, member: MemberNumber) -> bool {
@@ -56,8 +56,8 @@ impl<'a> MemberClients<'a> {
         &mut self,
         mut questions: Vec<(MemberNumber, Question)>,
         timeout: Duration,
-    ) -> BTreeMap<MemberNumber, T> {
-        let mut answers = BTreeMap::new();
+    ) -> SmallMap<MemberNumber, T> {
+        let mut answers = SmallMap::new();
         while !questions.is_empty() {
             let some = questions.split_off(questions.len().saturating_sub(CONNECTIONS));
             answers.append(&mut self.ask_together(some, timeout));
@@ -69,9 +69,9 @@ impl<'a> MemberClients<'a> {
         &mut self,
         questions: Vec<(MemberNumber, Question)>,
         timeout: Duration,
-    ) -> BTreeMap<MemberNumber, T> {
+    ) -> SmallMap<MemberNumber, T> {
         let (shared, layout) = (self.shared, &*self.layout);
-        let mut answers = BTreeMap::new();
+        let mut answers = SmallMap::new();
         thread::scope(|scope| {
             let begin = |(member, question): (MemberNumber, Question)| {
                 let client = self.clients.remove(&member);

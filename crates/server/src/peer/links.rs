@@ -13,7 +13,7 @@ use crate::{
     driver::DriverRef,
     transport::{Output, WriteResult},
 };
-use clockwise_core::{
+use clockwise_core::{small_map::SmallMap, 
     gossip::ProtocolLevel,
     ids::MemberNumber,
     message::{Body, Message},
@@ -22,7 +22,7 @@ use clockwise_core::{
 use clockwise_wire::peer::batchable;
 use std::{
     cell::{RefCell, RefMut},
-    collections::{BTreeMap, BTreeSet},
+    collections::{ BTreeSet},
     rc::Rc,
 };
 use tokio::sync::Notify;
@@ -44,7 +44,7 @@ struct Peer {
     /// Which links the two servers have, once this peer's number of shards is known.
     pairing: Option<Pairing>,
     /// The links that are needed and those that are leaving, by remote shard.
-    remote_shards: BTreeMap<u16, RemoteShard>,
+    remote_shards: SmallMap<u16, RemoteShard>,
     up: bool,
 }
 
@@ -94,7 +94,7 @@ pub(crate) struct Links {
     shard: u16,
     shards: u16,
     cluster_tag: u64,
-    peers: BTreeMap<MemberNumber, Peer>,
+    peers: SmallMap<MemberNumber, Peer>,
     /// The peers that have left the cluster.
     departing: BTreeSet<MemberNumber>,
     /// The message that is being sent, so that it is encoded only once.
@@ -111,7 +111,7 @@ impl Links {
             shard,
             shards,
             cluster_tag: 0,
-            peers: BTreeMap::new(),
+            peers: SmallMap::new(),
             departing: BTreeSet::new(),
             frame: Encoded::default(),
             may_have_large: false,

@@ -6,7 +6,7 @@ use clockwise_admin::{
     members::Answers,
     view::{ChangeView, EventKind},
 };
-use clockwise_core::layout_log::LayoutRecord;
+use clockwise_core::{small_sort::SmallSort, layout_log::LayoutRecord};
 use serde_json::{Value, json};
 
 pub(crate) fn change(snapshot: &Snapshot) -> Value {
@@ -14,7 +14,7 @@ pub(crate) fn change(snapshot: &Snapshot) -> Value {
     let progress = record.map(|record| ChangeProgress::of(record, &views(snapshot, record)));
     let mut changes = events::merged(snapshot);
     changes.retain(|seen| seen.event.epoch.is_some());
-    changes.sort_by_key(|seen| seen.event.epoch);
+    changes.small_sort_by_key(|seen| seen.event.epoch);
     let (mut earlier, mut began) = (Vec::new(), None);
     for event in changes.iter().map(|seen| &seen.event) {
         let outcome = match event.kind {

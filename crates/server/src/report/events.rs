@@ -1,5 +1,6 @@
 //! `/v1/events`: the events that the servers remember, each once.
 
+use clockwise_core::small_sort::SmallSort;
 use super::Snapshot;
 use crate::limits::HISTORY_EVENTS;
 use clockwise_admin::view::{EventKind, EventView};
@@ -17,7 +18,7 @@ pub(super) struct SeenEvent<'a> {
 
 pub(crate) fn events(snapshot: &Snapshot, may_list_clients: bool) -> Value {
     let show = |SeenEvent { event, mut by }: SeenEvent<'_>| {
-        by.sort_by_key(|name| (name.len(), *name));
+        by.small_sort_by_key(|name| (name.len(), *name));
         json!({
             "time_ms": event.time_ms,
             "kind": event.kind,
@@ -35,7 +36,7 @@ pub(crate) fn events(snapshot: &Snapshot, may_list_clients: bool) -> Value {
     let lists = [rare, frequent, flushes(snapshot, may_list_clients), namespace_edits(snapshot)];
     let mut events =
         Vec::from_iter(lists.into_iter().flat_map(|list| list.into_iter().rev().take(2 * HISTORY_EVENTS)));
-    events.sort_by_key(|seen| Reverse(seen.event.time_ms));
+    events.small_sort_by_key(|seen| Reverse(seen.event.time_ms));
     json!({ "now_ms": snapshot.now_ms, "events": Vec::from_iter(events.into_iter().map(show)) })
 }
 
@@ -72,7 +73,7 @@ fn flushes(snapshot: &Snapshot, may_list_clients: bool) -> Vec<SeenEvent<'_>> {
             all.push(SeenEvent { event, by: vec![name] });
         }
     }
-    all.sort_by_key(|seen| seen.event.time_ms);
+    all.small_sort_by_key(|seen| seen.event.time_ms);
     all
 }
 
@@ -84,7 +85,7 @@ pub(super) fn merged(snapshot: &Snapshot) -> Vec<SeenEvent<'_>> {
 fn merge<'a>(servers: impl Iterator<Item = (&'a str, &'a [EventView])>) -> Vec<SeenEvent<'a>> {
     let all = servers.flat_map(|(name, events)| events.iter().map(move |event| (name, event)));
     let mut all: Vec<_> = all.filter(|(_, event)| event.kind != EventKind::Unknown).collect();
-    all.sort_by_key(|(_, event)| event.time_ms);
+    all.small_sort_by_key(|(_, event)| event.time_ms);
     // The place in `merged` of the latest verdict on each member or namespace, and of the event of each epoch.
     let mut latest: BTreeMap<_, usize> = BTreeMap::new();
     let mut merged: Vec<SeenEvent<'a>> = Vec::new();

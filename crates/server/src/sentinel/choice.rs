@@ -4,7 +4,7 @@ use super::{
     announcement::{Announcement, ITEMS, Nomination, Nominations},
     reach::Majority,
 };
-use clockwise_core::ids::{Epoch, MemberNumber};
+use clockwise_core::{small_map::SmallMap, ids::{Epoch, MemberNumber}};
 use std::collections::BTreeMap;
 
 /// How long a master that still answers may seem unfit, in milliseconds. Its next announcement may be on the way. Also the least
@@ -24,7 +24,7 @@ enum Fitness {
 pub(super) struct Nominees<'a> {
     pub(super) own: &'a Announcement,
     /// Of all Sentinels, with this server.
-    pub(super) announcements: &'a BTreeMap<MemberNumber, Announcement>,
+    pub(super) announcements: &'a SmallMap<MemberNumber, Announcement>,
     pub(super) majority: &'a Majority<'a>,
     /// The master of the slot in the routing map.
     pub(super) usual: Option<MemberNumber>,

@@ -4,8 +4,7 @@
 
 use super::announcement::{Announcement, Nominations};
 use bytes::Bytes;
-use clockwise_core::ids::MemberNumber;
-use std::collections::BTreeMap;
+use clockwise_core::{small_map::SmallMap, ids::MemberNumber};
 
 /// Time between two repeats, in milliseconds.
 const REPEAT_MS: u64 = 1_000;
@@ -15,7 +14,7 @@ const REPEAT_PEERS: usize = 4;
 /// The announcements that were heard and sent.
 #[derive(Default)]
 pub(super) struct AnnouncementExchange {
-    known: BTreeMap<MemberNumber, Announcement>,
+    known: SmallMap<MemberNumber, Announcement>,
     sent: Bytes,
     /// The peers that have got `sent`.
     informed: Vec<MemberNumber>,
@@ -26,7 +25,7 @@ pub(super) struct AnnouncementExchange {
 }
 
 impl AnnouncementExchange {
-    pub(super) fn known(&self) -> &BTreeMap<MemberNumber, Announcement> {
+    pub(super) fn known(&self) -> &SmallMap<MemberNumber, Announcement> {
         &self.known
     }
 

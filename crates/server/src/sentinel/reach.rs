@@ -1,7 +1,6 @@
 //! Of which keyspaces this server reaches a majority, and since when.
 
-use clockwise_core::{ids::MemberNumber, key::Namespace, layout_log::LayoutRecord, slot::Slot};
-use std::collections::BTreeMap;
+use clockwise_core::{small_map::SmallMap, ids::MemberNumber, key::Namespace, layout_log::LayoutRecord, slot::Slot};
 
 /// A server is cut off when it has lacked a majority for this long, in milliseconds.
 const CUT_OFF_MS: u64 = 2_000;
@@ -52,7 +51,7 @@ pub(super) enum Contact {
 
 /// The keyspaces that are not steady: whether each has a majority, and since when, in monotonic milliseconds.
 #[derive(Default)]
-pub(super) struct Outages(BTreeMap<Option<Namespace>, (bool, u64)>);
+pub(super) struct Outages(SmallMap<Option<Namespace>, (bool, u64)>);
 
 impl Outages {
     pub(super) fn note(&mut self, keyspace: Option<Namespace>, has_majority: bool, now_ms: u64) -> Contact {

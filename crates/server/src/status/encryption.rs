@@ -1,11 +1,12 @@
 //! The status of encryption between servers, and of a rotation of the cluster secret.
 
+use clockwise_core::small_sort::SmallSort;
 use crate::shared::Shared;
 use clockwise_admin::view::{EncryptionView, LinksView};
 
 pub(super) fn encryption(shared: &Shared) -> EncryptionView {
     let mut links = shared.encryption.links();
-    links.sort_by_key(|link| link.peer);
+    links.small_sort_by_key(|link| link.peer);
     let members = links.chunk_by(|one, next| one.peer == next.peer).map(|links| LinksView {
         member: links[0].peer.to_string(),
         encrypted: links.iter().filter(|link| link.is_encrypted).count() as u64,

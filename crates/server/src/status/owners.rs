@@ -10,14 +10,14 @@ use crate::{
     },
 };
 use clockwise_admin::tolerance::missing_copies;
-use clockwise_core::{
+use clockwise_core::{small_map::SmallMap, 
     ids::{Epoch, MemberNumber},
     layout::Layout,
     layout_log::{LayoutRecord, Stage},
     request::Need,
     slot::Slot,
 };
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{ fmt, sync::Arc};
 
 /// Why a member does not count as an owner.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -77,7 +77,7 @@ pub(crate) fn slot_health(shared: &Shared) -> Vec<SlotHealth> {
 pub(super) struct Owners {
     record: Arc<LayoutRecord>,
     me: Option<MemberNumber>,
-    obstacles: BTreeMap<MemberNumber, Obstacle>,
+    obstacles: SmallMap<MemberNumber, Obstacle>,
 }
 
 impl Owners {

@@ -5,10 +5,10 @@
 //! changes through a plain function.
 
 use crate::process::{monotonic_ns, thread_cpu_ns};
-use clockwise_core::key::{self, Namespace};
+use clockwise_core::{small_map::SmallMap, key::{self, Namespace}};
 use std::{
     cell::{Cell, RefCell},
-    collections::BTreeMap,
+    
     mem,
 };
 
@@ -57,7 +57,7 @@ struct SpanSums {
     began_ns: u64,
     began_cpu_ns: u64,
     taken_cpu_ns: u64,
-    sums_ns: BTreeMap<Option<Namespace>, u64>,
+    sums_ns: SmallMap<Option<Namespace>, u64>,
 }
 
 impl SpanSums {

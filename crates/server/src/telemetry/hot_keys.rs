@@ -7,7 +7,7 @@
 //! eight entries instead of all. A key with more than an eighth of its set's samples is certainly in the table.
 
 use crate::sync::Mutex;
-use clockwise_core::key::{self, Namespace};
+use clockwise_core::{small_map::SmallMap, key::{self, Namespace}};
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::Arc,
@@ -83,7 +83,7 @@ struct Period {
     number: u64,
     samples: u64,
     /// Those of the samples that are of namespaces.
-    of_namespaces: BTreeMap<Option<Namespace>, u64>,
+    of_namespaces: SmallMap<Option<Namespace>, u64>,
     sets: Vec<[Entry; WAYS]>,
 }
 
@@ -106,7 +106,7 @@ impl Periods {
             self.0.push_back(Period {
                 number,
                 samples: 0,
-                of_namespaces: BTreeMap::new(),
+                of_namespaces: SmallMap::new(),
                 sets: vec![Default::default(); SETS],
             });
         }

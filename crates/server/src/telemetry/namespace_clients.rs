@@ -5,7 +5,7 @@
 use super::metrics::error_code;
 use crate::sync::Mutex;
 use clockwise_commands::{Access, COMMANDS, Metric};
-use clockwise_core::{counts::KeyTally, ids::MemberNumber, key::Namespace};
+use clockwise_core::{small_map::SmallMap, counts::KeyTally, ids::MemberNumber, key::Namespace};
 use clockwise_policy::Namespaces;
 use std::{
     collections::BTreeMap,
@@ -116,7 +116,7 @@ struct Sums {
     /// The last count of keys.
     tally: KeyTally,
     /// With the monotonic time of their arrival.
-    peers: BTreeMap<MemberNumber, (u64, ClientGauges)>,
+    peers: SmallMap<MemberNumber, (u64, ClientGauges)>,
 }
 
 impl Sums {
@@ -192,7 +192,7 @@ impl Counters {
 
 /// The counters of the namespaces that have had a client.
 #[derive(Debug, Default)]
-pub(crate) struct NamespaceClients(Mutex<BTreeMap<Namespace, Arc<Counters>>>);
+pub(crate) struct NamespaceClients(Mutex<SmallMap<Namespace, Arc<Counters>>>);
 
 /// Counts as a connection of its namespace until it is dropped.
 #[derive(Clone, Debug)]

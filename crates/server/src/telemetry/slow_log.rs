@@ -8,11 +8,11 @@ use crate::{
     sync::Mutex,
 };
 use clockwise_commands::{Metric, SlowLogCommand};
-use clockwise_core::key::Namespace;
+use clockwise_core::{small_sort::SmallSort, small_map::SmallMap, key::Namespace};
 use clockwise_policy::Namespaces;
 use clockwise_wire::resp::ReplyWriter;
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{ VecDeque},
     net::SocketAddr,
     sync::atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed},
 };
@@ -40,7 +40,7 @@ pub(crate) struct SlowLog {
     pub(crate) from_us: AtomicI64,
     /// The most entries.
     most: AtomicUsize,
-    entries: Mutex<BTreeMap<Option<Namespace>, Entries>>,
+    entries: Mutex<SmallMap<Option<Namespace>, Entries>>,
 }
 
 #[derive(Debug, Default)]
@@ -152,7 +152,7 @@ impl SlowLog {
             }
             SlowLogCommand::Get(count) => {
                 let mut latest = Vec::from_iter(lists.iter().flat_map(|list| list.iter().take(count)));
-                latest.sort_by_key(|slow| -slow.number);
+                latest.small_sort_by_key(|slow| -slow.number);
                 latest.truncate(count);
                 writer.array(latest.len());
                 for slow in latest {

@@ -3,16 +3,16 @@
 use super::{fullness::Fullness, namespace_clients::ClientTotals};
 use crate::sync::Mutex;
 use clockwise_admin::view::NamespaceUsage;
-use clockwise_core::{eviction::Eviction, ids::MemberNumber, key::Namespace};
+use clockwise_core::{small_map::SmallMap, eviction::Eviction, ids::MemberNumber, key::Namespace};
 use clockwise_policy::{NamespaceEntry, Namespaces};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{ VecDeque};
 
 /// The mean rates cover this many reviews.
 const RATE_REVIEWS: usize = 5;
 
 /// What this server knows of the use of each namespace.
 #[derive(Debug, Default)]
-pub(crate) struct UsageBoard(Mutex<BTreeMap<Namespace, UsageRow>>);
+pub(crate) struct UsageBoard(Mutex<SmallMap<Namespace, UsageRow>>);
 
 #[derive(Debug, Default)]
 struct UsageRow {

@@ -11,7 +11,7 @@ use super::{
     filter_budget::{self, DataSize},
 };
 use crate::table::{BuilderOptions, Table};
-use clockwise_core::{Knob, knob};
+use clockwise_core::{small_sort::SmallSort, Knob, knob};
 use std::{cmp::Reverse, sync::Arc};
 
 /// Indexes and filters are planned to take this many percent of their share. The rest is for tables that are being built.
@@ -99,7 +99,7 @@ impl Engine {
         if held > most {
             // New tables need space too.
             let most = most / 4 * 3;
-            tables.sort_by_key(|table| Reverse(table.filter_bytes()));
+            tables.small_sort_by_key(|table| Reverse(table.filter_bytes()));
             // Nothing else refers to the tables yet.
             for table in tables.into_iter().filter_map(Arc::get_mut) {
                 if held <= most {

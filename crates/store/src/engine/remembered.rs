@@ -7,7 +7,7 @@ use crate::{
     table::Table,
 };
 use bytes::Bytes;
-use clockwise_core::{counts::HiddenCounts, ids::Lsn, limits::CELLS, slot::Slot};
+use clockwise_core::{small_sort::SmallSort, counts::HiddenCounts, ids::Lsn, limits::CELLS, slot::Slot};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The per-slot state of a cell.
@@ -99,7 +99,7 @@ impl Draft {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut tables: Vec<_> = self.tables.iter().map(|table| table.info().clone()).collect();
         // The format knows no key ranges.
-        tables.sort_by_key(|info| std::cmp::Reverse(info.newest));
+        tables.small_sort_by_key(|info| std::cmp::Reverse(info.newest));
         let (flushed, next_number) = (self.flushed, self.next_number);
         Manifest { flushed, next_number, tables, slots: self.slots.slots() }.encode()
     }

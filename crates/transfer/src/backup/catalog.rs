@@ -1,5 +1,6 @@
 //! What a location holds, from a listing and the manifests. No other object is read, and no key is needed.
 
+use clockwise_core::small_sort::SmallSort;
 use super::{
     error::{BackupError, Result},
     manifest::{MANIFEST, POLICY, StoredManifest, Summary, id_time, is_id},
@@ -148,7 +149,7 @@ impl Catalog {
             .iter()
             .filter_map(|it| Some((it.summary.as_ref()?, it.state == BackupState::Complete)));
         let mut own: Vec<_> = all.filter(|(summary, _)| summary.cluster == cluster).collect();
-        own.sort_by_key(|(summary, _)| std::cmp::Reverse((summary.sequence, &summary.id)));
+        own.small_sort_by_key(|(summary, _)| std::cmp::Reverse((summary.sequence, &summary.id)));
         own
     }
 

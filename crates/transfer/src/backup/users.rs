@@ -1,5 +1,6 @@
 //! The users and settings of a cluster in a backup.
 
+use clockwise_core::small_sort::SmallSort;
 use super::error::{BackupError, Result};
 use crate::{
     Cluster, Progress, ReplyError,
@@ -118,7 +119,7 @@ impl Policy {
         let mut users: Vec<_> =
             self.users.iter().filter(|user| only.is_none() || user.namespace() == only).collect();
         // The cluster keeps an administrator at each step, and this connection keeps its rights until the last step.
-        users.sort_by_key(|user| {
+        users.small_sort_by_key(|user| {
             (
                 own.as_bytes().is_some_and(|own| own[..] == user.name()[..]),
                 user.name() == DEFAULT_USER,

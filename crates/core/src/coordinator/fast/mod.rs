@@ -19,7 +19,7 @@ use super::{
     roles::needs_proposer,
     speculative_read::rank,
 };
-use crate::{
+use crate::{small_sort::SmallSort, 
     gossip::ProtocolLevel,
     ids::{Epoch, MemberNumber},
     limits::{LARGE_MESSAGE_BYTES, STORED_KEY_BYTES},
@@ -276,7 +276,7 @@ impl Coordinator {
         // An owner coalesces the reads of all servers.
         SlowReason::HotKey.unless(self.coalesced.is_uncoalesced(slot))?;
         self.coalesced.count(slot);
-        owners.sort_by_key(|owner| cx.is_slow(*owner) || cx.is_straggler(*owner));
+        owners.small_sort_by_key(|owner| cx.is_slow(*owner) || cx.is_straggler(*owner));
         self.direct.begin(&mut self.operations, (origin, detail), (slot, request), owners, cx);
         if self.sampler.count(cx.now.mono_ms) && !self.operations.is_crowded() {
             self.begin_read(Origin::NoClient, slot, request.clone(), cx);

@@ -1,9 +1,9 @@
 //! Assigns equal ranges of slots to servers: evenly, with few moves, and so that the same servers share many ranges.
 
 use super::domains::{Domains, ONE};
-use crate::layout::spread::List;
+use crate::{small_sort::SmallSort, small_map::SmallMap, layout::spread::List};
 use alloc::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{ BTreeSet, VecDeque},
     vec::Vec,
 };
 use core::cmp::Reverse;
@@ -18,7 +18,7 @@ struct Server {
     share: u64,
     ranges: BTreeSet<usize>,
     /// How many ranges it shares with each of its peers.
-    shared: BTreeMap<u16, i32>,
+    shared: SmallMap<u16, i32>,
     is_down: bool,
 }
 
@@ -101,7 +101,7 @@ impl<'a> Assignment<'a> {
     /// peers that have room, then the least loaded servers.
     fn complete(&mut self, range: usize) {
         let mut kept = self.owners[range].clone();
-        kept.sort_by_key(|owner| self.server(*owner).load(0));
+        kept.small_sort_by_key(|owner| self.server(*owner).load(0));
         let peers = kept.iter().flat_map(|owner| self.server(*owner).shared.keys().copied());
         let mut peers = Vec::from_iter(peers.filter(|peer| self.server(*peer).has_room()));
         peers.sort_by_cached_key(|peer| {
@@ -114,7 +114,7 @@ impl<'a> Assignment<'a> {
         let mut partners = Vec::from_iter(
             sets.flatten().filter(|it| self.server(**it).turn() <= (false, FULL + self.slack)),
         );
-        partners.sort_by_key(|partner| self.server(**partner).load(1));
+        partners.small_sort_by_key(|partner| self.server(**partner).load(1));
         let walk = kept.iter().chain(partners).chain(&peers).chain(self.queue.iter().map(|(_, index)| index));
         self.set(range, self.domains.spread.choose(walk.copied()));
     }
@@ -202,7 +202,7 @@ impl<'a> Assignment<'a> {
         let Assignment { before, mut owners, servers, .. } = self;
         let (mut firsts, mut open) = (alloc::vec![0u32; servers.len()], Vec::new());
         for (list, before) in owners.iter_mut().zip(&before) {
-            list.sort_by_key(|owner| before.iter().position(|it| it == owner).unwrap_or(usize::MAX));
+            list.small_sort_by_key(|owner| before.iter().position(|it| it == owner).unwrap_or(usize::MAX));
             match keeps_order && list.first() == before.first() {
                 true => firsts[usize::from(list[0])] += 1,
                 false => open.push(list),

@@ -1,11 +1,11 @@
 //! The failure domains of a layout as bounds: how many owners of a slot each data centre and each rack can have. A set of servers within
 //! these bounds is what [`Spread`] chooses when a walk meets that set first.
 
-use crate::layout::{
+use crate::{small_map::SmallMap, layout::{
     Member,
     spread::{ServerPlace, Spread},
-};
-use alloc::{collections::BTreeMap, vec::Vec};
+}};
+use alloc::{ vec::Vec};
 use core::ops::RangeInclusive;
 
 /// One replica, in the fixed-point numbers of shares.
@@ -59,7 +59,7 @@ pub(super) struct Domains {
 
 impl Domains {
     pub(super) fn new(spread: Spread, members: &[Member]) -> Domains {
-        let mut dcs: BTreeMap<u16, BTreeMap<u16, Vec<Domain>>> = BTreeMap::new();
+        let mut dcs: SmallMap<u16, SmallMap<u16, Vec<Domain>>> = SmallMap::new();
         for (index, (place, member)) in (0..).zip(spread.places().iter().zip(members)) {
             let server = Domain::Server { index, weight: member.weight.into() };
             dcs.entry(place.dc).or_default().entry(place.rack).or_default().push(server);

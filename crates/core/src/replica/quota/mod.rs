@@ -7,7 +7,7 @@ mod search;
 mod victims;
 
 use super::{Context, growth::items_and_bytes, size, uses};
-use crate::{
+use crate::{small_map::SmallMap, 
     Knob,
     bug::Bug,
     change::Entry,
@@ -42,7 +42,7 @@ pub(crate) struct Quotas {
     victims: BTreeMap<Slot, Victims>,
     polls: BTreeMap<Slot, SizePoll>,
     verdicts: BTreeMap<Slot, SizeVerdict>,
-    evicted: BTreeMap<Namespace, u64>,
+    evicted: SmallMap<Namespace, u64>,
 }
 
 impl Quotas {
@@ -58,7 +58,7 @@ impl Quotas {
     }
 
     /// The keys that this shard has evicted since the last call.
-    pub(crate) fn take_evicted(&mut self) -> BTreeMap<Namespace, u64> {
+    pub(crate) fn take_evicted(&mut self) -> SmallMap<Namespace, u64> {
         core::mem::take(&mut self.evicted)
     }
 

@@ -3,7 +3,7 @@
 //! An owner that has missed deletes counts too much, and the check of a batch covers only the batch's keys.
 
 use super::super::Context;
-use crate::{
+use crate::{small_map::SmallMap, 
     counts::KeyTally,
     eviction::Quota,
     ids::MemberNumber,
@@ -15,7 +15,7 @@ use crate::{
     task::Members,
 };
 use alloc::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{ BTreeSet},
     vec,
     vec::Vec,
 };
@@ -59,9 +59,9 @@ pub(super) struct SizePoll {
     pub(super) op: OpId,
     /// Monotonic milliseconds.
     began_ms: u64,
-    counts: BTreeMap<MemberNumber, u64>,
+    counts: SmallMap<MemberNumber, u64>,
     /// The owners whose counts are missing or may lack an open proposal, each with the time of the next question.
-    awaited: BTreeMap<MemberNumber, u64>,
+    awaited: SmallMap<MemberNumber, u64>,
     /// Those of them that could not count. They are awaited only if a majority needs them.
     unable: BTreeSet<MemberNumber>,
 }

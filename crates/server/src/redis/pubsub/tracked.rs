@@ -1,7 +1,7 @@
 //! Which connections of a shard cache which keys (rule R103). As in Redis, a name stands for its key in all databases.
 
 use bytes::Bytes;
-use clockwise_core::{
+use clockwise_core::{small_map::SmallMap, 
     events::invalidated_keys,
     key::{self, Namespace},
 };
@@ -35,7 +35,7 @@ struct NamespaceKeys {
 
 #[derive(Default)]
 pub(crate) struct TrackedKeys {
-    namespaces: BTreeMap<Namespace, NamespaceKeys>,
+    namespaces: SmallMap<Namespace, NamespaceKeys>,
     hasher: RandomState,
     /// At least the entries of all namespaces.
     entries: usize,

@@ -15,7 +15,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_admin::reply_error::{NO_SNAPSHOTS, SNAPSHOT_HAS_NAMESPACES};
 use clockwise_commands::{Command, Cursor, FlushScope, KeySelection, Runner, Scan, ScanGoal, Steps};
-use clockwise_core::{
+use clockwise_core::{small_map::SmallMap, 
     gossip::ProtocolLevel,
     ids::MemberNumber,
     key::Databases,
@@ -25,7 +25,7 @@ use clockwise_core::{
     snapshot::{SnapshotQuery, allows_snapshots},
 };
 use clockwise_wire::{glob::Pattern, resp::Reply};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{ sync::Arc};
 
 impl Handler<'_> {
     /// Starts a command that names its keys.
@@ -89,7 +89,7 @@ impl Handler<'_> {
         let me = self.driver.me();
         let only_mine = self.client.port == Port::Cluster;
         let Some(topology) = self.driver.shared.topology() else { return self.refuse(Rejected::NotReady) };
-        let mut by_master: BTreeMap<MemberNumber, Vec<(Slot, Slot)>> = BTreeMap::new();
+        let mut by_master: SmallMap<MemberNumber, Vec<(Slot, Slot)>> = SmallMap::new();
         for row in topology.map.rows.iter().filter(|row| !only_mine || Some(row.master) == me) {
             by_master.entry(row.master).or_default().push((row.first, row.last));
         }

@@ -1,13 +1,13 @@
 //! The gauges of the shards, about a second old, and the totals that the server derives from them.
 
 use super::{Metrics, ShardMetrics};
-use clockwise_core::{
+use clockwise_core::{small_map::SmallMap, 
     hints::HintsFor,
     ids::{Epoch, MemberNumber},
     shard::ShardStats,
 };
 use clockwise_store::EngineStats;
-use std::{collections::BTreeMap, sync::MutexGuard};
+use std::{ sync::MutexGuard};
 
 /// What a shard reports once a second.
 #[derive(Clone, Debug, Default)]
@@ -18,8 +18,8 @@ pub(crate) struct Gauges {
     pub(crate) engine: EngineStats,
     pub(crate) live_keys: u64,
     pub(crate) hints_for: Vec<HintsFor>,
-    pub(crate) collect_waits: BTreeMap<MemberNumber, u64>,
-    pub(crate) fill_waits: BTreeMap<MemberNumber, u64>,
+    pub(crate) collect_waits: SmallMap<MemberNumber, u64>,
+    pub(crate) fill_waits: SmallMap<MemberNumber, u64>,
 }
 
 /// This server's data size and request count, which gossip reports to the other servers.
@@ -101,8 +101,8 @@ impl Metrics {
     }
 
     /// The hints for each server that is down, over all shards.
-    pub(crate) fn hints_by_target(&self) -> BTreeMap<MemberNumber, HintsFor> {
-        let mut totals: BTreeMap<MemberNumber, HintsFor> = BTreeMap::new();
+    pub(crate) fn hints_by_target(&self) -> SmallMap<MemberNumber, HintsFor> {
+        let mut totals: SmallMap<MemberNumber, HintsFor> = SmallMap::new();
         for shard in &self.shards {
             for &more in &shard.gauges().hints_for {
                 let entry = HintsFor { target: more.target, hints: 0, bytes: 0, oldest: more.oldest };
@@ -138,8 +138,8 @@ impl Metrics {
 
     /// Slots whose garbage collection waits for a member, for each such member. Only slots that this server
     /// coordinates.
-    pub(crate) fn collect_waits(&self) -> BTreeMap<MemberNumber, u64> {
-        let mut waits = BTreeMap::new();
+    pub(crate) fn collect_waits(&self) -> SmallMap<MemberNumber, u64> {
+        let mut waits = SmallMap::new();
         for shard in &self.shards {
             for (&member, &slots) in &shard.gauges().collect_waits {
                 *waits.entry(member).or_default() += slots;

@@ -4,7 +4,7 @@
 //! deadlines of the slot's requests are extended.
 
 use super::round::send;
-use crate::{
+use crate::{small_map::SmallMap, 
     coordinator::{
         operation::{Operation, OperationKind, Operations, Origin},
         rmw::Phase,
@@ -21,7 +21,7 @@ use crate::{
     task::Members,
 };
 use alloc::{
-    collections::{BTreeMap, VecDeque},
+    collections::{ VecDeque},
     vec::Vec,
 };
 
@@ -105,7 +105,7 @@ impl LargeTurns {
         cx: &mut Context<'_>,
     ) {
         let Some(turn) = self.0.iter_mut().find(|turn| turn.slot == slot) else { return };
-        let (now_ms, mut notices) = (cx.now.mono_ms, BTreeMap::<MemberNumber, Vec<OpId>>::new());
+        let (now_ms, mut notices) = (cx.now.mono_ms, SmallMap::<MemberNumber, Vec<OpId>>::new());
         if turn.renews_ms <= now_ms {
             turn.renews_ms = now_ms + RESERVATION_MS / 5;
             notices.extend(turn.notified.iter().map(|member| (*member, Vec::new())));

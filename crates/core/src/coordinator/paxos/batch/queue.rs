@@ -12,7 +12,7 @@ use super::{
     run::{Run, RunMode},
     source::NotRun,
 };
-use crate::{
+use crate::{small_sort::SmallSort, 
     bug::Bug,
     coordinator::{
         failover::has_other_proposer,
@@ -487,7 +487,7 @@ impl BatchProposer<'_> {
         let Some(SlotQueue { waiting, .. }) = self.paxos.batches.queues.get_mut(&slot) else { return };
         let key_of = |op: &OpId| self.operations.get(*op).map(|it| &it.key);
         let first = waiting.front().and_then(key_of);
-        waiting.make_contiguous().sort_by_key(|op| key_of(op) == first);
+        waiting.make_contiguous().small_sort_by_key(|op| key_of(op) == first);
     }
 
     /// No proposal with these requests can take effect: puts them back at the front of their queue.

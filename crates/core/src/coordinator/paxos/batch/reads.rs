@@ -6,7 +6,7 @@ use super::{
     run::{Run, RunMode},
     source::NotRun,
 };
-use crate::{
+use crate::{small_sort::SmallSort, 
     bug::Bug,
     coordinator::{operation::Operations, rmw::Results, roles::voters},
     ids::MemberNumber,
@@ -190,7 +190,7 @@ fn confirming_owners(
     let (me, mut others) = (cx.config.me, voters(slot, cx));
     others.retain(|it| *it != me && cx.is_live(*it) && !cx.liveness.is_unresponsive(*it));
     others
-        .sort_by_key(|it| (cx.is_slow(*it) || cx.is_straggler(*it), !cx.is_near(*it), avoided == Some(*it)));
+        .small_sort_by_key(|it| (cx.is_slow(*it) || cx.is_straggler(*it), !cx.is_near(*it), avoided == Some(*it)));
     let meets = |count: &usize| {
         cx.tally(slot, level, others[..*count].iter().copied().chain([me])) >= cx.needed(slot, level.need)
     };
