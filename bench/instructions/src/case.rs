@@ -3,7 +3,7 @@
 use crate::{cluster::Cluster, namespace::Senders, workload::Workload};
 use anyhow::Result;
 use clap::ValueEnum;
-use clockwise_core::request::{Level, Need};
+use clockwise_core::protocol::request::{Level, Need};
 
 /// Commands that a client sends together.
 pub const DEPTH: u64 = 16;

@@ -2,15 +2,7 @@
 
 use crate::{namespace::Senders, server::Server};
 use anyhow::{Result, anyhow};
-use clockwise_core::{
-    hlc::Now,
-    ids::{Epoch, MemberNumber, NodeId},
-    layout::{Addresses, Layout, LayoutSpec, Member},
-    layout_log::LayoutRecord,
-    request::Level,
-    slot::Slot,
-    version::{DigestKey, TokenKey},
-};
+use clockwise_core::{time::hlc::Now, base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::{Addresses, Layout, LayoutSpec, Member}, membership::layout_log::LayoutRecord, protocol::request::Level, records::{slot::Slot, version::{DigestKey, TokenKey}}};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// Time between two ticks of a shard, in milliseconds.

@@ -14,7 +14,7 @@ use clockwise::{
     server::{Exit, Server},
     settings::{Listen, Settings},
 };
-use clockwise_core::{layout::Member, shard::Durability};
+use clockwise_core::{placement::layout::Member, shard::Durability};
 use harness::client::Client;
 use std::{
     io::{Read, Write},

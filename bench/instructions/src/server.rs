@@ -5,20 +5,7 @@ use crate::namespace::{NamespaceClients, Senders};
 use anyhow::{Result, anyhow};
 use bytes::{Buf, Bytes, BytesMut};
 use clockwise_commands::{Call, ChangeResult, Command, apply, no_scripts};
-use clockwise_core::{
-    bug::Bug,
-    gossip::{ClusterProtocol, ProtocolLevel},
-    hints::HintBudget,
-    hlc::{Hlc, Now},
-    ids::MemberNumber,
-    layout::RoutingMap,
-    layout_log::LayoutRecord,
-    outbox::{Outbox, Send},
-    request::{Basis, Detail, FastKind, Level, Op, Outcome, Request, Ticket},
-    shard::{Durability, LinkState, Rmw, Shard, ShardConfig},
-    slot::Slot,
-    version::Value,
-};
+use clockwise_core::{bug::Bug, protocol::{message::{ClusterProtocol, ProtocolLevel}, outbox::{Outbox, Send}, request::{Basis, Detail, FastKind, Level, Op, Outcome, Request, Ticket}}, local::hints::HintBudget, time::hlc::{Hlc, Now}, base::ids::MemberNumber, placement::layout::RoutingMap, membership::layout_log::LayoutRecord, shard::{Durability, LinkState, Rmw, Shard, ShardConfig}, records::{slot::Slot, version::Value}};
 use clockwise_store::{Engine, Options, SimDisk, open};
 use clockwise_wire::{
     peer::{BatchWriter, Frame, FrameParser, batchable, cluster_tag, encode_frame},

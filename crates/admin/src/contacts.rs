@@ -6,7 +6,7 @@ use crate::{
     error::{Error, Result, bail, ensure},
     view::{Identified, StatusView},
 };
-use clockwise_core::{ids::NodeId, layout_log::LayoutRecord};
+use clockwise_core::{base::ids::NodeId, membership::layout_log::LayoutRecord};
 use std::{
     collections::BTreeSet,
     thread::sleep,

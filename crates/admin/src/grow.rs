@@ -10,7 +10,7 @@ use crate::{
     members::Members,
     names::listed,
 };
-use clockwise_core::ids::{Epoch, NodeId};
+use clockwise_core::base::ids::{Epoch, NodeId};
 
 /// What to do next, so that all servers of a list become members.
 pub enum GrowStep {

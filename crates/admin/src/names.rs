@@ -1,6 +1,6 @@
 //! Names of members, data centres and racks. Does no I/O.
 
-use clockwise_core::{ids::MemberNumber, layout::Member};
+use clockwise_core::{base::ids::MemberNumber, placement::layout::Member};
 use std::collections::{BTreeMap, BTreeSet};
 use unicode_normalization::UnicodeNormalization;
 

@@ -15,13 +15,7 @@ use crate::{
     random::{draw, os_random},
     view::StatusView,
 };
-use clockwise_core::{
-    ids::{MemberNumber, NodeId},
-    layout::Addresses,
-    layout_log::LayoutRecord,
-    limits::SILENT_MS,
-    slot::Slot,
-};
+use clockwise_core::{base::ids::{MemberNumber, NodeId}, placement::layout::Addresses, membership::layout_log::LayoutRecord, limits::SILENT_MS, records::slot::Slot};
 use std::{
     collections::BTreeMap,
     thread,

@@ -1,11 +1,6 @@
 //! Which failures a layout survives. Does no I/O, and does not know which servers are up.
 
-use clockwise_core::{
-    ids::MemberNumber,
-    layout::{Layout, Member},
-    layout_log::LayoutRecord,
-    slot::Slot,
-};
+use clockwise_core::{base::ids::MemberNumber, placement::layout::{Layout, Member}, membership::layout_log::LayoutRecord, records::slot::Slot};
 use serde::Serialize;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -143,7 +138,7 @@ impl fmt::Display for FaultTolerance {
 mod tests {
     use super::*;
     use crate::fixtures::spec;
-    use clockwise_core::layout::Placement;
+    use clockwise_core::placement::layout::Placement;
 
     fn tolerance(servers: u32, replicas: u8, racks: u32, placement: Placement) -> FaultTolerance {
         let mut spec = spec(servers, replicas);

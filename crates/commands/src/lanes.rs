@@ -15,7 +15,7 @@ use alloc::{
     collections::{BTreeMap, VecDeque},
     vec::Vec,
 };
-use clockwise_core::{Knob, bug::Bug, key::is_namespaced, knob, request::Op, shard::Rmw, slot::Slot};
+use clockwise_core::{Knob, bug::Bug, records::{key::is_namespaced, slot::Slot}, knob, protocol::request::Op, shard::Rmw};
 use hashbrown::HashTable;
 
 /// Lanes for which an idle connection keeps memory.

@@ -1,6 +1,6 @@
 //! All limits of this crate, with the relations that must hold between them.
 
-use clockwise_core::{Knob, gossip::ProtocolLevel, knob, limits::VALUE_BYTES, sizes::Sizes};
+use clockwise_core::{Knob, protocol::{message::ProtocolLevel, sizes::Sizes}, knob, limits::VALUE_BYTES};
 use clockwise_wire::limits::{CHANGE_BYTES, REPLY_ELEMENTS};
 use core::cmp::Ordering;
 

@@ -7,10 +7,7 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::{
-    key::Database,
-    varint::{Reader, put_bytes, put_u64},
-};
+use clockwise_core::{records::key::Database, base::varint::{Reader, put_bytes, put_u64}};
 
 /// The error of a change that lacks a listing. The encoded query follows.
 const WANTED: &[u8] = b"ERR a listing is needed: ";

@@ -6,14 +6,7 @@ use crate::{
 };
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{
-    change::{Conditions, Effect, Entry, Target, Unavailable, View},
-    gossip::ProtocolLevel,
-    hlc::Hlc,
-    ids::{Actor, Dot, Epoch},
-    request::{Op, Outcome, ReadAnswer, Receipt, Rejected, Request, RmwAnswer},
-    version::{Kind, Record, Value, Version},
-};
+use clockwise_core::{changes::change::{Conditions, Effect, Entry, Target, Unavailable, View}, protocol::{message::ProtocolLevel, request::{Op, Outcome, ReadAnswer, Receipt, Rejected, Request, RmwAnswer}}, time::hlc::Hlc, base::ids::{Actor, Dot, Epoch}, records::version::{Kind, Record, Value, Version}};
 use clockwise_wire::resp::{Args, Reply};
 
 #[derive(Default)]

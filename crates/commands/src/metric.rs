@@ -1,6 +1,6 @@
 //! The labels under which commands are counted. They are part of the released interface. Nothing is counted here.
 
-use clockwise_core::request::{Basis, Op};
+use clockwise_core::protocol::request::{Basis, Op};
 
 /// Declares [`Metric`] from a list of `Variant "label"`, so that variants, labels and indices cannot disagree.
 macro_rules! metrics {

@@ -9,12 +9,7 @@ use crate::{
 };
 use alloc::{boxed::Box, collections::BTreeMap, sync::Arc, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{
-    change::{Channel, Conditions, Effect, Entry, KeyHistory, Unavailable, View},
-    flush::DatabaseSet,
-    key,
-    slot::Slot,
-};
+use clockwise_core::{changes::{change::{Channel, Conditions, Effect, Entry, KeyHistory, Unavailable, View}, flush::DatabaseSet}, records::{key, slot::Slot}};
 use clockwise_wire::error::WireError;
 use core::{
     any::Any,
@@ -325,7 +320,7 @@ impl<'a> SlotDraft<'a> {
     #[cold]
     pub(crate) fn ask_for_time(&self) -> Result<(), Fault> {
         let has_large = self.conditions.allows_batches
-            && self.conditions.level >= clockwise_core::gossip::ProtocolLevel::V10;
+            && self.conditions.level >= clockwise_core::protocol::message::ProtocolLevel::V10;
         if has_large { self.view.begin_long_run().or(Err(Fault::Unavailable)) } else { Ok(()) }
     }
 

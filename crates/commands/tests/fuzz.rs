@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use clockwise_commands::{
     COMMANDS, Call, Change, ChangeResult, Command, Draft, ServerCommand, apply, find, no_scripts, write_help,
 };
-use clockwise_core::change::Entry;
+use clockwise_core::changes::change::Entry;
 use clockwise_wire::resp::{Args, Protocol, ReplyParser, ReplyWriter};
 use fastrand::Rng;
 
@@ -42,8 +42,8 @@ fn check(input: &[u8], rng: &mut Rng) {
             for _ in 0..3 {
                 let changed = apply(
                     &Bytes::copy_from_slice(&encoded),
-                    clockwise_core::change::Target::alone(old.as_ref()),
-                    clockwise_core::change::Conditions::at(1_000),
+                    clockwise_core::changes::change::Target::alone(old.as_ref()),
+                    clockwise_core::changes::change::Conditions::at(1_000),
                     no_scripts,
                 );
                 one_reply(|writer| ChangeResult::decode(&changed.reply).expect("a result").write(writer));

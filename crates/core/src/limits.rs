@@ -2,6 +2,7 @@
 
 mod batch;
 mod failover;
+pub(crate) mod knobs;
 
 pub use batch::{
     BATCH_BYTES, BATCH_COMMIT_TRIES, BATCH_INBOX_BYTES, BATCH_KEY_BYTES, BATCH_KEY_MS, BATCH_KEYS,
@@ -27,12 +28,12 @@ pub const STORED_SLOTS: u16 = 2 * SLOTS;
 pub const CELLS: u16 = 16;
 /// Longest key of a client, in bytes.
 pub const KEY_BYTES: usize = 4 * 1024;
-/// Longest stored key, in bytes: a [hidden key](crate::key) has a prefix.
+/// Longest stored key, in bytes: a [hidden key](crate::records::key) has a prefix.
 pub const STORED_KEY_BYTES: usize = KEY_BYTES + 32;
 /// Longest string of a client, in bytes: a value, an element, a member or a field.
 pub const STRING_BYTES: usize = 8 * 1024 * 1024;
 /// Longest stored value, in bytes: a page with the longest string, its field or score, and the page's head. This limit and those of
-/// records, changes and batches are [lower during an upgrade](crate::sizes).
+/// records, changes and batches are [lower during an upgrade](crate::protocol::sizes).
 pub const VALUE_BYTES: usize = STRING_BYTES + 64 * 1024;
 /// Longest encoded read-modify-write, and longest reply to one, in bytes. A transaction may carry several values.
 pub const CHANGE_BYTES: usize = 48 * 1024 * 1024;

@@ -13,7 +13,7 @@ use clockwise_admin::{
     error::ErrorKind,
     members::Members,
 };
-use clockwise_core::key::Database;
+use clockwise_core::records::key::Database;
 use clockwise_tls::client::Connector;
 use serde_json::Value;
 use std::{

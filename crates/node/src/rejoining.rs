@@ -3,7 +3,7 @@
 use crate::out::CommandResult;
 use clockwise::folder::{self, BootError, KnownAddresses, Problem};
 use clockwise_admin::rejoin::LostMember;
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 use std::path::Path;
 
 /// Gives the member a new node id, and makes its folder. Returns how many slots the other owners will fill.

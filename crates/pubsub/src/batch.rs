@@ -4,7 +4,7 @@ use crate::limits::ORIGINS;
 use alloc::vec::Vec;
 use bytes::Bytes;
 use clockwise_commands::Publication;
-use clockwise_core::{ids::MemberNumber, varint::Reader};
+use clockwise_core::base::{ids::MemberNumber, varint::Reader};
 
 /// Names one start of a bus. Random and odd.
 pub(crate) type ProcessId = u64;

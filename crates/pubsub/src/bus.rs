@@ -16,12 +16,7 @@ use crate::{
 use alloc::vec::Vec;
 use bytes::Bytes;
 use clockwise_commands::Topic;
-use clockwise_core::{
-    events::{EventFlags, INVALIDATIONS, Observers},
-    ids::MemberNumber,
-    key::Namespace,
-    varint::Reader,
-};
+use clockwise_core::{changes::events::{EventFlags, INVALIDATIONS, Observers}, base::{ids::MemberNumber, varint::Reader}, records::key::Namespace};
 
 /// Inputs only change the state. [`Bus::poll`] must follow them, and must be called a few times a second even while the bus is idle.
 #[derive(Debug)]

@@ -14,7 +14,7 @@ use alloc::{
     collections::{ BTreeSet},
     vec::Vec,
 };
-use clockwise_core::{small_map::SmallMap, ids::MemberNumber};
+use clockwise_core::base::{small_map::SmallMap, ids::MemberNumber};
 
 #[derive(Debug)]
 enum Role {

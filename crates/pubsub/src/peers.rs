@@ -10,7 +10,7 @@ use crate::{
 };
 use alloc::{ vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{small_map::SmallMap, ids::MemberNumber};
+use clockwise_core::base::{small_map::SmallMap, ids::MemberNumber};
 
 #[derive(Debug, Default)]
 pub(crate) struct Peer {

@@ -6,7 +6,7 @@ use crate::{
 };
 use alloc::collections::VecDeque;
 use bytes::Bytes;
-use clockwise_core::ids::MemberNumber;
+use clockwise_core::base::ids::MemberNumber;
 
 #[derive(Debug)]
 pub(crate) struct Publisher<T> {

@@ -8,7 +8,7 @@ use crate::{
 };
 use alloc::{collections::VecDeque, vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::ids::MemberNumber;
+use clockwise_core::base::ids::MemberNumber;
 
 /// A batch that has its place.
 pub(crate) struct Sequenced {

@@ -8,7 +8,7 @@ use crate::{
     limits::{ACK_DELAY_MS, FRAME_BYTES, PROBE_MS, WINDOW_BYTES},
 };
 use alloc::{collections::VecDeque, vec::Vec};
-use clockwise_core::varint::Reader;
+use clockwise_core::base::varint::Reader;
 
 /// What both ends of a session must agree on.
 #[derive(Clone, Copy, Debug, Default)]

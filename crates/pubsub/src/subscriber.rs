@@ -12,7 +12,7 @@ use alloc::{
     collections::{ VecDeque},
     vec::Vec,
 };
-use clockwise_core::{small_map::SmallMap, ids::MemberNumber};
+use clockwise_core::base::{small_map::SmallMap, ids::MemberNumber};
 
 /// What a peer knows of this server's subscriptions.
 #[derive(Debug, Default)]

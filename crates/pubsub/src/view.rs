@@ -2,7 +2,7 @@
 
 use alloc::{collections::BTreeSet, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{ids::MemberNumber, key::Namespace, shard::Shard};
+use clockwise_core::{base::ids::MemberNumber, records::key::Namespace, shard::Shard};
 
 /// The cluster as this server sees it now. Servers may disagree.
 #[derive(Clone, Debug, Default)]

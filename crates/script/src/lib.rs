@@ -14,7 +14,7 @@ mod limits;
 mod lua;
 
 use clockwise_commands::{ChangeResult, Script, ScriptEnd, ScriptState};
-use clockwise_core::change::View;
+use clockwise_core::changes::change::View;
 use sha1::{Digest, Sha1};
 
 /// The stack that a thread needs to run scripts, in bytes. The deepest calls take less than half of it in an unoptimised build.
@@ -57,7 +57,7 @@ pub fn check(text: &[u8]) -> Result<(), String> {
     #[cfg(feature = "lua")]
     {
         let text = bytes::Bytes::copy_from_slice(text);
-        lua::with(&text.clone(), &clockwise_core::change::NoKeys, move |interpreter, _| {
+        lua::with(&text.clone(), &clockwise_core::changes::change::NoKeys, move |interpreter, _| {
             interpreter.check(&text)
         })
     }

@@ -1,13 +1,9 @@
-//! The clocks that every input of `core` carries: the monotonic clock, and the server's time as `core::timekeeper`
+//! The clocks that every input of `core` carries: the monotonic clock, and the server's time as `core::time::timekeeper`
 //! determines it. Shard 0 updates the server's time, and all shards read it.
 
 use crate::{limits::ROUND_TRIP_KEEP_MS, sync::Mutex};
 use clockwise_admin::view::ClockView;
-use clockwise_core::{small_map::SmallMap, 
-    hlc::{Now, steady_ms},
-    ids::MemberNumber,
-    timekeeper::{self, Judgement, Pong, Timekeeper},
-};
+use clockwise_core::{base::{small_map::SmallMap, ids::MemberNumber}, time::{hlc::{Now, steady_ms}, timekeeper::{self, Judgement, Pong, Timekeeper}}};
 use std::{
     
     sync::atomic::{AtomicI64, AtomicU64, Ordering},

@@ -9,11 +9,7 @@ use crate::{
     threads::{ShardMessage, eviction::EvictionRequest},
 };
 use clockwise_commands::{Environment, Runner};
-use clockwise_core::{
-    key::Namespace,
-    limits::DEFAULT_TIMEOUT_MS,
-    request::{Outcome, Rejected},
-};
+use clockwise_core::{records::key::Namespace, limits::DEFAULT_TIMEOUT_MS, protocol::request::{Outcome, Rejected}};
 use clockwise_policy::{NamespaceEdit, PolicyEdit, PolicyVersion};
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::oneshot, time::sleep};

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use clockwise_commands::{
     Answer, ChangeResult, Dispatch, Ending, Environment, Failure, RunState, RunThread, Runner,
 };
-use clockwise_core::request::{Outcome, Rejected, Request};
+use clockwise_core::protocol::request::{Outcome, Rejected, Request};
 use clockwise_wire::resp::Reply;
 use std::{
     sync::{Arc, PoisonError},

@@ -2,12 +2,7 @@
 
 use crate::collection_view::{CollectionSummary, is_shown};
 use clockwise_commands::collection::{Collection, Root, ValueType, segments};
-use clockwise_core::{
-    change::Entry,
-    ids::Actor,
-    layout::Layout,
-    version::{Kind, Record, Value, Version, print_clock},
-};
+use clockwise_core::{changes::change::Entry, base::ids::Actor, placement::layout::Layout, records::version::{Kind, Record, Value, Version, print_clock}};
 
 /// What is needed to show a version.
 #[derive(Clone, Copy, Debug)]

@@ -35,7 +35,7 @@ mod tests;
 
 pub use check::{Checked, LogSettings};
 pub use check::{read_cluster_secret, read_password};
-pub use clockwise_core::eviction::Eviction;
+pub use clockwise_core::local::eviction::Eviction;
 pub use duration::parse_ms;
 pub use error::SettingsError;
 pub use filter::parse_filter;
@@ -54,13 +54,7 @@ pub use words::{
 
 use crate::limits::CLIENT_MEMORY_BYTES;
 use clap::{ArgAction, Args};
-use clockwise_core::{
-    ids::NodeId,
-    layout::Addresses,
-    limits::{CELLS, CLOCK_PAIRS, DEFAULT_TIMEOUT_MS, DOWN_AFTER_MS, GOSSIP_INTERVAL_MS, SCALE_COOL_DOWN_MS},
-    request::Level,
-    shard::{Durability, Rmw},
-};
+use clockwise_core::{base::ids::NodeId, placement::layout::Addresses, limits::{CELLS, CLOCK_PAIRS, DEFAULT_TIMEOUT_MS, DOWN_AFTER_MS, GOSSIP_INTERVAL_MS, SCALE_COOL_DOWN_MS}, protocol::request::Level, shard::{Durability, Rmw}};
 use clockwise_store::{Compression, Options};
 use run_time::{Row, Value};
 use serde::Deserialize;

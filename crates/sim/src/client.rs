@@ -6,11 +6,7 @@ use crate::{
     random::chance,
 };
 use bytes::Bytes;
-use clockwise_core::{
-    hlc::Hlc,
-    request::{Level, Outcome, Rejected},
-    version::Record,
-};
+use clockwise_core::{time::hlc::Hlc, protocol::request::{Level, Outcome, Rejected}, records::version::Record};
 use fastrand::Rng;
 use std::collections::BTreeMap;
 

@@ -2,7 +2,7 @@
 
 use crate::client::ClientAnswer;
 use bytes::Bytes;
-use clockwise_core::{outbox::Action, request::Request};
+use clockwise_core::protocol::{outbox::Action, request::Request};
 use std::{cmp::Ordering, collections::BinaryHeap};
 
 /// Something that happens to a server, a link or a client. `server`, `a` and `b` are indices. `process_number` says for

@@ -1,7 +1,7 @@
 //! Turns messages between servers into the bytes that travel, and back.
 
 use bytes::{Bytes, BytesMut};
-use clockwise_core::message::{Message, MessageRef};
+use clockwise_core::protocol::message::{Message, MessageRef};
 use clockwise_wire::peer::{BatchWriter, FrameParser, batchable, encode_frame};
 
 /// The borrowed form of a message that travels in a batch. Some messages are sent unbatched, as on links to older versions.

@@ -41,7 +41,7 @@ impl Override {
 /// The choice of a thread, and the knobs that were read under it, by address.
 struct InForce {
     choice: KnobChoice,
-    read: BTreeMap<*const KnobSpec, (&'static str, Option<u64>)>,
+    read: BTreeMap<*const KnobSpec, (String, Option<u64>)>,
 }
 
 thread_local! {
@@ -101,6 +101,15 @@ impl KnobChoice {
     }
 }
 
+/// The path of a knob. The subject of a module of `core` is left out, so the module can move without changing any run.
+fn name_of(spec: &KnobSpec) -> String {
+    let mut path: Vec<&str> = spec.name.trim_start_matches("clockwise_").split("::").collect();
+    if path[0] == "core" && path[1] != "limits" {
+        path.remove(1);
+    }
+    path.join("::")
+}
+
 fn read_knob(spec: &'static KnobSpec) -> Option<u64> {
     let value = chosen_value(spec)?;
     if !spec.name.ends_with("::BACKGROUND_LOOKUPS") {
@@ -116,8 +125,9 @@ fn chosen_value(spec: &'static KnobSpec) -> Option<u64> {
     IN_FORCE.with_borrow_mut(|in_force| {
         let InForce { choice, read } = in_force.as_mut()?;
         let (_, value) = read.entry(spec).or_insert_with(|| {
-            let name = spec.name.trim_start_matches("clockwise_");
-            (name, choice.value_of(name, spec))
+            let name = name_of(spec);
+            let value = choice.value_of(&name, spec);
+            (name, value)
         });
         *value
     })
@@ -130,10 +140,10 @@ pub struct KnobGuard(());
 
 impl KnobGuard {
     /// The tiny knobs that were read so far.
-    pub fn tiny(&self) -> BTreeMap<&'static str, u64> {
+    pub fn tiny(&self) -> BTreeMap<String, u64> {
         IN_FORCE.with_borrow(|in_force| {
             let read = in_force.iter().flat_map(|it| it.read.values());
-            read.filter_map(|(name, value)| Some((*name, (*value)?))).collect()
+            read.filter_map(|(name, value)| Some((name.clone(), (*value)?))).collect()
         })
     }
 }

@@ -16,14 +16,7 @@ use crate::{
     random::{chance, stream},
     workload::Shares,
 };
-use clockwise_core::{
-    bug::Bug,
-    eviction::{Eviction, Quota},
-    gossip::ProtocolLevel,
-    hints::HintBudget,
-    layout::Placement,
-    shard::{Capacity, Rmw},
-};
+use clockwise_core::{bug::Bug, local::{eviction::{Eviction, Quota}, hints::HintBudget}, protocol::message::ProtocolLevel, placement::layout::Placement, shard::{Capacity, Rmw}};
 use fastrand::Rng;
 use faults::{CUTS, KINDS, LASTS_US, LONG_US, weights};
 

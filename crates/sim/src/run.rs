@@ -8,7 +8,7 @@ use crate::{
     server::SimServer,
     world::World,
 };
-use clockwise_core::{bug::Bug, gossip::Verdict};
+use clockwise_core::{bug::Bug, membership::gossip::Verdict};
 use std::{
     collections::BTreeMap,
     panic::{AssertUnwindSafe, catch_unwind},
@@ -41,7 +41,7 @@ pub struct RunReport {
     /// The requested number of operations.
     pub requested_operations: u64,
     /// The tiny knobs that the run has read.
-    pub knobs: BTreeMap<&'static str, u64>,
+    pub knobs: BTreeMap<String, u64>,
     /// Servers of the cluster.
     pub servers: usize,
     /// Client operations that a server took.

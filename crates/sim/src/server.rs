@@ -16,26 +16,7 @@ use self::{
 };
 use crate::{clock::Clock, event::Event};
 use bytes::Bytes;
-use clockwise_core::{
-    bug::Bug,
-    change::Apply,
-    eviction::{Quota, UseScope, UseTracking},
-    gossip::{ClusterProtocol, Gossip, Verdict},
-    hints::HintBudget,
-    hlc::{Hlc, Now},
-    identity::Identity,
-    ids::{Epoch, MemberNumber, NodeId},
-    layout::RoutingMap,
-    layout_log::{LayoutLog, LayoutRecord},
-    message::{LayoutMessage, Message},
-    outbox::Outbox,
-    request::{ListRequest, Request, Ticket},
-    shard::{Capacity, Durability, LinkState, Rmw, Shard, ShardConfig, ShardStats},
-    slot::Slot,
-    snapshot::SnapshotQuery,
-    storage::{Loaded, PageLimit, Storage},
-    timekeeper::{Judgement, Standing, Timekeeper},
-};
+use clockwise_core::{bug::Bug, changes::change::Apply, local::{eviction::{Quota, UseScope, UseTracking}, hints::HintBudget}, protocol::{message::{ClusterProtocol, LayoutMessage, Message}, outbox::Outbox, request::{ListRequest, Request, Ticket}}, membership::{gossip::{Gossip, Verdict}, identity::Identity, layout_log::{LayoutLog, LayoutRecord}}, time::{hlc::{Hlc, Now}, timekeeper::{Judgement, Standing, Timekeeper}}, base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::RoutingMap, shard::{Capacity, Durability, LinkState, Rmw, Shard, ShardConfig, ShardStats}, records::{slot::Slot, storage::{Loaded, PageLimit, Storage}}, requests::snapshot::SnapshotQuery};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

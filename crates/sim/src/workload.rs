@@ -5,7 +5,7 @@ use crate::{
     random::{chance, weighted},
 };
 use bytes::Bytes;
-use clockwise_core::request::{Level, Need};
+use clockwise_core::protocol::request::{Level, Need};
 use fastrand::Rng;
 
 /// Number of plain keys if [`Shares::many_plain`] is set.

@@ -33,10 +33,7 @@ use crate::{
     upgrade::Releases,
     world::setup::{first_layout, new_server},
 };
-use clockwise_core::{
-    gossip::Verdict, ids::MemberNumber, layout_log::LayoutRecord, request::Outcome, shard::LinkState,
-    slot::Slot,
-};
+use clockwise_core::{membership::{gossip::Verdict, layout_log::LayoutRecord}, base::ids::MemberNumber, protocol::request::Outcome, shard::LinkState, records::slot::Slot};
 use clockwise_wire::peer::cluster_tag;
 use fastrand::Rng;
 use std::{collections::VecDeque, sync::Arc};

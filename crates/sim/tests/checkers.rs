@@ -1,11 +1,6 @@
 //! Tests the checkers themselves, on histories made by hand.
 
-use clockwise_core::{
-    hlc::Hlc,
-    ids::{Actor, Dot, MemberNumber},
-    request::{Level, Need},
-    version::DotSet,
-};
+use clockwise_core::{time::hlc::Hlc, base::ids::{Actor, Dot, MemberNumber}, protocol::request::{Level, Need}, records::version::DotSet};
 use clockwise_sim::{
     catch::median,
     checkers,

@@ -12,7 +12,7 @@ use crate::{
     manifest::Manifest,
     meta, table,
 };
-use clockwise_core::{ids::Lsn, key::is_hidden, limits::CELLS};
+use clockwise_core::{base::ids::Lsn, records::key::is_hidden, limits::CELLS};
 use read_only_disk::ReadOnlyDisk;
 use std::{collections::BTreeSet, fmt, io};
 
@@ -32,7 +32,7 @@ pub struct CheckReport {
     pub tables: u64,
     /// How many entries of tables were read.
     pub entries: u64,
-    /// Whether a table or the log holds a [hidden key](clockwise_core::key).
+    /// Whether a table or the log holds a [hidden key](clockwise_core::records::key).
     pub has_hidden_keys: bool,
     /// Bytes of the tables that the manifests list.
     pub table_bytes: u64,

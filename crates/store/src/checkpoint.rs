@@ -8,7 +8,7 @@ use crate::{
     options::Options,
     table,
 };
-use clockwise_core::{ids::Lsn, limits::CELLS};
+use clockwise_core::{base::ids::Lsn, limits::CELLS};
 use std::io;
 
 /// One shard's part of a checkpoint.

@@ -2,7 +2,7 @@
 //! The list is sorted, because many entries of tables are compared with it.
 
 use crate::damage::SlotRange;
-use clockwise_core::{ids::Lsn, slot::Slot};
+use clockwise_core::{base::ids::Lsn, records::slot::Slot};
 use std::sync::Arc;
 
 /// Slots of one cell, in order, with the position at which each was dropped. Clones share the list.

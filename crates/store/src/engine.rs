@@ -20,20 +20,7 @@ use crate::{
 };
 use bytes::Bytes;
 use cell::Cell;
-use clockwise_core::{
-    Knob,
-    copies::Copies,
-    counts::HiddenCounts,
-    ids::Lsn,
-    knob,
-    limits::CELLS,
-    slot::Slot,
-    storage::{
-        Found, HashSelection, JobId, Loaded, Lookup, Mutation, PageLimit, Refusal, Similarity, SpaceUse,
-        Storage,
-    },
-    tree::{RangeSums, Sum},
-};
+use clockwise_core::{Knob, base::{copies::Copies, ids::Lsn}, records::{counts::HiddenCounts, slot::Slot, storage::{Found, HashSelection, JobId, Loaded, Lookup, Mutation, PageLimit, Refusal, Similarity, SpaceUse, Storage}, tree::{RangeSums, Sum}}, knob, limits::CELLS};
 use settings::Settings;
 use space::SpaceWatch;
 use std::{borrow::Cow, sync::Arc};

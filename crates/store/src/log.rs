@@ -12,7 +12,7 @@ use crate::{
     spare,
 };
 use batch::LogBatch as Batch;
-use clockwise_core::{Knob, ids::Lsn, knob, limits::CELLS};
+use clockwise_core::{Knob, base::ids::Lsn, knob, limits::CELLS};
 use recover::Kept;
 use segment::{Blank, Header};
 use std::{

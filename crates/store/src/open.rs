@@ -18,9 +18,7 @@ use crate::{
     shortage::Shortage,
     table,
 };
-use clockwise_core::{
-    Knob, bug::Bug, ids::Lsn, knob, limits::CELLS, slot::Slot, storage::LoadError, varint::Malformed,
-};
+use clockwise_core::{Knob, bug::Bug, base::{ids::Lsn, varint::Malformed}, knob, limits::CELLS, records::{slot::Slot, storage::LoadError}};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// With more segments than this, recovery flushes everything, so that restarts do not pile them up.

@@ -5,7 +5,7 @@ use crate::{
     error::OpenError,
     limits::{BLOCK_TARGET_BYTES, PART_BYTES, SHARDS},
 };
-use clockwise_core::{bug::Bug, slot::Slot};
+use clockwise_core::{bug::Bug, records::slot::Slot};
 use std::io;
 
 /// The commit log may take one in this many bytes of the disk.

@@ -13,7 +13,7 @@ use crate::{
 };
 use bloom::Bloom;
 use bytes::Bytes;
-use clockwise_core::{slot::Slot, storage::LoadError};
+use clockwise_core::records::{slot::Slot, storage::LoadError};
 use hash_index::HashIndex;
 use index::Index;
 use std::sync::Arc;

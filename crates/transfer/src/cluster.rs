@@ -2,7 +2,7 @@
 //!
 //! Every server serves every key. So the routing map only saves a hop, and one reachable server is enough.
 
-use clockwise_core::small_sort::SmallSort;
+use clockwise_core::base::small_sort::SmallSort;
 use crate::{
     Error, ErrorKind, Key, ReplyError, Result,
     entry::{Namespace, now_ms},

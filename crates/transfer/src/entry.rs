@@ -7,20 +7,13 @@ use clockwise_commands::{
     rdb,
     stream_form::StreamState,
 };
-use clockwise_core::{
-    limits::{CELLS, RECORD_BYTES, SIBLINGS, SLOTS, VALUE_BYTES},
-    pages::name_hash,
-    slot::Slot,
-};
+use clockwise_core::{limits::{CELLS, RECORD_BYTES, SIBLINGS, SLOTS, VALUE_BYTES}, changes::pages::name_hash, records::slot::Slot};
 use std::{
     fmt,
     time::{SystemTime, UNIX_EPOCH},
 };
 
-pub use clockwise_core::{
-    key::{Database, Namespace},
-    version::Kind,
-};
+pub use clockwise_core::records::{key::{Database, Namespace}, version::Kind};
 
 /// Slots in each cell.
 pub(crate) const CELL_SLOTS: u16 = SLOTS / CELLS;
@@ -126,7 +119,7 @@ impl Value {
     }
 
     /// A string, or a collection in one piece.
-    pub(crate) fn of(entry: clockwise_core::change::Entry) -> Value {
+    pub(crate) fn of(entry: clockwise_core::changes::change::Entry) -> Value {
         Collection::of(&entry).map_or(Value::String(entry.bytes), Value::of_items)
     }
 

@@ -19,7 +19,7 @@ use clockwise_commands::{
     limits::LOAD_PART_BYTES,
     load_commands, load_encoder,
 };
-use clockwise_core::change;
+use clockwise_core::changes::change;
 use clockwise_wire::{error::WireError, resp::Reply};
 
 /// About the size of the pages of one `CW.FETCH`, ...

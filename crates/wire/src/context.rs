@@ -1,6 +1,6 @@
 //! The text form of a context token: base64url without padding, which needs no quoting in a shell, a header or a URL.
 //!
-//! `clockwise_core::version::Token` seals and opens the content; here it is opaque.
+//! `clockwise_core::records::version::Token` seals and opens the content; here it is opaque.
 
 use crate::{error::WireError, limits::CONTEXT_TEXT_BYTES};
 use alloc::{string::String, vec::Vec};

@@ -1,12 +1,6 @@
 //! All limits of this crate, with the relations that must hold between them.
 
-use clockwise_core::{
-    Knob, knob,
-    limits::{
-        self as core_limits, DOT_RANGES, GOSSIP_BYTES, KEY_BYTES, MEMBERS, NAME_BYTES, RECORD_BYTES,
-        REPLICAS, TOKEN_BYTES, VALUE_BYTES,
-    },
-};
+use clockwise_core::{Knob, knob, limits::{self as core_limits, DOT_RANGES, GOSSIP_BYTES, KEY_BYTES, MEMBERS, NAME_BYTES, RECORD_BYTES, REPLICAS, TOKEN_BYTES, VALUE_BYTES}};
 
 /// Most arguments of one command.
 pub const ARGUMENTS: usize = 1_048_576;
@@ -65,7 +59,7 @@ pub const RECEIPT_ACKS: usize = 4 * REPLICAS;
 /// Longest encoded read-modify-write, and longest reply to one, in bytes.
 pub const CHANGE_BYTES: usize = core_limits::CHANGE_BYTES;
 /// The longest message about the policy: a document, which is a value, and a header.
-pub const POLICY_MESSAGE_BYTES: usize = clockwise_core::sizes::Sizes::SMALL.value_bytes + 1024;
+pub const POLICY_MESSAGE_BYTES: usize = clockwise_core::protocol::sizes::Sizes::SMALL.value_bytes + 1024;
 /// The longest message of publish and subscribe, in bytes. Only a list of channels gets that long.
 pub const PUBSUB_MESSAGE_BYTES: usize = 8 * 1024 * 1024;
 /// The same for a batch of published messages, which holds the longest string and its channel. From protocol level V11.

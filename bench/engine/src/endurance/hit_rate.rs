@@ -8,7 +8,7 @@ use super::{
 use crate::load::{KEY_BYTES, Shuffle, Values, mixed};
 use anyhow::{Result, bail, ensure};
 use clap::Args;
-use clockwise_core::storage::{JobId, Loaded};
+use clockwise_core::records::storage::{JobId, Loaded};
 use harness::output::remove_folder;
 use serde_json::json;
 use std::{collections::BTreeSet, time::Duration};

@@ -8,7 +8,7 @@ use super::{
 use crate::load::{KEY_BYTES, Values, mixed};
 use anyhow::{Result, ensure};
 use clap::Args;
-use clockwise_core::storage::Loaded;
+use clockwise_core::records::storage::Loaded;
 use harness::{machine, output::remove_folder, stats::Histogram};
 use serde_json::{Value, json};
 use std::{

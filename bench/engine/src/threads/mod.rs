@@ -9,7 +9,7 @@ pub use activity::Snapshot;
 
 use activity::{Activity, Work};
 use anyhow::{Context, Result};
-use clockwise_core::ids::Lsn;
+use clockwise_core::base::ids::Lsn;
 use clockwise_store::{Disk, Flushed, Job, JobDone, JobKind, Lane, Log, LogBatch, LogError};
 use queue::Queue;
 use std::{

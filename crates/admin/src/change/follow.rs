@@ -8,7 +8,7 @@ use crate::{
     error::{Error, bail},
     members::Members,
 };
-use clockwise_core::{layout::LayoutSpec, layout_log::Stage};
+use clockwise_core::{placement::layout::LayoutSpec, membership::layout_log::Stage};
 use std::{
     collections::VecDeque,
     thread::sleep,

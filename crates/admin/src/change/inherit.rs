@@ -5,7 +5,7 @@ use crate::{
     error::{Result, ensure, err},
     members::Members,
 };
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 
 /// If `from` is pinned, gives `to` the same pin, and waits for that layout change.
 pub fn inherit_pin(members: &mut Members, from: Slot, to: Slot) -> Result<()> {

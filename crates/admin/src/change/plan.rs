@@ -15,7 +15,7 @@ use crate::{
     random::{FillRandom, os_random},
     tolerance::FaultTolerance,
 };
-use clockwise_core::{ids::MemberNumber, layout::Layout, layout_log::InvalidStep, scale::DiskFills};
+use clockwise_core::{base::ids::MemberNumber, placement::{layout::Layout, scale::DiskFills}, membership::layout_log::InvalidStep};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -8,11 +8,7 @@ use crate::{
     members::{Answers, Members},
     view::AGAIN_SOON,
 };
-use clockwise_core::{
-    ids::{Epoch, MemberNumber, NodeId},
-    layout::{Layout, LayoutSpec, Member},
-    layout_log::{LayoutRecord, Stage},
-};
+use clockwise_core::{base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::{Layout, LayoutSpec, Member}, membership::layout_log::{LayoutRecord, Stage}};
 use std::{
     thread::sleep,
     time::{Duration, Instant},

@@ -7,7 +7,7 @@ use crate::{
     members::{Members, failures},
     view::ChangeView,
 };
-use clockwise_core::{ids::MemberNumber, layout_log::LayoutRecord, slot::Slot};
+use clockwise_core::{base::ids::MemberNumber, membership::layout_log::LayoutRecord, records::slot::Slot};
 use std::{
     collections::BTreeMap,
     thread::sleep,

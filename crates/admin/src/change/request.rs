@@ -5,7 +5,7 @@ use crate::{
     members::Members,
     replicas::Replicas,
 };
-use clockwise_core::layout::Placement;
+use clockwise_core::placement::layout::Placement;
 use std::collections::BTreeSet;
 
 /// Changes of the layout that are made together. Members are named like `s3`, and new servers by their `HOST:PORT`.

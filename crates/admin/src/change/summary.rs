@@ -1,6 +1,6 @@
 //! A change of the layout in a few words.
 
-use clockwise_core::layout::{LayoutSpec, Member};
+use clockwise_core::placement::layout::{LayoutSpec, Member};
 
 /// The most members that a summary names for one kind of change.
 const NAMED: usize = 8;

@@ -10,11 +10,7 @@ use crate::{
     view::Identified,
     weights::of_new_member,
 };
-use clockwise_core::{
-    ids::{MemberNumber, NodeId},
-    layout::{LayoutSpec, Member},
-    layout_log::{InvalidStep, Stage},
-};
+use clockwise_core::{base::ids::{MemberNumber, NodeId}, placement::layout::{LayoutSpec, Member}, membership::layout_log::{InvalidStep, Stage}};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The layout after a change.

@@ -13,12 +13,7 @@ use crate::{
     replicas::Replicas,
     view::{Capacity, ChangeView, Identified, NamespaceUsage, PartView, WorkView},
 };
-use clockwise_core::{
-    ids::{Epoch, MemberNumber, NodeId},
-    layout::{Layout, LayoutSpec, Placement},
-    layout_log::LayoutRecord,
-    slot::Slot,
-};
+use clockwise_core::{base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::{Layout, LayoutSpec, Placement}, membership::layout_log::LayoutRecord, records::slot::Slot};
 use std::{collections::BTreeMap, sync::Arc};
 
 const CAPACITY: Capacity = Capacity {

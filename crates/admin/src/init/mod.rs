@@ -15,11 +15,7 @@ use crate::{
     view::Identified,
     weights::of_new_cluster,
 };
-use clockwise_core::{
-    ids::{Epoch, MemberNumber, NodeId},
-    layout::{Layout, LayoutSpec, Placement},
-    version::{DigestKey, TokenKey},
-};
+use clockwise_core::{base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::{Layout, LayoutSpec, Placement}, records::version::{DigestKey, TokenKey}};
 use std::{
     collections::BTreeSet,
     thread::sleep,

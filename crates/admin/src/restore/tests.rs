@@ -5,12 +5,7 @@ use crate::{
     error::Result,
     fixtures::{member, spec},
 };
-use clockwise_core::{
-    ids::{Epoch, MemberNumber},
-    layout::{Layout, LayoutSpec, Member},
-    slot::Slot,
-    version::SlotState,
-};
+use clockwise_core::{base::ids::{Epoch, MemberNumber}, placement::layout::{Layout, LayoutSpec, Member}, records::{slot::Slot, version::SlotState}};
 use std::{collections::BTreeSet, path::Path};
 
 static COMPLETE: BTreeSet<Slot> = BTreeSet::new();

@@ -7,7 +7,7 @@ use crate::{
     members::Members,
     reply_error::ReplyError,
 };
-use clockwise_core::{ids::MemberNumber, slot::Slot};
+use clockwise_core::{base::ids::MemberNumber, records::slot::Slot};
 use serde::de::DeserializeOwned;
 use std::{
     collections::{BTreeMap, BTreeSet},

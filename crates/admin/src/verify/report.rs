@@ -2,12 +2,7 @@
 
 use super::protocol::{HashedRecord, RawKey};
 use crate::view::{KeyName, NamespaceView};
-use clockwise_core::{
-    hlc::Hlc,
-    ids::MemberNumber,
-    key::{self, StoredKey},
-    slot::Slot,
-};
+use clockwise_core::{time::hlc::Hlc, base::ids::MemberNumber, records::{key::{self, StoredKey}, slot::Slot}};
 use serde::Serialize;
 
 /// What a comparison has found.

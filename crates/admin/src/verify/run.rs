@@ -13,7 +13,7 @@ use crate::{
     members::Members,
     view::NamespaceView,
 };
-use clockwise_core::{ids::MemberNumber, layout::Layout, slot::Slot};
+use clockwise_core::{base::ids::MemberNumber, placement::layout::Layout, records::slot::Slot};
 use std::{
     collections::{BTreeMap, BTreeSet},
     thread,

@@ -4,7 +4,7 @@
 //! has gone, and that no owner has stayed behind.
 
 use super::protocol::{HashedRecord, HashedValue, RawKey};
-use clockwise_core::ids::MemberNumber;
+use clockwise_core::base::ids::MemberNumber;
 use std::collections::BTreeMap;
 
 /// No page is read while so many keys are watched.

@@ -7,7 +7,7 @@ use super::{
     suspects::Suspects,
 };
 use crate::fixtures::spec;
-use clockwise_core::{ids::MemberNumber, layout::Layout, slot::Slot};
+use clockwise_core::{base::ids::MemberNumber, placement::layout::Layout, records::slot::Slot};
 
 fn key(number: u8) -> RawKey {
     RawKey(vec![number].into())

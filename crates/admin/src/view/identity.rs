@@ -4,11 +4,7 @@ use crate::{
     error::{Result, bail, err},
     hex::unhex,
 };
-use clockwise_core::{
-    ids::{MemberNumber, NodeId},
-    layout::{Addresses, Layout, LayoutSpec, Member},
-    layout_log::LayoutRecord,
-};
+use clockwise_core::{base::ids::{MemberNumber, NodeId}, placement::layout::{Addresses, Layout, LayoutSpec, Member}, membership::layout_log::LayoutRecord};
 use serde::{Deserialize, Serialize};
 
 /// The identity of a server, whether or not it belongs to a cluster.

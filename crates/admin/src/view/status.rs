@@ -104,7 +104,7 @@ pub struct ClockView {
 }
 
 impl ClockView {
-    /// All states, in the order of [`Standing`](clockwise_core::timekeeper::Standing).
+    /// All states, in the order of [`Standing`](clockwise_core::time::timekeeper::Standing).
     pub const STATES: [&str; 4] = ["unknown", "right", "wrong", "apart"];
 }
 

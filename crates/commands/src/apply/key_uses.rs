@@ -2,7 +2,7 @@
 
 use crate::{Change, Flag, KeyFlag, PagedChange, SetReply, change::KeyUse, table::resolve};
 use bytes::Bytes;
-use clockwise_core::key::{self, Database, StoredKey};
+use clockwise_core::records::key::{self, Database, StoredKey};
 
 /// The commands that can use keys of another database, or keys that a pattern names.
 const WITH_UNNAMED_KEYS: [&str; 4] = ["copy", "move", "sort", "sort_ro"];

@@ -32,13 +32,7 @@ use crate::{
 };
 use alloc::{boxed::Box, format, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{
-    change::{Changed, Conditions, Effect, Entry, READ_ONLY, Target},
-    events::Messages,
-    gossip::ProtocolLevel,
-    pages::generation_of,
-    sizes::Sizes,
-};
+use clockwise_core::{changes::{change::{Changed, Conditions, Effect, Entry, READ_ONLY, Target}, events::Messages, pages::generation_of}, protocol::{message::ProtocolLevel, sizes::Sizes}};
 use executor::Executor;
 
 /// Applies an encoded change, for [`ShardConfig::apply`](clockwise_core::shard::ShardConfig).
@@ -106,7 +100,7 @@ fn apply_envelope(bytes: &Bytes, target: Target<'_>, conditions: Conditions, run
         };
         return attempt.once(target, conditions.wall_ms, preview, || apply(&change, target, conditions, run));
     }
-    if bytes.starts_with(clockwise_core::pages::RECLAIM) {
+    if bytes.starts_with(clockwise_core::changes::pages::RECLAIM) {
         return crate::collection::reclaim(bytes, target, conditions);
     }
     if let [READ_ONLY, ..] = bytes[..] {

@@ -7,7 +7,7 @@ use crate::{
     server::connection,
 };
 use bytes::Bytes;
-use clockwise_core::{request::Level, slot::Slot};
+use clockwise_core::{protocol::request::Level, records::slot::Slot};
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},

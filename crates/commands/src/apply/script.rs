@@ -17,12 +17,7 @@ use alloc::{
     string::{String, ToString},
 };
 use bytes::Bytes;
-use clockwise_core::{
-    change::{Conditions, Effect, Entry, View},
-    events::Messages,
-    gossip::ProtocolLevel,
-    key::{self, Database},
-};
+use clockwise_core::{changes::{change::{Conditions, Effect, Entry, View}, events::Messages}, protocol::message::ProtocolLevel, records::key::{self, Database}};
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},
@@ -139,7 +134,7 @@ impl ScriptState {
     /// Whether all servers take a published message of so many bytes.
     pub fn allows_message(&self, bytes: usize) -> bool {
         bytes <= crate::limits::SHORT_MESSAGE_BYTES
-            || self.conditions.level >= clockwise_core::gossip::ProtocolLevel::V11
+            || self.conditions.level >= clockwise_core::protocol::message::ProtocolLevel::V11
     }
 
     /// Takes a message for the proposer to send, and returns the reply to `PUBLISH`. `None`: the message belongs in the script's result.
@@ -317,13 +312,13 @@ impl Command {
         own: Option<&(Database, Bytes)>,
         draft: &mut crate::Draft,
     ) -> Result<Reply, ScriptRefusal> {
-        let anchor = own.map(|(database, name)| clockwise_core::key::stored(*database, name.clone()));
+        let anchor = own.map(|(database, name)| clockwise_core::records::key::stored(*database, name.clone()));
         let script = Script { key: anchor.clone().unwrap_or_default(), keys: 1, ..Script::default() };
         let conditions =
             Conditions { allows_batches: false, level: ProtocolLevel::V9, ..Conditions::at(draft.wall_ms()) };
         let mut state =
             ScriptState { anchor, own: take(draft).park(), ..ScriptState::without_slot(&script, conditions) };
-        let reply = state.call(self, &Args::from_slices(&[]), &clockwise_core::change::NoKeys);
+        let reply = state.call(self, &Args::from_slices(&[]), &clockwise_core::changes::change::NoKeys);
         *draft = state.own.resume(conditions.wall_ms);
         reply
     }

@@ -17,7 +17,7 @@ use crate::{
 };
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{Knob, change::Entry, key, knob, pages::generation_of};
+use clockwise_core::{Knob, changes::{change::Entry, pages::generation_of}, records::key, knob};
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},

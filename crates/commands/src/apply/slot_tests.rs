@@ -8,13 +8,7 @@ use crate::{
 };
 use alloc::{collections::BTreeMap, format, string::String};
 use bytes::Bytes;
-use clockwise_core::{
-    change::{Conditions, Effect, Entry, Target},
-    gossip::ProtocolLevel,
-    key::{self, Database},
-    pages::{PageId, generation_of},
-    slot::Slot,
-};
+use clockwise_core::{changes::{change::{Conditions, Effect, Entry, Target}, pages::{PageId, generation_of}}, protocol::message::ProtocolLevel, records::{key::{self, Database}, slot::Slot}};
 
 #[derive(Clone, Default, PartialEq, Debug)]
 struct Values(BTreeMap<Bytes, Entry>);
@@ -210,7 +204,7 @@ fn a_guard_does_not_overtake_a_move_into_its_key() {
 
 #[test]
 fn a_long_transaction_on_one_key_waits_for_the_time_of_a_large_change() {
-    use clockwise_core::change::{Unavailable, View};
+    use clockwise_core::changes::change::{Unavailable, View};
     struct SmallRun;
     impl View for SmallRun {
         fn get(&self, _: &Bytes) -> Result<Option<Entry>, Unavailable> {

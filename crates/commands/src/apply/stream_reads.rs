@@ -9,7 +9,7 @@ use crate::{
 };
 use alloc::vec::Vec;
 use bytes::Bytes;
-use clockwise_core::key;
+use clockwise_core::records::key;
 use clockwise_wire::resp::{Args, Reply};
 
 fn stored_keys(read: &StreamRead, anchor: &Bytes) -> Vec<Bytes> {

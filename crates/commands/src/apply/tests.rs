@@ -10,7 +10,7 @@ use crate::{
     *,
 };
 use alloc::{string::String, vec};
-use clockwise_core::{limits::STRING_BYTES, sizes::Sizes};
+use clockwise_core::{limits::STRING_BYTES, protocol::sizes::Sizes};
 use clockwise_wire::resp::{Args, Reply};
 
 fn entry(text: &str, expires_ms: Option<u64>) -> Entry {
@@ -159,7 +159,7 @@ fn every_read_joins_a_transaction_if_all_members_can_decode_it() {
 fn reads_that_would_make_a_change_too_large_stay_apart() {
     let lines = |read, times| [vec!["incr k"], vec![read; times]].concat();
     let env =
-        Environment { level: clockwise_core::gossip::ProtocolLevel::V9, ..Environment::with_defaults(0) };
+        Environment { level: clockwise_core::protocol::message::ProtocolLevel::V9, ..Environment::with_defaults(0) };
     let (atomic, limits::ChangeLimits { scans, commands, .. }) =
         (|lines: &[&str]| atomic_in(lines, env), *env.limits());
     assert!(atomic(&lines("bitcount k", scans)).is_some());
@@ -188,7 +188,7 @@ fn a_proposer_applies_nothing_of_a_change_with_an_unknown_command() {
     let changed = apply(
         &Bytes::from_static(b"\x13"),
         Target::alone(None),
-        clockwise_core::change::Conditions::at(1_000),
+        clockwise_core::changes::change::Conditions::at(1_000),
         no_scripts,
     );
     assert_eq!((ChangeResult::decode(&changed.reply), changed.effect), (Some(refusal), Effect::None));

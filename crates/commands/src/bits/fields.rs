@@ -187,7 +187,7 @@ impl FieldStep {
 mod tests {
     use super::*;
     use alloc::{borrow::ToOwned, vec};
-    use clockwise_core::change::{Effect, Entry};
+    use clockwise_core::changes::change::{Effect, Entry};
 
     fn step(kind: &str, offset: u32, op: FieldOp, overflow: Overflow) -> FieldStep {
         let width = kind[1..].parse().expect("a width");

@@ -5,7 +5,7 @@ use crate::{
     change::ChangeRefusal,
     runner::{Answer, Ending, Failure, ending_of},
 };
-use clockwise_core::request::{Outcome, Rejected};
+use clockwise_core::protocol::request::{Outcome, Rejected};
 use clockwise_wire::resp::Reply;
 
 /// The result of a turn.

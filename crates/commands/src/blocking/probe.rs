@@ -3,7 +3,7 @@
 use crate::{Change, ChangeResult, collection::ValueType};
 use alloc::vec::Vec;
 use bytes::Bytes;
-use clockwise_core::{awaited, request::Op};
+use clockwise_core::{changes::awaited, protocol::request::Op};
 use clockwise_wire::resp::{Args, Reply};
 
 /// One request about stored keys of one slot. It has at least one key.

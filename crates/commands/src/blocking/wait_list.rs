@@ -13,7 +13,7 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::{Knob, key::StoredKey, knob, request::Outcome, slot::Slot};
+use clockwise_core::{Knob, records::{key::StoredKey, slot::Slot}, knob, protocol::request::Outcome};
 
 /// Time between two probes of a key, in milliseconds.
 const PROBE_MS: u64 = 1_000;

@@ -4,13 +4,7 @@
 
 use alloc::vec::Vec;
 use bytes::Bytes;
-use clockwise_core::{
-    Knob,
-    change::{Effect, Entry, Target},
-    key, knob,
-    slot::Slot,
-    varint::{Reader, put_u64},
-};
+use clockwise_core::{Knob, changes::change::{Effect, Entry, Target}, records::{key, slot::Slot}, knob, base::varint::{Reader, put_u64}};
 use core::cmp::Ordering;
 
 /// How many connections share a record. Their ids differ only in the last byte, which is 0 in the id of the record.

@@ -8,7 +8,7 @@ use super::{
 };
 use alloc::vec::Vec;
 use bytes::{Buf, BufMut, Bytes};
-use clockwise_core::change::{Changed, Effect, Target};
+use clockwise_core::changes::change::{Changed, Effect, Target};
 
 /// No change and no result has this code. It begins the envelope, and the result of a repeat that is certain.
 const NUMBERED_CODE: u8 = 28;
@@ -180,7 +180,7 @@ impl Attempt {
 mod tests {
     use super::*;
     use alloc::collections::BTreeMap;
-    use clockwise_core::change::Entry;
+    use clockwise_core::changes::change::Entry;
 
     fn attempt(command: u64, is_repeat: bool) -> Attempt {
         Attempt {

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 use bytes::Bytes;
-use clockwise_core::varint::{Reader, put_u64};
+use clockwise_core::base::varint::{Reader, put_u64};
 
 /// No change and no result has this code. Release 0.3 lacks it.
 const PIECE_CODE: u8 = 25;
@@ -14,7 +14,7 @@ pub(crate) const OVERTAKEN: &str = "TRYAGAIN this is too large to be atomic, and
 /// The state of a key after a piece.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct KeyNote {
-    /// The [hash](clockwise_core::pages::name_hash) of the stored key.
+    /// The [hash](clockwise_core::changes::pages::name_hash) of the stored key.
     pub(crate) hash: u64,
     /// 0: the key does not exist.
     pub(crate) digest: u128,
@@ -77,7 +77,7 @@ pub fn without_envelope(bytes: &Bytes) -> Bytes {
     if let Some((_, result)) = super::preview::references(bytes) {
         return result;
     }
-    if bytes.first() == Some(&clockwise_core::change::READ_ONLY) {
+    if bytes.first() == Some(&clockwise_core::changes::change::READ_ONLY) {
         return bytes.slice(1..);
     }
     open(bytes).map_or_else(|| bytes.clone(), |(_, contents)| contents)

@@ -6,13 +6,7 @@
 use super::ChangeResult;
 use alloc::{collections::BTreeMap, vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{
-    Knob,
-    bug::Bug,
-    change::Entry,
-    knob,
-    varint::{Reader, put_u64},
-};
+use clockwise_core::{Knob, bug::Bug, changes::change::Entry, knob, base::varint::{Reader, put_u64}};
 use clockwise_wire::resp::Reply;
 
 /// No change and no result has these codes.

@@ -1,14 +1,7 @@
 //! The comparison of a watched key at the proposer (rule R75).
 
 use alloc::vec::Vec;
-use clockwise_core::{
-    change::{Entry, KeyHistory},
-    hlc::Hlc,
-    ids::{Actor, Dot, MemberNumber},
-    pages::generation_of,
-    varint::{Reader, put_u64},
-    version::Revision,
-};
+use clockwise_core::{changes::{change::{Entry, KeyHistory}, pages::generation_of}, time::hlc::Hlc, base::{ids::{Actor, Dot, MemberNumber}, varint::{Reader, put_u64}}, records::version::Revision};
 
 /// What `WATCH` has read of a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -33,7 +33,7 @@ pub use snapshot::{Snapshot, WhichTree, changed_pages, read_page};
 pub use streaming::{ItemOrder, LeafWalk};
 pub(crate) use tree::Tree;
 
-use clockwise_core::{change::Entry, pages::ROOT_BIT};
+use clockwise_core::changes::{change::Entry, pages::ROOT_BIT};
 use clockwise_wire::error::WireError;
 
 /// The error of a command on a key of another type.

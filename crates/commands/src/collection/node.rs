@@ -3,13 +3,7 @@
 use super::{Collection, Item, ValueType};
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{
-    Knob,
-    change::Entry,
-    knob,
-    pages::name_hash,
-    varint::{front_u64, put_bytes, put_u64},
-};
+use clockwise_core::{Knob, changes::{change::Entry, pages::name_hash}, knob, base::varint::{front_u64, put_bytes, put_u64}};
 use core::{cell::OnceCell, cmp::Ordering};
 
 /// A leaf with several items is cut above this size, ...

@@ -9,13 +9,7 @@ use super::{
 };
 use crate::slot_draft::SlotDraft;
 use alloc::vec::Vec;
-use clockwise_core::{
-    Knob,
-    change::{Changed, Conditions, Effect, Entry, Target},
-    knob,
-    limits::PAGE_SWEEP_PAGES,
-    pages::{RECLAIM_FEW, SHORT_STEP_PART, name_hash},
-};
+use clockwise_core::{Knob, changes::{change::{Changed, Conditions, Effect, Entry, Target}, pages::{RECLAIM_FEW, SHORT_STEP_PART, name_hash}}, knob, limits::PAGE_SWEEP_PAGES};
 use clockwise_wire::error::WireError;
 
 /// A step ends with the page that reaches this many bytes of items, ...
@@ -27,7 +21,7 @@ const STEP_LOOKUPS: Knob = knob!(STEP_LOOKUPS, 128, 4..=8);
 /// The search for stale names begins anywhere, so it has seen all when it reaches the end for the second time.
 const LAPS: usize = 2;
 
-/// Applies [`RECLAIM`](clockwise_core::pages::RECLAIM). After a fault it has no effect.
+/// Applies [`RECLAIM`](clockwise_core::changes::pages::RECLAIM). After a fault it has no effect.
 pub(crate) fn reclaim(change: &[u8], target: Target<'_>, conditions: Conditions) -> Changed {
     let mut changed = Changed::new(Effect::None, Default::default());
     let slot = SlotDraft::new(target.key, target.others, conditions);

@@ -5,7 +5,7 @@
 use super::{Collection, Item, Root, ValueType};
 use crate::limits::{LONG_STRING_BYTES, SEGMENT_BYTES};
 use alloc::{vec, vec::Vec};
-use clockwise_core::{change::Entry, gossip::ProtocolLevel, key, limits::STRING_BYTES, pages::ROOT_BIT};
+use clockwise_core::{changes::{change::Entry, pages::ROOT_BIT}, protocol::message::ProtocolLevel, records::key, limits::STRING_BYTES};
 use clockwise_wire::error::WireError;
 
 // So the number of segments tells whether a string is within the limits.

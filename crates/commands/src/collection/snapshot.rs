@@ -9,7 +9,7 @@ use super::{
 use crate::slot_draft::{Fault, SlotDraft};
 use alloc::{collections::BTreeMap, vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::pages::name_hash;
+use clockwise_core::changes::pages::name_hash;
 use clockwise_wire::error::WireError;
 use core::{cell::Cell, ops::ControlFlow};
 

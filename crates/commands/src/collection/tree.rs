@@ -20,7 +20,7 @@ use crate::{
 };
 use alloc::{boxed::Box, vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{Knob, change::Entry, gossip::ProtocolLevel, knob, pages::name_hash};
+use clockwise_core::{Knob, changes::{change::Entry, pages::name_hash}, protocol::message::ProtocolLevel, knob};
 use clockwise_wire::error::WireError;
 use core::{any::Any, cmp::Ordering, mem::take, ops::Range};
 

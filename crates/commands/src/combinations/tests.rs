@@ -10,7 +10,7 @@ use crate::{
 };
 use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::change::{Effect, Entry};
+use clockwise_core::changes::change::{Effect, Entry};
 
 /// Keys with their values, and what the last command has needed.
 #[derive(Default)]

@@ -2,10 +2,7 @@
 
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{
-    key::Database,
-    request::{Level, Need},
-};
+use clockwise_core::{records::key::Database, protocol::request::{Level, Need}};
 use clockwise_wire::resp::Protocol;
 
 /// A command that uses or changes the state of its connection.

@@ -1,9 +1,9 @@
-//! Places a parsed command in a database: the client's keys become [stored keys](clockwise_core::key).
+//! Places a parsed command in a database: the client's keys become [stored keys](clockwise_core::records::key).
 
 use crate::{Command, ConnectionCommand};
 use alloc::vec::Vec;
 use bytes::Bytes;
-use clockwise_core::key::{self, Database};
+use clockwise_core::records::key::{self, Database};
 
 impl Command {
     /// Replaces every key with its stored form in `database`. Call this exactly once, before the command is queued or

@@ -2,11 +2,7 @@
 
 use alloc::{format, string::String};
 use bytes::Bytes;
-use clockwise_core::{
-    key::{Database, Namespace},
-    limits::KEY_BYTES,
-    slot::Slot,
-};
+use clockwise_core::{records::{key::{Database, Namespace}, slot::Slot}, limits::KEY_BYTES};
 use clockwise_wire::decimal;
 
 /// The keys that a report lists.

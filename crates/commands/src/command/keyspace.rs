@@ -16,11 +16,7 @@ use super::key_query::KeyQuery;
 use crate::{args::loose_u64, collection::ValueType};
 use alloc::boxed::Box;
 use bytes::Bytes;
-use clockwise_core::{
-    limits::{CELLS, SLOTS},
-    point::{POINT_HASH_BITS, Point},
-    slot::Slot,
-};
+use clockwise_core::{limits::{CELLS, SLOTS}, records::{point::{POINT_HASH_BITS, Point}, slot::Slot}};
 
 /// A command about all keys.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -45,7 +41,7 @@ pub enum KeyspaceCommand {
         with_digests: bool,
     },
     /// `CW.SNAPSHOT`.
-    Snapshot(Box<clockwise_core::snapshot::SnapshotQuery>),
+    Snapshot(Box<clockwise_core::requests::snapshot::SnapshotQuery>),
     /// `KEYS pattern`.
     Keys {
         /// A glob.

@@ -7,7 +7,7 @@ pub(crate) use super::attributes::{Category, Flag::*, Group, KeyFlag::*, Tip::*}
 pub(crate) use super::division::{Division, HandOver, ListSearch};
 pub(crate) use super::event::KeyEvent;
 pub(crate) use crate::{CommandSpec, Metric, items::moves::MoveKind};
-pub(crate) use clockwise_core::gossip::ProtocolLevel;
+pub(crate) use clockwise_core::protocol::message::ProtocolLevel;
 
 use super::{
     Handler, ParseFn, ReadFn, WriteFn,

@@ -3,11 +3,7 @@
 use crate::command::{attributes::KeyFlag, spec::CommandSpec};
 use alloc::{boxed::Box, string::String, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{
-    eviction::Eviction,
-    ids::{Epoch, MemberNumber, NodeId},
-    slot::Slot,
-};
+use clockwise_core::{local::eviction::Eviction, base::ids::{Epoch, MemberNumber, NodeId}, records::slot::Slot};
 use clockwise_wire::resp::Args;
 
 /// A Redis command that one server answers from its own state.
@@ -253,7 +249,7 @@ pub enum AdminCommand {
     /// `CW.FORCE-COMPLETE slot …|ALL`.
     ForceComplete {
         /// The slots; `None` means all.
-        slots: Option<Vec<clockwise_core::slot::Slot>>,
+        slots: Option<Vec<clockwise_core::records::slot::Slot>>,
     },
 }
 

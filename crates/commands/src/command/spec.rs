@@ -7,7 +7,7 @@ use crate::{
 };
 use alloc::{format, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::gossip::ProtocolLevel;
+use clockwise_core::protocol::message::ProtocolLevel;
 use clockwise_wire::{
     decimal,
     error::{Text, WireError},

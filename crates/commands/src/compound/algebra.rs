@@ -4,7 +4,7 @@
 //! The sources are folded into a map of members, the smallest source first: Redis does so, and a sum of scores depends on
 //! the order. Then the members are sorted, and turned into a reply or a collection.
 
-use clockwise_core::small_sort::SmallSort;
+use clockwise_core::base::small_sort::SmallSort;
 use crate::{
     args::answer,
     collection::{Collection, Item, Score, ValueType, member_order, score_order},

@@ -17,7 +17,7 @@ use crate::{
 };
 use alloc::vec;
 use bytes::Bytes;
-use clockwise_core::{change::Entry, slot::Slot};
+use clockwise_core::{changes::change::Entry, records::slot::Slot};
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},

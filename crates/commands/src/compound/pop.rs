@@ -11,7 +11,7 @@ use super::{
 use crate::{Change, ChangeResult, Keys, collection::ValueType, limits::PIECE_ITEMS};
 use alloc::{boxed::Box, collections::BTreeSet, string::ToString, vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 use clockwise_wire::resp::{Args, Reply};
 use core::ops::Range;
 

@@ -12,7 +12,7 @@ use alloc::{
     string::{String, ToString},
 };
 use bytes::Bytes;
-use clockwise_core::{change::Entry, gossip::ProtocolLevel, key, limits::STRING_BYTES};
+use clockwise_core::{changes::change::Entry, protocol::message::ProtocolLevel, records::key, limits::STRING_BYTES};
 use clockwise_wire::{error::WireError, resp::Reply};
 
 /// `RESTORE` with its progress.

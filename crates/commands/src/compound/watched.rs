@@ -7,12 +7,7 @@
 use crate::WatchedState;
 use alloc::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
-use clockwise_core::{
-    limits::{CLOCK_SKEW_MS, ROUND_MARGIN_MS},
-    request::{Basis, Op},
-    tree::kept_until,
-    version::{Record, Revision},
-};
+use clockwise_core::{limits::{CLOCK_SKEW_MS, ROUND_MARGIN_MS}, protocol::request::{Basis, Op}, records::{tree::kept_until, version::{Record, Revision}}};
 
 /// The keys that a connection watches.
 #[derive(Clone, Debug, Default)]
@@ -194,7 +189,7 @@ fn writes_kept_until_ms(wall_ms: u64) -> u64 {
 impl Observation {
     /// A read by a majority at `wall_ms`, of a record whose last write has the time `written`.
     pub(crate) fn at(wall_ms: u64, digest: Option<u128>, written: u64) -> Observation {
-        let revision = Revision { hi: clockwise_core::hlc::Hlc(written), mark: None };
+        let revision = Revision { hi: clockwise_core::time::hlc::Hlc(written), mark: None };
         Observation {
             digest,
             stable_digest: digest,

@@ -14,13 +14,7 @@ use crate::{
 };
 use alloc::{collections::BTreeMap, string::ToString, vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{
-    change::Entry,
-    gossip::ProtocolLevel,
-    key,
-    limits::VALUE_BYTES,
-    pages::{generation_of, name_hash},
-};
+use clockwise_core::{changes::{change::Entry, pages::{generation_of, name_hash}}, protocol::message::ProtocolLevel, records::key, limits::VALUE_BYTES};
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},

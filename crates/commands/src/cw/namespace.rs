@@ -7,7 +7,7 @@ use crate::{
 };
 use alloc::{format, string::String};
 use bytes::Bytes;
-use clockwise_core::eviction::Eviction;
+use clockwise_core::local::eviction::Eviction;
 use clockwise_wire::{
     decimal,
     error::{WireError, echo},

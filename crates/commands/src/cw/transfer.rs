@@ -5,7 +5,7 @@ use crate::{
     args::{LimitedArgs, Params, exclusive_option, is, syntax},
     command::row::*,
 };
-use clockwise_core::snapshot::SnapshotQuery;
+use clockwise_core::requests::snapshot::SnapshotQuery;
 use clockwise_wire::{error::WireError, resp::Args};
 
 pub(crate) static CW_DUMP: CommandSpec = readonly("cw.dump", Group::Generic, &[], Metric::CwGet)

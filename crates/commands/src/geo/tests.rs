@@ -2,7 +2,7 @@
 
 use crate::memory_store::{Store, words};
 use alloc::{format, string::String, vec::Vec};
-use clockwise_core::key;
+use clockwise_core::records::key;
 
 #[test]
 fn replies_have_the_digits_of_redis() {

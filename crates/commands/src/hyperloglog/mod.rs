@@ -13,7 +13,7 @@ use crate::{
 };
 use alloc::{boxed::Box, format, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::change::Entry;
+use clockwise_core::changes::change::Entry;
 use clockwise_wire::{
     error::{WireError, echo},
     resp::{Args, Reply},

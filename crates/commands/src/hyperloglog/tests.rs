@@ -5,7 +5,7 @@ use crate::{
     memory_store::{Store, words},
 };
 use alloc::{format, string::String, vec::Vec};
-use clockwise_core::change::Entry;
+use clockwise_core::changes::change::Entry;
 use clockwise_wire::resp::Reply;
 use fastrand::Rng;
 

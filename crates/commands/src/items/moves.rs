@@ -3,7 +3,7 @@
 
 use crate::{Fault, args::is};
 use bytes::Bytes;
-use clockwise_core::{key::Database, slot::Slot};
+use clockwise_core::records::{key::Database, slot::Slot};
 use clockwise_wire::{error::WireError, resp::Args};
 
 /// Checks that source and destination, the first two arguments, are in one slot. The error also aborts a transaction,

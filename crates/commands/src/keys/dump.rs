@@ -12,7 +12,7 @@ use crate::{
 };
 use alloc::format;
 use bytes::Bytes;
-use clockwise_core::change::Entry;
+use clockwise_core::changes::change::Entry;
 use clockwise_wire::{
     error::WireError,
     limits::BULK_BYTES,

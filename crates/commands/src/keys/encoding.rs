@@ -1,7 +1,7 @@
 //! `OBJECT ENCODING`: how Redis 7.0 with its default settings would keep a value that is written at once.
 
 use crate::collection::{Collection, Item, Root, ValueType};
-use clockwise_core::change::Entry;
+use clockwise_core::changes::change::Entry;
 use clockwise_wire::decimal;
 
 /// The longest value that Redis stores together with its header.

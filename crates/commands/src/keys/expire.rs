@@ -151,7 +151,7 @@ fn time_to_live(draft: &Draft, since_ms: u64, unit_ms: u64) -> Reply {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clockwise_core::change::Entry;
+    use clockwise_core::changes::change::Entry;
 
     #[test]
     fn the_time_to_live_is_rounded_as_in_redis() {

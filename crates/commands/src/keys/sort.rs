@@ -8,7 +8,7 @@ use crate::{
     compound::sort::options::destination_index,
 };
 use alloc::boxed::Box;
-use clockwise_core::pages::generation_of;
+use clockwise_core::changes::pages::generation_of;
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},

@@ -9,7 +9,7 @@ use crate::{
     reply::integer,
 };
 use alloc::{format, vec};
-use clockwise_core::change::Target;
+use clockwise_core::changes::change::Target;
 
 #[test]
 fn a_short_queue_of_large_jobs_writes_no_more_than_a_long_one() {
@@ -157,7 +157,7 @@ fn a_short_collection_in_pages_is_read_without_a_majority() {
 
 #[test]
 fn a_command_on_one_slot_that_goes_key_by_key_is_reported() {
-    use clockwise_core::request::{Outcome, Rejected};
+    use clockwise_core::protocol::request::{Outcome, Rejected};
     let no_quorum = Rejected::NoQuorum { required: 2, alive: 1 };
     for (line, reason) in [
         ("mset {k}a 1 {k}b 2", no_quorum),

@@ -2,7 +2,7 @@
 
 use crate::runner::{Answer, Event, Failure, Next, Procedure, Query, RunContext};
 use alloc::boxed::Box;
-use clockwise_core::{counts::DatabaseCounts, limits::CELLS};
+use clockwise_core::{records::counts::DatabaseCounts, limits::CELLS};
 
 #[derive(Debug, Default)]
 pub(super) struct KeyCount {

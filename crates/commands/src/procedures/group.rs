@@ -25,7 +25,7 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::{request::Rejected, slot::Slot};
+use clockwise_core::{protocol::request::Rejected, records::slot::Slot};
 use core::mem::take;
 
 /// The reply of each command that is left. A client must not repeat the whole transaction, so the code is not `TRYAGAIN`.

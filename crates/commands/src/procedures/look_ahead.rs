@@ -6,7 +6,7 @@
 
 use crate::limits::PREFETCHING_SCANS;
 use alloc::{collections::BTreeMap, sync::Arc};
-use clockwise_core::request::KeyPage;
+use clockwise_core::protocol::request::KeyPage;
 
 /// Counts the scans of a server that prefetch.
 #[derive(Clone, Debug, Default)]

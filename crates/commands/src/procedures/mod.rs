@@ -33,11 +33,7 @@ use crate::{
 };
 use alloc::boxed::Box;
 use bytes::Bytes;
-use clockwise_core::{
-    change::Entry,
-    gossip::ProtocolLevel,
-    key::{Databases, Namespace},
-};
+use clockwise_core::{changes::change::Entry, protocol::message::ProtocolLevel, records::key::{Databases, Namespace}};
 use fan_out::{EachKey, FanOut};
 use paged::ReadWhole;
 use slot_keys::SlotKeys;
@@ -165,7 +161,7 @@ impl Runner {
         Some(Runner::new(Box::new(push), Environment { deadline_ms: None, ..env }))
     }
 
-    /// Finishes the `RENAME` of an [intent](clockwise_core::outbox::Action::FinishRename). Ends with 1 if the destination has the value,
+    /// Finishes the `RENAME` of an [intent](clockwise_core::protocol::outbox::Action::FinishRename). Ends with 1 if the destination has the value,
     /// with 0 if the source has it again, and with null if there was nothing to do yet.
     pub fn of_unfinished_rename(intent: Bytes, env: Environment) -> Runner {
         Runner::new(Box::new(rename::RenameRecovery::new(intent)), env)

@@ -4,17 +4,7 @@
 
 use crate::runner::{Answer, Event, Failure, Next, Procedure, Query, ReadFor, RunContext};
 use alloc::{boxed::Box,  vec, vec::Vec};
-use clockwise_core::{small_map::SmallMap, 
-    Knob,
-    counts::{DatabaseCounts, KeyTally},
-    hlc::Hlc,
-    ids::MemberNumber,
-    key::{Databases, Namespace, StoredKey},
-    knob,
-    limits::LIST_KEYS,
-    point::Point,
-    request::{Level, ListKind, ListRequest, ListScope},
-};
+use clockwise_core::{base::{small_map::SmallMap, ids::MemberNumber}, Knob, records::{counts::{DatabaseCounts, KeyTally}, key::{Databases, Namespace, StoredKey}, point::Point}, time::hlc::Hlc, knob, limits::LIST_KEYS, protocol::request::{Level, ListKind, ListRequest, ListScope}};
 
 /// A namespace with at most so many keys and bytes is cheap to list, which leaves out expired keys.
 const SMALL_KEYS: Knob<u64> = knob!(SMALL_KEYS, 1_024, 1..=4);

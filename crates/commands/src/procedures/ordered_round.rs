@@ -14,7 +14,7 @@ use crate::{
     runner::{Answer, CommandResult, Event, Failure, Impact, Next, Procedure, Query, RunContext},
 };
 use alloc::{collections::VecDeque, vec::Vec};
-use clockwise_core::{gossip::ProtocolLevel, request::Rejected};
+use clockwise_core::protocol::{message::ProtocolLevel, request::Rejected};
 use clockwise_wire::resp::Reply;
 use core::{mem::take, slice};
 

@@ -12,7 +12,7 @@ use crate::{
 };
 use alloc::boxed::Box;
 use bytes::Bytes;
-use clockwise_core::change::{Conditions, Entry, NoKeys, View};
+use clockwise_core::changes::change::{Conditions, Entry, NoKeys, View};
 use clockwise_wire::{decimal, resp::Reply};
 use core::fmt::Debug;
 

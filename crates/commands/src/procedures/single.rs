@@ -20,7 +20,7 @@ use crate::{
 };
 use alloc::boxed::Box;
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, key::is_namespaced};
+use clockwise_core::{bug::Bug, records::key::is_namespaced};
 use clockwise_wire::resp::Reply;
 
 /// The procedure of a command with stored keys. `None`: only a server can execute the command.

@@ -11,7 +11,7 @@ use crate::{
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{Knob, change::Entry, knob, request::Rejected};
+use clockwise_core::{Knob, changes::change::Entry, knob, protocol::request::Rejected};
 use clockwise_wire::resp::{Args, Reply};
 
 /// The longest command that is sent as one read. Every release takes a change of this size.

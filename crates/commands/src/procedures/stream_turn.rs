@@ -16,7 +16,7 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::{small_sort::SmallSort, request::Rejected, slot::Slot};
+use clockwise_core::{base::small_sort::SmallSort, protocol::request::Rejected, records::slot::Slot};
 use clockwise_wire::resp::Reply;
 
 /// The key of a request, and the indices of its sources.

@@ -9,7 +9,7 @@ use super::{
     stream_read::StreamDecoder,
 };
 use alloc::vec::Vec;
-use clockwise_core::change::Entry;
+use clockwise_core::changes::change::Entry;
 
 /// Decodes one value, whole or in parts. A result of `None` has no items.
 #[derive(Debug)]

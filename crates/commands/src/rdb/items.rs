@@ -5,10 +5,7 @@ use crate::{
     limits::{ITEM_BYTES, WHOLE_BYTES},
 };
 use alloc::vec::Vec;
-use clockwise_core::{
-    limits::VALUE_BYTES,
-    varint::{front_u64, put_bytes},
-};
+use clockwise_core::{limits::VALUE_BYTES, base::varint::{front_u64, put_bytes}};
 use clockwise_wire::decimal;
 
 /// Only 65,793 names are shorter than 3 bytes. So this many distinct names take more than 3 bytes on average with their lengths.

@@ -30,7 +30,7 @@ use crate::{
     stream_form::StreamError,
 };
 use alloc::{borrow::Cow, vec::Vec};
-use clockwise_core::{change::Entry, limits::STRING_BYTES};
+use clockwise_core::{changes::change::Entry, limits::STRING_BYTES};
 use clockwise_wire::{decimal, limits::PAYLOAD_BYTES};
 use core::fmt;
 use crc64::crc64;

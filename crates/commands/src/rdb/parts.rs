@@ -6,7 +6,7 @@ use super::{
 };
 use crate::limits::WHOLE_BYTES;
 use alloc::{boxed::Box, vec, vec::Vec};
-use clockwise_core::{change::Entry, limits::VALUE_BYTES};
+use clockwise_core::{changes::change::Entry, limits::VALUE_BYTES};
 use clockwise_wire::limits::PAYLOAD_BYTES;
 
 const QUICKLIST: u8 = 14;

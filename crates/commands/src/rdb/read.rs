@@ -11,7 +11,7 @@ use super::{
 use crate::collection::ValueType::{self, Hash, List, Set, SortedSet};
 use alloc::vec::Vec;
 use bytes::Bytes;
-use clockwise_core::change::Entry;
+use clockwise_core::changes::change::Entry;
 use clockwise_wire::limits::PAYLOAD_BYTES;
 
 /// The kinds of nodes of a quicklist 2: one large element, or a listpack.

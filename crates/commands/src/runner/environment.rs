@@ -4,14 +4,7 @@ use crate::{
     Weakening, WriteNumber,
     limits::{ChangeLimits, SLOWED_MS},
 };
-use clockwise_core::{
-    bug::Bug,
-    gossip::ProtocolLevel,
-    key::Database,
-    limits::DEFAULT_TIMEOUT_MS,
-    request::{Level, Need},
-    shard::Rmw,
-};
+use clockwise_core::{bug::Bug, protocol::{message::ProtocolLevel, request::{Level, Need}}, records::key::Database, limits::DEFAULT_TIMEOUT_MS, shard::Rmw};
 
 /// The settings under which a command runs, from its start to its end.
 #[derive(Clone, Copy, Debug)]

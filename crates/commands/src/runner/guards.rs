@@ -5,7 +5,7 @@
 use crate::{Change, Watch, WatchedState, change::NamedKeys};
 use alloc::{collections::BTreeSet, vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{key, slot::Slot};
+use clockwise_core::records::{key, slot::Slot};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Guard {

@@ -9,12 +9,7 @@ use super::{
 use crate::{Change, ChangeResult, Fault, FlushScope, Watched, Weakening};
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{
-    change::Entry,
-    counts::{DatabaseCounts, KeyTally},
-    request::{KeyPage, ListRequest, Op},
-    version::Record,
-};
+use clockwise_core::{changes::change::Entry, records::{counts::{DatabaseCounts, KeyTally}, version::Record}, protocol::request::{KeyPage, ListRequest, Op}};
 use clockwise_wire::resp::Reply;
 use core::fmt::Debug;
 

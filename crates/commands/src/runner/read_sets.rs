@@ -11,7 +11,7 @@ use crate::{
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, gossip::ProtocolLevel, pages::name_hash, slot::Slot};
+use clockwise_core::{bug::Bug, protocol::message::ProtocolLevel, changes::pages::name_hash, records::slot::Slot};
 
 /// The keys of one slot, by their hashes.
 #[derive(Debug, Default)]

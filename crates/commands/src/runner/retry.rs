@@ -5,7 +5,7 @@
 use super::{failure::Failure, procedure::Impact};
 use crate::limits::FAILOVER_MS;
 use bytes::Bytes;
-use clockwise_core::request::{AttemptKind, Rejected};
+use clockwise_core::protocol::request::{AttemptKind, Rejected};
 
 /// The contents of a [`Failure::Unknown`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

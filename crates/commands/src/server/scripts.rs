@@ -8,7 +8,7 @@ use crate::{
 };
 use alloc::format;
 use bytes::Bytes;
-use clockwise_core::key::Database;
+use clockwise_core::records::key::Database;
 use clockwise_wire::{
     error::{WireError, echo},
     resp::Args,

@@ -7,7 +7,7 @@ mod sparse;
 use crate::collection::{segments::is_long_string, wrong_type};
 use alloc::{string::String, vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::change::Entry;
+use clockwise_core::changes::change::Entry;
 use clockwise_wire::error::WireError;
 use estimate::{REGISTERS, estimate, observe};
 

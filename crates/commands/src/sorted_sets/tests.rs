@@ -7,7 +7,7 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::{change::Effect, key::Database};
+use clockwise_core::{changes::change::Effect, records::key::Database};
 use clockwise_wire::resp::{Args, Reply};
 
 pub(crate) fn args(line: &str) -> Args {

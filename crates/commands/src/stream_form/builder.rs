@@ -6,7 +6,7 @@ use crate::{
     limits::ITEM_BYTES,
 };
 use alloc::{collections::BTreeMap, vec::Vec};
-use clockwise_core::varint::put_bytes;
+use clockwise_core::base::varint::put_bytes;
 use core::{fmt, mem::take};
 
 /// Why entries and a state form no stream.

@@ -4,7 +4,7 @@ use super::StreamId;
 use crate::collection::{Item, STREAM_HEAD_KEY};
 use alloc::vec::Vec;
 use bytes::Bytes;
-use clockwise_core::varint::{front_u64, put_bytes, put_u64};
+use clockwise_core::base::varint::{front_u64, put_bytes, put_u64};
 
 /// What an item is. The stored keys sort as these values do. Groups and consumers have numbers, which keep the keys short.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

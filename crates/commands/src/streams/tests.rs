@@ -10,7 +10,7 @@ use crate::{
 };
 use alloc::{format, string::String, vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::request::{Outcome, Rejected};
+use clockwise_core::protocol::request::{Outcome, Rejected};
 use clockwise_wire::resp::{Args, Reply};
 
 /// Entries with the ids from 1. The consumer `c` of the group `g` has the first ones.

@@ -16,12 +16,7 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::{
-    change::{Conditions, Effect, Entry, Target, Unavailable, View},
-    gossip::ProtocolLevel,
-    key::{self, Database, Namespace},
-    limits::STRING_BYTES,
-};
+use clockwise_core::{changes::change::{Conditions, Effect, Entry, Target, Unavailable, View}, protocol::message::ProtocolLevel, records::key::{self, Database, Namespace}, limits::STRING_BYTES};
 use clockwise_wire::resp::{Args, Reply};
 use core::{cell::RefCell, ops::Range};
 use fastrand::Rng;

@@ -9,7 +9,7 @@ use crate::{
     strings::get,
 };
 use alloc::{format, string::String, vec::Vec};
-use clockwise_core::change::Entry;
+use clockwise_core::changes::change::Entry;
 use clockwise_wire::{
     decimal,
     error::WireError,

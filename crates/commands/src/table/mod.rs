@@ -29,7 +29,7 @@ use crate::{
     strings::{self, lcs, numbers, ranges},
 };
 use alloc::format;
-use clockwise_core::key::Database;
+use clockwise_core::records::key::Database;
 use clockwise_wire::{
     error::{Text, WireError, echo},
     limits::{CHANGE_BYTES, ECHOED_BYTES},

@@ -6,7 +6,7 @@ use crate::{
     args::{is, unhex},
     command::row::*,
 };
-use clockwise_core::{key::Database, version::RetryToken};
+use clockwise_core::records::{key::Database, version::RetryToken};
 use clockwise_wire::{decimal, error::WireError, resp::Args};
 
 pub(crate) static CW_ONCE: CommandSpec = write("cw.once", Group::String, &[DenyOom], Metric::Set)

@@ -10,7 +10,7 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::change::Entry;
+use clockwise_core::changes::change::Entry;
 use clockwise_wire::resp::{Protocol, ReplyWriter};
 
 #[test]

@@ -8,11 +8,7 @@ use alloc::{
     vec,
 };
 use bytes::{Bytes, BytesMut};
-use clockwise_core::{
-    ids::{Epoch, MemberNumber, NodeId},
-    request::{Basis, Level, Need, Op},
-    slot::Slot,
-};
+use clockwise_core::{base::ids::{Epoch, MemberNumber, NodeId}, protocol::request::{Basis, Level, Need, Op}, records::slot::Slot};
 use clockwise_wire::{
     context,
     resp::{Protocol, Reply, ReplyParser, ReplyWriter},
@@ -134,7 +130,7 @@ fn plain_commands_are_parsed() {
         parse("CLUSTER KEYSLOT foo"),
         Ok(Command::Server(ServerCommand::Cluster(ClusterCommand::KeySlot(Slot::of(b"foo")))))
     );
-    let first = clockwise_core::key::Database::ZERO;
+    let first = clockwise_core::records::key::Database::ZERO;
     assert_eq!(parse("SELECT 0"), Ok(Command::Connection(ConnectionCommand::Select(first))));
     assert_eq!(
         parse("INFO Server ALL"),

@@ -1,11 +1,8 @@
 //! Injected bugs in how a server handles the versions of a key. They corrupt the arguments and results of functions in
-//! [`version`](crate::version), which have no injected bugs themselves.
+//! [`version`](crate::records::version), which have no injected bugs themselves.
 
 use super::Bug;
-use crate::{
-    ids::Dot,
-    version::{DotSet, Record, Token, Write},
-};
+use crate::{base::ids::Dot, records::version::{DotSet, Record, Token, Write}};
 use alloc::borrow::Cow;
 
 impl Bug {

@@ -3,7 +3,7 @@
 //! A proposer applies its changes again if all owners have refused them (rule R39). So an owner must vote once: it must neither accept a
 //! duplicate after a refusal, nor refuse a duplicate after an acceptance.
 
-use crate::{small_map::SmallMap, ids::MemberNumber, message::OpId, slot::Slot};
+use crate::{base::{small_map::SmallMap, ids::MemberNumber}, protocol::message::OpId, records::slot::Slot};
 use alloc::collections::{ VecDeque};
 
 /// How many proposals of each peer are remembered.

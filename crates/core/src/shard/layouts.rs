@@ -2,15 +2,7 @@
 //! the older layout fetches the newer one (rule R10).
 
 use super::Machines;
-use crate::{
-    ids::{Epoch, MemberNumber},
-    layout_log::{LayoutRecord, Stage},
-    limits::LAYOUT_AGAIN_MS,
-    message::{Body, OpId},
-    outbox::Action,
-    replica::{Context, batch},
-    slot::Slot,
-};
+use crate::{base::ids::{Epoch, MemberNumber}, membership::layout_log::{LayoutRecord, Stage}, limits::LAYOUT_AGAIN_MS, protocol::{message::{Body, OpId}, outbox::Action}, local::replica::{Context, batch}, records::slot::Slot};
 
 /// When this shard last reported that a peer has a newer layout.
 #[derive(Debug, Default)]

@@ -1,6 +1,6 @@
 //! Tells requests from answers, for the checks that a message must pass.
 
-use crate::message::{Body, OpId};
+use crate::protocol::message::{Body, OpId};
 
 /// Whether a message belongs to a request of a client.
 pub(super) fn is_for_client(body: &Body) -> bool {

@@ -5,28 +5,7 @@ use super::{
     message_kinds::{EpochBoundRequest, epoch_bound_request, is_epoch_bound_answer, is_for_client},
     stragglers,
 };
-use crate::{
-    bug::Bug,
-    coordinator::{Again, Origin, OwnerAnswer, ShortAnswer, count_live},
-    counts::DatabaseCounts,
-    hlc::{Hlc, Now},
-    ids::{Actor, Dot, MemberNumber},
-    key::Database,
-    message::{
-        ASKS_SHORT_ANSWER, BatchAnswer, Body, BodyRef, Exchange, Message, MessageRef, OpId, OpRef,
-        ReadVerdict, Vote, Watermarks, WriteVerdict,
-    },
-    outbox::{Action, Outbox},
-    point::Point,
-    rebuild::PageRequest,
-    replica::{Context, batch, decision, quota::Quotas, uses},
-    request::{Outcome, Rejected, Request},
-    slot::Slot,
-    storage::{LoadError, Refusal, SpaceUse, Storage},
-    task::{Attached, HintTask, KeyListRequest, Proposal, Requester, Task},
-    timekeeper::Pong,
-    version::{Record, Write},
-};
+use crate::{bug::Bug, requests::coordinator::{Again, Origin, OwnerAnswer, ShortAnswer, count_live}, records::{counts::DatabaseCounts, key::Database, point::Point, slot::Slot, storage::{LoadError, Refusal, SpaceUse, Storage}, version::{Record, Write}}, time::{hlc::{Hlc, Now}, timekeeper::Pong}, base::ids::{Actor, Dot, MemberNumber}, protocol::{message::{ASKS_SHORT_ANSWER, BatchAnswer, Body, BodyRef, Exchange, Message, MessageRef, OpId, OpRef, ReadVerdict, Vote, Watermarks, WriteVerdict}, outbox::{Action, Outbox}, request::{Outcome, Rejected, Request}, task::{Attached, HintTask, KeyListRequest, Proposal, Requester, Task}}, repair::rebuild::PageRequest, local::replica::{Context, batch, decision, quota::Quotas, uses}};
 use alloc::{boxed::Box, sync::Arc};
 use bytes::Bytes;
 
@@ -521,7 +500,7 @@ impl Machines {
         mut answer: Exchange,
         cx: &mut Context<'_>,
     ) {
-        if !cx.all_speak(crate::gossip::ProtocolLevel::V12) {
+        if !cx.all_speak(crate::protocol::message::ProtocolLevel::V12) {
             answer.distrust_full_list();
         }
         let session = answer.session();

@@ -29,35 +29,12 @@ mod snapshots;
 mod stats;
 mod stragglers;
 
-pub use crate::config::{Capacity, Durability, Rmw, ShardConfig};
-pub use crate::coordinator::AttachedStats;
-pub use crate::replica::{SlowCounts, SlowPathStats, SlowReason, uses::CellUses};
+pub use crate::local::config::{Capacity, Durability, Rmw, ShardConfig};
+pub use crate::requests::coordinator::AttachedStats;
+pub use crate::local::replica::{SlowCounts, SlowPathStats, SlowReason, uses::CellUses};
 pub use stats::ShardStats;
 
-use crate::{
-    anti_entropy::AntiEntropy,
-    bug::Bug,
-    catch_up::CatchUp,
-    coordinator::{ActiveExpiry, Coordinator, FlushReclaimer, IntentFinder, PageSweep},
-    drain::Drain,
-    gc::GarbageCollector,
-    gossip::{ClusterProtocol, Gossip, GossipOut, ProtocolLevel, Verdict},
-    hints::Hints,
-    hlc::{Hlc, Now},
-    ids::{Epoch, MemberNumber},
-    layout::{Layout, RoutingMap},
-    layout_log::LayoutRecord,
-    limits::{CELLS, SERVING_MS},
-    lister::Lister,
-    message::{Body, LayoutMessage, Message},
-    outbox::{Action, Event, Outbox},
-    rebuild::Rebuilds,
-    replica::{Context, Load, ShardEnv},
-    slot::Slot,
-    storage::{Loaded, Storage},
-    straggler::StragglerDetector,
-    timekeeper::{Judgement, Standing},
-};
+use crate::{repair::{anti_entropy::AntiEntropy, catch_up::CatchUp, gc::GarbageCollector, rebuild::Rebuilds}, bug::Bug, requests::{coordinator::{ActiveExpiry, Coordinator, FlushReclaimer, IntentFinder, PageSweep}, drain::Drain, lister::Lister}, protocol::{message::{ClusterProtocol, ProtocolLevel, Body, LayoutMessage, Message}, outbox::{Action, Event, Outbox}}, membership::{gossip::{Gossip, GossipOut, Verdict}, layout_log::LayoutRecord, straggler::StragglerDetector}, local::{hints::Hints, replica::{Context, Load, ShardEnv}}, time::{hlc::{Hlc, Now}, timekeeper::{Judgement, Standing}}, base::ids::{Epoch, MemberNumber}, placement::layout::{Layout, RoutingMap}, limits::{CELLS, SERVING_MS}, records::{slot::Slot, storage::{Loaded, Storage}}};
 use alloc::{sync::Arc, vec::Vec};
 use bytes::Bytes;
 use layouts::Layouts;
@@ -93,8 +70,8 @@ struct Machines {
     active_expiry: ActiveExpiry,
     renames: IntentFinder,
     lister: Lister,
-    expiries: crate::expiry::ExpiryGate,
-    snapshots: crate::snapshot::SnapshotService,
+    expiries: crate::requests::expiry::ExpiryGate,
+    snapshots: crate::requests::snapshot::SnapshotService,
     layouts: Layouts,
     catch_up: CatchUp,
     drain: Drain,
@@ -370,7 +347,7 @@ impl Shard {
     }
 
     /// Replaces [`ShardConfig::hints`] and [`ShardConfig::far_bytes_per_s`]. Hints beyond a lower budget are kept.
-    pub fn set_limits(&mut self, hints: crate::hints::HintBudget, far_bytes_per_s: Option<u64>) {
+    pub fn set_limits(&mut self, hints: crate::local::hints::HintBudget, far_bytes_per_s: Option<u64>) {
         self.env.set_limits(hints, far_bytes_per_s);
     }
 
@@ -484,7 +461,7 @@ impl Shard {
         effects
     }
 
-    /// Sends messages of this server's [`LayoutLog`](crate::layout_log::LayoutLog).
+    /// Sends messages of this server's [`LayoutLog`](crate::membership::layout_log::LayoutLog).
     pub fn send_layout_messages(
         &mut self,
         sends: Vec<(MemberNumber, LayoutMessage)>,

@@ -1,19 +1,7 @@
 //! What the program's publish and subscribe needs of a shard.
 
 use super::Shard;
-use crate::{
-    change::Subscriptions,
-    coordinator::proposer,
-    hlc::Now,
-    ids::MemberNumber,
-    key::{self, Database, Namespace},
-    message::Body,
-    outbox::Outbox,
-    request::{Level, Op, Request},
-    slot::Slot,
-    storage::Storage,
-    task::Members,
-};
+use crate::{changes::change::Subscriptions, requests::coordinator::proposer, time::hlc::Now, base::ids::MemberNumber, records::{key::{self, Database, Namespace}, slot::Slot, storage::Storage}, protocol::{message::Body, outbox::Outbox, request::{Level, Op, Request}, task::Members}};
 use alloc::rc::Rc;
 use bytes::Bytes;
 
@@ -43,12 +31,12 @@ impl Shard {
     /// Says what the clients of a namespace want to know.
     pub fn set_observers(
         &mut self,
-        observers: crate::events::Observers,
+        observers: crate::changes::events::Observers,
         now: Now,
         store: &mut dyn Storage,
         out: &mut Outbox,
     ) {
-        self.input(now, store, out, |_, cx| crate::replica::ObservedSlots::set(observers, cx));
+        self.input(now, store, out, |_, cx| crate::local::replica::ObservedSlots::set(observers, cx));
     }
 
     /// Lets changes count the receivers of their messages.

@@ -1,23 +1,7 @@
 //! Routes the requests of clients to the coordinator.
 
 use super::{Machines, Shard};
-use crate::{small_map::SmallMap, 
-    coordinator::{ClientRequest, Origin, is_ordered},
-    eviction::{Quota, UseTracking},
-    expiry::{ExpiryStep, Keyspace},
-    hlc::Now,
-    ids::MemberNumber,
-    key::Namespace,
-    outbox::Outbox,
-    replica::{
-        Context,
-        uses::{self, CellUses},
-    },
-    request::{Detail, Level, ListRequest, Op, ReadAnswer, Request, Ticket},
-    sizes::Sizes,
-    slot::Slot,
-    storage::Storage,
-};
+use crate::{base::{small_map::SmallMap, ids::MemberNumber}, requests::{coordinator::{ClientRequest, Origin, is_ordered}, expiry::{ExpiryStep, Keyspace}}, local::{eviction::{Quota, UseTracking}, replica::{Context, uses::{self, CellUses}}}, time::hlc::Now, records::{key::Namespace, slot::Slot, storage::Storage}, protocol::{outbox::Outbox, request::{Detail, Level, ListRequest, Op, ReadAnswer, Request, Ticket}, sizes::Sizes}};
 use alloc::{ vec::Vec};
 use bytes::Bytes;
 
@@ -32,7 +16,7 @@ impl Machines {
             };
             let origin = Origin::Client(cx.out.replies.remove(at).0);
             for request in requests {
-                if crate::key::is_namespaced(&request.key) {
+                if crate::records::key::is_namespaced(&request.key) {
                     self.coordinator.begin_ordered((origin, Detail::Full), request.slot(), request, cx);
                 } else {
                     self.coordinator.begin(origin, request, cx);
@@ -51,7 +35,7 @@ impl Machines {
 }
 
 impl Shard {
-    /// The time of an [`Action::DelayBatch`](crate::outbox::Action::DelayBatch) is over.
+    /// The time of an [`Action::DelayBatch`](crate::protocol::outbox::Action::DelayBatch) is over.
     pub fn end_batch_delays(&mut self, now: Now, store: &mut dyn Storage, out: &mut Outbox) {
         self.input(now, store, out, |machines, cx| machines.coordinator.batches().wake_queues(cx));
     }
@@ -105,7 +89,7 @@ impl Shard {
         store: &mut dyn Storage,
         out: &mut Outbox,
     ) -> Option<ReadAnswer> {
-        if crate::key::is_namespaced(key) {
+        if crate::records::key::is_namespaced(key) {
             return None;
         }
         let answer = self.input(now, store, out, |machines, cx| {
@@ -169,7 +153,7 @@ impl Shard {
     }
 
     /// Counts live keys in ranges of slots. `targets` says which member counts which ranges. Only slots of `cell` are
-    /// counted. The outcome is [`Outcome::Counted`](crate::request::Outcome::Counted).
+    /// counted. The outcome is [`Outcome::Counted`](crate::protocol::request::Outcome::Counted).
     pub fn on_count(
         &mut self,
         ticket: Ticket,
@@ -183,7 +167,7 @@ impl Shard {
     }
 
     /// A client's request for the keys of a cell of this shard. The outcome is
-    /// [`Outcome::Listed`](crate::request::Outcome::Listed).
+    /// [`Outcome::Listed`](crate::protocol::request::Outcome::Listed).
     pub fn on_list(
         &mut self,
         ticket: Ticket,

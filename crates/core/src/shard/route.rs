@@ -2,17 +2,7 @@
 //! answers that waited until the log was on disk.
 
 use super::Machines;
-use crate::{
-    hints::StoredHints,
-    ids::Lsn,
-    message::{BatchAnswer, Body, Delivered, ReadVerdict, RepairVerdict, Vote, WriteVerdict},
-    outbox::Event,
-    replica::{Context, Current, LookupResult, NotedIntents, batch, decision, refusal},
-    request::Rejected,
-    slot::Slot,
-    storage::{LoadError, Page, Probe},
-    task::{HintTask, Requester, Step, Task, Waiter},
-};
+use crate::{local::{hints::StoredHints, replica::{Context, Current, LookupResult, NotedIntents, batch, decision, refusal}}, base::ids::Lsn, protocol::{message::{BatchAnswer, Body, Delivered, ReadVerdict, RepairVerdict, Vote, WriteVerdict}, outbox::Event, request::Rejected, task::{HintTask, Requester, Step, Task, Waiter}}, records::{slot::Slot, storage::{LoadError, Page, Probe}}};
 use bytes::Bytes;
 
 impl Machines {
@@ -288,7 +278,7 @@ impl Machines {
             || self.gc.swept_page(&page, cx)
             || self.sweep.paged(&page, self.coordinator.batches(), cx)
             || self.reclaimer.paged(&page, cx)
-            || crate::replica::ObservedSlots::paged(&page, cx)
+            || crate::local::replica::ObservedSlots::paged(&page, cx)
             || self.snapshots.paged(&page, cx)
             || self.renames.paged(&page, cx)
             || cx.searched_page(&page)

@@ -1,21 +1,12 @@
 //! Routes questions about snapshots, and sends the answers that their pause has held back.
 
 use super::{Machines, Shard};
-use crate::{
-    hlc::Now,
-    ids::{Epoch, MemberNumber},
-    outbox::Outbox,
-    replica::Context,
-    request::Ticket,
-    slot::Slot,
-    snapshot::{SnapshotQuery, SnapshotService},
-    storage::Storage,
-};
+use crate::{time::hlc::Now, base::ids::{Epoch, MemberNumber}, protocol::{outbox::Outbox, request::Ticket}, local::replica::Context, records::{slot::Slot, storage::Storage}, requests::snapshot::{SnapshotQuery, SnapshotService}};
 use bytes::Bytes;
 
 impl Shard {
     /// A client's question about a snapshot of a cell of this shard. The answer is the reply of an
-    /// [`Outcome::Changed`](crate::request::Outcome::Changed).
+    /// [`Outcome::Changed`](crate::protocol::request::Outcome::Changed).
     pub fn on_snapshot(
         &mut self,
         ticket: Ticket,

@@ -1,16 +1,7 @@
 //! Numbers about a shard, for metrics.
 
 use super::{Machines, Shard};
-use crate::{small_map::SmallMap, 
-    anti_entropy::AntiEntropyStats,
-    coordinator::AttachedStats,
-    gc::GcStats,
-    hints::{HintStats, HintsFor},
-    ids::MemberNumber,
-    rebuild::RebuildStats,
-    replica::SlowPathStats,
-    slot::Slot,
-};
+use crate::{base::{small_map::SmallMap, ids::MemberNumber}, repair::{anti_entropy::AntiEntropyStats, gc::GcStats, rebuild::RebuildStats}, requests::coordinator::AttachedStats, local::{hints::{HintStats, HintsFor}, replica::SlowPathStats}, records::slot::Slot};
 
 /// Numbers about a shard, for metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -2,22 +2,11 @@
 //! are no sign of a failure.
 
 use super::Shard;
-use crate::{
-    gossip::ProtocolLevel,
-    hlc::Now,
-    ids::MemberNumber,
-    limits::LOG_STALL_MS,
-    message::{Body, StragglerMessage},
-    outbox::Outbox,
-    replica::Context,
-    slot::Slot,
-    storage::Storage,
-    straggler::StragglerDetector,
-};
+use crate::{protocol::{message::{ProtocolLevel, Body, StragglerMessage}, outbox::Outbox}, time::hlc::Now, base::ids::MemberNumber, limits::LOG_STALL_MS, local::replica::Context, records::{slot::Slot, storage::Storage}, membership::straggler::StragglerDetector};
 use alloc::vec::Vec;
 
 impl Shard {
-    /// A slot of any shard has a large change: see [`Action::LongSteps`](crate::outbox::Action::LongSteps).
+    /// A slot of any shard has a large change: see [`Action::LongSteps`](crate::protocol::outbox::Action::LongSteps).
     pub fn on_long_steps(&mut self, slot: Slot, now: Now) {
         let joint = self.record().joint_owners(slot).unwrap_or_default();
         for owner in [self.layout().owners(slot), joint].concat() {

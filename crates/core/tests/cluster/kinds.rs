@@ -1,6 +1,6 @@
 //! Selects messages by their role. Each role has several forms, and a scene that named only one would let the others pass.
 
-use clockwise_core::message::{Body, Vote};
+use clockwise_core::protocol::message::{Body, Vote};
 
 /// A new write, or the commit of a decided one.
 pub fn is_write(body: &Body) -> bool {

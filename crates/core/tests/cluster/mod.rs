@@ -13,26 +13,7 @@ mod several;
 pub use memory::Memory;
 
 use bytes::Bytes;
-use clockwise_core::{
-    bug::Bug,
-    change::{Changed, Conditions, Effect, Entry, Target},
-    flush::DatabaseSet,
-    gossip::{ClusterProtocol, ProtocolLevel},
-    hints::HintBudget,
-    hlc::{Hlc, Now},
-    ids::{Epoch, MemberNumber, NodeId},
-    key::{Databases, flush_marker},
-    layout::{Addresses, Layout, LayoutSpec, Member},
-    layout_log::LayoutRecord,
-    message::{Body, Message},
-    outbox::{Action, Event, Outbox},
-    request::{
-        Basis, Detail, FastOutcome, Level, Need, Op, Outcome, ReadAnswer, Request, Ticket, WriteAnswer,
-    },
-    shard::{Capacity, Durability, LinkState, Rmw, Shard, ShardConfig},
-    slot::Slot,
-    version::{DigestKey, Token, TokenKey},
-};
+use clockwise_core::{bug::Bug, changes::{change::{Changed, Conditions, Effect, Entry, Target}, flush::DatabaseSet}, protocol::{message::{ClusterProtocol, ProtocolLevel, Body, Message}, outbox::{Action, Event, Outbox}, request::{Basis, Detail, FastOutcome, Level, Need, Op, Outcome, ReadAnswer, Request, Ticket, WriteAnswer}}, local::hints::HintBudget, time::hlc::{Hlc, Now}, base::ids::{Epoch, MemberNumber, NodeId}, records::{key::{Databases, flush_marker}, slot::Slot, version::{DigestKey, Token, TokenKey}}, placement::layout::{Addresses, Layout, LayoutSpec, Member}, membership::layout_log::LayoutRecord, shard::{Capacity, Durability, LinkState, Rmw, Shard, ShardConfig}};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
@@ -63,7 +44,7 @@ pub struct Cluster {
     pub fast_replies: BTreeMap<Ticket, FastOutcome>,
     pub events: Vec<(MemberNumber, Event)>,
     /// The messages of publish and subscribe that have arrived, each with its receiver and its sender.
-    pub published: Vec<(u32, u32, clockwise_core::slot::Slot, Bytes)>,
+    pub published: Vec<(u32, u32, clockwise_core::records::slot::Slot, Bytes)>,
     /// The intents that servers were told to finish.
     pub renames: Vec<(u32, Bytes)>,
     /// Links that lose every message, as (from, to).
@@ -568,8 +549,8 @@ impl Cluster {
         let record = self.get(at, key, level).record;
         let version = record.plain(u64::MAX / 2)?;
         match &version.value {
-            clockwise_core::version::Value::Bytes(bytes) => Some(String::from_utf8_lossy(bytes).into_owned()),
-            clockwise_core::version::Value::Freed => None,
+            clockwise_core::records::version::Value::Bytes(bytes) => Some(String::from_utf8_lossy(bytes).into_owned()),
+            clockwise_core::records::version::Value::Freed => None,
         }
     }
 }

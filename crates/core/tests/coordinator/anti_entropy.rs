@@ -6,24 +6,9 @@ mod cost;
 use crate::cluster::kinds::is_write;
 use crate::cluster::{Cluster, level};
 use bytes::Bytes;
-use clockwise_core::{
-    anti_entropy::Exchange,
-    bug::Bug,
-    counts::HiddenCounts,
-    hlc::Hlc,
-    ids::MemberNumber,
-    limits::{BUSY_OPERATIONS, SCRUB_PAUSE_MS, SCRUB_RECORDS, SCRUB_WAITS},
-    message::{Body, Message},
-    outbox::Event,
-    request::{Basis, Op},
-    shard::LinkState,
-    slot::Slot,
-    storage::{Mutation, Storage},
-    tree,
-    version::SlotMeta,
-};
+use clockwise_core::{repair::anti_entropy::Exchange, bug::Bug, records::{counts::HiddenCounts, slot::Slot, storage::{Mutation, Storage}, tree, version::SlotMeta}, time::hlc::Hlc, base::ids::MemberNumber, limits::{BUSY_OPERATIONS, SCRUB_PAUSE_MS, SCRUB_RECORDS, SCRUB_WAITS}, protocol::{message::{Body, Message}, outbox::Event, request::{Basis, Op}}, shard::LinkState};
 
-const MAJORITY: clockwise_core::request::Level = level(2, true);
+const MAJORITY: clockwise_core::protocol::request::Level = level(2, true);
 /// Longer than it takes to compare all cells with both other servers.
 const ROUND_MS: u64 = 32 * 110 + 3_000;
 
@@ -72,7 +57,7 @@ fn trees_are_right(cluster: &Cluster) {
         let digest_key = server.shard.layout().spec().digest_key;
         let mut rebuilt = std::collections::BTreeMap::<Slot, tree::Sums>::new();
         for ((slot, key), record) in server.store.records() {
-            let record = clockwise_core::version::Record::decode(record).expect("it was encoded");
+            let record = clockwise_core::records::version::Record::decode(record).expect("it was encoded");
             let item = tree::Item::new(&digest_key, slot, &key, &record);
             let hash = tree::key_hash(&digest_key, &key);
             let depth = tree::depth(&server.store.sums(slot).unwrap_or_default());

@@ -4,14 +4,7 @@ use super::{
     cluster::{Cluster, Sent, level},
     paxos::{change, owners, rmw_reply, settle_without},
 };
-use clockwise_core::{
-    bug::Bug,
-    gossip::ProtocolLevel,
-    message::{Body, Vote},
-    request::{Basis, Level, Op, Outcome, Ticket},
-    shard::LinkState,
-    storage::Refusal,
-};
+use clockwise_core::{bug::Bug, protocol::{message::{ProtocolLevel, Body, Vote}, request::{Basis, Level, Op, Outcome, Ticket}}, shard::LinkState, records::storage::Refusal};
 
 /// Owners of the key `k` in the order in which they propose, and two servers that own no replica.
 struct Scene {

@@ -5,16 +5,7 @@ use crate::{
     gc::{COLLECTED_MS, away, back, delete, held, set},
     layout_changes::Change,
 };
-use clockwise_core::{
-    bug::Bug,
-    gossip::ProtocolLevel,
-    limits::{EXCHANGE_KEYS, REBUILD_RECORDS, REBUILD_TIMEOUT_MS},
-    message::{Body, Exchange},
-    outbox::Event,
-    slot::Slot,
-    storage::{Mutation, Refusal, Storage},
-    tree::Sum,
-};
+use clockwise_core::{bug::Bug, protocol::{message::{ProtocolLevel, Body, Exchange}, outbox::Event}, limits::{EXCHANGE_KEYS, REBUILD_RECORDS, REBUILD_TIMEOUT_MS}, records::{slot::Slot, storage::{Mutation, Refusal, Storage}, tree::Sum}};
 
 const LIST: usize = EXCHANGE_KEYS.real;
 const PAGE: usize = REBUILD_RECORDS.real;
@@ -136,7 +127,7 @@ fn tombstones_stay_while_an_older_release_runs() {
     // An older coordinator would begin rounds, so one owner that knows of it must be enough.
     for aware in 0..3 {
         cluster.speak(ProtocolLevel::CURRENT);
-        let older = clockwise_core::gossip::ClusterProtocol::exactly(ProtocolLevel::V11);
+        let older = clockwise_core::protocol::message::ClusterProtocol::exactly(ProtocolLevel::V11);
         cluster.servers[aware].shard.set_protocol(older);
         cluster.pass_with_disks(6_000);
         assert_eq!(held(&cluster), [2; 3]);

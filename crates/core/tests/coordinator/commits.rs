@@ -8,18 +8,7 @@ use super::{
     values,
 };
 use bytes::Bytes;
-use clockwise_core::{
-    bug::Bug,
-    gossip::ProtocolLevel,
-    hlc::Hlc,
-    ids::{Epoch, MemberNumber},
-    message::{Body, Exchange, Message, Watermarks},
-    request::{Basis, Level, Op, Outcome},
-    shard::LinkState,
-    slot::Slot,
-    storage::Storage,
-    version::Record,
-};
+use clockwise_core::{bug::Bug, protocol::{message::{ProtocolLevel, Body, Exchange, Message, Watermarks}, request::{Basis, Level, Op, Outcome}}, time::hlc::Hlc, base::ids::{Epoch, MemberNumber}, shard::LinkState, records::{slot::Slot, storage::Storage, version::Record}};
 
 const DELETE: Op = Op::Delete { basis: Basis::Plain };
 

@@ -4,15 +4,7 @@ use super::{
     cluster::{Cluster, layout},
     hints::{all_held, back},
 };
-use clockwise_core::{
-    bug::Bug,
-    ids::MemberNumber,
-    layout::Layout,
-    limits::RELAY_MS,
-    message::Body,
-    request::{Basis, Level, Need, Op, Outcome, Rejected},
-    slot::Slot,
-};
+use clockwise_core::{bug::Bug, base::ids::MemberNumber, placement::layout::Layout, limits::RELAY_MS, protocol::{message::Body, request::{Basis, Level, Need, Op, Outcome, Rejected}}, records::slot::Slot};
 use std::sync::Arc;
 
 const LOCAL: Level = Level { need: Need::LocalQuorum, strict: false };

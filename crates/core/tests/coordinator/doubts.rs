@@ -5,16 +5,7 @@ use super::{
     hints::{Five, SLOPPY, all_held, back, five, held, pass},
     layout, values,
 };
-use clockwise_core::{
-    bug::Bug,
-    hints::HintBudget,
-    ids::{Epoch, MemberNumber},
-    limits::{RECORD_BYTES, STRING_BYTES},
-    message::{Body, Delivered},
-    request::{Basis, Op, Outcome},
-    slot::Slot,
-    storage::Storage,
-};
+use clockwise_core::{bug::Bug, local::hints::HintBudget, base::ids::{Epoch, MemberNumber}, limits::{RECORD_BYTES, STRING_BYTES}, protocol::{message::{Body, Delivered}, request::{Basis, Op, Outcome}}, records::{slot::Slot, storage::Storage}};
 
 const ALL: [u32; 5] = [1, 2, 3, 4, 5];
 
@@ -212,7 +203,7 @@ fn an_answer_of_another_server_frees_no_hint() {
     let [(from, _, message)] = &sent[..] else { panic!("{sent:?}") };
     let Body::Deliver { op, .. } = &message.body else { panic!("{message:?}") };
     let body = Body::DeliverAck { op: *op, verdicts: vec![Delivered::Done], credit_bytes: 1 };
-    let answer = clockwise_core::message::Message { body, ..message.clone() };
+    let answer = clockwise_core::protocol::message::Message { body, ..message.clone() };
     let (holder, liar) = (*from, MemberNumber(owners[1]));
     cluster.with(holder.0, |shard, now, store, out| shard.on_message(liar, answer, now, store, out));
     assert_eq!(held(&cluster, holder.0), 1);
@@ -354,7 +345,7 @@ fn slot_meta_rises_with_the_step_that_forgets_a_record() {
         assert_eq!(all_held(&cluster), 0);
         let store = &cluster.servers[others[0] as usize - 1].store;
         let meta = store.slot_meta(Slot::of(b"k").hints()).expect("it minted there");
-        let meta = clockwise_core::version::SlotMeta::decode(meta).expect("as core wrote them");
+        let meta = clockwise_core::records::version::SlotMeta::decode(meta).expect("as core wrote them");
         assert_eq!(meta.gone, if bug == Bug::None { 1 } else { 0 });
         assert_eq!(meta.used, 1);
         owners.iter().for_each(|&owner| cluster.stop(owner));

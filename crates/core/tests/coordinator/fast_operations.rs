@@ -1,13 +1,7 @@
 //! Fast operations and batches must behave as general operations and single messages do, whatever happens while they are under way.
 
 use super::cluster::{Cluster, layout};
-use clockwise_core::{
-    bug::Bug,
-    gossip::ProtocolLevel,
-    request::{Basis, Detail, FastKind, Level, Op, Outcome},
-    shard::LinkState,
-    version::Record,
-};
+use clockwise_core::{bug::Bug, protocol::{message::ProtocolLevel, request::{Basis, Detail, FastKind, Level, Op, Outcome}}, shard::LinkState, records::version::Record};
 use std::mem::discriminant;
 
 /// Runs random requests and faults. Returns all that other servers and clients see, and how many outcomes were fast.

@@ -1,15 +1,7 @@
 //! Reads that a server answers from memory: each answer is that of the same read as a request.
 
 use super::cluster::{BLIND, Cluster, level};
-use clockwise_core::{
-    bug::Bug,
-    ids::MemberNumber,
-    limits::REPAIR_SAMPLE_READS,
-    message::Body,
-    request::{Basis, Level, Need, Op, ReadAnswer},
-    slot::Slot,
-    timekeeper::{Judgement, Standing},
-};
+use clockwise_core::{bug::Bug, base::ids::MemberNumber, limits::REPAIR_SAMPLE_READS, protocol::{message::Body, request::{Basis, Level, Need, Op, ReadAnswer}}, records::slot::Slot, time::timekeeper::{Judgement, Standing}};
 
 const ONE: Level = level(1, false);
 

@@ -2,17 +2,7 @@
 //! and all others join the write. Debug builds compare each result with that of the join.
 
 use super::cluster::{BLIND, Cluster, level};
-use clockwise_core::{
-    bug::Bug,
-    gossip::ProtocolLevel,
-    ids::{Actor, MemberNumber},
-    message::Body,
-    request::{Basis, Detail, Level, Op},
-    shard::SlowReason,
-    slot::Slot,
-    storage::{Mutation, Storage},
-    version::{Record, SlotMeta, Value},
-};
+use clockwise_core::{bug::Bug, protocol::{message::{ProtocolLevel, Body}, request::{Basis, Detail, Level, Op}}, base::ids::{Actor, MemberNumber}, shard::SlowReason, records::{slot::Slot, storage::{Mutation, Storage}, version::{Record, SlotMeta, Value}}};
 
 const TWO: Level = level(2, false);
 

@@ -1,14 +1,7 @@
 //! Full links, and servers that are behind with their work, delay requests but do not make them fail.
 
 use super::cluster::{Cluster, level};
-use clockwise_core::{
-    bug::Bug,
-    ids::MemberNumber,
-    message::{Body, Message},
-    request::{Basis, Level, Op, Outcome, Rejected, Ticket},
-    slot::Slot,
-    storage::Refusal,
-};
+use clockwise_core::{bug::Bug, base::ids::MemberNumber, protocol::{message::{Body, Message}, request::{Basis, Level, Op, Outcome, Rejected, Ticket}}, records::{slot::Slot, storage::Refusal}};
 
 fn plain(value: &'static str) -> Op {
     Op::Set { basis: Basis::Plain, value: value.into(), expires_ms: None }

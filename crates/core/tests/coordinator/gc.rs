@@ -6,14 +6,7 @@ mod large_slots;
 mod rules;
 
 use crate::cluster::{Cluster, level};
-use clockwise_core::{
-    bug::Bug,
-    limits::ROUND_SILENCE_MS,
-    request::{Basis, Level, Op, Outcome},
-    shard::LinkState,
-    slot::Slot,
-    storage::Storage,
-};
+use clockwise_core::{bug::Bug, limits::ROUND_SILENCE_MS, protocol::request::{Basis, Level, Op, Outcome}, shard::LinkState, records::{slot::Slot, storage::Storage}};
 
 const MAJORITY: Level = level(2, true);
 const ALL: Level = level(3, true);
@@ -80,7 +73,7 @@ fn what_is_deleted_everywhere_leaves_the_disk() {
     }
     // A collected key continues above the counters and times that it had.
     let after = cluster.set(1, "a", "2", Basis::Plain, ALL);
-    assert!(after.time > clockwise_core::hlc::Hlc::ZERO);
+    assert!(after.time > clockwise_core::time::hlc::Hlc::ZERO);
     assert_eq!(cluster.value(3, "a", ALL).as_deref(), Some("2"));
     assert_eq!(cluster.value(3, "b", ALL), None);
 }

@@ -4,17 +4,7 @@ use super::{
     cluster::{BLIND, Cluster, Sent, level},
     values,
 };
-use clockwise_core::{
-    bug::Bug,
-    hints::HintBudget,
-    ids::MemberNumber,
-    limits::DELIVERY_BYTES,
-    message::Body,
-    request::{Basis, Level, Need, Op, Outcome, Rejected, WriteAnswer},
-    shard::LinkState,
-    slot::Slot,
-    version::{Payload, Write},
-};
+use clockwise_core::{bug::Bug, local::hints::HintBudget, base::ids::MemberNumber, limits::DELIVERY_BYTES, protocol::{message::Body, request::{Basis, Level, Need, Op, Outcome, Rejected, WriteAnswer}}, shard::LinkState, records::{slot::Slot, version::{Payload, Write}}};
 
 pub const SLOPPY: Level = Level { need: Need::Quorum, strict: false };
 const STRICT: Level = Level { need: Need::Quorum, strict: true };

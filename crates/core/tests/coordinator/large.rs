@@ -5,14 +5,7 @@ use super::{
     cluster::{BLIND, Cluster, level},
     values,
 };
-use clockwise_core::{
-    bug::Bug,
-    gossip::ProtocolLevel,
-    limits::STRING_BYTES,
-    request::{Basis, Op, Outcome, Rejected},
-    sizes::Sizes,
-    storage::Refusal,
-};
+use clockwise_core::{bug::Bug, protocol::{message::ProtocolLevel, request::{Basis, Op, Outcome, Rejected}, sizes::Sizes}, limits::STRING_BYTES, records::storage::Refusal};
 
 fn large(byte: u8) -> String {
     String::from_utf8(vec![byte; STRING_BYTES]).expect("text")

@@ -2,18 +2,7 @@
 
 use super::cluster::{Cluster, layout, level};
 use crate::cluster::kinds::is_write;
-use clockwise_core::{
-    bug::Bug,
-    hlc::Hlc,
-    ids::MemberNumber,
-    layout::Layout,
-    layout_log::LayoutRecord,
-    message::{Body, WriteVerdict},
-    request::{Basis, Level, Need, Op, Outcome},
-    shard::LinkState,
-    slot::Slot,
-    version::Token,
-};
+use clockwise_core::{bug::Bug, time::hlc::Hlc, base::ids::MemberNumber, placement::layout::Layout, membership::layout_log::LayoutRecord, protocol::{message::{Body, WriteVerdict}, request::{Basis, Level, Need, Op, Outcome}}, shard::LinkState, records::{slot::Slot, version::Token}};
 use std::sync::Arc;
 
 pub const STRICT: Level = Level { need: Need::Quorum, strict: true };

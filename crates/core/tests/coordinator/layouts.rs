@@ -1,13 +1,7 @@
 //! Requests while the layout changes.
 
 use super::cluster::{Cluster, layout};
-use clockwise_core::{
-    bug::Bug,
-    ids::MemberNumber,
-    message::Body,
-    request::{Basis, Level, Op, Outcome},
-    slot::Slot,
-};
+use clockwise_core::{bug::Bug, base::ids::MemberNumber, protocol::{message::Body, request::{Basis, Level, Op, Outcome}}, records::slot::Slot};
 
 fn plain(value: &'static str) -> Op {
     Op::Set { basis: Basis::Plain, value: value.into(), expires_ms: None }

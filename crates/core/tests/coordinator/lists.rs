@@ -2,15 +2,7 @@
 
 use crate::cluster::{BLIND, Cluster, layout, level};
 use bytes::Bytes;
-use clockwise_core::{
-    bug::Bug,
-    key::{self, Database},
-    limits::{CELLS, LIST_KEYS, LIST_READS},
-    message::Body,
-    point::Point,
-    request::{Basis, Detail, KeyPage, Level, ListRequest, Op, Outcome, Rejected, Request, Ticket},
-    slot::Slot,
-};
+use clockwise_core::{bug::Bug, records::{key::{self, Database}, point::Point, slot::Slot}, limits::{CELLS, LIST_KEYS, LIST_READS}, protocol::{message::Body, request::{Basis, Detail, KeyPage, Level, ListRequest, Op, Outcome, Rejected, Request, Ticket}}};
 use std::collections::BTreeSet;
 
 const ALL: (Slot, Slot) = (Slot::FIRST, Slot::LAST);

@@ -44,15 +44,7 @@ mod speculative_reads;
 mod speed;
 mod transfer_limits;
 
-use clockwise_core::{
-    bug::Bug,
-    gossip::ProtocolLevel,
-    ids::MemberNumber,
-    message::Body,
-    outbox::Event,
-    request::{Basis, Level, Need, Op, Outcome, Rejected},
-    version::{Record, Value, Version, print_clock},
-};
+use clockwise_core::{bug::Bug, protocol::{message::{ProtocolLevel, Body}, outbox::Event, request::{Basis, Level, Need, Op, Outcome, Rejected}}, base::ids::MemberNumber, records::version::{Record, Value, Version, print_clock}};
 use cluster::{BLIND, Cluster, layout, level};
 
 /// The level of the scenes that `at_v2` repeats.

@@ -5,15 +5,7 @@ use super::{
     commits::{start, without_commit},
     paxos::{change, owners, rmw_reply, settle_without},
 };
-use clockwise_core::{
-    bug::Bug,
-    hlc::Hlc,
-    ids::MemberNumber,
-    message::{Body, Message, OpId, Vote},
-    request::{Basis, Level, Op, Outcome, Request},
-    shard::LinkState,
-    slot::Slot,
-};
+use clockwise_core::{bug::Bug, time::hlc::Hlc, base::ids::MemberNumber, protocol::{message::{Body, Message, OpId, Vote}, request::{Basis, Level, Op, Outcome, Request}}, shard::LinkState, records::slot::Slot};
 
 /// The record of `k` at an owner becomes unreadable.
 fn damage(cluster: &mut Cluster, at: u32) {
@@ -206,7 +198,7 @@ fn an_owner_votes_again_after_a_read_error_at_its_start() {
 
 #[test]
 fn an_owner_with_a_malformed_proposal_does_not_vote() {
-    use clockwise_core::storage::{Mutation, Storage};
+    use clockwise_core::records::storage::{Mutation, Storage};
     let outcome = increment_after_a_restart(|store| {
         let stored = store.records().into_iter().find(|((slot, _), _)| slot.keeps_hints());
         let ((slot, key), record) = stored.expect("the proposal");

@@ -6,12 +6,7 @@ use super::{
     values,
 };
 use bytes::Bytes;
-use clockwise_core::{
-    bug::Bug,
-    gossip::ProtocolLevel::{self, V9, V10},
-    request::{Basis, Op, Outcome},
-    version::{Record, RetryToken, Token, Version},
-};
+use clockwise_core::{bug::Bug, protocol::{message::ProtocolLevel::{self, V9, V10}, request::{Basis, Op, Outcome}}, records::version::{Record, RetryToken, Token, Version}};
 
 /// A key with the plain value 1, and the context of a client that has read it.
 fn start(protocol: ProtocolLevel) -> (Cluster, Token) {

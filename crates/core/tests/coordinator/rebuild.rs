@@ -3,20 +3,7 @@
 
 use crate::cluster::{BLIND, Cluster, level};
 use bytes::Bytes;
-use clockwise_core::{
-    anti_entropy::Exchange,
-    bug::Bug,
-    hlc::Hlc,
-    ids::{Actor, Dot, Epoch, MemberNumber},
-    limits::{EXCHANGE_BYTES, HEDGE_MS, REBUILD_REST_MS, REBUILD_TICK_BYTES},
-    message::{Body, ListEnd, Message, OpId, Watermarks, WriteVerdict},
-    outbox::{Event, Outbox},
-    request::{Basis, Level, Op, Outcome},
-    shard::{Capacity, LinkState},
-    slot::Slot,
-    storage::{Mutation, Storage},
-    version::{DotSet, Kind, Payload, SlotMeta, SlotState, Write},
-};
+use clockwise_core::{repair::anti_entropy::Exchange, bug::Bug, time::hlc::Hlc, base::ids::{Actor, Dot, Epoch, MemberNumber}, limits::{EXCHANGE_BYTES, HEDGE_MS, REBUILD_REST_MS, REBUILD_TICK_BYTES}, protocol::{message::{Body, ListEnd, Message, OpId, Watermarks, WriteVerdict}, outbox::{Event, Outbox}, request::{Basis, Level, Op, Outcome}}, shard::{Capacity, LinkState}, records::{slot::Slot, storage::{Mutation, Storage}, version::{DotSet, Kind, Payload, SlotMeta, SlotState, Write}}};
 
 const MAJORITY: Level = level(2, true);
 const ONE: Level = level(1, false);
@@ -465,7 +452,7 @@ fn a_slot_that_is_being_rebuilt_is_not_compared_and_sends_nothing() {
             slot: Some(slot()),
             body: Body::Exchange(ask),
         };
-        let watermarks = clockwise_core::anti_entropy::Watermarks::default();
+        let watermarks = clockwise_core::repair::anti_entropy::Watermarks::default();
         for question in [
             Exchange::Sums { session, watermarks, watch: false },
             Exchange::Keys { session, names: Vec::new(), after: None, above: None },
@@ -514,7 +501,7 @@ fn a_rebuild_ends_although_a_page_has_more_records_than_requests_may_wait() {
 }
 
 /// s1 rebuilds, and has acknowledged a write of s2, whose clock is ahead. s3 has missed that write, and begins a later one.
-fn later_write_beside_a_rebuild() -> (Cluster, clockwise_core::request::Ticket) {
+fn later_write_beside_a_rebuild() -> (Cluster, clockwise_core::protocol::request::Ticket) {
     let mut cluster = cluster(Bug::None);
     cluster.lost = Some(|to, body| to == MemberNumber(3) && matches!(body, Body::Exchange(_)));
     damaged(&mut cluster, 1);

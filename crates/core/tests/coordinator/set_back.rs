@@ -2,14 +2,7 @@
 //! comes back, and everything that a majority of the copies holds is kept.
 
 use crate::cluster::{Cluster, Memory, level};
-use clockwise_core::{
-    bug::Bug,
-    request::{Basis, Level, Op, Outcome},
-    shard::LinkState,
-    slot::Slot,
-    storage::Storage,
-    version::{SlotMeta, SlotState},
-};
+use clockwise_core::{bug::Bug, protocol::request::{Basis, Level, Op, Outcome}, shard::LinkState, records::{slot::Slot, storage::Storage, version::{SlotMeta, SlotState}}};
 
 const MAJORITY: Level = level(2, true);
 const ALL: Level = level(3, true);
@@ -116,7 +109,7 @@ fn writes_and_deletes_that_the_older_copies_alone_hold_are_kept() {
     (ahead.fence, ahead.watermark) = (closed, closed);
     let mut encoded = Vec::new();
     ahead.encode(&mut encoded);
-    third.apply(Slot::of(b"tag"), &[clockwise_core::storage::Mutation::SlotMeta(&encoded)]);
+    third.apply(Slot::of(b"tag"), &[clockwise_core::records::storage::Mutation::SlotMeta(&encoded)]);
     restore(&mut cluster, [first, second, third]);
     cluster.pass_with_disks(8_000);
     assert_eq!(set_back(&cluster), [1, 1, 0]);

@@ -2,17 +2,7 @@
 
 use crate::cluster::Cluster;
 use bytes::Bytes;
-use clockwise_core::{
-    bug::Bug,
-    gossip::{ClusterProtocol, ProtocolLevel},
-    ids::MemberNumber,
-    key::{self, Database, Namespace, POLICY},
-    limits::SNAPSHOT_IDLE_MS,
-    message::Body,
-    request::{Basis, Detail, Level, Op, Outcome, Request, Ticket},
-    slot::Slot,
-    snapshot::{SnapshotQuery, SnapshotQuestion, SnapshotReader, SnapshotRelay, SnapshotSources},
-};
+use clockwise_core::{bug::Bug, protocol::{message::{ClusterProtocol, ProtocolLevel, Body}, request::{Basis, Detail, Level, Op, Outcome, Request, Ticket}}, base::ids::MemberNumber, records::{key::{self, Database, Namespace, POLICY}, slot::Slot}, limits::SNAPSHOT_IDLE_MS, requests::snapshot::{SnapshotQuery, SnapshotQuestion, SnapshotReader, SnapshotRelay, SnapshotSources}};
 use fastrand::Rng;
 use std::{
     collections::BTreeMap,

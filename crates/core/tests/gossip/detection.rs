@@ -2,7 +2,7 @@
 //! up at once.
 
 use super::world::{Process, World};
-use clockwise_core::gossip::Verdict;
+use clockwise_core::membership::gossip::Verdict;
 
 const SIZES: [u32; 5] = [2, 3, 5, 30, 100];
 

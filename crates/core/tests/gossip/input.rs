@@ -1,14 +1,7 @@
 //! Input from outside: unknown members, forged counters and newer layouts.
 
 use super::world::World;
-use clockwise_core::{
-    gossip::{
-        Beat, GossipEntry, GossipMessage, GossipOut, GossipState, MemberProgress, MemberState, Membership,
-        Suspicion,
-    },
-    ids::{Epoch, MemberNumber},
-    limits::{GOSSIP_BYTES, HEARTBEATS},
-};
+use clockwise_core::{protocol::message::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion}, membership::gossip::{GossipOut, MemberState, Membership}, base::ids::{Epoch, MemberNumber}, limits::{GOSSIP_BYTES, HEARTBEATS}};
 use fastrand::Rng;
 
 fn beat(generation: u32, heartbeat: u64) -> Beat {

@@ -1,14 +1,7 @@
 //! Members that run an older version.
 
 use super::world::World;
-use clockwise_core::{
-    gossip::Membership,
-    ids::{Epoch, MemberNumber, NodeId},
-    layout::{Addresses, Layout, LayoutSpec, Member},
-    layout_log::LayoutRecord,
-    scale::{Resource, ResourceLoad, ScaleReport, Usage},
-    version::{DigestKey, TokenKey},
-};
+use clockwise_core::{membership::{gossip::Membership, layout_log::LayoutRecord}, base::ids::{Epoch, MemberNumber, NodeId}, placement::{layout::{Addresses, Layout, LayoutSpec, Member}, scale::{Resource, ResourceLoad, ScaleReport, Usage}}, records::version::{DigestKey, TokenKey}};
 use std::sync::Arc;
 
 #[test]

@@ -1,7 +1,7 @@
 //! Cuts in one and in both directions: verdicts follow what servers can hear, and do not flap.
 
 use super::world::{Process, World};
-use clockwise_core::gossip::Verdict;
+use clockwise_core::membership::gossip::Verdict;
 
 /// How often each verdict was given.
 fn counts(world: &World) -> (usize, usize) {

@@ -2,12 +2,7 @@
 //! every server.
 
 use super::world::{Process, Traffic, World};
-use clockwise_core::{
-    gossip::Membership,
-    ids::Epoch,
-    layout::Addresses,
-    limits::{GOSSIP_BYTES, NAME_BYTES},
-};
+use clockwise_core::{membership::gossip::Membership, base::ids::Epoch, placement::layout::Addresses, limits::{GOSSIP_BYTES, NAME_BYTES}};
 use std::collections::BTreeSet;
 
 #[test]

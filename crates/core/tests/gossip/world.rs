@@ -1,12 +1,7 @@
 //! A cluster that runs only gossip, in virtual time: with delays, losses, cuts, kills and pauses. Records what each
 //! server believes.
 
-use clockwise_core::{
-    gossip::{Beat, Gossip, GossipConfig, GossipMessage, GossipOut, MemberProgress, Membership, Verdict},
-    ids::{Epoch, MemberNumber},
-    layout::Addresses,
-    limits::{DOWN_AFTER_MS, GOSSIP_INTERVAL_MS, SILENT_MS},
-};
+use clockwise_core::{protocol::message::{Beat, GossipMessage, MemberProgress}, membership::gossip::{Gossip, GossipConfig, GossipOut, Membership, Verdict}, base::ids::{Epoch, MemberNumber}, placement::layout::Addresses, limits::{DOWN_AFTER_MS, GOSSIP_INTERVAL_MS, SILENT_MS}};
 use fastrand::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 

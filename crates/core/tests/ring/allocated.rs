@@ -4,12 +4,7 @@ use crate::{
     churn::{Churn, gains},
     cluster::{member, spec},
 };
-use clockwise_core::{
-    ids::MemberNumber,
-    layout::{Layout, LayoutError, LayoutSpec, Member, Placement, Position, RoutingMap},
-    limits::MEMBERS,
-    slot::Slot,
-};
+use clockwise_core::{base::ids::MemberNumber, placement::layout::{Layout, LayoutError, LayoutSpec, Member, Placement, Position, RoutingMap}, limits::MEMBERS, records::slot::Slot};
 use fastrand::Rng;
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
 //! Measures what the ring promises about load and movement. `docs/internals/ring.md` has a table of the results.
 
 use crate::measure::{Seed, Shape, highest, lowest, mean, measure};
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 use std::collections::BTreeSet;
 
 /// Limits for the mean load of the most loaded server, up to 30 servers and above.

@@ -1,10 +1,6 @@
 //! Small clusters for tests.
 
-use clockwise_core::{
-    ids::{Epoch, MemberNumber, NodeId},
-    layout::{Addresses, Layout, LayoutSpec, Member},
-    version::{DigestKey, TokenKey},
-};
+use clockwise_core::{base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::{Addresses, Layout, LayoutSpec, Member}, records::version::{DigestKey, TokenKey}};
 
 /// Member `index`, with number `index + 1` and its own token seed.
 pub fn member(index: u32, weight: u16, dc: &str, rack: &str) -> Member {

@@ -1,11 +1,7 @@
 //! Slots with owners of their own.
 
 use crate::cluster::{member, spec};
-use clockwise_core::{
-    ids::MemberNumber,
-    layout::{Layout, OwnerRule, Placement, SlotPin},
-    slot::Slot,
-};
+use clockwise_core::{base::ids::MemberNumber, placement::layout::{Layout, OwnerRule, Placement, SlotPin}, records::slot::Slot};
 use std::collections::BTreeMap;
 
 #[test]

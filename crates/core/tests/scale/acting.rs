@@ -1,10 +1,7 @@
 //! Who carries out a decision, and what happens when the provider does not do its part.
 
 use super::world::{Provider, TIMEOUT_MS, World};
-use clockwise_core::{
-    ids::MemberNumber,
-    scale::{Decision, Order, Stay, Tally, Trouble},
-};
+use clockwise_core::{base::ids::MemberNumber, placement::scale::{Decision, Order, Stay, Tally, Trouble}};
 
 /// A cluster that has been quiet for ten minutes, and then gets 1.6 times what three servers should bear.
 pub fn loaded(provider: Provider) -> World {
@@ -149,7 +146,7 @@ fn servers_that_the_provider_does_not_stop_are_named() {
 fn a_server_without_a_provider_only_watches() {
     let mut world = loaded(Provider::Works);
     let policy = super::model::policy(3, 6);
-    let watcher = clockwise_core::scale::Scaler::new(MemberNumber(1), policy, None, 0);
+    let watcher = clockwise_core::placement::scale::Scaler::new(MemberNumber(1), policy, None, 0);
     world.scalers = [(1, watcher)].into();
     world.run(600);
     assert!(world.orders.is_empty());

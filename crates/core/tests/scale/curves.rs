@@ -6,7 +6,7 @@
 //! that comes and goes must not move data each time.
 
 use super::model::{Change, Model, STEP_MS, policy};
-use clockwise_core::scale::Direction;
+use clockwise_core::placement::scale::Direction;
 
 const MINUTE: usize = 60_000 / STEP_MS as usize;
 

@@ -1,6 +1,6 @@
 //! The namespaces on the disks of the modelled cluster, with a planner that offers a move even if it is useless.
 
-use clockwise_core::scale::DiskFills;
+use clockwise_core::placement::scale::DiskFills;
 use std::cmp::Reverse;
 
 /// Each namespace has its size in permille of a disk, and one owner.

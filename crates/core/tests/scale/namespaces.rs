@@ -4,7 +4,7 @@ use super::{
     disks::Disks,
     world::{Provider, Say, World},
 };
-use clockwise_core::scale::{Consent, Decision, DiskFills, Order, ReliefGoal, Stay, Trouble};
+use clockwise_core::placement::scale::{Consent, Decision, DiskFills, Order, ReliefGoal, Stay, Trouble};
 
 /// Providers with and without `may-stop`.
 const SAYS: [Say; 2] = [|_, _| Some(Consent::Yes), |_, _| Some(Consent::Unknown)];

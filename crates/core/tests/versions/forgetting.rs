@@ -2,12 +2,7 @@
 
 use super::{Server, actor, dot, dots, joined, values};
 use bytes::Bytes;
-use clockwise_core::{
-    hlc::Hlc,
-    ids::Actor,
-    varint::Malformed,
-    version::{MintError, Record, SlotMeta, SlotState, Token, amnesia},
-};
+use clockwise_core::{time::hlc::Hlc, base::{ids::Actor, varint::Malformed}, records::version::{MintError, Record, SlotMeta, SlotState, Token, amnesia}};
 use std::vec::Vec;
 
 #[test]

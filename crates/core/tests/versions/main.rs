@@ -15,14 +15,8 @@ mod tokens;
 mod traces;
 
 use bytes::Bytes;
-use clockwise_core::version::{
-    DotSet, Intent, MintError, MintInput, Payload, Record, SlotMeta, Token, Value, Write, mint, print_clock,
-};
-use clockwise_core::{
-    bug::Bug,
-    hlc::Hlc,
-    ids::{Actor, Dot, Epoch, MemberNumber},
-};
+use clockwise_core::records::version::{DotSet, Intent, MintError, MintInput, Payload, Record, SlotMeta, Token, Value, Write, mint, print_clock};
+use clockwise_core::{bug::Bug, time::hlc::Hlc, base::ids::{Actor, Dot, Epoch, MemberNumber}};
 use std::{string::String, vec, vec::Vec};
 
 /// Server `member` in its first incarnation.
@@ -67,7 +61,7 @@ impl Server {
             me: self.me,
             meta: &self.meta,
             clock: Hlc(clock),
-            residue: clockwise_core::hlc::Residue::ALL,
+            residue: clockwise_core::time::hlc::Residue::ALL,
             intent,
             payload,
             epoch: Epoch(1),

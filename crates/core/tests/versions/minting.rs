@@ -2,10 +2,7 @@
 //! because the server does.
 
 use super::{Intent, Server, actor, value};
-use clockwise_core::{
-    limits::SIBLINGS,
-    version::{COUNTER_MAX, MintError, SlotMeta, Token},
-};
+use clockwise_core::{limits::SIBLINGS, records::version::{COUNTER_MAX, MintError, SlotMeta, Token}};
 
 const BLIND: Intent<'static> = Intent::Causal(&Token::EMPTY);
 

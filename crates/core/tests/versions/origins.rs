@@ -2,12 +2,7 @@
 
 use super::{Server, joined, value, values};
 use bytes::Bytes;
-use clockwise_core::{
-    hlc::Hlc,
-    ids::{Actor, Dot, Epoch},
-    slot::Slot,
-    version::{DigestKey, Kind, Payload, Record, Repeated, Retries, Token, Version, Write},
-};
+use clockwise_core::{time::hlc::Hlc, base::ids::{Actor, Dot, Epoch}, records::{slot::Slot, version::{DigestKey, Kind, Payload, Record, Repeated, Retries, Token, Version, Write}}};
 use std::{collections::BTreeSet, sync::Arc};
 
 const KEY: Bytes = Bytes::from_static(b"key");

@@ -1,7 +1,7 @@
 //! Worked examples, step by step: rules R12 and R14.
 
 use super::{Server, dot, dots, joined};
-use clockwise_core::version::Token;
+use clockwise_core::records::version::Token;
 
 /// D1 and D2 of the figure in the Dynamo paper, written by s1.
 fn d2() -> Server {
@@ -138,7 +138,7 @@ fn blind_causal_put_beside_a_plain_write_and_get_takes_the_later() {
 fn plain_get_is_the_latest_live_version() {
     let mut s1 = Server::new(1);
     s1.blind(1, 10);
-    let intent = clockwise_core::version::Intent::Causal(&Token::EMPTY);
+    let intent = clockwise_core::records::version::Intent::Causal(&Token::EMPTY);
     s1.write(intent, super::expiring(2, 1_000), 20);
     assert_eq!(s1.record.plain(999).map(|version| version.dot), Some(dot(1, 2)));
     assert_eq!(s1.record.plain(1_000).map(|version| version.dot), Some(dot(1, 1)), "hidden at its instant");

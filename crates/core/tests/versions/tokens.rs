@@ -2,12 +2,7 @@
 
 use super::{Server, actor, dot, dots};
 use bytes::Bytes;
-use clockwise_core::{
-    hlc::Hlc,
-    ids::{Actor, Dot, MemberNumber},
-    limits::TOKEN_BYTES,
-    version::{DotSet, Token, TokenError, TokenKey},
-};
+use clockwise_core::{time::hlc::Hlc, base::ids::{Actor, Dot, MemberNumber}, limits::TOKEN_BYTES, records::version::{DotSet, Token, TokenError, TokenKey}};
 use std::vec::Vec;
 
 const CLUSTER: TokenKey = TokenKey([3; 16]);

@@ -2,8 +2,8 @@
 //! after the mistake that it would catch.
 
 use super::{Server, dot, dots, expiring, joined, values};
-use clockwise_core::version::{DigestKey, Intent, Token, Value};
-use clockwise_core::{hlc::Hlc, slot::Slot};
+use clockwise_core::records::version::{DigestKey, Intent, Token, Value};
+use clockwise_core::{time::hlc::Hlc, records::slot::Slot};
 
 const NOTHING: Token = Token::EMPTY;
 

@@ -10,7 +10,7 @@ use clockwise_admin::{
     members::failures,
     view::{MemberView, ScaleView},
 };
-use clockwise_core::ids::MemberNumber;
+use clockwise_core::base::ids::MemberNumber;
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},

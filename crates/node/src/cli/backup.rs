@@ -21,7 +21,7 @@ use clockwise_admin::{
     hex::hex,
     view::Identified,
 };
-use clockwise_core::layout::Layout;
+use clockwise_core::placement::layout::Layout;
 use std::{
     path::{Path, PathBuf},
     process::ExitCode,

@@ -10,7 +10,7 @@ use clockwise_admin::{
     members::failures,
     view::{SettingSource, SettingView},
 };
-use clockwise_core::ids::MemberNumber;
+use clockwise_core::base::ids::MemberNumber;
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, process::ExitCode, time::Duration};
 

@@ -2,7 +2,7 @@
 //!
 //! The new cluster has the same members, ring positions and token keys, but its own cluster id and node ids, so that
 //! servers of one cluster never take part in the other. The copies may be from different moments: once the servers run,
-//! owners compare their slots and fetch what they are missing (`core::rebuild::set_back`). Copies that are damaged, or that
+//! owners compare their slots and fetch what they are missing (`core::repair::rebuild::set_back`). Copies that are damaged, or that
 //! may lack acknowledged writes because the layout changed between them, are refused.
 
 use super::backups::RestoreFrom;

@@ -10,7 +10,7 @@ use clockwise::settings::{ByteSize, parse_ms};
 use clockwise_admin::verify::{
     Difference, DifferenceKind, Verification, VerifyObserver, VerifyOptions, verify,
 };
-use clockwise_core::{limits::SLOTS, slot::Slot};
+use clockwise_core::{limits::SLOTS, records::slot::Slot};
 use clockwise_transfer::{Pace, Progress};
 use std::{process::ExitCode, time::Duration};
 

@@ -7,7 +7,7 @@ use super::{
 use crate::{out::CommandResult, rejoining::prepare_folder};
 use clockwise::{folder, stderr};
 use clockwise_admin::{rejoin::LostMember, view::Identified};
-use clockwise_core::ids::NodeId;
+use clockwise_core::base::ids::NodeId;
 use std::{
     fs, io, thread,
     time::{Duration, Instant},

@@ -3,7 +3,7 @@
 use crate::harness::{Cluster, run, text, wait_until};
 use clockwise::settings::WritesInPieces;
 use clockwise_admin::view::MetricGroup;
-use clockwise_core::config::Durability;
+use clockwise_core::local::config::Durability;
 use std::thread;
 
 fn cluster() -> Cluster {

@@ -2,12 +2,7 @@
 
 use super::harness::{Client, Cluster, text, wait_until};
 use bytes::Bytes;
-use clockwise_core::{
-    key::{self, Database},
-    limits::KEY_BYTES,
-    shard::Durability,
-    slot::Slot,
-};
+use clockwise_core::{records::{key::{self, Database}, slot::Slot}, limits::KEY_BYTES, shard::Durability};
 use clockwise_wire::resp::Reply;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -3,10 +3,7 @@
 use crate::harness::{Cluster, PATIENT, wait_until};
 use bytes::Bytes;
 use clockwise::server::Exit;
-use clockwise_core::{
-    request::{Level, Need, Op, Outcome, Request},
-    shard::Durability,
-};
+use clockwise_core::{protocol::request::{Level, Need, Op, Outcome, Request}, shard::Durability};
 
 #[test]
 #[ignore = "long: requests must meet the default deadline while a server stops"]
@@ -122,7 +119,7 @@ fn other_threads_reach_the_shards_through_the_handle() {
     };
     for key in ["a", "b", "c", "d", "e"] {
         let set = Op::Set {
-            basis: clockwise_core::request::Basis::Plain,
+            basis: clockwise_core::protocol::request::Basis::Plain,
             value: Bytes::from(key),
             expires_ms: None,
         };

@@ -2,11 +2,7 @@
 
 use super::harness::{Cluster, wait_until};
 use clockwise::server::Exit;
-use clockwise_core::{
-    ids::{Epoch, MemberNumber},
-    layout::{Layout, LayoutSpec},
-    layout_log::LayoutChange,
-};
+use clockwise_core::{base::ids::{Epoch, MemberNumber}, placement::layout::{Layout, LayoutSpec}, membership::layout_log::LayoutChange};
 use std::{
     sync::{
         Arc,

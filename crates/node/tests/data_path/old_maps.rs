@@ -4,7 +4,7 @@ use crate::{
     growing::three_of_four,
     harness::{Client, Cluster, text, wait_until},
 };
-use clockwise_core::{ids::Epoch, layout_log::LayoutChange, slot::Slot};
+use clockwise_core::{base::ids::Epoch, membership::layout_log::LayoutChange, records::slot::Slot};
 use clockwise_wire::resp::Reply;
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
 //! `WATCH` through real servers: `EXEC` refuses after every write that may have misled the client, and only after a write.
 
 use super::harness::{Client, Cluster, wait_until};
-use clockwise_core::config::Durability;
+use clockwise_core::local::config::Durability;
 use std::{thread, time::Duration};
 
 fn cluster() -> Cluster {

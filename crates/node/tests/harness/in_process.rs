@@ -7,12 +7,7 @@ use clockwise::{
     server::{Exit, Server, ServerHandle},
     settings::{Listen, Settings},
 };
-use clockwise_core::{
-    ids::{Epoch, MemberNumber, NodeId},
-    layout::{Addresses, Layout, LayoutSpec, Member, Placement},
-    shard::Durability,
-    version::{DigestKey, TokenKey},
-};
+use clockwise_core::{base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::{Addresses, Layout, LayoutSpec, Member, Placement}, shard::Durability, records::version::{DigestKey, TokenKey}};
 
 pub struct Cluster {
     pub servers: Vec<RunningServer>,

@@ -7,11 +7,7 @@ use crate::{
     ledger::{Content, Key, Ledger},
 };
 use bytes::Bytes;
-use clockwise_core::{
-    key::{Database, stored},
-    limits::CELLS,
-    slot::Slot,
-};
+use clockwise_core::{records::{key::{Database, stored}, slot::Slot}, limits::CELLS};
 use std::{collections::BTreeMap, time::Instant};
 
 /// A key of the ledger.

@@ -2,7 +2,7 @@
 
 use crate::harness::{HANG_GUARD, Process, TestCluster, clockwise, comes_true};
 use clockwise_admin::{Credentials, members::Members};
-use clockwise_core::{key::Namespace, slot::Slot};
+use clockwise_core::records::{key::Namespace, slot::Slot};
 use serde_json::Value;
 use std::{collections::BTreeMap, fs, net::SocketAddr, thread, time::Duration};
 

@@ -6,7 +6,7 @@ use crate::harness::{
     Client, TestCluster, add_namespace, eventually, http, namespace_client, run, text, wait_until,
 };
 use clockwise_admin::view::NamespaceView;
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 use std::{
     collections::BTreeSet,
     ops::Range,

@@ -8,7 +8,7 @@ use clockwise_admin::{
     hex::unhex,
     view::{Identified, PolicyView},
 };
-use clockwise_core::{key, layout::Layout, slot::Slot};
+use clockwise_core::{records::{key, slot::Slot}, placement::layout::Layout};
 use clockwise_wire::resp::Reply;
 use std::{fs, thread, time::Duration};
 

@@ -236,7 +236,7 @@ impl User {
             }
             "cw.snapshot" | "cw.verify" => {
                 self.check(&Args::from_slices(&[b"cw.list", b"0"]))?;
-                clockwise_core::key::Database::all().try_for_each(|database| {
+                clockwise_core::records::key::Database::all().try_for_each(|database| {
                     self.check(&Args::from_slices(&[
                         b"cw.dump",
                         b"*",

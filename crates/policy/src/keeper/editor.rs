@@ -9,7 +9,7 @@ use crate::{
     edit::{EditError, EditResult, EditStamp, Edited, PolicyEdit, too_large},
 };
 use bytes::Bytes;
-use clockwise_core::random::Random;
+use clockwise_core::base::random::Random;
 
 /// How often the owners of the key read it, in milliseconds.
 const READ_MS: u64 = 5_000;

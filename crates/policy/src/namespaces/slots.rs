@@ -1,7 +1,7 @@
 //! Chooses the slot of a new namespace, so that cells, proposers and owners get equal shares of the namespaces.
 
 use super::list::Namespaces;
-use clockwise_core::{small_map::SmallMap, ids::MemberNumber, key, layout::Layout, limits::CELLS, slot::Slot};
+use clockwise_core::{base::{small_map::SmallMap, ids::MemberNumber}, records::{key, slot::Slot}, placement::layout::Layout, limits::CELLS};
 use std::{
     collections::{ BTreeSet},
     sync::Arc,

@@ -2,13 +2,7 @@
 
 use super::{NamespaceEdit, Namespaces, SlotChooser};
 use crate::acl::{PasswordHash, Rules, User, Users};
-use clockwise_core::{
-    ids::{Epoch, MemberNumber, NodeId},
-    key::Namespace,
-    layout::{Addresses, Layout, LayoutSpec, Member, Placement},
-    slot::Slot,
-    version::{DigestKey, TokenKey},
-};
+use clockwise_core::{base::ids::{Epoch, MemberNumber, NodeId}, records::{key::Namespace, slot::Slot, version::{DigestKey, TokenKey}}, placement::layout::{Addresses, Layout, LayoutSpec, Member, Placement}};
 use std::sync::{Arc, LazyLock};
 
 static LAYOUT: LazyLock<Arc<Layout>> = LazyLock::new(|| {

@@ -4,7 +4,7 @@
 mod checker;
 mod world;
 
-use clockwise_core::ids::MemberNumber;
+use clockwise_core::base::ids::MemberNumber;
 use clockwise_policy::{
     Document, EditError, Effect, Input, Keeper, PolicyEdit, PolicyPeer, PolicyRecord, Situation,
 };

@@ -3,7 +3,7 @@
 
 use super::checker::Checker;
 use bytes::Bytes;
-use clockwise_core::ids::MemberNumber;
+use clockwise_core::base::ids::MemberNumber;
 use clockwise_policy::{
     Effect, Input, Keeper, KeyOutcome, PolicyEdit, PolicyMessage, PolicyPeer, PolicyRecord, Situation,
 };

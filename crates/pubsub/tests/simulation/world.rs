@@ -3,7 +3,7 @@
 use crate::history::{End, History, Message, Subscription};
 use bytes::Bytes;
 use clockwise_commands::{Publication, Topic};
-use clockwise_core::ids::MemberNumber;
+use clockwise_core::base::ids::MemberNumber;
 use clockwise_pubsub::{Bug, Bus, Effect, View, messages};
 use fastrand::Rng;
 

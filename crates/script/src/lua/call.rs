@@ -13,7 +13,7 @@ use clockwise_commands::{
     Call, Command, Fault, Flag, PubSubCommand, Publication, ScriptDenial, ScriptEnd, ScriptKeys,
     ScriptRefusal, ScriptState, find, limits::ChangeLimits, resolve, unsupported,
 };
-use clockwise_core::{change::View, limits::KEY_BYTES};
+use clockwise_core::{changes::change::View, limits::KEY_BYTES};
 use clockwise_policy::{Denial, User};
 use clockwise_wire::resp::{Args, Reply};
 use mlua::{BorrowedBytes, Error, Lua, MultiValue, Result, Value};

@@ -51,7 +51,7 @@ use budget::{Budget, Excess, TimeLeft, thread_cpu_time};
 use bytes::Bytes;
 use call::Running;
 use clockwise_commands::{ChangeResult, Exceeded, Fault, Script, ScriptEnd, ScriptState};
-use clockwise_core::change::View;
+use clockwise_core::changes::change::View;
 use clockwise_policy::User;
 use header::Header;
 use mlua::{
@@ -417,7 +417,7 @@ impl Interpreter {
         let keys = if script.has_names {
             list(script.names())?
         } else {
-            let key = self.lua.create_string(clockwise_core::key::name(&script.key))?;
+            let key = self.lua.create_string(clockwise_core::records::key::name(&script.key))?;
             self.lua.create_sequence_from(std::iter::repeat_n(key, script.keys as usize))?
         };
         let args = list(script.arguments())?;

@@ -5,7 +5,7 @@ use clockwise_commands::{
     Change, ChangeResult, Script, apply,
     collection::{Collection, Item, ValueType},
 };
-use clockwise_core::change::{Conditions, Effect, Entry, Target};
+use clockwise_core::changes::change::{Conditions, Effect, Entry, Target};
 use clockwise_wire::resp::{Protocol, ReplyWriter};
 use std::time::Duration;
 

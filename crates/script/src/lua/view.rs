@@ -4,7 +4,7 @@
 //! the value pass through cells instead.
 
 use bytes::Bytes;
-use clockwise_core::change::{Channel, Entry, Unavailable, View};
+use clockwise_core::changes::change::{Channel, Entry, Unavailable, View};
 use mlua::{Function, Lua, Result};
 use std::cell::{Cell, RefCell};
 

@@ -14,7 +14,7 @@ use crate::{
     STACK_BYTES,
     limits::{ABANDONED_WORKERS, KEY_TIME_US, WORKER_GRACE_MS, WORKER_LOOKUP_MS, WORKER_POLL_MS},
 };
-use clockwise_core::change::{Unavailable, View};
+use clockwise_core::changes::change::{Unavailable, View};
 use std::{
     path::{Path, PathBuf},
     sync::mpsc::{self, Receiver, RecvTimeoutError, Sender, SyncSender},

@@ -11,10 +11,7 @@ use clockwise_admin::{
     members::{Members, identify_each},
     view::Identified,
 };
-use clockwise_core::{
-    ids::{MemberNumber, NodeId},
-    scale::Resource,
-};
+use clockwise_core::{base::ids::{MemberNumber, NodeId}, placement::scale::Resource};
 
 /// What a server is to this cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -1,10 +1,6 @@
 //! The texts that describe the scaler's decisions, tasks and failures.
 
-use clockwise_core::{
-    ids::MemberNumber,
-    scale::{Decision, Direction, More, Need, Pressure, Resource, Stay, Task, Trouble},
-    slot::Slot,
-};
+use clockwise_core::{base::ids::MemberNumber, placement::scale::{Decision, Direction, More, Need, Pressure, Resource, Stay, Task, Trouble}, records::slot::Slot};
 use std::mem::{Discriminant, discriminant};
 
 /// A decision in one word.
@@ -193,7 +189,7 @@ fn measure(resource: Resource) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clockwise_core::ids::MemberNumber;
+    use clockwise_core::base::ids::MemberNumber;
 
     #[test]
     fn reasons_name_what_counts() {

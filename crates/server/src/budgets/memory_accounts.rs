@@ -2,7 +2,7 @@
 
 use crate::sync::Mutex;
 use bytes::Bytes;
-use clockwise_core::{small_map::SmallMap, key::Namespace};
+use clockwise_core::{base::small_map::SmallMap, records::key::Namespace};
 use std::{
     
     sync::{

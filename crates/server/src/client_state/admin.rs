@@ -9,7 +9,7 @@ use crate::{
     telemetry::{namespace_clients::NamespaceClients, slow_log::SlowLog},
 };
 use clockwise_admin::view::MetricsSnapshot;
-use clockwise_core::key::Namespace;
+use clockwise_core::records::key::Namespace;
 use clockwise_policy::Namespaces;
 use std::sync::{
     Arc,

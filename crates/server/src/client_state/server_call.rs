@@ -6,7 +6,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{ClientFilter, ClientKill};
-use clockwise_core::varint::{Reader, put_bytes, put_u64};
+use clockwise_core::base::varint::{Reader, put_bytes, put_u64};
 
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum ServerCall {

@@ -2,7 +2,7 @@
 
 use super::resolve::resolve;
 use crate::sync::Mutex;
-use clockwise_core::{ids::MemberNumber, layout::Addresses};
+use clockwise_core::{base::ids::MemberNumber, placement::layout::Addresses};
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 use tokio::time::sleep;
 

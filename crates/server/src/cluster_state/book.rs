@@ -11,7 +11,7 @@ use crate::{
     limits::{SEEDS, TROUBLE_BYTES},
     sync::Mutex,
 };
-use clockwise_core::{small_map::SmallMap, ids::MemberNumber, layout::Addresses, layout_log::LayoutRecord};
+use clockwise_core::{base::{small_map::SmallMap, ids::MemberNumber}, placement::layout::Addresses, membership::layout_log::LayoutRecord};
 use std::{
     collections::{ BTreeSet},
     net::{IpAddr, SocketAddr},

@@ -9,7 +9,7 @@ use crate::{
     threads::Control,
     threads::ControlQueue,
 };
-use clockwise_core::{small_map::SmallMap, gossip::ProtocolLevel, ids::MemberNumber};
+use clockwise_core::{base::{small_map::SmallMap, ids::MemberNumber}, protocol::message::ProtocolLevel};
 use clockwise_tls::peer::PeerTls;
 use std::{
     

@@ -1,5 +1,5 @@
 //! Whether this process may create writes, and which processes of others it has met: applies the rules of
-//! `core::witness` with threads and files.
+//! `core::membership::witness` with threads and files.
 
 use super::layouts::Layouts;
 use crate::{
@@ -7,11 +7,7 @@ use crate::{
     sync::{Mutex, Published},
     threads::{Control, ControlQueue, Mailboxes, ShardMessage},
 };
-use clockwise_core::{
-    hlc::{Hlc, Now},
-    ids::MemberNumber,
-    witness::{Confirmation, Doubts, Met, Process, Witness, lone_incarnation},
-};
+use clockwise_core::{time::hlc::{Hlc, Now}, base::ids::MemberNumber, membership::witness::{Confirmation, Doubts, Met, Process, Witness, lone_incarnation}};
 use std::sync::{
     Arc,
     atomic::{AtomicU64, Ordering::Relaxed},

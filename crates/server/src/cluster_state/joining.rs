@@ -5,7 +5,7 @@ use crate::{
     limits::{JOIN_AGAIN_MS, NEW_SERVERS},
     sync::Mutex,
 };
-use clockwise_core::{small_map::SmallMap, ids::NodeId, layout::Addresses, layout_log::LayoutRecord};
+use clockwise_core::{base::{small_map::SmallMap, ids::NodeId}, placement::layout::Addresses, membership::layout_log::LayoutRecord};
 use std::{
     collections::BTreeMap,
     time::{Duration, Instant},

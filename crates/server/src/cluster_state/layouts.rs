@@ -4,10 +4,7 @@ use crate::{
     sync::{Mutex, Published},
     threads::{Control, ControlQueue, Mailboxes, ShardMessage},
 };
-use clockwise_core::{small_map::SmallMap, 
-    ids::{Epoch, MemberNumber, NodeId},
-    layout_log::LayoutRecord,
-};
+use clockwise_core::{base::{small_map::SmallMap, ids::{Epoch, MemberNumber, NodeId}}, membership::layout_log::LayoutRecord};
 use std::{
     
     sync::{

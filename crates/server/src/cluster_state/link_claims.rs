@@ -5,7 +5,7 @@
 //! the other direction while the claim holds. If both servers refuse, they dial again after a random pause.
 
 use crate::{limits::HANDSHAKE_MS, sync::Mutex};
-use clockwise_core::{ids::MemberNumber, witness::Process};
+use clockwise_core::{base::ids::MemberNumber, membership::witness::Process};
 use std::collections::BTreeMap;
 
 /// A link: the peer, the shard of this server, and the shard of the peer.

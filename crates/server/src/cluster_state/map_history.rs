@@ -6,12 +6,7 @@ use crate::{
     limits::{FORMER_MAPS, MAP_SPREAD_MS},
     sync::Published,
 };
-use clockwise_core::{small_map::SmallMap, 
-    ids::{MemberNumber, NodeId},
-    layout::RoutingMap,
-    limits::SLOTS,
-    slot::Slot,
-};
+use clockwise_core::{base::{small_map::SmallMap, ids::{MemberNumber, NodeId}}, placement::layout::RoutingMap, limits::SLOTS, records::slot::Slot};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -177,7 +172,7 @@ impl MapHistory {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use clockwise_core::layout::MapRow;
+    use clockwise_core::placement::layout::MapRow;
 
     pub(crate) fn slot(number: u16) -> Slot {
         Slot::new(number).expect("a slot")

@@ -2,12 +2,7 @@
 //! it.
 
 use clockwise_admin::view::{AGAIN_SOON, GossipView};
-use clockwise_core::{
-    gossip::{ClusterProtocol, Gossip, MemberState, MemberView, ProtocolLevel},
-    ids::MemberNumber,
-    scale::ScaleReport,
-    upgrade::HeardLevels,
-};
+use clockwise_core::{protocol::message::{ClusterProtocol, ProtocolLevel}, membership::{gossip::{Gossip, MemberState, MemberView}, upgrade::HeardLevels}, base::ids::MemberNumber, placement::scale::ScaleReport};
 use std::fmt::Display;
 
 /// Names of the states, in the order of [`MemberState`].

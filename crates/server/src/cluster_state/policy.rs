@@ -6,7 +6,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_admin::view::PolicyCounts;
-use clockwise_core::{small_map::SmallMap, ids::MemberNumber, limits::SILENT_MS, request::Outcome};
+use clockwise_core::{base::{small_map::SmallMap, ids::MemberNumber}, limits::SILENT_MS, protocol::request::Outcome};
 use clockwise_policy::{ClusterPolicy, EditError, EditResult, PolicyEdit, PolicyRecord, PolicyVersion};
 use std::{
     

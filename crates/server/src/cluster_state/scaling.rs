@@ -7,7 +7,7 @@ use crate::{
     threads::{Control, ControlQueue},
 };
 use clockwise_admin::view::{ScaleEvent, ScaleView};
-use clockwise_core::scale::{ResourceLoad, ScaleReport};
+use clockwise_core::placement::scale::{ResourceLoad, ScaleReport};
 use std::{
     collections::VecDeque,
     sync::atomic::{AtomicBool, Ordering::Relaxed},

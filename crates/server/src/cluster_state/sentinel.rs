@@ -2,11 +2,7 @@
 
 use crate::sync::{Mutex, Published};
 use bytes::Bytes;
-use clockwise_core::{small_map::SmallMap, 
-    ids::{MemberNumber, NodeId},
-    key::Namespace,
-    slot::Slot,
-};
+use clockwise_core::{base::{small_map::SmallMap, ids::{MemberNumber, NodeId}}, records::{key::Namespace, slot::Slot}};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,

@@ -5,10 +5,7 @@
 //! their maps again and again.
 
 use crate::limits::MAP_RETURN_MS;
-use clockwise_core::{small_map::SmallMap, 
-    ids::{Epoch, MemberNumber},
-    layout::{Layout, RoutingMap},
-};
+use clockwise_core::{base::{small_map::SmallMap, ids::{Epoch, MemberNumber}}, placement::layout::{Layout, RoutingMap}};
 use std::{
     
     sync::Arc,
@@ -139,11 +136,7 @@ impl Topology {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clockwise_core::{
-        ids::NodeId,
-        layout::{Addresses, LayoutSpec, Member},
-        version::{DigestKey, TokenKey},
-    };
+    use clockwise_core::{base::ids::NodeId, placement::layout::{Addresses, LayoutSpec, Member}, records::version::{DigestKey, TokenKey}};
 
     fn layout() -> Arc<Layout> {
         let members = (1..=3).map(|number| Member {

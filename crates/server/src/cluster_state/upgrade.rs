@@ -1,12 +1,8 @@
-//! Runs the [upgrade](clockwise_core::upgrade) of this server, and tells all threads what it allows.
+//! Runs the [upgrade](clockwise_core::membership::upgrade) of this server, and tells all threads what it allows.
 
 use super::membership::MembershipView;
 use crate::{sync::Mutex, threads::Control, threads::ControlQueue};
-use clockwise_core::{
-    bug::Bug,
-    gossip::ProtocolLevel,
-    upgrade::{FormatVersion, Upgrade},
-};
+use clockwise_core::{bug::Bug, protocol::message::ProtocolLevel, membership::upgrade::{FormatVersion, Upgrade}};
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering::Relaxed};
 
 /// The state of the upgrade, as all threads see it.

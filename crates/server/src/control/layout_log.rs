@@ -6,11 +6,7 @@ use crate::{
     threads::ShardMessage,
 };
 use bytes::Bytes;
-use clockwise_core::{
-    bug::Bug,
-    ids::{Epoch, MemberNumber},
-    layout_log::{LayoutChange, LayoutLog, LayoutLogOut, LayoutMessage, LayoutRecord, Vote},
-};
+use clockwise_core::{bug::Bug, base::ids::{Epoch, MemberNumber}, membership::layout_log::{LayoutChange, LayoutLog, LayoutLogOut, LayoutMessage, LayoutRecord, Vote}};
 use clockwise_policy::PolicyRecord;
 use std::{
     io,

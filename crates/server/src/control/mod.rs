@@ -15,9 +15,7 @@ use crate::{
 };
 use backup::Backups;
 use bytes::Bytes;
-use clockwise_core::{
-    hlc::Hlc, layout::Layout, layout_log::LayoutRecord, limits::HLC_RESERVE_MS, outbox::Forgets,
-};
+use clockwise_core::{time::hlc::Hlc, placement::layout::Layout, membership::layout_log::LayoutRecord, limits::HLC_RESERVE_MS, protocol::outbox::Forgets};
 use clockwise_store::is_full_or_read_only;
 use heap::HeapTrimmer;
 use layout_log::LayoutLogHost;

@@ -5,12 +5,7 @@ use crate::{
     threads::{InstallError, Proposal},
 };
 use clockwise_commands::LayoutCommand;
-use clockwise_core::{
-    gossip::ProtocolLevel,
-    ids::MemberNumber,
-    layout::{Layout, Placement},
-    layout_log::LayoutChange,
-};
+use clockwise_core::{protocol::message::ProtocolLevel, base::ids::MemberNumber, placement::layout::{Layout, Placement}, membership::layout_log::LayoutChange};
 use std::io;
 
 impl Proposal {

@@ -16,7 +16,7 @@ use crate::{
     shared::Shared,
     threads::{LogMessage, LogQueue, ShardMessage},
 };
-use clockwise_core::{ids::Lsn, shard::Durability};
+use clockwise_core::{base::ids::Lsn, shard::Durability};
 use clockwise_store::{Log, LogError};
 use std::{
     io,

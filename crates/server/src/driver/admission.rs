@@ -17,7 +17,7 @@ use crate::{
     },
     threads::{ConnectionId, ExternalRequest},
 };
-use clockwise_core::{ids::MemberNumber, limits::OPERATIONS, slot::Slot};
+use clockwise_core::{base::ids::MemberNumber, limits::OPERATIONS, records::slot::Slot};
 use std::{collections::VecDeque, sync::atomic::Ordering::Relaxed};
 
 /// The admission state of a connection's next write.

@@ -12,18 +12,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::Publication;
-use clockwise_core::{small_map::SmallMap, 
-    change::{Channel, Subscriptions},
-    events::{EventFlags, Observers},
-    gossip::ProtocolLevel,
-    hlc::Now,
-    ids::MemberNumber,
-    key::Namespace,
-    outbox::Outbox,
-    shard::Shard,
-    storage::Storage,
-    varint::Reader,
-};
+use clockwise_core::{base::{small_map::SmallMap, ids::MemberNumber, varint::Reader}, changes::{change::{Channel, Subscriptions}, events::{EventFlags, Observers}}, protocol::{message::ProtocolLevel, outbox::Outbox}, time::hlc::Now, records::{key::Namespace, storage::Storage}, shard::Shard};
 use clockwise_pubsub::{Bus, Effect, View, messages};
 use std::{
     cell::{Cell, RefCell},
@@ -42,7 +31,7 @@ enum Waiter {
 pub(super) enum BusInput {
     Request(BusRequest),
     Frame(MemberNumber, Bytes),
-    /// See [`Action::Publish`](clockwise_core::outbox::Action::Publish).
+    /// See [`Action::Publish`](clockwise_core::protocol::outbox::Action::Publish).
     Decided(Bytes),
 }
 

@@ -9,7 +9,7 @@ use crate::{
     threads::{BusRequest, Publishers, ShardMessage},
 };
 use bytes::Bytes;
-use clockwise_core::{ids::MemberNumber, key::Namespace, slot::Slot, varint::Reader};
+use clockwise_core::{base::{ids::MemberNumber, varint::Reader}, records::{key::Namespace, slot::Slot}};
 use clockwise_pubsub::retransmit::Control;
 
 impl Driver {

@@ -2,12 +2,7 @@
 
 use super::Driver;
 use crate::threads::{Control, ShardMessage};
-use clockwise_core::{
-    ids::MemberNumber,
-    message::{Body, Message},
-    outbox::{Action, Event, Send},
-    request::{Outcome, Rejected},
-};
+use clockwise_core::{base::ids::MemberNumber, protocol::{message::{Body, Message}, outbox::{Action, Event, Send}, request::{Outcome, Rejected}}};
 use std::task::{Context, Poll};
 
 impl Driver {

@@ -7,7 +7,7 @@ use crate::{
     telemetry::{cpu_time, metrics::Gauges},
     threads::{LogMessage, ShardMessage},
 };
-use clockwise_core::{ids::Lsn, shard::Durability, storage::Loaded, upgrade::FormatVersion};
+use clockwise_core::{base::ids::Lsn, shard::Durability, records::storage::Loaded, membership::upgrade::FormatVersion};
 use clockwise_store::{Flushed, Job, JobDone, checkpoint::Part};
 use std::{
     io,

@@ -6,7 +6,7 @@
 use super::{Driver, Requester, WriteIntent, admission::Waiter};
 use crate::threads::ExternalRequest;
 use clockwise_commands::Metric;
-use clockwise_core::request::{Detail, Op, Outcome, Rejected};
+use clockwise_core::protocol::request::{Detail, Op, Outcome, Rejected};
 use tokio::sync::oneshot;
 
 /// What is kept of an [`ExternalRequest`] until its outcome is known.

@@ -1,12 +1,7 @@
 //! Fences the keys of removed and replaced namespaces: an owner ignores requests for them from a server that may not know of the removal.
 //! Once a majority of the owners does so, such a server can neither read the keys nor acknowledge a write.
 
-use clockwise_core::{small_map::SmallMap, 
-    ids::MemberNumber,
-    key,
-    message::{Body, Message},
-    slot::Slot,
-};
+use clockwise_core::{base::{small_map::SmallMap, ids::MemberNumber}, records::{key, slot::Slot}, protocol::message::{Body, Message}};
 use clockwise_policy::PolicyVersion;
 use std::collections::BTreeMap;
 
@@ -62,7 +57,7 @@ fn may_use_namespace(message: &Message) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clockwise_core::{ids::Epoch, message::OpId};
+    use clockwise_core::{base::ids::Epoch, protocol::message::OpId};
 
     #[test]
     fn only_a_peer_that_may_lack_the_removal_is_stopped() {

@@ -3,15 +3,7 @@
 use super::{Driver, settings::shard_limits};
 use crate::telemetry::cpu_time;
 use bytes::Bytes;
-use clockwise_core::{
-    bug::Bug,
-    change::{Changed, Conditions, Target},
-    gossip::ProtocolLevel,
-    ids::MemberNumber,
-    layout_log::LayoutRecord,
-    shard::{LinkState, Shard, ShardConfig},
-    slot::Slot,
-};
+use clockwise_core::{bug::Bug, changes::change::{Changed, Conditions, Target}, protocol::message::ProtocolLevel, base::ids::MemberNumber, membership::layout_log::LayoutRecord, shard::{LinkState, Shard, ShardConfig}, records::slot::Slot};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -21,7 +13,7 @@ fn apply(change: &Bytes, target: Target<'_>, conditions: Conditions) -> Changed 
     clockwise_script::begin_in(conditions.wall_ms);
     // A queued change may run on an input of another keyspace.
     cpu_time::work_for_key(target.key);
-    let began = clockwise_core::key::is_namespaced(target.key).then(Instant::now);
+    let began = clockwise_core::records::key::is_namespaced(target.key).then(Instant::now);
     let changed = clockwise_commands::apply(change, target, conditions, clockwise_script::run);
     began.into_iter().for_each(|began| target.others.note_time(began.elapsed().as_micros() as u64));
     changed

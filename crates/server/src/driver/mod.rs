@@ -39,12 +39,7 @@ use crate::{
     threads::{Crossing, ShardMessage},
 };
 use admission::AdmissionControl;
-use clockwise_core::{
-    ids::{Epoch, MemberNumber},
-    outbox::Outbox,
-    shard::Shard,
-    slot::Slot,
-};
+use clockwise_core::{base::ids::{Epoch, MemberNumber}, protocol::outbox::Outbox, shard::Shard, records::slot::Slot};
 use clockwise_store::Engine;
 use engine::EngineWork;
 use requests::OpenRequest;

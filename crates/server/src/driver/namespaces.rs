@@ -7,13 +7,7 @@ use crate::{
     telemetry::{cpu_time, namespace_clients::Total},
 };
 use clockwise_commands::{Change, ChangeResult, Topic};
-use clockwise_core::{
-    eviction::{Eviction, Quota, UseScope, UseTracking},
-    key::{Databases, Namespace},
-    limits::CELLS,
-    slot::Slot,
-    storage::Storage,
-};
+use clockwise_core::{local::eviction::{Eviction, Quota, UseScope, UseTracking}, records::{key::{Databases, Namespace}, slot::Slot, storage::Storage}, limits::CELLS};
 use clockwise_policy::{NamespaceEntry, Namespaces};
 use std::{mem::replace, sync::Arc};
 use tokio::task::{JoinHandle, spawn_local};

@@ -9,17 +9,7 @@ use crate::{
     threads::{Crossed, Crossing, ShardMessage},
 };
 use bytes::Bytes;
-use clockwise_core::{
-    gossip::{Gossip, GossipOut, ProtocolLevel},
-    ids::MemberNumber,
-    key::Namespace,
-    message::{Body, BodyRef, LayoutMessage, Message, MessageRef},
-    outbox::Send,
-    request::{Outcome, Rejected},
-    shard::LinkState,
-    slot::Slot,
-    timekeeper::Judgement,
-};
+use clockwise_core::{membership::gossip::{Gossip, GossipOut}, protocol::{message::{ProtocolLevel, Body, BodyRef, LayoutMessage, Message, MessageRef}, outbox::Send, request::{Outcome, Rejected}}, base::ids::MemberNumber, records::{key::Namespace, slot::Slot}, shard::LinkState, time::timekeeper::Judgement};
 use clockwise_wire::limits::PUBSUB_MESSAGE_BYTES;
 
 impl Driver {
@@ -90,7 +80,7 @@ impl Driver {
         self.metrics.messages_in.one();
         let (most_bytes, now_ms) = (self.shared.client_memory.most / 2, self.reading.now.mono_ms);
         if let Body::Forward { op, request } = &message.body
-            && (request.op.is_decided() || clockwise_core::key::is_namespaced(&request.key))
+            && (request.op.is_decided() || clockwise_core::records::key::is_namespaced(&request.key))
             && !self.shared.forwarded.admit((from, message.slot, *op), bytes, most_bytes, now_ms)
         {
             let body =

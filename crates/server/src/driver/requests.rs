@@ -8,16 +8,7 @@ use crate::{
     threads::{ConnectionId, CountTargets, Seq, ShardMessage},
 };
 use bytes::Bytes;
-use clockwise_core::{
-    limits::OPERATIONS,
-    request::{
-        AttemptKind, Detail, FastOutcome, Level, ListRequest, Op, Outcome, ReadAnswer, Rejected, Request,
-        Ticket,
-    },
-    sizes::Sizes,
-    slot::Slot,
-    snapshot::SnapshotQuery,
-};
+use clockwise_core::{limits::OPERATIONS, protocol::{request::{AttemptKind, Detail, FastOutcome, Level, ListRequest, Op, Outcome, ReadAnswer, Rejected, Request, Ticket}, sizes::Sizes}, records::slot::Slot, requests::snapshot::SnapshotQuery};
 use std::sync::Arc;
 
 /// Names one request of a client's command.

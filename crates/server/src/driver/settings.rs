@@ -2,7 +2,7 @@
 
 use super::Driver;
 use crate::settings::{Eviction, RunTimeValues};
-use clockwise_core::hints::HintBudget;
+use clockwise_core::local::hints::HintBudget;
 
 /// The budget for hints for all servers together, as a multiple of the budget for one.
 const HINT_TARGETS: u64 = 4;

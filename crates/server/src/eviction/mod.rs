@@ -7,7 +7,7 @@
 //! | file | owns |
 //! |---|---|
 //! | `space` | whether space is short, and which cell is next |
-//! | `turn` | reading, deleting and merging. [`clockwise_core::eviction`] decides which keys go |
+//! | `turn` | reading, deleting and merging. [`clockwise_core::local::eviction`] decides which keys go |
 //! | `reader` | the records of a cell |
 //! | `pace` | backpressure on clients |
 //! | `shards` | requests to the shards |
@@ -24,11 +24,7 @@ use crate::{
     shared::Shared,
     threads::ShardMessage,
 };
-use clockwise_core::{
-    eviction::{Blocked, Rank},
-    gossip::ProtocolLevel,
-    limits::CELLS,
-};
+use clockwise_core::{local::eviction::{Blocked, Rank}, protocol::message::ProtocolLevel, limits::CELLS};
 use clockwise_store::Disk;
 use shards::{Interrupted, ShardAccess};
 use space::{DiskUse, Remedy, Round};

@@ -3,7 +3,7 @@
 use super::shards::{Interrupted, ShardAccess};
 use crate::threads::{copy_reads::CopyState, eviction::EvictionRequest};
 use bytes::Bytes;
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 use clockwise_store::{Scan, ScanRange, Scanned};
 use std::{
     sync::mpsc::channel,

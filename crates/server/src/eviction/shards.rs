@@ -13,7 +13,7 @@ use crate::{
         eviction::{EvictionRequest, ShardUsage},
     },
 };
-use clockwise_core::{key::namespace_of, slot::Slot};
+use clockwise_core::records::{key::namespace_of, slot::Slot};
 use clockwise_store::Disk;
 use std::{
     sync::mpsc::{Receiver, RecvTimeoutError, channel},

@@ -1,6 +1,6 @@
 //! Decides from the use of the disk whether a server must evict, and in which cell.
 
-use clockwise_core::eviction::Blocked;
+use clockwise_core::local::eviction::Blocked;
 use clockwise_store::CellSize;
 
 /// The margin above the reserve is as large as the reserve, but between these parts of the room for data.

@@ -6,15 +6,7 @@ use super::{
 };
 use crate::{settings::Eviction, threads::eviction::EvictionRequest, version_view::value_bytes};
 use bytes::Bytes;
-use clockwise_core::{
-    bug::Bug,
-    eviction::{Blocked, Census, Order, Rank, UseOrder, fresh_from},
-    hlc::Hlc,
-    request::{Op, Outcome, Request},
-    shard::CellUses,
-    slot::Slot,
-    version::Record,
-};
+use clockwise_core::{bug::Bug, local::eviction::{Blocked, Census, Order, Rank, UseOrder, fresh_from}, time::hlc::Hlc, protocol::request::{Op, Outcome, Request}, shard::CellUses, records::{slot::Slot, version::Record}};
 use clockwise_store::{CellSize, Scanned, SlotBytes};
 use std::{
     collections::VecDeque,

@@ -2,12 +2,7 @@
 //! Without this record, servers that have all moved since the layout was created would not find each other after all of
 //! them have restarted.
 
-use clockwise_core::{small_map::SmallMap, 
-    ids::MemberNumber,
-    layout::Addresses,
-    limits::{MEMBERS, NAME_BYTES},
-    varint::{Malformed, Reader, put_bytes, put_u64},
-};
+use clockwise_core::{base::{small_map::SmallMap, ids::MemberNumber, varint::{Malformed, Reader, put_bytes, put_u64}}, placement::layout::Addresses, limits::{MEMBERS, NAME_BYTES}};
 
 /// First byte of the stored form.
 const FORMAT: u8 = 1;

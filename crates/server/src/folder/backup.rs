@@ -2,15 +2,7 @@
 
 use super::{BootError, IDENTITY, LAYOUT, Problem, check, format, layout_record, policy};
 use bytes::Bytes;
-use clockwise_core::{
-    identity::Identity,
-    ids::Epoch,
-    layout::{Layout, Member},
-    layout_log::LayoutRecord,
-    limits::CELLS,
-    slot::Slot,
-    version::{SlotMeta, SlotState},
-};
+use clockwise_core::{membership::{identity::Identity, layout_log::LayoutRecord}, base::ids::Epoch, placement::layout::{Layout, Member}, limits::CELLS, records::{slot::Slot, version::{SlotMeta, SlotState}}};
 use clockwise_policy::PolicyRecord;
 use clockwise_store::{RealDisk, check::CheckReport, manifest, meta};
 use std::{

@@ -7,13 +7,7 @@ use super::{
     error::unread,
     format, layout_record, policy,
 };
-use clockwise_core::{
-    identity::Identity,
-    ids::{Epoch, NodeId},
-    layout::Layout,
-    layout_log::{LayoutRecord, Vote},
-    witness::Witness,
-};
+use clockwise_core::{membership::{identity::Identity, layout_log::{LayoutRecord, Vote}, witness::Witness}, base::ids::{Epoch, NodeId}, placement::layout::Layout};
 use clockwise_policy::PolicyRecord;
 use clockwise_store::{
     Disk, MetaError, SlotRange,

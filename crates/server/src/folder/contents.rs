@@ -2,7 +2,7 @@
 //! show damage, but not that a whole file was replaced by one of another backup.
 
 use bytes::Bytes;
-use clockwise_core::varint::{Malformed, Reader, put_bytes, put_u64};
+use clockwise_core::base::varint::{Malformed, Reader, put_bytes, put_u64};
 use clockwise_store::{Disk, limits::COPY_BYTES};
 use sha2::{Digest, Sha256};
 use std::{collections::BTreeMap, io};

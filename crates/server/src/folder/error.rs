@@ -1,6 +1,6 @@
 //! The reasons why a server does not start on a folder. Their texts say what to do.
 
-use clockwise_core::ids::NodeId;
+use clockwise_core::base::ids::NodeId;
 use std::{
     fmt, io,
     path::{Path, PathBuf},

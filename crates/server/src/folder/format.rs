@@ -1,7 +1,7 @@
 //! The record `format`: it distinguishes a data folder from other folders, and one version of the format from the next.
 
 use super::{BootError, Problem};
-pub use clockwise_core::upgrade::FormatVersion;
+pub use clockwise_core::membership::upgrade::FormatVersion;
 use clockwise_store::{Disk, MetaError, meta, spare, table};
 use std::{io, path::Path};
 

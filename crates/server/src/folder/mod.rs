@@ -2,7 +2,7 @@
 //!
 //! Everything that this module returns is already durable: a new incarnation, a reservation of the clock, a layout. The
 //! engine's files beside these records belong to `store`. A folder may be moved while no server runs on it. A copy must
-//! not run beside the original. This module cannot detect that, but the other servers do (`core::witness`).
+//! not run beside the original. This module cannot detect that, but the other servers do (`core::membership::witness`).
 
 mod addresses;
 mod backup;
@@ -29,15 +29,7 @@ pub use rejoin::{may_rejoin, rejoin};
 
 use crate::settings::Settings;
 use bytes::Bytes;
-use clockwise_core::{
-    bug::Bug,
-    hlc::{Hlc, Now},
-    identity::Identity,
-    ids::{Epoch, NodeId},
-    layout::Layout,
-    layout_log::LayoutRecord,
-    witness::Witness,
-};
+use clockwise_core::{bug::Bug, time::hlc::{Hlc, Now}, membership::{identity::Identity, layout_log::LayoutRecord, witness::Witness}, base::ids::{Epoch, NodeId}, placement::layout::Layout};
 use clockwise_policy::PolicyRecord;
 use clockwise_store::{Disk, MetaError, RealDisk, is_full_or_read_only, meta, spare};
 use std::{

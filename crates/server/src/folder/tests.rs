@@ -2,14 +2,7 @@
 
 use super::{BootError, Folder, Problem};
 use crate::settings::Settings;
-use clockwise_core::{
-    hlc::Hlc,
-    identity::Identity,
-    ids::{Epoch, MemberNumber, NodeId},
-    layout::{Addresses, Layout, LayoutSpec, Member},
-    layout_log::LayoutRecord,
-    version::{DigestKey, TokenKey},
-};
+use clockwise_core::{time::hlc::Hlc, membership::{identity::Identity, layout_log::LayoutRecord}, base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::{Addresses, Layout, LayoutSpec, Member}, records::version::{DigestKey, TokenKey}};
 use std::{fs, path::Path, sync::Arc, thread::sleep, time::Duration};
 
 fn settings(path: &Path) -> Settings {

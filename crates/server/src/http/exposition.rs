@@ -1,6 +1,6 @@
 //! Metrics as text: OpenMetrics, or the older format of Prometheus.
 
-use clockwise_core::small_sort::SmallSort;
+use clockwise_core::base::small_sort::SmallSort;
 use std::fmt::{self, Write};
 
 /// Media type of OpenMetrics.

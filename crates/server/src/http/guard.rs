@@ -11,7 +11,7 @@ use axum::{
     http::{HeaderMap, HeaderValue, StatusCode, Uri, header, request::Parts},
     response::{IntoResponse, Response},
 };
-use clockwise_core::key::Namespace;
+use clockwise_core::records::key::Namespace;
 use clockwise_policy::User;
 use clockwise_wire::resp::Args;
 use serde::Serialize;

@@ -41,10 +41,7 @@ pub(crate) use metrics::families;
 
 use crate::settings::Settings;
 pub use crate::shared::RequestDefaults;
-use clockwise_core::{
-    layout::Layout,
-    request::{Outcome, Request},
-};
+use clockwise_core::{placement::layout::Layout, protocol::request::{Outcome, Request}};
 use clockwise_policy::{ClusterPolicy, Denial, User, Users};
 use std::{net::SocketAddr, os::fd::RawFd, pin::Pin, sync::Arc};
 

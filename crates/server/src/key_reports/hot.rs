@@ -12,7 +12,7 @@ use crate::{
 };
 use clockwise_admin::view::{HotKeyView, HotKeysView, KeyName};
 use clockwise_commands::KeyQuery;
-use clockwise_core::key::Database;
+use clockwise_core::records::key::Database;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, time::Duration};
 

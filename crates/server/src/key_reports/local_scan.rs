@@ -17,14 +17,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_admin::view::FoundKeyView;
 use clockwise_commands::{KeyReport, collection::ValueType};
-use clockwise_core::{
-    key::{self, Database, StoredKey},
-    layout::Layout,
-    slot::Slot,
-    storage::{Page, PageEnd},
-    tree::key_hash,
-    version::Record,
-};
+use clockwise_core::{records::{key::{self, Database, StoredKey}, slot::Slot, storage::{Page, PageEnd}, tree::key_hash, version::Record}, placement::layout::Layout};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},

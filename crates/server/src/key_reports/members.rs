@@ -3,7 +3,7 @@
 use super::{answer, json, question::Question};
 use crate::shared::{Shared, connect_to_member};
 use clockwise_admin::{client::Client, error::Error, view::Unanswered};
-use clockwise_core::{small_map::SmallMap, ids::MemberNumber, layout::Layout};
+use clockwise_core::{base::{small_map::SmallMap, ids::MemberNumber}, placement::layout::Layout};
 use serde::de::DeserializeOwned;
 use std::{ sync::Arc, thread, time::Duration};
 

@@ -20,11 +20,7 @@ use crate::{access::namespaces::may_list, shared::Shared};
 use bytes::Bytes;
 use clockwise_admin::view::{KeyName, PlacedKey};
 use clockwise_commands::{KeyQuery, KeyReport};
-use clockwise_core::{
-    key::{self, Database},
-    layout::Layout,
-    slot::Slot,
-};
+use clockwise_core::{records::{key::{self, Database}, slot::Slot}, placement::layout::Layout};
 use clockwise_policy::User;
 use members::MemberClients;
 use question::Question;

@@ -4,10 +4,7 @@ use super::prefixes::Grouping;
 use crate::access::namespaces::may_enter;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clockwise_commands::{KeyQuery, KeyReport};
-use clockwise_core::{
-    key::{Database, Namespace, StoredKey},
-    limits::KEY_BYTES,
-};
+use clockwise_core::{records::key::{Database, Namespace, StoredKey}, limits::KEY_BYTES};
 use clockwise_policy::{KeyAccess, User};
 use clockwise_wire::glob::Pattern;
 use serde::{Deserialize, Serialize};
@@ -159,12 +156,12 @@ mod tests {
             ["cart:7", "cart:8", "user:7"].map(|name| filter.allows(name.as_bytes())),
             [true, false, false]
         );
-        let stored = |database| clockwise_core::key::stored(Database::new(database).unwrap(), "a".into());
+        let stored = |database| clockwise_core::records::key::stored(Database::new(database).unwrap(), "a".into());
         assert_eq!(
             [0, 1, 2].map(|database| filter.client_key(&stored(database)).is_some()),
             [true, false, true]
         );
-        assert_eq!(filter.client_key(clockwise_core::key::POLICY), None);
+        assert_eq!(filter.client_key(clockwise_core::records::key::POLICY), None);
 
         let caller = User::from_line(b"user other ~user:*").unwrap();
         let filter = question.filter(Some(Arc::new(caller))).unwrap();

@@ -13,7 +13,7 @@ use super::{
 };
 use clockwise_admin::view::{FoundKeyView, FoundKeysView};
 use clockwise_commands::{KeyCursor, KeyQuery, KeyReport};
-use clockwise_core::{ids::MemberNumber, limits::SLOTS, slot::Slot};
+use clockwise_core::{base::ids::MemberNumber, limits::SLOTS, records::slot::Slot};
 use std::{
     collections::BTreeMap,
     time::{Duration, Instant},

@@ -18,16 +18,7 @@ use bytes::Bytes;
 use clockwise_admin::verify::protocol::{
     self, CopyAnswer, CopyQuestion, HashedPage, HashedRecord, HashedValue, PageReach, RawKey, Unreadable,
 };
-use clockwise_core::{
-    flush::FlushMarker,
-    key::{self, StoredKey},
-    layout::Layout,
-    pages::PageId,
-    slot::Slot,
-    storage::{Page, PageEnd, PageLimit},
-    varint::Malformed,
-    version::{Record, Version},
-};
+use clockwise_core::{changes::{flush::FlushMarker, pages::PageId}, records::{key::{self, StoredKey}, slot::Slot, storage::{Page, PageEnd, PageLimit}, version::{Record, Version}}, placement::layout::Layout, base::varint::Malformed};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 use std::{

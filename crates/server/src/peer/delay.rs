@@ -10,7 +10,7 @@ use crate::{
     transport::Transport,
 };
 use bytes::{Buf, BytesMut};
-use clockwise_core::ids::MemberNumber;
+use clockwise_core::base::ids::MemberNumber;
 use std::{
     collections::VecDeque,
     io,

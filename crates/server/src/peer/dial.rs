@@ -26,7 +26,7 @@ use crate::{
     },
     shared::Shared,
 };
-use clockwise_core::ids::{Epoch, MemberNumber};
+use clockwise_core::base::ids::{Epoch, MemberNumber};
 use clockwise_wire::peer::cluster_tag;
 use std::{
     collections::BTreeSet,

@@ -13,12 +13,7 @@ use crate::{
     driver::DriverRef,
     transport::{Output, WriteResult},
 };
-use clockwise_core::{small_map::SmallMap, 
-    gossip::ProtocolLevel,
-    ids::MemberNumber,
-    message::{Body, Message},
-    shard::LinkState,
-};
+use clockwise_core::{base::{small_map::SmallMap, ids::MemberNumber}, protocol::message::{ProtocolLevel, Body, Message}, shard::LinkState};
 use clockwise_wire::peer::batchable;
 use std::{
     cell::{RefCell, RefMut},

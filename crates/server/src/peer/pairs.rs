@@ -16,7 +16,7 @@
 //! share at least these.
 
 use crate::limits::LINKS;
-use clockwise_core::{limits::CELLS, slot::Slot};
+use clockwise_core::{limits::CELLS, records::slot::Slot};
 
 /// How the links between two servers are arranged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -14,7 +14,7 @@ use crate::{
     transport::{Output, Transport},
 };
 use bytes::BytesMut;
-use clockwise_core::{ids::MemberNumber, message::Message};
+use clockwise_core::{base::ids::MemberNumber, protocol::message::Message};
 use clockwise_wire::{
     error::WireError,
     peer::{Batch, Frame, FrameParser, Reassembly, SecretProofs},

@@ -14,7 +14,7 @@ use crate::{
     driver::Driver,
     limits::SECRET_GRACE_MS,
 };
-use clockwise_core::ids::MemberNumber;
+use clockwise_core::base::ids::MemberNumber;
 use clockwise_wire::peer::{SecretProofs, Side};
 
 /// What the two ends of a link have proven to each other.
@@ -128,7 +128,7 @@ pub(crate) fn check_links(links: &mut Links, driver: &mut Driver, dirty: &mut Ve
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clockwise_core::{ids::NodeId, layout::Addresses, witness::Process};
+    use clockwise_core::{base::ids::NodeId, placement::layout::Addresses, membership::witness::Process};
     use clockwise_wire::peer::{Hello, LinkPurpose, Transcript};
 
     fn secrets(generation: u64, main: &str, extra: Option<&str>) -> SecretSet {

@@ -6,7 +6,7 @@ use clockwise_admin::{
     members::Answers,
     view::{ChangeView, EventKind},
 };
-use clockwise_core::{small_sort::SmallSort, layout_log::LayoutRecord};
+use clockwise_core::{base::small_sort::SmallSort, membership::layout_log::LayoutRecord};
 use serde_json::{Value, json};
 
 pub(crate) fn change(snapshot: &Snapshot) -> Value {

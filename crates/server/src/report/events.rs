@@ -1,6 +1,6 @@
 //! `/v1/events`: the events that the servers remember, each once.
 
-use clockwise_core::small_sort::SmallSort;
+use clockwise_core::base::small_sort::SmallSort;
 use super::Snapshot;
 use crate::limits::HISTORY_EVENTS;
 use clockwise_admin::view::{EventKind, EventView};

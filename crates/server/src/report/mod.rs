@@ -31,7 +31,7 @@ use clockwise_admin::{
     error::Result,
     view::{NamespaceUsage, NamespaceView},
 };
-use clockwise_core::key::Namespace;
+use clockwise_core::records::key::Namespace;
 use clockwise_policy::{Role, User};
 use clockwise_wire::resp::Reply;
 use serde_json::{Value, json};

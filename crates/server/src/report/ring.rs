@@ -3,7 +3,7 @@
 use super::{Snapshot, servers};
 use crate::status::SlotHealth;
 use clockwise_admin::survey::Surveyed;
-use clockwise_core::{ids::MemberNumber, layout_log::LayoutRecord, slot::Slot};
+use clockwise_core::{base::ids::MemberNumber, membership::layout_log::LayoutRecord, records::slot::Slot};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

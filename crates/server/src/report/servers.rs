@@ -10,7 +10,7 @@ use clockwise_admin::{
     survey::{Survey, Surveyed},
     view::{MemberView, MetricGroup, StatusView},
 };
-use clockwise_core::layout::Layout;
+use clockwise_core::placement::layout::Layout;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

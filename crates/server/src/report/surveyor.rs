@@ -15,7 +15,7 @@ use clockwise_admin::{
     survey::{StatusReply, Survey, Surveyed, everyone, status_of},
     view::{ChangeView, HistoryView, Identified, MemberView, StatusView},
 };
-use clockwise_core::layout_log::LayoutRecord;
+use clockwise_core::membership::layout_log::LayoutRecord;
 use clockwise_policy::ClusterPolicy;
 use serde_json::Value;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};

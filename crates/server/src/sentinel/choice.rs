@@ -4,7 +4,7 @@ use super::{
     announcement::{Announcement, ITEMS, Nomination, Nominations},
     reach::Majority,
 };
-use clockwise_core::{small_map::SmallMap, ids::{Epoch, MemberNumber}};
+use clockwise_core::base::{small_map::SmallMap, ids::{Epoch, MemberNumber}};
 use std::collections::BTreeMap;
 
 /// How long a master that still answers may seem unfit, in milliseconds. Its next announcement may be on the way. Also the least

@@ -4,7 +4,7 @@
 
 use super::announcement::{Announcement, Nominations};
 use bytes::Bytes;
-use clockwise_core::{small_map::SmallMap, ids::MemberNumber};
+use clockwise_core::base::{small_map::SmallMap, ids::MemberNumber};
 
 /// Time between two repeats, in milliseconds.
 const REPEAT_MS: u64 = 1_000;

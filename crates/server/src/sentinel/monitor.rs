@@ -14,7 +14,7 @@ use crate::{
     status::health,
     threads::ShardMessage,
 };
-use clockwise_core::{ids::MemberNumber, key::Namespace, layout_log::LayoutRecord};
+use clockwise_core::{base::ids::MemberNumber, records::key::Namespace, membership::layout_log::LayoutRecord};
 use clockwise_policy::Namespaces;
 use clockwise_wire::namespace::SHARDED_NAME;
 use std::{collections::BTreeSet, sync::Arc};

@@ -1,6 +1,6 @@
 //! Of which keyspaces this server reaches a majority, and since when.
 
-use clockwise_core::{small_map::SmallMap, ids::MemberNumber, key::Namespace, layout_log::LayoutRecord, slot::Slot};
+use clockwise_core::{base::{small_map::SmallMap, ids::MemberNumber}, records::{key::Namespace, slot::Slot}, membership::layout_log::LayoutRecord};
 
 /// A server is cut off when it has lacked a majority for this long, in milliseconds.
 const CUT_OFF_MS: u64 = 2_000;

@@ -12,13 +12,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_admin::view::{MetricsSnapshot, ScaleView, StatusView};
-use clockwise_core::{
-    ids::MemberNumber,
-    layout::Layout,
-    layout_log::LayoutChange,
-    request::{Outcome, Rejected, Request},
-    scale::View,
-};
+use clockwise_core::{base::ids::MemberNumber, placement::{layout::Layout, scale::View}, membership::layout_log::LayoutChange, protocol::request::{Outcome, Rejected, Request}};
 use std::{sync::Arc, thread::Thread, time::Duration};
 use tokio::sync::oneshot;
 
@@ -142,7 +136,7 @@ impl ServerHandle {
     }
 
     /// The current policy of automatic scaling. `None`: scaling is off.
-    pub(crate) fn scale_policy(&self) -> Option<clockwise_core::scale::Policy> {
+    pub(crate) fn scale_policy(&self) -> Option<clockwise_core::placement::scale::Policy> {
         self.shared.run_time.current().values.autoscale()
     }
 

@@ -1,12 +1,7 @@
 //! What automatic scaling sees of the cluster.
 
 use crate::shared::Shared;
-use clockwise_core::{
-    ids::MemberNumber,
-    layout::{Layout, Member},
-    layout_log::LayoutRecord,
-    scale::{ScaledServer, View},
-};
+use clockwise_core::{base::ids::MemberNumber, placement::{layout::{Layout, Member}, scale::{ScaledServer, View}}, membership::layout_log::LayoutRecord};
 use std::collections::BTreeSet;
 
 /// The cluster as this server sees it, and this server's number. `None` while this server is not a member.

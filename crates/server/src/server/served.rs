@@ -15,10 +15,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{ChangeResult, Failure};
-use clockwise_core::{
-    layout::Layout,
-    request::{Outcome, Request},
-};
+use clockwise_core::{placement::layout::Layout, protocol::request::{Outcome, Request}};
 use clockwise_policy::{ClusterPolicy, Denial, User, Users};
 use clockwise_wire::resp::Reply;
 use std::{
@@ -172,7 +169,7 @@ impl KeyService for ServerHandle {
         memory: Option<ResourceGuard>,
     ) -> BoxFuture<'_, Outcome> {
         Box::pin(async move {
-            let namespace = clockwise_core::key::namespace_of(&request.key);
+            let namespace = clockwise_core::records::key::namespace_of(&request.key);
             let outcome = self.submit(request, deadline_ms, memory).await;
             if let Some(namespace) = namespace {
                 self.shared.admin.namespace_clients.count_request(namespace, error_of(&outcome).as_deref());

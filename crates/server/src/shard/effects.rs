@@ -13,7 +13,7 @@ use crate::{
     threads::ConnectionId,
     transport::{Output, WriteResult},
 };
-use clockwise_core::ids::MemberNumber;
+use clockwise_core::base::ids::MemberNumber;
 use clockwise_kernel::BATCH_CALLS;
 use smallvec::SmallVec;
 use std::{future::poll_fn, rc::Rc, task::Poll};

@@ -26,7 +26,7 @@ use crate::{
     threads::ConnectionId,
     transport::Ring,
 };
-use clockwise_core::ids::MemberNumber;
+use clockwise_core::base::ids::MemberNumber;
 use clockwise_store::Engine;
 use gossip::GossipHost;
 use std::{

@@ -1,10 +1,7 @@
 //! Which features the protocol level of the cluster allows.
 
 use super::Shared;
-use clockwise_core::{
-    gossip::{ClusterProtocol, ProtocolLevel},
-    sizes::Sizes,
-};
+use clockwise_core::protocol::{message::{ClusterProtocol, ProtocolLevel}, sizes::Sizes};
 
 impl Shared {
     /// Whether other databases than 0, and the policy, may be used. The error is the reply to a client.
@@ -25,7 +22,7 @@ impl Shared {
         self.membership().protocol().limited_to(self.upgrade.own_level())
     }
 
-    /// Whether the [large sizes](clockwise_core::sizes) apply.
+    /// Whether the [large sizes](clockwise_core::protocol::sizes) apply.
     pub(crate) fn has_large_sizes(&self) -> bool {
         self.protocol().at_most >= ProtocolLevel::V10
     }

@@ -6,7 +6,7 @@ use crate::{
     telemetry::condition::Condition,
     threads::{Control, ShardMessage},
 };
-use clockwise_core::{ids::MemberNumber, layout::Addresses, timekeeper::Standing};
+use clockwise_core::{base::ids::MemberNumber, placement::layout::Addresses, time::timekeeper::Standing};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Shared {

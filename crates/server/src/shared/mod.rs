@@ -31,13 +31,7 @@ use crate::{
     },
 };
 use clockwise_commands::Failure;
-use clockwise_core::{
-    ids::{MemberNumber, NodeId},
-    layout::Layout,
-    layout_log::LayoutRecord,
-    request::Rejected,
-    witness::{Process, Witness},
-};
+use clockwise_core::{base::ids::{MemberNumber, NodeId}, placement::layout::Layout, membership::{layout_log::LayoutRecord, witness::{Process, Witness}}, protocol::request::Rejected};
 use clockwise_store::Options;
 use std::{
     os::fd::RawFd,

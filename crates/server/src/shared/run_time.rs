@@ -12,7 +12,7 @@ use crate::{
     },
     sync::Mutex,
 };
-use clockwise_core::request::{Level, Need};
+use clockwise_core::protocol::request::{Level, Need};
 use std::sync::{
     Arc,
     atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},

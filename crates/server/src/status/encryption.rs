@@ -1,6 +1,6 @@
 //! The status of encryption between servers, and of a rotation of the cluster secret.
 
-use clockwise_core::small_sort::SmallSort;
+use clockwise_core::base::small_sort::SmallSort;
 use crate::shared::Shared;
 use clockwise_admin::view::{EncryptionView, LinksView};
 

@@ -8,13 +8,7 @@ use crate::{
     telemetry::condition::Condition,
 };
 use clockwise_admin::{tolerance::missing_copies, view::HealthView};
-use clockwise_core::{
-    hlc::Hlc,
-    ids::MemberNumber,
-    limits::{LONG_STEP_MS, SLOTS},
-    request::Need,
-    timekeeper::Standing,
-};
+use clockwise_core::{time::{hlc::Hlc, timekeeper::Standing}, base::ids::MemberNumber, limits::{LONG_STEP_MS, SLOTS}, protocol::request::Need};
 
 /// The most members that one reason names.
 const NAMED: usize = 5;

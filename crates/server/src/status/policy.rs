@@ -2,7 +2,7 @@
 
 use crate::shared::Shared;
 use clockwise_admin::view::{NamespaceView, PolicyChangeView, PolicyMemberView, PolicyView};
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 use std::collections::BTreeMap;
 
 /// The version of each member's copy, and the last changes.

@@ -1,7 +1,7 @@
 //! What keeps a running server from serving as an owner. It fits into one number, which gossip carries:
 //! `docs/internals/formats/peer.md` has the bits.
 
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 
 /// What a server reports about its ability to serve.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

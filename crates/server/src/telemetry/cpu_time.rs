@@ -5,7 +5,7 @@
 //! changes through a plain function.
 
 use crate::process::{monotonic_ns, thread_cpu_ns};
-use clockwise_core::{small_map::SmallMap, key::{self, Namespace}};
+use clockwise_core::{base::small_map::SmallMap, records::key::{self, Namespace}};
 use std::{
     cell::{Cell, RefCell},
     

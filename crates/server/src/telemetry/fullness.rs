@@ -1,6 +1,6 @@
 //! Whether a namespace is full. Its size alone does not tell: large values are refused well below the limit, and a cache works at it.
 
-use clockwise_core::eviction::Eviction;
+use clockwise_core::local::eviction::Eviction;
 
 /// How long a refused write counts, in milliseconds.
 const REFUSAL_MS: u64 = 60_000;

@@ -11,7 +11,7 @@ use clockwise_admin::{
     view::{Durations, EventKind, EventView, HistogramSnapshot, HistoryView, SampleView},
 };
 use clockwise_commands::{Access, Metric};
-use clockwise_core::{gossip::Verdict, hlc::Now, ids::MemberNumber, layout_log::LayoutRecord, slot::Slot};
+use clockwise_core::{membership::{gossip::Verdict, layout_log::LayoutRecord}, time::hlc::Now, base::ids::MemberNumber, records::slot::Slot};
 use std::collections::VecDeque;
 
 /// One cause may fail the transfers of thousands of slots. So there is at most one such event in this time.

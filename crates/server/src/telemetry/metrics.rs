@@ -16,7 +16,7 @@ pub(super) use traffic::error_code;
 use crate::sync::Mutex;
 use clockwise_admin::view::Numbers;
 use clockwise_commands::{Access, Metric as CommandMetric, Weakening};
-use clockwise_core::outbox::Event;
+use clockwise_core::protocol::outbox::Event;
 use clockwise_store::{LogStats, RecoveryReport};
 use counter::{Counter, Histogram};
 use std::sync::{

@@ -8,7 +8,7 @@ use crate::{
     sync::Mutex,
 };
 use clockwise_commands::{Metric, SlowLogCommand};
-use clockwise_core::{small_sort::SmallSort, small_map::SmallMap, key::Namespace};
+use clockwise_core::{base::{small_sort::SmallSort, small_map::SmallMap}, records::key::Namespace};
 use clockwise_policy::Namespaces;
 use clockwise_wire::resp::ReplyWriter;
 use std::{
@@ -102,7 +102,7 @@ impl SlowLog {
     fn add(&self, metric: Metric, key: &[u8], took_us: u64, (namespace, remote, client): SlowClient<'_>) {
         let mut arguments = vec![metric.label().as_bytes().to_vec()];
         if !key.is_empty() {
-            arguments.push(shortened(clockwise_core::key::name(key)));
+            arguments.push(shortened(clockwise_core::records::key::name(key)));
         }
         let (ended_s, client) = (wall_ms() / 1000, client.to_vec());
         let mut command = SlowCommand { number: 0, ended_s, took_us, arguments, remote, client };

@@ -3,7 +3,7 @@
 use super::{fullness::Fullness, namespace_clients::ClientTotals};
 use crate::sync::Mutex;
 use clockwise_admin::view::NamespaceUsage;
-use clockwise_core::{small_map::SmallMap, eviction::Eviction, ids::MemberNumber, key::Namespace};
+use clockwise_core::{base::{small_map::SmallMap, ids::MemberNumber}, local::eviction::Eviction, records::key::Namespace};
 use clockwise_policy::{NamespaceEntry, Namespaces};
 use std::collections::{ VecDeque};
 

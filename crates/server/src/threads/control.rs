@@ -9,9 +9,7 @@ use super::{
 use crate::folder::KnownAddresses;
 use bytes::Bytes;
 use clockwise_commands::LayoutCommand;
-use clockwise_core::{
-    hlc::Hlc, ids::MemberNumber, layout_log::LayoutChange, message::LayoutMessage, outbox::Forgets,
-};
+use clockwise_core::{time::hlc::Hlc, base::ids::MemberNumber, membership::layout_log::LayoutChange, protocol::{message::LayoutMessage, outbox::Forgets}};
 use std::{
     io,
     sync::{

@@ -2,12 +2,7 @@
 
 use bytes::Bytes;
 use clockwise_admin::verify::protocol::Unreadable;
-use clockwise_core::{
-    hlc::Hlc,
-    key::Database,
-    slot::Slot,
-    storage::{Page, PageLimit},
-};
+use clockwise_core::{time::hlc::Hlc, records::{key::Database, slot::Slot, storage::{Page, PageLimit}}};
 use std::sync::{Arc, mpsc::Sender};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 

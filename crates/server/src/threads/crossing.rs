@@ -5,7 +5,7 @@
 //! slows down its sender. No message is dropped. Only tasks that read from peers wait, never a shard.
 
 use crate::limits::CROSSING_BYTES;
-use clockwise_core::{ids::MemberNumber, message::Message};
+use clockwise_core::{base::ids::MemberNumber, protocol::message::Message};
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use tokio::sync::Notify;
 

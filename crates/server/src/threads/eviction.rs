@@ -2,12 +2,7 @@
 
 use crate::{settings::Eviction, sync::Mutex};
 use bytes::Bytes;
-use clockwise_core::{
-    eviction::Blocked,
-    request::{Outcome, Request},
-    shard::CellUses,
-    slot::Slot,
-};
+use clockwise_core::{local::eviction::Blocked, protocol::request::{Outcome, Request}, shard::CellUses, records::slot::Slot};
 use clockwise_store::{CellSize, EngineStats, Scan, ScanRange, SlotBytes};
 use std::{
     sync::{

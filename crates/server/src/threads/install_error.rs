@@ -1,6 +1,6 @@
 //! The refusal of a layout.
 
-use clockwise_core::layout::LayoutError;
+use clockwise_core::placement::layout::LayoutError;
 use std::io;
 
 /// Why a layout is not installed.

@@ -5,7 +5,7 @@ use crate::{
     limits::{LOG_BACKLOG_BYTES, LOG_SLOW_BYTES},
     sync::Mutex,
 };
-use clockwise_core::ids::Lsn;
+use clockwise_core::base::ids::Lsn;
 use clockwise_store::{Log, LogBatch, TryWrite};
 use std::{
     fmt,

@@ -9,17 +9,7 @@ use super::{
 use crate::transport::Detached;
 use bytes::{Bytes, BytesMut};
 use clockwise_commands::{ClientFilter, ClientKill, Ending, FlushScope, Runner, Weakening};
-use clockwise_core::{
-    gossip::Verdict,
-    hlc::Hlc,
-    ids::{Epoch, MemberNumber},
-    key::Namespace,
-    layout_log::LayoutRecord,
-    message::LayoutMessage,
-    request::{Detail, FastOutcome, ListRequest, Outcome, Request, Ticket},
-    slot::Slot,
-    timekeeper::Judgement,
-};
+use clockwise_core::{membership::{gossip::Verdict, layout_log::LayoutRecord}, time::{hlc::Hlc, timekeeper::Judgement}, base::ids::{Epoch, MemberNumber}, records::{key::Namespace, slot::Slot}, protocol::{message::LayoutMessage, request::{Detail, FastOutcome, ListRequest, Outcome, Request, Ticket}}};
 use clockwise_store::{Flushed, JobDone};
 use std::{any::Any, sync::Arc};
 use tokio::sync::oneshot;
@@ -36,7 +26,7 @@ pub(crate) enum ShardMessage {
     /// A client of another shard lists keys of a cell of this shard.
     List { from: u16, ticket: Ticket, request: ListRequest },
     /// A client of another shard asks about a snapshot of a cell of this shard.
-    Snapshot { from: u16, ticket: Ticket, query: Box<clockwise_core::snapshot::SnapshotQuery> },
+    Snapshot { from: u16, ticket: Ticket, query: Box<clockwise_core::requests::snapshot::SnapshotQuery> },
     /// The answer to a request of this shard.
     Reply { ticket: Ticket, outcome: Outcome },
     /// A thread that is not a shard asks for a key of this shard.
@@ -52,9 +42,9 @@ pub(crate) enum ShardMessage {
     /// An operator declares a slot, or all slots, complete.
     ForceComplete(Option<Arc<[Slot]>>),
     /// The log is durable up to this position.
-    Durable(clockwise_core::ids::Lsn),
+    Durable(clockwise_core::base::ids::Lsn),
     /// The log is written to the operating system up to this position.
-    Written(clockwise_core::ids::Lsn),
+    Written(clockwise_core::base::ids::Lsn),
     /// The commit log has begun a new segment to get rid of deleted data. The shard must flush its memtables, so that
     /// the old segments can be removed.
     Flush,

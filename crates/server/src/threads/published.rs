@@ -3,7 +3,7 @@
 use super::reply_place::{ConnectionId, Seq};
 use bytes::Bytes;
 use clockwise_commands::{Publication, Topic};
-use clockwise_core::key::Namespace;
+use clockwise_core::records::key::Namespace;
 use std::sync::atomic::AtomicUsize;
 
 /// The `PUBLISH` commands that wait for a batch.

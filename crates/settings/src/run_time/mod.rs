@@ -17,7 +17,7 @@ pub use resolve::{Effective, Texts};
 pub(super) use value::Value;
 
 use super::{OwnValues, RUN_TIME_ROWS, RunTimeValues};
-use clockwise_core::scale::Policy;
+use clockwise_core::placement::scale::Policy;
 
 /// One run-time setting.
 #[derive(Debug)]

@@ -4,7 +4,7 @@ use crate::{
     ByteSize, DiskReserve, Eviction, compression_text, need_text, parse_compression, parse_level, parse_ms,
     syntax::{Millis, Name, OrAuto, OrNone, Percent, Size, parse_number, parse_percent, parse_size},
 };
-use clockwise_core::request::Level;
+use clockwise_core::protocol::request::Level;
 use clockwise_store::Compression;
 
 /// A syntax that a run-time setting can have. `parse` reads both kinds of text.

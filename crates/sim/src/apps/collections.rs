@@ -8,7 +8,7 @@ use clockwise_commands::{
     Change, ChangeResult,
     collection::{Collection, Item, ValueType},
 };
-use clockwise_core::change::Entry;
+use clockwise_core::changes::change::Entry;
 use clockwise_wire::resp::{Args, Reply};
 
 const FIELD: &[u8] = b"f";

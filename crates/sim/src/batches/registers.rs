@@ -2,7 +2,7 @@
 
 use super::history::{Access, KeyIndex, Register, SIDE};
 use bytes::{Buf, BufMut, Bytes};
-use clockwise_core::change::{Changed, Conditions, Effect, Entry, Target, Unavailable};
+use clockwise_core::changes::change::{Changed, Conditions, Effect, Entry, Target, Unavailable};
 use std::collections::BTreeMap;
 
 /// The first byte of such a change. No change of the crate `commands` begins with it.

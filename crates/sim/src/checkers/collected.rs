@@ -2,7 +2,7 @@
 
 use super::Case;
 use crate::history::OwnerCopy;
-use clockwise_core::tree;
+use clockwise_core::records::tree;
 
 pub fn check(case: &Case<'_>, found: &mut Vec<String>) {
     let Some(last) = case.last else { return };

@@ -3,11 +3,7 @@
 
 use super::Case;
 use crate::history::{OwnerCopy, Seen};
-use clockwise_core::{
-    hlc::Hlc,
-    tree,
-    version::{Record, Value},
-};
+use clockwise_core::{time::hlc::Hlc, records::{tree, version::{Record, Value}}};
 
 pub fn check(case: &Case<'_>, found: &mut Vec<String>) {
     let Some(last) = case.last else { return };

@@ -18,7 +18,7 @@ mod strict_causal;
 mod unread;
 
 use crate::history::{Class, End, Final, History, Operation, Seen, What, Writing};
-use clockwise_core::hlc::Hlc;
+use clockwise_core::time::hlc::Hlc;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A promise that was broken.

@@ -7,8 +7,8 @@ use clockwise_commands::{
     Environment, ExecStep, Execution, Failure, LaneId, Lanes, PipelineOrder, RunState, RunThread, Runner,
     Source, Watched, WriteNumber,
 };
-use clockwise_core::request::{AttemptKind, ListRequest, Op, Outcome, Request};
-use clockwise_core::slot::Slot;
+use clockwise_core::protocol::request::{AttemptKind, ListRequest, Op, Outcome, Request};
+use clockwise_core::records::slot::Slot;
 use clockwise_wire::resp::{Args, Reply};
 use fastrand::Rng;
 use std::{
@@ -352,7 +352,7 @@ impl SimConnection {
             Command::Steps(clockwise_commands::Steps::Pop(mut pop))
                 if self.env.database.namespace().is_some()
                     && pop.keys().len() > 1
-                    && self.env.level >= clockwise_core::gossip::ProtocolLevel::V11 =>
+                    && self.env.level >= clockwise_core::protocol::message::ProtocolLevel::V11 =>
             {
                 pop.join_slots();
                 let runner = Runner::of_turn(&pop, 0, self.environment());

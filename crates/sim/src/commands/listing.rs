@@ -3,10 +3,7 @@
 use clockwise_commands::{
     Cursor, Environment, KeyFilter, KeySelection, KeyspaceCommand, Permits, Runner, ScanGoal,
 };
-use clockwise_core::{
-    key::{Database, Databases},
-    slot::Slot,
-};
+use clockwise_core::records::{key::{Database, Databases}, slot::Slot};
 use clockwise_wire::glob::Pattern;
 
 #[derive(Debug)]

@@ -25,12 +25,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::Environment;
-use clockwise_core::{
-    key::{Database, Namespace},
-    limits::SLOTS,
-    request::Level,
-    slot::Slot,
-};
+use clockwise_core::{records::{key::{Database, Namespace}, slot::Slot}, limits::SLOTS, protocol::request::Level};
 use clockwise_wire::resp::Reply;
 use fastrand::Rng;
 use history::{CLOSED, SentCommand, TrialHistory};
@@ -193,7 +188,7 @@ impl CommandClients {
         while open.process_number.is_some() && open.process_number == view.process_number {
             for (name, request) in open.connection.advance(view.wall_ms) {
                 self.number += 1;
-                let operation = clockwise_core::request::Ticket(self.number)
+                let operation = clockwise_core::protocol::request::Ticket(self.number)
                     .with_attempt(open.connection.attempt_of(name))
                     .0;
                 self.requests.insert(operation, (id, name));

@@ -3,13 +3,7 @@
 
 use crate::server::SimServer;
 use bytes::Bytes;
-use clockwise_core::{
-    eviction::{Census, Eviction, Order, Rank},
-    request::Request,
-    shard::Rmw,
-    slot::Slot,
-    version::Record,
-};
+use clockwise_core::{local::eviction::{Census, Eviction, Order, Rank}, protocol::request::Request, shard::Rmw, records::{slot::Slot, version::Record}};
 use clockwise_store::SlotBytes;
 
 /// What a turn does next.

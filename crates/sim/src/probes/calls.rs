@@ -9,11 +9,7 @@ use crate::{
     world::{FIRST_PROBE_TICKET, World},
 };
 use clockwise_commands::Environment;
-use clockwise_core::{
-    key::{Database, Namespace},
-    request::{Level, Outcome, Ticket},
-    slot::Slot,
-};
+use clockwise_core::{records::{key::{Database, Namespace}, slot::Slot}, protocol::request::{Level, Outcome, Ticket}};
 use clockwise_wire::resp::Reply;
 use fastrand::Rng;
 use std::{collections::BTreeMap, mem::take};

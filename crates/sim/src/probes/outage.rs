@@ -6,7 +6,7 @@ use crate::{
     server::{ProcessState, Stop},
     world::World,
 };
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 use fastrand::Rng;
 
 /// What has failed. Servers are indices.

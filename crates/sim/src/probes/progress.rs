@@ -13,12 +13,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::Change;
-use clockwise_core::{
-    key::Namespace,
-    limits::{DEFAULT_TIMEOUT_MS, DOWN_AFTER_MS, LARGE_EXTENSION_MS},
-    request::{Level, Op, Outcome, Request},
-    slot::Slot,
-};
+use clockwise_core::{records::{key::Namespace, slot::Slot}, limits::{DEFAULT_TIMEOUT_MS, DOWN_AFTER_MS, LARGE_EXTENSION_MS}, protocol::request::{Level, Op, Outcome, Request}};
 use fastrand::Rng;
 
 /// The kinds of commands. `@` stands for the hash tag.

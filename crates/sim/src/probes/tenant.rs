@@ -12,15 +12,7 @@ use crate::{
     world::World,
 };
 use bytes::Bytes;
-use clockwise_core::{
-    eviction::{Eviction, Quota},
-    key::{self, Namespace},
-    limits::DEFAULT_TIMEOUT_MS,
-    request::{Level, Need, Op, Outcome, Request, Ticket},
-    slot::Slot,
-    snapshot::{SnapshotQuery, SnapshotQuestion, SnapshotReader, SnapshotRelay, SnapshotSources},
-    storage::Storage,
-};
+use clockwise_core::{local::eviction::{Eviction, Quota}, records::{key::{self, Namespace}, slot::Slot, storage::Storage}, limits::DEFAULT_TIMEOUT_MS, protocol::request::{Level, Need, Op, Outcome, Request, Ticket}, requests::snapshot::{SnapshotQuery, SnapshotQuestion, SnapshotReader, SnapshotRelay, SnapshotSources}};
 use fastrand::Rng;
 
 /// The most snapshots during the faults of a run.

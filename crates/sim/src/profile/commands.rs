@@ -6,14 +6,7 @@ use crate::{
     random::{chance, stream},
 };
 use clockwise_commands::{Change, ChangeResult};
-use clockwise_core::{
-    eviction::{Eviction, Quota, UseOrder},
-    hints::HintBudget,
-    key::Namespace,
-    layout::Placement,
-    limits::{OPERATIONS, SLOTS},
-    shard::Capacity,
-};
+use clockwise_core::{local::{eviction::{Eviction, Quota, UseOrder}, hints::HintBudget}, records::key::Namespace, placement::layout::Placement, limits::{OPERATIONS, SLOTS}, shard::Capacity};
 use fastrand::Rng;
 
 /// Turns a plan for applications into one for commands.

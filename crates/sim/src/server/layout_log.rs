@@ -2,13 +2,7 @@
 
 use super::{MemberState, SimServer, Unit};
 use bytes::Bytes;
-use clockwise_core::{
-    bug::Bug,
-    gossip::Membership,
-    identity::Identity,
-    ids::Epoch,
-    layout_log::{LayoutLog, LayoutLogOut, LayoutRecord},
-};
+use clockwise_core::{bug::Bug, membership::{gossip::Membership, identity::Identity, layout_log::{LayoutLog, LayoutLogOut, LayoutRecord}}, base::ids::Epoch};
 use std::sync::Arc;
 
 impl SimServer {

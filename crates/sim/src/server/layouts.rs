@@ -3,7 +3,7 @@
 
 use crate::server::storage::Disk;
 use bytes::Bytes;
-use clockwise_core::{ids::Epoch, layout_log::LayoutRecord};
+use clockwise_core::{base::ids::Epoch, membership::layout_log::LayoutRecord};
 use std::{cell::RefCell, collections::VecDeque, sync::Arc};
 
 /// How many of the last records are remembered.

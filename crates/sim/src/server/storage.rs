@@ -2,22 +2,7 @@
 
 use crate::server::{Stop, files::Files};
 use bytes::Bytes;
-use clockwise_core::{
-    bug::Bug,
-    counts::HiddenCounts,
-    gossip::ProtocolLevel,
-    identity::Identity,
-    ids::{Epoch, Lsn, MemberNumber},
-    layout_log::{LayoutRecord, Vote},
-    rebuild::vacant,
-    slot::Slot,
-    storage::{
-        HashSelection, JobId, LoadError, Loaded, LoadedRecord, Lookup, Mutation, PageLimit, PinnedCell,
-        PinnedWork, Pinning, Probe, Refusal, Similarity, SpaceUse, Storage,
-    },
-    tree::{RangeSums, Sum},
-    upgrade::FormatVersion,
-};
+use clockwise_core::{bug::Bug, records::{counts::HiddenCounts, slot::Slot, storage::{HashSelection, JobId, LoadError, Loaded, LoadedRecord, Lookup, Mutation, PageLimit, PinnedCell, PinnedWork, Pinning, Probe, Refusal, Similarity, SpaceUse, Storage}, tree::{RangeSums, Sum}}, protocol::message::ProtocolLevel, membership::{identity::Identity, layout_log::{LayoutRecord, Vote}, upgrade::FormatVersion}, base::ids::{Epoch, Lsn, MemberNumber}, repair::rebuild::vacant};
 use clockwise_store::{Engine, Job, pinned};
 use fastrand::Rng;
 use std::{borrow::Cow, cell::Cell};

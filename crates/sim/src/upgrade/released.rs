@@ -2,12 +2,7 @@
 //! can check them.
 
 use clockwise_commands::{Change, without_envelope};
-use clockwise_core::{
-    gossip::ProtocolLevel::{self, V2, V5, V8, V8Ready},
-    message::{BatchAnswer, BatchRequest, Body, Exchange, Purpose},
-    request::Op,
-    version::{Payload, Write},
-};
+use clockwise_core::{protocol::{message::{ProtocolLevel::{self, V2, V5, V8, V8Ready}, BatchAnswer, BatchRequest, Body, Exchange, Purpose}, request::Op}, records::version::{Payload, Write}};
 
 /// The lowest level at which a server understands a message.
 pub fn level_of(body: &Body) -> ProtocolLevel {
@@ -25,7 +20,7 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
         // The form with the digest of the old record.
         Body::Overwrite { over, .. } if over.first() == Some(&0) => V8Ready,
         Body::ListDatabase { scope, .. }
-            if scope.kind != clockwise_core::request::ListKind::Live
+            if scope.kind != clockwise_core::protocol::request::ListKind::Live
                 || scope.databases.namespace().is_some() =>
         {
             ProtocolLevel::V9
@@ -72,7 +67,7 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
         | Body::NotHeld { .. }
         | Body::DatabasesAck { .. }
         | Body::ListDatabase { .. } => V8Ready,
-        Body::Straggler(clockwise_core::message::StragglerMessage::Reach(_)) => ProtocolLevel::V11,
+        Body::Straggler(clockwise_core::protocol::message::StragglerMessage::Reach(_)) => ProtocolLevel::V11,
         Body::DirectReadAck { .. } | Body::Written { .. } | Body::Straggler(_) => ProtocolLevel::V9,
         Body::Batch { request, .. }
             if matches!(**request, BatchRequest::Attached { .. } | BatchRequest::Reserve { .. }) =>
@@ -88,7 +83,7 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
 fn is_of_v11(body: &Body) -> bool {
     match body {
         Body::ReadAck { verdict, .. } => {
-            matches!(verdict, clockwise_core::message::ReadVerdict::MaybeFlushed { .. })
+            matches!(verdict, clockwise_core::protocol::message::ReadVerdict::MaybeFlushed { .. })
         }
         Body::Accept { is_compressed, .. } => *is_compressed,
         Body::Attached { write, .. } => Write::is_compressed(write),

@@ -1,7 +1,7 @@
 //! Connects the servers to the buses that a scenario runs for them.
 
 use bytes::Bytes;
-use clockwise_core::{ids::MemberNumber, outbox::Action};
+use clockwise_core::{base::ids::MemberNumber, protocol::outbox::Action};
 use std::collections::BTreeSet;
 
 /// What a server passes to its bus.

@@ -8,12 +8,7 @@ use crate::{
     world::{LoggedVerdict, World, namespaces::forbidden_hint},
 };
 use bytes::Bytes;
-use clockwise_core::{
-    ids::MemberNumber,
-    limits::{LARGE_MESSAGE_BYTES, RESERVATION_MS},
-    message::{Body, Message},
-    outbox::{Action, Outbox},
-};
+use clockwise_core::{base::ids::MemberNumber, limits::{LARGE_MESSAGE_BYTES, RESERVATION_MS}, protocol::{message::{Body, Message}, outbox::{Action, Outbox}}};
 
 impl World {
     /// Gives the same input to all shards of a server.

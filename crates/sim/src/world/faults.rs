@@ -11,7 +11,7 @@ use crate::{
     server::{MemberState, ProcessState, ShardInput, Stop, storage::Disk},
     world::World,
 };
-use clockwise_core::{ids::NodeId, slot::Slot};
+use clockwise_core::{base::ids::NodeId, records::slot::Slot};
 use fastrand::Rng;
 
 /// Faults that are injected in the middle of GC rounds.

@@ -8,15 +8,7 @@ use crate::{
     server::ProcessState,
     world::World,
 };
-use clockwise_core::{
-    hlc::Hlc,
-    ids::MemberNumber,
-    request::{Level, Need, Op, Request},
-    slot::Slot,
-    storage::Storage,
-    tree,
-    version::{Record, SlotMeta},
-};
+use clockwise_core::{time::hlc::Hlc, base::ids::MemberNumber, protocol::request::{Level, Need, Op, Request}, records::{slot::Slot, storage::Storage, tree, version::{Record, SlotMeta}}};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a healed cluster is left alone, in microseconds: longer than any request lives.

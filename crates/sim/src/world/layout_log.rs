@@ -4,12 +4,7 @@ use crate::{
     server::{Process, ShardInput, SimServer},
     world::World,
 };
-use clockwise_core::{
-    bug::Bug,
-    ids::{Epoch, MemberNumber},
-    layout_log::{InvalidStep, LayoutChange, LayoutLogOut, LayoutRecord, Stage},
-    message::LayoutMessage,
-};
+use clockwise_core::{bug::Bug, base::ids::{Epoch, MemberNumber}, membership::layout_log::{InvalidStep, LayoutChange, LayoutLogOut, LayoutRecord, Stage}, protocol::message::LayoutMessage};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// The weight of each member in the first layout.

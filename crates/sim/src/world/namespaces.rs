@@ -1,7 +1,7 @@
 //! Checks what no client can see: the keys of namespaces have no siblings, and no stand-in counts for them.
 
 use crate::server::{ProcessState, SimServer};
-use clockwise_core::{key::is_namespaced, message::Body, slot::Slot, version::Record};
+use clockwise_core::{records::{key::is_namespaced, slot::Slot, version::Record}, protocol::message::Body};
 
 /// Describes a message that gives a key of a namespace to a stand-in. Allowed is only a decided write that enough owners have:
 /// its hint lets the absent owner catch up.

@@ -10,8 +10,8 @@ use crate::{
     world::{World, retry},
 };
 use bytes::Bytes;
-use clockwise_core::request::{Basis, Level, Need, Op, Rejected, Request};
-use clockwise_core::version::Token;
+use clockwise_core::protocol::request::{Basis, Level, Need, Op, Rejected, Request};
+use clockwise_core::records::version::Token;
 
 /// The next operation of a client.
 struct NextCall {

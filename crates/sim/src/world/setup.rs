@@ -13,15 +13,7 @@ use crate::{
     upgrade::Releases,
     world::layout_log::WEIGHT,
 };
-use clockwise_core::{
-    eviction::Eviction,
-    ids::{Epoch, MemberNumber, NodeId},
-    layout::{Addresses, Layout, LayoutSpec, MapRow, Member, RoutingMap},
-    layout_log::LayoutRecord,
-    shard::Capacity,
-    slot::Slot,
-    version::{DigestKey, TokenKey},
-};
+use clockwise_core::{local::eviction::Eviction, base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::{Addresses, Layout, LayoutSpec, MapRow, Member, RoutingMap}, membership::layout_log::LayoutRecord, shard::Capacity, records::{slot::Slot, version::{DigestKey, TokenKey}}};
 use fastrand::Rng;
 use std::sync::Arc;
 

@@ -4,12 +4,7 @@ use crate::{
     server::{MemberState, ProcessState},
     world::{World, layout_log::WEIGHT},
 };
-use clockwise_core::{
-    ids::MemberNumber,
-    layout::{Addresses, Layout, LayoutSpec, Member, OwnerRule, Placement, SlotPin},
-    layout_log::LayoutRecord,
-    slot::Slot,
-};
+use clockwise_core::{base::ids::MemberNumber, placement::layout::{Addresses, Layout, LayoutSpec, Member, OwnerRule, Placement, SlotPin}, membership::layout_log::LayoutRecord, records::slot::Slot};
 use fastrand::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use clockwise_commands::Environment;
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 use clockwise_sim::{
     Profile,
     commands::{SimConnection, history::SentCommand},

@@ -1,15 +1,7 @@
 //! What must not come back when a slot leaves a server and returns.
 
 use super::{Lab, QUORUM};
-use clockwise_core::{
-    bug::Bug,
-    hlc::Hlc,
-    ids::{Epoch, MemberNumber},
-    layout::{Layout, LayoutSpec},
-    message::{Body, Message, Stamp, StampedRecord},
-    request::{Level, Need},
-    slot::Slot,
-};
+use clockwise_core::{bug::Bug, time::hlc::Hlc, base::ids::{Epoch, MemberNumber}, placement::layout::{Layout, LayoutSpec}, protocol::{message::{Body, Message, Stamp, StampedRecord}, request::{Level, Need}}, records::slot::Slot};
 use clockwise_sim::{
     profile::RunPlan,
     server::{ShardInput, Stop},

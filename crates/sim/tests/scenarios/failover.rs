@@ -2,11 +2,7 @@
 
 use super::*;
 use clockwise_commands::Environment;
-use clockwise_core::{
-    key::{Database, Namespace},
-    request::{AttemptKind, Ticket},
-    slot::Slot,
-};
+use clockwise_core::{records::{key::{Database, Namespace}, slot::Slot}, protocol::request::{AttemptKind, Ticket}};
 use clockwise_sim::{
     Profile,
     commands::{PROBED_DATABASE, SimConnection},

@@ -35,15 +35,7 @@ mod stragglers;
 mod time;
 
 use bytes::Bytes;
-use clockwise_core::{
-    bug::Bug,
-    ids::{Epoch, MemberNumber},
-    layout::LayoutSpec,
-    layout_log::LayoutChange,
-    limits::CLOCK_JUDGE_MS,
-    request::{Basis, Level, Need, Op, Request},
-    version::{Kind, PrintedClock, Token, Value, Version, print_clock},
-};
+use clockwise_core::{bug::Bug, base::ids::{Epoch, MemberNumber}, placement::layout::LayoutSpec, membership::layout_log::LayoutChange, limits::CLOCK_JUDGE_MS, protocol::request::{Basis, Level, Need, Op, Request}, records::version::{Kind, PrintedClock, Token, Value, Version, print_clock}};
 use clockwise_sim::{
     client::{ClientAnswer, Context},
     event::Event,

@@ -1,12 +1,7 @@
 //! Verdicts of gossip, tested with whole servers and their links, pings and shards.
 
 use super::Lab;
-use clockwise_core::{
-    bug::Bug,
-    gossip::Verdict,
-    ids::{Epoch, MemberNumber},
-    limits::SILENT_MS,
-};
+use clockwise_core::{bug::Bug, membership::gossip::Verdict, base::ids::{Epoch, MemberNumber}, limits::SILENT_MS};
 use clockwise_sim::{
     network::Cut,
     server::{ProcessState, Stop},

@@ -1,7 +1,7 @@
 //! Plain writes under wrong clocks: a write that began after another had completed at a majority never loses to it.
 
 use super::{Lab, QUORUM, STRICT, plain};
-use clockwise_core::{bug::Bug, request::Level};
+use clockwise_core::{bug::Bug, protocol::request::Level};
 use clockwise_sim::{client::ClientAnswer, profile::RunPlan};
 
 /// Sends a `SET` through s1, whose clock is ahead, while no message from s1 reaches s2. Then sends a `SET` through s2.

@@ -1,7 +1,7 @@
 //! Requests that reach servers right after their start.
 
 use super::{Lab, QUORUM, STRICT, plain};
-use clockwise_core::{bug::Bug, request::Op};
+use clockwise_core::{bug::Bug, protocol::request::Op};
 use clockwise_sim::{client::ClientAnswer, server::Stop};
 
 /// Stops all servers, starts all but `stay_down` of them, and immediately sends requests to each running one.

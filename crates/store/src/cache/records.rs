@@ -12,7 +12,7 @@
 use super::pieces::Pieces;
 use crate::{linear_hash::LinearHashTable, table::KeyRef};
 use bytes::Bytes;
-use clockwise_core::prefetch::prefetch;
+use clockwise_core::base::prefetch::prefetch;
 use std::collections::VecDeque;
 
 /// Most bytes of keys and records in a segment.

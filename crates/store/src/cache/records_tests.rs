@@ -3,7 +3,7 @@
 
 use super::Cache;
 use crate::table::KeyRef;
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 use std::collections::HashMap;
 
 fn put(cache: &mut Cache, number: u32, record: &[u8], stage: u64) {

@@ -7,7 +7,7 @@ use crate::{
     error::OpenError,
     table::{self, Broken, Guess, KeyRef, Table, TableInfo, TableValue},
 };
-use clockwise_core::{key::is_hidden, storage::LoadError};
+use clockwise_core::records::{key::is_hidden, storage::LoadError};
 use std::{io, sync::Arc};
 
 pub(super) fn check(

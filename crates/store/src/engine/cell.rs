@@ -16,15 +16,7 @@ use crate::{
     table::{KeyRef, Table},
 };
 use bytes::Bytes;
-use clockwise_core::{
-    counts::HiddenCounts,
-    ids::Lsn,
-    key::is_hidden,
-    limits::{CELLS, RECORD_BYTES, STORED_KEY_BYTES, STORED_SLOTS},
-    slot::Slot,
-    storage::Mutation,
-    tree::Sum,
-};
+use clockwise_core::{records::{counts::HiddenCounts, key::is_hidden, slot::Slot, storage::Mutation, tree::Sum}, base::ids::Lsn, limits::{CELLS, RECORD_BYTES, STORED_KEY_BYTES, STORED_SLOTS}};
 use std::{
     borrow::Cow,
     collections::{BTreeMap, VecDeque},
@@ -215,18 +207,18 @@ impl Cell {
         self.trees.get(place(slot))
     }
 
-    /// See [`clockwise_core::storage::Storage::leaves_total`].
+    /// See [`clockwise_core::records::storage::Storage::leaves_total`].
     pub(crate) fn leaves_total(&self, slot: Slot) -> Option<u128> {
         self.trees.leaves_total(place(slot))
     }
 
-    /// See [`clockwise_core::storage::Storage::next_special`].
+    /// See [`clockwise_core::records::storage::Storage::next_special`].
     pub(crate) fn next_special(&self, from: Slot) -> Option<Slot> {
         let place = self.trees.next_special(place(from))?;
         Slot::new(from.cell() + place as u16 * CELLS)
     }
 
-    /// See [`clockwise_core::storage::Storage::next_summed`].
+    /// See [`clockwise_core::records::storage::Storage::next_summed`].
     pub(crate) fn next_summed(&self, from: Slot) -> Option<Slot> {
         let place = self.trees.next_summed(place(from))?;
         Slot::new(from.cell() + place as u16 * CELLS)
@@ -249,7 +241,7 @@ impl Cell {
         records.flatten().map_or(all, |records| records.clamp(largest, all))
     }
 
-    /// See [`clockwise_core::storage::Storage::next_kept`].
+    /// See [`clockwise_core::records::storage::Storage::next_kept`].
     pub(crate) fn next_kept(&self, from: Slot) -> Option<Slot> {
         let from = place(from);
         // Most slots of a small folder hold nothing: the search skips whole blocks.
@@ -282,7 +274,7 @@ impl Cell {
     /// Prefetches the number of live keys of a slot.
     #[inline]
     pub(crate) fn prefetch_live(&self, slot: Slot) {
-        clockwise_core::prefetch::prefetch(self.live.get(place(slot)));
+        clockwise_core::base::prefetch::prefetch(self.live.get(place(slot)));
     }
 
     /// Marks the sums of a slot as unknown, because they may be wrong.

@@ -11,7 +11,7 @@ use crate::{
     checkpoint::Part,
     engine::job::{CheckpointJob, Job, Work},
 };
-use clockwise_core::ids::Lsn;
+use clockwise_core::base::ids::Lsn;
 use std::{io, sync::Arc};
 
 /// A checkpoint that is being made.

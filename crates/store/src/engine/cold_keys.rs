@@ -8,7 +8,7 @@ use crate::{
     cache::Cache,
     table::{self, IndexStep, KeyRef},
 };
-use clockwise_core::{Knob, knob, slot::Slot};
+use clockwise_core::{Knob, knob, records::slot::Slot};
 use std::ops::Range;
 
 /// For how many batches keys are queued after a search of the tables.

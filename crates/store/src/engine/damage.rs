@@ -12,7 +12,7 @@ use crate::{
     engine::job::{Job, Work},
     table::{Damage, Table},
 };
-use clockwise_core::{slot::Slot, storage::LoadError};
+use clockwise_core::records::{slot::Slot, storage::LoadError};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// What an engine knows about damage.

@@ -6,7 +6,7 @@
 
 use super::{Engine, memtable};
 use crate::{limits::EXPECTED_KEYS, table::KeyRef};
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 
 impl Engine {
     /// Queues a prefetch for a key of this shard that will be looked up soon. `changes`: its record will be replaced too.

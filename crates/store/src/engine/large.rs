@@ -2,7 +2,7 @@
 
 use super::cell::{Cell, place};
 use crate::table::{IndexedSlots, Table};
-use clockwise_core::{Knob, knob, slot::Slot, tree::RangeSums};
+use clockwise_core::{Knob, knob, records::{slot::Slot, tree::RangeSums}};
 
 /// A table with at most this many entries of a slot is read through about as fast as a page, so it is not rewritten.
 const UNINDEXED_ENTRIES: Knob<u64> = knob!(UNINDEXED_ENTRIES, 1_024, 1..=4);
@@ -16,7 +16,7 @@ impl Cell {
         self.trees.range_sums().iter().filter_map(|(at, ranges)| Some((self.slot_at(*at)?, &**ranges)))
     }
 
-    /// See [`clockwise_core::storage::Storage::large_slots`].
+    /// See [`clockwise_core::records::storage::Storage::large_slots`].
     pub(super) fn large_slots(&self, keys: u64) -> impl Iterator<Item = Slot> {
         let live = &self.live[..=place(Slot::LAST)];
         // This bound is much faster than a search, and rules out most cells.

@@ -10,12 +10,7 @@ use crate::{
     table::{self, Entries, Guess, KeyRef, Merge, Stream, Table, TableValue},
 };
 use bytes::Bytes;
-use clockwise_core::{
-    copies::Copies,
-    ids::Lsn,
-    slot::Slot,
-    storage::{JobId, LoadError, PinnedCell, PinnedRecords, PinnedWork},
-};
+use clockwise_core::{base::{copies::Copies, ids::Lsn}, records::{slot::Slot, storage::{JobId, LoadError, PinnedCell, PinnedRecords, PinnedWork}}};
 use std::sync::{Arc, LazyLock};
 
 /// An entry of a memtable: slot, key, and the record unless it is forgotten.
@@ -53,7 +48,7 @@ pub fn pin_cell(first: Slot, engine: &mut Engine) -> Box<dyn PinnedCell> {
     Box::new(CellPin { memtables, layers, drops })
 }
 
-/// See [`Pinning::run`](clockwise_core::storage::Pinning::run).
+/// See [`Pinning::run`](clockwise_core::records::storage::Pinning::run).
 pub fn run_on_pin(slot: Slot, work: PinnedWork, engine: &mut Engine) -> JobId {
     let id = JobId(engine.next_job);
     engine.next_job += 1;

@@ -7,7 +7,7 @@ use crate::{
     table::Table,
 };
 use bytes::Bytes;
-use clockwise_core::{small_sort::SmallSort, counts::HiddenCounts, ids::Lsn, limits::CELLS, slot::Slot};
+use clockwise_core::{base::{small_sort::SmallSort, ids::Lsn}, records::{counts::HiddenCounts, slot::Slot}, limits::CELLS};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The per-slot state of a cell.

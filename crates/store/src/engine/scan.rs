@@ -16,12 +16,7 @@ use crate::{
     table::{Entries, KeyRef, Merge, MergeError, Stream, Table, TableValue},
 };
 use bytes::Bytes;
-use clockwise_core::{
-    copies::Copies,
-    ids::Lsn,
-    slot::Slot,
-    storage::{HashSelection, JobId, LoadError, PageLimit},
-};
+use clockwise_core::{base::{copies::Copies, ids::Lsn}, records::{slot::Slot, storage::{HashSelection, JobId, LoadError, PageLimit}}};
 use std::{sync::Arc, vec::IntoIter};
 
 /// The range to read: slots of one cell, in order.
@@ -94,7 +89,7 @@ enum State {
 }
 
 impl Engine {
-    /// See [`clockwise_core::storage::Storage::page_by_hash`].
+    /// See [`clockwise_core::records::storage::Storage::page_by_hash`].
     pub(super) fn start_hash_page(
         &mut self,
         slot: Slot,

@@ -7,7 +7,7 @@ use super::{
     ranges::{file_bytes, runs},
 };
 use crate::{engine::job::Job, table::Table};
-use clockwise_core::{ids::Lsn, limits::CELLS, slot::Slot};
+use clockwise_core::{base::ids::Lsn, limits::CELLS, records::slot::Slot};
 use std::{
     collections::BTreeMap,
     sync::{

@@ -1,7 +1,7 @@
 //! The free space of the disk, and the writes that it allows.
 
 use crate::{disk::Space, options::Options, shortage::Shortage};
-use clockwise_core::storage::SpaceUse;
+use clockwise_core::records::storage::SpaceUse;
 use std::sync::Arc;
 
 /// What the engine knows about the disk's free space, and when to check it again.

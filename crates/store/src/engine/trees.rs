@@ -1,17 +1,12 @@
 //! The sums (Merkle tree digests) of a cell's slots, in memory. They change with the memtable, are logged with each change, and are kept in
-//! the manifest. `clockwise_core::tree` explains them. This module knows no records.
+//! the manifest. `clockwise_core::records::tree` explains them. This module knows no records.
 //!
 //! Every write changes one sum of a slot that has usually not been used for a while. So what counts is how many cache lines a write
 //! touches. The sums of a slot are therefore in one row. What a write reads first (the depths) is small, and is stored together for all
 //! slots. Only slots with many leaves or buckets have their own list.
 
 use crate::limits::SLOT_SUMS;
-use clockwise_core::{
-    hlc::Hlc,
-    limits::{CELLS, STORED_SLOTS, TREE_DEPTH, TREE_DEPTH_LEAST},
-    prefetch::prefetch,
-    tree::{self, RangeSums, Sum},
-};
+use clockwise_core::{time::hlc::Hlc, limits::{CELLS, STORED_SLOTS, TREE_DEPTH, TREE_DEPTH_LEAST}, base::prefetch::prefetch, records::tree::{self, RangeSums, Sum}};
 use std::{borrow::Cow, collections::BTreeMap, ops::Range, sync::Arc};
 
 /// The sums of one slot, as a manifest has them; `None` if they are not known.
@@ -98,7 +93,7 @@ impl Trees {
         }
     }
 
-    /// See [`clockwise_core::storage::Storage::leaves_total`].
+    /// See [`clockwise_core::records::storage::Storage::leaves_total`].
     pub(crate) fn leaves_total(&self, place: usize) -> Option<u128> {
         if self.depths[place] == ROW {
             let row = self.rows.get(place).map_or([0; ROW_SUMS], |row| row.0);

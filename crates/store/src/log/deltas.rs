@@ -4,13 +4,7 @@
 
 use crate::table::KeyRef;
 use bytes::Bytes;
-use clockwise_core::{
-    delta,
-    limits::RECORD_BYTES,
-    slot::Slot,
-    storage::Similarity,
-    varint::{Malformed, Reader, put_bytes, put_u64},
-};
+use clockwise_core::{records::{delta, slot::Slot, storage::Similarity}, limits::RECORD_BYTES, base::varint::{Malformed, Reader, put_bytes, put_u64}};
 
 /// The deltas for the mutations of one `apply`.
 #[derive(Default)]

@@ -13,7 +13,7 @@ use crate::{
     spare,
 };
 use bytes::Bytes;
-use clockwise_core::{ids::Lsn, limits::CELLS};
+use clockwise_core::{base::ids::Lsn, limits::CELLS};
 use std::{collections::BTreeMap, io};
 
 /// Longest segment that is read, in bytes: the largest setting and one oversized frame.

@@ -8,7 +8,7 @@ use crate::{
     disk::{Disk, DiskFile, remove_if_there},
     error::is_full_or_read_only,
 };
-use clockwise_core::{Knob, ids::Lsn, knob};
+use clockwise_core::{Knob, base::ids::Lsn, knob};
 use std::io;
 
 /// The folder of the segments.

@@ -10,7 +10,7 @@
 
 use super::KeyRef;
 use bytes::Bytes;
-use clockwise_core::{limits::CELLS, slot::Slot, storage::LoadError};
+use clockwise_core::{limits::CELLS, records::{slot::Slot, storage::LoadError}};
 use std::{cmp::Ordering, ops::Range};
 
 mod builder;
@@ -286,7 +286,7 @@ pub(super) fn count(block: &[u8]) -> Result<usize, Malformed> {
 }
 
 pub(super) fn put_varint(out: &mut Vec<u8>, value: u64) {
-    clockwise_core::varint::put_u64(out, value);
+    clockwise_core::base::varint::put_u64(out, value);
 }
 
 /// Reads a LEB128 number from a slice. This is a hot path, so it avoids the shared buffer that the reader in `core` needs.

@@ -4,7 +4,7 @@
 
 use super::KeyRef;
 use bytes::Bytes;
-use clockwise_core::prefetch::prefetch;
+use clockwise_core::base::prefetch::prefetch;
 
 const BLOCK_BYTES: usize = 64;
 /// Most bits that are set for a key. Each of them needs 9 of 64 hash bits.

@@ -6,7 +6,7 @@ use super::{
     envelope::{self, Contents},
 };
 use crate::limits::BLOCK_BYTES;
-use clockwise_core::{Knob, knob, storage::LoadError};
+use clockwise_core::{Knob, knob, records::storage::LoadError};
 use std::cell::RefCell;
 
 /// The largest buffer that a thread keeps, in bytes.

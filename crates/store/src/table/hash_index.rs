@@ -5,17 +5,7 @@
 
 use super::{KeyRef, Place, envelope};
 use bytes::Bytes;
-use clockwise_core::{
-    Knob,
-    key::{Database, StoredKey},
-    knob,
-    limits::{CELLS, SLOTS},
-    slot::Slot,
-    storage::{HashSelection, LoadError},
-    tree::{POINT_HASH_BITS, point_hash},
-    varint::{Malformed, Reader, put_u64},
-    version::DigestKey,
-};
+use clockwise_core::{Knob, records::{key::{Database, StoredKey}, slot::Slot, storage::{HashSelection, LoadError}, tree::{POINT_HASH_BITS, point_hash}, version::DigestKey}, knob, limits::{CELLS, SLOTS}, base::varint::{Malformed, Reader, put_u64}};
 use std::{
     io,
     sync::atomic::{AtomicBool, Ordering::Relaxed},

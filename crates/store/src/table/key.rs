@@ -1,6 +1,6 @@
 //! Keys as tables store them: the slot in two big-endian bytes, then the key, so that byte order is (slot, key) order.
 
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 use std::cmp::Ordering;
 
 /// A key with its slot, compared with stored keys without being copied.

@@ -2,7 +2,7 @@
 //! memtables, and are known only as [`Entries`]. After an error a merge can only continue after the damage, with
 //! [`Merge::skip_damage`].
 
-use clockwise_core::storage::LoadError;
+use clockwise_core::records::storage::LoadError;
 use std::cmp::Ordering;
 
 /// Entries in the order of their keys, with each key once.

@@ -6,12 +6,7 @@ use super::{
     block::{Malformed, put_varint},
 };
 use bytes::Bytes;
-use clockwise_core::{
-    ids::Lsn,
-    limits::CELLS,
-    slot::Slot,
-    varint::{self, Reader},
-};
+use clockwise_core::{base::{ids::Lsn, varint::{self, Reader}}, limits::CELLS, records::slot::Slot};
 
 /// The positions between which the entries of a table were written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::options::Compression;
 use bytes::Bytes;
-use clockwise_core::{ids::Lsn, slot::Slot};
+use clockwise_core::{base::ids::Lsn, records::slot::Slot};
 use fastrand::Rng;
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! The operations that writers apply. Each follows from its serial number, so a judge in another process knows what any
 //! number of them leads to.
 
-use clockwise_core::{limits::CELLS, slot::Slot};
+use clockwise_core::{limits::CELLS, records::slot::Slot};
 use fastrand::Rng;
 
 /// How many keys each cell has.

@@ -5,7 +5,7 @@ use crate::{
     patiently,
     work::{key, work},
 };
-use clockwise_core::storage::{Mutation, Storage};
+use clockwise_core::records::storage::{Mutation, Storage};
 use clockwise_store::{Disk, Engine, Job, JobDone, Log, Opened, Options, RealDisk, open};
 use std::{
     env,
@@ -163,7 +163,7 @@ impl Writing {
                 let shard = usize::from(work.slot.cell()) % self.engines.len();
                 match self.engines[shard].admits() {
                     Ok(()) => {}
-                    Err(clockwise_core::storage::Refusal::Backlog) => break,
+                    Err(clockwise_core::records::storage::Refusal::Backlog) => break,
                     Err(refusal) => return format!("{refusal:?}"),
                 }
                 let key = key(work.key);

@@ -4,7 +4,7 @@ use crate::{
     harness::{Change, Op, Server, small},
     tap::{Tap, Tapped},
 };
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 use clockwise_store::{SimDisk, TryWrite};
 use std::{
     ops::Range,

@@ -5,14 +5,7 @@ use crate::{
     tap::{Op, Tap, Tapped},
 };
 use bytes::Bytes;
-use clockwise_core::{
-    key::{self, Database},
-    message::ListEnd,
-    slot::Slot,
-    storage::{HashSelection, KeyScope, LoadError, Mutation, Page, PageLimit, Storage},
-    tree::{HashSpan, RangeSums, Sum},
-    version::DigestKey,
-};
+use clockwise_core::{records::{key::{self, Database}, slot::Slot, storage::{HashSelection, KeyScope, LoadError, Mutation, Page, PageLimit, Storage}, tree::{HashSpan, RangeSums, Sum}, version::DigestKey}, protocol::message::ListEnd};
 use clockwise_store::{Options, SimDisk};
 use fastrand::Rng;
 use std::{

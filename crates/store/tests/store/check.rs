@@ -4,7 +4,7 @@ use crate::{
     damage::{Outcome, folder, look, two_segments},
     harness::{Change, Op, Server, small},
 };
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 use clockwise_store::{
     Options, SimDisk, SlotRange,
     check::{CheckReport, What, check},

@@ -5,7 +5,7 @@ use crate::{
     harness::{Change, History, Op, Server, State, dump, key, random_op, small, visible},
     tap::{Op as DiskOp, Tap, Tapped, Verdict},
 };
-use clockwise_core::storage::{LoadError, Refusal, Storage};
+use clockwise_core::records::storage::{LoadError, Refusal, Storage};
 use clockwise_store::{Disk, Options, SimDisk, disk::Loss};
 use fastrand::Rng;
 use std::{

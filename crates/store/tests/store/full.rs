@@ -4,7 +4,7 @@ use crate::{
     faults::put,
     harness::{Server, key, small},
 };
-use clockwise_core::storage::{Refusal, Storage};
+use clockwise_core::records::storage::{Refusal, Storage};
 use clockwise_store::{
     Disk, Options, SimDisk,
     limits::{SPARE_AFTER_MANIFEST_BYTES, SPARE_BYTES},

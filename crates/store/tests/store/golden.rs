@@ -3,7 +3,7 @@
 //! new format version.
 
 use crate::harness::{Change, Op, Server, small};
-use clockwise_core::{slot::Slot, storage::Storage, tree::Sum};
+use clockwise_core::records::{slot::Slot, storage::Storage, tree::Sum};
 use clockwise_store::{Disk, SimDisk, meta, table};
 use std::{fmt::Write, path::PathBuf, sync::Arc};
 

@@ -3,7 +3,7 @@
 
 use crate::harness::{Change, History, Op, Server, dump, random_op, small, visible};
 use crate::scan::scan_all;
-use clockwise_core::storage::{Loaded, Lookup, Storage};
+use clockwise_core::records::storage::{Loaded, Lookup, Storage};
 use clockwise_store::{Compression, SimDisk};
 use fastrand::Rng;
 use std::{collections::BTreeMap, sync::Arc};
@@ -223,7 +223,7 @@ fn live_keys_are_counted_through_flush_and_restart() {
 
 #[test]
 fn recounted_hidden_keys_survive_in_the_log_and_in_the_manifest() {
-    use clockwise_core::{counts::HiddenCounts, key, storage::Mutation};
+    use clockwise_core::records::{counts::HiddenCounts, key, storage::Mutation};
     let disk = SimDisk::new(1);
     let (slot, _) = crate::harness::key(1);
     let mut hidden = HiddenCounts::default();

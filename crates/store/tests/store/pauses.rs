@@ -1,7 +1,7 @@
 //! Flushes and merges leave the processor to others, unless writers wait for them.
 
 use crate::harness::{Change, Op, Server, small};
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 use clockwise_store::{JobKind, Options, SimDisk, limits::PAUSE_BYTES};
 use std::sync::Arc;
 

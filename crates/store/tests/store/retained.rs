@@ -1,7 +1,7 @@
 //! Memtables that are flushed only because the log is long stay in memory for lookups.
 
 use crate::harness::{Change, Op, Server, small};
-use clockwise_core::{slot::Slot, storage::Storage};
+use clockwise_core::records::{slot::Slot, storage::Storage};
 use clockwise_store::SimDisk;
 use std::sync::Arc;
 

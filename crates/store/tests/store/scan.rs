@@ -6,11 +6,7 @@ use crate::{
     tap::{Op as DiskOp, Tap, Tapped, Verdict},
 };
 use bytes::Bytes;
-use clockwise_core::{
-    limits::SLOTS,
-    slot::Slot,
-    storage::{LoadError, PageEnd, PageLimit, Storage},
-};
+use clockwise_core::{limits::SLOTS, records::{slot::Slot, storage::{LoadError, PageEnd, PageLimit, Storage}}};
 use clockwise_store::{Scan, ScanRange, Scanned, SimDisk, pinned::pin_cell};
 use fastrand::Rng;
 use std::{
@@ -149,7 +145,7 @@ fn a_dropped_slot_stays_empty_through_flushes_merges_and_restarts() {
     server.apply(&put(dropped, 7, "new"));
     for round in 0..4 {
         assert_eq!(server.engine(dropped).stats().failed_jobs, 0);
-        assert_eq!(clockwise_core::storage::Storage::live(server.engine(dropped), dropped), 1);
+        assert_eq!(clockwise_core::records::storage::Storage::live(server.engine(dropped), dropped), 1);
         assert_eq!(server.get(dropped, b"8").expect("no fault"), None, "round {round}");
         assert_eq!(server.get(dropped, b"7").expect("no fault").as_deref(), Some(b"new".as_slice()));
         assert_eq!(server.get(kept, b"8").expect("no fault").as_deref(), Some(b"kept".as_slice()));

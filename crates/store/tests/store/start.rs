@@ -1,7 +1,7 @@
 //! The work of a start does not grow with the data in tables.
 
 use crate::harness::{Change, Op, Server, small};
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 use clockwise_store::{JobKind, Options, SimDisk};
 use std::sync::Arc;
 

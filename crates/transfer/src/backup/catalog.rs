@@ -1,6 +1,6 @@
 //! What a location holds, from a listing and the manifests. No other object is read, and no key is needed.
 
-use clockwise_core::small_sort::SmallSort;
+use clockwise_core::base::small_sort::SmallSort;
 use super::{
     error::{BackupError, Result},
     manifest::{MANIFEST, POLICY, StoredManifest, Summary, id_time, is_id},

@@ -1,6 +1,6 @@
 //! The users and settings of a cluster in a backup.
 
-use clockwise_core::small_sort::SmallSort;
+use clockwise_core::base::small_sort::SmallSort;
 use super::error::{BackupError, Result};
 use crate::{
     Cluster, Progress, ReplyError,

@@ -14,7 +14,7 @@ use clockwise_commands::{
     collection::Collection,
     rdb::{BareDecoder, PayloadError, template_number},
 };
-use clockwise_core::change;
+use clockwise_core::changes::change;
 
 /// Elements are decoded when they have this many bytes.
 const PART_BYTES: u64 = 128 * 1024;

@@ -2,7 +2,7 @@
 
 use super::relay::SnapshotSession;
 use crate::{Cluster, Progress, retry::Setback};
-use clockwise_core::{slot::Slot, snapshot::SnapshotSources};
+use clockwise_core::{records::slot::Slot, requests::snapshot::SnapshotSources};
 use std::{panic, thread};
 
 /// A snapshot, who has it, and the server that took it.

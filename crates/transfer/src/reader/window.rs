@@ -12,14 +12,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::collection::{Collection, LeafWalk, Root, ValueType};
-use clockwise_core::{
-    change, key,
-    pages::PageId,
-    rename::RenameIntent,
-    slot::Slot,
-    snapshot::{JoinedRecord, NoMajority, SnapshotReader},
-    version::{Record, Version},
-};
+use clockwise_core::{changes::{change, pages::PageId, rename::RenameIntent}, records::{key, slot::Slot, version::{Record, Version}}, requests::snapshot::{JoinedRecord, NoMajority, SnapshotReader}};
 use ring::digest;
 
 /// A window is full with this many bytes, ...
@@ -252,7 +245,7 @@ fn detached(mut key: ListedKey) -> ListedKey {
     key.key = Key::new(key.key.database(), Bytes::copy_from_slice(key.key.name()));
     key.listed.record.drop_retry_tokens();
     for version in &mut key.listed.record.versions {
-        if let clockwise_core::version::Value::Bytes(bytes) = &mut version.value {
+        if let clockwise_core::records::version::Value::Bytes(bytes) = &mut version.value {
             *bytes = Bytes::copy_from_slice(bytes);
         }
     }

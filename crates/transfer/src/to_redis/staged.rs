@@ -5,7 +5,7 @@ use super::{
     target::RedisTarget,
 };
 use crate::{Error, ErrorKind, Key, Result, Sibling};
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 use clockwise_wire::resp::Reply;
 use std::hash::{BuildHasher, RandomState};
 

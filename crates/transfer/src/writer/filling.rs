@@ -1,7 +1,7 @@
 //! What a writer keeps while it fills a keyspace from a backup.
 
 use crate::{Entry, Key};
-use clockwise_core::pages::name_hash;
+use clockwise_core::changes::pages::name_hash;
 use std::{
     collections::HashSet,
     time::{Duration, Instant},

@@ -8,14 +8,7 @@ use crate::limits::{
     EXCHANGE_KEYS, EXCHANGE_RECORDS, EXCHANGE_ROOTS, EXCHANGE_SUMS, REBUILD_RECORDS, REBUILD_WRITES,
 };
 use alloc::vec::Vec;
-use clockwise_core::{
-    hlc::Hlc,
-    limits::RANGE_SPANS,
-    message::{Exchange, ListEnd, Stamp, Watermarks},
-    tree::{self, HashSpan, Sum},
-    varint::{Malformed, Reader},
-    version::Write,
-};
+use clockwise_core::{time::hlc::Hlc, limits::RANGE_SPANS, protocol::message::{Exchange, ListEnd, Stamp, Watermarks}, records::{tree::{self, HashSpan, Sum}, version::Write}, base::varint::{Malformed, Reader}};
 
 variants! {
     Exchange {

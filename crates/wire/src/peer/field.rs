@@ -13,7 +13,7 @@
 //! list. Servers without the new field refuse the longer message and close the link.
 
 use alloc::vec::Vec;
-use clockwise_core::varint::{Malformed, Reader};
+use clockwise_core::base::varint::{Malformed, Reader};
 
 /// The form of a field on the wire. A type with only one form implements this trait itself (`u64`, `Stamp`). The other
 /// forms are in [`parts`](super::parts), with their limits (`Key`, `List<Slot, 16>`).

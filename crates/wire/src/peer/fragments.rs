@@ -7,7 +7,7 @@ use super::{
 use crate::{error::WireError, limits::FRAME_BYTES};
 use alloc::vec::Vec;
 use bytes::BytesMut;
-use clockwise_core::message::Message;
+use clockwise_core::protocol::message::Message;
 
 /// Once so many bytes of a frame have arrived, all its memory is allocated, so that they are not copied again.
 const PROVEN_BYTES: usize = 1024 * 1024;

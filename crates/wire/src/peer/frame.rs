@@ -9,13 +9,7 @@ use super::{
 use crate::{error::WireError, limits::FRAME_BYTES};
 use alloc::{vec, vec::Vec};
 use bytes::{Bytes, BytesMut};
-use clockwise_core::{
-    hlc::Hlc,
-    ids::Epoch,
-    message::{Body, Message},
-    slot::Slot,
-    varint::{Malformed, Reader, put_u64},
-};
+use clockwise_core::{time::hlc::Hlc, base::{ids::Epoch, varint::{Malformed, Reader, put_u64}}, protocol::message::{Body, Message}, records::slot::Slot};
 
 /// The kind of a [`Frame::Fragment`].
 pub(super) const FRAGMENT: u8 = 76;

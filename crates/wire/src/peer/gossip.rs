@@ -6,13 +6,7 @@ use super::{
 };
 use crate::limits::GOSSIP_BODY_BYTES;
 use alloc::vec::Vec;
-use clockwise_core::{
-    gossip::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion},
-    ids::{Epoch, MemberNumber},
-    layout::Addresses,
-    limits::{GOSSIP_LOADS, GOSSIP_SUSPECTS},
-    varint::{Malformed, Reader},
-};
+use clockwise_core::{protocol::message::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion}, base::{ids::{Epoch, MemberNumber}, varint::{Malformed, Reader}}, placement::layout::Addresses, limits::{GOSSIP_LOADS, GOSSIP_SUSPECTS}};
 use smallvec::SmallVec;
 
 /// A [`GossipMessage`] that fills the rest of the frame. A message over the limit is refused before it is read, because

@@ -39,12 +39,7 @@ use crate::{
 };
 use alloc::{string::String, vec::Vec};
 use bytes::{Bytes, BytesMut};
-use clockwise_core::{
-    ids::{MemberNumber, NodeId},
-    layout::Addresses,
-    varint::{Malformed, Reader},
-    witness::Process,
-};
+use clockwise_core::{base::{ids::{MemberNumber, NodeId}, varint::{Malformed, Reader}}, placement::layout::Addresses, membership::witness::Process};
 
 /// Bytes of a nonce.
 pub const NONCE_BYTES: usize = 32;

@@ -6,11 +6,7 @@ use super::{
 };
 use crate::limits::{LAYOUT_RECORD_BYTES, RECORDS};
 use alloc::vec::Vec;
-use clockwise_core::{
-    ids::{Epoch, MemberNumber},
-    message::{AcceptedRecord, BallotMessage, BallotStep, LayoutMessage, ProposalNumber},
-    varint::{Malformed, Reader},
-};
+use clockwise_core::{base::{ids::{Epoch, MemberNumber}, varint::{Malformed, Reader}}, protocol::message::{AcceptedRecord, BallotMessage, BallotStep, LayoutMessage, ProposalNumber}};
 
 type LayoutRecord = Prefixed<LAYOUT_RECORD_BYTES>;
 

@@ -6,22 +6,7 @@ use super::{
 };
 use crate::limits::{CHANGE_BYTES, LISTED_KEYS, RECEIPT_ACKS};
 use alloc::vec::Vec;
-use clockwise_core::{
-    counts::DatabaseCounts,
-    hlc::Hlc,
-    ids::{Epoch, MemberNumber},
-    key::Database,
-    limits::REPLICAS,
-    point::Point,
-    request::{
-        Ack, Acks, Explanation, Holding, KeyPage, Outcome, ReadAnswer, Receipt, Rejected, Reply, RmwAnswer,
-        WriteAnswer,
-    },
-    slot::Slot,
-    storage::Probe,
-    varint::{Malformed, Reader},
-    version::{Record, Token},
-};
+use clockwise_core::{records::{counts::DatabaseCounts, key::Database, point::Point, slot::Slot, storage::Probe, version::{Record, Token}}, time::hlc::Hlc, base::{ids::{Epoch, MemberNumber}, varint::{Malformed, Reader}}, limits::REPLICAS, protocol::request::{Ack, Acks, Explanation, Holding, KeyPage, Outcome, ReadAnswer, Receipt, Rejected, Reply, RmwAnswer, WriteAnswer}};
 
 /// The count of database 0 alone. Counts are never forwarded, so the other databases need no form here.
 struct FirstDatabase;

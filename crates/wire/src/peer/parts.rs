@@ -3,20 +3,7 @@
 use super::field::{Field, fields};
 use alloc::{boxed::Box, string::String, sync::Arc, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{
-    counts::DatabaseCounts,
-    hlc::Hlc,
-    ids::{Epoch, MemberNumber, NodeId},
-    key::Database,
-    layout::Addresses,
-    limits::{NAME_BYTES, RECORD_BYTES, STORED_KEY_BYTES},
-    message::{OpId, Stamp, StampedRecord, Watermarks},
-    point::{POINT_HASH_BITS, Point},
-    slot::Slot,
-    storage::Probe,
-    varint::{Malformed, Reader, put_bytes, put_u64},
-    version::{Record, Token, Write},
-};
+use clockwise_core::{records::{counts::DatabaseCounts, key::Database, point::{POINT_HASH_BITS, Point}, slot::Slot, storage::Probe, version::{Record, Token, Write}}, time::hlc::Hlc, base::{ids::{Epoch, MemberNumber, NodeId}, varint::{Malformed, Reader, put_bytes, put_u64}}, placement::layout::Addresses, limits::{NAME_BYTES, RECORD_BYTES, STORED_KEY_BYTES}, protocol::message::{OpId, Stamp, StampedRecord, Watermarks}};
 use core::{marker::PhantomData, ops::Deref};
 
 /// A fixed-size integer in little-endian order. Integers without this wrapper are varints.

@@ -5,13 +5,7 @@ use super::{
     parts::List,
 };
 use alloc::vec::Vec;
-use clockwise_core::{
-    hlc::Hlc,
-    ids::MemberNumber,
-    limits::REPLICAS,
-    message::{RoundStep, Watermarks},
-    varint::{Malformed, Reader},
-};
+use clockwise_core::{time::hlc::Hlc, base::{ids::MemberNumber, varint::{Malformed, Reader}}, limits::REPLICAS, protocol::message::{RoundStep, Watermarks}};
 
 variants! {
     RoundStep {

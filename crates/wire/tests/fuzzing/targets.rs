@@ -3,7 +3,7 @@
 use super::Target;
 use crate::messages;
 use bytes::BytesMut;
-use clockwise_core::version::{Token, TokenKey};
+use clockwise_core::records::version::{Token, TokenKey};
 use clockwise_wire::{
     context,
     error::WireError,
@@ -262,7 +262,7 @@ fn token(input: &[u8], _: &mut Rng) {
 
 fn token_sample(rng: &mut Rng) -> Vec<u8> {
     let write = loop {
-        let clockwise_core::message::Body::Write { write, .. } = messages::message(rng, 0).body else {
+        let clockwise_core::protocol::message::Body::Write { write, .. } = messages::message(rng, 0).body else {
             continue;
         };
         break write;

@@ -1,12 +1,7 @@
 //! Random gossip.
 
 use super::{bytes, member, number};
-use clockwise_core::{
-    gossip::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion},
-    ids::Epoch,
-    layout::Addresses,
-    limits::{GOSSIP_LOADS, GOSSIP_SUSPECTS},
-};
+use clockwise_core::{protocol::message::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion}, base::ids::Epoch, placement::layout::Addresses, limits::{GOSSIP_LOADS, GOSSIP_SUSPECTS}};
 use fastrand::Rng;
 
 /// Any gossip within its limits.

@@ -1,13 +1,7 @@
 //! Frames with several messages.
 
 use super::{TAG, feed, messages, ping};
-use clockwise_core::{
-    hlc::Hlc,
-    ids::{Epoch, MemberNumber},
-    message::{Body, BodyRef, Message, MessageRef, OpId, OpRef, Stamp, Watermarks},
-    request::{Ack, Level},
-    slot::Slot,
-};
+use clockwise_core::{time::hlc::Hlc, base::ids::{Epoch, MemberNumber}, protocol::{message::{Body, BodyRef, Message, MessageRef, OpId, OpRef, Stamp, Watermarks}, request::{Ack, Level}}, records::slot::Slot};
 use clockwise_wire::{
     error::WireError,
     limits::{BATCH_BYTES, BATCHED_BYTES},

@@ -2,13 +2,7 @@
 
 use super::{TAG, feed, frame, messages, ping};
 use bytes::{Bytes, BytesMut};
-use clockwise_core::{
-    gossip::GossipMessage,
-    hlc::Hlc,
-    ids::{Epoch, MemberNumber},
-    limits::{GOSSIP_BYTES, RECORD_BYTES},
-    message::{Body, Message, OpId, ReadVerdict, Stamp, StampedRecord},
-};
+use clockwise_core::{protocol::message::{GossipMessage, Body, Message, OpId, ReadVerdict, Stamp, StampedRecord}, time::hlc::Hlc, base::ids::{Epoch, MemberNumber}, limits::{GOSSIP_BYTES, RECORD_BYTES}};
 use clockwise_wire::{
     error::WireError,
     limits::FRAME_BYTES,

@@ -1,18 +1,7 @@
 //! Golden bytes of frames.
 
 use super::{feed, frame, messages, ping};
-use clockwise_core::{
-    anti_entropy::{Exchange, Watermarks},
-    gossip::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion},
-    hlc::Hlc,
-    ids::{Epoch, MemberNumber},
-    layout::Addresses,
-    message::{Body, KeyCursor, KeyList, ListEnd, Message, OpId, RoundStep},
-    point::{POINT_HASH_BITS, Point},
-    request::{Level, Need, Op, Request},
-    slot::Slot,
-    tree::Sum,
-};
+use clockwise_core::{repair::anti_entropy::{Exchange, Watermarks}, protocol::{message::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion, Body, KeyCursor, KeyList, ListEnd, Message, OpId, RoundStep}, request::{Level, Need, Op, Request}}, time::hlc::Hlc, base::ids::{Epoch, MemberNumber}, placement::layout::Addresses, records::{point::{POINT_HASH_BITS, Point}, slot::Slot, tree::Sum}};
 use clockwise_wire::peer::cluster_tag;
 use fastrand::Rng;
 
@@ -167,10 +156,10 @@ fn golden_lists() {
     let (op, point) = ([2, 1, 0, 0, 0, 0, 0, 0], [0x96, 0x2f, 4, 3, 2, 1]);
     let content = [&op[..], &point, &[0xac, 2, 1, 0x96, 0x2f, 0xa6, 0x2f]].concat();
     assert_eq!(body(ask), (28, content));
-    let (ranges, database) = (vec![], clockwise_core::key::Database::new(3));
+    let (ranges, database) = (vec![], clockwise_core::records::key::Database::new(3));
     let ask = Body::ListDatabase { op: OpId(258), from, wanted: 1, ranges, scope: database.into() };
     assert_eq!(body(ask), (61, [&op[..], &point, &[1, 0, 1, 3]].concat()));
-    let keys = clockwise_core::counts::DatabaseCounts::new(&[0, 300, 0]);
+    let keys = clockwise_core::records::counts::DatabaseCounts::new(&[0, 300, 0]);
     assert_eq!(body(Body::DatabasesAck { op: OpId(258), keys }), (60, [&op[..], &[2, 0, 0xac, 2]].concat()));
     let list = KeyList {
         keys: vec![("ab".into(), 5)],
@@ -182,18 +171,18 @@ fn golden_lists() {
     let content = [&op[..], &[1], &keys, &[1], &point, &[1, 0xa6, 0x2f]].concat();
     assert_eq!(body(Body::ListAck { op: OpId(258), list: Some(list) }), (29, content));
     assert_eq!(body(Body::ListAck { op: OpId(258), list: None }), (29, [&op[..], &[0]].concat()));
-    let databases = clockwise_core::key::Databases::All(clockwise_core::key::Namespace::new(7, 258));
+    let databases = clockwise_core::records::key::Databases::All(clockwise_core::records::key::Namespace::new(7, 258));
     let scope =
-        clockwise_core::request::ListScope { databases, kind: clockwise_core::request::ListKind::Tally };
+        clockwise_core::protocol::request::ListScope { databases, kind: clockwise_core::protocol::request::ListKind::Tally };
     let ask = Body::ListDatabase { op: OpId(258), from, wanted: 1, ranges: vec![], scope };
     assert_eq!(body(ask), (61, [&op[..], &point, &[1, 0, 10, 254, 1, 2, 0, 0, 0, 7, 0]].concat()));
     let names =
-        clockwise_core::request::NameFilter { prefix: "p".into(), infix: "i".into(), after: "a".into() };
+        clockwise_core::protocol::request::NameFilter { prefix: "p".into(), infix: "i".into(), after: "a".into() };
     let ask = Body::ListNames { op: OpId(258), database: database.unwrap(), names: names.into() };
     assert_eq!(body(ask), (62, [&op[..], b"\x03\x01p\x01i\x01a"].concat()));
     let list = Some(KeyList::empty(ListEnd::More(KeyCursor::Last("k".into()))));
     assert_eq!(body(Body::ListAck { op: OpId(258), list }), (29, [&op[..], &[3, 0, 0, 0, 1, b'k']].concat()));
-    let tally = clockwise_core::counts::KeyTally { bytes: 9, ..Default::default() };
+    let tally = clockwise_core::records::counts::KeyTally { bytes: 9, ..Default::default() };
     let list = Some(KeyList { tally: Some(tally.into()), ..KeyList::empty(ListEnd::Complete) });
     assert_eq!(
         body(Body::ListAck { op: OpId(258), list }),
@@ -214,7 +203,7 @@ fn golden_ranges() {
         assert_eq!(feed([&bytes[..]]).0, [message]);
         bytes[27..bytes.len() - 4].to_vec()
     };
-    let (session, step, spans) = (7, 3, vec![clockwise_core::tree::HashSpan { from: 4, to: 300 }]);
+    let (session, step, spans) = (7, 3, vec![clockwise_core::records::tree::HashSpan { from: 4, to: 300 }]);
     assert_eq!(content(Exchange::Ranges { session, step, names: vec![2, 300] }), [16, 7, 3, 2, 2, 0xac, 2]);
     let sums = Exchange::RangeSums { session, step, depth: 9, sums: vec![5] };
     assert_eq!(content(sums), [17, 7, 3, 9, 1, 5, 0, 0, 0, 0, 0, 0, 0]);
@@ -225,7 +214,7 @@ fn golden_ranges() {
 
 #[test]
 fn golden_stragglers() {
-    use clockwise_core::message::{Reach, StragglerMessage, Waits};
+    use clockwise_core::protocol::message::{Reach, StragglerMessage, Waits};
     let body = |said| {
         let bytes = frame(&Message { body: Body::Straggler(said), ..ping() });
         assert_eq!(bytes[5], 49);
@@ -235,7 +224,7 @@ fn golden_stragglers() {
     assert_eq!(body(StragglerMessage::Ask), [0]);
     assert_eq!(body(StragglerMessage::Waits(waits)), [1, 1, 0xac, 2, 0, 1, 7]);
     assert_eq!(body(StragglerMessage::Avoid { for_ms: 300 }), [2, 0xac, 2]);
-    let reach = Reach { steps_aside: true, unreached: vec![clockwise_core::ids::MemberNumber(7)] };
+    let reach = Reach { steps_aside: true, unreached: vec![clockwise_core::base::ids::MemberNumber(7)] };
     assert_eq!(body(StragglerMessage::Reach(reach)), [3, 1, 1, 7]);
 }
 

@@ -2,11 +2,7 @@
 
 use super::{frame, messages, ping};
 use bytes::BytesMut;
-use clockwise_core::{
-    ids::{MemberNumber, NodeId},
-    layout::Addresses,
-    witness::Process,
-};
+use clockwise_core::{base::ids::{MemberNumber, NodeId}, placement::layout::Addresses, membership::witness::Process};
 use clockwise_wire::{
     error::WireError,
     limits::HANDSHAKE_BYTES,

@@ -9,11 +9,7 @@ mod messages;
 mod proposals;
 
 use bytes::BytesMut;
-use clockwise_core::{
-    hlc::Hlc,
-    ids::Epoch,
-    message::{Body, Message},
-};
+use clockwise_core::{time::hlc::Hlc, base::ids::Epoch, protocol::message::{Body, Message}};
 use clockwise_wire::{
     error::WireError,
     peer::{FrameParser, encode_frame},

@@ -1,16 +1,7 @@
 //! The messages about proposals for several keys.
 
 use super::{feed, frame, ping};
-use clockwise_core::{
-    hlc::Hlc,
-    ids::{Actor, Dot, Epoch, MemberNumber},
-    limits::BATCH_KEYS,
-    message::{
-        Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, Body, CompressedBatch, HeldProposal,
-        KeysQuestion, KeysReport, Message, OpId, Purpose, Stamp, Watermarks,
-    },
-    version::{DotSet, Kind, Payload, Write},
-};
+use clockwise_core::{time::hlc::Hlc, base::ids::{Actor, Dot, Epoch, MemberNumber}, limits::BATCH_KEYS, protocol::message::{Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, Body, CompressedBatch, HeldProposal, KeysQuestion, KeysReport, Message, OpId, Purpose, Stamp, Watermarks}, records::version::{DotSet, Kind, Payload, Write}};
 use std::sync::Arc;
 
 fn dot(counter: u64) -> Dot {

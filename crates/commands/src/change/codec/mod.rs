@@ -7,12 +7,7 @@ use crate::{
 };
 use alloc::{string::ToString, sync::Arc, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{
-    key::is_namespaced,
-    limits::VALUE_BYTES,
-    varint::{Reader, put_bytes, put_u64},
-    version::RetryToken,
-};
+use clockwise_core::{records::{key::is_namespaced, version::RetryToken}, limits::VALUE_BYTES, base::varint::{Reader, put_bytes, put_u64}};
 use clockwise_wire::{
     decimal,
     limits::{ARGUMENTS, CHANGE_BYTES},

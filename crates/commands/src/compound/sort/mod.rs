@@ -15,11 +15,7 @@ use crate::{
 };
 use alloc::{format, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{
-    change::Entry,
-    key::{self, Database, StoredKey},
-    limits::KEY_BYTES,
-};
+use clockwise_core::{changes::change::Entry, records::key::{self, Database, StoredKey}, limits::KEY_BYTES};
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},

@@ -19,7 +19,7 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 use clockwise_wire::{
     decimal,
     resp::{Args, Reply},

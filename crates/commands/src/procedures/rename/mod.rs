@@ -20,7 +20,7 @@ use crate::{
 };
 use alloc::{boxed::Box, vec};
 use bytes::Bytes;
-use clockwise_core::{key::RenameKey, pages::generation_of, rename::RenameIntent, request::Rejected};
+use clockwise_core::{records::key::RenameKey, changes::{pages::generation_of, rename::RenameIntent}, protocol::request::Rejected};
 use clockwise_wire::resp::Reply;
 use delivery::{Delivery, set_once};
 

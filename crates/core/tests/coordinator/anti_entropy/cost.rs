@@ -7,10 +7,7 @@
 
 use super::{ROUND_MS, are_the_same, away, back, cluster};
 use crate::cluster::Cluster;
-use clockwise_core::{
-    anti_entropy::AntiEntropyStats, bug::Bug, limits::EXCHANGE_QUIET, request::Basis, slot::Slot,
-    storage::Storage,
-};
+use clockwise_core::{repair::anti_entropy::AntiEntropyStats, bug::Bug, limits::EXCHANGE_QUIET, protocol::request::Basis, records::{slot::Slot, storage::Storage}};
 
 fn keys() -> u64 {
     std::env::var("CLOCKWISE_COST_KEYS").ok().and_then(|keys| keys.parse().ok()).unwrap_or(20_000)

@@ -1,15 +1,7 @@
 //! Batches that are attached to their prepare (rule R57).
 
 use super::scene::{A, ALL, B, BatchScene, C, Step};
-use clockwise_core::{
-    bug::Bug,
-    hlc::Hlc,
-    ids::MemberNumber,
-    message::{Body, RoundStep, Watermarks},
-    request::Outcome,
-    shard::Capacity,
-    slot::Slot,
-};
+use clockwise_core::{bug::Bug, time::hlc::Hlc, base::ids::MemberNumber, protocol::{message::{Body, RoundStep, Watermarks}, request::Outcome}, shard::Capacity, records::slot::Slot};
 
 fn scene(bug: Bug) -> BatchScene {
     BatchScene::with(Capacity::default(), bug)

@@ -2,15 +2,7 @@
 
 use super::scene::{A, ALL, B, BatchScene, C, Step};
 
-use clockwise_core::{
-    bug::Bug,
-    hlc::Hlc,
-    message::Body,
-    shard::Capacity,
-    slot::Slot,
-    storage::{Mutation, Storage},
-    version::SlotMeta,
-};
+use clockwise_core::{bug::Bug, time::hlc::Hlc, protocol::message::Body, shard::Capacity, records::{slot::Slot, storage::{Mutation, Storage}, version::SlotMeta}};
 
 /// `voters` decide a batch for x and y, which the first of them proposes. Only the second gets its successor for y and z.
 pub fn with_pair(voters: &[u32]) -> BatchScene {

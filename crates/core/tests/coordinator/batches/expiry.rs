@@ -1,13 +1,7 @@
 //! Listings beside the expiry of keys in a namespace (rule R76).
 
 use super::scene::{A, ALL, B, BatchScene};
-use clockwise_core::{
-    bug::Bug,
-    key::{self, Database, Namespace},
-    point::Point,
-    request::{Basis, Level, ListRequest, Op, Outcome, Ticket},
-    slot::Slot,
-};
+use clockwise_core::{bug::Bug, records::{key::{self, Database, Namespace}, point::Point, slot::Slot}, protocol::request::{Basis, Level, ListRequest, Op, Outcome, Ticket}};
 
 /// More than are decided at a time.
 const KEYS: usize = 150;

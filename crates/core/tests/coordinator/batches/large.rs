@@ -2,13 +2,7 @@
 
 use super::scene::{A, ALL, B, BatchScene, C, Step};
 use crate::paxos::change;
-use clockwise_core::{
-    bug::Bug,
-    request::{Basis, Detail, Level, Outcome, Rejected, Request, Ticket},
-    shard::Capacity,
-    slot::Slot,
-    storage::Storage,
-};
+use clockwise_core::{bug::Bug, protocol::request::{Basis, Detail, Level, Outcome, Rejected, Request, Ticket}, shard::Capacity, records::{slot::Slot, storage::Storage}};
 
 fn scene() -> BatchScene {
     BatchScene::with(Capacity { small_batch_keys: 1, ..Capacity::default() }, Bug::None)

@@ -2,12 +2,7 @@
 
 use super::scene::{A, ALL, B, BatchScene, C};
 use crate::cluster::Sent;
-use clockwise_core::{
-    bug::Bug,
-    message::{Body, Vote},
-    request::{Basis, Detail, Level, Op, Outcome, Request, Ticket},
-    version::{Payload, Token},
-};
+use clockwise_core::{bug::Bug, protocol::{message::{Body, Vote}, request::{Basis, Detail, Level, Op, Outcome, Request, Ticket}}, records::version::{Payload, Token}};
 use std::collections::BTreeMap;
 
 const VALUE_BYTES: usize = 4 << 20;

@@ -1,7 +1,7 @@
 //! What a batch builds on, and who waits for it (rules R49 to R51 and R54).
 
 use super::scene::{A, ALL, B, BatchScene, C, Step};
-use clockwise_core::{bug::Bug, request::Outcome};
+use clockwise_core::{bug::Bug, protocol::request::Outcome};
 
 #[test]
 fn keys_that_are_only_read_belong_to_the_batch() {

@@ -7,18 +7,7 @@ use crate::{
     paxos::{change, owners},
 };
 use bytes::Bytes;
-use clockwise_core::{
-    bug::Bug,
-    counts::{DatabaseCounts, HiddenCounts},
-    gossip::{ClusterProtocol, ProtocolLevel},
-    key::RenameKey,
-    limits::{INTENTS_PER_TICK, NOTED_INTENTS},
-    pages::PageId,
-    request::{Basis, Level, Op, Outcome},
-    shard::{Capacity, LinkState},
-    slot::Slot,
-    storage::{Mutation, Storage},
-};
+use clockwise_core::{bug::Bug, records::{counts::{DatabaseCounts, HiddenCounts}, key::RenameKey, slot::Slot, storage::{Mutation, Storage}}, protocol::{message::{ClusterProtocol, ProtocolLevel}, request::{Basis, Level, Op, Outcome}}, limits::{INTENTS_PER_TICK, NOTED_INTENTS}, changes::pages::PageId, shard::{Capacity, LinkState}};
 use std::{collections::BTreeSet, mem::take, ops::Range};
 
 fn allow_batches(cluster: &mut Cluster) {

@@ -6,15 +6,7 @@ use crate::{
     paxos::change,
 };
 use bytes::Bytes;
-use clockwise_core::{
-    bug::Bug,
-    ids::MemberNumber,
-    layout::{MapRow, RoutingMap},
-    message::{BatchRequest, Body, Purpose},
-    request::{Basis, Detail, Level, Op, Outcome, Request, Ticket},
-    shard::{Capacity, LinkState},
-    slot::Slot,
-};
+use clockwise_core::{bug::Bug, base::ids::MemberNumber, placement::layout::{MapRow, RoutingMap}, protocol::{message::{BatchRequest, Body, Purpose}, request::{Basis, Detail, Level, Op, Outcome, Request, Ticket}}, shard::{Capacity, LinkState}, records::slot::Slot};
 use std::sync::Arc;
 
 pub const A: u32 = 1;

@@ -1,13 +1,7 @@
 //! When an owner may drop a batch, and when it may propose one again (rules R52 and R53).
 
 use super::scene::{A, ALL, B, BatchScene, C, D, E, Step};
-use clockwise_core::{
-    bug::Bug,
-    gossip::ProtocolLevel,
-    request::{Basis, Level, Op},
-    shard::Capacity,
-    slot::Slot,
-};
+use clockwise_core::{bug::Bug, protocol::{message::ProtocolLevel, request::{Basis, Level, Op}}, shard::Capacity, records::slot::Slot};
 
 /// B and C decide a batch. A `GET` begins, and A answers it from its old record. Then A and B enter the batch and drop it, and `meanwhile`
 /// happens. Only then does the `GET` reach C, which has never had the commit.

@@ -2,14 +2,7 @@
 
 use super::scene::{A, ALL, B, BatchScene, C};
 use crate::{cluster::Cluster, paxos::change};
-use clockwise_core::{
-    bug::Bug,
-    eviction::{Eviction, Quota, UseOrder},
-    key::{self, Database, Namespace},
-    request::{Basis, Op},
-    storage::{Mutation, Storage},
-    version::Record,
-};
+use clockwise_core::{bug::Bug, local::eviction::{Eviction, Quota, UseOrder}, records::{key::{self, Database, Namespace}, storage::{Mutation, Storage}, version::Record}, protocol::request::{Basis, Op}};
 
 fn namespace() -> Namespace {
     Namespace::new(1, 7).expect("a slot")

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::cluster::layout;
-use clockwise_core::{ids::MemberNumber, layout::RoutingMap, shard::Capacity, slot::Slot, storage::Refusal};
+use clockwise_core::{base::ids::MemberNumber, placement::layout::RoutingMap, shard::Capacity, records::{slot::Slot, storage::Refusal}};
 use std::sync::Arc;
 
 #[test]
@@ -56,7 +56,7 @@ fn a_change_that_another_proposer_has_adopted_counts_once_and_gets_its_answer() 
         let proposals = settle_without(&mut cluster, is_proposal);
         // The second owner has the key decided for a read, and counts on from there.
         cluster.with(second, |shard, _, _, _| {
-            shard.on_verdict(MemberNumber(first), clockwise_core::gossip::Verdict::Down)
+            shard.on_verdict(MemberNumber(first), clockwise_core::membership::gossip::Verdict::Down)
         });
         let counts = [(); 3].map(|()| run(&mut cluster, second, change("+10")));
         assert_eq!(counts, ["11", "21", "31"]);

@@ -1,7 +1,7 @@
 //! Plain writes take effect once, and in the order of their client.
 
 use super::*;
-use clockwise_core::version::Record;
+use clockwise_core::records::version::Record;
 
 #[test]
 fn a_write_that_a_change_was_computed_from_has_no_second_round() {
@@ -121,7 +121,7 @@ fn the_second_round_of_a_write_does_not_overtake_the_next_write() {
 fn a_backlog_does_not_refuse_a_second_round() {
     let (mut cluster, [first, _, third]) = with_a_later_value();
     let ticket = begin(&mut cluster, third, set("5"));
-    cluster.servers[third as usize - 1].store.refusal = Some(clockwise_core::storage::Refusal::Backlog);
+    cluster.servers[third as usize - 1].store.refusal = Some(clockwise_core::records::storage::Refusal::Backlog);
     assert_eq!(end(&mut cluster, ticket), "new");
     assert_eq!(cluster.value(first, "k", Level::DEFAULT).as_deref(), Some("5"));
 }

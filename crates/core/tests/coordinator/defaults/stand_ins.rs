@@ -2,17 +2,7 @@
 
 use super::{Cluster, begin, change, link, run, set, start};
 use crate::{lists::scan, values};
-use clockwise_core::{
-    bug::Bug,
-    gossip::Verdict,
-    ids::MemberNumber,
-    limits::{DEFAULT_TIMEOUT_MS, HEDGE_MS},
-    message::Body,
-    point::Point,
-    request::{Level, ListRequest, Op, Outcome, Ticket},
-    shard::LinkState,
-    slot::Slot,
-};
+use clockwise_core::{bug::Bug, membership::gossip::Verdict, base::ids::MemberNumber, limits::{DEFAULT_TIMEOUT_MS, HEDGE_MS}, protocol::{message::Body, request::{Level, ListRequest, Op, Outcome, Ticket}}, records::{point::Point, slot::Slot}, shard::LinkState};
 
 const BUGS: [Bug; 2] = [Bug::None, Bug::StandInsCountBesideOwners];
 

@@ -6,18 +6,7 @@ use crate::{
     values,
 };
 use bytes::Bytes;
-use clockwise_core::{
-    bug::Bug,
-    hlc::Hlc,
-    ids::{Actor, Dot, MemberNumber},
-    message::RoundStep,
-    message::{Body, Message, OpId, WriteVerdict},
-    request::{Basis, Level, Need, Op, Outcome},
-    slot::Slot,
-    storage::Storage,
-    tree,
-    version::{DotSet, Kind, Payload, Record, SlotMeta, Write},
-};
+use clockwise_core::{bug::Bug, time::hlc::Hlc, base::ids::{Actor, Dot, MemberNumber}, protocol::{message::{RoundStep, Body, Message, OpId, WriteVerdict}, request::{Basis, Level, Need, Op, Outcome}}, records::{slot::Slot, storage::Storage, tree, version::{DotSet, Kind, Payload, Record, SlotMeta, Write}}};
 
 const ONE: Level = Level { need: Need::One, strict: false };
 
@@ -139,7 +128,7 @@ fn a_write_from_before_is_refused_and_offered_again_to_its_deadline() {
     assert_eq!(held(&cluster), [0, 0, 0]);
 }
 
-const BLIND_TOKEN: clockwise_core::version::Token = clockwise_core::version::Token::EMPTY;
+const BLIND_TOKEN: clockwise_core::records::version::Token = clockwise_core::records::version::Token::EMPTY;
 
 #[test]
 fn writes_after_a_collection_have_higher_counters_and_times() {
@@ -252,7 +241,7 @@ fn what_a_round_finds_at_one_owner_alone_reaches_all() {
     }
     // Each delete reaches one server only, and no server runs anti-entropy.
     cluster.lost = Some(
-        |_, body| matches!(body, Body::Exchange(ask) if matches!(ask, clockwise_core::anti_entropy::Exchange::Roots { .. })),
+        |_, body| matches!(body, Body::Exchange(ask) if matches!(ask, clockwise_core::repair::anti_entropy::Exchange::Roots { .. })),
     );
     for (at, key) in [(1, "{s}a"), (2, "{s}b"), (3, "{s}c")] {
         away(&mut cluster, at);

@@ -9,15 +9,7 @@ use crate::{
     paxos::{change, owners},
     values,
 };
-use clockwise_core::{
-    bug::Bug,
-    message::{Body, Exchange},
-    request::{Basis, Level, Op, Outcome, Ticket},
-    shard::{Capacity, Durability, LinkState},
-    slot::Slot,
-    storage::Storage,
-    version::{Record, SlotMeta, SlotState},
-};
+use clockwise_core::{bug::Bug, protocol::{message::{Body, Exchange}, request::{Basis, Level, Op, Outcome, Ticket}}, shard::{Capacity, Durability, LinkState}, records::{slot::Slot, storage::Storage, version::{Record, SlotMeta, SlotState}}};
 use std::collections::BTreeMap;
 
 const OLD: &str = "1";

@@ -2,12 +2,7 @@
 
 use super::{decode, golden_spec, members, spread};
 use crate::cluster::{self, member};
-use clockwise_core::{
-    ids::{Epoch, MemberNumber},
-    layout::{Layout, LayoutError, LayoutSpec, Member},
-    layout_log::LayoutRecord,
-    slot::Slot,
-};
+use clockwise_core::{base::ids::{Epoch, MemberNumber}, placement::layout::{Layout, LayoutError, LayoutSpec, Member}, membership::layout_log::LayoutRecord, records::slot::Slot};
 use proptest::{prelude::*, test_runner::RngSeed};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -4,13 +4,7 @@ mod by_dc;
 
 use crate::cluster::{layout, member, spec};
 use bytes::Bytes;
-use clockwise_core::{
-    ids::{Epoch, MemberNumber, NodeId},
-    layout::{Addresses, Layout, LayoutError, LayoutSpec, Member},
-    limits::{MEMBERS, NAME_BYTES, REPLICAS, TOTAL_WEIGHT},
-    slot::Slot,
-    version::{DigestKey, TokenKey},
-};
+use clockwise_core::{base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::{Addresses, Layout, LayoutError, LayoutSpec, Member}, limits::{MEMBERS, NAME_BYTES, REPLICAS, TOTAL_WEIGHT}, records::{slot::Slot, version::{DigestKey, TokenKey}}};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 

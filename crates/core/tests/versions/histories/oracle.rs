@@ -1,12 +1,7 @@
 //! What a record must be, computed only from the set of its writes; and the laws of joins.
 
 use super::history::{Ghost, Known, World, each, expand};
-use clockwise_core::{
-    hlc::Hlc,
-    ids::{Actor, Dot},
-    slot::Slot,
-    version::{DigestKey, DotRange, Kind, Mark, Payload, Record, Value, Version},
-};
+use clockwise_core::{time::hlc::Hlc, base::ids::{Actor, Dot}, records::{slot::Slot, version::{DigestKey, DotRange, Kind, Mark, Payload, Record, Value, Version}}};
 use std::collections::BTreeSet;
 
 impl World {

@@ -5,11 +5,7 @@ use super::{
     oracle::top,
 };
 use bytes::Bytes;
-use clockwise_core::{
-    hlc::Hlc,
-    ids::{Actor, Epoch},
-    version::{Intent, MintInput, Payload, Record, SlotMeta, Value, Write, amnesia, mint},
-};
+use clockwise_core::{time::hlc::Hlc, base::ids::{Actor, Epoch}, records::version::{Intent, MintInput, Payload, Record, SlotMeta, Value, Write, amnesia, mint}};
 
 impl World {
     pub fn step(&mut self) {
@@ -85,7 +81,7 @@ impl World {
             me: *me,
             meta,
             clock: Hlc::from_wall_ms(self.wall_ms + *skew_ms),
-            residue: clockwise_core::hlc::Residue::ALL,
+            residue: clockwise_core::time::hlc::Residue::ALL,
             intent,
             payload,
             epoch: Epoch(1),
@@ -121,7 +117,7 @@ impl World {
         assert_eq!(expand(reply.seen.ranges()), shown, "a reply shows the own past and nothing else");
         let mut bytes = Vec::new();
         write.encode(&mut bytes);
-        let mut reader = clockwise_core::varint::Reader::new(bytes.into());
+        let mut reader = clockwise_core::base::varint::Reader::new(bytes.into());
         assert_eq!(Write::decode(&mut reader).as_ref(), Ok(write));
     }
 

@@ -1,10 +1,6 @@
 //! A layout for tests.
 
-use clockwise_core::{
-    ids::{Epoch, MemberNumber, NodeId},
-    layout::{Addresses, LayoutSpec, Member},
-    version::{DigestKey, TokenKey},
-};
+use clockwise_core::{base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::{Addresses, LayoutSpec, Member}, records::version::{DigestKey, TokenKey}};
 
 pub(super) fn spec() -> LayoutSpec {
     let member = Member {

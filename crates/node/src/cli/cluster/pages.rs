@@ -7,7 +7,7 @@ use clockwise_admin::{
     members::Members,
     replicas::shown,
 };
-use clockwise_core::{layout::LayoutSpec, layout_log::Stage};
+use clockwise_core::{placement::layout::LayoutSpec, membership::layout_log::Stage};
 use std::io::{self, IsTerminal};
 
 /// The width of the progress bar in characters, normally and on narrow terminals.
@@ -196,7 +196,7 @@ mod tests {
         tolerance::FaultTolerance,
         view::WorkView,
     };
-    use clockwise_core::{ids::MemberNumber, layout::Layout};
+    use clockwise_core::{base::ids::MemberNumber, placement::layout::Layout};
 
     #[test]
     fn a_plan_shows_what_changes() {

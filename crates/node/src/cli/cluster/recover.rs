@@ -6,7 +6,7 @@ use clockwise_admin::{
     change::{Recovery, slot_ranges},
     names::listed,
 };
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 use serde_json::json;
 
 /// How many ranges of slots are printed. `--json` prints all.

@@ -8,11 +8,7 @@ use clockwise_admin::{
     change::TargetLayout,
     hex::{hex, unhex},
 };
-use clockwise_core::{
-    ids::{Epoch, MemberNumber},
-    layout::{Layout, LayoutSpec},
-    version::{DigestKey, TokenKey},
-};
+use clockwise_core::{base::ids::{Epoch, MemberNumber}, placement::layout::{Layout, LayoutSpec}, records::version::{DigestKey, TokenKey}};
 use serde::{Deserialize, Serialize};
 use std::{
     env, fs,
@@ -108,7 +104,7 @@ mod tests {
     use super::super::fixtures::spec;
     use super::TargetLayout;
     use super::{load_from, save_at};
-    use clockwise_core::{ids::MemberNumber, layout::LayoutSpec};
+    use clockwise_core::{base::ids::MemberNumber, placement::layout::LayoutSpec};
 
     #[test]
     fn a_plan_is_kept_without_the_keys_of_the_cluster() {

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use clap::Args;
 use clockwise::stderr;
 use clockwise_admin::amounts::{size, span};
-use clockwise_core::key::Database;
+use clockwise_core::records::key::Database;
 use clockwise_transfer::{
     Cluster, Progress, Reader,
     lines::write_entry,

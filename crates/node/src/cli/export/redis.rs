@@ -5,7 +5,7 @@ use crate::{
     cli::{import::skipped::SkipReport, redis_login::parse_redis_url, transfer_flags::INCOMPLETE},
     out::{self, CommandResult},
 };
-use clockwise_core::key::Database;
+use clockwise_core::records::key::Database;
 use clockwise_transfer::{
     reader::ALL,
     to_redis::{RedisTarget, RedisWriter, SentToRedis},

@@ -6,7 +6,7 @@ use crate::{
     out::{self, CommandResult},
 };
 use clockwise_admin::amounts::size;
-use clockwise_core::key::Database;
+use clockwise_core::records::key::Database;
 use clockwise_transfer::{
     Entry, Progress, Writer, entry::now_ms, flush_watch::FlushWatch, import_file, lines::TargetDatabase,
     rdb::FileRecord, writer::Written,

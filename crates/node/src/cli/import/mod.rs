@@ -19,7 +19,7 @@ use clockwise_admin::{
     address::ServerList,
     amounts::{size, span},
 };
-use clockwise_core::key::Database;
+use clockwise_core::records::key::Database;
 use clockwise_transfer::{
     Cluster, Pace, Progress, Writer,
     redis::{RedisSource, SourceLimits, SourceSelection},

@@ -5,7 +5,7 @@ use crate::{
     cli::transfer_flags::{INCOMPLETE, exit_code},
     out::{self, CommandResult},
 };
-use clockwise_core::key::Database;
+use clockwise_core::records::key::Database;
 use clockwise_transfer::{
     Cluster,
     flush_watch::FlushWatch,

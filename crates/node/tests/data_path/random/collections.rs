@@ -5,7 +5,7 @@ use super::{
     generate::Made,
 };
 use bytes::Bytes;
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 use clockwise_wire::resp::Args;
 
 /// The type of value that most commands of a sequence are about.

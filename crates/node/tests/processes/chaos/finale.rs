@@ -6,7 +6,7 @@ use super::{
     harness::{Pipe, TestCluster, unsettled},
     recorder::Recorder,
 };
-use clockwise_core::hlc::Hlc;
+use clockwise_core::time::hlc::Hlc;
 use clockwise_sim::history::{Final, OwnerCopy, Seen};
 use clockwise_wire::resp::Reply;
 use std::{

@@ -3,7 +3,7 @@
 //! Acknowledgements do not contain the time and the dot of a write. They are known only after some client has read the
 //! value with `CW.GET`. So they are filled in at the end, from the latest read.
 
-use clockwise_core::hlc::Hlc;
+use clockwise_core::time::hlc::Hlc;
 use clockwise_sim::{
     history::{Class, End, History, Key, Operation, Seen, What},
     random::stream,

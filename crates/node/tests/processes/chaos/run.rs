@@ -15,7 +15,7 @@ use super::{
     several_keys::SlotClients,
 };
 use clockwise_admin::{client::Client, view::Identified};
-use clockwise_core::layout::Layout;
+use clockwise_core::placement::layout::Layout;
 use clockwise_sim::{
     checkers,
     history::{End, History},

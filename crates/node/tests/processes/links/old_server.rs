@@ -6,7 +6,7 @@ use super::{
     start_new, wait_for_links, wait_for_log, wait_for_record,
 };
 use crate::harness::{SECRET, TestCluster};
-use clockwise_core::ids::NodeId;
+use clockwise_core::base::ids::NodeId;
 use clockwise_wire::peer::{Handshake, Hello, LinkPurpose, NO_CLUSTER, PlainMark, Side, signed_bytes};
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
@@ -30,7 +30,7 @@ fn hello_of(server: SocketAddr) -> Hello {
         shard: 0,
         to_shard: 0,
         purpose: LinkPurpose::Foreground,
-        process: clockwise_core::witness::Process { starts: 1, run: 1 },
+        process: clockwise_core::membership::witness::Process { starts: 1, run: 1 },
         session: 0,
         nonce: [1; 32],
         addresses: Default::default(),

@@ -2,7 +2,7 @@
 
 use super::{schema::DESCRIPTION, *};
 use crate::harness::{add_namespace, namespace_password, ok};
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 use serde_json::json;
 
 #[test]

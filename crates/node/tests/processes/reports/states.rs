@@ -5,7 +5,7 @@ use crate::{
     cluster::{done, start_new},
     harness::{TestCluster, eventually, finish, ok},
 };
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 use clockwise_wire::resp::Reply;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};

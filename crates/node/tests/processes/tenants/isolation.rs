@@ -6,7 +6,7 @@ use crate::{
     rights::every_command::example,
 };
 use clockwise_commands::all_specs;
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 use serde_json::Value;
 
 /// Part of every name and value outside of the namespace under test.

@@ -5,7 +5,7 @@ use super::{
     *,
 };
 use crate::harness::{Ports, RedisServer};
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 use clockwise_wire::resp::encode_command;
 use std::{fs, thread, time::Instant};
 

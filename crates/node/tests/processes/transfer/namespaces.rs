@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::harness::{add_namespace, namespace_client, namespace_password};
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 
 fn listed(cluster: &TestCluster) -> Value {
     serde_json::from_slice(cluster.call(0, &["CW.NAMESPACE", "LIST"]).as_bytes().unwrap()).unwrap()

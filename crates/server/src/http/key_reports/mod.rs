@@ -20,11 +20,7 @@ use axum::{
     routing::{MethodRouter, get},
 };
 use clockwise_commands::{KeyQuery, KeyReport};
-use clockwise_core::{
-    key::Database,
-    limits::KEY_BYTES,
-    request::{Outcome, Rejected},
-};
+use clockwise_core::{records::key::Database, limits::KEY_BYTES, protocol::request::{Outcome, Rejected}};
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::sync::oneshot;
 

@@ -6,11 +6,7 @@ use crate::http::{
     keys::Failure,
 };
 use bytes::Bytes;
-use clockwise_core::{
-    key::{self, Database},
-    limits::KEY_BYTES,
-    request::{Op, Request},
-};
+use clockwise_core::{records::key::{self, Database}, limits::KEY_BYTES, protocol::request::{Op, Request}};
 use clockwise_wire::decimal;
 use std::{collections::BTreeMap, ops::RangeInclusive};
 

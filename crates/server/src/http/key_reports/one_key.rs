@@ -17,13 +17,7 @@ use crate::{
 use axum::{extract::State, http::request::Parts, response::Response};
 use clockwise_admin::view::KeyName;
 use clockwise_commands::collection::{Collection, ValueType};
-use clockwise_core::{
-    key,
-    layout::Layout,
-    request::{Holding, Op, Outcome},
-    slot::Slot,
-    version::{Record, Version},
-};
+use clockwise_core::{records::{key, slot::Slot, version::{Record, Version}}, placement::layout::Layout, protocol::request::{Holding, Op, Outcome}};
 use clockwise_wire::context;
 use serde::Serialize;
 use std::sync::Arc;

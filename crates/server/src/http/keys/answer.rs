@@ -18,11 +18,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
-use clockwise_core::{
-    layout::Layout,
-    request::{ReadAnswer, Receipt, WriteAnswer},
-    version::{Token, Value},
-};
+use clockwise_core::{placement::layout::Layout, protocol::request::{ReadAnswer, Receipt, WriteAnswer}, records::version::{Token, Value}};
 use clockwise_wire::context;
 use serde::Serialize;
 use std::sync::Arc;
@@ -153,7 +149,7 @@ pub(super) fn written(keys: &dyn KeyService, key: &[u8], written: &WriteAnswer, 
 
 /// The context as text. `None` if it is too long, and in a namespace.
 fn seal(keys: &dyn KeyService, token: &Token, key: &[u8]) -> Option<String> {
-    if clockwise_core::key::is_namespaced(key) {
+    if clockwise_core::records::key::is_namespaced(key) {
         return None;
     }
     let layout = keys.layout()?;

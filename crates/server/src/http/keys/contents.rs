@@ -6,10 +6,7 @@ use crate::{
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clockwise_commands::collection::{Collection, ValueType};
-use clockwise_core::{
-    request::{Ack, ReadAnswer, Receipt},
-    version::{Record, Version},
-};
+use clockwise_core::{protocol::request::{Ack, ReadAnswer, Receipt}, records::version::{Record, Version}};
 use serde::{Serialize, Serializer};
 
 /// All that is known of a key.

@@ -6,7 +6,7 @@ use super::{CONTEXT, Failure, Form, KeyService, Target, Verb};
 use crate::http::{LoginRefusal, connection::ConnectionState, tls::CertificateName, web_pages};
 use axum::http::{HeaderMap, header, request::Parts};
 use base64::{Engine, engine::general_purpose::STANDARD};
-use clockwise_core::key::Namespace;
+use clockwise_core::records::key::Namespace;
 use clockwise_policy::{ClusterPolicy, DEFAULT_USER, Denial, User};
 use clockwise_wire::resp::Args;
 use std::{net::SocketAddr, sync::Arc, time::Duration};

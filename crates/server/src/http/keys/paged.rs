@@ -6,7 +6,7 @@ use crate::{
     version_view::{put_whole, shown_root},
 };
 use clockwise_commands::{Answer, Environment, Runner};
-use clockwise_core::request::{ReadAnswer, Request};
+use clockwise_core::protocol::request::{ReadAnswer, Request};
 
 /// How often a key is read again because its collection was replaced, or has outgrown what is shown.
 const REREADS: usize = 4;

@@ -4,7 +4,7 @@ use super::{Failure, PATH, without_code};
 use axum::http::Uri;
 use bytes::Bytes;
 use clockwise_commands::{Expiry, RequestOptions, read_need, read_timeout_ms};
-use clockwise_core::{key::Database, limits::KEY_BYTES};
+use clockwise_core::{records::key::Database, limits::KEY_BYTES};
 use clockwise_wire::decimal;
 use percent_encoding::percent_decode_str;
 
@@ -115,7 +115,7 @@ pub(in crate::http) fn decode(text: &str) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clockwise_core::request::Need;
+    use clockwise_core::protocol::request::Need;
 
     fn of(uri: &str, verb: Verb) -> Result<Target, String> {
         read(&uri.parse().unwrap(), verb).map_err(|failure| failure.message)

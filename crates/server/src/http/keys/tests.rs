@@ -7,14 +7,7 @@ use crate::{
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use clockwise_core::{
-    hlc::Hlc,
-    ids::{Actor, Dot, Epoch, MemberNumber, NodeId},
-    layout::{Addresses, Layout, LayoutSpec, Member},
-    limits::STRING_BYTES,
-    request::{Ack, Basis, Level, Need, Op, Outcome, ReadAnswer, Receipt, Rejected, Request, WriteAnswer},
-    version::{DigestKey, DotSet, Kind, Record, TokenKey, Value, Version},
-};
+use clockwise_core::{time::hlc::Hlc, base::ids::{Actor, Dot, Epoch, MemberNumber, NodeId}, placement::layout::{Addresses, Layout, LayoutSpec, Member}, limits::STRING_BYTES, protocol::request::{Ack, Basis, Level, Need, Op, Outcome, ReadAnswer, Receipt, Rejected, Request, WriteAnswer}, records::version::{DigestKey, DotSet, Kind, Record, TokenKey, Value, Version}};
 use clockwise_policy::{ClusterPolicy, Denial, User, Users};
 use serde_json::Value as Json;
 use std::{

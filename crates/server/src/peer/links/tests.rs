@@ -7,15 +7,7 @@ use crate::{
     transport::{Output, Transport},
 };
 use bytes::BytesMut;
-use clockwise_core::{
-    gossip::ProtocolLevel,
-    hlc::Hlc,
-    ids::{Epoch, MemberNumber},
-    message::{Body, Message, OpId, WriteVerdict},
-    request::{Level, Op, Request},
-    shard::LinkState::{Down, Up},
-    slot::Slot,
-};
+use clockwise_core::{protocol::{message::{ProtocolLevel, Body, Message, OpId, WriteVerdict}, request::{Level, Op, Request}}, time::hlc::Hlc, base::ids::{Epoch, MemberNumber}, shard::LinkState::{Down, Up}, records::slot::Slot};
 use clockwise_wire::peer::{Frame, FrameParser};
 use std::net::Ipv4Addr;
 use tokio::net::{TcpListener, TcpStream};

@@ -1,7 +1,7 @@
 //! Checks the rules for all numbers of shards.
 
 use super::{CELLS, Form, LINKS, Pairing, shard_of};
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 
 fn pairing(ours: u16, theirs: u16, form: Form) -> Pairing {
     Pairing { ours, theirs, form }

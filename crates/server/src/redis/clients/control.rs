@@ -12,7 +12,7 @@ use crate::{
     threads::{ClientListQuery, ConnectionId, Lines, ListReceiver, Purpose, Seq, ShardMessage},
 };
 use clockwise_commands::{ClientFilter, ClientKill};
-use clockwise_core::key::Namespace;
+use clockwise_core::records::key::Namespace;
 use clockwise_wire::resp::{Reply, ReplyWriter};
 
 const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";

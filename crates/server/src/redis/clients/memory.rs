@@ -22,7 +22,7 @@ use crate::{
     redis::connection::Connection,
     threads::ConnectionId,
 };
-use clockwise_core::key::Namespace;
+use clockwise_core::records::key::Namespace;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// A limit that is exceeded (rule R92).

@@ -14,7 +14,7 @@ use crate::{
     transport::{Output, WriteResult},
 };
 use clockwise_commands::{Failure, Metric};
-use clockwise_core::request::Rejected;
+use clockwise_core::protocol::request::Rejected;
 use clockwise_wire::resp::Reply;
 use std::{
     cell::{RefCell, RefMut},

@@ -14,7 +14,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{Observation, Watch};
-use clockwise_core::request::{Op, Outcome, Request};
+use clockwise_core::protocol::request::{Op, Outcome, Request};
 use std::time::Duration;
 use tokio::{sync::oneshot, time::sleep};
 

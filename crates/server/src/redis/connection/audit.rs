@@ -12,7 +12,7 @@ use crate::{
 };
 use clockwise_admin::view::FlushView;
 use clockwise_commands::{ChangeResult, CommandSpec, Flag, FlushScope, resolve};
-use clockwise_core::request::Outcome;
+use clockwise_core::protocol::request::Outcome;
 use clockwise_policy::Rules;
 use clockwise_wire::resp::Args;
 

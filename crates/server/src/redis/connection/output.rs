@@ -12,7 +12,7 @@ use crate::{
     redis::render::{RenderContext, ReplyKind, Verdict, draft_for_read, write_outcome},
 };
 use clockwise_commands::{Metric, collection::WRONG_TYPE};
-use clockwise_core::change::Entry;
+use clockwise_core::changes::change::Entry;
 use clockwise_wire::resp::ReplyWriter;
 
 /// Renders a reply and the replies that waited for it, as far as they fit the output.

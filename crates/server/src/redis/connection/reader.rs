@@ -1,7 +1,7 @@
 //! The reading side of a connection, and the list of the sockets that are ready.
 
 use crate::{threads::ConnectionId, transport::Input};
-use clockwise_core::key::Database;
+use clockwise_core::records::key::Database;
 use std::{
     collections::VecDeque,
     sync::{Arc, Mutex, MutexGuard, PoisonError},

@@ -46,7 +46,7 @@ use crate::{
 };
 use clockwise_commands::{Call, Weakening};
 use clockwise_commands::{CommandSpec, position_of};
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 use std::{net::SocketAddr, task::Waker};
 
 // An idle connection must stay below the threshold of memory accounting: a shard keeps its fast tick while any client is counted.

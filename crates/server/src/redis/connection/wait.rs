@@ -15,11 +15,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{Environment, Failure, Keys, Runner};
-use clockwise_core::{
-    limits::DEFAULT_TIMEOUT_MS,
-    request::{Outcome, Rejected},
-    slot::Slot,
-};
+use clockwise_core::{limits::DEFAULT_TIMEOUT_MS, protocol::request::{Outcome, Rejected}, records::slot::Slot};
 use clockwise_wire::resp::Reply;
 use std::collections::BTreeSet;
 

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use clockwise_commands::{
     ClientCommand, Command, ConnectionCommand, Eval, ScriptCommand, ServerCommand, Source,
 };
-use clockwise_core::key::Namespace;
+use clockwise_core::records::key::Namespace;
 use std::sync::Arc;
 use tokio::task::spawn_local;
 

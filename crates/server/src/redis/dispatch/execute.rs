@@ -21,7 +21,7 @@ use clockwise_commands::{
     Call, ClusterCommand, Command, ConnectionCommand, Cursor, Expiry, Flag, KeyspaceCommand, Metric,
     PipelineOrder, PopTimeout, RequestOptions, ScanGoal, ServerCommand, Steps,
 };
-use clockwise_core::request::{Level, Op, Rejected};
+use clockwise_core::protocol::request::{Level, Op, Rejected};
 use clockwise_wire::{
     error::{NOT_AUTHENTICATED, WireError},
     resp::Args,

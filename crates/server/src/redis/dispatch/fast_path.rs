@@ -16,11 +16,7 @@ use crate::{
 };
 use bytes::{Buf, Bytes, BytesMut};
 use clockwise_commands::{Call, Change, Command, LaneAccess, LaneUse, Metric};
-use clockwise_core::{
-    key::{self, Database},
-    request::{Basis, FastKind, FastOutcome, Level, Op, Request},
-    slot::Slot,
-};
+use clockwise_core::{records::{key::{self, Database}, slot::Slot}, protocol::request::{Basis, FastKind, FastOutcome, Level, Op, Request}};
 use clockwise_wire::resp::{Args, ReplyWriter, RequestParser, peek_expire, peek_keys};
 use std::sync::atomic::Ordering::Relaxed;
 

@@ -11,7 +11,7 @@ use crate::{
     threads::{InstallError, ReplyTo, Seq},
 };
 use clockwise_commands::{PubSubCommand, Publication, Topic};
-use clockwise_core::request::Rejected;
+use clockwise_core::protocol::request::Rejected;
 use clockwise_policy::EditResult;
 use clockwise_wire::resp::Reply;
 

@@ -5,7 +5,7 @@ use crate::{
     shared::Shared,
 };
 use clockwise_commands::{Call, Command, PubSubCommand, SENTINEL, SentinelQuery, resolve};
-use clockwise_core::key::Database;
+use clockwise_core::records::key::Database;
 use clockwise_wire::{
     error::{NOT_AUTHENTICATED, WireError},
     resp::Args,

@@ -8,7 +8,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{AdminCommand, LayoutCommand, ScaleCommand};
-use clockwise_core::key::Database;
+use clockwise_core::records::key::Database;
 
 pub(crate) fn run(command: AdminCommand, login: &Login, shared: &Shared) -> LocalReply {
     let hides_clients =

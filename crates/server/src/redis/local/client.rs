@@ -10,7 +10,7 @@ use crate::{
     threads::Purpose,
 };
 use clockwise_commands::{ClientCommand, Hello, HelloReply, ReplyMode, SessionChange};
-use clockwise_core::request::{Level, Rejected};
+use clockwise_core::protocol::request::{Level, Rejected};
 use clockwise_wire::resp::Reply;
 
 pub(crate) fn hello(hello: Hello, client: &mut Connection, driver: &Driver) -> LocalReply {

@@ -17,7 +17,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_admin::view::SettingSource;
 use clockwise_commands::ConfigCommand;
-use clockwise_core::{events::EventFlags, gossip::ProtocolLevel, limits::STRING_BYTES, shard::Durability};
+use clockwise_core::{changes::events::EventFlags, protocol::message::ProtocolLevel, limits::STRING_BYTES, shard::Durability};
 use clockwise_policy::{Edited, NamespaceEdit, PolicyEdit};
 use clockwise_wire::{error::echo, glob};
 use std::{borrow::Cow, sync::Arc};
@@ -139,7 +139,7 @@ fn fixed(settings: &Settings) -> Vec<(&'static str, String)> {
         ("cw-shards", settings.shards.to_string()),
         ("cw-sync-every-ms", settings.sync_every_ms.to_string()),
         ("cw-weight", settings.weight.unwrap_or(1).to_string()),
-        ("databases", clockwise_core::key::Database::COUNT.to_string()),
+        ("databases", clockwise_core::records::key::Database::COUNT.to_string()),
         ("dir", settings.data_dir.display().to_string()),
         ("latency-monitor-threshold", "0".to_owned()),
         ("latency-tracking", yes_no(false)),

@@ -12,7 +12,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{Failure, KeyQuery, find};
-use clockwise_core::request::Rejected;
+use clockwise_core::protocol::request::Rejected;
 use clockwise_policy::User;
 use std::sync::Arc;
 

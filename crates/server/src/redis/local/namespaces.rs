@@ -10,7 +10,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{Failure, NamespaceCommand};
-use clockwise_core::{gossip::ProtocolLevel, request::Rejected};
+use clockwise_core::protocol::{message::ProtocolLevel, request::Rejected};
 use clockwise_policy::{NamespaceEdit, PolicyEdit, Rules, SlotChooser};
 use clockwise_wire::namespace::unknown;
 use std::sync::Arc;

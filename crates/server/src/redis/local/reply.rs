@@ -6,7 +6,7 @@ use crate::{
     threads::{Purpose, ReplyTo, ShardMessage},
 };
 use clockwise_commands::Failure;
-use clockwise_core::{request::Rejected, slot::Slot};
+use clockwise_core::{protocol::request::Rejected, records::slot::Slot};
 use clockwise_policy::{EditResult, PolicyEdit};
 use clockwise_wire::resp::ReplyWriter;
 use std::sync::Arc;

@@ -14,7 +14,7 @@ use crate::{
 use clockwise_commands::{
     Call, ClientCommand, Command, ConnectionCommand, Execution, Fault, PopTimeout, Steps,
 };
-use clockwise_core::gossip::ProtocolLevel;
+use clockwise_core::protocol::message::ProtocolLevel;
 use clockwise_wire::{error::WireError, resp::Args};
 
 /// Why `EXEC` with arguments is refused.

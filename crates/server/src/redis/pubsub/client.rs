@@ -12,7 +12,7 @@ use crate::{
     transport::Output,
 };
 use clockwise_commands::{Topic, resolve};
-use clockwise_core::key::Namespace;
+use clockwise_core::records::key::Namespace;
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Protocol},

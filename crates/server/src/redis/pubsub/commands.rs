@@ -13,7 +13,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{PubSubCommand, Topic};
-use clockwise_core::ids::MemberNumber;
+use clockwise_core::base::ids::MemberNumber;
 use clockwise_wire::resp::ReplyWriter;
 use std::sync::Arc;
 

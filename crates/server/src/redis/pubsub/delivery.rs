@@ -15,7 +15,7 @@ use crate::{
     transport::Output,
 };
 use clockwise_commands::{Publication, limits::SHORT_MESSAGE_BYTES};
-use clockwise_core::events::notified_key;
+use clockwise_core::changes::events::notified_key;
 use clockwise_wire::resp::{Protocol, ReplyWriter};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 

@@ -9,7 +9,7 @@ use crate::{
     threads::{ConnectionId, Publishers, Seq},
 };
 use clockwise_commands::Publication;
-use clockwise_core::key::{Database, Namespace};
+use clockwise_core::records::key::{Database, Namespace};
 
 /// The messages that a shard has yet to send.
 #[derive(Default)]

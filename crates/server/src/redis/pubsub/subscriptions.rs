@@ -9,7 +9,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{Publication, Topic};
-use clockwise_core::{events::INVALIDATIONS, key::Namespace};
+use clockwise_core::{changes::events::INVALIDATIONS, records::key::Namespace};
 use clockwise_pubsub::{PREFIX_BYTES, prefix_length};
 use clockwise_wire::glob::Pattern;
 use std::collections::{BTreeMap, btree_map::Entry};

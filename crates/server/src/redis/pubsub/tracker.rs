@@ -6,7 +6,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{ScriptKeys, TrackingMode, TrackingOptions};
-use clockwise_core::key::Namespace;
+use clockwise_core::records::key::Namespace;
 use clockwise_wire::{error::echo, resp::Reply};
 use std::collections::VecDeque;
 

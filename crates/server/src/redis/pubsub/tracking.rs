@@ -14,7 +14,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{Flag, Group, TrackingCommand, TrackingMode, TrackingOptions, resolve};
-use clockwise_core::key::{self, Namespace, StoredKey};
+use clockwise_core::records::key::{self, Namespace, StoredKey};
 use clockwise_wire::resp::{Args, Protocol, Reply, ReplyWriter};
 use std::{
     collections::{BTreeMap, BTreeSet},

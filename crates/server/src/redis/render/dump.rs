@@ -9,12 +9,7 @@ use clockwise_commands::{
     limits::UNDIVIDED_BYTES,
     rdb,
 };
-use clockwise_core::{
-    change::Entry,
-    key,
-    layout::Layout,
-    version::{Record, Version},
-};
+use clockwise_core::{changes::change::Entry, records::{key, version::{Record, Version}}, placement::layout::Layout};
 use clockwise_wire::{
     context,
     resp::{Reply, ReplyWriter},

@@ -2,10 +2,7 @@
 
 use bytes::Bytes;
 use clockwise_commands::{Command, DumpDetail, KeyRead};
-use clockwise_core::{
-    key::Database,
-    request::{Detail, Op},
-};
+use clockwise_core::{records::key::Database, protocol::request::{Detail, Op}};
 
 /// The part of the outcome that a command returns.
 #[derive(Clone, PartialEq, Eq, Debug)]

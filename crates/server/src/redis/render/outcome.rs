@@ -13,13 +13,7 @@ use bytes::Bytes;
 use clockwise_commands::{
     ChangeResult, Draft, Failure, Metric, Publication, collection::WRONG_TYPE, limits::ChangeLimits,
 };
-use clockwise_core::{
-    change::Entry,
-    layout::Layout,
-    request::{Explanation, Holding, Outcome, ReadAnswer, Receipt, Rejected, WriteAnswer},
-    slot::Slot,
-    version::{Record, Version},
-};
+use clockwise_core::{changes::change::Entry, placement::layout::Layout, protocol::request::{Explanation, Holding, Outcome, ReadAnswer, Receipt, Rejected, WriteAnswer}, records::{slot::Slot, version::{Record, Version}}};
 use clockwise_wire::{context, resp::ReplyWriter};
 
 /// What is needed to render replies, besides the outcomes.
@@ -282,7 +276,7 @@ fn written_context(key: &[u8], written: &WriteAnswer, cx: &RenderContext<'_>, wr
 fn explain(key: &[u8], explanation: &Explanation, cx: &RenderContext<'_>, writer: &mut ReplyWriter<'_>) {
     writer.map(4);
     field("key", writer);
-    writer.bulk(clockwise_core::key::name(key));
+    writer.bulk(clockwise_core::records::key::name(key));
     field("slot", writer);
     number(u64::from(explanation.slot.number()), writer);
     field("epoch", writer);

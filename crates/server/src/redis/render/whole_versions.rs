@@ -4,7 +4,7 @@ use super::outcome::versions;
 use crate::version_view::{Viewer, put_whole};
 use bytes::{Bytes, BytesMut};
 use clockwise_commands::WholeReply;
-use clockwise_core::{change::Entry, layout::Layout, request::ReadAnswer};
+use clockwise_core::{changes::change::Entry, placement::layout::Layout, protocol::request::ReadAnswer};
 use clockwise_wire::resp::{Protocol, Reply, ReplyParser, ReplyWriter};
 use std::sync::Arc;
 

@@ -12,11 +12,7 @@ use crate::{
     threads::{ConnectionId, Seq},
 };
 use clockwise_commands::{Failure, Metric};
-use clockwise_core::{
-    gossip::ProtocolLevel,
-    request::{AttemptKind, Detail, Rejected, Request},
-    slot::Slot,
-};
+use clockwise_core::{protocol::{message::ProtocolLevel, request::{AttemptKind, Detail, Rejected, Request}}, records::slot::Slot};
 use clockwise_wire::resp::ReplyWriter;
 
 /// One connection with the parts of its shard, borrowed for one input.

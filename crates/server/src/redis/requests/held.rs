@@ -15,7 +15,7 @@ use crate::{
     threads::Seq,
 };
 use clockwise_commands::{Call, Command, Flag, LaneUse, Runner};
-use clockwise_core::{limits::STRING_BYTES, request::Request, slot::Slot};
+use clockwise_core::{limits::STRING_BYTES, protocol::request::Request, records::slot::Slot};
 use clockwise_wire::resp::Args;
 
 /// Starts a [simple](Command::is_simple) command, or holds it if its lane is not free.

@@ -15,15 +15,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_admin::reply_error::{NO_SNAPSHOTS, SNAPSHOT_HAS_NAMESPACES};
 use clockwise_commands::{Command, Cursor, FlushScope, KeySelection, Runner, Scan, ScanGoal, Steps};
-use clockwise_core::{small_map::SmallMap, 
-    gossip::ProtocolLevel,
-    ids::MemberNumber,
-    key::Databases,
-    request::Rejected,
-    shard::Durability,
-    slot::Slot,
-    snapshot::{SnapshotQuery, allows_snapshots},
-};
+use clockwise_core::{base::{small_map::SmallMap, ids::MemberNumber}, protocol::{message::ProtocolLevel, request::Rejected}, records::{key::Databases, slot::Slot}, shard::Durability, requests::snapshot::{SnapshotQuery, allows_snapshots}};
 use clockwise_wire::{glob::Pattern, resp::Reply};
 use std::{ sync::Arc};
 

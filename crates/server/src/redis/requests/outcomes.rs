@@ -16,7 +16,7 @@ use crate::{
     threads::{RunEnd, Seq, WorkedRun},
 };
 use clockwise_commands::{Answer, Arrival, ChangeResult, CommandResult, Ending, Failure, Notice, Runner};
-use clockwise_core::request::{FastOutcome, Outcome};
+use clockwise_core::protocol::request::{FastOutcome, Outcome};
 use clockwise_wire::resp::{Reply, ReplyWriter};
 use std::mem::take;
 

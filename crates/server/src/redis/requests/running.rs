@@ -13,7 +13,7 @@ use crate::{
     threads::{RunEnd, Seq, ShardMessage, WorkedRun},
 };
 use clockwise_commands::{Answer, ChangeResult, Dispatch, Ending, Failure, RunState, RunThread, Runner};
-use clockwise_core::request::{Detail, Op, Rejected, Request};
+use clockwise_core::protocol::request::{Detail, Op, Rejected, Request};
 use clockwise_wire::resp::{Protocol, ReplyWriter};
 use std::sync::Arc;
 

@@ -8,7 +8,7 @@ use crate::cluster_state::{
     map_fetches::{Fetch, Program},
     map_history::MapHistory,
 };
-use clockwise_core::{ids::MemberNumber, slot::Slot};
+use clockwise_core::{base::ids::MemberNumber, records::slot::Slot};
 
 /// What is known of the routing map that a cluster client follows. The `u64` fields are version numbers of routing maps.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use crate::{
     cluster_state::map_history::MapHistory,
     limits::{MAP_EVIDENCE_COMMANDS, MAP_REDIRECTS},
 };
-use clockwise_core::{limits::SLOTS, slot::Slot};
+use clockwise_core::{limits::SLOTS, records::slot::Slot};
 
 /// The chance that keys fit an outdated map by accident, below which the client gets `MOVED`, ...
 const CERTAIN: f32 = 1e-6;

@@ -9,7 +9,7 @@
 use super::{client_map::RoutedClient, evidence::Finding};
 use crate::{redis::render::cluster, shared::Shared};
 use clockwise_commands::ClusterCommand;
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 
 impl RoutedClient<'_> {
     /// Notes which map a connection is sent, if the answer to the command has the map.

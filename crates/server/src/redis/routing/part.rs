@@ -10,7 +10,7 @@
 use super::client_map::RoutedClient;
 use crate::{cluster_state::map_history::Ranges, driver::Driver};
 use clockwise_commands::Failure;
-use clockwise_core::request::Rejected;
+use clockwise_core::protocol::request::Rejected;
 
 const OUTDATED: &str = "CLUSTERDOWN a server has joined or come back, and this client may not know it: fetch the \
                         routing map and ask every server again";

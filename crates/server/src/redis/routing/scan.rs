@@ -7,7 +7,7 @@
 use super::{client_map::RoutedClient, part::KeylessCommand};
 use crate::{cluster_state::map_history::Ranges, driver::Driver};
 use clockwise_commands::{Cursor, ScanGoal};
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 
 /// A digest of ranges of slots for the cursor.
 fn part_of(ranges: &[(Slot, Slot)]) -> u16 {

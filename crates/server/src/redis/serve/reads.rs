@@ -17,7 +17,7 @@ use crate::{
     transport::{Input, Ring},
 };
 use bytes::{Buf, BytesMut};
-use clockwise_core::key::Database;
+use clockwise_core::records::key::Database;
 use clockwise_kernel::BATCH_CALLS;
 use std::{
     future::poll_fn,

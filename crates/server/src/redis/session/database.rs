@@ -7,7 +7,7 @@
 use super::settings::Session;
 use crate::shared::Shared;
 use clockwise_commands::Call;
-use clockwise_core::key::Database;
+use clockwise_core::records::key::Database;
 use clockwise_wire::error::{NOT_AUTHENTICATED, Text, WireError};
 
 impl Session {

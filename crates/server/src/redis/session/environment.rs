@@ -6,7 +6,7 @@ use crate::{
     settings::{NonAtomicTransactions, WritesInPieces},
 };
 use clockwise_commands::{Environment, find};
-use clockwise_core::gossip::ProtocolLevel;
+use clockwise_core::protocol::message::ProtocolLevel;
 
 /// The settings for a command that starts now.
 pub(crate) fn environment(session: &Session, driver: &Driver) -> Environment {

@@ -13,7 +13,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_admin::view::Traffic;
 use clockwise_commands::{KeyFilter, Topic, find};
-use clockwise_core::key::Database;
+use clockwise_core::records::key::Database;
 use clockwise_policy::{ClusterPolicy, KeyAccess, User};
 use clockwise_wire::resp::Args;
 use std::{net::IpAddr, sync::Arc};

@@ -1,7 +1,7 @@
 //! The random choices of commands.
 
 use clockwise_commands::{ConnectionIds, Cursor, WriteNumber};
-use clockwise_core::{point::Point, slot::Slot};
+use clockwise_core::records::{point::Point, slot::Slot};
 use std::cell::Cell;
 
 /// Without a source of random numbers the choice is always the same, which is allowed.

@@ -7,10 +7,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{SessionChange, Watched};
-use clockwise_core::{
-    key::Database,
-    request::{Level, Op},
-};
+use clockwise_core::{records::key::Database, protocol::request::{Level, Op}};
 use clockwise_wire::resp::Protocol;
 use std::net::SocketAddr;
 

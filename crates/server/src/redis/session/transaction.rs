@@ -3,7 +3,7 @@
 use crate::limits::TRANSACTION_BYTES;
 use bytes::Bytes;
 use clockwise_commands::{Call, Command, ConnectionCommand, Execution};
-use clockwise_core::key::Database;
+use clockwise_core::records::key::Database;
 use clockwise_wire::{error::WireError, resp::Args};
 
 /// The estimated memory of a queued command besides its arguments, in bytes.

@@ -2,7 +2,7 @@
 
 use crate::shared::Shared;
 use clockwise_commands::{Call, Change, Command, PubSubCommand, limits::SHORT_MESSAGE_BYTES};
-use clockwise_core::{gossip::ProtocolLevel, sizes::Sizes};
+use clockwise_core::protocol::{message::ProtocolLevel, sizes::Sizes};
 use clockwise_wire::resp::Args;
 
 /// The protocol level that all members need for a change.

@@ -1,11 +1,7 @@
 //! The gauges of the shards, about a second old, and the totals that the server derives from them.
 
 use super::{Metrics, ShardMetrics};
-use clockwise_core::{small_map::SmallMap, 
-    hints::HintsFor,
-    ids::{Epoch, MemberNumber},
-    shard::ShardStats,
-};
+use clockwise_core::{base::{small_map::SmallMap, ids::{Epoch, MemberNumber}}, local::hints::HintsFor, shard::ShardStats};
 use clockwise_store::EngineStats;
 use std::{ sync::MutexGuard};
 

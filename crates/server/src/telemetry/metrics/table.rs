@@ -3,7 +3,7 @@
 use super::{ShardMetrics, gauges::Gauges};
 use clockwise_admin::view::MetricGroup;
 use clockwise_commands::Weakening;
-use clockwise_core::hlc::Hlc;
+use clockwise_core::time::hlc::Hlc;
 
 /// One number of a shard.
 #[derive(Debug)]

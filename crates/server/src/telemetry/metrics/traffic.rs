@@ -3,7 +3,7 @@
 use super::{Metrics, counter::Counter};
 use crate::sync::Mutex;
 use clockwise_admin::view::{Rates, Traffic};
-use clockwise_core::counts::DatabaseCounts;
+use clockwise_core::records::counts::DatabaseCounts;
 use std::{
     collections::BTreeMap,
     sync::atomic::{AtomicU64, Ordering::Relaxed},

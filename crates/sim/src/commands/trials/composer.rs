@@ -1,6 +1,6 @@
 //! Makes the keys and values of commands. A key is `{TAG}:TRIAL:NAME`, and its name begins with its type unless it is a string.
 
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 use fastrand::Rng;
 
 /// How many slots the clients of a run use.

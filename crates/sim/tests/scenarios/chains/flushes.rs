@@ -3,7 +3,7 @@
 //! The flushes share no key with most writes, so only the marker orders them. The check goes by the times of the commands.
 
 use super::{Workload, find, many_seeds, pass};
-use clockwise_core::{bug::Bug, key::Namespace};
+use clockwise_core::{bug::Bug, records::key::Namespace};
 use clockwise_sim::{
     probes::{Calls, ProbeTarget},
     world::World,

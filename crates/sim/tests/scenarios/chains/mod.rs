@@ -8,7 +8,7 @@ mod flushes;
 mod history;
 
 use clients::Clients;
-use clockwise_core::{bug::Bug, key::Namespace, request::Level, slot::Slot};
+use clockwise_core::{bug::Bug, records::{key::Namespace, slot::Slot}, protocol::request::Level};
 use clockwise_sim::{
     Profile, RunOptions,
     event::FaultEnd,

@@ -2,13 +2,7 @@
 
 use bytes::Bytes;
 use clockwise_commands::{ConnectionIds, Environment};
-use clockwise_core::{
-    bug::Bug,
-    key::{Database, Namespace},
-    limits::LOADED_MS,
-    request::Ticket,
-    slot::Slot,
-};
+use clockwise_core::{bug::Bug, records::{key::{Database, Namespace}, slot::Slot}, limits::LOADED_MS, protocol::request::Ticket};
 use clockwise_sim::{
     Profile,
     commands::{PROBED_DATABASE, SimConnection, runs},

@@ -2,7 +2,7 @@
 
 use super::meter::{MeteredNamespace, words};
 use clockwise_commands::collection::Root;
-use clockwise_core::{pages::PageId, version::Record};
+use clockwise_core::{changes::pages::PageId, records::version::Record};
 use clockwise_sim::server::Stop;
 use clockwise_wire::resp::Reply;
 

@@ -5,7 +5,7 @@ use super::{
     cluster::{Cluster, Notice, SECOND_US},
     history::{Change, History, require},
 };
-use clockwise_core::events::encode_message;
+use clockwise_core::changes::events::encode_message;
 use clockwise_sim::apps::Ending;
 use fastrand::Rng;
 use std::{collections::BTreeMap, mem::take};

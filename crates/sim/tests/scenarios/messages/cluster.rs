@@ -2,12 +2,7 @@
 
 use bytes::Bytes;
 use clockwise_commands::{Publication, Topic};
-use clockwise_core::{
-    events::{EventFlags, INVALIDATIONS, Observers, invalidated_keys},
-    key::{self, Namespace},
-    request::Level,
-    slot::Slot,
-};
+use clockwise_core::{changes::events::{EventFlags, INVALIDATIONS, Observers, invalidated_keys}, records::{key::{self, Namespace}, slot::Slot}, protocol::request::Level};
 use clockwise_pubsub::{Bus, Effect, View, messages};
 use clockwise_sim::{
     probes::{Calls, ProbeTarget},

@@ -1,7 +1,7 @@
 //! Active expiry: its cost, and what could overtake it (rule R104).
 
 use super::cluster::{Cluster, Notice, SECOND_US};
-use clockwise_core::{bug::Bug, events::EventFlags};
+use clockwise_core::{bug::Bug, changes::events::EventFlags};
 use clockwise_sim::{Profile, network::Cut, profile::RunPlan, server::Unit};
 
 fn plan(bug: Bug) -> RunPlan {

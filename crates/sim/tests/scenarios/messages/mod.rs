@@ -7,11 +7,7 @@ mod expiry;
 mod history;
 
 use clients::Clients;
-use clockwise_core::{
-    bug::Bug,
-    layout::{Placement, SlotPin},
-    layout_log::LayoutChange,
-};
+use clockwise_core::{bug::Bug, placement::layout::{Placement, SlotPin}, membership::layout_log::LayoutChange};
 use clockwise_sim::{
     Profile,
     event::{Event, FaultEnd},

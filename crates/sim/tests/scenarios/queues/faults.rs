@@ -2,9 +2,7 @@
 
 use super::clients::{Clients, Ending};
 use bytes::Bytes;
-use clockwise_core::{
-    bug::Bug, ids::MemberNumber, layout::Member, layout_log::LayoutChange, limits::AWAIT_MS,
-};
+use clockwise_core::{bug::Bug, base::ids::MemberNumber, placement::layout::Member, membership::layout_log::LayoutChange, limits::AWAIT_MS};
 use clockwise_sim::{
     event::Event,
     profile::{

@@ -4,12 +4,7 @@ use super::{
     clients::{Clients, Ending},
     settled,
 };
-use clockwise_core::{
-    bug::Bug,
-    ids::{Epoch, MemberNumber},
-    layout::Member,
-    layout_log::LayoutChange,
-};
+use clockwise_core::{bug::Bug, base::ids::{Epoch, MemberNumber}, placement::layout::Member, membership::layout_log::LayoutChange};
 use clockwise_sim::{event::Event, profile::RunPlan, server::ProcessState};
 use clockwise_wire::resp::Reply;
 use fastrand::Rng;

@@ -1,7 +1,7 @@
 //! `DEL` with one owner of three, after batches have used the key.
 
 use super::*;
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 
 #[test]
 fn only_the_values_of_read_modify_writes_need_a_majority() {

@@ -112,7 +112,7 @@ fn a_read_does_not_miss_a_sharded_key_whose_extension_is_under_way() {
 #[test]
 fn a_sharded_key_expires_without_a_majority_of_its_owners() {
     let mut race = Race::new(5, false, Bug::None);
-    let slot = clockwise_core::slot::Slot::of(b"k");
+    let slot = clockwise_core::records::slot::Slot::of(b"k");
     let owners = Vec::from_iter((1..=5).filter(|it| race.lab.world.servers[it - 1].owns(slot)));
     race.send(owners[0], "SET k 1, PEXPIRE k 4000");
     owners[1..].iter().for_each(|owner| race.lab.stop(*owner, Stop::Kill));

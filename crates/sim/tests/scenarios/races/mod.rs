@@ -8,7 +8,7 @@ mod watch;
 
 use super::*;
 use clockwise_commands::Environment;
-use clockwise_core::key::{Database, Namespace};
+use clockwise_core::records::key::{Database, Namespace};
 use clockwise_sim::{Profile, commands::SimConnection};
 use clockwise_wire::resp::Reply;
 use std::collections::BTreeMap;

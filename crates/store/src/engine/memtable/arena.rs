@@ -3,7 +3,7 @@
 //! So a put needs no allocation, and a whole memtable is freed in few pieces. A place that is given back is overwritten
 //! with zeros and goes to the next entry of its size. The arena does not know what an entry holds.
 
-use clockwise_core::prefetch::prefetch;
+use clockwise_core::base::prefetch::prefetch;
 
 /// Places begin at multiples of this, in bytes.
 const UNIT: usize = 16;

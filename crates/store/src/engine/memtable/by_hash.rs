@@ -2,7 +2,7 @@
 //! until the memtable is flushed.
 
 use super::{Memtable, MemtableEntry, arena::Place};
-use clockwise_core::{key::StoredKey, slot::Slot, storage::HashSelection, tree::point_hash};
+use clockwise_core::records::{key::StoredKey, slot::Slot, storage::HashSelection, tree::point_hash};
 use std::{
     collections::BTreeMap,
     sync::{Mutex, PoisonError},

@@ -2,7 +2,7 @@
 //! the memtable is flushed. So a page costs what it returns, and copies nothing else.
 
 use super::{Memtable, MemtableEntry, arena::Place};
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, PoisonError},

@@ -3,7 +3,7 @@
 //!
 //! Keys are known by their hashes only. A key is removed only together with its whole slot, unless it was noted as removable.
 
-use clockwise_core::{Knob, knob, slot::Slot};
+use clockwise_core::{Knob, knob, records::slot::Slot};
 use std::collections::BTreeSet;
 
 /// How many keys are sorted at a time.

@@ -4,7 +4,7 @@ use crate::{
     harness::{Op, Server, State, dump, show, visible},
     tap::{Op as DiskOp, Tap, Tapped},
 };
-use clockwise_core::storage::Storage;
+use clockwise_core::records::storage::Storage;
 use clockwise_store::{Options, SimDisk};
 use fastrand::Rng;
 use std::{

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::collection::SearchCursor;
-use clockwise_core::version::RetryToken;
+use clockwise_core::records::version::RetryToken;
 
 /// More than the 24 MiB that one change may read.
 const LONG: usize = 70_000;

@@ -3,7 +3,7 @@
 
 use super::members::shown;
 use crate::cluster_state::Topology;
-use clockwise_core::{ids::MemberNumber, limits::SLOTS};
+use clockwise_core::{base::ids::MemberNumber, limits::SLOTS};
 use std::{collections::BTreeSet, fmt::Write};
 
 pub(super) fn text(topology: Option<&Topology>, me: Option<MemberNumber>) -> String {

@@ -18,7 +18,7 @@ mod slots;
 
 use crate::{cluster_state::Topology, shared::Shared};
 use clockwise_commands::{ClusterCommand, Failure};
-use clockwise_core::{ids::MemberNumber, request::Rejected};
+use clockwise_core::{base::ids::MemberNumber, protocol::request::Rejected};
 use clockwise_wire::resp::ReplyWriter;
 use members::entry;
 

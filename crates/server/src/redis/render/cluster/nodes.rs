@@ -3,7 +3,7 @@
 
 use super::members::{NodeEntry, entry, entry_of, shown};
 use crate::{cluster_state::Topology, shared::Shared};
-use clockwise_core::{ids::MemberNumber, layout::MapRow};
+use clockwise_core::{base::ids::MemberNumber, placement::layout::MapRow};
 use std::fmt::Write;
 
 pub(super) fn text(shared: &Shared, topology: Option<&Topology>) -> String {

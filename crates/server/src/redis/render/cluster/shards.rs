@@ -5,7 +5,7 @@ use super::{
     nodes::ranges,
 };
 use crate::{cluster_state::Topology, shared::Shared};
-use clockwise_core::ids::MemberNumber;
+use clockwise_core::base::ids::MemberNumber;
 use clockwise_wire::resp::ReplyWriter;
 use std::collections::BTreeSet;
 

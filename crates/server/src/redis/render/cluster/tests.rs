@@ -11,12 +11,7 @@ use crate::{
     shared::Shared,
     threads::Control,
 };
-use clockwise_core::{
-    hlc::Hlc,
-    ids::{Epoch, MemberNumber, NodeId},
-    layout::{Addresses, Layout, LayoutSpec, Member, RoutingMap},
-    version::{DigestKey, TokenKey},
-};
+use clockwise_core::{time::hlc::Hlc, base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::{Addresses, Layout, LayoutSpec, Member, RoutingMap}, records::version::{DigestKey, TokenKey}};
 use clockwise_wire::resp::{Protocol, Reply, ReplyParser, ReplyWriter};
 use std::sync::Arc;
 

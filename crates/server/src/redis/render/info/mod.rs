@@ -17,13 +17,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_admin::{hex::hex, view::MetricsSnapshot};
 use clockwise_commands::REDIS_VERSION;
-use clockwise_core::{
-    counts::{DatabaseCounts, KeyTally},
-    key::Database,
-    limits::SLOTS,
-    shard::Durability,
-    slot::Slot,
-};
+use clockwise_core::{records::{counts::{DatabaseCounts, KeyTally}, key::Database, slot::Slot}, limits::SLOTS, shard::Durability};
 use statistics::Lines;
 use std::fmt::Write;
 

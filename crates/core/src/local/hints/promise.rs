@@ -1,0 +1,39 @@
+//! The promise of a stand-in (rule R6): once it has reported a floor to a GC round, it neither accepts nor mints writes
+//! of the slot below that floor.
+//!
+//! A promise must survive a restart, although it is not stored. So no promise is later than the time at which the
+//! durable clock reservation was made, and a new process treats everything up to that time as promised.
+
+use super::Hints;
+use crate::{bug::Bug, time::hlc::Hlc, local::replica::{Context, ObservedSlots}, records::slot::Slot};
+
+impl Hints {
+    /// Below this time, this server neither accepts nor mints writes for the slot as a stand-in.
+    pub(super) fn promised(&self, slot: Slot, cx: &Context<'_>) -> Hlc {
+        let at_start = crate::time::clock::promisable(cx.config.clock_floor);
+        self.promised.get(&slot).map_or(at_start, |promised| at_start.max(*promised))
+    }
+
+    /// The floor of this server for a GC round: it will not send or create a write below it. If this server is a
+    /// stand-in of the slot, that is a promise. `None`: the hints of the slot are not all counted yet.
+    pub(crate) fn floor(&mut self, slot: Slot, cx: &Context<'_>) -> Option<Hlc> {
+        if !self.ledger.has_counted(slot) {
+            return None;
+        }
+        // An accepted proposal may still take effect, like a hint.
+        let mut oldest = self.ledger.oldest_time(slot).into_iter().chain(cx.oldest_proposal(slot)).min();
+        if cx.config.bug.is(Bug::FloorIgnoresHints) {
+            oldest = None;
+        }
+        let held = oldest.into_iter().chain(ObservedSlots::gc_floor(slot, cx)).min();
+        if !cx.stands_in(slot) {
+            // No promise is needed: an owner mints and accepts nothing below its write fence. Hints from an earlier layout count.
+            return Some(held.unwrap_or(Hlc(u64::MAX)));
+        }
+        let clock = cx.clock.promisable(cx.now);
+        let floor = held.map_or(clock, |held| held.min(clock));
+        let promised = self.promised.entry(slot).or_default();
+        *promised = floor.max(*promised);
+        Some(floor)
+    }
+}

@@ -1,0 +1,106 @@
+//! What an owner knows of the flushes of its namespaces, for reads and listings outside of batches (rule R88).
+
+use super::{Context, batch::load};
+use crate::{bug::Bug, changes::flush::{FlushMarker, latest_origin}, protocol::message::ProtocolLevel, records::{key, slot::Slot, version::Record}};
+use alloc::{collections::BTreeMap, sync::Arc};
+use bytes::Bytes;
+
+/// The flushes of a slot at one owner.
+#[derive(Clone, Debug)]
+pub(crate) enum KnownFlushes {
+    None,
+    Marker(Arc<FlushMarker>),
+    /// The marker is not in memory, or a flush is proposed.
+    Unknown,
+}
+
+/// The key of each slot's marker, and its decoded record. Only for slots with a namespace.
+#[derive(Debug, Default)]
+pub(crate) struct FlushMarkers(BTreeMap<Slot, (Bytes, KnownFlushes)>);
+
+impl FlushMarkers {
+    fn entry(&mut self, slot: Slot) -> &mut (Bytes, KnownFlushes) {
+        self.0.entry(slot).or_insert_with(|| (key::flush_marker(slot.number()), KnownFlushes::Unknown))
+    }
+
+    /// The key of the slot's marker.
+    pub(crate) fn key(slot: Slot, cx: &mut Context<'_>) -> Bytes {
+        cx.replica.flushes.entry(slot).0.clone()
+    }
+
+    /// Whether the slot's marker was used or written since the start.
+    pub(crate) fn is_tracked(slot: Slot, cx: &Context<'_>) -> bool {
+        cx.replica.flushes.0.contains_key(&slot)
+    }
+
+    /// The record of the marker changes.
+    #[cold]
+    pub(super) fn invalidate(&mut self, slot: Slot) {
+        self.entry(slot).1 = KnownFlushes::Unknown;
+    }
+
+    pub(super) fn forget(&mut self, slot: Slot) {
+        self.0.remove(&slot);
+    }
+
+    /// Whether a record is flushed, by the marker that [`KnownFlushes::of`] has last read. False if the marker has changed since.
+    pub(super) fn deletes(&self, key: &[u8], record: &Record) -> bool {
+        self.0
+            .get(&Slot::of(key))
+            .and_then(|(_, known)| known.marker())
+            .is_some_and(|it| it.deletes(key, record))
+    }
+
+    /// Includes the slots that were flushed since the start, and whose space has not returned.
+    pub(crate) fn unreclaimed<'a>(cx: &'a Context<'_>) -> impl Iterator<Item = Slot> + 'a {
+        cx.replica.flushes.0.iter().filter_map(|(slot, (_, known))| match known {
+            KnownFlushes::None => None,
+            KnownFlushes::Marker(marker) => marker.unreclaimed().next().map(|_| *slot),
+            KnownFlushes::Unknown => Some(*slot),
+        })
+    }
+}
+
+impl KnownFlushes {
+    /// Begins to load the marker if it is not in memory.
+    pub(crate) fn of(slot: Slot, cx: &mut Context<'_>) -> KnownFlushes {
+        let (key, mut known) = cx.replica.flushes.entry(slot).clone();
+        if let KnownFlushes::Unknown = known
+            && let Ok(Ok(marker)) = load(slot, &key, cx).map(|it| FlushMarker::of(&it.record))
+        {
+            known = marker.map_or(KnownFlushes::None, |it| KnownFlushes::Marker(Arc::new(it)));
+            cx.replica.flushes.entry(slot).1 = known.clone();
+        }
+        // The client of a proposed flush may have its answer (rule R36). Most proposals only change the counts.
+        if let Some(proposed) = cx.acceptor().open_proposal(&key)
+            && FlushMarker::of(&proposed.delta()).ok().flatten().and_then(|it| it.last_cutoff())
+                != known.marker().and_then(FlushMarker::last_cutoff)
+            && !cx.config.bug.is(Bug::ProposedFlushIgnored)
+        {
+            return KnownFlushes::Unknown;
+        }
+        // Other servers may have reached V11 already, and have written a marker, which is an internal key without an expiry.
+        let may_have_marker = cx.protocol.at_most >= ProtocolLevel::V11
+            || cx.protocol.at_most == ProtocolLevel::V11Ready && cx.hidden(slot).has_lasting_internal();
+        match known {
+            KnownFlushes::None | KnownFlushes::Unknown if !may_have_marker => KnownFlushes::None,
+            _ if cx.undecided_keys(slot).is_none() => KnownFlushes::Unknown,
+            known => known,
+        }
+    }
+
+    pub(crate) fn marker(&self) -> Option<&FlushMarker> {
+        if let KnownFlushes::Marker(marker) = self { Some(marker) } else { None }
+    }
+
+    /// Whether a flush may have deleted the value that a read finds, at this owner or at another one. `own`: this owner's record.
+    #[inline]
+    pub(crate) fn may_cover(slot: Slot, key: &[u8], own: &Record, cx: &mut Context<'_>) -> bool {
+        key::is_namespaced(key)
+            && match KnownFlushes::of(slot, cx) {
+                KnownFlushes::None => false,
+                KnownFlushes::Marker(marker) => marker.deletes_origin(key, latest_origin(own)),
+                KnownFlushes::Unknown => true,
+            }
+    }
+}

@@ -1,0 +1,131 @@
+//! Tells changes that shrink collections from new data, so that a full disk can be drained (rule R61).
+//!
+//! The measure is the items that roots and inline collections declare. Pages do not count: a pop may split one, and a trim may leave all of
+//! them to the sweep.
+
+use super::Context;
+use crate::{changes::{change::Entry, pages::{PageId, ROOT_BIT}}, records::{key::{is_flush_marker, is_hidden}, slot::Slot, storage::SpaceUse, version::{Payload, Record, Version}}, protocol::message::Batch, base::varint::front_u64};
+use bytes::Bytes;
+
+/// A change may add this many bytes for each item that it takes from a collection. A queue that moves a job also writes a score, a lock or a time.
+const BYTES_PER_TAKEN_ITEM: u64 = 512;
+
+/// What some writes do to the amount of data.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct Growth {
+    old_bytes: u64,
+    new_bytes: u64,
+    taken_items: u64,
+}
+
+/// The items of a collection and their bytes; see `docs/internals/formats/collections.md`.
+pub(super) fn items_and_bytes(value: &[u8]) -> Option<(u64, u64)> {
+    let (first, rest) = value.split_first()?;
+    if first & ROOT_BIT == 0 {
+        return front_u64(rest).map(|(items, length)| (items, (rest.len() - length) as u64));
+    }
+    let mut rest = rest.get(8..)?;
+    let mut numbers = core::iter::from_fn(|| {
+        let (number, length) = front_u64(rest)?;
+        rest = &rest[length..];
+        Some(number)
+    });
+    numbers.nth(3).zip(numbers.next())
+}
+
+impl Growth {
+    /// Of one write over a record.
+    pub(crate) fn of(key: &[u8], record: &Record, payload: &Payload) -> Growth {
+        let mut growth = Growth::default();
+        growth.add(key, record, payload);
+        growth
+    }
+
+    /// Of a batch over the records of its keys, which may come in any order.
+    pub(crate) fn of_batch<'r>(
+        batch: &Batch,
+        records: impl Iterator<Item = (&'r Bytes, &'r Record)>,
+    ) -> Growth {
+        let mut growth = Growth::default();
+        for (key, record) in records {
+            if let Ok(at) = batch.writes.binary_search_by(|write| write.key.cmp(key)) {
+                growth.add(key, record, &batch.writes[at].payload);
+            }
+        }
+        growth
+    }
+
+    fn add(&mut self, key: &[u8], record: &Record, payload: &Payload) {
+        if is_flush_marker(key) {
+            return;
+        }
+        if is_hidden(key)
+            && let Some(page) = PageId::parse(Slot::of(key), key)
+        {
+            // The sweep frees the space of items that were taken earlier.
+            let reclaims = page == PageId::free_list(page.generation);
+            self.taken_items = self.taken_items.saturating_add(reclaims.into());
+            return;
+        }
+        let measure = |value: &[u8], typed: bool| {
+            let declared = if typed { items_and_bytes(value) } else { None };
+            let (items, bytes) = declared.unwrap_or((0, value.len() as u64));
+            (items, bytes.saturating_add(key.len() as u64))
+        };
+        // An expired value counts too, so that the owners agree whatever their clocks say.
+        let old = record.plain(0).and_then(Version::entry);
+        let (old_items, old_bytes) = old.map_or((0, 0), |Entry { bytes, typed, .. }| measure(&bytes, typed));
+        let (new_items, new_bytes) = match payload {
+            Payload::Value { bytes, typed, .. } => measure(bytes, *typed),
+            Payload::Delete => (0, 0),
+        };
+        self.old_bytes = self.old_bytes.saturating_add(old_bytes);
+        self.new_bytes = self.new_bytes.saturating_add(new_bytes);
+        self.taken_items = self.taken_items.saturating_add(old_items.saturating_sub(new_items));
+    }
+
+    fn is_within(self, bytes_per_item: u64) -> bool {
+        self.new_bytes.saturating_sub(self.old_bytes) <= self.taken_items.saturating_mul(bytes_per_item)
+    }
+
+    /// Whether the writes of so many requests count as [`SpaceUse::Shrink`]. One request must not spend the allowance of another.
+    pub(crate) fn shrinks(self, requests: usize) -> bool {
+        self.taken_items > 0 && self.is_within(if requests == 1 { BYTES_PER_TAKEN_ITEM } else { 0 })
+    }
+
+    /// Whether an owner without space for new data stores the writes. `repeats`: they were proposed before, and may be in its records.
+    ///
+    /// An owner gives more of its reserve than a proposer, which cannot know how much the others have left.
+    pub(crate) fn is_admitted(self, repeats: bool, cx: &Context<'_>) -> bool {
+        (self.shrinks(1) || repeats && self.is_within(0)) && cx.admits_for(SpaceUse::Delete).is_ok()
+    }
+}
+
+/// What the disk space for a change of one key is used for.
+#[inline]
+pub(crate) fn use_of_change(key: &[u8], record: &Record, payload: &Payload) -> SpaceUse {
+    match payload {
+        Payload::Delete => SpaceUse::Delete,
+        Payload::Value { typed: true, .. } if Growth::of(key, record, payload).shrinks(1) => SpaceUse::Shrink,
+        Payload::Value { .. } => SpaceUse::Data,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_forms_of_a_list_have_the_same_measure() {
+        let root = b"\x84\x02\x01\0\0\0\0\0\0\x01\x02\x01\x02\x05\x01\x01\x01\x01\x02";
+        assert_eq!([items_and_bytes(root), items_and_bytes(b"\x04\x02\x01a\x02bc")], [Some((2, 5)); 2]);
+        assert!((0..14).all(|length| items_and_bytes(&root[..length]).is_none()));
+    }
+
+    #[test]
+    fn only_the_request_that_takes_items_may_add_a_little() {
+        let growth = |new_bytes, taken_items| Growth { old_bytes: 1_000, new_bytes, taken_items };
+        assert!(growth(1_512, 1).shrinks(1) && growth(1_000, 1).shrinks(2));
+        assert!(!growth(1_513, 1).shrinks(1) && !growth(1_001, 1).shrinks(2) && !growth(1_000, 0).shrinks(1));
+    }
+}

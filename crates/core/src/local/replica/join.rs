@@ -1,0 +1,236 @@
+//! The slow path for requests from other servers: writes, read repairs and reads. To *join* is to merge into the local record.
+//!
+//! A write is either already known, refused, or joined as a whole (rule R4). Records are joined under rule R5.
+
+use super::{Context, Current, Fate, Growth, KnownFlushes, decision};
+use crate::{bug::Bug, time::hlc::Hlc, base::ids::{Lsn, MemberNumber}, limits::HEDGE_MS, protocol::{message::{Body, OpId, ReadVerdict, RepairVerdict, StampedRecord, WriteVerdict}, outbox::{Event, Forgets}, task::{Requester, Step}}, records::{slot::Slot, storage::{Refusal, SpaceUse}, version::{self, Mark, Record, SlotMeta, Token, Write}}};
+use alloc::boxed::Box;
+
+impl Context<'_> {
+    /// Applies or refuses another server's write, and sends the answer.
+    pub(crate) fn take_write(
+        &mut self,
+        from: MemberNumber,
+        op: OpId,
+        slot: Slot,
+        write: &Write,
+        current: Current,
+    ) {
+        // Space for a decided write was reserved with its proposal.
+        let usage = decision::space_use(write);
+        let has_space = self.admits_from_peer(usage)
+            || self.replica.acceptor.open_proposal(&write.key).is_some_and(|it| it.dot == write.dot)
+            || Growth::of(&write.key, &current.record, &write.payload).is_admitted(false, self);
+        match self.take(slot, write, current, has_space) {
+            Ok((lsn, beaten_by)) => {
+                let beaten_by = beaten_by.map(Box::new);
+                let verdict = WriteVerdict::Taken { durable: self.answers_are_durable(), beaten_by };
+                self.answer(from, slot, lsn, Body::WriteAck { op, verdict });
+            }
+            Err(verdict) => {
+                // If the log or flushes are behind, `TooOld` makes the coordinator send the write again.
+                let later =
+                    verdict == WriteVerdict::Refused && self.admits_for(usage) == Err(Refusal::Backlog);
+                let verdict = if later { WriteVerdict::TooOld } else { verdict };
+                self.send(from, Some(slot), 0, Body::WriteAck { op, verdict });
+            }
+        }
+    }
+
+    /// Joins a write if rule R4 allows it, whoever has sent it. Returns the log position that the answer relies on. If
+    /// a later plain write supersedes `write`, also returns the causal context of the record. After an error nothing was
+    /// applied.
+    pub(crate) fn take(
+        &mut self,
+        slot: Slot,
+        write: &Write,
+        mut current: Current,
+        has_space: bool,
+    ) -> Result<(Lsn, Option<Token>), WriteVerdict> {
+        let meta = self.slot_meta(slot);
+        if version::amnesia(&current.record, &meta, self.actor(), &write.ctx)
+            || self.own_dot_unknown(&current, write, &meta)
+        {
+            self.take_incarnation(Forgets::Told);
+        }
+        let mut lsn = current.lsn;
+        let is_new = !current.record.seen.contains(write.dot);
+        if is_new || current.record.lacks_retries(write) {
+            if is_new && write.time <= meta.fence.max(meta.watermark) {
+                return Err(WriteVerdict::TooOld);
+            }
+            if !has_space {
+                return Err(WriteVerdict::Refused);
+            }
+            self.observe_predecessor(write, &current.record);
+            let before = self.before(slot, &write.key, &current);
+            current.record.join_write(write);
+            self.config.bug.spoil_expiry(&mut current.record, write, self.now.wall_ms);
+            let kept = self.keep(slot, &write.key, &before, &current.record);
+            lsn = kept.map_err(|_| WriteVerdict::Refused)?;
+        }
+        if write.kind != version::Kind::Register {
+            return Ok((lsn, None));
+        }
+        // A read-modify-write may have been acknowledged while this server has only its proposal. The plain write must be
+        // later than that proposal too.
+        let proposed = self.replica.acceptor.proposal_above(slot, write);
+        if proposed.is_none() && current.record.mark <= Some(write.rank()) {
+            return Ok((lsn, None));
+        }
+        if !write.dot.actor.decides() {
+            // A proposal, delete or repair that included this write may have arrived first. Then the write is not beaten (rule R40).
+            let is_known = !is_new
+                || self
+                    .replica
+                    .acceptor
+                    .open_proposal(&write.key)
+                    .is_some_and(|it| it.ctx.contains(write.dot));
+            let was_latest = is_known && self.fate_of(write).is_some_and(|fate| fate != Fate::Beaten);
+            if was_latest && !self.config.bug.is(Bug::SecondRoundUnchecked) {
+                return Ok((lsn, None));
+            }
+            self.observe_beaten(write);
+        }
+        let mut token = current.record.token();
+        token.hi = token.hi.max(proposed.unwrap_or(Hlc::ZERO));
+        Ok((lsn, Some(token)))
+    }
+
+    /// Before `write` is joined, records the [`Fate`] of the plain write that `write` replaces.
+    fn observe_predecessor(&mut self, write: &Write, record: &Record) {
+        if write.dot.actor.decides() {
+            self.observe(&write.key, write.cmark, &write.ctx, Fate::Decided);
+            return self.count_undone_rmws(record, write.cmark, write.has_value());
+        }
+        // The client of a delete learns whether there was a value, so the deleted write counts as observed.
+        if !write.has_value() && write.cmark >= record.mark {
+            self.observe(&write.key, write.cmark, &write.ctx, Fate::Latest);
+        }
+        if write.kind == version::Kind::Register {
+            self.count_undone_rmws(record, Some(write.rank()), write.has_value());
+        }
+    }
+
+    /// Counts a late plain write that overwrites the results of newer read-modify-writes. A write that stand-ins have
+    /// acknowledged can do so. A write less than [`HEDGE_MS`] old is considered concurrent, and is not counted.
+    pub(crate) fn count_undone_rmws(&mut self, record: &Record, mark: Mark, has_value: bool) {
+        let Some(((time, dot), (_, replaced))) = mark.zip(record.mark) else { return };
+        let wins = !dot.actor.decides() && !record.seen.contains(dot) && mark > record.mark;
+        let is_late = time < record.hi && time.wall_ms() + HEDGE_MS <= self.now.wall_ms;
+        if wins && is_late && replaced.actor.decides() && (has_value || !record.versions.is_empty()) {
+            self.out.events.push(Event::ChangesUndone);
+        }
+    }
+
+    /// Whether the write has a dot of this server's present incarnation that is not known here. Then this server has
+    /// forgotten a write of its own (rule R18).
+    fn own_dot_unknown(&self, current: &Current, write: &Write, meta: &SlotMeta) -> bool {
+        write.dot.actor == self.actor()
+            && !current.record.seen.contains(write.dot)
+            && write.dot.counter > meta.used(self.actor())
+    }
+
+    /// Answers another server's read: with the record, or with `Same` if the record matches the requester's digest.
+    pub(crate) fn answer_read(
+        &mut self,
+        requester: Requester,
+        (slot, key): (Slot, &[u8]),
+        digest: Option<u128>,
+        durable: bool,
+        current: Current,
+    ) {
+        let stamp = self.stamp(slot);
+        let digest_key = &self.layout.spec().digest_key;
+        let is_same = digest.is_some_and(|theirs| theirs == digest_key.digest(slot, key, &current.record));
+        let verdict = if KnownFlushes::may_cover(slot, key, &current.record, self) {
+            ReadVerdict::MaybeFlushed { stamp, record: if is_same { None } else { Some(current.encoded) } }
+        } else if is_same {
+            ReadVerdict::Same { stamp }
+        } else {
+            ReadVerdict::Record(StampedRecord { stamp, record: current.encoded })
+        };
+        let relies_on = if durable { current.lsn } else { Lsn(0) };
+        self.answer(requester.from, slot, relies_on, Body::ReadAck { op: requester.op, verdict });
+    }
+
+    /// Joins the records that another server has sent for read repair, and answers it.
+    pub(crate) fn take_repair(
+        &mut self,
+        from: MemberNumber,
+        op: Option<OpId>,
+        (slot, key): (Slot, &[u8]),
+        records: &[StampedRecord],
+        current: Current,
+    ) {
+        let result = self.join_records(slot, key, records, current, SpaceUse::Data);
+        let Some(op) = op else { return };
+        let (lsn, verdict) = result.unwrap_or_else(|refusal| (Lsn(0), refusal));
+        self.answer(from, slot, lsn, Body::RepairAck { op, verdict });
+    }
+
+    /// Joins records if rule R5 allows it. Returns the log position that the result relies on, and the verdict: `Newer` if this server
+    /// has a later plain write than all of these records, otherwise `Joined`. After an error nothing was applied.
+    pub(crate) fn join_records(
+        &mut self,
+        slot: Slot,
+        key: &[u8],
+        records: &[StampedRecord],
+        mut current: Current,
+        usage: SpaceUse,
+    ) -> Result<(Lsn, RepairVerdict), RepairVerdict> {
+        let meta = self.slot_meta(slot);
+        let mut changed = false;
+        let mut highest = None;
+        let before = self.before(slot, key, &current);
+        for stamped in records {
+            let stamp = &stamped.stamp;
+            if stamp.epoch != self.layout.epoch()
+                || !self.incarnations.accept(stamp.sender, stamp.incarnation)
+            {
+                return Err(RepairVerdict::Refused);
+            }
+            if stamp.fence < meta.fence || stamp.watermark < meta.watermark {
+                return Err(RepairVerdict::Again { fence: meta.fence, watermark: meta.watermark });
+            }
+            let Ok(record) = Record::decode(stamped.record.clone()) else {
+                return Err(RepairVerdict::Refused);
+            };
+            if version::amnesia(&current.record, &meta, self.actor(), &record.seen) {
+                self.take_incarnation(Forgets::Told);
+            }
+            highest = record.mark.max(highest);
+            if record.is_known_to(&current.record) {
+                continue;
+            }
+            if record.mark > current.record.mark {
+                let is_decided = record.mark.is_some_and(|(_, dot)| dot.actor.decides());
+                self.observe(
+                    key,
+                    record.mark,
+                    &record.seen,
+                    if is_decided { Fate::Decided } else { Fate::Latest },
+                );
+                self.count_undone_rmws(&current.record, record.mark, !record.versions.is_empty());
+            }
+            current.record.join(&record);
+            changed = true;
+        }
+        let verdict = if current.record.mark > highest {
+            RepairVerdict::Newer
+        } else {
+            RepairVerdict::Joined { durable: self.answers_are_durable() }
+        };
+        if !changed {
+            return Ok((current.lsn, verdict));
+        }
+        let usage = if current.record.versions.is_empty() { SpaceUse::Delete } else { usage };
+        if self.admits_for(usage.for_key(key)).is_err() {
+            return Err(RepairVerdict::Refused);
+        }
+        let lsn = self.keep(slot, key, &before, &current.record).map_err(|_| RepairVerdict::Refused)?;
+        self.queue_step(Step::Joined(slot));
+        self.out.events.push(Event::ReadRepair);
+        Ok((lsn, verdict))
+    }
+}

@@ -1,0 +1,158 @@
+//! The replica: the only access to storage, and the context that all state machines of a shard work with.
+//!
+//! Every change of a record passes through [`Context::keep`], which sees the old and the new record. Every lookup of a
+//! record begins with [`Context::look_up`]. If the disk must be read, the task waits. Tasks for one key never overtake
+//! each other.
+//!
+//! | file | owns |
+//! |---|---|
+//! | `context` | what each state machine gets: time, configuration, layout, clock, liveness, storage and outbox |
+//! | `record` | changing a record, together with the sums of its slot |
+//! | `slot_meta` | slot metadata, and which slots are not complete |
+//! | `join` | writes and records of other servers, under the rules R4 and R5 |
+//! | `fast`, `slow_reason` | the fast path, its guard, and why requests leave it |
+//! | `paxos` | the Paxos acceptor: promises, and accepted proposals that are not in the records yet |
+//! | `growth` | which changes shrink collections, and may use the reserve of the disk |
+//! | `observed`, `recent` | what has become of recent plain writes; the hash table for those and for promises |
+//! | `quorum` | how many answers a level needs, also by data centre |
+//! | `trees` | the sums of slots, which are counted again from time to time |
+//! | `size`, `quota` | the bytes of namespaces; their limits and their eviction |
+//! | `flushes`, `names` | the flush markers of namespaces; the names of their keys, in memory |
+//! | `uses` | which keys were used, for LRU and LFU |
+//! | `observers`, `expiries` | the namespaces with notifications or tracking, and when their keys expire |
+//! | `range_sums` | which slots have range sums, and reading them by hash |
+//! | `waiting` | tasks that wait for the disk or for a Paxos decision, and answers that wait for the commit log |
+//! | `intents` | which intents of `RENAME` are in the records |
+//! | `reader` | reading a slot page by page, past damage |
+//! | `audited` | reading pages for a peer under an audit |
+//! | `pinning` | what a snapshot pins |
+//! | `places` | the slots of this shard, in scan order |
+//!
+//! The replica does not know the purpose of a task.
+
+mod context;
+mod quorum;
+
+mod audited;
+mod expiries;
+mod fast;
+mod flushes;
+mod growth;
+mod intents;
+mod join;
+mod names;
+mod observed;
+mod observers;
+mod pinning;
+mod places;
+pub(crate) mod quota;
+mod range_sums;
+mod reader;
+mod recent;
+mod record;
+pub(crate) mod size;
+mod slot_meta;
+mod slow_reason;
+pub(crate) mod uses;
+
+mod paxos;
+mod trees;
+mod waiting;
+
+pub(crate) use context::{Context, Load, ShardEnv};
+
+pub(crate) use audited::report_receipt;
+pub(crate) use fast::{RecordUse, Replacement};
+pub(crate) use flushes::{FlushMarkers, KnownFlushes};
+pub(crate) use growth::{Growth, use_of_change};
+pub(crate) use intents::{NotedIntents, has_lasting_internal_keys};
+pub(crate) use names::{IndexState, KeySummary, NameIndexes};
+pub(crate) use observed::Fate;
+pub(crate) use observers::{ObservedSlots, UNCHANGED};
+pub(crate) use paxos::{PROPOSALS_PER_PROMISE, Replaced, batch, decision, grace};
+pub(crate) use reader::{Cursor, Progress};
+pub(crate) use recent::hash as key_hash;
+pub(crate) use record::Current;
+pub(crate) use slot_meta::Partial;
+pub use slow_reason::{SlowCounts, SlowPathStats, SlowReason};
+pub(crate) use waiting::{LookupResult, refusal};
+
+use crate::{base::{small_map::SmallMap, copies::Copies}, local::audit::Audits, time::hlc::Hlc, records::key::Namespace};
+use alloc::{ vec::Vec};
+
+use observed::Observed;
+use paxos::Acceptor;
+use slot_meta::Partials;
+use trees::Trees;
+use waiting::{DecisionWaiters, LogWaiters, Parked};
+
+/// The state of a shard's replica.
+#[derive(Debug, Default)]
+pub(crate) struct Replica {
+    parked: Parked,
+    waiting: LogWaiters,
+    partials: Partials,
+    trees: Trees,
+    pub(crate) audits: Audits,
+    pub(crate) acceptor: Acceptor,
+    awaited: DecisionWaiters,
+    observed: Observed,
+    pub(crate) quotas: quota::Quotas,
+    pub(crate) uses: uses::UseTracker,
+    intents: NotedIntents,
+    flushes: FlushMarkers,
+    names: NameIndexes,
+    observed_slots: ObservedSlots,
+    /// The expired keys that this shard has counted, and not reported yet.
+    pub(crate) expired: SmallMap<Namespace, u64>,
+    pub(crate) subscriptions: Option<alloc::rc::Rc<dyn crate::changes::change::Subscriptions>>,
+    /// Since when the disk is known to be full, in monotonic milliseconds.
+    full_since_ms: Option<u64>,
+    /// Memory for encoding the next record.
+    scratch: Vec<u8>,
+    /// The buffer for records that the fast path sends to other owners.
+    copies: Copies,
+    /// The last number that [`Context::next_request_id`] has used.
+    last_request: u32,
+    /// Why requests of other servers have taken the slow path.
+    pub(crate) slow_path: SlowCounts,
+    /// How many writes of other servers were stored without a lookup (rule R56).
+    pub(crate) writes_without_lookup: u64,
+}
+
+impl Replica {
+    pub(crate) fn new(clock_floor: Hlc) -> Replica {
+        Replica { acceptor: Acceptor::new(clock_floor), ..Replica::default() }
+    }
+
+    /// Drops what is kept in memory of a slot's records.
+    fn records_lost(&mut self, slot: crate::records::slot::Slot) {
+        self.acceptor.records_lost(slot);
+        self.audits.records_lost(slot);
+        self.flushes.forget(slot);
+        self.names.forget(slot);
+        self.observed_slots.records_lost(slot);
+    }
+
+    /// How many tasks wait for the disk.
+    pub(crate) fn parked(&self) -> usize {
+        self.parked.tasks
+    }
+
+    /// How many reads of other servers were not answered, because the other server had stopped waiting.
+    pub(crate) fn late_reads(&self) -> u64 {
+        self.parked.late
+    }
+
+    /// How many slots were recounted, how many of these had wrong sums, and how many are due for a recount.
+    pub(crate) fn counts(&self) -> (u64, u64, u64) {
+        self.trees.figures()
+    }
+
+    /// Whatever waits is counted and will be resumed, and a batch is held with all its keys or not at all.
+    pub(crate) fn check_invariants(&self) {
+        self.parked.check_invariants();
+        self.awaited.check_invariants();
+        self.acceptor.check_invariants();
+    }
+}

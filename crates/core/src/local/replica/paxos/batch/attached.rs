@@ -1,0 +1,89 @@
+//! An owner's answer to a batch that is attached to its prepare (rule R57).
+
+use super::{
+    super::PROPOSALS_PER_PROMISE,
+    entering::follow,
+    loaded::NotLoaded,
+    reports::{Answered, Asked, REFUSED},
+    votes::{expand, repeated_vote, store, vote},
+};
+use crate::{bug::Bug, base::ids::{Actor, Lsn}, limits::SLOTS, protocol::message::{Batch, BatchAnswer, CompressedBatch, Purpose}, local::replica::Context, records::slot::Slot};
+use alloc::vec::Vec;
+
+/// For each slot, the highest number of an attached batch that this owner has answered. Empty before the first one.
+///
+/// A proposer runs the requests of a declined batch again. So an owner judges each attached batch only once, however often it arrives.
+#[derive(Debug, Default)]
+pub(super) struct JudgedBatches(Vec<u64>);
+
+impl JudgedBatches {
+    fn of(&mut self, slot: Slot) -> &mut u64 {
+        self.0.resize(usize::from(SLOTS), 0);
+        &mut self.0[usize::from(slot.number() % SLOTS)]
+    }
+}
+
+/// Promises, and accepts the batch if the promise would tell its proposer nothing new. Then `checked` gets the log position that the
+/// check alone relies on.
+pub(super) fn check_and_vote(
+    asked: Asked<'_>,
+    batch: &CompressedBatch,
+    checked: &mut Option<Lsn>,
+    cx: &mut Context<'_>,
+) -> Answered {
+    let slot = asked.slot;
+    let (number, judged) = (batch.outline.dot().counter, *cx.replica.acceptor.batches.judged.of(slot));
+    if number <= judged.max(cx.config.clock_floor.0) && !cx.config.bug.is(Bug::DeclinedBatchAccepted) {
+        return repeated_vote(slot, &batch.outline, cx).map_or(REFUSED, Ok);
+    }
+    let answer = match promise_and_vote(asked, batch, checked, cx) {
+        Err(NotLoaded::Pending) => return Err(NotLoaded::Pending),
+        Err(NotLoaded::Failed(_)) | Ok((_, BatchAnswer::Refused)) => (Lsn(0), BatchAnswer::DECLINED),
+        Ok(answer) => answer,
+    };
+    *cx.replica.acceptor.batches.judged.of(slot) = number;
+    Ok(answer)
+}
+
+fn promise_and_vote(
+    asked: Asked<'_>,
+    sent: &CompressedBatch,
+    checked: &mut Option<Lsn>,
+    cx: &mut Context<'_>,
+) -> Answered {
+    let (Asked { from, slot, question }, bug) = (asked, cx.config.bug);
+    if !cx.may_vote(slot) || !follow(slot, &sent.outline, cx)? {
+        return REFUSED;
+    }
+    let records = asked.load(cx)?;
+    let (check_lsn, is_confirmed) = match asked.report(&records, cx) {
+        (lsn, BatchAnswer::Report(it))
+            if it.confirms(question, bug) || bug.is(Bug::AttachedBatchUnchecked) =>
+        {
+            (lsn, it.confirms(question, Bug::None))
+        }
+        declined => return Ok(declined),
+    };
+    let Some(batch) = expand(slot, sent, cx)? else { return REFUSED };
+    let base = question.keys.iter().zip(&records);
+    let base =
+        base.map(|((key, digest), own)| (key, &own.record, if is_confirmed { Some(*digest) } else { None }));
+    if !is_confirmed || !is_prepare_of(asked, &batch, cx) {
+        return vote(from, slot, &batch, base, cx);
+    }
+    let Some(lsn) = store(from, slot, &batch, base, cx) else { return REFUSED };
+    *checked = Some(check_lsn);
+    Ok((lsn, BatchAnswer::ACCEPTED))
+}
+
+/// Whether a question has the ballot and the keys of a batch. Then its report has checked all that a vote would.
+fn is_prepare_of(asked: Asked<'_>, batch: &Batch, cx: &Context<'_>) -> bool {
+    let dot = batch.dot();
+    let ballot = dot.counter - dot.counter % PROPOSALS_PER_PROMISE;
+    let (mut writes, mut reads) =
+        (batch.writes.iter().map(|it| &it.key).peekable(), batch.reads.iter().peekable());
+    dot.actor == Actor::decider(cx.layout.epoch())
+        && asked.question.purpose == Purpose::prepare(ballot, batch.predecessor)
+        && asked.question.keys.len() == batch.key_count()
+        && asked.keys().all(|key| writes.next_if_eq(&key).or_else(|| reads.next_if_eq(&key)).is_some())
+}

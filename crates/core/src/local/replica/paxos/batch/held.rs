@@ -1,0 +1,554 @@
+//! The batches that this owner has accepted and not dropped (rules R52 to R54).
+//!
+//! A batch is stored beside the hints of its slot. In memory it also has an entry for each of its keys in the table of
+//! proposals. So reads, plain writes, lists, GC and rebuilds treat it like any proposal.
+
+use super::{
+    super::{
+        Acceptor,
+        proposals::{Accepted, Proposals, Replaced},
+    },
+    stored::{Placed, StoredBatch},
+};
+use crate::{bug::Bug, time::hlc::Hlc, base::ids::{Dot, Lsn, MemberNumber}, limits::{ORPHAN_TURN_MS, SETTLE_AWAITED_MS, SETTLE_MS}, membership::liveness::Liveness, protocol::message::{Batch, BatchId, HeldProposal}, local::replica::Context, records::{slot::Slot, storage::Page, version::{DotSet, Payload, Record, Write}}};
+use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
+use bytes::Bytes;
+
+/// An accepted batch.
+#[derive(Debug)]
+pub(super) struct HeldBatch {
+    pub(super) batch: Arc<Batch>,
+    pub(super) lsn: Lsn,
+    stored: StoredBatch,
+    /// See [`Batch::work_ms`].
+    work_ms: u64,
+    accepted_ms: u64,
+    /// When the batch was accepted, or when this server last began to settle it.
+    since_ms: u64,
+    /// This owner's records have all its writes.
+    pub(super) is_entered: bool,
+    /// The highest dot under which it was released. A full table of commits forgets that at once for an old batch.
+    pub(super) released: Option<Dot>,
+    /// The held batch whose predecessor it is. The keys that both use have the entries of the successor.
+    pub(super) successor: Option<BatchId>,
+    /// A record of one of its keys may have a write that the batch did not know.
+    may_have_concurrent_write: bool,
+    /// It has blocked another proposal.
+    is_awaited: bool,
+    /// When this owner settles the batch because its proposer has fallen silent, in monotonic milliseconds.
+    orphan_turn_ms: Option<u64>,
+}
+
+impl HeldBatch {
+    /// Whether it is this owner's turn to settle a small batch whose proposer some server cannot reach (rule R70). A batch that was proposed
+    /// again has a new proposer, who gets the usual time.
+    fn takes_orphan_turn(
+        &mut self,
+        owners: &[MemberNumber],
+        me: MemberNumber,
+        liveness: &Liveness,
+        now_ms: u64,
+    ) -> bool {
+        let BatchId { proposer, dot } = self.batch.origin;
+        let responds = |it| it == me || liveness.is_live(it) && !liveness.is_unresponsive(it);
+        if now_ms < self.accepted_ms + ORPHAN_TURN_MS
+            || proposer == me
+            || self.stored.is_large()
+            || self.batch.dot() != dot
+            || responds(proposer) && !liveness.connectivity.is_missed(proposer)
+        {
+            return false;
+        }
+        let settlers = owners.iter().copied().filter(|it| *it != proposer && responds(*it));
+        let trip_ms = settlers.clone().map(|it| liveness.fastest_ms(it)).max().unwrap_or(0);
+        let turn_ms = ORPHAN_TURN_MS + 3 * trip_ms + self.work_ms;
+        let earlier = settlers.clone().take_while(|it| *it != me).count() as u64;
+        let is_due = *self.orphan_turn_ms.get_or_insert(now_ms + earlier * turn_ms) <= now_ms;
+        if is_due {
+            // The pauses grow, so that slow owners do not preempt each other for ever.
+            self.orphan_turn_ms =
+                Some(now_ms + (settlers.count() as u64 * turn_ms).max((now_ms - self.accepted_ms) / 2));
+        }
+        is_due
+    }
+}
+
+/// A proposal that is to be settled.
+#[derive(Clone, Debug)]
+pub(crate) enum Unsettled {
+    Batch(Arc<Batch>),
+    /// A proposal of one key that has blocked a batch.
+    One(Arc<Write>),
+}
+
+/// The accepted batches of a shard.
+#[derive(Debug, Default)]
+pub(in super::super) struct HeldBatches {
+    pub(super) batches: BTreeMap<(Slot, BatchId), HeldBatch>,
+    /// Keys whose proposal has blocked a batch, with the time of that, in monotonic milliseconds.
+    blockers: BTreeMap<(Slot, Bytes), u64>,
+}
+
+impl HeldBatches {
+    pub(in super::super) fn is_empty(&self) -> bool {
+        self.batches.is_empty()
+    }
+
+    /// A batch whose writes are not all in the records yet.
+    pub(in super::super) fn unentered(&self, slot: Slot, origin: BatchId) -> Option<&Batch> {
+        self.batches.get(&(slot, origin)).filter(|held| !held.is_entered).map(|held| &*held.batch)
+    }
+
+    /// The batches that are kept beside their successors.
+    pub(in super::super) fn predecessors(&self) -> impl Iterator<Item = (Slot, &Arc<Batch>)> {
+        self.batches
+            .iter()
+            .filter(|(_, held)| held.successor.is_some())
+            .map(|((slot, _), held)| (*slot, &held.batch))
+    }
+
+    /// The predecessor that is kept for a held batch, or that batch if it is a predecessor itself.
+    fn first_of_pair(&self, slot: Slot, origin: BatchId) -> Option<&Arc<Batch>> {
+        let held = self.batches.get(&(slot, origin))?;
+        if held.successor.is_some() {
+            return Some(&held.batch);
+        }
+        let first = self.batches.get(&(slot, held.batch.predecessor?))?;
+        (first.successor == Some(origin)).then_some(&first.batch)
+    }
+
+    pub(super) fn is_paired(&self, slot: Slot, origin: BatchId) -> bool {
+        self.first_of_pair(slot, origin).is_some()
+    }
+
+    /// The large batches.
+    pub(super) fn large(&self) -> impl Iterator<Item = &Batch> {
+        self.batches.values().filter(|held| held.stored.is_large()).map(|held| &*held.batch)
+    }
+
+    pub(in super::super) fn all(&self) -> impl Iterator<Item = (Slot, Unsettled)> {
+        self.batches.iter().map(|((slot, _), held)| (*slot, Unsettled::Batch(Arc::clone(&held.batch))))
+    }
+
+    /// Whether a GC round must wait, whatever times it covers. A delete that a batch did not know must stay until the batch is
+    /// dropped: nobody could seal it (rule R54).
+    fn stops_gc(&self, slot: Slot, origin: BatchId, now_ms: u64) -> bool {
+        self.batches.get(&(slot, origin)).is_some_and(|held| {
+            !held.is_entered
+                && (held.may_have_concurrent_write || held.accepted_ms + SETTLE_AWAITED_MS <= now_ms)
+        })
+    }
+
+    pub(in super::super) fn check_invariants(&self, proposals: &Proposals) {
+        let mut keys = 0;
+        for ((slot, origin), held) in &self.batches {
+            for key in held.batch.keys() {
+                let holder = proposals.get(*slot, key).and_then(|accepted| accepted.batch.as_deref());
+                assert!(
+                    holder.is_some_and(|it| it == origin || Some(*it) == held.successor),
+                    "a batch holds each of its keys"
+                );
+                keys += usize::from(holder == Some(origin));
+            }
+            let is_kept = |successor| held.is_entered && self.batches.contains_key(&(*slot, successor));
+            assert!(
+                held.successor.is_none_or(is_kept),
+                "R73: a predecessor is entered, and does not outlive its successor"
+            );
+        }
+        let listed = proposals.iter().filter(|(_, accepted)| accepted.batch.is_some());
+        assert_eq!(listed.count(), keys, "no key is held by a batch that was dropped");
+        assert_eq!(
+            self.large().map(Batch::key_count).sum::<usize>(),
+            proposals.of_large,
+            "large batches are counted"
+        );
+    }
+}
+
+/// The highest proposal that this owner holds for any of these keys.
+pub(super) fn highest<'k>(
+    slot: Slot,
+    keys: impl Iterator<Item = &'k Bytes>,
+    cx: &Context<'_>,
+) -> Option<HeldProposal> {
+    let held = keys.filter_map(|key| cx.replica.acceptor.proposals.get(slot, key));
+    held.map(Accepted::proposal).max()
+}
+
+/// Whether this owner holds the first proposal of a batch, has entered it, and holds no successor yet.
+pub(crate) fn is_entered(slot: Slot, origin: BatchId, cx: &Context<'_>) -> bool {
+    let held = cx.replica.acceptor.batches.held.batches.get(&(slot, origin));
+    held.is_some_and(|held| held.is_entered && held.batch.dot() == origin.dot && held.successor.is_none())
+}
+
+/// The records have all writes of a held batch. They may have had some of them before.
+pub(super) fn note_entered(slot: Slot, origin: BatchId, cx: &mut Context<'_>) {
+    let acceptor = &mut cx.replica.acceptor;
+    acceptor.batches.held.batches.entry((slot, origin)).and_modify(|held| held.is_entered = true);
+    let entries = acceptor.proposals.of_slot_mut(slot).iter_mut();
+    entries.filter(|it| it.batch.as_deref() == Some(&origin)).for_each(|it| it.is_learned = true);
+}
+
+/// The predecessor of the pair that holds a key.
+pub(super) fn predecessor_at(slot: Slot, key: &[u8], cx: &Context<'_>) -> Option<BatchId> {
+    Some(cx.replica.acceptor.batches.held.first_of_pair(slot, batch_of(slot, key, cx)?)?.origin)
+}
+
+/// Pairs a held batch with its predecessor, if that is held too.
+fn pair(slot: Slot, batch: &Batch, cx: &mut Context<'_>) -> Option<BatchId> {
+    let origin = batch.predecessor?;
+    let first = cx.replica.acceptor.batches.held.batches.get_mut(&(slot, origin))?;
+    if first.batch.dot() != origin.dot || first.successor.is_some() {
+        return None;
+    }
+    first.successor = Some(batch.origin);
+    Some(origin)
+}
+
+/// The proposal that this owner holds for a key has blocked another proposal, and is to be settled soon.
+pub(super) fn note_blocker(slot: Slot, key: &Bytes, cx: &mut Context<'_>) {
+    let Some(accepted) = cx.replica.acceptor.proposals.get(slot, key) else { return };
+    let held = &mut cx.replica.acceptor.batches.held;
+    match &accepted.batch {
+        Some(origin) => {
+            let last =
+                held.batches.get(&(slot, **origin)).and_then(|held| held.successor).unwrap_or(**origin);
+            held.batches.entry((slot, last)).and_modify(|held| held.is_awaited = true);
+        }
+        None => _ = held.blockers.entry((slot, accepted.write.key.clone())).or_insert(accepted.accepted_ms),
+    }
+}
+
+/// Stores a batch, in place of an earlier proposal of the same origin. `replaced` has an entry for each write. Returns the log position.
+pub(super) fn hold(
+    slot: Slot,
+    batch: &Arc<Batch>,
+    replaced: &[Option<Replaced>],
+    cx: &mut Context<'_>,
+) -> Lsn {
+    let may_predate_layout =
+        cx.replica.acceptor.proposals.get(slot, &batch.writes[0].key).is_some_and(|it| it.may_predate_layout);
+    let old = unregister(slot, batch.origin, cx).map(|held| held.stored);
+    debug_assert!(
+        highest(slot, batch.keys(), cx)
+            .is_none_or(|it| it.origin.is_some() && it.origin == batch.predecessor),
+        "R52: a batch replaces no other proposal"
+    );
+    let placed = StoredBatch::put(slot, batch, old, cx);
+    let lsn = placed.lsn;
+    register(slot, batch, placed, may_predate_layout, replaced, cx);
+    if batch.predecessor.is_some_and(|it| is_entered(slot, it, cx)) {
+        pair(slot, batch, cx);
+    }
+    lsn
+}
+
+/// Loads the stored batches from a page of a slot for hints, after a restart. False: one of them cannot be decoded.
+pub(in super::super) fn restore(page: &Page, cx: &mut Context<'_>) -> bool {
+    let (slot, mut is_whole) = (page.slot.of_keys(), true);
+    for entry in &page.records {
+        match StoredBatch::read(slot, entry, cx) {
+            Ok(Some((stored, batch))) => restore_batch(slot, stored, Arc::new(batch), cx),
+            Ok(None) => {}
+            Err(_) => is_whole = false,
+        }
+    }
+    is_whole
+}
+
+/// The two batches of a pair come in any order.
+fn restore_batch(slot: Slot, stored: StoredBatch, batch: Arc<Batch>, cx: &mut Context<'_>) {
+    let Acceptor { batches, proposals, .. } = &cx.replica.acceptor;
+    let precedes = |first: &Batch, next: &Batch| {
+        next.predecessor == Some(first.origin) && first.dot() == first.origin.dot
+    };
+    let unpaired = batches
+        .held
+        .batches
+        .iter()
+        .filter(|((of, origin), _)| *of == slot && !batches.held.is_paired(slot, *origin));
+    let partner = unpaired
+        .map(|(_, held)| &held.batch)
+        .find(|it| precedes(it, &batch) || precedes(&batch, it))
+        .cloned();
+    let is_of_partner =
+        |entry: &Accepted| partner.as_ref().is_some_and(|it| entry.batch.as_deref() == Some(&it.origin));
+    if !batch.keys().filter_map(|key| proposals.get(slot, key)).all(is_of_partner) {
+        return;
+    }
+    register(slot, &batch, Placed { stored, lsn: Lsn(0), value_offsets: Vec::new() }, true, &[], cx);
+    let successor = partner.map(|it| if precedes(&batch, &it) { it } else { batch });
+    if let Some(first) = successor.and_then(|it| pair(slot, &it, cx)) {
+        // The log has its writes before the successor.
+        note_entered(slot, first, cx);
+    }
+}
+
+/// The batch that this owner holds for a key.
+#[inline]
+fn batch_of(slot: Slot, key: &[u8], cx: &Context<'_>) -> Option<BatchId> {
+    cx.replica.acceptor.proposals.get(slot, key)?.batch.as_deref().copied()
+}
+
+/// Whether a batch keeps a proposer of one key from getting a promise. The proposer must not adopt a part of the batch.
+#[inline]
+pub(in super::super) fn blocks(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> bool {
+    let is_blocked = batch_of(slot, key, cx).is_some();
+    if is_blocked {
+        note_blocker(slot, key, cx);
+    }
+    is_blocked
+}
+
+/// Whether a proposal of one key may be stored: no batch is held for the key.
+#[inline]
+pub(in super::super) fn admits_single(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> bool {
+    if (cx.config.bug.is(Bug::PartAdopted) || cx.config.bug.is(Bug::BatchReplaced))
+        && let Some(origin) = batch_of(slot, key, cx)
+    {
+        drop_batch(slot, origin, cx);
+    }
+    !blocks(slot, key, cx)
+}
+
+/// The record of a key of a held batch has changed. Reads of the key go on if it has the decision, but the batch stays.
+pub(in super::super) fn record_changed(slot: Slot, key: &[u8], record: &Record, cx: &mut Context<'_>) {
+    let Some(accepted) = cx.replica.acceptor.proposals.get_mut(slot, key) else { return };
+    if let Some(origin) = accepted.batch.as_deref() {
+        cx.replica
+            .acceptor
+            .batches
+            .held
+            .batches
+            .entry((slot, *origin))
+            .and_modify(|held| held.may_have_concurrent_write = true);
+    }
+    if record.last_decided() >= Some(accepted.write.dot) {
+        accepted.is_learned = true;
+        cx.resume_reads(slot, key);
+    }
+}
+
+/// A new layout has taken effect: drops the batches of slots that this server no longer keeps.
+pub(in super::super) fn drop_lost(cx: &mut Context<'_>) {
+    let held = cx.replica.acceptor.batches.held.batches.keys().copied();
+    for (slot, origin) in held.filter(|(slot, _)| !cx.holds(*slot)).collect::<Vec<_>>() {
+        drop_batch(slot, origin, cx);
+    }
+}
+
+/// Adds a stored batch to the tables in memory.
+fn register(
+    slot: Slot,
+    batch: &Arc<Batch>,
+    Placed { stored, lsn, value_offsets }: Placed,
+    may_predate_layout: bool,
+    replaced: &[Option<Replaced>],
+    cx: &mut Context<'_>,
+) {
+    let (now_ms, name, origin) = (cx.now.mono_ms, stored.name, Arc::new(batch.origin));
+    // An earlier proposal of the batch may have been answered, and the records may have changed since it was computed.
+    let adopts = may_predate_layout || batch.dot() != batch.origin.dot;
+    let first = &batch.writes[0];
+    // A key that is only read gets a write that nobody waits for, and that ranks below all plain writes.
+    let read = |key: &Bytes| {
+        let (key, ctx, payload) = (key.clone(), DotSet::EMPTY, Payload::Delete);
+        let (dot, lo, time, kind, epoch) = (first.dot, first.lo, first.time, first.kind, first.epoch);
+        (Arc::new(Write { key, dot, lo, ctx, cmark: None, time, kind, payload, epoch, retries: None }), true)
+    };
+    let writes = batch.writes.iter().map(|write| (Arc::clone(write), false));
+    let entries = writes.chain(batch.reads.iter().map(read)).enumerate().map(|(at, (write, is_learned))| {
+        let new = Accepted::new(write, name, lsn, now_ms);
+        let replaces = replaced.get(at).copied().flatten();
+        let value_offset = value_offsets.get(at).copied();
+        let batch = Some(Arc::clone(&origin));
+        Accepted { value_offset, is_learned, may_predate_layout, adopts, replaces, batch, ..new }
+    });
+    let proposals = &mut cx.replica.acceptor.proposals;
+    proposals.extend(slot, entries);
+    proposals.of_large += if stored.is_large() { batch.key_count() } else { 0 };
+    let held = HeldBatch {
+        batch: Arc::clone(batch),
+        lsn,
+        stored,
+        work_ms: batch.work_ms(),
+        accepted_ms: now_ms,
+        since_ms: now_ms,
+        is_entered: false,
+        released: None,
+        successor: None,
+        may_have_concurrent_write: adopts,
+        orphan_turn_ms: None,
+        is_awaited: false,
+    };
+    cx.replica.acceptor.batches.held.batches.insert((slot, batch.origin), held);
+}
+
+/// Removes a batch from the tables in memory. It stays in storage.
+fn unregister(slot: Slot, origin: BatchId, cx: &mut Context<'_>) -> Option<HeldBatch> {
+    // Nothing ends a successor before a majority has entered its predecessor.
+    if let Some(first) =
+        cx.replica.acceptor.batches.held.first_of_pair(slot, origin).filter(|it| it.origin != origin)
+    {
+        drop_batch(slot, first.origin, cx);
+    }
+    let held = cx.replica.acceptor.batches.held.batches.remove(&(slot, origin))?;
+    let proposals = &mut cx.replica.acceptor.proposals;
+    proposals.remove_where(slot, |accepted| accepted.batch.as_deref() == Some(&origin));
+    proposals.of_large -= if held.stored.is_large() { held.batch.key_count() } else { 0 };
+    Some(held)
+}
+
+/// Removes a batch from memory and storage. The reads that have waited for it go on.
+pub(super) fn drop_batch(slot: Slot, origin: BatchId, cx: &mut Context<'_>) {
+    let Some(HeldBatch { batch, stored, is_entered, .. }) = unregister(slot, origin, cx) else { return };
+    stored.remove(slot, is_entered, cx);
+    batch.writes.iter().for_each(|write| cx.resume_reads(slot, &write.key));
+}
+
+impl Unsettled {
+    /// The proposal as a report names it.
+    pub(crate) fn name(&self) -> HeldProposal {
+        match self {
+            Unsettled::Batch(batch) => HeldProposal { dot: batch.dot(), origin: Some(batch.origin) },
+            Unsettled::One(write) => HeldProposal { dot: write.dot, origin: None },
+        }
+    }
+
+    pub(crate) fn keys(&self) -> Vec<Bytes> {
+        match self {
+            Unsettled::Batch(batch) => batch.keys().cloned().collect(),
+            Unsettled::One(write) => alloc::vec![write.key.clone()],
+        }
+    }
+
+    fn first_key(&self) -> &Bytes {
+        match self {
+            Unsettled::Batch(batch) => &batch.writes[0].key,
+            Unsettled::One(write) => &write.key,
+        }
+    }
+
+    /// The proposal of the same origin that this owner holds, which may have a higher number.
+    pub(crate) fn as_held(&self, slot: Slot, cx: &Context<'_>) -> Option<Unsettled> {
+        match self {
+            Unsettled::Batch(batch) => {
+                let held = cx.replica.acceptor.batches.held.batches.get(&(slot, batch.origin))?;
+                Some(Unsettled::Batch(Arc::clone(&held.batch)))
+            }
+            Unsettled::One(_) => self.is_held(slot, cx).then(|| self.clone()),
+        }
+    }
+
+    /// The batch that a majority must enter before this owner settles the proposal (rule R73). It may be the proposal itself.
+    pub(crate) fn unreleased_predecessor(&self, slot: Slot, cx: &mut Context<'_>) -> Option<Arc<Batch>> {
+        let first = Arc::clone(cx.replica.acceptor.batches.held.first_of_pair(slot, self.name().origin?)?);
+        // Only in a restored folder can GC have passed a held batch. All owners had it then, and now refuse its commit.
+        if first.writes[0].time <= cx.watermarks(slot).watermark {
+            drop_batch(slot, first.origin, cx);
+            return None;
+        }
+        Some(first)
+    }
+
+    /// The held batch whose predecessor this was, if that is dropped.
+    pub(crate) fn freed_by(slot: Slot, predecessor: BatchId, cx: &Context<'_>) -> Option<Unsettled> {
+        let held = &cx.replica.acceptor.batches.held;
+        let mut later = held.batches.range((slot, predecessor)..).take_while(|((of, _), _)| *of == slot);
+        let (_, next) = later.find(|(_, it)| it.batch.predecessor == Some(predecessor))?;
+        (!held.is_paired(slot, next.batch.origin)).then(|| Unsettled::Batch(Arc::clone(&next.batch)))
+    }
+
+    /// Whether this owner holds the batch together with its predecessor or successor.
+    pub(crate) fn is_paired(slot: Slot, origin: BatchId, cx: &Context<'_>) -> bool {
+        cx.replica.acceptor.batches.held.is_paired(slot, origin)
+    }
+
+    /// Whether this owner holds exactly this proposal.
+    pub(crate) fn is_held(&self, slot: Slot, cx: &Context<'_>) -> bool {
+        highest(slot, [self.first_key()].into_iter(), cx) == Some(self.name())
+    }
+
+    /// Drops the proposal, if this owner still holds it under the same number.
+    pub(crate) fn drop_held(&self, slot: Slot, cx: &mut Context<'_>) {
+        match self {
+            _ if !self.is_held(slot, cx) => {}
+            Unsettled::Batch(batch) => drop_batch(slot, batch.origin, cx),
+            Unsettled::One(write) => {
+                cx.drop_proposal(slot, &write.key);
+                cx.resume_reads(slot, &write.key);
+            }
+        }
+    }
+}
+
+/// Time passed: the batches, and the proposals that block one, which this owner has held for too long.
+pub(super) fn overdue(cx: &mut Context<'_>) -> Vec<(Slot, Unsettled)> {
+    let (now_ms, layout, me, replica) = (cx.now.mono_ms, cx.layout, cx.config.me, &mut *cx.replica);
+    // The owners try one after another, so that they do not compete.
+    let is_due = |slot: Slot, since_ms: u64, patience_ms: u64| {
+        let owners = layout.owners(slot);
+        let turn = owners.iter().position(|owner| *owner == me).unwrap_or(owners.len());
+        since_ms + patience_ms * (turn as u64 + 1) <= now_ms
+    };
+    let mut due = Vec::new();
+    for (&(slot, _), held) in
+        replica.acceptor.batches.held.batches.iter_mut().filter(|(_, it)| it.successor.is_none())
+    {
+        if held.takes_orphan_turn(layout.owners(slot), me, cx.liveness, now_ms) {
+            held.since_ms = now_ms;
+            due.push((slot, Unsettled::Batch(Arc::clone(&held.batch))));
+        }
+        let has_readers = || held.batch.writes.iter().any(|it| replica.awaited.has(&(slot, it.key.clone())));
+        if !is_due(slot, held.since_ms, SETTLE_AWAITED_MS) {
+            continue;
+        }
+        // A proposer that is up gets the time for its accept and its commit. Sloppy reads would not wait that long.
+        let proposer = held.batch.origin.proposer;
+        let is_proposer_up = cx.liveness.is_up(proposer)
+            && !cx.liveness.is_down(proposer)
+            && !cx.config.bug.is(Bug::SlowRoundsAbandoned);
+        let (work_ms, patience_ms) =
+            (held.work_ms, if held.is_awaited { SETTLE_AWAITED_MS } else { SETTLE_MS });
+        let is_overdue = match held.stored.is_large() {
+            true if replica.acceptor.batches.reservations.is_held_by(slot, proposer) => {
+                is_due(slot, held.since_ms + 2 * work_ms, SETTLE_MS)
+            }
+            // The owner before this one gets the time to finish.
+            true => is_due(slot, held.since_ms, SETTLE_AWAITED_MS + work_ms / 4),
+            false => {
+                is_due(slot, held.since_ms + if is_proposer_up { 2 * work_ms } else { 0 }, patience_ms)
+                    || has_readers()
+            }
+        };
+        if is_overdue {
+            held.since_ms = now_ms;
+            due.push((slot, Unsettled::Batch(Arc::clone(&held.batch))));
+        }
+    }
+    replica.acceptor.batches.held.blockers.retain(|(slot, key), since_ms| {
+        let is_same = |it: &&Accepted| it.batch.is_none() && it.accepted_ms == *since_ms;
+        let Some(accepted) = replica.acceptor.proposals.get(*slot, key).filter(is_same) else { return false };
+        let is_due =
+            is_due(*slot, accepted.since_ms + accepted.grace.wait_ms(cx.liveness), SETTLE_AWAITED_MS / 2);
+        if is_due {
+            due.push((*slot, Unsettled::One(Arc::clone(&accepted.write))));
+        }
+        !is_due
+    });
+    due
+}
+
+/// The time that a GC round must stay below because of this entry in the table of proposals.
+pub(in super::super) fn gc_limit(slot: Slot, accepted: &Accepted, cx: &Context<'_>) -> Hlc {
+    match accepted.batch.as_deref() {
+        Some(_) if cx.config.bug.is(Bug::CollectedUnderBatch) => Hlc(u64::MAX),
+        Some(origin) if cx.replica.acceptor.batches.held.stops_gc(slot, *origin, cx.now.mono_ms) => Hlc::ZERO,
+        Some(origin) => {
+            let first = cx.replica.acceptor.batches.held.first_of_pair(slot, *origin);
+            first.map_or(Hlc(u64::MAX), |it| it.writes[0].time).min(accepted.write.time)
+        }
+        None => accepted.write.time,
+    }
+}

@@ -1,0 +1,426 @@
+//! Maintains the digest trees of this shard's slots. Each write updates the sums of its slot. In addition, a scrub scans slots and recounts
+//! their sums:
+//!
+//! - **Urgent:** a slot whose sums are not known, or whose leaves or ranges have become too full or too empty, is counted without delay.
+//! - **Regular:** all slots are counted in turn, to find bit rot and bugs. This reads a page a second, however many
+//!   keys a slot has. It waits up to a minute if the page would close a memtable: otherwise large slots that are written
+//!   would be flushed every second.
+//!
+//! A recount is exact although writes continue. It adds up the pages, each a snapshot from when it was requested, and all later changes to
+//! their keys. Other modules answer the requests of other owners.
+
+use super::{Context, size};
+use crate::{bug::Bug, records::{counts::HiddenCounts, key::StoredKey, slot::Slot, storage::{JobId, LoadError, Mutation, Page, PageEnd, PageLimit, Storage}, tree::{self, Deltas, Item, RangeSums, Sum, Sums}, version::Record}, time::hlc::Hlc, limits::{SCRUB_AGAIN_MS, SCRUB_BYTES, SCRUB_PAUSE_MS, SCRUB_RECORDS, SCRUB_WAITING, SCRUB_WAITS}, protocol::{outbox::Event, task::Step}};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
+use bytes::Bytes;
+
+/// A change to a key that is not counted yet. It is added to the count if the page being read reaches the key.
+#[derive(Debug)]
+struct PendingDelta {
+    key: Bytes,
+    live: i8,
+    deltas: Deltas,
+    bytes: i64,
+}
+
+/// A slot that is being counted.
+#[derive(Debug)]
+struct Recount {
+    slot: Slot,
+    /// The page that is being read.
+    job: Option<JobId>,
+    depth: u8,
+    /// Keys up to this one are counted.
+    after: Option<Bytes>,
+    sums: Sums,
+    ranges: Option<RangeSums>,
+    live: i64,
+    hidden: HiddenCounts,
+    /// Changes to keys above `after` since the page was requested.
+    pending: Vec<PendingDelta>,
+}
+
+/// The recounts of a shard's digest trees.
+#[derive(Debug, Default)]
+pub(super) struct Trees {
+    urgent: Option<Recount>,
+    regular: Option<Recount>,
+    due: BTreeSet<Slot>,
+    /// Slots whose sums an audit needs, or has found not to match. They are counted first.
+    suspects: BTreeSet<Slot>,
+    /// The large slots in order, and when to look for them again.
+    large: Vec<Slot>,
+    large_ms: u64,
+    /// The place after the last slot of the regular count.
+    next: usize,
+    /// When the regular count reads its next page.
+    regular_ms: u64,
+    /// How many pauses the regular count has waited for its next page.
+    waits: u32,
+    /// The place of the last slot that was counted because its sums were not known.
+    unknown: usize,
+    /// When to check again for slots with unknown sums.
+    next_ms: u64,
+    /// Slots whose last scan failed, and when to retry them.
+    unreadable: BTreeMap<Slot, u64>,
+    /// Whether the last slot chosen for its unknown sums was in `unreadable`. Then the next slot must not be.
+    retried: bool,
+    /// Slots counted so far.
+    counted: u64,
+    /// Counted slots whose sums were wrong.
+    repaired: u64,
+    /// Records changed since the last call of [`Context::take_changes`].
+    changes: u64,
+}
+
+impl Trees {
+    /// Schedules an urgent recount of a slot's sums.
+    pub(super) fn suspect(&mut self, slot: Slot) {
+        self.suspects.insert(slot);
+    }
+
+    /// Applies a change of a key's size to a running count of its slot.
+    pub(super) fn resized(&mut self, slot: Slot, key: &[u8], bytes: i64) {
+        for count in self.urgent.iter_mut().chain(&mut self.regular).filter(|count| count.slot == slot) {
+            count.note(key, 0, Deltas::new(), bytes);
+        }
+    }
+
+    /// How many slots were counted, how many of these had wrong sums, and how many are due to be counted.
+    pub(super) fn figures(&self) -> (u64, u64, u64) {
+        (self.counted, self.repaired, self.due.len() as u64)
+    }
+}
+
+impl Context<'_> {
+    /// Gives up the counts of a slot, because its records will be removed.
+    pub(crate) fn drop_count(&mut self, slot: Slot) {
+        let trees = &mut self.replica.trees;
+        trees.urgent.take_if(|count| count.slot == slot);
+        trees.regular.take_if(|count| count.slot == slot);
+        trees.due.remove(&slot);
+        trees.unreadable.remove(&slot);
+    }
+
+    /// Records changed since the last call.
+    pub(crate) fn take_changes(&mut self) -> u64 {
+        core::mem::take(&mut self.replica.trees.changes)
+    }
+
+    /// Returns what the change of a record adds to the sums of its slot. Also applies the change to a running count of the slot.
+    pub(crate) fn tree_changed(&mut self, slot: Slot, key: &[u8], live: i8, old: Item, new: Item) -> Deltas {
+        self.replica.acceptor.invalidate(slot, key);
+        if crate::records::key::is_flush_marker(key) {
+            self.replica.flushes.invalidate(slot);
+        }
+        let hash = tree::key_hash(&self.layout.spec().digest_key, key);
+        if slot.keeps_hints() || self.config.bug.is(Bug::SumsNotKept) {
+            return Deltas::new();
+        }
+        self.replica.trees.changes += 1;
+        if !self.replica.audits.is_idle() {
+            self.replica.audits.record_changed(slot, key, hash, old, new);
+        }
+        if let Some(end) = new.ends()
+            && self.config.gc
+            && (self.expires_soon(end) || self.replica.trees.large.binary_search(&slot).is_ok())
+        {
+            self.queue_step(Step::Expires(slot, key.into(), end));
+        }
+        let depth = self.store.tree_depth(slot);
+        if let Some(depth) = depth
+            && live != 0
+        {
+            let keys = self.live(slot).saturating_add_signed(i64::from(live));
+            if tree::depth_for(keys, depth) != depth && self.replica.trees.due.len() < SCRUB_WAITING.get() {
+                self.replica.trees.due.insert(slot);
+            }
+        }
+        for open in [&mut self.replica.trees.urgent, &mut self.replica.trees.regular] {
+            if let Some(count) = open.as_mut().filter(|count| count.slot == slot) {
+                count.change(key, live, old, new, hash);
+            }
+        }
+        depth.map_or(Deltas::new(), |depth| tree::delta(old, new, hash, depth))
+    }
+
+    /// Time passed: begins an urgent count if a slot is due, and continues the regular one. Without anti-entropy only suspects are counted.
+    pub(crate) fn scrub(&mut self) {
+        if self.config.anti_entropy {
+            self.check_large_slots();
+        }
+        if self.replica.trees.urgent.is_none()
+            && let Some(slot) = self.next_urgent_slot()
+        {
+            self.replica.trees.regular.take_if(|count| count.slot == slot);
+            self.replica.trees.urgent = Some(self.begin_count(slot));
+        }
+        if let Some(count) = self.replica.trees.urgent.as_mut().filter(|count| count.job.is_none()) {
+            count.ask(self.store);
+        }
+        if self.now.mono_ms < self.replica.trees.regular_ms || self.load.busy || !self.config.anti_entropy {
+            return;
+        }
+        if self.replica.trees.regular.is_none() {
+            self.replica.trees.regular = self.next_regular_slot().map(|slot| self.begin_count(slot));
+        }
+        let trees = &mut self.replica.trees;
+        match &mut trees.regular {
+            Some(count) if count.job.is_some() => {}
+            Some(count) if trees.waits >= SCRUB_WAITS.get() || !self.store.page_is_costly(count.slot) => {
+                trees.waits = 0;
+                count.ask(self.store);
+            }
+            waiting => {
+                trees.waits += u32::from(waiting.is_some());
+                trees.regular_ms = self.now.mono_ms + SCRUB_PAUSE_MS;
+            }
+        }
+    }
+
+    /// Makes the large slots due whose ranges do not fit their size.
+    fn check_large_slots(&mut self) {
+        if self.now.mono_ms < self.replica.trees.large_ms {
+            return;
+        }
+        let mut large = self.store.large_slots(self.config.capacity.large_slot_keys);
+        large.sort_unstable();
+        for &slot in &large {
+            if self.replica.trees.due.len() < SCRUB_WAITING.get() && self.needs_other_ranges(slot) {
+                self.replica.trees.due.insert(slot);
+            }
+        }
+        (self.replica.trees.large, self.replica.trees.large_ms) = (large, self.now.mono_ms + SCRUB_PAUSE_MS);
+    }
+
+    /// Whether a count would change the number of the slot's ranges, and can be made.
+    fn needs_other_ranges(&self, slot: Slot) -> bool {
+        self.wanted_range_depth(slot) != self.range_sums(slot).map(RangeSums::depth)
+            && self.replica.trees.unreadable.get(&slot).is_none_or(|until_ms| *until_ms <= self.now.mono_ms)
+            && !self.is_partial(slot)
+            && self.admits_cleanup()
+    }
+
+    /// Whether a large slot will soon get its range sums. A comparison without them reads the slot at both owners.
+    pub(crate) fn awaits_ranges(&self, slot: Slot) -> bool {
+        self.config.anti_entropy && self.range_sums(slot).is_none() && self.needs_other_ranges(slot)
+    }
+
+    /// Whether the slot's leaves are too full or too empty. Keys that expire are in no leaf, so no count would deepen their tree.
+    fn needs_other_leaves(&self, slot: Slot) -> bool {
+        self.sums(slot).is_some_and(|sums| {
+            let depth = tree::depth(&sums);
+            tree::depth_for(tree::lasting(&sums), depth) > depth
+                || tree::depth_for(self.live(slot), depth) < depth
+        })
+    }
+
+    /// A count that has not read anything yet.
+    fn begin_count(&self, slot: Slot) -> Recount {
+        let depth = tree::depth_for(self.live(slot), self.store.tree_depth(slot).unwrap_or(0));
+        let (sums, pending) = (Sums::default(), Vec::new());
+        Recount {
+            slot,
+            job: None,
+            depth,
+            after: None,
+            sums,
+            ranges: self
+                .wanted_range_depth(slot)
+                .map(|depth| RangeSums::new(self.layout.spec().digest_key, depth)),
+            live: 0,
+            hidden: HiddenCounts::default(),
+            pending,
+        }
+    }
+
+    /// The next slot for an urgent count.
+    fn next_urgent_slot(&mut self) -> Option<Slot> {
+        while let Some(slot) = self.replica.trees.suspects.pop_first() {
+            let retry_ms = self.replica.trees.unreadable.get(&slot);
+            if !self.is_partial(slot) && retry_ms.is_none_or(|retry_ms| *retry_ms <= self.now.mono_ms) {
+                return Some(slot);
+            }
+        }
+        if !self.config.anti_entropy {
+            return None;
+        }
+        while let Some(slot) = self.replica.trees.due.pop_first() {
+            if !self.is_partial(slot) && self.needs_other_leaves(slot) || self.needs_other_ranges(slot) {
+                return Some(slot);
+            }
+        }
+        if self.now.mono_ms < self.replica.trees.next_ms {
+            return None;
+        }
+        let unknown = self.unknown_slot();
+        if unknown.is_none() {
+            self.replica.trees.next_ms = self.now.mono_ms + SCRUB_PAUSE_MS;
+        }
+        unknown
+    }
+
+    fn next_regular_slot(&mut self) -> Option<Slot> {
+        let counted = self.replica.trees.urgent.as_ref().map(|count| count.slot);
+        let has_sums = |slot| match self.leaves_total(slot) {
+            Some(total) => total != 0,
+            None => self.sums(slot).is_some_and(|sums| !sums.is_empty()),
+        };
+        let is_due =
+            |(_, slot): &(usize, Slot)| !self.is_partial(*slot) && counted != Some(*slot) && has_sums(*slot);
+        let behind = self.summed_slots(self.replica.trees.next);
+        let (place, slot) = behind.chain(self.summed_slots(0)).find(is_due)?;
+        self.replica.trees.next = place + 1;
+        Some(slot)
+    }
+
+    /// Whether this shard may count the slot: the slot is in one of its cells, and not known to be incomplete.
+    fn scrubs(&self, slot: Slot) -> bool {
+        slot.cell() % self.config.shards == self.config.shard && !self.is_partial(slot)
+    }
+
+    /// The next slot whose sums are not known. Slots that could not be read get at most every second turn, because they
+    /// may stay unreadable forever.
+    fn unknown_slot(&mut self) -> Option<Slot> {
+        let retried = core::mem::take(&mut self.replica.trees.retried);
+        let unreadable = &self.replica.trees.unreadable;
+        let is_due = |slot: &Slot| {
+            unreadable.get(slot).is_none_or(|&until_ms| !retried && until_ms <= self.now.mono_ms)
+        };
+        // Resumes at the last such slot, because after damage there are thousands of them.
+        let from = self.replica.trees.unknown;
+        let before = self.special_slots(0).take_while(|(place, _)| *place < from);
+        let (place, slot) = self
+            .special_slots(from)
+            .chain(before)
+            .find(|(_, slot)| self.store.tree_depth(*slot).is_none() && self.scrubs(*slot) && is_due(slot))?;
+        self.replica.trees.retried = unreadable.contains_key(&slot);
+        self.replica.trees.unknown = place;
+        Some(slot)
+    }
+
+    /// Adds a page to its count. Returns false if the page was read for something else.
+    pub(crate) fn counted_page(&mut self, page: &Page) -> bool {
+        let mine = |count: &mut Recount| count.job == Some(page.job);
+        let regular = self.replica.trees.regular.take_if(mine);
+        let in_turn = regular.is_some();
+        let Some(mut count) = regular.or_else(|| self.replica.trees.urgent.take_if(mine)) else {
+            return false;
+        };
+        if in_turn {
+            self.replica.trees.regular_ms = self.now.mono_ms + SCRUB_PAUSE_MS;
+        }
+        count.take(self, page);
+        // Wrong counts may have kept the start from scanning this slot for intents.
+        self.replica.intents.note_page(page, self.now.mono_ms);
+        match page.result {
+            Ok(PageEnd::More) if in_turn => self.replica.trees.regular = Some(count),
+            Ok(PageEnd::More | PageEnd::Before(_)) => {
+                count.ask(self.store);
+                self.replica.trees.urgent = Some(count);
+            }
+            Ok(PageEnd::Done) => self.count_done(count),
+            Err(LoadError::Damaged | LoadError::Io) => {
+                self.replica.trees.unreadable.insert(count.slot, self.now.mono_ms + SCRUB_AGAIN_MS);
+                self.replica.trees.next_ms = self.now.mono_ms + SCRUB_PAUSE_MS;
+            }
+        }
+        true
+    }
+
+    fn count_done(&mut self, count: Recount) {
+        self.replica.trees.counted += 1;
+        self.replica.trees.suspects.remove(&count.slot);
+        self.replica.trees.unreadable.remove(&count.slot);
+        let (slot, live) = (count.slot, count.live.max(0) as u64);
+        let known = self.store.sums(slot);
+        let right = known.as_deref() == Some(count.sums.list())
+            && self.store.live(slot) == live
+            && self.range_sums(slot) == count.ranges.as_ref()
+            && *self.store.hidden(slot) == count.hidden;
+        if right || !self.admits_cleanup() {
+            return;
+        }
+        let wrong = |sums: &[Sum]| !tree::differing(sums, count.sums.list(), Hlc::ZERO).is_empty();
+        let ranges = self.range_sums(slot).zip(count.ranges.as_ref());
+        if known.as_deref().is_some_and(wrong)
+            || ranges.is_some_and(|(kept, counted)| kept.sum(1) != counted.sum(1))
+        {
+            self.replica.trees.repaired += 1;
+            self.out.events.push(Event::TreeRepaired);
+        }
+        let tree = Mutation::Tree { live, hidden: &count.hidden, sums: count.sums.list() };
+        match self.range_sums(slot) == count.ranges.as_ref() {
+            true => self.store.apply(slot, &[tree]),
+            false => self.store.apply(slot, &[tree, Mutation::Ranges(count.ranges.as_ref())]),
+        };
+    }
+
+    /// All hints and stored proposals of a slot were read, and none was added meanwhile. After a gap in the log, the storage's count of
+    /// them is only an upper bound.
+    pub(crate) fn correct_hint_count(&mut self, slot: Slot, live: u64) {
+        if self.live(slot.hints()) > live && self.admits_cleanup() {
+            self.store.apply(slot.hints(), &[Mutation::Tree { live, hidden: HiddenCounts::NONE, sums: &[] }]);
+        }
+    }
+}
+
+impl Recount {
+    fn ask(&mut self, store: &mut dyn Storage) {
+        let limit = PageLimit { records: SCRUB_RECORDS.get(), bytes: SCRUB_BYTES.get() };
+        self.job = Some(store.page(self.slot, self.after.clone(), limit));
+    }
+
+    fn add(&mut self, key: &[u8], live: i8, deltas: &[Sum], bytes: i64) {
+        deltas.iter().for_each(|delta| self.sums.add(*delta));
+        self.ranges.iter_mut().for_each(|ranges| ranges.add(key, deltas));
+        self.live += i64::from(live);
+        self.hidden.add(key, live, deltas);
+        if let Some(database) = StoredKey::parse(key).database() {
+            self.hidden.resize(database, bytes);
+        }
+    }
+
+    /// Applies a change of a record to the count.
+    fn change(&mut self, key: &[u8], live: i8, old: Item, new: Item, hash: u64) {
+        self.note(key, live, tree::delta(old, new, hash, self.depth), 0);
+    }
+
+    fn note(&mut self, key: &[u8], live: i8, deltas: Deltas, bytes: i64) {
+        if self.after.as_ref().is_some_and(|after| key <= &after[..]) {
+            return self.add(key, live, &deltas, bytes);
+        }
+        // If no page is being read, the next page will include the change.
+        if self.job.is_some() {
+            self.pending.push(PendingDelta { key: Bytes::copy_from_slice(key), live, deltas, bytes });
+        }
+        if self.pending.len() > SCRUB_WAITING.get() {
+            // Only this page is read again: the count of a large, busy slot would never end if it started anew.
+            (self.job, self.pending) = (None, Vec::new());
+        }
+    }
+
+    fn take(&mut self, cx: &Context<'_>, page: &Page) {
+        self.job = None;
+        for (key, record) in &page.records {
+            let record = Record::decode(record.clone()).unwrap_or_default();
+            let item = cx.item(self.slot, key, &record);
+            let hash = tree::key_hash(&cx.layout.spec().digest_key, key);
+            let deltas: Deltas = tree::delta(Item::default(), item, hash, self.depth);
+            self.add(key, i8::from(!record.versions.is_empty()), &deltas, size::of_record(key, &record));
+        }
+        if let Some((last, _)) = page.records.last() {
+            self.after = Some(last.clone());
+        }
+        let all = page.result == Ok(PageEnd::Done);
+        for change in core::mem::take(&mut self.pending) {
+            // The next page includes the changes of later keys.
+            if all || self.after.as_ref().is_some_and(|after| change.key <= *after) {
+                self.add(&change.key, change.live, &change.deltas, change.bytes);
+            }
+        }
+    }
+}

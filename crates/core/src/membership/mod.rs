@@ -1,0 +1,23 @@
+//! Which servers belong to the cluster, which of them are up, and which release they run.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`layout_log`] | the replicated log of layouts, decided by Paxos |
+//! | [`gossip`] | heartbeats, and the verdict which members are down |
+//! | `liveness` | which peers answer pings |
+//! | `connectivity` | which links between running servers are broken |
+//! | `straggler` | whether work waits much longer here than at the peers |
+//! | [`upgrade`] | when a server raises the format of its folder, and which protocol level it announces |
+//! | [`identity`] | what must be on disk before a server creates writes |
+//! | `incarnations` | the incarnations of all servers |
+//! | [`witness`] | detects data folders that are copies or outdated |
+
+pub(crate) mod connectivity;
+pub mod gossip;
+pub mod identity;
+pub(crate) mod incarnations;
+pub mod layout_log;
+pub(crate) mod liveness;
+pub(crate) mod straggler;
+pub mod upgrade;
+pub mod witness;

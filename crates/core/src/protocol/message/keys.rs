@@ -1,0 +1,46 @@
+//! Lists of keys, with which a coordinator finds out which keys exist.
+
+use super::ListEnd;
+use crate::records::{counts::KeyTally, point::Point, slot::Slot};
+use alloc::{boxed::Box, vec::Vec};
+use bytes::Bytes;
+
+/// The live keys of some slots at one server, in the order of their [`Point`]s.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct KeyList {
+    /// Each key with the upper half of its record's digest. The digest is 0 if the server is a
+    /// stand-in with hints for the key.
+    pub keys: Vec<(Bytes, u64)>,
+    /// Whether more follows in the slots that were asked for.
+    pub end: ListEnd<KeyCursor>,
+    /// Slots whose keys the server cannot list, for example because its copy is incomplete or a read failed.
+    pub lacking: Vec<Slot>,
+    /// The numbers of a namespace, if they were asked for.
+    pub tally: Option<Box<KeyTally>>,
+}
+
+/// Where a [`KeyList`] ends that is not complete.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum KeyCursor {
+    /// Before this point.
+    Before(Point),
+    /// With this stored key, in the order of names.
+    Last(Bytes),
+}
+
+impl KeyList {
+    /// A list without keys.
+    pub fn empty(end: ListEnd<KeyCursor>) -> KeyList {
+        KeyList { keys: Vec::new(), end, lacking: Vec::new(), tally: None }
+    }
+
+    /// The cursor, if it is a point.
+    pub fn upto(&self) -> Option<Point> {
+        if let ListEnd::More(KeyCursor::Before(point)) = self.end { Some(point) } else { None }
+    }
+
+    /// The cursor, if it is a key.
+    pub fn last(&self) -> Option<&Bytes> {
+        if let ListEnd::More(KeyCursor::Last(key)) = &self.end { Some(key) } else { None }
+    }
+}

@@ -1,0 +1,519 @@
+//! Messages between servers, as values. The crate `wire` encodes them.
+//!
+//! Every message carries the epoch of the sender's layout, the replica set that it addresses, the time that its request
+//! has left, and the sender's hybrid logical time. A server serves requests about data only under its own epoch (rule
+//! R10).
+
+mod anti_entropy;
+mod batch;
+mod borrowed;
+mod gossip;
+mod keys;
+mod layout_log;
+mod rounds;
+mod straggler;
+mod verdicts;
+mod vote;
+
+pub use crate::records::list_end::ListEnd;
+pub use anti_entropy::{Exchange, Watermarks};
+pub use batch::{
+    Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, CompressedBatch, HeldProposal, KeysQuestion,
+    KeysReport, Purpose,
+};
+pub use borrowed::{BodyRef, MessageRef, OpRef};
+pub use gossip::{
+    Beat, ClusterProtocol, GossipEntry, GossipMessage, GossipState, MemberProgress, ProtocolLevel, Suspicion,
+};
+pub(crate) use gossip::{CONDITION, FRAME_BYTES, HINTS, PROTOCOL, READY, REPORT, first_load, member_bytes};
+pub use keys::{KeyCursor, KeyList};
+pub use layout_log::{AcceptedRecord, BallotMessage, BallotStep, LayoutMessage, ProposalNumber};
+pub use rounds::RoundStep;
+pub use straggler::{Reach, StragglerMessage, Waits};
+pub use verdicts::{ReadVerdict, RepairVerdict, Stamp, StampedRecord, WriteVerdict};
+pub use vote::Vote;
+
+use crate::{records::{counts::DatabaseCounts, point::Point, slot::Slot, storage::Probe, version::Write}, time::hlc::Hlc, base::ids::{Epoch, MemberNumber}, limits::{ALL_OPERATIONS, OPERATIONS}, protocol::request::{Ack, ListScope, Outcome, Request}};
+use alloc::{boxed::Box, sync::Arc, vec::Vec};
+use bytes::Bytes;
+use smallvec::SmallVec;
+
+/// Identifies an operation of the requesting shard. The answer returns it unchanged.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct OpId(pub u64);
+
+/// The bits of an id: the process, the generation of an entry, and the entry in the list of operations.
+const STARTS_BITS: u32 = 24;
+const GENERATION_BITS: u32 = 24;
+const ENTRY_BITS: u32 = 16;
+/// The entry in ids of deliveries. No operation has it.
+const NO_ENTRY: u32 = (1 << ENTRY_BITS) - 1;
+
+const _: () = assert!(STARTS_BITS + GENERATION_BITS + ENTRY_BITS == u64::BITS);
+const _: () = assert!(ALL_OPERATIONS + OPERATIONS < NO_ENTRY as usize);
+
+impl OpId {
+    /// The id of an operation. `starts` identifies the process, because peers may still send answers meant for an earlier process.
+    pub(crate) fn new(starts: u32, entry: u32, generation: u32) -> OpId {
+        let starts = u64::from(starts) << (GENERATION_BITS + ENTRY_BITS);
+        let generation = u64::from(generation & ((1 << GENERATION_BITS) - 1)) << ENTRY_BITS;
+        OpId(starts | generation | u64::from(entry))
+    }
+
+    /// The id of a delivery of hints, which no operation can have.
+    pub(crate) fn of_delivery(starts: u32, number: u32) -> OpId {
+        OpId::new(starts, NO_ENTRY, number)
+    }
+
+    /// The entry of the operation in the list.
+    pub(crate) fn entry(self) -> u32 {
+        self.0 as u32 & NO_ENTRY
+    }
+}
+
+// A request asks for a short answer with a value that release 0.3 ignores. So no server gets an answer that it cannot read, even right
+// after a downgrade.
+
+/// In place of the digest of a [`Body::Read`]: asks for the record in a [`Body::DirectReadAck`].
+pub const ASKS_RECORD: u128 = u128::MAX;
+/// Like [`ASKS_RECORD`], for the head of the record.
+pub const ASKS_HEAD: u128 = u128::MAX - 1;
+/// In place of the deadline of a [`Body::Forward`], whose request has a timeout anyway: the answer may be [`Body::Written`].
+pub const ASKS_SHORT_ANSWER: u32 = 0;
+
+/// A message from one server to another.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Message {
+    /// The epoch of the sender's layout.
+    pub epoch: Epoch,
+    /// How much time the request behind the message has left, in milliseconds; 0 if there is no request. The receiver
+    /// counts from the arrival, by its own clock.
+    pub deadline_ms: u32,
+    /// The sender's time.
+    pub time: Hlc,
+    /// The slot that the message is about. It decides which shard sends and receives the message. `None`: shard 0.
+    pub slot: Option<Slot>,
+    /// The content.
+    pub body: Body,
+}
+
+impl Message {
+    /// For the frequent messages that make the receiver look up a key: the key, and whether its record changes.
+    #[inline]
+    pub fn looks_up(&self) -> Option<(&[u8], bool)> {
+        match &self.body {
+            Body::Read { key, .. } | Body::Prepare { key, .. } => Some((key, false)),
+            Body::Overwrite { key, .. } => Some((key, true)),
+            Body::Attached { write, .. } => Some((Write::short_key_of(write)?, true)),
+            Body::Write { write, .. } | Body::SharedWrite { write, .. } | Body::PassedWrite { write, .. } => {
+                Some((&write.key, true))
+            }
+            Body::Forward { request, .. } => Some((&request.key, request.op.is_write())),
+            _ => None,
+        }
+    }
+
+    /// Whether it answers a request of the receiver.
+    pub fn is_answer(&self) -> bool {
+        matches!(
+            self.body,
+            Body::WriteAck { .. }
+                | Body::ReadAck { .. }
+                | Body::RepairAck { .. }
+                | Body::ForwardAck { .. }
+                | Body::DirectReadAck { .. }
+                | Body::Written { .. }
+                | Body::ProbeAck { .. }
+                | Body::CountAck { .. }
+                | Body::DatabasesAck { .. }
+                | Body::ListAck { .. }
+                | Body::DeliverAck { .. }
+                | Body::Vote { .. }
+                | Body::AttachedAck { .. }
+                | Body::BatchAck { .. }
+                | Body::Decided { .. }
+                | Body::NotHeld { .. }
+                | Body::Wake { .. }
+                | Body::Pong { .. }
+                | Body::Drained
+                | Body::Straggler(StragglerMessage::Waits(_) | StragglerMessage::Avoid { .. })
+                | Body::Straggler(StragglerMessage::Reach(_))
+        ) || matches!(&self.body, Body::Exchange(exchange) if exchange.is_answer())
+            || matches!(&self.body, Body::Snapshot(bytes) if bytes.starts_with(&[1]))
+    }
+}
+
+/// The answer of an owner to a hint.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Delivered {
+    /// The write is on its disk, or has no effect any more. The stand-in may remove the hint.
+    Done,
+    /// Nothing was applied. The stand-in delivers the hint again later.
+    Refused,
+}
+
+/// The content of a message.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Body {
+    /// A write from its coordinator, for an owner.
+    Write {
+        /// The operation.
+        op: OpId,
+        /// The write; holds the key.
+        write: Arc<Write>,
+    },
+    /// A write from its coordinator, for an owner that relays it to the other owners in its data
+    /// centre. So only one copy crosses between data centres.
+    SharedWrite {
+        /// The operation.
+        op: OpId,
+        /// The owners to relay the write to.
+        pass_to: SmallVec<[MemberNumber; 2]>,
+        /// The write; holds the key.
+        write: Arc<Write>,
+    },
+    /// A write that another owner relays. The answer goes to the coordinator.
+    PassedWrite {
+        /// The operation.
+        op: OpId,
+        /// The server that coordinates the write.
+        coordinator: MemberNumber,
+        /// The write; holds the key.
+        write: Arc<Write>,
+    },
+    /// The fast path of a plain write. An owner whose record equals the coordinator's old record stores the new record
+    /// as it is. Any other owner joins the write that the new record contains.
+    Overwrite {
+        /// The operation.
+        op: OpId,
+        /// The key.
+        key: Bytes,
+        /// The old record up to its value: equal prefixes imply equal records. See `replica::fast` for what may precede it.
+        over: Bytes,
+        /// What the change adds to the sum of the key's leaf.
+        change: u128,
+        /// The new record.
+        record: Bytes,
+    },
+    /// The answer to a write or a hint.
+    WriteAck {
+        /// The operation.
+        op: OpId,
+        /// Whether the write was taken.
+        verdict: WriteVerdict,
+    },
+    /// Asks for the record of a key.
+    Read {
+        /// The operation.
+        op: OpId,
+        /// The key.
+        key: Bytes,
+        /// Digest of the coordinator's own record. A replica with the same record does not send it.
+        digest: Option<u128>,
+        /// Whether the answer must be on disk.
+        durable: bool,
+    },
+    /// The answer to [`Body::Read`].
+    ReadAck {
+        /// The operation.
+        op: OpId,
+        /// What the replica has.
+        verdict: ReadVerdict,
+    },
+    /// The short answer to a [`Body::Read`] of a server that is no owner.
+    DirectReadAck {
+        /// The operation.
+        op: OpId,
+        /// The owner's GC watermark for the slot.
+        watermark: Hlc,
+        /// False: `record` may end before its value.
+        is_whole: bool,
+        /// The stored record; empty if the key has none.
+        record: Bytes,
+    },
+    /// Read repair: records that were read from other owners, for an owner that is behind.
+    Repair {
+        /// The operation that waits for the answer; `None` if the repair is in the background.
+        op: Option<OpId>,
+        /// The key.
+        key: Bytes,
+        /// The answers that were read, at most one per replica.
+        records: Vec<StampedRecord>,
+    },
+    /// The answer to [`Body::Repair`].
+    RepairAck {
+        /// The operation.
+        op: OpId,
+        /// Whether the records were joined.
+        verdict: RepairVerdict,
+    },
+    /// A client's request, for a server that can coordinate it. The receiver may forward it again only if it is a write
+    /// and the sender owns no replica.
+    Forward {
+        /// The operation.
+        op: OpId,
+        /// The request.
+        request: Box<Request>,
+    },
+    /// The answer to [`Body::Forward`].
+    ForwardAck {
+        /// The operation.
+        op: OpId,
+        /// How the request ended.
+        outcome: Box<Outcome>,
+    },
+    /// The short answer to a forwarded `SET`. Valid under any layout.
+    Written {
+        /// The operation.
+        op: OpId,
+        /// The owners that have the write.
+        acks: [Ack; 2],
+        /// Whether the key had a value.
+        existed: bool,
+        /// The new record up to its value.
+        head: Bytes,
+    },
+    /// Asks what a replica holds of a key, for `explain`.
+    Probe {
+        /// The operation.
+        op: OpId,
+        /// The key.
+        key: Bytes,
+    },
+    /// The answer to [`Body::Probe`].
+    ProbeAck {
+        /// The operation.
+        op: OpId,
+        /// The encoded record; `None` if it is damaged.
+        record: Option<Bytes>,
+        /// How it was found.
+        probe: Probe,
+    },
+    /// A write from its coordinator, for a stand-in that keeps it for owners that are down.
+    Hint {
+        /// The operation that waits for the answer; `None` if enough owners have the write.
+        op: Option<OpId>,
+        /// The owners that the hint is for.
+        targets: SmallVec<[MemberNumber; 2]>,
+        /// The write; holds the key.
+        write: Arc<Write>,
+    },
+    /// Hints for the receiver, which owns the slot. It accepts or refuses each write separately.
+    Deliver {
+        /// The delivery.
+        op: OpId,
+        /// Writes of keys of the slot, unchanged.
+        writes: Vec<Write>,
+    },
+    /// The answer, once all accepted writes are on disk.
+    DeliverAck {
+        /// The delivery.
+        op: OpId,
+        /// What became of each write, in order.
+        verdicts: Vec<Delivered>,
+        /// How many unanswered bytes the owner accepts from now on.
+        credit_bytes: u32,
+    },
+    /// The receiver, which owns the message's slot, has missed a write there for which no stand-in has a hint.
+    Behind,
+    /// Nothing was applied: the refused message was sent under an older layout than the replying server's.
+    StaleEpoch {
+        /// The operation that was refused, if it named one.
+        op: Option<OpId>,
+    },
+    /// Nothing was applied: the refused message was sent under a layout that the replying server does not have yet.
+    NeedLayout {
+        /// The operation that was refused, if it named one.
+        op: Option<OpId>,
+    },
+    /// Asks for the number of live keys in slots.
+    Count {
+        /// The operation.
+        op: OpId,
+        /// First and last slot of each range.
+        ranges: Vec<(Slot, Slot)>,
+    },
+    /// The answer to [`Body::Count`].
+    CountAck {
+        /// The operation.
+        op: OpId,
+        /// Live keys.
+        keys: u64,
+    },
+    /// The answer to [`Body::Count`] if other databases than 0 have keys.
+    DatabasesAck {
+        /// The operation.
+        op: OpId,
+        /// Live keys.
+        keys: DatabaseCounts,
+    },
+    /// Like [`Body::List`], for other databases than 0.
+    ListDatabase {
+        /// The operation.
+        op: OpId,
+        /// Only keys from here on.
+        from: Point,
+        /// The receiver begins no further slot once it has this many keys.
+        wanted: u32,
+        /// First and last slot of each range.
+        ranges: Vec<(Slot, Slot)>,
+        /// Only these keys.
+        scope: ListScope,
+    },
+    /// Like [`Body::List`], in the order of names.
+    ListNames {
+        /// The operation.
+        op: OpId,
+        /// A database of a namespace.
+        database: crate::records::key::Database,
+        /// Only these keys.
+        names: Box<crate::protocol::request::NameFilter>,
+    },
+    /// Asks for the live keys of database 0 in ranges of slots, within the cell of the message's slot.
+    List {
+        /// The operation.
+        op: OpId,
+        /// Only keys from here on.
+        from: Point,
+        /// The receiver begins no further slot once it has this many keys.
+        wanted: u32,
+        /// First and last slot of each range.
+        ranges: Vec<(Slot, Slot)>,
+    },
+    /// The answer to [`Body::List`].
+    ListAck {
+        /// The operation.
+        op: OpId,
+        /// The keys; `None` if the receiver is overloaded.
+        list: Option<KeyList>,
+    },
+    /// Paxos prepare: asks for the promise to accept no lower proposal for the key.
+    Prepare {
+        /// The operation.
+        op: OpId,
+        /// The ballot. The proposals under the promise count on from this number.
+        number: u64,
+        /// The proposer's watermarks for the slot.
+        watermarks: Watermarks,
+        /// The key.
+        key: Bytes,
+    },
+    /// Paxos accept: a write that takes effect once a majority has accepted it.
+    Accept {
+        /// The operation.
+        op: OpId,
+        /// The GC watermark under which the write was computed.
+        watermark: Hlc,
+        /// The write only repeats the present plain value. All causal versions stay, also those outside its context.
+        repeats: bool,
+        /// The write was computed from a majority's state that was read after its read-modify-writes arrived. So any unseen plain write
+        /// that wins over this write is concurrent with the read-modify-writes (rule R37).
+        current: bool,
+        /// The write has a delta in place of its value (rule R81).
+        is_compressed: bool,
+        /// The write; holds the key and the number of the proposal.
+        write: Arc<Write>,
+    },
+    /// Paxos prepare and accept in one. The answer is [`Body::AttachedAck`] or a [`Body::Vote`], with the number of the proposal.
+    Attached {
+        /// The operation.
+        op: OpId,
+        /// The proposer's watermarks for the slot.
+        watermarks: Watermarks,
+        /// The digest of the record that the proposal was computed from.
+        digest: u128,
+        /// The encoded write; holds the key and the number of the proposal, from which the ballot follows.
+        write: Bytes,
+    },
+    /// [`Vote::Accepted`] for an attached proposal, in a form that can travel in batches.
+    AttachedAck {
+        /// The operation.
+        op: OpId,
+        /// The number of the proposal.
+        number: u64,
+    },
+    /// An acceptor's answer to prepare or accept.
+    Vote {
+        /// The operation.
+        op: OpId,
+        /// The ballot or proposal number in the request.
+        number: u64,
+        /// The promise, acceptance or refusal.
+        vote: Vote,
+    },
+    /// Paxos commit: the proposal that the receiver has accepted is decided. It is not acknowledged, and valid under any layout.
+    Decided {
+        /// The key.
+        key: Bytes,
+        /// The number of the proposal, under the layout of the message's epoch.
+        number: u64,
+        /// The digest of a record that holds nothing but the proposal, if that has no retry tokens.
+        digest: u128,
+    },
+    /// The answer to [`Body::Decided`] of an owner that lacks the proposal. Valid under any layout.
+    NotHeld {
+        /// The key.
+        key: Bytes,
+    },
+    /// The key of an [`Op::Await`](crate::protocol::request::Op::Await) of the receiver has a new value. Not acknowledged, and valid under any layout.
+    Wake {
+        /// The key.
+        key: Bytes,
+    },
+    /// A request of the proposer of a batch.
+    Batch {
+        /// Identifies the request. The answer returns it unchanged.
+        round: u64,
+        /// What is asked.
+        request: Box<BatchRequest>,
+    },
+    /// The answer to [`Body::Batch`].
+    BatchAck {
+        /// As in the request.
+        round: u64,
+        /// The answer.
+        answer: Box<BatchAnswer>,
+    },
+    /// Anti-entropy, and fetching records for GC rounds and rebuilds.
+    Exchange(Exchange),
+    /// Steps of GC rounds, for slots of the same cell as the message's slot; at most
+    /// [`ROUND_STEPS`](crate::limits::ROUND_STEPS).
+    Rounds(Vec<(Slot, RoundStep)>),
+    /// Asks whether the receiver answers, and what its clock shows.
+    Ping {
+        /// The sender's monotonic milliseconds, which the answer returns.
+        sent_ms: u64,
+    },
+    /// The answer to [`Body::Ping`].
+    Pong {
+        /// As in the ping.
+        sent_ms: u64,
+        /// The wall clock of the machine that answers, in milliseconds.
+        wall_ms: u64,
+    },
+    /// Precedes the answer to a ping while the sender's disk is full. Valid under any layout.
+    DiskFull,
+    /// Like [`Body::DiskFull`], if the disk is too full even for deletes.
+    DiskExhausted,
+    /// The sender is shutting down, and takes no new work in the cell of the message's slot. Valid under any layout.
+    Stopping,
+    /// The answer to `Stopping`: no operation of that cell waits for the stopping server.
+    Drained,
+    /// Finds and announces servers that are much slower than the others. Valid under any layout.
+    Straggler(StragglerMessage),
+    /// Heartbeats and entries of members. Valid under any layout.
+    Gossip(GossipMessage),
+    /// Layout records, and the ballot for the next one. Valid under any layout.
+    LayoutLog(LayoutMessage),
+    /// A script that a client has sent, so that it can be named by its digest everywhere. Valid under any layout.
+    Script(Bytes),
+    /// A message about the users and settings of the cluster, which the crate `policy` encodes. Valid under any layout.
+    Policy(Bytes),
+    /// A question (first byte 0) or an answer (1) about a [snapshot](crate::requests::snapshot). Needs protocol level V9.
+    Snapshot(Bytes),
+    /// Which keys were used, for LRU and LFU (rule R95). Needs protocol level V11, and is valid under any layout.
+    Uses(Bytes),
+    /// Published messages, or a question or an answer about subscriptions, which the crate `server` encodes. The slot stands
+    /// for the shard that has published or asked. Valid under any layout.
+    PubSub(Bytes),
+}

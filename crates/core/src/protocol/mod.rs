@@ -1,0 +1,15 @@
+//! The inputs and outputs of a shard: requests, messages between servers, and effects.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`request`] | requests and replies of clients |
+//! | [`message`] | messages between servers |
+//! | [`sizes`] | the lower limits during an upgrade |
+//! | [`outbox`] | all effects of a shard |
+//! | `task` | what state machines ask of each other, and what waits for the disk |
+
+pub mod message;
+pub mod outbox;
+pub mod request;
+pub mod sizes;
+pub(crate) mod task;

@@ -1,0 +1,318 @@
+//! What the state machines of a shard ask of each other. These are plain values that the shard delivers in the order in
+//! which they arose, so that no state machine has to call one that is above it.
+
+use crate::{time::hlc::Hlc, base::ids::{Dot, Lsn, MemberNumber}, protocol::{message::{BatchAnswer, Body, Delivered, KeyList, OpId, RepairVerdict, StampedRecord, Vote, Watermarks}, request::{Request, Ticket}}, records::{point::Point, slot::Slot, version::{Record, SlotMeta, Write}}};
+use alloc::{boxed::Box, collections::VecDeque, sync::Arc, vec::Vec};
+use bytes::Bytes;
+use smallvec::SmallVec;
+
+/// Members that an operation asks, or that have not answered yet.
+pub(crate) type Members = SmallVec<[MemberNumber; 4]>;
+
+/// Owners that a hint is for.
+pub(crate) type Targets = SmallVec<[MemberNumber; 2]>;
+
+/// Steps that are not delivered yet.
+pub(crate) type Steps = VecDeque<Step>;
+
+/// What a state machine asks of another one.
+#[derive(Debug)]
+pub(crate) enum Step {
+    /// The record of a key is needed.
+    LookUp(Slot, Bytes, Task),
+    /// A record of the slot was joined with that of another owner.
+    Joined(Slot),
+    /// A record of the slot may be collected once the GC watermark reaches this time.
+    Expires(Slot, Box<[u8]>, Hlc),
+    /// The answer to a client's read has a value of the sharded keyspace that is near its expiry.
+    NearExpiry(Ticket, Box<Request>),
+    /// The GC watermark of a slot has risen.
+    Collects(Slot, Hlc),
+    /// The watermarks of another owner show that this server's copy of the slot is outdated.
+    SetBack(Slot, Watermarks),
+    /// Hints for this owner may be delivered.
+    Deliver(MemberNumber),
+    /// The coordinator needs a list of this server's keys.
+    List(KeyListRequest),
+    /// The list for an operation of the coordinator; `None` if too many requests were queued.
+    Listed(OpId, Option<KeyList>),
+    /// This server's acceptor has voted on its own proposer's prepare or accept with this number.
+    Voted(OpId, u64, Vote),
+    /// A majority has accepted the proposal of an operation.
+    Commit(OpId),
+    /// The first read-modify-write of a key has ended, so the next one may begin.
+    NextRmw(Bytes),
+    /// A proposal for a key was accepted long ago, and its proposer seems to be gone.
+    Recover(Slot, Bytes),
+    /// The requests in the queue of a slot may run.
+    NextBatch(Slot),
+    /// The disk has returned all records that the batches of a slot have asked for.
+    SlotLoaded(Slot),
+    /// This server's acceptor has answered the round of its own proposer of batches with this number.
+    BatchAnswered(u64, Box<BatchAnswer>),
+    /// The fetch from an old owner of a slot has ended.
+    CaughtUp(Slot, MemberNumber, FetchOutcome),
+}
+
+/// How a strict fetch has ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum FetchOutcome {
+    /// This server has all of the peer's records.
+    Complete,
+    Failed,
+}
+
+/// An operation of another server that waits for an answer.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Requester {
+    pub(crate) from: MemberNumber,
+    pub(crate) op: OpId,
+    /// The answer is useless after this, in monotonic milliseconds of this server.
+    pub(crate) until_ms: u64,
+}
+
+/// A write that takes effect once a majority has accepted it: see [`Body::Accept`].
+#[derive(Clone, Debug)]
+pub(crate) struct Proposal {
+    pub(crate) watermark: Hlc,
+    pub(crate) repeats: bool,
+    pub(crate) current: bool,
+    pub(crate) is_compressed: bool,
+    pub(crate) write: Arc<Write>,
+}
+
+/// A proposal that came with its prepare: see [`Body::Attached`].
+#[derive(Debug)]
+pub(crate) struct Attached {
+    pub(crate) watermarks: Watermarks,
+    pub(crate) digest: u128,
+    pub(crate) is_compressed: bool,
+    pub(crate) write: Arc<Write>,
+}
+
+/// A request for the keys of some slots.
+#[derive(Clone, Debug)]
+pub(crate) struct KeyListRequest {
+    /// The coordinator, which may be this shard's own.
+    pub(crate) requester: Requester,
+    /// Only keys from here on, in slots of the same cell.
+    pub(crate) from: Point,
+    /// First and last slot of each range. Other slots are left out.
+    pub(crate) ranges: Vec<(Slot, Slot)>,
+    /// Only these keys.
+    pub(crate) scope: crate::protocol::request::ListScope,
+    /// Only these names, in their order.
+    pub(crate) names: Option<Box<crate::protocol::request::NameFilter>>,
+    /// No further slot is started once the list has this many keys.
+    pub(crate) wanted: usize,
+}
+
+/// What to do with the record of a key once it has been looked up. "Coordinator" is the one of this shard.
+#[derive(Debug)]
+pub(crate) enum Task {
+    /// The coordinator creates a write.
+    Mint(OpId),
+    /// The coordinator creates a write as a stand-in, and needs to know what this server has created as an owner
+    /// before.
+    MintAsStandIn(OpId),
+    /// A decided write enters the record.
+    Commit(OpId),
+    /// The coordinator applies a read-modify-write without Paxos.
+    RmwWithoutPaxos(OpId),
+    /// The proposer tries to skip the prepare phase, or to attach its proposal.
+    SkipPrepare(OpId),
+    /// A prepare from a proposer, with its ballot.
+    Promise(Requester, u64),
+    /// An accept request from a proposer.
+    Propose(Requester, Box<Proposal>),
+    /// A proposer has named the decided proposal.
+    TakeDecided(MemberNumber, Dot),
+    /// This owner lacks a decided proposal.
+    SendLastDecided(MemberNumber),
+    /// A prepare with its proposal. The promise is given.
+    Attached(Requester, Box<Attached>),
+    /// A batch needs the record of this key.
+    Load(Bytes),
+    /// An owner has reported this record, and gets this server's if that differs.
+    SendOwnRecord(MemberNumber, Box<Bytes>),
+    /// The coordinator reads.
+    Read(OpId),
+    /// The coordinator repairs this server's replica.
+    ReadRepair(Option<OpId>, Vec<StampedRecord>),
+    /// The coordinator answers `explain`.
+    Explain(OpId),
+    /// A write from another server.
+    TakeWrite(MemberNumber, OpId, Arc<Write>),
+    /// A read from another server: the digest of the sender's record, and whether only data on disk may be returned.
+    AnswerRead(Requester, Option<u128>, bool),
+    /// A read repair from another server.
+    TakeRepair(MemberNumber, Option<OpId>, Vec<StampedRecord>),
+    /// An `explain` from another server.
+    AnswerProbe(Requester),
+    /// A part of an anti-entropy exchange.
+    Exchange(Box<ExchangeTask>),
+    /// A part of a rebuild.
+    Rebuild(Box<RebuildTask>),
+    /// A part of a GC round or of a collection.
+    Gc(Box<GcTask>),
+    /// A hint for this server, with the stand-in, the delivery, and the hint's index in the delivery.
+    TakeHint(MemberNumber, OpId, usize, Arc<Write>),
+    /// A task for the hints of the key.
+    Hint(Box<HintTask>),
+}
+
+impl Task {
+    /// The other server that asked for this, and its operation; `None` for tasks of this server.
+    pub(crate) fn requester(&self) -> Option<(MemberNumber, Option<OpId>)> {
+        match self {
+            Task::TakeWrite(from, op, _) | Task::TakeHint(from, op, ..) => Some((*from, Some(*op))),
+            Task::AnswerRead(requester, ..)
+            | Task::AnswerProbe(requester)
+            | Task::Promise(requester, _)
+            | Task::Attached(requester, _)
+            | Task::Propose(requester, ..) => Some((requester.from, Some(requester.op))),
+            Task::Hint(task) => task.requester(),
+            Task::TakeRepair(from, op, _) => Some((*from, *op)),
+            _ => None,
+        }
+    }
+
+    /// Whether the task is a part of a rebuild, an exchange, a delivery or a GC round. They look up all keys of a page at once.
+    pub(crate) fn is_background(&self) -> bool {
+        match self {
+            Task::Exchange(_) | Task::Rebuild(_) | Task::Gc(_) | Task::TakeHint(..) => true,
+            Task::Hint(task) => {
+                matches!(**task, HintTask::Buffer(BufferTask::Fetched(..) | BufferTask::FromOldCopy(_)))
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether the task only answers a server that has stopped waiting. Writes, hints and repairs are never late: they
+    /// are useful even without an answer.
+    pub(crate) fn is_late(&self, now_ms: u64) -> bool {
+        let requester = match self {
+            Task::AnswerRead(requester, ..) | Task::AnswerProbe(requester) => requester,
+            Task::Hint(task) => match &**task {
+                HintTask::AnswerRead(requester) => requester,
+                _ => return false,
+            },
+            _ => return false,
+        };
+        requester.until_ms <= now_ms
+    }
+}
+
+/// A part of a fetch that needs the record of a key.
+#[derive(Debug)]
+pub(crate) enum FetchTask {
+    /// Compares this server's record with a shortened digest of another owner's.
+    Compare { key: Bytes, digest: u64 },
+    /// Joins a record that another owner has sent.
+    Join(StampedRecord),
+}
+
+/// A part of an anti-entropy exchange that needs the record of a key.
+#[derive(Debug)]
+pub(crate) enum ExchangeTask {
+    /// A part of the fetch in this session.
+    Fetch(u64, FetchTask),
+    /// Adds the record to the reply with this number.
+    AddToBatch(u64),
+}
+
+/// A part of a rebuild that needs the record of a key. The task is ignored if its attempt has ended.
+#[derive(Debug)]
+pub(crate) enum RebuildTask {
+    /// Joins a record that another owner has sent.
+    JoinFetched { attempt: u64, from: MemberNumber, record: StampedRecord },
+    /// Joins a write from the buffer.
+    JoinBuffered { attempt: u64, write: Arc<Write> },
+}
+
+/// A part of a GC round or of a collection that needs the record of a key.
+#[derive(Debug)]
+pub(crate) enum GcTask {
+    /// A part of the fetch in this session.
+    Fetch(u64, FetchTask),
+    /// Removes the record, if that is allowed.
+    Collect,
+}
+
+/// What to do with the hints of a key once they have been looked up.
+#[derive(Debug)]
+pub(crate) enum HintTask {
+    /// Keeps a write from another server as a hint for these owners.
+    Keep(MemberNumber, Option<OpId>, Targets, Arc<Write>),
+    /// The coordinator creates a write as a stand-in. The slot metadata covers what this server has created as an owner
+    /// before.
+    Mint(OpId, SlotMeta),
+    /// The coordinator reads as a stand-in.
+    Read(OpId),
+    /// A read from another server.
+    AnswerRead(Requester),
+    /// An owner has this write, so the hint for that owner can be removed.
+    Delivered(Dot, MemberNumber),
+    /// The targets of the hints have changed with the layout.
+    Retarget,
+    /// A task for the buffer of a slot that is being rebuilt.
+    Buffer(BufferTask),
+}
+
+impl HintTask {
+    fn requester(&self) -> Option<(MemberNumber, Option<OpId>)> {
+        match self {
+            HintTask::Keep(from, op, ..) => Some((*from, *op)),
+            HintTask::AnswerRead(requester) => Some((requester.from, Some(requester.op))),
+            HintTask::Buffer(BufferTask::Incoming(from, op, _)) => Some((*from, Some(*op))),
+            _ => None,
+        }
+    }
+}
+
+/// What to do with the buffered writes of a key while its slot is being rebuilt.
+#[derive(Debug)]
+pub(crate) enum BufferTask {
+    /// Buffers a write from its coordinator.
+    Incoming(MemberNumber, OpId, Arc<Write>),
+    /// Buffers a write from another owner's buffer. The fields are the rebuild's attempt, that owner, and the write.
+    Fetched(u64, MemberNumber, Arc<Write>),
+    /// Buffers a write from this server's own, outdated copy of the slot.
+    FromOldCopy(Arc<Write>),
+}
+
+/// What continues once a position of the commit log is on disk.
+#[derive(Debug)]
+pub(crate) enum Waiter {
+    /// This server's copy of a write that it coordinates.
+    OwnWrite(OpId),
+    /// This server's answer to a read that it coordinates.
+    OwnRead(OpId, Box<Record>, Bytes),
+    /// This server's copy after a read repair that it coordinates.
+    OwnRepair(OpId, RepairVerdict),
+    /// An answer to another server.
+    Answer(MemberNumber, Slot, Body),
+    /// A vote for a proposer, with the slot and the number in the request.
+    Vote(Requester, Slot, u64, Vote),
+    /// An answer for the proposer of a batch, with the slot and the number of the round.
+    Batch(MemberNumber, Slot, u64, Box<BatchAnswer>),
+    /// The confirmation of a GC round: slot, coordinator, round.
+    Confirm(Slot, MemberNumber, u64),
+    /// The answer to a delivery of hints.
+    Delivery(Box<Receipt>),
+}
+
+/// The answer to a delivery of hints, while it is being put together.
+#[derive(Debug)]
+pub(crate) struct Receipt {
+    pub(crate) to: MemberNumber,
+    pub(crate) op: OpId,
+    pub(crate) slot: Slot,
+    /// Bytes that were written for the delivery.
+    pub(crate) bytes: usize,
+    pub(crate) verdicts: Vec<Delivered>,
+    /// How many of its writes have no verdict yet.
+    pub(crate) left: usize,
+    /// The answer can be sent once the log is on disk up to this position.
+    pub(crate) lsn: Lsn,
+}

@@ -1,0 +1,466 @@
+//! The storage engine as `core` needs it: one current record for each key, as opaque bytes, in the order of slot and
+//! key.
+//!
+//! Only `get_blocking` blocks, and nothing here knows files. A lookup returns its result immediately, or the number of a job that reads from the
+//! disk and delivers the result later. A change returns its log position, and [`Storage::durable`] tells up to which position changes are
+//! durable.
+
+use crate::{records::{counts::HiddenCounts, key::{Database, Databases, StoredKey}, list_end::ListEnd, slot::Slot, tree::{HashSpan, RangeSums, Sum, point_hash}, version::DigestKey}, base::ids::Lsn};
+use alloc::{borrow::Cow, boxed::Box, vec::Vec};
+use bytes::Bytes;
+
+/// A lookup or scan that needs the disk. Unique within a shard while it is open.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct JobId(pub u64);
+
+/// How a record was looked up, for `explain` and for metrics.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Probe {
+    /// Whether a memtable had the record, perhaps one that is being flushed or has been.
+    pub memtable: bool,
+    /// Tables that a Bloom filter or key range ruled out.
+    pub bloom_skips: u16,
+    /// Tables in which a block was searched.
+    pub tables_read: u16,
+    /// Blocks that were read from files, whether the page cache or the disk had them.
+    pub disk_reads: u16,
+}
+
+/// A stored record.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Found {
+    /// The encoded record.
+    pub record: Bytes,
+    /// The log position of the write that stored it; [`Lsn`] 0 if it was found in a table.
+    pub lsn: Lsn,
+    /// How it was found.
+    pub probe: Probe,
+}
+
+/// The answer to a lookup.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Lookup {
+    /// The record.
+    Hit(Found),
+    /// There is no record.
+    Miss(Probe),
+    /// The disk must be read. The result arrives later as [`Loaded`].
+    Job(JobId),
+}
+
+/// The result of a job.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Loaded {
+    /// A lookup.
+    Record(LoadedRecord),
+    /// A scan.
+    Page(Page),
+}
+
+impl Loaded {
+    /// The job.
+    pub fn job(&self) -> JobId {
+        match self {
+            Loaded::Record(loaded) => loaded.job,
+            Loaded::Page(page) => page.job,
+        }
+    }
+
+    /// The result of a lookup; `None` if the job was a scan.
+    pub fn into_record(self) -> Option<LoadedRecord> {
+        match self {
+            Loaded::Record(loaded) => Some(loaded),
+            Loaded::Page(_) => None,
+        }
+    }
+}
+
+/// The result of a lookup that needed the disk. Changes since the lookup may be missing, so the caller must ask
+/// [`Storage::get`] again.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct LoadedRecord {
+    /// The lookup.
+    pub job: JobId,
+    /// The record, or `None` if there is none. Damage is an error, and never counts as a missing record.
+    pub result: Result<Option<Found>, LoadError>,
+    /// How the record was looked up.
+    pub probe: Probe,
+}
+
+/// Where a page ends: at the limit that is reached first, but not before its first record.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct PageLimit {
+    /// The maximum number of records.
+    pub records: usize,
+    /// The page ends once its keys and records have this many bytes.
+    pub bytes: usize,
+}
+
+/// Records of a slot in the order of their keys, as they were when the scan was requested. Keys whose record may be damaged are left out.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Page {
+    /// The scan.
+    pub job: JobId,
+    /// The slot.
+    pub slot: Slot,
+    /// Keys with their encoded records. The next page begins after the last key.
+    pub records: Vec<(Bytes, Bytes)>,
+    /// Whether this is the last page. [`LoadError::Damaged`] means that keys were left out. Then another page may
+    /// follow, but if this one has no records, nothing after it can be read.
+    pub result: Result<PageEnd, LoadError>,
+}
+
+/// Whether a page was the last one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PageEnd {
+    /// There may be another page.
+    More,
+    /// It was the last page.
+    Done,
+    /// Only for [`Storage::page_by_hash`]: the page has all selected records with a lower hash, and may be empty.
+    Before(u32),
+}
+
+/// The records that [`Storage::page_by_hash`] reads.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct HashSelection {
+    /// The key of the hashes.
+    pub digest_key: DigestKey,
+    /// Valid according to [`HashSpan::are_ordered`].
+    pub spans: Vec<HashSpan>,
+    /// The kind of keys.
+    pub scope: KeyScope,
+}
+
+impl HashSelection {
+    /// The hash of a key, if the key is selected.
+    pub fn hash_of(&self, key: &[u8]) -> Option<u32> {
+        let hash = point_hash(&self.digest_key, key);
+        let span = self.spans.get(self.spans.partition_point(|span| span.to <= hash))?;
+        (span.from <= hash && self.scope.includes(StoredKey::parse(key).database())).then_some(hash)
+    }
+}
+
+/// A kind of stored keys.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum KeyScope {
+    /// Internal keys too.
+    All,
+    /// The keys of clients in some databases.
+    Clients(Databases),
+}
+
+impl KeyScope {
+    /// Whether it includes the keys of a database, or with `None` the internal keys.
+    pub fn includes(self, database: Option<Database>) -> bool {
+        match self {
+            KeyScope::All => true,
+            KeyScope::Clients(only) => database.is_some_and(|it| only.include(it)),
+        }
+    }
+}
+
+/// Why a lookup failed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum LoadError {
+    /// A block that could hold the key fails its checksum.
+    Damaged,
+    /// The disk answered with an error.
+    Io,
+}
+
+/// One change to one slot. A list of changes is applied as a whole or not at all.
+#[derive(Clone, Copy, Debug)]
+pub enum Mutation<'a> {
+    /// Stores the record of a key, and replaces the one before.
+    Put {
+        /// The key.
+        key: &'a [u8],
+        /// The encoded record.
+        record: &'a [u8],
+        /// How the slot's number of live keys changes: by −1, 0 or 1.
+        live: i8,
+        /// What is added to the slot's sums.
+        sums: &'a [Sum],
+    },
+    /// Removes the record of a key.
+    Forget {
+        /// The key.
+        key: &'a [u8],
+        /// As in [`Mutation::Put`].
+        live: i8,
+        /// As in [`Mutation::Put`].
+        sums: &'a [Sum],
+    },
+    /// Replaces the slot's sums and its number of live keys, because they were counted again. From now on they are
+    /// known.
+    Tree {
+        /// The number of live keys.
+        live: u64,
+        /// How many of the live keys are hidden.
+        hidden: &'a HiddenCounts,
+        /// The sums. They must be valid according to [`crate::records::tree::is_sound`].
+        sums: &'a [Sum],
+    },
+    /// Adds bytes to the size of a database in a namespace.
+    Resize(Database, i64),
+    /// Replaces or removes the slot's range sums. Storage keeps them up to date until the slot is dropped or its sums become unknown.
+    Ranges(Option<&'a RangeSums>),
+    /// Replaces the slot metadata.
+    SlotMeta(&'a [u8]),
+    /// Removes all records of the slot, with its sums and its number of live keys. The slot metadata stays.
+    DropSlot,
+}
+
+/// Says that a part of a new record probably shares most bytes with a stored record of the same cell.
+#[derive(Clone, Debug)]
+pub struct Similarity {
+    /// The position of the [`Mutation::Put`] in its list.
+    pub mutation: usize,
+    /// The part of its record.
+    pub part: core::ops::Range<usize>,
+    /// The slot of the stored record.
+    pub slot: Slot,
+    /// Its key.
+    pub key: Bytes,
+    /// Where the shared bytes begin in it, or a little before.
+    pub from: usize,
+}
+
+/// Why writes are refused at the moment. Reads continue.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Refusal {
+    /// The disk is nearly full.
+    DiskFull,
+    /// The log or flushes are behind, and memory has reached its limit.
+    Backlog,
+    /// A sync failed; the server stops.
+    Failed,
+}
+
+/// What a write to storage is for. Work that frees space may use the disk's reserve.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SpaceUse {
+    /// New data. The reserve stays free.
+    Data,
+    /// Data that this server lacks, and without which a GC round or a layout change cannot end.
+    CatchUp,
+    /// A change that takes items from a collection (rule R61). It rewrites what stays, so it must leave space for deletes.
+    Shrink,
+    /// A delete. Its record is small, but clients can send any number of them.
+    Delete,
+    /// The removal of records and slots, and writes of slot metadata.
+    Cleanup,
+    /// A change of the cluster's policy. The policy is small, and holds the setting that lowers the reserve.
+    Policy,
+}
+
+impl SpaceUse {
+    /// The use of a write with or without a value.
+    pub fn of_write(has_value: bool) -> SpaceUse {
+        if has_value { SpaceUse::Data } else { SpaceUse::Delete }
+    }
+
+    /// This use, unless the key is that of the policy or of a flush marker.
+    #[inline]
+    pub fn for_key(self, key: &[u8]) -> SpaceUse {
+        match key {
+            _ if !crate::records::key::is_hidden(key) => self,
+            crate::records::key::POLICY => SpaceUse::Policy,
+            _ if crate::records::key::is_flush_marker(key) => SpaceUse::Delete,
+            _ => self,
+        }
+    }
+
+    /// How much of the disk's reserve must be free for this use. Merges need the remainder.
+    pub fn share_of(self, reserve_bytes: u64) -> u64 {
+        match self {
+            SpaceUse::Data => reserve_bytes,
+            SpaceUse::CatchUp => reserve_bytes / 4 * 3,
+            SpaceUse::Shrink => reserve_bytes / 8 * 3,
+            SpaceUse::Delete => reserve_bytes / 4,
+            SpaceUse::Cleanup | SpaceUse::Policy => 0,
+        }
+    }
+}
+
+/// Keys with their encoded records, in order.
+pub type PinnedRecords<'a> = Box<dyn Iterator<Item = Result<(Bytes, Bytes), LoadError>> + 'a>;
+/// Work that reads a [`PinnedCell`].
+pub type PinnedWork = Box<dyn FnOnce() -> Result<Bytes, LoadError> + Send>;
+
+/// The records of a cell at one moment. Reading them waits for the disk, so only [`PinnedWork`] may do it.
+pub trait PinnedCell: Send + Sync {
+    /// The record of a key.
+    fn get(&self, slot: Slot, key: &[u8]) -> Result<Option<Bytes>, LoadError>;
+
+    /// The records of a slot from this key on.
+    fn scan(&self, slot: Slot, from: &[u8]) -> PinnedRecords<'_>;
+
+    /// Whether the table with this id must stay on disk for the pin.
+    fn keeps_table(&self, id: u64) -> bool;
+}
+
+/// What snapshots need from a storage (rule R60).
+pub trait Pinning {
+    /// Pins everything that was applied to the cell with this first slot.
+    fn pin(&mut self, cell: Slot) -> Box<dyn PinnedCell>;
+
+    /// While the log is paused, it is written as usual, but [`Storage::durable`] and [`Storage::written`] do not advance.
+    fn pause_log(&mut self, is_paused: bool);
+
+    /// Runs work on another thread. The result arrives as [`Page::of_work`].
+    fn run(&mut self, slot: Slot, work: PinnedWork) -> JobId;
+
+    /// Whether a pin keeps disk space that writes need.
+    fn needs_space_of(&self, pinned: &dyn PinnedCell) -> bool;
+}
+
+impl Page {
+    /// The key after which a scan in key order goes on.
+    pub fn end_by_key(&self) -> Result<ListEnd<Bytes>, LoadError> {
+        if self.result? == PageEnd::Done {
+            return Ok(ListEnd::Complete);
+        }
+        let (last, _) = self.records.last().expect("only the last page may be empty");
+        Ok(ListEnd::More(last.clone()))
+    }
+
+    /// The hash with which a scan by hash goes on.
+    pub fn end_by_hash(&self) -> Result<ListEnd<u32>, LoadError> {
+        match self.result? {
+            PageEnd::Done => Ok(ListEnd::Complete),
+            PageEnd::Before(hash) => Ok(ListEnd::More(hash)),
+            PageEnd::More => unreachable!("a page by hash names the next hash"),
+        }
+    }
+
+    /// Does the work. Its result is the only record.
+    pub fn of_work(job: JobId, slot: Slot, work: PinnedWork) -> Page {
+        let mut records = Vec::new();
+        let result = work().map(|bytes| records.push((Bytes::new(), bytes)));
+        Page { job, slot, records, result: result.map(|()| PageEnd::Done) }
+    }
+}
+
+/// A shard's storage: the cells that the shard owns.
+pub trait Storage {
+    /// Looks up the record of a key.
+    fn get(&mut self, slot: Slot, key: &[u8]) -> Lookup;
+
+    /// The fast path of a lookup: the key's record, or empty bytes if there is none. `None`: the
+    /// lookup would wait for the disk, or the engine has no fast path. Then no job was started.
+    fn get_from_memory(&mut self, _slot: Slot, _key: &[u8]) -> Option<Bytes> {
+        None
+    }
+
+    /// A lookup for a large change, which may wait for the disk: a script names its next key only when it has this one. `None`: the
+    /// shard has waited long enough in this step, or the engine cannot wait.
+    fn get_blocking(&mut self, _slot: Slot, _key: &[u8]) -> Option<LoadedRecord> {
+        None
+    }
+
+    /// Reads the slot's records with keys above `after`, in order. The page arrives later as [`Loaded::Page`]. This may
+    /// close a memtable if the slot is large, so it must not be done for every request.
+    fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId;
+
+    /// Like [`Storage::page`], in the order of the keys' hashes. Keys with the same hash are in one page. In a slot with range sums the cost
+    /// depends on the limit and not on the slot. After an error the page is useless.
+    fn page_by_hash(&mut self, slot: Slot, selection: HashSelection, limit: PageLimit) -> JobId;
+
+    /// The slot's range sums, if it has any.
+    fn range_sums(&self, slot: Slot) -> Option<&RangeSums>;
+
+    /// The slots for keys that have range sums, or more live keys than this.
+    fn large_slots(&self, keys: u64) -> Vec<Slot>;
+
+    /// Whether a page of this slot would close a memtable now. Then the newest records are flushed early, and lookups of them read from the
+    /// disk. Scans that are not urgent should wait.
+    fn page_is_costly(&self, _slot: Slot) -> bool {
+        false
+    }
+
+    /// Applies changes to one slot as a whole. The next `get` sees them. Only allowed while [`Storage::admits`] returns
+    /// no refusal.
+    fn apply(&mut self, slot: Slot, mutations: &[Mutation<'_>]) -> Lsn;
+
+    /// Like [`Storage::apply`], for changes that move a decided write from its proposal into the record. The proposals of a majority are
+    /// durable, so the log may wait until an answer relies on the changes. A key that is removed need not be erased from the log, because
+    /// the removal of the record will do that.
+    fn apply_decided(&mut self, slot: Slot, mutations: &[Mutation<'_>]) -> Lsn {
+        self.apply(slot, mutations)
+    }
+
+    /// Lets the log store a delta for a part of the next changes that are applied (rule R81). Parts must come in order, and the folder
+    /// must have format 6. No result depends on this.
+    fn note_similar(&mut self, _similarity: Similarity) {}
+
+    /// Says that the record of a key will soon be read and replaced. No result depends on that.
+    fn prefetch(&mut self, _slot: Slot, _key: &[u8]) {}
+
+    /// The slot metadata as it was last applied. It is always in memory.
+    fn slot_meta(&self, slot: Slot) -> Option<Bytes>;
+
+    /// How many keys of the slot have a live version, as counted by [`Mutation`]s.
+    fn live(&self, slot: Slot) -> u64;
+
+    /// How many of the slot's live keys are hidden, as counted by [`Mutation`]s. Hints are not counted.
+    fn hidden(&self, slot: Slot) -> &HiddenCounts;
+
+    /// The slot's sums, as changed by [`Mutation`]s. `None` if they are not known, because the slot was written without
+    /// them or may be damaged. Then they must be counted again.
+    fn sums(&self, slot: Slot) -> Option<Cow<'_, [Sum]>>;
+
+    /// The total of the slot's sums, if they are known and no bucket is among them. This is called constantly for all slots, so an engine
+    /// should answer without building a list.
+    fn leaves_total(&self, slot: Slot) -> Option<u128> {
+        let sums = self.sums(slot)?;
+        crate::records::tree::only_leaves(&sums).then(|| crate::records::tree::total(&sums, crate::time::hlc::Hlc::ZERO))
+    }
+
+    /// The first slot of the same cell, from this one on, whose sums are not known or include a bucket. An engine may return other slots as
+    /// well, but must not skip such a slot. Such slots are rare and this is called constantly, so an engine should find them without
+    /// checking each slot.
+    fn next_special(&self, from: Slot) -> Option<Slot> {
+        Some(from)
+    }
+
+    /// The first slot of the same cell, from this one on, that has a sum, or whose sums are not known. An engine may return other slots as
+    /// well, but must not skip such a slot. After deletes and in a new cluster such slots are rare, and this is called constantly.
+    fn next_summed(&self, from: Slot) -> Option<Slot> {
+        Some(from)
+    }
+
+    /// The first slot of the same cell, from this one on, that has slot metadata or a live key. An engine may return other slots as well,
+    /// but must not skip such a slot. Every start of a server enumerates these slots, so an engine should find them without checking each
+    /// slot.
+    fn next_kept(&self, from: Slot) -> Option<Slot> {
+        Some(from)
+    }
+
+    /// The depth of the slot's digest tree, if its sums are known. Called for every write.
+    fn tree_depth(&self, slot: Slot) -> Option<u8> {
+        self.sums(slot).map(|sums| crate::records::tree::depth(&sums))
+    }
+
+    /// `None`: this storage has no snapshots.
+    fn pinning(&mut self) -> Option<&mut dyn Pinning> {
+        None
+    }
+
+    /// Whether writes are accepted at the moment.
+    fn admits(&self) -> Result<(), Refusal> {
+        self.admits_for(SpaceUse::Data)
+    }
+
+    /// Whether writes for this use are accepted at the moment.
+    fn admits_for(&self, usage: SpaceUse) -> Result<(), Refusal>;
+
+    /// Everything at or below this position survives a power cut.
+    fn durable(&self) -> Lsn;
+
+    /// Everything at or below this position survives the end of the process.
+    fn written(&self) -> Lsn {
+        self.durable()
+    }
+}

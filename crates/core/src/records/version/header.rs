@@ -1,0 +1,78 @@
+//! The fast path of minting: a plain write that replaces a whole record. Nearly all plain writes
+//! do, because their coordinator has seen what the replicas hold. Then the new record follows from
+//! the write alone, and the old record need not be decoded, joined and checked.
+
+use super::{COUNTER_MAX, DotSet, Kind, Mark, MintInput, Write, mint::time_above};
+use crate::{time::hlc::Hlc, base::ids::Dot};
+
+/// A record with at most one version, without its value.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct RecordHeader {
+    /// As in [`super::Record`].
+    pub(crate) seen: DotSet,
+    /// As in [`super::Record`].
+    pub(crate) mark: Mark,
+    /// As in [`super::Record`].
+    pub(crate) hi: Hlc,
+    /// Whether there is a version.
+    pub(crate) has_version: bool,
+    /// The instant from which the version is hidden, in wall-clock milliseconds.
+    pub(crate) expires_ms: Option<u64>,
+    /// The length of the stored form before the version's dot, or of all of it if there is no version. Records with the same
+    /// prefix have the same digest and the same version.
+    pub(crate) head: usize,
+}
+
+impl RecordHeader {
+    /// The header after a write, if the write replaces everything in this record.
+    pub(crate) fn after(&self, write: &Write) -> Option<RecordHeader> {
+        let Write { dot, ctx, time, .. } = write;
+        let super::Payload::Value { expires_ms, .. } = &write.payload else { return None };
+        let is_plain = write.kind == Kind::Register
+            && !dot.actor.decides()
+            && write.retries.is_none()
+            && (ctx.top(dot.actor) + 1..=dot.counter).contains(&write.lo)
+            && *time > self.hi;
+        if !is_plain || write.cmark != self.mark || *ctx != self.seen {
+            return None;
+        }
+        let mut seen = ctx.clone();
+        seen.add_range(dot.actor, write.lo, dot.counter);
+        let mark = Some((*time, *dot));
+        Some(RecordHeader { seen, mark, hi: *time, has_version: true, expires_ms: *expires_ms, head: 0 })
+    }
+
+    /// Whether there is a value that does not expire.
+    pub(crate) fn is_lasting(&self) -> bool {
+        self.has_version && self.expires_ms.is_none()
+    }
+
+    /// Whether there is a value at this instant.
+    pub(crate) fn has_value(&self, wall_ms: u64) -> bool {
+        self.has_version && self.expires_ms.is_none_or(|at| at > wall_ms)
+    }
+
+    /// Creates the plain write that [`super::mint()`] would create over the record, without `learned`. `None`: no counter
+    /// is left.
+    pub(crate) fn mint(&self, input: MintInput<'_>) -> Option<Write> {
+        let MintInput { key, me, meta, clock, residue, intent: _, payload, epoch } = input;
+        let top = self.seen.top(me);
+        let counter = top.max(meta.used(me)) + 1;
+        if counter > COUNTER_MAX {
+            return None;
+        }
+        let marked = self.mark.map_or(Hlc::ZERO, |(time, _)| time);
+        Some(Write {
+            key: key.clone(),
+            dot: Dot { actor: me, counter },
+            lo: (top.max(meta.gone(me)) + 1).min(counter),
+            ctx: self.seen.clone(),
+            cmark: self.mark,
+            time: residue.round_up(time_above(clock, meta, [self.hi, marked])),
+            kind: Kind::Register,
+            payload,
+            epoch,
+            retries: None,
+        })
+    }
+}

@@ -1,0 +1,72 @@
+//! Tells whether a key was written between two reads, even if it has the same value again. `WATCH` needs that.
+//!
+//! A decided write that only repeats the value does not count as a write for clients. It carries the revision that the key had before, and
+//! the record has that revision until anything else is written. A collected record has the revision of an empty one: callers must read
+//! often enough to see a tombstone before GC removes it.
+
+use super::{Kind, Mark, Origin, Record};
+use crate::{time::hlc::Hlc, base::sip::Sip};
+
+/// A key's position in its history of writes. Every write that changes what `GET` returns raises one of the two fields.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Revision {
+    /// As in [`Record`].
+    pub hi: Hlc,
+    /// As in [`Record`].
+    pub mark: Mark,
+}
+
+impl Revision {
+    /// Whether this revision includes a write that `other` lacks.
+    pub fn is_after(&self, other: &Revision) -> bool {
+        self.hi > other.hi || self.mark > other.mark
+    }
+}
+
+/// What a decided write carries if it does not change the value.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Repeated {
+    /// The revision of the record from which the write was computed.
+    pub revision: Revision,
+    /// A digest of the dots of that record, without those of decided writes. It reveals later causal writes, which do not change the mark.
+    pub undecided: u64,
+    /// The write that has set the plain value. `None`: there is no such value, or the cluster is below protocol level V10.
+    pub origin: Option<Origin>,
+}
+
+impl Repeated {
+    /// For a write that repeats the value of this record. `names_origins`: all members can read an origin.
+    pub fn of(record: &Record, names_origins: bool) -> Repeated {
+        // A record with an origin shows that the cluster has reached V10, even if this server has not heard so yet.
+        let may_name = names_origins || record.repeat().is_some();
+        let plain = record.versions.iter().find(|version| may_name && version.kind == Kind::Register);
+        let origin = plain.map(|version| record.origin(version));
+        Repeated { revision: record.revision(), undecided: undecided(record), origin }
+    }
+
+    /// Whether the write knew all causal and plain writes of this record.
+    pub fn knows(&self, record: &Record) -> bool {
+        self.undecided == undecided(record)
+    }
+}
+
+impl Record {
+    /// See [`Revision`].
+    pub fn revision(&self) -> Revision {
+        let last = self.retries.as_ref().filter(|(by, _)| self.mark.is_some_and(|(_, dot)| dot == *by));
+        match last.and_then(|(_, retries)| retries.repeated) {
+            Some(repeated) if repeated.knows(self) => repeated.revision,
+            _ => Revision { hi: self.hi, mark: self.mark },
+        }
+    }
+}
+
+fn undecided(record: &Record) -> u64 {
+    let mut sip = Sip::new(&[0; 16]);
+    for range in record.seen.ranges().iter().filter(|range| !range.actor.decides()) {
+        sip.word(u64::from(range.actor.member.0) << 32 | u64::from(range.actor.incarnation));
+        sip.word(range.lo);
+        sip.word(range.hi);
+    }
+    sip.finish()
+}

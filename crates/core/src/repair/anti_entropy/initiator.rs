@@ -1,0 +1,297 @@
+//! The initiator of exchanges. It has one session at a time, with one peer. A round covers all peers and cells, and
+//! then the next round begins. Slots that are known to be behind go first, with each of their owners.
+
+use super::{
+    findings::SessionFindings,
+    session::{Session, SessionScope},
+    shared_slots::SharedSlotTable,
+    stats::AntiEntropyStats,
+};
+use crate::{base::{small_sort::SmallSort, ids::MemberNumber}, repair::fetch::FetchResult, local::{hints::Hints, replica::Context}, limits::{EXCHANGE_BUSY_PAUSE_MS, EXCHANGE_CHANGES_A_MS, EXCHANGE_DEBT_TICKS, EXCHANGE_FAR_DEBT_BYTES, EXCHANGE_GROUP, EXCHANGE_HINTED_TICKS, EXCHANGE_PAUSE_MS, EXCHANGE_QUIET, EXCHANGE_SAVED_BYTES, EXCHANGE_SERVING_TICKS, EXCHANGE_TICK_BYTES, EXCHANGE_TIMEOUT_MS}, protocol::message::Exchange, records::slot::Slot};
+use alloc::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    vec::Vec,
+};
+
+/// A token bucket for the bytes of replies.
+#[derive(Debug, Default)]
+struct ExchangeBudget {
+    /// Bytes that may be received before the next tick.
+    bytes: usize,
+    /// Bytes that were received beyond the budget. Later refills are reduced by this amount.
+    debt: usize,
+    /// Ticks since the last refill.
+    ticks: u32,
+}
+
+impl ExchangeBudget {
+    /// Called on each tick. Refills the budget every `ticks` ticks. Rare, large refills cause fewer disk syncs for
+    /// clients to wait behind.
+    fn refill(&mut self, ticks: u32) {
+        self.ticks += 1;
+        if self.ticks < ticks {
+            return;
+        }
+        self.ticks = 0;
+        let owed = self.debt.min(EXCHANGE_TICK_BYTES.get());
+        self.debt -= owed;
+        let max = (EXCHANGE_SAVED_BYTES.get() / ticks as usize).max(EXCHANGE_TICK_BYTES.get());
+        self.bytes = (self.bytes + EXCHANGE_TICK_BYTES.get() - owed).min(max);
+    }
+
+    fn spend(&mut self, bytes: usize) {
+        let paid = self.bytes.min(bytes);
+        self.bytes -= paid;
+        self.debt = (self.debt + bytes - paid).min(EXCHANGE_DEBT_TICKS * EXCHANGE_TICK_BYTES.get());
+    }
+}
+
+/// The side of anti-entropy that starts exchanges.
+#[derive(Debug, Default)]
+pub(super) struct Initiator {
+    session: Option<Session>,
+    pub(super) shared: SharedSlotTable,
+    /// The peers and cells still to compare in this round, used as a stack.
+    round: Vec<(MemberNumber, u16)>,
+    next_ms: u64,
+    /// How many comparisons in a row have found no difference, while no record changed.
+    quiet: u64,
+    random: u64,
+    budget: ExchangeBudget,
+    now_ms: u64,
+    /// Slots that are compared first.
+    urgent: BTreeSet<(MemberNumber, Slot)>,
+    findings: SessionFindings,
+}
+
+impl Initiator {
+    /// The seed decides the order of owners and cells.
+    pub(super) fn new(seed: u64) -> Initiator {
+        Initiator { random: seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1, ..Initiator::default() }
+    }
+
+    /// Whether a session needs ticks, or an urgent one is due.
+    pub(super) fn needs_ticks(&self) -> bool {
+        self.session.as_ref().is_some_and(Session::needs_ticks) || !self.urgent.is_empty()
+    }
+
+    /// Copies may differ from now on, so the next comparison begins soon.
+    pub(super) fn expect_differences(&mut self) {
+        self.quiet = 0;
+        self.next_ms = self.next_ms.min(self.now_ms + EXCHANGE_PAUSE_MS);
+    }
+
+    /// The base pause before the next comparison, in milliseconds. It grows with each round that finds no difference.
+    fn pause_ms(&self) -> u64 {
+        let rounds = self.quiet / (self.shared.pairs().len() as u64).max(1);
+        EXCHANGE_PAUSE_MS * (1 + rounds).min(EXCHANGE_QUIET)
+    }
+
+    /// The layout has changed, so all comparisons start again.
+    pub(super) fn forget(&mut self) {
+        self.expect_differences();
+        self.session = None;
+        self.round.clear();
+        self.urgent.clear();
+        self.findings.clear();
+    }
+
+    /// Xorshift (Marsaglia 2003).
+    fn random(&mut self, below: usize) -> usize {
+        self.random ^= self.random << 13;
+        self.random ^= self.random >> 7;
+        self.random ^= self.random << 17;
+        (self.random % below.max(1) as u64) as usize
+    }
+
+    /// Orders all pairs of peer and cell for a round. Near peers come first, so that no record crosses data centres if
+    /// a near peer has it. Within each of the two groups, every cell is compared once before any is compared twice, so
+    /// that a server that was down catches up soon.
+    fn begin_round(&mut self, is_near: impl Fn(MemberNumber) -> bool) {
+        let asked = self.shared.pairs().filter(|&(peer, cell)| !self.shared.get(peer, cell).asked.is_empty());
+        let mut left: Vec<(MemberNumber, u16)> = asked.collect();
+        let mut times = BTreeMap::<(bool, u16), usize>::new();
+        let mut order = Vec::with_capacity(left.len());
+        while !left.is_empty() {
+            let at = self.random(left.len());
+            let (peer, cell) = left.swap_remove(at);
+            let time = times.entry((is_near(peer), cell)).or_default();
+            *time += 1;
+            order.push((!is_near(peer), *time, (peer, cell)));
+        }
+        order.small_sort_by_key(|(is_far, time, _)| (*is_far, *time));
+        self.round = order.into_iter().rev().map(|(.., pair)| pair).collect();
+    }
+
+    /// The copy of a slot is known to be behind. It is compared with each other owner before all other slots.
+    pub(super) fn slot_behind(&mut self, slot: Slot, cx: &Context<'_>) {
+        // A rebuild fetches the missed writes anyway.
+        if slot.keeps_hints() || !cx.holds(slot) || !cx.config.is_in_shard(slot) || cx.is_partial(slot) {
+            return;
+        }
+        self.expect_differences();
+        self.urgent.extend(cx.other_owners(slot).into_iter().map(|owner| (owner, slot)));
+    }
+
+    /// Time passed: continues the session, or begins the next one if it is due.
+    pub(super) fn tick(&mut self, hints: &Hints, cx: &mut Context<'_>) {
+        self.now_ms = cx.now.mono_ms;
+        self.shared.update(cx);
+        let now_ms = cx.now.mono_ms;
+        let ticks = if !cx.load.serving {
+            1
+        } else if hints.is_throttling() {
+            EXCHANGE_HINTED_TICKS
+        } else {
+            EXCHANGE_SERVING_TICKS
+        };
+        self.budget.refill(ticks);
+        if let Some(session) = &self.session {
+            let is_late =
+                now_ms > session.progress_ms + EXCHANGE_TIMEOUT_MS && cx.may_fetch_from(session.peer);
+            if is_late || !cx.liveness.is_live(session.peer) {
+                self.abort_session(cx);
+            } else {
+                self.advance_session(cx);
+            }
+        } else if cx.config.anti_entropy && now_ms >= self.next_ms {
+            // While many records are written or hints are delivered, slots differ because writes are under way.
+            // Comparing them all would be useless work.
+            let changes = cx.take_changes();
+            if changes > 0 {
+                self.quiet = 0;
+            }
+            let more_ms = match self.urgent.is_empty() && hints.is_delivering(cx.liveness) {
+                true => EXCHANGE_BUSY_PAUSE_MS,
+                false => changes / EXCHANGE_CHANGES_A_MS,
+            };
+            self.next_ms = now_ms + (self.pause_ms() + more_ms).min(EXCHANGE_BUSY_PAUSE_MS);
+            self.begin_exchange(cx);
+        }
+    }
+
+    fn begin_exchange(&mut self, cx: &mut Context<'_>) {
+        let live = |&&(peer, _): &&(MemberNumber, Slot)| cx.liveness.is_live(peer);
+        if let Some(&(peer, _)) = self.urgent.iter().find(live) {
+            let is_of_peer = |&&(other, _): &&(MemberNumber, Slot)| other == peer;
+            let slots = self.urgent.iter().filter(is_of_peer).take(EXCHANGE_GROUP);
+            let slots: VecDeque<Slot> = slots.map(|&(_, slot)| slot).collect();
+            for &slot in &slots {
+                self.urgent.remove(&(peer, slot));
+            }
+            self.session = Some(Session::new(peer, SessionScope::Urgent, slots, cx));
+            return self.advance_session(cx);
+        }
+        if self.round.is_empty() {
+            self.begin_round(|peer| cx.is_near(peer));
+        }
+        while let Some((peer, cell)) = self.round.pop() {
+            if !cx.liveness.is_live(peer) {
+                continue;
+            }
+            let session = Session::new(peer, SessionScope::Cell(cell), VecDeque::new(), cx);
+            let sums = self.shared.get(peer, cell).asked.group_sums(cell, cx);
+            let root = sums.into_iter().fold(0, u128::wrapping_add);
+            let request = Exchange::Roots { session: session.id, root };
+            session.send(Slot::new(cell), request, &mut self.findings, cx);
+            self.session = Some(session);
+            return;
+        }
+    }
+
+    /// Aborts an unfinished session. A later round repeats the comparison.
+    fn abort_session(&mut self, cx: &mut Context<'_>) {
+        if self.session.take().is_some() {
+            self.findings.counts.given_up += 1;
+            self.next_ms = cx.now.mono_ms + EXCHANGE_PAUSE_MS;
+        }
+    }
+
+    /// A peer cannot be reached.
+    pub(super) fn peer_lost(&mut self, peer: MemberNumber, cx: &mut Context<'_>) {
+        if self.session.as_ref().is_some_and(|session| session.peer == peer) {
+            self.abort_session(cx);
+        }
+    }
+
+    /// Handles a peer's reply.
+    pub(super) fn answered(
+        &mut self,
+        from: MemberNumber,
+        slot: Option<Slot>,
+        answer: Exchange,
+        cx: &mut Context<'_>,
+    ) {
+        self.now_ms = cx.now.mono_ms;
+        let Some(session) = self.session.as_mut().filter(|session| session.id == answer.session()) else {
+            return;
+        };
+        session.progress_ms = self.now_ms;
+        if session.peer != from {
+            return;
+        }
+        let (findings, bytes) = (&mut self.findings, answer.bytes());
+        findings.counts.bytes += bytes as u64;
+        self.budget.spend(bytes);
+        if self.budget.debt > EXCHANGE_FAR_DEBT_BYTES.get() {
+            // Too many requests are in flight for the size of their replies.
+            session.window.narrow();
+        }
+        cx.fetched(from, bytes);
+        let is_for_fetch =
+            answer.is_listing() || matches!(answer, Exchange::SlotSums { .. } | Exchange::Records { .. });
+        match (answer, slot, session.scope) {
+            (Exchange::Groups { groups, .. }, _, SessionScope::Cell(cell)) => {
+                let differing = session.compare_groups(cell, self.shared.get(from, cell).asked, &groups, cx);
+                findings.note_equal_except(from, cell, differing);
+                self.quiet = if differing.is_empty() { self.quiet + 1 } else { 0 };
+            }
+            (Exchange::SlotRoots { group, roots, .. }, _, SessionScope::Cell(cell)) => {
+                let slots = self.shared.get(from, cell).asked.of_group(cell, group);
+                session.compare_roots(group, slots, &roots, findings, cx);
+            }
+            (answer, Some(slot), _) if is_for_fetch => session.slot_answered(slot, answer, findings, cx),
+            (Exchange::Incomplete { .. }, Some(slot), _) => {
+                findings.differing.remove(&(from, slot));
+                session.end_slot(slot);
+            }
+            (Exchange::Busy { .. }, Some(slot), _) if !cx.is_near(from) => session.requeue_slot(slot),
+            _ => return self.abort_session(cx),
+        }
+        self.advance_session(cx);
+    }
+
+    /// A task of a fetch has ended. Records that rule R5 refuses are fetched by a later exchange.
+    pub(super) fn task_ended(&mut self, id: u64, slot: Slot, result: FetchResult, cx: &mut Context<'_>) {
+        self.findings.counts.records_fetched += u64::from(result == FetchResult::Joined);
+        let Some(session) = self.session.as_mut().filter(|session| session.id == id) else { return };
+        session.progress_ms = self.now_ms;
+        if session.task_ended(slot, result) {
+            self.advance_session(cx);
+        }
+    }
+
+    /// Sends the next requests if the budget allows it, and ends a session that has finished.
+    fn advance_session(&mut self, cx: &mut Context<'_>) {
+        let Some(session) = &mut self.session else { return };
+        if self.budget.bytes == 0 {
+            return;
+        }
+        let has_finished = session.advance(&mut self.findings, cx);
+        if has_finished {
+            if let SessionScope::Cell(cell) = session.scope {
+                self.findings.compared.insert((session.peer, cell), session.began_ms..cx.now.mono_ms);
+            }
+            self.findings.counts.sessions += 1;
+            self.session = None;
+            self.next_ms = cx.now.mono_ms + self.pause_ms();
+        }
+    }
+
+    pub(super) fn stats(&self) -> AntiEntropyStats {
+        AntiEntropyStats {
+            slots_waiting: self.urgent.len() as u64,
+            ..self.findings.stats(&self.shared, self.now_ms)
+        }
+    }
+}

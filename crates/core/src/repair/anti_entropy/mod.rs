@@ -1,0 +1,170 @@
+//! Anti-entropy: the owners of a slot continuously compare their copies, and fetch what they lack.
+//!
+//! A shard compares one cell with one peer at a time, limited to the slots that both own. It goes from coarse to fine:
+//!
+//! 1. the sum of the roots of all these slots
+//! 2. the sums of groups of 128 slots, and the roots of the slots in groups that differ
+//! 3. the sums of each slot that differs
+//! 4. the keys in the sums that differ
+//! 5. the records of the keys that differ
+//!
+//! So the traffic depends on what differs, not on what is stored. An exchange only *fetches*; the peer starts its own exchanges
+//! for the other direction. An exchange never deletes: a key that the peer lacks may still be on its way there.
+//!
+//! What always holds:
+//!
+//! - Records are joined under rule R5, by the stamp of the message in which they came.
+//! - Before an owner sends sums or records, it raises its write fence and GC watermark to the values in the request.
+//! - A reply carries the session id of its request. An unexpected reply changes nothing.
+//! - No state survives a restart: the next exchange finds the same differences.
+//! - Both sides limit sessions, slots, keys and bytes, and give priority to client requests.
+//!
+//! | file | owns |
+//! |---|---|
+//! | `initiator` | when exchanges start, and their byte budget |
+//! | `session` | the initiator's steps of one exchange |
+//! | `slot` | whether the keys of a slot must be listed |
+//! | `window` | how many slots are compared concurrently |
+//! | `findings`, `stats` | known differences, and counters |
+//! | `responder` | answers the requests of peers |
+//! | `shared_slots` | the slots that two servers have in common |
+
+mod findings;
+mod initiator;
+mod responder;
+mod session;
+mod shared_slots;
+mod slot;
+mod stats;
+mod window;
+
+pub use crate::protocol::message::{Exchange, Watermarks};
+pub use stats::AntiEntropyStats;
+
+use crate::{local::{hints::Hints, replica::{Context, Current, Replica}}, base::ids::MemberNumber, records::{slot::Slot, storage::{LoadError, Page, SpaceUse}}, protocol::task::ExchangeTask};
+use bytes::Bytes;
+use initiator::Initiator;
+use responder::{Requester, Responder};
+
+/// Compares slots with other owners, and answers their requests.
+#[derive(Debug)]
+pub(crate) struct AntiEntropy {
+    initiator: Initiator,
+    responder: Responder,
+}
+
+impl AntiEntropy {
+    /// The seed decides the order of owners and cells.
+    pub(crate) fn new(seed: u64) -> AntiEntropy {
+        AntiEntropy { initiator: Initiator::new(seed), responder: Responder::default() }
+    }
+
+    /// The layout has changed, so all comparisons start again.
+    pub(crate) fn forget(&mut self) {
+        self.initiator.forget();
+        self.responder.forget();
+    }
+
+    /// Whether a comparison needs ticks, or an urgent one is due.
+    pub(crate) fn needs_ticks(&self) -> bool {
+        self.initiator.needs_ticks()
+    }
+
+    /// Copies may differ from now on, so the next comparison begins soon.
+    pub(crate) fn expect_differences(&mut self) {
+        self.initiator.expect_differences();
+    }
+
+    /// Notes that another owner's record was joined into a record of the slot.
+    pub(crate) fn note_join(&mut self, slot: Slot) {
+        self.responder.note_join(slot);
+    }
+
+    pub(crate) fn slot_behind(&mut self, slot: Slot, cx: &Context<'_>) {
+        self.initiator.slot_behind(slot, cx);
+    }
+
+    pub(crate) fn tick(&mut self, hints: &Hints, cx: &mut Context<'_>) {
+        self.initiator.tick(hints, cx);
+    }
+
+    pub(crate) fn peer_lost(&mut self, peer: MemberNumber, cx: &mut Context<'_>) {
+        self.initiator.peer_lost(peer, cx);
+    }
+
+    /// Handles a peer's request.
+    pub(crate) fn asked(&mut self, from: MemberNumber, slot: Slot, request: Exchange, cx: &mut Context<'_>) {
+        self.initiator.shared.update(cx);
+        let shared = self.initiator.shared.get(from, slot.cell()).served;
+        let requester = Requester { from, session: request.session(), slot };
+        let Exchange::Roots { root, .. } = request else {
+            return self.responder.asked(requester, shared, request, cx);
+        };
+        let differs = self.responder.compare_root(requester, shared, root, cx);
+        if differs {
+            self.initiator.expect_differences();
+        }
+    }
+
+    /// Handles a peer's reply.
+    pub(crate) fn answered(
+        &mut self,
+        from: MemberNumber,
+        slot: Option<Slot>,
+        answer: Exchange,
+        cx: &mut Context<'_>,
+    ) {
+        self.initiator.answered(from, slot, answer, cx);
+    }
+
+    /// Returns false if the page was read for something else.
+    pub(crate) fn listed_page(&mut self, page: Page, cx: &mut Context<'_>) -> bool {
+        self.responder.listed_page(page, cx)
+    }
+
+    pub(crate) fn stats(&self, replica: &Replica) -> AntiEntropyStats {
+        let (slots_counted, trees_repaired, slots_to_count) = replica.counts();
+        let stats = self.initiator.stats();
+        AntiEntropyStats {
+            sent_bytes: stats.sent_bytes + self.responder.sent_bytes,
+            slots_counted,
+            trees_repaired,
+            mismatches: replica.audits.mismatches() as u64,
+            slots_waiting: stats.slots_waiting + slots_to_count,
+            ..stats
+        }
+    }
+
+    /// Runs a task with the record of its key.
+    pub(crate) fn run(
+        &mut self,
+        slot: Slot,
+        key: Bytes,
+        task: ExchangeTask,
+        current: Current,
+        cx: &mut Context<'_>,
+    ) {
+        match task {
+            ExchangeTask::Fetch(session, task) => {
+                let result = task.run(slot, &key, current, SpaceUse::Data, cx);
+                self.initiator.task_ended(session, slot, result, cx);
+            }
+            ExchangeTask::AddToBatch(number) => {
+                self.responder.add_to_batch(number, Some((key, current.encoded)), cx)
+            }
+        }
+    }
+
+    /// The record cannot or must not be read, so the task fails.
+    pub(crate) fn refused(&mut self, slot: Slot, task: ExchangeTask, error: LoadError, cx: &mut Context<'_>) {
+        match task {
+            ExchangeTask::Fetch(session, task) => {
+                self.initiator.task_ended(session, slot, task.refused(error), cx)
+            }
+            ExchangeTask::AddToBatch(number) => self.responder.add_to_batch(number, None, cx),
+        }
+    }
+}
+
+/// How many groups of slots a cell has.
+const GROUPS: usize = (crate::limits::SLOTS / crate::limits::CELLS) as usize / crate::limits::EXCHANGE_GROUP;

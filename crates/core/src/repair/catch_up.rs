@@ -1,0 +1,201 @@
+//! Catching up: before the old owners of a slot give it up, each new owner fetches what differs from them (rule R25).
+//!
+//! That happens in the stage `Joint`, in which writes already need a quorum of the new owners. So
+//! only older writes can be missing. Each is at a quorum of the old owners, and
+//! [`Context::cover_quorums`] tells whether a set of old owners intersects every quorum. If a slot
+//! loses owners, the remaining owners catch up as well; rule R25 has the other cases.
+//!
+//! The roots of 128 slots are compared with one request. Only slots that differ are fetched.
+
+use crate::{bug::Bug, repair::gc::GarbageCollector, base::ids::{Lsn, MemberNumber}, membership::layout_log::Stage, limits::{CATCH_UP_CHECK_MS, CATCH_UP_FETCHES, CATCH_UP_REST_MS, CATCH_UP_TIMEOUT_MS, CELLS, EXCHANGE_GROUP}, protocol::{message::{Body, Exchange}, task::{FetchOutcome, Members}}, local::replica::Context, records::slot::Slot};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
+
+/// The slots that one request compares with one old owner: a group of slots of one cell.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct Group {
+    owner: MemberNumber,
+    cell: u16,
+    group: u8,
+}
+
+impl Group {
+    /// The slots of the group that this server holds and the old owner owns, in order.
+    fn slots(self, cx: &Context<'_>) -> impl Iterator<Item = Slot> {
+        let first = u16::from(self.group) * EXCHANGE_GROUP as u16;
+        let places = first..first + EXCHANGE_GROUP as u16;
+        let slots = places.filter_map(move |place| Slot::new(self.cell + place * CELLS));
+        slots.filter(move |slot| cx.holds(*slot) && cx.layout.owners(*slot).contains(&self.owner))
+    }
+}
+
+/// The slots of a shard that have not caught up.
+#[derive(Debug, Default)]
+pub(crate) struct CatchUp {
+    /// Whether `slots` is computed. A process may start in the middle of a layout change.
+    begun: bool,
+    /// For each slot that has not caught up: the old owners whose records are all here.
+    slots: BTreeMap<Slot, Members>,
+    /// Groups that are not compared yet, and the earliest time to compare each, in monotonic milliseconds.
+    groups: BTreeMap<Group, u64>,
+    /// Unanswered requests for groups, by session, and when they were sent.
+    asked: BTreeMap<u64, (Group, u64)>,
+    /// Slots that differ from an old owner's, and when they may be fetched.
+    differing: BTreeMap<(Slot, MemberNumber), u64>,
+    /// Fetches that have not ended.
+    fetching: BTreeSet<(Slot, MemberNumber)>,
+    /// When it was last checked which slots have caught up.
+    checked_ms: u64,
+    /// Everything that was fetched is in the log up to here.
+    fetched_lsn: Lsn,
+}
+
+impl CatchUp {
+    /// A new layout record has taken effect: finds the slots that must catch up.
+    pub(crate) fn enter(&mut self, cx: &Context<'_>) {
+        *self = CatchUp { begun: true, ..CatchUp::default() };
+        if cx.layout_record.stage() != Stage::Joint || cx.config.bug.is(Bug::CaughtUpEarly) {
+            return;
+        }
+        let own = Slot::all().filter(|slot| cx.config.is_in_shard(*slot));
+        let is_skipped = |slot: &Slot| cx.config.bug.is(Bug::RestNotCaughtUp) && cx.owns(*slot);
+        for slot in own.filter(|slot| cx.layout_record.must_fetch(cx.config.me, *slot) && !is_skipped(slot)) {
+            self.slots.insert(slot, Members::new());
+            let (cell, group) = (slot.cell(), (slot.number() / CELLS / EXCHANGE_GROUP as u16) as u8);
+            let groups = cx.other_owners(slot).into_iter().map(|owner| (Group { owner, cell, group }, 0));
+            self.groups.extend(groups);
+        }
+    }
+
+    /// Time passed: compares groups, and fetches slots that differ.
+    pub(crate) fn tick(&mut self, gc: &mut GarbageCollector, cx: &mut Context<'_>) {
+        if !self.begun {
+            self.enter(cx);
+        }
+        if self.slots.is_empty() {
+            return;
+        }
+        let now_ms = cx.now.mono_ms;
+        let groups = &mut self.groups;
+        self.asked.retain(|_, (group, sent_ms)| {
+            let waits = *sent_ms + CATCH_UP_TIMEOUT_MS > now_ms;
+            if !waits {
+                groups.insert(*group, now_ms);
+            }
+            waits
+        });
+        let live = |owner: MemberNumber| cx.liveness.is_live(owner);
+        let due = self.groups.iter().filter(|(group, due_ms)| **due_ms <= now_ms && live(group.owner));
+        let free = CATCH_UP_FETCHES.get().saturating_sub(self.asked.len());
+        for group in due.map(|(group, _)| *group).take(free).collect::<Vec<_>>() {
+            self.groups.remove(&group);
+            let session = cx.next_request_id();
+            self.asked.insert(session, (group, now_ms));
+            let ask = Exchange::Slots { session, group: group.group };
+            cx.send(group.owner, Slot::new(group.cell), 0, Body::Exchange(ask));
+        }
+        let free = CATCH_UP_FETCHES.get().saturating_sub(self.fetching.len());
+        let due = self.differing.iter().filter(|((slot, owner), due_ms)| {
+            // A copy that is damaged is rebuilt first.
+            **due_ms <= now_ms
+                && cx.liveness.is_live(*owner)
+                && !cx.withholds(*slot)
+                && !cx.awaits_ranges(*slot)
+        });
+        for (slot, owner) in due.map(|(&pair, _)| pair).take(free).collect::<Vec<_>>() {
+            self.differing.remove(&(slot, owner));
+            self.fetching.insert((slot, owner));
+            gc.catch_up(slot, owner, cx);
+        }
+        if now_ms >= self.checked_ms + CATCH_UP_CHECK_MS {
+            self.checked_ms = now_ms;
+            self.remove_caught_up(cx);
+        }
+    }
+
+    /// Whether this session belongs to a pending request for a group.
+    pub(crate) fn is_asked(&self, session: u64) -> bool {
+        self.asked.contains_key(&session)
+    }
+
+    /// An old owner has answered a request for a group.
+    pub(crate) fn answered(&mut self, from: MemberNumber, answer: Exchange, cx: &Context<'_>) {
+        let Some((group, _)) = self.asked.remove(&answer.session()).filter(|(group, _)| group.owner == from)
+        else {
+            return;
+        };
+        let Exchange::SlotRoots { roots, .. } = answer else {
+            self.groups.insert(group, cx.now.mono_ms + CATCH_UP_REST_MS);
+            return;
+        };
+        for (at, slot) in group.slots(cx).enumerate() {
+            let Some(done) = self.slots.get_mut(&slot) else { continue };
+            let is_comparable = !cx.withholds(slot) && cx.has_sums(slot);
+            if is_comparable && roots.get(at) == Some(&cx.root(slot)) {
+                done.push(from);
+            } else {
+                self.differing.insert((slot, from), 0);
+            }
+        }
+    }
+
+    /// A fetch has ended.
+    pub(crate) fn fetched(
+        &mut self,
+        slot: Slot,
+        from: MemberNumber,
+        outcome: FetchOutcome,
+        cx: &Context<'_>,
+    ) {
+        if !self.fetching.remove(&(slot, from)) {
+            return;
+        }
+        let Some(done) = self.slots.get_mut(&slot) else { return };
+        match outcome {
+            FetchOutcome::Complete => done.push(from),
+            FetchOutcome::Failed => {
+                _ = self.differing.insert((slot, from), cx.now.mono_ms + CATCH_UP_REST_MS)
+            }
+        }
+    }
+
+    /// Removes the slots that have caught up.
+    fn remove_caught_up(&mut self, cx: &mut Context<'_>) {
+        let Some((&slot, _)) = self.slots.last_key_value() else { return };
+        self.slots.retain(|&slot, done| !has_caught_up(slot, done, cx));
+        if self.slots.is_empty() {
+            // This position covers all records that are here now.
+            self.fetched_lsn = cx.mark_slot(slot, &cx.slot_meta(slot), false);
+        }
+    }
+
+    /// How many slots have not caught up.
+    pub(crate) fn left(&self) -> usize {
+        self.slots.len()
+    }
+
+    /// Whether all slots have caught up, and that is on disk.
+    pub(crate) fn is_over(&self, cx: &Context<'_>) -> bool {
+        self.begun
+            && self.slots.is_empty()
+            && (self.fetched_lsn <= cx.durable() || cx.config.bug.is(Bug::ReadyBeforeSync))
+    }
+}
+
+/// Rule R25: this server has the records of every old owner that is up, and of enough owners to intersect every quorum.
+fn has_caught_up(slot: Slot, fetched_from: &[MemberNumber], cx: &Context<'_>) -> bool {
+    let mut sources = Members::from_slice(fetched_from);
+    if cx.owns(slot) {
+        sources.push(cx.config.me);
+    }
+    if cx.config.bug.is(Bug::CaughtUpFromOne) && !sources.is_empty() {
+        return true;
+    }
+    let is_missing = |owner| cx.liveness.is_live(owner) && !fetched_from.contains(&owner);
+    if cx.other_owners(slot).into_iter().any(is_missing) && !cx.config.bug.is(Bug::CaughtUpFromEnough) {
+        return false;
+    }
+    cx.cover_quorums(slot, &sources)
+}

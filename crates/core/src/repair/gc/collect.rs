@@ -1,0 +1,237 @@
+//! Collects records (rule R8) in slots whose digest tree has a bucket at or below the GC watermark. Most of their keys
+//! are [`candidates`](super::candidates). If the tree shows more garbage, the slot is *swept*: scanned page by page.
+//!
+//! Each record is checked again just before it is removed. The same batch saves this server's highest used counter in
+//! the slot metadata. A record with a version that does not expire is never removed.
+
+use super::{GarbageCollector, expiries::RangeExpiries};
+use crate::{bug::Bug, requests::coordinator::is_proposer, time::hlc::Hlc, records::{key::StoredKey, slot::Slot, storage::{JobId, KeyScope, Page, PageEnd, PageLimit}, tree::{self, UnreadSpans}, version::Record}, limits::{GC_CANDIDATE_BYTES, GC_TICK_KEYS, SCRUB_BYTES, SCRUB_RECORDS, SWEEP_PAGE_RECORDS, SWEEP_PAUSE_MS, SWEEP_READS_PER_KEY, SWEEP_RECORDS_PER_PAUSE_MS, SWEEP_TICK_RECORDS, SWEEPS}, local::replica::{Context, Current}, protocol::task::{GcTask, Task}};
+use alloc::boxed::Box;
+use bytes::Bytes;
+
+/// What a sweep has yet to read.
+#[derive(Debug)]
+enum SweepScope {
+    /// The whole slot, after a key or from its start.
+    Slot { after: Option<Bytes> },
+    /// The ranges of a large slot that are due.
+    Ranges(UnreadSpans),
+}
+
+impl SweepScope {
+    /// Moves past a page. Returns whether more is left. A read error ends the sweep.
+    fn advance(&mut self, page: &Page) -> bool {
+        match self {
+            SweepScope::Slot { after } => {
+                *after = page.records.last().map(|(key, _)| key.clone());
+                page.result == Ok(PageEnd::More) && after.is_some()
+            }
+            SweepScope::Ranges(spans) => {
+                let Ok(end) = page.end_by_hash() else { return false };
+                spans.advance(end);
+                !spans.is_empty()
+            }
+        }
+    }
+}
+
+/// The progress of a scan for garbage in one slot.
+#[derive(Debug)]
+pub(super) struct Sweep {
+    /// The pending read of a page.
+    job: Option<JobId>,
+    scope: SweepScope,
+    /// The slot had no candidates when the sweep began, so the sweep adds the keys that become collectable soon.
+    adds_candidates: bool,
+    /// How many records were read, and how many of them were collectable.
+    read: usize,
+    collectable: usize,
+}
+
+impl GarbageCollector {
+    /// Starts to collect in a slot: removes its candidates, or sweeps it if none is due.
+    pub(super) fn collect_slot(&mut self, slot: Slot, watermark: Hlc, cx: &Context<'_>) {
+        let busy = cx.load.busy;
+        if self.collecting.contains(&slot) {
+            return;
+        }
+        if self.candidates.has_due(slot, watermark) {
+            return self.collect_candidates(slot, watermark);
+        }
+        let limit = if busy { SWEEPS.get() / 8 } else { SWEEPS.get() };
+        let backs_off = self.sweep_backoffs.get(&slot).is_some_and(|until_ms| cx.now.mono_ms < *until_ms);
+        if self.sweeps.len() >= limit || self.sweeps.contains_key(&slot) {
+            return;
+        }
+        let scope = match self.expiries.get_mut(&slot).and_then(|expiries| expiries.take_due(watermark)) {
+            Some(spans) => SweepScope::Ranges(spans),
+            None if backs_off => return,
+            None => {
+                if let Some(ranges) = cx.range_sums(slot) {
+                    self.expiries.insert(slot, RangeExpiries::new(ranges));
+                }
+                SweepScope::Slot { after: None }
+            }
+        };
+        let adds_candidates = !self.candidates.has(slot);
+        self.sweeps.insert(slot, Sweep { job: None, scope, adds_candidates, read: 0, collectable: 0 });
+    }
+
+    /// Notes a key that becomes collectable when the GC watermark reaches `end`.
+    pub(crate) fn note_expiry(&mut self, slot: Slot, key: Box<[u8]>, end: Hlc, cx: &Context<'_>) {
+        if cx.expires_soon(end) && self.candidates.has_room(&key, candidate_bytes(cx)) {
+            self.candidates.add(slot, key, end);
+        } else if let Some(expiries) = self.expiries.get_mut(&slot) {
+            expiries.note(&key, end);
+        }
+    }
+
+    /// The GC watermark of a slot has risen: schedules the candidates that it has reached.
+    pub(crate) fn collect_candidates(&mut self, slot: Slot, watermark: Hlc) {
+        if self.candidates.has_due(slot, watermark) {
+            self.collecting.insert(slot);
+        }
+    }
+
+    /// Time passed: removes some records and reads some pages, fewer while the server is busy.
+    pub(super) fn advance_sweeps(&mut self, cx: &mut Context<'_>) {
+        let busy = cx.load.busy;
+        let grant = (if busy { SWEEP_TICK_RECORDS.get() / 8 } else { SWEEP_TICK_RECORDS.get() }) as i64;
+        self.budget = (self.budget + grant).min(grant);
+        if self.collecting.is_empty() && self.sweeps.is_empty() || !cx.admits_cleanup() {
+            return;
+        }
+        let paced =
+            if cx.load.serving { self.candidates.paced_keys(candidate_bytes(cx)) } else { usize::MAX };
+        self.look_up_candidates(
+            paced.min(if busy { GC_TICK_KEYS.get() / 2 } else { GC_TICK_KEYS.get() }),
+            cx,
+        );
+        for (&slot, sweep) in self.sweeps.iter_mut().filter(|(_, sweep)| sweep.job.is_none()) {
+            if self.budget <= 0 {
+                break;
+            }
+            self.budget -= SWEEP_PAGE_RECORDS as i64;
+            let limit = PageLimit { records: SCRUB_RECORDS.get(), bytes: SCRUB_BYTES.get() };
+            sweep.job = Some(match &sweep.scope {
+                SweepScope::Ranges(spans) => cx.page_by_hash(slot, spans.front(), KeyScope::All, limit),
+                SweepScope::Slot { after } => cx.page(slot, after.clone(), limit),
+            });
+        }
+    }
+
+    fn look_up_candidates(&mut self, limit: usize, cx: &mut Context<'_>) {
+        let mut left = limit;
+        while left > 0
+            && let Some(&slot) = self.collecting.first()
+        {
+            let watermark = gc_watermark(slot, cx);
+            while left > 0
+                && let Some(key) = self.candidates.take(slot, watermark)
+            {
+                left -= 1;
+                cx.look_up(slot, key, Task::Gc(Box::new(GcTask::Collect)));
+            }
+            if !self.candidates.has_due(slot, watermark) {
+                self.collecting.remove(&slot);
+            }
+        }
+    }
+
+    /// Handles a page of a sweep. Returns false if no sweep awaits the page.
+    pub(crate) fn swept_page(&mut self, page: &Page, cx: &mut Context<'_>) -> bool {
+        let slot = page.slot;
+        let Some(sweep) = self.sweeps.get(&slot).filter(|sweep| sweep.job == Some(page.job)) else {
+            return false;
+        };
+        let (adds_candidates, watermark) = (sweep.adds_candidates, gc_watermark(slot, cx));
+        let mut collectable = 0;
+        for (key, record) in &page.records {
+            let Ok(record) = Record::decode(record.clone()) else { continue };
+            let Some(from) = tree::collectable_from(&record) else { continue };
+            if from <= watermark {
+                collectable += 1;
+                cx.look_up(slot, key.clone(), Task::Gc(Box::new(GcTask::Collect)));
+            } else if adds_candidates && cx.expires_soon(from) {
+                self.note_expiry(slot, key[..].into(), from, cx);
+            } else if let Some(expiries) = self.expiries.get_mut(&slot) {
+                expiries.note(key, from);
+            }
+        }
+        self.budget -= page.records.len() as i64;
+        let sweep = self.sweeps.get_mut(&slot).expect("it was found above");
+        sweep.job = None;
+        sweep.read += page.records.len();
+        sweep.collectable += collectable;
+        let has_more = sweep.scope.advance(page);
+        if !has_more {
+            // A large slot with little to collect is read less often.
+            let wasted_reads =
+                sweep.read.saturating_sub(sweep.collectable * SWEEP_READS_PER_KEY.get()) as u64;
+            let backoff_ms = SWEEP_PAUSE_MS + wasted_reads / SWEEP_RECORDS_PER_PAUSE_MS;
+            self.sweeps.remove(&slot);
+            self.counters.slots_swept += 1;
+            // Sweeps of ranges must not put off the sweep of the whole slot for ever.
+            let until_ms = self.sweep_backoffs.entry(slot).or_default();
+            if *until_ms <= cx.now.mono_ms {
+                *until_ms = cx.now.mono_ms + backoff_ms;
+            }
+        }
+        true
+    }
+
+    /// Runs a task with the record of its key.
+    pub(crate) fn run(
+        &mut self,
+        slot: Slot,
+        key: &Bytes,
+        task: GcTask,
+        current: Current,
+        cx: &mut Context<'_>,
+    ) {
+        match task {
+            GcTask::Collect => self.collect_record(slot, key, &current, cx),
+            GcTask::Fetch(session, task) => self.fetch_task(session, (slot, key), task, current, cx),
+        }
+    }
+
+    fn collect_record(&mut self, slot: Slot, key: &Bytes, current: &Current, cx: &mut Context<'_>) {
+        // A pending proposal may have been computed from the value that this record deletes.
+        let is_needed =
+            cx.acceptor().may_hold_proposal(slot, key) && !cx.config.bug.is(Bug::CollectedUnderProposal);
+        if is_collectable(slot, &current.record, cx) && !is_needed && cx.admits_cleanup() {
+            cx.forget(slot, key, current);
+            self.counters.collected += 1;
+            self.counters.expired += u64::from(!current.record.versions.is_empty());
+            if !current.record.versions.is_empty()
+                && let StoredKey::Client(database, _) = StoredKey::parse(key)
+                && let Some(namespace) = database.namespace()
+                && is_proposer(slot, cx)
+            {
+                cx.count_expired(namespace, 1);
+            }
+        }
+    }
+}
+
+/// The GC watermark of a slot, unless an injected bug replaces it.
+fn gc_watermark(slot: Slot, cx: &Context<'_>) -> Hlc {
+    match cx.config.bug.is(Bug::CollectEarly) {
+        true => cx.clock.read(cx.now),
+        false => cx.slot_meta(slot).watermark,
+    }
+}
+
+/// Each shard's memory for candidates, in bytes.
+fn candidate_bytes(cx: &Context<'_>) -> usize {
+    GC_CANDIDATE_BYTES.get() / usize::from(cx.config.shards)
+}
+
+/// Whether a record may be removed: all its versions have expired, no older write that the record must suppress can
+/// still arrive, and the digest trees of the other owners no longer count the record.
+fn is_collectable(slot: Slot, record: &Record, cx: &Context<'_>) -> bool {
+    !record.is_empty()
+        && cx.holds(slot)
+        && cx.is_complete(slot)
+        && tree::collectable_from(record).is_some_and(|from| from <= gc_watermark(slot, cx))
+}

@@ -1,0 +1,123 @@
+//! Passes ticks, pages, lookups and answers to the phase that awaits them.
+
+use super::{pending::ItemOutcome, phase::Phase, serve::PageRequest, work::Rebuilds};
+use crate::{base::ids::MemberNumber, membership::layout_log::Stage, protocol::{message::{Delivered, OpId}, task::RebuildTask}, local::replica::{Context, Current}, records::{slot::Slot, storage::{Page, SpaceUse}}};
+use alloc::vec::Vec;
+use bytes::Bytes;
+
+impl Rebuilds {
+    /// Time passed: finds incomplete slots, and advances the slots that are due.
+    pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
+        self.load_states(cx);
+        self.handle_set_back(cx);
+        self.drop_unheld_slots(cx);
+        let bytes = self.rate.tick(cx.now.mono_ms, cx.load, cx.layout_record.stage() == Stage::Copy);
+        self.server.refill(bytes);
+        self.server.serve_waiting(&self.slots, cx);
+        if !self.slots.is_empty() {
+            self.budget.refill(bytes, cx);
+            self.run_timers(cx);
+            self.advance_due(cx);
+        }
+    }
+
+    /// Another owner requests a page.
+    pub(crate) fn page_requested(&mut self, request: PageRequest, cx: &mut Context<'_>) {
+        self.server.enqueue(request, &self.slots, cx);
+    }
+
+    /// Returns false if the page was not read for another owner.
+    pub(crate) fn send_served_page(&mut self, page: &Page, cx: &mut Context<'_>) -> bool {
+        self.server.send_page(page, cx)
+    }
+
+    /// Returns false if the page was not read for a local rebuild.
+    pub(crate) fn take_local_page(&mut self, page: &Page, cx: &mut Context<'_>) -> bool {
+        let Some(slot) = self.pending.pages.remove(&page.job) else { return false };
+        match self.slots.get_mut(&slot).map(|rebuild| &mut rebuild.phase) {
+            Some(Phase::Salvaging(salvage)) => salvage.take_page(page, &mut self.counts, cx),
+            Some(Phase::Buffering(_)) => self.buffer_old_page(slot, page, cx),
+            Some(Phase::Joining(_)) => self.join_buffer_page(slot, page, cx),
+            _ => return true,
+        }
+        self.on_progress(slot, cx);
+        true
+    }
+
+    /// Runs a task with the record of its key.
+    pub(crate) fn run(
+        &mut self,
+        slot: Slot,
+        key: &Bytes,
+        task: RebuildTask,
+        current: Current,
+        cx: &mut Context<'_>,
+    ) {
+        match task {
+            RebuildTask::JoinFetched { attempt, .. } if !self.is_fetching(slot, attempt) => {}
+            RebuildTask::JoinFetched { from, record, .. } => {
+                match cx.join_records(slot, key, &[record], current, SpaceUse::Data) {
+                    Ok(_) => self.source_item_stored(slot, from, key, cx),
+                    Err(_) => self.source_item_ended(slot, from, ItemOutcome::Failed, cx),
+                }
+            }
+            RebuildTask::JoinBuffered { attempt, write } => {
+                self.join_buffered(slot, attempt, &write, current, cx)
+            }
+        }
+    }
+
+    /// The record cannot or must not be read, so the task fails.
+    pub(crate) fn refused(&mut self, slot: Slot, task: RebuildTask, cx: &mut Context<'_>) {
+        match task {
+            RebuildTask::JoinFetched { attempt, .. } if !self.is_fetching(slot, attempt) => {}
+            RebuildTask::JoinFetched { from, .. } => {
+                self.source_item_ended(slot, from, ItemOutcome::Failed, cx)
+            }
+            RebuildTask::JoinBuffered { attempt, .. } => {
+                self.join_ended(slot, attempt, ItemOutcome::Failed, cx)
+            }
+        }
+    }
+
+    /// An owner has answered a delivery. Returns false if that delivery was not an offer of salvage.
+    pub(crate) fn salvage_answered(
+        &mut self,
+        from: MemberNumber,
+        op: OpId,
+        verdicts: &[Delivered],
+        cx: &mut Context<'_>,
+    ) -> bool {
+        let Some(&(slot, owner)) = self.pending.offers.get(&op) else { return false };
+        if owner == from {
+            self.pending.offers.remove(&op);
+            if let Some(Phase::Salvaging(salvage)) = self.phase_mut(slot) {
+                salvage.offer_answered(owner, verdicts);
+            }
+            self.on_progress(slot, cx);
+        }
+        true
+    }
+
+    /// A delivery did not arrive. Returns false if it was not an offer of salvage.
+    pub(crate) fn salvage_failed(&mut self, op: OpId, cx: &mut Context<'_>) -> bool {
+        let Some((slot, owner)) = self.pending.offers.remove(&op) else { return false };
+        if let Some(Phase::Salvaging(salvage)) = self.phase_mut(slot) {
+            salvage.offer_failed(owner);
+        }
+        self.on_progress(slot, cx);
+        true
+    }
+
+    /// A peer cannot be reached. All requests and offers to it fail, and are repeated later.
+    pub(crate) fn peer_lost(&mut self, peer: MemberNumber, cx: &mut Context<'_>) {
+        let fetches = self.pending.fetches.iter().filter(|(_, (_, owner))| *owner == peer);
+        for (session, slot) in fetches.map(|(&session, &(slot, _))| (session, slot)).collect::<Vec<_>>() {
+            self.request_failed(slot, peer, session, cx);
+        }
+        let offers = self.pending.offers.iter().filter(|(_, (_, owner))| *owner == peer);
+        for op in offers.map(|(&op, _)| op).collect::<Vec<_>>() {
+            self.salvage_failed(op, cx);
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! Stores what the sources send. Records are joined under the stamp of their page (R5). A page with a higher GC
+//! watermark than the earlier pages voids all records fetched so far: their values may have been deleted and collected
+//! since.
+
+use super::{
+    pending::ItemOutcome,
+    source::{PageVerdict, SourceProgress},
+    throttle::is_moving_here,
+    work::Rebuilds,
+};
+use crate::{bug::Bug, base::ids::MemberNumber, protocol::{message::{Exchange, ListEnd, Stamp, StampedRecord}, task::{BufferTask, RebuildTask, Task}}, local::replica::Context, records::{slot::Slot, version::{SlotState, Write}}};
+use alloc::{boxed::Box, sync::Arc, vec::Vec};
+use bytes::Bytes;
+
+impl Rebuilds {
+    /// Whether the session belongs to a pending request of a rebuild.
+    pub(crate) fn is_rebuild_session(&self, session: u64) -> bool {
+        self.pending.fetches.contains_key(&session)
+    }
+
+    /// Handles a source's reply.
+    pub(crate) fn answered(&mut self, from: MemberNumber, answer: Exchange, cx: &mut Context<'_>) {
+        let session = answer.session();
+        let Some(&(slot, _)) = self.pending.fetches.get(&session).filter(|(_, owner)| *owner == from) else {
+            return;
+        };
+        self.budget.spend(answer.bytes());
+        cx.fetched(from, answer.bytes());
+        if is_moving_here(slot, cx) {
+            self.budget.moves.spend(answer.bytes());
+        }
+        match answer {
+            Exchange::Rebuilt { stamp, records, end, .. } => {
+                self.store_records(slot, (from, session), stamp, records, end, cx);
+            }
+            // A layout change copies only from a complete source.
+            Exchange::Buffered { .. } if is_moving_here(slot, cx) => {
+                self.request_failed(slot, from, session, cx)
+            }
+            Exchange::Buffered { writes, end, .. } => {
+                self.store_writes(slot, (from, session), writes, end, cx);
+            }
+            // The source is salvaging the slot, or is too busy.
+            _ => self.request_failed(slot, from, session, cx),
+        }
+    }
+
+    fn store_records(
+        &mut self,
+        slot: Slot,
+        (from, session): (MemberNumber, u64),
+        stamp: Stamp,
+        mut records: Vec<(Bytes, Bytes)>,
+        end: ListEnd<Bytes>,
+        cx: &mut Context<'_>,
+    ) {
+        let has_foreign_keys = records.iter().any(|(key, _)| Slot::of(key) != slot);
+        if has_foreign_keys || !self.accept_stamp(slot, from, stamp, cx) {
+            return self.request_failed(slot, from, session, cx);
+        }
+        self.pending.fetches.remove(&session);
+        self.counts.records_fetched += records.len() as u64;
+        let fetching = self.fetching(slot).expect("`accept_stamp` has found it");
+        let attempt = fetching.attempt;
+        let source = fetching.sources.get_mut(&from).expect("`accept_stamp` has found it");
+        source.receipt.note_page(records.iter().map(|(key, _)| key), &end);
+        if cx.config.bug.is(Bug::RecordNotStored) {
+            records.pop();
+        }
+        source.begin_storing(records.len(), end);
+        source.incarnation = Some(stamp.incarnation);
+        for (key, record) in records {
+            let record = StampedRecord { stamp, record };
+            let task = RebuildTask::JoinFetched { attempt, from, record };
+            cx.look_up(slot, key, Task::Rebuild(Box::new(task)));
+        }
+        self.source_item_ended(slot, from, ItemOutcome::Done, cx);
+    }
+
+    /// A source that is rebuilding the slot itself has sent a page of its buffer.
+    fn store_writes(
+        &mut self,
+        slot: Slot,
+        (from, session): (MemberNumber, u64),
+        writes: Vec<Write>,
+        end: ListEnd<Bytes>,
+        cx: &mut Context<'_>,
+    ) {
+        self.pending.fetches.remove(&session);
+        let Some(fetching) = self.fetching(slot) else { return };
+        if fetching.sources.get(&from).is_some_and(SourceProgress::has_sent_records) {
+            // The source has sent records before, but its copy is no longer complete. Those records may be wrong.
+            self.discard_fetched(slot, None, cx);
+            return self.on_progress(slot, cx);
+        }
+        let attempt = fetching.attempt;
+        let Some(source) = fetching.sources.get_mut(&from) else { return };
+        if writes.iter().any(|write| Slot::of(&write.key) != slot) {
+            return self.request_failed(slot, from, session, cx);
+        }
+        source.receipt.note_page(writes.iter().map(|write| &write.key), &end);
+        source.begin_storing(writes.len(), end);
+        for write in writes {
+            let key = write.key.clone();
+            cx.look_up_buffer(slot, key, BufferTask::Fetched(attempt, from, Arc::new(write)));
+        }
+        self.source_item_ended(slot, from, ItemOutcome::Done, cx);
+    }
+
+    /// Whether records with this stamp may be joined now. If so, the local watermarks are raised to the stamp first.
+    fn accept_stamp(&mut self, slot: Slot, from: MemberNumber, stamp: Stamp, cx: &mut Context<'_>) -> bool {
+        let is_current = stamp.sender == from && cx.incarnations.accept(stamp.sender, stamp.incarnation);
+        if !is_current || stamp.epoch != cx.layout.epoch() || cx.admits().is_err() {
+            return false;
+        }
+        let mut meta = cx.stored_meta(slot);
+        if stamp.fence < meta.fence || stamp.watermark < meta.watermark || stamp.watermark > stamp.fence {
+            return false;
+        }
+        let Some(fetching) = self.fetching(slot) else { return false };
+        match fetching.judge_page(stamp, meta.watermark, cx.config.bug) {
+            PageVerdict::Join => {}
+            PageVerdict::Reject => return false,
+            PageVerdict::StartOver => {
+                self.discard_fetched(slot, Some(stamp), cx);
+                return false;
+            }
+        }
+        let raised = stamp.fence > meta.fence || stamp.watermark > meta.watermark || !fetching.has_watermarks;
+        fetching.has_watermarks = true;
+        if raised {
+            (meta.fence, meta.watermark) = (stamp.fence, stamp.watermark);
+            meta.state = SlotState::Rebuilding { has_watermarks: true };
+            cx.mark_slot(slot, &meta, false);
+        }
+        true
+    }
+
+    /// Drops all fetched records and starts to fetch again. The buffer stays. A stamp raises the watermarks.
+    fn discard_fetched(&mut self, slot: Slot, stamp: Option<Stamp>, cx: &mut Context<'_>) {
+        let mut meta = cx.stored_meta(slot);
+        let mut has_watermarks = matches!(meta.state, SlotState::Rebuilding { has_watermarks: true });
+        if let Some(stamp) = stamp {
+            meta.fence = meta.fence.max(stamp.fence);
+            meta.watermark = meta.watermark.max(stamp.watermark);
+            has_watermarks = true;
+        }
+        meta.state = SlotState::Rebuilding { has_watermarks };
+        self.counts.discarded += 1;
+        cx.mark_slot(slot, &meta, true);
+        self.begin_fetching(slot, has_watermarks, cx);
+    }
+
+    fn source(&mut self, slot: Slot, owner: MemberNumber) -> Option<&mut SourceProgress> {
+        self.fetching(slot)?.sources.get_mut(&owner)
+    }
+
+    /// A request got no usable answer. It is repeated after a pause.
+    pub(super) fn request_failed(
+        &mut self,
+        slot: Slot,
+        from: MemberNumber,
+        session: u64,
+        cx: &mut Context<'_>,
+    ) {
+        self.pending.fetches.remove(&session);
+        if let Some(source) = self.source(slot, from) {
+            source.request_failed(session);
+        }
+        self.on_progress(slot, cx);
+    }
+
+    /// What a source has sent for a key in the current attempt is stored.
+    pub(super) fn source_item_stored(
+        &mut self,
+        slot: Slot,
+        from: MemberNumber,
+        key: &[u8],
+        cx: &mut Context<'_>,
+    ) {
+        if let Some(source) = self.source(slot, from) {
+            source.receipt.note_stored(key);
+        }
+        self.source_item_ended(slot, from, ItemOutcome::Done, cx);
+    }
+
+    /// Storing a record or write of the current attempt has ended.
+    pub(super) fn source_item_ended(
+        &mut self,
+        slot: Slot,
+        from: MemberNumber,
+        outcome: ItemOutcome,
+        cx: &mut Context<'_>,
+    ) {
+        let Some(source) = self.source(slot, from) else { return };
+        let was_last = source.item_ended(outcome, cx.config.bug);
+        if was_last {
+            self.on_progress(slot, cx);
+        }
+    }
+}

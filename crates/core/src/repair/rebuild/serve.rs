@@ -1,0 +1,185 @@
+//! Sends a slot to an owner that rebuilds it. A complete copy sends its records, stamped with the watermarks from
+//! before the read. A copy that is being rebuilt itself sends its buffer. Each request names the place of its page.
+
+use super::{
+    phase::IncompleteSlots,
+    scan::buffered_writes,
+    throttle::yields_to_clients,
+    undecided::{BlockedOwners, Verdict},
+};
+use crate::{local::{audit::{HashedItem, Transfer, TransferKind}, replica::Context}, bug::Bug, base::ids::MemberNumber, limits::{EXCHANGE_BYTES, REBUILD_LEAST_BYTES, REBUILD_PAGE_BYTES, REBUILD_RECORDS, REBUILD_SERVED, REBUILD_TICK_BYTES}, protocol::message::{Body, Exchange, ListEnd, Stamp, Watermarks}, records::{slot::Slot, storage::{JobId, LoadError, Page, PageLimit}, version::Record}};
+use alloc::{
+    collections::{BTreeMap, VecDeque},
+    vec::Vec,
+};
+use bytes::Bytes;
+
+/// A page that is being read for another owner.
+#[derive(Debug)]
+struct PageRead {
+    to: MemberNumber,
+    session: u64,
+    slot: Slot,
+    content: PageContent,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum PageContent {
+    /// Records of a complete copy, with the slot's stamp from before the read.
+    Records(Stamp),
+    Buffer,
+}
+
+/// Another owner's request for a page of a slot, with keys above `after`.
+#[derive(Debug)]
+pub(crate) struct PageRequest {
+    pub(crate) from: MemberNumber,
+    pub(crate) slot: Slot,
+    pub(crate) session: u64,
+    /// The requester's watermarks.
+    pub(crate) watermarks: Watermarks,
+    pub(crate) after: Option<Bytes>,
+}
+
+/// The pages that are being read for other owners, and requests that wait for the send budget or for a commit.
+#[derive(Debug, Default)]
+pub(super) struct PageServer {
+    pages: BTreeMap<JobId, PageRead>,
+    /// Each request with the time of its arrival, in monotonic milliseconds.
+    waiting: VecDeque<(PageRequest, u64)>,
+    blocked: BlockedOwners,
+    /// Bytes that may be sent before the next tick.
+    budget: i64,
+    /// The average size of recent pages in bytes: the estimate for each page that is being read.
+    page_bytes: usize,
+}
+
+impl PageServer {
+    /// The layout has changed. Requests under the old layout get no reply.
+    pub(super) fn forget(&mut self) {
+        self.pages.clear();
+        self.waiting.clear();
+        self.blocked = BlockedOwners::default();
+    }
+
+    /// Whether requests are queued.
+    pub(super) fn has_work(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// Refills the budget on a tick. Unused budget does not accumulate: a burst would delay clients.
+    pub(super) fn refill(&mut self, bytes: usize) {
+        self.budget = (self.budget + bytes as i64).min(bytes as i64);
+    }
+
+    fn may_read(&self) -> bool {
+        let expected = if self.page_bytes == 0 { EXCHANGE_BYTES.get() } else { self.page_bytes };
+        self.budget > (self.pages.len() * expected) as i64
+    }
+
+    fn spend(&mut self, bytes: usize) {
+        let bytes = bytes + REBUILD_PAGE_BYTES;
+        // The debt is capped: paying off many large pages would delay other requests until they time out.
+        self.budget = (self.budget - bytes as i64).max(-(REBUILD_TICK_BYTES as i64));
+        self.page_bytes = (3 * self.page_bytes + bytes) / 4;
+    }
+
+    /// Queues another owner's request for a page. Requests are served in order, as fast as the budget allows.
+    pub(super) fn enqueue(&mut self, request: PageRequest, slots: &IncompleteSlots, cx: &mut Context<'_>) {
+        // An owner that times out repeats its request, and ignores the reply to the earlier request.
+        let same =
+            |(other, _): &&mut (PageRequest, u64)| (other.from, other.slot) == (request.from, request.slot);
+        let is_full = self.pages.len() + self.waiting.len() >= REBUILD_SERVED.get();
+        match self.waiting.iter_mut().find(same) {
+            Some(earlier) => *earlier = (request, cx.now.mono_ms),
+            None if is_full => {
+                let PageRequest { from, slot, session, .. } = request;
+                return refuse(from, slot, Exchange::Busy { session }, cx);
+            }
+            None => self.waiting.push_back((request, cx.now.mono_ms)),
+        }
+        self.serve_waiting(slots, cx);
+    }
+
+    /// Serves queued requests while the budget lasts.
+    pub(super) fn serve_waiting(&mut self, slots: &IncompleteSlots, cx: &mut Context<'_>) {
+        for _ in 0..self.waiting.len() {
+            if !self.may_read() {
+                return;
+            }
+            let Some((request, asked_ms)) = self.waiting.pop_front() else { return };
+            let PageRequest { from, slot, session, .. } = request;
+            // A buffer does not claim to have all writes.
+            let verdict = if cx.is_complete(slot) {
+                self.blocked.judge(from, slot, asked_ms, cx)
+            } else {
+                Verdict::Serve
+            };
+            match verdict {
+                Verdict::Serve => self.serve(request, slots, cx),
+                Verdict::Wait => self.waiting.push_back((request, asked_ms)),
+                Verdict::Busy => refuse(from, slot, Exchange::Busy { session }, cx),
+            }
+        }
+    }
+
+    fn serve(&mut self, request: PageRequest, slots: &IncompleteSlots, cx: &mut Context<'_>) {
+        let PageRequest { from, slot, session, watermarks, after } = request;
+        // Replies for clients queue behind a whole page on the link, so a layout change uses small pages while clients are served.
+        let bytes = if yields_to_clients(cx) { REBUILD_LEAST_BYTES } else { EXCHANGE_BYTES.get() };
+        let limit = PageLimit { records: REBUILD_RECORDS.get(), bytes };
+        let (job, content) = if cx.is_complete(slot) {
+            // Rule R5: raise the watermarks first, then read.
+            cx.raise_watermarks(slot, watermarks);
+            let transfer = Transfer { slot, peer: from, kind: TransferKind::Copy };
+            let Ok(after) = transfer.resume(after, &[], cx) else {
+                return refuse(from, slot, Exchange::Busy { session }, cx);
+            };
+            (transfer.read_page(after, limit, cx), PageContent::Records(cx.stamp(slot)))
+        } else {
+            if !slots.get(&slot).is_some_and(|rebuild| rebuild.phase.has_new_copy()) {
+                return refuse(from, slot, Exchange::Incomplete { session }, cx);
+            }
+            (cx.page(slot.hints(), after, limit), PageContent::Buffer)
+        };
+        self.pages.insert(job, PageRead { to: from, session, slot, content });
+    }
+
+    /// Sends a page to the owner that has asked for it. Returns false if the page was read for something else.
+    pub(super) fn send_page(&mut self, page: &Page, cx: &mut Context<'_>) -> bool {
+        let Some(serving) = self.pages.remove(&page.job) else { return false };
+        let PageRead { to, session, slot, content } = serving;
+        self.spend(page.records.iter().map(|(key, record)| key.len() + record.len()).sum());
+        let me = cx.config.me;
+        let buffered = |end| Exchange::Buffered { session, writes: buffered_writes(page, me), end };
+        let answer = match (content, page.end_by_key()) {
+            (PageContent::Records(stamp), Ok(end)) if cx.is_complete(slot) => {
+                let skipped = cx.config.bug.is(Bug::RecordNotSent).into();
+                let records = Vec::from_iter(page.records.iter().skip(skipped).cloned());
+                let item = |(key, record): &(Bytes, Bytes)| {
+                    Some(HashedItem::of(slot, key, &Record::decode(record.clone()).ok()?, cx))
+                };
+                let sent = Vec::from_iter(records.iter().filter_map(item));
+                let transfer = Transfer { slot, peer: to, kind: TransferKind::Copy };
+                match transfer.check_page(page.job, &sent, &end, cx) {
+                    Ok(()) => Exchange::Rebuilt { session, stamp, records, end },
+                    Err(_) => Exchange::Busy { session },
+                }
+            }
+            (PageContent::Buffer, Ok(end)) => buffered(end),
+            // Unreadable parts of a buffer are left out. More may follow the damage, unless the page is empty.
+            (PageContent::Buffer, Err(LoadError::Damaged)) => match page.records.last() {
+                Some((last, _)) => buffered(ListEnd::More(last.clone())),
+                None => buffered(ListEnd::Complete),
+            },
+            _ => Exchange::Incomplete { session },
+        };
+        // The requester has lost its votes. So it must not become the only owner with the writes of a batch (rule R44).
+        cx.answer(to, slot, cx.acceptor().entered_lsn(), Body::Exchange(answer));
+        true
+    }
+}
+
+fn refuse(to: MemberNumber, slot: Slot, answer: Exchange, cx: &mut Context<'_>) {
+    cx.send(to, Some(slot), 0, Body::Exchange(answer));
+}

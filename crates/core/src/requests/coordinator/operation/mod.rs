@@ -1,0 +1,432 @@
+//! The state of each kind of operation in flight. The modules that advance an operation are above this one.
+//!
+//! An answer, a lookup or a timer may outlive its operation, and a peer may send any id. So their handlers return early if they find no
+//! operation of the expected kind. The functions that the handlers call assert that it exists.
+
+pub(super) mod fast;
+mod table;
+
+pub(crate) use table::Operations;
+
+use super::{
+    deadline_ms,
+    list::ListOp,
+    relay::Relays,
+    remaining_ms,
+    rmw::{Results, RmwOp},
+};
+use crate::{records::{counts::DatabaseCounts, slot::Slot, version::{Payload, Record, Token, Write}}, time::hlc::Hlc, base::ids::{Epoch, Lsn, MemberNumber}, limits::LAST_START_MS, protocol::{message::{Body, OpId, Stamp}, request::{Acks, Basis, Detail, Holding, Level, Op, Outcome, Receipt, Rejected, Request, Ticket}, task::{Members, Step}}, local::replica::Context};
+use alloc::{boxed::Box, sync::Arc, vec::Vec};
+use bytes::Bytes;
+use fast::FastOp;
+use smallvec::SmallVec;
+
+/// The panic message of functions that rely on their operation being in flight.
+pub(super) const IN_FLIGHT: &str = "the caller has found the operation in flight, and has checked its kind";
+
+/// Where a request comes from, and where its outcome goes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Origin {
+    /// A client of this server.
+    Client(Ticket),
+    /// Another server has forwarded the request. The answer is addressed to the slot, so that it reaches the shard that
+    /// waits for it.
+    Peer(MemberNumber, OpId, Slot),
+    /// A read on behalf of a write that was overwritten before its second round. It checks whether a majority has the later write.
+    Overtaken(OpId),
+    /// The read phase of a strict plain write of this shard.
+    ReadPhase(OpId),
+    /// A Paxos round that completes an abandoned proposal, a decided write whose clients were already answered, or a read that only repairs.
+    NoClient,
+    /// A coalesced read, with the id of its hot key.
+    Coalesced(u64),
+    /// A read of a disputed key for a list operation, with the key's index among the disputed keys.
+    Disputed(OpId, u16),
+}
+
+impl Origin {
+    /// The server that has forwarded the request.
+    pub(super) fn peer(&self) -> Option<MemberNumber> {
+        if let Origin::Peer(member, ..) = self { Some(*member) } else { None }
+    }
+
+    /// Routes the answer to a client's read through the expiry gate, if a version is near its expiry (rule R76).
+    #[inline]
+    pub(super) fn note_expiry(
+        self,
+        record: &Record,
+        (key, level): (&Bytes, Level),
+        deadline_ms: u64,
+        cx: &mut Context<'_>,
+    ) {
+        if let Origin::Client(ticket) = self
+            && record.versions.iter().any(|it| crate::requests::expiry::is_near_expiry(key, it.expires_ms, cx))
+        {
+            let timeout_ms = remaining_ms(deadline_ms, cx.now.mono_ms).into();
+            let read = Request { key: key.clone(), op: Op::Get, level, timeout_ms };
+            cx.queue_step(Step::NearExpiry(ticket, Box::new(read)));
+        }
+    }
+
+    /// Sends an outcome to a client, or to the server that has forwarded the request.
+    pub(super) fn reply(self, outcome: Outcome, cx: &mut Context<'_>) {
+        match self {
+            Origin::Client(ticket) => cx.out.replies.push((ticket, outcome)),
+            Origin::Peer(member, op, slot) => {
+                cx.send(member, Some(slot), 0, Body::ForwardAck { op, outcome: Box::new(outcome) });
+            }
+            Origin::NoClient => {}
+            Origin::Overtaken(_) | Origin::ReadPhase(_) | Origin::Coalesced(_) | Origin::Disputed(..) => {
+                unreachable!("only reads have these origins, and they end in `answer_origin`")
+            }
+        }
+    }
+}
+
+/// One request in flight.
+#[derive(Debug)]
+pub(crate) struct Operation {
+    pub(crate) origin: Origin,
+    pub(crate) key: Bytes,
+    pub(crate) slot: Slot,
+    pub(crate) level: Level,
+    /// Answers needed under `epoch`.
+    pub(crate) required: usize,
+    pub(crate) epoch: Epoch,
+    /// Monotonic milliseconds.
+    pub(crate) began_ms: u64,
+    /// Monotonic milliseconds.
+    pub(crate) deadline_ms: u64,
+    pub(crate) kind: OperationKind,
+}
+
+/// What an operation does. Large variants are boxed, because operations are moved a few times.
+#[derive(Debug)]
+pub(crate) enum OperationKind {
+    Write(Box<WriteOp>),
+    Read(Box<ReadOp>),
+    Forward(Box<ForwardOp>),
+    Direct(DirectRead),
+    Rmw(Box<RmwOp>),
+    Explain(ExplainOp),
+    Count(CountOp),
+    List(Box<ListOp>),
+    /// Never returned by [`Operations::expand_mut`], which turns it into a `Write` or `Read` first.
+    Fast(FastOp),
+}
+
+impl OperationKind {
+    /// Whether the operation may use this server's replica or hints.
+    fn is_local(&self) -> bool {
+        !matches!(self, OperationKind::Forward(_) | OperationKind::Direct(_))
+    }
+
+    /// The state of an operation that is known to be a read.
+    pub(super) fn read(&mut self) -> &mut ReadOp {
+        let OperationKind::Read(read) = self else { unreachable!("{IN_FLIGHT}") };
+        read
+    }
+
+    /// The state of an operation that is known to be a write.
+    pub(super) fn write(&mut self) -> &mut WriteOp {
+        let OperationKind::Write(write) = self else { unreachable!("{IN_FLIGHT}") };
+        write
+    }
+
+    /// The state of an operation that is known to be a forwarded request.
+    pub(super) fn forward(&mut self) -> &mut ForwardOp {
+        let OperationKind::Forward(forward) = self else { unreachable!("{IN_FLIGHT}") };
+        forward
+    }
+}
+
+impl Operation {
+    /// A new operation that starts now. `required` follows from its level.
+    #[inline]
+    pub(super) fn new(
+        origin: Origin,
+        (slot, key): (Slot, Bytes),
+        level: Level,
+        timeout_ms: u64,
+        kind: OperationKind,
+        cx: &Context<'_>,
+    ) -> Operation {
+        let (required, epoch, began_ms) = (cx.needed(slot, level.need), cx.layout.epoch(), cx.now.mono_ms);
+        let deadline_ms = deadline_ms(timeout_ms, began_ms);
+        Operation { origin, key, slot, level, required, epoch, began_ms, deadline_ms, kind }
+    }
+
+    /// Whether so little time is left that a write must not be sent anywhere: its outcome would likely be unknown.
+    pub(super) fn is_late(&self, now_ms: u64) -> bool {
+        now_ms + ((self.deadline_ms - self.began_ms) / 3).min(LAST_START_MS) > self.deadline_ms
+    }
+
+    pub(super) fn receipt(&self, acks: Acks) -> Receipt {
+        Receipt { epoch: self.epoch, required: self.required.min(255) as u8, acks }
+    }
+
+    /// The outcome of a write that may have been applied, with this many acknowledgements.
+    pub(super) fn unknown(&self, acked: usize) -> Outcome {
+        Outcome::Unknown { required: self.required.min(255) as u8, acked: acked.min(255) as u8 }
+    }
+
+    /// See [`Origin::note_expiry`].
+    #[inline]
+    pub(super) fn note_expiry(&self, record: &Record, cx: &mut Context<'_>) {
+        self.origin.note_expiry(record, (&self.key, self.level), self.deadline_ms, cx);
+    }
+
+    /// A read of the operation's key, with the time that is left.
+    pub(super) fn read_request(&self, level: Level, cx: &Context<'_>) -> Request {
+        let timeout_ms = u64::from(remaining_ms(self.deadline_ms, cx.now.mono_ms));
+        Request { key: self.key.clone(), op: Op::Get, level, timeout_ms }
+    }
+
+    /// Whether the operation waits for an answer of this member.
+    pub(super) fn waits_for(&self, member: MemberNumber) -> bool {
+        match &self.kind {
+            OperationKind::Write(write) => write.outstanding.contains(&member),
+            OperationKind::Read(read) => {
+                read.outstanding.contains(&member) || read.repairing.contains(&member)
+            }
+            OperationKind::Forward(forward) => forward.to.contains(&member),
+            OperationKind::Fast(_) => unreachable!("`expand_mut` expands it"),
+            OperationKind::Direct(read) => read.waits_for(member),
+            OperationKind::Rmw(rmw) => rmw.waits_for(member),
+            OperationKind::Explain(explain) => explain.outstanding.contains(&member),
+            OperationKind::Count(count) => count.outstanding.contains(&member),
+            OperationKind::List(list) => list.waits_for(member),
+        }
+    }
+
+    /// The id of the queue that orders this operation, if it is a write.
+    pub(super) fn queue(&self) -> QueueId {
+        (self.slot, self.key.clone(), self.origin.peer())
+    }
+}
+
+/// A write. It is minted, and then waits for acknowledgements. It is minted a second time if a later plain write beats it.
+#[derive(Debug)]
+pub(crate) struct WriteOp {
+    pub(crate) basis: Basis,
+    pub(crate) payload: Payload,
+    /// `None` until the write is created.
+    pub(crate) minted: Option<Minted>,
+    pub(crate) existed: bool,
+    pub(crate) acks: Acks,
+    pub(crate) outstanding: Members,
+    pub(crate) relays: Relays,
+    /// When the write was sent, in monotonic milliseconds.
+    pub(crate) sent_ms: u64,
+    /// For a plain write: the context of the replicas that reported it as beaten, or the context from its read phase.
+    pub(crate) learned: Option<Token>,
+    /// The epoch in which the read phase asked a majority for its marks. Such a write needs no second round.
+    pub(crate) asked: Option<Epoch>,
+    /// The write's number among the writes of this shard.
+    pub(crate) arrival: u64,
+    /// The owners at which a later plain write beats the first round.
+    pub(crate) beaten: Members,
+    /// The owners that have acknowledged the first round while they rebuild the slot, and so could not compare it with a mark.
+    pub(crate) uncompared: Members,
+    /// Since when the beaten write waits for the other owners, in monotonic milliseconds.
+    pub(crate) contested_ms: Option<u64>,
+    pub(crate) second_round: bool,
+    /// A majority read has shown that the first round is not permanently replaced.
+    pub(crate) has_read: bool,
+    /// The acknowledgements of the first round, once the second has begun. For a decided write: the owners that accepted the proposal.
+    pub(crate) first_acks: Acks,
+    /// Which stand-in keeps the write for which owner: (stand-in, owner).
+    pub(crate) hinted: SmallVec<[(MemberNumber, MemberNumber); 2]>,
+    /// Stand-ins that have refused to keep the write.
+    pub(crate) refused_stand_ins: Members,
+    /// The owners are too slow: stand-ins are used for all owners that have not answered.
+    pub(crate) hedged: bool,
+    /// Beaten writes that this write replaced before their second round. They complete together with this write.
+    pub(crate) followers: Vec<OpId>,
+    /// The write was decided, and is not in this server's record yet.
+    pub(crate) decided: Option<Arc<Write>>,
+    /// An owner may have missed the proposal of a decided write, so the commit cannot just name it.
+    pub(crate) is_missed: bool,
+    /// For a decided write: its read-modify-writes with their results. The first entry is this operation.
+    pub(crate) results: Results,
+}
+
+impl WriteOp {
+    /// Whether a round is in flight. If not, the write is not created yet, or waits between its two rounds.
+    pub(super) fn is_offered(&self) -> bool {
+        self.minted.is_some() && !(self.acks.is_empty() && self.outstanding.is_empty())
+    }
+
+    /// A write that is not created yet.
+    pub(super) fn new(basis: Basis, payload: Payload) -> WriteOp {
+        WriteOp {
+            basis,
+            payload,
+            minted: None,
+            existed: false,
+            acks: SmallVec::new(),
+            outstanding: Members::new(),
+            relays: Relays::default(),
+            sent_ms: 0,
+            learned: None,
+            asked: None,
+            arrival: 0,
+            beaten: Members::new(),
+            uncompared: Members::new(),
+            contested_ms: None,
+            second_round: false,
+            has_read: false,
+            first_acks: SmallVec::new(),
+            hinted: SmallVec::new(),
+            refused_stand_ins: Members::new(),
+            hedged: false,
+            followers: Vec::new(),
+            decided: None,
+            is_missed: false,
+            results: Vec::new(),
+        }
+    }
+}
+
+/// A write that was created here.
+#[derive(Debug)]
+pub(crate) struct Minted {
+    pub(crate) write: Arc<Write>,
+    /// The log position of this server's copy.
+    pub(crate) lsn: Lsn,
+    /// This server's copy is a hint, or is missing.
+    pub(crate) is_hint: bool,
+}
+
+/// What one replica answered to a read.
+#[derive(Debug)]
+pub(crate) struct ReplicaRead {
+    pub(crate) member: MemberNumber,
+    /// `None`: a stand-in answered, from its hints. Such an answer is not used for read repair.
+    pub(crate) stamp: Option<Stamp>,
+    /// The stored form. Empty if the replica has no record of the key, or if its record equals this server's.
+    pub(crate) encoded: Bytes,
+    /// `None`: the same record as this server's.
+    pub(crate) record: Option<Record>,
+}
+
+/// A read. It first collects as many answers as the level requires. At strict levels it then waits until that many replicas have the join
+/// of these answers. After the reply it stays in flight to compare the remaining replicas, which may be stale.
+#[derive(Debug, Default)]
+pub(crate) struct ReadOp {
+    /// This server's record, once it has been read.
+    pub(crate) own: Option<Record>,
+    pub(crate) answers: SmallVec<[ReplicaRead; 3]>,
+    /// Members that have not answered yet.
+    pub(crate) outstanding: Members,
+    /// The other replicas have been asked.
+    pub(crate) asked: bool,
+    /// Too few owners were healthy then, so stand-ins count even if an owner is back.
+    pub(crate) lacked_owners: bool,
+    /// Owners in reserve: not asked, because fewer are enough.
+    pub(crate) reserve: Members,
+    /// Members that have not answered a repair yet.
+    pub(crate) repairing: Members,
+    /// Members that are known to have the join.
+    pub(crate) fresh: Members,
+    /// The join of the required answers, once they have arrived.
+    pub(crate) joined: Option<Record>,
+    /// The client has its answer.
+    pub(crate) answered: bool,
+    /// An owner has said that a flush may have deleted the value.
+    pub(crate) may_be_flushed: bool,
+    /// How often the read has restarted because it found a newer write.
+    pub(crate) again: u8,
+}
+
+/// A request that was forwarded.
+#[derive(Debug)]
+pub(crate) struct ForwardOp {
+    pub(crate) request: Request,
+    /// The servers that have the request: one, or more for a hedged read.
+    pub(crate) to: Members,
+    /// Servers that certainly did not apply the request.
+    pub(crate) refused: Members,
+    /// The reason of the last refusal. `NoQuorum` is kept in preference to most later reasons.
+    pub(crate) reason: Option<Rejected>,
+    /// The request is a write in a queue: see `order`.
+    pub(crate) is_queued: bool,
+    pub(crate) detail: Detail,
+}
+
+impl ForwardOp {
+    /// A request that has not been sent yet.
+    pub(super) fn new(request: Request, is_queued: bool) -> ForwardOp {
+        ForwardOp {
+            request,
+            to: Members::new(),
+            refused: Members::new(),
+            reason: None,
+            is_queued,
+            detail: Detail::Full,
+        }
+    }
+
+    /// Why the request is rejected when no server is left for it.
+    pub(super) fn refusal(&self, required: usize) -> Rejected {
+        self.reason.unwrap_or(Rejected::NoQuorum { required: required.min(255) as u8, alive: 0 })
+    }
+
+    /// The servers that have the request or have refused it.
+    pub(super) fn tried(&self) -> Members {
+        self.to.iter().chain(&self.refused).copied().collect()
+    }
+}
+
+/// An owner's answer to a direct read.
+#[derive(Debug)]
+pub(crate) struct OwnerAnswer {
+    pub(crate) from: MemberNumber,
+    /// The owner's GC watermark for the slot.
+    pub(crate) watermark: Hlc,
+    /// False: `record` is only the head.
+    pub(crate) is_whole: bool,
+    pub(crate) record: Bytes,
+}
+
+/// A direct read in flight.
+#[derive(Debug)]
+pub(crate) struct DirectRead {
+    pub(super) detail: Detail,
+    /// In the order in which they are asked.
+    pub(super) owners: [MemberNumber; 3],
+    /// How many owners have been asked.
+    pub(super) asked: u8,
+    pub(super) first: Option<OwnerAnswer>,
+}
+
+impl DirectRead {
+    pub(super) fn waits_for(&self, member: MemberNumber) -> bool {
+        self.owners[..usize::from(self.asked)].contains(&member)
+            && self.first.as_ref().is_none_or(|first| first.from != member)
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct ExplainOp {
+    pub(crate) holdings: Vec<Holding>,
+    pub(crate) outstanding: Members,
+}
+
+#[derive(Debug)]
+pub(crate) struct CountOp {
+    pub(crate) keys: DatabaseCounts,
+    pub(crate) outstanding: Members,
+}
+
+/// Names a queue: the slot, the key, and the server that has forwarded the writes. `None`: clients of this server.
+pub(super) type QueueId = (Slot, Bytes, Option<MemberNumber>);
+
+/// When to resend a request that a server has not applied.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Again {
+    /// With the next tick. The server was overloaded, or has another layout.
+    Soon,
+    /// Immediately, to another server.
+    Elsewhere,
+}

@@ -1,0 +1,204 @@
+//! Batches that are attached to their prepare (rule R57).
+//!
+//! With three owners, this server and any other owner are a majority. So an owner that has this server's records completes the check, and
+//! accepts at once. Until then the batch is *unchecked*: this server neither votes for it nor proposes it again.
+
+use super::{
+    super::attach::{SECOND_OWNER_MS, may_attach},
+    BatchProposer,
+    check::confirms,
+    round::{Attachment, Check, Job, JobKind, Rerun, Round, RoundPhase, Votes, send},
+    run::Run,
+    sweep::usual_proposer,
+};
+use crate::{requests::coordinator::roles::voters, protocol::{message::{ProtocolLevel, Batch, BatchAnswer, BatchRequest, KeysQuestion}, request::Level, task::Members}, base::ids::MemberNumber, local::replica::{Context, batch::{Unsettled, is_entered}}, records::slot::Slot};
+use alloc::sync::Arc;
+
+impl BatchProposer<'_> {
+    /// Whether the batch of a run is likely to be accepted without a prepare of its own.
+    pub(super) fn may_attach(&self, job: &Job, run: &Run, cx: &Context<'_>) -> bool {
+        let first = run.results.first().map(|(op, _)| *op).filter(|op| !self.paxos.batches.large.has(*op));
+        job.failures == 0
+            && run.key_count() <= cx.config.capacity.attached_keys
+            && first.and_then(|op| self.operations.get(op)).is_some_and(|it| may_attach(it, cx))
+            && cx.all_speak(ProtocolLevel::V9)
+            && usual_proposer(job.slot, cx) == Some(cx.config.me)
+            && cx.admits().is_ok()
+            && !cx.liveness.has_full_peer(cx.now)
+            // A new process could not say that it has never accepted the batch.
+            && !cx.other_owners(job.slot).iter().any(|it| cx.liveness.may_have_restarted(*it, cx.now))
+            // A slow owner might miss the deadline, which leaves an attached batch with an unknown outcome.
+            && cx.other_owners(job.slot).iter().any(|it| cx.is_live(*it) && !cx.is_slow(*it))
+    }
+
+    /// Sends a batch that only this server has checked to the other owners.
+    pub(super) fn send_attached(
+        &mut self,
+        mut job: Job,
+        run: Run,
+        question: Arc<KeysQuestion>,
+        batch: Arc<Batch>,
+        cx: &mut Context<'_>,
+    ) {
+        let mut others = voters(job.slot, cx);
+        others.retain(|owner| *owner != cx.config.me);
+        if others.is_empty() {
+            return self.check_failed(job, Rerun::Now, cx);
+        }
+        let request = BatchRequest::Attached { question: Arc::clone(&question), batch: Arc::clone(&batch) };
+        let number = cx.next_request_id();
+        let first_request = if cx.allows_deltas() {
+            let may_skip_vote =
+                others.len() > 1 && others.iter().all(|it| self.paxos.deferred_votes.may_wait(*it, cx));
+            BatchRequest::Offer {
+                question: Some(Arc::clone(&question)),
+                batch: run.compress(&batch),
+                reports_check: !may_skip_vote,
+            }
+        } else {
+            request.clone()
+        };
+        send(&others, (job.slot, number), first_request, cx);
+        self.queue(job.slot).chain.note_proposal(job.slot, &batch, &run, Some(&question), cx);
+        self.take_clients(&mut job, run, cx).is_unchecked = true;
+        let votes = Votes::expect(others.clone(), Some(request), job.failures, cx);
+        self.wait_in(
+            Round { number, job, votes },
+            RoundPhase::Attached(Attachment { question, batch, may_hold: others }),
+        );
+    }
+
+    /// Counts an answer to an attached batch.
+    pub(super) fn attached_answered(
+        &mut self,
+        mut round: Round,
+        mut attachment: Attachment,
+        from: MemberNumber,
+        answer: &BatchAnswer,
+        cx: &mut Context<'_>,
+    ) {
+        let Round { job, votes, .. } = &mut round;
+        match *answer {
+            BatchAnswer::ACCEPTED => {
+                votes.counted.push(from);
+                if let Some(clients) = &mut job.clients {
+                    clients.is_unchecked = false;
+                }
+            }
+            // It may have accepted before its link broke.
+            BatchAnswer::Refused => {}
+            _ => attachment.may_hold.retain(|owner| *owner != from),
+        }
+        if let BatchAnswer::Report(report) = answer {
+            confirms(job.slot, &attachment.question, from, report, cx);
+        }
+        match (votes.counted.len(), &votes.outstanding[..]) {
+            (0, []) => self.attached_failed(round.job, attachment, cx),
+            (0, _) => {
+                votes.may_succeed(job, cx);
+                self.wait_in(round, RoundPhase::Attached(attachment));
+            }
+            // If both other owners accept, this server stores only the records.
+            (1, [other]) if self.paxos.deferred_votes.may_wait(*other, cx) => {
+                votes.until_ms = cx.now.mono_ms + SECOND_OWNER_MS + self.operations.queueing_ms();
+                self.wait_in(round, RoundPhase::Attached(attachment));
+            }
+            (1, _) => self.vote_last(round, attachment.batch, cx),
+            _ => self.decided(round, attachment.batch, cx),
+        }
+    }
+
+    /// Another owner has completed the check, so this server's sync can overlap with that owner's (rule R74).
+    pub(super) fn checked_early(&mut self, mut round: Round, phase: RoundPhase, cx: &mut Context<'_>) {
+        match (phase, &mut round.job.clients) {
+            (RoundPhase::Attached(Attachment { batch, .. }), Some(clients))
+                if batch.predecessor.is_none_or(|it| is_entered(round.job.slot, it, cx)) =>
+            {
+                clients.is_unchecked = false;
+                self.vote_last(round, batch, cx);
+            }
+            (phase, _) => self.wait_in(round, phase),
+        }
+    }
+
+    /// An owner has not accepted a batch that the other two have decided. It cannot follow the chain, so the chain ends.
+    pub(super) fn declined_late(
+        &mut self,
+        slot: Slot,
+        batch: Arc<Batch>,
+        owner: MemberNumber,
+        cx: &mut Context<'_>,
+    ) {
+        if cx.liveness.is_up(owner) {
+            self.stop_attaching(slot, owner, cx);
+            let commit = BatchRequest::Commit { origin: batch.origin, dot: batch.dot(), batch: Some(batch) };
+            send(&[owner], (slot, 0), commit, cx);
+        }
+    }
+
+    /// Another owner has checked an attached batch: the round becomes an ordinary accept, with this server's vote.
+    pub(super) fn vote_last(&mut self, round: Round, batch: Arc<Batch>, cx: &mut Context<'_>) {
+        let Round { number, job, votes: Votes { mut outstanding, counted, began_ms, .. } } = round;
+        assert!(!job.is_unchecked(), "R50: the check is complete before the proposer votes");
+        if let Some(origin) = batch.predecessor
+            && !is_entered(job.slot, origin, cx)
+        {
+            assert!(
+                !counted.is_empty(),
+                "R74: only a durable vote shows that another owner has entered the predecessor"
+            );
+            // This server's log has the predecessor's writes before the vote, so the vote completes their majority.
+            send(&[cx.config.me], (job.slot, 0), BatchRequest::Release { origin, dot: origin.dot }, cx);
+        }
+        let request = BatchRequest::Accept(Arc::clone(&batch));
+        send(&[cx.config.me], (job.slot, number), request.clone(), cx);
+        outstanding.push(cx.config.me);
+        let mut votes = Votes::expect(outstanding, Some(request), job.failures, cx);
+        votes.counted = counted;
+        votes.began_ms = began_ms;
+        self.wait_in(Round { number, job, votes }, RoundPhase::Accept(batch));
+    }
+
+    /// An attached batch has no majority.
+    pub(super) fn attached_failed(&mut self, mut job: Job, attachment: Attachment, cx: &mut Context<'_>) {
+        if attachment.may_hold.is_empty()
+            && let Some(clients) = job.clients.take()
+        {
+            self.requeue(job.slot, &clients.results, cx);
+            self.check_failed(job, Rerun::Now, cx);
+        } else {
+            self.settle_later(job, Unsettled::Batch(attachment.batch), cx);
+        }
+    }
+
+    /// No owner that answers holds an unchecked batch, but a silent one may. A seal of one of its keys overtakes the batch, so that
+    /// the next attempt to settle it learns the outcome.
+    pub(super) fn rule_out(&mut self, job: Job, batch: &Arc<Batch>, cx: &mut Context<'_>) {
+        let (slot, subject) = (job.slot, Unsettled::Batch(Arc::clone(batch)));
+        let run = if cx.owns(slot) { Run::seal(slot, &batch.writes[0].key, cx) } else { None };
+        let Some(run) = run else {
+            return self.settle_later(job, subject, cx);
+        };
+        let seal = Job { level: Level::MAJORITY, kind: JobKind::Seal, clients: None, ..job };
+        let question = self.question(&seal, &run, None, cx);
+        // The end of the seal's job ends this back-off early.
+        let votes = Votes::expect(Members::new(), None, u8::MAX, cx);
+        self.wait_in(Round { number: cx.next_request_id(), job, votes }, RoundPhase::Backoff(subject));
+        let request = BatchRequest::Ask(Arc::clone(&question));
+        self.begin_round(
+            seal,
+            RoundPhase::Check(Check { run, question, rerun: Rerun::Now, attaches: false }),
+            request,
+            cx,
+        );
+    }
+
+    /// A seal of the slot may have ended.
+    pub(super) fn seal_ended(&mut self, slot: Slot) {
+        for (Round { job, votes, .. }, phase) in self.paxos.batches.rounds.values_mut() {
+            if job.slot == slot && job.is_unchecked() && matches!(phase, RoundPhase::Backoff(_)) {
+                votes.until_ms = 0;
+            }
+        }
+    }
+}

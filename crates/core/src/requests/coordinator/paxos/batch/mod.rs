@@ -1,0 +1,299 @@
+//! The proposer of batches: proposals for several keys of a slot (rules R49 to R58, R73, R74, R80 and R86). The acceptor is in `replica::paxos::batch`.
+//!
+//! 1. *Run*: the requests in the queue of the slot run on this server's records.
+//! 2. *Check*: a majority promises for all keys that they have used, and confirms the records. Requests that write nothing end here.
+//! 3. *Accept*: the writes are proposed as one batch. With a majority the batch is decided, and usually answered.
+//! 4. *Commit* and *release*: the writes enter the records. When a majority has them, the owners drop the batch, and the next one begins.
+//!    In a busy slot the next batch does both.
+//!
+//! | file | owns |
+//! |---|---|
+//! | `queue` | the requests of each slot |
+//! | `run`, `keys`, `source`, `flush` | the requests of one batch, and what they read and write |
+//! | `chain` | batches that do not wait for the commit of the one before |
+//! | `delay` | adaptive group commit |
+//! | `reads` | requests that only read, beside the queue |
+//! | `round` | one request to the owners, and their answers |
+//! | `check` | the check of a run, which is also the prepare |
+//! | `decide` | accept, commit and release |
+//! | `attach` | check and accept in one round trip |
+//! | `large_turns` | the turns and deadlines of large changes |
+//! | `settle` | proposals without a known decision |
+//! | `sweep`, `free_list` | the search for pages without a root, and the deletion of detached pages |
+//! | `reclaim` | the search for flushed keys |
+//! | `expire` | the tombstones of expired keys that clients observe |
+//! | `pace` | throttling of the sweep and the reclaim |
+//! | `renames` | the search for unfinished renames across slots |
+
+mod attach;
+mod chain;
+mod check;
+mod decide;
+mod delay;
+mod expire;
+mod flush;
+mod free_list;
+mod keys;
+mod large_turns;
+mod pace;
+mod queue;
+mod reads;
+mod reclaim;
+mod renames;
+mod round;
+mod run;
+mod settle;
+mod source;
+mod sweep;
+
+pub(crate) use expire::ActiveExpiry;
+pub(crate) use reclaim::{FlushReclaimer, is_proposer};
+pub(crate) use renames::IntentFinder;
+pub(crate) use sweep::PageSweep;
+
+use super::Paxos;
+use crate::{bug::Bug, requests::coordinator::{operation::Operations, roles::{self, reaches_majority, voters}}, base::ids::MemberNumber, protocol::{message::{Batch, BatchAnswer, BatchRequest}, task::Members}, local::replica::{Context, batch}, records::slot::Slot};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
+use queue::SlotQueue;
+use round::{Check, Commit, Inquiry, Job, Round, RoundPhase, SettleStep, Votes, send};
+
+/// The state of the proposer of batches in one shard.
+#[derive(Debug, Default)]
+pub(super) struct Batches {
+    /// Only slots with requests, or with a batch that is not released, have a queue.
+    queues: BTreeMap<Slot, SlotQueue>,
+    /// By the number in their messages. A queue has one round, and each held proposal at most one.
+    rounds: BTreeMap<u64, (Round, RoundPhase)>,
+    /// Rounds, each with an owner that has lacked the layout, and when to ask that owner again, in monotonic milliseconds.
+    lagging: BTreeMap<(u64, MemberNumber), u64>,
+    /// Slots whose usual proposer has refused its vote. It may be unable to propose too, so this server sweeps them.
+    refused_by_proposer: BTreeSet<Slot>,
+    large: large_turns::LargeTurns,
+    pub(super) reads: reads::ParallelReads,
+    /// The longest time that a run has reported since the last tick, in milliseconds.
+    longest_run_ms: u64,
+    /// Nothing runs during the votes before this time, because a slow run would delay their decision. In monotonic milliseconds.
+    runs_early_from_ms: u64,
+    /// How many batches this server has decided as their proposer.
+    pub(super) decided: u64,
+}
+
+impl Batches {
+    /// The commits that are only kept for slow owners.
+    fn released_commits(&self) -> impl Iterator<Item = &Batch> + Clone {
+        self.rounds.values().filter_map(|(_, phase)| match phase {
+            RoundPhase::Commit(Commit { batch, is_released: true, .. }) => Some(&**batch),
+            _ => None,
+        })
+    }
+
+    pub(super) fn has_work(&self) -> bool {
+        !self.queues.is_empty() || !self.rounds.is_empty() || !self.large.is_empty() || !self.reads.is_empty()
+    }
+}
+
+/// The proposer of batches. It borrows the state of Paxos, and the operations.
+pub(crate) struct BatchProposer<'a> {
+    pub(super) paxos: &'a mut Paxos,
+    pub(super) operations: &'a mut Operations,
+}
+
+impl BatchProposer<'_> {
+    /// Sends a request to all voters.
+    fn begin_round(&mut self, job: Job, phase: RoundPhase, request: BatchRequest, cx: &mut Context<'_>) {
+        let attaches = matches!(phase, RoundPhase::Check(Check { attaches: true, .. }));
+        let number = cx.next_request_id();
+        let owners = if attaches { Members::from_slice(&[cx.config.me]) } else { voters(job.slot, cx) };
+        send(&owners, (job.slot, number), request.clone(), cx);
+        let mut votes = Votes::expect(owners, Some(request), job.failures, cx);
+        if !attaches && !votes.can_meet(&job, cx) {
+            votes.until_ms = round::backoff_end_ms(job.failures, cx);
+        }
+        self.wait_in(Round { number, job, votes }, phase);
+    }
+
+    /// Keeps a round until its next answer or its timeout.
+    fn wait_in(&mut self, round: Round, phase: RoundPhase) {
+        let other = self.paxos.batches.rounds.insert(round.number, (round, phase));
+        assert!(other.is_none(), "a round is in one phase");
+    }
+
+    /// Follows a proposer that has extended the deadlines of forwarded requests.
+    pub(crate) fn extend_forwarded(&mut self, from: MemberNumber, request: &BatchRequest, cx: &Context<'_>) {
+        if let BatchRequest::Reserve { extended, .. } = request {
+            large_turns::extend_forwarded(from, extended, self.operations, cx);
+        }
+    }
+
+    /// Notes whether the usual proposer of a slot votes. Its answer may come after the end of the round.
+    pub(crate) fn note_voter(
+        &mut self,
+        slot: Slot,
+        from: MemberNumber,
+        answer: &BatchAnswer,
+        cx: &Context<'_>,
+    ) {
+        let slots = &mut self.paxos.batches.refused_by_proposer;
+        match answer {
+            _ if sweep::usual_proposer(slot, cx) != Some(from) => {}
+            BatchAnswer::Refused => _ = slots.insert(slot),
+            BatchAnswer::Report(_) => _ = slots.remove(&slot),
+            _ => {}
+        }
+    }
+
+    /// An owner has answered a round, or will not answer, which counts as [`BatchAnswer::Refused`].
+    pub(crate) fn answered(
+        &mut self,
+        number: u64,
+        from: MemberNumber,
+        answer: BatchAnswer,
+        cx: &mut Context<'_>,
+    ) {
+        let rounds = &mut self.paxos.batches.rounds;
+        if !rounds.get(&number).is_some_and(|(round, _)| round.votes.outstanding.contains(&from)) {
+            let ended = self.paxos.batches.reads.answered(number, from, &answer, cx);
+            return self.end_reads(ended, cx);
+        }
+        let (mut round, phase) = rounds.remove(&number).expect("it was just found");
+        if answer == BatchAnswer::Checked && !cx.config.bug.is(Bug::CheckCountsAsVote) {
+            return self.checked_early(round, phase, cx);
+        }
+        let answer = if answer == BatchAnswer::Checked { BatchAnswer::ACCEPTED } else { answer };
+        round.votes.outstanding.retain(|member| *member != from);
+        if let BatchAnswer::Preempted { number } = answer {
+            round.job.preempted = round.job.preempted.max(number);
+        }
+        match phase {
+            RoundPhase::Check(check) => self.check_answered(round, check, from, answer, cx),
+            RoundPhase::Attached(attachment) => self.attached_answered(round, attachment, from, &answer, cx),
+            RoundPhase::Accept(batch) => self.accept_answered(round, batch, from, &answer, cx),
+            RoundPhase::Commit(commit) => self.commit_answered(round, commit, from, &answer, cx),
+            RoundPhase::Inquiry(inquiry) => self.report_arrived(round, inquiry, from, answer, cx),
+            RoundPhase::LateVote(_) if answer == BatchAnswer::ACCEPTED => {}
+            RoundPhase::LateVote(batch) => self.declined_late(round.job.slot, batch, from, cx),
+            RoundPhase::Backoff(_) | RoundPhase::Join { .. } => unreachable!("these phases ask nobody"),
+        }
+    }
+
+    /// An owner has refused a message about a slot, because it has an older layout. It fetches the newer one at once.
+    pub(crate) fn owner_lags(&mut self, slot: Slot, owner: MemberNumber, cx: &Context<'_>) {
+        let Batches { rounds, lagging, .. } = &mut self.paxos.batches;
+        for (number, (round, _)) in rounds.iter().filter(|(_, (round, _))| round.job.slot == slot) {
+            lagging.entry((*number, owner)).or_insert(round.votes.ask_again_ms(cx));
+        }
+    }
+
+    /// The time of a round is over: repeats its request if the answers are still needed.
+    fn round_overdue(&mut self, number: u64, cx: &mut Context<'_>) {
+        let Some((mut round, phase)) = self.paxos.batches.rounds.remove(&number) else { return };
+        let is_awaited = self.has_clients(&round.job);
+        let is_needed = match phase {
+            RoundPhase::Accept(batch) if round.has_quorum(cx) => return self.decided(round, batch, cx),
+            RoundPhase::Attached(attachment) if !round.votes.counted.is_empty() => {
+                self.paxos.deferred_votes.pause(cx.now.mono_ms);
+                return self.vote_last(round, attachment.batch, cx);
+            }
+            RoundPhase::Commit(Commit { is_released: true, .. }) => is_awaited,
+            RoundPhase::LateVote(_) => false,
+            // Nothing is proposed yet, so the clients can get a refusal with its reason.
+            RoundPhase::Check(_) => reaches_majority(round.job.slot, round.job.level, cx).is_ok(),
+            _ => true,
+        };
+        if is_needed && round.votes.repeat(number, &round.job, is_awaited, cx) {
+            self.wait_in(round, phase);
+        } else {
+            self.round_failed(round.job, phase, cx);
+        }
+    }
+
+    /// A round has taken too long, or its layout is outdated.
+    fn round_failed(&mut self, job: Job, phase: RoundPhase, cx: &mut Context<'_>) {
+        match phase {
+            RoundPhase::Check(check) => self.check_failed(job, check.rerun, cx),
+            RoundPhase::Commit(commit) => self.commit_again(job, commit, cx),
+            RoundPhase::Attached(attachment) => self.attached_failed(job, attachment, cx),
+            RoundPhase::LateVote(_) => {}
+            RoundPhase::Backoff(subject) => self.settle(job, subject, cx),
+            RoundPhase::Accept(batch) => self.settle_later(job, batch::Unsettled::Batch(batch), cx),
+            RoundPhase::Inquiry(inquiry) => self.settle_later(job, inquiry.step.subject().clone(), cx),
+            RoundPhase::Join { fetch, .. } => self.settle_later(job, fetch.subject, cx),
+        }
+    }
+
+    /// The numbers of the rounds that `is_selected` selects.
+    fn select(&self, is_selected: impl Fn(&Round, &RoundPhase) -> bool) -> Vec<u64> {
+        let rounds = self.paxos.batches.rounds.values();
+        rounds.filter(|(round, phase)| is_selected(round, phase)).map(|(round, _)| round.number).collect()
+    }
+
+    /// Time passed.
+    pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
+        let now_ms = cx.now.mono_ms;
+        let Batches { rounds, lagging, .. } = &mut self.paxos.batches;
+        lagging.retain(|&(number, owner), due_ms| {
+            let Some((round, _)) = rounds.get(&number) else { return false };
+            if *due_ms <= now_ms {
+                round.votes.ask_again(owner, (round.job.slot, number), cx);
+            }
+            *due_ms > now_ms
+        });
+        // A fetch blocks its slot while it waits for a silent owner. Once its requests have ended, a majority is enough.
+        for number in self.select(|_, phase| {
+            matches!(phase, RoundPhase::Inquiry(Inquiry { step: SettleStep::Fetch(_), .. }))
+        }) {
+            if let Some((round, RoundPhase::Inquiry(inquiry))) = self.paxos.batches.rounds.remove(&number) {
+                self.evaluate_reports(round, inquiry, cx);
+            }
+        }
+        for number in self.select(|round, _| round.votes.until_ms <= now_ms) {
+            self.round_overdue(number, cx);
+        }
+        for (slot, subject) in batch::tick(cx) {
+            self.settle_held(slot, subject, cx);
+        }
+        for (number, silent) in self.paxos.batches.reads.tick(cx) {
+            self.answered(number, silent, BatchAnswer::Refused, cx);
+        }
+        self.renew_reservations(cx);
+        self.wake_queues(cx);
+    }
+
+    /// The disk has returned all records that batches of a slot have asked for.
+    pub(crate) fn slot_loaded(&mut self, slot: Slot, cx: &mut Context<'_>) {
+        batch::serve(slot, cx);
+        for number in
+            self.select(|round, phase| round.job.slot == slot && matches!(phase, RoundPhase::Join { .. }))
+        {
+            if let Some((round, RoundPhase::Join { fetch, records })) =
+                self.paxos.batches.rounds.remove(&number)
+            {
+                self.join(round.job, fetch, records, cx);
+            }
+        }
+        self.advance(slot, cx);
+    }
+
+    /// The link to a peer went down.
+    pub(crate) fn peer_lost(&mut self, peer: MemberNumber, cx: &mut Context<'_>) {
+        for number in self.paxos.batches.rounds.keys().copied().collect::<Vec<_>>() {
+            self.answered(number, peer, BatchAnswer::Refused, cx);
+        }
+    }
+
+    /// A new layout is valid. Answers under the old one do not count (rule R24).
+    pub(crate) fn layout_changed(&mut self, cx: &mut Context<'_>) {
+        for (mut round, phase) in core::mem::take(&mut self.paxos.batches.rounds).into_values() {
+            let job = &mut round.job;
+            job.level = roles::level(job.level, job.slot, cx);
+            job.failures = 0;
+            if let Some(clients) = &mut job.clients {
+                clients.note_owners(job.slot, cx);
+            }
+            self.round_failed(round.job, phase, cx);
+        }
+    }
+}

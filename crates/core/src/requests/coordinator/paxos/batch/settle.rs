@@ -1,0 +1,383 @@
+//! Settles a proposal without a known decision: proposes it again, or drops it if it is overtaken (rule R53).
+//!
+//! An owner does that for a proposal that it has held for too long. A proposer does it at once for its own batch, to learn what has become
+//! of the requests.
+
+use super::{
+    super::{next_number, prepare::ballot_margin},
+    BatchProposer,
+    round::{
+        Attachment, Clients, Commit, Fetch, Inquiry, Job, JobKind, Round, RoundPhase, SettleStep, Votes,
+    },
+};
+use crate::{bug::Bug, time::hlc::Hlc, base::ids::{Actor, Dot, MemberNumber}, records::{key::StoredKey, slot::Slot, version::Write}, limits::BATCH_SETTLE_TRIES, protocol::{message::{Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, KeysQuestion, KeysReport, Purpose, StampedRecord, Watermarks}, request::{Acks, Level}, task::Step}, local::replica::{Context, batch::{NotLoaded, Settlers, Unsettled, join_all}}};
+use alloc::{sync::Arc, vec::Vec};
+use bytes::Bytes;
+
+impl RoundPhase {
+    /// Whether the round is to decide a later proposal.
+    fn settles_above(&self, dot: Dot) -> bool {
+        let own = match self {
+            RoundPhase::Accept(batch) => batch.writes[0].dot,
+            RoundPhase::Backoff(subject)
+            | RoundPhase::Inquiry(Inquiry { step: SettleStep::Prepare { subject, .. }, .. }) => {
+                subject.name().dot
+            }
+            _ => return false,
+        };
+        own > dot
+    }
+}
+
+impl BatchProposer<'_> {
+    /// Settles a proposal that this owner has held for too long, unless this server is working on it.
+    pub(super) fn settle_held(&mut self, slot: Slot, subject: Unsettled, cx: &mut Context<'_>) {
+        let name = subject.name();
+        let is_about = |(round, phase): &(Round, RoundPhase)| {
+            let other = match phase {
+                RoundPhase::Check(_)
+                | RoundPhase::LateVote(_)
+                | RoundPhase::Commit(Commit { is_released: true, .. }) => return false,
+                RoundPhase::Accept(batch)
+                | RoundPhase::Attached(Attachment { batch, .. })
+                | RoundPhase::Commit(Commit { batch, .. }) => Unsettled::Batch(Arc::clone(batch)).name(),
+                RoundPhase::Backoff(other) => other.name(),
+                RoundPhase::Inquiry(inquiry) => inquiry.step.subject().name(),
+                RoundPhase::Join { fetch, .. } => fetch.subject.name(),
+            };
+            round.job.slot == slot && (other == name || other.origin.is_some() && other.origin == name.origin)
+        };
+        if !self.paxos.batches.rounds.values().any(is_about) {
+            self.settle(Job::without_clients(slot, JobKind::Recovery), subject, cx);
+        }
+    }
+
+    /// A round has failed. The proposal is settled after a pause, if anybody still waits for that.
+    pub(super) fn settle_later(&mut self, mut job: Job, subject: Unsettled, cx: &mut Context<'_>) {
+        job.failures = job.failures.saturating_add(1);
+        if job.kind == JobKind::HeadOfQueue {
+            self.queue(job.slot).chain.note_failure();
+        }
+        if cx.config.bug.is(Bug::BatchOutcomeGuessed)
+            && let Some(clients) = job.clients.take()
+        {
+            self.requeue(job.slot, &clients.results, cx);
+        }
+        // Two owners that keep preempting each other would never finish, so the one without clients waits for its next turn.
+        let tries = if job.preempted > 0 { 1 } else { BATCH_SETTLE_TRIES };
+        if !self.has_clients(&job) && job.failures > tries {
+            return self.end_job(job, cx);
+        }
+        self.back_off(job, subject, cx);
+    }
+
+    fn back_off(&mut self, job: Job, subject: Unsettled, cx: &mut Context<'_>) {
+        let votes = Votes::pause(job.failures, cx);
+        self.wait_in(Round { number: cx.next_request_id(), job, votes }, RoundPhase::Backoff(subject));
+    }
+
+    /// Asks for promises on exactly the keys of a proposal.
+    pub(super) fn settle(&mut self, job: Job, subject: Unsettled, cx: &mut Context<'_>) {
+        let subject = match subject.as_held(job.slot, cx) {
+            Some(held) => held,
+            None if self.has_clients(&job) => subject,
+            None => return self.end_job(job, cx),
+        };
+        let tail =
+            if job.kind == JobKind::HeadOfQueue { self.queue(job.slot).chain.tail().cloned() } else { None };
+        if let Some(predecessor) = tail.or_else(|| subject.unreleased_predecessor(job.slot, cx))
+            && !cx.config.bug.is(Bug::SuccessorSettledFirst)
+        {
+            return self.release_first(job, subject, predecessor, cx);
+        }
+        // The outcome may depend on the decision of a later proposal, such as a seal. A new ballot would preempt that decision.
+        // A job without clients has a bounded number of tries.
+        let mut rounds = self
+            .paxos
+            .batches
+            .rounds
+            .values()
+            .filter(|(round, _)| round.job.slot == job.slot && !self.has_clients(&round.job));
+        if self.has_clients(&job) && rounds.any(|(_, phase)| phase.settles_above(subject.name().dot)) {
+            return self.back_off(job, subject, cx);
+        }
+        if job.preempted > 0 && Settlers::active(job.slot, cx).any(|it| it != cx.config.me) {
+            return self.back_off(job, subject, cx);
+        }
+        // A preempted job without clients has one try left, and a request that the proposal blocks keeps raising the ballots meanwhile.
+        let is_last_try =
+            job.preempted > 0 && !self.has_clients(&job) && !cx.config.bug.is(Bug::SettleOutbid);
+        let margin = ballot_margin(if is_last_try { u8::MAX } else { job.failures });
+        let above = job.preempted.max(subject.name().dot.counter).saturating_add(margin);
+        let ballot = self.paxos.next_ballot(above, cx);
+        let request = question(job.slot, Purpose::Settle { ballot }, subject.keys(), cx);
+        let step = SettleStep::Prepare { subject, ballot };
+        self.begin_round(job, RoundPhase::Inquiry(Inquiry { step, reports: Vec::new() }), request, cx);
+    }
+
+    /// Commits a predecessor. `subject` is settled after the release (rule R73).
+    fn release_first(&mut self, job: Job, subject: Unsettled, predecessor: Arc<Batch>, cx: &mut Context<'_>) {
+        let commits = |round: &Round, phase: &RoundPhase| {
+            (round.job.slot, round.job.kind) == (job.slot, JobKind::Predecessor)
+                && matches!(phase, RoundPhase::Commit(it) if it.batch.origin == predecessor.origin && !it.is_released)
+        };
+        if self.select(commits).is_empty() {
+            self.commit_decided(Job::without_clients(job.slot, JobKind::Predecessor), predecessor, cx);
+        }
+        // The release ends this pause. Without clients the job ends here, and the release begins a new one.
+        if self.has_clients(&job) { self.back_off(job, subject, cx) } else { self.end_job(job, cx) }
+    }
+
+    /// A majority has entered a predecessor: settles its successor.
+    pub(super) fn predecessor_released(&mut self, slot: Slot, origin: BatchId, cx: &mut Context<'_>) {
+        self.paxos.batches.queues.entry(slot).and_modify(|queue| queue.chain.forget(origin));
+        // This server's own release waits for its disk. Without the pause, the predecessor would be committed again and again meanwhile.
+        if Unsettled::is_paired(slot, origin, cx) {
+            return;
+        }
+        for number in self.select(|round, phase| {
+            round.job.slot == slot && matches!(phase, RoundPhase::Backoff(Unsettled::Batch(it)) if it.predecessor == Some(origin))
+        }) {
+            self.round_overdue(number, cx);
+        }
+        if let Some(successor) = Unsettled::freed_by(slot, origin, cx) {
+            self.settle_held(slot, successor, cx);
+        }
+    }
+
+    /// Counts an answer to the prepare or to the fetch.
+    pub(super) fn report_arrived(
+        &mut self,
+        mut round: Round,
+        mut inquiry: Inquiry,
+        from: MemberNumber,
+        answer: BatchAnswer,
+        cx: &mut Context<'_>,
+    ) {
+        let (slot, me) = (round.job.slot, cx.config.me);
+        match answer {
+            BatchAnswer::ReportInChain { predecessor, .. }
+                if inquiry.step.subject().name().origin == Some(predecessor) =>
+            {
+                return match inquiry.step.subject().clone() {
+                    Unsettled::Batch(batch) if batch.dot() == predecessor.dot => {
+                        self.release_first(round.job, Unsettled::Batch(Arc::clone(&batch)), batch, cx)
+                    }
+                    subject => self.settle_later(round.job, subject, cx),
+                };
+            }
+            BatchAnswer::Report(report) | BatchAnswer::ReportInChain { report, .. }
+                if report.stamp.epoch == cx.layout.epoch()
+                    && cx.incarnations.accept(report.stamp.sender, report.stamp.incarnation) =>
+            {
+                if cx.holds(slot) {
+                    let (fence, watermark) = (report.stamp.fence, report.stamp.watermark);
+                    cx.raise_watermarks(slot, Watermarks { fence, watermark });
+                }
+                if from != me || !cx.acceptor().is_barred(slot) {
+                    round.votes.counted.push(from);
+                }
+                inquiry.reports.push(report);
+            }
+            // This owner's records may be the only ones that still show a later decision.
+            _ if from == me || !round.votes.may_succeed(&round.job, cx) => {
+                return self.settle_later(round.job, inquiry.step.subject().clone(), cx);
+            }
+            _ => {}
+        }
+        self.evaluate_reports(round, inquiry, cx);
+    }
+
+    /// Ends a prepare or a fetch that has enough answers.
+    pub(super) fn evaluate_reports(&mut self, round: Round, inquiry: Inquiry, cx: &mut Context<'_>) {
+        let Round { job, votes, .. } = &round;
+        let lacks_fate = matches!(inquiry.step, SettleStep::Fetch(_))
+            && job
+                .clients
+                .as_ref()
+                .is_some_and(|clients| fate(clients, &inquiry.reports) == BatchFate::Forgotten);
+        if !round.has_quorum(cx)
+            || votes.outstanding.contains(&cx.config.me)
+            || lacks_fate && !votes.outstanding.is_empty() && self.has_clients(job)
+        {
+            return self.wait_in(round, RoundPhase::Inquiry(inquiry));
+        }
+        match inquiry.step {
+            SettleStep::Prepare { subject, ballot } => {
+                self.promised(round.job, subject, ballot, inquiry.reports, cx)
+            }
+            SettleStep::Fetch(fetch) => self.fetched(round.job, fetch, inquiry.reports, cx),
+        }
+    }
+
+    /// A majority has promised: takes the highest proposal among this server's and the reported ones.
+    fn promised(
+        &mut self,
+        mut job: Job,
+        subject: Unsettled,
+        ballot: u64,
+        reports: Vec<KeysReport>,
+        cx: &mut Context<'_>,
+    ) {
+        let (slot, own, bug) = (job.slot, subject.name(), cx.config.bug);
+        if !self.has_clients(&job) && subject.as_held(slot, cx).is_none() {
+            // A slow proposer has finished meanwhile. To propose its batch again would only hold up the next one.
+            return self.end_job(job, cx);
+        }
+        let considered = if bug.is(Bug::LowerBatchAdopted) { &[] } else { &reports[..] };
+        let reported = considered.iter().filter_map(|report| report.held);
+        let highest = reported.clone().fold(own, Ord::max);
+        // A busy rival always has a proposal above the latest decision. That must not keep this one's outcome unknown.
+        let latest = reported.filter(|it| it.origin == own.origin).fold(own, Ord::max);
+        let decided = reports.iter().filter_map(|report| report.decided).max();
+        let is_obsolete = decided > Some(latest.dot) && !bug.is(Bug::ObsoleteBatchAdopted);
+        if is_obsolete || highest.origin != own.origin {
+            let fetch = Fetch { subject, done: 0, is_obsolete };
+            return match job.clients {
+                None if bug.is(Bug::DroppedWithoutFetch) => self.dropped(job, fetch.subject, cx),
+                None if bug.is(Bug::FetchFromPromises) => self.fetched(job, fetch, reports, cx),
+                _ => self.fetch(job, fetch, cx),
+            };
+        }
+        let Unsettled::Batch(batch) = &subject else {
+            // Single-key Paxos adopts the proposal in its prepare phase.
+            subject.keys().into_iter().for_each(|key| cx.queue_step(Step::Recover(slot, key)));
+            return self.end_job(job, cx);
+        };
+        let holds = |report: &KeysReport| report.held.is_some_and(|it| it.origin == own.origin);
+        // Only an owner that holds the batch has kept GC from removing what the batch did not know.
+        let is_held_here = subject.is_held(slot, cx);
+        let safe = reports.iter().filter(|report| is_held_here || holds(report));
+        let watermark = safe.map(|report| report.stamp.watermark).fold(batch.watermark, Hlc::max);
+        if let Some(clients) = &mut job.clients {
+            // Owners refuse a batch below their watermark, however often it is proposed.
+            let is_outdated = reports.iter().any(|report| report.stamp.watermark > watermark);
+            clients.is_unchecked = (clients.is_unchecked || is_outdated) && !reports.iter().any(holds);
+        }
+        if job.is_unchecked() && !bug.is(Bug::UncheckedBatchAdopted) {
+            return self.rule_out(job, batch, cx);
+        }
+        let Some(clock) = cx.clock.mint(cx.now) else { return self.settle_later(job, subject, cx) };
+        let fence =
+            reports.iter().map(|report| report.stamp.fence).fold(cx.slot_meta(slot).time_floor, Hlc::max);
+        let batch = Arc::new(renumbered(batch, next_number(ballot), clock.max(fence.next()), watermark, cx));
+        self.begin_round(job, RoundPhase::Accept(Arc::clone(&batch)), BatchRequest::Accept(batch), cx);
+    }
+
+    /// Asks for the next records of an overtaken proposal. The answers to the promise are too early for that: a majority may have got the
+    /// writes since.
+    fn fetch(&mut self, job: Job, fetch: Fetch, cx: &mut Context<'_>) {
+        let (origin, keys) = (fetch.subject.name().origin, fetch.subject.keys().split_off(fetch.done));
+        let request = question(job.slot, Purpose::Fetch { origin }, keys, cx);
+        self.begin_round(
+            job,
+            RoundPhase::Inquiry(Inquiry { step: SettleStep::Fetch(fetch), reports: Vec::new() }),
+            request,
+            cx,
+        );
+    }
+
+    /// A majority has sent records, and has said whether it has committed the batch.
+    fn fetched(&mut self, mut job: Job, mut fetch: Fetch, reports: Vec<KeysReport>, cx: &mut Context<'_>) {
+        if let Some(clients) = job.clients.take() {
+            let needed = |level: Level| cx.needed(job.slot, level.need);
+            let is_majority = !job.level.need.is_by_dc() && needed(job.level) <= needed(Level::MAJORITY);
+            let may_still_report = |owner: &MemberNumber| {
+                cx.is_live(*owner) && !reports.iter().any(|it| it.stamp.sender == *owner)
+            };
+            match fate(&clients, &reports) {
+                // An overtaken batch that was decided is in the records of a majority. A higher level may not be met.
+                BatchFate::Committed if is_majority => self.answer(clients.results, &Acks::new(), cx),
+                BatchFate::NotCommitted if fetch.is_obsolete => self.requeue(job.slot, &clients.results, cx),
+                // No live owner can say more, and the queue of the slot waits for these requests.
+                _ if fetch.is_obsolete && !cx.counted_owners(job.slot).iter().any(may_still_report) => {
+                    clients.report_lost_messages(cx);
+                    for (op, _) in clients.results {
+                        if let Some(outcome) = self.operations.get(op).map(|it| it.unknown(0)) {
+                            self.end_request(op, outcome, cx);
+                        }
+                    }
+                }
+                _ => job.clients = Some(clients),
+            }
+        }
+        if !fetch.subject.is_held(job.slot, cx) {
+            return self.dropped(job, fetch.subject, cx);
+        }
+        fetch.done += reports.iter().map(|report| report.covered as usize).min().unwrap_or(0);
+        let stamped = |KeysReport { stamp, records, .. }| {
+            records.into_iter().map(move |(key, record)| (key, StampedRecord { stamp, record }))
+        };
+        let records =
+            reports.into_iter().flat_map(stamped).filter(|(key, _)| Slot::of(key) == job.slot).collect();
+        self.join(job, fetch, records, cx);
+    }
+
+    /// Joins fetched records. After the last ones the proposal is dropped.
+    pub(super) fn join(
+        &mut self,
+        job: Job,
+        fetch: Fetch,
+        records: Vec<(Bytes, StampedRecord)>,
+        cx: &mut Context<'_>,
+    ) {
+        match join_all(job.slot, &records, cx) {
+            Ok(true) if fetch.done < fetch.subject.keys().len() => self.fetch(job, fetch, cx),
+            Ok(true) => self.dropped(job, fetch.subject, cx),
+            Err(NotLoaded::Pending) => {
+                let votes = Votes::expect(Default::default(), None, job.failures, cx);
+                self.wait_in(
+                    Round { number: cx.next_request_id(), job, votes },
+                    RoundPhase::Join { fetch, records },
+                );
+            }
+            Ok(false) | Err(NotLoaded::Failed(_)) => self.settle_later(job, fetch.subject, cx),
+        }
+    }
+
+    /// Drops an overtaken proposal. Another owner may still hold it, so its proposer goes on until it knows the outcome.
+    fn dropped(&mut self, job: Job, subject: Unsettled, cx: &mut Context<'_>) {
+        subject.drop_held(job.slot, cx);
+        if self.has_clients(&job) { self.settle_later(job, subject, cx) } else { self.end_job(job, cx) }
+    }
+}
+
+/// A question without digests, so that all records count as differing.
+fn question(slot: Slot, purpose: Purpose, keys: Vec<Bytes>, cx: &Context<'_>) -> BatchRequest {
+    let watermarks = if cx.holds(slot) { cx.watermarks(slot) } else { Watermarks::default() };
+    let keys = keys.into_iter().map(|key| (key, 0)).collect();
+    BatchRequest::Ask(Arc::new(KeysQuestion { purpose, watermarks, keys }))
+}
+
+/// What the reports of a fetch say together. A batch is released only when a majority of some layout has committed it, so it was not
+/// released if a majority of each layout has not. For Joint the new owners are enough: after a move, the old ones are not asked.
+fn fate(clients: &Clients, reports: &[KeysReport]) -> BatchFate {
+    let has_reported =
+        |owner: &MemberNumber, fate| reports.iter().any(|it| it.stamp.sender == *owner && it.fate == fate);
+    let majority_denies = |owners: &crate::protocol::task::Members| {
+        2 * owners.iter().filter(|owner| has_reported(owner, BatchFate::NotCommitted)).count() > owners.len()
+    };
+    if reports.iter().any(|report| report.fate == BatchFate::Committed) {
+        BatchFate::Committed
+    } else if clients.owners.iter().all(|needed| needed.iter().any(majority_denies)) {
+        BatchFate::NotCommitted
+    } else {
+        BatchFate::Forgotten
+    }
+}
+
+/// The same writes under a new number, with a time of at least `earliest`.
+fn renumbered(batch: &Batch, number: u64, earliest: Hlc, watermark: Hlc, cx: &Context<'_>) -> Batch {
+    let (epoch, time) = (cx.layout.epoch(), earliest.max(batch.writes[0].time.next()));
+    let dot = Dot { actor: Actor::decider(epoch), counter: number };
+    let again = |write: &Arc<Write>| {
+        let lo = (write.ctx.top(dot.actor) + 1).min(number);
+        // Clients may have read the value under its first dot (rule R68). They have no contexts for pages, nor in a namespace.
+        let has_contexts = StoredKey::parse(&write.key).database().is_some_and(|it| it.namespace().is_none());
+        let retries = if has_contexts && cx.names_origins() { write.retries_of_repeat() } else { None };
+        let retries = retries.or_else(|| write.retries.clone());
+        Arc::new(Write { dot, lo, time, epoch, retries, ..Write::clone(write) })
+    };
+    let (origin, reads) = (batch.origin, batch.reads.clone());
+    Batch { origin, predecessor: None, watermark, reads, writes: batch.writes.iter().map(again).collect() }
+}

@@ -1,0 +1,90 @@
+//! Loads the records of a run, within its budget.
+
+use crate::{changes::change::Unavailable, base::ids::Lsn, limits::{BATCH_BYTES, LOADED_BYTES, SMALL_BATCH_BYTES, SMALL_BATCH_KEYS, SMALL_RUN_BYTES, UNNEEDED_BYTES}, protocol::{message::Batch, request::Rejected, sizes::Sizes}, local::replica::{Context, batch::{NotLoaded, ValueNeed, load_for}}, records::{slot::Slot, version::Record}};
+use alloc::sync::Arc;
+use bytes::Bytes;
+
+/// Why a run has no result.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum NotRun {
+    /// Records are being loaded for the first so many requests.
+    Loading(usize),
+    /// The first request is large, and must wait for its turn.
+    Large,
+    /// The first request cannot run.
+    Rejected(Rejected),
+}
+
+/// What the first request of a run may use.
+#[derive(Clone, Copy)]
+pub(super) struct Budget {
+    pub(super) keys: usize,
+    pub(super) written_bytes: usize,
+    pub(super) read_bytes: usize,
+    /// What becomes of a request that needs more.
+    pub(super) on_excess: NotRun,
+}
+
+impl Budget {
+    pub(super) fn of(is_large: bool, cx: &Context<'_>) -> Budget {
+        let refused = NotRun::Rejected(Rejected::RecordTooLarge);
+        let (keys, written_bytes, read_bytes, on_excess) = match is_large {
+            // The owners must keep all records in memory at once.
+            _ if cx.sizes() == Sizes::SMALL => {
+                (SMALL_BATCH_KEYS, SMALL_BATCH_BYTES, LOADED_BYTES.get() / 4 * 3, refused)
+            }
+            true => (cx.sizes().batch_keys, BATCH_BYTES, BATCH_BYTES, refused),
+            false => (cx.config.capacity.small_batch_keys, SMALL_BATCH_BYTES, SMALL_RUN_BYTES, NotRun::Large),
+        };
+        Budget { keys, written_bytes, read_bytes, on_excess }
+    }
+}
+
+/// Loads the records of a run.
+pub(super) struct Source<'a, 'b> {
+    pub(super) slot: Slot,
+    pub(super) cx: &'a mut Context<'b>,
+    /// The run assumes that this batch will be decided.
+    pub(super) undecided: Option<&'a Batch>,
+    pub(super) budget: Budget,
+    /// Bytes that were read or answered. They stand for the time that the run has taken.
+    pub(super) work: usize,
+    /// See `View::note_time`.
+    pub(super) spent_us: u64,
+    /// The present request has exceeded the budget, and gets no further record.
+    pub(super) is_over_budget: bool,
+    pub(super) missing: Option<NotLoaded>,
+}
+
+impl Source<'_, '_> {
+    /// Unless the value is required, a large change of a namespace may get a placeholder for it (rule R89).
+    pub(super) fn load(&mut self, key: &Bytes, need: ValueNeed) -> Result<(Arc<Record>, Lsn), Unavailable> {
+        self.is_over_budget |= self.work > self.budget.read_bytes;
+        if self.is_over_budget {
+            return Err(Unavailable);
+        }
+        let is_small = self.budget.read_bytes < BATCH_BYTES;
+        let need = if need == ValueNeed::Required || is_small || !crate::records::key::is_namespaced(key) {
+            ValueNeed::Required
+        } else if self.work < UNNEEDED_BYTES.get() {
+            ValueNeed::Optional
+        } else {
+            ValueNeed::Unwanted
+        };
+        let mut current = load_for(need, self.slot, key, self.cx).map_err(|why| {
+            self.missing = self.missing.filter(|first| *first != NotLoaded::Pending).or(Some(why));
+            Unavailable
+        })?;
+        self.work += current.encoded.len();
+        if let Some(write) = self.undecided.and_then(|batch| batch.write_of(key)) {
+            if self.cx.config.bug.is(crate::bug::Bug::EarlyRunOnOldValues) {
+                let payload = crate::requests::coordinator::rmw::request::register(&current.record, self.cx);
+                current.record.join_write(&crate::records::version::Write { payload, ..(**write).clone() });
+            } else {
+                current.record.join_write(write);
+            }
+            self.work += write.value_bytes().saturating_sub(current.encoded.len());
+        }
+        Ok((Arc::new(current.record), current.lsn))
+    }
+}

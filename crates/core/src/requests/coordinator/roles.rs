@@ -1,0 +1,253 @@
+//! Chooses the proposer of a read-modify-write, the owners that vote on it, and the stand-ins that may answer.
+//!
+//! Any server may propose. Two proposers of one key are safe, but preempt each other, so all servers try to choose the same proposer. The
+//! first choice is the slot's master in the routing map: cluster clients send their requests there.
+
+use super::proposer_rank::{Drawback, ProposerRank, best};
+use crate::{bug::Bug, local::{config::Rmw, replica::{Context, batch::Reservations}}, base::ids::MemberNumber, limits::{BROKEN_LINK_MS, ORDERED_BROKEN_LINK_MS}, protocol::{request::{Basis, Level, Need, Op, Rejected, Request}, task::Members}, records::{slot::Slot, storage::{Refusal, SpaceUse}}};
+
+/// Whether all writes of a key go through the queue of its slot: the key is in a namespace (rule R62).
+#[inline]
+pub(crate) fn is_ordered(key: &[u8], cx: &Context<'_>) -> bool {
+    crate::records::key::is_namespaced(key) && !cx.config.bug.is(Bug::NamespaceWrittenPlainly)
+}
+
+/// Whether a request goes to the proposer of its key. `DEL` does so at levels of a majority or more (rule R38).
+pub(crate) fn needs_proposer(request: &Request, slot: Slot, cx: &Context<'_>) -> bool {
+    if is_ordered(&request.key, cx) {
+        return request.op.is_write();
+    }
+    let Op::Delete { basis: Basis::Plain } = request.op else { return request.op.is_decided() };
+    let need = request.level.need;
+    cx.config.rmw == Rmw::Linearizable
+        && need != Need::LocalQuorum
+        && cx.overlaps(slot, need)
+        && !cx.config.bug.is(Bug::DeleteAnywhere)
+}
+
+/// The owners in the order in which they propose.
+pub(super) fn candidates<'a>(slot: Slot, cx: &'a Context<'_>) -> impl Iterator<Item = MemberNumber> + 'a {
+    let owners = cx.layout.owners(slot);
+    // Each data centre has its own routing map. Also, two servers may briefly have different maps, which is safe only with Paxos.
+    let follows_map = cx.layout.has_one_dc() && cx.config.rmw == Rmw::Linearizable;
+    let map = if follows_map && !cx.config.bug.is(Bug::MasterDoesNotPropose) { cx.map } else { None };
+    let master = map.map(|map| map.row(slot).master).filter(|master| owners.contains(master));
+    master.into_iter().chain(owners.iter().copied().filter(move |owner| Some(*owner) != master))
+}
+
+/// Whether this owner's state of a slot lets it propose. A change may turn out to need a batch, and the proposer of a batch must vote.
+#[inline]
+pub(super) fn may_propose(request: &Request, slot: Slot, cx: &Context<'_>) -> bool {
+    let may_be_batch = || {
+        cx.config.rmw == Rmw::Linearizable
+            && (!matches!(request.op, Op::Delete { .. } | Op::Set { .. }) || is_ordered(&request.key, cx))
+    };
+    !(cx.withholds(slot) || cx.acceptor().is_barred(slot) && may_be_batch())
+}
+
+/// Whether an owner leaves its proposals to the next one because it is a straggler. With several data centres the next one may be far away.
+#[inline]
+fn yields_as_straggler(owner: MemberNumber, cx: &Context<'_>) -> bool {
+    cx.is_straggler(owner) && cx.config.rmw == Rmw::Linearizable && cx.layout.has_one_dc()
+}
+
+/// Whether this server is the usual proposer of a slot, and another owner proposes in its place.
+#[inline]
+pub(super) fn is_replaced(slot: Slot, cx: &Context<'_>) -> bool {
+    let replaces = |owner| cx.is_live_with_good_clock(owner) && !cx.is_straggler(owner);
+    yields_as_straggler(cx.config.me, cx)
+        && candidates(slot, cx).next() == Some(cx.config.me)
+        && candidates(slot, cx).skip(1).all(replaces)
+}
+
+/// The owner that has a large change for a slot (rule R58). It looks slow, but the small changes of a rival would always overtake it.
+#[inline]
+pub(super) fn reserved_for(slot: Slot, cx: &Context<'_>) -> Option<MemberNumber> {
+    let holder = Reservations::of(cx).holder(slot)?;
+    let is_out_of_reach =
+        cx.liveness.is_stopping(holder) || link_ends(BROKEN_LINK_MS, cx).any(|it| it == holder);
+    (cx.layout.owners(slot).contains(&holder) && !is_out_of_reach).then_some(holder)
+}
+
+/// The ends of the links that have been broken for so long.
+pub(super) fn link_ends(for_ms: u64, cx: &Context<'_>) -> impl Iterator<Item = MemberNumber> + Clone {
+    cx.liveness.connectivity.broken_link_ends(cx.now.mono_ms.saturating_sub(for_ms))
+}
+
+/// The owner that proposes a request. Owners that have refused it are left out.
+pub(crate) fn proposer(
+    request: &Request,
+    slot: Slot,
+    refused: &Members,
+    cx: &Context<'_>,
+) -> Option<MemberNumber> {
+    if let Some(holder) = reserved_for(slot, cx)
+        && !refused.contains(&holder)
+    {
+        return Some(holder);
+    }
+    let choice = ProposerChoice { request, slot, is_ordered: is_ordered(&request.key, cx), cx };
+    if cx.liveness.connectivity.has_broken_link()
+        && let Some(owner) = choice.reached_by_all(refused)
+    {
+        return Some(owner);
+    }
+    let owners = candidates(slot, cx).filter(|owner| !refused.contains(owner));
+    best(owners.filter_map(|owner| Some((owner, choice.rank(owner)?))))
+}
+
+/// What the choice of a proposer depends on.
+struct ProposerChoice<'a, 'b> {
+    request: &'a Request,
+    slot: Slot,
+    is_ordered: bool,
+    cx: &'a Context<'b>,
+}
+
+impl ProposerChoice<'_, '_> {
+    fn rank(&self, owner: MemberNumber) -> Option<ProposerRank> {
+        // Inlining reduces each call of `has` to one of its arms.
+        ProposerRank::of(
+            #[inline(always)]
+            |drawback| self.has(owner, drawback),
+        )
+    }
+
+    #[inline(always)]
+    fn has(&self, owner: MemberNumber, drawback: Drawback) -> bool {
+        let ProposerChoice { request, slot, is_ordered, cx } = *self;
+        let (me, uses_paxos) = (cx.config.me, cx.config.rmw == Rmw::Linearizable);
+        match drawback {
+            Drawback::Unavailable if owner == me => !(may_propose(request, slot, cx) && cx.config.confirmed),
+            Drawback::Unavailable => !cx.liveness.is_live(owner),
+            Drawback::WrongClock => owner != me && cx.clocks.is_wrong(owner, me),
+            Drawback::LosingSlot => {
+                uses_paxos && cx.layout_record.joint_owners(slot).is_some_and(|next| !next.contains(&owner))
+            }
+            // Servers often disagree on who lags. Without Paxos that would lose updates.
+            Drawback::Lagging => uses_paxos && self.lags(owner),
+            Drawback::Leaving => uses_paxos && cx.layout_record.leaves(owner),
+            Drawback::Full => is_full(owner, cx),
+            Drawback::Exhausted => is_exhausted(owner, cx),
+            Drawback::Unresponsive => is_ordered && cx.liveness.is_unresponsive(owner),
+            Drawback::SteppingAside => is_ordered && cx.liveness.connectivity.steps_aside(owner, me),
+            // A sloppy delete may be a plain write. The straggler passes it on if it is not.
+            Drawback::Straggler => yields_as_straggler(owner, cx) && (request.level.strict || !self.is_del()),
+        }
+    }
+
+    fn is_del(&self) -> bool {
+        matches!(self.request.op, Op::Delete { basis: Basis::Plain })
+    }
+
+    #[inline]
+    fn lags(&self, owner: MemberNumber) -> bool {
+        let cx = self.cx;
+        if self.is_del() && !self.is_ordered {
+            // Servers often disagree on who is slow, and with two proposers a plain delete would count twice.
+            return cx.liveness.is_stalled(owner, cx.now);
+        }
+        if cx.is_slow(owner) {
+            return true;
+        }
+        // While all peers have been late, none counts as slow, not even one that this server's messages do not reach.
+        owner != cx.config.me
+            && cx.liveness.is_unresponsive(owner)
+            && (self.is_ordered || cx.liveness.is_deaf(owner, cx.now))
+    }
+
+    /// While a link is broken: the first suitable owner that all servers reach (rule R71). The routing maps of the two ends differ from the
+    /// others in any slot, so the order is that of the layout.
+    #[cold]
+    fn reached_by_all(&self, refused: &Members) -> Option<MemberNumber> {
+        let cx = self.cx;
+        let ends = link_ends(if self.is_ordered { ORDERED_BROKEN_LINK_MS } else { BROKEN_LINK_MS }, cx);
+        if ends.clone().next().is_none()
+            || cx.config.rmw == Rmw::Available
+            || cx.config.bug.is(Bug::BrokenLinkIgnored)
+        {
+            return None;
+        }
+        let unsuitable = [
+            Drawback::Unavailable,
+            Drawback::WrongClock,
+            Drawback::LosingSlot,
+            Drawback::SteppingAside,
+            Drawback::Full,
+        ];
+        cx.layout.owners(self.slot).iter().copied().find(|&owner| {
+            let is_reached = !cx.liveness.is_unresponsive(owner) && ends.clone().all(|end| end != owner);
+            is_reached && !refused.contains(&owner) && !unsuitable.iter().any(|it| self.has(owner, *it))
+        })
+    }
+}
+
+/// Paxos rounds need a majority of all owners at least, in each layout that is valid. Stand-ins do not vote.
+pub(super) fn level(client_level: Level, slot: Slot, cx: &Context<'_>) -> Level {
+    let next = cx.layout_record.next().map_or(0, |next| next.layout.owners(slot).len());
+    client_level.at_least_majority(cx.layout.owners(slot).len().max(next))
+}
+
+/// Fails if too few owners would answer this server at a strict level.
+pub(crate) fn reaches_majority(slot: Slot, level: Level, cx: &Context<'_>) -> Result<(), Rejected> {
+    let required = cx.needed(slot, level.need);
+    // Links can fail in one direction: a peer whose messages arrive may not receive this server's messages.
+    let answers = |owner: &MemberNumber| cx.is_live(*owner) && !cx.liveness.is_deaf(*owner, cx.now);
+    let owners = cx.counted_owners(slot).iter().copied().filter(answers);
+    match cx.tally(slot, level, owners) {
+        alive if alive < required => {
+            Err(Rejected::NoQuorum { required: required.min(255) as u8, alive: alive as u8 })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Whether the disk of a member is full. The member may be this server.
+fn is_full(member: MemberNumber, cx: &Context<'_>) -> bool {
+    if member == cx.config.me { cx.admits() == Err(Refusal::DiskFull) } else { cx.is_full(member) }
+}
+
+/// Whether the disk of a member is too full even for deletes. Its log may be stalled, and then its requests wait until their deadlines.
+pub(super) fn is_exhausted(member: MemberNumber, cx: &Context<'_>) -> bool {
+    match member == cx.config.me {
+        true => cx.admits_for(SpaceUse::Delete) == Err(Refusal::DiskFull),
+        false => cx.lacks_space(member, SpaceUse::Delete),
+    }
+}
+
+/// Whether enough owners have disk space for a proposal. An owner that proposes must have space itself: it cannot withdraw a proposal that
+/// other owners have stored.
+pub(super) fn has_space(slot: Slot, level: Level, usage: SpaceUse, cx: &Context<'_>) -> bool {
+    let owners = cx.counted_owners(slot);
+    // An owner that is down cannot take the place of a full one.
+    let all_have_space = !owners.iter().any(|owner| cx.lacks_space(*owner, usage));
+    let counts = |it: &MemberNumber| all_have_space || !cx.lacks_space(*it, usage) && cx.is_live(*it);
+    cx.tally(slot, level, owners.iter().copied().filter(counts)) >= cx.needed(slot, level.need)
+        && !(owners.contains(&cx.config.me) && cx.admits_for(usage) == Err(Refusal::DiskFull))
+}
+
+/// The owners that are asked for their votes.
+pub(super) fn voters(slot: Slot, cx: &Context<'_>) -> Members {
+    let stays = |owner: MemberNumber| cx.liveness.is_up(owner) && !cx.liveness.is_stopping(owner);
+    cx.counted_owners(slot).iter().copied().filter(|&owner| owner == cx.config.me || stays(owner)).collect()
+}
+
+/// Whether this server reaches enough owners for a read or a list. Then stand-ins do not count, however slow the owners are: a stand-in
+/// knows nothing of what the owners have acknowledged.
+pub(super) fn reaches_owners(slot: Slot, level: Level, cx: &Context<'_>) -> bool {
+    let answers = |owner: &MemberNumber| match *owner == cx.config.me {
+        true => !cx.withholds(slot),
+        false => cx.is_live(*owner) && !cx.liveness.is_deaf(*owner, cx.now),
+    };
+    let owners = cx.counted_owners(slot).iter().copied().filter(answers);
+    cx.tally(slot, level, owners) >= cx.needed(slot, level.need)
+        && !cx.config.bug.is(Bug::StandInsCountBesideOwners)
+}
+
+/// The healthy stand-ins of a slot, clockwise.
+pub(super) fn healthy_stand_ins<'a>(
+    slot: Slot,
+    cx: &'a Context<'_>,
+) -> impl Iterator<Item = MemberNumber> + 'a {
+    cx.layout_record.stand_ins(slot).iter().copied().filter(|&member| cx.is_live(member))
+}

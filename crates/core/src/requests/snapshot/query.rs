@@ -1,0 +1,274 @@
+//! The questions about a snapshot, and their answers. `docs/internals/formats/snapshot.md` has the bytes.
+
+use crate::{base::{ids::MemberNumber, varint::{Malformed, Reader, put_bytes, put_u64}}, records::{key::{self, Database, StoredKey}, slot::Slot}, limits::{CELLS, SLOTS, SNAPSHOT_PAGE_BYTES, SNAPSHOT_WAIT_MS, STORED_KEY_BYTES}};
+use alloc::{collections::BTreeSet, vec, vec::Vec};
+use bytes::Bytes;
+
+/// The first byte of a query and of an answer. A refusal has no bytes.
+pub(super) const VERSION: u8 = 1;
+/// In a member's answer, the mark of a slot whose pin counts and has a predecessor.
+pub(super) const CHAINED: u8 = 2;
+/// Most elements of a list in a query.
+pub(super) const LIST_LENGTH: usize = (SLOTS / CELLS) as usize;
+
+/// A client's key in the order in which a snapshot lists it, which is the order of a backup.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Position {
+    /// The slot.
+    pub slot: Slot,
+    /// The name, as clients write it.
+    pub name: Bytes,
+    /// The database.
+    pub database: Database,
+}
+
+impl Position {
+    /// `None`: no client can name the stored key.
+    pub(super) fn of(key: &Bytes) -> Option<Position> {
+        let StoredKey::Client(database, name) = StoredKey::parse(key) else { return None };
+        Some(Position { slot: Slot::of(key), name: key.slice_ref(name), database })
+    }
+
+    /// The stored key.
+    pub fn key(&self) -> Bytes {
+        key::stored(self.database, self.name.clone())
+    }
+}
+
+/// What is asked about a snapshot.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum SnapshotQuestion {
+    /// Takes the snapshot at all members that answer within this many milliseconds. The answer is [`SnapshotSources`].
+    Take(u64),
+    /// Between servers: all members have pinned the cell.
+    Resume,
+    /// The snapshot is still in use.
+    Keep,
+    /// The snapshot is not needed any more.
+    End,
+    /// The keys of a member's open proposals, without this many at the front.
+    Proposals(MemberNumber, u64),
+    /// A member's records of clients' keys in these slots, after a position. Long values are left out.
+    List(MemberNumber, Vec<Slot>, Option<Position>),
+    /// A member's records of the first of these stored keys. Long values are left out.
+    Heads(MemberNumber, Vec<Bytes>),
+    /// The same with all values.
+    Records(MemberNumber, Vec<Bytes>),
+    /// Like `Take`, but the members pause until `Release`. Cells with the same id pause together.
+    Hold(u64),
+    /// Ends that pause. The answer is [`SnapshotSources`] with the members whose pause has lasted.
+    Release,
+    /// The keys of a member's intents of `RENAME` that have a value, without this many at the front.
+    Intents(MemberNumber, u64),
+    /// The writes of a member's predecessors in chains, without this many at the front.
+    Predecessors(MemberNumber, u64),
+}
+
+impl SnapshotQuestion {
+    /// The wait of a question that makes pins.
+    pub(super) fn wait_ms(&self) -> Option<u64> {
+        if let Self::Take(wait_ms) | Self::Hold(wait_ms) = self { Some(*wait_ms) } else { None }
+    }
+
+    /// The member whose pin is read.
+    pub(super) fn member(&self) -> Option<MemberNumber> {
+        match self {
+            Self::Take(_) | Self::Resume | Self::Keep | Self::End | Self::Hold(_) | Self::Release => None,
+            Self::Proposals(it, _)
+            | Self::Intents(it, _)
+            | Self::Predecessors(it, _)
+            | Self::List(it, ..)
+            | Self::Heads(it, _)
+            | Self::Records(it, _) => Some(*it),
+        }
+    }
+}
+
+/// The argument of `CW.SNAPSHOT`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SnapshotQuery {
+    /// The first slot of the cell.
+    pub cell: Slot,
+    /// A random number that names the snapshot.
+    pub id: u64,
+    /// What is asked.
+    pub question: SnapshotQuestion,
+}
+
+impl SnapshotQuery {
+    /// The bytes.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = vec![VERSION];
+        let (kind, number) = match &self.question {
+            SnapshotQuestion::Take(wait_ms) => (0, *wait_ms),
+            SnapshotQuestion::Resume => (1, 0),
+            SnapshotQuestion::Keep => (2, 0),
+            SnapshotQuestion::End => (3, 0),
+            SnapshotQuestion::Proposals(_, skipped) => (4, *skipped),
+            SnapshotQuestion::List(_, slots, _) => (5, slots.len() as u64),
+            SnapshotQuestion::Heads(_, keys) => (6, keys.len() as u64),
+            SnapshotQuestion::Records(_, keys) => (7, keys.len() as u64),
+            SnapshotQuestion::Hold(wait_ms) => (8, *wait_ms),
+            SnapshotQuestion::Release => (9, 0),
+            SnapshotQuestion::Intents(_, skipped) => (10, *skipped),
+            SnapshotQuestion::Predecessors(_, skipped) => (11, *skipped),
+        };
+        let member = self.question.member().map_or(0, |member| member.0.into());
+        for field in [self.cell.number().into(), self.id, kind, member, number] {
+            put_u64(&mut out, field);
+        }
+        match &self.question {
+            SnapshotQuestion::List(_, slots, after) => {
+                slots.iter().for_each(|slot| put_u64(&mut out, slot.number().into()));
+                after.iter().for_each(|after| put_bytes(&mut out, &after.key()));
+            }
+            SnapshotQuestion::Heads(_, keys) | SnapshotQuestion::Records(_, keys) => {
+                keys.iter().for_each(|key| put_bytes(&mut out, key));
+            }
+            _ => {}
+        }
+        out
+    }
+
+    /// The reverse of [`SnapshotQuery::encode`].
+    pub fn decode(bytes: Bytes) -> Result<SnapshotQuery, Malformed> {
+        let slot = |input: &mut Reader| u16::try_from(input.u64()?).ok().and_then(Slot::new).ok_or(Malformed);
+        let key = |input: &mut Reader| {
+            Some(input.bytes()?).filter(|it| it.len() <= STORED_KEY_BYTES).ok_or(Malformed)
+        };
+        let input = &mut open(bytes)?;
+        let (cell, id, kind) = (slot(input)?, input.u64()?, input.u64()?);
+        let (member, number) = (MemberNumber(input.u32()?), input.u64()?);
+        let question = match kind {
+            _ if cell.number() >= CELLS || input.remaining() > SNAPSHOT_PAGE_BYTES.real => {
+                return Err(Malformed);
+            }
+            0 if number <= SNAPSHOT_WAIT_MS => SnapshotQuestion::Take(number),
+            1 => SnapshotQuestion::Resume,
+            2 => SnapshotQuestion::Keep,
+            3 => SnapshotQuestion::End,
+            4 => SnapshotQuestion::Proposals(member, number),
+            5 => {
+                let slots = list(input, number, slot)?;
+                let after = (input.remaining() > 0).then(|| Position::of(&key(input)?).ok_or(Malformed));
+                SnapshotQuestion::List(member, slots, after.transpose()?)
+            }
+            6 => SnapshotQuestion::Heads(member, list(input, number, key)?),
+            7 => SnapshotQuestion::Records(member, list(input, number, key)?),
+            8 if number <= SNAPSHOT_WAIT_MS => SnapshotQuestion::Hold(number),
+            9 => SnapshotQuestion::Release,
+            10 => SnapshotQuestion::Intents(member, number),
+            11 => SnapshotQuestion::Predecessors(member, number),
+            _ => return Err(Malformed),
+        };
+        input.end().map(|()| SnapshotQuery { cell, id, question })
+    }
+}
+
+/// Who has pinned the slots of a snapshot.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SnapshotSources {
+    /// The time of the snapshot, by which values expire.
+    pub wall_ms: u64,
+    /// A healthy member has no pin. Another attempt may give a snapshot that survives more failures.
+    pub lacks_member: bool,
+    /// For each slot of the cell: how many owners are a majority, and the owners with a complete copy, the nearest first.
+    pub(super) slots: Vec<(usize, Vec<MemberNumber>)>,
+    /// The positions of the slots in which an owner holds a predecessor, whose writes a majority may lack (rule R73).
+    pub(super) chained: Vec<usize>,
+}
+
+impl SnapshotSources {
+    /// `barred`: the positions of the slots for which a reader of release 0.4 must find no majority.
+    pub(super) fn encode(&self, barred: &BTreeSet<usize>) -> Bytes {
+        let mut out = vec![VERSION, self.lacks_member.into()];
+        put_u64(&mut out, self.wall_ms);
+        for (at, (majority, owners)) in self.slots.iter().enumerate() {
+            // A reader of release 0.4 asks for no predecessors. It finds their writes only if it joins the records of all owners.
+            let needed = if self.chained.contains(&at) { owners.len().max(*majority) } else { *majority };
+            let needed = if barred.contains(&at) { owners.len() + 1 } else { needed };
+            out.extend([needed as u8, owners.len() as u8]);
+            owners.iter().for_each(|owner| put_u64(&mut out, owner.0.into()));
+        }
+        for at in (0..self.slots.len()).filter(|at| self.chained.contains(at) || barred.contains(at)) {
+            put_u64(&mut out, at as u64);
+            out.push(self.slots[at].0 as u8);
+        }
+        out.into()
+    }
+
+    /// Keeps only the owners that the answer to [`SnapshotQuestion::Release`] confirms.
+    pub fn narrow_to(&mut self, released: &SnapshotSources) {
+        self.lacks_member |= released.lacks_member;
+        for ((_, owners), (_, confirmed)) in self.slots.iter_mut().zip(&released.slots) {
+            owners.retain(|owner| confirmed.contains(owner));
+        }
+    }
+
+    /// Reads the answer to [`SnapshotQuestion::Take`].
+    pub fn decode(answer: Bytes) -> Result<SnapshotSources, Malformed> {
+        let input = &mut open(answer)?;
+        let (lacks_member, wall_ms) = (input.u8()? != 0, input.u64()?);
+        let mut slots = list(input, LIST_LENGTH as u64, |input| {
+            let [majority @ 1..=u8::MAX, count] = input.array()? else { return Err(Malformed) };
+            Ok((majority.into(), list(input, count.into(), |input| input.u32().map(MemberNumber))?))
+        })?;
+        let mut chained = Vec::new();
+        while input.remaining() > 0 {
+            let at = input.u32()? as usize;
+            let (Some(slot), majority @ 1..) = (slots.get_mut(at), input.u8()?) else {
+                return Err(Malformed);
+            };
+            slot.0 = usize::from(majority);
+            chained.push(at);
+        }
+        Ok(SnapshotSources { wall_ms, lacks_member, slots, chained })
+    }
+}
+
+/// The bytes after the version.
+pub(super) fn open(bytes: Bytes) -> Result<Reader, Malformed> {
+    let mut input = Reader::new(bytes);
+    if input.u8()? == VERSION { Ok(input) } else { Err(Malformed) }
+}
+
+fn list<T>(
+    input: &mut Reader,
+    count: u64,
+    element: impl Fn(&mut Reader) -> Result<T, Malformed>,
+) -> Result<Vec<T>, Malformed> {
+    if count > LIST_LENGTH as u64 { Err(Malformed) } else { (0..count).map(|_| element(input)).collect() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{SnapshotQuestion::*, *};
+
+    #[test]
+    fn queries_keep_their_bytes() {
+        let (cell, member, key) = (Slot::new(3).unwrap(), MemberNumber(2), Bytes::from_static(b"k"));
+        let golden: [(_, &[u8]); 12] = [
+            (Predecessors(member, 7), &[11, 2, 7]),
+            (Hold(50), &[8, 0, 50]),
+            (Release, &[9, 0, 0]),
+            (Intents(member, 7), &[10, 2, 7]),
+            (Take(50), &[0, 0, 50]),
+            (Resume, &[1, 0, 0]),
+            (Keep, &[2, 0, 0]),
+            (End, &[3, 0, 0]),
+            (Proposals(member, 7), &[4, 2, 7]),
+            (List(member, vec![cell], Position::of(&key)), &[5, 2, 1, 3, 1, b'k']),
+            (Heads(member, vec![key.clone()]), &[6, 2, 1, 1, b'k']),
+            (Records(member, vec![key]), &[7, 2, 1, 1, b'k']),
+        ];
+        for (question, end) in golden {
+            let (query, bytes) =
+                (SnapshotQuery { cell, id: 9, question }, Bytes::from([&[1, 3, 9], end].concat()));
+            assert_eq!(query.encode(), bytes);
+            assert_eq!(SnapshotQuery::decode(bytes.slice(..bytes.len() - 1)), Err(Malformed));
+            assert_eq!(SnapshotQuery::decode(bytes), Ok(query));
+        }
+        let endless = SnapshotQuery { cell, id: 9, question: Take(SNAPSHOT_WAIT_MS + 1) };
+        assert_eq!(SnapshotQuery::decode(endless.encode().into()), Err(Malformed));
+    }
+}

@@ -1,0 +1,442 @@
+//! Reads a snapshot in the client: joins the records of a majority, and the open proposals that Paxos would adopt.
+//!
+//! With the proposals of all pins, every majority has the same decided writes. So another owner can replace one that fails, even in the
+//! middle of a slot.
+
+use super::query::{LIST_LENGTH, Position, SnapshotQuestion, SnapshotSources, open};
+use crate::{base::{small_map::SmallMap, ids::{Dot, MemberNumber}, varint::{Malformed, Reader}}, changes::flush::FlushMarker, records::{key::{self, RenameKey}, slot::Slot, version::{Record, Write}}, limits::{CELLS, SNAPSHOT_PAGE_BYTES}};
+use alloc::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    vec,
+    vec::Vec,
+};
+use bytes::Bytes;
+use core::ops::Bound;
+
+/// Asks any server about one snapshot.
+pub trait SnapshotRelay {
+    /// Waits for the answer. It is empty if the member has refused or failed.
+    fn ask(&mut self, question: SnapshotQuestion) -> Bytes;
+}
+
+/// Too few owners of this slot have the snapshot.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct NoMajority(pub Slot);
+
+/// The record of a key in a snapshot.
+#[derive(Clone, Default, Debug)]
+pub struct JoinedRecord {
+    /// The record.
+    pub record: Record,
+    /// About how many bytes its values lack. Unless this is 0, only [`SnapshotReader::get`] has the values.
+    pub omitted_bytes: u64,
+}
+
+impl JoinedRecord {
+    fn join(&mut self, mut other: JoinedRecord) {
+        // A version that both have keeps the value of the first.
+        if self.record.is_empty() || other.omitted_bytes < self.omitted_bytes {
+            core::mem::swap(self, &mut other);
+        }
+        if other.record.versions.iter().any(|version| !self.record.seen.contains(version.dot)) {
+            self.omitted_bytes = self.omitted_bytes.saturating_add(other.omitted_bytes);
+        }
+        self.record.join(&other.record);
+    }
+}
+
+/// Why an attempt has ended.
+enum Interruption {
+    MemberFailed(MemberNumber),
+    Lost(NoMajority),
+}
+
+/// The dot and the first key of a proposal. Proposals for different keys may have the same dot.
+type ProposalName = (Dot, Bytes);
+
+/// One key of a proposal that a member holds.
+enum ProposedKey {
+    /// There is no write if the key is only read.
+    Open { name: ProposalName, write: Option<Write> },
+    /// The write of a predecessor in a chain.
+    Decided(Write),
+}
+
+/// How much of a record is fetched.
+#[derive(Clone, Copy)]
+enum RecordPart {
+    /// Without long values.
+    Head,
+    Whole,
+}
+
+/// How far one member's slots are listed.
+struct MemberListing {
+    member: MemberNumber,
+    /// Empty after the last page.
+    slots: Vec<Slot>,
+    records: VecDeque<(Position, JoinedRecord)>,
+}
+
+/// Reads slots of one cell.
+pub struct SnapshotReader<R> {
+    relay: R,
+    sources: SnapshotSources,
+    /// The sources whose proposals are known, including those that have failed since.
+    all_sources: Option<SnapshotSources>,
+    /// Ascending.
+    slots: Vec<Slot>,
+    /// The last key that was listed.
+    after: Option<Position>,
+    /// Empty until the slots are assigned to members.
+    listings: Vec<MemberListing>,
+    /// The writes of the adopted proposals, and those of their keys that are to be listed.
+    adopted: BTreeMap<Bytes, Vec<Write>>,
+    adopted_keys: BTreeSet<Position>,
+    /// The flush marker of the last slot in which a key of a namespace was listed.
+    flushes: Option<(Slot, Option<FlushMarker>)>,
+}
+
+impl<R: SnapshotRelay> SnapshotReader<R> {
+    /// Prepares to list these ascending slots, after a position in the first one.
+    pub fn new(
+        relay: R,
+        sources: SnapshotSources,
+        slots: Vec<Slot>,
+        after: Option<Position>,
+    ) -> Result<SnapshotReader<R>, NoMajority> {
+        let (all_sources, listings, adopted, adopted_keys) = Default::default();
+        let mut reader = SnapshotReader {
+            relay,
+            sources,
+            all_sources,
+            slots,
+            after,
+            listings,
+            adopted,
+            adopted_keys,
+            flushes: None,
+        };
+        reader.adopted = reader.with_failover(Self::adopt)?;
+        reader.adopted_keys = reader.adopted.keys().filter_map(Position::of).collect();
+        reader.all_sources = Some(reader.sources.clone());
+        Ok(reader)
+    }
+
+    /// The time of the snapshot.
+    pub fn wall_ms(&self) -> u64 {
+        self.sources.wall_ms
+    }
+
+    /// The next key of a client. It may be deleted or have expired.
+    pub fn next_key(&mut self) -> Result<Option<(Position, JoinedRecord)>, NoMajority> {
+        self.with_failover(Self::fill_listings)?;
+        let later = (self.after.as_ref().map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        let adopted = self.adopted_keys.range::<Position, _>(later).next();
+        let heads = self.listings.iter().filter_map(|listing| Some(&listing.records.front()?.0));
+        let Some(first) = heads.chain(adopted).min().cloned() else { return Ok(None) };
+        let mut joined = JoinedRecord::default();
+        for listing in &mut self.listings {
+            if listing.records.front().is_some_and(|(position, _)| *position == first) {
+                listing.records.pop_front().into_iter().for_each(|(_, record)| joined.join(record));
+            }
+        }
+        if let Some(writes) = adopted.filter(|it| **it == first).and_then(|it| self.adopted.get(&it.key())) {
+            writes.iter().for_each(|write| joined.record.join_write(write));
+        }
+        self.after = Some(first.clone());
+        if first.database.namespace().is_some()
+            && self.marker(first.slot)?.is_some_and(|it| it.deletes(&first.key(), &joined.record))
+        {
+            joined = JoinedRecord::default();
+        }
+        Ok(Some((first, joined)))
+    }
+
+    fn marker(&mut self, slot: Slot) -> Result<Option<&FlushMarker>, NoMajority> {
+        if self.flushes.as_ref().is_none_or(|(known, _)| *known != slot) {
+            let record = self.get(&[key::flush_marker(slot.number())])?.remove(0).unwrap_or_default();
+            self.flushes = Some((slot, FlushMarker::of(&record).map_err(|_| NoMajority(slot))?));
+        }
+        Ok(self.flushes.as_ref().and_then(|(_, marker)| marker.as_ref()))
+    }
+
+    /// The whole records of stored keys. `None`: the answer had no room for the record. Within a slot, those are the last keys, and
+    /// the very first key always has its record.
+    pub fn get(&mut self, keys: &[Bytes]) -> Result<Vec<Option<Record>>, NoMajority> {
+        self.with_failover(|reader| {
+            let (mut records, mut read) = (vec![JoinedRecord::default(); keys.len()], Vec::new());
+            for (member, asked) in reader.assign(keys, 0..keys.len(), |owners| &owners[..1])? {
+                let count = reader.fetch(member, keys, &asked, RecordPart::Whole, &mut records)?;
+                read.extend_from_slice(&asked[..count]);
+            }
+            let others = reader.assign(keys, read.iter().copied(), |owners| &owners[1..])?;
+            reader.fetch_all(others, keys, RecordPart::Head, &mut records)?;
+            // The first owner lacks a value of these keys.
+            let lagging: Vec<usize> =
+                read.iter().copied().filter(|at| records[*at].omitted_bytes > 0).collect();
+            lagging.iter().for_each(|at| records[*at] = JoinedRecord::default());
+            let mut bytes = 0;
+            for at in lagging {
+                if bytes > SNAPSHOT_PAGE_BYTES.get() && at > 0 {
+                    read.retain(|other| *other < at);
+                    continue;
+                }
+                reader.fetch_all(
+                    reader.assign(keys, at..=at, |owners| owners)?,
+                    keys,
+                    RecordPart::Whole,
+                    &mut records,
+                )?;
+                bytes += records[at]
+                    .record
+                    .versions
+                    .iter()
+                    .filter_map(|it| Some(it.entry()?.bytes.len()))
+                    .sum::<usize>();
+            }
+            let mut found = vec![None; keys.len()];
+            for at in read {
+                let record = found[at].insert(core::mem::take(&mut records[at].record));
+                reader
+                    .adopted
+                    .get(&keys[at])
+                    .into_iter()
+                    .flatten()
+                    .for_each(|write| record.join_write(write));
+            }
+            Ok(found)
+        })
+    }
+
+    /// The keys of the intents of `RENAME` that may have a value.
+    pub fn intent_keys(&mut self) -> Result<BTreeSet<Bytes>, NoMajority> {
+        self.with_failover(|reader| {
+            let mut members = BTreeSet::<MemberNumber>::new();
+            for slot in &reader.slots {
+                members.extend(reader.majority(*slot)?);
+            }
+            let mut keys = BTreeSet::from_iter(
+                reader.adopted.keys().filter(|key| RenameKey::Intent.id(key).is_some()).cloned(),
+            );
+            for member in members {
+                let mut count = 0;
+                while reader.rows(SnapshotQuestion::Intents(member, count), |key, _, _| {
+                    count += 1;
+                    keys.insert(key);
+                    Ok(())
+                })? {}
+            }
+            Ok(keys)
+        })
+    }
+
+    fn with_failover<T>(
+        &mut self,
+        attempt: impl Fn(&mut Self) -> Result<T, Interruption>,
+    ) -> Result<T, NoMajority> {
+        let mut has_retried = false;
+        loop {
+            match attempt(self) {
+                Ok(result) => return Ok(result),
+                Err(Interruption::Lost(lost)) if has_retried => return Err(lost),
+                // A member that has failed long ago may answer again.
+                Err(Interruption::Lost(lost)) => {
+                    self.sources = self.all_sources.clone().ok_or(lost)?;
+                    has_retried = true;
+                }
+                Err(Interruption::MemberFailed(member)) => {
+                    self.sources.slots.iter_mut().for_each(|(_, owners)| owners.retain(|it| *it != member));
+                    self.listings.clear();
+                }
+            }
+        }
+    }
+
+    fn majority(&self, slot: Slot) -> Result<&[MemberNumber], Interruption> {
+        let (majority, owners) = &self.sources.slots[usize::from(slot.number() / CELLS)];
+        owners.get(..*majority).ok_or(Interruption::Lost(NoMajority(slot)))
+    }
+
+    /// Settles the open proposals as rule R53 does: one is adopted whole, unless a key has a higher proposal or a later decision.
+    fn adopt(&mut self) -> Result<BTreeMap<Bytes, Vec<Write>>, Interruption> {
+        let members: BTreeSet<_> =
+            self.sources.slots.iter().flat_map(|(_, owners)| owners).copied().collect();
+        let (mut highest, mut superseded) = (BTreeMap::<Bytes, (ProposalName, _)>::new(), BTreeSet::new());
+        let mut adopted = BTreeMap::<Bytes, Vec<Write>>::new();
+        for member in members {
+            for (key, proposed) in self.proposals(member)? {
+                let slot = Slot::of(&key);
+                let (_, owners) = &self.sources.slots[usize::from(slot.number() / CELLS)];
+                if !owners.contains(&member) || self.slots.binary_search(&slot).is_err() {
+                    continue;
+                }
+                let mut proposed = match proposed {
+                    ProposedKey::Open { name, write } => (name, write),
+                    ProposedKey::Decided(write) => {
+                        adopted.entry(key).or_default().push(write);
+                        continue;
+                    }
+                };
+                let known = highest.entry(key).or_insert_with(|| proposed.clone());
+                if proposed.0 > known.0 {
+                    core::mem::swap(known, &mut proposed);
+                }
+                if proposed.0 < known.0 {
+                    superseded.insert(proposed.0);
+                }
+            }
+        }
+        let keys: Vec<Bytes> = highest.keys().cloned().collect();
+        for keys in keys.chunks(LIST_LENGTH) {
+            let mut records = vec![JoinedRecord::default(); keys.len()];
+            self.fetch_all(
+                self.assign(keys, 0..keys.len(), |owners| owners)?,
+                keys,
+                RecordPart::Head,
+                &mut records,
+            )?;
+            let names = keys.iter().map(|key| &highest[key].0).zip(records);
+            superseded.extend(
+                names.filter(|(name, it)| it.record.last_decided() > Some(name.0)).map(|it| it.0.clone()),
+            );
+        }
+        highest.retain(|_, (name, _)| !superseded.contains(name));
+        for write in highest.into_values().filter_map(|(_, write)| write) {
+            adopted.entry(write.key.clone()).or_default().push(write);
+        }
+        Ok(adopted)
+    }
+
+    fn proposals(&mut self, member: MemberNumber) -> Result<Vec<(Bytes, ProposedKey)>, Interruption> {
+        let mut keys: Vec<(Bytes, ProposedKey)> = Vec::new();
+        while self.rows(SnapshotQuestion::Proposals(member, keys.len() as u64), |key, number, write| {
+            let write = (!write.is_empty()).then(|| Write::decode(&mut Reader::new(write))).transpose()?;
+            let name = match (number, keys.last()) {
+                (0, _) => (write.as_ref().ok_or(Malformed)?.dot, key.clone()),
+                (_, Some((_, ProposedKey::Open { name, .. }))) => name.clone(),
+                _ => return Err(Malformed),
+            };
+            keys.push((key, ProposedKey::Open { name, write }));
+            Ok(())
+        })? {}
+        let open = keys.len();
+        while !self.sources.chained.is_empty()
+            && self.rows(
+                SnapshotQuestion::Predecessors(member, (keys.len() - open) as u64),
+                |key, _, write| {
+                    keys.push((key, ProposedKey::Decided(Write::decode(&mut Reader::new(write))?)));
+                    Ok(())
+                },
+            )?
+        {}
+        Ok(keys)
+    }
+
+    /// Gives each listing a next record, unless it has ended.
+    fn fill_listings(&mut self) -> Result<(), Interruption> {
+        let first = self.after.as_ref().map_or(Slot::FIRST, |after| after.slot);
+        if self.listings.is_empty() {
+            let mut assigned: SmallMap<MemberNumber, Vec<Slot>> = SmallMap::new();
+            for &slot in self.slots.iter().filter(|slot| **slot >= first) {
+                self.majority(slot)?.iter().for_each(|owner| assigned.entry(*owner).or_default().push(slot));
+            }
+            let listing = |(member, slots)| MemberListing { member, slots, records: VecDeque::new() };
+            self.listings.extend(assigned.into_iter().map(listing));
+        }
+        while let Some(at) = self.listings.iter().position(|it| it.records.is_empty() && !it.slots.is_empty())
+        {
+            let (member, mut records) = (self.listings[at].member, VecDeque::new());
+            let mut slots = core::mem::take(&mut self.listings[at].slots);
+            slots.retain(|slot| *slot >= first);
+            let question = SnapshotQuestion::List(member, slots.clone(), self.after.clone());
+            let has_more = self.rows(question, |key, omitted_bytes, record| {
+                let record = JoinedRecord { record: Record::decode(record)?, omitted_bytes };
+                records.push_back((Position::of(&key).ok_or(Malformed)?, record));
+                Ok(())
+            })?;
+            self.listings[at] =
+                MemberListing { member, slots: if has_more { slots } else { Vec::new() }, records };
+        }
+        Ok(())
+    }
+
+    /// Which of the `wanted` keys each member is asked for. `choose` gets the majority of a key.
+    fn assign(
+        &self,
+        keys: &[Bytes],
+        wanted: impl Iterator<Item = usize>,
+        choose: fn(&[MemberNumber]) -> &[MemberNumber],
+    ) -> Result<SmallMap<MemberNumber, Vec<usize>>, Interruption> {
+        let mut assigned: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for at in wanted {
+            for owner in choose(self.majority(Slot::of(&keys[at]))?) {
+                assigned.entry(*owner).or_default().push(at);
+            }
+        }
+        Ok(assigned)
+    }
+
+    fn fetch_all(
+        &mut self,
+        assigned: SmallMap<MemberNumber, Vec<usize>>,
+        keys: &[Bytes],
+        part: RecordPart,
+        records: &mut [JoinedRecord],
+    ) -> Result<(), Interruption> {
+        for (member, asked) in assigned {
+            let mut done = 0;
+            while done < asked.len() {
+                done += self.fetch(member, keys, &asked[done..], part, records)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Joins a member's records of the first `asked` keys into `records`, and returns their number.
+    fn fetch(
+        &mut self,
+        member: MemberNumber,
+        keys: &[Bytes],
+        asked: &[usize],
+        part: RecordPart,
+        records: &mut [JoinedRecord],
+    ) -> Result<usize, Interruption> {
+        let (mut bytes, mut count) = (0, 0);
+        let fitting = asked.iter().take(LIST_LENGTH).map(|at| keys[*at].clone()).take_while(|key| {
+            bytes += key.len();
+            bytes <= (SNAPSHOT_PAGE_BYTES.get() / 8).max(key.len())
+        });
+        let question = match part {
+            RecordPart::Head => SnapshotQuestion::Heads,
+            RecordPart::Whole => SnapshotQuestion::Records,
+        };
+        self.rows(question(member, fitting.collect()), |_, omitted_bytes, record| {
+            let at = *asked.get(count).ok_or(Malformed)?;
+            records[at].join(JoinedRecord { record: Record::decode(record)?, omitted_bytes });
+            count += 1;
+            Ok(())
+        })?;
+        if count == 0 { Err(Interruption::MemberFailed(member)) } else { Ok(count) }
+    }
+
+    /// Visits the rows of an answer, and returns whether more are left.
+    fn rows(
+        &mut self,
+        question: SnapshotQuestion,
+        mut visit: impl FnMut(Bytes, u64, Bytes) -> Result<(), Malformed>,
+    ) -> Result<bool, Interruption> {
+        let member = question.member().expect("only a member answers with rows");
+        let read = open(self.relay.ask(question)).and_then(|mut input| {
+            let has_more = input.u8()? != 0;
+            if has_more && input.remaining() == 0 {
+                return Err(Malformed);
+            }
+            while input.remaining() > 0 {
+                visit(input.bytes()?, input.u64()?, input.bytes()?)?;
+            }
+            Ok(has_more)
+        });
+        read.map_err(|Malformed| Interruption::MemberFailed(member))
+    }
+}
