@@ -2,7 +2,17 @@
 
 use crate::{namespace::Senders, server::Server};
 use anyhow::{Result, anyhow};
-use clockwise_core::{time::hlc::Now, base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::{Addresses, Layout, LayoutSpec, Member}, membership::layout_log::LayoutRecord, protocol::request::Level, records::{slot::Slot, version::{DigestKey, TokenKey}}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber, NodeId},
+    membership::layout_log::LayoutRecord,
+    placement::layout::{Addresses, Layout, LayoutSpec, Member},
+    protocol::request::Level,
+    records::{
+        slot::Slot,
+        version::{DigestKey, TokenKey},
+    },
+    time::hlc::Now,
+};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// Time between two ticks of a shard, in milliseconds.

@@ -3,7 +3,10 @@
 use clockwise_commands::{
     Answer, Call, ConnectionIds, Dispatch, Environment, RunState, RunThread, Runner, WriteNumber,
 };
-use clockwise_core::{records::key::{Database, Namespace}, protocol::request::{Outcome, Request, Ticket}};
+use clockwise_core::{
+    protocol::request::{Outcome, Request, Ticket},
+    records::key::{Database, Namespace},
+};
 use clockwise_wire::resp::{Args, Protocol, ReplyWriter};
 use std::collections::BTreeMap;
 

@@ -5,7 +5,21 @@ use crate::namespace::{NamespaceClients, Senders};
 use anyhow::{Result, anyhow};
 use bytes::{Buf, Bytes, BytesMut};
 use clockwise_commands::{Call, ChangeResult, Command, apply, no_scripts};
-use clockwise_core::{bug::Bug, protocol::{message::{ClusterProtocol, ProtocolLevel}, outbox::{Outbox, Send}, request::{Basis, Detail, FastKind, Level, Op, Outcome, Request, Ticket}}, local::hints::HintBudget, time::hlc::{Hlc, Now}, base::ids::MemberNumber, placement::layout::RoutingMap, membership::layout_log::LayoutRecord, shard::{Durability, LinkState, Rmw, Shard, ShardConfig}, records::{slot::Slot, version::Value}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    local::hints::HintBudget,
+    membership::layout_log::LayoutRecord,
+    placement::layout::RoutingMap,
+    protocol::{
+        message::{ClusterProtocol, ProtocolLevel},
+        outbox::{Outbox, Send},
+        request::{Basis, Detail, FastKind, Level, Op, Outcome, Request, Ticket},
+    },
+    records::{slot::Slot, version::Value},
+    shard::{Durability, LinkState, Rmw, Shard, ShardConfig},
+    time::hlc::{Hlc, Now},
+};
 use clockwise_store::{Engine, Options, SimDisk, open};
 use clockwise_wire::{
     peer::{BatchWriter, Frame, FrameParser, batchable, cluster_tag, encode_frame},

@@ -1,7 +1,15 @@
 //! Sends random requests through the layout and the routing map of a new cluster, and counts the writes to its links.
 
 use anyhow::Result;
-use clockwise_core::{base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::{Addresses, Layout, LayoutSpec, Member, Placement, RoutingMap}, limits::SLOTS, records::{slot::Slot, version::{DigestKey, TokenKey}}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber, NodeId},
+    limits::SLOTS,
+    placement::layout::{Addresses, Layout, LayoutSpec, Member, Placement, RoutingMap},
+    records::{
+        slot::Slot,
+        version::{DigestKey, TokenKey},
+    },
+};
 use std::collections::{BTreeMap, HashSet};
 
 /// The least number of requests behind a figure.

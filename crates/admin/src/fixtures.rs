@@ -4,7 +4,11 @@ use crate::{
     error::Result,
     view::{Identified, ServerAddresses},
 };
-use clockwise_core::{base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::{LayoutSpec, Member}, records::version::{DigestKey, TokenKey}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber, NodeId},
+    placement::layout::{LayoutSpec, Member},
+    records::version::{DigestKey, TokenKey},
+};
 
 pub(crate) fn addresses(number: u32) -> ServerAddresses {
     let at = |base: u32| format!("127.0.0.1:{}", base + number);

@@ -11,7 +11,10 @@ use crate::{
     names::find_member,
     view::{ChangeView, Identified, Mismatch, StatusView},
 };
-use clockwise_core::{base::ids::{MemberNumber, NodeId}, membership::layout_log::LayoutRecord};
+use clockwise_core::{
+    base::ids::{MemberNumber, NodeId},
+    membership::layout_log::LayoutRecord,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     thread,

@@ -15,7 +15,13 @@ use crate::{
     random::{draw, os_random},
     view::StatusView,
 };
-use clockwise_core::{base::ids::{MemberNumber, NodeId}, placement::layout::Addresses, membership::layout_log::LayoutRecord, limits::SILENT_MS, records::slot::Slot};
+use clockwise_core::{
+    base::ids::{MemberNumber, NodeId},
+    limits::SILENT_MS,
+    membership::layout_log::LayoutRecord,
+    placement::layout::Addresses,
+    records::slot::Slot,
+};
 use std::{
     collections::BTreeMap,
     thread,

@@ -4,7 +4,10 @@ use crate::{
     error::{Error, Result, bail, ensure, err},
     names::normalised_name,
 };
-use clockwise_core::{placement::layout::{LayoutSpec, Member}, limits::REPLICAS};
+use clockwise_core::{
+    limits::REPLICAS,
+    placement::layout::{LayoutSpec, Member},
+};
 use std::{collections::BTreeMap, fmt, str::FromStr};
 
 const EXAMPLE: &str = "west=3,east=2";

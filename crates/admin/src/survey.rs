@@ -8,7 +8,7 @@ use crate::{
     tolerance::FaultTolerance,
     view::{Identified, MemberView, Mismatch, StatusView, WeakeningView},
 };
-use clockwise_core::{placement::layout::Member, membership::layout_log::LayoutRecord};
+use clockwise_core::{membership::layout_log::LayoutRecord, placement::layout::Member};
 use serde_json::Value;
 use std::time::Duration;
 

@@ -1,6 +1,11 @@
 //! Which failures a layout survives. Does no I/O, and does not know which servers are up.
 
-use clockwise_core::{base::ids::MemberNumber, placement::layout::{Layout, Member}, membership::layout_log::LayoutRecord, records::slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    membership::layout_log::LayoutRecord,
+    placement::layout::{Layout, Member},
+    records::slot::Slot,
+};
 use serde::Serialize;
 use std::{
     collections::{BTreeMap, BTreeSet},

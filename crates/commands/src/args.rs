@@ -3,7 +3,10 @@
 use crate::collection::Score;
 use alloc::{format, string::String, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{records::key::Database, limits::{KEY_BYTES, STRING_BYTES}};
+use clockwise_core::{
+    limits::{KEY_BYTES, STRING_BYTES},
+    records::key::Database,
+};
 use clockwise_wire::{
     decimal,
     error::{Text, WireError},

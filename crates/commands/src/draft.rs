@@ -7,7 +7,10 @@ use crate::{
     reply::error,
 };
 use bytes::{Bytes, BytesMut};
-use clockwise_core::{changes::change::{Effect, Entry}, limits::STRING_BYTES};
+use clockwise_core::{
+    changes::change::{Effect, Entry},
+    limits::STRING_BYTES,
+};
 use clockwise_wire::{error::WireError, resp::Reply};
 use core::cell::Cell;
 

@@ -15,7 +15,14 @@ use alloc::{
     collections::{BTreeMap, VecDeque},
     vec::Vec,
 };
-use clockwise_core::{Knob, bug::Bug, records::{key::is_namespaced, slot::Slot}, knob, protocol::request::Op, shard::Rmw};
+use clockwise_core::{
+    Knob,
+    bug::Bug,
+    knob,
+    protocol::request::Op,
+    records::{key::is_namespaced, slot::Slot},
+    shard::Rmw,
+};
 use hashbrown::HashTable;
 
 /// Lanes for which an idle connection keeps memory.

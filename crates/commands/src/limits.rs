@@ -1,6 +1,10 @@
 //! All limits of this crate, with the relations that must hold between them.
 
-use clockwise_core::{Knob, protocol::{message::ProtocolLevel, sizes::Sizes}, knob, limits::VALUE_BYTES};
+use clockwise_core::{
+    Knob, knob,
+    limits::VALUE_BYTES,
+    protocol::{message::ProtocolLevel, sizes::Sizes},
+};
 use clockwise_wire::limits::{CHANGE_BYTES, REPLY_ELEMENTS};
 use core::cmp::Ordering;
 

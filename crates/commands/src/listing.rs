@@ -7,7 +7,10 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::{records::key::Database, base::varint::{Reader, put_bytes, put_u64}};
+use clockwise_core::{
+    base::varint::{Reader, put_bytes, put_u64},
+    records::key::Database,
+};
 
 /// The error of a change that lacks a listing. The encoded query follows.
 const WANTED: &[u8] = b"ERR a listing is needed: ";

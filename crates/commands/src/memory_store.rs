@@ -6,7 +6,16 @@ use crate::{
 };
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{changes::change::{Conditions, Effect, Entry, Target, Unavailable, View}, protocol::{message::ProtocolLevel, request::{Op, Outcome, ReadAnswer, Receipt, Rejected, Request, RmwAnswer}}, time::hlc::Hlc, base::ids::{Actor, Dot, Epoch}, records::version::{Kind, Record, Value, Version}};
+use clockwise_core::{
+    base::ids::{Actor, Dot, Epoch},
+    changes::change::{Conditions, Effect, Entry, Target, Unavailable, View},
+    protocol::{
+        message::ProtocolLevel,
+        request::{Op, Outcome, ReadAnswer, Receipt, Rejected, Request, RmwAnswer},
+    },
+    records::version::{Kind, Record, Value, Version},
+    time::hlc::Hlc,
+};
 use clockwise_wire::resp::{Args, Reply};
 
 #[derive(Default)]

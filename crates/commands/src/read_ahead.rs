@@ -2,7 +2,11 @@
 
 use alloc::{sync::Arc, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{Knob, changes::change::{Unavailable, View}, knob};
+use clockwise_core::{
+    Knob,
+    changes::change::{Unavailable, View},
+    knob,
+};
 
 /// The most keys in one question.
 const WINDOW_KEYS: Knob = knob!(WINDOW_KEYS, 1_024, 1..=4);

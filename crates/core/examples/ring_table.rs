@@ -8,7 +8,10 @@ mod churn;
 mod measure;
 
 use churn::Churn;
-use clockwise_core::{base::ids::MemberNumber, placement::layout::{Layout, Placement, RoutingMap}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    placement::layout::{Layout, Placement, RoutingMap},
+};
 use measure::{Shape, highest, lowest, mean, measure};
 use std::time::Instant;
 

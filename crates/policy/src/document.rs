@@ -2,7 +2,7 @@
 
 use crate::{Namespaces, User, Users};
 use bytes::{Buf, BufMut, Bytes};
-use clockwise_core::{records::key::Namespace, protocol::sizes::Sizes};
+use clockwise_core::{protocol::sizes::Sizes, records::key::Namespace};
 use clockwise_wire::namespace::unknown;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};

@@ -16,7 +16,11 @@ use crate::{
 use alloc::vec::Vec;
 use bytes::Bytes;
 use clockwise_commands::Topic;
-use clockwise_core::{changes::events::{EventFlags, INVALIDATIONS, Observers}, base::{ids::MemberNumber, varint::Reader}, records::key::Namespace};
+use clockwise_core::{
+    base::{ids::MemberNumber, varint::Reader},
+    changes::events::{EventFlags, INVALIDATIONS, Observers},
+    records::key::Namespace,
+};
 
 /// Inputs only change the state. [`Bus::poll`] must follow them, and must be called a few times a second even while the bus is idle.
 #[derive(Debug)]

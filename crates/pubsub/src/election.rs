@@ -10,11 +10,8 @@ use crate::{
     peers::Peers,
     view::{Bug, View},
 };
-use alloc::{
-    collections::{ BTreeSet},
-    vec::Vec,
-};
-use clockwise_core::base::{small_map::SmallMap, ids::MemberNumber};
+use alloc::{collections::BTreeSet, vec::Vec};
+use clockwise_core::base::{ids::MemberNumber, small_map::SmallMap};
 
 #[derive(Debug)]
 enum Role {

@@ -8,9 +8,9 @@ use crate::{
     session::{Session, SessionId},
     view::View,
 };
-use alloc::{ vec::Vec};
+use alloc::vec::Vec;
 use bytes::Bytes;
-use clockwise_core::base::{small_map::SmallMap, ids::MemberNumber};
+use clockwise_core::base::{ids::MemberNumber, small_map::SmallMap};
 
 #[derive(Debug, Default)]
 pub(crate) struct Peer {
@@ -116,7 +116,7 @@ impl Peers {
 
     /// Whether an unreachable owner may still decide writes. It cannot if a majority of the owners is reachable, and none of them hears it.
     pub(crate) fn has_hidden_owner(&self, view: &View) -> bool {
-        let owners = view.owners.iter().filter_map(|member| self.all.get_key_value(member));
+        let owners = view.owners.iter().filter_map(|member| Some((member, self.all.get(member)?)));
         let mut unreached = owners.clone().filter(|(_, it)| !it.is_reachable());
         let is_heard =
             |member| owners.clone().any(|(_, it)| it.is_reachable() && !it.suspects.contains(member));

@@ -5,7 +5,11 @@
 use crate::limits::{BACKLOG_MS, PROBE_MS, UNREACHED_MS};
 use alloc::{collections::VecDeque, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{Knob, knob, base::varint::{Reader, put_u64}};
+use clockwise_core::{
+    Knob,
+    base::varint::{Reader, put_u64},
+    knob,
+};
 
 const HEARTBEAT_MS: u64 = 200;
 /// The answer to a NAK takes no further batch beyond this size.

@@ -8,11 +8,8 @@ use crate::{
     peers::Peers,
     view::{Bug, Effect, View},
 };
-use alloc::{
-    collections::{ VecDeque},
-    vec::Vec,
-};
-use clockwise_core::base::{small_map::SmallMap, ids::MemberNumber};
+use alloc::{collections::VecDeque, vec::Vec};
+use clockwise_core::base::{ids::MemberNumber, small_map::SmallMap};
 
 /// What a peer knows of this server's subscriptions.
 #[derive(Debug, Default)]

@@ -1,7 +1,10 @@
 //! All limits of the data path, with the relations that must hold between them.
 
 pub use clockwise_commands::limits::{GATHER_BYTES, RUN_WINDOW, SLOWED_MS};
-use clockwise_core::limits::{CLOCK_SETTLE_MS, CLOCK_SKEW_MS, DEFAULT_TIMEOUT_MS, GOSSIP_INTERVAL_MS, KEY_BYTES, OPERATIONS, PING_MS, RECORD_BYTES, ROUND_MARGIN_MS, SILENT_MS, STRING_BYTES};
+use clockwise_core::limits::{
+    CLOCK_SETTLE_MS, CLOCK_SKEW_MS, DEFAULT_TIMEOUT_MS, GOSSIP_INTERVAL_MS, KEY_BYTES, OPERATIONS, PING_MS,
+    RECORD_BYTES, ROUND_MARGIN_MS, SILENT_MS, STRING_BYTES,
+};
 pub use clockwise_settings::limits::{
     CLIENT_MEMORY_BYTES, CLIENT_MEMORY_LEAST_BYTES, DELAY_MS, SEEDS, SHARDS, SLOW_COMMANDS,
 };

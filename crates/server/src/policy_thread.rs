@@ -9,7 +9,18 @@ use crate::{
     threads::{Control, ShardMessage},
 };
 use bytes::Bytes;
-use clockwise_core::{protocol::{message::ProtocolLevel, request::{Basis, Level, Op, Outcome, Rejected, Request}}, records::{key, slot::Slot, version::{Token, Value}}, limits::DEFAULT_TIMEOUT_MS};
+use clockwise_core::{
+    limits::DEFAULT_TIMEOUT_MS,
+    protocol::{
+        message::ProtocolLevel,
+        request::{Basis, Level, Op, Outcome, Rejected, Request},
+    },
+    records::{
+        key,
+        slot::Slot,
+        version::{Token, Value},
+    },
+};
 use clockwise_policy::{
     EditError, EditResult, Effect, Input, Keeper, KeyOutcome, PolicyMessage, PolicyPeer, Situation,
 };

@@ -9,7 +9,11 @@ use crate::{
     threads::{ShardMessage, eviction::EvictionRequest},
 };
 use clockwise_commands::{Environment, Runner};
-use clockwise_core::{records::key::Namespace, limits::DEFAULT_TIMEOUT_MS, protocol::request::{Outcome, Rejected}};
+use clockwise_core::{
+    limits::DEFAULT_TIMEOUT_MS,
+    protocol::request::{Outcome, Rejected},
+    records::key::Namespace,
+};
 use clockwise_policy::{NamespaceEdit, PolicyEdit, PolicyVersion};
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::oneshot, time::sleep};

@@ -2,7 +2,12 @@
 
 use crate::collection_view::{CollectionSummary, is_shown};
 use clockwise_commands::collection::{Collection, Root, ValueType, segments};
-use clockwise_core::{changes::change::Entry, base::ids::Actor, placement::layout::Layout, records::version::{Kind, Record, Value, Version, print_clock}};
+use clockwise_core::{
+    base::ids::Actor,
+    changes::change::Entry,
+    placement::layout::Layout,
+    records::version::{Kind, Record, Value, Version, print_clock},
+};
 
 /// What is needed to show a version.
 #[derive(Clone, Copy, Debug)]

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::limits::SEEDS;
 use clockwise_admin::address::without_password;
-use clockwise_core::{placement::layout::Addresses, limits::NAME_BYTES};
+use clockwise_core::{limits::NAME_BYTES, placement::layout::Addresses};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 /// Longest name of a host, and longest part between two dots, in bytes (RFC 1035).

@@ -1,7 +1,10 @@
 //! The settings of automatic scaling, made into a policy.
 
 use super::{RunTimeValues, Settings, SettingsError};
-use clockwise_core::{limits::SCALE_OPERATIONS, placement::scale::{BadPolicy, Policy, Resource, Targets}};
+use clockwise_core::{
+    limits::SCALE_OPERATIONS,
+    placement::scale::{BadPolicy, Policy, Resource, Targets},
+};
 use rustix::fs::{Access, access};
 use std::{env, fs, path::Path};
 

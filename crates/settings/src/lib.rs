@@ -54,7 +54,13 @@ pub use words::{
 
 use crate::limits::CLIENT_MEMORY_BYTES;
 use clap::{ArgAction, Args};
-use clockwise_core::{base::ids::NodeId, placement::layout::Addresses, limits::{CELLS, CLOCK_PAIRS, DEFAULT_TIMEOUT_MS, DOWN_AFTER_MS, GOSSIP_INTERVAL_MS, SCALE_COOL_DOWN_MS}, protocol::request::Level, shard::{Durability, Rmw}};
+use clockwise_core::{
+    base::ids::NodeId,
+    limits::{CELLS, CLOCK_PAIRS, DEFAULT_TIMEOUT_MS, DOWN_AFTER_MS, GOSSIP_INTERVAL_MS, SCALE_COOL_DOWN_MS},
+    placement::layout::Addresses,
+    protocol::request::Level,
+    shard::{Durability, Rmw},
+};
 use clockwise_store::{Compression, Options};
 use run_time::{Row, Value};
 use serde::Deserialize;

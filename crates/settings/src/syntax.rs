@@ -12,7 +12,11 @@ use clap::{
     builder::{TypedValueParser, ValueParser},
     value_parser,
 };
-use clockwise_core::{base::ids::NodeId, protocol::request::Level, shard::{Durability, Rmw}};
+use clockwise_core::{
+    base::ids::NodeId,
+    protocol::request::Level,
+    shard::{Durability, Rmw},
+};
 use clockwise_store::Compression;
 use serde::{Deserialize, Deserializer, de};
 use std::{

@@ -4,7 +4,10 @@ use super::{
     ByteSize, DiskReserve, Flags, LogFormat, compression_text, load, parse_compression, parse_level,
 };
 use clap::{CommandFactory, Parser};
-use clockwise_core::{protocol::request::{Level, Need}, shard::{Durability, Rmw}};
+use clockwise_core::{
+    protocol::request::{Level, Need},
+    shard::{Durability, Rmw},
+};
 use clockwise_store::Compression;
 use std::{io::Write, os::unix::fs::PermissionsExt, path::Path};
 

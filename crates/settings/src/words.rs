@@ -1,7 +1,11 @@
 //! Settings that are one of a few words.
 
 use clap::ValueEnum;
-use clockwise_core::{limits::REPLICAS, protocol::request::{Level, Need}, shard::{Durability, Rmw}};
+use clockwise_core::{
+    limits::REPLICAS,
+    protocol::request::{Level, Need},
+    shard::{Durability, Rmw},
+};
 use clockwise_store::Compression;
 
 /// When a write counts as acknowledged, by name.

@@ -6,7 +6,11 @@ use crate::{
     random::chance,
 };
 use bytes::Bytes;
-use clockwise_core::{time::hlc::Hlc, protocol::request::{Level, Outcome, Rejected}, records::version::Record};
+use clockwise_core::{
+    protocol::request::{Level, Outcome, Rejected},
+    records::version::Record,
+    time::hlc::Hlc,
+};
 use fastrand::Rng;
 use std::collections::BTreeMap;
 

@@ -6,7 +6,13 @@
 //! get only a description of an owner's copy.
 
 use bytes::Bytes;
-use clockwise_core::{changes::change::{Changed, Conditions, Effect, Entry, Target}, time::hlc::Hlc, base::ids::Dot, protocol::request::Level, records::version::{DotSet, Kind, Record, Value}};
+use clockwise_core::{
+    base::ids::Dot,
+    changes::change::{Changed, Conditions, Effect, Entry, Target},
+    protocol::request::Level,
+    records::version::{DotSet, Kind, Record, Value},
+    time::hlc::Hlc,
+};
 
 /// How a key is used. Each class has its own promises.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

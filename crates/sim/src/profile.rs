@@ -16,7 +16,16 @@ use crate::{
     random::{chance, stream},
     workload::Shares,
 };
-use clockwise_core::{bug::Bug, local::{eviction::{Eviction, Quota}, hints::HintBudget}, protocol::message::ProtocolLevel, placement::layout::Placement, shard::{Capacity, Rmw}};
+use clockwise_core::{
+    bug::Bug,
+    local::{
+        eviction::{Eviction, Quota},
+        hints::HintBudget,
+    },
+    placement::layout::Placement,
+    protocol::message::ProtocolLevel,
+    shard::{Capacity, Rmw},
+};
 use fastrand::Rng;
 use faults::{CUTS, KINDS, LASTS_US, LONG_US, weights};
 

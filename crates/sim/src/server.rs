@@ -16,7 +16,36 @@ use self::{
 };
 use crate::{clock::Clock, event::Event};
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, changes::change::Apply, local::{eviction::{Quota, UseScope, UseTracking}, hints::HintBudget}, protocol::{message::{ClusterProtocol, LayoutMessage, Message}, outbox::Outbox, request::{ListRequest, Request, Ticket}}, membership::{gossip::{Gossip, Verdict}, identity::Identity, layout_log::{LayoutLog, LayoutRecord}}, time::{hlc::{Hlc, Now}, timekeeper::{Judgement, Standing, Timekeeper}}, base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::RoutingMap, shard::{Capacity, Durability, LinkState, Rmw, Shard, ShardConfig, ShardStats}, records::{slot::Slot, storage::{Loaded, PageLimit, Storage}}, requests::snapshot::SnapshotQuery};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber, NodeId},
+    bug::Bug,
+    changes::change::Apply,
+    local::{
+        eviction::{Quota, UseScope, UseTracking},
+        hints::HintBudget,
+    },
+    membership::{
+        gossip::{Gossip, Verdict},
+        identity::Identity,
+        layout_log::{LayoutLog, LayoutRecord},
+    },
+    placement::layout::RoutingMap,
+    protocol::{
+        message::{ClusterProtocol, LayoutMessage, Message},
+        outbox::Outbox,
+        request::{ListRequest, Request, Ticket},
+    },
+    records::{
+        slot::Slot,
+        storage::{Loaded, PageLimit, Storage},
+    },
+    requests::snapshot::SnapshotQuery,
+    shard::{Capacity, Durability, LinkState, Rmw, Shard, ShardConfig, ShardStats},
+    time::{
+        hlc::{Hlc, Now},
+        timekeeper::{Judgement, Standing, Timekeeper},
+    },
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

@@ -33,7 +33,13 @@ use crate::{
     upgrade::Releases,
     world::setup::{first_layout, new_server},
 };
-use clockwise_core::{membership::{gossip::Verdict, layout_log::LayoutRecord}, base::ids::MemberNumber, protocol::request::Outcome, shard::LinkState, records::slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    membership::{gossip::Verdict, layout_log::LayoutRecord},
+    protocol::request::Outcome,
+    records::slot::Slot,
+    shard::LinkState,
+};
 use clockwise_wire::peer::cluster_tag;
 use fastrand::Rng;
 use std::{collections::VecDeque, sync::Arc};

@@ -1,6 +1,11 @@
 //! Tests the checkers themselves, on histories made by hand.
 
-use clockwise_core::{time::hlc::Hlc, base::ids::{Actor, Dot, MemberNumber}, protocol::request::{Level, Need}, records::version::DotSet};
+use clockwise_core::{
+    base::ids::{Actor, Dot, MemberNumber},
+    protocol::request::{Level, Need},
+    records::version::DotSet,
+    time::hlc::Hlc,
+};
 use clockwise_sim::{
     catch::median,
     checkers,

@@ -1,6 +1,9 @@
 //! Tests that runs are reproducible: the same seed gives the same bytes, another seed gives others.
 
-use clockwise_core::{bug::Bug, limits::{EXCHANGE_KEYS, SCRUB_RECORDS}};
+use clockwise_core::{
+    bug::Bug,
+    limits::{EXCHANGE_KEYS, SCRUB_RECORDS},
+};
 use clockwise_sim::{Profile, RunOptions, knobs::KnobChoice, run};
 use std::collections::BTreeSet;
 

@@ -12,7 +12,7 @@ use crate::{
     manifest::Manifest,
     meta, table,
 };
-use clockwise_core::{base::ids::Lsn, records::key::is_hidden, limits::CELLS};
+use clockwise_core::{base::ids::Lsn, limits::CELLS, records::key::is_hidden};
 use read_only_disk::ReadOnlyDisk;
 use std::{collections::BTreeSet, fmt, io};
 

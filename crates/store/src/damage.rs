@@ -1,7 +1,10 @@
 //! Which slots damage affects, so that they can be repaired from other replicas. Tables, log and recovery find the
 //! damage.
 
-use clockwise_core::{limits::{CELLS, STORED_SLOTS}, records::slot::Slot};
+use clockwise_core::{
+    limits::{CELLS, STORED_SLOTS},
+    records::slot::Slot,
+};
 
 /// Neighbouring slots of one cell, both ends included.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]

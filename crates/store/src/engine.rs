@@ -20,7 +20,21 @@ use crate::{
 };
 use bytes::Bytes;
 use cell::Cell;
-use clockwise_core::{Knob, base::{copies::Copies, ids::Lsn}, records::{counts::HiddenCounts, slot::Slot, storage::{Found, HashSelection, JobId, Loaded, Lookup, Mutation, PageLimit, Refusal, Similarity, SpaceUse, Storage}, tree::{RangeSums, Sum}}, knob, limits::CELLS};
+use clockwise_core::{
+    Knob,
+    base::{copies::Copies, ids::Lsn},
+    knob,
+    limits::CELLS,
+    records::{
+        counts::HiddenCounts,
+        slot::Slot,
+        storage::{
+            Found, HashSelection, JobId, Loaded, Lookup, Mutation, PageLimit, Refusal, Similarity, SpaceUse,
+            Storage,
+        },
+        tree::{RangeSums, Sum},
+    },
+};
 use settings::Settings;
 use space::SpaceWatch;
 use std::{borrow::Cow, sync::Arc};

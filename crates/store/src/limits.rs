@@ -1,6 +1,9 @@
 //! All limits of this crate, with checks of the relations that must hold between them.
 
-use clockwise_core::{Knob, knob, limits::{CELLS, RECORD_BYTES, STORED_KEY_BYTES, STORED_SLOTS, TREE_DEPTH}};
+use clockwise_core::{
+    Knob, knob,
+    limits::{CELLS, RECORD_BYTES, STORED_KEY_BYTES, STORED_SLOTS, TREE_DEPTH},
+};
 
 /// Longest meta record, in bytes.
 pub const META_BYTES: usize = 512 * 1024 * 1024;

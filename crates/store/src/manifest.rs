@@ -11,7 +11,17 @@ use crate::{
     table::{DIR, TableInfo},
 };
 use bytes::Bytes;
-use clockwise_core::{records::{counts::HiddenCounts, slot::Slot, tree::{RangeSums, Sum}}, base::{ids::Lsn, varint::{Malformed, Reader, put_bytes, put_i64, put_u64}}};
+use clockwise_core::{
+    base::{
+        ids::Lsn,
+        varint::{Malformed, Reader, put_bytes, put_i64, put_u64},
+    },
+    records::{
+        counts::HiddenCounts,
+        slot::Slot,
+        tree::{RangeSums, Sum},
+    },
+};
 use std::sync::Arc;
 
 /// Version byte of the format.

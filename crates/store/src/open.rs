@@ -18,7 +18,14 @@ use crate::{
     shortage::Shortage,
     table,
 };
-use clockwise_core::{Knob, bug::Bug, base::{ids::Lsn, varint::Malformed}, knob, limits::CELLS, records::{slot::Slot, storage::LoadError}};
+use clockwise_core::{
+    Knob,
+    base::{ids::Lsn, varint::Malformed},
+    bug::Bug,
+    knob,
+    limits::CELLS,
+    records::{slot::Slot, storage::LoadError},
+};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// With more segments than this, recovery flushes everything, so that restarts do not pile them up.

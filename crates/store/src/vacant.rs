@@ -1,7 +1,10 @@
 //! Creates the engine's part of a new data folder that has slot metadata but no records.
 
 use crate::{disk::Disk, error::OpenError, open::open, options::Options};
-use clockwise_core::records::{slot::Slot, storage::{Mutation, Storage}};
+use clockwise_core::records::{
+    slot::Slot,
+    storage::{Mutation, Storage},
+};
 use std::{io, sync::Arc};
 
 /// Creates the engine's files in an empty folder. They are durable when this returns, and the folder opens like one that was stopped

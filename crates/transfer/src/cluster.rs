@@ -2,7 +2,6 @@
 //!
 //! Every server serves every key. So the routing map only saves a hop, and one reachable server is enough.
 
-use clockwise_core::base::small_sort::SmallSort;
 use crate::{
     Error, ErrorKind, Key, ReplyError, Result,
     entry::{Namespace, now_ms},
@@ -15,6 +14,7 @@ use clockwise_admin::{
     client::{Client, connect},
     members::Members,
 };
+use clockwise_core::base::small_sort::SmallSort;
 use clockwise_wire::{decimal::parse_u64, resp::Reply};
 use std::{
     collections::HashMap,

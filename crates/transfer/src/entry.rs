@@ -7,13 +7,20 @@ use clockwise_commands::{
     rdb,
     stream_form::StreamState,
 };
-use clockwise_core::{limits::{CELLS, RECORD_BYTES, SIBLINGS, SLOTS, VALUE_BYTES}, changes::pages::name_hash, records::slot::Slot};
+use clockwise_core::{
+    changes::pages::name_hash,
+    limits::{CELLS, RECORD_BYTES, SIBLINGS, SLOTS, VALUE_BYTES},
+    records::slot::Slot,
+};
 use std::{
     fmt,
     time::{SystemTime, UNIX_EPOCH},
 };
 
-pub use clockwise_core::records::{key::{Database, Namespace}, version::Kind};
+pub use clockwise_core::records::{
+    key::{Database, Namespace},
+    version::Kind,
+};
 
 /// Slots in each cell.
 pub(crate) const CELL_SLOTS: u16 = SLOTS / CELLS;

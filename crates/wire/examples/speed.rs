@@ -3,7 +3,15 @@
 //! It runs on one thread with all data in the cache. Use the results to compare two versions of this crate.
 
 use bytes::{Bytes, BytesMut};
-use clockwise_core::{time::hlc::Hlc, base::ids::{Actor, Dot, Epoch, MemberNumber}, protocol::message::{Body, Message, OpId, WriteVerdict}, records::{slot::Slot, version::{DotSet, Kind, Payload, Write}}};
+use clockwise_core::{
+    base::ids::{Actor, Dot, Epoch, MemberNumber},
+    protocol::message::{Body, Message, OpId, WriteVerdict},
+    records::{
+        slot::Slot,
+        version::{DotSet, Kind, Payload, Write},
+    },
+    time::hlc::Hlc,
+};
 use clockwise_wire::{
     peer::{FrameParser, encode_frame},
     resp::{Protocol, ReplyWriter, RequestParser, encode_command},

@@ -1,6 +1,12 @@
 //! All limits of this crate, with the relations that must hold between them.
 
-use clockwise_core::{Knob, knob, limits::{self as core_limits, DOT_RANGES, GOSSIP_BYTES, KEY_BYTES, MEMBERS, NAME_BYTES, RECORD_BYTES, REPLICAS, TOKEN_BYTES, VALUE_BYTES}};
+use clockwise_core::{
+    Knob, knob,
+    limits::{
+        self as core_limits, DOT_RANGES, GOSSIP_BYTES, KEY_BYTES, MEMBERS, NAME_BYTES, RECORD_BYTES,
+        REPLICAS, TOKEN_BYTES, VALUE_BYTES,
+    },
+};
 
 /// Most arguments of one command.
 pub const ARGUMENTS: usize = 1_048_576;

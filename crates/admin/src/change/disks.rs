@@ -2,7 +2,15 @@
 
 use super::facts::ClusterFacts;
 use crate::{amounts::size, view::NamespaceUsage};
-use clockwise_core::{base::ids::MemberNumber, placement::{layout::{Layout, Member}, scale::DiskFills}, limits::SLOTS, records::slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    limits::SLOTS,
+    placement::{
+        layout::{Layout, Member},
+        scale::DiskFills,
+    },
+    records::slot::Slot,
+};
 use std::collections::BTreeMap;
 
 /// From this share of its capacity on, a disk counts as full.

@@ -7,7 +7,10 @@ use crate::{
     names::find_member,
     view::{Capacity, Identified, MetricGroup, NamespaceUsage, NamespaceView, StatusView},
 };
-use clockwise_core::{base::ids::MemberNumber, placement::layout::Member, membership::layout_log::LayoutRecord, records::slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber, membership::layout_log::LayoutRecord, placement::layout::Member,
+    records::slot::Slot,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The state of the cluster and of the new servers, from which a plan is made.

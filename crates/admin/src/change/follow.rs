@@ -8,7 +8,7 @@ use crate::{
     error::{Error, bail},
     members::Members,
 };
-use clockwise_core::{placement::layout::LayoutSpec, membership::layout_log::Stage};
+use clockwise_core::{membership::layout_log::Stage, placement::layout::LayoutSpec};
 use std::{
     collections::VecDeque,
     thread::sleep,

@@ -1,7 +1,10 @@
 //! Who copies how much from whom in a change.
 
 use super::facts::ClusterFacts;
-use clockwise_core::{base::ids::MemberNumber, placement::layout::Layout, membership::layout_log::LayoutRecord, records::slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber, membership::layout_log::LayoutRecord, placement::layout::Layout,
+    records::slot::Slot,
+};
 use std::collections::BTreeMap;
 
 /// What one member copies from another.

@@ -13,7 +13,12 @@ use crate::{
     names::{find_member, listed},
     view::NamespaceUsage,
 };
-use clockwise_core::{base::ids::MemberNumber, placement::layout::{Layout, LayoutSpec, Member, OwnerRule, Placement, SlotPin}, limits::{SCALE_AIM_PERMILLE, SLOTS}, records::slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    limits::{SCALE_AIM_PERMILLE, SLOTS},
+    placement::layout::{Layout, LayoutSpec, Member, OwnerRule, Placement, SlotPin},
+    records::slot::Slot,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A namespace with less than this part of a server's share follows the ring.

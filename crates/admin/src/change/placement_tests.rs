@@ -6,7 +6,12 @@ use super::{
     tests::{cluster, down, names, new_server, planned},
 };
 use crate::{fixtures::identified, view::NamespaceUsage};
-use clockwise_core::{base::ids::MemberNumber, placement::layout::{Layout, LayoutSpec, Placement}, membership::layout_log::LayoutRecord, records::slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    membership::layout_log::LayoutRecord,
+    placement::layout::{Layout, LayoutSpec, Placement},
+    records::slot::Slot,
+};
 use std::sync::Arc;
 
 /// Servers in so many racks, with namespaces `n0`, `n1` … of these MiB and commands a second.

@@ -15,7 +15,11 @@ use crate::{
     random::{FillRandom, os_random},
     tolerance::FaultTolerance,
 };
-use clockwise_core::{base::ids::MemberNumber, placement::{layout::Layout, scale::DiskFills}, membership::layout_log::InvalidStep};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    membership::layout_log::InvalidStep,
+    placement::{layout::Layout, scale::DiskFills},
+};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 

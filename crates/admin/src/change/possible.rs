@@ -5,7 +5,12 @@ use crate::{
     error::{Result, bail, err},
     names::{MOST_LISTED, listed},
 };
-use clockwise_core::{base::ids::MemberNumber, placement::layout::{LayoutSpec, Placement}, membership::layout_log::LayoutRecord, records::slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    membership::layout_log::LayoutRecord,
+    placement::layout::{LayoutSpec, Placement},
+    records::slot::Slot,
+};
 use std::collections::BTreeSet;
 
 /// Fails if a server runs a version that cannot read the next layout.

@@ -6,7 +6,10 @@ use crate::{
     members::{Answers, new_servers},
     view::{ChangeView, WorkView},
 };
-use clockwise_core::{base::ids::MemberNumber, membership::layout_log::{LayoutRecord, Stage}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    membership::layout_log::{LayoutRecord, Stage},
+};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 

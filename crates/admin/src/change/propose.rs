@@ -8,7 +8,11 @@ use crate::{
     members::{Answers, Members},
     view::AGAIN_SOON,
 };
-use clockwise_core::{base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::{Layout, LayoutSpec, Member}, membership::layout_log::{LayoutRecord, Stage}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber, NodeId},
+    membership::layout_log::{LayoutRecord, Stage},
+    placement::layout::{Layout, LayoutSpec, Member},
+};
 use std::{
     thread::sleep,
     time::{Duration, Instant},

@@ -10,7 +10,11 @@ use crate::{
     view::Identified,
     weights::of_new_member,
 };
-use clockwise_core::{base::ids::{MemberNumber, NodeId}, placement::layout::{LayoutSpec, Member}, membership::layout_log::{InvalidStep, Stage}};
+use clockwise_core::{
+    base::ids::{MemberNumber, NodeId},
+    membership::layout_log::{InvalidStep, Stage},
+    placement::layout::{LayoutSpec, Member},
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The layout after a change.

@@ -13,7 +13,12 @@ use crate::{
     replicas::Replicas,
     view::{Capacity, ChangeView, Identified, NamespaceUsage, PartView, WorkView},
 };
-use clockwise_core::{base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::{Layout, LayoutSpec, Placement}, membership::layout_log::LayoutRecord, records::slot::Slot};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber, NodeId},
+    membership::layout_log::LayoutRecord,
+    placement::layout::{Layout, LayoutSpec, Placement},
+    records::slot::Slot,
+};
 use std::{collections::BTreeMap, sync::Arc};
 
 const CAPACITY: Capacity = Capacity {

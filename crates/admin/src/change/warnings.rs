@@ -12,7 +12,12 @@ use crate::{
     replicas::{ReplicaCounts, servers},
     view::Identified,
 };
-use clockwise_core::{base::ids::MemberNumber, placement::layout::{Layout, LayoutSpec, Member}, membership::layout_log::LayoutRecord, records::slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    membership::layout_log::LayoutRecord,
+    placement::layout::{Layout, LayoutSpec, Member},
+    records::slot::Slot,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// All warnings about a change that begins with this record.

@@ -15,7 +15,11 @@ use crate::{
     view::Identified,
     weights::of_new_cluster,
 };
-use clockwise_core::{base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::{Layout, LayoutSpec, Placement}, records::version::{DigestKey, TokenKey}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber, NodeId},
+    placement::layout::{Layout, LayoutSpec, Placement},
+    records::version::{DigestKey, TokenKey},
+};
 use std::{
     collections::BTreeSet,
     thread::sleep,

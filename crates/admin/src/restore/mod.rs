@@ -11,7 +11,12 @@ use crate::{
     error::{Error, Result, bail, err},
     random::{draw, os_random},
 };
-use clockwise_core::{base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::{Addresses, Layout, LayoutSpec}, membership::layout_log::LayoutRecord, records::{slot::Slot, version::SlotState}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber, NodeId},
+    membership::layout_log::LayoutRecord,
+    placement::layout::{Addresses, Layout, LayoutSpec},
+    records::{slot::Slot, version::SlotState},
+};
 use sha2::{Digest, Sha256};
 use slots::{Fit, fit};
 use std::{cmp::Reverse, collections::BTreeSet, str::FromStr};

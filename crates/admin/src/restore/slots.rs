@@ -4,7 +4,11 @@
 //! This relies on an invariant of layout changes (rules R23 to R25): such a write is at a majority of the owners in every
 //! later layout, an owner keeps the write, and a server that becomes an owner has it.
 
-use clockwise_core::{base::ids::MemberNumber, placement::layout::Layout, records::{slot::Slot, version::SlotState}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    placement::layout::Layout,
+    records::{slot::Slot, version::SlotState},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::Path,

@@ -5,7 +5,11 @@ use crate::{
     error::Result,
     fixtures::{member, spec},
 };
-use clockwise_core::{base::ids::{Epoch, MemberNumber}, placement::layout::{Layout, LayoutSpec, Member}, records::{slot::Slot, version::SlotState}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    placement::layout::{Layout, LayoutSpec, Member},
+    records::{slot::Slot, version::SlotState},
+};
 use std::{collections::BTreeSet, path::Path};
 
 static COMPLETE: BTreeSet<Slot> = BTreeSet::new();

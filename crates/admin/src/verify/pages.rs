@@ -1,7 +1,11 @@
 //! Walks through slots page by page, and finds the keys whose hashes differ between owners. Does no I/O.
 
 use super::protocol::{HashedPage, PAGES, PageReach, PageRequest, RawKey};
-use clockwise_core::{base::ids::MemberNumber, records::{key::StoredKey, slot::Slot}, placement::layout::Layout};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    placement::layout::Layout,
+    records::{key::StoredKey, slot::Slot},
+};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The most pages of a round, at all servers together.

@@ -2,7 +2,14 @@
 
 use super::protocol::{HashedRecord, RawKey};
 use crate::view::{KeyName, NamespaceView};
-use clockwise_core::{time::hlc::Hlc, base::ids::MemberNumber, records::{key::{self, StoredKey}, slot::Slot}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    records::{
+        key::{self, StoredKey},
+        slot::Slot,
+    },
+    time::hlc::Hlc,
+};
 use serde::Serialize;
 
 /// What a comparison has found.

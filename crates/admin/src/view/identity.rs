@@ -4,7 +4,11 @@ use crate::{
     error::{Result, bail, err},
     hex::unhex,
 };
-use clockwise_core::{base::ids::{MemberNumber, NodeId}, placement::layout::{Addresses, Layout, LayoutSpec, Member}, membership::layout_log::LayoutRecord};
+use clockwise_core::{
+    base::ids::{MemberNumber, NodeId},
+    membership::layout_log::LayoutRecord,
+    placement::layout::{Addresses, Layout, LayoutSpec, Member},
+};
 use serde::{Deserialize, Serialize};
 
 /// The identity of a server, whether or not it belongs to a cluster.

@@ -25,7 +25,13 @@ use crate::{
 };
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{changes::{change::{Effect, Entry}, events::Messages}, records::key};
+use clockwise_core::{
+    changes::{
+        change::{Effect, Entry},
+        events::Messages,
+    },
+    records::key,
+};
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},

@@ -11,7 +11,11 @@ use crate::{
 };
 use alloc::{boxed::Box, string::ToString, vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{changes::flush::DatabaseSet, protocol::message::ProtocolLevel, records::key::{self, Database, Databases, StoredKey}};
+use clockwise_core::{
+    changes::flush::DatabaseSet,
+    protocol::message::ProtocolLevel,
+    records::key::{self, Database, Databases, StoredKey},
+};
 use clockwise_wire::{glob::Pattern, resp::Reply};
 
 const ANY_NAME: Bytes = Bytes::from_static(b"*");

@@ -1,7 +1,14 @@
 //! In a namespace the proposer sends the messages of a change (rule R101). Elsewhere they return to the client's server with the result.
 
 use crate::{Fault, Publication};
-use clockwise_core::{changes::{change::{Channel, Conditions, View}, events::Messages}, protocol::message::ProtocolLevel, records::key};
+use clockwise_core::{
+    changes::{
+        change::{Channel, Conditions, View},
+        events::Messages,
+    },
+    protocol::message::ProtocolLevel,
+    records::key,
+};
 use clockwise_wire::resp::Reply;
 
 /// Adds a message to those of a change of this stored key, and returns the reply to `PUBLISH`. `None`: the proposer does not send it.

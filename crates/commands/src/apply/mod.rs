@@ -32,7 +32,14 @@ use crate::{
 };
 use alloc::{boxed::Box, format, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{changes::{change::{Changed, Conditions, Effect, Entry, READ_ONLY, Target}, events::Messages, pages::generation_of}, protocol::{message::ProtocolLevel, sizes::Sizes}};
+use clockwise_core::{
+    changes::{
+        change::{Changed, Conditions, Effect, Entry, READ_ONLY, Target},
+        events::Messages,
+        pages::generation_of,
+    },
+    protocol::{message::ProtocolLevel, sizes::Sizes},
+};
 use executor::Executor;
 
 /// Applies an encoded change, for [`ShardConfig::apply`](clockwise_core::shard::ShardConfig).

@@ -5,7 +5,10 @@ use crate::{
 };
 use alloc::vec::Vec;
 use bytes::Bytes;
-use clockwise_core::{changes::events::{EventClass, EventFlags, Messages}, records::key};
+use clockwise_core::{
+    changes::events::{EventClass, EventFlags, Messages},
+    records::key,
+};
 use clockwise_wire::resp::{Args, Reply};
 
 /// One use of a client's key.

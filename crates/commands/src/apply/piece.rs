@@ -7,7 +7,13 @@ use crate::{
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{changes::{change::{Changed, Channel, Conditions, Effect, Entry, KeyHistory, Target, Unavailable, View}, pages::name_hash}, records::key::StoredKey};
+use clockwise_core::{
+    changes::{
+        change::{Changed, Channel, Conditions, Effect, Entry, KeyHistory, Target, Unavailable, View},
+        pages::name_hash,
+    },
+    records::key::StoredKey,
+};
 use core::cell::RefCell;
 
 /// Notes the keys of clients that a change uses. Pages need no note: each write of one changes its root.

@@ -17,7 +17,14 @@ use alloc::{
     string::{String, ToString},
 };
 use bytes::Bytes;
-use clockwise_core::{changes::{change::{Conditions, Effect, Entry, View}, events::Messages}, protocol::message::ProtocolLevel, records::key::{self, Database}};
+use clockwise_core::{
+    changes::{
+        change::{Conditions, Effect, Entry, View},
+        events::Messages,
+    },
+    protocol::message::ProtocolLevel,
+    records::key::{self, Database},
+};
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},
@@ -312,7 +319,8 @@ impl Command {
         own: Option<&(Database, Bytes)>,
         draft: &mut crate::Draft,
     ) -> Result<Reply, ScriptRefusal> {
-        let anchor = own.map(|(database, name)| clockwise_core::records::key::stored(*database, name.clone()));
+        let anchor =
+            own.map(|(database, name)| clockwise_core::records::key::stored(*database, name.clone()));
         let script = Script { key: anchor.clone().unwrap_or_default(), keys: 1, ..Script::default() };
         let conditions =
             Conditions { allows_batches: false, level: ProtocolLevel::V9, ..Conditions::at(draft.wall_ms()) };

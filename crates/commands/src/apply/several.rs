@@ -17,7 +17,12 @@ use crate::{
 };
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{Knob, changes::{change::Entry, pages::generation_of}, records::key, knob};
+use clockwise_core::{
+    Knob,
+    changes::{change::Entry, pages::generation_of},
+    knob,
+    records::key,
+};
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},

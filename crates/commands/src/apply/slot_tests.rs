@@ -8,7 +8,17 @@ use crate::{
 };
 use alloc::{collections::BTreeMap, format, string::String};
 use bytes::Bytes;
-use clockwise_core::{changes::{change::{Conditions, Effect, Entry, Target}, pages::{PageId, generation_of}}, protocol::message::ProtocolLevel, records::{key::{self, Database}, slot::Slot}};
+use clockwise_core::{
+    changes::{
+        change::{Conditions, Effect, Entry, Target},
+        pages::{PageId, generation_of},
+    },
+    protocol::message::ProtocolLevel,
+    records::{
+        key::{self, Database},
+        slot::Slot,
+    },
+};
 
 #[derive(Clone, Default, PartialEq, Debug)]
 struct Values(BTreeMap<Bytes, Entry>);

@@ -158,8 +158,10 @@ fn every_read_joins_a_transaction_if_all_members_can_decode_it() {
 #[test]
 fn reads_that_would_make_a_change_too_large_stay_apart() {
     let lines = |read, times| [vec!["incr k"], vec![read; times]].concat();
-    let env =
-        Environment { level: clockwise_core::protocol::message::ProtocolLevel::V9, ..Environment::with_defaults(0) };
+    let env = Environment {
+        level: clockwise_core::protocol::message::ProtocolLevel::V9,
+        ..Environment::with_defaults(0)
+    };
     let (atomic, limits::ChangeLimits { scans, commands, .. }) =
         (|lines: &[&str]| atomic_in(lines, env), *env.limits());
     assert!(atomic(&lines("bitcount k", scans)).is_some());

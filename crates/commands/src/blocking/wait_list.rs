@@ -13,7 +13,11 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::{Knob, records::{key::StoredKey, slot::Slot}, knob, protocol::request::Outcome};
+use clockwise_core::{
+    Knob, knob,
+    protocol::request::Outcome,
+    records::{key::StoredKey, slot::Slot},
+};
 
 /// Time between two probes of a key, in milliseconds.
 const PROBE_MS: u64 = 1_000;

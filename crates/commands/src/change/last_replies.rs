@@ -4,7 +4,13 @@
 
 use alloc::vec::Vec;
 use bytes::Bytes;
-use clockwise_core::{Knob, changes::change::{Effect, Entry, Target}, records::{key, slot::Slot}, knob, base::varint::{Reader, put_u64}};
+use clockwise_core::{
+    Knob,
+    base::varint::{Reader, put_u64},
+    changes::change::{Effect, Entry, Target},
+    knob,
+    records::{key, slot::Slot},
+};
 use core::cmp::Ordering;
 
 /// How many connections share a record. Their ids differ only in the last byte, which is 0 in the id of the record.

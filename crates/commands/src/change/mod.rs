@@ -30,7 +30,10 @@ use crate::{
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{records::{key, version::RetryToken}, protocol::sizes::Sizes};
+use clockwise_core::{
+    protocol::sizes::Sizes,
+    records::{key, version::RetryToken},
+};
 use clockwise_wire::resp::{Args, Reply, ReplyWriter};
 use resp3::{parse_pairs, parse_resp3, parse_streams, resp3_bytes};
 

@@ -7,7 +7,12 @@ use crate::{
 };
 use alloc::vec::Vec;
 use bytes::Bytes;
-use clockwise_core::{Knob, knob, limits::{BATCH_KEYS, STORED_KEY_BYTES, VALUE_BYTES}, base::varint::{Reader, put_bytes, put_u64}};
+use clockwise_core::{
+    Knob,
+    base::varint::{Reader, put_bytes, put_u64},
+    knob,
+    limits::{BATCH_KEYS, STORED_KEY_BYTES, VALUE_BYTES},
+};
 use clockwise_wire::{limits::ARGUMENTS, resp::Args};
 
 /// The most pages that one [`PagedChange::Fetch`] asks for.

@@ -6,7 +6,13 @@
 use super::ChangeResult;
 use alloc::{collections::BTreeMap, vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{Knob, bug::Bug, changes::change::Entry, knob, base::varint::{Reader, put_u64}};
+use clockwise_core::{
+    Knob,
+    base::varint::{Reader, put_u64},
+    bug::Bug,
+    changes::change::Entry,
+    knob,
+};
 use clockwise_wire::resp::Reply;
 
 /// No change and no result has these codes.

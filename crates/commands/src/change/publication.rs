@@ -2,7 +2,11 @@
 
 use alloc::{collections::BTreeSet, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{changes::events::{CHANNEL_PREFIX_BYTES, INVALIDATIONS, encode_message}, limits::{KEY_BYTES, VALUE_BYTES}, base::varint::{Reader, put_bytes}};
+use clockwise_core::{
+    base::varint::{Reader, put_bytes},
+    changes::events::{CHANNEL_PREFIX_BYTES, INVALIDATIONS, encode_message},
+    limits::{KEY_BYTES, VALUE_BYTES},
+};
 
 /// A message with its channel.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -1,7 +1,18 @@
 //! The comparison of a watched key at the proposer (rule R75).
 
 use alloc::vec::Vec;
-use clockwise_core::{changes::{change::{Entry, KeyHistory}, pages::generation_of}, time::hlc::Hlc, base::{ids::{Actor, Dot, MemberNumber}, varint::{Reader, put_u64}}, records::version::Revision};
+use clockwise_core::{
+    base::{
+        ids::{Actor, Dot, MemberNumber},
+        varint::{Reader, put_u64},
+    },
+    changes::{
+        change::{Entry, KeyHistory},
+        pages::generation_of,
+    },
+    records::version::Revision,
+    time::hlc::Hlc,
+};
 
 /// What `WATCH` has read of a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -10,7 +10,10 @@ use super::{
 use crate::{limits::SEGMENT_BYTES, slot_draft::SlotDraft};
 use alloc::{vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{changes::{change::Entry, pages::name_hash}, base::varint::put_u64};
+use clockwise_core::{
+    base::varint::put_u64,
+    changes::{change::Entry, pages::name_hash},
+};
 use clockwise_wire::error::WireError;
 
 /// An inner node is written when it has this many children, so that it has room for later inserts.

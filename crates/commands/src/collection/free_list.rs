@@ -7,7 +7,7 @@ use super::{
 };
 use alloc::{vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{Knob, knob, changes::pages::PageId, base::varint::put_u64};
+use clockwise_core::{Knob, base::varint::put_u64, changes::pages::PageId, knob};
 use clockwise_wire::error::WireError;
 
 /// The first byte. It is that of no type, root or node.

@@ -3,7 +3,12 @@
 use super::{Collection, Item, ValueType};
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{Knob, changes::{change::Entry, pages::name_hash}, knob, base::varint::{front_u64, put_bytes, put_u64}};
+use clockwise_core::{
+    Knob,
+    base::varint::{front_u64, put_bytes, put_u64},
+    changes::{change::Entry, pages::name_hash},
+    knob,
+};
 use core::{cell::OnceCell, cmp::Ordering};
 
 /// A leaf with several items is cut above this size, ...

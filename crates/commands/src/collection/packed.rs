@@ -4,7 +4,11 @@ use super::{STREAM_HEAD_KEY, Score, ValueType, member_order, member_sort_key, sc
 use crate::limits::{ITEM_BYTES, SEGMENT_BYTES, UNPAGED_BYTES, WHOLE_BYTES};
 use alloc::{format, string::String, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{changes::change::Entry, limits::VALUE_BYTES, base::varint::{front_u64, put_bytes, put_u64}};
+use clockwise_core::{
+    base::varint::{front_u64, put_bytes, put_u64},
+    changes::change::Entry,
+    limits::VALUE_BYTES,
+};
 use clockwise_wire::{error::WireError, resp::Reply};
 use core::ops::Range;
 

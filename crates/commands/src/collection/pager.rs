@@ -7,7 +7,7 @@ use super::{
 use crate::slot_draft::{Fault, SlotDraft};
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{Knob, knob, changes::pages::PageId, records::slot::Slot};
+use clockwise_core::{Knob, changes::pages::PageId, knob, records::slot::Slot};
 use clockwise_wire::error::WireError;
 use core::{cell::Cell, cmp::Ordering, ops::Range};
 

@@ -9,7 +9,15 @@ use super::{
 };
 use crate::slot_draft::SlotDraft;
 use alloc::vec::Vec;
-use clockwise_core::{Knob, changes::{change::{Changed, Conditions, Effect, Entry, Target}, pages::{RECLAIM_FEW, SHORT_STEP_PART, name_hash}}, knob, limits::PAGE_SWEEP_PAGES};
+use clockwise_core::{
+    Knob,
+    changes::{
+        change::{Changed, Conditions, Effect, Entry, Target},
+        pages::{RECLAIM_FEW, SHORT_STEP_PART, name_hash},
+    },
+    knob,
+    limits::PAGE_SWEEP_PAGES,
+};
 use clockwise_wire::error::WireError;
 
 /// A step ends with the page that reaches this many bytes of items, ...

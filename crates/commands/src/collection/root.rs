@@ -7,7 +7,15 @@ use super::{
 use crate::limits::UNPAGED_BYTES;
 use alloc::{vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{Knob, changes::{change::Entry, pages::{ROOT_BIT, generation_of}}, knob, base::varint::put_u64};
+use clockwise_core::{
+    Knob,
+    base::varint::put_u64,
+    changes::{
+        change::Entry,
+        pages::{ROOT_BIT, generation_of},
+    },
+    knob,
+};
 
 /// A collection gets pages if it has more than this many bytes ...
 const INLINE_BYTES: Knob = knob!(INLINE_BYTES, 8 * 1024, 64..=512);

@@ -5,7 +5,12 @@
 use super::{Collection, Item, Root, ValueType};
 use crate::limits::{LONG_STRING_BYTES, SEGMENT_BYTES};
 use alloc::{vec, vec::Vec};
-use clockwise_core::{changes::{change::Entry, pages::ROOT_BIT}, protocol::message::ProtocolLevel, records::key, limits::STRING_BYTES};
+use clockwise_core::{
+    changes::{change::Entry, pages::ROOT_BIT},
+    limits::STRING_BYTES,
+    protocol::message::ProtocolLevel,
+    records::key,
+};
 use clockwise_wire::error::WireError;
 
 // So the number of segments tells whether a string is within the limits.

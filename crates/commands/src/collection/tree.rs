@@ -20,7 +20,12 @@ use crate::{
 };
 use alloc::{boxed::Box, vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{Knob, changes::{change::Entry, pages::name_hash}, protocol::message::ProtocolLevel, knob};
+use clockwise_core::{
+    Knob,
+    changes::{change::Entry, pages::name_hash},
+    knob,
+    protocol::message::ProtocolLevel,
+};
 use clockwise_wire::error::WireError;
 use core::{any::Any, cmp::Ordering, mem::take, ops::Range};
 

@@ -2,7 +2,10 @@
 
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{records::key::Database, protocol::request::{Level, Need}};
+use clockwise_core::{
+    protocol::request::{Level, Need},
+    records::key::Database,
+};
 use clockwise_wire::resp::Protocol;
 
 /// A command that uses or changes the state of its connection.

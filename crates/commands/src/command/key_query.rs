@@ -2,7 +2,13 @@
 
 use alloc::{format, string::String};
 use bytes::Bytes;
-use clockwise_core::{records::{key::{Database, Namespace}, slot::Slot}, limits::KEY_BYTES};
+use clockwise_core::{
+    limits::KEY_BYTES,
+    records::{
+        key::{Database, Namespace},
+        slot::Slot,
+    },
+};
 use clockwise_wire::decimal;
 
 /// The keys that a report lists.

@@ -16,7 +16,13 @@ use super::key_query::KeyQuery;
 use crate::{args::loose_u64, collection::ValueType};
 use alloc::boxed::Box;
 use bytes::Bytes;
-use clockwise_core::{limits::{CELLS, SLOTS}, records::{point::{POINT_HASH_BITS, Point}, slot::Slot}};
+use clockwise_core::{
+    limits::{CELLS, SLOTS},
+    records::{
+        point::{POINT_HASH_BITS, Point},
+        slot::Slot,
+    },
+};
 
 /// A command about all keys.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -3,7 +3,11 @@
 use crate::command::{attributes::KeyFlag, spec::CommandSpec};
 use alloc::{boxed::Box, string::String, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{local::eviction::Eviction, base::ids::{Epoch, MemberNumber, NodeId}, records::slot::Slot};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber, NodeId},
+    local::eviction::Eviction,
+    records::slot::Slot,
+};
 use clockwise_wire::resp::Args;
 
 /// A Redis command that one server answers from its own state.

@@ -4,7 +4,6 @@
 //! The sources are folded into a map of members, the smallest source first: Redis does so, and a sum of scores depends on
 //! the order. Then the members are sorted, and turned into a reply or a collection.
 
-use clockwise_core::base::small_sort::SmallSort;
 use crate::{
     args::answer,
     collection::{Collection, Item, Score, ValueType, member_order, score_order},
@@ -16,6 +15,7 @@ use alloc::{
     format,
     vec::Vec,
 };
+use clockwise_core::base::small_sort::SmallSort;
 use clockwise_wire::{error::WireError, resp::Reply};
 use core::{cmp::Ordering, mem::take};
 use smallvec::SmallVec;

@@ -24,7 +24,7 @@ use crate::{
 };
 use alloc::{boxed::Box, collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{changes::change::Entry, records::key::Database, limits::STRING_BYTES};
+use clockwise_core::{changes::change::Entry, limits::STRING_BYTES, records::key::Database};
 use clockwise_wire::resp::Reply;
 
 /// The error of a `COPY` or `MOVE` of a key onto itself.

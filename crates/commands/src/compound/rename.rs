@@ -11,7 +11,10 @@ use crate::{
 };
 use alloc::{vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, records::{key::Database, slot::Slot}};
+use clockwise_core::{
+    bug::Bug,
+    records::{key::Database, slot::Slot},
+};
 use clockwise_wire::resp::Reply;
 
 pub(crate) const NO_SUCH_KEY: &str = "ERR no such key";

@@ -12,7 +12,9 @@ use alloc::{
     string::{String, ToString},
 };
 use bytes::Bytes;
-use clockwise_core::{changes::change::Entry, protocol::message::ProtocolLevel, records::key, limits::STRING_BYTES};
+use clockwise_core::{
+    changes::change::Entry, limits::STRING_BYTES, protocol::message::ProtocolLevel, records::key,
+};
 use clockwise_wire::{error::WireError, resp::Reply};
 
 /// `RESTORE` with its progress.

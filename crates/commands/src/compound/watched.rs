@@ -7,7 +7,14 @@
 use crate::WatchedState;
 use alloc::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
-use clockwise_core::{limits::{CLOCK_SKEW_MS, ROUND_MARGIN_MS}, protocol::request::{Basis, Op}, records::{tree::kept_until, version::{Record, Revision}}};
+use clockwise_core::{
+    limits::{CLOCK_SKEW_MS, ROUND_MARGIN_MS},
+    protocol::request::{Basis, Op},
+    records::{
+        tree::kept_until,
+        version::{Record, Revision},
+    },
+};
 
 /// The keys that a connection watches.
 #[derive(Clone, Debug, Default)]

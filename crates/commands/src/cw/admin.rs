@@ -7,7 +7,11 @@ use crate::{
 };
 use alloc::{string::String, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{base::ids::{Epoch, MemberNumber, NodeId}, limits::{MEMBERS, NAME_BYTES}, records::slot::Slot};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber, NodeId},
+    limits::{MEMBERS, NAME_BYTES},
+    records::slot::Slot,
+};
 use clockwise_wire::{decimal, error::WireError, resp::Args};
 
 pub(crate) static CW_STATUS: CommandSpec = command("cw.status", Group::Cluster, &[Admin, Loading, Stale])

@@ -14,7 +14,15 @@ use crate::{
 };
 use alloc::{collections::BTreeMap, string::ToString, vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{changes::{change::Entry, pages::{generation_of, name_hash}}, protocol::message::ProtocolLevel, records::key, limits::VALUE_BYTES};
+use clockwise_core::{
+    changes::{
+        change::Entry,
+        pages::{generation_of, name_hash},
+    },
+    limits::VALUE_BYTES,
+    protocol::message::ProtocolLevel,
+    records::key,
+};
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},

@@ -14,7 +14,10 @@ use crate::{
     expiry::Clause,
 };
 use bytes::Bytes;
-use clockwise_core::{limits::{MAX_TIMEOUT_MS, REPLICAS}, protocol::request::Need};
+use clockwise_core::{
+    limits::{MAX_TIMEOUT_MS, REPLICAS},
+    protocol::request::Need,
+};
 use clockwise_wire::{context, decimal, error::WireError, resp::Args};
 
 pub(crate) static CW_GET: CommandSpec = readonly("cw.get", Group::String, &[Fast], Metric::CwGet)

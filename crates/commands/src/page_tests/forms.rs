@@ -7,7 +7,7 @@ use crate::{
     reply::{bulk, integer, ok},
 };
 use alloc::{format, string::ToString, vec};
-use clockwise_core::{limits::VALUE_BYTES, changes::pages::name_hash};
+use clockwise_core::{changes::pages::name_hash, limits::VALUE_BYTES};
 
 fn name(number: usize) -> String {
     format!("item-{number:015}")

@@ -20,7 +20,14 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::{changes::{change::{Conditions, Effect, Entry, Target, Unavailable, View}, pages::{PageId, RECLAIM, RECLAIM_FEW}}, protocol::message::ProtocolLevel, records::slot::Slot};
+use clockwise_core::{
+    changes::{
+        change::{Conditions, Effect, Entry, Target, Unavailable, View},
+        pages::{PageId, RECLAIM, RECLAIM_FEW},
+    },
+    protocol::message::ProtocolLevel,
+    records::slot::Slot,
+};
 use clockwise_wire::resp::{Args, Reply};
 use core::cell::{Cell, RefCell};
 

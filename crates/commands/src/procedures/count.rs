@@ -2,7 +2,7 @@
 
 use crate::runner::{Answer, Event, Failure, Next, Procedure, Query, RunContext};
 use alloc::boxed::Box;
-use clockwise_core::{records::counts::DatabaseCounts, limits::CELLS};
+use clockwise_core::{limits::CELLS, records::counts::DatabaseCounts};
 
 #[derive(Debug, Default)]
 pub(super) struct KeyCount {

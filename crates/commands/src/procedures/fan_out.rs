@@ -12,7 +12,10 @@ use crate::{
 };
 use alloc::{collections::BTreeSet, vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{base::copies::detached, protocol::request::{Basis, Op}};
+use clockwise_core::{
+    base::copies::detached,
+    protocol::request::{Basis, Op},
+};
 use clockwise_wire::resp::Reply;
 use core::mem::take;
 

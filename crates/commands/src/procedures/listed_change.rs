@@ -13,7 +13,10 @@ use crate::{
 };
 use alloc::{boxed::Box, format, string::ToString, sync::Arc, vec};
 use bytes::Bytes;
-use clockwise_core::records::{key::{self, Database, Databases}, slot::Slot};
+use clockwise_core::records::{
+    key::{self, Database, Databases},
+    slot::Slot,
+};
 use clockwise_wire::{
     decimal,
     glob::Pattern,

@@ -33,7 +33,11 @@ use crate::{
 };
 use alloc::boxed::Box;
 use bytes::Bytes;
-use clockwise_core::{changes::change::Entry, protocol::message::ProtocolLevel, records::key::{Databases, Namespace}};
+use clockwise_core::{
+    changes::change::Entry,
+    protocol::message::ProtocolLevel,
+    records::key::{Databases, Namespace},
+};
 use fan_out::{EachKey, FanOut};
 use paged::ReadWhole;
 use slot_keys::SlotKeys;

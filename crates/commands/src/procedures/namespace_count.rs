@@ -3,8 +3,20 @@
 //! The owners' counters answer if a majority agrees on them. Until then the keys are listed, a page between two questions.
 
 use crate::runner::{Answer, Event, Failure, Next, Procedure, Query, ReadFor, RunContext};
-use alloc::{boxed::Box,  vec, vec::Vec};
-use clockwise_core::{base::{small_map::SmallMap, ids::MemberNumber}, Knob, records::{counts::{DatabaseCounts, KeyTally}, key::{Databases, Namespace, StoredKey}, point::Point}, time::hlc::Hlc, knob, limits::LIST_KEYS, protocol::request::{Level, ListKind, ListRequest, ListScope}};
+use alloc::{boxed::Box, vec, vec::Vec};
+use clockwise_core::{
+    Knob,
+    base::{ids::MemberNumber, small_map::SmallMap},
+    knob,
+    limits::LIST_KEYS,
+    protocol::request::{Level, ListKind, ListRequest, ListScope},
+    records::{
+        counts::{DatabaseCounts, KeyTally},
+        key::{Databases, Namespace, StoredKey},
+        point::Point,
+    },
+    time::hlc::Hlc,
+};
 
 /// A namespace with at most so many keys and bytes is cheap to list, which leaves out expired keys.
 const SMALL_KEYS: Knob<u64> = knob!(SMALL_KEYS, 1_024, 1..=4);

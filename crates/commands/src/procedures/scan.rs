@@ -23,7 +23,19 @@ use crate::{
 };
 use alloc::{boxed::Box, format, string::ToString, vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{Knob, protocol::{message::ProtocolLevel, request::{KeyPage, Level, ListKind, ListRequest, ListScope, NameFilter}}, records::{key::{self, Database, Databases, StoredKey}, point::{POINT_HASH_BITS, Point}, slot::Slot}, knob, limits::{CELLS, LIST_KEYS}};
+use clockwise_core::{
+    Knob, knob,
+    limits::{CELLS, LIST_KEYS},
+    protocol::{
+        message::ProtocolLevel,
+        request::{KeyPage, Level, ListKind, ListRequest, ListScope, NameFilter},
+    },
+    records::{
+        key::{self, Database, Databases, StoredKey},
+        point::{POINT_HASH_BITS, Point},
+        slot::Slot,
+    },
+};
 use clockwise_wire::{glob::Pattern, resp::Reply};
 use core::{fmt::Debug, mem::take};
 

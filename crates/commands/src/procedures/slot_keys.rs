@@ -10,7 +10,13 @@ use crate::{
 };
 use alloc::vec::Vec;
 use bytes::Bytes;
-use clockwise_core::{protocol::{message::ProtocolLevel, request::{Need, Rejected}}, records::{key, slot::Slot}};
+use clockwise_core::{
+    protocol::{
+        message::ProtocolLevel,
+        request::{Need, Rejected},
+    },
+    records::{key, slot::Slot},
+};
 use clockwise_wire::resp::{Args, Reply};
 
 /// A larger command that is refused for overload stays refused: its keys would add to the load.

@@ -5,7 +5,10 @@ use crate::{
     limits::{ITEM_BYTES, WHOLE_BYTES},
 };
 use alloc::vec::Vec;
-use clockwise_core::{limits::VALUE_BYTES, base::varint::{front_u64, put_bytes}};
+use clockwise_core::{
+    base::varint::{front_u64, put_bytes},
+    limits::VALUE_BYTES,
+};
 use clockwise_wire::decimal;
 
 /// Only 65,793 names are shorter than 3 bytes. So this many distinct names take more than 3 bytes on average with their lengths.

@@ -4,7 +4,16 @@ use crate::{
     Weakening, WriteNumber,
     limits::{ChangeLimits, SLOWED_MS},
 };
-use clockwise_core::{bug::Bug, protocol::{message::ProtocolLevel, request::{Level, Need}}, records::key::Database, limits::DEFAULT_TIMEOUT_MS, shard::Rmw};
+use clockwise_core::{
+    bug::Bug,
+    limits::DEFAULT_TIMEOUT_MS,
+    protocol::{
+        message::ProtocolLevel,
+        request::{Level, Need},
+    },
+    records::key::Database,
+    shard::Rmw,
+};
 
 /// The settings under which a command runs, from its start to its end.
 #[derive(Clone, Copy, Debug)]

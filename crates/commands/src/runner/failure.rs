@@ -11,7 +11,10 @@ use crate::{
 };
 use alloc::{borrow::ToOwned, format, string::String};
 use bytes::Bytes;
-use clockwise_core::{limits::SIBLINGS, protocol::request::{Outcome, Rejected}};
+use clockwise_core::{
+    limits::SIBLINGS,
+    protocol::request::{Outcome, Rejected},
+};
 use clockwise_wire::{error::WireError, resp::Reply};
 
 const NOT_ATOMIC: &str = "ERR the transaction cannot be atomic: it is too large, or has a command that must run by itself, and \

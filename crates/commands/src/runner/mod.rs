@@ -26,7 +26,10 @@ use crate::{
     limits::{RUN_WINDOW, SHARD_VALUE_BYTES},
 };
 use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
-use clockwise_core::{bug::Bug, protocol::request::{AttemptKind, Detail, Outcome, Rejected}};
+use clockwise_core::{
+    bug::Bug,
+    protocol::request::{AttemptKind, Detail, Outcome, Rejected},
+};
 use requests::{Caller, OpenRequests, WriteEffect};
 use slab::Slab;
 

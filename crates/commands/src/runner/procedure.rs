@@ -9,7 +9,14 @@ use super::{
 use crate::{Change, ChangeResult, Fault, FlushScope, Watched, Weakening};
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{changes::change::Entry, records::{counts::{DatabaseCounts, KeyTally}, version::Record}, protocol::request::{KeyPage, ListRequest, Op}};
+use clockwise_core::{
+    changes::change::Entry,
+    protocol::request::{KeyPage, ListRequest, Op},
+    records::{
+        counts::{DatabaseCounts, KeyTally},
+        version::Record,
+    },
+};
 use clockwise_wire::resp::Reply;
 use core::fmt::Debug;
 

@@ -11,7 +11,9 @@ use crate::{
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, protocol::message::ProtocolLevel, changes::pages::name_hash, records::slot::Slot};
+use clockwise_core::{
+    bug::Bug, changes::pages::name_hash, protocol::message::ProtocolLevel, records::slot::Slot,
+};
 
 /// The keys of one slot, by their hashes.
 #[derive(Debug, Default)]

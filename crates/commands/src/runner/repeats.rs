@@ -6,7 +6,13 @@ use crate::{
     change::{numbered::Attempt, preview::Preview},
 };
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, protocol::{message::ProtocolLevel, request::{Op, Request}}};
+use clockwise_core::{
+    bug::Bug,
+    protocol::{
+        message::ProtocolLevel,
+        request::{Op, Request},
+    },
+};
 
 /// The numbered writes of one command.
 #[derive(Debug, Default)]

@@ -14,7 +14,7 @@ use crate::{
 };
 use alloc::vec::Vec;
 use bytes::Bytes;
-use clockwise_core::{Knob, knob, changes::pages::name_hash};
+use clockwise_core::{Knob, changes::pages::name_hash, knob};
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},

@@ -16,7 +16,12 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::{changes::change::{Conditions, Effect, Entry, Target, Unavailable, View}, protocol::message::ProtocolLevel, records::key::{self, Database, Namespace}, limits::STRING_BYTES};
+use clockwise_core::{
+    changes::change::{Conditions, Effect, Entry, Target, Unavailable, View},
+    limits::STRING_BYTES,
+    protocol::message::ProtocolLevel,
+    records::key::{self, Database, Namespace},
+};
 use clockwise_wire::resp::{Args, Reply};
 use core::{cell::RefCell, ops::Range};
 use fastrand::Rng;

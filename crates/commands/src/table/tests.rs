@@ -8,7 +8,11 @@ use alloc::{
     vec,
 };
 use bytes::{Bytes, BytesMut};
-use clockwise_core::{base::ids::{Epoch, MemberNumber, NodeId}, protocol::request::{Basis, Level, Need, Op}, records::slot::Slot};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber, NodeId},
+    protocol::request::{Basis, Level, Need, Op},
+    records::slot::Slot,
+};
 use clockwise_wire::{
     context,
     resp::{Protocol, Reply, ReplyParser, ReplyWriter},

@@ -18,7 +18,15 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::{base::small_sort::SmallSort, bug::Bug, protocol::message::ProtocolLevel, records::{key::{self, Database}, slot::Slot}};
+use clockwise_core::{
+    base::small_sort::SmallSort,
+    bug::Bug,
+    protocol::message::ProtocolLevel,
+    records::{
+        key::{self, Database},
+        slot::Slot,
+    },
+};
 use clockwise_wire::{error::WireError, resp::Args};
 use core::mem::take;
 

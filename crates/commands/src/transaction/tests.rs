@@ -8,7 +8,12 @@ use crate::{
 };
 use alloc::{format, string::String, vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, records::key::{self, RenameKey}, protocol::request::{Outcome, Rejected}, shard::Rmw};
+use clockwise_core::{
+    bug::Bug,
+    protocol::request::{Outcome, Rejected},
+    records::key::{self, RenameKey},
+    shard::Rmw,
+};
 
 const NO_QUORUM: Outcome = Outcome::Rejected(Rejected::NoQuorum { required: 2, alive: 1 });
 const OVERLOADED: Outcome = Outcome::Rejected(Rejected::Overloaded);

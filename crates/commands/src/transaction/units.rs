@@ -13,7 +13,10 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::{protocol::message::ProtocolLevel, records::{key, slot::Slot}};
+use clockwise_core::{
+    protocol::message::ProtocolLevel,
+    records::{key, slot::Slot},
+};
 use clockwise_wire::resp::Args;
 use smallvec::smallvec;
 

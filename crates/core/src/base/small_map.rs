@@ -103,6 +103,12 @@ impl<K: Ord, V> SmallMap<K, V> {
 
 #[expect(missing_docs, reason = "the methods are those of BTreeMap")]
 impl<'a, K: Ord, V> SmallEntry<'a, K, V> {
+    pub fn and_modify(self, modify: impl FnOnce(&mut V)) {
+        if let Some(value) = self.map.get_mut(&self.key) {
+            modify(value);
+        }
+    }
+
     pub fn or_insert_with(self, make: impl FnOnce() -> V) -> &'a mut V {
         let at = self.map.search(&self.key).unwrap_or_else(|at| {
             self.map.0.insert(at, (self.key, make()));

@@ -2,7 +2,10 @@
 //! [`version`](crate::records::version), which have no injected bugs themselves.
 
 use super::Bug;
-use crate::{base::ids::Dot, records::version::{DotSet, Record, Token, Write}};
+use crate::{
+    base::ids::Dot,
+    records::version::{DotSet, Record, Token, Write},
+};
 use alloc::borrow::Cow;
 
 impl Bug {

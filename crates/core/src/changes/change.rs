@@ -7,7 +7,16 @@
 
 pub use crate::records::version::Entry;
 
-use crate::{changes::events::{EventFlags, Messages}, protocol::message::ProtocolLevel, time::hlc::Hlc, records::{key::Namespace, tree::is_collectable, version::{Record, Revision}}};
+use crate::{
+    changes::events::{EventFlags, Messages},
+    protocol::message::ProtocolLevel,
+    records::{
+        key::Namespace,
+        tree::is_collectable,
+        version::{Record, Revision},
+    },
+    time::hlc::Hlc,
+};
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 

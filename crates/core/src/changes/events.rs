@@ -1,6 +1,12 @@
 //! Keyspace notifications and the invalidations of client tracking. Both are published messages of a namespace (rules R102 and R103).
 
-use crate::{Knob, records::key::{Database, Namespace, StoredKey}, knob, limits::CHANGE_BYTES, base::varint::{Reader, put_bytes, put_u64}};
+use crate::{
+    Knob,
+    base::varint::{Reader, put_bytes, put_u64},
+    knob,
+    limits::CHANGE_BYTES,
+    records::key::{Database, Namespace, StoredKey},
+};
 use alloc::{format, string::String, vec::Vec};
 use bytes::Bytes;
 

@@ -3,7 +3,18 @@
 //! Every batch of a namespace has the marker among its keys. So Paxos orders all these batches, and their dots tell which values are older
 //! than a flush.
 
-use crate::{changes::change::Entry, records::{counts::{DatabaseUsage, HiddenCounts}, key::{Database, Databases, Namespace, StoredKey}, version::Record}, base::{ids::{Actor, Dot, Epoch}, varint::{Malformed, Reader, put_u64}}};
+use crate::{
+    base::{
+        ids::{Actor, Dot, Epoch},
+        varint::{Malformed, Reader, put_u64},
+    },
+    changes::change::Entry,
+    records::{
+        counts::{DatabaseUsage, HiddenCounts},
+        key::{Database, Databases, Namespace, StoredKey},
+        version::Record,
+    },
+};
 use alloc::{collections::BTreeMap, vec, vec::Vec};
 use bytes::Bytes;
 
@@ -171,7 +182,10 @@ pub(crate) fn latest_origin(record: &Record) -> Option<Dot> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::{key, version::{Kind, Value, Version}};
+    use crate::records::{
+        key,
+        version::{Kind, Value, Version},
+    };
 
     fn dot(counter: u64) -> Dot {
         Dot { actor: Actor::decider(Epoch(3)), counter }

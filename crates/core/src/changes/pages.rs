@@ -4,7 +4,15 @@
 //! generation and number. Page 0 is the *header*: its value is the stored key of the root. So a root can move within its slot, and a
 //! page is garbage unless its header leads to a root of its generation.
 
-use crate::{changes::change::Entry, records::{key, slot::Slot, version::Record}, limits::PAGE_SWEEP_PAGES, base::{sip::Sip, varint::{front_u64, put_u64}}};
+use crate::{
+    base::{
+        sip::Sip,
+        varint::{front_u64, put_u64},
+    },
+    changes::change::Entry,
+    limits::PAGE_SWEEP_PAGES,
+    records::{key, slot::Slot, version::Record},
+};
 use alloc::vec::Vec;
 use bytes::Bytes;
 

@@ -1,6 +1,13 @@
 //! The record of a `RENAME` under way (`docs/internals/formats/rename.md`), and the keys that follow from it.
 
-use crate::{changes::change::Entry, records::{key::{self, RenameKey}, slot::Slot}, base::varint::{Reader, put_bytes}};
+use crate::{
+    base::varint::{Reader, put_bytes},
+    changes::change::Entry,
+    records::{
+        key::{self, RenameKey},
+        slot::Slot,
+    },
+};
 use alloc::{format, vec};
 use bytes::Bytes;
 

@@ -1,6 +1,8 @@
 //! Settings of a shard, fixed when it starts.
 
-use crate::{bug::Bug, changes::change::Apply, time::hlc::Hlc, base::ids::MemberNumber, limits, records::slot::Slot};
+use crate::{
+    base::ids::MemberNumber, bug::Bug, changes::change::Apply, limits, records::slot::Slot, time::hlc::Hlc,
+};
 
 /// When a write counts as acknowledged by a replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -3,7 +3,11 @@
 //! Each shard tells its peers which members it does not reach. If one server reaches a member and another does not, the link between
 //! those two is broken. All servers come to the same ends of broken links, so they agree on a proposer that is none of them.
 
-use crate::{base::{small_map::SmallMap, ids::MemberNumber}, limits::{SILENT_MS, SLOW_MEMORY_MS}, protocol::message::Reach};
+use crate::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    limits::{SILENT_MS, SLOW_MEMORY_MS},
+    protocol::message::Reach,
+};
 use alloc::{collections::BTreeMap, vec::Vec};
 
 /// What this shard and its peers say of their links.

@@ -4,7 +4,16 @@
 //! which is on disk before the first write is created (rule R18). The same record reserves time for the clock: after a
 //! restart all new timestamps are above the reservation.
 
-use crate::{bug::Bug, time::hlc::{Hlc, Now}, base::{ids::{Actor, Epoch, MemberNumber, NodeId}, varint::{Malformed, Reader, put_u64}}, limits::{HLC_MARGIN_MS, HLC_RESERVE_MS}, membership::witness::lone_incarnation};
+use crate::{
+    base::{
+        ids::{Actor, Epoch, MemberNumber, NodeId},
+        varint::{Malformed, Reader, put_u64},
+    },
+    bug::Bug,
+    limits::{HLC_MARGIN_MS, HLC_RESERVE_MS},
+    membership::witness::lone_incarnation,
+    time::hlc::{Hlc, Now},
+};
 use alloc::vec::Vec;
 use bytes::Bytes;
 

@@ -1,6 +1,9 @@
 //! The incarnation under which this server creates writes, and the newest known incarnation of every other server.
 
-use crate::base::{small_map::SmallMap, ids::{Actor, MemberNumber}};
+use crate::base::{
+    ids::{Actor, MemberNumber},
+    small_map::SmallMap,
+};
 
 /// The known incarnations of all servers.
 #[derive(Debug)]

@@ -18,11 +18,20 @@
 //! If all peers are late, none is slow, because this server is more likely the cause. During a large change, a peer is unresponsive or
 //! deaf only after [`LONG_STEP_MS`].
 
-use crate::{base::{small_map::SmallMap, ids::MemberNumber}, membership::{connectivity::Connectivity, gossip::Verdict, straggler::Stragglers}, time::hlc::{Hlc, Now}, limits::{CLOCK_SKEW_MS, EARLY_PING_MS, HLC_RESERVE_MS, LATENESS_MEMORY_MS, LONG_STEP_MS, ORDERED_BROKEN_LINK_MS, PING_MS, SILENT_MS, SLOW_MEMORY_MS, SLOW_MS, STALLED_MS, UNRESPONSIVE_MS}, protocol::{message::{Body, StragglerMessage}, outbox::Event}};
-use alloc::{
-    collections::{ BTreeSet},
-    vec::Vec,
+use crate::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    limits::{
+        CLOCK_SKEW_MS, EARLY_PING_MS, HLC_RESERVE_MS, LATENESS_MEMORY_MS, LONG_STEP_MS,
+        ORDERED_BROKEN_LINK_MS, PING_MS, SILENT_MS, SLOW_MEMORY_MS, SLOW_MS, STALLED_MS, UNRESPONSIVE_MS,
+    },
+    membership::{connectivity::Connectivity, gossip::Verdict, straggler::Stragglers},
+    protocol::{
+        message::{Body, StragglerMessage},
+        outbox::Event,
+    },
+    time::hlc::{Hlc, Now},
 };
+use alloc::{collections::BTreeSet, vec::Vec};
 
 #[derive(Debug, Default)]
 struct Peer {

@@ -6,8 +6,15 @@
 //! A shard measures its [`Waits`] in windows of [`WINDOW_MS`]. It asks its peers for theirs only after a window with a wait of
 //! [`MARGIN_MS`] or more. The window is *bad* if a wait was at least [`FACTOR`] times the peers' median plus that margin.
 
-use crate::{base::{small_map::SmallMap, ids::MemberNumber}, protocol::{message::Waits, outbox::{Event, Resource}, task::Members}};
-use alloc::{ vec::Vec};
+use crate::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    protocol::{
+        message::Waits,
+        outbox::{Event, Resource},
+        task::Members,
+    },
+};
+use alloc::vec::Vec;
 
 const WINDOW_MS: u64 = 250;
 /// The usual time between two ticks of a shard that is not idle.

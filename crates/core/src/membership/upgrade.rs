@@ -5,7 +5,12 @@
 //! announce the level. The format is raised when no member runs that program any more: until then each server can be set back.
 //! So the format also proves a level of the members that gossip has not heard since the start (rule R79).
 
-use crate::{bug::Bug, protocol::message::{ClusterProtocol, ProtocolLevel}, membership::{gossip::Gossip, layout_log::LayoutRecord}, placement::layout::Placement};
+use crate::{
+    bug::Bug,
+    membership::{gossip::Gossip, layout_log::LayoutRecord},
+    placement::layout::Placement,
+    protocol::message::{ClusterProtocol, ProtocolLevel},
+};
 
 /// The version of a data folder or a backup.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

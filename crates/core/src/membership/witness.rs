@@ -12,11 +12,15 @@
 //! "Met" means: connected over a link on which the other side has proven its identity. See "Witnesses" in
 //! `docs/internals/clocks.md`.
 
-use crate::{base::{small_map::SmallMap, ids::MemberNumber, varint::{Malformed, Reader, put_u64}}, limits::MEMBERS};
-use alloc::{
-    collections::{ BTreeSet},
-    vec::Vec,
+use crate::{
+    base::{
+        ids::MemberNumber,
+        small_map::SmallMap,
+        varint::{Malformed, Reader, put_u64},
+    },
+    limits::MEMBERS,
 };
+use alloc::{collections::BTreeSet, vec::Vec};
 use bytes::Bytes;
 
 /// First byte of the stored form.
@@ -106,7 +110,7 @@ impl Witness {
         for _ in 0..count {
             let member = MemberNumber(reader.u32()?);
             let process = Process { starts: reader.u32()?, run: u64::from_le_bytes(reader.array()?) };
-            if latest.last_key_value().is_some_and(|(last, _)| *last >= member) {
+            if latest.keys().next_back().is_some_and(|last| *last >= member) {
                 return Err(Malformed);
             }
             latest.insert(member, process);

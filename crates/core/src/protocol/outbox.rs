@@ -1,7 +1,15 @@
 //! The effects of a shard, as values. The program that runs the shard empties the outbox after each batch of inputs, so
 //! that it can send messages and replies in batches.
 
-use crate::{protocol::{message::{GossipMessage, LayoutMessage, Message}, request::{FastOutcome, Outcome, Ticket}}, time::{hlc::Hlc, timekeeper::Pong}, base::ids::{Epoch, MemberNumber}, records::slot::Slot};
+use crate::{
+    base::ids::{Epoch, MemberNumber},
+    protocol::{
+        message::{GossipMessage, LayoutMessage, Message},
+        request::{FastOutcome, Outcome, Ticket},
+    },
+    records::slot::Slot,
+    time::{hlc::Hlc, timekeeper::Pong},
+};
 use alloc::vec::Vec;
 use bytes::Bytes;
 use smallvec::SmallVec;

@@ -1,6 +1,17 @@
 //! Requests of clients to a shard, and the replies.
 
-use crate::{records::{counts::{DatabaseCounts, KeyTally}, key::{Database, Databases}, point::Point, slot::Slot, storage::Probe, version::{Entry, Record, RetryToken, Token, ValueView, Write}}, time::hlc::Hlc, base::ids::{Epoch, MemberNumber}};
+use crate::{
+    base::ids::{Epoch, MemberNumber},
+    records::{
+        counts::{DatabaseCounts, KeyTally},
+        key::{Database, Databases},
+        point::Point,
+        slot::Slot,
+        storage::Probe,
+        version::{Entry, Record, RetryToken, Token, ValueView, Write},
+    },
+    time::hlc::Hlc,
+};
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::{Buf, Bytes};
 use core::ops::Range;

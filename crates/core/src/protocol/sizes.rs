@@ -2,7 +2,10 @@
 //!
 //! Code that creates a value, a change or a batch checks these limits. Code that decodes one accepts the largest.
 
-use crate::{limits::{BATCH_BYTES, BATCH_KEYS, CHANGE_BYTES, RECORD_BYTES, STRING_BYTES, VALUE_BYTES}, protocol::message::ProtocolLevel};
+use crate::{
+    limits::{BATCH_BYTES, BATCH_KEYS, CHANGE_BYTES, RECORD_BYTES, STRING_BYTES, VALUE_BYTES},
+    protocol::message::ProtocolLevel,
+};
 
 /// The limits of one protocol level.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,7 +1,21 @@
 //! What the state machines of a shard ask of each other. These are plain values that the shard delivers in the order in
 //! which they arose, so that no state machine has to call one that is above it.
 
-use crate::{time::hlc::Hlc, base::ids::{Dot, Lsn, MemberNumber}, protocol::{message::{BatchAnswer, Body, Delivered, KeyList, OpId, RepairVerdict, StampedRecord, Vote, Watermarks}, request::{Request, Ticket}}, records::{point::Point, slot::Slot, version::{Record, SlotMeta, Write}}};
+use crate::{
+    base::ids::{Dot, Lsn, MemberNumber},
+    protocol::{
+        message::{
+            BatchAnswer, Body, Delivered, KeyList, OpId, RepairVerdict, StampedRecord, Vote, Watermarks,
+        },
+        request::{Request, Ticket},
+    },
+    records::{
+        point::Point,
+        slot::Slot,
+        version::{Record, SlotMeta, Write},
+    },
+    time::hlc::Hlc,
+};
 use alloc::{boxed::Box, collections::VecDeque, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use smallvec::SmallVec;

@@ -3,7 +3,14 @@
 //! A slot counts all its live keys. Beside that it counts its [hidden keys](crate::records::key), by database. The rest is database 0. So a
 //! cluster that uses only database 0 stores nothing here. The databases of a namespace also count their bytes.
 
-use crate::{time::hlc::Hlc, records::{key::{Database, Databases, Namespace, StoredKey, is_hidden}, tree::{Sum, lasting_change}}, base::varint::{Malformed, Reader, put_i64, put_u64}};
+use crate::{
+    base::varint::{Malformed, Reader, put_i64, put_u64},
+    records::{
+        key::{Database, Databases, Namespace, StoredKey, is_hidden},
+        tree::{Sum, lasting_change},
+    },
+    time::hlc::Hlc,
+};
 use alloc::vec::Vec;
 use core::ops::{AddAssign, Index};
 

@@ -3,7 +3,11 @@
 //! Changes of values and pages are few and keep the order of the rest. So the encoder compares in place, and searches only after a
 //! difference. It builds no index of the base, which would take longer than to send or log the whole target.
 
-use crate::{Knob, knob, base::varint::{Malformed, Reader, put_bytes, put_i64, put_u64}};
+use crate::{
+    Knob,
+    base::varint::{Malformed, Reader, put_bytes, put_i64, put_u64},
+    knob,
+};
 use alloc::vec::Vec;
 use bytes::Bytes;
 use memchr::memmem;

@@ -6,7 +6,10 @@
 //!
 //! The keys of a [`Namespace`] are hidden keys of another kind, whose prefix names their slot.
 
-use crate::{limits::SLOTS, base::varint::{Malformed, Reader}};
+use crate::{
+    base::varint::{Malformed, Reader},
+    limits::SLOTS,
+};
 use alloc::vec::Vec;
 use bytes::Bytes;
 use core::{fmt, num::NonZeroU32};

@@ -1,6 +1,9 @@
 //! Slots, and how keys map to them: exactly as in Redis Cluster, so that its clients route correctly.
 
-use crate::{records::key, limits::{CELLS, SLOTS, STORED_SLOTS}};
+use crate::{
+    limits::{CELLS, SLOTS, STORED_SLOTS},
+    records::key,
+};
 
 /// One of the [`SLOTS`] partitions of the keys: the unit of ownership and repair.
 ///

@@ -5,7 +5,17 @@
 //! disk and delivers the result later. A change returns its log position, and [`Storage::durable`] tells up to which position changes are
 //! durable.
 
-use crate::{records::{counts::HiddenCounts, key::{Database, Databases, StoredKey}, list_end::ListEnd, slot::Slot, tree::{HashSpan, RangeSums, Sum, point_hash}, version::DigestKey}, base::ids::Lsn};
+use crate::{
+    base::ids::Lsn,
+    records::{
+        counts::HiddenCounts,
+        key::{Database, Databases, StoredKey},
+        list_end::ListEnd,
+        slot::Slot,
+        tree::{HashSpan, RangeSums, Sum, point_hash},
+        version::DigestKey,
+    },
+};
 use alloc::{borrow::Cow, boxed::Box, vec::Vec};
 use bytes::Bytes;
 
@@ -415,7 +425,8 @@ pub trait Storage {
     /// should answer without building a list.
     fn leaves_total(&self, slot: Slot) -> Option<u128> {
         let sums = self.sums(slot)?;
-        crate::records::tree::only_leaves(&sums).then(|| crate::records::tree::total(&sums, crate::time::hlc::Hlc::ZERO))
+        crate::records::tree::only_leaves(&sums)
+            .then(|| crate::records::tree::total(&sums, crate::time::hlc::Hlc::ZERO))
     }
 
     /// The first slot of the same cell, from this one on, whose sums are not known or include a bucket. An engine may return other slots as

@@ -7,7 +7,21 @@
 //!
 //! The roots of 128 slots are compared with one request. Only slots that differ are fetched.
 
-use crate::{bug::Bug, repair::gc::GarbageCollector, base::ids::{Lsn, MemberNumber}, membership::layout_log::Stage, limits::{CATCH_UP_CHECK_MS, CATCH_UP_FETCHES, CATCH_UP_REST_MS, CATCH_UP_TIMEOUT_MS, CELLS, EXCHANGE_GROUP}, protocol::{message::{Body, Exchange}, task::{FetchOutcome, Members}}, local::replica::Context, records::slot::Slot};
+use crate::{
+    base::ids::{Lsn, MemberNumber},
+    bug::Bug,
+    limits::{
+        CATCH_UP_CHECK_MS, CATCH_UP_FETCHES, CATCH_UP_REST_MS, CATCH_UP_TIMEOUT_MS, CELLS, EXCHANGE_GROUP,
+    },
+    local::replica::Context,
+    membership::layout_log::Stage,
+    protocol::{
+        message::{Body, Exchange},
+        task::{FetchOutcome, Members},
+    },
+    records::slot::Slot,
+    repair::gc::GarbageCollector,
+};
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,

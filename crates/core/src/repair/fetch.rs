@@ -10,7 +10,21 @@
 
 mod descent;
 
-use crate::{bug::Bug, protocol::{message::{ProtocolLevel, Exchange, ListEnd, RepairVerdict, Stamp, StampedRecord, Watermarks}, task::{ExchangeTask, FetchTask, GcTask, Task}}, time::hlc::Hlc, limits::EXCHANGE_RECORDS, local::replica::{Context, Current}, records::{slot::Slot, storage::{LoadError, SpaceUse}, tree::{self, Sum, UnreadSpans}}};
+use crate::{
+    bug::Bug,
+    limits::EXCHANGE_RECORDS,
+    local::replica::{Context, Current},
+    protocol::{
+        message::{Exchange, ListEnd, ProtocolLevel, RepairVerdict, Stamp, StampedRecord, Watermarks},
+        task::{ExchangeTask, FetchTask, GcTask, Task},
+    },
+    records::{
+        slot::Slot,
+        storage::{LoadError, SpaceUse},
+        tree::{self, Sum, UnreadSpans},
+    },
+    time::hlc::Hlc,
+};
 use alloc::{
     boxed::Box,
     collections::{BTreeSet, VecDeque},

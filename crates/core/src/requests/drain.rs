@@ -5,11 +5,18 @@
 //!
 //! This module does not limit how long that takes: the program does.
 
-use crate::{base::{small_map::SmallMap, ids::MemberNumber}, requests::coordinator::Coordinator, protocol::{message::{ProtocolLevel, Body, OpId}, task::Members}, limits::CELLS, local::replica::Context, records::slot::Slot};
-use alloc::{
-    collections::{ BTreeSet},
-    vec::Vec,
+use crate::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    limits::CELLS,
+    local::replica::Context,
+    protocol::{
+        message::{Body, OpId, ProtocolLevel},
+        task::Members,
+    },
+    records::slot::Slot,
+    requests::coordinator::Coordinator,
 };
+use alloc::{collections::BTreeSet, vec::Vec};
 
 #[derive(Debug)]
 struct StoppingPeer {

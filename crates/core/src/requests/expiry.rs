@@ -3,7 +3,23 @@
 //!
 //! The further requests carry the ticket of the client's request, so they are forwarded like any other.
 
-use crate::{Knob, bug::Bug, local::{config::Rmw, replica::Context}, protocol::{message::ProtocolLevel, request::{Level, Need, Op, Outcome, Rejected, Request, Ticket}}, time::hlc::Now, records::{key::StoredKey, slot::Slot, version::{Kind, Record}}, knob, limits::EXPIRY_WINDOW_MS};
+use crate::{
+    Knob,
+    bug::Bug,
+    knob,
+    limits::EXPIRY_WINDOW_MS,
+    local::{config::Rmw, replica::Context},
+    protocol::{
+        message::ProtocolLevel,
+        request::{Level, Need, Op, Outcome, Rejected, Request, Ticket},
+    },
+    records::{
+        key::StoredKey,
+        slot::Slot,
+        version::{Kind, Record},
+    },
+    time::hlc::Now,
+};
 use alloc::{boxed::Box, collections::BTreeMap, vec, vec::Vec};
 use bytes::Bytes;
 

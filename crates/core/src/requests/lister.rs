@@ -9,7 +9,31 @@
 //!
 //! The lister does not decide whether a key exists. The coordinator does, by comparing the lists of several owners.
 
-use crate::{Knob, bug::Bug, records::{counts::KeyTally, key::{self, Databases, Namespace, StoredKey}, point::Point, slot::Slot, storage::{JobId, KeyScope, Page, PageEnd, PageLimit}, tree::{self, HashSpan}, version::Record}, knob, limits::{CELLS, EARLY_OWNERS, LIST_BYTES, LIST_KEYS, LIST_PAGES, LIST_SLOTS, LISTS_SERVED, LISTS_WAITING, SCRUB_BYTES, SCRUB_RECORDS}, protocol::{message::{Body, KeyCursor, KeyList, ListEnd}, request::{ListKind, ListScope}, task::{KeyListRequest, Requester, Step}}, changes::pages::PageId, local::replica::{Context, IndexState, KeySummary, KnownFlushes, NameIndexes}};
+use crate::{
+    Knob,
+    bug::Bug,
+    changes::pages::PageId,
+    knob,
+    limits::{
+        CELLS, EARLY_OWNERS, LIST_BYTES, LIST_KEYS, LIST_PAGES, LIST_SLOTS, LISTS_SERVED, LISTS_WAITING,
+        SCRUB_BYTES, SCRUB_RECORDS,
+    },
+    local::replica::{Context, IndexState, KeySummary, KnownFlushes, NameIndexes},
+    protocol::{
+        message::{Body, KeyCursor, KeyList, ListEnd},
+        request::{ListKind, ListScope},
+        task::{KeyListRequest, Requester, Step},
+    },
+    records::{
+        counts::KeyTally,
+        key::{self, Databases, Namespace, StoredKey},
+        point::Point,
+        slot::Slot,
+        storage::{JobId, KeyScope, Page, PageEnd, PageLimit},
+        tree::{self, HashSpan},
+        version::Record,
+    },
+};
 use alloc::{
     boxed::Box,
     collections::{BTreeMap, VecDeque},

@@ -3,8 +3,12 @@
 //! A proposer applies its changes again if all owners have refused them (rule R39). So an owner must vote once: it must neither accept a
 //! duplicate after a refusal, nor refuse a duplicate after an acceptance.
 
-use crate::{base::{small_map::SmallMap, ids::MemberNumber}, protocol::message::OpId, records::slot::Slot};
-use alloc::collections::{ VecDeque};
+use crate::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    protocol::message::OpId,
+    records::slot::Slot,
+};
+use alloc::collections::VecDeque;
 
 /// How many proposals of each peer are remembered.
 const WINDOW: usize = 128;

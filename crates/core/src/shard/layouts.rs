@@ -2,7 +2,17 @@
 //! the older layout fetches the newer one (rule R10).
 
 use super::Machines;
-use crate::{base::ids::{Epoch, MemberNumber}, membership::layout_log::{LayoutRecord, Stage}, limits::LAYOUT_AGAIN_MS, protocol::{message::{Body, OpId}, outbox::Action}, local::replica::{Context, batch}, records::slot::Slot};
+use crate::{
+    base::ids::{Epoch, MemberNumber},
+    limits::LAYOUT_AGAIN_MS,
+    local::replica::{Context, batch},
+    membership::layout_log::{LayoutRecord, Stage},
+    protocol::{
+        message::{Body, OpId},
+        outbox::Action,
+    },
+    records::slot::Slot,
+};
 
 /// When this shard last reported that a peer has a newer layout.
 #[derive(Debug, Default)]

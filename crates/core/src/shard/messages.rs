@@ -5,7 +5,34 @@ use super::{
     message_kinds::{EpochBoundRequest, epoch_bound_request, is_epoch_bound_answer, is_for_client},
     stragglers,
 };
-use crate::{bug::Bug, requests::coordinator::{Again, Origin, OwnerAnswer, ShortAnswer, count_live}, records::{counts::DatabaseCounts, key::Database, point::Point, slot::Slot, storage::{LoadError, Refusal, SpaceUse, Storage}, version::{Record, Write}}, time::{hlc::{Hlc, Now}, timekeeper::Pong}, base::ids::{Actor, Dot, MemberNumber}, protocol::{message::{ASKS_SHORT_ANSWER, BatchAnswer, Body, BodyRef, Exchange, Message, MessageRef, OpId, OpRef, ReadVerdict, Vote, Watermarks, WriteVerdict}, outbox::{Action, Outbox}, request::{Outcome, Rejected, Request}, task::{Attached, HintTask, KeyListRequest, Proposal, Requester, Task}}, repair::rebuild::PageRequest, local::replica::{Context, batch, decision, quota::Quotas, uses}};
+use crate::{
+    base::ids::{Actor, Dot, MemberNumber},
+    bug::Bug,
+    local::replica::{Context, batch, decision, quota::Quotas, uses},
+    protocol::{
+        message::{
+            ASKS_SHORT_ANSWER, BatchAnswer, Body, BodyRef, Exchange, Message, MessageRef, OpId, OpRef,
+            ReadVerdict, Vote, Watermarks, WriteVerdict,
+        },
+        outbox::{Action, Outbox},
+        request::{Outcome, Rejected, Request},
+        task::{Attached, HintTask, KeyListRequest, Proposal, Requester, Task},
+    },
+    records::{
+        counts::DatabaseCounts,
+        key::Database,
+        point::Point,
+        slot::Slot,
+        storage::{LoadError, Refusal, SpaceUse, Storage},
+        version::{Record, Write},
+    },
+    repair::rebuild::PageRequest,
+    requests::coordinator::{Again, Origin, OwnerAnswer, ShortAnswer, count_live},
+    time::{
+        hlc::{Hlc, Now},
+        timekeeper::Pong,
+    },
+};
 use alloc::{boxed::Box, sync::Arc};
 use bytes::Bytes;
 

@@ -30,11 +30,43 @@ mod stats;
 mod stragglers;
 
 pub use crate::local::config::{Capacity, Durability, Rmw, ShardConfig};
-pub use crate::requests::coordinator::AttachedStats;
 pub use crate::local::replica::{SlowCounts, SlowPathStats, SlowReason, uses::CellUses};
+pub use crate::requests::coordinator::AttachedStats;
 pub use stats::ShardStats;
 
-use crate::{repair::{anti_entropy::AntiEntropy, catch_up::CatchUp, gc::GarbageCollector, rebuild::Rebuilds}, bug::Bug, requests::{coordinator::{ActiveExpiry, Coordinator, FlushReclaimer, IntentFinder, PageSweep}, drain::Drain, lister::Lister}, protocol::{message::{ClusterProtocol, ProtocolLevel, Body, LayoutMessage, Message}, outbox::{Action, Event, Outbox}}, membership::{gossip::{Gossip, GossipOut, Verdict}, layout_log::LayoutRecord, straggler::StragglerDetector}, local::{hints::Hints, replica::{Context, Load, ShardEnv}}, time::{hlc::{Hlc, Now}, timekeeper::{Judgement, Standing}}, base::ids::{Epoch, MemberNumber}, placement::layout::{Layout, RoutingMap}, limits::{CELLS, SERVING_MS}, records::{slot::Slot, storage::{Loaded, Storage}}};
+use crate::{
+    base::ids::{Epoch, MemberNumber},
+    bug::Bug,
+    limits::{CELLS, SERVING_MS},
+    local::{
+        hints::Hints,
+        replica::{Context, Load, ShardEnv},
+    },
+    membership::{
+        gossip::{Gossip, GossipOut, Verdict},
+        layout_log::LayoutRecord,
+        straggler::StragglerDetector,
+    },
+    placement::layout::{Layout, RoutingMap},
+    protocol::{
+        message::{Body, ClusterProtocol, LayoutMessage, Message, ProtocolLevel},
+        outbox::{Action, Event, Outbox},
+    },
+    records::{
+        slot::Slot,
+        storage::{Loaded, Storage},
+    },
+    repair::{anti_entropy::AntiEntropy, catch_up::CatchUp, gc::GarbageCollector, rebuild::Rebuilds},
+    requests::{
+        coordinator::{ActiveExpiry, Coordinator, FlushReclaimer, IntentFinder, PageSweep},
+        drain::Drain,
+        lister::Lister,
+    },
+    time::{
+        hlc::{Hlc, Now},
+        timekeeper::{Judgement, Standing},
+    },
+};
 use alloc::{sync::Arc, vec::Vec};
 use bytes::Bytes;
 use layouts::Layouts;

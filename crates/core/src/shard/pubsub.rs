@@ -1,7 +1,23 @@
 //! What the program's publish and subscribe needs of a shard.
 
 use super::Shard;
-use crate::{changes::change::Subscriptions, requests::coordinator::proposer, time::hlc::Now, base::ids::MemberNumber, records::{key::{self, Database, Namespace}, slot::Slot, storage::Storage}, protocol::{message::Body, outbox::Outbox, request::{Level, Op, Request}, task::Members}};
+use crate::{
+    base::ids::MemberNumber,
+    changes::change::Subscriptions,
+    protocol::{
+        message::Body,
+        outbox::Outbox,
+        request::{Level, Op, Request},
+        task::Members,
+    },
+    records::{
+        key::{self, Database, Namespace},
+        slot::Slot,
+        storage::Storage,
+    },
+    requests::coordinator::proposer,
+    time::hlc::Now,
+};
 use alloc::rc::Rc;
 use bytes::Bytes;
 

@@ -1,8 +1,28 @@
 //! Routes the requests of clients to the coordinator.
 
 use super::{Machines, Shard};
-use crate::{base::{small_map::SmallMap, ids::MemberNumber}, requests::{coordinator::{ClientRequest, Origin, is_ordered}, expiry::{ExpiryStep, Keyspace}}, local::{eviction::{Quota, UseTracking}, replica::{Context, uses::{self, CellUses}}}, time::hlc::Now, records::{key::Namespace, slot::Slot, storage::Storage}, protocol::{outbox::Outbox, request::{Detail, Level, ListRequest, Op, ReadAnswer, Request, Ticket}, sizes::Sizes}};
-use alloc::{ vec::Vec};
+use crate::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    local::{
+        eviction::{Quota, UseTracking},
+        replica::{
+            Context,
+            uses::{self, CellUses},
+        },
+    },
+    protocol::{
+        outbox::Outbox,
+        request::{Detail, Level, ListRequest, Op, ReadAnswer, Request, Ticket},
+        sizes::Sizes,
+    },
+    records::{key::Namespace, slot::Slot, storage::Storage},
+    requests::{
+        coordinator::{ClientRequest, Origin, is_ordered},
+        expiry::{ExpiryStep, Keyspace},
+    },
+    time::hlc::Now,
+};
+use alloc::vec::Vec;
 use bytes::Bytes;
 
 impl Machines {

@@ -2,7 +2,23 @@
 //! answers that waited until the log was on disk.
 
 use super::Machines;
-use crate::{local::{hints::StoredHints, replica::{Context, Current, LookupResult, NotedIntents, batch, decision, refusal}}, base::ids::Lsn, protocol::{message::{BatchAnswer, Body, Delivered, ReadVerdict, RepairVerdict, Vote, WriteVerdict}, outbox::Event, request::Rejected, task::{HintTask, Requester, Step, Task, Waiter}}, records::{slot::Slot, storage::{LoadError, Page, Probe}}};
+use crate::{
+    base::ids::Lsn,
+    local::{
+        hints::StoredHints,
+        replica::{Context, Current, LookupResult, NotedIntents, batch, decision, refusal},
+    },
+    protocol::{
+        message::{BatchAnswer, Body, Delivered, ReadVerdict, RepairVerdict, Vote, WriteVerdict},
+        outbox::Event,
+        request::Rejected,
+        task::{HintTask, Requester, Step, Task, Waiter},
+    },
+    records::{
+        slot::Slot,
+        storage::{LoadError, Page, Probe},
+    },
+};
 use bytes::Bytes;
 
 impl Machines {

@@ -1,7 +1,14 @@
 //! Routes questions about snapshots, and sends the answers that their pause has held back.
 
 use super::{Machines, Shard};
-use crate::{time::hlc::Now, base::ids::{Epoch, MemberNumber}, protocol::{outbox::Outbox, request::Ticket}, local::replica::Context, records::{slot::Slot, storage::Storage}, requests::snapshot::{SnapshotQuery, SnapshotService}};
+use crate::{
+    base::ids::{Epoch, MemberNumber},
+    local::replica::Context,
+    protocol::{outbox::Outbox, request::Ticket},
+    records::{slot::Slot, storage::Storage},
+    requests::snapshot::{SnapshotQuery, SnapshotService},
+    time::hlc::Now,
+};
 use bytes::Bytes;
 
 impl Shard {

@@ -1,7 +1,16 @@
 //! Numbers about a shard, for metrics.
 
 use super::{Machines, Shard};
-use crate::{base::{small_map::SmallMap, ids::MemberNumber}, repair::{anti_entropy::AntiEntropyStats, gc::GcStats, rebuild::RebuildStats}, requests::coordinator::AttachedStats, local::{hints::{HintStats, HintsFor}, replica::SlowPathStats}, records::slot::Slot};
+use crate::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    local::{
+        hints::{HintStats, HintsFor},
+        replica::SlowPathStats,
+    },
+    records::slot::Slot,
+    repair::{anti_entropy::AntiEntropyStats, gc::GcStats, rebuild::RebuildStats},
+    requests::coordinator::AttachedStats,
+};
 
 /// Numbers about a shard, for metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

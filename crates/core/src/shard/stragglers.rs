@@ -2,7 +2,18 @@
 //! are no sign of a failure.
 
 use super::Shard;
-use crate::{protocol::{message::{ProtocolLevel, Body, StragglerMessage}, outbox::Outbox}, time::hlc::Now, base::ids::MemberNumber, limits::LOG_STALL_MS, local::replica::Context, records::{slot::Slot, storage::Storage}, membership::straggler::StragglerDetector};
+use crate::{
+    base::ids::MemberNumber,
+    limits::LOG_STALL_MS,
+    local::replica::Context,
+    membership::straggler::StragglerDetector,
+    protocol::{
+        message::{Body, ProtocolLevel, StragglerMessage},
+        outbox::Outbox,
+    },
+    records::{slot::Slot, storage::Storage},
+    time::hlc::Now,
+};
 use alloc::vec::Vec;
 
 impl Shard {

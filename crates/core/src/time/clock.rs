@@ -1,7 +1,10 @@
 //! The hybrid logical clock of one shard. It never goes back, never passes its reservation on disk, and ignores
 //! timestamps of other servers that are too far ahead.
 
-use crate::{time::hlc::{Hlc, Now}, limits::{CLOCK_SKEW_MS, HLC_MARGIN_MS, HLC_RESERVE_MS}};
+use crate::{
+    limits::{CLOCK_SKEW_MS, HLC_MARGIN_MS, HLC_RESERVE_MS},
+    time::hlc::{Hlc, Now},
+};
 
 #[derive(Debug)]
 pub(crate) struct Clock {

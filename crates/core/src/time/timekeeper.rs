@@ -14,8 +14,15 @@
 //!
 //! See `docs/internals/clocks.md`.
 
-use crate::{base::{small_map::SmallMap, ids::MemberNumber}, time::hlc::Now, limits::{CLOCK_JUDGE_MS, CLOCK_LEAP_REST_MS, CLOCK_MEMORY_MS, CLOCK_PATIENCE_MS, CLOCK_SETTLE_MS, CLOCK_SKEW_MS, CLOCK_TRIP_MS}};
-use alloc::{ vec::Vec};
+use crate::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    limits::{
+        CLOCK_JUDGE_MS, CLOCK_LEAP_REST_MS, CLOCK_MEMORY_MS, CLOCK_PATIENCE_MS, CLOCK_SETTLE_MS,
+        CLOCK_SKEW_MS, CLOCK_TRIP_MS,
+    },
+    time::hlc::Now,
+};
+use alloc::vec::Vec;
 
 /// Two clocks agree if these margins around them touch.
 const MARGIN_MS: i64 = CLOCK_SKEW_MS as i64 / 2;

@@ -4,7 +4,19 @@
 //! engine returns what it holds when the job ends. A record in the memtable hides the one in the tables.
 
 use bytes::Bytes;
-use clockwise_core::{records::{counts::HiddenCounts, slot::Slot, storage::{Found, HashSelection, JobId, LoadError, Loaded, LoadedRecord, Lookup, Mutation, Page, PageEnd, PageLimit, PinnedCell, PinnedWork, Pinning, Probe, Refusal, SpaceUse, Storage}, tree::{RangeSums, Sum, Sums}}, base::ids::Lsn, limits::RECORD_BYTES};
+use clockwise_core::{
+    base::ids::Lsn,
+    limits::RECORD_BYTES,
+    records::{
+        counts::HiddenCounts,
+        slot::Slot,
+        storage::{
+            Found, HashSelection, JobId, LoadError, Loaded, LoadedRecord, Lookup, Mutation, Page, PageEnd,
+            PageLimit, PinnedCell, PinnedWork, Pinning, Probe, Refusal, SpaceUse, Storage,
+        },
+        tree::{RangeSums, Sum, Sums},
+    },
+};
 use std::{
     borrow::Cow,
     collections::{BTreeMap, BTreeSet, VecDeque},

@@ -13,7 +13,31 @@ mod several;
 pub use memory::Memory;
 
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, changes::{change::{Changed, Conditions, Effect, Entry, Target}, flush::DatabaseSet}, protocol::{message::{ClusterProtocol, ProtocolLevel, Body, Message}, outbox::{Action, Event, Outbox}, request::{Basis, Detail, FastOutcome, Level, Need, Op, Outcome, ReadAnswer, Request, Ticket, WriteAnswer}}, local::hints::HintBudget, time::hlc::{Hlc, Now}, base::ids::{Epoch, MemberNumber, NodeId}, records::{key::{Databases, flush_marker}, slot::Slot, version::{DigestKey, Token, TokenKey}}, placement::layout::{Addresses, Layout, LayoutSpec, Member}, membership::layout_log::LayoutRecord, shard::{Capacity, Durability, LinkState, Rmw, Shard, ShardConfig}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber, NodeId},
+    bug::Bug,
+    changes::{
+        change::{Changed, Conditions, Effect, Entry, Target},
+        flush::DatabaseSet,
+    },
+    local::hints::HintBudget,
+    membership::layout_log::LayoutRecord,
+    placement::layout::{Addresses, Layout, LayoutSpec, Member},
+    protocol::{
+        message::{Body, ClusterProtocol, Message, ProtocolLevel},
+        outbox::{Action, Event, Outbox},
+        request::{
+            Basis, Detail, FastOutcome, Level, Need, Op, Outcome, ReadAnswer, Request, Ticket, WriteAnswer,
+        },
+    },
+    records::{
+        key::{Databases, flush_marker},
+        slot::Slot,
+        version::{DigestKey, Token, TokenKey},
+    },
+    shard::{Capacity, Durability, LinkState, Rmw, Shard, ShardConfig},
+    time::hlc::{Hlc, Now},
+};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
@@ -549,7 +573,9 @@ impl Cluster {
         let record = self.get(at, key, level).record;
         let version = record.plain(u64::MAX / 2)?;
         match &version.value {
-            clockwise_core::records::version::Value::Bytes(bytes) => Some(String::from_utf8_lossy(bytes).into_owned()),
+            clockwise_core::records::version::Value::Bytes(bytes) => {
+                Some(String::from_utf8_lossy(bytes).into_owned())
+            }
             clockwise_core::records::version::Value::Freed => None,
         }
     }

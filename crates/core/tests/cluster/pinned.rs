@@ -1,7 +1,10 @@
 //! The pin of a store in memory: a copy of its records.
 
 use bytes::Bytes;
-use clockwise_core::records::{slot::Slot, storage::{LoadError, PinnedCell, PinnedRecords}};
+use clockwise_core::records::{
+    slot::Slot,
+    storage::{LoadError, PinnedCell, PinnedRecords},
+};
 use std::collections::BTreeMap;
 
 pub struct CopiedRecords(pub BTreeMap<(Slot, Vec<u8>), Bytes>);

@@ -1,7 +1,17 @@
 //! Changes for tests that write the hidden keys of renames.
 
 use bytes::Bytes;
-use clockwise_core::{changes::{change::{Changed, Effect, Entry}, pages::{PageId, ROOT_BIT}, rename::RenameIntent}, records::{key::RenameKey::{Intent, Receipt, Value}, slot::Slot}};
+use clockwise_core::{
+    changes::{
+        change::{Changed, Effect, Entry},
+        pages::{PageId, ROOT_BIT},
+        rename::RenameIntent,
+    },
+    records::{
+        key::RenameKey::{Intent, Receipt, Value},
+        slot::Slot,
+    },
+};
 
 /// A step, the first id, and the id after the last one, with spaces between them.
 pub fn apply(change: &[u8], slot: Slot) -> Changed {

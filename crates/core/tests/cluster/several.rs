@@ -1,7 +1,13 @@
 //! Changes for tests that use several keys of the slot of `{k}`.
 
 use bytes::Bytes;
-use clockwise_core::{changes::{change::{Changed, Effect, Entry, Target, Unavailable}, pages::{PageId, ROOT_BIT}}, records::slot::Slot};
+use clockwise_core::{
+    changes::{
+        change::{Changed, Effect, Entry, Target, Unavailable},
+        pages::{PageId, ROOT_BIT},
+    },
+    records::slot::Slot,
+};
 
 /// A digit, then letters. `x` reads the key `{k}x`, and `X` also appends the digit to it. The answer has the old values, with commas
 /// between them. `^` makes the key of the request the root of generation 1, with a header and one page.

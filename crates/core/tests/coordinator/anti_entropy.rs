@@ -1,12 +1,30 @@
 //! Anti-entropy on a cluster without delay or loss: a server fetches what it lacks, without any read.
 
-#[path = "anti_entropy/cost.rs"]
 mod cost;
 
 use crate::cluster::kinds::is_write;
 use crate::cluster::{Cluster, level};
 use bytes::Bytes;
-use clockwise_core::{repair::anti_entropy::Exchange, bug::Bug, records::{counts::HiddenCounts, slot::Slot, storage::{Mutation, Storage}, tree, version::SlotMeta}, time::hlc::Hlc, base::ids::MemberNumber, limits::{BUSY_OPERATIONS, SCRUB_PAUSE_MS, SCRUB_RECORDS, SCRUB_WAITS}, protocol::{message::{Body, Message}, outbox::Event, request::{Basis, Op}}, shard::LinkState};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    limits::{BUSY_OPERATIONS, SCRUB_PAUSE_MS, SCRUB_RECORDS, SCRUB_WAITS},
+    protocol::{
+        message::{Body, Message},
+        outbox::Event,
+        request::{Basis, Op},
+    },
+    records::{
+        counts::HiddenCounts,
+        slot::Slot,
+        storage::{Mutation, Storage},
+        tree,
+        version::SlotMeta,
+    },
+    repair::anti_entropy::Exchange,
+    shard::LinkState,
+    time::hlc::Hlc,
+};
 
 const MAJORITY: clockwise_core::protocol::request::Level = level(2, true);
 /// Longer than it takes to compare all cells with both other servers.

@@ -4,7 +4,15 @@ use super::{
     cluster::{Cluster, Sent, level},
     paxos::{change, owners, rmw_reply, settle_without},
 };
-use clockwise_core::{bug::Bug, protocol::{message::{ProtocolLevel, Body, Vote}, request::{Basis, Level, Op, Outcome, Ticket}}, shard::LinkState, records::storage::Refusal};
+use clockwise_core::{
+    bug::Bug,
+    protocol::{
+        message::{Body, ProtocolLevel, Vote},
+        request::{Basis, Level, Op, Outcome, Ticket},
+    },
+    records::storage::Refusal,
+    shard::LinkState,
+};
 
 /// Owners of the key `k` in the order in which they propose, and two servers that own no replica.
 struct Scene {

@@ -5,7 +5,19 @@ use crate::{
     gc::{COLLECTED_MS, away, back, delete, held, set},
     layout_changes::Change,
 };
-use clockwise_core::{bug::Bug, protocol::{message::{ProtocolLevel, Body, Exchange}, outbox::Event}, limits::{EXCHANGE_KEYS, REBUILD_RECORDS, REBUILD_TIMEOUT_MS}, records::{slot::Slot, storage::{Mutation, Refusal, Storage}, tree::Sum}};
+use clockwise_core::{
+    bug::Bug,
+    limits::{EXCHANGE_KEYS, REBUILD_RECORDS, REBUILD_TIMEOUT_MS},
+    protocol::{
+        message::{Body, Exchange, ProtocolLevel},
+        outbox::Event,
+    },
+    records::{
+        slot::Slot,
+        storage::{Mutation, Refusal, Storage},
+        tree::Sum,
+    },
+};
 
 const LIST: usize = EXCHANGE_KEYS.real;
 const PAGE: usize = REBUILD_RECORDS.real;

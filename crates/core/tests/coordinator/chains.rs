@@ -5,7 +5,14 @@ use super::{
     commits::start_at,
     paxos::{change, rmw_reply, settle_without},
 };
-use clockwise_core::{bug::Bug, protocol::{message::{ProtocolLevel, Body, Vote}, request::Level}, shard::LinkState};
+use clockwise_core::{
+    bug::Bug,
+    protocol::{
+        message::{Body, ProtocolLevel, Vote},
+        request::Level,
+    },
+    shard::LinkState,
+};
 
 /// Why a proposal does not reach an owner.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -8,7 +8,17 @@ use super::{
     values,
 };
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, protocol::{message::{ProtocolLevel, Body, Exchange, Message, Watermarks}, request::{Basis, Level, Op, Outcome}}, time::hlc::Hlc, base::ids::{Epoch, MemberNumber}, shard::LinkState, records::{slot::Slot, storage::Storage, version::Record}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    bug::Bug,
+    protocol::{
+        message::{Body, Exchange, Message, ProtocolLevel, Watermarks},
+        request::{Basis, Level, Op, Outcome},
+    },
+    records::{slot::Slot, storage::Storage, version::Record},
+    shard::LinkState,
+    time::hlc::Hlc,
+};
 
 const DELETE: Op = Op::Delete { basis: Basis::Plain };
 

@@ -4,7 +4,17 @@ use super::{
     cluster::{Cluster, layout},
     hints::{all_held, back},
 };
-use clockwise_core::{bug::Bug, base::ids::MemberNumber, placement::layout::Layout, limits::RELAY_MS, protocol::{message::Body, request::{Basis, Level, Need, Op, Outcome, Rejected}}, records::slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    limits::RELAY_MS,
+    placement::layout::Layout,
+    protocol::{
+        message::Body,
+        request::{Basis, Level, Need, Op, Outcome, Rejected},
+    },
+    records::slot::Slot,
+};
 use std::sync::Arc;
 
 const LOCAL: Level = Level { need: Need::LocalQuorum, strict: false };

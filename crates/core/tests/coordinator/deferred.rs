@@ -1,7 +1,12 @@
 //! Requests that reach a new process before enough other servers have answered it.
 
 use super::cluster::{Cluster, level};
-use clockwise_core::{bug::Bug, limits::STARTING_PROPOSER_MS, protocol::request::{Basis, Level, Op, Outcome, Rejected}, shard::LinkState};
+use clockwise_core::{
+    bug::Bug,
+    limits::STARTING_PROPOSER_MS,
+    protocol::request::{Basis, Level, Op, Outcome, Rejected},
+    shard::LinkState,
+};
 
 fn plain(value: &'static str) -> Op {
     Op::Set { basis: Basis::Plain, value: value.into(), expires_ms: None }

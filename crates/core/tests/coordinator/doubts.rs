@@ -5,7 +5,17 @@ use super::{
     hints::{Five, SLOPPY, all_held, back, five, held, pass},
     layout, values,
 };
-use clockwise_core::{bug::Bug, local::hints::HintBudget, base::ids::{Epoch, MemberNumber}, limits::{RECORD_BYTES, STRING_BYTES}, protocol::{message::{Body, Delivered}, request::{Basis, Op, Outcome}}, records::{slot::Slot, storage::Storage}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    bug::Bug,
+    limits::{RECORD_BYTES, STRING_BYTES},
+    local::hints::HintBudget,
+    protocol::{
+        message::{Body, Delivered},
+        request::{Basis, Op, Outcome},
+    },
+    records::{slot::Slot, storage::Storage},
+};
 
 const ALL: [u32; 5] = [1, 2, 3, 4, 5];
 

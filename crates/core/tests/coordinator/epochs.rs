@@ -6,7 +6,16 @@ use super::{
     layout_changes::{Change, MOVES_MS, SLOPPY, STRICT, set},
 };
 use crate::cluster::kinds::is_write;
-use clockwise_core::{bug::Bug, base::ids::{MemberNumber, NodeId}, protocol::{message::Body, request::{Op, Outcome}}, shard::LinkState, records::slot::Slot};
+use clockwise_core::{
+    base::ids::{MemberNumber, NodeId},
+    bug::Bug,
+    protocol::{
+        message::Body,
+        request::{Op, Outcome},
+    },
+    records::slot::Slot,
+    shard::LinkState,
+};
 
 /// Two of three owners have a write, and one of them will lose the slot. The other one fails while two layouts are valid.
 /// Returns whether a read finds the write.

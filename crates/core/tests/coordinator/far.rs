@@ -5,7 +5,10 @@ use super::{
     dcs::in_two_dcs,
 };
 use crate::cluster::kinds::is_write;
-use clockwise_core::{bug::Bug, protocol::request::{Basis, Level, Need}};
+use clockwise_core::{
+    bug::Bug,
+    protocol::request::{Basis, Level, Need},
+};
 use std::collections::VecDeque;
 
 /// One way between the data centres, in milliseconds.

@@ -1,7 +1,15 @@
 //! Fast operations and batches must behave as general operations and single messages do, whatever happens while they are under way.
 
 use super::cluster::{Cluster, layout};
-use clockwise_core::{bug::Bug, protocol::{message::ProtocolLevel, request::{Basis, Detail, FastKind, Level, Op, Outcome}}, shard::LinkState, records::version::Record};
+use clockwise_core::{
+    bug::Bug,
+    protocol::{
+        message::ProtocolLevel,
+        request::{Basis, Detail, FastKind, Level, Op, Outcome},
+    },
+    records::version::Record,
+    shard::LinkState,
+};
 use std::mem::discriminant;
 
 /// Runs random requests and faults. Returns all that other servers and clients see, and how many outcomes were fast.

@@ -1,7 +1,17 @@
 //! Reads that a server answers from memory: each answer is that of the same read as a request.
 
 use super::cluster::{BLIND, Cluster, level};
-use clockwise_core::{bug::Bug, base::ids::MemberNumber, limits::REPAIR_SAMPLE_READS, protocol::{message::Body, request::{Basis, Level, Need, Op, ReadAnswer}}, records::slot::Slot, time::timekeeper::{Judgement, Standing}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    limits::REPAIR_SAMPLE_READS,
+    protocol::{
+        message::Body,
+        request::{Basis, Level, Need, Op, ReadAnswer},
+    },
+    records::slot::Slot,
+    time::timekeeper::{Judgement, Standing},
+};
 
 const ONE: Level = level(1, false);
 

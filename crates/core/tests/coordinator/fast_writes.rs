@@ -2,7 +2,20 @@
 //! and all others join the write. Debug builds compare each result with that of the join.
 
 use super::cluster::{BLIND, Cluster, level};
-use clockwise_core::{bug::Bug, protocol::{message::{ProtocolLevel, Body}, request::{Basis, Detail, Level, Op}}, base::ids::{Actor, MemberNumber}, shard::SlowReason, records::{slot::Slot, storage::{Mutation, Storage}, version::{Record, SlotMeta, Value}}};
+use clockwise_core::{
+    base::ids::{Actor, MemberNumber},
+    bug::Bug,
+    protocol::{
+        message::{Body, ProtocolLevel},
+        request::{Basis, Detail, Level, Op},
+    },
+    records::{
+        slot::Slot,
+        storage::{Mutation, Storage},
+        version::{Record, SlotMeta, Value},
+    },
+    shard::SlowReason,
+};
 
 const TWO: Level = level(2, false);
 

@@ -1,7 +1,15 @@
 //! Full links, and servers that are behind with their work, delay requests but do not make them fail.
 
 use super::cluster::{Cluster, level};
-use clockwise_core::{bug::Bug, base::ids::MemberNumber, protocol::{message::{Body, Message}, request::{Basis, Level, Op, Outcome, Rejected, Ticket}}, records::{slot::Slot, storage::Refusal}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    protocol::{
+        message::{Body, Message},
+        request::{Basis, Level, Op, Outcome, Rejected, Ticket},
+    },
+    records::{slot::Slot, storage::Refusal},
+};
 
 fn plain(value: &'static str) -> Op {
     Op::Set { basis: Basis::Plain, value: value.into(), expires_ms: None }

@@ -1,12 +1,16 @@
 //! GC rounds and collection, on a cluster without delay or loss.
 
-#[path = "gc/large_slots.rs"]
 mod large_slots;
-#[path = "gc/rules.rs"]
 mod rules;
 
 use crate::cluster::{Cluster, level};
-use clockwise_core::{bug::Bug, limits::ROUND_SILENCE_MS, protocol::request::{Basis, Level, Op, Outcome}, shard::LinkState, records::{slot::Slot, storage::Storage}};
+use clockwise_core::{
+    bug::Bug,
+    limits::ROUND_SILENCE_MS,
+    protocol::request::{Basis, Level, Op, Outcome},
+    records::{slot::Slot, storage::Storage},
+    shard::LinkState,
+};
 
 const MAJORITY: Level = level(2, true);
 const ALL: Level = level(3, true);

@@ -4,7 +4,21 @@ use super::{
     cluster::{BLIND, Cluster, Sent, level},
     values,
 };
-use clockwise_core::{bug::Bug, local::hints::HintBudget, base::ids::MemberNumber, limits::DELIVERY_BYTES, protocol::{message::Body, request::{Basis, Level, Need, Op, Outcome, Rejected, WriteAnswer}}, shard::LinkState, records::{slot::Slot, version::{Payload, Write}}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    limits::DELIVERY_BYTES,
+    local::hints::HintBudget,
+    protocol::{
+        message::Body,
+        request::{Basis, Level, Need, Op, Outcome, Rejected, WriteAnswer},
+    },
+    records::{
+        slot::Slot,
+        version::{Payload, Write},
+    },
+    shard::LinkState,
+};
 
 pub const SLOPPY: Level = Level { need: Need::Quorum, strict: false };
 const STRICT: Level = Level { need: Need::Quorum, strict: true };

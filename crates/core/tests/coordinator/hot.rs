@@ -5,7 +5,14 @@ use super::{
     cluster::{Cluster, level},
     values,
 };
-use clockwise_core::{bug::Bug, limits::HOT_READS, protocol::{message::Body, request::{Basis, Op, Outcome, Rejected, Ticket}}};
+use clockwise_core::{
+    bug::Bug,
+    limits::HOT_READS,
+    protocol::{
+        message::Body,
+        request::{Basis, Op, Outcome, Rejected, Ticket},
+    },
+};
 
 const MANY: usize = 500;
 

@@ -5,7 +5,16 @@ use super::{
     cluster::{BLIND, Cluster, level},
     values,
 };
-use clockwise_core::{bug::Bug, protocol::{message::ProtocolLevel, request::{Basis, Op, Outcome, Rejected}, sizes::Sizes}, limits::STRING_BYTES, records::storage::Refusal};
+use clockwise_core::{
+    bug::Bug,
+    limits::STRING_BYTES,
+    protocol::{
+        message::ProtocolLevel,
+        request::{Basis, Op, Outcome, Rejected},
+        sizes::Sizes,
+    },
+    records::storage::Refusal,
+};
 
 fn large(byte: u8) -> String {
     String::from_utf8(vec![byte; STRING_BYTES]).expect("text")

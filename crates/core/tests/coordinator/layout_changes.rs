@@ -2,7 +2,19 @@
 
 use super::cluster::{Cluster, layout, level};
 use crate::cluster::kinds::is_write;
-use clockwise_core::{bug::Bug, time::hlc::Hlc, base::ids::MemberNumber, placement::layout::Layout, membership::layout_log::LayoutRecord, protocol::{message::{Body, WriteVerdict}, request::{Basis, Level, Need, Op, Outcome}}, shard::LinkState, records::{slot::Slot, version::Token}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    membership::layout_log::LayoutRecord,
+    placement::layout::Layout,
+    protocol::{
+        message::{Body, WriteVerdict},
+        request::{Basis, Level, Need, Op, Outcome},
+    },
+    records::{slot::Slot, version::Token},
+    shard::LinkState,
+    time::hlc::Hlc,
+};
 use std::sync::Arc;
 
 pub const STRICT: Level = Level { need: Need::Quorum, strict: true };

@@ -1,7 +1,15 @@
 //! Requests while the layout changes.
 
 use super::cluster::{Cluster, layout};
-use clockwise_core::{bug::Bug, base::ids::MemberNumber, protocol::{message::Body, request::{Basis, Level, Op, Outcome}}, records::slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    protocol::{
+        message::Body,
+        request::{Basis, Level, Op, Outcome},
+    },
+    records::slot::Slot,
+};
 
 fn plain(value: &'static str) -> Op {
     Op::Set { basis: Basis::Plain, value: value.into(), expires_ms: None }

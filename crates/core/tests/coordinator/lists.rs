@@ -2,7 +2,19 @@
 
 use crate::cluster::{BLIND, Cluster, layout, level};
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, records::{key::{self, Database}, point::Point, slot::Slot}, limits::{CELLS, LIST_KEYS, LIST_READS}, protocol::{message::Body, request::{Basis, Detail, KeyPage, Level, ListRequest, Op, Outcome, Rejected, Request, Ticket}}};
+use clockwise_core::{
+    bug::Bug,
+    limits::{CELLS, LIST_KEYS, LIST_READS},
+    protocol::{
+        message::Body,
+        request::{Basis, Detail, KeyPage, Level, ListRequest, Op, Outcome, Rejected, Request, Ticket},
+    },
+    records::{
+        key::{self, Database},
+        point::Point,
+        slot::Slot,
+    },
+};
 use std::collections::BTreeSet;
 
 const ALL: (Slot, Slot) = (Slot::FIRST, Slot::LAST);

@@ -41,10 +41,18 @@ mod single_faults;
 mod slow;
 mod snapshots;
 mod speculative_reads;
-mod speed;
 mod transfer_limits;
 
-use clockwise_core::{bug::Bug, protocol::{message::{ProtocolLevel, Body}, outbox::Event, request::{Basis, Level, Need, Op, Outcome, Rejected}}, base::ids::MemberNumber, records::version::{Record, Value, Version, print_clock}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    protocol::{
+        message::{Body, ProtocolLevel},
+        outbox::Event,
+        request::{Basis, Level, Need, Op, Outcome, Rejected},
+    },
+    records::version::{Record, Value, Version, print_clock},
+};
 use cluster::{BLIND, Cluster, layout, level};
 
 /// The level of the scenes that `at_v2` repeats.

@@ -5,7 +5,15 @@ use super::{
     paxos::{change, owners},
     values,
 };
-use clockwise_core::{bug::Bug, protocol::{message::{ProtocolLevel, Body}, request::{Basis, Detail, Level, Op, Outcome, Rejected, Ticket}}, shard::Capacity, records::slot::Slot};
+use clockwise_core::{
+    bug::Bug,
+    protocol::{
+        message::{Body, ProtocolLevel},
+        request::{Basis, Detail, Level, Op, Outcome, Rejected, Ticket},
+    },
+    records::slot::Slot,
+    shard::Capacity,
+};
 
 /// Five servers with a value of `k`, the owners of the key, and another server.
 fn start(bug: Bug) -> (Cluster, Vec<u32>, u32) {

@@ -5,7 +5,17 @@ use super::{
     commits::{start, without_commit},
     paxos::{change, owners, rmw_reply, settle_without},
 };
-use clockwise_core::{bug::Bug, time::hlc::Hlc, base::ids::MemberNumber, protocol::{message::{Body, Message, OpId, Vote}, request::{Basis, Level, Op, Outcome, Request}}, shard::LinkState, records::slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    protocol::{
+        message::{Body, Message, OpId, Vote},
+        request::{Basis, Level, Op, Outcome, Request},
+    },
+    records::slot::Slot,
+    shard::LinkState,
+    time::hlc::Hlc,
+};
 
 /// The record of `k` at an owner becomes unreadable.
 fn damage(cluster: &mut Cluster, at: u32) {

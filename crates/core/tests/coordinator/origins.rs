@@ -6,7 +6,14 @@ use super::{
     values,
 };
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, protocol::{message::ProtocolLevel::{self, V9, V10}, request::{Basis, Op, Outcome}}, records::version::{Record, RetryToken, Token, Version}};
+use clockwise_core::{
+    bug::Bug,
+    protocol::{
+        message::ProtocolLevel::{self, V9, V10},
+        request::{Basis, Op, Outcome},
+    },
+    records::version::{Record, RetryToken, Token, Version},
+};
 
 /// A key with the plain value 1, and the context of a client that has read it.
 fn start(protocol: ProtocolLevel) -> (Cluster, Token) {

@@ -5,7 +5,15 @@ use super::{
     cluster::{BLIND, Cluster, level},
     values,
 };
-use clockwise_core::{bug::Bug, base::ids::MemberNumber, limits::HEDGE_MS, protocol::{outbox::Event, request::{Basis, Detail, Level, Need, Op, Outcome, Ticket}}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    limits::HEDGE_MS,
+    protocol::{
+        outbox::Event,
+        request::{Basis, Detail, Level, Need, Op, Outcome, Ticket},
+    },
+};
 
 const ALL: Level = Level { need: Need::All, strict: true };
 

@@ -7,7 +7,15 @@ use super::{
 };
 use crate::cluster::kinds::{is_acceptance, is_prepare, is_proposal, is_vote, is_write};
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, protocol::{message::{ProtocolLevel, Body}, request::{Basis, Op, Outcome, Ticket}}, shard::LinkState, records::{slot::Slot, version::Token}};
+use clockwise_core::{
+    bug::Bug,
+    protocol::{
+        message::{Body, ProtocolLevel},
+        request::{Basis, Op, Outcome, Ticket},
+    },
+    records::{slot::Slot, version::Token},
+    shard::LinkState,
+};
 
 fn start(servers: u32, bug: Bug) -> Cluster {
     let mut cluster = Cluster::new(servers, 3, bug);

@@ -2,7 +2,7 @@
 
 use super::cluster::{Cluster, layout};
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, base::ids::MemberNumber, records::slot::Slot};
+use clockwise_core::{base::ids::MemberNumber, bug::Bug, records::slot::Slot};
 
 #[test]
 fn a_message_arrives_once_under_any_layout_and_is_never_sent_again() {

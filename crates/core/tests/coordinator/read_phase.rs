@@ -4,7 +4,15 @@ use super::{
     cluster::{Cluster, Sent, layout, level},
     values,
 };
-use clockwise_core::{bug::Bug, base::ids::{Epoch, MemberNumber}, protocol::{message::{Body, ReadVerdict}, request::{Basis, Level, Need, Op, Outcome, Rejected, Ticket, WriteAnswer}}, records::slot::Slot};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    bug::Bug,
+    protocol::{
+        message::{Body, ReadVerdict},
+        request::{Basis, Level, Need, Op, Outcome, Rejected, Ticket, WriteAnswer},
+    },
+    records::slot::Slot,
+};
 use std::collections::BTreeSet;
 
 const STRICT: Level = Level { need: Need::Quorum, strict: true };

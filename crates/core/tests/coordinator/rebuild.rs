@@ -3,7 +3,24 @@
 
 use crate::cluster::{BLIND, Cluster, level};
 use bytes::Bytes;
-use clockwise_core::{repair::anti_entropy::Exchange, bug::Bug, time::hlc::Hlc, base::ids::{Actor, Dot, Epoch, MemberNumber}, limits::{EXCHANGE_BYTES, HEDGE_MS, REBUILD_REST_MS, REBUILD_TICK_BYTES}, protocol::{message::{Body, ListEnd, Message, OpId, Watermarks, WriteVerdict}, outbox::{Event, Outbox}, request::{Basis, Level, Op, Outcome}}, shard::{Capacity, LinkState}, records::{slot::Slot, storage::{Mutation, Storage}, version::{DotSet, Kind, Payload, SlotMeta, SlotState, Write}}};
+use clockwise_core::{
+    base::ids::{Actor, Dot, Epoch, MemberNumber},
+    bug::Bug,
+    limits::{EXCHANGE_BYTES, HEDGE_MS, REBUILD_REST_MS, REBUILD_TICK_BYTES},
+    protocol::{
+        message::{Body, ListEnd, Message, OpId, Watermarks, WriteVerdict},
+        outbox::{Event, Outbox},
+        request::{Basis, Level, Op, Outcome},
+    },
+    records::{
+        slot::Slot,
+        storage::{Mutation, Storage},
+        version::{DotSet, Kind, Payload, SlotMeta, SlotState, Write},
+    },
+    repair::anti_entropy::Exchange,
+    shard::{Capacity, LinkState},
+    time::hlc::Hlc,
+};
 
 const MAJORITY: Level = level(2, true);
 const ONE: Level = level(1, false);

@@ -7,7 +7,15 @@ use super::{
 };
 use crate::cluster::kinds::{is_acceptance, is_proposal};
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, protocol::{message::ProtocolLevel, request::{Basis, Op, Outcome, Ticket}}, limits::{RETRIES, RETRIES_IN_USE, RETRY_MS}, records::version::{RetryToken, Revision}};
+use clockwise_core::{
+    bug::Bug,
+    limits::{RETRIES, RETRIES_IN_USE, RETRY_MS},
+    protocol::{
+        message::ProtocolLevel,
+        request::{Basis, Op, Outcome, Ticket},
+    },
+    records::version::{RetryToken, Revision},
+};
 
 /// A change whose name was made this long after the start, in milliseconds.
 fn named(made_ms: u64, text: &str) -> Op {

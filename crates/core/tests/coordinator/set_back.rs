@@ -2,7 +2,16 @@
 //! comes back, and everything that a majority of the copies holds is kept.
 
 use crate::cluster::{Cluster, Memory, level};
-use clockwise_core::{bug::Bug, protocol::request::{Basis, Level, Op, Outcome}, shard::LinkState, records::{slot::Slot, storage::Storage, version::{SlotMeta, SlotState}}};
+use clockwise_core::{
+    bug::Bug,
+    protocol::request::{Basis, Level, Op, Outcome},
+    records::{
+        slot::Slot,
+        storage::Storage,
+        version::{SlotMeta, SlotState},
+    },
+    shard::LinkState,
+};
 
 const MAJORITY: Level = level(2, true);
 const ALL: Level = level(3, true);

@@ -1,7 +1,16 @@
 //! A server that answers, but whose disk does not: requests go on without it.
 
 use super::cluster::{Cluster, layout, level};
-use clockwise_core::{bug::Bug, base::ids::{Actor, MemberNumber}, limits::{HEDGE_MS, REPAIR_SAMPLE_READS}, protocol::{message::{Body, Message}, request::{Basis, Level, Op, Outcome, Ticket}}, records::{slot::Slot, version::Value}};
+use clockwise_core::{
+    base::ids::{Actor, MemberNumber},
+    bug::Bug,
+    limits::{HEDGE_MS, REPAIR_SAMPLE_READS},
+    protocol::{
+        message::{Body, Message},
+        request::{Basis, Level, Op, Outcome, Ticket},
+    },
+    records::{slot::Slot, version::Value},
+};
 
 /// Longer than one server is waited for, and far from any deadline.
 const PATIENCE_MS: u64 = 2 * HEDGE_MS;

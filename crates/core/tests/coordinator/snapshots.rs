@@ -2,7 +2,20 @@
 
 use crate::cluster::Cluster;
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, protocol::{message::{ClusterProtocol, ProtocolLevel, Body}, request::{Basis, Detail, Level, Op, Outcome, Request, Ticket}}, base::ids::MemberNumber, records::{key::{self, Database, Namespace, POLICY}, slot::Slot}, limits::SNAPSHOT_IDLE_MS, requests::snapshot::{SnapshotQuery, SnapshotQuestion, SnapshotReader, SnapshotRelay, SnapshotSources}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    limits::SNAPSHOT_IDLE_MS,
+    protocol::{
+        message::{Body, ClusterProtocol, ProtocolLevel},
+        request::{Basis, Detail, Level, Op, Outcome, Request, Ticket},
+    },
+    records::{
+        key::{self, Database, Namespace, POLICY},
+        slot::Slot,
+    },
+    requests::snapshot::{SnapshotQuery, SnapshotQuestion, SnapshotReader, SnapshotRelay, SnapshotSources},
+};
 use fastrand::Rng;
 use std::{
     collections::BTreeMap,

@@ -1,7 +1,15 @@
 //! Sloppy reads that ask only as many owners as they need, and what happens if one of these does not answer.
 
 use super::cluster::{Cluster, level};
-use clockwise_core::{bug::Bug, limits::{ASK_ALL_MS, ASK_LAST_MS, HEDGE_READ_MS, HEDGE_READ_SILENT_MS, REPAIR_SAMPLE_READS}, protocol::{message::Body, request::{Basis, Level, Op, Outcome, Ticket}}, records::slot::Slot};
+use clockwise_core::{
+    bug::Bug,
+    limits::{ASK_ALL_MS, ASK_LAST_MS, HEDGE_READ_MS, HEDGE_READ_SILENT_MS, REPAIR_SAMPLE_READS},
+    protocol::{
+        message::Body,
+        request::{Basis, Level, Op, Outcome, Ticket},
+    },
+    records::slot::Slot,
+};
 
 /// Three servers that serve clients, with a value that all have.
 fn cluster() -> Cluster {

@@ -9,7 +9,17 @@ use crate::{
     paxos::{change, owners},
 };
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, time::hlc::Hlc, base::ids::{Epoch, MemberNumber}, limits::{EXCHANGE_BYTES, ROUNDS}, protocol::{message::{Body, Exchange, ListEnd, Message, RoundStep, Watermarks}, request::Basis}, records::{slot::Slot, version::Record}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    bug::Bug,
+    limits::{EXCHANGE_BYTES, ROUNDS},
+    protocol::{
+        message::{Body, Exchange, ListEnd, Message, RoundStep, Watermarks},
+        request::Basis,
+    },
+    records::{slot::Slot, version::Record},
+    time::hlc::Hlc,
+};
 use std::collections::BTreeSet;
 
 /// Lets time pass, and returns all messages in the order of their delivery.

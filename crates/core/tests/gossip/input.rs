@@ -1,7 +1,12 @@
 //! Input from outside: unknown members, forged counters and newer layouts.
 
 use super::world::World;
-use clockwise_core::{protocol::message::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion}, membership::gossip::{GossipOut, MemberState, Membership}, base::ids::{Epoch, MemberNumber}, limits::{GOSSIP_BYTES, HEARTBEATS}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    limits::{GOSSIP_BYTES, HEARTBEATS},
+    membership::gossip::{GossipOut, MemberState, Membership},
+    protocol::message::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion},
+};
 use fastrand::Rng;
 
 fn beat(generation: u32, heartbeat: u64) -> Beat {

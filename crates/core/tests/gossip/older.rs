@@ -1,7 +1,15 @@
 //! Members that run an older version.
 
 use super::world::World;
-use clockwise_core::{membership::{gossip::Membership, layout_log::LayoutRecord}, base::ids::{Epoch, MemberNumber, NodeId}, placement::{layout::{Addresses, Layout, LayoutSpec, Member}, scale::{Resource, ResourceLoad, ScaleReport, Usage}}, records::version::{DigestKey, TokenKey}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber, NodeId},
+    membership::{gossip::Membership, layout_log::LayoutRecord},
+    placement::{
+        layout::{Addresses, Layout, LayoutSpec, Member},
+        scale::{Resource, ResourceLoad, ScaleReport, Usage},
+    },
+    records::version::{DigestKey, TokenKey},
+};
 use std::sync::Arc;
 
 #[test]

@@ -2,7 +2,12 @@
 //! every server.
 
 use super::world::{Process, Traffic, World};
-use clockwise_core::{membership::gossip::Membership, base::ids::Epoch, placement::layout::Addresses, limits::{GOSSIP_BYTES, NAME_BYTES}};
+use clockwise_core::{
+    base::ids::Epoch,
+    limits::{GOSSIP_BYTES, NAME_BYTES},
+    membership::gossip::Membership,
+    placement::layout::Addresses,
+};
 use std::collections::BTreeSet;
 
 #[test]

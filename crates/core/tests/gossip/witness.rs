@@ -1,6 +1,12 @@
 //! The three conditions for a verdict, one at a time, in the gossip of a single server.
 
-use clockwise_core::{protocol::message::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion}, membership::gossip::{Gossip, GossipConfig, GossipOut, Membership, Verdict}, base::ids::{Epoch, MemberNumber}, placement::layout::Addresses, limits::{DOWN_AFTER_MS, GOSSIP_INTERVAL_MS}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    limits::{DOWN_AFTER_MS, GOSSIP_INTERVAL_MS},
+    membership::gossip::{Gossip, GossipConfig, GossipOut, Membership, Verdict},
+    placement::layout::Addresses,
+    protocol::message::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion},
+};
 
 const ME: MemberNumber = MemberNumber(1);
 const WITNESS: MemberNumber = MemberNumber(2);

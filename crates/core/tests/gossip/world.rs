@@ -1,7 +1,13 @@
 //! A cluster that runs only gossip, in virtual time: with delays, losses, cuts, kills and pauses. Records what each
 //! server believes.
 
-use clockwise_core::{protocol::message::{Beat, GossipMessage, MemberProgress}, membership::gossip::{Gossip, GossipConfig, GossipOut, Membership, Verdict}, base::ids::{Epoch, MemberNumber}, placement::layout::Addresses, limits::{DOWN_AFTER_MS, GOSSIP_INTERVAL_MS, SILENT_MS}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    limits::{DOWN_AFTER_MS, GOSSIP_INTERVAL_MS, SILENT_MS},
+    membership::gossip::{Gossip, GossipConfig, GossipOut, Membership, Verdict},
+    placement::layout::Addresses,
+    protocol::message::{Beat, GossipMessage, MemberProgress},
+};
 use fastrand::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,7 +2,11 @@
 //! epoch only one record may ever be decided, and in the end one is.
 
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, base::ids::{Epoch, MemberNumber}, membership::layout_log::{Ballot, BallotMessage, BallotOut, Vote}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    bug::Bug,
+    membership::layout_log::{Ballot, BallotMessage, BallotOut, Vote},
+};
 use fastrand::Rng;
 use std::collections::BTreeMap;
 

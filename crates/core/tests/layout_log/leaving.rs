@@ -1,7 +1,12 @@
 //! A server that has left stays as long as the others may need it.
 
 use crate::records::{begin, first, members};
-use clockwise_core::{bug::Bug, base::ids::{Epoch, MemberNumber}, membership::layout_log::{LayoutLog, LayoutRecord}, protocol::message::LayoutMessage};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    bug::Bug,
+    membership::layout_log::{LayoutLog, LayoutRecord},
+    protocol::message::LayoutMessage,
+};
 use std::sync::Arc;
 
 fn chain(record: &LayoutRecord) -> LayoutLog {

@@ -1,7 +1,15 @@
 //! Which record may follow which, and for which members a change waits.
 
 use crate::cluster::{layout, member};
-use clockwise_core::{bug::Bug, base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::{LayoutSpec, Member}, membership::layout_log::{AcceptedRecord, InvalidStep, LayoutChange, LayoutLog, LayoutRecord, ProposalNumber, Stage, Vote}, protocol::message::{BallotMessage, BallotStep, LayoutMessage}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber, NodeId},
+    bug::Bug,
+    membership::layout_log::{
+        AcceptedRecord, InvalidStep, LayoutChange, LayoutLog, LayoutRecord, ProposalNumber, Stage, Vote,
+    },
+    placement::layout::{LayoutSpec, Member},
+    protocol::message::{BallotMessage, BallotStep, LayoutMessage},
+};
 use std::{collections::BTreeSet, sync::Arc};
 
 pub fn members(numbers: impl IntoIterator<Item = u32>) -> Vec<Member> {

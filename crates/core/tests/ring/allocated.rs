@@ -4,7 +4,12 @@ use crate::{
     churn::{Churn, gains},
     cluster::{member, spec},
 };
-use clockwise_core::{base::ids::MemberNumber, placement::layout::{Layout, LayoutError, LayoutSpec, Member, Placement, Position, RoutingMap}, limits::MEMBERS, records::slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    limits::MEMBERS,
+    placement::layout::{Layout, LayoutError, LayoutSpec, Member, Placement, Position, RoutingMap},
+    records::slot::Slot,
+};
 use fastrand::Rng;
 use std::collections::BTreeSet;
 

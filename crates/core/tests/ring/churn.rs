@@ -1,7 +1,11 @@
 //! Measures allocated layouts through random joins and leaves. The tests and `examples/ring_table.rs` both use it.
 
 use super::measure::{REPLICAS, Shape, layout, pour};
-use clockwise_core::{base::ids::MemberNumber, placement::layout::{Layout, LayoutSpec, Member, Placement}, records::slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    placement::layout::{Layout, LayoutSpec, Member, Placement},
+    records::slot::Slot,
+};
 use fastrand::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 

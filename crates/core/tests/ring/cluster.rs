@@ -1,6 +1,10 @@
 //! Small clusters for tests.
 
-use clockwise_core::{base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::{Addresses, Layout, LayoutSpec, Member}, records::version::{DigestKey, TokenKey}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber, NodeId},
+    placement::layout::{Addresses, Layout, LayoutSpec, Member},
+    records::version::{DigestKey, TokenKey},
+};
 
 /// Member `index`, with number `index + 1` and its own token seed.
 pub fn member(index: u32, weight: u16, dc: &str, rack: &str) -> Member {

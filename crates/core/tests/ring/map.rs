@@ -1,7 +1,12 @@
 //! The routing map: its rows cover all slots, name live owners, and are few and even.
 
 use crate::cluster::{layout, member};
-use clockwise_core::{base::ids::MemberNumber, placement::layout::{Layout, Member, RoutingMap}, limits::MAP_ROWS, records::slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    limits::MAP_ROWS,
+    placement::layout::{Layout, Member, RoutingMap},
+    records::slot::Slot,
+};
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 

@@ -9,7 +9,14 @@
 //! in one data centre, a server of weight 1 expects more than its ideal load. No number of virtual nodes changes that.
 //! The load on a perfect ring is computed exactly here, and the measured load is compared with it.
 
-use clockwise_core::{base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::{Addresses, Layout, LayoutSpec, Member}, records::{slot::Slot, version::{DigestKey, TokenKey}}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber, NodeId},
+    placement::layout::{Addresses, Layout, LayoutSpec, Member},
+    records::{
+        slot::Slot,
+        version::{DigestKey, TokenKey},
+    },
+};
 use std::collections::BTreeMap;
 
 /// The number of replicas in all measurements.

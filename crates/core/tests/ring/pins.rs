@@ -1,7 +1,11 @@
 //! Slots with owners of their own.
 
 use crate::cluster::{member, spec};
-use clockwise_core::{base::ids::MemberNumber, placement::layout::{Layout, OwnerRule, Placement, SlotPin}, records::slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    placement::layout::{Layout, OwnerRule, Placement, SlotPin},
+    records::slot::Slot,
+};
 use std::collections::BTreeMap;
 
 #[test]

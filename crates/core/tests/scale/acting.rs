@@ -1,7 +1,10 @@
 //! Who carries out a decision, and what happens when the provider does not do its part.
 
 use super::world::{Provider, TIMEOUT_MS, World};
-use clockwise_core::{base::ids::MemberNumber, placement::scale::{Decision, Order, Stay, Tally, Trouble}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    placement::scale::{Decision, Order, Stay, Tally, Trouble},
+};
 
 /// A cluster that has been quiet for ten minutes, and then gets 1.6 times what three servers should bear.
 pub fn loaded(provider: Provider) -> World {

@@ -1,6 +1,13 @@
 //! What is decided for single situations, and why.
 
-use clockwise_core::{base::ids::MemberNumber, placement::scale::{BadPolicy, Decision, Direction, GainMeter, More, NamespaceShare, Need, Policy, Resource, ResourceLoad, ScaleReport, ScaledServer, Situation, Stay, Targets, Usage, decide}, records::slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    placement::scale::{
+        BadPolicy, Decision, Direction, GainMeter, More, NamespaceShare, Need, Policy, Resource,
+        ResourceLoad, ScaleReport, ScaledServer, Situation, Stay, Targets, Usage, decide,
+    },
+    records::slot::Slot,
+};
 
 const TARGETS: Targets =
     Targets { cpu_percent: 50, memory_percent: 80, disk_percent: 70, operations: Some(10_000) };

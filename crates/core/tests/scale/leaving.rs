@@ -1,7 +1,10 @@
 //! The provider's say in who leaves. The world checks every removal against what the provider has said.
 
 use super::world::{Provider, Say, TIMEOUT_MS, World};
-use clockwise_core::{base::ids::MemberNumber, placement::scale::{Consent, Order, Trouble}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    placement::scale::{Consent, Order, Trouble},
+};
 
 /// Four idle servers in the racks a, b, a and c. By rack, s3 would leave.
 fn idle(say: Say) -> World {

@@ -1,6 +1,9 @@
 //! Measuring the load, and its short form.
 
-use clockwise_core::{limits::SCALE_OPERATIONS, placement::scale::{Meter, Resource, ResourceLoad, Sample, ScaleReport, Usage}};
+use clockwise_core::{
+    limits::SCALE_OPERATIONS,
+    placement::scale::{Meter, Resource, ResourceLoad, Sample, ScaleReport, Usage},
+};
 
 /// Measures every second, and returns the load at the end.
 fn measured(

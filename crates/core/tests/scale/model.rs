@@ -1,7 +1,13 @@
 //! A model of a cluster that scales itself, in virtual time: new servers need time to start and to copy, copying costs
 //! CPU, servers are not loaded evenly, and what they know of each other is a few seconds old.
 
-use clockwise_core::{base::ids::MemberNumber, placement::scale::{Decision, Direction, GainMeter, History, Meter, Policy, Sample, ScaleReport, ScaledServer, Situation, Targets, decide}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    placement::scale::{
+        Decision, Direction, GainMeter, History, Meter, Policy, Sample, ScaleReport, ScaledServer, Situation,
+        Targets, decide,
+    },
+};
 
 /// Time between two looks.
 pub const STEP_MS: u64 = 5_000;

@@ -1,7 +1,13 @@
 //! Several scalers, the cluster that they change, and a provider that can fail in different ways.
 
 use super::{disks::Disks, model::policy};
-use clockwise_core::{base::ids::{Epoch, MemberNumber}, placement::scale::{Consent, More, Order, ReliefGoal, Resource, ResourceLoad, ScaleReport, ScaledServer, Scaler, Trouble, Usage, View}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    placement::scale::{
+        Consent, More, Order, ReliefGoal, Resource, ResourceLoad, ScaleReport, ScaledServer, Scaler, Trouble,
+        Usage, View,
+    },
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What the provider does when it is asked for servers.

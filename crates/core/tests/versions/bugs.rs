@@ -1,5 +1,4 @@
 //! Each injected bug in `version` gives a wrong result here, so the simulator has something to catch.
-#![cfg(feature = "bugs")]
 
 use super::Server;
 use clockwise_core::bug::Bug;

@@ -2,7 +2,11 @@
 
 use super::{Server, actor, dot, dots};
 use bytes::Bytes;
-use clockwise_core::{time::hlc::Hlc, base::ids::Actor, records::version::{DotSet, Kind, Token, Value, Version, print_clock}};
+use clockwise_core::{
+    base::ids::Actor,
+    records::version::{DotSet, Kind, Token, Value, Version, print_clock},
+    time::hlc::Hlc,
+};
 use std::vec::Vec;
 
 fn version(own: (u32, u64), ctx: &[(u32, u64, u64)]) -> Version {

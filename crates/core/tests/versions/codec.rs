@@ -2,7 +2,18 @@
 
 use super::{actor, dots};
 use bytes::Bytes;
-use clockwise_core::{time::hlc::Hlc, base::{ids::{Actor, Dot, Epoch, MemberNumber}, varint::{Malformed, Reader}}, limits::{STORED_KEY_BYTES, VALUE_BYTES}, records::version::{DotSet, Kind, Mark, Origin, Payload, Record, Repeated, Retries, Retry, RetryOutcome, RetryToken, Revision, SlotMeta, Token, Value, Version, Write}};
+use clockwise_core::{
+    base::{
+        ids::{Actor, Dot, Epoch, MemberNumber},
+        varint::{Malformed, Reader},
+    },
+    limits::{STORED_KEY_BYTES, VALUE_BYTES},
+    records::version::{
+        DotSet, Kind, Mark, Origin, Payload, Record, Repeated, Retries, Retry, RetryOutcome, RetryToken,
+        Revision, SlotMeta, Token, Value, Version, Write,
+    },
+    time::hlc::Hlc,
+};
 use std::{sync::Arc, vec::Vec};
 
 fn some_dot(rng: &mut fastrand::Rng) -> Dot {

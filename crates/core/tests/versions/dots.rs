@@ -2,7 +2,13 @@
 
 use super::{actor, dot, dots};
 use bytes::Bytes;
-use clockwise_core::{base::{ids::{Actor, Dot, MemberNumber}, varint::Reader}, records::version::{COUNTER_MAX, DotSet}};
+use clockwise_core::{
+    base::{
+        ids::{Actor, Dot, MemberNumber},
+        varint::Reader,
+    },
+    records::version::{COUNTER_MAX, DotSet},
+};
 use std::{collections::BTreeSet, vec::Vec};
 
 type Model = BTreeSet<Dot>;

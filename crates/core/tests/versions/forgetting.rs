@@ -2,7 +2,11 @@
 
 use super::{Server, actor, dot, dots, joined, values};
 use bytes::Bytes;
-use clockwise_core::{time::hlc::Hlc, base::{ids::Actor, varint::Malformed}, records::version::{MintError, Record, SlotMeta, SlotState, Token, amnesia}};
+use clockwise_core::{
+    base::{ids::Actor, varint::Malformed},
+    records::version::{MintError, Record, SlotMeta, SlotState, Token, amnesia},
+    time::hlc::Hlc,
+};
 use std::vec::Vec;
 
 #[test]

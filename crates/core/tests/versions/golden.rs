@@ -3,7 +3,16 @@
 use super::Server;
 use bytes::Bytes;
 use clockwise_core::base::varint::Reader;
-use clockwise_core::{base::ids::{Actor, Dot, Epoch}, records::{slot::Slot, version::{DigestKey, Intent, Record, Repeated, Retries, Retry, RetryOutcome, Revision, SlotMeta, SlotState, Token, TokenKey, Value, Write}}};
+use clockwise_core::{
+    base::ids::{Actor, Dot, Epoch},
+    records::{
+        slot::Slot,
+        version::{
+            DigestKey, Intent, Record, Repeated, Retries, Retry, RetryOutcome, Revision, SlotMeta, SlotState,
+            Token, TokenKey, Value, Write,
+        },
+    },
+};
 use std::{format, string::String, sync::Arc, vec::Vec};
 
 const T: u64 = 0x0102_0304_0506_0708;

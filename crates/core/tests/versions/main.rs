@@ -15,8 +15,14 @@ mod tokens;
 mod traces;
 
 use bytes::Bytes;
-use clockwise_core::records::version::{DotSet, Intent, MintError, MintInput, Payload, Record, SlotMeta, Token, Value, Write, mint, print_clock};
-use clockwise_core::{bug::Bug, time::hlc::Hlc, base::ids::{Actor, Dot, Epoch, MemberNumber}};
+use clockwise_core::records::version::{
+    DotSet, Intent, MintError, MintInput, Payload, Record, SlotMeta, Token, Value, Write, mint, print_clock,
+};
+use clockwise_core::{
+    base::ids::{Actor, Dot, Epoch, MemberNumber},
+    bug::Bug,
+    time::hlc::Hlc,
+};
 use std::{string::String, vec, vec::Vec};
 
 /// Server `member` in its first incarnation.

@@ -2,7 +2,10 @@
 //! because the server does.
 
 use super::{Intent, Server, actor, value};
-use clockwise_core::{limits::SIBLINGS, records::version::{COUNTER_MAX, MintError, SlotMeta, Token}};
+use clockwise_core::{
+    limits::SIBLINGS,
+    records::version::{COUNTER_MAX, MintError, SlotMeta, Token},
+};
 
 const BLIND: Intent<'static> = Intent::Causal(&Token::EMPTY);
 

@@ -2,7 +2,14 @@
 
 use super::{Server, joined, value, values};
 use bytes::Bytes;
-use clockwise_core::{time::hlc::Hlc, base::ids::{Actor, Dot, Epoch}, records::{slot::Slot, version::{DigestKey, Kind, Payload, Record, Repeated, Retries, Token, Version, Write}}};
+use clockwise_core::{
+    base::ids::{Actor, Dot, Epoch},
+    records::{
+        slot::Slot,
+        version::{DigestKey, Kind, Payload, Record, Repeated, Retries, Token, Version, Write},
+    },
+    time::hlc::Hlc,
+};
 use std::{collections::BTreeSet, sync::Arc};
 
 const KEY: Bytes = Bytes::from_static(b"key");

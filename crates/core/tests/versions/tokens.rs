@@ -2,7 +2,12 @@
 
 use super::{Server, actor, dot, dots};
 use bytes::Bytes;
-use clockwise_core::{time::hlc::Hlc, base::ids::{Actor, Dot, MemberNumber}, limits::TOKEN_BYTES, records::version::{DotSet, Token, TokenError, TokenKey}};
+use clockwise_core::{
+    base::ids::{Actor, Dot, MemberNumber},
+    limits::TOKEN_BYTES,
+    records::version::{DotSet, Token, TokenError, TokenKey},
+    time::hlc::Hlc,
+};
 use std::vec::Vec;
 
 const CLUSTER: TokenKey = TokenKey([3; 16]);

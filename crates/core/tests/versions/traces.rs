@@ -3,7 +3,7 @@
 
 use super::{Server, dot, dots, expiring, joined, values};
 use clockwise_core::records::version::{DigestKey, Intent, Token, Value};
-use clockwise_core::{time::hlc::Hlc, records::slot::Slot};
+use clockwise_core::{records::slot::Slot, time::hlc::Hlc};
 
 const NOTHING: Token = Token::EMPTY;
 

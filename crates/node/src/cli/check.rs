@@ -5,7 +5,7 @@ use super::restore::{copies_in, is_copy, restorable};
 use crate::out;
 use clap::Args;
 use clockwise::folder::{self, Checked};
-use clockwise_core::{time::hlc::Hlc, records::slot::Slot};
+use clockwise_core::{records::slot::Slot, time::hlc::Hlc};
 use clockwise_store::{RealDisk, SlotRange, check::Finding};
 use serde_json::{Value, json};
 use std::{

@@ -10,7 +10,7 @@ use clockwise_admin::{
     client::Client,
     view::{FoundKeyView, FoundKeysView, HotKeysView, NamespaceView, PlacedKey, Unanswered},
 };
-use clockwise_core::{records::key::Database, limits::SLOTS};
+use clockwise_core::{limits::SLOTS, records::key::Database};
 use std::{
     cmp::Reverse,
     ffi::OsString,

@@ -2,7 +2,14 @@
 
 use super::harness::{Client, Cluster, text, wait_until};
 use bytes::Bytes;
-use clockwise_core::{records::{key::{self, Database}, slot::Slot}, limits::KEY_BYTES, shard::Durability};
+use clockwise_core::{
+    limits::KEY_BYTES,
+    records::{
+        key::{self, Database},
+        slot::Slot,
+    },
+    shard::Durability,
+};
 use clockwise_wire::resp::Reply;
 use std::collections::{BTreeMap, BTreeSet};
 

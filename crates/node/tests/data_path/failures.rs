@@ -3,7 +3,10 @@
 use crate::harness::{Cluster, PATIENT, wait_until};
 use bytes::Bytes;
 use clockwise::server::Exit;
-use clockwise_core::{protocol::request::{Level, Need, Op, Outcome, Request}, shard::Durability};
+use clockwise_core::{
+    protocol::request::{Level, Need, Op, Outcome, Request},
+    shard::Durability,
+};
 
 #[test]
 #[ignore = "long: requests must meet the default deadline while a server stops"]

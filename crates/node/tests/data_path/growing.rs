@@ -2,7 +2,11 @@
 
 use super::harness::{Cluster, wait_until};
 use clockwise::server::Exit;
-use clockwise_core::{base::ids::{Epoch, MemberNumber}, placement::layout::{Layout, LayoutSpec}, membership::layout_log::LayoutChange};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    membership::layout_log::LayoutChange,
+    placement::layout::{Layout, LayoutSpec},
+};
 use std::{
     sync::{
         Arc,

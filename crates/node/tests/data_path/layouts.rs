@@ -1,7 +1,7 @@
 //! New layouts with the same owners, on servers that go on serving.
 
 use super::harness::{Cluster, wait_until};
-use clockwise_core::{base::ids::Epoch, placement::layout::Layout, membership::layout_log::LayoutChange};
+use clockwise_core::{base::ids::Epoch, membership::layout_log::LayoutChange, placement::layout::Layout};
 use std::sync::Arc;
 
 fn layout(cluster: &Cluster, server: usize) -> Arc<Layout> {

@@ -7,7 +7,12 @@ use clockwise::{
     server::{Exit, Server, ServerHandle},
     settings::{Listen, Settings},
 };
-use clockwise_core::{base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::{Addresses, Layout, LayoutSpec, Member, Placement}, shard::Durability, records::version::{DigestKey, TokenKey}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber, NodeId},
+    placement::layout::{Addresses, Layout, LayoutSpec, Member, Placement},
+    records::version::{DigestKey, TokenKey},
+    shard::Durability,
+};
 
 pub struct Cluster {
     pub servers: Vec<RunningServer>,

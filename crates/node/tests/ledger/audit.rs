@@ -7,7 +7,13 @@ use crate::{
     ledger::{Content, Key, Ledger},
 };
 use bytes::Bytes;
-use clockwise_core::{records::{key::{Database, stored}, slot::Slot}, limits::CELLS};
+use clockwise_core::{
+    limits::CELLS,
+    records::{
+        key::{Database, stored},
+        slot::Slot,
+    },
+};
 use std::{collections::BTreeMap, time::Instant};
 
 /// A key of the ledger.

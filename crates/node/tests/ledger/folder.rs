@@ -3,7 +3,14 @@
 use crate::ledger::{Content, DISTANT_MS};
 use bytes::Bytes;
 use clockwise_commands::collection::{Collection, Item, Root, Snapshot, ValueType};
-use clockwise_core::{records::{key::StoredKey, slot::Slot, version::{Entry, Record}}, changes::pages::PageId};
+use clockwise_core::{
+    changes::pages::PageId,
+    records::{
+        key::StoredKey,
+        slot::Slot,
+        version::{Entry, Record},
+    },
+};
 use clockwise_store::{Opened, Options, RealDisk, ScanRange};
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 

@@ -8,7 +8,11 @@ use super::harness::{
 };
 use crate::tls::Pki;
 use clockwise_admin::{client::Client, hex::hex};
-use clockwise_core::{base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::{Layout, LayoutSpec, Member}, records::version::{DigestKey, TokenKey}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber, NodeId},
+    placement::layout::{Layout, LayoutSpec, Member},
+    records::version::{DigestKey, TokenKey},
+};
 use clockwise_wire::resp::Reply;
 use std::{
     fs,

@@ -8,7 +8,10 @@ use clockwise_admin::{
     hex::unhex,
     view::{Identified, PolicyView},
 };
-use clockwise_core::{records::{key, slot::Slot}, placement::layout::Layout};
+use clockwise_core::{
+    placement::layout::Layout,
+    records::{key, slot::Slot},
+};
 use clockwise_wire::resp::Reply;
 use std::{fs, thread, time::Duration};
 

@@ -1,7 +1,10 @@
 //! Collections keep their type on every way between servers and disks, and wait for the end of an upgrade.
 
 use super::harness::{TestCluster, eventually, finish, ok};
-use clockwise_core::{records::slot::Slot, requests::snapshot::{SnapshotQuery, SnapshotQuestion}};
+use clockwise_core::{
+    records::slot::Slot,
+    requests::snapshot::{SnapshotQuery, SnapshotQuestion},
+};
 use clockwise_store::{RealDisk, meta};
 use clockwise_wire::resp::Reply;
 use std::{fs, time::Duration};

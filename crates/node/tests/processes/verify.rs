@@ -4,7 +4,15 @@ use crate::harness::{
     Client, Finished, TestCluster, add_namespace, finish, namespace_client, ok, wait_until,
 };
 use bytes::Bytes;
-use clockwise_core::{records::{key, slot::Slot, storage::{Mutation, Storage}, version::{Record, Value}}, changes::pages::PageId};
+use clockwise_core::{
+    changes::pages::PageId,
+    records::{
+        key,
+        slot::Slot,
+        storage::{Mutation, Storage},
+        version::{Record, Value},
+    },
+};
 use clockwise_store::{Opened, Options, RealDisk, ScanRange, Scanned};
 use clockwise_wire::resp::Reply;
 use serde_json::{Value as Json, json};

@@ -60,8 +60,8 @@ impl Repository {
         let tests = self.test_modules.get_or_init(|| self.find_test_modules());
         self.files.iter().filter_map(move |(path, text)| {
             let own = path.starts_with(&folder) && path.contains("/src/") && path.ends_with(".rs");
-            let is_test = ||
-                tests.iter().any(|test| path.strip_prefix(test.as_str()).is_some_and(is_rest_of_module));
+            let is_test =
+                || tests.iter().any(|test| path.strip_prefix(test.as_str()).is_some_and(is_rest_of_module));
             (own && !is_test()).then_some((path.as_str(), text.as_str()))
         })
     }

@@ -50,7 +50,11 @@ pub fn unlisted(repository: &Repository) -> Vec<Finding> {
             && !file.trim_end_matches("/main.rs").contains('/')
             && !manifest.contains(&format!("path = \"{file}\""))
         {
-            findings.push(Finding { path: path.clone(), line: 0, what: "is not in tests/Cargo.toml".to_owned() });
+            findings.push(Finding {
+                path: path.clone(),
+                line: 0,
+                what: "is not in tests/Cargo.toml".to_owned(),
+            });
         }
     }
     findings

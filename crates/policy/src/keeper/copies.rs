@@ -10,7 +10,7 @@ use crate::{
     record::PolicyRecord,
 };
 use bytes::Bytes;
-use clockwise_core::base::{small_map::SmallMap, ids::MemberNumber};
+use clockwise_core::base::{ids::MemberNumber, small_map::SmallMap};
 
 /// How long a check waits for peers that do not answer, in milliseconds. Covers a redial and its handshake.
 const CHECK_MS: u64 = 2_000;

@@ -13,7 +13,7 @@ use crate::{
     record::PolicyRecord,
 };
 use bytes::Bytes;
-use clockwise_core::base::{small_map::SmallMap, ids::MemberNumber};
+use clockwise_core::base::{ids::MemberNumber, small_map::SmallMap};
 use copies::Copies;
 use editor::Editor;
 

@@ -6,7 +6,10 @@ use super::{
 };
 use crate::acl::{Rules, Users};
 use clockwise_commands::NamespaceLimits;
-use clockwise_core::{changes::events::EventFlags, records::{key::Namespace, slot::Slot}};
+use clockwise_core::{
+    changes::events::EventFlags,
+    records::{key::Namespace, slot::Slot},
+};
 use clockwise_wire::namespace::unknown;
 
 /// The most namespaces, including removed ones whose keys are not deleted yet.

@@ -1,6 +1,9 @@
 //! All namespaces of a cluster, and their stored form.
 
-use clockwise_core::{base::small_map::SmallMap, changes::events::EventFlags, local::eviction::Eviction, records::key::Namespace};
+use clockwise_core::{
+    base::small_map::SmallMap, changes::events::EventFlags, local::eviction::Eviction,
+    records::key::Namespace,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::{collections::BTreeMap, sync::Arc};

@@ -1,11 +1,13 @@
 //! Chooses the slot of a new namespace, so that cells, proposers and owners get equal shares of the namespaces.
 
 use super::list::Namespaces;
-use clockwise_core::{base::{small_map::SmallMap, ids::MemberNumber}, records::{key, slot::Slot}, placement::layout::Layout, limits::CELLS};
-use std::{
-    collections::{ BTreeSet},
-    sync::Arc,
+use clockwise_core::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    limits::CELLS,
+    placement::layout::Layout,
+    records::{key, slot::Slot},
 };
+use std::{collections::BTreeSet, sync::Arc};
 
 /// Where the slots are at the time of an edit.
 #[derive(Clone, Debug)]

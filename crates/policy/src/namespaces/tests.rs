@@ -2,7 +2,15 @@
 
 use super::{NamespaceEdit, Namespaces, SlotChooser};
 use crate::acl::{PasswordHash, Rules, User, Users};
-use clockwise_core::{base::ids::{Epoch, MemberNumber, NodeId}, records::{key::Namespace, slot::Slot, version::{DigestKey, TokenKey}}, placement::layout::{Addresses, Layout, LayoutSpec, Member, Placement}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber, NodeId},
+    placement::layout::{Addresses, Layout, LayoutSpec, Member, Placement},
+    records::{
+        key::Namespace,
+        slot::Slot,
+        version::{DigestKey, TokenKey},
+    },
+};
 use std::sync::{Arc, LazyLock};
 
 static LAYOUT: LazyLock<Arc<Layout>> = LazyLock::new(|| {

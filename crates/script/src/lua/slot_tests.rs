@@ -5,7 +5,11 @@ use bytes::Bytes;
 use clockwise_commands::{
     Call, Change, ChangeResult, Command, Fault, Script, ScriptEnd, ScriptState, apply, limits::ChangeLimits,
 };
-use clockwise_core::{changes::change::{Changed, Conditions, Effect, Entry, NoKeys, Target, View}, protocol::message::ProtocolLevel, records::key::{self, Database}};
+use clockwise_core::{
+    changes::change::{Changed, Conditions, Effect, Entry, NoKeys, Target, View},
+    protocol::message::ProtocolLevel,
+    records::key::{self, Database},
+};
 use clockwise_wire::resp::{Args, Reply};
 use std::collections::BTreeMap;
 

@@ -11,7 +11,10 @@ use clockwise_admin::{
     members::{Members, identify_each},
     view::Identified,
 };
-use clockwise_core::{base::ids::{MemberNumber, NodeId}, placement::scale::Resource};
+use clockwise_core::{
+    base::ids::{MemberNumber, NodeId},
+    placement::scale::Resource,
+};
 
 /// What a server is to this cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]

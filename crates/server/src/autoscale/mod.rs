@@ -17,7 +17,12 @@ use clockwise_admin::{
     names::listed,
     view::{ScaleLoad, ScaleView},
 };
-use clockwise_core::{base::ids::MemberNumber, placement::scale::{Consent, More, Order, Policy, Pressure, ReliefGoal, Scaler, Tally, Task, Trouble, View}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    placement::scale::{
+        Consent, More, Order, Policy, Pressure, ReliefGoal, Scaler, Tally, Task, Trouble, View,
+    },
+};
 use members::ClusterAccess;
 use namespaces::LargestNamespaces;
 use provider::{Call, started, veto};

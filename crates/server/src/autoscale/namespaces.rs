@@ -6,7 +6,11 @@ use clockwise_admin::{
     members::Members,
     view::{MetricGroup, NamespaceUsage, StatusView},
 };
-use clockwise_core::{base::ids::MemberNumber, placement::scale::{NamespaceShare, Resource, View}, records::slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    placement::scale::{NamespaceShare, Resource, View},
+    records::slot::Slot,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The least time between two surveys. Every server makes them, so in a large cluster it is a second for each member.

@@ -1,6 +1,10 @@
 //! The texts that describe the scaler's decisions, tasks and failures.
 
-use clockwise_core::{base::ids::MemberNumber, placement::scale::{Decision, Direction, More, Need, Pressure, Resource, Stay, Task, Trouble}, records::slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    placement::scale::{Decision, Direction, More, Need, Pressure, Resource, Stay, Task, Trouble},
+    records::slot::Slot,
+};
 use std::mem::{Discriminant, discriminant};
 
 /// A decision in one word.

@@ -1,7 +1,9 @@
 //! Limits the memory of the long changes that other servers have forwarded to this one, until they are answered.
 
 use crate::sync::Mutex;
-use clockwise_core::{base::ids::MemberNumber, limits::MAX_TIMEOUT_MS, protocol::message::OpId, records::slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber, limits::MAX_TIMEOUT_MS, protocol::message::OpId, records::slot::Slot,
+};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// The sender, the slot and the sender's operation. Two shards of a sender may use the same number.

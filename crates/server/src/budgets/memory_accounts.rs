@@ -3,12 +3,9 @@
 use crate::sync::Mutex;
 use bytes::Bytes;
 use clockwise_core::{base::small_map::SmallMap, records::key::Namespace};
-use std::{
-    
-    sync::{
-        Arc, Weak,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
+use std::sync::{
+    Arc, Weak,
+    atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
 /// Memory of clients, in bytes.

@@ -13,7 +13,10 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{Publication, Topic};
-use clockwise_core::{base::{small_map::SmallMap, varint::Reader}, records::key::Namespace};
+use clockwise_core::{
+    base::{small_map::SmallMap, varint::Reader},
+    records::key::Namespace,
+};
 use clockwise_pubsub::retransmit::BatchNumber;
 use std::{
     collections::{BTreeMap, btree_map::Entry},

@@ -7,7 +7,13 @@ use crate::{
     sync::Mutex,
 };
 use bytes::Bytes;
-use clockwise_core::{base::{small_map::SmallMap, varint::{Reader, put_u64}}, records::key::Namespace};
+use clockwise_core::{
+    base::{
+        small_map::SmallMap,
+        varint::{Reader, put_u64},
+    },
+    records::key::Namespace,
+};
 use clockwise_policy::Namespaces;
 use clockwise_wire::limits::PUBSUB_MESSAGE_BYTES;
 use std::{

@@ -11,9 +11,13 @@ use crate::{
     limits::{SEEDS, TROUBLE_BYTES},
     sync::Mutex,
 };
-use clockwise_core::{base::{small_map::SmallMap, ids::MemberNumber}, placement::layout::Addresses, membership::layout_log::LayoutRecord};
+use clockwise_core::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    membership::layout_log::LayoutRecord,
+    placement::layout::Addresses,
+};
 use std::{
-    collections::{ BTreeSet},
+    collections::BTreeSet,
     net::{IpAddr, SocketAddr},
 };
 

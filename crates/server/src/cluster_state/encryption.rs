@@ -9,10 +9,12 @@ use crate::{
     threads::Control,
     threads::ControlQueue,
 };
-use clockwise_core::{base::{small_map::SmallMap, ids::MemberNumber}, protocol::message::ProtocolLevel};
+use clockwise_core::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    protocol::message::ProtocolLevel,
+};
 use clockwise_tls::peer::PeerTls;
 use std::{
-    
     io,
     sync::{
         OnceLock,

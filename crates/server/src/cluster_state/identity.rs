@@ -7,7 +7,11 @@ use crate::{
     sync::{Mutex, Published},
     threads::{Control, ControlQueue, Mailboxes, ShardMessage},
 };
-use clockwise_core::{time::hlc::{Hlc, Now}, base::ids::MemberNumber, membership::witness::{Confirmation, Doubts, Met, Process, Witness, lone_incarnation}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    membership::witness::{Confirmation, Doubts, Met, Process, Witness, lone_incarnation},
+    time::hlc::{Hlc, Now},
+};
 use std::sync::{
     Arc,
     atomic::{AtomicU64, Ordering::Relaxed},

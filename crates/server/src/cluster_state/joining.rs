@@ -5,7 +5,11 @@ use crate::{
     limits::{JOIN_AGAIN_MS, NEW_SERVERS},
     sync::Mutex,
 };
-use clockwise_core::{base::{small_map::SmallMap, ids::NodeId}, placement::layout::Addresses, membership::layout_log::LayoutRecord};
+use clockwise_core::{
+    base::{ids::NodeId, small_map::SmallMap},
+    membership::layout_log::LayoutRecord,
+    placement::layout::Addresses,
+};
 use std::{
     collections::BTreeMap,
     time::{Duration, Instant},

@@ -4,15 +4,18 @@ use crate::{
     sync::{Mutex, Published},
     threads::{Control, ControlQueue, Mailboxes, ShardMessage},
 };
-use clockwise_core::{base::{small_map::SmallMap, ids::{Epoch, MemberNumber, NodeId}}, membership::layout_log::LayoutRecord};
-use std::{
-    
-    sync::{
-        Arc,
-        atomic::{
-            AtomicU64,
-            Ordering::{Acquire, Release},
-        },
+use clockwise_core::{
+    base::{
+        ids::{Epoch, MemberNumber, NodeId},
+        small_map::SmallMap,
+    },
+    membership::layout_log::LayoutRecord,
+};
+use std::sync::{
+    Arc,
+    atomic::{
+        AtomicU64,
+        Ordering::{Acquire, Release},
     },
 };
 

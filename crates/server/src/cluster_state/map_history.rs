@@ -6,11 +6,16 @@ use crate::{
     limits::{FORMER_MAPS, MAP_SPREAD_MS},
     sync::Published,
 };
-use clockwise_core::{base::{small_map::SmallMap, ids::{MemberNumber, NodeId}}, placement::layout::RoutingMap, limits::SLOTS, records::slot::Slot};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+use clockwise_core::{
+    base::{
+        ids::{MemberNumber, NodeId},
+        small_map::SmallMap,
+    },
+    limits::SLOTS,
+    placement::layout::RoutingMap,
+    records::slot::Slot,
 };
+use std::{collections::BTreeSet, sync::Arc};
 
 /// First and last slot of each range, ascending.
 pub(crate) type Ranges = Vec<(Slot, Slot)>;
@@ -77,7 +82,7 @@ impl MapHistory {
         now_ms: u64,
     ) -> MapHistory {
         let since = |master| last.map_or(0, |last| last.named_since.get(&master).copied().unwrap_or(number));
-        let named_since: BTreeMap<_, _> = masters(map).into_iter().map(|it| (it, since(it))).collect();
+        let named_since: SmallMap<_, _> = masters(map).into_iter().map(|it| (it, since(it))).collect();
         let has_grown = named_since.values().any(|since| *since == number);
         let grown_ms = match last {
             Some(last) if !has_grown => last.grown_ms,

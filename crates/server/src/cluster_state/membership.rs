@@ -2,7 +2,15 @@
 //! it.
 
 use clockwise_admin::view::{AGAIN_SOON, GossipView};
-use clockwise_core::{protocol::message::{ClusterProtocol, ProtocolLevel}, membership::{gossip::{Gossip, MemberState, MemberView}, upgrade::HeardLevels}, base::ids::MemberNumber, placement::scale::ScaleReport};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    membership::{
+        gossip::{Gossip, MemberState, MemberView},
+        upgrade::HeardLevels,
+    },
+    placement::scale::ScaleReport,
+    protocol::message::{ClusterProtocol, ProtocolLevel},
+};
 use std::fmt::Display;
 
 /// Names of the states, in the order of [`MemberState`].

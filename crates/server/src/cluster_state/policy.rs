@@ -6,18 +6,19 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_admin::view::PolicyCounts;
-use clockwise_core::{base::{small_map::SmallMap, ids::MemberNumber}, limits::SILENT_MS, protocol::request::Outcome};
+use clockwise_core::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    limits::SILENT_MS,
+    protocol::request::Outcome,
+};
 use clockwise_policy::{ClusterPolicy, EditError, EditResult, PolicyEdit, PolicyRecord, PolicyVersion};
-use std::{
-    
-    sync::{
-        Arc,
-        atomic::{
-            AtomicU64, AtomicUsize,
-            Ordering::{Acquire, Relaxed, Release},
-        },
-        mpsc::{self, Receiver, Sender},
+use std::sync::{
+    Arc,
+    atomic::{
+        AtomicU64, AtomicUsize,
+        Ordering::{Acquire, Relaxed, Release},
     },
+    mpsc::{self, Receiver, Sender},
 };
 
 /// How long the copy stays current after a shard's last tick, in milliseconds. Peers stop waiting for a server that is

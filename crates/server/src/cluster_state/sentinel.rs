@@ -2,7 +2,13 @@
 
 use crate::sync::{Mutex, Published};
 use bytes::Bytes;
-use clockwise_core::{base::{small_map::SmallMap, ids::{MemberNumber, NodeId}}, records::{key::Namespace, slot::Slot}};
+use clockwise_core::{
+    base::{
+        ids::{MemberNumber, NodeId},
+        small_map::SmallMap,
+    },
+    records::{key::Namespace, slot::Slot},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,

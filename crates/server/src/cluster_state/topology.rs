@@ -5,9 +5,14 @@
 //! their maps again and again.
 
 use crate::limits::MAP_RETURN_MS;
-use clockwise_core::{base::{small_map::SmallMap, ids::{Epoch, MemberNumber}}, placement::layout::{Layout, RoutingMap}};
+use clockwise_core::{
+    base::{
+        ids::{Epoch, MemberNumber},
+        small_map::SmallMap,
+    },
+    placement::layout::{Layout, RoutingMap},
+};
 use std::{
-    
     sync::Arc,
     thread::{self, JoinHandle},
 };
@@ -136,7 +141,11 @@ impl Topology {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clockwise_core::{base::ids::NodeId, placement::layout::{Addresses, LayoutSpec, Member}, records::version::{DigestKey, TokenKey}};
+    use clockwise_core::{
+        base::ids::NodeId,
+        placement::layout::{Addresses, LayoutSpec, Member},
+        records::version::{DigestKey, TokenKey},
+    };
 
     fn layout() -> Arc<Layout> {
         let members = (1..=3).map(|number| Member {

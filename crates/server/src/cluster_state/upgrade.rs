@@ -2,7 +2,11 @@
 
 use super::membership::MembershipView;
 use crate::{sync::Mutex, threads::Control, threads::ControlQueue};
-use clockwise_core::{bug::Bug, protocol::message::ProtocolLevel, membership::upgrade::{FormatVersion, Upgrade}};
+use clockwise_core::{
+    bug::Bug,
+    membership::upgrade::{FormatVersion, Upgrade},
+    protocol::message::ProtocolLevel,
+};
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering::Relaxed};
 
 /// The state of the upgrade, as all threads see it.

@@ -6,7 +6,11 @@ use crate::{
     threads::ShardMessage,
 };
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, base::ids::{Epoch, MemberNumber}, membership::layout_log::{LayoutChange, LayoutLog, LayoutLogOut, LayoutMessage, LayoutRecord, Vote}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    bug::Bug,
+    membership::layout_log::{LayoutChange, LayoutLog, LayoutLogOut, LayoutMessage, LayoutRecord, Vote},
+};
 use clockwise_policy::PolicyRecord;
 use std::{
     io,

@@ -15,7 +15,10 @@ use crate::{
 };
 use backup::Backups;
 use bytes::Bytes;
-use clockwise_core::{time::hlc::Hlc, placement::layout::Layout, membership::layout_log::LayoutRecord, limits::HLC_RESERVE_MS, protocol::outbox::Forgets};
+use clockwise_core::{
+    limits::HLC_RESERVE_MS, membership::layout_log::LayoutRecord, placement::layout::Layout,
+    protocol::outbox::Forgets, time::hlc::Hlc,
+};
 use clockwise_store::is_full_or_read_only;
 use heap::HeapTrimmer;
 use layout_log::LayoutLogHost;

@@ -5,7 +5,12 @@ use crate::{
     threads::{InstallError, Proposal},
 };
 use clockwise_commands::LayoutCommand;
-use clockwise_core::{protocol::message::ProtocolLevel, base::ids::MemberNumber, placement::layout::{Layout, Placement}, membership::layout_log::LayoutChange};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    membership::layout_log::LayoutChange,
+    placement::layout::{Layout, Placement},
+    protocol::message::ProtocolLevel,
+};
 use std::io;
 
 impl Proposal {

@@ -7,7 +7,10 @@ use crate::{
     threads::ShardMessage,
 };
 use bytes::Bytes;
-use clockwise_core::{base::ids::MemberNumber, records::{key::Namespace, slot::Slot}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    records::{key::Namespace, slot::Slot},
+};
 use clockwise_pubsub::retransmit::{Control, ReceiveWindow, SendBuffer};
 use std::collections::BTreeMap;
 

@@ -12,11 +12,21 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::Publication;
-use clockwise_core::{base::{small_map::SmallMap, ids::MemberNumber, varint::Reader}, changes::{change::{Channel, Subscriptions}, events::{EventFlags, Observers}}, protocol::{message::ProtocolLevel, outbox::Outbox}, time::hlc::Now, records::{key::Namespace, storage::Storage}, shard::Shard};
+use clockwise_core::{
+    base::{ids::MemberNumber, small_map::SmallMap, varint::Reader},
+    changes::{
+        change::{Channel, Subscriptions},
+        events::{EventFlags, Observers},
+    },
+    protocol::{message::ProtocolLevel, outbox::Outbox},
+    records::{key::Namespace, storage::Storage},
+    shard::Shard,
+    time::hlc::Now,
+};
 use clockwise_pubsub::{Bus, Effect, View, messages};
 use std::{
     cell::{Cell, RefCell},
-    collections::{ BTreeSet},
+    collections::BTreeSet,
     mem::take,
     rc::Rc,
 };

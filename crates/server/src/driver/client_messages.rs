@@ -9,7 +9,10 @@ use crate::{
     threads::{BusRequest, Publishers, ShardMessage},
 };
 use bytes::Bytes;
-use clockwise_core::{base::{ids::MemberNumber, varint::Reader}, records::{key::Namespace, slot::Slot}};
+use clockwise_core::{
+    base::{ids::MemberNumber, varint::Reader},
+    records::{key::Namespace, slot::Slot},
+};
 use clockwise_pubsub::retransmit::Control;
 
 impl Driver {

@@ -2,7 +2,14 @@
 
 use super::Driver;
 use crate::threads::{Control, ShardMessage};
-use clockwise_core::{base::ids::MemberNumber, protocol::{message::{Body, Message}, outbox::{Action, Event, Send}, request::{Outcome, Rejected}}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    protocol::{
+        message::{Body, Message},
+        outbox::{Action, Event, Send},
+        request::{Outcome, Rejected},
+    },
+};
 use std::task::{Context, Poll};
 
 impl Driver {

@@ -7,7 +7,9 @@ use crate::{
     telemetry::{cpu_time, metrics::Gauges},
     threads::{LogMessage, ShardMessage},
 };
-use clockwise_core::{base::ids::Lsn, shard::Durability, records::storage::Loaded, membership::upgrade::FormatVersion};
+use clockwise_core::{
+    base::ids::Lsn, membership::upgrade::FormatVersion, records::storage::Loaded, shard::Durability,
+};
 use clockwise_store::{Flushed, Job, JobDone, checkpoint::Part};
 use std::{
     io,

@@ -3,7 +3,10 @@
 use super::{Driver, Requester};
 use crate::threads::eviction::{EvictionRequest, ShardUsage};
 use clockwise_commands::Dispatch;
-use clockwise_core::{protocol::request::Detail, records::{storage::Storage, version::Record}};
+use clockwise_core::{
+    protocol::request::Detail,
+    records::{storage::Storage, version::Record},
+};
 use std::sync::atomic::Ordering;
 
 impl Driver {

@@ -1,7 +1,11 @@
 //! Fences the keys of removed and replaced namespaces: an owner ignores requests for them from a server that may not know of the removal.
 //! Once a majority of the owners does so, such a server can neither read the keys nor acknowledge a write.
 
-use clockwise_core::{base::{small_map::SmallMap, ids::MemberNumber}, records::{key, slot::Slot}, protocol::message::{Body, Message}};
+use clockwise_core::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    protocol::message::{Body, Message},
+    records::{key, slot::Slot},
+};
 use clockwise_policy::PolicyVersion;
 use std::collections::BTreeMap;
 

@@ -7,7 +7,15 @@ use crate::threads::copy_reads::{CopyRead, CopyState, SlotFacts, StoredPart};
 use bytes::Bytes;
 use clockwise_admin::verify::protocol::Unreadable;
 use clockwise_commands::{Call, Command, KeyFlag, resolve};
-use clockwise_core::{records::{key::{self, Database, StoredKey}, slot::Slot, storage::{Found, JobId, LoadError, Loaded, Lookup, Page, PageEnd, PageLimit, Storage}, version::SlotMeta}, limits::{KEY_BYTES, SCRUB_BYTES, SCRUB_RECORDS}};
+use clockwise_core::{
+    limits::{KEY_BYTES, SCRUB_BYTES, SCRUB_RECORDS},
+    records::{
+        key::{self, Database, StoredKey},
+        slot::Slot,
+        storage::{Found, JobId, LoadError, Loaded, Lookup, Page, PageEnd, PageLimit, Storage},
+        version::SlotMeta,
+    },
+};
 use clockwise_wire::resp::Args;
 use std::{
     collections::{BTreeMap, BTreeSet},

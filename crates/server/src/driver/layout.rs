@@ -3,7 +3,15 @@
 use super::{Driver, settings::shard_limits};
 use crate::telemetry::cpu_time;
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, changes::change::{Changed, Conditions, Target}, protocol::message::ProtocolLevel, base::ids::MemberNumber, membership::layout_log::LayoutRecord, shard::{LinkState, Shard, ShardConfig}, records::slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    changes::change::{Changed, Conditions, Target},
+    membership::layout_log::LayoutRecord,
+    protocol::message::ProtocolLevel,
+    records::slot::Slot,
+    shard::{LinkState, Shard, ShardConfig},
+};
 use std::sync::Arc;
 use std::time::Instant;
 

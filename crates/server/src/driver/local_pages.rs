@@ -2,7 +2,10 @@
 
 use super::{Driver, store::Store};
 use bytes::Bytes;
-use clockwise_core::{changes::change::{Entry, Unavailable, View}, records::{slot::Slot, storage::Storage, version::Record}};
+use clockwise_core::{
+    changes::change::{Entry, Unavailable, View},
+    records::{slot::Slot, storage::Storage, version::Record},
+};
 use std::cell::{Cell, RefCell};
 
 /// The pages that are in memory or in the page cache, up to a number of bytes.

@@ -39,7 +39,12 @@ use crate::{
     threads::{Crossing, ShardMessage},
 };
 use admission::AdmissionControl;
-use clockwise_core::{base::ids::{Epoch, MemberNumber}, protocol::outbox::Outbox, shard::Shard, records::slot::Slot};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    protocol::outbox::Outbox,
+    records::slot::Slot,
+    shard::Shard,
+};
 use clockwise_store::Engine;
 use engine::EngineWork;
 use requests::OpenRequest;

@@ -7,7 +7,15 @@ use crate::{
     telemetry::{cpu_time, namespace_clients::Total},
 };
 use clockwise_commands::{Change, ChangeResult, Topic};
-use clockwise_core::{local::eviction::{Eviction, Quota, UseScope, UseTracking}, records::{key::{Databases, Namespace}, slot::Slot, storage::Storage}, limits::CELLS};
+use clockwise_core::{
+    limits::CELLS,
+    local::eviction::{Eviction, Quota, UseScope, UseTracking},
+    records::{
+        key::{Databases, Namespace},
+        slot::Slot,
+        storage::Storage,
+    },
+};
 use clockwise_policy::{NamespaceEntry, Namespaces};
 use std::{mem::replace, sync::Arc};
 use tokio::task::{JoinHandle, spawn_local};

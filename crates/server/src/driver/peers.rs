@@ -9,7 +9,18 @@ use crate::{
     threads::{Crossed, Crossing, ShardMessage},
 };
 use bytes::Bytes;
-use clockwise_core::{membership::gossip::{Gossip, GossipOut}, protocol::{message::{ProtocolLevel, Body, BodyRef, LayoutMessage, Message, MessageRef}, outbox::Send, request::{Outcome, Rejected}}, base::ids::MemberNumber, records::{key::Namespace, slot::Slot}, shard::LinkState, time::timekeeper::Judgement};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    membership::gossip::{Gossip, GossipOut},
+    protocol::{
+        message::{Body, BodyRef, LayoutMessage, Message, MessageRef, ProtocolLevel},
+        outbox::Send,
+        request::{Outcome, Rejected},
+    },
+    records::{key::Namespace, slot::Slot},
+    shard::LinkState,
+    time::timekeeper::Judgement,
+};
 use clockwise_wire::limits::PUBSUB_MESSAGE_BYTES;
 
 impl Driver {

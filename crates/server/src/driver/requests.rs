@@ -8,7 +8,18 @@ use crate::{
     threads::{ConnectionId, CountTargets, Seq, ShardMessage},
 };
 use bytes::Bytes;
-use clockwise_core::{limits::OPERATIONS, protocol::{request::{AttemptKind, Detail, FastOutcome, Level, ListRequest, Op, Outcome, ReadAnswer, Rejected, Request, Ticket}, sizes::Sizes}, records::slot::Slot, requests::snapshot::SnapshotQuery};
+use clockwise_core::{
+    limits::OPERATIONS,
+    protocol::{
+        request::{
+            AttemptKind, Detail, FastOutcome, Level, ListRequest, Op, Outcome, ReadAnswer, Rejected, Request,
+            Ticket,
+        },
+        sizes::Sizes,
+    },
+    records::slot::Slot,
+    requests::snapshot::SnapshotQuery,
+};
 use std::sync::Arc;
 
 /// Names one request of a client's command.

@@ -11,7 +11,13 @@ use crate::{
     threads::{ClientListQuery, ListReceiver, Purpose, ShardMessage},
 };
 use bytes::Bytes;
-use clockwise_core::{base::{ids::MemberNumber, varint::{Reader, put_u64}}, records::{key::Namespace, slot::Slot}};
+use clockwise_core::{
+    base::{
+        ids::MemberNumber,
+        varint::{Reader, put_u64},
+    },
+    records::{key::Namespace, slot::Slot},
+};
 use clockwise_wire::limits::PUBSUB_MESSAGE_BYTES;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{sync::mpsc, task::spawn_local, time::timeout};

@@ -24,7 +24,11 @@ use crate::{
     shared::Shared,
     threads::ShardMessage,
 };
-use clockwise_core::{local::eviction::{Blocked, Rank}, protocol::message::ProtocolLevel, limits::CELLS};
+use clockwise_core::{
+    limits::CELLS,
+    local::eviction::{Blocked, Rank},
+    protocol::message::ProtocolLevel,
+};
 use clockwise_store::Disk;
 use shards::{Interrupted, ShardAccess};
 use space::{DiskUse, Remedy, Round};

@@ -6,7 +6,14 @@ use super::{
 };
 use crate::{settings::Eviction, threads::eviction::EvictionRequest, version_view::value_bytes};
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, local::eviction::{Blocked, Census, Order, Rank, UseOrder, fresh_from}, time::hlc::Hlc, protocol::request::{Op, Outcome, Request}, shard::CellUses, records::{slot::Slot, version::Record}};
+use clockwise_core::{
+    bug::Bug,
+    local::eviction::{Blocked, Census, Order, Rank, UseOrder, fresh_from},
+    protocol::request::{Op, Outcome, Request},
+    records::{slot::Slot, version::Record},
+    shard::CellUses,
+    time::hlc::Hlc,
+};
 use clockwise_store::{CellSize, Scanned, SlotBytes};
 use std::{
     collections::VecDeque,

@@ -2,7 +2,15 @@
 //! Without this record, servers that have all moved since the layout was created would not find each other after all of
 //! them have restarted.
 
-use clockwise_core::{base::{small_map::SmallMap, ids::MemberNumber, varint::{Malformed, Reader, put_bytes, put_u64}}, placement::layout::Addresses, limits::{MEMBERS, NAME_BYTES}};
+use clockwise_core::{
+    base::{
+        ids::MemberNumber,
+        small_map::SmallMap,
+        varint::{Malformed, Reader, put_bytes, put_u64},
+    },
+    limits::{MEMBERS, NAME_BYTES},
+    placement::layout::Addresses,
+};
 
 /// First byte of the stored form.
 const FORMAT: u8 = 1;

@@ -2,7 +2,16 @@
 
 use super::{BootError, IDENTITY, LAYOUT, Problem, check, format, layout_record, policy};
 use bytes::Bytes;
-use clockwise_core::{membership::{identity::Identity, layout_log::LayoutRecord}, base::ids::Epoch, placement::layout::{Layout, Member}, limits::CELLS, records::{slot::Slot, version::{SlotMeta, SlotState}}};
+use clockwise_core::{
+    base::ids::Epoch,
+    limits::CELLS,
+    membership::{identity::Identity, layout_log::LayoutRecord},
+    placement::layout::{Layout, Member},
+    records::{
+        slot::Slot,
+        version::{SlotMeta, SlotState},
+    },
+};
 use clockwise_policy::PolicyRecord;
 use clockwise_store::{RealDisk, check::CheckReport, manifest, meta};
 use std::{

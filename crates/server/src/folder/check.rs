@@ -7,7 +7,15 @@ use super::{
     error::unread,
     format, layout_record, policy,
 };
-use clockwise_core::{membership::{identity::Identity, layout_log::{LayoutRecord, Vote}, witness::Witness}, base::ids::{Epoch, NodeId}, placement::layout::Layout};
+use clockwise_core::{
+    base::ids::{Epoch, NodeId},
+    membership::{
+        identity::Identity,
+        layout_log::{LayoutRecord, Vote},
+        witness::Witness,
+    },
+    placement::layout::Layout,
+};
 use clockwise_policy::PolicyRecord;
 use clockwise_store::{
     Disk, MetaError, SlotRange,

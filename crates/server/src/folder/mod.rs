@@ -29,7 +29,13 @@ pub use rejoin::{may_rejoin, rejoin};
 
 use crate::settings::Settings;
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, time::hlc::{Hlc, Now}, membership::{identity::Identity, layout_log::LayoutRecord, witness::Witness}, base::ids::{Epoch, NodeId}, placement::layout::Layout};
+use clockwise_core::{
+    base::ids::{Epoch, NodeId},
+    bug::Bug,
+    membership::{identity::Identity, layout_log::LayoutRecord, witness::Witness},
+    placement::layout::Layout,
+    time::hlc::{Hlc, Now},
+};
 use clockwise_policy::PolicyRecord;
 use clockwise_store::{Disk, MetaError, RealDisk, is_full_or_read_only, meta, spare};
 use std::{

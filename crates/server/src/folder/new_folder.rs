@@ -12,7 +12,14 @@ use super::{
     save_membership,
 };
 use bytes::Bytes;
-use clockwise_core::{membership::{identity::Identity, layout_log::LayoutRecord}, records::{slot::Slot, storage::Storage, version::{SlotMeta, SlotState}}};
+use clockwise_core::{
+    membership::{identity::Identity, layout_log::LayoutRecord},
+    records::{
+        slot::Slot,
+        storage::Storage,
+        version::{SlotMeta, SlotState},
+    },
+};
 use clockwise_store::{Disk, Options, RealDisk, check::CheckReport, checkpoint, meta, open, vacant};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -7,7 +7,11 @@ use super::{
     ADDRESSES, BootError, IDENTITY, KnownAddresses, LAYOUT, OUTLIVED, Problem, format, layout_record, load,
     lock, now, policy,
 };
-use clockwise_core::{membership::{identity::Identity, layout_log::LayoutRecord}, base::ids::MemberNumber, repair::rebuild};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    membership::{identity::Identity, layout_log::LayoutRecord},
+    repair::rebuild,
+};
 use clockwise_policy::PolicyRecord;
 use clockwise_store::{Disk, OpenError, Options, meta, vacant};
 use std::{io, path::Path, sync::Arc};

@@ -2,7 +2,13 @@
 
 use super::{BootError, Folder, Problem};
 use crate::settings::Settings;
-use clockwise_core::{time::hlc::Hlc, membership::{identity::Identity, layout_log::LayoutRecord}, base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::{Addresses, Layout, LayoutSpec, Member}, records::version::{DigestKey, TokenKey}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber, NodeId},
+    membership::{identity::Identity, layout_log::LayoutRecord},
+    placement::layout::{Addresses, Layout, LayoutSpec, Member},
+    records::version::{DigestKey, TokenKey},
+    time::hlc::Hlc,
+};
 use std::{fs, path::Path, sync::Arc, thread::sleep, time::Duration};
 
 fn settings(path: &Path) -> Settings {

@@ -41,7 +41,10 @@ pub(crate) use metrics::families;
 
 use crate::settings::Settings;
 pub use crate::shared::RequestDefaults;
-use clockwise_core::{placement::layout::Layout, protocol::request::{Outcome, Request}};
+use clockwise_core::{
+    placement::layout::Layout,
+    protocol::request::{Outcome, Request},
+};
 use clockwise_policy::{ClusterPolicy, Denial, User, Users};
 use std::{net::SocketAddr, os::fd::RawFd, pin::Pin, sync::Arc};
 

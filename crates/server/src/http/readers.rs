@@ -5,11 +5,11 @@
 //! A connection is too slow if it would need longer than `HTTP_REST_MS` for the rest of its answer. Small
 //! answers hold no memory and are left alone.
 
-use clockwise_core::base::small_sort::SmallSort;
 use crate::{
     limits::{HTTP_REST_MS, HTTP_SAMPLE_MS},
     sync::Mutex,
 };
+use clockwise_core::base::small_sort::SmallSort;
 use std::{
     collections::BTreeMap,
     convert::Infallible,

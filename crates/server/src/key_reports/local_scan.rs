@@ -17,7 +17,16 @@ use crate::{
 use bytes::Bytes;
 use clockwise_admin::view::FoundKeyView;
 use clockwise_commands::{KeyReport, collection::ValueType};
-use clockwise_core::{records::{key::{self, Database, StoredKey}, slot::Slot, storage::{Page, PageEnd}, tree::key_hash, version::Record}, placement::layout::Layout};
+use clockwise_core::{
+    placement::layout::Layout,
+    records::{
+        key::{self, Database, StoredKey},
+        slot::Slot,
+        storage::{Page, PageEnd},
+        tree::key_hash,
+        version::Record,
+    },
+};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},

@@ -3,9 +3,12 @@
 use super::{answer, json, question::Question};
 use crate::shared::{Shared, connect_to_member};
 use clockwise_admin::{client::Client, error::Error, view::Unanswered};
-use clockwise_core::{base::{small_map::SmallMap, ids::MemberNumber}, placement::layout::Layout};
+use clockwise_core::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    placement::layout::Layout,
+};
 use serde::de::DeserializeOwned;
-use std::{ sync::Arc, thread, time::Duration};
+use std::{sync::Arc, thread, time::Duration};
 
 /// The most members that a report asks at a time, each on a thread. As many connections are kept for the next round.
 const CONNECTIONS: usize = 32;

@@ -20,7 +20,13 @@ use crate::{access::namespaces::may_list, shared::Shared};
 use bytes::Bytes;
 use clockwise_admin::view::{KeyName, PlacedKey};
 use clockwise_commands::{KeyQuery, KeyReport};
-use clockwise_core::{records::{key::{self, Database}, slot::Slot}, placement::layout::Layout};
+use clockwise_core::{
+    placement::layout::Layout,
+    records::{
+        key::{self, Database},
+        slot::Slot,
+    },
+};
 use clockwise_policy::User;
 use members::MemberClients;
 use question::Question;

@@ -4,7 +4,10 @@ use super::prefixes::Grouping;
 use crate::access::namespaces::may_enter;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clockwise_commands::{KeyQuery, KeyReport};
-use clockwise_core::{records::key::{Database, Namespace, StoredKey}, limits::KEY_BYTES};
+use clockwise_core::{
+    limits::KEY_BYTES,
+    records::key::{Database, Namespace, StoredKey},
+};
 use clockwise_policy::{KeyAccess, User};
 use clockwise_wire::glob::Pattern;
 use serde::{Deserialize, Serialize};
@@ -156,7 +159,8 @@ mod tests {
             ["cart:7", "cart:8", "user:7"].map(|name| filter.allows(name.as_bytes())),
             [true, false, false]
         );
-        let stored = |database| clockwise_core::records::key::stored(Database::new(database).unwrap(), "a".into());
+        let stored =
+            |database| clockwise_core::records::key::stored(Database::new(database).unwrap(), "a".into());
         assert_eq!(
             [0, 1, 2].map(|database| filter.client_key(&stored(database)).is_some()),
             [true, false, true]

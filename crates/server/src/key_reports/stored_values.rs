@@ -18,7 +18,17 @@ use bytes::Bytes;
 use clockwise_admin::verify::protocol::{
     self, CopyAnswer, CopyQuestion, HashedPage, HashedRecord, HashedValue, PageReach, RawKey, Unreadable,
 };
-use clockwise_core::{changes::{flush::FlushMarker, pages::PageId}, records::{key::{self, StoredKey}, slot::Slot, storage::{Page, PageEnd, PageLimit}, version::{Record, Version}}, placement::layout::Layout, base::varint::Malformed};
+use clockwise_core::{
+    base::varint::Malformed,
+    changes::{flush::FlushMarker, pages::PageId},
+    placement::layout::Layout,
+    records::{
+        key::{self, StoredKey},
+        slot::Slot,
+        storage::{Page, PageEnd, PageLimit},
+        version::{Record, Version},
+    },
+};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 use std::{

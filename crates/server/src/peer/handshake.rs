@@ -23,7 +23,11 @@ use crate::{
     transport::Transport,
 };
 use bytes::{Bytes, BytesMut};
-use clockwise_core::{base::ids::{Epoch, MemberNumber}, membership::layout_log::LayoutRecord, limits::RECORDS_BYTES};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    limits::RECORDS_BYTES,
+    membership::layout_log::LayoutRecord,
+};
 use clockwise_wire::peer::{Handshake, Hello, Invitation, LinkPurpose, NO_CLUSTER, NONCE_BYTES, Side};
 use sha2::{Digest, Sha256};
 use std::{fmt, io, net::SocketAddr};

@@ -9,7 +9,7 @@ use crate::{
     transport::{Output, WriteResult},
 };
 use bytes::Bytes;
-use clockwise_core::protocol::message::{ProtocolLevel, Message, MessageRef};
+use clockwise_core::protocol::message::{Message, MessageRef, ProtocolLevel};
 use clockwise_wire::peer::{BatchWriter, encode_frame};
 use std::collections::VecDeque;
 

@@ -13,11 +13,15 @@ use crate::{
     driver::DriverRef,
     transport::{Output, WriteResult},
 };
-use clockwise_core::{base::{small_map::SmallMap, ids::MemberNumber}, protocol::message::{ProtocolLevel, Body, Message}, shard::LinkState};
+use clockwise_core::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    protocol::message::{Body, Message, ProtocolLevel},
+    shard::LinkState,
+};
 use clockwise_wire::peer::batchable;
 use std::{
     cell::{RefCell, RefMut},
-    collections::{ BTreeSet},
+    collections::BTreeSet,
     rc::Rc,
 };
 use tokio::sync::Notify;

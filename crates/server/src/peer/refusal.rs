@@ -1,7 +1,10 @@
 //! Why a handshake ends without a link.
 
 use bytes::Bytes;
-use clockwise_core::{base::ids::{MemberNumber, NodeId}, placement::layout::Addresses};
+use clockwise_core::{
+    base::ids::{MemberNumber, NodeId},
+    placement::layout::Addresses,
+};
 use clockwise_wire::peer::Handshake;
 use std::{fmt, io};
 

@@ -128,7 +128,7 @@ pub(crate) fn check_links(links: &mut Links, driver: &mut Driver, dirty: &mut Ve
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clockwise_core::{base::ids::NodeId, placement::layout::Addresses, membership::witness::Process};
+    use clockwise_core::{base::ids::NodeId, membership::witness::Process, placement::layout::Addresses};
     use clockwise_wire::peer::{Hello, LinkPurpose, Transcript};
 
     fn secrets(generation: u64, main: &str, extra: Option<&str>) -> SecretSet {

@@ -1,9 +1,9 @@
 //! `/v1/events`: the events that the servers remember, each once.
 
-use clockwise_core::base::small_sort::SmallSort;
 use super::Snapshot;
 use crate::limits::HISTORY_EVENTS;
 use clockwise_admin::view::{EventKind, EventView};
+use clockwise_core::base::small_sort::SmallSort;
 use serde_json::{Value, json};
 use std::{cmp::Reverse, collections::BTreeMap};
 

@@ -2,7 +2,13 @@
 
 use crate::{client_state::pubsub::ANNOUNCEMENT, settings::Settings};
 use bytes::Bytes;
-use clockwise_core::{base::{ids::MemberNumber, varint::{Malformed, Reader, put_bytes, put_u64}}, limits::{MEMBERS, NAME_BYTES}};
+use clockwise_core::{
+    base::{
+        ids::MemberNumber,
+        varint::{Malformed, Reader, put_bytes, put_u64},
+    },
+    limits::{MEMBERS, NAME_BYTES},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,

@@ -4,7 +4,10 @@ use super::{
     announcement::{Announcement, ITEMS, Nomination, Nominations},
     reach::Majority,
 };
-use clockwise_core::base::{small_map::SmallMap, ids::{Epoch, MemberNumber}};
+use clockwise_core::base::{
+    ids::{Epoch, MemberNumber},
+    small_map::SmallMap,
+};
 use std::collections::BTreeMap;
 
 /// How long a master that still answers may seem unfit, in milliseconds. Its next announcement may be on the way. Also the least
@@ -203,7 +206,7 @@ mod tests {
                 unreached: all.clone().filter(|b| a != b.0 && is_broken(a.min(b.0), a.max(b.0))).collect(),
                 ..Announcement::default()
             };
-            let announcements: &BTreeMap<_, _> = &all.clone().map(|it| (it, announce(it))).collect();
+            let announcements: &SmallMap<_, _> = &all.clone().map(|it| (it, announce(it))).collect();
             let majority = &Majority { members: &[0, 1, 2].map(MemberNumber), needed: 2, joint: None };
             let mut named = Vec::new();
             for _ in 0..rounds {

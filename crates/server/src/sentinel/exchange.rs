@@ -4,7 +4,7 @@
 
 use super::announcement::{Announcement, Nominations};
 use bytes::Bytes;
-use clockwise_core::base::{small_map::SmallMap, ids::MemberNumber};
+use clockwise_core::base::{ids::MemberNumber, small_map::SmallMap};
 
 /// Time between two repeats, in milliseconds.
 const REPEAT_MS: u64 = 1_000;

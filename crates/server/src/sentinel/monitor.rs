@@ -14,7 +14,9 @@ use crate::{
     status::health,
     threads::ShardMessage,
 };
-use clockwise_core::{base::ids::MemberNumber, records::key::Namespace, membership::layout_log::LayoutRecord};
+use clockwise_core::{
+    base::ids::MemberNumber, membership::layout_log::LayoutRecord, records::key::Namespace,
+};
 use clockwise_policy::Namespaces;
 use clockwise_wire::namespace::SHARDED_NAME;
 use std::{collections::BTreeSet, sync::Arc};

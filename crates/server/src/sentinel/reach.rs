@@ -1,6 +1,10 @@
 //! Of which keyspaces this server reaches a majority, and since when.
 
-use clockwise_core::{base::{small_map::SmallMap, ids::MemberNumber}, records::{key::Namespace, slot::Slot}, membership::layout_log::LayoutRecord};
+use clockwise_core::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    membership::layout_log::LayoutRecord,
+    records::{key::Namespace, slot::Slot},
+};
 
 /// A server is cut off when it has lacked a majority for this long, in milliseconds.
 const CUT_OFF_MS: u64 = 2_000;

@@ -12,7 +12,12 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_admin::view::{MetricsSnapshot, ScaleView, StatusView};
-use clockwise_core::{base::ids::MemberNumber, placement::{layout::Layout, scale::View}, membership::layout_log::LayoutChange, protocol::request::{Outcome, Rejected, Request}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    membership::layout_log::LayoutChange,
+    placement::{layout::Layout, scale::View},
+    protocol::request::{Outcome, Rejected, Request},
+};
 use std::{sync::Arc, thread::Thread, time::Duration};
 use tokio::sync::oneshot;
 

@@ -1,7 +1,14 @@
 //! What automatic scaling sees of the cluster.
 
 use crate::shared::Shared;
-use clockwise_core::{base::ids::MemberNumber, placement::{layout::{Layout, Member}, scale::{ScaledServer, View}}, membership::layout_log::LayoutRecord};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    membership::layout_log::LayoutRecord,
+    placement::{
+        layout::{Layout, Member},
+        scale::{ScaledServer, View},
+    },
+};
 use std::collections::BTreeSet;
 
 /// The cluster as this server sees it, and this server's number. `None` while this server is not a member.

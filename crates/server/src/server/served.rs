@@ -15,7 +15,10 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{ChangeResult, Failure};
-use clockwise_core::{placement::layout::Layout, protocol::request::{Outcome, Request}};
+use clockwise_core::{
+    placement::layout::Layout,
+    protocol::request::{Outcome, Request},
+};
 use clockwise_policy::{ClusterPolicy, Denial, User, Users};
 use clockwise_wire::resp::Reply;
 use std::{

@@ -16,7 +16,10 @@ use crate::{
     shared::Shared,
     threads::{ControlQueue, Exit, ShardMessage},
 };
-use clockwise_core::{records::{slot::Slot, version::Record}, membership::witness::Process};
+use clockwise_core::{
+    membership::witness::Process,
+    records::{slot::Slot, version::Record},
+};
 use clockwise_policy::PolicyRecord;
 use clockwise_store::{OpenError, Opened, Options, RecoveryReport};
 use socket2::{Domain, Protocol, Socket, Type};

@@ -2,7 +2,11 @@
 //! sends the judgement to all shards.
 
 use crate::{driver::Driver, threads::ShardMessage};
-use clockwise_core::{base::ids::MemberNumber, protocol::outbox::Event, time::timekeeper::{Judgement, Standing}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    protocol::outbox::Event,
+    time::timekeeper::{Judgement, Standing},
+};
 
 /// Called with each tick of shard 0.
 pub(super) fn judge_clocks(driver: &mut Driver) {

@@ -8,7 +8,14 @@ use crate::{
     telemetry::{OwnLoad, condition::Condition, health::Peer},
     threads::ShardMessage,
 };
-use clockwise_core::{membership::{gossip::{Gossip, GossipConfig, GossipOut, Membership, Verdict}, layout_log::LayoutRecord}, base::ids::{Epoch, MemberNumber}, records::slot::Slot};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    membership::{
+        gossip::{Gossip, GossipConfig, GossipOut, Membership, Verdict},
+        layout_log::LayoutRecord,
+    },
+    records::slot::Slot,
+};
 use std::sync::Arc;
 
 /// A shard's part in membership. Only shard 0 runs gossip, measures the load and computes routing maps.

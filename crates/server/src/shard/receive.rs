@@ -2,7 +2,12 @@
 
 use super::ShardThread;
 use crate::{driver::Requester, limits::DRAIN_MS, peer, redis, shared::run_time, threads::ShardMessage};
-use clockwise_core::{base::ids::MemberNumber, membership::layout_log::LayoutRecord, protocol::request::{Detail, Request}, shard::{LinkState, Shard}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    membership::layout_log::LayoutRecord,
+    protocol::request::{Detail, Request},
+    shard::{LinkState, Shard},
+};
 use std::{
     sync::Arc,
     time::{Duration, Instant},

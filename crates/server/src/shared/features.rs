@@ -1,7 +1,10 @@
 //! Which features the protocol level of the cluster allows.
 
 use super::Shared;
-use clockwise_core::protocol::{message::{ClusterProtocol, ProtocolLevel}, sizes::Sizes};
+use clockwise_core::protocol::{
+    message::{ClusterProtocol, ProtocolLevel},
+    sizes::Sizes,
+};
 
 impl Shared {
     /// Whether other databases than 0, and the policy, may be used. The error is the reply to a client.

@@ -31,7 +31,15 @@ use crate::{
     },
 };
 use clockwise_commands::Failure;
-use clockwise_core::{base::ids::{MemberNumber, NodeId}, placement::layout::Layout, membership::{layout_log::LayoutRecord, witness::{Process, Witness}}, protocol::request::Rejected};
+use clockwise_core::{
+    base::ids::{MemberNumber, NodeId},
+    membership::{
+        layout_log::LayoutRecord,
+        witness::{Process, Witness},
+    },
+    placement::layout::Layout,
+    protocol::request::Rejected,
+};
 use clockwise_store::Options;
 use std::{
     os::fd::RawFd,

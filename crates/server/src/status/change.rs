@@ -3,7 +3,10 @@
 use super::capacity::capacity;
 use crate::shared::Shared;
 use clockwise_admin::view::{ChangeView, PartView, WorkView};
-use clockwise_core::{base::ids::MemberNumber, membership::layout_log::{LayoutRecord, Stage}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    membership::layout_log::{LayoutRecord, Stage},
+};
 use clockwise_store::Space;
 
 /// The progress of the current layout change.

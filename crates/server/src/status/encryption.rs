@@ -1,8 +1,8 @@
 //! The status of encryption between servers, and of a rotation of the cluster secret.
 
-use clockwise_core::base::small_sort::SmallSort;
 use crate::shared::Shared;
 use clockwise_admin::view::{EncryptionView, LinksView};
+use clockwise_core::base::small_sort::SmallSort;
 
 pub(super) fn encryption(shared: &Shared) -> EncryptionView {
     let mut links = shared.encryption.links();

@@ -8,7 +8,12 @@ use crate::{
     telemetry::condition::Condition,
 };
 use clockwise_admin::{tolerance::missing_copies, view::HealthView};
-use clockwise_core::{time::{hlc::Hlc, timekeeper::Standing}, base::ids::MemberNumber, limits::{LONG_STEP_MS, SLOTS}, protocol::request::Need};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    limits::{LONG_STEP_MS, SLOTS},
+    protocol::request::Need,
+    time::{hlc::Hlc, timekeeper::Standing},
+};
 
 /// The most members that one reason names.
 const NAMED: usize = 5;

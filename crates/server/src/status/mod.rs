@@ -20,7 +20,13 @@ use clockwise_admin::{
         SentinelView, StatusView, WaitView, WeakeningView,
     },
 };
-use clockwise_core::{placement::{layout::Layout, scale::{Resource, ResourceLoad}}, time::timekeeper::Standing};
+use clockwise_core::{
+    placement::{
+        layout::Layout,
+        scale::{Resource, ResourceLoad},
+    },
+    time::timekeeper::Standing,
+};
 use std::sync::Arc;
 
 /// The answer to `CW.IDENTIFY`.

@@ -10,8 +10,17 @@ use crate::{
     },
 };
 use clockwise_admin::tolerance::missing_copies;
-use clockwise_core::{base::{small_map::SmallMap, ids::{Epoch, MemberNumber}}, placement::layout::Layout, membership::layout_log::{LayoutRecord, Stage}, protocol::request::Need, records::slot::Slot};
-use std::{ fmt, sync::Arc};
+use clockwise_core::{
+    base::{
+        ids::{Epoch, MemberNumber},
+        small_map::SmallMap,
+    },
+    membership::layout_log::{LayoutRecord, Stage},
+    placement::layout::Layout,
+    protocol::request::Need,
+    records::slot::Slot,
+};
+use std::{fmt, sync::Arc};
 
 /// Why a member does not count as an owner.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -197,7 +206,11 @@ impl fmt::Display for Obstacle {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clockwise_core::{base::ids::NodeId, placement::layout::{Addresses, LayoutSpec, Member}, records::version::{DigestKey, TokenKey}};
+    use clockwise_core::{
+        base::ids::NodeId,
+        placement::layout::{Addresses, LayoutSpec, Member},
+        records::version::{DigestKey, TokenKey},
+    };
 
     /// A member for each letter, which names its data centre.
     fn spec(dcs: &str, replicas: u8) -> LayoutSpec {

@@ -5,10 +5,12 @@
 //! changes through a plain function.
 
 use crate::process::{monotonic_ns, thread_cpu_ns};
-use clockwise_core::{base::small_map::SmallMap, records::key::{self, Namespace}};
+use clockwise_core::{
+    base::small_map::SmallMap,
+    records::key::{self, Namespace},
+};
 use std::{
     cell::{Cell, RefCell},
-    
     mem,
 };
 

@@ -3,7 +3,10 @@
 
 use super::condition::{Condition, Incomplete};
 use crate::{limits::PUBLISH_MS, sync::Mutex};
-use clockwise_core::{base::ids::{Epoch, MemberNumber}, records::slot::Slot};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    records::slot::Slot,
+};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// The latest health reports of shards and peers. Times are monotonic milliseconds.

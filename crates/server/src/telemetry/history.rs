@@ -11,7 +11,12 @@ use clockwise_admin::{
     view::{Durations, EventKind, EventView, HistogramSnapshot, HistoryView, SampleView},
 };
 use clockwise_commands::{Access, Metric};
-use clockwise_core::{membership::{gossip::Verdict, layout_log::LayoutRecord}, time::hlc::Now, base::ids::MemberNumber, records::slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    membership::{gossip::Verdict, layout_log::LayoutRecord},
+    records::slot::Slot,
+    time::hlc::Now,
+};
 use std::collections::VecDeque;
 
 /// One cause may fail the transfers of thousands of slots. So there is at most one such event in this time.

@@ -7,7 +7,10 @@
 //! eight entries instead of all. A key with more than an eighth of its set's samples is certainly in the table.
 
 use crate::sync::Mutex;
-use clockwise_core::{base::small_map::SmallMap, records::key::{self, Namespace}};
+use clockwise_core::{
+    base::small_map::SmallMap,
+    records::key::{self, Namespace},
+};
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::Arc,

@@ -5,7 +5,10 @@
 use super::metrics::error_code;
 use crate::sync::Mutex;
 use clockwise_commands::{Access, COMMANDS, Metric};
-use clockwise_core::{base::{small_map::SmallMap, ids::MemberNumber}, records::{counts::KeyTally, key::Namespace}};
+use clockwise_core::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    records::{counts::KeyTally, key::Namespace},
+};
 use clockwise_policy::Namespaces;
 use std::{
     collections::BTreeMap,

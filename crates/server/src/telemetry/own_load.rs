@@ -6,7 +6,10 @@
 
 use super::metrics::ServerLoad;
 use crate::{process::cpu_s, settings::machine_millicores};
-use clockwise_core::{limits::SCALE_COOL_DOWN_MS, placement::scale::{self, Meter, Sample}};
+use clockwise_core::{
+    limits::SCALE_COOL_DOWN_MS,
+    placement::scale::{self, Meter, Sample},
+};
 use clockwise_store::Options;
 
 /// Time between two measurements.

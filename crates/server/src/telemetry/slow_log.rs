@@ -8,11 +8,14 @@ use crate::{
     sync::Mutex,
 };
 use clockwise_commands::{Metric, SlowLogCommand};
-use clockwise_core::{base::{small_sort::SmallSort, small_map::SmallMap}, records::key::Namespace};
+use clockwise_core::{
+    base::{small_map::SmallMap, small_sort::SmallSort},
+    records::key::Namespace,
+};
 use clockwise_policy::Namespaces;
 use clockwise_wire::resp::ReplyWriter;
 use std::{
-    collections::{ VecDeque},
+    collections::VecDeque,
     net::SocketAddr,
     sync::atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed},
 };

@@ -3,9 +3,13 @@
 use super::{fullness::Fullness, namespace_clients::ClientTotals};
 use crate::sync::Mutex;
 use clockwise_admin::view::NamespaceUsage;
-use clockwise_core::{base::{small_map::SmallMap, ids::MemberNumber}, local::eviction::Eviction, records::key::Namespace};
+use clockwise_core::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    local::eviction::Eviction,
+    records::key::Namespace,
+};
 use clockwise_policy::{NamespaceEntry, Namespaces};
-use std::collections::{ VecDeque};
+use std::collections::VecDeque;
 
 /// The mean rates cover this many reviews.
 const RATE_REVIEWS: usize = 5;

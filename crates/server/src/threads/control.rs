@@ -9,7 +9,12 @@ use super::{
 use crate::folder::KnownAddresses;
 use bytes::Bytes;
 use clockwise_commands::LayoutCommand;
-use clockwise_core::{time::hlc::Hlc, base::ids::MemberNumber, membership::layout_log::LayoutChange, protocol::{message::LayoutMessage, outbox::Forgets}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    membership::layout_log::LayoutChange,
+    protocol::{message::LayoutMessage, outbox::Forgets},
+    time::hlc::Hlc,
+};
 use std::{
     io,
     sync::{

@@ -2,7 +2,14 @@
 
 use bytes::Bytes;
 use clockwise_admin::verify::protocol::Unreadable;
-use clockwise_core::{time::hlc::Hlc, records::{key::Database, slot::Slot, storage::{Page, PageLimit}}};
+use clockwise_core::{
+    records::{
+        key::Database,
+        slot::Slot,
+        storage::{Page, PageLimit},
+    },
+    time::hlc::Hlc,
+};
 use std::sync::{Arc, mpsc::Sender};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 

@@ -2,7 +2,12 @@
 
 use crate::{settings::Eviction, sync::Mutex};
 use bytes::Bytes;
-use clockwise_core::{local::eviction::Blocked, protocol::request::{Outcome, Request}, shard::CellUses, records::slot::Slot};
+use clockwise_core::{
+    local::eviction::Blocked,
+    protocol::request::{Outcome, Request},
+    records::slot::Slot,
+    shard::CellUses,
+};
 use clockwise_store::{CellSize, EngineStats, Scan, ScanRange, SlotBytes};
 use std::{
     sync::{

@@ -9,7 +9,16 @@ use super::{
 use crate::transport::Detached;
 use bytes::{Bytes, BytesMut};
 use clockwise_commands::{ClientFilter, ClientKill, Ending, FlushScope, Runner, Weakening};
-use clockwise_core::{membership::{gossip::Verdict, layout_log::LayoutRecord}, time::{hlc::Hlc, timekeeper::Judgement}, base::ids::{Epoch, MemberNumber}, records::{key::Namespace, slot::Slot}, protocol::{message::LayoutMessage, request::{Detail, FastOutcome, ListRequest, Outcome, Request, Ticket}}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    membership::{gossip::Verdict, layout_log::LayoutRecord},
+    protocol::{
+        message::LayoutMessage,
+        request::{Detail, FastOutcome, ListRequest, Outcome, Request, Ticket},
+    },
+    records::{key::Namespace, slot::Slot},
+    time::{hlc::Hlc, timekeeper::Judgement},
+};
 use clockwise_store::{Flushed, JobDone};
 use std::{any::Any, sync::Arc};
 use tokio::sync::oneshot;

@@ -29,7 +29,11 @@ use crate::{
     event::{Event, Queue},
     random::{chance, stream},
 };
-use clockwise_core::{limits::DEFAULT_TIMEOUT_MS, protocol::request::{Level, Need, Request}, records::{slot::Slot, version::RetryToken}};
+use clockwise_core::{
+    limits::DEFAULT_TIMEOUT_MS,
+    protocol::request::{Level, Need, Request},
+    records::{slot::Slot, version::RetryToken},
+};
 use collections::Form;
 use fastrand::Rng;
 use history::{Call, Command, Handed, Health, History, Reply};

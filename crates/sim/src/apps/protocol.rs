@@ -7,7 +7,14 @@ use super::{
 use crate::history::{list_in, value_of};
 use bytes::Bytes;
 use clockwise_commands::{Change, ChangeResult, SetReply, no_scripts};
-use clockwise_core::{changes::{change::{Changed, Conditions, Entry, Target}, pages::generation_of}, protocol::request::{Basis, Op, Outcome, Receipt}, records::version::{RetryToken, Version}};
+use clockwise_core::{
+    changes::{
+        change::{Changed, Conditions, Entry, Target},
+        pages::generation_of,
+    },
+    protocol::request::{Basis, Op, Outcome, Receipt},
+    records::version::{RetryToken, Version},
+};
 use clockwise_wire::resp::Reply::{Bulk, Error, Integer, Null};
 
 /// A time to live that is longer than any run, in milliseconds.

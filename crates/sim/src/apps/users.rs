@@ -8,7 +8,10 @@ use crate::{
     server::SimServer,
 };
 use bytes::Bytes;
-use clockwise_core::{protocol::{message::ProtocolLevel, request::Request}, records::slot::Slot};
+use clockwise_core::{
+    protocol::{message::ProtocolLevel, request::Request},
+    records::slot::Slot,
+};
 use std::collections::BTreeSet;
 
 /// The ticket of the first request. Lower tickets belong to the operations of other clients.

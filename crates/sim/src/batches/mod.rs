@@ -21,7 +21,11 @@ use crate::{
     event::{Event, Queue},
     random::{chance, stream},
 };
-use clockwise_core::{limits::DEFAULT_TIMEOUT_MS, protocol::request::{Level, Need, Request}, records::{slot::Slot, version::RetryToken}};
+use clockwise_core::{
+    limits::DEFAULT_TIMEOUT_MS,
+    protocol::request::{Level, Need, Request},
+    records::{slot::Slot, version::RetryToken},
+};
 use fastrand::Rng;
 use history::{GroupCall, GroupHistory, GroupKind, KeyGroup, KeyIndex, Returned, Task};
 use std::collections::BTreeMap;

@@ -6,7 +6,10 @@ use super::{
 };
 use bytes::Bytes;
 use clockwise_commands::{Change, ChangeResult};
-use clockwise_core::{protocol::request::{Basis, Op, Outcome}, records::version::{Record, RetryToken, Token, Version}};
+use clockwise_core::{
+    protocol::request::{Basis, Op, Outcome},
+    records::version::{Record, RetryToken, Token, Version},
+};
 use clockwise_wire::resp::{Args, Reply};
 
 /// The request for a call.

@@ -3,7 +3,13 @@
 
 use super::Case;
 use crate::history::{OwnerCopy, Seen};
-use clockwise_core::{time::hlc::Hlc, records::{tree, version::{Record, Value}}};
+use clockwise_core::{
+    records::{
+        tree,
+        version::{Record, Value},
+    },
+    time::hlc::Hlc,
+};
 
 pub fn check(case: &Case<'_>, found: &mut Vec<String>) {
     let Some(last) = case.last else { return };

@@ -2,7 +2,7 @@
 
 use super::Case;
 use crate::history::OwnerCopy;
-use clockwise_core::{time::hlc::Hlc, base::ids::Dot, records::version::Value};
+use clockwise_core::{base::ids::Dot, records::version::Value, time::hlc::Hlc};
 use std::collections::BTreeMap;
 
 pub fn check(case: &Case<'_>, found: &mut Vec<String>) {

@@ -7,7 +7,7 @@
 
 use super::{Case, time_of};
 use crate::history::{Class, Operation, Seen};
-use clockwise_core::{time::hlc::Hlc, base::ids::Dot};
+use clockwise_core::{base::ids::Dot, time::hlc::Hlc};
 use std::collections::BTreeMap;
 
 /// What a read of a register returned.

@@ -25,7 +25,14 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::Environment;
-use clockwise_core::{records::{key::{Database, Namespace}, slot::Slot}, limits::SLOTS, protocol::request::Level};
+use clockwise_core::{
+    limits::SLOTS,
+    protocol::request::Level,
+    records::{
+        key::{Database, Namespace},
+        slot::Slot,
+    },
+};
 use clockwise_wire::resp::Reply;
 use fastrand::Rng;
 use history::{CLOSED, SentCommand, TrialHistory};

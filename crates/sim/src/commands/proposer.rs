@@ -2,7 +2,10 @@
 
 use bytes::Bytes;
 use clockwise_commands::{Change, ChangeResult, Exceeded, without_envelope};
-use clockwise_core::{changes::change::{Apply, Changed, Conditions, Effect, Target}, records::key::StoredKey};
+use clockwise_core::{
+    changes::change::{Apply, Changed, Conditions, Effect, Target},
+    records::key::StoredKey,
+};
 use clockwise_wire::decimal::parse_i64;
 use std::cell::Cell;
 

@@ -21,7 +21,12 @@ use crate::{
 use bytes::Bytes;
 use checker::KeyModel;
 use clockwise_commands::{Change, SetReply};
-use clockwise_core::{local::eviction::Eviction, protocol::request::{Basis, Level, Op, Outcome, Request}, shard::Rmw, records::{slot::Slot, version::Version}};
+use clockwise_core::{
+    local::eviction::Eviction,
+    protocol::request::{Basis, Level, Op, Outcome, Request},
+    records::{slot::Slot, version::Version},
+    shard::Rmw,
+};
 use fastrand::Rng;
 use std::collections::BTreeMap;
 use turn::Turns;

@@ -3,7 +3,12 @@
 
 use crate::server::SimServer;
 use bytes::Bytes;
-use clockwise_core::{local::eviction::{Census, Eviction, Order, Rank}, protocol::request::Request, shard::Rmw, records::{slot::Slot, version::Record}};
+use clockwise_core::{
+    local::eviction::{Census, Eviction, Order, Rank},
+    protocol::request::Request,
+    records::{slot::Slot, version::Record},
+    shard::Rmw,
+};
 use clockwise_store::SlotBytes;
 
 /// What a turn does next.

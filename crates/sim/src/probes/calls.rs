@@ -9,7 +9,13 @@ use crate::{
     world::{FIRST_PROBE_TICKET, World},
 };
 use clockwise_commands::Environment;
-use clockwise_core::{records::{key::{Database, Namespace}, slot::Slot}, protocol::request::{Level, Outcome, Ticket}};
+use clockwise_core::{
+    protocol::request::{Level, Outcome, Ticket},
+    records::{
+        key::{Database, Namespace},
+        slot::Slot,
+    },
+};
 use clockwise_wire::resp::Reply;
 use fastrand::Rng;
 use std::{collections::BTreeMap, mem::take};

@@ -13,7 +13,11 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::Change;
-use clockwise_core::{records::{key::Namespace, slot::Slot}, limits::{DEFAULT_TIMEOUT_MS, DOWN_AFTER_MS, LARGE_EXTENSION_MS}, protocol::request::{Level, Op, Outcome, Request}};
+use clockwise_core::{
+    limits::{DEFAULT_TIMEOUT_MS, DOWN_AFTER_MS, LARGE_EXTENSION_MS},
+    protocol::request::{Level, Op, Outcome, Request},
+    records::{key::Namespace, slot::Slot},
+};
 use fastrand::Rng;
 
 /// The kinds of commands. `@` stands for the hash tag.

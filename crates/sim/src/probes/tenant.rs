@@ -12,7 +12,17 @@ use crate::{
     world::World,
 };
 use bytes::Bytes;
-use clockwise_core::{local::eviction::{Eviction, Quota}, records::{key::{self, Namespace}, slot::Slot, storage::Storage}, limits::DEFAULT_TIMEOUT_MS, protocol::request::{Level, Need, Op, Outcome, Request, Ticket}, requests::snapshot::{SnapshotQuery, SnapshotQuestion, SnapshotReader, SnapshotRelay, SnapshotSources}};
+use clockwise_core::{
+    limits::DEFAULT_TIMEOUT_MS,
+    local::eviction::{Eviction, Quota},
+    protocol::request::{Level, Need, Op, Outcome, Request, Ticket},
+    records::{
+        key::{self, Namespace},
+        slot::Slot,
+        storage::Storage,
+    },
+    requests::snapshot::{SnapshotQuery, SnapshotQuestion, SnapshotReader, SnapshotRelay, SnapshotSources},
+};
 use fastrand::Rng;
 
 /// The most snapshots during the faults of a run.

@@ -9,7 +9,7 @@ use crate::{
     network::Style,
     random::{chance, stream},
 };
-use clockwise_core::{local::hints::HintBudget, limits::OPERATIONS, shard::Capacity};
+use clockwise_core::{limits::OPERATIONS, local::hints::HintBudget, shard::Capacity};
 use fastrand::Rng;
 use std::ops::RangeInclusive;
 

@@ -6,7 +6,16 @@ use crate::{
     random::{chance, stream},
 };
 use clockwise_commands::{Change, ChangeResult};
-use clockwise_core::{local::{eviction::{Eviction, Quota, UseOrder}, hints::HintBudget}, records::key::Namespace, placement::layout::Placement, limits::{OPERATIONS, SLOTS}, shard::Capacity};
+use clockwise_core::{
+    limits::{OPERATIONS, SLOTS},
+    local::{
+        eviction::{Eviction, Quota, UseOrder},
+        hints::HintBudget,
+    },
+    placement::layout::Placement,
+    records::key::Namespace,
+    shard::Capacity,
+};
 use fastrand::Rng;
 
 /// Turns a plan for applications into one for commands.

@@ -2,7 +2,7 @@
 
 use crate::server::Stop;
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, base::ids::Lsn, records::storage::Loaded};
+use clockwise_core::{base::ids::Lsn, bug::Bug, records::storage::Loaded};
 use clockwise_store::{Disk, Engine, Job, Log, Options, SimDisk, meta, open};
 use std::sync::Arc;
 

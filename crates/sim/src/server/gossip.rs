@@ -2,7 +2,16 @@
 //! verdicts.
 
 use crate::server::{Process, SimServer};
-use clockwise_core::{protocol::message::{ClusterProtocol, ProtocolLevel}, membership::{gossip::{Gossip, GossipConfig, Membership}, layout_log::LayoutRecord}, time::hlc::Now, base::ids::MemberNumber, limits::{DOWN_AFTER_MS, GOSSIP_INTERVAL_MS}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    limits::{DOWN_AFTER_MS, GOSSIP_INTERVAL_MS},
+    membership::{
+        gossip::{Gossip, GossipConfig, Membership},
+        layout_log::LayoutRecord,
+    },
+    protocol::message::{ClusterProtocol, ProtocolLevel},
+    time::hlc::Now,
+};
 
 /// The gossip of a process that starts now.
 pub fn new_gossip(me: MemberNumber, starts: u32, record: &LayoutRecord, now: Now, at_us: u64) -> Gossip {

@@ -2,7 +2,15 @@
 
 use super::{MemberState, SimServer, Unit};
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, membership::{gossip::Membership, identity::Identity, layout_log::{LayoutLog, LayoutLogOut, LayoutRecord}}, base::ids::Epoch};
+use clockwise_core::{
+    base::ids::Epoch,
+    bug::Bug,
+    membership::{
+        gossip::Membership,
+        identity::Identity,
+        layout_log::{LayoutLog, LayoutLogOut, LayoutRecord},
+    },
+};
 use std::sync::Arc;
 
 impl SimServer {

@@ -1,6 +1,18 @@
 //! Gives requests to a shard on the same paths as a real server, and checks the fast path against the records.
 
-use clockwise_core::{time::hlc::Now, base::ids::Epoch, protocol::{outbox::Outbox, request::{Detail, FastKind, Op, Outcome, ReadAnswer, Receipt, Request, Ticket, WriteAnswer}}, shard::Shard, records::{storage::Storage, version::{Record, Version}}};
+use clockwise_core::{
+    base::ids::Epoch,
+    protocol::{
+        outbox::Outbox,
+        request::{Detail, FastKind, Op, Outcome, ReadAnswer, Receipt, Request, Ticket, WriteAnswer},
+    },
+    records::{
+        storage::Storage,
+        version::{Record, Version},
+    },
+    shard::Shard,
+    time::hlc::Now,
+};
 
 /// One of this many requests asks for its full outcome, as requests over HTTP do.
 const WHOLE_EVERY: u64 = 4;

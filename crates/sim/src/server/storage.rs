@@ -2,7 +2,26 @@
 
 use crate::server::{Stop, files::Files};
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, records::{counts::HiddenCounts, slot::Slot, storage::{HashSelection, JobId, LoadError, Loaded, LoadedRecord, Lookup, Mutation, PageLimit, PinnedCell, PinnedWork, Pinning, Probe, Refusal, Similarity, SpaceUse, Storage}, tree::{RangeSums, Sum}}, protocol::message::ProtocolLevel, membership::{identity::Identity, layout_log::{LayoutRecord, Vote}, upgrade::FormatVersion}, base::ids::{Epoch, Lsn, MemberNumber}, repair::rebuild::vacant};
+use clockwise_core::{
+    base::ids::{Epoch, Lsn, MemberNumber},
+    bug::Bug,
+    membership::{
+        identity::Identity,
+        layout_log::{LayoutRecord, Vote},
+        upgrade::FormatVersion,
+    },
+    protocol::message::ProtocolLevel,
+    records::{
+        counts::HiddenCounts,
+        slot::Slot,
+        storage::{
+            HashSelection, JobId, LoadError, Loaded, LoadedRecord, Lookup, Mutation, PageLimit, PinnedCell,
+            PinnedWork, Pinning, Probe, Refusal, Similarity, SpaceUse, Storage,
+        },
+        tree::{RangeSums, Sum},
+    },
+    repair::rebuild::vacant,
+};
 use clockwise_store::{Engine, Job, pinned};
 use fastrand::Rng;
 use std::{borrow::Cow, cell::Cell};

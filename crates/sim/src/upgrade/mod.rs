@@ -12,7 +12,11 @@ use crate::{
     random::stream,
     server::{ProcessState, SimServer},
 };
-use clockwise_core::{bug::Bug, protocol::message::{ProtocolLevel, Body}, membership::upgrade::{FormatVersion, HeardLevels, Upgrade}};
+use clockwise_core::{
+    bug::Bug,
+    membership::upgrade::{FormatVersion, HeardLevels, Upgrade},
+    protocol::message::{Body, ProtocolLevel},
+};
 use fastrand::Rng;
 
 /// A real server looks at the levels of the members once a second, so servers change their level at different times.

@@ -2,7 +2,17 @@
 //! can check them.
 
 use clockwise_commands::{Change, without_envelope};
-use clockwise_core::{protocol::{message::{ProtocolLevel::{self, V2, V5, V8, V8Ready}, BatchAnswer, BatchRequest, Body, Exchange, Purpose}, request::Op}, records::version::{Payload, Write}};
+use clockwise_core::{
+    protocol::{
+        message::{
+            BatchAnswer, BatchRequest, Body, Exchange,
+            ProtocolLevel::{self, V2, V5, V8, V8Ready},
+            Purpose,
+        },
+        request::Op,
+    },
+    records::version::{Payload, Write},
+};
 
 /// The lowest level at which a server understands a message.
 pub fn level_of(body: &Body) -> ProtocolLevel {

@@ -10,7 +10,14 @@ use crate::{
     world::{FIRST_PROBE_TICKET, World},
 };
 use bytes::Bytes;
-use clockwise_core::{placement::layout::Layout, protocol::{outbox, request::{Basis, Op, Outcome, Request, Ticket}}, records::version::Token};
+use clockwise_core::{
+    placement::layout::Layout,
+    protocol::{
+        outbox,
+        request::{Basis, Op, Outcome, Request, Ticket},
+    },
+    records::version::Token,
+};
 use std::sync::Arc;
 
 /// Longest time that a message takes between a client and a server, in microseconds.

@@ -8,7 +8,14 @@ use crate::{
     world::{LoggedVerdict, World, namespaces::forbidden_hint},
 };
 use bytes::Bytes;
-use clockwise_core::{base::ids::MemberNumber, limits::{LARGE_MESSAGE_BYTES, RESERVATION_MS}, protocol::{message::{Body, Message}, outbox::{Action, Outbox}}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    limits::{LARGE_MESSAGE_BYTES, RESERVATION_MS},
+    protocol::{
+        message::{Body, Message},
+        outbox::{Action, Outbox},
+    },
+};
 
 impl World {
     /// Gives the same input to all shards of a server.

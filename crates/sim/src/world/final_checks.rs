@@ -8,7 +8,17 @@ use crate::{
     server::ProcessState,
     world::World,
 };
-use clockwise_core::{time::hlc::Hlc, base::ids::MemberNumber, protocol::request::{Level, Need, Op, Request}, records::{slot::Slot, storage::Storage, tree, version::{Record, SlotMeta}}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    protocol::request::{Level, Need, Op, Request},
+    records::{
+        slot::Slot,
+        storage::Storage,
+        tree,
+        version::{Record, SlotMeta},
+    },
+    time::hlc::Hlc,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a healed cluster is left alone, in microseconds: longer than any request lives.

@@ -4,7 +4,12 @@ use crate::{
     server::{Process, ShardInput, SimServer},
     world::World,
 };
-use clockwise_core::{bug::Bug, base::ids::{Epoch, MemberNumber}, membership::layout_log::{InvalidStep, LayoutChange, LayoutLogOut, LayoutRecord, Stage}, protocol::message::LayoutMessage};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    bug::Bug,
+    membership::layout_log::{InvalidStep, LayoutChange, LayoutLogOut, LayoutRecord, Stage},
+    protocol::message::LayoutMessage,
+};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// The weight of each member in the first layout.

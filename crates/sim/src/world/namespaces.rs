@@ -1,7 +1,10 @@
 //! Checks what no client can see: the keys of namespaces have no siblings, and no stand-in counts for them.
 
 use crate::server::{ProcessState, SimServer};
-use clockwise_core::{records::{key::is_namespaced, slot::Slot, version::Record}, protocol::message::Body};
+use clockwise_core::{
+    protocol::message::Body,
+    records::{key::is_namespaced, slot::Slot, version::Record},
+};
 
 /// Describes a message that gives a key of a namespace to a stand-in. Allowed is only a decided write that enough owners have:
 /// its hint lets the absent owner catch up.

@@ -1,7 +1,11 @@
 //! Checks that `OVERLOADED` has a cause while nothing fails. Otherwise it hides a request that has waited for nothing until its deadline.
 
 use crate::{profile::RunPlan, server::SimServer};
-use clockwise_core::{limits::{BATCH_INBOX_BYTES, DEFAULT_TIMEOUT_MS, LISTS, LISTS_WAITING, LOADED_BYTES}, protocol::request::{AttemptKind, Outcome, Rejected, Ticket}, shard::Capacity};
+use clockwise_core::{
+    limits::{BATCH_INBOX_BYTES, DEFAULT_TIMEOUT_MS, LISTS, LISTS_WAITING, LOADED_BYTES},
+    protocol::request::{AttemptKind, Outcome, Rejected, Ticket},
+    shard::Capacity,
+};
 
 /// When something was last full.
 #[derive(Debug)]

@@ -4,7 +4,16 @@
 //! answered its pings throughout the read.
 
 use crate::server::SimServer;
-use clockwise_core::{base::ids::MemberNumber, limits::SILENT_MS, protocol::{message::Body, outbox::Event, request::{Op, Outcome, ReadAnswer, Request}}, records::slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    limits::SILENT_MS,
+    protocol::{
+        message::Body,
+        outbox::Event,
+        request::{Op, Outcome, ReadAnswer, Request},
+    },
+    records::slot::Slot,
+};
 use std::{collections::BTreeMap, ops::Range};
 
 /// An answer to a ping proves the link for this long, in microseconds.

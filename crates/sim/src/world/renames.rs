@@ -2,7 +2,10 @@
 
 use crate::{clock::WALL_BASE_MS, profile::faults::FaultKind, server::ProcessState, world::World};
 use bytes::Bytes;
-use clockwise_core::records::{key::{self, RenameKey}, version::Record};
+use clockwise_core::records::{
+    key::{self, RenameKey},
+    version::Record,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long the recoveries may take, in microseconds.

@@ -7,7 +7,10 @@ use crate::{
     history::{Operation, What, value_of},
     world::World,
 };
-use clockwise_core::{protocol::request::{Op, Request}, records::version::RetryToken};
+use clockwise_core::{
+    protocol::request::{Op, Request},
+    records::version::RetryToken,
+};
 
 /// How many times a client repeats a request.
 const REPEATS: u8 = 8;

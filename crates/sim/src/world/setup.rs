@@ -13,7 +13,17 @@ use crate::{
     upgrade::Releases,
     world::layout_log::WEIGHT,
 };
-use clockwise_core::{local::eviction::Eviction, base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::{Addresses, Layout, LayoutSpec, MapRow, Member, RoutingMap}, membership::layout_log::LayoutRecord, shard::Capacity, records::{slot::Slot, version::{DigestKey, TokenKey}}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber, NodeId},
+    local::eviction::Eviction,
+    membership::layout_log::LayoutRecord,
+    placement::layout::{Addresses, Layout, LayoutSpec, MapRow, Member, RoutingMap},
+    records::{
+        slot::Slot,
+        version::{DigestKey, TokenKey},
+    },
+    shard::Capacity,
+};
 use fastrand::Rng;
 use std::sync::Arc;
 

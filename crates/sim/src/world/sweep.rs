@@ -7,7 +7,10 @@ use crate::{
     world::World,
 };
 use bytes::Bytes;
-use clockwise_core::{changes::pages::{PageId, generation_of}, records::{slot::Slot, version::Record}};
+use clockwise_core::{
+    changes::pages::{PageId, generation_of},
+    records::{slot::Slot, version::Record},
+};
 use std::collections::BTreeMap;
 
 /// How long the sweep may take after the last reads, in microseconds.

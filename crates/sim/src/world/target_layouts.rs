@@ -4,7 +4,12 @@ use crate::{
     server::{MemberState, ProcessState},
     world::{World, layout_log::WEIGHT},
 };
-use clockwise_core::{base::ids::MemberNumber, placement::layout::{Addresses, Layout, LayoutSpec, Member, OwnerRule, Placement, SlotPin}, membership::layout_log::LayoutRecord, records::slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    membership::layout_log::LayoutRecord,
+    placement::layout::{Addresses, Layout, LayoutSpec, Member, OwnerRule, Placement, SlotPin},
+    records::slot::Slot,
+};
 use fastrand::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 

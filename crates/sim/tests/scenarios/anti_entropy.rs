@@ -1,7 +1,11 @@
 //! Anti-entropy: a server gets what it missed although no client reads it, whatever happens meanwhile.
 
 use super::{Lab, QUORUM, plain};
-use clockwise_core::{bug::Bug, protocol::request::{Basis, Level, Need, Op}, records::version::Record};
+use clockwise_core::{
+    bug::Bug,
+    protocol::request::{Basis, Level, Need, Op},
+    records::version::Record,
+};
 use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
 
 /// Longer than it takes to compare all cells with both other servers.

@@ -43,7 +43,9 @@ fn what_was_deleted_with_its_context_leaves_the_rest() {
     let (_, seen) = lab.put(1, None);
     let (unseen, _) = lab.put(2, None);
     let delete = clockwise_core::protocol::request::Op::Delete {
-        basis: clockwise_core::protocol::request::Basis::Causal(clockwise_core::records::version::Token::EMPTY),
+        basis: clockwise_core::protocol::request::Basis::Causal(
+            clockwise_core::records::version::Token::EMPTY,
+        ),
     };
     lab.ask(3, delete, QUORUM, Some(&seen));
     assert_eq!(lab.values(1, QUORUM), [unseen]);

@@ -2,7 +2,11 @@
 
 use super::{Lab, STRICT};
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, protocol::request::{Level, Need, Op, Rejected}, shard::Rmw};
+use clockwise_core::{
+    bug::Bug,
+    protocol::request::{Level, Need, Op, Rejected},
+    shard::Rmw,
+};
 use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
 
 const ONE: Level = Level { need: Need::One, strict: false };

@@ -3,7 +3,11 @@
 //! One client sends the write again and again, at the best of three servers. Sequential steps are counted in virtual time, in a cluster
 //! in which only that kind of step is slow.
 
-use clockwise_core::{bug::Bug, records::{key::Namespace, slot::Slot}, protocol::request::Level};
+use clockwise_core::{
+    bug::Bug,
+    protocol::request::Level,
+    records::{key::Namespace, slot::Slot},
+};
 use clockwise_sim::{
     Profile,
     probes::{Calls, ProbeTarget},

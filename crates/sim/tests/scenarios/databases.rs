@@ -3,7 +3,17 @@
 
 use super::{Lab, QUORUM, STRICT, plain};
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, records::{counts::DatabaseCounts, key::{self, Database}, slot::Slot, storage::Storage, tree::lasting}, protocol::request::{Basis, Op}};
+use clockwise_core::{
+    bug::Bug,
+    protocol::request::{Basis, Op},
+    records::{
+        counts::DatabaseCounts,
+        key::{self, Database},
+        slot::Slot,
+        storage::Storage,
+        tree::lasting,
+    },
+};
 use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
 use std::collections::BTreeMap;
 

@@ -1,7 +1,10 @@
 //! Disks that rot, are full or get lost: no server returns wrong data, and the others answer.
 
 use super::{Lab, QUORUM, STRICT, causal};
-use clockwise_core::{bug::Bug, protocol::request::{Level, Need, Op, Rejected}};
+use clockwise_core::{
+    bug::Bug,
+    protocol::request::{Level, Need, Op, Rejected},
+};
 use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
 
 const KEYS: usize = 150;

@@ -1,7 +1,17 @@
 //! What must not come back when a slot leaves a server and returns.
 
 use super::{Lab, QUORUM};
-use clockwise_core::{bug::Bug, time::hlc::Hlc, base::ids::{Epoch, MemberNumber}, placement::layout::{Layout, LayoutSpec}, protocol::{message::{Body, Message, Stamp, StampedRecord}, request::{Level, Need}}, records::slot::Slot};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    bug::Bug,
+    placement::layout::{Layout, LayoutSpec},
+    protocol::{
+        message::{Body, Message, Stamp, StampedRecord},
+        request::{Level, Need},
+    },
+    records::slot::Slot,
+    time::hlc::Hlc,
+};
 use clockwise_sim::{
     profile::RunPlan,
     server::{ShardInput, Stop},

@@ -2,7 +2,13 @@
 
 use super::*;
 use clockwise_commands::Environment;
-use clockwise_core::{records::{key::{Database, Namespace}, slot::Slot}, protocol::request::{AttemptKind, Ticket}};
+use clockwise_core::{
+    protocol::request::{AttemptKind, Ticket},
+    records::{
+        key::{Database, Namespace},
+        slot::Slot,
+    },
+};
 use clockwise_sim::{
     Profile,
     commands::{PROBED_DATABASE, SimConnection},

@@ -1,7 +1,10 @@
 //! Links with room for only a few messages: bursts take longer, but every write completes.
 
 use super::{Lab, plain};
-use clockwise_core::{bug::Bug, protocol::request::{Level, Need}};
+use clockwise_core::{
+    bug::Bug,
+    protocol::request::{Level, Need},
+};
 use clockwise_sim::{client::ClientAnswer, profile::RunPlan};
 
 #[test]

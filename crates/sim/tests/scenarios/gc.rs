@@ -2,7 +2,11 @@
 //! the single rules.
 
 use super::{Lab, QUORUM, STRICT};
-use clockwise_core::{bug::Bug, protocol::request::{Basis, Level, Need, Op, Rejected}, records::slot::Slot};
+use clockwise_core::{
+    bug::Bug,
+    protocol::request::{Basis, Level, Need, Op, Rejected},
+    records::slot::Slot,
+};
 use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
 
 const ONE: Level = Level { need: Need::One, strict: false };

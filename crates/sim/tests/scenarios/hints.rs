@@ -1,7 +1,14 @@
 //! Stand-ins: what they hold, which owner gets it, and what must not go wrong. Three replicas on five servers.
 
 use super::{Lab, QUORUM, STRICT, causal, plain};
-use clockwise_core::{bug::Bug, local::hints::HintBudget, time::hlc::Hlc, placement::layout::LayoutSpec, protocol::request::{Basis, Level, Need, Op, Rejected}, records::{slot::Slot, version::Token}};
+use clockwise_core::{
+    bug::Bug,
+    local::hints::HintBudget,
+    placement::layout::LayoutSpec,
+    protocol::request::{Basis, Level, Need, Op, Rejected},
+    records::{slot::Slot, version::Token},
+    time::hlc::Hlc,
+};
 use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
 
 const ONE: Level = Level { need: Need::One, strict: false };

@@ -1,7 +1,11 @@
 //! All pairs of R and W for N = 3, with none, one and two servers stopped.
 
 use super::{Lab, QUORUM, plain};
-use clockwise_core::{bug::Bug, protocol::request::{Level, Need, Op}, records::slot::Slot};
+use clockwise_core::{
+    bug::Bug,
+    protocol::request::{Level, Need, Op},
+    records::slot::Slot,
+};
 use clockwise_sim::{client::ClientAnswer, server::Stop};
 
 fn level(count: u8) -> Level {

@@ -35,7 +35,15 @@ mod stragglers;
 mod time;
 
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, base::ids::{Epoch, MemberNumber}, placement::layout::LayoutSpec, membership::layout_log::LayoutChange, limits::CLOCK_JUDGE_MS, protocol::request::{Basis, Level, Need, Op, Request}, records::version::{Kind, PrintedClock, Token, Value, Version, print_clock}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    bug::Bug,
+    limits::CLOCK_JUDGE_MS,
+    membership::layout_log::LayoutChange,
+    placement::layout::LayoutSpec,
+    protocol::request::{Basis, Level, Need, Op, Request},
+    records::version::{Kind, PrintedClock, Token, Value, Version, print_clock},
+};
 use clockwise_sim::{
     client::{ClientAnswer, Context},
     event::Event,

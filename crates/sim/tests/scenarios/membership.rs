@@ -1,7 +1,12 @@
 //! Verdicts of gossip, tested with whole servers and their links, pings and shards.
 
 use super::Lab;
-use clockwise_core::{bug::Bug, membership::gossip::Verdict, base::ids::{Epoch, MemberNumber}, limits::SILENT_MS};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    bug::Bug,
+    limits::SILENT_MS,
+    membership::gossip::Verdict,
+};
 use clockwise_sim::{
     network::Cut,
     server::{ProcessState, Stop},

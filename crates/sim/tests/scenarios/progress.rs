@@ -1,6 +1,10 @@
 //! Commands end in time: after a restart that interrupts a batch, and if a flush fits into neither one batch nor the cache.
 
-use clockwise_core::{bug::Bug, records::{key::Namespace, slot::Slot}, protocol::request::Level};
+use clockwise_core::{
+    bug::Bug,
+    protocol::request::Level,
+    records::{key::Namespace, slot::Slot},
+};
 use clockwise_sim::{
     probes::{Calls, ProbeTarget},
     profile::{Profile, RunPlan},

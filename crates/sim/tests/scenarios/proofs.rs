@@ -1,7 +1,10 @@
 //! Owners store a plain write without a lookup if a sum proves that they have the coordinator's record (rule R56).
 
 use super::{Lab, QUORUM};
-use clockwise_core::{bug::Bug, protocol::request::{Level, Need}};
+use clockwise_core::{
+    bug::Bug,
+    protocol::request::{Level, Need},
+};
 use clockwise_sim::{Profile, profile::RunPlan, run::run_plan};
 
 /// Returns whether a write survives an earlier one that reaches the owners after it.

@@ -2,7 +2,10 @@
 //! answer.
 
 use super::{Lab, QUORUM, STRICT, causal, plain};
-use clockwise_core::{bug::Bug, protocol::request::{Level, Need, Op}};
+use clockwise_core::{
+    bug::Bug,
+    protocol::request::{Level, Need, Op},
+};
 use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
 
 /// Longer than it takes to compare all cells with both other servers, and to rebuild all slots.

@@ -2,7 +2,11 @@
 //! others can do without it does not wait for it.
 
 use super::{Lab, QUORUM, STRICT, plain};
-use clockwise_core::{bug::Bug, limits::{HEDGE_READ_MS, PING_MS, SLOW_MS}, protocol::request::{Level, Need, Op}};
+use clockwise_core::{
+    bug::Bug,
+    limits::{HEDGE_READ_MS, PING_MS, SLOW_MS},
+    protocol::request::{Level, Need, Op},
+};
 use clockwise_sim::{client::ClientAnswer, history::value_of, server::ProcessState};
 use std::collections::BTreeMap;
 

@@ -2,7 +2,10 @@
 
 use super::{Lab, QUORUM, plain};
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, protocol::request::{Basis, Op}};
+use clockwise_core::{
+    bug::Bug,
+    protocol::request::{Basis, Op},
+};
 use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::ProcessState};
 use std::collections::BTreeMap;
 

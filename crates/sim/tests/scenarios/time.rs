@@ -3,7 +3,12 @@
 
 use super::{Lab, QUORUM, STRICT, causal, plain};
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, limits::{CLOCK_MEMORY_MS, CLOCK_SKEW_MS}, protocol::request::{Basis, Level, Need, Op}, time::timekeeper::Standing};
+use clockwise_core::{
+    bug::Bug,
+    limits::{CLOCK_MEMORY_MS, CLOCK_SKEW_MS},
+    protocol::request::{Basis, Level, Need, Op},
+    time::timekeeper::Standing,
+};
 use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
 
 const HOUR_MS: i64 = 3_600_000;

@@ -5,7 +5,7 @@
 use super::pieces::Pieces;
 use crate::linear_hash::LinearHashTable;
 use bytes::Bytes;
-use clockwise_core::{Knob, knob, base::prefetch::prefetch};
+use clockwise_core::{Knob, base::prefetch::prefetch, knob};
 use std::collections::VecDeque;
 
 /// Overhead of a block's allocation, in bytes: the reference count and the allocator's header.

@@ -16,7 +16,11 @@ use crate::{
     table::{KeyRef, Table},
 };
 use bytes::Bytes;
-use clockwise_core::{records::{counts::HiddenCounts, key::is_hidden, slot::Slot, storage::Mutation, tree::Sum}, base::ids::Lsn, limits::{CELLS, RECORD_BYTES, STORED_KEY_BYTES, STORED_SLOTS}};
+use clockwise_core::{
+    base::ids::Lsn,
+    limits::{CELLS, RECORD_BYTES, STORED_KEY_BYTES, STORED_SLOTS},
+    records::{counts::HiddenCounts, key::is_hidden, slot::Slot, storage::Mutation, tree::Sum},
+};
 use std::{
     borrow::Cow,
     collections::{BTreeMap, VecDeque},

@@ -2,7 +2,10 @@
 
 use super::cell::{Cell, place};
 use crate::table::{IndexedSlots, Table};
-use clockwise_core::{Knob, knob, records::{slot::Slot, tree::RangeSums}};
+use clockwise_core::{
+    Knob, knob,
+    records::{slot::Slot, tree::RangeSums},
+};
 
 /// A table with at most this many entries of a slot is read through about as fast as a page, so it is not rewritten.
 const UNINDEXED_ENTRIES: Knob<u64> = knob!(UNINDEXED_ENTRIES, 1_024, 1..=4);

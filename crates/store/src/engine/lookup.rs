@@ -31,7 +31,13 @@ use crate::{
     table::{self, Guess, KeyRef, Place},
 };
 use bytes::Bytes;
-use clockwise_core::{base::ids::Lsn, records::{slot::Slot, storage::{Found, JobId, LoadError, Loaded, LoadedRecord, Probe}}};
+use clockwise_core::{
+    base::ids::Lsn,
+    records::{
+        slot::Slot,
+        storage::{Found, JobId, LoadError, Loaded, LoadedRecord, Probe},
+    },
+};
 
 impl Engine {
     /// Looks up a key without waiting for the disk: the record, if there is one, with its position. The error says where the search

@@ -11,7 +11,7 @@ use super::{
     filter_budget::{self, DataSize},
 };
 use crate::table::{BuilderOptions, Table};
-use clockwise_core::{base::small_sort::SmallSort, Knob, knob};
+use clockwise_core::{Knob, base::small_sort::SmallSort, knob};
 use std::{cmp::Reverse, sync::Arc};
 
 /// Indexes and filters are planned to take this many percent of their share. The rest is for tables that are being built.

@@ -18,7 +18,12 @@ mod tests;
 use crate::table::KeyRef;
 use arena::{Arena, Place, size_for};
 use bytes::Bytes;
-use clockwise_core::{Knob, base::{copies::Copies, ids::Lsn}, knob, records::slot::Slot};
+use clockwise_core::{
+    Knob,
+    base::{copies::Copies, ids::Lsn},
+    knob,
+    records::slot::Slot,
+};
 use index::Index;
 use large::LargeRecords;
 

@@ -10,7 +10,13 @@ use crate::{
     table::{self, Entries, Guess, KeyRef, Merge, Stream, Table, TableValue},
 };
 use bytes::Bytes;
-use clockwise_core::{base::{copies::Copies, ids::Lsn}, records::{slot::Slot, storage::{JobId, LoadError, PinnedCell, PinnedRecords, PinnedWork}}};
+use clockwise_core::{
+    base::{copies::Copies, ids::Lsn},
+    records::{
+        slot::Slot,
+        storage::{JobId, LoadError, PinnedCell, PinnedRecords, PinnedWork},
+    },
+};
 use std::sync::{Arc, LazyLock};
 
 /// An entry of a memtable: slot, key, and the record unless it is forgotten.

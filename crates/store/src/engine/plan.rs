@@ -27,7 +27,10 @@ use crate::{
     log::Flushed,
     table::Table,
 };
-use clockwise_core::records::{slot::Slot, storage::{LoadError, Loaded}};
+use clockwise_core::records::{
+    slot::Slot,
+    storage::{LoadError, Loaded},
+};
 use std::{io, ops::Range, sync::Arc};
 
 /// On a full disk the log is kept within this part of the reserve.

@@ -7,7 +7,11 @@ use crate::{
     table::Table,
 };
 use bytes::Bytes;
-use clockwise_core::{base::{small_sort::SmallSort, ids::Lsn}, records::{counts::HiddenCounts, slot::Slot}, limits::CELLS};
+use clockwise_core::{
+    base::{ids::Lsn, small_sort::SmallSort},
+    limits::CELLS,
+    records::{counts::HiddenCounts, slot::Slot},
+};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The per-slot state of a cell.

@@ -16,7 +16,13 @@ use crate::{
     table::{Entries, KeyRef, Merge, MergeError, Stream, Table, TableValue},
 };
 use bytes::Bytes;
-use clockwise_core::{base::{copies::Copies, ids::Lsn}, records::{slot::Slot, storage::{HashSelection, JobId, LoadError, PageLimit}}};
+use clockwise_core::{
+    base::{copies::Copies, ids::Lsn},
+    records::{
+        slot::Slot,
+        storage::{HashSelection, JobId, LoadError, PageLimit},
+    },
+};
 use std::{sync::Arc, vec::IntoIter};
 
 /// The range to read: slots of one cell, in order.

@@ -13,7 +13,10 @@ use crate::{
     table::{self, BlockValue, Guess, KeyRef, PageCacheReader, Place, Table, TableValue},
 };
 use bytes::Bytes;
-use clockwise_core::{base::{copies::Copies, prefetch::prefetch_all}, records::{slot::Slot, storage::Probe}};
+use clockwise_core::{
+    base::{copies::Copies, prefetch::prefetch_all},
+    records::{slot::Slot, storage::Probe},
+};
 
 /// The result of a search in the tables, without waiting for the disk.
 #[derive(Clone)]

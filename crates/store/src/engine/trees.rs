@@ -6,7 +6,12 @@
 //! slots. Only slots with many leaves or buckets have their own list.
 
 use crate::limits::SLOT_SUMS;
-use clockwise_core::{time::hlc::Hlc, limits::{CELLS, STORED_SLOTS, TREE_DEPTH, TREE_DEPTH_LEAST}, base::prefetch::prefetch, records::tree::{self, RangeSums, Sum}};
+use clockwise_core::{
+    base::prefetch::prefetch,
+    limits::{CELLS, STORED_SLOTS, TREE_DEPTH, TREE_DEPTH_LEAST},
+    records::tree::{self, RangeSums, Sum},
+    time::hlc::Hlc,
+};
 use std::{borrow::Cow, collections::BTreeMap, ops::Range, sync::Arc};
 
 /// The sums of one slot, as a manifest has them; `None` if they are not known.

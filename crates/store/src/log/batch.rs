@@ -6,7 +6,20 @@
 
 use crate::{checksum, limits::FRAME_BYTES};
 use bytes::Bytes;
-use clockwise_core::{records::{counts::HiddenCounts, key::Database, slot::Slot, storage::Mutation, tree::{self, Deltas, RangeSums, Sum}}, base::{ids::Lsn, varint::{Malformed, Reader, put_bytes, put_i64, put_u64}}, limits::{CELLS, RECORD_BYTES, STORED_KEY_BYTES}};
+use clockwise_core::{
+    base::{
+        ids::Lsn,
+        varint::{Malformed, Reader, put_bytes, put_i64, put_u64},
+    },
+    limits::{CELLS, RECORD_BYTES, STORED_KEY_BYTES},
+    records::{
+        counts::HiddenCounts,
+        key::Database,
+        slot::Slot,
+        storage::Mutation,
+        tree::{self, Deltas, RangeSums, Sum},
+    },
+};
 
 const PUT: u8 = 0;
 const FORGET: u8 = 1;

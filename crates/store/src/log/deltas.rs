@@ -4,7 +4,11 @@
 
 use crate::table::KeyRef;
 use bytes::Bytes;
-use clockwise_core::{records::{delta, slot::Slot, storage::Similarity}, limits::RECORD_BYTES, base::varint::{Malformed, Reader, put_bytes, put_u64}};
+use clockwise_core::{
+    base::varint::{Malformed, Reader, put_bytes, put_u64},
+    limits::RECORD_BYTES,
+    records::{delta, slot::Slot, storage::Similarity},
+};
 
 /// The deltas for the mutations of one `apply`.
 #[derive(Default)]

@@ -10,7 +10,10 @@
 
 use super::KeyRef;
 use bytes::Bytes;
-use clockwise_core::{limits::CELLS, records::{slot::Slot, storage::LoadError}};
+use clockwise_core::{
+    limits::CELLS,
+    records::{slot::Slot, storage::LoadError},
+};
 use std::{cmp::Ordering, ops::Range};
 
 mod builder;

@@ -10,7 +10,7 @@ use super::{
     block::{get_varint, put_varint},
     fences::Fences,
 };
-use clockwise_core::{Knob, knob, base::prefetch::prefetch};
+use clockwise_core::{Knob, base::prefetch::prefetch, knob};
 
 /// How many blocks a group has. The bytes of a group are about two cache lines.
 const GROUP_BLOCKS: Knob = knob!(GROUP_BLOCKS, 16, 2..=4);

@@ -9,7 +9,10 @@ use super::{
 };
 use crate::drops::Drops;
 use bytes::Bytes;
-use clockwise_core::records::{slot::Slot, storage::{HashSelection, LoadError}};
+use clockwise_core::records::{
+    slot::Slot,
+    storage::{HashSelection, LoadError},
+};
 use std::sync::Arc;
 
 impl Table {

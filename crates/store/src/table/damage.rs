@@ -3,7 +3,10 @@
 
 use super::{KeyRef, Place, Table};
 use crate::damage::SlotRange;
-use clockwise_core::{limits::CELLS, records::{slot::Slot, storage::LoadError}};
+use clockwise_core::{
+    limits::CELLS,
+    records::{slot::Slot, storage::LoadError},
+};
 
 /// A block that cannot be read, as found by [`Table::damage`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -6,7 +6,10 @@
 
 use super::{IndexStep, KeyRef, key::slot_of};
 use clockwise_core::base::prefetch::prefetch;
-use clockwise_core::{Knob, knob, limits::{CELLS, STORED_SLOTS}};
+use clockwise_core::{
+    Knob, knob,
+    limits::{CELLS, STORED_SLOTS},
+};
 
 /// From this many fences on, the list has an index by slot. Fewer fences are found about as fast by binary search alone.
 const BY_SLOT_FENCES: Knob = knob!(BY_SLOT_FENCES, 256, 1..=4);

@@ -5,7 +5,19 @@
 
 use super::{KeyRef, Place, envelope};
 use bytes::Bytes;
-use clockwise_core::{Knob, records::{key::{Database, StoredKey}, slot::Slot, storage::{HashSelection, LoadError}, tree::{POINT_HASH_BITS, point_hash}, version::DigestKey}, knob, limits::{CELLS, SLOTS}, base::varint::{Malformed, Reader, put_u64}};
+use clockwise_core::{
+    Knob,
+    base::varint::{Malformed, Reader, put_u64},
+    knob,
+    limits::{CELLS, SLOTS},
+    records::{
+        key::{Database, StoredKey},
+        slot::Slot,
+        storage::{HashSelection, LoadError},
+        tree::{POINT_HASH_BITS, point_hash},
+        version::DigestKey,
+    },
+};
 use std::{
     io,
     sync::atomic::{AtomicBool, Ordering::Relaxed},

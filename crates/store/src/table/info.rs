@@ -4,7 +4,10 @@
 use super::KeyRef;
 use crate::damage::SlotRange;
 use bytes::Bytes;
-use clockwise_core::base::{ids::Lsn, varint::{Malformed, Reader, put_bytes, put_u64}};
+use clockwise_core::base::{
+    ids::Lsn,
+    varint::{Malformed, Reader, put_bytes, put_u64},
+};
 
 /// Facts about a table.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

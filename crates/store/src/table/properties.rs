@@ -6,7 +6,14 @@ use super::{
     block::{Malformed, put_varint},
 };
 use bytes::Bytes;
-use clockwise_core::{base::{ids::Lsn, varint::{self, Reader}}, limits::CELLS, records::slot::Slot};
+use clockwise_core::{
+    base::{
+        ids::Lsn,
+        varint::{self, Reader},
+    },
+    limits::CELLS,
+    records::slot::Slot,
+};
 
 /// The positions between which the entries of a table were written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

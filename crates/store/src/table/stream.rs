@@ -14,7 +14,10 @@ use crate::{
     limits::{BLOCK_BYTES, STREAM_BYTES},
 };
 use bytes::Bytes;
-use clockwise_core::{Knob, knob, records::{slot::Slot, storage::LoadError}};
+use clockwise_core::{
+    Knob, knob,
+    records::{slot::Slot, storage::LoadError},
+};
 use std::{borrow::Cow, collections::VecDeque, ops::Range, sync::Arc};
 
 /// How many bytes a stream reads at first if it begins at a key. Each further piece is twice as large, because a stream

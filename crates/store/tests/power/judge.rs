@@ -6,7 +6,10 @@ use crate::{
     work::{KEYS, key, slot, work},
     writer::options,
 };
-use clockwise_core::{limits::CELLS, records::storage::{Lookup, Storage}};
+use clockwise_core::{
+    limits::CELLS,
+    records::storage::{Lookup, Storage},
+};
 use clockwise_store::{Disk, Opened, RealDisk, check::check, open};
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 

@@ -5,7 +5,16 @@ use crate::{
     tap::{Op, Tap, Tapped},
 };
 use bytes::Bytes;
-use clockwise_core::{records::{key::{self, Database}, slot::Slot, storage::{HashSelection, KeyScope, LoadError, Mutation, Page, PageLimit, Storage}, tree::{HashSpan, RangeSums, Sum}, version::DigestKey}, protocol::message::ListEnd};
+use clockwise_core::{
+    protocol::message::ListEnd,
+    records::{
+        key::{self, Database},
+        slot::Slot,
+        storage::{HashSelection, KeyScope, LoadError, Mutation, Page, PageLimit, Storage},
+        tree::{HashSpan, RangeSums, Sum},
+        version::DigestKey,
+    },
+};
 use clockwise_store::{Options, SimDisk};
 use fastrand::Rng;
 use std::{

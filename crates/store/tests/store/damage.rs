@@ -2,7 +2,13 @@
 
 use crate::harness::{Change, Op, Server, key, small};
 use bytes::Bytes;
-use clockwise_core::{limits::STORED_SLOTS, records::{slot::Slot, storage::{LoadError, Storage}}};
+use clockwise_core::{
+    limits::STORED_SLOTS,
+    records::{
+        slot::Slot,
+        storage::{LoadError, Storage},
+    },
+};
 use clockwise_store::{OpenError, SimDisk};
 use std::{collections::BTreeMap, sync::Arc};
 

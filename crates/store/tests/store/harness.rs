@@ -2,7 +2,14 @@
 //! on disk must look like.
 
 use bytes::Bytes;
-use clockwise_core::{base::ids::Lsn, records::{slot::Slot, storage::{LoadError, Loaded, LoadedRecord, Lookup, Mutation, Page, Similarity, Storage}, tree::Sum}};
+use clockwise_core::{
+    base::ids::Lsn,
+    records::{
+        slot::Slot,
+        storage::{LoadError, Loaded, LoadedRecord, Lookup, Mutation, Page, Similarity, Storage},
+        tree::Sum,
+    },
+};
 use clockwise_store::{
     Disk, Engine, Job, JobDone, Log, LogError, OpenError, Opened, Options, RecoveryReport, open,
 };

@@ -1,7 +1,10 @@
 //! Lookups that read from the system's page cache, on the shard's thread.
 
 use crate::harness::{Change, Op, Server, small};
-use clockwise_core::records::{slot::Slot, storage::{LoadError, Lookup, Storage}};
+use clockwise_core::records::{
+    slot::Slot,
+    storage::{LoadError, Lookup, Storage},
+};
 use clockwise_store::{
     Disk, Options, SimDisk,
     limits::{BUSY_READS, EXPECTED_KEYS},

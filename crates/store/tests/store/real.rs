@@ -4,7 +4,10 @@ use crate::{
     checkpoints::{States, write},
     harness::{Change, Op, Server, dump, key, small, visible},
 };
-use clockwise_core::{limits::CELLS, records::{slot::Slot, storage::Storage}};
+use clockwise_core::{
+    limits::CELLS,
+    records::{slot::Slot, storage::Storage},
+};
 use clockwise_store::{
     Disk, Engine, Job, JobDone, JobKind, Log, LogBatch, Options, RealDisk, ScanRange, checkpoint,
     limits::OPEN_TABLES, meta,

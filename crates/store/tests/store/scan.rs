@@ -6,7 +6,13 @@ use crate::{
     tap::{Op as DiskOp, Tap, Tapped, Verdict},
 };
 use bytes::Bytes;
-use clockwise_core::{limits::SLOTS, records::{slot::Slot, storage::{LoadError, PageEnd, PageLimit, Storage}}};
+use clockwise_core::{
+    limits::SLOTS,
+    records::{
+        slot::Slot,
+        storage::{LoadError, PageEnd, PageLimit, Storage},
+    },
+};
 use clockwise_store::{Scan, ScanRange, Scanned, SimDisk, pinned::pin_cell};
 use fastrand::Rng;
 use std::{

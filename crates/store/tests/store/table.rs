@@ -1,7 +1,10 @@
 //! Tables from outside: in every form that they can have, compared with an ordered map, and damaged at every byte.
 
 use bytes::Bytes;
-use clockwise_core::{base::ids::Lsn, records::{slot::Slot, storage::LoadError}};
+use clockwise_core::{
+    base::ids::Lsn,
+    records::{slot::Slot, storage::LoadError},
+};
 use clockwise_store::{
     Compression, Disk, SimDisk,
     table::{

@@ -1,12 +1,12 @@
 //! What a location holds, from a listing and the manifests. No other object is read, and no key is needed.
 
-use clockwise_core::base::small_sort::SmallSort;
 use super::{
     error::{BackupError, Result},
     manifest::{MANIFEST, POLICY, StoredManifest, Summary, id_time, is_id},
     stream::Part,
 };
 use crate::storage::{Listed, Storage};
+use clockwise_core::base::small_sort::SmallSort;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The marker of a backup that is running, or was killed.

@@ -1,6 +1,5 @@
 //! The users and settings of a cluster in a backup.
 
-use clockwise_core::base::small_sort::SmallSort;
 use super::error::{BackupError, Result};
 use crate::{
     Cluster, Progress, ReplyError,
@@ -8,6 +7,7 @@ use crate::{
     retry::Retry,
 };
 use clockwise_admin::client::Client;
+use clockwise_core::base::small_sort::SmallSort;
 use clockwise_policy::{DEFAULT_USER, Users};
 use serde::Deserialize;
 use std::collections::BTreeMap;

@@ -18,7 +18,11 @@ use crate::{
     error::within,
     retry::{Retry, Setback},
 };
-use clockwise_core::{limits::{CELLS, SNAPSHOT_WAIT_MS}, records::slot::Slot, requests::snapshot::{Position, SnapshotReader}};
+use clockwise_core::{
+    limits::{CELLS, SNAPSHOT_WAIT_MS},
+    records::slot::Slot,
+    requests::snapshot::{Position, SnapshotReader},
+};
 use clockwise_wire::glob::Pattern;
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},

@@ -6,7 +6,16 @@ use super::{
 };
 use crate::{Error, ErrorKind, Key, Result, Value};
 use bytes::Bytes;
-use clockwise_core::{changes::{change, rename::{RenameIntent, STORED}}, records::{key::{RenameKey, StoredKey}, slot::Slot}};
+use clockwise_core::{
+    changes::{
+        change,
+        rename::{RenameIntent, STORED},
+    },
+    records::{
+        key::{RenameKey, StoredKey},
+        slot::Slot,
+    },
+};
 use std::collections::BTreeMap;
 
 /// Most memory of the parked values. Large collections are in temporary files.

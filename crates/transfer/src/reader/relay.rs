@@ -7,7 +7,11 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_admin::{client::Client, random::os_random};
-use clockwise_core::{limits::SNAPSHOT_IDLE_MS, records::slot::Slot, requests::snapshot::{SnapshotQuery, SnapshotQuestion, SnapshotRelay, SnapshotSources}};
+use clockwise_core::{
+    limits::SNAPSHOT_IDLE_MS,
+    records::slot::Slot,
+    requests::snapshot::{SnapshotQuery, SnapshotQuestion, SnapshotRelay, SnapshotSources},
+};
 use clockwise_wire::resp::Reply;
 use std::{
     sync::mpsc::{self, RecvTimeoutError},

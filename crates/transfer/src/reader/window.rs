@@ -12,7 +12,15 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::collection::{Collection, LeafWalk, Root, ValueType};
-use clockwise_core::{changes::{change, pages::PageId, rename::RenameIntent}, records::{key, slot::Slot, version::{Record, Version}}, requests::snapshot::{JoinedRecord, NoMajority, SnapshotReader}};
+use clockwise_core::{
+    changes::{change, pages::PageId, rename::RenameIntent},
+    records::{
+        key,
+        slot::Slot,
+        version::{Record, Version},
+    },
+    requests::snapshot::{JoinedRecord, NoMajority, SnapshotReader},
+};
 use ring::digest;
 
 /// A window is full with this many bytes, ...

@@ -8,7 +8,16 @@ use crate::limits::{
     EXCHANGE_KEYS, EXCHANGE_RECORDS, EXCHANGE_ROOTS, EXCHANGE_SUMS, REBUILD_RECORDS, REBUILD_WRITES,
 };
 use alloc::vec::Vec;
-use clockwise_core::{time::hlc::Hlc, limits::RANGE_SPANS, protocol::message::{Exchange, ListEnd, Stamp, Watermarks}, records::{tree::{self, HashSpan, Sum}, version::Write}, base::varint::{Malformed, Reader}};
+use clockwise_core::{
+    base::varint::{Malformed, Reader},
+    limits::RANGE_SPANS,
+    protocol::message::{Exchange, ListEnd, Stamp, Watermarks},
+    records::{
+        tree::{self, HashSpan, Sum},
+        version::Write,
+    },
+    time::hlc::Hlc,
+};
 
 variants! {
     Exchange {

@@ -13,7 +13,15 @@ use crate::{
 };
 use alloc::vec::Vec;
 use bytes::{Buf, Bytes};
-use clockwise_core::{time::hlc::Hlc, base::ids::{Epoch, MemberNumber}, protocol::{message::{BodyRef, Message, MessageRef, OpId, OpRef, Stamp, Watermarks}, request::Ack}, records::slot::Slot};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    protocol::{
+        message::{BodyRef, Message, MessageRef, OpId, OpRef, Stamp, Watermarks},
+        request::Ack,
+    },
+    records::slot::Slot,
+    time::hlc::Hlc,
+};
 
 /// The frame kind of a batch, as written in the envelope.
 pub(super) const KIND: u8 = 35;

@@ -14,7 +14,29 @@ use crate::limits::{
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{records::{counts::DatabaseCounts, key::Database, point::Point, slot::Slot, storage::Probe, version::{Token, Write}}, time::hlc::Hlc, base::{ids::MemberNumber, varint::{Malformed, Reader}}, limits::{DELIVERED_WRITES, REPLICAS}, protocol::{message::{BatchAnswer, BatchRequest, Body, Delivered, Exchange, LayoutMessage, OpId, Reach, ReadVerdict, RepairVerdict, RoundStep, Stamp, StragglerMessage, Vote, Waits, Watermarks, WriteVerdict}, request::{Ack, ListScope, NameFilter, Outcome, Request}}};
+use clockwise_core::{
+    base::{
+        ids::MemberNumber,
+        varint::{Malformed, Reader},
+    },
+    limits::{DELIVERED_WRITES, REPLICAS},
+    protocol::{
+        message::{
+            BatchAnswer, BatchRequest, Body, Delivered, Exchange, LayoutMessage, OpId, Reach, ReadVerdict,
+            RepairVerdict, RoundStep, Stamp, StragglerMessage, Vote, Waits, Watermarks, WriteVerdict,
+        },
+        request::{Ack, ListScope, NameFilter, Outcome, Request},
+    },
+    records::{
+        counts::DatabaseCounts,
+        key::Database,
+        point::Point,
+        slot::Slot,
+        storage::Probe,
+        version::{Token, Write},
+    },
+    time::hlc::Hlc,
+};
 use smallvec::SmallVec;
 
 // The number is the frame kind in the envelope. A number is never reused for another message. Kind 35 is a batch of messages, and 76 a fragment.

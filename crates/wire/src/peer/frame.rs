@@ -9,7 +9,15 @@ use super::{
 use crate::{error::WireError, limits::FRAME_BYTES};
 use alloc::{vec, vec::Vec};
 use bytes::{Bytes, BytesMut};
-use clockwise_core::{time::hlc::Hlc, base::{ids::Epoch, varint::{Malformed, Reader, put_u64}}, protocol::message::{Body, Message}, records::slot::Slot};
+use clockwise_core::{
+    base::{
+        ids::Epoch,
+        varint::{Malformed, Reader, put_u64},
+    },
+    protocol::message::{Body, Message},
+    records::slot::Slot,
+    time::hlc::Hlc,
+};
 
 /// The kind of a [`Frame::Fragment`].
 pub(super) const FRAGMENT: u8 = 76;

@@ -6,7 +6,15 @@ use super::{
 };
 use crate::limits::GOSSIP_BODY_BYTES;
 use alloc::vec::Vec;
-use clockwise_core::{protocol::message::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion}, base::{ids::{Epoch, MemberNumber}, varint::{Malformed, Reader}}, placement::layout::Addresses, limits::{GOSSIP_LOADS, GOSSIP_SUSPECTS}};
+use clockwise_core::{
+    base::{
+        ids::{Epoch, MemberNumber},
+        varint::{Malformed, Reader},
+    },
+    limits::{GOSSIP_LOADS, GOSSIP_SUSPECTS},
+    placement::layout::Addresses,
+    protocol::message::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion},
+};
 use smallvec::SmallVec;
 
 /// A [`GossipMessage`] that fills the rest of the frame. A message over the limit is refused before it is read, because

@@ -39,7 +39,14 @@ use crate::{
 };
 use alloc::{string::String, vec::Vec};
 use bytes::{Bytes, BytesMut};
-use clockwise_core::{base::{ids::{MemberNumber, NodeId}, varint::{Malformed, Reader}}, placement::layout::Addresses, membership::witness::Process};
+use clockwise_core::{
+    base::{
+        ids::{MemberNumber, NodeId},
+        varint::{Malformed, Reader},
+    },
+    membership::witness::Process,
+    placement::layout::Addresses,
+};
 
 /// Bytes of a nonce.
 pub const NONCE_BYTES: usize = 32;

@@ -6,7 +6,13 @@ use super::{
 };
 use crate::limits::{LAYOUT_RECORD_BYTES, RECORDS};
 use alloc::vec::Vec;
-use clockwise_core::{base::{ids::{Epoch, MemberNumber}, varint::{Malformed, Reader}}, protocol::message::{AcceptedRecord, BallotMessage, BallotStep, LayoutMessage, ProposalNumber}};
+use clockwise_core::{
+    base::{
+        ids::{Epoch, MemberNumber},
+        varint::{Malformed, Reader},
+    },
+    protocol::message::{AcceptedRecord, BallotMessage, BallotStep, LayoutMessage, ProposalNumber},
+};
 
 type LayoutRecord = Prefixed<LAYOUT_RECORD_BYTES>;
 

@@ -6,7 +6,20 @@ use super::{
 };
 use crate::limits::{LIST_KEYS, LIST_SLOTS};
 use alloc::{boxed::Box, vec::Vec};
-use clockwise_core::{records::{counts::{DatabaseCounts, KeyTally}, key::{Database, Databases}, point::Point, slot::Slot}, time::hlc::Hlc, protocol::{message::{KeyCursor, KeyList, ListEnd}, request::{ListKind, ListScope, NameFilter}}, base::varint::{Malformed, Reader}};
+use clockwise_core::{
+    base::varint::{Malformed, Reader},
+    protocol::{
+        message::{KeyCursor, KeyList, ListEnd},
+        request::{ListKind, ListScope, NameFilter},
+    },
+    records::{
+        counts::{DatabaseCounts, KeyTally},
+        key::{Database, Databases},
+        point::Point,
+        slot::Slot,
+    },
+    time::hlc::Hlc,
+};
 
 /// The first byte has the kind above two bits for the form of the databases.
 impl Field for ListScope {

@@ -6,7 +6,26 @@ use super::{
 };
 use crate::limits::{CHANGE_BYTES, LISTED_KEYS, RECEIPT_ACKS};
 use alloc::vec::Vec;
-use clockwise_core::{records::{counts::DatabaseCounts, key::Database, point::Point, slot::Slot, storage::Probe, version::{Record, Token}}, time::hlc::Hlc, base::{ids::{Epoch, MemberNumber}, varint::{Malformed, Reader}}, limits::REPLICAS, protocol::request::{Ack, Acks, Explanation, Holding, KeyPage, Outcome, ReadAnswer, Receipt, Rejected, Reply, RmwAnswer, WriteAnswer}};
+use clockwise_core::{
+    base::{
+        ids::{Epoch, MemberNumber},
+        varint::{Malformed, Reader},
+    },
+    limits::REPLICAS,
+    protocol::request::{
+        Ack, Acks, Explanation, Holding, KeyPage, Outcome, ReadAnswer, Receipt, Rejected, Reply, RmwAnswer,
+        WriteAnswer,
+    },
+    records::{
+        counts::DatabaseCounts,
+        key::Database,
+        point::Point,
+        slot::Slot,
+        storage::Probe,
+        version::{Record, Token},
+    },
+    time::hlc::Hlc,
+};
 
 /// The count of database 0 alone. Counts are never forwarded, so the other databases need no form here.
 struct FirstDatabase;

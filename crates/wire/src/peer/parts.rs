@@ -3,7 +3,24 @@
 use super::field::{Field, fields};
 use alloc::{boxed::Box, string::String, sync::Arc, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{records::{counts::DatabaseCounts, key::Database, point::{POINT_HASH_BITS, Point}, slot::Slot, storage::Probe, version::{Record, Token, Write}}, time::hlc::Hlc, base::{ids::{Epoch, MemberNumber, NodeId}, varint::{Malformed, Reader, put_bytes, put_u64}}, placement::layout::Addresses, limits::{NAME_BYTES, RECORD_BYTES, STORED_KEY_BYTES}, protocol::message::{OpId, Stamp, StampedRecord, Watermarks}};
+use clockwise_core::{
+    base::{
+        ids::{Epoch, MemberNumber, NodeId},
+        varint::{Malformed, Reader, put_bytes, put_u64},
+    },
+    limits::{NAME_BYTES, RECORD_BYTES, STORED_KEY_BYTES},
+    placement::layout::Addresses,
+    protocol::message::{OpId, Stamp, StampedRecord, Watermarks},
+    records::{
+        counts::DatabaseCounts,
+        key::Database,
+        point::{POINT_HASH_BITS, Point},
+        slot::Slot,
+        storage::Probe,
+        version::{Record, Token, Write},
+    },
+    time::hlc::Hlc,
+};
 use core::{marker::PhantomData, ops::Deref};
 
 /// A fixed-size integer in little-endian order. Integers without this wrapper are varints.

@@ -5,7 +5,17 @@ use super::{
     parts::{EncodedRecord, Key, List, Shared},
 };
 use alloc::vec::Vec;
-use clockwise_core::{base::{ids::{Actor, Dot, MemberNumber}, varint::{Malformed, Reader}}, limits::{ALL_OPERATIONS, BATCH_KEYS}, protocol::message::{Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, CompressedBatch, HeldProposal, KeysQuestion, KeysReport, OpId, Purpose, Stamp, Watermarks}};
+use clockwise_core::{
+    base::{
+        ids::{Actor, Dot, MemberNumber},
+        varint::{Malformed, Reader},
+    },
+    limits::{ALL_OPERATIONS, BATCH_KEYS},
+    protocol::message::{
+        Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, CompressedBatch, HeldProposal, KeysQuestion,
+        KeysReport, OpId, Purpose, Stamp, Watermarks,
+    },
+};
 
 fields! { Actor { member: MemberNumber, incarnation: u32 } }
 fields! { Dot { actor: Actor, counter: u64 } }

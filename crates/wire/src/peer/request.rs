@@ -6,7 +6,12 @@ use super::{
 };
 use crate::limits::CHANGE_BYTES;
 use alloc::vec::Vec;
-use clockwise_core::{limits::VALUE_BYTES, protocol::request::{Basis, Level, Need, Op, Request}, base::varint::{Malformed, Reader}, records::version::{RetryToken, Token}};
+use clockwise_core::{
+    base::varint::{Malformed, Reader},
+    limits::VALUE_BYTES,
+    protocol::request::{Basis, Level, Need, Op, Request},
+    records::version::{RetryToken, Token},
+};
 
 fields! { Request { key: Key, level: Level, timeout_ms: u64, op: Op } }
 

@@ -5,7 +5,15 @@ use super::{
     parts::List,
 };
 use alloc::vec::Vec;
-use clockwise_core::{time::hlc::Hlc, base::{ids::MemberNumber, varint::{Malformed, Reader}}, limits::REPLICAS, protocol::message::{RoundStep, Watermarks}};
+use clockwise_core::{
+    base::{
+        ids::MemberNumber,
+        varint::{Malformed, Reader},
+    },
+    limits::REPLICAS,
+    protocol::message::{RoundStep, Watermarks},
+    time::hlc::Hlc,
+};
 
 variants! {
     RoundStep {

@@ -262,7 +262,8 @@ fn token(input: &[u8], _: &mut Rng) {
 
 fn token_sample(rng: &mut Rng) -> Vec<u8> {
     let write = loop {
-        let clockwise_core::protocol::message::Body::Write { write, .. } = messages::message(rng, 0).body else {
+        let clockwise_core::protocol::message::Body::Write { write, .. } = messages::message(rng, 0).body
+        else {
             continue;
         };
         break write;

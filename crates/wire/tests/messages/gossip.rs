@@ -1,7 +1,12 @@
 //! Random gossip.
 
 use super::{bytes, member, number};
-use clockwise_core::{protocol::message::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion}, base::ids::Epoch, placement::layout::Addresses, limits::{GOSSIP_LOADS, GOSSIP_SUSPECTS}};
+use clockwise_core::{
+    base::ids::Epoch,
+    limits::{GOSSIP_LOADS, GOSSIP_SUSPECTS},
+    placement::layout::Addresses,
+    protocol::message::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion},
+};
 use fastrand::Rng;
 
 /// Any gossip within its limits.

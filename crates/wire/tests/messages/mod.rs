@@ -4,7 +4,33 @@ mod gossip;
 mod rounds;
 
 use bytes::Bytes;
-use clockwise_core::{repair::anti_entropy::{Exchange, Watermarks}, records::{counts::{DatabaseCounts, KeyTally}, key::{Database, Databases, Namespace}, point::{POINT_HASH_BITS, Point}, slot::Slot, storage::Probe, tree::Sum, version::{DotSet, Kind, Payload, Record, RetryToken, Token, Write}}, time::hlc::Hlc, base::ids::{Actor, Dot, Epoch, MemberNumber, NodeId}, placement::layout::Addresses, protocol::{message::{AcceptedRecord, BallotMessage, BallotStep, Body, Delivered, KeyCursor, KeyList, LayoutMessage, ListEnd, Message, OpId, ProposalNumber, ReadVerdict, RepairVerdict, Stamp, StampedRecord, StragglerMessage, Vote, Waits, WriteVerdict}, request::{Ack, Basis, Explanation, Holding, Level, ListKind, ListScope, Need, Op, Outcome, ReadAnswer, Receipt, Rejected, Request, RmwAnswer, WriteAnswer}}, membership::witness::Process};
+use clockwise_core::{
+    base::ids::{Actor, Dot, Epoch, MemberNumber, NodeId},
+    membership::witness::Process,
+    placement::layout::Addresses,
+    protocol::{
+        message::{
+            AcceptedRecord, BallotMessage, BallotStep, Body, Delivered, KeyCursor, KeyList, LayoutMessage,
+            ListEnd, Message, OpId, ProposalNumber, ReadVerdict, RepairVerdict, Stamp, StampedRecord,
+            StragglerMessage, Vote, Waits, WriteVerdict,
+        },
+        request::{
+            Ack, Basis, Explanation, Holding, Level, ListKind, ListScope, Need, Op, Outcome, ReadAnswer,
+            Receipt, Rejected, Request, RmwAnswer, WriteAnswer,
+        },
+    },
+    records::{
+        counts::{DatabaseCounts, KeyTally},
+        key::{Database, Databases, Namespace},
+        point::{POINT_HASH_BITS, Point},
+        slot::Slot,
+        storage::Probe,
+        tree::Sum,
+        version::{DotSet, Kind, Payload, Record, RetryToken, Token, Write},
+    },
+    repair::anti_entropy::{Exchange, Watermarks},
+    time::hlc::Hlc,
+};
 use clockwise_wire::peer::{Handshake, Hello, LinkPurpose, MAC_BYTES};
 use fastrand::Rng;
 

@@ -1,7 +1,7 @@
 //! Random steps of GC rounds.
 
 use super::{hlc, member, number, slot};
-use clockwise_core::{repair::anti_entropy::Watermarks, protocol::message::RoundStep, records::slot::Slot};
+use clockwise_core::{protocol::message::RoundStep, records::slot::Slot, repair::anti_entropy::Watermarks};
 use fastrand::Rng;
 
 pub fn rounds(rng: &mut Rng) -> Vec<(Slot, RoundStep)> {

@@ -1,7 +1,15 @@
 //! Frames with several messages.
 
 use super::{TAG, feed, messages, ping};
-use clockwise_core::{time::hlc::Hlc, base::ids::{Epoch, MemberNumber}, protocol::{message::{Body, BodyRef, Message, MessageRef, OpId, OpRef, Stamp, Watermarks}, request::{Ack, Level}}, records::slot::Slot};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    protocol::{
+        message::{Body, BodyRef, Message, MessageRef, OpId, OpRef, Stamp, Watermarks},
+        request::{Ack, Level},
+    },
+    records::slot::Slot,
+    time::hlc::Hlc,
+};
 use clockwise_wire::{
     error::WireError,
     limits::{BATCH_BYTES, BATCHED_BYTES},

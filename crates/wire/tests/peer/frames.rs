@@ -2,7 +2,12 @@
 
 use super::{TAG, feed, frame, messages, ping};
 use bytes::{Bytes, BytesMut};
-use clockwise_core::{protocol::message::{GossipMessage, Body, Message, OpId, ReadVerdict, Stamp, StampedRecord}, time::hlc::Hlc, base::ids::{Epoch, MemberNumber}, limits::{GOSSIP_BYTES, RECORD_BYTES}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    limits::{GOSSIP_BYTES, RECORD_BYTES},
+    protocol::message::{Body, GossipMessage, Message, OpId, ReadVerdict, Stamp, StampedRecord},
+    time::hlc::Hlc,
+};
 use clockwise_wire::{
     error::WireError,
     limits::FRAME_BYTES,

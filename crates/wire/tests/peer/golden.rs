@@ -1,7 +1,24 @@
 //! Golden bytes of frames.
 
 use super::{feed, frame, messages, ping};
-use clockwise_core::{repair::anti_entropy::{Exchange, Watermarks}, protocol::{message::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion, Body, KeyCursor, KeyList, ListEnd, Message, OpId, RoundStep}, request::{Level, Need, Op, Request}}, time::hlc::Hlc, base::ids::{Epoch, MemberNumber}, placement::layout::Addresses, records::{point::{POINT_HASH_BITS, Point}, slot::Slot, tree::Sum}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    placement::layout::Addresses,
+    protocol::{
+        message::{
+            Beat, Body, GossipEntry, GossipMessage, GossipState, KeyCursor, KeyList, ListEnd, MemberProgress,
+            Message, OpId, RoundStep, Suspicion,
+        },
+        request::{Level, Need, Op, Request},
+    },
+    records::{
+        point::{POINT_HASH_BITS, Point},
+        slot::Slot,
+        tree::Sum,
+    },
+    repair::anti_entropy::{Exchange, Watermarks},
+    time::hlc::Hlc,
+};
 use clockwise_wire::peer::cluster_tag;
 use fastrand::Rng;
 
@@ -171,13 +188,19 @@ fn golden_lists() {
     let content = [&op[..], &[1], &keys, &[1], &point, &[1, 0xa6, 0x2f]].concat();
     assert_eq!(body(Body::ListAck { op: OpId(258), list: Some(list) }), (29, content));
     assert_eq!(body(Body::ListAck { op: OpId(258), list: None }), (29, [&op[..], &[0]].concat()));
-    let databases = clockwise_core::records::key::Databases::All(clockwise_core::records::key::Namespace::new(7, 258));
-    let scope =
-        clockwise_core::protocol::request::ListScope { databases, kind: clockwise_core::protocol::request::ListKind::Tally };
+    let databases =
+        clockwise_core::records::key::Databases::All(clockwise_core::records::key::Namespace::new(7, 258));
+    let scope = clockwise_core::protocol::request::ListScope {
+        databases,
+        kind: clockwise_core::protocol::request::ListKind::Tally,
+    };
     let ask = Body::ListDatabase { op: OpId(258), from, wanted: 1, ranges: vec![], scope };
     assert_eq!(body(ask), (61, [&op[..], &point, &[1, 0, 10, 254, 1, 2, 0, 0, 0, 7, 0]].concat()));
-    let names =
-        clockwise_core::protocol::request::NameFilter { prefix: "p".into(), infix: "i".into(), after: "a".into() };
+    let names = clockwise_core::protocol::request::NameFilter {
+        prefix: "p".into(),
+        infix: "i".into(),
+        after: "a".into(),
+    };
     let ask = Body::ListNames { op: OpId(258), database: database.unwrap(), names: names.into() };
     assert_eq!(body(ask), (62, [&op[..], b"\x03\x01p\x01i\x01a"].concat()));
     let list = Some(KeyList::empty(ListEnd::More(KeyCursor::Last("k".into()))));

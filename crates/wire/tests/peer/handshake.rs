@@ -2,7 +2,11 @@
 
 use super::{frame, messages, ping};
 use bytes::BytesMut;
-use clockwise_core::{base::ids::{MemberNumber, NodeId}, placement::layout::Addresses, membership::witness::Process};
+use clockwise_core::{
+    base::ids::{MemberNumber, NodeId},
+    membership::witness::Process,
+    placement::layout::Addresses,
+};
 use clockwise_wire::{
     error::WireError,
     limits::HANDSHAKE_BYTES,

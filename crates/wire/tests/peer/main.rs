@@ -9,7 +9,11 @@ mod messages;
 mod proposals;
 
 use bytes::BytesMut;
-use clockwise_core::{time::hlc::Hlc, base::ids::Epoch, protocol::message::{Body, Message}};
+use clockwise_core::{
+    base::ids::Epoch,
+    protocol::message::{Body, Message},
+    time::hlc::Hlc,
+};
 use clockwise_wire::{
     error::WireError,
     peer::{FrameParser, encode_frame},

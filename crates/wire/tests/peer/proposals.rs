@@ -1,7 +1,16 @@
 //! The messages about proposals for several keys.
 
 use super::{feed, frame, ping};
-use clockwise_core::{time::hlc::Hlc, base::ids::{Actor, Dot, Epoch, MemberNumber}, limits::BATCH_KEYS, protocol::message::{Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, Body, CompressedBatch, HeldProposal, KeysQuestion, KeysReport, Message, OpId, Purpose, Stamp, Watermarks}, records::version::{DotSet, Kind, Payload, Write}};
+use clockwise_core::{
+    base::ids::{Actor, Dot, Epoch, MemberNumber},
+    limits::BATCH_KEYS,
+    protocol::message::{
+        Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, Body, CompressedBatch, HeldProposal,
+        KeysQuestion, KeysReport, Message, OpId, Purpose, Stamp, Watermarks,
+    },
+    records::version::{DotSet, Kind, Payload, Write},
+    time::hlc::Hlc,
+};
 use std::sync::Arc;
 
 fn dot(counter: u64) -> Dot {

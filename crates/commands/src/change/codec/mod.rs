@@ -7,7 +7,11 @@ use crate::{
 };
 use alloc::{string::ToString, sync::Arc, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{records::{key::is_namespaced, version::RetryToken}, limits::VALUE_BYTES, base::varint::{Reader, put_bytes, put_u64}};
+use clockwise_core::{
+    base::varint::{Reader, put_bytes, put_u64},
+    limits::VALUE_BYTES,
+    records::{key::is_namespaced, version::RetryToken},
+};
 use clockwise_wire::{
     decimal,
     limits::{ARGUMENTS, CHANGE_BYTES},

@@ -15,7 +15,11 @@ use crate::{
 };
 use alloc::{format, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{changes::change::Entry, records::key::{self, Database, StoredKey}, limits::KEY_BYTES};
+use clockwise_core::{
+    changes::change::Entry,
+    limits::KEY_BYTES,
+    records::key::{self, Database, StoredKey},
+};
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},

@@ -5,7 +5,10 @@ use crate::{
     limits::WHOLE_BYTES,
     runner::{Answer, Event, Failure, Next, Procedure, ReadFor, RunContext},
 };
-use clockwise_core::{changes::{change::Entry, pages::PageId}, records::slot::Slot};
+use clockwise_core::{
+    changes::{change::Entry, pages::PageId},
+    records::slot::Slot,
+};
 
 /// Reads one page after another with plain reads. Each must have the version that its parent names.
 #[derive(Debug)]

@@ -12,7 +12,10 @@ use crate::{
 };
 use alloc::vec::{IntoIter, Vec};
 use bytes::Bytes;
-use clockwise_core::{changes::change::Entry, records::{key, slot::Slot}};
+use clockwise_core::{
+    changes::change::Entry,
+    records::{key, slot::Slot},
+};
 
 /// Set in the generation of every load. A proposer derives its generations from the clock, and they never have this bit.
 const LOADED: u64 = 1 << 63;

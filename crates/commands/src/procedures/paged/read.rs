@@ -11,7 +11,10 @@ use crate::{
 };
 use alloc::boxed::Box;
 use bytes::Bytes;
-use clockwise_core::{changes::{change::Entry, pages::generation_of}, records::{key, slot::Slot}};
+use clockwise_core::{
+    changes::{change::Entry, pages::generation_of},
+    records::{key, slot::Slot},
+};
 use clockwise_wire::resp::Args;
 
 #[derive(Debug)]

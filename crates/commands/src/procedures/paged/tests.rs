@@ -20,7 +20,10 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::{changes::{change::Entry, pages::PageId}, records::slot::Slot};
+use clockwise_core::{
+    changes::{change::Entry, pages::PageId},
+    records::slot::Slot,
+};
 use clockwise_wire::resp::Reply;
 use core::ops::Range;
 

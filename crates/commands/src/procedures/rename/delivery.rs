@@ -12,7 +12,13 @@ use crate::{
 };
 use alloc::{format, vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{changes::{change::Entry, rename::{REFUSED, RenameIntent, STORED}}, records::key::{self, RenameKey}};
+use clockwise_core::{
+    changes::{
+        change::Entry,
+        rename::{REFUSED, RenameIntent, STORED},
+    },
+    records::key::{self, RenameKey},
+};
 use clockwise_wire::{error::echo, resp::Reply};
 
 #[derive(Debug)]

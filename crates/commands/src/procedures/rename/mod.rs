@@ -20,7 +20,11 @@ use crate::{
 };
 use alloc::{boxed::Box, vec};
 use bytes::Bytes;
-use clockwise_core::{records::key::RenameKey, changes::{pages::generation_of, rename::RenameIntent}, protocol::request::Rejected};
+use clockwise_core::{
+    changes::{pages::generation_of, rename::RenameIntent},
+    protocol::request::Rejected,
+    records::key::RenameKey,
+};
 use clockwise_wire::resp::Reply;
 use delivery::{Delivery, set_once};
 

@@ -11,7 +11,7 @@ use crate::{
 };
 use alloc::vec;
 use bytes::Bytes;
-use clockwise_core::{records::key::RenameKey, changes::rename::RenameIntent};
+use clockwise_core::{changes::rename::RenameIntent, records::key::RenameKey};
 use clockwise_wire::resp::Reply;
 
 #[derive(Clone, Copy, Debug)]

@@ -4,7 +4,11 @@ use super::{
     by_key::HashedItem,
     page::{AuditFailure, OpenPage},
 };
-use crate::records::{list_end::ListEnd, storage::JobId, tree::{HashSpan, POINT_HASH_BITS, RangeSums}};
+use crate::records::{
+    list_end::ListEnd,
+    storage::JobId,
+    tree::{HashSpan, POINT_HASH_BITS, RangeSums},
+};
 use alloc::vec::Vec;
 use core::num::Wrapping;
 

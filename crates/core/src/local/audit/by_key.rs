@@ -1,7 +1,14 @@
 //! The sender's audit of pages in key order.
 
 use super::page::{AuditFailure, OpenPage};
-use crate::{time::hlc::Hlc, records::{list_end::ListEnd, storage::JobId, tree::{self, Item, Sum}}};
+use crate::{
+    records::{
+        list_end::ListEnd,
+        storage::JobId,
+        tree::{self, Item, Sum},
+    },
+    time::hlc::Hlc,
+};
 use alloc::vec::Vec;
 use bytes::Bytes;
 use core::num::Wrapping;

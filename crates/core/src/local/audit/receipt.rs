@@ -1,6 +1,13 @@
 //! The receiver's audit. It sees the requests, the answers and the stored keys of a transfer, and none of the state that drives them.
 
-use crate::{time::hlc::Hlc, records::{list_end::ListEnd, tree::{self, POINT_HASH_BITS, RangeSums, Sum}}, protocol::message::Exchange};
+use crate::{
+    protocol::message::Exchange,
+    records::{
+        list_end::ListEnd,
+        tree::{self, POINT_HASH_BITS, RangeSums, Sum},
+    },
+    time::hlc::Hlc,
+};
 use alloc::collections::BTreeSet;
 use bytes::Bytes;
 

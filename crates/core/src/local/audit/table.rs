@@ -5,7 +5,17 @@ use super::{
     by_key::{HashedItem, KeyAudit},
     page::AuditFailure,
 };
-use crate::{Knob, base::ids::MemberNumber, knob, records::{list_end::ListEnd, slot::Slot, storage::JobId, tree::{HashSpan, Item, RangeSums, Sum}}};
+use crate::{
+    Knob,
+    base::ids::MemberNumber,
+    knob,
+    records::{
+        list_end::ListEnd,
+        slot::Slot,
+        storage::JobId,
+        tree::{HashSpan, Item, RangeSums, Sum},
+    },
+};
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 

@@ -3,7 +3,19 @@
 //! Pages are never chosen. They count as bytes of their root, and are swept once the root is gone.
 
 use super::{Blocked, Eviction, PageGroup, Rank, Sweeps};
-use crate::{bug::Bug, local::config::Rmw, time::hlc::Hlc, records::{key::{StoredKey, is_namespaced}, slot::Slot, version::Record}, limits::DEFAULT_TIMEOUT_MS, changes::pages::{PageId, generation_of}, protocol::request::{Basis, Level, Op, Request}};
+use crate::{
+    bug::Bug,
+    changes::pages::{PageId, generation_of},
+    limits::DEFAULT_TIMEOUT_MS,
+    local::config::Rmw,
+    protocol::request::{Basis, Level, Op, Request},
+    records::{
+        key::{StoredKey, is_namespaced},
+        slot::Slot,
+        version::Record,
+    },
+    time::hlc::Hlc,
+};
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 

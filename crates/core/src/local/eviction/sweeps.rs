@@ -1,7 +1,15 @@
 //! The requests that delete the pages of evicted collections. The periodic sweep would find them too late for the merge of the same turn.
 
 use super::Rank;
-use crate::{Knob, knob, limits::{DEFAULT_TIMEOUT_MS, PAGE_SWEEP_PAGES}, changes::pages::PageId, protocol::request::{Level, Op, Request}, records::slot::Slot, base::varint::put_u64};
+use crate::{
+    Knob,
+    base::varint::put_u64,
+    changes::pages::PageId,
+    knob,
+    limits::{DEFAULT_TIMEOUT_MS, PAGE_SWEEP_PAGES},
+    protocol::request::{Level, Op, Request},
+    records::slot::Slot,
+};
 use alloc::vec::Vec;
 use bytes::Bytes;
 

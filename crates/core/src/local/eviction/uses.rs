@@ -4,7 +4,7 @@
 //! frequency it is the time at which one use would weigh as much as all of them do. So scores need no ageing, and compare with the
 //! time of a write. 0 stands for no use.
 
-use crate::{time::hlc::Hlc, records::key::Namespace};
+use crate::{records::key::Namespace, time::hlc::Hlc};
 use alloc::{vec, vec::Vec};
 
 /// A use loses half of its weight in this time.

@@ -4,7 +4,21 @@ use super::{
     Hints, Targets,
     key_hints::{Hint, KeyHints},
 };
-use crate::{bug::Bug, base::ids::{Dot, Lsn, MemberNumber}, protocol::{message::{Body, OpId, ReadVerdict, WriteVerdict}, sizes::Sizes, task::Requester}, local::replica::{Context, LookupResult}, records::{slot::Slot, storage::{LoadError, Refusal}, version::{Kind, SlotMeta, Write}}};
+use crate::{
+    base::ids::{Dot, Lsn, MemberNumber},
+    bug::Bug,
+    local::replica::{Context, LookupResult},
+    protocol::{
+        message::{Body, OpId, ReadVerdict, WriteVerdict},
+        sizes::Sizes,
+        task::Requester,
+    },
+    records::{
+        slot::Slot,
+        storage::{LoadError, Refusal},
+        version::{Kind, SlotMeta, Write},
+    },
+};
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
 use smallvec::smallvec;

@@ -5,7 +5,17 @@
 //! its delivery only if a later hint for the same owner includes all its dots and its mark. The stand-in joins the
 //! hints only when it reads the key itself.
 
-use crate::{Knob, base::{ids::{Dot, MemberNumber}, varint::{Malformed, Reader, put_u64}}, knob, limits::{MEMBERS, REPLICAS, SIBLINGS}, protocol::task::Targets, records::version::{Record, Write}};
+use crate::{
+    Knob,
+    base::{
+        ids::{Dot, MemberNumber},
+        varint::{Malformed, Reader, put_u64},
+    },
+    knob,
+    limits::{MEMBERS, REPLICAS, SIBLINGS},
+    protocol::task::Targets,
+    records::version::{Record, Write},
+};
 use alloc::vec::Vec;
 use bytes::Bytes;
 

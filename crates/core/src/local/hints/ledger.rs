@@ -5,7 +5,12 @@ use super::{
     key_hints::{Hint, KeyHints},
     moving::Retargeting,
 };
-use crate::{base::{small_map::SmallMap, ids::MemberNumber}, local::config::HintBudget, time::hlc::Hlc, records::{slot::Slot, version::Write}};
+use crate::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    local::config::HintBudget,
+    records::{slot::Slot, version::Write},
+    time::hlc::Hlc,
+};
 use alloc::collections::{BTreeMap, BTreeSet};
 
 /// What a hint costs in addition to its key and value.

@@ -31,7 +31,12 @@ pub(crate) use keep::StoredHints;
 pub(crate) use key_hints::KeyHints;
 pub use ledger::{HintStats, HintsFor};
 
-use crate::{time::hlc::Hlc, base::ids::{Lsn, MemberNumber}, records::{slot::Slot, storage::JobId}, protocol::task::Targets};
+use crate::{
+    base::ids::{Lsn, MemberNumber},
+    protocol::task::Targets,
+    records::{slot::Slot, storage::JobId},
+    time::hlc::Hlc,
+};
 use alloc::collections::BTreeMap;
 use behind::Behind;
 use ledger::Ledger;

@@ -6,7 +6,13 @@
 //! none of these hints is delivered.
 
 use super::{Hints, key_hints::KeyHints, replay::PagePurpose};
-use crate::{bug::Bug, membership::layout_log::{LayoutRecord, Stage}, local::replica::{Context, Cursor, Progress}, records::{slot::Slot, storage::Page}, protocol::task::{HintTask, Targets}};
+use crate::{
+    bug::Bug,
+    local::replica::{Context, Cursor, Progress},
+    membership::layout_log::{LayoutRecord, Stage},
+    protocol::task::{HintTask, Targets},
+    records::{slot::Slot, storage::Page},
+};
 use alloc::collections::BTreeSet;
 
 /// Slots whose hints get more targets.

@@ -5,7 +5,12 @@
 //! durable clock reservation was made, and a new process treats everything up to that time as promised.
 
 use super::Hints;
-use crate::{bug::Bug, time::hlc::Hlc, local::replica::{Context, ObservedSlots}, records::slot::Slot};
+use crate::{
+    bug::Bug,
+    local::replica::{Context, ObservedSlots},
+    records::slot::Slot,
+    time::hlc::Hlc,
+};
 
 impl Hints {
     /// Below this time, this server neither accepts nor mints writes for the slot as a stand-in.

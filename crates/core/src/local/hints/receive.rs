@@ -4,7 +4,19 @@
 //! and slow clients down.
 
 use super::Hints;
-use crate::{Knob, base::ids::{Lsn, MemberNumber}, knob, limits::{DELIVERIES, DELIVERY_TICK_BYTES, DELIVERY_TICKS, UNANSWERED_BYTES}, membership::liveness::Liveness, protocol::{message::{Body, Delivered, OpId, WriteVerdict}, task::{Receipt, Task, Waiter}}, local::replica::{Context, Current}, records::{slot::Slot, storage::SpaceUse, version::Write}};
+use crate::{
+    Knob,
+    base::ids::{Lsn, MemberNumber},
+    knob,
+    limits::{DELIVERIES, DELIVERY_TICK_BYTES, DELIVERY_TICKS, UNANSWERED_BYTES},
+    local::replica::{Context, Current},
+    membership::liveness::Liveness,
+    protocol::{
+        message::{Body, Delivered, OpId, WriteVerdict},
+        task::{Receipt, Task, Waiter},
+    },
+    records::{slot::Slot, storage::SpaceUse, version::Write},
+};
 use alloc::{
     boxed::Box,
     collections::{BTreeMap, VecDeque},

@@ -4,7 +4,22 @@
 //! continues where the last one stopped, also after a restart. A lost reply only causes a delay.
 
 use super::{Hints, key_hints::KeyHints};
-use crate::{base::{small_map::SmallMap, ids::{Dot, MemberNumber}}, Knob, bug::Bug, knob, limits::{DELIVERED_WRITES, DELIVERY_BYTES, DELIVERY_TIMEOUT_MS, HINT_REST_MS}, protocol::{message::{Body, Delivered, OpId}, task::{HintTask, Step}}, local::replica::{Context, Cursor, Progress}, records::{slot::Slot, storage::Page, version::Write}};
+use crate::{
+    Knob,
+    base::{
+        ids::{Dot, MemberNumber},
+        small_map::SmallMap,
+    },
+    bug::Bug,
+    knob,
+    limits::{DELIVERED_WRITES, DELIVERY_BYTES, DELIVERY_TIMEOUT_MS, HINT_REST_MS},
+    local::replica::{Context, Cursor, Progress},
+    protocol::{
+        message::{Body, Delivered, OpId},
+        task::{HintTask, Step},
+    },
+    records::{slot::Slot, storage::Page, version::Write},
+};
 use alloc::{
     collections::{BTreeMap, VecDeque},
     vec::Vec,

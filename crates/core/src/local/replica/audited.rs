@@ -1,7 +1,18 @@
 //! Reads pages for a peer under the [audit](crate::local::audit) of their transfer, and reports mismatches.
 
 use super::Context;
-use crate::{local::audit::{AuditFailure, HashedItem, Transfer, TransferRole}, base::ids::MemberNumber, records::{list_end::ListEnd, slot::Slot, storage::{JobId, KeyScope, PageLimit}, tree::{self, HashSpan}, version::Record}, protocol::outbox::Event};
+use crate::{
+    base::ids::MemberNumber,
+    local::audit::{AuditFailure, HashedItem, Transfer, TransferRole},
+    protocol::outbox::Event,
+    records::{
+        list_end::ListEnd,
+        slot::Slot,
+        storage::{JobId, KeyScope, PageLimit},
+        tree::{self, HashSpan},
+        version::Record,
+    },
+};
 use bytes::Bytes;
 
 impl HashedItem {

@@ -1,8 +1,34 @@
 //! The context that every state machine of a shard gets with each input.
 
 use super::Replica;
-use crate::{base::{small_map::SmallMap, ids::{Actor, Epoch, Lsn, MemberNumber}, rate_limit::RateLimit}, time::{clock::Clock, hlc::{Hlc, Now}, timekeeper::Judgement}, local::config::{Durability, Rmw, ShardConfig}, records::{counts::HiddenCounts, slot::Slot, storage::{JobId, PageLimit, Refusal, SpaceUse, Storage}, tree::Sum}, protocol::{message::{ClusterProtocol, ProtocolLevel, Body, Message, OpId}, outbox::{Action, Event, Forgets, Outbox, Send}, task::{Members, Step, Steps}}, membership::{incarnations::Incarnations, layout_log::LayoutRecord, liveness::Liveness}, placement::layout::{Layout, RoutingMap}, limits::{FULL_GRACE_MS, GC_CANDIDATE_MS}};
-use alloc::{borrow::Cow,  sync::Arc};
+use crate::{
+    base::{
+        ids::{Actor, Epoch, Lsn, MemberNumber},
+        rate_limit::RateLimit,
+        small_map::SmallMap,
+    },
+    limits::{FULL_GRACE_MS, GC_CANDIDATE_MS},
+    local::config::{Durability, Rmw, ShardConfig},
+    membership::{incarnations::Incarnations, layout_log::LayoutRecord, liveness::Liveness},
+    placement::layout::{Layout, RoutingMap},
+    protocol::{
+        message::{Body, ClusterProtocol, Message, OpId, ProtocolLevel},
+        outbox::{Action, Event, Forgets, Outbox, Send},
+        task::{Members, Step, Steps},
+    },
+    records::{
+        counts::HiddenCounts,
+        slot::Slot,
+        storage::{JobId, PageLimit, Refusal, SpaceUse, Storage},
+        tree::Sum,
+    },
+    time::{
+        clock::Clock,
+        hlc::{Hlc, Now},
+        timekeeper::Judgement,
+    },
+};
+use alloc::{borrow::Cow, sync::Arc};
 use bytes::Bytes;
 use smallvec::smallvec;
 
@@ -70,7 +96,11 @@ impl ShardEnv {
     }
 
     /// See [`Shard::set_limits`](crate::shard::Shard::set_limits).
-    pub(crate) fn set_limits(&mut self, hints: crate::local::config::HintBudget, far_bytes_per_s: Option<u64>) {
+    pub(crate) fn set_limits(
+        &mut self,
+        hints: crate::local::config::HintBudget,
+        far_bytes_per_s: Option<u64>,
+    ) {
         self.config.hints = hints;
         if core::mem::replace(&mut self.config.far_bytes_per_s, far_bytes_per_s) != far_bytes_per_s {
             self.far = RateLimit::new(far_bytes_per_s);
@@ -145,7 +175,12 @@ impl Context<'_> {
     }
 
     /// Whether such a decision is due for a stored record.
-    pub(crate) fn is_overdue(&self, slot: Slot, key: &[u8], record: &crate::records::version::Record) -> bool {
+    pub(crate) fn is_overdue(
+        &self,
+        slot: Slot,
+        key: &[u8],
+        record: &crate::records::version::Record,
+    ) -> bool {
         record.versions.iter().any(|version| version.expired(self.now.wall_ms))
             && self.decides_expiry(key)
             && !crate::records::tree::is_collectable(record, self.watermarks(slot).watermark)

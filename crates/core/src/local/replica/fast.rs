@@ -8,7 +8,22 @@
 //! [`Context::fast_record`] is the guard. After a [`SlowReason`] nothing has changed, and the caller takes the slow path.
 
 use super::{Context, NotedIntents, SlowReason};
-use crate::{bug::Bug, base::{copies::Copies, ids::{Lsn, MemberNumber}}, protocol::message::{ProtocolLevel, ASKS_HEAD, ASKS_RECORD, Body, OpId, ReadVerdict, WriteVerdict}, time::hlc::Hlc, limits::{RECORD_BYTES, TREE_DEPTH}, records::{slot::Slot, storage::Mutation, tree::{self, Item, Sum, SumProof}, version::{Record, RecordHeader, Write}}};
+use crate::{
+    base::{
+        copies::Copies,
+        ids::{Lsn, MemberNumber},
+    },
+    bug::Bug,
+    limits::{RECORD_BYTES, TREE_DEPTH},
+    protocol::message::{ASKS_HEAD, ASKS_RECORD, Body, OpId, ProtocolLevel, ReadVerdict, WriteVerdict},
+    records::{
+        slot::Slot,
+        storage::Mutation,
+        tree::{self, Item, Sum, SumProof},
+        version::{Record, RecordHeader, Write},
+    },
+    time::hlc::Hlc,
+};
 use alloc::vec::Vec;
 use bytes::Bytes;
 

@@ -1,7 +1,12 @@
 //! What an owner knows of the flushes of its namespaces, for reads and listings outside of batches (rule R88).
 
 use super::{Context, batch::load};
-use crate::{bug::Bug, changes::flush::{FlushMarker, latest_origin}, protocol::message::ProtocolLevel, records::{key, slot::Slot, version::Record}};
+use crate::{
+    bug::Bug,
+    changes::flush::{FlushMarker, latest_origin},
+    protocol::message::ProtocolLevel,
+    records::{key, slot::Slot, version::Record},
+};
 use alloc::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 

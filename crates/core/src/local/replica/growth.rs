@@ -4,7 +4,20 @@
 //! them to the sweep.
 
 use super::Context;
-use crate::{changes::{change::Entry, pages::{PageId, ROOT_BIT}}, records::{key::{is_flush_marker, is_hidden}, slot::Slot, storage::SpaceUse, version::{Payload, Record, Version}}, protocol::message::Batch, base::varint::front_u64};
+use crate::{
+    base::varint::front_u64,
+    changes::{
+        change::Entry,
+        pages::{PageId, ROOT_BIT},
+    },
+    protocol::message::Batch,
+    records::{
+        key::{is_flush_marker, is_hidden},
+        slot::Slot,
+        storage::SpaceUse,
+        version::{Payload, Record, Version},
+    },
+};
 use bytes::Bytes;
 
 /// A change may add this many bytes for each item that it takes from a collection. A queue that moves a job also writes a score, a lock or a time.

@@ -4,7 +4,17 @@
 //! store no intent. If the table is full, only the slot is noted, to be scanned later.
 
 use super::Context;
-use crate::{bug::Bug, records::{key::{self, RenameKey}, slot::Slot, storage::Page, version::{Record, Write}}, limits::{INTENT_WAIT_MS, NOTED_INTENTS}, changes::rename::RenameIntent};
+use crate::{
+    bug::Bug,
+    changes::rename::RenameIntent,
+    limits::{INTENT_WAIT_MS, NOTED_INTENTS},
+    records::{
+        key::{self, RenameKey},
+        slot::Slot,
+        storage::Page,
+        version::{Record, Write},
+    },
+};
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

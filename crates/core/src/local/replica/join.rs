@@ -3,7 +3,22 @@
 //! A write is either already known, refused, or joined as a whole (rule R4). Records are joined under rule R5.
 
 use super::{Context, Current, Fate, Growth, KnownFlushes, decision};
-use crate::{bug::Bug, time::hlc::Hlc, base::ids::{Lsn, MemberNumber}, limits::HEDGE_MS, protocol::{message::{Body, OpId, ReadVerdict, RepairVerdict, StampedRecord, WriteVerdict}, outbox::{Event, Forgets}, task::{Requester, Step}}, records::{slot::Slot, storage::{Refusal, SpaceUse}, version::{self, Mark, Record, SlotMeta, Token, Write}}};
+use crate::{
+    base::ids::{Lsn, MemberNumber},
+    bug::Bug,
+    limits::HEDGE_MS,
+    protocol::{
+        message::{Body, OpId, ReadVerdict, RepairVerdict, StampedRecord, WriteVerdict},
+        outbox::{Event, Forgets},
+        task::{Requester, Step},
+    },
+    records::{
+        slot::Slot,
+        storage::{Refusal, SpaceUse},
+        version::{self, Mark, Record, SlotMeta, Token, Write},
+    },
+    time::hlc::Hlc,
+};
 use alloc::boxed::Box;
 
 impl Context<'_> {

@@ -77,8 +77,13 @@ pub(crate) use slot_meta::Partial;
 pub use slow_reason::{SlowCounts, SlowPathStats, SlowReason};
 pub(crate) use waiting::{LookupResult, refusal};
 
-use crate::{base::{small_map::SmallMap, copies::Copies}, local::audit::Audits, time::hlc::Hlc, records::key::Namespace};
-use alloc::{ vec::Vec};
+use crate::{
+    base::{copies::Copies, small_map::SmallMap},
+    local::audit::Audits,
+    records::key::Namespace,
+    time::hlc::Hlc,
+};
+use alloc::vec::Vec;
 
 use observed::Observed;
 use paxos::Acceptor;

@@ -3,7 +3,21 @@
 //! The first listing has it built by one scan. From then on each change of a record updates it.
 
 use super::{Context, ObservedSlots};
-use crate::{Knob, changes::flush::latest_origin, time::hlc::Hlc, base::ids::Dot, records::{key::{self, Databases, Namespace}, slot::Slot, storage::{JobId, Page, PageEnd, PageLimit}, tree::point_hash, version::Record}, knob, limits::SCRUB_RECORDS};
+use crate::{
+    Knob,
+    base::ids::Dot,
+    changes::flush::latest_origin,
+    knob,
+    limits::SCRUB_RECORDS,
+    records::{
+        key::{self, Databases, Namespace},
+        slot::Slot,
+        storage::{JobId, Page, PageEnd, PageLimit},
+        tree::point_hash,
+        version::Record,
+    },
+    time::hlc::Hlc,
+};
 use alloc::{
     borrow::Cow,
     collections::{BTreeMap, BTreeSet},

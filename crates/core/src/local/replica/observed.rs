@@ -9,7 +9,12 @@ use super::{
     Context,
     recent::{self, Recent},
 };
-use crate::{time::hlc::Hlc, base::ids::Dot, limits::{MAX_TIMEOUT_MS, OBSERVED_WRITES}, records::version::{DotSet, Mark, Write}};
+use crate::{
+    base::ids::Dot,
+    limits::{MAX_TIMEOUT_MS, OBSERVED_WRITES},
+    records::version::{DotSet, Mark, Write},
+    time::hlc::Hlc,
+};
 use alloc::boxed::Box;
 
 /// What has become of a plain write. A higher fate replaces a lower one.

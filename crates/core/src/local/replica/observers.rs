@@ -4,7 +4,24 @@ use super::{
     Context,
     expiries::{ExpiryIndex, expiry_of},
 };
-use crate::{Knob, bug::Bug, changes::{events::{EventClass, INVALIDATIONS, Messages, Observers}, flush::FlushMarker}, time::hlc::Hlc, records::{key, slot::Slot, storage::{JobId, Page, PageEnd, PageLimit}, version::{Record, Write}}, knob, limits::SCRUB_RECORDS, protocol::outbox::Action};
+use crate::{
+    Knob,
+    bug::Bug,
+    changes::{
+        events::{EventClass, INVALIDATIONS, Messages, Observers},
+        flush::FlushMarker,
+    },
+    knob,
+    limits::SCRUB_RECORDS,
+    protocol::outbox::Action,
+    records::{
+        key,
+        slot::Slot,
+        storage::{JobId, Page, PageEnd, PageLimit},
+        version::{Record, Write},
+    },
+    time::hlc::Hlc,
+};
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,

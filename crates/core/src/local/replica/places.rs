@@ -1,7 +1,10 @@
 //! The slots of this shard that hold keys, in scan order: cell by cell. A *place* is a position in that order.
 
 use super::Context;
-use crate::{limits::{CELLS, SLOTS}, records::slot::Slot};
+use crate::{
+    limits::{CELLS, SLOTS},
+    records::slot::Slot,
+};
 use alloc::collections::BTreeSet;
 use core::iter;
 

@@ -7,7 +7,14 @@
 //! members are in the data centre of this server.
 
 use super::Context;
-use crate::{bug::Bug, base::ids::MemberNumber, placement::layout::Layout, membership::layout_log::Stage, protocol::request::{Level, Need}, records::slot::Slot};
+use crate::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    membership::layout_log::Stage,
+    placement::layout::Layout,
+    protocol::request::{Level, Need},
+    records::slot::Slot,
+};
 use smallvec::SmallVec;
 
 /// A data centre in which a level needs answers.

@@ -1,7 +1,15 @@
 //! Large slots: which slots should have [range sums](RangeSums), and reading by hash. A recount creates, resizes and removes the sums.
 
 use super::Context;
-use crate::{protocol::message::ProtocolLevel, time::hlc::Hlc, records::{slot::Slot, storage::{HashSelection, JobId, KeyScope, PageLimit}, tree::{self, HashSpan, RangeSums}}};
+use crate::{
+    protocol::message::ProtocolLevel,
+    records::{
+        slot::Slot,
+        storage::{HashSelection, JobId, KeyScope, PageLimit},
+        tree::{self, HashSpan, RangeSums},
+    },
+    time::hlc::Hlc,
+};
 use alloc::vec::Vec;
 
 /// Ranges are merged only if fewer would do for this many times the slot's records, so that the depth rarely changes.

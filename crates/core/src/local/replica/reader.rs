@@ -1,6 +1,9 @@
 //! Reads a slot page by page, past damage.
 
-use crate::{limits::{DELIVERED_WRITES, HINT_PAGE_BYTES}, records::storage::{LoadError, Page, PageEnd, PageLimit}};
+use crate::{
+    limits::{DELIVERED_WRITES, HINT_PAGE_BYTES},
+    records::storage::{LoadError, Page, PageEnd, PageLimit},
+};
 use bytes::Bytes;
 
 /// Progress in reading a slot.

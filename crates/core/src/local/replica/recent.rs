@@ -3,7 +3,7 @@
 //! Entries are found by a keyed hash of 64 bits, and the table stores no keys. The order of the entries is never visible, except among
 //! entries with the same hash.
 
-use crate::{Knob, knob, base::prefetch::prefetch, records::version::DigestKey};
+use crate::{Knob, base::prefetch::prefetch, knob, records::version::DigestKey};
 use alloc::vec::Vec;
 
 /// The bits of a bucket that hold the position of its entry plus one. The other bits are from the hash.

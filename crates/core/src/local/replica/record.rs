@@ -1,7 +1,22 @@
 //! Changes records. The same batch changes the sums of the slot and its number of live keys.
 
 use super::{Context, LookupResult, NameIndexes, size};
-use crate::{Knob, bug::Bug, local::config::Rmw, records::{delta::MIN_TARGET_BYTES, slot::Slot, storage::{LoadError, Mutation, Probe, Similarity}, tree::Item, version::{Record, SlotMeta}}, base::ids::Lsn, knob, limits::RECORD_BYTES, protocol::{outbox::Event, request::Rejected}};
+use crate::{
+    Knob,
+    base::ids::Lsn,
+    bug::Bug,
+    knob,
+    limits::RECORD_BYTES,
+    local::config::Rmw,
+    protocol::{outbox::Event, request::Rejected},
+    records::{
+        delta::MIN_TARGET_BYTES,
+        slot::Slot,
+        storage::{LoadError, Mutation, Probe, Similarity},
+        tree::Item,
+        version::{Record, SlotMeta},
+    },
+};
 use alloc::{borrow::Cow, vec::Vec};
 use bytes::Bytes;
 

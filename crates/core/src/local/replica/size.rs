@@ -4,7 +4,15 @@
 //! keyspace in the same slot need not be told apart.
 
 use super::{Context, growth::items_and_bytes};
-use crate::{changes::{change::Entry, pages::generation_of}, records::{key::{self, StoredKey}, slot::Slot, storage::Mutation, version::{Record, Version}}};
+use crate::{
+    changes::{change::Entry, pages::generation_of},
+    records::{
+        key::{self, StoredKey},
+        slot::Slot,
+        storage::Mutation,
+        version::{Record, Version},
+    },
+};
 
 /// What a key counts beyond its name and value: about its prefix and the rest of its record.
 const KEY_OVERHEAD_BYTES: usize = 64;

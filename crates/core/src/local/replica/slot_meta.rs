@@ -4,7 +4,20 @@
 //! acknowledged. The module `rebuild` repairs them.
 
 use super::{Context, Replica};
-use crate::{bug::Bug, base::ids::Lsn, protocol::{message::{Stamp, Watermarks}, task::Step}, records::{slot::Slot, storage::Mutation, tree, version::{SlotMeta, SlotState}}};
+use crate::{
+    base::ids::Lsn,
+    bug::Bug,
+    protocol::{
+        message::{Stamp, Watermarks},
+        task::Step,
+    },
+    records::{
+        slot::Slot,
+        storage::Mutation,
+        tree,
+        version::{SlotMeta, SlotState},
+    },
+};
 use alloc::{collections::BTreeMap, vec::Vec};
 
 /// What the replica knows of a slot that is not complete.

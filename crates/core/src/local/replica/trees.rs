@@ -10,7 +10,20 @@
 //! their keys. Other modules answer the requests of other owners.
 
 use super::{Context, size};
-use crate::{bug::Bug, records::{counts::HiddenCounts, key::StoredKey, slot::Slot, storage::{JobId, LoadError, Mutation, Page, PageEnd, PageLimit, Storage}, tree::{self, Deltas, Item, RangeSums, Sum, Sums}, version::Record}, time::hlc::Hlc, limits::{SCRUB_AGAIN_MS, SCRUB_BYTES, SCRUB_PAUSE_MS, SCRUB_RECORDS, SCRUB_WAITING, SCRUB_WAITS}, protocol::{outbox::Event, task::Step}};
+use crate::{
+    bug::Bug,
+    limits::{SCRUB_AGAIN_MS, SCRUB_BYTES, SCRUB_PAUSE_MS, SCRUB_RECORDS, SCRUB_WAITING, SCRUB_WAITS},
+    protocol::{outbox::Event, task::Step},
+    records::{
+        counts::HiddenCounts,
+        key::StoredKey,
+        slot::Slot,
+        storage::{JobId, LoadError, Mutation, Page, PageEnd, PageLimit, Storage},
+        tree::{self, Deltas, Item, RangeSums, Sum, Sums},
+        version::Record,
+    },
+    time::hlc::Hlc,
+};
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,

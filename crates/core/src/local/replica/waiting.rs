@@ -5,7 +5,20 @@
 //! it.
 
 use super::{Context, Replica};
-use crate::{bug::Bug, local::config::Durability, base::ids::{Lsn, MemberNumber}, limits::{BACKGROUND_LOOKUPS, DEFAULT_TIMEOUT_MS}, protocol::{message::{BatchAnswer, Body, OpId, ReadVerdict, RepairVerdict, Vote, WriteVerdict}, task::{BufferTask, HintTask, Step, Task, Waiter}}, records::{slot::Slot, storage::{Found, JobId, LoadError, Lookup, Probe, Refusal, SpaceUse}}};
+use crate::{
+    base::ids::{Lsn, MemberNumber},
+    bug::Bug,
+    limits::{BACKGROUND_LOOKUPS, DEFAULT_TIMEOUT_MS},
+    local::config::Durability,
+    protocol::{
+        message::{BatchAnswer, Body, OpId, ReadVerdict, RepairVerdict, Vote, WriteVerdict},
+        task::{BufferTask, HintTask, Step, Task, Waiter},
+    },
+    records::{
+        slot::Slot,
+        storage::{Found, JobId, LoadError, Lookup, Probe, Refusal, SpaceUse},
+    },
+};
 use alloc::{
     boxed::Box,
     collections::{BTreeMap, VecDeque},

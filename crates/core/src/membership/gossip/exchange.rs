@@ -5,7 +5,11 @@
 //! the receiver requests the rest again. So everything arrives eventually, however many members there are.
 
 use super::{Beat, FANOUT, Gossip, GossipEntry, GossipMessage, GossipOut, GossipState, MemberProgress};
-use crate::{base::ids::MemberNumber, limits::{GOSSIP_BYTES, GOSSIP_LOADS, GOSSIP_PULL_MS, GOSSIP_SUSPECTS, HEARTBEATS, NAME_BYTES}, protocol::message::{FRAME_BYTES, member_bytes}};
+use crate::{
+    base::ids::MemberNumber,
+    limits::{GOSSIP_BYTES, GOSSIP_LOADS, GOSSIP_PULL_MS, GOSSIP_SUSPECTS, HEARTBEATS, NAME_BYTES},
+    protocol::message::{FRAME_BYTES, member_bytes},
+};
 use alloc::vec::Vec;
 use smallvec::{SmallVec, smallvec};
 

@@ -8,7 +8,10 @@
 //! answered for a whole time limit, because its heartbeats may have started again at a lower number.
 
 use super::{Gossip, GossipOut, Suspicion, known::Down};
-use crate::{base::{small_sort::SmallSort, ids::MemberNumber}, limits::GOSSIP_SUSPECTS};
+use crate::{
+    base::{ids::MemberNumber, small_sort::SmallSort},
+    limits::GOSSIP_SUSPECTS,
+};
 use alloc::vec::Vec;
 
 /// Whether this server considers a member up or down.

@@ -1,7 +1,10 @@
 //! What this server knows of one member, and when it last saw the member's heartbeat increase.
 
 use super::{Beat, GossipState, MemberProgress};
-use crate::{base::ids::MemberNumber, limits::{GOSSIP_INTERVALS, GOSSIP_WINDOW_MS}};
+use crate::{
+    base::ids::MemberNumber,
+    limits::{GOSSIP_INTERVALS, GOSSIP_WINDOW_MS},
+};
 use alloc::boxed::Box;
 
 /// The state of a member that is down.

@@ -18,11 +18,22 @@ mod judge;
 mod known;
 mod view;
 
-use crate::protocol::message::{Beat, ClusterProtocol, GossipEntry, GossipMessage, GossipState, MemberProgress, ProtocolLevel, Suspicion};
+use crate::protocol::message::{
+    Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, ProtocolLevel, Suspicion,
+};
 pub use judge::Verdict;
 pub use view::{MemberState, MemberView};
 
-use crate::{base::{ids::{Epoch, MemberNumber}, random::Random}, placement::{layout::Addresses, scale::ScaleReport}, membership::layout_log::LayoutRecord, limits::{GOSSIP_LOAD_MS, GOSSIP_LOADS, GOSSIP_STALL_MS, HEARTBEATS}, protocol::message::{CONDITION, HINTS, PROTOCOL, READY, REPORT, first_load}};
+use crate::{
+    base::{
+        ids::{Epoch, MemberNumber},
+        random::Random,
+    },
+    limits::{GOSSIP_LOAD_MS, GOSSIP_LOADS, GOSSIP_STALL_MS, HEARTBEATS},
+    membership::layout_log::LayoutRecord,
+    placement::{layout::Addresses, scale::ScaleReport},
+    protocol::message::{CONDITION, HINTS, PROTOCOL, READY, REPORT, first_load},
+};
 use alloc::vec::Vec;
 use known::KnownMember;
 use siphasher::sip::SipHasher24;

@@ -5,7 +5,16 @@
 //! to accept a record. If a promise reports an accepted record, that record may be decided already, so the proposer
 //! continues with it instead of its own. Records are opaque bytes here: the caller validates them.
 
-use crate::{bug::Bug, base::{ids::{Epoch, MemberNumber}, random::Random, varint::{Malformed, Reader, put_bytes, put_u64}}, limits::{BALLOT_FINISH_MS, BALLOT_TRY_MS}, protocol::message::{AcceptedRecord, BallotMessage, BallotStep, ProposalNumber}};
+use crate::{
+    base::{
+        ids::{Epoch, MemberNumber},
+        random::Random,
+        varint::{Malformed, Reader, put_bytes, put_u64},
+    },
+    bug::Bug,
+    limits::{BALLOT_FINISH_MS, BALLOT_TRY_MS},
+    protocol::message::{AcceptedRecord, BallotMessage, BallotStep, ProposalNumber},
+};
 use alloc::{collections::BTreeSet, vec::Vec};
 use bytes::Bytes;
 

@@ -2,12 +2,19 @@
 //! shards work under it), and takes part in the ballot for the next record.
 
 use super::{Ballot, BallotOut, InvalidStep, LayoutRecord, Vote, leave::Removal};
-use crate::{base::{small_map::SmallMap, ids::{Epoch, MemberNumber, NodeId}, random::Random, varint::Malformed}, bug::Bug, placement::layout::LayoutSpec, limits::{ADVANCE_MS, BALLOT_FINISH_MS, LAYOUT_AGAIN_MS, RECORDS, RECORDS_BYTES}, protocol::message::LayoutMessage};
-use alloc::{
-    collections::{ VecDeque},
-    sync::Arc,
-    vec::Vec,
+use crate::{
+    base::{
+        ids::{Epoch, MemberNumber, NodeId},
+        random::Random,
+        small_map::SmallMap,
+        varint::Malformed,
+    },
+    bug::Bug,
+    limits::{ADVANCE_MS, BALLOT_FINISH_MS, LAYOUT_AGAIN_MS, RECORDS, RECORDS_BYTES},
+    placement::layout::LayoutSpec,
+    protocol::message::LayoutMessage,
 };
+use alloc::{collections::VecDeque, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use core::cell::RefCell;
 

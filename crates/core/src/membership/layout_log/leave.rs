@@ -2,7 +2,11 @@
 //! was restarting may need this server to learn that record, because the members of the previous record decide it.
 
 use super::LayoutRecord;
-use crate::{base::ids::{Epoch, MemberNumber}, limits::LAYOUT_AGAIN_MS, protocol::message::LayoutMessage};
+use crate::{
+    base::ids::{Epoch, MemberNumber},
+    limits::LAYOUT_AGAIN_MS,
+    protocol::message::LayoutMessage,
+};
 use alloc::{collections::BTreeSet, vec::Vec};
 
 /// Tracks which members know that this server was removed.

@@ -16,7 +16,9 @@ mod follow;
 mod leave;
 mod record;
 
-pub use crate::protocol::message::{AcceptedRecord, BallotMessage, BallotStep, LayoutMessage, ProposalNumber};
+pub use crate::protocol::message::{
+    AcceptedRecord, BallotMessage, BallotStep, LayoutMessage, ProposalNumber,
+};
 pub use ballot::{Ballot, BallotOut, Vote};
 pub use follow::{LayoutChange, LayoutLog, LayoutLogOut};
 pub use record::{InvalidStep, LayoutRecord, NextLayout, Stage};

@@ -1,6 +1,14 @@
 //! One record of the layout log: a step of a layout change, and which records may follow it (rule R19).
 
-use crate::{base::{ids::{Epoch, MemberNumber, NodeId}, varint::{Malformed, Reader, put_bytes, put_u64}}, placement::layout::{Holders, Layout, LayoutError, LayoutSpec, Member}, limits::MEMBERS, records::slot::Slot};
+use crate::{
+    base::{
+        ids::{Epoch, MemberNumber, NodeId},
+        varint::{Malformed, Reader, put_bytes, put_u64},
+    },
+    limits::MEMBERS,
+    placement::layout::{Holders, Layout, LayoutError, LayoutSpec, Member},
+    records::slot::Slot,
+};
 use alloc::{collections::BTreeSet, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use core::{fmt, hash::Hasher, iter};

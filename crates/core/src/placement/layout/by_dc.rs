@@ -3,7 +3,11 @@
 //! Without such numbers, the owners are spread evenly over the data centres, and nothing here applies.
 
 use super::{Layout, LayoutError, LayoutSpec};
-use crate::{base::ids::MemberNumber, limits::{MEMBERS, NAME_BYTES}, records::slot::Slot};
+use crate::{
+    base::ids::MemberNumber,
+    limits::{MEMBERS, NAME_BYTES},
+    records::slot::Slot,
+};
 
 /// Checks `replicas_by_dc`: the counts add up to N, every member's data centre has a count, and some member can be an
 /// owner. A data centre may have fewer servers than its count, or none: servers may have been lost.

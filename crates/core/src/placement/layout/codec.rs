@@ -4,7 +4,14 @@
 //! that reads a layout has computed the same owners as the server that wrote it.
 
 use super::{Addresses, Layout, LayoutError, LayoutSpec, Member, Placement, Position, ring};
-use crate::{base::{ids::{Epoch, MemberNumber, NodeId}, varint::{Malformed, Reader, put_bytes, put_u64}}, limits::{MEMBERS, NAME_BYTES}, records::version::{DigestKey, TokenKey}};
+use crate::{
+    base::{
+        ids::{Epoch, MemberNumber, NodeId},
+        varint::{Malformed, Reader, put_bytes, put_u64},
+    },
+    limits::{MEMBERS, NAME_BYTES},
+    records::version::{DigestKey, TokenKey},
+};
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
 use bytes::Bytes;
 use core::hash::Hasher;

@@ -2,7 +2,10 @@
 //! layout adds.
 
 use super::Layout;
-use crate::{base::{small_map::SmallMap, ids::MemberNumber}, records::slot::Slot};
+use crate::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    records::slot::Slot,
+};
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::ops::Range;
 
@@ -54,7 +57,7 @@ impl Holders {
     pub fn new(present: &Layout, next: &Layout) -> Holders {
         let (mut holders, mut stand_ins) = (Lists::default(), Lists::default());
         let (mut known_holders, mut known_stand_ins) = (BTreeMap::new(), BTreeMap::new());
-        let (mut gained, mut list) = (BTreeMap::new(), Vec::new());
+        let (mut gained, mut list) = (SmallMap::new(), Vec::new());
         let mut last = None;
         for slot in Slot::all() {
             let (before, after) = (present.owners(slot), next.owners(slot));

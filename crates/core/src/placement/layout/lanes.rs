@@ -5,8 +5,11 @@
 //! slot gets an equal part of the servers. With N equal racks, a server asks the owner in its own rack.
 
 use super::{LayoutSpec, Placement, ring::Table};
-use crate::{base::{small_sort::SmallSort, small_map::SmallMap, ids::MemberNumber}, records::slot::Slot};
-use alloc::{ vec::Vec};
+use crate::{
+    base::{ids::MemberNumber, small_map::SmallMap, small_sort::SmallSort},
+    records::slot::Slot,
+};
+use alloc::vec::Vec;
 
 #[derive(Debug)]
 pub(super) struct Lanes {

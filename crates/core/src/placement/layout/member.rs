@@ -4,7 +4,10 @@
 //! whether its address has changed since.
 
 use super::{LayoutError, Position, PositionError};
-use crate::{base::ids::{MemberNumber, NodeId}, limits::{MEMBERS, NAME_BYTES, POSITIONS, SLOTS, TOTAL_WEIGHT}};
+use crate::{
+    base::ids::{MemberNumber, NodeId},
+    limits::{MEMBERS, NAME_BYTES, POSITIONS, SLOTS, TOTAL_WEIGHT},
+};
 use alloc::{collections::BTreeSet, string::String, vec::Vec};
 
 /// The addresses of a server, as `host:port`.

@@ -26,7 +26,17 @@ pub use member::{Addresses, Member};
 pub use pins::{OwnerRule, SlotPin};
 pub use positions::{Placement, Position, PositionError};
 
-use crate::{base::{small_sort::SmallSort, ids::{Epoch, MemberNumber, NodeId}}, limits::{MEMBERS, REPLICAS, TOTAL_WEIGHT}, records::{slot::Slot, version::{DigestKey, TokenKey}}};
+use crate::{
+    base::{
+        ids::{Epoch, MemberNumber, NodeId},
+        small_sort::SmallSort,
+    },
+    limits::{MEMBERS, REPLICAS, TOTAL_WEIGHT},
+    records::{
+        slot::Slot,
+        version::{DigestKey, TokenKey},
+    },
+};
 use alloc::{collections::BTreeMap, string::String, sync::Arc, vec::Vec};
 use core::fmt;
 

@@ -1,6 +1,9 @@
 //! Allocated positions of virtual nodes, and what can be wrong with them.
 
-use crate::{base::ids::MemberNumber, limits::{POSITIONS, SLOTS}};
+use crate::{
+    base::ids::MemberNumber,
+    limits::{POSITIONS, SLOTS},
+};
 use core::{fmt, str::FromStr};
 
 /// How the virtual nodes of a layout get their positions.

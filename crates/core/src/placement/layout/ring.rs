@@ -11,7 +11,11 @@
 //! `docs/internals/formats/layout.md` describes them for other programs, `docs/internals/ring.md` explains them.
 
 use super::{LayoutSpec, Member, spread::Spread};
-use crate::{base::ids::MemberNumber, limits::{REPLICAS, SLOTS, VIRTUAL_NODES}, records::slot::Slot};
+use crate::{
+    base::ids::MemberNumber,
+    limits::{REPLICAS, SLOTS, VIRTUAL_NODES},
+    records::slot::Slot,
+};
 use alloc::{collections::BTreeMap, vec::Vec};
 use siphasher::sip::SipHasher24;
 use smallvec::SmallVec;

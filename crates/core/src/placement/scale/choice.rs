@@ -4,7 +4,7 @@
 //! a provider has answered yes or no, its failures never count as consent.
 
 use super::order::Trouble;
-use crate::base::{small_sort::SmallSort, ids::MemberNumber};
+use crate::base::{ids::MemberNumber, small_sort::SmallSort};
 use alloc::{collections::VecDeque, string::String, vec::Vec};
 
 /// The most removals that one round plans. Each plan asks all members.

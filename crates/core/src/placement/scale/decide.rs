@@ -7,8 +7,11 @@ use super::{
     policy::Policy,
     situation::{DataCentre, ScaledServer, Situation},
 };
-use crate::{base::{small_sort::SmallSort, small_map::SmallMap, ids::MemberNumber}, limits::{SCALE_AIM_PERMILLE, SCALE_GROW_PART, SCALE_SETTLE_MS, SCALE_STEP_SERVERS}};
-use alloc::{ vec::Vec};
+use crate::{
+    base::{ids::MemberNumber, small_map::SmallMap, small_sort::SmallSort},
+    limits::{SCALE_AIM_PERMILLE, SCALE_GROW_PART, SCALE_SETTLE_MS, SCALE_STEP_SERVERS},
+};
+use alloc::vec::Vec;
 
 /// How much a steady load may vary between reports, in permille of the target.
 const NOISE_PERMILLE: u32 = 20;

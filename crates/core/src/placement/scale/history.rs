@@ -4,7 +4,10 @@
 //! load does not keep moving data. A new process knows nothing of earlier layout changes, and counts its start as a
 //! change.
 
-use crate::{base::ids::Epoch, limits::{SCALE_LONGER, SCALE_LONGEST, SCALE_SOON}};
+use crate::{
+    base::ids::Epoch,
+    limits::{SCALE_LONGER, SCALE_LONGEST, SCALE_SOON},
+};
 
 /// The times of the last layout changes, and the resulting wait before the cluster shrinks.
 #[derive(Clone, Debug)]

@@ -1,7 +1,9 @@
 //! Smooths a server's own measurements, extrapolates their trend, and keeps the peaks of the last cool-down.
 
 use super::load::{ResourceLoad, Usage};
-use crate::limits::{SCALE_EXPECT_PERMILLE, SCALE_FIRST_MS, SCALE_LEAD_MS, SCALE_OPERATIONS, SCALE_SMOOTH_MS, SCALE_TREND_MS};
+use crate::limits::{
+    SCALE_EXPECT_PERMILLE, SCALE_FIRST_MS, SCALE_LEAD_MS, SCALE_OPERATIONS, SCALE_SMOOTH_MS, SCALE_TREND_MS,
+};
 
 /// One measurement.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -1,7 +1,10 @@
 //! What the operator wants: the load that servers should have, and how many servers there may be.
 
 use super::load::Resource;
-use crate::limits::{MEMBERS, SCALE_COOL_DOWN_LEAST_MS, SCALE_COOL_DOWN_MOST_MS, SCALE_OPERATIONS, SCALE_SPARE_LEAST_PERMILLE, SCALE_SPARE_PERMILLE, SCALE_TARGET_LEAST, SCALE_TARGET_MOST};
+use crate::limits::{
+    MEMBERS, SCALE_COOL_DOWN_LEAST_MS, SCALE_COOL_DOWN_MOST_MS, SCALE_OPERATIONS, SCALE_SPARE_LEAST_PERMILLE,
+    SCALE_SPARE_PERMILLE, SCALE_TARGET_LEAST, SCALE_TARGET_MOST,
+};
 use core::fmt;
 
 /// The highest load that a server should have.

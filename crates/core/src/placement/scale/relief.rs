@@ -11,7 +11,10 @@ use super::{
     situation::{ScaledServer, Situation},
     turn::{actors, another_acts},
 };
-use crate::{base::{small_sort::SmallSort, ids::MemberNumber}, limits::{SCALE_ACTORS, SCALE_AIM_PERMILLE, SCALE_SURE_MS, SCALE_TURN_MS}};
+use crate::{
+    base::{ids::MemberNumber, small_sort::SmallSort},
+    limits::{SCALE_ACTORS, SCALE_AIM_PERMILLE, SCALE_SURE_MS, SCALE_TURN_MS},
+};
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 

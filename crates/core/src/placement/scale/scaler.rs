@@ -19,7 +19,10 @@ use super::{
     situation::Situation,
     turn::{ActingTurn, actors, another_acts},
 };
-use crate::{base::ids::MemberNumber, limits::{SCALE_HELD, SCALE_KEEP_MS, SCALE_LEAVE_MS, SCALE_PROPOSE_MS, SCALE_STOPS}};
+use crate::{
+    base::ids::MemberNumber,
+    limits::{SCALE_HELD, SCALE_KEEP_MS, SCALE_LEAVE_MS, SCALE_PROPOSE_MS, SCALE_STOPS},
+};
 use alloc::{string::String, vec::Vec};
 
 /// The state machine that carries out scaling decisions on one server.

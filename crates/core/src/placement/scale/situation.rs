@@ -7,11 +7,11 @@ use super::{
     load::{Resource, ResourceLoad, ScaleReport, Usage},
     policy::Policy,
 };
-use crate::{base::{small_map::SmallMap, ids::MemberNumber}, records::slot::Slot};
-use alloc::{
-    collections::{ BTreeSet},
-    vec::Vec,
+use crate::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    records::slot::Slot,
 };
+use alloc::{collections::BTreeSet, vec::Vec};
 use core::cmp::Reverse;
 
 /// A member of the layout.

@@ -10,7 +10,10 @@ use super::{
     decision::{Decision, Direction},
     situation::ScaledServer,
 };
-use crate::{base::ids::MemberNumber, limits::{SCALE_ACTORS, SCALE_SURE_MS, SCALE_TURN_MS}};
+use crate::{
+    base::ids::MemberNumber,
+    limits::{SCALE_ACTORS, SCALE_SURE_MS, SCALE_TURN_MS},
+};
 use alloc::vec::Vec;
 
 /// Whether another server is carrying out a decision.

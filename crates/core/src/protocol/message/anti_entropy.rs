@@ -4,7 +4,14 @@
 //! Every request carries the requester's session id, which the answer echoes. The slot is in the enclosing message.
 
 use super::{ListEnd, Stamp};
-use crate::{time::hlc::Hlc, limits::{EXCHANGE_BYTES, EXCHANGE_KEYS}, records::{tree::{HashSpan, Sum}, version::Write}};
+use crate::{
+    limits::{EXCHANGE_BYTES, EXCHANGE_KEYS},
+    records::{
+        tree::{HashSpan, Sum},
+        version::Write,
+    },
+    time::hlc::Hlc,
+};
 use alloc::vec::Vec;
 use bytes::Bytes;
 

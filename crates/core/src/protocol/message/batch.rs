@@ -1,7 +1,19 @@
 //! The messages about batches: proposals for several keys of a slot (rules R49 to R54).
 
 use super::{OpId, Stamp, Watermarks};
-use crate::{bug::Bug, time::hlc::Hlc, base::{ids::{Actor, Dot, MemberNumber}, varint::{Malformed, Reader, put_bytes, put_u64}}, limits::{BATCH_KEY_BYTES, BATCH_KEY_MS, BATCH_KEYS, LARGE_KEYS_PER_MS, SMALL_BATCH_BYTES, SMALL_BATCH_KEYS, STORED_KEY_BYTES}, records::version::Write};
+use crate::{
+    base::{
+        ids::{Actor, Dot, MemberNumber},
+        varint::{Malformed, Reader, put_bytes, put_u64},
+    },
+    bug::Bug,
+    limits::{
+        BATCH_KEY_BYTES, BATCH_KEY_MS, BATCH_KEYS, LARGE_KEYS_PER_MS, SMALL_BATCH_BYTES, SMALL_BATCH_KEYS,
+        STORED_KEY_BYTES,
+    },
+    records::version::Write,
+    time::hlc::Hlc,
+};
 use alloc::{sync::Arc, vec::Vec};
 use bytes::Bytes;
 

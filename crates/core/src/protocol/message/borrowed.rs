@@ -2,7 +2,12 @@
 //! its input buffer, without reference counts. They mean the same as the [`Message`] that they convert to.
 
 use super::{Body, Message, OpId, ReadVerdict, Stamp, Watermarks, WriteVerdict};
-use crate::{time::hlc::Hlc, base::ids::Epoch, protocol::request::{Ack, Basis, Level, Op, Outcome, Receipt, Request, RmwAnswer}, records::{slot::Slot, version::Write}};
+use crate::{
+    base::ids::Epoch,
+    protocol::request::{Ack, Basis, Level, Op, Outcome, Receipt, Request, RmwAnswer},
+    records::{slot::Slot, version::Write},
+    time::hlc::Hlc,
+};
 use alloc::boxed::Box;
 use bytes::Bytes;
 

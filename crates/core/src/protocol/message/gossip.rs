@@ -5,7 +5,11 @@
 //! [`GossipMessage::Entries`] sends these. A heartbeat takes a few bytes; the contents of an entry are only sent when
 //! they have changed.
 
-use crate::{base::ids::{Epoch, MemberNumber}, placement::{layout::Addresses, scale::ScaleReport}, limits::{GOSSIP_BYTES, GOSSIP_LOADS, GOSSIP_SUSPECTS, NAME_BYTES}};
+use crate::{
+    base::ids::{Epoch, MemberNumber},
+    limits::{GOSSIP_BYTES, GOSSIP_LOADS, GOSSIP_SUSPECTS, NAME_BYTES},
+    placement::{layout::Addresses, scale::ScaleReport},
+};
 use alloc::vec::Vec;
 use smallvec::{SmallVec, smallvec};
 

@@ -33,7 +33,13 @@ pub use straggler::{Reach, StragglerMessage, Waits};
 pub use verdicts::{ReadVerdict, RepairVerdict, Stamp, StampedRecord, WriteVerdict};
 pub use vote::Vote;
 
-use crate::{records::{counts::DatabaseCounts, point::Point, slot::Slot, storage::Probe, version::Write}, time::hlc::Hlc, base::ids::{Epoch, MemberNumber}, limits::{ALL_OPERATIONS, OPERATIONS}, protocol::request::{Ack, ListScope, Outcome, Request}};
+use crate::{
+    base::ids::{Epoch, MemberNumber},
+    limits::{ALL_OPERATIONS, OPERATIONS},
+    protocol::request::{Ack, ListScope, Outcome, Request},
+    records::{counts::DatabaseCounts, point::Point, slot::Slot, storage::Probe, version::Write},
+    time::hlc::Hlc,
+};
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use smallvec::SmallVec;

@@ -1,7 +1,7 @@
 //! Messages of GC rounds (rule R7). Each step is about one slot. Steps for slots of the same cell are sent together.
 
 use super::Watermarks;
-use crate::{time::hlc::Hlc, base::ids::MemberNumber};
+use crate::{base::ids::MemberNumber, time::hlc::Hlc};
 use alloc::vec::Vec;
 
 /// A step of a GC round. `round` identifies the round at its coordinator, which sends the requests and receives the answers.

@@ -1,6 +1,10 @@
 //! The answers of a replica to writes, reads and repairs.
 
-use crate::{time::hlc::Hlc, base::ids::{Epoch, MemberNumber}, records::version::Token};
+use crate::{
+    base::ids::{Epoch, MemberNumber},
+    records::version::Token,
+    time::hlc::Hlc,
+};
 use alloc::boxed::Box;
 use bytes::Bytes;
 

@@ -3,7 +3,15 @@
 //! Leaves are numbered as in a binary heap: those at depth 4 are 16 to 31, and `name / 2` is a leaf's parent. The names of buckets start at
 //! [`FIRST_BUCKET`] and hold the width and number of the bucket.
 
-use crate::{time::hlc::Hlc, limits::{TREE_DEPTH, TREE_DEPTH_LEAST}, base::sip::Sip, records::{slot::Slot, version::{DigestKey, Record, RecordHeader}}};
+use crate::{
+    base::sip::Sip,
+    limits::{TREE_DEPTH, TREE_DEPTH_LEAST},
+    records::{
+        slot::Slot,
+        version::{DigestKey, Record, RecordHeader},
+    },
+    time::hlc::Hlc,
+};
 
 /// Lower names are leaves.
 pub(super) const FIRST_BUCKET: u64 = 1 << 20;

@@ -6,7 +6,11 @@
 //! Ranges are named as in a binary heap: 1 is the whole slot, and `2 * name` is the first half of a range.
 
 use super::{HashSpan, POINT_HASH_BITS, Sum, point_hash};
-use crate::{limits::{RANGE_DEPTH, RANGE_DEPTH_LEAST}, base::varint::{Malformed, Reader}, records::version::DigestKey};
+use crate::{
+    base::varint::{Malformed, Reader},
+    limits::{RANGE_DEPTH, RANGE_DEPTH_LEAST},
+    records::version::DigestKey,
+};
 use alloc::{vec, vec::Vec};
 
 /// The range sums of a slot.

@@ -1,7 +1,10 @@
 //! Intervals of key hashes, by which parts of a large slot are read.
 
 use super::key_hash;
-use crate::{limits::RANGE_SPANS, records::{list_end::ListEnd, version::DigestKey}};
+use crate::{
+    limits::RANGE_SPANS,
+    records::{list_end::ListEnd, version::DigestKey},
+};
 use alloc::{collections::VecDeque, vec::Vec};
 
 /// Bits of a [`point_hash`].

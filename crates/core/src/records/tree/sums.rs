@@ -1,7 +1,10 @@
 //! The list of sums of a slot: changes, totals, comparison.
 
 use super::name::{FIRST_BUCKET, Item, depth_of, end, records, start};
-use crate::{time::hlc::Hlc, limits::{TREE_DEPTH, TREE_DEPTH_LEAST, TREE_SPLIT_KEYS}};
+use crate::{
+    limits::{TREE_DEPTH, TREE_DEPTH_LEAST, TREE_SPLIT_KEYS},
+    time::hlc::Hlc,
+};
 use alloc::vec::Vec;
 use smallvec::SmallVec;
 

@@ -1,7 +1,15 @@
 //! Compares sums that are updated with every change with sums that are computed from all records.
 
 use super::{name, *};
-use crate::{time::hlc::Hlc, base::ids::{Actor, Dot, MemberNumber}, limits::TREE_DEPTH_LEAST, records::{slot::Slot, version::{DigestKey, DotSet, Kind, Record, Value, Version}}};
+use crate::{
+    base::ids::{Actor, Dot, MemberNumber},
+    limits::TREE_DEPTH_LEAST,
+    records::{
+        slot::Slot,
+        version::{DigestKey, DotSet, Kind, Record, Value, Version},
+    },
+    time::hlc::Hlc,
+};
 use bytes::Bytes;
 use proptest::prelude::*;
 use std::{collections::BTreeMap, format, string::String, vec, vec::Vec};

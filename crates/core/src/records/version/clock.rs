@@ -4,7 +4,7 @@
 //! back.
 
 use super::Version;
-use crate::base::{small_sort::SmallSort, ids::Actor};
+use crate::base::{ids::Actor, small_sort::SmallSort};
 use alloc::{string::String, vec::Vec};
 use core::fmt::Write;
 

@@ -5,7 +5,14 @@
 //! scrub do.
 
 use super::{COUNTER_MAX, DotSet, Mark, Record};
-use crate::{base::{ids::{Actor, Dot}, sip::Sip}, limits::{DOT_RANGES, STORED_KEY_BYTES}, records::slot::Slot};
+use crate::{
+    base::{
+        ids::{Actor, Dot},
+        sip::Sip,
+    },
+    limits::{DOT_RANGES, STORED_KEY_BYTES},
+    records::slot::Slot,
+};
 
 /// Set in the counter of a repeat whose version is gone (rule R68). No counter has this bit.
 const DROPPED_REPEAT: u64 = COUNTER_MAX + 1;

@@ -3,7 +3,7 @@
 //! the write alone, and the old record need not be decoded, joined and checked.
 
 use super::{COUNTER_MAX, DotSet, Kind, Mark, MintInput, Write, mint::time_above};
-use crate::{time::hlc::Hlc, base::ids::Dot};
+use crate::{base::ids::Dot, time::hlc::Hlc};
 
 /// A record with at most one version, without its value.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -7,7 +7,11 @@
 //! even after a crash.
 
 use super::{COUNTER_MAX, DotSet, Kind, Payload, Record, SlotMeta, Token, Write};
-use crate::{time::hlc::{Hlc, Residue}, base::ids::{Actor, Dot, Epoch}, limits::SIBLINGS};
+use crate::{
+    base::ids::{Actor, Dot, Epoch},
+    limits::SIBLINGS,
+    time::hlc::{Hlc, Residue},
+};
 use bytes::Bytes;
 
 /// What a write replaces.

@@ -4,7 +4,7 @@
 //! context that covers the origin or one of its repeats covers all of them.
 
 use super::{Mark, Record, Repeated, Retries, Token, Version, Write};
-use crate::{time::hlc::Hlc, base::ids::Dot};
+use crate::{base::ids::Dot, time::hlc::Hlc};
 use alloc::sync::Arc;
 
 /// The write that has set the value of a version. Origins are ordered as `GET` orders siblings.

@@ -6,7 +6,10 @@
 //! difference, so a record depends only on which writes it includes. The module `origin` adds the rule for a value that is decided again.
 
 use super::{COUNTER_MAX, DotRange, DotSet, Entry, Retries, Token, Write};
-use crate::{base::{small_sort::SmallSort, ids::Dot}, time::hlc::Hlc};
+use crate::{
+    base::{ids::Dot, small_sort::SmallSort},
+    time::hlc::Hlc,
+};
 use alloc::{sync::Arc, vec::Vec};
 use bytes::Bytes;
 

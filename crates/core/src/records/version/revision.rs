@@ -5,7 +5,7 @@
 //! often enough to see a tombstone before GC removes it.
 
 use super::{Kind, Mark, Origin, Record};
-use crate::{time::hlc::Hlc, base::sip::Sip};
+use crate::{base::sip::Sip, time::hlc::Hlc};
 
 /// A key's position in its history of writes. Every write that changes what `GET` returns raises one of the two fields.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

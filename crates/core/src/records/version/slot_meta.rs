@@ -11,7 +11,13 @@ use super::{
     COUNTER_MAX, Record,
     codec::{get_actor, get_time, minimal_u64, put_actor, put_time},
 };
-use crate::{time::hlc::Hlc, base::{ids::Actor, varint::{Malformed, Reader, put_u64}}};
+use crate::{
+    base::{
+        ids::Actor,
+        varint::{Malformed, Reader, put_u64},
+    },
+    time::hlc::Hlc,
+};
 use alloc::vec::Vec;
 use bytes::Bytes;
 

@@ -5,7 +5,14 @@
 //! less.
 
 use super::{DotSet, Mark};
-use crate::{time::hlc::Hlc, base::{ids::Dot, varint::{Malformed, Reader}}, limits::TOKEN_BYTES};
+use crate::{
+    base::{
+        ids::Dot,
+        varint::{Malformed, Reader},
+    },
+    limits::TOKEN_BYTES,
+    time::hlc::Hlc,
+};
 use alloc::vec::Vec;
 use bytes::Bytes;
 use core::hash::Hasher;

@@ -4,7 +4,10 @@
 //! same write with the same dot and time (rule R12).
 
 use super::{DotSet, Entry, Kind, Mark, Record, Retries, Token, Value, Version, record::rank};
-use crate::{time::hlc::Hlc, base::ids::{Dot, Epoch}};
+use crate::{
+    base::ids::{Dot, Epoch},
+    time::hlc::Hlc,
+};
 use alloc::{sync::Arc, vec::Vec};
 use bytes::Bytes;
 

@@ -3,7 +3,11 @@
 //! The base is the version that the write's mark names: the value from which the proposal was computed.
 
 use super::{Payload, Record, Write};
-use crate::{records::delta::{self, MIN_TARGET_BYTES}, limits::VALUE_BYTES, base::varint::Reader};
+use crate::{
+    base::varint::Reader,
+    limits::VALUE_BYTES,
+    records::delta::{self, MIN_TARGET_BYTES},
+};
 use alloc::vec::Vec;
 use bytes::Bytes;
 use core::ops::Range;

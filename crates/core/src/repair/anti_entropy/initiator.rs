@@ -7,7 +7,18 @@ use super::{
     shared_slots::SharedSlotTable,
     stats::AntiEntropyStats,
 };
-use crate::{base::{small_sort::SmallSort, ids::MemberNumber}, repair::fetch::FetchResult, local::{hints::Hints, replica::Context}, limits::{EXCHANGE_BUSY_PAUSE_MS, EXCHANGE_CHANGES_A_MS, EXCHANGE_DEBT_TICKS, EXCHANGE_FAR_DEBT_BYTES, EXCHANGE_GROUP, EXCHANGE_HINTED_TICKS, EXCHANGE_PAUSE_MS, EXCHANGE_QUIET, EXCHANGE_SAVED_BYTES, EXCHANGE_SERVING_TICKS, EXCHANGE_TICK_BYTES, EXCHANGE_TIMEOUT_MS}, protocol::message::Exchange, records::slot::Slot};
+use crate::{
+    base::{ids::MemberNumber, small_sort::SmallSort},
+    limits::{
+        EXCHANGE_BUSY_PAUSE_MS, EXCHANGE_CHANGES_A_MS, EXCHANGE_DEBT_TICKS, EXCHANGE_FAR_DEBT_BYTES,
+        EXCHANGE_GROUP, EXCHANGE_HINTED_TICKS, EXCHANGE_PAUSE_MS, EXCHANGE_QUIET, EXCHANGE_SAVED_BYTES,
+        EXCHANGE_SERVING_TICKS, EXCHANGE_TICK_BYTES, EXCHANGE_TIMEOUT_MS,
+    },
+    local::{hints::Hints, replica::Context},
+    protocol::message::Exchange,
+    records::slot::Slot,
+    repair::fetch::FetchResult,
+};
 use alloc::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     vec::Vec,

@@ -41,7 +41,18 @@ mod window;
 pub use crate::protocol::message::{Exchange, Watermarks};
 pub use stats::AntiEntropyStats;
 
-use crate::{local::{hints::Hints, replica::{Context, Current, Replica}}, base::ids::MemberNumber, records::{slot::Slot, storage::{LoadError, Page, SpaceUse}}, protocol::task::ExchangeTask};
+use crate::{
+    base::ids::MemberNumber,
+    local::{
+        hints::Hints,
+        replica::{Context, Current, Replica},
+    },
+    protocol::task::ExchangeTask,
+    records::{
+        slot::Slot,
+        storage::{LoadError, Page, SpaceUse},
+    },
+};
 use bytes::Bytes;
 use initiator::Initiator;
 use responder::{Requester, Responder};

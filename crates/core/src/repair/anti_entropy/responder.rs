@@ -3,7 +3,31 @@
 //! state is kept between requests, except for GC rounds (`watched`) and in the [audit](crate::local::audit).
 
 use super::shared_slots::SlotSet;
-use crate::{Knob, local::{audit::{HashedItem, Transfer, TransferKind}, replica::Context}, bug::Bug, repair::fetch::FetchMode, base::ids::MemberNumber, knob, limits::{EXCHANGE_BYTES, EXCHANGE_KEYS, EXCHANGE_RECORDS, EXCHANGE_SERVED, EXCHANGE_SUMS, ROUND_WATCHED, SCRUB_BYTES, SCRUB_RECORDS}, protocol::{message::{Body, Exchange, ListEnd, Stamp, Watermarks}, task::{ExchangeTask, Task}}, records::{slot::Slot, storage::{JobId, Page, PageLimit}, tree::{self, RangeSums}, version::Record}};
+use crate::{
+    Knob,
+    base::ids::MemberNumber,
+    bug::Bug,
+    knob,
+    limits::{
+        EXCHANGE_BYTES, EXCHANGE_KEYS, EXCHANGE_RECORDS, EXCHANGE_SERVED, EXCHANGE_SUMS, ROUND_WATCHED,
+        SCRUB_BYTES, SCRUB_RECORDS,
+    },
+    local::{
+        audit::{HashedItem, Transfer, TransferKind},
+        replica::Context,
+    },
+    protocol::{
+        message::{Body, Exchange, ListEnd, Stamp, Watermarks},
+        task::{ExchangeTask, Task},
+    },
+    records::{
+        slot::Slot,
+        storage::{JobId, Page, PageLimit},
+        tree::{self, RangeSums},
+        version::Record,
+    },
+    repair::fetch::FetchMode,
+};
 use alloc::{borrow::Cow, boxed::Box, collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 

@@ -10,7 +10,13 @@ use super::{
     slot::{SlotComparison, SumsVerdict},
     window::Window,
 };
-use crate::{repair::fetch::FetchResult, base::ids::MemberNumber, protocol::message::{Body, Exchange}, local::replica::Context, records::slot::Slot};
+use crate::{
+    base::ids::MemberNumber,
+    local::replica::Context,
+    protocol::message::{Body, Exchange},
+    records::slot::Slot,
+    repair::fetch::FetchResult,
+};
 use alloc::{
     collections::{BTreeMap, VecDeque},
     vec::Vec,

@@ -1,7 +1,12 @@
 //! The slots of a cell that this server shares with a peer. Only shared slots are compared.
 
 use super::GROUPS;
-use crate::{base::ids::{Epoch, MemberNumber}, limits::{CELLS, EXCHANGE_GROUP, SLOTS}, local::replica::Context, records::slot::Slot};
+use crate::{
+    base::ids::{Epoch, MemberNumber},
+    limits::{CELLS, EXCHANGE_GROUP, SLOTS},
+    local::replica::Context,
+    records::slot::Slot,
+};
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::iter;
 

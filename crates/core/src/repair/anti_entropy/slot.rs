@@ -1,6 +1,12 @@
 //! Compares the sums of one slot, and decides whether its keys must be listed.
 
-use crate::{repair::fetch::{Fetch, FetchMode}, limits::{EXCHANGE_COMPARISONS, EXCHANGE_SUMS, SCRUB_RECORDS}, protocol::message::Watermarks, local::replica::Context, records::{slot::Slot, tree::Sum}};
+use crate::{
+    limits::{EXCHANGE_COMPARISONS, EXCHANGE_SUMS, SCRUB_RECORDS},
+    local::replica::Context,
+    protocol::message::Watermarks,
+    records::{slot::Slot, tree::Sum},
+    repair::fetch::{Fetch, FetchMode},
+};
 
 /// A slot that is being compared.
 #[derive(Debug)]

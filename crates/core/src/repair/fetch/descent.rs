@@ -2,7 +2,11 @@
 //!
 //! A range whose sums are equal once is done: this server then has every record that the peer had in that range.
 
-use crate::{Knob, knob, limits::{EXCHANGE_SUMS, RANGE_SHARE}, records::tree::{HashSpan, RangeSums, UnreadSpans}};
+use crate::{
+    Knob, knob,
+    limits::{EXCHANGE_SUMS, RANGE_SHARE},
+    records::tree::{HashSpan, RangeSums, UnreadSpans},
+};
 use alloc::{collections::BTreeMap, vec::Vec};
 
 /// A range that differs is split into this many parts, as a power of two.

@@ -4,7 +4,7 @@
 //! The list is in memory, bounded and inexact. It may have a key twice, or a key whose record stays. It may lack a key
 //! after a restart or when it is full. Then the slot's sums show remaining garbage, and the slot is swept.
 
-use crate::{Knob, time::hlc::Hlc, knob, records::slot::Slot};
+use crate::{Knob, knob, records::slot::Slot, time::hlc::Hlc};
 use alloc::{boxed::Box, collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 

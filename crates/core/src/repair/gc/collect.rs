@@ -5,7 +5,24 @@
 //! the slot metadata. A record with a version that does not expire is never removed.
 
 use super::{GarbageCollector, expiries::RangeExpiries};
-use crate::{bug::Bug, requests::coordinator::is_proposer, time::hlc::Hlc, records::{key::StoredKey, slot::Slot, storage::{JobId, KeyScope, Page, PageEnd, PageLimit}, tree::{self, UnreadSpans}, version::Record}, limits::{GC_CANDIDATE_BYTES, GC_TICK_KEYS, SCRUB_BYTES, SCRUB_RECORDS, SWEEP_PAGE_RECORDS, SWEEP_PAUSE_MS, SWEEP_READS_PER_KEY, SWEEP_RECORDS_PER_PAUSE_MS, SWEEP_TICK_RECORDS, SWEEPS}, local::replica::{Context, Current}, protocol::task::{GcTask, Task}};
+use crate::{
+    bug::Bug,
+    limits::{
+        GC_CANDIDATE_BYTES, GC_TICK_KEYS, SCRUB_BYTES, SCRUB_RECORDS, SWEEP_PAGE_RECORDS, SWEEP_PAUSE_MS,
+        SWEEP_READS_PER_KEY, SWEEP_RECORDS_PER_PAUSE_MS, SWEEP_TICK_RECORDS, SWEEPS,
+    },
+    local::replica::{Context, Current},
+    protocol::task::{GcTask, Task},
+    records::{
+        key::StoredKey,
+        slot::Slot,
+        storage::{JobId, KeyScope, Page, PageEnd, PageLimit},
+        tree::{self, UnreadSpans},
+        version::Record,
+    },
+    requests::coordinator::is_proposer,
+    time::hlc::Hlc,
+};
 use alloc::boxed::Box;
 use bytes::Bytes;
 

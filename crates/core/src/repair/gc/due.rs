@@ -2,7 +2,13 @@
 //! The coordinator of a round is the first healthy owner in the preference list.
 
 use super::{GarbageCollector, participant::awaits_upgrade};
-use crate::{bug::Bug, local::{hints::Hints, replica::Context}, time::hlc::Hlc, limits::{GC_TICK_SLOTS, ROUND_MARGIN_MS, ROUND_SILENCE_MS, ROUNDS}, records::{slot::Slot, tree}};
+use crate::{
+    bug::Bug,
+    limits::{GC_TICK_SLOTS, ROUND_MARGIN_MS, ROUND_SILENCE_MS, ROUNDS},
+    local::{hints::Hints, replica::Context},
+    records::{slot::Slot, tree},
+    time::hlc::Hlc,
+};
 use alloc::vec::Vec;
 
 impl GarbageCollector {

@@ -3,7 +3,14 @@
 //!
 //! Like the candidates, this is in memory and inexact. If garbage remains and no range is due, the whole slot is swept.
 
-use crate::{time::hlc::Hlc, limits::RANGE_SHARE, records::{tree::{POINT_HASH_BITS, RangeSums, UnreadSpans, point_hash}, version::DigestKey}};
+use crate::{
+    limits::RANGE_SHARE,
+    records::{
+        tree::{POINT_HASH_BITS, RangeSums, UnreadSpans, point_hash},
+        version::DigestKey,
+    },
+    time::hlc::Hlc,
+};
 use alloc::{vec, vec::Vec};
 
 const NEVER: Hlc = Hlc(u64::MAX);

@@ -1,7 +1,24 @@
 //! Fetches for GC rounds and for layout changes, a few at a time. A failed fetch voids its round.
 
 use super::GarbageCollector;
-use crate::{local::{audit::FetchReceipt, replica::{Context, Current, report_receipt}}, repair::fetch::{Fetch, FetchMode, FetchResult}, time::hlc::Hlc, base::ids::MemberNumber, limits::{EXCHANGE_SUMS, ROUND_FETCH_MS, ROUND_FETCHES}, protocol::{message::{Body, Exchange}, task::{FetchOutcome, FetchTask, GcTask, Step}}, records::{slot::Slot, storage::{LoadError, SpaceUse}}};
+use crate::{
+    base::ids::MemberNumber,
+    limits::{EXCHANGE_SUMS, ROUND_FETCH_MS, ROUND_FETCHES},
+    local::{
+        audit::FetchReceipt,
+        replica::{Context, Current, report_receipt},
+    },
+    protocol::{
+        message::{Body, Exchange},
+        task::{FetchOutcome, FetchTask, GcTask, Step},
+    },
+    records::{
+        slot::Slot,
+        storage::{LoadError, SpaceUse},
+    },
+    repair::fetch::{Fetch, FetchMode, FetchResult},
+    time::hlc::Hlc,
+};
 use alloc::vec::Vec;
 use bytes::Bytes;
 

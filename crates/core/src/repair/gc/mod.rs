@@ -36,7 +36,16 @@ mod stats;
 
 pub use stats::GcStats;
 
-use crate::{local::{hints::Hints, replica::Context}, base::ids::MemberNumber, limits::ROUND_STEPS, protocol::{message::{Body, RoundStep}, task::Members}, records::slot::Slot};
+use crate::{
+    base::ids::MemberNumber,
+    limits::ROUND_STEPS,
+    local::{hints::Hints, replica::Context},
+    protocol::{
+        message::{Body, RoundStep},
+        task::Members,
+    },
+    records::slot::Slot,
+};
 use alloc::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     vec::Vec,

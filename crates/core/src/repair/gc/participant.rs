@@ -8,7 +8,18 @@ use super::{
     GarbageCollector,
     fetch::{FetchPurpose, FetchRound, FetchSpec},
 };
-use crate::{bug::Bug, protocol::{message::{ProtocolLevel, RoundStep, Watermarks}, task::{FetchOutcome, Waiter}}, time::hlc::Hlc, base::ids::MemberNumber, limits::{ROUND_PARTICIPATIONS, ROUND_RENEW_MS, ROUND_TIMEOUT_MS}, local::replica::Context, records::slot::Slot};
+use crate::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    limits::{ROUND_PARTICIPATIONS, ROUND_RENEW_MS, ROUND_TIMEOUT_MS},
+    local::replica::Context,
+    protocol::{
+        message::{ProtocolLevel, RoundStep, Watermarks},
+        task::{FetchOutcome, Waiter},
+    },
+    records::slot::Slot,
+    time::hlc::Hlc,
+};
 
 /// A round that this owner takes part in.
 #[derive(Debug)]

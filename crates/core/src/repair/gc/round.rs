@@ -9,7 +9,18 @@ use super::{
     GarbageCollector,
     fetch::{FetchPurpose, FetchRound, FetchSpec},
 };
-use crate::{bug::Bug, local::{hints::Hints, replica::Context}, time::hlc::Hlc, base::ids::{Epoch, Lsn, MemberNumber}, limits::{ROUND_BACKOFF_MS, ROUND_MARGIN_MS, ROUND_RENEW_MS, ROUND_TIMEOUT_MS, ROUND_TURN_MS}, protocol::{message::{RoundStep, Watermarks}, task::{FetchOutcome, Members}}, records::slot::Slot};
+use crate::{
+    base::ids::{Epoch, Lsn, MemberNumber},
+    bug::Bug,
+    limits::{ROUND_BACKOFF_MS, ROUND_MARGIN_MS, ROUND_RENEW_MS, ROUND_TIMEOUT_MS, ROUND_TURN_MS},
+    local::{hints::Hints, replica::Context},
+    protocol::{
+        message::{RoundStep, Watermarks},
+        task::{FetchOutcome, Members},
+    },
+    records::slot::Slot,
+    time::hlc::Hlc,
+};
 use alloc::vec::Vec;
 
 /// The phase of a round.

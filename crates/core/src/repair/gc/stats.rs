@@ -1,7 +1,10 @@
 //! Counters of garbage collection, and the members that block it.
 
 use super::GarbageCollector;
-use crate::{base::{small_map::SmallMap, ids::MemberNumber}, time::hlc::Hlc};
+use crate::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    time::hlc::Hlc,
+};
 
 /// GC counters of a shard, and its backlog.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -11,7 +11,23 @@
 //! any hints. The slot already has the writes by then, so the delivery only removes the hints.
 
 use super::{pending::ItemOutcome, phase::Phase, scan::buffered_writes, work::Rebuilds};
-use crate::{bug::Bug, protocol::{message::{ProtocolLevel, Body, OpId, WriteVerdict}, task::{BufferTask, RebuildTask, Task}}, local::{hints::{Hints, StoredHints}, replica::{Context, Current}}, base::ids::{Lsn, MemberNumber}, records::{slot::Slot, storage::Page, version::{Kind, Token, Write}}};
+use crate::{
+    base::ids::{Lsn, MemberNumber},
+    bug::Bug,
+    local::{
+        hints::{Hints, StoredHints},
+        replica::{Context, Current},
+    },
+    protocol::{
+        message::{Body, OpId, ProtocolLevel, WriteVerdict},
+        task::{BufferTask, RebuildTask, Task},
+    },
+    records::{
+        slot::Slot,
+        storage::Page,
+        version::{Kind, Token, Write},
+    },
+};
 use alloc::{boxed::Box, sync::Arc};
 
 impl Rebuilds {

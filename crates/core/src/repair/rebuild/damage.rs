@@ -2,7 +2,12 @@
 //! operator ends them.
 
 use super::{phase::Phase, scan::WriteScan, work::Rebuilds};
-use crate::{membership::layout_log::LayoutRecord, protocol::outbox::Forgets, local::replica::Context, records::{slot::Slot, version::SlotState}};
+use crate::{
+    local::replica::Context,
+    membership::layout_log::LayoutRecord,
+    protocol::outbox::Forgets,
+    records::{slot::Slot, version::SlotState},
+};
 use alloc::vec::Vec;
 
 impl Rebuilds {

@@ -1,7 +1,19 @@
 //! Passes ticks, pages, lookups and answers to the phase that awaits them.
 
 use super::{pending::ItemOutcome, phase::Phase, serve::PageRequest, work::Rebuilds};
-use crate::{base::ids::MemberNumber, membership::layout_log::Stage, protocol::{message::{Delivered, OpId}, task::RebuildTask}, local::replica::{Context, Current}, records::{slot::Slot, storage::{Page, SpaceUse}}};
+use crate::{
+    base::ids::MemberNumber,
+    local::replica::{Context, Current},
+    membership::layout_log::Stage,
+    protocol::{
+        message::{Delivered, OpId},
+        task::RebuildTask,
+    },
+    records::{
+        slot::Slot,
+        storage::{Page, SpaceUse},
+    },
+};
 use alloc::vec::Vec;
 use bytes::Bytes;
 

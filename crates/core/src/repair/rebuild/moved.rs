@@ -7,7 +7,18 @@
 //! The data of slots that this server no longer holds is removed a few slots per tick.
 
 use super::{phase::Phase, work::Rebuilds};
-use crate::{bug::Bug, base::{ids::{Lsn, MemberNumber}, rate_limit::RateLimit}, membership::layout_log::{LayoutRecord, Stage}, limits::LOST_SLOTS_A_TICK, protocol::outbox::Forgets, local::replica::Context, records::{slot::Slot, version::SlotState}};
+use crate::{
+    base::{
+        ids::{Lsn, MemberNumber},
+        rate_limit::RateLimit,
+    },
+    bug::Bug,
+    limits::LOST_SLOTS_A_TICK,
+    local::replica::Context,
+    membership::layout_log::{LayoutRecord, Stage},
+    protocol::outbox::Forgets,
+    records::{slot::Slot, version::SlotState},
+};
 use alloc::vec::Vec;
 
 impl Rebuilds {

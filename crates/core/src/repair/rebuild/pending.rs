@@ -1,6 +1,11 @@
 //! What incomplete slots wait for.
 
-use crate::{base::ids::MemberNumber, protocol::message::OpId, local::replica::{Context, Cursor}, records::{slot::Slot, storage::JobId}};
+use crate::{
+    base::ids::MemberNumber,
+    local::replica::{Context, Cursor},
+    protocol::message::OpId,
+    records::{slot::Slot, storage::JobId},
+};
 use alloc::collections::BTreeMap;
 
 /// Why a slot cannot leave its phase yet.

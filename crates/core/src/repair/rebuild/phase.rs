@@ -1,7 +1,11 @@
 //! The phases of a slot that is not complete.
 
 use super::{salvage::Salvage, scan::WriteScan, source::Fetching};
-use crate::{base::ids::{Lsn, MemberNumber}, local::replica::Partial, records::slot::Slot};
+use crate::{
+    base::ids::{Lsn, MemberNumber},
+    local::replica::Partial,
+    records::slot::Slot,
+};
 use alloc::{collections::BTreeMap, vec::Vec};
 
 pub(super) type IncompleteSlots = BTreeMap<Slot, SlotRebuild>;

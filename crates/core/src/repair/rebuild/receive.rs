@@ -8,7 +8,19 @@ use super::{
     throttle::is_moving_here,
     work::Rebuilds,
 };
-use crate::{bug::Bug, base::ids::MemberNumber, protocol::{message::{Exchange, ListEnd, Stamp, StampedRecord}, task::{BufferTask, RebuildTask, Task}}, local::replica::Context, records::{slot::Slot, version::{SlotState, Write}}};
+use crate::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    local::replica::Context,
+    protocol::{
+        message::{Exchange, ListEnd, Stamp, StampedRecord},
+        task::{BufferTask, RebuildTask, Task},
+    },
+    records::{
+        slot::Slot,
+        version::{SlotState, Write},
+    },
+};
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::Bytes;
 

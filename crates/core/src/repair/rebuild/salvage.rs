@@ -11,11 +11,19 @@ use super::{
     pending::{PendingRequests, WaitFor},
     stats::RebuildStats,
 };
-use crate::{base::{small_map::SmallMap, ids::MemberNumber}, bug::Bug, limits::{DELIVERED_WRITES, DELIVERY_BYTES, SALVAGE_PATIENCE_MS}, protocol::message::{Body, Delivered}, local::replica::{Context, Cursor, Progress}, records::{slot::Slot, storage::Page, version::{Record, Write}}};
-use alloc::{
-    collections::{ VecDeque, btree_map::Entry},
-    vec::Vec,
+use crate::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    bug::Bug,
+    limits::{DELIVERED_WRITES, DELIVERY_BYTES, SALVAGE_PATIENCE_MS},
+    local::replica::{Context, Cursor, Progress},
+    protocol::message::{Body, Delivered},
+    records::{
+        slot::Slot,
+        storage::Page,
+        version::{Record, Write},
+    },
 };
+use alloc::{collections::VecDeque, vec::Vec};
 
 /// What an owner has answered to the current batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -153,8 +161,8 @@ impl Salvage {
         }
         *awaited = unsettled;
         for &owner in &reachable {
-            if let Entry::Vacant(offer) = self.offers.entry(owner) {
-                offer.insert(Offer::Open);
+            if !self.offers.contains_key(&owner) {
+                self.offers.insert(owner, Offer::Open);
                 let op = cx.next_delivery_id();
                 pending.offers.insert(op, (slot, owner));
                 cx.send(owner, Some(slot), 0, Body::Deliver { op, writes: self.batch.clone() });

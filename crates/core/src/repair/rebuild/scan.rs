@@ -1,7 +1,14 @@
 //! A local scan that copies writes: from an old copy to the buffer, or from the buffer to the new copy.
 
 use super::pending::{ItemOutcome, PendingRequests, WaitFor};
-use crate::{local::{hints::KeyHints, replica::{Context, Cursor, Progress}}, base::ids::MemberNumber, records::{slot::Slot, storage::Page, version::Write}};
+use crate::{
+    base::ids::MemberNumber,
+    local::{
+        hints::KeyHints,
+        replica::{Context, Cursor, Progress},
+    },
+    records::{slot::Slot, storage::Page, version::Write},
+};
 use alloc::vec::Vec;
 use bytes::Bytes;
 

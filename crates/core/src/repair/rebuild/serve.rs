@@ -7,7 +7,24 @@ use super::{
     throttle::yields_to_clients,
     undecided::{BlockedOwners, Verdict},
 };
-use crate::{local::{audit::{HashedItem, Transfer, TransferKind}, replica::Context}, bug::Bug, base::ids::MemberNumber, limits::{EXCHANGE_BYTES, REBUILD_LEAST_BYTES, REBUILD_PAGE_BYTES, REBUILD_RECORDS, REBUILD_SERVED, REBUILD_TICK_BYTES}, protocol::message::{Body, Exchange, ListEnd, Stamp, Watermarks}, records::{slot::Slot, storage::{JobId, LoadError, Page, PageLimit}, version::Record}};
+use crate::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    limits::{
+        EXCHANGE_BYTES, REBUILD_LEAST_BYTES, REBUILD_PAGE_BYTES, REBUILD_RECORDS, REBUILD_SERVED,
+        REBUILD_TICK_BYTES,
+    },
+    local::{
+        audit::{HashedItem, Transfer, TransferKind},
+        replica::Context,
+    },
+    protocol::message::{Body, Exchange, ListEnd, Stamp, Watermarks},
+    records::{
+        slot::Slot,
+        storage::{JobId, LoadError, Page, PageLimit},
+        version::Record,
+    },
+};
 use alloc::{
     collections::{BTreeMap, VecDeque},
     vec::Vec,

@@ -10,7 +10,15 @@
 //! writes and deletes may exist nowhere else, so they are moved to the buffer. Then the slot is rebuilt like any other.
 
 use super::{phase::Phase, scan::WriteScan, work::Rebuilds};
-use crate::{protocol::{message::Watermarks, outbox::Forgets, task::BufferTask}, local::replica::Context, records::{slot::Slot, storage::Page, version::{Record, SlotState, Write}}};
+use crate::{
+    local::replica::Context,
+    protocol::{message::Watermarks, outbox::Forgets, task::BufferTask},
+    records::{
+        slot::Slot,
+        storage::Page,
+        version::{Record, SlotState, Write},
+    },
+};
 use alloc::{sync::Arc, vec::Vec};
 
 impl Rebuilds {

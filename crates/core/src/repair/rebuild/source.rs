@@ -11,8 +11,19 @@ use super::{
     pending::{ItemOutcome, PendingRequests, WaitFor},
     throttle::{FetchBudget, is_moving_here},
 };
-use crate::{base::{small_sort::SmallSort, small_map::SmallMap, ids::MemberNumber}, local::{audit::PageReceipt, replica::{Context, report_receipt}}, bug::Bug, time::hlc::Hlc, limits::{CELLS, REBUILD_AGAIN_MS}, protocol::message::{Body, Exchange, ListEnd, Stamp, Watermarks}, records::slot::Slot};
-use alloc::{ vec::Vec};
+use crate::{
+    base::{ids::MemberNumber, small_map::SmallMap, small_sort::SmallSort},
+    bug::Bug,
+    limits::{CELLS, REBUILD_AGAIN_MS},
+    local::{
+        audit::PageReceipt,
+        replica::{Context, report_receipt},
+    },
+    protocol::message::{Body, Exchange, ListEnd, Stamp, Watermarks},
+    records::slot::Slot,
+    time::hlc::Hlc,
+};
+use alloc::vec::Vec;
 use bytes::Bytes;
 
 /// Where the fetch from one source stands.

@@ -5,7 +5,16 @@
 //! restores lost replicas, so it slows down only while the server is busy.
 
 use super::pending::PendingRequests;
-use crate::{membership::layout_log::Stage, limits::{REBUILD_LATE_MS, REBUILD_LEAST_BYTES, REBUILD_MORE_BYTES, REBUILD_MOST_BYTES, REBUILD_PAGE_BYTES, REBUILD_SAVED_BYTES, REBUILD_TICK_BYTES}, base::rate_limit::RateLimit, local::replica::{Context, Load}, records::slot::Slot};
+use crate::{
+    base::rate_limit::RateLimit,
+    limits::{
+        REBUILD_LATE_MS, REBUILD_LEAST_BYTES, REBUILD_MORE_BYTES, REBUILD_MOST_BYTES, REBUILD_PAGE_BYTES,
+        REBUILD_SAVED_BYTES, REBUILD_TICK_BYTES,
+    },
+    local::replica::{Context, Load},
+    membership::layout_log::Stage,
+    records::slot::Slot,
+};
 
 /// The adaptive copy rate of a shard, in bytes per tick.
 #[derive(Debug, Default)]

@@ -6,7 +6,13 @@
 //! An owner that rebuilds does not vote. If a decision needs its vote, it gets the copy without the decision. No more owners get the copy
 //! than a majority needs, so every majority still includes this server and its proposal.
 
-use crate::{bug::Bug, base::ids::MemberNumber, limits::{EARLY_OWNERS, SETTLE_AWAITED_MS}, local::replica::Context, records::slot::Slot};
+use crate::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    limits::{EARLY_OWNERS, SETTLE_AWAITED_MS},
+    local::replica::Context,
+    records::slot::Slot,
+};
 use alloc::collections::BTreeMap;
 
 /// What happens to a request for a page.

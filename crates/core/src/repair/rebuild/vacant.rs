@@ -1,6 +1,13 @@
 //! The slots of an empty data folder that replaces a lost one.
 
-use crate::{base::ids::MemberNumber, membership::layout_log::LayoutRecord, records::{slot::Slot, version::{SlotMeta, SlotState}}};
+use crate::{
+    base::ids::MemberNumber,
+    membership::layout_log::LayoutRecord,
+    records::{
+        slot::Slot,
+        version::{SlotMeta, SlotState},
+    },
+};
 use alloc::vec::Vec;
 
 /// The initial slot metadata of a data folder that replaces a lost one. Each slot that the member holds and that has another

@@ -11,7 +11,19 @@ use super::{
     stats::RebuildStats,
     throttle::{CopyRate, FetchBudget, yields_to_clients},
 };
-use crate::{base::{small_map::SmallMap, ids::{Lsn, MemberNumber}}, bug::Bug, limits::{REBUILD_REST_MS, REBUILD_TIMEOUT_MS, REBUILD_WINDOW, REBUILD_WINDOW_BUSY, REBUILD_WINDOW_MOVING}, protocol::message::Watermarks, local::replica::Context, records::{slot::Slot, version::SlotState}};
+use crate::{
+    base::{
+        ids::{Lsn, MemberNumber},
+        small_map::SmallMap,
+    },
+    bug::Bug,
+    limits::{
+        REBUILD_REST_MS, REBUILD_TIMEOUT_MS, REBUILD_WINDOW, REBUILD_WINDOW_BUSY, REBUILD_WINDOW_MOVING,
+    },
+    local::replica::Context,
+    protocol::message::Watermarks,
+    records::{slot::Slot, version::SlotState},
+};
 use alloc::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     vec::Vec,
@@ -291,7 +303,7 @@ impl Rebuilds {
 
     /// For each other owner, how many slots that are not complete wait for it.
     pub(crate) fn wait_for(&self) -> SmallMap<MemberNumber, u64> {
-        let mut waits = BTreeMap::new();
+        let mut waits = SmallMap::new();
         for owner in self.slots.values().flat_map(|rebuild| &rebuild.awaited) {
             *waits.entry(*owner).or_default() += 1;
         }

@@ -11,7 +11,12 @@
 //! Writes are never coalesced, because each creates a version of its own. Nor are reads that need only one answer.
 
 use super::operation::Origin;
-use crate::{limits::{COALESCED_KEYS, HOT_READS, OPERATIONS}, local::replica::Context, protocol::request::{Level, Op, Outcome, Rejected, Request}, records::slot::Slot};
+use crate::{
+    limits::{COALESCED_KEYS, HOT_READS, OPERATIONS},
+    local::replica::Context,
+    protocol::request::{Level, Op, Outcome, Rejected, Request},
+    records::slot::Slot,
+};
 use alloc::vec::Vec;
 use bytes::Bytes;
 

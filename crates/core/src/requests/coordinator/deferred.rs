@@ -16,7 +16,16 @@ use super::{
     roles::needs_proposer,
     stand_in::{StandIns, coordinates_as_stand_in},
 };
-use crate::{time::hlc::Now, base::ids::MemberNumber, limits::{AWAIT_MS, STARTING_MS, STARTING_PROPOSER_MS}, local::replica::Context, protocol::{request::{Op, Rejected, Request}, task::Members}};
+use crate::{
+    base::ids::MemberNumber,
+    limits::{AWAIT_MS, STARTING_MS, STARTING_PROPOSER_MS},
+    local::replica::Context,
+    protocol::{
+        request::{Op, Rejected, Request},
+        task::Members,
+    },
+    time::hlc::Now,
+};
 use alloc::{collections::BTreeSet, vec::Vec};
 use bytes::Bytes;
 

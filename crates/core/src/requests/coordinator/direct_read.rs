@@ -8,7 +8,18 @@ use super::{
     operation::{DirectRead, Operation, OperationKind, Operations, Origin, OwnerAnswer},
     remaining_ms,
 };
-use crate::{bug::Bug, time::hlc::Hlc, base::ids::MemberNumber, limits::{FORWARD_SILENT_MS, HEDGE_MS, HEDGE_READ_MS}, protocol::{message::{ASKS_HEAD, ASKS_RECORD, Body, OpId}, request::{Ack, Detail, FastKind, FastOutcome, Outcome, ReadAnswer, Request}}, local::replica::Context, records::{slot::Slot, tree, version::Record}};
+use crate::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    limits::{FORWARD_SILENT_MS, HEDGE_MS, HEDGE_READ_MS},
+    local::replica::Context,
+    protocol::{
+        message::{ASKS_HEAD, ASKS_RECORD, Body, OpId},
+        request::{Ack, Detail, FastKind, FastOutcome, Outcome, ReadAnswer, Request},
+    },
+    records::{slot::Slot, tree, version::Record},
+    time::hlc::Hlc,
+};
 use alloc::vec::Vec;
 
 /// How a direct read starts again.

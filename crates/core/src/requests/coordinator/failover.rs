@@ -6,7 +6,21 @@ use super::{
     operation::{Operation, OperationKind, Operations, Origin},
     roles::{is_ordered, link_ends, proposer},
 };
-use crate::{bug::Bug, base::ids::MemberNumber, limits::{DEFAULT_TIMEOUT_MS, EARLY_PING_MS, LATE_ANSWER_BYTES, LOG_STALL_MS, ORDERED_BROKEN_LINK_MS, UNRESPONSIVE_MS}, protocol::{message::OpId, request::{AttemptKind, Op, Outcome, Rejected, Request, RmwAnswer}, task::Members}, local::replica::{Context, key_hash}, records::slot::Slot};
+use crate::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    limits::{
+        DEFAULT_TIMEOUT_MS, EARLY_PING_MS, LATE_ANSWER_BYTES, LOG_STALL_MS, ORDERED_BROKEN_LINK_MS,
+        UNRESPONSIVE_MS,
+    },
+    local::replica::{Context, key_hash},
+    protocol::{
+        message::OpId,
+        request::{AttemptKind, Op, Outcome, Rejected, Request, RmwAnswer},
+        task::Members,
+    },
+    records::slot::Slot,
+};
 use alloc::collections::{BTreeMap, BTreeSet};
 
 /// A forwarded request that has ended before its deadline.

@@ -12,7 +12,19 @@ use super::{
     roles::{healthy_stand_ins, is_exhausted, proposer, reaches_majority, reaches_owners},
     take,
 };
-use crate::{bug::Bug, local::{config::Rmw, replica::Context}, protocol::{message::{ProtocolLevel, ASKS_SHORT_ANSWER, Body, OpId}, request::{Level, Need, Op, Outcome, Receipt, Rejected, Request}, sizes::Sizes, task::Members}, base::ids::MemberNumber, limits::{ANSWER_MS, VALUE_BYTES}, records::slot::Slot};
+use crate::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    limits::{ANSWER_MS, VALUE_BYTES},
+    local::{config::Rmw, replica::Context},
+    protocol::{
+        message::{ASKS_SHORT_ANSWER, Body, OpId, ProtocolLevel},
+        request::{Level, Need, Op, Outcome, Receipt, Rejected, Request},
+        sizes::Sizes,
+        task::Members,
+    },
+    records::slot::Slot,
+};
 use alloc::boxed::Box;
 
 impl Coordinator {
@@ -75,7 +87,8 @@ impl Coordinator {
         if is_rmw && operation.is_late(cx.now.mono_ms) {
             return self.finish(op, Outcome::Rejected(forward.reason.unwrap_or(Rejected::Overloaded)), cx);
         }
-        let lacks_space = forward.reason == Some(Rejected::DiskFull) && request.key != crate::records::key::POLICY;
+        let lacks_space =
+            forward.reason == Some(Rejected::DiskFull) && request.key != crate::records::key::POLICY;
         let next = match is_rmw {
             true => proposer(request, slot, &forward.refused, cx)
                 .filter(|it| !(lacks_space && is_exhausted(*it, cx))),

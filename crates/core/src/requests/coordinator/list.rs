@@ -12,7 +12,25 @@ use super::{
     roles::{healthy_stand_ins, reaches_owners},
     take,
 };
-use crate::{base::{small_sort::SmallSort, ids::MemberNumber}, requests::{expiry::{asks_proposer, has_just_expired}, lister::{NAMESPACE_PAGE_KEYS, OVERDUE_DIGEST, TYPED_MARK, following}}, records::{key::{Database, Databases}, point::Point, slot::Slot}, limits::{LIST_KEYS, LIST_READS}, protocol::{message::{Body, KeyList, OpId, ProtocolLevel}, request::{KeyPage, Level, ListKind, ListRequest, Op, Outcome, Rejected, Request}, task::{KeyListRequest, Members, Requester, Step}}, local::replica::Context};
+use crate::{
+    base::{ids::MemberNumber, small_sort::SmallSort},
+    limits::{LIST_KEYS, LIST_READS},
+    local::replica::Context,
+    protocol::{
+        message::{Body, KeyList, OpId, ProtocolLevel},
+        request::{KeyPage, Level, ListKind, ListRequest, Op, Outcome, Rejected, Request},
+        task::{KeyListRequest, Members, Requester, Step},
+    },
+    records::{
+        key::{Database, Databases},
+        point::Point,
+        slot::Slot,
+    },
+    requests::{
+        expiry::{asks_proposer, has_just_expired},
+        lister::{NAMESPACE_PAGE_KEYS, OVERDUE_DIGEST, TYPED_MARK, following},
+    },
+};
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 use smallvec::SmallVec;

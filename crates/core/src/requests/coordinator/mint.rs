@@ -5,7 +5,26 @@ use super::{
     Coordinator,
     operation::{Again, Minted, Operation, OperationKind, Origin},
 };
-use crate::{bug::Bug, local::{hints::{Hints, StoredHints}, replica::{Context, Current, Replacement}}, time::hlc::{Hlc, Residue}, base::ids::MemberNumber, protocol::{message::{Body, OpId}, outbox::Forgets, request::{Basis, Rejected}, task::HintTask}, records::{slot::Slot, storage::{Refusal, SpaceUse}, version::{self, Intent, MintError, MintInput, Payload, SlotMeta, Token, Write}}};
+use crate::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    local::{
+        hints::{Hints, StoredHints},
+        replica::{Context, Current, Replacement},
+    },
+    protocol::{
+        message::{Body, OpId},
+        outbox::Forgets,
+        request::{Basis, Rejected},
+        task::HintTask,
+    },
+    records::{
+        slot::Slot,
+        storage::{Refusal, SpaceUse},
+        version::{self, Intent, MintError, MintInput, Payload, SlotMeta, Token, Write},
+    },
+    time::hlc::{Hlc, Residue},
+};
 use alloc::sync::Arc;
 use bytes::Bytes;
 

@@ -60,7 +60,19 @@ pub(crate) use paxos::{ActiveExpiry, FlushReclaimer, IntentFinder, PageSweep, is
 pub(crate) use queries::count_live;
 pub(crate) use roles::{is_ordered, proposer};
 
-use crate::{bug::Bug, base::ids::MemberNumber, limits::{BUSY_OPERATIONS, MAX_TIMEOUT_MS, RETRY_AHEAD_MS, STORED_KEY_BYTES}, protocol::{message::OpId, request::{Op, Outcome, Rejected, Request}, sizes::Sizes, task::Members}, local::replica::{Context, SlowCounts}, records::{slot::Slot, version::RetryToken}};
+use crate::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    limits::{BUSY_OPERATIONS, MAX_TIMEOUT_MS, RETRY_AHEAD_MS, STORED_KEY_BYTES},
+    local::replica::{Context, SlowCounts},
+    protocol::{
+        message::OpId,
+        request::{Op, Outcome, Rejected, Request},
+        sizes::Sizes,
+        task::Members,
+    },
+    records::{slot::Slot, version::RetryToken},
+};
 use alloc::vec::Vec;
 use coalesce::CoalescedReads;
 use deferred::{DeferredRequests, may_mint_now};

@@ -10,7 +10,16 @@ use super::{
     operation::{Again, ForwardOp, IN_FLIGHT, Operation, OperationKind, Origin, QueueId},
     place,
 };
-use crate::{bug::Bug, base::ids::MemberNumber, protocol::{message::OpId, request::{Op, Outcome, Rejected, Request}}, local::replica::Context, records::{slot::Slot, version::Payload}};
+use crate::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    local::replica::Context,
+    protocol::{
+        message::OpId,
+        request::{Op, Outcome, Rejected, Request},
+    },
+    records::{slot::Slot, version::Payload},
+};
 use alloc::{boxed::Box, vec::Vec};
 
 /// What becomes of the first write of a queue.

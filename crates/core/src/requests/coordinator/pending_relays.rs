@@ -6,7 +6,16 @@
 //! happens without waiting. Anti-entropy repairs what is still missing.
 
 use super::{operation::WriteOp, stand_in::hint};
-use crate::{base::ids::MemberNumber, limits::{RELAY_BYTES, RELAY_MS, RELAY_WRITES}, protocol::{message::{Body, OpId}, task::Members}, local::replica::Context, records::{slot::Slot, version::Write}};
+use crate::{
+    base::ids::MemberNumber,
+    limits::{RELAY_BYTES, RELAY_MS, RELAY_WRITES},
+    local::replica::Context,
+    protocol::{
+        message::{Body, OpId},
+        task::Members,
+    },
+    records::{slot::Slot, version::Write},
+};
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 use smallvec::SmallVec;
 

@@ -6,7 +6,17 @@ use super::{
     operation::{CountOp, ExplainOp, IN_FLIGHT, Operation, OperationKind, Origin},
     take,
 };
-use crate::{records::{counts::DatabaseCounts, slot::Slot, storage::Probe, version::Record}, base::ids::MemberNumber, limits::{CELLS, DEFAULT_TIMEOUT_MS, LISTS}, protocol::{message::{Body, KeyList, OpId}, request::{Explanation, Holding, KeyPage, Level, ListRequest, Outcome, Rejected, Request, Ticket}, task::{Members, Task}}, local::replica::Context};
+use crate::{
+    base::ids::MemberNumber,
+    limits::{CELLS, DEFAULT_TIMEOUT_MS, LISTS},
+    local::replica::Context,
+    protocol::{
+        message::{Body, KeyList, OpId},
+        request::{Explanation, Holding, KeyPage, Level, ListRequest, Outcome, Rejected, Request, Ticket},
+        task::{Members, Task},
+    },
+    records::{counts::DatabaseCounts, slot::Slot, storage::Probe, version::Record},
+};
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
 

@@ -10,7 +10,9 @@ use super::{
     key_map::KeyMap,
     operation::{OperationKind, Operations, Origin, QueueId},
 };
-use crate::{base::ids::MemberNumber, limits::LARGE_MESSAGE_BYTES, protocol::message::OpId, records::slot::Slot};
+use crate::{
+    base::ids::MemberNumber, limits::LARGE_MESSAGE_BYTES, protocol::message::OpId, records::slot::Slot,
+};
 use alloc::{
     collections::{BTreeMap, VecDeque},
     vec::Vec,

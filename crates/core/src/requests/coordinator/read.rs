@@ -11,7 +11,18 @@ use super::{
     roles::{healthy_stand_ins, reaches_owners},
     take,
 };
-use crate::{bug::Bug, base::ids::{Lsn, MemberNumber}, limits::READS_AGAIN, protocol::{message::{Body, OpId, ReadVerdict, RepairVerdict, StampedRecord, Watermarks}, request::{Ack, Level, Need, Outcome, ReadAnswer, Rejected, Request}, task::{HintTask, Members, Task, Waiter}}, local::replica::{Context, Current, KnownFlushes, NotedIntents, RecordUse}, records::{slot::Slot, storage::SpaceUse, version::Record}};
+use crate::{
+    base::ids::{Lsn, MemberNumber},
+    bug::Bug,
+    limits::READS_AGAIN,
+    local::replica::{Context, Current, KnownFlushes, NotedIntents, RecordUse},
+    protocol::{
+        message::{Body, OpId, ReadVerdict, RepairVerdict, StampedRecord, Watermarks},
+        request::{Ack, Level, Need, Outcome, ReadAnswer, Rejected, Request},
+        task::{HintTask, Members, Task, Waiter},
+    },
+    records::{slot::Slot, storage::SpaceUse, version::Record},
+};
 use alloc::boxed::Box;
 use bytes::Bytes;
 use core::iter;

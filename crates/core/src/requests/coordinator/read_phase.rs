@@ -10,7 +10,14 @@
 //! Writes of one key are created in the order in which they were requested.
 
 use super::operation::{Operation, OperationKind, Operations};
-use crate::{bug::Bug, protocol::{message::OpId, request::{Basis, Need}}, local::replica::Context};
+use crate::{
+    bug::Bug,
+    local::replica::Context,
+    protocol::{
+        message::OpId,
+        request::{Basis, Need},
+    },
+};
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 

@@ -5,7 +5,15 @@ use super::{
     operation::{OperationKind, Operations, ReadOp, ReplicaRead},
     remaining_ms,
 };
-use crate::{base::ids::MemberNumber, protocol::{message::{Body, OpId, RoundStep, StampedRecord, Watermarks}, task::{Members, Task}}, local::replica::Context, records::{slot::Slot, version::Record}};
+use crate::{
+    base::ids::MemberNumber,
+    local::replica::Context,
+    protocol::{
+        message::{Body, OpId, RoundStep, StampedRecord, Watermarks},
+        task::{Members, Task},
+    },
+    records::{slot::Slot, version::Record},
+};
 use alloc::{vec, vec::Vec};
 use bytes::Bytes;
 

@@ -1,7 +1,11 @@
 //! Makes the result of a read from the answers of its replicas.
 
 use super::operation::{IN_FLIGHT, Operation, OperationKind, ReadOp, ReplicaRead};
-use crate::{time::hlc::Hlc, protocol::request::{Ack, Outcome, ReadAnswer}, records::{tree, version::Record}};
+use crate::{
+    protocol::request::{Ack, Outcome, ReadAnswer},
+    records::{tree, version::Record},
+    time::hlc::Hlc,
+};
 use bytes::Bytes;
 
 /// Treats a record as missing if any owner may have collected it, even if others still have it. A repair would bring

@@ -3,7 +3,16 @@
 //! Links between data centres are slow and expensive. All owners answer the coordinator directly. If a relay fails, refuses or takes too
 //! long, its targets get the write directly. Receiving a write twice does no harm.
 
-use crate::{base::ids::MemberNumber, limits::REPLICAS, protocol::{message::{Body, OpId}, task::Members}, local::replica::Context, records::{slot::Slot, version::Write}};
+use crate::{
+    base::ids::MemberNumber,
+    limits::REPLICAS,
+    local::replica::Context,
+    protocol::{
+        message::{Body, OpId},
+        task::Members,
+    },
+    records::{slot::Slot, version::Write},
+};
 use alloc::sync::Arc;
 use smallvec::SmallVec;
 

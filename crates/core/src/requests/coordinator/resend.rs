@@ -21,7 +21,16 @@ use super::{
     operation::{IN_FLIGHT, OperationKind},
     read_repair::answers_of_others,
 };
-use crate::{bug::Bug, base::ids::MemberNumber, limits::{FORWARD_SILENT_MS, HEDGE_MS}, protocol::{message::{Body, OpId}, request::{Op, Outcome, Rejected}}, local::replica::Context};
+use crate::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    limits::{FORWARD_SILENT_MS, HEDGE_MS},
+    local::replica::Context,
+    protocol::{
+        message::{Body, OpId},
+        request::{Op, Outcome, Rejected},
+    },
+};
 
 impl Coordinator {
     /// A new layout has taken effect: restarts the operations in flight under it.

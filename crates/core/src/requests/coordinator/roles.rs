@@ -4,7 +4,23 @@
 //! first choice is the slot's master in the routing map: cluster clients send their requests there.
 
 use super::proposer_rank::{Drawback, ProposerRank, best};
-use crate::{bug::Bug, local::{config::Rmw, replica::{Context, batch::Reservations}}, base::ids::MemberNumber, limits::{BROKEN_LINK_MS, ORDERED_BROKEN_LINK_MS}, protocol::{request::{Basis, Level, Need, Op, Rejected, Request}, task::Members}, records::{slot::Slot, storage::{Refusal, SpaceUse}}};
+use crate::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    limits::{BROKEN_LINK_MS, ORDERED_BROKEN_LINK_MS},
+    local::{
+        config::Rmw,
+        replica::{Context, batch::Reservations},
+    },
+    protocol::{
+        request::{Basis, Level, Need, Op, Rejected, Request},
+        task::Members,
+    },
+    records::{
+        slot::Slot,
+        storage::{Refusal, SpaceUse},
+    },
+};
 
 /// Whether all writes of a key go through the queue of its slot: the key is in a namespace (rule R62).
 #[inline]

@@ -8,7 +8,22 @@ use super::{
     Coordinator,
     operation::{OperationKind, Origin, WriteOp},
 };
-use crate::{bug::Bug, base::ids::{Actor, Dot, MemberNumber}, limits::CONTESTED_MS, protocol::{message::OpId, outbox::Event, request::{Basis, Level, Need, Outcome}, task::Members}, local::replica::{Context, Fate}, records::{slot::Slot, version::{Kind, Mark, Payload, Record, Token, Version, Write}}};
+use crate::{
+    base::ids::{Actor, Dot, MemberNumber},
+    bug::Bug,
+    limits::CONTESTED_MS,
+    local::replica::{Context, Fate},
+    protocol::{
+        message::OpId,
+        outbox::Event,
+        request::{Basis, Level, Need, Outcome},
+        task::Members,
+    },
+    records::{
+        slot::Slot,
+        version::{Kind, Mark, Payload, Record, Token, Version, Write},
+    },
+};
 use alloc::vec::Vec;
 
 /// The status of the first round, according to the owners' answers.

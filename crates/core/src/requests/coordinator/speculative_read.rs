@@ -11,7 +11,16 @@ use super::{
     remaining_ms,
     repair_sampling::RepairSampler,
 };
-use crate::{base::{small_sort::SmallSort, ids::MemberNumber}, limits::{ASK_ALL_MS, ASK_LAST_MS, HEDGE_READ_MS, HEDGE_READ_SILENT_MS}, protocol::{message::{Body, OpId}, request::Need, task::Members}, local::replica::Context};
+use crate::{
+    base::{ids::MemberNumber, small_sort::SmallSort},
+    limits::{ASK_ALL_MS, ASK_LAST_MS, HEDGE_READ_MS, HEDGE_READ_SILENT_MS},
+    local::replica::Context,
+    protocol::{
+        message::{Body, OpId},
+        request::Need,
+        task::Members,
+    },
+};
 use alloc::vec::Vec;
 
 /// The reads that have owners in reserve.

@@ -11,7 +11,18 @@ use super::{
     remaining_ms,
     roles::healthy_stand_ins,
 };
-use crate::{bug::Bug, base::ids::MemberNumber, limits::REFUSAL_MS, protocol::{message::{Body, OpId}, request::{Level, Rejected}, task::Members}, local::replica::Context, records::{slot::Slot, storage::SpaceUse, version::Write}};
+use crate::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    limits::REFUSAL_MS,
+    local::replica::Context,
+    protocol::{
+        message::{Body, OpId},
+        request::{Level, Rejected},
+        task::Members,
+    },
+    records::{slot::Slot, storage::SpaceUse, version::Write},
+};
 use alloc::{collections::BTreeMap, sync::Arc};
 use smallvec::{SmallVec, smallvec};
 

@@ -9,7 +9,22 @@ use super::{
     remaining_ms,
     second_round::{MissingAnswers, awaits_marks},
 };
-use crate::{bug::Bug, base::ids::{Lsn, MemberNumber}, protocol::{message::{Body, OpId, WriteVerdict}, outbox::Event, request::{Ack, Basis, Level, Need, Op, Outcome, Rejected, Reply, Request, WriteAnswer}, task::{Members, Task, Waiter}}, local::replica::Context, records::{slot::Slot, storage::SpaceUse, version::{Payload, Token}}};
+use crate::{
+    base::ids::{Lsn, MemberNumber},
+    bug::Bug,
+    local::replica::Context,
+    protocol::{
+        message::{Body, OpId, WriteVerdict},
+        outbox::Event,
+        request::{Ack, Basis, Level, Need, Op, Outcome, Rejected, Reply, Request, WriteAnswer},
+        task::{Members, Task, Waiter},
+    },
+    records::{
+        slot::Slot,
+        storage::SpaceUse,
+        version::{Payload, Token},
+    },
+};
 use alloc::boxed::Box;
 use bytes::Bytes;
 use core::mem::take;

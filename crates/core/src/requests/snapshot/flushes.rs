@@ -3,7 +3,12 @@
 //! A reader of release 0.4 knows no flush markers. It would copy the flushed keys that such an owner lists.
 
 use super::query::LIST_LENGTH;
-use crate::{protocol::message::ProtocolLevel, local::replica::{Context, FlushMarkers, KnownFlushes, has_lasting_internal_keys}, records::slot::Slot, base::varint::{Reader, put_u64}};
+use crate::{
+    base::varint::{Reader, put_u64},
+    local::replica::{Context, FlushMarkers, KnownFlushes, has_lasting_internal_keys},
+    protocol::message::ProtocolLevel,
+    records::slot::Slot,
+};
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,

@@ -1,7 +1,25 @@
 //! Answers questions from a pin. This waits for the disk, so it runs as a job of the storage.
 
 use super::query::{Position, SnapshotQuestion, VERSION};
-use crate::{Knob, changes::{change::Entry, flush::FlushMarker, pages::{SnapshotRoot, generation_of}}, records::{key::{self, Database, Namespace, POLICY, RenameKey, StoredKey}, slot::Slot, storage::{LoadError, PinnedCell, PinnedRecords}, version::{Payload, Record, Value, Write}}, knob, limits::SNAPSHOT_PAGE_BYTES, protocol::message::Batch, local::replica::batch::Unsettled, base::varint::{put_bytes, put_u64}};
+use crate::{
+    Knob,
+    base::varint::{put_bytes, put_u64},
+    changes::{
+        change::Entry,
+        flush::FlushMarker,
+        pages::{SnapshotRoot, generation_of},
+    },
+    knob,
+    limits::SNAPSHOT_PAGE_BYTES,
+    local::replica::batch::Unsettled,
+    protocol::message::Batch,
+    records::{
+        key::{self, Database, Namespace, POLICY, RenameKey, StoredKey},
+        slot::Slot,
+        storage::{LoadError, PinnedCell, PinnedRecords},
+        version::{Payload, Record, Value, Write},
+    },
+};
 use alloc::{boxed::Box, sync::Arc, vec, vec::Vec};
 use bytes::Bytes;
 

@@ -5,7 +5,18 @@ use super::{
     lookup::PinnedState,
     query::{CHAINED, SnapshotQuery, SnapshotQuestion, VERSION},
 };
-use crate::{Knob, bug::Bug, base::ids::MemberNumber, knob, limits::SNAPSHOT_IDLE_MS, local::replica::Context, records::{slot::Slot, storage::{JobId, Page}}};
+use crate::{
+    Knob,
+    base::ids::MemberNumber,
+    bug::Bug,
+    knob,
+    limits::SNAPSHOT_IDLE_MS,
+    local::replica::Context,
+    records::{
+        slot::Slot,
+        storage::{JobId, Page},
+    },
+};
 use alloc::{
     boxed::Box,
     collections::{BTreeMap, BTreeSet},

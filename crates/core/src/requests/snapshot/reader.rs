@@ -4,7 +4,20 @@
 //! middle of a slot.
 
 use super::query::{LIST_LENGTH, Position, SnapshotQuestion, SnapshotSources, open};
-use crate::{base::{small_map::SmallMap, ids::{Dot, MemberNumber}, varint::{Malformed, Reader}}, changes::flush::FlushMarker, records::{key::{self, RenameKey}, slot::Slot, version::{Record, Write}}, limits::{CELLS, SNAPSHOT_PAGE_BYTES}};
+use crate::{
+    base::{
+        ids::{Dot, MemberNumber},
+        small_map::SmallMap,
+        varint::{Malformed, Reader},
+    },
+    changes::flush::FlushMarker,
+    limits::{CELLS, SNAPSHOT_PAGE_BYTES},
+    records::{
+        key::{self, RenameKey},
+        slot::Slot,
+        version::{Record, Write},
+    },
+};
 use alloc::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     vec,
@@ -368,7 +381,7 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
         wanted: impl Iterator<Item = usize>,
         choose: fn(&[MemberNumber]) -> &[MemberNumber],
     ) -> Result<SmallMap<MemberNumber, Vec<usize>>, Interruption> {
-        let mut assigned: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let mut assigned: SmallMap<_, Vec<_>> = SmallMap::new();
         for at in wanted {
             for owner in choose(self.majority(Slot::of(&keys[at]))?) {
                 assigned.entry(*owner).or_default().push(at);

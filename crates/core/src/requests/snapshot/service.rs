@@ -6,7 +6,23 @@ use super::{
     pins::{Asker, PinJob, Pins},
     query::{CHAINED, LIST_LENGTH, SnapshotQuery, SnapshotQuestion, SnapshotSources},
 };
-use crate::{base::{small_sort::SmallSort, small_map::SmallMap, ids::{Epoch, MemberNumber}, varint::{Reader, put_u64}}, Knob, protocol::{message::{ClusterProtocol, ProtocolLevel, Body}, request::{Outcome, Receipt, Rejected, RmwAnswer, Ticket}, task::Members}, knob, local::replica::Context, records::{slot::Slot, storage::Page}};
+use crate::{
+    Knob,
+    base::{
+        ids::{Epoch, MemberNumber},
+        small_map::SmallMap,
+        small_sort::SmallSort,
+        varint::{Reader, put_u64},
+    },
+    knob,
+    local::replica::Context,
+    protocol::{
+        message::{Body, ClusterProtocol, ProtocolLevel},
+        request::{Outcome, Receipt, Rejected, RmwAnswer, Ticket},
+        task::Members,
+    },
+    records::{slot::Slot, storage::Page},
+};
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec,
@@ -77,7 +93,7 @@ impl SnapshotService {
             ref question => {
                 let usual_ms = if *question == SnapshotQuestion::Release { RESUME_MS } else { READ_MS };
                 let until_ms = cx.now.mono_ms + question.wait_ms().unwrap_or(usual_ms);
-                let (epoch, answers) = (cx.layout.epoch(), BTreeMap::new());
+                let (epoch, answers) = (cx.layout.epoch(), SmallMap::new());
                 return self.start(SnapshotRound { ticket, query, epoch, until_ms, awaited, answers }, cx);
             }
         };

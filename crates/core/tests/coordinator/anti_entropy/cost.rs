@@ -7,7 +7,13 @@
 
 use super::{ROUND_MS, are_the_same, away, back, cluster};
 use crate::cluster::Cluster;
-use clockwise_core::{repair::anti_entropy::AntiEntropyStats, bug::Bug, limits::EXCHANGE_QUIET, protocol::request::Basis, records::{slot::Slot, storage::Storage}};
+use clockwise_core::{
+    bug::Bug,
+    limits::EXCHANGE_QUIET,
+    protocol::request::Basis,
+    records::{slot::Slot, storage::Storage},
+    repair::anti_entropy::AntiEntropyStats,
+};
 
 fn keys() -> u64 {
     std::env::var("CLOCKWISE_COST_KEYS").ok().and_then(|keys| keys.parse().ok()).unwrap_or(20_000)

@@ -1,7 +1,17 @@
 //! Batches that are attached to their prepare (rule R57).
 
 use super::scene::{A, ALL, B, BatchScene, C, Step};
-use clockwise_core::{bug::Bug, time::hlc::Hlc, base::ids::MemberNumber, protocol::{message::{Body, RoundStep, Watermarks}, request::Outcome}, shard::Capacity, records::slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    protocol::{
+        message::{Body, RoundStep, Watermarks},
+        request::Outcome,
+    },
+    records::slot::Slot,
+    shard::Capacity,
+    time::hlc::Hlc,
+};
 
 fn scene(bug: Bug) -> BatchScene {
     BatchScene::with(Capacity::default(), bug)

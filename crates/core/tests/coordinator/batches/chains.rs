@@ -2,7 +2,17 @@
 
 use super::scene::{A, ALL, B, BatchScene, C, Step};
 
-use clockwise_core::{bug::Bug, time::hlc::Hlc, protocol::message::Body, shard::Capacity, records::{slot::Slot, storage::{Mutation, Storage}, version::SlotMeta}};
+use clockwise_core::{
+    bug::Bug,
+    protocol::message::Body,
+    records::{
+        slot::Slot,
+        storage::{Mutation, Storage},
+        version::SlotMeta,
+    },
+    shard::Capacity,
+    time::hlc::Hlc,
+};
 
 /// `voters` decide a batch for x and y, which the first of them proposes. Only the second gets its successor for y and z.
 pub fn with_pair(voters: &[u32]) -> BatchScene {

@@ -1,7 +1,15 @@
 //! Listings beside the expiry of keys in a namespace (rule R76).
 
 use super::scene::{A, ALL, B, BatchScene};
-use clockwise_core::{bug::Bug, records::{key::{self, Database, Namespace}, point::Point, slot::Slot}, protocol::request::{Basis, Level, ListRequest, Op, Outcome, Ticket}};
+use clockwise_core::{
+    bug::Bug,
+    protocol::request::{Basis, Level, ListRequest, Op, Outcome, Ticket},
+    records::{
+        key::{self, Database, Namespace},
+        point::Point,
+        slot::Slot,
+    },
+};
 
 /// More than are decided at a time.
 const KEYS: usize = 150;

@@ -2,7 +2,13 @@
 
 use super::scene::{A, ALL, B, BatchScene, C, Step};
 use crate::cluster::Cluster;
-use clockwise_core::{bug::Bug, changes::pages::PageId, protocol::request::{Basis, Op}, records::slot::Slot, time::timekeeper::{Judgement, Standing}};
+use clockwise_core::{
+    bug::Bug,
+    changes::pages::PageId,
+    protocol::request::{Basis, Op},
+    records::slot::Slot,
+    time::timekeeper::{Judgement, Standing},
+};
 
 /// The batch has read x before the `DEL`. If GC removed the delete, the batch would bring the value back.
 #[test]

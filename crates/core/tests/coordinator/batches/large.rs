@@ -2,7 +2,12 @@
 
 use super::scene::{A, ALL, B, BatchScene, C, Step};
 use crate::paxos::change;
-use clockwise_core::{bug::Bug, protocol::request::{Basis, Detail, Level, Outcome, Rejected, Request, Ticket}, shard::Capacity, records::{slot::Slot, storage::Storage}};
+use clockwise_core::{
+    bug::Bug,
+    protocol::request::{Basis, Detail, Level, Outcome, Rejected, Request, Ticket},
+    records::{slot::Slot, storage::Storage},
+    shard::Capacity,
+};
 
 fn scene() -> BatchScene {
     BatchScene::with(Capacity { small_batch_keys: 1, ..Capacity::default() }, Bug::None)

@@ -2,7 +2,14 @@
 
 use super::scene::{A, ALL, B, BatchScene, C};
 use crate::cluster::Sent;
-use clockwise_core::{bug::Bug, protocol::{message::{Body, Vote}, request::{Basis, Detail, Level, Op, Outcome, Request, Ticket}}, records::version::{Payload, Token}};
+use clockwise_core::{
+    bug::Bug,
+    protocol::{
+        message::{Body, Vote},
+        request::{Basis, Detail, Level, Op, Outcome, Request, Ticket},
+    },
+    records::version::{Payload, Token},
+};
 use std::collections::BTreeMap;
 
 const VALUE_BYTES: usize = 4 << 20;

@@ -7,7 +7,22 @@ use crate::{
     paxos::{change, owners},
 };
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, records::{counts::{DatabaseCounts, HiddenCounts}, key::RenameKey, slot::Slot, storage::{Mutation, Storage}}, protocol::{message::{ClusterProtocol, ProtocolLevel}, request::{Basis, Level, Op, Outcome}}, limits::{INTENTS_PER_TICK, NOTED_INTENTS}, changes::pages::PageId, shard::{Capacity, LinkState}};
+use clockwise_core::{
+    bug::Bug,
+    changes::pages::PageId,
+    limits::{INTENTS_PER_TICK, NOTED_INTENTS},
+    protocol::{
+        message::{ClusterProtocol, ProtocolLevel},
+        request::{Basis, Level, Op, Outcome},
+    },
+    records::{
+        counts::{DatabaseCounts, HiddenCounts},
+        key::RenameKey,
+        slot::Slot,
+        storage::{Mutation, Storage},
+    },
+    shard::{Capacity, LinkState},
+};
 use std::{collections::BTreeSet, mem::take, ops::Range};
 
 fn allow_batches(cluster: &mut Cluster) {

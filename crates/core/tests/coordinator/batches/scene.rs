@@ -6,7 +6,17 @@ use crate::{
     paxos::change,
 };
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, base::ids::MemberNumber, placement::layout::{MapRow, RoutingMap}, protocol::{message::{BatchRequest, Body, Purpose}, request::{Basis, Detail, Level, Op, Outcome, Request, Ticket}}, shard::{Capacity, LinkState}, records::slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    placement::layout::{MapRow, RoutingMap},
+    protocol::{
+        message::{BatchRequest, Body, Purpose},
+        request::{Basis, Detail, Level, Op, Outcome, Request, Ticket},
+    },
+    records::slot::Slot,
+    shard::{Capacity, LinkState},
+};
 use std::sync::Arc;
 
 pub const A: u32 = 1;

@@ -1,7 +1,15 @@
 //! When an owner may drop a batch, and when it may propose one again (rules R52 and R53).
 
 use super::scene::{A, ALL, B, BatchScene, C, D, E, Step};
-use clockwise_core::{bug::Bug, protocol::{message::ProtocolLevel, request::{Basis, Level, Op}}, shard::Capacity, records::slot::Slot};
+use clockwise_core::{
+    bug::Bug,
+    protocol::{
+        message::ProtocolLevel,
+        request::{Basis, Level, Op},
+    },
+    records::slot::Slot,
+    shard::Capacity,
+};
 
 /// B and C decide a batch. A `GET` begins, and A answers it from its old record. Then A and B enter the batch and drop it, and `meanwhile`
 /// happens. Only then does the `GET` reach C, which has never had the commit.

@@ -2,7 +2,16 @@
 
 use super::scene::{A, ALL, B, BatchScene, C};
 use crate::{cluster::Cluster, paxos::change};
-use clockwise_core::{bug::Bug, local::eviction::{Eviction, Quota, UseOrder}, records::{key::{self, Database, Namespace}, storage::{Mutation, Storage}, version::Record}, protocol::request::{Basis, Op}};
+use clockwise_core::{
+    bug::Bug,
+    local::eviction::{Eviction, Quota, UseOrder},
+    protocol::request::{Basis, Op},
+    records::{
+        key::{self, Database, Namespace},
+        storage::{Mutation, Storage},
+        version::Record,
+    },
+};
 
 fn namespace() -> Namespace {
     Namespace::new(1, 7).expect("a slot")

@@ -1,7 +1,10 @@
 //! Owners that answer late delay a batch, but leave no doubt about it.
 
 use super::scene::{A, ALL, B, BatchScene, C, Step};
-use clockwise_core::{bug::Bug, protocol::request::{Level, Op, Outcome, Rejected, Ticket}};
+use clockwise_core::{
+    bug::Bug,
+    protocol::request::{Level, Op, Outcome, Rejected, Ticket},
+};
 
 /// Lets the answers of all owners arrive only every `gap_ms`, until a request ends.
 fn answer_slowly(scene: &mut BatchScene, ticket: Ticket, gap_ms: u64) -> Outcome {

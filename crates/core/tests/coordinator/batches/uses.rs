@@ -3,7 +3,18 @@
 use super::scene::{A, ALL, B, BatchScene, C};
 use crate::cluster::{Cluster, level};
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, local::eviction::{Eviction, Quota, UseOrder, UseScope, UseTracking}, protocol::{message::{ProtocolLevel, Body}, request::{Basis, Level, Op}}, records::{key::{self, Database, Namespace}, slot::Slot}};
+use clockwise_core::{
+    bug::Bug,
+    local::eviction::{Eviction, Quota, UseOrder, UseScope, UseTracking},
+    protocol::{
+        message::{Body, ProtocolLevel},
+        request::{Basis, Level, Op},
+    },
+    records::{
+        key::{self, Database, Namespace},
+        slot::Slot,
+    },
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 const ORDERS: [UseOrder; 2] = [UseOrder::Recency, UseOrder::Frequency];

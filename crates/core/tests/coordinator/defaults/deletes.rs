@@ -1,7 +1,15 @@
 //! `DEL` of locks and of one-time tokens.
 
 use super::*;
-use clockwise_core::{time::hlc::Hlc, protocol::outbox::Event, records::{slot::Slot, storage::{Refusal, Storage}, version::SlotMeta}};
+use clockwise_core::{
+    protocol::outbox::Event,
+    records::{
+        slot::Slot,
+        storage::{Refusal, Storage},
+        version::SlotMeta,
+    },
+    time::hlc::Hlc,
+};
 
 #[test]
 fn of_those_who_delete_a_value_at_once_one_finds_it() {

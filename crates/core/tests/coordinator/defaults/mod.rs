@@ -12,7 +12,14 @@ use super::{
     paxos::{change, owners, rmw_reply, settle_without},
 };
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, protocol::{message::Body, request::{Basis, Level, Op, Outcome, Ticket}}, shard::LinkState};
+use clockwise_core::{
+    bug::Bug,
+    protocol::{
+        message::Body,
+        request::{Basis, Level, Op, Outcome, Ticket},
+    },
+    shard::LinkState,
+};
 
 const DELETE: Op = Op::Delete { basis: Basis::Plain };
 

@@ -2,7 +2,12 @@
 
 use super::*;
 use crate::cluster::layout;
-use clockwise_core::{base::ids::MemberNumber, placement::layout::RoutingMap, shard::Capacity, records::{slot::Slot, storage::Refusal}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    placement::layout::RoutingMap,
+    records::{slot::Slot, storage::Refusal},
+    shard::Capacity,
+};
 use std::sync::Arc;
 
 #[test]

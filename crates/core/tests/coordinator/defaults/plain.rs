@@ -121,7 +121,8 @@ fn the_second_round_of_a_write_does_not_overtake_the_next_write() {
 fn a_backlog_does_not_refuse_a_second_round() {
     let (mut cluster, [first, _, third]) = with_a_later_value();
     let ticket = begin(&mut cluster, third, set("5"));
-    cluster.servers[third as usize - 1].store.refusal = Some(clockwise_core::records::storage::Refusal::Backlog);
+    cluster.servers[third as usize - 1].store.refusal =
+        Some(clockwise_core::records::storage::Refusal::Backlog);
     assert_eq!(end(&mut cluster, ticket), "new");
     assert_eq!(cluster.value(first, "k", Level::DEFAULT).as_deref(), Some("5"));
 }

@@ -2,7 +2,18 @@
 
 use super::{Cluster, begin, change, link, run, set, start};
 use crate::{lists::scan, values};
-use clockwise_core::{bug::Bug, membership::gossip::Verdict, base::ids::MemberNumber, limits::{DEFAULT_TIMEOUT_MS, HEDGE_MS}, protocol::{message::Body, request::{Level, ListRequest, Op, Outcome, Ticket}}, records::{point::Point, slot::Slot}, shard::LinkState};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    limits::{DEFAULT_TIMEOUT_MS, HEDGE_MS},
+    membership::gossip::Verdict,
+    protocol::{
+        message::Body,
+        request::{Level, ListRequest, Op, Outcome, Ticket},
+    },
+    records::{point::Point, slot::Slot},
+    shard::LinkState,
+};
 
 const BUGS: [Bug; 2] = [Bug::None, Bug::StandInsCountBesideOwners];
 

@@ -2,7 +2,15 @@
 
 use super::{COLLECTED_MS, MAJORITY, away, back, delete, held, set};
 use crate::{cluster::Cluster, lists::scan};
-use clockwise_core::{bug::Bug, protocol::{message::{ProtocolLevel, Body, Exchange}, request::{Basis, Op, Outcome}}, limits::{GC_CANDIDATE_MS, ROUND_TIMEOUT_MS, SCRUB_WAITING}, records::{slot::Slot, storage::Storage}};
+use clockwise_core::{
+    bug::Bug,
+    limits::{GC_CANDIDATE_MS, ROUND_TIMEOUT_MS, SCRUB_WAITING},
+    protocol::{
+        message::{Body, Exchange, ProtocolLevel},
+        request::{Basis, Op, Outcome},
+    },
+    records::{slot::Slot, storage::Storage},
+};
 use std::collections::BTreeSet;
 
 const KEYS: usize = 1_200;

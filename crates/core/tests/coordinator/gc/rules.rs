@@ -6,7 +6,21 @@ use crate::{
     values,
 };
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, time::hlc::Hlc, base::ids::{Actor, Dot, MemberNumber}, protocol::{message::{RoundStep, Body, Message, OpId, WriteVerdict}, request::{Basis, Level, Need, Op, Outcome}}, records::{slot::Slot, storage::Storage, tree, version::{DotSet, Kind, Payload, Record, SlotMeta, Write}}};
+use clockwise_core::{
+    base::ids::{Actor, Dot, MemberNumber},
+    bug::Bug,
+    protocol::{
+        message::{Body, Message, OpId, RoundStep, WriteVerdict},
+        request::{Basis, Level, Need, Op, Outcome},
+    },
+    records::{
+        slot::Slot,
+        storage::Storage,
+        tree,
+        version::{DotSet, Kind, Payload, Record, SlotMeta, Write},
+    },
+    time::hlc::Hlc,
+};
 
 const ONE: Level = Level { need: Need::One, strict: false };
 

@@ -2,7 +2,14 @@
 
 use super::scenes::{Scene, slot};
 use crate::cluster::{Cluster, Sent, Server, layout};
-use clockwise_core::{limits::ROUND_TIMEOUT_MS, protocol::message::Body, records::{storage::{LoadError, Loaded, Mutation, Refusal, Storage}, version::SlotMeta}};
+use clockwise_core::{
+    limits::ROUND_TIMEOUT_MS,
+    protocol::message::Body,
+    records::{
+        storage::{LoadError, Loaded, Mutation, Refusal, Storage},
+        version::SlotMeta,
+    },
+};
 use std::sync::Arc;
 
 /// Longer than the timeouts of all transfers.

@@ -9,7 +9,19 @@ use crate::{
     paxos::{change, owners},
     values,
 };
-use clockwise_core::{bug::Bug, protocol::{message::{Body, Exchange}, request::{Basis, Level, Op, Outcome, Ticket}}, shard::{Capacity, Durability, LinkState}, records::{slot::Slot, storage::Storage, version::{Record, SlotMeta, SlotState}}};
+use clockwise_core::{
+    bug::Bug,
+    protocol::{
+        message::{Body, Exchange},
+        request::{Basis, Level, Op, Outcome, Ticket},
+    },
+    records::{
+        slot::Slot,
+        storage::Storage,
+        version::{Record, SlotMeta, SlotState},
+    },
+    shard::{Capacity, Durability, LinkState},
+};
 use std::collections::BTreeMap;
 
 const OLD: &str = "1";

@@ -2,7 +2,12 @@
 
 use super::{decode, golden_spec, members, spread};
 use crate::cluster::{self, member};
-use clockwise_core::{base::ids::{Epoch, MemberNumber}, placement::layout::{Layout, LayoutError, LayoutSpec, Member}, membership::layout_log::LayoutRecord, records::slot::Slot};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    membership::layout_log::LayoutRecord,
+    placement::layout::{Layout, LayoutError, LayoutSpec, Member},
+    records::slot::Slot,
+};
 use proptest::{prelude::*, test_runner::RngSeed};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -4,7 +4,15 @@ mod by_dc;
 
 use crate::cluster::{layout, member, spec};
 use bytes::Bytes;
-use clockwise_core::{base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::{Addresses, Layout, LayoutError, LayoutSpec, Member}, limits::{MEMBERS, NAME_BYTES, REPLICAS, TOTAL_WEIGHT}, records::{slot::Slot, version::{DigestKey, TokenKey}}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber, NodeId},
+    limits::{MEMBERS, NAME_BYTES, REPLICAS, TOTAL_WEIGHT},
+    placement::layout::{Addresses, Layout, LayoutError, LayoutSpec, Member},
+    records::{
+        slot::Slot,
+        version::{DigestKey, TokenKey},
+    },
+};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,10 @@
 //! The state of a run: replicas of one key, and everything that ever left one of them.
 
-use clockwise_core::{time::hlc::Hlc, base::ids::{Actor, Dot, MemberNumber}, records::version::{DotRange, DotSet, Mark, Record, SlotMeta, Token, Write}};
+use clockwise_core::{
+    base::ids::{Actor, Dot, MemberNumber},
+    records::version::{DotRange, DotSet, Mark, Record, SlotMeta, Token, Write},
+    time::hlc::Hlc,
+};
 use std::collections::{BTreeSet, HashMap};
 
 /// A set of writes, by index. The ghost of a record is the set of all writes that it stands for.

@@ -1,7 +1,14 @@
 //! What a record must be, computed only from the set of its writes; and the laws of joins.
 
 use super::history::{Ghost, Known, World, each, expand};
-use clockwise_core::{time::hlc::Hlc, base::ids::{Actor, Dot}, records::{slot::Slot, version::{DigestKey, DotRange, Kind, Mark, Payload, Record, Value, Version}}};
+use clockwise_core::{
+    base::ids::{Actor, Dot},
+    records::{
+        slot::Slot,
+        version::{DigestKey, DotRange, Kind, Mark, Payload, Record, Value, Version},
+    },
+    time::hlc::Hlc,
+};
 use std::collections::BTreeSet;
 
 impl World {

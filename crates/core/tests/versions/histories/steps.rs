@@ -5,7 +5,11 @@ use super::{
     oracle::top,
 };
 use bytes::Bytes;
-use clockwise_core::{time::hlc::Hlc, base::ids::{Actor, Epoch}, records::version::{Intent, MintInput, Payload, Record, SlotMeta, Value, Write, amnesia, mint}};
+use clockwise_core::{
+    base::ids::{Actor, Epoch},
+    records::version::{Intent, MintInput, Payload, Record, SlotMeta, Value, Write, amnesia, mint},
+    time::hlc::Hlc,
+};
 
 impl World {
     pub fn step(&mut self) {

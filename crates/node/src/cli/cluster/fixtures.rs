@@ -1,6 +1,10 @@
 //! A layout for tests.
 
-use clockwise_core::{base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::{Addresses, LayoutSpec, Member}, records::version::{DigestKey, TokenKey}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber, NodeId},
+    placement::layout::{Addresses, LayoutSpec, Member},
+    records::version::{DigestKey, TokenKey},
+};
 
 pub(super) fn spec() -> LayoutSpec {
     let member = Member {

@@ -12,7 +12,7 @@ use clockwise_admin::{
     members::Members,
     replicas::Replicas,
 };
-use clockwise_core::{placement::layout::Placement, limits::NAME_BYTES};
+use clockwise_core::{limits::NAME_BYTES, placement::layout::Placement};
 use std::path::PathBuf;
 
 /// The requested changes. They are made together.

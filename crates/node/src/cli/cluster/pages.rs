@@ -7,7 +7,7 @@ use clockwise_admin::{
     members::Members,
     replicas::shown,
 };
-use clockwise_core::{placement::layout::LayoutSpec, membership::layout_log::Stage};
+use clockwise_core::{membership::layout_log::Stage, placement::layout::LayoutSpec};
 use std::io::{self, IsTerminal};
 
 /// The width of the progress bar in characters, normally and on narrow terminals.

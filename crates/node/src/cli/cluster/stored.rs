@@ -8,7 +8,11 @@ use clockwise_admin::{
     change::TargetLayout,
     hex::{hex, unhex},
 };
-use clockwise_core::{base::ids::{Epoch, MemberNumber}, placement::layout::{Layout, LayoutSpec}, records::version::{DigestKey, TokenKey}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    placement::layout::{Layout, LayoutSpec},
+    records::version::{DigestKey, TokenKey},
+};
 use serde::{Deserialize, Serialize};
 use std::{
     env, fs,

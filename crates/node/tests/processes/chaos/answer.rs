@@ -1,7 +1,12 @@
 //! Translates replies into the terms of the recorded history.
 
 use super::harness::Pipe;
-use clockwise_core::{time::hlc::Hlc, base::ids::{Actor, Dot, Epoch, MemberNumber}, protocol::request::{Level, Need}, records::version::DotSet};
+use clockwise_core::{
+    base::ids::{Actor, Dot, Epoch, MemberNumber},
+    protocol::request::{Level, Need},
+    records::version::DotSet,
+    time::hlc::Hlc,
+};
 use clockwise_sim::history::{OwnerCopy, Seen, writer_of};
 use clockwise_wire::resp::Reply;
 use std::io;

@@ -6,7 +6,9 @@ use super::{
     harness::Pipe,
     recorder::{Recorder, SHARES},
 };
-use clockwise_core::{base::ids::MemberNumber, placement::layout::Layout, protocol::request::Level, records::slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber, placement::layout::Layout, protocol::request::Level, records::slot::Slot,
+};
 use clockwise_sim::{
     history::{Class, End, Key, Operation, What, Writing, value_of, writer_of},
     random::{chance, stream, weighted},

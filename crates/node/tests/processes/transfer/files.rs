@@ -28,7 +28,10 @@ fn fill(cluster: &TestCluster) -> String {
                     CW.SET counter b;CW.SET counter a;SELECT 0";
     commands.split(';').for_each(|command| drop(say(&mut pipe, command)));
     // A client's key with the name of the reserved key of the users.
-    assert_eq!(pipe.call(&[b"SET", clockwise_core::records::key::POLICY, b"\0\xff"]).unwrap(), crate::harness::ok());
+    assert_eq!(
+        pipe.call(&[b"SET", clockwise_core::records::key::POLICY, b"\0\xff"]).unwrap(),
+        crate::harness::ok()
+    );
     let mut pairs: Vec<_> = (0..200).map(|at| (format!("k{at}"), format!("v{at}"))).collect();
     pairs.push(("large".to_owned(), "x".repeat(1 << 20)));
     say(&mut pipe, &pairs.iter().fold("MSET".to_owned(), |all, (key, value)| format!("{all} {key} {value}")));

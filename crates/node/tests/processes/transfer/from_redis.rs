@@ -130,7 +130,8 @@ fn all_masters_of_a_redis_cluster_are_copied() {
     assert!(refused.code == Some(1) && refused.err.contains("slot 8192 has no master"), "{refused:?}");
     say(&mut second.pipe, "CLUSTER ADDSLOTSRANGE 8192 16383");
     say(&mut first.pipe, &format!("CLUSTER MEET 127.0.0.1 {} {}", second.address.port(), bus(1)));
-    let is_low = |at: &usize| clockwise_core::records::slot::Slot::of(format!("key:{at}").as_bytes()).number() < 8_192;
+    let is_low =
+        |at: &usize| clockwise_core::records::slot::Slot::of(format!("key:{at}").as_bytes()).number() < 8_192;
     let (low, high): (Vec<usize>, Vec<usize>) = (0..300).partition(is_low);
     for (redis, numbers) in [(&mut first, low), (&mut second, high)] {
         eventually("the Redis Cluster is up", PATIENCE, || {

@@ -1,7 +1,11 @@
 //! Where peers are looked for, attempt by attempt.
 
 use super::*;
-use clockwise_core::{base::ids::{Epoch, NodeId}, placement::layout::{Layout, LayoutSpec, Member}, records::version::{DigestKey, TokenKey}};
+use clockwise_core::{
+    base::ids::{Epoch, NodeId},
+    placement::layout::{Layout, LayoutSpec, Member},
+    records::version::{DigestKey, TokenKey},
+};
 
 const A: MemberNumber = MemberNumber(1);
 const B: MemberNumber = MemberNumber(2);

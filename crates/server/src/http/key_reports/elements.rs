@@ -19,7 +19,10 @@ use clockwise_commands::{
     Answer, Call, ChangeResult, Dispatch, Environment, RunState, RunThread, Runner,
     collection::{Collection, Root, ValueType},
 };
-use clockwise_core::{changes::change::Entry, protocol::request::{Op, Outcome}};
+use clockwise_core::{
+    changes::change::Entry,
+    protocol::request::{Op, Outcome},
+};
 use clockwise_wire::resp::{Args, Reply};
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};

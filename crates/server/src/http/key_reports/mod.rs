@@ -20,7 +20,11 @@ use axum::{
     routing::{MethodRouter, get},
 };
 use clockwise_commands::{KeyQuery, KeyReport};
-use clockwise_core::{records::key::Database, limits::KEY_BYTES, protocol::request::{Outcome, Rejected}};
+use clockwise_core::{
+    limits::KEY_BYTES,
+    protocol::request::{Outcome, Rejected},
+    records::key::Database,
+};
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::sync::oneshot;
 

@@ -6,7 +6,11 @@ use crate::http::{
     keys::Failure,
 };
 use bytes::Bytes;
-use clockwise_core::{records::key::{self, Database}, limits::KEY_BYTES, protocol::request::{Op, Request}};
+use clockwise_core::{
+    limits::KEY_BYTES,
+    protocol::request::{Op, Request},
+    records::key::{self, Database},
+};
 use clockwise_wire::decimal;
 use std::{collections::BTreeMap, ops::RangeInclusive};
 

@@ -17,7 +17,15 @@ use crate::{
 use axum::{extract::State, http::request::Parts, response::Response};
 use clockwise_admin::view::KeyName;
 use clockwise_commands::collection::{Collection, ValueType};
-use clockwise_core::{records::{key, slot::Slot, version::{Record, Version}}, placement::layout::Layout, protocol::request::{Holding, Op, Outcome}};
+use clockwise_core::{
+    placement::layout::Layout,
+    protocol::request::{Holding, Op, Outcome},
+    records::{
+        key,
+        slot::Slot,
+        version::{Record, Version},
+    },
+};
 use clockwise_wire::context;
 use serde::Serialize;
 use std::sync::Arc;

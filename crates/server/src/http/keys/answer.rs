@@ -18,7 +18,11 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
-use clockwise_core::{placement::layout::Layout, protocol::request::{ReadAnswer, Receipt, WriteAnswer}, records::version::{Token, Value}};
+use clockwise_core::{
+    placement::layout::Layout,
+    protocol::request::{ReadAnswer, Receipt, WriteAnswer},
+    records::version::{Token, Value},
+};
 use clockwise_wire::context;
 use serde::Serialize;
 use std::sync::Arc;

@@ -6,7 +6,10 @@ use crate::{
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clockwise_commands::collection::{Collection, ValueType};
-use clockwise_core::{protocol::request::{Ack, ReadAnswer, Receipt}, records::version::{Record, Version}};
+use clockwise_core::{
+    protocol::request::{Ack, ReadAnswer, Receipt},
+    records::version::{Record, Version},
+};
 use serde::{Serialize, Serializer};
 
 /// All that is known of a key.

@@ -10,7 +10,10 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use clockwise_commands::ChangeResult;
-use clockwise_core::{limits::SIBLINGS, protocol::request::{Outcome, Rejected}};
+use clockwise_core::{
+    limits::SIBLINGS,
+    protocol::request::{Outcome, Rejected},
+};
 use clockwise_wire::resp::Reply;
 
 /// An error response: status, code, and whether the write was applied.

@@ -40,7 +40,10 @@ use axum::{
     routing::get,
 };
 use bytes::Bytes;
-use clockwise_core::{records::{key, slot::Slot, version::Token}, protocol::request::{Basis, Level, Op, Outcome, Request as KeyRequest}};
+use clockwise_core::{
+    protocol::request::{Basis, Level, Op, Outcome, Request as KeyRequest},
+    records::{key, slot::Slot, version::Token},
+};
 use clockwise_wire::context;
 pub(super) use failure::Failure;
 use input::RequestBody;

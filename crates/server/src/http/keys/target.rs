@@ -4,7 +4,7 @@ use super::{Failure, PATH, without_code};
 use axum::http::Uri;
 use bytes::Bytes;
 use clockwise_commands::{Expiry, RequestOptions, read_need, read_timeout_ms};
-use clockwise_core::{records::key::Database, limits::KEY_BYTES};
+use clockwise_core::{limits::KEY_BYTES, records::key::Database};
 use clockwise_wire::decimal;
 use percent_encoding::percent_decode_str;
 

@@ -7,7 +7,16 @@ use crate::{
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use clockwise_core::{time::hlc::Hlc, base::ids::{Actor, Dot, Epoch, MemberNumber, NodeId}, placement::layout::{Addresses, Layout, LayoutSpec, Member}, limits::STRING_BYTES, protocol::request::{Ack, Basis, Level, Need, Op, Outcome, ReadAnswer, Receipt, Rejected, Request, WriteAnswer}, records::version::{DigestKey, DotSet, Kind, Record, TokenKey, Value, Version}};
+use clockwise_core::{
+    base::ids::{Actor, Dot, Epoch, MemberNumber, NodeId},
+    limits::STRING_BYTES,
+    placement::layout::{Addresses, Layout, LayoutSpec, Member},
+    protocol::request::{
+        Ack, Basis, Level, Need, Op, Outcome, ReadAnswer, Receipt, Rejected, Request, WriteAnswer,
+    },
+    records::version::{DigestKey, DotSet, Kind, Record, TokenKey, Value, Version},
+    time::hlc::Hlc,
+};
 use clockwise_policy::{ClusterPolicy, Denial, User, Users};
 use serde_json::Value as Json;
 use std::{

@@ -7,7 +7,16 @@ use crate::{
     transport::{Output, Transport},
 };
 use bytes::BytesMut;
-use clockwise_core::{protocol::{message::{ProtocolLevel, Body, Message, OpId, WriteVerdict}, request::{Level, Op, Request}}, time::hlc::Hlc, base::ids::{Epoch, MemberNumber}, shard::LinkState::{Down, Up}, records::slot::Slot};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    protocol::{
+        message::{Body, Message, OpId, ProtocolLevel, WriteVerdict},
+        request::{Level, Op, Request},
+    },
+    records::slot::Slot,
+    shard::LinkState::{Down, Up},
+    time::hlc::Hlc,
+};
 use clockwise_wire::peer::{Frame, FrameParser};
 use std::net::Ipv4Addr;
 use tokio::net::{TcpListener, TcpStream};

@@ -8,7 +8,10 @@ use crate::{
     threads::{ConnectionId, MessageBatch},
 };
 use bytes::Bytes;
-use clockwise_core::{base::ids::MemberNumber, records::{key::Namespace, slot::Slot}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    records::{key::Namespace, slot::Slot},
+};
 use std::{
     rc::Rc,
     sync::{Arc, atomic::Ordering::Relaxed},

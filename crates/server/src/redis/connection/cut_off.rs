@@ -3,7 +3,7 @@
 use super::state::Connection;
 use crate::{redis::session::Session, shared::Shared, threads::Port};
 use clockwise_commands::{Flag, Group, find};
-use clockwise_core::{records::key::Namespace, protocol::request::Need};
+use clockwise_core::{protocol::request::Need, records::key::Namespace};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// The keyspaces whose clients should go to another server.

@@ -2,7 +2,7 @@
 
 use crate::threads::Seq;
 use clockwise_commands::Lanes;
-use clockwise_core::{bug::Bug, shard::Rmw, records::slot::Slot};
+use clockwise_core::{bug::Bug, records::slot::Slot, shard::Rmw};
 use clockwise_wire::resp::Args;
 
 /// Memory of a connection's held commands at which no further command is held, in bytes.

@@ -7,7 +7,12 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{LaneId, Metric};
-use clockwise_core::{changes::change::Entry, base::copies::detached, protocol::request::Outcome, records::version::{Record, Value}};
+use clockwise_core::{
+    base::copies::detached,
+    changes::change::Entry,
+    protocol::request::Outcome,
+    records::version::{Record, Value},
+};
 
 /// A command that has no answer yet.
 #[derive(Debug)]

@@ -15,7 +15,11 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{Environment, Failure, Keys, Runner};
-use clockwise_core::{limits::DEFAULT_TIMEOUT_MS, protocol::request::{Outcome, Rejected}, records::slot::Slot};
+use clockwise_core::{
+    limits::DEFAULT_TIMEOUT_MS,
+    protocol::request::{Outcome, Rejected},
+    records::slot::Slot,
+};
 use clockwise_wire::resp::Reply;
 use std::collections::BTreeSet;
 

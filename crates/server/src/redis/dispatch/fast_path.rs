@@ -16,7 +16,13 @@ use crate::{
 };
 use bytes::{Buf, Bytes, BytesMut};
 use clockwise_commands::{Call, Change, Command, LaneAccess, LaneUse, Metric};
-use clockwise_core::{records::{key::{self, Database}, slot::Slot}, protocol::request::{Basis, FastKind, FastOutcome, Level, Op, Request}};
+use clockwise_core::{
+    protocol::request::{Basis, FastKind, FastOutcome, Level, Op, Request},
+    records::{
+        key::{self, Database},
+        slot::Slot,
+    },
+};
 use clockwise_wire::resp::{Args, ReplyWriter, RequestParser, peek_expire, peek_keys};
 use std::sync::atomic::Ordering::Relaxed;
 

@@ -19,7 +19,13 @@ use bytes::{Buf, Bytes, BytesMut};
 use clockwise_commands::{
     Call, Command, ConnectionCommand, ExecStep, Flag, Metric, limits::ChangeLimits, resolve,
 };
-use clockwise_core::{records::{key::{self, Database}, slot::Slot}, shard::Rmw};
+use clockwise_core::{
+    records::{
+        key::{self, Database},
+        slot::Slot,
+    },
+    shard::Rmw,
+};
 use clockwise_wire::{
     error::WireError,
     resp::{Args, RequestParser, peek_keys},

@@ -17,7 +17,9 @@ use crate::{
 use bytes::Bytes;
 use clockwise_admin::view::SettingSource;
 use clockwise_commands::ConfigCommand;
-use clockwise_core::{changes::events::EventFlags, protocol::message::ProtocolLevel, limits::STRING_BYTES, shard::Durability};
+use clockwise_core::{
+    changes::events::EventFlags, limits::STRING_BYTES, protocol::message::ProtocolLevel, shard::Durability,
+};
 use clockwise_policy::{Edited, NamespaceEdit, PolicyEdit};
 use clockwise_wire::{error::echo, glob};
 use std::{borrow::Cow, sync::Arc};

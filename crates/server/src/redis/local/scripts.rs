@@ -16,7 +16,11 @@ use clockwise_commands::{
     Call, Change, ChangeResult, Command, Eval, NO_SCRIPT, Script, ScriptCommand, ScriptEnd, ScriptState,
     Source, limits::ChangeLimits,
 };
-use clockwise_core::{changes::change::{Conditions, NoKeys}, protocol::message::ProtocolLevel, records::key::Namespace};
+use clockwise_core::{
+    changes::change::{Conditions, NoKeys},
+    protocol::message::ProtocolLevel,
+    records::key::Namespace,
+};
 use clockwise_wire::{error::WireError, resp::Reply};
 use std::sync::atomic::Ordering::Relaxed;
 

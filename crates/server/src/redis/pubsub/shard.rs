@@ -9,7 +9,10 @@ use super::{
     tracked::TrackedKeys,
 };
 use crate::{driver::Driver, threads::ConnectionId};
-use clockwise_core::{base::ids::MemberNumber, records::{key::Namespace, slot::Slot}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    records::{key::Namespace, slot::Slot},
+};
 use std::{collections::VecDeque, rc::Rc};
 use tokio::sync::Notify;
 

@@ -1,7 +1,11 @@
 //! Which connections of a shard cache which keys (rule R103). As in Redis, a name stands for its key in all databases.
 
 use bytes::Bytes;
-use clockwise_core::{base::small_map::SmallMap, changes::events::invalidated_keys, records::key::{self, Namespace}};
+use clockwise_core::{
+    base::small_map::SmallMap,
+    changes::events::invalidated_keys,
+    records::key::{self, Namespace},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     hash::{BuildHasher, RandomState},

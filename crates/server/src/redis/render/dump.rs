@@ -9,7 +9,14 @@ use clockwise_commands::{
     limits::UNDIVIDED_BYTES,
     rdb,
 };
-use clockwise_core::{changes::change::Entry, records::{key, version::{Record, Version}}, placement::layout::Layout};
+use clockwise_core::{
+    changes::change::Entry,
+    placement::layout::Layout,
+    records::{
+        key,
+        version::{Record, Version},
+    },
+};
 use clockwise_wire::{
     context,
     resp::{Reply, ReplyWriter},

@@ -2,7 +2,10 @@
 
 use bytes::Bytes;
 use clockwise_commands::{Command, DumpDetail, KeyRead};
-use clockwise_core::{records::key::Database, protocol::request::{Detail, Op}};
+use clockwise_core::{
+    protocol::request::{Detail, Op},
+    records::key::Database,
+};
 
 /// The part of the outcome that a command returns.
 #[derive(Clone, PartialEq, Eq, Debug)]

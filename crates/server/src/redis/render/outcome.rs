@@ -13,7 +13,15 @@ use bytes::Bytes;
 use clockwise_commands::{
     ChangeResult, Draft, Failure, Metric, Publication, collection::WRONG_TYPE, limits::ChangeLimits,
 };
-use clockwise_core::{changes::change::Entry, placement::layout::Layout, protocol::request::{Explanation, Holding, Outcome, ReadAnswer, Receipt, Rejected, WriteAnswer}, records::{slot::Slot, version::{Record, Version}}};
+use clockwise_core::{
+    changes::change::Entry,
+    placement::layout::Layout,
+    protocol::request::{Explanation, Holding, Outcome, ReadAnswer, Receipt, Rejected, WriteAnswer},
+    records::{
+        slot::Slot,
+        version::{Record, Version},
+    },
+};
 use clockwise_wire::{context, resp::ReplyWriter};
 
 /// What is needed to render replies, besides the outcomes.

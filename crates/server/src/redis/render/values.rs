@@ -1,7 +1,10 @@
 //! Finds the values of a record that replies show.
 
 use crate::version_view::bytes_of;
-use clockwise_core::{changes::{change::Entry, pages::ROOT_BIT}, records::version::{Record, Version}};
+use clockwise_core::{
+    changes::{change::Entry, pages::ROOT_BIT},
+    records::version::{Record, Version},
+};
 
 /// The value that `GET` returns.
 pub(crate) fn live_entry(record: &Record, wall_ms: u64) -> Option<Entry> {

@@ -17,7 +17,13 @@ use clockwise_commands::{
     Answer, CommandResult, Ending, Failure, Notice, Pop, PopFinding, PopTimeout, Runner, WaitList,
     collection::WRONG_TYPE,
 };
-use clockwise_core::{protocol::{message::ProtocolLevel, request::{Detail, Level, Need, Rejected, Request}}, limits::DEFAULT_TIMEOUT_MS};
+use clockwise_core::{
+    limits::DEFAULT_TIMEOUT_MS,
+    protocol::{
+        message::ProtocolLevel,
+        request::{Detail, Level, Need, Rejected, Request},
+    },
+};
 use clockwise_wire::resp::Reply;
 
 fn pop_at(client: &mut Connection, seq: Seq) -> Option<&mut PendingPop> {

@@ -21,7 +21,15 @@ use clockwise_commands::{
     collection::{Root, segments::is_long_string},
     resolve,
 };
-use clockwise_core::{changes::{change::Entry, pages::ROOT_BIT}, records::{key, slot::Slot, version::{Record, Version}}, protocol::request::{Ack, FastOutcome, Outcome, Rejected}};
+use clockwise_core::{
+    changes::{change::Entry, pages::ROOT_BIT},
+    protocol::request::{Ack, FastOutcome, Outcome, Rejected},
+    records::{
+        key,
+        slot::Slot,
+        version::{Record, Version},
+    },
+};
 
 /// A read that needs more bytes of pages than this goes to the proposer.
 const LOCAL_PAGE_BYTES: usize = 128 * 1024;

@@ -12,7 +12,13 @@ use crate::{
     threads::{ConnectionId, Seq},
 };
 use clockwise_commands::{Failure, Metric};
-use clockwise_core::{protocol::{message::ProtocolLevel, request::{AttemptKind, Detail, Rejected, Request}}, records::slot::Slot};
+use clockwise_core::{
+    protocol::{
+        message::ProtocolLevel,
+        request::{AttemptKind, Detail, Rejected, Request},
+    },
+    records::slot::Slot,
+};
 use clockwise_wire::resp::ReplyWriter;
 
 /// One connection with the parts of its shard, borrowed for one input.

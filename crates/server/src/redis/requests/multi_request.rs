@@ -15,9 +15,15 @@ use crate::{
 use bytes::Bytes;
 use clockwise_admin::reply_error::{NO_SNAPSHOTS, SNAPSHOT_HAS_NAMESPACES};
 use clockwise_commands::{Command, Cursor, FlushScope, KeySelection, Runner, Scan, ScanGoal, Steps};
-use clockwise_core::{base::{small_map::SmallMap, ids::MemberNumber}, protocol::{message::ProtocolLevel, request::Rejected}, records::{key::Databases, slot::Slot}, shard::Durability, requests::snapshot::{SnapshotQuery, allows_snapshots}};
+use clockwise_core::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    protocol::{message::ProtocolLevel, request::Rejected},
+    records::{key::Databases, slot::Slot},
+    requests::snapshot::{SnapshotQuery, allows_snapshots},
+    shard::Durability,
+};
 use clockwise_wire::{glob::Pattern, resp::Reply};
-use std::{ sync::Arc};
+use std::sync::Arc;
 
 impl Handler<'_> {
     /// Starts a command that names its keys.

@@ -10,7 +10,10 @@ use crate::{
 };
 use bytes::{Bytes, BytesMut};
 use clockwise_commands::{Call, Change, Command};
-use clockwise_core::{protocol::request::{Level, Outcome, Request}, records::slot::Slot};
+use clockwise_core::{
+    protocol::request::{Level, Outcome, Request},
+    records::slot::Slot,
+};
 use clockwise_wire::resp::RequestParser;
 
 /// The part number of a joined request, which has the place of the `SET`. The `EXPIRE` has the next place.

@@ -12,7 +12,12 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{Change, Environment, LaneAccess, LaneUse, RequestOptions};
-use clockwise_core::{limits::RETRY_AHEAD_MS, protocol::request::{Basis, Op, Outcome, Rejected, Request}, shard::Rmw, records::version::{RetryToken, Token}};
+use clockwise_core::{
+    limits::RETRY_AHEAD_MS,
+    protocol::request::{Basis, Op, Outcome, Rejected, Request},
+    records::version::{RetryToken, Token},
+    shard::Rmw,
+};
 
 impl Handler<'_> {
     /// Starts a command that needs a single request. The level and the timeout come from `options`, and default to the

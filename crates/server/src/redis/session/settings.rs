@@ -7,7 +7,10 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{SessionChange, Watched};
-use clockwise_core::{records::key::Database, protocol::request::{Level, Op}};
+use clockwise_core::{
+    protocol::request::{Level, Op},
+    records::key::Database,
+};
 use clockwise_wire::resp::Protocol;
 use std::net::SocketAddr;
 

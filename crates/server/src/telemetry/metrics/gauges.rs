@@ -1,9 +1,16 @@
 //! The gauges of the shards, about a second old, and the totals that the server derives from them.
 
 use super::{Metrics, ShardMetrics};
-use clockwise_core::{base::{small_map::SmallMap, ids::{Epoch, MemberNumber}}, local::hints::HintsFor, shard::ShardStats};
+use clockwise_core::{
+    base::{
+        ids::{Epoch, MemberNumber},
+        small_map::SmallMap,
+    },
+    local::hints::HintsFor,
+    shard::ShardStats,
+};
 use clockwise_store::EngineStats;
-use std::{ sync::MutexGuard};
+use std::sync::MutexGuard;
 
 /// What a shard reports once a second.
 #[derive(Clone, Debug, Default)]

@@ -8,7 +8,11 @@ mod flushes;
 mod history;
 
 use clients::Clients;
-use clockwise_core::{bug::Bug, records::{key::Namespace, slot::Slot}, protocol::request::Level};
+use clockwise_core::{
+    bug::Bug,
+    protocol::request::Level,
+    records::{key::Namespace, slot::Slot},
+};
 use clockwise_sim::{
     Profile, RunOptions,
     event::FaultEnd,

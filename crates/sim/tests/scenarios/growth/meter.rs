@@ -2,7 +2,15 @@
 
 use bytes::Bytes;
 use clockwise_commands::{ConnectionIds, Environment};
-use clockwise_core::{bug::Bug, records::{key::{Database, Namespace}, slot::Slot}, limits::LOADED_MS, protocol::request::Ticket};
+use clockwise_core::{
+    bug::Bug,
+    limits::LOADED_MS,
+    protocol::request::Ticket,
+    records::{
+        key::{Database, Namespace},
+        slot::Slot,
+    },
+};
 use clockwise_sim::{
     Profile,
     commands::{PROBED_DATABASE, SimConnection, runs},

@@ -2,7 +2,14 @@
 
 use bytes::Bytes;
 use clockwise_commands::{Publication, Topic};
-use clockwise_core::{changes::events::{EventFlags, INVALIDATIONS, Observers, invalidated_keys}, records::{key::{self, Namespace}, slot::Slot}, protocol::request::Level};
+use clockwise_core::{
+    changes::events::{EventFlags, INVALIDATIONS, Observers, invalidated_keys},
+    protocol::request::Level,
+    records::{
+        key::{self, Namespace},
+        slot::Slot,
+    },
+};
 use clockwise_pubsub::{Bus, Effect, View, messages};
 use clockwise_sim::{
     probes::{Calls, ProbeTarget},

@@ -7,7 +7,11 @@ mod expiry;
 mod history;
 
 use clients::Clients;
-use clockwise_core::{bug::Bug, placement::layout::{Placement, SlotPin}, membership::layout_log::LayoutChange};
+use clockwise_core::{
+    bug::Bug,
+    membership::layout_log::LayoutChange,
+    placement::layout::{Placement, SlotPin},
+};
 use clockwise_sim::{
     Profile,
     event::{Event, FaultEnd},

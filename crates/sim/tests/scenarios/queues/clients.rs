@@ -5,7 +5,10 @@ use clockwise_commands::{
     Call, Change, ChangeResult, Command, Dispatch, Environment, KeyProbe, Notice, Pop, PopFinding,
     PopTimeout, RunThread, Runner, Steps, WaitList, WaiterId,
 };
-use clockwise_core::{limits::DEFAULT_TIMEOUT_MS, protocol::request::{Level, Op, Outcome, Rejected, Request}};
+use clockwise_core::{
+    limits::DEFAULT_TIMEOUT_MS,
+    protocol::request::{Level, Op, Outcome, Rejected, Request},
+};
 use clockwise_sim::{
     apps::{WORKS, Workload, history::Health},
     client::ClientAnswer,

@@ -2,7 +2,10 @@
 
 use super::clients::{Clients, Ending};
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, base::ids::MemberNumber, placement::layout::Member, membership::layout_log::LayoutChange, limits::AWAIT_MS};
+use clockwise_core::{
+    base::ids::MemberNumber, bug::Bug, limits::AWAIT_MS, membership::layout_log::LayoutChange,
+    placement::layout::Member,
+};
 use clockwise_sim::{
     event::Event,
     profile::{

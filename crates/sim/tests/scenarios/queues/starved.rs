@@ -4,7 +4,12 @@ use super::{
     clients::{Clients, Ending},
     settled,
 };
-use clockwise_core::{bug::Bug, base::ids::{Epoch, MemberNumber}, placement::layout::Member, membership::layout_log::LayoutChange};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    bug::Bug,
+    membership::layout_log::LayoutChange,
+    placement::layout::Member,
+};
 use clockwise_sim::{event::Event, profile::RunPlan, server::ProcessState};
 use clockwise_wire::resp::Reply;
 use fastrand::Rng;

@@ -11,7 +11,15 @@ use crate::{
     table::{EntryPosition, Table},
 };
 use bytes::Bytes;
-use clockwise_core::{Knob, base::copies::Copies, knob, records::{slot::Slot, storage::{HashSelection, JobId, LoadError, Page, PageEnd, PageLimit}}};
+use clockwise_core::{
+    Knob,
+    base::copies::Copies,
+    knob,
+    records::{
+        slot::Slot,
+        storage::{HashSelection, JobId, LoadError, Page, PageEnd, PageLimit},
+    },
+};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// How many blocks the disk is told of before the first of them is read.

@@ -3,7 +3,13 @@
 
 use crate::table::{self, BlockValue, Guess, KeyRef, Place, Table, TableValue};
 use bytes::Bytes;
-use clockwise_core::{base::ids::Lsn, records::{slot::Slot, storage::{JobId, LoadError, Probe}}};
+use clockwise_core::{
+    base::ids::Lsn,
+    records::{
+        slot::Slot,
+        storage::{JobId, LoadError, Probe},
+    },
+};
 use std::sync::Arc;
 
 pub(crate) struct ReadJob {

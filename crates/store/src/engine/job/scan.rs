@@ -2,7 +2,10 @@
 
 use super::Done;
 use crate::engine::Scan;
-use clockwise_core::records::{slot::Slot, storage::{JobId, LoadError, Page, PageEnd, PageLimit}};
+use clockwise_core::records::{
+    slot::Slot,
+    storage::{JobId, LoadError, Page, PageEnd, PageLimit},
+};
 
 pub(crate) struct ScanJob {
     pub(crate) id: JobId,

@@ -5,7 +5,7 @@
 //! insertion moves more than a few thousand buckets. It does not compare keys and does not shrink.
 
 use super::arena::Place;
-use clockwise_core::{Knob, knob, base::prefetch::prefetch};
+use clockwise_core::{Knob, base::prefetch::prefetch, knob};
 
 /// How many entries a part has on average. Each part has between half and twice as many.
 const MEAN: Knob = knob!(MEAN, 1_024, 4..=16);

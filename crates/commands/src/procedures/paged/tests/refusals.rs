@@ -5,7 +5,10 @@ use crate::{
     Change, ChangeResult, Environment, Exceeded, RunState, RunThread, Runner, sorted_sets::tests::args,
 };
 use alloc::{format, string::String};
-use clockwise_core::{protocol::message::ProtocolLevel, records::key::{self, Database, Namespace}};
+use clockwise_core::{
+    protocol::message::ProtocolLevel,
+    records::key::{self, Database, Namespace},
+};
 
 fn env() -> Environment {
     Environment::with_defaults(1).within(Database::ZERO.within(Namespace::new(1, 7)))

@@ -1,7 +1,14 @@
 //! Tests of the order of keys, and of how much a turn deletes.
 
 use super::*;
-use crate::{time::hlc::Hlc, base::ids::{Actor, Dot, MemberNumber}, records::{key::{Database, Namespace, POLICY, stored}, version::{DotSet, Kind, Value, Version}}};
+use crate::{
+    base::ids::{Actor, Dot, MemberNumber},
+    records::{
+        key::{Database, Namespace, POLICY, stored},
+        version::{DotSet, Kind, Value, Version},
+    },
+    time::hlc::Hlc,
+};
 
 const NOW_MS: u64 = 1_000_000_000;
 /// With its key and slot, each record has 100 bytes.
@@ -152,7 +159,8 @@ fn a_turn_sweeps_the_pages_that_have_no_root_or_lose_it() {
         let cutoff = cutoff_ms.map(|ms| (u64::MAX, Hlc::from_wall_ms(ms)));
         let count = |request: Request| {
             let Op::Sweep { pages } = &request.op else { panic!("{request:?}") };
-            let (generation, keys) = crate::changes::pages::swept(request.slot(), &request.key, pages).unwrap();
+            let (generation, keys) =
+                crate::changes::pages::swept(request.slot(), &request.key, pages).unwrap();
             assert_eq!((generation, &crate::changes::pages::numbers_of(&keys)), (7, pages));
             keys.len()
         };

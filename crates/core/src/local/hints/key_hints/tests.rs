@@ -1,7 +1,11 @@
 //! Tests of the hints for one key.
 
 use super::{HINTS_PER_KEY, KeyHints};
-use crate::{time::hlc::Hlc, base::ids::{Actor, Dot, Epoch, MemberNumber}, records::version::{DotSet, Intent, MintInput, Payload, Record, SlotMeta, Token, Write, mint}};
+use crate::{
+    base::ids::{Actor, Dot, Epoch, MemberNumber},
+    records::version::{DotSet, Intent, MintInput, Payload, Record, SlotMeta, Token, Write, mint},
+    time::hlc::Hlc,
+};
 use alloc::vec::Vec;
 use bytes::Bytes;
 use proptest::prelude::{any, prop, prop_assert, prop_assert_eq, proptest};

@@ -4,7 +4,22 @@
 //! and GC watermark equal the proposer's, and it holds no proposal for the key. Otherwise it *declines*, and answers with the promise.
 
 use super::{PROPOSALS_PER_PROMISE, proposals::Replaced};
-use crate::{bug::Bug, base::{ids::{Actor, Lsn, MemberNumber}, prefetch::prefetch}, protocol::{message::{Body, Watermarks}, task::{Attached, Proposal, Requester, Task}}, local::replica::{Context, Current, RecordUse, recent}, records::{slot::Slot, version::{Record, RecordHeader, Write}}};
+use crate::{
+    base::{
+        ids::{Actor, Lsn, MemberNumber},
+        prefetch::prefetch,
+    },
+    bug::Bug,
+    local::replica::{Context, Current, RecordUse, recent},
+    protocol::{
+        message::{Body, Watermarks},
+        task::{Attached, Proposal, Requester, Task},
+    },
+    records::{
+        slot::Slot,
+        version::{Record, RecordHeader, Write},
+    },
+};
 use alloc::{boxed::Box, sync::Arc};
 use bytes::Bytes;
 

@@ -4,7 +4,24 @@
 //! record follows from the proposal alone. Then the old record is not read again, even if it has left the memory.
 
 use super::proposals::Replaced;
-use crate::{bug::Bug, protocol::{message::{ProtocolLevel, Body, StampedRecord}, request::Level, task::{Members, Task}}, time::hlc::Hlc, base::ids::{Dot, Lsn, MemberNumber}, limits::{EARLY_OWNERS, RECORD_BYTES}, local::replica::{Context, Current, Fate, NameIndexes, SlowReason, record::SCRATCH_BYTES, size}, records::{slot::Slot, storage::{Mutation, Similarity, SpaceUse}, tree::Item, version::{DotSet, Kind, Mark, Payload, Record, RecordHeader, Write}}};
+use crate::{
+    base::ids::{Dot, Lsn, MemberNumber},
+    bug::Bug,
+    limits::{EARLY_OWNERS, RECORD_BYTES},
+    local::replica::{Context, Current, Fate, NameIndexes, SlowReason, record::SCRATCH_BYTES, size},
+    protocol::{
+        message::{Body, ProtocolLevel, StampedRecord},
+        request::Level,
+        task::{Members, Task},
+    },
+    records::{
+        slot::Slot,
+        storage::{Mutation, Similarity, SpaceUse},
+        tree::Item,
+        version::{DotSet, Kind, Mark, Payload, Record, RecordHeader, Write},
+    },
+    time::hlc::Hlc,
+};
 use alloc::{borrow::Cow, sync::Arc, vec};
 use bytes::Bytes;
 use core::ops::Range;
@@ -237,8 +254,11 @@ fn replace_record(
     debug_assert!(is_delta(write, &record), "the fast path gives the same record");
     let mut lsn = None;
     if record.len() <= RECORD_BYTES {
-        let resize =
-            if crate::records::key::is_namespaced(key) { resized(slot, write, &replaced, cx).ok()? } else { None };
+        let resize = if crate::records::key::is_namespaced(key) {
+            resized(slot, write, &replaced, cx).ok()?
+        } else {
+            None
+        };
         cx.observe(key, write.cmark, &write.ctx, Fate::Decided);
         let expires_ms =
             if let Payload::Value { expires_ms, .. } = write.payload { expires_ms } else { None };

@@ -27,7 +27,12 @@ mod votes;
 
 pub(crate) use proposals::Replaced;
 
-use crate::{time::hlc::Hlc, limits::RMW_TRIES, protocol::message::Batch, records::{slot::Slot, version::Write}};
+use crate::{
+    limits::RMW_TRIES,
+    protocol::message::Batch,
+    records::{slot::Slot, version::Write},
+    time::hlc::Hlc,
+};
 use alloc::{collections::BTreeSet, sync::Arc, vec::Vec};
 use batch::Unsettled;
 use bytes::Bytes;

@@ -4,7 +4,12 @@
 //! answers that.
 
 use super::grace::Grace;
-use crate::{base::{ids::Lsn, prefetch::prefetch}, limits::{SETTLE_AWAITED_MS, SLOTS}, protocol::message::{BatchId, HeldProposal}, records::{slot::Slot, tree::Item, version::Write}};
+use crate::{
+    base::{ids::Lsn, prefetch::prefetch},
+    limits::{SETTLE_AWAITED_MS, SLOTS},
+    protocol::message::{BatchId, HeldProposal},
+    records::{slot::Slot, tree::Item, version::Write},
+};
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use smallvec::SmallVec;
 
@@ -281,7 +286,11 @@ fn search(list: &[Accepted], key: &[u8]) -> Result<usize, usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{time::hlc::Hlc, base::ids::{Actor, Dot, Epoch}, records::version::{DotSet, Kind, Payload}};
+    use crate::{
+        base::ids::{Actor, Dot, Epoch},
+        records::version::{DotSet, Kind, Payload},
+        time::hlc::Hlc,
+    };
     use alloc::collections::BTreeMap;
 
     fn accepted(key: u8, lsn: u64) -> Accepted {

@@ -1,7 +1,17 @@
 //! Accepted proposals after a restart, under a new layout, and when their proposer is gone (rule R33).
 
 use super::{Acceptor, FORMAT, batch::held, proposals::Accepted};
-use crate::{base::ids::Lsn, limits::{SETTLE_AWAITED_MS, SETTLE_MS}, local::replica::Context, records::{slot::Slot, storage::{LoadError, Page}, version::Write}, protocol::task::Step};
+use crate::{
+    base::ids::Lsn,
+    limits::{SETTLE_AWAITED_MS, SETTLE_MS},
+    local::replica::Context,
+    protocol::task::Step,
+    records::{
+        slot::Slot,
+        storage::{LoadError, Page},
+        version::Write,
+    },
+};
 use alloc::{collections::BTreeSet, sync::Arc, vec::Vec};
 
 impl Acceptor {

@@ -7,7 +7,22 @@ use super::{
     grace::Grace,
     proposals::{Accepted, Replaced, StoredName, Withdrawal, stored_name},
 };
-use crate::{bug::Bug, time::hlc::Hlc, base::ids::{Actor, Lsn, MemberNumber}, limits::{EARLY_OWNERS, HLC_RESERVE_MS, SETTLE_MS}, protocol::{message::{Body, StampedRecord, Vote, Watermarks}, task::{Proposal, Requester, Step, Task, Waiter}}, local::replica::{Context, Current, Fate, Growth, recent}, records::{slot::Slot, storage::{Mutation, Similarity, SpaceUse}, version::{Kind, Payload, Record, Write}}};
+use crate::{
+    base::ids::{Actor, Lsn, MemberNumber},
+    bug::Bug,
+    limits::{EARLY_OWNERS, HLC_RESERVE_MS, SETTLE_MS},
+    local::replica::{Context, Current, Fate, Growth, recent},
+    protocol::{
+        message::{Body, StampedRecord, Vote, Watermarks},
+        task::{Proposal, Requester, Step, Task, Waiter},
+    },
+    records::{
+        slot::Slot,
+        storage::{Mutation, Similarity, SpaceUse},
+        version::{Kind, Payload, Record, Write},
+    },
+    time::hlc::Hlc,
+};
 use alloc::{boxed::Box, sync::Arc};
 use bytes::Bytes;
 
@@ -405,7 +420,13 @@ impl Context<'_> {
 
     /// The record of a key has changed, so its proposal must be joined with it.
     #[inline]
-    pub(in crate::local::replica) fn record_changed(&mut self, slot: Slot, key: &[u8], record: &Record, lsn: Lsn) {
+    pub(in crate::local::replica) fn record_changed(
+        &mut self,
+        slot: Slot,
+        key: &[u8],
+        record: &Record,
+        lsn: Lsn,
+    ) {
         let Some(accepted) = self.replica.acceptor.proposals.get_mut(slot, key) else { return };
         if !self.config.bug.is(Bug::CommitOverChangedRecord) {
             accepted.replaces = None;

@@ -7,7 +7,24 @@ mod search;
 mod victims;
 
 use super::{Context, growth::items_and_bytes, size, uses};
-use crate::{base::{small_map::SmallMap, ids::MemberNumber}, Knob, bug::Bug, changes::{change::Entry, pages::generation_of}, local::eviction::Quota, records::{key::{self, Namespace}, slot::Slot, storage::Page, version::Record}, knob, protocol::{message::{KeyList, OpId}, task::Step}};
+use crate::{
+    Knob,
+    base::{ids::MemberNumber, small_map::SmallMap},
+    bug::Bug,
+    changes::{change::Entry, pages::generation_of},
+    knob,
+    local::eviction::Quota,
+    protocol::{
+        message::{KeyList, OpId},
+        task::Step,
+    },
+    records::{
+        key::{self, Namespace},
+        slot::Slot,
+        storage::Page,
+        version::Record,
+    },
+};
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use poll::{SizePoll, SizeVerdict};

@@ -3,12 +3,17 @@
 //! An owner that has missed deletes counts too much, and the check of a batch covers only the batch's keys.
 
 use super::super::Context;
-use crate::{base::{small_map::SmallMap, ids::MemberNumber}, records::{counts::KeyTally, key::Databases, point::Point, slot::Slot}, local::eviction::Quota, protocol::{message::{Body, OpId}, request::{Level, ListKind, ListScope}, task::Members}};
-use alloc::{
-    collections::{ BTreeSet},
-    vec,
-    vec::Vec,
+use crate::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    local::eviction::Quota,
+    protocol::{
+        message::{Body, OpId},
+        request::{Level, ListKind, ListScope},
+        task::Members,
+    },
+    records::{counts::KeyTally, key::Databases, point::Point, slot::Slot},
 };
+use alloc::{collections::BTreeSet, vec, vec::Vec};
 
 /// A verdict holds for at most this long after its question, in milliseconds, ...
 const VALID_MS: u64 = 1_000;

@@ -1,7 +1,11 @@
 //! The keys of a namespace that are known to be evictable, in the order of its policy (rule R96).
 
 use super::super::{Context, size, uses};
-use crate::{local::eviction::{Eviction, FRESH_PART, Rank, UseOrder}, time::hlc::Hlc, records::version::Record};
+use crate::{
+    local::eviction::{Eviction, FRESH_PART, Rank, UseOrder},
+    records::version::Record,
+    time::hlc::Hlc,
+};
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

@@ -7,7 +7,19 @@ use super::{
     super::Context,
     ranking::{Ranking, Victim},
 };
-use crate::{Knob, local::eviction::{Eviction, Quota, Rank, fresh_from}, time::hlc::Hlc, records::{key::{Databases, namespace_of}, slot::Slot, storage::{JobId, KeyScope, Page, PageEnd, PageLimit}, tree::HashSpan, version::Record}, knob, limits::SCRUB_RECORDS};
+use crate::{
+    Knob, knob,
+    limits::SCRUB_RECORDS,
+    local::eviction::{Eviction, Quota, Rank, fresh_from},
+    records::{
+        key::{Databases, namespace_of},
+        slot::Slot,
+        storage::{JobId, KeyScope, Page, PageEnd, PageLimit},
+        tree::HashSpan,
+        version::Record,
+    },
+    time::hlc::Hlc,
+};
 use alloc::{collections::BTreeMap, vec, vec::Vec};
 use bytes::Bytes;
 

@@ -8,7 +8,15 @@ use super::{
     ranking::{Ranking, Victim},
     search::{SEARCH_KEYS, SearchStep, VictimSearch, expiring_keys},
 };
-use crate::{Knob, local::eviction::{Eviction, Quota}, time::hlc::Now, knob, records::{storage::{JobId, Page}, version::Record}};
+use crate::{
+    Knob, knob,
+    local::eviction::{Eviction, Quota},
+    records::{
+        storage::{JobId, Page},
+        version::Record,
+    },
+    time::hlc::Now,
+};
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

@@ -1,6 +1,6 @@
 //! Which sketches of other servers a shard still has to merge into its own. It asks for one page at a time.
 
-use crate::{local::eviction::UseScope, base::ids::MemberNumber};
+use crate::{base::ids::MemberNumber, local::eviction::UseScope};
 use alloc::collections::VecDeque;
 
 /// After this time without an answer, the next sketch has its turn.

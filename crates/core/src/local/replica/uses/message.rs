@@ -1,6 +1,10 @@
 //! The content of [`Body::Uses`](crate::protocol::message::Body::Uses).
 
-use crate::{Knob, local::eviction::UseScope, records::{key::Namespace, slot::Slot}, knob};
+use crate::{
+    Knob, knob,
+    local::eviction::UseScope,
+    records::{key::Namespace, slot::Slot},
+};
 use alloc::vec::Vec;
 use bytes::{Buf, BufMut, Bytes};
 

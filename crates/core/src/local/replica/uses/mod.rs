@@ -7,7 +7,20 @@ mod copies;
 mod message;
 
 use super::{Context, recent};
-use crate::{local::eviction::{UseOrder, UseScope, UseSketch, UseTracking}, protocol::{message::{ProtocolLevel, Body}, request::{Op, Request}}, base::ids::{Epoch, MemberNumber}, records::{key::{StoredKey, is_namespaced, namespace_of}, slot::Slot, version::DigestKey}, limits::{CELLS, SLOTS}};
+use crate::{
+    base::ids::{Epoch, MemberNumber},
+    limits::{CELLS, SLOTS},
+    local::eviction::{UseOrder, UseScope, UseSketch, UseTracking},
+    protocol::{
+        message::{Body, ProtocolLevel},
+        request::{Op, Request},
+    },
+    records::{
+        key::{StoredKey, is_namespaced, namespace_of},
+        slot::Slot,
+        version::DigestKey,
+    },
+};
 use alloc::{collections::BTreeMap, vec::Vec};
 use copies::{SketchCopies, SketchCursor};
 use message::{MESSAGE_KEYS, UseMessage};

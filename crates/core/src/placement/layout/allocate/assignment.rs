@@ -1,9 +1,12 @@
 //! Assigns equal ranges of slots to servers: evenly, with few moves, and so that the same servers share many ranges.
 
 use super::domains::{Domains, ONE};
-use crate::{base::{small_sort::SmallSort, small_map::SmallMap}, placement::layout::spread::List};
+use crate::{
+    base::{small_map::SmallMap, small_sort::SmallSort},
+    placement::layout::spread::List,
+};
 use alloc::{
-    collections::{ BTreeSet, VecDeque},
+    collections::{BTreeSet, VecDeque},
     vec::Vec,
 };
 use core::cmp::Reverse;

@@ -1,8 +1,14 @@
 //! The failure domains of a layout as bounds: how many owners of a slot each data centre and each rack can have. A set of servers within
 //! these bounds is what [`Spread`] chooses when a walk meets that set first.
 
-use crate::{base::small_map::SmallMap, placement::layout::{Member, spread::{ServerPlace, Spread}}};
-use alloc::{ vec::Vec};
+use crate::{
+    base::small_map::SmallMap,
+    placement::layout::{
+        Member,
+        spread::{ServerPlace, Spread},
+    },
+};
+use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
 /// One replica, in the fixed-point numbers of shares.

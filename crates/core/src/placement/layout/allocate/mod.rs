@@ -13,7 +13,11 @@ use super::{
     Layout, LayoutSpec, Position, ring,
     spread::{List, Spread},
 };
-use crate::{base::ids::MemberNumber, limits::{MAP_ROWS, SLOTS}, records::slot::Slot};
+use crate::{
+    base::ids::MemberNumber,
+    limits::{MAP_ROWS, SLOTS},
+    records::slot::Slot,
+};
 use alloc::{collections::BTreeMap, vec::Vec};
 use assignment::{Assignment, FULL, Load};
 use core::iter::successors;

@@ -4,7 +4,15 @@ use super::{
     FIRST_INCARNATION,
     record::{EXPIRES, FORMAT, FREED, MARKED, REST_OF_SEEN, TYPED},
 };
-use crate::{time::hlc::Hlc, base::{ids::{Actor, Dot, MemberNumber}, varint::front_u64}, limits::{DOT_RANGES, EXPIRY_WINDOW_MS}, records::version::{COUNTER_MAX, DotRange, DotSet, Mark, Record, RecordHeader}};
+use crate::{
+    base::{
+        ids::{Actor, Dot, MemberNumber},
+        varint::front_u64,
+    },
+    limits::{DOT_RANGES, EXPIRY_WINDOW_MS},
+    records::version::{COUNTER_MAX, DotRange, DotSet, Mark, Record, RecordHeader},
+    time::hlc::Hlc,
+};
 use bytes::Bytes;
 use core::ops::Range;
 

@@ -15,7 +15,13 @@ mod write;
 pub use header::ValueView;
 
 use super::{COUNTER_MAX, Mark};
-use crate::{time::hlc::Hlc, base::{ids::{Actor, Dot, MemberNumber}, varint::{Malformed, Reader, put_u64}}};
+use crate::{
+    base::{
+        ids::{Actor, Dot, MemberNumber},
+        varint::{Malformed, Reader, put_u64},
+    },
+    time::hlc::Hlc,
+};
 use alloc::vec::Vec;
 use bytes::Bytes;
 

@@ -9,7 +9,11 @@ use super::{
     get_bytes, get_dot, get_mark, get_time, get_time_below, minimal_u64, put_dot, put_mark, put_time,
     put_time_below,
 };
-use crate::{time::hlc::Hlc, base::varint::{Malformed, Reader, put_bytes, put_u64}, records::version::{DotSet, Kind, Payload, Record, Retries, Value, Version, Write}};
+use crate::{
+    base::varint::{Malformed, Reader, put_bytes, put_u64},
+    records::version::{DotSet, Kind, Payload, Record, Retries, Value, Version, Write},
+    time::hlc::Hlc,
+};
 use alloc::{sync::Arc, vec::Vec};
 use bytes::Bytes;
 

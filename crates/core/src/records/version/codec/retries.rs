@@ -5,7 +5,11 @@ use super::{
     get_bytes, get_dot, get_mark, get_time, get_time_below, minimal_u64, put_dot, put_mark, put_time,
     put_time_below,
 };
-use crate::{limits::{RETRIES, RETRY_ANSWER_BYTES}, base::varint::{Malformed, Reader, put_bytes, put_u64}, records::version::{Origin, Repeated, Retries, Retry, RetryOutcome, RetryToken, Revision}};
+use crate::{
+    base::varint::{Malformed, Reader, put_bytes, put_u64},
+    limits::{RETRIES, RETRY_ANSWER_BYTES},
+    records::version::{Origin, Repeated, Retries, Retry, RetryOutcome, RetryToken, Revision},
+};
 use alloc::vec::Vec;
 
 const REPLIED: u8 = 0;

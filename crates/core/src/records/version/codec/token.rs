@@ -1,7 +1,10 @@
 //! The encoding of a token between servers, which is also the body of a client's token: `hi · seen · mark`.
 
 use super::{get_mark, get_time, put_mark, put_time};
-use crate::{base::varint::{Malformed, Reader}, records::version::{DotSet, Token}};
+use crate::{
+    base::varint::{Malformed, Reader},
+    records::version::{DotSet, Token},
+};
 use alloc::vec::Vec;
 
 impl Token {

@@ -19,7 +19,29 @@ use super::{
     roles::needs_proposer,
     speculative_read::rank,
 };
-use crate::{base::{small_sort::SmallSort, ids::{Epoch, MemberNumber}}, protocol::{message::{ProtocolLevel, Body, OpId}, request::{Ack, Basis, Detail, FastKind, FastOutcome, Level, Op, Outcome, ReadAnswer, Receipt, Reply, Request, WriteAnswer, narrow}, sizes::Sizes, task::Members}, limits::{LARGE_MESSAGE_BYTES, STORED_KEY_BYTES}, local::replica::{Context, Current, RecordUse, Replacement, SlowReason}, records::{slot::Slot, storage::SpaceUse, tree, version::{Intent, MintInput, Payload, Record, RecordHeader, Token, Write}}};
+use crate::{
+    base::{
+        ids::{Epoch, MemberNumber},
+        small_sort::SmallSort,
+    },
+    limits::{LARGE_MESSAGE_BYTES, STORED_KEY_BYTES},
+    local::replica::{Context, Current, RecordUse, Replacement, SlowReason},
+    protocol::{
+        message::{Body, OpId, ProtocolLevel},
+        request::{
+            Ack, Basis, Detail, FastKind, FastOutcome, Level, Op, Outcome, ReadAnswer, Receipt, Reply,
+            Request, WriteAnswer, narrow,
+        },
+        sizes::Sizes,
+        task::Members,
+    },
+    records::{
+        slot::Slot,
+        storage::SpaceUse,
+        tree,
+        version::{Intent, MintInput, Payload, Record, RecordHeader, Token, Write},
+    },
+};
 use alloc::sync::Arc;
 use bytes::Bytes;
 use core::iter;

@@ -5,7 +5,24 @@
 //! or a new layout converts (*expands*) the operation into the equivalent slow-path operation.
 
 use super::{ClientRequest, are_live};
-use crate::{bug::Bug, requests::coordinator::{deadline_ms, operation::{Operation, OperationKind, Operations, Origin, fast::{FastOp, FastState}}, remaining_ms}, base::ids::MemberNumber, protocol::{message::{Body, OpId, Stamp}, request::{Ack, FastKind, FastOutcome}}, local::replica::Context, records::version::Record};
+use crate::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    local::replica::Context,
+    protocol::{
+        message::{Body, OpId, Stamp},
+        request::{Ack, FastKind, FastOutcome},
+    },
+    records::version::Record,
+    requests::coordinator::{
+        deadline_ms,
+        operation::{
+            Operation, OperationKind, Operations, Origin,
+            fast::{FastOp, FastState},
+        },
+        remaining_ms,
+    },
+};
 use bytes::Bytes;
 
 /// How many answers a fast operation needs.

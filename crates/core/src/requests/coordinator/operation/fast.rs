@@ -1,7 +1,14 @@
 //! The state of a fast operation, and its conversion into the equivalent slow-path operation.
 
 use super::{Minted, Operation, OperationKind, ReadOp, ReplicaRead, WriteOp};
-use crate::{base::ids::{Lsn, MemberNumber}, protocol::{message::Stamp, request::{Ack, Basis}}, records::version::{Record, Write}};
+use crate::{
+    base::ids::{Lsn, MemberNumber},
+    protocol::{
+        message::Stamp,
+        request::{Ack, Basis},
+    },
+    records::version::{Record, Write},
+};
 use alloc::{boxed::Box, sync::Arc};
 use bytes::Bytes;
 

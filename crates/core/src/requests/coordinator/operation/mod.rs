@@ -15,7 +15,22 @@ use super::{
     remaining_ms,
     rmw::{Results, RmwOp},
 };
-use crate::{records::{counts::DatabaseCounts, slot::Slot, version::{Payload, Record, Token, Write}}, time::hlc::Hlc, base::ids::{Epoch, Lsn, MemberNumber}, limits::LAST_START_MS, protocol::{message::{Body, OpId, Stamp}, request::{Acks, Basis, Detail, Holding, Level, Op, Outcome, Receipt, Rejected, Request, Ticket}, task::{Members, Step}}, local::replica::Context};
+use crate::{
+    base::ids::{Epoch, Lsn, MemberNumber},
+    limits::LAST_START_MS,
+    local::replica::Context,
+    protocol::{
+        message::{Body, OpId, Stamp},
+        request::{Acks, Basis, Detail, Holding, Level, Op, Outcome, Receipt, Rejected, Request, Ticket},
+        task::{Members, Step},
+    },
+    records::{
+        counts::DatabaseCounts,
+        slot::Slot,
+        version::{Payload, Record, Token, Write},
+    },
+    time::hlc::Hlc,
+};
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use fast::FastOp;
@@ -60,7 +75,10 @@ impl Origin {
         cx: &mut Context<'_>,
     ) {
         if let Origin::Client(ticket) = self
-            && record.versions.iter().any(|it| crate::requests::expiry::is_near_expiry(key, it.expires_ms, cx))
+            && record
+                .versions
+                .iter()
+                .any(|it| crate::requests::expiry::is_near_expiry(key, it.expires_ms, cx))
         {
             let timeout_ms = remaining_ms(deadline_ms, cx.now.mono_ms).into();
             let read = Request { key: key.clone(), op: Op::Get, level, timeout_ms };

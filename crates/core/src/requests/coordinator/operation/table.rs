@@ -3,7 +3,12 @@
 //! Each operation has an id with a generation, so that a late answer never matches a later operation that uses the same entry.
 
 use super::{ForwardOp, IN_FLIGHT, Operation, OperationKind, Origin, QueueId};
-use crate::{base::ids::Dot, limits::{ALL_OPERATIONS, OPERATIONS, QUEUED_OPERATIONS_A_MS, QUEUEING_MS, SLOTS}, protocol::message::OpId, records::slot::Slot};
+use crate::{
+    base::ids::Dot,
+    limits::{ALL_OPERATIONS, OPERATIONS, QUEUED_OPERATIONS_A_MS, QUEUEING_MS, SLOTS},
+    protocol::message::OpId,
+    records::slot::Slot,
+};
 use alloc::{collections::BTreeMap, vec, vec::Vec};
 
 #[derive(Debug, Default)]
@@ -230,7 +235,13 @@ impl Operations {
 #[cfg(test)]
 mod tests {
     use super::{super::CountOp, *};
-    use crate::{base::ids::Epoch, protocol::{request::{Level, Ticket}, task::Members}};
+    use crate::{
+        base::ids::Epoch,
+        protocol::{
+            request::{Level, Ticket},
+            task::Members,
+        },
+    };
     use bytes::Bytes;
 
     fn operation(deadline_ms: u64) -> Operation {

@@ -8,7 +8,35 @@ use super::{
     commit::{accepted, final_write},
     prepare::{PrepareResult, known_watermarks, learn_watermarks, own_requester},
 };
-use crate::{bug::Bug, requests::{coordinator::{operation::{IN_FLIGHT, Operation, OperationKind, Origin, WriteOp}, remaining_ms, rmw::{Accept, Base, Phase, Results, RmwResult, attempts::AttemptFate, request::{Applied, RmwRequest, apply, deletes_from, present, register, repeat}}, roles::{has_space, voters}}, expiry::needs_tombstone}, protocol::{message::{ProtocolLevel, Body, OpId, Vote, Watermarks}, request::{Reply, WriteAnswer}, task::{Members, Proposal, Step, Task}}, time::hlc::Hlc, base::ids::{Actor, Dot, MemberNumber}, local::replica::{Context, ObservedSlots, decision, use_of_change}, records::{slot::Slot, storage::SpaceUse, version::{DotSet, Kind, Mark, Payload, Record, Retries, Write}}};
+use crate::{
+    base::ids::{Actor, Dot, MemberNumber},
+    bug::Bug,
+    local::replica::{Context, ObservedSlots, decision, use_of_change},
+    protocol::{
+        message::{Body, OpId, ProtocolLevel, Vote, Watermarks},
+        request::{Reply, WriteAnswer},
+        task::{Members, Proposal, Step, Task},
+    },
+    records::{
+        slot::Slot,
+        storage::SpaceUse,
+        version::{DotSet, Kind, Mark, Payload, Record, Retries, Write},
+    },
+    requests::{
+        coordinator::{
+            operation::{IN_FLIGHT, Operation, OperationKind, Origin, WriteOp},
+            remaining_ms,
+            rmw::{
+                Accept, Base, Phase, Results, RmwResult,
+                attempts::AttemptFate,
+                request::{Applied, RmwRequest, apply, deletes_from, present, register, repeat},
+            },
+            roles::{has_space, voters},
+        },
+        expiry::needs_tombstone,
+    },
+    time::hlc::Hlc,
+};
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::Bytes;
 

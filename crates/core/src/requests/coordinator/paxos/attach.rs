@@ -11,7 +11,27 @@ use super::{
     accept::{Group, show_to_stopping},
     prepare::own_requester,
 };
-use crate::{bug::Bug, requests::coordinator::{operation::Operation, remaining_ms, rmw::{Accept, Attachment, Base, Phase, Prepare, Results, request::apply}, roles::{has_space, voters}}, protocol::{message::{ProtocolLevel, Body, OpId, Vote}, task::{Members, Task}}, base::ids::{Actor, MemberNumber}, limits::ATTACHING_OWNERS, local::replica::{Context, Current, RecordUse, Replaced}, records::{slot::Slot, storage::SpaceUse, version::{Payload, RecordHeader}}};
+use crate::{
+    base::ids::{Actor, MemberNumber},
+    bug::Bug,
+    limits::ATTACHING_OWNERS,
+    local::replica::{Context, Current, RecordUse, Replaced},
+    protocol::{
+        message::{Body, OpId, ProtocolLevel, Vote},
+        task::{Members, Task},
+    },
+    records::{
+        slot::Slot,
+        storage::SpaceUse,
+        version::{Payload, RecordHeader},
+    },
+    requests::coordinator::{
+        operation::Operation,
+        remaining_ms,
+        rmw::{Accept, Attachment, Base, Phase, Prepare, Results, request::apply},
+        roles::{has_space, voters},
+    },
+};
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 
 /// After one owner has accepted, the proposer waits this long for the other before it votes itself, in milliseconds.

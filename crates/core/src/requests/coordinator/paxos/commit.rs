@@ -2,7 +2,26 @@
 //! The client is answered when the write meets its level, or usually earlier (rule R36). Then the other owners get only
 //! the name of the proposal, and the operation ends at once (rule R44).
 
-use crate::{requests::coordinator::{Coordinator, operation::{Minted, OperationKind, Origin, WriteOp}, rmw::{Results, RmwResult}}, protocol::{message::{ProtocolLevel, OpId}, request::{Ack, Acks, Basis, Reply, Request, WriteAnswer}, task::Task}, time::hlc::Hlc, base::ids::{Epoch, MemberNumber}, local::replica::{Context, Current, Fate, decision}, records::{slot::Slot, storage::{LoadError, Refusal}, version::{Payload, Token, Write}}};
+use crate::{
+    base::ids::{Epoch, MemberNumber},
+    local::replica::{Context, Current, Fate, decision},
+    protocol::{
+        message::{OpId, ProtocolLevel},
+        request::{Ack, Acks, Basis, Reply, Request, WriteAnswer},
+        task::Task,
+    },
+    records::{
+        slot::Slot,
+        storage::{LoadError, Refusal},
+        version::{Payload, Token, Write},
+    },
+    requests::coordinator::{
+        Coordinator,
+        operation::{Minted, OperationKind, Origin, WriteOp},
+        rmw::{Results, RmwResult},
+    },
+    time::hlc::Hlc,
+};
 use alloc::sync::Arc;
 
 /// The reply to all requests in a decided write.

@@ -8,7 +8,39 @@ use super::{
     batch::{BatchProposer, PageSweep},
     commit::final_write,
 };
-use crate::{bug::Bug, local::{config::Rmw, replica::{Context, Current, Fate, use_of_change}}, requests::coordinator::{ClientRequest, Coordinator, failover::responsive_proposer, mint::{residue, time_of_write}, operation::{Minted, Operation, OperationKind, Origin, WriteOp}, rmw::{Phase, Results, RmwOp, RmwResult, request::{Applied, RmwRequest, apply}}, roles::{self, candidates, proposer, reaches_majority}}, time::hlc::Hlc, base::ids::MemberNumber, limits::PAXOS_BACKOFF_MS, protocol::{message::{OpId, Vote}, request::{AttemptKind, Basis, Detail, Level, Op, Outcome, Rejected, Request, RmwAnswer}, sizes::Sizes, task::{Members, Task}}, changes::pages::swept, records::{slot::Slot, storage::{LoadError, SpaceUse}, version::{self, Entry, Intent, MintInput, Payload, Token}}};
+use crate::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    changes::pages::swept,
+    limits::PAXOS_BACKOFF_MS,
+    local::{
+        config::Rmw,
+        replica::{Context, Current, Fate, use_of_change},
+    },
+    protocol::{
+        message::{OpId, Vote},
+        request::{AttemptKind, Basis, Detail, Level, Op, Outcome, Rejected, Request, RmwAnswer},
+        sizes::Sizes,
+        task::{Members, Task},
+    },
+    records::{
+        slot::Slot,
+        storage::{LoadError, SpaceUse},
+        version::{self, Entry, Intent, MintInput, Payload, Token},
+    },
+    requests::coordinator::{
+        ClientRequest, Coordinator,
+        failover::responsive_proposer,
+        mint::{residue, time_of_write},
+        operation::{Minted, Operation, OperationKind, Origin, WriteOp},
+        rmw::{
+            Phase, Results, RmwOp, RmwResult,
+            request::{Applied, RmwRequest, apply},
+        },
+        roles::{self, candidates, proposer, reaches_majority},
+    },
+    time::hlc::Hlc,
+};
 use alloc::{boxed::Box, sync::Arc};
 use bytes::Bytes;
 

@@ -4,7 +4,33 @@
 //! the request converts (*expands*) it into the equivalent accept phase.
 
 use super::{IN_FLIGHT, Proposer, accept::Draft, attach::attached_number, commit::accepted};
-use crate::{bug::Bug, changes::change::{Changed, Effect, Entry, KeyHistory}, requests::coordinator::{operation::OperationKind, remaining_ms, rmw::{Accept, Attachment, Base, FastAccept, Phase, RmwOp, RmwResult, request::{RmwRequest, apply_alone}}}, time::hlc::Hlc, base::{ids::{Actor, MemberNumber}, prefetch::prefetch}, protocol::{message::{Body, OpId, Watermarks}, request::{Reply, WriteAnswer, narrow}, task::{Members, Proposal}}, local::replica::{Context, ObservedSlots, RecordUse, Replaced, decision}, records::{slot::Slot, version::{Payload, Record, RecordHeader, ValueView}}};
+use crate::{
+    base::{
+        ids::{Actor, MemberNumber},
+        prefetch::prefetch,
+    },
+    bug::Bug,
+    changes::change::{Changed, Effect, Entry, KeyHistory},
+    local::replica::{Context, ObservedSlots, RecordUse, Replaced, decision},
+    protocol::{
+        message::{Body, OpId, Watermarks},
+        request::{Reply, WriteAnswer, narrow},
+        task::{Members, Proposal},
+    },
+    records::{
+        slot::Slot,
+        version::{Payload, Record, RecordHeader, ValueView},
+    },
+    requests::coordinator::{
+        operation::OperationKind,
+        remaining_ms,
+        rmw::{
+            Accept, Attachment, Base, FastAccept, Phase, RmwOp, RmwResult,
+            request::{RmwRequest, apply_alone},
+        },
+    },
+    time::hlc::Hlc,
+};
 use alloc::{boxed::Box, sync::Arc, vec, vec::Vec};
 use bytes::Bytes;
 

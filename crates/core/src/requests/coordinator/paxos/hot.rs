@@ -7,7 +7,23 @@
 //! *Deletes*: at a sloppy level, a value that no read-modify-write has made is deleted by a plain write (rules R38 and R77).
 
 use super::{Proposer, attach::may_attach, next_number};
-use crate::{bug::Bug, requests::coordinator::{key_map::KeyMap, rmw::{Base, Phase, request::RmwRequest}, roles::{is_replaced, reaches_majority}}, base::ids::{Actor, Dot}, limits::{PAXOS_PATIENCE_MS, PREPARED_MS, RMW_TRIES}, protocol::{message::OpId, request::Level, task::Task}, local::replica::{Context, Current, PROPOSALS_PER_PROMISE}, records::{slot::Slot, storage::LoadError, version::{Record, Write}}};
+use crate::{
+    base::ids::{Actor, Dot},
+    bug::Bug,
+    limits::{PAXOS_PATIENCE_MS, PREPARED_MS, RMW_TRIES},
+    local::replica::{Context, Current, PROPOSALS_PER_PROMISE},
+    protocol::{message::OpId, request::Level, task::Task},
+    records::{
+        slot::Slot,
+        storage::LoadError,
+        version::{Record, Write},
+    },
+    requests::coordinator::{
+        key_map::KeyMap,
+        rmw::{Base, Phase, request::RmwRequest},
+        roles::{is_replaced, reaches_majority},
+    },
+};
 use alloc::sync::Arc;
 use bytes::Bytes;
 

@@ -45,7 +45,18 @@ use super::{
     rmw::{Phase, Results, RmwOp, RmwResult, request::RmwRequest},
     roles::{self, is_ordered},
 };
-use crate::{bug::Bug, base::ids::MemberNumber, limits::ATTACHING_OWNERS, protocol::{message::{OpId, Vote}, request::Level, task::Step}, local::replica::{Context, PROPOSALS_PER_PROMISE}, records::{slot::Slot, version::Write}};
+use crate::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    limits::ATTACHING_OWNERS,
+    local::replica::{Context, PROPOSALS_PER_PROMISE},
+    protocol::{
+        message::{OpId, Vote},
+        request::Level,
+        task::Step,
+    },
+    records::{slot::Slot, version::Write},
+};
 use alloc::vec::Vec;
 use attach::DeferredVotes;
 use bytes::Bytes;

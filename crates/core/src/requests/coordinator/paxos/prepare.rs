@@ -1,7 +1,24 @@
 //! The prepare phase: a majority promises to accept no proposal with a lower ballot, and returns its records of the key.
 
 use super::{Proposer, next_number};
-use crate::{bug::Bug, requests::coordinator::{remaining_ms, rmw::{Base, Phase, Prepare, Results}, roles::voters}, base::ids::{Actor, Dot, MemberNumber}, protocol::{message::{Body, OpId, StampedRecord, Vote, Watermarks}, task::{Members, Requester}}, local::replica::Context, records::{slot::Slot, version::{Record, Write}}};
+use crate::{
+    base::ids::{Actor, Dot, MemberNumber},
+    bug::Bug,
+    local::replica::Context,
+    protocol::{
+        message::{Body, OpId, StampedRecord, Vote, Watermarks},
+        task::{Members, Requester},
+    },
+    records::{
+        slot::Slot,
+        version::{Record, Write},
+    },
+    requests::coordinator::{
+        remaining_ms,
+        rmw::{Base, Phase, Prepare, Results},
+        roles::voters,
+    },
+};
 use alloc::{boxed::Box, sync::Arc};
 use bytes::Bytes;
 

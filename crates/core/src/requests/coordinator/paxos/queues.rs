@@ -1,7 +1,7 @@
 //! The queues in which the requests of a key wait for each other.
 
 use crate::requests::coordinator::key_map::KeyMap;
-use crate::{requests::coordinator::operation::Operations, protocol::message::OpId};
+use crate::{protocol::message::OpId, requests::coordinator::operation::Operations};
 use alloc::collections::VecDeque;
 use bytes::Bytes;
 

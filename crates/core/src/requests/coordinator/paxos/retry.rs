@@ -4,7 +4,24 @@
 //! unknown only if some owner may have stored such a proposal, and no later round has determined whether it took effect.
 
 use super::{IN_FLIGHT, Proposer, next_number};
-use crate::{bug::Bug, requests::coordinator::{operation::{OperationKind, Origin}, remaining_ms, rmw::{Accept, Base, Phase, RmwOp, attempts::Attempt, request::RmwRequest}, roles::{self, reaches_majority}}, limits::{PAXOS_BACKOFF_MS, PAXOS_PATIENCE_MS, RMW_TRIES, UNCLEAR_TRIES}, protocol::{message::{Body, OpId, Watermarks}, request::{Level, Outcome, Rejected, Request}, task::{Step, Task}}, base::random::Random, local::replica::{Context, batch::Settlers, grace::transfer_ms}, records::{storage::SpaceUse, version::Write}};
+use crate::{
+    base::random::Random,
+    bug::Bug,
+    limits::{PAXOS_BACKOFF_MS, PAXOS_PATIENCE_MS, RMW_TRIES, UNCLEAR_TRIES},
+    local::replica::{Context, batch::Settlers, grace::transfer_ms},
+    protocol::{
+        message::{Body, OpId, Watermarks},
+        request::{Level, Outcome, Rejected, Request},
+        task::{Step, Task},
+    },
+    records::{storage::SpaceUse, version::Write},
+    requests::coordinator::{
+        operation::{OperationKind, Origin},
+        remaining_ms,
+        rmw::{Accept, Base, Phase, RmwOp, attempts::Attempt, request::RmwRequest},
+        roles::{self, reaches_majority},
+    },
+};
 use alloc::{boxed::Box, vec::Vec};
 
 /// The longest back-off, in steps of [`PAXOS_BACKOFF_MS`], while `rivals` other requests of the shard wait to retry.

@@ -3,7 +3,15 @@
 //! A server is noted when its [`Op::Await`](crate::protocol::request::Op::Await) arrives, before the change is applied. So each write that the
 //! change does not see is followed by a wake-up. A note may be lost, which only delays a client: its server asks again from time to time.
 
-use crate::{bug::Bug, requests::coordinator::operation::Origin, base::ids::MemberNumber, limits::{WAKE_NOTE_MS, WAKE_NOTES}, protocol::{message::Body, outbox::Action, task::Members}, local::replica::{Context, key_hash}, records::{slot::Slot, version::Write}};
+use crate::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    limits::{WAKE_NOTE_MS, WAKE_NOTES},
+    local::replica::{Context, key_hash},
+    protocol::{message::Body, outbox::Action, task::Members},
+    records::{slot::Slot, version::Write},
+    requests::coordinator::operation::Origin,
+};
 use alloc::collections::BTreeSet;
 use bytes::Bytes;
 

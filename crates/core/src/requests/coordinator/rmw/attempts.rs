@@ -8,7 +8,13 @@
 //! is decided.
 
 use super::{Results, RmwResult};
-use crate::{time::hlc::Hlc, base::ids::{Dot, MemberNumber}, limits::ATTEMPT_LINKS, protocol::task::Members, records::version::{DotSet, Mark, Record, Write}};
+use crate::{
+    base::ids::{Dot, MemberNumber},
+    limits::ATTEMPT_LINKS,
+    protocol::task::Members,
+    records::version::{DotSet, Mark, Record, Write},
+    time::hlc::Hlc,
+};
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 
 /// A proposal of this server that some owner may have accepted.

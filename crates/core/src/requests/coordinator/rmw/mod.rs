@@ -10,7 +10,16 @@ pub(super) mod request;
 
 pub(crate) use request::{Results, RmwResult};
 
-use crate::{base::ids::{Lsn, MemberNumber}, protocol::{message::{OpId, Watermarks}, request::Level, task::{Members, Proposal}}, local::replica::Replaced, records::version::{Record, Write}};
+use crate::{
+    base::ids::{Lsn, MemberNumber},
+    local::replica::Replaced,
+    protocol::{
+        message::{OpId, Watermarks},
+        request::Level,
+        task::{Members, Proposal},
+    },
+    records::version::{Record, Write},
+};
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use attempts::Attempts;
 use bytes::Bytes;

@@ -1,6 +1,22 @@
 //! Read-modify-write requests, how they are applied to a record, and their results.
 
-use crate::{bug::Bug, changes::change::{Changed, Channel, Effect, Entry, KeyHistory, Target, Unavailable, View}, protocol::{message::{ProtocolLevel, OpId}, outbox::Action, request::{Basis, Op, Outcome, Rejected, Reply, RmwAnswer, WriteAnswer}, sizes::Sizes}, time::hlc::Hlc, limits::RETRY_MS, local::replica::Context, records::version::{Kind, Payload, Record, Repeated, Retries, RetryOutcome, RetryStatus, RetryToken, Token, Version, Write}};
+use crate::{
+    bug::Bug,
+    changes::change::{Changed, Channel, Effect, Entry, KeyHistory, Target, Unavailable, View},
+    limits::RETRY_MS,
+    local::replica::Context,
+    protocol::{
+        message::{OpId, ProtocolLevel},
+        outbox::Action,
+        request::{Basis, Op, Outcome, Rejected, Reply, RmwAnswer, WriteAnswer},
+        sizes::Sizes,
+    },
+    records::version::{
+        Kind, Payload, Record, Repeated, Retries, RetryOutcome, RetryStatus, RetryToken, Token, Version,
+        Write,
+    },
+    time::hlc::Hlc,
+};
 use alloc::{boxed::Box, sync::Arc, vec, vec::Vec};
 use bytes::Bytes;
 use core::cell::Cell;

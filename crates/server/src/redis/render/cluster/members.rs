@@ -1,7 +1,10 @@
 //! The members of the cluster as clients see them.
 
 use crate::{cluster_state::Topology, shared::Shared};
-use clockwise_core::{base::ids::MemberNumber, placement::layout::{Addresses, Member}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    placement::layout::{Addresses, Member},
+};
 use std::collections::BTreeSet;
 
 /// The members that clients of this server see.

@@ -11,7 +11,12 @@ use crate::{
     shared::Shared,
     threads::Control,
 };
-use clockwise_core::{time::hlc::Hlc, base::ids::{Epoch, MemberNumber, NodeId}, placement::layout::{Addresses, Layout, LayoutSpec, Member, RoutingMap}, records::version::{DigestKey, TokenKey}};
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber, NodeId},
+    placement::layout::{Addresses, Layout, LayoutSpec, Member, RoutingMap},
+    records::version::{DigestKey, TokenKey},
+    time::hlc::Hlc,
+};
 use clockwise_wire::resp::{Protocol, Reply, ReplyParser, ReplyWriter};
 use std::sync::Arc;
 

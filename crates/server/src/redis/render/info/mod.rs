@@ -17,7 +17,15 @@ use crate::{
 use bytes::Bytes;
 use clockwise_admin::{hex::hex, view::MetricsSnapshot};
 use clockwise_commands::REDIS_VERSION;
-use clockwise_core::{records::{counts::{DatabaseCounts, KeyTally}, key::Database, slot::Slot}, limits::SLOTS, shard::Durability};
+use clockwise_core::{
+    limits::SLOTS,
+    records::{
+        counts::{DatabaseCounts, KeyTally},
+        key::Database,
+        slot::Slot,
+    },
+    shard::Durability,
+};
 use statistics::Lines;
 use std::fmt::Write;
 

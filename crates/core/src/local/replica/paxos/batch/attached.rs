@@ -7,7 +7,14 @@ use super::{
     reports::{Answered, Asked, REFUSED},
     votes::{expand, repeated_vote, store, vote},
 };
-use crate::{bug::Bug, base::ids::{Actor, Lsn}, limits::SLOTS, protocol::message::{Batch, BatchAnswer, CompressedBatch, Purpose}, local::replica::Context, records::slot::Slot};
+use crate::{
+    base::ids::{Actor, Lsn},
+    bug::Bug,
+    limits::SLOTS,
+    local::replica::Context,
+    protocol::message::{Batch, BatchAnswer, CompressedBatch, Purpose},
+    records::slot::Slot,
+};
 use alloc::vec::Vec;
 
 /// For each slot, the highest number of an attached batch that this owner has answered. Empty before the first one.

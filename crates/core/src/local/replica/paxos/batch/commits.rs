@@ -1,6 +1,12 @@
 //! The recent batches that this owner knows to be decided. A proposer asks for them to resolve an unknown outcome (rule R53).
 
-use crate::{time::hlc::Hlc, base::ids::Dot, limits::REMEMBERED_BATCHES, protocol::message::{BatchFate, BatchId}, records::slot::Slot};
+use crate::{
+    base::ids::Dot,
+    limits::REMEMBERED_BATCHES,
+    protocol::message::{BatchFate, BatchId},
+    records::slot::Slot,
+    time::hlc::Hlc,
+};
 use alloc::collections::BTreeMap;
 
 /// What is known of a decided batch.

@@ -8,7 +8,18 @@ use super::{
     placeholders::{Placeholders, ValueNeed},
     reports::{Answered, REFUSED},
 };
-use crate::{bug::Bug, time::hlc::Hlc, base::ids::{Dot, Lsn, MemberNumber}, limits::LATE_COMMIT_MS, protocol::{message::{Batch, BatchAnswer, BatchId, Body, StampedRecord, WriteVerdict}, task::Step}, local::replica::{Context, Current, Growth}, records::{slot::Slot, storage::SpaceUse}};
+use crate::{
+    base::ids::{Dot, Lsn, MemberNumber},
+    bug::Bug,
+    limits::LATE_COMMIT_MS,
+    local::replica::{Context, Current, Growth},
+    protocol::{
+        message::{Batch, BatchAnswer, BatchId, Body, StampedRecord, WriteVerdict},
+        task::Step,
+    },
+    records::{slot::Slot, storage::SpaceUse},
+    time::hlc::Hlc,
+};
 use alloc::{sync::Arc, vec::Vec};
 use bytes::Bytes;
 

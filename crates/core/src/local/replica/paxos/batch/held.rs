@@ -10,7 +10,20 @@ use super::{
     },
     stored::{Placed, StoredBatch},
 };
-use crate::{bug::Bug, time::hlc::Hlc, base::ids::{Dot, Lsn, MemberNumber}, limits::{ORPHAN_TURN_MS, SETTLE_AWAITED_MS, SETTLE_MS}, membership::liveness::Liveness, protocol::message::{Batch, BatchId, HeldProposal}, local::replica::Context, records::{slot::Slot, storage::Page, version::{DotSet, Payload, Record, Write}}};
+use crate::{
+    base::ids::{Dot, Lsn, MemberNumber},
+    bug::Bug,
+    limits::{ORPHAN_TURN_MS, SETTLE_AWAITED_MS, SETTLE_MS},
+    local::replica::Context,
+    membership::liveness::Liveness,
+    protocol::message::{Batch, BatchId, HeldProposal},
+    records::{
+        slot::Slot,
+        storage::Page,
+        version::{DotSet, Payload, Record, Write},
+    },
+    time::hlc::Hlc,
+};
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 use bytes::Bytes;
 

@@ -10,7 +10,16 @@ use super::{
     settlers::Settlers,
     votes,
 };
-use crate::{base::ids::{Lsn, MemberNumber}, limits::{BATCH_INBOX_BYTES, LARGE_EXTENSION_MS, LARGE_HELD_BYTES, LOADED_MS}, protocol::{message::{Batch, BatchAnswer, BatchRequest, Body, CompressedBatch}, task::{Step, Waiter}}, local::replica::Context, records::{slot::Slot, storage::Refusal}};
+use crate::{
+    base::ids::{Lsn, MemberNumber},
+    limits::{BATCH_INBOX_BYTES, LARGE_EXTENSION_MS, LARGE_HELD_BYTES, LOADED_MS},
+    local::replica::Context,
+    protocol::{
+        message::{Batch, BatchAnswer, BatchRequest, Body, CompressedBatch},
+        task::{Step, Waiter},
+    },
+    records::{slot::Slot, storage::Refusal},
+};
 use alloc::{
     boxed::Box,
     collections::{BTreeMap, VecDeque},

@@ -2,7 +2,14 @@
 //!
 //! A placeholder has the length of its value, so sizes stay right, and digests do not cover values. All placeholders share one buffer.
 
-use crate::{Knob, knob, limits::VALUE_BYTES, changes::pages::generation_of, local::replica::Current, records::version::{Record, Value}};
+use crate::{
+    Knob,
+    changes::pages::generation_of,
+    knob,
+    limits::VALUE_BYTES,
+    local::replica::Current,
+    records::version::{Record, Value},
+};
 use bytes::Bytes;
 
 /// A shorter record stays whole. At this size, a batch with the maximum number of keys still fits into its budget.

@@ -5,7 +5,19 @@ use super::{
     loaded::{BoundedLoader, NotLoaded, load, prefetch},
     placeholders::Placeholders,
 };
-use crate::{bug::Bug, time::hlc::Hlc, base::ids::{Actor, Lsn, MemberNumber}, limits::REPORTED_RECORDS, protocol::{message::{BatchAnswer, BatchFate, BatchId, HeldProposal, KeysQuestion, KeysReport, Purpose}, request::Level, sizes::Sizes}, local::replica::{Context, Current, decision::may_answer_early, key_hash, size}, records::{slot::Slot, version::Record}};
+use crate::{
+    base::ids::{Actor, Lsn, MemberNumber},
+    bug::Bug,
+    limits::REPORTED_RECORDS,
+    local::replica::{Context, Current, decision::may_answer_early, key_hash, size},
+    protocol::{
+        message::{BatchAnswer, BatchFate, BatchId, HeldProposal, KeysQuestion, KeysReport, Purpose},
+        request::Level,
+        sizes::Sizes,
+    },
+    records::{slot::Slot, version::Record},
+    time::hlc::Hlc,
+};
 use alloc::vec::Vec;
 use bytes::Bytes;
 

@@ -2,7 +2,13 @@
 //!
 //! A reservation only steers requests and extends waits. Safety does not depend on it.
 
-use crate::{base::ids::MemberNumber, limits::{BATCH_KEYS, RESERVATION_MS}, protocol::outbox::Action, local::replica::Context, records::slot::Slot};
+use crate::{
+    base::ids::MemberNumber,
+    limits::{BATCH_KEYS, RESERVATION_MS},
+    local::replica::Context,
+    protocol::outbox::Action,
+    records::slot::Slot,
+};
 use alloc::collections::BTreeMap;
 
 /// What shows that a slot has a large change.

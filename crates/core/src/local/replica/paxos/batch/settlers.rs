@@ -3,7 +3,14 @@
 //! To settle takes two round trips. The requests that the proposal blocks retry sooner, so their prepares would preempt each attempt:
 //! a livelock. Safety does not depend on this wait.
 
-use crate::{bug::Bug, base::ids::MemberNumber, limits::{PAXOS_BACKOFF_MS, PAXOS_PATIENCE_MS}, protocol::message::{BatchRequest, Purpose}, local::replica::Context, records::slot::Slot};
+use crate::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    limits::{PAXOS_BACKOFF_MS, PAXOS_PATIENCE_MS},
+    local::replica::Context,
+    protocol::message::{BatchRequest, Purpose},
+    records::slot::Slot,
+};
 use alloc::collections::BTreeMap;
 
 /// Retries wait for so many attempts in a row. The outcome of a proposal may depend on a later decision.

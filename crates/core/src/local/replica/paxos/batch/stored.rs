@@ -3,7 +3,18 @@
 //! A small batch is one entry. A large one may exceed a record, and is cut into parts that one change of storage writes together.
 
 use super::super::proposals::{StoredName, stored_name};
-use crate::{base::{ids::Lsn, varint::{Malformed, Reader}}, protocol::message::Batch, local::replica::Context, records::{slot::Slot, storage::{Mutation, Similarity}}};
+use crate::{
+    base::{
+        ids::Lsn,
+        varint::{Malformed, Reader},
+    },
+    local::replica::Context,
+    protocol::message::Batch,
+    records::{
+        slot::Slot,
+        storage::{Mutation, Similarity},
+    },
+};
 use alloc::{collections::BTreeMap, vec, vec::Vec};
 use bytes::Bytes;
 use core::ops::Range;

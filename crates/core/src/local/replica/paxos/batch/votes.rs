@@ -7,7 +7,15 @@ use super::{
     loaded::{BoundedLoader, NotLoaded, load, load_all},
     reports::{Answered, REFUSED, hashes, highest_decided, preempted, promise_all},
 };
-use crate::{bug::Bug, time::hlc::Hlc, base::ids::{Actor, Lsn, MemberNumber}, records::{key::RenameKey, slot::Slot, version::Record}, limits::{BATCH_BYTES, SMALL_BATCH_KEYS}, protocol::message::{Batch, BatchAnswer, CompressedBatch}, local::replica::{Context, Fate, Growth}};
+use crate::{
+    base::ids::{Actor, Lsn, MemberNumber},
+    bug::Bug,
+    limits::{BATCH_BYTES, SMALL_BATCH_KEYS},
+    local::replica::{Context, Fate, Growth},
+    protocol::message::{Batch, BatchAnswer, CompressedBatch},
+    records::{key::RenameKey, slot::Slot, version::Record},
+    time::hlc::Hlc,
+};
 use alloc::{sync::Arc, vec::Vec};
 use bytes::Bytes;
 

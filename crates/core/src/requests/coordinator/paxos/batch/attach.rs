@@ -11,7 +11,20 @@ use super::{
     run::Run,
     sweep::usual_proposer,
 };
-use crate::{requests::coordinator::roles::voters, protocol::{message::{ProtocolLevel, Batch, BatchAnswer, BatchRequest, KeysQuestion}, request::Level, task::Members}, base::ids::MemberNumber, local::replica::{Context, batch::{Unsettled, is_entered}}, records::slot::Slot};
+use crate::{
+    base::ids::MemberNumber,
+    local::replica::{
+        Context,
+        batch::{Unsettled, is_entered},
+    },
+    protocol::{
+        message::{Batch, BatchAnswer, BatchRequest, KeysQuestion, ProtocolLevel},
+        request::Level,
+        task::Members,
+    },
+    records::slot::Slot,
+    requests::coordinator::roles::voters,
+};
 use alloc::sync::Arc;
 
 impl BatchProposer<'_> {

@@ -4,7 +4,17 @@ use super::{
     round::send,
     run::{Run, RunMode},
 };
-use crate::{requests::coordinator::operation::{Operation, Operations}, protocol::message::{ProtocolLevel, Batch, BatchId, BatchRequest, KeysQuestion, OpId}, base::ids::Actor, limits::CHAIN_LINGER_MS, local::replica::{Context, Replaced, batch::{SlotVersion, enter_own, replaced_records}}, records::slot::Slot};
+use crate::{
+    base::ids::Actor,
+    limits::CHAIN_LINGER_MS,
+    local::replica::{
+        Context, Replaced,
+        batch::{SlotVersion, enter_own, replaced_records},
+    },
+    protocol::message::{Batch, BatchId, BatchRequest, KeysQuestion, OpId, ProtocolLevel},
+    records::slot::Slot,
+    requests::coordinator::operation::{Operation, Operations},
+};
 use alloc::{collections::VecDeque, sync::Arc, vec::Vec};
 use bytes::Bytes;
 

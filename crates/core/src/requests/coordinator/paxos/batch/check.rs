@@ -6,7 +6,16 @@ use super::{
     round::{Check, Job, Rerun, Round, RoundPhase},
     run::Run,
 };
-use crate::{base::ids::{Actor, MemberNumber}, protocol::{message::{BatchAnswer, BatchId, KeysQuestion, KeysReport, Purpose, StampedRecord, Watermarks}, request::Acks, task::Task}, local::replica::Context, records::slot::Slot};
+use crate::{
+    base::ids::{Actor, MemberNumber},
+    local::replica::Context,
+    protocol::{
+        message::{BatchAnswer, BatchId, KeysQuestion, KeysReport, Purpose, StampedRecord, Watermarks},
+        request::Acks,
+        task::Task,
+    },
+    records::slot::Slot,
+};
 use alloc::{boxed::Box, sync::Arc, vec};
 
 impl BatchProposer<'_> {

@@ -6,7 +6,30 @@ use super::{
     round::{Check, Clients, Commit, Job, JobKind, Rerun, Round, RoundPhase, Votes, send},
     run::Run,
 };
-use crate::{bug::Bug, requests::coordinator::{operation::Origin, rmw::RmwResult, roles::{has_space, voters}, stand_in::hint}, time::hlc::Hlc, base::ids::{Actor, Dot, MemberNumber}, limits::{BATCH_COMMIT_TRIES, LARGE_PATIENCE_MS, LATE_VOTE_BYTES, RELEASED_BATCHES}, protocol::{message::{Batch, BatchAnswer, BatchId, BatchRequest, KeysQuestion, Purpose}, outbox::Action, request::{Level, Outcome, Rejected}, task::{Members, Task}}, local::replica::{Context, Growth, ObservedSlots, batch::{Unsettled, accept, answer, space_use}, decision::may_answer_early}, records::{slot::Slot, storage::SpaceUse}};
+use crate::{
+    base::ids::{Actor, Dot, MemberNumber},
+    bug::Bug,
+    limits::{BATCH_COMMIT_TRIES, LARGE_PATIENCE_MS, LATE_VOTE_BYTES, RELEASED_BATCHES},
+    local::replica::{
+        Context, Growth, ObservedSlots,
+        batch::{Unsettled, accept, answer, space_use},
+        decision::may_answer_early,
+    },
+    protocol::{
+        message::{Batch, BatchAnswer, BatchId, BatchRequest, KeysQuestion, Purpose},
+        outbox::Action,
+        request::{Level, Outcome, Rejected},
+        task::{Members, Task},
+    },
+    records::{slot::Slot, storage::SpaceUse},
+    requests::coordinator::{
+        operation::Origin,
+        rmw::RmwResult,
+        roles::{has_space, voters},
+        stand_in::hint,
+    },
+    time::hlc::Hlc,
+};
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 
 impl Job {

@@ -1,7 +1,19 @@
 //! Active expiry: in an observed namespace, the proposer decides each expiry without waiting for a read (rule R104).
 
 use super::{BatchProposer, reclaim::is_proposer, sweep::usual_proposer};
-use crate::{Knob, bug::Bug, requests::coordinator::rmw::request::RmwRequest, base::ids::MemberNumber, knob, protocol::{message::{OpId, StampedRecord}, task::Task}, local::replica::{Context, ObservedSlots}, records::{slot::Slot, version::Record}};
+use crate::{
+    Knob,
+    base::ids::MemberNumber,
+    bug::Bug,
+    knob,
+    local::replica::{Context, ObservedSlots},
+    protocol::{
+        message::{OpId, StampedRecord},
+        task::Task,
+    },
+    records::{slot::Slot, version::Record},
+    requests::coordinator::rmw::request::RmwRequest,
+};
 use alloc::{boxed::Box, collections::BTreeMap};
 use bytes::Bytes;
 

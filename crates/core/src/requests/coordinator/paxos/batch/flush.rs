@@ -1,6 +1,18 @@
 //! The flush marker as the requests of one run see and change it (rule R88).
 
-use crate::{bug::Bug, changes::{change::Entry, flush::{DatabaseSet, FlushMarker}}, records::{counts::DatabaseUsage, key::{Databases, Namespace}, version::Record}, local::replica::{Context, size}};
+use crate::{
+    bug::Bug,
+    changes::{
+        change::Entry,
+        flush::{DatabaseSet, FlushMarker},
+    },
+    local::replica::{Context, size},
+    records::{
+        counts::DatabaseUsage,
+        key::{Databases, Namespace},
+        version::Record,
+    },
+};
 use bytes::Bytes;
 
 /// Exists from the first key of a namespace on.

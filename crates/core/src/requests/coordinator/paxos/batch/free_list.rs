@@ -2,7 +2,23 @@
 //! step as a change.
 
 use super::{keys::Keys, pace::takes_short_steps};
-use crate::{Knob, changes::{change::{Changed, Effect, Target, Unavailable, View}, pages::{PageId, RECLAIM, RECLAIM_FEW, generation_of}}, records::{key::StoredKey, slot::Slot, version::{Entry, Version}}, knob, local::replica::{Context, batch::{NotLoaded, load}}};
+use crate::{
+    Knob,
+    changes::{
+        change::{Changed, Effect, Target, Unavailable, View},
+        pages::{PageId, RECLAIM, RECLAIM_FEW, generation_of},
+    },
+    knob,
+    local::replica::{
+        Context,
+        batch::{NotLoaded, load},
+    },
+    records::{
+        key::StoredKey,
+        slot::Slot,
+        version::{Entry, Version},
+    },
+};
 use bytes::Bytes;
 use core::cell::RefCell;
 

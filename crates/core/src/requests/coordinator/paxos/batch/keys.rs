@@ -4,7 +4,34 @@ use super::{
     flush::RunFlushes,
     source::{Budget, NotRun, Source},
 };
-use crate::{bug::Bug, changes::{change::{Changed, Channel, Conditions, Effect, Entry, KeyHistory, Target, Unavailable, View}, events::{EventClass, EventFlags, Messages}, flush::{DatabaseSet, FlushMarker}, pages::{PageId, generation_of, names}}, requests::{coordinator::rmw::{RmwResult, request::{PublishingResult, look_up_token}}, expiry::needs_tombstone}, base::ids::{Dot, Lsn}, records::{key::{self, StoredKey}, slot::Slot, storage::LoadError, version::{Kind, Record, Retries, RetryStatus, RetryToken, Version}}, local::replica::{Context, FlushMarkers, ObservedSlots, batch::{NotLoaded, Placeholders, ValueNeed, prefetch}, quota::{Demand, Fit, RunUsage}}};
+use crate::{
+    base::ids::{Dot, Lsn},
+    bug::Bug,
+    changes::{
+        change::{Changed, Channel, Conditions, Effect, Entry, KeyHistory, Target, Unavailable, View},
+        events::{EventClass, EventFlags, Messages},
+        flush::{DatabaseSet, FlushMarker},
+        pages::{PageId, generation_of, names},
+    },
+    local::replica::{
+        Context, FlushMarkers, ObservedSlots,
+        batch::{NotLoaded, Placeholders, ValueNeed, prefetch},
+        quota::{Demand, Fit, RunUsage},
+    },
+    records::{
+        key::{self, StoredKey},
+        slot::Slot,
+        storage::LoadError,
+        version::{Kind, Record, Retries, RetryStatus, RetryToken, Version},
+    },
+    requests::{
+        coordinator::rmw::{
+            RmwResult,
+            request::{PublishingResult, look_up_token},
+        },
+        expiry::needs_tombstone,
+    },
+};
 use alloc::{
     collections::{BTreeMap, BTreeSet, btree_map},
     sync::Arc,

@@ -4,11 +4,24 @@
 //! deadlines of the slot's requests are extended.
 
 use super::round::send;
-use crate::{base::{small_map::SmallMap, ids::MemberNumber}, requests::coordinator::{operation::{Operation, OperationKind, Operations, Origin}, rmw::Phase, roles::reserved_for}, limits::{ANSWER_MS, EXTENDED_TIMEOUT_MS, LARGE_EXTENSION_MS, LARGE_WAIT_MS, MAX_TIMEOUT_MS, RESERVATION_MS}, protocol::{message::{BatchRequest, OpId}, task::Members}, local::replica::Context, records::{slot::Slot, storage::Refusal}};
-use alloc::{
-    collections::{ VecDeque},
-    vec::Vec,
+use crate::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    limits::{
+        ANSWER_MS, EXTENDED_TIMEOUT_MS, LARGE_EXTENSION_MS, LARGE_WAIT_MS, MAX_TIMEOUT_MS, RESERVATION_MS,
+    },
+    local::replica::Context,
+    protocol::{
+        message::{BatchRequest, OpId},
+        task::Members,
+    },
+    records::{slot::Slot, storage::Refusal},
+    requests::coordinator::{
+        operation::{Operation, OperationKind, Operations, Origin},
+        rmw::Phase,
+        roles::reserved_for,
+    },
 };
+use alloc::{collections::VecDeque, vec::Vec};
 
 /// A large change that waits or runs.
 #[derive(Debug)]

@@ -52,7 +52,20 @@ pub(crate) use renames::IntentFinder;
 pub(crate) use sweep::PageSweep;
 
 use super::Paxos;
-use crate::{bug::Bug, requests::coordinator::{operation::Operations, roles::{self, reaches_majority, voters}}, base::ids::MemberNumber, protocol::{message::{Batch, BatchAnswer, BatchRequest}, task::Members}, local::replica::{Context, batch}, records::slot::Slot};
+use crate::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    local::replica::{Context, batch},
+    protocol::{
+        message::{Batch, BatchAnswer, BatchRequest},
+        task::Members,
+    },
+    records::slot::Slot,
+    requests::coordinator::{
+        operation::Operations,
+        roles::{self, reaches_majority, voters},
+    },
+};
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,

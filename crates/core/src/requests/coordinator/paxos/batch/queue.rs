@@ -12,7 +12,33 @@ use super::{
     run::{Run, RunMode},
     source::NotRun,
 };
-use crate::{base::{small_sort::SmallSort, ids::MemberNumber}, bug::Bug, requests::coordinator::{failover::has_other_proposer, operation::{Operation, Operations, Origin}, rmw::{Phase, Results, RmwResult}, roles::reaches_majority}, time::hlc::Hlc, limits::{BATCH_PAUSE_MS, BATCH_QUICK_TRIES, EARLY_RUN_PAUSE_MS, LARGE_TRIES, PAXOS_PATIENCE_MS, SMALL_RUN_LOADS}, protocol::{message::{BatchId, BatchRequest, KeysQuestion, OpId}, request::{Acks, Level, Outcome, Rejected, WriteAnswer}, sizes::Sizes, task::Step}, local::replica::{Context, batch::{Settlers, confirms_own, is_loading}, quota::Quotas}, records::{slot::Slot, storage::Refusal, version::Token}};
+use crate::{
+    base::{ids::MemberNumber, small_sort::SmallSort},
+    bug::Bug,
+    limits::{
+        BATCH_PAUSE_MS, BATCH_QUICK_TRIES, EARLY_RUN_PAUSE_MS, LARGE_TRIES, PAXOS_PATIENCE_MS,
+        SMALL_RUN_LOADS,
+    },
+    local::replica::{
+        Context,
+        batch::{Settlers, confirms_own, is_loading},
+        quota::Quotas,
+    },
+    protocol::{
+        message::{BatchId, BatchRequest, KeysQuestion, OpId},
+        request::{Acks, Level, Outcome, Rejected, WriteAnswer},
+        sizes::Sizes,
+        task::Step,
+    },
+    records::{slot::Slot, storage::Refusal, version::Token},
+    requests::coordinator::{
+        failover::has_other_proposer,
+        operation::{Operation, Operations, Origin},
+        rmw::{Phase, Results, RmwResult},
+        roles::reaches_majority,
+    },
+    time::hlc::Hlc,
+};
 use alloc::{
     collections::{BTreeSet, VecDeque},
     sync::Arc,

@@ -6,7 +6,22 @@ use super::{
     run::{Run, RunMode},
     source::NotRun,
 };
-use crate::{base::{small_sort::SmallSort, ids::MemberNumber}, bug::Bug, requests::coordinator::{operation::Operations, rmw::Results, roles::voters}, limits::{BATCH_PAUSE_MS, BATCH_RUN_US, PARALLEL_READS, PAXOS_PATIENCE_MS}, protocol::{message::{BatchAnswer, BatchId, BatchRequest, KeysQuestion, OpId, Purpose}, request::Level, task::{Members, Step}}, local::replica::{Context, batch::{confirms_own, is_loading}}, records::slot::Slot};
+use crate::{
+    base::{ids::MemberNumber, small_sort::SmallSort},
+    bug::Bug,
+    limits::{BATCH_PAUSE_MS, BATCH_RUN_US, PARALLEL_READS, PAXOS_PATIENCE_MS},
+    local::replica::{
+        Context,
+        batch::{confirms_own, is_loading},
+    },
+    protocol::{
+        message::{BatchAnswer, BatchId, BatchRequest, KeysQuestion, OpId, Purpose},
+        request::Level,
+        task::{Members, Step},
+    },
+    records::slot::Slot,
+    requests::coordinator::{operation::Operations, rmw::Results, roles::voters},
+};
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 
 /// How often reads run again for records from the disk.
@@ -176,8 +191,9 @@ fn confirming_owners(
 ) -> Option<Members> {
     let (me, mut others) = (cx.config.me, voters(slot, cx));
     others.retain(|it| *it != me && cx.is_live(*it) && !cx.liveness.is_unresponsive(*it));
-    others
-        .small_sort_by_key(|it| (cx.is_slow(*it) || cx.is_straggler(*it), !cx.is_near(*it), avoided == Some(*it)));
+    others.small_sort_by_key(|it| {
+        (cx.is_slow(*it) || cx.is_straggler(*it), !cx.is_near(*it), avoided == Some(*it))
+    });
     let meets = |count: &usize| {
         cx.tally(slot, level, others[..*count].iter().copied().chain([me])) >= cx.needed(slot, level.need)
     };

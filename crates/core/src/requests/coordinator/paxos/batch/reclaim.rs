@@ -3,7 +3,25 @@
 //! The marker stays, so no flushed value returns however incomplete this work is.
 
 use super::{BatchProposer, pace::is_full, sweep::usual_proposer};
-use crate::{Knob, requests::coordinator::{operation::{Operation, OperationKind, Origin}, rmw::{Phase, RmwOp, request::RmwRequest}}, time::hlc::Hlc, base::ids::Dot, records::{key::{self, StoredKey}, slot::Slot, storage::{JobId, Page, PageEnd, PageLimit}, version::Record}, knob, limits::DEFAULT_TIMEOUT_MS, protocol::{message::OpId, request::Level}, local::replica::{Context, FlushMarkers, KnownFlushes}};
+use crate::{
+    Knob,
+    base::ids::Dot,
+    knob,
+    limits::DEFAULT_TIMEOUT_MS,
+    local::replica::{Context, FlushMarkers, KnownFlushes},
+    protocol::{message::OpId, request::Level},
+    records::{
+        key::{self, StoredKey},
+        slot::Slot,
+        storage::{JobId, Page, PageEnd, PageLimit},
+        version::Record,
+    },
+    requests::coordinator::{
+        operation::{Operation, OperationKind, Origin},
+        rmw::{Phase, RmwOp, request::RmwRequest},
+    },
+    time::hlc::Hlc,
+};
 use alloc::{
     collections::{BTreeMap, VecDeque},
     vec::Vec,

@@ -3,7 +3,20 @@
 //! The replica notes intents as it stores them. So slots are scanned only after a start, and after the table of intents was full. Rare
 //! ticks are enough: each page of a scan asks for the next one.
 
-use crate::{requests::coordinator::roles::candidates, records::{key::RenameKey, slot::Slot, storage::{JobId, LoadError, Page, PageEnd, PageLimit}}, limits::{INTENT_WAIT_MS, INTENTS_PER_TICK, SCRUB_BYTES}, protocol::outbox::Action, local::replica::{Context, NotedIntents, batch::{NotLoaded, load}}};
+use crate::{
+    limits::{INTENT_WAIT_MS, INTENTS_PER_TICK, SCRUB_BYTES},
+    local::replica::{
+        Context, NotedIntents,
+        batch::{NotLoaded, load},
+    },
+    protocol::outbox::Action,
+    records::{
+        key::RenameKey,
+        slot::Slot,
+        storage::{JobId, LoadError, Page, PageEnd, PageLimit},
+    },
+    requests::coordinator::roles::candidates,
+};
 use alloc::{collections::BTreeSet, vec::Vec};
 use bytes::Bytes;
 

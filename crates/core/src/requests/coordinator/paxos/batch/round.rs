@@ -4,7 +4,22 @@
 //! would give that owner the same work again, and would be just as late.
 
 use super::run::Run;
-use crate::{bug::Bug, requests::coordinator::{rmw::Results, roles::voters}, base::{ids::MemberNumber, random::Random}, limits::{BATCH_REPEATS, BATCH_ROUND_MS, PAXOS_BACKOFF_MS, PAXOS_PATIENCE_MS}, protocol::{message::{Batch, BatchRequest, Body, KeysQuestion, KeysReport, StampedRecord}, request::Level, task::Members}, local::replica::{Context, batch::{self, Unsettled}}, records::slot::Slot};
+use crate::{
+    base::{ids::MemberNumber, random::Random},
+    bug::Bug,
+    limits::{BATCH_REPEATS, BATCH_ROUND_MS, PAXOS_BACKOFF_MS, PAXOS_PATIENCE_MS},
+    local::replica::{
+        Context,
+        batch::{self, Unsettled},
+    },
+    protocol::{
+        message::{Batch, BatchRequest, Body, KeysQuestion, KeysReport, StampedRecord},
+        request::Level,
+        task::Members,
+    },
+    records::slot::Slot,
+    requests::coordinator::{rmw::Results, roles::voters},
+};
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::Bytes;
 

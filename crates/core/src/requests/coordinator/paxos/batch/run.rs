@@ -6,7 +6,35 @@ use super::{
     keys::{KeyState, Keys, apply},
     source::{Budget, NotRun, Source},
 };
-use crate::{bug::Bug, changes::change::Unavailable, requests::{coordinator::{mint::residue, operation::Operation, rmw::{Results, RmwResult, request::{RmwRequest, register}}}, expiry::verdict}, time::hlc::Hlc, base::ids::Lsn, limits::{BATCH_RUN_BYTES, BATCH_RUN_US, CHANGE_BYTES}, protocol::message::{Batch, CompressedBatch, KeysQuestion, OpId, Purpose}, local::replica::{Context, ObservedSlots, UNCHANGED, batch::{NotLoaded, Placeholders, SlotVersion}, quota::RunUsage, uses}, records::{slot::Slot, version::{Payload, Record, Repeated, Version, Write}}};
+use crate::{
+    base::ids::Lsn,
+    bug::Bug,
+    changes::change::Unavailable,
+    limits::{BATCH_RUN_BYTES, BATCH_RUN_US, CHANGE_BYTES},
+    local::replica::{
+        Context, ObservedSlots, UNCHANGED,
+        batch::{NotLoaded, Placeholders, SlotVersion},
+        quota::RunUsage,
+        uses,
+    },
+    protocol::message::{Batch, CompressedBatch, KeysQuestion, OpId, Purpose},
+    records::{
+        slot::Slot,
+        version::{Payload, Record, Repeated, Version, Write},
+    },
+    requests::{
+        coordinator::{
+            mint::residue,
+            operation::Operation,
+            rmw::{
+                Results, RmwResult,
+                request::{RmwRequest, register},
+            },
+        },
+        expiry::verdict,
+    },
+    time::hlc::Hlc,
+};
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use core::cell::RefCell;

@@ -10,7 +10,25 @@ use super::{
         Attachment, Clients, Commit, Fetch, Inquiry, Job, JobKind, Round, RoundPhase, SettleStep, Votes,
     },
 };
-use crate::{bug::Bug, time::hlc::Hlc, base::ids::{Actor, Dot, MemberNumber}, records::{key::StoredKey, slot::Slot, version::Write}, limits::BATCH_SETTLE_TRIES, protocol::{message::{Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, KeysQuestion, KeysReport, Purpose, StampedRecord, Watermarks}, request::{Acks, Level}, task::Step}, local::replica::{Context, batch::{NotLoaded, Settlers, Unsettled, join_all}}};
+use crate::{
+    base::ids::{Actor, Dot, MemberNumber},
+    bug::Bug,
+    limits::BATCH_SETTLE_TRIES,
+    local::replica::{
+        Context,
+        batch::{NotLoaded, Settlers, Unsettled, join_all},
+    },
+    protocol::{
+        message::{
+            Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, KeysQuestion, KeysReport, Purpose,
+            StampedRecord, Watermarks,
+        },
+        request::{Acks, Level},
+        task::Step,
+    },
+    records::{key::StoredKey, slot::Slot, version::Write},
+    time::hlc::Hlc,
+};
 use alloc::{sync::Arc, vec::Vec};
 use bytes::Bytes;
 

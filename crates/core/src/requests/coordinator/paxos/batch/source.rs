@@ -1,6 +1,18 @@
 //! Loads the records of a run, within its budget.
 
-use crate::{changes::change::Unavailable, base::ids::Lsn, limits::{BATCH_BYTES, LOADED_BYTES, SMALL_BATCH_BYTES, SMALL_BATCH_KEYS, SMALL_RUN_BYTES, UNNEEDED_BYTES}, protocol::{message::Batch, request::Rejected, sizes::Sizes}, local::replica::{Context, batch::{NotLoaded, ValueNeed, load_for}}, records::{slot::Slot, version::Record}};
+use crate::{
+    base::ids::Lsn,
+    changes::change::Unavailable,
+    limits::{
+        BATCH_BYTES, LOADED_BYTES, SMALL_BATCH_BYTES, SMALL_BATCH_KEYS, SMALL_RUN_BYTES, UNNEEDED_BYTES,
+    },
+    local::replica::{
+        Context,
+        batch::{NotLoaded, ValueNeed, load_for},
+    },
+    protocol::{message::Batch, request::Rejected, sizes::Sizes},
+    records::{slot::Slot, version::Record},
+};
 use alloc::sync::Arc;
 use bytes::Bytes;
 

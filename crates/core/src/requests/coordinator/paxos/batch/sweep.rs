@@ -8,7 +8,30 @@ use super::{
     free_list::ReclaimProgress,
     pace::{SHORT_STEPS_MS, is_full, takes_short_steps},
 };
-use crate::{requests::coordinator::{operation::{Operation, OperationKind, Origin}, rmw::{Phase, RmwOp, request::RmwRequest}, roles::candidates}, base::ids::MemberNumber, limits::{DEFAULT_TIMEOUT_MS, PAGE_SWEEP_BUSY_MS, PAGE_SWEEP_PAGES, PAGE_SWEEP_PAUSE_MS, PAGE_SWEEP_WAITS, SCRUB_BYTES}, protocol::{message::OpId, request::Level}, changes::pages::{PageId, SHORT_STEP_PART, names}, local::replica::{Context, batch::{NotLoaded, load}, has_lasting_internal_keys}, records::{slot::Slot, storage::{JobId, Page, PageEnd, PageLimit}, version::{Record, Version}}};
+use crate::{
+    base::ids::MemberNumber,
+    changes::pages::{PageId, SHORT_STEP_PART, names},
+    limits::{
+        DEFAULT_TIMEOUT_MS, PAGE_SWEEP_BUSY_MS, PAGE_SWEEP_PAGES, PAGE_SWEEP_PAUSE_MS, PAGE_SWEEP_WAITS,
+        SCRUB_BYTES,
+    },
+    local::replica::{
+        Context,
+        batch::{NotLoaded, load},
+        has_lasting_internal_keys,
+    },
+    protocol::{message::OpId, request::Level},
+    records::{
+        slot::Slot,
+        storage::{JobId, Page, PageEnd, PageLimit},
+        version::{Record, Version},
+    },
+    requests::coordinator::{
+        operation::{Operation, OperationKind, Origin},
+        rmw::{Phase, RmwOp, request::RmwRequest},
+        roles::candidates,
+    },
+};
 use alloc::{collections::VecDeque, vec::Vec};
 use bytes::Bytes;
 
