@@ -22,7 +22,7 @@
 //! | `event` | virtual time and the queue of events |
 //! | `client`, [`workload`] | the state of a client, and what it does next |
 //! | [`history`], [`checkers`] | what clients saw, and checks of what they were promised |
-//! | `serial_order` | the search behind the checks of strict serializability |
+//! | `serial_order` | the search behind the checks of linearizability and strict serializability |
 //! | `trace`, [`random`] | make runs reproducible |
 //!
 //! Modules that are hidden from the documentation are public only for the scenarios in `tests`.

@@ -1,6 +1,6 @@
 //! Searches for a serial order of transactions in which a model gives their results.
 //!
-//! The search is depth-first, with a memo. A state that was reached with fewer of the uncertain transactions is at least as good.
+//! It is the depth-first search of Wing and Gong, with a memo. A state that was reached with fewer of the uncertain transactions is at least as good.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,7 @@ pub fn set_of<T>(items: &[T], has: impl Fn(&T) -> bool) -> Set {
 
 /// `apply` gets a position, the transactions that are done, and the state. It returns `None` if the transaction does not fit there.
 /// The error says how far the best order gets.
-pub fn search<S: Ord + Copy + Default>(
+pub fn search<S: Ord + Clone + Default>(
     placings: &[Placing],
     apply: &dyn Fn(usize, Set, S) -> Option<S>,
     describe: impl Fn(usize) -> String,
@@ -57,7 +57,7 @@ struct OrderSearch<'a, S> {
     furthest: Set,
 }
 
-impl<S: Ord + Copy> OrderSearch<'_, S> {
+impl<S: Ord + Clone> OrderSearch<'_, S> {
     fn next(&self, done: Set) -> impl Iterator<Item = usize> {
         (0..self.placings.len())
             .filter(move |at| done >> at & 1 == 0 && self.placings[*at].after & !done == 0)
@@ -69,7 +69,7 @@ impl<S: Ord + Copy> OrderSearch<'_, S> {
         if certain == self.certain {
             return true;
         }
-        let before = self.visited.entry((certain, state)).or_default();
+        let before = self.visited.entry((certain, state.clone())).or_default();
         if before.iter().any(|earlier| earlier & !others == 0) || self.states == MOST_STATES {
             return false;
         }
@@ -79,7 +79,7 @@ impl<S: Ord + Copy> OrderSearch<'_, S> {
             self.furthest = certain;
         }
         let mut next: Vec<(usize, S)> =
-            self.next(done).filter_map(|at| Some((at, (self.apply)(at, done, state)?))).collect();
+            self.next(done).filter_map(|at| Some((at, (self.apply)(at, done, state.clone())?))).collect();
         // A read that fits takes nothing from any other transaction, so no other choice is better.
         if let Some((at, _)) = next.iter().find(|(at, _)| !self.placings[*at].writes) {
             return self.extend(done | 1 << at, state);

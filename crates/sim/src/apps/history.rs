@@ -37,9 +37,10 @@ pub struct AppKey {
 }
 
 /// The value of a key.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum Value {
     /// The key does not exist.
+    #[default]
     Absent,
     /// A counter.
     Number(i64),

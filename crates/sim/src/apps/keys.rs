@@ -9,7 +9,7 @@ const CALLS: usize = 80;
 /// After this many calls that may take effect at any time, a key gets no new work. Each such call multiplies the possible orders.
 const UNCLEAR: usize = 8;
 /// Most calls of a key that were not rejected, without the last read.
-pub const MOST_CALLS: usize = 120;
+const MOST_CALLS: usize = 120;
 
 /// Keys that all clients use in the same way.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,27 +1,31 @@
 //! Checks that the calls of a key have an order in which Redis gives the same replies, and in which each call takes effect once, between
-//! its start and its reply. This file says which guarantee applies to which call, and `search` looks for the order.
+//! its start and its reply. This file says which guarantee applies to which call.
 //!
 //! - A write with an unknown outcome takes effect at any later time, or never. So does a write that a stand-in acknowledged.
 //! - A sloppy `GET` counts only if owners answered it and no write of the key was under way. Under faults it may also miss a
 //!   read-modify-write.
 //! - The count of `DEL` is compared only where it is exact.
 
-use super::{
-    Case,
-    search::{Constraint, search},
+use super::{Case, model::RedisKeyModel};
+use crate::{
+    apps::history::{Call, Command, Health, Reply, Value},
+    serial_order::{Placing, search, set_of},
 };
-use crate::apps::history::{Call, Command, Health, Reply};
 
 pub fn check(case: &Case<'_>, found: &mut Vec<String>) {
-    if search(&entries(case, true)).is_err() {
-        found.extend(search(&entries(case, false)).err());
+    if find_order(case, true).is_err() {
+        found.extend(find_order(case, false).err());
     }
 }
 
 /// Checks that acknowledged `SET`s that one process received one after another take effect in that order.
 pub fn check_order(case: &Case<'_>, found: &mut Vec<String>) {
     // If no valid order exists at all, `check` reports the violation.
-    found.extend(search(&entries(case, true)).err().filter(|_| search(&entries(case, false)).is_ok()));
+    if let Err(why) = find_order(case, true)
+        && find_order(case, false).is_ok()
+    {
+        found.push(why);
+    }
 }
 
 fn is_certain(call: &Call) -> bool {
@@ -61,25 +65,32 @@ fn is_queued_before(first: &Call, second: &Call) -> bool {
         && [first, second].iter().all(|call| is_certain(call) && call.command == Command::Set)
 }
 
-fn entries<'a>(case: &Case<'a>, keeps_queues: bool) -> Vec<Constraint<'a>> {
+fn find_order(case: &Case<'_>, keeps_queues: bool) -> Result<(), String> {
     let calls: Vec<(u64, &Call)> =
         case.calls.iter().copied().filter(|(_, call)| counts(call, case)).collect();
-    let entry = |&(number, call): &(u64, &'a Call)| {
-        let precedes = |other: &Call| {
+    let model = RedisKeyModel::new(&calls);
+    let is_unobserved = |number: u64, call: &Call| !is_certain(call) && !model.was_seen(number);
+    let mut placings = Vec::new();
+    for (at, &(number, call)) in calls.iter().enumerate() {
+        let mut after = set_of(&calls, |(_, other)| {
             is_certain(other) && other.ended_us < call.invoked_us
                 || keeps_queues && is_queued_before(other, call)
-        };
-        let after = calls.iter().enumerate().filter(|(_, (_, other))| precedes(other));
+        });
+        // Unobserved calls of one command have the same effect, so one order of them is enough.
+        if is_unobserved(number, call) {
+            after |= set_of(&calls[..at], |(number, other)| {
+                other.command == call.command && is_unobserved(*number, other)
+            });
+        }
+        placings.push(Placing { after, is_certain: is_certain(call), writes: writes(call), is_blind: false });
+    }
+    let apply = |at: usize, _, old: Value| {
+        let (number, call) = calls[at];
+        let (reply, new) = model.apply(number, &call.command, &old);
         let is_compared = is_certain(call)
             && call.reply != Reply::Done
             && (call.command != Command::Del || case.counts_exactly(call));
-        Constraint {
-            number,
-            call,
-            after: after.fold(0, |set, (at, _)| set | 1 << at),
-            is_certain: is_certain(call),
-            is_compared,
-        }
+        (!is_compared || reply == call.reply).then_some(new)
     };
-    calls.iter().map(entry).collect()
+    search(&placings, &apply, |at| format!("call {}: {}", calls[at].0, calls[at].1))
 }

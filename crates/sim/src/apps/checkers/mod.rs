@@ -5,7 +5,7 @@
 mod counter;
 mod linearizable;
 mod lock;
-mod search;
+mod model;
 mod token;
 mod unknown;
 mod watch;
