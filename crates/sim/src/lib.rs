@@ -14,6 +14,7 @@
 //! | [`knobs`] | which limits are tiny in a run |
 //! | `server`, `clock` | one server: processes, disk and clocks |
 //! | `network`, `frame` | links and the frames on them |
+//! | `connection` | the server's side of a Redis connection |
 //! | [`apps`] | clients that use locks, counters, tokens, `WATCH` and pipelines, with their checkers |
 //! | [`batches`] | clients that use transactions on one slot and large collections, with their checkers |
 //! | `upgrade`, `eviction` | protocol levels and rolling upgrades; servers that evict the keys of a cache. Each has its checker |
@@ -37,6 +38,7 @@ pub mod client;
 #[doc(hidden)]
 pub mod clock;
 pub mod commands;
+mod connection;
 #[doc(hidden)]
 pub mod event;
 mod eviction;

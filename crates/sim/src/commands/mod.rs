@@ -4,15 +4,13 @@
 //! |---|---|
 //! | [`trials`] | what clients send, and the checks of what they were promised |
 //! | [`history`] | commands with their replies |
-//! | `connection`, `listing`, `proposer` | how a server executes the commands |
+//! | `proposer` | how a server applies their changes |
 
-mod connection;
 pub mod history;
-mod listing;
 mod proposer;
 pub mod trials;
 
-pub use connection::{RequestId, SimConnection};
+pub use crate::connection::{RequestId, SimConnection};
 pub use proposer::{PROBED_DATABASE, apply, runs, unless_probed};
 
 use crate::{

@@ -1,6 +1,7 @@
 //! The server's side of a Redis connection, without a socket. Order, transactions and retries are those of the crate `commands`.
 
-use super::listing;
+mod listing;
+
 use bytes::Bytes;
 use clockwise_commands::{
     Answer, Call, Change, ChangeResult, Command, ConnectionCommand, ConnectionIds, Dispatch, Ending,
