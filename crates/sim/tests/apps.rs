@@ -7,7 +7,7 @@ use clockwise_sim::apps::{
         AppKey, Call,
         Command::{self, *},
         Handed, Health, History,
-        Reply::{self, Done, Flag, Missing, Rejected, Unknown},
+        Reply::{self, Aborted, Done, Flag, Missing, Rejected, Unknown},
         Use, Value,
     },
 };
@@ -106,6 +106,17 @@ fn two_commits_on_one_watched_value_are_found() {
         |last| in_turn(&[(SetIf(Value::Absent), Flag(true)), (first(), Flag(true)), (first(), Flag(last))]);
     assert_eq!(found(Use::Watch, calls(false)), NONE);
     assert_eq!(found(Use::Watch, calls(true)), ["watch", "linearizable"]);
+}
+
+#[test]
+fn an_abort_needs_a_write_or_a_fault_and_has_no_effect() {
+    let mut calls = in_turn(&[(Get, ABSENT), (SetIf(Value::Absent), Aborted)]);
+    assert_eq!(found(Use::Watch, calls.clone()), NONE);
+    assert_eq!(found_in(Health::Healthy, Use::Watch, calls.clone()), ["watch"]);
+    calls.push(call(1, (11, 12), SetIf(Value::Absent), Flag(true)));
+    assert_eq!(found_in(Health::Healthy, Use::Watch, calls.clone()), NONE);
+    calls.push(call(1, (20, 21), Look, list(&[1])));
+    assert_eq!(found(Use::Watch, calls), ["linearizable"]);
 }
 
 #[test]

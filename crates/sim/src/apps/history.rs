@@ -12,7 +12,7 @@ pub enum Use {
     Counter,
     /// One `SET`, then `DEL`s and `GETDEL`s that race.
     Token,
-    /// `WATCH` and `GET`, then a transaction that sets the next value.
+    /// `GET`, then a write on the condition that the key is unchanged.
     Watch,
     /// One client sends writes and read-modify-writes without waiting for replies.
     Pipeline,
@@ -71,9 +71,9 @@ pub enum Command {
     Look,
     /// `INCR`.
     Incr,
-    /// `SET` in a transaction that has watched this value.
+    /// `SET` if the key has this value: in a script that compares it, or in a transaction after `WATCH`.
     SetIf(Value),
-    /// `DEL` in a transaction that has watched this value.
+    /// The same with `DEL`.
     DelIf(Value),
 }
 
@@ -86,6 +86,8 @@ pub enum Reply {
     Flag(bool),
     /// Done, without a return value.
     Done,
+    /// `EXEC` has answered null. Unlike a failed comparison, this does not prove that the value differs.
+    Aborted,
     /// Certainly not applied.
     Rejected,
     /// The server replied that the write may have been applied.
@@ -97,7 +99,7 @@ pub enum Reply {
 impl Reply {
     /// Whether the command is known to be done.
     pub fn is_done(&self) -> bool {
-        matches!(self, Reply::Value(_) | Reply::Flag(_) | Reply::Done)
+        matches!(self, Reply::Value(_) | Reply::Flag(_) | Reply::Done | Reply::Aborted)
     }
 
     /// Whether the command may take effect at any later time, or never.
@@ -130,7 +132,7 @@ pub struct Call {
     pub invoked_us: u64,
     /// When it ended; `u64::MAX` until then.
     pub ended_us: u64,
-    /// `None` if no shard got it, or if it was sent more than once.
+    /// Of its last request. `None` if no shard got one.
     pub handed: Option<Handed>,
     /// How it ended.
     pub reply: Reply,

@@ -23,6 +23,8 @@ pub struct PlannedCall {
     pub once: Option<Naming>,
     /// Whether it goes over a connection of its own, to any server.
     pub apart: bool,
+    /// Whether it is a read behind `WATCH`, or the transaction after such a read.
+    pub watches: bool,
 }
 
 /// How a client chooses retry tokens.
@@ -34,8 +36,9 @@ pub enum Naming {
     Counted,
 }
 
-fn step(key: usize, command: Command) -> PlannedCall {
-    PlannedCall { key, command, padding: 0, once: None, apart: false }
+/// A command without any option.
+pub fn step(key: usize, command: Command) -> PlannedCall {
+    PlannedCall { key, command, padding: 0, once: None, apart: false, watches: false }
 }
 
 /// The state of one application.
@@ -45,6 +48,8 @@ pub struct Program {
     holds: Option<u64>,
     /// The key of its pipelines, and whether they have only `SET` and `DEL`.
     own: Option<(usize, bool)>,
+    /// Whether its conditional write uses `WATCH`, and not a script.
+    watches: bool,
 }
 
 impl Program {
@@ -66,7 +71,13 @@ impl Program {
                 .map(|_| step(keys.any(Pool::ManyCounters, rng), Command::Incr))
                 .collect(),
             3 => vec![step(keys.fresh(Use::Token, rng), Command::Set)],
-            4 => vec![step(keys.any(Pool::Watched, rng), Command::Get)],
+            4 => {
+                self.watches = rng.bool();
+                vec![PlannedCall {
+                    watches: self.watches,
+                    ..step(keys.any(Pool::Watched, rng), Command::Get)
+                }]
+            }
             5 => self.pipeline(keys, rng),
             _ => mixed(keys.any(Pool::Mixed, rng), rng),
         }
@@ -89,11 +100,14 @@ impl Program {
                 let race = |_| PlannedCall { apart: true, ..step(call.key, takes[rng.usize(0..3)].clone()) };
                 Some((0..racers).map(race).collect())
             }
-            (Use::Watch, Command::Get, Reply::Value(read)) => one(match rng.u32(0..12) {
-                0 => Command::Del,
-                1 => Command::DelIf(read.clone()),
-                _ => Command::SetIf(read.clone()),
-            }),
+            (Use::Watch, Command::Get, Reply::Value(read)) => {
+                let command = match rng.u32(0..12) {
+                    0 => return one(Command::Del),
+                    1 => Command::DelIf(read.clone()),
+                    _ => Command::SetIf(read.clone()),
+                };
+                Some(vec![PlannedCall { watches: self.watches, ..step(call.key, command) }])
+            }
             (Use::Pipeline, Command::Get | Command::Look, _) => None,
             (Use::Pipeline, ..) => one(if rng.bool() { Command::Get } else { Command::Look }),
             _ => None,

@@ -1,132 +1,157 @@
-//! Turns commands into requests and outcomes into replies, as the real server does. Read-modify-writes come from the crate `commands`.
+//! The Redis commands of a call, and what their replies say.
+//!
+//! Half of the keys hold collections. A collection stands for the string that its items make together, so one model judges both.
 
 use super::{
-    collections::Form,
-    history::{Command, Reply, Value},
+    driver::first_error,
+    history::{Command, Reply, Use, Value},
+    program::PlannedCall,
 };
-use crate::history::{list_in, value_of};
-use bytes::Bytes;
-use clockwise_commands::{Change, ChangeResult, SetReply, no_scripts};
-use clockwise_core::{changes::{change::{Changed, Conditions, Entry, Target}, pages::generation_of}, protocol::request::{Basis, Op, Outcome, Receipt}, records::version::{RetryToken, Version}};
-use clockwise_wire::resp::Reply::{Bulk, Error, Integer, Null};
+use crate::history::list_in;
+use clockwise_wire::resp::Reply as Resp;
 
-/// A time to live that is longer than any run, in milliseconds.
-const LONG_MS: i64 = 24 * 3_600_000;
-
-/// Applies a read-modify-write, for [`ShardConfig`](clockwise_core::shard::ShardConfig).
-pub fn apply(change: &Bytes, old: Target<'_>, conditions: Conditions) -> Changed {
-    clockwise_commands::apply(change, old, conditions, no_scripts)
+/// How the commands of a key are sent.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Form {
+    /// As the commands for strings.
+    String,
+    /// The value is in one field.
+    Hash,
+    /// The value is the only member.
+    Set,
+    /// The value is the score of one member.
+    SortedSet,
+    /// An append to a missing key begins a list, and `SET` replaces the list with a string. So both types meet in one key.
+    List,
 }
 
-/// The request for the command of a call. `padding`: how many bytes its value has after the number of the call.
-pub fn op(command: &Command, form: Form, call: u64, padding: usize, token: Option<RetryToken>) -> Op {
-    let value = value_of(call, padding);
-    let set =
-        |value, only_if, reply| Change::Set { value, expiry: None, keeps_expiry: false, only_if, reply };
-    let typed = form.change(command, &value);
-    let change = match command {
-        Command::Get => return Op::Get,
-        Command::Set => return Op::Set { basis: Basis::Plain, value, expires_ms: None },
-        Command::Del => return Op::Delete { basis: Basis::Plain },
-        Command::SetNx => set(value, Some(false), SetReply::Number),
-        Command::GetSet => set(value, None, SetReply::Old),
-        Command::GetDel => Change::GetDel,
-        Command::Append => Change::Transaction(vec![Change::Append { bytes: value }, Change::get()]),
-        Command::Expire => Change::Expire { ms: LONG_MS, from_now: true, only_if: None },
-        Command::Look => Change::get(),
-        Command::Incr => Change::IncrBy { by: 1 },
-        Command::SetIf(watched) => {
-            Change::Transaction(vec![since(watched), set(value, None, SetReply::Status)])
+impl Form {
+    /// The form of the key with this index.
+    pub fn of(key: usize, used_as: Use) -> Form {
+        match (used_as, key % 4) {
+            (_, 0 | 2) => Form::String,
+            (Use::Counter, 1) => Form::SortedSet,
+            (Use::Watch, 1) => Form::Set,
+            (Use::Lock | Use::Counter | Use::Watch, _) => Form::Hash,
+            (Use::Token | Use::Pipeline | Use::Mixed, _) => Form::List,
         }
-        Command::DelIf(watched) => Change::Transaction(vec![since(watched), Change::Delete]),
-    };
-    let change = typed.unwrap_or(change);
-    match token {
-        Some(token) => Op::Once { token, change: change.encode() },
-        None => Op::Rmw { change: change.encode() },
+    }
+
+    /// `$k` stands for the key, and `$v` for the value. Conditions are left out.
+    fn templates(self, command: &Command) -> &'static [&'static str] {
+        match (self, command) {
+            (Form::Hash, Command::Get) => &["HGET $k f"],
+            (Form::Hash, Command::SetNx) => &["HSETNX $k f $v"],
+            (Form::Hash, Command::Incr) => &["HINCRBY $k f 1"],
+            (Form::Hash, Command::SetIf(_)) => &["HSET $k f $v"],
+            (Form::Hash, Command::DelIf(_)) => &["HDEL $k f"],
+            (Form::Set, Command::Get) => &["SMEMBERS $k"],
+            (Form::Set, Command::SetIf(_)) => &["SPOP $k", "SADD $k $v"],
+            (Form::Set, Command::DelIf(_)) => &["SPOP $k"],
+            (Form::SortedSet, Command::Get) => &["ZSCORE $k f"],
+            (Form::SortedSet, Command::Incr) => &["ZINCRBY $k 1 f"],
+            // Of the two reads, and of the two appends, the one for the other type fails.
+            (Form::List, Command::Get | Command::Look) => &["LRANGE $k 0 -1", "GET $k"],
+            (Form::List, Command::GetDel) => &["LRANGE $k 0 -1", "GET $k", "DEL $k"],
+            (Form::List, Command::GetSet) => &["LRANGE $k 0 -1", "GET $k", "DEL $k", "RPUSH $k $v"],
+            (Form::List, Command::Append) => &["RPUSH $k $v", "APPEND $k $v", "LRANGE $k 0 -1", "GET $k"],
+            (_, Command::Get) => &["GET $k"],
+            // A transaction with only one read would be a plain read.
+            (_, Command::Look) => &["GET $k", "GET $k"],
+            (_, Command::Set | Command::SetIf(_)) => &["SET $k $v"],
+            (_, Command::Del | Command::DelIf(_)) => &["DEL $k"],
+            (_, Command::SetNx) => &["SETNX $k $v"],
+            (_, Command::GetSet) => &["GETSET $k $v"],
+            (_, Command::GetDel) => &["GETDEL $k"],
+            (_, Command::Append) => &["APPEND $k $v", "GET $k"],
+            (_, Command::Expire) => &["EXPIRE $k 86400"],
+            (_, Command::Incr) => &["INCR $k"],
+        }
     }
 }
 
-/// Whether a connection may have several such commands of one key in flight.
-pub fn may_overlap(command: &Command) -> bool {
-    op(command, Form::String, 0, 0, None).may_overlap()
-}
-
-/// The condition of a transaction. Values that are watched have no padding and no expiry.
-fn since(watched: &Value) -> Change {
-    let bytes = match watched {
-        Value::Absent => None,
-        Value::Number(number) => Some(Bytes::from(number.to_string())),
-        Value::List(list) => Some(list.iter().flat_map(|call| value_of(*call, 0)).collect()),
+/// The commands of the call with this number, without `CW.ONCE`.
+pub fn lines(step: &PlannedCall, form: Form, key: &str, number: usize) -> Vec<String> {
+    let templates = form.templates(&step.command);
+    let plain = templates.join("\n");
+    let text = match &step.command {
+        Command::Get if step.watches => format!("WATCH $k\n{plain}"),
+        Command::Get => plain,
+        Command::SetIf(expected) | Command::DelIf(expected) if !step.watches => {
+            // These values have no padding.
+            let calls = if let Value::List(calls) = expected { &calls[..] } else { &[] };
+            let expected: String = calls.iter().map(|call| format!("{call}:")).collect();
+            let read = lua(form.templates(&Command::Get));
+            let found =
+                if form == Form::Set { format!("table.concat({read})") } else { format!("({read}or'')") };
+            format!("EVAL return({found}==ARGV[2]and{{{}}}) 1 $k $v {expected}", lua(templates))
+        }
+        _ if templates.len() == 1 && !step.watches => plain,
+        // `CW.ONCE` takes a script, but no transaction.
+        _ if step.once.is_some() => format!("EVAL return{{{}}} 1 $k $v", lua(templates)),
+        _ => format!("MULTI\n{plain}\nEXEC"),
     };
-    Change::IfUnchanged {
-        digest: bytes.map(|bytes| Entry { bytes, expires_ms: None, typed: false }.digest()),
+    let value = format!("{number}:{}", ".".repeat(step.padding));
+    text.lines().map(|line| line.replace("$k", key).replace("$v", &value)).collect()
+}
+
+/// Templates as a list of Lua expressions.
+fn lua(templates: &[&str]) -> String {
+    let calls: Vec<_> =
+        templates.iter().map(|it| format!("redis.pcall('{}')", it.replace(' ', "','"))).collect();
+    calls.join(",").replace("'$k'", "KEYS[1]").replace("'$v'", "ARGV[1]")
+}
+
+/// What the replies to [`lines`] say. `None`: no correct server gives them.
+pub fn reply(command: &Command, form: Form, replies: &[Resp]) -> Option<Reply> {
+    if let Some(error) = first_error(replies) {
+        // Collections are refused until all members are upgraded.
+        let awaits_upgrade =
+            error.starts_with(b"TRYAGAIN the upgrade") || error.ends_with(b"upgrade it first");
+        return awaits_upgrade.then_some(Reply::Rejected);
     }
-}
-
-/// Whether a read has found only the root of a collection in pages. The items take a second request.
-pub fn needs_pages(outcome: &Outcome, wall_ms: u64) -> bool {
-    let Outcome::Read(read) = outcome else { return false };
-    read.record.plain(wall_ms).and_then(Version::entry).is_some_and(|entry| generation_of(&entry).is_some())
-}
-
-/// The reply to a command, and whether a stand-in is in its receipt. An error if the outcome does not fit the command.
-pub fn reply(
-    command: &Command,
-    form: Form,
-    outcome: &Outcome,
-    wall_ms: u64,
-) -> Result<(Reply, bool), String> {
-    let by_stand_in = |receipt: &Receipt| receipt.acks.iter().any(|ack| !ack.owner);
-    let fitting = match (command, outcome) {
-        (_, Outcome::Rejected(_)) => Some((Reply::Rejected, false)),
-        (_, Outcome::Unknown { .. }) => Some((Reply::Unknown, false)),
-        (Command::Get, Outcome::Read(read)) => {
-            let entry = read.record.plain(wall_ms).map(Version::entry);
-            let value = entry.map_or(Some(Value::Absent), |entry| Some(value_in(&Form::text_of(&entry?))));
-            value.map(|value| (Reply::Value(value), by_stand_in(&read.receipt)))
+    match (command, replies.last()?) {
+        (Command::Set, Resp::Simple(_)) => Some(Reply::Done),
+        (Command::Del | Command::SetNx | Command::Expire, Resp::Integer(count)) => {
+            Some(Reply::Flag(*count == 1))
         }
-        (Command::Get, Outcome::Changed(_)) if form == Form::List => {
-            return reply(&Command::Look, form, outcome, wall_ms);
+        (Command::SetIf(_) | Command::DelIf(_), Resp::Array(_)) => Some(Reply::Flag(true)),
+        (Command::SetIf(_) | Command::DelIf(_), Resp::Null) => Some(Reply::Flag(false)),
+        (Command::SetIf(_) | Command::DelIf(_), Resp::NullArray) => Some(Reply::Aborted),
+        (Command::Incr, Resp::Integer(count)) => Some(Reply::Value(Value::Number(*count))),
+        // The type can change between the two reads, so that both fail.
+        (Command::Get, _) if form == Form::List => {
+            replies.iter().find_map(value_in).or(Some(Reply::Rejected))
         }
-        (Command::Del, Outcome::Written(it)) => Some((Reply::Flag(it.existed), by_stand_in(&it.receipt))),
-        (Command::Set, Outcome::Written(it)) => Some((Reply::Done, by_stand_in(&it.receipt))),
-        (Command::Get | Command::Set | Command::Del, _) => None,
-        // A repeated read-modify-write whose answer is not known any more.
-        (_, Outcome::Written(_)) => Some((Reply::Done, false)),
-        (_, Outcome::Changed(changed)) if awaits_upgrade(&changed.reply) => Some((Reply::Rejected, false)),
-        (_, Outcome::Changed(changed)) => ChangeResult::decode(&changed.reply)
-            .and_then(|result| reply_of(command, form.as_for_string(command, result)?))
-            .map(|reply| (reply, false)),
+        (Command::Append, Resp::Array(parts)) if form == Form::List => list_or_string(parts.get(2..)?),
+        (Command::Look | Command::GetDel | Command::GetSet, Resp::Array(parts)) if form == Form::List => {
+            list_or_string(parts)
+        }
+        (Command::Append | Command::Look, Resp::Array(parts)) => value_in(parts.last()?),
+        (Command::Get | Command::GetDel | Command::GetSet | Command::Incr, last) => value_in(last),
         _ => None,
-    };
-    fitting.ok_or_else(|| format!("{command:?} ends with {outcome:?}"))
+    }
 }
 
-/// Whether the proposer has refused to write a collection, because not all members are upgraded.
-fn awaits_upgrade(reply: &Bytes) -> bool {
-    let Some(ChangeResult::Reply(Error(text))) = ChangeResult::decode(reply) else { return false };
-    text.starts_with(b"TRYAGAIN the upgrade") || text.ends_with(b"upgrade it first")
+/// What `LRANGE` and `GET` have found in one transaction.
+fn list_or_string(replies: &[Resp]) -> Option<Reply> {
+    match replies {
+        [Resp::Array(items), Resp::Null, ..] if items.is_empty() => Some(Reply::Value(Value::Absent)),
+        [list @ Resp::Array(items), Resp::Error(_), ..] if !items.is_empty() => value_in(list),
+        [Resp::Error(_), string @ Resp::Bulk(_), ..] => value_in(string),
+        _ => None,
+    }
 }
 
-fn reply_of(command: &Command, result: ChangeResult) -> Option<Reply> {
-    Some(match (command, result) {
-        (Command::Incr, ChangeResult::Reply(Integer(number))) => Reply::Value(Value::Number(number)),
-        (Command::SetNx | Command::Expire, ChangeResult::Reply(Integer(number))) => Reply::Flag(number == 1),
-        (Command::SetIf(_) | Command::DelIf(_), ChangeResult::Conflict) => Reply::Flag(false),
-        (Command::SetIf(_) | Command::DelIf(_), ChangeResult::Transaction(_)) => Reply::Flag(true),
-        (Command::Append, ChangeResult::Transaction(mut all)) => return reply_of(&Command::Look, all.pop()?),
-        (Command::GetSet | Command::GetDel | Command::Look, ChangeResult::Reply(Null)) => {
-            Reply::Value(Value::Absent)
+fn value_in(reply: &Resp) -> Option<Reply> {
+    let bytes = match reply {
+        Resp::Bulk(bytes) | Resp::Double(bytes) => bytes.to_vec(),
+        Resp::Array(items) | Resp::Set(items) if !items.is_empty() => {
+            items.iter().filter_map(Resp::as_bytes).flatten().copied().collect()
         }
-        (Command::GetSet | Command::GetDel | Command::Look, ChangeResult::Reply(Bulk(bytes))) => {
-            Reply::Value(value_in(&bytes))
-        }
+        Resp::Null | Resp::Array(_) | Resp::Set(_) => return Some(Reply::Value(Value::Absent)),
         _ => return None,
-    })
-}
-
-fn value_in(bytes: &[u8]) -> Value {
-    let number = std::str::from_utf8(bytes).ok().and_then(|text| text.parse().ok());
-    number.map_or_else(|| Value::List(list_in(bytes)), Value::Number)
+    };
+    let number = std::str::from_utf8(&bytes).ok().and_then(|text| text.parse().ok());
+    Some(Reply::Value(number.map_or_else(|| Value::List(list_in(&bytes)), Value::Number)))
 }

@@ -3,7 +3,6 @@
 use crate::{
     checkers::Violation,
     client::ClientAnswer,
-    clock::WALL_BASE_MS,
     event::{Event, Queue},
     server::SimServer,
 };
@@ -13,8 +12,6 @@ use std::collections::BTreeSet;
 
 /// The ticket of the first request. Lower tickets belong to the operations of other clients.
 pub const FIRST_TICKET: u64 = 1 << 32;
-/// How many times at most a client sends a read-modify-write with a retry token.
-pub const TRIES: u8 = 6;
 /// How long a client waits after the deadline of its request, in milliseconds.
 const GRACE_MS: u64 = 500;
 /// Longest time that a request takes to its server, in microseconds.
@@ -90,11 +87,6 @@ pub trait Users {
 
     /// Checks what the clients saw. `note` gets a line for each call.
     fn judge(self: Box<Self>, note: &mut dyn FnMut(&dyn Fn() -> String)) -> Vec<Violation>;
-}
-
-/// The name of a retry token that is made at this time.
-pub fn token_name(made_us: u64, rest: u64) -> u128 {
-    u128::from(WALL_BASE_MS + made_us / 1_000) << 80 | 7 << 76 | u128::from(rest)
 }
 
 /// Sends a request after `late_us`, and lets the client give up some time after the deadline.

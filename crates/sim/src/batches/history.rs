@@ -1,7 +1,6 @@
 //! What the clients of batches did and which results they got. The checkers use only this history.
 
 use crate::apps::history::Health;
-use bytes::Bytes;
 use std::fmt;
 
 /// The index of a key in its group.
@@ -51,8 +50,8 @@ pub struct KeyGroup {
 
 impl KeyGroup {
     /// The name of one of its keys. The last byte is the index.
-    pub fn key(&self, index: KeyIndex) -> Bytes {
-        format!("{}:{index}", self.name).into()
+    pub fn key(&self, index: KeyIndex) -> String {
+        format!("{}:{index}", self.name)
     }
 }
 

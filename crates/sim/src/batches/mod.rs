@@ -3,25 +3,20 @@
 //! | file | owns |
 //! |---|---|
 //! | `tasks` | what a client does next |
-//! | `protocol`, `registers` | the request for a task, how it is applied, and the result for an outcome |
+//! | `protocol` | the Redis command for a task, and what its reply says |
 //! | [`history`], [`checkers`] | what clients saw, and checks of what they were promised |
 
 pub mod checkers;
 pub mod history;
 mod protocol;
-mod registers;
 mod tasks;
 
-pub use registers::apply;
-
 use crate::{
-    apps::{Ending, FIRST_TICKET, TRIES, Users, history::Health, send_try, token_name},
+    apps::{CallDelivery, CallResult, CallRoute, CallSource, Ending, Submission, history::Health, once},
     checkers::Violation,
-    client::ClientAnswer,
-    event::{Event, Queue},
     random::{chance, stream},
 };
-use clockwise_core::{limits::DEFAULT_TIMEOUT_MS, protocol::request::{Level, Need, Request}, records::{slot::Slot, version::RetryToken}};
+use clockwise_core::records::slot::Slot;
 use fastrand::Rng;
 use history::{GroupCall, GroupHistory, GroupKind, KeyGroup, KeyIndex, Returned, Task};
 use std::collections::BTreeMap;
@@ -51,69 +46,38 @@ struct GroupUse {
     blocks: Vec<u32>,
 }
 
-/// One try of a call.
-#[derive(Debug)]
-struct OpenTry {
-    client: usize,
-    call: usize,
-    /// The request, if it has a retry token.
-    again: Option<Request>,
-    /// The number of the try, from 1.
-    count: u8,
-}
-
 /// All clients of a run. Each has one call at a time.
 #[derive(Debug)]
 pub struct BatchClients {
     work: BatchWork,
-    rng: Rng,
     tags: Vec<String>,
-    servers: usize,
-    think_us: u64,
     turn_us: u64,
-    clients: usize,
     history: GroupHistory,
     uses: Vec<GroupUse>,
     /// The groups in use, by turn and index into [`BatchWork::kinds`].
     current: BTreeMap<(u64, usize), usize>,
-    /// By ticket.
-    open: BTreeMap<u64, OpenTry>,
-    /// The call of each ticket.
-    tickets: Vec<usize>,
     /// After healing: the last reads that are still to do, each with its group.
     unread: Option<Vec<(usize, (KeyIndex, Task))>>,
 }
 
 impl BatchClients {
     /// Clients that have not done anything yet. Groups take turns of `turn_us`, unless that is 0.
-    pub fn new(
-        work: BatchWork,
-        seed: u64,
-        clients: usize,
-        servers: usize,
-        (think_us, turn_us): (u64, u64),
-    ) -> Self {
+    pub fn new(work: BatchWork, seed: u64, turn_us: u64) -> Self {
         let mut rng = stream(seed, "batch clients", 0);
         BatchClients {
             tags: (0..work.tags).map(|_| format!("{{{:x}}}", rng.u32(..))).collect(),
             history: GroupHistory { health: work.health, ..GroupHistory::default() },
             work,
-            rng,
-            servers,
-            think_us,
             turn_us,
-            clients,
             uses: Vec::new(),
             current: BTreeMap::new(),
-            open: BTreeMap::new(),
-            tickets: Vec::new(),
             unread: None,
         }
     }
 
-    fn any_group(&mut self, now_us: u64) -> usize {
+    fn any_group(&mut self, now_us: u64, rng: &mut Rng) -> usize {
         let turn = now_us.checked_div(self.turn_us).unwrap_or(0) % 3;
-        let at = self.rng.usize(0..self.work.kinds.len());
+        let at = rng.usize(0..self.work.kinds.len());
         let is_fresh = |group: &usize| self.uses[*group].calls < CALLS && self.uses[*group].unclear < UNCLEAR;
         if let Some(group) = self.current.get(&(turn, at)).copied().filter(is_fresh) {
             return group;
@@ -125,131 +89,79 @@ impl BatchClients {
         self.current.insert((turn, at), group);
         group
     }
-
-    fn begin(&mut self, client: usize, group: usize, (key, task): (KeyIndex, Task), queue: &mut Queue) {
-        let (number, now_us) = (self.history.calls.len(), queue.now_us());
-        self.uses[group].calls += 1;
-        self.uses[group].blocks.extend((task == Task::Insert).then_some(number as u32));
-        // A repeated pop may not tell what it has removed, so only these tasks get a token.
-        let has_token = matches!(task, Task::Transaction(_) | Task::Insert | Task::Move)
-            && self.unread.is_none()
-            && chance(&mut self.rng, 250);
-        let token = has_token.then(|| RetryToken { name: token_name(now_us, number as u64), number: 0 });
-        let returned = Returned::Unknown;
-        let call = GroupCall { group, key, task, invoked_us: now_us, ended_us: u64::MAX, returned };
-        let group = &self.history.groups[group];
-        let op = protocol::op(group, number as u32, &call, token);
-        let is_hurried = self.work.health == Health::Faults && chance(&mut self.rng, 200);
-        let request = Request {
-            key: group.key(key),
-            level: Level {
-                need: Need::Quorum,
-                strict: matches!(call.task, Task::Get | Task::Sibling) || self.rng.bool(),
-            },
-            op,
-            timeout_ms: if is_hurried { self.rng.u64(100..700) } else { DEFAULT_TIMEOUT_MS },
-        };
-        self.history.calls.push(call);
-        let again = has_token.then(|| request.clone());
-        self.send(OpenTry { client, call: number, again, count: 1 }, request, 0, queue);
-    }
-
-    fn send(&mut self, attempt: OpenTry, request: Request, late_us: u64, queue: &mut Queue) {
-        let ticket = FIRST_TICKET + self.tickets.len() as u64;
-        send_try((attempt.client, ticket), self.rng.usize(0..self.servers), request, late_us, queue);
-        self.tickets.push(attempt.call);
-        self.open.insert(ticket, attempt);
-    }
 }
 
-impl Users for BatchClients {
+impl CallSource for BatchClients {
+    fn next(&mut self, _: usize, now_us: u64, rng: &mut Rng) -> Vec<Submission> {
+        let (group, (key, task)) = if let Some(unread) = &mut self.unread {
+            let Some(read) = unread.pop() else { return Vec::new() };
+            read
+        } else {
+            let group = self.any_group(now_us, rng);
+            (group, tasks::any(self.history.groups[group].kind, &self.uses[group].blocks, rng))
+        };
+        let number = self.history.calls.len();
+        self.uses[group].calls += 1;
+        if task == Task::Insert {
+            self.uses[group].blocks.push(number as u32);
+        }
+        let returned = Returned::Unknown;
+        let call = GroupCall { group, key, task, invoked_us: now_us, ended_us: u64::MAX, returned };
+        let mut line = protocol::line(&self.history.groups[group], number as u32, &call);
+        // A repeated pop may not tell what it has removed, so only these tasks get a token.
+        let may_repeat = matches!(call.task, Task::Transaction(_) | Task::Insert | Task::Move);
+        if may_repeat && self.unread.is_none() && chance(rng, 250) {
+            line = once(&line, now_us, number, 0);
+        }
+        let strict = matches!(call.task, Task::Get | Task::ReadAll | Task::Sibling) || rng.bool();
+        self.history.calls.push(call);
+        vec![Submission { call: number, lines: vec![line], strict, route: CallRoute::Anywhere }]
+    }
+
+    fn record(
+        &mut self,
+        call: usize,
+        result: &CallResult,
+        delivery: CallDelivery,
+        now_us: u64,
+    ) -> Option<Ending> {
+        let call = &mut self.history.calls[call];
+        // What a stand-in has acknowledged may take effect late.
+        let may_be_late = delivery.by_stand_in && matches!(call.task, Task::Set(_) | Task::Del);
+        let (returned, ending) = match result {
+            CallResult::Replies(replies) if !may_be_late => {
+                (protocol::returned(call, &replies[0])?, Ending::Done)
+            }
+            CallResult::Applied => (Returned::Done, Ending::Done),
+            CallResult::Rejected => (Returned::Rejected, Ending::Rejected),
+            _ => (Returned::Unknown, Ending::Unclear),
+        };
+        (call.returned, call.ended_us) = (returned, now_us);
+        self.uses[call.group].calls -= usize::from(ending == Ending::Rejected);
+        self.uses[call.group].unclear += usize::from(ending == Ending::Unclear);
+        if ending != Ending::Done
+            && let Some(unread) = &mut self.unread
+        {
+            unread.push((call.group, (call.key, call.task.clone())));
+        }
+        Some(ending)
+    }
+
     fn contended(&self) -> Vec<Slot> {
         self.tags.iter().map(|tag| Slot::of(tag.as_bytes())).collect()
     }
 
-    fn wake(&mut self, client: usize, queue: &mut Queue) {
-        if client >= self.clients || self.open.values().any(|attempt| attempt.client == client) {
-            return;
-        }
-        let next = match &mut self.unread {
-            Some(unread) => unread.pop(),
-            None => {
-                let group = self.any_group(queue.now_us());
-                Some((
-                    group,
-                    tasks::any(self.history.groups[group].kind, &self.uses[group].blocks, &mut self.rng),
-                ))
-            }
-        };
-        if let Some((group, task)) = next {
-            self.begin(client, group, task, queue);
-        }
-    }
-
-    fn note_handed(&mut self, ticket: u64, _: (usize, u64)) -> u64 {
-        self.tickets[(ticket - FIRST_TICKET) as usize] as u64
-    }
-
-    fn end(
-        &mut self,
-        ticket: u64,
-        answer: Option<ClientAnswer>,
-        queue: &mut Queue,
-    ) -> Result<Option<Ending>, String> {
-        let Some(attempt) = self.open.remove(&ticket) else { return Ok(None) };
-        let call = &mut self.history.calls[attempt.call];
-        let returned = match answer {
-            Some(ClientAnswer::Outcome { outcome, wall_ms }) => protocol::returned(call, &outcome, wall_ms)?,
-            Some(ClientAnswer::Refused) => Returned::Rejected,
-            _ => Returned::Unknown,
-        };
-        // After a try that may have been applied, a rejection does not prove that the call had no effect.
-        if attempt.count == 1 || returned != Returned::Rejected {
-            call.returned = returned;
-        }
-        let ending = match call.returned {
-            Returned::Rejected => Ending::Rejected,
-            Returned::Unknown => Ending::Unclear,
-            _ => Ending::Done,
-        };
-        let repeats =
-            ending == Ending::Unclear && attempt.count < TRIES && self.work.health == Health::Faults;
-        if let Some(request) = attempt.again.clone().filter(|_| repeats) {
-            let late_us = self.rng.u64(0..50_000);
-            self.send(OpenTry { count: attempt.count + 1, ..attempt }, request, late_us, queue);
-            return Ok(None);
-        }
-        call.ended_us = queue.now_us();
-        self.uses[call.group].calls -= usize::from(ending == Ending::Rejected);
-        self.uses[call.group].unclear += usize::from(ending == Ending::Unclear);
-        if let Some(unread) = self.unread.as_mut().filter(|_| ending != Ending::Done) {
-            unread.push((call.group, (call.key, call.task.clone())));
-        }
-        let think_us = if self.unread.is_some() && ending == Ending::Done { 0 } else { self.think_us };
-        queue.after(self.rng.u64(0..=think_us), Event::Wake { client: attempt.client });
-        Ok(Some(ending))
-    }
-
-    fn waits(&self) -> bool {
-        !self.open.is_empty()
-    }
-
-    fn begin_last_reads(&mut self, queue: &mut Queue) {
+    fn begin_last_reads(&mut self) {
         let groups = self.history.groups.iter().enumerate();
         self.unread =
             Some(groups.flat_map(|(at, it)| tasks::last_reads(it.kind).map(|read| (at, read))).collect());
-        (0..self.clients).for_each(|client| queue.after(0, Event::Wake { client }));
     }
 
     fn unread(&self) -> Option<usize> {
         self.unread.as_ref().map(Vec::len)
     }
 
-    fn repeats(&self) -> u64 {
-        (self.tickets.len() - self.history.calls.len()) as u64
-    }
-
-    fn judge(self: Box<Self>, note: &mut dyn FnMut(&dyn Fn() -> String)) -> Vec<Violation> {
+    fn judge(self, note: &mut dyn FnMut(&dyn Fn() -> String)) -> Vec<Violation> {
         for (number, call) in self.history.calls.iter().enumerate() {
             note(&|| format!("call {number} of {}: {call}", self.history.groups[call.group].name));
         }

@@ -1,67 +1,111 @@
-//! Turns tasks into requests, and outcomes into results. Commands for collections are those of the crate `commands`.
+//! The Redis command for a task, and what its reply says.
 
-use super::{
-    history::{BLOCK, GroupCall, GroupKind, ItemId, KeyGroup, Register, Returned, SIDE, Task},
-    registers::{self, register_in, registers_in, value_of},
+use super::history::{
+    Access, BLOCK, GroupCall, GroupKind, ItemId, KeyGroup, KeyIndex, Register, Returned, SIDE, Task,
 };
-use bytes::Bytes;
-use clockwise_commands::{Change, ChangeResult};
-use clockwise_core::{protocol::request::{Basis, Op, Outcome}, records::version::{Record, RetryToken, Token, Version}};
-use clockwise_wire::resp::{Args, Reply};
+use clockwise_wire::resp::Reply;
 
-/// The request for a call.
-pub fn op(group: &KeyGroup, number: u32, call: &GroupCall, token: Option<RetryToken>) -> Op {
-    let value = || value_of(&Register { amount: 0, writers: vec![number] });
-    let change = match &call.task {
-        Task::Get => return Op::Get,
-        Task::Set(expires_ms) => {
-            return Op::Set { basis: Basis::Plain, value: value(), expires_ms: *expires_ms };
-        }
-        Task::Del => return Op::Delete { basis: Basis::Plain },
-        Task::Sibling => {
-            return Op::Set { basis: Basis::Causal(Token::EMPTY), value: value(), expires_ms: None };
-        }
-        Task::Transaction(accesses) => registers::encode(number, accesses),
-        Task::Expire(ms) => Change::Expire { ms: *ms as i64, from_now: true, only_if: None }.encode(),
-        _ => command(group, number, call).encode(),
-    };
-    match token {
-        Some(token) => Op::Once { token, change },
-        None => Op::Rmw { change },
+/// A transaction on registers. Its arguments are the number of the call and the [accesses](Access). It declares only one key, so the
+/// proposer finds the others while it runs. A register is stored as its amount and its writers, with commas between.
+const TRANSACTION: &str = "\
+local group, reply, access = string.sub(KEYS[1], 1, -2), {}, {}
+local function write(key, old, amount, ...)
+  local sum, writers = string.match(old or '0', '([^,]+)(.*)')
+  redis.call('set', group .. key, (sum + amount) .. writers .. ',' .. ARGV[1], ...)
+end
+function access.get(key) return redis.call('get', group .. key) end
+function access.read(key)
+  local value = access.get(key)
+  table.insert(reply, {tonumber(key), value})
+  return value
+end
+function access.add(key, amount) write(key, access.read(key), amount) end
+function access.take(key) access.read(key) redis.call('del', group .. key) end
+function access.derive(from, to) write(to, access.read(from), 0) end
+function access.choose(by, present, absent) access.add(access.read(by) and present or absent, 0) end
+function access.psetex(key, ms) write(key, false, 0, 'px', ms) end
+for at = 2, #ARGV do
+  local word = string.gmatch(ARGV[at], '[^,]+')
+  access[word()](word(), word(), word())
+end
+return reply";
+
+fn argument(access: &Access) -> String {
+    match *access {
+        Access::Read(key) => format!("read,{key}"),
+        Access::Add(key, amount) => format!("add,{key},{amount}"),
+        Access::Take(key) => format!("take,{key}"),
+        Access::Derive(from, to) => format!("derive,{from},{to}"),
+        Access::Choose(by, present, absent) => format!("choose,{by},{present},{absent}"),
+        Access::ReadSide => format!("get,{SIDE}"),
+        Access::WriteSide(lives) => format!("psetex,{SIDE},{}", 10 * u64::from(lives)),
     }
 }
 
-fn command(group: &KeyGroup, number: u32, call: &GroupCall) -> Change {
-    let block = |call: u32| (0..BLOCK).map(move |index| item_name((call, index)));
-    let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>();
-    let other = || format!("{}:{}", group.name, 1 - call.key);
-    let (name, arguments) = match (&call.task, group.kind) {
-        (Task::Insert, GroupKind::Hashes) => {
-            ("hset", block(number).flat_map(|it| [it, "v".into()]).collect())
+/// The command of the call with this number.
+pub fn line(group: &KeyGroup, number: u32, call: &GroupCall) -> String {
+    let key = group.key(call.key);
+    match (&call.task, group.kind) {
+        (Task::Transaction(accesses), _) => {
+            let arguments: Vec<String> = accesses.iter().map(argument).collect();
+            // A space would end the script.
+            format!("EVAL {} 1 {key} {number} {}", TRANSACTION.replace(' ', "\t"), arguments.join(" "))
         }
+        (Task::Get, _) if call.key == SIDE => format!("CW.GET {key}"),
+        (Task::Get, _) => format!("GET {key}"),
+        (Task::Set(None), _) => format!("SET {key} 0,{number}"),
+        (Task::Set(Some(ms)), _) => format!("SET {key} 0,{number} PX {ms}"),
+        (Task::Del, _) => format!("DEL {key}"),
+        (Task::Sibling, _) => format!("CW.SET {key} 0,{number}"),
+        (Task::Insert, GroupKind::Hashes) => format!("HSET {key} {}", block(number, |_, item| item + " v")),
         // These scores spread each block over all pages.
         (Task::Insert, GroupKind::SortedSets) => {
-            ("zadd", block(number).zip(0..).flat_map(|(it, score)| [score.to_string(), it]).collect())
+            format!("ZADD {key} {}", block(number, |index, item| format!("{index} {item}")))
         }
-        (Task::Insert, _) => ("rpush", block(number).collect()),
-        (Task::Remove(call), GroupKind::Hashes) => ("hdel", block(*call).collect()),
-        (Task::Remove(call), _) => ("zrem", block(*call).collect()),
-        (Task::Pop(count), _) => ("lpop", vec![count.to_string()]),
-        (Task::Move, _) => ("lmove", words(&[&other(), "left", "right"])),
-        (Task::Rename, _) => ("rename", vec![other()]),
-        (_, GroupKind::Hashes) => ("hkeys", Vec::new()),
-        (_, GroupKind::SortedSets) => ("zrange", words(&["0", "-1"])),
-        _ => ("lrange", words(&["0", "-1"])),
-    };
-    let key = group.key(call.key);
-    let all: Vec<&[u8]> =
-        [name.as_bytes(), &key].into_iter().chain(arguments.iter().map(String::as_bytes)).collect();
-    Change::Command(Args::from_slices(&all))
+        (Task::Insert, _) => format!("RPUSH {key} {}", block(number, |_, item| item)),
+        (Task::Remove(of), GroupKind::Hashes) => format!("HDEL {key} {}", block(*of, |_, item| item)),
+        (Task::Remove(of), _) => format!("ZREM {key} {}", block(*of, |_, item| item)),
+        (Task::Pop(count), _) => format!("LPOP {key} {count}"),
+        (Task::Move, _) => format!("LMOVE {key} {} LEFT RIGHT", group.key(1 - call.key)),
+        (Task::Rename, _) => format!("RENAME {key} {}", group.key(1 - call.key)),
+        (Task::Expire(ms), _) => format!("PEXPIRE {key} {ms}"),
+        (Task::ReadAll, GroupKind::Hashes) => format!("HKEYS {key}"),
+        (Task::ReadAll, GroupKind::SortedSets) => format!("ZRANGE {key} 0 -1"),
+        (Task::ReadAll, _) => format!("LRANGE {key} 0 -1"),
+    }
 }
 
-/// Long enough for three blocks to exceed the size of an inline collection.
-fn item_name((call, index): ItemId) -> String {
-    format!("{call}:{index:060}")
+/// The arguments for the items of a call. Items are long enough for three blocks to exceed the size of an inline collection.
+fn block(call: u32, arguments: fn(u16, String) -> String) -> String {
+    (0..BLOCK).map(|index| arguments(index, format!("{call}:{index:060}"))).collect::<Vec<_>>().join(" ")
+}
+
+/// The result of a call. `None`: the reply does not fit the task, such as `DAMAGED`.
+pub fn returned(call: &GroupCall, reply: &Reply) -> Option<Returned> {
+    Some(match (&call.task, reply) {
+        (Task::Transaction(_), _) => Returned::Registers(each(reply, read_in)?),
+        (Task::Get, _) if call.key == SIDE => {
+            Returned::Versions(each(reply, register_in)?.into_iter().flat_map(|it| it.writers).collect())
+        }
+        (Task::Get, _) => Returned::Registers(vec![(call.key, register_in(reply)?)]),
+        (_, Reply::Error(error)) => {
+            let is_harmless = error.starts_with(b"WRONGTYPE") || error.starts_with(b"ERR no such key");
+            return is_harmless.then_some(Returned::NoEffect);
+        }
+        (Task::Set(_) | Task::Del | Task::Sibling | Task::Insert | Task::Rename | Task::Expire(_), _) => {
+            Returned::Done
+        }
+        (Task::Remove(of), Reply::Integer(count)) => {
+            Returned::Items((0..*count as u16).map(|index| (*of, index)).collect())
+        }
+        (_, Reply::Null | Reply::NullArray) => Returned::Items(Vec::new()),
+        (Task::Move, item) => Returned::Items(vec![item_in(item)?]),
+        (_, items) => Returned::Items(each(items, item_in)?),
+    })
+}
+
+fn each<T>(reply: &Reply, parse: fn(&Reply) -> Option<T>) -> Option<Vec<T>> {
+    reply.as_elements()?.iter().map(parse).collect()
 }
 
 fn item_in(reply: &Reply) -> Option<ItemId> {
@@ -69,50 +113,16 @@ fn item_in(reply: &Reply) -> Option<ItemId> {
     Some((call.parse().ok()?, index.parse().ok()?))
 }
 
-/// The result of a call. An error if the outcome does not fit the task, such as `DAMAGED`.
-pub fn returned(call: &GroupCall, outcome: &Outcome, wall_ms: u64) -> Result<Returned, String> {
-    let fitting = match (&call.task, outcome) {
-        (_, Outcome::Rejected(_)) => Some(Returned::Rejected),
-        (_, Outcome::Unknown { .. }) => Some(Returned::Unknown),
-        (Task::Get, Outcome::Read(read)) => Some(read_result(call, &read.record, wall_ms)),
-        (Task::Get, _) => None,
-        // What a stand-in has acknowledged may take effect late.
-        (Task::Set(_) | Task::Del, Outcome::Written(it)) if it.receipt.acks.iter().any(|ack| !ack.owner) => {
-            Some(Returned::Unknown)
-        }
-        (_, Outcome::Written(_)) => Some(Returned::Done),
-        (Task::Transaction(_), Outcome::Changed(changed)) => {
-            Some(registers_in(&changed.reply)).filter(|read| !read.is_empty()).map(Returned::Registers)
-        }
-        (task, Outcome::Changed(changed)) => {
-            ChangeResult::decode(&changed.reply).and_then(|result| command_result(task, &result.into_reply()))
-        }
-        _ => None,
-    };
-    fitting.ok_or_else(|| format!("{:?} of group {} ends with {outcome:?}", call.task, call.group))
+fn read_in(reply: &Reply) -> Option<(KeyIndex, Register)> {
+    let [Reply::Integer(key), value] = reply.as_elements()? else { return None };
+    Some((*key as KeyIndex, register_in(value)?))
 }
 
-fn read_result(call: &GroupCall, record: &Record, wall_ms: u64) -> Returned {
-    let register = |version: &Version| version.entry().map(|entry| register_in(&entry.bytes));
-    if call.key == SIDE {
-        return Returned::Versions(
-            record.versions.iter().filter_map(register).flat_map(|it| it.writers).collect(),
-        );
+fn register_in(reply: &Reply) -> Option<Register> {
+    if *reply == Reply::Null {
+        return Some(Register::default());
     }
-    Returned::Registers(vec![(call.key, record.plain(wall_ms).and_then(register).unwrap_or_default())])
-}
-
-fn command_result(task: &Task, reply: &Reply) -> Option<Returned> {
-    let is_harmless =
-        |error: &Bytes| error.starts_with(b"WRONGTYPE") || error.starts_with(b"ERR no such key");
-    match (task, reply) {
-        (_, Reply::Error(error)) => is_harmless(error).then_some(Returned::NoEffect),
-        (Task::Insert | Task::Rename | Task::Expire(_), _) => Some(Returned::Done),
-        (Task::Remove(call), Reply::Integer(count)) => {
-            Some(Returned::Items((0..*count as u16).map(|index| (*call, index)).collect()))
-        }
-        (_, Reply::Null | Reply::NullArray) => Some(Returned::Items(Vec::new())),
-        (Task::Move, item) => Some(Returned::Items(vec![item_in(item)?])),
-        (_, items) => items.as_elements()?.iter().map(item_in).collect::<Option<_>>().map(Returned::Items),
-    }
+    let mut words = std::str::from_utf8(reply.as_bytes()?).ok()?.split(',');
+    let amount = words.next()?.parse().ok()?;
+    Some(Register { amount, writers: words.map(|word| word.parse().ok()).collect::<Option<_>>()? })
 }

@@ -11,7 +11,7 @@ mod proposer;
 pub mod trials;
 
 pub use crate::connection::{RequestId, SimConnection};
-pub use proposer::{PROBED_DATABASE, apply, runs, unless_probed};
+pub use proposer::{PROBED_DATABASE, apply, runs, unless_probed, with_lua};
 
 use crate::{
     apps::{Ending, FIRST_TICKET, ServerView, Users, history::Health},

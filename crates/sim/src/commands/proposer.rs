@@ -43,7 +43,8 @@ pub fn apply(change: &Bytes, target: Target<'_>, conditions: Conditions) -> Chan
     with_lua(change, target, conditions)
 }
 
-fn with_lua(change: &Bytes, target: Target<'_>, conditions: Conditions) -> Changed {
+/// Applies an encoded change within the real limits.
+pub fn with_lua(change: &Bytes, target: Target<'_>, conditions: Conditions) -> Changed {
     RUNS.set(RUNS.get() + 1);
     // The budget is real CPU time, but no script of a run comes near it.
     clockwise_script::begin();

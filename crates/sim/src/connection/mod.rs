@@ -8,8 +8,11 @@ use clockwise_commands::{
     Environment, ExecStep, Execution, Failure, LaneId, Lanes, PipelineOrder, RunState, RunThread, Runner,
     Source, Watched, WriteNumber,
 };
-use clockwise_core::protocol::request::{AttemptKind, ListRequest, Op, Outcome, Request};
-use clockwise_core::records::slot::Slot;
+use clockwise_core::{
+    protocol::request::{AttemptKind, Basis, ListRequest, Op, Outcome, Request},
+    records::slot::Slot,
+    records::version::{Token, Version},
+};
 use clockwise_wire::resp::{Args, Reply};
 use fastrand::Rng;
 use std::{
@@ -27,6 +30,8 @@ type ReplyPlace = (usize, Option<LaneId>);
 enum JobState {
     /// A change of this key is under way. It gets a runner only if it is too large.
     Change(Bytes),
+    /// `CW.GET`, or `CW.SET` without a context. The reply has only the values, including expired ones.
+    Causal,
     Running(Box<Runner>),
 }
 
@@ -117,7 +122,11 @@ impl SimConnection {
                 .clone()
                 .with_text(text.clone(), None, true, self.env.limits())
                 .expect("its keys are in one slot");
-            call.command = Command::Modify { key: script.key.clone(), change: Change::Eval(script) };
+            let (key, mut change) = (script.key.clone(), Change::Eval(script));
+            if let Some(token) = eval.once {
+                change = Change::Once { token, change: change.into() };
+            }
+            call.command = Command::Modify { key, change };
         }
         self.input.push_back((call, args));
     }
@@ -155,6 +164,15 @@ impl SimConnection {
                         self.end(job, Ok(Answer::Result(result)));
                     }
                 }
+            }
+            (JobState::Change(_), Outcome::Written(_)) => {
+                self.end(job, Ok(Answer::Result(ChangeResult::error("APPLIED".to_owned()))))
+            }
+            (JobState::Causal, Outcome::Written(_)) => self.end(job, Ok(Answer::Result(ok().into()))),
+            (JobState::Causal, Outcome::Read(read)) => {
+                let values = read.record.versions.iter().filter_map(Version::entry);
+                let reply = Reply::Array(values.map(|entry| Reply::Bulk(entry.bytes)).collect());
+                self.end(job, Ok(Answer::Result(reply.into())));
             }
             (_, outcome) => {
                 self.end(job, Err(Failure::of(&outcome).expect("a change is done or has failed")))
@@ -364,16 +382,34 @@ impl SimConnection {
                 self.run(runner, JobOwner::Command(place));
             }
             Command::Modify { key, change } => {
-                let job = self.add_job(JobState::Change(key.clone()), JobOwner::Command(place));
-                let op = Op::Rmw { change: change.encode() };
-                let request = Request { key, op, level: self.env.write, timeout_ms: self.env.timeout_ms };
-                self.requests.push(((job, 0), request));
+                let op = match &change {
+                    Change::Once { token, change: inner } => {
+                        // As in a server: inside `Once`, a command keeps the full limits of a change.
+                        let stays_inside =
+                            matches!(**inner, Change::Command(_)) || self.env.database.namespace().is_some();
+                        let change = if stays_inside { &change } else { inner };
+                        Op::Once { token: *token, change: change.encode() }
+                    }
+                    _ => Op::Rmw { change: change.encode() },
+                };
+                self.request(JobState::Change(key.clone()), key, op, place);
+            }
+            Command::CausalGet { key, .. } => self.request(JobState::Causal, key, Op::Get, place),
+            Command::CausalSet { key, value, context: None, checked: false, expiry: None, .. } => {
+                let op = Op::Set { basis: Basis::Causal(Token::EMPTY), value, expires_ms: None };
+                self.request(JobState::Causal, key, op, place);
             }
             command => {
                 let runner = Runner::of_command(command, self.environment()).expect("it names its keys");
                 self.run(runner, JobOwner::Command(place));
             }
         }
+    }
+
+    fn request(&mut self, state: JobState, key: Bytes, op: Op, place: ReplyPlace) {
+        let job = self.add_job(state, JobOwner::Command(place));
+        let level = if op == Op::Get { self.env.read } else { self.env.write };
+        self.requests.push(((job, 0), Request { key, op, level, timeout_ms: self.env.timeout_ms }));
     }
 
     fn run(&mut self, runner: Runner, owner: JobOwner) {

@@ -1,8 +1,8 @@
 //! Sets up the cluster with which a run begins.
 
 use crate::{
-    apps::{self, Applications, Users},
-    batches::{self, BatchClients},
+    apps::{Applications, CallDriver, Users},
+    batches::BatchClients,
     clock::Clock,
     commands::{self, CommandClients},
     eviction::Cache,
@@ -55,16 +55,13 @@ pub fn users(plan: &RunPlan) -> Option<Box<dyn Users>> {
     if plan.profile.has_commands() {
         return Some(Box::new(CommandClients::new(plan)));
     }
-    if let Some(work) = plan.batches.clone() {
-        return Some(Box::new(BatchClients::new(
-            work,
-            seed,
-            clients,
-            servers,
-            (plan.think_us, plan.turn_us),
-        )));
+    if let Some(work) = &plan.batches {
+        let source = BatchClients::new(work.clone(), seed, plan.turn_us);
+        return Some(Box::new(CallDriver::new(source, work.health, seed, clients, servers, plan.think_us)));
     }
-    Some(Box::new(Applications::new(plan.apps?, seed, clients, servers, plan.think_us)))
+    let work = plan.apps?;
+    let source = Applications::new(work, clients);
+    Some(Box::new(CallDriver::new(source, work.health, seed, clients, servers, plan.think_us)))
 }
 
 /// One of the servers: a member with that layout, or one that waits to be added.
@@ -79,16 +76,12 @@ pub fn new_server(plan: &RunPlan, index: usize, record: &LayoutRecord, rng: &mut
         hints: plan.hints,
         capacity: capacity(plan),
         rmw: plan.rmw,
-        apply: match (&plan.apps, &plan.batches) {
-            (Some(_), _) => |change, target, at| commands::unless_probed(apps::apply, change, target, at),
-            (_, Some(_)) => |change, target, at| commands::unless_probed(batches::apply, change, target, at),
-            _ if plan.eviction != Eviction::None => {
-                |change, target, at| commands::unless_probed(apps::apply, change, target, at)
-            }
-            _ if plan.profile.has_commands() => {
-                |change, target, at| commands::unless_probed(commands::apply, change, target, at)
-            }
-            _ => |change, target, at| commands::unless_probed(append, change, target, at),
+        apply: if plan.apps.is_some() || plan.batches.is_some() || plan.eviction != Eviction::None {
+            commands::with_lua
+        } else if plan.profile.has_commands() {
+            |change, target, at| commands::unless_probed(commands::apply, change, target, at)
+        } else {
+            |change, target, at| commands::unless_probed(append, change, target, at)
         },
         map: match plan.maps {
             Maps::None => None,

@@ -5,6 +5,7 @@
 //! - A sloppy `GET` counts only if owners answered it and no write of the key was under way. Under faults it may also miss a
 //!   read-modify-write.
 //! - The count of `DEL` is compared only where it is exact.
+//! - An aborted transaction has no effect. `watch` checks its cause.
 
 use super::{Case, model::RedisKeyModel};
 use crate::{
@@ -33,7 +34,7 @@ fn is_certain(call: &Call) -> bool {
 }
 
 fn writes(call: &Call) -> bool {
-    !matches!(call.command, Command::Get | Command::Look)
+    !matches!(call.command, Command::Get | Command::Look) && call.reply != Reply::Aborted
 }
 
 /// A read-modify-write is answered before the records contain it, and a sloppy read waits for its decision only for a limited
@@ -53,7 +54,7 @@ fn counts(call: &Call, case: &Case<'_>) -> bool {
     match call.command {
         Command::Get => is_certain(call) && (call.strict || is_quiet() && !may_miss_a_change(call, case)),
         Command::Look | Command::Expire => is_certain(call),
-        _ => true,
+        _ => call.reply != Reply::Aborted,
     }
 }
 
