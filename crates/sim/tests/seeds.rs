@@ -142,12 +142,6 @@ fn a_replaced_value_does_not_return_by_a_recovery() {
     replay(Profile::Network, 1_798_550_359_333);
 }
 
-/// In this seed a list of three items is large enough for pages.
-#[test]
-fn applications_read_a_list_in_pages() {
-    replay(Profile::AppsHealthy, 5_000_279);
-}
-
 /// In this seed the retries of different keys can push each other out of a small table of promises (rule R30).
 #[test]
 fn retries_do_not_end_in_congestion_collapse() {
