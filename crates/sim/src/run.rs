@@ -168,7 +168,12 @@ pub fn run(options: RunOptions) -> RunReport {
 pub fn run_with_knobs(options: RunOptions, knobs: KnobChoice) -> RunReport {
     // The small tables of applications cannot serve in time if each of their transactions is a large change.
     // Applications also accept no unknown outcome, which is the right answer once a proposer's links are full.
-    let exempt = if options.profile.has_apps() { "LONG_RUN_COMMANDS=real,ATTEMPT_LINKS=real" } else { "" };
+    let exempt = match options.profile {
+        profile if profile.has_apps() => "LONG_RUN_COMMANDS=real,ATTEMPT_LINKS=real",
+        // Its tables are as small, and its clients do not wait for the extended deadlines of large changes (rule R58).
+        Profile::BatchesHealthy => "LONG_RUN_COMMANDS=real",
+        _ => "",
+    };
     let knobs = knobs.overridden(exempt).expect("a valid list").apply();
     let RunOptions { profile, seed, bug, operations, trace } = options;
     let mut plan = RunPlan::new(profile, seed, bug);
