@@ -14,6 +14,7 @@
 //! | [`knobs`] | which limits are tiny in a run |
 //! | `server`, `clock` | one server: processes, disk and clocks |
 //! | `network`, `frame` | links and the frames on them |
+//! | `connection` | the server's side of a Redis connection |
 //! | [`apps`] | clients that use locks, counters, tokens, `WATCH` and pipelines, with their checkers |
 //! | [`batches`] | clients that use transactions on one slot and large collections, with their checkers |
 //! | `upgrade`, `eviction` | protocol levels and rolling upgrades; servers that evict the keys of a cache. Each has its checker |
@@ -22,7 +23,7 @@
 //! | `event` | virtual time and the queue of events |
 //! | `client`, [`workload`] | the state of a client, and what it does next |
 //! | [`history`], [`checkers`] | what clients saw, and checks of what they were promised |
-//! | `serial_order` | the search behind the checks of strict serializability |
+//! | `serial_order` | the search behind the checks of linearizability and strict serializability |
 //! | `trace`, [`random`] | make runs reproducible |
 //!
 //! Modules that are hidden from the documentation are public only for the scenarios in `tests`.
@@ -37,6 +38,7 @@ pub mod client;
 #[doc(hidden)]
 pub mod clock;
 pub mod commands;
+mod connection;
 #[doc(hidden)]
 pub mod event;
 mod eviction;
