@@ -7,10 +7,8 @@ use clockwise_core::{
     membership::layout_log::LayoutRecord,
     placement::layout::{Addresses, Layout, LayoutSpec, Member},
     protocol::request::Level,
-    records::{
-        slot::Slot,
-        version::{DigestKey, TokenKey},
-    },
+    records::slot::Slot,
+    records::version::{DigestKey, TokenKey},
     time::hlc::Now,
 };
 use std::{collections::BTreeMap, sync::Arc};

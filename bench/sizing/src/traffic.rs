@@ -5,10 +5,8 @@ use clockwise_core::{
     base::ids::{Epoch, MemberNumber, NodeId},
     limits::SLOTS,
     placement::layout::{Addresses, Layout, LayoutSpec, Member, Placement, RoutingMap},
-    records::{
-        slot::Slot,
-        version::{DigestKey, TokenKey},
-    },
+    records::slot::Slot,
+    records::version::{DigestKey, TokenKey},
 };
 use std::collections::{BTreeMap, HashSet};
 

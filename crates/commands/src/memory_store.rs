@@ -9,10 +9,8 @@ use bytes::Bytes;
 use clockwise_core::{
     base::ids::{Actor, Dot, Epoch},
     changes::change::{Conditions, Effect, Entry, Target, Unavailable, View},
-    protocol::{
-        message::ProtocolLevel,
-        request::{Op, Outcome, ReadAnswer, Receipt, Rejected, Request, RmwAnswer},
-    },
+    protocol::message::ProtocolLevel,
+    protocol::request::{Op, Outcome, ReadAnswer, Receipt, Rejected, Request, RmwAnswer},
     records::version::{Kind, Record, Value, Version},
     time::hlc::Hlc,
 };

@@ -10,10 +10,8 @@ use crate::{
 use alloc::{boxed::Box, collections::BTreeMap, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    changes::{
-        change::{Channel, Conditions, Effect, Entry, KeyHistory, Unavailable, View},
-        flush::DatabaseSet,
-    },
+    changes::change::{Channel, Conditions, Effect, Entry, KeyHistory, Unavailable, View},
+    changes::flush::DatabaseSet,
     records::{key, slot::Slot},
 };
 use clockwise_wire::error::WireError;

@@ -12,9 +12,9 @@ use crate::{
 };
 use alloc::boxed::Box;
 use bytes::Bytes;
-use clockwise_core::changes::{
-    change::Entry,
-    pages::{PageId, generation_of},
+use clockwise_core::{
+    changes::change::Entry,
+    changes::pages::{PageId, generation_of},
 };
 use clockwise_wire::error::WireError;
 use core::ops::Range;

@@ -190,7 +190,7 @@ impl<T> Bus<T> {
                 self.election.on_request(term);
             }
             Item::Relay(to, process, batch) => {
-                _ = self.peers.all.entry(to).and_modify(|it| it.deliver(process, batch))
+                self.peers.all.entry(to).and_modify(|it| it.deliver(process, batch))
             }
             Item::Grant(grant) => {
                 grant.sequenced.iter().for_each(|id| _ = self.sequencer.sequenced.raise(*id));

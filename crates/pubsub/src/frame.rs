@@ -7,9 +7,9 @@ use crate::{
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
 use clockwise_commands::limits::CHANNEL_PATTERN_BYTES;
-use clockwise_core::base::{
-    ids::MemberNumber,
-    varint::{Reader, put_bytes, put_u64},
+use clockwise_core::{
+    base::ids::MemberNumber,
+    base::varint::{Reader, put_bytes, put_u64},
 };
 
 /// The head of a frame. Items follow.

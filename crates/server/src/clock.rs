@@ -5,10 +5,8 @@ use crate::{limits::ROUND_TRIP_KEEP_MS, sync::Mutex};
 use clockwise_admin::view::ClockView;
 use clockwise_core::{
     base::{ids::MemberNumber, small_map::SmallMap},
-    time::{
-        hlc::{Now, steady_ms},
-        timekeeper::{self, Judgement, Pong, Timekeeper},
-    },
+    time::hlc::{Now, steady_ms},
+    time::timekeeper::{self, Judgement, Pong, Timekeeper},
 };
 use std::{
     sync::atomic::{AtomicI64, AtomicU64, Ordering},

@@ -11,15 +11,10 @@ use crate::{
 use bytes::Bytes;
 use clockwise_core::{
     limits::DEFAULT_TIMEOUT_MS,
-    protocol::{
-        message::ProtocolLevel,
-        request::{Basis, Level, Op, Outcome, Rejected, Request},
-    },
-    records::{
-        key,
-        slot::Slot,
-        version::{Token, Value},
-    },
+    protocol::message::ProtocolLevel,
+    protocol::request::{Basis, Level, Op, Outcome, Rejected, Request},
+    records::version::{Token, Value},
+    records::{key, slot::Slot},
 };
 use clockwise_policy::{
     EditError, EditResult, Effect, Input, Keeper, KeyOutcome, PolicyMessage, PolicyPeer, Situation,

@@ -3,9 +3,9 @@
 //! The wall clock has an offset, drifts and jumps. The monotonic clock starts with the process and is always right. The checkers tolerate
 //! the largest skew that any two servers had during the run.
 
-use clockwise_core::time::{
-    hlc::{Now, steady_ms},
-    timekeeper,
+use clockwise_core::{
+    time::hlc::{Now, steady_ms},
+    time::timekeeper,
 };
 
 /// The wall clock at virtual time 0, in milliseconds since the Unix epoch.

@@ -18,10 +18,8 @@ use crate::{
 };
 use clockwise_core::{
     bug::Bug,
-    local::{
-        eviction::{Eviction, Quota},
-        hints::HintBudget,
-    },
+    local::eviction::{Eviction, Quota},
+    local::hints::HintBudget,
     placement::layout::Placement,
     protocol::message::ProtocolLevel,
     shard::{Capacity, Rmw},

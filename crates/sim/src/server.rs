@@ -20,31 +20,21 @@ use clockwise_core::{
     base::ids::{Epoch, MemberNumber, NodeId},
     bug::Bug,
     changes::change::Apply,
-    local::{
-        eviction::{Quota, UseScope, UseTracking},
-        hints::HintBudget,
-    },
-    membership::{
-        gossip::{Gossip, Verdict},
-        identity::Identity,
-        layout_log::{LayoutLog, LayoutRecord},
-    },
+    local::eviction::{Quota, UseScope, UseTracking},
+    local::hints::HintBudget,
+    membership::gossip::{Gossip, Verdict},
+    membership::identity::Identity,
+    membership::layout_log::{LayoutLog, LayoutRecord},
     placement::layout::RoutingMap,
-    protocol::{
-        message::{ClusterProtocol, LayoutMessage, Message},
-        outbox::Outbox,
-        request::{ListRequest, Request, Ticket},
-    },
-    records::{
-        slot::Slot,
-        storage::{Loaded, PageLimit, Storage},
-    },
+    protocol::message::{ClusterProtocol, LayoutMessage, Message},
+    protocol::outbox::Outbox,
+    protocol::request::{ListRequest, Request, Ticket},
+    records::slot::Slot,
+    records::storage::{Loaded, PageLimit, Storage},
     requests::snapshot::SnapshotQuery,
     shard::{Capacity, Durability, LinkState, Rmw, Shard, ShardConfig, ShardStats},
-    time::{
-        hlc::{Hlc, Now},
-        timekeeper::{Judgement, Standing, Timekeeper},
-    },
+    time::hlc::{Hlc, Now},
+    time::timekeeper::{Judgement, Standing, Timekeeper},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -25,15 +25,12 @@ use clockwise_core::{
     base::{copies::Copies, ids::Lsn},
     knob,
     limits::CELLS,
-    records::{
-        counts::HiddenCounts,
-        slot::Slot,
-        storage::{
-            Found, HashSelection, JobId, Loaded, Lookup, Mutation, PageLimit, Refusal, Similarity, SpaceUse,
-            Storage,
-        },
-        tree::{RangeSums, Sum},
+    records::storage::{
+        Found, HashSelection, JobId, Loaded, Lookup, Mutation, PageLimit, Refusal, Similarity, SpaceUse,
+        Storage,
     },
+    records::tree::{RangeSums, Sum},
+    records::{counts::HiddenCounts, slot::Slot},
 };
 use settings::Settings;
 use space::SpaceWatch;

@@ -12,15 +12,10 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    base::{
-        ids::Lsn,
-        varint::{Malformed, Reader, put_bytes, put_i64, put_u64},
-    },
-    records::{
-        counts::HiddenCounts,
-        slot::Slot,
-        tree::{RangeSums, Sum},
-    },
+    base::ids::Lsn,
+    base::varint::{Malformed, Reader, put_bytes, put_i64, put_u64},
+    records::tree::{RangeSums, Sum},
+    records::{counts::HiddenCounts, slot::Slot},
 };
 use std::sync::Arc;
 

@@ -1,9 +1,9 @@
 //! Creates the engine's part of a new data folder that has slot metadata but no records.
 
 use crate::{disk::Disk, error::OpenError, open::open, options::Options};
-use clockwise_core::records::{
-    slot::Slot,
-    storage::{Mutation, Storage},
+use clockwise_core::{
+    records::slot::Slot,
+    records::storage::{Mutation, Storage},
 };
 use std::{io, sync::Arc};
 

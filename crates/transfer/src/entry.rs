@@ -17,9 +17,9 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-pub use clockwise_core::records::{
-    key::{Database, Namespace},
-    version::Kind,
+pub use clockwise_core::{
+    records::key::{Database, Namespace},
+    records::version::Kind,
 };
 
 /// Slots in each cell.

@@ -6,10 +6,8 @@ use bytes::{Bytes, BytesMut};
 use clockwise_core::{
     base::ids::{Actor, Dot, Epoch, MemberNumber},
     protocol::message::{Body, Message, OpId, WriteVerdict},
-    records::{
-        slot::Slot,
-        version::{DotSet, Kind, Payload, Write},
-    },
+    records::slot::Slot,
+    records::version::{DotSet, Kind, Payload, Write},
     time::hlc::Hlc,
 };
 use clockwise_wire::{

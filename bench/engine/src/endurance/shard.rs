@@ -8,10 +8,8 @@ use crate::{
 use anyhow::{Context, Result, anyhow, bail};
 use clockwise_core::{
     limits::{CELLS, SLOTS},
-    records::{
-        slot::Slot,
-        storage::{JobId, LoadError, Loaded, Lookup, Mutation, Refusal, Storage},
-    },
+    records::slot::Slot,
+    records::storage::{JobId, LoadError, Loaded, Lookup, Mutation, Refusal, Storage},
 };
 use clockwise_store::{Disk, Engine, EngineStats, Job, Options, RealDisk, ScanRange, open};
 use std::{

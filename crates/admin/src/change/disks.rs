@@ -5,10 +5,8 @@ use crate::{amounts::size, view::NamespaceUsage};
 use clockwise_core::{
     base::ids::MemberNumber,
     limits::SLOTS,
-    placement::{
-        layout::{Layout, Member},
-        scale::DiskFills,
-    },
+    placement::layout::{Layout, Member},
+    placement::scale::DiskFills,
     records::slot::Slot,
 };
 use std::collections::BTreeMap;

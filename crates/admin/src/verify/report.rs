@@ -4,10 +4,8 @@ use super::protocol::{HashedRecord, RawKey};
 use crate::view::{KeyName, NamespaceView};
 use clockwise_core::{
     base::ids::MemberNumber,
-    records::{
-        key::{self, StoredKey},
-        slot::Slot,
-    },
+    records::key::{self, StoredKey},
+    records::slot::Slot,
     time::hlc::Hlc,
 };
 use serde::Serialize;

@@ -26,10 +26,8 @@ use crate::{
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    changes::{
-        change::{Effect, Entry},
-        events::Messages,
-    },
+    changes::change::{Effect, Entry},
+    changes::events::Messages,
     records::key,
 };
 use clockwise_wire::{

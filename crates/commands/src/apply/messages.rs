@@ -2,10 +2,8 @@
 
 use crate::{Fault, Publication};
 use clockwise_core::{
-    changes::{
-        change::{Channel, Conditions, View},
-        events::Messages,
-    },
+    changes::change::{Channel, Conditions, View},
+    changes::events::Messages,
     protocol::message::ProtocolLevel,
     records::key,
 };

@@ -33,11 +33,8 @@ use crate::{
 use alloc::{boxed::Box, format, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    changes::{
-        change::{Changed, Conditions, Effect, Entry, READ_ONLY, Target},
-        events::Messages,
-        pages::generation_of,
-    },
+    changes::change::{Changed, Conditions, Effect, Entry, READ_ONLY, Target},
+    changes::{events::Messages, pages::generation_of},
     protocol::{message::ProtocolLevel, sizes::Sizes},
 };
 use executor::Executor;

@@ -14,9 +14,9 @@ use crate::{
 };
 use alloc::vec::Vec;
 use bytes::Bytes;
-use clockwise_core::changes::{
-    change::Entry,
-    pages::{PageId, generation_of},
+use clockwise_core::{
+    changes::change::Entry,
+    changes::pages::{PageId, generation_of},
 };
 use clockwise_wire::{
     error::WireError,

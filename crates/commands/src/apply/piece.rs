@@ -8,10 +8,8 @@ use crate::{
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    changes::{
-        change::{Changed, Channel, Conditions, Effect, Entry, KeyHistory, Target, Unavailable, View},
-        pages::name_hash,
-    },
+    changes::change::{Changed, Channel, Conditions, Effect, Entry, KeyHistory, Target, Unavailable, View},
+    changes::pages::name_hash,
     records::key::StoredKey,
 };
 use core::cell::RefCell;

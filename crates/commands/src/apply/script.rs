@@ -18,10 +18,8 @@ use alloc::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    changes::{
-        change::{Conditions, Effect, Entry, View},
-        events::Messages,
-    },
+    changes::change::{Conditions, Effect, Entry, View},
+    changes::events::Messages,
     protocol::message::ProtocolLevel,
     records::key::{self, Database},
 };

@@ -9,15 +9,11 @@ use crate::{
 use alloc::{collections::BTreeMap, format, string::String};
 use bytes::Bytes;
 use clockwise_core::{
-    changes::{
-        change::{Conditions, Effect, Entry, Target},
-        pages::{PageId, generation_of},
-    },
+    changes::change::{Conditions, Effect, Entry, Target},
+    changes::pages::{PageId, generation_of},
     protocol::message::ProtocolLevel,
-    records::{
-        key::{self, Database},
-        slot::Slot,
-    },
+    records::key::{self, Database},
+    records::slot::Slot,
 };
 
 #[derive(Clone, Default, PartialEq, Debug)]

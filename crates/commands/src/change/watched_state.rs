@@ -2,14 +2,10 @@
 
 use alloc::vec::Vec;
 use clockwise_core::{
-    base::{
-        ids::{Actor, Dot, MemberNumber},
-        varint::{Reader, put_u64},
-    },
-    changes::{
-        change::{Entry, KeyHistory},
-        pages::generation_of,
-    },
+    base::ids::{Actor, Dot, MemberNumber},
+    base::varint::{Reader, put_u64},
+    changes::change::{Entry, KeyHistory},
+    changes::pages::generation_of,
     records::version::Revision,
     time::hlc::Hlc,
 };

@@ -11,10 +11,8 @@ use crate::slot_draft::SlotDraft;
 use alloc::vec::Vec;
 use clockwise_core::{
     Knob,
-    changes::{
-        change::{Changed, Conditions, Effect, Entry, Target},
-        pages::{RECLAIM_FEW, SHORT_STEP_PART, name_hash},
-    },
+    changes::change::{Changed, Conditions, Effect, Entry, Target},
+    changes::pages::{RECLAIM_FEW, SHORT_STEP_PART, name_hash},
     knob,
     limits::PAGE_SWEEP_PAGES,
 };

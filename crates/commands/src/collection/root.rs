@@ -10,10 +10,8 @@ use bytes::Bytes;
 use clockwise_core::{
     Knob,
     base::varint::put_u64,
-    changes::{
-        change::Entry,
-        pages::{ROOT_BIT, generation_of},
-    },
+    changes::change::Entry,
+    changes::pages::{ROOT_BIT, generation_of},
     knob,
 };
 

@@ -4,10 +4,8 @@ use alloc::{format, string::String};
 use bytes::Bytes;
 use clockwise_core::{
     limits::KEY_BYTES,
-    records::{
-        key::{Database, Namespace},
-        slot::Slot,
-    },
+    records::key::{Database, Namespace},
+    records::slot::Slot,
 };
 use clockwise_wire::decimal;
 

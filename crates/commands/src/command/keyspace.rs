@@ -18,10 +18,8 @@ use alloc::boxed::Box;
 use bytes::Bytes;
 use clockwise_core::{
     limits::{CELLS, SLOTS},
-    records::{
-        point::{POINT_HASH_BITS, Point},
-        slot::Slot,
-    },
+    records::point::{POINT_HASH_BITS, Point},
+    records::slot::Slot,
 };
 
 /// A command about all keys.

@@ -25,15 +25,10 @@ use crate::{
 use alloc::{boxed::Box, format, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    protocol::{
-        message::ProtocolLevel,
-        request::{Basis, Level, Need, Op},
-    },
-    records::{
-        key::{self, Database},
-        slot::Slot,
-        version::RetryToken,
-    },
+    protocol::message::ProtocolLevel,
+    protocol::request::{Basis, Level, Need, Op},
+    records::key::{self, Database},
+    records::{slot::Slot, version::RetryToken},
 };
 use clockwise_wire::{
     error::WireError,

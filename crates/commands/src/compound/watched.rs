@@ -10,10 +10,8 @@ use bytes::Bytes;
 use clockwise_core::{
     limits::{CLOCK_SKEW_MS, ROUND_MARGIN_MS},
     protocol::request::{Basis, Op},
-    records::{
-        tree::kept_until,
-        version::{Record, Revision},
-    },
+    records::tree::kept_until,
+    records::version::{Record, Revision},
 };
 
 /// The keys that a connection watches.

@@ -15,10 +15,8 @@ use crate::{
 use alloc::{collections::BTreeMap, string::ToString, vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    changes::{
-        change::Entry,
-        pages::{generation_of, name_hash},
-    },
+    changes::change::Entry,
+    changes::pages::{generation_of, name_hash},
     limits::VALUE_BYTES,
     protocol::message::ProtocolLevel,
     records::key,

@@ -21,10 +21,8 @@ use alloc::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    changes::{
-        change::{Conditions, Effect, Entry, Target, Unavailable, View},
-        pages::{PageId, RECLAIM, RECLAIM_FEW},
-    },
+    changes::change::{Conditions, Effect, Entry, Target, Unavailable, View},
+    changes::pages::{PageId, RECLAIM, RECLAIM_FEW},
     protocol::message::ProtocolLevel,
     records::slot::Slot,
 };

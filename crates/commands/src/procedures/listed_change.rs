@@ -13,9 +13,9 @@ use crate::{
 };
 use alloc::{boxed::Box, format, string::ToString, sync::Arc, vec};
 use bytes::Bytes;
-use clockwise_core::records::{
-    key::{self, Database, Databases},
-    slot::Slot,
+use clockwise_core::{
+    records::key::{self, Database, Databases},
+    records::slot::Slot,
 };
 use clockwise_wire::{
     decimal,

@@ -10,11 +10,9 @@ use clockwise_core::{
     knob,
     limits::LIST_KEYS,
     protocol::request::{Level, ListKind, ListRequest, ListScope},
-    records::{
-        counts::{DatabaseCounts, KeyTally},
-        key::{Databases, Namespace, StoredKey},
-        point::Point,
-    },
+    records::counts::{DatabaseCounts, KeyTally},
+    records::key::{Databases, Namespace, StoredKey},
+    records::point::Point,
     time::hlc::Hlc,
 };
 

@@ -26,15 +26,11 @@ use bytes::Bytes;
 use clockwise_core::{
     Knob, knob,
     limits::{CELLS, LIST_KEYS},
-    protocol::{
-        message::ProtocolLevel,
-        request::{KeyPage, Level, ListKind, ListRequest, ListScope, NameFilter},
-    },
-    records::{
-        key::{self, Database, Databases, StoredKey},
-        point::{POINT_HASH_BITS, Point},
-        slot::Slot,
-    },
+    protocol::message::ProtocolLevel,
+    protocol::request::{KeyPage, Level, ListKind, ListRequest, ListScope, NameFilter},
+    records::key::{self, Database, Databases, StoredKey},
+    records::point::{POINT_HASH_BITS, Point},
+    records::slot::Slot,
 };
 use clockwise_wire::{glob::Pattern, resp::Reply};
 use core::{fmt::Debug, mem::take};

@@ -11,10 +11,8 @@ use crate::{
 use alloc::vec::Vec;
 use bytes::Bytes;
 use clockwise_core::{
-    protocol::{
-        message::ProtocolLevel,
-        request::{Need, Rejected},
-    },
+    protocol::message::ProtocolLevel,
+    protocol::request::{Need, Rejected},
     records::{key, slot::Slot},
 };
 use clockwise_wire::resp::{Args, Reply};

@@ -7,10 +7,8 @@ use crate::{
 use clockwise_core::{
     bug::Bug,
     limits::DEFAULT_TIMEOUT_MS,
-    protocol::{
-        message::ProtocolLevel,
-        request::{Level, Need},
-    },
+    protocol::message::ProtocolLevel,
+    protocol::request::{Level, Need},
     records::key::Database,
     shard::Rmw,
 };

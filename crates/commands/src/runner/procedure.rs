@@ -12,10 +12,8 @@ use bytes::Bytes;
 use clockwise_core::{
     changes::change::Entry,
     protocol::request::{KeyPage, ListRequest, Op},
-    records::{
-        counts::{DatabaseCounts, KeyTally},
-        version::Record,
-    },
+    records::counts::{DatabaseCounts, KeyTally},
+    records::version::Record,
 };
 use clockwise_wire::resp::Reply;
 use core::fmt::Debug;

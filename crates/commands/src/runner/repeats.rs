@@ -8,10 +8,8 @@ use crate::{
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    protocol::{
-        message::ProtocolLevel,
-        request::{Op, Request},
-    },
+    protocol::message::ProtocolLevel,
+    protocol::request::{Op, Request},
 };
 
 /// The numbered writes of one command.

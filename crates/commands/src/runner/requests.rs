@@ -19,15 +19,10 @@ use crate::{
 use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    changes::{
-        awaited,
-        change::{Entry, READ_ONLY},
-    },
-    protocol::{
-        message::ProtocolLevel,
-        request::{AttemptKind, Detail, Level, ListRequest, Op, Outcome, Rejected, Request},
-        sizes::Sizes,
-    },
+    changes::awaited,
+    changes::change::{Entry, READ_ONLY},
+    protocol::request::{AttemptKind, Detail, Level, ListRequest, Op, Outcome, Rejected, Request},
+    protocol::{message::ProtocolLevel, sizes::Sizes},
 };
 use clockwise_wire::resp::Reply;
 use slab::Slab;

@@ -22,10 +22,8 @@ use clockwise_core::{
     base::small_sort::SmallSort,
     bug::Bug,
     protocol::message::ProtocolLevel,
-    records::{
-        key::{self, Database},
-        slot::Slot,
-    },
+    records::key::{self, Database},
+    records::slot::Slot,
 };
 use clockwise_wire::{error::WireError, resp::Args};
 use core::mem::take;

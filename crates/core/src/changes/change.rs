@@ -10,11 +10,8 @@ pub use crate::records::version::Entry;
 use crate::{
     changes::events::{EventFlags, Messages},
     protocol::message::ProtocolLevel,
-    records::{
-        key::Namespace,
-        tree::is_collectable,
-        version::{Record, Revision},
-    },
+    records::version::{Record, Revision},
+    records::{key::Namespace, tree::is_collectable},
     time::hlc::Hlc,
 };
 use alloc::{collections::BTreeMap, vec::Vec};

@@ -4,16 +4,12 @@
 //! than a flush.
 
 use crate::{
-    base::{
-        ids::{Actor, Dot, Epoch},
-        varint::{Malformed, Reader, put_u64},
-    },
+    base::ids::{Actor, Dot, Epoch},
+    base::varint::{Malformed, Reader, put_u64},
     changes::change::Entry,
-    records::{
-        counts::{DatabaseUsage, HiddenCounts},
-        key::{Database, Databases, Namespace, StoredKey},
-        version::Record,
-    },
+    records::counts::{DatabaseUsage, HiddenCounts},
+    records::key::{Database, Databases, Namespace, StoredKey},
+    records::version::Record,
 };
 use alloc::{collections::BTreeMap, vec, vec::Vec};
 use bytes::Bytes;
@@ -182,9 +178,9 @@ pub(crate) fn latest_origin(record: &Record) -> Option<Dot> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::{
-        key,
-        version::{Kind, Value, Version},
+    use crate::{
+        records::key,
+        records::version::{Kind, Value, Version},
     };
 
     fn dot(counter: u64) -> Dot {

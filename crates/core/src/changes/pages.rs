@@ -5,10 +5,8 @@
 //! page is garbage unless its header leads to a root of its generation.
 
 use crate::{
-    base::{
-        sip::Sip,
-        varint::{front_u64, put_u64},
-    },
+    base::sip::Sip,
+    base::varint::{front_u64, put_u64},
     changes::change::Entry,
     limits::PAGE_SWEEP_PAGES,
     records::{key, slot::Slot, version::Record},

@@ -3,10 +3,8 @@
 use crate::{
     base::varint::{Reader, put_bytes},
     changes::change::Entry,
-    records::{
-        key::{self, RenameKey},
-        slot::Slot,
-    },
+    records::key::{self, RenameKey},
+    records::slot::Slot,
 };
 use alloc::{format, vec};
 use bytes::Bytes;

@@ -5,10 +5,8 @@
 //! restart all new timestamps are above the reservation.
 
 use crate::{
-    base::{
-        ids::{Actor, Epoch, MemberNumber, NodeId},
-        varint::{Malformed, Reader, put_u64},
-    },
+    base::ids::{Actor, Epoch, MemberNumber, NodeId},
+    base::varint::{Malformed, Reader, put_u64},
     bug::Bug,
     limits::{HLC_MARGIN_MS, HLC_RESERVE_MS},
     membership::witness::lone_incarnation,

@@ -1,8 +1,8 @@
 //! The incarnation under which this server creates writes, and the newest known incarnation of every other server.
 
-use crate::base::{
-    ids::{Actor, MemberNumber},
-    small_map::SmallMap,
+use crate::{
+    base::ids::{Actor, MemberNumber},
+    base::small_map::SmallMap,
 };
 
 /// The known incarnations of all servers.

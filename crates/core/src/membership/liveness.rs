@@ -25,10 +25,8 @@ use crate::{
         ORDERED_BROKEN_LINK_MS, PING_MS, SILENT_MS, SLOW_MEMORY_MS, SLOW_MS, STALLED_MS, UNRESPONSIVE_MS,
     },
     membership::{connectivity::Connectivity, gossip::Verdict, straggler::Stragglers},
-    protocol::{
-        message::{Body, StragglerMessage},
-        outbox::Event,
-    },
+    protocol::message::{Body, StragglerMessage},
+    protocol::outbox::Event,
     time::hlc::{Hlc, Now},
 };
 use alloc::{collections::BTreeSet, vec::Vec};

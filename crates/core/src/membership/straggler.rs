@@ -8,11 +8,8 @@
 
 use crate::{
     base::{ids::MemberNumber, small_map::SmallMap},
-    protocol::{
-        message::Waits,
-        outbox::{Event, Resource},
-        task::Members,
-    },
+    protocol::outbox::{Event, Resource},
+    protocol::{message::Waits, task::Members},
 };
 use alloc::vec::Vec;
 

@@ -13,11 +13,8 @@
 //! `docs/internals/clocks.md`.
 
 use crate::{
-    base::{
-        ids::MemberNumber,
-        small_map::SmallMap,
-        varint::{Malformed, Reader, put_u64},
-    },
+    base::varint::{Malformed, Reader, put_u64},
+    base::{ids::MemberNumber, small_map::SmallMap},
     limits::MEMBERS,
 };
 use alloc::{collections::BTreeSet, vec::Vec};

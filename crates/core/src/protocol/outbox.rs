@@ -3,10 +3,8 @@
 
 use crate::{
     base::ids::{Epoch, MemberNumber},
-    protocol::{
-        message::{GossipMessage, LayoutMessage, Message},
-        request::{FastOutcome, Outcome, Ticket},
-    },
+    protocol::message::{GossipMessage, LayoutMessage, Message},
+    protocol::request::{FastOutcome, Outcome, Ticket},
     records::slot::Slot,
     time::{hlc::Hlc, timekeeper::Pong},
 };

@@ -2,14 +2,10 @@
 
 use crate::{
     base::ids::{Epoch, MemberNumber},
-    records::{
-        counts::{DatabaseCounts, KeyTally},
-        key::{Database, Databases},
-        point::Point,
-        slot::Slot,
-        storage::Probe,
-        version::{Entry, Record, RetryToken, Token, ValueView, Write},
-    },
+    records::counts::{DatabaseCounts, KeyTally},
+    records::key::{Database, Databases},
+    records::version::{Entry, Record, RetryToken, Token, ValueView, Write},
+    records::{point::Point, slot::Slot, storage::Probe},
     time::hlc::Hlc,
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};

@@ -3,17 +3,12 @@
 
 use crate::{
     base::ids::{Dot, Lsn, MemberNumber},
-    protocol::{
-        message::{
-            BatchAnswer, Body, Delivered, KeyList, OpId, RepairVerdict, StampedRecord, Vote, Watermarks,
-        },
-        request::{Request, Ticket},
+    protocol::message::{
+        BatchAnswer, Body, Delivered, KeyList, OpId, RepairVerdict, StampedRecord, Vote, Watermarks,
     },
-    records::{
-        point::Point,
-        slot::Slot,
-        version::{Record, SlotMeta, Write},
-    },
+    protocol::request::{Request, Ticket},
+    records::version::{Record, SlotMeta, Write},
+    records::{point::Point, slot::Slot},
     time::hlc::Hlc,
 };
 use alloc::{boxed::Box, collections::VecDeque, sync::Arc, vec::Vec};

@@ -5,10 +5,8 @@
 
 use crate::{
     base::varint::{Malformed, Reader, put_i64, put_u64},
-    records::{
-        key::{Database, Databases, Namespace, StoredKey, is_hidden},
-        tree::{Sum, lasting_change},
-    },
+    records::key::{Database, Databases, Namespace, StoredKey, is_hidden},
+    records::tree::{Sum, lasting_change},
     time::hlc::Hlc,
 };
 use alloc::vec::Vec;

@@ -7,14 +7,9 @@
 
 use crate::{
     base::ids::Lsn,
-    records::{
-        counts::HiddenCounts,
-        key::{Database, Databases, StoredKey},
-        list_end::ListEnd,
-        slot::Slot,
-        tree::{HashSpan, RangeSums, Sum, point_hash},
-        version::DigestKey,
-    },
+    records::key::{Database, Databases, StoredKey},
+    records::tree::{HashSpan, RangeSums, Sum, point_hash},
+    records::{counts::HiddenCounts, list_end::ListEnd, slot::Slot, version::DigestKey},
 };
 use alloc::{borrow::Cow, boxed::Box, vec::Vec};
 use bytes::Bytes;

@@ -15,10 +15,8 @@ use crate::{
     },
     local::replica::Context,
     membership::layout_log::Stage,
-    protocol::{
-        message::{Body, Exchange},
-        task::{FetchOutcome, Members},
-    },
+    protocol::message::{Body, Exchange},
+    protocol::task::{FetchOutcome, Members},
     records::slot::Slot,
     repair::gc::GarbageCollector,
 };

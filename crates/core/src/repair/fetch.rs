@@ -14,15 +14,11 @@ use crate::{
     bug::Bug,
     limits::EXCHANGE_RECORDS,
     local::replica::{Context, Current},
-    protocol::{
-        message::{Exchange, ListEnd, ProtocolLevel, RepairVerdict, Stamp, StampedRecord, Watermarks},
-        task::{ExchangeTask, FetchTask, GcTask, Task},
-    },
-    records::{
-        slot::Slot,
-        storage::{LoadError, SpaceUse},
-        tree::{self, Sum, UnreadSpans},
-    },
+    protocol::message::{Exchange, ListEnd, ProtocolLevel, RepairVerdict, Stamp, StampedRecord, Watermarks},
+    protocol::task::{ExchangeTask, FetchTask, GcTask, Task},
+    records::slot::Slot,
+    records::storage::{LoadError, SpaceUse},
+    records::tree::{self, Sum, UnreadSpans},
     time::hlc::Hlc,
 };
 use alloc::{

@@ -9,10 +9,8 @@ use crate::{
     base::{ids::MemberNumber, small_map::SmallMap},
     limits::CELLS,
     local::replica::Context,
-    protocol::{
-        message::{Body, OpId, ProtocolLevel},
-        task::Members,
-    },
+    protocol::message::{Body, OpId, ProtocolLevel},
+    protocol::task::Members,
     records::slot::Slot,
     requests::coordinator::Coordinator,
 };

@@ -9,15 +9,10 @@ use crate::{
     knob,
     limits::EXPIRY_WINDOW_MS,
     local::{config::Rmw, replica::Context},
-    protocol::{
-        message::ProtocolLevel,
-        request::{Level, Need, Op, Outcome, Rejected, Request, Ticket},
-    },
-    records::{
-        key::StoredKey,
-        slot::Slot,
-        version::{Kind, Record},
-    },
+    protocol::message::ProtocolLevel,
+    protocol::request::{Level, Need, Op, Outcome, Rejected, Request, Ticket},
+    records::version::{Kind, Record},
+    records::{key::StoredKey, slot::Slot},
     time::hlc::Now,
 };
 use alloc::{boxed::Box, collections::BTreeMap, vec, vec::Vec};

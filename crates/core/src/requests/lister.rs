@@ -19,20 +19,13 @@ use crate::{
         SCRUB_BYTES, SCRUB_RECORDS,
     },
     local::replica::{Context, IndexState, KeySummary, KnownFlushes, NameIndexes},
-    protocol::{
-        message::{Body, KeyCursor, KeyList, ListEnd},
-        request::{ListKind, ListScope},
-        task::{KeyListRequest, Requester, Step},
-    },
-    records::{
-        counts::KeyTally,
-        key::{self, Databases, Namespace, StoredKey},
-        point::Point,
-        slot::Slot,
-        storage::{JobId, KeyScope, Page, PageEnd, PageLimit},
-        tree::{self, HashSpan},
-        version::Record,
-    },
+    protocol::message::{Body, KeyCursor, KeyList, ListEnd},
+    protocol::request::{ListKind, ListScope},
+    protocol::task::{KeyListRequest, Requester, Step},
+    records::key::{self, Databases, Namespace, StoredKey},
+    records::storage::{JobId, KeyScope, Page, PageEnd, PageLimit},
+    records::tree::{self, HashSpan},
+    records::{counts::KeyTally, point::Point, slot::Slot, version::Record},
 };
 use alloc::{
     boxed::Box,

@@ -7,10 +7,8 @@ use crate::{
     limits::LAYOUT_AGAIN_MS,
     local::replica::{Context, batch},
     membership::layout_log::{LayoutRecord, Stage},
-    protocol::{
-        message::{Body, OpId},
-        outbox::Action,
-    },
+    protocol::message::{Body, OpId},
+    protocol::outbox::Action,
     records::slot::Slot,
 };
 

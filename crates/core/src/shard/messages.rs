@@ -9,29 +9,20 @@ use crate::{
     base::ids::{Actor, Dot, MemberNumber},
     bug::Bug,
     local::replica::{Context, batch, decision, quota::Quotas, uses},
-    protocol::{
-        message::{
-            ASKS_SHORT_ANSWER, BatchAnswer, Body, BodyRef, Exchange, Message, MessageRef, OpId, OpRef,
-            ReadVerdict, Vote, Watermarks, WriteVerdict,
-        },
-        outbox::{Action, Outbox},
-        request::{Outcome, Rejected, Request},
-        task::{Attached, HintTask, KeyListRequest, Proposal, Requester, Task},
+    protocol::message::{
+        ASKS_SHORT_ANSWER, BatchAnswer, Body, BodyRef, Exchange, Message, MessageRef, OpId, OpRef,
+        ReadVerdict, Vote, Watermarks, WriteVerdict,
     },
-    records::{
-        counts::DatabaseCounts,
-        key::Database,
-        point::Point,
-        slot::Slot,
-        storage::{LoadError, Refusal, SpaceUse, Storage},
-        version::{Record, Write},
-    },
+    protocol::outbox::{Action, Outbox},
+    protocol::request::{Outcome, Rejected, Request},
+    protocol::task::{Attached, HintTask, KeyListRequest, Proposal, Requester, Task},
+    records::storage::{LoadError, Refusal, SpaceUse, Storage},
+    records::version::{Record, Write},
+    records::{counts::DatabaseCounts, key::Database, point::Point, slot::Slot},
     repair::rebuild::PageRequest,
     requests::coordinator::{Again, Origin, OwnerAnswer, ShortAnswer, count_live},
-    time::{
-        hlc::{Hlc, Now},
-        timekeeper::Pong,
-    },
+    time::hlc::{Hlc, Now},
+    time::timekeeper::Pong,
 };
 use alloc::{boxed::Box, sync::Arc};
 use bytes::Bytes;

@@ -38,34 +38,20 @@ use crate::{
     base::ids::{Epoch, MemberNumber},
     bug::Bug,
     limits::{CELLS, SERVING_MS},
-    local::{
-        hints::Hints,
-        replica::{Context, Load, ShardEnv},
-    },
-    membership::{
-        gossip::{Gossip, GossipOut, Verdict},
-        layout_log::LayoutRecord,
-        straggler::StragglerDetector,
-    },
+    local::hints::Hints,
+    local::replica::{Context, Load, ShardEnv},
+    membership::gossip::{Gossip, GossipOut, Verdict},
+    membership::{layout_log::LayoutRecord, straggler::StragglerDetector},
     placement::layout::{Layout, RoutingMap},
-    protocol::{
-        message::{Body, ClusterProtocol, LayoutMessage, Message, ProtocolLevel},
-        outbox::{Action, Event, Outbox},
-    },
-    records::{
-        slot::Slot,
-        storage::{Loaded, Storage},
-    },
+    protocol::message::{Body, ClusterProtocol, LayoutMessage, Message, ProtocolLevel},
+    protocol::outbox::{Action, Event, Outbox},
+    records::slot::Slot,
+    records::storage::{Loaded, Storage},
     repair::{anti_entropy::AntiEntropy, catch_up::CatchUp, gc::GarbageCollector, rebuild::Rebuilds},
-    requests::{
-        coordinator::{ActiveExpiry, Coordinator, FlushReclaimer, IntentFinder, PageSweep},
-        drain::Drain,
-        lister::Lister,
-    },
-    time::{
-        hlc::{Hlc, Now},
-        timekeeper::{Judgement, Standing},
-    },
+    requests::coordinator::{ActiveExpiry, Coordinator, FlushReclaimer, IntentFinder, PageSweep},
+    requests::{drain::Drain, lister::Lister},
+    time::hlc::{Hlc, Now},
+    time::timekeeper::{Judgement, Standing},
 };
 use alloc::{sync::Arc, vec::Vec};
 use bytes::Bytes;

@@ -4,17 +4,10 @@ use super::Shard;
 use crate::{
     base::ids::MemberNumber,
     changes::change::Subscriptions,
-    protocol::{
-        message::Body,
-        outbox::Outbox,
-        request::{Level, Op, Request},
-        task::Members,
-    },
-    records::{
-        key::{self, Database, Namespace},
-        slot::Slot,
-        storage::Storage,
-    },
+    protocol::request::{Level, Op, Request},
+    protocol::{message::Body, outbox::Outbox, task::Members},
+    records::key::{self, Database, Namespace},
+    records::{slot::Slot, storage::Storage},
     requests::coordinator::proposer,
     time::hlc::Now,
 };

@@ -3,23 +3,16 @@
 use super::{Machines, Shard};
 use crate::{
     base::{ids::MemberNumber, small_map::SmallMap},
-    local::{
-        eviction::{Quota, UseTracking},
-        replica::{
-            Context,
-            uses::{self, CellUses},
-        },
+    local::eviction::{Quota, UseTracking},
+    local::replica::{
+        Context,
+        uses::{self, CellUses},
     },
-    protocol::{
-        outbox::Outbox,
-        request::{Detail, Level, ListRequest, Op, ReadAnswer, Request, Ticket},
-        sizes::Sizes,
-    },
+    protocol::request::{Detail, Level, ListRequest, Op, ReadAnswer, Request, Ticket},
+    protocol::{outbox::Outbox, sizes::Sizes},
     records::{key::Namespace, slot::Slot, storage::Storage},
-    requests::{
-        coordinator::{ClientRequest, Origin, is_ordered},
-        expiry::{ExpiryStep, Keyspace},
-    },
+    requests::coordinator::{ClientRequest, Origin, is_ordered},
+    requests::expiry::{ExpiryStep, Keyspace},
     time::hlc::Now,
 };
 use alloc::vec::Vec;

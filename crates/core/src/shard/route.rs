@@ -4,20 +4,13 @@
 use super::Machines;
 use crate::{
     base::ids::Lsn,
-    local::{
-        hints::StoredHints,
-        replica::{Context, Current, LookupResult, NotedIntents, batch, decision, refusal},
-    },
-    protocol::{
-        message::{BatchAnswer, Body, Delivered, ReadVerdict, RepairVerdict, Vote, WriteVerdict},
-        outbox::Event,
-        request::Rejected,
-        task::{HintTask, Requester, Step, Task, Waiter},
-    },
-    records::{
-        slot::Slot,
-        storage::{LoadError, Page, Probe},
-    },
+    local::hints::StoredHints,
+    local::replica::{Context, Current, LookupResult, NotedIntents, batch, decision, refusal},
+    protocol::message::{BatchAnswer, Body, Delivered, ReadVerdict, RepairVerdict, Vote, WriteVerdict},
+    protocol::task::{HintTask, Requester, Step, Task, Waiter},
+    protocol::{outbox::Event, request::Rejected},
+    records::slot::Slot,
+    records::storage::{LoadError, Page, Probe},
 };
 use bytes::Bytes;
 

@@ -3,10 +3,8 @@
 use super::{Machines, Shard};
 use crate::{
     base::{ids::MemberNumber, small_map::SmallMap},
-    local::{
-        hints::{HintStats, HintsFor},
-        replica::SlowPathStats,
-    },
+    local::hints::{HintStats, HintsFor},
+    local::replica::SlowPathStats,
     records::slot::Slot,
     repair::{anti_entropy::AntiEntropyStats, gc::GcStats, rebuild::RebuildStats},
     requests::coordinator::AttachedStats,

@@ -7,10 +7,8 @@ use crate::{
     limits::LOG_STALL_MS,
     local::replica::Context,
     membership::straggler::StragglerDetector,
-    protocol::{
-        message::{Body, ProtocolLevel, StragglerMessage},
-        outbox::Outbox,
-    },
+    protocol::message::{Body, ProtocolLevel, StragglerMessage},
+    protocol::outbox::Outbox,
     records::{slot::Slot, storage::Storage},
     time::hlc::Now,
 };

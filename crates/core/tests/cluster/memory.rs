@@ -7,15 +7,12 @@ use bytes::Bytes;
 use clockwise_core::{
     base::ids::Lsn,
     limits::RECORD_BYTES,
-    records::{
-        counts::HiddenCounts,
-        slot::Slot,
-        storage::{
-            Found, HashSelection, JobId, LoadError, Loaded, LoadedRecord, Lookup, Mutation, Page, PageEnd,
-            PageLimit, PinnedCell, PinnedWork, Pinning, Probe, Refusal, SpaceUse, Storage,
-        },
-        tree::{RangeSums, Sum, Sums},
+    records::storage::{
+        Found, HashSelection, JobId, LoadError, Loaded, LoadedRecord, Lookup, Mutation, Page, PageEnd,
+        PageLimit, PinnedCell, PinnedWork, Pinning, Probe, Refusal, SpaceUse, Storage,
     },
+    records::tree::{RangeSums, Sum, Sums},
+    records::{counts::HiddenCounts, slot::Slot},
 };
 use std::{
     borrow::Cow,

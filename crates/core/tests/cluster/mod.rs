@@ -16,25 +16,19 @@ use bytes::Bytes;
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber, NodeId},
     bug::Bug,
-    changes::{
-        change::{Changed, Conditions, Effect, Entry, Target},
-        flush::DatabaseSet,
-    },
+    changes::change::{Changed, Conditions, Effect, Entry, Target},
+    changes::flush::DatabaseSet,
     local::hints::HintBudget,
     membership::layout_log::LayoutRecord,
     placement::layout::{Addresses, Layout, LayoutSpec, Member},
-    protocol::{
-        message::{Body, ClusterProtocol, Message, ProtocolLevel},
-        outbox::{Action, Event, Outbox},
-        request::{
-            Basis, Detail, FastOutcome, Level, Need, Op, Outcome, ReadAnswer, Request, Ticket, WriteAnswer,
-        },
+    protocol::message::{Body, ClusterProtocol, Message, ProtocolLevel},
+    protocol::outbox::{Action, Event, Outbox},
+    protocol::request::{
+        Basis, Detail, FastOutcome, Level, Need, Op, Outcome, ReadAnswer, Request, Ticket, WriteAnswer,
     },
-    records::{
-        key::{Databases, flush_marker},
-        slot::Slot,
-        version::{DigestKey, Token, TokenKey},
-    },
+    records::key::{Databases, flush_marker},
+    records::slot::Slot,
+    records::version::{DigestKey, Token, TokenKey},
     shard::{Capacity, Durability, LinkState, Rmw, Shard, ShardConfig},
     time::hlc::{Hlc, Now},
 };

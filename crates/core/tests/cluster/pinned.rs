@@ -1,9 +1,9 @@
 //! The pin of a store in memory: a copy of its records.
 
 use bytes::Bytes;
-use clockwise_core::records::{
-    slot::Slot,
-    storage::{LoadError, PinnedCell, PinnedRecords},
+use clockwise_core::{
+    records::slot::Slot,
+    records::storage::{LoadError, PinnedCell, PinnedRecords},
 };
 use std::collections::BTreeMap;
 

@@ -2,15 +2,11 @@
 
 use bytes::Bytes;
 use clockwise_core::{
-    changes::{
-        change::{Changed, Effect, Entry},
-        pages::{PageId, ROOT_BIT},
-        rename::RenameIntent,
-    },
-    records::{
-        key::RenameKey::{Intent, Receipt, Value},
-        slot::Slot,
-    },
+    changes::change::{Changed, Effect, Entry},
+    changes::pages::{PageId, ROOT_BIT},
+    changes::rename::RenameIntent,
+    records::key::RenameKey::{Intent, Receipt, Value},
+    records::slot::Slot,
 };
 
 /// A step, the first id, and the id after the last one, with spaces between them.

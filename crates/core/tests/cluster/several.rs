@@ -2,10 +2,8 @@
 
 use bytes::Bytes;
 use clockwise_core::{
-    changes::{
-        change::{Changed, Effect, Entry, Target, Unavailable},
-        pages::{PageId, ROOT_BIT},
-    },
+    changes::change::{Changed, Effect, Entry, Target, Unavailable},
+    changes::pages::{PageId, ROOT_BIT},
     records::slot::Slot,
 };
 

@@ -6,10 +6,8 @@ use super::{
 };
 use clockwise_core::{
     bug::Bug,
-    protocol::{
-        message::{Body, ProtocolLevel, Vote},
-        request::{Basis, Level, Op, Outcome, Ticket},
-    },
+    protocol::message::{Body, ProtocolLevel, Vote},
+    protocol::request::{Basis, Level, Op, Outcome, Ticket},
     records::storage::Refusal,
     shard::LinkState,
 };

@@ -8,15 +8,10 @@ use crate::{
 use clockwise_core::{
     bug::Bug,
     limits::{EXCHANGE_KEYS, REBUILD_RECORDS, REBUILD_TIMEOUT_MS},
-    protocol::{
-        message::{Body, Exchange, ProtocolLevel},
-        outbox::Event,
-    },
-    records::{
-        slot::Slot,
-        storage::{Mutation, Refusal, Storage},
-        tree::Sum,
-    },
+    protocol::message::{Body, Exchange, ProtocolLevel},
+    protocol::outbox::Event,
+    records::storage::{Mutation, Refusal, Storage},
+    records::{slot::Slot, tree::Sum},
 };
 
 const LIST: usize = EXCHANGE_KEYS.real;

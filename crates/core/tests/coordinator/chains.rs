@@ -7,10 +7,8 @@ use super::{
 };
 use clockwise_core::{
     bug::Bug,
-    protocol::{
-        message::{Body, ProtocolLevel, Vote},
-        request::Level,
-    },
+    protocol::message::{Body, ProtocolLevel, Vote},
+    protocol::request::Level,
     shard::LinkState,
 };
 

@@ -11,10 +11,8 @@ use bytes::Bytes;
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
     bug::Bug,
-    protocol::{
-        message::{Body, Exchange, Message, ProtocolLevel, Watermarks},
-        request::{Basis, Level, Op, Outcome},
-    },
+    protocol::message::{Body, Exchange, Message, ProtocolLevel, Watermarks},
+    protocol::request::{Basis, Level, Op, Outcome},
     records::{slot::Slot, storage::Storage, version::Record},
     shard::LinkState,
     time::hlc::Hlc,

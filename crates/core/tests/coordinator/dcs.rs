@@ -9,10 +9,8 @@ use clockwise_core::{
     bug::Bug,
     limits::RELAY_MS,
     placement::layout::Layout,
-    protocol::{
-        message::Body,
-        request::{Basis, Level, Need, Op, Outcome, Rejected},
-    },
+    protocol::message::Body,
+    protocol::request::{Basis, Level, Need, Op, Outcome, Rejected},
     records::slot::Slot,
 };
 use std::sync::Arc;

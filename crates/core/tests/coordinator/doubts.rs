@@ -10,10 +10,8 @@ use clockwise_core::{
     bug::Bug,
     limits::{RECORD_BYTES, STRING_BYTES},
     local::hints::HintBudget,
-    protocol::{
-        message::{Body, Delivered},
-        request::{Basis, Op, Outcome},
-    },
+    protocol::message::{Body, Delivered},
+    protocol::request::{Basis, Op, Outcome},
     records::{slot::Slot, storage::Storage},
 };
 

@@ -9,10 +9,8 @@ use crate::cluster::kinds::is_write;
 use clockwise_core::{
     base::ids::{MemberNumber, NodeId},
     bug::Bug,
-    protocol::{
-        message::Body,
-        request::{Op, Outcome},
-    },
+    protocol::message::Body,
+    protocol::request::{Op, Outcome},
     records::slot::Slot,
     shard::LinkState,
 };

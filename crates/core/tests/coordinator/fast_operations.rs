@@ -3,10 +3,8 @@
 use super::cluster::{Cluster, layout};
 use clockwise_core::{
     bug::Bug,
-    protocol::{
-        message::ProtocolLevel,
-        request::{Basis, Detail, FastKind, Level, Op, Outcome},
-    },
+    protocol::message::ProtocolLevel,
+    protocol::request::{Basis, Detail, FastKind, Level, Op, Outcome},
     records::version::Record,
     shard::LinkState,
 };

@@ -5,10 +5,8 @@ use clockwise_core::{
     base::ids::MemberNumber,
     bug::Bug,
     limits::REPAIR_SAMPLE_READS,
-    protocol::{
-        message::Body,
-        request::{Basis, Level, Need, Op, ReadAnswer},
-    },
+    protocol::message::Body,
+    protocol::request::{Basis, Level, Need, Op, ReadAnswer},
     records::slot::Slot,
     time::timekeeper::{Judgement, Standing},
 };

@@ -5,15 +5,11 @@ use super::cluster::{BLIND, Cluster, level};
 use clockwise_core::{
     base::ids::{Actor, MemberNumber},
     bug::Bug,
-    protocol::{
-        message::{Body, ProtocolLevel},
-        request::{Basis, Detail, Level, Op},
-    },
-    records::{
-        slot::Slot,
-        storage::{Mutation, Storage},
-        version::{Record, SlotMeta, Value},
-    },
+    protocol::message::{Body, ProtocolLevel},
+    protocol::request::{Basis, Detail, Level, Op},
+    records::slot::Slot,
+    records::storage::{Mutation, Storage},
+    records::version::{Record, SlotMeta, Value},
     shard::SlowReason,
 };
 

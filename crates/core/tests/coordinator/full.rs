@@ -4,10 +4,8 @@ use super::cluster::{Cluster, level};
 use clockwise_core::{
     base::ids::MemberNumber,
     bug::Bug,
-    protocol::{
-        message::{Body, Message},
-        request::{Basis, Level, Op, Outcome, Rejected, Ticket},
-    },
+    protocol::message::{Body, Message},
+    protocol::request::{Basis, Level, Op, Outcome, Rejected, Ticket},
     records::{slot::Slot, storage::Refusal},
 };
 

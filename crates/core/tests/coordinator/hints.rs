@@ -9,14 +9,10 @@ use clockwise_core::{
     bug::Bug,
     limits::DELIVERY_BYTES,
     local::hints::HintBudget,
-    protocol::{
-        message::Body,
-        request::{Basis, Level, Need, Op, Outcome, Rejected, WriteAnswer},
-    },
-    records::{
-        slot::Slot,
-        version::{Payload, Write},
-    },
+    protocol::message::Body,
+    protocol::request::{Basis, Level, Need, Op, Outcome, Rejected, WriteAnswer},
+    records::slot::Slot,
+    records::version::{Payload, Write},
     shard::LinkState,
 };
 

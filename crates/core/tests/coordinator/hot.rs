@@ -8,10 +8,8 @@ use super::{
 use clockwise_core::{
     bug::Bug,
     limits::HOT_READS,
-    protocol::{
-        message::Body,
-        request::{Basis, Op, Outcome, Rejected, Ticket},
-    },
+    protocol::message::Body,
+    protocol::request::{Basis, Op, Outcome, Rejected, Ticket},
 };
 
 const MANY: usize = 500;

@@ -8,11 +8,8 @@ use super::{
 use clockwise_core::{
     bug::Bug,
     limits::STRING_BYTES,
-    protocol::{
-        message::ProtocolLevel,
-        request::{Basis, Op, Outcome, Rejected},
-        sizes::Sizes,
-    },
+    protocol::request::{Basis, Op, Outcome, Rejected},
+    protocol::{message::ProtocolLevel, sizes::Sizes},
     records::storage::Refusal,
 };
 

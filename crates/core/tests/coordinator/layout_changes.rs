@@ -7,10 +7,8 @@ use clockwise_core::{
     bug::Bug,
     membership::layout_log::LayoutRecord,
     placement::layout::Layout,
-    protocol::{
-        message::{Body, WriteVerdict},
-        request::{Basis, Level, Need, Op, Outcome},
-    },
+    protocol::message::{Body, WriteVerdict},
+    protocol::request::{Basis, Level, Need, Op, Outcome},
     records::{slot::Slot, version::Token},
     shard::LinkState,
     time::hlc::Hlc,

@@ -4,10 +4,8 @@ use super::cluster::{Cluster, layout};
 use clockwise_core::{
     base::ids::MemberNumber,
     bug::Bug,
-    protocol::{
-        message::Body,
-        request::{Basis, Level, Op, Outcome},
-    },
+    protocol::message::Body,
+    protocol::request::{Basis, Level, Op, Outcome},
     records::slot::Slot,
 };
 

@@ -5,15 +5,10 @@ use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
     limits::{CELLS, LIST_KEYS, LIST_READS},
-    protocol::{
-        message::Body,
-        request::{Basis, Detail, KeyPage, Level, ListRequest, Op, Outcome, Rejected, Request, Ticket},
-    },
-    records::{
-        key::{self, Database},
-        point::Point,
-        slot::Slot,
-    },
+    protocol::message::Body,
+    protocol::request::{Basis, Detail, KeyPage, Level, ListRequest, Op, Outcome, Rejected, Request, Ticket},
+    records::key::{self, Database},
+    records::{point::Point, slot::Slot},
 };
 use std::collections::BTreeSet;
 

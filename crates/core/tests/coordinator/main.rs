@@ -46,11 +46,9 @@ mod transfer_limits;
 use clockwise_core::{
     base::ids::MemberNumber,
     bug::Bug,
-    protocol::{
-        message::{Body, ProtocolLevel},
-        outbox::Event,
-        request::{Basis, Level, Need, Op, Outcome, Rejected},
-    },
+    protocol::message::{Body, ProtocolLevel},
+    protocol::outbox::Event,
+    protocol::request::{Basis, Level, Need, Op, Outcome, Rejected},
     records::version::{Record, Value, Version, print_clock},
 };
 use cluster::{BLIND, Cluster, layout, level};

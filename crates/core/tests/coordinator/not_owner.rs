@@ -7,10 +7,8 @@ use super::{
 };
 use clockwise_core::{
     bug::Bug,
-    protocol::{
-        message::{Body, ProtocolLevel},
-        request::{Basis, Detail, Level, Op, Outcome, Rejected, Ticket},
-    },
+    protocol::message::{Body, ProtocolLevel},
+    protocol::request::{Basis, Detail, Level, Op, Outcome, Rejected, Ticket},
     records::slot::Slot,
     shard::Capacity,
 };

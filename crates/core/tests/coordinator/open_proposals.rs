@@ -8,10 +8,8 @@ use super::{
 use clockwise_core::{
     base::ids::MemberNumber,
     bug::Bug,
-    protocol::{
-        message::{Body, Message, OpId, Vote},
-        request::{Basis, Level, Op, Outcome, Request},
-    },
+    protocol::message::{Body, Message, OpId, Vote},
+    protocol::request::{Basis, Level, Op, Outcome, Request},
     records::slot::Slot,
     shard::LinkState,
     time::hlc::Hlc,

@@ -8,10 +8,8 @@ use super::{
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    protocol::{
-        message::ProtocolLevel::{self, V9, V10},
-        request::{Basis, Op, Outcome},
-    },
+    protocol::message::ProtocolLevel::{self, V9, V10},
+    protocol::request::{Basis, Op, Outcome},
     records::version::{Record, RetryToken, Token, Version},
 };
 

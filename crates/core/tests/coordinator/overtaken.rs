@@ -9,10 +9,8 @@ use clockwise_core::{
     base::ids::MemberNumber,
     bug::Bug,
     limits::HEDGE_MS,
-    protocol::{
-        outbox::Event,
-        request::{Basis, Detail, Level, Need, Op, Outcome, Ticket},
-    },
+    protocol::outbox::Event,
+    protocol::request::{Basis, Detail, Level, Need, Op, Outcome, Ticket},
 };
 
 const ALL: Level = Level { need: Need::All, strict: true };

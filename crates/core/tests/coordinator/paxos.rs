@@ -9,10 +9,8 @@ use crate::cluster::kinds::{is_acceptance, is_prepare, is_proposal, is_vote, is_
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    protocol::{
-        message::{Body, ProtocolLevel},
-        request::{Basis, Op, Outcome, Ticket},
-    },
+    protocol::message::{Body, ProtocolLevel},
+    protocol::request::{Basis, Op, Outcome, Ticket},
     records::{slot::Slot, version::Token},
     shard::LinkState,
 };

@@ -7,10 +7,8 @@ use super::{
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
     bug::Bug,
-    protocol::{
-        message::{Body, ReadVerdict},
-        request::{Basis, Level, Need, Op, Outcome, Rejected, Ticket, WriteAnswer},
-    },
+    protocol::message::{Body, ReadVerdict},
+    protocol::request::{Basis, Level, Need, Op, Outcome, Rejected, Ticket, WriteAnswer},
     records::slot::Slot,
 };
 use std::collections::BTreeSet;

@@ -5,11 +5,8 @@ use crate::cluster::{Cluster, Memory, level};
 use clockwise_core::{
     bug::Bug,
     protocol::request::{Basis, Level, Op, Outcome},
-    records::{
-        slot::Slot,
-        storage::Storage,
-        version::{SlotMeta, SlotState},
-    },
+    records::version::{SlotMeta, SlotState},
+    records::{slot::Slot, storage::Storage},
     shard::LinkState,
 };
 

@@ -5,10 +5,8 @@ use clockwise_core::{
     base::ids::{Actor, MemberNumber},
     bug::Bug,
     limits::{HEDGE_MS, REPAIR_SAMPLE_READS},
-    protocol::{
-        message::{Body, Message},
-        request::{Basis, Level, Op, Outcome, Ticket},
-    },
+    protocol::message::{Body, Message},
+    protocol::request::{Basis, Level, Op, Outcome, Ticket},
     records::{slot::Slot, version::Value},
 };
 

@@ -6,14 +6,10 @@ use clockwise_core::{
     base::ids::MemberNumber,
     bug::Bug,
     limits::SNAPSHOT_IDLE_MS,
-    protocol::{
-        message::{Body, ClusterProtocol, ProtocolLevel},
-        request::{Basis, Detail, Level, Op, Outcome, Request, Ticket},
-    },
-    records::{
-        key::{self, Database, Namespace, POLICY},
-        slot::Slot,
-    },
+    protocol::message::{Body, ClusterProtocol, ProtocolLevel},
+    protocol::request::{Basis, Detail, Level, Op, Outcome, Request, Ticket},
+    records::key::{self, Database, Namespace, POLICY},
+    records::slot::Slot,
     requests::snapshot::{SnapshotQuery, SnapshotQuestion, SnapshotReader, SnapshotRelay, SnapshotSources},
 };
 use fastrand::Rng;

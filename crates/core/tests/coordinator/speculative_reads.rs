@@ -4,10 +4,8 @@ use super::cluster::{Cluster, level};
 use clockwise_core::{
     bug::Bug,
     limits::{ASK_ALL_MS, ASK_LAST_MS, HEDGE_READ_MS, HEDGE_READ_SILENT_MS, REPAIR_SAMPLE_READS},
-    protocol::{
-        message::Body,
-        request::{Basis, Level, Op, Outcome, Ticket},
-    },
+    protocol::message::Body,
+    protocol::request::{Basis, Level, Op, Outcome, Ticket},
     records::slot::Slot,
 };
 

@@ -13,10 +13,8 @@ use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
     bug::Bug,
     limits::{EXCHANGE_BYTES, ROUNDS},
-    protocol::{
-        message::{Body, Exchange, ListEnd, Message, RoundStep, Watermarks},
-        request::Basis,
-    },
+    protocol::message::{Body, Exchange, ListEnd, Message, RoundStep, Watermarks},
+    protocol::request::Basis,
     records::{slot::Slot, version::Record},
     time::hlc::Hlc,
 };

@@ -4,10 +4,8 @@ use super::world::World;
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber, NodeId},
     membership::{gossip::Membership, layout_log::LayoutRecord},
-    placement::{
-        layout::{Addresses, Layout, LayoutSpec, Member},
-        scale::{Resource, ResourceLoad, ScaleReport, Usage},
-    },
+    placement::layout::{Addresses, Layout, LayoutSpec, Member},
+    placement::scale::{Resource, ResourceLoad, ScaleReport, Usage},
     records::version::{DigestKey, TokenKey},
 };
 use std::sync::Arc;

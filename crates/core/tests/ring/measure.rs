@@ -12,10 +12,8 @@
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber, NodeId},
     placement::layout::{Addresses, Layout, LayoutSpec, Member},
-    records::{
-        slot::Slot,
-        version::{DigestKey, TokenKey},
-    },
+    records::slot::Slot,
+    records::version::{DigestKey, TokenKey},
 };
 use std::collections::BTreeMap;
 

@@ -3,10 +3,8 @@
 use super::{actor, dots};
 use bytes::Bytes;
 use clockwise_core::{
-    base::{
-        ids::{Actor, Dot, Epoch, MemberNumber},
-        varint::{Malformed, Reader},
-    },
+    base::ids::{Actor, Dot, Epoch, MemberNumber},
+    base::varint::{Malformed, Reader},
     limits::{STORED_KEY_BYTES, VALUE_BYTES},
     records::version::{
         DotSet, Kind, Mark, Origin, Payload, Record, Repeated, Retries, Retry, RetryOutcome, RetryToken,

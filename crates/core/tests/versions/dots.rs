@@ -3,10 +3,8 @@
 use super::{actor, dot, dots};
 use bytes::Bytes;
 use clockwise_core::{
-    base::{
-        ids::{Actor, Dot, MemberNumber},
-        varint::Reader,
-    },
+    base::ids::{Actor, Dot, MemberNumber},
+    base::varint::Reader,
     records::version::{COUNTER_MAX, DotSet},
 };
 use std::{collections::BTreeSet, vec::Vec};

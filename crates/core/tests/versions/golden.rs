@@ -5,12 +5,10 @@ use bytes::Bytes;
 use clockwise_core::base::varint::Reader;
 use clockwise_core::{
     base::ids::{Actor, Dot, Epoch},
-    records::{
-        slot::Slot,
-        version::{
-            DigestKey, Intent, Record, Repeated, Retries, Retry, RetryOutcome, Revision, SlotMeta, SlotState,
-            Token, TokenKey, Value, Write,
-        },
+    records::slot::Slot,
+    records::version::{
+        DigestKey, Intent, Record, Repeated, Retries, Retry, RetryOutcome, Revision, SlotMeta, SlotState,
+        Token, TokenKey, Value, Write,
     },
 };
 use std::{format, string::String, sync::Arc, vec::Vec};

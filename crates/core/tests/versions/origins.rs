@@ -4,10 +4,8 @@ use super::{Server, joined, value, values};
 use bytes::Bytes;
 use clockwise_core::{
     base::ids::{Actor, Dot, Epoch},
-    records::{
-        slot::Slot,
-        version::{DigestKey, Kind, Payload, Record, Repeated, Retries, Token, Version, Write},
-    },
+    records::slot::Slot,
+    records::version::{DigestKey, Kind, Payload, Record, Repeated, Retries, Token, Version, Write},
     time::hlc::Hlc,
 };
 use std::{collections::BTreeSet, sync::Arc};

@@ -4,10 +4,8 @@ use super::harness::{Client, Cluster, text, wait_until};
 use bytes::Bytes;
 use clockwise_core::{
     limits::KEY_BYTES,
-    records::{
-        key::{self, Database},
-        slot::Slot,
-    },
+    records::key::{self, Database},
+    records::slot::Slot,
     shard::Durability,
 };
 use clockwise_wire::resp::Reply;

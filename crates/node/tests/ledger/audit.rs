@@ -9,10 +9,8 @@ use crate::{
 use bytes::Bytes;
 use clockwise_core::{
     limits::CELLS,
-    records::{
-        key::{Database, stored},
-        slot::Slot,
-    },
+    records::key::{Database, stored},
+    records::slot::Slot,
 };
 use std::{collections::BTreeMap, time::Instant};
 

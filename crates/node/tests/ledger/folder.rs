@@ -5,11 +5,8 @@ use bytes::Bytes;
 use clockwise_commands::collection::{Collection, Item, Root, Snapshot, ValueType};
 use clockwise_core::{
     changes::pages::PageId,
-    records::{
-        key::StoredKey,
-        slot::Slot,
-        version::{Entry, Record},
-    },
+    records::version::{Entry, Record},
+    records::{key::StoredKey, slot::Slot},
 };
 use clockwise_store::{Opened, Options, RealDisk, ScanRange};
 use std::{collections::BTreeMap, path::Path, sync::Arc};

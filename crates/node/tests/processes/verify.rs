@@ -6,12 +6,9 @@ use crate::harness::{
 use bytes::Bytes;
 use clockwise_core::{
     changes::pages::PageId,
-    records::{
-        key,
-        slot::Slot,
-        storage::{Mutation, Storage},
-        version::{Record, Value},
-    },
+    records::storage::{Mutation, Storage},
+    records::version::{Record, Value},
+    records::{key, slot::Slot},
 };
 use clockwise_store::{Opened, Options, RealDisk, ScanRange, Scanned};
 use clockwise_wire::resp::Reply;

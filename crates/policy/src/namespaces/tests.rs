@@ -5,11 +5,8 @@ use crate::acl::{PasswordHash, Rules, User, Users};
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber, NodeId},
     placement::layout::{Addresses, Layout, LayoutSpec, Member, Placement},
-    records::{
-        key::Namespace,
-        slot::Slot,
-        version::{DigestKey, TokenKey},
-    },
+    records::version::{DigestKey, TokenKey},
+    records::{key::Namespace, slot::Slot},
 };
 use std::sync::{Arc, LazyLock};
 

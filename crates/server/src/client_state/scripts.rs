@@ -8,10 +8,8 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    base::{
-        small_map::SmallMap,
-        varint::{Reader, put_u64},
-    },
+    base::small_map::SmallMap,
+    base::varint::{Reader, put_u64},
     records::key::Namespace,
 };
 use clockwise_policy::Namespaces;

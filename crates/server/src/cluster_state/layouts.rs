@@ -5,10 +5,8 @@ use crate::{
     threads::{Control, ControlQueue, Mailboxes, ShardMessage},
 };
 use clockwise_core::{
-    base::{
-        ids::{Epoch, MemberNumber, NodeId},
-        small_map::SmallMap,
-    },
+    base::ids::{Epoch, MemberNumber, NodeId},
+    base::small_map::SmallMap,
     membership::layout_log::LayoutRecord,
 };
 use std::sync::{

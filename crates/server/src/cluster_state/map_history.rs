@@ -7,10 +7,8 @@ use crate::{
     sync::Published,
 };
 use clockwise_core::{
-    base::{
-        ids::{MemberNumber, NodeId},
-        small_map::SmallMap,
-    },
+    base::ids::{MemberNumber, NodeId},
+    base::small_map::SmallMap,
     limits::SLOTS,
     placement::layout::RoutingMap,
     records::slot::Slot,

@@ -4,10 +4,8 @@
 use clockwise_admin::view::{AGAIN_SOON, GossipView};
 use clockwise_core::{
     base::ids::MemberNumber,
-    membership::{
-        gossip::{Gossip, MemberState, MemberView},
-        upgrade::HeardLevels,
-    },
+    membership::gossip::{Gossip, MemberState, MemberView},
+    membership::upgrade::HeardLevels,
     placement::scale::ScaleReport,
     protocol::message::{ClusterProtocol, ProtocolLevel},
 };

@@ -3,10 +3,8 @@
 use crate::sync::{Mutex, Published};
 use bytes::Bytes;
 use clockwise_core::{
-    base::{
-        ids::{MemberNumber, NodeId},
-        small_map::SmallMap,
-    },
+    base::ids::{MemberNumber, NodeId},
+    base::small_map::SmallMap,
     records::{key::Namespace, slot::Slot},
 };
 use std::{

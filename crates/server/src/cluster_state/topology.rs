@@ -6,10 +6,8 @@
 
 use crate::limits::MAP_RETURN_MS;
 use clockwise_core::{
-    base::{
-        ids::{Epoch, MemberNumber},
-        small_map::SmallMap,
-    },
+    base::ids::{Epoch, MemberNumber},
+    base::small_map::SmallMap,
     placement::layout::{Layout, RoutingMap},
 };
 use std::{

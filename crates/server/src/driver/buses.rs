@@ -14,10 +14,8 @@ use bytes::Bytes;
 use clockwise_commands::Publication;
 use clockwise_core::{
     base::{ids::MemberNumber, small_map::SmallMap, varint::Reader},
-    changes::{
-        change::{Channel, Subscriptions},
-        events::{EventFlags, Observers},
-    },
+    changes::change::{Channel, Subscriptions},
+    changes::events::{EventFlags, Observers},
     protocol::{message::ProtocolLevel, outbox::Outbox},
     records::{key::Namespace, storage::Storage},
     shard::Shard,

@@ -4,11 +4,9 @@ use super::Driver;
 use crate::threads::{Control, ShardMessage};
 use clockwise_core::{
     base::ids::MemberNumber,
-    protocol::{
-        message::{Body, Message},
-        outbox::{Action, Event, Send},
-        request::{Outcome, Rejected},
-    },
+    protocol::message::{Body, Message},
+    protocol::outbox::{Action, Event, Send},
+    protocol::request::{Outcome, Rejected},
 };
 use std::task::{Context, Poll};
 

@@ -9,12 +9,9 @@ use clockwise_admin::verify::protocol::Unreadable;
 use clockwise_commands::{Call, Command, KeyFlag, resolve};
 use clockwise_core::{
     limits::{KEY_BYTES, SCRUB_BYTES, SCRUB_RECORDS},
-    records::{
-        key::{self, Database, StoredKey},
-        slot::Slot,
-        storage::{Found, JobId, LoadError, Loaded, Lookup, Page, PageEnd, PageLimit, Storage},
-        version::SlotMeta,
-    },
+    records::key::{self, Database, StoredKey},
+    records::storage::{Found, JobId, LoadError, Loaded, Lookup, Page, PageEnd, PageLimit, Storage},
+    records::{slot::Slot, version::SlotMeta},
 };
 use clockwise_wire::resp::Args;
 use std::{

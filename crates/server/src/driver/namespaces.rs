@@ -10,11 +10,8 @@ use clockwise_commands::{Change, ChangeResult, Topic};
 use clockwise_core::{
     limits::CELLS,
     local::eviction::{Eviction, Quota, UseScope, UseTracking},
-    records::{
-        key::{Databases, Namespace},
-        slot::Slot,
-        storage::Storage,
-    },
+    records::key::{Databases, Namespace},
+    records::{slot::Slot, storage::Storage},
 };
 use clockwise_policy::{NamespaceEntry, Namespaces};
 use std::{mem::replace, sync::Arc};

@@ -12,11 +12,9 @@ use bytes::Bytes;
 use clockwise_core::{
     base::ids::MemberNumber,
     membership::gossip::{Gossip, GossipOut},
-    protocol::{
-        message::{Body, BodyRef, LayoutMessage, Message, MessageRef, ProtocolLevel},
-        outbox::Send,
-        request::{Outcome, Rejected},
-    },
+    protocol::message::{Body, BodyRef, LayoutMessage, Message, MessageRef, ProtocolLevel},
+    protocol::outbox::Send,
+    protocol::request::{Outcome, Rejected},
     records::{key::Namespace, slot::Slot},
     shard::LinkState,
     time::timekeeper::Judgement,

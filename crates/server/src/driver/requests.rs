@@ -10,13 +10,11 @@ use crate::{
 use bytes::Bytes;
 use clockwise_core::{
     limits::OPERATIONS,
-    protocol::{
-        request::{
-            AttemptKind, Detail, FastOutcome, Level, ListRequest, Op, Outcome, ReadAnswer, Rejected, Request,
-            Ticket,
-        },
-        sizes::Sizes,
+    protocol::request::{
+        AttemptKind, Detail, FastOutcome, Level, ListRequest, Op, Outcome, ReadAnswer, Rejected, Request,
+        Ticket,
     },
+    protocol::sizes::Sizes,
     records::slot::Slot,
     requests::snapshot::SnapshotQuery,
 };

@@ -12,10 +12,8 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    base::{
-        ids::MemberNumber,
-        varint::{Reader, put_u64},
-    },
+    base::ids::MemberNumber,
+    base::varint::{Reader, put_u64},
     records::{key::Namespace, slot::Slot},
 };
 use clockwise_wire::limits::PUBSUB_MESSAGE_BYTES;

@@ -5,15 +5,13 @@ use crate::{limits::SLOW_READ_BYTES, threads::LogQueue};
 use bytes::Bytes;
 use clockwise_core::{
     base::ids::Lsn,
-    records::{
-        counts::{DatabaseCounts, HiddenCounts},
-        slot::Slot,
-        storage::{
-            HashSelection, JobId, LoadedRecord, Lookup, Mutation, PageLimit, PinnedCell, PinnedWork, Pinning,
-            Refusal, Similarity, SpaceUse, Storage,
-        },
-        tree::{RangeSums, Sum, lasting},
+    records::counts::{DatabaseCounts, HiddenCounts},
+    records::slot::Slot,
+    records::storage::{
+        HashSelection, JobId, LoadedRecord, Lookup, Mutation, PageLimit, PinnedCell, PinnedWork, Pinning,
+        Refusal, Similarity, SpaceUse, Storage,
     },
+    records::tree::{RangeSums, Sum, lasting},
 };
 use clockwise_store::{Engine, pinned};
 use std::{

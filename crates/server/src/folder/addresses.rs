@@ -3,11 +3,8 @@
 //! them have restarted.
 
 use clockwise_core::{
-    base::{
-        ids::MemberNumber,
-        small_map::SmallMap,
-        varint::{Malformed, Reader, put_bytes, put_u64},
-    },
+    base::varint::{Malformed, Reader, put_bytes, put_u64},
+    base::{ids::MemberNumber, small_map::SmallMap},
     limits::{MEMBERS, NAME_BYTES},
     placement::layout::Addresses,
 };

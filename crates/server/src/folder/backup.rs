@@ -7,10 +7,8 @@ use clockwise_core::{
     limits::CELLS,
     membership::{identity::Identity, layout_log::LayoutRecord},
     placement::layout::{Layout, Member},
-    records::{
-        slot::Slot,
-        version::{SlotMeta, SlotState},
-    },
+    records::slot::Slot,
+    records::version::{SlotMeta, SlotState},
 };
 use clockwise_policy::PolicyRecord;
 use clockwise_store::{RealDisk, check::CheckReport, manifest, meta};

@@ -9,11 +9,8 @@ use super::{
 };
 use clockwise_core::{
     base::ids::{Epoch, NodeId},
-    membership::{
-        identity::Identity,
-        layout_log::{LayoutRecord, Vote},
-        witness::Witness,
-    },
+    membership::layout_log::{LayoutRecord, Vote},
+    membership::{identity::Identity, witness::Witness},
     placement::layout::Layout,
 };
 use clockwise_policy::PolicyRecord;

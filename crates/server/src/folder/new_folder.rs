@@ -14,11 +14,8 @@ use super::{
 use bytes::Bytes;
 use clockwise_core::{
     membership::{identity::Identity, layout_log::LayoutRecord},
-    records::{
-        slot::Slot,
-        storage::Storage,
-        version::{SlotMeta, SlotState},
-    },
+    records::version::{SlotMeta, SlotState},
+    records::{slot::Slot, storage::Storage},
 };
 use clockwise_store::{Disk, Options, RealDisk, check::CheckReport, checkpoint, meta, open, vacant};
 use std::{

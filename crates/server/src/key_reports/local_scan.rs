@@ -19,13 +19,9 @@ use clockwise_admin::view::FoundKeyView;
 use clockwise_commands::{KeyReport, collection::ValueType};
 use clockwise_core::{
     placement::layout::Layout,
-    records::{
-        key::{self, Database, StoredKey},
-        slot::Slot,
-        storage::{Page, PageEnd},
-        tree::key_hash,
-        version::Record,
-    },
+    records::key::{self, Database, StoredKey},
+    records::storage::{Page, PageEnd},
+    records::{slot::Slot, tree::key_hash, version::Record},
 };
 use serde::{Deserialize, Serialize};
 use std::{

@@ -63,7 +63,7 @@ impl<'a> MemberClients<'a> {
         let mut answers = SmallMap::new();
         while !questions.is_empty() {
             let some = questions.split_off(questions.len().saturating_sub(CONNECTIONS));
-            answers.append(&mut self.ask_together(some, timeout));
+            answers.extend(self.ask_together(some, timeout));
         }
         answers
     }

@@ -22,10 +22,8 @@ use clockwise_admin::view::{KeyName, PlacedKey};
 use clockwise_commands::{KeyQuery, KeyReport};
 use clockwise_core::{
     placement::layout::Layout,
-    records::{
-        key::{self, Database},
-        slot::Slot,
-    },
+    records::key::{self, Database},
+    records::slot::Slot,
 };
 use clockwise_policy::User;
 use members::MemberClients;

@@ -22,12 +22,10 @@ use clockwise_core::{
     base::varint::Malformed,
     changes::{flush::FlushMarker, pages::PageId},
     placement::layout::Layout,
-    records::{
-        key::{self, StoredKey},
-        slot::Slot,
-        storage::{Page, PageEnd, PageLimit},
-        version::{Record, Version},
-    },
+    records::key::{self, StoredKey},
+    records::slot::Slot,
+    records::storage::{Page, PageEnd, PageLimit},
+    records::version::{Record, Version},
 };
 use serde::Serialize;
 use sha2::{Digest, Sha256};

@@ -3,10 +3,8 @@
 use crate::{client_state::pubsub::ANNOUNCEMENT, settings::Settings};
 use bytes::Bytes;
 use clockwise_core::{
-    base::{
-        ids::MemberNumber,
-        varint::{Malformed, Reader, put_bytes, put_u64},
-    },
+    base::ids::MemberNumber,
+    base::varint::{Malformed, Reader, put_bytes, put_u64},
     limits::{MEMBERS, NAME_BYTES},
 };
 use std::{

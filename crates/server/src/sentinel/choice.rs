@@ -4,9 +4,9 @@ use super::{
     announcement::{Announcement, ITEMS, Nomination, Nominations},
     reach::Majority,
 };
-use clockwise_core::base::{
-    ids::{Epoch, MemberNumber},
-    small_map::SmallMap,
+use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
+    base::small_map::SmallMap,
 };
 use std::collections::BTreeMap;
 

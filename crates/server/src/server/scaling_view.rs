@@ -4,10 +4,8 @@ use crate::shared::Shared;
 use clockwise_core::{
     base::ids::MemberNumber,
     membership::layout_log::LayoutRecord,
-    placement::{
-        layout::{Layout, Member},
-        scale::{ScaledServer, View},
-    },
+    placement::layout::{Layout, Member},
+    placement::scale::{ScaledServer, View},
 };
 use std::collections::BTreeSet;
 

@@ -10,10 +10,8 @@ use crate::{
 };
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
-    membership::{
-        gossip::{Gossip, GossipConfig, GossipOut, Membership, Verdict},
-        layout_log::LayoutRecord,
-    },
+    membership::gossip::{Gossip, GossipConfig, GossipOut, Membership, Verdict},
+    membership::layout_log::LayoutRecord,
     records::slot::Slot,
 };
 use std::sync::Arc;

@@ -1,9 +1,9 @@
 //! Which features the protocol level of the cluster allows.
 
 use super::Shared;
-use clockwise_core::protocol::{
-    message::{ClusterProtocol, ProtocolLevel},
-    sizes::Sizes,
+use clockwise_core::{
+    protocol::message::{ClusterProtocol, ProtocolLevel},
+    protocol::sizes::Sizes,
 };
 
 impl Shared {

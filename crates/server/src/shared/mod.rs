@@ -33,10 +33,8 @@ use crate::{
 use clockwise_commands::Failure;
 use clockwise_core::{
     base::ids::{MemberNumber, NodeId},
-    membership::{
-        layout_log::LayoutRecord,
-        witness::{Process, Witness},
-    },
+    membership::layout_log::LayoutRecord,
+    membership::witness::{Process, Witness},
     placement::layout::Layout,
     protocol::request::Rejected,
 };

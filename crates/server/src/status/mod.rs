@@ -21,10 +21,8 @@ use clockwise_admin::{
     },
 };
 use clockwise_core::{
-    placement::{
-        layout::Layout,
-        scale::{Resource, ResourceLoad},
-    },
+    placement::layout::Layout,
+    placement::scale::{Resource, ResourceLoad},
     time::timekeeper::Standing,
 };
 use std::sync::Arc;

@@ -11,10 +11,8 @@ use crate::{
 };
 use clockwise_admin::tolerance::missing_copies;
 use clockwise_core::{
-    base::{
-        ids::{Epoch, MemberNumber},
-        small_map::SmallMap,
-    },
+    base::ids::{Epoch, MemberNumber},
+    base::small_map::SmallMap,
     membership::layout_log::{LayoutRecord, Stage},
     placement::layout::Layout,
     protocol::request::Need,

@@ -3,11 +3,8 @@
 use bytes::Bytes;
 use clockwise_admin::verify::protocol::Unreadable;
 use clockwise_core::{
-    records::{
-        key::Database,
-        slot::Slot,
-        storage::{Page, PageLimit},
-    },
+    records::storage::{Page, PageLimit},
+    records::{key::Database, slot::Slot},
     time::hlc::Hlc,
 };
 use std::sync::{Arc, mpsc::Sender};

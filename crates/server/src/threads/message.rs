@@ -12,10 +12,8 @@ use clockwise_commands::{ClientFilter, ClientKill, Ending, FlushScope, Runner, W
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
     membership::{gossip::Verdict, layout_log::LayoutRecord},
-    protocol::{
-        message::LayoutMessage,
-        request::{Detail, FastOutcome, ListRequest, Outcome, Request, Ticket},
-    },
+    protocol::message::LayoutMessage,
+    protocol::request::{Detail, FastOutcome, ListRequest, Outcome, Request, Ticket},
     records::{key::Namespace, slot::Slot},
     time::{hlc::Hlc, timekeeper::Judgement},
 };

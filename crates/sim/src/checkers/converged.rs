@@ -4,10 +4,8 @@
 use super::Case;
 use crate::history::{OwnerCopy, Seen};
 use clockwise_core::{
-    records::{
-        tree,
-        version::{Record, Value},
-    },
+    records::tree,
+    records::version::{Record, Value},
     time::hlc::Hlc,
 };
 

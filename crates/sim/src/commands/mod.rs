@@ -26,10 +26,8 @@ use clockwise_commands::Environment;
 use clockwise_core::{
     limits::SLOTS,
     protocol::request::Level,
-    records::{
-        key::{Database, Namespace},
-        slot::Slot,
-    },
+    records::key::{Database, Namespace},
+    records::slot::Slot,
 };
 use clockwise_wire::resp::Reply;
 use fastrand::Rng;

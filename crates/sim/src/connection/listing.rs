@@ -3,9 +3,9 @@
 use clockwise_commands::{
     Cursor, Environment, KeyFilter, KeySelection, KeyspaceCommand, Permits, Runner, ScanGoal,
 };
-use clockwise_core::records::{
-    key::{Database, Databases},
-    slot::Slot,
+use clockwise_core::{
+    records::key::{Database, Databases},
+    records::slot::Slot,
 };
 use clockwise_wire::glob::Pattern;
 

@@ -11,10 +11,8 @@ use crate::{
 use clockwise_commands::Environment;
 use clockwise_core::{
     protocol::request::{Level, Outcome, Ticket},
-    records::{
-        key::{Database, Namespace},
-        slot::Slot,
-    },
+    records::key::{Database, Namespace},
+    records::slot::Slot,
 };
 use clockwise_wire::resp::Reply;
 use fastrand::Rng;

@@ -16,11 +16,8 @@ use clockwise_core::{
     limits::DEFAULT_TIMEOUT_MS,
     local::eviction::{Eviction, Quota},
     protocol::request::{Level, Need, Op, Outcome, Request, Ticket},
-    records::{
-        key::{self, Namespace},
-        slot::Slot,
-        storage::Storage,
-    },
+    records::key::{self, Namespace},
+    records::{slot::Slot, storage::Storage},
     requests::snapshot::{SnapshotQuery, SnapshotQuestion, SnapshotReader, SnapshotRelay, SnapshotSources},
 };
 use fastrand::Rng;

@@ -8,10 +8,8 @@ use crate::{
 use clockwise_commands::{Change, ChangeResult};
 use clockwise_core::{
     limits::{OPERATIONS, SLOTS},
-    local::{
-        eviction::{Eviction, Quota, UseOrder},
-        hints::HintBudget,
-    },
+    local::eviction::{Eviction, Quota, UseOrder},
+    local::hints::HintBudget,
     placement::layout::Placement,
     records::key::Namespace,
     shard::Capacity,

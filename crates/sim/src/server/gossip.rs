@@ -5,10 +5,8 @@ use crate::server::{Process, SimServer};
 use clockwise_core::{
     base::ids::MemberNumber,
     limits::{DOWN_AFTER_MS, GOSSIP_INTERVAL_MS},
-    membership::{
-        gossip::{Gossip, GossipConfig, Membership},
-        layout_log::LayoutRecord,
-    },
+    membership::gossip::{Gossip, GossipConfig, Membership},
+    membership::layout_log::LayoutRecord,
     protocol::message::{ClusterProtocol, ProtocolLevel},
     time::hlc::Now,
 };

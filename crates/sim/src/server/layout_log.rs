@@ -5,11 +5,8 @@ use bytes::Bytes;
 use clockwise_core::{
     base::ids::Epoch,
     bug::Bug,
-    membership::{
-        gossip::Membership,
-        identity::Identity,
-        layout_log::{LayoutLog, LayoutLogOut, LayoutRecord},
-    },
+    membership::layout_log::{LayoutLog, LayoutLogOut, LayoutRecord},
+    membership::{gossip::Membership, identity::Identity},
 };
 use std::sync::Arc;
 

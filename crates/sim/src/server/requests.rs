@@ -2,14 +2,10 @@
 
 use clockwise_core::{
     base::ids::Epoch,
-    protocol::{
-        outbox::Outbox,
-        request::{Detail, FastKind, Op, Outcome, ReadAnswer, Receipt, Request, Ticket, WriteAnswer},
-    },
-    records::{
-        storage::Storage,
-        version::{Record, Version},
-    },
+    protocol::outbox::Outbox,
+    protocol::request::{Detail, FastKind, Op, Outcome, ReadAnswer, Receipt, Request, Ticket, WriteAnswer},
+    records::storage::Storage,
+    records::version::{Record, Version},
     shard::Shard,
     time::hlc::Now,
 };

@@ -5,21 +5,15 @@ use bytes::Bytes;
 use clockwise_core::{
     base::ids::{Epoch, Lsn, MemberNumber},
     bug::Bug,
-    membership::{
-        identity::Identity,
-        layout_log::{LayoutRecord, Vote},
-        upgrade::FormatVersion,
-    },
+    membership::layout_log::{LayoutRecord, Vote},
+    membership::{identity::Identity, upgrade::FormatVersion},
     protocol::message::ProtocolLevel,
-    records::{
-        counts::HiddenCounts,
-        slot::Slot,
-        storage::{
-            HashSelection, JobId, LoadError, Loaded, LoadedRecord, Lookup, Mutation, PageLimit, PinnedCell,
-            PinnedWork, Pinning, Probe, Refusal, Similarity, SpaceUse, Storage,
-        },
-        tree::{RangeSums, Sum},
+    records::storage::{
+        HashSelection, JobId, LoadError, Loaded, LoadedRecord, Lookup, Mutation, PageLimit, PinnedCell,
+        PinnedWork, Pinning, Probe, Refusal, Similarity, SpaceUse, Storage,
     },
+    records::tree::{RangeSums, Sum},
+    records::{counts::HiddenCounts, slot::Slot},
     repair::rebuild::vacant,
 };
 use clockwise_store::{Engine, Job, pinned};

@@ -3,14 +3,12 @@
 
 use clockwise_commands::{Change, without_envelope};
 use clockwise_core::{
-    protocol::{
-        message::{
-            BatchAnswer, BatchRequest, Body, Exchange,
-            ProtocolLevel::{self, V2, V5, V8, V8Ready},
-            Purpose,
-        },
-        request::Op,
+    protocol::message::{
+        BatchAnswer, BatchRequest, Body, Exchange,
+        ProtocolLevel::{self, V2, V5, V8, V8Ready},
+        Purpose,
     },
+    protocol::request::Op,
     records::version::{Payload, Write},
 };
 

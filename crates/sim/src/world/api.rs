@@ -12,10 +12,8 @@ use crate::{
 use bytes::Bytes;
 use clockwise_core::{
     placement::layout::Layout,
-    protocol::{
-        outbox,
-        request::{Basis, Op, Outcome, Request, Ticket},
-    },
+    protocol::outbox,
+    protocol::request::{Basis, Op, Outcome, Request, Ticket},
     records::version::Token,
 };
 use std::sync::Arc;

@@ -11,10 +11,8 @@ use bytes::Bytes;
 use clockwise_core::{
     base::ids::MemberNumber,
     limits::{LARGE_MESSAGE_BYTES, RESERVATION_MS},
-    protocol::{
-        message::{Body, Message},
-        outbox::{Action, Outbox},
-    },
+    protocol::message::{Body, Message},
+    protocol::outbox::{Action, Outbox},
 };
 
 impl World {

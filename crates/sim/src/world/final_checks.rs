@@ -9,14 +9,10 @@ use crate::{
     world::World,
 };
 use clockwise_core::{
-    base::ids::MemberNumber,
+    base::{ids::MemberNumber, small_map::SmallMap},
     protocol::request::{Level, Need, Op, Request},
-    records::{
-        slot::Slot,
-        storage::Storage,
-        tree,
-        version::{Record, SlotMeta},
-    },
+    records::version::{Record, SlotMeta},
+    records::{slot::Slot, storage::Storage, tree},
     time::hlc::Hlc,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -288,7 +284,7 @@ impl World {
     }
 
     /// Which servers the collection waits for, as each shard sees it, and in how many slots.
-    fn collection_waits(&self) -> impl Iterator<Item = (u32, BTreeMap<MemberNumber, u64>)> {
+    fn collection_waits(&self) -> impl Iterator<Item = (u32, SmallMap<MemberNumber, u64>)> {
         let servers =
             self.servers.iter().filter_map(|server| Some((server.number.0, server.process.as_ref()?)));
         servers.flat_map(|(number, process)| {

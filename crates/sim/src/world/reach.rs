@@ -7,11 +7,8 @@ use crate::server::SimServer;
 use clockwise_core::{
     base::ids::MemberNumber,
     limits::SILENT_MS,
-    protocol::{
-        message::Body,
-        outbox::Event,
-        request::{Op, Outcome, ReadAnswer, Request},
-    },
+    protocol::request::{Op, Outcome, ReadAnswer, Request},
+    protocol::{message::Body, outbox::Event},
     records::slot::Slot,
 };
 use std::{collections::BTreeMap, ops::Range};

@@ -2,9 +2,9 @@
 
 use crate::{clock::WALL_BASE_MS, profile::faults::FaultKind, server::ProcessState, world::World};
 use bytes::Bytes;
-use clockwise_core::records::{
-    key::{self, RenameKey},
-    version::Record,
+use clockwise_core::{
+    records::key::{self, RenameKey},
+    records::version::Record,
 };
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -18,10 +18,8 @@ use clockwise_core::{
     local::eviction::Eviction,
     membership::layout_log::LayoutRecord,
     placement::layout::{Addresses, Layout, LayoutSpec, MapRow, Member, RoutingMap},
-    records::{
-        slot::Slot,
-        version::{DigestKey, TokenKey},
-    },
+    records::slot::Slot,
+    records::version::{DigestKey, TokenKey},
     shard::Capacity,
 };
 use fastrand::Rng;

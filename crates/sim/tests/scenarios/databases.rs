@@ -6,13 +6,8 @@ use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
     protocol::request::{Basis, Op},
-    records::{
-        counts::DatabaseCounts,
-        key::{self, Database},
-        slot::Slot,
-        storage::Storage,
-        tree::lasting,
-    },
+    records::key::{self, Database},
+    records::{counts::DatabaseCounts, slot::Slot, storage::Storage, tree::lasting},
 };
 use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
 use std::collections::BTreeMap;

@@ -5,10 +5,8 @@ use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
     bug::Bug,
     placement::layout::{Layout, LayoutSpec},
-    protocol::{
-        message::{Body, Message, Stamp, StampedRecord},
-        request::{Level, Need},
-    },
+    protocol::message::{Body, Message, Stamp, StampedRecord},
+    protocol::request::{Level, Need},
     records::slot::Slot,
     time::hlc::Hlc,
 };

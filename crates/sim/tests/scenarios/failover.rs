@@ -4,10 +4,8 @@ use super::*;
 use clockwise_commands::Environment;
 use clockwise_core::{
     protocol::request::{AttemptKind, Ticket},
-    records::{
-        key::{Database, Namespace},
-        slot::Slot,
-    },
+    records::key::{Database, Namespace},
+    records::slot::Slot,
 };
 use clockwise_sim::{
     Profile,

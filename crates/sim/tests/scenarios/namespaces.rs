@@ -1,9 +1,9 @@
 //! Plain writes that reach `core` with a key of a namespace, and the checker of namespaces on histories that are written out.
 
 use super::*;
-use clockwise_core::records::{
-    key::{self, Database, Namespace},
-    slot::Slot,
+use clockwise_core::{
+    records::key::{self, Database, Namespace},
+    records::slot::Slot,
 };
 use clockwise_sim::{
     apps::history::Health,

@@ -11,9 +11,9 @@ use crate::{
     shortage::Shortage,
     table::{Damage, Table},
 };
-use clockwise_core::records::{
-    slot::Slot,
-    storage::{JobId, Page, PinnedWork},
+use clockwise_core::{
+    records::slot::Slot,
+    records::storage::{JobId, Page, PinnedWork},
 };
 use std::{io, sync::Arc};
 

@@ -33,10 +33,8 @@ use crate::{
 use bytes::Bytes;
 use clockwise_core::{
     base::ids::Lsn,
-    records::{
-        slot::Slot,
-        storage::{Found, JobId, LoadError, Loaded, LoadedRecord, Probe},
-    },
+    records::slot::Slot,
+    records::storage::{Found, JobId, LoadError, Loaded, LoadedRecord, Probe},
 };
 
 impl Engine {

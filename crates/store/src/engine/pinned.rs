@@ -12,10 +12,8 @@ use crate::{
 use bytes::Bytes;
 use clockwise_core::{
     base::{copies::Copies, ids::Lsn},
-    records::{
-        slot::Slot,
-        storage::{JobId, LoadError, PinnedCell, PinnedRecords, PinnedWork},
-    },
+    records::slot::Slot,
+    records::storage::{JobId, LoadError, PinnedCell, PinnedRecords, PinnedWork},
 };
 use std::sync::{Arc, LazyLock};
 

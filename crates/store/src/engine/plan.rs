@@ -27,9 +27,9 @@ use crate::{
     log::Flushed,
     table::Table,
 };
-use clockwise_core::records::{
-    slot::Slot,
-    storage::{LoadError, Loaded},
+use clockwise_core::{
+    records::slot::Slot,
+    records::storage::{LoadError, Loaded},
 };
 use std::{io, ops::Range, sync::Arc};
 

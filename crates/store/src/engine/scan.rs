@@ -18,10 +18,8 @@ use crate::{
 use bytes::Bytes;
 use clockwise_core::{
     base::{copies::Copies, ids::Lsn},
-    records::{
-        slot::Slot,
-        storage::{HashSelection, JobId, LoadError, PageLimit},
-    },
+    records::slot::Slot,
+    records::storage::{HashSelection, JobId, LoadError, PageLimit},
 };
 use std::{sync::Arc, vec::IntoIter};
 

@@ -7,18 +7,11 @@
 use crate::{checksum, limits::FRAME_BYTES};
 use bytes::Bytes;
 use clockwise_core::{
-    base::{
-        ids::Lsn,
-        varint::{Malformed, Reader, put_bytes, put_i64, put_u64},
-    },
+    base::ids::Lsn,
+    base::varint::{Malformed, Reader, put_bytes, put_i64, put_u64},
     limits::{CELLS, RECORD_BYTES, STORED_KEY_BYTES},
-    records::{
-        counts::HiddenCounts,
-        key::Database,
-        slot::Slot,
-        storage::Mutation,
-        tree::{self, Deltas, RangeSums, Sum},
-    },
+    records::tree::{self, Deltas, RangeSums, Sum},
+    records::{counts::HiddenCounts, key::Database, slot::Slot, storage::Mutation},
 };
 
 const PUT: u8 = 0;

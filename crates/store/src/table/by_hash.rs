@@ -9,9 +9,9 @@ use super::{
 };
 use crate::drops::Drops;
 use bytes::Bytes;
-use clockwise_core::records::{
-    slot::Slot,
-    storage::{HashSelection, LoadError},
+use clockwise_core::{
+    records::slot::Slot,
+    records::storage::{HashSelection, LoadError},
 };
 use std::sync::Arc;
 

@@ -10,13 +10,10 @@ use clockwise_core::{
     base::varint::{Malformed, Reader, put_u64},
     knob,
     limits::{CELLS, SLOTS},
-    records::{
-        key::{Database, StoredKey},
-        slot::Slot,
-        storage::{HashSelection, LoadError},
-        tree::{POINT_HASH_BITS, point_hash},
-        version::DigestKey,
-    },
+    records::key::{Database, StoredKey},
+    records::storage::{HashSelection, LoadError},
+    records::tree::{POINT_HASH_BITS, point_hash},
+    records::{slot::Slot, version::DigestKey},
 };
 use std::{
     io,

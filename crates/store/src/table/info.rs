@@ -4,9 +4,9 @@
 use super::KeyRef;
 use crate::damage::SlotRange;
 use bytes::Bytes;
-use clockwise_core::base::{
-    ids::Lsn,
-    varint::{Malformed, Reader, put_bytes, put_u64},
+use clockwise_core::{
+    base::ids::Lsn,
+    base::varint::{Malformed, Reader, put_bytes, put_u64},
 };
 
 /// Facts about a table.

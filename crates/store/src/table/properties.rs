@@ -7,10 +7,8 @@ use super::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    base::{
-        ids::Lsn,
-        varint::{self, Reader},
-    },
+    base::ids::Lsn,
+    base::varint::{self, Reader},
     limits::CELLS,
     records::slot::Slot,
 };

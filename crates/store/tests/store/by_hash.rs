@@ -7,13 +7,10 @@ use crate::{
 use bytes::Bytes;
 use clockwise_core::{
     protocol::message::ListEnd,
-    records::{
-        key::{self, Database},
-        slot::Slot,
-        storage::{HashSelection, KeyScope, LoadError, Mutation, Page, PageLimit, Storage},
-        tree::{HashSpan, RangeSums, Sum},
-        version::DigestKey,
-    },
+    records::key::{self, Database},
+    records::storage::{HashSelection, KeyScope, LoadError, Mutation, Page, PageLimit, Storage},
+    records::tree::{HashSpan, RangeSums, Sum},
+    records::{slot::Slot, version::DigestKey},
 };
 use clockwise_store::{Options, SimDisk};
 use fastrand::Rng;

@@ -2,9 +2,9 @@
 //! budget that may change at any time. A lookup never returns an older record after a newer one.
 
 use crate::harness::{Change, Op, Server, small};
-use clockwise_core::records::{
-    slot::Slot,
-    storage::{Loaded, Lookup, Probe, Storage},
+use clockwise_core::{
+    records::slot::Slot,
+    records::storage::{Loaded, Lookup, Probe, Storage},
 };
 use clockwise_store::{Options, SimDisk};
 use fastrand::Rng;

@@ -4,10 +4,8 @@ use crate::harness::{Change, Op, Server, key, small};
 use bytes::Bytes;
 use clockwise_core::{
     limits::STORED_SLOTS,
-    records::{
-        slot::Slot,
-        storage::{LoadError, Storage},
-    },
+    records::slot::Slot,
+    records::storage::{LoadError, Storage},
 };
 use clockwise_store::{OpenError, SimDisk};
 use std::{collections::BTreeMap, sync::Arc};

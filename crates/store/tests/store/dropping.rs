@@ -1,9 +1,9 @@
 //! Dropped slots free their space and do not return.
 
 use crate::harness::{Change, Op, Server, small};
-use clockwise_core::records::{
-    slot::Slot,
-    storage::{Loaded, LoadedRecord, Lookup, SpaceUse, Storage},
+use clockwise_core::{
+    records::slot::Slot,
+    records::storage::{Loaded, LoadedRecord, Lookup, SpaceUse, Storage},
 };
 use clockwise_store::{Options, SimDisk};
 use std::sync::Arc;

@@ -5,9 +5,9 @@
 
 use crate::harness::{Change, Op, Server, small};
 use bytes::Bytes;
-use clockwise_core::records::{
-    slot::Slot,
-    storage::{LoadedRecord, Lookup, Storage},
+use clockwise_core::{
+    records::slot::Slot,
+    records::storage::{LoadedRecord, Lookup, Storage},
 };
 use clockwise_store::{Compression, Disk, Options, ScanRange, SimDisk, check::check, disk::Loss};
 use fastrand::Rng;

@@ -1,9 +1,9 @@
 //! Forgotten keys leave the disk: their entries and the notes about them in tables, and the commit log.
 
 use crate::harness::{Change, Op, Server, small};
-use clockwise_core::records::{
-    slot::Slot,
-    storage::{Mutation, Storage},
+use clockwise_core::{
+    records::slot::Slot,
+    records::storage::{Mutation, Storage},
 };
 use clockwise_store::SimDisk;
 use std::sync::Arc;

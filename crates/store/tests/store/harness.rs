@@ -4,11 +4,8 @@
 use bytes::Bytes;
 use clockwise_core::{
     base::ids::Lsn,
-    records::{
-        slot::Slot,
-        storage::{LoadError, Loaded, LoadedRecord, Lookup, Mutation, Page, Similarity, Storage},
-        tree::Sum,
-    },
+    records::storage::{LoadError, Loaded, LoadedRecord, Lookup, Mutation, Page, Similarity, Storage},
+    records::{slot::Slot, tree::Sum},
 };
 use clockwise_store::{
     Disk, Engine, Job, JobDone, Log, LogError, OpenError, Opened, Options, RecoveryReport, open,

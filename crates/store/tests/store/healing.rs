@@ -5,9 +5,9 @@ use crate::{
     damage::{reported, wide_table},
     harness::{Change, Op, Server, small},
 };
-use clockwise_core::records::{
-    slot::Slot,
-    storage::{LoadError, PageEnd, PageLimit, Storage},
+use clockwise_core::{
+    records::slot::Slot,
+    records::storage::{LoadError, PageEnd, PageLimit, Storage},
 };
 use clockwise_store::{
     Disk, DiskFile, JobKind, OpenError, Options, ScanRange, SimDisk, Space,

@@ -2,10 +2,9 @@
 //! filters exclude fewer absent keys, but lookups still return the right records.
 
 use crate::harness::{Change, Op, Server, small};
-use clockwise_core::records::{
-    slot::Slot,
-    storage::{Mutation, Storage},
-    tree::Sum,
+use clockwise_core::{
+    records::storage::{Mutation, Storage},
+    records::{slot::Slot, tree::Sum},
 };
 use clockwise_store::{Options, SimDisk};
 use std::sync::Arc;

@@ -1,9 +1,9 @@
 //! Lookups that read from the system's page cache, on the shard's thread.
 
 use crate::harness::{Change, Op, Server, small};
-use clockwise_core::records::{
-    slot::Slot,
-    storage::{LoadError, Lookup, Storage},
+use clockwise_core::{
+    records::slot::Slot,
+    records::storage::{LoadError, Lookup, Storage},
 };
 use clockwise_store::{
     Disk, Options, SimDisk,

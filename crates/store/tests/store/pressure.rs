@@ -2,9 +2,9 @@
 //! very end are writes refused.
 
 use crate::harness::{Change, Op, Server, small};
-use clockwise_core::records::{
-    slot::Slot,
-    storage::{Refusal, Storage},
+use clockwise_core::{
+    records::slot::Slot,
+    records::storage::{Refusal, Storage},
 };
 use clockwise_store::{
     Lane, Options, SimDisk,

@@ -1,9 +1,9 @@
 //! A cell that is one large slot is merged in key ranges.
 
 use crate::harness::{Change, Op, Server, small};
-use clockwise_core::records::{
-    slot::Slot,
-    storage::{SpaceUse, Storage},
+use clockwise_core::{
+    records::slot::Slot,
+    records::storage::{SpaceUse, Storage},
 };
 use clockwise_store::{Disk, Options, ScanRange, SimDisk, pinned::pin_cell};
 use fastrand::Rng;

@@ -8,10 +8,8 @@ use crate::{
 use bytes::Bytes;
 use clockwise_core::{
     limits::SLOTS,
-    records::{
-        slot::Slot,
-        storage::{LoadError, PageEnd, PageLimit, Storage},
-    },
+    records::slot::Slot,
+    records::storage::{LoadError, PageEnd, PageLimit, Storage},
 };
 use clockwise_store::{Scan, ScanRange, Scanned, SimDisk, pinned::pin_cell};
 use fastrand::Rng;

@@ -1,9 +1,9 @@
 //! A cell shrinks on request, and with `serial_full_merges` only one shard at a time merges a whole cell.
 
 use crate::harness::{Change, Op, Server, small};
-use clockwise_core::records::{
-    slot::Slot,
-    storage::{Mutation, Storage},
+use clockwise_core::{
+    records::slot::Slot,
+    records::storage::{Mutation, Storage},
 };
 use clockwise_store::{Lane, Options, SimDisk};
 use std::sync::Arc;

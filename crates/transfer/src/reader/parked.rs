@@ -7,14 +7,10 @@ use super::{
 use crate::{Error, ErrorKind, Key, Result, Value};
 use bytes::Bytes;
 use clockwise_core::{
-    changes::{
-        change,
-        rename::{RenameIntent, STORED},
-    },
-    records::{
-        key::{RenameKey, StoredKey},
-        slot::Slot,
-    },
+    changes::change,
+    changes::rename::{RenameIntent, STORED},
+    records::key::{RenameKey, StoredKey},
+    records::slot::Slot,
 };
 use std::collections::BTreeMap;
 

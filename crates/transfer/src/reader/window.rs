@@ -14,11 +14,8 @@ use bytes::Bytes;
 use clockwise_commands::collection::{Collection, LeafWalk, Root, ValueType};
 use clockwise_core::{
     changes::{change, pages::PageId, rename::RenameIntent},
-    records::{
-        key,
-        slot::Slot,
-        version::{Record, Version},
-    },
+    records::version::{Record, Version},
+    records::{key, slot::Slot},
     requests::snapshot::{JoinedRecord, NoMajority, SnapshotReader},
 };
 use ring::digest;

@@ -12,10 +12,8 @@ use clockwise_core::{
     base::varint::{Malformed, Reader},
     limits::RANGE_SPANS,
     protocol::message::{Exchange, ListEnd, Stamp, Watermarks},
-    records::{
-        tree::{self, HashSpan, Sum},
-        version::Write,
-    },
+    records::tree::{self, HashSpan, Sum},
+    records::version::Write,
     time::hlc::Hlc,
 };
 

@@ -15,10 +15,8 @@ use alloc::vec::Vec;
 use bytes::{Buf, Bytes};
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
-    protocol::{
-        message::{BodyRef, Message, MessageRef, OpId, OpRef, Stamp, Watermarks},
-        request::Ack,
-    },
+    protocol::message::{BodyRef, Message, MessageRef, OpId, OpRef, Stamp, Watermarks},
+    protocol::request::Ack,
     records::slot::Slot,
     time::hlc::Hlc,
 };

@@ -15,26 +15,16 @@ use crate::limits::{
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    base::{
-        ids::MemberNumber,
-        varint::{Malformed, Reader},
-    },
+    base::ids::MemberNumber,
+    base::varint::{Malformed, Reader},
     limits::{DELIVERED_WRITES, REPLICAS},
-    protocol::{
-        message::{
-            BatchAnswer, BatchRequest, Body, Delivered, Exchange, LayoutMessage, OpId, Reach, ReadVerdict,
-            RepairVerdict, RoundStep, Stamp, StragglerMessage, Vote, Waits, Watermarks, WriteVerdict,
-        },
-        request::{Ack, ListScope, NameFilter, Outcome, Request},
+    protocol::message::{
+        BatchAnswer, BatchRequest, Body, Delivered, Exchange, LayoutMessage, OpId, Reach, ReadVerdict,
+        RepairVerdict, RoundStep, Stamp, StragglerMessage, Vote, Waits, Watermarks, WriteVerdict,
     },
-    records::{
-        counts::DatabaseCounts,
-        key::Database,
-        point::Point,
-        slot::Slot,
-        storage::Probe,
-        version::{Token, Write},
-    },
+    protocol::request::{Ack, ListScope, NameFilter, Outcome, Request},
+    records::version::{Token, Write},
+    records::{counts::DatabaseCounts, key::Database, point::Point, slot::Slot, storage::Probe},
     time::hlc::Hlc,
 };
 use smallvec::SmallVec;

@@ -10,10 +10,8 @@ use crate::{error::WireError, limits::FRAME_BYTES};
 use alloc::{vec, vec::Vec};
 use bytes::{Bytes, BytesMut};
 use clockwise_core::{
-    base::{
-        ids::Epoch,
-        varint::{Malformed, Reader, put_u64},
-    },
+    base::ids::Epoch,
+    base::varint::{Malformed, Reader, put_u64},
     protocol::message::{Body, Message},
     records::slot::Slot,
     time::hlc::Hlc,

@@ -7,10 +7,8 @@ use super::{
 use crate::limits::GOSSIP_BODY_BYTES;
 use alloc::vec::Vec;
 use clockwise_core::{
-    base::{
-        ids::{Epoch, MemberNumber},
-        varint::{Malformed, Reader},
-    },
+    base::ids::{Epoch, MemberNumber},
+    base::varint::{Malformed, Reader},
     limits::{GOSSIP_LOADS, GOSSIP_SUSPECTS},
     placement::layout::Addresses,
     protocol::message::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion},

@@ -40,10 +40,8 @@ use crate::{
 use alloc::{string::String, vec::Vec};
 use bytes::{Bytes, BytesMut};
 use clockwise_core::{
-    base::{
-        ids::{MemberNumber, NodeId},
-        varint::{Malformed, Reader},
-    },
+    base::ids::{MemberNumber, NodeId},
+    base::varint::{Malformed, Reader},
     membership::witness::Process,
     placement::layout::Addresses,
 };

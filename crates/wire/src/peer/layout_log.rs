@@ -7,10 +7,8 @@ use super::{
 use crate::limits::{LAYOUT_RECORD_BYTES, RECORDS};
 use alloc::vec::Vec;
 use clockwise_core::{
-    base::{
-        ids::{Epoch, MemberNumber},
-        varint::{Malformed, Reader},
-    },
+    base::ids::{Epoch, MemberNumber},
+    base::varint::{Malformed, Reader},
     protocol::message::{AcceptedRecord, BallotMessage, BallotStep, LayoutMessage, ProposalNumber},
 };
 

@@ -8,16 +8,11 @@ use crate::limits::{LIST_KEYS, LIST_SLOTS};
 use alloc::{boxed::Box, vec::Vec};
 use clockwise_core::{
     base::varint::{Malformed, Reader},
-    protocol::{
-        message::{KeyCursor, KeyList, ListEnd},
-        request::{ListKind, ListScope, NameFilter},
-    },
-    records::{
-        counts::{DatabaseCounts, KeyTally},
-        key::{Database, Databases},
-        point::Point,
-        slot::Slot,
-    },
+    protocol::message::{KeyCursor, KeyList, ListEnd},
+    protocol::request::{ListKind, ListScope, NameFilter},
+    records::counts::{DatabaseCounts, KeyTally},
+    records::key::{Database, Databases},
+    records::{point::Point, slot::Slot},
     time::hlc::Hlc,
 };
 

@@ -7,23 +7,15 @@ use super::{
 use crate::limits::{CHANGE_BYTES, LISTED_KEYS, RECEIPT_ACKS};
 use alloc::vec::Vec;
 use clockwise_core::{
-    base::{
-        ids::{Epoch, MemberNumber},
-        varint::{Malformed, Reader},
-    },
+    base::ids::{Epoch, MemberNumber},
+    base::varint::{Malformed, Reader},
     limits::REPLICAS,
     protocol::request::{
         Ack, Acks, Explanation, Holding, KeyPage, Outcome, ReadAnswer, Receipt, Rejected, Reply, RmwAnswer,
         WriteAnswer,
     },
-    records::{
-        counts::DatabaseCounts,
-        key::Database,
-        point::Point,
-        slot::Slot,
-        storage::Probe,
-        version::{Record, Token},
-    },
+    records::version::{Record, Token},
+    records::{counts::DatabaseCounts, key::Database, point::Point, slot::Slot, storage::Probe},
     time::hlc::Hlc,
 };
 

@@ -4,21 +4,14 @@ use super::field::{Field, fields};
 use alloc::{boxed::Box, string::String, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    base::{
-        ids::{Epoch, MemberNumber, NodeId},
-        varint::{Malformed, Reader, put_bytes, put_u64},
-    },
+    base::ids::{Epoch, MemberNumber, NodeId},
+    base::varint::{Malformed, Reader, put_bytes, put_u64},
     limits::{NAME_BYTES, RECORD_BYTES, STORED_KEY_BYTES},
     placement::layout::Addresses,
     protocol::message::{OpId, Stamp, StampedRecord, Watermarks},
-    records::{
-        counts::DatabaseCounts,
-        key::Database,
-        point::{POINT_HASH_BITS, Point},
-        slot::Slot,
-        storage::Probe,
-        version::{Record, Token, Write},
-    },
+    records::point::{POINT_HASH_BITS, Point},
+    records::version::{Record, Token, Write},
+    records::{counts::DatabaseCounts, key::Database, slot::Slot, storage::Probe},
     time::hlc::Hlc,
 };
 use core::{marker::PhantomData, ops::Deref};

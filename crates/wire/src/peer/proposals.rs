@@ -6,10 +6,8 @@ use super::{
 };
 use alloc::vec::Vec;
 use clockwise_core::{
-    base::{
-        ids::{Actor, Dot, MemberNumber},
-        varint::{Malformed, Reader},
-    },
+    base::ids::{Actor, Dot, MemberNumber},
+    base::varint::{Malformed, Reader},
     limits::{ALL_OPERATIONS, BATCH_KEYS},
     protocol::message::{
         Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, CompressedBatch, HeldProposal, KeysQuestion,

@@ -6,10 +6,8 @@ use super::{
 };
 use alloc::vec::Vec;
 use clockwise_core::{
-    base::{
-        ids::MemberNumber,
-        varint::{Malformed, Reader},
-    },
+    base::ids::MemberNumber,
+    base::varint::{Malformed, Reader},
     limits::REPLICAS,
     protocol::message::{RoundStep, Watermarks},
     time::hlc::Hlc,

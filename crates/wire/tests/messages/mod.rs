@@ -8,26 +8,20 @@ use clockwise_core::{
     base::ids::{Actor, Dot, Epoch, MemberNumber, NodeId},
     membership::witness::Process,
     placement::layout::Addresses,
-    protocol::{
-        message::{
-            AcceptedRecord, BallotMessage, BallotStep, Body, Delivered, KeyCursor, KeyList, LayoutMessage,
-            ListEnd, Message, OpId, ProposalNumber, ReadVerdict, RepairVerdict, Stamp, StampedRecord,
-            StragglerMessage, Vote, Waits, WriteVerdict,
-        },
-        request::{
-            Ack, Basis, Explanation, Holding, Level, ListKind, ListScope, Need, Op, Outcome, ReadAnswer,
-            Receipt, Rejected, Request, RmwAnswer, WriteAnswer,
-        },
+    protocol::message::{
+        AcceptedRecord, BallotMessage, BallotStep, Body, Delivered, KeyCursor, KeyList, LayoutMessage,
+        ListEnd, Message, OpId, ProposalNumber, ReadVerdict, RepairVerdict, Stamp, StampedRecord,
+        StragglerMessage, Vote, Waits, WriteVerdict,
     },
-    records::{
-        counts::{DatabaseCounts, KeyTally},
-        key::{Database, Databases, Namespace},
-        point::{POINT_HASH_BITS, Point},
-        slot::Slot,
-        storage::Probe,
-        tree::Sum,
-        version::{DotSet, Kind, Payload, Record, RetryToken, Token, Write},
+    protocol::request::{
+        Ack, Basis, Explanation, Holding, Level, ListKind, ListScope, Need, Op, Outcome, ReadAnswer, Receipt,
+        Rejected, Request, RmwAnswer, WriteAnswer,
     },
+    records::counts::{DatabaseCounts, KeyTally},
+    records::key::{Database, Databases, Namespace},
+    records::point::{POINT_HASH_BITS, Point},
+    records::version::{DotSet, Kind, Payload, Record, RetryToken, Token, Write},
+    records::{slot::Slot, storage::Probe, tree::Sum},
     repair::anti_entropy::{Exchange, Watermarks},
     time::hlc::Hlc,
 };

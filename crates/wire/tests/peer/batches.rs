@@ -3,10 +3,8 @@
 use super::{TAG, feed, messages, ping};
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
-    protocol::{
-        message::{Body, BodyRef, Message, MessageRef, OpId, OpRef, Stamp, Watermarks},
-        request::{Ack, Level},
-    },
+    protocol::message::{Body, BodyRef, Message, MessageRef, OpId, OpRef, Stamp, Watermarks},
+    protocol::request::{Ack, Level},
     records::slot::Slot,
     time::hlc::Hlc,
 };

@@ -4,18 +4,13 @@ use super::{feed, frame, messages, ping};
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
     placement::layout::Addresses,
-    protocol::{
-        message::{
-            Beat, Body, GossipEntry, GossipMessage, GossipState, KeyCursor, KeyList, ListEnd, MemberProgress,
-            Message, OpId, RoundStep, Suspicion,
-        },
-        request::{Level, Need, Op, Request},
+    protocol::message::{
+        Beat, Body, GossipEntry, GossipMessage, GossipState, KeyCursor, KeyList, ListEnd, MemberProgress,
+        Message, OpId, RoundStep, Suspicion,
     },
-    records::{
-        point::{POINT_HASH_BITS, Point},
-        slot::Slot,
-        tree::Sum,
-    },
+    protocol::request::{Level, Need, Op, Request},
+    records::point::{POINT_HASH_BITS, Point},
+    records::{slot::Slot, tree::Sum},
     repair::anti_entropy::{Exchange, Watermarks},
     time::hlc::Hlc,
 };

@@ -13,10 +13,8 @@ use crate::{
 use alloc::{format, vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    changes::{
-        change::Entry,
-        rename::{REFUSED, RenameIntent, STORED},
-    },
+    changes::change::Entry,
+    changes::rename::{REFUSED, RenameIntent, STORED},
     records::key::{self, RenameKey},
 };
 use clockwise_wire::{error::echo, resp::Reply};

@@ -4,10 +4,9 @@ use super::{
     by_key::HashedItem,
     page::{AuditFailure, OpenPage},
 };
-use crate::records::{
-    list_end::ListEnd,
-    storage::JobId,
-    tree::{HashSpan, POINT_HASH_BITS, RangeSums},
+use crate::{
+    records::tree::{HashSpan, POINT_HASH_BITS, RangeSums},
+    records::{list_end::ListEnd, storage::JobId},
 };
 use alloc::vec::Vec;
 use core::num::Wrapping;

@@ -2,11 +2,8 @@
 
 use super::page::{AuditFailure, OpenPage};
 use crate::{
-    records::{
-        list_end::ListEnd,
-        storage::JobId,
-        tree::{self, Item, Sum},
-    },
+    records::tree::{self, Item, Sum},
+    records::{list_end::ListEnd, storage::JobId},
     time::hlc::Hlc,
 };
 use alloc::vec::Vec;

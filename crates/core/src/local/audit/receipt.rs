@@ -2,10 +2,8 @@
 
 use crate::{
     protocol::message::Exchange,
-    records::{
-        list_end::ListEnd,
-        tree::{self, POINT_HASH_BITS, RangeSums, Sum},
-    },
+    records::list_end::ListEnd,
+    records::tree::{self, POINT_HASH_BITS, RangeSums, Sum},
     time::hlc::Hlc,
 };
 use alloc::collections::BTreeSet;

@@ -9,12 +9,8 @@ use crate::{
     Knob,
     base::ids::MemberNumber,
     knob,
-    records::{
-        list_end::ListEnd,
-        slot::Slot,
-        storage::JobId,
-        tree::{HashSpan, Item, RangeSums, Sum},
-    },
+    records::tree::{HashSpan, Item, RangeSums, Sum},
+    records::{list_end::ListEnd, slot::Slot, storage::JobId},
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;

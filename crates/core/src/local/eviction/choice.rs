@@ -9,11 +9,8 @@ use crate::{
     limits::DEFAULT_TIMEOUT_MS,
     local::config::Rmw,
     protocol::request::{Basis, Level, Op, Request},
-    records::{
-        key::{StoredKey, is_namespaced},
-        slot::Slot,
-        version::Record,
-    },
+    records::key::{StoredKey, is_namespaced},
+    records::{slot::Slot, version::Record},
     time::hlc::Hlc,
 };
 use alloc::{collections::BTreeMap, vec::Vec};

@@ -8,16 +8,11 @@ use crate::{
     base::ids::{Dot, Lsn, MemberNumber},
     bug::Bug,
     local::replica::{Context, LookupResult},
-    protocol::{
-        message::{Body, OpId, ReadVerdict, WriteVerdict},
-        sizes::Sizes,
-        task::Requester,
-    },
-    records::{
-        slot::Slot,
-        storage::{LoadError, Refusal},
-        version::{Kind, SlotMeta, Write},
-    },
+    protocol::message::{Body, OpId, ReadVerdict, WriteVerdict},
+    protocol::{sizes::Sizes, task::Requester},
+    records::slot::Slot,
+    records::storage::{LoadError, Refusal},
+    records::version::{Kind, SlotMeta, Write},
 };
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;

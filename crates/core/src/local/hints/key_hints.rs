@@ -7,10 +7,8 @@
 
 use crate::{
     Knob,
-    base::{
-        ids::{Dot, MemberNumber},
-        varint::{Malformed, Reader, put_u64},
-    },
+    base::ids::{Dot, MemberNumber},
+    base::varint::{Malformed, Reader, put_u64},
     knob,
     limits::{MEMBERS, REPLICAS, SIBLINGS},
     protocol::task::Targets,

@@ -11,10 +11,8 @@ use crate::{
     limits::{DELIVERIES, DELIVERY_TICK_BYTES, DELIVERY_TICKS, UNANSWERED_BYTES},
     local::replica::{Context, Current},
     membership::liveness::Liveness,
-    protocol::{
-        message::{Body, Delivered, OpId, WriteVerdict},
-        task::{Receipt, Task, Waiter},
-    },
+    protocol::message::{Body, Delivered, OpId, WriteVerdict},
+    protocol::task::{Receipt, Task, Waiter},
     records::{slot::Slot, storage::SpaceUse, version::Write},
 };
 use alloc::{

@@ -6,18 +6,14 @@
 use super::{Hints, key_hints::KeyHints};
 use crate::{
     Knob,
-    base::{
-        ids::{Dot, MemberNumber},
-        small_map::SmallMap,
-    },
+    base::ids::{Dot, MemberNumber},
+    base::small_map::SmallMap,
     bug::Bug,
     knob,
     limits::{DELIVERED_WRITES, DELIVERY_BYTES, DELIVERY_TIMEOUT_MS, HINT_REST_MS},
     local::replica::{Context, Cursor, Progress},
-    protocol::{
-        message::{Body, Delivered, OpId},
-        task::{HintTask, Step},
-    },
+    protocol::message::{Body, Delivered, OpId},
+    protocol::task::{HintTask, Step},
     records::{slot::Slot, storage::Page, version::Write},
 };
 use alloc::{

@@ -5,13 +5,9 @@ use crate::{
     base::ids::MemberNumber,
     local::audit::{AuditFailure, HashedItem, Transfer, TransferRole},
     protocol::outbox::Event,
-    records::{
-        list_end::ListEnd,
-        slot::Slot,
-        storage::{JobId, KeyScope, PageLimit},
-        tree::{self, HashSpan},
-        version::Record,
-    },
+    records::storage::{JobId, KeyScope, PageLimit},
+    records::tree::{self, HashSpan},
+    records::{list_end::ListEnd, slot::Slot, version::Record},
 };
 use bytes::Bytes;
 

@@ -2,31 +2,19 @@
 
 use super::Replica;
 use crate::{
-    base::{
-        ids::{Actor, Epoch, Lsn, MemberNumber},
-        rate_limit::RateLimit,
-        small_map::SmallMap,
-    },
+    base::ids::{Actor, Epoch, Lsn, MemberNumber},
+    base::{rate_limit::RateLimit, small_map::SmallMap},
     limits::{FULL_GRACE_MS, GC_CANDIDATE_MS},
     local::config::{Durability, Rmw, ShardConfig},
     membership::{incarnations::Incarnations, layout_log::LayoutRecord, liveness::Liveness},
     placement::layout::{Layout, RoutingMap},
-    protocol::{
-        message::{Body, ClusterProtocol, Message, OpId, ProtocolLevel},
-        outbox::{Action, Event, Forgets, Outbox, Send},
-        task::{Members, Step, Steps},
-    },
-    records::{
-        counts::HiddenCounts,
-        slot::Slot,
-        storage::{JobId, PageLimit, Refusal, SpaceUse, Storage},
-        tree::Sum,
-    },
-    time::{
-        clock::Clock,
-        hlc::{Hlc, Now},
-        timekeeper::Judgement,
-    },
+    protocol::message::{Body, ClusterProtocol, Message, OpId, ProtocolLevel},
+    protocol::outbox::{Action, Event, Forgets, Outbox, Send},
+    protocol::task::{Members, Step, Steps},
+    records::storage::{JobId, PageLimit, Refusal, SpaceUse, Storage},
+    records::{counts::HiddenCounts, slot::Slot, tree::Sum},
+    time::hlc::{Hlc, Now},
+    time::{clock::Clock, timekeeper::Judgement},
 };
 use alloc::{borrow::Cow, sync::Arc};
 use bytes::Bytes;

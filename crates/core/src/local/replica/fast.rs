@@ -9,19 +9,14 @@
 
 use super::{Context, NotedIntents, SlowReason};
 use crate::{
-    base::{
-        copies::Copies,
-        ids::{Lsn, MemberNumber},
-    },
+    base::copies::Copies,
+    base::ids::{Lsn, MemberNumber},
     bug::Bug,
     limits::{RECORD_BYTES, TREE_DEPTH},
     protocol::message::{ASKS_HEAD, ASKS_RECORD, Body, OpId, ProtocolLevel, ReadVerdict, WriteVerdict},
-    records::{
-        slot::Slot,
-        storage::Mutation,
-        tree::{self, Item, Sum, SumProof},
-        version::{Record, RecordHeader, Write},
-    },
+    records::tree::{self, Item, Sum, SumProof},
+    records::version::{Record, RecordHeader, Write},
+    records::{slot::Slot, storage::Mutation},
     time::hlc::Hlc,
 };
 use alloc::vec::Vec;

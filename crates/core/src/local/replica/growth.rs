@@ -6,17 +6,12 @@
 use super::Context;
 use crate::{
     base::varint::front_u64,
-    changes::{
-        change::Entry,
-        pages::{PageId, ROOT_BIT},
-    },
+    changes::change::Entry,
+    changes::pages::{PageId, ROOT_BIT},
     protocol::message::Batch,
-    records::{
-        key::{is_flush_marker, is_hidden},
-        slot::Slot,
-        storage::SpaceUse,
-        version::{Payload, Record, Version},
-    },
+    records::key::{is_flush_marker, is_hidden},
+    records::version::{Payload, Record, Version},
+    records::{slot::Slot, storage::SpaceUse},
 };
 use bytes::Bytes;
 

@@ -8,12 +8,9 @@ use crate::{
     bug::Bug,
     changes::rename::RenameIntent,
     limits::{INTENT_WAIT_MS, NOTED_INTENTS},
-    records::{
-        key::{self, RenameKey},
-        slot::Slot,
-        storage::Page,
-        version::{Record, Write},
-    },
+    records::key::{self, RenameKey},
+    records::version::{Record, Write},
+    records::{slot::Slot, storage::Page},
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet},

@@ -7,16 +7,12 @@ use crate::{
     base::ids::{Lsn, MemberNumber},
     bug::Bug,
     limits::HEDGE_MS,
-    protocol::{
-        message::{Body, OpId, ReadVerdict, RepairVerdict, StampedRecord, WriteVerdict},
-        outbox::{Event, Forgets},
-        task::{Requester, Step},
-    },
-    records::{
-        slot::Slot,
-        storage::{Refusal, SpaceUse},
-        version::{self, Mark, Record, SlotMeta, Token, Write},
-    },
+    protocol::message::{Body, OpId, ReadVerdict, RepairVerdict, StampedRecord, WriteVerdict},
+    protocol::outbox::{Event, Forgets},
+    protocol::task::{Requester, Step},
+    records::slot::Slot,
+    records::storage::{Refusal, SpaceUse},
+    records::version::{self, Mark, Record, SlotMeta, Token, Write},
     time::hlc::Hlc,
 };
 use alloc::boxed::Box;

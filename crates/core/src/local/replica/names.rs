@@ -9,13 +9,9 @@ use crate::{
     changes::flush::latest_origin,
     knob,
     limits::SCRUB_RECORDS,
-    records::{
-        key::{self, Databases, Namespace},
-        slot::Slot,
-        storage::{JobId, Page, PageEnd, PageLimit},
-        tree::point_hash,
-        version::Record,
-    },
+    records::key::{self, Databases, Namespace},
+    records::storage::{JobId, Page, PageEnd, PageLimit},
+    records::{slot::Slot, tree::point_hash, version::Record},
     time::hlc::Hlc,
 };
 use alloc::{

@@ -7,19 +7,14 @@ use super::{
 use crate::{
     Knob,
     bug::Bug,
-    changes::{
-        events::{EventClass, INVALIDATIONS, Messages, Observers},
-        flush::FlushMarker,
-    },
+    changes::events::{EventClass, INVALIDATIONS, Messages, Observers},
+    changes::flush::FlushMarker,
     knob,
     limits::SCRUB_RECORDS,
     protocol::outbox::Action,
-    records::{
-        key,
-        slot::Slot,
-        storage::{JobId, Page, PageEnd, PageLimit},
-        version::{Record, Write},
-    },
+    records::storage::{JobId, Page, PageEnd, PageLimit},
+    records::version::{Record, Write},
+    records::{key, slot::Slot},
     time::hlc::Hlc,
 };
 use alloc::{

@@ -3,11 +3,9 @@
 use super::Context;
 use crate::{
     protocol::message::ProtocolLevel,
-    records::{
-        slot::Slot,
-        storage::{HashSelection, JobId, KeyScope, PageLimit},
-        tree::{self, HashSpan, RangeSums},
-    },
+    records::slot::Slot,
+    records::storage::{HashSelection, JobId, KeyScope, PageLimit},
+    records::tree::{self, HashSpan, RangeSums},
     time::hlc::Hlc,
 };
 use alloc::vec::Vec;

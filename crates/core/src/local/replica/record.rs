@@ -9,13 +9,9 @@ use crate::{
     limits::RECORD_BYTES,
     local::config::Rmw,
     protocol::{outbox::Event, request::Rejected},
-    records::{
-        delta::MIN_TARGET_BYTES,
-        slot::Slot,
-        storage::{LoadError, Mutation, Probe, Similarity},
-        tree::Item,
-        version::{Record, SlotMeta},
-    },
+    records::storage::{LoadError, Mutation, Probe, Similarity},
+    records::version::{Record, SlotMeta},
+    records::{delta::MIN_TARGET_BYTES, slot::Slot, tree::Item},
 };
 use alloc::{borrow::Cow, vec::Vec};
 use bytes::Bytes;

@@ -6,12 +6,9 @@
 use super::{Context, growth::items_and_bytes};
 use crate::{
     changes::{change::Entry, pages::generation_of},
-    records::{
-        key::{self, StoredKey},
-        slot::Slot,
-        storage::Mutation,
-        version::{Record, Version},
-    },
+    records::key::{self, StoredKey},
+    records::version::{Record, Version},
+    records::{slot::Slot, storage::Mutation},
 };
 
 /// What a key counts beyond its name and value: about its prefix and the rest of its record.

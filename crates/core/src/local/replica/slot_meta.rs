@@ -7,16 +7,10 @@ use super::{Context, Replica};
 use crate::{
     base::ids::Lsn,
     bug::Bug,
-    protocol::{
-        message::{Stamp, Watermarks},
-        task::Step,
-    },
-    records::{
-        slot::Slot,
-        storage::Mutation,
-        tree,
-        version::{SlotMeta, SlotState},
-    },
+    protocol::message::{Stamp, Watermarks},
+    protocol::task::Step,
+    records::version::{SlotMeta, SlotState},
+    records::{slot::Slot, storage::Mutation, tree},
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 

@@ -14,14 +14,9 @@ use crate::{
     bug::Bug,
     limits::{SCRUB_AGAIN_MS, SCRUB_BYTES, SCRUB_PAUSE_MS, SCRUB_RECORDS, SCRUB_WAITING, SCRUB_WAITS},
     protocol::{outbox::Event, task::Step},
-    records::{
-        counts::HiddenCounts,
-        key::StoredKey,
-        slot::Slot,
-        storage::{JobId, LoadError, Mutation, Page, PageEnd, PageLimit, Storage},
-        tree::{self, Deltas, Item, RangeSums, Sum, Sums},
-        version::Record,
-    },
+    records::storage::{JobId, LoadError, Mutation, Page, PageEnd, PageLimit, Storage},
+    records::tree::{self, Deltas, Item, RangeSums, Sum, Sums},
+    records::{counts::HiddenCounts, key::StoredKey, slot::Slot, version::Record},
     time::hlc::Hlc,
 };
 use alloc::{

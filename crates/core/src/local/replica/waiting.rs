@@ -10,14 +10,10 @@ use crate::{
     bug::Bug,
     limits::{BACKGROUND_LOOKUPS, DEFAULT_TIMEOUT_MS},
     local::config::Durability,
-    protocol::{
-        message::{BatchAnswer, Body, OpId, ReadVerdict, RepairVerdict, Vote, WriteVerdict},
-        task::{BufferTask, HintTask, Step, Task, Waiter},
-    },
-    records::{
-        slot::Slot,
-        storage::{Found, JobId, LoadError, Lookup, Probe, Refusal, SpaceUse},
-    },
+    protocol::message::{BatchAnswer, Body, OpId, ReadVerdict, RepairVerdict, Vote, WriteVerdict},
+    protocol::task::{BufferTask, HintTask, Step, Task, Waiter},
+    records::slot::Slot,
+    records::storage::{Found, JobId, LoadError, Lookup, Probe, Refusal, SpaceUse},
 };
 use alloc::{
     boxed::Box,

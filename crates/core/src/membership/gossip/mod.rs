@@ -25,10 +25,8 @@ pub use judge::Verdict;
 pub use view::{MemberState, MemberView};
 
 use crate::{
-    base::{
-        ids::{Epoch, MemberNumber},
-        random::Random,
-    },
+    base::ids::{Epoch, MemberNumber},
+    base::random::Random,
     limits::{GOSSIP_LOAD_MS, GOSSIP_LOADS, GOSSIP_STALL_MS, HEARTBEATS},
     membership::layout_log::LayoutRecord,
     placement::{layout::Addresses, scale::ScaleReport},

@@ -6,11 +6,9 @@
 //! continues with it instead of its own. Records are opaque bytes here: the caller validates them.
 
 use crate::{
-    base::{
-        ids::{Epoch, MemberNumber},
-        random::Random,
-        varint::{Malformed, Reader, put_bytes, put_u64},
-    },
+    base::ids::{Epoch, MemberNumber},
+    base::random::Random,
+    base::varint::{Malformed, Reader, put_bytes, put_u64},
     bug::Bug,
     limits::{BALLOT_FINISH_MS, BALLOT_TRY_MS},
     protocol::message::{AcceptedRecord, BallotMessage, BallotStep, ProposalNumber},

@@ -3,12 +3,8 @@
 
 use super::{Ballot, BallotOut, InvalidStep, LayoutRecord, Vote, leave::Removal};
 use crate::{
-    base::{
-        ids::{Epoch, MemberNumber, NodeId},
-        random::Random,
-        small_map::SmallMap,
-        varint::Malformed,
-    },
+    base::ids::{Epoch, MemberNumber, NodeId},
+    base::{random::Random, small_map::SmallMap, varint::Malformed},
     bug::Bug,
     limits::{ADVANCE_MS, BALLOT_FINISH_MS, LAYOUT_AGAIN_MS, RECORDS, RECORDS_BYTES},
     placement::layout::LayoutSpec,

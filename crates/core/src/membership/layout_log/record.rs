@@ -1,10 +1,8 @@
 //! One record of the layout log: a step of a layout change, and which records may follow it (rule R19).
 
 use crate::{
-    base::{
-        ids::{Epoch, MemberNumber, NodeId},
-        varint::{Malformed, Reader, put_bytes, put_u64},
-    },
+    base::ids::{Epoch, MemberNumber, NodeId},
+    base::varint::{Malformed, Reader, put_bytes, put_u64},
     limits::MEMBERS,
     placement::layout::{Holders, Layout, LayoutError, LayoutSpec, Member},
     records::slot::Slot,

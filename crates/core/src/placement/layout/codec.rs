@@ -5,10 +5,8 @@
 
 use super::{Addresses, Layout, LayoutError, LayoutSpec, Member, Placement, Position, ring};
 use crate::{
-    base::{
-        ids::{Epoch, MemberNumber, NodeId},
-        varint::{Malformed, Reader, put_bytes, put_u64},
-    },
+    base::ids::{Epoch, MemberNumber, NodeId},
+    base::varint::{Malformed, Reader, put_bytes, put_u64},
     limits::{MEMBERS, NAME_BYTES},
     records::version::{DigestKey, TokenKey},
 };

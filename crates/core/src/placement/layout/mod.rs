@@ -27,15 +27,11 @@ pub use pins::{OwnerRule, SlotPin};
 pub use positions::{Placement, Position, PositionError};
 
 use crate::{
-    base::{
-        ids::{Epoch, MemberNumber, NodeId},
-        small_sort::SmallSort,
-    },
+    base::ids::{Epoch, MemberNumber, NodeId},
+    base::small_sort::SmallSort,
     limits::{MEMBERS, REPLICAS, TOTAL_WEIGHT},
-    records::{
-        slot::Slot,
-        version::{DigestKey, TokenKey},
-    },
+    records::slot::Slot,
+    records::version::{DigestKey, TokenKey},
 };
 use alloc::{collections::BTreeMap, string::String, sync::Arc, vec::Vec};
 use core::fmt;

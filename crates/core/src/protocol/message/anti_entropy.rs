@@ -6,10 +6,8 @@
 use super::{ListEnd, Stamp};
 use crate::{
     limits::{EXCHANGE_BYTES, EXCHANGE_KEYS},
-    records::{
-        tree::{HashSpan, Sum},
-        version::Write,
-    },
+    records::tree::{HashSpan, Sum},
+    records::version::Write,
     time::hlc::Hlc,
 };
 use alloc::vec::Vec;

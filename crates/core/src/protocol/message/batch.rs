@@ -2,10 +2,8 @@
 
 use super::{OpId, Stamp, Watermarks};
 use crate::{
-    base::{
-        ids::{Actor, Dot, MemberNumber},
-        varint::{Malformed, Reader, put_bytes, put_u64},
-    },
+    base::ids::{Actor, Dot, MemberNumber},
+    base::varint::{Malformed, Reader, put_bytes, put_u64},
     bug::Bug,
     limits::{
         BATCH_KEY_BYTES, BATCH_KEY_MS, BATCH_KEYS, LARGE_KEYS_PER_MS, SMALL_BATCH_BYTES, SMALL_BATCH_KEYS,

@@ -6,10 +6,8 @@
 use crate::{
     base::sip::Sip,
     limits::{TREE_DEPTH, TREE_DEPTH_LEAST},
-    records::{
-        slot::Slot,
-        version::{DigestKey, Record, RecordHeader},
-    },
+    records::slot::Slot,
+    records::version::{DigestKey, Record, RecordHeader},
     time::hlc::Hlc,
 };
 

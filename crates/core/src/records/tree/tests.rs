@@ -4,10 +4,8 @@ use super::{name, *};
 use crate::{
     base::ids::{Actor, Dot, MemberNumber},
     limits::TREE_DEPTH_LEAST,
-    records::{
-        slot::Slot,
-        version::{DigestKey, DotSet, Kind, Record, Value, Version},
-    },
+    records::slot::Slot,
+    records::version::{DigestKey, DotSet, Kind, Record, Value, Version},
     time::hlc::Hlc,
 };
 use bytes::Bytes;

@@ -6,10 +6,8 @@
 
 use super::{COUNTER_MAX, DotSet, Mark, Record};
 use crate::{
-    base::{
-        ids::{Actor, Dot},
-        sip::Sip,
-    },
+    base::ids::{Actor, Dot},
+    base::sip::Sip,
     limits::{DOT_RANGES, STORED_KEY_BYTES},
     records::slot::Slot,
 };

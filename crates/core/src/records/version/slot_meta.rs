@@ -12,10 +12,8 @@ use super::{
     codec::{get_actor, get_time, minimal_u64, put_actor, put_time},
 };
 use crate::{
-    base::{
-        ids::Actor,
-        varint::{Malformed, Reader, put_u64},
-    },
+    base::ids::Actor,
+    base::varint::{Malformed, Reader, put_u64},
     time::hlc::Hlc,
 };
 use alloc::vec::Vec;

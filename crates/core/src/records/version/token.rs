@@ -6,10 +6,8 @@
 
 use super::{DotSet, Mark};
 use crate::{
-    base::{
-        ids::Dot,
-        varint::{Malformed, Reader},
-    },
+    base::ids::Dot,
+    base::varint::{Malformed, Reader},
     limits::TOKEN_BYTES,
     time::hlc::Hlc,
 };

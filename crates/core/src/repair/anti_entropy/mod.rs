@@ -43,15 +43,11 @@ pub use stats::AntiEntropyStats;
 
 use crate::{
     base::ids::MemberNumber,
-    local::{
-        hints::Hints,
-        replica::{Context, Current, Replica},
-    },
+    local::hints::Hints,
+    local::replica::{Context, Current, Replica},
     protocol::task::ExchangeTask,
-    records::{
-        slot::Slot,
-        storage::{LoadError, Page, SpaceUse},
-    },
+    records::slot::Slot,
+    records::storage::{LoadError, Page, SpaceUse},
 };
 use bytes::Bytes;
 use initiator::Initiator;

@@ -12,20 +12,13 @@ use crate::{
         EXCHANGE_BYTES, EXCHANGE_KEYS, EXCHANGE_RECORDS, EXCHANGE_SERVED, EXCHANGE_SUMS, ROUND_WATCHED,
         SCRUB_BYTES, SCRUB_RECORDS,
     },
-    local::{
-        audit::{HashedItem, Transfer, TransferKind},
-        replica::Context,
-    },
-    protocol::{
-        message::{Body, Exchange, ListEnd, Stamp, Watermarks},
-        task::{ExchangeTask, Task},
-    },
-    records::{
-        slot::Slot,
-        storage::{JobId, Page, PageLimit},
-        tree::{self, RangeSums},
-        version::Record,
-    },
+    local::audit::{HashedItem, Transfer, TransferKind},
+    local::replica::Context,
+    protocol::message::{Body, Exchange, ListEnd, Stamp, Watermarks},
+    protocol::task::{ExchangeTask, Task},
+    records::storage::{JobId, Page, PageLimit},
+    records::tree::{self, RangeSums},
+    records::{slot::Slot, version::Record},
     repair::fetch::FetchMode,
 };
 use alloc::{borrow::Cow, boxed::Box, collections::BTreeMap, vec::Vec};

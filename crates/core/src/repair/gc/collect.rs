@@ -13,13 +13,9 @@ use crate::{
     },
     local::replica::{Context, Current},
     protocol::task::{GcTask, Task},
-    records::{
-        key::StoredKey,
-        slot::Slot,
-        storage::{JobId, KeyScope, Page, PageEnd, PageLimit},
-        tree::{self, UnreadSpans},
-        version::Record,
-    },
+    records::storage::{JobId, KeyScope, Page, PageEnd, PageLimit},
+    records::tree::{self, UnreadSpans},
+    records::{key::StoredKey, slot::Slot, version::Record},
     requests::coordinator::is_proposer,
     time::hlc::Hlc,
 };

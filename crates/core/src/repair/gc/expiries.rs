@@ -5,10 +5,8 @@
 
 use crate::{
     limits::RANGE_SHARE,
-    records::{
-        tree::{POINT_HASH_BITS, RangeSums, UnreadSpans, point_hash},
-        version::DigestKey,
-    },
+    records::tree::{POINT_HASH_BITS, RangeSums, UnreadSpans, point_hash},
+    records::version::DigestKey,
     time::hlc::Hlc,
 };
 use alloc::{vec, vec::Vec};

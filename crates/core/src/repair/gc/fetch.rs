@@ -4,18 +4,12 @@ use super::GarbageCollector;
 use crate::{
     base::ids::MemberNumber,
     limits::{EXCHANGE_SUMS, ROUND_FETCH_MS, ROUND_FETCHES},
-    local::{
-        audit::FetchReceipt,
-        replica::{Context, Current, report_receipt},
-    },
-    protocol::{
-        message::{Body, Exchange},
-        task::{FetchOutcome, FetchTask, GcTask, Step},
-    },
-    records::{
-        slot::Slot,
-        storage::{LoadError, SpaceUse},
-    },
+    local::audit::FetchReceipt,
+    local::replica::{Context, Current, report_receipt},
+    protocol::message::{Body, Exchange},
+    protocol::task::{FetchOutcome, FetchTask, GcTask, Step},
+    records::slot::Slot,
+    records::storage::{LoadError, SpaceUse},
     repair::fetch::{Fetch, FetchMode, FetchResult},
     time::hlc::Hlc,
 };

@@ -40,10 +40,8 @@ use crate::{
     base::ids::MemberNumber,
     limits::ROUND_STEPS,
     local::{hints::Hints, replica::Context},
-    protocol::{
-        message::{Body, RoundStep},
-        task::Members,
-    },
+    protocol::message::{Body, RoundStep},
+    protocol::task::Members,
     records::slot::Slot,
 };
 use alloc::{

@@ -13,10 +13,8 @@ use crate::{
     bug::Bug,
     limits::{ROUND_PARTICIPATIONS, ROUND_RENEW_MS, ROUND_TIMEOUT_MS},
     local::replica::Context,
-    protocol::{
-        message::{ProtocolLevel, RoundStep, Watermarks},
-        task::{FetchOutcome, Waiter},
-    },
+    protocol::message::{ProtocolLevel, RoundStep, Watermarks},
+    protocol::task::{FetchOutcome, Waiter},
     records::slot::Slot,
     time::hlc::Hlc,
 };

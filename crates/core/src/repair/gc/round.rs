@@ -14,10 +14,8 @@ use crate::{
     bug::Bug,
     limits::{ROUND_BACKOFF_MS, ROUND_MARGIN_MS, ROUND_RENEW_MS, ROUND_TIMEOUT_MS, ROUND_TURN_MS},
     local::{hints::Hints, replica::Context},
-    protocol::{
-        message::{RoundStep, Watermarks},
-        task::{FetchOutcome, Members},
-    },
+    protocol::message::{RoundStep, Watermarks},
+    protocol::task::{FetchOutcome, Members},
     records::slot::Slot,
     time::hlc::Hlc,
 };

@@ -14,19 +14,12 @@ use super::{pending::ItemOutcome, phase::Phase, scan::buffered_writes, work::Reb
 use crate::{
     base::ids::{Lsn, MemberNumber},
     bug::Bug,
-    local::{
-        hints::{Hints, StoredHints},
-        replica::{Context, Current},
-    },
-    protocol::{
-        message::{Body, OpId, ProtocolLevel, WriteVerdict},
-        task::{BufferTask, RebuildTask, Task},
-    },
-    records::{
-        slot::Slot,
-        storage::Page,
-        version::{Kind, Token, Write},
-    },
+    local::hints::{Hints, StoredHints},
+    local::replica::{Context, Current},
+    protocol::message::{Body, OpId, ProtocolLevel, WriteVerdict},
+    protocol::task::{BufferTask, RebuildTask, Task},
+    records::version::{Kind, Token, Write},
+    records::{slot::Slot, storage::Page},
 };
 use alloc::{boxed::Box, sync::Arc};
 

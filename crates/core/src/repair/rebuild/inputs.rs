@@ -5,14 +5,10 @@ use crate::{
     base::ids::MemberNumber,
     local::replica::{Context, Current},
     membership::layout_log::Stage,
-    protocol::{
-        message::{Delivered, OpId},
-        task::RebuildTask,
-    },
-    records::{
-        slot::Slot,
-        storage::{Page, SpaceUse},
-    },
+    protocol::message::{Delivered, OpId},
+    protocol::task::RebuildTask,
+    records::slot::Slot,
+    records::storage::{Page, SpaceUse},
 };
 use alloc::vec::Vec;
 use bytes::Bytes;

@@ -8,10 +8,8 @@
 
 use super::{phase::Phase, work::Rebuilds};
 use crate::{
-    base::{
-        ids::{Lsn, MemberNumber},
-        rate_limit::RateLimit,
-    },
+    base::ids::{Lsn, MemberNumber},
+    base::rate_limit::RateLimit,
     bug::Bug,
     limits::LOST_SLOTS_A_TICK,
     local::replica::Context,

@@ -12,14 +12,10 @@ use crate::{
     base::ids::MemberNumber,
     bug::Bug,
     local::replica::Context,
-    protocol::{
-        message::{Exchange, ListEnd, Stamp, StampedRecord},
-        task::{BufferTask, RebuildTask, Task},
-    },
-    records::{
-        slot::Slot,
-        version::{SlotState, Write},
-    },
+    protocol::message::{Exchange, ListEnd, Stamp, StampedRecord},
+    protocol::task::{BufferTask, RebuildTask, Task},
+    records::slot::Slot,
+    records::version::{SlotState, Write},
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::Bytes;

@@ -17,11 +17,8 @@ use crate::{
     limits::{DELIVERED_WRITES, DELIVERY_BYTES, SALVAGE_PATIENCE_MS},
     local::replica::{Context, Cursor, Progress},
     protocol::message::{Body, Delivered},
-    records::{
-        slot::Slot,
-        storage::Page,
-        version::{Record, Write},
-    },
+    records::version::{Record, Write},
+    records::{slot::Slot, storage::Page},
 };
 use alloc::{collections::VecDeque, vec::Vec};
 

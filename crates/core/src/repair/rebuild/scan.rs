@@ -3,10 +3,8 @@
 use super::pending::{ItemOutcome, PendingRequests, WaitFor};
 use crate::{
     base::ids::MemberNumber,
-    local::{
-        hints::KeyHints,
-        replica::{Context, Cursor, Progress},
-    },
+    local::hints::KeyHints,
+    local::replica::{Context, Cursor, Progress},
     records::{slot::Slot, storage::Page, version::Write},
 };
 use alloc::vec::Vec;

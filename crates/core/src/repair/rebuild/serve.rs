@@ -14,16 +14,11 @@ use crate::{
         EXCHANGE_BYTES, REBUILD_LEAST_BYTES, REBUILD_PAGE_BYTES, REBUILD_RECORDS, REBUILD_SERVED,
         REBUILD_TICK_BYTES,
     },
-    local::{
-        audit::{HashedItem, Transfer, TransferKind},
-        replica::Context,
-    },
+    local::audit::{HashedItem, Transfer, TransferKind},
+    local::replica::Context,
     protocol::message::{Body, Exchange, ListEnd, Stamp, Watermarks},
-    records::{
-        slot::Slot,
-        storage::{JobId, LoadError, Page, PageLimit},
-        version::Record,
-    },
+    records::storage::{JobId, LoadError, Page, PageLimit},
+    records::{slot::Slot, version::Record},
 };
 use alloc::{
     collections::{BTreeMap, VecDeque},

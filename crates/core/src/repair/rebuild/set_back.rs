@@ -13,11 +13,8 @@ use super::{phase::Phase, scan::WriteScan, work::Rebuilds};
 use crate::{
     local::replica::Context,
     protocol::{message::Watermarks, outbox::Forgets, task::BufferTask},
-    records::{
-        slot::Slot,
-        storage::Page,
-        version::{Record, SlotState, Write},
-    },
+    records::version::{Record, SlotState, Write},
+    records::{slot::Slot, storage::Page},
 };
 use alloc::{sync::Arc, vec::Vec};
 

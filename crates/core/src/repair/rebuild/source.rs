@@ -15,10 +15,8 @@ use crate::{
     base::{ids::MemberNumber, small_map::SmallMap, small_sort::SmallSort},
     bug::Bug,
     limits::{CELLS, REBUILD_AGAIN_MS},
-    local::{
-        audit::PageReceipt,
-        replica::{Context, report_receipt},
-    },
+    local::audit::PageReceipt,
+    local::replica::{Context, report_receipt},
     protocol::message::{Body, Exchange, ListEnd, Stamp, Watermarks},
     records::slot::Slot,
     time::hlc::Hlc,

@@ -3,10 +3,8 @@
 use crate::{
     base::ids::MemberNumber,
     membership::layout_log::LayoutRecord,
-    records::{
-        slot::Slot,
-        version::{SlotMeta, SlotState},
-    },
+    records::slot::Slot,
+    records::version::{SlotMeta, SlotState},
 };
 use alloc::vec::Vec;
 

@@ -12,10 +12,8 @@ use super::{
     throttle::{CopyRate, FetchBudget, yields_to_clients},
 };
 use crate::{
-    base::{
-        ids::{Lsn, MemberNumber},
-        small_map::SmallMap,
-    },
+    base::ids::{Lsn, MemberNumber},
+    base::small_map::SmallMap,
     bug::Bug,
     limits::{
         REBUILD_REST_MS, REBUILD_TIMEOUT_MS, REBUILD_WINDOW, REBUILD_WINDOW_BUSY, REBUILD_WINDOW_MOVING,

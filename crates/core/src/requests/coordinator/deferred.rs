@@ -20,10 +20,8 @@ use crate::{
     base::ids::MemberNumber,
     limits::{AWAIT_MS, STARTING_MS, STARTING_PROPOSER_MS},
     local::replica::Context,
-    protocol::{
-        request::{Op, Rejected, Request},
-        task::Members,
-    },
+    protocol::request::{Op, Rejected, Request},
+    protocol::task::Members,
     time::hlc::Now,
 };
 use alloc::{collections::BTreeSet, vec::Vec};

@@ -13,10 +13,8 @@ use crate::{
     bug::Bug,
     limits::{FORWARD_SILENT_MS, HEDGE_MS, HEDGE_READ_MS},
     local::replica::Context,
-    protocol::{
-        message::{ASKS_HEAD, ASKS_RECORD, Body, OpId},
-        request::{Ack, Detail, FastKind, FastOutcome, Outcome, ReadAnswer, Request},
-    },
+    protocol::message::{ASKS_HEAD, ASKS_RECORD, Body, OpId},
+    protocol::request::{Ack, Detail, FastKind, FastOutcome, Outcome, ReadAnswer, Request},
     records::{slot::Slot, tree, version::Record},
     time::hlc::Hlc,
 };

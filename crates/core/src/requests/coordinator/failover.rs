@@ -14,11 +14,8 @@ use crate::{
         UNRESPONSIVE_MS,
     },
     local::replica::{Context, key_hash},
-    protocol::{
-        message::OpId,
-        request::{AttemptKind, Op, Outcome, Rejected, Request, RmwAnswer},
-        task::Members,
-    },
+    protocol::request::{AttemptKind, Op, Outcome, Rejected, Request, RmwAnswer},
+    protocol::{message::OpId, task::Members},
     records::slot::Slot,
 };
 use alloc::collections::{BTreeMap, BTreeSet};

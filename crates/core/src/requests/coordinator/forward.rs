@@ -17,12 +17,9 @@ use crate::{
     bug::Bug,
     limits::{ANSWER_MS, VALUE_BYTES},
     local::{config::Rmw, replica::Context},
-    protocol::{
-        message::{ASKS_SHORT_ANSWER, Body, OpId, ProtocolLevel},
-        request::{Level, Need, Op, Outcome, Receipt, Rejected, Request},
-        sizes::Sizes,
-        task::Members,
-    },
+    protocol::message::{ASKS_SHORT_ANSWER, Body, OpId, ProtocolLevel},
+    protocol::request::{Level, Need, Op, Outcome, Receipt, Rejected, Request},
+    protocol::{sizes::Sizes, task::Members},
     records::slot::Slot,
 };
 use alloc::boxed::Box;

@@ -16,20 +16,13 @@ use crate::{
     base::{ids::MemberNumber, small_sort::SmallSort},
     limits::{LIST_KEYS, LIST_READS},
     local::replica::Context,
-    protocol::{
-        message::{Body, KeyList, OpId, ProtocolLevel},
-        request::{KeyPage, Level, ListKind, ListRequest, Op, Outcome, Rejected, Request},
-        task::{KeyListRequest, Members, Requester, Step},
-    },
-    records::{
-        key::{Database, Databases},
-        point::Point,
-        slot::Slot,
-    },
-    requests::{
-        expiry::{asks_proposer, has_just_expired},
-        lister::{NAMESPACE_PAGE_KEYS, OVERDUE_DIGEST, TYPED_MARK, following},
-    },
+    protocol::message::{Body, KeyList, OpId, ProtocolLevel},
+    protocol::request::{KeyPage, Level, ListKind, ListRequest, Op, Outcome, Rejected, Request},
+    protocol::task::{KeyListRequest, Members, Requester, Step},
+    records::key::{Database, Databases},
+    records::{point::Point, slot::Slot},
+    requests::expiry::{asks_proposer, has_just_expired},
+    requests::lister::{NAMESPACE_PAGE_KEYS, OVERDUE_DIGEST, TYPED_MARK, following},
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;

@@ -8,21 +8,14 @@ use super::{
 use crate::{
     base::ids::MemberNumber,
     bug::Bug,
-    local::{
-        hints::{Hints, StoredHints},
-        replica::{Context, Current, Replacement},
-    },
-    protocol::{
-        message::{Body, OpId},
-        outbox::Forgets,
-        request::{Basis, Rejected},
-        task::HintTask,
-    },
-    records::{
-        slot::Slot,
-        storage::{Refusal, SpaceUse},
-        version::{self, Intent, MintError, MintInput, Payload, SlotMeta, Token, Write},
-    },
+    local::hints::{Hints, StoredHints},
+    local::replica::{Context, Current, Replacement},
+    protocol::message::{Body, OpId},
+    protocol::request::{Basis, Rejected},
+    protocol::{outbox::Forgets, task::HintTask},
+    records::slot::Slot,
+    records::storage::{Refusal, SpaceUse},
+    records::version::{self, Intent, MintError, MintInput, Payload, SlotMeta, Token, Write},
     time::hlc::{Hlc, Residue},
 };
 use alloc::sync::Arc;

@@ -65,12 +65,8 @@ use crate::{
     bug::Bug,
     limits::{BUSY_OPERATIONS, MAX_TIMEOUT_MS, RETRY_AHEAD_MS, STORED_KEY_BYTES},
     local::replica::{Context, SlowCounts},
-    protocol::{
-        message::OpId,
-        request::{Op, Outcome, Rejected, Request},
-        sizes::Sizes,
-        task::Members,
-    },
+    protocol::request::{Op, Outcome, Rejected, Request},
+    protocol::{message::OpId, sizes::Sizes, task::Members},
     records::{slot::Slot, version::RetryToken},
 };
 use alloc::vec::Vec;

@@ -14,10 +14,8 @@ use crate::{
     base::ids::MemberNumber,
     bug::Bug,
     local::replica::Context,
-    protocol::{
-        message::OpId,
-        request::{Op, Outcome, Rejected, Request},
-    },
+    protocol::message::OpId,
+    protocol::request::{Op, Outcome, Rejected, Request},
     records::{slot::Slot, version::Payload},
 };
 use alloc::{boxed::Box, vec::Vec};

@@ -10,10 +10,8 @@ use crate::{
     base::ids::MemberNumber,
     limits::{RELAY_BYTES, RELAY_MS, RELAY_WRITES},
     local::replica::Context,
-    protocol::{
-        message::{Body, OpId},
-        task::Members,
-    },
+    protocol::message::{Body, OpId},
+    protocol::task::Members,
     records::{slot::Slot, version::Write},
 };
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};

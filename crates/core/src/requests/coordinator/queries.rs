@@ -10,11 +10,11 @@ use crate::{
     base::ids::MemberNumber,
     limits::{CELLS, DEFAULT_TIMEOUT_MS, LISTS},
     local::replica::Context,
-    protocol::{
-        message::{Body, KeyList, OpId},
-        request::{Explanation, Holding, KeyPage, Level, ListRequest, Outcome, Rejected, Request, Ticket},
-        task::{Members, Task},
+    protocol::message::{Body, KeyList, OpId},
+    protocol::request::{
+        Explanation, Holding, KeyPage, Level, ListRequest, Outcome, Rejected, Request, Ticket,
     },
+    protocol::task::{Members, Task},
     records::{counts::DatabaseCounts, slot::Slot, storage::Probe, version::Record},
 };
 use alloc::{boxed::Box, vec::Vec};

@@ -16,11 +16,9 @@ use crate::{
     bug::Bug,
     limits::READS_AGAIN,
     local::replica::{Context, Current, KnownFlushes, NotedIntents, RecordUse},
-    protocol::{
-        message::{Body, OpId, ReadVerdict, RepairVerdict, StampedRecord, Watermarks},
-        request::{Ack, Level, Need, Outcome, ReadAnswer, Rejected, Request},
-        task::{HintTask, Members, Task, Waiter},
-    },
+    protocol::message::{Body, OpId, ReadVerdict, RepairVerdict, StampedRecord, Watermarks},
+    protocol::request::{Ack, Level, Need, Outcome, ReadAnswer, Rejected, Request},
+    protocol::task::{HintTask, Members, Task, Waiter},
     records::{slot::Slot, storage::SpaceUse, version::Record},
 };
 use alloc::boxed::Box;

@@ -13,10 +13,8 @@ use super::operation::{Operation, OperationKind, Operations};
 use crate::{
     bug::Bug,
     local::replica::Context,
-    protocol::{
-        message::OpId,
-        request::{Basis, Need},
-    },
+    protocol::message::OpId,
+    protocol::request::{Basis, Need},
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;

@@ -8,10 +8,8 @@ use super::{
 use crate::{
     base::ids::MemberNumber,
     local::replica::Context,
-    protocol::{
-        message::{Body, OpId, RoundStep, StampedRecord, Watermarks},
-        task::{Members, Task},
-    },
+    protocol::message::{Body, OpId, RoundStep, StampedRecord, Watermarks},
+    protocol::task::{Members, Task},
     records::{slot::Slot, version::Record},
 };
 use alloc::{vec, vec::Vec};

@@ -7,10 +7,8 @@ use crate::{
     base::ids::MemberNumber,
     limits::REPLICAS,
     local::replica::Context,
-    protocol::{
-        message::{Body, OpId},
-        task::Members,
-    },
+    protocol::message::{Body, OpId},
+    protocol::task::Members,
     records::{slot::Slot, version::Write},
 };
 use alloc::sync::Arc;

@@ -26,10 +26,8 @@ use crate::{
     bug::Bug,
     limits::{FORWARD_SILENT_MS, HEDGE_MS},
     local::replica::Context,
-    protocol::{
-        message::{Body, OpId},
-        request::{Op, Outcome, Rejected},
-    },
+    protocol::message::{Body, OpId},
+    protocol::request::{Op, Outcome, Rejected},
 };
 
 impl Coordinator {

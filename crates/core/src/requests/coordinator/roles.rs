@@ -8,18 +8,12 @@ use crate::{
     base::ids::MemberNumber,
     bug::Bug,
     limits::{BROKEN_LINK_MS, ORDERED_BROKEN_LINK_MS},
-    local::{
-        config::Rmw,
-        replica::{Context, batch::Reservations},
-    },
-    protocol::{
-        request::{Basis, Level, Need, Op, Rejected, Request},
-        task::Members,
-    },
-    records::{
-        slot::Slot,
-        storage::{Refusal, SpaceUse},
-    },
+    local::config::Rmw,
+    local::replica::{Context, batch::Reservations},
+    protocol::request::{Basis, Level, Need, Op, Rejected, Request},
+    protocol::task::Members,
+    records::slot::Slot,
+    records::storage::{Refusal, SpaceUse},
 };
 
 /// Whether all writes of a key go through the queue of its slot: the key is in a namespace (rule R62).

@@ -13,16 +13,10 @@ use crate::{
     bug::Bug,
     limits::CONTESTED_MS,
     local::replica::{Context, Fate},
-    protocol::{
-        message::OpId,
-        outbox::Event,
-        request::{Basis, Level, Need, Outcome},
-        task::Members,
-    },
-    records::{
-        slot::Slot,
-        version::{Kind, Mark, Payload, Record, Token, Version, Write},
-    },
+    protocol::request::{Basis, Level, Need, Outcome},
+    protocol::{message::OpId, outbox::Event, task::Members},
+    records::slot::Slot,
+    records::version::{Kind, Mark, Payload, Record, Token, Version, Write},
 };
 use alloc::vec::Vec;
 

@@ -15,11 +15,8 @@ use crate::{
     base::{ids::MemberNumber, small_sort::SmallSort},
     limits::{ASK_ALL_MS, ASK_LAST_MS, HEDGE_READ_MS, HEDGE_READ_SILENT_MS},
     local::replica::Context,
-    protocol::{
-        message::{Body, OpId},
-        request::Need,
-        task::Members,
-    },
+    protocol::message::{Body, OpId},
+    protocol::{request::Need, task::Members},
 };
 use alloc::vec::Vec;
 

@@ -16,11 +16,9 @@ use crate::{
     bug::Bug,
     limits::REFUSAL_MS,
     local::replica::Context,
-    protocol::{
-        message::{Body, OpId},
-        request::{Level, Rejected},
-        task::Members,
-    },
+    protocol::message::{Body, OpId},
+    protocol::request::{Level, Rejected},
+    protocol::task::Members,
     records::{slot::Slot, storage::SpaceUse, version::Write},
 };
 use alloc::{collections::BTreeMap, sync::Arc};

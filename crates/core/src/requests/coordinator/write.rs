@@ -13,17 +13,12 @@ use crate::{
     base::ids::{Lsn, MemberNumber},
     bug::Bug,
     local::replica::Context,
-    protocol::{
-        message::{Body, OpId, WriteVerdict},
-        outbox::Event,
-        request::{Ack, Basis, Level, Need, Op, Outcome, Rejected, Reply, Request, WriteAnswer},
-        task::{Members, Task, Waiter},
-    },
-    records::{
-        slot::Slot,
-        storage::SpaceUse,
-        version::{Payload, Token},
-    },
+    protocol::message::{Body, OpId, WriteVerdict},
+    protocol::outbox::Event,
+    protocol::request::{Ack, Basis, Level, Need, Op, Outcome, Rejected, Reply, Request, WriteAnswer},
+    protocol::task::{Members, Task, Waiter},
+    records::version::{Payload, Token},
+    records::{slot::Slot, storage::SpaceUse},
 };
 use alloc::boxed::Box;
 use bytes::Bytes;

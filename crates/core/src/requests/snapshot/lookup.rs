@@ -4,21 +4,16 @@ use super::query::{Position, SnapshotQuestion, VERSION};
 use crate::{
     Knob,
     base::varint::{put_bytes, put_u64},
-    changes::{
-        change::Entry,
-        flush::FlushMarker,
-        pages::{SnapshotRoot, generation_of},
-    },
+    changes::pages::{SnapshotRoot, generation_of},
+    changes::{change::Entry, flush::FlushMarker},
     knob,
     limits::SNAPSHOT_PAGE_BYTES,
     local::replica::batch::Unsettled,
     protocol::message::Batch,
-    records::{
-        key::{self, Database, Namespace, POLICY, RenameKey, StoredKey},
-        slot::Slot,
-        storage::{LoadError, PinnedCell, PinnedRecords},
-        version::{Payload, Record, Value, Write},
-    },
+    records::key::{self, Database, Namespace, POLICY, RenameKey, StoredKey},
+    records::slot::Slot,
+    records::storage::{LoadError, PinnedCell, PinnedRecords},
+    records::version::{Payload, Record, Value, Write},
 };
 use alloc::{boxed::Box, sync::Arc, vec, vec::Vec};
 use bytes::Bytes;

@@ -12,10 +12,8 @@ use crate::{
     knob,
     limits::SNAPSHOT_IDLE_MS,
     local::replica::Context,
-    records::{
-        slot::Slot,
-        storage::{JobId, Page},
-    },
+    records::slot::Slot,
+    records::storage::{JobId, Page},
 };
 use alloc::{
     boxed::Box,

@@ -1,15 +1,11 @@
 //! The questions about a snapshot, and their answers. `docs/internals/formats/snapshot.md` has the bytes.
 
 use crate::{
-    base::{
-        ids::MemberNumber,
-        varint::{Malformed, Reader, put_bytes, put_u64},
-    },
+    base::ids::MemberNumber,
+    base::varint::{Malformed, Reader, put_bytes, put_u64},
     limits::{CELLS, SLOTS, SNAPSHOT_PAGE_BYTES, SNAPSHOT_WAIT_MS, STORED_KEY_BYTES},
-    records::{
-        key::{self, Database, StoredKey},
-        slot::Slot,
-    },
+    records::key::{self, Database, StoredKey},
+    records::slot::Slot,
 };
 use alloc::{collections::BTreeSet, vec, vec::Vec};
 use bytes::Bytes;

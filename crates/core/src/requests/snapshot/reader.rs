@@ -5,18 +5,14 @@
 
 use super::query::{LIST_LENGTH, Position, SnapshotQuestion, SnapshotSources, open};
 use crate::{
-    base::{
-        ids::{Dot, MemberNumber},
-        small_map::SmallMap,
-        varint::{Malformed, Reader},
-    },
+    base::ids::{Dot, MemberNumber},
+    base::small_map::SmallMap,
+    base::varint::{Malformed, Reader},
     changes::flush::FlushMarker,
     limits::{CELLS, SNAPSHOT_PAGE_BYTES},
-    records::{
-        key::{self, RenameKey},
-        slot::Slot,
-        version::{Record, Write},
-    },
+    records::key::{self, RenameKey},
+    records::slot::Slot,
+    records::version::{Record, Write},
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet, VecDeque},

@@ -8,19 +8,14 @@ use super::{
 };
 use crate::{
     Knob,
-    base::{
-        ids::{Epoch, MemberNumber},
-        small_map::SmallMap,
-        small_sort::SmallSort,
-        varint::{Reader, put_u64},
-    },
+    base::ids::{Epoch, MemberNumber},
+    base::varint::{Reader, put_u64},
+    base::{small_map::SmallMap, small_sort::SmallSort},
     knob,
     local::replica::Context,
-    protocol::{
-        message::{Body, ClusterProtocol, ProtocolLevel},
-        request::{Outcome, Receipt, Rejected, RmwAnswer, Ticket},
-        task::Members,
-    },
+    protocol::message::{Body, ClusterProtocol, ProtocolLevel},
+    protocol::request::{Outcome, Receipt, Rejected, RmwAnswer, Ticket},
+    protocol::task::Members,
     records::{slot::Slot, storage::Page},
 };
 use alloc::{

@@ -4,10 +4,8 @@ use super::scene::{A, ALL, B, BatchScene, C, Step};
 use clockwise_core::{
     base::ids::MemberNumber,
     bug::Bug,
-    protocol::{
-        message::{Body, RoundStep, Watermarks},
-        request::Outcome,
-    },
+    protocol::message::{Body, RoundStep, Watermarks},
+    protocol::request::Outcome,
     records::slot::Slot,
     shard::Capacity,
     time::hlc::Hlc,

@@ -5,11 +5,8 @@ use super::scene::{A, ALL, B, BatchScene, C, Step};
 use clockwise_core::{
     bug::Bug,
     protocol::message::Body,
-    records::{
-        slot::Slot,
-        storage::{Mutation, Storage},
-        version::SlotMeta,
-    },
+    records::storage::{Mutation, Storage},
+    records::{slot::Slot, version::SlotMeta},
     shard::Capacity,
     time::hlc::Hlc,
 };

@@ -4,11 +4,8 @@ use super::scene::{A, ALL, B, BatchScene};
 use clockwise_core::{
     bug::Bug,
     protocol::request::{Basis, Level, ListRequest, Op, Outcome, Ticket},
-    records::{
-        key::{self, Database, Namespace},
-        point::Point,
-        slot::Slot,
-    },
+    records::key::{self, Database, Namespace},
+    records::{point::Point, slot::Slot},
 };
 
 /// More than are decided at a time.

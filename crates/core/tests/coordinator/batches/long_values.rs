@@ -4,10 +4,8 @@ use super::scene::{A, ALL, B, BatchScene, C};
 use crate::cluster::Sent;
 use clockwise_core::{
     bug::Bug,
-    protocol::{
-        message::{Body, Vote},
-        request::{Basis, Detail, Level, Op, Outcome, Request, Ticket},
-    },
+    protocol::message::{Body, Vote},
+    protocol::request::{Basis, Detail, Level, Op, Outcome, Request, Ticket},
     records::version::{Payload, Token},
 };
 use std::collections::BTreeMap;

@@ -11,16 +11,11 @@ use clockwise_core::{
     bug::Bug,
     changes::pages::PageId,
     limits::{INTENTS_PER_TICK, NOTED_INTENTS},
-    protocol::{
-        message::{ClusterProtocol, ProtocolLevel},
-        request::{Basis, Level, Op, Outcome},
-    },
-    records::{
-        counts::{DatabaseCounts, HiddenCounts},
-        key::RenameKey,
-        slot::Slot,
-        storage::{Mutation, Storage},
-    },
+    protocol::message::{ClusterProtocol, ProtocolLevel},
+    protocol::request::{Basis, Level, Op, Outcome},
+    records::counts::{DatabaseCounts, HiddenCounts},
+    records::storage::{Mutation, Storage},
+    records::{key::RenameKey, slot::Slot},
     shard::{Capacity, LinkState},
 };
 use std::{collections::BTreeSet, mem::take, ops::Range};

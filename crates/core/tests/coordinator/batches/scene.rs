@@ -10,10 +10,8 @@ use clockwise_core::{
     base::ids::MemberNumber,
     bug::Bug,
     placement::layout::{MapRow, RoutingMap},
-    protocol::{
-        message::{BatchRequest, Body, Purpose},
-        request::{Basis, Detail, Level, Op, Outcome, Request, Ticket},
-    },
+    protocol::message::{BatchRequest, Body, Purpose},
+    protocol::request::{Basis, Detail, Level, Op, Outcome, Request, Ticket},
     records::slot::Slot,
     shard::{Capacity, LinkState},
 };

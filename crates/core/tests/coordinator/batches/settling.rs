@@ -3,10 +3,8 @@
 use super::scene::{A, ALL, B, BatchScene, C, D, E, Step};
 use clockwise_core::{
     bug::Bug,
-    protocol::{
-        message::ProtocolLevel,
-        request::{Basis, Level, Op},
-    },
+    protocol::message::ProtocolLevel,
+    protocol::request::{Basis, Level, Op},
     records::slot::Slot,
     shard::Capacity,
 };

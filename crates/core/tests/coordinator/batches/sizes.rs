@@ -6,11 +6,9 @@ use clockwise_core::{
     bug::Bug,
     local::eviction::{Eviction, Quota, UseOrder},
     protocol::request::{Basis, Op},
-    records::{
-        key::{self, Database, Namespace},
-        storage::{Mutation, Storage},
-        version::Record,
-    },
+    records::key::{self, Database, Namespace},
+    records::storage::{Mutation, Storage},
+    records::version::Record,
 };
 
 fn namespace() -> Namespace {

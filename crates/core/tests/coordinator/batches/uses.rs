@@ -6,14 +6,10 @@ use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
     local::eviction::{Eviction, Quota, UseOrder, UseScope, UseTracking},
-    protocol::{
-        message::{Body, ProtocolLevel},
-        request::{Basis, Level, Op},
-    },
-    records::{
-        key::{self, Database, Namespace},
-        slot::Slot,
-    },
+    protocol::message::{Body, ProtocolLevel},
+    protocol::request::{Basis, Level, Op},
+    records::key::{self, Database, Namespace},
+    records::slot::Slot,
 };
 use std::collections::{BTreeMap, BTreeSet};
 

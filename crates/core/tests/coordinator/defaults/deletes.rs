@@ -3,11 +3,8 @@
 use super::*;
 use clockwise_core::{
     protocol::outbox::Event,
-    records::{
-        slot::Slot,
-        storage::{Refusal, Storage},
-        version::SlotMeta,
-    },
+    records::storage::{Refusal, Storage},
+    records::{slot::Slot, version::SlotMeta},
     time::hlc::Hlc,
 };
 

@@ -14,10 +14,8 @@ use super::{
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    protocol::{
-        message::Body,
-        request::{Basis, Level, Op, Outcome, Ticket},
-    },
+    protocol::message::Body,
+    protocol::request::{Basis, Level, Op, Outcome, Ticket},
     shard::LinkState,
 };
 

@@ -7,10 +7,8 @@ use clockwise_core::{
     bug::Bug,
     limits::{DEFAULT_TIMEOUT_MS, HEDGE_MS},
     membership::gossip::Verdict,
-    protocol::{
-        message::Body,
-        request::{Level, ListRequest, Op, Outcome, Ticket},
-    },
+    protocol::message::Body,
+    protocol::request::{Level, ListRequest, Op, Outcome, Ticket},
     records::{point::Point, slot::Slot},
     shard::LinkState,
 };

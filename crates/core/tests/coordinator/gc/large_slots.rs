@@ -5,10 +5,8 @@ use crate::{cluster::Cluster, lists::scan};
 use clockwise_core::{
     bug::Bug,
     limits::{GC_CANDIDATE_MS, ROUND_TIMEOUT_MS, SCRUB_WAITING},
-    protocol::{
-        message::{Body, Exchange, ProtocolLevel},
-        request::{Basis, Op, Outcome},
-    },
+    protocol::message::{Body, Exchange, ProtocolLevel},
+    protocol::request::{Basis, Op, Outcome},
     records::{slot::Slot, storage::Storage},
 };
 use std::collections::BTreeSet;

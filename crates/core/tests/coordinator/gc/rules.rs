@@ -9,16 +9,10 @@ use bytes::Bytes;
 use clockwise_core::{
     base::ids::{Actor, Dot, MemberNumber},
     bug::Bug,
-    protocol::{
-        message::{Body, Message, OpId, RoundStep, WriteVerdict},
-        request::{Basis, Level, Need, Op, Outcome},
-    },
-    records::{
-        slot::Slot,
-        storage::Storage,
-        tree,
-        version::{DotSet, Kind, Payload, Record, SlotMeta, Write},
-    },
+    protocol::message::{Body, Message, OpId, RoundStep, WriteVerdict},
+    protocol::request::{Basis, Level, Need, Op, Outcome},
+    records::version::{DotSet, Kind, Payload, Record, SlotMeta, Write},
+    records::{slot::Slot, storage::Storage, tree},
     time::hlc::Hlc,
 };
 

@@ -5,10 +5,8 @@ use crate::cluster::{Cluster, Sent, Server, layout};
 use clockwise_core::{
     limits::ROUND_TIMEOUT_MS,
     protocol::message::Body,
-    records::{
-        storage::{LoadError, Loaded, Mutation, Refusal, Storage},
-        version::SlotMeta,
-    },
+    records::storage::{LoadError, Loaded, Mutation, Refusal, Storage},
+    records::version::SlotMeta,
 };
 use std::sync::Arc;
 

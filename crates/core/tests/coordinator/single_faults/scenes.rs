@@ -11,15 +11,10 @@ use crate::{
 };
 use clockwise_core::{
     bug::Bug,
-    protocol::{
-        message::{Body, Exchange},
-        request::{Basis, Level, Op, Outcome, Ticket},
-    },
-    records::{
-        slot::Slot,
-        storage::Storage,
-        version::{Record, SlotMeta, SlotState},
-    },
+    protocol::message::{Body, Exchange},
+    protocol::request::{Basis, Level, Op, Outcome, Ticket},
+    records::version::{Record, SlotMeta, SlotState},
+    records::{slot::Slot, storage::Storage},
     shard::{Capacity, Durability, LinkState},
 };
 use std::collections::BTreeMap;

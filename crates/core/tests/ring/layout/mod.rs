@@ -8,10 +8,8 @@ use clockwise_core::{
     base::ids::{Epoch, MemberNumber, NodeId},
     limits::{MEMBERS, NAME_BYTES, REPLICAS, TOTAL_WEIGHT},
     placement::layout::{Addresses, Layout, LayoutError, LayoutSpec, Member},
-    records::{
-        slot::Slot,
-        version::{DigestKey, TokenKey},
-    },
+    records::slot::Slot,
+    records::version::{DigestKey, TokenKey},
 };
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,10 +3,8 @@
 use super::history::{Ghost, Known, World, each, expand};
 use clockwise_core::{
     base::ids::{Actor, Dot},
-    records::{
-        slot::Slot,
-        version::{DigestKey, DotRange, Kind, Mark, Payload, Record, Value, Version},
-    },
+    records::slot::Slot,
+    records::version::{DigestKey, DotRange, Kind, Mark, Payload, Record, Value, Version},
     time::hlc::Hlc,
 };
 use std::collections::BTreeSet;

@@ -20,11 +20,8 @@ use clockwise_commands::collection::{Collection, ValueType};
 use clockwise_core::{
     placement::layout::Layout,
     protocol::request::{Holding, Op, Outcome},
-    records::{
-        key,
-        slot::Slot,
-        version::{Record, Version},
-    },
+    records::version::{Record, Version},
+    records::{key, slot::Slot},
 };
 use clockwise_wire::context;
 use serde::Serialize;

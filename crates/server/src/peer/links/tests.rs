@@ -9,10 +9,8 @@ use crate::{
 use bytes::BytesMut;
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
-    protocol::{
-        message::{Body, Message, OpId, ProtocolLevel, WriteVerdict},
-        request::{Level, Op, Request},
-    },
+    protocol::message::{Body, Message, OpId, ProtocolLevel, WriteVerdict},
+    protocol::request::{Level, Op, Request},
     records::slot::Slot,
     shard::LinkState::{Down, Up},
     time::hlc::Hlc,

@@ -18,10 +18,8 @@ use bytes::{Buf, Bytes, BytesMut};
 use clockwise_commands::{Call, Change, Command, LaneAccess, LaneUse, Metric};
 use clockwise_core::{
     protocol::request::{Basis, FastKind, FastOutcome, Level, Op, Request},
-    records::{
-        key::{self, Database},
-        slot::Slot,
-    },
+    records::key::{self, Database},
+    records::slot::Slot,
 };
 use clockwise_wire::resp::{Args, ReplyWriter, RequestParser, peek_expire, peek_keys};
 use std::sync::atomic::Ordering::Relaxed;

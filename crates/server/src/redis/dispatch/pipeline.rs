@@ -20,10 +20,8 @@ use clockwise_commands::{
     Call, Command, ConnectionCommand, ExecStep, Flag, Metric, limits::ChangeLimits, resolve,
 };
 use clockwise_core::{
-    records::{
-        key::{self, Database},
-        slot::Slot,
-    },
+    records::key::{self, Database},
+    records::slot::Slot,
     shard::Rmw,
 };
 use clockwise_wire::{

@@ -14,10 +14,8 @@ use crate::{
 use bytes::Bytes;
 use clockwise_commands::{PubSubQuery, Topic, limits::CHANNEL_PATTERN_BYTES};
 use clockwise_core::{
-    base::{
-        ids::MemberNumber,
-        varint::{Reader, put_bytes, put_u64},
-    },
+    base::ids::MemberNumber,
+    base::varint::{Reader, put_bytes, put_u64},
     records::{key::Namespace, slot::Slot},
 };
 use clockwise_wire::{glob::Pattern, limits::PUBSUB_MESSAGE_BYTES, resp::ReplyWriter};

@@ -12,10 +12,8 @@ use clockwise_commands::{
 use clockwise_core::{
     changes::change::Entry,
     placement::layout::Layout,
-    records::{
-        key,
-        version::{Record, Version},
-    },
+    records::key,
+    records::version::{Record, Version},
 };
 use clockwise_wire::{
     context,

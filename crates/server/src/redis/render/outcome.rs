@@ -17,10 +17,8 @@ use clockwise_core::{
     changes::change::Entry,
     placement::layout::Layout,
     protocol::request::{Explanation, Holding, Outcome, ReadAnswer, Receipt, Rejected, WriteAnswer},
-    records::{
-        slot::Slot,
-        version::{Record, Version},
-    },
+    records::slot::Slot,
+    records::version::{Record, Version},
 };
 use clockwise_wire::{context, resp::ReplyWriter};
 

@@ -19,10 +19,8 @@ use clockwise_commands::{
 };
 use clockwise_core::{
     limits::DEFAULT_TIMEOUT_MS,
-    protocol::{
-        message::ProtocolLevel,
-        request::{Detail, Level, Need, Rejected, Request},
-    },
+    protocol::message::ProtocolLevel,
+    protocol::request::{Detail, Level, Need, Rejected, Request},
 };
 use clockwise_wire::resp::Reply;
 

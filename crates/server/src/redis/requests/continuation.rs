@@ -24,11 +24,8 @@ use clockwise_commands::{
 use clockwise_core::{
     changes::{change::Entry, pages::ROOT_BIT},
     protocol::request::{Ack, FastOutcome, Outcome, Rejected},
-    records::{
-        key,
-        slot::Slot,
-        version::{Record, Version},
-    },
+    records::version::{Record, Version},
+    records::{key, slot::Slot},
 };
 
 /// A read that needs more bytes of pages than this goes to the proposer.

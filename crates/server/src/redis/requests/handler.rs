@@ -13,10 +13,8 @@ use crate::{
 };
 use clockwise_commands::{Failure, Metric};
 use clockwise_core::{
-    protocol::{
-        message::ProtocolLevel,
-        request::{AttemptKind, Detail, Rejected, Request},
-    },
+    protocol::message::ProtocolLevel,
+    protocol::request::{AttemptKind, Detail, Rejected, Request},
     records::slot::Slot,
 };
 use clockwise_wire::resp::ReplyWriter;

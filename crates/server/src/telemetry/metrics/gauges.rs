@@ -2,10 +2,8 @@
 
 use super::{Metrics, ShardMetrics};
 use clockwise_core::{
-    base::{
-        ids::{Epoch, MemberNumber},
-        small_map::SmallMap,
-    },
+    base::ids::{Epoch, MemberNumber},
+    base::small_map::SmallMap,
     local::hints::HintsFor,
     shard::ShardStats,
 };

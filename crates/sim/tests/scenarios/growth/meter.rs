@@ -6,10 +6,8 @@ use clockwise_core::{
     bug::Bug,
     limits::LOADED_MS,
     protocol::request::Ticket,
-    records::{
-        key::{Database, Namespace},
-        slot::Slot,
-    },
+    records::key::{Database, Namespace},
+    records::slot::Slot,
 };
 use clockwise_sim::{
     Profile,

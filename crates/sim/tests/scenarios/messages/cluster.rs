@@ -5,10 +5,8 @@ use clockwise_commands::{Publication, Topic};
 use clockwise_core::{
     changes::events::{EventFlags, INVALIDATIONS, Observers, invalidated_keys},
     protocol::request::Level,
-    records::{
-        key::{self, Namespace},
-        slot::Slot,
-    },
+    records::key::{self, Namespace},
+    records::slot::Slot,
 };
 use clockwise_pubsub::{Bus, Effect, View, messages};
 use clockwise_sim::{

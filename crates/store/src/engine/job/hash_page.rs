@@ -15,10 +15,8 @@ use clockwise_core::{
     Knob,
     base::copies::Copies,
     knob,
-    records::{
-        slot::Slot,
-        storage::{HashSelection, JobId, LoadError, Page, PageEnd, PageLimit},
-    },
+    records::slot::Slot,
+    records::storage::{HashSelection, JobId, LoadError, Page, PageEnd, PageLimit},
 };
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -5,10 +5,8 @@ use crate::table::{self, BlockValue, Guess, KeyRef, Place, Table, TableValue};
 use bytes::Bytes;
 use clockwise_core::{
     base::ids::Lsn,
-    records::{
-        slot::Slot,
-        storage::{JobId, LoadError, Probe},
-    },
+    records::slot::Slot,
+    records::storage::{JobId, LoadError, Probe},
 };
 use std::sync::Arc;
 

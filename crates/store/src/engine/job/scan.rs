@@ -2,9 +2,9 @@
 
 use super::Done;
 use crate::engine::Scan;
-use clockwise_core::records::{
-    slot::Slot,
-    storage::{JobId, LoadError, Page, PageEnd, PageLimit},
+use clockwise_core::{
+    records::slot::Slot,
+    records::storage::{JobId, LoadError, Page, PageEnd, PageLimit},
 };
 
 pub(crate) struct ScanJob {

@@ -3,10 +3,8 @@
 use super::*;
 use crate::{
     base::ids::{Actor, Dot, MemberNumber},
-    records::{
-        key::{Database, Namespace, POLICY, stored},
-        version::{DotSet, Kind, Value, Version},
-    },
+    records::key::{Database, Namespace, POLICY, stored},
+    records::version::{DotSet, Kind, Value, Version},
     time::hlc::Hlc,
 };
 

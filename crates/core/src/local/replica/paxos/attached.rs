@@ -5,20 +5,14 @@
 
 use super::{PROPOSALS_PER_PROMISE, proposals::Replaced};
 use crate::{
-    base::{
-        ids::{Actor, Lsn, MemberNumber},
-        prefetch::prefetch,
-    },
+    base::ids::{Actor, Lsn, MemberNumber},
+    base::prefetch::prefetch,
     bug::Bug,
     local::replica::{Context, Current, RecordUse, recent},
-    protocol::{
-        message::{Body, Watermarks},
-        task::{Attached, Proposal, Requester, Task},
-    },
-    records::{
-        slot::Slot,
-        version::{Record, RecordHeader, Write},
-    },
+    protocol::message::{Body, Watermarks},
+    protocol::task::{Attached, Proposal, Requester, Task},
+    records::slot::Slot,
+    records::version::{Record, RecordHeader, Write},
 };
 use alloc::{boxed::Box, sync::Arc};
 use bytes::Bytes;

@@ -9,17 +9,12 @@ use crate::{
     bug::Bug,
     limits::{EARLY_OWNERS, RECORD_BYTES},
     local::replica::{Context, Current, Fate, NameIndexes, SlowReason, record::SCRATCH_BYTES, size},
-    protocol::{
-        message::{Body, ProtocolLevel, StampedRecord},
-        request::Level,
-        task::{Members, Task},
-    },
-    records::{
-        slot::Slot,
-        storage::{Mutation, Similarity, SpaceUse},
-        tree::Item,
-        version::{DotSet, Kind, Mark, Payload, Record, RecordHeader, Write},
-    },
+    protocol::message::{Body, ProtocolLevel, StampedRecord},
+    protocol::request::Level,
+    protocol::task::{Members, Task},
+    records::storage::{Mutation, Similarity, SpaceUse},
+    records::version::{DotSet, Kind, Mark, Payload, Record, RecordHeader, Write},
+    records::{slot::Slot, tree::Item},
     time::hlc::Hlc,
 };
 use alloc::{borrow::Cow, sync::Arc, vec};

@@ -6,11 +6,8 @@ use crate::{
     limits::{SETTLE_AWAITED_MS, SETTLE_MS},
     local::replica::Context,
     protocol::task::Step,
-    records::{
-        slot::Slot,
-        storage::{LoadError, Page},
-        version::Write,
-    },
+    records::storage::{LoadError, Page},
+    records::{slot::Slot, version::Write},
 };
 use alloc::{collections::BTreeSet, sync::Arc, vec::Vec};
 

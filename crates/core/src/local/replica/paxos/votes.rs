@@ -12,15 +12,11 @@ use crate::{
     bug::Bug,
     limits::{EARLY_OWNERS, HLC_RESERVE_MS, SETTLE_MS},
     local::replica::{Context, Current, Fate, Growth, recent},
-    protocol::{
-        message::{Body, StampedRecord, Vote, Watermarks},
-        task::{Proposal, Requester, Step, Task, Waiter},
-    },
-    records::{
-        slot::Slot,
-        storage::{Mutation, Similarity, SpaceUse},
-        version::{Kind, Payload, Record, Write},
-    },
+    protocol::message::{Body, StampedRecord, Vote, Watermarks},
+    protocol::task::{Proposal, Requester, Step, Task, Waiter},
+    records::slot::Slot,
+    records::storage::{Mutation, Similarity, SpaceUse},
+    records::version::{Kind, Payload, Record, Write},
     time::hlc::Hlc,
 };
 use alloc::{boxed::Box, sync::Arc};

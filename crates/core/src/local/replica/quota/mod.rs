@@ -14,16 +14,10 @@ use crate::{
     changes::{change::Entry, pages::generation_of},
     knob,
     local::eviction::Quota,
-    protocol::{
-        message::{KeyList, OpId},
-        task::Step,
-    },
-    records::{
-        key::{self, Namespace},
-        slot::Slot,
-        storage::Page,
-        version::Record,
-    },
+    protocol::message::{KeyList, OpId},
+    protocol::task::Step,
+    records::key::{self, Namespace},
+    records::{slot::Slot, storage::Page, version::Record},
 };
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 use bytes::Bytes;

@@ -6,11 +6,9 @@ use super::super::Context;
 use crate::{
     base::{ids::MemberNumber, small_map::SmallMap},
     local::eviction::Quota,
-    protocol::{
-        message::{Body, OpId},
-        request::{Level, ListKind, ListScope},
-        task::Members,
-    },
+    protocol::message::{Body, OpId},
+    protocol::request::{Level, ListKind, ListScope},
+    protocol::task::Members,
     records::{counts::KeyTally, key::Databases, point::Point, slot::Slot},
 };
 use alloc::{collections::BTreeSet, vec, vec::Vec};

@@ -11,13 +11,9 @@ use crate::{
     Knob, knob,
     limits::SCRUB_RECORDS,
     local::eviction::{Eviction, Quota, Rank, fresh_from},
-    records::{
-        key::{Databases, namespace_of},
-        slot::Slot,
-        storage::{JobId, KeyScope, Page, PageEnd, PageLimit},
-        tree::HashSpan,
-        version::Record,
-    },
+    records::key::{Databases, namespace_of},
+    records::storage::{JobId, KeyScope, Page, PageEnd, PageLimit},
+    records::{slot::Slot, tree::HashSpan, version::Record},
     time::hlc::Hlc,
 };
 use alloc::{collections::BTreeMap, vec, vec::Vec};

@@ -11,10 +11,8 @@ use super::{
 use crate::{
     Knob, knob,
     local::eviction::{Eviction, Quota},
-    records::{
-        storage::{JobId, Page},
-        version::Record,
-    },
+    records::storage::{JobId, Page},
+    records::version::Record,
     time::hlc::Now,
 };
 use alloc::{

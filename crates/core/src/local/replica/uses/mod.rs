@@ -11,15 +11,10 @@ use crate::{
     base::ids::{Epoch, MemberNumber},
     limits::{CELLS, SLOTS},
     local::eviction::{UseOrder, UseScope, UseSketch, UseTracking},
-    protocol::{
-        message::{Body, ProtocolLevel},
-        request::{Op, Request},
-    },
-    records::{
-        key::{StoredKey, is_namespaced, namespace_of},
-        slot::Slot,
-        version::DigestKey,
-    },
+    protocol::message::{Body, ProtocolLevel},
+    protocol::request::{Op, Request},
+    records::key::{StoredKey, is_namespaced, namespace_of},
+    records::{slot::Slot, version::DigestKey},
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 use copies::{SketchCopies, SketchCursor};

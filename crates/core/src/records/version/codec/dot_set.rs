@@ -11,10 +11,8 @@
 
 use super::{FIRST_INCARNATION, get_incarnation, minimal_u64};
 use crate::{
-    base::{
-        ids::{Actor, MemberNumber},
-        varint::{Malformed, Reader, put_u64},
-    },
+    base::ids::{Actor, MemberNumber},
+    base::varint::{Malformed, Reader, put_u64},
     limits::DOT_RANGES,
     records::version::{COUNTER_MAX, DotRange, DotSet},
 };

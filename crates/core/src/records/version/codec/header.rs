@@ -5,10 +5,8 @@ use super::{
     record::{EXPIRES, FORMAT, FREED, MARKED, REST_OF_SEEN, TYPED},
 };
 use crate::{
-    base::{
-        ids::{Actor, Dot, MemberNumber},
-        varint::front_u64,
-    },
+    base::ids::{Actor, Dot, MemberNumber},
+    base::varint::front_u64,
     limits::{DOT_RANGES, EXPIRY_WINDOW_MS},
     records::version::{COUNTER_MAX, DotRange, DotSet, Mark, Record, RecordHeader},
     time::hlc::Hlc,

@@ -16,10 +16,8 @@ pub use header::ValueView;
 
 use super::{COUNTER_MAX, Mark};
 use crate::{
-    base::{
-        ids::{Actor, Dot, MemberNumber},
-        varint::{Malformed, Reader, put_u64},
-    },
+    base::ids::{Actor, Dot, MemberNumber},
+    base::varint::{Malformed, Reader, put_u64},
     time::hlc::Hlc,
 };
 use alloc::vec::Vec;

@@ -3,10 +3,8 @@
 
 use super::{get_bytes, get_dot, get_mark, get_time, minimal_u64, put_dot, put_mark, put_time};
 use crate::{
-    base::{
-        ids::Epoch,
-        varint::{Malformed, Reader, put_bytes, put_u64},
-    },
+    base::ids::Epoch,
+    base::varint::{Malformed, Reader, put_bytes, put_u64},
     limits::{STORED_KEY_BYTES, VALUE_BYTES},
     records::version::{DotSet, Kind, Payload, Retries, Write},
 };

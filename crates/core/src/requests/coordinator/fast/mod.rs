@@ -20,27 +20,18 @@ use super::{
     speculative_read::rank,
 };
 use crate::{
-    base::{
-        ids::{Epoch, MemberNumber},
-        small_sort::SmallSort,
-    },
+    base::ids::{Epoch, MemberNumber},
+    base::small_sort::SmallSort,
     limits::{LARGE_MESSAGE_BYTES, STORED_KEY_BYTES},
     local::replica::{Context, Current, RecordUse, Replacement, SlowReason},
-    protocol::{
-        message::{Body, OpId, ProtocolLevel},
-        request::{
-            Ack, Basis, Detail, FastKind, FastOutcome, Level, Op, Outcome, ReadAnswer, Receipt, Reply,
-            Request, WriteAnswer, narrow,
-        },
-        sizes::Sizes,
-        task::Members,
+    protocol::message::{Body, OpId, ProtocolLevel},
+    protocol::request::{
+        Ack, Basis, Detail, FastKind, FastOutcome, Level, Op, Outcome, ReadAnswer, Receipt, Reply, Request,
+        WriteAnswer, narrow,
     },
-    records::{
-        slot::Slot,
-        storage::SpaceUse,
-        tree,
-        version::{Intent, MintInput, Payload, Record, RecordHeader, Token, Write},
-    },
+    protocol::{sizes::Sizes, task::Members},
+    records::version::{Intent, MintInput, Payload, Record, RecordHeader, Token, Write},
+    records::{slot::Slot, storage::SpaceUse, tree},
 };
 use alloc::sync::Arc;
 use bytes::Bytes;

@@ -9,10 +9,8 @@ use crate::{
     base::ids::MemberNumber,
     bug::Bug,
     local::replica::Context,
-    protocol::{
-        message::{Body, OpId, Stamp},
-        request::{Ack, FastKind, FastOutcome},
-    },
+    protocol::message::{Body, OpId, Stamp},
+    protocol::request::{Ack, FastKind, FastOutcome},
     records::version::Record,
     requests::coordinator::{
         deadline_ms,

@@ -3,10 +3,8 @@
 use super::{Minted, Operation, OperationKind, ReadOp, ReplicaRead, WriteOp};
 use crate::{
     base::ids::{Lsn, MemberNumber},
-    protocol::{
-        message::Stamp,
-        request::{Ack, Basis},
-    },
+    protocol::message::Stamp,
+    protocol::request::{Ack, Basis},
     records::version::{Record, Write},
 };
 use alloc::{boxed::Box, sync::Arc};

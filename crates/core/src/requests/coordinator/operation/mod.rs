@@ -19,16 +19,13 @@ use crate::{
     base::ids::{Epoch, Lsn, MemberNumber},
     limits::LAST_START_MS,
     local::replica::Context,
-    protocol::{
-        message::{Body, OpId, Stamp},
-        request::{Acks, Basis, Detail, Holding, Level, Op, Outcome, Receipt, Rejected, Request, Ticket},
-        task::{Members, Step},
+    protocol::message::{Body, OpId, Stamp},
+    protocol::request::{
+        Acks, Basis, Detail, Holding, Level, Op, Outcome, Receipt, Rejected, Request, Ticket,
     },
-    records::{
-        counts::DatabaseCounts,
-        slot::Slot,
-        version::{Payload, Record, Token, Write},
-    },
+    protocol::task::{Members, Step},
+    records::version::{Payload, Record, Token, Write},
+    records::{counts::DatabaseCounts, slot::Slot},
     time::hlc::Hlc,
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};

@@ -237,10 +237,8 @@ mod tests {
     use super::{super::CountOp, *};
     use crate::{
         base::ids::Epoch,
-        protocol::{
-            request::{Level, Ticket},
-            task::Members,
-        },
+        protocol::request::{Level, Ticket},
+        protocol::task::Members,
     };
     use bytes::Bytes;
 

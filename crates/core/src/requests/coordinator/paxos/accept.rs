@@ -12,29 +12,22 @@ use crate::{
     base::ids::{Actor, Dot, MemberNumber},
     bug::Bug,
     local::replica::{Context, ObservedSlots, decision, use_of_change},
-    protocol::{
-        message::{Body, OpId, ProtocolLevel, Vote, Watermarks},
-        request::{Reply, WriteAnswer},
-        task::{Members, Proposal, Step, Task},
-    },
-    records::{
-        slot::Slot,
-        storage::SpaceUse,
-        version::{DotSet, Kind, Mark, Payload, Record, Retries, Write},
-    },
-    requests::{
-        coordinator::{
-            operation::{IN_FLIGHT, Operation, OperationKind, Origin, WriteOp},
-            remaining_ms,
-            rmw::{
-                Accept, Base, Phase, Results, RmwResult,
-                attempts::AttemptFate,
-                request::{Applied, RmwRequest, apply, deletes_from, present, register, repeat},
-            },
-            roles::{has_space, voters},
+    protocol::message::{Body, OpId, ProtocolLevel, Vote, Watermarks},
+    protocol::request::{Reply, WriteAnswer},
+    protocol::task::{Members, Proposal, Step, Task},
+    records::version::{DotSet, Kind, Mark, Payload, Record, Retries, Write},
+    records::{slot::Slot, storage::SpaceUse},
+    requests::coordinator::{
+        operation::{IN_FLIGHT, Operation, OperationKind, Origin, WriteOp},
+        remaining_ms,
+        rmw::{
+            Accept, Base, Phase, Results, RmwResult,
+            attempts::AttemptFate,
+            request::{Applied, RmwRequest, apply, deletes_from, present, register, repeat},
         },
-        expiry::needs_tombstone,
+        roles::{has_space, voters},
     },
+    requests::expiry::needs_tombstone,
     time::hlc::Hlc,
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};

@@ -16,15 +16,10 @@ use crate::{
     bug::Bug,
     limits::ATTACHING_OWNERS,
     local::replica::{Context, Current, RecordUse, Replaced},
-    protocol::{
-        message::{Body, OpId, ProtocolLevel, Vote},
-        task::{Members, Task},
-    },
-    records::{
-        slot::Slot,
-        storage::SpaceUse,
-        version::{Payload, RecordHeader},
-    },
+    protocol::message::{Body, OpId, ProtocolLevel, Vote},
+    protocol::task::{Members, Task},
+    records::version::{Payload, RecordHeader},
+    records::{slot::Slot, storage::SpaceUse},
     requests::coordinator::{
         operation::Operation,
         remaining_ms,

@@ -5,16 +5,12 @@
 use crate::{
     base::ids::{Epoch, MemberNumber},
     local::replica::{Context, Current, Fate, decision},
-    protocol::{
-        message::{OpId, ProtocolLevel},
-        request::{Ack, Acks, Basis, Reply, Request, WriteAnswer},
-        task::Task,
-    },
-    records::{
-        slot::Slot,
-        storage::{LoadError, Refusal},
-        version::{Payload, Token, Write},
-    },
+    protocol::message::{OpId, ProtocolLevel},
+    protocol::request::{Ack, Acks, Basis, Reply, Request, WriteAnswer},
+    protocol::task::Task,
+    records::slot::Slot,
+    records::storage::{LoadError, Refusal},
+    records::version::{Payload, Token, Write},
     requests::coordinator::{
         Coordinator,
         operation::{Minted, OperationKind, Origin, WriteOp},

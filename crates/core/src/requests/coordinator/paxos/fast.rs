@@ -5,22 +5,16 @@
 
 use super::{IN_FLIGHT, Proposer, accept::Draft, attach::attached_number, commit::accepted};
 use crate::{
-    base::{
-        ids::{Actor, MemberNumber},
-        prefetch::prefetch,
-    },
+    base::ids::{Actor, MemberNumber},
+    base::prefetch::prefetch,
     bug::Bug,
     changes::change::{Changed, Effect, Entry, KeyHistory},
     local::replica::{Context, ObservedSlots, RecordUse, Replaced, decision},
-    protocol::{
-        message::{Body, OpId, Watermarks},
-        request::{Reply, WriteAnswer, narrow},
-        task::{Members, Proposal},
-    },
-    records::{
-        slot::Slot,
-        version::{Payload, Record, RecordHeader, ValueView},
-    },
+    protocol::message::{Body, OpId, Watermarks},
+    protocol::request::{Reply, WriteAnswer, narrow},
+    protocol::task::{Members, Proposal},
+    records::slot::Slot,
+    records::version::{Payload, Record, RecordHeader, ValueView},
     requests::coordinator::{
         operation::OperationKind,
         remaining_ms,

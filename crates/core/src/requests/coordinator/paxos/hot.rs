@@ -13,11 +13,8 @@ use crate::{
     limits::{PAXOS_PATIENCE_MS, PREPARED_MS, RMW_TRIES},
     local::replica::{Context, Current, PROPOSALS_PER_PROMISE},
     protocol::{message::OpId, request::Level, task::Task},
-    records::{
-        slot::Slot,
-        storage::LoadError,
-        version::{Record, Write},
-    },
+    records::version::{Record, Write},
+    records::{slot::Slot, storage::LoadError},
     requests::coordinator::{
         key_map::KeyMap,
         rmw::{Base, Phase, request::RmwRequest},

@@ -50,11 +50,8 @@ use crate::{
     bug::Bug,
     limits::ATTACHING_OWNERS,
     local::replica::{Context, PROPOSALS_PER_PROMISE},
-    protocol::{
-        message::{OpId, Vote},
-        request::Level,
-        task::Step,
-    },
+    protocol::message::{OpId, Vote},
+    protocol::{request::Level, task::Step},
     records::{slot::Slot, version::Write},
 };
 use alloc::vec::Vec;

@@ -5,14 +5,10 @@ use crate::{
     base::ids::{Actor, Dot, MemberNumber},
     bug::Bug,
     local::replica::Context,
-    protocol::{
-        message::{Body, OpId, StampedRecord, Vote, Watermarks},
-        task::{Members, Requester},
-    },
-    records::{
-        slot::Slot,
-        version::{Record, Write},
-    },
+    protocol::message::{Body, OpId, StampedRecord, Vote, Watermarks},
+    protocol::task::{Members, Requester},
+    records::slot::Slot,
+    records::version::{Record, Write},
     requests::coordinator::{
         remaining_ms,
         rmw::{Base, Phase, Prepare, Results},

@@ -9,11 +9,9 @@ use crate::{
     bug::Bug,
     limits::{PAXOS_BACKOFF_MS, PAXOS_PATIENCE_MS, RMW_TRIES, UNCLEAR_TRIES},
     local::replica::{Context, batch::Settlers, grace::transfer_ms},
-    protocol::{
-        message::{Body, OpId, Watermarks},
-        request::{Level, Outcome, Rejected, Request},
-        task::{Step, Task},
-    },
+    protocol::message::{Body, OpId, Watermarks},
+    protocol::request::{Level, Outcome, Rejected, Request},
+    protocol::task::{Step, Task},
     records::{storage::SpaceUse, version::Write},
     requests::coordinator::{
         operation::{OperationKind, Origin},

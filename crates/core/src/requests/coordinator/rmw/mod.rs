@@ -13,11 +13,9 @@ pub(crate) use request::{Results, RmwResult};
 use crate::{
     base::ids::{Lsn, MemberNumber},
     local::replica::Replaced,
-    protocol::{
-        message::{OpId, Watermarks},
-        request::Level,
-        task::{Members, Proposal},
-    },
+    protocol::message::{OpId, Watermarks},
+    protocol::request::Level,
+    protocol::task::{Members, Proposal},
     records::version::{Record, Write},
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};

@@ -5,12 +5,9 @@ use crate::{
     changes::change::{Changed, Channel, Effect, Entry, KeyHistory, Target, Unavailable, View},
     limits::RETRY_MS,
     local::replica::Context,
-    protocol::{
-        message::{OpId, ProtocolLevel},
-        outbox::Action,
-        request::{Basis, Op, Outcome, Rejected, Reply, RmwAnswer, WriteAnswer},
-        sizes::Sizes,
-    },
+    protocol::message::{OpId, ProtocolLevel},
+    protocol::request::{Basis, Op, Outcome, Rejected, Reply, RmwAnswer, WriteAnswer},
+    protocol::{outbox::Action, sizes::Sizes},
     records::version::{
         Kind, Payload, Record, Repeated, Retries, RetryOutcome, RetryStatus, RetryToken, Token, Version,
         Write,

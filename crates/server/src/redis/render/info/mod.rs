@@ -19,11 +19,8 @@ use clockwise_admin::{hex::hex, view::MetricsSnapshot};
 use clockwise_commands::REDIS_VERSION;
 use clockwise_core::{
     limits::SLOTS,
-    records::{
-        counts::{DatabaseCounts, KeyTally},
-        key::Database,
-        slot::Slot,
-    },
+    records::counts::{DatabaseCounts, KeyTally},
+    records::{key::Database, slot::Slot},
     shard::Durability,
 };
 use statistics::Lines;

@@ -13,10 +13,8 @@ use crate::{
     bug::Bug,
     limits::LATE_COMMIT_MS,
     local::replica::{Context, Current, Growth},
-    protocol::{
-        message::{Batch, BatchAnswer, BatchId, Body, StampedRecord, WriteVerdict},
-        task::Step,
-    },
+    protocol::message::{Batch, BatchAnswer, BatchId, Body, StampedRecord, WriteVerdict},
+    protocol::task::Step,
     records::{slot::Slot, storage::SpaceUse},
     time::hlc::Hlc,
 };

@@ -17,11 +17,8 @@ use crate::{
     local::replica::Context,
     membership::liveness::Liveness,
     protocol::message::{Batch, BatchId, HeldProposal},
-    records::{
-        slot::Slot,
-        storage::Page,
-        version::{DotSet, Payload, Record, Write},
-    },
+    records::version::{DotSet, Payload, Record, Write},
+    records::{slot::Slot, storage::Page},
     time::hlc::Hlc,
 };
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};

@@ -14,10 +14,8 @@ use crate::{
     base::ids::{Lsn, MemberNumber},
     limits::{BATCH_INBOX_BYTES, LARGE_EXTENSION_MS, LARGE_HELD_BYTES, LOADED_MS},
     local::replica::Context,
-    protocol::{
-        message::{Batch, BatchAnswer, BatchRequest, Body, CompressedBatch},
-        task::{Step, Waiter},
-    },
+    protocol::message::{Batch, BatchAnswer, BatchRequest, Body, CompressedBatch},
+    protocol::task::{Step, Waiter},
     records::{slot::Slot, storage::Refusal},
 };
 use alloc::{

@@ -11,10 +11,8 @@ use crate::{
     limits::{BATCH_BYTES, BATCH_LOADS, LOADED_BYTES, LOADED_MS, SLOTS, SMALL_BATCH_KEYS, UNNEEDED_BYTES},
     local::replica::{Context, Current, LookupResult},
     protocol::task::{Step, Task},
-    records::{
-        slot::Slot,
-        storage::{Found, LoadError, Probe},
-    },
+    records::slot::Slot,
+    records::storage::{Found, LoadError, Probe},
 };
 use alloc::{boxed::Box, collections::BTreeMap, vec::Vec};
 use bytes::Bytes;

@@ -10,11 +10,8 @@ use crate::{
     bug::Bug,
     limits::REPORTED_RECORDS,
     local::replica::{Context, Current, decision::may_answer_early, key_hash, size},
-    protocol::{
-        message::{BatchAnswer, BatchFate, BatchId, HeldProposal, KeysQuestion, KeysReport, Purpose},
-        request::Level,
-        sizes::Sizes,
-    },
+    protocol::message::{BatchAnswer, BatchFate, BatchId, HeldProposal, KeysQuestion, KeysReport, Purpose},
+    protocol::{request::Level, sizes::Sizes},
     records::{slot::Slot, version::Record},
     time::hlc::Hlc,
 };

@@ -4,16 +4,12 @@
 
 use super::super::proposals::{StoredName, stored_name};
 use crate::{
-    base::{
-        ids::Lsn,
-        varint::{Malformed, Reader},
-    },
+    base::ids::Lsn,
+    base::varint::{Malformed, Reader},
     local::replica::Context,
     protocol::message::Batch,
-    records::{
-        slot::Slot,
-        storage::{Mutation, Similarity},
-    },
+    records::slot::Slot,
+    records::storage::{Mutation, Similarity},
 };
 use alloc::{collections::BTreeMap, vec, vec::Vec};
 use bytes::Bytes;

@@ -17,11 +17,8 @@ use crate::{
         Context,
         batch::{Unsettled, is_entered},
     },
-    protocol::{
-        message::{Batch, BatchAnswer, BatchRequest, KeysQuestion, ProtocolLevel},
-        request::Level,
-        task::Members,
-    },
+    protocol::message::{Batch, BatchAnswer, BatchRequest, KeysQuestion, ProtocolLevel},
+    protocol::{request::Level, task::Members},
     records::slot::Slot,
     requests::coordinator::roles::voters,
 };

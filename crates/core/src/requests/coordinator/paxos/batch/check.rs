@@ -9,11 +9,8 @@ use super::{
 use crate::{
     base::ids::{Actor, MemberNumber},
     local::replica::Context,
-    protocol::{
-        message::{BatchAnswer, BatchId, KeysQuestion, KeysReport, Purpose, StampedRecord, Watermarks},
-        request::Acks,
-        task::Task,
-    },
+    protocol::message::{BatchAnswer, BatchId, KeysQuestion, KeysReport, Purpose, StampedRecord, Watermarks},
+    protocol::{request::Acks, task::Task},
     records::slot::Slot,
 };
 use alloc::{boxed::Box, sync::Arc, vec};

@@ -15,12 +15,10 @@ use crate::{
         batch::{Unsettled, accept, answer, space_use},
         decision::may_answer_early,
     },
-    protocol::{
-        message::{Batch, BatchAnswer, BatchId, BatchRequest, KeysQuestion, Purpose},
-        outbox::Action,
-        request::{Level, Outcome, Rejected},
-        task::{Members, Task},
-    },
+    protocol::message::{Batch, BatchAnswer, BatchId, BatchRequest, KeysQuestion, Purpose},
+    protocol::outbox::Action,
+    protocol::request::{Level, Outcome, Rejected},
+    protocol::task::{Members, Task},
     records::{slot::Slot, storage::SpaceUse},
     requests::coordinator::{
         operation::Origin,

@@ -7,10 +7,8 @@ use crate::{
     bug::Bug,
     knob,
     local::replica::{Context, ObservedSlots},
-    protocol::{
-        message::{OpId, StampedRecord},
-        task::Task,
-    },
+    protocol::message::{OpId, StampedRecord},
+    protocol::task::Task,
     records::{slot::Slot, version::Record},
     requests::coordinator::rmw::request::RmwRequest,
 };

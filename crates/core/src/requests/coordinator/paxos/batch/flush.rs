@@ -2,16 +2,11 @@
 
 use crate::{
     bug::Bug,
-    changes::{
-        change::Entry,
-        flush::{DatabaseSet, FlushMarker},
-    },
+    changes::change::Entry,
+    changes::flush::{DatabaseSet, FlushMarker},
     local::replica::{Context, size},
-    records::{
-        counts::DatabaseUsage,
-        key::{Databases, Namespace},
-        version::Record,
-    },
+    records::key::{Databases, Namespace},
+    records::{counts::DatabaseUsage, version::Record},
 };
 use bytes::Bytes;
 

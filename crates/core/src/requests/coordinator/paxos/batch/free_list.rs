@@ -4,20 +4,15 @@
 use super::{keys::Keys, pace::takes_short_steps};
 use crate::{
     Knob,
-    changes::{
-        change::{Changed, Effect, Target, Unavailable, View},
-        pages::{PageId, RECLAIM, RECLAIM_FEW, generation_of},
-    },
+    changes::change::{Changed, Effect, Target, Unavailable, View},
+    changes::pages::{PageId, RECLAIM, RECLAIM_FEW, generation_of},
     knob,
     local::replica::{
         Context,
         batch::{NotLoaded, load},
     },
-    records::{
-        key::StoredKey,
-        slot::Slot,
-        version::{Entry, Version},
-    },
+    records::version::{Entry, Version},
+    records::{key::StoredKey, slot::Slot},
 };
 use bytes::Bytes;
 use core::cell::RefCell;

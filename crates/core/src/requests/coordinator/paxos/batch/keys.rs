@@ -7,30 +7,23 @@ use super::{
 use crate::{
     base::ids::{Dot, Lsn},
     bug::Bug,
-    changes::{
-        change::{Changed, Channel, Conditions, Effect, Entry, KeyHistory, Target, Unavailable, View},
-        events::{EventClass, EventFlags, Messages},
-        flush::{DatabaseSet, FlushMarker},
-        pages::{PageId, generation_of, names},
-    },
+    changes::change::{Changed, Channel, Conditions, Effect, Entry, KeyHistory, Target, Unavailable, View},
+    changes::events::{EventClass, EventFlags, Messages},
+    changes::flush::{DatabaseSet, FlushMarker},
+    changes::pages::{PageId, generation_of, names},
     local::replica::{
         Context, FlushMarkers, ObservedSlots,
         batch::{NotLoaded, Placeholders, ValueNeed, prefetch},
         quota::{Demand, Fit, RunUsage},
     },
-    records::{
-        key::{self, StoredKey},
-        slot::Slot,
-        storage::LoadError,
-        version::{Kind, Record, Retries, RetryStatus, RetryToken, Version},
+    records::key::{self, StoredKey},
+    records::version::{Kind, Record, Retries, RetryStatus, RetryToken, Version},
+    records::{slot::Slot, storage::LoadError},
+    requests::coordinator::rmw::{
+        RmwResult,
+        request::{PublishingResult, look_up_token},
     },
-    requests::{
-        coordinator::rmw::{
-            RmwResult,
-            request::{PublishingResult, look_up_token},
-        },
-        expiry::needs_tombstone,
-    },
+    requests::expiry::needs_tombstone,
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet, btree_map},

@@ -10,10 +10,8 @@ use crate::{
         ANSWER_MS, EXTENDED_TIMEOUT_MS, LARGE_EXTENSION_MS, LARGE_WAIT_MS, MAX_TIMEOUT_MS, RESERVATION_MS,
     },
     local::replica::Context,
-    protocol::{
-        message::{BatchRequest, OpId},
-        task::Members,
-    },
+    protocol::message::{BatchRequest, OpId},
+    protocol::task::Members,
     records::{slot::Slot, storage::Refusal},
     requests::coordinator::{
         operation::{Operation, OperationKind, Operations, Origin},

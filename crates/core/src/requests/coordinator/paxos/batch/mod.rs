@@ -56,10 +56,8 @@ use crate::{
     base::ids::MemberNumber,
     bug::Bug,
     local::replica::{Context, batch},
-    protocol::{
-        message::{Batch, BatchAnswer, BatchRequest},
-        task::Members,
-    },
+    protocol::message::{Batch, BatchAnswer, BatchRequest},
+    protocol::task::Members,
     records::slot::Slot,
     requests::coordinator::{
         operation::Operations,

@@ -24,12 +24,9 @@ use crate::{
         batch::{Settlers, confirms_own, is_loading},
         quota::Quotas,
     },
-    protocol::{
-        message::{BatchId, BatchRequest, KeysQuestion, OpId},
-        request::{Acks, Level, Outcome, Rejected, WriteAnswer},
-        sizes::Sizes,
-        task::Step,
-    },
+    protocol::message::{BatchId, BatchRequest, KeysQuestion, OpId},
+    protocol::request::{Acks, Level, Outcome, Rejected, WriteAnswer},
+    protocol::{sizes::Sizes, task::Step},
     records::{slot::Slot, storage::Refusal, version::Token},
     requests::coordinator::{
         failover::has_other_proposer,

@@ -14,11 +14,9 @@ use crate::{
         Context,
         batch::{confirms_own, is_loading},
     },
-    protocol::{
-        message::{BatchAnswer, BatchId, BatchRequest, KeysQuestion, OpId, Purpose},
-        request::Level,
-        task::{Members, Step},
-    },
+    protocol::message::{BatchAnswer, BatchId, BatchRequest, KeysQuestion, OpId, Purpose},
+    protocol::request::Level,
+    protocol::task::{Members, Step},
     records::slot::Slot,
     requests::coordinator::{operation::Operations, rmw::Results, roles::voters},
 };

@@ -10,12 +10,9 @@ use crate::{
     limits::DEFAULT_TIMEOUT_MS,
     local::replica::{Context, FlushMarkers, KnownFlushes},
     protocol::{message::OpId, request::Level},
-    records::{
-        key::{self, StoredKey},
-        slot::Slot,
-        storage::{JobId, Page, PageEnd, PageLimit},
-        version::Record,
-    },
+    records::key::{self, StoredKey},
+    records::storage::{JobId, Page, PageEnd, PageLimit},
+    records::{slot::Slot, version::Record},
     requests::coordinator::{
         operation::{Operation, OperationKind, Origin},
         rmw::{Phase, RmwOp, request::RmwRequest},

@@ -10,11 +10,8 @@ use crate::{
         batch::{NotLoaded, load},
     },
     protocol::outbox::Action,
-    records::{
-        key::RenameKey,
-        slot::Slot,
-        storage::{JobId, LoadError, Page, PageEnd, PageLimit},
-    },
+    records::storage::{JobId, LoadError, Page, PageEnd, PageLimit},
+    records::{key::RenameKey, slot::Slot},
     requests::coordinator::roles::candidates,
 };
 use alloc::{collections::BTreeSet, vec::Vec};

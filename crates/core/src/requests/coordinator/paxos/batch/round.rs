@@ -12,11 +12,8 @@ use crate::{
         Context,
         batch::{self, Unsettled},
     },
-    protocol::{
-        message::{Batch, BatchRequest, Body, KeysQuestion, KeysReport, StampedRecord},
-        request::Level,
-        task::Members,
-    },
+    protocol::message::{Batch, BatchRequest, Body, KeysQuestion, KeysReport, StampedRecord},
+    protocol::{request::Level, task::Members},
     records::slot::Slot,
     requests::coordinator::{rmw::Results, roles::voters},
 };

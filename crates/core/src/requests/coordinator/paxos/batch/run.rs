@@ -18,21 +18,17 @@ use crate::{
         uses,
     },
     protocol::message::{Batch, CompressedBatch, KeysQuestion, OpId, Purpose},
-    records::{
-        slot::Slot,
-        version::{Payload, Record, Repeated, Version, Write},
-    },
-    requests::{
-        coordinator::{
-            mint::residue,
-            operation::Operation,
-            rmw::{
-                Results, RmwResult,
-                request::{RmwRequest, register},
-            },
+    records::slot::Slot,
+    records::version::{Payload, Record, Repeated, Version, Write},
+    requests::coordinator::{
+        mint::residue,
+        operation::Operation,
+        rmw::{
+            Results, RmwResult,
+            request::{RmwRequest, register},
         },
-        expiry::verdict,
     },
+    requests::expiry::verdict,
     time::hlc::Hlc,
 };
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};

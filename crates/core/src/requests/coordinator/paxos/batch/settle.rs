@@ -18,14 +18,12 @@ use crate::{
         Context,
         batch::{NotLoaded, Settlers, Unsettled, join_all},
     },
-    protocol::{
-        message::{
-            Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, KeysQuestion, KeysReport, Purpose,
-            StampedRecord, Watermarks,
-        },
-        request::{Acks, Level},
-        task::Step,
+    protocol::message::{
+        Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, KeysQuestion, KeysReport, Purpose,
+        StampedRecord, Watermarks,
     },
+    protocol::request::{Acks, Level},
+    protocol::task::Step,
     records::{key::StoredKey, slot::Slot, version::Write},
     time::hlc::Hlc,
 };

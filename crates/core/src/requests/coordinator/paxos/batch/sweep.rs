@@ -21,11 +21,9 @@ use crate::{
         has_lasting_internal_keys,
     },
     protocol::{message::OpId, request::Level},
-    records::{
-        slot::Slot,
-        storage::{JobId, Page, PageEnd, PageLimit},
-        version::{Record, Version},
-    },
+    records::slot::Slot,
+    records::storage::{JobId, Page, PageEnd, PageLimit},
+    records::version::{Record, Version},
     requests::coordinator::{
         operation::{Operation, OperationKind, Origin},
         rmw::{Phase, RmwOp, request::RmwRequest},
