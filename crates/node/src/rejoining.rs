@@ -19,7 +19,7 @@ pub fn prepare_folder(mut lost: LostMember, data: &Path, accept_loss: bool) -> C
     }
     folder::may_rejoin(data).map_err(explained)?;
     let record = lost.renew()?;
-    let addresses = KnownAddresses { announced: lost.addresses, given: Vec::new() };
+    let addresses = KnownAddresses { announced: lost.addresses.into_iter().collect(), given: Vec::new() };
     folder::rejoin(data, &record, number, starts, &addresses).map_err(explained)?;
     Ok(Slot::all().filter(|slot| record.holders(*slot).contains(&number)).count() - sole_slots)
 }
