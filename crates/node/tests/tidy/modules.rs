@@ -42,20 +42,24 @@ fn describe_circles(graph: &Graph) -> Vec<(String, String)> {
     groups.into_iter().filter_map(describe).collect()
 }
 
-/// The table in the documentation of `server` lists its modules from the bottom up. Finds modules that the table lacks,
+/// The tables in the documentation of `core` and `server` list their modules from the bottom up. Finds modules that a table lacks,
 /// and imports of a module in a later row.
 pub fn layers(repository: &Repository) -> Vec<Finding> {
-    let root = repository.files.get("crates/server/src/lib.rs").map_or("", String::as_str);
+    ["core", "server"].into_iter().flat_map(|name| layers_of(repository, name)).collect()
+}
+
+fn layers_of(repository: &Repository, name: &str) -> Vec<Finding> {
+    let folder = format!("crates/{name}/src/");
+    let root = repository.files.get(&format!("{folder}lib.rs")).map_or("", String::as_str);
     let first_cells = root.lines().filter_map(|line| line.strip_prefix("//! |")?.split('|').next());
     let rows: Vec<Vec<&str>> = first_cells.map(|cell| cell.split('`').skip(1).step_by(2).collect()).collect();
     let row_of = |module: &str| rows.iter().position(|row| row.contains(&module));
     let mut findings = Vec::new();
-    let mut graph = graphs(repository, "server").remove(&Vec::new()).unwrap_or_default();
-    let files =
-        repository.crate_sources("server/").filter_map(|(path, _)| path.strip_prefix("crates/server/src/"));
+    let mut graph = graphs(repository, name).remove(&Vec::new()).unwrap_or_default();
+    let files = repository.crate_sources(name).filter_map(|(path, _)| path.strip_prefix(&folder));
     for module in BTreeSet::from_iter(files.filter_map(|file| module_of(file).into_iter().next())) {
         let imports = graph.remove(&module).unwrap_or_default();
-        let finding = |what| Finding { path: format!("crates/server/src/{module}"), line: 0, what };
+        let finding = |what| Finding { path: format!("{folder}{module}"), line: 0, what };
         let Some(row) = row_of(&module) else {
             findings.push(finding("is not in the table of lib.rs".to_owned()));
             continue;
