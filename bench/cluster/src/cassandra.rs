@@ -61,7 +61,7 @@ pub fn address(node: u8, port: u16) -> SocketAddr {
 }
 
 /// Fetches the jars and writes the SSTable, unless the cache has them. Returns the folders of the cache and the SSTable.
-pub fn prepare(java: &Path, options: &Options, data: Data) -> Result<(PathBuf, PathBuf)> {
+fn prepare(java: &Path, options: &Options, data: Data) -> Result<(PathBuf, PathBuf)> {
     let cache = options.cache()?.join(format!("cassandra-{VERSION}"));
     fs::create_dir_all(&cache)?;
     FILES.iter().try_for_each(|(name, text)| fs::write(cache.join(name), text))?;
@@ -128,7 +128,7 @@ pub fn start(
             .env("LD_PRELOAD", JEMALLOC)
             .arg(format!("-javaagent:{}/jars/jamm-0.4.0.jar", cache.display()));
         command.arg(format!("-Dcassandra.config=file://{}/cassandra.yaml", home.display()));
-        command.arg(format!("-Dcassandra.storagedir={}", home.display())).args(&options.java_arg);
+        command.arg(format!("-Dcassandra.storagedir={}", home.display()));
         servers.spawn(
             command.arg("org.apache.cassandra.service.CassandraDaemon"),
             &format!("node{}.log", node + 1),

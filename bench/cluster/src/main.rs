@@ -13,7 +13,7 @@ mod scenario;
 mod system;
 mod topology;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use clap::Parser;
 use harness::{machine, output};
 use options::{Options, Programs};
@@ -35,10 +35,6 @@ fn run(options: Options) -> Result<()> {
     if options.list {
         rows.iter().for_each(|name| println!("{name}"));
         return Ok(());
-    }
-    if options.prepare {
-        let java = cassandra::find_java().context("java is absent")?;
-        return cassandra::prepare(&java, &options, options.in_page_cache()).map(drop);
     }
     let programs = Programs::find(&options);
     for absent in &programs.absent {

@@ -1,4 +1,4 @@
-//! The command line, and the programs that a run needs: found, built or installed.
+//! The command line, and the programs that a run needs.
 
 use crate::{
     cassandra,
@@ -50,8 +50,6 @@ pub enum Against {
     Control,
     /// Redis Cluster with as many servers and copies
     Redis,
-    /// The same cluster of --baseline, if that is given
-    Baseline,
 }
 
 /// A command that can be chosen.
@@ -129,7 +127,7 @@ pub struct Options {
     #[arg(long, value_delimiter = ',', default_value = "routed,plain")]
     pub access: Vec<Access>,
     /// What `scaling` compares with
-    #[arg(long, value_delimiter = ',', default_value = "control,redis,baseline")]
+    #[arg(long, value_delimiter = ',', default_value = "control,redis")]
     pub against: Vec<Against>,
     /// Commands of `scaling` and `slow-server`
     #[arg(long, value_delimiter = ',', default_value = "set,get,incr", ignore_case = true)]
@@ -146,7 +144,7 @@ pub struct Options {
     /// The clockwise binary [default: ../../target/dist/clockwise, built first]
     #[arg(long, value_name = "PATH")]
     pub clockwise: Option<PathBuf>,
-    /// Another clockwise binary, with which `pairs`, `applications` and `scaling` compare that one too
+    /// Another clockwise binary, with which `pairs` and `applications` compare that one too
     #[arg(long, value_name = "PATH")]
     pub baseline: Option<PathBuf>,
     /// Pairs of turns in each comparison [default: 3 to 15, by comparison]
@@ -164,18 +162,9 @@ pub struct Options {
     /// Not the comparisons whose name contains this text; may be repeated
     #[arg(long, value_name = "TEXT")]
     pub skip: Vec<String>,
-    /// One more argument for `clockwise dev`; may be repeated
-    #[arg(long, value_name = "ARG", allow_hyphen_values = true)]
-    pub clockwise_arg: Vec<String>,
-    /// One more argument for the JVMs of Cassandra; may be repeated
-    #[arg(long, value_name = "ARG", allow_hyphen_values = true)]
-    pub java_arg: Vec<String>,
     /// Most seconds for warming up Cassandra, for all comparisons together. Each may take half of what is left
     #[arg(long, value_name = "S", default_value_t = 900, value_parser = value_parser!(u64).range(..=86_400))]
     pub warm_up: u64,
-    /// Only fetch the jars of Cassandra and write its table of --table-keys, for later runs
-    #[arg(long)]
-    pub prepare: bool,
     /// Keep the Clockwise folders of --table-keys and --large-keys, and use them again instead of loading
     #[arg(long)]
     pub keep: bool,
@@ -240,8 +229,6 @@ pub struct Programs {
     pub clockwise: Option<PathBuf>,
     /// Another build of it.
     pub baseline: Option<PathBuf>,
-    /// More arguments for `clockwise dev`.
-    pub clockwise_arguments: Vec<String>,
     /// `redis-server`.
     pub redis_server: Option<PathBuf>,
     /// The JVM for Cassandra, if the run includes it.
@@ -251,9 +238,9 @@ pub struct Programs {
 }
 
 impl Programs {
-    /// Finds all programs. Builds Clockwise and installs Redis if necessary and possible.
+    /// Finds all programs. Builds Clockwise if necessary.
     pub fn find(options: &Options) -> Self {
-        let mut programs = Self { clockwise_arguments: options.clockwise_arg.clone(), ..Self::default() };
+        let mut programs = Self::default();
         match clockwise_binary(options.clockwise.as_deref(), "dist") {
             Ok(path) => programs.clockwise = Some(path),
             Err(reason) => programs.absent.push(format!("everything about Clockwise: {reason:#}")),
@@ -264,12 +251,9 @@ impl Programs {
                 Err(error) => programs.absent.push(format!("the baseline: {}: {error}", path.display())),
             }
         }
-        if find_program("redis-server").is_none() {
-            machine::install("redis-server");
-        }
         programs.redis_server = find_program("redis-server");
         if programs.redis_server.is_none() {
-            programs.absent.push("the comparison: redis-server is absent and could not be installed".into());
+            programs.absent.push("the comparison: redis-server is absent".into());
         }
         if options.includes(Scenario::Cassandra) {
             programs.java = cassandra::find_java();

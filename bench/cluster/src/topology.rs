@@ -47,8 +47,6 @@ impl fmt::Display for ClusterSize {
 pub enum Software {
     /// Clockwise with `durability = periodic`.
     Clockwise,
-    /// Another build of it.
-    Baseline,
     /// Clockwise with `durability = sync`, and what may slow one of its servers.
     Synced(Option<Slowness>),
     /// Redis Cluster. Every third server is a primary, and the next two are its replicas.

@@ -5,7 +5,7 @@ mod load;
 mod threads;
 
 use clap::Parser;
-use endurance::{HitRate, Soak, Stalls};
+use endurance::{Soak, Stalls};
 use harness::output;
 use std::{
     env,
@@ -13,12 +13,11 @@ use std::{
     process::{self, ExitCode},
 };
 
-/// Checks the pauses, the hit rate and the memory of the storage engine.
+/// Checks the pauses and the memory of the storage engine.
 #[derive(Parser)]
 #[command(name = "engine-bench", version)]
 enum Command {
     Stalls(Stalls),
-    HitRate(HitRate),
     Soak(Soak),
 }
 
@@ -38,7 +37,6 @@ fn main() -> ExitCode {
     limit_arenas();
     let result = match command {
         Command::Stalls(stalls) => stalls.run(),
-        Command::HitRate(hit_rate) => hit_rate.run(),
         Command::Soak(soak) => soak.run(),
     };
     output::exit_code("engine-bench", result)

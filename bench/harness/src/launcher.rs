@@ -143,6 +143,15 @@ impl Servers {
         self.retry(Duration::from_millis(20), probe).map(drop).with_context(|| format!("port {port}"))
     }
 
+    /// The same for a Redis primary, which must have this many replicas online.
+    pub fn wait_for_replicas(&mut self, primary: u16, replicas: usize) -> Result<()> {
+        self.wait_until_ready(primary, |client| {
+            let online = client.must(&["INFO", "replication"])?.matches("state=online").count();
+            ensure!(online == replicas, "{online} of {replicas} replicas are online");
+            Ok(())
+        })
+    }
+
     /// Repeats a command of `clockwise` until the new cluster takes it. A try that failed may have had its effect.
     pub fn administer(&mut self, command: &mut Command) -> Result<()> {
         self.retry(Duration::from_millis(200), || match succeed(command) {

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use std::{
     env, fs,
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::Command,
 };
 
 /// Load average of the last minute. If it is high, the figures cannot be trusted.
@@ -38,18 +38,6 @@ pub fn find_program(name: &str) -> Option<PathBuf> {
 pub fn version(program: &Path) -> Option<String> {
     let output = Command::new(program).arg("--version").output().ok()?;
     String::from_utf8_lossy(&output.stdout).lines().next().map(str::to_owned)
-}
-
-/// Tries to install a Debian package. To see whether that worked, the caller looks for its files again.
-pub fn install(package: &str) {
-    eprintln!("installing {package} ...");
-    for arguments in [&["update"][..], &["install", "-y", "--no-install-recommends", package]] {
-        let mut command = Command::new("apt-get");
-        command.args(arguments).env("DEBIAN_FRONTEND", "noninteractive").stdout(Stdio::null());
-        if !command.status().is_ok_and(|status| status.success()) {
-            eprintln!("apt-get {} failed", arguments.join(" "));
-        }
-    }
 }
 
 /// TCP segments with data that all programs have sent. On loopback, that is about one for each write to a socket.

@@ -1,7 +1,7 @@
 //! A full cache beside a Redis with the same policy.
 
 use crate::{
-    cluster::{NamespaceCluster, SERVERS, TIMEOUT},
+    cluster::{NamespaceCluster, TIMEOUT},
     workloads::CacheUser,
 };
 use anyhow::{Context, Result};
@@ -16,8 +16,6 @@ use std::{ops::Range, path::Path, time::Instant};
 use tempfile::TempDir;
 
 const POLICIES: [&str; 4] = ["allkeys-lru", "allkeys-lfu", "volatile-lru", "volatile-lfu"];
-/// By how many points the hit rate may be below that of Redis.
-const HIT_POINTS: f64 = 3.0;
 /// The least rate of a full cache, as a part of the rate with room.
 const FULL_PART: f64 = 0.5;
 const WRITE_TURNS: usize = 4;
@@ -70,44 +68,6 @@ impl RedisCache {
         redis.client.must(&["CONFIG", "SET", "maxmemory-policy", policy, "maxmemory", used])?;
         Ok(redis)
     }
-}
-
-/// Returns the missed targets.
-pub fn hits(program: &Path, options: &CacheOptions) -> Result<Vec<String>> {
-    let (&CacheOptions { keys, depth, .. }, mut missed) = (options, Vec::new());
-    for policy in &options.policies {
-        let (mut cluster, mut user) =
-            (NamespaceCluster::start(program, &["cache"])?, CacheUser::new(keys, options.value));
-        let mut redis = RedisCache::full(&mut user, 0..keys, policy, depth)?;
-        cluster.limit("cache", keys * user.key_bytes(), policy)?;
-        redis.client.must(&["FLUSHALL"])?;
-        let proposer = cluster.proposer(0)?;
-        let (mut client, mut twin) = (cluster.connect((proposer + 1) % SERVERS, 0)?, user.clone());
-        // Both get the same reads at the same time, because the policies of Redis depend on the clock.
-        let mut measure = |reads: usize| -> Result<(bool, String, usize)> {
-            let mut hits = [0, 0];
-            for _ in 0..reads / depth {
-                hits[0] += user.read(&mut client, depth)?;
-                hits[1] += twin.read(&mut redis.client, depth)?;
-            }
-            let [own, other] = hits.map(|hits| 100.0 * hits as f64 / (reads / depth * depth) as f64);
-            let keys = (client.must(&["DBSIZE"])?, redis.client.must(&["DBSIZE"])?);
-            let text = format!("{own:.1} % with {} keys, Redis {other:.1} % with {}", keys.0, keys.1);
-            Ok((own >= other - HIT_POINTS, text, keys.1.parse::<usize>()? * user.key_bytes()))
-        };
-        // Buffers take some of the memory of Redis, so only the load shows how many keys fit.
-        for reads in [4, 2, 4] {
-            cluster.limit("cache", measure(reads * keys)?.2, policy)?;
-        }
-        let before = measure(3 * keys)?;
-        cluster.kill(proposer)?;
-        for (when, (is_met, text, _)) in [("all servers up", before), ("proposer killed", measure(2 * keys)?)]
-        {
-            println!("{policy}, {when}: {text}");
-            missed.extend((!is_met).then(|| format!("{policy}, {when}: {text}")));
-        }
-    }
-    Ok(missed)
 }
 
 /// Returns the missed targets.

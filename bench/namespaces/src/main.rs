@@ -26,16 +26,12 @@ struct Options {
 
 #[derive(Subcommand)]
 enum Scenario {
-    /// The hit rate under Zipfian reads beside that of Redis, before and after the proposer is killed
-    Hits(cache::CacheOptions),
     /// Pipelined writes to a full cache against those to one with room, for Redis too
     Writes(cache::CacheOptions),
     /// The latency of a namespace while another one on its shard is listed, trimmed and flushed
     Neighbour(neighbour::NeighbourOptions),
     /// PUBLISH to 1 and to 100 subscribers, beside Redis
     Publish,
-    /// The cost and the delay of expiry events, alone and beside a million other keys
-    Expiries,
     /// Sessions, a job queue, a capped stream and a full cache, with a backup and a server that is down
     Soak(soak::SoakOptions),
 }
@@ -47,11 +43,9 @@ fn main() -> ExitCode {
 fn run(options: &Options) -> Result<()> {
     let program = clockwise_binary(options.clockwise.as_deref(), "release")?;
     let missed = match &options.scenario {
-        Scenario::Hits(options) => cache::hits(&program, options)?,
         Scenario::Writes(options) => cache::writes(&program, options)?,
         Scenario::Neighbour(options) => neighbour::run(&program, options)?,
         Scenario::Publish => messages::publish(&program)?,
-        Scenario::Expiries => messages::expiries(&program)?,
         Scenario::Soak(options) => soak::run(&program, options)?,
     };
     ensure!(missed.is_empty(), "{}", missed.join("; "));

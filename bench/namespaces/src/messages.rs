@@ -1,17 +1,15 @@
-//! Published messages and expiry events.
+//! Published messages.
 
 use crate::{
     cache::RedisCache,
     cluster::{NamespaceCluster, TIMEOUT},
-    workloads::CacheUser,
 };
 use anyhow::{Result, ensure};
-use harness::{client::Client, process::usage, stats::median};
+use harness::{client::Client, stats::median};
 use std::{
     io::{Read, Write},
     net::TcpStream,
     path::Path,
-    thread,
     time::{Duration, Instant},
 };
 
@@ -21,30 +19,12 @@ const TURNS: usize = 7;
 const TURN: Duration = Duration::from_millis(700);
 /// Subscribers read after so many messages, which fit into their sockets.
 const BURST: usize = 100;
-const EXPIRIES: usize = 20_000;
-const EXPIRED: &str = "__keyevent@0__:expired";
-/// By how many times other keys may raise the cost of an expiry.
-const MOST_GROWTH: f64 = 2.0;
 
-struct Subscriber(TcpStream, &'static str);
-
-impl Subscriber {
-    fn new(client: Client, channel: &'static str) -> Result<Subscriber> {
-        let mut subscriber = Subscriber(client.into_stream(), channel);
-        write!(subscriber.0, "SUBSCRIBE {channel}\r\n")?;
-        subscriber.read("subscribe", ":1", 1)?;
-        Ok(subscriber)
-    }
-
-    fn read(&mut self, kind: &str, last: &str, count: usize) -> Result<()> {
-        let one = format!("*3\r\n${}\r\n{kind}\r\n${}\r\n{}\r\n{last}\r\n", kind.len(), self.1.len(), self.1);
-        Ok(self.0.read_exact(&mut vec![0; count * one.len()])?)
-    }
-
-    /// Waits for so many messages of the length of `like`.
-    fn receive(&mut self, like: &str, count: usize) -> Result<()> {
-        self.read("message", &format!("${}\r\n{like}", like.len()), count)
-    }
+fn subscribe(client: Client) -> Result<TcpStream> {
+    let mut stream = client.into_stream();
+    stream.write_all(b"SUBSCRIBE c\r\n")?;
+    stream.read_exact(&mut [0; "*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n".len()])?;
+    Ok(stream)
 }
 
 /// Returns the missed targets.
@@ -85,10 +65,11 @@ fn messages_per_s(
     publishers: usize,
     depth: usize,
 ) -> Result<f64> {
-    let mut all = (0..subscribers).map(|_| Subscriber::new(connect()?, "c")).collect::<Result<Vec<_>>>()?;
+    let mut all = (0..subscribers).map(|_| subscribe(connect()?)).collect::<Result<Vec<_>>>()?;
     let mut senders = (0..publishers).map(|_| Ok(connect()?.into_stream())).collect::<Result<Vec<_>>>()?;
     let message = "x".repeat(100);
     let commands = format!("*3\r\n$7\r\nPUBLISH\r\n$1\r\nc\r\n$100\r\n{message}\r\n").repeat(depth);
+    let mut burst = vec![0; BURST * format!("*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$100\r\n{message}\r\n").len()];
     let expected = format!(":{subscribers}\r\n").repeat(depth).into_bytes();
     let (mut replies, began, mut sent) = (expected.clone(), Instant::now(), 0);
     while began.elapsed() < TURN {
@@ -99,37 +80,8 @@ fn messages_per_s(
                 ensure!(replies == expected, "PUBLISH was answered by {}", replies.escape_ascii());
             }
         }
-        all.iter_mut().try_for_each(|it| it.receive(&message, BURST))?;
+        all.iter_mut().try_for_each(|it| it.read_exact(&mut burst))?;
         sent += BURST;
     }
     Ok(sent as f64 / began.elapsed().as_secs_f64())
-}
-
-/// Returns the missed targets.
-pub fn expiries(program: &Path) -> Result<Vec<String>> {
-    let cluster = NamespaceCluster::start(program, &["app"])?;
-    let (mut client, mut costs) = (cluster.connect(cluster.proposer(0)?, 0)?, Vec::new());
-    client.must(&["CONFIG", "SET", "notify-keyspace-events", "Ex"])?;
-    for others in [0, 1_000_000] {
-        CacheUser::new(0, 100).write(&mut client, 0..others, 1_000)?;
-        let mut subscriber = Subscriber::new(cluster.connect(0, 0)?, EXPIRED)?;
-        // The merges after the load, and the first scan for expiries.
-        thread::sleep(Duration::from_secs(15));
-        let before = usage(&cluster.pids());
-        for first in (0..EXPIRIES).step_by(BURST) {
-            client.pipeline(&Vec::from_iter(
-                (first..first + BURST).map(|key| format!("SET {key:08} v PX 1000")),
-            ))?;
-            thread::sleep(Duration::from_millis(20));
-        }
-        let due = Instant::now() + Duration::from_millis(980);
-        subscriber.receive("00000000", EXPIRIES)?;
-        let cost_us = 1e6 * usage(&cluster.pids()).since(&before).total_s() / EXPIRIES as f64;
-        println!(
-            "beside {others} keys: {cost_us:.0} us of CPU for a write and its expiry, the last event {:.0?} late",
-            due.elapsed()
-        );
-        costs.push(cost_us);
-    }
-    Ok(Vec::from_iter((costs[1] > MOST_GROWTH * costs[0]).then(|| "other keys raise the cost".to_owned())))
 }

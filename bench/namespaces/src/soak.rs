@@ -50,7 +50,7 @@ pub fn run(program: &Path, options: &SoakOptions) -> Result<Vec<String>> {
     user.write(&mut cluster.connect(0, 0)?, (0..CACHE_KEYS).rev(), 100)?;
     // All reach their final size within the first quarter.
     let workloads: [Workload; 4] = [
-        Box::new(move |client, _| user.read(client, 4).map(drop)),
+        Box::new(move |client, _| user.read(client, 4)),
         workloads::sessions(duration / 30),
         workloads::jobs(rate * duration / 60),
         workloads::stream(rate * duration / 12),

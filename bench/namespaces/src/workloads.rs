@@ -9,7 +9,6 @@ pub fn letters(rng: &mut Rng, bytes: usize) -> String {
 }
 
 /// The client of a cache. Its keys are numbers, whose names are in no order.
-#[derive(Clone)]
 pub struct CacheUser {
     value_bytes: usize,
     /// The sums of the Zipfian weights up to each key.
@@ -62,16 +61,15 @@ impl CacheUser {
         Ok(())
     }
 
-    /// Reads keys in one pipeline, and writes those that are missing. Returns the hits.
-    pub fn read(&mut self, client: &mut Client, depth: usize) -> Result<usize> {
+    /// Reads keys in one pipeline, and writes those that are missing.
+    pub fn read(&mut self, client: &mut Client, depth: usize) -> Result<()> {
         let points = (0..depth).map(|_| self.rng.f64() * self.weights[self.weights.len() - 1]);
         let keys = Vec::from_iter(points.map(|point| self.weights.partition_point(|sum| *sum < point)));
         let replies = client
             .pipeline(&Vec::from_iter(keys.iter().map(|key| format!("GET {}", CacheUser::name(*key)))))?;
         let missing =
             keys.iter().zip(&replies).filter(|(_, reply)| **reply == Reply::Null).map(|(key, _)| *key);
-        self.write(client, missing.clone(), depth)?;
-        Ok(depth - missing.count())
+        self.write(client, missing, depth)
     }
 }
 

@@ -141,14 +141,6 @@ impl Load {
 
     /// Runs a closed loop for `length`, and waits for the last replies. The stretch has all requests that were sent.
     pub fn closed_and_drained(&mut self, length: Duration) -> Result<Stretch> {
-        let began = Instant::now();
-        self.closed(length)?;
-        self.drain()?;
-        Ok(self.stretch(began))
-    }
-
-    /// Runs a closed loop for `length`. Replies may be missing at the end (see [`Load::drain`]).
-    pub fn closed(&mut self, length: Duration) -> Result<Stretch> {
         self.reset();
         let began = Instant::now();
         let end = began + length;
@@ -161,6 +153,7 @@ impl Load {
             }
             self.turn(left, &mut finished)?;
         }
+        self.drain()?;
         Ok(self.stretch(began))
     }
 
@@ -202,7 +195,7 @@ impl Load {
     }
 
     /// Waits for all missing replies, and releases all locks.
-    pub fn drain(&mut self) -> Result<()> {
+    fn drain(&mut self) -> Result<()> {
         let mut finished = Vec::new();
         loop {
             for index in 0..self.connections.len() {

@@ -44,8 +44,6 @@ pub enum Figure {
     Cost,
     /// The p99 latency at half of each side's top rate, of the first side over the second.
     Tail,
-    /// The median latency of requests that come one by one, of the first side over the second.
-    IdleLatency,
     /// The median latency of one client that sends without a pause, at its best server, of the first side over the second.
     OneClient,
     /// Operations per second, of the first side over the second.
@@ -57,7 +55,7 @@ impl Figure {
     fn ratio(self, us: &[f64]) -> f64 {
         match self {
             Figure::PerCpu | Figure::Rate => us[1] / us[0],
-            Figure::Cost | Figure::Tail | Figure::IdleLatency | Figure::OneClient => us[0] / us[1],
+            Figure::Cost | Figure::Tail | Figure::OneClient => us[0] / us[1],
         }
     }
 }

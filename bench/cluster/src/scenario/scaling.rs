@@ -60,9 +60,6 @@ fn rows_of(size: ClusterSize, options: &Options) -> Vec<Comparison> {
             (Against::Redis, Access::Routed) if size.shards == 1 => {
                 (Topology::one(Software::Redis, size), None)
             }
-            (Against::Baseline, _) if options.baseline.is_some() => {
-                (Topology::one(Software::Baseline, size), Some(0.97))
-            }
             _ => continue,
         };
         for command in options.commands.iter().filter(|command| command.kind() != Kind::Incr) {
@@ -70,30 +67,22 @@ fn rows_of(size: ClusterSize, options: &Options) -> Vec<Comparison> {
                 access,
                 ..Side::new(Setup::Clusters(topology), options.in_memory(), command.kind())
             };
-            let row = |case: String, figure, depth, target| Comparison {
+            let row = |&depth: &u32| Comparison {
                 name: format!(
-                    "{size}, {}, {}, {case} / {}",
+                    "{size}, {}, {}, depth {depth} / {}",
                     word(&access),
                     word(command).to_uppercase(),
                     word(&against)
                 ),
                 sides: vec![side(cluster), side(other)],
-                figure,
+                figure: Figure::PerCpu,
                 depth,
                 target,
                 turn_s: 0.5,
                 // Three servers are their own control, so their rows only show the noise.
                 pairs: if other == cluster { 3 } else { 7 },
             };
-            rows.extend(
-                options
-                    .depths
-                    .iter()
-                    .map(|&depth| row(format!("depth {depth}"), Figure::PerCpu, depth, target)),
-            );
-            if against == Against::Baseline {
-                rows.push(row("idle latency".to_owned(), Figure::IdleLatency, 1, Some(1.03)));
-            }
+            rows.extend(options.depths.iter().map(row));
         }
     }
     rows

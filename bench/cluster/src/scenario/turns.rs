@@ -23,8 +23,6 @@ use std::{fmt, rc::Rc, time::Duration};
 const LONGEST_WAIT_TURNS: u32 = 3;
 /// At R = 1, one read in so many may find nothing: a single replica may lack a write.
 const READS_PER_MISS: u64 = 1000;
-/// The rate for [`Figure::IdleLatency`]. All servers sleep between two requests.
-const IDLE_REQUESTS_PER_S: f64 = 500.0;
 
 /// One turn of one side.
 struct Turn {
@@ -156,9 +154,6 @@ impl<'a> Turns<'a> {
 
     fn drive(&mut self, side: usize, length: Duration) -> Result<Stretch> {
         let load = &mut self.loads[side];
-        if self.row.figure == Figure::IdleLatency {
-            return load.open(IDLE_REQUESTS_PER_S, length);
-        }
         if self.row.figure != Figure::Tail {
             return load.closed_and_drained(length);
         }
@@ -178,10 +173,10 @@ impl<'a> Turns<'a> {
         let sum = |figure: &dyn Fn(&Turn) -> f64| each(figure).iter().sum::<f64>();
         let cpu_s = |turn: &Turn| turn.ended_s.expect("all turns have ended") - turn.began_s;
         let operations = sum(&|turn| turn.stretch.operations as f64);
-        let is_paced = matches!(self.row.figure, Figure::Tail | Figure::IdleLatency);
+        let is_paced = self.row.figure == Figure::Tail;
         let turns_us = each(&|turn| match self.row.figure {
             Figure::Rate => 1e6 / turn.stretch.per_s(),
-            Figure::IdleLatency | Figure::OneClient => turn.stretch.latency.quantile_us(0.5),
+            Figure::OneClient => turn.stretch.latency.quantile_us(0.5),
             Figure::Tail => turn.stretch.latency.quantile_us(0.99),
             _ => cpu_s(turn) * 1e6 / turn.stretch.operations as f64,
         });
@@ -190,7 +185,7 @@ impl<'a> Turns<'a> {
         let may_miss = if self.row.sides[side].reads_one { operations as u64 / READS_PER_MISS } else { 0 };
         Measured {
             us: match self.row.figure {
-                Figure::Tail | Figure::IdleLatency | Figure::OneClient => median(turns_us.clone()),
+                Figure::Tail | Figure::OneClient => median(turns_us.clone()),
                 Figure::Rate => sum(&|turn| turn.stretch.wall.as_secs_f64()) * 1e6 / operations,
                 Figure::PerCpu | Figure::Cost => sum(&cpu_s) * 1e6 / operations,
             },

@@ -62,12 +62,12 @@ impl System {
             let port = peer_port(first + count - 1);
             self.relay = Some(Relay::start((Ipv4Addr::LOCALHOST, port).into(), (BEHIND_RELAY, port).into())?);
         }
-        let mut nodes = self.start_members(topology, program, options)?;
+        let mut nodes = self.start_members(topology, program)?;
         // Only the server with the highest id dials no link, so that its relay carries all of them. Ids are random.
         while self.relay.is_some() && nodes.last() != nodes.iter().max() {
             self.servers.kill()?;
             self.ports.iter().try_for_each(|port| fs::remove_dir_all(self.folder.join(port.to_string())))?;
-            nodes = self.start_members(topology, program, options)?;
+            nodes = self.start_members(topology, program)?;
         }
         for ports in self.ports.chunks(topology.size.servers.into()) {
             create_cluster(program, ports, if options.grown { COPIES.into() } else { ports.len() })?;
@@ -76,12 +76,7 @@ impl System {
     }
 
     /// Starts a server on each port. Returns their node ids.
-    fn start_members(
-        &mut self,
-        topology: Topology,
-        program: &Path,
-        options: &Options,
-    ) -> Result<Vec<String>> {
+    fn start_members(&mut self, topology: Topology, program: &Path) -> Result<Vec<String>> {
         let durability = if matches!(topology.software, Software::Synced(_)) { "sync" } else { "periodic" };
         for &port in &self.ports {
             let mut command = server_command(program, "KILL");
@@ -90,7 +85,6 @@ impl System {
                 format!("start --port {port} --data {port} --shards {shards} --durability {durability}")
                     .split(' '),
             );
-            command.args(options.clockwise_arg.iter().skip_while(|argument| *argument != "--").skip(1));
             if self.relay.is_some() && self.ports.last() == Some(&port) {
                 command.args([
                     "--advertise-host=127.0.0.1",

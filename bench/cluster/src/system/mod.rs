@@ -147,7 +147,6 @@ impl Setup {
             Setup::Clusters(topology) => match topology.software {
                 Software::Clockwise if topology.clusters > 1 => "control",
                 Software::Clockwise | Software::Synced(_) => "clockwise",
-                Software::Baseline => "baseline",
                 Software::Redis => "redis cluster",
             },
         }
@@ -189,7 +188,6 @@ impl Setup {
             Setup::Cassandra => programs.java.as_deref(),
             Setup::Clusters(topology) => match topology.software {
                 Software::Clockwise | Software::Synced(_) => programs.clockwise.as_deref(),
-                Software::Baseline => programs.baseline.as_deref(),
                 Software::Redis => programs.redis_server.as_deref(),
             },
         }
@@ -330,14 +328,10 @@ impl System {
         if self.setup == Setup::ClockwiseNamespace {
             arguments.extend(["--namespace", "bench"]);
             // `dev` would divide the cores among the servers.
-            if !programs.clockwise_arguments.iter().any(|argument| argument.starts_with("--shards")) {
-                arguments.extend(["--shards", shards.as_str()]);
-            }
+            arguments.extend(["--shards", shards.as_str()]);
         }
-        arguments.extend(programs.clockwise_arguments.iter().map(String::as_str));
         if matches!(self.setup, Setup::Encrypted | Setup::ClockwiseTls) {
-            arguments.extend((!arguments.contains(&"--")).then_some("--"));
-            arguments.push("--peer-encryption=always");
+            arguments.extend(["--", "--peer-encryption=always"]);
         }
         if self.tls.is_some() {
             // Only the load uses TLS.
@@ -383,11 +377,7 @@ impl System {
             self.servers.start_redis(program, port, (port != primary).then_some(source), &flags)?;
         }
         self.ports = vec![primary];
-        self.servers.wait_until_ready(primary, |client| {
-            let online = client.must(&["INFO", "replication"])?.matches("state=online").count();
-            ensure!(online == usize::from(replicas), "{online} of {replicas} replicas are online");
-            Ok(())
-        })
+        self.servers.wait_for_replicas(primary, replicas.into())
     }
 
     fn certificate_flags(&self) -> Vec<String> {

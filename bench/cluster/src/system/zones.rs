@@ -99,13 +99,7 @@ impl Zones {
                 &["--appendfsync", "always"],
             )?;
         }
-        servers.wait_until_ready(primary, |client| {
-            ensure!(
-                client.must(&["INFO", "replication"])?.matches("state=online").count() == 2,
-                "a replica is missing"
-            );
-            Ok(())
-        })?;
+        servers.wait_for_replicas(primary, 2)?;
         Ok(Zones { ports: vec![primary], relays: vec![relay] })
     }
 

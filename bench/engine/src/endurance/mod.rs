@@ -1,5 +1,5 @@
-//! Longer tests of the Clockwise engine alone: pauses of the shard's thread under a steady load (`stalls`), how much of
-//! a skewed load memory answers (`hit-rate`), and whether memory stays flat while much is written (`soak`).
+//! Longer tests of the Clockwise engine alone: pauses of the shard's thread under a steady load (`stalls`),
+//! and whether memory stays flat while much is written (`soak`).
 
 use anyhow::Result;
 use clap::Args;
@@ -7,13 +7,11 @@ use clockwise_store::Options;
 use harness::output;
 use std::path::PathBuf;
 
-mod hit_rate;
 mod shard;
 mod soak;
 mod stalls;
 mod steps;
 
-pub use hit_rate::HitRate;
 pub use soak::Soak;
 pub use stalls::Stalls;
 
@@ -23,9 +21,6 @@ pub struct EngineOptions {
     /// Folder for the engine's data; its disk is what is measured [default: target]
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Write all figures to this file
-    #[arg(long, value_name = "FILE")]
-    json: Option<PathBuf>,
     /// Memory for memtables; writes are refused at half more. The server's default
     #[arg(long, value_name = "MIB", default_value_t = 128)]
     memtable_mib: usize,
@@ -49,10 +44,6 @@ impl EngineOptions {
             reserve_percent: 0,
             ..Options::default()
         }
-    }
-
-    fn write_json(&self, figures: &serde_json::Value) -> Result<()> {
-        output::write_json(self.json.as_deref(), figures)
     }
 }
 

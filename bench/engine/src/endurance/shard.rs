@@ -9,7 +9,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use clockwise_core::{
     limits::{CELLS, SLOTS},
     records::slot::Slot,
-    records::storage::{JobId, LoadError, Loaded, Lookup, Mutation, Refusal, Storage},
+    records::storage::{LoadError, Loaded, Lookup, Mutation, Refusal, Storage},
 };
 use clockwise_store::{Disk, Engine, EngineStats, Job, Options, RealDisk, ScanRange, open};
 use std::{
@@ -37,8 +37,8 @@ pub enum GetResult {
     Hit,
     /// The key does not exist, and memory answered.
     Miss,
-    /// This job reads the answer from disk.
-    Pending(JobId),
+    /// A job reads the answer from disk.
+    Pending,
 }
 
 /// One shard with its engine and its threads.
@@ -105,7 +105,7 @@ impl Shard {
                 GetResult::Hit
             }
             Lookup::Miss(_) => GetResult::Miss,
-            Lookup::Job(job) => GetResult::Pending(job),
+            Lookup::Job(_) => GetResult::Pending,
         }
     }
 
@@ -203,12 +203,6 @@ impl Shard {
                 }
             }
         }
-    }
-
-    /// Writes everything to tables and waits until that is done.
-    pub fn flush(&mut self) -> Result<()> {
-        self.engine.freeze_all();
-        self.settle()
     }
 
     /// Waits for all work and stops the threads.

@@ -11,7 +11,6 @@ use clap::Args;
 use clockwise_core::records::storage::Loaded;
 use harness::{output::remove_folder, process};
 use rustix::fs::statvfs;
-use serde_json::{Value, json};
 use std::{
     path::Path,
     thread,
@@ -61,7 +60,6 @@ struct MemorySamples {
     began: Instant,
     sampled_at: Instant,
     count: u64,
-    rows: Vec<Value>,
     /// How many bytes had been put when the last line was printed, and when that was.
     last_line: (u64, Instant),
     /// Memory may grow until this many bytes are put.
@@ -100,10 +98,6 @@ impl Soak {
         let seconds = samples.began.elapsed().as_secs_f64();
         let steps = shard.close()?;
         println!("\n{} keys, {:.1} MB/s\n\n{}", keys, goal as f64 / 1e6 / seconds, steps.to_markdown());
-        self.engine.write_json(&json!({
-            "bytes": goal, "seconds": seconds, "keys": keys, "rows": samples.rows, "first_peak_bytes": first,
-            "later_peak_bytes": later, "limit_bytes": limit, "steps": steps.to_json(),
-        }))?;
         remove_folder(&folder)?;
         println!("{} steps took over {LONGEST_CPU:?} of CPU on the shard's thread", steps.too_long());
         let word = if later <= limit { "met" } else { "missed" };
@@ -136,7 +130,7 @@ impl Soak {
                 keys = keys.max(number + 1);
                 if puts.is_multiple_of(READ_EVERY) && pending < IN_FLIGHT {
                     reads += 1;
-                    pending += usize::from(matches!(shard.get(mixed(reads) % keys), GetResult::Pending(_)));
+                    pending += usize::from(matches!(shard.get(mixed(reads) % keys), GetResult::Pending));
                 }
             }
             shard.turn(Duration::ZERO)?;
@@ -163,7 +157,6 @@ impl MemorySamples {
             began: now,
             sampled_at: now,
             count: 0,
-            rows: Vec::new(),
             last_line: (0, now),
             growing,
             first: 0,
@@ -196,12 +189,6 @@ impl MemorySamples {
             stats.tables,
             mib(stats.table_bytes),
         );
-        self.rows.push(json!({
-            "seconds": seconds, "bytes": put, "megabytes_per_second": rate, "resident_bytes": resident,
-            "active_bytes": stats.active_bytes, "frozen_bytes": stats.frozen_bytes,
-            "cache_bytes": stats.cache_bytes, "index_bytes": stats.index_bytes, "tables": stats.tables,
-            "table_bytes": stats.table_bytes, "write_amplification": amplification,
-        }));
         Ok(())
     }
 }

@@ -3,14 +3,13 @@
 use super::{
     EngineOptions, mib,
     shard::{GetResult, Shard},
-    steps::{LONGEST_CPU, Steps, histogram_json},
+    steps::{LONGEST_CPU, Steps},
 };
 use crate::load::{KEY_BYTES, Values, mixed};
 use anyhow::{Result, ensure};
 use clap::Args;
 use clockwise_core::records::storage::Loaded;
 use harness::{machine, output::remove_folder, stats::Histogram};
-use serde_json::{Value, json};
 use std::{
     path::Path,
     time::{Duration, Instant},
@@ -30,6 +29,9 @@ const HOT_PART: u64 = 2;
 const BLOCK_COST_BYTES: u64 = 4096 + 512;
 /// A put is late if it is done this long after it was due.
 const LATE: Duration = Duration::from_millis(20);
+const SCAN_INTERVAL: Duration = Duration::from_secs(2);
+const DROP_INTERVAL: Duration = Duration::from_secs(5);
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Runs a steady load and lists what holds the shard's thread up; fails if a step takes over 5 ms of its CPU time
 #[derive(Args)]
@@ -52,15 +54,6 @@ pub struct Stalls {
     /// Bytes of a value
     #[arg(long, default_value_t = 1_000)]
     value_bytes: usize,
-    /// Seconds between two scans
-    #[arg(long, default_value_t = 2.0)]
-    scan_every: f64,
-    /// Seconds between two drops of a slot
-    #[arg(long, default_value_t = 5.0)]
-    drop_every: f64,
-    /// Seconds between two checkpoints
-    #[arg(long, default_value_t = 15.0)]
-    checkpoint_every: f64,
 }
 
 /// Something that happens at regular intervals.
@@ -70,8 +63,7 @@ struct Every {
 }
 
 impl Every {
-    fn new(seconds: f64) -> Every {
-        let interval = Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX);
+    fn new(interval: Duration) -> Every {
         Every { interval, next: interval }
     }
 
@@ -133,32 +125,26 @@ impl Stalls {
         let folder = self.engine.fresh_folder("stalls")?;
         let hot = (self.engine.options().cache_bytes as u64 / HOT_PART / BLOCK_COST_BYTES).max(1);
         let mut keys = Keys { hot, next: 0, seed: 0 };
-        let (mut rounds, mut met, mut too_long, mut longest) = (Vec::new(), 0, 0, Duration::ZERO);
-        let machine = machine::description();
-        while met < self.rounds.max(1) && rounds.len() as u64 - met <= self.again {
-            let (steps, figures) = self.round(&folder, rounds.len() as u64, &mut keys)?;
+        let (mut rounds, mut met, mut too_long, mut longest) = (0, 0, 0, Duration::ZERO);
+        while met < self.rounds.max(1) && rounds - met <= self.again {
+            let steps = self.round(&folder, rounds, &mut keys)?;
             println!("{}", steps.to_markdown());
             met += u64::from(steps.too_long() == 0);
             too_long += steps.too_long();
             longest = longest.max(steps.longest_cpu());
-            rounds.push(figures);
+            rounds += 1;
         }
         let all = met == self.rounds.max(1);
-        self.engine.write_json(&json!({
-            "machine": machine, "rounds": rounds, "met": met, "too_long": too_long,
-            "load_average_at_end": machine::load_average(),
-        }))?;
         remove_folder(&folder)?;
         let word = if all { "met" } else { "missed" };
         println!(
-            "no step over {LONGEST_CPU:?} of CPU on the shard's thread: {word}, in {met} of {} rounds; the longest took {longest:.2?}",
-            rounds.len()
+            "no step over {LONGEST_CPU:?} of CPU on the shard's thread: {word}, in {met} of {rounds} rounds; the longest took {longest:.2?}"
         );
         ensure!(all, "{too_long} steps took over {LONGEST_CPU:?} of CPU time");
         Ok(())
     }
 
-    fn round(&self, folder: &Path, round: u64, keys: &mut Keys) -> Result<(Steps, Value)> {
+    fn round(&self, folder: &Path, round: u64, keys: &mut Keys) -> Result<Steps> {
         let mut shard = Shard::open(folder, self.engine.options())?;
         let mut values = Values::new(self.value_bytes);
         // All hot keys must exist before the load starts.
@@ -201,14 +187,7 @@ impl Stalls {
             counts.paused,
             counts.refused,
         );
-        let figures = json!({
-            "seconds": seconds, "megabytes_per_second": rate, "reads_from_memory": counts.hits + counts.misses,
-            "absent": counts.misses, "reads_from_disk": counts.cold, "flushes": stats.flushes,
-            "merges": stats.compactions, "table_bytes": stats.table_bytes, "tables": stats.tables,
-            "put_delay": histogram_json(&counts.delay), "late_puts": counts.late,
-            "slowed_down_s": counts.paused.as_secs_f64(), "refused_turns": counts.refused, "steps": steps.to_json(),
-        });
-        Ok((steps, figures))
+        Ok(steps)
     }
 
     fn drive(
@@ -219,8 +198,8 @@ impl Stalls {
         counts: &mut Counts,
     ) -> Result<()> {
         let per_put = (self.value_bytes + KEY_BYTES) as f64 / (self.megabytes_per_second * 1e6);
-        let (mut scans, mut drops) = (Every::new(self.scan_every), Every::new(self.drop_every));
-        let mut checkpoints = Every::new(self.checkpoint_every);
+        let (mut scans, mut drops) = (Every::new(SCAN_INTERVAL), Every::new(DROP_INTERVAL));
+        let mut checkpoints = Every::new(CHECKPOINT_INTERVAL);
         let (began, mut resume, mut pending) = (Instant::now(), Duration::ZERO, 0);
         loop {
             let now = began.elapsed();
@@ -253,7 +232,7 @@ impl Stalls {
                 match shard.get(keys.next_get(cold)) {
                     GetResult::Hit => counts.hits += 1,
                     GetResult::Miss => counts.misses += 1,
-                    GetResult::Pending(_) => {
+                    GetResult::Pending => {
                         counts.cold += 1;
                         pending += 1;
                     }

@@ -7,7 +7,6 @@
 use crate::threads::{Shared, Snapshot};
 use anyhow::{Context, Result, anyhow};
 use harness::{process::thread_cpu, stats::Histogram};
-use serde_json::{Value, json};
 use std::{
     fmt::Write as _,
     fs,
@@ -236,26 +235,6 @@ impl Steps {
         }
         text
     }
-
-    /// All measurements as JSON.
-    pub fn to_json(&self) -> Value {
-        let slow = |slow: &SlowStep| {
-            json!({
-                "step": format!("{:?}", slow.step), "at_s": slow.at.as_secs_f64(), "cpu_ms": ms(slow.cpu),
-                "wall_ms": ms(slow.wall), "ran": slow.ran,
-            })
-        };
-        let steps = ALL.iter().filter(|&&step| self.cpu[step as usize].count() > 0).map(|&step| {
-            let (cpu, wall) = (&self.cpu[step as usize], &self.wall[step as usize]);
-            json!({ "step": format!("{step:?}"), "cpu": histogram_json(cpu), "wall": histogram_json(wall) })
-        });
-        json!({
-            "steps": steps.collect::<Vec<_>>(), "too_long": self.too_long, "stolen": self.stolen,
-            "paused": self.paused,
-            "worst": self.worst.iter().map(slow).collect::<Vec<_>>(),
-            "pauses": self.pauses.iter().map(slow).collect::<Vec<_>>(),
-        })
-    }
 }
 
 fn insert(list: &mut Vec<SlowStep>, slow: SlowStep, by: fn(&SlowStep) -> Duration) {
@@ -293,10 +272,4 @@ fn lost() -> Result<LostCpu> {
         }
         _ => Err(anyhow!("/proc/stat is not as expected")),
     }
-}
-
-/// The figures of a histogram as JSON.
-pub fn histogram_json(histogram: &Histogram) -> Value {
-    let [p50, p99, p9999, most] = [0.5, 0.99, 0.9999, 1.0].map(|share| histogram.quantile_us(share));
-    json!({ "count": histogram.count(), "p50_us": p50, "p99_us": p99, "p9999_us": p9999, "most_us": most })
 }

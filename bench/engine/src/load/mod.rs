@@ -1,9 +1,9 @@
-//! The load: keys, values and their order.
+//! The load: keys and values.
 
 mod keys;
 mod values;
 
-pub use keys::{Key, Shuffle, key, mixed};
+pub use keys::{Key, key, mixed};
 pub use values::Values;
 
 /// Bytes of a key.
