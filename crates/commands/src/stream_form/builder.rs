@@ -76,11 +76,6 @@ impl StreamBuilder {
         self.put(ItemKey::Entry(id), &value)
     }
 
-    /// The size of the present part.
-    pub fn part_bytes(&self) -> usize {
-        self.packed.len()
-    }
-
     /// Takes the items so far. The stream is then all parts, one after another.
     pub fn take_part(&mut self) -> Collection {
         Collection::of_packed(ValueType::Stream, take(&mut self.items), &take(&mut self.packed))

@@ -5,7 +5,7 @@ use super::{
     choice::{MasterChoices, Nominees},
     directory::DirectoryPublisher,
     exchange::AnnouncementExchange,
-    reach::{Contact, Majority, Outages, slot_of},
+    reach::{Contact, Majority, Outages},
 };
 use crate::{
     cluster_state::sentinel::{Endpoint, Master, MasterDirectory},
@@ -152,7 +152,7 @@ impl Sentinel {
         self.publisher.publish(directory, driver);
         let nominations = self.choices.nominations();
         let namespaces = keyspaces.iter().filter_map(|it| it.namespace);
-        let proposers = namespaces.filter_map(|it| Some((slot_of(it), nominations.get(&it.id())?.member)));
+        let proposers = namespaces.filter_map(|it| Some((it.into(), nominations.get(&it.id())?.member)));
         shared.sentinel.set_proposers(if masters_propose { proposers.collect() } else { Default::default() });
         if let Some((peers, bytes)) =
             self.exchange.due(&self.own, &nominations, driver.pubsub_peers(), now_ms)
@@ -195,12 +195,12 @@ impl Sentinel {
                 return None;
             }
             let usual =
-                namespace.zip(topology.as_ref()).map(|(it, topology)| topology.map.row(slot_of(it)).master);
+                namespace.zip(topology.as_ref()).map(|(it, topology)| topology.map.row(it.into()).master);
             // At a plain port without a password, a client that does not log in would silently get the sharded keyspace.
             let needs_port = shared.settings.password.is_none()
                 && announcements.values().any(|it| it.namespace_ports.contains_key(name));
             let pinned = match *namespace {
-                Some(it) if record.next().is_none() => record.layout().pinned_proposer(slot_of(it)),
+                Some(it) if record.next().is_none() => record.layout().pinned_proposer(it.into()),
                 _ => None,
             };
             let nominees = Nominees {

@@ -11,10 +11,6 @@ const CUT_OFF_MS: u64 = 2_000;
 /// A server that has a majority again listens for this long before it names a master, in milliseconds: it may have missed a switch.
 const RETURN_MS: u64 = 400;
 
-pub(super) fn slot_of(namespace: Namespace) -> Slot {
-    Slot::new(namespace.slot_number()).expect("a namespace has a valid slot")
-}
-
 /// The members that a keyspace needs.
 pub(super) struct Majority<'a> {
     pub(super) members: &'a [MemberNumber],
@@ -29,7 +25,7 @@ impl<'a> Majority<'a> {
         record: &'a LayoutRecord,
         members: &'a [MemberNumber],
     ) -> Majority<'a> {
-        let Some(slot) = keyspace.map(slot_of) else {
+        let Some(slot) = keyspace.map(Slot::from) else {
             // Half is enough, so that the loss of one of two sites does not take the other out of service.
             let needed = members.len().div_ceil(2).max(record.layout().replicas().min(2));
             return Majority { members, needed: needed.min(members.len()), joint: None };

@@ -193,11 +193,6 @@ impl Builder {
         if self.block.is_full(self.options.block_bytes) { self.end_block() } else { Ok(()) }
     }
 
-    /// How many bytes of keys and records were added.
-    pub fn raw_bytes(&self) -> u64 {
-        self.info.raw_bytes
-    }
-
     /// Shrinks the filter to the entries so far. That works best if the table was begun for a multiple of 2,048 keys.
     pub(crate) fn fit_filter(&mut self) {
         self.filter.fit(self.info.entries, self.options.bloom_bits_per_key);

@@ -34,7 +34,7 @@ impl Gossip {
             let is_down = self.members[at].down.is_some();
             if !is_down && self.has_failed(at, now_ms, answers) {
                 let known = &mut self.members[at];
-                known.down = Some(Down { at: known.beat, since_ms: now_ms, increases: 0, answers_ms: None });
+                known.down = Some(Down { at: known.beat, increases: 0, answers_ms: None });
                 out.verdicts.push((number, Verdict::Down));
             } else if is_down && self.has_returned(at, now_ms, answers(number)) {
                 let known = &mut self.members[at];

@@ -12,8 +12,6 @@ use alloc::boxed::Box;
 pub(super) struct Down {
     /// The last known beat when the member was judged down.
     pub(super) at: Beat,
-    /// Since when, in monotonic milliseconds.
-    pub(super) since_ms: u64,
     /// How often the beat has increased since.
     pub(super) increases: u8,
     /// Since when the member answers again, in monotonic milliseconds.

@@ -28,8 +28,6 @@ pub struct MemberView {
     pub age_ms: u64,
     /// The time limit for the next beat, in milliseconds.
     pub window_ms: u64,
-    /// Since when it is down, in monotonic milliseconds.
-    pub down_since_ms: Option<u64>,
     /// Other live servers that confirm the stale heartbeat.
     pub said_by: Vec<MemberNumber>,
     /// The state that the member gossips; `None` if it has not arrived.
@@ -68,7 +66,6 @@ impl Gossip {
             beat: known.beat,
             age_ms: now_ms.saturating_sub(known.increased_ms),
             window_ms: known.window_ms(down_after_ms),
-            down_since_ms: known.down.map(|down| down.since_ms),
             said_by,
             contents: (known.written.generation > 0).then(|| GossipState::clone(&known.contents)),
         }
