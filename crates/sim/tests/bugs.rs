@@ -267,12 +267,7 @@ fn the_checkers_of_batches_find_bugs() {
         ObsoleteBatchAdopted,
         BatchOutcomeGuessed,
     ] {
-        let profile = profile_against(bug);
-        let finds = |seed| {
-            let report = run(RunOptions { profile, seed, bug, operations: 0, trace: false });
-            report.violations.iter().any(|violation| violation.checker == "serializable")
-        };
-        assert!((1..=profile.tested()).any(finds), "{bug:?}: no seed of {} finds it", profile.name());
+        catch_by_checker(bug, "serializable");
     }
 }
 
@@ -282,12 +277,7 @@ fn the_checkers_of_commands_find_bugs() {
     let checkers: [_; OF_COMMANDS.len()] =
         ["drain", "rename-race", "chased-rename", "watch", "jobs", "jobs", "derived", "not-applied"];
     for (bug, checker) in OF_COMMANDS.into_iter().zip(checkers) {
-        let profile = profile_against(bug);
-        let finds = |seed| {
-            let report = run(RunOptions { profile, seed, bug, operations: 0, trace: false });
-            report.violations.iter().any(|violation| violation.checker == checker)
-        };
-        assert!((1..=profile.tested()).any(finds), "{bug:?}: no seed of {} finds it", profile.name());
+        catch_by_checker(bug, checker);
     }
 }
 

@@ -327,6 +327,13 @@ impl Cluster {
         }
     }
 
+    /// Restarts all servers. `change` starts from the default settings.
+    fn restart_all(&mut self, bug: Bug, change: impl Fn(ShardConfig) -> ShardConfig) {
+        for number in 1..=self.servers.len() as u32 {
+            self.start_process(number, change(config(number, bug)));
+        }
+    }
+
     /// Restarts a server after a clean stop.
     pub fn restart(&mut self, number: u32) {
         let config = ShardConfig { starts: 2, ..config(number, Bug::None) };
@@ -391,53 +398,35 @@ impl Cluster {
 
     /// Restarts all servers with anti-entropy switched on.
     pub fn exchange(&mut self, bug: Bug) {
-        for number in 1..=self.servers.len() as u32 {
-            self.start_process(number, ShardConfig { anti_entropy: true, ..config(number, bug) });
-        }
+        self.restart_all(bug, |base| ShardConfig { anti_entropy: true, ..base });
     }
 
     /// Restarts all servers with anti-entropy and a limit for what they fetch from other data centres.
     pub fn exchange_with_limit(&mut self, far_bytes_per_s: Option<u64>) {
-        for number in 1..=self.servers.len() as u32 {
-            let config = ShardConfig { anti_entropy: true, far_bytes_per_s, ..config(number, Bug::None) };
-            self.start_process(number, config);
-        }
+        self.restart_all(Bug::None, |base| ShardConfig { anti_entropy: true, far_bytes_per_s, ..base });
     }
 
     /// Restarts all servers with anti-entropy and collection switched on.
     pub fn collect(&mut self, bug: Bug) {
-        for number in 1..=self.servers.len() as u32 {
-            self.start_process(number, ShardConfig { anti_entropy: true, gc: true, ..config(number, bug) });
-        }
+        self.restart_all(bug, |base| ShardConfig { anti_entropy: true, gc: true, ..base });
     }
 
     /// Like [`Cluster::collect`], with another size from which a slot is large.
     pub fn collect_large(&mut self, large_slot_keys: u64, bug: Bug) {
         let capacity = Capacity { large_slot_keys, ..Capacity::default() };
-        for number in 1..=self.servers.len() as u32 {
-            self.start_process(
-                number,
-                ShardConfig { anti_entropy: true, gc: true, capacity, ..config(number, bug) },
-            );
-        }
+        self.restart_all(bug, |base| ShardConfig { anti_entropy: true, gc: true, capacity, ..base });
     }
 
     /// Like [`Cluster::collect`], under an incarnation that no server has had.
     pub fn collect_as(&mut self, incarnation: u32) {
-        for number in 1..=self.servers.len() as u32 {
-            let config =
-                ShardConfig { incarnation, anti_entropy: true, gc: true, ..config(number, Bug::None) };
-            self.start_process(number, config);
-        }
+        self.restart_all(Bug::None, |base| ShardConfig { incarnation, anti_entropy: true, gc: true, ..base });
     }
 
     /// Like [`Cluster::pass`], with disks that answer every lookup.
     pub fn pass_with_disks(&mut self, ms: u64) {
         for _ in 0..ms / 10 {
             self.pass(10);
-            while (1..=self.servers.len() as u32).any(|number| self.load(number)) {
-                self.settle();
-            }
+            self.settle_with_disks();
         }
     }
 
@@ -449,9 +438,7 @@ impl Cluster {
 
     /// Gives other sizes to the tables of all servers, which have not done anything yet.
     pub fn shrink(&mut self, capacity: Capacity, bug: Bug) {
-        for number in 1..=self.servers.len() as u32 {
-            self.start_process(number, ShardConfig { capacity, ..config(number, bug) });
-        }
+        self.restart_all(bug, |base| ShardConfig { capacity, ..base });
     }
 
     /// Stops a server. Its links go down at all others.
@@ -500,6 +487,14 @@ impl Cluster {
     pub fn settle_with_disk(&mut self, number: u32) {
         self.settle();
         while self.load(number) {
+            self.settle();
+        }
+    }
+
+    /// Like [`Cluster::settle`], with all disks answering every lookup.
+    pub fn settle_with_disks(&mut self) {
+        self.settle();
+        while (1..=self.servers.len() as u32).any(|number| self.load(number)) {
             self.settle();
         }
     }
@@ -577,6 +572,11 @@ impl Cluster {
 
 pub const fn level(count: u8, strict: bool) -> Level {
     Level { need: Need::Count(count), strict }
+}
+
+/// A `SET` without expiry.
+pub fn plain(value: &str) -> Op {
+    Op::Set { basis: Basis::Plain, value: Bytes::copy_from_slice(value.as_bytes()), expires_ms: None }
 }
 
 pub const BLIND: Basis = Basis::Causal(Token::EMPTY);

@@ -2,8 +2,10 @@
 
 mod cost;
 
-use crate::cluster::kinds::is_write;
-use crate::cluster::{Cluster, level};
+use crate::{
+    cluster::{Cluster, kinds::is_write, level},
+    gc::{MAJORITY, away, back, set},
+};
 use bytes::Bytes;
 use clockwise_core::{
     base::ids::MemberNumber,
@@ -15,11 +17,9 @@ use clockwise_core::{
     records::storage::{Mutation, Storage},
     records::{counts::HiddenCounts, slot::Slot, tree, version::SlotMeta},
     repair::anti_entropy::Exchange,
-    shard::LinkState,
     time::hlc::Hlc,
 };
 
-const MAJORITY: clockwise_core::protocol::request::Level = level(2, true);
 /// Longer than it takes to compare all cells with both other servers.
 const ROUND_MS: u64 = 32 * 110 + 3_000;
 
@@ -28,26 +28,6 @@ fn cluster(bug: Bug) -> Cluster {
     let mut cluster = Cluster::new(3, 3, bug);
     cluster.exchange(bug);
     cluster
-}
-
-fn away(cluster: &mut Cluster, number: u32) {
-    for other in (1..=3).filter(|&other| other != number) {
-        cluster.link(other, number, LinkState::Down);
-        cluster.link(number, other, LinkState::Down);
-        cluster.cut.extend([(number, other), (other, number)]);
-    }
-}
-
-fn back(cluster: &mut Cluster, number: u32) {
-    cluster.cut.clear();
-    for other in (1..=3).filter(|&other| other != number) {
-        cluster.link(other, number, LinkState::Up);
-        cluster.link(number, other, LinkState::Up);
-    }
-}
-
-fn set(cluster: &mut Cluster, at: u32, key: &str, value: &str) {
-    cluster.set(at, key, value, Basis::Plain, MAJORITY);
 }
 
 /// Server 1 tells another server that it is behind in a slot.

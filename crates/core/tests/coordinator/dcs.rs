@@ -1,7 +1,7 @@
 //! Levels by data centre: servers 4 and 5 are in one, all others in another.
 
 use super::{
-    cluster::{Cluster, layout},
+    cluster::{Cluster, layout, plain},
     hints::{all_held, back},
 };
 use clockwise_core::{
@@ -43,7 +43,7 @@ fn cut(cluster: &mut Cluster, some: &[u32], others: &[u32]) {
 }
 
 fn writes(cluster: &mut Cluster, at: u32, key: &str, level: Level) -> Outcome {
-    cluster.run(at, key, Op::Set { basis: PLAIN, value: "v".into(), expires_ms: None }, level)
+    cluster.run(at, key, plain("v"), level)
 }
 
 #[test]
@@ -138,8 +138,7 @@ fn the_only_local_owner_keeps_requests_that_nobody_else_may_take() {
     let mut cluster = Cluster::under(&in_two_dcs(&[1, 2, 3, 4], 3), 4, Bug::None);
     cluster.pass(2_000);
     cluster.restart_unconfirmed(4);
-    let ticket =
-        cluster.begin(4, "key", Op::Set { basis: PLAIN, value: "v".into(), expires_ms: None }, LOCAL);
+    let ticket = cluster.begin(4, "key", plain("v"), LOCAL);
     cluster.pass(100);
     assert!(!cluster.replies.contains_key(&ticket), "it waits until its server may create writes");
     cluster.with(4, |shard, _, _, _| shard.on_confirmed());
@@ -204,8 +203,7 @@ fn a_write_goes_on_when_the_owner_that_passes_it_on_fails() {
 /// Writes at [`LOCAL`] through server 1. The owner that should pass the write on within the east does not get it. Returns that
 /// owner and the other one in the east.
 fn acknowledged_but_not_passed_on(cluster: &mut Cluster) -> (u32, u32) {
-    let ticket =
-        cluster.begin(1, "key", Op::Set { basis: PLAIN, value: "v".into(), expires_ms: None }, LOCAL);
+    let ticket = cluster.begin(1, "key", plain("v"), LOCAL);
     let mut passing = cluster.hold(|body| matches!(body, Body::SharedWrite { .. }));
     cluster.settle();
     assert!(matches!(cluster.replies.get(&ticket), Some(Outcome::Written(_))));

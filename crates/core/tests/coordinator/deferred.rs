@@ -1,16 +1,12 @@
 //! Requests that reach a new process before enough other servers have answered it.
 
-use super::cluster::{Cluster, level};
+use super::cluster::{Cluster, level, plain};
 use clockwise_core::{
     bug::Bug,
     limits::STARTING_PROPOSER_MS,
-    protocol::request::{Basis, Level, Op, Outcome, Rejected},
+    protocol::request::{Level, Op, Outcome, Rejected},
     shard::LinkState,
 };
-
-fn plain(value: &'static str) -> Op {
-    Op::Set { basis: Basis::Plain, value: value.into(), expires_ms: None }
-}
 
 /// Server 1 has just started, and no other server runs yet.
 fn first_of_three() -> Cluster {

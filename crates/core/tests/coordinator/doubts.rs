@@ -2,7 +2,7 @@
 
 use super::{
     cluster::{BLIND, Cluster, level},
-    hints::{Five, SLOPPY, all_held, back, five, held, pass},
+    hints::{Five, SLOPPY, all_held, back, five, five_with, held, pass},
     layout, values,
 };
 use clockwise_core::{
@@ -48,7 +48,6 @@ fn holds(cluster: &mut Cluster, owner: u32, number: usize) -> bool {
 #[test]
 fn a_new_layout_in_the_middle_of_a_delivery_puts_nothing_into_another_slot() {
     let Five { mut cluster, owners, .. } = five();
-    pass(&mut cluster, 50);
     cluster.stop(owners[2]);
     for number in 0..60 {
         cluster.run(owners[0], &format!("key{number}"), set("v", Basis::Plain), SLOPPY);
@@ -85,7 +84,6 @@ fn set(value: &str, basis: Basis) -> Op {
 #[test]
 fn hints_are_counted_correctly_after_a_start_while_they_are_delivered() {
     let Five { mut cluster, owners, others } = five();
-    pass(&mut cluster, 50);
     let holder = missed(&mut cluster, &owners, &others, 600);
     cluster.restart(holder);
     back(&mut cluster, owners[2]);
@@ -103,7 +101,6 @@ fn hints_are_counted_correctly_after_a_start_while_they_are_delivered() {
 #[test]
 fn counting_goes_on_after_an_error_of_the_disk() {
     let Five { mut cluster, owners, others } = five();
-    pass(&mut cluster, 50);
     let holder = missed(&mut cluster, &owners, &others, 10);
     cluster.servers[holder as usize - 1].store.failing_pages = 2;
     cluster.restart(holder);
@@ -118,7 +115,6 @@ fn counting_goes_on_after_an_error_of_the_disk() {
 #[test]
 fn a_stand_in_that_becomes_an_owner_does_not_claim_what_it_still_holds() {
     let Five { mut cluster, owners, others } = five();
-    pass(&mut cluster, 50);
     owners.iter().for_each(|&owner| cluster.stop(owner));
     cluster.set(others[0], "k", "held", BLIND, SLOPPY);
     cluster.settle();
@@ -133,7 +129,7 @@ fn a_stand_in_that_becomes_an_owner_does_not_claim_what_it_still_holds() {
 
 #[test]
 fn an_owner_that_becomes_a_stand_in_does_not_use_its_dots_again() {
-    let Five { owners, others, .. } = five();
+    let Five { owners, others, .. } = five_with(Bug::None);
     let mut cluster = Cluster::new(5, 5, Bug::None);
     pass(&mut cluster, 50);
     cluster.set(others[0], "k", "owned", BLIND, level(5, true));
@@ -151,7 +147,7 @@ fn an_owner_that_becomes_a_stand_in_does_not_use_its_dots_again() {
 
 #[test]
 fn a_copy_in_a_role_that_a_new_layout_took_away_does_not_count() {
-    let Five { owners, others, .. } = five();
+    let Five { owners, others, .. } = five_with(Bug::None);
     let mut cluster = Cluster::new(5, 5, Bug::None);
     pass(&mut cluster, 50);
     let (me, other) = (others[0], others[1]);
@@ -169,7 +165,6 @@ fn a_copy_in_a_role_that_a_new_layout_took_away_does_not_count() {
 #[test]
 fn deliveries_and_answers_may_come_late_doubled_and_out_of_order() {
     let Five { mut cluster, owners, others } = five();
-    pass(&mut cluster, 50);
     let holder = missed(&mut cluster, &owners, &others, 300);
     cluster.servers[owners[2] as usize - 1].up = true;
     back(&mut cluster, owners[2]);
@@ -202,7 +197,6 @@ fn deliveries_and_answers_may_come_late_doubled_and_out_of_order() {
 #[test]
 fn an_answer_of_another_server_frees_no_hint() {
     let Five { mut cluster, owners, others } = five();
-    pass(&mut cluster, 50);
     let holder = missed(&mut cluster, &owners, &others, 1);
     back(&mut cluster, owners[2]);
     tick(&mut cluster, holder);
@@ -220,7 +214,6 @@ fn an_answer_of_another_server_frees_no_hint() {
 #[test]
 fn one_hint_that_its_owner_cannot_take_does_not_hold_up_the_others() {
     let Five { mut cluster, owners, others } = five();
-    pass(&mut cluster, 50);
     let (owner, one, large) = (owners[2], level(1, false), "x".repeat(STRING_BYTES));
     // Only this owner has these siblings. One more would make the record larger than allowed.
     cluster.cut = ALL.into_iter().flat_map(|other| [(owner, other), (other, owner)]).collect();
@@ -244,7 +237,6 @@ fn one_hint_that_its_owner_cannot_take_does_not_hold_up_the_others() {
 #[test]
 fn an_owner_that_is_damaged_takes_what_is_held_for_it_when_it_is_whole_again() {
     let Five { mut cluster, owners, others } = five();
-    pass(&mut cluster, 50);
     let holder = missed(&mut cluster, &owners, &others, 300);
     let bad = key(7).into_bytes();
     cluster.servers[owners[2] as usize - 1].store.damaged.insert((Slot::of(&bad), bad));
@@ -258,7 +250,6 @@ fn an_owner_that_is_damaged_takes_what_is_held_for_it_when_it_is_whole_again() {
 fn damage_among_hints_stops_no_delivery_and_is_reported() {
     for restarts in [false, true] {
         let Five { mut cluster, owners, others } = five();
-        pass(&mut cluster, 50);
         let holder = missed(&mut cluster, &owners, &others, 400);
         let slot = Slot::of(key(0).as_bytes());
         let store = &mut cluster.servers[holder as usize - 1].store;
@@ -288,7 +279,7 @@ fn damage_among_hints_stops_no_delivery_and_is_reported() {
 
 #[test]
 fn over_budget_a_hint_that_is_not_needed_leaves_a_note() {
-    let Five { mut cluster, owners, others } = five();
+    let Five { mut cluster, owners, others } = five_with(Bug::None);
     for &other in &others {
         cluster.budget(other, HintBudget { target_bytes: 100, total_bytes: 100 });
     }
@@ -326,7 +317,6 @@ fn over_budget_a_hint_that_is_not_needed_leaves_a_note() {
 #[test]
 fn a_new_incarnation_of_a_stand_in_loses_nothing_of_the_one_before() {
     let Five { mut cluster, owners, others } = five();
-    pass(&mut cluster, 50);
     owners.iter().for_each(|&owner| cluster.stop(owner));
     cluster.set(others[0], "k", "first start", BLIND, SLOPPY);
     cluster.with(others[0], |shard, _, _, _| shard.on_incarnation(2));
@@ -344,7 +334,7 @@ fn a_new_incarnation_of_a_stand_in_loses_nothing_of_the_one_before() {
 fn slot_meta_rises_with_the_step_that_forgets_a_record() {
     for bug in [Bug::None, Bug::HintLeavesNoLines] {
         let mut cluster = Cluster::new(5, 3, bug);
-        let Five { owners, others, .. } = five();
+        let Five { owners, others, .. } = five_with(Bug::None);
         pass(&mut cluster, 50);
         owners.iter().for_each(|&owner| cluster.stop(owner));
         cluster.set(others[0], "k", "a", BLIND, SLOPPY);
@@ -368,7 +358,6 @@ fn slot_meta_rises_with_the_step_that_forgets_a_record() {
 #[test]
 fn a_delivery_under_an_older_layout_is_repeated() {
     let Five { mut cluster, owners, others } = five();
-    pass(&mut cluster, 50);
     let holder = missed(&mut cluster, &owners, &others, 5);
     cluster.install(owners[2], layout(2, &ALL, 3));
     back(&mut cluster, owners[2]);

@@ -2,8 +2,8 @@
 //! brings back a write.
 
 use super::{
-    cluster::{Cluster, Memory, level},
-    layout_changes::{Change, MOVES_MS, SLOPPY, STRICT, set},
+    cluster::{Cluster, Memory, level, plain},
+    layout_changes::{Change, MOVES_MS, SLOPPY, STRICT},
 };
 use crate::cluster::kinds::is_write;
 use clockwise_core::{
@@ -24,8 +24,7 @@ fn old_owner_still_has_it(bug: Bug) -> bool {
     change.cluster.cut = vec![(1, 2), (3, 2)];
     assert!(change.writes(1, &key, "v"));
     change.cluster.cut = [1, 3].into_iter().flat_map(|old| [(old, 4), (4, old)]).collect();
-    change.join();
-    change.cluster.pass_with_disks(MOVES_MS);
+    change.catch_up();
     change.cluster.stop(1);
     change.cluster.value(2, &key, STRICT).is_some()
 }
@@ -43,7 +42,7 @@ fn old_acknowledgement_counts(bug: Bug) -> bool {
     let key = change.key(&[1, 2, 3], &[1, 2, 3]);
     change.cluster.servers[0].store.instant = false;
     change.cluster.cut = vec![(1, 3)];
-    let ticket = change.cluster.begin(1, &key, set("v"), SLOPPY);
+    let ticket = change.cluster.begin(1, &key, plain("v"), SLOPPY);
     change.cluster.settle();
     assert!(!change.cluster.replies.contains_key(&ticket), "one of two");
     change.cluster.lost = Some(|_, body| is_write(body));
@@ -69,7 +68,7 @@ fn last_write(bug: Bug) -> Option<String> {
     let mut change = Change::begin(&[1, 2, 3], &[1, 2, 3], (3, 3), bug);
     let key = change.key(&[1, 2, 3], &[1, 2, 3]);
     change.cluster.lost = Some(|_, body| is_write(body));
-    let ticket = change.cluster.begin(1, &key, set("first"), SLOPPY);
+    let ticket = change.cluster.begin(1, &key, plain("first"), SLOPPY);
     change.cluster.settle();
     assert_eq!(
         change.cluster.value(1, &key, STRICT).as_deref(),
@@ -100,8 +99,7 @@ fn caught_up_before_the_write(bug: Bug) -> bool {
     change.copy();
     assert!(change.writes(1, &key, "v"));
     change.cluster.cut = vec![(1, 2), (2, 1)];
-    change.join();
-    change.cluster.pass_with_disks(MOVES_MS);
+    change.catch_up();
     change.is_ready()
 }
 
@@ -118,11 +116,10 @@ fn caught_up_without_the_only_copy(bug: Bug) -> bool {
     let key = change.key(&[1, 2], &[1, 3]);
     change.copy();
     change.cluster.cut = vec![(2, 1)];
-    assert!(matches!(change.cluster.run(2, &key, set("v"), level(1, false)), Outcome::Written(_)));
+    assert!(matches!(change.cluster.run(2, &key, plain("v"), level(1, false)), Outcome::Written(_)));
     change.cluster.cut = vec![];
     change.cluster.lost = Some(|to, body| matches!(body, Body::Exchange(_)) && to.0 == 2);
-    change.join();
-    change.cluster.pass_with_disks(MOVES_MS);
+    change.catch_up();
     change.is_ready()
 }
 
@@ -140,8 +137,7 @@ fn the_rest_has_it(bug: Bug) -> bool {
     assert!(change.writes(1, &key, "v"));
     change.cluster.cut = vec![];
     change.copy();
-    change.join();
-    change.cluster.pass_with_disks(MOVES_MS);
+    change.catch_up();
     assert!(change.is_ready());
     change.complete();
     change.cluster.value(2, &key, level(1, false)).is_some()
@@ -160,8 +156,7 @@ fn write_after_a_restart(bug: Bug) -> bool {
     let key = change.key(&[1], &[2]);
     let first = change.cluster.record(1);
     change.copy();
-    change.join();
-    change.cluster.pass_with_disks(MOVES_MS);
+    change.catch_up();
     change.complete();
     let kept = if bug == Bug::RecordNotKept { first } else { change.cluster.record(1) };
     change.cluster.cut = vec![(2, 1)];
@@ -183,8 +178,7 @@ fn read_before_repair(bug: Bug) -> bool {
     let mut change = Change::begin(&[1], &[2], (1, 1), bug);
     let key = change.key(&[1], &[2]);
     change.copy();
-    change.join();
-    change.cluster.pass_with_disks(MOVES_MS);
+    change.catch_up();
     change.cluster.lost = Some(|_, body| is_write(body) || matches!(body, Body::Repair { .. }));
     assert!(!change.writes(1, &key, "v"));
     let read = change.cluster.run(1, &key, Op::Get, STRICT);
@@ -208,8 +202,7 @@ fn gets_what_is_not_synced(bug: Bug) -> bool {
     change.cluster.sync_periodically(1, bug);
     change.cluster.servers[0].store.instant = false;
     assert!(change.writes(1, &key, "v"));
-    change.join();
-    change.cluster.pass_with_disks(MOVES_MS);
+    change.catch_up();
     let store = &mut change.cluster.servers[0].store;
     (store.durable, store.instant) = (store.last, true);
     change.cluster.with(1, |shard, now, store, out| shard.on_durable(now, store, out));
@@ -231,8 +224,7 @@ fn complete_after_a_lost_disk(bug: Bug) -> bool {
     let key = change.key(&[1], &[2]);
     assert!(change.writes(1, &key, "v"));
     change.copy();
-    change.join();
-    change.cluster.pass_with_disks(MOVES_MS);
+    change.catch_up();
     assert!(change.is_ready());
     change.cluster.servers[1].store = Memory::new();
     change.cluster.restart(2);
@@ -259,7 +251,7 @@ fn a_lost_disk_makes_reports_void() {
 fn read_after_a_lost_disk(bug: Bug) -> Option<Option<String>> {
     let mut cluster = Cluster::new(5, 5, bug);
     cluster.pass_with_disks(100);
-    let ticket = cluster.begin(1, "k", set("v"), level(3, false));
+    let ticket = cluster.begin(1, "k", plain("v"), level(3, false));
     let (to_second, rest): (Vec<_>, Vec<_>) =
         cluster.hold(is_write).into_iter().partition(|(_, to, _)| *to == MemberNumber(2));
     cluster.queue.extend(to_second);

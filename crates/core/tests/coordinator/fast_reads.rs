@@ -1,6 +1,6 @@
 //! Reads that a server answers from memory: each answer is that of the same read as a request.
 
-use super::cluster::{BLIND, Cluster, level};
+use super::cluster::{BLIND, Cluster, level, plain};
 use clockwise_core::{
     base::ids::MemberNumber,
     bug::Bug,
@@ -66,7 +66,7 @@ fn only_a_read_that_needs_one_answer_and_no_disk_has_it() {
     assert_eq!(from_memory(&mut cluster, 1, "k", ONE), None, "the record is on disk");
     assert!(cluster.servers[0].store.jobs.is_empty(), "and was not asked for");
     // A write waits for the record, so later reads of the key must wait for the write.
-    cluster.begin(1, "k", Op::Set { basis: Basis::Plain, value: "w".into(), expires_ms: None }, ONE);
+    cluster.begin(1, "k", plain("w"), ONE);
     assert_eq!(from_memory(&mut cluster, 1, "k", ONE), None);
     cluster.settle_with_disk(1);
     assert_eq!(cluster.value(1, "k", ONE).as_deref(), Some("w"));

@@ -1,7 +1,7 @@
 //! Plain writes that replace a whole record. Owners that have the same record as the coordinator store what it has computed,
 //! and all others join the write. Debug builds compare each result with that of the join.
 
-use super::cluster::{BLIND, Cluster, level};
+use super::cluster::{BLIND, Cluster, level, plain};
 use clockwise_core::{
     base::ids::{Actor, MemberNumber},
     bug::Bug,
@@ -39,10 +39,6 @@ fn overwrites_sent(cluster: &mut Cluster, at: u32, op: Op) -> usize {
     cluster.queue.extend(whole);
     cluster.settle();
     count
-}
-
-fn plain(value: &'static str) -> Op {
-    Op::Set { basis: Basis::Plain, value: value.into(), expires_ms: None }
 }
 
 /// All owners have the same record and the same sums.

@@ -1,17 +1,13 @@
 //! Full links, and servers that are behind with their work, delay requests but do not make them fail.
 
-use super::cluster::{Cluster, level};
+use super::cluster::{Cluster, level, plain};
 use clockwise_core::{
     base::ids::MemberNumber,
     bug::Bug,
     protocol::message::{Body, Message},
-    protocol::request::{Basis, Level, Op, Outcome, Rejected, Ticket},
+    protocol::request::{Level, Outcome, Rejected, Ticket},
     records::{slot::Slot, storage::Refusal},
 };
-
-fn plain(value: &'static str) -> Op {
-    Op::Set { basis: Basis::Plain, value: value.into(), expires_ms: None }
-}
 
 /// Returns all messages of server `from` to it, because its links are full.
 fn all_full(cluster: &mut Cluster, from: u32) {

@@ -12,8 +12,8 @@ use clockwise_core::{
     shard::LinkState,
 };
 
-const MAJORITY: Level = level(2, true);
-const ALL: Level = level(3, true);
+pub const MAJORITY: Level = level(2, true);
+pub const ALL: Level = level(3, true);
 /// Longer than a bucket, the safety margin, a pass over all slots and the GC rounds take together.
 pub const COLLECTED_MS: u64 = 16_000 + 2_000 + 2 * 2_600 + 2_000;
 

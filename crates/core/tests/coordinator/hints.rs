@@ -1,7 +1,7 @@
 //! Sloppy quorums and hinted hand-off, on five servers with three replicas.
 
 use super::{
-    cluster::{BLIND, Cluster, Sent, level},
+    cluster::{BLIND, Cluster, Sent, level, plain},
     values,
 };
 use clockwise_core::{
@@ -25,11 +25,14 @@ pub struct Five {
     pub others: Vec<u32>,
 }
 
+/// Five servers that have run for 50 ms.
 pub fn five() -> Five {
-    five_with(Bug::None)
+    let mut five = five_with(Bug::None);
+    pass(&mut five.cluster, 50);
+    five
 }
 
-fn five_with(bug: Bug) -> Five {
+pub fn five_with(bug: Bug) -> Five {
     let cluster = Cluster::new(5, 3, bug);
     let layout = cluster.servers[0].shard.layout();
     let slot = Slot::of(b"k");
@@ -78,7 +81,6 @@ pub fn pass(cluster: &mut Cluster, ms: u64) {
 #[test]
 fn two_owners_down_still_take_writes_and_the_receipt_says_who_stood_in() {
     let Five { mut cluster, owners, others } = five();
-    pass(&mut cluster, 50);
     cluster.stop(owners[1]);
     cluster.stop(owners[2]);
     let answer = cluster.set(owners[0], "k", "v", Basis::Plain, SLOPPY);
@@ -87,15 +89,13 @@ fn two_owners_down_still_take_writes_and_the_receipt_says_who_stood_in() {
     cluster.settle();
     assert_eq!(all_held(&cluster), 2, "each owner that is down has its hint");
     assert_eq!(cluster.value(owners[0], "k", SLOPPY).as_deref(), Some("v"));
-    let op = Op::Set { basis: Basis::Plain, value: "w".into(), expires_ms: None };
-    let refused = cluster.run(owners[0], "k", op, STRICT);
+    let refused = cluster.run(owners[0], "k", plain("w"), STRICT);
     assert_eq!(refused, Outcome::Rejected(Rejected::NoQuorum { required: 2, alive: 1 }), "owners only");
 }
 
 #[test]
 fn with_all_owners_down_stand_ins_write_and_read() {
     let Five { mut cluster, owners, others } = five();
-    pass(&mut cluster, 50);
     owners.iter().for_each(|&owner| cluster.stop(owner));
     let first = cluster.set(others[0], "k", "a", BLIND, SLOPPY);
     assert_eq!(as_stand_in(&first).len(), 2, "{:?}", first.receipt);
@@ -112,7 +112,6 @@ fn with_all_owners_down_stand_ins_write_and_read() {
 #[test]
 fn an_owner_that_comes_back_gets_what_it_missed_and_the_hint_goes() {
     let Five { mut cluster, owners, .. } = five();
-    pass(&mut cluster, 50);
     cluster.stop(owners[2]);
     for round in 0..40 {
         cluster.set(owners[0], "k", &format!("v{round}"), Basis::Plain, SLOPPY);
@@ -130,7 +129,6 @@ fn an_owner_that_comes_back_gets_what_it_missed_and_the_hint_goes() {
 #[test]
 fn a_hint_stays_until_the_owner_has_it_on_disk() {
     let Five { mut cluster, owners, .. } = five();
-    pass(&mut cluster, 50);
     cluster.stop(owners[2]);
     cluster.set(owners[0], "k", "v", Basis::Plain, SLOPPY);
     cluster.settle();
@@ -148,7 +146,6 @@ fn a_hint_stays_until_the_owner_has_it_on_disk() {
 #[test]
 fn lost_deliveries_and_answers_only_delay() {
     let Five { mut cluster, owners, others } = five();
-    pass(&mut cluster, 50);
     cluster.stop(owners[2]);
     cluster.set(owners[0], "k", "a", BLIND, SLOPPY);
     cluster.set(owners[0], "k", "b", BLIND, SLOPPY);
@@ -189,7 +186,6 @@ fn a_hint_stays_until_its_delivery_was_answered() {
 #[test]
 fn a_restarted_stand_in_counts_what_it_holds_and_delivers_it() {
     let Five { mut cluster, owners, others } = five();
-    pass(&mut cluster, 50);
     cluster.stop(owners[2]);
     cluster.set(owners[0], "k", "v", Basis::Plain, SLOPPY);
     cluster.settle();
@@ -205,7 +201,7 @@ fn a_restarted_stand_in_counts_what_it_holds_and_delivers_it() {
 
 #[test]
 fn over_its_budget_a_stand_in_refuses_and_nothing_counts_on_it() {
-    let Five { mut cluster, owners, others } = five();
+    let Five { mut cluster, owners, others } = five_with(Bug::None);
     for &other in &others {
         cluster.budget(other, HintBudget { target_bytes: 100, total_bytes: 100 });
     }
@@ -241,12 +237,10 @@ fn over_its_budget_a_stand_in_refuses_and_nothing_counts_on_it() {
 #[test]
 fn slow_owners_are_hedged_by_stand_ins_at_sloppy_levels() {
     let Five { mut cluster, owners, .. } = five();
-    pass(&mut cluster, 50);
     for &slow in &owners[1..] {
         cluster.servers[slow as usize - 1].store.instant = false;
     }
-    let op = Op::Set { basis: Basis::Plain, value: "v".into(), expires_ms: None };
-    let ticket = cluster.begin(owners[0], "k", op, SLOPPY);
+    let ticket = cluster.begin(owners[0], "k", plain("v"), SLOPPY);
     cluster.settle();
     pass(&mut cluster, 600);
     let Some(Outcome::Written(answer)) = cluster.replies.get(&ticket) else {
@@ -258,7 +252,6 @@ fn slow_owners_are_hedged_by_stand_ins_at_sloppy_levels() {
 #[test]
 fn a_stand_in_that_delivered_everything_never_uses_a_dot_again() {
     let Five { mut cluster, owners, others } = five();
-    pass(&mut cluster, 50);
     for round in 0..3 {
         owners.iter().for_each(|&owner| cluster.stop(owner));
         cluster.set(others[0], "k", &format!("v{round}"), BLIND, SLOPPY);
@@ -273,7 +266,6 @@ fn a_stand_in_that_delivered_everything_never_uses_a_dot_again() {
 #[test]
 fn hints_for_a_server_that_no_longer_owns_the_slot_go_to_the_present_owners() {
     let Five { mut cluster, owners, .. } = five();
-    pass(&mut cluster, 50);
     cluster.stop(owners[2]);
     cluster.set(owners[0], "k", "v", Basis::Plain, SLOPPY);
     cluster.settle();
@@ -316,7 +308,6 @@ fn only_stand_ins_take_a_hint() {
 #[test]
 fn stand_ins_that_hold_nothing_do_not_say_that_there_is_nothing() {
     let Five { mut cluster, owners, others } = five();
-    pass(&mut cluster, 50);
     cluster.set(owners[0], "k", "v", Basis::Plain, level(3, true));
     cluster.stop(owners[1]);
     cluster.stop(owners[2]);
@@ -383,7 +374,7 @@ fn an_owner_gets_no_more_at_a_time_than_it_grants_and_grants_less_while_it_is_bu
     const VALUE_BYTES: usize = 10_000;
     /// The last delivery may begin below the credit and end above it.
     const OVER_BYTES: usize = DELIVERY_BYTES.real + VALUE_BYTES + 10;
-    let Five { mut cluster, owners, others } = five();
+    let Five { mut cluster, owners, others } = five_with(Bug::None);
     let owner = owners[2];
     pass(&mut cluster, 50);
     cluster.stop(owner);
@@ -427,7 +418,6 @@ fn an_owner_gets_no_more_at_a_time_than_it_grants_and_grants_less_while_it_is_bu
 #[test]
 fn what_an_owner_missed_comes_at_a_pace_that_leaves_its_disk_to_others() {
     let Five { mut cluster, owners, .. } = five();
-    pass(&mut cluster, 50);
     cluster.stop(owners[2]);
     let value = "v".repeat(10_000);
     for number in 0..500 {

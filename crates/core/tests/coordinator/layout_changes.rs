@@ -1,6 +1,6 @@
 //! What must not go wrong while slots move to other servers: for each rule a run in which breaking it loses a write.
 
-use super::cluster::{Cluster, layout, level};
+use super::cluster::{Cluster, layout, level, plain};
 use crate::cluster::kinds::is_write;
 use clockwise_core::{
     base::ids::MemberNumber,
@@ -8,7 +8,7 @@ use clockwise_core::{
     membership::layout_log::LayoutRecord,
     placement::layout::Layout,
     protocol::message::{Body, WriteVerdict},
-    protocol::request::{Basis, Level, Need, Op, Outcome},
+    protocol::request::{Basis, Level, Need, Outcome},
     records::{slot::Slot, version::Token},
     shard::LinkState,
     time::hlc::Hlc,
@@ -19,10 +19,6 @@ pub const STRICT: Level = Level { need: Need::Quorum, strict: true };
 pub const SLOPPY: Level = Level { need: Need::Quorum, strict: false };
 /// Longer than the copying of all slots, or than catching up.
 pub const MOVES_MS: u64 = 10_000;
-
-pub fn set(value: &'static str) -> Op {
-    Op::Set { basis: Basis::Plain, value: value.into(), expires_ms: None }
-}
 
 /// A key whose owners, in any order, change from the first list to the second one.
 fn key(before: &Layout, after: &Layout, from: &[u32], to: &[u32]) -> String {
@@ -67,6 +63,12 @@ impl Change {
         self.cluster.enter(self.cluster.record(1).advance().expect("a change is under way"));
     }
 
+    /// Like [`Change::join`], with time for the new owners to catch up.
+    pub fn catch_up(&mut self) {
+        self.join();
+        self.cluster.pass_with_disks(MOVES_MS);
+    }
+
     /// The next layout is the only one.
     pub fn complete(&mut self) {
         self.cluster.enter(self.cluster.record(1).advance().expect("a change is under way"));
@@ -83,7 +85,7 @@ impl Change {
     }
 
     pub fn writes(&mut self, at: u32, key: &str, value: &'static str) -> bool {
-        matches!(self.cluster.run(at, key, set(value), STRICT), Outcome::Written(_))
+        matches!(self.cluster.run(at, key, plain(value), STRICT), Outcome::Written(_))
     }
 }
 
@@ -95,8 +97,7 @@ fn a_change_moves_all_that_was_written_before_and_meanwhile() {
     change.copy();
     let other = format!("{key}{{{key}}}");
     assert!(change.writes(2, &other, "while copying"));
-    change.join();
-    change.cluster.pass_with_disks(MOVES_MS);
+    change.catch_up();
     assert!(change.is_ready());
     let third = format!("third{{{key}}}");
     assert!(change.writes(3, &third, "in both"));
@@ -124,7 +125,7 @@ fn write_under_the_layout_before(bug: Bug) -> (bool, bool) {
         cluster.install_with_copies(number, after.clone());
     }
     cluster.cut = vec![(3, 1), (3, 4)];
-    let written = matches!(cluster.run(3, &key, set("v"), STRICT), Outcome::Written(_));
+    let written = matches!(cluster.run(3, &key, plain("v"), STRICT), Outcome::Written(_));
     cluster.cut = vec![(4, 2)];
     (written, cluster.value(4, &key, STRICT).is_some())
 }
@@ -141,8 +142,7 @@ fn write_at_one_side(bug: Bug) -> (bool, bool) {
     let mut change = Change::begin(&[1], &[2], (1, 1), bug);
     let key = change.key(&[1], &[2]);
     change.copy();
-    change.join();
-    change.cluster.pass_with_disks(MOVES_MS);
+    change.catch_up();
     change.cluster.cut = vec![(1, 2)];
     let written = change.writes(1, &key, "v");
     change.cluster.cut = vec![];
@@ -231,8 +231,7 @@ fn is_ready_before_its_disk(bug: Bug) -> bool {
     change.copy();
     assert!(change.writes(1, &key, "v"));
     change.cluster.servers[3].store.instant = false;
-    change.join();
-    change.cluster.pass_with_disks(MOVES_MS);
+    change.catch_up();
     change.is_ready()
 }
 
@@ -248,7 +247,7 @@ fn leaves_with_hints(bug: Bug) -> bool {
     let key = change.key(&[1, 2, 3], &[1, 2, 3]);
     change.cluster.stop(2);
     change.cluster.stop(3);
-    assert!(matches!(change.cluster.run(1, &key, set("v"), SLOPPY), Outcome::Written(_)));
+    assert!(matches!(change.cluster.run(1, &key, plain("v"), SLOPPY), Outcome::Written(_)));
     change.copy();
     let record = change.cluster.record(1);
     assert!(record.awaited().contains(&MemberNumber(4)));
@@ -297,15 +296,14 @@ fn new_stand_in_takes(bug: Bug) -> bool {
     let key = change.key(&[1, 2, 3], &[1, 2, 3]);
     change.cluster.stop(2);
     change.cluster.stop(3);
-    change.cluster.begin(1, &key, set("v"), SLOPPY);
+    change.cluster.begin(1, &key, plain("v"), SLOPPY);
     let mut hints = change.cluster.hold(|body| matches!(body, Body::Hint { .. }));
     (change.cluster.servers[1].up, change.cluster.servers[2].up) = (true, true);
     for (at, peer) in [(1, 2), (1, 3), (4, 2), (4, 3), (5, 2), (5, 3)] {
         change.cluster.link(at, peer, LinkState::Up);
     }
     change.copy();
-    change.join();
-    change.cluster.pass_with_disks(MOVES_MS);
+    change.catch_up();
     change.complete();
     let (from, _, mut hint) = hints.pop().expect("s4 was asked to keep the write");
     hint.epoch = change.cluster.record(1).epoch();
@@ -330,7 +328,7 @@ fn recovered() -> (Cluster, LayoutRecord, Vec<String>) {
     let kept = |key: &String| owners(key).iter().any(|owner| owner.0 <= 2);
     let keys: Vec<String> = (0..40).map(|number| format!("key-{number}")).filter(kept).collect();
     for key in &keys {
-        assert!(matches!(cluster.run(1, key, set("v"), level(3, true)), Outcome::Written(_)));
+        assert!(matches!(cluster.run(1, key, plain("v"), level(3, true)), Outcome::Written(_)));
     }
     let record = cluster.record(1);
     (3..=5).for_each(|server| cluster.stop(server));
@@ -347,7 +345,7 @@ fn the_rest_goes_on_after_a_majority_is_gone() {
             assert_eq!(cluster.value(at, key, STRICT).as_deref(), Some("v"), "{key} through s{at}");
             assert_eq!(cluster.value(at, key, level(1, false)).as_deref(), Some("v"), "{key} from s{at}");
         }
-        assert!(matches!(cluster.run(2, key, set("w"), STRICT), Outcome::Written(_)));
+        assert!(matches!(cluster.run(2, key, plain("w"), STRICT), Outcome::Written(_)));
     }
 }
 
@@ -358,12 +356,15 @@ fn slots_without_any_owner_left_wait_until_the_loss_is_accepted() {
     let has_gone = |key: &String| gone(&Slot::of(key.as_bytes()));
     let key = (0..).map(|number| format!("gone-{number}")).find(has_gone).expect("there is such a key");
     cluster.pass_with_disks(MOVES_MS);
-    assert!(!matches!(cluster.run(1, &key, set("v"), STRICT), Outcome::Written(_)), "nobody knows its past");
+    assert!(
+        !matches!(cluster.run(1, &key, plain("v"), STRICT), Outcome::Written(_)),
+        "nobody knows its past"
+    );
     cluster.with(1, |shard, now, store, out| {
         shard.force_complete(Slot::all().filter(gone), now, store, out);
     });
     cluster.pass_with_disks(MOVES_MS);
-    assert!(matches!(cluster.run(1, &key, set("v"), STRICT), Outcome::Written(_)));
+    assert!(matches!(cluster.run(1, &key, plain("v"), STRICT), Outcome::Written(_)));
     assert_eq!(cluster.value(2, &key, level(1, false)).as_deref(), Some("v"));
 }
 

@@ -1,17 +1,13 @@
 //! Requests while the layout changes.
 
-use super::cluster::{Cluster, layout};
+use super::cluster::{Cluster, layout, plain};
 use clockwise_core::{
     base::ids::MemberNumber,
     bug::Bug,
     protocol::message::Body,
-    protocol::request::{Basis, Level, Op, Outcome},
+    protocol::request::{Level, Outcome},
     records::slot::Slot,
 };
-
-fn plain(value: &'static str) -> Op {
-    Op::Set { basis: Basis::Plain, value: value.into(), expires_ms: None }
-}
 
 #[test]
 fn a_newer_layout_is_asked_for_once_however_many_messages_are_refused() {

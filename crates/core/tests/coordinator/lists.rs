@@ -1,6 +1,6 @@
 //! Lists of keys: every key that exists is listed once, whatever the owners disagree about.
 
-use crate::cluster::{BLIND, Cluster, layout, level};
+use crate::cluster::{BLIND, Cluster, layout, level, plain};
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
@@ -40,10 +40,7 @@ fn page_of(
     };
     cluster.with(at, |shard, now, store, out| shard.on_list(ticket, request, now, store, out));
     for _ in 0..200 {
-        cluster.settle();
-        while (1..=cluster.servers.len() as u32).any(|number| cluster.load(number)) {
-            cluster.settle();
-        }
+        cluster.settle_with_disks();
         if let Some(outcome) = cluster.replies.remove(&ticket) {
             // The next page gets another ticket.
             cluster.mono_ms += 1;
@@ -244,10 +241,7 @@ fn only_the_wanted_slots_are_listed() {
         timeout_ms: 1_000,
     };
     cluster.with(1, |shard, now, store, out| shard.on_list(ticket, request, now, store, out));
-    cluster.settle();
-    while (1..=3).any(|number| cluster.load(number)) {
-        cluster.settle();
-    }
+    cluster.settle_with_disks();
     let Some(Outcome::Listed(page)) = cluster.replies.remove(&ticket) else { panic!("no page") };
     assert!(page.keys.contains(&Bytes::from("key:7")));
     assert!(page.keys.iter().all(|key| Slot::of(key) == slot));
@@ -269,7 +263,7 @@ fn each_database_lists_and_counts_only_its_keys() {
     let owner = cluster.record(1).layout().owners(slot)[0];
     let through = owner.0 % 5 + 1;
     for (number, key) in (1 << 40..).zip(keys.clone()) {
-        let op = Op::Set { basis: Basis::Plain, value: "v".into(), expires_ms: None };
+        let op = plain("v");
         let (ticket, request) =
             (Ticket(number), Request { key, op, level: level(3, true), timeout_ms: 1_000 });
         cluster.with(through, |shard, now, store, out| {

@@ -51,7 +51,7 @@ use clockwise_core::{
     protocol::request::{Basis, Level, Need, Op, Outcome, Rejected},
     records::version::{Record, Value, Version, print_clock},
 };
-use cluster::{BLIND, Cluster, layout, level};
+use cluster::{BLIND, Cluster, layout, level, plain};
 
 /// The level of the scenes that `at_v2` repeats.
 const PROTOCOL: ProtocolLevel = ProtocolLevel::CURRENT;
@@ -107,8 +107,7 @@ fn too_few_owners_reject_before_anything_is_applied() {
     cluster.stop(2);
     cluster.set(1, "k", "v", Basis::Plain, Level::DEFAULT);
     cluster.stop(3);
-    let op = Op::Set { basis: Basis::Plain, value: "w".into(), expires_ms: None };
-    let outcome = cluster.run(1, "k", op, Level::DEFAULT);
+    let outcome = cluster.run(1, "k", plain("w"), Level::DEFAULT);
     assert_eq!(outcome, Outcome::Rejected(Rejected::NoQuorum { required: 2, alive: 1 }));
     assert_eq!(cluster.value(1, "k", level(1, false)).as_deref(), Some("v"));
 }
@@ -119,8 +118,7 @@ fn more_answers_than_replicas_are_refused_before_anything_is_applied() {
     let mut cluster = Cluster::new(4, 3, Bug::None);
     let refused = Outcome::Rejected(Rejected::AboveReplicas { required: 4, replicas: 3 });
     for server in 1..=4 {
-        let op = Op::Set { basis: Basis::Plain, value: "v".into(), expires_ms: None };
-        assert_eq!(cluster.run(server, "k", op, level(4, false)), refused);
+        assert_eq!(cluster.run(server, "k", plain("v"), level(4, false)), refused);
         assert_eq!(cluster.run(server, "k", Op::Get, level(4, true)), refused);
     }
     assert!(cluster.servers.iter().all(|server| server.store.is_empty()));
@@ -130,15 +128,13 @@ fn more_answers_than_replicas_are_refused_before_anything_is_applied() {
 fn a_peer_that_falls_silent_makes_a_write_unknown_never_failed() {
     let mut cluster = Cluster::new(3, 3, Bug::None);
     cluster.cut = vec![(2, 1), (3, 1)];
-    let op = Op::Set { basis: Basis::Plain, value: "v".into(), expires_ms: None };
-    assert_eq!(cluster.run(1, "k", op, Level::DEFAULT), Outcome::Unknown { required: 2, acked: 1 });
+    assert_eq!(cluster.run(1, "k", plain("v"), Level::DEFAULT), Outcome::Unknown { required: 2, acked: 1 });
 }
 
 #[test]
 fn a_link_that_breaks_ends_what_waits_for_it() {
     let mut cluster = Cluster::new(3, 3, Bug::None);
-    let op = Op::Set { basis: Basis::Plain, value: "v".into(), expires_ms: None };
-    let ticket = cluster.begin(1, "k", op, level(3, true));
+    let ticket = cluster.begin(1, "k", plain("v"), level(3, true));
     cluster.stop(3);
     cluster.settle();
     assert_eq!(cluster.replies[&ticket], Outcome::Unknown { required: 3, acked: 1 });
@@ -168,8 +164,7 @@ fn a_strict_read_repairs_before_it_answers() {
     for bug in [Bug::None, Bug::ReadRepairNotAwaited] {
         let mut cluster = Cluster::new(3, 3, bug);
         cluster.cut = vec![(1, 2), (1, 3)];
-        let op = Op::Set { basis: Basis::Plain, value: "v".into(), expires_ms: None };
-        cluster.run(1, "k", op, Level::DEFAULT);
+        cluster.run(1, "k", plain("v"), Level::DEFAULT);
         cluster.cut = vec![];
         // The answer of s2 has arrived. Its repair is not delivered yet.
         let ticket = cluster.begin(1, "k", Op::Get, level(2, true));
@@ -217,8 +212,7 @@ fn acknowledgements_wait_for_the_log() {
     for bug in [Bug::None, Bug::AckBeforeSync] {
         let mut cluster = Cluster::new(1, 1, bug);
         cluster.servers[0].store.instant = false;
-        let op = Op::Set { basis: Basis::Plain, value: "v".into(), expires_ms: None };
-        let ticket = cluster.begin(1, "k", op, Level::DEFAULT);
+        let ticket = cluster.begin(1, "k", plain("v"), Level::DEFAULT);
         assert_eq!(cluster.replies.contains_key(&ticket), bug == Bug::AckBeforeSync);
         cluster.servers[0].store.durable = 1;
         cluster.with(1, |shard, now, store, out| shard.on_durable(now, store, out));
@@ -274,8 +268,7 @@ fn nothing_overtakes_a_lookup_whose_questions_a_new_layout_refused() {
     cluster.set(1, "k", "old", Basis::Plain, level(3, false));
     cluster.servers[0].store.flush();
     // A write of s2 waits for the disk of s1 when a new layout arrives there. So s2 must offer the write again.
-    let plain = Op::Set { basis: Basis::Plain, value: "new".into(), expires_ms: None };
-    let write = cluster.begin(2, "k", plain, level(3, false));
+    let write = cluster.begin(2, "k", plain("new"), level(3, false));
     cluster.settle();
     cluster.install(1, layout(2, &[1, 2, 3], 3));
     cluster.settle();

@@ -1,7 +1,7 @@
 //! The fast path of a server that does not own the slot: direct reads, and `SET`s with the short answer.
 
 use super::{
-    cluster::{BLIND, Cluster, layout, level},
+    cluster::{BLIND, Cluster, layout, level, plain},
     paxos::{change, owners},
     values,
 };
@@ -21,10 +21,6 @@ fn start(bug: Bug) -> (Cluster, Vec<u32>, u32) {
     let other = (1..=5).find(|number| !owners.contains(number)).expect("five servers, three owners");
     cluster.set(owners[0], "k", "old", Basis::Plain, level(3, false));
     (cluster, owners, other)
-}
-
-fn set(value: &'static str) -> Op {
-    Op::Set { basis: Basis::Plain, value: value.into(), expires_ms: None }
 }
 
 /// Delivers all messages, and returns them.
@@ -75,17 +71,17 @@ fn a_read_finds_a_write_that_any_one_owner_has_missed() {
             values(&cluster.get(other, "k", Level::DEFAULT).record).join(" ")
         })
     };
-    assert_eq!(reads(Bug::None, &set("new")), ["new"; 3]);
+    assert_eq!(reads(Bug::None, &plain("new")), ["new"; 3]);
     let sibling = Op::Set { basis: BLIND, value: "new".into(), expires_ms: None };
     assert_eq!(reads(Bug::None, &sibling), ["new old"; 3]);
-    assert!(reads(Bug::HeadsNotCompared, &set("new")).contains(&"old".to_owned()));
+    assert!(reads(Bug::HeadsNotCompared, &plain("new")).contains(&"old".to_owned()));
 }
 
 #[test]
 fn reads_repair_every_owner_also_the_one_that_they_do_not_need() {
     for stale in 0..3 {
         let (mut cluster, owners, other) = start(Bug::None);
-        write_without(&mut cluster, &owners, owners[stale], set("new"));
+        write_without(&mut cluster, &owners, owners[stale], plain("new"));
         for _ in 0..16 {
             (0..16).for_each(|_| _ = cluster.get(other, "k", Level::DEFAULT));
             cluster.pass(10);
@@ -128,7 +124,7 @@ fn only_a_server_that_asks_for_short_answers_gets_them() {
     for (protocol, expected) in [(ProtocolLevel::V9, 3), (ProtocolLevel::V8, 0)] {
         let (mut cluster, _, other) = start(Bug::None);
         cluster.speak(protocol);
-        let ticket = cluster.begin(other, "k", set("new"), Level::DEFAULT);
+        let ticket = cluster.begin(other, "k", plain("new"), Level::DEFAULT);
         cluster.begin(other, "{k}2", Op::Get, Level::DEFAULT);
         // The owners have not noticed a downgrade yet.
         cluster.speak(ProtocolLevel::V9);
@@ -143,8 +139,8 @@ fn only_a_server_that_asks_for_short_answers_gets_them() {
 #[test]
 fn a_refused_set_does_not_overtake_the_next_one() {
     let (mut cluster, _, other) = start(Bug::None);
-    let [first, _] =
-        ["a", "b"].map(|value| cluster.begin_for(Detail::ValueOnly, other, "k", set(value), Level::DEFAULT));
+    let [first, _] = ["a", "b"]
+        .map(|value| cluster.begin_for(Detail::ValueOnly, other, "k", plain(value), Level::DEFAULT));
     let (from, to, mut message) = cluster.queue.pop_front().expect("a write");
     let Body::Forward { op, .. } = message.body else { panic!("{message:?}") };
     message.body = Body::ForwardAck { op, outcome: Outcome::Rejected(Rejected::NotReady).into() };

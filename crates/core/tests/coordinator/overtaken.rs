@@ -2,7 +2,7 @@
 //! hold "fast", which was written with a clock that is ahead. So it beats every first round through s3.
 
 use super::{
-    cluster::{BLIND, Cluster, level},
+    cluster::{BLIND, Cluster, level, plain},
     values,
 };
 use clockwise_core::{
@@ -25,10 +25,6 @@ fn with_fast(key: &str) -> Cluster {
     cluster.set(1, key, "fast", Basis::Plain, Level::DEFAULT);
     cluster.cut = vec![];
     cluster
-}
-
-fn plain(value: &'static str) -> Op {
-    Op::Set { basis: Basis::Plain, value: value.into(), expires_ms: None }
 }
 
 /// How many writes through s3 needed a second round.

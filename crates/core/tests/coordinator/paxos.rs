@@ -2,7 +2,7 @@
 
 use super::{
     PROTOCOL,
-    cluster::{BLIND, Cluster, Sent, layout, level},
+    cluster::{BLIND, Cluster, Sent, layout, level, plain},
     values,
 };
 use crate::cluster::kinds::{is_acceptance, is_prepare, is_proposal, is_vote, is_write};
@@ -24,10 +24,6 @@ fn start(servers: u32, bug: Bug) -> Cluster {
 
 pub(super) fn change(text: &str) -> Op {
     Op::Rmw { change: Bytes::copy_from_slice(text.as_bytes()) }
-}
-
-fn set(value: &str) -> Op {
-    Op::Set { basis: Basis::Plain, value: Bytes::copy_from_slice(value.as_bytes()), expires_ms: None }
 }
 
 pub(super) fn rmw_reply(cluster: &Cluster, ticket: Ticket) -> String {
@@ -408,7 +404,7 @@ fn a_plain_write_after_an_answered_change_wins_whatever_the_clocks_say() {
     // Only the proposer has the write from which the change is computed, and that write is from a clock that is ahead.
     cluster.cut = vec![(first, third), (third, first)];
     cluster.servers[first as usize - 1].skew_ms = 400;
-    let ticket = cluster.begin(first, "k", set("40"), level(1, false));
+    let ticket = cluster.begin(first, "k", plain("40"), level(1, false));
     settle_without(&mut cluster, is_write);
     assert!(matches!(cluster.replies[&ticket], Outcome::Written(_)));
     change_without_its_write(&mut cluster, "+2", "42");

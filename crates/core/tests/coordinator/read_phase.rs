@@ -1,23 +1,19 @@
 //! Strict plain writes ask a majority for its marks before they are created.
 
 use super::{
-    cluster::{Cluster, Sent, layout, level},
+    cluster::{Cluster, Sent, layout, level, plain},
     values,
 };
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
     bug::Bug,
     protocol::message::{Body, ReadVerdict},
-    protocol::request::{Basis, Level, Need, Op, Outcome, Rejected, Ticket, WriteAnswer},
+    protocol::request::{Basis, Level, Need, Outcome, Rejected, Ticket, WriteAnswer},
     records::slot::Slot,
 };
 use std::collections::BTreeSet;
 
 const STRICT: Level = Level { need: Need::Quorum, strict: true };
-
-fn plain(value: &'static str) -> Op {
-    Op::Set { basis: Basis::Plain, value: value.into(), expires_ms: None }
-}
 
 fn written(cluster: &Cluster, ticket: Ticket) -> WriteAnswer {
     match cluster.replies.get(&ticket) {

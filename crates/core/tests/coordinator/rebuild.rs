@@ -1,7 +1,10 @@
 //! A damaged slot on a cluster without delay or loss: it is salvaged and rebuilt, and some requests are refused
 //! meanwhile.
 
-use crate::cluster::{BLIND, Cluster, level};
+use crate::{
+    cluster::{BLIND, Cluster, level, plain},
+    gc::{MAJORITY, set},
+};
 use bytes::Bytes;
 use clockwise_core::{
     base::ids::{Actor, Dot, Epoch, MemberNumber},
@@ -18,7 +21,6 @@ use clockwise_core::{
     time::hlc::Hlc,
 };
 
-const MAJORITY: Level = level(2, true);
 const ONE: Level = level(1, false);
 const TAG: &[u8] = b"tag";
 
@@ -27,10 +29,6 @@ fn cluster(bug: Bug) -> Cluster {
     // Hints are counted from the first tick on. Until then it is unknown whether there is room for a buffer.
     cluster.pass_with_disks(20);
     cluster
-}
-
-fn set(cluster: &mut Cluster, at: u32, key: &str, value: &str) {
-    cluster.set(at, key, value, Basis::Plain, MAJORITY);
 }
 
 fn slot() -> Slot {
@@ -64,7 +62,7 @@ fn cut(cluster: &mut Cluster, a: u32, b: u32) {
     cluster.cut.extend([(a, b), (b, a)]);
 }
 
-fn heal(cluster: &mut Cluster) {
+pub fn heal(cluster: &mut Cluster) {
     cluster.cut.clear();
     for (a, b) in [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)] {
         cluster.link(a, b, LinkState::Up);
@@ -524,8 +522,7 @@ fn later_write_beside_a_rebuild() -> (Cluster, clockwise_core::protocol::request
     cluster.cut = vec![(2, 3), (1, 3)];
     cluster.set(2, "{tag}k", "earlier", Basis::Plain, ONE);
     cluster.cut.clear();
-    let op = Op::Set { basis: Basis::Plain, value: "later".into(), expires_ms: None };
-    let ticket = cluster.begin(3, "{tag}k", op, Level::DEFAULT);
+    let ticket = cluster.begin(3, "{tag}k", plain("later"), Level::DEFAULT);
     (cluster, ticket)
 }
 

@@ -1,7 +1,7 @@
 //! Read-modify-writes that clients send again (rule R34).
 
 use super::{
-    cluster::{BLIND, Cluster, Sent, level},
+    cluster::{BLIND, Cluster, Sent, level, plain},
     paxos::{change, owners, settle_without},
     values,
 };
@@ -221,7 +221,7 @@ fn only_writes_that_clients_can_notice_raise_the_revision() {
     let mut cluster = upgraded();
     let writes: [(&str, &[Op]); 6] = [
         ("an absent key", &[]),
-        ("a plain value", &[Op::Set { basis: Basis::Plain, value: "1".into(), expires_ms: None }]),
+        ("a plain value", &[plain("1")]),
         ("there and back", &[change("+1"), change("+-1")]),
         ("a plain delete", &[Op::Delete { basis: Basis::Plain }]),
         ("a causal value", &[Op::Set { basis: BLIND, value: "1".into(), expires_ms: None }]),

@@ -1,19 +1,16 @@
 //! Copies of the servers' data that were made one after another and are restored together. Nothing that was deleted
 //! comes back, and everything that a majority of the copies holds is kept.
 
-use crate::cluster::{Cluster, Memory, level};
+use crate::{
+    cluster::{Cluster, Memory},
+    gc::{ALL, COLLECTED_MS, away, delete, set},
+    rebuild::heal,
+};
 use clockwise_core::{
     bug::Bug,
-    protocol::request::{Basis, Level, Op, Outcome},
     records::version::{SlotMeta, SlotState},
     records::{slot::Slot, storage::Storage},
-    shard::LinkState,
 };
-
-const MAJORITY: Level = level(2, true);
-const ALL: Level = level(3, true);
-/// Longer than a bucket, the safety margin, a pass over all slots and the GC rounds take together.
-const COLLECTED_MS: u64 = 16_000 + 2_000 + 2 * 2_600 + 2_000;
 
 fn cluster() -> Cluster {
     let mut cluster = Cluster::new(3, 3, Bug::None);
@@ -31,30 +28,6 @@ fn restore(cluster: &mut Cluster, copies: [Memory; 3]) {
         server.store = copy;
     }
     cluster.collect_as(9);
-}
-
-fn set(cluster: &mut Cluster, at: u32, key: &str, value: &str) {
-    cluster.set(at, key, value, Basis::Plain, MAJORITY);
-}
-
-fn delete(cluster: &mut Cluster, at: u32, key: &str) {
-    let end = cluster.run(at, key, Op::Delete { basis: Basis::Plain }, MAJORITY);
-    assert!(matches!(end, Outcome::Written(_)), "{end:?}");
-}
-
-fn cut_off(cluster: &mut Cluster, number: u32) {
-    for other in (1..=3).filter(|&other| other != number) {
-        cluster.link(other, number, LinkState::Down);
-        cluster.link(number, other, LinkState::Down);
-        cluster.cut.extend([(number, other), (other, number)]);
-    }
-}
-
-fn heal(cluster: &mut Cluster) {
-    cluster.cut.clear();
-    for (a, b) in [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)] {
-        cluster.link(a, b, LinkState::Up);
-    }
 }
 
 fn set_back(cluster: &Cluster) -> Vec<u64> {
@@ -100,7 +73,7 @@ fn writes_and_deletes_that_the_older_copies_alone_hold_are_kept() {
     cluster.pass_with_disks(100);
     let behind = copy(&cluster, 3);
     // These writes do not reach s3.
-    cut_off(&mut cluster, 3);
+    away(&mut cluster, 3);
     delete(&mut cluster, 1, "{tag}a");
     set(&mut cluster, 2, "{tag}b", "new");
     set(&mut cluster, 2, "{tag}d", "new");

@@ -1,6 +1,6 @@
 //! A server that answers, but whose disk does not: requests go on without it.
 
-use super::cluster::{Cluster, layout, level};
+use super::cluster::{Cluster, layout, level, plain};
 use clockwise_core::{
     base::ids::{Actor, MemberNumber},
     bug::Bug,
@@ -122,8 +122,7 @@ fn a_read_that_an_owner_does_not_answer_is_forwarded_to_the_next_one_too() {
 fn a_write_that_an_owner_does_not_answer_stays_with_it() {
     let (key, owners, other) = forwarded_writes();
     let mut cluster = Cluster::new(5, 3, Bug::None);
-    let op = Op::Set { basis: Basis::Plain, value: "v".into(), expires_ms: None };
-    let ticket = cluster.begin(other, &key, op, Level::DEFAULT);
+    let ticket = cluster.begin(other, &key, plain("v"), Level::DEFAULT);
     let held = cluster.hold(|body| matches!(body, Body::Forward { .. }));
     cluster.pass(PATIENCE_MS);
     assert!(cluster.servers.iter().all(|server| server.store.is_empty()));
@@ -139,8 +138,7 @@ fn a_replica_drops_a_read_after_its_deadline_but_not_a_write() {
     cluster.set(1, "k", "old", Basis::Plain, level(3, true));
     cluster.servers[1].store.flush();
     let reads: Vec<Ticket> = (0..3).map(|_| cluster.begin(1, "k", Op::Get, level(3, false))).collect();
-    let op = Op::Set { basis: Basis::Plain, value: "new".into(), expires_ms: None };
-    let write = cluster.begin(1, "k", op, level(3, false));
+    let write = cluster.begin(1, "k", plain("new"), level(3, false));
     cluster.pass(6_000);
     for ticket in reads.iter().chain([&write]) {
         assert!(cluster.replies.contains_key(ticket), "at its deadline at the latest");
@@ -158,10 +156,6 @@ fn a_replica_drops_a_read_after_its_deadline_but_not_a_write() {
     cluster.settle_with_disk(2);
     assert_eq!(answer(&cluster, ticket), "new");
     assert_eq!(cluster.servers[1].shard.stats().late_reads, 3);
-}
-
-fn plain(value: &'static str) -> Op {
-    Op::Set { basis: Basis::Plain, value: value.into(), expires_ms: None }
 }
 
 /// Three servers with a key that is only on their disks.

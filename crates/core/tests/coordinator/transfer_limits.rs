@@ -4,7 +4,7 @@ use crate::{
     cluster::{Cluster, Sent},
     commits::without_commit,
     gc::{COLLECTED_MS, away, back, delete, set},
-    hints::{self, Five, SLOPPY, five},
+    hints::{self, Five, SLOPPY, five_with},
     layout_changes::Change,
     paxos::{change, owners},
 };
@@ -143,7 +143,7 @@ fn a_gc_round_ends_below_an_open_proposal() {
 #[test]
 fn hints_are_read_ahead_only_within_the_credit() {
     for (value_bytes, read) in [(10, 3), (100_000, 1)] {
-        let Five { mut cluster, owners, others } = five();
+        let Five { mut cluster, owners, others } = five_with(Bug::None);
         cluster.pass_with_disks(50);
         cluster.stop(owners[2]);
         for key in ["{k}a", "{k}b", "{k}c"] {

@@ -257,9 +257,7 @@ fn is_harmless(bytes: &[u8]) {
         record.join(&write.delta());
     }
     if let Ok(meta) = SlotMeta::decode(shared.clone()) {
-        let mut again = Vec::new();
-        meta.encode(&mut again);
-        assert_eq!(again, bytes);
+        assert_eq!(super::forgetting::encoded(&meta), bytes);
     }
     let mut reader = Reader::new(shared);
     if let Ok(token) = Token::decode(&mut reader) {

@@ -196,7 +196,7 @@ fn slot_meta_of_another_actor_does_not_count() {
     assert_eq!(s1.meta.time_floor, Hlc(10), "a collection needs no floor of time");
 }
 
-fn encoded(meta: &SlotMeta) -> Vec<u8> {
+pub fn encoded(meta: &SlotMeta) -> Vec<u8> {
     let mut bytes = Vec::new();
     meta.encode(&mut bytes);
     bytes

@@ -35,9 +35,7 @@ fn of_write(write: &Write) -> String {
 }
 
 fn of_meta(meta: &SlotMeta) -> String {
-    let mut bytes = Vec::new();
-    meta.encode(&mut bytes);
-    hex(&bytes)
+    hex(&super::forgetting::encoded(meta))
 }
 
 /// s1 writes `A`, then s2 replaces it by `B`, which expires. Both writes are plain.

@@ -1,12 +1,15 @@
 //! Starts on a data folder after clean and unclean stops and after damage, and on folders that are not the server's.
 
 use super::{BootError, Folder, Problem};
-use crate::settings::Settings;
+use crate::{
+    cluster_state::book::tests::{layout_spec, member},
+    settings::Settings,
+};
 use clockwise_core::{
-    base::ids::{Epoch, MemberNumber, NodeId},
+    base::ids::{Epoch, NodeId},
     membership::{identity::Identity, layout_log::LayoutRecord},
     placement::layout::{Addresses, Layout, LayoutSpec, Member},
-    records::version::{DigestKey, TokenKey},
+    records::version::DigestKey,
     time::hlc::Hlc,
 };
 use std::{fs, path::Path, sync::Arc, thread::sleep, time::Duration};
@@ -27,29 +30,18 @@ fn open(path: &Path) -> Result<Folder, BootError> {
 }
 
 fn layout(node: NodeId, epoch: u64) -> Arc<Layout> {
-    let member = Member {
-        number: MemberNumber(1),
-        node,
-        token_seed: 7,
-        positions: Vec::new(),
-        weight: 1,
-        dc: "dc1".to_owned(),
-        rack: "rack1".to_owned(),
-        addresses: Addresses {
-            peer: "127.0.0.1:1".to_owned(),
-            cluster: "127.0.0.1:2".to_owned(),
-            plain: "127.0.0.1:3".to_owned(),
-            http: "127.0.0.1:4".to_owned(),
-        },
+    let addresses = Addresses {
+        peer: "127.0.0.1:1".to_owned(),
+        cluster: "127.0.0.1:2".to_owned(),
+        plain: "127.0.0.1:3".to_owned(),
+        http: "127.0.0.1:4".to_owned(),
     };
+    let member = Member { node, token_seed: 7, addresses, ..member(1, "dc1", "rack1") };
     let spec = LayoutSpec {
         cluster: [9; 16],
         epoch: Epoch(epoch),
-        replicas: 1,
-        replicas_by_dc: Default::default(),
-        token_key: TokenKey([1; 16]),
         digest_key: DigestKey([2; 16]),
-        members: vec![member],
+        ..layout_spec(vec![member], 1)
     };
     Arc::new(Layout::new(spec).unwrap())
 }

@@ -11,7 +11,7 @@ use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
 /// Longer than it takes to compare all cells with both other servers.
 const ROUND_MS: u64 = 8_000;
 
-fn lab(bug: Bug) -> Lab {
+pub fn lab(bug: Bug) -> Lab {
     Lab::planned(RunPlan { anti_entropy: true, ..RunPlan::quiet(3, bug) })
 }
 

@@ -1,17 +1,15 @@
 //! Changes of a value that need no vote (`rmw = available`), while servers fail.
 
-use super::{Lab, STRICT};
+use super::{Lab, ONE, STRICT};
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    protocol::request::{Level, Need, Op, Rejected},
+    protocol::request::{Op, Rejected},
     shard::Rmw,
 };
 use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
 
-const ONE: Level = Level { need: Need::One, strict: false };
-
-fn append() -> Op {
+pub fn append() -> Op {
     Op::Rmw { change: Bytes::new() }
 }
 

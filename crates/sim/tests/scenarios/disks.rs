@@ -1,6 +1,6 @@
 //! Disks that rot, are full or get lost: no server returns wrong data, and the others answer.
 
-use super::{Lab, QUORUM, STRICT, causal};
+use super::{ALL, Lab, QUORUM, STRICT, causal};
 use clockwise_core::{
     bug::Bug,
     protocol::request::{Level, Need, Op, Rejected},
@@ -8,7 +8,6 @@ use clockwise_core::{
 use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
 
 const KEYS: usize = 150;
-const ALL: Level = Level { need: Need::All, strict: true };
 /// Longer than the rebuild of all slots.
 const REBUILD_MS: u64 = 20_000;
 

@@ -1,16 +1,14 @@
 //! Collection of deleted records: it waits for every server that it needs, and nothing comes back. Tests in core cover
 //! the single rules.
 
-use super::{Lab, QUORUM, STRICT};
+use super::{ALL, Lab, ONE, QUORUM, STRICT};
 use clockwise_core::{
     bug::Bug,
-    protocol::request::{Basis, Level, Need, Op, Rejected},
+    protocol::request::{Basis, Level, Op, Rejected},
     records::slot::Slot,
 };
 use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
 
-const ONE: Level = Level { need: Need::One, strict: false };
-const ALL: Level = Level { need: Need::All, strict: true };
 /// Longer than a bucket, the safety margin, reading through all slots and some GC rounds take together.
 const COLLECTED_MS: u64 = 28_000;
 
@@ -44,12 +42,6 @@ impl Lab {
     pub(super) fn owners(&self) -> Vec<usize> {
         let slot = Slot::of(&self.world.history.keys[self.key].name);
         self.world.record.layout().owners(slot).iter().map(|owner| owner.0 as usize).collect()
-    }
-
-    /// Stops these servers and waits until all others know.
-    fn away(&mut self, servers: &[usize]) {
-        servers.iter().for_each(|&server| self.stop(server, Stop::Kill));
-        self.wait_ms(1_600);
     }
 
     fn pass_s(&mut self, seconds: u64) {
@@ -157,7 +149,7 @@ fn deleted_collected_and_written_again_through_a_stand_in_that_never_saw_the_key
     let owners = lab.owners();
     let other = (1..=5).find(|server| !owners.contains(server)).expect("five servers, three owners");
     lab.set(owners[0], ALL);
-    lab.away(&owners);
+    lab.stop_all(&owners, Stop::Kill);
     lab.delete(other, ONE);
     let again = lab.put(other, None).0;
     // One owner with the old value stays away longer.
@@ -167,7 +159,7 @@ fn deleted_collected_and_written_again_through_a_stand_in_that_never_saw_the_key
     lab.delete(owners[1], QUORUM);
     lab.wait_ms(COLLECTED_MS);
     assert_eq!(lab.collected(), 0);
-    lab.away(&owners[..2]);
+    lab.stop_all(&owners[..2], Stop::Kill);
     let last = lab.put(other, None).0;
     owners.iter().for_each(|&owner| lab.start(owner));
     lab.wait_ms(COLLECTED_MS);
@@ -176,7 +168,7 @@ fn deleted_collected_and_written_again_through_a_stand_in_that_never_saw_the_key
     lab.delete(owners[2], ALL);
     lab.wait_ms(COLLECTED_MS);
     assert_eq!(lab.collected(), 3);
-    lab.away(&owners);
+    lab.stop_all(&owners, Stop::Kill);
     let fresh = [lab.put(other, None).0, lab.put(other, None).0];
     owners.iter().for_each(|&owner| lab.start(owner));
     lab.wait_ms(COLLECTED_MS);

@@ -1,6 +1,6 @@
 //! Stand-ins: what they hold, which owner gets it, and what must not go wrong. Three replicas on five servers.
 
-use super::{Lab, QUORUM, STRICT, causal, plain};
+use super::{Lab, ONE, QUORUM, STRICT, causal, plain};
 use clockwise_core::{
     bug::Bug,
     local::hints::HintBudget,
@@ -10,8 +10,6 @@ use clockwise_core::{
     time::hlc::Hlc,
 };
 use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
-
-const ONE: Level = Level { need: Need::One, strict: false };
 
 /// Returns a cluster, the owners of its key and the stand-ins, both in ring order.
 fn five() -> (Lab, Vec<usize>, Vec<usize>) {
@@ -35,7 +33,8 @@ impl Lab {
         (1..=self.world.servers.len()).map(|server| self.held(server)).sum()
     }
 
-    fn stop_all(&mut self, servers: &[usize], how: Stop) {
+    /// Stops these servers and waits until all others know.
+    pub(super) fn stop_all(&mut self, servers: &[usize], how: Stop) {
         servers.iter().for_each(|&server| self.stop(server, how));
         self.wait_ms(1_600);
     }

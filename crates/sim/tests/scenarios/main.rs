@@ -58,6 +58,8 @@ use clockwise_sim::{
 const QUORUM: Level = Level { need: Need::Quorum, strict: false };
 /// A majority of owners; reads wait for their read repair.
 const STRICT: Level = Level { need: Need::Quorum, strict: true };
+const ONE: Level = Level { need: Need::One, strict: false };
+const ALL: Level = Level { need: Need::All, strict: true };
 
 /// A cluster that does only what a test says. Servers are numbered 1, 2, 3.
 struct Lab {

@@ -1,23 +1,18 @@
 //! Rebuilding damaged slots: what can still be read is salvaged, the rest is fetched, and meanwhile other owners
 //! answer.
 
-use super::{Lab, QUORUM, STRICT, causal, plain};
+use super::{ALL, Lab, QUORUM, STRICT, anti_entropy::lab, causal, plain};
 use clockwise_core::{
     bug::Bug,
     protocol::request::{Level, Need, Op},
 };
-use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
+use clockwise_sim::{client::ClientAnswer, server::Stop};
 
 /// Longer than it takes to compare all cells with both other servers, and to rebuild all slots.
 const LONG_MS: u64 = 24_000;
 const ALONE: Level = Level { need: Need::One, strict: false };
-const ALL: Level = Level { need: Need::All, strict: true };
 /// These keys are all in one slot.
 const KEYS: [&str; 5] = ["{tag}a", "{tag}b", "{tag}c", "{tag}d", "{tag}e"];
-
-fn lab(bug: Bug) -> Lab {
-    Lab::planned(RunPlan { anti_entropy: true, ..RunPlan::quiet(3, bug) })
-}
 
 impl Lab {
     /// Gives every key a value that all servers have in tables.

@@ -1,7 +1,6 @@
 //! One of six servers is short of CPU, or has a slow disk or slow links, but too little to miss a ping by much.
 
-use super::{Lab, QUORUM, plain};
-use bytes::Bytes;
+use super::{Lab, QUORUM, changes::append, plain};
 use clockwise_core::{
     bug::Bug,
     protocol::request::{Basis, Op},
@@ -89,7 +88,7 @@ impl Scene {
                 let turn = passed_us / 2_000;
                 let (kind, server) = (turn as usize % 3, 1 + turn as usize / 3 % SERVERS);
                 self.lab.use_key(&format!("{}:{}", ["page", "page", "counter"][kind], turn % KEYS));
-                let op = [Op::Get, plain(), change()][kind].clone();
+                let op = [Op::Get, plain(), append()][kind].clone();
                 open.insert(self.lab.send(server, op, QUORUM, None), (kind, server, passed_us));
             }
             self.lab.world.run_for(100);
@@ -110,10 +109,6 @@ impl Scene {
     fn proposed(&self) -> u64 {
         self.lab.world.servers[0].stats().map(|stats| stats.attached.sent).sum()
     }
-}
-
-fn change() -> Op {
-    Op::Rmw { change: Bytes::new() }
 }
 
 fn is_done(answer: &ClientAnswer) -> bool {
@@ -185,7 +180,7 @@ fn a_straggler_does_not_propose_the_delete_of_a_contended_key() {
     let mut scene = Scene::new(quiet());
     let is_its_key = |key: &u64| {
         scene.lab.use_key(&format!("lock:{key}"));
-        scene.lab.ask(2, change(), QUORUM, None);
+        scene.lab.ask(2, append(), QUORUM, None);
         scene.proposed() > 0
     };
     let key = (0..KEYS).find(is_its_key).unwrap();
@@ -197,7 +192,7 @@ fn a_straggler_does_not_propose_the_delete_of_a_contended_key() {
         let delete = lab.send(server, Op::Delete { basis: Basis::Plain }, QUORUM, None);
         // Time for one round trip to the straggler, but not for two.
         for _ in 0..16 {
-            lab.send(2, change(), QUORUM, None);
+            lab.send(2, append(), QUORUM, None);
             lab.wait_ms(5);
         }
         let answers = std::mem::take(&mut lab.world.inbox);

@@ -1,18 +1,17 @@
 //! Wrong wall clocks: on a minority of servers, on one of three, and on all of them; from the start or later; and set
 //! right again. In every case every server takes writes, a later write wins, and a session expires when it should.
 
-use super::{Lab, QUORUM, STRICT, causal, plain};
+use super::{ALL, Lab, QUORUM, STRICT, causal, plain};
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
     limits::{CLOCK_MEMORY_MS, CLOCK_SKEW_MS},
-    protocol::request::{Basis, Level, Need, Op},
+    protocol::request::{Basis, Op},
     time::timekeeper::Standing,
 };
 use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
 
 const HOUR_MS: i64 = 3_600_000;
-const ALL: Level = Level { need: Need::All, strict: true };
 
 /// Servers that also run anti-entropy and collect, as in production.
 fn lab(servers: usize) -> Lab {

@@ -38,8 +38,7 @@ fn the_first_write_to_a_block_covers_all_of_it() {
     let mut server = Server::open(Arc::new(disk), &small(1)).expect("an empty disk opens");
     for number in 0..300 {
         server.apply(&put(number));
-        server.commit().expect("no fault");
-        server.settle();
+        server.commit_and_settle();
     }
     assert!(server.log.stats().segments_recycled > 0);
     let (mut covered, mut small) = (0, 0);
@@ -55,8 +54,7 @@ fn the_first_write_to_a_block_covers_all_of_it() {
 
 #[test]
 fn batches_in_reused_buffers_are_recovered() {
-    let disk = SimDisk::new(1);
-    let mut server = Server::open(Arc::new(disk.clone()), &small(1)).expect("an empty disk opens");
+    let (disk, mut server) = Server::on_empty_disk(&small(1));
     for number in (1..=12).rev() {
         server.apply(&put(number));
         let batch = server.engines[0].take_batch().expect("there is a change");

@@ -25,9 +25,7 @@ fn server(flat_index_bytes: usize) -> Server {
         let record = format!("record {number} {}", "x".repeat(60)).into_bytes();
         server.apply(&Op { slot, changes: vec![Change::Put(key, record, 1)] });
     }
-    server.commit().expect("no fault");
-    server.engines[0].freeze_all();
-    server.settle();
+    server.flush();
     server
 }
 
@@ -95,9 +93,7 @@ fn the_budget_of_the_cache_changes_while_it_serves() {
 /// Flushes one change of a slot.
 fn flush(server: &mut Server, slot: Slot, change: Change) {
     server.apply(&Op { slot, changes: vec![change] });
-    server.commit().expect("no fault");
-    server.engines[0].freeze_all();
-    server.settle();
+    server.flush();
 }
 
 /// Flushes other keys of the cell until tables have been merged several times.
@@ -125,9 +121,7 @@ fn with_a_record(bloom_bits_per_key: u32) -> (Server, Slot, Vec<u8>) {
     let beside = |key: u8| Change::Put(vec![key], vec![7; 300], 1);
     let changes = vec![Change::Put(key.clone(), b"old".to_vec(), 1), beside(1), beside(2), beside(3)];
     server.apply(&Op { slot, changes });
-    server.commit().expect("no fault");
-    server.engines[0].freeze_all();
-    server.settle();
+    server.flush();
     for _ in 0..3 {
         assert_eq!(server.get(slot, &key).expect("no fault").as_deref(), Some(&b"old"[..]));
     }
@@ -191,9 +185,7 @@ fn what_was_dropped_stays_gone_when_the_drop_is_forgotten() {
             let changes = (0..keys).map(|number| Change::Put(name(number), vec![7; length], 1));
             server.apply(&Op { slot: slot(of), changes: changes.collect() });
         }
-        server.commit().expect("no fault");
-        server.engines[0].freeze_all();
-        server.settle();
+        server.flush();
     };
     // An old table with slots on both sides, which is too large to be merged, and one with the slot itself.
     put(&mut server, &[1, 2, 4, 5], 400, 10);

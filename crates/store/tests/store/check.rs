@@ -50,9 +50,7 @@ fn tables_know_from_when_their_records_are() {
     for ((key, time), (tables, times)) in [("a", 3), ("b", 9), ("c", 5), ("a", 7)].into_iter().zip(expected) {
         let changes = vec![Change::Put(key.into(), vec![time], 0), Change::Forget(b"gone".to_vec(), 0)];
         server.apply(&Op { slot: Slot::new(0).expect("a slot"), changes });
-        server.commit().expect("no fault");
-        server.engines[0].freeze_all();
-        server.settle();
+        server.flush();
         let report = look_through(&disk);
         assert_eq!((report.tables, report.record_times), (tables, Some(times)));
     }
@@ -92,16 +90,13 @@ fn every_flipped_byte_that_matters_is_found() {
 
 #[test]
 fn it_says_where_and_which_slots() {
-    let disk = SimDisk::new(1);
-    let mut server = Server::open(Arc::new(disk.clone()), &small(1)).expect("an empty disk opens");
+    let (disk, mut server) = Server::on_empty_disk(&small(1));
     let slot = |number: u16| Slot::new(number * 16 + 3).expect("a slot");
     for number in 0..60 {
         let changes = vec![Change::Put(b"key".to_vec(), vec![b'v'; 100], 1)];
         server.apply(&Op { slot: slot(number), changes });
     }
-    server.commit().expect("no fault");
-    server.engines[0].freeze_all();
-    server.settle();
+    server.flush();
     let table = "cells/03-000000000001.sst";
     // Damages the first block, and one in the middle.
     let length = disk.bytes(table).expect("flushed").len() as u64;

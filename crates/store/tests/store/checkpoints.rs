@@ -2,54 +2,17 @@
 //! instant at which the checkpoint started. Nothing that happens to the original changes it.
 
 use crate::harness::{Server, State, dump, random_op, small, visible};
-use clockwise_store::{Disk, DiskFile, JobKind, SimDisk, Space, checkpoint};
+use clockwise_store::{JobKind, SimDisk, SubDisk, checkpoint};
 use fastrand::Rng;
 use std::{collections::BTreeMap, io, sync::Arc};
-
-/// A folder of a shared disk. Unlike `SubDisk`, it owns the disk.
-struct Folder(SimDisk, String);
-
-impl Folder {
-    fn at(&self, path: &str) -> String {
-        if path.is_empty() { self.1.clone() } else { format!("{}/{path}", self.1) }
-    }
-}
-
-impl Disk for Folder {
-    fn create(&self, path: &str) -> io::Result<Box<dyn DiskFile>> {
-        self.0.create(&self.at(path))
-    }
-    fn open(&self, path: &str) -> io::Result<Box<dyn DiskFile>> {
-        self.0.open(&self.at(path))
-    }
-    fn list(&self, dir: &str) -> io::Result<Vec<String>> {
-        self.0.list(&self.at(dir))
-    }
-    fn create_dir(&self, path: &str) -> io::Result<()> {
-        self.0.create_dir(&self.at(path))
-    }
-    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.0.rename(&self.at(from), &self.at(to))
-    }
-    fn link(&self, from: &str, to: &str) -> io::Result<()> {
-        self.0.link(&self.at(from), &self.at(to))
-    }
-    fn remove(&self, path: &str) -> io::Result<()> {
-        self.0.remove(&self.at(path))
-    }
-    fn sync_dir(&self, dir: &str) -> io::Result<()> {
-        self.0.sync_dir(&self.at(dir))
-    }
-    fn space(&self) -> io::Result<Space> {
-        self.0.space()
-    }
-}
 
 pub type States = BTreeMap<u16, State>;
 
 /// The state of each cell in a folder.
 fn opened(disk: &SimDisk, dir: &str) -> States {
-    let folder = Arc::new(Folder(disk.clone(), dir.to_owned()));
+    // A server needs a disk without a lifetime, and `SubDisk` borrows the outer one.
+    let outer: &SimDisk = Box::leak(Box::new(disk.clone()));
+    let folder = Arc::new(SubDisk::new(outer, dir));
     let mut server = Server::open(folder, &small(3)).expect("a sealed checkpoint opens");
     assert!(server.report.damaged_slots.is_empty() && server.report.damaged_tables.is_empty());
     dump(&mut server).expect("no fault")
@@ -94,8 +57,7 @@ fn a_checkpoint_is_the_instant_of_its_beginning() {
             checkpoint::seal(&disk, &dir, &parts, &options).expect("no fault");
             made.push((dir, instant));
         }
-        server.commit().expect("no fault");
-        server.settle();
+        server.commit_and_settle();
         disk.power_loss();
         for (dir, instant) in made {
             let found = opened(&disk, &dir);
@@ -130,8 +92,7 @@ fn a_checkpoint_that_cannot_be_made_says_so_and_the_next_one_works() {
 
 /// An engine with a checkpoint that waits for flushes.
 fn waiting() -> (SimDisk, Server) {
-    let disk = SimDisk::new(1);
-    let mut server = Server::open(Arc::new(disk.clone()), &small(1)).expect("an empty disk opens");
+    let (disk, mut server) = Server::on_empty_disk(&small(1));
     let (mut states, mut rng) = (States::new(), Rng::with_seed(1));
     (0..200).for_each(|serial| write(&mut server, &mut rng, &mut states, serial));
     assert!(server.engines[0].checkpoint("waiting"));

@@ -29,9 +29,7 @@ pub fn folder() -> (SimDisk, Values) {
             let filler = "abcd".repeat(30);
             server.apply(&put(&mut values, number, format!("table {round} {number} {filler}")));
         }
-        server.commit().expect("no fault");
-        server.engines[0].freeze_all();
-        server.settle();
+        server.flush();
     }
     for number in [0, 12, 1, 2] {
         server.apply(&put(&mut values, number, format!("log {number}")));
@@ -214,8 +212,7 @@ fn a_missing_manifest_is_noticed_after_a_restart() {
 
 /// Three commits in different cells. Returns the offset of each frame in the log.
 fn three_commits(last_synced: bool) -> (SimDisk, [usize; 3]) {
-    let disk = SimDisk::new(1);
-    let mut server = Server::open(Arc::new(disk.clone()), &small(1)).expect("an empty disk opens");
+    let (disk, mut server) = Server::on_empty_disk(&small(1));
     let mut starts = [0; 3];
     for (at, start) in starts.iter_mut().enumerate() {
         *start = 4096 + server.log.stats().bytes as usize;
@@ -263,8 +260,7 @@ fn a_gap_in_the_log_does_not_hide_later_hints() {
     let put = |key: &str, live| Change::Put(key.into(), b"hint".to_vec(), live);
     let slot = key(0).0.hints();
     for after_gap in [vec![Change::Forget("lost".into(), -1), put("later", 1)], vec![put("lost", 0)]] {
-        let disk = SimDisk::new(1);
-        let mut server = Server::open(Arc::new(disk.clone()), &small(1)).expect("an empty disk opens");
+        let (disk, mut server) = Server::on_empty_disk(&small(1));
         let start = 4096 + server.log.stats().bytes;
         for changes in [vec![put("lost", 1)], after_gap] {
             server.apply(&Op { slot, changes });
@@ -299,8 +295,7 @@ fn a_torn_tail_is_dropped_and_counted() {
 #[test]
 fn damage_to_the_last_batch_is_no_torn_tail_once_the_log_was_quiet() {
     for quiet in [false, true] {
-        let disk = SimDisk::new(1);
-        let mut server = Server::open(Arc::new(disk.clone()), &small(1)).expect("an empty disk opens");
+        let (disk, mut server) = Server::on_empty_disk(&small(1));
         server.apply(&put(&mut Values::new(), 0, "value".to_owned()));
         server.commit().expect("no fault");
         let batches = server.log.stats().batches;
@@ -333,9 +328,7 @@ fn a_damaged_block_does_not_stop_the_cell() {
         for number in [0, 6, 12] {
             server.apply(&put(&mut values, number, format!("round {round} {}", "x".repeat(900))));
         }
-        server.commit().expect("no fault");
-        server.engines[0].freeze_all();
-        server.settle();
+        server.flush();
         server.engines[0].tick();
     }
     let stats = server.engines[0].stats();
@@ -359,15 +352,12 @@ pub fn reported(server: &mut Server) -> Vec<Slot> {
 
 /// A table with one key in each of many slots of cell 0, and a few keys in each block.
 pub fn wide_table() -> (SimDisk, String) {
-    let disk = SimDisk::new(1);
-    let mut server = Server::open(Arc::new(disk.clone()), &small(1)).expect("an empty disk opens");
+    let (disk, mut server) = Server::on_empty_disk(&small(1));
     for number in 0..60u16 {
         let changes = vec![Change::Put(b"key".to_vec(), vec![b'v'; 100], 1)];
         server.apply(&Op { slot: Slot::new(number * 16).expect("a slot"), changes });
     }
-    server.commit().expect("no fault");
-    server.engines[0].freeze_all();
-    server.settle();
+    server.flush();
     let table = disk.paths().into_iter().find(|path| path.ends_with(".sst")).expect("flushed");
     (disk, table)
 }
@@ -414,9 +404,7 @@ fn a_merge_that_meets_damage_has_it_reported_once() {
         let record = (0..3_000).map(|_| rng.u8(..)).collect();
         let changes = vec![Change::Put(format!("more-{round}").into_bytes(), record, 1)];
         server.apply(&Op { slot: Slot::new(0).expect("a slot"), changes });
-        server.commit().expect("no fault");
-        server.engines[0].freeze_all();
-        server.settle();
+        server.flush();
         server.engines[0].tick();
     }
     assert!(server.engines[0].stats().failed_jobs > 0, "{:?}", server.engines[0].stats());

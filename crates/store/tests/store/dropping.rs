@@ -1,16 +1,12 @@
 //! Dropped slots free their space and do not return.
 
-use crate::harness::{Change, Op, Server, small};
+use crate::harness::{Change, Op, Server, slot, small};
 use clockwise_core::{
     records::slot::Slot,
     records::storage::{Loaded, LoadedRecord, Lookup, SpaceUse, Storage},
 };
 use clockwise_store::{Options, SimDisk};
 use std::sync::Arc;
-
-fn slot(number: u16) -> Slot {
-    Slot::new(number).expect("below 16384")
-}
 
 fn put(slot: Slot, number: u32, record: &str) -> Op {
     Op { slot, changes: vec![Change::Put(format!("{number:05}").into_bytes(), record.into(), 1)] }

@@ -1,19 +1,12 @@
 //! Forgotten keys leave the disk: their entries and the notes about them in tables, and the commit log.
 
-use crate::harness::{Change, Op, Server, small};
-use clockwise_core::{
-    records::slot::Slot,
-    records::storage::{Mutation, Storage},
-};
+use crate::harness::{Change, Op, Server, slot, small};
+use clockwise_core::records::storage::{Mutation, Storage};
 use clockwise_store::SimDisk;
 use std::sync::Arc;
 
 const SLOTS: [u16; 3] = [0, 1, 16];
 const KEYS: u32 = 200;
-
-fn slot(number: u16) -> Slot {
-    Slot::new(number).expect("below 16384")
-}
 
 fn name(kind: &str, number: u32) -> Vec<u8> {
     format!("{kind}{number:05}").into_bytes()
@@ -36,29 +29,23 @@ fn files_with(disk: &SimDisk, texts: &[&str]) -> Vec<String> {
     disk.paths().into_iter().filter(holds).collect()
 }
 
-fn settle(server: &mut Server) {
-    server.commit().expect("no fault");
-    server.settle();
-}
-
 fn turn_over(server: &mut Server) {
     server.append();
     assert!(server.log.turn_over().expect("no fault"));
     server.engines.iter_mut().for_each(clockwise_store::Engine::freeze_all);
-    settle(server);
+    server.commit_and_settle();
     server.engines.iter_mut().for_each(clockwise_store::Engine::tick);
-    settle(server);
+    server.commit_and_settle();
 }
 
 #[test]
 fn no_file_holds_what_was_forgotten_once_the_log_is_turned_over() {
-    let disk = SimDisk::new(1);
-    let mut server = Server::open(Arc::new(disk.clone()), &small(2)).expect("an empty disk opens");
+    let (disk, mut server) = Server::on_empty_disk(&small(2));
     for number in 0..KEYS {
         put(&mut server, "gone", number, "secret");
         put(&mut server, "live", number, "public");
         if number % 50 == 0 {
-            settle(&mut server);
+            server.commit_and_settle();
         }
     }
     for number in 0..KEYS {
@@ -67,13 +54,13 @@ fn no_file_holds_what_was_forgotten_once_the_log_is_turned_over() {
             server.apply(&Op { slot: slot(of), changes });
         }
     }
-    settle(&mut server);
+    server.commit_and_settle();
     assert!(!files_with(&disk, &["secret", "gone"]).is_empty(), "the log at least has it");
     turn_over(&mut server);
     assert_eq!(files_with(&disk, &["secret", "gone"]), [""; 0]);
     // Later data goes to files that have no old contents.
     put(&mut server, "more", 1, "later");
-    settle(&mut server);
+    server.commit_and_settle();
     disk.power_loss();
     let mut server = Server::open(Arc::new(disk), &small(1)).expect("recovers");
     assert!(server.report.damaged_slots.is_empty() && server.report.replayed > 0, "{:?}", server.report);
@@ -126,8 +113,7 @@ fn an_idle_engine_soon_caches_nothing_of_removed_tables() {
 
 #[test]
 fn a_committed_proposal_leaves_no_marker_and_asks_for_no_erasure() {
-    let disk = SimDisk::new(1);
-    let mut server = Server::open(Arc::new(disk.clone()), &small(1)).expect("an empty disk opens");
+    let (disk, mut server) = Server::on_empty_disk(&small(1));
     let hints = slot(0).hints();
     let propose = |server: &mut Server, key: &[u8]| {
         server.apply(&Op { slot: hints, changes: vec![Change::Put(key.into(), b"proposal".into(), 1)] });
@@ -141,7 +127,7 @@ fn a_committed_proposal_leaves_no_marker_and_asks_for_no_erasure() {
     turn_over(&mut server);
     assert_eq!((server.engine(hints).stats().table_entries, server.log.take_forgotten()), (1, false));
     commit(&mut server, b"flushed");
-    settle(&mut server);
+    server.commit_and_settle();
     disk.power_loss();
     let mut server = Server::open(Arc::new(disk), &small(1)).expect("recovers");
     assert_eq!([b"flushed", &b"brief"[..]].map(|key| server.get(hints, key)), [Ok(None), Ok(None)]);

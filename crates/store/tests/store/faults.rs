@@ -315,8 +315,7 @@ fn a_nearly_full_disk_refuses_writes_and_goes_on_reading_and_flushing() {
 
 #[test]
 fn flushes_that_find_no_room_are_tried_again() {
-    let disk = SimDisk::new(1);
-    let mut server = Server::open(Arc::new(disk.clone()), &small(1)).expect("an empty disk opens");
+    let (disk, mut server) = Server::on_empty_disk(&small(1));
     for number in 0..20 {
         server.apply(&put(number, b"value"));
     }

@@ -17,8 +17,7 @@ fn put(key: &str, record: &str) -> Change {
 
 /// A small folder with one of everything.
 fn folder() -> SimDisk {
-    let disk = SimDisk::new(1);
-    let mut server = Server::open(Arc::new(disk.clone()), &small(2)).expect("an empty disk opens");
+    let (disk, mut server) = Server::on_empty_disk(&small(2));
     let repeated = "a record that compresses, ".repeat(12);
     let tables = [
         vec![put("apple", "red"), put("pear", "green"), Change::SlotMeta(b"lines".to_vec())],
@@ -27,9 +26,7 @@ fn folder() -> SimDisk {
     for changes in tables {
         server.apply(&Op { slot: slot(), changes });
     }
-    server.commit().expect("no fault");
-    server.engines[0].freeze_all();
-    server.settle();
+    server.flush();
     server.apply(&Op {
         slot: slot(),
         changes: vec![put("plum", "blue"), Change::Forget(b"pear".to_vec(), -1)],

@@ -8,7 +8,7 @@ use clockwise_core::{
     records::{slot::Slot, tree::Sum},
 };
 use clockwise_store::{
-    Disk, Engine, Job, JobDone, Log, LogError, OpenError, Opened, Options, RecoveryReport, open,
+    Disk, Engine, Job, JobDone, Log, LogError, OpenError, Opened, Options, RecoveryReport, SimDisk, open,
 };
 use fastrand::Rng;
 use std::{
@@ -33,6 +33,10 @@ pub fn small(shards: usize) -> Options {
         reserve_percent: 0,
         ..Options::default()
     }
+}
+
+pub fn slot(number: u16) -> Slot {
+    Slot::new(number).expect("below 16384")
 }
 
 pub struct Server {
@@ -60,6 +64,11 @@ impl Server {
             loaded: Vec::new(),
             loaded_by: Vec::new(),
         })
+    }
+
+    pub fn on_empty_disk(options: &Options) -> (SimDisk, Server) {
+        let disk = SimDisk::new(1);
+        (disk.clone(), Server::open(Arc::new(disk), options).expect("an empty disk opens"))
     }
 
     pub fn engine(&mut self, slot: Slot) -> &mut Engine {
@@ -144,6 +153,18 @@ impl Server {
     pub fn settle(&mut self) {
         let mut rng = Rng::with_seed(1);
         while self.step(&mut rng) {}
+    }
+
+    pub fn commit_and_settle(&mut self) {
+        self.commit().expect("no fault");
+        self.settle();
+    }
+
+    /// Commits, and writes the memtables of the first shard to tables.
+    pub fn flush(&mut self) {
+        self.commit().expect("no fault");
+        self.engines[0].freeze_all();
+        self.settle();
     }
 
     /// Lookups that have come back from the disk, with their shards.

@@ -4,13 +4,14 @@
 use crate::{
     damage::{reported, wide_table},
     harness::{Change, Op, Server, small},
+    tap::{self, Tap, Tapped},
 };
 use clockwise_core::{
     records::slot::Slot,
     records::storage::{LoadError, PageEnd, PageLimit, Storage},
 };
 use clockwise_store::{
-    Disk, DiskFile, JobKind, OpenError, Options, ScanRange, SimDisk, Space,
+    Disk, DiskFile, JobKind, OpenError, Options, ScanRange, SimDisk,
     check::{What, check},
 };
 use std::{
@@ -46,17 +47,15 @@ fn outgrow(server: &mut Server) {
     for round in 0..8 {
         let record = (0..6_000).map(|_| rng.u8(..)).collect();
         server.apply(&put(slot(0), format!("more-{round}").as_bytes(), record));
-        server.commit().expect("no fault");
-        server.engines[0].freeze_all();
-        server.settle();
+        server.flush();
         server.engines[0].tick();
         server.settle();
     }
 }
 
-/// A disk on which one file cannot be read.
+/// Makes one file unreadable.
+#[derive(Default)]
 struct Bad {
-    disk: SimDisk,
     path: String,
     errno: i32,
     /// Whether it cannot be opened either.
@@ -71,46 +70,18 @@ struct BadFile {
     wrong: Arc<AtomicBool>,
 }
 
-impl Bad {
-    fn new(disk: &SimDisk, path: &str, errno: i32, closed: bool) -> Bad {
-        Bad { disk: disk.clone(), path: path.to_owned(), errno, closed, wrong: Arc::default() }
-    }
+fn bad_disk(disk: &SimDisk, path: &str, errno: i32, closed: bool) -> Arc<Tapped> {
+    let bad = Bad { path: path.to_owned(), errno, closed, wrong: Arc::default() };
+    Arc::new(Tapped::new(disk.clone(), Arc::new(bad)))
 }
 
-impl Disk for Bad {
-    fn create(&self, path: &str) -> io::Result<Box<dyn DiskFile>> {
-        let file = self.disk.create(path)?;
-        Ok(Box::new(BadFile { file, errno: None, wrong: Arc::clone(&self.wrong) }))
-    }
-    fn open(&self, path: &str) -> io::Result<Box<dyn DiskFile>> {
-        match self.disk.open(path)? {
-            _ if path == self.path && self.closed => Err(io::Error::from_raw_os_error(self.errno)),
-            file => {
-                let errno = (path == self.path).then_some(self.errno);
-                Ok(Box::new(BadFile { file, errno, wrong: Arc::clone(&self.wrong) }))
-            }
+impl Tap for Bad {
+    fn file(&self, op: tap::Op, path: &str, file: Box<dyn DiskFile>) -> io::Result<Box<dyn DiskFile>> {
+        let is_bad = op == tap::Op::Open && path == self.path;
+        if is_bad && self.closed {
+            return Err(io::Error::from_raw_os_error(self.errno));
         }
-    }
-    fn list(&self, dir: &str) -> io::Result<Vec<String>> {
-        self.disk.list(dir)
-    }
-    fn create_dir(&self, path: &str) -> io::Result<()> {
-        self.disk.create_dir(path)
-    }
-    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.disk.rename(from, to)
-    }
-    fn link(&self, from: &str, to: &str) -> io::Result<()> {
-        self.disk.link(from, to)
-    }
-    fn remove(&self, path: &str) -> io::Result<()> {
-        self.disk.remove(path)
-    }
-    fn sync_dir(&self, dir: &str) -> io::Result<()> {
-        self.disk.sync_dir(dir)
-    }
-    fn space(&self) -> io::Result<Space> {
-        self.disk.space()
+        Ok(Box::new(BadFile { file, errno: is_bad.then_some(self.errno), wrong: Arc::clone(&self.wrong) }))
     }
 }
 
@@ -146,7 +117,7 @@ const EMFILE: i32 = 24;
 fn an_unreadable_table_is_damage_and_no_reason_to_stay_closed() {
     for closed in [false, true] {
         let (disk, path) = wide_table();
-        let bad = |errno| Arc::new(Bad::new(&disk, &path, errno, closed));
+        let bad = |errno| bad_disk(&disk, &path, errno, closed);
         let report = check(&*bad(EIO)).expect("the disk answers for the rest");
         assert_eq!((&*report.damage[0].path, report.damage[0].what), (&*path, What::TableUnreadable));
         let all: Vec<Slot> = (0..60).map(slot).collect();
@@ -191,7 +162,7 @@ fn a_broken_table_goes_when_all_its_slots_were_dropped() {
             disk.truncate(&path, 100);
             Arc::new(disk.clone())
         } else {
-            Arc::new(Bad::new(&disk, &path, EIO, false))
+            bad_disk(&disk, &path, EIO, false)
         };
         let mut server = Server::open(Arc::clone(&bad), &small(1)).expect("opens");
         drop_slots(&mut server, (0..60).filter(|&place| place != 30).map(slot));
@@ -297,7 +268,8 @@ fn an_unsynced_drop_heals_nothing() {
 
 #[test]
 fn a_table_that_only_a_merge_finds_damaged_is_left_alone() {
-    let disk = Arc::new(Bad::new(&SimDisk::new(1), "", EIO, false));
+    let bad = Arc::new(Bad::default());
+    let disk = Arc::new(Tapped::new(SimDisk::new(1), bad.clone()));
     let mut server = Server::open(disk.clone(), &small(1)).expect("an empty disk opens");
     let (mut merges, mut surveys) = (0, 0);
     for round in 0..6u8 {
@@ -310,9 +282,9 @@ fn a_table_that_only_a_merge_finds_damaged_is_left_alone() {
             let Some(job) = jobs.pop() else { break };
             merges += u32::from(job.kind() == JobKind::Compact);
             surveys += u32::from(job.kind() == JobKind::Survey);
-            disk.wrong.store(job.kind() == JobKind::Compact, Relaxed);
+            bad.wrong.store(job.kind() == JobKind::Compact, Relaxed);
             let done = job.run(&*disk);
-            disk.wrong.store(false, Relaxed);
+            bad.wrong.store(false, Relaxed);
             server.engines[0].on_job_done(done, &mut loaded);
         }
     }
@@ -368,14 +340,11 @@ fn a_scan_of_a_slot_minds_only_the_blocks_of_that_slot() {
 /// read. So its deletes were never collected, and rebuilding the slot did not help.
 #[test]
 fn a_slot_without_entries_does_not_suffer_from_a_bad_block_of_its_neighbours() {
-    let disk = SimDisk::new(1);
-    let mut server = Server::open(Arc::new(disk.clone()), &small(1)).expect("an empty disk opens");
+    let (disk, mut server) = Server::on_empty_disk(&small(1));
     for place in (0..60).step_by(2) {
         server.apply(&put(slot(place), b"key", vec![b'v'; 100]));
     }
-    server.commit().expect("no fault");
-    server.engines[0].freeze_all();
-    server.settle();
+    server.flush();
     let table = disk.paths().into_iter().find(|path| path.ends_with(".sst")).expect("flushed");
     assert!(disk.bit_flip(&table, disk.bytes(&table).expect("it is there").len() as u64 / 3, 1));
     let mut server = Server::open(Arc::new(disk), &small(1)).expect("blocks are not read at opening");
@@ -418,15 +387,12 @@ fn pages_go_on_behind_damage_and_show_nothing_that_is_out_of_date() {
     let key = |number: usize| format!("{number:04}").into_bytes();
     for (flat_index_bytes, newer) in [(256, false), (256, true), (1 << 20, false), (1 << 20, true)] {
         let options = Options { flat_index_bytes, ..small(1) };
-        let disk = SimDisk::new(1);
-        let mut server = Server::open(Arc::new(disk.clone()), &options).expect("an empty disk opens");
+        let (disk, mut server) = Server::on_empty_disk(&options);
         for (step, value) in [(1, b'a'), (3, b'b')] {
             for number in (0..KEYS).step_by(step) {
                 server.apply(&put(slot(16), &key(number), vec![value; 300]));
             }
-            server.commit().expect("no fault");
-            server.engines[0].freeze_all();
-            server.settle();
+            server.flush();
         }
         drop(server);
         let mut tables: Vec<String> =

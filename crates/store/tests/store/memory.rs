@@ -54,14 +54,11 @@ fn many_keys_stay_within_a_small_budget() {
         let (slot, key) = place(number.wrapping_mul(7_919) % KEYS);
         server.apply(&Op { slot, changes: vec![Change::Put(key.to_vec(), key.to_vec(), 1)] });
         if number % 64 == 0 {
-            server.commit().expect("no fault");
-            server.settle();
+            server.commit_and_settle();
             most = most.max(within(&server, MEMORY_BYTES));
         }
     }
-    server.commit().expect("no fault");
-    server.engines[0].freeze_all();
-    server.settle();
+    server.flush();
     let part = options(MEMORY_BYTES).cache_bytes;
     assert!(
         (part / 4..part).contains(&most),
@@ -92,9 +89,7 @@ fn the_filter_of_a_merged_cell_takes_no_memory_for_replaced_entries() {
             let put = Mutation::Put { key: &key, record: &key, live: i8::from(round == 0), sums: &sums };
             server.engines[0].apply(Slot::FIRST, &[put]);
         }
-        server.commit().expect("no fault");
-        server.engines[0].freeze_all();
-        server.settle();
+        server.flush();
         bytes.push(server.engines[0].stats().index_bytes);
     }
     assert!(bytes[2] > 2 * bytes[0] && bytes[3] < bytes[0] * 11 / 10, "{bytes:?}");

@@ -130,9 +130,7 @@ fn a_lookup_in_flight_does_not_bring_back_what_was_forgotten_and_merged_away() {
     let (slot, key) = crate::harness::key(0);
     let flush = |server: &mut Server, change: Change| {
         server.apply(&Op { slot, changes: vec![change] });
-        server.commit().expect("no fault");
-        server.engines[0].freeze_all();
-        server.settle();
+        server.flush();
     };
     flush(&mut server, Change::Put(key.clone(), b"old".to_vec(), 1));
     let Lookup::Job(id) = server.engines[0].get(slot, &key) else { panic!("it is on disk only") };
@@ -160,8 +158,7 @@ fn the_same_inputs_give_the_same_bytes() {
         for serial in 0..600 {
             let op = random_op(&mut rng, serial);
             server.apply(&op);
-            server.commit().expect("no fault");
-            server.settle();
+            server.commit_and_settle();
         }
         disk.paths().into_iter().map(|path| (disk.bytes(&path), path)).collect::<Vec<_>>()
     };
@@ -172,16 +169,14 @@ fn the_same_inputs_give_the_same_bytes() {
 
 #[test]
 fn overwriting_does_not_grow_without_bound() {
-    let disk = SimDisk::new(1);
-    let mut server = Server::open(Arc::new(disk.clone()), &small(2)).expect("an empty disk opens");
+    let (disk, mut server) = Server::on_empty_disk(&small(2));
     let mut rng = Rng::with_seed(3);
     let mut most = 0;
     for serial in 0..12_000 {
         let op = random_op(&mut rng, serial);
         server.apply(&op);
         if serial % 16 == 0 {
-            server.commit().expect("no fault");
-            server.settle();
+            server.commit_and_settle();
             if serial % 512 == 0 {
                 most =
                     most.max(disk.paths().iter().map(|path| disk.bytes(path).map_or(0, |b| b.len())).sum());

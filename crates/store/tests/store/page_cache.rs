@@ -37,9 +37,7 @@ fn server_on(disk: Arc<dyn Disk>) -> Server {
         let (slot, key) = place(number);
         server.apply(&Op { slot, changes: vec![Change::Put(key, record(number), 1)] });
     }
-    server.commit().expect("no fault");
-    server.engines[0].freeze_all();
-    server.settle();
+    server.flush();
     server
 }
 
@@ -186,9 +184,7 @@ fn expected_keys_get_the_same_answers() {
         // The tables change between the announcement and the lookups.
         let (slot, key) = place(rng.u32(2 * KEYS..3 * KEYS));
         server.apply(&Op { slot, changes: vec![Change::Put(key, vec![7], 1)] });
-        server.commit().expect("no fault");
-        server.engines[0].freeze_all();
-        server.settle();
+        server.flush();
         for number in numbers {
             let (slot, key) = place(number);
             let found = server.engines[0].get_from_memory(slot, &key).expect("the page cache has it");

@@ -33,8 +33,7 @@ fn a_backlog_is_felt_smoothly() {
     assert_eq!(server.engines[0].admits(), Err(Refusal::Backlog));
     assert_eq!(server.engines[0].stats().refusals, 2);
     assert!(last > 990 && felt > number / 4, "{last}, felt by {felt} of {number}");
-    server.commit().expect("no fault");
-    server.settle();
+    server.commit_and_settle();
     assert_eq!(server.engines[0].pressure(), 0);
     assert_eq!(server.engines[0].admits(), Ok(()));
 }

@@ -66,8 +66,7 @@ fn keeps_records_through_restarts() {
             assert_eq!(server.get(slot, &key).expect("readable").map(|bytes| bytes.to_vec()), expected);
             let record = format!("process {process} {}", "v".repeat(600)).into_bytes();
             server.apply(&Op { slot, changes: vec![Change::Put(key, record, 0)] });
-            server.commit().expect("no fault");
-            server.settle();
+            server.commit_and_settle();
         }
         assert!(server.engines.iter().any(|engine| engine.stats().flushes > 0));
         if process > 0 {
@@ -254,9 +253,7 @@ fn open_files_are_bounded_whatever_scans_hold() {
         let number = scans.len() as u32;
         let changes = vec![Change::Put(number.to_be_bytes().to_vec(), vec![7; 60], 1)];
         server.apply(&Op { slot, changes });
-        server.commit().expect("no fault");
-        server.engines[0].freeze_all();
-        server.settle();
+        server.flush();
         scans.push(server.engines[0].scan(ScanRange::slot(slot)));
         let open = open_tables();
         assert!(open <= OPEN_TABLES / usize::from(CELLS), "{open} files are open for {number} scans");

@@ -9,8 +9,7 @@ const SLOT: Slot = Slot::FIRST;
 
 fn apply(server: &mut Server, slot: Slot, change: Change) {
     server.apply(&Op { slot, changes: vec![change] });
-    server.commit().expect("no fault");
-    server.settle();
+    server.commit_and_settle();
 }
 
 fn put(server: &mut Server, slot: Slot, key: &str, byte: u8) {

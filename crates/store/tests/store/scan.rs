@@ -2,7 +2,7 @@
 //! flushes and merges go on.
 
 use crate::{
-    harness::{Change, Op, Server, State, random_op, small},
+    harness::{Change, Op, Server, State, random_op, slot, small},
     tap::{Op as DiskOp, Tap, Tapped, Verdict},
 };
 use bytes::Bytes;
@@ -21,10 +21,6 @@ use std::{
         atomic::{AtomicI64, Ordering::Relaxed},
     },
 };
-
-fn slot(number: u16) -> Slot {
-    Slot::new(number).expect("below 16384")
-}
 
 /// All slots of a cell.
 fn whole(cell: u16) -> ScanRange {
@@ -97,8 +93,7 @@ fn a_scan_and_a_pin_show_the_instant_of_their_beginning() {
                     later += 1;
                     write(&mut server, &mut rng, &mut states, later);
                 }
-                server.commit().expect("no fault");
-                server.settle();
+                server.commit_and_settle();
             }
             assert_eq!(listed(&found), before);
             let records = |slot| {
@@ -140,8 +135,7 @@ fn a_dropped_slot_stays_empty_through_flushes_merges_and_restarts() {
         server.apply(&put(dropped, number, "old"));
         if number % 60 == 0 {
             server.engine(kept).freeze_all();
-            server.commit().expect("no fault");
-            server.settle();
+            server.commit_and_settle();
         }
     }
     // A lookup that is under way when the slot is dropped must not return dropped records.
@@ -157,14 +151,12 @@ fn a_dropped_slot_stays_empty_through_flushes_merges_and_restarts() {
         assert_eq!(listed(&found), [(16, b"7".to_vec(), b"new".to_vec())]);
         match round {
             0 => {
-                server.commit().expect("no fault");
-                server.settle();
+                server.commit_and_settle();
             }
             1 => {
                 for number in 0..2_000 {
                     server.apply(&put(kept, number % 300, "kept"));
-                    server.commit().expect("no fault");
-                    server.settle();
+                    server.commit_and_settle();
                 }
                 assert!(server.engine(kept).stats().compactions > 0);
             }
@@ -199,9 +191,7 @@ fn a_scan_that_failed_skips_nothing_when_it_is_asked_again() {
                 let key = format!("{:04}", 3 * number + table).into_bytes();
                 server.apply(&Op { slot: slot(16), changes: vec![Change::Put(key, vec![b'v'; 300], 1)] });
             }
-            server.commit().expect("no fault");
-            server.engines[0].freeze_all();
-            server.settle();
+            server.flush();
         }
         let mut scan = server.engines[0].scan(ScanRange::slot(slot(16)));
         reads.0.store(read, Relaxed);

@@ -47,6 +47,11 @@ pub trait Tap: Send + Sync {
 
     /// Shows what a write is about to change.
     fn writes(&self, _bytes: &[u8], _offset: u64) {}
+
+    /// May wrap or refuse a file that was created or opened.
+    fn file(&self, _op: Op, _path: &str, file: Box<dyn DiskFile>) -> io::Result<Box<dyn DiskFile>> {
+        Ok(file)
+    }
 }
 
 #[derive(Clone)]
@@ -87,11 +92,13 @@ fn through<T>(tap: &dyn Tap, op: Op, act: impl FnOnce() -> io::Result<T>) -> io:
 
 impl Disk for Tapped {
     fn create(&self, path: &str) -> io::Result<Box<dyn DiskFile>> {
-        through(&*self.tap, Op::Create, || self.disk.create(path)).map(|file| self.file(file))
+        through(&*self.tap, Op::Create, || self.tap.file(Op::Create, path, self.disk.create(path)?))
+            .map(|file| self.file(file))
     }
 
     fn open(&self, path: &str) -> io::Result<Box<dyn DiskFile>> {
-        through(&*self.tap, Op::Open, || self.disk.open(path)).map(|file| self.file(file))
+        through(&*self.tap, Op::Open, || self.tap.file(Op::Open, path, self.disk.open(path)?))
+            .map(|file| self.file(file))
     }
 
     fn list(&self, dir: &str) -> io::Result<Vec<String>> {

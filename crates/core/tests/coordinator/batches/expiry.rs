@@ -50,7 +50,7 @@ fn pages(scene: &mut BatchScene, at: u32) -> Vec<usize> {
 
 #[test]
 fn up_to_512_keys_are_listed_at_once() {
-    let (mut scene, set) = (BatchScene::new(3, Bug::None), crate::layout_changes::set("v"));
+    let (mut scene, set) = (BatchScene::new(3, Bug::None), crate::cluster::plain("v"));
     (0..512).for_each(|number| drop(scene.request(&ALL, key(number), set.clone())));
     assert_eq!(pages(&mut scene, A), [512]);
     scene.request(&ALL, key(512), set);

@@ -3,7 +3,7 @@
 use super::scene::{A, ALL, BatchScene, Step};
 use crate::{
     cluster::Cluster,
-    layout_changes::{Change, MOVES_MS},
+    layout_changes::Change,
     paxos::{change, owners},
 };
 use bytes::Bytes;
@@ -194,8 +194,7 @@ fn a_parked_collection_moves_with_its_slot_and_is_neither_swept_nor_counted() {
     allow_batches(&mut change.cluster);
     run(&mut change.cluster, A, "park-pages", 0..1);
     change.copy();
-    change.join();
-    change.cluster.pass_with_disks(MOVES_MS);
+    change.catch_up();
     change.complete();
     assert_eq!(reports(&mut change.cluster, 8_000, [1, 4]).map(|count| count > 0), [false, true]);
     let (store, slot) = (&change.cluster.servers[3].store, Slot::of(b"k"));

@@ -11,7 +11,7 @@ use clockwise_core::{
     records::version::Record,
 };
 
-fn namespace() -> Namespace {
+pub fn namespace() -> Namespace {
     Namespace::new(1, 7).expect("a slot")
 }
 

@@ -1,14 +1,17 @@
 //! LRU and LFU (rules R95 and R96), against caches that know every use.
 
 use super::scene::{A, ALL, B, BatchScene, C};
-use crate::cluster::{Cluster, level};
+use crate::{
+    batches::sizes::namespace,
+    cluster::{Cluster, level, plain},
+};
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
     local::eviction::{Eviction, Quota, UseOrder, UseScope, UseTracking},
     protocol::message::{Body, ProtocolLevel},
-    protocol::request::{Basis, Level, Op},
-    records::key::{self, Database, Namespace},
+    protocol::request::{Basis, Level},
+    records::key::{self, Database},
     records::slot::Slot,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,10 +19,6 @@ use std::collections::{BTreeMap, BTreeSet};
 const ORDERS: [UseOrder; 2] = [UseOrder::Recency, UseOrder::Frequency];
 /// What each key counts against the limit.
 const KEY_BYTES: usize = 64 + 6 + 1;
-
-fn namespace() -> Namespace {
-    Namespace::new(1, 7).expect("a slot")
-}
 
 fn key(number: usize) -> Bytes {
     key::stored(Database::ZERO.within(Some(namespace())), format!("{number:06}").into())
@@ -92,7 +91,7 @@ impl CacheScene {
     }
 
     fn set(&mut self, number: usize) {
-        let set = Op::Set { basis: Basis::Plain, value: "v".into(), expires_ms: None };
+        let set = plain("v");
         assert_eq!(self.scene.request(&self.up, key(number), set), "");
     }
 

@@ -12,7 +12,7 @@ use clockwise_core::{
 fn of_those_who_delete_a_value_at_once_one_finds_it() {
     let winners = |bug| {
         let (mut cluster, owners, _) = start(3, bug);
-        run(&mut cluster, 1, set("token"));
+        run(&mut cluster, 1, plain("token"));
         let tickets = owners.map(|at| begin(&mut cluster, at, DELETE));
         tickets.into_iter().filter(|ticket| end(&mut cluster, *ticket) == "replaced").count()
     };
@@ -28,8 +28,11 @@ fn without_a_majority_a_plain_value_is_deleted_and_a_lock_is_not() {
         cluster.pass(4_000);
         run(&mut cluster, others[0], DELETE)
     };
-    let cases =
-        [(set("v"), Bug::None), (change("?me"), Bug::None), (change("?me"), Bug::DecidedValueDeletedPlainly)];
+    let cases = [
+        (plain("v"), Bug::None),
+        (change("?me"), Bug::None),
+        (change("?me"), Bug::DecidedValueDeletedPlainly),
+    ];
     assert_eq!(cases.map(scene), ["replaced", "NoQuorum", "replaced"]);
 }
 
@@ -39,7 +42,7 @@ fn a_late_write_meets(op: Op) -> (Option<String>, usize) {
     let (mut cluster, owners, others) = start(5, Bug::None);
     link(&mut cluster, &others, &owners, LinkState::Down);
     cluster.pass(4_000);
-    assert_eq!(run(&mut cluster, others[0], set("late")), "new");
+    assert_eq!(run(&mut cluster, others[0], plain("late")), "new");
     cluster.pass(500);
     run(&mut cluster, owners[0], op);
     link(&mut cluster, &others, &owners, LinkState::Up);
@@ -64,7 +67,7 @@ fn collecting(bug: Bug) -> (Cluster, [u32; 3]) {
     let (mut cluster, owners, _) = start(3, bug);
     cluster.collect(bug);
     cluster.pass_with_disks(100);
-    run(&mut cluster, owners[0], set("41"));
+    run(&mut cluster, owners[0], plain("41"));
     (cluster, owners)
 }
 

@@ -8,10 +8,9 @@ mod plain;
 mod stand_ins;
 
 use super::{
-    cluster::{Cluster, kinds::*, level},
+    cluster::{Cluster, kinds::*, level, plain},
     paxos::{change, owners, rmw_reply, settle_without},
 };
-use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
     protocol::message::Body,
@@ -27,10 +26,6 @@ fn start(servers: u32, bug: Bug) -> (Cluster, [u32; 3], Vec<u32>) {
     cluster.pass(4_000);
     let owners: [u32; 3] = owners(&cluster, "k").try_into().expect("three owners");
     (cluster, owners, (1..=servers).filter(|server| !owners.contains(server)).collect())
-}
-
-fn set(value: &str) -> Op {
-    Op::Set { basis: Basis::Plain, value: Bytes::copy_from_slice(value.as_bytes()), expires_ms: None }
 }
 
 fn begin(cluster: &mut Cluster, at: u32, op: Op) -> Ticket {

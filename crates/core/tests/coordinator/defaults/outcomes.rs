@@ -16,7 +16,7 @@ fn a_change_sees_a_write_that_was_complete_when_it_arrived() {
         let (mut cluster, [first, second, _], _) = start(3, bug);
         begin(&mut cluster, first, change("="));
         let votes = settle_without(&mut cluster, is_vote);
-        run(&mut cluster, second, set("v"));
+        run(&mut cluster, second, plain("v"));
         let late = begin(&mut cluster, first, change("="));
         cluster.queue.extend(votes);
         end(&mut cluster, late)
@@ -99,7 +99,7 @@ fn plain_writes_that_keep_coming_do_not_starve_a_change() {
         }
         rounds += 1;
         cluster.mono_ms += 1;
-        run(&mut cluster, second, set(&format!("{rounds}00")));
+        run(&mut cluster, second, plain(&format!("{rounds}00")));
         cluster.queue.extend(proposals);
         (0..2).for_each(|_| cluster.deliver());
     }
@@ -177,10 +177,10 @@ fn full_disks_refuse_clearly() {
     for full in [second, third] {
         cluster.servers[full as usize - 1].store.refusal = Some(Refusal::DiskFull);
     }
-    let before_it_knows = [set("1"), change("+1")].map(|op| run(&mut cluster, first, op));
+    let before_it_knows = [plain("1"), change("+1")].map(|op| run(&mut cluster, first, op));
     assert_eq!(before_it_knows, ["new", "2"]);
     cluster.pass(600);
-    assert_eq!([set("5"), change("+1"), DELETE].map(|op| run(&mut cluster, first, op)), ["DiskFull"; 3]);
+    assert_eq!([plain("5"), change("+1"), DELETE].map(|op| run(&mut cluster, first, op)), ["DiskFull"; 3]);
     cluster.servers[second as usize - 1].store.refusal = None;
     cluster.pass(600);
     assert_eq!(run(&mut cluster, first, change("+1")), "3");
@@ -217,12 +217,12 @@ fn a_refusal_that_comes_after_its_round_has_failed_leaves_no_doubt() {
 
 #[test]
 fn deletes_use_the_reserve_of_full_disks() {
-    for (value, answer) in [(set("1"), "new"), (change("+1"), "1")] {
+    for (value, answer) in [(plain("1"), "new"), (change("+1"), "1")] {
         let (mut cluster, [first, _, third], others) = start(4, Bug::None);
         assert_eq!(run(&mut cluster, first, value), answer);
         cluster.servers.iter_mut().for_each(|server| server.store.is_in_reserve = true);
         cluster.pass(1_200);
-        assert_eq!([set("5"), change("+1")].map(|op| run(&mut cluster, third, op)), ["DiskFull"; 2]);
+        assert_eq!([plain("5"), change("+1")].map(|op| run(&mut cluster, third, op)), ["DiskFull"; 2]);
         assert_eq!(run(&mut cluster, others[0], DELETE), "replaced");
         assert_eq!(super::value(&mut cluster, first), None);
     }

@@ -1,6 +1,6 @@
 //! A read or a list counts stand-ins only if the client's server cannot reach enough owners.
 
-use super::{Cluster, begin, change, link, run, set, start};
+use super::{Cluster, begin, change, link, plain, run, start};
 use crate::{lists::scan, values};
 use clockwise_core::{
     base::ids::MemberNumber,
@@ -73,7 +73,7 @@ fn a_forwarded_read_gets_past_an_owner_that_is_cut_off() {
 fn a_read_from_the_owners_keeps_a_write_that_stand_ins_have_acknowledged() {
     let (mut cluster, owners, others) = split_owners(Bug::None);
     cluster.pass(10);
-    assert_eq!(run(&mut cluster, others[0], set("later")), "new");
+    assert_eq!(run(&mut cluster, others[0], plain("later")), "new");
     let ticket = begin(&mut cluster, others[0], Op::Get);
     cluster.deliver();
     // The first owner answers the forwarded read, but not the repeated one.

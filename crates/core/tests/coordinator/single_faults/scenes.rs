@@ -2,10 +2,10 @@
 
 use super::run::Fault;
 use crate::{
-    cluster::{Cluster, level},
+    cluster::{Cluster, level, plain},
     gc::{COLLECTED_MS, away, back},
     hints::{SLOPPY, all_held},
-    layout_changes::{Change, set},
+    layout_changes::Change,
     paxos::{change, owners},
     values,
 };
@@ -70,7 +70,7 @@ impl Scene {
 
     fn write(&mut self, owner: usize, letters: &str, value: &'static str, level: Level) {
         for letter in letters.chars() {
-            let op = if value == DELETED { DELETE } else { set(value) };
+            let op = if value == DELETED { DELETE } else { plain(value) };
             let outcome = self.cluster.run(self.owners[owner], &key(letter), op, level);
             assert!(matches!(outcome, Outcome::Written(_)), "{outcome:?}");
             self.expected.insert(letter, value);
@@ -270,7 +270,7 @@ pub fn catch_up() -> Scene {
 pub fn plain_requests() -> Scene {
     let mut scene = Scene::new(3, Cluster::exchange);
     scene.write_without(0, "bc", NEW);
-    scene.call(scene.owners[0], 'a', set(NEW), Level::DEFAULT, "a");
+    scene.call(scene.owners[0], 'a', plain(NEW), Level::DEFAULT, "a");
     scene.call(scene.owners[0], 'b', Op::Get, level(3, true), "");
     scene.call(scene.owners[1], 'c', Op::Get, level(3, true), "");
     scene
@@ -308,7 +308,7 @@ pub fn requests_beside_a_rebuild() -> Scene {
     scene.cluster.pass_with_disks(100);
     scene.write(1, "a", OLD, SLOPPY);
     back(&mut scene.cluster, scene.owners[0]);
-    scene.call(scene.owners[1], 'a', set(NEW), SLOPPY, "a");
+    scene.call(scene.owners[1], 'a', plain(NEW), SLOPPY, "a");
     scene
 }
 
@@ -320,7 +320,7 @@ pub fn requests_at_stand_ins() -> Scene {
     for letter in ['a', 'b'] {
         scene.cluster.set(stand_in, &key(letter), OLD, Basis::Plain, SLOPPY);
     }
-    scene.call(stand_in, 'a', set(NEW), SLOPPY, "a");
+    scene.call(stand_in, 'a', plain(NEW), SLOPPY, "a");
     scene.call(stand_in, 'b', Op::Get, SLOPPY, "");
     scene
 }

@@ -15,28 +15,36 @@ fn at(peer: &str) -> Addresses {
     Addresses { peer: peer.to_owned(), ..Addresses::default() }
 }
 
-/// A, B and C are listed at a, b and c.
-pub(crate) fn layout() -> LayoutRecord {
-    let members = [(A, "a"), (B, "b"), (C, "c")].map(|(number, listed)| Member {
-        number,
-        node: NodeId([number.0 as u8; 20]),
-        token_seed: u64::from(number.0),
+pub(crate) fn member(number: u32, dc: &str, rack: &str) -> Member {
+    Member {
+        number: MemberNumber(number),
+        node: NodeId([number as u8; 20]),
+        token_seed: u64::from(number),
         positions: Vec::new(),
         weight: 1,
-        dc: String::new(),
-        rack: String::new(),
-        addresses: at(listed),
-    });
-    let spec = LayoutSpec {
+        dc: dc.to_owned(),
+        rack: rack.to_owned(),
+        addresses: Addresses::default(),
+    }
+}
+
+pub(crate) fn layout_spec(members: Vec<Member>, replicas: u8) -> LayoutSpec {
+    LayoutSpec {
         cluster: [1; 16],
         epoch: Epoch(1),
-        replicas: 3,
+        replicas,
         replicas_by_dc: Default::default(),
         token_key: TokenKey([1; 16]),
         digest_key: DigestKey([1; 16]),
-        members: members.to_vec(),
-    };
-    LayoutRecord::first(Layout::new(spec).unwrap().into())
+        members,
+    }
+}
+
+/// A, B and C are listed at a, b and c.
+pub(crate) fn layout() -> LayoutRecord {
+    let members = [(A, "a"), (B, "b"), (C, "c")]
+        .map(|(number, listed)| Member { addresses: at(listed), ..member(number.0, "", "") });
+    LayoutRecord::first(Layout::new(layout_spec(members.to_vec(), 3)).unwrap().into())
 }
 
 /// The book of A, which is at `own`.

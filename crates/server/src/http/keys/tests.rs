@@ -1,6 +1,7 @@
 //! Requests for keys over real sockets, answered by a server that says what it is told to.
 
 use crate::{
+    cluster_state::book::tests::{layout_spec, member},
     http::{BoxFuture, Check, ErrorBody, Family, HttpListener, KeyService, LoginRefusal, Served, tests::ask},
     settings::Settings,
     threads::ResourceGuard,
@@ -8,9 +9,9 @@ use crate::{
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use clockwise_core::{
-    base::ids::{Actor, Dot, Epoch, MemberNumber, NodeId},
+    base::ids::{Actor, Dot, Epoch, MemberNumber},
     limits::STRING_BYTES,
-    placement::layout::{Addresses, Layout, LayoutSpec, Member},
+    placement::layout::{Layout, LayoutSpec},
     protocol::request::{
         Ack, Basis, Level, Need, Op, Outcome, ReadAnswer, Receipt, Rejected, Request, WriteAnswer,
     },
@@ -193,24 +194,11 @@ impl Test {
 }
 
 fn layout() -> Arc<Layout> {
-    let member = Member {
-        number: MemberNumber(1),
-        node: NodeId([1; 20]),
-        token_seed: 1,
-        positions: Vec::new(),
-        weight: 1,
-        dc: "dc1".to_owned(),
-        rack: "rack1".to_owned(),
-        addresses: Addresses::default(),
-    };
     let spec = LayoutSpec {
         cluster: [7; 16],
-        epoch: Epoch(1),
-        replicas: 1,
-        replicas_by_dc: Default::default(),
         token_key: TokenKey([3; 16]),
         digest_key: DigestKey([4; 16]),
-        members: vec![member],
+        ..layout_spec(vec![member(1, "dc1", "rack1")], 1)
     };
     Arc::new(Layout::new(spec).unwrap())
 }

@@ -6,6 +6,7 @@ use super::{
     nodes,
 };
 use crate::{
+    cluster_state::book::tests::{layout_spec, member},
     cluster_state::{StartState, Topology},
     settings::Settings,
     shared::Shared,
@@ -14,7 +15,6 @@ use crate::{
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber, NodeId},
     placement::layout::{Addresses, Layout, LayoutSpec, Member, RoutingMap},
-    records::version::{DigestKey, TokenKey},
     time::hlc::Hlc,
 };
 use clockwise_wire::resp::{Protocol, Reply, ReplyParser, ReplyWriter};
@@ -34,25 +34,9 @@ fn topology(down: u32) -> (Shared, Topology) {
 }
 
 fn topology_in(down: u32, dc: fn(u32) -> &'static str) -> (Shared, Topology) {
-    let members = (1..=5).map(|number| Member {
-        number: MemberNumber(number),
-        node: NodeId([number as u8; 20]),
-        token_seed: u64::from(number),
-        positions: Vec::new(),
-        weight: 1,
-        dc: dc(number).to_owned(),
-        rack: "rack1".to_owned(),
-        addresses: addresses(number),
-    });
-    let layout = Layout::new(LayoutSpec {
-        cluster: [1; 16],
-        epoch: Epoch(4),
-        replicas: 3,
-        replicas_by_dc: Default::default(),
-        token_key: TokenKey([1; 16]),
-        digest_key: DigestKey([1; 16]),
-        members: members.collect(),
-    });
+    let members =
+        (1..=5).map(|number| Member { addresses: addresses(number), ..member(number, dc(number), "rack1") });
+    let layout = Layout::new(LayoutSpec { epoch: Epoch(4), ..layout_spec(members.collect(), 3) });
     let layout = Arc::new(layout.unwrap());
     let live: Vec<MemberNumber> = (1..=5).filter(|&number| number != down).map(MemberNumber).collect();
     let map = RoutingMap::new(&layout, dc(1), &|number| live.contains(&number));
