@@ -3,11 +3,10 @@
 use crate::harness::{Cluster, run, text, wait_until};
 use clockwise::settings::WritesInPieces;
 use clockwise_admin::view::MetricGroup;
-use clockwise_core::local::config::Durability;
 use std::thread;
 
 fn cluster() -> Cluster {
-    Cluster::start_with(&[1, 2, 1, 1], |settings| settings.durability = Durability::Periodic)
+    Cluster::periodic(&[1, 2, 1, 1])
 }
 
 #[test]

@@ -6,7 +6,6 @@ use clockwise_core::{
     limits::KEY_BYTES,
     records::key::{self, Database},
     records::slot::Slot,
-    shard::Durability,
 };
 use clockwise_wire::resp::Reply;
 use std::collections::{BTreeMap, BTreeSet};
@@ -73,9 +72,7 @@ fn pipeline(client: &mut Client, commands: &str) -> String {
 
 /// Four servers, so that each one forwards some keys.
 fn cluster() -> Cluster {
-    Cluster::start_with(&[2, 1, 1, 1], |settings| {
-        settings.durability = Durability::Periodic;
-    })
+    Cluster::periodic(&[2, 1, 1, 1])
 }
 
 #[test]

@@ -3,11 +3,6 @@
 use crate::harness::{Client, Cluster, text, wait_until};
 use std::{thread::sleep, time::Duration};
 
-fn replies(client: &mut Client, lines: &[String]) -> Vec<String> {
-    client.send(lines);
-    lines.iter().map(|_| text(&client.reply())).collect()
-}
-
 fn lines(text: &str) -> Vec<String> {
     text.split("; ").map(str::to_owned).collect()
 }
@@ -52,7 +47,7 @@ fn a_pipeline_gives_the_same_replies_as_its_commands_one_by_one() {
             script.iter().flat_map(of).collect()
         };
         let expected: Vec<String> = all("single").iter().map(|line| client.text(line)).collect();
-        assert_eq!(replies(&mut client, &all("pipelined")), expected);
+        assert_eq!(client.texts(&all("pipelined")), expected);
     }
 }
 
@@ -63,7 +58,7 @@ fn a_change_that_waits_for_its_followers_starts_whatever_follows() {
     let followers =
         ["GET {k}s", "SET {k}s v", "LLEN k", "INCR {k}n", "ECHO k", "NOTHING k", "LPUSH k", "WATCH k"];
     for (follower, length) in followers.iter().zip(1..) {
-        assert_eq!(replies(&mut client, &lines(&format!("RPUSH k a; {follower}")))[0], length.to_string());
+        assert_eq!(client.texts(&lines(&format!("RPUSH k a; {follower}")))[0], length.to_string());
     }
     let mut leaving = cluster.servers[0].plain_client();
     leaving.send(&lines("RPUSH gone a; GET {gone}s"));
@@ -127,7 +122,7 @@ fn expire_is_a_part_of_the_set_before_it_if_a_majority_of_the_owners_must_acknow
     for (level, is_joined) in [("quorum", true), ("all", true), ("one", false)] {
         assert_eq!(client.text(&format!("CW.SESSION W {level}")), "OK");
         let all = lines(&"SET # v; EXPIRE # 1000; TTL #".replace('#', level));
-        let answers = replies(&mut client, &all);
+        let answers = client.texts(&all);
         assert_eq!(answers[..2], ["OK", "1"]);
         assert!((900..=1000).contains(&answers[2].parse().unwrap()), "{answers:?}");
         assert_eq!(writer(&mut client, level) == plain, is_joined, "{level}");
@@ -135,7 +130,7 @@ fn expire_is_a_part_of_the_set_before_it_if_a_majority_of_the_owners_must_acknow
 
     cluster.servers[2].stop();
     assert_eq!(client.text("CW.SESSION W all TIMEOUT 200"), "OK");
-    let refusals = replies(&mut client, &lines("SET refused v; EXPIRE refused 1000"));
+    let refusals = client.texts(&lines("SET refused v; EXPIRE refused 1000"));
     assert!(refusals[0] != "OK" && refusals[0] == refusals[1], "{refusals:?}");
 }
 
@@ -146,7 +141,7 @@ fn timed_held_and_joined_commands_need_the_rights_of_their_user() {
     let (mut client, mut admin) = (cluster.servers[0].plain_client(), cluster.servers[0].plain_client());
     wait_until("the user exists", || admin.text("ACL SETUSER app on >secret ~* +@all -expire") == "OK");
     assert_eq!([client.text("AUTH app secret"), client.text("CW.SESSION TIMEOUT 9000")], ["OK", "OK"]);
-    let answers = replies(&mut client, &lines("SET k v; EXPIRE k 1000; TTL k"));
+    let answers = client.texts(&lines("SET k v; EXPIRE k 1000; TTL k"));
     assert!(answers[0] == "OK" && answers[1].starts_with("NOPERM") && answers[2] == "-1", "{answers:?}");
 
     // An edit of the users takes about as long as two of these commands.

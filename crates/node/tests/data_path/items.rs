@@ -12,24 +12,9 @@ const ITEM_TOO_LONG: &str =
     "ERR an element, a member, or a field with its value would exceed the limit of 8 MiB";
 
 fn start(shards: &[usize]) -> (Cluster, Client) {
-    let cluster = Cluster::start_with(shards, |settings| settings.durability = Durability::Periodic);
+    let cluster = Cluster::periodic(shards);
     let client = cluster.servers[0].plain_client();
     (cluster, client)
-}
-
-/// Each step is `command => reply`. A reply that ends with `…` may go on.
-#[track_caller]
-fn converse(client: &mut Client, steps: &[&str]) {
-    for step in steps {
-        let (line, expected) = step.split_once(" => ").unwrap();
-        let reply = client.text(line);
-        let is_expected = if expected.ends_with('…') {
-            reply.starts_with(expected.trim_end_matches('…'))
-        } else {
-            reply == expected
-        };
-        assert!(is_expected, "{line:.80}: {reply:.200}");
-    }
 }
 
 fn numbers(count: usize) -> String {
@@ -67,30 +52,24 @@ fn without_paxos_a_write_beyond_the_size_limit_names_it_and_applies_nothing() {
     }
     assert_eq!(client.text(&format!("RPUSH k {most}")), "1");
     assert!(client.text(&format!("LSET k 0 {long}")).starts_with(ITEM_TOO_LONG));
-    converse(
-        &mut client,
-        &["SORT k ALPHA GET # GET # STORE to => ERR the list would exceed…", "EXISTS to => 0"],
-    );
+    client.converse(&["SORT k ALPHA GET # GET # STORE to => ERR the list would exceed…", "EXISTS to => 0"]);
 }
 
 #[test]
 fn replies_that_repeat_items_have_a_limit() {
     let (_cluster, mut client) = start(&[1]);
     assert_eq!(client.text(&format!("HSET h f {}", "x".repeat(900_000))), "1");
-    converse(
-        &mut client,
-        &[
-            "SADD s a => 1",
-            "SRANDMEMBER s -9999999999 => ERR the reply would be larger than 1048574 strings…",
-            "SRANDMEMBER s 9999999999 => a",
-            "HRANDFIELD h -5 => f f f f f",
-            "HRANDFIELD h -56 WITHVALUES => ERR the reply would be larger than 48 MiB…",
-            "HMGET h f f f f => xxx…",
-            &format!("HMGET h{} => ERR the reply would be larger than 48 MiB…", " f".repeat(56)),
-            &format!("RPUSH l{} => 56", " h".repeat(56)),
-            "SORT l BY nosort GET *->f => ERR the weights or results of SORT exceed 48 MiB",
-        ],
-    );
+    client.converse(&[
+        "SADD s a => 1",
+        "SRANDMEMBER s -9999999999 => ERR the reply would be larger than 1048574 strings…",
+        "SRANDMEMBER s 9999999999 => a",
+        "HRANDFIELD h -5 => f f f f f",
+        "HRANDFIELD h -56 WITHVALUES => ERR the reply would be larger than 48 MiB…",
+        "HMGET h f f f f => xxx…",
+        &format!("HMGET h{} => ERR the reply would be larger than 48 MiB…", " f".repeat(56)),
+        &format!("RPUSH l{} => 56", " h".repeat(56)),
+        "SORT l BY nosort GET *->f => ERR the weights or results of SORT exceed 48 MiB",
+    ]);
 }
 
 /// In quadratic time these commands would take minutes, and the client would give up.
@@ -116,83 +95,74 @@ fn commands_take_a_hundred_thousand_arguments() {
 #[test]
 fn a_move_between_two_slots_is_refused_with_its_transaction() {
     let (_cluster, mut client) = start(&[1]);
-    converse(
-        &mut client,
-        &[
-            "RPUSH {q}a 1 2 3 => 3",
-            "SADD {q}s m => 1",
-            "LMOVE {q}a other LEFT RIGHT => CROSSSLOT…",
-            "SMOVE {q}s other m => CROSSSLOT…",
-            "MULTI => OK",
-            "LPOP {q}a => QUEUED",
-            "RPOPLPUSH {q}a other => CROSSSLOT…",
-            "EXEC => EXECABORT…",
-            "EXISTS other => 0",
-            "RPOPLPUSH {q}a {q}a => 3",
-            "LRANGE {q}a 0 -1 => 3 1 2",
-            "SMEMBERS {q}s => m",
-            "SWAPDB 0 1 => ERR SWAPDB is not supported…",
-            "EVAL return(redis.call('swapdb',0,1)) 1 events => ERR SWAPDB is not supported…",
-        ],
-    );
+    client.converse(&[
+        "RPUSH {q}a 1 2 3 => 3",
+        "SADD {q}s m => 1",
+        "LMOVE {q}a other LEFT RIGHT => CROSSSLOT…",
+        "SMOVE {q}s other m => CROSSSLOT…",
+        "MULTI => OK",
+        "LPOP {q}a => QUEUED",
+        "RPOPLPUSH {q}a other => CROSSSLOT…",
+        "EXEC => EXECABORT…",
+        "EXISTS other => 0",
+        "RPOPLPUSH {q}a {q}a => 3",
+        "LRANGE {q}a 0 -1 => 3 1 2",
+        "SMEMBERS {q}s => m",
+        "SWAPDB 0 1 => ERR SWAPDB is not supported…",
+        "EVAL return(redis.call('swapdb',0,1)) 1 events => ERR SWAPDB is not supported…",
+    ]);
 }
 
 #[test]
 fn sort_reads_keys_of_other_servers_in_the_database_of_the_connection() {
     let (_cluster, mut client) = start(&[1, 2, 1, 1]);
-    converse(
-        &mut client,
-        &[
-            "MSET w:a 1 w:b 2 w:c 3 => OK",
-            "SELECT 3 => OK",
-            "MSET w:a 3 w:b 1 w:c 2 => OK",
-            "HSET user:a name first age 30 => 2",
-            "HSET user:c name third => 1",
-            "SADD ids a b c => 3",
-            "SORT ids BY w:* GET # GET user:*->name GET user:*->age => b (nil) (nil) c third (nil) a first 30",
-            "SET sorted old EX 1000 => OK",
-            "SORT ids BY w:* DESC STORE sorted => 3",
-            "LRANGE sorted 0 -1 => a c b",
-            "TTL sorted => -1",
-            "EVAL return(redis.call('sort',KEYS[1],'alpha','store',KEYS[1])) 1 sorted => 3",
-            "EVAL return(redis.call('sort',KEYS[1],'by','w:*')) 1 sorted => CROSSSLOT…",
-            "LRANGE sorted 0 -1 => a b c",
-            "SORT nothing STORE sorted => 0",
-            "EXISTS sorted => 0",
-            "COMMAND GETKEYS SORT ids STORE first GET store LIMIT 0 1 STORE last => ids last",
-        ],
-    );
+    client.converse(&[
+        "MSET w:a 1 w:b 2 w:c 3 => OK",
+        "SELECT 3 => OK",
+        "MSET w:a 3 w:b 1 w:c 2 => OK",
+        "HSET user:a name first age 30 => 2",
+        "HSET user:c name third => 1",
+        "SADD ids a b c => 3",
+        "SORT ids BY w:* GET # GET user:*->name GET user:*->age => b (nil) (nil) c third (nil) a first 30",
+        "SET sorted old EX 1000 => OK",
+        "SORT ids BY w:* DESC STORE sorted => 3",
+        "LRANGE sorted 0 -1 => a c b",
+        "TTL sorted => -1",
+        "EVAL return(redis.call('sort',KEYS[1],'alpha','store',KEYS[1])) 1 sorted => 3",
+        "EVAL return(redis.call('sort',KEYS[1],'by','w:*')) 1 sorted => CROSSSLOT…",
+        "LRANGE sorted 0 -1 => a b c",
+        "SORT nothing STORE sorted => 0",
+        "EXISTS sorted => 0",
+        "COMMAND GETKEYS SORT ids STORE first GET store LIMIT 0 1 STORE last => ids last",
+    ]);
 }
 
 #[test]
 fn sort_needs_the_right_to_its_destination_and_for_patterns_to_all_keys() {
     let cluster = Cluster::start_with(&[1], |settings| settings.password = Some("open".to_owned()));
-    converse(
-        &mut cluster.servers[0].plain_client(),
-        &[
-            "AUTH open => OK",
-            "RPUSH own:l 2 1 => 2",
-            "SET secret:1 hidden => OK",
-            "ACL SETUSER shop on >word ~own:* +@all => OK",
-            "ACL SETUSER reader on >word %R~* +@all => OK",
-            "ACL DRYRUN shop SORT own:l BY own:* => User shop has no permissions to access the '*' key",
-            "AUTH shop word => OK",
-            "SORT own:l GET secret:* => NOPERM…",
-            "SORT_RO own:l LIMIT 0 9 by secret:* ALPHA => NOPERM…",
-            "SORT own:l STORE own:m STORE secret:1 => NOPERM…",
-            "SORT own:l BY nosort GET # STORE own:m => 2",
-            "AUTH reader word => OK",
-            "SORT own:l GET secret:* => hidden (nil)",
-            "SORT own:l STORE own:m => NOPERM…",
-            "LRANGE own:m 0 -1 => 2 1",
-        ],
-    );
+    cluster.servers[0].plain_client().converse(&[
+        "AUTH open => OK",
+        "RPUSH own:l 2 1 => 2",
+        "SET secret:1 hidden => OK",
+        "ACL SETUSER shop on >word ~own:* +@all => OK",
+        "ACL SETUSER reader on >word %R~* +@all => OK",
+        "ACL DRYRUN shop SORT own:l BY own:* => User shop has no permissions to access the '*' key",
+        "AUTH shop word => OK",
+        "SORT own:l GET secret:* => NOPERM…",
+        "SORT_RO own:l LIMIT 0 9 by secret:* ALPHA => NOPERM…",
+        "SORT own:l STORE own:m STORE secret:1 => NOPERM…",
+        "SORT own:l BY nosort GET # STORE own:m => 2",
+        "AUTH reader word => OK",
+        "SORT own:l GET secret:* => hidden (nil)",
+        "SORT own:l STORE own:m => NOPERM…",
+        "LRANGE own:m 0 -1 => 2 1",
+    ]);
 }
 
 #[test]
 fn random_picks_reach_all_items_alike() {
     let (_cluster, mut client) = start(&[1]);
-    converse(&mut client, &["SADD s a b c d => 4", "HSET h a 1 b 1 c 1 d 1 => 4"]);
+    client.converse(&["SADD s a b c d => 4", "HSET h a 1 b 1 c 1 d 1 => 4"]);
     for (pick, refill) in
         [("SRANDMEMBER s", false), ("HRANDFIELD h 2", false), ("SRANDMEMBER s -3", false), ("SPOP s", true)]
     {

@@ -1,6 +1,6 @@
 //! `SCAN`, `KEYS` and `RANDOMKEY` through all servers.
 
-use crate::harness::{Client, Cluster, text};
+use crate::harness::{Client, Cluster};
 use clockwise_wire::resp::Reply;
 use std::{
     collections::BTreeSet,
@@ -16,19 +16,12 @@ fn fill(client: &mut Client) -> BTreeSet<String> {
     keys
 }
 
-/// One page: the next cursor and the keys.
-fn page(client: &mut Client, cursor: &str, options: &str) -> (String, Vec<String>) {
-    let reply = client.say(format!("SCAN {cursor} {options}").trim_end());
-    let Some([cursor, keys]) = reply.as_elements() else { panic!("{reply:?}") };
-    (text(cursor), keys.as_elements().unwrap().iter().map(text).collect())
-}
-
 /// A whole scan. Each page comes from the next client.
-fn scan(clients: &mut [Client], options: &str) -> Vec<String> {
+pub fn scan(clients: &mut [Client], options: &str) -> Vec<String> {
     let (mut cursor, mut found) = ("0".to_owned(), Vec::new());
     for turn in 0.. {
         let at = turn % clients.len();
-        let (next, keys) = page(&mut clients[at], &cursor, options);
+        let (next, keys) = clients[at].scan_page(&cursor, options);
         found.extend(keys);
         if next == "0" {
             return found;
@@ -61,10 +54,10 @@ fn a_cursor_works_on_every_server_and_shares_add_up() {
     }
     assert_eq!((shares.len(), shares.into_iter().collect()), (KEYS, keys.clone()));
     // A server dies in the middle of a scan.
-    let (mut cursor, mut found) = page(&mut plain[0], "0", "COUNT 100");
+    let (mut cursor, mut found) = plain[0].scan_page("0", "COUNT 100");
     cluster.servers[2].stop();
     while cursor != "0" {
-        let (next, more) = page(&mut plain[1], &cursor, "COUNT 100");
+        let (next, more) = plain[1].scan_page(&cursor, "COUNT 100");
         found.extend(more);
         cursor = next;
     }
@@ -73,7 +66,7 @@ fn a_cursor_works_on_every_server_and_shares_add_up() {
     let mut client = cluster.servers[0].plain_client();
     let mut cursor = "0".to_owned();
     loop {
-        let (next, keys) = page(&mut client, &cursor, "COUNT 20");
+        let (next, keys) = client.scan_page(&cursor, "COUNT 20");
         if !keys.is_empty() {
             assert_eq!(client.text(&format!("DEL {}", keys.join(" "))), keys.len().to_string());
         }

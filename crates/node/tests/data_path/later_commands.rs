@@ -1,7 +1,6 @@
 //! Commands and options from after Redis 7.0, which the random comparison cannot check.
 
 use crate::harness::{Client, Cluster};
-use clockwise_core::shard::Durability;
 
 /// An error need only begin with the expected text.
 #[track_caller]
@@ -82,7 +81,7 @@ fn waitaof_counts_only_synced_copies() {
         ("WAITAOF 1 -1 0", "ERR value is out of range"),
     ];
     talk(&mut cluster.servers[0].plain_client(), &lines);
-    let cluster = Cluster::start_with(&[1], |settings| settings.durability = Durability::Periodic);
+    let cluster = Cluster::periodic(&[1]);
     let refusal = "ERR WAITAOF needs";
     let lines =
         [("SET k v", "OK"), ("WAITAOF 0 0 0", "0 0"), ("WAITAOF 1 0 0", refusal), ("WAITAOF 0 1 0", refusal)];

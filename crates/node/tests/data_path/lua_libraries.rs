@@ -1,6 +1,6 @@
 //! `cmsgpack`, `struct` and the replies of collections in scripts, against a real Redis.
 
-use crate::harness::{Client, Cluster, RedisServer};
+use crate::harness::{Client, Cluster, RedisServer, setting};
 use clockwise_wire::resp::Reply;
 use fastrand::Rng;
 
@@ -140,7 +140,6 @@ fn with_both(test: &str, act: impl FnOnce(&mut [Client; 2])) {
 #[test]
 #[ignore = "long: needs redis-server"]
 fn random_calls_of_cmsgpack_and_struct_answer_as_in_redis() {
-    let setting = |name: &str, usual: u64| std::env::var(name).map_or(usual, |text| text.parse().unwrap());
     let (first, count) = (setting("CLOCKWISE_LUA_SEED", 0), setting("CLOCKWISE_LUA_CALLS", 3_000));
     with_both("random_calls_of_cmsgpack_and_struct_answer_as_in_redis", |clients| {
         let mut errors = 0;

@@ -77,16 +77,7 @@ fn listed(clients: &mut [Client]) -> Vec<String> {
 }
 
 fn scanned(client: &mut Client) -> Vec<String> {
-    let (mut cursor, mut found) = ("0".to_owned(), Vec::new());
-    loop {
-        let reply = client.say(&format!("SCAN {cursor} COUNT 200"));
-        let Some([next, keys]) = reply.as_elements() else { panic!("{reply:?}") };
-        found.extend(list(keys));
-        cursor = text(next);
-        if cursor == "0" {
-            return found;
-        }
-    }
+    crate::keys::scan(std::slice::from_mut(client), "COUNT 200")
 }
 
 fn distinct(found: impl IntoIterator<Item = String>) -> usize {

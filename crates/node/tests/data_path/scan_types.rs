@@ -1,6 +1,6 @@
 //! `SCAN … TYPE`.
 
-use crate::harness::{Client, Cluster, text, wait_until};
+use crate::harness::{Client, Cluster, wait_until};
 use clockwise_wire::resp::Reply;
 use std::collections::BTreeSet;
 
@@ -13,16 +13,9 @@ const WRITES: [(&str, &str); 5] = [
 ];
 
 fn scan(client: &mut Client, options: &str) -> BTreeSet<String> {
-    let (mut keys, mut cursor) = (BTreeSet::new(), "0".to_owned());
-    loop {
-        let reply = client.say(&format!("SCAN {cursor} {options}"));
-        let Some([next, Reply::Array(page)]) = reply.as_elements() else { panic!("{reply:?}") };
-        assert!(page.iter().all(|key| keys.insert(text(key))), "a key comes twice");
-        cursor = text(next);
-        if cursor == "0" {
-            return keys;
-        }
-    }
+    let (found, mut keys) = (crate::keys::scan(std::slice::from_mut(client), options), BTreeSet::new());
+    assert!(found.into_iter().all(|key| keys.insert(key)), "a key comes twice");
+    keys
 }
 
 /// How many keys the clients of a server have read.

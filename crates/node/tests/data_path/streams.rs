@@ -2,36 +2,25 @@
 
 use crate::{
     blocking::{block, block_with, reply, wait_until_blocked},
-    harness::{Client, Cluster, text, wait_until},
+    harness::{Cluster, text, wait_until},
 };
-use clockwise_core::shard::Durability;
 use clockwise_wire::resp::Reply;
 use std::time::{Duration, Instant};
 
 pub fn start(shards: &[usize]) -> Cluster {
-    let cluster = Cluster::start_with(shards, |settings| settings.durability = Durability::Periodic);
+    let cluster = Cluster::periodic(shards);
     for server in &cluster.servers {
         wait_until("streams are allowed", || server.plain_client().text("XDEL none 1") == "0");
     }
     cluster
 }
 
-fn expect(client: &mut Client, cases: &[&str]) {
-    for (line, wanted) in cases.iter().map(|case| case.split_once(" => ").unwrap()) {
-        let found = client.text(line);
-        assert!(
-            wanted.strip_suffix('…').map_or(found == wanted, |start| found.starts_with(start)),
-            "{line}: {found}"
-        );
-    }
-}
-
 #[test]
 fn an_entry_wakes_all_readers_and_one_consumer_of_each_group_on_any_server() {
     let cluster = start(&[3, 1, 2, 1]);
     let mut writer = cluster.servers[0].plain_client();
-    expect(&mut writer, &["XADD k 1 f old => 1-0", "XGROUP CREATE k g $ => OK", "XGROUP CREATE k h $ => OK"]);
-    expect(&mut writer, &["XGROUP CREATE far h $ MKSTREAM => OK"]);
+    writer.converse(&["XADD k 1 f old => 1-0", "XGROUP CREATE k g $ => OK", "XGROUP CREATE k h $ => OK"]);
+    writer.converse(&["XGROUP CREATE far h $ MKSTREAM => OK"]);
     let mut readers = vec![block(&cluster.servers[1], "XREADGROUP GROUP h c BLOCK 0 STREAMS far k > >")];
     let mut consumers = Vec::new();
     for server in &cluster.servers {
@@ -52,7 +41,7 @@ fn an_entry_wakes_all_readers_and_one_consumer_of_each_group_on_any_server() {
     delivered.sort();
     assert_eq!(delivered, Vec::from_iter((2..10).map(|id| format!("k {id}-0 f v"))));
     assert_eq!(reply(&mut ahead), "k 9-0 f v");
-    expect(&mut writer, &["XPENDING k g => 8 2-0 9-0 a 4 b 4"]);
+    writer.converse(&["XPENDING k g => 8 2-0 9-0 a 4 b 4"]);
     cluster.servers.iter().for_each(|server| wait_until_blocked(server, 0));
 }
 
@@ -64,23 +53,23 @@ fn a_wait_ends_with_its_timeout_its_group_or_its_key() {
     let mut reader = block_with(server, server.plain_client(), &["HELLO 3", "XREAD BLOCK 0 STREAMS k $"]);
     for (write, error) in [("XGROUP DESTROY k g", "NOGROUP"), ("DEL k", "NOGROUP"), ("SET k v", "WRONGTYPE")]
     {
-        expect(
-            &mut client,
-            &["XGROUP CREATE k g $ MKSTREAM => OK", "XREADGROUP GROUP g c BLOCK 1 STREAMS k > => (nil)"],
-        );
+        client.converse(&[
+            "XGROUP CREATE k g $ MKSTREAM => OK",
+            "XREADGROUP GROUP g c BLOCK 1 STREAMS k > => (nil)",
+        ]);
         let consumers = [block(server, consume), block(server, consume)];
         client.say(write);
         consumers.into_iter().for_each(|mut it| assert!(reply(&mut it).starts_with(error), "{write}"));
     }
-    expect(&mut client, &["XREAD BLOCK 0 STREAMS k $ => WRONGTYPE…", "DEL k => 1", "XADD k 1 f v => 1-0"]);
+    client.converse(&["XREAD BLOCK 0 STREAMS k $ => WRONGTYPE…", "DEL k => 1", "XADD k 1 f v => 1-0"]);
     reader.reply();
     assert!(matches!(reader.reply(), Reply::Map(streams) if text(&streams[0].1) == "1-0 f v"));
-    expect(
-        &mut client,
-        &["XREAD BLOCK 1 STREAMS k far $ $ => (nil)", "XREAD BLOCK 0 STREAMS far k $ 0 => k 1-0 f v"],
-    );
-    expect(&mut client, &["MULTI => OK", "XREAD BLOCK 0 STREAMS k $ => QUEUED", "EXEC => (nil)"]);
-    expect(&mut client, &["EVAL return(redis.call('xread','block',0,'streams','k','$')) 1 k => (nil)"]);
+    client.converse(&[
+        "XREAD BLOCK 1 STREAMS k far $ $ => (nil)",
+        "XREAD BLOCK 0 STREAMS far k $ 0 => k 1-0 f v",
+    ]);
+    client.converse(&["MULTI => OK", "XREAD BLOCK 0 STREAMS k $ => QUEUED", "EXEC => (nil)"]);
+    client.converse(&["EVAL return(redis.call('xread','block',0,'streams','k','$')) 1 k => (nil)"]);
     drop(block(server, "XREAD BLOCK 0 STREAMS k far $ $"));
     wait_until_blocked(server, 0);
 }
@@ -90,40 +79,41 @@ fn commands_on_any_key_and_rights_know_streams() {
     let cluster = start(&[2]);
     let mut client = cluster.servers[0].plain_client();
     for entries in [0, 30] {
-        expect(&mut client, &["SELECT 0 => OK", "XGROUP CREATE k g 0 MKSTREAM => OK", "EXPIRE k 1000 => 1"]);
+        client.converse(&["SELECT 0 => OK", "XGROUP CREATE k g 0 MKSTREAM => OK", "EXPIRE k 1000 => 1"]);
         (0..entries).for_each(|_| drop(client.say(&format!("XADD k * f {}", "v".repeat(99)))));
         let once = format!("CW.ONCE {} XADD k MAXLEN {entries} * f v", client.text("CW.TOKEN"));
         let id = client.text(&once);
         assert!(id.starts_with(char::is_numeric) && client.text(&once) == id, "{id}");
         let once = format!("CW.ONCE {} XREADGROUP GROUP g c COUNT 1 STREAMS k >", client.text("CW.TOKEN"));
         (0..2).for_each(|_| drop(client.say(&once)));
-        expect(&mut client, &[&format!("XPENDING k g => {} …", entries.min(1))]);
+        client.converse(&[&format!("XPENDING k g => {} …", entries.min(1))]);
         let info = client.text("XINFO STREAM k FULL");
         assert!(client.text("MEMORY USAGE k").parse::<usize>().unwrap() > 90 * entries);
-        expect(
-            &mut client,
-            &["TYPE k => stream", "OBJECT ENCODING k => stream", "SCAN 0 TYPE stream COUNT 1000 => 0 k"],
-        );
-        expect(&mut client, &["GET k => WRONGTYPE…", "SORT k => WRONGTYPE…", "ZUNION 1 k => WRONGTYPE…"]);
-        expect(
-            &mut client,
-            &["COPY k a => 1", "DEL k => 1", "RENAME a b => OK", "MOVE b 1 => 1", "SELECT 1 => OK"],
-        );
+        client.converse(&[
+            "TYPE k => stream",
+            "OBJECT ENCODING k => stream",
+            "SCAN 0 TYPE stream COUNT 1000 => 0 k",
+        ]);
+        client.converse(&["GET k => WRONGTYPE…", "SORT k => WRONGTYPE…", "ZUNION 1 k => WRONGTYPE…"]);
+        client.converse(&[
+            "COPY k a => 1",
+            "DEL k => 1",
+            "RENAME a b => OK",
+            "MOVE b 1 => 1",
+            "SELECT 1 => OK",
+        ]);
         assert_eq!(client.text("XINFO STREAM b FULL"), info);
-        expect(&mut client, &["PERSIST b => 1", "PEXPIREAT b 1 => 1", "XINFO STREAM b => ERR no such key"]);
+        client.converse(&["PERSIST b => 1", "PEXPIREAT b 1 => 1", "XINFO STREAM b => ERR no such key"]);
     }
-    expect(
-        &mut client,
-        &[
-            "COMMAND GETKEYS XREADGROUP GROUP STREAMS STREAMS STREAMS a b > > => a b",
-            "ACL SETUSER u on nopass ~own +@stream => OK",
-            "AUTH u any => OK",
-            "XGROUP CREATE own g 0 MKSTREAM => OK",
-            "XINFO STREAM other => NOPERM…",
-            "XREAD STREAMS own other 0 0 => NOPERM…",
-            "XREADGROUP GROUP STREAMS own COUNT 1 STREAMS other > => NOPERM…",
-        ],
-    );
+    client.converse(&[
+        "COMMAND GETKEYS XREADGROUP GROUP STREAMS STREAMS STREAMS a b > > => a b",
+        "ACL SETUSER u on nopass ~own +@stream => OK",
+        "AUTH u any => OK",
+        "XGROUP CREATE own g 0 MKSTREAM => OK",
+        "XINFO STREAM other => NOPERM…",
+        "XREAD STREAMS own other 0 0 => NOPERM…",
+        "XREADGROUP GROUP STREAMS own COUNT 1 STREAMS other > => NOPERM…",
+    ]);
 }
 
 #[test]
@@ -135,8 +125,7 @@ fn xadd_on_a_million_entries_costs_at_most_twice_as_much_as_on_ten_thousand() {
         let mut lines = vec![format!("XADD s{length} * event completed jobId 123456"); 1_002];
         (lines[0], lines[1_001]) = ("MULTI".into(), "EXEC".into());
         for _ in 0..length / 1_000 {
-            client.send(&lines);
-            lines.iter().for_each(|_| drop(client.reply()));
+            client.texts(&lines);
         }
         assert_eq!(client.text(&format!("XLEN s{length}")), length.to_string());
     }
@@ -151,5 +140,5 @@ fn xadd_on_a_million_entries_costs_at_most_twice_as_much_as_on_ten_thousand() {
     let [short, long] = times.map(|mut all| *all.select_nth_unstable(1_000).1);
     println!("median of XADD: {short:?} on 10,000 entries, {long:?} on a million");
     assert!(long <= 2 * short);
-    expect(&mut client, &["XTRIM s1000000 MAXLEN 500000 => 500…", "XLEN s1000000 => 500000"]);
+    client.converse(&["XTRIM s1000000 MAXLEN 500000 => 500…", "XLEN s1000000 => 500000"]);
 }

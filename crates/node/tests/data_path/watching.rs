@@ -1,11 +1,10 @@
 //! `WATCH` through real servers: `EXEC` refuses after every write that may have misled the client, and only after a write.
 
 use super::harness::{Client, Cluster, wait_until};
-use clockwise_core::local::config::Durability;
 use std::{thread, time::Duration};
 
 fn cluster() -> Cluster {
-    Cluster::start_with(&[1, 2, 1, 1], |settings| settings.durability = Durability::Periodic)
+    Cluster::periodic(&[1, 2, 1, 1])
 }
 
 /// Sends commands that are separated by commas, without waiting. Returns the last answer.

@@ -52,6 +52,34 @@ impl Client {
     pub fn text(&mut self, line: &str) -> String {
         text(&self.say(line))
     }
+
+    /// Sends all lines in one write, and returns the texts of their replies.
+    pub fn texts(&mut self, lines: &[impl AsRef<str>]) -> Vec<String> {
+        self.pipe.send_lines(lines).unwrap();
+        lines.iter().map(|_| text(&self.reply())).collect()
+    }
+
+    /// Checks steps such as `GET k => v`. An expected reply that ends with `…` is only the beginning.
+    #[track_caller]
+    pub fn converse(&mut self, steps: &[&str]) {
+        for (line, expected) in steps.iter().map(|step| step.split_once(" => ").unwrap()) {
+            let reply = self.text(line);
+            let fits = expected.strip_suffix('…').map_or(reply == expected, |start| reply.starts_with(start));
+            assert!(fits, "{line:.80}: {reply:.200}");
+        }
+    }
+
+    /// One page of a `SCAN`: the next cursor and the keys.
+    pub fn scan_page(&mut self, cursor: &str, options: &str) -> (String, Vec<String>) {
+        let reply = self.say(format!("SCAN {cursor} {options}").trim_end());
+        let Reply::Array(parts) = &reply else { panic!("{reply:?}") };
+        let [next, Reply::Array(keys)] = &parts[..] else { panic!("{reply:?}") };
+        (text(next), keys.iter().map(text).collect())
+    }
+}
+
+pub fn is_error(reply: &Reply, begins: &str) -> bool {
+    matches!(reply, Reply::Error(text) if text.starts_with(begins.as_bytes()))
 }
 
 pub fn text(reply: &Reply) -> String {
@@ -66,9 +94,7 @@ pub fn text(reply: &Reply) -> String {
 
 /// Sends commands that are separated by semicolons, without waiting. Returns all answers.
 pub fn pipeline(client: &mut Client, commands: &str) -> Vec<String> {
-    let lines = Vec::from_iter(commands.split("; "));
-    client.pipe.send_lines(&lines).unwrap();
-    lines.iter().map(|_| text(&client.reply())).collect()
+    client.texts(&Vec::from_iter(commands.split("; ")))
 }
 
 /// The last answer of a [`pipeline`].

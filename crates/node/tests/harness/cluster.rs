@@ -1,7 +1,7 @@
 //! A cluster of `clockwise start` processes.
 
 use super::{
-    HANG_GUARD, Pipe, Ports, Process, clockwise, clockwise_in, comes_true, finish, http, wait_until,
+    Finished, HANG_GUARD, Pipe, Ports, Process, clockwise, clockwise_in, comes_true, finish, http, wait_until,
 };
 use bytes::Bytes;
 use clockwise_admin::client::{has_quorum, is_ready};
@@ -86,24 +86,19 @@ impl TestCluster {
 
     /// Initialises a cluster of servers that run. Returns when it is ready.
     pub fn init(&self) {
-        let done = finish(self.init_command());
-        assert_eq!(done.code, Some(0), "{done:?}");
+        finish(self.init_command()).assert_ok();
         self.wait_until_ready();
         self.wait_until_all_meet();
     }
 
+    /// Runs a subcommand, with spaces between its words, against the cluster port of a server.
+    pub fn operate(&self, server: usize, line: &str) -> Finished {
+        finish(line.split(' ').chain(["--server", &self.cluster(server).to_string()]))
+    }
+
     /// Places all virtual nodes anew, and waits until the data has moved.
-    pub fn convert(&self, placement: &str) -> super::Finished {
-        finish([
-            "cluster",
-            "plan",
-            "--placement",
-            placement,
-            "--commit",
-            "--wait",
-            "--server",
-            &self.cluster(0).to_string(),
-        ])
+    pub fn convert(&self, placement: &str) -> Finished {
+        self.operate(0, &format!("cluster plan --placement {placement} --commit --wait"))
     }
 
     /// The `init` command for all servers.
@@ -159,6 +154,10 @@ impl TestCluster {
     /// Waits until a server ends by itself.
     pub fn wait(&mut self, server: usize, limit: Duration) -> std::process::ExitStatus {
         self.servers[server].take().expect("it runs").wait(limit)
+    }
+
+    pub fn running(&self) -> Vec<usize> {
+        (0..self.servers.len()).filter(|server| self.servers[*server].is_some()).collect()
     }
 
     pub fn process(&self, server: usize) -> &Process {
@@ -229,6 +228,14 @@ impl TestCluster {
         reply
     }
 
+    /// The reply to a command that answers with JSON.
+    pub fn json<T: serde::de::DeserializeOwned>(&self, server: usize, command: &[&str]) -> T {
+        match self.call(server, command) {
+            Reply::Bulk(text) => serde_json::from_slice(&text).unwrap(),
+            other => panic!("{command:?}: {other:?}\n{}", self.log(server)),
+        }
+    }
+
     pub fn wait_until_it_answers(&self, server: usize) {
         wait_until("an answer", || {
             Pipe::connect(self.cluster(server)).is_ok_and(|mut pipe| pipe.call(&[b"PING"]).is_ok())
@@ -237,7 +244,7 @@ impl TestCluster {
 
     /// Waits until every running server reports that it is ready and that a quorum of all owners answers.
     pub fn wait_until_ready(&self) {
-        for server in (0..self.servers.len()).filter(|server| self.servers[*server].is_some()) {
+        for server in self.running() {
             let http = self.http(server).to_string();
             let yes = |ask: Ask| matches!(ask(&http, Duration::from_secs(1)), Ok(Ok(())));
             let serves = comes_true(HANG_GUARD, || yes(is_ready) && yes(has_quorum));
@@ -261,7 +268,7 @@ impl TestCluster {
 
     /// Checks that every running server accepts a write and reads it back.
     pub fn serves(&self) {
-        for server in (0..self.servers.len()).filter(|server| self.servers[*server].is_some()) {
+        for server in self.running() {
             let value = format!("v{server}");
             let key = format!("serves-{server}");
             assert_eq!(self.call(server, &["SET", &key, &value]), ok(), "server {server}");

@@ -58,6 +58,11 @@ impl Cluster {
         Cluster::start_with(&shards, |_| {})
     }
 
+    /// Writes are acknowledged before they are on disk.
+    pub fn periodic(shards: &[usize]) -> Cluster {
+        Cluster::start_with(shards, |settings| settings.durability = Durability::Periodic)
+    }
+
     /// Requests have the deadline of [`PATIENT`].
     pub fn start_with(shards: &[usize], change: impl Fn(&mut Settings)) -> Cluster {
         Cluster::with_default_deadline(shards, |settings| {

@@ -19,13 +19,13 @@ mod tenants;
 mod wait;
 mod writers;
 
-pub use client::{Client, pipeline, run, text};
+pub use client::{Client, is_error, pipeline, run, text};
 pub use cluster::{SECRET, TestCluster, ok};
 pub use in_process::{Cluster, RunningServer};
 pub use notify::NotifySocket;
 pub use pipe::Pipe;
 pub use ports::Ports;
-pub use process::{Finished, Process, clockwise, clockwise_in, finish, send_signal};
+pub use process::{Finished, Process, clockwise, clockwise_in, finish, finish_at, memory_kib, send_signal};
 pub use redis_server::{RedisServer, SourceRedis};
 pub use relay::{FRONT, Relay, forward};
 pub use repairs::{sum, unsettled};
@@ -36,6 +36,7 @@ pub use wait::{HANG_GUARD, PATIENT, comes_true, eventually, wait_until};
 pub use writers::{Acknowledged, Writers};
 
 use std::{
+    env,
     io::Write,
     sync::{Mutex, MutexGuard, PoisonError},
 };
@@ -51,4 +52,16 @@ pub fn lock_interfaces() -> MutexGuard<'static, ()> {
 pub fn skipped(test: &str, why: &str) {
     let line = format!("SKIPPED {test}: {why}\n");
     std::io::stderr().write_all(line.as_bytes()).expect("stderr is open");
+}
+
+/// Whether all tools are installed. If not, `test` is reported as skipped.
+pub fn has_tools(test: &str, tools: &[&str]) -> bool {
+    let path = env::var_os("PATH").unwrap_or_default();
+    let is_missing = |tool: &&&str| !env::split_paths(&path).any(|folder| folder.join(tool).is_file());
+    tools.iter().find(is_missing).inspect(|tool| skipped(test, &format!("{tool} is not installed"))).is_none()
+}
+
+/// A number from the environment.
+pub fn setting(name: &str, usual: u64) -> u64 {
+    env::var(name).map_or(usual, |text| text.parse().unwrap_or_else(|_| panic!("{name} is no number")))
 }

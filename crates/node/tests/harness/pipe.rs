@@ -19,10 +19,14 @@ pub struct Pipe<S = TcpStream> {
 impl Pipe {
     /// Connects; every read waits for at most 8 s, longer than the deadline of a request.
     pub fn connect(address: SocketAddr) -> io::Result<Pipe> {
+        Pipe::with_patience(address, Duration::from_secs(8))
+    }
+
+    pub fn with_patience(address: SocketAddr, patience: Duration) -> io::Result<Pipe> {
         let stream = TcpStream::connect_timeout(&address, Duration::from_secs(1))?;
         stream.set_nodelay(true)?;
         let pipe = Pipe::over(stream);
-        pipe.set_patience(Duration::from_secs(8))?;
+        pipe.set_patience(patience)?;
         Ok(pipe)
     }
 

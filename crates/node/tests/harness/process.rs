@@ -4,6 +4,7 @@ use super::{HANG_GUARD, comes_true};
 use std::{
     ffi::{OsStr, OsString},
     fs::OpenOptions,
+    net::SocketAddr,
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Output, Stdio},
     time::Duration,
@@ -43,12 +44,61 @@ pub struct Finished {
     pub err: String,
 }
 
+impl From<Output> for Finished {
+    fn from(Output { status, stdout, stderr }: Output) -> Finished {
+        let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
+        Finished { code: status.code(), out: text(stdout), err: text(stderr) }
+    }
+}
+
+impl Finished {
+    /// Asserts exit code 0, and returns the standard output.
+    #[track_caller]
+    pub fn assert_ok(self) -> String {
+        assert_eq!(self.code, Some(0), "{self:?}");
+        self.out
+    }
+
+    /// Asserts the exit code and a part of the standard output.
+    #[track_caller]
+    pub fn assert_out(&self, code: i32, part: &str) {
+        assert!(self.code == Some(code) && self.out.contains(part), "expected {code}, {part:?}: {self:?}");
+    }
+
+    /// The same for standard error.
+    #[track_caller]
+    pub fn assert_err(&self, code: i32, part: &str) {
+        assert!(self.code == Some(code) && self.err.contains(part), "expected {code}, {part:?}: {self:?}");
+    }
+
+    /// The same for either stream.
+    #[track_caller]
+    pub fn assert_says(&self, code: i32, part: &str) {
+        if self.out.contains(part) { self.assert_out(code, part) } else { self.assert_err(code, part) }
+    }
+
+    #[track_caller]
+    pub fn json(&self) -> serde_json::Value {
+        let Ok(json) = serde_json::from_str(&self.out) else { panic!("no JSON: {self:?}") };
+        json
+    }
+}
+
 /// Runs a subcommand to its end.
 pub fn finish<S: AsRef<OsStr>>(arguments: impl IntoIterator<Item = S>) -> Finished {
-    let Output { status, stdout, stderr } =
-        clockwise().args(arguments).stdin(Stdio::null()).output().expect("the binary runs");
-    let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
-    Finished { code: status.code(), out: text(stdout), err: text(stderr) }
+    clockwise().args(arguments).stdin(Stdio::null()).output().expect("the binary runs").into()
+}
+
+/// The same with `--server`.
+pub fn finish_at(server: SocketAddr, arguments: &[&str]) -> Finished {
+    finish([arguments, &["--server", &server.to_string()]].concat())
+}
+
+/// A size from the kernel's status of a process, such as `VmHWM`. `None` if the process has ended.
+pub fn memory_kib(pid: u32, name: &str) -> Option<u64> {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let size = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
+    size.split_whitespace().next()?.parse().ok()
 }
 
 /// `kill -SIGNAL PID`. The shell has its own `kill`; the program of that name is not installed everywhere.
@@ -132,9 +182,7 @@ impl Process {
 
     /// Resident memory in bytes.
     pub fn memory_bytes(&self) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).expect("it runs");
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("the kernel says so");
-        line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") * 1024
+        memory_kib(self.pid(), "VmRSS").expect("it runs") * 1024
     }
 }
 

@@ -30,8 +30,7 @@ impl RedisServer {
     pub fn source(test: &str, address: SocketAddr, flags: &[&str]) -> Option<SourceRedis> {
         let binary = std::env::var("CLOCKWISE_TEST_REDIS").unwrap_or_else(|_| "redis-server".to_owned());
         let server = RedisServer::run(&binary, test, address, flags)?;
-        let pipe = Pipe::connect(address).unwrap();
-        pipe.set_patience(HANG_GUARD).unwrap();
+        let pipe = Pipe::with_patience(address, HANG_GUARD).unwrap();
         Some(SourceRedis { address, pipe, _server: server })
     }
 

@@ -65,11 +65,9 @@ fn an_empty_server_at_a_members_address_says_how_to_replace_the_member() {
     // The command is used as printed. Its folder is the one that the empty server has created.
     let command = advice.split('`').find(|part| part.starts_with("clockwise rejoin")).unwrap().to_owned();
     let command: Vec<&str> = command.split(' ').skip(1).collect();
-    let running = finish(&command);
-    assert!(running.code == Some(1) && running.err.contains("stop that one first"), "{running:?}");
+    finish(&command).assert_err(1, "stop that one first");
     cluster.stop(2);
-    let done = finish(&command);
-    assert_eq!(done.code, Some(0), "{done:?}");
+    finish(&command).assert_ok();
     cluster.start(2, &[]);
     cluster.wait_until_ready();
     assert_eq!(cluster.call_when_able(2, &["GET", "a"]), Reply::Bulk("1".into()));

@@ -54,8 +54,7 @@ impl Provider {
 fn begin_alone(cluster: &mut TestCluster) {
     cluster.start(0, &[]);
     cluster.wait_until_it_answers(0);
-    let done = finish(["init", "--replicas", "1", "--server", &cluster.cluster(0).to_string()]);
-    assert_eq!(done.code, Some(0), "{done:?}");
+    cluster.operate(0, "init --replicas 1").assert_ok();
 }
 
 fn join(cluster: &mut TestCluster, server: usize) {

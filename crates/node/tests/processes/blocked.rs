@@ -1,9 +1,6 @@
 //! Many blocked clients, and how soon a blocked client gets its element. `CLOCKWISE_BLOCKED_CLIENTS` sets the number of clients.
 
-use crate::{
-    chaos::setting,
-    harness::{Pipe, TestCluster, eventually},
-};
+use crate::harness::{Pipe, TestCluster, eventually, setting};
 use clockwise_wire::resp::Reply;
 use std::time::{Duration, Instant};
 

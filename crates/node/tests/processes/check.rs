@@ -45,14 +45,13 @@ fn check_reads_a_folder_without_changing_it_and_names_damage() {
         let value = format!("{number} {}", "v".repeat(100_000));
         assert_eq!(cluster.call(0, &["SET", &format!("key-{number}"), &value]), ok());
     }
-    let in_use = check(&data, &[]);
-    assert!(in_use.code == Some(2) && in_use.err.contains("a server runs on it"), "{in_use:?}");
+    check(&data, &[]).assert_err(2, "a server runs on it");
     cluster.kill(0);
 
     let before = image(&data);
     let good = check(&data, &[]);
-    assert!(good.code == Some(0) && good.out.contains("is good"), "{good:?}");
-    let json: serde_json::Value = serde_json::from_str(&check(&data, &["--json"]).out).unwrap();
+    good.assert_out(0, "is good");
+    let json = check(&data, &["--json"]).json();
     assert_eq!((&json["good"], &json["checked"]), (&true.into(), &true.into()), "{json}");
     assert!(json["tables"].as_u64().unwrap() > 0 && json["batches"].as_u64().unwrap() > 0, "{json}");
     let [earliest, latest] =
@@ -69,7 +68,7 @@ fn check_reads_a_folder_without_changing_it_and_names_damage() {
     for words in [&*name, "byte 16: a block is damaged; it touches ", "DAMAGED in one place"] {
         assert!(damaged.out.contains(words), "{words}: {}", damaged.out);
     }
-    let json: serde_json::Value = serde_json::from_str(&check(&data, &["--json"]).out).unwrap();
+    let json = check(&data, &["--json"]).json();
     let finding = &json["damage"][0];
     assert_eq!((&finding["path"], &finding["offset"]), (&name.into(), &16.into()), "{json}");
     assert!(finding["slots"][0]["count"].as_u64().unwrap() >= 1, "{json}");
@@ -80,10 +79,7 @@ fn check_reads_a_folder_without_changing_it_and_names_damage() {
 
     flip(&data.join("identity"), 20);
     let identity = check(&data, &[]);
-    assert!(
-        identity.code == Some(1) && identity.out.contains("identity: the record is damaged"),
-        "{identity:?}"
-    );
+    identity.assert_out(1, "identity: the record is damaged");
     fs::remove_file(data.join("layout")).unwrap();
     fs::remove_file(data.join("identity")).unwrap();
     assert!(check(&data, &[]).out.contains("identity: the record is missing; it touches all slots"));
@@ -100,11 +96,7 @@ fn damage_to_the_last_synced_write_is_not_taken_for_a_torn_tail() {
     let log = data.join("log/0000000000000001.log");
     let at = fs::read(&log).unwrap().windows(14).rposition(|bytes| bytes == b"the last value").unwrap();
     flip(&log, at);
-    let damaged = check(&data, &[]);
-    assert!(
-        damaged.code == Some(1) && damaged.out.contains("a batch that had been synced is damaged"),
-        "{damaged:?}"
-    );
+    check(&data, &[]).assert_out(1, "a batch that had been synced is damaged");
 }
 
 #[test]
@@ -119,8 +111,7 @@ fn the_folder_of_a_server_that_joins_or_has_left_is_good() {
     eventually("the new server has a layout", Duration::from_secs(20), || data.join("layout").exists());
     cluster.stop(2);
     assert!(!data.join("layout-3").exists(), "the pause holds the change in its first stage");
-    let joining = check(&data, &[]);
-    assert!(joining.code == Some(0) && joining.out.contains("is good"), "{joining:?}");
+    check(&data, &[]).assert_out(0, "is good");
 
     cluster.start(2, &[]);
     cluster.wait_until_it_answers(2);
@@ -128,17 +119,12 @@ fn the_folder_of_a_server_that_joins_or_has_left_is_good() {
     eventually("the change is complete", Duration::from_secs(30), || data.join("layout-4").exists());
     done(&cluster, 2, &["plan", "--remove", "s3", "--commit", "--wait"]);
     assert!(cluster.wait(2, Duration::from_secs(20)).success(), "{}", cluster.log(2));
-    let left = check(&data, &[]);
-    assert!(left.code == Some(0) && left.out.contains("is good"), "{left:?}");
+    check(&data, &[]).assert_out(0, "is good");
 
     // No server starts without the record of its layout.
     cluster.stop(0);
     fs::remove_file(cluster.data(0).join("layout-7")).unwrap();
-    let lacking = check(&cluster.data(0), &[]);
-    assert!(
-        lacking.code == Some(1) && lacking.out.contains("layout-7: the record is missing"),
-        "{lacking:?}"
-    );
+    check(&cluster.data(0), &[]).assert_out(1, "layout-7: the record is missing");
 }
 
 #[test]
@@ -150,18 +136,17 @@ fn the_layout_of_another_cluster_is_damage() {
         cluster
     });
     fs::copy(other.data(0).join("layout"), one.data(0).join("layout")).unwrap();
-    let mixed = check(&one.data(0), &[]);
-    assert!(mixed.code == Some(1) && mixed.out.contains("does not contain the folder's node"), "{mixed:?}");
+    check(&one.data(0), &[]).assert_out(1, "does not contain the folder's node");
 }
 
 #[test]
 fn other_folders_are_refused_and_not_changed() {
     let folder = tempfile::tempdir().unwrap();
     let missing = check(&folder.path().join("missing"), &[]);
-    assert!(missing.code == Some(2) && missing.err.contains("no such folder"), "{missing:?}");
+    missing.assert_err(2, "no such folder");
     assert!(!folder.path().join("missing").exists());
     let other = check(folder.path(), &["--json"]);
-    let json: serde_json::Value = serde_json::from_str(&other.out).unwrap();
+    let json = other.json();
     assert!(other.code == Some(2) && json["checked"] == false, "{other:?}");
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0, "not even a lock");
     assert_eq!(finish(["check"]).code, Some(2), "wrong usage");

@@ -1,6 +1,6 @@
 //! `clockwise cluster` against real servers, while clients write.
 
-use super::harness::{Finished, PATIENT, TestCluster, Writers, clockwise, eventually, finish, wait_until};
+use super::harness::{Finished, PATIENT, TestCluster, Writers, clockwise, eventually, wait_until};
 use clockwise_wire::resp::Reply;
 use serde_json::{Value, json};
 use std::{
@@ -22,8 +22,7 @@ pub fn run(cluster: &TestCluster, server: usize, arguments: &[&str]) -> Finished
         .stdin(Stdio::null())
         .output()
         .expect("the binary runs");
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    Finished { code: output.status.code(), out: text(&output.stdout), err: text(&output.stderr) }
+    output.into()
 }
 
 pub fn done(cluster: &TestCluster, server: usize, arguments: &[&str]) -> String {
@@ -87,8 +86,7 @@ fn timed_a_cluster_shrinks_and_changes_weights_while_clients_write() {
         assert!(told.longest_pause < Duration::from_secs(5), "{:?}", told.longest_pause);
         (0..3).for_each(|server| told.check(&mut cluster.pipe(server)).unwrap());
     }
-    let members = finish(["status", "--json", "--server", &cluster.cluster(0).to_string()]);
-    let members: Value = serde_json::from_str(&members.out).unwrap();
+    let members = cluster.operate(0, "status --json").json();
     assert_eq!(members["status"]["members"].as_array().unwrap().len(), 3);
     assert_eq!(
         (&members["status"]["replicas"], &members["status"]["replicas_by_dc"]),

@@ -1,12 +1,11 @@
 //! The subcommands against real servers.
 
-use super::harness::{Finished, HANG_GUARD, PATIENT, TestCluster, finish, wait_until};
+use super::harness::{Finished, HANG_GUARD, PATIENT, TestCluster, finish, finish_at, wait_until};
 use clockwise_admin::client::{has_quorum, is_ready};
 use std::{fs, net::TcpListener};
 
 fn run(cluster: &TestCluster, server: usize, arguments: &[&str]) -> Finished {
-    let address = cluster.cluster(server).to_string();
-    finish(arguments.iter().copied().chain(["--server", &address]))
+    finish_at(cluster.cluster(server), arguments)
 }
 
 #[test]
@@ -27,20 +26,16 @@ fn values_versions_and_contexts_from_the_command_line() {
     // Two concurrent writes, then one that replaces both.
     assert_eq!(run(&cluster, 0, &["put", "two", "x", "--causal"]).code, Some(0));
     assert_eq!(run(&cluster, 1, &["put", "two", "y", "--causal"]).code, Some(0));
-    let both: serde_json::Value =
-        serde_json::from_str(&run(&cluster, 2, &["get", "two", "--json", "--r", "3"]).out).unwrap();
+    let both = run(&cluster, 2, &["get", "two", "--json", "--r", "3"]).json();
     assert_eq!(both["values"].as_array().unwrap().len(), 2, "{both}");
-    let several = run(&cluster, 2, &["get", "two", "--raw"]);
-    assert!(several.code == Some(1) && several.err.contains("2 concurrent values"), "{several:?}");
+    run(&cluster, 2, &["get", "two", "--raw"]).assert_err(1, "2 concurrent values");
     let context = both["context"].as_str().unwrap();
-    let merged = run(&cluster, 0, &["put", "two", "xy", "--context", context]);
-    assert_eq!(merged.code, Some(0), "{merged:?}");
+    run(&cluster, 0, &["put", "two", "xy", "--context", context]).assert_ok();
     assert_eq!(run(&cluster, 1, &["get", "two", "--raw"]).out, "xy");
     let forged = run(&cluster, 0, &["put", "key", "z", "--context", context]);
     assert_eq!(forged.code, Some(1), "a context of another key: {forged:?}");
     assert_eq!(run(&cluster, 0, &["del", "key"]).code, Some(0));
-    let gone = run(&cluster, 1, &["get", "key"]);
-    assert!(gone.code == Some(4) && gone.out.contains("(no value)"), "{gone:?}");
+    run(&cluster, 1, &["get", "key"]).assert_out(4, "(no value)");
     assert_eq!(run(&cluster, 0, &["put", "brief", "v", "--ttl", "50"]).code, Some(0));
     std::thread::sleep(std::time::Duration::from_millis(80));
     assert_eq!(run(&cluster, 1, &["get", "brief"]).code, Some(4));
@@ -61,7 +56,7 @@ fn status_shows_which_servers_answer() {
     });
     cluster.kill(2);
     wait_until("s3 is suspected", || run(&cluster, 0, &["status"]).out.contains("suspected"));
-    let json: serde_json::Value = serde_json::from_str(&run(&cluster, 0, &["status", "--json"]).out).unwrap();
+    let json = run(&cluster, 0, &["status", "--json"]).json();
     assert_eq!(json["servers"].as_array().unwrap().len(), 3);
     assert!(json["servers"][2]["error"].is_string(), "{json}");
     // Load balancers use this answer. A server must not leave them because others are down.
@@ -82,7 +77,7 @@ fn init_warns_of_fewer_servers_than_replicas_unless_they_are_accepted() {
     cluster.wait_until_it_answers(0);
     let server = cluster.cluster(0).to_string();
     let warned = finish(["init", "--server", &server]);
-    assert!(warned.code == Some(0) && warned.out.contains("made of 1 servers"), "{warned:?}");
+    warned.assert_out(0, "made of 1 servers");
     assert!(warned.err.contains("warning: 3 replicas need 3 servers"), "{warned:?}");
     cluster.serves();
     let accepted = finish(["init", "--server", &server, "--accept-fewer-servers"]);
@@ -103,21 +98,17 @@ fn init_can_be_repeated_and_refuses_servers_of_other_clusters() {
     let half = finish(command.iter().map(String::as_str).chain(["--timeout-ms", "200ms"]));
     assert_eq!(half.code, Some(1), "a server is down: {half:?}");
     // One server has a layout already, but of a cluster of its own.
-    let one = finish(["init", "--server", &cluster.cluster(0).to_string(), "--replicas", "1"]);
-    assert_eq!(one.code, Some(0), "{one:?}");
+    finish(["init", "--server", &cluster.cluster(0).to_string(), "--replicas", "1"]).assert_ok();
     cluster.start(2, &[]);
     cluster.wait_until_it_answers(2);
-    let refused = finish(&command);
-    assert!(refused.code == Some(1) && refused.err.contains("other servers"), "{refused:?}");
+    finish(&command).assert_err(1, "other servers");
     // With a new folder it is a new server. Now `init` creates the cluster, and only once.
     cluster.stop(0);
     fs::remove_dir_all(cluster.data(0)).unwrap();
     cluster.start(0, &[]);
     cluster.wait_until_it_answers(0);
-    let made = finish(&command);
-    assert_eq!(made.code, Some(0), "{made:?}");
-    let again = finish(&command);
-    assert!(again.code == Some(0) && again.out.contains("already"), "{again:?}");
+    finish(&command).assert_ok();
+    finish(&command).assert_out(0, "already");
     cluster.wait_until_ready();
     cluster.serves();
 }
@@ -129,21 +120,18 @@ fn a_server_refuses_to_start_on_folders_ports_and_settings_that_do_not_fit() {
     let data = cluster.data(0).to_string_lossy().into_owned();
     let free = super::harness::Ports::reserve();
     let port = free.base.to_string();
-    let in_use = finish(["start", "--data", &data, "--port", &port]);
-    assert!(in_use.code == Some(1) && in_use.err.contains("in use"), "{in_use:?}");
+    finish(["start", "--data", &data, "--port", &port]).assert_err(1, "in use");
     cluster.stop(0);
     let other = finish(["start", "--data", &data, "--port", &port, "--node-id", &"5".repeat(40)]);
-    assert!(other.code == Some(1) && other.err.contains("belongs to node"), "{other:?}");
+    other.assert_err(1, "belongs to node");
     let taken = TcpListener::bind(free.of(0)[3]).unwrap();
-    let port_taken = finish(["start", "--data", &data, "--port", &port]);
-    assert!(port_taken.code == Some(1) && port_taken.err.contains("peer"), "{port_taken:?}");
+    finish(["start", "--data", &data, "--port", &port]).assert_err(1, "peer");
     drop(taken);
     let open = finish(["start", "--data", &data, "--host", "0.0.0.0", "--advertise-host", "localhost"]);
-    assert!(open.code == Some(1) && open.err.contains("--cluster-secret-file"), "{open:?}");
+    open.assert_err(1, "--cluster-secret-file");
     let config = cluster.folder.path().join("clockwise.toml");
     fs::write(&config, "port = 7001\nprot = 2\n").unwrap();
-    let unknown = finish(["start", "--config", &config.to_string_lossy()]);
-    assert!(unknown.code == Some(1) && unknown.err.contains("line 2"), "{unknown:?}");
+    finish(["start", "--config", &config.to_string_lossy()]).assert_err(1, "line 2");
     // The refused starts have not changed the folder: its last stop still counts as clean.
     cluster.start(0, &[]);
     cluster.wait_until_it_answers(0);
@@ -161,18 +149,14 @@ fn commands_need_the_password() {
     let cluster = TestCluster::servers(1, &[&PATIENT[..], &["--password", "open sesame"]].concat());
     cluster.wait_until_it_answers(0);
     let address = cluster.cluster(0).to_string();
-    let without = finish(["init", "--server", &address]);
-    assert!(without.code == Some(1) && without.err.contains("NOAUTH"), "{without:?}");
-    let wrong = finish(["init", "--server", &address, "--password", "close sesame"]);
-    assert!(wrong.code == Some(1) && wrong.err.contains("WRONGPASS"), "{wrong:?}");
+    finish(["init", "--server", &address]).assert_err(1, "NOAUTH");
+    finish(["init", "--server", &address, "--password", "close sesame"]).assert_err(1, "WRONGPASS");
     let file = cluster.folder.path().join("password");
     fs::write(&file, "open sesame\n").unwrap();
     let file = file.to_string_lossy().into_owned();
-    let made = finish(["init", "--replicas", "1", "--server", &address, "--password-file", &file]);
-    assert_eq!(made.code, Some(0), "{made:?}");
+    finish(["init", "--replicas", "1", "--server", &address, "--password-file", &file]).assert_ok();
     cluster.wait_until_ready();
-    let put = finish(["put", "a", "1", "--server", &address, "--password-file", &file]);
-    assert_eq!(put.code, Some(0), "{put:?}");
+    finish(["put", "a", "1", "--server", &address, "--password-file", &file]).assert_ok();
     for server in ["status", "explain a", "get a"] {
         let words = server.split(' ').chain(["--server", &address, "--password", "open sesame"]);
         assert_eq!(finish(words).code, Some(0), "{server}");

@@ -122,12 +122,10 @@ fn a_damaged_value_without_another_replica_is_an_error_until_the_loss_is_accepte
         found.is_err_and(|why| why.contains("damaged"))
     });
     let server = cluster.cluster(0).to_string();
-    let done = finish(["force-complete", "all", "--accept-loss", "--server", &server].map(str::to_owned));
-    assert_eq!(done.code, Some(0), "{done:?}");
+    finish(["force-complete", "all", "--accept-loss", "--server", &server].map(str::to_owned)).assert_ok();
     wait_until("the loss is accepted", || cluster.call(0, &["GET", "precious"]) == Reply::Null);
     cluster.serves();
     // A clean stop writes everything to tables, so that the damaged log is no longer needed.
     cluster.stop(0);
-    let check = finish(["check".to_owned(), cluster.data(0).display().to_string()]);
-    assert_eq!(check.code, Some(0), "{check:?}");
+    finish(["check".to_owned(), cluster.data(0).display().to_string()]).assert_ok();
 }

@@ -24,8 +24,7 @@ pub fn three_by_two(flags: &[&str]) -> TestCluster {
     }
     let mut init = cluster.init_command();
     init.extend(["--replicas", "west=2,north=2,east=2"].map(str::to_owned));
-    let done = finish(init);
-    assert_eq!(done.code, Some(0), "{done:?}");
+    finish(init).assert_ok();
     cluster.wait_until_ready();
     cluster
 }

@@ -29,11 +29,6 @@ fn init(cluster: &TestCluster, servers: &[usize], more: &[&str]) -> Finished {
     finish([&["init", "--server", &servers, "--login-secret-file", secret.to_str().unwrap()], more].concat())
 }
 
-#[track_caller]
-fn assert_ends(done: &Finished, code: i32, text: &str) {
-    assert!(done.code == Some(code) && (done.out.contains(text) || done.err.contains(text)), "{done:?}");
-}
-
 /// `None` while the server is down.
 fn get(cluster: &TestCluster, server: usize, path: &str) -> Option<Response> {
     Http::over(socket(cluster.http(server)).ok()?).try_send(&format!("GET {path}"), &[], "").ok()
@@ -53,21 +48,21 @@ fn lose_folder(cluster: &mut TestCluster, server: usize) {
 fn init_grows_a_cluster_and_names_members_that_are_left_out() {
     let cluster = TestCluster::servers(3, &[&FLAGS[..], &["--password", "not known to init"]].concat());
     let grow = ["--grow", "--timeout-ms", "60s", "--replicas", "1"];
-    assert_ends(&init(&cluster, &[0], &["--check", "--timeout-ms", "100"]), 0, "nothing was checked");
-    assert_ends(&init(&cluster, &[0], &grow), 0, "made of 1 servers");
-    assert_ends(&init(&cluster, &[0, 1], &grow), 0, "all 2 servers are members");
+    init(&cluster, &[0], &["--check", "--timeout-ms", "100"]).assert_says(0, "nothing was checked");
+    init(&cluster, &[0], &grow).assert_says(0, "made of 1 servers");
+    init(&cluster, &[0, 1], &grow).assert_says(0, "all 2 servers are members");
     eventually("a server without incomplete slots is complete", LIMIT, || {
         is_yes(&cluster, 1, "/health/ready?complete")
     });
     let again = init(&cluster, &[0], &["--grow", "--replicas", "3"]);
     assert!(again.code == Some(0) && !again.out.contains("adding"), "{again:?}");
-    assert_ends(&again, 0, "warning: these members are not among the servers: s2 at");
+    again.assert_says(0, "warning: these members are not among the servers: s2 at");
 
-    assert_ends(&init(&cluster, &[0, 1, 2], &["--check"]), 0, "all 2 members are among");
-    assert_ends(&init(&cluster, &[0], &["--check"]), 1, "cluster plan --remove s2 --commit");
-    assert_ends(&init(&cluster, &[0, 1], &["--check", "--user", "default"]), 1, "NOAUTH");
-    assert_ends(&init(&cluster, &[2], &grow), 0, "made of 1 servers");
-    assert_ends(&init(&cluster, &[0, 1, 2], &grow), 1, "data of two clusters is not merged");
+    init(&cluster, &[0, 1, 2], &["--check"]).assert_says(0, "all 2 members are among");
+    init(&cluster, &[0], &["--check"]).assert_says(1, "cluster plan --remove s2 --commit");
+    init(&cluster, &[0, 1], &["--check", "--user", "default"]).assert_says(1, "NOAUTH");
+    init(&cluster, &[2], &grow).assert_says(0, "made of 1 servers");
+    init(&cluster, &[0, 1, 2], &grow).assert_says(1, "data of two clusters is not merged");
 }
 
 #[test]
@@ -101,22 +96,22 @@ fn growing_completes_an_interrupted_init_first() {
     };
     assert_eq!(cluster.call(0, &["CW.INSTALL", &hex(&Layout::new(spec).unwrap().encode())]), ok());
     let done = init(&cluster, &[0, 1, 2], &["--grow", "--timeout-ms", "60s", "--replicas", "1"]);
-    assert_ends(&done, 0, "completed: 1 of 2 servers");
-    assert_ends(&done, 0, &format!("all 3 servers are members of cluster {}", hex(&[1; 16])));
+    done.assert_says(0, "completed: 1 of 2 servers");
+    done.assert_says(0, &format!("all 3 servers are members of cluster {}", hex(&[1; 16])));
 }
 
 #[test]
 #[ignore = "long: runs servers for some seconds"]
 fn an_empty_server_neither_accepts_a_loss_nor_joins_as_a_new_member() {
     let mut cluster = TestCluster::servers(2, &FLAGS);
-    assert_ends(&init(&cluster, &[0, 1], &["--replicas", "1"]), 0, "made of 2 servers");
+    init(&cluster, &[0, 1], &["--replicas", "1"]).assert_says(0, "made of 2 servers");
     lose_folder(&mut cluster, 1);
     cluster.start(1, &[]);
     eventually("the server says why it waits", LIMIT, || {
         cluster.log(1).contains("slots have no other owner")
     });
-    assert_ends(&init(&cluster, &[0, 1], &["--grow", "--timeout-ms", "1s"]), 1, "has the address of s2");
-    assert_ends(&init(&cluster, &[1], &["--grow", "--timeout-ms", "100"]), 1, "a cluster misses s2 at");
+    init(&cluster, &[0, 1], &["--grow", "--timeout-ms", "1s"]).assert_says(1, "has the address of s2");
+    init(&cluster, &[1], &["--grow", "--timeout-ms", "100"]).assert_says(1, "a cluster misses s2 at");
     assert!(!is_yes(&cluster, 1, "/health/ready"));
     cluster.stop(1);
 }
@@ -143,7 +138,7 @@ fn an_empty_server_does_not_become_a_member_that_has_another_name() {
 #[ignore = "long: runs servers for some seconds"]
 fn an_empty_server_waits_while_no_other_owner_of_a_slot_answers() {
     let mut cluster = TestCluster::servers(4, &FLAGS);
-    assert_ends(&init(&cluster, &[0, 1, 2, 3], &["--replicas", "2"]), 0, "made of 4 servers");
+    init(&cluster, &[0, 1, 2, 3], &["--replicas", "2"]).assert_says(0, "made of 4 servers");
     cluster.wait_until_all_meet();
     // s2 and s4 own the same slots.
     cluster.kill(1);
@@ -188,13 +183,13 @@ fn a_rollout_pauses_before_a_stop_and_does_not_begin_while_a_member_is_down() {
     let mut cluster = TestCluster::servers(3, &FLAGS);
     cluster.init();
     let all_up = |timeout| ["--check", "--all-up", "--timeout-ms", timeout];
-    assert_ends(&init(&cluster, &[0, 1, 2], &all_up("60s")), 0, "all 3 members");
+    init(&cluster, &[0, 1, 2], &all_up("60s")).assert_says(0, "all 3 members");
     let (first, began) = (cluster.cluster(0).to_string(), Instant::now());
-    assert_ends(&finish(["wait", "--for", "ready", "--at-least", "2s", "--server", &first]), 0, "ready");
+    finish(["wait", "--for", "ready", "--at-least", "2s", "--server", &first]).assert_says(0, "ready");
     assert!(began.elapsed() >= Duration::from_secs(2));
     cluster.kill(0);
-    assert_ends(&init(&cluster, &[0, 1, 2], &all_up("100")), 1, "may cost the quorum: s1: ");
-    assert_ends(&init(&cluster, &[0, 1, 2], &["--check"]), 0, "all 3 members");
+    init(&cluster, &[0, 1, 2], &all_up("100")).assert_says(1, "may cost the quorum: s1: ");
+    init(&cluster, &[0, 1, 2], &["--check"]).assert_says(0, "all 3 members");
 }
 
 #[test]
@@ -215,7 +210,7 @@ fn the_health_check_of_the_image_needs_only_the_variables_of_the_server() {
     plain.wait_until_it_answers(0);
     let port = plain.cluster(0).port();
     assert_eq!(check("500", &[("CLOCKWISE_PORT", &port.to_string())]), Some(3), "not ready before init");
-    assert_ends(&init(&plain, &[0], &["--replicas", "1"]), 0, "made of 1");
+    init(&plain, &[0], &["--replicas", "1"]).assert_says(0, "made of 1");
     // The next ports are reserved and unused, as if a flag had moved the server.
     let (unused, server) = ((port + 1).to_string(), plain.cluster(0).to_string());
     assert_eq!(check("60s", &[("CLOCKWISE_PORT", &unused), ("CLOCKWISE_SERVER", &server)]), Some(0));

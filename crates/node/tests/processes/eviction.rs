@@ -2,7 +2,7 @@
 
 use super::{
     chaos::disks::SmallDisk,
-    harness::{PATIENT, Pipe, TestCluster, eventually, finish, ok, skipped},
+    harness::{PATIENT, Pipe, TestCluster, eventually, finish, ok, skipped, text},
 };
 use clockwise_wire::resp::Reply;
 use std::{ops::Range, time::Duration};
@@ -30,16 +30,6 @@ struct Cache {
     // Before the cluster, whose folder cannot be removed while they are mounted.
     disks: Vec<SmallDisk>,
     cluster: TestCluster,
-}
-
-fn text(reply: &Reply) -> String {
-    match reply {
-        Reply::Error(text) | Reply::Bulk(text) | Reply::Simple(text) => {
-            String::from_utf8_lossy(text).into_owned()
-        }
-        Reply::Array(parts) => parts.iter().map(text).collect::<Vec<_>>().join(" "),
-        other => format!("{other:?}"),
-    }
 }
 
 /// Bytes that do not compress.
@@ -114,9 +104,7 @@ impl Cache {
     }
 
     fn pipe(&self, server: usize) -> Pipe {
-        let pipe = Pipe::connect(self.cluster.plain(server)).unwrap();
-        pipe.set_patience(LIMIT).unwrap();
-        pipe
+        Pipe::with_patience(self.cluster.plain(server), LIMIT).unwrap()
     }
 
     fn set_policy(&self, policy: &str) {
@@ -133,7 +121,7 @@ impl Cache {
     }
 
     fn status(&self) -> String {
-        finish(["status", "--server", &self.cluster.cluster(1).to_string()]).out
+        self.cluster.operate(1, "status").out
     }
 
     fn wait_for_log(&self, server: usize, line: &str) {

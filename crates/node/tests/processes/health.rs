@@ -1,6 +1,6 @@
 //! Health checks, `status --check` and `wait` say yes only if requests would succeed.
 
-use super::harness::{Finished, PATIENT, TestCluster, eventually, finish, ok};
+use super::harness::{PATIENT, TestCluster, eventually, ok};
 use clockwise_admin::client::{has_quorum, is_ready, is_safe_to_stop};
 use clockwise_wire::resp::Reply;
 use std::{fs, io, time::Duration};
@@ -9,13 +9,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 type Ask = fn(&str, Duration) -> io::Result<Result<(), String>>;
 
-fn run(cluster: &TestCluster, server: usize, words: &str) -> Finished {
-    let server = cluster.cluster(server).to_string();
-    finish(words.split(' ').chain(["--server", &server]))
-}
-
 fn wait_for(cluster: &TestCluster, server: usize, state: &str) {
-    let done = run(cluster, server, &format!("wait --for {state} --timeout-ms 60000"));
+    let done = cluster.operate(server, &format!("wait --for {state} --timeout-ms 60000"));
     assert_eq!((done.code, done.out.trim()), (Some(0), state), "{done:?}");
 }
 
@@ -44,13 +39,13 @@ fn the_documented_rolling_restart_keeps_a_quorum() {
         cluster.stop(server);
         assert_eq!(cluster.call(other, &["GET", "a"]), Reply::Bulk("1".into()));
         says_no(&cluster, other, is_safe_to_stop, &format!("s{}", server + 1), false);
-        let check = run(&cluster, other, "status --check");
+        let check = cluster.operate(other, "status --check");
         assert!(check.code == Some(3) && check.out.starts_with("degraded\n"), "{check:?}");
-        assert_eq!(run(&cluster, server, "status --check").code, Some(1));
+        assert_eq!(cluster.operate(server, "status --check").code, Some(1));
         cluster.start(server, &[]);
         wait_for(&cluster, server, "healthy");
     }
-    let check = run(&cluster, 0, "status --check");
+    let check = cluster.operate(0, "status --check");
     assert_eq!((check.code, check.out.as_str()), (Some(0), "healthy\n"), "{check:?}");
     assert!(info_has(&cluster, 0, "loading:0") && info_has(&cluster, 0, "ready:1"));
     assert_eq!(cluster.metric(0, "clockwise_epoch"), 1.0);
@@ -62,8 +57,7 @@ fn an_owner_that_is_being_filled_is_no_part_of_a_quorum() {
     let mut cluster = TestCluster::ready(3, &[]);
     cluster.kill(2);
     fs::remove_dir_all(cluster.data(2)).unwrap();
-    let done = run(&cluster, 0, &format!("rejoin s3 --data {}", cluster.data(2).display()));
-    assert_eq!(done.code, Some(0), "{done:?}");
+    cluster.operate(0, &format!("rejoin s3 --data {}", cluster.data(2).display())).assert_ok();
     // Filling needs both other owners, so it cannot end.
     cluster.stop(0);
     says_no(&cluster, 1, has_quorum, "no quorum", false);
@@ -73,11 +67,10 @@ fn an_owner_that_is_being_filled_is_no_part_of_a_quorum() {
         assert_eq!(cluster.metric(server, "clockwise_slots_without_quorum"), 16_384.0);
     }
     assert!(matches!(cluster.call(1, &["GET", "a"]), Reply::Error(_)), "the checks are right");
-    let (plain, check) = (run(&cluster, 1, "status"), run(&cluster, 1, "status --check"));
-    assert!(plain.code == Some(0) && plain.out.contains("NOT every slot has a quorum"), "{plain:?}");
+    let (plain, check) = (cluster.operate(1, "status"), cluster.operate(1, "status --check"));
+    plain.assert_out(0, "NOT every slot has a quorum");
     assert!(check.code == Some(5) && check.out.starts_with("unavailable\n"), "{check:?}");
-    let late = run(&cluster, 1, "wait --for quorum --timeout-ms 300");
-    assert!(late.code == Some(3) && late.err.contains("was not reached"), "{late:?}");
+    cluster.operate(1, "wait --for quorum --timeout-ms 300").assert_err(3, "was not reached");
     cluster.start(0, &[]);
     wait_for(&cluster, 1, "safe-to-stop");
     cluster.stop(1);
@@ -94,10 +87,10 @@ fn a_stranger_at_the_address_of_a_member_is_not_believed() {
     cluster.start(1, &[]);
     cluster.wait_until_it_answers(1);
     assert!(info_has(&cluster, 1, "loading:1") && info_has(&cluster, 1, "ready:0"));
-    assert_eq!(run(&cluster, 1, "status --check").code, Some(5));
+    assert_eq!(cluster.operate(1, "status --check").code, Some(5));
     let shows = |cluster: &TestCluster, text: &str| {
-        eventually(text, PATIENCE, || run(cluster, 0, "status").out.contains(text));
-        let json: serde_json::Value = serde_json::from_str(&run(cluster, 0, "status --json").out).unwrap();
+        eventually(text, PATIENCE, || cluster.operate(0, "status").out.contains(text));
+        let json = cluster.operate(0, "status --json").json();
         assert!(json["servers"][1]["status"].is_null() && json["health"] != "healthy", "{json}");
     };
     shows(&cluster, "is not s2, but a server that belongs to no cluster");
@@ -107,7 +100,7 @@ fn a_stranger_at_the_address_of_a_member_is_not_believed() {
     let secret = other_secret(&cluster);
     cluster.start(1, &["--cluster-secret-file", &secret]);
     cluster.wait_until_it_answers(1);
-    assert_eq!(run(&cluster, 1, "init --replicas 1").code, Some(0));
+    assert_eq!(cluster.operate(1, "init --replicas 1").code, Some(0));
     shows(&cluster, "is a server of another cluster");
 }
 
@@ -132,14 +125,13 @@ fn a_server_with_another_secret_is_not_ready() {
 #[ignore = "long: starts its own servers for a special case"]
 fn status_lists_a_server_that_joins() {
     let mut cluster = TestCluster::ready(3, &[]);
-    assert_eq!(run(&cluster, 0, "cluster pause").code, Some(0));
+    assert_eq!(cluster.operate(0, "cluster pause").code, Some(0));
     cluster.servers.push(None);
     cluster.start(3, &[]);
     cluster.wait_until_it_answers(3);
-    let done = run(&cluster, 0, &format!("cluster plan --add {} --commit", cluster.cluster(3)));
-    assert_eq!(done.code, Some(0), "{done:?}");
+    cluster.operate(0, &format!("cluster plan --add {} --commit", cluster.cluster(3))).assert_ok();
     eventually("the joining server has a row", PATIENCE, || {
-        let page = run(&cluster, 0, "status").out;
+        let page = cluster.operate(0, "status").out;
         page.lines().any(|line| line.starts_with("s4 ") && line.contains(" joining "))
     });
     says_no(&cluster, 0, is_safe_to_stop, "a change of the cluster is under way", true);
@@ -151,12 +143,11 @@ fn status_lists_a_server_that_joins() {
 #[ignore = "long: starts its own servers for a special case"]
 fn wait_ends_at_once_if_waiting_cannot_help() {
     let cluster = TestCluster::servers(1, &["--password", "right"]);
-    let wrong = run(&cluster, 0, "wait --password wrong --timeout-ms 60000");
-    assert!(wrong.code == Some(1) && wrong.err.contains("WRONGPASS"), "{wrong:?}");
+    cluster.operate(0, "wait --password wrong --timeout-ms 60000").assert_err(1, "WRONGPASS");
     cluster.process(0).signal("-STOP");
-    assert_eq!(run(&cluster, 0, "wait --password right --timeout 0.2s").code, Some(3));
-    let list = run(&cluster, 0, &format!("wait --for safe-to-stop --server {}", cluster.plain(0)));
-    assert!(list.code == Some(1) && list.err.contains("--server"), "{list:?}");
+    assert_eq!(cluster.operate(0, "wait --password right --timeout 0.2s").code, Some(3));
+    let list = cluster.operate(0, &format!("wait --for safe-to-stop --server {}", cluster.plain(0)));
+    list.assert_err(1, "--server");
 }
 
 #[test]
@@ -164,7 +155,7 @@ fn only_a_good_backup_sets_the_time_of_the_last_one() {
     let cluster = TestCluster::ready(1, &PATIENT);
     let last = || cluster.metric(0, "clockwise_last_backup_timestamp_seconds");
     let back_up =
-        |to: &str| run(&cluster, 0, &format!("backup {}", cluster.folder.path().join(to).display()));
+        |to: &str| cluster.operate(0, &format!("backup {}", cluster.folder.path().join(to).display()));
     assert_eq!((back_up("secret/in-a-file").code, last()), (Some(1), 0.0));
     assert_eq!(back_up("backup").code, Some(0));
     assert!(last() + 1.0 >= cluster.metric(0, "process_start_time_seconds"));

@@ -1,7 +1,7 @@
 //! Hints in a cluster of five servers with three replicas: while one server is down, writes at the default level go on
 //! without errors. Other servers keep what it misses and deliver it when it is back.
 
-use super::harness::{PATIENT, TestCluster, eventually, finish, ok, wait_until};
+use super::harness::{PATIENT, TestCluster, eventually, ok, wait_until};
 use bytes::Bytes;
 use clockwise_wire::resp::Reply;
 use std::time::Duration;
@@ -45,7 +45,7 @@ fn stand_ins_deliver_what_a_killed_server_missed() {
     assert!(count > 0.0 && count < KEYS as f64);
     wait_until("each missed write is held once", || hints(&cluster, &rest) == count);
     wait_until("status shows for whom they are held", || {
-        let page = finish(["status", "--server", &cluster.cluster(0).to_string()]).out;
+        let page = cluster.operate(0, "status").out;
         let lines = page.lines().filter(|line| line.contains(" bytes for s5, the oldest of "));
         lines.count() == rest.iter().filter(|&&server| hints(&cluster, &[server]) > 0.0).count()
     });

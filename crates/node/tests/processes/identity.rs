@@ -122,8 +122,7 @@ fn a_server_that_is_not_confirmed_takes_a_unique_incarnation() {
     (1..3).for_each(|server| cluster.start(server, &[]));
     cluster.wait_until_ready();
     cluster.serves();
-    let check = finish(["status", "--server", &cluster.cluster(0).to_string()]);
-    assert_eq!(check.code, Some(0), "{check:?}");
+    cluster.operate(0, "status").assert_ok();
 }
 
 /// The data folder holds the identity of a server, so swapped disks swap the servers' addresses.
@@ -138,8 +137,7 @@ fn servers_with_swapped_disks_swap_their_identities() {
     everywhere(&cluster, 1, "a", "before");
     let node = |cluster: &TestCluster, server| {
         let address = cluster.cluster(server).to_string();
-        let status = finish(["status", "--json", "--server", &address]);
-        let status: serde_json::Value = serde_json::from_str(&status.out).unwrap();
+        let status = finish(["status", "--json", "--server", &address]).json();
         status["status"]["identity"]["node"].as_str().unwrap().to_owned()
     };
     let before = [node(&cluster, 1), node(&cluster, 2)];

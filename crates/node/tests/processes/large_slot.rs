@@ -3,9 +3,8 @@
 
 use crate::{
     cluster::{start_new, told},
-    harness::{Client, TestCluster, eventually, ok, text},
+    harness::{Client, TestCluster, eventually, ok},
 };
-use clockwise_wire::resp::Reply;
 use std::{
     collections::BTreeSet,
     fs,
@@ -59,11 +58,9 @@ fn load(cluster: &TestCluster, keys: Range<usize>) {
 
 /// One call, which advances the cursor.
 fn scan(client: &mut Client, cursor: &mut String, count: usize) -> Vec<String> {
-    let reply = client.say(&format!("SCAN {cursor} MATCH {{app}}:* COUNT {count}"));
-    let Reply::Array(parts) = &reply else { panic!("{reply:?}") };
-    let [next, Reply::Array(keys)] = &parts[..] else { panic!("{reply:?}") };
-    *cursor = text(next);
-    keys.iter().map(text).collect()
+    let (next, keys) = client.scan_page(cursor, &format!("MATCH {{app}}:* COUNT {count}"));
+    *cursor = next;
+    keys
 }
 
 fn costs(cluster: &mut TestCluster, keys: usize) -> [(&'static str, f64); 4] {

@@ -1,8 +1,8 @@
 //! Links between servers with different numbers of shards. If there are more pairs of shards than a server may have
 //! links, each shard has one link to each server, and messages cross to their shard.
 
-use super::harness::{TestCluster, Writers, eventually, http, skipped};
-use std::{collections::BTreeSet, fs, net::SocketAddr, path::Path, time::Duration};
+use super::harness::{TestCluster, Writers, eventually, skipped};
+use std::{collections::BTreeSet, fs, path::Path, time::Duration};
 
 /// The number of connections to and from peers that a process has, as the kernel counts them.
 fn peer_sockets(cluster: &TestCluster, server: usize) -> usize {
@@ -17,16 +17,6 @@ fn peer_sockets(cluster: &TestCluster, server: usize) -> usize {
     let rows = table.lines().skip(1).map(|row| row.split_whitespace().collect::<Vec<_>>());
     let established = rows.filter(|row| row[3] == "01" && held.contains(row[9]));
     established.filter(|row| peers.contains(&port(row[1])) || peers.contains(&port(row[2]))).count()
-}
-
-/// The sum of a metric over all shards.
-fn number(address: SocketAddr, name: &str) -> u64 {
-    let text = http::get(address, "/metrics", &[]).body;
-    let rows: Vec<&str> = text.lines().filter(|row| row.starts_with(&format!("{name}{{"))).collect();
-    assert!(!rows.is_empty(), "{name}: {text}");
-    rows.iter()
-        .map(|row| row.rsplit(' ').next().unwrap().trim_end_matches(".0").parse::<u64>().unwrap())
-        .sum()
 }
 
 /// Waits until a server has this many links and nothing else. Two servers that dial each other at once have one link
@@ -45,7 +35,7 @@ fn restart(cluster: &mut TestCluster, server: usize, shards: &str, links: usize)
     cluster.wait_until_ready();
     cluster.wait_until_all_meet();
     cluster.serves();
-    let wanted = || number(cluster.http(server), "clockwise_links_wanted");
+    let wanted = || cluster.metric(server, "clockwise_links_wanted{") as u64;
     eventually("it says so itself", Duration::from_secs(5), || wanted() == links as u64);
     has_links(cluster, server, links);
 }
@@ -58,7 +48,7 @@ fn shards_are_linked_to_servers_if_there_would_be_too_many_links_between_shards(
     }
     let mut cluster = TestCluster::ready_sharded(6, 3, &[]);
     let crossed =
-        |cluster: &TestCluster, server| number(cluster.http(server), "clockwise_messages_crossed_total");
+        |cluster: &TestCluster, server| cluster.metric(server, "clockwise_messages_crossed_total{") as u64;
     has_links(&cluster, 0, 15);
     assert_eq!((0..6).map(|server| crossed(&cluster, server)).sum::<u64>(), 0);
     let servers: Vec<_> = (0..6).map(|server| cluster.cluster(server)).collect();
@@ -70,7 +60,7 @@ fn shards_are_linked_to_servers_if_there_would_be_too_many_links_between_shards(
     restart(&mut cluster, 0, "5", 25);
     writers.wait_for(500);
     assert!(crossed(&cluster, 0) > 0 && crossed(&cluster, 1) > 0, "answers cross as well as questions");
-    assert_eq!(number(cluster.http(1), "clockwise_links_wanted"), 4 * 3 + 5);
+    assert_eq!(cluster.metric(1, "clockwise_links_wanted{") as u64, 4 * 3 + 5);
     // 12 pairs: 60 links are within the limit.
     cluster.kill(0);
     restart(&mut cluster, 0, "4", 60);

@@ -8,12 +8,6 @@ use clockwise_wire::resp::Reply;
 
 const LENGTH: usize = 9_000_003;
 
-fn succeed(arguments: &[&str]) -> String {
-    let done = finish(arguments);
-    assert_eq!(done.code, Some(0), "{arguments:?}: {}", done.err);
-    done.out
-}
-
 /// Gives the key `k` a long string that expires, and returns the string.
 fn write_long_string(client: &mut Client) -> Vec<u8> {
     assert_eq!(client.say("SET k start PXAT 99999999999999"), ok());
@@ -52,8 +46,9 @@ fn a_long_string_is_read_through_every_server_and_restored_from_a_backup() {
 
     let (folder, server) = (cluster.folder.path().join("backup"), cluster.cluster(0).to_string());
     let folder = folder.to_str().unwrap();
-    succeed(&["backup", "--to", folder, "--server", &server]);
-    succeed(&["restore", "--from", folder, "--namespace", "app", "--into", "copy", "--server", &server]);
+    finish(["backup", "--to", folder, "--server", &server]).assert_ok();
+    finish(["restore", "--from", folder, "--namespace", "app", "--into", "copy", "--server", &server])
+        .assert_ok();
     let mut copy = Client::connect(cluster.plain(0));
     assert_eq!(copy.say("CW.NAMESPACE USE copy"), ok());
     assert!(copy.say("GET k") == value);
@@ -80,14 +75,14 @@ fn a_long_string_moves_as_a_whole() {
 
     // The user of a namespace gets no snapshot, and reads key by key.
     let url = format!("redis://app:{}@{}", namespace_password("app"), cluster.plain(1));
-    assert!(succeed(&["get", "k", "--raw", "--server", &url]).as_bytes() == string);
-    let lines = succeed(&["export", "--server", &url]).into_bytes();
+    assert!(finish(["get", "k", "--raw", "--server", &url]).assert_ok().as_bytes() == string);
+    let lines = finish(["export", "--server", &url]).assert_ok().into_bytes();
     let rdb = [&b"REDIS0009\0\x01k"[..], &payload[1..payload.len() - 10], b"\xff", &[0; 8]].concat();
     let (file, server) = (cluster.folder.path().join("file"), cluster.cluster(0).to_string());
     for content in [lines, rdb] {
         std::fs::write(&file, content).unwrap();
         let import = ["import", file.to_str().unwrap(), "--server", &server, "--namespace", "other"];
-        succeed(&import);
+        finish(import).assert_ok();
         assert!(other.say("GETDEL k") == value);
         let sharded = finish(&import[..4]);
         assert!(sharded.code != Some(0) && (sharded.err + &sharded.out).contains("the limit is 8388608"));

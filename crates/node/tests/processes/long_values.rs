@@ -1,6 +1,6 @@
 //! Values and items of the greatest length, on every path.
 
-use crate::harness::{Pipe, TestCluster, eventually, finish, http::Http, ok};
+use crate::harness::{Pipe, TestCluster, eventually, finish_at, http::Http, ok};
 use clockwise_core::limits::STRING_BYTES;
 use clockwise_wire::resp::Reply;
 use std::time::Duration;
@@ -75,10 +75,9 @@ fn check(cluster: &TestCluster, server: usize) {
     READS.iter().for_each(|line| client.reads_value(line));
 }
 
+#[track_caller]
 fn run(cluster: &TestCluster, arguments: &[&str]) -> String {
-    let done = finish([arguments, &["--server", &cluster.plain(0).to_string()]].concat());
-    assert_eq!(done.code, Some(0), "{arguments:?}: {}", done.err);
-    done.out
+    finish_at(cluster.plain(0), arguments).assert_ok()
 }
 
 #[test]

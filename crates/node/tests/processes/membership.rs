@@ -1,13 +1,13 @@
 //! Verdicts of gossip among real processes: a killed server is down for the others, one that pauses for two seconds is
 //! not.
 
-use super::harness::{TestCluster, eventually, finish};
+use super::harness::{TestCluster, eventually};
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
 /// What one server's gossip knows about another.
 fn gossip(cluster: &TestCluster, by: usize, of: usize) -> Value {
-    let told = finish(["status", "--json", "--server", &cluster.cluster(by).to_string()]);
+    let told = cluster.operate(by, "status --json");
     let told: Value = serde_json::from_str(&told.out).unwrap_or_else(|error| panic!("{error}: {told:?}"));
     told["status"]["members"][of]["gossip"].clone()
 }
@@ -33,7 +33,7 @@ fn timed_a_killed_server_is_down_for_the_others_until_it_is_back() {
     println!("down for both others after {:?}", killed.elapsed());
     let seen = gossip(&cluster, 0, 2);
     assert_eq!(seen["said_by"], serde_json::json!(["s2"]), "{seen}");
-    let page = finish(["status", "--server", &cluster.cluster(0).to_string()]).out;
+    let page = cluster.operate(0, "status").out;
     let row: Vec<&str> =
         page.lines().find(|line| line.starts_with("s3")).unwrap().split_whitespace().collect();
     assert_eq!(row[..4], ["s3", "down", "nobody", "s1,s2"], "{page}");

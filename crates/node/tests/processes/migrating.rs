@@ -97,8 +97,7 @@ fn redis_migrates_its_keys_to_either_port() {
     // Values of 1 MiB wait for a sync of the disk, which other tests keep busy.
     cluster.start(0, &["--password-file", password, "--timeout-ms", "10000", "--disk-reserve", "16MiB"]);
     let init = [cluster.init_command(), vec!["--password-file".to_owned(), password.to_owned()]].concat();
-    let done = super::harness::finish(init);
-    assert_eq!(done.code, Some(0), "{done:?}");
+    super::harness::finish(init).assert_ok();
     eventually("the server is ready", Duration::from_secs(20), || {
         matches!(is_ready(&cluster.http(0).to_string(), Duration::from_secs(1)), Ok(Ok(())))
     });

@@ -36,8 +36,7 @@ impl Hosting {
         let cluster = TestCluster::ready_sharded(4, 2, &FLAGS);
         cluster.wait_until_all_meet();
         add_namespace(cluster.plain(0), "app");
-        let views: Vec<NamespaceView> =
-            serde_json::from_str(&text(&cluster.call(0, &["CW.NAMESPACE", "LIST"]))).unwrap();
+        let views: Vec<NamespaceView> = cluster.json(0, &["CW.NAMESPACE", "LIST"]);
         let (owners, others): (Vec<_>, Vec<_>) =
             (0..4).partition(|at| views[0].owners.contains(&format!("s{}", at + 1)));
         let mut keys = (0..u32::MAX).map(|number| number.to_string());

@@ -1,7 +1,7 @@
 //! One server is paused with SIGSTOP: it neither answers nor refuses connections. The others go on, messages for it do not
 //! pile up in their memory, and pipelines keep their order.
 
-use super::harness::{TestCluster, Writers, eventually, ok};
+use super::harness::{TestCluster, Writers, eventually, ok, setting};
 use clockwise_wire::resp::Reply;
 use std::time::{Duration, Instant};
 
@@ -10,8 +10,7 @@ const MEMORY_BYTES: u64 = 64 << 20;
 
 /// Ten seconds, or the number of seconds in `CLOCKWISE_TEST_PAUSE_S`.
 fn pause() -> Duration {
-    let seconds = std::env::var("CLOCKWISE_TEST_PAUSE_S").ok().and_then(|text| text.parse().ok());
-    Duration::from_secs(seconds.unwrap_or(10))
+    Duration::from_secs(setting("CLOCKWISE_TEST_PAUSE_S", 10))
 }
 
 #[test]

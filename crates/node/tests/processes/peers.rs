@@ -1,11 +1,11 @@
 //! Servers with another secret, of another cluster, with swapped folders, and at new addresses.
 
-use super::harness::{TestCluster, eventually, finish};
+use super::harness::{TestCluster, eventually};
 use std::{fs, net::SocketAddr, time::Duration};
 
 /// The line about a server in the status of the first one.
 fn line(cluster: &TestCluster, of: &str) -> String {
-    let table = finish(["status", "--server", &cluster.cluster(0).to_string()]);
+    let table = cluster.operate(0, "status");
     let row = table.out.lines().find(|line| line.starts_with(of)).map(str::to_owned);
     row.unwrap_or_else(|| panic!("{table:?}"))
 }
@@ -57,8 +57,7 @@ fn a_server_of_another_cluster_on_the_same_address_is_kept_out() {
     fs::rename(cluster.data(2), cluster.folder.path().join("aside")).unwrap();
     cluster.start(2, &[]);
     cluster.wait_until_it_answers(2);
-    let other = finish(["init", "--replicas", "1", "--server", &cluster.cluster(2).to_string()]);
-    assert_eq!(other.code, Some(0), "{other:?}");
+    cluster.operate(2, "init --replicas 1").assert_ok();
     std::thread::sleep(Duration::from_millis(1_500));
     assert!(is_left_out(&cluster, "s3"), "{}", cluster.log(0));
     assert_eq!(cluster.call(2, &["GET", "ours"]), clockwise_wire::resp::Reply::Null, "nothing crossed over");

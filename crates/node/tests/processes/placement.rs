@@ -2,13 +2,12 @@
 
 use super::harness::{TestCluster, finish};
 use clockwise_admin::hex::{hex, unhex};
-use serde_json::{Value, json};
+use serde_json::json;
 
 #[test]
 fn a_new_cluster_is_allocated_says_what_it_survives_and_refuses_wrong_positions() {
     let cluster = TestCluster::ready(6, &[]);
-    let status = finish(["status", "--json", "--server", &cluster.plain(0).to_string()]);
-    let status: Value = serde_json::from_str(&status.out).unwrap();
+    let status = finish(["status", "--json", "--server", &cluster.plain(0).to_string()]).json();
     assert_eq!(status["fault_tolerance"]["placement"], "allocated");
     assert_eq!(
         status["fault_tolerance"]["data"],

@@ -2,7 +2,7 @@
 
 use super::{
     cluster::{done, run},
-    harness::{Pipe, TestCluster, eventually, finish, ok},
+    harness::{Pipe, TestCluster, eventually, finish, is_error, ok},
 };
 use clockwise_admin::{
     hex::unhex,
@@ -19,23 +19,8 @@ const LIMIT: Duration = Duration::from_secs(60);
 /// Low, because the disk of a test machine may be nearly full.
 const RESERVE: &str = "--disk-reserve=16MiB";
 
-fn json<T: serde::de::DeserializeOwned>(cluster: &TestCluster, server: usize, command: &str) -> T {
-    match cluster.call(server, &[command]) {
-        Reply::Bulk(text) => serde_json::from_slice(&text).unwrap(),
-        other => panic!("{command}: {other:?}"),
-    }
-}
-
 fn policy(cluster: &TestCluster, server: usize) -> PolicyView {
-    json(cluster, server, "CW.POLICY")
-}
-
-fn is_error(reply: &Reply, code: &str) -> bool {
-    matches!(reply, Reply::Error(text) if text.starts_with(code.as_bytes()))
-}
-
-fn running(cluster: &TestCluster) -> Vec<usize> {
-    (0..cluster.servers.len()).filter(|server| cluster.servers[*server].is_some()).collect()
+    cluster.json(server, &["CW.POLICY"])
 }
 
 /// Sends an edit that may be repeated, until it is acknowledged.
@@ -97,7 +82,7 @@ fn assert_enforces(cluster: &TestCluster, server: usize, gone: &str, exists: &st
 fn wait_for_spread(cluster: &TestCluster, server: usize) {
     let version = policy(cluster, server).version as f64;
     let has_it = |other: &usize| cluster.metric(*other, "clockwise_policy_version") == version;
-    eventually("all have the version", LIMIT, || running(cluster).iter().all(has_it));
+    eventually("all have the version", LIMIT, || cluster.running().iter().all(has_it));
 }
 
 fn damage_record(cluster: &TestCluster, server: usize) {
@@ -132,7 +117,7 @@ fn concurrent_edits_are_all_kept(cluster: &TestCluster) {
     assert!(!shown.contains("hunter2") && !shown.contains("f52fbd32"), "{shown}");
     assert_eq!(commands(), counted, "requests for the policy's key are no commands");
     assert_eq!(cluster.call(0, &["DBSIZE"]), Reply::Integer(0));
-    let status = finish(["status", "--server", &cluster.cluster(0).to_string()]).out;
+    let status = cluster.operate(0, "status").out;
     assert!(status.contains(&format!("policy {}", before + 20)), "{status}");
 }
 
@@ -170,8 +155,7 @@ fn servers_that_were_away_catch_up_first(cluster: &mut TestCluster) {
     cluster.kill(2);
     fs::remove_dir_all(cluster.data(2)).unwrap();
     let (data, server) = (cluster.data(2), cluster.cluster(0).to_string());
-    let rejoined = finish(["rejoin", "s3", "--data", data.to_str().unwrap(), "--server", &server]);
-    assert_eq!(rejoined.code, Some(0), "{rejoined:?}");
+    finish(["rejoin", "s3", "--data", data.to_str().unwrap(), "--server", &server]).assert_ok();
     cluster.start(2, &[]);
     assert_enforces(cluster, 2, "user01", "after-stop");
     cluster.wait_until_ready();
@@ -197,7 +181,7 @@ fn the_policy_outlives_all_owners_of_its_key() {
     let mut cluster = TestCluster::ready(5, &flags);
     close(&cluster);
     wait_for_spread(&cluster, 0);
-    let identity: Identified = json(&cluster, 0, "CW.IDENTIFY");
+    let identity: Identified = cluster.json(0, &["CW.IDENTIFY"]);
     let layout = Layout::decode(unhex(&identity.layout.unwrap()).unwrap().into()).unwrap();
     let owners: Vec<usize> =
         layout.owners(Slot::of(key::POLICY)).iter().map(|it| it.0 as usize - 1).collect();
@@ -210,7 +194,7 @@ fn the_policy_outlives_all_owners_of_its_key() {
         is_error(&reply, "TRYAGAIN")
     });
     cluster.kill(owners[0]);
-    let [first, second] = running(&cluster)[..] else { panic!("two are left") };
+    let [first, second] = cluster.running()[..] else { panic!("two are left") };
     assert_enforces(&cluster, first, "early", "admin");
 
     eventually("the others are missed", LIMIT, || {
@@ -239,9 +223,8 @@ fn a_restored_server_has_the_newest_users_of_all_copies_even_alone() {
     let cluster = TestCluster::ready(3, &[RESERVE]);
     let backup = cluster.folder.path().join("backup");
     let back_up = |server| {
-        let made =
-            finish(["backup", backup.to_str().unwrap(), "--server", &cluster.cluster(server).to_string()]);
-        assert_eq!(made.code, Some(0), "{made:?}");
+        finish(["backup", backup.to_str().unwrap(), "--server", &cluster.cluster(server).to_string()])
+            .assert_ok();
     };
     // The first copy is older than the policy.
     back_up(0);
@@ -252,8 +235,7 @@ fn a_restored_server_has_the_newest_users_of_all_copies_even_alone() {
     let data = restored.folder.path().join("restored");
     let command = ["restore", backup.to_str().unwrap(), "--data", data.to_str().unwrap()].map(str::to_owned);
     let addresses = (0..3).map(|server| format!("--address=s{}={}", server + 1, restored.cluster(server)));
-    let made = finish(command.into_iter().chain(addresses));
-    assert_eq!(made.code, Some(0), "{made:?}");
+    finish(command.into_iter().chain(addresses)).assert_ok();
     drop(cluster);
     for server in 0..3 {
         fs::rename(data.join(format!("s{}", server + 1)), restored.data(server)).unwrap();
@@ -277,6 +259,5 @@ fn a_single_server_heals_its_damaged_record_from_the_key() {
     cluster.start(0, &[]);
     assert_enforces(&cluster, 0, "nobody", "admin");
     cluster.stop(0);
-    let checked = finish(["check", cluster.data(0).to_str().unwrap()]);
-    assert_eq!(checked.code, Some(0), "{checked:?}");
+    finish(["check", cluster.data(0).to_str().unwrap()]).assert_ok();
 }

@@ -7,9 +7,7 @@ use std::time::Duration;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 fn connect(cluster: &TestCluster, server: usize) -> Pipe {
-    let pipe = Pipe::connect(cluster.plain(server)).unwrap();
-    pipe.set_patience(PATIENCE).unwrap();
-    pipe
+    Pipe::with_patience(cluster.plain(server), PATIENCE).unwrap()
 }
 
 /// A connection that receives numbers.

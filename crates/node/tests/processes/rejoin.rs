@@ -28,8 +28,7 @@ fn a_lost_folder_is_replaced_and_rebuilt_and_never_served_again() {
         assert!(!matches!(reply, Reply::Error(_)), "{reply:?}");
     }
     assert_eq!(cluster.call(0, &["DEL", "key-0"]), Reply::Integer(1));
-    let early = rejoin(&cluster, "s3", &cluster.folder.path().join("early"));
-    assert!(early.code == Some(1) && early.err.contains("s3 answers"), "{early:?}");
+    rejoin(&cluster, "s3", &cluster.folder.path().join("early")).assert_err(1, "s3 answers");
 
     let Reply::Bulk(node) = cluster.call(2, &["CLUSTER", "MYID"]) else { panic!() };
     let node = String::from_utf8(node.to_vec()).unwrap();
@@ -37,10 +36,8 @@ fn a_lost_folder_is_replaced_and_rebuilt_and_never_served_again() {
     let lost = cluster.folder.path().join("lost");
     fs::rename(cluster.data(2), &lost).unwrap();
     // At once: the others have not missed it yet.
-    let done = rejoin(&cluster, "s3", &cluster.data(2));
-    assert_eq!(done.code, Some(0), "{done:?}");
-    let twice = rejoin(&cluster, "s3", &cluster.data(2));
-    assert!(twice.code == Some(1) && twice.err.contains("is a data folder already"), "{twice:?}");
+    rejoin(&cluster, "s3", &cluster.data(2)).assert_ok();
+    rejoin(&cluster, "s3", &cluster.data(2)).assert_err(1, "is a data folder already");
 
     // The old node id in its configuration still names this server.
     cluster.start(2, &["--node-id", &node]);
@@ -86,8 +83,7 @@ fn a_folder_is_not_replaced_without_a_majority_of_the_others() {
     });
     cluster.start(2, &[]);
     cluster.wait_until_it_answers(2);
-    let unknown = rejoin(&cluster, "s9", &data);
-    assert!(unknown.code == Some(1) && unknown.err.contains("s9"), "{unknown:?}");
+    rejoin(&cluster, "s9", &data).assert_err(1, "s9");
     assert!(!data.exists(), "nothing is made before it is clear that it may be");
     eventually("three of four are enough", Duration::from_secs(10), || {
         rejoin(&cluster, "s5", &data).code == Some(0)

@@ -12,8 +12,7 @@ const ASKED: usize = 0;
 const OTHER: usize = 1;
 
 fn config(cluster: &TestCluster, line: &str) -> Finished {
-    let server = cluster.cluster(ASKED).to_string();
-    finish(["config"].into_iter().chain(line.split(' ')).chain(["--server", &server]))
+    cluster.operate(ASKED, &format!("config {line}"))
 }
 
 /// Changes settings, and waits until every running server has the new values.
@@ -27,8 +26,7 @@ fn change(cluster: &TestCluster, line: &str) {
 }
 
 fn shown(cluster: &TestCluster, name: &str) -> Value {
-    let done = config(cluster, &format!("show {name} --json"));
-    serde_json::from_str::<Value>(&done.out).unwrap_or_else(|_| panic!("{done:?}"))["settings"][name].take()
+    config(cluster, &format!("show {name} --json")).json()["settings"][name].take()
 }
 
 fn ask(pipe: &mut Pipe, line: &str) -> Reply {

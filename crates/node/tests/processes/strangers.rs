@@ -2,7 +2,7 @@
 
 use super::{
     cluster::{done, run, start_new, told},
-    harness::{Finished, TestCluster, eventually, finish, ok},
+    harness::{TestCluster, eventually, finish, ok},
 };
 use clockwise_wire::resp::Reply;
 use std::{fs, time::Duration};
@@ -19,36 +19,31 @@ fn lose_disk(cluster: &mut TestCluster, server: usize, flags: &[&str]) {
     cluster.wait_until_it_answers(server);
 }
 
-fn assert_refused(refused: &Finished, why: &str) {
-    assert!(refused.code == Some(1) && refused.err.contains(why), "{why} is not in {refused:?}");
-}
-
 #[test]
 #[ignore = "long: starts its own servers for a special case"]
 fn a_cluster_at_the_addresses_of_members_stays_untouched() {
     let mut cluster = TestCluster::ready(3, &FLAGS);
     (1..3).for_each(|server| lose_disk(&mut cluster, server, &[]));
     let [ours, second, third] = [0, 1, 2].map(|server| cluster.cluster(server).to_string());
-    let made = finish(["init", "--replicas", "2", "--server", &format!("{second},{third}")]);
-    assert_eq!(made.code, Some(0), "{made:?}");
+    finish(["init", "--replicas", "2", "--server", &format!("{second},{third}")]).assert_ok();
     // Its record is the newer one.
     done(&cluster, 1, &["plan", "--weight", "s2=2", "--commit", "--wait"]);
     let before = told(&cluster, 1, &["status"]);
 
     assert_eq!(told(&cluster, 0, &["status"])["epoch"], 1);
-    assert_refused(&run(&cluster, 0, &["plan", "--replicas", "1", "--commit"]), "belongs to another cluster");
+    run(&cluster, 0, &["plan", "--replicas", "1", "--commit"]).assert_err(1, "belongs to another cluster");
     assert_eq!(told(&cluster, 0, &["pause"])["servers"], 1);
     assert!(format!("{:?}", cluster.call(1, &["CW.CHANGE", "STATUS"])).contains(r#"pace\":null"#));
     let folder = cluster.folder.path().join("rejoined");
     let rejoin = finish(["rejoin", "s3", "--data", folder.to_str().unwrap(), "--server", &ours]);
-    assert_refused(&rejoin, "1 of the 2 other members answer");
+    rejoin.assert_err(1, "1 of the 2 other members answer");
     let both = format!("{ours},{second}");
-    assert_refused(&finish(["meet", "--server", &both]), "different clusters");
+    finish(["meet", "--server", &both]).assert_err(1, "different clusters");
     // A server that is slow to answer is left out of a list.
     eventually("both have answered", LIMIT, || {
         finish(["get", "key", "--server", &both]).err.contains("the servers of one cluster")
     });
-    assert_refused(&run(&cluster, 0, &["recover"]), "s2, s3 do not answer");
+    run(&cluster, 0, &["recover"]).assert_err(1, "s2, s3 do not answer");
     done(&cluster, 0, &["recover", "--accept-loss"]);
     assert_eq!(cluster.call_when_able(0, &["SET", "key", "ours"]), ok());
 
@@ -78,7 +73,7 @@ fn a_plan_is_not_committed_with_another_new_server() {
     let new = start_new(&mut cluster, &[]);
     done(&cluster, 0, &["plan", "--add", &new]);
     lose_disk(&mut cluster, 1, &[]);
-    assert_refused(&run(&cluster, 0, &["commit"]), "is not the one of the plan");
+    run(&cluster, 0, &["commit"]).assert_err(1, "is not the one of the plan");
     assert_eq!(told(&cluster, 0, &["status"])["epoch"], 1);
 }
 

@@ -49,8 +49,7 @@ fn a_log_that_cannot_be_written_does_not_delay_a_server() {
     cluster.start_with(after("exec 2>\"$0\"", &stalled), 2, &[]);
     cluster.wait_until_it_answers(1);
     drop(reader);
-    let done = super::harness::finish(cluster.init_command());
-    assert_eq!(done.code, Some(0), "{done:?}");
+    super::harness::finish(cluster.init_command()).assert_ok();
     cluster.wait_until_ready();
     cluster.serves();
     // The others log that the server is gone and that it is back.

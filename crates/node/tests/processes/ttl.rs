@@ -2,7 +2,7 @@
 
 use super::{
     clocks::{Clocks, SKEW_MS},
-    harness::{Pipe, TestCluster, finish, ok, skipped},
+    harness::{Pipe, TestCluster, ok, skipped},
 };
 use clockwise_core::limits::CLOCK_SKEW_MS;
 use clockwise_wire::resp::Reply;
@@ -16,10 +16,7 @@ fn cluster() -> Result<(TestCluster, Clocks), String> {
     clocks.set(1, -SKEW_MS);
     cluster.environment = (0..3).map(|server| clocks.environment(server)).collect();
     (0..3).for_each(|server| cluster.start(server, &[]));
-    let done = finish(cluster.init_command());
-    assert_eq!(done.code, Some(0), "{done:?}");
-    cluster.wait_until_ready();
-    cluster.wait_until_all_meet();
+    cluster.init();
     Ok((cluster, clocks))
 }
 

@@ -1,6 +1,6 @@
 //! Collections keep their type on every way between servers and disks, and wait for the end of an upgrade.
 
-use super::harness::{TestCluster, eventually, finish, ok};
+use super::harness::{TestCluster, eventually, finish, is_error, ok};
 use clockwise_core::{
     records::slot::Slot,
     requests::snapshot::{SnapshotQuery, SnapshotQuestion},
@@ -46,10 +46,6 @@ fn has_all(cluster: &TestCluster, server: usize) -> bool {
     })
 }
 
-fn is_error(reply: &Reply, begins: &str) -> bool {
-    matches!(reply, Reply::Error(text) if text.starts_with(begins.as_bytes()))
-}
-
 #[test]
 #[ignore = "long: runs servers for some seconds"]
 fn missed_writes_a_rebuild_and_a_crash_keep_the_types() {
@@ -63,8 +59,7 @@ fn missed_writes_a_rebuild_and_a_crash_keep_the_types() {
     cluster.kill(1);
     fs::remove_dir_all(cluster.data(1)).unwrap();
     let (data, server) = (cluster.data(1), cluster.cluster(0).to_string());
-    let done = finish(["rejoin", "s2", "--data", &data.to_string_lossy(), "--server", &server]);
-    assert_eq!(done.code, Some(0), "{done:?}");
+    finish(["rejoin", "s2", "--data", &data.to_string_lossy(), "--server", &server]).assert_ok();
     cluster.start(1, &[]);
     cluster.wait_until_all_meet();
     let left = |name| cluster.metric_with(1, "clockwise_fill{", name);

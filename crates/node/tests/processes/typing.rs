@@ -39,12 +39,11 @@ fn init_waits_for_servers_and_commands_take_urls_and_lists() {
         assert_eq!(done.code, Some(0), "{command}: {done:?}");
         assert!(!format!("{done:?}").contains("sesame"), "{command}: {done:?}");
     }
-    let forced = finish(["force-complete", "all", "--accept-loss", "--server", &list]);
-    assert!(forced.code == Some(1) && forced.err.contains("one address"), "{forced:?}");
+    finish(["force-complete", "all", "--accept-loss", "--server", &list]).assert_err(1, "one address");
     let without = finish(["get", "key", "--server", &format!("{down},{first}")]);
     assert!(without.err.starts_with("clockwise: NOAUTH This server has a password"), "{without:?}");
     let nobody = finish(["get", "key", "--server", &format!("{down},{}", cluster.plain(2))]);
-    assert!(nobody.code == Some(1) && nobody.err.contains("none of these servers answers"), "{nobody:?}");
+    nobody.assert_err(1, "none of these servers answers");
 
     let with_variable = |words: &[&str]| {
         let output = clockwise().args(words).env("CLOCKWISE_SERVER", url(first)).output().unwrap();

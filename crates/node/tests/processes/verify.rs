@@ -30,7 +30,7 @@ fn verify(cluster: &TestCluster, flags: &str) -> Finished {
 fn report(cluster: &TestCluster, flags: &str, code: i32) -> Json {
     let done = verify(cluster, &format!("--json {flags}"));
     assert_eq!(done.code, Some(code), "{done:?}");
-    let report: Json = serde_json::from_str(&done.out).unwrap();
+    let report = done.json();
     assert_eq!(report["equal"], code == 0);
     report
 }
@@ -135,7 +135,7 @@ fn a_changed_value_is_named_and_a_missing_owner_is_never_equal() {
     assert_eq!(differences(&found), ["changed {t}1024 [s2]", "changed {t}1025 [s2]"]);
     let first = verify(&cluster, &format!("{only} --settle 0 --limit 1"));
     assert!(first.out.contains(&format!("changed  s2  {slot}  0   {{t}}1024\n")), "{first:?}");
-    assert!(first.code == Some(3) && first.err.contains("--limit 1 was reached"), "{first:?}");
+    first.assert_err(3, "--limit 1 was reached");
     cluster.kill(1);
     let found = report(&cluster, &format!("{only} --retry-for 0"), 1);
     assert!(found["not_compared"][0].as_str().unwrap().starts_with("s2: "), "{found}");
@@ -171,8 +171,7 @@ fn dead_keys_are_left_out_and_wrong_requests_are_refused() {
         ("--namespace other", 1, "there is no namespace other"),
         ("--slot 16384", 2, "a slot is 0 to 16383"),
     ] {
-        let done = verify(&cluster, flags);
-        assert!(done.code == Some(code) && done.err.contains(why), "{done:?}");
+        verify(&cluster, flags).assert_err(code, why);
     }
 }
 
@@ -227,7 +226,7 @@ fn pages_and_keys_of_a_namespace_are_compared_at_the_pace() {
     for line in
         ["0   large in namespace shop (one page)\n", "3   small in namespace shop\n", "\n2 differences"]
     {
-        assert!(done.code == Some(3) && done.out.contains(line), "{done:?}");
+        done.assert_out(3, line);
     }
 }
 
@@ -237,9 +236,8 @@ fn a_move_reports_the_source_that_lacks_a_record_and_loses_nothing() {
     let mut cluster = TestCluster::ready(4, &[]);
     let mut shop = add_namespace(cluster.plain(0), "shop");
     let move_to = |cluster: &TestCluster, owners: &str| {
-        let done =
-            finish(format!("namespace move shop --to {owners} --server {}", cluster.plain(0)).split(' '));
-        assert_eq!(done.code, Some(0), "{done:?}");
+        finish(format!("namespace move shop --to {owners} --server {}", cluster.plain(0)).split(' '))
+            .assert_ok();
     };
     move_to(&cluster, "s1,s2,s3");
     // Other slots keep the scrub from correcting the sums first.
@@ -258,8 +256,7 @@ fn a_move_reports_the_source_that_lacks_a_record_and_loses_nothing() {
     move_to(&cluster, "s1,s3,s4");
     let events = || crate::harness::http::get(cluster.http(0), "/v1/events", &[]).body;
     wait_until("the mismatch is an event", || events().contains(&format!("slot {} with s4", slot.number())));
-    let found: Json =
-        serde_json::from_str(&verify(&cluster, "--json --namespace shop --settle 1s").out).unwrap();
+    let found = verify(&cluster, "--json --namespace shop --settle 1s").json();
     assert!(found["keys"] == 600 && !differences(&found).concat().contains("s4"), "{found}");
 }
 
@@ -273,8 +270,7 @@ fn keep_busy(mut client: Client, flushes: bool, stop: &AtomicBool) {
         if flushes && fastrand::u8(..30) == 0 {
             lines.push("FLUSHALL".to_owned());
         }
-        client.send(&lines);
-        lines.iter().for_each(|_| drop(client.reply()));
+        client.texts(&lines);
         thread::sleep(Duration::from_millis(5));
     }
 }
@@ -299,8 +295,7 @@ fn a_busy_cluster_is_equal_but_not_during_a_layout_change() {
     clients.into_iter().for_each(|client| client.join().unwrap());
 
     for step in ["pause", "plan --remove s5 --commit"] {
-        let done = finish(format!("cluster {step} --server {}", cluster.plain(0)).split(' '));
-        assert_eq!(done.code, Some(0), "{done:?}");
+        finish(format!("cluster {step} --server {}", cluster.plain(0)).split(' ')).assert_ok();
     }
     assert!(report(&cluster, &hot, 1)["not_compared"].to_string().contains("layout change"));
 }

@@ -4,7 +4,7 @@
 //! `CLOCKWISE_PUBSUB_COMMANDS` makes the run longer, and `CLOCKWISE_REDIS_SEED` takes another seed.
 
 use super::{connect, start};
-use crate::harness::{Client, RedisServer, text};
+use crate::harness::{Client, RedisServer, setting, text};
 use clockwise_commands::{Group, all_specs};
 use clockwise_wire::resp::Reply;
 use fastrand::Rng;
@@ -66,7 +66,6 @@ fn fill(random: &mut Rng, form: &str) -> String {
 fn random_pubsub_commands_are_answered_as_by_redis() {
     let Some(redis) = RedisServer::start("random_pubsub_commands_are_answered_as_by_redis") else { return };
     let cluster = start(&[3]);
-    let setting = |name, usual| std::env::var(name).map_or(usual, |text| text.parse().unwrap());
     let mut random = Rng::with_seed(setting("CLOCKWISE_REDIS_SEED", 1));
     let mut pairs = [(); 4].map(|()| [connect(&cluster, 0), Client::connect(redis.address)]);
     let forms: Vec<&str> = COMMANDS.split(';').collect();

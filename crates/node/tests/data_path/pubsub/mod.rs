@@ -6,13 +6,10 @@ mod rights;
 mod scripts;
 
 use crate::harness::{Client, Cluster, text, wait_until};
-use clockwise_core::shard::Durability;
 use clockwise_wire::resp::Reply;
 
 fn start(shards: &[usize]) -> Cluster {
-    let cluster = Cluster::start_with(shards, |settings| {
-        settings.durability = Durability::Periodic;
-    });
+    let cluster = Cluster::periodic(shards);
     // A strict read of many keys needs the links of all shards.
     for server in cluster.servers.iter().filter(|_| shards.len() > 1) {
         let mut client = server.plain_client();

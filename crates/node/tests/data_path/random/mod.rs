@@ -28,9 +28,8 @@ mod pops;
 mod sorted_sets;
 mod streams;
 
-use crate::harness::{Client, Cluster, RedisServer};
+use crate::harness::{Client, Cluster, RedisServer, setting};
 use clockwise_commands::all_specs;
-use clockwise_core::shard::Durability;
 use collections::Family;
 use generate::{TABLES, sequence};
 use geo_and_hyperloglog::{HYPERLOGLOGS, POSITIONS, sequence_of};
@@ -80,10 +79,6 @@ const LEFT_OUT: [(&str, &str); 10] = [
     ("script", "has only subcommands"),
 ];
 
-fn setting(name: &str, usual: u64) -> u64 {
-    std::env::var(name).map_or(usual, |text| text.parse().unwrap_or_else(|_| panic!("{name} is no number")))
-}
-
 fn made_names() -> impl Iterator<Item = &'static str> {
     TABLES.iter().flat_map(|(_, rows)| *rows).map(|(name, ..)| *name)
 }
@@ -92,7 +87,7 @@ fn made_names() -> impl Iterator<Item = &'static str> {
 #[ignore = "long: needs redis-server"]
 fn random_commands_are_answered_as_by_redis() {
     let Some(redis) = RedisServer::start("random_commands_are_answered_as_by_redis") else { return };
-    let cluster = Cluster::start_with(&[2], |settings| settings.durability = Durability::Periodic);
+    let cluster = Cluster::periodic(&[2]);
     let mut pair = Pair::connect(cluster.servers[0].settings.listen.plain, redis.address);
     let commands = setting("CLOCKWISE_REDIS_COMMANDS", USUAL);
     let first = setting("CLOCKWISE_REDIS_SEED", 1);
@@ -169,7 +164,7 @@ fn random_commands_on_streams_are_answered_as_by_redis() {
 fn random_commands_on_large_collections_are_answered_as_by_redis() {
     let test = "random_commands_on_large_collections_are_answered_as_by_redis";
     let Some(redis) = RedisServer::start(test) else { return };
-    let cluster = Cluster::start_with(&[2], |settings| settings.durability = Durability::Periodic);
+    let cluster = Cluster::periodic(&[2]);
     let mut pair = Pair::connect(cluster.servers[0].settings.listen.plain, redis.address);
     let first = setting("CLOCKWISE_REDIS_SEED", 1);
     let mut differences = BTreeMap::new();
@@ -205,7 +200,7 @@ fn random_commands_on_large_collections_are_answered_as_by_redis() {
 fn random_geo_and_hyperloglog_commands_are_answered_as_by_redis() {
     let test = "random_geo_and_hyperloglog_commands_are_answered_as_by_redis";
     let Some(redis) = RedisServer::start(test) else { return };
-    let cluster = Cluster::start_with(&[2], |settings| settings.durability = Durability::Periodic);
+    let cluster = Cluster::periodic(&[2]);
     let mut pair = Pair::connect(cluster.servers[0].settings.listen.plain, redis.address);
     let (first, mut answered) = (setting("CLOCKWISE_REDIS_SEED", 1), BTreeSet::new());
     for seed in first..first + setting("CLOCKWISE_REDIS_LARGE_SEEDS", LARGE_SEEDS) {

@@ -9,9 +9,8 @@ use super::{
     collections::{python, script},
     here,
 };
-use crate::{
-    chaos::setting,
-    harness::{Process, Relay, TestCluster, add_namespace, namespace_client, namespace_password, text},
+use crate::harness::{
+    Process, Relay, TestCluster, add_namespace, namespace_client, namespace_password, setting, text,
 };
 use clockwise_wire::resp::Reply;
 use std::{
@@ -95,8 +94,7 @@ fn run(words: Option<Vec<OsString>>, allowed: &Allowance) {
 
 /// The server that the routing map names for the namespace's slot.
 pub fn proposer(cluster: &TestCluster) -> usize {
-    let list: serde_json::Value =
-        serde_json::from_str(&text(&cluster.call(0, &["CW.NAMESPACE", "LIST"]))).unwrap();
+    let list: serde_json::Value = cluster.json(0, &["CW.NAMESPACE", "LIST"]);
     let (slot, map) = (list[0]["slot"].as_i64().unwrap(), cluster.call(0, &["CLUSTER", "SLOTS"]));
     let port = map.as_elements().unwrap().iter().find_map(|row| match row.as_elements()? {
         [Reply::Integer(first), Reply::Integer(last), master, ..] if (*first..=*last).contains(&slot) => {

@@ -45,8 +45,7 @@ fn programs() -> Vec<(&'static str, Vec<OsString>, &'static [&'static str])> {
 /// Initialises the cluster, and waits until every server knows the user `shop`.
 fn initialise(cluster: &TestCluster, seeds: &[String], pki: &Pki) {
     let (servers, ca) = (seeds.join(","), pki.path("ca.pem"));
-    let done = finish(["init", "--server", &servers, "--cacert", &ca, "--password", ADMIN_PASSWORD]);
-    assert_eq!(done.code, Some(0), "{done:?}");
+    finish(["init", "--server", &servers, "--cacert", &ca, "--password", ADMIN_PASSWORD]).assert_ok();
     cluster.wait_until_ready();
     let connect = |server: &str, user: &str, password: &str| {
         let credentials = Credentials {

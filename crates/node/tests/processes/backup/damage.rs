@@ -3,7 +3,6 @@
 use super::{FLAGS, back_up, names, restore, text};
 use crate::harness::{PATIENT, TestCluster, finish, ok};
 use clockwise_wire::resp::Reply;
-use serde_json::Value;
 use std::{fs, path::Path};
 
 fn assert_refused(copies: &Path, what: &str) {
@@ -24,7 +23,7 @@ fn a_changed_missing_or_foreign_file_is_found_by_check_and_refused_by_restore() 
     }
     let copy = copies.join("s1");
     let good = finish(["check", "--json", text(&copies)]);
-    let json: Value = serde_json::from_str(&good.out).unwrap();
+    let json = good.json();
     assert!(good.code == Some(0) && json["good"] == true && json["copies"][0]["backup"] == true, "{good:?}");
 
     let ending = |dir: &str, end: &str| {
@@ -77,8 +76,7 @@ fn damage_in_a_running_server_makes_its_backup_fail() {
         bytes[20] ^= 1;
         fs::write(cells.join(table), bytes).unwrap();
     }
-    let done = back_up(&cluster, 0, &cluster.folder.path().join("second"), &[]);
-    assert!(done.code == Some(1) && done.err.contains("its data is damaged"), "{done:?}");
+    back_up(&cluster, 0, &cluster.folder.path().join("second"), &[]).assert_err(1, "its data is damaged");
 }
 
 #[test]

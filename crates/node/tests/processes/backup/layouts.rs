@@ -35,8 +35,7 @@ struct Live {
 impl Live {
     /// The members with their servers, and the number of replicas.
     fn layout(&self) -> (Vec<(String, usize)>, u64) {
-        let Reply::Bulk(status) = self.cluster.call(0, &["CW.STATUS"]) else { panic!("no status") };
-        let status: Value = serde_json::from_slice(&status).unwrap();
+        let status: Value = self.cluster.json(0, &["CW.STATUS"]);
         let member = |member: &Value| {
             let at =
                 |server: &usize| member["addresses"]["cluster"] == self.cluster.cluster(*server).to_string();

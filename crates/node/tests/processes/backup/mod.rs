@@ -64,26 +64,23 @@ fn a_restored_backup_has_every_write_from_before_the_backup() {
     for server in 0..3 {
         during.wait_for(200);
         let address = cluster.cluster(server).to_string();
-        let done = finish(["backup", backup, "--server", &address]);
-        assert_eq!(done.code, Some(0), "{done:?}");
+        finish(["backup", backup, "--server", &address]).assert_ok();
         assert!(!cluster.data(server).join("backup").exists(), "it is released");
     }
     during.finish();
-    let again = finish(["backup", backup, "--all", "--server", &addresses[0].to_string()]);
-    assert!(again.code == Some(1) && again.err.contains("is not empty"), "{again:?}");
+    finish(["backup", backup, "--all", "--server", &addresses[0].to_string()]).assert_err(1, "is not empty");
 
     // The old cluster goes on meanwhile.
     let mut restored = TestCluster::planned(3, 1, &PATIENT);
     let data = restored.folder.path().to_str().unwrap().to_owned();
     let lacking = finish(["restore", &format!("{backup}/s1"), &format!("{backup}/s2"), "--data", &data]);
-    assert!(lacking.code == Some(1) && lacking.err.contains("no copy of s3"), "{lacking:?}");
+    lacking.assert_err(1, "no copy of s3");
     let mut command = vec!["restore".to_owned(), backup.to_owned(), "--data".to_owned(), data.clone()];
     for server in 0..3 {
         let address = format!("s{}={}", server + 1, restored.cluster(server));
         command.extend(["--address".to_owned(), address]);
     }
-    let done = finish(command);
-    assert_eq!(done.code, Some(0), "{done:?}");
+    finish(command).assert_ok();
     for server in 0..3 {
         fs::rename(format!("{data}/s{}", server + 1), restored.data(server)).unwrap();
         restored.start(server, &[]);
@@ -114,8 +111,7 @@ fn servers_that_were_restored_into_different_clusters_are_not_ready_and_name_the
     (0..2).for_each(|server| cluster.stop(server));
     // Another name gives another cluster id, as another layout does.
     for (server, name) in ["s1", "s2"].into_iter().enumerate() {
-        let done = finish(["restore", text(&cluster.data(server)), "--as", name, "--data", text(&data)]);
-        assert_eq!(done.code, Some(0), "{done:?}");
+        finish(["restore", text(&cluster.data(server)), "--as", name, "--data", text(&data)]).assert_ok();
         fs::remove_dir_all(cluster.data(server)).unwrap();
         fs::rename(data.join(name), cluster.data(server)).unwrap();
         cluster.start(server, &[]);

@@ -52,24 +52,18 @@ fn data_that_is_being_copied_stays_until_its_reader_is_gone() {
 fn a_backup_names_the_members_that_it_lacks_and_copies_no_stranger() {
     let mut cluster = TestCluster::ready(2, &FLAGS);
     let [one, all, none] = ["one", "all", "none"].map(|name| cluster.folder.path().join(name));
-    let done = back_up(&cluster, 0, &one, &[]);
-    assert!(done.code == Some(0) && done.err.contains("has no copy of s2"), "{done:?}");
-    let checked = finish(["check", text(&one)]);
-    assert!(checked.code == Some(1) && checked.out.contains("no copy of s2"), "{checked:?}");
-    let inside = back_up(&cluster, 0, &cluster.data(0).join("backup"), &[]);
-    assert!(inside.code == Some(1) && inside.err.contains("the server itself uses"), "{inside:?}");
+    back_up(&cluster, 0, &one, &[]).assert_err(0, "has no copy of s2");
+    finish(["check", text(&one)]).assert_out(1, "no copy of s2");
+    back_up(&cluster, 0, &cluster.data(0).join("backup"), &[]).assert_err(1, "the server itself uses");
 
     // A new server takes the address of s2, and then becomes a cluster of its own.
     cluster.kill(1);
     fs::remove_dir_all(cluster.data(1)).unwrap();
     cluster.start(1, &[]);
     cluster.wait_until_it_answers(1);
-    let empty = back_up(&cluster, 1, &none, &["--all"]);
-    assert!(empty.code == Some(1) && empty.err.contains("belongs to no cluster"), "{empty:?}");
-    let init = finish(["init", "--replicas", "1", "--server", &cluster.cluster(1).to_string()]);
-    assert_eq!(init.code, Some(0), "{init:?}");
-    let done = back_up(&cluster, 0, &all, &["--all"]);
-    assert!(done.code == Some(1) && done.err.contains("another cluster"), "{done:?}");
+    back_up(&cluster, 1, &none, &["--all"]).assert_err(1, "belongs to no cluster");
+    cluster.operate(1, "init --replicas 1").assert_ok();
+    back_up(&cluster, 0, &all, &["--all"]).assert_err(1, "another cluster");
     assert_eq!(names(&all), ["s1"]);
 }
 

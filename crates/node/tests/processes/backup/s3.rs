@@ -2,7 +2,7 @@
 
 use super::{
     FLAGS, names, text,
-    whole::{LIMIT, Place, check_damage, check_special_keys, fill, get, good, refused, write_special_keys},
+    whole::{LIMIT, Place, check_damage, check_special_keys, fill, get, good, write_special_keys},
 };
 use crate::{
     harness::{Ports, Process, TestCluster, Writers, eventually, finish, skipped},
@@ -109,7 +109,7 @@ fn a_backup_under_writes_and_a_kill_is_restored_into_one_server_and_into_five() 
     during.finish();
     assert!(source.metric(1, "clockwise_last_backup_timestamp_seconds") > 1e9, "{}", backup.err());
     source.kill(1);
-    refused(s3.place.back_up(&source, &["--retry-for", "1s"]), "no backup was made");
+    s3.place.back_up(&source, &["--retry-for", "1s"]).assert_err(1, "no backup was made");
     drop(source);
 
     let backups = good(s3.place.backups("list", &[]))["backups"].take();
@@ -142,9 +142,9 @@ fn encrypted_increments_over_tls_are_small_verified_and_pruned() {
     let place = &mut s3.place;
     fill(&source, 0..KEYS, "old");
     let full = good(place.back_up(&source, &["--key-file", &key]));
-    refused(place.back_up(&source, &[]), "missing key");
-    refused(place.restore(&target, &[]), "missing key");
-    refused(place.backups("verify", &["--key-file", &other_key]), "wrong key");
+    place.back_up(&source, &[]).assert_err(1, "missing key");
+    place.restore(&target, &[]).assert_err(1, "missing key");
+    place.backups("verify", &["--key-file", &other_key]).assert_err(1, "wrong key");
     place.variables.push(("CLOCKWISE_BACKUP_KEY_FILE", key));
 
     fill(&source, (0..KEYS).step_by(100), "new");
@@ -178,11 +178,11 @@ fn encrypted_increments_over_tls_are_small_verified_and_pruned() {
     );
     assert!(!full_files[0].exists());
 
-    refused(place.backups("list", &["--s3-ca-file", &pki.path("missing.pem")]), "--s3-ca-file");
+    place.backups("list", &["--s3-ca-file", &pki.path("missing.pem")]).assert_err(1, "--s3-ca-file");
     let stranger = Pki::new();
-    refused(place.backups("list", &["--s3-ca-file", &stranger.path("ca.pem")]), "unknown CA");
+    place.backups("list", &["--s3-ca-file", &stranger.path("ca.pem")]).assert_err(1, "unknown CA");
     place.location = "s3://nothing/prod".into();
-    refused(place.backups("list", &[]), "Create the bucket");
+    place.backups("list", &[]).assert_err(1, "Create the bucket");
     place.variables.push(("AWS_SECRET_ACCESS_KEY", "wrong".into()));
-    refused(place.back_up(&source, &[]), "SignatureDoesNotMatch");
+    place.back_up(&source, &[]).assert_err(1, "SignatureDoesNotMatch");
 }

@@ -85,11 +85,6 @@ pub(super) fn good(done: Finished) -> Value {
     serde_json::from_str(&done.out).unwrap()
 }
 
-#[track_caller]
-pub(super) fn refused(done: Finished, why: &str) {
-    assert!(done.code == Some(1) && done.err.contains(why), "{why}: {done:?}");
-}
-
 /// Sets the keys `cart:N` to short values.
 pub(super) fn fill(cluster: &TestCluster, numbers: impl Iterator<Item = usize>, value: &str) {
     let (pairs, mut pipe) = (
@@ -128,7 +123,7 @@ pub(super) fn write_special_keys(cluster: &TestCluster) {
 }
 
 pub(super) fn check_special_keys(cluster: &TestCluster, server: usize) {
-    let both = finish(["get", "both", "--json", "--server", &cluster.cluster(server).to_string()]);
+    let both = cluster.operate(server, "get both --json");
     let mut both = good(both)["values"].as_array().unwrap().clone();
     // The list is in the order of the dots, which name the writers. `GET` shows which sibling is the newest.
     both.sort_by_key(|it| it["kind"] == "causal");
@@ -157,8 +152,8 @@ pub(super) fn check_damage(place: &Place, object: &Path, empty: &TestCluster, de
     for (bytes, how) in [(None, "is missing"), (Some(changed), "is changed")] {
         bytes.map_or_else(|| fs::remove_file(object), |bytes| fs::write(object, bytes)).unwrap();
         sleep(delay);
-        refused(place.backups("verify", &[]), &format!("{name} {how}"));
-        refused(place.restore(empty, &[]), &format!("{name} {how}"));
+        place.backups("verify", &[]).assert_err(1, &format!("{name} {how}"));
+        place.restore(empty, &[]).assert_err(1, &format!("{name} {how}"));
     }
     assert_eq!(empty.call_when_able(0, &["DBSIZE"]), Reply::Integer(0));
     fs::write(object, whole).unwrap();
@@ -176,7 +171,7 @@ fn a_chain_in_a_folder_is_restored_whole_by_pattern_and_after_an_interruption() 
     let full = good(place.back_up(&source, &[]));
     assert_eq!(json!([full["full"], full["keys"]]), json!([true, 304]));
     assert!(source.metric(0, "clockwise_last_backup_timestamp_seconds") > 1e9);
-    assert!(finish(["status", "--server", &source.cluster(0).to_string()]).out.contains("\nlast backup: 20"));
+    assert!(source.operate(0, "status").out.contains("\nlast backup: 20"));
 
     fill(&source, [1, 300].into_iter(), "new");
     source.call(0, &["DEL", "cart:2"]);
@@ -197,8 +192,8 @@ fn a_chain_in_a_folder_is_restored_whole_by_pattern_and_after_an_interruption() 
     check_special_keys(&target, 0);
     assert_eq!([get(&target, "cart:1"), get(&target, "cart:2")], [Some("new1".into()), None]);
 
-    refused(place.restore(&target, &["--id", full_id]), "With --merge");
-    refused(place.restore(&target, &["--at", "2001-01-01"]), "no backup from that time");
+    place.restore(&target, &["--id", full_id]).assert_err(1, "With --merge");
+    place.restore(&target, &["--at", "2001-01-01"]).assert_err(1, "no backup from that time");
     good(place.restore(&target, &["--id", full_id, "--merge"]));
     assert_eq!(
         ["cart:1", "cart:2", "cart:300"].map(|key| get(&target, key).unwrap()),
@@ -208,7 +203,7 @@ fn a_chain_in_a_folder_is_restored_whole_by_pattern_and_after_an_interruption() 
     // A killed backup blocks nothing, and another cluster begins its own chain.
     place.begin_backup(&source, 0, "1KiB").kill();
     assert_eq!(good(place.back_up(&target, &["--keep-daily", "1"]))["full"], true);
-    refused(place.restore(&target, &[]), "several clusters");
+    place.restore(&target, &[]).assert_err(1, "several clusters");
     let last = good(place.back_up(&source, &["--full", "--keep-daily", "0"]));
     assert_eq!(last["pruned"]["removed"], json!([full["id"], next["id"]]));
     assert_eq!(good(place.backups("verify", &[]))["good"], true);
@@ -224,8 +219,7 @@ fn a_backup_after_a_flush_does_not_prune_the_one_before() {
     cluster.call_when_able(0, &["SET", "cart", "milk"]);
     let before = good(place.back_up(&cluster, &[]));
     cluster.call_when_able(0, &["FLUSHALL"]);
-    let after = place.back_up(&cluster, &["--full", "--keep-daily", "0"]);
-    assert!(after.code == Some(0) && after.err.contains("--accept-fewer-keys"), "{after:?}");
+    place.back_up(&cluster, &["--full", "--keep-daily", "0"]).assert_err(0, "--accept-fewer-keys");
     let accepted = good(place.backups("prune", &["--keep-daily", "0", "--accept-fewer-keys"]));
     assert_eq!(accepted["removed"], json!([before["id"]]));
 }
@@ -252,7 +246,9 @@ fn users_and_settings_are_backed_up_by_the_role_backup_and_restored_on_request()
     ] {
         assert_eq!(source.call(0, &Vec::from_iter(command.split(' '))), ok(), "{command}");
     }
-    refused(place.back_up(&source, &["--user", "reader", "--password", "read"]), "right to read all keys");
+    place
+        .back_up(&source, &["--user", "reader", "--password", "read"])
+        .assert_err(1, "right to read all keys");
     assert_eq!(
         good(place.back_up(&source, &["--user", "nightly", "--password", "night"]))["encrypted"],
         true

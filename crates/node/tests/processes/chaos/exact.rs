@@ -3,10 +3,9 @@
 
 use super::{
     clocks::SKEW_MS,
-    harness::{Pipe, skipped},
+    harness::{Pipe, setting, skipped},
     plan,
     run::Run,
-    setting,
 };
 use clockwise_wire::resp::Reply;
 use std::{

@@ -7,14 +7,10 @@
 //! The latency of a request counts from the instant at which it was due, so that a stall cannot hide the requests that
 //! it delayed.
 
-use super::{
-    harness::{Pipe, TestCluster, eventually},
-    setting,
-};
+use super::harness::{Pipe, TestCluster, eventually, setting};
 use clockwise_wire::resp::Reply;
 use std::{
     net::SocketAddr,
-    ops::Range,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::SeqCst},
@@ -29,10 +25,6 @@ const CONNECTIONS: usize = 16;
 const KEYS: u64 = 5_000;
 /// Bytes of their values.
 const VALUE_BYTES: usize = 100;
-/// Size of the values that are delivered as hints, in bytes.
-const LARGE_BYTES: usize = 10_000;
-/// Pause for flushes and merges of earlier writes, which are not measured.
-const SETTLES: Duration = Duration::from_secs(10);
 /// How long the state without faults is measured.
 const QUIET: Duration = Duration::from_secs(20);
 /// How long clients may notice the kill itself.
@@ -149,16 +141,6 @@ fn hint_bytes(cluster: &TestCluster, servers: &[usize]) -> f64 {
     servers.iter().map(|&server| cluster.metric(server, "clockwise_hint_bytes{")).sum()
 }
 
-/// Writes large values, one after the other.
-fn put_large(cluster: &TestCluster, numbers: Range<u64>) {
-    let value = vec![b'x'; LARGE_BYTES];
-    let mut pipe = cluster.pipe(0);
-    for number in numbers {
-        let key = format!("large:{number}");
-        assert!(matches!(pipe.call(&[b"SET", key.as_bytes(), &value]), Ok(Reply::Simple(_))));
-    }
-}
-
 fn load_average() -> String {
     let text = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
     text.split(' ').take(3).collect::<Vec<_>>().join(" ")
@@ -196,59 +178,5 @@ fn by_hand_latency_from_a_kill_to_the_recovery() {
             back / quiet
         );
     }
-    println!("load average after: {}", load_average());
-}
-
-#[test]
-#[ignore = "a measurement: docs/performance/figures.md"]
-fn by_hand_latency_while_hints_are_handed_over() {
-    println!("load average before: {}", load_average());
-    let megabytes = setting("CLOCKWISE_HINT_MB", 100);
-    let mut cluster = TestCluster::ready(5, &FLAGS);
-    let (gone, rest) = (4, [0, 1, 2, 3]);
-    let addresses: Vec<SocketAddr> = rest.iter().map(|&server| cluster.cluster(server)).collect();
-    // Writes as much as will be written while one server is down, so that the state without faults has the same data on
-    // its disks. Three of the five servers have each key.
-    let numbers = megabytes * 1_000_000 / LARGE_BYTES as u64 * 5 / 3;
-    put_large(&cluster, 0..numbers);
-    let meter = Meter::start(&addresses, rate());
-    thread::sleep(SETTLES + QUIET);
-    let killed = meter.now();
-    cluster.kill(gone);
-    let mut number = 0;
-    while hint_bytes(&cluster, &rest) < megabytes as f64 * 1e6 {
-        put_large(&cluster, number..number + 100);
-        number += 100;
-    }
-    let held = hint_bytes(&cluster, &rest);
-    thread::sleep(SETTLES + QUIET);
-    let started = meter.now();
-    cluster.start(gone, &[]);
-    cluster.wait_until_it_answers(gone);
-    let answers = meter.now();
-    let mut drained = None;
-    eventually("hints drain", Duration::from_secs(300), || {
-        // Asking for metrics without a pause takes a seventh of two processors.
-        thread::sleep(Duration::from_secs(1));
-        drained = Some(meter.now());
-        hint_bytes(&cluster, &rest) == 0.0
-    });
-    let drained = drained.expect("it was looked at");
-    thread::sleep(QUIET);
-    let ended = meter.now();
-    let samples = meter.finish();
-    println!("5 servers, {} requests/s, {:.0} MB of hints for one", rate(), held / 1e6);
-    let quiet = p99(&samples, "quiet, all up", killed - QUIET, killed);
-    let alone = p99(&samples, "quiet, one down", started - QUIET, started);
-    p99(&samples, "it starts", started, answers);
-    let busy = p99(&samples, "hints are handed over", answers, drained);
-    p99(&samples, "quiet again", drained, ended);
-    let took = (drained - answers).as_secs_f64();
-    println!(
-        "handed over in {took:.1} s, {:.1} MB/s; ratios to quiet: {:.2} of all up, {:.2} of one down (goal: 2)",
-        held / 1e6 / took,
-        busy / quiet,
-        busy / alone
-    );
     println!("load average after: {}", load_average());
 }

@@ -30,7 +30,7 @@ mod transfers;
 
 use crate::{
     clocks,
-    harness::{self, skipped},
+    harness::{self, setting, skipped},
 };
 pub use between::Between;
 pub use faults::{FaultKind, Faults};
@@ -39,11 +39,6 @@ pub use namespaces::Namespaces;
 pub use proxy::Proxy;
 use run::{Plan, Run};
 use std::time::Duration;
-
-/// A number from the environment.
-pub fn setting(name: &str, default: u64) -> u64 {
-    std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
-}
 
 fn plays(plan: Plan) {
     let test = if plan.namespaces { "namespaces" } else { "chaos" };

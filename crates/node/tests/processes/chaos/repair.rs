@@ -3,10 +3,7 @@
 //!
 //! `CLOCKWISE_TEST_BINARY=$PWD/target/release/clockwise cargo test --release -p clockwise-node --test processes repair -- --ignored --nocapture`
 
-use super::{
-    harness::{TestCluster, eventually},
-    setting,
-};
+use super::harness::{TestCluster, eventually, setting};
 use clockwise_wire::resp::Reply;
 use std::{
     thread,

@@ -8,7 +8,7 @@ use super::{
     disks::SmallDisk,
     faults::Faults,
     finale,
-    harness::{FRONT, TestCluster, finish},
+    harness::{FRONT, TestCluster},
     namespaces::Namespaces,
     proxy::Proxy,
     recorder::{Recorded, Recorder},
@@ -110,13 +110,9 @@ impl Run {
         let clocks = clocks.map_err(|why| skipped.push(format!("no skewed clocks: {why}"))).ok();
         skipped.iter().for_each(|why| crate::harness::skipped("chaos", why));
         (0..SERVERS).for_each(|server| cluster.start(server, &[]));
-        let done = finish(cluster.init_command());
-        assert_eq!(done.code, Some(0), "{done:?}");
-        cluster.wait_until_ready();
-        cluster.wait_until_all_meet();
+        cluster.init();
         if plan.is_hashed {
-            let done = cluster.convert("hashed");
-            assert_eq!(done.code, Some(0), "{done:?}");
+            cluster.convert("hashed").assert_ok();
         }
         let faults = Faults::new(cluster, between, disks, clocks, stream(plan.seed, "faults", 0));
         let cluster = &faults.cluster;

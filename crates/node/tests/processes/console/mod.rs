@@ -141,8 +141,7 @@ fn a_team_sees_its_own_keys_and_figures_and_a_monitor_all_figures() {
 }
 
 fn status(cluster: &TestCluster, server: usize) -> Value {
-    let Reply::Bulk(text) = cluster.call(server, &["CW.STATUS"]) else { panic!("the status is a string") };
-    serde_json::from_slice(&text).unwrap()
+    cluster.json(server, &["CW.STATUS"])
 }
 
 /// Runs a command of `clockwise` on the first server, again while the cluster cannot take it.
@@ -173,8 +172,7 @@ fn write_keys(cluster: &TestCluster) {
     }
     // Two writes with the context of a missing key are concurrent.
     let key = format!("conflict:{MARKUP}");
-    let read = finish(["get", &key, "--json", "--server", &cluster.cluster(0).to_string()]);
-    let read: Value = serde_json::from_str(&read.out).unwrap();
+    let read = finish(["get", &key, "--json", "--server", &cluster.cluster(0).to_string()]).json();
     for value in ["first", "second"] {
         let context = format!("--context={}", read["context"].as_str().unwrap());
         operate(cluster, &["put", &key, &format!("{value} {MARKUP}"), &context]);

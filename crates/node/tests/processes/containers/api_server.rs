@@ -2,10 +2,10 @@
 
 use super::{
     chart::{NAMESPACE, RELEASE, all_options, helm},
-    curl, has_tools, output, retry, run, tool,
+    curl, retry, run, tool,
 };
 use crate::{
-    harness::{Finished, Ports, Process},
+    harness::{Finished, Ports, Process, has_tools},
     tls::Pki,
 };
 use serde_json::{Value, json};
@@ -115,14 +115,14 @@ fn an_api_server_accepts_the_chart_and_its_upgrades() {
     let namespace = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": NAMESPACE, "labels": labels } });
     let objects =
         format!("{namespace}\n{}\n{}", custom_kind("ServiceMonitor"), custom_kind("PrometheusRule"));
-    output(api.kubectl(&["create", "--validate=false", "--filename=-"], &objects));
-    output(api.kubectl(&["wait", "--for=condition=Established", "--timeout=2m", "crd", "--all"], ""));
+    api.kubectl(&["create", "--validate=false", "--filename=-"], &objects).assert_ok();
+    api.kubectl(&["wait", "--for=condition=Established", "--timeout=2m", "crd", "--all"], "").assert_ok();
 
     let mut with_restore = all_options();
     with_restore["restore"] = json!({ "enabled": true });
     let [default, all] =
-        [json!({}), with_restore].map(|values| output(helm(api.home(), &["template", RELEASE], &values)));
-    output(api.validate(&default));
+        [json!({}), with_restore].map(|values| helm(api.home(), &["template", RELEASE], &values).assert_ok());
+    api.validate(&default).assert_ok();
     retry("the new kinds are served", || {
         Some(api.validate(&all)).filter(|done| done.code != Some(0)).map_or(Ok(()), |done| Err(done.err))
     });
@@ -137,14 +137,14 @@ fn an_api_server_accepts_the_chart_and_its_upgrades() {
         "{refused:?}"
     );
 
-    let notes = output(helm(api.home(), &["install", RELEASE], &json!({})));
+    let notes = helm(api.home(), &["install", RELEASE], &json!({})).assert_ok();
     assert!(notes.contains("kubectl -n data exec shop-clockwise-0 -- clockwise status"), "{notes}");
-    let jobs = || output(api.kubectl(&["get", "jobs", "--output=name"], ""));
+    let jobs = || api.kubectl(&["get", "jobs", "--output=name"], "").assert_ok();
     let first = jobs();
     // Everything may change but the volumes. Nothing here would run the guard.
     let mut values = all_options();
     values.as_object_mut().unwrap().remove("storage");
-    output(helm(api.home(), &["upgrade", "--no-hooks", RELEASE], &values));
+    helm(api.home(), &["upgrade", "--no-hooks", RELEASE], &values).assert_ok();
     let second = jobs();
     assert!(
         first.contains("-init-") && second.contains("-init-") && !second.contains(&first),

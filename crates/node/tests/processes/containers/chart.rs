@@ -1,7 +1,7 @@
 //! Renders the Helm chart, and checks what needs no cluster.
 
-use super::{has_tools, output, packaged, run, text, texts, tool};
-use crate::harness::Finished;
+use super::{packaged, run, text, texts, tool};
+use crate::harness::{Finished, has_tools};
 use serde_json::{Value, json};
 use std::{fs, path::Path};
 
@@ -51,10 +51,10 @@ pub struct Manifests(Vec<Value>);
 impl Manifests {
     pub fn render(home: &Path, values: &Value) -> Manifests {
         fs::write(home.join("kubeconfig"), "").unwrap();
-        let yaml = output(helm(home, &["template", RELEASE], values));
+        let yaml = helm(home, &["template", RELEASE], values).assert_ok();
         // This converts the YAML, and contacts no server.
         let convert = ["patch", "--local", "--type=merge", "--patch={}", "--filename=-", "--output=json"];
-        let json = output(run(tool("kubectl", home).args(convert), &yaml));
+        let json = run(tool("kubectl", home).args(convert), &yaml).assert_ok();
         Manifests(serde_json::Deserializer::from_str(&json).into_iter().map(Result::unwrap).collect())
     }
 
@@ -96,7 +96,7 @@ fn the_chart_passes_lint_and_refuses_bad_values() {
         assert!(has_sentinel(&all) && !older.iter().any(has_sentinel), "{kind}");
     }
     for values in [json!({}), all_options()] {
-        output(helm(home, &["lint", "--strict"], &values));
+        helm(home, &["lint", "--strict"], &values).assert_ok();
     }
     for (values, reason) in [
         (json!({ "replicas": 5 }), "replicas"),
@@ -141,7 +141,7 @@ fn the_chart_passes_lint_and_refuses_bad_values() {
     }
     assert!(rules.to_string().contains(r#"absent(up{namespace=\"data\", job="#), "{rules}");
     fs::write(home.join("rules.json"), rules.to_string()).unwrap();
-    output(run(tool("promtool", home).args(["check", "rules"]).arg(home.join("rules.json")), ""));
+    run(tool("promtool", home).args(["check", "rules"]).arg(home.join("rules.json")), "").assert_ok();
 }
 
 #[test]

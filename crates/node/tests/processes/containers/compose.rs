@@ -1,7 +1,7 @@
 //! The services that Compose reads from the Compose file form a cluster.
 
 use super::{
-    list, output, packaged, run,
+    list, packaged, run,
     runtime::{Container, RedisCli, Running, Runtime},
     text, texts, tool,
 };
@@ -27,7 +27,8 @@ impl Project {
         runtime.write("secrets/cluster-secret", "the secret of the Compose file\n", 0o644);
         runtime.write("secrets/password", &format!("{PASSWORD}\n"), 0o644);
         let mut compose = tool("docker-compose", runtime.folder.path());
-        let config = output(run(compose.arg("--file").arg(file).args(["config", "--format", "json"]), ""));
+        let config =
+            run(compose.arg("--file").arg(file).args(["config", "--format", "json"]), "").assert_ok();
         let config: Value = serde_json::from_str(&config).unwrap();
         assert_eq!(config["services"].as_object().unwrap().len(), SERVERS.len() + 1);
         runtime.name_hosts(&Vec::from_iter(SERVERS.map(str::to_owned).into_iter().enumerate()));

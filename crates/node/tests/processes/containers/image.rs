@@ -1,7 +1,7 @@
 //! Builds the image from the container file, and runs it as one server.
 
 use super::{
-    curl, output, packaged, retry, run,
+    curl, packaged, retry, run,
     runtime::{Container, Runtime},
     text, texts, tool,
 };
@@ -55,7 +55,7 @@ impl Image {
                 .arg(work.path().join("storage"))
                 .arg("--runroot")
                 .arg(work.path().join("run"));
-            output(run(command.args(words), "")).trim().to_owned()
+            run(command.args(words), "").assert_ok().trim().to_owned()
         };
         let file = packaged("container/Containerfile");
         let build = ["build", "--pull-never", "--isolation", "chroot", "--format", "docker", "--file", &file];
@@ -77,7 +77,7 @@ impl Image {
     /// The paths of all files, from the root of the image.
     pub fn files(&self) -> Vec<String> {
         let found = run(Command::new("find").arg(self.root()).args(["-type", "f", "-printf", "/%P\\n"]), "");
-        let mut files: Vec<String> = output(found).lines().map(str::to_owned).collect();
+        let mut files: Vec<String> = found.assert_ok().lines().map(str::to_owned).collect();
         files.sort();
         files
     }
@@ -119,8 +119,7 @@ fn the_image_runs_as_process_1_without_root() {
     container.mounts.push((runtime.volume("data"), "/data".to_owned()));
     container.set("CLOCKWISE_ADVERTISE_HOST", "db");
     runtime.name_hosts(&[(0, "db".to_owned())]);
-    let refused = runtime.run(0, &container);
-    assert!(refused.code == Some(1) && refused.err.contains("--cluster-secret-file"), "{refused:?}");
+    runtime.run(0, &container).assert_err(1, "--cluster-secret-file");
 
     container.set("CLOCKWISE_CLUSTER_SECRET", "the secret of one container");
     container.set("CLOCKWISE_PASSWORD", "password");
@@ -129,11 +128,11 @@ fn the_image_runs_as_process_1_without_root() {
     retry("the server lives", || curl(&[&format!("http://{}:8001/health/live", runtime.address(0))]));
     let health_check = container.exec(&image.health_check());
     assert_eq!(runtime.run(0, &health_check).code, Some(3), "not healthy before init");
-    output(exec(&["clockwise", "init", "--server", "db:7001", "--replicas", "1"]));
+    exec(&["clockwise", "init", "--server", "db:7001", "--replicas", "1"]).assert_ok();
     runtime.until_it_succeeds(0, &health_check);
     runtime.until_it_succeeds(0, &container.exec(&["clockwise", "put", "greeting", "hello"]));
     // A plan is kept in a file, and only the volume can be written.
-    output(exec(&["clockwise", "cluster", "plan", "--weight", "s1=2"]));
+    exec(&["clockwise", "cluster", "plan", "--weight", "s1=2"]).assert_ok();
 
     let status = fs::read_to_string(Path::new("/proc").join(server.pid()).join("status")).unwrap();
     let field = |name| status.lines().find_map(|line| line.strip_prefix(name)).unwrap().split_whitespace();

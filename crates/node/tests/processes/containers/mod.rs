@@ -11,7 +11,7 @@ mod monitoring;
 mod pods;
 mod runtime;
 
-use crate::harness::{Finished, in_repository, skipped};
+use crate::harness::{Finished, in_repository};
 use serde_json::Value;
 use std::{
     env,
@@ -24,13 +24,6 @@ use std::{
 
 /// Longer than anything takes, even on a busy machine.
 const LIMIT: Duration = Duration::from_secs(180);
-
-/// Whether all programs are on the `PATH`. If not, the test is reported as skipped.
-fn has_tools(test: &str, tools: &[&str]) -> bool {
-    let path = env::var_os("PATH").unwrap_or_default();
-    let is_missing = |tool: &&&str| !env::split_paths(&path).any(|folder| folder.join(tool).is_file());
-    tools.iter().find(is_missing).inspect(|tool| skipped(test, &format!("{tool} is not installed"))).is_none()
-}
 
 /// A tool that sees no variables and no configuration of the user, and so no cluster or engine of the user either.
 fn tool(program: &str, home: &Path) -> Command {
@@ -51,15 +44,7 @@ fn run(command: &mut Command, input: &str) -> Finished {
         scope.spawn(move || drop(stdin.write_all(input.as_bytes())));
         child.wait_with_output().unwrap()
     });
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    Finished { code: output.status.code(), out: text(&output.stdout), err: text(&output.stderr) }
-}
-
-/// The output of a command that must have succeeded.
-#[track_caller]
-fn output(done: Finished) -> String {
-    assert_eq!(done.code, Some(0), "{}\n{}", done.out, done.err);
-    done.out
+    output.into()
 }
 
 /// Repeats an attempt until it succeeds. Attempts start processes, so the pauses are long.

@@ -1,8 +1,8 @@
 //! The alert rules and the board, with promtool and a real Prometheus on loopback.
 
-use super::{curl, has_tools, list, output, packaged, retry, run, text, tool};
+use super::{curl, list, packaged, retry, run, text, tool};
 use crate::{
-    harness::{Ports, Process, TestCluster, add_namespace, finish, ok},
+    harness::{Ports, Process, TestCluster, add_namespace, finish_at, has_tools, ok},
     tls::Pki,
 };
 use serde_json::{Value, json};
@@ -40,7 +40,7 @@ fn the_alert_rules_pass_their_tests() {
     let home = tempfile::tempdir().unwrap();
     if has_tools("the alert rules", &["promtool"]) {
         for (verb, file) in [("check", "monitoring/alerts.yml"), ("test", "monitoring/alerts.test.yml")] {
-            output(run(tool("promtool", home.path()).args([verb, "rules", &packaged(file)]), ""));
+            run(tool("promtool", home.path()).args([verb, "rules", &packaged(file)]), "").assert_ok();
         }
     }
 }
@@ -161,12 +161,7 @@ fn prometheus_has_data_for_the_board_and_alerts_when_a_server_is_killed() {
     // Rates and latencies need requests between two scrapes.
     cluster.call_when_able(0, &["SET", "key", "value"]);
     cluster.call_when_able(1, &["GET", "key"]);
-    output(finish([
-        "backup",
-        backups.path().join("new").to_str().unwrap(),
-        "--server",
-        &cluster.cluster(0).to_string(),
-    ]));
+    finish_at(cluster.cluster(0), &["backup", backups.path().join("new").to_str().unwrap()]).assert_ok();
     let rules = prometheus.expect_alerts(&[]);
     let of_rules = BTreeSet::from_iter(rules.iter().flat_map(|rule| selectors(text(&rule["query"]))));
     assert!(of_rules.len() >= rules.len(), "{of_rules:?}");

@@ -2,7 +2,7 @@
 
 use super::{
     chart::{Manifests, NAMESPACE},
-    curl, list, output, retry,
+    curl, list, retry,
     runtime::{Container, RedisCli, Running, Runtime},
     text, texts,
 };
@@ -134,7 +134,7 @@ impl Release {
                 self.probe(ordinal, "livenessProbe");
             }
         }
-        output(self.job("init"));
+        self.job("init").assert_ok();
         self.pods.keys().for_each(|ordinal| self.probe(*ordinal, "readinessProbe"));
     }
 
@@ -165,7 +165,9 @@ impl Release {
     /// Deletes a pod in order.
     fn delete(&mut self, ordinal: usize) -> String {
         let hook = &self.set()["spec"]["template"]["spec"]["containers"][0]["lifecycle"]["preStop"]["exec"];
-        output(self.runtime.run(self.pods[&ordinal].0, &self.server(ordinal).exec(&texts(&hook["command"]))));
+        self.runtime
+            .run(self.pods[&ordinal].0, &self.server(ordinal).exec(&texts(&hook["command"])))
+            .assert_ok();
         self.pods.remove(&ordinal).unwrap().1.stop()
     }
 
@@ -195,7 +197,7 @@ impl Release {
         self.runtime.until_it_succeeds(JOB_HOST, &backup);
         let verify =
             backup.exec(&["clockwise", "backups", "verify", &backup.variables["CLOCKWISE_BACKUP_TO"]]);
-        output(self.runtime.run(JOB_HOST, &verify));
+        self.runtime.run(JOB_HOST, &verify).assert_ok();
     }
 }
 
@@ -242,12 +244,12 @@ fn a_locked_chart_grows_rejoins_backs_up_and_keeps_its_members() {
     release.secrets.insert(("nightly", "password"), text(&added["password"]).to_owned());
     release.back_up();
     release.exec(&["del", "key-0"]);
-    output(release.job("restore"));
+    release.job("restore").assert_ok();
     release.client(0, true).assert_keys("GET KEY");
 
     let grown = Manifests::render(release.runtime.folder.path(), &values(4));
     let before = std::mem::replace(&mut release.manifests, grown);
-    assert!(output(release.job("guard")).contains("all 3 members"));
+    assert!(release.job("guard").assert_ok().contains("all 3 members"));
     release.apply();
     release.client(3, true).assert_keys("GET KEY");
 
@@ -257,8 +259,7 @@ fn a_locked_chart_grows_rejoins_backs_up_and_keeps_its_members() {
     release.client(3, true).assert_keys("GET KEY");
 
     release.manifests = before;
-    let refused = release.job("guard");
-    assert!(refused.code == Some(1) && refused.err.contains("--remove s4 "), "{refused:?}");
+    release.job("guard").assert_err(1, "--remove s4 ");
     let log = release.delete(3);
     assert!(log.contains("rejoined as s4") && !log.contains("no such setting"), "{log}");
 }

@@ -2,13 +2,13 @@
 //! host names. The test reaches the namespaces through their bridge.
 
 use super::{
-    LIMIT, has_tools,
+    LIMIT,
     image::{Image, open_folder},
-    output, retry, run, texts,
+    retry, run, texts,
 };
 use crate::{
     chaos::Namespaces,
-    harness::{Finished, Process, send_signal, skipped},
+    harness::{Finished, Process, has_tools, send_signal, skipped},
 };
 use std::{
     cell::Cell,
@@ -247,10 +247,9 @@ impl RedisCli {
     #[track_caller]
     fn for_each_key(&self, command: impl Fn(usize) -> String, reply: impl Fn(usize) -> String) {
         let replies = retry("every request is answered", || {
-            let replies = output(run(
-                Command::new("redis-cli").args(&self.0),
-                &String::from_iter((0..KEYS).map(&command)),
-            ));
+            let replies =
+                run(Command::new("redis-cli").args(&self.0), &String::from_iter((0..KEYS).map(&command)))
+                    .assert_ok();
             // A busy machine makes requests miss their deadline.
             let is_late = ["TRYAGAIN", "UNKNOWN", "READTIMEOUT"].iter().any(|code| replies.contains(code));
             if is_late { Err(replies) } else { Ok(replies) }

@@ -53,8 +53,7 @@ fn reports_show_only_keys_and_databases_that_the_user_may_read() {
     for flags in
         ["--user watcher --password watcher-password", "--db 1 --user first --password first-password"]
     {
-        let refused = keys_command(&cluster, 0, &format!("--largest {flags}"));
-        assert!(refused.code == Some(1) && refused.err.contains("NOPERM"), "{refused:?}");
+        keys_command(&cluster, 0, &format!("--largest {flags}")).assert_err(1, "NOPERM");
     }
     let mut shop = cluster.pipe(0);
     send_lines(&mut shop, ["AUTH shop shop-password"]);

@@ -41,7 +41,7 @@ fn report(cluster: &TestCluster, flags: &str) -> Value {
     let mut answer = Value::Null;
     eventually("no slot is missing", PATIENCE, || {
         let done = keys_command(cluster, 1, &format!("{flags} --json"));
-        answer = serde_json::from_str(&done.out).unwrap_or_else(|_| panic!("{done:?}"));
+        answer = done.json();
         done.code == Some(0)
     });
     answer
@@ -108,20 +108,19 @@ fn scans_find_each_key_once_while_servers_are_down() {
     // The smallest budget ends a request after its first rounds.
     let first = get(cluster.http(0), "/v1/keys/largest?budget_ms=1");
     assert!(first["cursor"].is_string() && first["progress"].as_f64() < Some(0.5), "{first}");
-    let stopped = keys_command(&cluster, 0, "--largest --stop-after 1ms");
-    assert!(stopped.code == Some(0) && stopped.out.contains("Stopped after"), "{stopped:?}");
+    keys_command(&cluster, 0, "--largest --stop-after 1ms").assert_out(0, "Stopped after");
 
     cluster.kill(4);
     finds_each_key_once(&cluster);
     let shown = keys_command(&cluster, 0, "--siblings");
-    assert!(shown.code == Some(0) && shown.err.contains("not read: s5 "), "{shown:?}");
+    shown.assert_err(0, "not read: s5 ");
     assert!(shown.out.ends_with(&format!("keys read: {ALL_KEYS}; with siblings: {CARTS}\n")), "{shown:?}");
     assert_eq!(get(cluster.http(0), "/v1/keys/hot")["unanswered"], json!(["s5"]));
 
     // One copy is enough, but the slots of s2, s4 and s5 have none.
     [1, 3].into_iter().for_each(|server| cluster.kill(server));
     let shown = keys_command(&cluster, 0, "--largest");
-    assert!(shown.code == Some(1) && shown.err.contains("slots are missing"), "{shown:?}");
+    shown.assert_err(1, "slots are missing");
     assert!(shown.out.contains("large:"), "{shown:?}");
     cluster.kill(2);
     let left = parts(cluster.http(0), None, "/v1/keys/search?match=small:*&limit=1");
@@ -150,8 +149,7 @@ fn patient_search(http: SocketAddr) -> Vec<Value> {
 #[ignore = "long: many scans at a time"]
 fn a_busy_owner_delays_a_scan_and_loses_no_slot() {
     let cluster = TestCluster::servers(2, &FLAGS);
-    let done = finish(cluster.init_command().into_iter().chain(["--replicas".to_owned(), "1".to_owned()]));
-    assert_eq!(done.code, Some(0), "{done:?}");
+    finish(cluster.init_command().into_iter().chain(["--replicas".to_owned(), "1".to_owned()])).assert_ok();
     cluster.wait_until_ready();
     cluster.wait_until_all_meet();
     send_lines(&mut cluster.pipe(0), (0..200).map(|number| format!("SET {number} v")));

@@ -15,8 +15,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 const FLAGS: [&str; 4] = ["--timeout-ms", "15000", "--disk-reserve", "16MiB"];
 
 fn connect(cluster: &TestCluster, server: usize) -> Pipe {
-    let mut pipe = Pipe::connect(cluster.plain(server)).unwrap();
-    pipe.set_patience(PATIENCE).unwrap();
+    let mut pipe = Pipe::with_patience(cluster.plain(server), PATIENCE).unwrap();
     eventually("collections are allowed", PATIENCE, || {
         pipe.call(&[b"LPOP", b"none"]).unwrap() == Reply::Null
     });

@@ -21,8 +21,7 @@ const ALWAYS: [&str; 2] = ["--peer-encryption", "always"];
 const RESERVE: [&str; 2] = ["--disk-reserve", "16MiB"];
 
 fn status(cluster: &TestCluster, server: usize) -> StatusView {
-    let Reply::Bulk(json) = cluster.call(server, &["CW.STATUS"]) else { panic!("{}", cluster.log(server)) };
-    serde_json::from_slice(&json).unwrap()
+    cluster.json(server, &["CW.STATUS"])
 }
 
 fn encryption(cluster: &TestCluster, server: usize) -> EncryptionView {
@@ -31,7 +30,7 @@ fn encryption(cluster: &TestCluster, server: usize) -> EncryptionView {
 
 /// What `clockwise status` prints.
 fn page(cluster: &TestCluster, server: usize) -> String {
-    finish(["status", "--server", &cluster.cluster(server).to_string()]).out
+    cluster.operate(server, "status").out
 }
 
 /// Waits until a server has this many encrypted and plain links.
@@ -85,8 +84,7 @@ fn a_rolling_restart_encrypts_the_links_and_a_relay_neither_reads_nor_joins_them
     let relay = LinkRelay::start(&cluster);
     (0..3).for_each(|server| cluster.start(server, &[]));
     // The servers also dial the hosts that `init` was given.
-    let init = finish(cluster.init_command().iter().map(|word| word.replace("127.0.0.1", FRONT)));
-    assert_eq!(init.code, Some(0), "{init:?}");
+    finish(cluster.init_command().iter().map(|word| word.replace("127.0.0.1", FRONT))).assert_ok();
     wait_for_links(&cluster, 0, (0, 4));
     assert_eq!(is_seen(&cluster, &relay, "in-plain-text"), [true, true]);
     assert!(!page(&cluster, 0).contains("encrypted") && !cluster.data(0).join("encrypted").exists());

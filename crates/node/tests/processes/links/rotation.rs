@@ -3,7 +3,7 @@
 use super::{ALWAYS, LIMIT, RESERVE, encryption, page, status, wait_for_links, wait_for_log};
 use crate::{
     cluster::start_new,
-    harness::{SECRET, TestCluster, Writers, eventually, finish},
+    harness::{SECRET, TestCluster, Writers, eventually, finish, finish_at},
 };
 use std::{
     fs,
@@ -39,16 +39,7 @@ fn wait_for_line(cluster: &TestCluster, line: &str) {
 
 /// The exit code of `wait --for extra-secret`.
 fn wait_for_extra_secret(cluster: &TestCluster, timeout: &str) -> Option<i32> {
-    finish([
-        "wait",
-        "--for",
-        "extra-secret",
-        "--timeout",
-        timeout,
-        "--server",
-        &cluster.cluster(0).to_string(),
-    ])
-    .code
+    finish_at(cluster.cluster(0), &["wait", "--for", "extra-secret", "--timeout", timeout]).code
 }
 
 #[test]

@@ -83,8 +83,7 @@ fn west() -> TestCluster {
     (0..2).for_each(|server| cluster.start(server, &["--dc", "west"]));
     let mut init = cluster.init_command();
     init.extend(["--replicas", "west=2"].map(str::to_owned));
-    let done = finish(init);
-    assert_eq!(done.code, Some(0), "{done:?}");
+    finish(init).assert_ok();
     cluster.wait_until_ready();
     cluster
 }

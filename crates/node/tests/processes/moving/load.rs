@@ -225,9 +225,8 @@ impl Client {
     fn pipe(&mut self, strict: bool) -> Result<&mut Pipe, String> {
         if !self.pipes.contains_key(&strict) {
             let servers = self.servers.lock().expect("no client panics with it").clone();
-            let mut pipe =
-                Pipe::connect(servers[self.at % servers.len()]).map_err(|error| error.to_string())?;
-            pipe.set_patience(PATIENCE).map_err(|error| error.to_string())?;
+            let mut pipe = Pipe::with_patience(servers[self.at % servers.len()], PATIENCE)
+                .map_err(|error| error.to_string())?;
             if strict {
                 pipe.call(&[b"CW.SESSION", b"R", b"quorum", b"W", b"quorum", b"LEVEL", b"STRICT"])
                     .map_err(|error| error.to_string())?;

@@ -7,7 +7,6 @@ mod bulk;
 mod dcs;
 mod figures;
 mod load;
-mod narrow;
 mod outage;
 
 use crate::{

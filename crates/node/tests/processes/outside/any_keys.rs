@@ -11,11 +11,8 @@ use super::{
     world::World,
 };
 use crate::{
-    chaos::{
-        FaultKind::{Bridge, Delay, Kill, OneWay, Pause, Restart, Skew, Split},
-        setting,
-    },
-    harness::{HANG_GUARD, Pipe, add_namespace, eventually, namespace_password, ok},
+    chaos::FaultKind::{Bridge, Delay, Kill, OneWay, Pause, Restart, Skew, Split},
+    harness::{HANG_GUARD, Pipe, add_namespace, eventually, namespace_password, ok, setting},
 };
 use clockwise_sim::{
     apps::history::Health,
@@ -49,8 +46,9 @@ impl Tenant<'_> {
     /// Returns whether the client has a connection.
     fn connect(&mut self) -> bool {
         self.pipe = self.pipe.take().filter(|_| self.rng.u8(..20) > 0).or_else(|| {
-            let mut pipe = Pipe::connect(self.world.plain[self.rng.choice(self.world.present())?]).ok()?;
-            pipe.set_patience(PATIENCE).ok()?;
+            let mut pipe =
+                Pipe::with_patience(self.world.plain[self.rng.choice(self.world.present())?], PATIENCE)
+                    .ok()?;
             let password = namespace_password(self.namespace);
             let reply = pipe.call(&[b"AUTH", self.namespace.as_bytes(), password.as_bytes()]).ok()?;
             (reply == ok()).then_some(pipe)

@@ -157,8 +157,8 @@ pub struct Connection<'a> {
 impl<'a> Connection<'a> {
     /// Connects to the plain port or the cluster port of a server.
     pub fn open(world: &'a World, server: usize, plain: bool) -> io::Result<Connection<'a>> {
-        let pipe = Pipe::connect(if plain { world.plain[server] } else { world.cluster[server] })?;
-        pipe.set_patience(PATIENCE)?;
+        let pipe =
+            Pipe::with_patience(if plain { world.plain[server] } else { world.cluster[server] }, PATIENCE)?;
         Ok(Connection { world, server, number: world.next_connection(), sequence: 0, pipe: Some(pipe) })
     }
 

@@ -20,11 +20,11 @@ mod stand_ins;
 mod stream_ids;
 mod world;
 
-use crate::chaos::{
-    FaultKind::{
+use crate::{
+    chaos::FaultKind::{
         Bridge, Delay, Kill, KillAll, OneWay, Pair, Pause, Reset, Restart, Split, SplitOneWay, Throttle,
     },
-    setting,
+    harness::setting,
 };
 use history::Workload;
 use run::Plan;

@@ -39,10 +39,7 @@ fn package(ending: &str) -> PathBuf {
 
 /// Whether the packages can be built and these tools are here. Reports the skip if not.
 fn has_tools(test: &str, tools: &[&str]) -> bool {
-    let path = env::var_os("PATH").unwrap_or_default();
-    let is_missing = |tool: &&&str| !env::split_paths(&path).any(|folder| folder.join(tool).exists());
-    let missing = tools.iter().chain(&["jq", "dpkg-deb"]).find(is_missing);
-    missing.inspect(|tool| skipped(test, &format!("{tool} is not installed"))).is_none()
+    crate::harness::has_tools(test, &[tools, &["jq", "dpkg-deb"]].concat())
 }
 
 fn is_root(test: &str) -> bool {

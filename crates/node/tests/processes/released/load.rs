@@ -87,7 +87,7 @@ impl Load {
     /// Waits until each running server has acknowledged another write to every key.
     pub fn wait_for_progress(&self, cluster: &TestCluster) {
         let from = self.sent.lock().unwrap().len();
-        for server in (0..cluster.servers.len()).filter(|server| cluster.servers[*server].is_some()) {
+        for server in cluster.running() {
             eventually(&format!("server {server} writes every key"), Duration::from_secs(60), || {
                 assert!(!self.clients[server].is_finished(), "the client of server {server} has failed");
                 let sent = self.sent.lock().unwrap();

@@ -60,9 +60,7 @@ fn unpack(release: &str, folder: &Path) {
 /// The standard output of a subcommand that must succeed.
 #[track_caller]
 fn succeed(arguments: &[&str]) -> String {
-    let done = finish(arguments);
-    assert_eq!(done.code, Some(0), "{arguments:?}: {done:?}");
-    done.out
+    finish(arguments).assert_ok()
 }
 
 #[track_caller]

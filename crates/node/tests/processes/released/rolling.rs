@@ -177,8 +177,7 @@ fn lru_and_lfu_are_refused_until_the_upgrade_from_release_0_4_is_final() {
 fn convert(cluster: &TestCluster) {
     let status = || succeed(&["status", "--server", &cluster.plain(0).to_string()]);
     assert!(status().contains("layout: hashed virtual nodes"));
-    let done = cluster.convert("allocated");
-    assert!(done.code == Some(0) && done.out.contains("slots with about"), "{done:?}");
+    cluster.convert("allocated").assert_out(0, "slots with about");
     assert!(status().contains("layout: allocated virtual nodes"));
 }
 

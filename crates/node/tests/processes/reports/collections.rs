@@ -2,7 +2,7 @@
 
 use super::{FLAGS, LIMIT, column, list, login, send};
 use crate::{
-    harness::{Finished, TestCluster, eventually, finish, ok, skipped},
+    harness::{TestCluster, eventually, ok, skipped},
     redis_clients::{is_here, output},
 };
 use clockwise_admin::client::to_json;
@@ -29,10 +29,6 @@ fn say(cluster: &TestCluster, line: &str) -> Value {
         !matches!(&reply, Reply::Error(text) if is_early(text))
     });
     to_json(&reply)
-}
-
-fn run(cluster: &TestCluster, line: &str) -> Finished {
-    finish(format!("{line} --server {}", cluster.cluster(1)).split(' '))
 }
 
 /// Writes one key of each type, and returns the keys with their JSON.
@@ -73,7 +69,7 @@ fn collections_are_shown_with_their_type_and_never_as_stored_bytes() {
     // With more servers than copies, some reads come from other servers.
     let cluster = TestCluster::ready(4, &FLAGS);
     let keys = fill(&cluster);
-    let export = run(&cluster, "export").out;
+    let export = cluster.operate(1, "export").out;
     let lines: Vec<Value> = export.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     for (at, (key, expected)) in keys.iter().enumerate() {
         assert_eq!(lines.iter().find(|line| line["key"] == *key).map(content).as_ref(), Some(expected));
@@ -90,7 +86,7 @@ fn collections_are_shown_with_their_type_and_never_as_stored_bytes() {
         );
         assert!(list(&detail["owners"]).iter().any(|owner| owner["versions"][0]["type"] == expected["type"]));
         let printed = |flag: &str| {
-            serde_json::from_str::<Value>(&run(&cluster, &format!("get {key} {flag}")).out).unwrap()
+            serde_json::from_str::<Value>(&cluster.operate(1, &format!("get {key} {flag}")).out).unwrap()
         };
         assert_eq!(
             (printed("--raw"), content(&printed("--json")["values"][0])),
@@ -130,7 +126,7 @@ fn commands_know_the_type(cluster: &TestCluster) {
         );
         assert!(say(cluster, &format!("OBJECT IDLETIME {key}")).is_u64());
     }
-    assert!(run(cluster, "explain zset").out.contains("type: zset"));
+    assert!(cluster.operate(1, "explain zset").out.contains("type: zset"));
 }
 
 fn get_prints_rows(cluster: &TestCluster) {
@@ -141,7 +137,7 @@ fn get_prints_rows(cluster: &TestCluster) {
         ("list", "list, 3 elements", "  0  a\n  1  \"\"\n  2  a\n"),
         ("binary", "hash, 2 fields", "  f  \"\\x1b[2J\"\n  g  v\n"),
     ] {
-        let done = run(cluster, &format!("get {key} --r all"));
+        let done = cluster.operate(1, &format!("get {key} --r all"));
         assert!(done.out.starts_with(&format!("type   {summary}\nclock")), "{done:?}");
         assert!(done.code == Some(0) && done.out.contains(&format!("\n{rows}\ncontext")), "{done:?}");
     }
@@ -150,13 +146,13 @@ fn get_prints_rows(cluster: &TestCluster) {
 fn reports_name_the_type(cluster: &TestCluster, keys: &[(&str, Value)]) {
     assert_eq!(say(cluster, "SET string value"), "OK");
     eventually("the owners that are read have all keys", LIMIT, || {
-        let found: Value = serde_json::from_str(&run(cluster, "keys --largest --json").out).unwrap();
+        let found = cluster.operate(1, "keys --largest --json").json();
         let has = |name: &str, kind: &Value| {
             list(&found["keys"]).iter().any(|key| key["key"] == name && key["type"] == *kind)
         };
         keys.iter().all(|(name, content)| has(name, &content["type"])) && has("string", &json!("string"))
     });
-    assert!(run(cluster, "keys --largest --match ranks").out.contains("  zset  "));
+    assert!(cluster.operate(1, "keys --largest --match ranks").out.contains("  zset  "));
     let found = send(cluster.http(0), "GET /v1/keys/search?match=ranks&budget_ms=10000", &[]).json;
     assert!(column(&found["keys"], "type") == json!(["zset"]) || !found["cursor"].is_null(), "{found}");
 }
@@ -183,9 +179,9 @@ fn a_string_may_replace_or_join_a_collection(cluster: &TestCluster) {
     let mut types = list(&column(&both.json["values"], "type")).to_vec();
     types.sort_by_key(Value::to_string);
     assert_eq!((both.status, types), (409, vec![json!("set"), json!("string")]));
-    let printed = run(cluster, "get set").out;
+    let printed = cluster.operate(1, "get set").out;
     assert!(printed.contains("value  beside\n") && printed.contains("set, 3 members"), "{printed}");
-    assert_eq!(run(cluster, "get set --raw").code, Some(1));
+    assert_eq!(cluster.operate(1, "get set --raw").code, Some(1));
     let context = format!("X-Clockwise-Context: {}", both.json["context"].as_str().unwrap());
     assert_eq!(request("PUT /v1/kv/set", &[&context]).status, 204);
     assert_eq!(

@@ -15,7 +15,7 @@ mod weakenings;
 mod web_pages;
 
 use crate::harness::{
-    Finished, HANG_GUARD, TestCluster, comes_true, finish,
+    HANG_GUARD, TestCluster, comes_true,
     http::{Http, Response},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -84,11 +84,6 @@ pub fn until(request: impl FnMut() -> HttpAnswer, holds: impl Fn(&Value) -> bool
 #[track_caller]
 fn report(cluster: &TestCluster, path: &str, holds: impl Fn(&Value) -> bool) -> Value {
     until(|| send(cluster.http(0), &format!("GET {path}"), &[]), holds)
-}
-
-/// Runs a command of `clockwise` at the first server.
-fn operate(cluster: &TestCluster, line: &str) -> Finished {
-    finish(line.split(' ').chain(["--server", &cluster.cluster(0).to_string()]))
 }
 
 #[track_caller]

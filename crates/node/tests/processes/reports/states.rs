@@ -3,7 +3,7 @@
 use super::{FLAGS, LIMIT, column, list, report, send};
 use crate::{
     cluster::{done, start_new},
-    harness::{TestCluster, eventually, finish, ok},
+    harness::{TestCluster, eventually, ok},
 };
 use clockwise_core::records::slot::Slot;
 use clockwise_wire::resp::Reply;
@@ -124,7 +124,7 @@ fn one_is_down(cluster: &TestCluster, ring: &Value) {
         of_s5.len() == 1 && of_s5[0]["remedy"].as_str().unwrap().starts_with("Start the server"),
         "{findings:?}"
     );
-    let check = finish(["status", "--check", "--server", &cluster.cluster(0).to_string()]);
+    let check = cluster.operate(0, "status --check");
     assert!(format!("{check:?}").contains("degraded"), "{check:?}");
 }
 

@@ -6,7 +6,7 @@ use serde_json::json;
 
 fn wait_for_check(cluster: &TestCluster, code: i32, text: &str) {
     wait_until(text, || {
-        let check = operate(cluster, "status --check");
+        let check = cluster.operate(0, "status --check");
         check.code == Some(code) && check.out.contains(text)
     });
 }
@@ -16,7 +16,7 @@ fn wait_for_check(cluster: &TestCluster, code: i32, text: &str) {
 fn a_full_namespace_is_a_finding_and_an_event_and_a_full_cache_is_not() {
     let cluster = TestCluster::ready(4, &FLAGS);
     let [_, mut cache] = ["app", "cache"].map(|name| add_namespace(cluster.plain(0), name));
-    let succeed = |line: &str| assert_eq!(operate(&cluster, line).code, Some(0), "{line}");
+    let succeed = |line: &str| assert_eq!(cluster.operate(0, line).code, Some(0), "{line}");
     succeed("namespace set cache --max-size 10000 --eviction all");
     succeed("namespace set app --max-size 10000");
     let value = "v".repeat(3_100);
@@ -46,7 +46,7 @@ fn a_full_namespace_is_a_finding_and_an_event_and_a_full_cache_is_not() {
             list(&it["events"]).iter().filter(told).map(|it| list(&it["seen_by"]).len()).sum::<usize>()
                 == 3 * (round + 1)
         });
-        let page = operate(&cluster, "status").out;
+        let page = cluster.operate(0, "status").out;
         assert!(page.contains("DEGRADED: the namespace app") && !page.contains("namespace cache"), "{page}");
         succeed("wait --for healthy --timeout-ms 30s");
         succeed(&format!("namespace set app --max-size {}", 10_001 + round));
@@ -66,7 +66,7 @@ fn a_recovered_cluster_is_degraded_until_its_replicas_fit() {
     add_namespace(cluster.plain(0), "app");
     (1..3).for_each(|server| cluster.kill(server));
     wait_for_check(&cluster, 5, "namespaces with too few owners that take writes: app");
-    let succeed = |line| wait_until(line, || operate(&cluster, line).code == Some(0));
+    let succeed = |line| wait_until(line, || cluster.operate(0, line).code == Some(0));
     succeed("cluster recover --accept-loss");
     wait_for_check(&cluster, 3, "only 1 of 3 copies");
     succeed("wait --for stable");

@@ -8,13 +8,11 @@ use serde_json::json;
 /// Sends the commands so many times in one pipeline.
 fn pipeline(client: &mut Client, commands: &str, times: usize) {
     let lines = Vec::from_iter((0..times).flat_map(|_| commands.split("; ").map(str::to_owned)));
-    client.send(&lines);
-    lines.iter().for_each(|_| drop(client.reply()));
+    client.texts(&lines);
 }
 
 fn printed(cluster: &TestCluster, line: &str) -> Value {
-    let done = operate(cluster, &format!("{line} --json"));
-    serde_json::from_str(&done.out).unwrap_or_else(|_| panic!("{done:?}"))
+    cluster.operate(0, &format!("{line} --json")).json()
 }
 
 #[test]
@@ -48,7 +46,7 @@ fn reports_about_keys_cover_namespaces_or_name_them() {
     let [mut busy, mut large] = ["busy", "large"].map(|name| add_namespace(cluster.plain(0), name));
     assert_eq!([large.say("SET k 1234567890"), cluster.call_when_able(0, &["SET", "k", "1"])], [ok(), ok()]);
     for line in ["keys --hot", "keys --largest"] {
-        assert!(operate(&cluster, line).out.contains("namespaces left out: busy, large."), "{line}");
+        assert!(cluster.operate(0, line).out.contains("namespaces left out: busy, large."), "{line}");
     }
     let all = printed(&cluster, "keys --largest --all-namespaces");
     assert!(
@@ -57,7 +55,7 @@ fn reports_about_keys_cover_namespaces_or_name_them() {
     );
     wait_until("the hot key is found", || {
         pipeline(&mut busy, "INCR counter", 300);
-        operate(&cluster, "keys --hot --all-namespaces").out.contains("counter in namespace busy")
+        cluster.operate(0, "keys --hot --all-namespaces").out.contains("counter in namespace busy")
     });
 }
 

@@ -32,7 +32,7 @@ fn non_atomic_transactions_are_named_with_their_clients() {
         assert_eq!(page.matches(part).count(), 1, "{part}: {page}");
     }
     eventually("health is not affected", super::LIMIT, || status(&["--check"]).code == Some(0));
-    let printed: Value = serde_json::from_str(&status(&["--json"]).out).unwrap();
+    let printed = status(&["--json"]).json();
     for all in [printed, report(&cluster, "/v1/cluster", |all| all["weakenings"][0]["count"] == 3)] {
         assert_eq!(column(&all["weakenings"], "kind"), json!(["non_atomic_transaction"]));
         assert_eq!(column(&all["weakenings"][0]["clients"], "command"), json!(["EXEC", "EXEC"]));

@@ -18,8 +18,7 @@ struct Caller(Pipe);
 impl Caller {
     /// A connection as `default`, which needs no password and has all rights.
     fn open(address: SocketAddr) -> Caller {
-        let pipe = Pipe::connect(address).unwrap();
-        pipe.set_patience(PATIENCE).unwrap();
+        let pipe = Pipe::with_patience(address, PATIENCE).unwrap();
         Caller(pipe)
     }
 

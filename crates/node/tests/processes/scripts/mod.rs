@@ -2,7 +2,7 @@
 
 mod hostile;
 
-use super::harness::{Pipe, TestCluster, clockwise, eventually, ok};
+use super::harness::{Pipe, TestCluster, clockwise, eventually, memory_kib, ok, setting};
 use clockwise_wire::resp::Reply;
 use std::{
     collections::BTreeMap,
@@ -16,10 +16,6 @@ const SCRIPT_TIME: Duration = Duration::from_millis(2_300);
 const ADDRESS_SPACE_KIB: u64 = 2 * 1024 * 1024;
 /// Most memory that the server may ever have used, in KiB: four times the limit of a script.
 const PEAK_KIB: u64 = 512 * 1024;
-
-fn setting(name: &str, usual: u64) -> u64 {
-    std::env::var(name).map_or(usual, |text| text.parse().unwrap_or_else(|_| panic!("{name} is no number")))
-}
 
 /// One server with a cap on its memory.
 fn capped() -> TestCluster {
@@ -45,9 +41,7 @@ fn busy(pid: u32) -> Duration {
 }
 
 fn peak_kib(pid: u32) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
-    line.trim().trim_end_matches(" kB").parse().unwrap()
+    memory_kib(pid, "VmHWM").unwrap()
 }
 
 fn eval(pipe: &mut Pipe, script: &str) -> std::io::Result<Reply> {

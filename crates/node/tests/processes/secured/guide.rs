@@ -63,8 +63,7 @@ fn locks(files: &Files, more_flags: &str, blocks: &[&str]) {
     let admin = login("admin", fs::read_to_string(files.path("admin-password")).unwrap().trim());
     succeeds(&format!("config get timeout-ms {admin}"));
     json(&format!("user add reader --role Read {admin}"));
-    let list = run(&format!("user add other --role read --keys a:*,b:* {admin}"));
-    assert!(list.code == Some(2) && list.err.contains("repeat --keys"), "{list:?}");
+    run(&format!("user add other --role read --keys a:*,b:* {admin}")).assert_err(2, "repeat --keys");
 }
 
 #[test]

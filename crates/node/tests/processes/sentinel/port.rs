@@ -1,7 +1,7 @@
 //! The commands, logins and limits of the Sentinel port.
 
 use super::{agreed, app_port, named, sentinel_port, sentinels, words};
-use crate::harness::{Client, add_namespace, finish, wait_until};
+use crate::harness::{Client, add_namespace, wait_until};
 use std::io::Write;
 
 /// Sends each command, and looks for a part of its reply. The form is `command => part; …`.
@@ -18,7 +18,7 @@ fn the_port_names_masters_and_serves_nothing_else() {
     let cluster = sentinels(1, &[]);
     let (port, mut app) = (sentinel_port(&cluster, 0), add_namespace(cluster.plain(0), "app"));
     agreed(&cluster, &[0]);
-    let added = finish(["namespace", "add", "jobs", "--server", &cluster.cluster(0).to_string()]).out;
+    let added = cluster.operate(0, "namespace add jobs").out;
     assert!(added.contains(&format!("{port} (no login)")) && added.contains("master name: jobs"), "{added}");
     wait_until("the new namespace is named", || named(&cluster, 0, "jobs") == Some(cluster.plain(0)));
     assert_eq!(

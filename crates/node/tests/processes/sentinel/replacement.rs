@@ -15,8 +15,7 @@ fn clients_of_all_kinds_go_on_after_their_namespace_is_replaced() {
     let cluster = sentinels(3, &["--timeout-ms", "15000"]);
     let (folder, server) = (cluster.folder.path().join("backups"), cluster.cluster(0).to_string());
     let succeed = |words: &[&str]| {
-        let done = finish([words, &[folder.to_str().unwrap(), "--server", &server]].concat());
-        assert_eq!(done.code, Some(0), "{done:?}");
+        finish([words, &[folder.to_str().unwrap(), "--server", &server]].concat()).assert_ok();
     };
     let [mut app, mut other] = ["app", "other"].map(|name| add_namespace(cluster.plain(0), name));
     assert_eq!([app.text("SET k good"), app.text("RPUSH jobs saved")], ["OK", "1"]);

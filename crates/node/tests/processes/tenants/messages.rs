@@ -1,7 +1,7 @@
 //! The messages of a namespace have one order, true counts, and no silent gap (rules R98 to R101).
 
 use super::{expect, four_servers};
-use crate::harness::{Client, TestCluster, finish, namespace_client, wait_until};
+use crate::harness::{Client, TestCluster, namespace_client, wait_until};
 use clockwise_wire::resp::Reply;
 use std::thread;
 
@@ -16,8 +16,7 @@ fn subscribe(cluster: &TestCluster, server: usize, command: &str) -> Client {
 fn proposer(cluster: &TestCluster) -> usize {
     let mut found = None;
     wait_until("a proposer is named", || {
-        let list = finish(["namespace", "list", "--json", "--server", &cluster.cluster(0).to_string()]);
-        let list: serde_json::Value = serde_json::from_str(&list.out).unwrap();
+        let list = cluster.operate(0, "namespace list --json").json();
         found = (0..4).find(|server| list[0]["proposer"] == format!("s{}", server + 1));
         found.is_some()
     });

@@ -39,8 +39,7 @@ fn random_commands_notify_as_in_redis() {
         for _ in 0..40 {
             let lines = history.last().unwrap();
             let [own, expected] = pairs.each_mut().map(|(client, subscriber)| {
-                client.send(lines);
-                lines.iter().for_each(|_| drop(client.reply()));
+                client.texts(lines);
                 received(client, subscriber)
             });
             assert_eq!(own, expected, "after {history:?}");

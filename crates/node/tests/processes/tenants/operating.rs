@@ -16,10 +16,7 @@ fn the_command_line_adds_lists_changes_and_removes() {
     let (cluster, _) = one_server();
     let server = cluster.plain(0).to_string();
     let run = |line: &str| finish(line.split(' ').chain(["--server", &server]));
-    let json = |line: &str| {
-        let done = run(&format!("{line} --json"));
-        serde_json::from_str::<Value>(&done.out).unwrap_or_else(|_| panic!("{done:?}"))
-    };
+    let json = |line: &str| run(&format!("{line} --json")).json();
     let auth = |answer: &Value| format!("AUTH {}", answer["password"].as_str().unwrap());
     let added = json("namespace add app --max-size 1MiB --eviction all");
     assert_eq!(added["url"], format!("redis://app:{}@{server}", added["password"].as_str().unwrap()));

@@ -50,8 +50,7 @@ fn a_server_does_not_start_with_settings_that_cannot_work() {
         let flags =
             flags.split(' ').map(|word| if word.contains('.') { pki.path(word) } else { word.to_owned() });
         let start = ["start", "--stop-on-stdin-eof", "--data", &pki.path("data")].map(str::to_owned);
-        let done = finish(start.into_iter().chain(flags));
-        assert!(done.code == Some(1) && done.err.contains(expected), "{expected}: {done:?}");
+        finish(start.into_iter().chain(flags)).assert_err(1, expected);
         assert!(!pki.folder.path().join("data").exists());
     }
 }

@@ -79,8 +79,7 @@ impl Pki {
         for (flag, file) in [("--cacert", "ca.pem"), ("--cert", "server.pem"), ("--key", "server.key")] {
             init.extend([flag.to_owned(), self.path(file)]);
         }
-        let done = finish(init);
-        assert_eq!(done.code, Some(0), "{done:?}");
+        finish(init).assert_ok();
         cluster.wait_until_ready();
         cluster
     }

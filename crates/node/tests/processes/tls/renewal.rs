@@ -1,7 +1,7 @@
 //! New certificates under load, while clients with and without TLS are connected.
 
 use super::{LIMIT, Pki, client::facts, expired, server_request};
-use crate::harness::{Pipe, TestCluster, eventually, finish, ok};
+use crate::harness::{Pipe, TestCluster, eventually, ok};
 use clockwise_tls::CertificateRequest;
 use clockwise_wire::resp::Reply;
 use std::{
@@ -34,7 +34,7 @@ fn certificates_are_renewed_under_load_and_bad_ones_are_ignored() {
     cluster.wait_until_all_meet();
     let mut pooled = Pipe::connect(cluster.plain(0)).unwrap();
     let serial = |server| pki.client(cluster.plain(server)).server_serial();
-    let status = || finish(["status", "--server", &cluster.cluster(0).to_string()]).out;
+    let status = || cluster.operate(0, "status").out;
     let logs = |text: &str| {
         cluster.process(0).signal("-HUP");
         eventually(text, LIMIT, || cluster.log(0).contains(text));

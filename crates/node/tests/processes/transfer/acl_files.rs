@@ -14,13 +14,12 @@ fn users_are_imported_and_the_administrator_stays() {
         assert_eq!(client.text(&format!("AUTH {login}")), "OK");
         client.text(command)
     };
-    let refused = import(&[], "user early on >p\nuser b +@all -flushal");
-    assert!(refused.code == Some(1) && refused.err.contains("line 2"), "{refused:?}");
+    import(&[], "user early on >p\nuser b +@all -flushal").assert_err(1, "line 2");
     let text =
         "user default on nopass ~* &* +@all\r\nuser shop on >one ~cart:* +@all -del +hgetex +@json\r\n";
     let utf16 = Vec::from_iter(format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes));
     for done in [import(&[&save(&cluster, "users.acl", utf16)], ""), import(&["-"], text)] {
-        assert!(done.code == Some(0) && done.out.contains("Imported 1 user: shop."), "{done:?}");
+        done.assert_out(0, "Imported 1 user: shop.");
     }
     assert_eq!(ask("shop one", "SET cart:1 v"), "OK");
     assert!(ask("shop one", "CW.DEL cart:1").starts_with("NOPERM"));
@@ -32,8 +31,7 @@ fn users_are_imported_and_the_administrator_stays() {
     assert!(ask("shop two", "SET cart:1 v").starts_with("NOPERM"));
 
     assert_eq!(import(&["--default-as", "app"], "user default on nopass ~* &* +@all").code, Some(1));
-    let done = import(&["--namespace", "jobs", "--default-as", "app"], "requirepass four");
-    assert_eq!(done.code, Some(0), "{done:?}");
+    import(&["--namespace", "jobs", "--default-as", "app"], "requirepass four").assert_ok();
     assert_eq!([ask("four", "SET k inside"), tenant.text("GET k")], ["OK", "inside"]);
     assert_eq!(Client::connect(server).text("ACL USERS"), "app default jobs shop");
 

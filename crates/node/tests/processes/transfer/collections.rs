@@ -16,10 +16,6 @@ const LINES: &str = r#"{"v":1,"db":0,"key":"user","type":"hash","value":{"z":"1"
 const CHANGED: &str =
     "{\"v\":1,\"db\":0,\"key\":\"tags\",\"type\":\"list\",\"value\":[\"-1\",\"9\",\"10\",\"a\"]}\n";
 
-fn import(cluster: &TestCluster, lines: &str) {
-    succeed(cluster.cluster(0), &["import", &save(cluster, "import.jsonl", lines)]);
-}
-
 fn export(cluster: &TestCluster) -> String {
     succeed(cluster.cluster(0), &["export"])
 }
@@ -70,8 +66,7 @@ fn a_local_copy_has_the_same_keys(cluster: &TestCluster) {
     succeed(cluster.cluster(0), &["backup", &copy]);
     let (data, address) = (path(&restored, "restored"), format!("--address=s1={}", restored.cluster(0)));
     for command in [&["check", &copy][..], &["restore", &copy, "--data", &data, &address]] {
-        let done = finish(command);
-        assert_eq!(done.code, Some(0), "{done:?}");
+        finish(command).assert_ok();
     }
     std::fs::rename(format!("{data}/s1"), restored.data(0)).unwrap();
     restored.start(0, &[]);
@@ -104,7 +99,7 @@ fn restore_keeps_the_rules_of_redis(cluster: &TestCluster) {
 fn older_siblings_of_a_collection_are_named(cluster: &TestCluster) {
     let line = r#"{"key":"late","siblings":[{"value":"old","kind":"causal"},{"type":"set","value":["a"]}]}"#;
     let done = run(cluster.cluster(0), &["import", &save(cluster, "late.jsonl", line)]);
-    assert!(done.code == Some(3) && done.err.contains("\"late\" has siblings that are older"), "{done:?}");
+    done.assert_err(3, "\"late\" has siblings that are older");
     assert_eq!(json(&succeed(cluster.cluster(0), &["export", "--match", "late"]))["type"], "set");
 }
 
@@ -138,7 +133,7 @@ fn no_collection_is_restored_before_the_end_of_an_upgrade() {
         refuses(command, why);
     }
     let done = run(cluster.cluster(0), &["import", &save(&cluster, "list", CHANGED), "--retry-for", "1s"]);
-    assert!(done.code == Some(1) && done.err.contains("upgrade"), "{done:?}");
+    done.assert_err(1, "upgrade");
     assert_eq!(say(&mut pipe, "EXISTS k tags"), Reply::Integer(0));
     cluster.start(2, &[]);
     import(&cluster, CHANGED);

@@ -82,15 +82,12 @@ fn a_user_exports_only_its_keys(cluster: &TestCluster) {
     say(&mut pipe, &format!("ACL SETUSER copier on >pw %R~* {role}"));
     assert_eq!(as_user("copier", &["export"]).out.lines().count(), 207);
     let refused = as_user("copier", &["import", &save(cluster, "one", plain_line("new", "1"))]);
-    assert!(
-        refused.code == Some(1) && refused.err.contains("\"new\" could not be written: NOPERM"),
-        "{refused:?}"
-    );
+    refused.assert_err(1, "\"new\" could not be written: NOPERM");
     // A refused `SELECT` must not send keys to another database.
     say(&mut pipe, "ACL SETUSER shop +set");
     let refused =
         as_user("shop", &["import", &save(cluster, "two", r#"{"db":2,"key":"counter","value":"9"}"#)]);
-    assert!(refused.code == Some(1) && refused.err.contains("NOPERM"), "{refused:?}");
+    refused.assert_err(1, "NOPERM");
     assert_eq!(say(&mut pipe, "GET counter").as_bytes(), Some(&b"2"[..]));
     say(&mut pipe, "AUTH shop pw");
     let reply = pipe.call(&[b"CW.DUMP", b"counter", b"DIGEST", b"DB", b"15"]).unwrap();
@@ -126,11 +123,10 @@ fn a_file_is_imported_as_people_save_it_and_a_bad_line_is_named() {
     let cluster = TestCluster::ready(1, &FLAGS);
     let server = cluster.cluster(0);
     let bad = "{\"key\":\"first\",\"value\":\"0\"}\r\n\r\n{\"key\":\"b\",\"value\":2}\r\n";
-    let refused = run(server, &["import", &save(&cluster, "bad.jsonl", bad)]);
-    assert!(refused.code == Some(1) && refused.err.contains("bad.jsonl, line 3: "), "{refused:?}");
+    run(server, &["import", &save(&cluster, "bad.jsonl", bad)]).assert_err(1, "bad.jsonl, line 3: ");
     assert_eq!(succeed(server, &["export"]), "", "a file is checked first");
     let refused = end_with(spawn(server, &["import"]), bad);
-    assert!(refused.code == Some(1) && refused.err.contains("standard input, line 3: "), "{refused:?}");
+    refused.assert_err(1, "standard input, line 3: ");
     assert_eq!(
         succeed(server, &["export"]),
         plain_line("first", "0"),
@@ -154,7 +150,7 @@ fn a_file_is_imported_as_people_save_it_and_a_bad_line_is_named() {
     let crowded =
         format!("{{\"db\":0,\"key\":\"first\",\"siblings\":[{siblings}]}}\n") + &plain_line("after", "1");
     let done = run(server, &["import", &save(&cluster, "crowded", crowded), "--db", "5"]);
-    assert!(done.code == Some(3) && done.err.contains("\"first\" of database 5 has too many"), "{done:?}");
+    done.assert_err(3, "\"first\" of database 5 has too many");
     let moved = json(&succeed(server, &["export", "--db", "5", "--match", "first"]));
     assert_eq!([&moved["siblings"][0]["value"], &moved["siblings"][63]["value"]], ["6", "69"]);
     assert_eq!(json(&succeed(server, &["export", "--match", "after"]))["db"], 5);
@@ -216,6 +212,5 @@ fn a_flush_during_an_import_is_no_success() {
         (0..20).all(|at| say(&mut pipe, &format!("GET k{at}")) != Reply::Null)
     });
     say(&mut pipe, "FLUSHALL");
-    let done = end_with(import, &plain_line("last", "v"));
-    assert!(done.code == Some(3) && done.err.contains("flushed"), "{done:?}");
+    end_with(import, &plain_line("last", "v")).assert_err(3, "flushed");
 }

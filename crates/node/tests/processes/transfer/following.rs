@@ -177,7 +177,7 @@ fn a_redis_cluster_is_followed_while_a_slot_moves() {
     say(&mut low.pipe, "ACL SETUSER blind on >sesame ~* +@read +select");
     let refused =
         run(cluster.cluster(0), &["import", "--from", &format!("redis://blind:sesame@{}", low.address)]);
-    assert!(refused.code == Some(1) && refused.err.contains("cluster|slots"), "{refused:?}");
+    refused.assert_err(1, "cluster|slots");
     let url = format!("redis://{}", low.address);
     let follower = following(&cluster, &url, &[]);
     say(&mut low.pipe, "SET bar 1");

@@ -108,7 +108,7 @@ fn a_redis_is_copied_and_each_key_that_is_left_is_named() {
     assert!(succeed(server, &["import", "--from", &format!("{url}/15")]).starts_with("Imported 1 key "));
     // Without `PEXPIRETIME`, as before Redis 7, an expiry is off by the time that a reply takes.
     let done = run(server, &["import", "--from", &url.replace("copier", "old"), "--match", "key:[34]"]);
-    assert!(done.code == Some(3) && done.out.contains("\"key:4\" of database 0: the user of"), "{done:?}");
+    done.assert_out(3, "\"key:4\" of database 0: the user of");
     let found = json(&succeed(server, &["export", "--match", "key:3"]))["expires_at_ms"].as_u64().unwrap();
     assert!(found.abs_diff(LATER_MS) < 30_000, "{found}");
 }
@@ -126,8 +126,7 @@ fn all_masters_of_a_redis_cluster_are_copied() {
     let cluster = TestCluster::ready(1, &FLAGS);
     let import = ["import", "--from", &format!("redis://{}", first.address)];
     say(&mut first.pipe, "CLUSTER ADDSLOTSRANGE 0 8191");
-    let refused = run(cluster.cluster(0), &import);
-    assert!(refused.code == Some(1) && refused.err.contains("slot 8192 has no master"), "{refused:?}");
+    run(cluster.cluster(0), &import).assert_err(1, "slot 8192 has no master");
     say(&mut second.pipe, "CLUSTER ADDSLOTSRANGE 8192 16383");
     say(&mut first.pipe, &format!("CLUSTER MEET 127.0.0.1 {} {}", second.address.port(), bus(1)));
     let is_low =
@@ -149,6 +148,5 @@ fn all_masters_of_a_redis_cluster_are_copied() {
         &mut first.pipe,
         &format!("CLUSTER SETSLOT 0 MIGRATING {}", String::from_utf8_lossy(id.as_bytes().unwrap())),
     );
-    let refused = run(cluster.cluster(0), &import);
-    assert!(refused.code == Some(1) && refused.err.contains("are moving"), "{refused:?}");
+    run(cluster.cluster(0), &import).assert_err(1, "are moving");
 }

@@ -3,7 +3,7 @@
 use super::{
     following::start_redis,
     full_sources::info,
-    restoring::{assert_ends, back_up, send},
+    restoring::{back_up, send},
     *,
 };
 use crate::harness::{Ports, add_namespace, wait_until};
@@ -32,7 +32,7 @@ fn an_import_stops_before_a_namespace_evicts() {
     }
     assert_eq!((import(30, "--allow-eviction").code, &cache.text("EXISTS k29")[..]), (Some(0), "1"));
     // All of the first keys are evicted, which is no flush.
-    assert_ends(import(90, "--allow-eviction"), 0, "has evicted keys");
+    import(90, "--allow-eviction").assert_says(0, "has evicted keys");
 }
 
 #[test]
@@ -47,8 +47,7 @@ fn an_import_stops_when_the_cluster_evicts() {
         let more = text.replace("\"k0", &format!("\"{round}:"));
         import.stdin.as_mut().unwrap().write_all(more.as_bytes()).is_err()
     });
-    let done = end_with(import, "");
-    assert!(done.code == Some(1) && done.err.contains("--allow-eviction"), "{done:?}");
+    end_with(import, "").assert_err(1, "--allow-eviction");
 }
 
 #[test]
@@ -72,8 +71,7 @@ fn an_export_stops_before_a_redis_evicts_and_when_it_lacks_a_command() {
     assert_eq!(run(server, &["export", "--to", &url, "--match", "k*", "--allow-eviction"]).code, Some(3));
     say(&mut redis.pipe, "CONFIG SET maxmemory 0");
     say(&mut redis.pipe, "ACL SETUSER default -set");
-    let done = run(server, &["export", "--to", &url, "--match", "k*"]);
-    assert!(done.code == Some(1) && done.err.contains("NOPERM"), "{done:?}");
+    run(server, &["export", "--to", &url, "--match", "k*"]).assert_err(1, "NOPERM");
 }
 
 fn await_room(cluster: &TestCluster, server: usize) {
@@ -119,7 +117,7 @@ fn only_the_owners_of_a_namespace_need_room() {
     cluster.wait_until_all_meet();
     await_room(&cluster, other);
     let (server, file) = (cluster.cluster(other), save(&cluster, "lines", lines(1, 8_000_000)));
-    assert_ends(run(server, &["import", &file]), 1, "is nearly full");
+    run(server, &["import", &file]).assert_says(1, "is nearly full");
     succeed(server, &["import", &file, "--namespace", "app"]);
     succeed(server, &["restore", "--merge", "--from", &back_up(&cluster, &[]).0]);
 }

@@ -31,10 +31,6 @@ fn line(key: &str, kind: &str, count: usize) -> String {
     format!("{{\"v\":1,\"db\":0,\"key\":\"{key}\",\"type\":\"{kind}\",\"value\":{open}{items}{close}}}\n")
 }
 
-fn import(cluster: &TestCluster, lines: &str) {
-    succeed(cluster.cluster(0), &["import", &save(cluster, "import.jsonl", lines)]);
-}
-
 fn exported(cluster: &TestCluster, key: &str) -> Value {
     json(&succeed(cluster.cluster(0), &["export", "--match", key]))
 }
@@ -52,8 +48,7 @@ fn large_collections_survive_export_import_and_a_local_copy() {
     succeed(source.cluster(0), &["backup", &folder]);
     let address = format!("--address=s1={}", copy.cluster(0));
     for command in [&["check", &folder][..], &["restore", &folder, "--data", &data, &address]] {
-        let done = finish(command);
-        assert_eq!(done.code, Some(0), "{done:?}");
+        finish(command).assert_ok();
     }
     std::fs::rename(format!("{data}/s1"), copy.data(0)).unwrap();
     copy.start(0, &[]);

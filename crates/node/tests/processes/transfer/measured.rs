@@ -4,19 +4,13 @@ use super::{
     from_redis::{numbered, set_numbered},
     *,
 };
-use crate::harness::{Ports, RedisServer};
+use crate::harness::{Ports, RedisServer, memory_kib};
 use clockwise_core::records::slot::Slot;
 use clockwise_wire::resp::encode_command;
 use std::{fs, thread, time::Instant};
 
 /// The most memory that one of the commands may take, in MiB.
 const MEMORY_MIB: u64 = 96;
-
-/// The peak memory of a process that runs.
-pub(super) fn peak_kib_of(pid: u32) -> Option<u64> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next()?.parse().ok())
-}
 
 /// Runs a command that must succeed. Prints and checks its peak memory, and returns its time.
 fn measure(server: SocketAddr, arguments: &[&str]) -> Duration {
@@ -26,7 +20,7 @@ fn measure(server: SocketAddr, arguments: &[&str]) -> Duration {
 fn measure_child(mut child: Child, arguments: &[&str]) -> Duration {
     let (began, mut peak_kib) = (Instant::now(), 0);
     while child.try_wait().unwrap().is_none() {
-        peak_kib = peak_kib_of(child.id()).unwrap_or(peak_kib);
+        peak_kib = memory_kib(child.id(), "VmHWM").unwrap_or(peak_kib);
         thread::sleep(Duration::from_millis(10));
     }
     let (took, done) = (began.elapsed(), end_with(child, ""));
@@ -150,7 +144,7 @@ fn a_collection_needs_less_memory_than_it_has() {
     for at in (0..count).step_by(97) {
         assert_eq!(say(&mut pipe, &format!("ZRANK z {}", member(at))), Reply::Integer(at as i64));
     }
-    let server_mib = peak_kib_of(cluster.process(0).pid()).unwrap() / 1024;
+    let server_mib = memory_kib(cluster.process(0).pid(), "VmHWM").unwrap() / 1024;
     println!("server: {server_mib} MiB");
     assert!(server_mib < SERVER_MIB);
 }

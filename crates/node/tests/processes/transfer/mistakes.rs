@@ -71,11 +71,11 @@ fn restore_names_the_backup_before_a_flush_and_keeps_newer_values() {
     cluster.start(0, &[]);
     cluster.wait_until_ready();
     let refused = restore(server, &[]);
-    assert!(refused.code == Some(1) && refused.err.contains("With --only-missing"), "{refused:?}");
+    refused.assert_err(1, "With --only-missing");
     assert!(refused.err.contains("this is the last backup before FLUSHALL at 20"), "{refused:?}");
 
     let (newest, elsewhere) = (back_up(), restore(fresh.plain(0), &[]));
-    assert!(elsewhere.code == Some(0) && elsewhere.out.contains(&newest), "{elsewhere:?}");
+    elsewhere.assert_out(0, &newest);
     assert!(elsewhere.err.contains(&format!("--only-missing --id {good}")), "{elsewhere:?}");
     assert!(elsewhere.out.contains("1 user and 0 settings, which --with-users"), "{elsewhere:?}");
     assert!(!restore(server, &["--namespace", "app"]).err.contains("FLUSHALL"));
@@ -84,8 +84,7 @@ fn restore_names_the_backup_before_a_flush_and_keeps_newer_values() {
         (&["--merge", "--match", "lost"], "overwrote 0 keys", "1 new 1"),
         (&["--merge"], "overwrote 1 key", "1 old 1"),
     ] {
-        let done = restore(server, &[flags, &["--id", &good]].concat());
-        assert!(done.code == Some(0) && done.out.contains(said), "{done:?}");
+        restore(server, &[flags, &["--id", &good]].concat()).assert_out(0, said);
         assert_eq!(send("MGET lost cart more"), values);
     }
     assert_eq!(restore(server, &["--merge", "--only-missing"]).code, Some(2));

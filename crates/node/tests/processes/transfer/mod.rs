@@ -26,7 +26,7 @@ mod to_redis;
 mod whole_copies;
 mod workload;
 
-use crate::harness::{Finished, Pipe, TestCluster, clockwise, eventually, finish};
+use crate::harness::{Finished, Pipe, TestCluster, clockwise, eventually, finish, finish_at as run};
 use clockwise_wire::resp::Reply;
 use serde_json::Value;
 use std::{
@@ -43,9 +43,7 @@ const FLAGS: [&str; 4] = ["--timeout-ms", "15000", "--disk-reserve", "16MiB"];
 const LATER_MS: u64 = 4_000_000_000_000;
 
 fn connect(address: SocketAddr) -> Pipe {
-    let pipe = Pipe::connect(address).unwrap();
-    pipe.set_patience(PATIENCE).unwrap();
-    pipe
+    Pipe::with_patience(address, PATIENCE).unwrap()
 }
 
 /// Runs a command whose words are separated by spaces, again after `TRYAGAIN`. Any other error fails the test.
@@ -60,16 +58,16 @@ fn say(pipe: &mut Pipe, line: &str) -> Reply {
     reply
 }
 
-fn run(server: SocketAddr, arguments: &[&str]) -> Finished {
-    finish([arguments, &["--server", &server.to_string()]].concat())
-}
-
 /// The standard output of a command that must succeed.
 #[track_caller]
 fn succeed(server: SocketAddr, arguments: &[&str]) -> String {
     let done = run(server, arguments);
     assert_eq!(done.code, Some(0), "{arguments:?}: {}", done.err);
     done.out
+}
+
+fn import(cluster: &TestCluster, lines: &str) {
+    succeed(cluster.cluster(0), &["import", &save(cluster, "import.jsonl", lines)]);
 }
 
 /// Starts a command with pipes for all three streams.

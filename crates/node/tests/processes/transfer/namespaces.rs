@@ -35,11 +35,6 @@ fn export(cluster: &TestCluster, name: &str) -> String {
     succeed(cluster.cluster(0), &["export", "--namespace", name])
 }
 
-#[track_caller]
-fn assert_refused(done: Finished, why: &str) {
-    assert!(done.code == Some(1) && done.err.contains(why), "{done:?}");
-}
-
 #[test]
 fn a_backup_restores_all_namespaces_or_one_under_another_name() {
     let (source, target) = (filled(1), TestCluster::ready(1, &FLAGS));
@@ -60,16 +55,12 @@ fn a_backup_restores_all_namespaces_or_one_under_another_name() {
     add_namespace(target.plain(0), "own").say("SET k own");
     let restore = |more: &[&str]| run(target.cluster(0), &[&["restore", "--from", &location], more].concat());
     let restored = |more: &[&str]| {
-        let done = restore(more);
-        assert_eq!(done.code, Some(0), "{done:?}");
+        restore(more).assert_ok();
     };
-    assert_refused(restore(&["--namespace", "gone"]), "it has app, cache, empty");
-    assert_refused(restore(&["--namespace", "app", "--into", "own"]), "namespace own has keys");
-    assert_refused(restore(&["--namespace", "empty", "--into", "own"]), "namespace own has keys");
-    assert_refused(
-        restore(&["--namespace", "app", "--into", "copy", "--with-users"]),
-        "keep their namespace",
-    );
+    restore(&["--namespace", "gone"]).assert_err(1, "it has app, cache, empty");
+    restore(&["--namespace", "app", "--into", "own"]).assert_err(1, "namespace own has keys");
+    restore(&["--namespace", "empty", "--into", "own"]).assert_err(1, "namespace own has keys");
+    restore(&["--namespace", "app", "--into", "copy", "--with-users"]).assert_err(1, "keep their namespace");
     restored(&["--namespace", "app", "--into", "copy"]);
     restored(&["--namespace", "cache", "--with-users"]);
     assert_eq!(export(&target, "copy"), export(&source, "app"));
@@ -88,7 +79,7 @@ fn a_backup_restores_all_namespaces_or_one_under_another_name() {
     assert!(cache["max_bytes"] == 50_000_000 && cache["eviction"] == "all", "{cache}");
 
     say(&mut connect(source.plain(0)), "ACL SETUSER default -cw.snapshot");
-    assert_refused(run(source.cluster(0), &["backup", "--to", &location]), "only from a snapshot");
+    run(source.cluster(0), &["backup", "--to", &location]).assert_err(1, "only from a snapshot");
 }
 
 #[test]
@@ -133,8 +124,8 @@ fn data_commands_reach_a_namespace_by_flag_and_by_url() {
         assert_same_lines(&export(&cluster, name), &(lines.clone() + &plain_line("s", "new")));
     }
     for words in [&["import", &file][..], &["export"], &["put", "k", "v"]] {
-        assert_refused(as_admin("unknown", words), "namespace");
-        assert_refused(as_user("app", &[words, &["--namespace", "cache"]].concat()), "NOPERM");
+        as_admin("unknown", words).assert_err(1, "namespace");
+        as_user("app", &[words, &["--namespace", "cache"]].concat()).assert_err(1, "NOPERM");
     }
     // A snapshot would show the namespaces to this user.
     say(&mut connect(cluster.plain(0)), "ACL SETUSER reader on >pw ~* +@all -@admin");
@@ -151,8 +142,7 @@ fn a_local_copy_has_the_namespaces_and_passes_the_check() {
     let (before, copy) = (export(&cluster, "app"), cluster.folder.path().join("copy"));
     succeed(cluster.cluster(0), &["backup", copy.to_str().unwrap()]);
     cluster.stop(0);
-    let checked = finish(["check", cluster.data(0).to_str().unwrap()]);
-    assert_eq!(checked.code, Some(0), "{checked:?}");
+    finish(["check", cluster.data(0).to_str().unwrap()]).assert_ok();
     let (mut restored, _) = crate::backup::restore(&copy, &[]).unwrap();
     restored.start(0, &[]);
     restored.wait_until_ready();
@@ -213,15 +203,15 @@ fn the_tool_from_release_0_3_refuses_namespaces_and_streams() {
     assert_eq!(old(&restore).code, Some(0));
 
     say(&mut pipe, "XADD events * f v");
-    assert_refused(old(&back_up), "does not understand");
+    old(&back_up).assert_err(1, "does not understand");
     succeed(server, &back_up);
-    assert_refused(old(&restore), "later release");
+    old(&restore).assert_err(1, "later release");
 
     say(&mut pipe, "DEL events");
     add_namespace(cluster.plain(0), "app");
-    assert_refused(old(&back_up), "would lack the namespaces");
+    old(&back_up).assert_err(1, "would lack the namespaces");
     succeed(server, &[&back_up[..], &["--full"]].concat());
-    assert_refused(old(&restore), "later release");
+    old(&restore).assert_err(1, "later release");
 }
 
 #[test]
@@ -262,6 +252,6 @@ fn a_user_without_info_exports_its_namespace_and_notices_a_replacement() {
         let staged = listed(&cluster).as_array().unwrap().iter().filter_map(|it| it["id"].as_u64()).max();
         let planned = vec![("SET k", After(format!("CW.NAMESPACE REPLACE app {}", staged.unwrap()).leak()))];
         let done = run_relayed(&cluster, &[&["import", &file][..], login].concat(), planned);
-        assert_refused(done, "namespace app was replaced");
+        done.assert_err(1, "namespace app was replaced");
     }
 }

@@ -5,7 +5,7 @@ use super::{
         Interference::{After, Answer, LoseReply},
         run_relayed,
     },
-    restoring::{assert_ends, back_up, send},
+    restoring::{back_up, send},
     *,
 };
 use crate::harness::{self, Process, add_namespace, namespace_client, skipped, wait_until};
@@ -45,7 +45,7 @@ fn a_namespace_is_set_back_whole_or_not_at_all() {
         (After("CW.NAMESPACE STAGE app second-run"), "The namespace is unchanged"),
     ] {
         assert_eq!(listed(&cluster).len(), 1);
-        assert_ends(run_relayed(&cluster, &replace(&location), vec![("SET b", failure)]), 1, said);
+        run_relayed(&cluster, &replace(&location), vec![("SET b", failure)]).assert_says(1, said);
         assert_eq!(values(&cluster, 0), SPOILED);
     }
     assert!(!send(&cluster, "CW.BACKUP POLICY NAMESPACES").contains("second-run"));
@@ -58,13 +58,13 @@ fn a_namespace_is_set_back_whole_or_not_at_all() {
     }
     clients[3].send(&["BLPOP jobs 0".to_owned()]);
     let lost = vec![("CW.NAMESPACE STAGE", LoseReply), ("CW.NAMESPACE REPLACE", LoseReply)];
-    assert_ends(run_relayed(&cluster, &replace(&location), lost), 0, "replaced all keys of namespace app");
+    run_relayed(&cluster, &replace(&location), lost).assert_says(0, "replaced all keys of namespace app");
     assert_eq!(clients.map(|mut it| it.try_reply()), [None, None, None, None]);
     assert_eq!(values(&cluster, 0), SAVED);
     assert_eq!(namespace_client(cluster.plain(0), "app").text(&format!("EVALSHA {script} 0")), "7");
     assert!(matches!(&listed(&cluster)[..], [app] if app["max_bytes"] == 9_000_000));
     back_up(&cluster, &["--full"]);
-    assert_ends(finish(["backups", "prune", &location, "--keep-daily", "0"]), 0, "1 stay");
+    finish(["backups", "prune", &location, "--keep-daily", "0"]).assert_says(0, "1 stay");
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn a_replacement_above_the_size_of_a_cache_counts_as_an_eviction() {
     let (location, _) = back_up(&cluster, &[]);
     send(&cluster, "CW.NAMESPACE SET app MAXBYTES 1048576 EVICTION all");
     let words = [&replace(&location)[..], &["--allow-eviction"]].concat();
-    assert_ends(run(cluster.cluster(0), &words), 0, "evicted");
+    run(cluster.cluster(0), &words).assert_says(0, "evicted");
     let info = namespace_client(cluster.plain(0), "app").text("INFO clockwise");
     assert!(info.contains(&format!("namespace_id:{}", listed(&cluster)[0]["id"])), "{info}");
 }
@@ -92,7 +92,7 @@ fn a_replacement_fails_a_backup_or_an_import_that_is_under_way() {
         send(&cluster, "CW.NAMESPACE STAGE app next");
         let planned =
             vec![(at, After(format!("CW.NAMESPACE REPLACE app {}", listed(&cluster)[1]["id"]).leak()))];
-        assert_ends(run_relayed(&cluster, words, planned), 1, "namespace app was replaced");
+        run_relayed(&cluster, words, planned).assert_says(1, "namespace app was replaced");
     }
 }
 
@@ -169,7 +169,7 @@ fn during_an_upgrade_from_release_0_4_a_backup_works_and_a_replacement_is_refuse
     cluster.init();
     let location = spoil(&cluster);
     for server in 0..2 {
-        assert_ends(run(cluster.cluster(server), &replace(&location)), 1, "cannot replace a namespace");
+        run(cluster.cluster(server), &replace(&location)).assert_says(1, "cannot replace a namespace");
         assert_eq!((values(&cluster, server), listed(&cluster).len()), (SPOILED.to_owned(), 1));
         succeed(cluster.cluster(server), &["backup", "--to", &location]);
     }

@@ -21,11 +21,6 @@ pub(super) fn send(cluster: &TestCluster, commands: &str) -> String {
     harness::run(&mut Client::connect(cluster.plain(0)), commands)
 }
 
-#[track_caller]
-pub(super) fn assert_ends(done: Finished, code: i32, said: &str) {
-    assert!(done.code == Some(code) && (done.err.contains(said) || done.out.contains(said)), "{done:?}");
-}
-
 #[test]
 fn a_removed_namespace_keeps_its_backup_and_returns_with_its_settings() {
     let cluster = TestCluster::ready(1, &FLAGS);
@@ -39,16 +34,16 @@ fn a_removed_namespace_keeps_its_backup_and_returns_with_its_settings() {
     send(&cluster, "CW.NAMESPACE REMOVE shop");
     back_up(&cluster, &[key[0], key[1], "--full"]);
     let prune = ["backups", "prune", &location, "--keep-daily", "0"];
-    assert_ends(finish(prune), 0, "2 stay");
-    assert_ends(finish(["backups", "list", &location]), 0, "1, named with --key-file");
-    assert_ends(finish(["backups", "list", &location, key[0], key[1]]), 0, "shop");
+    finish(prune).assert_says(0, "2 stay");
+    finish(["backups", "list", &location]).assert_says(0, "1, named with --key-file");
+    finish(["backups", "list", &location, key[0], key[1]]).assert_says(0, "shop");
     let restore = ["restore", "--from", &location, key[0], key[1], "--namespace", "shop", "--with-users"];
-    assert_ends(run(cluster.cluster(0), &restore), 1, &format!("has it, restore with --id {id}"));
+    run(cluster.cluster(0), &restore).assert_says(1, &format!("has it, restore with --id {id}"));
     succeed(cluster.cluster(0), &[&restore[..], &["--id", &id]].concat());
     assert!(
         namespace_client(cluster.plain(0), "shop").text("CONFIG GET notify-keyspace-events").ends_with("xE")
     );
-    assert_ends(finish([&prune[..], &["--accept-fewer-keys"]].concat()), 0, "1 stay");
+    finish([&prune[..], &["--accept-fewer-keys"]].concat()).assert_says(0, "1 stay");
 }
 
 #[test]
@@ -57,7 +52,7 @@ fn the_removal_of_a_namespace_leaves_a_backup_complete() {
     add_namespace(cluster.plain(0), "preview").say("SET k v");
     let words = ["backup", "--to", &back_up(&cluster, &[]).0];
     let removal = vec![("CW.BACKUP POLICY", After("CW.NAMESPACE REMOVE preview"))];
-    assert_ends(run_relayed(&cluster, &words, removal), 0, "was removed during the backup");
+    run_relayed(&cluster, &words, removal).assert_says(0, "was removed during the backup");
 }
 
 #[test]
@@ -88,7 +83,7 @@ fn an_unknown_error_fails_a_backup() {
     // The first 16 requests are for the joint snapshots.
     let separate = (0..16).map(|_| ("CW.SNAPSHOT", Answer("-ERR syntax error\r\n"))).chain([strange()]);
     for planned in [vec![strange()], separate.collect()] {
-        assert_ends(run_relayed(&cluster, &words, planned), 1, "no backup was made: ERR strange");
+        run_relayed(&cluster, &words, planned).assert_says(1, "no backup was made: ERR strange");
     }
 }
 
@@ -102,23 +97,23 @@ fn a_restore_yields_to_clients_and_notices_flushes_and_evictions() {
         run_relayed(&cluster, &words, planned)
     };
     let racing = vec![("SET k", Before("SET k new")), ("CW.SET causal", Before("SET causal new"))];
-    assert_ends(restore(racing), 3, "left out 2 keys");
+    restore(racing).assert_says(3, "left out 2 keys");
     assert_eq!(send(&cluster, "MGET k causal a"), "new new old");
-    assert_ends(restore(vec![("SET k", After("FLUSHALL"))]), 1, "deleted meanwhile, by FLUSHALL");
-    assert_ends(restore(vec![("EXISTS", Before("DEL k a causal"))]), 1, "deleted meanwhile, in database 0");
+    restore(vec![("SET k", After("FLUSHALL"))]).assert_says(1, "deleted meanwhile, by FLUSHALL");
+    restore(vec![("EXISTS", Before("DEL k a causal"))]).assert_says(1, "deleted meanwhile, in database 0");
     let drained =
         vec![("CW.STATUS HISTORY", Before("PING")), ("CW.STATUS HISTORY", Before("DEL k a causal"))];
-    assert_ends(run_relayed(&cluster, &[&words[..], &["--only-missing"]].concat(), drained), 0, "Restored");
+    run_relayed(&cluster, &[&words[..], &["--only-missing"]].concat(), drained).assert_says(0, "Restored");
     let evicting = vec![("INFO stats", Before("PING")), ("INFO stats", Answer("$14\r\nevicted_keys:7\r\n"))];
-    assert_ends(restore(evicting), 1, "--allow-eviction");
+    restore(evicting).assert_says(1, "--allow-eviction");
     for refusal in
         ["-ERR syntax error\r\n", "-ERR the server that changes this key does not know the command\r\n"]
     {
-        assert_ends(restore(vec![("SET k old NX CW.PLAIN", Answer(refusal))]), 0, "a release before 0.6");
+        restore(vec![("SET k old NX CW.PLAIN", Answer(refusal))]).assert_says(0, "a release before 0.6");
         assert_eq!(send(&cluster, "MGET k a"), "old old");
     }
-    assert_ends(restore(vec![("SET k", After("SELECT 3; FLUSHDB"))]), 0, "Restored 3 keys");
-    assert_ends(run(cluster.cluster(0), &words), 0, "Restored 3 keys");
+    restore(vec![("SET k", After("SELECT 3; FLUSHDB"))]).assert_says(0, "Restored 3 keys");
+    run(cluster.cluster(0), &words).assert_says(0, "Restored 3 keys");
 }
 
 #[test]
@@ -142,12 +137,12 @@ fn a_restore_tells_the_writes_of_clients_from_its_own() {
             ("SET p", "SET p new", "old a new"),
             ("CW.SET p b", "APPEND p +", "old a a+"),
         ] {
-            assert_ends(restore(vec![(at, Before(race))]), 3, "left out 1 key");
+            restore(vec![(at, Before(race))]).assert_says(3, "left out 1 key");
             assert_eq!(send(&cluster, "MGET k c p"), values, "{race}");
         }
-        assert_ends(restore(vec![("CW.SET p b", After("APPEND p +"))]), 3, "may have hidden");
+        restore(vec![("CW.SET p b", After("APPEND p +"))]).assert_says(3, "may have hidden");
         // A client's queue was in the way, and is empty again.
-        assert_ends(restore(vec![("RESTORE jobs", Answer("-BUSYKEY\r\n"))]), 3, "left out 1 key");
+        restore(vec![("RESTORE jobs", Answer("-BUSYKEY\r\n"))]).assert_says(3, "left out 1 key");
         for at in ["SET k", "RESTORE jobs", "SET p", "CW.SET c b"] {
             for (failure, code) in [(LoseReply, 0), (Answer("-UNKNOWN\r\n"), 0), (Answer("-DISKFULL\r\n"), 1)]
             {
@@ -157,7 +152,7 @@ fn a_restore_tells_the_writes_of_clients_from_its_own() {
                     done = run(cluster.cluster(0), &words);
                 }
                 assert_eq!(done.err.contains("rmw = available"), rmw == "available");
-                assert_ends(done, 0, "Restored 4 keys");
+                done.assert_says(0, "Restored 4 keys");
                 assert_same_lines(&succeed(cluster.cluster(0), &["export"]), &saved);
             }
         }
@@ -173,12 +168,12 @@ fn with_rmw_available_only_a_restore_without_other_writers_succeeds() {
     let restore = |pattern| ["restore", "--from", location.as_str(), "--match", pattern];
     send(&cluster, "FLUSHALL");
     let racing = || vec![("SET", Before("SET other v PX 1"))];
-    assert_ends(run_relayed(&cluster, &restore("a"), racing()), 3, "other clients wrote");
+    run_relayed(&cluster, &restore("a"), racing()).assert_says(3, "other clients wrote");
     let import = ["import", "--only-missing", &save(&cluster, "lines", plain_line("c", "v"))];
-    assert_ends(run_relayed(&cluster, &import, racing()), 3, "other clients wrote");
-    assert_ends(run_relayed(&cluster, &restore("b"), vec![("SET", Before("GET b"))]), 0, "Restored 1 key");
+    run_relayed(&cluster, &import, racing()).assert_says(3, "other clients wrote");
+    run_relayed(&cluster, &restore("b"), vec![("SET", Before("GET b"))]).assert_says(0, "Restored 1 key");
     cluster.kill(2);
-    assert_ends(run(cluster.plain(0), &restore("c*")), 0, "Restored 3 keys");
+    run(cluster.plain(0), &restore("c*")).assert_says(0, "Restored 3 keys");
 }
 
 #[test]
@@ -196,15 +191,15 @@ fn siblings_are_in_doubt_only_if_clients_write_beside_stand_ins() {
         run_relayed(cluster, &restore(pattern), vec![(at, Before(write))])
     };
     let mut cluster = TestCluster::ready(4, &FLAGS);
-    assert_ends(beside(&cluster, "a*", "CW.SET", CAUSAL), 0, "Restored 50 keys");
+    beside(&cluster, "a*", "CW.SET", CAUSAL).assert_says(0, "Restored 50 keys");
     cluster.kill(3);
     harness::wait_until("the server is down", || {
         (0..3).all(|at| cluster.metric(at, "clockwise_members{state=\"down\"}") == 1.0)
     });
-    assert_ends(beside(&cluster, "b*", "CW.SET", "SET other v PX 1"), 3, "while stand-ins held writes");
-    assert_ends(run(cluster.cluster(0), &restore("c*")), 0, "Restored 50 keys");
-    assert_ends(beside(&cluster, "d*", "SET", "SET other v PX 1"), 0, "Restored 50 keys");
-    assert_ends(beside(&cluster, "e*", "SET", CAUSAL), 3, "while stand-ins held writes");
+    beside(&cluster, "b*", "CW.SET", "SET other v PX 1").assert_says(3, "while stand-ins held writes");
+    run(cluster.cluster(0), &restore("c*")).assert_says(0, "Restored 50 keys");
+    beside(&cluster, "d*", "SET", "SET other v PX 1").assert_says(0, "Restored 50 keys");
+    beside(&cluster, "e*", "SET", CAUSAL).assert_says(3, "while stand-ins held writes");
 }
 
 #[test]
@@ -220,7 +215,7 @@ fn a_long_string_yields_to_a_client() {
         [(racing, 3, ["3", "3"]), (vec![("SET k", LoseReply)], 0, ["5000001", "9000001"])]
     {
         assert_eq!([send(&cluster, "DEL k"), app.text("DEL k")], ["1", "1"]);
-        assert_ends(run_relayed(&cluster, &words, planned), code, "Restored");
+        run_relayed(&cluster, &words, planned).assert_says(code, "Restored");
         assert_eq!([send(&cluster, "STRLEN k"), app.text("STRLEN k")], lengths);
     }
 }
@@ -233,18 +228,18 @@ fn a_restored_user_does_not_take_over_the_user_of_a_team() {
     let words = ["restore", "--with-users", "--from", &back_up(&cluster, &[]).0];
     send(&cluster, "DEL k; ACL DELUSER shop");
     add_namespace(cluster.plain(0), "shop");
-    assert_ends(run(cluster.cluster(0), &words), 1, "`shop` is of another keyspace");
+    run(cluster.cluster(0), &words).assert_says(1, "`shop` is of another keyspace");
     assert_eq!(send(&cluster, "EXISTS k"), "0");
     assert!(send(&cluster, "AUTH shop stranger").starts_with("WRONGPASS"));
 
     send(&cluster, "ACL SETUSER operator on >sesame ~* +@all -cw.backup");
     let restore =
         || run(cluster.cluster(0), &[&words[..], &["--user", "operator", "--password", "sesame"]].concat());
-    assert_ends(restore(), 1, "`shop` is of another keyspace");
+    restore().assert_says(1, "`shop` is of another keyspace");
     send(&cluster, "ACL DELUSER shop");
-    assert_ends(restore(), 0, "Restored 1 key");
+    restore().assert_says(0, "Restored 1 key");
     send(&cluster, "ACL SETUSER operator -acl|list");
-    assert_ends(restore(), 0, "may not run ACL LIST");
+    restore().assert_says(0, "may not run ACL LIST");
 }
 
 #[test]
@@ -265,7 +260,7 @@ fn a_restore_and_an_import_stop_before_a_disk_evicts() {
             let memory = cache.call(0, &["INFO", "memory"]);
             harness::text(&memory).contains("clockwise_eviction_room")
         });
-        assert_ends(run(cache.cluster(0), words), 1, "is nearly full");
+        run(cache.cluster(0), words).assert_says(1, "is nearly full");
         let keys = [send(&cache, "DBSIZE"), app.text("DBSIZE")].map(|it| it.parse::<u64>().unwrap());
         assert!(keys[0] + keys[1] > 50, "{keys:?}");
         assert_eq!(send(&cache, "GET newer"), "1");
@@ -282,18 +277,18 @@ fn a_restore_evicts_from_a_cache_only_if_asked() {
     cache.say(&format!("SET old {value}"));
     let words = ["restore", "--from", &back_up(&cluster, &[]).0, "--namespace", "cache"];
     let restore = |more: &[&str]| run(cluster.cluster(0), &[&words, more].concat());
-    assert_ends(restore(&["--merge"]), 0, "Restored 1 key");
+    restore(&["--merge"]).assert_says(0, "Restored 1 key");
     cache.say(&format!("SET new {value}"));
     for mode in ["--merge", "--only-missing"] {
-        assert_ends(restore(&[mode]), 1, "does not fit into namespace cache");
+        restore(&[mode]).assert_says(1, "does not fit into namespace cache");
         assert_eq!(cache.text("KEYS *"), "new");
     }
-    assert_ends(restore(&["--merge", "--allow-eviction"]), 0, "evicted meanwhile");
+    restore(&["--merge", "--allow-eviction"]).assert_says(0, "evicted meanwhile");
     assert_eq!(cache.text("DEL old"), "1");
     let filling = vec![("SET old", Before("CW.NAMESPACE USE cache; SETRANGE new 60000 v"))];
-    assert_ends(run_relayed(&cluster, &words, filling), 1, "has evicted keys");
+    run_relayed(&cluster, &words, filling).assert_says(1, "has evicted keys");
     send(&cluster, "CW.NAMESPACE SET cache MAXBYTES 50000");
-    assert_ends(restore(&["--replace"]), 1, "does not fit");
+    restore(&["--replace"]).assert_says(1, "does not fit");
 }
 
 #[test]
@@ -318,6 +313,6 @@ fn a_restore_waits_once_for_the_counters_of_all_caches() {
     }
     let words = ["restore", "--merge", "--from", &back_up(&cluster, &[]).0];
     let began = Instant::now();
-    assert_ends(run(cluster.cluster(0), &words), 0, "Restored 20 keys");
+    run(cluster.cluster(0), &words).assert_says(0, "Restored 20 keys");
     assert!(began.elapsed() < Duration::from_secs(20));
 }

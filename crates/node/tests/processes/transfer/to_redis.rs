@@ -65,8 +65,7 @@ fn all_types_reach_a_redis_over_broken_connections_and_the_rest_is_named() {
     fill(&mut source);
     say(&mut redis.pipe, "RPUSH l old");
     let _relay = cutting_relay(relay, address);
-    let done = run(server, &["export", "--to", &format!("redis://{relay}")]);
-    assert!(done.code == Some(0) && done.err.contains("only the target has stay"), "{done:?}");
+    run(server, &["export", "--to", &format!("redis://{relay}")]).assert_err(0, "only the target has stay");
     assert_equal(&mut source, &[address]);
 
     "CW.SET k:two a;CW.SET k:two b;SET kept 1;SELECT 9;SET k:9 v;SELECT 3;SET k:3 v"
@@ -104,7 +103,7 @@ fn all_types_reach_a_redis_over_broken_connections_and_the_rest_is_named() {
         );
     }
     let done = run(server, &["export", "--match", "s", &save(&cluster, "out.rdb", "")]);
-    assert!(done.code == Some(0) && done.err.contains("which Redis cannot load"), "{done:?}");
+    done.assert_err(0, "which Redis cannot load");
 }
 
 #[test]

@@ -8,8 +8,7 @@ use crate::{
         here,
         job_queues::{Allowance, STANDSTILL, WORKERS, judge, runs_until},
     },
-    chaos::setting,
-    harness::Process,
+    harness::{Process, setting},
 };
 use std::ffi::OsString;
 

@@ -3,10 +3,8 @@
 #[path = "../../../../../wire/tests/fuzzing/mutate.rs"]
 mod mutate;
 
-use super::{
-    super::{measured::peak_kib_of, *},
-    samples::*,
-};
+use super::{super::*, samples::*};
+use crate::harness::{memory_kib, setting};
 use std::process::Command;
 
 const CAP_MIB: usize = 64;
@@ -33,9 +31,8 @@ fn mutated_files_are_read_within_a_memory_cap() {
         let mut again = capped(std::env::current_exe().unwrap());
         let done =
             end_with(again.arg("mutated_files_are_read_within").env(IS_CAPPED, "1").spawn().unwrap(), "");
-        return assert!(done.code == Some(0) && done.out.contains(" 1 passed"), "{done:?}");
+        return done.assert_out(0, " 1 passed");
     }
-    let setting = |name, default: u64| std::env::var(name).map_or(default, |it| it.parse().unwrap());
     let (first, mutants) = (setting("CLOCKWISE_FUZZ_SEED", 0), setting("CLOCKWISE_FUZZ_MUTANTS", 10_000));
     let rare = RARE_RECORDS.map(|record| file(&[b"\xf2\x03\x01\x01f", record]));
     let mut files = Vec::from_iter(golden().map(|(_, file)| file).chain(rare));
@@ -87,7 +84,7 @@ fn put_refuses_a_huge_value_within_a_memory_cap() {
     let nobody = crate::harness::Ports::reserve();
     let done =
         run_capped(&["put", "k", "--server", &nobody.of(0)[0].to_string()], &vec![0; (2 * CAP_MIB) << 20]);
-    assert!(done.code == Some(1) && done.err.contains("at most 8388608 bytes"), "{done:?}");
+    done.assert_err(1, "at most 8388608 bytes");
 }
 
 #[test]
@@ -102,7 +99,7 @@ fn ten_times_the_keys_need_at_most_twice_the_memory() {
         let (mut child, mut peak_kib) =
             (spawn(cluster.cluster(0), &["import", &path, "--json", "--quiet"]), 0);
         while child.try_wait().unwrap().is_none() {
-            peak_kib = peak_kib_of(child.id()).unwrap_or(peak_kib);
+            peak_kib = memory_kib(child.id(), "VmHWM").unwrap_or(peak_kib);
             std::thread::sleep(Duration::from_millis(5));
         }
         assert_eq!(json(&end_with(child, "").out)["keys"], keys);

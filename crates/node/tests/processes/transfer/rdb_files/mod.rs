@@ -13,8 +13,7 @@ fn a_file_is_checked_first_and_all_that_is_left_out_is_named() {
     let (cluster, whole) = (TestCluster::ready(1, &FLAGS), file(&RARE_RECORDS));
     let (server, path) = (cluster.cluster(0), save(&cluster, "saved", gzip(&whole)));
     let cut = &whole[..whole.len() - 1];
-    let refused = run(server, &["import", &save(&cluster, "cut", cut)]);
-    assert!(refused.code == Some(1) && refused.err.contains("Nothing was imported"), "{refused:?}");
+    run(server, &["import", &save(&cluster, "cut", cut)]).assert_err(1, "Nothing was imported");
     assert!(run(server, &["import", &path, "--db", "1"]).err.contains("one database only"));
     let checked = run(server, &["import", &path, "--check"]);
     assert_eq!(checked.code, Some(3));
