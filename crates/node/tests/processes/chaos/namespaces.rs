@@ -1,7 +1,7 @@
 //! Runs each server in its own network namespace, joined by a bridge, with packet filters instead of the proxy: the
 //! kernel drops packets, as a broken switch would.
 //!
-//! Needs root, `ip` and `nft`. Filters can only drop packets, not delay or throttle them.
+//! Needs root, `ip` and `nft`, and `tc` for narrow links. Filters can only drop packets, not delay or throttle them.
 
 use super::proxy::Direction;
 use crate::harness::lock_interfaces;
@@ -21,6 +21,8 @@ pub struct Namespaces {
     pub names: Vec<String>,
     pub hosts: Vec<Ipv4Addr>,
     bridge: String,
+    /// The end of each server's link that the bridge holds.
+    outside: Vec<String>,
     /// Which senders each receiver drops.
     dropped: Mutex<Vec<Vec<bool>>>,
 }
@@ -36,6 +38,7 @@ impl Namespaces {
             names: (0..count).map(|server| format!("cw{tag}n{server}")).collect(),
             hosts: (1..=count).map(net).collect(),
             bridge: format!("cw{tag}br"),
+            outside: (0..count).map(|server| format!("cw{tag}v{server}")).collect(),
             dropped: Mutex::new(vec![vec![false; count]; count]),
         };
         // Declared after `made`, so that an error frees the lock before `drop` takes it.
@@ -44,7 +47,7 @@ impl Namespaces {
         run("ip", &["addr", "add", &format!("{}/24", net(254)), "dev", &made.bridge])?;
         run("ip", &["link", "set", &made.bridge, "up"])?;
         for (server, name) in made.names.iter().enumerate() {
-            let outside = &format!("cw{tag}v{server}");
+            let outside = &made.outside[server];
             run("ip", &["netns", "add", name])?;
             run("ip", &["link", "add", outside, "type", "veth", "peer", "name", "eth0", "netns", name])?;
             run("ip", &["link", "set", outside, "master", &made.bridge, "up"])?;
@@ -81,6 +84,26 @@ impl Namespaces {
         for (to, senders) in dropped.iter_mut().enumerate() {
             senders.fill(false);
             self.filter(to, senders);
+        }
+    }
+
+    /// Limits what goes to and from each server, such as `100mbit`.
+    pub fn narrow(&self, rate: &str) {
+        let limit = ["root", "tbf", "rate", rate, "burst", "64kb", "latency", "50ms"];
+        self.shape("add", &limit);
+    }
+
+    /// Undoes `narrow`.
+    pub fn widen(&self) {
+        self.shape("del", &["root"]);
+    }
+
+    fn shape(&self, change: &str, words: &[&str]) {
+        for (name, outside) in self.names.iter().zip(&self.outside) {
+            let inner = ["-n", name, "qdisc", change, "dev", "eth0"];
+            run("tc", &[&inner[..], words].concat()).expect("the interface is there");
+            let outer = ["qdisc", change, "dev", outside];
+            run("tc", &[&outer[..], words].concat()).expect("the interface is there");
         }
     }
 

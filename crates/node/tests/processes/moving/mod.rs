@@ -7,6 +7,7 @@ mod bulk;
 mod dcs;
 mod figures;
 mod load;
+mod narrow;
 mod outage;
 
 use crate::{
