@@ -18,10 +18,10 @@
 //! | subject | contents |
 //! |---|---|
 //! | [`limits`] | All limits and timeouts, and [`Knob`]: a limit that the simulator can make tiny |
-//! | [`bug`] | Bugs that tests inject to prove that they are caught |
 //! | [`base`] | Identifiers, encodings and small tools that every subject uses |
 //! | [`time`] | Hybrid logical time, and the detection of wrong clocks |
 //! | [`records`] | Keys, their versions and digests, and the interface of the storage engine |
+//! | [`bug`] | Bugs that tests inject to prove that they are caught |
 //! | [`placement`] | Which servers own a slot, and how many servers the cluster needs |
 //! | [`protocol`] | The inputs and outputs of a shard: requests, messages between servers, and effects |
 //! | [`changes`] | Read-modify-writes as data, and the records that they store beside plain values |

@@ -134,7 +134,9 @@ pub(super) fn decide(state: RetryState, failure: &Failure, facts: RetryFacts) ->
 
 /// The attempt may have been applied, so a retry needs a number or must be harmless.
 fn after_unknown(state: RetryState, unknown: UnknownOutcome, facts: RetryFacts) -> (RetryState, RetryAction) {
-    use RetryState::*;
+    use RetryState::{
+        LateAnswer, Numbered, NumberedUnknown, Plain, PlainUnknown, Repeatable, RepeatableUnknown,
+    };
     let is_harmless = match facts.impact {
         Impact::Unseen | Impact::Idempotent => true,
         Impact::Read => facts.is_namespaced,
