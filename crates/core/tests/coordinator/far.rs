@@ -86,7 +86,8 @@ fn trips(keys: usize) -> u64 {
 }
 
 #[test]
-fn a_data_centre_that_was_cut_off_has_everything_after_few_round_trips() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_data_centre_that_was_cut_off_has_everything_after_few_round_trips() {
     for (keys, most) in [(200, 150), (4_000, 300)] {
         let trips = trips(keys);
         println!("{keys} keys: {trips} round trips of {} ms", 2 * WAY_MS);

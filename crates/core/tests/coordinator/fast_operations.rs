@@ -100,7 +100,8 @@ fn take_replies(cluster: &mut Cluster) -> Vec<String> {
 }
 
 #[test]
-fn servers_and_clients_see_the_same_as_with_general_operations() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_servers_and_clients_see_the_same_as_with_general_operations() {
     for seed in 0..20 {
         let ((general, none), (seen, fast)) = (run(seed, Detail::Full), run(seed, Detail::ValueOnly));
         assert_eq!(general.iter().zip(&seen).find(|(left, right)| left != right), None, "seed {seed}");

@@ -112,7 +112,8 @@ fn deleted_and_expired_records_are_counted_until_they_are_collected() {
 }
 
 #[test]
-fn deletes_in_many_slots_take_no_longer_than_one() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_deletes_in_many_slots_take_no_longer_than_one() {
     let mut cluster = cluster(3, Bug::None);
     for number in 0..3_000 {
         set(&mut cluster, 1, &format!("key-{number}"), "1");

@@ -172,7 +172,8 @@ fn write_before_giving_up(bug: Bug) -> (bool, bool) {
 }
 
 #[test]
-fn a_write_needs_the_present_owners_too() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_write_needs_the_present_owners_too() {
     assert_eq!(write_before_giving_up(Bug::None), (false, false));
     for bug in [Bug::JointNeedsNextOnly, Bug::JointNeedsQuorumOfAll] {
         assert_eq!(write_before_giving_up(bug), (true, false), "{bug:?} is caught");
@@ -283,7 +284,8 @@ fn hint_reaches_the_new_owner(bug: Bug, restarts: bool, behind_ms: u64) -> bool 
 }
 
 #[test]
-fn hints_go_to_the_new_owners() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_hints_go_to_the_new_owners() {
     assert!(hint_reaches_the_new_owner(Bug::None, false, 0));
     assert!(hint_reaches_the_new_owner(Bug::None, false, 60_000), "also if the write is ahead of all clocks");
     assert!(hint_reaches_the_new_owner(Bug::None, true, 0), "also if the stand-in restarts");

@@ -43,7 +43,8 @@ fn check_sequences(seeds: std::ops::Range<u64>) {
 }
 
 #[test]
-fn a_hundred_joins_and_leaves_keep_the_load_even_and_move_little() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_hundred_joins_and_leaves_keep_the_load_even_and_move_little() {
     check_sequences(0..1);
 }
 

@@ -69,7 +69,8 @@ fn oscillates(curve: &[u64], before: Change, next: Change) -> bool {
 }
 
 #[test]
-fn a_thousand_curves_without_oscillation() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_thousand_curves_without_oscillation() {
     let steps = 120 * MINUTE;
     let (mut changes, mut most_turns) = (0, 0);
     for seed in 0..1_000 {

@@ -36,7 +36,8 @@ fn servers_of_a_provider_that_hung_or_was_too_slow_are_added() {
 }
 
 #[test]
-fn every_machine_ends_as_a_member_or_is_given_back() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_every_machine_ends_as_a_member_or_is_given_back() {
     for seed in 0..100 {
         let mut random = fastrand::Rng::with_seed(seed);
         let mut world = loaded(Provider::Works);

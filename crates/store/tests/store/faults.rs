@@ -193,7 +193,8 @@ fn each_fails(seed: u64, verdict: Verdict) {
 }
 
 #[test]
-fn any_operation_may_answer_with_an_io_error() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_any_operation_may_answer_with_an_io_error() {
     each_fails(1, Verdict::Fail(ErrorKind::Other));
 }
 
@@ -211,7 +212,8 @@ fn any_write_may_be_short() {
 }
 
 #[test]
-fn any_operation_may_be_interrupted() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_any_operation_may_be_interrupted() {
     each_fails(5, Verdict::Fail(ErrorKind::Interrupted));
 }
 
@@ -222,7 +224,8 @@ fn any_operation_may_be_done_and_yet_report_an_error() {
 }
 
 #[test]
-fn a_disk_may_fail_for_good_or_for_a_while_at_any_operation() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_disk_may_fail_for_good_or_for_a_while_at_any_operation() {
     let (operations, _) = run(7, None, fault(u64::MAX, 1, Verdict::Go));
     for n in 0..operations {
         let count = [u64::MAX, 3, 40][(n % 3) as usize];

@@ -1,7 +1,7 @@
 //! Measures what anti-entropy costs, in bytes, listed keys and time, depending on how many writes one of three servers
 //! missed.
 //!
-//! `CLOCKWISE_COST_KEYS=1000000 cargo test --release -p clockwise-core-tests --test coordinator -- --nocapture cost` measures
+//! `CLOCKWISE_COST_KEYS=1000000 cargo test --release -p clockwise-core-tests --test coordinator -- --include-ignored --nocapture cost` measures
 //! the full size. By default there are 20,000 keys. They are in fewer slots, so that a slot has as many keys as with
 //! the full size.
 
@@ -87,7 +87,8 @@ fn rebuilt(keys: u64, tags: u64) -> Cluster {
 }
 
 #[test]
-fn cost_follows_what_differs() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_cost_follows_what_differs() {
     let keys = keys();
     // 61 keys for each slot, as with a million keys in all slots.
     let tags = (keys / 61).max(1);

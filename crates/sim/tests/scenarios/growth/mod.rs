@@ -108,12 +108,14 @@ fn with_the_value() {
 }
 
 #[test]
-fn with_the_collection() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_with_the_collection() {
     check(Dimension::Collection);
 }
 
 #[test]
-fn with_the_keys_and_items_named() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_with_the_keys_and_items_named() {
     check(Dimension::Named);
 }
 

@@ -216,7 +216,8 @@ fn search(name: &str, first_seed: u64) {
 // There are six tests, so that they run in parallel.
 
 #[test]
-fn a_power_loss_after_any_change_keeps_what_was_synced_1() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_power_loss_after_any_change_keeps_what_was_synced_1() {
     search("crash 1", 1_000_000);
 }
 
