@@ -13,7 +13,7 @@ mod scenario;
 mod system;
 mod topology;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use clap::Parser;
 use harness::{machine, output};
 use options::{Options, Programs};
@@ -36,10 +36,6 @@ fn run(options: Options) -> Result<()> {
         rows.iter().for_each(|name| println!("{name}"));
         return Ok(());
     }
-    if options.prepare {
-        let java = cassandra::find_java().context("java is absent")?;
-        return cassandra::prepare(&java, &options, options.in_page_cache()).map(drop);
-    }
     let programs = Programs::find(&options);
     for absent in &programs.absent {
         eprintln!("SKIPPED: {absent}");
@@ -52,9 +48,9 @@ fn run(options: Options) -> Result<()> {
     bench.note(
         "options",
         json!({
-            "stretch_s": bench.options.stretch().as_secs_f64(), "rounds": bench.options.rounds,
+            "rounds": bench.options.rounds,
             "connections": bench.options.connections, "value_bytes": bench.options.value,
-            "keys": bench.options.key_count(), "depths": bench.options.depths,
+            "keys": bench.options.in_memory().keys, "depths": bench.options.depths,
         }),
     );
     let disk = disk::sync_latency(&bench.data)?;

@@ -1,4 +1,4 @@
-//! The command line, and the programs that a run needs: found, built or installed.
+//! The command line, and the programs that a run needs.
 
 use crate::{
     cassandra,
@@ -12,12 +12,12 @@ use harness::{
     machine::{self, find_program},
     output,
 };
-use std::{path::PathBuf, time::Duration};
+use std::path::PathBuf;
 
 /// A part of the run that can be chosen alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Scenario {
-    /// The main ratios, measured second by second in turn, also against Valkey if it is installed
+    /// The main ratios, measured second by second in turn
     Pairs,
     /// INCR, EXPIRE, locks, hashes, and durability=sync, against Redis with two replicas and WAIT 1
     Changes,
@@ -29,20 +29,8 @@ pub enum Scenario {
     Zones,
     /// CPU time and written bytes of a namespace, against Redis with two replicas
     Namespace,
-    /// Quorum SET against Redis' SET closed by WAIT 1
-    Set,
-    /// GET at R=1 and at a quorum against GET on one Redis
-    Get,
-    /// Latency at half of the top rate, at a constant rate
-    Tail,
-    /// durability=sync against periodic, with 48 and 256 connections
-    Sync,
     /// Memory of servers that do nothing
     Idle,
-    /// The figures of redis-benchmark
-    Tools,
-    /// Outcome and latency of all (R, W) pairs with 0, 1 and 2 servers stopped
-    Levels,
     /// Keys in tables and in the page cache against keys in memory
     Tables,
     /// Keys in tables against Cassandra, with the workloads of YCSB; needs JDK 17, Maven and 10 GB of memory
@@ -62,8 +50,6 @@ pub enum Against {
     Control,
     /// Redis Cluster with as many servers and copies
     Redis,
-    /// The same cluster of --baseline, if that is given
-    Baseline,
 }
 
 /// A command that can be chosen.
@@ -98,16 +84,13 @@ pub fn word(value: &impl ValueEnum) -> String {
 #[derive(Parser, Clone)]
 #[command(name = "cluster-bench", version)]
 pub struct Options {
-    /// Short runs, fewer keys, no pairs, changes, tools and levels: under two minutes
-    #[arg(long)]
-    pub quick: bool,
     /// Write all figures to this file
     #[arg(long, value_name = "FILE")]
     pub json: Option<PathBuf>,
-    /// Seconds of a measured stretch [default: 8, quick 1, large 30]
+    /// Seconds of a latency run in `large` [default: 30]
     #[arg(long, value_name = "S", value_parser = seconds)]
     pub duration: Option<f64>,
-    /// Rounds; medians are taken over them
+    /// Rounds of `bullmq`; medians are taken over them
     #[arg(long, default_value_t = 3)]
     pub rounds: u32,
     /// Client connections; in `scaling`, for every three servers or shards
@@ -116,8 +99,8 @@ pub struct Options {
     /// Bytes of a value
     #[arg(long, default_value_t = 100)]
     pub value: usize,
-    /// Distinct keys [default: 200000, quick 50000]
-    #[arg(long)]
+    /// Distinct keys [default: 200000, slow-server 20000]
+    #[arg(long, value_parser = value_parser!(u64).range(1..))]
     pub keys: Option<u64>,
     /// Keys of `tables` and `cassandra`
     #[arg(long, default_value_t = 4_000_000, value_parser = value_parser!(u64).range(1..=1_000_000_000))]
@@ -131,7 +114,7 @@ pub struct Options {
     /// Bytes of a value in `tables`, `cassandra` and `large`
     #[arg(long, default_value_t = 200)]
     pub table_value: usize,
-    /// Commands in one batch of a connection
+    /// Commands in one batch of a connection, in `scaling`
     #[arg(long, value_delimiter = ',', default_value = "1,16")]
     pub depths: Vec<u32>,
     /// Clusters of `scaling`: SERVERS or SERVERSxSHARDS
@@ -144,7 +127,7 @@ pub struct Options {
     #[arg(long, value_delimiter = ',', default_value = "routed,plain")]
     pub access: Vec<Access>,
     /// What `scaling` compares with
-    #[arg(long, value_delimiter = ',', default_value = "control,redis,baseline")]
+    #[arg(long, value_delimiter = ',', default_value = "control,redis")]
     pub against: Vec<Against>,
     /// Commands of `scaling` and `slow-server`
     #[arg(long, value_delimiter = ',', default_value = "set,get,incr", ignore_case = true)]
@@ -155,13 +138,13 @@ pub struct Options {
     /// Requests per second in `slow-server`
     #[arg(long, default_value_t = 1000, value_parser = value_parser!(u32).range(100..=1_000_000))]
     pub rate: u32,
-    /// Only these parts [default: all but applications, bullmq, zones, namespace, tables, cassandra, large, scaling and slow-server]
-    #[arg(long, value_delimiter = ',', value_name = "NAME")]
+    /// The parts to run
+    #[arg(long, value_delimiter = ',', value_name = "NAME", default_value = "pairs,changes,idle")]
     pub scenario: Vec<Scenario>,
     /// The clockwise binary [default: ../../target/dist/clockwise, built first]
     #[arg(long, value_name = "PATH")]
     pub clockwise: Option<PathBuf>,
-    /// Another clockwise binary, with which `pairs`, `applications` and `scaling` compare that one too
+    /// Another clockwise binary, with which `pairs` and `applications` compare that one too
     #[arg(long, value_name = "PATH")]
     pub baseline: Option<PathBuf>,
     /// Pairs of turns in each comparison [default: 3 to 15, by comparison]
@@ -179,18 +162,9 @@ pub struct Options {
     /// Not the comparisons whose name contains this text; may be repeated
     #[arg(long, value_name = "TEXT")]
     pub skip: Vec<String>,
-    /// One more argument for `clockwise dev`; may be repeated
-    #[arg(long, value_name = "ARG", allow_hyphen_values = true)]
-    pub clockwise_arg: Vec<String>,
-    /// One more argument for the JVMs of Cassandra; may be repeated
-    #[arg(long, value_name = "ARG", allow_hyphen_values = true)]
-    pub java_arg: Vec<String>,
     /// Most seconds for warming up Cassandra, for all comparisons together. Each may take half of what is left
     #[arg(long, value_name = "S", default_value_t = 900, value_parser = value_parser!(u64).range(..=86_400))]
     pub warm_up: u64,
-    /// Only fetch the jars of Cassandra and write its table of --table-keys, for later runs
-    #[arg(long)]
-    pub prepare: bool,
     /// Keep the Clockwise folders of --table-keys and --large-keys, and use them again instead of loading
     #[arg(long)]
     pub keep: bool,
@@ -210,24 +184,10 @@ fn seconds(text: &str) -> Result<f64, &'static str> {
 }
 
 impl Options {
-    /// Length of a measured stretch.
-    pub fn stretch(&self) -> Duration {
-        Duration::from_secs_f64(self.duration.unwrap_or(if self.quick { 1.0 } else { 8.0 }))
-    }
-
-    /// Load before a measured stretch that is not counted.
-    pub fn warm_up(&self) -> Duration {
-        (self.stretch() / 4).min(Duration::from_secs(2))
-    }
-
-    /// Distinct keys.
-    pub fn key_count(&self) -> u64 {
-        self.keys.unwrap_or(if self.quick { 50_000 } else { 200_000 }).max(1)
-    }
-
     /// Plain keys that the memory of the servers holds.
     pub fn in_memory(&self) -> Data {
-        Data { size: Size::Memory, keys: self.key_count(), value_bytes: self.value, kinds: &[Kind::Set] }
+        let keys = self.keys.unwrap_or(200_000);
+        Data { size: Size::Memory, keys, value_bytes: self.value, kinds: &[Kind::Set] }
     }
 
     /// The keys of `tables` and `cassandra`.
@@ -252,20 +212,7 @@ impl Options {
 
     /// Whether the run includes this part.
     pub fn includes(&self, scenario: Scenario) -> bool {
-        match scenario {
-            _ if !self.scenario.is_empty() => self.scenario.contains(&scenario),
-            Scenario::Applications
-            | Scenario::Bullmq
-            | Scenario::Zones
-            | Scenario::Namespace
-            | Scenario::Tables
-            | Scenario::Cassandra
-            | Scenario::Large
-            | Scenario::Scaling
-            | Scenario::SlowServer => false,
-            Scenario::Pairs | Scenario::Changes | Scenario::Tools | Scenario::Levels => !self.quick,
-            _ => true,
-        }
+        self.scenario.contains(&scenario)
     }
 
     /// Whether the run includes the comparison with this name.
@@ -282,14 +229,8 @@ pub struct Programs {
     pub clockwise: Option<PathBuf>,
     /// Another build of it.
     pub baseline: Option<PathBuf>,
-    /// More arguments for `clockwise dev`.
-    pub clockwise_arguments: Vec<String>,
     /// `redis-server`.
     pub redis_server: Option<PathBuf>,
-    /// `valkey-server`. It is compared too if it is there.
-    pub valkey_server: Option<PathBuf>,
-    /// `redis-benchmark`.
-    pub redis_benchmark: Option<PathBuf>,
     /// The JVM for Cassandra, if the run includes it.
     pub java: Option<PathBuf>,
     /// Why programs are missing.
@@ -297,9 +238,9 @@ pub struct Programs {
 }
 
 impl Programs {
-    /// Finds all programs. Builds Clockwise and installs Redis if necessary and possible.
+    /// Finds all programs. Builds Clockwise if necessary.
     pub fn find(options: &Options) -> Self {
-        let mut programs = Self { clockwise_arguments: options.clockwise_arg.clone(), ..Self::default() };
+        let mut programs = Self::default();
         match clockwise_binary(options.clockwise.as_deref(), "dist") {
             Ok(path) => programs.clockwise = Some(path),
             Err(reason) => programs.absent.push(format!("everything about Clockwise: {reason:#}")),
@@ -310,17 +251,9 @@ impl Programs {
                 Err(error) => programs.absent.push(format!("the baseline: {}: {error}", path.display())),
             }
         }
-        if find_program("redis-server").is_none() {
-            machine::install("redis-server");
-        }
         programs.redis_server = find_program("redis-server");
-        programs.valkey_server = find_program("valkey-server");
-        programs.redis_benchmark = find_program("redis-benchmark");
         if programs.redis_server.is_none() {
-            programs.absent.push("the comparison: redis-server is absent and could not be installed".into());
-        }
-        if programs.redis_benchmark.is_none() {
-            programs.absent.push("tools: redis-benchmark is absent and could not be installed".into());
+            programs.absent.push("the comparison: redis-server is absent".into());
         }
         if options.includes(Scenario::Cassandra) {
             programs.java = cassandra::find_java();
@@ -336,7 +269,7 @@ impl Programs {
         };
         serde_json::json!({
             "clockwise": version(&self.clockwise), "redis": version(&self.redis_server),
-            "valkey": version(&self.valkey_server), "java": version(&self.java),
+            "java": version(&self.java),
             "cassandra": self.java.as_ref().map(|_| cassandra::VERSION),
         })
     }
@@ -353,13 +286,12 @@ mod tests {
 
     #[test]
     fn scenarios_with_much_data_run_only_by_name() {
-        let [all, quick, named] = ["", "--quick", "--scenario tables,large"].map(|line| parse(line).unwrap());
+        let [all, named] = ["", "--scenario tables,large"].map(|line| parse(line).unwrap());
         for scenario in [Scenario::Tables, Scenario::Cassandra, Scenario::Large] {
-            assert!(!all.includes(scenario) && !quick.includes(scenario));
+            assert!(!all.includes(scenario));
             assert_eq!(named.includes(scenario), scenario != Scenario::Cassandra);
         }
-        assert!(all.includes(Scenario::Changes) && !quick.includes(Scenario::Changes));
-        assert!(quick.includes(Scenario::Set) && !named.includes(Scenario::Set));
+        assert!(all.includes(Scenario::Changes) && !named.includes(Scenario::Changes));
     }
 
     #[test]

@@ -3,13 +3,13 @@
 use crate::{namespace::Senders, server::Server};
 use anyhow::{Result, anyhow};
 use clockwise_core::{
-    hlc::Now,
-    ids::{Epoch, MemberNumber, NodeId},
-    layout::{Addresses, Layout, LayoutSpec, Member},
-    layout_log::LayoutRecord,
-    request::Level,
-    slot::Slot,
-    version::{DigestKey, TokenKey},
+    base::ids::{Epoch, MemberNumber, NodeId},
+    membership::layout_log::LayoutRecord,
+    placement::layout::{Addresses, Layout, LayoutSpec, Member},
+    protocol::request::Level,
+    records::slot::Slot,
+    records::version::{DigestKey, TokenKey},
+    time::hlc::Now,
 };
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -4,8 +4,8 @@ use clockwise_commands::{
     Answer, Call, ConnectionIds, Dispatch, Environment, RunState, RunThread, Runner, WriteNumber,
 };
 use clockwise_core::{
-    key::{Database, Namespace},
-    request::{Outcome, Request, Ticket},
+    protocol::request::{Outcome, Request, Ticket},
+    records::key::{Database, Namespace},
 };
 use clockwise_wire::resp::{Args, Protocol, ReplyWriter};
 use std::collections::BTreeMap;

@@ -6,18 +6,17 @@ use anyhow::{Result, anyhow};
 use bytes::{Buf, Bytes, BytesMut};
 use clockwise_commands::{Call, ChangeResult, Command, apply, no_scripts};
 use clockwise_core::{
+    base::ids::MemberNumber,
     bug::Bug,
-    gossip::{ClusterProtocol, ProtocolLevel},
-    hints::HintBudget,
-    hlc::{Hlc, Now},
-    ids::MemberNumber,
-    layout::RoutingMap,
-    layout_log::LayoutRecord,
-    outbox::{Outbox, Send},
-    request::{Basis, Detail, FastKind, Level, Op, Outcome, Request, Ticket},
+    local::hints::HintBudget,
+    membership::layout_log::LayoutRecord,
+    placement::layout::RoutingMap,
+    protocol::message::{ClusterProtocol, ProtocolLevel},
+    protocol::outbox::{Outbox, Send},
+    protocol::request::{Basis, Detail, FastKind, Level, Op, Outcome, Request, Ticket},
+    records::{slot::Slot, version::Value},
     shard::{Durability, LinkState, Rmw, Shard, ShardConfig},
-    slot::Slot,
-    version::Value,
+    time::hlc::{Hlc, Now},
 };
 use clockwise_store::{Engine, Options, SimDisk, open};
 use clockwise_wire::{

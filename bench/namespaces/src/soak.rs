@@ -1,13 +1,13 @@
 //! Four applications at a constant rate. Nothing may fail, and nothing may keep growing.
 
 use crate::{
-    cluster::{NamespaceCluster, SERVERS, succeed},
+    cluster::{NamespaceCluster, SERVERS},
     plot,
     workloads::{self, CacheUser, Workload},
 };
 use anyhow::{Context, Result};
 use clap::{Args, value_parser};
-use harness::{client::Client, stats::Histogram};
+use harness::{client::Client, launcher::succeed, stats::Histogram};
 use std::{
     fs,
     ops::Range,
@@ -50,7 +50,7 @@ pub fn run(program: &Path, options: &SoakOptions) -> Result<Vec<String>> {
     user.write(&mut cluster.connect(0, 0)?, (0..CACHE_KEYS).rev(), 100)?;
     // All reach their final size within the first quarter.
     let workloads: [Workload; 4] = [
-        Box::new(move |client, _| user.read(client, 4).map(drop)),
+        Box::new(move |client, _| user.read(client, 4)),
         workloads::sessions(duration / 30),
         workloads::jobs(rate * duration / 60),
         workloads::stream(rate * duration / 12),

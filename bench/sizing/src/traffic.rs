@@ -2,11 +2,11 @@
 
 use anyhow::Result;
 use clockwise_core::{
-    ids::{Epoch, MemberNumber, NodeId},
-    layout::{Addresses, Layout, LayoutSpec, Member, Placement, RoutingMap},
+    base::ids::{Epoch, MemberNumber, NodeId},
     limits::SLOTS,
-    slot::Slot,
-    version::{DigestKey, TokenKey},
+    placement::layout::{Addresses, Layout, LayoutSpec, Member, Placement, RoutingMap},
+    records::slot::Slot,
+    records::version::{DigestKey, TokenKey},
 };
 use std::collections::{BTreeMap, HashSet};
 

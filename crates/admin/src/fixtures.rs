@@ -5,9 +5,9 @@ use crate::{
     view::{Identified, ServerAddresses},
 };
 use clockwise_core::{
-    ids::{Epoch, MemberNumber, NodeId},
-    layout::{LayoutSpec, Member},
-    version::{DigestKey, TokenKey},
+    base::ids::{Epoch, MemberNumber, NodeId},
+    placement::layout::{LayoutSpec, Member},
+    records::version::{DigestKey, TokenKey},
 };
 
 pub(crate) fn addresses(number: u32) -> ServerAddresses {

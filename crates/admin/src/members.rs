@@ -12,8 +12,8 @@ use crate::{
     view::{ChangeView, Identified, Mismatch, StatusView},
 };
 use clockwise_core::{
-    ids::{MemberNumber, NodeId},
-    layout_log::LayoutRecord,
+    base::ids::{MemberNumber, NodeId},
+    membership::layout_log::LayoutRecord,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -197,7 +197,7 @@ impl Members {
             // Older members do not report the node id.
             nodes.is_empty() || found().is_none_or(|(_, found)| nodes.contains(&&found.node))
         });
-        addresses.into_iter().zip(is_there).filter_map(|(address, there)| there.then_some(address)).collect()
+        addresses.into_iter().zip(is_there).filter(|(_, there)| *there).map(|(address, _)| address).collect()
     }
 }
 

@@ -16,11 +16,11 @@ use crate::{
     view::StatusView,
 };
 use clockwise_core::{
-    ids::{MemberNumber, NodeId},
-    layout::Addresses,
-    layout_log::LayoutRecord,
+    base::ids::{MemberNumber, NodeId},
     limits::SILENT_MS,
-    slot::Slot,
+    membership::layout_log::LayoutRecord,
+    placement::layout::Addresses,
+    records::slot::Slot,
 };
 use std::{
     collections::BTreeMap,

@@ -1,10 +1,10 @@
 //! Which failures a layout survives. Does no I/O, and does not know which servers are up.
 
 use clockwise_core::{
-    ids::MemberNumber,
-    layout::{Layout, Member},
-    layout_log::LayoutRecord,
-    slot::Slot,
+    base::ids::MemberNumber,
+    membership::layout_log::LayoutRecord,
+    placement::layout::{Layout, Member},
+    records::slot::Slot,
 };
 use serde::Serialize;
 use std::{
@@ -143,7 +143,7 @@ impl fmt::Display for FaultTolerance {
 mod tests {
     use super::*;
     use crate::fixtures::spec;
-    use clockwise_core::layout::Placement;
+    use clockwise_core::placement::layout::Placement;
 
     fn tolerance(servers: u32, replicas: u8, racks: u32, placement: Placement) -> FaultTolerance {
         let mut spec = spec(servers, replicas);

@@ -8,7 +8,7 @@ use crate::{
 };
 use bytes::{Bytes, BytesMut};
 use clockwise_core::{
-    change::{Effect, Entry},
+    changes::change::{Effect, Entry},
     limits::STRING_BYTES,
 };
 use clockwise_wire::{error::WireError, resp::Reply};

@@ -8,8 +8,8 @@ use alloc::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    key::Database,
-    varint::{Reader, put_bytes, put_u64},
+    base::varint::{Reader, put_bytes, put_u64},
+    records::key::Database,
 };
 
 /// The error of a change that lacks a listing. The encoded query follows.

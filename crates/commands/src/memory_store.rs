@@ -7,12 +7,12 @@ use crate::{
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    change::{Conditions, Effect, Entry, Target, Unavailable, View},
-    gossip::ProtocolLevel,
-    hlc::Hlc,
-    ids::{Actor, Dot, Epoch},
-    request::{Op, Outcome, ReadAnswer, Receipt, Rejected, Request, RmwAnswer},
-    version::{Kind, Record, Value, Version},
+    base::ids::{Actor, Dot, Epoch},
+    changes::change::{Conditions, Effect, Entry, Target, Unavailable, View},
+    protocol::message::ProtocolLevel,
+    protocol::request::{Op, Outcome, ReadAnswer, Receipt, Rejected, Request, RmwAnswer},
+    records::version::{Kind, Record, Value, Version},
+    time::hlc::Hlc,
 };
 use clockwise_wire::resp::{Args, Reply};
 

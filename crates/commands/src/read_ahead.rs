@@ -4,7 +4,7 @@ use alloc::{sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
     Knob,
-    change::{Unavailable, View},
+    changes::change::{Unavailable, View},
     knob,
 };
 

@@ -10,10 +10,9 @@ use crate::{
 use alloc::{boxed::Box, collections::BTreeMap, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    change::{Channel, Conditions, Effect, Entry, KeyHistory, Unavailable, View},
-    flush::DatabaseSet,
-    key,
-    slot::Slot,
+    changes::change::{Channel, Conditions, Effect, Entry, KeyHistory, Unavailable, View},
+    changes::flush::DatabaseSet,
+    records::{key, slot::Slot},
 };
 use clockwise_wire::error::WireError;
 use core::{
@@ -165,7 +164,11 @@ impl<'a> SlotDraft<'a> {
     fn known(&self, key: &Bytes) -> Option<Option<Entry>> {
         let contents = self.contents.borrow();
         let all = contents.as_ref()?;
-        all.used.get(key).map(|used| used.entry.clone()).or_else(|| all.flushed.has_key(key).then_some(None))
+        match all.used.get(key) {
+            Some(used) => Some(used.entry.clone()),
+            None if all.flushed.has_key(key) => Some(None),
+            None => None,
+        }
     }
 
     pub(crate) fn limits(&self) -> &'static ChangeLimits {
@@ -321,7 +324,7 @@ impl<'a> SlotDraft<'a> {
     #[cold]
     pub(crate) fn ask_for_time(&self) -> Result<(), Fault> {
         let has_large = self.conditions.allows_batches
-            && self.conditions.level >= clockwise_core::gossip::ProtocolLevel::V10;
+            && self.conditions.level >= clockwise_core::protocol::message::ProtocolLevel::V10;
         if has_large { self.view.begin_long_run().or(Err(Fault::Unavailable)) } else { Ok(()) }
     }
 

@@ -13,8 +13,8 @@ use crate::{
 use alloc::boxed::Box;
 use bytes::Bytes;
 use clockwise_core::{
-    change::Entry,
-    pages::{PageId, generation_of},
+    changes::change::Entry,
+    changes::pages::{PageId, generation_of},
 };
 use clockwise_wire::error::WireError;
 use core::ops::Range;

@@ -9,8 +9,8 @@ mod measure;
 
 use churn::Churn;
 use clockwise_core::{
-    ids::MemberNumber,
-    layout::{Layout, Placement, RoutingMap},
+    base::ids::MemberNumber,
+    placement::layout::{Layout, Placement, RoutingMap},
 };
 use measure::{Shape, highest, lowest, mean, measure};
 use std::time::Instant;

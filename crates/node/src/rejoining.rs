@@ -3,7 +3,7 @@
 use crate::out::CommandResult;
 use clockwise::folder::{self, BootError, KnownAddresses, Problem};
 use clockwise_admin::rejoin::LostMember;
-use clockwise_core::slot::Slot;
+use clockwise_core::records::slot::Slot;
 use std::path::Path;
 
 /// Gives the member a new node id, and makes its folder. Returns how many slots the other owners will fill.
@@ -19,7 +19,7 @@ pub fn prepare_folder(mut lost: LostMember, data: &Path, accept_loss: bool) -> C
     }
     folder::may_rejoin(data).map_err(explained)?;
     let record = lost.renew()?;
-    let addresses = KnownAddresses { announced: lost.addresses, given: Vec::new() };
+    let addresses = KnownAddresses { announced: lost.addresses.into_iter().collect(), given: Vec::new() };
     folder::rejoin(data, &record, number, starts, &addresses).map_err(explained)?;
     Ok(Slot::all().filter(|slot| record.holders(*slot).contains(&number)).count() - sole_slots)
 }

@@ -2,7 +2,7 @@
 
 use crate::{Namespaces, User, Users};
 use bytes::{Buf, BufMut, Bytes};
-use clockwise_core::{key::Namespace, sizes::Sizes};
+use clockwise_core::{protocol::sizes::Sizes, records::key::Namespace};
 use clockwise_wire::namespace::unknown;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -172,7 +172,10 @@ impl Document {
 }
 
 fn split(bytes: &[u8]) -> Option<(PolicyVersion, &[u8])> {
-    let mut rest = bytes.strip_prefix(&[FORMAT]).filter(|_| bytes.len() <= POLICY_BYTES)?;
+    if bytes.len() > POLICY_BYTES {
+        return None;
+    }
+    let mut rest = bytes.strip_prefix(&[FORMAT])?;
     let version = PolicyVersion::get(&mut rest).filter(|version| version.number > 0)?;
     Some((version, rest))
 }

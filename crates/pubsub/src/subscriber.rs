@@ -8,11 +8,8 @@ use crate::{
     peers::Peers,
     view::{Bug, Effect, View},
 };
-use alloc::{
-    collections::{BTreeMap, VecDeque},
-    vec::Vec,
-};
-use clockwise_core::ids::MemberNumber;
+use alloc::{collections::VecDeque, vec::Vec};
+use clockwise_core::base::{ids::MemberNumber, small_map::SmallMap};
 
 /// What a peer knows of this server's subscriptions.
 #[derive(Debug, Default)]
@@ -33,7 +30,7 @@ struct Replica {
 #[derive(Debug)]
 pub(crate) struct Subscriber<T> {
     pub(crate) interest: Interest,
-    replicas: BTreeMap<MemberNumber, Replica>,
+    replicas: SmallMap<MemberNumber, Replica>,
     /// Each with the number of its `Sync`, and whether it confirms a new subscription.
     waiters: VecDeque<(u64, bool, T)>,
     syncs: u64,

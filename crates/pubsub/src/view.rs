@@ -2,7 +2,7 @@
 
 use alloc::{collections::BTreeSet, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{ids::MemberNumber, key::Namespace, shard::Shard};
+use clockwise_core::{base::ids::MemberNumber, records::key::Namespace, shard::Shard};
 
 /// The cluster as this server sees it now. Servers may disagree.
 #[derive(Clone, Debug, Default)]
@@ -31,7 +31,9 @@ impl View {
         let members = BTreeSet::from_iter(layouts().flat_map(|it| &it.spec().members).map(|it| it.number));
         let mut owners = Vec::new();
         for owner in layouts().flat_map(|it| it.owners(namespace.into())) {
-            owners.extend((!owners.contains(owner)).then_some(*owner));
+            if !owners.contains(owner) {
+                owners.push(*owner);
+            }
         }
         let peers = members.into_iter().filter(|it| *it != core.me());
         View {
@@ -62,12 +64,12 @@ pub enum Effect<T> {
 /// A deliberate mistake, which the simulation must find.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Bug {
-    /// A sequencer hands over without its unacknowledged messages.
+    /// R98: a sequencer hands over without its unacknowledged messages.
     NoRelay,
-    /// A takeover from an unreachable sequencer signals no gap.
+    /// R100: a takeover from an unreachable sequencer signals no gap.
     SilentTakeover,
-    /// A subscription is confirmed before other servers know it.
+    /// R99: a subscription is confirmed before other servers know it.
     ConfirmedEarly,
-    /// A subscriber's server delivers duplicates.
+    /// R98: a subscriber's server delivers duplicates.
     DuplicatesDelivered,
 }

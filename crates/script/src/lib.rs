@@ -14,9 +14,8 @@ mod limits;
 mod lua;
 
 use clockwise_commands::{ChangeResult, Script, ScriptEnd, ScriptState};
-use clockwise_core::change::View;
+use clockwise_core::changes::change::View;
 use sha1::{Digest, Sha1};
-use std::fmt::Write;
 
 /// The stack that a thread needs to run scripts, in bytes. The deepest calls take less than half of it in an unoptimised build.
 pub const STACK_BYTES: usize = 8 * 1024 * 1024;
@@ -58,7 +57,7 @@ pub fn check(text: &[u8]) -> Result<(), String> {
     #[cfg(feature = "lua")]
     {
         let text = bytes::Bytes::copy_from_slice(text);
-        lua::with(&text.clone(), &clockwise_core::change::NoKeys, move |interpreter, _| {
+        lua::with(&text.clone(), &clockwise_core::changes::change::NoKeys, move |interpreter, _| {
             interpreter.check(&text)
         })
     }
@@ -68,8 +67,5 @@ pub fn check(text: &[u8]) -> Result<(), String> {
 
 /// The SHA-1 digest of a text, in hex digits.
 pub fn digest(text: &[u8]) -> String {
-    Sha1::digest(text).iter().fold(String::with_capacity(40), |mut hex, byte| {
-        let _never_fails = write!(hex, "{byte:02x}");
-        hex
-    })
+    hex::encode(Sha1::digest(text))
 }

@@ -1,15 +1,14 @@
-//! The clocks that every input of `core` carries: the monotonic clock, and the server's time as `core::timekeeper`
+//! The clocks that every input of `core` carries: the monotonic clock, and the server's time as `core::time::timekeeper`
 //! determines it. Shard 0 updates the server's time, and all shards read it.
 
 use crate::{limits::ROUND_TRIP_KEEP_MS, sync::Mutex};
 use clockwise_admin::view::ClockView;
 use clockwise_core::{
-    hlc::{Now, steady_ms},
-    ids::MemberNumber,
-    timekeeper::{self, Judgement, Pong, Timekeeper},
+    base::{ids::MemberNumber, small_map::SmallMap},
+    time::hlc::{Now, steady_ms},
+    time::timekeeper::{self, Judgement, Pong, Timekeeper},
 };
 use std::{
-    collections::BTreeMap,
     sync::atomic::{AtomicI64, AtomicU64, Ordering},
     time::{Instant, SystemTime, UNIX_EPOCH},
 };
@@ -26,7 +25,7 @@ pub(crate) struct Clock {
     /// Changed by shard 0, and read for the status.
     timekeeper: Mutex<Timekeeper>,
     /// The last answer of each member to a ping.
-    pongs: Mutex<BTreeMap<MemberNumber, Pong>>,
+    pongs: Mutex<SmallMap<MemberNumber, Pong>>,
 }
 
 /// One reading.

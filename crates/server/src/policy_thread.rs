@@ -10,12 +10,11 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    gossip::ProtocolLevel,
-    key,
     limits::DEFAULT_TIMEOUT_MS,
-    request::{Basis, Level, Op, Outcome, Rejected, Request},
-    slot::Slot,
-    version::{Token, Value},
+    protocol::message::ProtocolLevel,
+    protocol::request::{Basis, Level, Op, Outcome, Rejected, Request},
+    records::version::{Token, Value},
+    records::{key, slot::Slot},
 };
 use clockwise_policy::{
     EditError, EditResult, Effect, Input, Keeper, KeyOutcome, PolicyMessage, PolicyPeer, Situation,
@@ -108,7 +107,8 @@ impl PolicyThread {
             shared.policy.suspend();
             shared.policy.count(|counts| counts.stalls += 1);
         }
-        for input in has_stalled.then_some(Input::Stalled).into_iter().chain([input]) {
+        let inputs = if has_stalled { vec![Input::Stalled, input] } else { vec![input] };
+        for input in inputs {
             let effects = keeper.step(input, &situation);
             // Before the answer to an edit, whose client may ask at once who has the new version.
             shared.policy.set_peer_versions(keeper.peer_versions());

@@ -10,9 +10,9 @@ use crate::{
 };
 use clockwise_commands::{Environment, Runner};
 use clockwise_core::{
-    key::Namespace,
     limits::DEFAULT_TIMEOUT_MS,
-    request::{Outcome, Rejected},
+    protocol::request::{Outcome, Rejected},
+    records::key::Namespace,
 };
 use clockwise_policy::{NamespaceEdit, PolicyEdit, PolicyVersion};
 use std::{sync::Arc, time::Duration};

@@ -3,7 +3,7 @@
 use super::{RunTimeValues, Settings, SettingsError};
 use clockwise_core::{
     limits::SCALE_OPERATIONS,
-    scale::{BadPolicy, Policy, Resource, Targets},
+    placement::scale::{BadPolicy, Policy, Resource, Targets},
 };
 use rustix::fs::{Access, access};
 use std::{env, fs, path::Path};

@@ -13,8 +13,8 @@ use clap::{
     value_parser,
 };
 use clockwise_core::{
-    ids::NodeId,
-    request::Level,
+    base::ids::NodeId,
+    protocol::request::Level,
     shard::{Durability, Rmw},
 };
 use clockwise_store::Compression;

@@ -5,7 +5,7 @@ use super::{
 };
 use clap::{CommandFactory, Parser};
 use clockwise_core::{
-    request::{Level, Need},
+    protocol::request::{Level, Need},
     shard::{Durability, Rmw},
 };
 use clockwise_store::Compression;

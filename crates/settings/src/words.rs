@@ -3,7 +3,7 @@
 use clap::ValueEnum;
 use clockwise_core::{
     limits::REPLICAS,
-    request::{Level, Need},
+    protocol::request::{Level, Need},
     shard::{Durability, Rmw},
 };
 use clockwise_store::Compression;

@@ -7,9 +7,9 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    hlc::Hlc,
-    request::{Level, Outcome, Rejected},
-    version::Record,
+    protocol::request::{Level, Outcome, Rejected},
+    records::version::Record,
+    time::hlc::Hlc,
 };
 use fastrand::Rng;
 use std::collections::BTreeMap;

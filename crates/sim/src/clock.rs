@@ -4,8 +4,8 @@
 //! the largest skew that any two servers had during the run.
 
 use clockwise_core::{
-    hlc::{Now, steady_ms},
-    timekeeper,
+    time::hlc::{Now, steady_ms},
+    time::timekeeper,
 };
 
 /// The wall clock at virtual time 0, in milliseconds since the Unix epoch.

@@ -7,11 +7,11 @@
 
 use bytes::Bytes;
 use clockwise_core::{
-    change::{Changed, Conditions, Effect, Entry, Target},
-    hlc::Hlc,
-    ids::Dot,
-    request::Level,
-    version::{DotSet, Kind, Record, Value},
+    base::ids::Dot,
+    changes::change::{Changed, Conditions, Effect, Entry, Target},
+    protocol::request::Level,
+    records::version::{DotSet, Kind, Record, Value},
+    time::hlc::Hlc,
 };
 
 /// How a key is used. Each class has its own promises.

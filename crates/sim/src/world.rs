@@ -34,8 +34,11 @@ use crate::{
     world::setup::{first_layout, new_server},
 };
 use clockwise_core::{
-    gossip::Verdict, ids::MemberNumber, layout_log::LayoutRecord, request::Outcome, shard::LinkState,
-    slot::Slot,
+    base::ids::MemberNumber,
+    membership::{gossip::Verdict, layout_log::LayoutRecord},
+    protocol::request::Outcome,
+    records::slot::Slot,
+    shard::LinkState,
 };
 use clockwise_wire::peer::cluster_tag;
 use fastrand::Rng;

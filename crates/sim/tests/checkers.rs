@@ -1,10 +1,10 @@
 //! Tests the checkers themselves, on histories made by hand.
 
 use clockwise_core::{
-    hlc::Hlc,
-    ids::{Actor, Dot, MemberNumber},
-    request::{Level, Need},
-    version::DotSet,
+    base::ids::{Actor, Dot, MemberNumber},
+    protocol::request::{Level, Need},
+    records::version::DotSet,
+    time::hlc::Hlc,
 };
 use clockwise_sim::{
     catch::median,

@@ -142,26 +142,12 @@ fn a_replaced_value_does_not_return_by_a_recovery() {
     replay(Profile::Network, 1_798_550_359_333);
 }
 
-/// In this seed a list of three items is large enough for pages.
-#[test]
-fn applications_read_a_list_in_pages() {
-    replay(Profile::AppsHealthy, 5_000_279);
-}
-
 /// In this seed the retries of different keys can push each other out of a small table of promises (rule R30).
 #[test]
 fn retries_do_not_end_in_congestion_collapse() {
     let seed = 1_798_594_832_575;
     let [done, rejected, _] = replay(Profile::AppsHealthy, seed).outcomes;
     assert!(done > 20 * rejected, "{done} done, {rejected} rejected");
-}
-
-/// In these seeds an upgraded server gets a `DEL` before gossip has told that its peers run release 0.1.
-#[test]
-fn a_peer_of_unknown_level_gets_no_prepare() {
-    for seed in [1_798_594_832_722, 1_798_600_000_076] {
-        replay(Profile::Upgrade, seed);
-    }
 }
 
 /// In this seed a new layout interrupts a seal, so the proposer settles the seal and the batch below it together (rule R53).

@@ -3,7 +3,7 @@
 
 use clockwise_core::{
     limits::{CELLS, STORED_SLOTS},
-    slot::Slot,
+    records::slot::Slot,
 };
 
 /// Neighbouring slots of one cell, both ends included.

@@ -22,17 +22,15 @@ use bytes::Bytes;
 use cell::Cell;
 use clockwise_core::{
     Knob,
-    copies::Copies,
-    counts::HiddenCounts,
-    ids::Lsn,
+    base::{copies::Copies, ids::Lsn},
     knob,
     limits::CELLS,
-    slot::Slot,
-    storage::{
+    records::storage::{
         Found, HashSelection, JobId, Loaded, Lookup, Mutation, PageLimit, Refusal, Similarity, SpaceUse,
         Storage,
     },
-    tree::{RangeSums, Sum},
+    records::tree::{RangeSums, Sum},
+    records::{counts::HiddenCounts, slot::Slot},
 };
 use settings::Settings;
 use space::SpaceWatch;
@@ -309,7 +307,7 @@ impl Engine {
         {
             // The entries that these drops hide may now be removed from tables. A check after each sync would take too long: it
             // visits all drops of a cell, and thousands of slots may be dropped together.
-            self.fresh_drops = (last > self.durable).then_some((last, last));
+            self.fresh_drops = if last > self.durable { Some((last, last)) } else { None };
             for cell in &mut self.cells {
                 cell.work.reclaim_due |= cell.has_drops();
             }

@@ -12,11 +12,10 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    counts::HiddenCounts,
-    ids::Lsn,
-    slot::Slot,
-    tree::{RangeSums, Sum},
-    varint::{Malformed, Reader, put_bytes, put_i64, put_u64},
+    base::ids::Lsn,
+    base::varint::{Malformed, Reader, put_bytes, put_i64, put_u64},
+    records::tree::{RangeSums, Sum},
+    records::{counts::HiddenCounts, slot::Slot},
 };
 use std::sync::Arc;
 

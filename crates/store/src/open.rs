@@ -19,7 +19,12 @@ use crate::{
     table,
 };
 use clockwise_core::{
-    Knob, bug::Bug, ids::Lsn, knob, limits::CELLS, slot::Slot, storage::LoadError, varint::Malformed,
+    Knob,
+    base::{ids::Lsn, varint::Malformed},
+    bug::Bug,
+    knob,
+    limits::CELLS,
+    records::{slot::Slot, storage::LoadError},
 };
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -240,7 +245,9 @@ impl Replaying<'_> {
         for change in &mut applied.changes {
             let Change::Put { record, is_in_pieces: is_in_pieces @ true, .. } = change else { continue };
             *record = deltas::decode(record.clone(), |base| {
-                (base.slot.cell() == applied.slot.cell()).then_some(())?;
+                if base.slot.cell() != applied.slot.cell() {
+                    return None;
+                }
                 let found = self.engines[shard].read_blocking(base.slot, base.key)?.result;
                 self.has_read_error |= found.as_ref().is_err_and(|error| *error != LoadError::Damaged);
                 let found = found.ok()??;

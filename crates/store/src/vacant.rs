@@ -2,8 +2,8 @@
 
 use crate::{disk::Disk, error::OpenError, open::open, options::Options};
 use clockwise_core::{
-    slot::Slot,
-    storage::{Mutation, Storage},
+    records::slot::Slot,
+    records::storage::{Mutation, Storage},
 };
 use std::{io, sync::Arc};
 
@@ -31,7 +31,7 @@ pub fn vacant(
 mod tests {
     use super::{Options, open, vacant};
     use crate::disk::SimDisk;
-    use clockwise_core::{slot::Slot, storage::Storage};
+    use clockwise_core::records::{slot::Slot, storage::Storage};
     use std::sync::Arc;
 
     #[test]

@@ -8,9 +8,9 @@ use clockwise_commands::{
     stream_form::StreamState,
 };
 use clockwise_core::{
+    changes::pages::name_hash,
     limits::{CELLS, RECORD_BYTES, SIBLINGS, SLOTS, VALUE_BYTES},
-    pages::name_hash,
-    slot::Slot,
+    records::slot::Slot,
 };
 use std::{
     fmt,
@@ -18,8 +18,8 @@ use std::{
 };
 
 pub use clockwise_core::{
-    key::{Database, Namespace},
-    version::Kind,
+    records::key::{Database, Namespace},
+    records::version::Kind,
 };
 
 /// Slots in each cell.
@@ -126,7 +126,7 @@ impl Value {
     }
 
     /// A string, or a collection in one piece.
-    pub(crate) fn of(entry: clockwise_core::change::Entry) -> Value {
+    pub(crate) fn of(entry: clockwise_core::changes::change::Entry) -> Value {
         Collection::of(&entry).map_or(Value::String(entry.bytes), Value::of_items)
     }
 

@@ -1,4 +1,4 @@
-//! The systems that are measured: Clockwise, Redis, Valkey and Cassandra, in their setups.
+//! The systems that are measured: Clockwise, Redis and Cassandra, in their setups.
 //!
 //! A started system answers SET on each of its ports. It has a fresh folder, and it stops when the value is dropped.
 //! The folder stays until the next start, so that a failed run leaves its logs.
@@ -113,10 +113,6 @@ pub enum Setup {
     RedisReplicated(Durability),
     /// One Redis server.
     RedisAlone,
-    /// A Valkey primary with two replicas.
-    ValkeyReplicated,
-    /// One Valkey server.
-    ValkeyAlone,
     /// Three nodes of Cassandra.
     Cassandra,
     /// Clusters of any size.
@@ -144,8 +140,6 @@ impl Setup {
             Setup::RedisReplicated(Durability::Sync) => "redis 1+2 always",
             Setup::Cassandra => "cassandra",
             Setup::RedisAlone => "redis",
-            Setup::ValkeyReplicated => "valkey 1+2",
-            Setup::ValkeyAlone => "valkey",
             Setup::Zones(Zoned::Sharded) => "zones sharded",
             Setup::Zones(Zoned::Namespace) => "zones namespace",
             Setup::Zones(Zoned::OwnerDown) => "zones owner down",
@@ -153,7 +147,6 @@ impl Setup {
             Setup::Clusters(topology) => match topology.software {
                 Software::Clockwise if topology.clusters > 1 => "control",
                 Software::Clockwise | Software::Synced(_) => "clockwise",
-                Software::Baseline => "baseline",
                 Software::Redis => "redis cluster",
             },
         }
@@ -192,11 +185,9 @@ impl Setup {
             | Setup::RedisReplicatedTls
             | Setup::Zones(Zoned::Redis)
             | Setup::RedisAloneTls => programs.redis_server.as_deref(),
-            Setup::ValkeyReplicated | Setup::ValkeyAlone => programs.valkey_server.as_deref(),
             Setup::Cassandra => programs.java.as_deref(),
             Setup::Clusters(topology) => match topology.software {
                 Software::Clockwise | Software::Synced(_) => programs.clockwise.as_deref(),
-                Software::Baseline => programs.baseline.as_deref(),
                 Software::Redis => programs.redis_server.as_deref(),
             },
         }
@@ -313,8 +304,8 @@ impl System {
                 self.ports = (first..first + SERVERS).collect();
                 return self.start_clockwise(programs);
             }
-            Setup::RedisReplicated(_) | Setup::ValkeyReplicated | Setup::RedisReplicatedTls => 2,
-            Setup::RedisAlone | Setup::ValkeyAlone | Setup::RedisAloneTls => 0,
+            Setup::RedisReplicated(_) | Setup::RedisReplicatedTls => 2,
+            Setup::RedisAlone | Setup::RedisAloneTls => 0,
         };
         self.dialect = if replicas > 0 { Dialect::RespThenWait } else { Dialect::Resp };
         self.start_redis(program, options.port, replicas)
@@ -337,14 +328,10 @@ impl System {
         if self.setup == Setup::ClockwiseNamespace {
             arguments.extend(["--namespace", "bench"]);
             // `dev` would divide the cores among the servers.
-            if !programs.clockwise_arguments.iter().any(|argument| argument.starts_with("--shards")) {
-                arguments.extend(["--shards", shards.as_str()]);
-            }
+            arguments.extend(["--shards", shards.as_str()]);
         }
-        arguments.extend(programs.clockwise_arguments.iter().map(String::as_str));
         if matches!(self.setup, Setup::Encrypted | Setup::ClockwiseTls) {
-            arguments.extend((!arguments.contains(&"--")).then_some("--"));
-            arguments.push("--peer-encryption=always");
+            arguments.extend(["--", "--peer-encryption=always"]);
         }
         if self.tls.is_some() {
             // Only the load uses TLS.
@@ -390,11 +377,7 @@ impl System {
             self.servers.start_redis(program, port, (port != primary).then_some(source), &flags)?;
         }
         self.ports = vec![primary];
-        self.servers.wait_until_ready(primary, |client| {
-            let online = client.must(&["INFO", "replication"])?.matches("state=online").count();
-            ensure!(online == usize::from(replicas), "{online} of {replicas} replicas are online");
-            Ok(())
-        })
+        self.servers.wait_for_replicas(primary, replicas.into())
     }
 
     fn certificate_flags(&self) -> Vec<String> {
@@ -466,11 +449,6 @@ impl System {
             ensure!(&reply == b"+OK\r\n", "{session:?} is refused");
         }
         Ok(socket)
-    }
-
-    /// Connects the client with this number. Clients are spread over the ports.
-    pub fn connect(&self, client: usize) -> Result<Client> {
-        Client::connect(self.ports[client % self.ports.len()], REPLY_TIMEOUT)
     }
 }
 

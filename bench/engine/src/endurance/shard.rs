@@ -3,13 +3,13 @@
 use super::steps::{Step, Steps};
 use crate::{
     load::{Key, key},
-    store::clockwise::threads::{Event, Merging, Threads},
+    threads::{Event, Threads},
 };
 use anyhow::{Context, Result, anyhow, bail};
 use clockwise_core::{
     limits::{CELLS, SLOTS},
-    slot::Slot,
-    storage::{JobId, LoadError, Loaded, Lookup, Mutation, Refusal, Storage},
+    records::slot::Slot,
+    records::storage::{LoadError, Loaded, Lookup, Mutation, Refusal, Storage},
 };
 use clockwise_store::{Disk, Engine, EngineStats, Job, Options, RealDisk, ScanRange, open};
 use std::{
@@ -37,8 +37,8 @@ pub enum GetResult {
     Hit,
     /// The key does not exist, and memory answered.
     Miss,
-    /// This job reads the answer from disk.
-    Pending(JobId),
+    /// A job reads the answer from disk.
+    Pending,
 }
 
 /// One shard with its engine and its threads.
@@ -64,7 +64,7 @@ impl Shard {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk::open(folder)?);
         let opened = open(Arc::clone(&disk), Options { shards: 1, ..options })?;
         let (sender, inbox) = mpsc::channel();
-        let threads = Threads::start(opened.log, false, Merging::Throttled, &disk, &[sender])?;
+        let threads = Threads::start(opened.log, &disk, &sender)?;
         let engine = opened.engines.into_iter().next().context("there is one shard")?;
         let steps = Steps::new(Arc::clone(&threads.shared));
         let (loaded, jobs, ticked) = (Vec::new(), Vec::new(), Instant::now());
@@ -105,7 +105,7 @@ impl Shard {
                 GetResult::Hit
             }
             Lookup::Miss(_) => GetResult::Miss,
-            Lookup::Job(job) => GetResult::Pending(job),
+            Lookup::Job(_) => GetResult::Pending,
         }
     }
 
@@ -203,12 +203,6 @@ impl Shard {
                 }
             }
         }
-    }
-
-    /// Writes everything to tables and waits until that is done.
-    pub fn flush(&mut self) -> Result<()> {
-        self.engine.freeze_all();
-        self.settle()
     }
 
     /// Waits for all work and stops the threads.

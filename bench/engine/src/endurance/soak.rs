@@ -5,16 +5,12 @@ use super::{
     shard::{GetResult, Shard},
     steps::LONGEST_CPU,
 };
-use crate::{
-    load::{KEY_BYTES, Values, mixed},
-    measure::{resident_bytes, written_bytes},
-};
+use crate::load::{KEY_BYTES, Values, mixed};
 use anyhow::{Result, ensure};
 use clap::Args;
-use clockwise_core::storage::Loaded;
-use harness::output::remove_folder;
+use clockwise_core::records::storage::Loaded;
+use harness::{output::remove_folder, process};
 use rustix::fs::statvfs;
-use serde_json::{Value, json};
 use std::{
     path::Path,
     thread,
@@ -64,7 +60,6 @@ struct MemorySamples {
     began: Instant,
     sampled_at: Instant,
     count: u64,
-    rows: Vec<Value>,
     /// How many bytes had been put when the last line was printed, and when that was.
     last_line: (u64, Instant),
     /// Memory may grow until this many bytes are put.
@@ -103,10 +98,6 @@ impl Soak {
         let seconds = samples.began.elapsed().as_secs_f64();
         let steps = shard.close()?;
         println!("\n{} keys, {:.1} MB/s\n\n{}", keys, goal as f64 / 1e6 / seconds, steps.to_markdown());
-        self.engine.write_json(&json!({
-            "bytes": goal, "seconds": seconds, "keys": keys, "rows": samples.rows, "first_peak_bytes": first,
-            "later_peak_bytes": later, "limit_bytes": limit, "steps": steps.to_json(),
-        }))?;
         remove_folder(&folder)?;
         println!("{} steps took over {LONGEST_CPU:?} of CPU on the shard's thread", steps.too_long());
         let word = if later <= limit { "met" } else { "missed" };
@@ -139,7 +130,7 @@ impl Soak {
                 keys = keys.max(number + 1);
                 if puts.is_multiple_of(READ_EVERY) && pending < IN_FLIGHT {
                     reads += 1;
-                    pending += usize::from(matches!(shard.get(mixed(reads) % keys), GetResult::Pending(_)));
+                    pending += usize::from(matches!(shard.get(mixed(reads) % keys), GetResult::Pending));
                 }
             }
             shard.turn(Duration::ZERO)?;
@@ -166,7 +157,6 @@ impl MemorySamples {
             began: now,
             sampled_at: now,
             count: 0,
-            rows: Vec::new(),
             last_line: (0, now),
             growing,
             first: 0,
@@ -176,7 +166,7 @@ impl MemorySamples {
 
     /// Measures the memory. Prints a line now and then, or if `line` is set.
     fn sample(&mut self, shard: &mut Shard, put: u64, line: bool) -> Result<()> {
-        let resident = resident_bytes()?;
+        let resident = process::status_bytes("self", "VmRSS")?;
         let peak = if put <= self.growing { &mut self.first } else { &mut self.later };
         *peak = resident.max(*peak);
         self.sampled_at = Instant::now();
@@ -187,7 +177,7 @@ impl MemorySamples {
         let stats = shard.stats();
         let rate = (put - self.last_line.0) as f64 / 1e6 / self.last_line.1.elapsed().as_secs_f64();
         self.last_line = (put, self.sampled_at);
-        let amplification = written_bytes()? as f64 / put.max(1) as f64;
+        let amplification = process::field("/proc/self/io", "wchar")? as f64 / put.max(1) as f64;
         let seconds = self.began.elapsed().as_secs_f64();
         println!(
             "| {seconds:.0} | {:.1} | {rate:.0} | {} | {} | {} | {} | {} | {} | {amplification:.2} |",
@@ -199,12 +189,6 @@ impl MemorySamples {
             stats.tables,
             mib(stats.table_bytes),
         );
-        self.rows.push(json!({
-            "seconds": seconds, "bytes": put, "megabytes_per_second": rate, "resident_bytes": resident,
-            "active_bytes": stats.active_bytes, "frozen_bytes": stats.frozen_bytes,
-            "cache_bytes": stats.cache_bytes, "index_bytes": stats.index_bytes, "tables": stats.tables,
-            "table_bytes": stats.table_bytes, "write_amplification": amplification,
-        }));
         Ok(())
     }
 }

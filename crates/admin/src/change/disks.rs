@@ -3,11 +3,11 @@
 use super::facts::ClusterFacts;
 use crate::{amounts::size, view::NamespaceUsage};
 use clockwise_core::{
-    ids::MemberNumber,
-    layout::{Layout, Member},
+    base::ids::MemberNumber,
     limits::SLOTS,
-    scale::DiskFills,
-    slot::Slot,
+    placement::layout::{Layout, Member},
+    placement::scale::DiskFills,
+    records::slot::Slot,
 };
 use std::collections::BTreeMap;
 

@@ -14,10 +14,10 @@ use crate::{
     view::NamespaceUsage,
 };
 use clockwise_core::{
-    ids::MemberNumber,
-    layout::{Layout, LayoutSpec, Member, OwnerRule, Placement, SlotPin},
+    base::ids::MemberNumber,
     limits::{SCALE_AIM_PERMILLE, SLOTS},
-    slot::Slot,
+    placement::layout::{Layout, LayoutSpec, Member, OwnerRule, Placement, SlotPin},
+    records::slot::Slot,
 };
 use std::collections::{BTreeMap, BTreeSet};
 

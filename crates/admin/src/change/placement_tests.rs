@@ -7,10 +7,10 @@ use super::{
 };
 use crate::{fixtures::identified, view::NamespaceUsage};
 use clockwise_core::{
-    ids::MemberNumber,
-    layout::{Layout, LayoutSpec, Placement},
-    layout_log::LayoutRecord,
-    slot::Slot,
+    base::ids::MemberNumber,
+    membership::layout_log::LayoutRecord,
+    placement::layout::{Layout, LayoutSpec, Placement},
+    records::slot::Slot,
 };
 use std::sync::Arc;
 

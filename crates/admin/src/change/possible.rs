@@ -6,10 +6,10 @@ use crate::{
     names::{MOST_LISTED, listed},
 };
 use clockwise_core::{
-    ids::MemberNumber,
-    layout::{LayoutSpec, Placement},
-    layout_log::LayoutRecord,
-    slot::Slot,
+    base::ids::MemberNumber,
+    membership::layout_log::LayoutRecord,
+    placement::layout::{LayoutSpec, Placement},
+    records::slot::Slot,
 };
 use std::collections::BTreeSet;
 

@@ -9,9 +9,9 @@ use crate::{
     view::AGAIN_SOON,
 };
 use clockwise_core::{
-    ids::{Epoch, MemberNumber, NodeId},
-    layout::{Layout, LayoutSpec, Member},
-    layout_log::{LayoutRecord, Stage},
+    base::ids::{Epoch, MemberNumber, NodeId},
+    membership::layout_log::{LayoutRecord, Stage},
+    placement::layout::{Layout, LayoutSpec, Member},
 };
 use std::{
     thread::sleep,

@@ -11,9 +11,9 @@ use crate::{
     weights::of_new_member,
 };
 use clockwise_core::{
-    ids::{MemberNumber, NodeId},
-    layout::{LayoutSpec, Member},
-    layout_log::{InvalidStep, Stage},
+    base::ids::{MemberNumber, NodeId},
+    membership::layout_log::{InvalidStep, Stage},
+    placement::layout::{LayoutSpec, Member},
 };
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -14,10 +14,10 @@ use crate::{
     view::{Capacity, ChangeView, Identified, NamespaceUsage, PartView, WorkView},
 };
 use clockwise_core::{
-    ids::{Epoch, MemberNumber, NodeId},
-    layout::{Layout, LayoutSpec, Placement},
-    layout_log::LayoutRecord,
-    slot::Slot,
+    base::ids::{Epoch, MemberNumber, NodeId},
+    membership::layout_log::LayoutRecord,
+    placement::layout::{Layout, LayoutSpec, Placement},
+    records::slot::Slot,
 };
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -16,9 +16,9 @@ use crate::{
     weights::of_new_cluster,
 };
 use clockwise_core::{
-    ids::{Epoch, MemberNumber, NodeId},
-    layout::{Layout, LayoutSpec, Placement},
-    version::{DigestKey, TokenKey},
+    base::ids::{Epoch, MemberNumber, NodeId},
+    placement::layout::{Layout, LayoutSpec, Placement},
+    records::version::{DigestKey, TokenKey},
 };
 use std::{
     collections::BTreeSet,

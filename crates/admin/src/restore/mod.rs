@@ -12,11 +12,10 @@ use crate::{
     random::{draw, os_random},
 };
 use clockwise_core::{
-    ids::{Epoch, MemberNumber, NodeId},
-    layout::{Addresses, Layout, LayoutSpec},
-    layout_log::LayoutRecord,
-    slot::Slot,
-    version::SlotState,
+    base::ids::{Epoch, MemberNumber, NodeId},
+    membership::layout_log::LayoutRecord,
+    placement::layout::{Addresses, Layout, LayoutSpec},
+    records::{slot::Slot, version::SlotState},
 };
 use sha2::{Digest, Sha256};
 use slots::{Fit, fit};

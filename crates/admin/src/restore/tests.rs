@@ -6,10 +6,9 @@ use crate::{
     fixtures::{member, spec},
 };
 use clockwise_core::{
-    ids::{Epoch, MemberNumber},
-    layout::{Layout, LayoutSpec, Member},
-    slot::Slot,
-    version::SlotState,
+    base::ids::{Epoch, MemberNumber},
+    placement::layout::{Layout, LayoutSpec, Member},
+    records::{slot::Slot, version::SlotState},
 };
 use std::{collections::BTreeSet, path::Path};
 

@@ -3,10 +3,10 @@
 use super::protocol::{HashedRecord, RawKey};
 use crate::view::{KeyName, NamespaceView};
 use clockwise_core::{
-    hlc::Hlc,
-    ids::MemberNumber,
-    key::{self, StoredKey},
-    slot::Slot,
+    base::ids::MemberNumber,
+    records::key::{self, StoredKey},
+    records::slot::Slot,
+    time::hlc::Hlc,
 };
 use serde::Serialize;
 

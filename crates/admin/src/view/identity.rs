@@ -5,9 +5,9 @@ use crate::{
     hex::unhex,
 };
 use clockwise_core::{
-    ids::{MemberNumber, NodeId},
-    layout::{Addresses, Layout, LayoutSpec, Member},
-    layout_log::LayoutRecord,
+    base::ids::{MemberNumber, NodeId},
+    membership::layout_log::LayoutRecord,
+    placement::layout::{Addresses, Layout, LayoutSpec, Member},
 };
 use serde::{Deserialize, Serialize};
 

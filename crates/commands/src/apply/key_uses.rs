@@ -2,7 +2,7 @@
 
 use crate::{Change, Flag, KeyFlag, PagedChange, SetReply, change::KeyUse, table::resolve};
 use bytes::Bytes;
-use clockwise_core::key::{self, Database, StoredKey};
+use clockwise_core::records::key::{self, Database, StoredKey};
 
 /// The commands that can use keys of another database, or keys that a pattern names.
 const WITH_UNNAMED_KEYS: [&str; 4] = ["copy", "move", "sort", "sort_ro"];
@@ -48,9 +48,11 @@ pub(crate) fn named_keys(key: &Bytes, change: &Change, visit: &mut dyn FnMut(&By
                 let reads = !writes || spec.flags_of_key(args, index).contains(&KeyFlag::Access);
                 let uses = KeyUse { has_unnamed_keys, ..plain(reads, writes) };
                 // The encoding of some reads leaves out their only key.
-                match args.bytes(index).filter(|_| spec.has_several_keys() && args.len() > 2) {
-                    Some(name) => visit(&key::stored(database_of(key), name), uses),
-                    None => visit(key, uses),
+                match args.bytes(index) {
+                    Some(name) if spec.has_several_keys() && args.len() > 2 => {
+                        visit(&key::stored(database_of(key), name), uses)
+                    }
+                    _ => visit(key, uses),
                 }
             }
         }

@@ -12,9 +12,9 @@ use crate::{
 use alloc::{boxed::Box, string::ToString, vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    flush::DatabaseSet,
-    gossip::ProtocolLevel,
-    key::{self, Database, Databases, StoredKey},
+    changes::flush::DatabaseSet,
+    protocol::message::ProtocolLevel,
+    records::key::{self, Database, Databases, StoredKey},
 };
 use clockwise_wire::{glob::Pattern, resp::Reply};
 

@@ -2,10 +2,10 @@
 
 use crate::{Fault, Publication};
 use clockwise_core::{
-    change::{Channel, Conditions, View},
-    events::Messages,
-    gossip::ProtocolLevel,
-    key,
+    changes::change::{Channel, Conditions, View},
+    changes::events::Messages,
+    protocol::message::ProtocolLevel,
+    records::key,
 };
 use clockwise_wire::resp::Reply;
 

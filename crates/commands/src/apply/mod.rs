@@ -25,7 +25,7 @@ use crate::{
     Change, ChangeResult, Draft, Exceeded, Fault, ListingQuery, PagedChange, SlotDraft,
     change::{ChangeRefusal, preview::Preview},
     collection::ValueType,
-    cw::large::LOAD_LOST,
+    cw::fetch_load::LOAD_LOST,
     limits::{ChangeLimits, ENCODING_BYTES},
     slot_draft::ChangeScope,
     table::resolve,
@@ -33,11 +33,9 @@ use crate::{
 use alloc::{boxed::Box, format, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    change::{Changed, Conditions, Effect, Entry, READ_ONLY, Target},
-    events::Messages,
-    gossip::ProtocolLevel,
-    pages::generation_of,
-    sizes::Sizes,
+    changes::change::{Changed, Conditions, Effect, Entry, READ_ONLY, Target},
+    changes::{events::Messages, pages::generation_of},
+    protocol::{message::ProtocolLevel, sizes::Sizes},
 };
 use executor::Executor;
 
@@ -60,7 +58,8 @@ fn apply_decoded(
     let (result, effect, others, messages) = decoded.run(target, conditions, run).unwrap_or_else(|abort| {
         let result = match abort {
             Abort::NeedsListing(query) => ask_for_listing(change, &query, conditions),
-            abort => abort.result((!is_script).then_some(change), conditions),
+            abort if is_script => abort.result(None, conditions),
+            abort => abort.result(Some(change), conditions),
         };
         (result, Effect::None, Vec::new(), Messages::default())
     });
@@ -105,7 +104,7 @@ fn apply_envelope(bytes: &Bytes, target: Target<'_>, conditions: Conditions, run
         };
         return attempt.once(target, conditions.wall_ms, preview, || apply(&change, target, conditions, run));
     }
-    if bytes.starts_with(clockwise_core::pages::RECLAIM) {
+    if bytes.starts_with(clockwise_core::changes::pages::RECLAIM) {
         return crate::collection::reclaim(bytes, target, conditions);
     }
     if let [READ_ONLY, ..] = bytes[..] {

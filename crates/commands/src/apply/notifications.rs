@@ -6,8 +6,8 @@ use crate::{
 use alloc::vec::Vec;
 use bytes::Bytes;
 use clockwise_core::{
-    events::{EventClass, EventFlags, Messages},
-    key,
+    changes::events::{EventClass, EventFlags, Messages},
+    records::key,
 };
 use clockwise_wire::resp::{Args, Reply};
 

@@ -6,7 +6,7 @@ use crate::{
     args::is,
     collection::{Root, SearchCursor, SearchStep, WhichTree, page_entry},
     command::Handler,
-    cw::large::{LOAD_LOST, fetch_pages},
+    cw::fetch_load::{LOAD_LOST, fetch_pages},
     limits::{LOAD_EXPIRY_MS, SEARCH_BYTES, UNRESERVED_BYTES},
     reply::{error, integer, memory_bytes, ok},
     strings,
@@ -15,8 +15,8 @@ use crate::{
 use alloc::vec::Vec;
 use bytes::Bytes;
 use clockwise_core::{
-    change::Entry,
-    pages::{PageId, generation_of},
+    changes::change::Entry,
+    changes::pages::{PageId, generation_of},
 };
 use clockwise_wire::{
     error::WireError,
@@ -89,7 +89,7 @@ pub(super) fn apply(
             executor.on(key, |draft| load(draft, slot, root, is_first, pages))?
         }
         PagedChange::Adopt { temporary, expiry, only_if, reply } => {
-            let taken = executor.on(&temporary, |draft| draft.entry().cloned().filter(|_| draft.delete()))?;
+            let taken = executor.on(&temporary, take_entry)?;
             // The other changes of a transaction rely on the value, so none may be applied without it.
             let root = taken.ok_or(Abort::LoadLost)?;
             let expires_ms = expiry.map(|expiry| expiry.at_ms(executor.own.wall_ms()));
@@ -165,4 +165,10 @@ fn adopt(root: Entry, only_if: Option<bool>, reply: SetReply, draft: &mut Draft)
         draft.adopt(root)?;
     }
     Ok(reply)
+}
+
+/// Deletes a key, and returns its value.
+fn take_entry(draft: &mut Draft) -> Option<Entry> {
+    let entry = draft.entry().cloned()?;
+    draft.delete().then_some(entry)
 }

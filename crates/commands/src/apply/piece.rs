@@ -8,9 +8,9 @@ use crate::{
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    change::{Changed, Channel, Conditions, Effect, Entry, KeyHistory, Target, Unavailable, View},
-    key::StoredKey,
-    pages::name_hash,
+    changes::change::{Changed, Channel, Conditions, Effect, Entry, KeyHistory, Target, Unavailable, View},
+    changes::pages::name_hash,
+    records::key::StoredKey,
 };
 use core::cell::RefCell;
 

@@ -6,10 +6,10 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use clockwise_core::{
     Knob,
-    change::{Effect, Entry, Target},
-    key, knob,
-    slot::Slot,
-    varint::{Reader, put_u64},
+    base::varint::{Reader, put_u64},
+    changes::change::{Effect, Entry, Target},
+    knob,
+    records::{key, slot::Slot},
 };
 use core::cmp::Ordering;
 

@@ -8,7 +8,7 @@ use super::{
 };
 use alloc::vec::Vec;
 use bytes::{Buf, BufMut, Bytes};
-use clockwise_core::change::{Changed, Effect, Target};
+use clockwise_core::changes::change::{Changed, Effect, Target};
 
 /// No change and no result has this code. It begins the envelope, and the result of a repeat that is certain.
 const NUMBERED_CODE: u8 = 28;
@@ -96,8 +96,9 @@ impl Attempt {
 
     /// The head and the change. `None`: the bytes have no such envelope.
     pub(crate) fn open(bytes: &Bytes) -> Option<(Attempt, Bytes)> {
-        (bytes.len() > Attempt::BYTES && bytes[0] == NUMBERED_CODE && bytes[1] < 2 * PREVIEWED)
-            .then_some(())?;
+        if bytes.len() <= Attempt::BYTES || bytes[0] != NUMBERED_CODE || bytes[1] >= 2 * PREVIEWED {
+            return None;
+        }
         let mut rest = bytes.slice(2..);
         let number =
             WriteNumber { connection: rest.get_u128(), command: rest.get_u64(), request: rest.get_u32() };
@@ -179,7 +180,7 @@ impl Attempt {
 mod tests {
     use super::*;
     use alloc::collections::BTreeMap;
-    use clockwise_core::change::Entry;
+    use clockwise_core::changes::change::Entry;
 
     fn attempt(command: u64, is_repeat: bool) -> Attempt {
         Attempt {

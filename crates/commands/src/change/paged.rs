@@ -8,9 +8,10 @@ use crate::{
 use alloc::vec::Vec;
 use bytes::Bytes;
 use clockwise_core::{
-    Knob, knob,
+    Knob,
+    base::varint::{Reader, put_bytes, put_u64},
+    knob,
     limits::{BATCH_KEYS, STORED_KEY_BYTES, VALUE_BYTES},
-    varint::{Reader, put_bytes, put_u64},
 };
 use clockwise_wire::{limits::ARGUMENTS, resp::Args};
 

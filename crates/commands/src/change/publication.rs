@@ -3,9 +3,9 @@
 use alloc::{collections::BTreeSet, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    events::{CHANNEL_PREFIX_BYTES, INVALIDATIONS, encode_message},
+    base::varint::{Reader, put_bytes},
+    changes::events::{CHANNEL_PREFIX_BYTES, INVALIDATIONS, encode_message},
     limits::{KEY_BYTES, VALUE_BYTES},
-    varint::{Reader, put_bytes},
 };
 
 /// A message with its channel.
@@ -70,9 +70,11 @@ impl ScriptKeys {
     /// `None`: the script has used no key.
     pub fn into_message(self) -> Option<Publication> {
         let mut list = Vec::new();
-        for (is_read, name) in self.keys.iter().take_while(|_| self.bytes <= ScriptKeys::MOST_BYTES) {
-            list.push((*is_read).into());
-            put_bytes(&mut list, name);
+        if self.bytes <= ScriptKeys::MOST_BYTES {
+            for (is_read, name) in &self.keys {
+                list.push((*is_read).into());
+                put_bytes(&mut list, name);
+            }
         }
         (self.bytes > 0).then(|| Publication {
             is_sharded: true,

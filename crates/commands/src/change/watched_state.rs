@@ -2,12 +2,12 @@
 
 use alloc::vec::Vec;
 use clockwise_core::{
-    change::{Entry, KeyHistory},
-    hlc::Hlc,
-    ids::{Actor, Dot, MemberNumber},
-    pages::generation_of,
-    varint::{Reader, put_u64},
-    version::Revision,
+    base::ids::{Actor, Dot, MemberNumber},
+    base::varint::{Reader, put_u64},
+    changes::change::{Entry, KeyHistory},
+    changes::pages::generation_of,
+    records::version::Revision,
+    time::hlc::Hlc,
 };
 
 /// What `WATCH` has read of a key.

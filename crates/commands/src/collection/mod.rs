@@ -33,7 +33,7 @@ pub use snapshot::{Snapshot, WhichTree, changed_pages, read_page};
 pub use streaming::{ItemOrder, LeafWalk};
 pub(crate) use tree::Tree;
 
-use clockwise_core::{change::Entry, pages::ROOT_BIT};
+use clockwise_core::changes::{change::Entry, pages::ROOT_BIT};
 use clockwise_wire::error::WireError;
 
 /// The error of a command on a key of another type.
@@ -78,11 +78,12 @@ impl ValueType {
     /// The type of a value.
     #[inline]
     pub fn of(entry: &Entry) -> ValueType {
-        let number = entry.bytes.first().filter(|_| entry.typed);
-        number
-            .and_then(|number| ValueType::ALL.get(usize::from(number & !ROOT_BIT)))
-            .copied()
-            .unwrap_or(ValueType::String)
+        match entry.bytes.first() {
+            Some(number) if entry.typed => {
+                ValueType::ALL.get(usize::from(number & !ROOT_BIT)).copied().unwrap_or(ValueType::String)
+            }
+            _ => ValueType::String,
+        }
     }
 
     /// The name that `TYPE` answers.

@@ -5,10 +5,9 @@ use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
     Knob,
-    change::Entry,
+    base::varint::{front_u64, put_bytes, put_u64},
+    changes::{change::Entry, pages::name_hash},
     knob,
-    pages::name_hash,
-    varint::{front_u64, put_bytes, put_u64},
 };
 use core::{cell::OnceCell, cmp::Ordering};
 
@@ -126,7 +125,7 @@ impl Separator {
     /// Like [`Probe::side`]. `None`: only the whole key can tell.
     pub(super) fn side(&self, order: Order, probe: &Probe<'_>) -> Option<Ordering> {
         let by_major = probe.major.map_or(Ordering::Equal, |major| self.major.cmp(&major));
-        let Some(key) = probe.key.filter(|_| by_major.is_eq()) else { return Some(by_major) };
+        let (Some(key), Ordering::Equal) = (probe.key, by_major) else { return Some(by_major) };
         let is_whole = order.has_prefix() && self.prefix().len() < PREFIX_BYTES;
         (is_whole || !key.starts_with(self.prefix())).then(|| self.prefix().cmp(key))
     }

@@ -5,9 +5,9 @@ use crate::limits::{ITEM_BYTES, SEGMENT_BYTES, UNPAGED_BYTES, WHOLE_BYTES};
 use alloc::{format, string::String, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    change::Entry,
+    base::varint::{front_u64, put_bytes, put_u64},
+    changes::change::Entry,
     limits::VALUE_BYTES,
-    varint::{front_u64, put_bytes, put_u64},
 };
 use clockwise_wire::{error::WireError, resp::Reply};
 use core::ops::Range;

@@ -11,10 +11,10 @@ use crate::slot_draft::SlotDraft;
 use alloc::vec::Vec;
 use clockwise_core::{
     Knob,
-    change::{Changed, Conditions, Effect, Entry, Target},
+    changes::change::{Changed, Conditions, Effect, Entry, Target},
+    changes::pages::{RECLAIM_FEW, SHORT_STEP_PART, name_hash},
     knob,
     limits::PAGE_SWEEP_PAGES,
-    pages::{RECLAIM_FEW, SHORT_STEP_PART, name_hash},
 };
 use clockwise_wire::error::WireError;
 
@@ -27,7 +27,7 @@ const STEP_LOOKUPS: Knob = knob!(STEP_LOOKUPS, 128, 4..=8);
 /// The search for stale names begins anywhere, so it has seen all when it reaches the end for the second time.
 const LAPS: usize = 2;
 
-/// Applies [`RECLAIM`](clockwise_core::pages::RECLAIM). After a fault it has no effect.
+/// Applies [`RECLAIM`](clockwise_core::changes::pages::RECLAIM). After a fault it has no effect.
 pub(crate) fn reclaim(change: &[u8], target: Target<'_>, conditions: Conditions) -> Changed {
     let mut changed = Changed::new(Effect::None, Default::default());
     let slot = SlotDraft::new(target.key, target.others, conditions);

@@ -9,10 +9,10 @@ use alloc::{vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
     Knob,
-    change::Entry,
+    base::varint::put_u64,
+    changes::change::Entry,
+    changes::pages::{ROOT_BIT, generation_of},
     knob,
-    pages::{ROOT_BIT, generation_of},
-    varint::put_u64,
 };
 
 /// A collection gets pages if it has more than this many bytes ...

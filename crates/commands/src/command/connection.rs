@@ -3,8 +3,8 @@
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    key::Database,
-    request::{Level, Need},
+    protocol::request::{Level, Need},
+    records::key::Database,
 };
 use clockwise_wire::resp::Protocol;
 

@@ -3,9 +3,9 @@
 use alloc::{format, string::String};
 use bytes::Bytes;
 use clockwise_core::{
-    key::{Database, Namespace},
     limits::KEY_BYTES,
-    slot::Slot,
+    records::key::{Database, Namespace},
+    records::slot::Slot,
 };
 use clockwise_wire::decimal;
 
@@ -63,8 +63,10 @@ impl KeyCursor {
 
     fn parse(text: &[u8]) -> Option<KeyCursor> {
         let is_digit = |byte: &u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
-        let text =
-            core::str::from_utf8(text).ok().filter(|_| text.len() == 20 && text.iter().all(is_digit))?;
+        if text.len() != 20 || !text.iter().all(is_digit) {
+            return None;
+        }
+        let text = core::str::from_utf8(text).ok()?;
         let slot = Slot::new(u16::from_str_radix(&text[..4], 16).ok()?)?;
         Some(KeyCursor { slot, hash: u64::from_str_radix(&text[4..], 16).ok()? })
     }
@@ -137,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cursor_comes_back_as_it_was_sent() {
+    fn a_cursor_round_trips() {
         let cursor = KeyCursor { slot: Slot::LAST, hash: 0xab };
         assert_eq!(cursor.text(), "3fff00000000000000ab");
         assert_eq!(KeyCursor::parse(cursor.text().as_bytes()), Some(cursor));

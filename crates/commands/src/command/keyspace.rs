@@ -18,8 +18,8 @@ use alloc::boxed::Box;
 use bytes::Bytes;
 use clockwise_core::{
     limits::{CELLS, SLOTS},
-    point::{POINT_HASH_BITS, Point},
-    slot::Slot,
+    records::point::{POINT_HASH_BITS, Point},
+    records::slot::Slot,
 };
 
 /// A command about all keys.
@@ -45,7 +45,7 @@ pub enum KeyspaceCommand {
         with_digests: bool,
     },
     /// `CW.SNAPSHOT`.
-    Snapshot(Box<clockwise_core::snapshot::SnapshotQuery>),
+    Snapshot(Box<clockwise_core::requests::snapshot::SnapshotQuery>),
     /// `KEYS pattern`.
     Keys {
         /// A glob.
@@ -131,7 +131,7 @@ mod tests {
     use alloc::string::ToString;
 
     #[test]
-    fn cursors_come_back_as_they_were_sent_and_rise() {
+    fn cursors_round_trip_and_increase() {
         let mut last = None;
         for slot in (0..CELLS).flat_map(Slot::of_cell) {
             for hash in [0, 1, (1 << POINT_HASH_BITS) - 1] {

@@ -25,11 +25,10 @@ use crate::{
 use alloc::{boxed::Box, format, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    gossip::ProtocolLevel,
-    key::{self, Database},
-    request::{Basis, Level, Need, Op},
-    slot::Slot,
-    version::RetryToken,
+    protocol::message::ProtocolLevel,
+    protocol::request::{Basis, Level, Need, Op},
+    records::key::{self, Database},
+    records::{slot::Slot, version::RetryToken},
 };
 use clockwise_wire::{
     error::WireError,
@@ -251,7 +250,7 @@ impl Call {
 
     /// The key for which a cluster client may get `MOVED` instead of a reply.
     pub fn redirected_key(&self) -> Option<&Bytes> {
-        self.command.key().filter(|_| self.spec.redirects)
+        if self.spec.redirects { self.command.key() } else { None }
     }
 
     /// Whether the command is accepted before authentication.
@@ -283,8 +282,9 @@ impl Command {
             | Command::CausalDelete { key, .. }
             | Command::Dump { key, .. }
             | Command::Explain { key } => Some(key),
-            Command::Delete { keys } => keys.first().filter(|_| keys.len() == 1),
-            Command::Exists { .. }
+            Command::Delete { keys } if keys.len() == 1 => keys.first(),
+            Command::Delete { .. }
+            | Command::Exists { .. }
             | Command::MultiGet { .. }
             | Command::MultiSet { .. }
             | Command::Lcs { .. }

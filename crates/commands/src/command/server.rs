@@ -4,9 +4,9 @@ use crate::command::{attributes::KeyFlag, spec::CommandSpec};
 use alloc::{boxed::Box, string::String, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    eviction::Eviction,
-    ids::{Epoch, MemberNumber, NodeId},
-    slot::Slot,
+    base::ids::{Epoch, MemberNumber, NodeId},
+    local::eviction::Eviction,
+    records::slot::Slot,
 };
 use clockwise_wire::resp::Args;
 
@@ -253,7 +253,7 @@ pub enum AdminCommand {
     /// `CW.FORCE-COMPLETE slot …|ALL`.
     ForceComplete {
         /// The slots; `None` means all.
-        slots: Option<Vec<clockwise_core::slot::Slot>>,
+        slots: Option<Vec<clockwise_core::records::slot::Slot>>,
     },
 }
 

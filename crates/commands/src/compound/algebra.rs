@@ -15,6 +15,7 @@ use alloc::{
     format,
     vec::Vec,
 };
+use clockwise_core::base::small_sort::SmallSort;
 use clockwise_wire::{error::WireError, resp::Reply};
 use core::{cmp::Ordering, mem::take};
 use smallvec::SmallVec;
@@ -189,7 +190,7 @@ impl Combination {
                 return Ok(PortionEnd::NeedsSource);
             }
             if formula.operation != Operation::Difference {
-                self.held.make_contiguous().sort_by_key(|(.., place)| *place);
+                self.held.make_contiguous().small_sort_by_key(|(.., place)| *place);
             }
             self.is_folding = true;
         }
@@ -222,7 +223,10 @@ impl Combination {
                 Operation::Intersection => self.common == 0,
                 Operation::Difference => self.tallies.is_empty(),
             };
-            for item in source.iter().skip(self.position).take_while(|_| !stays_empty) {
+            for item in source.iter().skip(self.position) {
+                if stays_empty {
+                    break;
+                }
                 if !portion.is_left() {
                     return Ok(());
                 }

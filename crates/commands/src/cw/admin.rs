@@ -8,9 +8,9 @@ use crate::{
 use alloc::{string::String, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    ids::{Epoch, MemberNumber, NodeId},
+    base::ids::{Epoch, MemberNumber, NodeId},
     limits::{MEMBERS, NAME_BYTES},
-    slot::Slot,
+    records::slot::Slot,
 };
 use clockwise_wire::{decimal, error::WireError, resp::Args};
 

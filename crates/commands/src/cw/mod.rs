@@ -1,8 +1,8 @@
 //! The `CW.` commands for data: causal reads and writes with their options, `CW.EXPLAIN` and `CW.SESSION`.
 
 pub(crate) mod admin;
+pub(crate) mod fetch_load;
 pub(crate) mod key_reports;
-pub(crate) mod large;
 pub(crate) mod namespace;
 pub(crate) mod prove;
 pub(crate) mod transfer;
@@ -16,7 +16,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_core::{
     limits::{MAX_TIMEOUT_MS, REPLICAS},
-    request::Need,
+    protocol::request::Need,
 };
 use clockwise_wire::{context, decimal, error::WireError, resp::Args};
 
@@ -159,9 +159,12 @@ fn causal_options(args: &Args, at: usize, accepts: &Accepts) -> Result<CausalOpt
             once(&mut options.context, Bytes::from(context::from_text(params.value()?)?))?;
         } else if accepts.context && is(word, "if") && !options.checked {
             options.checked = true;
-        } else {
-            let clause = Clause::of(word).filter(|_| accepts.expiry).ok_or_else(syntax)?;
+        } else if accepts.expiry
+            && let Some(clause) = Clause::of(word)
+        {
             once(&mut options.expiry, clause.read(params.value()?, accepts.command)?)?;
+        } else {
+            return Err(syntax());
         }
     }
     Ok(options)

@@ -3,7 +3,7 @@
 
 use crate::{Fault, args::is};
 use bytes::Bytes;
-use clockwise_core::{key::Database, slot::Slot};
+use clockwise_core::records::{key::Database, slot::Slot};
 use clockwise_wire::{error::WireError, resp::Args};
 
 /// Checks that source and destination, the first two arguments, are in one slot. The error also aborts a transaction,
@@ -52,12 +52,7 @@ impl Move {
             }
         };
         let destination = args.bytes(2).filter(|destination| args.get(1) != Some(destination))?;
-        Some(Move {
-            destination,
-            member: args.bytes(3).filter(|_| kind == Some(MoveKind::Member)),
-            length,
-            take,
-            add,
-        })
+        let member = if kind == Some(MoveKind::Member) { args.bytes(3) } else { None };
+        Some(Move { destination, member, length, take, add })
     }
 }

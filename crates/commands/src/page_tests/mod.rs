@@ -21,10 +21,10 @@ use alloc::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    change::{Conditions, Effect, Entry, Target, Unavailable, View},
-    gossip::ProtocolLevel,
-    pages::{PageId, RECLAIM, RECLAIM_FEW},
-    slot::Slot,
+    changes::change::{Conditions, Effect, Entry, Target, Unavailable, View},
+    changes::pages::{PageId, RECLAIM, RECLAIM_FEW},
+    protocol::message::ProtocolLevel,
+    records::slot::Slot,
 };
 use clockwise_wire::resp::{Args, Reply};
 use core::cell::{Cell, RefCell};

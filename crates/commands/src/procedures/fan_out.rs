@@ -13,8 +13,8 @@ use crate::{
 use alloc::{collections::BTreeSet, vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    copies::detached,
-    request::{Basis, Op},
+    base::copies::detached,
+    protocol::request::{Basis, Op},
 };
 use clockwise_wire::resp::Reply;
 use core::mem::take;

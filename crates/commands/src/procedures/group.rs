@@ -14,7 +14,7 @@ use crate::{
     limits::{
         ChangeLimits, ENCODING_BYTES, PIECE_ITEMS, PIECE_RESTARTS, ROUND_RESULT_BYTES, SHARD_VALUE_BYTES,
     },
-    procedures::large::PieceSize,
+    procedures::paged::PieceSize,
     resolve,
     runner::{
         Answer, CommandResult, Ending, Event, Failure, Guards, Impact, Next, Procedure, Query, RunContext,
@@ -25,7 +25,7 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::{request::Rejected, slot::Slot};
+use clockwise_core::{protocol::request::Rejected, records::slot::Slot};
 use core::mem::take;
 
 /// The reply of each command that is left. A client must not repeat the whole transaction, so the code is not `TRYAGAIN`.
@@ -224,7 +224,10 @@ impl CommandGroup {
 
     /// How many commands the next change has. Begins the read set if these are not all.
     fn next_count(&mut self, cx: &mut RunContext) -> Result<usize, Failure> {
-        let Some(first) = self.rest.front().filter(|_| self.apart == 0) else { return Ok(0) };
+        if self.apart > 0 {
+            return Ok(0);
+        }
+        let Some(first) = self.rest.front() else { return Ok(0) };
         let most = if self.oversized.is_some() { 0 } else { self.size.map_or(usize::MAX, PieceSize::items) };
         let mut limits = *cx.env.limits();
         if self.checked.is_none() {
@@ -275,7 +278,9 @@ impl CommandGroup {
         // A command that runs by itself may read without a change, which would leave no note.
         if let (0, Some(first)) = (count, self.rest.front()) {
             named_keys(&first.key, &first.change, &mut |key, uses| {
-                keys.extend(uses.reads.then(|| key.clone()))
+                if uses.reads {
+                    keys.push(key.clone());
+                }
             });
         }
         (checked.is_validated, checked.is_validating) = (!keys.is_empty(), !keys.is_empty());
@@ -340,8 +345,10 @@ impl CommandGroup {
             return Ok(first.divide(error));
         }
         if count == 0 {
-            let plain =
-                first.plain.clone().filter(|_| self.apart > 0).and_then(|plain| procedure_of(plain, &cx.env));
+            let plain = match &first.plain {
+                Some(plain) if self.apart > 0 => procedure_of(plain.clone(), &cx.env),
+                _ => None,
+            };
             return Ok(match plain {
                 Some(procedure) => Next::Ask(Query::Run(procedure)),
                 None if self.apart > 0
@@ -452,7 +459,7 @@ impl CommandGroup {
             Cohesion::Pipeline if failure.may_be_applied() => {
                 self.finish(core::iter::repeat_n(Err(failure), self.sent))
             }
-            // Each command gets the reply that it would get without its neighbours.
+            // Each command gets the reply that it would get if it ran alone.
             Cohesion::Pipeline => self.apart = self.sent,
             Cohesion::Slot if is_unavailable && self.rest.iter().all(|member| member.plain.is_some()) => {
                 self.apart = self.rest.len()

@@ -14,8 +14,8 @@ use crate::{
 use alloc::{boxed::Box, format, string::ToString, sync::Arc, vec};
 use bytes::Bytes;
 use clockwise_core::{
-    key::{self, Database, Databases},
-    slot::Slot,
+    records::key::{self, Database, Databases},
+    records::slot::Slot,
 };
 use clockwise_wire::{
     decimal,

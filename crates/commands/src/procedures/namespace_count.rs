@@ -3,17 +3,17 @@
 //! The owners' counters answer if a majority agrees on them. Until then the keys are listed, a page between two questions.
 
 use crate::runner::{Answer, Event, Failure, Next, Procedure, Query, ReadFor, RunContext};
-use alloc::{boxed::Box, collections::BTreeMap, vec, vec::Vec};
+use alloc::{boxed::Box, vec, vec::Vec};
 use clockwise_core::{
     Knob,
-    counts::{DatabaseCounts, KeyTally},
-    hlc::Hlc,
-    ids::MemberNumber,
-    key::{Databases, Namespace, StoredKey},
+    base::{ids::MemberNumber, small_map::SmallMap},
     knob,
     limits::LIST_KEYS,
-    point::Point,
-    request::{Level, ListKind, ListRequest, ListScope},
+    protocol::request::{Level, ListKind, ListRequest, ListScope},
+    records::counts::{DatabaseCounts, KeyTally},
+    records::key::{Databases, Namespace, StoredKey},
+    records::point::Point,
+    time::hlc::Hlc,
 };
 
 /// A namespace with at most so many keys and bytes is cheap to list, which leaves out expired keys.
@@ -38,7 +38,7 @@ pub(super) struct NamespaceCount {
     namespace: Namespace,
     is_info: bool,
     rounds: u32,
-    owners: BTreeMap<MemberNumber, OwnerCounts>,
+    owners: SmallMap<MemberNumber, OwnerCounts>,
     /// The answer with the most keys in the last round.
     highest: KeyTally,
     /// The keys before `from`.

@@ -5,14 +5,14 @@ use crate::{
     collection::Root,
     command::division::Division,
     limits::{ChangeLimits, OPTIONAL_WHOLE_BYTES, SCATTERED_PICKS, SCATTERED_READS},
-    procedures::large::{LongSearch, ReadCopies, ReadWhole},
+    procedures::paged::{LongSearch, ReadCopies, ReadWhole},
     runner::{Answer, Event, Failure, Impact, Next, Procedure, ReadFor, RunContext},
     slot_draft::ChangeScope,
     table::division_of,
 };
 use alloc::boxed::Box;
 use bytes::Bytes;
-use clockwise_core::change::{Conditions, Entry, NoKeys, View};
+use clockwise_core::changes::change::{Conditions, Entry, NoKeys, View};
 use clockwise_wire::{decimal, resp::Reply};
 use core::fmt::Debug;
 
@@ -35,8 +35,8 @@ impl KeyReading {
 
     fn on_value(&mut self, value: Option<Entry>, age_ms: u64, cx: &mut RunContext) -> Next {
         let root = value.as_ref().and_then(Root::of);
-        self.root =
-            value.clone().filter(|_| root.is_some() && !matches!(self.division, Some(Division::ByClient)));
+        let keeps_root = root.is_some() && !matches!(self.division, Some(Division::ByClient));
+        self.root = if keeps_root { value.clone() } else { None };
         let mut slot = SlotDraft::new(
             &self.key,
             &NoKeys,

@@ -24,14 +24,13 @@ use crate::{
 use alloc::{boxed::Box, format, string::ToString, vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    Knob,
-    gossip::ProtocolLevel,
-    key::{self, Database, Databases, StoredKey},
-    knob,
+    Knob, knob,
     limits::{CELLS, LIST_KEYS},
-    point::{POINT_HASH_BITS, Point},
-    request::{KeyPage, Level, ListKind, ListRequest, ListScope, NameFilter},
-    slot::Slot,
+    protocol::message::ProtocolLevel,
+    protocol::request::{KeyPage, Level, ListKind, ListRequest, ListScope, NameFilter},
+    records::key::{self, Database, Databases, StoredKey},
+    records::point::{POINT_HASH_BITS, Point},
+    records::slot::Slot,
 };
 use clockwise_wire::{glob::Pattern, resp::Reply};
 use core::{fmt::Debug, mem::take};
@@ -197,7 +196,7 @@ impl KeyScan {
             ScanGoal::All | ScanGoal::Delete | ScanGoal::DeleteAll => usize::MAX,
         };
         let wraps = self.goal == ScanGoal::Random && !self.began.1;
-        let again = (0..=self.began.0).filter(|_| wraps);
+        let again = if wraps { 0..self.began.0 + 1 } else { 0..0 };
         (cell + 1..CELLS).chain(again).take(cells).collect()
     }
 
@@ -234,7 +233,7 @@ impl KeyScan {
         // A page that ends within a slot has examined records, even if all were deleted. There may be millions more of those.
         let least = match self.goal {
             _ if page.next.is_none_or(|next| next.hash == 0) => 0,
-            // Clients of one Redis expect a few keys in one reply, so a namespace goes through several such pages.
+            // Standalone clients expect a few keys in one reply, so a namespace goes through several such pages.
             ScanGoal::Some(count, _) | ScanGoal::List(count, _) if self.only_slot().is_some() => {
                 count.min(LIST_KEYS.get() as u64).div_ceil(16) as usize
             }
@@ -369,7 +368,8 @@ impl KeyScan {
         if self.goal == ScanGoal::Random && self.is_done() && !self.has_jumped {
             self.jump(cx);
         }
-        let Some(from) = self.after.filter(|_| self.looked == 0 || !self.is_done()) else {
+        let next = if self.looked > 0 && self.is_done() { None } else { self.after };
+        let Some(from) = next else {
             return Ok(match (self.goal, take(&mut self.unread)) {
                 (ScanGoal::Some(_, Some(wanted)), unread) if !unread.is_empty() => {
                     self.fan_out(unread, EachKey::HasType(wanted))

@@ -11,10 +11,9 @@ use crate::{
 use alloc::vec::Vec;
 use bytes::Bytes;
 use clockwise_core::{
-    gossip::ProtocolLevel,
-    key,
-    request::{Need, Rejected},
-    slot::Slot,
+    protocol::message::ProtocolLevel,
+    protocol::request::{Need, Rejected},
+    records::{key, slot::Slot},
 };
 use clockwise_wire::resp::{Args, Reply};
 

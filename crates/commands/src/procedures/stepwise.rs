@@ -6,12 +6,12 @@ use crate::{
     collection::{Collection, ValueType},
     compound::Extent,
     limits::SHARD_VALUE_BYTES,
-    procedures::large::{Pieces, ReadWhole, StoreWhole},
+    procedures::paged::{Pieces, ReadWhole, StoreWhole},
     runner::{Answer, Event, Failure, Impact, Next, Procedure, ReadFor, RunContext},
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{Knob, change::Entry, knob, request::Rejected};
+use clockwise_core::{Knob, changes::change::Entry, knob, protocol::request::Rejected};
 use clockwise_wire::resp::{Args, Reply};
 
 /// The longest command that is sent as one read. Every release takes a change of this size.
@@ -62,7 +62,7 @@ impl Stepwise {
     /// The whole command as one change that only reads, so that all its sources are from one moment. Or the selection from its source.
     fn as_one_read(&self, cx: &RunContext) -> Option<Next> {
         let Steps::Derive(derivation) = &self.steps else { return None };
-        let selection = derivation.selection_in_pages().filter(|_| !derivation.reads_destination());
+        let selection = if derivation.reads_destination() { None } else { derivation.selection_in_pages() };
         let (key, args) =
             selection.map(|(key, selection)| (key, &selection.args)).or(derivation.as_read_of_slot())?;
         let change = |args| {
@@ -125,7 +125,7 @@ impl Procedure for Stepwise {
         if begins && matches!(self.steps, Steps::Restore(_)) {
             // A short payload may be a large collection that is compressed.
             cx.work_bytes += SHARD_VALUE_BYTES + 1;
-            cx.is_patient = true;
+            cx.retries_overload = true;
             return Ok(Next::Continue);
         }
         self.is_key_by_key |= self.is_one_read && !self.steps.writes();

@@ -6,8 +6,8 @@ use crate::{
 };
 use alloc::vec::Vec;
 use clockwise_core::{
+    base::varint::{front_u64, put_bytes},
     limits::VALUE_BYTES,
-    varint::{front_u64, put_bytes},
 };
 use clockwise_wire::decimal;
 

@@ -6,10 +6,10 @@ use crate::{
 };
 use clockwise_core::{
     bug::Bug,
-    gossip::ProtocolLevel,
-    key::Database,
     limits::DEFAULT_TIMEOUT_MS,
-    request::{Level, Need},
+    protocol::message::ProtocolLevel,
+    protocol::request::{Level, Need},
+    records::key::Database,
     shard::Rmw,
 };
 
@@ -24,7 +24,7 @@ pub struct Environment {
     pub timeout_ms: u64,
     /// The deadline that the client has set, if any. It limits retries too.
     pub deadline_ms: Option<u64>,
-    /// The server closes the connection if it stays without a majority, so that lack need not end a command of a namespace.
+    /// The server closes the connection if it stays without a majority, so a command of a namespace may keep waiting for one.
     pub closes_when_cut_off: bool,
     /// How many owners a slot has.
     pub replicas: usize,
@@ -34,8 +34,6 @@ pub struct Environment {
     pub level: ProtocolLevel,
     /// Whether a change may use several keys.
     pub allows_batches: bool,
-    /// Whether all members decode changes at all.
-    pub has_changes: bool,
     /// Whether all members decode [commands as arguments](crate::Change::needs_command_code).
     pub has_command_code: bool,
     /// The setting `non-atomic-transactions = refuse`.
@@ -84,7 +82,6 @@ impl Environment {
             rmw: Rmw::Linearizable,
             level: ProtocolLevel::CURRENT,
             allows_batches: true,
-            has_changes: true,
             has_command_code: true,
             refuses_non_atomic: false,
             refuses_pieces: false,
@@ -153,7 +150,7 @@ impl Environment {
     }
 
     /// Whether a command without progress since `since_ms` should keep waiting. Times are wall-clock milliseconds.
-    pub fn has_patience(&self, since_ms: u64, wall_ms: u64) -> bool {
+    pub fn may_keep_waiting(&self, since_ms: u64, wall_ms: u64) -> bool {
         wall_ms.abs_diff(since_ms) < self.deadline_ms.unwrap_or(SLOWED_MS)
     }
 

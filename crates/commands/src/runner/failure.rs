@@ -13,7 +13,7 @@ use alloc::{borrow::ToOwned, format, string::String};
 use bytes::Bytes;
 use clockwise_core::{
     limits::SIBLINGS,
-    request::{Outcome, Rejected},
+    protocol::request::{Outcome, Rejected},
 };
 use clockwise_wire::{error::WireError, resp::Reply};
 
@@ -98,7 +98,7 @@ impl Failure {
         Failure::Refused("ERR internal: an outcome that does not fit its command".into())
     }
 
-    /// Whether the client must reckon with an effect.
+    /// Whether the command may have been applied.
     pub fn may_be_applied(&self) -> bool {
         matches!(self, Failure::Unknown { .. } | Failure::InPart(_))
     }

@@ -11,7 +11,9 @@ use crate::{
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, gossip::ProtocolLevel, pages::name_hash, slot::Slot};
+use clockwise_core::{
+    bug::Bug, changes::pages::name_hash, protocol::message::ProtocolLevel, records::slot::Slot,
+};
 
 /// The keys of one slot, by their hashes.
 #[derive(Debug, Default)]
@@ -23,7 +25,7 @@ struct ReadSet {
     is_overtaken: bool,
 }
 
-/// What a piece that is under way reads.
+/// The keys that a piece in flight reads.
 #[derive(Debug)]
 pub(super) struct PieceReads {
     slot: Slot,
@@ -43,7 +45,9 @@ impl ReadSets {
             && env.level >= ProtocolLevel::V9
             && !self.0.contains_key(&slot)
             && !env.bug.is(Bug::PiecesUnchecked);
-        self.0.extend(begins.then(|| (slot, ReadSet { named_keys, ..ReadSet::default() })));
+        if begins {
+            self.0.insert(slot, ReadSet { named_keys, ..ReadSet::default() });
+        }
         begins
     }
 

@@ -6,7 +6,7 @@ use crate::{
     limits::ITEM_BYTES,
 };
 use alloc::{collections::BTreeMap, vec::Vec};
-use clockwise_core::varint::put_bytes;
+use clockwise_core::base::varint::put_bytes;
 use core::{fmt, mem::take};
 
 /// Why entries and a state form no stream.
@@ -74,11 +74,6 @@ impl StreamBuilder {
         self.first_id.get_or_insert(id);
         (self.last_id, self.entries) = (id, self.entries + 1);
         self.put(ItemKey::Entry(id), &value)
-    }
-
-    /// The size of the present part.
-    pub fn part_bytes(&self) -> usize {
-        self.packed.len()
     }
 
     /// Takes the items so far. The stream is then all parts, one after another.

@@ -5,12 +5,12 @@ use crate::{
     collection::{Collection, Item, ValueType},
     load_commands,
     memory_store::{Store, args, words},
-    procedures::large::Pieces,
+    procedures::paged::Pieces,
     stream_form::*,
 };
 use alloc::{format, string::String, vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::request::{Outcome, Rejected};
+use clockwise_core::protocol::request::{Outcome, Rejected};
 use clockwise_wire::resp::{Args, Reply};
 
 /// Entries with the ids from 1. The consumer `c` of the group `g` has the first ones.

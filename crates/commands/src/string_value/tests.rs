@@ -17,10 +17,10 @@ use alloc::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    change::{Conditions, Effect, Entry, Target, Unavailable, View},
-    gossip::ProtocolLevel,
-    key::{self, Database, Namespace},
+    changes::change::{Conditions, Effect, Entry, Target, Unavailable, View},
     limits::STRING_BYTES,
+    protocol::message::ProtocolLevel,
+    records::key::{self, Database, Namespace},
 };
 use clockwise_wire::resp::{Args, Reply};
 use core::{cell::RefCell, ops::Range};

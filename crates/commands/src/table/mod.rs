@@ -29,7 +29,7 @@ use crate::{
     strings::{self, lcs, numbers, ranges},
 };
 use alloc::format;
-use clockwise_core::key::Database;
+use clockwise_core::records::key::Database;
 use clockwise_wire::{
     error::{Text, WireError, echo},
     limits::{CHANGE_BYTES, ECHOED_BYTES},
@@ -65,14 +65,14 @@ pub static COMMANDS: &[&CommandSpec] = &[
     &cw::CW_DEL,
     &cw::transfer::CW_DUMP,
     &cw::CW_EXPLAIN,
-    &cw::large::CW_FETCH,
+    &cw::fetch_load::CW_FETCH,
     &admin::CW_FORCE_COMPLETE,
     &cw::CW_GET,
     &admin::CW_IDENTIFY,
     &admin::CW_INSTALL,
     &cw::key_reports::CW_KEYS,
     &cw::transfer::CW_LIST,
-    &cw::large::CW_LOAD,
+    &cw::fetch_load::CW_LOAD,
     &admin::CW_MEET,
     &cw::namespace::CW_NAMESPACE,
     &once::CW_ONCE,
@@ -421,7 +421,10 @@ impl Call {
 pub fn resolve(args: &Args) -> Result<&'static CommandSpec, WireError> {
     let spec = find(args.get(0).unwrap_or_default()).ok_or_else(|| unknown_command(args))?;
     spec.check_arity(args.len())?;
-    match args.get(1).filter(|_| !spec.subcommands.is_empty()) {
+    if spec.subcommands.is_empty() {
+        return Ok(spec);
+    }
+    match args.get(1) {
         Some(word) if is(word, "help") && args.len() > 2 => Err(WireError::Refuse(
             format!("ERR wrong number of arguments for '{}|help' command", spec.name).into(),
         )),

@@ -19,10 +19,11 @@ use alloc::{
 };
 use bytes::Bytes;
 use clockwise_core::{
+    base::small_sort::SmallSort,
     bug::Bug,
-    gossip::ProtocolLevel,
-    key::{self, Database},
-    slot::Slot,
+    protocol::message::ProtocolLevel,
+    records::key::{self, Database},
+    records::slot::Slot,
 };
 use clockwise_wire::{error::WireError, resp::Args};
 use core::mem::take;
@@ -90,7 +91,9 @@ pub(super) fn plan(
             });
         }
         weakenings.push(Weakening::NonAtomicTransaction);
-        weakenings.extend((!is_exact).then_some(Weakening::WatchAcrossSlots));
+        if !is_exact {
+            weakenings.push(Weakening::WatchAcrossSlots);
+        }
     }
     let (mut units, cohesion) = (units.list, cohesion.unwrap_or(Cohesion::Slot));
     let is_whole = |unit: &Unit| {
@@ -168,7 +171,9 @@ fn guards_of(calls: &[Call], keys: &[Vec<Bytes>], watched: &Watched, env: &Envir
         for key in keys {
             *used.entry(Domain::of(key, env)).or_insert(false) |=
                 call.may_write() && call.uses_several_keys();
-            written.extend(call.may_write().then_some(key));
+            if call.may_write() {
+                written.insert(key);
+            }
         }
     }
     let has_revision =
@@ -190,7 +195,7 @@ fn guards_of(calls: &[Call], keys: &[Vec<Bytes>], watched: &Watched, env: &Envir
     let mut guards =
         guards.into_values().min_by_key(|guards| guards.iter().all(is_unwritten)).unwrap_or_default();
     // A batch needs room for the commands too.
-    guards.sort_by_key(is_unwritten);
+    guards.small_sort_by_key(is_unwritten);
     guards.truncate(env.limits().sizes.batch_keys - 2);
     Guards(guards)
 }
@@ -280,7 +285,7 @@ fn stages(
     units.into_iter().enumerate().for_each(|unit| by_stage.entry(unit.1.stage).or_default().push(unit));
     let mut stages = VecDeque::new();
     for (position, mut units) in by_stage {
-        units.sort_by_key(|(number, _)| waves[*number]);
+        units.small_sort_by_key(|(number, _)| waves[*number]);
         let last = units.last().map(|(number, _)| waves[*number]);
         let (mut stage, mut list) = (ExecStage { position, ..ExecStage::default() }, Vec::new());
         for (number, unit) in units {
@@ -288,7 +293,9 @@ fn stages(
             // Nothing waits for the last wave, so its single commands can take the fast path. Only waves wait for earlier stages.
             let may_follow = wave.0 == WaveKind::Data || wave.0 != WaveKind::Deciding && position == 0;
             if Some(wave) == last && may_follow && !publishes && is_one_request(&unit, calls) {
-                stage.followers.extend((wave != (WaveKind::Data, 0)).then_some(first));
+                if wave != (WaveKind::Data, 0) {
+                    stage.followers.push(first);
+                }
                 continue;
             }
             let results = stage.places.len()..stage.places.len() + unit.places.len();

@@ -13,7 +13,10 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::{gossip::ProtocolLevel, key, slot::Slot};
+use clockwise_core::{
+    protocol::message::ProtocolLevel,
+    records::{key, slot::Slot},
+};
 use clockwise_wire::resp::Args;
 use smallvec::smallvec;
 
@@ -56,7 +59,9 @@ impl Unit {
                 HandOver::AsLastWrite => !keys.contains_key(&member.key),
             };
             let last: &mut Option<usize> = keys.entry(&member.key).or_default();
-            *last = last.or(hands_over.then_some(*position));
+            if hands_over && last.is_none() {
+                *last = Some(*position);
+            }
         }
         Some((keys.values().all(Option::is_some), *keys.values().flatten().max()?))
     }
@@ -139,9 +144,7 @@ impl Units {
                         false => units.add_alone(position, keys, env),
                     }
                 }
-                command if command.runs_in_changes() && env.has_changes => {
-                    units.add(position, call, args, keys, env)
-                }
+                command if command.runs_in_changes() => units.add(position, call, args, keys, env),
                 _ => units.add_barrier(position, call, keys, env),
             }
         }

@@ -82,7 +82,9 @@ impl Waves {
             ending => vec![ending.and_then(Answer::into_result); unit.results.len()],
         };
         self.open -= 1;
-        self.failed.extend(results.iter().any(Result::is_err).then_some(unit.number));
+        if results.iter().any(Result::is_err) {
+            self.failed.insert(unit.number);
+        }
         self.bytes += results.iter().flatten().map(ChangeResult::memory_bytes).sum::<usize>();
         self.results.splice(unit.results.clone(), results);
         Ok(())
@@ -100,7 +102,7 @@ impl Waves {
         if unit.wave.0 != WaveKind::Deciding {
             cx.guards = Guards::default();
             // Other slots are going to be written, so the transaction cannot be refused as a whole.
-            cx.is_patient = true;
+            cx.retries_overload = true;
         } else if at == 0 {
             cx.guards =
                 take(&mut self.guards).compared_at(self.asked_ms.first().copied().unwrap_or(cx.wall_ms));

@@ -3,13 +3,13 @@
 
 use super::Machines;
 use crate::{
-    ids::{Epoch, MemberNumber},
-    layout_log::{LayoutRecord, Stage},
+    base::ids::{Epoch, MemberNumber},
     limits::LAYOUT_AGAIN_MS,
-    message::{Body, OpId},
-    outbox::Action,
-    replica::{Context, batch},
-    slot::Slot,
+    local::replica::{Context, batch},
+    membership::layout_log::{LayoutRecord, Stage},
+    protocol::message::{Body, OpId},
+    protocol::outbox::Action,
+    records::slot::Slot,
 };
 
 /// When this shard last reported that a peer has a newer layout.

@@ -2,30 +2,27 @@
 
 use super::{
     Machines, Shard, layouts,
-    message_kinds::{answers, asks, serves},
+    message_kinds::{EpochBoundRequest, epoch_bound_request, is_epoch_bound_answer, is_for_client},
     stragglers,
 };
 use crate::{
+    base::ids::{Actor, Dot, MemberNumber},
     bug::Bug,
-    coordinator::{Again, Origin, OwnerAnswer, ShortAnswer, count_live},
-    counts::DatabaseCounts,
-    hlc::{Hlc, Now},
-    ids::{Actor, Dot, MemberNumber},
-    key::Database,
-    message::{
+    local::replica::{Context, batch, decision, quota::Quotas, uses},
+    protocol::message::{
         ASKS_SHORT_ANSWER, BatchAnswer, Body, BodyRef, Exchange, Message, MessageRef, OpId, OpRef,
         ReadVerdict, Vote, Watermarks, WriteVerdict,
     },
-    outbox::{Action, Outbox},
-    point::Point,
-    rebuild::PageRequest,
-    replica::{Context, batch, decision, quota::Quotas, uses},
-    request::{Outcome, Rejected, Request},
-    slot::Slot,
-    storage::{LoadError, Refusal, SpaceUse, Storage},
-    task::{Attached, HintTask, KeyListRequest, Proposal, Requester, Task},
-    timekeeper::Pong,
-    version::{Record, Write},
+    protocol::outbox::{Action, Outbox},
+    protocol::request::{Outcome, Rejected, Request},
+    protocol::task::{Attached, HintTask, KeyListRequest, Proposal, Requester, Task},
+    records::storage::{LoadError, Refusal, SpaceUse, Storage},
+    records::version::{Record, Write},
+    records::{counts::DatabaseCounts, key::Database, point::Point, slot::Slot},
+    repair::rebuild::PageRequest,
+    requests::coordinator::{Again, Origin, OwnerAnswer, ShortAnswer, count_live},
+    time::hlc::{Hlc, Now},
+    time::timekeeper::Pong,
 };
 use alloc::{boxed::Box, sync::Arc};
 use bytes::Bytes;
@@ -42,7 +39,7 @@ impl Shard {
     ) {
         self.env.liveness.received(from, &message.body, now, &mut out.events);
         self.env.clock.observe(message.time, now);
-        if serves(&message.body) {
+        if is_for_client(&message.body) {
             self.asked_ms = Some(now.mono_ms);
         }
         self.input(now, store, out, |machines, cx| machines.message(from, message, cx));
@@ -140,9 +137,9 @@ impl Machines {
     /// Handles any message.
     fn message(&mut self, from: MemberNumber, message: Message, cx: &mut Context<'_>) {
         let epoch = cx.layout.epoch();
-        let old_is_fine = cx.config.bug.is(Bug::StaleEpochAccepted);
-        if let Some(op) = asks(&message.body) {
-            if message.epoch != epoch && !(message.epoch < epoch && old_is_fine) {
+        let accepts_stale = cx.config.bug.is(Bug::StaleEpochAccepted);
+        if let Some(EpochBoundRequest { op }) = epoch_bound_request(&message.body) {
+            if message.epoch != epoch && !(message.epoch < epoch && accepts_stale) {
                 self.layouts.peer_has_newer(from, message.epoch, cx);
                 self.coordinator.proposer().saw_refused(&message.body);
                 let requester = match message.body {
@@ -170,7 +167,7 @@ impl Machines {
         }
         // An answer that was given under another layout does not count. The operation starts again with the newer
         // layout.
-        if message.epoch == epoch || old_is_fine || !answers(&message.body) {
+        if message.epoch == epoch || accepts_stale || !is_epoch_bound_answer(&message.body) {
             self.answer(from, message, cx);
         }
     }
@@ -238,7 +235,9 @@ impl Machines {
                 self.task(slot, write.key.clone(), Task::TakeWrite(coordinator, op, write), cx);
             }
             Body::Read { op, key, digest, durable } => {
-                if let Some(digest) = digest.filter(|_| !durable) {
+                if let Some(digest) = digest
+                    && !durable
+                {
                     let Err(reason) = cx.try_fast_read(from, op, (slot, &key), digest) else { return };
                     cx.count_slow(reason);
                 }
@@ -322,7 +321,7 @@ impl Machines {
             Body::Exchange(Exchange::Rebuild { session, watermarks, after })
                 if cx.holds(slot) && cx.layout_record.holders(slot).contains(&from) =>
             {
-                self.rebuilds.asked_for(PageRequest { from, slot, session, watermarks, after }, cx);
+                self.rebuilds.page_requested(PageRequest { from, slot, session, watermarks, after }, cx);
             }
             Body::Exchange(ask) => self.comparer.asked(from, slot, ask, cx),
             Body::Rounds(steps) => self.gc.arrived(from, slot, steps, &mut self.hints, cx),
@@ -400,10 +399,10 @@ impl Machines {
                 self.layouts.peer_has_newer(from, message.epoch, cx);
                 if let Some(op) = op {
                     // If the newer layout was installed in the meantime, the refused request can be sent again.
-                    self.coordinator.offer_later(op, from, message.epoch <= cx.layout.epoch(), cx);
+                    self.coordinator.resend_later(op, from, message.epoch <= cx.layout.epoch(), cx);
                 }
             }
-            Body::NeedLayout { op: Some(op) } => self.coordinator.offer_later(op, from, true, cx),
+            Body::NeedLayout { op: Some(op) } => self.coordinator.resend_later(op, from, true, cx),
             Body::NeedLayout { op: None } => {
                 message
                     .slot
@@ -519,7 +518,7 @@ impl Machines {
         mut answer: Exchange,
         cx: &mut Context<'_>,
     ) {
-        if !cx.all_speak(crate::gossip::ProtocolLevel::V12) {
+        if !cx.all_speak(crate::protocol::message::ProtocolLevel::V12) {
             answer.distrust_full_list();
         }
         let session = answer.session();

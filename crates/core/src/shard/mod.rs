@@ -29,34 +29,29 @@ mod snapshots;
 mod stats;
 mod stragglers;
 
-pub use crate::config::{Capacity, Durability, Rmw, ShardConfig};
-pub use crate::coordinator::AttachedStats;
-pub use crate::replica::{SlowCounts, SlowPathStats, SlowReason, uses::CellUses};
+pub use crate::local::config::{Capacity, Durability, Rmw, ShardConfig};
+pub use crate::local::replica::{SlowCounts, SlowPathStats, SlowReason, uses::CellUses};
+pub use crate::requests::coordinator::AttachedStats;
 pub use stats::ShardStats;
 
 use crate::{
-    anti_entropy::AntiEntropy,
+    base::ids::{Epoch, MemberNumber},
     bug::Bug,
-    catch_up::CatchUp,
-    coordinator::{ActiveExpiry, Coordinator, FlushReclaimer, IntentFinder, PageSweep},
-    drain::Drain,
-    gc::GarbageCollector,
-    gossip::{ClusterProtocol, Gossip, GossipOut, ProtocolLevel, Verdict},
-    hints::Hints,
-    hlc::{Hlc, Now},
-    ids::{Epoch, MemberNumber},
-    layout::{Layout, RoutingMap},
-    layout_log::LayoutRecord,
     limits::{CELLS, SERVING_MS},
-    lister::Lister,
-    message::{Body, LayoutMessage, Message},
-    outbox::{Action, Event, Outbox},
-    rebuild::Rebuilds,
-    replica::{Context, Load, ShardEnv},
-    slot::Slot,
-    storage::{Loaded, Storage},
-    straggler::StragglerDetector,
-    timekeeper::{Judgement, Standing},
+    local::hints::Hints,
+    local::replica::{Context, Load, ShardEnv},
+    membership::gossip::{Gossip, GossipOut, Verdict},
+    membership::{layout_log::LayoutRecord, straggler::StragglerDetector},
+    placement::layout::{Layout, RoutingMap},
+    protocol::message::{Body, ClusterProtocol, LayoutMessage, Message, ProtocolLevel},
+    protocol::outbox::{Action, Event, Outbox},
+    records::slot::Slot,
+    records::storage::{Loaded, Storage},
+    repair::{anti_entropy::AntiEntropy, catch_up::CatchUp, gc::GarbageCollector, rebuild::Rebuilds},
+    requests::coordinator::{ActiveExpiry, Coordinator, FlushReclaimer, IntentFinder, PageSweep},
+    requests::{drain::Drain, lister::Lister},
+    time::hlc::{Hlc, Now},
+    time::timekeeper::{Judgement, Standing},
 };
 use alloc::{sync::Arc, vec::Vec};
 use bytes::Bytes;
@@ -93,8 +88,8 @@ struct Machines {
     active_expiry: ActiveExpiry,
     renames: IntentFinder,
     lister: Lister,
-    expiries: crate::expiry::ExpiryGate,
-    snapshots: crate::snapshot::SnapshotService,
+    expiries: crate::requests::expiry::ExpiryGate,
+    snapshots: crate::requests::snapshot::SnapshotService,
     layouts: Layouts,
     catch_up: CatchUp,
     drain: Drain,
@@ -285,7 +280,7 @@ impl Shard {
                 if self.is_live(peer) =>
             {
                 self.input(now, store, out, |machines, cx| {
-                    machines.coordinator.offer_later(*op, peer, true, cx)
+                    machines.coordinator.resend_later(*op, peer, true, cx)
                 });
             }
             _ => self.on_send_failed(peer, message, now, store, out),
@@ -333,7 +328,7 @@ impl Shard {
         self.env.reports.insert(member, epoch);
     }
 
-    /// Sets the members' protocol levels, as known from gossip. If a member's level has no Paxos, `DEL` is a plain write.
+    /// Sets the members' protocol levels, as known from gossip.
     pub fn set_protocol(&mut self, protocol: ClusterProtocol) {
         self.env.protocol = protocol;
         if self.env.config.bug.is(Bug::OlderMembersIgnored) {
@@ -370,7 +365,7 @@ impl Shard {
     }
 
     /// Replaces [`ShardConfig::hints`] and [`ShardConfig::far_bytes_per_s`]. Hints beyond a lower budget are kept.
-    pub fn set_limits(&mut self, hints: crate::hints::HintBudget, far_bytes_per_s: Option<u64>) {
+    pub fn set_limits(&mut self, hints: crate::local::hints::HintBudget, far_bytes_per_s: Option<u64>) {
         self.env.set_limits(hints, far_bytes_per_s);
     }
 
@@ -484,7 +479,7 @@ impl Shard {
         effects
     }
 
-    /// Sends messages of this server's [`LayoutLog`](crate::layout_log::LayoutLog).
+    /// Sends messages of this server's [`LayoutLog`](crate::membership::layout_log::LayoutLog).
     pub fn send_layout_messages(
         &mut self,
         sends: Vec<(MemberNumber, LayoutMessage)>,
@@ -555,16 +550,22 @@ impl Shard {
     pub fn rests(&self, now: Now) -> bool {
         let Machines { coordinator, hints, rebuilds, comparer, gc, .. } = &self.machines;
         let waits = self.env.replica.parked() > 0 || self.env.replica.awaits_decisions();
-        let asks = coordinator.has_work() || self.machines.drain.has_work() || waits || self.is_serving(now);
-        let moves = comparer.is_asking()
+        let has_requests =
+            coordinator.has_work() || self.machines.drain.has_work() || waits || self.is_serving(now);
+        let has_background_work = comparer.needs_ticks()
             || self.machines.catch_up.left() > 0
             || rebuilds.has_work()
             || self.machines.reclaimer.has_work()
             || self.machines.active_expiry.has_work()
             || self.machines.snapshots.has_work()
-            || hints.are_moving(&self.env.liveness);
-        let begins = self.env.incarnations.is_changing() || self.env.clocks.standing != Standing::Right;
-        let straggles = self.machines.detector.left_ms(now.mono_ms).is_some();
-        !(asks || moves || begins || straggles || gc.has_work() || self.machines.sweep.has_work())
+            || hints.is_delivering(&self.env.liveness);
+        let is_starting = self.env.incarnations.is_changing() || self.env.clocks.standing != Standing::Right;
+        let is_straggler = self.machines.detector.left_ms(now.mono_ms).is_some();
+        !(has_requests
+            || has_background_work
+            || is_starting
+            || is_straggler
+            || gc.has_work()
+            || self.machines.sweep.has_work())
     }
 }

@@ -2,17 +2,14 @@
 
 use super::Shard;
 use crate::{
-    change::Subscriptions,
-    coordinator::proposer,
-    hlc::Now,
-    ids::MemberNumber,
-    key::{self, Database, Namespace},
-    message::Body,
-    outbox::Outbox,
-    request::{Level, Op, Request},
-    slot::Slot,
-    storage::Storage,
-    task::Members,
+    base::ids::MemberNumber,
+    changes::change::Subscriptions,
+    protocol::request::{Level, Op, Request},
+    protocol::{message::Body, outbox::Outbox, task::Members},
+    records::key::{self, Database, Namespace},
+    records::{slot::Slot, storage::Storage},
+    requests::coordinator::proposer,
+    time::hlc::Now,
 };
 use alloc::rc::Rc;
 use bytes::Bytes;
@@ -43,12 +40,12 @@ impl Shard {
     /// Says what the clients of a namespace want to know.
     pub fn set_observers(
         &mut self,
-        observers: crate::events::Observers,
+        observers: crate::changes::events::Observers,
         now: Now,
         store: &mut dyn Storage,
         out: &mut Outbox,
     ) {
-        self.input(now, store, out, |_, cx| crate::replica::ObservedSlots::set(observers, cx));
+        self.input(now, store, out, |_, cx| crate::local::replica::ObservedSlots::set(observers, cx));
     }
 
     /// Lets changes count the receivers of their messages.

@@ -2,23 +2,20 @@
 
 use super::{Machines, Shard};
 use crate::{
-    coordinator::{ClientRequest, Origin, is_ordered},
-    eviction::{Quota, UseTracking},
-    expiry::{ExpiryStep, Keyspace},
-    hlc::Now,
-    ids::MemberNumber,
-    key::Namespace,
-    outbox::Outbox,
-    replica::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    local::eviction::{Quota, UseTracking},
+    local::replica::{
         Context,
         uses::{self, CellUses},
     },
-    request::{Detail, Level, ListRequest, Op, ReadAnswer, Request, Ticket},
-    sizes::Sizes,
-    slot::Slot,
-    storage::Storage,
+    protocol::request::{Detail, Level, ListRequest, Op, ReadAnswer, Request, Ticket},
+    protocol::{outbox::Outbox, sizes::Sizes},
+    records::{key::Namespace, slot::Slot, storage::Storage},
+    requests::coordinator::{ClientRequest, Origin, is_ordered},
+    requests::expiry::{ExpiryStep, Keyspace},
+    time::hlc::Now,
 };
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::vec::Vec;
 use bytes::Bytes;
 
 impl Machines {
@@ -32,7 +29,7 @@ impl Machines {
             };
             let origin = Origin::Client(cx.out.replies.remove(at).0);
             for request in requests {
-                if crate::key::is_namespaced(&request.key) {
+                if crate::records::key::is_namespaced(&request.key) {
                     self.coordinator.begin_ordered((origin, Detail::Full), request.slot(), request, cx);
                 } else {
                     self.coordinator.begin(origin, request, cx);
@@ -51,7 +48,7 @@ impl Machines {
 }
 
 impl Shard {
-    /// The time of an [`Action::DelayBatch`](crate::outbox::Action::DelayBatch) is over.
+    /// The time of an [`Action::DelayBatch`](crate::protocol::outbox::Action::DelayBatch) is over.
     pub fn end_batch_delays(&mut self, now: Now, store: &mut dyn Storage, out: &mut Outbox) {
         self.input(now, store, out, |machines, cx| machines.coordinator.batches().wake_queues(cx));
     }
@@ -105,7 +102,7 @@ impl Shard {
         store: &mut dyn Storage,
         out: &mut Outbox,
     ) -> Option<ReadAnswer> {
-        if crate::key::is_namespaced(key) {
+        if crate::records::key::is_namespaced(key) {
             return None;
         }
         let answer = self.input(now, store, out, |machines, cx| {
@@ -158,18 +155,18 @@ impl Shard {
     }
 
     /// How many keys this shard has evicted for these limits since the last call.
-    pub fn take_evicted(&mut self) -> BTreeMap<Namespace, u64> {
+    pub fn take_evicted(&mut self) -> SmallMap<Namespace, u64> {
         self.env.replica.quotas.take_evicted()
     }
 
     /// How many keys have expired since the last call. Only the proposer counts: when it decides the expiry, or else when GC removes
     /// the value.
-    pub fn take_expired(&mut self) -> BTreeMap<Namespace, u64> {
+    pub fn take_expired(&mut self) -> SmallMap<Namespace, u64> {
         core::mem::take(&mut self.env.replica.expired)
     }
 
     /// Counts live keys in ranges of slots. `targets` says which member counts which ranges. Only slots of `cell` are
-    /// counted. The outcome is [`Outcome::Counted`](crate::request::Outcome::Counted).
+    /// counted. The outcome is [`Outcome::Counted`](crate::protocol::request::Outcome::Counted).
     pub fn on_count(
         &mut self,
         ticket: Ticket,
@@ -183,7 +180,7 @@ impl Shard {
     }
 
     /// A client's request for the keys of a cell of this shard. The outcome is
-    /// [`Outcome::Listed`](crate::request::Outcome::Listed).
+    /// [`Outcome::Listed`](crate::protocol::request::Outcome::Listed).
     pub fn on_list(
         &mut self,
         ticket: Ticket,

@@ -2,20 +2,18 @@
 
 use super::{Machines, Shard};
 use crate::{
-    hlc::Now,
-    ids::{Epoch, MemberNumber},
-    outbox::Outbox,
-    replica::Context,
-    request::Ticket,
-    slot::Slot,
-    snapshot::{SnapshotQuery, SnapshotService},
-    storage::Storage,
+    base::ids::{Epoch, MemberNumber},
+    local::replica::Context,
+    protocol::{outbox::Outbox, request::Ticket},
+    records::{slot::Slot, storage::Storage},
+    requests::snapshot::{SnapshotQuery, SnapshotService},
+    time::hlc::Now,
 };
 use bytes::Bytes;
 
 impl Shard {
     /// A client's question about a snapshot of a cell of this shard. The answer is the reply of an
-    /// [`Outcome::Changed`](crate::request::Outcome::Changed).
+    /// [`Outcome::Changed`](crate::protocol::request::Outcome::Changed).
     pub fn on_snapshot(
         &mut self,
         ticket: Ticket,

@@ -2,16 +2,13 @@
 
 use super::{Machines, Shard};
 use crate::{
-    anti_entropy::AntiEntropyStats,
-    coordinator::AttachedStats,
-    gc::GcStats,
-    hints::{HintStats, HintsFor},
-    ids::MemberNumber,
-    rebuild::RebuildStats,
-    replica::SlowPathStats,
-    slot::Slot,
+    base::{ids::MemberNumber, small_map::SmallMap},
+    local::hints::{HintStats, HintsFor},
+    local::replica::SlowPathStats,
+    records::slot::Slot,
+    repair::{anti_entropy::AntiEntropyStats, gc::GcStats, rebuild::RebuildStats},
+    requests::coordinator::AttachedStats,
 };
-use alloc::collections::BTreeMap;
 
 /// Numbers about a shard, for metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -99,7 +96,7 @@ impl Shard {
     }
 
     /// For each other owner, how many incomplete slots wait for that owner.
-    pub fn rebuilds_wait_for(&self) -> BTreeMap<MemberNumber, u64> {
+    pub fn rebuilds_wait_for(&self) -> SmallMap<MemberNumber, u64> {
         self.machines.rebuilds.wait_for()
     }
 
@@ -109,7 +106,7 @@ impl Shard {
     }
 
     /// For each member, how many slots wait for that member to take part in a GC round that this shard coordinates.
-    pub fn collect_waits(&self) -> BTreeMap<MemberNumber, u64> {
+    pub fn collect_waits(&self) -> SmallMap<MemberNumber, u64> {
         self.machines.gc.waits_for()
     }
 }

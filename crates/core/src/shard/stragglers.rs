@@ -3,21 +3,19 @@
 
 use super::Shard;
 use crate::{
-    gossip::ProtocolLevel,
-    hlc::Now,
-    ids::MemberNumber,
+    base::ids::MemberNumber,
     limits::LOG_STALL_MS,
-    message::{Body, StragglerMessage},
-    outbox::Outbox,
-    replica::Context,
-    slot::Slot,
-    storage::Storage,
-    straggler::StragglerDetector,
+    local::replica::Context,
+    membership::straggler::StragglerDetector,
+    protocol::message::{Body, ProtocolLevel, StragglerMessage},
+    protocol::outbox::Outbox,
+    records::{slot::Slot, storage::Storage},
+    time::hlc::Now,
 };
 use alloc::vec::Vec;
 
 impl Shard {
-    /// A slot of any shard has a large change: see [`Action::LongSteps`](crate::outbox::Action::LongSteps).
+    /// A slot of any shard has a large change: see [`Action::LongSteps`](crate::protocol::outbox::Action::LongSteps).
     pub fn on_long_steps(&mut self, slot: Slot, now: Now) {
         let joint = self.record().joint_owners(slot).unwrap_or_default();
         for owner in [self.layout().owners(slot), joint].concat() {
@@ -109,7 +107,9 @@ pub(super) fn announce(
     slot: Option<Slot>,
     cx: &mut Context<'_>,
 ) {
-    if let Some(for_ms) = detector.left_ms(cx.now.mono_ms).filter(|_| cx.all_speak(ProtocolLevel::V9)) {
+    if let Some(for_ms) = detector.left_ms(cx.now.mono_ms)
+        && cx.all_speak(ProtocolLevel::V9)
+    {
         cx.send(to, slot, 0, Body::Straggler(StragglerMessage::Avoid { for_ms }));
     }
     if !cx.liveness.connectivity.own().is_whole() && cx.all_speak(ProtocolLevel::V11) {

@@ -5,15 +5,14 @@
 
 use bytes::Bytes;
 use clockwise_core::{
-    counts::HiddenCounts,
-    ids::Lsn,
+    base::ids::Lsn,
     limits::RECORD_BYTES,
-    slot::Slot,
-    storage::{
+    records::storage::{
         Found, HashSelection, JobId, LoadError, Loaded, LoadedRecord, Lookup, Mutation, Page, PageEnd,
         PageLimit, PinnedCell, PinnedWork, Pinning, Probe, Refusal, SpaceUse, Storage,
     },
-    tree::{RangeSums, Sum, Sums},
+    records::tree::{RangeSums, Sum, Sums},
+    records::{counts::HiddenCounts, slot::Slot},
 };
 use std::{
     borrow::Cow,

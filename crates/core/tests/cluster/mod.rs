@@ -14,24 +14,23 @@ pub use memory::Memory;
 
 use bytes::Bytes;
 use clockwise_core::{
+    base::ids::{Epoch, MemberNumber, NodeId},
     bug::Bug,
-    change::{Changed, Conditions, Effect, Entry, Target},
-    flush::DatabaseSet,
-    gossip::{ClusterProtocol, ProtocolLevel},
-    hints::HintBudget,
-    hlc::{Hlc, Now},
-    ids::{Epoch, MemberNumber, NodeId},
-    key::{Databases, flush_marker},
-    layout::{Addresses, Layout, LayoutSpec, Member},
-    layout_log::LayoutRecord,
-    message::{Body, Message},
-    outbox::{Action, Event, Outbox},
-    request::{
+    changes::change::{Changed, Conditions, Effect, Entry, Target},
+    changes::flush::DatabaseSet,
+    local::hints::HintBudget,
+    membership::layout_log::LayoutRecord,
+    placement::layout::{Addresses, Layout, LayoutSpec, Member},
+    protocol::message::{Body, ClusterProtocol, Message, ProtocolLevel},
+    protocol::outbox::{Action, Event, Outbox},
+    protocol::request::{
         Basis, Detail, FastOutcome, Level, Need, Op, Outcome, ReadAnswer, Request, Ticket, WriteAnswer,
     },
+    records::key::{Databases, flush_marker},
+    records::slot::Slot,
+    records::version::{DigestKey, Token, TokenKey},
     shard::{Capacity, Durability, LinkState, Rmw, Shard, ShardConfig},
-    slot::Slot,
-    version::{DigestKey, Token, TokenKey},
+    time::hlc::{Hlc, Now},
 };
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -63,7 +62,7 @@ pub struct Cluster {
     pub fast_replies: BTreeMap<Ticket, FastOutcome>,
     pub events: Vec<(MemberNumber, Event)>,
     /// The messages of publish and subscribe that have arrived, each with its receiver and its sender.
-    pub published: Vec<(u32, u32, clockwise_core::slot::Slot, Bytes)>,
+    pub published: Vec<(u32, u32, clockwise_core::records::slot::Slot, Bytes)>,
     /// The intents that servers were told to finish.
     pub renames: Vec<(u32, Bytes)>,
     /// Links that lose every message, as (from, to).
@@ -328,6 +327,13 @@ impl Cluster {
         }
     }
 
+    /// Restarts all servers. `change` starts from the default settings.
+    fn restart_all(&mut self, bug: Bug, change: impl Fn(ShardConfig) -> ShardConfig) {
+        for number in 1..=self.servers.len() as u32 {
+            self.start_process(number, change(config(number, bug)));
+        }
+    }
+
     /// Restarts a server after a clean stop.
     pub fn restart(&mut self, number: u32) {
         let config = ShardConfig { starts: 2, ..config(number, Bug::None) };
@@ -392,53 +398,35 @@ impl Cluster {
 
     /// Restarts all servers with anti-entropy switched on.
     pub fn exchange(&mut self, bug: Bug) {
-        for number in 1..=self.servers.len() as u32 {
-            self.start_process(number, ShardConfig { anti_entropy: true, ..config(number, bug) });
-        }
+        self.restart_all(bug, |base| ShardConfig { anti_entropy: true, ..base });
     }
 
     /// Restarts all servers with anti-entropy and a limit for what they fetch from other data centres.
     pub fn exchange_with_limit(&mut self, far_bytes_per_s: Option<u64>) {
-        for number in 1..=self.servers.len() as u32 {
-            let config = ShardConfig { anti_entropy: true, far_bytes_per_s, ..config(number, Bug::None) };
-            self.start_process(number, config);
-        }
+        self.restart_all(Bug::None, |base| ShardConfig { anti_entropy: true, far_bytes_per_s, ..base });
     }
 
     /// Restarts all servers with anti-entropy and collection switched on.
     pub fn collect(&mut self, bug: Bug) {
-        for number in 1..=self.servers.len() as u32 {
-            self.start_process(number, ShardConfig { anti_entropy: true, gc: true, ..config(number, bug) });
-        }
+        self.restart_all(bug, |base| ShardConfig { anti_entropy: true, gc: true, ..base });
     }
 
     /// Like [`Cluster::collect`], with another size from which a slot is large.
     pub fn collect_large(&mut self, large_slot_keys: u64, bug: Bug) {
         let capacity = Capacity { large_slot_keys, ..Capacity::default() };
-        for number in 1..=self.servers.len() as u32 {
-            self.start_process(
-                number,
-                ShardConfig { anti_entropy: true, gc: true, capacity, ..config(number, bug) },
-            );
-        }
+        self.restart_all(bug, |base| ShardConfig { anti_entropy: true, gc: true, capacity, ..base });
     }
 
     /// Like [`Cluster::collect`], under an incarnation that no server has had.
     pub fn collect_as(&mut self, incarnation: u32) {
-        for number in 1..=self.servers.len() as u32 {
-            let config =
-                ShardConfig { incarnation, anti_entropy: true, gc: true, ..config(number, Bug::None) };
-            self.start_process(number, config);
-        }
+        self.restart_all(Bug::None, |base| ShardConfig { incarnation, anti_entropy: true, gc: true, ..base });
     }
 
     /// Like [`Cluster::pass`], with disks that answer every lookup.
     pub fn pass_with_disks(&mut self, ms: u64) {
         for _ in 0..ms / 10 {
             self.pass(10);
-            while (1..=self.servers.len() as u32).any(|number| self.load(number)) {
-                self.settle();
-            }
+            self.settle_with_disks();
         }
     }
 
@@ -450,9 +438,7 @@ impl Cluster {
 
     /// Gives other sizes to the tables of all servers, which have not done anything yet.
     pub fn shrink(&mut self, capacity: Capacity, bug: Bug) {
-        for number in 1..=self.servers.len() as u32 {
-            self.start_process(number, ShardConfig { capacity, ..config(number, bug) });
-        }
+        self.restart_all(bug, |base| ShardConfig { capacity, ..base });
     }
 
     /// Stops a server. Its links go down at all others.
@@ -501,6 +487,14 @@ impl Cluster {
     pub fn settle_with_disk(&mut self, number: u32) {
         self.settle();
         while self.load(number) {
+            self.settle();
+        }
+    }
+
+    /// Like [`Cluster::settle`], with all disks answering every lookup.
+    pub fn settle_with_disks(&mut self) {
+        self.settle();
+        while (1..=self.servers.len() as u32).any(|number| self.load(number)) {
             self.settle();
         }
     }
@@ -568,14 +562,21 @@ impl Cluster {
         let record = self.get(at, key, level).record;
         let version = record.plain(u64::MAX / 2)?;
         match &version.value {
-            clockwise_core::version::Value::Bytes(bytes) => Some(String::from_utf8_lossy(bytes).into_owned()),
-            clockwise_core::version::Value::Freed => None,
+            clockwise_core::records::version::Value::Bytes(bytes) => {
+                Some(String::from_utf8_lossy(bytes).into_owned())
+            }
+            clockwise_core::records::version::Value::Freed => None,
         }
     }
 }
 
 pub const fn level(count: u8, strict: bool) -> Level {
     Level { need: Need::Count(count), strict }
+}
+
+/// A `SET` without expiry.
+pub fn plain(value: &str) -> Op {
+    Op::Set { basis: Basis::Plain, value: Bytes::copy_from_slice(value.as_bytes()), expires_ms: None }
 }
 
 pub const BLIND: Basis = Basis::Causal(Token::EMPTY);

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use clockwise_core::{
-    slot::Slot,
-    storage::{LoadError, PinnedCell, PinnedRecords},
+    records::slot::Slot,
+    records::storage::{LoadError, PinnedCell, PinnedRecords},
 };
 use std::collections::BTreeMap;
 

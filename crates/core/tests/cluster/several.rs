@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use clockwise_core::{
-    change::{Changed, Effect, Entry, Target, Unavailable},
-    pages::{PageId, ROOT_BIT},
-    slot::Slot,
+    changes::change::{Changed, Effect, Entry, Target, Unavailable},
+    changes::pages::{PageId, ROOT_BIT},
+    records::slot::Slot,
 };
 
 /// A digit, then letters. `x` reads the key `{k}x`, and `X` also appends the digit to it. The answer has the old values, with commas

@@ -1,29 +1,25 @@
 //! Anti-entropy on a cluster without delay or loss: a server fetches what it lacks, without any read.
 
-#[path = "anti_entropy/cost.rs"]
 mod cost;
 
-use crate::cluster::kinds::is_write;
-use crate::cluster::{Cluster, level};
+use crate::{
+    cluster::{Cluster, kinds::is_write, level},
+    gc::{MAJORITY, away, back, set},
+};
 use bytes::Bytes;
 use clockwise_core::{
-    anti_entropy::Exchange,
+    base::ids::MemberNumber,
     bug::Bug,
-    counts::HiddenCounts,
-    hlc::Hlc,
-    ids::MemberNumber,
     limits::{BUSY_OPERATIONS, SCRUB_PAUSE_MS, SCRUB_RECORDS, SCRUB_WAITS},
-    message::{Body, Message},
-    outbox::Event,
-    request::{Basis, Op},
-    shard::LinkState,
-    slot::Slot,
-    storage::{Mutation, Storage},
-    tree,
-    version::SlotMeta,
+    protocol::message::{Body, Message},
+    protocol::outbox::Event,
+    protocol::request::{Basis, Op},
+    records::storage::{Mutation, Storage},
+    records::{counts::HiddenCounts, slot::Slot, tree, version::SlotMeta},
+    repair::anti_entropy::Exchange,
+    time::hlc::Hlc,
 };
 
-const MAJORITY: clockwise_core::request::Level = level(2, true);
 /// Longer than it takes to compare all cells with both other servers.
 const ROUND_MS: u64 = 32 * 110 + 3_000;
 
@@ -32,26 +28,6 @@ fn cluster(bug: Bug) -> Cluster {
     let mut cluster = Cluster::new(3, 3, bug);
     cluster.exchange(bug);
     cluster
-}
-
-fn away(cluster: &mut Cluster, number: u32) {
-    for other in (1..=3).filter(|&other| other != number) {
-        cluster.link(other, number, LinkState::Down);
-        cluster.link(number, other, LinkState::Down);
-        cluster.cut.extend([(number, other), (other, number)]);
-    }
-}
-
-fn back(cluster: &mut Cluster, number: u32) {
-    cluster.cut.clear();
-    for other in (1..=3).filter(|&other| other != number) {
-        cluster.link(other, number, LinkState::Up);
-        cluster.link(number, other, LinkState::Up);
-    }
-}
-
-fn set(cluster: &mut Cluster, at: u32, key: &str, value: &str) {
-    cluster.set(at, key, value, Basis::Plain, MAJORITY);
 }
 
 /// Server 1 tells another server that it is behind in a slot.
@@ -72,7 +48,7 @@ fn trees_are_right(cluster: &Cluster) {
         let digest_key = server.shard.layout().spec().digest_key;
         let mut rebuilt = std::collections::BTreeMap::<Slot, tree::Sums>::new();
         for ((slot, key), record) in server.store.records() {
-            let record = clockwise_core::version::Record::decode(record).expect("it was encoded");
+            let record = clockwise_core::records::version::Record::decode(record).expect("it was encoded");
             let item = tree::Item::new(&digest_key, slot, &key, &record);
             let hash = tree::key_hash(&digest_key, &key);
             let depth = tree::depth(&server.store.sums(slot).unwrap_or_default());

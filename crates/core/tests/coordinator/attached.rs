@@ -6,11 +6,10 @@ use super::{
 };
 use clockwise_core::{
     bug::Bug,
-    gossip::ProtocolLevel,
-    message::{Body, Vote},
-    request::{Basis, Level, Op, Outcome, Ticket},
+    protocol::message::{Body, ProtocolLevel, Vote},
+    protocol::request::{Basis, Level, Op, Outcome, Ticket},
+    records::storage::Refusal,
     shard::LinkState,
-    storage::Refusal,
 };
 
 /// Owners of the key `k` in the order in which they propose, and two servers that own no replica.

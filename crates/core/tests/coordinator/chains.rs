@@ -7,9 +7,8 @@ use super::{
 };
 use clockwise_core::{
     bug::Bug,
-    gossip::ProtocolLevel,
-    message::{Body, Vote},
-    request::Level,
+    protocol::message::{Body, ProtocolLevel, Vote},
+    protocol::request::Level,
     shard::LinkState,
 };
 

@@ -9,16 +9,13 @@ use super::{
 };
 use bytes::Bytes;
 use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
     bug::Bug,
-    gossip::ProtocolLevel,
-    hlc::Hlc,
-    ids::{Epoch, MemberNumber},
-    message::{Body, Exchange, Message, Watermarks},
-    request::{Basis, Level, Op, Outcome},
+    protocol::message::{Body, Exchange, Message, ProtocolLevel, Watermarks},
+    protocol::request::{Basis, Level, Op, Outcome},
+    records::{slot::Slot, storage::Storage, version::Record},
     shard::LinkState,
-    slot::Slot,
-    storage::Storage,
-    version::Record,
+    time::hlc::Hlc,
 };
 
 const DELETE: Op = Op::Delete { basis: Basis::Plain };

@@ -3,10 +3,10 @@
 use super::cluster::{Cluster, layout};
 use clockwise_core::{
     bug::Bug,
-    gossip::ProtocolLevel,
-    request::{Basis, Detail, FastKind, Level, Op, Outcome},
+    protocol::message::ProtocolLevel,
+    protocol::request::{Basis, Detail, FastKind, Level, Op, Outcome},
+    records::version::Record,
     shard::LinkState,
-    version::Record,
 };
 use std::mem::discriminant;
 
@@ -100,7 +100,8 @@ fn take_replies(cluster: &mut Cluster) -> Vec<String> {
 }
 
 #[test]
-fn servers_and_clients_see_the_same_as_with_general_operations() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_servers_and_clients_see_the_same_as_with_general_operations() {
     for seed in 0..20 {
         let ((general, none), (seen, fast)) = (run(seed, Detail::Full), run(seed, Detail::ValueOnly));
         assert_eq!(general.iter().zip(&seen).find(|(left, right)| left != right), None, "seed {seed}");

@@ -1,22 +1,19 @@
 //! GC rounds and collection, on a cluster without delay or loss.
 
-#[path = "gc/large_slots.rs"]
 mod large_slots;
-#[path = "gc/rules.rs"]
 mod rules;
 
 use crate::cluster::{Cluster, level};
 use clockwise_core::{
     bug::Bug,
     limits::ROUND_SILENCE_MS,
-    request::{Basis, Level, Op, Outcome},
+    protocol::request::{Basis, Level, Op, Outcome},
+    records::{slot::Slot, storage::Storage},
     shard::LinkState,
-    slot::Slot,
-    storage::Storage,
 };
 
-const MAJORITY: Level = level(2, true);
-const ALL: Level = level(3, true);
+pub const MAJORITY: Level = level(2, true);
+pub const ALL: Level = level(3, true);
 /// Longer than a bucket, the safety margin, a pass over all slots and the GC rounds take together.
 pub const COLLECTED_MS: u64 = 16_000 + 2_000 + 2 * 2_600 + 2_000;
 
@@ -80,7 +77,7 @@ fn what_is_deleted_everywhere_leaves_the_disk() {
     }
     // A collected key continues above the counters and times that it had.
     let after = cluster.set(1, "a", "2", Basis::Plain, ALL);
-    assert!(after.time > clockwise_core::hlc::Hlc::ZERO);
+    assert!(after.time > clockwise_core::time::hlc::Hlc::ZERO);
     assert_eq!(cluster.value(3, "a", ALL).as_deref(), Some("2"));
     assert_eq!(cluster.value(3, "b", ALL), None);
 }
@@ -115,7 +112,8 @@ fn deleted_and_expired_records_are_counted_until_they_are_collected() {
 }
 
 #[test]
-fn deletes_in_many_slots_take_no_longer_than_one() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_deletes_in_many_slots_take_no_longer_than_one() {
     let mut cluster = cluster(3, Bug::None);
     for number in 0..3_000 {
         set(&mut cluster, 1, &format!("key-{number}"), "1");

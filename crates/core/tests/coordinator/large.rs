@@ -7,11 +7,10 @@ use super::{
 };
 use clockwise_core::{
     bug::Bug,
-    gossip::ProtocolLevel,
     limits::STRING_BYTES,
-    request::{Basis, Op, Outcome, Rejected},
-    sizes::Sizes,
-    storage::Refusal,
+    protocol::request::{Basis, Op, Outcome, Rejected},
+    protocol::{message::ProtocolLevel, sizes::Sizes},
+    records::storage::Refusal,
 };
 
 fn large(byte: u8) -> String {

@@ -8,9 +8,9 @@ use super::{
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    gossip::ProtocolLevel::{self, V9, V10},
-    request::{Basis, Op, Outcome},
-    version::{Record, RetryToken, Token, Version},
+    protocol::message::ProtocolLevel::{self, V9, V10},
+    protocol::request::{Basis, Op, Outcome},
+    records::version::{Record, RetryToken, Token, Version},
 };
 
 /// A key with the plain value 1, and the context of a client that has read it.

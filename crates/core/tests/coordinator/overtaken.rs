@@ -2,16 +2,15 @@
 //! hold "fast", which was written with a clock that is ahead. So it beats every first round through s3.
 
 use super::{
-    cluster::{BLIND, Cluster, level},
+    cluster::{BLIND, Cluster, level, plain},
     values,
 };
 use clockwise_core::{
+    base::ids::MemberNumber,
     bug::Bug,
-    gossip::{ClusterProtocol, ProtocolLevel},
-    ids::MemberNumber,
     limits::HEDGE_MS,
-    outbox::Event,
-    request::{Basis, Detail, Level, Need, Op, Outcome, Ticket},
+    protocol::outbox::Event,
+    protocol::request::{Basis, Detail, Level, Need, Op, Outcome, Ticket},
 };
 
 const ALL: Level = Level { need: Need::All, strict: true };
@@ -26,10 +25,6 @@ fn with_fast(key: &str) -> Cluster {
     cluster.set(1, key, "fast", Basis::Plain, Level::DEFAULT);
     cluster.cut = vec![];
     cluster
-}
-
-fn plain(value: &'static str) -> Op {
-    Op::Set { basis: Basis::Plain, value: value.into(), expires_ms: None }
 }
 
 /// How many writes through s3 needed a second round.
@@ -65,9 +60,10 @@ fn a_beaten_write_that_another_server_overwrote_meanwhile_is_done() {
 fn a_set_does_not_come_back_after_the_delete_behind_it() {
     // A client sends SET and DEL through s3 in one pipeline. The plain delete is created before the second round of the SET.
     let mut cluster = with_fast("k");
-    cluster.servers[2].shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V1));
-    let set = cluster.begin(3, "k", plain("beaten"), Level::DEFAULT);
-    let delete = cluster.begin(3, "k", Op::Delete { basis: Basis::Plain }, Level::DEFAULT);
+    // At this level a delete needs no proposer.
+    let local = Level { need: Need::LocalQuorum, strict: false };
+    let set = cluster.begin(3, "k", plain("beaten"), local);
+    let delete = cluster.begin(3, "k", Op::Delete { basis: Basis::Plain }, local);
     cluster.settle();
     assert_eq!(second_rounds(&cluster), 2, "both were beaten");
     assert_eq!(values(&cluster.get(2, "k", ALL).record), [""; 0]);

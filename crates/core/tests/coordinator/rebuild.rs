@@ -1,24 +1,26 @@
 //! A damaged slot on a cluster without delay or loss: it is salvaged and rebuilt, and some requests are refused
 //! meanwhile.
 
-use crate::cluster::{BLIND, Cluster, level};
+use crate::{
+    cluster::{BLIND, Cluster, level, plain},
+    gc::{MAJORITY, set},
+};
 use bytes::Bytes;
 use clockwise_core::{
-    anti_entropy::Exchange,
+    base::ids::{Actor, Dot, Epoch, MemberNumber},
     bug::Bug,
-    hlc::Hlc,
-    ids::{Actor, Dot, Epoch, MemberNumber},
     limits::{EXCHANGE_BYTES, HEDGE_MS, REBUILD_REST_MS, REBUILD_TICK_BYTES},
-    message::{Body, ListEnd, Message, OpId, Watermarks, WriteVerdict},
-    outbox::{Event, Outbox},
-    request::{Basis, Level, Op, Outcome},
+    protocol::message::{Body, ListEnd, Message, OpId, Watermarks, WriteVerdict},
+    protocol::outbox::{Event, Outbox},
+    protocol::request::{Basis, Level, Op, Outcome},
+    records::slot::Slot,
+    records::storage::{Mutation, Storage},
+    records::version::{DotSet, Kind, Payload, SlotMeta, SlotState, Write},
+    repair::anti_entropy::Exchange,
     shard::{Capacity, LinkState},
-    slot::Slot,
-    storage::{Mutation, Storage},
-    version::{DotSet, Kind, Payload, SlotMeta, SlotState, Write},
+    time::hlc::Hlc,
 };
 
-const MAJORITY: Level = level(2, true);
 const ONE: Level = level(1, false);
 const TAG: &[u8] = b"tag";
 
@@ -27,10 +29,6 @@ fn cluster(bug: Bug) -> Cluster {
     // Hints are counted from the first tick on. Until then it is unknown whether there is room for a buffer.
     cluster.pass_with_disks(20);
     cluster
-}
-
-fn set(cluster: &mut Cluster, at: u32, key: &str, value: &str) {
-    cluster.set(at, key, value, Basis::Plain, MAJORITY);
 }
 
 fn slot() -> Slot {
@@ -64,7 +62,7 @@ fn cut(cluster: &mut Cluster, a: u32, b: u32) {
     cluster.cut.extend([(a, b), (b, a)]);
 }
 
-fn heal(cluster: &mut Cluster) {
+pub fn heal(cluster: &mut Cluster) {
     cluster.cut.clear();
     for (a, b) in [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)] {
         cluster.link(a, b, LinkState::Up);
@@ -465,7 +463,7 @@ fn a_slot_that_is_being_rebuilt_is_not_compared_and_sends_nothing() {
             slot: Some(slot()),
             body: Body::Exchange(ask),
         };
-        let watermarks = clockwise_core::anti_entropy::Watermarks::default();
+        let watermarks = clockwise_core::repair::anti_entropy::Watermarks::default();
         for question in [
             Exchange::Sums { session, watermarks, watch: false },
             Exchange::Keys { session, names: Vec::new(), after: None, above: None },
@@ -514,7 +512,7 @@ fn a_rebuild_ends_although_a_page_has_more_records_than_requests_may_wait() {
 }
 
 /// s1 rebuilds, and has acknowledged a write of s2, whose clock is ahead. s3 has missed that write, and begins a later one.
-fn later_write_beside_a_rebuild() -> (Cluster, clockwise_core::request::Ticket) {
+fn later_write_beside_a_rebuild() -> (Cluster, clockwise_core::protocol::request::Ticket) {
     let mut cluster = cluster(Bug::None);
     cluster.lost = Some(|to, body| to == MemberNumber(3) && matches!(body, Body::Exchange(_)));
     damaged(&mut cluster, 1);
@@ -524,8 +522,7 @@ fn later_write_beside_a_rebuild() -> (Cluster, clockwise_core::request::Ticket) 
     cluster.cut = vec![(2, 3), (1, 3)];
     cluster.set(2, "{tag}k", "earlier", Basis::Plain, ONE);
     cluster.cut.clear();
-    let op = Op::Set { basis: Basis::Plain, value: "later".into(), expires_ms: None };
-    let ticket = cluster.begin(3, "{tag}k", op, Level::DEFAULT);
+    let ticket = cluster.begin(3, "{tag}k", plain("later"), Level::DEFAULT);
     (cluster, ticket)
 }
 

@@ -3,15 +3,14 @@
 use crate::cluster::Cluster;
 use bytes::Bytes;
 use clockwise_core::{
+    base::ids::MemberNumber,
     bug::Bug,
-    gossip::{ClusterProtocol, ProtocolLevel},
-    ids::MemberNumber,
-    key::{self, Database, Namespace, POLICY},
     limits::SNAPSHOT_IDLE_MS,
-    message::Body,
-    request::{Basis, Detail, Level, Op, Outcome, Request, Ticket},
-    slot::Slot,
-    snapshot::{SnapshotQuery, SnapshotQuestion, SnapshotReader, SnapshotRelay, SnapshotSources},
+    protocol::message::{Body, ClusterProtocol, ProtocolLevel},
+    protocol::request::{Basis, Detail, Level, Op, Outcome, Request, Ticket},
+    records::key::{self, Database, Namespace, POLICY},
+    records::slot::Slot,
+    requests::snapshot::{SnapshotQuery, SnapshotQuestion, SnapshotReader, SnapshotRelay, SnapshotSources},
 };
 use fastrand::Rng;
 use std::{
@@ -348,7 +347,7 @@ fn pins_are_few_expire_and_give_way_on_a_full_disk() {
 fn a_member_that_may_be_older_gets_no_question() {
     let mut cluster = with_keys(&[]);
     for (at_most, is_asked) in [(ProtocolLevel::V9, false), (ProtocolLevel::V10, true)] {
-        cluster.servers[0].shard.set_protocol(ClusterProtocol { at_least: ProtocolLevel::V1, at_most });
+        cluster.servers[0].shard.set_protocol(ClusterProtocol { at_least: ProtocolLevel::V2, at_most });
         Tool::new(&mut cluster).begin(SnapshotQuestion::Take(50));
         assert_eq!(cluster.queue.is_empty(), !is_asked);
     }

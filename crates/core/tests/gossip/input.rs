@@ -2,12 +2,10 @@
 
 use super::world::World;
 use clockwise_core::{
-    gossip::{
-        Beat, GossipEntry, GossipMessage, GossipOut, GossipState, MemberProgress, MemberState, Membership,
-        Suspicion,
-    },
-    ids::{Epoch, MemberNumber},
+    base::ids::{Epoch, MemberNumber},
     limits::{GOSSIP_BYTES, HEARTBEATS},
+    membership::gossip::{GossipOut, MemberState, Membership},
+    protocol::message::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion},
 };
 use fastrand::Rng;
 

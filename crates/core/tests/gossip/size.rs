@@ -3,10 +3,10 @@
 
 use super::world::{Process, Traffic, World};
 use clockwise_core::{
-    gossip::Membership,
-    ids::Epoch,
-    layout::Addresses,
+    base::ids::Epoch,
     limits::{GOSSIP_BYTES, NAME_BYTES},
+    membership::gossip::Membership,
+    placement::layout::Addresses,
 };
 use std::collections::BTreeSet;
 

@@ -1,13 +1,11 @@
 //! The three conditions for a verdict, one at a time, in the gossip of a single server.
 
 use clockwise_core::{
-    gossip::{
-        Beat, Gossip, GossipConfig, GossipEntry, GossipMessage, GossipOut, GossipState, MemberProgress,
-        Membership, Suspicion, Verdict,
-    },
-    ids::{Epoch, MemberNumber},
-    layout::Addresses,
+    base::ids::{Epoch, MemberNumber},
     limits::{DOWN_AFTER_MS, GOSSIP_INTERVAL_MS},
+    membership::gossip::{Gossip, GossipConfig, GossipOut, Membership, Verdict},
+    placement::layout::Addresses,
+    protocol::message::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion},
 };
 
 const ME: MemberNumber = MemberNumber(1);

@@ -2,10 +2,11 @@
 //! server believes.
 
 use clockwise_core::{
-    gossip::{Beat, Gossip, GossipConfig, GossipMessage, GossipOut, MemberProgress, Membership, Verdict},
-    ids::{Epoch, MemberNumber},
-    layout::Addresses,
+    base::ids::{Epoch, MemberNumber},
     limits::{DOWN_AFTER_MS, GOSSIP_INTERVAL_MS, SILENT_MS},
+    membership::gossip::{Gossip, GossipConfig, GossipOut, Membership, Verdict},
+    placement::layout::Addresses,
+    protocol::message::{Beat, GossipMessage, MemberProgress},
 };
 use fastrand::Rng;
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,9 +3,9 @@
 
 use bytes::Bytes;
 use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
     bug::Bug,
-    ids::{Epoch, MemberNumber},
-    layout_log::{Ballot, BallotMessage, BallotOut, Vote},
+    membership::layout_log::{Ballot, BallotMessage, BallotOut, Vote},
 };
 use fastrand::Rng;
 use std::collections::BTreeMap;

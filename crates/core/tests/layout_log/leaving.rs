@@ -2,10 +2,10 @@
 
 use crate::records::{begin, first, members};
 use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
     bug::Bug,
-    ids::{Epoch, MemberNumber},
-    layout_log::{LayoutLog, LayoutRecord},
-    message::LayoutMessage,
+    membership::layout_log::{LayoutLog, LayoutRecord},
+    protocol::message::LayoutMessage,
 };
 use std::sync::Arc;
 

@@ -2,13 +2,13 @@
 
 use crate::cluster::{layout, member};
 use clockwise_core::{
+    base::ids::{Epoch, MemberNumber, NodeId},
     bug::Bug,
-    ids::{Epoch, MemberNumber, NodeId},
-    layout::{LayoutSpec, Member},
-    layout_log::{
+    membership::layout_log::{
         AcceptedRecord, InvalidStep, LayoutChange, LayoutLog, LayoutRecord, ProposalNumber, Stage, Vote,
     },
-    message::{BallotMessage, BallotStep, LayoutMessage},
+    placement::layout::{LayoutSpec, Member},
+    protocol::message::{BallotMessage, BallotStep, LayoutMessage},
 };
 use std::{collections::BTreeSet, sync::Arc};
 

@@ -5,10 +5,10 @@ use crate::{
     cluster::{member, spec},
 };
 use clockwise_core::{
-    ids::MemberNumber,
-    layout::{Layout, LayoutError, LayoutSpec, Member, Placement, Position, RoutingMap},
+    base::ids::MemberNumber,
     limits::MEMBERS,
-    slot::Slot,
+    placement::layout::{Layout, LayoutError, LayoutSpec, Member, Placement, Position, RoutingMap},
+    records::slot::Slot,
 };
 use fastrand::Rng;
 use std::collections::BTreeSet;
@@ -43,7 +43,8 @@ fn check_sequences(seeds: std::ops::Range<u64>) {
 }
 
 #[test]
-fn a_hundred_joins_and_leaves_keep_the_load_even_and_move_little() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_hundred_joins_and_leaves_keep_the_load_even_and_move_little() {
     check_sequences(0..1);
 }
 

@@ -2,9 +2,9 @@
 
 use super::measure::{REPLICAS, Shape, layout, pour};
 use clockwise_core::{
-    ids::MemberNumber,
-    layout::{Layout, LayoutSpec, Member, Placement},
-    slot::Slot,
+    base::ids::MemberNumber,
+    placement::layout::{Layout, LayoutSpec, Member, Placement},
+    records::slot::Slot,
 };
 use fastrand::Rng;
 use std::collections::{BTreeMap, BTreeSet};

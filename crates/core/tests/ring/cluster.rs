@@ -1,9 +1,9 @@
 //! Small clusters for tests.
 
 use clockwise_core::{
-    ids::{Epoch, MemberNumber, NodeId},
-    layout::{Addresses, Layout, LayoutSpec, Member},
-    version::{DigestKey, TokenKey},
+    base::ids::{Epoch, MemberNumber, NodeId},
+    placement::layout::{Addresses, Layout, LayoutSpec, Member},
+    records::version::{DigestKey, TokenKey},
 };
 
 /// Member `index`, with number `index + 1` and its own token seed.

@@ -2,10 +2,10 @@
 
 use crate::cluster::{layout, member};
 use clockwise_core::{
-    ids::MemberNumber,
-    layout::{Layout, Member, RoutingMap},
+    base::ids::MemberNumber,
     limits::MAP_ROWS,
-    slot::Slot,
+    placement::layout::{Layout, Member, RoutingMap},
+    records::slot::Slot,
 };
 use proptest::prelude::*;
 use std::collections::BTreeSet;

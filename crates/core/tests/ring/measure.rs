@@ -10,10 +10,10 @@
 //! The load on a perfect ring is computed exactly here, and the measured load is compared with it.
 
 use clockwise_core::{
-    ids::{Epoch, MemberNumber, NodeId},
-    layout::{Addresses, Layout, LayoutSpec, Member},
-    slot::Slot,
-    version::{DigestKey, TokenKey},
+    base::ids::{Epoch, MemberNumber, NodeId},
+    placement::layout::{Addresses, Layout, LayoutSpec, Member},
+    records::slot::Slot,
+    records::version::{DigestKey, TokenKey},
 };
 use std::collections::BTreeMap;
 

@@ -2,9 +2,9 @@
 
 use crate::cluster::{member, spec};
 use clockwise_core::{
-    ids::MemberNumber,
-    layout::{Layout, OwnerRule, Placement, SlotPin},
-    slot::Slot,
+    base::ids::MemberNumber,
+    placement::layout::{Layout, OwnerRule, Placement, SlotPin},
+    records::slot::Slot,
 };
 use std::collections::BTreeMap;
 

@@ -1,12 +1,12 @@
 //! What is decided for single situations, and why.
 
 use clockwise_core::{
-    ids::MemberNumber,
-    scale::{
+    base::ids::MemberNumber,
+    placement::scale::{
         BadPolicy, Decision, Direction, GainMeter, More, NamespaceShare, Need, Policy, Resource,
         ResourceLoad, ScaleReport, ScaledServer, Situation, Stay, Targets, Usage, decide,
     },
-    slot::Slot,
+    records::slot::Slot,
 };
 
 const TARGETS: Targets =

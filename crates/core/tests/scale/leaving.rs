@@ -2,8 +2,8 @@
 
 use super::world::{Provider, Say, TIMEOUT_MS, World};
 use clockwise_core::{
-    ids::MemberNumber,
-    scale::{Consent, Order, Trouble},
+    base::ids::MemberNumber,
+    placement::scale::{Consent, Order, Trouble},
 };
 
 /// Four idle servers in the racks a, b, a and c. By rack, s3 would leave.

@@ -2,7 +2,7 @@
 
 use clockwise_core::{
     limits::SCALE_OPERATIONS,
-    scale::{Meter, Resource, ResourceLoad, Sample, ScaleReport, Usage},
+    placement::scale::{Meter, Resource, ResourceLoad, Sample, ScaleReport, Usage},
 };
 
 /// Measures every second, and returns the load at the end.

@@ -2,8 +2,8 @@
 //! CPU, servers are not loaded evenly, and what they know of each other is a few seconds old.
 
 use clockwise_core::{
-    ids::MemberNumber,
-    scale::{
+    base::ids::MemberNumber,
+    placement::scale::{
         Decision, Direction, GainMeter, History, Meter, Policy, Sample, ScaleReport, ScaledServer, Situation,
         Targets, decide,
     },

@@ -2,8 +2,8 @@
 
 use super::{disks::Disks, model::policy};
 use clockwise_core::{
-    ids::{Epoch, MemberNumber},
-    scale::{
+    base::ids::{Epoch, MemberNumber},
+    placement::scale::{
         Consent, More, Order, ReliefGoal, Resource, ResourceLoad, ScaleReport, ScaledServer, Scaler, Trouble,
         Usage, View,
     },

@@ -3,9 +3,9 @@
 use super::{Server, actor, dot, dots};
 use bytes::Bytes;
 use clockwise_core::{
-    hlc::Hlc,
-    ids::Actor,
-    version::{DotSet, Kind, Token, Value, Version, print_clock},
+    base::ids::Actor,
+    records::version::{DotSet, Kind, Token, Value, Version, print_clock},
+    time::hlc::Hlc,
 };
 use std::vec::Vec;
 

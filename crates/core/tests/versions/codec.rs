@@ -3,14 +3,14 @@
 use super::{actor, dots};
 use bytes::Bytes;
 use clockwise_core::{
-    hlc::Hlc,
-    ids::{Actor, Dot, Epoch, MemberNumber},
+    base::ids::{Actor, Dot, Epoch, MemberNumber},
+    base::varint::{Malformed, Reader},
     limits::{STORED_KEY_BYTES, VALUE_BYTES},
-    varint::{Malformed, Reader},
-    version::{
+    records::version::{
         DotSet, Kind, Mark, Origin, Payload, Record, Repeated, Retries, Retry, RetryOutcome, RetryToken,
         Revision, SlotMeta, Token, Value, Version, Write,
     },
+    time::hlc::Hlc,
 };
 use std::{sync::Arc, vec::Vec};
 
@@ -257,9 +257,7 @@ fn is_harmless(bytes: &[u8]) {
         record.join(&write.delta());
     }
     if let Ok(meta) = SlotMeta::decode(shared.clone()) {
-        let mut again = Vec::new();
-        meta.encode(&mut again);
-        assert_eq!(again, bytes);
+        assert_eq!(super::forgetting::encoded(&meta), bytes);
     }
     let mut reader = Reader::new(shared);
     if let Ok(token) = Token::decode(&mut reader) {

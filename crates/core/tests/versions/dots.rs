@@ -3,9 +3,9 @@
 use super::{actor, dot, dots};
 use bytes::Bytes;
 use clockwise_core::{
-    ids::{Actor, Dot, MemberNumber},
-    varint::Reader,
-    version::{COUNTER_MAX, DotSet},
+    base::ids::{Actor, Dot, MemberNumber},
+    base::varint::Reader,
+    records::version::{COUNTER_MAX, DotSet},
 };
 use std::{collections::BTreeSet, vec::Vec};
 

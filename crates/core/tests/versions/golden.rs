@@ -2,11 +2,11 @@
 
 use super::Server;
 use bytes::Bytes;
-use clockwise_core::varint::Reader;
+use clockwise_core::base::varint::Reader;
 use clockwise_core::{
-    ids::{Actor, Dot, Epoch},
-    slot::Slot,
-    version::{
+    base::ids::{Actor, Dot, Epoch},
+    records::slot::Slot,
+    records::version::{
         DigestKey, Intent, Record, Repeated, Retries, Retry, RetryOutcome, Revision, SlotMeta, SlotState,
         Token, TokenKey, Value, Write,
     },
@@ -35,9 +35,7 @@ fn of_write(write: &Write) -> String {
 }
 
 fn of_meta(meta: &SlotMeta) -> String {
-    let mut bytes = Vec::new();
-    meta.encode(&mut bytes);
-    hex(&bytes)
+    hex(&super::forgetting::encoded(meta))
 }
 
 /// s1 writes `A`, then s2 replaces it by `B`, which expires. Both writes are plain.

@@ -15,13 +15,13 @@ mod tokens;
 mod traces;
 
 use bytes::Bytes;
-use clockwise_core::version::{
+use clockwise_core::records::version::{
     DotSet, Intent, MintError, MintInput, Payload, Record, SlotMeta, Token, Value, Write, mint, print_clock,
 };
 use clockwise_core::{
+    base::ids::{Actor, Dot, Epoch, MemberNumber},
     bug::Bug,
-    hlc::Hlc,
-    ids::{Actor, Dot, Epoch, MemberNumber},
+    time::hlc::Hlc,
 };
 use std::{string::String, vec, vec::Vec};
 
@@ -67,7 +67,7 @@ impl Server {
             me: self.me,
             meta: &self.meta,
             clock: Hlc(clock),
-            residue: clockwise_core::hlc::Residue::ALL,
+            residue: clockwise_core::time::hlc::Residue::ALL,
             intent,
             payload,
             epoch: Epoch(1),

@@ -4,7 +4,7 @@
 use super::{Intent, Server, actor, value};
 use clockwise_core::{
     limits::SIBLINGS,
-    version::{COUNTER_MAX, MintError, SlotMeta, Token},
+    records::version::{COUNTER_MAX, MintError, SlotMeta, Token},
 };
 
 const BLIND: Intent<'static> = Intent::Causal(&Token::EMPTY);

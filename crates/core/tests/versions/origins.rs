@@ -3,10 +3,10 @@
 use super::{Server, joined, value, values};
 use bytes::Bytes;
 use clockwise_core::{
-    hlc::Hlc,
-    ids::{Actor, Dot, Epoch},
-    slot::Slot,
-    version::{DigestKey, Kind, Payload, Record, Repeated, Retries, Token, Version, Write},
+    base::ids::{Actor, Dot, Epoch},
+    records::slot::Slot,
+    records::version::{DigestKey, Kind, Payload, Record, Repeated, Retries, Token, Version, Write},
+    time::hlc::Hlc,
 };
 use std::{collections::BTreeSet, sync::Arc};
 

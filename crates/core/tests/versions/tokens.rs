@@ -3,10 +3,10 @@
 use super::{Server, actor, dot, dots};
 use bytes::Bytes;
 use clockwise_core::{
-    hlc::Hlc,
-    ids::{Actor, Dot, MemberNumber},
+    base::ids::{Actor, Dot, MemberNumber},
     limits::TOKEN_BYTES,
-    version::{DotSet, Token, TokenError, TokenKey},
+    records::version::{DotSet, Token, TokenError, TokenKey},
+    time::hlc::Hlc,
 };
 use std::vec::Vec;
 

@@ -3,10 +3,9 @@
 use super::harness::{Client, Cluster, text, wait_until};
 use bytes::Bytes;
 use clockwise_core::{
-    key::{self, Database},
     limits::KEY_BYTES,
-    shard::Durability,
-    slot::Slot,
+    records::key::{self, Database},
+    records::slot::Slot,
 };
 use clockwise_wire::resp::Reply;
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,16 +67,12 @@ fn client_in(cluster: &Cluster, server: usize, database: u8) -> Client {
 
 /// Sends the commands, separated by `; `, as one pipeline, and joins the replies likewise.
 fn pipeline(client: &mut Client, commands: &str) -> String {
-    let lines: Vec<String> = commands.split("; ").map(str::to_owned).collect();
-    client.send(&lines);
-    lines.iter().map(|_| text(&client.reply())).collect::<Vec<_>>().join("; ")
+    crate::harness::pipeline(client, commands).join("; ")
 }
 
 /// Four servers, so that each one forwards some keys.
 fn cluster() -> Cluster {
-    Cluster::start_with(&[2, 1, 1, 1], |settings| {
-        settings.durability = Durability::Periodic;
-    })
+    Cluster::periodic(&[2, 1, 1, 1])
 }
 
 #[test]

@@ -3,9 +3,9 @@
 use super::harness::{Cluster, wait_until};
 use clockwise::server::Exit;
 use clockwise_core::{
-    ids::{Epoch, MemberNumber},
-    layout::{Layout, LayoutSpec},
-    layout_log::LayoutChange,
+    base::ids::{Epoch, MemberNumber},
+    membership::layout_log::LayoutChange,
+    placement::layout::{Layout, LayoutSpec},
 };
 use std::{
     sync::{

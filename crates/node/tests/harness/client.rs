@@ -1,52 +1,39 @@
 //! A Redis client that takes commands as lines of text, and panics if its connection fails.
 
-use super::{read_some, socket};
-use bytes::BytesMut;
-use clockwise_wire::resp::{Reply, ReplyParser, encode_command};
-use std::{
-    io::Write,
-    net::{SocketAddr, TcpStream},
-    time::Duration,
-};
+use super::{Pipe, socket};
+use clockwise_wire::resp::Reply;
+use std::{io::ErrorKind, net::SocketAddr, time::Duration};
 
 pub struct Client {
-    pub stream: TcpStream,
-    parser: ReplyParser,
-    input: BytesMut,
+    pub pipe: Pipe,
 }
 
 impl Client {
     pub fn connect(address: SocketAddr) -> Client {
-        Client { stream: socket(address).unwrap(), parser: ReplyParser::new(), input: BytesMut::new() }
+        Client { pipe: Pipe::over(socket(address).unwrap()) }
     }
 
     /// Waits this long for each reply.
     pub fn set_timeout(&self, timeout: Duration) {
-        self.stream.set_read_timeout(Some(timeout)).unwrap();
+        self.pipe.stream.set_read_timeout(Some(timeout)).unwrap();
     }
 
     /// Sends the words of a line as the arguments of a command.
     pub fn say(&mut self, line: &str) -> Reply {
-        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        self.call(&words)
+        self.pipe.say(line).unwrap()
     }
 
     pub fn call(&mut self, arguments: &[&[u8]]) -> Reply {
-        let mut bytes = Vec::new();
-        encode_command(&mut bytes, arguments);
-        self.stream.write_all(&bytes).unwrap();
-        self.reply()
+        self.pipe.call(arguments).unwrap()
     }
 
     /// Sends all lines in one write.
     pub fn send(&mut self, lines: &[String]) {
-        self.send_all(lines.iter().map(|line| line.split(' ').map(str::as_bytes).collect()));
+        self.pipe.send_lines(lines).unwrap();
     }
 
     pub fn send_all<'a>(&mut self, commands: impl Iterator<Item = Vec<&'a [u8]>>) {
-        let mut bytes = Vec::new();
-        commands.for_each(|words| encode_command(&mut bytes, &words));
-        self.stream.write_all(&bytes).unwrap();
+        self.pipe.send(&Vec::from_iter(commands)).unwrap();
     }
 
     pub fn reply(&mut self) -> Reply {
@@ -55,16 +42,9 @@ impl Client {
 
     /// `None`: the server closed the connection.
     pub fn try_reply(&mut self) -> Option<Reply> {
-        loop {
-            if let Some(reply) = self.parser.next(&mut self.input).unwrap() {
-                return Some(reply);
-            }
-            let mut chunk = [0; 16 * 1024];
-            match read_some(&mut self.stream, &mut chunk) {
-                Ok(0) => return None,
-                Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => return None,
-                read => self.input.extend_from_slice(&chunk[..read.unwrap()]),
-            }
+        match self.pipe.receive_or_end() {
+            Err(error) if error.kind() == ErrorKind::ConnectionReset => None,
+            received => received.unwrap(),
         }
     }
 
@@ -72,6 +52,34 @@ impl Client {
     pub fn text(&mut self, line: &str) -> String {
         text(&self.say(line))
     }
+
+    /// Sends all lines in one write, and returns the texts of their replies.
+    pub fn texts(&mut self, lines: &[impl AsRef<str>]) -> Vec<String> {
+        self.pipe.send_lines(lines).unwrap();
+        lines.iter().map(|_| text(&self.reply())).collect()
+    }
+
+    /// Checks steps such as `GET k => v`. An expected reply that ends with `…` is only the beginning.
+    #[track_caller]
+    pub fn converse(&mut self, steps: &[&str]) {
+        for (line, expected) in steps.iter().map(|step| step.split_once(" => ").unwrap()) {
+            let reply = self.text(line);
+            let fits = expected.strip_suffix('…').map_or(reply == expected, |start| reply.starts_with(start));
+            assert!(fits, "{line:.80}: {reply:.200}");
+        }
+    }
+
+    /// One page of a `SCAN`: the next cursor and the keys.
+    pub fn scan_page(&mut self, cursor: &str, options: &str) -> (String, Vec<String>) {
+        let reply = self.say(format!("SCAN {cursor} {options}").trim_end());
+        let Reply::Array(parts) = &reply else { panic!("{reply:?}") };
+        let [next, Reply::Array(keys)] = &parts[..] else { panic!("{reply:?}") };
+        (text(next), keys.iter().map(text).collect())
+    }
+}
+
+pub fn is_error(reply: &Reply, begins: &str) -> bool {
+    matches!(reply, Reply::Error(text) if text.starts_with(begins.as_bytes()))
 }
 
 pub fn text(reply: &Reply) -> String {
@@ -84,9 +92,12 @@ pub fn text(reply: &Reply) -> String {
     }
 }
 
-/// Sends commands that are separated by semicolons, without waiting. Returns the last answer.
+/// Sends commands that are separated by semicolons, without waiting. Returns all answers.
+pub fn pipeline(client: &mut Client, commands: &str) -> Vec<String> {
+    client.texts(&Vec::from_iter(commands.split("; ")))
+}
+
+/// The last answer of a [`pipeline`].
 pub fn run(client: &mut Client, commands: &str) -> String {
-    let lines: Vec<String> = commands.split("; ").map(str::to_owned).collect();
-    client.send(&lines);
-    lines.iter().map(|_| text(&client.reply())).last().unwrap_or_default()
+    pipeline(client, commands).pop().unwrap_or_default()
 }

@@ -1,7 +1,7 @@
 //! A cluster of `clockwise start` processes.
 
 use super::{
-    HANG_GUARD, Pipe, Ports, Process, clockwise, clockwise_in, comes_true, finish, http, wait_until,
+    Finished, HANG_GUARD, Pipe, Ports, Process, clockwise, clockwise_in, comes_true, finish, http, wait_until,
 };
 use bytes::Bytes;
 use clockwise_admin::client::{has_quorum, is_ready};
@@ -42,6 +42,21 @@ impl TestCluster {
         cluster
     }
 
+    /// Starts servers with one shard and no cluster secret. They are not a cluster yet.
+    pub fn without_secret(count: usize, flags: &[&str]) -> TestCluster {
+        let mut cluster = TestCluster::planned(count, 1, &[]);
+        for server in 0..count {
+            let mut command = clockwise();
+            command
+                .args(["start", "--stop-on-stdin-eof", "--shards", "1", "--data"])
+                .arg(cluster.data(server));
+            command.args(["--port", &cluster.cluster(server).port().to_string()]).args(flags);
+            let log = cluster.folder.path().join(format!("server{server}.log"));
+            cluster.servers[server] = Some(Process::start(&mut command, &log));
+        }
+        cluster
+    }
+
     /// Reserves ports and folders for servers without starting them.
     pub fn planned(count: usize, shards: u16, flags: &[&str]) -> TestCluster {
         let cluster = TestCluster {
@@ -71,24 +86,19 @@ impl TestCluster {
 
     /// Initialises a cluster of servers that run. Returns when it is ready.
     pub fn init(&self) {
-        let done = finish(self.init_command());
-        assert_eq!(done.code, Some(0), "{done:?}");
+        finish(self.init_command()).assert_ok();
         self.wait_until_ready();
         self.wait_until_all_meet();
     }
 
+    /// Runs a subcommand, with spaces between its words, against the cluster port of a server.
+    pub fn operate(&self, server: usize, line: &str) -> Finished {
+        finish(line.split(' ').chain(["--server", &self.cluster(server).to_string()]))
+    }
+
     /// Places all virtual nodes anew, and waits until the data has moved.
-    pub fn convert(&self, placement: &str) -> super::Finished {
-        finish([
-            "cluster",
-            "plan",
-            "--placement",
-            placement,
-            "--commit",
-            "--wait",
-            "--server",
-            &self.cluster(0).to_string(),
-        ])
+    pub fn convert(&self, placement: &str) -> Finished {
+        self.operate(0, &format!("cluster plan --placement {placement} --commit --wait"))
     }
 
     /// The `init` command for all servers.
@@ -146,6 +156,10 @@ impl TestCluster {
         self.servers[server].take().expect("it runs").wait(limit)
     }
 
+    pub fn running(&self) -> Vec<usize> {
+        (0..self.servers.len()).filter(|server| self.servers[*server].is_some()).collect()
+    }
+
     pub fn process(&self, server: usize) -> &Process {
         self.servers[server].as_ref().expect("it runs")
     }
@@ -200,8 +214,7 @@ impl TestCluster {
 
     /// Sends one command to one server.
     pub fn call(&self, server: usize, command: &[&str]) -> Reply {
-        let words: Vec<&[u8]> = command.iter().map(|word| word.as_bytes()).collect();
-        self.pipe(server).call(&words).unwrap_or_else(|error| panic!("{command:?}: {error}"))
+        self.pipe(server).call_words(command).unwrap_or_else(|error| panic!("{command:?}: {error}"))
     }
 
     /// The same, but repeated while too few servers seem to answer: on a busy machine a link may look silent for a
@@ -215,6 +228,14 @@ impl TestCluster {
         reply
     }
 
+    /// The reply to a command that answers with JSON.
+    pub fn json<T: serde::de::DeserializeOwned>(&self, server: usize, command: &[&str]) -> T {
+        match self.call(server, command) {
+            Reply::Bulk(text) => serde_json::from_slice(&text).unwrap(),
+            other => panic!("{command:?}: {other:?}\n{}", self.log(server)),
+        }
+    }
+
     pub fn wait_until_it_answers(&self, server: usize) {
         wait_until("an answer", || {
             Pipe::connect(self.cluster(server)).is_ok_and(|mut pipe| pipe.call(&[b"PING"]).is_ok())
@@ -223,7 +244,7 @@ impl TestCluster {
 
     /// Waits until every running server reports that it is ready and that a quorum of all owners answers.
     pub fn wait_until_ready(&self) {
-        for server in (0..self.servers.len()).filter(|server| self.servers[*server].is_some()) {
+        for server in self.running() {
             let http = self.http(server).to_string();
             let yes = |ask: Ask| matches!(ask(&http, Duration::from_secs(1)), Ok(Ok(())));
             let serves = comes_true(HANG_GUARD, || yes(is_ready) && yes(has_quorum));
@@ -247,7 +268,7 @@ impl TestCluster {
 
     /// Checks that every running server accepts a write and reads it back.
     pub fn serves(&self) {
-        for server in (0..self.servers.len()).filter(|server| self.servers[*server].is_some()) {
+        for server in self.running() {
             let value = format!("v{server}");
             let key = format!("serves-{server}");
             assert_eq!(self.call(server, &["SET", &key, &value]), ok(), "server {server}");

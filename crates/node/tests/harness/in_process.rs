@@ -8,10 +8,10 @@ use clockwise::{
     settings::{Listen, Settings},
 };
 use clockwise_core::{
-    ids::{Epoch, MemberNumber, NodeId},
-    layout::{Addresses, Layout, LayoutSpec, Member, Placement},
+    base::ids::{Epoch, MemberNumber, NodeId},
+    placement::layout::{Addresses, Layout, LayoutSpec, Member, Placement},
+    records::version::{DigestKey, TokenKey},
     shard::Durability,
-    version::{DigestKey, TokenKey},
 };
 
 pub struct Cluster {
@@ -56,6 +56,11 @@ impl Cluster {
     /// Starts a cluster of three servers with these numbers of shards. Acknowledged writes are on disk.
     pub fn start(shards: [usize; 3]) -> Cluster {
         Cluster::start_with(&shards, |_| {})
+    }
+
+    /// Writes are acknowledged before they are on disk.
+    pub fn periodic(shards: &[usize]) -> Cluster {
+        Cluster::start_with(shards, |settings| settings.durability = Durability::Periodic)
     }
 
     /// Requests have the deadline of [`PATIENT`].

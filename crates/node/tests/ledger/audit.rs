@@ -8,9 +8,9 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    key::{Database, stored},
     limits::CELLS,
-    slot::Slot,
+    records::key::{Database, stored},
+    records::slot::Slot,
 };
 use std::{collections::BTreeMap, time::Instant};
 

@@ -1,6 +1,10 @@
 //! Collections keep their type on every way between servers and disks, and wait for the end of an upgrade.
 
-use super::harness::{TestCluster, eventually, finish, ok};
+use super::harness::{TestCluster, eventually, finish, is_error, ok};
+use clockwise_core::{
+    records::slot::Slot,
+    requests::snapshot::{SnapshotQuery, SnapshotQuestion},
+};
 use clockwise_store::{RealDisk, meta};
 use clockwise_wire::resp::Reply;
 use std::{fs, time::Duration};
@@ -42,10 +46,6 @@ fn has_all(cluster: &TestCluster, server: usize) -> bool {
     })
 }
 
-fn is_error(reply: &Reply, begins: &str) -> bool {
-    matches!(reply, Reply::Error(text) if text.starts_with(begins.as_bytes()))
-}
-
 #[test]
 #[ignore = "long: runs servers for some seconds"]
 fn missed_writes_a_rebuild_and_a_crash_keep_the_types() {
@@ -59,8 +59,7 @@ fn missed_writes_a_rebuild_and_a_crash_keep_the_types() {
     cluster.kill(1);
     fs::remove_dir_all(cluster.data(1)).unwrap();
     let (data, server) = (cluster.data(1), cluster.cluster(0).to_string());
-    let done = finish(["rejoin", "s2", "--data", &data.to_string_lossy(), "--server", &server]);
-    assert_eq!(done.code, Some(0), "{done:?}");
+    finish(["rejoin", "s2", "--data", &data.to_string_lossy(), "--server", &server]).assert_ok();
     cluster.start(1, &[]);
     cluster.wait_until_all_meet();
     let left = |name| cluster.metric_with(1, "clockwise_fill{", name);
@@ -148,7 +147,7 @@ fn collections_wait_until_every_member_has_been_seen_upgraded() {
     assert_eq!(cluster.call_when_able(0, &["HSET", "k", "g", "v"]), Reply::Integer(1));
 }
 
-/// Rule R79. Under the rules of release 0.1 a script stays on its server.
+/// Rule R79.
 #[test]
 fn a_new_cluster_has_the_newest_format_and_keeps_its_level_when_two_restart_without_the_third() {
     let mut cluster = TestCluster::planned(3, 1, &[]);
@@ -161,8 +160,8 @@ fn a_new_cluster_has_the_newest_format_and_keeps_its_level_when_two_restart_with
     (0..2).for_each(|server| cluster.start(server, &[]));
     cluster.wait_until_ready();
     assert_eq!(cluster.call_when_able(0, &["INCR", "k"]), Reply::Integer(1));
-    let Reply::Bulk(digest) = cluster.call(0, &["SCRIPT", "LOAD", "return 1"]) else { panic!("no digest") };
-    eventually("the other server has the script", Duration::from_secs(30), || {
-        cluster.call(1, &["EVALSHA", str::from_utf8(&digest).unwrap(), "0"]) == Reply::Integer(1)
+    let hold = SnapshotQuery { cell: Slot::FIRST, id: 1, question: SnapshotQuestion::Hold(50) }.encode();
+    eventually("a query that needs all members at V11 is answered", Duration::from_secs(30), || {
+        matches!(cluster.pipe(0).call(&[b"CW.SNAPSHOT", &hold]).unwrap(), Reply::Bulk(_))
     });
 }

@@ -10,8 +10,7 @@ use crate::{
     record::PolicyRecord,
 };
 use bytes::Bytes;
-use clockwise_core::ids::MemberNumber;
-use std::collections::BTreeMap;
+use clockwise_core::base::{ids::MemberNumber, small_map::SmallMap};
 
 /// How long a check waits for peers that do not answer, in milliseconds. Covers a redial and its handshake.
 const CHECK_MS: u64 = 2_000;
@@ -49,7 +48,7 @@ struct PeerCopy {
 struct Check {
     since_ms: u64,
     /// The peers that have answered during this check, and whether each was current itself.
-    answers: BTreeMap<MemberNumber, bool>,
+    answers: SmallMap<MemberNumber, bool>,
 }
 
 /// This server's copy, and what it knows of the other copies.
@@ -60,7 +59,7 @@ pub(super) struct Copies {
     check: Option<Check>,
     /// The number in this server's questions. Each check has a new one, so that older answers do not count.
     question: u64,
-    peers: BTreeMap<MemberNumber, PeerCopy>,
+    peers: SmallMap<MemberNumber, PeerCopy>,
     /// A majority of the key's owners had no value during this process.
     key_was_empty: bool,
     fetch_from_ms: u64,
@@ -78,9 +77,9 @@ impl Copies {
         Copies {
             record,
             is_stored: true,
-            check: checks.then(|| Check { since_ms: now_ms, answers: BTreeMap::new() }),
+            check: checks.then(|| Check { since_ms: now_ms, answers: SmallMap::new() }),
             question: (seed >> 1) + 1,
-            peers: BTreeMap::new(),
+            peers: SmallMap::new(),
             key_was_empty: false,
             fetch_from_ms: 0,
             compare_from_ms: now_ms + COMPARE_MS,
@@ -98,7 +97,7 @@ impl Copies {
         self.check.is_none()
     }
 
-    pub(super) fn peer_versions(&self) -> BTreeMap<MemberNumber, PolicyVersion> {
+    pub(super) fn peer_versions(&self) -> SmallMap<MemberNumber, PolicyVersion> {
         self.peers.iter().filter_map(|(member, copy)| Some((*member, copy.version?))).collect()
     }
 
@@ -113,7 +112,7 @@ impl Copies {
     }
 
     pub(super) fn begin_check(&mut self, now_ms: u64) {
-        self.check = Some(Check { since_ms: now_ms, answers: BTreeMap::new() });
+        self.check = Some(Check { since_ms: now_ms, answers: SmallMap::new() });
         self.question += 1;
         self.peers.values_mut().for_each(|copy| copy.ask_from_ms = 0);
     }
@@ -139,7 +138,9 @@ impl Copies {
             (copy.is_relinked, copy.has_spoken) = (false, true);
             copy.heard_until_ms = situation.now_ms + HEARD_MS;
             copy.awaits_store |= is_news || !self.is_stored && message.asks != 0;
-            if let Some(check) = self.check.as_mut().filter(|_| message.answers == self.question) {
+            if let Some(check) = self.check.as_mut()
+                && message.answers == self.question
+            {
                 *check.answers.entry(from).or_default() |= message.is_current;
             }
         }
@@ -188,7 +189,9 @@ impl Copies {
         if document.version() <= self.record.version() {
             return false;
         }
-        if let Some(check) = self.check.as_mut().filter(|_| self.record.is_missing()) {
+        if let Some(check) = self.check.as_mut()
+            && self.record.is_missing()
+        {
             // The first document may come late and from an outdated peer, so the others get their time from now.
             check.since_ms = situation.now_ms;
         }
@@ -342,7 +345,7 @@ impl Copies {
     }
 
     fn message(&self, with_document: bool) -> PolicyMessage {
-        let document = self.record.document().filter(|_| with_document);
+        let document = if with_document { self.record.document() } else { None };
         PolicyMessage {
             version: self.record.version(),
             is_current: self.is_current(),

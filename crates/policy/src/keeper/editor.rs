@@ -9,7 +9,7 @@ use crate::{
     edit::{EditError, EditResult, EditStamp, Edited, PolicyEdit, too_large},
 };
 use bytes::Bytes;
-use clockwise_core::random::Random;
+use clockwise_core::base::random::Random;
 
 /// How often the owners of the key read it, in milliseconds.
 const READ_MS: u64 = 5_000;
@@ -111,7 +111,8 @@ impl Editor {
             return;
         }
         // A document proves that all members are upgraded.
-        let refusal = situation.key_refusal.as_ref().filter(|_| copies.record().document().is_none());
+        let refusal =
+            if copies.record().document().is_some() { None } else { situation.key_refusal.as_ref() };
         self.give_up(refusal, copies, situation, effects);
         // An edit of an outdated copy could replace a newer version, if the key has lost that version.
         let edits = if copies.is_current() { ROUND_EDITS } else { 0 };

@@ -3,11 +3,10 @@
 use super::{NamespaceEdit, Namespaces, SlotChooser};
 use crate::acl::{PasswordHash, Rules, User, Users};
 use clockwise_core::{
-    ids::{Epoch, MemberNumber, NodeId},
-    key::Namespace,
-    layout::{Addresses, Layout, LayoutSpec, Member, Placement},
-    slot::Slot,
-    version::{DigestKey, TokenKey},
+    base::ids::{Epoch, MemberNumber, NodeId},
+    placement::layout::{Addresses, Layout, LayoutSpec, Member, Placement},
+    records::version::{DigestKey, TokenKey},
+    records::{key::Namespace, slot::Slot},
 };
 use std::sync::{Arc, LazyLock};
 

@@ -13,7 +13,7 @@ use clockwise_commands::{
     Call, Command, Fault, Flag, PubSubCommand, Publication, ScriptDenial, ScriptEnd, ScriptKeys,
     ScriptRefusal, ScriptState, find, limits::ChangeLimits, resolve, unsupported,
 };
-use clockwise_core::{change::View, limits::KEY_BYTES};
+use clockwise_core::{changes::change::View, limits::KEY_BYTES};
 use clockwise_policy::{Denial, User};
 use clockwise_wire::resp::{Args, Reply};
 use mlua::{BorrowedBytes, Error, Lua, MultiValue, Result, Value};
@@ -195,7 +195,9 @@ impl Running {
         let receivers = self.keys.publish(&message, view).map_err(Refusal::End)?;
         *bytes += message.encoded_bytes();
         *count += 1;
-        self.messages.extend(receivers.is_none().then_some(message));
+        if receivers.is_none() {
+            self.messages.push(message);
+        }
         Ok(receivers.unwrap_or(Reply::Integer(0)))
     }
 

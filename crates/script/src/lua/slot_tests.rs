@@ -6,9 +6,9 @@ use clockwise_commands::{
     Call, Change, ChangeResult, Command, Fault, Script, ScriptEnd, ScriptState, apply, limits::ChangeLimits,
 };
 use clockwise_core::{
-    change::{Changed, Conditions, Effect, Entry, NoKeys, Target, View},
-    gossip::ProtocolLevel,
-    key::{self, Database},
+    changes::change::{Changed, Conditions, Effect, Entry, NoKeys, Target, View},
+    protocol::message::ProtocolLevel,
+    records::key::{self, Database},
 };
 use clockwise_wire::resp::{Args, Reply};
 use std::collections::BTreeMap;

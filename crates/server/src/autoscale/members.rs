@@ -12,8 +12,8 @@ use clockwise_admin::{
     view::Identified,
 };
 use clockwise_core::{
-    ids::{MemberNumber, NodeId},
-    scale::Resource,
+    base::ids::{MemberNumber, NodeId},
+    placement::scale::Resource,
 };
 
 /// What a server is to this cluster.

@@ -18,8 +18,10 @@ use clockwise_admin::{
     view::{ScaleLoad, ScaleView},
 };
 use clockwise_core::{
-    ids::MemberNumber,
-    scale::{Consent, More, Order, Policy, Pressure, ReliefGoal, Scaler, Tally, Task, Trouble, View},
+    base::ids::MemberNumber,
+    placement::scale::{
+        Consent, More, Order, Policy, Pressure, ReliefGoal, Scaler, Tally, Task, Trouble, View,
+    },
 };
 use members::ClusterAccess;
 use namespaces::LargestNamespaces;

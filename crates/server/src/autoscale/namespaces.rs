@@ -7,9 +7,9 @@ use clockwise_admin::{
     view::{MetricGroup, NamespaceUsage, StatusView},
 };
 use clockwise_core::{
-    ids::MemberNumber,
-    scale::{NamespaceShare, Resource, View},
-    slot::Slot,
+    base::ids::MemberNumber,
+    placement::scale::{NamespaceShare, Resource, View},
+    records::slot::Slot,
 };
 use std::collections::{BTreeMap, BTreeSet};
 

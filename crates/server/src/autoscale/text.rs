@@ -1,9 +1,9 @@
 //! The texts that describe the scaler's decisions, tasks and failures.
 
 use clockwise_core::{
-    ids::MemberNumber,
-    scale::{Decision, Direction, More, Need, Pressure, Resource, Stay, Task, Trouble},
-    slot::Slot,
+    base::ids::MemberNumber,
+    placement::scale::{Decision, Direction, More, Need, Pressure, Resource, Stay, Task, Trouble},
+    records::slot::Slot,
 };
 use std::mem::{Discriminant, discriminant};
 
@@ -193,7 +193,7 @@ fn measure(resource: Resource) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clockwise_core::ids::MemberNumber;
+    use clockwise_core::base::ids::MemberNumber;
 
     #[test]
     fn reasons_name_what_counts() {

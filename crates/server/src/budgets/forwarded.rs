@@ -1,7 +1,9 @@
 //! Limits the memory of the long changes that other servers have forwarded to this one, until they are answered.
 
 use crate::sync::Mutex;
-use clockwise_core::{ids::MemberNumber, limits::MAX_TIMEOUT_MS, message::OpId, slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber, limits::MAX_TIMEOUT_MS, protocol::message::OpId, records::slot::Slot,
+};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// The sender, the slot and the sender's operation. Two shards of a sender may use the same number.
@@ -32,7 +34,9 @@ impl ForwardedChanges {
     pub(crate) fn admit(&self, id: ForwardId, bytes: usize, most_bytes: usize, now_ms: u64) -> bool {
         let mut open = self.open.lock();
         let fits = open.is_empty() || open.iter().map(|it| it.bytes).sum::<usize>() + bytes <= most_bytes;
-        open.extend(fits.then_some(OpenForward { id, bytes, until_ms: now_ms + MAX_TIMEOUT_MS }));
+        if fits {
+            open.push(OpenForward { id, bytes, until_ms: now_ms + MAX_TIMEOUT_MS });
+        }
         self.has_any.store(true, Relaxed);
         fits
     }

@@ -2,13 +2,10 @@
 
 use crate::sync::Mutex;
 use bytes::Bytes;
-use clockwise_core::key::Namespace;
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc, Weak,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
+use clockwise_core::{base::small_map::SmallMap, records::key::Namespace};
+use std::sync::{
+    Arc, Weak,
+    atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
 /// Memory of clients, in bytes.
@@ -49,7 +46,7 @@ impl MemorySum {
 #[derive(Debug, Default)]
 pub(crate) struct MemoryAccounts {
     pub(super) total: Arc<MemorySum>,
-    keyspaces: Mutex<BTreeMap<Option<Namespace>, Weak<MemorySum>>>,
+    keyspaces: Mutex<SmallMap<Option<Namespace>, Weak<MemorySum>>>,
 }
 
 impl MemoryAccounts {

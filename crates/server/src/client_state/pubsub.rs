@@ -13,7 +13,10 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{Publication, Topic};
-use clockwise_core::{key::Namespace, varint::Reader};
+use clockwise_core::{
+    base::{small_map::SmallMap, varint::Reader},
+    records::key::Namespace,
+};
 use clockwise_pubsub::retransmit::BatchNumber;
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -96,7 +99,7 @@ type SubscribedNames = [BTreeMap<Bytes, usize>; 3];
 /// The state of publish and subscribe that all shards share.
 #[derive(Debug, Default)]
 pub(crate) struct PubSub {
-    names: Mutex<BTreeMap<Option<Namespace>, SubscribedNames>>,
+    names: Mutex<SmallMap<Option<Namespace>, SubscribedNames>>,
     /// A bit for each shard that has subscribers.
     listening: AtomicU16,
     /// The memory of the batches that wait for shards, in bytes, for each [`BatchSource`].
@@ -126,7 +129,9 @@ impl PubSub {
         }
         if names.iter().all(BTreeMap::is_empty) {
             all.remove(&namespace);
-            self.listening_since.lock().take_if(|_| namespace.is_none());
+            if namespace.is_none() {
+                *self.listening_since.lock() = None;
+            }
         }
     }
 

@@ -8,8 +8,9 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    key::Namespace,
-    varint::{Reader, put_u64},
+    base::small_map::SmallMap,
+    base::varint::{Reader, put_u64},
+    records::key::Namespace,
 };
 use clockwise_policy::Namespaces;
 use clockwise_wire::limits::PUBSUB_MESSAGE_BYTES;
@@ -31,7 +32,7 @@ const LATE_SHARE: Duration = Duration::from_secs(1);
 /// The scripts that a server knows, apart for the sharded keyspace and each namespace.
 #[derive(Debug, Default)]
 pub(crate) struct Scripts {
-    known: Mutex<BTreeMap<Option<Namespace>, Known>>,
+    known: Mutex<SmallMap<Option<Namespace>, Known>>,
     /// Length of the scripts that wait to be sent to other servers, in bytes.
     pub(crate) sharing: AtomicUsize,
 }

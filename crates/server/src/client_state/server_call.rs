@@ -6,7 +6,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{ClientFilter, ClientKill};
-use clockwise_core::varint::{Reader, put_bytes, put_u64};
+use clockwise_core::base::varint::{Reader, put_bytes, put_u64};
 
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum ServerCall {
@@ -90,6 +90,7 @@ impl ServerCall {
             1 => ServerCall::FlushScripts(input.u64().ok()?),
             2 => ServerCall::Clients(Purpose::List(filter(input)?)),
             3 => {
+                // An absent field is encoded too, so it is read in either case.
                 let id = (input.u8().ok()? > 0).then_some(input.u64().ok()?);
                 let mut text = || Some((input.u8().ok()? > 0).then_some(input.bytes().ok()?));
                 let (address, local, user) = (text()?, text()?, text()?);

@@ -11,9 +11,13 @@ use crate::{
     limits::{SEEDS, TROUBLE_BYTES},
     sync::Mutex,
 };
-use clockwise_core::{ids::MemberNumber, layout::Addresses, layout_log::LayoutRecord};
+use clockwise_core::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    membership::layout_log::LayoutRecord,
+    placement::layout::Addresses,
+};
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     net::{IpAddr, SocketAddr},
 };
 
@@ -44,7 +48,7 @@ struct PeerEntry {
 
 #[derive(Debug, Default)]
 struct Book {
-    entries: BTreeMap<MemberNumber, PeerEntry>,
+    entries: SmallMap<MemberNumber, PeerEntry>,
     /// This server's own address, at which no peer can be.
     own: String,
     /// Addresses from `--seeds`.
@@ -191,7 +195,10 @@ impl PeerBook {
 
 impl Book {
     fn hear(&mut self, peer: MemberNumber, addresses: &Addresses) {
-        let Some(entry) = self.entries.get_mut(&peer).filter(|_| !addresses.peer.is_empty()) else { return };
+        if addresses.peer.is_empty() {
+            return;
+        }
+        let Some(entry) = self.entries.get_mut(&peer) else { return };
         if entry.announced.as_ref() != Some(addresses) {
             entry.announced = Some(addresses.clone());
             self.unsaved = true;

@@ -9,10 +9,12 @@ use crate::{
     threads::Control,
     threads::ControlQueue,
 };
-use clockwise_core::{gossip::ProtocolLevel, ids::MemberNumber};
+use clockwise_core::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    protocol::message::ProtocolLevel,
+};
 use clockwise_tls::peer::PeerTls;
 use std::{
-    collections::BTreeMap,
     io,
     sync::{
         OnceLock,
@@ -40,7 +42,7 @@ pub(crate) struct LinkEncryption {
     is_recorded: AtomicBool,
     tls: OnceLock<Result<PeerTls, String>>,
     /// By shard; at most a second old.
-    links: Mutex<BTreeMap<u16, Vec<LinkReport>>>,
+    links: Mutex<SmallMap<u16, Vec<LinkReport>>>,
 }
 
 impl LinkEncryption {

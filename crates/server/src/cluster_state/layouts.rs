@@ -5,17 +5,15 @@ use crate::{
     threads::{Control, ControlQueue, Mailboxes, ShardMessage},
 };
 use clockwise_core::{
-    ids::{Epoch, MemberNumber, NodeId},
-    layout_log::LayoutRecord,
+    base::ids::{Epoch, MemberNumber, NodeId},
+    base::small_map::SmallMap,
+    membership::layout_log::LayoutRecord,
 };
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{
-            AtomicU64,
-            Ordering::{Acquire, Release},
-        },
+use std::sync::{
+    Arc,
+    atomic::{
+        AtomicU64,
+        Ordering::{Acquire, Release},
     },
 };
 
@@ -31,7 +29,7 @@ pub(crate) struct Layouts {
     /// The epoch of the last record that the folder notes as entered.
     entered: AtomicU64,
     /// The last epoch under which each member has reported its part as done.
-    reports: Mutex<BTreeMap<MemberNumber, Epoch>>,
+    reports: Mutex<SmallMap<MemberNumber, Epoch>>,
     mailboxes: Mailboxes,
     control: Arc<ControlQueue>,
 }
@@ -114,7 +112,7 @@ impl Layouts {
     }
 
     /// The last epoch under which each member has reported its part as done.
-    pub(crate) fn reports(&self) -> BTreeMap<MemberNumber, Epoch> {
+    pub(crate) fn reports(&self) -> SmallMap<MemberNumber, Epoch> {
         self.reports.lock().clone()
     }
 }

@@ -7,15 +7,13 @@ use crate::{
     sync::Published,
 };
 use clockwise_core::{
-    ids::{MemberNumber, NodeId},
-    layout::RoutingMap,
+    base::ids::{MemberNumber, NodeId},
+    base::small_map::SmallMap,
     limits::SLOTS,
-    slot::Slot,
+    placement::layout::RoutingMap,
+    records::slot::Slot,
 };
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 /// First and last slot of each range, ascending.
 pub(crate) type Ranges = Vec<(Slot, Slot)>;
@@ -47,7 +45,7 @@ pub(crate) struct MapHistory {
     /// `None` if this server is not a member.
     me: Option<MemberNumber>,
     /// The masters of the present map, each with the number of the map since which it is named. 0: since the first one.
-    named_since: BTreeMap<MemberNumber, u64>,
+    named_since: SmallMap<MemberNumber, u64>,
     /// When a map last gained a master (a newcomer), in monotonic milliseconds.
     grown_ms: u64,
     /// Oldest first, each with the number of the map that replaced it.
@@ -82,9 +80,12 @@ impl MapHistory {
         now_ms: u64,
     ) -> MapHistory {
         let since = |master| last.map_or(0, |last| last.named_since.get(&master).copied().unwrap_or(number));
-        let named_since: BTreeMap<_, _> = masters(map).into_iter().map(|it| (it, since(it))).collect();
+        let named_since: SmallMap<_, _> = masters(map).into_iter().map(|it| (it, since(it))).collect();
         let has_grown = named_since.values().any(|since| *since == number);
-        let grown_ms = last.filter(|_| !has_grown).map_or(now_ms, |last| last.grown_ms);
+        let grown_ms = match last {
+            Some(last) if !has_grown => last.grown_ms,
+            _ => now_ms,
+        };
         let mut former = Vec::new();
         if let Some(last) = last {
             former.extend(last.former.iter().cloned());
@@ -174,7 +175,7 @@ impl MapHistory {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use clockwise_core::layout::MapRow;
+    use clockwise_core::placement::layout::MapRow;
 
     pub(crate) fn slot(number: u16) -> Slot {
         Slot::new(number).expect("a slot")

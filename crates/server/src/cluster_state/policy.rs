@@ -6,18 +6,19 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_admin::view::PolicyCounts;
-use clockwise_core::{ids::MemberNumber, limits::SILENT_MS, request::Outcome};
+use clockwise_core::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    limits::SILENT_MS,
+    protocol::request::Outcome,
+};
 use clockwise_policy::{ClusterPolicy, EditError, EditResult, PolicyEdit, PolicyRecord, PolicyVersion};
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{
-            AtomicU64, AtomicUsize,
-            Ordering::{Acquire, Relaxed, Release},
-        },
-        mpsc::{self, Receiver, Sender},
+use std::sync::{
+    Arc,
+    atomic::{
+        AtomicU64, AtomicUsize,
+        Ordering::{Acquire, Relaxed, Release},
     },
+    mpsc::{self, Receiver, Sender},
 };
 
 /// How long the copy stays current after a shard's last tick, in milliseconds. Peers stop waiting for a server that is
@@ -69,7 +70,7 @@ pub(crate) struct PolicyCopy {
     joined_generation: AtomicU64,
     /// The end of the lease, in monotonic milliseconds. 0 during a check. The maximum on a server without peers.
     current_until_ms: AtomicU64,
-    peer_versions: Published<BTreeMap<MemberNumber, PolicyVersion>>,
+    peer_versions: Published<SmallMap<MemberNumber, PolicyVersion>>,
     counts: Mutex<PolicyCounts>,
     events: Sender<PolicyEvent>,
     /// The other end of `events`, until the thread takes it.
@@ -191,8 +192,10 @@ impl PolicyCopy {
     /// A server without peers cannot miss an edit, so its lease does not end.
     pub(crate) fn set_alone(&self, is_alone: bool, now_ms: u64) {
         let _unchanged = self.current_until_ms.fetch_update(Release, Acquire, |until_ms| match until_ms {
-            u64::MAX => (!is_alone).then_some(now_ms + LEASE_MS),
-            _ => (is_alone && now_ms < until_ms).then_some(u64::MAX),
+            u64::MAX if is_alone => None,
+            u64::MAX => Some(now_ms + LEASE_MS),
+            _ if is_alone && now_ms < until_ms => Some(u64::MAX),
+            _ => None,
         });
     }
 
@@ -202,7 +205,8 @@ impl PolicyCopy {
         let next = |until_ms: u64| match until_ms {
             0 => None,
             _ if until_ms <= now_ms => Some(0),
-            _ => (until_ms <= now_ms + LEASE_MS - LEASE_STEP_MS).then_some(now_ms + LEASE_MS),
+            _ if until_ms <= now_ms + LEASE_MS - LEASE_STEP_MS => Some(now_ms + LEASE_MS),
+            _ => None,
         };
         if self.current_until_ms.fetch_update(Release, Acquire, next).is_ok_and(|until_ms| until_ms <= now_ms)
         {
@@ -235,11 +239,11 @@ impl PolicyCopy {
     }
 
     /// The version that each peer has reported last.
-    pub(crate) fn peer_versions(&self) -> BTreeMap<MemberNumber, PolicyVersion> {
+    pub(crate) fn peer_versions(&self) -> SmallMap<MemberNumber, PolicyVersion> {
         self.peer_versions.get()
     }
 
-    pub(crate) fn set_peer_versions(&self, versions: BTreeMap<MemberNumber, PolicyVersion>) {
+    pub(crate) fn set_peer_versions(&self, versions: SmallMap<MemberNumber, PolicyVersion>) {
         self.peer_versions.set(versions);
     }
 

@@ -6,11 +6,11 @@
 
 use crate::limits::MAP_RETURN_MS;
 use clockwise_core::{
-    ids::{Epoch, MemberNumber},
-    layout::{Layout, RoutingMap},
+    base::ids::{Epoch, MemberNumber},
+    base::small_map::SmallMap,
+    placement::layout::{Layout, RoutingMap},
 };
 use std::{
-    collections::BTreeMap,
     sync::Arc,
     thread::{self, JoinHandle},
 };
@@ -38,7 +38,7 @@ pub(crate) struct MapUpdater {
     /// When the first check was, in monotonic milliseconds.
     began_ms: Option<u64>,
     /// Members that have left the map, with the time since which they answer again, in monotonic milliseconds.
-    left: BTreeMap<MemberNumber, Option<u64>>,
+    left: SmallMap<MemberNumber, Option<u64>>,
 }
 
 impl MapUpdater {
@@ -140,9 +140,9 @@ impl Topology {
 mod tests {
     use super::*;
     use clockwise_core::{
-        ids::NodeId,
-        layout::{Addresses, LayoutSpec, Member},
-        version::{DigestKey, TokenKey},
+        base::ids::NodeId,
+        placement::layout::{Addresses, LayoutSpec, Member},
+        records::version::{DigestKey, TokenKey},
     };
 
     fn layout() -> Arc<Layout> {

@@ -7,9 +7,9 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
     bug::Bug,
-    ids::{Epoch, MemberNumber},
-    layout_log::{LayoutChange, LayoutLog, LayoutLogOut, LayoutMessage, LayoutRecord, Vote},
+    membership::layout_log::{LayoutChange, LayoutLog, LayoutLogOut, LayoutMessage, LayoutRecord, Vote},
 };
 use clockwise_policy::PolicyRecord;
 use std::{

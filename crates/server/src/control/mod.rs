@@ -16,7 +16,8 @@ use crate::{
 use backup::Backups;
 use bytes::Bytes;
 use clockwise_core::{
-    hlc::Hlc, layout::Layout, layout_log::LayoutRecord, limits::HLC_RESERVE_MS, outbox::Forgets,
+    limits::HLC_RESERVE_MS, membership::layout_log::LayoutRecord, placement::layout::Layout,
+    protocol::outbox::Forgets, time::hlc::Hlc,
 };
 use clockwise_store::is_full_or_read_only;
 use heap::HeapTrimmer;

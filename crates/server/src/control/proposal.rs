@@ -6,10 +6,10 @@ use crate::{
 };
 use clockwise_commands::LayoutCommand;
 use clockwise_core::{
-    gossip::ProtocolLevel,
-    ids::MemberNumber,
-    layout::{Layout, Placement},
-    layout_log::LayoutChange,
+    base::ids::MemberNumber,
+    membership::layout_log::LayoutChange,
+    placement::layout::{Layout, Placement},
+    protocol::message::ProtocolLevel,
 };
 use std::io;
 

@@ -16,7 +16,7 @@ use crate::{
     shared::Shared,
     threads::{LogMessage, LogQueue, ShardMessage},
 };
-use clockwise_core::{ids::Lsn, shard::Durability};
+use clockwise_core::{base::ids::Lsn, shard::Durability};
 use clockwise_store::{Log, LogError};
 use std::{
     io,
@@ -254,7 +254,10 @@ impl LogWriter {
 
     /// When to begin a new segment, so that old segments with removed keys can be deleted. Not during a sync.
     fn next_erasure(&self) -> Option<Instant> {
-        let (first, last) = self.forgotten.filter(|_| !self.is_syncing())?;
+        if self.is_syncing() {
+            return None;
+        }
+        let (first, last) = self.forgotten?;
         Some((first + ERASE_AFTER).min(last + ERASE_QUIET))
     }
 

@@ -17,7 +17,7 @@ use crate::{
     },
     threads::{ConnectionId, ExternalRequest},
 };
-use clockwise_core::{ids::MemberNumber, limits::OPERATIONS, slot::Slot};
+use clockwise_core::{base::ids::MemberNumber, limits::OPERATIONS, records::slot::Slot};
 use std::{collections::VecDeque, sync::atomic::Ordering::Relaxed};
 
 /// The admission state of a connection's next write.
@@ -254,7 +254,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn large_values_rest_only_while_small_requests_are_served() {
+    fn large_writes_pause_only_while_small_requests_are_served() {
         let mut admission = AdmissionControl::new();
         admission.ended(true, 20, 1_000);
         assert_eq!(admission.large_from_ms, 0, "there are no small requests");

@@ -7,7 +7,10 @@ use crate::{
     threads::ShardMessage,
 };
 use bytes::Bytes;
-use clockwise_core::{ids::MemberNumber, key::Namespace, slot::Slot};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    records::{key::Namespace, slot::Slot},
+};
 use clockwise_pubsub::retransmit::{Control, ReceiveWindow, SendBuffer};
 use std::collections::BTreeMap;
 
@@ -79,7 +82,10 @@ impl Broadcast {
         match control {
             Control::Heartbeat(latest, sent_ms) => {
                 let nak = window.on_heartbeat(latest, sent_ms, shared.pubsub.listening_ms(), now_ms);
-                Vec::from_iter(nak.filter(|_| shared.pubsub.takes_foreign()).map(encode))
+                match nak {
+                    Some(nak) if shared.pubsub.takes_foreign() => vec![encode(nak)],
+                    _ => Vec::new(),
+                }
             }
             Control::Nak(from, since_ms) => {
                 let answer = self.sent.on_nak(from, since_ms, now_ms);

@@ -9,7 +9,10 @@ use crate::{
     threads::{BusRequest, Publishers, ShardMessage},
 };
 use bytes::Bytes;
-use clockwise_core::{ids::MemberNumber, key::Namespace, slot::Slot, varint::Reader};
+use clockwise_core::{
+    base::{ids::MemberNumber, varint::Reader},
+    records::{key::Namespace, slot::Slot},
+};
 use clockwise_pubsub::retransmit::Control;
 
 impl Driver {
@@ -63,7 +66,9 @@ impl Driver {
         messages: Vec<u8>,
         publishers: Publishers,
     ) {
-        if let Some(namespace) = namespace.filter(|_| self.has_buses()) {
+        if let Some(namespace) = namespace
+            && self.has_buses()
+        {
             self.shared.pubsub.hold(messages.len());
             return self.ask_bus(namespace, BusRequest::Publish(messages.into(), publishers));
         }

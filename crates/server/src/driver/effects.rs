@@ -3,10 +3,10 @@
 use super::Driver;
 use crate::threads::{Control, ShardMessage};
 use clockwise_core::{
-    ids::MemberNumber,
-    message::{Body, Message},
-    outbox::{Action, Event, Send},
-    request::{Outcome, Rejected},
+    base::ids::MemberNumber,
+    protocol::message::{Body, Message},
+    protocol::outbox::{Action, Event, Send},
+    protocol::request::{Outcome, Rejected},
 };
 use std::task::{Context, Poll};
 

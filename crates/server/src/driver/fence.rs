@@ -2,16 +2,15 @@
 //! Once a majority of the owners does so, such a server can neither read the keys nor acknowledge a write.
 
 use clockwise_core::{
-    ids::MemberNumber,
-    key,
-    message::{Body, Message},
-    slot::Slot,
+    base::{ids::MemberNumber, small_map::SmallMap},
+    protocol::message::{Body, Message},
+    records::{key, slot::Slot},
 };
 use clockwise_policy::PolicyVersion;
 use std::collections::BTreeMap;
 
 /// The version of the policy that each peer has reported.
-type PeerVersions = BTreeMap<MemberNumber, PolicyVersion>;
+type PeerVersions = SmallMap<MemberNumber, PolicyVersion>;
 
 /// For the slot of each removed namespace, a version of the policy that has the removal.
 #[derive(Default)]
@@ -62,7 +61,7 @@ fn may_use_namespace(message: &Message) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clockwise_core::{ids::Epoch, message::OpId};
+    use clockwise_core::{base::ids::Epoch, protocol::message::OpId};
 
     #[test]
     fn only_a_peer_that_may_lack_the_removal_is_stopped() {

@@ -8,11 +8,10 @@ use bytes::Bytes;
 use clockwise_admin::verify::protocol::Unreadable;
 use clockwise_commands::{Call, Command, KeyFlag, resolve};
 use clockwise_core::{
-    key::{self, Database, StoredKey},
     limits::{KEY_BYTES, SCRUB_BYTES, SCRUB_RECORDS},
-    slot::Slot,
-    storage::{Found, JobId, LoadError, Loaded, Lookup, Page, PageEnd, PageLimit, Storage},
-    version::SlotMeta,
+    records::key::{self, Database, StoredKey},
+    records::storage::{Found, JobId, LoadError, Loaded, Lookup, Page, PageEnd, PageLimit, Storage},
+    records::{slot::Slot, version::SlotMeta},
 };
 use clockwise_wire::resp::Args;
 use std::{
@@ -107,9 +106,10 @@ impl Driver {
 
     /// Answers the thread of a report, or begins to read a page for that thread.
     pub(crate) fn on_copy_read(&mut self, read: CopyRead) {
-        let (Some(core), Some(me)) = (self.core.as_ref().filter(|_| !self.stopping), self.me()) else {
+        if self.stopping {
             return;
-        };
+        }
+        let (Some(core), Some(me)) = (&self.core, self.me()) else { return };
         let Some(mut incomplete) = core.incomplete_slots() else { return };
         let owns = |slot: Slot| core.layout().owners(slot).contains(&me);
         match read {

@@ -4,13 +4,13 @@ use super::{Driver, settings::shard_limits};
 use crate::telemetry::cpu_time;
 use bytes::Bytes;
 use clockwise_core::{
+    base::ids::MemberNumber,
     bug::Bug,
-    change::{Changed, Conditions, Target},
-    gossip::ProtocolLevel,
-    ids::MemberNumber,
-    layout_log::LayoutRecord,
+    changes::change::{Changed, Conditions, Target},
+    membership::layout_log::LayoutRecord,
+    protocol::message::ProtocolLevel,
+    records::slot::Slot,
     shard::{LinkState, Shard, ShardConfig},
-    slot::Slot,
 };
 use std::sync::Arc;
 use std::time::Instant;
@@ -21,7 +21,7 @@ fn apply(change: &Bytes, target: Target<'_>, conditions: Conditions) -> Changed 
     clockwise_script::begin_in(conditions.wall_ms);
     // A queued change may run on an input of another keyspace.
     cpu_time::work_for_key(target.key);
-    let began = clockwise_core::key::is_namespaced(target.key).then(Instant::now);
+    let began = clockwise_core::records::key::is_namespaced(target.key).then(Instant::now);
     let changed = clockwise_commands::apply(change, target, conditions, clockwise_script::run);
     began.into_iter().for_each(|began| target.others.note_time(began.elapsed().as_micros() as u64));
     changed
@@ -103,11 +103,11 @@ impl Driver {
     /// layout pins a slot, or the Sentinels have led the clients of a namespace to another owner.
     pub(super) fn choose_proposers(&mut self) {
         let number = self.shared.map_number() + self.shared.sentinel.proposer_changes();
-        if let Some(core) = self.core.as_mut().filter(|_| self.proposers_map != Some(number)) {
-            let topology = self
-                .shared
-                .topology()
-                .filter(|_| self.shared.membership().protocol().at_most >= ProtocolLevel::V5);
+        if self.proposers_map != Some(number)
+            && let Some(core) = &mut self.core
+        {
+            let follows_map = self.shared.membership().protocol().at_most >= ProtocolLevel::V5;
+            let topology = if follows_map { self.shared.topology() } else { None };
             let masters = self.shared.sentinel.proposers();
             core.set_routing_map(
                 topology.map(|it| Arc::new(it.layout.proposers(&it.map).with_masters(&masters))),
@@ -157,8 +157,9 @@ impl Driver {
 
 /// The injected bug of this process. Always `None` except in builds with the feature `bugs`.
 fn bug() -> Bug {
-    let Some(name) = std::env::var_os("CLOCKWISE_CANARY").filter(|_| cfg!(feature = "bugs")) else {
+    if !cfg!(feature = "bugs") {
         return Bug::None;
-    };
+    }
+    let Some(name) = std::env::var_os("CLOCKWISE_CANARY") else { return Bug::None };
     Bug::ALL.into_iter().find(|bug| *format!("{bug:?}") == *name).unwrap_or_default()
 }

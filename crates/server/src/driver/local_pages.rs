@@ -3,10 +3,8 @@
 use super::{Driver, store::Store};
 use bytes::Bytes;
 use clockwise_core::{
-    change::{Entry, Unavailable, View},
-    slot::Slot,
-    storage::Storage,
-    version::Record,
+    changes::change::{Entry, Unavailable, View},
+    records::{slot::Slot, storage::Storage, version::Record},
 };
 use std::cell::{Cell, RefCell};
 

@@ -40,10 +40,10 @@ use crate::{
 };
 use admission::AdmissionControl;
 use clockwise_core::{
-    ids::{Epoch, MemberNumber},
-    outbox::Outbox,
+    base::ids::{Epoch, MemberNumber},
+    protocol::outbox::Outbox,
+    records::slot::Slot,
     shard::Shard,
-    slot::Slot,
 };
 use clockwise_store::Engine;
 use engine::EngineWork;

@@ -8,11 +8,10 @@ use crate::{
 };
 use clockwise_commands::{Change, ChangeResult, Topic};
 use clockwise_core::{
-    eviction::{Eviction, Quota, UseScope, UseTracking},
-    key::{Databases, Namespace},
     limits::CELLS,
-    slot::Slot,
-    storage::Storage,
+    local::eviction::{Eviction, Quota, UseScope, UseTracking},
+    records::key::{Databases, Namespace},
+    records::{slot::Slot, storage::Storage},
 };
 use clockwise_policy::{NamespaceEntry, Namespaces};
 use std::{mem::replace, sync::Arc};

@@ -10,15 +10,14 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    gossip::{Gossip, GossipOut, ProtocolLevel},
-    ids::MemberNumber,
-    key::Namespace,
-    message::{Body, BodyRef, LayoutMessage, Message, MessageRef},
-    outbox::Send,
-    request::{Outcome, Rejected},
+    base::ids::MemberNumber,
+    membership::gossip::{Gossip, GossipOut},
+    protocol::message::{Body, BodyRef, LayoutMessage, Message, MessageRef, ProtocolLevel},
+    protocol::outbox::Send,
+    protocol::request::{Outcome, Rejected},
+    records::{key::Namespace, slot::Slot},
     shard::LinkState,
-    slot::Slot,
-    timekeeper::Judgement,
+    time::timekeeper::Judgement,
 };
 use clockwise_wire::limits::PUBSUB_MESSAGE_BYTES;
 
@@ -90,7 +89,7 @@ impl Driver {
         self.metrics.messages_in.one();
         let (most_bytes, now_ms) = (self.shared.client_memory.most / 2, self.reading.now.mono_ms);
         if let Body::Forward { op, request } = &message.body
-            && (request.op.is_decided() || clockwise_core::key::is_namespaced(&request.key))
+            && (request.op.is_decided() || clockwise_core::records::key::is_namespaced(&request.key))
             && !self.shared.forwarded.admit((from, message.slot, *op), bytes, most_bytes, now_ms)
         {
             let body =
@@ -122,7 +121,10 @@ impl Driver {
         if self.namespaces.fence.covers_any(messages.iter().map(|it| it.slot)) {
             return self.on_messages(from, messages.iter().map(|it| it.to_message()));
         }
-        let Some(core) = self.core.as_mut().filter(|_| !messages.is_empty()) else { return };
+        if messages.is_empty() {
+            return;
+        }
+        let Some(core) = &mut self.core else { return };
         let namespace_of = |message: &MessageRef<'_>| self.namespaces.in_slot(message.slot);
         let mut handle = |run: &[MessageRef<'_>]| {
             cpu_time::work_for(namespace_of(&run[0]));
@@ -235,7 +237,9 @@ impl Driver {
 
     /// Sends a message of publish and subscribe.
     pub(crate) fn send_pubsub(&mut self, to: &[MemberNumber], cell: Slot, bytes: Bytes) {
-        if let Some(core) = self.core.as_mut().filter(|_| !to.is_empty()) {
+        if !to.is_empty()
+            && let Some(core) = &mut self.core
+        {
             core.send_pubsub((to, cell), bytes, self.reading.now, &mut self.store, &mut self.outbox);
             self.flush_later();
         }

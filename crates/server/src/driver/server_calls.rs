@@ -12,10 +12,9 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    ids::MemberNumber,
-    key::Namespace,
-    slot::Slot,
-    varint::{Reader, put_u64},
+    base::ids::MemberNumber,
+    base::varint::{Reader, put_u64},
+    records::{key::Namespace, slot::Slot},
 };
 use clockwise_wire::limits::PUBSUB_MESSAGE_BYTES;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};

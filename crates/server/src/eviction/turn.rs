@@ -8,12 +8,11 @@ use crate::{settings::Eviction, threads::eviction::EvictionRequest, version_view
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    eviction::{Blocked, Census, Order, Rank, UseOrder, fresh_from},
-    hlc::Hlc,
-    request::{Op, Outcome, Request},
+    local::eviction::{Blocked, Census, Order, Rank, UseOrder, fresh_from},
+    protocol::request::{Op, Outcome, Request},
+    records::{slot::Slot, version::Record},
     shard::CellUses,
-    slot::Slot,
-    version::Record,
+    time::hlc::Hlc,
 };
 use clockwise_store::{CellSize, Scanned, SlotBytes};
 use std::{
@@ -81,7 +80,7 @@ pub(super) fn run(
     }
     // A member that has not been heard yet may run 0.3, unless this folder shows that all were upgraded.
     if shards.shared.has_large_sizes() {
-        let groups = sweeps.up_to(choice.cutoff.filter(|_| deletes.failures == 0));
+        let groups = sweeps.up_to(if deletes.failures == 0 { choice.cutoff } else { None });
         deletes.send(
             shards,
             groups

@@ -3,12 +3,11 @@
 //! them have restarted.
 
 use clockwise_core::{
-    ids::MemberNumber,
-    layout::Addresses,
+    base::varint::{Malformed, Reader, put_bytes, put_u64},
+    base::{ids::MemberNumber, small_map::SmallMap},
     limits::{MEMBERS, NAME_BYTES},
-    varint::{Malformed, Reader, put_bytes, put_u64},
+    placement::layout::Addresses,
 };
-use std::collections::BTreeMap;
 
 /// First byte of the stored form.
 const FORMAT: u8 = 1;
@@ -17,7 +16,7 @@ const FORMAT: u8 = 1;
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct KnownAddresses {
     /// The addresses that each member last announced.
-    pub announced: BTreeMap<MemberNumber, Addresses>,
+    pub announced: SmallMap<MemberNumber, Addresses>,
     /// Peer addresses that operators named, the latest first.
     pub given: Vec<String>,
 }

@@ -3,13 +3,12 @@
 use super::{BootError, IDENTITY, LAYOUT, Problem, check, format, layout_record, policy};
 use bytes::Bytes;
 use clockwise_core::{
-    identity::Identity,
-    ids::Epoch,
-    layout::{Layout, Member},
-    layout_log::LayoutRecord,
+    base::ids::Epoch,
     limits::CELLS,
-    slot::Slot,
-    version::{SlotMeta, SlotState},
+    membership::{identity::Identity, layout_log::LayoutRecord},
+    placement::layout::{Layout, Member},
+    records::slot::Slot,
+    records::version::{SlotMeta, SlotState},
 };
 use clockwise_policy::PolicyRecord;
 use clockwise_store::{RealDisk, check::CheckReport, manifest, meta};

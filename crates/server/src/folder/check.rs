@@ -8,11 +8,10 @@ use super::{
     format, layout_record, policy,
 };
 use clockwise_core::{
-    identity::Identity,
-    ids::{Epoch, NodeId},
-    layout::Layout,
-    layout_log::{LayoutRecord, Vote},
-    witness::Witness,
+    base::ids::{Epoch, NodeId},
+    membership::layout_log::{LayoutRecord, Vote},
+    membership::{identity::Identity, witness::Witness},
+    placement::layout::Layout,
 };
 use clockwise_policy::PolicyRecord;
 use clockwise_store::{

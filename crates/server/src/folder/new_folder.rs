@@ -13,11 +13,9 @@ use super::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    identity::Identity,
-    layout_log::LayoutRecord,
-    slot::Slot,
-    storage::Storage,
-    version::{SlotMeta, SlotState},
+    membership::{identity::Identity, layout_log::LayoutRecord},
+    records::version::{SlotMeta, SlotState},
+    records::{slot::Slot, storage::Storage},
 };
 use clockwise_store::{Disk, Options, RealDisk, check::CheckReport, checkpoint, meta, open, vacant};
 use std::{

@@ -9,6 +9,7 @@ use crate::{
     limits::{HTTP_REST_MS, HTTP_SAMPLE_MS},
     sync::Mutex,
 };
+use clockwise_core::base::small_sort::SmallSort;
 use std::{
     collections::BTreeMap,
     convert::Infallible,
@@ -148,7 +149,7 @@ impl InFlight {
                 slow.push((rest_ms, *number));
             }
         }
-        slow.sort_unstable_by_key(|(rest_ms, number)| (std::cmp::Reverse(*rest_ms), *number));
+        slow.small_sort_by_key(|(rest_ms, number)| (std::cmp::Reverse(*rest_ms), *number));
         let mut freed = 0;
         for (_, number) in slow {
             if freed >= self.needed_bytes {

@@ -18,12 +18,10 @@ use bytes::Bytes;
 use clockwise_admin::view::FoundKeyView;
 use clockwise_commands::{KeyReport, collection::ValueType};
 use clockwise_core::{
-    key::{self, Database, StoredKey},
-    layout::Layout,
-    slot::Slot,
-    storage::{Page, PageEnd},
-    tree::key_hash,
-    version::Record,
+    placement::layout::Layout,
+    records::key::{self, Database, StoredKey},
+    records::storage::{Page, PageEnd},
+    records::{slot::Slot, tree::key_hash, version::Record},
 };
 use serde::{Deserialize, Serialize};
 use std::{
@@ -147,7 +145,7 @@ impl LocalScan<'_> {
         let mut pages = VecDeque::new();
         loop {
             // A search needs no slot behind its cut.
-            let cut = self.ranking.cut().filter(|_| self.report == KeyReport::Search);
+            let cut = if self.report == KeyReport::Search { self.ranking.cut() } else { None };
             while pages.len() < PAGES
                 && let Some(slot) = slots.pop_first()
                 && cut.is_none_or(|cut| u64::from(slot.number()) <= cut.0)

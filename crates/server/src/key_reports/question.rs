@@ -5,8 +5,8 @@ use crate::access::namespaces::may_enter;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clockwise_commands::{KeyQuery, KeyReport};
 use clockwise_core::{
-    key::{Database, Namespace, StoredKey},
     limits::KEY_BYTES,
+    records::key::{Database, Namespace, StoredKey},
 };
 use clockwise_policy::{KeyAccess, User};
 use clockwise_wire::glob::Pattern;
@@ -72,9 +72,8 @@ impl Question {
     /// The keys that the question is about and that `caller` may read. `None`: the question is invalid.
     pub(super) fn filter(&self, caller: Option<Arc<User>>) -> Option<KeyFilter> {
         let namespace = match self.namespace {
-            Some((id, slot)) => {
-                Some(Namespace::new(id, slot).filter(|_| caller.iter().all(|it| may_enter(it)))?)
-            }
+            Some((id, slot)) if caller.iter().all(|it| may_enter(it)) => Some(Namespace::new(id, slot)?),
+            Some(_) => return None,
             None => None,
         };
         if self.version != version_for(namespace, self.grouping.as_ref())
@@ -160,12 +159,13 @@ mod tests {
             ["cart:7", "cart:8", "user:7"].map(|name| filter.allows(name.as_bytes())),
             [true, false, false]
         );
-        let stored = |database| clockwise_core::key::stored(Database::new(database).unwrap(), "a".into());
+        let stored =
+            |database| clockwise_core::records::key::stored(Database::new(database).unwrap(), "a".into());
         assert_eq!(
             [0, 1, 2].map(|database| filter.client_key(&stored(database)).is_some()),
             [true, false, true]
         );
-        assert_eq!(filter.client_key(clockwise_core::key::POLICY), None);
+        assert_eq!(filter.client_key(clockwise_core::records::key::POLICY), None);
 
         let caller = User::from_line(b"user other ~user:*").unwrap();
         let filter = question.filter(Some(Arc::new(caller))).unwrap();

@@ -19,14 +19,13 @@ use clockwise_admin::verify::protocol::{
     self, CopyAnswer, CopyQuestion, HashedPage, HashedRecord, HashedValue, PageReach, RawKey, Unreadable,
 };
 use clockwise_core::{
-    flush::FlushMarker,
-    key::{self, StoredKey},
-    layout::Layout,
-    pages::PageId,
-    slot::Slot,
-    storage::{Page, PageEnd, PageLimit},
-    varint::Malformed,
-    version::{Record, Version},
+    base::varint::Malformed,
+    changes::{flush::FlushMarker, pages::PageId},
+    placement::layout::Layout,
+    records::key::{self, StoredKey},
+    records::slot::Slot,
+    records::storage::{Page, PageEnd, PageLimit},
+    records::version::{Record, Version},
 };
 use serde::Serialize;
 use sha2::{Digest, Sha256};

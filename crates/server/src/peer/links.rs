@@ -14,15 +14,14 @@ use crate::{
     transport::{Output, WriteResult},
 };
 use clockwise_core::{
-    gossip::ProtocolLevel,
-    ids::MemberNumber,
-    message::{Body, Message},
+    base::{ids::MemberNumber, small_map::SmallMap},
+    protocol::message::{Body, Message, ProtocolLevel},
     shard::LinkState,
 };
 use clockwise_wire::peer::batchable;
 use std::{
     cell::{RefCell, RefMut},
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     rc::Rc,
 };
 use tokio::sync::Notify;
@@ -44,7 +43,7 @@ struct Peer {
     /// Which links the two servers have, once this peer's number of shards is known.
     pairing: Option<Pairing>,
     /// The links that are needed and those that are leaving, by remote shard.
-    remote_shards: BTreeMap<u16, RemoteShard>,
+    remote_shards: SmallMap<u16, RemoteShard>,
     up: bool,
 }
 
@@ -94,7 +93,7 @@ pub(crate) struct Links {
     shard: u16,
     shards: u16,
     cluster_tag: u64,
-    peers: BTreeMap<MemberNumber, Peer>,
+    peers: SmallMap<MemberNumber, Peer>,
     /// The peers that have left the cluster.
     departing: BTreeSet<MemberNumber>,
     /// The message that is being sent, so that it is encoded only once.
@@ -111,7 +110,7 @@ impl Links {
             shard,
             shards,
             cluster_tag: 0,
-            peers: BTreeMap::new(),
+            peers: SmallMap::new(),
             departing: BTreeSet::new(),
             frame: Encoded::default(),
             may_have_large: false,
@@ -408,7 +407,9 @@ impl Peer {
             // Ends the task that dials. If the link is needed again, a new task is started.
             std::mem::take(&mut remote.changed).notify_one();
             (remote.leaving, remote.dialing) = (true, false);
-            leaving.extend(remote.link.is_some().then_some(shard));
+            if remote.link.is_some() {
+                leaving.push(shard);
+            }
             remote.link.is_some()
         });
         leaving
@@ -418,7 +419,7 @@ impl Peer {
     fn lost(&mut self) -> LinkChange {
         let was_up = std::mem::take(&mut self.up);
         LinkChange {
-            states: was_up.then_some(LinkState::Down).into_iter().collect(),
+            states: if was_up { vec![LinkState::Down] } else { Vec::new() },
             concerns_all: self.pairing.is_some_and(|pairing| pairing.form() == Form::EachServer),
         }
     }

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use clockwise_core::{
-    ids::{MemberNumber, NodeId},
-    layout::Addresses,
+    base::ids::{MemberNumber, NodeId},
+    placement::layout::Addresses,
 };
 use clockwise_wire::peer::Handshake;
 use std::{fmt, io};

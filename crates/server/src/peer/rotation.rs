@@ -14,7 +14,7 @@ use crate::{
     driver::Driver,
     limits::SECRET_GRACE_MS,
 };
-use clockwise_core::ids::MemberNumber;
+use clockwise_core::base::ids::MemberNumber;
 use clockwise_wire::peer::{SecretProofs, Side};
 
 /// What the two ends of a link have proven to each other.
@@ -113,7 +113,9 @@ pub(crate) fn check_links(links: &mut Links, driver: &mut Driver, dirty: &mut Ve
         });
         if let Some(proofs) = trust.unsent_proofs(&secrets) {
             proofs.encode(cluster_tag, link.output().buffer());
-            dirty.extend(link.mark().then_some((peer, shard)));
+            if link.mark() {
+                dirty.push((peer, shard));
+            }
             driver.flush_later();
         }
     }
@@ -126,7 +128,7 @@ pub(crate) fn check_links(links: &mut Links, driver: &mut Driver, dirty: &mut Ve
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clockwise_core::{ids::NodeId, layout::Addresses, witness::Process};
+    use clockwise_core::{base::ids::NodeId, membership::witness::Process, placement::layout::Addresses};
     use clockwise_wire::peer::{Hello, LinkPurpose, Transcript};
 
     fn secrets(generation: u64, main: &str, extra: Option<&str>) -> SecretSet {

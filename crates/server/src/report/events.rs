@@ -2,7 +2,8 @@
 
 use super::Snapshot;
 use crate::limits::HISTORY_EVENTS;
-use clockwise_admin::view::{EventKind, EventView, FlushView};
+use clockwise_admin::view::{EventKind, EventView};
+use clockwise_core::base::small_sort::SmallSort;
 use serde_json::{Value, json};
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -17,7 +18,7 @@ pub(super) struct SeenEvent<'a> {
 
 pub(crate) fn events(snapshot: &Snapshot, may_list_clients: bool) -> Value {
     let show = |SeenEvent { event, mut by }: SeenEvent<'_>| {
-        by.sort_by_key(|name| (name.len(), *name));
+        by.small_sort_by_key(|name| (name.len(), *name));
         json!({
             "time_ms": event.time_ms,
             "kind": event.kind,
@@ -35,7 +36,7 @@ pub(crate) fn events(snapshot: &Snapshot, may_list_clients: bool) -> Value {
     let lists = [rare, frequent, flushes(snapshot, may_list_clients), namespace_edits(snapshot)];
     let mut events =
         Vec::from_iter(lists.into_iter().flat_map(|list| list.into_iter().rev().take(2 * HISTORY_EVENTS)));
-    events.sort_by_key(|seen| Reverse(seen.event.time_ms));
+    events.small_sort_by_key(|seen| Reverse(seen.event.time_ms));
     json!({ "now_ms": snapshot.now_ms, "events": Vec::from_iter(events.into_iter().map(show)) })
 }
 
@@ -63,14 +64,16 @@ fn namespace_edits(snapshot: &Snapshot) -> Vec<SeenEvent<'_>> {
 fn flushes(snapshot: &Snapshot, may_list_clients: bool) -> Vec<SeenEvent<'_>> {
     let mut all = Vec::new();
     for (name, answer) in &snapshot.answers {
-        for flush in answer.history.flushes.iter().cloned() {
-            let flush = FlushView { client: flush.client.filter(|_| may_list_clients), ..flush };
+        for mut flush in answer.history.flushes.iter().cloned() {
+            if !may_list_clients {
+                flush.client = None;
+            }
             let (time_ms, member, summary) = (flush.time_ms, Some(name.clone()), Some(flush.to_string()));
             let event = EventView { time_ms, kind: EventKind::Flush, member, epoch: None, summary };
             all.push(SeenEvent { event, by: vec![name] });
         }
     }
-    all.sort_by_key(|seen| seen.event.time_ms);
+    all.small_sort_by_key(|seen| seen.event.time_ms);
     all
 }
 
@@ -82,7 +85,7 @@ pub(super) fn merged(snapshot: &Snapshot) -> Vec<SeenEvent<'_>> {
 fn merge<'a>(servers: impl Iterator<Item = (&'a str, &'a [EventView])>) -> Vec<SeenEvent<'a>> {
     let all = servers.flat_map(|(name, events)| events.iter().map(move |event| (name, event)));
     let mut all: Vec<_> = all.filter(|(_, event)| event.kind != EventKind::Unknown).collect();
-    all.sort_by_key(|(_, event)| event.time_ms);
+    all.small_sort_by_key(|(_, event)| event.time_ms);
     // The place in `merged` of the latest verdict on each member or namespace, and of the event of each epoch.
     let mut latest: BTreeMap<_, usize> = BTreeMap::new();
     let mut merged: Vec<SeenEvent<'a>> = Vec::new();
@@ -99,11 +102,8 @@ fn merge<'a>(servers: impl Iterator<Item = (&'a str, &'a [EventView])>) -> Vec<S
             merged.push(SeenEvent { event, by: vec![name] });
             continue;
         }
-        let subject = (
-            event.member.as_deref(),
-            event.epoch,
-            event.summary.as_deref().filter(|_| event.epoch.is_none()),
-        );
+        let summary = if event.epoch.is_none() { event.summary.as_deref() } else { None };
+        let subject = (event.member.as_deref(), event.epoch, summary);
         let is_same = |seen: &&mut SeenEvent<'_>| {
             let is_near = event.epoch.is_some() || event.time_ms - seen.event.time_ms <= SAME_VERDICT_MS;
             seen.event.kind == event.kind && is_near && !seen.by.contains(&name)

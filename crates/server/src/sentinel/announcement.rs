@@ -3,9 +3,9 @@
 use crate::{client_state::pubsub::ANNOUNCEMENT, settings::Settings};
 use bytes::Bytes;
 use clockwise_core::{
-    ids::MemberNumber,
+    base::ids::MemberNumber,
+    base::varint::{Malformed, Reader, put_bytes, put_u64},
     limits::{MEMBERS, NAME_BYTES},
-    varint::{Malformed, Reader, put_bytes, put_u64},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

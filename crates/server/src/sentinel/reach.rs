@@ -1,16 +1,15 @@
 //! Of which keyspaces this server reaches a majority, and since when.
 
-use clockwise_core::{ids::MemberNumber, key::Namespace, layout_log::LayoutRecord, slot::Slot};
-use std::collections::BTreeMap;
+use clockwise_core::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    membership::layout_log::LayoutRecord,
+    records::{key::Namespace, slot::Slot},
+};
 
 /// A server is cut off when it has lacked a majority for this long, in milliseconds.
 const CUT_OFF_MS: u64 = 2_000;
 /// A server that has a majority again listens for this long before it names a master, in milliseconds: it may have missed a switch.
 const RETURN_MS: u64 = 400;
-
-pub(super) fn slot_of(namespace: Namespace) -> Slot {
-    Slot::new(namespace.slot_number()).expect("a namespace has a valid slot")
-}
 
 /// The members that a keyspace needs.
 pub(super) struct Majority<'a> {
@@ -26,7 +25,7 @@ impl<'a> Majority<'a> {
         record: &'a LayoutRecord,
         members: &'a [MemberNumber],
     ) -> Majority<'a> {
-        let Some(slot) = keyspace.map(slot_of) else {
+        let Some(slot) = keyspace.map(Slot::from) else {
             // Half is enough, so that the loss of one of two sites does not take the other out of service.
             let needed = members.len().div_ceil(2).max(record.layout().replicas().min(2));
             return Majority { members, needed: needed.min(members.len()), joint: None };
@@ -52,7 +51,7 @@ pub(super) enum Contact {
 
 /// The keyspaces that are not steady: whether each has a majority, and since when, in monotonic milliseconds.
 #[derive(Default)]
-pub(super) struct Outages(BTreeMap<Option<Namespace>, (bool, u64)>);
+pub(super) struct Outages(SmallMap<Option<Namespace>, (bool, u64)>);
 
 impl Outages {
     pub(super) fn note(&mut self, keyspace: Option<Namespace>, has_majority: bool, now_ms: u64) -> Contact {

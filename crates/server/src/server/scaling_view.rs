@@ -2,10 +2,10 @@
 
 use crate::shared::Shared;
 use clockwise_core::{
-    ids::MemberNumber,
-    layout::{Layout, Member},
-    layout_log::LayoutRecord,
-    scale::{ScaledServer, View},
+    base::ids::MemberNumber,
+    membership::layout_log::LayoutRecord,
+    placement::layout::{Layout, Member},
+    placement::scale::{ScaledServer, View},
 };
 use std::collections::BTreeSet;
 

@@ -16,10 +16,8 @@ use crate::{
 use bytes::Bytes;
 use clockwise_commands::{ChangeResult, Failure};
 use clockwise_core::{
-    gossip::ProtocolLevel,
-    ids::MemberNumber,
-    layout::Layout,
-    request::{Level, Outcome, Request},
+    placement::layout::Layout,
+    protocol::request::{Outcome, Request},
 };
 use clockwise_policy::{ClusterPolicy, Denial, User, Users};
 use clockwise_wire::resp::Reply;
@@ -147,10 +145,6 @@ impl KeyService for ServerHandle {
         self.shared.clock.read().now.wall_ms
     }
 
-    fn lacks_level(&self, level: Level) -> Option<MemberNumber> {
-        level.need.is_by_dc().then(|| self.shared.membership().first_below(ProtocolLevel::V2)).flatten()
-    }
-
     fn allows_hidden_keys(&self) -> Result<(), String> {
         self.shared.allows_hidden_keys()
     }
@@ -178,7 +172,7 @@ impl KeyService for ServerHandle {
         memory: Option<ResourceGuard>,
     ) -> BoxFuture<'_, Outcome> {
         Box::pin(async move {
-            let namespace = clockwise_core::key::namespace_of(&request.key);
+            let namespace = clockwise_core::records::key::namespace_of(&request.key);
             let outcome = self.submit(request, deadline_ms, memory).await;
             if let Some(namespace) = namespace {
                 self.shared.admin.namespace_clients.count_request(namespace, error_of(&outcome).as_deref());

@@ -3,9 +3,9 @@
 
 use crate::{driver::Driver, threads::ShardMessage};
 use clockwise_core::{
-    ids::MemberNumber,
-    outbox::Event,
-    timekeeper::{Judgement, Standing},
+    base::ids::MemberNumber,
+    protocol::outbox::Event,
+    time::timekeeper::{Judgement, Standing},
 };
 
 /// Called with each tick of shard 0.

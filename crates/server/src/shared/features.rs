@@ -2,8 +2,8 @@
 
 use super::Shared;
 use clockwise_core::{
-    gossip::{ClusterProtocol, ProtocolLevel},
-    sizes::Sizes,
+    protocol::message::{ClusterProtocol, ProtocolLevel},
+    protocol::sizes::Sizes,
 };
 
 impl Shared {
@@ -25,7 +25,7 @@ impl Shared {
         self.membership().protocol().limited_to(self.upgrade.own_level())
     }
 
-    /// Whether the [large sizes](clockwise_core::sizes) apply.
+    /// Whether the [large sizes](clockwise_core::protocol::sizes) apply.
     pub(crate) fn has_large_sizes(&self) -> bool {
         self.protocol().at_most >= ProtocolLevel::V10
     }

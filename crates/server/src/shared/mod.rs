@@ -32,11 +32,11 @@ use crate::{
 };
 use clockwise_commands::Failure;
 use clockwise_core::{
-    ids::{MemberNumber, NodeId},
-    layout::Layout,
-    layout_log::LayoutRecord,
-    request::Rejected,
-    witness::{Process, Witness},
+    base::ids::{MemberNumber, NodeId},
+    membership::layout_log::LayoutRecord,
+    membership::witness::{Process, Witness},
+    placement::layout::Layout,
+    protocol::request::Rejected,
 };
 use clockwise_store::Options;
 use std::{

@@ -2,10 +2,11 @@
 
 use crate::shared::Shared;
 use clockwise_admin::view::{EncryptionView, LinksView};
+use clockwise_core::base::small_sort::SmallSort;
 
 pub(super) fn encryption(shared: &Shared) -> EncryptionView {
     let mut links = shared.encryption.links();
-    links.sort_by_key(|link| link.peer);
+    links.small_sort_by_key(|link| link.peer);
     let members = links.chunk_by(|one, next| one.peer == next.peer).map(|links| LinksView {
         member: links[0].peer.to_string(),
         encrypted: links.iter().filter(|link| link.is_encrypted).count() as u64,

@@ -11,13 +11,14 @@ use crate::{
 };
 use clockwise_admin::tolerance::missing_copies;
 use clockwise_core::{
-    ids::{Epoch, MemberNumber},
-    layout::Layout,
-    layout_log::{LayoutRecord, Stage},
-    request::Need,
-    slot::Slot,
+    base::ids::{Epoch, MemberNumber},
+    base::small_map::SmallMap,
+    membership::layout_log::{LayoutRecord, Stage},
+    placement::layout::Layout,
+    protocol::request::Need,
+    records::slot::Slot,
 };
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{fmt, sync::Arc};
 
 /// Why a member does not count as an owner.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -77,7 +78,7 @@ pub(crate) fn slot_health(shared: &Shared) -> Vec<SlotHealth> {
 pub(super) struct Owners {
     record: Arc<LayoutRecord>,
     me: Option<MemberNumber>,
-    obstacles: BTreeMap<MemberNumber, Obstacle>,
+    obstacles: SmallMap<MemberNumber, Obstacle>,
 }
 
 impl Owners {
@@ -116,7 +117,7 @@ impl Owners {
 
     /// The layouts whose owners requests need: in the last stage of a change, the next one too.
     fn needed_layouts(&self) -> [Option<&Layout>; 2] {
-        let next = self.record.next().filter(|_| self.record.stage() == Stage::Joint);
+        let next = if self.record.stage() == Stage::Joint { self.record.next() } else { None };
         [Some(&**self.record.layout()), next.map(|next| &*next.layout)]
     }
 
@@ -179,7 +180,8 @@ fn of_condition(condition: Option<Condition>, quorum_for: QuorumFor) -> Option<O
         Some(it) if it.stalled => Some(Obstacle::Stalled),
         Some(it) if it.disk_full && quorum_for != QuorumFor::Reads => Some(Obstacle::DiskFull),
         Some(it) if it.starting && quorum_for == QuorumFor::Stop => Some(Obstacle::Starting),
-        Some(it) => (it.incomplete.count > 0).then_some(Obstacle::Incomplete(it.incomplete)),
+        Some(it) if it.incomplete.count > 0 => Some(Obstacle::Incomplete(it.incomplete)),
+        Some(_) => None,
     }
 }
 
@@ -203,9 +205,9 @@ impl fmt::Display for Obstacle {
 mod tests {
     use super::*;
     use clockwise_core::{
-        ids::NodeId,
-        layout::{Addresses, LayoutSpec, Member},
-        version::{DigestKey, TokenKey},
+        base::ids::NodeId,
+        placement::layout::{Addresses, LayoutSpec, Member},
+        records::version::{DigestKey, TokenKey},
     };
 
     /// A member for each letter, which names its data centre.

@@ -4,8 +4,8 @@
 use super::condition::{Condition, Incomplete};
 use crate::{limits::PUBLISH_MS, sync::Mutex};
 use clockwise_core::{
-    ids::{Epoch, MemberNumber},
-    slot::Slot,
+    base::ids::{Epoch, MemberNumber},
+    records::slot::Slot,
 };
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 

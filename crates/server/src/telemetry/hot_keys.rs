@@ -7,7 +7,10 @@
 //! eight entries instead of all. A key with more than an eighth of its set's samples is certainly in the table.
 
 use crate::sync::Mutex;
-use clockwise_core::key::{self, Namespace};
+use clockwise_core::{
+    base::small_map::SmallMap,
+    records::key::{self, Namespace},
+};
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::Arc,
@@ -83,7 +86,7 @@ struct Period {
     number: u64,
     samples: u64,
     /// Those of the samples that are of namespaces.
-    of_namespaces: BTreeMap<Option<Namespace>, u64>,
+    of_namespaces: SmallMap<Option<Namespace>, u64>,
     sets: Vec<[Entry; WAYS]>,
 }
 
@@ -106,7 +109,7 @@ impl Periods {
             self.0.push_back(Period {
                 number,
                 samples: 0,
-                of_namespaces: BTreeMap::new(),
+                of_namespaces: SmallMap::new(),
                 sets: vec![Default::default(); SETS],
             });
         }
@@ -195,7 +198,10 @@ impl HotKeys {
                     None => period.samples - period.of_namespaces.values().sum::<u64>(),
                 };
                 all += weight * samples as f64;
-                for entry in period.sets.into_iter().flatten().filter(|_| weight > 0.0) {
+                if weight <= 0.0 {
+                    continue;
+                }
+                for entry in period.sets.into_iter().flatten() {
                     let Some(key) = entry.key else { continue };
                     let counts = keys.entry(key).or_default();
                     counts.reads += weight * f64::from(entry.reads);
@@ -268,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_fades_and_its_name_is_dropped() {
+    fn the_count_of_a_key_decays_until_it_is_dropped() {
         let hot = HotKeys::new(1);
         let mut sampler = hot.sampler(0, 1);
         load(&mut sampler, 0, 500_000, |_| ("hot".to_owned(), false));

@@ -8,11 +8,14 @@ use crate::{
     sync::Mutex,
 };
 use clockwise_commands::{Metric, SlowLogCommand};
-use clockwise_core::key::Namespace;
+use clockwise_core::{
+    base::{small_map::SmallMap, small_sort::SmallSort},
+    records::key::Namespace,
+};
 use clockwise_policy::Namespaces;
 use clockwise_wire::resp::ReplyWriter;
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::VecDeque,
     net::SocketAddr,
     sync::atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed},
 };
@@ -40,7 +43,7 @@ pub(crate) struct SlowLog {
     pub(crate) from_us: AtomicI64,
     /// The most entries.
     most: AtomicUsize,
-    entries: Mutex<BTreeMap<Option<Namespace>, Entries>>,
+    entries: Mutex<SmallMap<Option<Namespace>, Entries>>,
 }
 
 #[derive(Debug, Default)]
@@ -102,7 +105,7 @@ impl SlowLog {
     fn add(&self, metric: Metric, key: &[u8], took_us: u64, (namespace, remote, client): SlowClient<'_>) {
         let mut arguments = vec![metric.label().as_bytes().to_vec()];
         if !key.is_empty() {
-            arguments.push(shortened(clockwise_core::key::name(key)));
+            arguments.push(shortened(clockwise_core::records::key::name(key)));
         }
         let (ended_s, client) = (wall_ms() / 1000, client.to_vec());
         let mut command = SlowCommand { number: 0, ended_s, took_us, arguments, remote, client };
@@ -141,7 +144,9 @@ impl SlowLog {
         let mut all = self.entries.lock();
         let entries = all.entry(if let SlowScope::Keyspace(it) = scope { it } else { None }).or_default();
         let mut lists = vec![&mut entries.slow];
-        lists.extend((scope == SlowScope::All).then_some(&mut entries.of_namespaces));
+        if scope == SlowScope::All {
+            lists.push(&mut entries.of_namespaces);
+        }
         match command {
             SlowLogCommand::Length => writer.integer(lists.iter().map(|list| list.len() as i64).sum()),
             SlowLogCommand::Reset => {
@@ -150,7 +155,7 @@ impl SlowLog {
             }
             SlowLogCommand::Get(count) => {
                 let mut latest = Vec::from_iter(lists.iter().flat_map(|list| list.iter().take(count)));
-                latest.sort_by_key(|slow| -slow.number);
+                latest.small_sort_by_key(|slow| -slow.number);
                 latest.truncate(count);
                 writer.array(latest.len());
                 for slow in latest {

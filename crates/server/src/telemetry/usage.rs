@@ -3,16 +3,20 @@
 use super::{fullness::Fullness, namespace_clients::ClientTotals};
 use crate::sync::Mutex;
 use clockwise_admin::view::NamespaceUsage;
-use clockwise_core::{eviction::Eviction, ids::MemberNumber, key::Namespace};
+use clockwise_core::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    local::eviction::Eviction,
+    records::key::Namespace,
+};
 use clockwise_policy::{NamespaceEntry, Namespaces};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 /// The mean rates cover this many reviews.
 const RATE_REVIEWS: usize = 5;
 
 /// What this server knows of the use of each namespace.
 #[derive(Debug, Default)]
-pub(crate) struct UsageBoard(Mutex<BTreeMap<Namespace, UsageRow>>);
+pub(crate) struct UsageBoard(Mutex<SmallMap<Namespace, UsageRow>>);
 
 #[derive(Debug, Default)]
 struct UsageRow {
@@ -49,7 +53,10 @@ impl UsageBoard {
     /// The namespaces of which this server has keys or has seen work, with their names and limits.
     pub(crate) fn of_server(&self, namespaces: &Namespaces) -> Vec<NamespaceUsage> {
         let named = |(namespace, row): (&Namespace, &UsageRow)| {
-            let entry = namespaces.find(*namespace).filter(|_| row.usage != NamespaceUsage::default())?;
+            if row.usage == NamespaceUsage::default() {
+                return None;
+            }
+            let entry = namespaces.find(*namespace)?;
             Some(NamespaceUsage {
                 name: entry.name.to_string(),
                 slot: namespace.slot_number(),

@@ -10,7 +10,10 @@ use crate::folder::KnownAddresses;
 use bytes::Bytes;
 use clockwise_commands::LayoutCommand;
 use clockwise_core::{
-    hlc::Hlc, ids::MemberNumber, layout_log::LayoutChange, message::LayoutMessage, outbox::Forgets,
+    base::ids::MemberNumber,
+    membership::layout_log::LayoutChange,
+    protocol::{message::LayoutMessage, outbox::Forgets},
+    time::hlc::Hlc,
 };
 use std::{
     io,

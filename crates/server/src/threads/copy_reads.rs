@@ -3,10 +3,9 @@
 use bytes::Bytes;
 use clockwise_admin::verify::protocol::Unreadable;
 use clockwise_core::{
-    hlc::Hlc,
-    key::Database,
-    slot::Slot,
-    storage::{Page, PageLimit},
+    records::storage::{Page, PageLimit},
+    records::{key::Database, slot::Slot},
+    time::hlc::Hlc,
 };
 use std::sync::{Arc, mpsc::Sender};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -65,8 +64,9 @@ impl Default for ReportPermits {
 impl ReportPermits {
     /// `None`: too many reports are being made.
     pub(crate) fn take(&self) -> Option<OwnedSemaphorePermit> {
+        let permit = self.take_for_part()?;
         // Otherwise servers that are full of their own reports would refuse each other's parts, and no scan would move on.
-        self.take_for_part().filter(|_| self.0.available_permits() >= KEY_REPORTS / 2)
+        (self.0.available_permits() >= KEY_REPORTS / 2).then_some(permit)
     }
 
     /// Like [`Self::take`], for a part of another server's report. Half of the permits are only for parts.

@@ -3,10 +3,10 @@
 use crate::{settings::Eviction, sync::Mutex};
 use bytes::Bytes;
 use clockwise_core::{
-    eviction::Blocked,
-    request::{Outcome, Request},
+    local::eviction::Blocked,
+    protocol::request::{Outcome, Request},
+    records::slot::Slot,
     shard::CellUses,
-    slot::Slot,
 };
 use clockwise_store::{CellSize, EngineStats, Scan, ScanRange, SlotBytes};
 use std::{

@@ -4,9 +4,9 @@
 use super::Case;
 use crate::history::{OwnerCopy, Seen};
 use clockwise_core::{
-    hlc::Hlc,
-    tree,
-    version::{Record, Value},
+    records::tree,
+    records::version::{Record, Value},
+    time::hlc::Hlc,
 };
 
 pub fn check(case: &Case<'_>, found: &mut Vec<String>) {

@@ -4,16 +4,14 @@
 //! |---|---|
 //! | [`trials`] | what clients send, and the checks of what they were promised |
 //! | [`history`] | commands with their replies |
-//! | `connection`, `listing`, `proposer` | how a server executes the commands |
+//! | `proposer` | how a server applies their changes |
 
-mod connection;
 pub mod history;
-mod listing;
 mod proposer;
 pub mod trials;
 
-pub use connection::{RequestId, SimConnection};
-pub use proposer::{PROBED_DATABASE, apply, runs, unless_probed};
+pub use crate::connection::{RequestId, SimConnection};
+pub use proposer::{PROBED_DATABASE, apply, runs, unless_probed, with_lua};
 
 use crate::{
     apps::{Ending, FIRST_TICKET, ServerView, Users, history::Health},
@@ -26,10 +24,10 @@ use crate::{
 use bytes::Bytes;
 use clockwise_commands::Environment;
 use clockwise_core::{
-    key::{Database, Namespace},
     limits::SLOTS,
-    request::Level,
-    slot::Slot,
+    protocol::request::Level,
+    records::key::{Database, Namespace},
+    records::slot::Slot,
 };
 use clockwise_wire::resp::Reply;
 use fastrand::Rng;
@@ -193,7 +191,7 @@ impl CommandClients {
         while open.process_number.is_some() && open.process_number == view.process_number {
             for (name, request) in open.connection.advance(view.wall_ms) {
                 self.number += 1;
-                let operation = clockwise_core::request::Ticket(self.number)
+                let operation = clockwise_core::protocol::request::Ticket(self.number)
                     .with_attempt(open.connection.attempt_of(name))
                     .0;
                 self.requests.insert(operation, (id, name));

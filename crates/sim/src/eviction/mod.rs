@@ -22,11 +22,10 @@ use bytes::Bytes;
 use checker::KeyModel;
 use clockwise_commands::{Change, SetReply};
 use clockwise_core::{
-    eviction::Eviction,
-    request::{Basis, Level, Op, Outcome, Request},
+    local::eviction::Eviction,
+    protocol::request::{Basis, Level, Op, Outcome, Request},
+    records::{slot::Slot, version::Version},
     shard::Rmw,
-    slot::Slot,
-    version::Version,
 };
 use fastrand::Rng;
 use std::collections::BTreeMap;

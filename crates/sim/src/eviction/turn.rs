@@ -4,11 +4,10 @@
 use crate::server::SimServer;
 use bytes::Bytes;
 use clockwise_core::{
-    eviction::{Census, Eviction, Order, Rank},
-    request::Request,
+    local::eviction::{Census, Eviction, Order, Rank},
+    protocol::request::Request,
+    records::{slot::Slot, version::Record},
     shard::Rmw,
-    slot::Slot,
-    version::Record,
 };
 use clockwise_store::SlotBytes;
 

@@ -10,9 +10,9 @@ use crate::{
 };
 use clockwise_commands::Environment;
 use clockwise_core::{
-    key::{Database, Namespace},
-    request::{Level, Outcome, Ticket},
-    slot::Slot,
+    protocol::request::{Level, Outcome, Ticket},
+    records::key::{Database, Namespace},
+    records::slot::Slot,
 };
 use clockwise_wire::resp::Reply;
 use fastrand::Rng;

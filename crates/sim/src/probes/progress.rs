@@ -14,10 +14,9 @@ use crate::{
 use bytes::Bytes;
 use clockwise_commands::Change;
 use clockwise_core::{
-    key::Namespace,
     limits::{DEFAULT_TIMEOUT_MS, DOWN_AFTER_MS, LARGE_EXTENSION_MS},
-    request::{Level, Op, Outcome, Request},
-    slot::Slot,
+    protocol::request::{Level, Op, Outcome, Request},
+    records::{key::Namespace, slot::Slot},
 };
 use fastrand::Rng;
 

@@ -13,13 +13,12 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    eviction::{Eviction, Quota},
-    key::{self, Namespace},
     limits::DEFAULT_TIMEOUT_MS,
-    request::{Level, Need, Op, Outcome, Request, Ticket},
-    slot::Slot,
-    snapshot::{SnapshotQuery, SnapshotQuestion, SnapshotReader, SnapshotRelay, SnapshotSources},
-    storage::Storage,
+    local::eviction::{Eviction, Quota},
+    protocol::request::{Level, Need, Op, Outcome, Request, Ticket},
+    records::key::{self, Namespace},
+    records::{slot::Slot, storage::Storage},
+    requests::snapshot::{SnapshotQuery, SnapshotQuestion, SnapshotReader, SnapshotRelay, SnapshotSources},
 };
 use fastrand::Rng;
 

@@ -7,11 +7,11 @@ use crate::{
 };
 use clockwise_commands::{Change, ChangeResult};
 use clockwise_core::{
-    eviction::{Eviction, Quota, UseOrder},
-    hints::HintBudget,
-    key::Namespace,
-    layout::Placement,
     limits::{OPERATIONS, SLOTS},
+    local::eviction::{Eviction, Quota, UseOrder},
+    local::hints::HintBudget,
+    placement::layout::Placement,
+    records::key::Namespace,
     shard::Capacity,
 };
 use fastrand::Rng;

@@ -3,11 +3,12 @@
 
 use crate::server::{Process, SimServer};
 use clockwise_core::{
-    gossip::{ClusterProtocol, Gossip, GossipConfig, Membership, ProtocolLevel},
-    hlc::Now,
-    ids::MemberNumber,
-    layout_log::LayoutRecord,
+    base::ids::MemberNumber,
     limits::{DOWN_AFTER_MS, GOSSIP_INTERVAL_MS},
+    membership::gossip::{Gossip, GossipConfig, Membership},
+    membership::layout_log::LayoutRecord,
+    protocol::message::{ClusterProtocol, ProtocolLevel},
+    time::hlc::Now,
 };
 
 /// The gossip of a process that starts now.
@@ -30,10 +31,10 @@ impl SimServer {
         let Some(process) = &mut self.process else { return };
         process.gossip.set_protocol(own);
         self.protocol = members.limited_to(own);
+        let map = if self.protocol.at_most >= ProtocolLevel::V5 { self.map.as_ref() } else { None };
         for unit in &mut process.units {
             unit.shard.set_protocol(self.protocol);
-            unit.shard
-                .set_routing_map(self.map.clone().filter(|_| self.protocol.at_most >= ProtocolLevel::V5));
+            unit.shard.set_routing_map(map.cloned());
         }
     }
 }

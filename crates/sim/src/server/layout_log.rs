@@ -3,11 +3,10 @@
 use super::{MemberState, SimServer, Unit};
 use bytes::Bytes;
 use clockwise_core::{
+    base::ids::Epoch,
     bug::Bug,
-    gossip::Membership,
-    identity::Identity,
-    ids::Epoch,
-    layout_log::{LayoutLog, LayoutLogOut, LayoutRecord},
+    membership::layout_log::{LayoutLog, LayoutLogOut, LayoutRecord},
+    membership::{gossip::Membership, identity::Identity},
 };
 use std::sync::Arc;
 

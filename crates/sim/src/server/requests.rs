@@ -1,13 +1,13 @@
 //! Gives requests to a shard on the same paths as a real server, and checks the fast path against the records.
 
 use clockwise_core::{
-    hlc::Now,
-    ids::Epoch,
-    outbox::Outbox,
-    request::{Detail, FastKind, Op, Outcome, ReadAnswer, Receipt, Request, Ticket, WriteAnswer},
+    base::ids::Epoch,
+    protocol::outbox::Outbox,
+    protocol::request::{Detail, FastKind, Op, Outcome, ReadAnswer, Receipt, Request, Ticket, WriteAnswer},
+    records::storage::Storage,
+    records::version::{Record, Version},
     shard::Shard,
-    storage::Storage,
-    version::{Record, Version},
+    time::hlc::Now,
 };
 
 /// One of this many requests asks for its full outcome, as requests over HTTP do.

@@ -3,20 +3,18 @@
 use crate::server::{Stop, files::Files};
 use bytes::Bytes;
 use clockwise_core::{
+    base::ids::{Epoch, Lsn, MemberNumber},
     bug::Bug,
-    counts::HiddenCounts,
-    gossip::ProtocolLevel,
-    identity::Identity,
-    ids::{Epoch, Lsn, MemberNumber},
-    layout_log::{LayoutRecord, Vote},
-    rebuild::vacant,
-    slot::Slot,
-    storage::{
+    membership::layout_log::{LayoutRecord, Vote},
+    membership::{identity::Identity, upgrade::FormatVersion},
+    protocol::message::ProtocolLevel,
+    records::storage::{
         HashSelection, JobId, LoadError, Loaded, LoadedRecord, Lookup, Mutation, PageLimit, PinnedCell,
         PinnedWork, Pinning, Probe, Refusal, Similarity, SpaceUse, Storage,
     },
-    tree::{RangeSums, Sum},
-    upgrade::FormatVersion,
+    records::tree::{RangeSums, Sum},
+    records::{counts::HiddenCounts, slot::Slot},
+    repair::rebuild::vacant,
 };
 use clockwise_store::{Engine, Job, pinned};
 use fastrand::Rng;
@@ -80,7 +78,7 @@ impl Disk {
         Disk {
             files: Files::new(rng.u64(..)),
             format: FormatVersion::OF_NEW,
-            worked_at: ProtocolLevel::V1,
+            worked_at: ProtocolLevel::V2,
             cold,
             rng,
         }
@@ -240,7 +238,10 @@ impl ShardStore {
     }
 
     fn note_written(&mut self, mutations: &[Mutation<'_>]) {
-        for mutation in mutations.iter().filter(|_| self.cold) {
+        if !self.cold {
+            return;
+        }
+        for mutation in mutations {
             if let Mutation::Put { key, .. } | Mutation::Forget { key, .. } = mutation {
                 self.written.push(key.to_vec());
             }

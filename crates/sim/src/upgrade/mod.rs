@@ -14,9 +14,8 @@ use crate::{
 };
 use clockwise_core::{
     bug::Bug,
-    gossip::ProtocolLevel,
-    message::Body,
-    upgrade::{FormatVersion, HeardLevels, Upgrade},
+    membership::upgrade::{FormatVersion, HeardLevels, Upgrade},
+    protocol::message::{Body, ProtocolLevel},
 };
 use fastrand::Rng;
 

@@ -3,30 +3,32 @@
 
 use clockwise_commands::{Change, without_envelope};
 use clockwise_core::{
-    gossip::ProtocolLevel::{self, V1, V2, V5, V8, V8Ready},
-    message::{BatchAnswer, BatchRequest, Body, Exchange, Purpose},
-    request::Op,
-    version::{Payload, Write},
+    protocol::message::{
+        BatchAnswer, BatchRequest, Body, Exchange,
+        ProtocolLevel::{self, V2, V5, V8, V8Ready},
+        Purpose,
+    },
+    protocol::request::Op,
+    records::version::{Payload, Write},
 };
 
 /// The lowest level at which a server understands a message.
 pub fn level_of(body: &Body) -> ProtocolLevel {
     match body {
         _ if is_of_v11(body) => ProtocolLevel::V11,
-        Body::Write { write, .. } | Body::Hint { write, .. } => level_of_write(write),
-        Body::Deliver { writes, .. } => writes.iter().map(level_of_write).max().unwrap_or(V1),
+        Body::Deliver { writes, .. } => writes.iter().map(level_of_write).max().unwrap_or(V2),
         Body::Accept { write, current: true, .. } => level_of_write(write).max(V5),
-        Body::Accept { write, .. } | Body::SharedWrite { write, .. } | Body::PassedWrite { write, .. } => {
-            level_of_write(write).max(V2)
-        }
-
+        Body::Write { write, .. }
+        | Body::Hint { write, .. }
+        | Body::Accept { write, .. }
+        | Body::SharedWrite { write, .. }
+        | Body::PassedWrite { write, .. } => level_of_write(write),
         Body::Forward { request, .. } if matches!(request.op, Op::Sweep { .. }) => ProtocolLevel::V9,
         Body::Forward { request, .. } if matches!(request.op, Op::Await { .. }) => V8,
-        Body::Forward { request, .. } if request.op.is_decided() => V2,
         // The form with the digest of the old record.
         Body::Overwrite { over, .. } if over.first() == Some(&0) => V8Ready,
         Body::ListDatabase { scope, .. }
-            if scope.kind != clockwise_core::request::ListKind::Live
+            if scope.kind != clockwise_core::protocol::request::ListKind::Live
                 || scope.databases.namespace().is_some() =>
         {
             ProtocolLevel::V9
@@ -58,8 +60,8 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
         | Body::Rounds(_)
         | Body::Ping { .. }
         | Body::Pong { .. }
-        | Body::Gossip(_) => V1,
-        Body::Overwrite { .. }
+        | Body::Gossip(_)
+        | Body::Overwrite { .. }
         | Body::List { .. }
         | Body::ListAck { .. }
         | Body::Prepare { .. }
@@ -73,7 +75,7 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
         | Body::NotHeld { .. }
         | Body::DatabasesAck { .. }
         | Body::ListDatabase { .. } => V8Ready,
-        Body::Straggler(clockwise_core::message::StragglerMessage::Reach(_)) => ProtocolLevel::V11,
+        Body::Straggler(clockwise_core::protocol::message::StragglerMessage::Reach(_)) => ProtocolLevel::V11,
         Body::DirectReadAck { .. } | Body::Written { .. } | Body::Straggler(_) => ProtocolLevel::V9,
         Body::Batch { request, .. }
             if matches!(**request, BatchRequest::Attached { .. } | BatchRequest::Reserve { .. }) =>
@@ -89,7 +91,7 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
 fn is_of_v11(body: &Body) -> bool {
     match body {
         Body::ReadAck { verdict, .. } => {
-            matches!(verdict, clockwise_core::message::ReadVerdict::MaybeFlushed { .. })
+            matches!(verdict, clockwise_core::protocol::message::ReadVerdict::MaybeFlushed { .. })
         }
         Body::Accept { is_compressed, .. } => *is_compressed,
         Body::Attached { write, .. } => Write::is_compressed(write),
@@ -130,7 +132,6 @@ fn level_of_write(write: &Write) -> ProtocolLevel {
         (_, Some(retries)) if retries.repeated.is_some_and(|it| it.origin.is_some()) => ProtocolLevel::V10,
         (Payload::Value { typed: true, .. }, _) => V8,
         (_, Some(retries)) if retries.by_use => V5,
-        (_, Some(_)) => V2,
-        (_, None) => V1,
+        _ => V2,
     }
 }

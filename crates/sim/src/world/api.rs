@@ -11,10 +11,10 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    layout::Layout,
-    outbox,
-    request::{Basis, Op, Outcome, Request, Ticket},
-    version::Token,
+    placement::layout::Layout,
+    protocol::outbox,
+    protocol::request::{Basis, Op, Outcome, Request, Ticket},
+    records::version::Token,
 };
 use std::sync::Arc;
 

@@ -9,10 +9,10 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    ids::MemberNumber,
+    base::ids::MemberNumber,
     limits::{LARGE_MESSAGE_BYTES, RESERVATION_MS},
-    message::{Body, Message},
-    outbox::{Action, Outbox},
+    protocol::message::{Body, Message},
+    protocol::outbox::{Action, Outbox},
 };
 
 impl World {

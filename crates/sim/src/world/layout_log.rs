@@ -5,10 +5,10 @@ use crate::{
     world::World,
 };
 use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
     bug::Bug,
-    ids::{Epoch, MemberNumber},
-    layout_log::{InvalidStep, LayoutChange, LayoutLogOut, LayoutRecord, Stage},
-    message::LayoutMessage,
+    membership::layout_log::{InvalidStep, LayoutChange, LayoutLogOut, LayoutRecord, Stage},
+    protocol::message::LayoutMessage,
 };
 use std::{collections::BTreeSet, sync::Arc};
 

@@ -3,7 +3,7 @@
 use crate::{profile::RunPlan, server::SimServer};
 use clockwise_core::{
     limits::{BATCH_INBOX_BYTES, DEFAULT_TIMEOUT_MS, LISTS, LISTS_WAITING, LOADED_BYTES},
-    request::{AttemptKind, Outcome, Rejected, Ticket},
+    protocol::request::{AttemptKind, Outcome, Rejected, Ticket},
     shard::Capacity,
 };
 

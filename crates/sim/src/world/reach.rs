@@ -5,12 +5,11 @@
 
 use crate::server::SimServer;
 use clockwise_core::{
-    ids::MemberNumber,
+    base::ids::MemberNumber,
     limits::SILENT_MS,
-    message::Body,
-    outbox::Event,
-    request::{Op, Outcome, ReadAnswer, Request},
-    slot::Slot,
+    protocol::request::{Op, Outcome, ReadAnswer, Request},
+    protocol::{message::Body, outbox::Event},
+    records::slot::Slot,
 };
 use std::{collections::BTreeMap, ops::Range};
 

@@ -3,8 +3,8 @@
 use crate::{clock::WALL_BASE_MS, profile::faults::FaultKind, server::ProcessState, world::World};
 use bytes::Bytes;
 use clockwise_core::{
-    key::{self, RenameKey},
-    version::Record,
+    records::key::{self, RenameKey},
+    records::version::Record,
 };
 use std::collections::{BTreeMap, BTreeSet};
 

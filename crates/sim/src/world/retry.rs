@@ -8,8 +8,8 @@ use crate::{
     world::World,
 };
 use clockwise_core::{
-    request::{Op, Request},
-    version::RetryToken,
+    protocol::request::{Op, Request},
+    records::version::RetryToken,
 };
 
 /// How many times a client repeats a request.

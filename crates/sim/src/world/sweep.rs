@@ -8,9 +8,8 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    pages::{PageId, generation_of},
-    slot::Slot,
-    version::Record,
+    changes::pages::{PageId, generation_of},
+    records::{slot::Slot, version::Record},
 };
 use std::collections::BTreeMap;
 

@@ -5,10 +5,10 @@ use crate::{
     world::{World, layout_log::WEIGHT},
 };
 use clockwise_core::{
-    ids::MemberNumber,
-    layout::{Addresses, Layout, LayoutSpec, Member, OwnerRule, Placement, SlotPin},
-    layout_log::LayoutRecord,
-    slot::Slot,
+    base::ids::MemberNumber,
+    membership::layout_log::LayoutRecord,
+    placement::layout::{Addresses, Layout, LayoutSpec, Member, OwnerRule, Placement, SlotPin},
+    records::slot::Slot,
 };
 use fastrand::Rng;
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,15 +3,15 @@
 use super::{Lab, QUORUM, plain};
 use clockwise_core::{
     bug::Bug,
-    request::{Basis, Level, Need, Op},
-    version::Record,
+    protocol::request::{Basis, Level, Need, Op},
+    records::version::Record,
 };
 use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
 
 /// Longer than it takes to compare all cells with both other servers.
 const ROUND_MS: u64 = 8_000;
 
-fn lab(bug: Bug) -> Lab {
+pub fn lab(bug: Bug) -> Lab {
     Lab::planned(RunPlan { anti_entropy: true, ..RunPlan::quiet(3, bug) })
 }
 

@@ -3,7 +3,11 @@
 //! One client sends the write again and again, at the best of three servers. Sequential steps are counted in virtual time, in a cluster
 //! in which only that kind of step is slow.
 
-use clockwise_core::{bug::Bug, key::Namespace, request::Level, slot::Slot};
+use clockwise_core::{
+    bug::Bug,
+    protocol::request::Level,
+    records::{key::Namespace, slot::Slot},
+};
 use clockwise_sim::{
     Profile,
     probes::{Calls, ProbeTarget},
@@ -15,7 +19,7 @@ use clockwise_sim::{
 use fastrand::Rng;
 
 /// The page whose table must have exactly the counted figures.
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/internals/write-costs.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/internals/write-costs.md");
 /// A slow step. It is much longer than a read from the disk, and shorter than any timeout.
 const STEP_US: u64 = 20_000;
 const WRITES: usize = 11;

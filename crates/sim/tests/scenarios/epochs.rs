@@ -2,13 +2,13 @@
 
 use super::{Lab, QUORUM};
 use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
     bug::Bug,
-    hlc::Hlc,
-    ids::{Epoch, MemberNumber},
-    layout::{Layout, LayoutSpec},
-    message::{Body, Message, Stamp, StampedRecord},
-    request::{Level, Need},
-    slot::Slot,
+    placement::layout::{Layout, LayoutSpec},
+    protocol::message::{Body, Message, Stamp, StampedRecord},
+    protocol::request::{Level, Need},
+    records::slot::Slot,
+    time::hlc::Hlc,
 };
 use clockwise_sim::{
     profile::RunPlan,

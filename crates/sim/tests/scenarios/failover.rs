@@ -3,9 +3,9 @@
 use super::*;
 use clockwise_commands::Environment;
 use clockwise_core::{
-    key::{Database, Namespace},
-    request::{AttemptKind, Ticket},
-    slot::Slot,
+    protocol::request::{AttemptKind, Ticket},
+    records::key::{Database, Namespace},
+    records::slot::Slot,
 };
 use clockwise_sim::{
     Profile,

@@ -3,7 +3,7 @@
 use super::{Lab, plain};
 use clockwise_core::{
     bug::Bug,
-    request::{Level, Need},
+    protocol::request::{Level, Need},
 };
 use clockwise_sim::{client::ClientAnswer, profile::RunPlan};
 

@@ -3,8 +3,8 @@
 use super::{Lab, QUORUM, plain};
 use clockwise_core::{
     bug::Bug,
-    request::{Level, Need, Op},
-    slot::Slot,
+    protocol::request::{Level, Need, Op},
+    records::slot::Slot,
 };
 use clockwise_sim::{client::ClientAnswer, server::Stop};
 

@@ -36,13 +36,13 @@ mod time;
 
 use bytes::Bytes;
 use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
     bug::Bug,
-    ids::{Epoch, MemberNumber},
-    layout::LayoutSpec,
-    layout_log::LayoutChange,
     limits::CLOCK_JUDGE_MS,
-    request::{Basis, Level, Need, Op, Request},
-    version::{Kind, PrintedClock, Token, Value, Version, print_clock},
+    membership::layout_log::LayoutChange,
+    placement::layout::LayoutSpec,
+    protocol::request::{Basis, Level, Need, Op, Request},
+    records::version::{Kind, PrintedClock, Token, Value, Version, print_clock},
 };
 use clockwise_sim::{
     client::{ClientAnswer, Context},
@@ -58,6 +58,8 @@ use clockwise_sim::{
 const QUORUM: Level = Level { need: Need::Quorum, strict: false };
 /// A majority of owners; reads wait for their read repair.
 const STRICT: Level = Level { need: Need::Quorum, strict: true };
+const ONE: Level = Level { need: Need::One, strict: false };
+const ALL: Level = Level { need: Need::All, strict: true };
 
 /// A cluster that does only what a test says. Servers are numbered 1, 2, 3.
 struct Lab {

@@ -2,10 +2,10 @@
 
 use super::Lab;
 use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
     bug::Bug,
-    gossip::Verdict,
-    ids::{Epoch, MemberNumber},
     limits::SILENT_MS,
+    membership::gossip::Verdict,
 };
 use clockwise_sim::{
     network::Cut,

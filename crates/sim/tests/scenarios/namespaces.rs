@@ -2,8 +2,8 @@
 
 use super::*;
 use clockwise_core::{
-    key::{self, Database, Namespace},
-    slot::Slot,
+    records::key::{self, Database, Namespace},
+    records::slot::Slot,
 };
 use clockwise_sim::{
     apps::history::Health,

@@ -3,7 +3,7 @@
 use super::{Lab, QUORUM};
 use clockwise_core::{
     bug::Bug,
-    request::{Level, Need},
+    protocol::request::{Level, Need},
 };
 use clockwise_sim::{Profile, profile::RunPlan, run::run_plan};
 

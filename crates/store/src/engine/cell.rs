@@ -17,13 +17,9 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    counts::HiddenCounts,
-    ids::Lsn,
-    key::is_hidden,
+    base::ids::Lsn,
     limits::{CELLS, RECORD_BYTES, STORED_KEY_BYTES, STORED_SLOTS},
-    slot::Slot,
-    storage::Mutation,
-    tree::Sum,
+    records::{counts::HiddenCounts, key::is_hidden, slot::Slot, storage::Mutation, tree::Sum},
 };
 use std::{
     borrow::Cow,
@@ -154,7 +150,9 @@ impl Cell {
             trees.set(place(info.slot), info.sums.as_deref());
             trees.set_ranges(place(info.slot), info.ranges.clone());
             slot_meta.extend(info.slot_meta.clone().map(|slot_meta| (place(info.slot), slot_meta)));
-            dropped.extend((info.dropped.0 > 0).then_some((place(info.slot), info.dropped)));
+            if info.dropped.0 > 0 {
+                dropped.insert(place(info.slot), info.dropped);
+            }
         }
         Cell {
             number,
@@ -213,18 +211,18 @@ impl Cell {
         self.trees.get(place(slot))
     }
 
-    /// See [`clockwise_core::storage::Storage::leaves_total`].
+    /// See [`clockwise_core::records::storage::Storage::leaves_total`].
     pub(crate) fn leaves_total(&self, slot: Slot) -> Option<u128> {
         self.trees.leaves_total(place(slot))
     }
 
-    /// See [`clockwise_core::storage::Storage::next_special`].
+    /// See [`clockwise_core::records::storage::Storage::next_special`].
     pub(crate) fn next_special(&self, from: Slot) -> Option<Slot> {
         let place = self.trees.next_special(place(from))?;
         Slot::new(from.cell() + place as u16 * CELLS)
     }
 
-    /// See [`clockwise_core::storage::Storage::next_summed`].
+    /// See [`clockwise_core::records::storage::Storage::next_summed`].
     pub(crate) fn next_summed(&self, from: Slot) -> Option<Slot> {
         let place = self.trees.next_summed(place(from))?;
         Slot::new(from.cell() + place as u16 * CELLS)
@@ -247,7 +245,7 @@ impl Cell {
         records.flatten().map_or(all, |records| records.clamp(largest, all))
     }
 
-    /// See [`clockwise_core::storage::Storage::next_kept`].
+    /// See [`clockwise_core::records::storage::Storage::next_kept`].
     pub(crate) fn next_kept(&self, from: Slot) -> Option<Slot> {
         let from = place(from);
         // Most slots of a small folder hold nothing: the search skips whole blocks.
@@ -280,7 +278,7 @@ impl Cell {
     /// Prefetches the number of live keys of a slot.
     #[inline]
     pub(crate) fn prefetch_live(&self, slot: Slot) {
-        clockwise_core::prefetch::prefetch(self.live.get(place(slot)));
+        clockwise_core::base::prefetch::prefetch(self.live.get(place(slot)));
     }
 
     /// Marks the sums of a slot as unknown, because they may be wrong.

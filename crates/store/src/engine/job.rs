@@ -12,8 +12,8 @@ use crate::{
     table::{Damage, Table},
 };
 use clockwise_core::{
-    slot::Slot,
-    storage::{JobId, Page, PinnedWork},
+    records::slot::Slot,
+    records::storage::{JobId, Page, PinnedWork},
 };
 use std::{io, sync::Arc};
 

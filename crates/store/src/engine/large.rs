@@ -2,7 +2,10 @@
 
 use super::cell::{Cell, place};
 use crate::table::{IndexedSlots, Table};
-use clockwise_core::{Knob, knob, slot::Slot, tree::RangeSums};
+use clockwise_core::{
+    Knob, knob,
+    records::{slot::Slot, tree::RangeSums},
+};
 
 /// A table with at most this many entries of a slot is read through about as fast as a page, so it is not rewritten.
 const UNINDEXED_ENTRIES: Knob<u64> = knob!(UNINDEXED_ENTRIES, 1_024, 1..=4);
@@ -16,7 +19,7 @@ impl Cell {
         self.trees.range_sums().iter().filter_map(|(at, ranges)| Some((self.slot_at(*at)?, &**ranges)))
     }
 
-    /// See [`clockwise_core::storage::Storage::large_slots`].
+    /// See [`clockwise_core::records::storage::Storage::large_slots`].
     pub(super) fn large_slots(&self, keys: u64) -> impl Iterator<Item = Slot> {
         let live = &self.live[..=place(Slot::LAST)];
         // This bound is much faster than a search, and rules out most cells.
@@ -35,8 +38,10 @@ impl Cell {
                 && !table.has_hash_index(slot)
                 && !self.hides(slot, table.info().newest)
         };
-        let properties = table.properties().filter(|_| !self.trees.range_sums().is_empty());
-        properties.is_some_and(|it| {
+        if self.trees.range_sums().is_empty() {
+            return false;
+        }
+        table.properties().is_some_and(|it| {
             it.slots().any(|count| count.entries > UNINDEXED_ENTRIES.get() && lacks(count.slot))
         })
     }

@@ -17,10 +17,9 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    copies::Copies,
-    ids::Lsn,
-    slot::Slot,
-    storage::{HashSelection, JobId, LoadError, PageLimit},
+    base::{copies::Copies, ids::Lsn},
+    records::slot::Slot,
+    records::storage::{HashSelection, JobId, LoadError, PageLimit},
 };
 use std::{sync::Arc, vec::IntoIter};
 
@@ -94,7 +93,7 @@ enum State {
 }
 
 impl Engine {
-    /// See [`clockwise_core::storage::Storage::page_by_hash`].
+    /// See [`clockwise_core::records::storage::Storage::page_by_hash`].
     pub(super) fn start_hash_page(
         &mut self,
         slot: Slot,

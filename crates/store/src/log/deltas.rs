@@ -5,11 +5,9 @@
 use crate::table::KeyRef;
 use bytes::Bytes;
 use clockwise_core::{
-    delta,
+    base::varint::{Malformed, Reader, put_bytes, put_u64},
     limits::RECORD_BYTES,
-    slot::Slot,
-    storage::Similarity,
-    varint::{Malformed, Reader, put_bytes, put_u64},
+    records::{delta, slot::Slot, storage::Similarity},
 };
 
 /// The deltas for the mutations of one `apply`.

@@ -10,8 +10,8 @@ use super::{
 use crate::drops::Drops;
 use bytes::Bytes;
 use clockwise_core::{
-    slot::Slot,
-    storage::{HashSelection, LoadError},
+    records::slot::Slot,
+    records::storage::{HashSelection, LoadError},
 };
 use std::sync::Arc;
 

@@ -5,7 +5,7 @@
 //! by numbers of eight bytes, and by whole keys only where the numbers are equal.
 
 use super::{IndexStep, KeyRef, key::slot_of};
-use clockwise_core::prefetch::prefetch;
+use clockwise_core::base::prefetch::prefetch;
 use clockwise_core::{
     Knob, knob,
     limits::{CELLS, STORED_SLOTS},

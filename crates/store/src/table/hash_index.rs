@@ -7,14 +7,13 @@ use super::{KeyRef, Place, envelope};
 use bytes::Bytes;
 use clockwise_core::{
     Knob,
-    key::{Database, StoredKey},
+    base::varint::{Malformed, Reader, put_u64},
     knob,
     limits::{CELLS, SLOTS},
-    slot::Slot,
-    storage::{HashSelection, LoadError},
-    tree::{POINT_HASH_BITS, point_hash},
-    varint::{Malformed, Reader, put_u64},
-    version::DigestKey,
+    records::key::{Database, StoredKey},
+    records::storage::{HashSelection, LoadError},
+    records::tree::{POINT_HASH_BITS, point_hash},
+    records::{slot::Slot, version::DigestKey},
 };
 use std::{
     io,

@@ -5,8 +5,8 @@ use super::KeyRef;
 use crate::damage::SlotRange;
 use bytes::Bytes;
 use clockwise_core::{
-    ids::Lsn,
-    varint::{Malformed, Reader, put_bytes, put_u64},
+    base::ids::Lsn,
+    base::varint::{Malformed, Reader, put_bytes, put_u64},
 };
 
 /// Facts about a table.

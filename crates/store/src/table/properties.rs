@@ -7,10 +7,10 @@ use super::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    ids::Lsn,
+    base::ids::Lsn,
+    base::varint::{self, Reader},
     limits::CELLS,
-    slot::Slot,
-    varint::{self, Reader},
+    records::slot::Slot,
 };
 
 /// The positions between which the entries of a table were written.

@@ -8,7 +8,7 @@ use crate::{
 };
 use clockwise_core::{
     limits::CELLS,
-    storage::{Lookup, Storage},
+    records::storage::{Lookup, Storage},
 };
 use clockwise_store::{Disk, Opened, RealDisk, check::check, open};
 use std::{collections::BTreeMap, path::Path, sync::Arc};

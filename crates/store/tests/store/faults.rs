@@ -5,7 +5,7 @@ use crate::{
     harness::{Change, History, Op, Server, State, dump, key, random_op, small, visible},
     tap::{Op as DiskOp, Tap, Tapped, Verdict},
 };
-use clockwise_core::storage::{LoadError, Refusal, Storage};
+use clockwise_core::records::storage::{LoadError, Refusal, Storage};
 use clockwise_store::{Disk, Options, SimDisk, disk::Loss};
 use fastrand::Rng;
 use std::{
@@ -193,7 +193,8 @@ fn each_fails(seed: u64, verdict: Verdict) {
 }
 
 #[test]
-fn any_operation_may_answer_with_an_io_error() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_any_operation_may_answer_with_an_io_error() {
     each_fails(1, Verdict::Fail(ErrorKind::Other));
 }
 
@@ -211,7 +212,8 @@ fn any_write_may_be_short() {
 }
 
 #[test]
-fn any_operation_may_be_interrupted() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_any_operation_may_be_interrupted() {
     each_fails(5, Verdict::Fail(ErrorKind::Interrupted));
 }
 
@@ -222,7 +224,8 @@ fn any_operation_may_be_done_and_yet_report_an_error() {
 }
 
 #[test]
-fn a_disk_may_fail_for_good_or_for_a_while_at_any_operation() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_disk_may_fail_for_good_or_for_a_while_at_any_operation() {
     let (operations, _) = run(7, None, fault(u64::MAX, 1, Verdict::Go));
     for n in 0..operations {
         let count = [u64::MAX, 3, 40][(n % 3) as usize];
@@ -315,8 +318,7 @@ fn a_nearly_full_disk_refuses_writes_and_goes_on_reading_and_flushing() {
 
 #[test]
 fn flushes_that_find_no_room_are_tried_again() {
-    let disk = SimDisk::new(1);
-    let mut server = Server::open(Arc::new(disk.clone()), &small(1)).expect("an empty disk opens");
+    let (disk, mut server) = Server::on_empty_disk(&small(1));
     for number in 0..20 {
         server.apply(&put(number, b"value"));
     }

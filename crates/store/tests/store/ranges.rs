@@ -2,8 +2,8 @@
 
 use crate::harness::{Change, Op, Server, small};
 use clockwise_core::{
-    slot::Slot,
-    storage::{SpaceUse, Storage},
+    records::slot::Slot,
+    records::storage::{SpaceUse, Storage},
 };
 use clockwise_store::{Disk, Options, ScanRange, SimDisk, pinned::pin_cell};
 use fastrand::Rng;

@@ -1,7 +1,7 @@
 //! Memtables that are flushed only because the log is long stay in memory for lookups.
 
 use crate::harness::{Change, Op, Server, small};
-use clockwise_core::{slot::Slot, storage::Storage};
+use clockwise_core::records::{slot::Slot, storage::Storage};
 use clockwise_store::SimDisk;
 use std::sync::Arc;
 
@@ -9,8 +9,7 @@ const SLOT: Slot = Slot::FIRST;
 
 fn apply(server: &mut Server, slot: Slot, change: Change) {
     server.apply(&Op { slot, changes: vec![change] });
-    server.commit().expect("no fault");
-    server.settle();
+    server.commit_and_settle();
 }
 
 fn put(server: &mut Server, slot: Slot, key: &str, byte: u8) {

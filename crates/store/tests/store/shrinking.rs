@@ -2,8 +2,8 @@
 
 use crate::harness::{Change, Op, Server, small};
 use clockwise_core::{
-    slot::Slot,
-    storage::{Mutation, Storage},
+    records::slot::Slot,
+    records::storage::{Mutation, Storage},
 };
 use clockwise_store::{Lane, Options, SimDisk};
 use std::sync::Arc;

@@ -6,6 +6,7 @@ use super::{
     stream::Part,
 };
 use crate::storage::{Listed, Storage};
+use clockwise_core::base::small_sort::SmallSort;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The marker of a backup that is running, or was killed.
@@ -148,7 +149,7 @@ impl Catalog {
             .iter()
             .filter_map(|it| Some((it.summary.as_ref()?, it.state == BackupState::Complete)));
         let mut own: Vec<_> = all.filter(|(summary, _)| summary.cluster == cluster).collect();
-        own.sort_by_key(|(summary, _)| std::cmp::Reverse((summary.sequence, &summary.id)));
+        own.small_sort_by_key(|(summary, _)| std::cmp::Reverse((summary.sequence, &summary.id)));
         own
     }
 

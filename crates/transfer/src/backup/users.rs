@@ -7,6 +7,7 @@ use crate::{
     retry::Retry,
 };
 use clockwise_admin::client::Client;
+use clockwise_core::base::small_sort::SmallSort;
 use clockwise_policy::{DEFAULT_USER, Users};
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -118,7 +119,7 @@ impl Policy {
         let mut users: Vec<_> =
             self.users.iter().filter(|user| only.is_none() || user.namespace() == only).collect();
         // The cluster keeps an administrator at each step, and this connection keeps its rights until the last step.
-        users.sort_by_key(|user| {
+        users.small_sort_by_key(|user| {
             (
                 own.as_bytes().is_some_and(|own| own[..] == user.name()[..]),
                 user.name() == DEFAULT_USER,

@@ -7,10 +7,10 @@ use super::{
 use crate::{Error, ErrorKind, Key, Result, Value};
 use bytes::Bytes;
 use clockwise_core::{
-    change,
-    key::{RenameKey, StoredKey},
-    rename::{RenameIntent, STORED},
-    slot::Slot,
+    changes::change,
+    changes::rename::{RenameIntent, STORED},
+    records::key::{RenameKey, StoredKey},
+    records::slot::Slot,
 };
 use std::collections::BTreeMap;
 

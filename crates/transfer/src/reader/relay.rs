@@ -9,8 +9,8 @@ use bytes::Bytes;
 use clockwise_admin::{client::Client, random::os_random};
 use clockwise_core::{
     limits::SNAPSHOT_IDLE_MS,
-    slot::Slot,
-    snapshot::{SnapshotQuery, SnapshotQuestion, SnapshotRelay, SnapshotSources},
+    records::slot::Slot,
+    requests::snapshot::{SnapshotQuery, SnapshotQuestion, SnapshotRelay, SnapshotSources},
 };
 use clockwise_wire::resp::Reply;
 use std::{

@@ -13,12 +13,10 @@ use crate::{
 use bytes::Bytes;
 use clockwise_commands::collection::{Collection, LeafWalk, Root, ValueType};
 use clockwise_core::{
-    change, key,
-    pages::PageId,
-    rename::RenameIntent,
-    slot::Slot,
-    snapshot::{JoinedRecord, NoMajority, SnapshotReader},
-    version::{Record, Version},
+    changes::{change, pages::PageId, rename::RenameIntent},
+    records::version::{Record, Version},
+    records::{key, slot::Slot},
+    requests::snapshot::{JoinedRecord, NoMajority, SnapshotReader},
 };
 use ring::digest;
 
@@ -137,7 +135,7 @@ impl WindowReader {
         let mut held_bytes: usize = self.listed.iter().map(weight).sum();
         while let Some((position, listed)) = self.snapshot.next_key().map_err(lost)? {
             let key = Key::new(position.database, position.name);
-            let digest = self.digest(&listed.record).filter(|_| is_wanted(&key));
+            let digest = if is_wanted(&key) { self.digest(&listed.record) } else { None };
             let is_known = digest.is_some_and(|digest| baseline.has(&key, digest));
             // The owners have also read what is not wanted. A value that is still to be fetched counts then.
             let unfetched = if digest.is_none() || is_known { listed.omitted_bytes as usize } else { 0 };
@@ -252,7 +250,7 @@ fn detached(mut key: ListedKey) -> ListedKey {
     key.key = Key::new(key.key.database(), Bytes::copy_from_slice(key.key.name()));
     key.listed.record.drop_retry_tokens();
     for version in &mut key.listed.record.versions {
-        if let clockwise_core::version::Value::Bytes(bytes) = &mut version.value {
+        if let clockwise_core::records::version::Value::Bytes(bytes) = &mut version.value {
             *bytes = Bytes::copy_from_slice(bytes);
         }
     }

@@ -9,12 +9,12 @@ use crate::limits::{
 };
 use alloc::vec::Vec;
 use clockwise_core::{
-    hlc::Hlc,
+    base::varint::{Malformed, Reader},
     limits::RANGE_SPANS,
-    message::{Exchange, ListEnd, Stamp, Watermarks},
-    tree::{self, HashSpan, Sum},
-    varint::{Malformed, Reader},
-    version::Write,
+    protocol::message::{Exchange, ListEnd, Stamp, Watermarks},
+    records::tree::{self, HashSpan, Sum},
+    records::version::Write,
+    time::hlc::Hlc,
 };
 
 variants! {

@@ -14,11 +14,11 @@ use crate::{
 use alloc::vec::Vec;
 use bytes::{Buf, Bytes};
 use clockwise_core::{
-    hlc::Hlc,
-    ids::{Epoch, MemberNumber},
-    message::{BodyRef, Message, MessageRef, OpId, OpRef, Stamp, Watermarks},
-    request::Ack,
-    slot::Slot,
+    base::ids::{Epoch, MemberNumber},
+    protocol::message::{BodyRef, Message, MessageRef, OpId, OpRef, Stamp, Watermarks},
+    protocol::request::Ack,
+    records::slot::Slot,
+    time::hlc::Hlc,
 };
 
 /// The frame kind of a batch, as written in the envelope.

@@ -15,21 +15,17 @@ use crate::limits::{
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    counts::DatabaseCounts,
-    hlc::Hlc,
-    ids::MemberNumber,
-    key::Database,
+    base::ids::MemberNumber,
+    base::varint::{Malformed, Reader},
     limits::{DELIVERED_WRITES, REPLICAS},
-    message::{
+    protocol::message::{
         BatchAnswer, BatchRequest, Body, Delivered, Exchange, LayoutMessage, OpId, Reach, ReadVerdict,
         RepairVerdict, RoundStep, Stamp, StragglerMessage, Vote, Waits, Watermarks, WriteVerdict,
     },
-    point::Point,
-    request::{Ack, ListScope, NameFilter, Outcome, Request},
-    slot::Slot,
-    storage::Probe,
-    varint::{Malformed, Reader},
-    version::{Token, Write},
+    protocol::request::{Ack, ListScope, NameFilter, Outcome, Request},
+    records::version::{Token, Write},
+    records::{counts::DatabaseCounts, key::Database, point::Point, slot::Slot, storage::Probe},
+    time::hlc::Hlc,
 };
 use smallvec::SmallVec;
 

@@ -7,7 +7,7 @@ use super::{
 use crate::{error::WireError, limits::FRAME_BYTES};
 use alloc::vec::Vec;
 use bytes::BytesMut;
-use clockwise_core::message::Message;
+use clockwise_core::protocol::message::Message;
 
 /// Once so many bytes of a frame have arrived, all its memory is allocated, so that they are not copied again.
 const PROVEN_BYTES: usize = 1024 * 1024;
@@ -42,7 +42,9 @@ impl Reassembly {
         match parser.next(&mut self.0)? {
             None => {
                 // The parser has checked the length.
-                if let Some(length) = self.0.first_chunk().filter(|_| arrived >= PROVEN_BYTES) {
+                if let Some(length) = self.0.first_chunk()
+                    && arrived >= PROVEN_BYTES
+                {
                     self.0.reserve(LENGTH_BYTES + u32::from_le_bytes(*length) as usize - arrived);
                 }
                 Ok(None)

@@ -10,11 +10,11 @@ use crate::{error::WireError, limits::FRAME_BYTES};
 use alloc::{vec, vec::Vec};
 use bytes::{Bytes, BytesMut};
 use clockwise_core::{
-    hlc::Hlc,
-    ids::Epoch,
-    message::{Body, Message},
-    slot::Slot,
-    varint::{Malformed, Reader, put_u64},
+    base::ids::Epoch,
+    base::varint::{Malformed, Reader, put_u64},
+    protocol::message::{Body, Message},
+    records::slot::Slot,
+    time::hlc::Hlc,
 };
 
 /// The kind of a [`Frame::Fragment`].

@@ -7,11 +7,11 @@ use super::{
 use crate::limits::GOSSIP_BODY_BYTES;
 use alloc::vec::Vec;
 use clockwise_core::{
-    gossip::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion},
-    ids::{Epoch, MemberNumber},
-    layout::Addresses,
+    base::ids::{Epoch, MemberNumber},
+    base::varint::{Malformed, Reader},
     limits::{GOSSIP_LOADS, GOSSIP_SUSPECTS},
-    varint::{Malformed, Reader},
+    placement::layout::Addresses,
+    protocol::message::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion},
 };
 use smallvec::SmallVec;
 

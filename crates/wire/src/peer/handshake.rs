@@ -40,10 +40,10 @@ use crate::{
 use alloc::{string::String, vec::Vec};
 use bytes::{Bytes, BytesMut};
 use clockwise_core::{
-    ids::{MemberNumber, NodeId},
-    layout::Addresses,
-    varint::{Malformed, Reader},
-    witness::Process,
+    base::ids::{MemberNumber, NodeId},
+    base::varint::{Malformed, Reader},
+    membership::witness::Process,
+    placement::layout::Addresses,
 };
 
 /// Bytes of a nonce.

@@ -7,9 +7,9 @@ use super::{
 use crate::limits::{LAYOUT_RECORD_BYTES, RECORDS};
 use alloc::vec::Vec;
 use clockwise_core::{
-    ids::{Epoch, MemberNumber},
-    message::{AcceptedRecord, BallotMessage, BallotStep, LayoutMessage, ProposalNumber},
-    varint::{Malformed, Reader},
+    base::ids::{Epoch, MemberNumber},
+    base::varint::{Malformed, Reader},
+    protocol::message::{AcceptedRecord, BallotMessage, BallotStep, LayoutMessage, ProposalNumber},
 };
 
 type LayoutRecord = Prefixed<LAYOUT_RECORD_BYTES>;

@@ -7,14 +7,13 @@ use super::{
 use crate::limits::{LIST_KEYS, LIST_SLOTS};
 use alloc::{boxed::Box, vec::Vec};
 use clockwise_core::{
-    counts::{DatabaseCounts, KeyTally},
-    hlc::Hlc,
-    key::{Database, Databases},
-    message::{KeyCursor, KeyList, ListEnd},
-    point::Point,
-    request::{ListKind, ListScope, NameFilter},
-    slot::Slot,
-    varint::{Malformed, Reader},
+    base::varint::{Malformed, Reader},
+    protocol::message::{KeyCursor, KeyList, ListEnd},
+    protocol::request::{ListKind, ListScope, NameFilter},
+    records::counts::{DatabaseCounts, KeyTally},
+    records::key::{Database, Databases},
+    records::{point::Point, slot::Slot},
+    time::hlc::Hlc,
 };
 
 /// The first byte has the kind above two bits for the form of the databases.

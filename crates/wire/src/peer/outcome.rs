@@ -7,20 +7,16 @@ use super::{
 use crate::limits::{CHANGE_BYTES, LISTED_KEYS, RECEIPT_ACKS};
 use alloc::vec::Vec;
 use clockwise_core::{
-    counts::DatabaseCounts,
-    hlc::Hlc,
-    ids::{Epoch, MemberNumber},
-    key::Database,
+    base::ids::{Epoch, MemberNumber},
+    base::varint::{Malformed, Reader},
     limits::REPLICAS,
-    point::Point,
-    request::{
+    protocol::request::{
         Ack, Acks, Explanation, Holding, KeyPage, Outcome, ReadAnswer, Receipt, Rejected, Reply, RmwAnswer,
         WriteAnswer,
     },
-    slot::Slot,
-    storage::Probe,
-    varint::{Malformed, Reader},
-    version::{Record, Token},
+    records::version::{Record, Token},
+    records::{counts::DatabaseCounts, key::Database, point::Point, slot::Slot, storage::Probe},
+    time::hlc::Hlc,
 };
 
 /// The count of database 0 alone. Counts are never forwarded, so the other databases need no form here.
@@ -178,9 +174,8 @@ impl Field for Rejected {
             4 => Rejected::TooManySiblings,
             5 => Rejected::RecordTooLarge,
             6 => Rejected::BadContext,
-            // 7 is never written and must not get another meaning: servers of the first release send it while their
-            // clock is wrong. They have applied nothing then, and another server can take the request.
-            7 | 8 => Rejected::NotReady,
+            // 7 is retired.
+            8 => Rejected::NotReady,
             9 => Rejected::Damaged,
             10 => Rejected::BadRequest,
             11 => Rejected::ReadTimeout { required: reader.u8()?, acked: reader.u8()? },

@@ -4,18 +4,15 @@ use super::field::{Field, fields};
 use alloc::{boxed::Box, string::String, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    counts::DatabaseCounts,
-    hlc::Hlc,
-    ids::{Epoch, MemberNumber, NodeId},
-    key::Database,
-    layout::Addresses,
+    base::ids::{Epoch, MemberNumber, NodeId},
+    base::varint::{Malformed, Reader, put_bytes, put_u64},
     limits::{NAME_BYTES, RECORD_BYTES, STORED_KEY_BYTES},
-    message::{OpId, Stamp, StampedRecord, Watermarks},
-    point::{POINT_HASH_BITS, Point},
-    slot::Slot,
-    storage::Probe,
-    varint::{Malformed, Reader, put_bytes, put_u64},
-    version::{Record, Token, Write},
+    placement::layout::Addresses,
+    protocol::message::{OpId, Stamp, StampedRecord, Watermarks},
+    records::point::{POINT_HASH_BITS, Point},
+    records::version::{Record, Token, Write},
+    records::{counts::DatabaseCounts, key::Database, slot::Slot, storage::Probe},
+    time::hlc::Hlc,
 };
 use core::{marker::PhantomData, ops::Deref};
 

@@ -6,13 +6,13 @@ use super::{
 };
 use alloc::vec::Vec;
 use clockwise_core::{
-    ids::{Actor, Dot, MemberNumber},
+    base::ids::{Actor, Dot, MemberNumber},
+    base::varint::{Malformed, Reader},
     limits::{ALL_OPERATIONS, BATCH_KEYS},
-    message::{
+    protocol::message::{
         Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, CompressedBatch, HeldProposal, KeysQuestion,
         KeysReport, OpId, Purpose, Stamp, Watermarks,
     },
-    varint::{Malformed, Reader},
 };
 
 fields! { Actor { member: MemberNumber, incarnation: u32 } }

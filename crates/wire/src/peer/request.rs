@@ -7,10 +7,10 @@ use super::{
 use crate::limits::CHANGE_BYTES;
 use alloc::vec::Vec;
 use clockwise_core::{
+    base::varint::{Malformed, Reader},
     limits::VALUE_BYTES,
-    request::{Basis, Level, Need, Op, Request},
-    varint::{Malformed, Reader},
-    version::{RetryToken, Token},
+    protocol::request::{Basis, Level, Need, Op, Request},
+    records::version::{RetryToken, Token},
 };
 
 fields! { Request { key: Key, level: Level, timeout_ms: u64, op: Op } }

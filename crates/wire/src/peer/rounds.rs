@@ -6,11 +6,11 @@ use super::{
 };
 use alloc::vec::Vec;
 use clockwise_core::{
-    hlc::Hlc,
-    ids::MemberNumber,
+    base::ids::MemberNumber,
+    base::varint::{Malformed, Reader},
     limits::REPLICAS,
-    message::{RoundStep, Watermarks},
-    varint::{Malformed, Reader},
+    protocol::message::{RoundStep, Watermarks},
+    time::hlc::Hlc,
 };
 
 variants! {

@@ -2,10 +2,10 @@
 
 use super::{bytes, member, number};
 use clockwise_core::{
-    gossip::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion},
-    ids::Epoch,
-    layout::Addresses,
+    base::ids::Epoch,
     limits::{GOSSIP_LOADS, GOSSIP_SUSPECTS},
+    placement::layout::Addresses,
+    protocol::message::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion},
 };
 use fastrand::Rng;
 

@@ -5,27 +5,25 @@ mod rounds;
 
 use bytes::Bytes;
 use clockwise_core::{
-    anti_entropy::{Exchange, Watermarks},
-    counts::{DatabaseCounts, KeyTally},
-    hlc::Hlc,
-    ids::{Actor, Dot, Epoch, MemberNumber, NodeId},
-    key::{Database, Databases, Namespace},
-    layout::Addresses,
-    message::{
+    base::ids::{Actor, Dot, Epoch, MemberNumber, NodeId},
+    membership::witness::Process,
+    placement::layout::Addresses,
+    protocol::message::{
         AcceptedRecord, BallotMessage, BallotStep, Body, Delivered, KeyCursor, KeyList, LayoutMessage,
         ListEnd, Message, OpId, ProposalNumber, ReadVerdict, RepairVerdict, Stamp, StampedRecord,
         StragglerMessage, Vote, Waits, WriteVerdict,
     },
-    point::{POINT_HASH_BITS, Point},
-    request::{
+    protocol::request::{
         Ack, Basis, Explanation, Holding, Level, ListKind, ListScope, Need, Op, Outcome, ReadAnswer, Receipt,
         Rejected, Request, RmwAnswer, WriteAnswer,
     },
-    slot::Slot,
-    storage::Probe,
-    tree::Sum,
-    version::{DotSet, Kind, Payload, Record, RetryToken, Token, Write},
-    witness::Process,
+    records::counts::{DatabaseCounts, KeyTally},
+    records::key::{Database, Databases, Namespace},
+    records::point::{POINT_HASH_BITS, Point},
+    records::version::{DotSet, Kind, Payload, Record, RetryToken, Token, Write},
+    records::{slot::Slot, storage::Probe, tree::Sum},
+    repair::anti_entropy::{Exchange, Watermarks},
+    time::hlc::Hlc,
 };
 use clockwise_wire::peer::{Handshake, Hello, LinkPurpose, MAC_BYTES};
 use fastrand::Rng;

@@ -2,11 +2,11 @@
 
 use super::{TAG, feed, messages, ping};
 use clockwise_core::{
-    hlc::Hlc,
-    ids::{Epoch, MemberNumber},
-    message::{Body, BodyRef, Message, MessageRef, OpId, OpRef, Stamp, Watermarks},
-    request::{Ack, Level},
-    slot::Slot,
+    base::ids::{Epoch, MemberNumber},
+    protocol::message::{Body, BodyRef, Message, MessageRef, OpId, OpRef, Stamp, Watermarks},
+    protocol::request::{Ack, Level},
+    records::slot::Slot,
+    time::hlc::Hlc,
 };
 use clockwise_wire::{
     error::WireError,

@@ -3,9 +3,9 @@
 use super::{frame, messages, ping};
 use bytes::BytesMut;
 use clockwise_core::{
-    ids::{MemberNumber, NodeId},
-    layout::Addresses,
-    witness::Process,
+    base::ids::{MemberNumber, NodeId},
+    membership::witness::Process,
+    placement::layout::Addresses,
 };
 use clockwise_wire::{
     error::WireError,

@@ -10,9 +10,9 @@ mod proposals;
 
 use bytes::BytesMut;
 use clockwise_core::{
-    hlc::Hlc,
-    ids::Epoch,
-    message::{Body, Message},
+    base::ids::Epoch,
+    protocol::message::{Body, Message},
+    time::hlc::Hlc,
 };
 use clockwise_wire::{
     error::WireError,

@@ -2,14 +2,14 @@
 
 use super::{feed, frame, ping};
 use clockwise_core::{
-    hlc::Hlc,
-    ids::{Actor, Dot, Epoch, MemberNumber},
+    base::ids::{Actor, Dot, Epoch, MemberNumber},
     limits::BATCH_KEYS,
-    message::{
+    protocol::message::{
         Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, Body, CompressedBatch, HeldProposal,
         KeysQuestion, KeysReport, Message, OpId, Purpose, Stamp, Watermarks,
     },
-    version::{DotSet, Kind, Payload, Write},
+    records::version::{DotSet, Kind, Payload, Write},
+    time::hlc::Hlc,
 };
 use std::sync::Arc;
 

@@ -16,9 +16,9 @@ use crate::{
 use alloc::{format, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    change::Entry,
-    key::{self, Database, StoredKey},
+    changes::change::Entry,
     limits::KEY_BYTES,
+    records::key::{self, Database, StoredKey},
 };
 use clockwise_wire::{
     error::WireError,

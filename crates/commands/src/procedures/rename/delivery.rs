@@ -6,16 +6,16 @@ use crate::{
     Change, ChangeResult, Expiry, SetReply,
     compound::set_entry,
     limits::{RECEIPT_MS, SPENT_RECEIPT_MS},
-    procedures::large::{ReadWhole, StoreWhole},
+    procedures::paged::{ReadWhole, StoreWhole},
     reply::integer,
     runner::{Answer, Ending, Event, Failure, Impact, Next, Procedure, ReadFor, RunContext},
 };
 use alloc::{format, vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    change::Entry,
-    key::{self, RenameKey},
-    rename::{REFUSED, RenameIntent, STORED},
+    changes::change::Entry,
+    changes::rename::{REFUSED, RenameIntent, STORED},
+    records::key::{self, RenameKey},
 };
 use clockwise_wire::{error::echo, resp::Reply};
 

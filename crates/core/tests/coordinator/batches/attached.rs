@@ -2,13 +2,13 @@
 
 use super::scene::{A, ALL, B, BatchScene, C, Step};
 use clockwise_core::{
+    base::ids::MemberNumber,
     bug::Bug,
-    hlc::Hlc,
-    ids::MemberNumber,
-    message::{Body, RoundStep, Watermarks},
-    request::Outcome,
+    protocol::message::{Body, RoundStep, Watermarks},
+    protocol::request::Outcome,
+    records::slot::Slot,
     shard::Capacity,
-    slot::Slot,
+    time::hlc::Hlc,
 };
 
 fn scene(bug: Bug) -> BatchScene {

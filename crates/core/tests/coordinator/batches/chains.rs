@@ -4,12 +4,11 @@ use super::scene::{A, ALL, B, BatchScene, C, Step};
 
 use clockwise_core::{
     bug::Bug,
-    hlc::Hlc,
-    message::Body,
+    protocol::message::Body,
+    records::storage::{Mutation, Storage},
+    records::{slot::Slot, version::SlotMeta},
     shard::Capacity,
-    slot::Slot,
-    storage::{Mutation, Storage},
-    version::SlotMeta,
+    time::hlc::Hlc,
 };
 
 /// `voters` decide a batch for x and y, which the first of them proposes. Only the second gets its successor for y and z.

@@ -4,10 +4,9 @@ use super::scene::{A, ALL, B, BatchScene, C, Step};
 use crate::paxos::change;
 use clockwise_core::{
     bug::Bug,
-    request::{Basis, Detail, Level, Outcome, Rejected, Request, Ticket},
+    protocol::request::{Basis, Detail, Level, Outcome, Rejected, Request, Ticket},
+    records::{slot::Slot, storage::Storage},
     shard::Capacity,
-    slot::Slot,
-    storage::Storage,
 };
 
 fn scene() -> BatchScene {

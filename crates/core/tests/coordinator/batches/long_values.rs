@@ -4,9 +4,9 @@ use super::scene::{A, ALL, B, BatchScene, C};
 use crate::cluster::Sent;
 use clockwise_core::{
     bug::Bug,
-    message::{Body, Vote},
-    request::{Basis, Detail, Level, Op, Outcome, Request, Ticket},
-    version::{Payload, Token},
+    protocol::message::{Body, Vote},
+    protocol::request::{Basis, Detail, Level, Op, Outcome, Request, Ticket},
+    records::version::{Payload, Token},
 };
 use std::collections::BTreeMap;
 

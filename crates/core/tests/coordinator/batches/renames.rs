@@ -3,21 +3,20 @@
 use super::scene::{A, ALL, BatchScene, Step};
 use crate::{
     cluster::Cluster,
-    layout_changes::{Change, MOVES_MS},
+    layout_changes::Change,
     paxos::{change, owners},
 };
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    counts::{DatabaseCounts, HiddenCounts},
-    gossip::{ClusterProtocol, ProtocolLevel},
-    key::RenameKey,
+    changes::pages::PageId,
     limits::{INTENTS_PER_TICK, NOTED_INTENTS},
-    pages::PageId,
-    request::{Basis, Level, Op, Outcome},
+    protocol::message::{ClusterProtocol, ProtocolLevel},
+    protocol::request::{Basis, Level, Op, Outcome},
+    records::counts::{DatabaseCounts, HiddenCounts},
+    records::storage::{Mutation, Storage},
+    records::{key::RenameKey, slot::Slot},
     shard::{Capacity, LinkState},
-    slot::Slot,
-    storage::{Mutation, Storage},
 };
 use std::{collections::BTreeSet, mem::take, ops::Range};
 
@@ -195,8 +194,7 @@ fn a_parked_collection_moves_with_its_slot_and_is_neither_swept_nor_counted() {
     allow_batches(&mut change.cluster);
     run(&mut change.cluster, A, "park-pages", 0..1);
     change.copy();
-    change.join();
-    change.cluster.pass_with_disks(MOVES_MS);
+    change.catch_up();
     change.complete();
     assert_eq!(reports(&mut change.cluster, 8_000, [1, 4]).map(|count| count > 0), [false, true]);
     let (store, slot) = (&change.cluster.servers[3].store, Slot::of(b"k"));

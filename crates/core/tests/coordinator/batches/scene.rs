@@ -7,13 +7,13 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
+    base::ids::MemberNumber,
     bug::Bug,
-    ids::MemberNumber,
-    layout::{MapRow, RoutingMap},
-    message::{BatchRequest, Body, Purpose},
-    request::{Basis, Detail, Level, Op, Outcome, Request, Ticket},
+    placement::layout::{MapRow, RoutingMap},
+    protocol::message::{BatchRequest, Body, Purpose},
+    protocol::request::{Basis, Detail, Level, Op, Outcome, Request, Ticket},
+    records::slot::Slot,
     shard::{Capacity, LinkState},
-    slot::Slot,
 };
 use std::sync::Arc;
 

@@ -3,10 +3,10 @@
 use super::scene::{A, ALL, B, BatchScene, C, D, E, Step};
 use clockwise_core::{
     bug::Bug,
-    gossip::ProtocolLevel,
-    request::{Basis, Level, Op},
+    protocol::message::ProtocolLevel,
+    protocol::request::{Basis, Level, Op},
+    records::slot::Slot,
     shard::Capacity,
-    slot::Slot,
 };
 
 /// B and C decide a batch. A `GET` begins, and A answers it from its old record. Then A and B enter the batch and drop it, and `meanwhile`

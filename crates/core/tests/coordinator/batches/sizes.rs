@@ -4,14 +4,14 @@ use super::scene::{A, ALL, B, BatchScene, C};
 use crate::{cluster::Cluster, paxos::change};
 use clockwise_core::{
     bug::Bug,
-    eviction::{Eviction, Quota, UseOrder},
-    key::{self, Database, Namespace},
-    request::{Basis, Op},
-    storage::{Mutation, Storage},
-    version::Record,
+    local::eviction::{Eviction, Quota, UseOrder},
+    protocol::request::{Basis, Op},
+    records::key::{self, Database, Namespace},
+    records::storage::{Mutation, Storage},
+    records::version::Record,
 };
 
-fn namespace() -> Namespace {
+pub fn namespace() -> Namespace {
     Namespace::new(1, 7).expect("a slot")
 }
 

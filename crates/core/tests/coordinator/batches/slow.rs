@@ -3,7 +3,7 @@
 use super::scene::{A, ALL, B, BatchScene, C, Step};
 use clockwise_core::{
     bug::Bug,
-    request::{Level, Op, Outcome, Rejected, Ticket},
+    protocol::request::{Level, Op, Outcome, Rejected, Ticket},
 };
 
 /// Lets the answers of all owners arrive only every `gap_ms`, until a request ends.

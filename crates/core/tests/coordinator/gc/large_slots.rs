@@ -4,12 +4,10 @@ use super::{COLLECTED_MS, MAJORITY, away, back, delete, held, set};
 use crate::{cluster::Cluster, lists::scan};
 use clockwise_core::{
     bug::Bug,
-    gossip::ProtocolLevel,
     limits::{GC_CANDIDATE_MS, ROUND_TIMEOUT_MS, SCRUB_WAITING},
-    message::{Body, Exchange},
-    request::{Basis, Op, Outcome},
-    slot::Slot,
-    storage::Storage,
+    protocol::message::{Body, Exchange, ProtocolLevel},
+    protocol::request::{Basis, Op, Outcome},
+    records::{slot::Slot, storage::Storage},
 };
 use std::collections::BTreeSet;
 

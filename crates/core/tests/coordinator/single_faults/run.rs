@@ -4,9 +4,9 @@ use super::scenes::{Scene, slot};
 use crate::cluster::{Cluster, Sent, Server, layout};
 use clockwise_core::{
     limits::ROUND_TIMEOUT_MS,
-    message::Body,
-    storage::{LoadError, Loaded, Mutation, Refusal, Storage},
-    version::SlotMeta,
+    protocol::message::Body,
+    records::storage::{LoadError, Loaded, Mutation, Refusal, Storage},
+    records::version::SlotMeta,
 };
 use std::sync::Arc;
 

@@ -3,10 +3,10 @@
 use super::{decode, golden_spec, members, spread};
 use crate::cluster::{self, member};
 use clockwise_core::{
-    ids::{Epoch, MemberNumber},
-    layout::{Layout, LayoutError, LayoutSpec, Member},
-    layout_log::LayoutRecord,
-    slot::Slot,
+    base::ids::{Epoch, MemberNumber},
+    membership::layout_log::LayoutRecord,
+    placement::layout::{Layout, LayoutError, LayoutSpec, Member},
+    records::slot::Slot,
 };
 use proptest::{prelude::*, test_runner::RngSeed};
 use std::{

@@ -5,11 +5,11 @@ mod by_dc;
 use crate::cluster::{layout, member, spec};
 use bytes::Bytes;
 use clockwise_core::{
-    ids::{Epoch, MemberNumber, NodeId},
-    layout::{Addresses, Layout, LayoutError, LayoutSpec, Member},
+    base::ids::{Epoch, MemberNumber, NodeId},
     limits::{MEMBERS, NAME_BYTES, REPLICAS, TOTAL_WEIGHT},
-    slot::Slot,
-    version::{DigestKey, TokenKey},
+    placement::layout::{Addresses, Layout, LayoutError, LayoutSpec, Member},
+    records::slot::Slot,
+    records::version::{DigestKey, TokenKey},
 };
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};

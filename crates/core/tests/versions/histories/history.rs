@@ -1,9 +1,9 @@
 //! The state of a run: replicas of one key, and everything that ever left one of them.
 
 use clockwise_core::{
-    hlc::Hlc,
-    ids::{Actor, Dot, MemberNumber},
-    version::{DotRange, DotSet, Mark, Record, SlotMeta, Token, Write},
+    base::ids::{Actor, Dot, MemberNumber},
+    records::version::{DotRange, DotSet, Mark, Record, SlotMeta, Token, Write},
+    time::hlc::Hlc,
 };
 use std::collections::{BTreeSet, HashMap};
 

@@ -2,10 +2,10 @@
 
 use super::history::{Ghost, Known, World, each, expand};
 use clockwise_core::{
-    hlc::Hlc,
-    ids::{Actor, Dot},
-    slot::Slot,
-    version::{DigestKey, DotRange, Kind, Mark, Payload, Record, Value, Version},
+    base::ids::{Actor, Dot},
+    records::slot::Slot,
+    records::version::{DigestKey, DotRange, Kind, Mark, Payload, Record, Value, Version},
+    time::hlc::Hlc,
 };
 use std::collections::BTreeSet;
 

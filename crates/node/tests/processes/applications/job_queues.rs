@@ -6,13 +6,11 @@
 
 use super::{
     Application,
-    balancer::Balancer,
     collections::{python, script},
     here,
 };
-use crate::{
-    chaos::setting,
-    harness::{Process, TestCluster, add_namespace, namespace_client, namespace_password, text},
+use crate::harness::{
+    Process, Relay, TestCluster, add_namespace, namespace_client, namespace_password, setting, text,
 };
 use clockwise_wire::resp::Reply;
 use std::{
@@ -66,7 +64,7 @@ fn run(words: Option<Vec<OsString>>, allowed: &Allowance) {
     (0..3).for_each(|server| drop(namespace_client(cluster.plain(server), NAMESPACE)));
     let proposer = proposer(&cluster);
     // Half of the clients lose their connections. The others stay on a server whose requests lose their proposer.
-    let balancer = Balancer::start(vec![cluster.plain(proposer), cluster.plain((proposer + 1) % 3)]);
+    let balancer = Relay::balancer(vec![cluster.plain(proposer), cluster.plain((proposer + 1) % 3)]);
     let addresses: [_; WORKERS] = [balancer.address, cluster.plain((proposer + 2) % 3)];
     let urls =
         addresses.map(|address| format!("redis://{NAMESPACE}:{}@{address}", namespace_password(NAMESPACE)));
@@ -96,8 +94,7 @@ fn run(words: Option<Vec<OsString>>, allowed: &Allowance) {
 
 /// The server that the routing map names for the namespace's slot.
 pub fn proposer(cluster: &TestCluster) -> usize {
-    let list: serde_json::Value =
-        serde_json::from_str(&text(&cluster.call(0, &["CW.NAMESPACE", "LIST"]))).unwrap();
+    let list: serde_json::Value = cluster.json(0, &["CW.NAMESPACE", "LIST"]);
     let (slot, map) = (list[0]["slot"].as_i64().unwrap(), cluster.call(0, &["CLUSTER", "SLOTS"]));
     let port = map.as_elements().unwrap().iter().find_map(|row| match row.as_elements()? {
         [Reply::Integer(first), Reply::Integer(last), master, ..] if (*first..=*last).contains(&slot) => {

@@ -2,10 +2,10 @@
 
 use super::harness::Pipe;
 use clockwise_core::{
-    hlc::Hlc,
-    ids::{Actor, Dot, Epoch, MemberNumber},
-    request::{Level, Need},
-    version::DotSet,
+    base::ids::{Actor, Dot, Epoch, MemberNumber},
+    protocol::request::{Level, Need},
+    records::version::DotSet,
+    time::hlc::Hlc,
 };
 use clockwise_sim::history::{OwnerCopy, Seen, writer_of};
 use clockwise_wire::resp::Reply;

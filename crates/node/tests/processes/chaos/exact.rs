@@ -3,10 +3,9 @@
 
 use super::{
     clocks::SKEW_MS,
-    harness::{Pipe, skipped},
+    harness::{Pipe, setting, skipped},
     plan,
     run::Run,
-    setting,
 };
 use clockwise_wire::resp::Reply;
 use std::{
@@ -47,12 +46,11 @@ impl Caller {
 
     /// The answer to a command. An error says why there is no certain one.
     fn call(&mut self, command: &[&str]) -> Result<Reply, String> {
-        let words: Vec<&[u8]> = command.iter().map(|word| word.as_bytes()).collect();
         let server = self.servers[self.at % self.servers.len()];
         let pipe = self.pipe.take().map_or_else(|| Pipe::connect(server), Ok);
         let answered = pipe.and_then(|mut pipe| {
             pipe.set_patience(Duration::from_secs(2))?;
-            pipe.call(&words).map(|reply| (pipe, reply))
+            pipe.call_words(command).map(|reply| (pipe, reply))
         });
         match answered {
             Ok((pipe, Reply::Error(text))) => {

@@ -30,20 +30,15 @@ mod transfers;
 
 use crate::{
     clocks,
-    harness::{self, skipped},
+    harness::{self, setting, skipped},
 };
 pub use between::Between;
 pub use faults::{FaultKind, Faults};
 pub use harness::sum;
 pub use namespaces::Namespaces;
-pub use proxy::{FRONT, Proxy};
+pub use proxy::Proxy;
 use run::{Plan, Run};
 use std::time::Duration;
-
-/// A number from the environment.
-pub fn setting(name: &str, default: u64) -> u64 {
-    std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
-}
 
 fn plays(plan: Plan) {
     let test = if plan.namespaces { "namespaces" } else { "chaos" };

@@ -8,14 +8,14 @@ use super::{
     disks::SmallDisk,
     faults::Faults,
     finale,
-    harness::{TestCluster, finish},
+    harness::{FRONT, TestCluster},
     namespaces::Namespaces,
-    proxy::{FRONT, Proxy},
+    proxy::Proxy,
     recorder::{Recorded, Recorder},
     several_keys::SlotClients,
 };
 use clockwise_admin::{client::Client, view::Identified};
-use clockwise_core::layout::Layout;
+use clockwise_core::placement::layout::Layout;
 use clockwise_sim::{
     checkers,
     history::{End, History},
@@ -110,13 +110,9 @@ impl Run {
         let clocks = clocks.map_err(|why| skipped.push(format!("no skewed clocks: {why}"))).ok();
         skipped.iter().for_each(|why| crate::harness::skipped("chaos", why));
         (0..SERVERS).for_each(|server| cluster.start(server, &[]));
-        let done = finish(cluster.init_command());
-        assert_eq!(done.code, Some(0), "{done:?}");
-        cluster.wait_until_ready();
-        cluster.wait_until_all_meet();
+        cluster.init();
         if plan.is_hashed {
-            let done = cluster.convert("hashed");
-            assert_eq!(done.code, Some(0), "{done:?}");
+            cluster.convert("hashed").assert_ok();
         }
         let faults = Faults::new(cluster, between, disks, clocks, stream(plan.seed, "faults", 0));
         let cluster = &faults.cluster;
@@ -277,10 +273,7 @@ fn layout(cluster: &TestCluster) -> Layout {
     let address = cluster.cluster(0).to_string();
     let mut client = Client::connect(&address, None, Duration::from_secs(2)).expect("it answers");
     let identified: Identified = client.json(&[b"CW.IDENTIFY"]).expect("it says who it is");
-    let hex = identified.layout.expect("it has a layout");
-    let bytes: Vec<u8> = (0..hex.len() / 2)
-        .map(|at| u8::from_str_radix(&hex[2 * at..2 * at + 2], 16).expect("hex digits"))
-        .collect();
+    let bytes = hex::decode(identified.layout.expect("it has a layout")).expect("hex digits");
     let layout = Layout::decode(bytes.into()).expect("the layout of this version");
     for (server, member) in layout.spec().members.iter().enumerate() {
         let port = cluster.peer(server).port().to_string();

@@ -15,8 +15,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 const FLAGS: [&str; 4] = ["--timeout-ms", "15000", "--disk-reserve", "16MiB"];
 
 fn connect(cluster: &TestCluster, server: usize) -> Pipe {
-    let mut pipe = Pipe::connect(cluster.plain(server)).unwrap();
-    pipe.set_patience(PATIENCE).unwrap();
+    let mut pipe = Pipe::with_patience(cluster.plain(server), PATIENCE).unwrap();
     eventually("collections are allowed", PATIENCE, || {
         pipe.call(&[b"LPOP", b"none"]).unwrap() == Reply::Null
     });
@@ -25,8 +24,8 @@ fn connect(cluster: &TestCluster, server: usize) -> Pipe {
 
 /// Sends the commands in `line`, which `; ` separates, in one go. Returns the last reply. An error fails the test.
 fn say(pipe: &mut Pipe, line: &str) -> Reply {
-    let commands = Vec::from_iter(line.split("; ").map(|it| it.split(' ').map(str::as_bytes).collect()));
-    pipe.send(&commands).unwrap();
+    let commands = Vec::from_iter(line.split("; "));
+    pipe.send_lines(&commands).unwrap();
     let mut reply = Reply::Null;
     for _ in commands {
         reply = pipe.receive().unwrap();

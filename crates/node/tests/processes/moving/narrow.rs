@@ -5,9 +5,9 @@ use super::{
     no_change,
 };
 use crate::{
-    chaos::{Namespaces, setting},
+    chaos::Namespaces,
     cluster::start_new,
-    harness::{TestCluster, finish, skipped},
+    harness::{TestCluster, finish, setting, skipped},
 };
 use std::{
     sync::{

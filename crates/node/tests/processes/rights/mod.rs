@@ -18,8 +18,7 @@ struct Caller(Pipe);
 impl Caller {
     /// A connection as `default`, which needs no password and has all rights.
     fn open(address: SocketAddr) -> Caller {
-        let pipe = Pipe::connect(address).unwrap();
-        pipe.set_patience(PATIENCE).unwrap();
+        let pipe = Pipe::with_patience(address, PATIENCE).unwrap();
         Caller(pipe)
     }
 
@@ -30,8 +29,7 @@ impl Caller {
     }
 
     fn send(&mut self, lines: &[&str]) {
-        let commands = lines.iter().map(|line| line.split(' ').map(str::as_bytes).collect());
-        self.0.send(&commands.collect::<Vec<_>>()).unwrap();
+        self.0.send_lines(lines).unwrap();
     }
 
     fn receive(&mut self) -> String {

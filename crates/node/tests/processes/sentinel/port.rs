@@ -1,7 +1,7 @@
 //! The commands, logins and limits of the Sentinel port.
 
 use super::{agreed, app_port, named, sentinel_port, sentinels, words};
-use crate::harness::{Client, add_namespace, finish, wait_until};
+use crate::harness::{Client, add_namespace, wait_until};
 use std::io::Write;
 
 /// Sends each command, and looks for a part of its reply. The form is `command => part; …`.
@@ -18,7 +18,7 @@ fn the_port_names_masters_and_serves_nothing_else() {
     let cluster = sentinels(1, &[]);
     let (port, mut app) = (sentinel_port(&cluster, 0), add_namespace(cluster.plain(0), "app"));
     agreed(&cluster, &[0]);
-    let added = finish(["namespace", "add", "jobs", "--server", &cluster.cluster(0).to_string()]).out;
+    let added = cluster.operate(0, "namespace add jobs").out;
     assert!(added.contains(&format!("{port} (no login)")) && added.contains("master name: jobs"), "{added}");
     wait_until("the new namespace is named", || named(&cluster, 0, "jobs") == Some(cluster.plain(0)));
     assert_eq!(
@@ -55,7 +55,7 @@ fn strangers_get_answers_within_small_limits() {
     let connect = || Client::connect(sentinel_port(&cluster, 0));
     for input in ["*65\r\n", "*1\r\n$100000\r\n", "*1\r\n:1\r\n", "*x\r\n"] {
         let mut client = connect();
-        client.stream.write_all(input.as_bytes()).unwrap();
+        client.pipe.stream.write_all(input.as_bytes()).unwrap();
         assert!(words(&client.reply()).starts_with("ERR Protocol error"), "{input}");
         assert_eq!(client.try_reply(), None);
     }

@@ -26,7 +26,7 @@ mod to_redis;
 mod whole_copies;
 mod workload;
 
-use crate::harness::{Finished, Pipe, TestCluster, clockwise, eventually, finish};
+use crate::harness::{Finished, Pipe, TestCluster, clockwise, eventually, finish, finish_at as run};
 use clockwise_wire::resp::Reply;
 use serde_json::Value;
 use std::{
@@ -43,25 +43,19 @@ const FLAGS: [&str; 4] = ["--timeout-ms", "15000", "--disk-reserve", "16MiB"];
 const LATER_MS: u64 = 4_000_000_000_000;
 
 fn connect(address: SocketAddr) -> Pipe {
-    let pipe = Pipe::connect(address).unwrap();
-    pipe.set_patience(PATIENCE).unwrap();
-    pipe
+    Pipe::with_patience(address, PATIENCE).unwrap()
 }
 
 /// Runs a command whose words are separated by spaces, again after `TRYAGAIN`. Any other error fails the test.
 #[track_caller]
 fn say(pipe: &mut Pipe, line: &str) -> Reply {
-    let (words, mut reply) = (Vec::from_iter(line.split(' ').map(str::as_bytes)), Reply::Null);
+    let mut reply = Reply::Null;
     eventually("enough servers answer", PATIENCE, || {
-        reply = pipe.call(&words).unwrap();
+        reply = pipe.say(line).unwrap();
         !matches!(&reply, Reply::Error(text) if text.starts_with(b"TRYAGAIN"))
     });
     assert!(!matches!(reply, Reply::Error(_)), "{line}: {reply:?}");
     reply
-}
-
-fn run(server: SocketAddr, arguments: &[&str]) -> Finished {
-    finish([arguments, &["--server", &server.to_string()]].concat())
 }
 
 /// The standard output of a command that must succeed.
@@ -70,6 +64,10 @@ fn succeed(server: SocketAddr, arguments: &[&str]) -> String {
     let done = run(server, arguments);
     assert_eq!(done.code, Some(0), "{arguments:?}: {}", done.err);
     done.out
+}
+
+fn import(cluster: &TestCluster, lines: &str) {
+    succeed(cluster.cluster(0), &["import", &save(cluster, "import.jsonl", lines)]);
 }
 
 /// Starts a command with pipes for all three streams.

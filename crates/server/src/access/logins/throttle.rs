@@ -160,7 +160,9 @@ impl Failures {
 fn make_room(addresses: &mut HashMap<IpAddr, Failures>, now_ms: u64) {
     addresses.retain(|_, failures| failures.latest_ms > now_ms);
     let least = addresses.iter().min_by_key(|(_, failures)| failures.latest_ms).map(|(address, _)| *address);
-    if let Some(address) = least.filter(|_| addresses.len() >= ADDRESSES) {
+    if addresses.len() >= ADDRESSES
+        && let Some(address) = least
+    {
         addresses.remove(&address);
     }
 }
@@ -190,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_burst_each_guess_waits_and_the_cost_runs_out() {
+    fn login_throttle_delays_then_recovers() {
         let throttle = slowed(HERE);
         let end_ms = (100..200).fold(0, |now_ms, number| guess(&throttle, HERE, number, now_ms));
         assert_eq!(end_ms, 100 * GUESS_MS);
@@ -207,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_right_password_waits_too_but_neither_costs_nor_forgives() {
+    fn a_correct_password_is_delayed_and_leaves_the_throttle_unchanged() {
         let throttle = slowed(HERE);
         for _ in 0..3 {
             let turn = begin(&throttle, HERE, 100, 0).expect("nobody waits");

@@ -20,8 +20,8 @@ use clockwise_commands::{
     collection::{Collection, Root, ValueType},
 };
 use clockwise_core::{
-    change::Entry,
-    request::{Op, Outcome},
+    changes::change::Entry,
+    protocol::request::{Op, Outcome},
 };
 use clockwise_wire::resp::{Args, Reply};
 use serde_json::{Value, json};

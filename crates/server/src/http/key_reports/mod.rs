@@ -21,9 +21,9 @@ use axum::{
 };
 use clockwise_commands::{KeyQuery, KeyReport};
 use clockwise_core::{
-    key::Database,
     limits::KEY_BYTES,
-    request::{Outcome, Rejected},
+    protocol::request::{Outcome, Rejected},
+    records::key::Database,
 };
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::sync::oneshot;

@@ -7,9 +7,9 @@ use crate::http::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    key::{self, Database},
     limits::KEY_BYTES,
-    request::{Op, Request},
+    protocol::request::{Op, Request},
+    records::key::{self, Database},
 };
 use clockwise_wire::decimal;
 use std::{collections::BTreeMap, ops::RangeInclusive};

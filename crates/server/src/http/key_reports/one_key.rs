@@ -18,11 +18,10 @@ use axum::{extract::State, http::request::Parts, response::Response};
 use clockwise_admin::view::KeyName;
 use clockwise_commands::collection::{Collection, ValueType};
 use clockwise_core::{
-    key,
-    layout::Layout,
-    request::{Holding, Op, Outcome},
-    slot::Slot,
-    version::{Record, Version},
+    placement::layout::Layout,
+    protocol::request::{Holding, Op, Outcome},
+    records::version::{Record, Version},
+    records::{key, slot::Slot},
 };
 use clockwise_wire::context;
 use serde::Serialize;
@@ -119,11 +118,8 @@ pub(super) async fn serve(State(served): State<Arc<dyn Served>>, head: Parts) ->
     };
     let (clock_threshold, wall_ms) = (keys.settings().clock_threshold, keys.wall_ms());
     let versions = version_view::Viewer { layout: Some(&layout), clock_threshold, wall_ms };
-    let sealed = record
-        .token()
-        .seal(&layout.spec().token_key, &key)
-        .ok()
-        .filter(|_| read_error.is_none() && !key::is_namespaced(&key));
+    let has_context = read_error.is_none() && !key::is_namespaced(&key);
+    let sealed = if has_context { record.token().seal(&layout.spec().token_key, &key).ok() } else { None };
     if version_view::has_collection(&record, wall_ms) {
         viewer.require(&[b"cw.read", &target.name])?;
     }

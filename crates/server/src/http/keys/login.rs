@@ -6,7 +6,7 @@ use super::{CONTEXT, Failure, Form, KeyService, Target, Verb};
 use crate::http::{LoginRefusal, connection::ConnectionState, tls::CertificateName, web_pages};
 use axum::http::{HeaderMap, header, request::Parts};
 use base64::{Engine, engine::general_purpose::STANDARD};
-use clockwise_core::key::Namespace;
+use clockwise_core::records::key::Namespace;
 use clockwise_policy::{ClusterPolicy, DEFAULT_USER, Denial, User};
 use clockwise_wire::resp::Args;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
@@ -126,7 +126,7 @@ impl Login {
         entry.map(|entry| Some(entry.namespace)).ok_or_else(Failure::no_namespace)
     }
 
-    /// Refuses a stranger's web page unless it knows a password. Other programs may use any name for the server,
+    /// Refuses a third-party web page unless it knows a password. Other programs may use any name for the server,
     /// unless the operator has listed the names.
     pub(super) fn check_browser(&self, keys: &dyn KeyService, headers: &HeaderMap) -> Result<(), Failure> {
         let is_checked =
@@ -204,7 +204,10 @@ impl Authorization {
         if scheme.eq_ignore_ascii_case(b"bearer") {
             return Some(Authorization { name: None, password: rest.to_vec() });
         }
-        let pair = STANDARD.decode(rest).ok().filter(|_| scheme.eq_ignore_ascii_case(b"basic"))?;
+        if !scheme.eq_ignore_ascii_case(b"basic") {
+            return None;
+        }
+        let pair = STANDARD.decode(rest).ok()?;
         let name_ends = pair.iter().position(|byte| *byte == b':')?;
         let name = (name_ends > 0).then(|| pair[..name_ends].to_vec());
         Some(Authorization { name, password: pair[name_ends + 1..].to_vec() })

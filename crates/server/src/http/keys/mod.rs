@@ -41,10 +41,8 @@ use axum::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    key,
-    request::{Basis, Level, Op, Outcome, Request as KeyRequest},
-    slot::Slot,
-    version::Token,
+    protocol::request::{Basis, Level, Op, Outcome, Request as KeyRequest},
+    records::{key, slot::Slot, version::Token},
 };
 use clockwise_wire::context;
 pub(super) use failure::Failure;
@@ -112,9 +110,6 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> R
     let level = options.level(if verb == Verb::Get { defaults.read } else { defaults.write });
     if namespace.is_some() {
         refuse_weak_level(keys, &key, options.level(Level::MAJORITY))?;
-    }
-    if let Some(member) = keys.lacks_level(level) {
-        return Err(Failure::old_member(member));
     }
     let form = Form::requested(&head.headers);
     let mut guard = None;

@@ -1,6 +1,7 @@
 //! Requests for keys over real sockets, answered by a server that says what it is told to.
 
 use crate::{
+    cluster_state::book::tests::{layout_spec, member},
     http::{BoxFuture, Check, ErrorBody, Family, HttpListener, KeyService, LoginRefusal, Served, tests::ask},
     settings::Settings,
     threads::ResourceGuard,
@@ -8,12 +9,14 @@ use crate::{
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use clockwise_core::{
-    hlc::Hlc,
-    ids::{Actor, Dot, Epoch, MemberNumber, NodeId},
-    layout::{Addresses, Layout, LayoutSpec, Member},
+    base::ids::{Actor, Dot, Epoch, MemberNumber},
     limits::STRING_BYTES,
-    request::{Ack, Basis, Level, Need, Op, Outcome, ReadAnswer, Receipt, Rejected, Request, WriteAnswer},
-    version::{DigestKey, DotSet, Kind, Record, TokenKey, Value, Version},
+    placement::layout::{Layout, LayoutSpec},
+    protocol::request::{
+        Ack, Basis, Level, Need, Op, Outcome, ReadAnswer, Receipt, Rejected, Request, WriteAnswer,
+    },
+    records::version::{DigestKey, DotSet, Kind, Record, TokenKey, Value, Version},
+    time::hlc::Hlc,
 };
 use clockwise_policy::{ClusterPolicy, Denial, User, Users};
 use serde_json::Value as Json;
@@ -115,10 +118,6 @@ impl KeyService for FakeServer {
         NOW_MS
     }
 
-    fn lacks_level(&self, level: Level) -> Option<MemberNumber> {
-        level.need.is_by_dc().then_some(MemberNumber(2))
-    }
-
     fn allows_hidden_keys(&self) -> Result<(), String> {
         Ok(())
     }
@@ -195,24 +194,11 @@ impl Test {
 }
 
 fn layout() -> Arc<Layout> {
-    let member = Member {
-        number: MemberNumber(1),
-        node: NodeId([1; 20]),
-        token_seed: 1,
-        positions: Vec::new(),
-        weight: 1,
-        dc: "dc1".to_owned(),
-        rack: "rack1".to_owned(),
-        addresses: Addresses::default(),
-    };
     let spec = LayoutSpec {
         cluster: [7; 16],
-        epoch: Epoch(1),
-        replicas: 1,
-        replicas_by_dc: Default::default(),
         token_key: TokenKey([3; 16]),
         digest_key: DigestKey([4; 16]),
-        members: vec![member],
+        ..layout_spec(vec![member(1, "dc1", "rack1")], 1)
     };
     Arc::new(Layout::new(spec).unwrap())
 }
@@ -353,8 +339,6 @@ fn every_failure_says_whether_the_write_was_applied() {
         assert_eq!((&*error.code, &*error.applied), (code, applied));
         assert_eq!(head.contains("retry-after: "), status == "503", "{head}");
     }
-    let (head, body) = test.send("GET /v1/kv/k?r=local_quorum", "", b"");
-    assert!(head.starts_with("HTTP/1.1 400") && body.contains("s2 runs a version"), "{head}{body}");
     let (head, _) = test.send("POST /v1/kv/k", "", b"v");
     assert!(head.starts_with("HTTP/1.1 405") && header(&head, "allow").contains("PUT"), "{head}");
     test.listener.close();

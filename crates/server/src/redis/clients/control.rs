@@ -12,7 +12,7 @@ use crate::{
     threads::{ClientListQuery, ConnectionId, Lines, ListReceiver, Purpose, Seq, ShardMessage},
 };
 use clockwise_commands::{ClientFilter, ClientKill};
-use clockwise_core::key::Namespace;
+use clockwise_core::records::key::Namespace;
 use clockwise_wire::resp::{Reply, ReplyWriter};
 
 const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
@@ -76,11 +76,10 @@ impl Clients {
         kill: &ClientKill,
         by: u64,
     ) -> Vec<u64> {
-        let is_meant = |client: &Connection| {
+        let is_target = |client: &Connection| {
             let remote = client.remote.to_string();
             let local = || client.output.transport().local_address().map(|local| local.to_string());
-            !client.broken
-                && !client.ended
+            !client.lifecycle.is_closing()
                 && is_seen_from(namespace, client)
                 && passes(client, &kill.kind)
                 && kill.id.is_none_or(|id| id == client.id)
@@ -94,7 +93,7 @@ impl Clients {
         };
         let mut closed = Vec::new();
         for key in self.connections.keys() {
-            let Some(client) = self.connections.get(key).filter(|client| is_meant(client)) else { continue };
+            let Some(client) = self.connections.get(key).filter(|client| is_target(client)) else { continue };
             closed.push(client.id);
             if client.id != by {
                 self.with(driver, key, |handler| {
@@ -111,12 +110,14 @@ impl Clients {
         let popping = self.iter().find(|(_, client)| client.id == id && client.blocking_pop().is_some());
         if let Some(mut handler) = popping.map(|(key, _)| key).and_then(|key| self.handler(driver, key)) {
             let reply = if error { Reply::Error(UNBLOCKED.into()) } else { Reply::NullArray };
-            return blocking::interrupt(&mut handler, reply).then_some(id).into_iter().collect();
+            return if blocking::interrupt(&mut handler, reply) { vec![id] } else { Vec::new() };
         }
-        let is_meant = |(connection, _): &&(ConnectionId, Seq)| {
-            self.connections.get(*connection).is_some_and(|client| client.id == id && !client.broken)
+        let is_target = |(connection, _): &&(ConnectionId, Seq)| {
+            self.connections
+                .get(*connection)
+                .is_some_and(|client| client.id == id && !client.lifecycle.is_disconnected())
         };
-        let Some(&(connection, seq)) = self.queues.waits.iter().find(is_meant) else { return Vec::new() };
+        let Some(&(connection, seq)) = self.queues.waits.iter().find(is_target) else { return Vec::new() };
         self.queues.waits.retain(|&(waiter, _)| waiter != connection);
         driver.metrics.traffic.blocked.set(self.queues.waits.len() as u64);
         self.with(driver, connection, |handler| {
@@ -168,7 +169,7 @@ impl Clients {
         handler.finish(seq, Counted::No, bytes);
         if leaves {
             // A connection that has killed itself is closed once its reply is sent.
-            handler.client.ended = true;
+            handler.client.lifecycle.drain();
             handler.queues.leaving.push(connection);
         }
     }

@@ -18,14 +18,14 @@ impl Clients {
     pub(crate) fn on_cut_off(&mut self, driver: &mut Driver, is_new: bool) {
         let Some(closed) = ClosedKeyspaces::now(&driver.shared) else { return };
         let leaves = |client: &Connection| {
-            !client.broken
+            !client.lifecycle.is_disconnected()
                 && (closed.include(client)
                     || is_new && client.port == Port::Sentinel && client.is_subscribed())
         };
         let leaving: Vec<_> =
             self.iter().filter(|(_, client)| leaves(client)).map(|(connection, _)| connection).collect();
         for connection in leaving {
-            self.with(driver, connection, |handler| handler.send_away());
+            self.with(driver, connection, |handler| handler.close_cut_off());
         }
     }
 

@@ -14,7 +14,7 @@ use crate::{
     transport::{Output, WriteResult},
 };
 use clockwise_commands::{Failure, Metric};
-use clockwise_core::request::Rejected;
+use clockwise_core::protocol::request::Rejected;
 use clockwise_wire::resp::Reply;
 use std::{
     cell::{RefCell, RefMut},
@@ -112,13 +112,14 @@ impl Clients {
         std::mem::swap(&mut self.queues.dirty, empty);
         empty.retain(|&connection| {
             let Some(client) = self.connections.get_mut(connection) else { return false };
-            let waits = client
-                .replies
-                .first()
-                .is_some_and(|next| !client.broken && client.cork.holds(next, client.output.waiting()));
+            let waits = client.replies.first().is_some_and(|next| {
+                !client.lifecycle.is_disconnected() && client.cork.holds(next, client.output.waiting())
+            });
             if waits {
                 client.output.dirty = false;
-                self.queues.corked.extend(client.cork.enlist().then_some(connection));
+                if client.cork.enlist() {
+                    self.queues.corked.push(connection);
+                }
             }
             !waits
         });
@@ -142,7 +143,7 @@ impl Clients {
             counters.add(Total::OutputBytes, bytes);
         }
         if bytes > 0 {
-            handler.client.took_ms = handler.driver.reading.now.mono_ms;
+            handler.client.last_sent_ms = handler.driver.reading.now.mono_ms;
         }
         handler.after_write();
         result
@@ -160,16 +161,16 @@ impl Clients {
         let reply = Reply::Error(Failure::Rejected(Rejected::NotReady).text().into());
         for connection in self.connections.keys() {
             let client = self.connections.get_mut(connection).expect("it was just listed");
-            // It has yet to hear of the successor.
+            // A Sentinel client must still be told of the new master.
             if client.port == Port::Sentinel {
                 continue;
             }
             client.begun_before_stop = client.last_begun();
             client.wake();
             self.with(driver, connection, |handler| match handler.client.session.database.namespace() {
-                // Software for one Redis connects again after a close, but may exit after an error.
+                // Standalone clients reconnect after a close, but may exit after an error.
                 Some(_) => {
-                    handler.client.ended = true;
+                    handler.client.lifecycle.drain();
                     handler.client.begun_before_stop = Some(Seq::MAX);
                     blocking::finish_turn(handler);
                     handler.queues.leaving.push(connection);
@@ -179,9 +180,11 @@ impl Clients {
         }
     }
 
-    /// Whether no command is in flight and every reply is written. A client that is sent away also gets the time to read its replies.
+    /// Whether no command is in flight and every reply is written. A draining connection also gets the time to read its replies.
     pub(crate) fn is_drained(&self, now_ms: u64) -> bool {
-        let may_read = |client: &Connection| client.ended && now_ms < client.took_ms + LAST_READ_MS;
+        let may_read = |client: &Connection| {
+            client.lifecycle.is_draining() && now_ms < client.last_sent_ms + LAST_READ_MS
+        };
         self.iter().all(|(_, client)| client.is_idle() && !client.is_writing() && !may_read(client))
     }
 

@@ -12,11 +12,11 @@ use crate::{
 };
 use clockwise_admin::view::FlushView;
 use clockwise_commands::{ChangeResult, CommandSpec, Flag, FlushScope, resolve};
-use clockwise_core::request::Outcome;
+use clockwise_core::protocol::request::Outcome;
 use clockwise_policy::Rules;
 use clockwise_wire::resp::Args;
 
-/// Administration commands that change nothing and show no secret. Tools poll them, which would drown the log.
+/// Administration commands that change nothing and show no secret. Tools poll them, which would flood the log.
 const QUERIES: [&str; 19] = [
     "acl|dryrun",
     "acl|users",
@@ -66,8 +66,10 @@ impl Connection {
     /// Logs an administration command that its parser has refused.
     #[cold]
     pub(crate) fn audit_failure(&self, audit: &Audit, args: &Args, error: &str) {
-        let spec = resolve(args).ok().filter(|_| audit.file.is_open());
-        if let Some(command) = spec.and_then(|spec| self.audited_command(spec, args)) {
+        if audit.file.is_open()
+            && let Ok(spec) = resolve(args)
+            && let Some(command) = self.audited_command(spec, args)
+        {
             command.end(audit, failure(error.as_bytes()));
         }
     }

@@ -8,10 +8,10 @@ use crate::{
 use bytes::Bytes;
 use clockwise_commands::{LaneId, Metric};
 use clockwise_core::{
-    change::Entry,
-    copies::detached,
-    request::Outcome,
-    version::{Record, Value},
+    base::copies::detached,
+    changes::change::Entry,
+    protocol::request::Outcome,
+    records::version::{Record, Value},
 };
 
 /// A command that has no answer yet.

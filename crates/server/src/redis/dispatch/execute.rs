@@ -21,10 +21,7 @@ use clockwise_commands::{
     Call, ClusterCommand, Command, ConnectionCommand, Cursor, Expiry, Flag, KeyspaceCommand, Metric,
     PipelineOrder, PopTimeout, RequestOptions, ScanGoal, ServerCommand, Steps,
 };
-use clockwise_core::{
-    gossip::ProtocolLevel,
-    request::{Level, Op, Rejected},
-};
+use clockwise_core::protocol::request::{Level, Op, Rejected};
 use clockwise_wire::{
     error::{NOT_AUTHENTICATED, WireError},
     resp::Args,
@@ -142,7 +139,7 @@ impl Handler<'_> {
             self.reply(|writer| writer.error(TOO_MANY));
             return Step::Close;
         }
-        let written_key = call.command.key().filter(|_| self.metric.is_write());
+        let written_key = if self.metric.is_write() { call.command.key() } else { None };
         let is_queued = self.client.session.transaction.is_some() && call.spec.queued;
         let has_small_reply = is_queued || written_key.is_some() && !returns_value(&call.command);
         // Commands that are answered immediately must wait too: while the client reads nothing, their replies would grow
@@ -163,7 +160,7 @@ impl Handler<'_> {
         if is_queued {
             return Step::Queued(call);
         }
-        if self.client.has_hung_up && call.spec.has_flag(Flag::ReadOnly) {
+        if self.client.lifecycle.has_hung_up() && call.spec.has_flag(Flag::ReadOnly) {
             return Step::Taken;
         }
         if self.must_wait(&call) {
@@ -173,7 +170,7 @@ impl Handler<'_> {
             (Some(key), (bytes, timeout_ms))
                 if self.client.admission != Admission::None || !self.driver.admits_small_write(bytes) =>
             {
-                self.admit(WriteIntent::new(key, bytes, self.named_deadline_ms(timeout_ms)))
+                self.admit(WriteIntent::new(key, bytes, self.client_deadline_ms(timeout_ms)))
             }
             _ => Admission::Granted(0),
         };
@@ -216,7 +213,10 @@ impl Handler<'_> {
 
     /// Starts a command that has passed all checks, or holds it.
     fn start_in_order(&mut self, call: Call, args: &Args) -> Step {
-        if let Some(key) = call.command.key().filter(|_| call.is_namespaced() && self.may_hold(&call)) {
+        if let Some(key) = call.command.key()
+            && call.is_namespaced()
+            && self.may_hold(&call)
+        {
             self.gather(self.client.held.lanes.use_of(call.lane_access(), key));
         }
         let lanes = &self.client.held.lanes;
@@ -285,15 +285,15 @@ impl Handler<'_> {
 
     /// Whether nothing but its lane keeps a command from becoming a request.
     fn may_hold(&self, call: &Call) -> bool {
-        let level = if let Command::Modify { change, .. } = &call.command {
-            protocol_level(change)
-        } else {
-            ProtocolLevel::V2
-        };
         call.command.is_simple()
             && self.client.held.has_room()
             && (self.client.session.watched.is_empty() || call.is_namespaced())
-            && lacking_level(level, &self.driver.shared).is_none()
+            && match &call.command {
+                Command::Modify { change, .. } => {
+                    lacking_level(protocol_level(change), &self.driver.shared).is_none()
+                }
+                _ => true,
+            }
     }
 
     fn start(&mut self, command: Command) -> Step {
@@ -365,8 +365,6 @@ impl Handler<'_> {
             KeyspaceCommand::LocalReport { question } => {
                 self.run_local(|client, _| key_reports::local_report(question, &client.session.login))
             }
-            KeyspaceCommand::Delete | KeyspaceCommand::DeleteAll
-                if self.refuses_level(self.client.session.write) => {}
             KeyspaceCommand::Delete => self.start_scan(ScanGoal::Delete, Cursor::START, None),
             KeyspaceCommand::DeleteAll => self.start_scan(ScanGoal::DeleteAll, Cursor::START, None),
         }
@@ -437,13 +435,13 @@ impl Handler<'_> {
             }
             ConnectionCommand::Hello(hello) => {
                 self.run_local(|client, driver| client::hello(hello, client, driver));
-                self.leave_if_cut_off();
+                self.close_if_cut_off();
             }
             ConnectionCommand::Auth { user, password } => {
                 self.run_local(|client, driver| {
                     authentication::auth(user.as_deref(), &password, client, driver)
                 });
-                self.leave_if_cut_off();
+                self.close_if_cut_off();
             }
             ConnectionCommand::Prove(proof) => {
                 self.run_local(|client, driver| prove::run(proof.as_deref(), client, driver))
@@ -457,7 +455,7 @@ impl Handler<'_> {
             ConnectionCommand::Wait { local, replicas, timeout_ms } => self.wait(local, replicas, timeout_ms),
             ConnectionCommand::ReadOnly => self.reply(|writer| writer.ok()),
         }
-        if self.client.is_refused { Step::Close } else { Step::Taken }
+        if self.client.lifecycle.is_refused() { Step::Close } else { Step::Taken }
     }
 
     /// Whether the command is a login that must wait for its turn. The next tick wakes the connection.

@@ -8,7 +8,7 @@ use crate::{
     redis::{
         connection::{Pending, PendingRun, PendingWork, Ready, raise_estimate},
         render::ReplyKind,
-        requests::{Handler, held, large, set_expire},
+        requests::{Handler, continuation, held, set_expire},
         session::{Silence, lacking_level, protocol_level},
     },
     telemetry::metrics::SlowReason,
@@ -17,9 +17,9 @@ use crate::{
 use bytes::{Buf, Bytes, BytesMut};
 use clockwise_commands::{Call, Change, Command, LaneAccess, LaneUse, Metric};
 use clockwise_core::{
-    key::{self, Database},
-    request::{Basis, FastKind, FastOutcome, Level, Op, Request},
-    slot::Slot,
+    protocol::request::{Basis, FastKind, FastOutcome, Level, Op, Request},
+    records::key::{self, Database},
+    records::slot::Slot,
 };
 use clockwise_wire::resp::{Args, ReplyWriter, RequestParser, peek_expire, peek_keys};
 use std::sync::atomic::Ordering::Relaxed;
@@ -51,10 +51,7 @@ impl Handler<'_> {
         require(session.transaction.is_none() && session.watched.is_empty(), SlowReason::Transaction)?;
         require(session.silence == Silence::Nothing && client.subscriber.is_none(), SlowReason::ReplyMode)?;
         require(!session.read.need.is_by_dc() && !session.write.need.is_by_dc(), SlowReason::DcLevel)?;
-        require(
-            !client.broken && !client.ended && !client.has_hung_up && !client.is_spare,
-            SlowReason::Closing,
-        )?;
+        require(client.lifecycle.is_open() && !client.is_spare, SlowReason::Closing)?;
         require(client.barrier.is_none() && !client.held.is_paused, SlowReason::Ordering)?;
         require(client.admission == Admission::None && client.waited_ms == 0, SlowReason::Admission)?;
         let owes_little = replies.len() < CONNECTION_READS
@@ -119,9 +116,9 @@ impl Handler<'_> {
                 let expires_ms = expiry.map(|expiry| expiry.at_ms(now.wall_ms));
                 let op = Op::Set { basis: Basis::Plain, value, expires_ms };
                 let request = Request { key, op, level: write, timeout_ms };
-                match peek_expire(input).filter(|_| expiry.is_none()) {
-                    Some(length) => self.begin_with_expire(request, uses, input, length),
-                    None => self.begin_request(request, uses, ReplyKind::Done, 0),
+                match peek_expire(input) {
+                    Some(length) if expiry.is_none() => self.begin_with_expire(request, uses, input, length),
+                    _ => self.begin_request(request, uses, ReplyKind::Done, 0),
                 }
             }
             _ => unreachable!("other commands were given back"),
@@ -174,7 +171,7 @@ impl Handler<'_> {
         }
         let returned = self.begin_or_hold(call, args, uses);
         if !is_followed {
-            self.go_on();
+            self.drive_runs();
         }
         returned
     }
@@ -206,8 +203,8 @@ impl Handler<'_> {
     #[inline]
     pub(crate) fn try_get(&mut self, input: &[u8]) -> Option<usize> {
         let level = self.client.session.read;
-        let (key, length) = RequestParser::leading_get(input).filter(|_| self.needs_one(level))?;
-        if !self.client.session.login.may_get(key) {
+        let (key, length) = RequestParser::leading_get(input)?;
+        if !self.needs_one(level) || !self.client.session.login.may_get(key) {
             return None;
         }
         let database = self.client.session.database;
@@ -285,8 +282,8 @@ impl Handler<'_> {
             }
             FastKind::Typed => {
                 self.driver.metrics.traffic.looked_up(true);
-                if large::follows_fast_root(seq, &outcome, self) {
-                    return self.go_on();
+                if continuation::try_read_pages_fast(seq, &outcome, self) {
+                    return self.drive_runs();
                 }
                 (outcome.record.len(), Some(outcome))
             }
@@ -298,8 +295,8 @@ impl Handler<'_> {
                 (0, None)
             }
         };
-        if large::reads_later(seq, bytes, self) {
-            return self.go_on();
+        if continuation::try_postpone_read(seq, bytes, self) {
+            return self.drive_runs();
         }
         let next = self.client.finish(seq, bytes, |pending| match read {
             Some(read)
@@ -314,7 +311,7 @@ impl Handler<'_> {
             None => Ready::Done(pending),
         });
         self.render(next);
-        self.go_on();
+        self.drive_runs();
     }
 
     /// Begins a plain `SET` without an expiry, together with the command of `length` bytes at the start of `input` if that is possible.

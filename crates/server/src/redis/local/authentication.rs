@@ -92,10 +92,11 @@ pub(super) fn log_in(
     }
     let login = &client.session.login;
     let is_full = |name: &str| {
-        policy.namespaces.get(name).filter(|_| client.port != Port::Sentinel).is_some_and(|entry| {
-            let connections = shared.admin.namespace_clients.connected(entry.namespace) + 1;
-            !shared.admit_to_namespace(connections, client.output.transport().file_number())
-        })
+        client.port != Port::Sentinel
+            && policy.namespaces.get(name).is_some_and(|entry| {
+                let connections = shared.admin.namespace_clients.connected(entry.namespace) + 1;
+                !shared.admit_to_namespace(connections, client.output.transport().file_number())
+            })
     };
     let user = match shared
         .authenticator()
@@ -120,7 +121,9 @@ pub(super) fn log_in(
         Ok(user) => Ok(user),
     };
     // A client that leaks connections would keep this one too.
-    client.is_refused |= user.as_ref().is_err_and(|text| *text == TOO_MANY);
+    if user.as_ref().is_err_and(|text| *text == TOO_MANY) {
+        client.lifecycle.refuse();
+    }
     if user.is_err() && is_for_namespace {
         client.session.login.require_credentials();
     }

@@ -8,15 +8,13 @@ use crate::{
     limits::{INPUT_LARGE_BYTES, TRANSACTION_BYTES},
     redis::{
         connection::{Connection, access},
-        session::{
-            DueTransaction, Session, Transaction, check_level, environment, lacking_level, protocol_level,
-        },
+        session::{DueTransaction, Session, Transaction, environment, lacking_level, protocol_level},
     },
 };
 use clockwise_commands::{
     Call, ClientCommand, Command, ConnectionCommand, Execution, Fault, PopTimeout, Steps,
 };
-use clockwise_core::gossip::ProtocolLevel;
+use clockwise_core::protocol::message::ProtocolLevel;
 use clockwise_wire::{error::WireError, resp::Args};
 
 /// Why `EXEC` with arguments is refused.
@@ -117,8 +115,6 @@ pub(crate) fn plan(client: &mut Connection, driver: &Driver) -> Result<DueTransa
     {
         return Err(format!("EXECABORT Transaction discarded because of: {error}"));
     }
-    check_level(client.session.write, &driver.shared)?;
-    check_level(client.session.read, &driver.shared)?;
     let Transaction { mut commands, arguments, bytes: queued_bytes, .. } = *transaction;
     ScriptRunner::new(driver, client).prepare(&mut commands, !watched.is_empty());
     let counted = client.session.login.counters().map(|it| {
@@ -126,7 +122,9 @@ pub(crate) fn plan(client: &mut Connection, driver: &Driver) -> Result<DueTransa
     });
     match Execution::plan(commands, arguments, watched, &environment(&client.session, driver)) {
         Ok(execution) => {
-            if let Some((counters, commands)) = counted.filter(|_| execution.is_one_change()) {
+            if let Some((counters, commands)) = counted
+                && execution.is_one_change()
+            {
                 commands.into_iter().for_each(|command| counters.count_call(command, &[], 0));
             }
             Ok(DueTransaction { execution, queued_bytes })

@@ -13,7 +13,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{PubSubCommand, Topic};
-use clockwise_core::ids::MemberNumber;
+use clockwise_core::base::ids::MemberNumber;
 use clockwise_wire::resp::ReplyWriter;
 use std::sync::Arc;
 
@@ -60,7 +60,7 @@ impl PubSubClient<'_> {
     pub(crate) fn advance(&mut self, slice: &mut TimeSlice) -> Option<(Seq, Vec<u8>)> {
         let mut command = self.subscriber.as_mut()?.command.take()?;
         self.effects.flush = true;
-        while !self.broken && self.step(&mut command, slice) {
+        while !self.lifecycle.is_disconnected() && self.step(&mut command, slice) {
             if slice.is_over() {
                 self.subscriber.as_mut().expect("no step removes it").command = Some(command);
                 self.shard.busy.push_back(self.connection);

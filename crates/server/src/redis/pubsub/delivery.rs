@@ -15,7 +15,7 @@ use crate::{
     transport::Output,
 };
 use clockwise_commands::{Publication, limits::SHORT_MESSAGE_BYTES};
-use clockwise_core::events::notified_key;
+use clockwise_core::changes::events::notified_key;
 use clockwise_wire::resp::{Protocol, ReplyWriter};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
@@ -67,9 +67,10 @@ impl PubSubClient<'_> {
         let (&Recipient { interest, number, .. }, message, protocol) =
             (recipient, &run[0].0, self.session.protocol);
         let (defers, unsent_bytes) = (self.defers_messages(), self.output.waiting());
-        let Some(subscriber) = self.subscriber.as_mut().filter(|_| !self.broken && !self.ended) else {
+        if self.lifecycle.is_closing() {
             return 0;
-        };
+        }
+        let Some(subscriber) = self.subscriber.as_mut() else { return 0 };
         if unsent_bytes + subscriber.deferred.len() > SUBSCRIBER_OUTPUT_BYTES {
             self.driver.metrics.slow_clients.one();
             self.close("it does not read its messages");

@@ -9,7 +9,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{Publication, Topic};
-use clockwise_core::{events::INVALIDATIONS, key::Namespace};
+use clockwise_core::{changes::events::INVALIDATIONS, records::key::Namespace};
 use clockwise_pubsub::{PREFIX_BYTES, prefix_length};
 use clockwise_wire::glob::Pattern;
 use std::collections::{BTreeMap, btree_map::Entry};
@@ -97,9 +97,11 @@ impl Subscriptions {
     /// The patterns with this prefix, each with its compiled rest.
     pub(super) fn patterns(&self, prefix: Bytes) -> impl Iterator<Item = (&Bytes, &Pattern)> {
         let from = self.by_topic[Topic::Pattern as usize].range((prefix.clone(), Bytes::new())..);
-        from.map_while(move |((indexed, name), rest)| {
-            Some((name, rest.as_ref()?)).filter(|_| *indexed == prefix)
-        })
+        from.map_while(
+            move |((indexed, name), rest)| {
+                if *indexed == prefix { Some((name, rest.as_ref()?)) } else { None }
+            },
+        )
     }
 }
 

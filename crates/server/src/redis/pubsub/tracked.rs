@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use clockwise_core::{
-    events::invalidated_keys,
-    key::{self, Namespace},
+    base::small_map::SmallMap,
+    changes::events::invalidated_keys,
+    records::key::{self, Namespace},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -35,7 +36,7 @@ struct NamespaceKeys {
 
 #[derive(Default)]
 pub(crate) struct TrackedKeys {
-    namespaces: BTreeMap<Namespace, NamespaceKeys>,
+    namespaces: SmallMap<Namespace, NamespaceKeys>,
     hasher: RandomState,
     /// At least the entries of all namespaces.
     entries: usize,
@@ -54,7 +55,9 @@ impl TrackedKeys {
         keys.clients.remove(&connection);
         keys.broadcast.remove(&connection);
         if let Some(client) = client {
-            keys.broadcast.extend((!client.prefixes.is_empty()).then_some(connection));
+            if !client.prefixes.is_empty() {
+                keys.broadcast.insert(connection);
+            }
             keys.clients.insert(connection, client);
         } else if keys.clients.is_empty() {
             self.namespaces.remove(&namespace);

@@ -14,7 +14,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{Flag, Group, TrackingCommand, TrackingMode, TrackingOptions, resolve};
-use clockwise_core::key::{self, Namespace, StoredKey};
+use clockwise_core::records::key::{self, Namespace, StoredKey};
 use clockwise_wire::resp::{Args, Protocol, Reply, ReplyWriter};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -220,7 +220,7 @@ impl PubSubClient<'_> {
     }
 
     fn push(&mut self, words: &[&str], last: &Reply) {
-        if self.broken || self.ended {
+        if self.lifecycle.is_closing() {
             return;
         }
         if self.output.waiting() + self.subscriber.as_ref().map_or(0, |it| it.deferred.len())

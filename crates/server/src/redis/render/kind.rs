@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use clockwise_commands::{Command, DumpDetail, KeyRead};
 use clockwise_core::{
-    key::Database,
-    request::{Detail, Op},
+    protocol::request::{Detail, Op},
+    records::key::Database,
 };
 
 /// The part of the outcome that a command returns.

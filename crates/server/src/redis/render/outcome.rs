@@ -14,11 +14,11 @@ use clockwise_commands::{
     ChangeResult, Draft, Failure, Metric, Publication, collection::WRONG_TYPE, limits::ChangeLimits,
 };
 use clockwise_core::{
-    change::Entry,
-    layout::Layout,
-    request::{Explanation, Holding, Outcome, ReadAnswer, Receipt, Rejected, WriteAnswer},
-    slot::Slot,
-    version::{Record, Version},
+    changes::change::Entry,
+    placement::layout::Layout,
+    protocol::request::{Explanation, Holding, Outcome, ReadAnswer, Receipt, Rejected, WriteAnswer},
+    records::slot::Slot,
+    records::version::{Record, Version},
 };
 use clockwise_wire::{context, resp::ReplyWriter};
 
@@ -282,7 +282,7 @@ fn written_context(key: &[u8], written: &WriteAnswer, cx: &RenderContext<'_>, wr
 fn explain(key: &[u8], explanation: &Explanation, cx: &RenderContext<'_>, writer: &mut ReplyWriter<'_>) {
     writer.map(4);
     field("key", writer);
-    writer.bulk(clockwise_core::key::name(key));
+    writer.bulk(clockwise_core::records::key::name(key));
     field("slot", writer);
     number(u64::from(explanation.slot.number()), writer);
     field("epoch", writer);

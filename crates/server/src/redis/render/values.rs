@@ -2,9 +2,8 @@
 
 use crate::version_view::bytes_of;
 use clockwise_core::{
-    change::Entry,
-    pages::ROOT_BIT,
-    version::{Record, Version},
+    changes::{change::Entry, pages::ROOT_BIT},
+    records::version::{Record, Version},
 };
 
 /// The value that `GET` returns.

@@ -6,16 +6,16 @@ use crate::{
     redis::{
         connection::{ClosedKeyspaces, Connection, Pending, PendingWork, Queues, Ready, render_replies},
         pubsub::{PubSubClient, SocketEffects},
-        session::{check_level, lacking_level},
+        session::lacking_level,
     },
     telemetry::namespace_clients::Total,
     threads::{ConnectionId, Seq},
 };
 use clockwise_commands::{Failure, Metric};
 use clockwise_core::{
-    gossip::ProtocolLevel,
-    request::{AttemptKind, Detail, Level, Rejected, Request},
-    slot::Slot,
+    protocol::message::ProtocolLevel,
+    protocol::request::{AttemptKind, Detail, Rejected, Request},
+    records::slot::Slot,
 };
 use clockwise_wire::resp::ReplyWriter;
 
@@ -205,7 +205,7 @@ impl Handler<'_> {
     }
 
     /// The deadline that the client has set for the command or the connection.
-    pub(crate) fn named_deadline_ms(&self, command: Option<u64>) -> Option<u64> {
+    pub(crate) fn client_deadline_ms(&self, command: Option<u64>) -> Option<u64> {
         let is_other = |chosen: &u64| *chosen != self.driver.shared.run_time.requests().timeout_ms;
         command.or_else(|| self.client.session.chosen.timeout_ms.filter(is_other))
     }
@@ -234,7 +234,7 @@ impl Handler<'_> {
 
     /// Closes the socket; the connection's task sees the end and cleans up.
     pub(crate) fn disconnect(&mut self) {
-        self.client.broken = true;
+        self.client.lifecycle.disconnect();
         self.client.output.shut_down();
         self.client.wake();
         if self.client.is_writing() {
@@ -244,14 +244,14 @@ impl Handler<'_> {
     }
 
     /// Closes the connection if the server is cut off from its keyspace.
-    pub(crate) fn leave_if_cut_off(&mut self) {
+    pub(crate) fn close_if_cut_off(&mut self) {
         if ClosedKeyspaces::now(&self.driver.shared).is_some_and(|closed| closed.include(self.client)) {
-            self.send_away();
+            self.close_cut_off();
         }
     }
 
-    /// Closes without an error: software for one Redis connects again after a close, but may exit after an error.
-    pub(crate) fn send_away(&mut self) {
+    /// Closes without an error: standalone clients reconnect after a close, but may exit after an error.
+    pub(crate) fn close_cut_off(&mut self) {
         self.driver.metrics.cut_off_clients.one();
         self.client.held.kill();
         self.disconnect();
@@ -260,7 +260,7 @@ impl Handler<'_> {
     /// Closes a connection with an error in place of its next reply. Replies that are not rendered yet are dropped. If
     /// much output is already waiting, the socket is closed immediately, without the error.
     pub(crate) fn close_with_error(&mut self, text: &str) {
-        if self.client.ended || self.client.output.waiting() > CONNECTION_REPLY_BYTES {
+        if self.client.lifecycle.is_draining() || self.client.output.waiting() > CONNECTION_REPLY_BYTES {
             return self.disconnect();
         }
         if self.client.is_writing() {
@@ -282,8 +282,7 @@ impl Handler<'_> {
     pub(crate) fn pubsub<T>(&mut self, step: impl FnOnce(&mut PubSubClient<'_>) -> T) -> T {
         let client = &mut *self.client;
         let mut lent = PubSubClient {
-            broken: client.broken,
-            ended: client.ended,
+            lifecycle: client.lifecycle,
             is_executing: client.is_executing(),
             owes_replies: !client.replies.is_empty(),
             is_blocked: client.replies.len() == 1 && client.blocking_pop().is_some(),
@@ -336,7 +335,7 @@ impl Handler<'_> {
             return self.disconnect();
         }
         // Commands that have started get their replies, such as the `ACL DELUSER` of the user itself.
-        client.ended = true;
+        client.lifecycle.drain();
         self.queues.leaving.push(self.connection);
     }
 
@@ -345,12 +344,5 @@ impl Handler<'_> {
         lacking_level(level, &self.driver.shared)
             .map(|text| self.reply(|writer| writer.error(&text)))
             .is_some()
-    }
-
-    /// Refuses a command whose level some members do not know, because they run an older version.
-    pub(crate) fn refuses_level(&mut self, level: Level) -> bool {
-        check_level(level, &self.driver.shared)
-            .map_err(|text| self.reply(|writer| writer.error(&text)))
-            .is_err()
     }
 }

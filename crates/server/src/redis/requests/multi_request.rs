@@ -16,16 +16,14 @@ use bytes::Bytes;
 use clockwise_admin::reply_error::{NO_SNAPSHOTS, SNAPSHOT_HAS_NAMESPACES};
 use clockwise_commands::{Command, Cursor, FlushScope, KeySelection, Runner, Scan, ScanGoal, Steps};
 use clockwise_core::{
-    gossip::ProtocolLevel,
-    ids::MemberNumber,
-    key::Databases,
-    request::Rejected,
+    base::{ids::MemberNumber, small_map::SmallMap},
+    protocol::{message::ProtocolLevel, request::Rejected},
+    records::{key::Databases, slot::Slot},
+    requests::snapshot::{SnapshotQuery, allows_snapshots},
     shard::Durability,
-    slot::Slot,
-    snapshot::{SnapshotQuery, allows_snapshots},
 };
 use clockwise_wire::{glob::Pattern, resp::Reply};
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 impl Handler<'_> {
     /// Starts a command that names its keys.
@@ -33,8 +31,7 @@ impl Handler<'_> {
         let (session, mut first) = (&self.client.session, None);
         let writes =
             if let Command::Steps(steps) = &command { steps.writes() } else { self.metric.is_write() };
-        let level = if writes { session.write } else { session.read };
-        let (mut protocol, mut reads) = (ProtocolLevel::V1, 0);
+        let mut reads = 0;
         match &command {
             Command::Steps(Steps::Watch { .. }) if session.transaction.is_some() => {
                 return self.reply(|writer| writer.error("ERR WATCH inside MULTI is not allowed"));
@@ -43,8 +40,6 @@ impl Handler<'_> {
                 let text = format!("ERR a connection can watch at most {WATCHED_KEYS} keys");
                 return self.reply(|writer| writer.error(&text));
             }
-            Command::Steps(Steps::Restore(_)) => protocol = ProtocolLevel::V8,
-            Command::Steps(_) if writes => protocol = ProtocolLevel::V2,
             Command::MultiGet { keys } | Command::Lcs { keys, .. } => {
                 keys.iter()
                     .take(PREFETCH_KEYS)
@@ -54,7 +49,7 @@ impl Handler<'_> {
             }
             _ => {}
         }
-        if self.refuses_command(protocol) || self.refuses_level(level) {
+        if matches!(command, Command::Steps(Steps::Restore(_))) && self.refuses_command(ProtocolLevel::V8) {
             return;
         }
         let session = &self.client.session;
@@ -92,7 +87,7 @@ impl Handler<'_> {
         let me = self.driver.me();
         let only_mine = self.client.port == Port::Cluster;
         let Some(topology) = self.driver.shared.topology() else { return self.refuse(Rejected::NotReady) };
-        let mut by_master: BTreeMap<MemberNumber, Vec<(Slot, Slot)>> = BTreeMap::new();
+        let mut by_master: SmallMap<MemberNumber, Vec<(Slot, Slot)>> = SmallMap::new();
         for row in topology.map.rows.iter().filter(|row| !only_mine || Some(row.master) == me) {
             by_master.entry(row.master).or_default().push((row.first, row.last));
         }
@@ -143,13 +138,6 @@ impl Handler<'_> {
 
     /// Starts a command that goes through the keys.
     pub(crate) fn start_scan(&mut self, goal: ScanGoal, from: Cursor, pattern: Option<Bytes>) {
-        if let Err(text) = self.driver.shared.membership().require(ProtocolLevel::V2, "cannot list its keys")
-        {
-            return self.reply(|writer| writer.error(&text));
-        }
-        if self.refuses_level(self.client.session.read) {
-            return;
-        }
         let (ranges, part) = match slots_of(self.client.routing(), self.driver, goal, from) {
             Ok(slots) => slots,
             Err(text) => return self.reply(|writer| writer.error(&text)),
@@ -210,7 +198,7 @@ impl Handler<'_> {
         let Some(Pending { work: PendingWork::Wait(wait), .. }) = client.replies.get_mut(seq) else {
             return true;
         };
-        match wait.poll(&client.written, driver, driver.is_stopping() || client.has_hung_up) {
+        match wait.poll(&client.written, driver, driver.is_stopping() || client.lifecycle.has_hung_up()) {
             WaitStep::Answer(replicas) => {
                 let reply = wait.reply(&client.written, replicas);
                 self.finish_with(seq, Counted::Done, |writer| writer.reply(&reply));

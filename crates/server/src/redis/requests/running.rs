@@ -13,7 +13,7 @@ use crate::{
     threads::{RunEnd, Seq, ShardMessage, WorkedRun},
 };
 use clockwise_commands::{Answer, ChangeResult, Dispatch, Ending, Failure, RunState, RunThread, Runner};
-use clockwise_core::request::{Detail, Op, Rejected, Request};
+use clockwise_core::protocol::request::{Detail, Op, Rejected, Request};
 use clockwise_wire::resp::{Protocol, ReplyWriter};
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ pub(super) fn drive(handler: &mut Handler<'_>, seq: Seq) -> Option<RunEnd> {
     let mut run = handler.client.runs.open.remove(&seq)?;
     let end = run.runner.take().and_then(|runner| RunHost { handler, seq, run: &mut run }.drive(runner));
     handler.client.runs.open.insert(seq, run);
-    // The values of an ended run stay counted until they are rendered. Otherwise other shards would take their memory for free.
+    // The values of an ended run stay counted until they are rendered. Otherwise other shards would count their memory as free.
     if end.is_none() {
         handler.account();
     }
@@ -49,13 +49,13 @@ impl RunHost<'_, '_> {
                 RunState::Ended(ending) => return Some(end_of(&runner, ending, protocol)),
                 RunState::Send | RunState::Slow if runner.is_slow() && !self.has_turn() => {}
                 RunState::Slow => {
-                    self.lend(runner);
+                    self.send_to_worker(runner);
                     return None;
                 }
                 RunState::Send if !self.reserve_whole(&runner) => {
                     if !runner
                         .environment()
-                        .has_patience(*self.run.starved_since_ms.get_or_insert(wall_ms), wall_ms)
+                        .may_keep_waiting(*self.run.starved_since_ms.get_or_insert(wall_ms), wall_ms)
                     {
                         return Some(end_of(&runner, Err(Failure::Rejected(Rejected::Overloaded)), protocol));
                     }
@@ -152,9 +152,11 @@ impl RunHost<'_, '_> {
             && runner.memory_bytes() + run.running_bytes > OUTPUT_CROWDED_BYTES;
         if is_large
             && forecast.is_fan_out
-            && !queues.large_gathers.may_go_on(client.id, forecast.rest_bytes, driver)
+            && !queues.large_gathers.may_continue(client.id, forecast.rest_bytes, driver)
         {
-            queues.large_gathers.waiting.extend((in_flight == 0).then_some((*connection, self.seq)));
+            if in_flight == 0 {
+                queues.large_gathers.waiting.push((*connection, self.seq));
+            }
             return false;
         }
         run.running_bytes < CONNECTION_REPLY_BYTES
@@ -164,7 +166,10 @@ impl RunHost<'_, '_> {
 
     /// A connection has one place in the queue of admission control. So only its barrier asks: other commands were admitted as a whole.
     fn admit(&mut self, runner: &Runner) -> Admission {
-        let (key, bytes) = match runner.peek().filter(|_| self.handler.client.barrier == Some(self.seq)) {
+        if self.handler.client.barrier != Some(self.seq) {
+            return Admission::Granted(0);
+        }
+        let (key, bytes) = match runner.peek() {
             Some(Dispatch::Request(Request {
                 key,
                 op: Op::Set { value, .. } | Op::Rmw { change: value },
@@ -214,7 +219,7 @@ impl RunHost<'_, '_> {
     }
 
     /// The end of a command frees its values on the worker too.
-    fn lend(&mut self, mut runner: Runner) {
+    fn send_to_worker(&mut self, mut runner: Runner) {
         let Handler { connection, ref client, ref driver, .. } = *self.handler;
         let (shared, shard, seq, protocol) =
             (Arc::clone(&driver.shared), usize::from(driver.id), self.seq, client.session.protocol);

@@ -5,18 +5,14 @@
 
 use crate::{
     driver::Driver,
-    redis::{
-        connection::{Connection, Pending, Ready},
-        session::lacking_level,
-    },
+    redis::connection::{Connection, Pending, Ready},
     threads::Seq,
 };
 use bytes::{Bytes, BytesMut};
 use clockwise_commands::{Call, Change, Command};
 use clockwise_core::{
-    gossip::ProtocolLevel,
-    request::{Level, Outcome, Request},
-    slot::Slot,
+    protocol::request::{Level, Outcome, Request},
+    records::slot::Slot,
 };
 use clockwise_wire::resp::RequestParser;
 
@@ -36,7 +32,10 @@ pub(crate) fn expiry(
         return None;
     }
     let mut command = BytesMut::from(command);
-    let args = RequestParser::new(true).next(&mut command).ok()?.filter(|_| command.is_empty())?;
+    let args = RequestParser::new(true).next(&mut command).ok()??;
+    if !command.is_empty() {
+        return None;
+    }
     let mut call = Call::parse(&args).ok()?;
     session.enter_database(&driver.shared, &mut call).ok()?;
     let Command::Modify { key, change: Change::Expire { ms, from_now, only_if: None } } = call.command else {
@@ -45,9 +44,8 @@ pub(crate) fn expiry(
     let wall_ms = driver.reading.now.wall_ms;
     let at_ms = u64::try_from(ms).ok()?.saturating_add(if from_now { wall_ms } else { 0 });
     let is_allowed = session.login.is_unrestricted() || session.login.user().check(&args).is_ok();
-    let is_known = lacking_level(ProtocolLevel::V2, &driver.shared).is_none();
     // An instant in the past deletes the key.
-    (key == request.key && at_ms > wall_ms && is_allowed && is_known).then_some((call.spec.name, at_ms))
+    (key == request.key && at_ms > wall_ms && is_allowed).then_some((call.spec.name, at_ms))
 }
 
 /// Whether a write of the connection is done only when a majority of the key's owners has it.

@@ -1,6 +1,6 @@
 //! Starts the commands that need one request.
 
-use super::{handler::Handler, large};
+use super::{continuation, handler::Handler};
 use crate::{
     limits::{CONNECTION_REPLY_BYTES, FIRST_READS, FOREIGN_REPLY_BYTES, PACED_REPLY_BYTES},
     redis::{
@@ -13,11 +13,10 @@ use crate::{
 use bytes::Bytes;
 use clockwise_commands::{Change, Environment, LaneAccess, LaneUse, RequestOptions};
 use clockwise_core::{
-    gossip::ProtocolLevel,
     limits::RETRY_AHEAD_MS,
-    request::{Basis, Op, Outcome, Rejected, Request},
+    protocol::request::{Basis, Op, Outcome, Rejected, Request},
+    records::version::{RetryToken, Token},
     shard::Rmw,
-    version::{RetryToken, Token},
 };
 
 impl Handler<'_> {
@@ -28,7 +27,7 @@ impl Handler<'_> {
         // The time that a write has waited for admission counts against a deadline that the client has set.
         if self.client.waited_ms > 0 {
             let waited_ms = std::mem::take(&mut self.client.waited_ms);
-            let named = self.named_deadline_ms(options.timeout_ms);
+            let named = self.client_deadline_ms(options.timeout_ms);
             options.timeout_ms = named.map(|named| named.saturating_sub(waited_ms).max(1));
         }
         let default = if op.is_write() { self.client.session.write } else { self.client.session.read };
@@ -41,14 +40,11 @@ impl Handler<'_> {
         } else {
             options.level(default)
         };
-        if self.refuses_level(level) {
-            return;
-        }
         if op == Op::Get
             && let Some(answer) = self.driver.read_from_memory(&key, level)
         {
             let outcome = Outcome::Read(answer);
-            if large::is_involved(&kind, &outcome, self.driver.reading.now.wall_ms)
+            if continuation::may_be_needed(&kind, &outcome, self.driver.reading.now.wall_ms)
                 || outcome_bytes(&outcome) > PACED_REPLY_BYTES
             {
                 let seq =
@@ -111,7 +107,7 @@ impl Handler<'_> {
         self.account();
     }
 
-    /// Starts a read-modify-write, if all members can decode it and take part in its Paxos round.
+    /// Starts a read-modify-write, if all members can decode it.
     pub(crate) fn modify(&mut self, key: Bytes, change: &Change) {
         if self.refuses_command(protocol_level(change)) {
             return;
@@ -152,9 +148,6 @@ impl Handler<'_> {
             let text =
                 "ERR IF needs the setting rmw = linearizable: otherwise no majority compares the context";
             return self.reply(|writer| writer.error(text));
-        }
-        if checked && self.refuses_command(ProtocolLevel::V2) {
-            return;
         }
         let token = match self.open_context(&key, context) {
             Ok(token) => token,

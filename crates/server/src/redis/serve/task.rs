@@ -56,7 +56,7 @@ pub(crate) fn welcome(shard: &ClientsRef, socket: Detached, port: Port) {
         return;
     };
     let plain_client =
-        shared.tls.as_ref().filter(|_| !transport.is_encrypted()).map(ClientTls::count_plain_client);
+        if transport.is_encrypted() { None } else { shared.tls.as_ref().map(ClientTls::count_plain_client) };
     let input = ClientInput::new(transport.clone());
     let session = Session::new(shared, remote, port);
     let member = shared.record().and_then(|it| Some(it.by_node(shared.node)?.number.0)).unwrap_or(0);
@@ -105,7 +105,7 @@ impl ConnectionTask {
     }
 
     async fn serve(self, mut input: ClientInput, _plain_client: Option<PlainClient>) {
-        self.with(|handler| handler.leave_if_cut_off());
+        self.with(|handler| handler.close_if_cut_off());
         self.execute_all(&mut input).await;
         self.with(|handler| handler.driver.shared.admin.connections.lock().remove(&handler.client.id));
         self.with(blocking::abandon);
@@ -194,7 +194,7 @@ impl ConnectionTask {
     /// client may start to read only after it has sent everything. Behind a blocking pop the input is read too, to notice its end.
     async fn wait(&self, input: &mut ClientInput) -> io::Result<()> {
         let (sends_ahead, pops) =
-            self.with(|handler| (handler.client.may_send_ahead(), handler.client.blocking_pop().is_some()));
+            self.with(|handler| (handler.client.may_read_ahead(), handler.client.blocking_pop().is_some()));
         let read_ahead = async {
             if !pops {
                 sleep(Duration::from_millis(READ_AHEAD_AFTER_MS)).await;
@@ -228,16 +228,16 @@ impl ConnectionTask {
     async fn linger(&self, input: &mut ClientInput) {
         let owed = || {
             self.with(|handler| match &handler.client {
-                client if client.broken => (0, DRAIN_MS),
+                client if client.lifecycle.is_disconnected() => (0, DRAIN_MS),
                 client => (
                     client.replies.len() + client.output.waiting(),
-                    if client.ended { LINGER_MS } else { DRAIN_MS },
+                    if client.lifecycle.is_draining() { LINGER_MS } else { DRAIN_MS },
                 ),
             })
         };
         loop {
-            let (before, patience_ms) = owed();
-            if timeout(Duration::from_millis(patience_ms), self.last_replies(input)).await.is_ok()
+            let (before, grace_ms) = owed();
+            if timeout(Duration::from_millis(grace_ms), self.last_replies(input)).await.is_ok()
                 || owed().0 >= before
             {
                 return;
@@ -248,7 +248,8 @@ impl ConnectionTask {
     /// Ends when everything is sent and the client has closed its side.
     async fn last_replies(&self, input: &mut ClientInput) {
         let drained = async {
-            while !self.with(|handler| handler.client.broken || handler.client.is_idle()) {
+            while !self.with(|handler| handler.client.lifecycle.is_disconnected() || handler.client.is_idle())
+            {
                 self.resumed().await;
             }
         };
@@ -260,12 +261,12 @@ impl ConnectionTask {
             () = drained => {}
             () = drop_input => {}
         }
-        // Its place is for other keyspaces.
-        if self.with(|handler| handler.client.is_refused) {
+        // A refused connection does not linger: clients of other keyspaces need its place.
+        if self.with(|handler| handler.client.lifecycle.is_refused()) {
             return;
         }
         self.with(|handler| {
-            if !handler.client.broken {
+            if !handler.client.lifecycle.is_disconnected() {
                 handler.client.output.finish();
             }
         });
@@ -318,7 +319,7 @@ impl ConnectionTask {
             self.with(|handler| {
                 let client = &mut *handler.client;
                 if !std::mem::replace(&mut registered, true) {
-                    if client.broken && !client.is_writing() {
+                    if client.lifecycle.is_disconnected() && !client.is_writing() {
                         return Poll::Ready(());
                     }
                     client.resume = Some(cx.waker().clone());

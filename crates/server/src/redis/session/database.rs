@@ -7,7 +7,7 @@
 use super::settings::Session;
 use crate::shared::Shared;
 use clockwise_commands::Call;
-use clockwise_core::key::Database;
+use clockwise_core::records::key::Database;
 use clockwise_wire::error::{NOT_AUTHENTICATED, Text, WireError};
 
 impl Session {
@@ -25,7 +25,7 @@ impl Session {
 
     fn check_hidden_keys(&self, shared: &Shared) -> Result<(), WireError> {
         shared.allows_hidden_keys().map_err(|why| {
-            // The reason names a member, which is not for strangers.
+            // The reason names a member, which unauthenticated clients must not learn.
             WireError::Refuse(Text::Owned(if self.login.is_authenticated() {
                 why
             } else {

@@ -6,7 +6,7 @@ use crate::{
     settings::{NonAtomicTransactions, WritesInPieces},
 };
 use clockwise_commands::{Environment, find};
-use clockwise_core::gossip::ProtocolLevel;
+use clockwise_core::protocol::message::ProtocolLevel;
 
 /// The settings for a command that starts now.
 pub(crate) fn environment(session: &Session, driver: &Driver) -> Environment {
@@ -25,7 +25,6 @@ pub(crate) fn environment(session: &Session, driver: &Driver) -> Environment {
         rmw: settings.rmw,
         level: protocol.at_most,
         allows_batches,
-        has_changes: protocol.at_most >= ProtocolLevel::V2,
         has_command_code: allows_batches || protocol.at_least >= ProtocolLevel::V5,
         refuses_non_atomic: settings.non_atomic_transactions == NonAtomicTransactions::Refuse,
         refuses_pieces: settings.writes_in_pieces == WritesInPieces::Refuse,

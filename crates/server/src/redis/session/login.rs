@@ -13,7 +13,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_admin::view::Traffic;
 use clockwise_commands::{KeyFilter, Topic, find};
-use clockwise_core::key::Database;
+use clockwise_core::records::key::Database;
 use clockwise_policy::{ClusterPolicy, KeyAccess, User};
 use clockwise_wire::resp::Args;
 use std::{net::IpAddr, sync::Arc};
@@ -67,8 +67,8 @@ pub(crate) struct Login {
     tenancy: Option<Box<Tenancy>>,
     /// At the Sentinel port a login gives neither keys nor a namespace, and the user's rules do not matter.
     is_at_sentinel: bool,
-    /// The port answers without a login, within the limits for strangers.
-    admits_strangers: bool,
+    /// The port answers without a login, within the limits for unauthenticated clients.
+    admits_unauthenticated: bool,
     address: IpAddr,
     /// The name in the client's certificate, while an outdated policy lacks such a user.
     certificate_name: Option<Box<str>>,
@@ -104,7 +104,7 @@ impl Login {
             proof: if is_open { Proof::Implicit } else { Proof::None },
             tenancy: None,
             is_at_sentinel: port == Port::Sentinel,
-            admits_strangers: port == Port::Sentinel && !shared.settings.sentinel_login,
+            admits_unauthenticated: port == Port::Sentinel && !shared.settings.sentinel_login,
             address,
             certificate_name: None,
             seen,
@@ -119,7 +119,7 @@ impl Login {
             script_rights: None,
         };
         login.derive(is_open);
-        if login.is_at_sentinel && !login.admits_strangers {
+        if login.is_at_sentinel && !login.admits_unauthenticated {
             login.require_credentials();
         }
         if let Port::Namespace(index) = port {
@@ -215,8 +215,10 @@ impl Login {
     fn try_certificate(&mut self, shared: &Shared) {
         let is_anonymous =
             matches!(self.proof, Proof::None | Proof::Implicit | Proof::Required | Proof::Port);
-        let name = self.certificate_name.take().filter(|_| is_anonymous);
-        let Some(name) = name else { return };
+        let Some(name) = self.certificate_name.take() else { return };
+        if !is_anonymous {
+            return;
+        }
         let policy = shared.policy.current();
         match shared
             .logins
@@ -224,7 +226,8 @@ impl Login {
             .filter(|user| self.may_become(user))
         {
             Some(user) => self.log_in(user, &policy, shared),
-            None => self.certificate_name = Some(name).filter(|_| !self.seen.is_current),
+            None if !self.seen.is_current => self.certificate_name = Some(name),
+            None => {}
         }
     }
 
@@ -244,7 +247,9 @@ impl Login {
     pub(crate) fn update(&mut self, shared: &Shared, now_ms: u64) -> bool {
         let before = std::mem::replace(&mut self.seen, PolicyState::of(&shared.policy, now_ms));
         self.is_provisional |= shared.policy.precedes_join(before.generation);
-        self.waits_since_ms.take_if(|_| self.seen.is_current);
+        if self.seen.is_current {
+            self.waits_since_ms = None;
+        }
         let policy = shared.policy.current();
         let since = std::mem::replace(&mut self.version, policy.version.number);
         if self.proof == Proof::Revoked {
@@ -328,7 +333,7 @@ impl Login {
     /// Whether the connection may send the commands of its port.
     #[inline]
     pub(crate) fn is_admitted(&self) -> bool {
-        self.is_authenticated || self.admits_strangers
+        self.is_authenticated || self.admits_unauthenticated
     }
 
     pub(crate) fn may_subscribe(&self, topic: Topic, name: &[u8]) -> bool {

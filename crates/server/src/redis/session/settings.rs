@@ -8,8 +8,8 @@ use crate::{
 use bytes::Bytes;
 use clockwise_commands::{SessionChange, Watched};
 use clockwise_core::{
-    key::Database,
-    request::{Level, Op},
+    protocol::request::{Level, Op},
+    records::key::Database,
 };
 use clockwise_wire::resp::Protocol;
 use std::net::SocketAddr;

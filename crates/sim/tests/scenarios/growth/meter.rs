@@ -4,10 +4,10 @@ use bytes::Bytes;
 use clockwise_commands::{ConnectionIds, Environment};
 use clockwise_core::{
     bug::Bug,
-    key::{Database, Namespace},
     limits::LOADED_MS,
-    request::Ticket,
-    slot::Slot,
+    protocol::request::Ticket,
+    records::key::{Database, Namespace},
+    records::slot::Slot,
 };
 use clockwise_sim::{
     Profile,

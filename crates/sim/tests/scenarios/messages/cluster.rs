@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use clockwise_commands::{Publication, Topic};
 use clockwise_core::{
-    events::{EventFlags, INVALIDATIONS, Observers, invalidated_keys},
-    key::{self, Namespace},
-    request::Level,
-    slot::Slot,
+    changes::events::{EventFlags, INVALIDATIONS, Observers, invalidated_keys},
+    protocol::request::Level,
+    records::key::{self, Namespace},
+    records::slot::Slot,
 };
 use clockwise_pubsub::{Bus, Effect, View, messages};
 use clockwise_sim::{

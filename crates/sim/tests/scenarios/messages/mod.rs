@@ -9,8 +9,8 @@ mod history;
 use clients::Clients;
 use clockwise_core::{
     bug::Bug,
-    layout::{Placement, SlotPin},
-    layout_log::LayoutChange,
+    membership::layout_log::LayoutChange,
+    placement::layout::{Placement, SlotPin},
 };
 use clockwise_sim::{
     Profile,

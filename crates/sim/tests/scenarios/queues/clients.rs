@@ -7,7 +7,7 @@ use clockwise_commands::{
 };
 use clockwise_core::{
     limits::DEFAULT_TIMEOUT_MS,
-    request::{Level, Op, Outcome, Rejected, Request},
+    protocol::request::{Level, Op, Outcome, Rejected, Request},
 };
 use clockwise_sim::{
     apps::{WORKS, Workload, history::Health},

@@ -3,7 +3,8 @@
 use super::clients::{Clients, Ending};
 use bytes::Bytes;
 use clockwise_core::{
-    bug::Bug, ids::MemberNumber, layout::Member, layout_log::LayoutChange, limits::AWAIT_MS,
+    base::ids::MemberNumber, bug::Bug, limits::AWAIT_MS, membership::layout_log::LayoutChange,
+    placement::layout::Member,
 };
 use clockwise_sim::{
     event::Event,

@@ -5,10 +5,10 @@ use super::{
     settled,
 };
 use clockwise_core::{
+    base::ids::{Epoch, MemberNumber},
     bug::Bug,
-    ids::{Epoch, MemberNumber},
-    layout::Member,
-    layout_log::LayoutChange,
+    membership::layout_log::LayoutChange,
+    placement::layout::Member,
 };
 use clockwise_sim::{event::Event, profile::RunPlan, server::ProcessState};
 use clockwise_wire::resp::Reply;

@@ -4,9 +4,9 @@
 use crate::table::{self, BlockValue, Guess, KeyRef, Place, Table, TableValue};
 use bytes::Bytes;
 use clockwise_core::{
-    ids::Lsn,
-    slot::Slot,
-    storage::{JobId, LoadError, Probe},
+    base::ids::Lsn,
+    records::slot::Slot,
+    records::storage::{JobId, LoadError, Probe},
 };
 use std::sync::Arc;
 

@@ -3,8 +3,8 @@
 use super::Done;
 use crate::engine::Scan;
 use clockwise_core::{
-    slot::Slot,
-    storage::{JobId, LoadError, Page, PageEnd, PageLimit},
+    records::slot::Slot,
+    records::storage::{JobId, LoadError, Page, PageEnd, PageLimit},
 };
 
 pub(crate) struct ScanJob {

@@ -2,8 +2,8 @@
 
 use crate::{cluster_state::Topology, shared::Shared};
 use clockwise_core::{
-    ids::MemberNumber,
-    layout::{Addresses, Member},
+    base::ids::MemberNumber,
+    placement::layout::{Addresses, Member},
 };
 use std::collections::BTreeSet;
 

@@ -18,11 +18,10 @@ use bytes::Bytes;
 use clockwise_admin::{hex::hex, view::MetricsSnapshot};
 use clockwise_commands::REDIS_VERSION;
 use clockwise_core::{
-    counts::{DatabaseCounts, KeyTally},
-    key::Database,
     limits::SLOTS,
+    records::counts::{DatabaseCounts, KeyTally},
+    records::{key::Database, slot::Slot},
     shard::Durability,
-    slot::Slot,
 };
 use statistics::Lines;
 use std::fmt::Write;
