@@ -1,6 +1,7 @@
 //! Runs a plan to its end and reports what happened.
 
 use crate::{
+    apps::history::Health,
     checkers::{self, Violation},
     knobs::KnobChoice,
     probes::{ProbeStats, Probes},
@@ -167,11 +168,12 @@ pub fn run(options: RunOptions) -> RunReport {
 /// Like [`run`], with other knobs than those of the seed. The plan stays the same.
 pub fn run_with_knobs(options: RunOptions, knobs: KnobChoice) -> RunReport {
     // The small tables of applications cannot serve in time if each of their transactions is a large change.
-    // Applications also accept no unknown outcome, which is the right answer once a proposer's links are full.
+    // Applications and runs without faults accept no unknown outcome, which is the right answer once a proposer's links are full.
     let exempt = match options.profile {
         profile if profile.has_apps() => "LONG_RUN_COMMANDS=real,ATTEMPT_LINKS=real",
         // Its tables are as small, and its clients do not wait for the extended deadlines of large changes (rule R58).
-        Profile::BatchesHealthy => "LONG_RUN_COMMANDS=real",
+        Profile::BatchesHealthy => "LONG_RUN_COMMANDS=real,ATTEMPT_LINKS=real",
+        profile if profile.health() == Health::Healthy => "ATTEMPT_LINKS=real",
         _ => "",
     };
     let knobs = knobs.overridden(exempt).expect("a valid list").apply();

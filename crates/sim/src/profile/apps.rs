@@ -20,16 +20,7 @@ const RESTARTS: u64 = 3;
 pub fn plan(base: RunPlan) -> RunPlan {
     let (profile, seed) = (base.profile, base.seed);
     let mut rng = stream(seed, "applications", 0);
-    let health = match profile {
-        Profile::AppsHealthy
-        | Profile::BatchesHealthy
-        | Profile::CommandsHealthy
-        | Profile::NamespacesHealthy
-        | Profile::CommandsMembers
-        | Profile::NamespacesCalmMoves => Health::Healthy,
-        Profile::AppsRestarts => Health::Restarts,
-        _ => Health::Faults,
-    };
+    let health = profile.health();
     let servers = match profile {
         Profile::AppsThree => 3,
         Profile::AppsFive => [4, 5, 5, 5, 6][rng.usize(0..5)],

@@ -1,5 +1,7 @@
 //! The profiles, their names, and how many seeds of each the tests run.
 
+use crate::apps::history::Health;
+
 /// A fault profile: what a run is mostly about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Profile {
@@ -169,6 +171,20 @@ impl Profile {
     pub fn in_turn(profiles: &[Profile], seed: u64) -> Profile {
         let count = profiles.len() as u64;
         profiles[(seed.wrapping_add(seed / count) % count) as usize]
+    }
+
+    /// Which faults its servers and links have. A layout change is no fault.
+    pub fn health(self) -> Health {
+        match self {
+            Profile::AppsHealthy
+            | Profile::BatchesHealthy
+            | Profile::CommandsHealthy
+            | Profile::NamespacesHealthy
+            | Profile::CommandsMembers
+            | Profile::NamespacesCalmMoves => Health::Healthy,
+            Profile::AppsRestarts => Health::Restarts,
+            _ => Health::Faults,
+        }
     }
 
     /// Whether its clients are applications.
