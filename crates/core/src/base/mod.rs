@@ -9,6 +9,7 @@
 //! | `rate_limit` | a token bucket for received bytes |
 //! | [`copies`] | short-lived copies of records, without an allocation for each |
 //! | [`prefetch`] | loads memory into the processor's cache ahead of its use |
+//! | [`slow_assert`] | assertions for tests and seeds alone |
 //! | [`small_map`] | an ordered map for few keys, which compiles quickly |
 //! | [`small_sort`] | a sort for short lists, which compiles quickly |
 
@@ -18,6 +19,7 @@ pub mod prefetch;
 pub mod random;
 pub(crate) mod rate_limit;
 pub(crate) mod sip;
+pub mod slow_assert;
 pub mod small_map;
 pub mod small_sort;
 pub mod varint;

@@ -64,7 +64,7 @@ impl Shard {
         store: &mut dyn Storage,
         out: &mut Outbox,
     ) {
-        debug_assert_eq!(slot, request.slot());
+        crate::slow_assert!(slot == request.slot());
         if self.env.replica.acceptor.expects_delays(now.mono_ms) {
             request.extend_timeout(ticket);
         }

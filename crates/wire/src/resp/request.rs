@@ -44,7 +44,9 @@ pub struct Args {
 
 impl Args {
     pub(super) fn new(frame: Bytes, spans: Spans) -> Args {
-        debug_assert!(spans.iter().all(|span| span.start <= span.end && span.end as usize <= frame.len()));
+        clockwise_core::slow_assert!(
+            spans.iter().all(|span| span.start <= span.end && span.end as usize <= frame.len())
+        );
         Args { frame, spans }
     }
 

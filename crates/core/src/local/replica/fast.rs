@@ -184,7 +184,7 @@ impl Context<'_> {
             }
             _ => return Err(SlowReason::Record),
         };
-        debug_assert!(is_blind || self.is_overwritten((slot, key), &stored, record, (old, new)));
+        crate::slow_assert!(is_blind || self.is_overwritten((slot, key), &stored, record, (old, new)));
         let sums = self.tree_changed(slot, key, live, old, new);
         let lsn = self.store.apply(slot, &[Mutation::Put { key, record, live, sums: &sums }]);
         self.acknowledge(from, op, slot, lsn);
@@ -297,7 +297,7 @@ impl Context<'_> {
         let mut encoded = core::mem::take(&mut self.replica.scratch);
         encoded.clear();
         write.encode_alone(&after.seen, &mut encoded);
-        debug_assert!(is_joined(stored, write, &encoded), "the fast path gives the same record");
+        crate::slow_assert!(is_joined(stored, write, &encoded), "the fast path gives the same record");
         let replacement = (encoded.len() <= RECORD_BYTES).then(|| {
             let digest_key = &self.layout.spec().digest_key;
             let item = |header| Item::of_header(digest_key, slot, &write.key, header);

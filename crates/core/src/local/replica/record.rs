@@ -118,11 +118,14 @@ impl Context<'_> {
         let new = &*self.config.bug.spoil_record(new);
         assert!(!self.replica.acceptor.placeholders().is_in(new), "R89: no placeholder is stored");
         if let Err(rule) = new.check() {
-            debug_assert!(false, "what is kept obeys the algebra: {rule}");
+            crate::slow_assert!(false, "what is kept obeys the algebra: {rule}");
             self.out.events.push(Event::Damaged);
             return Err(NotKept::Unsound);
         }
-        debug_assert!(before.is_within(new) || self.config.bug != Bug::None, "nothing seen is unlearned");
+        crate::slow_assert!(
+            before.is_within(new) || self.config.bug != Bug::None,
+            "nothing seen is unlearned"
+        );
         let live = i8::from(!new.versions.is_empty()) - i8::from(before.had_versions);
         let mut encoded = core::mem::take(&mut self.replica.scratch);
         encoded.clear();

@@ -27,7 +27,7 @@ pub fn key_hash(digest_key: &DigestKey, key: &[u8]) -> u64 {
 
 /// The position of a key's leaf among all leaves at this depth.
 fn leaf_place(key_hash: u64, depth: u8) -> usize {
-    debug_assert!((TREE_DEPTH_LEAST..=TREE_DEPTH).contains(&depth), "the depth is within its bounds");
+    crate::slow_assert!((TREE_DEPTH_LEAST..=TREE_DEPTH).contains(&depth), "the depth is within its bounds");
     (key_hash >> (64 - u32::from(depth))) as usize
 }
 

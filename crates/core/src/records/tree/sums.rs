@@ -27,7 +27,7 @@ pub struct Sums(Vec<Sum>);
 impl Sums {
     /// Takes a list that [`is_sound`].
     pub fn new(sums: Vec<Sum>) -> Sums {
-        debug_assert!(is_sound(&sums), "the list is sorted and has no zeros");
+        crate::slow_assert!(is_sound(&sums), "the list is sorted and has no zeros");
         Sums(sums)
     }
 

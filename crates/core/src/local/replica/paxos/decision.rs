@@ -246,7 +246,7 @@ fn replace_record(
     let mut record = core::mem::take(&mut cx.replica.scratch);
     record.clear();
     write.encode_decided(seen, &mut record);
-    debug_assert!(is_delta(write, &record), "the fast path gives the same record");
+    crate::slow_assert!(is_delta(write, &record), "the fast path gives the same record");
     let mut lsn = None;
     if record.len() <= RECORD_BYTES {
         let resize = if crate::records::key::is_namespaced(key) {

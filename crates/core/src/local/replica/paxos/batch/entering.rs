@@ -177,7 +177,7 @@ fn drop_if_done(slot: Slot, origin: BatchId, cx: &mut Context<'_>) {
     if (is_released || bug.is(Bug::DroppedWhenEntered))
         && (held.is_entered || bug.is(Bug::ReleasedWhileBehind))
     {
-        debug_assert!(
+        crate::slow_assert!(
             bug.is(Bug::ReleasedWhileBehind)
                 || held.successor.is_some()
                 || held.batch.keys().all(|key| cx.replica.acceptor.open_proposal(key).is_none()),

@@ -240,7 +240,7 @@ pub(super) fn hold(
     let may_predate_layout =
         cx.replica.acceptor.proposals.get(slot, &batch.writes[0].key).is_some_and(|it| it.may_predate_layout);
     let old = unregister(slot, batch.origin, cx).map(|held| held.stored);
-    debug_assert!(
+    crate::slow_assert!(
         highest(slot, batch.keys(), cx)
             .is_none_or(|it| it.origin.is_some() && it.origin == batch.predecessor),
         "R52: a batch replaces no other proposal"
