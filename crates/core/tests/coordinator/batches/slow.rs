@@ -1,6 +1,7 @@
 //! Owners that answer late delay a batch, but leave no doubt about it.
 
 use super::scene::{A, ALL, B, BatchScene, C, Step};
+use crate::paxos::change;
 use clockwise_core::{
     bug::Bug,
     protocol::request::{Level, Op, Outcome, Rejected, Ticket},
@@ -63,4 +64,28 @@ fn a_sloppy_read_waits_while_a_majority_settles_slowly() {
     let get = scene.cluster.begin(C, "{k}y", Op::Get, Level::DEFAULT);
     scene.pass(1_200, &[B, C], &[Step::Settle]);
     assert_eq!(scene.reply(get, &[B, C]), "1");
+}
+
+/// A strict read that finds an open proposal asks for a recovery: a change that is empty.
+#[test]
+fn transactions_that_keep_coming_do_not_starve_the_recovery_of_a_read() {
+    let mut scene = BatchScene::new(3, Bug::None);
+    let mut writers = [(); 4].map(|()| scene.begin(A, "1XY"));
+    let recovery = scene.cluster.begin(A, "{k}x", change(""), Level::MAJORITY);
+    let mut answered = 0;
+    while !scene.cluster.replies.contains_key(&recovery) {
+        assert!(answered <= 3 * writers.len(), "{answered} transactions have overtaken the recovery");
+        if scene.cluster.queue.is_empty() {
+            scene.tick(&ALL);
+        } else {
+            scene.cluster.deliver();
+        }
+        for writer in &mut writers {
+            if scene.cluster.replies.contains_key(writer) {
+                *writer = scene.begin(A, "1XY");
+                answered += 1;
+            }
+        }
+    }
+    assert!(matches!(scene.cluster.replies[&recovery], Outcome::Changed(_)));
 }

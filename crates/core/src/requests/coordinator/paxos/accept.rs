@@ -92,6 +92,7 @@ impl Proposer<'_> {
                         && first.request.groups_with(&rmw.request)
                         // A follower that needs a batch would make a recovery begin again.
                         && !(leader.origin == Origin::NoClient && self.paxos.batches.has_queue(leader.slot))
+                        && !(first.is_left_behind && rmw.request.may_join_batch())
                         && !operation.is_late(cx.now.mono_ms)
                         // On a full disk a pop must not be refused together with a push.
                         && (group.requests.len() != 1 || has_space(leader.slot, leader.level, SpaceUse::Data, cx))

@@ -201,6 +201,8 @@ impl Proposer<'_> {
                 rmw.phase = Phase::InSlotQueue { is_proposed: false };
                 self.paxos.dequeue(&key, next);
                 self.paxos.batches.push(slot, next, cx);
+            } else {
+                rmw.is_left_behind = true;
             }
         }
         cx.queue_step(Step::NextRmw(key));

@@ -34,6 +34,8 @@ pub(crate) struct RmwOp {
     pub(super) phase: Phase,
     /// The other requests in the group that this request leads. `None` before the first proposal.
     pub(super) followers: Option<Vec<OpId>>,
+    /// The request is a recovery whose group has moved to the queue of the slot without it.
+    pub(super) is_left_behind: bool,
     pub(super) attempts: Attempts,
     /// The highest watermarks that owners have reported.
     pub(super) watermarks: Watermarks,
@@ -134,6 +136,7 @@ impl RmwOp {
             arrival,
             phase,
             followers: None,
+            is_left_behind: false,
             attempts: Attempts::default(),
             watermarks: Watermarks::default(),
             preempted: 0,
