@@ -51,7 +51,7 @@ pub const BATCH_QUICK_TRIES: u8 = 3;
 pub const BATCH_COMMIT_TRIES: u8 = 3;
 /// How many failed rounds end an attempt to settle a proposal for which no client waits.
 pub const BATCH_SETTLE_TRIES: u8 = 3;
-/// Most bytes of requests about batches that wait for a shard's disk. The largest small batch must fit.
+/// Most bytes of requests about batches that wait for a shard's disk. A single request may be longer.
 pub const BATCH_INBOX_BYTES: Knob = knob!(BATCH_INBOX_BYTES, 64 * 1024 * 1024, 131_072..=262_144);
 /// Most released batches that a proposer keeps for owners that have not acknowledged the commit.
 pub const RELEASED_BATCHES: Knob = knob!(RELEASED_BATCHES, 32, 1..=2);

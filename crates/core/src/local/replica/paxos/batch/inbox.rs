@@ -187,7 +187,9 @@ pub(crate) fn receive(
         return;
     }
     let queued = &mut inbox.bytes[usize::from(is_large)];
-    let Some(bytes) = size(slot, &request).filter(|bytes| *queued + bytes <= limit_bytes) else {
+    // One small request always fits. A held batch that never fits could not be settled, and would block its keys.
+    let is_first = !is_large && *queued == 0;
+    let Some(bytes) = size(slot, &request).filter(|bytes| is_first || *queued + bytes <= limit_bytes) else {
         return send_answer(from, slot, round, BatchAnswer::Refused, cx);
     };
     *queued += bytes;
