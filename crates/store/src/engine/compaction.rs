@@ -1,7 +1,7 @@
 //! Chooses which tables of a cell to merge, by their sizes alone. A merge takes the newest tables, without gaps. For
 //! the reasons see `docs/internals/decisions/own-engine.md`.
 //!
-//! There are two rules:
+//! There are three rules:
 //! - *Space*: if the newer tables together are as large as the oldest one, all tables are merged. So outdated entries
 //!   never take more space than live ones and a few flushes. While filters and indexes are short of memory, half as large is
 //!   enough, because outdated entries take that memory too.
@@ -9,8 +9,10 @@
 //!   half as large as the others together. So an entry is rewritten about once each time its table triples. Where
 //!   nothing can be merged, sizes grow by half from each table to the next older one. So the number of tables grows
 //!   only with the logarithm of the data.
+//! - *Progress*: if there are so many tables that flushes wait, the newest are merged whatever their sizes. No new table
+//!   would come to satisfy the other rules.
 
-use crate::limits::COMPACT_RUNS;
+use crate::limits::{COMPACT_RUNS, SLOW_RUNS, stall_runs};
 
 /// The oldest table of a merge is at most as large as all others together, divided by this.
 const DOMINANCE: u64 = 2;
@@ -41,6 +43,9 @@ pub(crate) fn pick(runs: &[Run], short_of_memory: bool) -> usize {
         }
         newer = newer.saturating_add(run.bytes);
     }
+    if best == 0 && runs.len() >= stall_runs() && mergeable > 1 {
+        return mergeable.min(runs.len() + 1 - SLOW_RUNS.get());
+    }
     best
 }
 
@@ -62,6 +67,13 @@ mod tests {
         assert_eq!(pick(&runs(&[1, 1, 1, 100])), 0);
         assert_eq!(pick(&runs(&[1, 1, 1, 1, 100])), 4);
         assert_eq!(pick(&runs(&[1, 1, 4, 4, 4, 1000])), 5, "the newer ones go along");
+    }
+
+    #[test]
+    fn merges_tables_of_any_sizes_while_flushes_wait() {
+        let doubling: Vec<u64> = (0..stall_runs()).map(|at| 1 << at).collect();
+        assert_eq!(pick(&runs(&doubling[1..])), 0);
+        assert_eq!(doubling.len() + 1 - pick(&runs(&doubling)), SLOW_RUNS.real);
     }
 
     #[test]
