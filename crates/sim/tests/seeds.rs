@@ -56,6 +56,13 @@ fn replay(profile: Profile, seed: u64) -> RunReport {
     report
 }
 
+/// Like [`replay`], with the tiny knobs that the seed chooses.
+fn replay_with_knobs(profile: Profile, seed: u64) {
+    let options = RunOptions { profile, seed, bug: Bug::None, operations: 0, trace: false };
+    let report = run_with_knobs(options, KnobChoice::of(seed));
+    assert!(report.violations.is_empty(), "{:#?}", report.violations.first());
+}
+
 /// `CLOCKWISE_SEEDS_PERCENT` limits each profile to the first part of its seeds.
 fn percent() -> u64 {
     let percent = std::env::var("CLOCKWISE_SEEDS_PERCENT").map_or(Ok(100), |text| text.parse());
@@ -460,4 +467,16 @@ fn a_slot_does_not_wait_for_the_report_of_a_dead_owner() {
     };
     let report = run_with_knobs(options, KnobChoice::of(35).overridden("REMEMBERED_BATCHES=3").unwrap());
     assert!(report.violations.is_empty(), "{:#?}", report.violations.first());
+}
+
+#[test]
+#[ignore = "long: the seed takes seconds"]
+fn a_batch_that_is_longer_than_the_inbox_is_settled() {
+    replay_with_knobs(Profile::BatchesStorm, 83_010_600_899);
+}
+
+#[test]
+#[ignore = "long: the seed takes seconds"]
+fn owners_that_were_slow_propose_before_a_deaf_one() {
+    replay_with_knobs(Profile::NamespacesUpgrade, 83_010_603_095);
 }

@@ -19,7 +19,7 @@ pub(super) enum Drawback {
     Full,
     /// Its disk is too full even for deletes.
     Exhausted,
-    /// In a namespace: it is unresponsive (rule R70).
+    /// It is unresponsive (rule R70). In the sharded keyspace it must be deaf too.
     Unresponsive,
     /// In a namespace: it stops, or its log has stalled (rule R70).
     SteppingAside,

@@ -139,7 +139,7 @@ impl ProposerChoice<'_, '_> {
             Drawback::Leaving => uses_paxos && cx.layout_record.leaves(owner),
             Drawback::Full => is_full(owner, cx),
             Drawback::Exhausted => is_exhausted(owner, cx),
-            Drawback::Unresponsive => is_ordered && cx.liveness.is_unresponsive(owner),
+            Drawback::Unresponsive => self.is_unresponsive(owner),
             Drawback::SteppingAside => is_ordered && cx.liveness.connectivity.steps_aside(owner, me),
             // A sloppy delete may be a plain write. The straggler passes it on if it is not.
             Drawback::Straggler => yields_as_straggler(owner, cx) && (request.level.strict || !self.is_del()),
@@ -161,9 +161,13 @@ impl ProposerChoice<'_, '_> {
             return true;
         }
         // While all peers have been late, none counts as slow, not even one that this server's messages do not reach.
-        owner != cx.config.me
-            && cx.liveness.is_unresponsive(owner)
-            && (self.is_ordered || cx.liveness.is_deaf(owner, cx.now))
+        owner != cx.config.me && self.is_unresponsive(owner)
+    }
+
+    #[inline]
+    fn is_unresponsive(&self, owner: MemberNumber) -> bool {
+        let cx = self.cx;
+        cx.liveness.is_unresponsive(owner) && (self.is_ordered || cx.liveness.is_deaf(owner, cx.now))
     }
 
     /// While a link is broken: the first suitable owner that all servers reach (rule R71). The routing maps of the two ends differ from the
