@@ -172,8 +172,12 @@ pub fn run_with_knobs(options: RunOptions, knobs: KnobChoice) -> RunReport {
     let exempt = match options.profile {
         profile if profile.has_apps() => "LONG_RUN_COMMANDS=real,ATTEMPT_LINKS=real",
         // Its tables are as small, and its clients do not wait for the extended deadlines of large changes (rule R58).
-        Profile::BatchesHealthy => "LONG_RUN_COMMANDS=real,ATTEMPT_LINKS=real",
+        Profile::BatchesHealthy => "LONG_RUN_COMMANDS=real,SMALL_RUN_LOADS=real,ATTEMPT_LINKS=real",
         profile if profile.health() == Health::Healthy => "ATTEMPT_LINKS=real",
+        // Their collections can have a thousand tiny pages. With a round trip for each, no slot is copied in time.
+        Profile::BatchesLayout | Profile::BatchesMembers | Profile::BatchesStorm => {
+            "REBUILD_RECORDS=8-32,EXCHANGE_BYTES=2048-8192"
+        }
         _ => "",
     };
     let knobs = knobs.overridden(exempt).expect("a valid list").apply();
