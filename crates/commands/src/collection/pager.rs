@@ -11,7 +11,7 @@ use clockwise_core::{Knob, changes::pages::PageId, knob, records::slot::Slot};
 use clockwise_wire::error::WireError;
 use core::{cell::Cell, cmp::Ordering, ops::Range};
 
-/// The most pages that one search asks the proposer to load at the same time.
+/// The most pages that one search asks the proposer to load or to repair at the same time.
 const COLD_PAGES: Knob = knob!(COLD_PAGES, 1_024, 1..=4);
 
 /// Places in the order of a tree, each with what is to be done there.
@@ -50,7 +50,10 @@ impl<'a> Pager<'a> {
             Some(page) => Ok(Some(page)),
             None => Ok(self.draft.get(&key)?.map(|agreed| agreed.bytes).filter(is_wanted)),
         });
-        read.inspect_err(|_| self.cold_pages.set(self.cold_pages.get() + 1))
+        if !matches!(read, Ok(Some(_))) {
+            self.cold_pages.set(self.cold_pages.get() + 1);
+        }
+        read
     }
 
     /// The page of a child, as stored and decoded.
@@ -71,6 +74,7 @@ impl<'a> Pager<'a> {
     }
 
     /// Like `try_for_each`, but goes on after a page that is not in memory, so that all such pages are loaded together.
+    /// The same holds for an outdated page: one check repairs all that a run has read.
     pub(super) fn each<T>(
         &self,
         all: impl IntoIterator<Item = T>,
@@ -81,7 +85,7 @@ impl<'a> Pager<'a> {
             let cold_before = self.cold_pages.get();
             let Err(error) = visit(one) else { continue };
             let was_cold = (cold_before + 1..COLD_PAGES.get()).contains(&self.cold_pages.get());
-            if !was_cold || self.draft.fault() != Some(Fault::Unavailable) {
+            if !was_cold || !matches!(self.draft.fault(), Some(Fault::Unavailable | Fault::Damaged)) {
                 return Err(error);
             }
             result = Err(error);

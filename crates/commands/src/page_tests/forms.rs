@@ -312,6 +312,16 @@ fn a_missing_or_outdated_page_is_damage() {
 }
 
 #[test]
+fn one_run_asks_for_all_pages_that_its_proposer_lacks() {
+    let mut shelf = Shelf::with(&numbered(ValueType::List, 2_000));
+    let leaves = shelf.keys.len() - 2;
+    assert!(shelf.levels() == 2 && leaves > 2);
+    shelf.keys.retain(|key, _| *key == KEY);
+    assert_eq!(shelf.try_run("lrange k 0 -1"), Err(Fault::Damaged));
+    assert_eq!(shelf.reads.get(), 2 * leaves, "each leaf is read here, and then from a majority");
+}
+
+#[test]
 fn no_bytes_in_a_root_or_a_page_cause_a_panic() {
     let mut random = fastrand::Rng::with_seed(1);
     let lines = "zadd k 5 a 900 b,zpopmin k 200,zscan k 0,zrandmember k -9,zrangebylex k [item + limit 1 5,\
