@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     base::ids::MemberNumber,
+    limits::SILENT_MS,
     local::replica::{
         Context,
         batch::{Unsettled, is_entered},
@@ -185,6 +186,8 @@ impl BatchProposer<'_> {
     /// the next attempt to settle it learns the outcome.
     pub(super) fn rule_out(&mut self, job: Job, batch: &Arc<Batch>, cx: &mut Context<'_>) {
         let (slot, subject) = (job.slot, Unsettled::Batch(Arc::clone(batch)));
+        // This takes six round trips, and so would each further batch that is declined while the owner is silent.
+        self.attach_from(slot, cx.now.mono_ms + SILENT_MS);
         let run = if cx.owns(slot) { Run::seal(slot, &batch.writes[0].key, cx) } else { None };
         let Some(run) = run else {
             return self.settle_later(job, subject, cx);

@@ -225,8 +225,13 @@ impl BatchProposer<'_> {
 
     /// An owner is behind, and would decline every attached batch. An ordinary accept lets it catch up.
     pub(super) fn stop_attaching(&mut self, slot: Slot, owner: MemberNumber, cx: &Context<'_>) {
+        self.attach_from(slot, cx.now.mono_ms + PAXOS_PATIENCE_MS + 2 * cx.liveness.fastest_ms(owner));
+    }
+
+    /// No batch of the slot is attached before this time, in monotonic milliseconds.
+    pub(super) fn attach_from(&mut self, slot: Slot, from_ms: u64) {
         if let Some(queue) = self.paxos.batches.queues.get_mut(&slot) {
-            queue.attaches_from_ms = cx.now.mono_ms + PAXOS_PATIENCE_MS + 2 * cx.liveness.fastest_ms(owner);
+            queue.attaches_from_ms = queue.attaches_from_ms.max(from_ms);
         }
     }
 
