@@ -91,6 +91,7 @@ impl PageSweep {
         }
         let Some(&slot) = self.slots.front() else { return self.begin_pass(&proposer, cx) };
         if !cx.owns(slot)
+            || !is_sweeper(slot, &proposer, cx)
             || cx.withholds(slot)
             || cx.acceptor().is_barred(slot)
             || self.is_slot_read && self.found.is_empty()
@@ -115,17 +116,13 @@ impl PageSweep {
     fn begin_pass(&mut self, proposer: &BatchProposer<'_>, cx: &Context<'_>) {
         self.passes += 1;
         self.began_ms = cx.now.mono_ms;
-        let is_proposer = |slot: Slot| {
-            usual_proposer(slot, cx) == Some(cx.config.me)
-                || proposer.paxos.batches.refused_by_proposer.contains(&slot)
-        };
         let may_read = |slot: Slot| {
             self.passes.is_multiple_of(PAGE_SWEEP_WAITS.get()) || !cx.page_is_costly(slot) || is_full(cx)
         };
         let slots =
             cx.summed_slots(0).map(|(_, slot)| slot).filter(|slot| has_lasting_internal_keys(*slot, cx));
         let may_sweep = cx.conditions().allows_batches;
-        self.slots = slots.filter(|it| may_sweep && is_proposer(*it) && may_read(*it)).collect();
+        self.slots = slots.filter(|it| may_sweep && is_sweeper(*it, proposer, cx) && may_read(*it)).collect();
         self.reads_header_only = true;
         if self.slots.is_empty() {
             self.from_ms = cx.now.mono_ms + PAGE_SWEEP_PAUSE_MS;
@@ -232,6 +229,12 @@ impl PageSweep {
             self.from_ms = cx.now.mono_ms + if cx.load.busy && !is_full(cx) { PAGE_SWEEP_BUSY_MS } else { 0 };
         }
     }
+}
+
+/// Whether this server sweeps a slot. That can end during a pass, and then its batches would preempt those of the proposer's clients.
+fn is_sweeper(slot: Slot, proposer: &BatchProposer<'_>, cx: &Context<'_>) -> bool {
+    usual_proposer(slot, cx) == Some(cx.config.me)
+        || proposer.paxos.batches.refused_by_proposer.contains(&slot)
 }
 
 pub(super) fn usual_proposer(slot: Slot, cx: &Context<'_>) -> Option<MemberNumber> {
