@@ -165,22 +165,32 @@ pub fn run(options: RunOptions) -> RunReport {
     run_with_knobs(options, KnobChoice::of(options.seed))
 }
 
+/// Overrides for the knobs whose tiny values cause errors or delays that a profile forbids.
+fn restricted_knobs(profile: Profile) -> String {
+    let (has_faults, mut overrides) = (profile.health() == Health::Faults, Vec::new());
+    // `UNKNOWN` is the right reply once a proposer's links are full, or the owners have forgotten a batch.
+    if profile.has_apps() || !has_faults {
+        overrides.push("ATTEMPT_LINKS=real");
+    }
+    if !has_faults {
+        overrides.push("REMEMBERED_BATCHES=real");
+    }
+    if profile.has_apps() {
+        // Their small tables cannot serve in time if each transaction is a large change.
+        overrides.push("LONG_RUN_COMMANDS=real");
+    } else if profile == Profile::BatchesHealthy {
+        // Its tables are as small, and its clients do not wait for the extended deadlines of large changes (rule R58).
+        overrides.push("LONG_RUN_COMMANDS=real,SMALL_RUN_LOADS=real");
+    } else if profile.has_batches() {
+        // Their collections can have a thousand tiny pages. With a round trip for each, none is copied or repaired in time.
+        overrides.push("REBUILD_RECORDS=8-32,EXCHANGE_BYTES=2048-8192,REPORTED_RECORDS=8-32,COLD_PAGES=8-32");
+    }
+    overrides.join(",")
+}
+
 /// Like [`run`], with other knobs than those of the seed. The plan stays the same.
 pub fn run_with_knobs(options: RunOptions, knobs: KnobChoice) -> RunReport {
-    // The small tables of applications cannot serve in time if each of their transactions is a large change.
-    // Applications and runs without faults accept no unknown outcome, which is the right answer once a proposer's links are full.
-    let exempt = match options.profile {
-        profile if profile.has_apps() => "LONG_RUN_COMMANDS=real,ATTEMPT_LINKS=real",
-        // Its tables are as small, and its clients do not wait for the extended deadlines of large changes (rule R58).
-        Profile::BatchesHealthy => "LONG_RUN_COMMANDS=real,SMALL_RUN_LOADS=real,ATTEMPT_LINKS=real",
-        profile if profile.health() == Health::Healthy => "ATTEMPT_LINKS=real",
-        // Their collections can have a thousand tiny pages. With a round trip for each, no slot is copied in time.
-        Profile::BatchesLayout | Profile::BatchesMembers | Profile::BatchesStorm => {
-            "REBUILD_RECORDS=8-32,EXCHANGE_BYTES=2048-8192"
-        }
-        _ => "",
-    };
-    let knobs = knobs.overridden(exempt).expect("a valid list").apply();
+    let knobs = knobs.overridden(&restricted_knobs(options.profile)).expect("a valid list").apply();
     let RunOptions { profile, seed, bug, operations, trace } = options;
     let mut plan = RunPlan::new(profile, seed, bug);
     if !KnobChoice::of(seed).is_real() {

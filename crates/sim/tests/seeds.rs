@@ -57,9 +57,9 @@ fn replay(profile: Profile, seed: u64) -> RunReport {
 }
 
 /// Like [`replay`], with the tiny knobs that the seed chooses.
-fn replay_with_knobs(profile: Profile, seed: u64) {
+fn replay_with_knobs(profile: Profile, seed: u64, overrides: &str) {
     let options = RunOptions { profile, seed, bug: Bug::None, operations: 0, trace: false };
-    let report = run_with_knobs(options, KnobChoice::of(seed));
+    let report = run_with_knobs(options, KnobChoice::of(seed).overridden(overrides).expect("a valid list"));
     assert!(report.violations.is_empty(), "{:#?}", report.violations.first());
 }
 
@@ -458,25 +458,28 @@ fn a_batch_is_dropped_although_its_release_is_forgotten() {
 /// Both live owners have forgotten whether they committed an overtaken batch.
 #[test]
 fn a_slot_does_not_wait_for_the_report_of_a_dead_owner() {
-    let options = RunOptions {
-        profile: Profile::NamespacesFive,
-        seed: 35,
-        bug: Bug::None,
-        operations: 0,
-        trace: false,
-    };
-    let report = run_with_knobs(options, KnobChoice::of(35).overridden("REMEMBERED_BATCHES=3").unwrap());
-    assert!(report.violations.is_empty(), "{:#?}", report.violations.first());
+    replay_with_knobs(Profile::NamespacesFive, 35, "REMEMBERED_BATCHES=3");
 }
 
 #[test]
-#[ignore = "long: the seed takes seconds"]
 fn a_batch_that_is_longer_than_the_inbox_is_settled() {
-    replay_with_knobs(Profile::BatchesStorm, 83_010_600_899);
+    replay_with_knobs(Profile::BatchesThree, 1, "real,BATCH_INBOX_BYTES=8000");
 }
 
 #[test]
 #[ignore = "long: the seed takes seconds"]
 fn owners_that_were_slow_propose_before_a_deaf_one() {
-    replay_with_knobs(Profile::NamespacesUpgrade, 83_010_603_095);
+    replay_with_knobs(Profile::NamespacesUpgrade, 83_010_603_095, "");
+}
+
+#[test]
+#[ignore = "long: the seed takes seconds"]
+fn declined_batches_do_not_fill_the_time_while_an_owner_is_silent() {
+    replay_with_knobs(Profile::BatchesStorm, 83_010_702_907, "");
+}
+
+#[test]
+#[ignore = "long: the seed takes seconds"]
+fn a_former_proposer_stops_its_sweep() {
+    replay_with_knobs(Profile::BatchesUpgrade, 83_010_703_481, "");
 }
