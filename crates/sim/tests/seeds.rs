@@ -483,3 +483,9 @@ fn declined_batches_do_not_fill_the_time_while_an_owner_is_silent() {
 fn a_former_proposer_stops_its_sweep() {
     replay_with_knobs(Profile::BatchesUpgrade, 83_010_703_481, "");
 }
+
+#[test]
+#[ignore = "long: the seed takes seconds"]
+fn old_proposals_that_fill_the_table_are_settled_soon() {
+    replay_with_knobs(Profile::BatchesFive, 83_010_804_600, "");
+}

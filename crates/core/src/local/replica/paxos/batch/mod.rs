@@ -39,7 +39,7 @@ pub(crate) use reservations::Reservations;
 pub(crate) use settlers::Settlers;
 pub(crate) use votes::{accept, replaced_records};
 
-use crate::{local::replica::Context, records::slot::Slot};
+use crate::{limits::SETTLE_MS, local::replica::Context, records::slot::Slot};
 use alloc::vec::Vec;
 
 /// What a shard's acceptor knows of batches.
@@ -57,6 +57,8 @@ pub(super) struct BatchAcceptor {
     commits: commits::Commits,
     inbox: inbox::Inbox,
     settlers: Settlers,
+    /// Since the last tick, a batch of this server has found the table of proposals full.
+    has_lacked_room: bool,
 }
 
 impl BatchAcceptor {
@@ -77,6 +79,19 @@ pub(crate) fn tick(cx: &mut Context<'_>) -> Vec<(Slot, Unsettled)> {
     let batches = &mut cx.replica.acceptor.batches;
     batches.loaded.expire(cx.now.mono_ms, &batches.reservations);
     batches.settlers.expire(cx.now.mono_ms);
+    if core::mem::take(&mut batches.has_lacked_room) {
+        note_old_proposals_as_blockers(cx);
+    }
     inbox::tick(cx);
     held::overdue(cx)
+}
+
+/// Proposals that fill the table block all keys, so they must not wait for this owner's ordinary turn.
+#[cold]
+fn note_old_proposals_as_blockers(cx: &mut Context<'_>) {
+    let all = cx.replica.acceptor.proposals.iter();
+    let old = all.filter(|(_, it)| it.accepted_ms + SETTLE_MS <= cx.now.mono_ms);
+    for (slot, key) in Vec::from_iter(old.map(|(slot, it)| (slot, it.write.key.clone()))) {
+        held::note_blocker(slot, &key, cx);
+    }
 }

@@ -164,6 +164,7 @@ fn is_admitted(
                 || cx.replica.acceptor.batches.held.batches.contains_key(&(slot, batch.origin))
         }
     };
+    cx.replica.acceptor.batches.has_lacked_room |= is_own && !has_room;
     batch.watermark >= meta.watermark
         && batch.writes[0].time > meta.fence
         && has_room
