@@ -42,17 +42,31 @@ fn garbage_in(world: &mut World, slot: Slot) -> Option<String> {
     let at_us = world.queue.now_us();
     let is_owner = |server: &SimServer| server.state == ProcessState::Running && server.owns(slot);
     let owners: Vec<usize> = (0..world.servers.len()).filter(|at| is_owner(&world.servers[*at])).collect();
+    // After a leap of its clock, a server leaves the pages of expired keys alone for an hour.
+    let has_leapt =
+        |at: &&usize| world.servers[**at].process.as_ref().is_some_and(|it| it.timekeeper.judgement().leapt);
+    let leapt: Vec<usize> = owners.iter().filter(has_leapt).map(|at| at + 1).collect();
+    if !leapt.is_empty() {
+        world.note(|| format!("the clocks of servers {leapt:?} have leapt"));
+    }
+    let wall_ms = WALL_BASE_MS + at_us / 1_000;
     owners.into_iter().find_map(|owner| {
         let records = world.servers[owner].records_of(slot, at_us);
         world.settle(owner);
         let Some(records) = records else { return Some(format!("s{} cannot list {slot:?}", owner + 1)) };
-        let live = |(key, record): (Bytes, Bytes)| {
-            Some((key, Record::decode(record).ok()?.plain(WALL_BASE_MS + at_us / 1_000)?.entry()?))
+        let is_kept_expired = |key: &Bytes| {
+            let record =
+                records.iter().find(|it| it.0 == *key).and_then(|it| Record::decode(it.1.clone()).ok());
+            !leapt.is_empty() && record.is_some_and(|it| it.versions.iter().any(|it| it.expired(wall_ms)))
         };
-        let live: BTreeMap<_, _> = records.into_iter().filter_map(live).collect();
+        let live = |(key, record): (Bytes, Bytes)| {
+            Some((key, Record::decode(record).ok()?.plain(wall_ms)?.entry()?))
+        };
+        let live: BTreeMap<_, _> = records.iter().cloned().filter_map(live).collect();
         let has_root = |page: &PageId| {
             let header = live.get(&PageId::header(page.generation).key(slot));
             header.and_then(|header| live.get(&header.bytes)).and_then(generation_of) == Some(page.generation)
+                || header.is_some_and(|header| is_kept_expired(&header.bytes))
         };
         let page = live.keys().filter_map(|key| PageId::parse(slot, key)).find(|page| !has_root(page))?;
         Some(format!("s{} has {page:?} without a root", owner + 1))
