@@ -489,3 +489,9 @@ fn a_former_proposer_stops_its_sweep() {
 fn old_proposals_that_fill_the_table_are_settled_soon() {
     replay_with_knobs(Profile::BatchesFive, 83_010_804_600, "");
 }
+
+#[test]
+#[ignore = "long: the seed takes seconds"]
+fn a_reservation_does_not_stop_the_recovery_that_its_change_waits_for() {
+    replay_with_knobs(Profile::BatchesStorm, 83_010_904_011, "");
+}

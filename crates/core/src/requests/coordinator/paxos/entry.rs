@@ -106,7 +106,9 @@ impl Coordinator {
         {
             return self.forward(origin, slot, request, cx);
         }
-        let is_rival = roles::reserved_for(slot, cx).is_some_and(|holder| holder != cx.config.me);
+        // A recovery is no rival: the large change may wait for it, and its proposer may not hold the open proposal.
+        let is_rival = origin != Origin::NoClient
+            && roles::reserved_for(slot, cx).is_some_and(|holder| holder != cx.config.me);
         if is_rival || !cx.owns(slot) || !roles::may_propose(&request, slot, cx) {
             return self.answer_origin(origin, Outcome::Rejected(Rejected::NotReady), cx);
         }

@@ -157,6 +157,8 @@ pub(super) fn extend_forwarded(
     for op in extended {
         if let Some(operation) =
             operations.expand_mut(*op).filter(|it| it.waits_for(proposer) && is_extendable(it))
+            // A refused request is sent again, and its proposer then counts from the start.
+            && cx.now.mono_ms - operation.began_ms <= MAX_TIMEOUT_MS
         {
             operation.deadline_ms =
                 operation.deadline_ms.max(cx.now.mono_ms + LARGE_EXTENSION_MS + ANSWER_MS);
