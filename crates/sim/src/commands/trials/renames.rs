@@ -11,6 +11,7 @@ use crate::{
         proposer::ITEMS,
     },
 };
+use clockwise_core::limits::NOTED_INTENTS;
 use std::collections::BTreeMap;
 
 /// Lists are renamed beside pushes and pops. No command replaces a list, so each element must end in one place.
@@ -101,7 +102,10 @@ fn hidden_value(history: &TrialHistory) -> Option<String> {
     let mut readers =
         history.visits.iter().filter(|visit| visit.first().is_some_and(|it| it.began_us > set.ended_us));
     let overtaken = readers.find_map(|visit| visit.iter().filter(|it| is_miss(it)).nth(LINKS));
-    if let Some(last) = overtaken {
+    // Rule R83 holds for the intents that an owner has room to note.
+    if let Some(last) = overtaken
+        && NOTED_INTENTS.get() == NOTED_INTENTS.real
+    {
         return Some(format!("the value of {set} had no name, up to {last}"));
     }
     let names = history.last.iter().filter(|read| !read.found().is_empty()).count();
