@@ -495,3 +495,9 @@ fn old_proposals_that_fill_the_table_are_settled_soon() {
 fn a_reservation_does_not_stop_the_recovery_that_its_change_waits_for() {
     replay_with_knobs(Profile::BatchesStorm, 83_010_904_011, "");
 }
+
+#[test]
+#[ignore = "long: the seed takes seconds"]
+fn the_counts_of_an_abandoned_poll_admit_no_write() {
+    replay_with_knobs(Profile::NamespacesFive, 83_010_902_156, "");
+}

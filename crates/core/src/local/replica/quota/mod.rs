@@ -88,6 +88,12 @@ impl Quotas {
         }
     }
 
+    /// No request waits for the poll of a slot any more. Its counts would be outdated for the next one.
+    #[inline]
+    pub(crate) fn abandon_poll(slot: Slot, cx: &mut Context<'_>) {
+        cx.replica.quotas.polls.remove(&slot);
+    }
+
     /// Takes the count of another owner. Returns false if the list answers something else.
     pub(crate) fn polled(op: OpId, from: MemberNumber, list: Option<&KeyList>, cx: &mut Context<'_>) -> bool {
         let is_asked = |poll: &SizePoll| poll.op == op && !poll.is_over(cx.now.mono_ms);

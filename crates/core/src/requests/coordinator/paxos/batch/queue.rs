@@ -319,6 +319,7 @@ impl BatchProposer<'_> {
         let mut operations =
             queue.waiting.iter().filter_map(|op| Some((*op, self.operations.get(*op)?))).peekable();
         let Some((first, level)) = operations.peek().map(|(op, it)| (*op, it.level)) else {
+            Quotas::abandon_poll(slot, cx);
             if queue.chain.tail().is_none() {
                 let deferred =
                     self.paxos.batches.queues.remove(&slot).into_iter().flat_map(|it| it.deferred_keys);
