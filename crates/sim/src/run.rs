@@ -184,6 +184,9 @@ fn restricted_knobs(profile: Profile) -> String {
     } else if profile.has_batches() {
         // Their collections can have a thousand tiny pages. With a round trip for each, none is copied or repaired in time.
         overrides.push("REBUILD_RECORDS=8-32,EXCHANGE_BYTES=2048-8192,REPORTED_RECORDS=8-32,COLD_PAGES=8-32");
+    } else if profile == Profile::NamespacesMembers {
+        // With one tiny list at a time, `DBSIZE` misses the bound on progress.
+        overrides.push("LISTS_SERVED=2-3");
     }
     overrides.join(",")
 }
