@@ -17,8 +17,8 @@ pub enum Role {
     Admin,
 }
 
-/// What stock clients send when they connect, also as cluster clients.
-const CLIENT: &str = "+@connection +info +cluster +acl|whoami -@admin";
+/// What stock clients send when they connect, also as cluster and Sentinel clients.
+const CLIENT: &str = "+@connection +info +cluster +acl|whoami -@admin +role";
 const STATUS: &str = "+cw.status +cw.identify +cw.change|status +cw.scale|status";
 
 impl Role {
@@ -45,7 +45,7 @@ impl Role {
         match self {
             // Several client libraries wrap every pipeline in `MULTI`.
             Role::Read => format!("-@all +@read +@transaction {CLIENT}"),
-            Role::Write => "+@all -@admin -flushall -flushdb".to_owned(),
+            Role::Write => "+@all -@admin -flushall -flushdb +role".to_owned(),
             Role::Monitor => format!("-@all {CLIENT} {STATUS}"),
             Role::Backup => format!("-@all +@read {CLIENT} {STATUS} +cw.backup +cw.policy"),
             Role::Admin => "+@all".to_owned(),
@@ -70,9 +70,12 @@ impl Role {
         rules
     }
 
-    /// The role whose rules about commands the user has exactly.
+    /// The role whose rules about commands the user has exactly. Releases up to 0.5 stored them without `+role`.
     pub fn of(user: &User) -> Option<Role> {
         let commands = user.commands.words().join(&b' ');
-        Role::ALL.into_iter().find(|role| role.commands().as_bytes() == commands)
+        Role::ALL.into_iter().find(|role| {
+            let rules = role.commands();
+            rules.as_bytes() == commands || rules.replace(" +role", "").as_bytes() == commands
+        })
     }
 }

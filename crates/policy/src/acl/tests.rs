@@ -230,6 +230,7 @@ fn roles_serve_stock_clients_and_only_admin_administers() {
         "select 1",
         "acl whoami",
         "cw.session",
+        "role",
     ];
     let administering = [
         "client kill id 1",
@@ -254,6 +255,7 @@ fn roles_serve_stock_clients_and_only_admin_administers() {
         assert_eq!((Role::of(&of(role)), Role::find(role.name())), (Some(role), Some(role)));
         assert_rights(&of(role), &connecting, if role == Role::Admin { &[] } else { &administering });
     }
+    assert_eq!(Role::of(&user("+@all -@admin -flushall -flushdb")), Some(Role::Write), "as 0.5 stored it");
     let status = ["cw.status", "cw.identify", "cw.change status", "cw.scale status"];
     assert_rights(&of(Role::Read), &["get cart:1", "scan 0", "multi", "exec"], &["get a", "del cart:1"]);
     assert_rights(&of(Role::Write), &["incr cart:1", "eval s 1 cart:1", "keys *"], &["set a 1", "cw.status"]);

@@ -45,7 +45,7 @@ fn the_port_names_masters_and_serves_nothing_else() {
         &mut Client::connect(cluster.plain(0)),
         "PUBLISH +switch-master x => 0; SENTINEL masters => unknown command",
     );
-    expect(&mut client, "SENTINEL master app => flags=master");
+    expect(&mut client, "CLIENT TRACKING ON OPTIN => OK; SENTINEL master app => flags=master");
 }
 
 #[test]

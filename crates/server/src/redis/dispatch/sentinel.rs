@@ -8,7 +8,7 @@ use clockwise_commands::{Call, Command, PubSubCommand, SENTINEL, SentinelQuery, 
 use clockwise_core::records::key::Database;
 use clockwise_wire::{
     error::{NOT_AUTHENTICATED, WireError},
-    resp::Args,
+    resp::{Args, Reply},
 };
 
 /// The commands that work as on the other ports.
@@ -45,6 +45,8 @@ pub(super) fn parse(args: &Args, client: &Connection, shared: &Shared) -> Result
             shared.sentinel.note_use();
             replies.answer(query)
         }
+        // rueidis sends this on every connection. The port has no keys to track.
+        "client|tracking" => Reply::Simple("OK".into()),
         "role" => replies.role(),
         "info" => replies.info(&args.iter().skip(1).collect::<Vec<_>>()),
         name => {
