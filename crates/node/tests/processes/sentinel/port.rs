@@ -82,3 +82,17 @@ fn a_login_can_be_demanded_and_a_failed_one_is_logged() {
     expect(&mut Client::connect(cluster.plain(0)), "ACL LOG => username app; CW.NAMESPACE REMOVE app => OK");
     assert_eq!(client.try_reply(), None, "its user is gone");
 }
+
+#[test]
+fn a_chosen_password_works_at_the_port_that_the_sentinel_names() {
+    let cluster = sentinels(1, &[]);
+    expect(
+        &mut Client::connect(cluster.plain(0)),
+        "CW.NAMESPACE ADD app PASSWORD chosen-for-the-app => OK; CW.NAMESPACE ADD jobs PASSWORD chosen-for-the-jobs => OK",
+    );
+    expect(
+        &mut Client::connect(app_port(&cluster, agreed(&cluster, &[0]))),
+        "AUTH wrong => without any password; AUTH chosen-for-the-jobs => without any password; SET k v => OK; \
+         AUTH chosen-for-the-app => OK; ACL WHOAMI => app; GET k => v",
+    );
+}

@@ -76,10 +76,21 @@ pub(super) fn log_in(
     let turn = client.login_turn.take().map(|turn| *turn);
     let (has_name, name) = (name.is_some(), name.unwrap_or(DEFAULT_USER));
     let is_at_port = client.session.login.tenancy().is_some_and(|it| it.entrance == Entrance::Port);
-    if is_at_port && name == DEFAULT_USER && !logins::is_for_namespace(password) {
-        return has_name.then(|| client.session.login.log_in_by_port()).ok_or(NO_PASSWORD);
-    }
     let (address, now_ms) = (client.remote.ip(), driver.reading.now.mono_ms);
+    if is_at_port && name == DEFAULT_USER && !logins::is_for_namespace(password) {
+        if has_name {
+            client.session.login.log_in_by_port();
+            return Ok(());
+        }
+        // The reply must not tell a password of another keyspace from a wrong one.
+        let meant = shared.logins.meant_user(&policy.users, name, password);
+        if let Some(turn) = &turn
+            && !meant.is_some_and(|user| client.session.login.may_become(user))
+        {
+            shared.logins.throttle.end(turn, false, now_ms);
+            return Err(NO_PASSWORD);
+        }
+    }
     let is_for_namespace = logins::is_for_namespace(password)
         || shared
             .logins
