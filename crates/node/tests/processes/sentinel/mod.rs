@@ -3,6 +3,7 @@
 mod failover;
 mod port;
 mod replacement;
+mod tracking;
 
 use crate::harness::{Client, TestCluster, text, wait_until};
 use clockwise_wire::resp::Reply;

@@ -105,8 +105,9 @@ impl Clients {
 
     pub(crate) fn on_message_gap(&mut self, driver: &mut Driver, namespace: Option<Namespace>) {
         namespace.into_iter().for_each(|namespace| self.invalidate(driver, namespace, &Bytes::new()));
-        let subscribers =
-            self.iter().filter(|(_, it)| it.is_subscribed() && it.session.database.namespace() == namespace);
+        let subscribers = self
+            .iter()
+            .filter(|(_, it)| it.subscriber.is_some() && it.session.database.namespace() == namespace);
         for connection in Vec::from_iter(subscribers.map(|(connection, _)| connection)) {
             self.with(driver, connection, |handler| handler.pubsub(|it| it.on_gap()));
         }

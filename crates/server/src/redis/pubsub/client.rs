@@ -19,6 +19,9 @@ use clockwise_wire::{
 };
 use std::{net::SocketAddr, sync::Arc};
 
+/// Where redirected invalidations arrive in RESP2.
+pub(super) const INVALIDATION_CHANNEL: &str = "__redis__:invalidate";
+
 /// What a subscriber may send in RESP2, where it could not tell other replies from messages.
 const ALLOWED_IN_RESP2: [&str; 9] = [
     "subscribe",
@@ -149,9 +152,16 @@ impl PubSubClient<'_> {
 
     /// Messages of the connection's keyspace may be lost. Redis clients learn that only from a closed connection.
     pub(crate) fn on_gap(&mut self) {
-        if self.subscriber.as_ref().is_some_and(|it| it.is_confirmed) {
+        let Some(subscriber) = &mut self.subscriber else { return };
+        let closes = self.driver.shared.settings.closes_when_cut_off();
+        if let Some(tracker) = &mut subscriber.tracker {
+            tracker.closes_with_listener |= closes;
+        }
+        if subscriber.is_subscribed() && subscriber.is_confirmed {
             self.driver.metrics.pubsub.gaps.one();
-            if self.driver.shared.settings.closes_when_cut_off() {
+            // A listener is told to drop its cache. With a new connection it would lose the id to which others redirect.
+            let is_listener = subscriber.subscriptions.all(|_, name| name == INVALIDATION_CHANNEL);
+            if closes && !is_listener {
                 self.close("it may have missed messages");
             }
         }

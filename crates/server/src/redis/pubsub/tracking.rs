@@ -3,7 +3,7 @@
 //! A server with a tracking client subscribes to the names of all keys that the namespace writes.
 
 use super::{
-    client::PubSubClient,
+    client::{INVALIDATION_CHANNEL, PubSubClient},
     subscriber::Subscriber,
     tracked::TrackingClient,
     tracker::{LateRead, Tracker, merged},
@@ -173,7 +173,7 @@ impl PubSubClient<'_> {
         match self.session.protocol {
             _ if self.namespace() != Some(namespace) => {}
             Protocol::Resp3 => self.push(&["invalidate"], &list(keys)),
-            Protocol::Resp2 if is_subscribed => self.push(&["message", "__redis__:invalidate"], &list(keys)),
+            Protocol::Resp2 if is_subscribed => self.push(&["message", INVALIDATION_CHANNEL], &list(keys)),
             Protocol::Resp2 => {}
         }
     }
@@ -212,6 +212,9 @@ impl PubSubClient<'_> {
                     .post(ShardMessage::Invalidated(tracker.namespace, to, keys)),
                 Some(Err(id)) if has_pushes => {
                     self.push(&["tracking-redir-broken"], &Reply::Integer(id as i64))
+                }
+                Some(Err(_)) if tracker.closes_with_listener => {
+                    self.close("the listener for its invalidations is gone")
                 }
                 None if has_pushes => self.push(&["invalidate"], &list(keys)),
                 _ => {}
