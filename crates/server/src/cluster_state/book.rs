@@ -44,6 +44,8 @@ struct PeerEntry {
     shards: Option<u16>,
     /// Why there is no connection to it.
     trouble: Option<String>,
+    /// The trouble is that nothing listens at its address.
+    is_refused: bool,
 }
 
 #[derive(Debug, Default)]
@@ -181,10 +183,16 @@ impl PeerBook {
     }
 
     /// Notes why a peer was not reached.
-    pub(crate) fn note_trouble(&self, peer: MemberNumber, why: &str) {
+    pub(crate) fn note_trouble(&self, peer: MemberNumber, why: &str, is_refused: bool) {
         if let Some(entry) = self.0.lock().entries.get_mut(&peer) {
+            entry.is_refused = is_refused;
             entry.trouble = Some(why.chars().take(TROUBLE_BYTES).collect());
         }
+    }
+
+    /// Whether the peer's machine has refused the last connection. A silent peer may still serve others; this one does not run.
+    pub(crate) fn is_stopped(&self, peer: MemberNumber) -> bool {
+        self.0.lock().entries.get(&peer).is_some_and(|entry| entry.trouble.is_some() && entry.is_refused)
     }
 
     /// Why a peer could not be reached, if an attempt has failed since the last contact.

@@ -45,11 +45,25 @@ pub(crate) struct Master {
     pub(crate) term: u64,
 }
 
+/// Why this server names no master for a keyspace.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum NoMaster {
+    /// It reaches a majority, and expects to name one in a moment.
+    Pending,
+    /// Another Sentinel may name one.
+    #[default]
+    AskAnother,
+    /// No Sentinel can name one: the keyspace does not exist, or too few of its servers run.
+    Nowhere,
+}
+
 /// The answers of the Sentinel port.
 #[derive(Debug, Default)]
 pub(crate) struct MasterDirectory {
-    /// By name or alias. `None`: this server names no master at present.
-    pub(crate) masters: BTreeMap<Arc<str>, Option<Master>>,
+    /// By name or alias.
+    pub(crate) masters: BTreeMap<Arc<str>, Result<Master, NoMaster>>,
+    /// The answer for any other name. A server that starts or is cut off may not have heard of a new namespace.
+    pub(crate) unknown_name: NoMaster,
     /// The Sentinel ports of all servers, and whether this server reaches each.
     pub(crate) sentinels: Vec<(Endpoint, bool)>,
 }
@@ -81,7 +95,7 @@ impl SentinelBoard {
 
     /// Whether this server has been cut off for a while, and names no master at all.
     pub(crate) fn is_cut_off_from_all(&self) -> bool {
-        !self.cut_off.get().is_empty() && self.directory.get().masters.values().all(Option::is_none)
+        !self.cut_off.get().is_empty() && self.directory.get().masters.values().all(Result::is_err)
     }
 
     /// Keeps an announcement. Returns whether shard 0 must be woken.

@@ -234,7 +234,9 @@ async fn connect(
     }
     let why = format!("{address}: {refusal}");
     if at_home && !is_linked() {
-        shared.book.note_trouble(peer, &why);
+        let is_refused =
+            matches!(&refusal, Refusal::Io(error) if error.kind() == io::ErrorKind::ConnectionRefused);
+        shared.book.note_trouble(peer, &why, is_refused);
     }
     Err(DialError { why, found })
 }

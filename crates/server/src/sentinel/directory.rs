@@ -17,7 +17,10 @@ impl DirectoryPublisher {
         let aliases = shared.settings.sentinel_aliases.iter();
         let aliases: Vec<_> = aliases
             .map(|(alias, name)| {
-                (alias.as_str().into(), directory.masters.get(name.as_str()).cloned().flatten())
+                (
+                    alias.as_str().into(),
+                    directory.masters.get(name.as_str()).cloned().unwrap_or(Err(directory.unknown_name)),
+                )
             })
             .collect();
         directory.masters.extend(aliases);
@@ -32,7 +35,7 @@ impl DirectoryPublisher {
         };
         let words = |endpoint: &Endpoint| format!("{} {}", endpoint.host, endpoint.port);
         for (name, new) in
-            directory.masters.iter().filter_map(|(name, it)| Some((name, &it.as_ref()?.endpoint)))
+            directory.masters.iter().filter_map(|(name, it)| Some((name, &it.as_ref().ok()?.endpoint)))
         {
             if let Some(old) = self.0.insert(Arc::clone(name), new.clone()).filter(|old| old != new) {
                 tracing::info!(%name, %old, %new, "the Sentinel names another master");

@@ -6,6 +6,7 @@
 //! | `reach` | of which keyspaces this server reaches a majority, and since when |
 //! | `announcement` | what Sentinels tell each other |
 //! | `choice` | which server is the master of a keyspace |
+//! | `vacancy` | what clients are told without a master |
 //! | `exchange` | when announcements are sent, and which ones are kept |
 //! | `directory` | the answers and the events of the Sentinel port |
 //! | `monitor` | runs all of them |
@@ -16,5 +17,6 @@ mod directory;
 mod exchange;
 mod monitor;
 mod reach;
+mod vacancy;
 
 pub(crate) use monitor::MasterMonitor;

@@ -5,10 +5,11 @@ use super::{
     choice::{MasterChoices, Nominees},
     directory::DirectoryPublisher,
     exchange::AnnouncementExchange,
-    reach::{Contact, Majority, Outages},
+    reach::{Availability, Contact, Majority, Outages},
+    vacancy::Vacancies,
 };
 use crate::{
-    cluster_state::sentinel::{Endpoint, Master, MasterDirectory},
+    cluster_state::sentinel::{Endpoint, Master, MasterDirectory, NoMaster},
     driver::Driver,
     shared::Shared,
     status::health,
@@ -19,7 +20,10 @@ use clockwise_core::{
 };
 use clockwise_policy::Namespaces;
 use clockwise_wire::namespace::SHARDED_NAME;
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// Time between two reviews of all keyspaces while nothing changes, in milliseconds.
 const REVIEW_MS: u64 = 200;
@@ -31,12 +35,15 @@ struct ReviewedKeyspace<'a> {
     name: Arc<str>,
     namespace: Option<Namespace>,
     majority: Majority<'a>,
+    availability: Availability,
     contact: Contact,
 }
 
 /// The state of this module.
 pub(crate) struct MasterMonitor {
     unreached: BTreeSet<MemberNumber>,
+    /// The unreached members that are known not to run.
+    stopped: BTreeSet<MemberNumber>,
     outages: Outages,
     review_at_ms: u64,
     policy_generation: u64,
@@ -49,6 +56,7 @@ impl MasterMonitor {
         let own = Announcement::first(&shared.settings, shared.identity.start_state().starts);
         MasterMonitor {
             unreached: BTreeSet::new(),
+            stopped: BTreeSet::new(),
             outages: Outages::default(),
             review_at_ms: 0,
             policy_generation: 0,
@@ -64,11 +72,17 @@ impl MasterMonitor {
         let Some(core) = driver.core() else { return };
         let (shared, record, now) =
             (Arc::clone(&driver.shared), Arc::clone(core.record()), driver.reading.now);
-        let unreached = record.members().into_iter().filter(|member| !core.reaches(*member, now)).collect();
-        if !has_news && unreached == self.unreached && now.mono_ms < self.review_at_ms {
+        let unreached: BTreeSet<_> =
+            record.members().into_iter().filter(|member| !core.reaches(*member, now)).collect();
+        let stopped = unreached.iter().copied().filter(|member| shared.book.is_stopped(*member)).collect();
+        if !has_news
+            && unreached == self.unreached
+            && stopped == self.stopped
+            && now.mono_ms < self.review_at_ms
+        {
             return;
         }
-        (self.unreached, self.review_at_ms) = (unreached, now.mono_ms + REVIEW_MS);
+        (self.unreached, self.stopped, self.review_at_ms) = (unreached, stopped, now.mono_ms + REVIEW_MS);
         let (generation, policy) = (shared.policy.generation(), shared.policy.current());
         if std::mem::replace(&mut self.policy_generation, generation) != generation {
             self.forget_removed(&policy.namespaces);
@@ -82,10 +96,18 @@ impl MasterMonitor {
         let review = |(name, namespace)| {
             let majority = Majority::of(namespace, &record, &members);
             let has_majority = majority.is_met(|member| !self.unreached.contains(&member));
+            let availability = if has_majority {
+                Availability::Reached
+            } else if majority.is_met(|member| !self.stopped.contains(&member)) {
+                Availability::Unknown
+            } else {
+                Availability::Down
+            };
             ReviewedKeyspace {
                 name,
                 namespace,
                 majority,
+                availability,
                 contact: self.outages.note(namespace, has_majority, now.mono_ms),
             }
         };
@@ -127,6 +149,7 @@ struct Sentinel {
     own: Announcement,
     exchange: AnnouncementExchange,
     choices: MasterChoices,
+    vacancies: Vacancies,
     publisher: DirectoryPublisher,
     /// From when this server names masters, in monotonic milliseconds. Before that it might overrule a choice that it has not heard.
     speaks_from_ms: Option<u64>,
@@ -190,44 +213,49 @@ impl Sentinel {
             Some(Endpoint { node: record.member(member)?.node, host: Arc::clone(&announced.host), port })
         };
         let speaks = self.speaks_from_ms.is_some_and(|from_ms| now_ms >= from_ms);
-        let mut master = |ReviewedKeyspace { name, namespace, majority, contact }: &ReviewedKeyspace<'_>| {
-            if !speaks || *contact != Contact::Steady {
-                return None;
-            }
-            let usual =
-                namespace.zip(topology.as_ref()).map(|(it, topology)| topology.map.row(it.into()).master);
-            // At a plain port without a password, a client that does not log in would silently get the sharded keyspace.
-            let needs_port = shared.settings.password.is_none()
-                && announcements.values().any(|it| it.namespace_ports.contains_key(name));
-            let pinned = match *namespace {
-                Some(it) if record.next().is_none() => record.layout().pinned_proposer(it.into()),
-                _ => None,
+        let mut master =
+            |ReviewedKeyspace { name, namespace, majority, contact, .. }: &ReviewedKeyspace<'_>| {
+                if !speaks || *contact != Contact::Steady {
+                    return None;
+                }
+                let usual =
+                    namespace.zip(topology.as_ref()).map(|(it, topology)| topology.map.row(it.into()).master);
+                // At a plain port without a password, a client that does not log in would silently get the sharded keyspace.
+                let needs_port = shared.settings.password.is_none()
+                    && announcements.values().any(|it| it.namespace_ports.contains_key(name));
+                let pinned = match *namespace {
+                    Some(it) if record.next().is_none() => record.layout().pinned_proposer(it.into()),
+                    _ => None,
+                };
+                let nominees = Nominees {
+                    own,
+                    announcements,
+                    majority,
+                    usual,
+                    pinned,
+                    epoch: record.epoch(),
+                    needed_port: needs_port.then_some(name),
+                };
+                let chosen = self.choices.choose(
+                    namespace.map_or(0, Namespace::id),
+                    &nominees,
+                    shared.sentinel.is_used(),
+                    now_ms,
+                )?;
+                let announced = announcements.get(&chosen.member)?;
+                let port = announced.namespace_ports.get(name).copied().unwrap_or(announced.plain_port);
+                Some(Master { endpoint: endpoint(chosen.member, announced, port)?, term: chosen.term })
             };
-            let nominees = Nominees {
-                own,
-                announcements,
-                majority,
-                usual,
-                pinned,
-                epoch: record.epoch(),
-                needed_port: needs_port.then_some(name),
-            };
-            let chosen = self.choices.choose(
-                namespace.map_or(0, Namespace::id),
-                &nominees,
-                shared.sentinel.is_used(),
-                now_ms,
-            )?;
-            let announced = announcements.get(&chosen.member)?;
-            let port = announced.namespace_ports.get(name).copied().unwrap_or(announced.plain_port);
-            Some(Master { endpoint: endpoint(chosen.member, announced, port)?, term: chosen.term })
-        };
         let sentinels = announcements.iter().filter_map(|(member, it)| {
             Some((endpoint(*member, it, it.sentinel_port)?, !own.unreached.contains(member)))
         });
-        MasterDirectory {
-            masters: keyspaces.iter().map(|it| (Arc::clone(&it.name), master(it))).collect(),
-            sentinels: sentinels.collect(),
+        self.vacancies.begin_review();
+        let mut masters = BTreeMap::new();
+        for it in keyspaces {
+            let master = master(it).ok_or_else(|| self.vacancies.note(it.namespace, it.availability, now_ms));
+            masters.insert(Arc::clone(&it.name), master);
         }
+        let unknown_name = masters[SHARDED_NAME].as_ref().err().copied().unwrap_or(NoMaster::Nowhere);
+        MasterDirectory { masters, unknown_name, sentinels: sentinels.collect() }
     }
 }

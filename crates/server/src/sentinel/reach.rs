@@ -40,6 +40,16 @@ impl<'a> Majority<'a> {
     }
 }
 
+/// What this server knows about the majority of a keyspace.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Availability {
+    Reached,
+    /// Silent members may form one.
+    Unknown,
+    /// Too many members refuse connections.
+    Down,
+}
+
 /// How this server stands to one keyspace.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Contact {

@@ -136,3 +136,23 @@ fn one_namespace_without_a_majority_leaves_the_servers_in_service() {
         assert!(named(&cluster, server, "default").is_some());
     }
 }
+
+#[test]
+#[ignore = "long: waits for the silence and the return of servers"]
+fn a_sentinel_answers_null_only_if_no_other_can_name_a_master() {
+    let mut cluster = sentinels(3, &[]);
+    add_namespace(cluster.plain(0), "app");
+    agreed(&cluster, &[0, 1, 2]);
+    let answers = |cluster: &TestCluster| {
+        ["app", "mymaster", "default", "unknown"]
+            .map(|name| ask(cluster, 0, &format!("SENTINEL get-master-addr-by-name {name}")))
+    };
+    assert_eq!(answers(&cluster)[3], "(nil)");
+    (1..3).for_each(|server| cluster.process(server).signal("-STOP"));
+    wait_until("silent servers may have a master", || answers(&cluster) == ["(closed)"; 4]);
+    (1..3).for_each(|server| cluster.kill(server));
+    wait_until("stopped servers have none", || answers(&cluster) == ["(nil)"; 4]);
+    start(&mut cluster, 1);
+    wait_until("the majority is back", || health(&cluster, 0)[1] == 200);
+    assert!(named(&cluster, 0, "app").is_some(), "the question waits while the server listens");
+}

@@ -48,7 +48,9 @@ fn words(reply: &Reply) -> String {
 }
 
 fn ask(cluster: &TestCluster, server: usize, command: &str) -> String {
-    words(&Client::connect(sentinel_port(cluster, server)).say(command))
+    let mut client = Client::connect(sentinel_port(cluster, server));
+    client.send(&[command.to_owned()]);
+    client.try_reply().map_or("(closed)".to_owned(), |reply| words(&reply))
 }
 
 fn named(cluster: &TestCluster, server: usize, name: &str) -> Option<SocketAddr> {

@@ -104,8 +104,9 @@ fn announced_and_named_addresses_are_kept_for_the_next_process() {
 #[test]
 fn a_reason_is_forgotten_once_the_peer_is_reached() {
     let book = book("a", &[], KnownAddresses::default());
-    book.note_trouble(B, "refused");
+    book.note_trouble(B, "refused", true);
+    assert!(book.is_stopped(B));
     assert_eq!(book.trouble(B).as_deref(), Some("refused"));
     book.learn(B, at("b"), 1, None);
-    assert_eq!(book.trouble(B), None);
+    assert_eq!((book.trouble(B), book.is_stopped(B)), (None, false));
 }

@@ -245,7 +245,13 @@ fn parse_for_sentinel(handler: &mut Handler<'_>, args: &Args) -> Result<Call, Op
     if !may_reply(handler) {
         return Err(None);
     }
-    Ok(sentinel::parse(args, handler.client, &handler.driver.shared)?)
+    match sentinel::parse(args, handler.client, &handler.driver.shared)? {
+        sentinel::SentinelStep::Run(call) => return Ok(call),
+        sentinel::SentinelStep::Wait => {}
+        sentinel::SentinelStep::Close => handler.client.lifecycle.drain(),
+    }
+    handler.queues.logins.push(handler.connection);
+    Err(None)
 }
 
 #[inline(never)]

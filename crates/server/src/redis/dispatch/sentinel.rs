@@ -1,6 +1,7 @@
 //! Checks and parses the commands of the Sentinel port. No other command gets past this module, whatever the user may do elsewhere.
 
 use crate::{
+    cluster_state::sentinel::NoMaster,
     redis::{connection::Connection, render::SentinelReplies},
     shared::Shared,
 };
@@ -17,7 +18,16 @@ const COMMON: &str = "auth client|getname client|id client|info client|setinfo c
 /// The most memory for the subscriptions of one connection, which may be unauthenticated.
 const SUBSCRIPTIONS_BYTES: usize = 64 * 1024;
 
-pub(super) fn parse(args: &Args, client: &Connection, shared: &Shared) -> Result<Call, WireError> {
+/// What happens with a command.
+pub(super) enum SentinelStep {
+    Run(Call),
+    /// It is parsed again at the next tick.
+    Wait,
+    /// The only answer at which all libraries ask the next Sentinel. Predis gives up at null, and redis-rb 4 at any error.
+    Close,
+}
+
+pub(super) fn parse(args: &Args, client: &Connection, shared: &Shared) -> Result<SentinelStep, WireError> {
     let is_sentinel = args.get(0).is_some_and(|name| name.eq_ignore_ascii_case(b"sentinel"));
     let spec = if is_sentinel { &SENTINEL } else { resolve(args)? };
     let (replies, subscriber) = (SentinelReplies::new(shared), client.subscriber.as_ref());
@@ -33,7 +43,7 @@ pub(super) fn parse(args: &Args, client: &Connection, shared: &Shared) -> Result
                 Command::PubSub(PubSubCommand::Subscribe(..)) if is_full => {
                     Err(WireError::answer("ERR too many subscriptions for a connection to the Sentinel port"))
                 }
-                _ => Ok(call),
+                _ => Ok(SentinelStep::Run(call)),
             };
         }
         _ if !client.session.login.is_admitted() => return Err(WireError::answer(NOT_AUTHENTICATED)),
@@ -43,7 +53,11 @@ pub(super) fn parse(args: &Args, client: &Connection, shared: &Shared) -> Result
         "sentinel" => {
             let query = SentinelQuery::parse(args)?;
             shared.sentinel.note_use();
-            replies.answer(query)
+            match replies.obstacle(query) {
+                Some(NoMaster::Pending) => return Ok(SentinelStep::Wait),
+                Some(NoMaster::AskAnother) => return Ok(SentinelStep::Close),
+                Some(NoMaster::Nowhere) | None => replies.answer(query),
+            }
         }
         // rueidis sends this on every connection. The port has no keys to track.
         "client|tracking" => Reply::Simple("OK".into()),
@@ -57,5 +71,5 @@ pub(super) fn parse(args: &Args, client: &Connection, shared: &Shared) -> Result
         }
     };
     // The row of `INFO` would make the reply wait as a barrier.
-    Ok(Call { spec: &SENTINEL, command: Command::Reply(reply) })
+    Ok(SentinelStep::Run(Call { spec: &SENTINEL, command: Command::Reply(reply) }))
 }

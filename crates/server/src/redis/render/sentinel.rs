@@ -1,7 +1,7 @@
 //! The replies to `SENTINEL`, and those to `INFO` and `ROLE` on the Sentinel port.
 
 use crate::{
-    cluster_state::sentinel::{Endpoint, Master, MasterDirectory},
+    cluster_state::sentinel::{Endpoint, Master, MasterDirectory, NoMaster},
     shared::Shared,
 };
 use bytes::Bytes;
@@ -24,6 +24,18 @@ impl SentinelReplies<'_> {
         SentinelReplies { shared, directory: shared.sentinel.directory.get() }
     }
 
+    /// Why there is no answer, if the query asks where to connect.
+    pub(crate) fn obstacle(&self, query: SentinelQuery<'_>) -> Option<NoMaster> {
+        let name = match query {
+            SentinelQuery::About(SentinelTopic::Address, name) => name,
+            _ => return None,
+        };
+        match self.directory.masters.get(&*String::from_utf8_lossy(name)) {
+            Some(master) => self.usable(master).err(),
+            None => Some(self.directory.unknown_name),
+        }
+    }
+
     pub(crate) fn answer(&self, query: SentinelQuery<'_>) -> Reply {
         let (topic, name) = match query {
             SentinelQuery::Help => {
@@ -35,7 +47,7 @@ impl SentinelReplies<'_> {
             }
             SentinelQuery::About(topic, name) => (topic, String::from_utf8_lossy(name)),
         };
-        match (topic, self.directory.masters.get(&*name).map(|master| self.usable(master))) {
+        match (topic, self.directory.masters.get(&*name).map(|master| self.usable(master).ok())) {
             (SentinelTopic::Address, Some(Some(Master { endpoint, .. }))) => {
                 Reply::Array(vec![text(&endpoint.host), text(endpoint.port)])
             }
@@ -84,12 +96,18 @@ impl SentinelReplies<'_> {
     }
 
     /// A shard may send its clients away before shard 0 has named the successor of this server.
-    fn usable<'m>(&self, master: &'m Option<Master>) -> Option<&'m Master> {
-        master.as_ref().filter(|it| it.endpoint.node != self.shared.node || !self.shared.lifecycle.stopping())
+    fn usable<'m>(&self, master: &'m Result<Master, NoMaster>) -> Result<&'m Master, NoMaster> {
+        let stops = self.shared.lifecycle.stopping();
+        match master {
+            Ok(master) if stops && master.endpoint.node == self.shared.node => Err(NoMaster::AskAnother),
+            Err(NoMaster::Pending) if stops => Err(NoMaster::AskAnother),
+            Ok(master) => Ok(master),
+            Err(why) => Err(*why),
+        }
     }
 
     fn named(&self) -> impl Iterator<Item = (&str, &Master)> {
-        self.directory.masters.iter().filter_map(|(name, master)| Some((&**name, self.usable(master)?)))
+        self.directory.masters.iter().filter_map(|(name, master)| Some((&**name, self.usable(master).ok()?)))
     }
 
     fn others(&self) -> impl Iterator<Item = &(Endpoint, bool)> {
