@@ -214,6 +214,10 @@ settings! {
         /// Whether the Sentinel port demands the login of some user [default: false]
         #[arg(action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
         sentinel_login: bool = false => bool, "BOOL", "CLOCKWISE_SENTINEL_LOGIN";
+        /// Whether Sentinels list this server as a replica where another one is the master. It then reports the role `slave`
+        /// [default: false]
+        #[arg(action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
+        sentinel_replica: bool = false => bool, "BOOL", "CLOCKWISE_SENTINEL_REPLICA";
         /// Whether a server that reaches no majority closes the connections of applications, so that they go to another
         /// server [default: true with --sentinel-port, else false]
         #[arg(action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]

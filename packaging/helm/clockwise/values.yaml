@@ -45,7 +45,7 @@ tls:
   clientSecret: ""
 
 # Port 26379, at which Sentinel clients ask for a working server. Turn it on in a new installation.
-# The default is off, so that an upgrade opens no port. `settings` takes `sentinel-alias` and `sentinel-login`.
+# The default is off, so that an upgrade opens no port. `settings` takes `sentinel-alias`, `sentinel-login` and `sentinel-replica`.
 sentinel:
   enabled: false
 

@@ -15,6 +15,8 @@ use clockwise_wire::resp::Args;
 pub enum ServerCommand {
     /// `TIME`.
     Time,
+    /// `ROLE`.
+    Role,
     /// `CW.TOKEN`: a new token for `CW.ONCE`.
     NewToken,
     /// `COMMAND …`.

@@ -15,7 +15,7 @@ use crate::{
     ClusterCommand, Command, ConfigCommand, ServerCommand,
     args::{LimitedArgs, Params, bytes_from, integer_at, is},
     command::{constant, row::*, wrong_arity},
-    reply::{bulk, empty_array, verbatim},
+    reply::{empty_array, verbatim},
 };
 use alloc::{vec, vec::Vec};
 use bytes::Bytes;
@@ -155,9 +155,9 @@ pub(crate) static LASTSAVE: CommandSpec = command("lastsave", Group::Server, &[L
     .parse(|_| Ok(Command::Server(ServerCommand::LastSave)));
 
 pub(crate) static ROLE: CommandSpec = command("role", Group::Server, &[NoScript, Loading, Stale, Fast])
-    .docs("2.8.12", "Answers master, because all servers are equal")
+    .docs("2.8.12", "Answers master, unless Sentinels list this server as a replica")
     .categories(&[Category::Admin, Category::Dangerous])
-    .parse(|_| constant(Reply::Array(vec![bulk("master"), Reply::Integer(0), empty_array()])));
+    .parse(|_| Ok(Command::Server(ServerCommand::Role)));
 
 pub(crate) static LOLWUT: CommandSpec = command("lolwut", Group::Server, &[ReadOnly, Fast])
     .args(-1, "[VERSION version]")

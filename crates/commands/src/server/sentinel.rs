@@ -49,7 +49,7 @@ impl SentinelQuery<'_> {
         "MASTER <name>: that server in detail",
         "MASTERS: the same for all names",
         "SENTINELS <name>: the other Sentinels",
-        "REPLICAS <name>: an empty list",
+        "REPLICAS <name>: the other owners that have --sentinel-replica",
         "CKQUORUM <name>: whether this server can name a master",
         "MYID: the node id of this server",
     ];

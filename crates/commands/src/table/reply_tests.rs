@@ -242,7 +242,6 @@ fn constant_answers_fit_both_protocols() {
         ReplyWriter::new(&mut out, protocol).reply(&reply);
         String::from_utf8(out).unwrap()
     };
-    assert_eq!(answer("role", Protocol::Resp2), "*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n");
     assert_eq!(answer("acl save", Protocol::Resp3), "+OK\r\n");
     assert_eq!(answer("acl cat", Protocol::Resp2).split("\r\n").next(), Some("*21"));
     assert!(answer("acl cat bitmap", Protocol::Resp2).contains("getbit"));

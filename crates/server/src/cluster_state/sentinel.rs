@@ -7,6 +7,7 @@ use clockwise_core::{
     base::small_map::SmallMap,
     records::{key::Namespace, slot::Slot},
 };
+use clockwise_wire::namespace::SHARDED_NAME;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
@@ -43,6 +44,8 @@ pub(crate) struct Master {
     pub(crate) endpoint: Endpoint,
     /// Rises with each switch.
     pub(crate) term: u64,
+    /// Other servers that work, for clients that read from replicas.
+    pub(crate) replicas: Vec<Endpoint>,
 }
 
 /// Why this server names no master for a keyspace.
@@ -64,8 +67,21 @@ pub(crate) struct MasterDirectory {
     pub(crate) masters: BTreeMap<Arc<str>, Result<Master, NoMaster>>,
     /// The answer for any other name. A server that starts or is cut off may not have heard of a new namespace.
     pub(crate) unknown_name: NoMaster,
+    /// With `--sentinel-replica`: the masters other than this server, by the keyspace's own name.
+    pub(crate) replica_of: BTreeMap<Arc<str>, Endpoint>,
     /// The Sentinel ports of all servers, and whether this server reaches each.
     pub(crate) sentinels: Vec<(Endpoint, bool)>,
+}
+
+impl MasterDirectory {
+    /// `masters` has every keyspace, and no aliases yet.
+    pub(crate) fn new(
+        masters: BTreeMap<Arc<str>, Result<Master, NoMaster>>,
+        sentinels: Vec<(Endpoint, bool)>,
+    ) -> MasterDirectory {
+        let unknown_name = masters[SHARDED_NAME].as_ref().err().copied().unwrap_or(NoMaster::Nowhere);
+        MasterDirectory { masters, unknown_name, replica_of: BTreeMap::new(), sentinels }
+    }
 }
 
 /// The state that shard 0 shares with the other threads.
@@ -96,6 +112,11 @@ impl SentinelBoard {
     /// Whether this server has been cut off for a while, and names no master at all.
     pub(crate) fn is_cut_off_from_all(&self) -> bool {
         !self.cut_off.get().is_empty() && self.directory.get().masters.values().all(Result::is_err)
+    }
+
+    /// The master of a keyspace in which this server reports the role `slave`.
+    pub(crate) fn replica_of(&self, namespace: Option<&str>) -> Option<Endpoint> {
+        self.directory.get().replica_of.get(namespace.unwrap_or(SHARDED_NAME)).cloned()
     }
 
     /// Keeps an announcement. Returns whether shard 0 must be woken.

@@ -36,6 +36,8 @@ pub(super) struct Announcement {
     /// How many processes have started on its folder.
     pub(super) process: u32,
     pub(super) takes_clients: bool,
+    /// It reports the role `slave` where another server is the master.
+    pub(super) is_replica: bool,
     pub(super) host: Arc<str>,
     pub(super) sentinel_port: u16,
     pub(super) plain_port: u16,
@@ -57,6 +59,7 @@ impl Announcement {
             settings.namespace_sockets.iter().rev().filter(|(_, at)| is_local || !at.ip().is_loopback());
         Some(Announcement {
             process,
+            is_replica: settings.sentinel_replica,
             host: host.into(),
             sentinel_port,
             plain_port: settings.listen.plain.port(),
@@ -86,6 +89,9 @@ impl Announcement {
         for (&id, &Nomination { term, member }) in nominations {
             [id.into(), term, member.0.into()].into_iter().for_each(|number| put_u64(out, number));
         }
+        if self.is_replica {
+            out.push(1);
+        }
         std::mem::take(out).into()
     }
 
@@ -97,9 +103,10 @@ impl Announcement {
         }
         let port = |input: &mut Reader| input.array().map(u16::from_le_bytes);
         let member = |input: &mut Reader| input.u32().map(MemberNumber);
-        let announcement = Announcement {
+        let mut announcement = Announcement {
             process: input.u32()?,
             takes_clients: input.u8()? != 0,
+            is_replica: false,
             host: name(input)?,
             sentinel_port: port(input)?,
             plain_port: port(input)?,
@@ -109,7 +116,9 @@ impl Announcement {
         let nomination = |input: &mut Reader| {
             Ok((input.u32()?, Nomination { term: input.u64()?, member: member(input)? }))
         };
-        Ok((announcement, list(input, nomination)?))
+        let nominations = list(input, nomination)?;
+        announcement.is_replica = input.u8() == Ok(1);
+        Ok((announcement, nominations))
     }
 }
 
@@ -139,6 +148,7 @@ mod tests {
         let announcement = Announcement {
             process: 7,
             takes_clients: true,
+            is_replica: false,
             host: "db".into(),
             sentinel_port: 26379,
             plain_port: 6001,
@@ -147,6 +157,9 @@ mod tests {
         };
         let nominations = [(9, Nomination { term: 4, member: MemberNumber(2) })].into();
         assert_eq!(announcement.encode(&nominations), GOLDEN);
+        let replica = Announcement { is_replica: true, ..announcement.clone() };
+        assert_eq!(replica.encode(&nominations), [GOLDEN, b"\x01"].concat());
+        assert_eq!(Announcement::decode(replica.encode(&nominations)).unwrap().0, replica);
         assert_eq!(Announcement::decode(GOLDEN.into()), Ok((announcement, nominations)));
         assert!((0..GOLDEN.len()).all(|end| Announcement::decode(GOLDEN[..end].into()).is_err()));
     }

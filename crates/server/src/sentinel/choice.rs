@@ -64,6 +64,13 @@ impl Nominees<'_> {
         }
     }
 
+    /// The members that work and offer themselves as replicas, except the master.
+    pub(super) fn replicas(&self, master: MemberNumber) -> impl Iterator<Item = MemberNumber> {
+        let offers = |member: &MemberNumber| self.announcements.get(member).is_some_and(|it| it.is_replica);
+        let offered = self.majority.members.iter().copied().filter(offers);
+        offered.filter(move |member| *member != master && self.fitness(*member) == Fitness::Works)
+    }
+
     /// Owners come first. Any other server can forward requests to them.
     fn best(&self, first: Option<MemberNumber>) -> Option<MemberNumber> {
         let mut all = first.iter().chain(self.majority.members).chain(self.announcements.keys()).copied();

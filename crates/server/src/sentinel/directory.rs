@@ -1,7 +1,7 @@
 //! Publishes the answers of the Sentinel port, and tells its subscribers what has changed.
 
 use crate::{
-    cluster_state::sentinel::{Endpoint, MasterDirectory, event_namespace},
+    cluster_state::sentinel::{Endpoint, Master, MasterDirectory, event_namespace},
     driver::Driver,
 };
 use clockwise_commands::Publication;
@@ -9,11 +9,20 @@ use std::{collections::BTreeMap, sync::Arc};
 
 /// The master that was last named under each name. It outlasts a time without a master, so that subscribers learn of a switch then.
 #[derive(Default)]
-pub(super) struct DirectoryPublisher(BTreeMap<Arc<str>, Endpoint>);
+pub(super) struct DirectoryPublisher(BTreeMap<Arc<str>, Master>);
 
 impl DirectoryPublisher {
     pub(super) fn publish(&mut self, mut directory: MasterDirectory, driver: &Driver) {
         let shared = &driver.shared;
+        if shared.settings.sentinel_replica {
+            for (name, master) in &directory.masters {
+                if let Ok(Master { endpoint, .. }) = master
+                    && endpoint.node != shared.node
+                {
+                    directory.replica_of.insert(Arc::clone(name), endpoint.clone());
+                }
+            }
+        }
         let aliases = shared.settings.sentinel_aliases.iter();
         let aliases: Vec<_> = aliases
             .map(|(alias, name)| {
@@ -34,15 +43,25 @@ impl DirectoryPublisher {
             events.push(Publication { is_sharded: false, channel: channel.into(), message: text.into() });
         };
         let words = |endpoint: &Endpoint| format!("{} {}", endpoint.host, endpoint.port);
-        for (name, new) in
-            directory.masters.iter().filter_map(|(name, it)| Some((name, &it.as_ref().ok()?.endpoint)))
-        {
-            if let Some(old) = self.0.insert(Arc::clone(name), new.clone()).filter(|old| old != new) {
-                tracing::info!(%name, %old, %new, "the Sentinel names another master");
-                driver.metrics.sentinel_switches.one();
-                event("+switch-master", format!("{name} {} {}", words(&old), words(new)));
-                // node-redis does not subscribe to the first event.
-                event("+sdown", format!("slave {old} {} @ {name} {}", words(&old), words(new)));
+        for (name, master) in &directory.masters {
+            let Ok(master @ Master { endpoint: new, replicas, .. }) = master else { continue };
+            let as_replica = |it: &Endpoint| format!("slave {it} {} @ {name} {}", words(it), words(new));
+            if let Some(Master { endpoint: old, replicas: listed, .. }) =
+                self.0.insert(Arc::clone(name), master.clone())
+            {
+                if old != *new {
+                    tracing::info!(%name, %old, %new, "the Sentinel names another master");
+                    driver.metrics.sentinel_switches.one();
+                    event("+switch-master", format!("{name} {} {}", words(&old), words(new)));
+                    // node-redis does not subscribe to the first event.
+                    event("+sdown", as_replica(&old));
+                }
+                for gone in listed.iter().filter(|it| *it != new && !replicas.contains(it)) {
+                    event("+sdown", as_replica(gone));
+                }
+                for added in replicas.iter().filter(|it| !listed.contains(it)) {
+                    event("+slave", as_replica(added));
+                }
             }
             for other in &joined {
                 event(

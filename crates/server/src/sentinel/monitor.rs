@@ -9,7 +9,7 @@ use super::{
     vacancy::Vacancies,
 };
 use crate::{
-    cluster_state::sentinel::{Endpoint, Master, MasterDirectory, NoMaster},
+    cluster_state::sentinel::{Endpoint, Master, MasterDirectory},
     driver::Driver,
     shared::Shared,
     status::health,
@@ -242,9 +242,16 @@ impl Sentinel {
                     shared.sentinel.is_used(),
                     now_ms,
                 )?;
-                let announced = announcements.get(&chosen.member)?;
-                let port = announced.namespace_ports.get(name).copied().unwrap_or(announced.plain_port);
-                Some(Master { endpoint: endpoint(chosen.member, announced, port)?, term: chosen.term })
+                let data_port = |member| {
+                    let announced = announcements.get(&member)?;
+                    endpoint(
+                        member,
+                        announced,
+                        announced.namespace_ports.get(name).copied().unwrap_or(announced.plain_port),
+                    )
+                };
+                let replicas = nominees.replicas(chosen.member).filter_map(data_port).collect();
+                Some(Master { endpoint: data_port(chosen.member)?, term: chosen.term, replicas })
             };
         let sentinels = announcements.iter().filter_map(|(member, it)| {
             Some((endpoint(*member, it, it.sentinel_port)?, !own.unreached.contains(member)))
@@ -255,7 +262,6 @@ impl Sentinel {
             let master = master(it).ok_or_else(|| self.vacancies.note(it.namespace, it.availability, now_ms));
             masters.insert(Arc::clone(&it.name), master);
         }
-        let unknown_name = masters[SHARDED_NAME].as_ref().err().copied().unwrap_or(NoMaster::Nowhere);
-        MasterDirectory { masters, unknown_name, sentinels: sentinels.collect() }
+        MasterDirectory::new(masters, sentinels.collect())
     }
 }

@@ -24,6 +24,10 @@ fn a_master_that_stops_names_its_successor_at_every_sentinel() {
     let mut cluster = sentinels(3, &[]);
     add_namespace(cluster.plain(0), "app");
     let old = agreed(&cluster, &[0, 1, 2]);
+    for server in 0..3 {
+        assert_eq!(words(&Client::connect(app_port(&cluster, server)).say("ROLE")), "master 0 ");
+        assert_eq!(ask(&cluster, server, "SENTINEL replicas app"), "");
+    }
     let subscribers = [0, 1, 2].map(|server| after(sentinel_port(&cluster, server), "PSUBSCRIBE +s[wd]*"));
     cluster.stop(old);
     let new = agreed(&cluster, &all_but(3, &[old]));

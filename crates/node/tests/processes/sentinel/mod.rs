@@ -3,6 +3,7 @@
 mod failover;
 mod port;
 mod replacement;
+mod replicas;
 mod tracking;
 
 use crate::harness::{Client, TestCluster, text, wait_until};

@@ -137,6 +137,7 @@ fn fixed(settings: &Settings) -> Vec<(&'static str, String)> {
         ("cw-rmw", rmw_text(settings.rmw).to_owned()),
         ("cw-sentinel-alias", settings.sentinel_alias.join(",")),
         ("cw-sentinel-login", settings.sentinel_login.to_string()),
+        ("cw-sentinel-replica", settings.sentinel_replica.to_string()),
         ("cw-sentinel-port", settings.sentinel_port.clone().unwrap_or_default()),
         ("cw-shards", settings.shards.to_string()),
         ("cw-sync-every-ms", settings.sync_every_ms.to_string()),

@@ -7,7 +7,7 @@ use crate::{
     process,
     redis::{
         connection::Connection,
-        render::{Report, cluster},
+        render::{Report, cluster, role_reply},
     },
     shared::Shared,
     status::snapshot,
@@ -34,6 +34,10 @@ pub(crate) fn run(command: ServerCommand, client: &mut Connection, driver: &Driv
                 report if report.needs_keys => LocalReply::WithKeyCount(report),
                 report => LocalReply::with(move |writer| writer.verbatim(report.text.as_bytes())),
             }
+        }
+        ServerCommand::Role => {
+            let reply = role_reply(&driver.shared, client.port, &client.session.login);
+            LocalReply::with(move |writer| writer.reply(&reply))
         }
         ServerCommand::LastSave => {
             let started_s = driver.reading.now.wall_ms.saturating_sub(driver.reading.now.mono_ms) / 1000;

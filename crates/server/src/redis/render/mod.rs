@@ -13,6 +13,6 @@ pub(super) use dump::WholeDump;
 pub(super) use info::Report;
 pub(super) use kind::ReplyKind;
 pub(super) use outcome::{RenderContext, Verdict, draft_for_read, fail, write_outcome};
-pub(super) use sentinel::SentinelReplies;
+pub(super) use sentinel::{SentinelReplies, role_reply};
 pub(super) use values::{is_root, live_entry};
 pub(super) use whole_versions::WholeVersions;

@@ -1,8 +1,10 @@
-//! The replies to `SENTINEL`, and those to `INFO` and `ROLE` on the Sentinel port.
+//! The replies to `SENTINEL` and `ROLE`, and that to `INFO` on the Sentinel port.
 
 use crate::{
     cluster_state::sentinel::{Endpoint, Master, MasterDirectory, NoMaster},
+    redis::session::Login,
     shared::Shared,
+    threads::Port,
 };
 use bytes::Bytes;
 use clockwise_commands::{REDIS_VERSION, SentinelQuery, SentinelTopic};
@@ -28,6 +30,9 @@ impl SentinelReplies<'_> {
     pub(crate) fn obstacle(&self, query: SentinelQuery<'_>) -> Option<NoMaster> {
         let name = match query {
             SentinelQuery::About(SentinelTopic::Address, name) => name,
+            SentinelQuery::About(SentinelTopic::Replicas, name) if self.shared.settings.sentinel_replica => {
+                name
+            }
             _ => return None,
         };
         match self.directory.masters.get(&*String::from_utf8_lossy(name)) {
@@ -53,6 +58,9 @@ impl SentinelReplies<'_> {
             }
             (SentinelTopic::Address, _) => Reply::NullArray,
             (_, None) => Reply::Error(UNKNOWN.into()),
+            (SentinelTopic::Replicas, Some(Some(master))) => {
+                Reply::Array(master.replicas.iter().map(|it| replica(it, &master.endpoint)).collect())
+            }
             (SentinelTopic::Replicas, _) => Reply::Array(Vec::new()),
             (SentinelTopic::Sentinels, _) => Reply::Array(self.others().map(other_sentinel).collect()),
             (_, Some(None)) => Reply::Error(NO_MASTER.into()),
@@ -85,9 +93,10 @@ impl SentinelReplies<'_> {
             let mut part =
                 format!("# Sentinel\r\nsentinel_masters:{}\r\nsentinel_tilt:0\r\n", self.named().count());
             let sentinels = self.directory.sentinels.len();
-            part.extend(self.named().enumerate().map(|(at, (name, Master { endpoint, .. }))| {
+            part.extend(self.named().enumerate().map(|(at, (name, Master { endpoint, replicas, .. }))| {
+let slaves = replicas.len();
                 format!(
-                    "master{at}:name={name},status=ok,address={endpoint},slaves=0,sentinels={sentinels}\r\n"
+                    "master{at}:name={name},status=ok,address={endpoint},slaves={slaves},sentinels={sentinels}\r\n"
                 )
             }));
             parts.push(part);
@@ -120,13 +129,43 @@ impl SentinelReplies<'_> {
             ("flags", text("master")),
             ("role-reported", text("master")),
             ("config-epoch", text(master.term)),
-            ("num-slaves", text(0)),
+            ("num-slaves", text(master.replicas.len())),
             ("num-other-sentinels", text(sentinels.saturating_sub(1))),
             ("quorum", text(sentinels / 2 + 1)),
             ("down-after-milliseconds", text(SILENT_MS)),
         ];
         instance(text(name), &master.endpoint, more)
     }
+}
+
+fn replica(endpoint: &Endpoint, master: &Endpoint) -> Reply {
+    let more = [
+        ("flags", text("slave")),
+        ("role-reported", text("slave")),
+        ("master-link-status", text("ok")),
+        ("master-host", text(&master.host)),
+        ("master-port", text(master.port)),
+    ];
+    instance(text(endpoint), endpoint, more)
+}
+
+/// The master, if this server presents itself to a connection as a replica. The routing map of the cluster port has only masters.
+pub(super) fn replica_of(shared: &Shared, port: Port, login: &Login) -> Option<Endpoint> {
+    if port == Port::Cluster { None } else { shared.sentinel.replica_of(login.namespace()) }
+}
+
+/// The reply to `ROLE` at a port for data.
+pub(crate) fn role_reply(shared: &Shared, port: Port, login: &Login) -> Reply {
+    Reply::Array(match replica_of(shared, port, login) {
+        Some(master) => vec![
+            text("slave"),
+            text(master.host),
+            Reply::Integer(master.port.into()),
+            text("connected"),
+            Reply::Integer(0),
+        ],
+        None => vec![text("master"), Reply::Integer(0), Reply::Array(Vec::new())],
+    })
 }
 
 fn other_sentinel((endpoint, is_reached): &(Endpoint, bool)) -> Reply {

@@ -7,6 +7,7 @@
 mod namespace;
 mod statistics;
 
+use super::sentinel::replica_of;
 use crate::{
     driver::Driver,
     process,
@@ -68,7 +69,7 @@ fn push_section(
     let lines = match section {
         "server" => [server(driver, port), tls(driver)].concat(),
         "persistence" => persistence(driver, metrics, login),
-        "replication" => replication(driver),
+        "replication" => replication(driver, port, login),
         "cluster" => vec![("cluster_enabled", u8::from(port == Port::Cluster).to_string())],
         "commandstats" | "errorstats" if login.tenancy().is_some() => {
             return text.push_str(&namespace::statistics(section, driver, login));
@@ -184,17 +185,27 @@ fn persistence(driver: &Driver, metrics: &MetricsSnapshot, login: &Login) -> Lin
     lines
 }
 
-/// Owners are equal: for Redis clients each server is a master without replicas.
-fn replication(driver: &Driver) -> Lines {
-    vec![
-        ("role", "master".to_owned()),
+/// Owners are equal: for Redis clients each server is a master without replicas, unless it has `--sentinel-replica`.
+fn replication(driver: &Driver, port: Port, login: &Login) -> Lines {
+    let mut lines = match replica_of(&driver.shared, port, login) {
+        Some(master) => vec![
+            ("role", "slave".to_owned()),
+            ("master_host", master.host.to_string()),
+            ("master_port", master.port.to_string()),
+            ("master_link_status", "up".to_owned()),
+            ("slave_read_only", "0".to_owned()),
+        ],
+        None => vec![("role", "master".to_owned())],
+    };
+    lines.extend([
         ("connected_slaves", "0".to_owned()),
         ("master_failover_state", "no-failover".to_owned()),
         ("master_replid", driver.shared.node.to_string()),
         ("master_repl_offset", "0".to_owned()),
         ("second_repl_offset", "-1".to_owned()),
         ("repl_backlog_active", "0".to_owned()),
-    ]
+    ]);
+    lines
 }
 
 fn cpu() -> Lines {
