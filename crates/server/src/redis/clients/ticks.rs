@@ -34,7 +34,7 @@ impl Clients {
                 false => handler.disconnect(),
             });
         }
-        let mut resumed = std::mem::take(&mut self.queues.logins);
+        let mut resumed = std::mem::take(&mut self.queues.next_tick);
         if !driver.shared.admin.pause.holds(true, driver.reading.now.mono_ms) {
             resumed.append(&mut self.queues.paused);
         }
@@ -79,10 +79,11 @@ impl Clients {
 
     /// Whether no connection needs the next tick.
     pub(crate) fn rests(&self, driver: &Driver) -> bool {
-        let Queues { waits, retries, paused, logins, map_waits, leaving, large_gathers, .. } = &self.queues;
+        let Queues { waits, retries, paused, next_tick, map_waits, leaving, large_gathers, .. } =
+            &self.queues;
         // Clients whose memory is counted are checked with every tick.
         [waits, retries].iter().all(|queue| queue.is_empty())
-            && [paused, logins, map_waits, leaving].iter().all(|queue| queue.is_empty())
+            && [paused, next_tick, map_waits, leaving].iter().all(|queue| queue.is_empty())
             && large_gathers.is_empty()
             && self.queues.corked.is_empty()
             && self.queues.pops == 0

@@ -26,8 +26,8 @@ pub(crate) struct Queues {
     pub(crate) retries: Vec<(ConnectionId, Seq)>,
     /// Connections whose command waits for the end of a pause, or for room among the published messages.
     pub(crate) paused: Vec<ConnectionId>,
-    /// Connections whose login waits for its turn.
-    pub(crate) logins: Vec<ConnectionId>,
+    /// Connections that check again at the next tick: for the turn of a login, or for a master.
+    pub(crate) next_tick: Vec<ConnectionId>,
     /// Connections whose command waits for the first routing map.
     pub(crate) map_waits: Vec<ConnectionId>,
     /// Connections that are to be closed once their last reply is sent.

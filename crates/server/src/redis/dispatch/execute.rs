@@ -463,7 +463,7 @@ impl Handler<'_> {
     fn waits_for_login(&mut self, command: &Command) -> bool {
         let waits = authentication::waits_for_login(command, self.client, self.driver);
         if waits {
-            self.queues.logins.push(self.connection);
+            self.queues.next_tick.push(self.connection);
         }
         waits
     }

@@ -250,7 +250,7 @@ fn parse_for_sentinel(handler: &mut Handler<'_>, args: &Args) -> Result<Call, Op
         sentinel::SentinelStep::Wait => {}
         sentinel::SentinelStep::Close => handler.client.lifecycle.drain(),
     }
-    handler.queues.logins.push(handler.connection);
+    handler.queues.next_tick.push(handler.connection);
     Err(None)
 }
 
