@@ -117,6 +117,8 @@ fn the_manual_has_the_settings_of_the_applications() {
         (clients, include_str!("sentinel_redis_py.py")),
         (clients, include_str!("sentinel_ioredis.js")),
         (clients, include_str!("sentinel_node_redis.js")),
+        (clients, include_str!("sentinel_predis.php")),
+        (clients, include_str!("sentinel_redis_rb.rb")),
         (clients, include_str!("go/sentinel.go")),
         (clients, include_str!("java/SentinelClients.java")),
         (clients, include_str!("bullmq_queue.js")),

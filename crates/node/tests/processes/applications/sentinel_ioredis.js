@@ -1,6 +1,7 @@
 "use strict";
 // ioredis through Sentinel. `sentinel/libraries.rs` describes the arguments, and judges the writes.
 
+const assert = require("node:assert");
 const fs = require("node:fs");
 const { Redis } = require("ioredis");
 const { addresses: sentinels, mode: name, repeat, run } = require("./scenario");
@@ -23,4 +24,9 @@ if (caFile) {
 // As in docs/develop/clients.md:
 const client = new Redis(options).on("error", console.error);
 
-run(() => repeat((number) => client.rpush("ioredis", number)));
+const reader = process.env.READS_REPLICA && new Redis({ ...options, role: "slave" }).on("error", console.error);
+
+run(() => repeat(async (number) => {
+  const length = await client.rpush("ioredis", number);
+  if (reader) assert.ok((await reader.llen("ioredis")) >= length, "the replica is stale");
+}));

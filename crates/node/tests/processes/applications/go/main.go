@@ -1,6 +1,6 @@
 // go-redis. The arguments are "plain" or "cluster", and the addresses that it knows. With the variable CA_FILE it connects with
 // TLS, as the user "shop" with the password in SHOP_PASSWORD. With "collections" before these arguments it does what
-// collections.go says, with "sentinel" what sentinel.go says, with "cache" what cache.go says, else it writes strings.
+// collections.go says, with "sentinel" or "rueidis" what sentinel.go says, with "cache" what cache.go says, else it writes strings.
 //
 // It repeats what an application does while the test kills and freezes servers. After the input line "list" it checks that all
 // confirmed writes are there, and after any other line it ends.
@@ -84,6 +84,10 @@ func main() {
 	ctx, mode := context.Background(), os.Args[1]
 	if mode == "sentinel" {
 		run(ctx, newPusher(os.Args[2], os.Getenv("SHOP_PASSWORD"), os.Args[3:]), lines, 30*time.Millisecond)
+		return
+	}
+	if mode == "rueidis" {
+		run(ctx, newRueidisPusher(os.Args[2], os.Getenv("SHOP_PASSWORD"), os.Args[3:]), lines, 30*time.Millisecond)
 		return
 	}
 	if mode == "cache" {

@@ -39,11 +39,14 @@ fn password(user: &str) -> String {
 
 impl Deployment {
     /// With `pki`, clients need TLS. Reports the test as skipped if the machine allows no network namespaces.
-    pub fn start(test: &str, pki: Option<Pki>) -> Option<Deployment> {
+    pub fn start(test: &str, pki: Option<Pki>, has_replicas: bool) -> Option<Deployment> {
         let network = Namespaces::new(SERVERS).inspect_err(|why| skipped(test, why)).ok()?;
         let mut flags = vec![format!("--password={}", password(SHARDED))];
         let mut init = [&["init".to_owned()], &flags[..]].concat();
         flags.push(format!("--sentinel-port={SENTINEL_PORT}"));
+        if has_replicas {
+            flags.push("--sentinel-replica=true".to_owned());
+        }
         if let Some(pki) = &pki {
             let hosts = Vec::from_iter(network.hosts.iter().map(ToString::to_string));
             let hosts = Vec::from_iter(hosts.iter().map(String::as_str));

@@ -1,7 +1,8 @@
-//! Seven libraries with the manual's settings, while each server in turn is frozen, cut off, killed and stopped.
+//! Ten libraries with the manual's settings, while each server in turn is frozen, cut off, killed and stopped.
 //!
 //! An application gets the master name and the Sentinel addresses. It pushes 1, 2, 3 and so on to a list with the library's name, each
 //! number once, and prints `worked` with each acknowledged number. A fault lasts until all applications work again.
+//! With `READS_REPLICA`, a step also reads the length of the list from a replica.
 
 use super::deployment::{Deployment, Fault, NAMESPACE, SERVERS, SHARDED};
 use crate::{
@@ -17,8 +18,18 @@ use crate::{
 use std::{collections::BTreeSet, ffi::OsString, time::Duration};
 
 const TEST: &str = "libraries through Sentinel";
-const LIBRARIES: [&str; 7] =
-    ["Redisson", "Lettuce", "Jedis", "redis-py", "ioredis", "node-redis", "go-redis"];
+const LIBRARIES: [&str; 10] = [
+    "Redisson",
+    "Lettuce",
+    "Jedis",
+    "redis-py",
+    "ioredis",
+    "node-redis",
+    "go-redis",
+    "rueidis",
+    "Predis",
+    "redis-rb",
+];
 /// An application works again after so many acknowledged writes.
 const WRITES: usize = 20;
 /// Finds an application that is stuck. The benchmark measures pauses.
@@ -27,19 +38,25 @@ const STUCK: Duration = Duration::from_secs(30);
 #[test]
 #[ignore = "long: needs root, nft and the libraries of Redis users"]
 fn all_fail_over_in_a_namespace() {
-    run(NAMESPACE, &LIBRARIES, None);
+    run(NAMESPACE, &LIBRARIES, None, false);
 }
 
 #[test]
 #[ignore = "long: needs root, nft and the libraries of Redis users"]
 fn all_fail_over_in_the_sharded_keyspace() {
-    run(SHARDED, &LIBRARIES, None);
+    run(SHARDED, &LIBRARIES, None, false);
 }
 
 #[test]
 #[ignore = "long: needs root, nft and the libraries of Redis users"]
 fn two_fail_over_with_tls_and_a_login_at_the_sentinels() {
-    run(NAMESPACE, &["redis-py", "ioredis"], Some(Pki::new()));
+    run(NAMESPACE, &["redis-py", "ioredis"], Some(Pki::new()), false);
+}
+
+#[test]
+#[ignore = "long: needs root, nft and the libraries of Redis users"]
+fn four_read_fresh_values_from_replicas_while_the_others_write() {
+    run(NAMESPACE, &LIBRARIES, None, true);
 }
 
 /// The words that start the library's application, if it is installed.
@@ -49,14 +66,20 @@ fn program(library: &str) -> Option<Vec<OsString>> {
         "ioredis" => script(here("node"), "sentinel_ioredis.js"),
         "node-redis" => script(here("node"), "sentinel_node_redis.js"),
         "go-redis" => Some([go()?, vec!["sentinel".into()]].concat()),
+        "rueidis" => Some([go()?, vec!["rueidis".into()]].concat()),
+        "Predis" => script(here("php"), "sentinel_predis.php"),
+        "redis-rb" => script(here("ruby"), "sentinel_redis_rb.rb"),
         _ => Some([java("SentinelClients")?, vec![library.into()]].concat()),
     }
 }
 
-fn run(master: &str, libraries: &[&str], pki: Option<Pki>) {
-    let Some(mut deployment) = Deployment::start(TEST, pki) else { return };
+fn run(master: &str, libraries: &[&str], pki: Option<Pki>, has_replicas: bool) {
+    let Some(mut deployment) = Deployment::start(TEST, pki, has_replicas) else { return };
     let start = |library: &&str| {
         let mut command = deployment.command(&program(library)?, master);
+        if has_replicas {
+            command.env("READS_REPLICA", "1");
+        }
         command.arg(master).args(deployment.sentinels(master));
         let process = Process::start(&mut command, &deployment.folder().join(format!("{library}.log")));
         let mut application = Application { name: (*library).to_owned(), process };
