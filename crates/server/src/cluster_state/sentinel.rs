@@ -22,6 +22,12 @@ pub(crate) fn event_namespace() -> Option<Namespace> {
     Namespace::new(u32::MAX, 0)
 }
 
+/// The namespace whose bus carries the messages of a keyspace. Events need none: each Sentinel makes its own, and must
+/// deliver them while other servers fail.
+pub(crate) fn bus_namespace(keyspace: Option<Namespace>) -> Option<Namespace> {
+    if keyspace == event_namespace() { None } else { keyspace }
+}
+
 /// A port of a server, as clients reach it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Endpoint {

@@ -160,3 +160,21 @@ fn a_sentinel_answers_null_only_if_no_other_can_name_a_master() {
     wait_until("the majority is back", || health(&cluster, 0)[1] == 200);
     assert!(named(&cluster, 0, "app").is_some(), "the question waits while the server listens");
 }
+
+#[test]
+#[ignore = "long: kills each server in turn"]
+fn subscribers_of_a_sentinel_outlast_the_crash_of_any_other_server() {
+    let mut cluster = sentinels(3, &[]);
+    add_namespace(cluster.plain(0), "app");
+    for victim in 0..3 {
+        agreed(&cluster, &[0, 1, 2]);
+        let others = all_but(3, &[victim]);
+        let subscribers =
+            Vec::from_iter(others.iter().map(|it| after(sentinel_port(&cluster, *it), "SUBSCRIBE x")));
+        cluster.kill(victim);
+        agreed(&cluster, &others);
+        start(&mut cluster, victim);
+        cluster.wait_until_ready();
+        subscribers.into_iter().for_each(|mut it| assert_eq!(words(&it.say("PING")), "pong "));
+    }
+}

@@ -8,6 +8,7 @@ use super::{
     time_slice::TimeSlice,
 };
 use crate::{
+    cluster_state::sentinel::bus_namespace,
     limits::SUBSCRIPTIONS_SHARE,
     threads::{BusRequest, Port, Seq},
 };
@@ -50,7 +51,7 @@ impl PubSubClient<'_> {
         let user = self.session.login.user();
         let subscriber = self.subscriber.get_or_insert_with(|| Box::new(Subscriber::new(Arc::clone(user))));
         subscriber.is_subscribing = matches!(task, CommandTask::Subscribe(..) | CommandTask::Track)
-            && self.session.database.namespace().is_some();
+            && bus_namespace(self.session.database.namespace()).is_some();
         subscriber.command = Some(RunningCommand { seq, task, argument_bytes, reply: Vec::new() });
         self.shard.has_work.notify_one();
     }
@@ -69,7 +70,7 @@ impl PubSubClient<'_> {
         }
         let (namespace, subscriber) =
             (self.namespace(), self.subscriber.as_mut().expect("no step removes it"));
-        if let Some(namespace) = namespace
+        if let Some(namespace) = bus_namespace(namespace)
             && command.query().is_none()
         {
             let (shard, connection, subscribes) =
@@ -169,7 +170,7 @@ impl PubSubClient<'_> {
         };
         // A connection that has ended with an error gets nothing after the error.
         if self.owes_replies {
-            let buffer = match (self.namespace(), &mut self.subscriber) {
+            let buffer = match (bus_namespace(self.namespace()), &mut self.subscriber) {
                 (Some(_), Some(subscriber)) => &mut subscriber.unconfirmed,
                 _ => self.output.buffer(),
             };

@@ -4,6 +4,7 @@
 //! whose prefix begins its channel, however many others there are.
 
 use crate::{
+    cluster_state::sentinel::bus_namespace,
     driver::Driver,
     threads::{BusRequest, ConnectionId},
 };
@@ -153,7 +154,7 @@ impl SubscriptionIndex {
         *self.by_topic[topic as usize].entry((namespace, indexed, connection.into())).or_default() += 1;
         driver.shared.pubsub.add_subscriber(namespace, topic, &name);
         self.set_count(driver, self.count + 1);
-        if let Some(namespace) = namespace {
+        if let Some(namespace) = bus_namespace(namespace) {
             driver.ask_bus(namespace, BusRequest::Interest(topic, name, 1));
         }
     }
@@ -178,7 +179,7 @@ impl SubscriptionIndex {
         if *entry.get() == 0 {
             entry.remove();
         }
-        if let Some(namespace) = namespace {
+        if let Some(namespace) = bus_namespace(namespace) {
             driver.ask_bus(namespace, BusRequest::Interest(topic, name.clone(), -1));
         }
         driver.shared.pubsub.remove_subscriber(namespace, topic, name);
