@@ -153,6 +153,7 @@ fn handle_for_clients(shard: &ShardThread, message: ShardMessage) {
             clients().on_subscriptions_known(&mut driver(), connection)
         }
         ShardMessage::MessageGap(namespace) => clients().on_message_gap(&mut driver(), namespace),
+        ShardMessage::ListenersClosed(ids) => clients().on_listeners_closed(&mut driver(), &ids),
         ShardMessage::CallEnded(connection) => {
             clients().with(&mut driver(), connection, |it| it.on_call_ended())
         }

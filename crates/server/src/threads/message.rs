@@ -18,7 +18,7 @@ use clockwise_core::{
     time::{hlc::Hlc, timekeeper::Judgement},
 };
 use clockwise_store::{Flushed, JobDone};
-use std::{any::Any, sync::Arc};
+use std::{any::Any, collections::BTreeSet, sync::Arc};
 use tokio::sync::oneshot;
 
 /// A message in a shard's mailbox. `from` and `ticket` name the shard that gets the reply and its ticket for the request.
@@ -121,6 +121,8 @@ pub(crate) enum ShardMessage {
     SubscriptionsKnown(ConnectionId),
     /// The subscribers of this namespace may have missed messages.
     MessageGap(Option<Namespace>),
+    /// A gap has closed the subscribers with these ids.
+    ListenersClosed(Arc<BTreeSet<u64>>),
     /// The tracking clients of this namespace must drop their caches.
     DropCaches(Namespace),
     /// Invalidations that a connection of this namespace has redirected. Without keys: for all.

@@ -29,8 +29,5 @@ fn a_gap_keeps_a_listener_or_closes_the_connection_that_redirects_to_it() {
         writer.say("INCR k");
         words(&listener.reply()) == "message __redis__:invalidate k"
     });
-    wait_until("the connection without a listener is closed", || {
-        writer.say("INCR k");
-        its_reader.pipe.say("GET k").is_err()
-    });
+    assert_eq!(its_reader.try_reply(), None);
 }

@@ -5,7 +5,7 @@ use crate::{
     driver::Driver,
     limits::PUBSUB_ANSWER_MS,
     redis::{pubsub::TimeSlice, requests::Counted},
-    threads::{ConnectionId, MessageBatch},
+    threads::{ConnectionId, MessageBatch, ShardMessage},
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -13,6 +13,7 @@ use clockwise_core::{
     records::{key::Namespace, slot::Slot},
 };
 use std::{
+    collections::BTreeSet,
     rc::Rc,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
@@ -105,11 +106,27 @@ impl Clients {
 
     pub(crate) fn on_message_gap(&mut self, driver: &mut Driver, namespace: Option<Namespace>) {
         namespace.into_iter().for_each(|namespace| self.invalidate(driver, namespace, &Bytes::new()));
-        let subscribers = self
-            .iter()
-            .filter(|(_, it)| it.subscriber.is_some() && it.session.database.namespace() == namespace);
+        let subscribers =
+            self.iter().filter(|(_, it)| it.is_subscribed() && it.session.database.namespace() == namespace);
+        let mut closed = BTreeSet::new();
         for connection in Vec::from_iter(subscribers.map(|(connection, _)| connection)) {
-            self.with(driver, connection, |handler| handler.pubsub(|it| it.on_gap()));
+            self.with(driver, connection, |handler| {
+                handler.pubsub(|it| it.on_gap());
+                if handler.client.lifecycle.is_disconnected() {
+                    closed.insert(handler.client.id);
+                }
+            });
+        }
+        if !closed.is_empty() {
+            let closed = Arc::new(closed);
+            driver.shared.mailboxes.broadcast(|| ShardMessage::ListenersClosed(Arc::clone(&closed)));
+        }
+    }
+
+    pub(crate) fn on_listeners_closed(&mut self, driver: &mut Driver, ids: &BTreeSet<u64>) {
+        let trackers = self.iter().filter(|(_, it)| it.is_tracking());
+        for connection in Vec::from_iter(trackers.map(|(connection, _)| connection)) {
+            self.with(driver, connection, |handler| handler.pubsub(|it| it.on_listeners_closed(ids)));
         }
     }
 

@@ -152,16 +152,11 @@ impl PubSubClient<'_> {
 
     /// Messages of the connection's keyspace may be lost. Redis clients learn that only from a closed connection.
     pub(crate) fn on_gap(&mut self) {
-        let Some(subscriber) = &mut self.subscriber else { return };
-        let closes = self.driver.shared.settings.closes_when_cut_off();
-        if let Some(tracker) = &mut subscriber.tracker {
-            tracker.closes_with_listener |= closes;
-        }
-        if subscriber.is_subscribed() && subscriber.is_confirmed {
+        if let Some(subscriber) = self.subscriber.as_ref().filter(|it| it.is_confirmed) {
             self.driver.metrics.pubsub.gaps.one();
             // A listener is told to drop its cache. With a new connection it would lose the id to which others redirect.
             let is_listener = subscriber.subscriptions.all(|_, name| name == INVALIDATION_CHANNEL);
-            if closes && !is_listener {
+            if self.driver.shared.settings.closes_when_cut_off() && !is_listener {
                 self.close("it may have missed messages");
             }
         }

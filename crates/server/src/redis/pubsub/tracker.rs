@@ -32,8 +32,6 @@ pub(super) struct Tracker {
     /// The client has got the reply to `TRACKING ON`.
     pub(super) is_confirmed: bool,
     pub(super) is_redirect_broken: bool,
-    /// A gap may have closed the target of `REDIRECT`. In RESP2, only a close can report that invalidations are lost.
-    pub(super) closes_with_listener: bool,
     /// The place behind the reply to the last read. An invalidation must not overtake the value that it concerns.
     pub(super) reads_end: Seq,
     pub(super) late: VecDeque<LateRead>,
@@ -94,7 +92,6 @@ impl Tracker {
             is_reversed: false,
             is_confirmed: false,
             is_redirect_broken: false,
-            closes_with_listener: false,
             reads_end: 0,
             late: VecDeque::new(),
             waiting,

@@ -178,6 +178,13 @@ impl PubSubClient<'_> {
         }
     }
 
+    /// A gap has closed these connections. They return with new ids, so invalidations for them would be lost unnoticed.
+    pub(crate) fn on_listeners_closed(&mut self, ids: &BTreeSet<u64>) {
+        if self.tracker().and_then(|it| it.options.redirect).is_some_and(|id| ids.contains(&id)) {
+            self.close("the listener for its invalidations is disconnected");
+        }
+    }
+
     pub(crate) fn end_tracking(&mut self) {
         if let Some(tracker) = self.subscriber.as_mut().and_then(|it| it.tracker.take()) {
             self.shard.tracked.set_client(tracker.namespace, self.connection.into(), None);
@@ -212,9 +219,6 @@ impl PubSubClient<'_> {
                     .post(ShardMessage::Invalidated(tracker.namespace, to, keys)),
                 Some(Err(id)) if has_pushes => {
                     self.push(&["tracking-redir-broken"], &Reply::Integer(id as i64))
-                }
-                Some(Err(_)) if tracker.closes_with_listener => {
-                    self.close("the listener for its invalidations is gone")
                 }
                 None if has_pushes => self.push(&["invalidate"], &list(keys)),
                 _ => {}
