@@ -17,13 +17,10 @@ use crate::{
     command::{constant, row::*, wrong_arity},
     reply::{empty_array, verbatim},
 };
-use alloc::{vec, vec::Vec};
+use alloc::vec::Vec;
 use bytes::Bytes;
 use clockwise_core::records::slot::Slot;
-use clockwise_wire::{
-    error::WireError,
-    resp::{Args, Reply},
-};
+use clockwise_wire::{error::WireError, resp::Args};
 
 pub(crate) static INFO: CommandSpec = command("info", Group::Server, &[Loading, Stale])
     .args(-1, "[section [section ...]]")

@@ -57,7 +57,7 @@ impl Fleet {
     }
 
     fn master(&self, name: &str) -> Option<SocketAddr> {
-        master(&mut Client::connect(self.sentinels.of(0)[0]), name)
+        master(self.sentinels.of(0)[0], name)
     }
 
     /// A new namespace with so many values of 32 KiB.
@@ -74,8 +74,10 @@ fn set_random(client: &mut Client, key: u64) -> Reply {
     client.call(&[b"SET", key.to_string().as_bytes(), &value])
 }
 
-fn master(sentinel: &mut Client, name: &str) -> Option<SocketAddr> {
-    let Reply::Array(parts) = sentinel.say(&format!("SENTINEL get-master-addr-by-name {name}")) else {
+fn master(sentinel: SocketAddr, name: &str) -> Option<SocketAddr> {
+    let Ok(Reply::Array(parts)) =
+        Client::connect(sentinel).pipe.say(&format!("SENTINEL get-master-addr-by-name {name}"))
+    else {
         return None;
     };
     format!("{}:{}", text(&parts[0]), text(&parts[1])).parse().ok()
@@ -181,8 +183,8 @@ fn twelve_namespaces_spread_over_new_servers_without_an_error_reply() {
     let new = fleet.start_all(3..6);
     let writers = Vec::from_iter(teams.iter().map(|(name, _, rate)| {
         (0..3).for_each(|server| drop(namespace_client(fleet.cluster.plain(server), name)));
-        let (mut sentinel, asked) = (Client::connect(fleet.sentinels.of(0)[0]), name.clone());
-        Worker::incrementing(name, *rate, move || master(&mut sentinel, &asked))
+        let (sentinel, asked) = (fleet.sentinels.of(0)[0], name.clone());
+        Worker::incrementing(name, *rate, move || master(sentinel, &asked))
     }));
     writers[0].advance(24);
     let plan = fleet.run(&format!("cluster plan --add {new} --commit --wait"));

@@ -59,7 +59,6 @@ impl Announcement {
             settings.namespace_sockets.iter().rev().filter(|(_, at)| is_local || !at.ip().is_loopback());
         Some(Announcement {
             process,
-            is_replica: settings.sentinel_replica,
             host: host.into(),
             sentinel_port,
             plain_port: settings.listen.plain.port(),

@@ -169,6 +169,8 @@ impl Sentinel {
         } else if self.own.takes_clients {
             self.speaks_from_ms.get_or_insert(now_ms + LISTEN_MS);
         }
+        // Until it names masters, it reports the role `master`.
+        self.own.is_replica = shared.settings.sentinel_replica && self.speaks(now_ms);
         // A server without a Sentinel port follows the routing map, and two proposers would preempt each other.
         let masters_propose = reached.iter().all(|member| known.contains_key(member));
         let directory = self.directory(keyspaces, record, shared, now_ms);
@@ -182,6 +184,10 @@ impl Sentinel {
         {
             driver.send_pubsub(&peers, driver.own_cell(), bytes);
         }
+    }
+
+    fn speaks(&self, now_ms: u64) -> bool {
+        self.speaks_from_ms.is_some_and(|from_ms| now_ms >= from_ms)
     }
 
     fn listen(&mut self, me: MemberNumber, record: &LayoutRecord, shared: &Shared) {
@@ -212,7 +218,7 @@ impl Sentinel {
         let endpoint = |member, announced: &Announcement, port| {
             Some(Endpoint { node: record.member(member)?.node, host: Arc::clone(&announced.host), port })
         };
-        let speaks = self.speaks_from_ms.is_some_and(|from_ms| now_ms >= from_ms);
+        let speaks = self.speaks(now_ms);
         let mut master =
             |ReviewedKeyspace { name, namespace, majority, contact, .. }: &ReviewedKeyspace<'_>| {
                 if !speaks || *contact != Contact::Steady {

@@ -154,8 +154,10 @@ fn a_sentinel_answers_null_only_if_no_other_can_name_a_master() {
     assert_eq!(answers(&cluster)[3], "(nil)");
     (1..3).for_each(|server| cluster.process(server).signal("-STOP"));
     wait_until("silent servers may have a master", || answers(&cluster) == ["(closed)"; 4]);
+    assert_eq!(ask(&cluster, 0, "SENTINEL slaves unknown"), "(closed)");
     (1..3).for_each(|server| cluster.kill(server));
     wait_until("stopped servers have none", || answers(&cluster) == ["(nil)"; 4]);
+    wait_until("the health check has noticed", || health(&cluster, 0)[1] == 503);
     start(&mut cluster, 1);
     wait_until("the majority is back", || health(&cluster, 0)[1] == 200);
     assert!(named(&cluster, 0, "app").is_some(), "the question waits while the server listens");

@@ -26,17 +26,14 @@ impl SentinelReplies<'_> {
         SentinelReplies { shared, directory: shared.sentinel.directory.get() }
     }
 
-    /// Why there is no answer, if the query asks where to connect.
+    /// What keeps this server from answering a question about one name.
     pub(crate) fn obstacle(&self, query: SentinelQuery<'_>) -> Option<NoMaster> {
-        let name = match query {
-            SentinelQuery::About(SentinelTopic::Address, name) => name,
-            SentinelQuery::About(SentinelTopic::Replicas, name) if self.shared.settings.sentinel_replica => {
-                name
-            }
-            _ => return None,
-        };
+        let SentinelQuery::About(topic, name) = query else { return None };
+        let needs_master = topic == SentinelTopic::Address
+            || topic == SentinelTopic::Replicas && self.shared.settings.sentinel_replica;
         match self.directory.masters.get(&*String::from_utf8_lossy(name)) {
-            Some(master) => self.usable(master).err(),
+            Some(master) if needs_master => self.usable(master).err(),
+            Some(_) => None,
             None => Some(self.directory.unknown_name),
         }
     }
@@ -94,7 +91,7 @@ impl SentinelReplies<'_> {
                 format!("# Sentinel\r\nsentinel_masters:{}\r\nsentinel_tilt:0\r\n", self.named().count());
             let sentinels = self.directory.sentinels.len();
             part.extend(self.named().enumerate().map(|(at, (name, Master { endpoint, replicas, .. }))| {
-let slaves = replicas.len();
+                let slaves = replicas.len();
                 format!(
                     "master{at}:name={name},status=ok,address={endpoint},slaves={slaves},sentinels={sentinels}\r\n"
                 )
