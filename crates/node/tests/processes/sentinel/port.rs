@@ -95,4 +95,5 @@ fn a_chosen_password_works_at_the_port_that_the_sentinel_names() {
         "AUTH wrong => without any password; AUTH chosen-for-the-jobs => without any password; SET k v => OK; \
          AUTH chosen-for-the-app => OK; ACL WHOAMI => app; GET k => v",
     );
+    expect(&mut Client::connect(cluster.plain(0)), "ACL LOG => reason auth");
 }

@@ -2,7 +2,10 @@
 
 use super::reply::LocalReply;
 use crate::{
-    access::logins::{self, LoginRefusal, THROTTLED},
+    access::{
+        audit::AuditEvent,
+        logins::{self, LoginRefusal, THROTTLED},
+    },
     driver::Driver,
     redis::{
         connection::{Connection, TOO_MANY},
@@ -88,6 +91,7 @@ pub(super) fn log_in(
             && !meant.is_some_and(|user| client.session.login.may_become(user))
         {
             shared.logins.throttle.end(turn, false, now_ms);
+            shared.audit.record(client.actor(name, now_ms), AuditEvent::FailedLogin { user_exists: true });
             return Err(NO_PASSWORD);
         }
     }
