@@ -54,6 +54,21 @@ pub(crate) struct Master {
     pub(crate) replicas: Vec<Endpoint>,
 }
 
+/// The channel on which clients learn of a new master.
+pub(crate) const SWITCH_CHANNEL: &str = "+switch-master";
+
+/// The message of that channel.
+pub(crate) fn switch_event(name: &str, old: &Endpoint, new: &Endpoint) -> String {
+    format!("{name} {} {} {} {}", old.host, old.port, new.host, new.port)
+}
+
+/// The address that a connection was given for a name.
+#[derive(Debug)]
+pub(crate) struct NamedMaster {
+    pub(crate) name: Arc<str>,
+    pub(crate) endpoint: Endpoint,
+}
+
 /// Why this server names no master for a keyspace.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum NoMaster {
@@ -123,6 +138,13 @@ impl SentinelBoard {
     /// The master of a keyspace in which this server reports the role `slave`.
     pub(crate) fn replica_of(&self, namespace: Option<&str>) -> Option<Endpoint> {
         self.directory.get().replica_of.get(namespace.unwrap_or(SHARDED_NAME)).cloned()
+    }
+
+    /// The event that corrects an earlier answer, if the master has changed since.
+    pub(crate) fn switch_since(&self, told: &NamedMaster) -> Option<String> {
+        let directory = self.directory.get();
+        let master = &directory.masters.get(&told.name)?.as_ref().ok()?.endpoint;
+        if *master == told.endpoint { None } else { Some(switch_event(&told.name, &told.endpoint, master)) }
     }
 
     /// Keeps an announcement. Returns whether shard 0 must be woken.

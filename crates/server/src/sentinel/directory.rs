@@ -1,7 +1,9 @@
 //! Publishes the answers of the Sentinel port, and tells its subscribers what has changed.
 
 use crate::{
-    cluster_state::sentinel::{Endpoint, Master, MasterDirectory, event_namespace},
+    cluster_state::sentinel::{
+        Endpoint, Master, MasterDirectory, SWITCH_CHANNEL, event_namespace, switch_event,
+    },
     driver::Driver,
 };
 use clockwise_commands::Publication;
@@ -52,7 +54,7 @@ impl DirectoryPublisher {
                 if old != *new {
                     tracing::info!(%name, %old, %new, "the Sentinel names another master");
                     driver.metrics.sentinel_switches.one();
-                    event("+switch-master", format!("{name} {} {}", words(&old), words(new)));
+                    event(SWITCH_CHANNEL, switch_event(name, &old, new));
                     // node-redis does not subscribe to the first event.
                     event("+sdown", as_replica(&old));
                 }

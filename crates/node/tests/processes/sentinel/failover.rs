@@ -29,9 +29,12 @@ fn a_master_that_stops_names_its_successor_at_every_sentinel() {
         assert_eq!(ask(&cluster, server, "SENTINEL replicas app"), "");
     }
     let subscribers = [0, 1, 2].map(|server| after(sentinel_port(&cluster, server), "PSUBSCRIBE +s[wd]*"));
+    let mut late = after(sentinel_port(&cluster, (old + 1) % 3), "SENTINEL get-master-addr-by-name app");
     cluster.stop(old);
     let new = agreed(&cluster, &all_but(3, &[old]));
     let [from, to] = [old, new].map(|server| format!("127.0.0.1 {}", app_port(&cluster, server).port()));
+    late.say("SUBSCRIBE +switch-master");
+    assert_eq!(words(&late.reply()), format!("message +switch-master app {from} {to}"));
     for mut subscriber in subscribers {
         for name in ["app", "mymaster"] {
             while !words(&subscriber.reply()).ends_with(&format!("+switch-master {name} {from} {to}")) {}

@@ -163,6 +163,9 @@ impl Clients {
             self.with(driver, connection, |handler| {
                 if let Some((seq, reply)) = handler.pubsub(|it| it.advance(&mut slice)) {
                     handler.finish(seq, Counted::Done, reply);
+                    if let Some(told) = handler.client.named_master.take() {
+                        handler.pubsub(|it| it.send_missed_switch(&told));
+                    }
                 }
             });
         }

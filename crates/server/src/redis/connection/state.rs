@@ -25,7 +25,10 @@ use crate::{
         ClientMemory,
         memory_accounts::{MemoryAccount, MemoryUse},
     },
-    cluster_state::{map_fetches::Program, sentinel::event_namespace},
+    cluster_state::{
+        map_fetches::Program,
+        sentinel::{NamedMaster, event_namespace},
+    },
     driver::{Admission, Driver, ReplySize},
     limits::{
         COLD_REPLY_BYTES, CONNECTION_OPERATIONS, CONNECTION_READS, CONNECTION_REPLY_BYTES,
@@ -66,6 +69,8 @@ pub(crate) struct Connection {
     pub(crate) session: Session,
     /// The turn of the login that is about to run.
     pub(crate) login_turn: Option<Box<LoginTurn>>,
+    /// At the Sentinel port: the last answer, until the client subscribes.
+    pub(crate) named_master: Option<Box<NamedMaster>>,
     /// `None` before the first read, and during each.
     pub(crate) reader: Option<Box<Reader>>,
     pub(crate) output: Output,
@@ -134,6 +139,7 @@ impl Connection {
             connected_ms: crate::clock::wall_ms(),
             session,
             login_turn: None,
+            named_master: None,
             reader: None,
             output: Output::to_client(transport),
             replies: ReplyQueue::new(),

@@ -27,7 +27,11 @@ pub(super) enum SentinelStep {
     Close,
 }
 
-pub(super) fn parse(args: &Args, client: &Connection, shared: &Shared) -> Result<SentinelStep, WireError> {
+pub(super) fn parse(
+    args: &Args,
+    client: &mut Connection,
+    shared: &Shared,
+) -> Result<SentinelStep, WireError> {
     let is_sentinel = args.get(0).is_some_and(|name| name.eq_ignore_ascii_case(b"sentinel"));
     let spec = if is_sentinel { &SENTINEL } else { resolve(args)? };
     let (replies, subscriber) = (SentinelReplies::new(shared), client.subscriber.as_ref());
@@ -53,6 +57,9 @@ pub(super) fn parse(args: &Args, client: &Connection, shared: &Shared) -> Result
         "sentinel" => {
             let query = SentinelQuery::parse(args)?;
             shared.sentinel.note_use();
+            if let Some(named) = replies.address(query) {
+                client.named_master = Some(Box::new(named));
+            }
             match replies.obstacle(query) {
                 Some(NoMaster::Pending) => return Ok(SentinelStep::Wait),
                 Some(NoMaster::AskAnother) => return Ok(SentinelStep::Close),

@@ -5,6 +5,7 @@
 
 use super::{shard::ShardPubSub, subscriber::Subscriber, subscriptions::Subscription, time_slice::TimeSlice};
 use crate::{
+    cluster_state::sentinel::{NamedMaster, SWITCH_CHANNEL},
     driver::Driver,
     redis::session::{ConnectionLifecycle, Session},
     telemetry::metrics::ShardMetrics,
@@ -15,7 +16,7 @@ use clockwise_commands::{Topic, resolve};
 use clockwise_core::records::key::Namespace;
 use clockwise_wire::{
     error::WireError,
-    resp::{Args, Protocol},
+    resp::{Args, Protocol, Reply},
 };
 use std::{net::SocketAddr, sync::Arc};
 
@@ -159,6 +160,17 @@ impl PubSubClient<'_> {
             if self.driver.shared.settings.closes_when_cut_off() && !is_listener {
                 self.close("it may have missed messages");
             }
+        }
+    }
+
+    /// Jedis asks a Sentinel, subscribes, and never asks again. So it must get a switch between the two commands.
+    pub(crate) fn send_missed_switch(&mut self, told: &NamedMaster) {
+        let Some(subscriber) = &self.subscriber else { return };
+        let is_other = |topic, name: &bytes::Bytes| topic != Topic::Channel || name != SWITCH_CHANNEL;
+        if !subscriber.subscriptions.all(is_other)
+            && let Some(event) = self.driver.shared.sentinel.switch_since(told)
+        {
+            self.push(&["message", SWITCH_CHANNEL], &Reply::Bulk(event.into()));
         }
     }
 

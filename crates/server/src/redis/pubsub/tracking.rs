@@ -226,7 +226,7 @@ impl PubSubClient<'_> {
         }
     }
 
-    fn push(&mut self, words: &[&str], last: &Reply) {
+    pub(super) fn push(&mut self, words: &[&str], last: &Reply) {
         if self.lifecycle.is_closing() {
             return;
         }

@@ -1,7 +1,7 @@
 //! The replies to `SENTINEL` and `ROLE`, and that to `INFO` on the Sentinel port.
 
 use crate::{
-    cluster_state::sentinel::{Endpoint, Master, MasterDirectory, NoMaster},
+    cluster_state::sentinel::{Endpoint, Master, MasterDirectory, NamedMaster, NoMaster},
     redis::session::Login,
     shared::Shared,
     threads::Port,
@@ -36,6 +36,13 @@ impl SentinelReplies<'_> {
             Some(_) => None,
             None => Some(self.directory.unknown_name),
         }
+    }
+
+    /// The address with which [`Self::answer`] replies, if any.
+    pub(crate) fn address(&self, query: SentinelQuery<'_>) -> Option<NamedMaster> {
+        let SentinelQuery::About(SentinelTopic::Address, name) = query else { return None };
+        let (name, master) = self.directory.masters.get_key_value(str::from_utf8(name).ok()?)?;
+        Some(NamedMaster { name: Arc::clone(name), endpoint: self.usable(master).ok()?.endpoint.clone() })
     }
 
     pub(crate) fn answer(&self, query: SentinelQuery<'_>) -> Reply {
