@@ -12,7 +12,8 @@ fn hash(profile: Profile, seed: u64, trace: bool) -> u64 {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_bytes() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_the_same_seed_gives_the_same_bytes() {
     for profile in [Profile::Everything, Profile::AppsFive] {
         assert_eq!(hash(profile, 8, false), hash(profile, 8, false), "{profile:?}");
     }
@@ -27,7 +28,8 @@ fn the_same_seed_gives_the_same_bytes_in_every_profile() {
 }
 
 #[test]
-fn a_trace_changes_nothing() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_trace_changes_nothing() {
     assert_eq!(hash(Profile::Everything, 11, false), hash(Profile::Everything, 11, true));
 }
 

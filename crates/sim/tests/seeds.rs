@@ -1,5 +1,5 @@
 //! The fixed seeds. They are split by profile, so that several cores share them. The quick tier
-//! runs only the first ones.
+//! runs only a few.
 
 use clockwise_core::bug::Bug;
 use clockwise_sim::{
@@ -129,6 +129,7 @@ fn pass_some(profile: Profile, seeds: RangeInclusive<u64>) {
 }
 
 #[test]
+#[ignore = "long: several seconds of CPU"]
 fn the_first_seeds_of_the_profiles_with_clients() {
     for profile in Profile::ALL.into_iter().filter(|profile| !profile.has_apps()) {
         // Seed 1 has most knobs tiny, which takes twice as long.

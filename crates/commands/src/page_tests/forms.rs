@@ -139,7 +139,8 @@ fn the_largest_items_fit_into_pages() {
 }
 
 #[test]
-fn a_command_uses_one_path_of_each_tree() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_command_uses_one_path_of_each_tree() {
     let last = name(299_999);
     for (kind, line, reads, writes) in [
         (ValueType::List, "llen k".into(), 0, 0),

@@ -184,21 +184,25 @@ fn grow_and_shrink(kind: ValueType, is_lex: bool, seed: u64) {
 }
 
 #[test]
-fn hashes_in_pages_agree_with_inline_ones() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_hashes_in_pages_agree_with_inline_ones() {
     (0..2).for_each(|seed| grow_and_shrink(ValueType::Hash, false, seed));
 }
 
 #[test]
-fn sets_in_pages_agree_with_inline_ones() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_sets_in_pages_agree_with_inline_ones() {
     (0..2).for_each(|seed| grow_and_shrink(ValueType::Set, false, seed));
 }
 
 #[test]
-fn lists_in_pages_agree_with_inline_ones() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_lists_in_pages_agree_with_inline_ones() {
     (0..4).for_each(|seed| grow_and_shrink(ValueType::List, false, seed));
 }
 
 #[test]
-fn sorted_sets_in_pages_agree_with_inline_ones() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_sorted_sets_in_pages_agree_with_inline_ones() {
     (0..4).for_each(|seed| grow_and_shrink(ValueType::SortedSet, seed % 2 == 1, seed));
 }

@@ -29,7 +29,8 @@ fn assert_refused(shelf: &mut Shelf, command: &[Bytes], cause: &str) {
 }
 
 #[test]
-fn a_load_appears_with_its_last_part_and_parts_may_be_repeated() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_load_appears_with_its_last_part_and_parts_may_be_repeated() {
     let sizes = [(500, 20, 2), (60_000, 20, 3), (9_400, 2_100, 4), (3, 600_000, 2)];
     for (kind, (len, width, levels)) in
         ValueType::ALL[1..5].iter().flat_map(|kind| sizes.map(|it| (*kind, it)))

@@ -69,7 +69,8 @@ fn move_slot(bug: Bug, level: ProtocolLevel, padding: usize, keys: usize) -> End
 }
 
 #[test]
-fn a_move_ends_only_when_the_new_owner_has_all_keys() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_move_ends_only_when_the_new_owner_has_all_keys() {
     let moved = |bug| move_slot(bug, ProtocolLevel::CURRENT, 0, LIST + 1);
     assert_eq!(moved(Bug::None), Ending::Right);
     assert_eq!(moved(Bug::FullListEndsUnaudited), Ending::Wrong);
@@ -79,7 +80,8 @@ fn a_move_ends_only_when_the_new_owner_has_all_keys() {
 }
 
 #[test]
-fn a_full_list_of_an_older_release_is_continued() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_full_list_of_an_older_release_is_continued() {
     // With the long keys, 256 of them fill a list to its last byte.
     for (padding, keys) in [(0, LIST + 1), (1_006, 257)] {
         assert_eq!(move_slot(Bug::FullListEndsUnaudited, ProtocolLevel::V11, padding, keys), Ending::Right);
@@ -109,7 +111,8 @@ fn collect(bug: Bug, large_slot_keys: u64, keys: usize, deleted: usize) -> Endin
 }
 
 #[test]
-fn tombstones_go_only_when_every_owner_has_them() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_tombstones_go_only_when_every_owner_has_them() {
     for keys in [LIST - 1, LIST, LIST + 1, 2 * LIST] {
         assert_eq!(collect(Bug::None, u64::MAX, keys, keys), Ending::Right, "{keys}");
     }
@@ -121,7 +124,8 @@ fn tombstones_go_only_when_every_owner_has_them() {
 }
 
 #[test]
-fn the_ranges_of_a_large_slot_are_audited() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_the_ranges_of_a_large_slot_are_audited() {
     assert_eq!(collect(Bug::None, 128, 1_200, 90), Ending::Right);
     for bug in [Bug::RecordNotSent, Bug::CursorDropped, Bug::RecordNotStored] {
         assert_eq!(collect(bug, 128, 1_200, 90), Ending::Stopped, "{bug:?}");

@@ -30,7 +30,8 @@ fn old_owner_still_has_it(bug: Bug) -> bool {
 }
 
 #[test]
-fn an_old_owner_keeps_its_copy_while_two_layouts_are_valid() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_an_old_owner_keeps_its_copy_while_two_layouts_are_valid() {
     assert!(old_owner_still_has_it(Bug::None));
     assert!(!old_owner_still_has_it(Bug::OldOwnerForgetsEarly), "the bug is caught");
 }
@@ -104,7 +105,8 @@ fn caught_up_before_the_write(bug: Bug) -> bool {
 }
 
 #[test]
-fn catching_up_begins_when_two_layouts_are_valid() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_catching_up_begins_when_two_layouts_are_valid() {
     assert!(!caught_up_before_the_write(Bug::None));
     assert!(caught_up_before_the_write(Bug::CaughtUpEarly), "the bug is caught");
 }
@@ -124,7 +126,8 @@ fn caught_up_without_the_only_copy(bug: Bug) -> bool {
 }
 
 #[test]
-fn a_new_owner_catches_up_with_all_that_answer() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_new_owner_catches_up_with_all_that_answer() {
     assert!(!caught_up_without_the_only_copy(Bug::None));
     assert!(caught_up_without_the_only_copy(Bug::CaughtUpFromEnough), "the bug is caught");
 }
@@ -167,7 +170,8 @@ fn write_after_a_restart(bug: Bug) -> bool {
 }
 
 #[test]
-fn a_record_is_on_disk_before_a_server_works_under_it() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_record_is_on_disk_before_a_server_works_under_it() {
     assert!(write_after_a_restart(Bug::None));
     assert!(!write_after_a_restart(Bug::RecordNotKept), "the bug is caught");
 }
@@ -188,7 +192,8 @@ fn read_before_repair(bug: Bug) -> bool {
 }
 
 #[test]
-fn a_read_repairs_the_owners_of_both_layouts() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_read_repairs_the_owners_of_both_layouts() {
     assert!(!read_before_repair(Bug::None));
     assert!(read_before_repair(Bug::NextOwnersNotRepaired), "the bug is caught");
 }
@@ -240,7 +245,8 @@ fn complete_after_a_lost_disk(bug: Bug) -> bool {
 }
 
 #[test]
-fn a_lost_disk_makes_reports_void() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_lost_disk_makes_reports_void() {
     assert!(complete_after_a_lost_disk(Bug::None));
     assert!(!complete_after_a_lost_disk(Bug::LostDiskKeepsName), "the bug is caught");
 }

@@ -151,7 +151,8 @@ fn write_at_one_side(bug: Bug) -> (bool, bool) {
 }
 
 #[test]
-fn a_write_needs_the_next_owners_too() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_write_needs_the_next_owners_too() {
     assert_eq!(write_at_one_side(Bug::None), (false, false));
     assert_eq!(write_at_one_side(Bug::JointNeedsPresentOnly), (true, false), "the bug is caught");
 }
@@ -201,7 +202,8 @@ fn catches_up_with_one(bug: Bug) -> bool {
 }
 
 #[test]
-fn a_new_owner_catches_up_with_enough_old_ones() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_new_owner_catches_up_with_enough_old_ones() {
     assert!(!catches_up_with_one(Bug::None));
     assert!(catches_up_with_one(Bug::CaughtUpFromOne), "the bug is caught");
 }
@@ -237,7 +239,8 @@ fn is_ready_before_its_disk(bug: Bug) -> bool {
 }
 
 #[test]
-fn a_new_owner_is_ready_when_all_is_on_its_disk() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_new_owner_is_ready_when_all_is_on_its_disk() {
     assert!(!is_ready_before_its_disk(Bug::None));
     assert!(is_ready_before_its_disk(Bug::ReadyBeforeSync), "the bug is caught");
 }
@@ -316,7 +319,8 @@ fn new_stand_in_takes(bug: Bug) -> bool {
 }
 
 #[test]
-fn a_new_stand_in_takes_no_write_from_before() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_new_stand_in_takes_no_write_from_before() {
     assert!(!new_stand_in_takes(Bug::None));
     assert!(new_stand_in_takes(Bug::NewStandInTakesOldWrites), "the bug is caught");
 }

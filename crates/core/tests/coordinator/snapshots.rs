@@ -214,7 +214,8 @@ fn check_seeds(seeds: std::ops::Range<u64>) {
 }
 
 #[test]
-fn a_snapshot_is_of_one_moment() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_snapshot_is_of_one_moment() {
     check_seeds(0..30);
 }
 

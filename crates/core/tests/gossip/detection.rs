@@ -7,7 +7,8 @@ use clockwise_core::membership::gossip::Verdict;
 const SIZES: [u32; 5] = [2, 3, 5, 30, 100];
 
 #[test]
-fn a_killed_server_is_skipped_by_all_within_five_seconds() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_killed_server_is_skipped_by_all_within_five_seconds() {
     for size in SIZES {
         let mut worst_ms = 0;
         for seed in 0..if size < 30 { 20 } else { 3 } {
@@ -30,7 +31,8 @@ fn a_killed_server_is_skipped_by_all_within_five_seconds() {
 }
 
 #[test]
-fn losses_do_not_change_that() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_losses_do_not_change_that() {
     for (size, loss_per_mille) in [(3, 100), (5, 200), (30, 200)] {
         let mut worst_ms = 0;
         for seed in 0..10 {
@@ -82,7 +84,8 @@ fn a_server_that_pauses_for_two_seconds_is_not_declared_down() {
 }
 
 #[test]
-fn after_a_long_pause_a_server_is_up_at_once_and_declares_nobody_down() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_after_a_long_pause_a_server_is_up_at_once_and_declares_nobody_down() {
     for size in [3, 5, 30] {
         let mut worst_ms = 0;
         for seed in 0..10 {

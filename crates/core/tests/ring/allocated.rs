@@ -135,7 +135,8 @@ fn a_member_that_is_down_gains_slots_only_if_it_must() {
 
 /// The planner and the walk have separate code for data centres and racks.
 #[test]
-fn the_walk_finds_the_planned_owners_in_any_topology() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_the_walk_finds_the_planned_owners_in_any_topology() {
     for seed in 0..150 {
         let mut rng = Rng::with_seed(seed);
         let (dcs, racks) = (rng.u8(1..=4), rng.u8(1..=4));

@@ -62,7 +62,8 @@ fn load_and_movement_of_30_servers() {
 }
 
 #[test]
-fn load_and_movement_of_99_servers() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_load_and_movement_of_99_servers() {
     check_size(99, 10);
 }
 

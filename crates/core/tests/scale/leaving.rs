@@ -39,7 +39,8 @@ fn the_best_server_that_the_provider_agrees_to_leaves() {
 }
 
 #[test]
-fn pods_leave_from_the_last_whatever_their_racks_and_weights() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_pods_leave_from_the_last_whatever_their_racks_and_weights() {
     for seed in 0..100 {
         let mut random = fastrand::Rng::with_seed(seed);
         let mut world = World::of(6, Provider::Works);

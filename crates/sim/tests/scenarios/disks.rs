@@ -86,7 +86,8 @@ fn a_full_disk_refuses_writes_and_delays_nobody() {
 }
 
 #[test]
-fn a_lost_disk_is_rebuilt_from_the_others_and_no_dot_is_used_twice() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_lost_disk_is_rebuilt_from_the_others_and_no_dot_is_used_twice() {
     let mut lab = Lab::planned(RunPlan { anti_entropy: true, ..RunPlan::quiet(3, Bug::None) });
     let mut written = Vec::new();
     for number in 0..KEYS {

@@ -275,7 +275,8 @@ fn check_faults(servers: usize, role: usize, seed: u64) -> bool {
 }
 
 #[test]
-fn no_fault_of_the_proposer_causes_an_error_or_a_long_wait() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_no_fault_of_the_proposer_causes_an_error_or_a_long_wait() {
     assert!(check_faults(3, 0, 0));
 }
 

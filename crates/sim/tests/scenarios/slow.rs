@@ -67,7 +67,8 @@ fn latencies(lab: &mut Lab, level: Level, op: &dyn Fn(u64) -> Op) -> Vec<u64> {
 }
 
 #[test]
-fn a_slow_server_delays_no_request_that_others_can_serve() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_slow_server_delays_no_request_that_others_can_serve() {
     // With five servers some requests are forwarded to an owner.
     for servers in [3, 5] {
         let mut lab = Lab::new(servers, Bug::None);

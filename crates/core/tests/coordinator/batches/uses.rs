@@ -138,7 +138,8 @@ fn compare_hit_rates(room: usize, reads: usize) {
 }
 
 #[test]
-fn the_hit_rate_is_that_of_an_exact_cache_also_without_the_first_proposer() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_the_hit_rate_is_that_of_an_exact_cache_also_without_the_first_proposer() {
     compare_hit_rates(100, 1_000);
 }
 

@@ -25,7 +25,8 @@ fn a_change_sees_a_write_that_was_complete_when_it_arrived() {
 }
 
 #[test]
-fn full_tables_slow_changes_down_and_fail_none() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_full_tables_slow_changes_down_and_fail_none() {
     let failures = |bug| {
         let mut cluster = Cluster::new(3, 3, bug);
         cluster.shrink(Capacity { promises: 16, proposals: 4, prepared_keys: 2, ..Capacity::default() }, bug);

@@ -23,7 +23,8 @@ fn run(seeds: std::ops::Range<u64>, replicas: u32, steps: usize) {
 }
 
 #[test]
-fn two_replicas() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_two_replicas() {
     run(0..1_500, 2, 80);
 }
 
@@ -33,6 +34,7 @@ fn three_replicas() {
 }
 
 #[test]
-fn many_short_histories_of_three() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_many_short_histories_of_three() {
     run(20_000..30_000, 3, 12);
 }

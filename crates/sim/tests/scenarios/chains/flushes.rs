@@ -173,7 +173,8 @@ impl Workload for Flushers {
 }
 
 #[test]
-fn a_flush_is_atomic_and_final_under_faults() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_flush_is_atomic_and_final_under_faults() {
     pass::<Flushers>(0..30);
 }
 

@@ -237,7 +237,8 @@ fn pass<W: Workload>(seeds: Range<u64>) {
 }
 
 #[test]
-fn a_chain_survives_faults() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_chain_survives_faults() {
     pass::<Clients>(0..30);
 }
 

@@ -304,7 +304,8 @@ fn pass(seeds: Range<u64>) {
 }
 
 #[test]
-fn messages_and_caches_survive_faults() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_messages_and_caches_survive_faults() {
     pass(0..9);
 }
 

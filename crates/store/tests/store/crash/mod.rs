@@ -268,7 +268,8 @@ fn search_deltas(seeds: std::ops::Range<u64>, bug: Bug) -> Result<(), String> {
 }
 
 #[test]
-fn a_power_loss_after_any_change_keeps_the_synced_deltas() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_power_loss_after_any_change_keeps_the_synced_deltas() {
     search_deltas(0..2, Bug::None).unwrap();
     assert!(search_deltas(0..1, Bug::DeltasNotReplayed).is_err());
 }

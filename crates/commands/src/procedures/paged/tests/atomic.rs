@@ -21,7 +21,8 @@ fn many_commands_write_each_page_once() {
 }
 
 #[test]
-fn many_keys_items_and_bytes_are_one_change() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_many_keys_items_and_bytes_are_one_change() {
     let mut store = large();
     let lines: Vec<_> = (0..50_000).map(|number| format!("INCR {{t}}{number}")).collect();
     assert!(atomically(&mut store, &lines) == vec![integer(1); 50_000]);

@@ -56,7 +56,8 @@ fn after_a_write_the_replies_tell_what_was_applied() {
 }
 
 #[test]
-fn a_removal_in_pieces_takes_only_what_the_transaction_has_read() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_removal_in_pieces_takes_only_what_the_transaction_has_read() {
     let mut full = Store::default();
     full.run(&format!("ZADD z {}", words(0..9_000, |number| format!("{number} {}", name(number)))));
     let lines = ["ZRANGEBYSCORE z 0 2999", "ZREMRANGEBYSCORE z 0 2999"].map(String::from);

@@ -8,7 +8,8 @@ use clockwise_core::records::version::RetryToken;
 const LONG: usize = 70_000;
 
 #[test]
-fn a_list_of_any_length_is_searched_while_others_push_and_pop() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_list_of_any_length_is_searched_while_others_push_and_pop() {
     let (mut store, last) = (Store::with("l", ValueType::List, LONG), name(LONG - 1));
     let mut moves = 0;
     let mut rotate = |store: &mut Store, _: &Step| {
@@ -41,7 +42,8 @@ fn random_write(random: &mut fastrand::Rng) -> String {
 }
 
 #[test]
-fn the_last_step_of_a_search_does_what_one_change_would() {
+#[ignore = "long: several seconds of CPU"]
+fn gate_the_last_step_of_a_search_does_what_one_change_would() {
     let (key, mut steps) = (Bytes::from("l"), 0);
     let lines = [
         "LREM l 0 x",
