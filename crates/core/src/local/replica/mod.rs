@@ -25,6 +25,7 @@
 //! | `intents` | which intents of `RENAME` are in the records |
 //! | `reader` | reading a slot page by page, past damage |
 //! | `audited` | reading pages for a peer under an audit |
+//! | `backlog` | the slots that lack writes after an absence |
 //! | `pinning` | what a snapshot pins |
 //! | `places` | the slots of this shard, in scan order |
 //!
@@ -34,6 +35,7 @@ mod context;
 mod quorum;
 
 mod audited;
+mod backlog;
 mod expiries;
 mod fast;
 mod flushes;
@@ -99,6 +101,7 @@ pub(crate) struct Replica {
     partials: Partials,
     trees: Trees,
     pub(crate) audits: Audits,
+    pub(crate) backlog: backlog::Backlog,
     pub(crate) acceptor: Acceptor,
     awaited: DecisionWaiters,
     observed: Observed,
