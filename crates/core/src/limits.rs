@@ -57,10 +57,6 @@ pub const STAND_INS_PER_REPLICA: usize = 2;
 pub const DELIVERIES: Knob = knob!(DELIVERIES, 256, 1..=4);
 /// A delivery of hints takes no more writes once it has this many bytes.
 pub const DELIVERY_BYTES: Knob = knob!(DELIVERY_BYTES, 32 * 1024, 1..=256);
-/// Backpressure: bytes of hint deliveries that an owner's shard acknowledges per tick of 10 ms.
-pub const DELIVERY_TICK_BYTES: Knob = knob!(DELIVERY_TICK_BYTES, 96 * 1024, 512..=4_096);
-/// Ticks per [`DELIVERY_TICK_BYTES`] while the shard serves clients: 1.2 MB/s.
-pub const DELIVERY_TICKS: u32 = 8;
 /// An owner with this many unanswered bytes refuses further deliveries: their senders would time out before the answer.
 pub const UNANSWERED_BYTES: Knob = knob!(UNANSWERED_BYTES, 4 * 1024 * 1024, 256..=4_096);
 /// A delivery without an answer is repeated after this, in milliseconds.
@@ -196,12 +192,10 @@ pub const EXCHANGE_SAVED_BYTES: Knob = knob!(EXCHANGE_SAVED_BYTES, 1024 * 1024, 
 pub const EXCHANGE_DEBT_TICKS: usize = 8;
 /// A slot whose sums are not known is compared key by key with each other owner, at most this often, in milliseconds.
 pub const EXCHANGE_FULL_SCAN_MS: u64 = 60_000;
-/// Slots that a shard salvages or rebuilds at a time. A simulated server has all 16,384 too, so only the next two windows get tiny.
+/// Slots that a shard salvages or rebuilds at a time. A simulated server has all 16,384 too, so only the next window gets tiny.
 pub const REBUILD_WINDOW: Knob = knob!(REBUILD_WINDOW, 64, 32..=48);
 /// [`REBUILD_WINDOW`] while the shard is busy.
 pub const REBUILD_WINDOW_BUSY: Knob = knob!(REBUILD_WINDOW_BUSY, 8, 1..=2);
-/// [`REBUILD_WINDOW`] for a layout change while the shard serves clients, whose replies queue behind the pages.
-pub const REBUILD_WINDOW_MOVING: Knob = knob!(REBUILD_WINDOW_MOVING, 4, 1..=2);
 /// Most requests for pages that a shard has queued or in progress.
 pub const REBUILD_SERVED: Knob = knob!(REBUILD_SERVED, 128, 24..=32);
 /// Most concurrent fetches, and most concurrent comparisons, of a shard that catches up.
@@ -220,20 +214,10 @@ pub const REBUILD_RECORDS: Knob = knob!(REBUILD_RECORDS, 256, 1..=4);
 /// A page is requested again if one of its lookups is refused.
 pub const BACKGROUND_LOOKUPS: Knob =
     knob!(BACKGROUND_LOOKUPS, REBUILD_WINDOW.real * REBUILD_RECORDS.real, 4..=32);
-/// Bytes that a shard may receive, and bytes that it may send, for rebuilds per tick.
-pub const REBUILD_TICK_BYTES: usize = 512 * 1024;
-/// Most bytes per tick for a layout change while the shard serves clients.
-pub const REBUILD_MOST_BYTES: usize = 32 * 1024;
-/// Fewest bytes per tick for a layout change.
-pub const REBUILD_LEAST_BYTES: usize = 16 * 1024;
-/// How much the bytes per tick grow with each tick that is on time.
-pub const REBUILD_MORE_BYTES: usize = 2 * 1024;
 /// What a page is charged beside its records, in bytes.
-pub const REBUILD_PAGE_BYTES: usize = 512;
-/// A tick is late if it follows the previous one by more than this, in milliseconds.
-pub const REBUILD_LATE_MS: u64 = 11;
-/// Most unused budget that rebuilds may save up, in bytes.
-pub const REBUILD_SAVED_BYTES: Knob = knob!(REBUILD_SAVED_BYTES, 4 * 1024 * 1024, 16_384..=65_536);
+pub const REBUILD_PAGE_BYTES: usize = 256;
+/// Most bytes of pages that a shard has requested, and most that it reads for others, at a time.
+pub const REBUILD_PENDING_BYTES: Knob = knob!(REBUILD_PENDING_BYTES, 2 * 1024 * 1024, 32_768..=65_536);
 /// A rebuild that cannot continue at the moment is tried again after this, in milliseconds.
 pub const REBUILD_REST_MS: u64 = 200;
 /// When no owner of a slot has a complete copy, the other owners are polled this often, in milliseconds.
@@ -549,8 +533,7 @@ const _: () = assert!(
     LIST_BYTES.real >= 16 * STORED_KEY_BYTES && LISTS.real + LIST_READS.real * LISTS.real <= OPERATIONS
 );
 const _: () = assert!(
-    UNANSWERED_BYTES.real / DELIVERY_TICK_BYTES.real * DELIVERY_TICKS as usize * 10
-        < DELIVERY_TIMEOUT_MS as usize
+    UNANSWERED_BYTES.real / (crate::base::transfers::LEAST_RATE as usize) < DELIVERY_TIMEOUT_MS as usize
 );
 const _: () =
     assert!(EXCHANGE_DEBT_TICKS * EXCHANGE_HINTED_TICKS as usize * 10 < EXCHANGE_TIMEOUT_MS as usize);

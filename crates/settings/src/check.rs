@@ -24,6 +24,8 @@ const MEMORY_BYTES_MIN: usize = 10 << 20;
 
 /// Lowest limit for copying between data centres, in bytes a second: a single answer may take 256 KiB.
 const DC_COPY_LIMIT_MIN: u64 = 64 << 10;
+/// The lowest `transfer-limit`. With less, requests for pages would time out.
+const TRANSFER_LIMIT_MIN: ByteSize = ByteSize(1 << 20);
 
 /// Least size of a cache, in bytes. A mistaken unit must not evict all keys.
 const EVICT_ABOVE_MIN: ByteSize = ByteSize(16 << 20);
@@ -273,6 +275,9 @@ pub(super) fn run_time_bounds(values: &RunTimeValues) -> Result<(), SettingsErro
         values.dc_copy_limit.is_none_or(|bytes| bytes >= DC_COPY_LIMIT_MIN),
         format!("--dc-copy-limit: at least {}", ByteSize(DC_COPY_LIMIT_MIN as usize)),
     )?;
+    if let Some(bytes) = values.transfer_limit {
+        at_least("transfer-limit", ByteSize(bytes as usize), TRANSFER_LIMIT_MIN)?;
+    }
     if let Some(bytes) = values.evict_above_bytes {
         at_least("evict-above", ByteSize(bytes as usize), EVICT_ABOVE_MIN)?;
     }

@@ -379,6 +379,9 @@ settings! {
             /// Most bytes that the server fetches in a second from other data centres, to repair its data and for changes of the
             /// cluster, such as 20MiB [default: no limit]
             "dc-copy-limit" dc_copy_limit: Option<u64> = None => OrNone<Size<u64>>, "SIZE", "CLOCKWISE_DC_COPY_LIMIT";
+            /// Most bytes that the server sends and receives in a second for repairs, hints and changes of the cluster, such as
+            /// 50MiB [default: what clients leave]
+            "transfer-limit" transfer_limit: Option<u64> = None => OrNone<Size<u64>>, "SIZE", "CLOCKWISE_TRANSFER_LIMIT";
         }
 
         heading("Requests") {

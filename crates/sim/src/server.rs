@@ -108,8 +108,8 @@ pub struct Process {
     pub verdicts: Vec<(MemberNumber, Verdict)>,
     /// Whether the log is being synced.
     pub syncing: bool,
-    /// Requests that wait for an answer.
-    pub open: BTreeSet<u64>,
+    /// Requests that wait for an answer, each with its shard and the time of its arrival in microseconds.
+    pub open: BTreeMap<u64, (usize, u64)>,
     /// If the process was asked to stop: its deadline.
     pub stops_by_us: Option<u64>,
     /// Jobs for the disk that were started, each with the shard that created it.
@@ -336,7 +336,7 @@ impl SimServer {
             ready: BTreeMap::new(),
             identity,
             syncing: false,
-            open: BTreeSet::new(),
+            open: BTreeMap::new(),
             stops_by_us: None,
             jobs: BTreeMap::new(),
             next_job: 0,
@@ -381,7 +381,7 @@ impl SimServer {
         if how == Stop::Clean {
             self.disk.save_identity(&Identity { clean: true, ..process.identity })?;
         }
-        Ok(process.open)
+        Ok(process.open.into_keys().collect())
     }
 
     /// The statistics of the running shards.

@@ -7,6 +7,7 @@
 //! | `sip` | the keyed hash of keys and records |
 //! | [`random`] | pseudorandom numbers from a seed |
 //! | `rate_limit` | a token bucket for received bytes |
+//! | [`transfers`] | the scheduler of background transfers |
 //! | [`copies`] | short-lived copies of records, without an allocation for each |
 //! | [`prefetch`] | loads memory into the processor's cache ahead of its use |
 //! | [`slow_assert`] | assertions for tests and seeds alone |
@@ -22,4 +23,5 @@ pub(crate) mod sip;
 pub mod slow_assert;
 pub mod small_map;
 pub mod small_sort;
+pub mod transfers;
 pub mod varint;

@@ -6,7 +6,7 @@
 //! durable.
 
 use crate::{
-    base::ids::Lsn,
+    base::{ids::Lsn, transfers::WriteLoad},
     records::key::{Database, Databases, StoredKey},
     records::tree::{HashSpan, RangeSums, Sum, point_hash},
     records::{counts::HiddenCounts, list_end::ListEnd, slot::Slot, version::DigestKey},
@@ -447,6 +447,11 @@ pub trait Storage {
     /// The depth of the slot's digest tree, if its sums are known. Called for every write.
     fn tree_depth(&self, slot: Slot) -> Option<u8> {
         self.sums(slot).map(|sums| crate::records::tree::depth(&sums))
+    }
+
+    /// How much is written, and whether the disk keeps up.
+    fn write_load(&self) -> WriteLoad {
+        WriteLoad::default()
     }
 
     /// `None`: this storage has no snapshots.

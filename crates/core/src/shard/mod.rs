@@ -13,6 +13,7 @@
 //! | `layouts` | refuses messages under another layout, and exchanges layouts with other servers |
 //! | `snapshots` | routes questions about snapshots |
 //! | `stragglers` | compares the waits of this shard with those of its peers |
+//! | `transfers` | limits of background transfers, and the latency that steers them |
 //! | `invariants` | what holds between any two inputs |
 //! | `stats` | numbers for metrics |
 
@@ -28,6 +29,7 @@ mod route;
 mod snapshots;
 mod stats;
 mod stragglers;
+mod transfers;
 
 pub use crate::local::config::{Capacity, Durability, Rmw, ShardConfig};
 pub use crate::local::replica::{SlowCounts, SlowPathStats, SlowReason, uses::CellUses};
@@ -208,7 +210,7 @@ impl Shard {
             {
                 cx.out.actions.push(Action::ReserveHlc(reserved));
             }
-            cx.refill_far_limit();
+            cx.refill_transfers();
             cx.shrink_scratch();
             machines.coordinator.begin_tick(cx);
             machines.rebuilds.tick(cx);
@@ -367,12 +369,6 @@ impl Shard {
     /// Replaces [`ShardConfig::hints`] and [`ShardConfig::far_bytes_per_s`]. Hints beyond a lower budget are kept.
     pub fn set_limits(&mut self, hints: crate::local::hints::HintBudget, far_bytes_per_s: Option<u64>) {
         self.env.set_limits(hints, far_bytes_per_s);
-    }
-
-    /// Limits how many bytes per second this shard copies for layout changes. 0 pauses the copying. With `None` the shard decides, and
-    /// copies slowly while it serves clients.
-    pub fn limit_copies(&mut self, bytes_per_s: Option<u64>) {
-        self.machines.rebuilds.limit_copies(bytes_per_s);
     }
 
     /// The storage engine has found damage that may affect these slots. This server may have forgotten writes of its own there, so it takes

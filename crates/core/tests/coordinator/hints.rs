@@ -416,7 +416,7 @@ fn an_owner_gets_no_more_at_a_time_than_it_grants_and_grants_less_while_it_is_bu
 }
 
 #[test]
-fn what_an_owner_missed_comes_at_a_pace_that_leaves_its_disk_to_others() {
+fn what_an_owner_missed_comes_within_its_budget_for_transfers() {
     let Five { mut cluster, owners, .. } = five();
     cluster.stop(owners[2]);
     let value = "v".repeat(10_000);
@@ -425,6 +425,7 @@ fn what_an_owner_missed_comes_at_a_pace_that_leaves_its_disk_to_others() {
     }
     pass(&mut cluster, 1_000);
     back(&mut cluster, owners[2]);
+    cluster.with(owners[2], |shard, _, _, _| shard.limit_transfers(Some(1_200_000)));
     for _ in 0..10 {
         cluster.value(owners[2], "another key", level(1, true));
         pass(&mut cluster, 100);
@@ -432,7 +433,7 @@ fn what_an_owner_missed_comes_at_a_pace_that_leaves_its_disk_to_others() {
     // About 1.2 MB have arrived, and some more may be under way.
     let left = all_held(&cluster);
     assert!((300..420).contains(&left), "{left} are left");
-    // As soon as there are no more requests, the rest arrives at once.
+    cluster.with(owners[2], |shard, _, _, _| shard.limit_transfers(None));
     pass(&mut cluster, 1_000);
     assert_eq!(all_held(&cluster), 0);
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use clockwise_core::{
     base::ids::{Actor, Dot, Epoch, MemberNumber},
     bug::Bug,
-    limits::{EXCHANGE_BYTES, HEDGE_MS, REBUILD_REST_MS, REBUILD_TICK_BYTES},
+    limits::{EXCHANGE_BYTES, HEDGE_MS, REBUILD_REST_MS},
     protocol::message::{Body, ListEnd, Message, OpId, Watermarks, WriteVerdict},
     protocol::outbox::{Event, Outbox},
     protocol::request::{Basis, Level, Op, Outcome},
@@ -142,6 +142,7 @@ fn a_large_slot_is_fetched_at_the_same_pace_as_many_small_ones() {
     for number in 0..1_500 {
         set(&mut cluster, 1, &format!("{{tag}}{number}"), &value);
     }
+    cluster.servers[0].shard.limit_transfers(Some(10_000_000));
     damaged(&mut cluster, 1);
     let (mut fetched, mut most) = (0, 0);
     for _ in 0..60 {
@@ -150,8 +151,8 @@ fn a_large_slot_is_fetched_at_the_same_pace_as_many_small_ones() {
         (fetched, most) = (so_far, most.max(so_far - fetched));
     }
     assert_eq!((state(&cluster, 1), fetched), (SlotState::Complete, 3_000), "two owners gave all of it");
-    // What one tick grants, and one page of each of the two owners beyond that.
-    let bound = (REBUILD_TICK_BYTES + 2 * EXCHANGE_BYTES.real) / VALUE_BYTES;
+    // What two ticks grant, and one page of each of the two owners beyond that.
+    let bound = (200_000 + 2 * EXCHANGE_BYTES.real) / VALUE_BYTES;
     assert!(most as usize <= bound + 2, "{most} records in a tick, {bound} fit");
 }
 

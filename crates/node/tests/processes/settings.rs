@@ -209,6 +209,7 @@ fn values_hold_after_a_restart_without_a_majority(cluster: &mut TestCluster) {
         ("autoscale-spare", "40"),
         ("compression", "zstd:5"),
         ("dc-copy-limit", "1048576"),
+        ("transfer-limit", "8388608"),
         ("disk-reserve", "1048576"),
         ("hints", "4096"),
         ("read-level", "one"),

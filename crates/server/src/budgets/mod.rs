@@ -9,6 +9,7 @@ mod files;
 pub(crate) mod forwarded;
 mod input_turn;
 pub(crate) mod memory_accounts;
+pub(crate) mod transfer_limit;
 
 pub(crate) use client_memory::{ClientMemory, SetAside};
 pub use files::check_files;

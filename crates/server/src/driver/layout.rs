@@ -77,6 +77,7 @@ impl Driver {
                 }
                 self.core = Some(core);
                 self.limit_copies();
+                self.shared.transfer_limit.set(self.shared.run_time.current().values.transfer_limit);
                 // Damage that recovery has found must be reported before any request is handled.
                 self.repair_damage();
                 // Peers may have connected before this message arrived.

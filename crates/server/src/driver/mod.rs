@@ -203,6 +203,8 @@ impl Driver {
         self.choose_proposers();
         self.store.stop_deferring();
         let Some(core) = &mut self.core else { return };
+        let used = core.transfer_bytes_per_s();
+        core.limit_transfers(self.shared.transfer_limit.share(self.id, self.shared.shards, used));
         core.on_tick(self.reading.now, &mut self.store, &mut self.outbox);
         if core.wants_confirmation() {
             self.shared.identity.confirm_alone(self.reading.now, true);

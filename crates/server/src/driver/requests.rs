@@ -190,6 +190,9 @@ impl Driver {
         if matches!(requester, Requester::Client(_)) {
             self.admission.pace.ended(took_ms);
         }
+        if let (Requester::Client(_) | Requester::Shard(..), Some(core)) = (&requester, &mut self.core) {
+            core.note_latency(took_ms);
+        }
         Some(requester)
     }
 

@@ -28,6 +28,7 @@ impl Driver {
     pub(crate) fn follow_settings(&mut self, values: &RunTimeValues) {
         self.store.engine.reconfigure(&self.shared.settings.store_options(values));
         self.store.touch();
+        self.shared.transfer_limit.set(values.transfer_limit);
         if let Some(core) = &mut self.core {
             let (hints, far_bytes_per_s) =
                 shard_limits(values, self.shared.shards, self.store.engine.stats().disk_total_bytes);

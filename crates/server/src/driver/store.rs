@@ -5,6 +5,7 @@ use crate::{limits::SLOW_READ_BYTES, threads::LogQueue};
 use bytes::Bytes;
 use clockwise_core::{
     base::ids::Lsn,
+    base::transfers::WriteLoad,
     records::counts::{DatabaseCounts, HiddenCounts},
     records::slot::Slot,
     records::storage::{
@@ -286,6 +287,10 @@ impl Storage for Store {
             return Err(Refusal::Backlog);
         }
         self.engine.admits_for(usage)
+    }
+
+    fn write_load(&self) -> WriteLoad {
+        WriteLoad { logged_bytes: self.engine.logged_bytes(), is_behind: self.pressure() > 0 }
     }
 
     fn pinning(&mut self) -> Option<&mut dyn Pinning> {

@@ -40,6 +40,7 @@ fn values_have_the_spellings_and_the_limits_of_the_flags() {
         ("write-level", "4", "more than the 3 replicas"),
         ("log-level", "loud", "is no level"),
         ("log-level", "info\r\n+OK", "one line"),
+        ("transfer-limit", "1", "at least 1MiB"),
         ("dc-copy-limit", "1", "at least 64KiB"),
         ("maxclients", "0", "at least 1"),
         ("autoscale-cpu", "99", "5 to 95 percent"),

@@ -4,6 +4,7 @@ use crate::server::{Stop, files::Files};
 use bytes::Bytes;
 use clockwise_core::{
     base::ids::{Epoch, Lsn, MemberNumber},
+    base::transfers::WriteLoad,
     bug::Bug,
     membership::layout_log::{LayoutRecord, Vote},
     membership::{identity::Identity, upgrade::FormatVersion},
@@ -385,6 +386,10 @@ impl Storage for ShardStore {
         self.engine
             .admits_for(usage)
             .inspect_err(|why| self.had_backlog.update(|had| had || *why == Refusal::Backlog))
+    }
+
+    fn write_load(&self) -> WriteLoad {
+        WriteLoad { logged_bytes: self.engine.logged_bytes(), is_behind: self.engine.pressure() > 0 }
     }
 
     fn pinning(&mut self) -> Option<&mut dyn Pinning> {

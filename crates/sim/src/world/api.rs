@@ -47,7 +47,7 @@ impl World {
         if host.state == ProcessState::Down || host.is_stopping() {
             return self.answer(100, operation, ClientAnswer::Refused);
         }
-        let owner = host.owns(slot);
+        let (owner, shard) = (host.owns(slot), host.shard_of(Some(slot)));
         let wall_ms = host.clock.steady_ms(at_us);
         let Some(process) = &mut host.process else { return };
         if !open_context(&mut request, context, process.record.layout()) {
@@ -57,12 +57,12 @@ impl World {
         if let Op::Set { expires_ms: Some(expires_ms), .. } = &mut request.op {
             *expires_ms += wall_ms;
         }
-        if !process.open.insert(operation) {
+        if process.open.contains_key(&operation) {
             // The server still works on an earlier try of this operation. The client goes to another server after a while.
             return self.answer(TRY_ELSEWHERE_US, operation, ClientAnswer::Broken);
         }
+        process.open.insert(operation, (shard, at_us));
         let process_number = host.process_number;
-        let shard = host.shard_of(Some(slot));
         self.reach.note_request((server, operation), &request, at_us);
         if let Some(record) = self.history.operations.get_mut(operation as usize) {
             record.server = server;
@@ -93,7 +93,7 @@ impl World {
             Op::Delete { .. } => None,
             Op::Get | Op::Explain | Op::Await { .. } | Op::Sweep { .. } => return,
         };
-        for &operation in &process.open {
+        for &operation in process.open.keys() {
             let Some(record) = self.history.operations.get_mut(operation as usize) else { continue };
             let deletes = || record.writing().is_some_and(|writing| writing.delete);
             let same_key = || self.history.keys.get(record.key).is_some_and(|key| key.name == request.key);
@@ -120,10 +120,11 @@ impl World {
         let at_us = self.queue.now_us();
         let wall_ms = self.servers[server].clock.steady_ms(at_us);
         let Some(process) = &mut self.servers[server].process else { return };
-        if !process.open.remove(&ticket.0) {
+        let Some((shard, since_us)) = process.open.remove(&ticket.0) else {
             self.broken = Some(format!("operation {} is answered twice", ticket.0));
             return;
-        }
+        };
+        process.units[shard].shard.note_latency(at_us / 1_000 - since_us / 1_000);
         let layout = Arc::clone(process.record.layout());
         let key = self.history.operations.get(ticket.0 as usize).map(|operation| operation.key);
         let key =

@@ -87,6 +87,11 @@ pub struct EngineStats {
 }
 
 impl Engine {
+    /// The bytes of all batches for the log, including the one that is not taken yet.
+    pub fn logged_bytes(&self) -> u64 {
+        self.stats.logged_bytes + self.batch.bytes() as u64
+    }
+
     /// The present statistics.
     pub fn stats(&self) -> EngineStats {
         let mut stats = self.stats;

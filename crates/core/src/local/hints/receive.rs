@@ -8,7 +8,7 @@ use crate::{
     Knob,
     base::ids::{Lsn, MemberNumber},
     knob,
-    limits::{DELIVERIES, DELIVERY_TICK_BYTES, DELIVERY_TICKS, UNANSWERED_BYTES},
+    limits::{DELIVERIES, UNANSWERED_BYTES},
     local::replica::{Context, Current},
     membership::liveness::Liveness,
     protocol::message::{Body, Delivered, OpId, WriteVerdict},
@@ -35,10 +35,6 @@ pub(super) struct Receiving {
     throttled: VecDeque<Receipt>,
     /// The bytes written for the deliveries in `throttled`.
     throttled_bytes: usize,
-    /// Bytes that may be acknowledged before the next refill. Negative if the last acknowledgement overdrew the budget.
-    budget: i64,
-    /// Ticks since the last refill.
-    ticks: u32,
 }
 
 impl Receiving {
@@ -104,7 +100,7 @@ impl Hints {
     ) {
         let known = current.record.seen.contains(write.dot);
         let admitted = cx.admits_for(SpaceUse::of_write(write.has_value())).is_ok();
-        let (verdict, lsn) = match cx.take(slot, write, current, admitted) {
+        let (verdict, lsn) = match cx.store_transferred(|cx| cx.take(slot, write, current, admitted)) {
             Ok((lsn, _)) => (Delivered::Done, lsn),
             // Every owner refuses so old a write: the GC round that raised the write fence has settled the write.
             Err(WriteVerdict::TooOld) => (Delivered::Done, Lsn(0)),
@@ -161,31 +157,16 @@ impl Hints {
         self.send_receipts(cx);
     }
 
-    /// Time passed: refills the budget for acknowledgements.
-    pub(super) fn grant_deliveries(&mut self, cx: &mut Context<'_>) {
-        let serving = cx.load.serving;
-        let receiving = &mut self.receiving;
-        receiving.ticks += 1;
-        // Refills are rare and large, so that client writes wait behind fewer syncs.
-        if serving && receiving.ticks < DELIVERY_TICKS {
-            return;
-        }
-        receiving.ticks = 0;
-        let granted = DELIVERY_TICK_BYTES.get() as i64;
-        receiving.budget = (receiving.budget + granted).min(granted);
-        self.send_receipts(cx);
-    }
-
     /// Sends acknowledgements while the budget lasts.
-    fn send_receipts(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn send_receipts(&mut self, cx: &mut Context<'_>) {
         // An acknowledgement to another data centre waits for its own rate limit, without blocking other senders.
         let may_answer = |cx: &Context<'_>, receipt: &Receipt| cx.may_fetch_from(receipt.to);
-        while self.receiving.budget > 0
+        while cx.may_transfer()
             && let Some(next) = self.receiving.throttled.iter().position(|it| may_answer(cx, it))
             && let Some(receipt) = self.receiving.throttled.remove(next)
         {
             cx.fetched(receipt.to, receipt.bytes);
-            self.receiving.budget -= receipt.bytes as i64;
+            cx.transferred(receipt.bytes);
             self.receiving.throttled_bytes -= receipt.bytes;
             self.send_receipt(receipt, cx);
         }

@@ -118,7 +118,6 @@ impl Hints {
         }
         self.count_hints(cx);
         self.advance_retargeting(cx);
-        self.grant_deliveries(cx);
         self.time_out_deliveries(cx);
         self.notify_behind(cx);
         let targets: Vec<MemberNumber> = self.ledger.targets().map(|(target, _)| target).collect();
@@ -126,6 +125,8 @@ impl Hints {
         for target in targets {
             self.walk(target, cx);
         }
+        // Last, because acknowledgements use up the budget at once.
+        self.send_receipts(cx);
     }
 
     /// Notifies owners that are back of the slots in which they are behind. If the message is lost, anti-entropy finds
@@ -216,6 +217,9 @@ impl Hints {
             // A new walk would find the hints whose delivery is not answered yet.
             return;
         }
+        if !cx.may_transfer() {
+            return;
+        }
         walk.slot = Some(slot);
         walk.reading = true;
         let (after, limit) = walk.cursor.next();
@@ -233,6 +237,7 @@ impl Hints {
             return self.walk(target, cx);
         }
         let (records, progress) = walk.cursor.read(page);
+        cx.transferred(records.iter().map(|(key, record)| key.len() + record.len()).sum());
         let owners = cx.counted_owners(slot);
         let mut to_retarget = Vec::new();
         for (key, record) in records {

@@ -239,7 +239,8 @@ impl Context<'_> {
         if self.admits_for(usage.for_key(key)).is_err() {
             return Err(RepairVerdict::Refused);
         }
-        let lsn = self.keep(slot, key, &before, &current.record).map_err(|_| RepairVerdict::Refused)?;
+        let kept = self.store_transferred(|cx| cx.keep(slot, key, &before, &current.record));
+        let lsn = kept.map_err(|_| RepairVerdict::Refused)?;
         self.queue_step(Step::Joined(slot));
         self.out.events.push(Event::ReadRepair);
         Ok((lsn, verdict))

@@ -24,6 +24,7 @@
 //! | `waiting` | tasks that wait for the disk or for a Paxos decision, and answers that wait for the commit log |
 //! | `intents` | which intents of `RENAME` are in the records |
 //! | `reader` | reading a slot page by page, past damage |
+//! | `transfers` | the budget of background transfers |
 //! | `audited` | reading pages for a peer under an audit |
 //! | `backlog` | the slots that lack writes after an absence |
 //! | `pinning` | what a snapshot pins |
@@ -58,6 +59,7 @@ mod slow_reason;
 pub(crate) mod uses;
 
 mod paxos;
+mod transfers;
 mod trees;
 mod waiting;
 
@@ -80,7 +82,7 @@ pub use slow_reason::{SlowCounts, SlowPathStats, SlowReason};
 pub(crate) use waiting::{LookupResult, refusal};
 
 use crate::{
-    base::{copies::Copies, small_map::SmallMap},
+    base::{copies::Copies, small_map::SmallMap, transfers::TransferScheduler},
     local::audit::Audits,
     records::key::Namespace,
     time::hlc::Hlc,
@@ -100,6 +102,7 @@ pub(crate) struct Replica {
     waiting: LogWaiters,
     partials: Partials,
     trees: Trees,
+    pub(crate) transfers: TransferScheduler,
     pub(crate) audits: Audits,
     pub(crate) backlog: backlog::Backlog,
     pub(crate) acceptor: Acceptor,
@@ -130,7 +133,11 @@ pub(crate) struct Replica {
 
 impl Replica {
     pub(crate) fn new(clock_floor: Hlc) -> Replica {
-        Replica { acceptor: Acceptor::new(clock_floor), ..Replica::default() }
+        Replica {
+            acceptor: Acceptor::new(clock_floor),
+            transfers: TransferScheduler::new(),
+            ..Replica::default()
+        }
     }
 
     /// Drops what is kept in memory of a slot's records.

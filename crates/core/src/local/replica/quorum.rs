@@ -109,11 +109,6 @@ impl Context<'_> {
         one == other || dc(one).is_some_and(|name| Some(name) == dc(other))
     }
 
-    /// Time passed: refills the rate limit for fetches from other data centres.
-    pub(crate) fn refill_far_limit(&mut self) {
-        self.far.refill(self.now.mono_ms);
-    }
-
     /// Whether the rate limit allows fetching data from a member now, to repair or build this server's copies.
     pub(crate) fn may_fetch_from(&self, member: MemberNumber) -> bool {
         self.far.allows() || self.is_near(member)

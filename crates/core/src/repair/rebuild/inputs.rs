@@ -4,7 +4,6 @@ use super::{pending::ItemOutcome, phase::Phase, serve::PageRequest, work::Rebuil
 use crate::{
     base::ids::MemberNumber,
     local::replica::{Context, Current},
-    membership::layout_log::Stage,
     protocol::message::{Delivered, OpId},
     protocol::task::RebuildTask,
     records::slot::Slot,
@@ -19,11 +18,9 @@ impl Rebuilds {
         self.load_states(cx);
         self.handle_set_back(cx);
         self.drop_unheld_slots(cx);
-        let bytes = self.rate.tick(cx.now.mono_ms, cx.load, cx.layout_record.stage() == Stage::Copy);
-        self.server.refill(bytes);
         self.server.serve_waiting(&self.slots, cx);
         if !self.slots.is_empty() {
-            self.budget.refill(bytes, cx);
+            self.budget.moves.refill(cx.now.mono_ms);
             self.run_timers(cx);
             self.advance_due(cx);
         }
@@ -36,7 +33,11 @@ impl Rebuilds {
 
     /// Returns false if the page was not read for another owner.
     pub(crate) fn send_served_page(&mut self, page: &Page, cx: &mut Context<'_>) -> bool {
-        self.server.send_page(page, cx)
+        let is_sent = self.server.send_page(page, cx);
+        if is_sent {
+            self.server.serve_waiting(&self.slots, cx);
+        }
+        is_sent
     }
 
     /// Returns false if the page was not read for a local rebuild.

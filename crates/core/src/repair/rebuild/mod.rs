@@ -29,7 +29,7 @@
 //! | `salvage` | offering readable versions to the other owners |
 //! | `source` | asking the other owners for their records |
 //! | `scan` | copying writes into and out of the buffer |
-//! | `throttle` | how fast slots are copied while clients are served |
+//! | `throttle` | charging pages to the budget for transfers |
 //! | `pending`, `stats` | what slots wait for, and counters |
 //! | `vacant` | the slots of a server whose data folder is lost |
 //!

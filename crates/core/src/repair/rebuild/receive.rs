@@ -32,7 +32,7 @@ impl Rebuilds {
         let Some(&(slot, _)) = self.pending.fetches.get(&session).filter(|(_, owner)| *owner == from) else {
             return;
         };
-        self.budget.spend(answer.bytes());
+        self.budget.pages.spend(answer.bytes(), cx);
         cx.fetched(from, answer.bytes());
         if is_moving_here(slot, cx) {
             self.budget.moves.spend(answer.bytes());

@@ -4,16 +4,13 @@
 use super::{
     phase::IncompleteSlots,
     scan::buffered_writes,
-    throttle::yields_to_clients,
+    throttle::PageCosts,
     undecided::{BlockedOwners, Verdict},
 };
 use crate::{
     base::ids::MemberNumber,
     bug::Bug,
-    limits::{
-        EXCHANGE_BYTES, REBUILD_LEAST_BYTES, REBUILD_PAGE_BYTES, REBUILD_RECORDS, REBUILD_SERVED,
-        REBUILD_TICK_BYTES,
-    },
+    limits::{REBUILD_RECORDS, REBUILD_SERVED},
     local::audit::{HashedItem, Transfer, TransferKind},
     local::replica::Context,
     protocol::message::{Body, Exchange, ListEnd, Stamp, Watermarks},
@@ -60,10 +57,7 @@ pub(super) struct PageServer {
     /// Each request with the time of its arrival, in monotonic milliseconds.
     waiting: VecDeque<(PageRequest, u64)>,
     blocked: BlockedOwners,
-    /// Bytes that may be sent before the next tick.
-    budget: i64,
-    /// The average size of recent pages in bytes: the estimate for each page that is being read.
-    page_bytes: usize,
+    costs: PageCosts,
 }
 
 impl PageServer {
@@ -77,23 +71,6 @@ impl PageServer {
     /// Whether requests are queued.
     pub(super) fn has_work(&self) -> bool {
         !self.waiting.is_empty()
-    }
-
-    /// Refills the budget on a tick. Unused budget does not accumulate: a burst would delay clients.
-    pub(super) fn refill(&mut self, bytes: usize) {
-        self.budget = (self.budget + bytes as i64).min(bytes as i64);
-    }
-
-    fn may_read(&self) -> bool {
-        let expected = if self.page_bytes == 0 { EXCHANGE_BYTES.get() } else { self.page_bytes };
-        self.budget > (self.pages.len() * expected) as i64
-    }
-
-    fn spend(&mut self, bytes: usize) {
-        let bytes = bytes + REBUILD_PAGE_BYTES;
-        // The debt is capped: paying off many large pages would delay other requests until they time out.
-        self.budget = (self.budget - bytes as i64).max(-(REBUILD_TICK_BYTES as i64));
-        self.page_bytes = (3 * self.page_bytes + bytes) / 4;
     }
 
     /// Queues another owner's request for a page. Requests are served in order, as fast as the budget allows.
@@ -116,7 +93,7 @@ impl PageServer {
     /// Serves queued requests while the budget lasts.
     pub(super) fn serve_waiting(&mut self, slots: &IncompleteSlots, cx: &mut Context<'_>) {
         for _ in 0..self.waiting.len() {
-            if !self.may_read() {
+            if !self.costs.allows(self.pages.len(), cx) {
                 return;
             }
             let Some((request, asked_ms)) = self.waiting.pop_front() else { return };
@@ -137,9 +114,7 @@ impl PageServer {
 
     fn serve(&mut self, request: PageRequest, slots: &IncompleteSlots, cx: &mut Context<'_>) {
         let PageRequest { from, slot, session, watermarks, after } = request;
-        // Replies for clients queue behind a whole page on the link, so a layout change uses small pages while clients are served.
-        let bytes = if yields_to_clients(cx) { REBUILD_LEAST_BYTES } else { EXCHANGE_BYTES.get() };
-        let limit = PageLimit { records: REBUILD_RECORDS.get(), bytes };
+        let limit = PageLimit { records: REBUILD_RECORDS.get(), bytes: cx.transfer_step_bytes() };
         let (job, content) = if cx.is_complete(slot) {
             // Rule R5: raise the watermarks first, then read.
             cx.raise_watermarks(slot, watermarks);
@@ -161,7 +136,7 @@ impl PageServer {
     pub(super) fn send_page(&mut self, page: &Page, cx: &mut Context<'_>) -> bool {
         let Some(serving) = self.pages.remove(&page.job) else { return false };
         let PageRead { to, session, slot, content } = serving;
-        self.spend(page.records.iter().map(|(key, record)| key.len() + record.len()).sum());
+        self.costs.spend(page.records.iter().map(|(key, record)| key.len() + record.len()).sum(), cx);
         let me = cx.config.me;
         let buffered = |end| Exchange::Buffered { session, writes: buffered_writes(page, me), end };
         let answer = match (content, page.end_by_key()) {

@@ -175,7 +175,7 @@ impl Fetching {
                 continue;
             }
             // The budget is checked for each page, because a slot may have thousands of them.
-            if budget.allows(pending) && (!is_move || budget.moves.allows()) && cx.may_fetch_from(owner) {
+            if budget.allows(pending, cx) && (!is_move || budget.moves.allows()) && cx.may_fetch_from(owner) {
                 source.request_page(slot, owner, pending, cx);
             } else {
                 is_throttled = true;
@@ -188,7 +188,7 @@ impl Fetching {
             return Err(WaitFor::Answer);
         }
         if is_throttled {
-            return Err(if budget.allows(pending) { WaitFor::RateLimit } else { WaitFor::Budget });
+            return Err(if budget.allows(pending, cx) { WaitFor::RateLimit } else { WaitFor::Budget });
         }
         let has_complete_source =
             self.sources.values().any(|source| source.is_done() && source.has_sent_records());

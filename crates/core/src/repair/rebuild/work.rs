@@ -9,15 +9,13 @@ use super::{
     serve::PageServer,
     source::Fetching,
     stats::RebuildStats,
-    throttle::{CopyRate, FetchBudget, yields_to_clients},
+    throttle::FetchBudget,
 };
 use crate::{
     base::ids::{Lsn, MemberNumber},
     base::small_map::SmallMap,
     bug::Bug,
-    limits::{
-        REBUILD_REST_MS, REBUILD_TIMEOUT_MS, REBUILD_WINDOW, REBUILD_WINDOW_BUSY, REBUILD_WINDOW_MOVING,
-    },
+    limits::{REBUILD_REST_MS, REBUILD_TIMEOUT_MS, REBUILD_WINDOW, REBUILD_WINDOW_BUSY},
     local::replica::Context,
     protocol::message::Watermarks,
     records::{slot::Slot, version::SlotState},
@@ -49,7 +47,6 @@ pub(crate) struct Rebuilds {
     /// Results of earlier attempts to fetch a slot carry lower numbers, and are ignored.
     last_attempt: u64,
     pub(super) budget: FetchBudget,
-    pub(super) rate: CopyRate,
     pub(super) server: PageServer,
     /// Figures since the start.
     pub(super) counts: RebuildStats,
@@ -173,17 +170,11 @@ impl Rebuilds {
 
     /// Continues with slots that are due, as many at a time as the window and the budget allow.
     pub(super) fn advance_due(&mut self, cx: &mut Context<'_>) {
-        let window = if yields_to_clients(cx) {
-            REBUILD_WINDOW_MOVING.get()
-        } else if cx.load.busy {
-            REBUILD_WINDOW_BUSY.get()
-        } else {
-            REBUILD_WINDOW.get()
-        };
+        let window = if cx.load.busy { REBUILD_WINDOW_BUSY.get() } else { REBUILD_WINDOW.get() };
         let mut rate_limited = 0;
         while self.active.len() < window
             && rate_limited < REBUILD_WINDOW.get()
-            && self.budget.allows(&self.pending)
+            && self.budget.allows(&self.pending, cx)
             && let Some(slot) = self.due.pop_front()
         {
             if !self.active.contains(&slot) && self.advance(slot, cx) == Some(WaitFor::RateLimit) {
