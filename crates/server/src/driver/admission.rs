@@ -210,6 +210,8 @@ impl Driver {
         if !self.admission.has_waiters() {
             return Vec::new();
         }
+        // Sentinel clients get no error for a stop. Their writes keep waiting while the server drains.
+        let refuses_all = self.stopping && self.shared.settings.sentinel_socket.is_none();
         let mut decided = Vec::new();
         for mut queue in
             [std::mem::take(&mut self.admission.small), std::mem::take(&mut self.admission.large)]
@@ -221,7 +223,7 @@ impl Driver {
                 let admission = match () {
                     () if has_gone => Admission::Expired,
                     () if self.fits(write, promised) => Admission::Granted(waited_ms),
-                    () if waited_ms >= write.max_wait_ms || self.stopping => Admission::Expired,
+                    () if waited_ms >= write.max_wait_ms || refuses_all => Admission::Expired,
                     () if !all => break,
                     () => {
                         at += 1;

@@ -266,10 +266,8 @@ impl Driver {
 
     /// Lists keys of a cell in the shard that owns it.
     pub(crate) fn submit_list(&mut self, requester: Requester, request: ListRequest) {
-        // The connections of a namespace start no command during a shutdown, so this one has begun earlier.
-        let is_too_late = self.stopping
-            && (request.scope.databases.namespace().is_none()
-                || matches!(requester, Requester::External(_) | Requester::Purge(_)));
+        // The connection decides whether a client's listing goes on during a shutdown.
+        let is_too_late = self.stopping && !matches!(requester, Requester::Client(_) | Requester::Shard(..));
         let ticket = self.open_ticket(requester, 0);
         let owner = self.owner_of(request.from.slot);
         match &mut self.core {

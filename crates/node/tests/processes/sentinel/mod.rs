@@ -1,9 +1,11 @@
 //! The Sentinel port, and what a server that is cut off does with its clients.
 
 mod failover;
+mod followers;
 mod port;
 mod replacement;
 mod replicas;
+mod restarts;
 mod tracking;
 
 use crate::harness::{Client, TestCluster, text, wait_until};

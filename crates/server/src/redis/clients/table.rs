@@ -10,11 +10,10 @@ use crate::{
     },
     shared::RequestDefaults,
     telemetry::{cpu_time, namespace_clients::Total},
-    threads::{ConnectionId, Port, Seq},
+    threads::ConnectionId,
     transport::{Output, WriteResult},
 };
-use clockwise_commands::{Failure, Metric};
-use clockwise_core::protocol::request::Rejected;
+use clockwise_commands::Metric;
 use clockwise_wire::resp::Reply;
 use std::{
     cell::{RefCell, RefMut},
@@ -158,25 +157,8 @@ impl Clients {
 
     /// The server stops: only commands that have begun may still start requests. Blocked clients must go to another server.
     pub(crate) fn stop(&mut self, driver: &mut Driver) {
-        let reply = Reply::Error(Failure::Rejected(Rejected::NotReady).text().into());
         for connection in self.connections.keys() {
-            let client = self.connections.get_mut(connection).expect("it was just listed");
-            // A Sentinel client must still be told of the new master.
-            if client.port == Port::Sentinel {
-                continue;
-            }
-            client.begun_before_stop = client.last_begun();
-            client.wake();
-            self.with(driver, connection, |handler| match handler.client.session.database.namespace() {
-                // Standalone clients reconnect after a close, but may exit after an error.
-                Some(_) => {
-                    handler.client.lifecycle.drain();
-                    handler.client.begun_before_stop = Some(Seq::MAX);
-                    blocking::finish_turn(handler);
-                    handler.queues.leaving.push(connection);
-                }
-                None => _ = blocking::interrupt(handler, reply.clone()),
-            });
+            self.with(driver, connection, blocking::on_stop);
         }
     }
 

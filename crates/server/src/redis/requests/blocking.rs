@@ -11,7 +11,7 @@ use crate::{
         connection::{Connection, PendingPop, PendingRun, PendingWork, PopState, access},
         session::environment,
     },
-    threads::Seq,
+    threads::{Port, Seq},
 };
 use clockwise_commands::{
     Answer, CommandResult, Ending, Failure, Notice, Pop, PopFinding, PopTimeout, Runner, WaitList,
@@ -189,8 +189,34 @@ pub(crate) fn abandon(handler: &mut Handler<'_>) {
     }
 }
 
+/// The server stops. Standalone clients reconnect after a close, but may exit after an error.
+pub(crate) fn on_stop(handler: &mut Handler<'_>) {
+    let client = &mut *handler.client;
+    // A Sentinel client must still be told of the new master.
+    if client.port == Port::Sentinel {
+        return;
+    }
+    let may_follow_sentinel =
+        client.port == Port::Plain && handler.driver.shared.settings.sentinel_socket.is_some();
+    if may_follow_sentinel || client.session.database.namespace().is_some() {
+        client.begun_before_stop = Some(Seq::MAX);
+        return send_away(handler);
+    }
+    client.begun_before_stop = client.last_begun();
+    client.wake();
+    interrupt(handler, Reply::Error(Failure::Rejected(Rejected::NotReady).text().into()));
+}
+
+/// Ends a wait without a reply, and closes the connection once the commands that have begun are answered.
+pub(crate) fn send_away(handler: &mut Handler<'_>) {
+    handler.client.wake();
+    handler.client.lifecycle.drain();
+    finish_turn(handler);
+    handler.queues.leaving.push(handler.connection);
+}
+
 /// The connection is about to close. A pop that is under way still gives its elements to the client: those of a move could not go back.
-pub(crate) fn finish_turn(handler: &mut Handler<'_>) {
+fn finish_turn(handler: &mut Handler<'_>) {
     let Some(seq) = handler.client.barrier else { return };
     let Some(pending) = pop_at(handler.client, seq) else { return };
     match pending.state {

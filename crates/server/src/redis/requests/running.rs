@@ -207,6 +207,9 @@ impl RunHost<'_, '_> {
                 let bytes = handler.client.estimate(size, handler.queues.large_reply);
                 handler.client.replies.charge(self.seq, bytes);
             }
+            Dispatch::List(_) if handler.driver.is_stopping() && !handler.client.lifecycle.is_draining() => {
+                handler.driver.reject(requester, Rejected::NotReady)
+            }
             Dispatch::List(list) => handler.driver.submit_list(requester, list),
             Dispatch::Count { cell, expiring } => handler.driver.submit_count(
                 requester,

@@ -105,7 +105,13 @@ impl ConnectionTask {
     }
 
     async fn serve(self, mut input: ClientInput, _plain_client: Option<PlainClient>) {
-        self.with(|handler| handler.close_if_cut_off());
+        self.with(|handler| {
+            handler.close_if_cut_off();
+            // It was accepted just before the stop.
+            if handler.driver.is_stopping() {
+                blocking::on_stop(handler);
+            }
+        });
         self.execute_all(&mut input).await;
         self.with(|handler| handler.driver.shared.admin.connections.lock().remove(&handler.client.id));
         self.with(blocking::abandon);
