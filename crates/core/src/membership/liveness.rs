@@ -14,6 +14,7 @@
 //! | *stalled* | a ping is unanswered for [`STALLED_MS`], so the peer probably makes no progress | with the answer | it loses the deletes of the sharded keyspace, which a slow peer keeps |
 //! | *deaf* | a ping is unanswered for [`SILENT_MS`]. If the peer is live, the link works in one direction only | with the answer | no quorum is expected to include it |
 //! | *straggler* | it has announced that [its own waits are long](crate::membership::straggler) | at the announced time | others are preferred, by all servers at once |
+//! | *unfit* | it has announced a [bad verdict](crate::membership::fitness) on itself | with its next verdict | the same, and it loses its background duties |
 //!
 //! If all peers are late, none is slow, because this server is more likely the cause. During a large change, a peer is unresponsive or
 //! deaf only after [`LONG_STEP_MS`].
@@ -24,6 +25,7 @@ use crate::{
         CLOCK_SKEW_MS, EARLY_PING_MS, HLC_RESERVE_MS, LATENESS_MEMORY_MS, LONG_STEP_MS,
         ORDERED_BROKEN_LINK_MS, PING_MS, SILENT_MS, SLOW_MEMORY_MS, SLOW_MS, STALLED_MS, UNRESPONSIVE_MS,
     },
+    membership::fitness::{FitnessTable, LossWatch},
     membership::{connectivity::Connectivity, gossip::Verdict, straggler::Stragglers},
     protocol::message::{Body, StragglerMessage},
     protocol::outbox::Event,
@@ -141,6 +143,8 @@ pub(crate) struct Liveness {
     has_restarted: bool,
     pub(crate) stragglers: Stragglers,
     pub(crate) connectivity: Connectivity,
+    pub(crate) fitness: FitnessTable,
+    pub(crate) loss: LossWatch,
 }
 
 impl Liveness {
@@ -205,6 +209,11 @@ impl Liveness {
     /// The shortest round trip of a ping to a peer, in milliseconds; 0 if there was none yet.
     pub(crate) fn fastest_ms(&self, peer: MemberNumber) -> u64 {
         self.peers.get(&peer).and_then(|peer| peer.fastest_ms).unwrap_or(0)
+    }
+
+    /// Whether a peer has answered a ping over its present link.
+    pub(crate) fn has_answered(&self, peer: MemberNumber) -> bool {
+        self.peers.get(&peer).is_some_and(|peer| peer.trip_ms.is_some())
     }
 
     /// The peers that answer, in ascending order, each with its last round trip in milliseconds.
@@ -326,6 +335,7 @@ impl Liveness {
 
     /// Records a verdict of gossip.
     pub(crate) fn judged(&mut self, peer: MemberNumber, verdict: Verdict) {
+        self.loss.retain(|it| it != peer || verdict == Verdict::Up);
         match verdict {
             Verdict::Down => self.down.insert(peer),
             Verdict::Up => self.down.remove(&peer),
@@ -402,6 +412,10 @@ impl Liveness {
             Body::Straggler(StragglerMessage::Reach(ref reach)) => {
                 self.connectivity.reported(from, reach, now.mono_ms)
             }
+            Body::Straggler(StragglerMessage::Verdict { report, is_delayed }) => {
+                self.fitness.reported(from, report);
+                self.loss.excuse(from, is_delayed);
+            }
             _ => {}
         }
     }
@@ -411,6 +425,8 @@ impl Liveness {
         let Some(peer) = self.peers.get_mut(&number) else { return };
         let Some(trip_ms) = now.mono_ms.checked_sub(sent_ms) else { return };
         peer.note_round_trip(trip_ms, now);
+        self.fitness.answered(number);
+        self.loss.answered(number, trip_ms.saturating_sub(peer.fastest_ms.unwrap_or(trip_ms)), now.mono_ms);
         if let Some(due_ms) = peer.answer_due_ms() {
             peer.lateness.note(now.mono_ms.saturating_sub(due_ms), now.mono_ms);
         }
@@ -454,6 +470,8 @@ impl Liveness {
     pub(crate) fn retain(&mut self, member: impl Fn(MemberNumber) -> bool) {
         self.peers.retain(|&number, _| member(number));
         self.down.retain(|&number| member(number));
+        self.fitness.retain(&member);
+        self.loss.retain(&member);
     }
 
     fn update_live(number: MemberNumber, peer: &mut Peer, now: Now, events: &mut Vec<Event>) {

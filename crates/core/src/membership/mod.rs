@@ -7,13 +7,17 @@
 //! | `liveness` | which peers answer pings |
 //! | `connectivity` | which links between running servers are broken |
 //! | `straggler` | whether work waits much longer here than at the peers |
+//! | `fitness` | the verdict on each server: fit, behind, packet loss or a hung disk |
+//! | `hold` | how long a bad verdict lasts |
 //! | [`upgrade`] | when a server raises the format of its folder, and which protocol level it announces |
 //! | [`identity`] | what must be on disk before a server creates writes |
 //! | `incarnations` | the incarnations of all servers |
 //! | [`witness`] | detects data folders that are copies or outdated |
 
 pub(crate) mod connectivity;
+pub(crate) mod fitness;
 pub mod gossip;
+mod hold;
 pub mod identity;
 pub(crate) mod incarnations;
 pub mod layout_log;

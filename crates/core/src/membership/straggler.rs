@@ -6,6 +6,7 @@
 //! A shard measures its [`Waits`] in windows of [`WINDOW_MS`]. It asks its peers for theirs only after a window with a wait of
 //! [`MARGIN_MS`] or more. The window is *bad* if a wait was at least [`FACTOR`] times the peers' median plus that margin.
 
+use super::hold::{HOLDS_MS, VerdictHold};
 use crate::{
     base::{ids::MemberNumber, small_map::SmallMap},
     protocol::outbox::{Event, Resource},
@@ -24,11 +25,6 @@ const COMPARED_PEERS: usize = 8;
 const BAD_TO_BEGIN: u32 = 4;
 /// With this many it stays a straggler.
 const BAD_TO_STAY: u32 = 2;
-/// How long a straggler is avoided after its last bad window: the first time, and after one or more relapses. A server may seem well
-/// only because it is avoided.
-const HOLDS_MS: [u64; 3] = [5_000, 20_000, 80_000];
-/// To become a straggler again within this time is a relapse.
-const RELAPSE_MS: u64 = 30_000;
 
 const RESOURCES: [Resource; 3] = [Resource::Cpu, Resource::Disk, Resource::Network];
 
@@ -38,6 +34,12 @@ fn wait_ms(waits: &Waits, resource: Resource) -> Option<u64> {
         Resource::Disk => waits.disk_ms,
         Resource::Network => waits.network_ms,
     }
+}
+
+/// Of two peers, one may be the straggler.
+fn lower_median(mut values: Vec<u64>) -> Option<u64> {
+    values.sort_unstable();
+    values.get(values.len().saturating_sub(1) / 2).copied()
 }
 
 /// The members that have asked to be avoided, each until a time in monotonic milliseconds. This server may be one of them.
@@ -82,16 +84,20 @@ pub(crate) struct StragglerDetector {
     asked: SmallMap<MemberNumber, Waits>,
     /// One bit for each of the last windows: whether it was bad.
     bad: u16,
-    /// Until when this shard is a straggler, or was one last.
-    until_ms: Option<u64>,
-    /// An index into [`HOLDS_MS`].
-    relapses: usize,
+    hold: VerdictHold,
+    /// See [`StragglerDetector::peers_disk_ms`].
+    peers_disk_ms: Option<u64>,
 }
 
 impl StragglerDetector {
     /// For how much longer this shard is a straggler.
     pub(crate) fn left_ms(&self, now_ms: u64) -> Option<u64> {
-        self.until_ms?.checked_sub(now_ms).filter(|left_ms| *left_ms > 0)
+        self.hold.left_ms(now_ms)
+    }
+
+    /// The lower median of the peers' waits for their disks in the last judged window. `None`: no peer was asked.
+    pub(crate) fn peers_disk_ms(&self) -> Option<u64> {
+        self.peers_disk_ms
     }
 
     /// Notes that something has waited for the disk since this time.
@@ -131,6 +137,8 @@ impl StragglerDetector {
 
     /// Judges the last closed window, for which the peers have had time to answer. Returns an event if this shard becomes a straggler.
     pub(crate) fn judge(&mut self, now_ms: u64) -> Option<Event> {
+        let disks = self.asked.values().filter_map(|it| it.disk_ms);
+        self.peers_disk_ms = (!self.asked.is_empty()).then(|| lower_median(disks.collect()).unwrap_or(0));
         let finding = RESOURCES.into_iter().find_map(|resource| self.compare(resource));
         self.bad = self.bad << 1 | u16::from(finding.is_some());
         let is_new = self.left_ms(now_ms).is_none();
@@ -139,11 +147,7 @@ impl StragglerDetector {
         if self.bad.count_ones() < needed {
             return None;
         }
-        if is_new {
-            let is_relapse = self.until_ms.is_some_and(|until_ms| now_ms < until_ms + RELAPSE_MS);
-            self.relapses = if is_relapse { (self.relapses + 1).min(HOLDS_MS.len() - 1) } else { 0 };
-        }
-        self.until_ms = Some(now_ms + HOLDS_MS[self.relapses]);
+        self.hold.renew(now_ms);
         is_new.then_some(finding)
     }
 
@@ -163,10 +167,7 @@ impl StragglerDetector {
 
     /// Closes the open window. `peers`: those to compare with, each with its last round trip. Returns the peers to ask for their waits.
     pub(crate) fn close_window(&mut self, peers: &[(MemberNumber, u64)], now_ms: u64) -> Members {
-        let mut trips: Vec<u64> = peers.iter().map(|(_, trip_ms)| *trip_ms).collect();
-        trips.sort_unstable();
-        // The lower median: of two peers, one may be the straggler.
-        let network_ms = trips.get(trips.len().saturating_sub(1) / 2).copied();
+        let network_ms = lower_median(peers.iter().map(|(_, trip_ms)| *trip_ms).collect());
         let closed = Waits { network_ms, ..self.windows[0] };
         (self.windows, self.opened_ms) = ([Waits::default(), closed, self.windows[1]], now_ms);
         self.runs_ms = [0, self.runs_ms[0]];
@@ -179,7 +180,7 @@ impl StragglerDetector {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{super::hold::RELAPSE_MS, *};
 
     #[derive(Default)]
     struct Observed {

@@ -14,10 +14,12 @@
 //! | `snapshots` | routes questions about snapshots |
 //! | `stragglers` | compares the waits of this shard with those of its peers |
 //! | `transfers` | limits of background transfers, and the latency that steers them |
+//! | `fitness` | the verdict on this server, and those on its peers |
 //! | `invariants` | what holds between any two inputs |
 //! | `stats` | numbers for metrics |
 
 mod duplicates;
+mod fitness;
 mod invariants;
 mod layouts;
 mod message_kinds;
@@ -96,6 +98,7 @@ struct Machines {
     catch_up: CatchUp,
     drain: Drain,
     detector: StragglerDetector,
+    fitness: fitness::OwnFitness,
     proposals: duplicates::ReceivedProposals,
     /// The epoch for which this shard has reported that it is ready; 0 before the first report.
     ready: Epoch,
@@ -124,6 +127,7 @@ impl Shard {
             catch_up: CatchUp::default(),
             drain: Drain::default(),
             detector: StragglerDetector::default(),
+            fitness: Default::default(),
             ready: Epoch(0),
         };
         Shard { env: ShardEnv::new(config, record), machines, asked_ms: None }
@@ -193,6 +197,7 @@ impl Shard {
         for peer in self.machines.coordinator.failover.take_awaited() {
             self.env.liveness.ping_early(peer, now);
         }
+        self.env.liveness.fitness.tick(self.env.protocol, now.mono_ms);
         let pings = self.env.liveness.tick(now, &mut out.events);
         // Pings name a slot of this shard, so that the answers come back to this shard.
         let own = (0..CELLS)
@@ -203,7 +208,7 @@ impl Shard {
         self.tick_detector(own, now, store, out);
         self.input(now, store, out, |machines, cx| {
             for peer in pings {
-                cx.send(peer, own, 0, Body::Ping { sent_ms: now.mono_ms });
+                cx.send(peer, own, cx.liveness.fitness.ping_flag(), Body::Ping { sent_ms: now.mono_ms });
             }
             if cx.clocks.standing != Standing::Unknown
                 && let Some(reserved) = cx.clock.wants(now)
@@ -238,6 +243,7 @@ impl Shard {
             machines.catch_up.tick(&mut machines.gc, cx);
             machines.report_ready(cx);
         });
+        self.tick_fitness(now, store, out);
     }
 
     /// A link came up or went down.
@@ -250,6 +256,7 @@ impl Shard {
         out: &mut Outbox,
     ) {
         self.env.liveness.link(peer, state == LinkState::Up, now, &mut out.events);
+        self.machines.fitness.askers.forget(peer);
         self.machines.comparer.expect_differences();
         if state == LinkState::Down {
             self.input(now, store, out, |machines, cx| {

@@ -130,6 +130,6 @@ pub(super) fn receive(
         }
         StragglerMessage::Waits(waits) => detector.answered(from, waits),
         // `Liveness` has noted it.
-        StragglerMessage::Avoid { .. } | StragglerMessage::Reach(_) => {}
+        StragglerMessage::Avoid { .. } | StragglerMessage::Reach(_) | StragglerMessage::Verdict { .. } => {}
     }
 }

@@ -6,7 +6,7 @@ use clockwise_core::{
     protocol::message::{
         BatchAnswer, BatchRequest, Body, Exchange,
         ProtocolLevel::{self, V2, V5, V8, V8Ready},
-        Purpose,
+        Purpose, StragglerMessage,
     },
     protocol::request::Op,
     records::version::{Payload, Write},
@@ -75,8 +75,8 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
         | Body::NotHeld { .. }
         | Body::DatabasesAck { .. }
         | Body::ListDatabase { .. } => V8Ready,
-        Body::Straggler(clockwise_core::protocol::message::StragglerMessage::Reach(_)) => ProtocolLevel::V11,
-        Body::DirectReadAck { .. } | Body::Written { .. } | Body::Straggler(_) => ProtocolLevel::V9,
+        Body::Straggler(message) => level_of_straggler(message),
+        Body::DirectReadAck { .. } | Body::Written { .. } => ProtocolLevel::V9,
         Body::Batch { request, .. }
             if matches!(**request, BatchRequest::Attached { .. } | BatchRequest::Reserve { .. }) =>
         {
@@ -133,5 +133,15 @@ fn level_of_write(write: &Write) -> ProtocolLevel {
         (Payload::Value { typed: true, .. }, _) => V8,
         (_, Some(retries)) if retries.by_use => V5,
         _ => V2,
+    }
+}
+
+fn level_of_straggler(message: &StragglerMessage) -> ProtocolLevel {
+    match message {
+        StragglerMessage::Ask | StragglerMessage::Waits(_) | StragglerMessage::Avoid { .. } => {
+            ProtocolLevel::V9
+        }
+        StragglerMessage::Reach(_) => ProtocolLevel::V11,
+        StragglerMessage::Verdict { .. } => ProtocolLevel::V12,
     }
 }

@@ -19,8 +19,9 @@ use clockwise_core::{
     base::varint::{Malformed, Reader},
     limits::{DELIVERED_WRITES, REPLICAS},
     protocol::message::{
-        BatchAnswer, BatchRequest, Body, Delivered, Exchange, LayoutMessage, OpId, Reach, ReadVerdict,
-        RepairVerdict, RoundStep, Stamp, StragglerMessage, Vote, Waits, Watermarks, WriteVerdict,
+        BatchAnswer, BatchRequest, Body, Delivered, Exchange, Fitness, FitnessReport, LayoutMessage, OpId,
+        Reach, ReadVerdict, RepairVerdict, RoundStep, Stamp, StragglerMessage, Vote, Waits, Watermarks,
+        WriteVerdict,
     },
     protocol::request::{Ack, ListScope, NameFilter, Outcome, Request},
     records::version::{Token, Write},
@@ -144,6 +145,20 @@ variants! {
         1 => Waits(waits: Waits),
         2 => Avoid { for_ms: u64 },
         3 => Reach(reach: Reach),
+        4 => Verdict { report: FitnessReport, is_delayed: bool },
+    }
+}
+
+fields! {
+    FitnessReport { fitness: Fitness, backlog_slots: u32 }
+}
+
+variants! {
+    Fitness {
+        0 => Fit,
+        1 => Behind,
+        2 => PacketLoss,
+        3 => HungDisk,
     }
 }
 

@@ -232,7 +232,7 @@ fn golden_ranges() {
 
 #[test]
 fn golden_stragglers() {
-    use clockwise_core::protocol::message::{Reach, StragglerMessage, Waits};
+    use clockwise_core::protocol::message::{Fitness, FitnessReport, Reach, StragglerMessage, Waits};
     let body = |said| {
         let bytes = frame(&Message { body: Body::Straggler(said), ..ping() });
         assert_eq!(bytes[5], 49);
@@ -244,6 +244,10 @@ fn golden_stragglers() {
     assert_eq!(body(StragglerMessage::Avoid { for_ms: 300 }), [2, 0xac, 2]);
     let reach = Reach { steps_aside: true, unreached: vec![clockwise_core::base::ids::MemberNumber(7)] };
     assert_eq!(body(StragglerMessage::Reach(reach)), [3, 1, 1, 7]);
+    for (code, fitness) in (0..).zip(Fitness::ALL) {
+        let report = FitnessReport { fitness, backlog_slots: 300 };
+        assert_eq!(body(StragglerMessage::Verdict { report, is_delayed: true }), [4, code, 0xac, 2, 1]);
+    }
 }
 
 #[test]

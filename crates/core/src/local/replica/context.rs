@@ -8,7 +8,7 @@ use crate::{
     local::config::{Durability, Rmw, ShardConfig},
     membership::{incarnations::Incarnations, layout_log::LayoutRecord, liveness::Liveness},
     placement::layout::{Layout, RoutingMap},
-    protocol::message::{Body, ClusterProtocol, Message, OpId, ProtocolLevel},
+    protocol::message::{Body, ClusterProtocol, Fitness, Message, OpId, ProtocolLevel},
     protocol::outbox::{Action, Event, Forgets, Outbox, Send},
     protocol::task::{Members, Step, Steps},
     records::storage::{JobId, PageLimit, Refusal, SpaceUse, Storage},
@@ -237,10 +237,16 @@ impl Context<'_> {
         self.liveness.is_slow(member, self.now)
     }
 
-    /// Whether a member has asked to be avoided. It may be this server.
+    /// Whether a member has asked to be avoided, because it is slow or unfit. It may be this server.
     #[inline]
     pub(crate) fn is_straggler(&self, member: MemberNumber) -> bool {
-        self.liveness.stragglers.contains(member)
+        self.liveness.stragglers.contains(member) || self.fitness(member) != Fitness::Fit
+    }
+
+    /// The verdict by which a member is chosen or avoided (rule R107). The member may be this server.
+    #[inline]
+    pub(crate) fn fitness(&self, member: MemberNumber) -> Fitness {
+        self.liveness.fitness.followed(member)
     }
 
     /// How many owners of a slot answer.

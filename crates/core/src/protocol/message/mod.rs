@@ -29,7 +29,7 @@ pub(crate) use gossip::{CONDITION, FRAME_BYTES, HINTS, PROTOCOL, READY, REPORT, 
 pub use keys::{KeyCursor, KeyList};
 pub use layout_log::{AcceptedRecord, BallotMessage, BallotStep, LayoutMessage, ProposalNumber};
 pub use rounds::RoundStep;
-pub use straggler::{Reach, StragglerMessage, Waits};
+pub use straggler::{ASKS_VERDICT, Fitness, FitnessReport, Reach, StragglerMessage, Waits};
 pub use verdicts::{ReadVerdict, RepairVerdict, Stamp, StampedRecord, WriteVerdict};
 pub use vote::Vote;
 
@@ -143,7 +143,7 @@ impl Message {
                 | Body::Pong { .. }
                 | Body::Drained
                 | Body::Straggler(StragglerMessage::Waits(_) | StragglerMessage::Avoid { .. })
-                | Body::Straggler(StragglerMessage::Reach(_))
+                | Body::Straggler(StragglerMessage::Reach(_) | StragglerMessage::Verdict { .. })
         ) || matches!(&self.body, Body::Exchange(exchange) if exchange.is_answer())
             || matches!(&self.body, Body::Snapshot(bytes) if bytes.starts_with(&[1]))
     }

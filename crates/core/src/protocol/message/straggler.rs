@@ -1,4 +1,5 @@
-//! The messages by which a server finds out that it is much slower than its peers, and tells them that or whom it does not reach.
+//! The messages by which a server finds out that it is much slower than its peers, and tells them that, whom it does not reach, and
+//! whether it is fit.
 
 use crate::base::ids::MemberNumber;
 use alloc::vec::Vec;
@@ -30,6 +31,58 @@ impl Reach {
     }
 }
 
+/// In place of the deadline of a ping: the sender understands [`StragglerMessage::Verdict`], and asks for it. Older releases ignore that.
+pub const ASKS_VERDICT: u32 = 1;
+
+/// The verdict on a running server, from best to worst (rule R106).
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub enum Fitness {
+    /// Nothing is wrong.
+    #[default]
+    Fit,
+    /// It lacks data of its slots, and fetches that from the other owners.
+    Behind,
+    /// Most of its links wait for retransmissions again and again.
+    PacketLoss,
+    /// Its disk makes no progress.
+    HungDisk,
+}
+
+impl Fitness {
+    /// All verdicts, from best to worst.
+    pub const ALL: [Fitness; 4] = [Fitness::Fit, Fitness::Behind, Fitness::PacketLoss, Fitness::HungDisk];
+
+    /// The name in reports and metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            Fitness::Fit => "fit",
+            Fitness::Behind => "behind",
+            Fitness::PacketLoss => "packet_loss",
+            Fitness::HungDisk => "hung_disk",
+        }
+    }
+}
+
+/// The verdict on a server or on some of its shards, and their backlog.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct FitnessReport {
+    /// The verdict.
+    pub fitness: Fitness,
+    /// The owned slots that await a resync or a rebuild.
+    pub backlog_slots: u32,
+}
+
+impl FitnessReport {
+    /// The report for the shards of both reports.
+    #[must_use]
+    pub fn combine(self, other: FitnessReport) -> FitnessReport {
+        FitnessReport {
+            fitness: self.fitness.max(other.fitness),
+            backlog_slots: self.backlog_slots.saturating_add(other.backlog_slots),
+        }
+    }
+}
+
 /// A message about stragglers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StragglerMessage {
@@ -44,4 +97,11 @@ pub enum StragglerMessage {
     },
     /// The sender's report. Needs protocol level V11.
     Reach(Reach),
+    /// Goes only to a shard whose pings ask for it, and so has protocol level V12.
+    Verdict {
+        /// Of the sender's whole server.
+        report: FitnessReport,
+        /// The sender knows that its answers may be late, so they say nothing about the receiver's network.
+        is_delayed: bool,
+    },
 }

@@ -1,6 +1,6 @@
 //! The rule that chooses a proposer among the owners of a slot: the first one with the best rank. `roles` supplies the facts.
 
-use crate::base::ids::MemberNumber;
+use crate::{base::ids::MemberNumber, protocol::message::Fitness};
 
 /// A reason to prefer another owner for one request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -25,6 +25,8 @@ pub(super) enum Drawback {
     SteppingAside,
     /// It leaves its proposals to the next owner because it is a straggler.
     Straggler,
+    /// The verdict on it is this one or a worse one (rule R107).
+    Unfit(Fitness),
 }
 
 /// How well an owner suits as the proposer, from best to worst. A rank is named after the owner's worst [`Drawback`].
@@ -33,9 +35,12 @@ pub(super) enum ProposerRank {
     Healthy,
     Straggler,
     SteppingAside,
-    /// Lagging, leaving or full. The next two ranks are worse cases of this one.
+    /// Lagging, leaving or full. `Exhausted` and `Unresponsive` are worse cases of this one.
     Degraded,
+    Behind,
+    PacketLoss,
     Exhausted,
+    HungDisk,
     Unresponsive,
     LosingSlot,
     WrongClock,
@@ -48,7 +53,7 @@ impl ProposerRank {
         if has(Drawback::Unavailable) {
             return None;
         }
-        Some(if has(Drawback::WrongClock) {
+        let rank = if has(Drawback::WrongClock) {
             ProposerRank::WrongClock
         } else if has(Drawback::LosingSlot) {
             ProposerRank::LosingSlot
@@ -66,7 +71,17 @@ impl ProposerRank {
             ProposerRank::Straggler
         } else {
             ProposerRank::Healthy
-        })
+        };
+        if !has(Drawback::Unfit(Fitness::Behind)) {
+            return Some(rank);
+        }
+        Some(rank.max(if has(Drawback::Unfit(Fitness::HungDisk)) {
+            ProposerRank::HungDisk
+        } else if has(Drawback::Unfit(Fitness::PacketLoss)) {
+            ProposerRank::PacketLoss
+        } else {
+            ProposerRank::Behind
+        }))
     }
 }
 
@@ -84,13 +99,18 @@ pub(super) fn best(mut ranked: impl Iterator<Item = (MemberNumber, ProposerRank)
 mod tests {
     use super::{Drawback::*, *};
 
+    const BEHIND: Drawback = Unfit(Fitness::Behind);
+
     /// From best to worst. The owners in one row are equally good.
-    const TABLE: [&[&[Drawback]]; 8] = [
+    const TABLE: [&[&[Drawback]]; 11] = [
         &[&[], &[Unresponsive], &[Exhausted]],
         &[&[Straggler]],
         &[&[SteppingAside], &[SteppingAside, Straggler]],
         &[&[Lagging], &[Leaving], &[Full], &[Lagging, Leaving, Full, SteppingAside, Straggler]],
-        &[&[Full, Exhausted], &[Full, Exhausted, Lagging]],
+        &[&[BEHIND], &[BEHIND, Lagging, Straggler]],
+        &[&[BEHIND, Unfit(Fitness::PacketLoss)]],
+        &[&[Full, Exhausted], &[Full, Exhausted, Lagging, BEHIND]],
+        &[&[BEHIND, Unfit(Fitness::PacketLoss), Unfit(Fitness::HungDisk), SteppingAside]],
         &[&[Lagging, Unresponsive], &[Lagging, Unresponsive, Full, Exhausted]],
         &[&[LosingSlot], &[LosingSlot, Leaving, Lagging, Unresponsive]],
         &[&[WrongClock], &[WrongClock, LosingSlot, Full]],

@@ -10,6 +10,7 @@ use crate::{
     limits::{BROKEN_LINK_MS, ORDERED_BROKEN_LINK_MS},
     local::config::Rmw,
     local::replica::{Context, batch::Reservations},
+    protocol::message::Fitness,
     protocol::request::{Basis, Level, Need, Op, Rejected, Request},
     protocol::task::Members,
     records::slot::Slot,
@@ -45,6 +46,18 @@ pub(super) fn candidates<'a>(slot: Slot, cx: &'a Context<'_>) -> impl Iterator<I
     master.into_iter().chain(owners.iter().copied().filter(move |owner| Some(*owner) != master))
 }
 
+/// The first of the owners with the best verdict. If all are unfit, one is still chosen (rule R107).
+#[inline]
+pub(super) fn fittest(
+    mut owners: impl Iterator<Item = MemberNumber>,
+    cx: &Context<'_>,
+) -> Option<MemberNumber> {
+    match owners.next()? {
+        first if cx.fitness(first) == Fitness::Fit => Some(first),
+        first => core::iter::once(first).chain(owners).min_by_key(|owner| cx.fitness(*owner)),
+    }
+}
+
 /// Whether this owner's state of a slot lets it propose. A change may turn out to need a batch, and the proposer of a batch must vote.
 #[inline]
 pub(super) fn may_propose(request: &Request, slot: Slot, cx: &Context<'_>) -> bool {
@@ -58,7 +71,7 @@ pub(super) fn may_propose(request: &Request, slot: Slot, cx: &Context<'_>) -> bo
 /// Whether an owner leaves its proposals to the next one because it is a straggler. With several data centres the next one may be far away.
 #[inline]
 fn yields_as_straggler(owner: MemberNumber, cx: &Context<'_>) -> bool {
-    cx.is_straggler(owner) && cx.config.rmw == Rmw::Linearizable && cx.layout.has_one_dc()
+    cx.liveness.stragglers.contains(owner) && cx.config.rmw == Rmw::Linearizable && cx.layout.has_one_dc()
 }
 
 /// Whether this server is the usual proposer of a slot, and another owner proposes in its place.
@@ -143,6 +156,7 @@ impl ProposerChoice<'_, '_> {
             Drawback::SteppingAside => is_ordered && cx.liveness.connectivity.steps_aside(owner, me),
             // A sloppy delete may be a plain write. The straggler passes it on if it is not.
             Drawback::Straggler => yields_as_straggler(owner, cx) && (request.level.strict || !self.is_del()),
+            Drawback::Unfit(least) => cx.fitness(owner) >= least && uses_paxos,
         }
     }
 
@@ -188,11 +202,13 @@ impl ProposerChoice<'_, '_> {
             Drawback::LosingSlot,
             Drawback::SteppingAside,
             Drawback::Full,
+            Drawback::Unfit(Fitness::HungDisk),
         ];
-        cx.layout.owners(self.slot).iter().copied().find(|&owner| {
+        let suitable = cx.layout.owners(self.slot).iter().copied().filter(|&owner| {
             let is_reached = !cx.liveness.is_unresponsive(owner) && ends.clone().all(|end| end != owner);
             is_reached && !refused.contains(&owner) && !unsuitable.iter().any(|it| self.has(owner, *it))
-        })
+        });
+        fittest(suitable, cx)
     }
 }
 

@@ -27,7 +27,7 @@ use crate::{
     requests::coordinator::{
         operation::{Operation, OperationKind, Origin},
         rmw::{Phase, RmwOp, request::RmwRequest},
-        roles::candidates,
+        roles::{candidates, fittest},
     },
 };
 use alloc::{collections::VecDeque, vec::Vec};
@@ -237,8 +237,9 @@ fn is_sweeper(slot: Slot, proposer: &BatchProposer<'_>, cx: &Context<'_>) -> boo
         || proposer.paxos.batches.refused_by_proposer.contains(&slot)
 }
 
+/// The owner with the background duties of a slot: active expiry, reclaiming and the sweep.
 pub(super) fn usual_proposer(slot: Slot, cx: &Context<'_>) -> Option<MemberNumber> {
-    candidates(slot, cx).find(|it| cx.is_live(*it))
+    fittest(candidates(slot, cx).filter(|it| cx.is_live(*it)), cx)
 }
 
 /// Whether this server's records lead from the header of a generation to its root.

@@ -1,0 +1,95 @@
+//! Whether a shard's backlog is a reason to prefer other servers.
+
+/// A backlog counts when it has lasted so long, ...
+const BEGIN_MS: u64 = 300;
+/// ... and at once in this first time of a process, when the other owners still have its work.
+const START_MS: u64 = 5_000;
+/// The verdict outlasts the backlog by so long. The shards of a server find theirs at different moments.
+const HOLD_MS: u64 = 500;
+/// How often incomplete slots are counted.
+const COUNT_MS: u64 = 250;
+/// Rebuilds without progress for so long are stuck.
+const STUCK_MS: u64 = 10_000;
+
+/// The state of a shard's rebuilds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct RebuildProgress {
+    /// The incomplete slots that this server owns together with others.
+    pub(crate) slots: usize,
+    /// They are most of the slots that the shard owns.
+    pub(crate) are_most: bool,
+    /// The records that were salvaged or fetched so far.
+    pub(crate) records: u64,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct BacklogWatch {
+    rebuilds: RebuildProgress,
+    progressed_ms: u64,
+    counts_from_ms: u64,
+    started_ms: Option<u64>,
+    backlog_since_ms: Option<u64>,
+    behind_until_ms: u64,
+}
+
+impl BacklogWatch {
+    /// Whether [`BacklogWatch::counted`] is due.
+    pub(crate) fn wants_count(&self, now_ms: u64) -> bool {
+        self.counts_from_ms <= now_ms
+    }
+
+    pub(crate) fn counted(&mut self, rebuilds: RebuildProgress, now_ms: u64) {
+        if rebuilds != self.rebuilds {
+            (self.rebuilds, self.progressed_ms) = (rebuilds, now_ms);
+        }
+        self.counts_from_ms = now_ms + COUNT_MS;
+    }
+
+    /// All slots are complete.
+    pub(crate) fn clear_rebuilds(&mut self) {
+        self.rebuilds = RebuildProgress::default();
+    }
+
+    pub(crate) fn rebuilding_slots(&self) -> usize {
+        self.rebuilds.slots
+    }
+
+    /// Time passed. Returns whether the shard is behind.
+    pub(crate) fn tick(&mut self, resync_slots: usize, now_ms: u64) -> bool {
+        let is_starting = now_ms < *self.started_ms.get_or_insert(now_ms) + START_MS;
+        // A few slots that no owner can restore must not cost the server the work of all others.
+        let is_stuck = self.progressed_ms + STUCK_MS <= now_ms && !self.rebuilds.are_most;
+        let has_backlog = resync_slots > 0 || self.rebuilds.slots > 0 && !is_stuck;
+        self.backlog_since_ms = has_backlog.then(|| self.backlog_since_ms.unwrap_or(now_ms));
+        if let Some(since_ms) = self.backlog_since_ms
+            && (is_starting || since_ms + BEGIN_MS <= now_ms || now_ms < self.behind_until_ms)
+        {
+            self.behind_until_ms = now_ms + HOLD_MS;
+        }
+        now_ms < self.behind_until_ms
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_short_backlog_counts_only_after_a_start() {
+        let mut watch = BacklogWatch::default();
+        assert!(watch.tick(1, 0) && watch.tick(0, HOLD_MS - 1) && !watch.tick(0, HOLD_MS));
+        assert!(!watch.tick(1, START_MS) && watch.tick(1, START_MS + BEGIN_MS));
+    }
+
+    #[test]
+    fn stuck_rebuilds_count_only_if_they_have_most_slots() {
+        let is_behind = |are_most, records| {
+            let mut watch = BacklogWatch::default();
+            watch.counted(RebuildProgress { slots: 1, are_most, records: 0 }, 0);
+            assert!(watch.tick(0, 0));
+            watch.counted(RebuildProgress { slots: 1, are_most, records }, STUCK_MS);
+            watch.tick(0, STUCK_MS)
+        };
+        assert!(!is_behind(false, 0) && is_behind(false, 1) && is_behind(true, 0));
+    }
+}

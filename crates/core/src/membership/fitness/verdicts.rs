@@ -1,0 +1,146 @@
+//! The reports of all members, and the peers that have asked for this server's.
+
+use crate::{
+    base::{ids::MemberNumber, small_map::SmallMap},
+    limits::SILENT_MS,
+    protocol::message::{ASKS_VERDICT, ClusterProtocol, Fitness, FitnessReport, ProtocolLevel},
+    records::slot::Slot,
+};
+use alloc::{collections::BTreeMap, vec::Vec};
+
+/// A server that joins lowers the cluster's level for less than this time.
+const LEVEL_DIP_MS: u64 = 5_000;
+/// A report comes before each answer to a ping, and ends with this many answers since. Time cannot end it: a lossy link is often silent.
+const ANSWERS_TO_END: u8 = 3;
+
+/// What a shard knows of the fitness of all members, this server included.
+#[derive(Debug, Default)]
+pub(crate) struct FitnessTable {
+    /// The reports that name a problem, each with the number of answers to pings since.
+    reports: SmallMap<MemberNumber, (FitnessReport, u8)>,
+    /// The bad verdicts that steer choices.
+    followed: Vec<(MemberNumber, Fitness)>,
+    /// Some member ignores verdicts. To follow them would give slots two proposers.
+    has_older_member: bool,
+    dip_until_ms: u64,
+    asks: bool,
+}
+
+impl FitnessTable {
+    /// The verdict by which a member is chosen or avoided.
+    #[inline]
+    pub(crate) fn followed(&self, member: MemberNumber) -> Fitness {
+        self.followed.iter().find(|(unfit, _)| *unfit == member).map_or(Fitness::Fit, |(_, fitness)| *fitness)
+    }
+
+    pub(crate) fn is_followed(&self) -> bool {
+        !self.has_older_member
+    }
+
+    /// The report of a member, if it names a problem.
+    pub(crate) fn report(&self, member: MemberNumber) -> Option<FitnessReport> {
+        self.reports.get(&member).map(|(report, _)| *report)
+    }
+
+    /// What pings have in place of a deadline.
+    pub(crate) fn ping_flag(&self) -> u32 {
+        if self.asks { ASKS_VERDICT } else { 0 }
+    }
+
+    pub(crate) fn reported(&mut self, member: MemberNumber, report: FitnessReport) {
+        if report == FitnessReport::default() {
+            self.reports.remove(&member);
+        } else {
+            self.reports.insert(member, (report, 0));
+        }
+        self.update_followed();
+    }
+
+    /// A peer has answered a ping.
+    pub(crate) fn answered(&mut self, peer: MemberNumber) {
+        if let Some((_, answers)) = self.reports.get_mut(&peer) {
+            *answers += 1;
+            if *answers == ANSWERS_TO_END {
+                self.reported(peer, FitnessReport::default());
+            }
+        }
+    }
+
+    /// Time passed.
+    pub(crate) fn tick(&mut self, protocol: ClusterProtocol, now_ms: u64) {
+        if protocol.at_least >= ProtocolLevel::V12 {
+            self.dip_until_ms = now_ms + LEVEL_DIP_MS;
+        }
+        let has_older_member = protocol.at_most < ProtocolLevel::V12 && self.dip_until_ms <= now_ms;
+        self.asks |= !has_older_member;
+        if core::mem::replace(&mut self.has_older_member, has_older_member) != has_older_member {
+            self.update_followed();
+        }
+    }
+
+    pub(crate) fn retain(&mut self, is_member: impl Fn(MemberNumber) -> bool) {
+        self.reports.retain(|member, _| is_member(*member));
+        self.update_followed();
+    }
+
+    fn update_followed(&mut self) {
+        let verdicts = self.reports.iter().map(|(member, (report, _))| (*member, report.fitness));
+        self.followed = verdicts.filter(|(_, it)| *it != Fitness::Fit && !self.has_older_member).collect();
+    }
+}
+
+/// The shards of peers that ask this shard for verdicts, by their first cells, each with the time of its last ping.
+#[derive(Debug, Default)]
+pub(crate) struct Askers(BTreeMap<(MemberNumber, u16), u64>);
+
+impl Askers {
+    pub(crate) fn note(&mut self, peer: MemberNumber, slot: Option<Slot>, now_ms: u64) {
+        self.0.insert((peer, slot.map_or(0, Slot::cell)), now_ms);
+    }
+
+    /// The link has changed, so the peer may run an older release now.
+    pub(crate) fn forget(&mut self, peer: MemberNumber) {
+        self.0.retain(|(asker, _), _| *asker != peer);
+    }
+
+    /// Those that have asked lately, each with a slot of its shard.
+    pub(crate) fn recent(&self, now_ms: u64) -> impl Iterator<Item = (MemberNumber, Option<Slot>)> {
+        let recent = self.0.iter().filter(move |(_, asked_ms)| now_ms < **asked_ms + SILENT_MS);
+        recent.map(|((peer, cell), _)| (*peer, Slot::new(*cell)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ProtocolLevel::*, *};
+
+    const PEER: MemberNumber = MemberNumber(1);
+    const BEHIND: FitnessReport = FitnessReport { fitness: Fitness::Behind, backlog_slots: 3 };
+
+    #[test]
+    fn a_lasting_lower_level_masks_verdicts_and_erases_none() {
+        let mut table = FitnessTable::default();
+        table.reported(PEER, BEHIND);
+        for (level, now_ms, is_followed) in [
+            (V12, 0, true),
+            (V11, LEVEL_DIP_MS - 1, true),
+            (V11, LEVEL_DIP_MS, false),
+            (V12, LEVEL_DIP_MS, true),
+        ] {
+            table.tick(ClusterProtocol::exactly(level), now_ms);
+            assert_eq!(table.followed(PEER) == Fitness::Behind, is_followed);
+            assert_eq!((table.report(PEER), table.ping_flag()), (Some(BEHIND), ASKS_VERDICT));
+        }
+    }
+
+    #[test]
+    fn a_report_ends_when_answers_come_without_it() {
+        let mut table = FitnessTable::default();
+        table.reported(PEER, BEHIND);
+        for _ in 0..ANSWERS_TO_END {
+            assert_eq!(table.followed(PEER), Fitness::Behind);
+            table.answered(PEER);
+        }
+        assert_eq!((table.followed(PEER), table.report(PEER)), (Fitness::Fit, None));
+    }
+}
