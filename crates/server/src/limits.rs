@@ -333,8 +333,8 @@ pub const DRAIN_MS: u64 = 2_000;
 /// After the drain, memtables are written to tables for at most this long, in milliseconds. The next start reads the rest
 /// from the log. Together with [`DRAIN_MS`] this stays well below the 10 seconds after which containers are killed.
 pub const SETTLE_MS: u64 = 4_000;
-/// A server with fewer bytes than this in its memtables stops without flushing them: the next start can replay that
-/// much of the log quickly.
+/// A server with fewer bytes than this in its memtables and in its log stops without a flush: the next start can replay
+/// that much of the log quickly.
 pub const SETTLE_BYTES: u64 = 16 * 1024 * 1024;
 /// Time limit for each shard to write its memory to tables for a backup, in milliseconds.
 pub const BACKUP_MS: u64 = 600_000;

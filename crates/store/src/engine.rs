@@ -11,7 +11,7 @@
 use crate::{
     cache::Cache,
     disk::Space,
-    engine::job::{Done, Job, JobDone, ScanJob, Work},
+    engine::job::{Done, Job, JobDone},
     limits::PENDING_LOG_BYTES,
     log::{Flushed, LogBatch, deltas::DeltaEncoder},
     options::Options,
@@ -31,6 +31,7 @@ use clockwise_core::{
     },
     records::tree::{RangeSums, Sum},
     records::{counts::HiddenCounts, slot::Slot},
+    time::hlc::Hlc,
 };
 use settings::Settings;
 use space::SpaceWatch;
@@ -62,6 +63,7 @@ mod settings;
 mod shrink;
 mod space;
 mod stats;
+mod times;
 pub(crate) mod trees;
 
 pub(crate) use checkpoint::Noted;
@@ -130,6 +132,7 @@ pub struct Engine {
     space: SpaceWatch,
     failed: bool,
     damages: damage::Damages,
+    recovered_times: times::RecoveredTimes,
     log_growth: log_growth::LogGrowth,
     /// Refusals since the last tick. A `std::cell::Cell`, because [`Storage::admits`] has only a shared reference.
     refusals: std::cell::Cell<u64>,
@@ -157,6 +160,7 @@ impl Engine {
         let settings = Settings::new(options, cells.len());
         let mut engine = Engine {
             shard,
+            recovered_times: times::RecoveredTimes::of_tables(&cells),
             cells,
             places: std::array::from_fn(|cell| (cell % shards == shard).then_some((cell / shards) as u8)),
             settings,
@@ -391,6 +395,7 @@ impl Engine {
     /// Applies changes that an earlier process has logged. False if the tables contain them already.
     pub(crate) fn replay(&mut self, applied: &crate::log::batch::Applied, follows_gap: bool) -> bool {
         let (place, cost) = (self.place(applied.slot), self.replay_cost());
+        self.recovered_times.note(applied, self.settings.builder.record_time);
         self.searches.last.forget();
         let cell = &mut self.cells[place];
         let before = cell.active.bytes();
@@ -446,12 +451,15 @@ impl Storage for Engine {
     }
 
     fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
-        let id = JobId(self.next_job);
-        self.next_job += 1;
-        let range = ScanRange { after, ..ScanRange::slot(slot) };
-        let scan = self.scan_for(range, limit.records);
-        self.slices.push(Job::of(self.shard, Work::Scan(Box::new(ScanJob { id, slot, scan, limit }))));
-        id
+        self.start_page(ScanRange { after, ..ScanRange::slot(slot) }, None, limit)
+    }
+
+    fn page_newer(&mut self, slot: Slot, since: Hlc, after: Option<Bytes>, limit: PageLimit) -> JobId {
+        self.start_page(ScanRange { after, ..ScanRange::slot(slot) }, Some(since), limit)
+    }
+
+    fn recovered_time(&self, slot: Slot) -> Hlc {
+        self.recovered_times.of(slot)
     }
 
     fn page_by_hash(&mut self, slot: Slot, selection: HashSelection, limit: PageLimit) -> JobId {

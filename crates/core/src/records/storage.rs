@@ -10,6 +10,7 @@ use crate::{
     records::key::{Database, Databases, StoredKey},
     records::tree::{HashSpan, RangeSums, Sum, point_hash},
     records::{counts::HiddenCounts, list_end::ListEnd, slot::Slot, version::DigestKey},
+    time::hlc::Hlc,
 };
 use alloc::{borrow::Cow, boxed::Box, vec::Vec};
 use bytes::Bytes;
@@ -289,6 +290,11 @@ impl SpaceUse {
     }
 }
 
+/// The time of a stored record, by which [`Storage::page_newer`] selects. Hints have none.
+pub fn record_time(slot: Slot, record: &[u8]) -> Option<u64> {
+    if slot.keeps_hints() { None } else { super::version::Record::time_of(record).map(|time| time.0) }
+}
+
 /// Keys with their encoded records, in order.
 pub type PinnedRecords<'a> = Box<dyn Iterator<Item = Result<(Bytes, Bytes), LoadError>> + 'a>;
 /// Work that reads a [`PinnedCell`].
@@ -369,6 +375,17 @@ pub trait Storage {
     /// close a memtable if the slot is large, so it must not be done for every request.
     fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId;
 
+    /// Like [`Storage::page`], but may leave out records whose time is not above `since`. Any such record in the page may be outdated, and
+    /// only serves as the cursor. `since` must be at least the slot's GC watermark, or collected records may appear.
+    fn page_newer(&mut self, slot: Slot, _since: Hlc, after: Option<Bytes>, limit: PageLimit) -> JobId {
+        self.page(slot, after, limit)
+    }
+
+    /// The latest time of the records that earlier processes have left in the slot's cell.
+    fn recovered_time(&self, _slot: Slot) -> Hlc {
+        Hlc::ZERO
+    }
+
     /// Like [`Storage::page`], in the order of the keys' hashes. Keys with the same hash are in one page. In a slot with range sums the cost
     /// depends on the limit and not on the slot. After an error the page is useless.
     fn page_by_hash(&mut self, slot: Slot, selection: HashSelection, limit: PageLimit) -> JobId;
@@ -420,8 +437,7 @@ pub trait Storage {
     /// should answer without building a list.
     fn leaves_total(&self, slot: Slot) -> Option<u128> {
         let sums = self.sums(slot)?;
-        crate::records::tree::only_leaves(&sums)
-            .then(|| crate::records::tree::total(&sums, crate::time::hlc::Hlc::ZERO))
+        crate::records::tree::only_leaves(&sums).then(|| crate::records::tree::total(&sums, Hlc::ZERO))
     }
 
     /// The first slot of the same cell, from this one on, whose sums are not known or include a bucket. An engine may return other slots as

@@ -81,6 +81,8 @@ enum Unlisted {
     Searching(Descent),
     /// Those in these ranges.
     Spans(UnreadSpans),
+    /// Those with a time in this span. The peer sends their records at once.
+    Newer { since: Hlc, until: Hlc, after: Option<Bytes> },
 }
 
 /// The result of a [`FetchTask`].
@@ -142,10 +144,31 @@ impl Fetch {
             true => Unlisted::Searching(Descent::new()),
             false => Unlisted::Keys { after: None },
         };
-        self.ask_unlisted().expect("nothing is listed yet")
+        self.ask_unlisted(cx).expect("nothing is listed yet")
     }
 
-    fn ask_unlisted(&mut self) -> Option<Exchange> {
+    /// The first request for the records with a time above `since`, up to `until`.
+    pub(crate) fn ask_newer(&mut self, since: Hlc, until: Hlc, cx: &Context<'_>) -> Exchange {
+        self.unlisted = Unlisted::Newer { since, until, after: None };
+        self.ask_unlisted(cx).expect("nothing is listed yet")
+    }
+
+    /// Joins an answer to [`Fetch::ask_newer`], and returns the size of its records in bytes. A repeated answer is ignored.
+    pub(crate) fn join_newer(&mut self, answer: Exchange, cx: &mut Context<'_>) -> usize {
+        let Exchange::NewerRecords { step, stamp, records, end, .. } = answer else { return 0 };
+        let Unlisted::Newer { after, .. } = &mut self.unlisted else { return 0 };
+        if step != self.step {
+            return 0;
+        }
+        match end {
+            ListEnd::More(last) => *after = Some(last),
+            ListEnd::Complete => self.unlisted = Unlisted::Nothing,
+        }
+        (self.awaits_answer, self.tasks) = (false, records.len());
+        self.begin_joins(stamp, records, cx)
+    }
+
+    fn ask_unlisted(&mut self, cx: &Context<'_>) -> Option<Exchange> {
         let session = self.session;
         let request = match &self.unlisted {
             Unlisted::Keys { after } => Exchange::Keys {
@@ -164,6 +187,11 @@ impl Fetch {
             Unlisted::Spans(spans) if !spans.is_empty() => {
                 self.step += 1;
                 Exchange::RangeKeys { session, step: self.step, spans: spans.front() }
+            }
+            &Unlisted::Newer { since, until, ref after } => {
+                self.step += 1;
+                let watermarks = cx.watermarks(self.slot);
+                Exchange::Newer { session, step: self.step, watermarks, since, until, after: after.clone() }
             }
             Unlisted::Spans(_) | Unlisted::Nothing => return None,
         };
@@ -223,6 +251,10 @@ impl Fetch {
         }
         // Records that did not fit into the answer are requested again.
         self.to_request.extend(requested);
+        self.begin_joins(stamp, records, cx)
+    }
+
+    fn begin_joins(&self, stamp: Stamp, records: Vec<(Bytes, Bytes)>, cx: &mut Context<'_>) -> usize {
         let bytes = records.iter().map(|(key, record)| key.len() + record.len()).sum();
         for (key, record) in records {
             self.look_up(key, FetchTask::Join(StampedRecord { stamp, record }), cx);
@@ -261,7 +293,7 @@ impl Fetch {
     /// The next request of an idle fetch; `None` at its end.
     pub(crate) fn ask_next(&mut self, cx: &Context<'_>) -> Option<Exchange> {
         if self.to_request.is_empty() {
-            return self.ask_unlisted();
+            return self.ask_unlisted(cx);
         }
         let count = self.to_request.len().min(EXCHANGE_RECORDS.get());
         let keys: Vec<Bytes> = self.to_request.drain(..count).collect();

@@ -108,7 +108,7 @@ fn the_oldest_write_that_a_server_may_lack_has_an_age() {
     assert!(oldest_lacks(&cluster).iter().all(|age| *age > 60_000), "{:?}", oldest_lacks(&cluster));
     // The server is back, but the records that it lacks do not arrive.
     back(&mut cluster, 3);
-    cluster.lost = Some(|_, body| matches!(body, Body::Exchange(Exchange::Records { .. })));
+    cluster.lost = Some(|_, body| matches!(body, Body::Exchange(Exchange::Records { .. } | Exchange::NewerRecords { .. })));
     cluster.pass_with_disks(10 * ROUND_MS);
     assert!(oldest_lacks(&cluster)[2] >= cluster.mono_ms - written_ms, "{:?}", oldest_lacks(&cluster));
     cluster.lost = None;

@@ -248,7 +248,8 @@ impl Driver {
         let stats = self.store.engine.stats();
         // A flush that has begun is always finished: `force-complete` begins one to get rid of a damaged part of the
         // log.
-        if stats.active_bytes * u64::from(shared.shards) >= SETTLE_BYTES || stats.backlog > 0 {
+        let log_bytes = shared.log.log().as_ref().map_or(0, |log| log.stats().kept_bytes);
+        if log_bytes.max(stats.active_bytes * u64::from(shared.shards)) >= SETTLE_BYTES || stats.backlog > 0 {
             self.store.engine.freeze_all();
             while unflushed(self) > 0 && Instant::now() < until && shared.lifecycle.failure().is_none() {
                 self.store.touch();

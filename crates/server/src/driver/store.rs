@@ -13,6 +13,7 @@ use clockwise_core::{
         Refusal, Similarity, SpaceUse, Storage,
     },
     records::tree::{RangeSums, Sum, lasting},
+    time::hlc::Hlc,
 };
 use clockwise_store::{Engine, pinned};
 use std::{
@@ -204,6 +205,15 @@ impl Storage for Store {
     fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
         self.touched = true;
         self.engine.page(slot, after, limit)
+    }
+
+    fn page_newer(&mut self, slot: Slot, since: Hlc, after: Option<Bytes>, limit: PageLimit) -> JobId {
+        self.touched = true;
+        self.engine.page_newer(slot, since, after, limit)
+    }
+
+    fn recovered_time(&self, slot: Slot) -> Hlc {
+        self.engine.recovered_time(slot)
     }
 
     fn page_by_hash(&mut self, slot: Slot, selection: HashSelection, limit: PageLimit) -> JobId {

@@ -16,10 +16,7 @@ use crate::{
     shared::Shared,
     threads::{ControlQueue, Exit, ShardMessage},
 };
-use clockwise_core::{
-    membership::witness::Process,
-    records::{slot::Slot, version::Record},
-};
+use clockwise_core::{membership::witness::Process, records::storage::record_time};
 use clockwise_policy::PolicyRecord;
 use clockwise_store::{OpenError, Opened, Options, RecoveryReport};
 use socket2::{Domain, Protocol, Socket, Type};
@@ -203,11 +200,6 @@ fn report_recovery(report: &RecoveryReport) {
 fn open(options: Options, folder: &Folder) -> Result<Opened, StartError> {
     let options = Options { hash_seed: random()?, record_time, sync_part: sync_and_rest, ..options };
     clockwise_store::open(Arc::clone(&folder.disk), options).map_err(StartError::Open)
-}
-
-/// Tells the storage engine how old a record is. Hints have times of their own.
-fn record_time(slot: Slot, record: &[u8]) -> Option<u64> {
-    if slot.keeps_hints() { None } else { Record::time_of(record).map(|time| time.0) }
 }
 
 fn start_threads(

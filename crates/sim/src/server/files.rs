@@ -62,6 +62,7 @@ impl Files {
         };
         let real = Options { shards: options.shards, hash_seed, bug, ..Options::default() };
         let options = if self.has_real_sizes { real } else { options };
+        let options = Options { record_time: clockwise_core::records::storage::record_time, ..options };
         let opened = open(Arc::new(self.disk.clone()), options).map_err(|error| error.to_string())?;
         let report = &opened.report;
         let damaged = report.damaged_log_places > 0 || !report.damaged_tables.is_empty();

@@ -16,6 +16,7 @@ use clockwise_core::{
     records::tree::{RangeSums, Sum},
     records::{counts::HiddenCounts, slot::Slot},
     repair::rebuild::vacant,
+    time::hlc::Hlc,
 };
 use clockwise_store::{Engine, Job, pinned};
 use fastrand::Rng;
@@ -310,6 +311,14 @@ impl Storage for ShardStore {
 
     fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
         self.engine.page(slot, after, limit)
+    }
+
+    fn page_newer(&mut self, slot: Slot, since: Hlc, after: Option<Bytes>, limit: PageLimit) -> JobId {
+        self.engine.page_newer(slot, since, after, limit)
+    }
+
+    fn recovered_time(&self, slot: Slot) -> Hlc {
+        self.engine.recovered_time(slot)
     }
 
     fn page_by_hash(&mut self, slot: Slot, selection: HashSelection, limit: PageLimit) -> JobId {

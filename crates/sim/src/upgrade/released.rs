@@ -35,12 +35,7 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
         }
         // The form with a proof.
         Body::Overwrite { over, .. } if over.first() == Some(&0xff) => ProtocolLevel::V9,
-        Body::Exchange(
-            Exchange::Ranges { .. }
-            | Exchange::RangeSums { .. }
-            | Exchange::RangeKeys { .. }
-            | Exchange::RangeList { .. },
-        ) => ProtocolLevel::V9,
+        Body::Exchange(exchange) => exchange_level(exchange),
         Body::WriteAck { .. }
         | Body::Read { .. }
         | Body::ReadAck { .. }

@@ -28,6 +28,7 @@ mod proofs;
 mod queues;
 mod races;
 mod rebuild;
+mod resync;
 mod rounds;
 mod slow;
 mod starts;

@@ -7,8 +7,9 @@
 use super::{
     Engine,
     cell::Frozen,
-    job::{HashPageJob, Job, Work},
-    memtable::{KeyCursor, Memtable, MemtableEntry},
+    job::{HashPageJob, Job, ScanJob, Work},
+    memtable::{FEW_ENTRIES, KeyCursor, Memtable, MemtableEntry},
+    times::TimeFilter,
 };
 use crate::{
     damage::SlotRange,
@@ -17,11 +18,19 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
+    Knob,
     base::{copies::Copies, ids::Lsn},
+    knob,
     records::slot::Slot,
     records::storage::{HashSelection, JobId, LoadError, PageLimit},
+    time::hlc::Hlc,
 };
 use std::{sync::Arc, vec::IntoIter};
+
+/// A page ends after it has passed so many records that are too old, so that no job takes long. Each KiB of a record counts once more.
+const SKIPPED_RECORDS: Knob = knob!(SKIPPED_RECORDS, 16_384, 1..=16);
+/// A shard searches at most so many entries of its memtable for newer records in one step.
+const FILTERED_ENTRIES: Knob = knob!(FILTERED_ENTRIES, 32_768, 1..=64);
 
 /// The range to read: slots of one cell, in order.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -82,6 +91,7 @@ struct ScanInput {
 /// A scan. It shows the instant at which it started.
 pub struct Scan {
     state: State,
+    filter: Option<TimeFilter>,
 }
 
 enum State {
@@ -109,17 +119,29 @@ impl Engine {
         id
     }
 
+    /// Begins to read a page of one slot, if `since` is set without most older records.
+    pub(super) fn start_page(&mut self, range: ScanRange, since: Option<Hlc>, limit: PageLimit) -> JobId {
+        let (id, slot) = (JobId(self.next_job), range.first);
+        self.next_job += 1;
+        let filter = since.map(|since| TimeFilter { since, record_time: self.settings.builder.record_time });
+        let scan = self.scan_for(range, filter, limit.records);
+        self.slices.push(Job::of(self.shard, Work::Scan(Box::new(ScanJob { id, slot, scan, limit }))));
+        id
+    }
+
     /// Starts a scan of what is visible now. The slots must be of one cell of this shard, and the first must not be after the last.
     pub fn scan(&mut self, range: ScanRange) -> Scan {
-        self.scan_for(range, usize::MAX)
+        self.scan_for(range, None, usize::MAX)
     }
 
     /// Like [`Engine::scan`], for a reader that takes at most this many records.
-    pub(super) fn scan_for(&mut self, range: ScanRange, records: usize) -> Scan {
+    fn scan_for(&mut self, range: ScanRange, filter: Option<TimeFilter>, records: usize) -> Scan {
         assert_eq!(range.first.cell(), range.last.cell(), "a scan stays in a cell");
         let at = self.place(range.first);
         // The scan copies its entries from the active memtable. If there are too many, the memtable is closed instead.
+        let newer = filter.and_then(|filter| few_newer(&self.cells[at].active, &range, filter));
         match range.only_slot() {
+            _ if newer.is_some() => {}
             Some(slot) => self.freeze_if_slot_is_large(at, slot),
             None => self.freeze_unless_small(at),
         }
@@ -135,15 +157,16 @@ impl Engine {
         };
         let mut inputs = Vec::with_capacity(1 + cell.frozen.len() + cell.tables.len());
         if cell.active.len() > 0 {
-            let heads = copied(&cell.active, &bounds.range, records);
+            let heads = newer.unwrap_or_else(|| copied(&cell.active, &bounds.range, filter, records));
             inputs.push(input(ScanSource::Copied(heads), cell.active.last()));
         }
         let closed =
             |frozen: &Arc<Frozen>| input(ScanSource::Closed(Arc::clone(frozen)), frozen.memtable.last());
         inputs.extend(cell.frozen.iter().map(closed));
         let mut layers: Vec<Vec<Arc<Table>>> = Vec::new();
+        let is_needed = |table: &&Arc<Table>| filter.is_none_or(|it| it.meets(table)) && bounds.meets(table);
         for range in cell.ranges.iter() {
-            for (layer, table) in cell.tables[range].iter().filter(|table| bounds.meets(table)).enumerate() {
+            for (layer, table) in cell.tables[range].iter().filter(is_needed).enumerate() {
                 layers.resize_with(layers.len().max(layer + 1), Vec::new);
                 layers[layer].push(Arc::clone(table));
             }
@@ -151,7 +174,7 @@ impl Engine {
         let empty = || input(ScanSource::Copied(Vec::new()), Lsn(0));
         inputs.extend(layers.into_iter().map(|tables| ScanInput { later: tables.into_iter(), ..empty() }));
         self.stats.scans += 1;
-        Scan { state: State::Waiting(inputs) }
+        Scan { state: State::Waiting(inputs), filter }
     }
 }
 
@@ -184,8 +207,13 @@ fn stored(slot: Slot, key: &[u8]) -> Vec<u8> {
 }
 
 /// The entries of a memtable that are in the range, in no particular order. Records after the first so many may be left out.
-fn copied(memtable: &Memtable, range: &ScanRange, records: usize) -> Vec<Head> {
-    let in_range = |entry: &MemtableEntry<'_>| range.holds_key(entry.key());
+fn copied(memtable: &Memtable, range: &ScanRange, filter: Option<TimeFilter>, records: usize) -> Vec<Head> {
+    let in_range = |entry: &MemtableEntry<'_>| {
+        range.holds_key(entry.key())
+            && filter
+                .zip(entry.record())
+                .is_none_or(|(filter, record)| filter.accepts(entry.key().slot, record))
+    };
     let mut copies = Copies::default();
     let head = |entry: MemtableEntry<'_>| {
         let key = entry.key();
@@ -206,6 +234,24 @@ fn copied(memtable: &Memtable, range: &ScanRange, records: usize) -> Vec<Head> {
         }
         None => memtable.iter().filter(in_range).map(head).collect(),
     }
+}
+
+/// The selected records of a slot in a memtable, if they are few and quickly found. That saves a flush, and the merges that follow.
+fn few_newer(memtable: &Memtable, range: &ScanRange, filter: TimeFilter) -> Option<Vec<Head>> {
+    let slot = range.only_slot()?;
+    if memtable.len() > FILTERED_ENTRIES.get() {
+        return None;
+    }
+    let (mut heads, mut copies, mut bytes) = (Vec::new(), Copies::default(), 0);
+    for entry in memtable.of_slot(slot).filter(|entry| range.holds_key(entry.key())) {
+        let Some(record) = entry.record().filter(|record| filter.accepts(slot, record)) else { continue };
+        bytes += record.len();
+        if heads.len() >= FEW_ENTRIES.get() || bytes > crate::limits::STREAM_BYTES.get() {
+            return None;
+        }
+        heads.push((stored(slot, entry.key().key), TableValue::Record(copies.of(record))));
+    }
+    Some(heads)
 }
 
 impl Bounds {
@@ -236,7 +282,7 @@ impl ScanSource {
                 *self = ScanSource::InPlace(Arc::clone(frozen), cursor);
                 return;
             }
-            ScanSource::Closed(frozen) => copied(&frozen.memtable, range, usize::MAX),
+            ScanSource::Closed(frozen) => copied(&frozen.memtable, range, None, usize::MAX),
             ScanSource::Sorted(..) | ScanSource::InPlace(..) | ScanSource::Table(_) => return,
         };
         heads.sort_unstable_by(|left, right| left.0.cmp(&right.0));
@@ -346,10 +392,18 @@ impl Scan {
                 return self.go_on(limit, page);
             }
         };
-        let mut copies = Copies::default();
+        let (mut copies, mut skipped) = (Copies::default(), 0);
         while limit.bytes > 0 && limit.records > 0 {
             let Some(next) = merge.next_entry()? else { return Ok(false) };
             if let (Some(record), Some(key)) = (next.record, KeyRef::parse(next.key)) {
+                if self.filter.is_some_and(|filter| !filter.accepts(key.slot, record)) {
+                    skipped += 1 + record.len() / 1_024;
+                    if skipped < SKIPPED_RECORDS.get() {
+                        continue;
+                    }
+                    // The next page begins after this record.
+                    limit.records = 1;
+                }
                 limit.bytes = limit.bytes.saturating_sub(next.key.len() + record.len());
                 limit.records -= 1;
                 let record = copies.of(record);

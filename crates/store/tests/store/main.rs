@@ -18,6 +18,7 @@ mod harness;
 mod healing;
 mod memory;
 mod model;
+mod newer;
 mod page_cache;
 mod pauses;
 mod pressure;

@@ -53,6 +53,14 @@ variants! {
         17 => RangeSums { session: u64, step: u64, depth: u8, sums: List<Fixed<u64>, EXCHANGE_SUMS> },
         18 => RangeKeys { session: u64, step: u64, spans: List<HashSpan, { RANGE_SPANS.real }> where HashSpan::are_ordered(&spans) },
         19 => RangeList { session: u64, step: u64, keys: List<(Key, Fixed<u64>), EXCHANGE_KEYS>, end: ListEnd<u32> },
+        20 => Newer { session: u64, step: u64, watermarks: Watermarks, since: Hlc, until: Hlc, after: Option<Key> },
+        21 => NewerRecords {
+            session: u64,
+            step: u64,
+            stamp: Stamp,
+            records: List<(Key, EncodedRecord), EXCHANGE_KEYS>,
+            end: ListEnd<Key>,
+        },
     }
 }
 

@@ -1,23 +1,51 @@
-//! What this shard knows that it lacks.
+//! What this shard may lack after an absence.
 
-use crate::records::slot::Slot;
-use alloc::collections::BTreeSet;
+use crate::{limits::SLOTS, records::slot::Slot};
+use alloc::vec::Vec;
 
 /// The complete slots that may lack writes of a time in which this server was away. Slots that are being rebuilt are
 /// not among them.
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
-    pub(crate) slots: BTreeSet<Slot>,
+    /// By the number of the slot. Empty outside a resync.
+    slots: Vec<bool>,
+    count: usize,
+    /// The server has restarted, and its resync has not begun.
+    pub(super) is_unknown: bool,
 }
 
 impl Backlog {
+    /// False from a restart until the resync begins.
+    pub(crate) fn is_known(&self) -> bool {
+        !self.is_unknown
+    }
+
     /// How many slots await their resync.
     pub(crate) fn slot_count(&self) -> usize {
-        self.slots.len()
+        self.count
     }
 
     /// Whether the slot awaits its resync.
     pub(crate) fn has(&self, slot: Slot) -> bool {
-        self.slots.contains(&slot)
+        self.slots.get(usize::from(slot.number())) == Some(&true)
+    }
+
+    /// Whether the slot awaits its resync, or will as soon as the resync begins.
+    pub(crate) fn may_have(&self, slot: Slot) -> bool {
+        !self.is_known() || self.has(slot)
+    }
+
+    pub(crate) fn insert(&mut self, slot: Slot) {
+        self.slots.resize(usize::from(SLOTS), false);
+        self.count += usize::from(!core::mem::replace(&mut self.slots[usize::from(slot.number())], true));
+    }
+
+    pub(crate) fn remove(&mut self, slot: Slot) {
+        self.count -=
+            usize::from(self.slots.get_mut(usize::from(slot.number())).is_some_and(core::mem::take));
+    }
+
+    pub(crate) fn clear(&mut self) {
+        *self = Backlog::default();
     }
 }

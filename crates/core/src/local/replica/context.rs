@@ -1,6 +1,6 @@
 //! The context that every state machine of a shard gets with each input.
 
-use super::Replica;
+use super::{Replica, backlog::Backlog};
 use crate::{
     base::ids::{Actor, Epoch, Lsn, MemberNumber},
     base::{rate_limit::RateLimit, small_map::SmallMap},
@@ -67,6 +67,8 @@ pub(crate) struct ShardEnv {
 impl ShardEnv {
     /// The state at the start of a process.
     pub(crate) fn new(config: ShardConfig, record: Arc<LayoutRecord>) -> ShardEnv {
+        let mut replica = Replica::new(config.clock_floor);
+        replica.backlog.is_unknown = config.anti_entropy && config.clock_floor > Hlc::ZERO;
         ShardEnv {
             liveness: Liveness::new(config.clock_floor > Hlc::ZERO),
             reports: SmallMap::new(),
@@ -76,7 +78,7 @@ impl ShardEnv {
             clock: Clock::new(config.clock_floor, config.clock_reserved),
             incarnations: Incarnations::new(Actor { member: config.me, incarnation: config.incarnation }),
             far: RateLimit::new(config.far_bytes_per_s),
-            replica: Replica::new(config.clock_floor),
+            replica,
             steps: Steps::new(),
             config,
             layout_record: record,
@@ -412,6 +414,31 @@ impl Context<'_> {
     /// Whether the slot's sums are known.
     pub(crate) fn has_sums(&self, slot: Slot) -> bool {
         self.store.tree_depth(slot).is_some()
+    }
+
+    /// The slots that await their resync.
+    pub(crate) fn backlog(&self) -> &Backlog {
+        &self.replica.backlog
+    }
+
+    pub(crate) fn backlog_mut(&mut self) -> &mut Backlog {
+        &mut self.replica.backlog
+    }
+
+    /// See [`Storage::recovered_time`].
+    pub(crate) fn recovered_time(&self, slot: Slot) -> Hlc {
+        self.store.recovered_time(slot)
+    }
+
+    /// See [`Storage::page_newer`].
+    pub(crate) fn page_newer(
+        &mut self,
+        slot: Slot,
+        since: Hlc,
+        after: Option<Bytes>,
+        limit: PageLimit,
+    ) -> JobId {
+        self.store.page_newer(slot, since, after, limit)
     }
 
     /// Whether reading a page of a slot would close a memtable.

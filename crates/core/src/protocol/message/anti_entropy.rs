@@ -142,6 +142,34 @@ pub enum Exchange {
         /// The hash with which the next list begins, if the spans have more keys.
         end: ListEnd<u32>,
     },
+    /// Asks for the records of a slot whose time is in a span, for a resync.
+    Newer {
+        /// The session.
+        session: u64,
+        /// The number of the request within the session.
+        step: u64,
+        /// The requester's write fence and GC watermark.
+        watermarks: Watermarks,
+        /// Only times above this one.
+        since: Hlc,
+        /// Only times up to this one.
+        until: Hlc,
+        /// Only keys above this one.
+        after: Option<Bytes>,
+    },
+    /// The answer to `Newer`.
+    NewerRecords {
+        /// The session.
+        session: u64,
+        /// The number of the request within the session.
+        step: u64,
+        /// The state of the answering owner's slot before it read the records.
+        stamp: Stamp,
+        /// Keys in order with their encoded records.
+        records: Vec<(Bytes, Bytes)>,
+        /// The key after which the next page begins, if there is more.
+        end: ListEnd<Bytes>,
+    },
     /// Asks for records of a slot.
     Want {
         /// The session.
@@ -214,6 +242,7 @@ impl Exchange {
             | Exchange::Slots { .. }
             | Exchange::Sums { .. }
             | Exchange::Keys { .. }
+            | Exchange::Newer { .. }
             | Exchange::Ranges { .. }
             | Exchange::RangeKeys { .. }
             | Exchange::Want { .. }
@@ -221,6 +250,7 @@ impl Exchange {
             Exchange::Groups { .. }
             | Exchange::SlotRoots { .. }
             | Exchange::SlotSums { .. }
+            | Exchange::NewerRecords { .. }
             | Exchange::KeyList { .. }
             | Exchange::RangeSums { .. }
             | Exchange::RangeList { .. }
@@ -259,6 +289,8 @@ impl Exchange {
             | Exchange::SlotSums { session, .. }
             | Exchange::Keys { session, .. }
             | Exchange::KeyList { session, .. }
+            | Exchange::Newer { session, .. }
+            | Exchange::NewerRecords { session, .. }
             | Exchange::Ranges { session, .. }
             | Exchange::RangeSums { session, .. }
             | Exchange::RangeKeys { session, .. }
@@ -290,7 +322,9 @@ impl Exchange {
             Exchange::Buffered { writes, .. } => {
                 writes.iter().map(|write| write.key.len() + write.value_bytes() + 32).sum()
             }
-            Exchange::Records { records, .. } | Exchange::Rebuilt { records, .. } => {
+            Exchange::NewerRecords { records, .. }
+            | Exchange::Records { records, .. }
+            | Exchange::Rebuilt { records, .. } => {
                 records.iter().map(|(key, record)| key.len() + record.len() + 4).sum()
             }
             _ => 0,

@@ -3,6 +3,7 @@
 
 use super::{
     findings::SessionFindings,
+    resync::Resync,
     session::{Session, SessionScope},
     shared_slots::SharedSlotTable,
     stats::AntiEntropyStats,
@@ -73,6 +74,7 @@ pub(super) struct Initiator {
     /// Slots that are compared first.
     urgent: BTreeSet<(MemberNumber, Slot)>,
     findings: SessionFindings,
+    resync: Resync,
 }
 
 impl Initiator {
@@ -83,7 +85,9 @@ impl Initiator {
 
     /// Whether a session needs ticks, or an urgent one is due.
     pub(super) fn needs_ticks(&self) -> bool {
-        self.session.as_ref().is_some_and(Session::needs_ticks) || !self.urgent.is_empty()
+        self.session.as_ref().is_some_and(Session::needs_ticks)
+            || !self.urgent.is_empty()
+            || self.resync.needs_ticks()
     }
 
     /// Copies may differ from now on, so the next comparison begins soon.
@@ -105,6 +109,7 @@ impl Initiator {
         self.round.clear();
         self.urgent.clear();
         self.findings.clear();
+        self.resync.forget();
     }
 
     /// Xorshift (Marsaglia 2003).
@@ -157,6 +162,10 @@ impl Initiator {
             EXCHANGE_SERVING_TICKS
         };
         self.budget.refill(ticks);
+        if self.resync.tick(cx) {
+            (self.session, self.next_ms, self.quiet) = (None, now_ms, 0);
+            self.round.clear();
+        }
         if let Some(session) = &self.session {
             let is_late =
                 now_ms > session.progress_ms + EXCHANGE_TIMEOUT_MS && cx.may_fetch_from(session.peer);
@@ -165,7 +174,10 @@ impl Initiator {
             } else {
                 self.advance_session(cx);
             }
-        } else if cx.config.anti_entropy && now_ms >= self.next_ms {
+        } else if self.resync.is_running() && now_ms >= self.next_ms {
+            self.next_ms = now_ms + EXCHANGE_PAUSE_MS;
+            self.begin_exchange(cx);
+        } else if now_ms >= self.next_ms {
             // While many records are written or hints are delivered, slots differ because writes are under way.
             // Comparing them all would be useless work.
             let changes = cx.take_changes();
@@ -183,7 +195,9 @@ impl Initiator {
 
     fn begin_exchange(&mut self, cx: &mut Context<'_>) {
         let live = |&&(peer, _): &&(MemberNumber, Slot)| cx.liveness.is_live(peer);
-        if let Some(&(peer, _)) = self.urgent.iter().find(live) {
+        if !self.resync.is_running()
+            && let Some(&(peer, _)) = self.urgent.iter().find(live)
+        {
             let is_of_peer = |&&(other, _): &&(MemberNumber, Slot)| other == peer;
             let slots = self.urgent.iter().filter(is_of_peer).take(EXCHANGE_GROUP);
             let slots: VecDeque<Slot> = slots.map(|&(_, slot)| slot).collect();
@@ -194,13 +208,15 @@ impl Initiator {
             return self.advance_session(cx);
         }
         if self.round.is_empty() {
+            self.resync.begin_round(&self.shared, cx);
             self.begin_round(|peer| cx.is_near(peer));
         }
         while let Some((peer, cell)) = self.round.pop() {
             if !cx.liveness.is_live(peer) {
                 continue;
             }
-            let session = Session::new(peer, SessionScope::Cell(cell), VecDeque::new(), cx);
+            let mut session = Session::new(peer, SessionScope::Cell(cell), VecDeque::new(), cx);
+            session.since = self.resync.since(cell, cx);
             let sums = self.shared.get(peer, cell).asked.group_sums(cell, cx);
             let root = sums.into_iter().fold(0, u128::wrapping_add);
             let request = Exchange::Roots { session: session.id, root };
@@ -249,8 +265,11 @@ impl Initiator {
             session.window.narrow();
         }
         cx.fetched(from, bytes);
-        let is_for_fetch =
-            answer.is_listing() || matches!(answer, Exchange::SlotSums { .. } | Exchange::Records { .. });
+        let is_for_fetch = answer.is_listing()
+            || matches!(
+                answer,
+                Exchange::SlotSums { .. } | Exchange::Records { .. } | Exchange::NewerRecords { .. }
+            );
         match (answer, slot, session.scope) {
             (Exchange::Groups { groups, .. }, _, SessionScope::Cell(cell)) => {
                 let differing = session.compare_groups(cell, self.shared.get(from, cell).asked, &groups, cx);
@@ -292,10 +311,15 @@ impl Initiator {
         if has_finished {
             if let SessionScope::Cell(cell) = session.scope {
                 self.findings.compared.insert((session.peer, cell), session.began_ms..cx.now.mono_ms);
+                let slots = self.shared.get(session.peer, cell).asked.slots(cell);
+                self.resync.compared(session.peer, slots, &self.findings, cx);
             }
             self.findings.counts.sessions += 1;
             self.session = None;
             self.next_ms = cx.now.mono_ms + self.pause_ms();
+            if self.resync.is_running() && !self.round.is_empty() {
+                self.begin_exchange(cx);
+            }
         }
     }
 

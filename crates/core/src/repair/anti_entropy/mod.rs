@@ -21,7 +21,8 @@
 //!
 //! | file | owns |
 //! |---|---|
-//! | `initiator` | when exchanges start, and their byte budget |
+//! | `initiator` | when exchanges start |
+//! | `absence`, `resync` | whether this server was away, and the exchanges that follow |
 //! | `session` | the initiator's steps of one exchange |
 //! | `slot` | whether the keys of a slot must be listed |
 //! | `window` | how many slots are compared concurrently |
@@ -29,9 +30,11 @@
 //! | `responder` | answers the requests of peers |
 //! | `shared_slots` | the slots that two servers have in common |
 
+mod absence;
 mod findings;
 mod initiator;
 mod responder;
+mod resync;
 mod session;
 mod shared_slots;
 mod slot;

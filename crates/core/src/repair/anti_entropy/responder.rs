@@ -20,6 +20,7 @@ use crate::{
     records::tree::{self, RangeSums},
     records::{slot::Slot, version::Record},
     repair::fetch::FetchMode,
+    time::hlc::Hlc,
 };
 use alloc::{borrow::Cow, boxed::Box, collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
@@ -115,6 +116,33 @@ struct RecordBatch {
     bytes: usize,
 }
 
+/// An answer to [`Exchange::Newer`] that waits for its page.
+#[derive(Debug)]
+struct NewerPage {
+    requester: Requester,
+    step: u64,
+    /// The stamp of the slot, taken before any record was read.
+    stamp: Stamp,
+    since: Hlc,
+    until: Hlc,
+}
+
+impl NewerPage {
+    fn answer(self, page: Page, cx: &Context<'_>) -> Exchange {
+        let NewerPage { requester: Requester { session, slot, .. }, step, stamp, since, until } = self;
+        let (Ok(end), false) = (page.end_by_key(), cx.withholds(slot)) else {
+            return Exchange::Incomplete { session };
+        };
+        let mut records = page.records;
+        records
+            .retain(|(_, record)| Record::time_of(record).is_some_and(|time| since < time && time <= until));
+        if cx.config.bug.is(Bug::ExchangeIgnoresTombstones) {
+            records.retain(|(_, record)| listed_record(record.clone(), cx).is_some());
+        }
+        Exchange::NewerRecords { session, step, stamp, records, end }
+    }
+}
+
 /// The slot of a peer's strict fetch.
 #[derive(Debug)]
 struct StrictFetchWatch {
@@ -129,6 +157,7 @@ pub(super) struct Responder {
     listings: BTreeMap<JobId, KeyListing>,
     /// Lists of the keys in ranges, each with the step of its request.
     range_lists: BTreeMap<JobId, (Requester, u64)>,
+    newer_pages: BTreeMap<JobId, NewerPage>,
     batches: BTreeMap<u64, RecordBatch>,
     last_batch: u64,
     /// By peer and session. If an entry was evicted, all keys are listed.
@@ -144,6 +173,7 @@ impl Responder {
     pub(super) fn forget(&mut self) {
         self.listings.clear();
         self.range_lists.clear();
+        self.newer_pages.clear();
         self.batches.clear();
         self.watched.clear();
     }
@@ -170,7 +200,8 @@ impl Responder {
     }
 
     fn is_full(&self) -> bool {
-        self.listings.len() + self.range_lists.len() + self.batches.len() >= EXCHANGE_SERVED.get()
+        self.listings.len() + self.range_lists.len() + self.newer_pages.len() + self.batches.len()
+            >= EXCHANGE_SERVED.get()
     }
 
     /// Answers [`Exchange::Roots`]. Returns whether the roots differ.
@@ -224,6 +255,12 @@ impl Responder {
                     cx.sums(slot).filter(|sums| sums.len() <= EXCHANGE_SUMS.get()).map(Cow::into_owned);
                 self.reply(requester, Exchange::SlotSums { session, watermarks, sums }, cx);
             }
+            // The peer would search the slot, only to find what this server has missed.
+            Exchange::Keys { above: None, .. } | Exchange::Ranges { .. }
+                if cx.backlog().may_have(slot) && !self.watched.contains_key(&(from, session)) =>
+            {
+                self.reply(requester, Exchange::Incomplete { session }, cx);
+            }
             Exchange::Ranges { step, names, .. } => {
                 let sums = |own: &RangeSums| {
                     Some((own.depth(), names.iter().map(|name| own.sum(*name)).collect::<Option<_>>()?))
@@ -246,6 +283,16 @@ impl Responder {
                 self.range_lists
                     .insert(requester.transfer().read_spans(&spans, limit, cx), (requester, step));
             }
+            Exchange::Newer { step, watermarks, since, until, after, .. } => {
+                cx.raise_watermarks(slot, watermarks);
+                let stamp = cx.stamp(slot);
+                // Rule R108: below the watermark the scan could find collected records.
+                let since = since.max(stamp.watermark);
+                let limit =
+                    PageLimit { records: EXCHANGE_KEYS.get().div_ceil(2), bytes: EXCHANGE_BYTES.get() };
+                let job = cx.page_newer(slot, since, after, limit);
+                self.newer_pages.insert(job, NewerPage { requester, step, stamp, since, until });
+            }
             Exchange::Want { watermarks, keys, .. } => self.look_up_records(requester, watermarks, keys, cx),
             _ => {}
         }
@@ -266,6 +313,10 @@ impl Responder {
     pub(super) fn listed_page(&mut self, page: Page, cx: &mut Context<'_>) -> bool {
         if let Some((requester, step)) = self.range_lists.remove(&page.job) {
             self.reply(requester, range_list(requester, step, page, cx), cx);
+            return true;
+        }
+        if let Some(newer) = self.newer_pages.remove(&page.job) {
+            self.reply(newer.requester, newer.answer(page, cx), cx);
             return true;
         }
         let Some(mut listing) = self.listings.remove(&page.job) else { return false };

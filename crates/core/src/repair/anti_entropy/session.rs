@@ -13,9 +13,10 @@ use super::{
 use crate::{
     base::ids::MemberNumber,
     local::replica::Context,
-    protocol::message::{Body, Exchange},
+    protocol::message::{Body, Exchange, ListEnd},
     records::slot::Slot,
     repair::fetch::FetchResult,
+    time::hlc::Hlc,
 };
 use alloc::{
     collections::{BTreeMap, VecDeque},
@@ -42,6 +43,8 @@ pub(super) struct Session {
     /// When the session last made progress.
     pub(super) progress_ms: u64,
     pub(super) window: Window,
+    /// Set in a resync: writes with a later time may be missing.
+    pub(super) since: Option<Hlc>,
     /// The reply to [`Exchange::Roots`] is outstanding.
     awaits_groups: bool,
     /// Groups that differ and whose roots are not requested yet.
@@ -65,6 +68,7 @@ impl Session {
             began_ms: cx.now.mono_ms,
             progress_ms: cx.now.mono_ms,
             window: Window::new(cx.is_near(peer)),
+            since: None,
             awaits_groups: matches!(scope, SessionScope::Cell(_)),
             queued_groups: Vec::new(),
             requested_groups: Vec::new(),
@@ -75,6 +79,11 @@ impl Session {
 
     fn awaits_roots(&self) -> bool {
         self.awaits_groups || !self.requested_groups.is_empty()
+    }
+
+    /// Whether a request has no answer yet.
+    pub(super) fn awaits_answer(&self) -> bool {
+        self.awaits_roots() || self.active.values().any(|comparison| comparison.fetch.awaits_answer)
     }
 
     /// A session that only awaits roots needs no ticks.
@@ -152,13 +161,20 @@ impl Session {
         }
         let Some(comparison) = self.active.get_mut(&slot) else { return };
         match answer {
+            Exchange::SlotSums { .. } if !comparison.awaits_sums => {}
             Exchange::SlotSums { watermarks, sums, .. } => {
-                let request = match comparison.compare_sums(slot, watermarks, sums.as_deref(), cx) {
+                let verdict = comparison.compare_sums(slot, watermarks, sums.as_deref(), cx);
+                if let (SumsVerdict::Different | SumsVerdict::Unknown, Some(since)) = (&verdict, self.since)
+                    && let Some(request) = comparison.ask_newer(slot, since, cx)
+                {
+                    return self.send(Some(slot), request, findings, cx);
+                }
+                let request = match verdict {
                     SumsVerdict::Equal => {
                         findings.note_equal(self.peer, slot);
                         return self.end_slot(slot);
                     }
-                    SumsVerdict::CompareAgain => comparison.fetch.ask_sums(cx),
+                    SumsVerdict::CompareAgain => comparison.ask_sums(cx),
                     SumsVerdict::Different => comparison.fetch.ask_keys(cx),
                     SumsVerdict::Unknown => {
                         if !findings.begin_full_scan(self.peer, slot, cx.now.mono_ms) {
@@ -173,15 +189,22 @@ impl Session {
             Exchange::Records { stamp, records, .. } => {
                 findings.counts.record_bytes += comparison.fetch.join(stamp, records, cx) as u64;
             }
+            Exchange::NewerRecords { ref end, .. } => {
+                if *end != ListEnd::Complete && self.since.is_some() {
+                    // The slot may have been compared with an owner that was away too.
+                    cx.backlog_mut().insert(slot);
+                }
+                findings.counts.record_bytes += comparison.fetch.join_newer(answer, cx) as u64;
+            }
             listing => findings.counts.keys_listed += comparison.fetch.compare(listing, cx) as u64,
         }
     }
 
-    /// Passes the result of a task to the fetch of a slot. False: that fetch has ended.
+    /// Passes the result of a task to the fetch of a slot. Returns whether the fetch can go on.
     pub(super) fn task_ended(&mut self, slot: Slot, result: FetchResult) -> bool {
         let Some(comparison) = self.active.get_mut(&slot) else { return false };
         comparison.fetch.task_ended(result);
-        true
+        comparison.fetch.is_idle()
     }
 
     /// Sends the next requests. Returns whether the session has finished.
@@ -213,11 +236,11 @@ impl Session {
     }
 
     fn begin_slot(&mut self, slot: Slot, findings: &mut SessionFindings, cx: &mut Context<'_>) {
-        if cx.withholds(slot) || cx.awaits_ranges(slot) {
+        if cx.withholds(slot) || self.since.is_none() && cx.awaits_ranges(slot) {
             return;
         }
         let mut comparison = SlotComparison::new(self.id, slot);
-        let request = comparison.fetch.ask_sums(cx);
+        let request = comparison.ask_sums(cx);
         self.active.insert(slot, comparison);
         self.send(Some(slot), request, findings, cx);
     }
@@ -226,12 +249,12 @@ impl Session {
     fn advance_fetches(&mut self, findings: &mut SessionFindings, cx: &mut Context<'_>) {
         let idle = self.active.iter().filter(|(_, comparison)| comparison.fetch.is_idle());
         for slot in idle.map(|(&slot, _)| slot).collect::<Vec<_>>() {
-            let fetch = &mut self.active.get_mut(&slot).expect("each slot ends only itself").fetch;
-            if let Some(request) = fetch.ask_next(cx) {
+            let comparison = self.active.get_mut(&slot).expect("each slot ends only itself");
+            if let Some(request) = comparison.ask_next(cx) {
                 self.send(Some(slot), request, findings, cx);
                 continue;
             }
-            if !fetch.has_missed_records {
+            if !comparison.fetch.has_missed_records {
                 findings.lacking.remove(&(self.peer, slot));
             }
             self.end_slot(slot);

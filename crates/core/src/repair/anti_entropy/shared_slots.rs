@@ -69,6 +69,11 @@ impl SlotSet {
         sums
     }
 
+    /// The slots of the set, in order.
+    pub(super) fn slots(self, cell: u16) -> impl Iterator<Item = Slot> {
+        (0..GROUPS as u8).flat_map(move |group| self.of_group(cell, group))
+    }
+
     /// The slots of the set that are in a group, in order. A peer names the group, so it may not exist.
     pub(super) fn of_group(self, cell: u16, group: u8) -> impl Iterator<Item = Slot> {
         let first = usize::from(group) * GROUP_WORDS;

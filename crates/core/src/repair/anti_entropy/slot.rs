@@ -3,10 +3,15 @@
 use crate::{
     limits::{EXCHANGE_COMPARISONS, EXCHANGE_SUMS, SCRUB_RECORDS},
     local::replica::Context,
-    protocol::message::Watermarks,
+    protocol::message::{Exchange, ProtocolLevel, Watermarks},
     records::{slot::Slot, tree::Sum},
     repair::fetch::{Fetch, FetchMode},
+    time::hlc::Hlc,
 };
+
+/// The spans of time that a resync fetches of a slot with many keys: how many milliseconds before the absence each begins, and how many sums
+/// must still differ. Writes were in flight when the absence began, and a crash may have interrupted an earlier resync.
+const SPANS: [(u64, usize); 4] = [(0, 16), (1_000, 8), (16_000, 128), (256_000, 512)];
 
 /// A slot that is being compared.
 #[derive(Debug)]
@@ -14,6 +19,11 @@ pub(super) struct SlotComparison {
     pub(super) fetch: Fetch,
     /// How often the sums were compared.
     comparisons: u8,
+    /// How many of the [`SPANS`] were requested.
+    spans: usize,
+    /// The fetch is by time, so the sums are compared again at its end.
+    is_by_time: bool,
+    pub(super) awaits_sums: bool,
 }
 
 /// What the sums of two copies show.
@@ -29,7 +39,46 @@ pub(super) enum SumsVerdict {
 
 impl SlotComparison {
     pub(super) fn new(session: u64, slot: Slot) -> SlotComparison {
-        SlotComparison { fetch: Fetch::new(session, slot, FetchMode::BestEffort), comparisons: 0 }
+        SlotComparison {
+            fetch: Fetch::new(session, slot, FetchMode::BestEffort),
+            comparisons: 0,
+            spans: 0,
+            is_by_time: false,
+            awaits_sums: false,
+        }
+    }
+
+    pub(super) fn ask_sums(&mut self, cx: &Context<'_>) -> Exchange {
+        self.awaits_sums = true;
+        self.fetch.ask_sums(cx)
+    }
+
+    /// The sums differ in a resync: asks for the next span of time, unless listing the keys is likely to cost less.
+    pub(super) fn ask_newer(&mut self, slot: Slot, since: Hlc, cx: &Context<'_>) -> Option<Exchange> {
+        let &(before_ms, least_sums) = SPANS.get(self.spans)?;
+        let is_first = self.spans == 0;
+        let is_cheaper = match cx.live(slot) > SCRUB_RECORDS.get() as u64 {
+            true => is_first && cx.backlog().has(slot) || self.fetch.names.len() >= least_sums,
+            false => is_first,
+        };
+        if !is_cheaper || !cx.all_speak(ProtocolLevel::V12) {
+            return None;
+        }
+        let earlier = |ms| Hlc(since.0.saturating_sub(Hlc::from_wall_ms(ms).0));
+        let until = if is_first { Hlc(u64::MAX) } else { earlier(SPANS[self.spans - 1].0) };
+        (self.spans, self.is_by_time) = (self.spans + 1, true);
+        Some(self.fetch.ask_newer(earlier(before_ms), until, cx))
+    }
+
+    /// The next request of an idle fetch; `None` at its end.
+    pub(super) fn ask_next(&mut self, cx: &Context<'_>) -> Option<Exchange> {
+        let request = self.fetch.ask_next(cx);
+        if request.is_some() || !core::mem::take(&mut self.is_by_time) {
+            return request;
+        }
+        (self.comparisons, self.fetch.has_missed_records) = (0, false);
+        self.fetch.names.clear();
+        Some(self.ask_sums(cx))
     }
 
     /// Narrows the fetch to the sums that have differed in every comparison.
@@ -40,6 +89,7 @@ impl SlotComparison {
         theirs: Option<&[Sum]>,
         cx: &mut Context<'_>,
     ) -> SumsVerdict {
+        self.awaits_sums = false;
         let Some(names) = self.fetch.differing(watermarks, theirs, cx) else { return SumsVerdict::Unknown };
         if names.len() > EXCHANGE_SUMS.get() {
             return SumsVerdict::Different;

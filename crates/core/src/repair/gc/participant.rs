@@ -120,7 +120,9 @@ impl GarbageCollector {
         // An undecided proposal may still become a write below the round's fence.
         let has_older_proposal = cx.oldest_proposal(slot).is_some_and(|time| time <= upto);
         let is_fence_safe = !is_ahead && !cx.clocks.leapt && !has_older_proposal;
-        if !is_listed || !is_fence_safe || is_full || self.has_round(slot) {
+        // The round would fetch what the resync brings, at a far higher cost.
+        let is_behind = cx.backlog().may_have(slot);
+        if !is_listed || !is_fence_safe || is_full || is_behind || self.has_round(slot) {
             return self.refuse_round(coordinator, slot, round, cx);
         }
         cx.raise_watermarks(slot, Watermarks { fence: upto.max(watermark), watermark });

@@ -1,0 +1,66 @@
+//! Notices that this server has been away: stopped, paused, cut off from the majority, or unable to store writes.
+
+use crate::{limits::SILENT_MS, local::replica::Context, protocol::message::ProtocolLevel, time::hlc::Hlc};
+
+/// A shorter absence is left to the regular exchanges, in milliseconds. Mere load can stall a shard for a second.
+const ABSENCE_MS: u64 = 2_000;
+/// How long a resync waits for the remaining links and for the peers' protocol levels, in milliseconds.
+const LINKS_MS: u64 = 1_000;
+
+/// When an absence began.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Absence {
+    /// No later than this time.
+    pub(super) since: Hlc,
+    /// The process has ended, so the stored records show when.
+    pub(super) is_restart: bool,
+}
+
+impl Absence {
+    /// The absence that includes both.
+    pub(super) fn join(self, other: Option<Absence>) -> Absence {
+        let other = other.unwrap_or(self);
+        Absence { since: self.since.min(other.since), is_restart: self.is_restart || other.is_restart }
+    }
+}
+
+/// Watches for absences.
+#[derive(Debug, Default)]
+pub(super) struct AbsenceDetector {
+    /// The last tick at which this server was present: its monotonic time, and the clock.
+    present: Option<(u64, Hlc)>,
+    /// An absence that is over, and when it ended.
+    ended: Option<(Absence, u64)>,
+}
+
+impl AbsenceDetector {
+    /// Whether an absence will be reported soon.
+    pub(super) fn has_pending(&self) -> bool {
+        self.ended.is_some()
+    }
+
+    /// Returns an absence when its resync should begin. Writes are missed until the last link is up, so the resync waits a little.
+    pub(super) fn tick(&mut self, cx: &Context<'_>) -> Option<Absence> {
+        let (members, now_ms) = (&cx.layout.spec().members, cx.now.mono_ms);
+        let live = members.iter().filter(|member| cx.is_live(member.number)).count();
+        if !cx.backlog().is_known() && self.ended.is_none() && live >= members.len().min(2) {
+            self.ended = Some((Absence { since: cx.config.clock_floor, is_restart: true }, now_ms));
+            self.present = Some((now_ms, cx.config.clock_floor));
+        }
+        if 2 * live > members.len()
+            && cx.admits().is_ok()
+            && let Some((last_ms, time)) = self.present.replace((now_ms, cx.clock.read(cx.now)))
+            && now_ms >= last_ms + ABSENCE_MS
+        {
+            // A peer counts as live until it has been silent for a while.
+            let since = Hlc::from_wall_ms(time.wall_ms().saturating_sub(2 * SILENT_MS));
+            let absence = Absence { since, is_restart: false };
+            self.ended = Some((absence.join(self.ended.map(|(earlier, _)| earlier)), now_ms));
+        }
+        let knows_levels = cx.all_speak(ProtocolLevel::V12) || cx.protocol.at_most < ProtocolLevel::V12;
+        let is_linked = live == members.len() && knows_levels;
+        self.ended
+            .take_if(|(_, ended_ms)| is_linked || now_ms >= *ended_ms + LINKS_MS)
+            .map(|(absence, _)| absence)
+    }
+}
