@@ -154,8 +154,6 @@ pub const EXCHANGE_GROUP: usize = 128;
 pub const EXCHANGE_WINDOW: Knob = knob!(EXCHANGE_WINDOW, 8, 1..=2);
 /// Most slots that an exchange with another data centre compares concurrently, to hide the round trips.
 pub const EXCHANGE_FAR_WINDOW: Knob = knob!(EXCHANGE_FAR_WINDOW, 128, 32..=48);
-/// An exchange with another data centre narrows its window when it overdraws its budget by this many bytes.
-pub const EXCHANGE_FAR_DEBT_BYTES: Knob = knob!(EXCHANGE_FAR_DEBT_BYTES, 256 * 1024, 1..=1_024);
 /// Lists of keys and of records that a shard prepares for other servers' exchanges at a time.
 pub const EXCHANGE_SERVED: Knob = knob!(EXCHANGE_SERVED, 32, 1..=4);
 /// Most sums of a slot, or names of sums, in one message. With more, all keys are compared.
@@ -179,17 +177,8 @@ pub const EXCHANGE_CHANGES_A_MS: u64 = 32;
 pub const EXCHANGE_BUSY_PAUSE_MS: u64 = 4_000;
 /// An exchange without progress is given up after this, in milliseconds.
 pub const EXCHANGE_TIMEOUT_MS: u64 = 5_000;
-/// Bytes that a shard's exchange may receive per tick.
-pub const EXCHANGE_TICK_BYTES: Knob = knob!(EXCHANGE_TICK_BYTES, 128 * 1024, 2_048..=8_192);
-/// Ticks per [`EXCHANGE_TICK_BYTES`] while the shard serves clients.
-pub const EXCHANGE_SERVING_TICKS: u32 = 8;
-/// Ticks per [`EXCHANGE_TICK_BYTES`] while the shard also receives hints, which may contain the same records.
-pub const EXCHANGE_HINTED_TICKS: u32 = 32;
-/// Most unused budget that an exchange may save up, in bytes.
-pub const EXCHANGE_SAVED_BYTES: Knob = knob!(EXCHANGE_SAVED_BYTES, 1024 * 1024, 1..=8_192);
-/// Excess bytes are subtracted from at most this many later budgets. With more, a shard that serves clients would
-/// wait so long that its exchange times out.
-pub const EXCHANGE_DEBT_TICKS: usize = 8;
+/// A step of an exchange waits for the scheduler at most this long, in milliseconds, so that other transfers do not starve the exchange.
+pub const EXCHANGE_WAIT_MS: u64 = 1_500;
 /// A slot whose sums are not known is compared key by key with each other owner, at most this often, in milliseconds.
 pub const EXCHANGE_FULL_SCAN_MS: u64 = 60_000;
 /// Slots that a shard salvages or rebuilds at a time. A simulated server has all 16,384 too, so only the next window gets tiny.
@@ -535,10 +524,8 @@ const _: () = assert!(
 const _: () = assert!(
     UNANSWERED_BYTES.real / (crate::base::transfers::LEAST_RATE as usize) < DELIVERY_TIMEOUT_MS as usize
 );
-const _: () =
-    assert!(EXCHANGE_DEBT_TICKS * EXCHANGE_HINTED_TICKS as usize * 10 < EXCHANGE_TIMEOUT_MS as usize);
+const _: () = assert!(2 * EXCHANGE_WAIT_MS < EXCHANGE_TIMEOUT_MS);
 const _: () = assert!(EXCHANGE_WINDOW.real * 4 <= EXCHANGE_FAR_WINDOW.real);
-const _: () = assert!(EXCHANGE_FAR_DEBT_BYTES.real < EXCHANGE_DEBT_TICKS * EXCHANGE_TICK_BYTES.real);
 const _: () = assert!(SLOTS as u64 / GC_TICK_SLOTS as u64 * 10 + ROUND_BACKOFF_MS < ROUND_TURN_MS);
 const _: () = assert!(ROUND_FETCH_MS < ROUND_TIMEOUT_MS && ROUND_TIMEOUT_MS < ROUND_SILENCE_MS);
 const _: () = assert!(ROUND_MARGIN_MS > 2 * CLOCK_SKEW_MS && ROUND_MARGIN_MS <= HLC_RESERVE_MS);

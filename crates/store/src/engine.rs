@@ -285,20 +285,6 @@ impl Engine {
         self.abort_checkpoint();
     }
 
-    /// Backpressure: how far flushes and merges are behind, from 0 (not at all) to 1,000 (writes are about to be refused).
-    /// Callers slow writers down in proportion, a little at first, so that writes do not stop abruptly.
-    pub fn pressure(&self) -> u32 {
-        let budget = self.settings.memtable_bytes;
-        let over = (self.active_bytes + self.frozen_bytes).saturating_sub(budget);
-        let memory = (over * 1_000 / self.settings.excess_bytes().max(1)).min(1_000) as u32;
-        memory.max(self.pressure_of_runs)
-    }
-
-    /// How many keys have a live version.
-    pub fn live_keys(&self) -> u64 {
-        self.cells.iter().map(Cell::live_keys).sum()
-    }
-
     /// Must be called about once a second. Failed work is then tried again, and the disk's free space is checked.
     pub fn tick(&mut self) {
         // Even if the engine is idle, the cached blocks of removed tables must go soon.
@@ -420,11 +406,6 @@ impl Engine {
     /// Counts replayed bytes of the log, so that memtables with old changes are closed in time.
     pub(crate) fn note_replayed(&mut self, bytes: u64) {
         self.stats.logged_bytes += bytes;
-    }
-
-    /// Whether memtables take more memory than the size at which flushes begin.
-    pub(crate) fn is_over_its_memory(&self) -> bool {
-        self.active_bytes + self.frozen_bytes > self.settings.flush_bytes
     }
 }
 

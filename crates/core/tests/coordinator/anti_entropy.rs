@@ -108,7 +108,9 @@ fn the_oldest_write_that_a_server_may_lack_has_an_age() {
     assert!(oldest_lacks(&cluster).iter().all(|age| *age > 60_000), "{:?}", oldest_lacks(&cluster));
     // The server is back, but the records that it lacks do not arrive.
     back(&mut cluster, 3);
-    cluster.lost = Some(|_, body| matches!(body, Body::Exchange(Exchange::Records { .. } | Exchange::NewerRecords { .. })));
+    cluster.lost = Some(|_, body| {
+        matches!(body, Body::Exchange(Exchange::Records { .. } | Exchange::NewerRecords { .. }))
+    });
     cluster.pass_with_disks(10 * ROUND_MS);
     assert!(oldest_lacks(&cluster)[2] >= cluster.mono_ms - written_ms, "{:?}", oldest_lacks(&cluster));
     cluster.lost = None;
@@ -277,8 +279,8 @@ fn watermarks_are_raised_before_anything_is_read() {
 }
 
 #[test]
-fn comparisons_yield_to_requests_and_go_on_afterwards() {
-    const KEYS: usize = 1_200;
+fn comparisons_yield_to_slow_requests_and_go_on_afterwards() {
+    const KEYS: usize = 3_000;
     let mut cluster = cluster(Bug::None);
     away(&mut cluster, 3);
     let value = "v".repeat(10_000);
@@ -293,11 +295,15 @@ fn comparisons_yield_to_requests_and_go_on_afterwards() {
     }
     say_behind(&mut cluster, 3, Slot::of(b"tag"));
     let fetched = |cluster: &Cluster| cluster.servers[2].shard.stats().exchange.records_fetched as usize;
-    cluster.pass_with_disks(3_000);
+    for _ in 0..200 {
+        let took_ms = if fetched(&cluster) == 0 { 1 } else { 4_000 };
+        cluster.servers[2].shard.note_latency(took_ms);
+        cluster.pass_with_disks(10);
+    }
     let busy = fetched(&cluster);
     assert!((KEYS / 10..KEYS * 3 / 4).contains(&busy), "slowly, but it goes on: {busy}");
     // These requests have ended by now.
-    cluster.pass_with_disks(2_100);
+    cluster.pass_with_disks(3_100);
     cluster.pass_with_disks(1_000);
     assert_eq!(fetched(&cluster), KEYS);
     assert!(are_the_same(&cluster));

@@ -35,7 +35,7 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
         }
         // The form with a proof.
         Body::Overwrite { over, .. } if over.first() == Some(&0xff) => ProtocolLevel::V9,
-        Body::Exchange(exchange) => exchange_level(exchange),
+        Body::Exchange(exchange) => level_of_exchange(exchange),
         Body::WriteAck { .. }
         | Body::Read { .. }
         | Body::ReadAck { .. }
@@ -51,7 +51,6 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
         | Body::NeedLayout { .. }
         | Body::Count { .. }
         | Body::CountAck { .. }
-        | Body::Exchange(_)
         | Body::Rounds(_)
         | Body::Ping { .. }
         | Body::Pong { .. }
@@ -80,6 +79,17 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
         Body::Uses(_) | Body::ListNames { .. } => ProtocolLevel::V11,
         Body::Snapshot(_) => ProtocolLevel::V9,
         Body::Wake { .. } | Body::Batch { .. } | Body::BatchAck { .. } | Body::PubSub(_) => V8,
+    }
+}
+
+fn level_of_exchange(exchange: &Exchange) -> ProtocolLevel {
+    match exchange {
+        Exchange::Newer { .. } | Exchange::NewerRecords { .. } => ProtocolLevel::V12,
+        Exchange::Ranges { .. }
+        | Exchange::RangeSums { .. }
+        | Exchange::RangeKeys { .. }
+        | Exchange::RangeList { .. } => ProtocolLevel::V9,
+        _ => V2,
     }
 }
 

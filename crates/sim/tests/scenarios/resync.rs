@@ -33,7 +33,7 @@ fn cost(lab: &Lab, servers: usize) -> (u64, u64) {
 }
 
 fn assert_equal_copies(lab: &mut Lab) {
-    let now_us = lab.world.now_us;
+    let now_us = lab.world.queue.now_us();
     let mut records = |server: usize| lab.world.servers[server].records_of(Slot::of(b"tag"), now_us);
     assert!(records(0).is_some_and(|records| !records.is_empty()));
     assert!(records(0) == records(2) && records(1) == records(2));
@@ -75,7 +75,7 @@ fn an_interrupted_resync_goes_on() {
         let mut lab = filled(50);
         lab.stop(3, Stop::Kill);
         write(&mut lab, 25..1_000);
-        lab.world.start(2);
+        lab.world.start_server(2);
         let fetched = |lab: &Lab| cost(lab, 3).1 - cost(lab, 2).1;
         for _ in 0..3_000 {
             if fetched(&lab) == 0 {

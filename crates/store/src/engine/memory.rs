@@ -49,6 +49,20 @@ impl TableMemory {
 }
 
 impl Engine {
+    /// Whether memtables take more memory than the size at which flushes begin.
+    pub(crate) fn is_over_its_memory(&self) -> bool {
+        self.active_bytes + self.frozen_bytes > self.settings.flush_bytes
+    }
+
+    /// Backpressure: how far flushes and merges are behind, from 0 (not at all) to 1,000 (writes are about to be refused).
+    /// Callers slow writers down in proportion, a little at first, so that writes do not stop abruptly.
+    pub fn pressure(&self) -> u32 {
+        let budget = self.settings.memtable_bytes;
+        let over = (self.active_bytes + self.frozen_bytes).saturating_sub(budget);
+        let memory = (over * 1_000 / self.settings.excess_bytes().max(1)).min(1_000) as u32;
+        memory.max(self.pressure_of_runs)
+    }
+
     /// Changes the memory that the cache, indexes and filters may take together, in bytes. If the cache is much too
     /// large then, the next calls of [`Engine::take_jobs`] shrink it.
     pub fn set_cache_bytes(&mut self, budget_bytes: usize) {

@@ -87,6 +87,11 @@ pub struct EngineStats {
 }
 
 impl Engine {
+    /// How many keys have a live version.
+    pub fn live_keys(&self) -> u64 {
+        self.cells.iter().map(|cell| cell.live_keys()).sum()
+    }
+
     /// The bytes of all batches for the log, including the one that is not taken yet.
     pub fn logged_bytes(&self) -> u64 {
         self.stats.logged_bytes + self.batch.bytes() as u64

@@ -80,7 +80,11 @@ fn recovery_finds_the_latest_time_in_tables_and_in_the_log() {
         let (disk, mut server) = Server::on_empty_disk(&options);
         put(&mut server, 1, 9, 0);
         put(&mut server, 2, 8, 0);
-        if is_flushed { server.flush() } else { server.commit_and_settle() }
+        if is_flushed {
+            server.flush()
+        } else {
+            server.commit_and_settle()
+        }
         drop(server);
         let mut server = Server::open(Arc::new(disk), &options).unwrap();
         put(&mut server, 3, 20, 0);

@@ -230,7 +230,8 @@ fn golden_ranges() {
     assert_eq!(content(list), [19, 7, 3, 1, 1, b'a', 5, 0, 0, 0, 0, 0, 0, 0, 1, 6]);
     let watermarks = clockwise_core::protocol::message::Watermarks { fence: Hlc(2), watermark: Hlc(1) };
     let times = |times: &[u64]| times.iter().flat_map(|time| time.to_le_bytes()).collect::<Vec<_>>();
-    let newer = Exchange::Newer { session, step, watermarks, since: Hlc(4), until: Hlc(5), after: Some("a".into()) };
+    let newer =
+        Exchange::Newer { session, step, watermarks, since: Hlc(4), until: Hlc(5), after: Some("a".into()) };
     assert_eq!(content(newer), [&[20, 7, 3], &times(&[2, 1, 4, 5])[..], &[1, 1, b'a']].concat());
     let stamp = clockwise_core::protocol::message::Stamp {
         epoch: Epoch(9),
@@ -241,7 +242,10 @@ fn golden_ranges() {
     };
     let records = vec![("a".into(), "r".into())];
     let answer = Exchange::NewerRecords { session, step, stamp, records, end: ListEnd::Complete };
-    assert_eq!(content(answer), [&[21, 7, 3, 9, 8, 6], &times(&[2, 1])[..], &[1, 1, b'a', 1, b'r', 0]].concat());
+    assert_eq!(
+        content(answer),
+        [&[21, 7, 3, 9, 8, 6], &times(&[2, 1])[..], &[1, 1, b'a', 1, b'r', 0]].concat()
+    );
 }
 
 #[test]

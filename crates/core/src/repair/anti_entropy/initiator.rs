@@ -11,13 +11,12 @@ use super::{
 use crate::{
     base::{ids::MemberNumber, small_sort::SmallSort},
     limits::{
-        EXCHANGE_BUSY_PAUSE_MS, EXCHANGE_CHANGES_A_MS, EXCHANGE_DEBT_TICKS, EXCHANGE_FAR_DEBT_BYTES,
-        EXCHANGE_GROUP, EXCHANGE_HINTED_TICKS, EXCHANGE_PAUSE_MS, EXCHANGE_QUIET, EXCHANGE_SAVED_BYTES,
-        EXCHANGE_SERVING_TICKS, EXCHANGE_TICK_BYTES, EXCHANGE_TIMEOUT_MS,
+        EXCHANGE_BUSY_PAUSE_MS, EXCHANGE_CHANGES_A_MS, EXCHANGE_GROUP, EXCHANGE_PAUSE_MS, EXCHANGE_QUIET,
+        EXCHANGE_TIMEOUT_MS, EXCHANGE_WAIT_MS,
     },
     local::{hints::Hints, replica::Context},
     protocol::message::Exchange,
-    records::slot::Slot,
+    records::{slot::Slot, storage::Refusal},
     repair::fetch::FetchResult,
 };
 use alloc::{
@@ -25,38 +24,8 @@ use alloc::{
     vec::Vec,
 };
 
-/// A token bucket for the bytes of replies.
-#[derive(Debug, Default)]
-struct ExchangeBudget {
-    /// Bytes that may be received before the next tick.
-    bytes: usize,
-    /// Bytes that were received beyond the budget. Later refills are reduced by this amount.
-    debt: usize,
-    /// Ticks since the last refill.
-    ticks: u32,
-}
-
-impl ExchangeBudget {
-    /// Called on each tick. Refills the budget every `ticks` ticks. Rare, large refills cause fewer disk syncs for
-    /// clients to wait behind.
-    fn refill(&mut self, ticks: u32) {
-        self.ticks += 1;
-        if self.ticks < ticks {
-            return;
-        }
-        self.ticks = 0;
-        let owed = self.debt.min(EXCHANGE_TICK_BYTES.get());
-        self.debt -= owed;
-        let max = (EXCHANGE_SAVED_BYTES.get() / ticks as usize).max(EXCHANGE_TICK_BYTES.get());
-        self.bytes = (self.bytes + EXCHANGE_TICK_BYTES.get() - owed).min(max);
-    }
-
-    fn spend(&mut self, bytes: usize) {
-        let paid = self.bytes.min(bytes);
-        self.bytes -= paid;
-        self.debt = (self.debt + bytes - paid).min(EXCHANGE_DEBT_TICKS * EXCHANGE_TICK_BYTES.get());
-    }
-}
+/// The scheduler is charged so many bytes for a listed key: both owners read its record.
+const LISTED_KEY_BYTES: usize = 256;
 
 /// The side of anti-entropy that starts exchanges.
 #[derive(Debug, Default)]
@@ -69,7 +38,6 @@ pub(super) struct Initiator {
     /// How many comparisons in a row have found no difference, while no record changed.
     quiet: u64,
     random: u64,
-    budget: ExchangeBudget,
     now_ms: u64,
     /// Slots that are compared first.
     urgent: BTreeSet<(MemberNumber, Slot)>,
@@ -154,14 +122,6 @@ impl Initiator {
         self.now_ms = cx.now.mono_ms;
         self.shared.update(cx);
         let now_ms = cx.now.mono_ms;
-        let ticks = if !cx.load.serving {
-            1
-        } else if hints.is_throttling() {
-            EXCHANGE_HINTED_TICKS
-        } else {
-            EXCHANGE_SERVING_TICKS
-        };
-        self.budget.refill(ticks);
         if self.resync.tick(cx) {
             (self.session, self.next_ms, self.quiet) = (None, now_ms, 0);
             self.round.clear();
@@ -259,8 +219,12 @@ impl Initiator {
         }
         let (findings, bytes) = (&mut self.findings, answer.bytes());
         findings.counts.bytes += bytes as u64;
-        self.budget.spend(bytes);
-        if self.budget.debt > EXCHANGE_FAR_DEBT_BYTES.get() {
+        let listed = match &answer {
+            Exchange::KeyList { keys, .. } | Exchange::RangeList { keys, .. } => keys.len(),
+            _ => 0,
+        };
+        cx.transferred(bytes + listed * LISTED_KEY_BYTES);
+        if !cx.may_transfer() {
             // Too many requests are in flight for the size of their replies.
             session.window.narrow();
         }
@@ -304,7 +268,8 @@ impl Initiator {
     /// Sends the next requests if the budget allows it, and ends a session that has finished.
     fn advance_session(&mut self, cx: &mut Context<'_>) {
         let Some(session) = &mut self.session else { return };
-        if self.budget.bytes == 0 {
+        let has_room = cx.may_transfer() && cx.admits() != Err(Refusal::Backlog);
+        if !has_room && cx.now.mono_ms < session.progress_ms + EXCHANGE_WAIT_MS {
             return;
         }
         let has_finished = session.advance(&mut self.findings, cx);

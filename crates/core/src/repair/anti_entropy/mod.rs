@@ -77,7 +77,7 @@ impl AntiEntropy {
 
     /// Whether a comparison needs ticks, or an urgent one is due.
     pub(crate) fn needs_ticks(&self) -> bool {
-        self.initiator.needs_ticks()
+        self.initiator.needs_ticks() || self.responder.needs_ticks()
     }
 
     /// Copies may differ from now on, so the next comparison begins soon.
@@ -95,6 +95,7 @@ impl AntiEntropy {
     }
 
     pub(crate) fn tick(&mut self, hints: &Hints, cx: &mut Context<'_>) {
+        self.responder.read_newer_pages(cx);
         self.initiator.tick(hints, cx);
     }
 

@@ -9,8 +9,8 @@ use crate::{
     bug::Bug,
     knob,
     limits::{
-        EXCHANGE_BYTES, EXCHANGE_KEYS, EXCHANGE_RECORDS, EXCHANGE_SERVED, EXCHANGE_SUMS, ROUND_WATCHED,
-        SCRUB_BYTES, SCRUB_RECORDS,
+        EXCHANGE_BYTES, EXCHANGE_KEYS, EXCHANGE_RECORDS, EXCHANGE_SERVED, EXCHANGE_SUMS, EXCHANGE_WAIT_MS,
+        ROUND_WATCHED, SCRUB_BYTES, SCRUB_RECORDS,
     },
     local::audit::{HashedItem, Transfer, TransferKind},
     local::replica::Context,
@@ -22,7 +22,12 @@ use crate::{
     repair::fetch::FetchMode,
     time::hlc::Hlc,
 };
-use alloc::{borrow::Cow, boxed::Box, collections::BTreeMap, vec::Vec};
+use alloc::{
+    borrow::Cow,
+    boxed::Box,
+    collections::{BTreeMap, VecDeque},
+    vec::Vec,
+};
 use bytes::Bytes;
 
 /// The root of a slot that is not complete or whose sums are not known.
@@ -158,6 +163,8 @@ pub(super) struct Responder {
     /// Lists of the keys in ranges, each with the step of its request.
     range_lists: BTreeMap<JobId, (Requester, u64)>,
     newer_pages: BTreeMap<JobId, NewerPage>,
+    /// Requests for newer records that wait for the scheduler, each with the time of its arrival.
+    queued: VecDeque<(u64, Requester, Exchange)>,
     batches: BTreeMap<u64, RecordBatch>,
     last_batch: u64,
     /// By peer and session. If an entry was evicted, all keys are listed.
@@ -174,6 +181,7 @@ impl Responder {
         self.listings.clear();
         self.range_lists.clear();
         self.newer_pages.clear();
+        self.queued.clear();
         self.batches.clear();
         self.watched.clear();
     }
@@ -200,7 +208,11 @@ impl Responder {
     }
 
     fn is_full(&self) -> bool {
-        self.listings.len() + self.range_lists.len() + self.newer_pages.len() + self.batches.len()
+        self.listings.len()
+            + self.range_lists.len()
+            + self.queued.len()
+            + self.newer_pages.len()
+            + self.batches.len()
             >= EXCHANGE_SERVED.get()
     }
 
@@ -283,18 +295,40 @@ impl Responder {
                 self.range_lists
                     .insert(requester.transfer().read_spans(&spans, limit, cx), (requester, step));
             }
-            Exchange::Newer { step, watermarks, since, until, after, .. } => {
-                cx.raise_watermarks(slot, watermarks);
-                let stamp = cx.stamp(slot);
-                // Rule R108: below the watermark the scan could find collected records.
-                let since = since.max(stamp.watermark);
-                let limit =
-                    PageLimit { records: EXCHANGE_KEYS.get().div_ceil(2), bytes: EXCHANGE_BYTES.get() };
-                let job = cx.page_newer(slot, since, after, limit);
-                self.newer_pages.insert(job, NewerPage { requester, step, stamp, since, until });
+            Exchange::Newer { .. } => {
+                self.queued.push_back((cx.now.mono_ms, requester, request));
+                self.read_newer_pages(cx);
             }
             Exchange::Want { watermarks, keys, .. } => self.look_up_records(requester, watermarks, keys, cx),
             _ => {}
+        }
+    }
+
+    pub(super) fn needs_ticks(&self) -> bool {
+        !self.queued.is_empty()
+    }
+
+    /// Begins the queued requests that the scheduler allows. The clients are at this server, not at the one that returns.
+    pub(super) fn read_newer_pages(&mut self, cx: &mut Context<'_>) {
+        while let Some(&(asked_ms, ..)) = self.queued.front()
+            && (cx.may_transfer() || cx.now.mono_ms >= asked_ms + EXCHANGE_WAIT_MS)
+            && let Some((_, requester, Exchange::Newer { step, watermarks, since, until, after, .. })) =
+                self.queued.pop_front()
+        {
+            let Requester { session, slot, .. } = requester;
+            if cx.withholds(slot) {
+                self.reply(requester, Exchange::Incomplete { session }, cx);
+                continue;
+            }
+            cx.raise_watermarks(slot, watermarks);
+            let stamp = cx.stamp(slot);
+            // Rule R108: below the watermark the scan could find collected records.
+            let since = since.max(stamp.watermark);
+            // Storing a record takes longer than comparing a key.
+            let limit =
+                PageLimit { records: EXCHANGE_KEYS.get().div_ceil(4), bytes: cx.transfer_step_bytes() };
+            let job = cx.page_newer(slot, since, after, limit);
+            self.newer_pages.insert(job, NewerPage { requester, step, stamp, since, until });
         }
     }
 
@@ -316,6 +350,7 @@ impl Responder {
             return true;
         }
         if let Some(newer) = self.newer_pages.remove(&page.job) {
+            cx.transferred(page.records.iter().map(|(key, record)| key.len() + record.len()).sum());
             self.reply(newer.requester, newer.answer(page, cx), cx);
             return true;
         }

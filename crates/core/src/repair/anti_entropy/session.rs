@@ -81,11 +81,6 @@ impl Session {
         self.awaits_groups || !self.requested_groups.is_empty()
     }
 
-    /// Whether a request has no answer yet.
-    pub(super) fn awaits_answer(&self) -> bool {
-        self.awaits_roots() || self.active.values().any(|comparison| comparison.fetch.awaits_answer)
-    }
-
     /// A session that only awaits roots needs no ticks.
     pub(super) fn needs_ticks(&self) -> bool {
         !self.awaits_roots() || !self.queued_slots.is_empty() || !self.active.is_empty()
