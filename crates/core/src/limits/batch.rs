@@ -26,7 +26,7 @@ pub const RESERVATION_MS: u64 = 5_000;
 pub const LARGE_TRIES: u8 = 12;
 /// Most bytes of the large batches of other proposers that a shard holds, or has queued.
 pub const LARGE_HELD_BYTES: usize = 2 * BATCH_BYTES;
-/// After a majority has accepted a large batch, the other owners are awaited for this long, in milliseconds.
+/// After a majority has accepted a large batch, the other owners are awaited for at most this long, in milliseconds.
 pub const LARGE_PATIENCE_MS: u64 = 2_000;
 /// No further change joins a batch whose changes have written, or read and answered, so many bytes. It bounds the time of one step.
 pub const BATCH_RUN_BYTES: Knob = knob!(BATCH_RUN_BYTES, 4 * 1024 * 1024, 1..=1_024);

@@ -31,6 +31,7 @@ mod rebuild;
 mod resync;
 mod rounds;
 mod slow;
+mod stalls;
 mod starts;
 mod stragglers;
 mod time;

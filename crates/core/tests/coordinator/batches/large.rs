@@ -83,3 +83,19 @@ fn a_deadline_that_the_client_has_chosen_is_not_extended() {
         "{outcomes:?}"
     );
 }
+
+/// C counts as healthy, and gets the commit and the release before the batch.
+#[test]
+fn a_late_owner_does_not_hold_up_a_large_change_and_still_gets_its_writes() {
+    let mut scene = scene();
+    let large = scene.begin(A, "1XY");
+    scene.pass(20, &ALL, &[Step::Accept]);
+    scene.resend(Step::Accept, &[B]);
+    scene.pass(50, &ALL, &[]);
+    assert!(matches!(scene.cluster.replies.get(&large), Some(Outcome::Changed(_))));
+    scene.resend(Step::Accept, &[C]);
+    scene.talk(&ALL, &[]);
+    assert!(!scene.holds(C));
+    assert_eq!(scene.cluster.servers[2].store.live(Slot::of(b"k")), 2);
+    assert_eq!(scene.end(), "1,1");
+}

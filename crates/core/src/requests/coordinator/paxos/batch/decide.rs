@@ -229,9 +229,12 @@ impl BatchProposer<'_> {
         if !round.has_quorum(cx) {
             return self.wait_in(round, RoundPhase::Accept(batch));
         }
-        // A commit would overtake a large batch on its link, and that owner would ask for the batch again.
-        if is_large(&batch, cx) && round.votes.outstanding.iter().any(|it| cx.is_live(*it)) {
-            round.votes.until_ms = round.votes.until_ms.min(cx.now.mono_ms + LARGE_PATIENCE_MS);
+        // A commit would overtake a large batch on its link, and that owner would ask for the batch again. So an owner that keeps up
+        // gets as much time again as the majority has taken.
+        let keeps_up = |owner: &MemberNumber| cx.is_live(*owner) && !cx.is_straggler(*owner);
+        if is_large(&batch, cx) && round.votes.outstanding.iter().any(keeps_up) {
+            let patience_ms = (cx.now.mono_ms - round.votes.began_ms).min(LARGE_PATIENCE_MS);
+            round.votes.until_ms = round.votes.until_ms.min(cx.now.mono_ms + patience_ms);
             return self.wait_in(round, RoundPhase::Accept(batch));
         }
         self.decided(round, batch, cx);
