@@ -4,7 +4,7 @@ use crate::cluster::{BLIND, Cluster, layout, level, plain};
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    limits::{CELLS, LIST_KEYS, LIST_READS},
+    limits::{CELLS, HEDGE_MS, LIST_KEYS, LIST_READS},
     protocol::message::Body,
     protocol::request::{Basis, Detail, KeyPage, Level, ListRequest, Op, Outcome, Rejected, Request, Ticket},
     records::key::{self, Database},
@@ -305,5 +305,34 @@ fn a_page_does_not_wait_for_an_owner_that_requests_do_not_reach() {
         let began_ms = cluster.mono_ms;
         let outcome = page(&mut cluster, 1, Point::first(Slot::FIRST), 10, Level::MAJORITY);
         assert!(matches!(outcome, Outcome::Listed(_)) && cluster.mono_ms < began_ms + 10, "{outcome:?}");
+    }
+}
+
+#[test]
+fn only_the_first_page_waits_for_a_hung_disk() {
+    for hung in 1..=3 {
+        let mut cluster = Cluster::new(3, 3, Bug::None);
+        cluster.pass_with_disks(2_000);
+        cluster.set(1, "k", "v", Basis::Plain, level(3, true));
+        let (slot, began_ms) = (Slot::of(b"k"), cluster.mono_ms);
+        for ticket in (1_000..1_005).map(Ticket) {
+            let request = ListRequest {
+                names: None,
+                from: Point::first(slot),
+                ranges: vec![(slot, slot)],
+                scope: Some(Database::ZERO).into(),
+                wanted: 10,
+                level: Level::MAJORITY,
+                timeout_ms: 1_000,
+            };
+            cluster.with(1, |shard, now, store, out| shard.on_list(ticket, request, now, store, out));
+            while !cluster.replies.contains_key(&ticket) {
+                cluster.pass(10);
+                (1..=3).filter(|it| *it != hung).for_each(|it| cluster.settle_with_disk(it));
+            }
+            assert!(matches!(&cluster.replies[&ticket], Outcome::Listed(page) if page.keys == ["k"]));
+        }
+        let took_ms = cluster.mono_ms - began_ms;
+        assert!(took_ms < 2 * HEDGE_MS && (hung > 1 || took_ms >= HEDGE_MS), "s{hung}: {took_ms} ms");
     }
 }

@@ -5,7 +5,7 @@
 //! owners. So a page shows what a read of each of its keys would have shown, and a key that exists throughout the scan appears in some
 //! page.
 //!
-//! No state is kept between two pages.
+//! No state of a scan is kept between two pages.
 
 use super::{
     remaining_ms,
@@ -27,6 +27,31 @@ use crate::{
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 use smallvec::SmallVec;
+
+/// How long a member is asked last after a page has done without its answer, in milliseconds.
+const AVOIDED_MS: u64 = 5_000;
+
+/// The members whose lists were late. One with a slow disk still answers pings, so each page would wait for its hedge.
+#[derive(Debug, Default)]
+pub(super) struct LateListers {
+    members: Members,
+    /// Monotonic milliseconds.
+    until_ms: u64,
+}
+
+impl LateListers {
+    /// A page has ended.
+    pub(super) fn note(&mut self, list: &ListOp, now_ms: u64) {
+        if !list.late.is_empty() {
+            *self = LateListers { members: list.late.clone(), until_ms: now_ms + AVOIDED_MS };
+        }
+    }
+
+    /// Whether an owner's list is likely to be late, or to lack keys, each of which costs a read.
+    fn avoids(&self, owner: MemberNumber, cx: &Context<'_>) -> bool {
+        cx.now.mono_ms < self.until_ms && self.members.contains(&owner) || cx.is_straggler(owner)
+    }
+}
 
 /// The operation that builds one page of keys.
 #[derive(Debug)]
@@ -123,6 +148,7 @@ impl ListOp {
         op: OpId,
         deadline_ms: u64,
         is_starting: bool,
+        late: &LateListers,
         cx: &mut Context<'_>,
     ) -> ListStep {
         let ListRequest { from, ref ranges, wanted, level, scope, .. } = self.request;
@@ -130,7 +156,7 @@ impl ListOp {
         if self.reading > 0 {
             return ListStep::Wait;
         }
-        match sources(self, level, is_starting, cx) {
+        match sources(self, level, is_starting, late, cx) {
             Sources::Lacking(members) => {
                 self.outstanding.extend(members.iter().copied());
                 if members.contains(&cx.config.me) {
@@ -252,7 +278,7 @@ fn is_source(member: MemberNumber, slot: Slot, level: Level, cx: &Context<'_>) -
 }
 
 /// Checks, slot by slot, whether enough servers have answered. Stops where the shortest list ends.
-fn sources(list: &ListOp, level: Level, is_starting: bool, cx: &Context<'_>) -> Sources {
+fn sources(list: &ListOp, level: Level, is_starting: bool, late: &LateListers, cx: &Context<'_>) -> Sources {
     let upto = list.lists.iter().filter_map(|(_, list)| list.upto()).min();
     let (mut more, mut waits, mut gap) = (Members::new(), false, None);
     for &slot in &list.slots {
@@ -294,15 +320,14 @@ fn sources(list: &ListOp, level: Level, is_starting: bool, cx: &Context<'_>) -> 
                 || [&list.outstanding, &list.late, &list.failed].iter().any(|them| them.contains(member))
         };
         let live = |member: &MemberNumber| cx.is_live(*member) && !asked(member) && !having.contains(member);
-        let owners = || cx.counted_owners(slot).iter().copied().filter(live);
-        let me = cx.config.me;
-        let near = |member: &MemberNumber| *member != me && cx.is_near(*member);
-        let far = |member: &MemberNumber| *member != me && !cx.is_near(*member);
-        let mut free: Members = owners().filter(|member| *member == me).collect();
-        free.extend(owners().filter(near));
-        free.extend(owners().filter(far));
-        // Otherwise every page would wait for its hedge while a link is broken in one direction.
-        free.small_sort_by_key(|owner| cx.liveness.is_unresponsive(*owner));
+        let mut free: Members = cx.counted_owners(slot).iter().copied().filter(live).collect();
+        free.small_sort_by_key(|&owner| {
+            let is_other = owner != cx.config.me;
+            let is_far = is_other && !cx.is_near(owner);
+            // Otherwise every page would wait for its hedge while a link is broken in one direction.
+            let is_silent = cx.liveness.is_unresponsive(owner);
+            (is_silent, is_far && level.need.is_by_dc(), late.avoids(owner, cx), is_far, is_other)
+        });
         free.extend(healthy_stand_ins(slot, cx).filter(live).filter(counts));
         let mut added = Members::new();
         for member in free {

@@ -112,6 +112,7 @@ pub(crate) struct Coordinator {
     writes: u64,
     /// How many list operations are in flight.
     lists: usize,
+    late_listers: list::LateListers,
     /// Why requests of clients have taken the slow path.
     pub(crate) slow_path: SlowCounts,
 }
@@ -321,7 +322,10 @@ impl Coordinator {
                     self.finish(follower, outcome.clone(), cx);
                 }
             }
-            OperationKind::List(_) => self.lists -= 1,
+            OperationKind::List(list) => {
+                self.lists -= 1;
+                self.late_listers.note(&list, cx.now.mono_ms);
+            }
             _ => {}
         }
         self.answer_origin(operation.origin, outcome, cx);

@@ -195,7 +195,7 @@ impl Coordinator {
         else {
             unreachable!("{IN_FLIGHT}")
         };
-        match list.advance(op, *deadline_ms, self.deferred.is_starting(cx.now), cx) {
+        match list.advance(op, *deadline_ms, self.deferred.is_starting(cx.now), &self.late_listers, cx) {
             ListStep::Wait => {}
             ListStep::Read(reads) => {
                 (0..)
