@@ -70,14 +70,22 @@ impl Client {
     /// Sends a command and returns its reply.
     pub fn call(&mut self, command: &[&str]) -> Result<Reply> {
         self.send(command)?;
-        Ok(self.receive(1)?.remove(0))
+        let mut replies = Vec::new();
+        self.receive(1, &mut replies)?;
+        Ok(replies.remove(0))
     }
 
-    /// Sends commands that must not fail, with spaces between their words, and then reads all replies.
-    pub fn pipeline(&mut self, commands: &[String]) -> Result<Vec<Reply>> {
+    /// Sends commands with spaces between their words, and appends their replies until the connection fails.
+    pub fn exchange(&mut self, commands: &[String], replies: &mut Vec<Reply>) -> Result<()> {
         let requests: String = commands.iter().map(|it| encode(&Vec::from_iter(it.split(' ')))).collect();
         self.0.write_all(requests.as_bytes()).context("the connection is closed")?;
-        let replies = self.receive(commands.len())?;
+        self.receive(replies.len() + commands.len(), replies)
+    }
+
+    /// Like [`Client::exchange`], for commands that must not fail.
+    pub fn pipeline(&mut self, commands: &[String]) -> Result<Vec<Reply>> {
+        let mut replies = Vec::new();
+        self.exchange(commands, &mut replies)?;
         for (command, reply) in commands.iter().zip(&replies) {
             if let Reply::Error(error) = reply {
                 bail!("`{command:.30}` was answered by -{error}");
@@ -86,8 +94,8 @@ impl Client {
         Ok(replies)
     }
 
-    fn receive(&mut self, count: usize) -> Result<Vec<Reply>> {
-        let (mut replies, mut received, mut chunk) = (Vec::new(), Vec::new(), [0; 4096]);
+    fn receive(&mut self, count: usize, replies: &mut Vec<Reply>) -> Result<()> {
+        let (mut received, mut chunk) = (Vec::new(), [0; 4096]);
         while replies.len() < count {
             let text =
                 |from: usize, end: usize| String::from_utf8_lossy(&received[from..end - 2]).into_owned();
@@ -108,7 +116,7 @@ impl Client {
             replies.push(reply);
         }
         ensure!(received.is_empty(), "a reply without a request");
-        Ok(replies)
+        Ok(())
     }
 
     /// Sends a command that must not fail. A null gives the empty text.

@@ -24,6 +24,8 @@ const SECOND_QUARTER: Range<usize> = 30..60;
 const OUTAGE: Range<usize> = 61..81;
 const LAST_QUARTER: Range<usize> = 90..120;
 const MOST_GROWTH: f64 = 1.25;
+/// From the server's return until the last quarter, each step takes less than this.
+const RETURN_WAIT: Duration = Duration::from_secs(1);
 const CACHE_KEYS: usize = 20_000;
 /// An application gives up after so many errors.
 const ERRORS: usize = 10;
@@ -72,6 +74,11 @@ pub fn run(program: &Path, options: &SoakOptions) -> Result<Vec<String>> {
             errors.len()
         );
         missed.extend(errors.iter().map(|error| format!("{name}: {error}")));
+        let longest =
+            periods[OUTAGE.end..LAST_QUARTER.start].iter().map(Histogram::max).max().unwrap_or_default();
+        let text = format!("{name}: the longest step after the return took {} ms", longest.as_millis());
+        println!("{text}");
+        missed.extend((longest >= RETURN_WAIT).then_some(text));
         panels.push((format!("p99 of {name} in ms"), periods.chunks(1).map(p99_ms).collect()));
         quarters.push([SECOND_QUARTER, LAST_QUARTER].map(|at| p99_ms(&periods[at])));
     }

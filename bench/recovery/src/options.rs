@@ -1,0 +1,68 @@
+//! The command line.
+
+use clap::{Parser, ValueEnum, value_parser};
+use std::path::PathBuf;
+
+/// Measures how three servers of this machine recover. Exits with 1 if a target is missed.
+#[derive(Parser)]
+#[command(name = "recovery-bench", version)]
+pub struct Options {
+    /// The clockwise binary [default: ../../target/release/clockwise, built first]
+    #[arg(long, value_name = "PATH")]
+    pub clockwise: Option<PathBuf>,
+    /// The binary of release 0.5. Without it, the rates of copying have no target
+    #[arg(long, value_name = "PATH")]
+    pub against: Option<PathBuf>,
+    /// Sharded keys. `return` and `lost-disk` also run with a tenth of all keys
+    #[arg(long, value_name = "N", default_value_t = 2_000_000, value_parser = value_parser!(u64).range(100..1 << 32))]
+    pub keys: u64,
+    /// Keys of the namespace [default: 15 % of --keys]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(10..1 << 32))]
+    pub namespace_keys: Option<u64>,
+    /// Leave out the run with a tenth of the keys
+    #[arg(long)]
+    pub one_size: bool,
+    /// What is measured. The order is fixed
+    #[arg(long, value_delimiter = ',', default_value = "return,lost-disk,rebuild,restart,join,move")]
+    pub phases: Vec<Phase>,
+    /// SETs a second in each keyspace, in `return` and `lost-disk`
+    #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = value_parser!(u32).range(25..))]
+    pub rate: u32,
+    /// Seconds before the first fault
+    #[arg(long, value_name = "S", default_value_t = 20, value_parser = value_parser!(u64).range(1..=86_400))]
+    pub healthy: u64,
+    /// Seconds for which the server is down
+    #[arg(long, value_name = "S", default_value_t = 60, value_parser = value_parser!(u64).range(1..=86_400))]
+    pub down: u64,
+    /// Seconds that are measured after its return, unless catching up takes longer
+    #[arg(long, value_name = "S", default_value_t = 40, value_parser = value_parser!(u64).range(1..=86_400))]
+    pub after: u64,
+    /// Most seconds for catching up and for each copy. A rate counts what was copied until then
+    #[arg(long, value_name = "S", default_value_t = 120, value_parser = value_parser!(u64).range(1..=86_400))]
+    pub copy_limit: u64,
+    /// Write the latency over time, with all keys, to this SVG file
+    #[arg(long, value_name = "FILE")]
+    pub plot: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub enum Phase {
+    /// The namespace's master is killed, and returns
+    Return,
+    /// It loses its disk under the same load
+    LostDisk,
+    /// It loses its disk beside a light load
+    Rebuild,
+    /// All servers restart in turn, under half of the top load
+    Restart,
+    /// A fourth server joins beside a light load
+    Join,
+    /// The namespace gets one new owner beside a light load
+    Move,
+}
+
+impl Phase {
+    pub fn name(self) -> String {
+        self.to_possible_value().expect("no phase is hidden").get_name().to_owned()
+    }
+}
