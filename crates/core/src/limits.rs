@@ -57,6 +57,8 @@ pub const STAND_INS_PER_REPLICA: usize = 2;
 pub const DELIVERIES: Knob = knob!(DELIVERIES, 256, 1..=4);
 /// A delivery of hints takes no more writes once it has this many bytes.
 pub const DELIVERY_BYTES: Knob = knob!(DELIVERY_BYTES, 32 * 1024, 1..=256);
+/// The lowest rate of a shard's background transfers, in bytes per millisecond.
+pub const TRANSFER_LEAST_RATE: u64 = 3 * 1024;
 /// An owner with this many unanswered bytes refuses further deliveries: their senders would time out before the answer.
 pub const UNANSWERED_BYTES: Knob = knob!(UNANSWERED_BYTES, 4 * 1024 * 1024, 256..=4_096);
 /// A delivery without an answer is repeated after this, in milliseconds.
@@ -198,11 +200,13 @@ pub const CATCH_UP_CHECK_MS: u64 = 50;
 /// Slots that a shard has lost by a layout change and whose data it removes in one tick.
 pub const LOST_SLOTS_A_TICK: Knob = knob!(LOST_SLOTS_A_TICK, 64, 4..=16);
 /// Records in one page for an owner that rebuilds a slot.
-pub const REBUILD_RECORDS: Knob = knob!(REBUILD_RECORDS, 256, 1..=4);
+pub const REBUILD_RECORDS: Knob = knob!(REBUILD_RECORDS, 1_024, 1..=4);
+/// The most that releases up to 0.5 accept in such a page, and the most keys in a page of a buffer.
+pub const REBUILD_FEW_RECORDS: usize = 256;
 /// Most lookups of rebuilds, exchanges, deliveries and GC that wait for the disk in a shard.
 /// A page is requested again if one of its lookups is refused.
 pub const BACKGROUND_LOOKUPS: Knob =
-    knob!(BACKGROUND_LOOKUPS, REBUILD_WINDOW.real * REBUILD_RECORDS.real, 4..=32);
+    knob!(BACKGROUND_LOOKUPS, REBUILD_WINDOW.real * REBUILD_FEW_RECORDS, 4..=32);
 /// What a page is charged beside its records, in bytes.
 pub const REBUILD_PAGE_BYTES: usize = 256;
 /// Most bytes of pages that a shard has requested, and most that it reads for others, at a time.
@@ -521,9 +525,7 @@ const _: () = assert!(PING_MS * 3 < SILENT_MS && PING_MS + SLOW_MS < SILENT_MS);
 const _: () = assert!(
     LIST_BYTES.real >= 16 * STORED_KEY_BYTES && LISTS.real + LIST_READS.real * LISTS.real <= OPERATIONS
 );
-const _: () = assert!(
-    UNANSWERED_BYTES.real / (crate::base::transfers::LEAST_RATE as usize) < DELIVERY_TIMEOUT_MS as usize
-);
+const _: () = assert!(UNANSWERED_BYTES.real / (TRANSFER_LEAST_RATE as usize) < DELIVERY_TIMEOUT_MS as usize);
 const _: () = assert!(2 * EXCHANGE_WAIT_MS < EXCHANGE_TIMEOUT_MS);
 const _: () = assert!(EXCHANGE_WINDOW.real * 4 <= EXCHANGE_FAR_WINDOW.real);
 const _: () = assert!(SLOTS as u64 / GC_TICK_SLOTS as u64 * 10 + ROUND_BACKOFF_MS < ROUND_TURN_MS);

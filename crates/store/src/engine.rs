@@ -37,6 +37,7 @@ use settings::Settings;
 use space::SpaceWatch;
 use std::{borrow::Cow, sync::Arc};
 
+pub mod bulk;
 pub(crate) mod cell;
 mod checkpoint;
 mod cold_keys;
@@ -83,6 +84,7 @@ pub struct Engine {
     next_lsn: u64,
     batch: LogBatch,
     deltas: DeltaEncoder,
+    skips_log: bool,
     batch_capacity: usize,
     /// The emptied buffer of a written batch, for reuse.
     spare_payload: Vec<u8>,
@@ -167,6 +169,7 @@ impl Engine {
             next_lsn: 0,
             batch: LogBatch { shard: shard as u16, ..LogBatch::default() },
             deltas: DeltaEncoder::default(),
+            skips_log: false,
             batch_capacity: 0,
             spare_payload: Vec::new(),
             durable: Lsn(0),
@@ -474,16 +477,14 @@ impl Storage for Engine {
             self.cells[place].others_mark = self.log_growth.others();
         }
         let (cell, seed) = (&mut self.cells[place], self.settings.hash_seed);
-        if self.deltas.is_idle() {
+        if self.skips_log {
+            cell.unlogged = lsn;
+            self.deltas.clear();
+        } else if self.deltas.is_idle() {
             self.batch.push(lsn, slot, mutations, |_, _, _| false);
         } else {
             self.batch.push(lsn, slot, mutations, |at, record, pieces| {
-                self.deltas.encode(
-                    at,
-                    record,
-                    |key| cell.active.get(memtable::hash(seed, key), key)?.record(),
-                    pieces,
-                )
+                self.deltas.encode(at, record, |key| cell.delta_base(seed, key), pieces)
             });
             self.deltas.clear();
         }

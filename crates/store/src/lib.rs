@@ -49,7 +49,7 @@ mod vacant;
 pub use damage::SlotRange;
 pub use disk::{Disk, DiskFile, RealDisk, SimDisk, Space, SubDisk};
 pub use engine::job::{Job, JobDone, JobKind, Lane};
-pub use engine::{CellSize, Engine, EngineStats, Scan, ScanRange, Scanned, SlotBytes, pinned};
+pub use engine::{CellSize, Engine, EngineStats, Scan, ScanRange, Scanned, SlotBytes, bulk, pinned};
 pub use error::{LogError, MetaError, OpenError, is_full_or_read_only};
 pub use log::{Flushed, Log, LogBatch, LogStats, Preparing, Syncing, TryWrite};
 pub use open::{Opened, RecoveryReport, open};

@@ -3,9 +3,9 @@
 //! While the shard serves clients, the rate follows their latency, as TCP's congestion control follows delay. It never falls below
 //! twice the rate of incoming writes, so a backlog always shrinks. Only the operator's limit goes below that.
 
-/// The lowest rate, in bytes per millisecond.
-pub(crate) const LEAST_RATE: u64 = 3 * 1024;
-/// The rate at which a transfer begins beside clients.
+use crate::limits::TRANSFER_LEAST_RATE as LEAST_RATE;
+
+/// The rate at which a transfer begins beside clients, in bytes per millisecond.
 const FIRST_RATE: u64 = 16 * 1024;
 /// The rate without clients.
 const MOST_RATE: u64 = 1024 * 1024;

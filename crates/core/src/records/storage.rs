@@ -465,6 +465,20 @@ pub trait Storage {
         self.sums(slot).map(|sums| crate::records::tree::depth(&sums))
     }
 
+    /// Begins or ends a series of changes to one slot that need no log entries (rule R109). Returns whether the log is skipped from now on.
+    /// If so, [`Storage::flushed`] tells when these changes are durable, and [`Storage::durable`] does not.
+    fn skip_log(&mut self, _slot: Slot, _skips: bool) -> bool {
+        false
+    }
+
+    /// Begins to write the changes without log entries in the slot's cell to tables.
+    fn flush_unlogged(&mut self, _slot: Slot) {}
+
+    /// All changes to the slot's cell up to this position are in durable tables.
+    fn flushed(&self, _slot: Slot) -> Lsn {
+        Lsn(0)
+    }
+
     /// How much is written, and whether the disk keeps up.
     fn write_load(&self) -> WriteLoad {
         WriteLoad::default()

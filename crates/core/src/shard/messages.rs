@@ -19,7 +19,6 @@ use crate::{
     records::storage::{LoadError, Refusal, SpaceUse, Storage},
     records::version::{Record, Write},
     records::{counts::DatabaseCounts, key::Database, point::Point, slot::Slot},
-    repair::rebuild::PageRequest,
     requests::coordinator::{Again, Origin, OwnerAnswer, ShortAnswer, count_live},
     time::hlc::{Hlc, Now},
     time::timekeeper::Pong,
@@ -318,10 +317,10 @@ impl Machines {
                 batch::receive(from, slot, round, *request, cx);
             }
             Body::Deliver { op, writes } => self.hints.take_delivery(from, op, slot, writes, cx),
-            Body::Exchange(Exchange::Rebuild { session, watermarks, after })
+            Body::Exchange(ask @ (Exchange::Rebuild { .. } | Exchange::Supplement { .. }))
                 if cx.holds(slot) && cx.layout_record.holders(slot).contains(&from) =>
             {
-                self.rebuilds.page_requested(PageRequest { from, slot, session, watermarks, after }, cx);
+                self.rebuilds.page_requested(from, slot, &ask, cx);
             }
             Body::Exchange(ask) => self.comparer.asked(from, slot, ask, cx),
             Body::Rounds(steps) => self.gc.arrived(from, slot, steps, &mut self.hints, cx),
@@ -500,7 +499,9 @@ impl Machines {
             Body::Batch { round, .. } => {
                 self.coordinator.batches().answered(*round, peer, BatchAnswer::Refused, cx)
             }
-            Body::Exchange(Exchange::Rebuild { .. }) => self.rebuilds.peer_lost(peer, cx),
+            Body::Exchange(Exchange::Rebuild { .. } | Exchange::Supplement { .. }) => {
+                self.rebuilds.peer_lost(peer, cx)
+            }
             Body::Exchange(ask) if self.gc.is_fetch(ask.session()) => self.gc.peer_lost(peer, cx),
             Body::Exchange(ask) if !ask.is_answer() => self.comparer.peer_lost(peer, cx),
             Body::Snapshot(bytes) => self.snapshots.unsent(peer, bytes),

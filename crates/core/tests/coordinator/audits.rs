@@ -7,7 +7,7 @@ use crate::{
 };
 use clockwise_core::{
     bug::Bug,
-    limits::{EXCHANGE_KEYS, REBUILD_RECORDS, REBUILD_TIMEOUT_MS},
+    limits::{EXCHANGE_KEYS, REBUILD_FEW_RECORDS, REBUILD_RECORDS, REBUILD_TIMEOUT_MS},
     protocol::message::{Body, Exchange, ProtocolLevel},
     protocol::outbox::Event,
     records::storage::{Mutation, Refusal, Storage},
@@ -15,7 +15,7 @@ use clockwise_core::{
 };
 
 const LIST: usize = EXCHANGE_KEYS.real;
-const PAGE: usize = REBUILD_RECORDS.real;
+const PAGE: usize = REBUILD_FEW_RECORDS;
 
 fn key(number: usize) -> String {
     format!("{{app}}{number:04}")
@@ -153,11 +153,16 @@ fn rebuilding(bug: Bug, keys: usize) -> Cluster {
     let mut cluster = Cluster::new(3, 3, bug);
     cluster.pass_with_disks(20);
     (0..keys).for_each(|number| set(&mut cluster, 2, &key(number), "v"));
+    lose_slot(&mut cluster);
+    cluster
+}
+
+fn lose_slot(cluster: &mut Cluster) {
+    cluster.servers.iter_mut().for_each(|server| server.store.most_page_records = Some(PAGE));
     cluster.with(1, |shard, now, store, out| {
         store.apply(slot(), &[Mutation::DropSlot]);
         shard.on_slots_damaged([slot()].into_iter(), now, store, out);
     });
-    cluster
 }
 
 fn is_rebuilt(cluster: &Cluster) -> bool {
@@ -173,7 +178,7 @@ fn finish(cluster: &mut Cluster) -> Ending {
     )
 }
 
-/// Each source sends one page, and begins to read the next.
+/// The source sends one page, and begins to read the next.
 fn send_page(cluster: &mut Cluster) {
     while cluster.servers[1].store.jobs.is_empty() {
         cluster.pass(10);
@@ -257,6 +262,8 @@ fn lookups_that_outlast_the_timeout_do_not_end_a_source() {
     away(&mut cluster, 3);
     cluster.set(3, &key(9_000), "v", crate::cluster::BLIND, crate::cluster::level(1, false));
     back(&mut cluster, 3);
+    // At this level both owners send all their records.
+    cluster.speak(ProtocolLevel::V11);
     for _ in 0..30 {
         cluster.pass(10);
         (1..=2).for_each(|number| cluster.settle_with_disk(number));
@@ -278,4 +285,40 @@ fn wrong_or_unknown_sums_are_counted_again() {
     cluster.pass_with_disks(1_000);
     assert!(is_rebuilt(&cluster) && has_event(&cluster));
     assert_eq!((held(&cluster), mismatches(&cluster)), (vec![9; 3], 0));
+}
+
+fn fetched(cluster: &Cluster) -> usize {
+    cluster.servers[0].shard.stats().rebuild.records_fetched as usize
+}
+
+#[test]
+fn an_older_release_gets_short_pages() {
+    for (level, page) in [(ProtocolLevel::V11, 2 * PAGE), (ProtocolLevel::CURRENT, REBUILD_RECORDS.real)] {
+        let mut cluster = rebuilding(Bug::None, REBUILD_RECORDS.real + 1);
+        cluster.servers.iter_mut().for_each(|server| server.store.most_page_records = None);
+        cluster.speak(level);
+        send_page(&mut cluster);
+        assert_eq!(fetched(&cluster), page);
+        assert_eq!(finish(&mut cluster), Ending::Right);
+    }
+}
+
+/// Rule R110. The write that only the second source has is recent, or older than what that source sends first.
+#[test]
+fn the_second_source_sends_what_the_first_one_lacks() {
+    const KEYS: usize = PAGE + 9;
+    for (age_ms, expected) in [(0, KEYS + 1), (4_000, 2 * KEYS)] {
+        let mut cluster = Cluster::new(3, 3, Bug::None);
+        (0..KEYS).for_each(|number| set(&mut cluster, 2, &key(number), "v"));
+        cluster.pass_with_disks(4_000);
+        away(&mut cluster, 2);
+        set(&mut cluster, 3, &key(7), "new");
+        back(&mut cluster, 2);
+        cluster.pass_with_disks(age_ms);
+        lose_slot(&mut cluster);
+        cluster.pass_with_disks(1_000);
+        assert!(is_rebuilt(&cluster) && !has_event(&cluster));
+        assert_eq!(cluster.servers[0].store.records(), cluster.servers[2].store.records());
+        assert_eq!(fetched(&cluster), expected);
+    }
 }

@@ -150,7 +150,7 @@ fn a_large_slot_is_fetched_at_the_same_pace_as_many_small_ones() {
         let so_far = cluster.servers[0].shard.stats().rebuild.records_fetched;
         (fetched, most) = (so_far, most.max(so_far - fetched));
     }
-    assert_eq!((state(&cluster, 1), fetched), (SlotState::Complete, 3_000), "two owners gave all of it");
+    assert_eq!((state(&cluster, 1), fetched), (SlotState::Complete, 1_500), "each record comes once");
     // What two ticks grant, and one page of each of the two owners beyond that.
     let bound = (200_000 + 2 * EXCHANGE_BYTES.real) / VALUE_BYTES;
     assert!(most as usize <= bound + 2, "{most} records in a tick, {bound} fit");

@@ -15,7 +15,7 @@ use clockwise_core::{
     records::tree::{RangeSums, Sum, lasting},
     time::hlc::Hlc,
 };
-use clockwise_store::{Engine, pinned};
+use clockwise_store::{Engine, bulk, pinned};
 use std::{
     borrow::Cow,
     sync::Arc,
@@ -297,6 +297,19 @@ impl Storage for Store {
             return Err(Refusal::Backlog);
         }
         self.engine.admits_for(usage)
+    }
+
+    fn skip_log(&mut self, slot: Slot, skips: bool) -> bool {
+        bulk::skip_log(slot, skips, &mut self.engine)
+    }
+
+    fn flush_unlogged(&mut self, slot: Slot) {
+        self.touched = true;
+        bulk::flush_unlogged(slot, &mut self.engine);
+    }
+
+    fn flushed(&self, slot: Slot) -> Lsn {
+        bulk::flushed(slot, &self.engine)
     }
 
     fn write_load(&self) -> WriteLoad {

@@ -18,7 +18,7 @@ use clockwise_core::{
     repair::rebuild::vacant,
     time::hlc::Hlc,
 };
-use clockwise_store::{Engine, Job, pinned};
+use clockwise_store::{Engine, Job, bulk, pinned};
 use fastrand::Rng;
 use std::{borrow::Cow, cell::Cell};
 
@@ -395,6 +395,18 @@ impl Storage for ShardStore {
         self.engine
             .admits_for(usage)
             .inspect_err(|why| self.had_backlog.update(|had| had || *why == Refusal::Backlog))
+    }
+
+    fn skip_log(&mut self, slot: Slot, skips: bool) -> bool {
+        bulk::skip_log(slot, skips, &mut self.engine)
+    }
+
+    fn flush_unlogged(&mut self, slot: Slot) {
+        bulk::flush_unlogged(slot, &mut self.engine);
+    }
+
+    fn flushed(&self, slot: Slot) -> Lsn {
+        bulk::flushed(slot, &self.engine)
     }
 
     fn write_load(&self) -> WriteLoad {

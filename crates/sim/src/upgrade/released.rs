@@ -84,7 +84,10 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
 
 fn level_of_exchange(exchange: &Exchange) -> ProtocolLevel {
     match exchange {
-        Exchange::Newer { .. } | Exchange::NewerRecords { .. } => ProtocolLevel::V12,
+        Exchange::Newer { .. }
+        | Exchange::NewerRecords { .. }
+        | Exchange::Supplement { .. }
+        | Exchange::Supplemented { .. } => ProtocolLevel::V12,
         Exchange::Ranges { .. }
         | Exchange::RangeSums { .. }
         | Exchange::RangeKeys { .. }

@@ -3,6 +3,7 @@
 
 mod anti_entropy;
 mod blind;
+mod bulk;
 mod chains;
 mod changes;
 mod clocks;

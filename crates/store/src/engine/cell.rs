@@ -70,6 +70,8 @@ pub(crate) struct Cell {
     pub(crate) flushed_slots: Arc<Remembered>,
     /// The tables contain all changes up to this position.
     pub(crate) flushed: Lsn,
+    /// The position of the last change that is not in the log.
+    pub(crate) unlogged: Lsn,
     /// The newest position in any table that a merge has replaced. No entry that a merge has left out is newer.
     pub(crate) merged: Lsn,
     pub(crate) next_number: u64,
@@ -173,6 +175,7 @@ impl Cell {
             slot_meta,
             dropped,
             flushed: manifest.flushed,
+            unlogged: Lsn(0),
             merged: Lsn(0),
             next_number: manifest.next_number,
             oldest_mark: 0,

@@ -61,6 +61,14 @@ variants! {
             records: List<(Key, EncodedRecord), EXCHANGE_KEYS>,
             end: ListEnd<Key>,
         },
+        22 => Supplement { session: u64, watermarks: Watermarks, since: Option<Hlc>, after: Option<Key> },
+        23 => Supplemented {
+            session: u64,
+            stamp: Stamp,
+            records: List<(Key, EncodedRecord), REBUILD_RECORDS>,
+            end: ListEnd<Key>,
+            omitted: u128,
+        },
     }
 }
 

@@ -6,7 +6,7 @@ use clockwise_core::{
     placement::layout::Addresses,
     protocol::message::{
         Beat, Body, GossipEntry, GossipMessage, GossipState, KeyCursor, KeyList, ListEnd, MemberProgress,
-        Message, OpId, RoundStep, Suspicion,
+        Message, OpId, RoundStep, Stamp, Suspicion,
     },
     protocol::request::{Level, Need, Op, Request},
     records::point::{POINT_HASH_BITS, Point},
@@ -245,6 +245,29 @@ fn golden_ranges() {
     assert_eq!(
         content(answer),
         [&[21, 7, 3, 9, 8, 6], &times(&[2, 1])[..], &[1, 1, b'a', 1, b'r', 0]].concat()
+    );
+}
+
+#[test]
+fn golden_supplements() {
+    let content = |exchange| {
+        let message =
+            Message { body: Body::Exchange(exchange), slot: Some(Slot::FIRST), deadline_ms: 0, ..ping() };
+        let bytes = frame(&message);
+        assert_eq!(feed([&bytes[..]]).0, [message]);
+        bytes[27..bytes.len() - 4].to_vec()
+    };
+    let (session, fence, watermark) = (7, Hlc(3), Hlc(2));
+    let watermarks = Watermarks { fence, watermark };
+    let times = [3u64, 2].map(u64::to_le_bytes).concat();
+    let request = Exchange::Supplement { session, watermarks, since: Some(Hlc(4)), after: Some("a".into()) };
+    assert_eq!(content(request), [&[22, 7], &times[..], &[1, 4, 0, 0, 0, 0, 0, 0, 0, 1, 1, b'a']].concat());
+    let stamp = Stamp { epoch: Epoch(5), sender: MemberNumber(6), incarnation: 8, fence, watermark };
+    let records = vec![("b".into(), "r".into())];
+    let answer = Exchange::Supplemented { session, stamp, records, end: ListEnd::Complete, omitted: 9 };
+    assert_eq!(
+        content(answer),
+        [&[23, 7, 5, 6, 8], &times[..], &[1, 1, b'b', 1, b'r', 0, 9], &[0; 15]].concat()
     );
 }
 

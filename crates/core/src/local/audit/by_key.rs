@@ -96,16 +96,16 @@ impl KeyAudit {
         }
     }
 
+    /// Returns the sum of the records that were not sent.
     pub(super) fn end_page(
         &mut self,
         job: JobId,
         sent: &[HashedItem],
         end: &ListEnd<Bytes>,
-    ) -> Result<(), AuditFailure> {
+    ) -> Result<u128, AuditFailure> {
         let changes = OpenPage::close(&mut self.page, job)?;
         let sum = sent.iter().fold(self.unsent, |sum, item| sum - self.value(*item));
         match end {
-            ListEnd::Complete if sum.0 != 0 => return Err(AuditFailure::Mismatch),
             ListEnd::Complete => {}
             ListEnd::More(last) => {
                 // A copy, so that the values of the page are freed.
@@ -113,7 +113,7 @@ impl KeyAudit {
                 changes.into_iter().for_each(|(key, change)| self.reached.note(&key, change));
             }
         }
-        Ok(())
+        Ok(sum.0)
     }
 
     fn value(&self, HashedItem { hash, item }: HashedItem) -> Wrapping<u128> {

@@ -11,6 +11,7 @@ use crate::{
     knob,
     records::tree::{HashSpan, Item, RangeSums, Sum},
     records::{list_end::ListEnd, slot::Slot, storage::JobId},
+    time::hlc::Hlc,
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
@@ -30,6 +31,8 @@ const EXPIRY_PERIOD_MS: u64 = 1_000;
 pub(crate) enum TransferKind {
     /// All records, for a rebuild or a layout change.
     Copy,
+    /// The records that have changed after this time, for a rebuild.
+    Newer(Hlc),
     /// The lists of keys in this session.
     Lists(u64),
 }
@@ -111,8 +114,11 @@ impl Audits {
         let expires_ms = self.now_ms + IDLE_MS;
         let open = self.find(transfer).ok_or(AuditFailure::Inconclusive)?;
         let Audit::ByKey(audit) = &mut open.audit else { return Err(AuditFailure::Inconclusive) };
-        audit.end_page(job, sent, end)?;
+        let unsent = audit.end_page(job, sent, end)?;
         if *end == ListEnd::Complete {
+            if unsent != 0 {
+                return Err(AuditFailure::Mismatch);
+            }
             // A rebuild repeats its last request if it cannot store the page. That must not cost it the earlier pages.
             open.expires_ms = expires_ms;
             if audit.is_first_request() || transfer.kind != TransferKind::Copy {
@@ -121,6 +127,18 @@ impl Audits {
             self.note_match(transfer.slot, transfer.peer, TransferRole::Sender);
         }
         Ok(())
+    }
+
+    /// Ends a page that leaves records out, and returns the sum of all that were not sent. The receiver judges it.
+    pub(crate) fn end_partial_page(
+        &mut self,
+        transfer: Transfer,
+        job: JobId,
+        sent: &[HashedItem],
+        end: &ListEnd<Bytes>,
+    ) -> Result<u128, AuditFailure> {
+        let Some(Audit::ByKey(audit)) = self.renew(transfer) else { return Err(AuditFailure::Inconclusive) };
+        audit.end_page(job, sent, end)
     }
 
     /// Storage has just begun to read these spans.

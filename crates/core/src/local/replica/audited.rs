@@ -3,7 +3,7 @@
 use super::Context;
 use crate::{
     base::ids::MemberNumber,
-    local::audit::{AuditFailure, HashedItem, Transfer, TransferRole},
+    local::audit::{AuditFailure, HashedItem, Transfer, TransferKind, TransferRole},
     protocol::outbox::Event,
     records::storage::{JobId, KeyScope, PageLimit},
     records::tree::{self, HashSpan},
@@ -44,7 +44,12 @@ impl Transfer {
     }
 
     pub(crate) fn read_page(self, after: Option<Bytes>, limit: PageLimit, cx: &mut Context<'_>) -> JobId {
-        let job = cx.page(self.slot, after, limit);
+        let job = match self.kind {
+            TransferKind::Newer(since) if since >= cx.watermarks(self.slot).watermark => {
+                cx.page_newer(self.slot, since, after, limit)
+            }
+            _ => cx.page(self.slot, after, limit),
+        };
         cx.replica.audits.begin_page(self, job);
         job
     }
@@ -69,7 +74,18 @@ impl Transfer {
         self.act_on(result, cx)
     }
 
-    /// The same for [`Transfer::read_spans`].
+    /// For a transfer that leaves records out: the sum of all records that it has not sent, once these are sent.
+    pub(crate) fn unsent_after(
+        self,
+        job: JobId,
+        sent: &[HashedItem],
+        end: &ListEnd<Bytes>,
+        cx: &mut Context<'_>,
+    ) -> Result<u128, AuditFailure> {
+        cx.replica.audits.end_partial_page(self, job, sent, end)
+    }
+
+    /// Like [`Transfer::check_page`], for [`Transfer::read_spans`].
     pub(crate) fn check_spans(
         self,
         job: JobId,

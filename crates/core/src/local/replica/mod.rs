@@ -24,6 +24,7 @@
 //! | `waiting` | tasks that wait for the disk or for a Paxos decision, and answers that wait for the commit log |
 //! | `intents` | which intents of `RENAME` are in the records |
 //! | `reader` | reading a slot page by page, past damage |
+//! | `bulk` | filling an empty slot without lookups and log entries |
 //! | `transfers` | the budget of background transfers |
 //! | `audited` | reading pages for a peer under an audit |
 //! | `backlog` | the slots that lack writes after an absence |
@@ -37,6 +38,7 @@ mod quorum;
 
 mod audited;
 mod backlog;
+pub(crate) mod bulk;
 mod expiries;
 mod fast;
 mod flushes;

@@ -208,6 +208,30 @@ pub enum Exchange {
         /// The key after which the next page begins, if there is more.
         end: ListEnd<Bytes>,
     },
+    /// Like `Rebuild`, from a requester that gets all records from another owner (rule R110).
+    Supplement {
+        /// The session.
+        session: u64,
+        /// The requester's write fence and GC watermark.
+        watermarks: Watermarks,
+        /// Only records that have changed after this time. `None`: no records.
+        since: Option<Hlc>,
+        /// Only keys above this one.
+        after: Option<Bytes>,
+    },
+    /// The answer to `Supplement` of an owner whose copy is complete.
+    Supplemented {
+        /// The session.
+        session: u64,
+        /// The state of the answering owner's slot before it read the records.
+        stamp: Stamp,
+        /// Keys in order with their encoded records.
+        records: Vec<(Bytes, Bytes)>,
+        /// The key after which the next page begins, if there is more.
+        end: ListEnd<Bytes>,
+        /// The sum of all records that were not sent. Without `since`, the root of the slot.
+        omitted: u128,
+    },
     /// The answer of an owner that is rebuilding the slot itself: the writes in its buffer.
     Buffered {
         /// The session.
@@ -246,7 +270,8 @@ impl Exchange {
             | Exchange::Ranges { .. }
             | Exchange::RangeKeys { .. }
             | Exchange::Want { .. }
-            | Exchange::Rebuild { .. } => false,
+            | Exchange::Rebuild { .. }
+            | Exchange::Supplement { .. } => false,
             Exchange::Groups { .. }
             | Exchange::SlotRoots { .. }
             | Exchange::SlotSums { .. }
@@ -256,6 +281,7 @@ impl Exchange {
             | Exchange::RangeList { .. }
             | Exchange::Records { .. }
             | Exchange::Rebuilt { .. }
+            | Exchange::Supplemented { .. }
             | Exchange::Buffered { .. }
             | Exchange::Incomplete { .. }
             | Exchange::Busy { .. }
@@ -299,6 +325,8 @@ impl Exchange {
             | Exchange::Records { session, .. }
             | Exchange::Rebuild { session, .. }
             | Exchange::Rebuilt { session, .. }
+            | Exchange::Supplement { session, .. }
+            | Exchange::Supplemented { session, .. }
             | Exchange::Buffered { session, .. }
             | Exchange::Incomplete { session }
             | Exchange::Busy { session }
@@ -324,7 +352,8 @@ impl Exchange {
             }
             Exchange::NewerRecords { records, .. }
             | Exchange::Records { records, .. }
-            | Exchange::Rebuilt { records, .. } => {
+            | Exchange::Rebuilt { records, .. }
+            | Exchange::Supplemented { records, .. } => {
                 records.iter().map(|(key, record)| key.len() + record.len() + 4).sum()
             }
             _ => 0,

@@ -3,7 +3,7 @@
 
 use super::{phase::Phase, scan::WriteScan, work::Rebuilds};
 use crate::{
-    local::replica::Context,
+    local::replica::{Context, bulk},
     membership::layout_log::LayoutRecord,
     protocol::outbox::Forgets,
     records::{slot::Slot, version::SlotState},
@@ -129,6 +129,11 @@ impl Rebuilds {
                     self.advance(slot, cx);
                 }
                 Some(Phase::Marking | Phase::Salvaging(_) | Phase::Buffering(_) | Phase::Dropping { .. }) => {
+                    if matches!(self.phase(slot), Some(Phase::Dropping { .. })) {
+                        // A crash may have taken fetched records, and left later changes of their sums.
+                        bulk::flush(slot, cx);
+                        bulk::recount(slot, cx);
+                    }
                     _ = self.mark_complete(slot, cx);
                 }
                 Some(Phase::Joining(_)) | None => {}

@@ -4,10 +4,10 @@ use super::{pending::ItemOutcome, phase::Phase, serve::PageRequest, work::Rebuil
 use crate::{
     base::ids::MemberNumber,
     local::replica::{Context, Current},
-    protocol::message::{Delivered, OpId},
+    protocol::message::{Delivered, Exchange, OpId},
     protocol::task::RebuildTask,
     records::slot::Slot,
-    records::storage::{Page, SpaceUse},
+    records::storage::Page,
 };
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -27,8 +27,16 @@ impl Rebuilds {
     }
 
     /// Another owner requests a page.
-    pub(crate) fn page_requested(&mut self, request: PageRequest, cx: &mut Context<'_>) {
-        self.server.enqueue(request, &self.slots, cx);
+    pub(crate) fn page_requested(
+        &mut self,
+        from: MemberNumber,
+        slot: Slot,
+        message: &Exchange,
+        cx: &mut Context<'_>,
+    ) {
+        if let Some(request) = PageRequest::new(from, slot, message) {
+            self.server.enqueue(request, &self.slots, cx);
+        }
     }
 
     /// Returns false if the page was not read for another owner.
@@ -65,10 +73,7 @@ impl Rebuilds {
         match task {
             RebuildTask::JoinFetched { attempt, .. } if !self.is_fetching(slot, attempt) => {}
             RebuildTask::JoinFetched { from, record, .. } => {
-                match cx.join_records(slot, key, &[record], current, SpaceUse::Data) {
-                    Ok(_) => self.source_item_stored(slot, from, key, cx),
-                    Err(_) => self.source_item_ended(slot, from, ItemOutcome::Failed, cx),
-                }
+                self.join_fetched((slot, key), from, record, current, cx)
             }
             RebuildTask::JoinBuffered { attempt, write } => {
                 self.join_buffered(slot, attempt, &write, current, cx)

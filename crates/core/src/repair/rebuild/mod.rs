@@ -7,10 +7,10 @@
 //! 1. **Salvage.** Each live version that can be read is offered to the other owners as the write that created it. The owners
 //!    accept or refuse the write by its timestamp (R4), like any late write. Deletes are not offered, because a record does not say which
 //!    write deleted a version.
-//! 2. **Fetching.** One batch removes the old copy and marks the slot. The other owners send all their records. Writes
+//! 2. **Fetching.** One batch removes the old copy and marks the slot. One owner sends all its records, and the others what differs. Writes
 //!    that arrive meanwhile go to a **buffer**: hints for this server itself, stored beside the slot. Buffered writes are
 //!    acknowledged once the slot has the write fence and GC watermark of a complete owner.
-//! 3. **Joining the buffer.** Buffered writes above the GC watermark are joined (merged into the records). Then the slot is complete.
+//! 3. **Joining the buffer.** Buffered writes above the GC watermark are joined (merged into the records). The slot is complete once the fetched records are flushed.
 //!
 //! Each file uses only those below it. `Rebuilds::finish_phase` in `work` shows the order of the phases.
 //!
@@ -28,7 +28,9 @@
 //! | `phase` | the phase of each slot that is not complete |
 //! | `salvage` | offering readable versions to the other owners |
 //! | `source` | asking the other owners for their records |
+//! | `progress` | where the fetch from one owner stands |
 //! | `scan` | copying writes into and out of the buffer |
+//! | `unflushed` | when fetched records are flushed |
 //! | `throttle` | charging pages to the budget for transfers |
 //! | `pending`, `stats` | what slots wait for, and counters |
 //! | `vacant` | the slots of a server whose data folder is lost |
@@ -50,6 +52,7 @@ mod inputs;
 mod moved;
 mod pending;
 mod phase;
+mod progress;
 mod receive;
 mod salvage;
 mod scan;
@@ -59,11 +62,11 @@ mod source;
 mod stats;
 mod throttle;
 mod undecided;
+mod unflushed;
 mod vacant;
 mod work;
 
 pub use stats::RebuildStats;
 pub use vacant::vacant;
 
-pub(crate) use serve::PageRequest;
 pub(crate) use work::Rebuilds;

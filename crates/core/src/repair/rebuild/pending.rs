@@ -1,7 +1,7 @@
 //! What incomplete slots wait for.
 
 use crate::{
-    base::ids::MemberNumber,
+    base::ids::{Lsn, MemberNumber},
     local::replica::{Context, Cursor},
     protocol::message::OpId,
     records::{slot::Slot, storage::JobId},
@@ -19,6 +19,8 @@ pub(super) enum WaitFor {
     RateLimit,
     /// The end of a pause after a failure.
     Backoff,
+    /// The flush of its fetched records, up to this position.
+    Flush(Lsn),
 }
 
 /// The requests of all slots that have no answer yet.

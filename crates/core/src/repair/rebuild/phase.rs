@@ -62,6 +62,8 @@ pub(super) struct SlotRebuild {
     pub(super) progress_ms: u64,
     /// The log position at which the old copy was removed.
     pub(super) dropped: Lsn,
+    /// The position of the last fetched record that has no log entry.
+    pub(super) unlogged: Lsn,
     /// The owners that the slot waits for.
     pub(super) awaited: Vec<MemberNumber>,
 }

@@ -4,21 +4,28 @@
 
 use super::{
     pending::ItemOutcome,
-    source::{PageVerdict, SourceProgress},
+    phase::Phase,
+    progress::{FetchScope, SourceProgress},
+    source::PageVerdict,
     throttle::is_moving_here,
     work::Rebuilds,
 };
 use crate::{
+    Knob,
     base::ids::MemberNumber,
     bug::Bug,
-    local::replica::Context,
+    knob,
+    local::replica::{Context, Current, bulk},
     protocol::message::{Exchange, ListEnd, Stamp, StampedRecord},
     protocol::task::{BufferTask, RebuildTask, Task},
-    records::slot::Slot,
-    records::version::{SlotState, Write},
+    records::version::{Record, SlotState, Write},
+    records::{slot::Slot, storage::SpaceUse},
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::Bytes;
+
+/// A slot of fewer bytes goes through the log, which is quicker than a flush.
+const UNLOGGED_BYTES: Knob = knob!(UNLOGGED_BYTES, 2_048, 0..=64);
 
 impl Rebuilds {
     /// Whether the session belongs to a pending request of a rebuild.
@@ -37,8 +44,14 @@ impl Rebuilds {
         if is_moving_here(slot, cx) {
             self.budget.moves.spend(answer.bytes());
         }
+        let source = self.source(slot, from);
+        let wants_all = source.as_ref().is_some_and(|source| source.scope == FetchScope::All);
         match answer {
-            Exchange::Rebuilt { stamp, records, end, .. } => {
+            Exchange::Supplemented { stamp, records, end, omitted, .. } if !wants_all => {
+                source.into_iter().for_each(|source| source.omitted = omitted);
+                self.store_records(slot, (from, session), stamp, records, end, cx);
+            }
+            Exchange::Rebuilt { stamp, records, end, .. } if wants_all => {
                 self.store_records(slot, (from, session), stamp, records, end, cx);
             }
             // A layout change copies only from a complete source.
@@ -63,7 +76,10 @@ impl Rebuilds {
         cx: &mut Context<'_>,
     ) {
         let has_foreign_keys = records.iter().any(|(key, _)| Slot::of(key) != slot);
-        if has_foreign_keys || !self.accept_stamp(slot, from, stamp, cx) {
+        if has_foreign_keys
+            || !records.is_sorted_by(|left, right| left.0 < right.0)
+            || !self.accept_stamp(slot, from, stamp, cx)
+        {
             return self.request_failed(slot, from, session, cx);
         }
         self.pending.fetches.remove(&session);
@@ -75,6 +91,14 @@ impl Rebuilds {
         if cx.config.bug.is(Bug::RecordNotStored) {
             records.pop();
         }
+        let is_small = source.after.is_none()
+            && end == ListEnd::Complete
+            && records.iter().map(|(_, record)| record.len()).sum::<usize>() < UNLOGGED_BYTES.get();
+        let began_empty =
+            !cx.config.bug.is(Bug::GainedSlotKeepsData) && !cx.config.bug.is(Bug::FillingServes);
+        let known =
+            records.partition_point(|(key, _)| !began_empty || Some(key) <= fetching.last_key.as_ref());
+        let new = records.split_off(known);
         source.begin_storing(records.len(), end);
         source.incarnation = Some(stamp.incarnation);
         for (key, record) in records {
@@ -82,7 +106,59 @@ impl Rebuilds {
             let task = RebuildTask::JoinFetched { attempt, from, record };
             cx.look_up(slot, key, Task::Rebuild(Box::new(task)));
         }
-        self.source_item_ended(slot, from, ItemOutcome::Done, cx);
+        let outcome = self.append(slot, from, &new, !is_small, cx);
+        self.source_item_ended(slot, from, outcome, cx);
+    }
+
+    /// Rule R109: stores records whose keys are above all that were fetched before.
+    fn append(
+        &mut self,
+        slot: Slot,
+        from: MemberNumber,
+        records: &[(Bytes, Bytes)],
+        may_skip_log: bool,
+        cx: &mut Context<'_>,
+    ) -> ItemOutcome {
+        let Some((last, _)) = records.last() else { return ItemOutcome::Done };
+        let rebuild = self.slots.get_mut(&slot).expect("the caller has found it");
+        let Phase::Fetching(fetching) = &mut rebuild.phase else {
+            unreachable!("the caller has matched the phase")
+        };
+        let source = fetching.sources.get_mut(&from).expect("the caller has found it");
+        // A copy, so that the page is freed.
+        fetching.last_key = Some(Bytes::copy_from_slice(last));
+        let (older, is_compared, mut stored) = (&mut fetching.older, !is_moving_here(slot, cx), 0);
+        let unlogged = bulk::append(slot, records, may_skip_log, cx, |key, record, cx| {
+            source.receipt.note_stored(key);
+            stored += 1;
+            if is_compared {
+                older.sum = older.sum.wrapping_add(older.digest(slot, key, record, cx));
+            }
+        });
+        if let Some(lsn) = unlogged {
+            rebuild.unlogged = lsn;
+            self.unflushed.note_records(slot, cx.now.mono_ms);
+        }
+        if stored == records.len() { ItemOutcome::Done } else { ItemOutcome::Failed }
+    }
+
+    /// Joins a record of the current attempt to the stored record of its key.
+    pub(super) fn join_fetched(
+        &mut self,
+        (slot, key): (Slot, &[u8]),
+        from: MemberNumber,
+        fetched: StampedRecord,
+        current: Current,
+        cx: &mut Context<'_>,
+    ) {
+        let older = &mut self.fetching(slot).expect("the caller has matched the phase").older;
+        let is_newer = Record::decode(fetched.record.clone()).is_ok_and(|record| record.hi > older.since);
+        let replaced = if is_newer { older.digest(slot, key, &current.record, cx) } else { 0 };
+        if cx.join_records(slot, key, &[fetched], current, SpaceUse::Data).is_err() {
+            return self.source_item_ended(slot, from, ItemOutcome::Failed, cx);
+        }
+        older.sum = older.sum.wrapping_sub(replaced);
+        self.source_item_stored(slot, from, key, cx);
     }
 
     /// A source that is rebuilding the slot itself has sent a page of its buffer.
@@ -107,6 +183,8 @@ impl Rebuilds {
             return self.request_failed(slot, from, session, cx);
         }
         source.receipt.note_page(writes.iter().map(|write| &write.key), &end);
+        // A buffer is sent whole, whatever was asked for.
+        source.scope = FetchScope::All;
         source.begin_storing(writes.len(), end);
         for write in writes {
             let key = write.key.clone();

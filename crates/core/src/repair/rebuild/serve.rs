@@ -3,6 +3,7 @@
 
 use super::{
     phase::IncompleteSlots,
+    progress::FetchScope,
     scan::buffered_writes,
     throttle::PageCosts,
     undecided::{BlockedOwners, Verdict},
@@ -10,10 +11,10 @@ use super::{
 use crate::{
     base::ids::MemberNumber,
     bug::Bug,
-    limits::{REBUILD_RECORDS, REBUILD_SERVED},
+    limits::{REBUILD_FEW_RECORDS, REBUILD_RECORDS, REBUILD_SERVED},
     local::audit::{HashedItem, Transfer, TransferKind},
-    local::replica::Context,
-    protocol::message::{Body, Exchange, ListEnd, Stamp, Watermarks},
+    local::replica::{Context, bulk},
+    protocol::message::{Body, Exchange, ListEnd, ProtocolLevel, Stamp, Watermarks},
     records::storage::{JobId, LoadError, Page, PageLimit},
     records::{slot::Slot, version::Record},
 };
@@ -35,19 +36,34 @@ struct PageRead {
 #[derive(Clone, Copy, Debug)]
 enum PageContent {
     /// Records of a complete copy, with the slot's stamp from before the read.
-    Records(Stamp),
+    Records(Stamp, FetchScope),
     Buffer,
 }
 
 /// Another owner's request for a page of a slot, with keys above `after`.
 #[derive(Debug)]
-pub(crate) struct PageRequest {
-    pub(crate) from: MemberNumber,
-    pub(crate) slot: Slot,
-    pub(crate) session: u64,
+pub(super) struct PageRequest {
+    from: MemberNumber,
+    slot: Slot,
+    session: u64,
     /// The requester's watermarks.
-    pub(crate) watermarks: Watermarks,
-    pub(crate) after: Option<Bytes>,
+    watermarks: Watermarks,
+    after: Option<Bytes>,
+    scope: FetchScope,
+}
+
+impl PageRequest {
+    /// `None`: the message asks for something else.
+    pub(super) fn new(from: MemberNumber, slot: Slot, message: &Exchange) -> Option<PageRequest> {
+        let (&session, &watermarks, after, scope) = match message {
+            Exchange::Rebuild { session, watermarks, after } => (session, watermarks, after, FetchScope::All),
+            Exchange::Supplement { session, watermarks, since, after } => {
+                (session, watermarks, after, since.map_or(FetchScope::Root, FetchScope::Newer))
+            }
+            _ => return None,
+        };
+        Some(PageRequest { from, slot, session, watermarks, after: after.clone(), scope })
+    }
 }
 
 /// The pages that are being read for other owners, and requests that wait for the send budget or for a commit.
@@ -113,16 +129,22 @@ impl PageServer {
     }
 
     fn serve(&mut self, request: PageRequest, slots: &IncompleteSlots, cx: &mut Context<'_>) {
-        let PageRequest { from, slot, session, watermarks, after } = request;
-        let limit = PageLimit { records: REBUILD_RECORDS.get(), bytes: cx.transfer_step_bytes() };
+        let PageRequest { from, slot, session, watermarks, after, scope } = request;
+        let mut limit = PageLimit { records: REBUILD_RECORDS.get(), bytes: cx.transfer_step_bytes() };
+        if !cx.all_speak(ProtocolLevel::V12) || !cx.is_complete(slot) {
+            limit.records = limit.records.min(REBUILD_FEW_RECORDS);
+        }
         let (job, content) = if cx.is_complete(slot) {
             // Rule R5: raise the watermarks first, then read.
             cx.raise_watermarks(slot, watermarks);
-            let transfer = Transfer { slot, peer: from, kind: TransferKind::Copy };
+            if scope == FetchScope::Root {
+                return send_root(from, slot, session, cx);
+            }
+            let transfer = transfer(slot, from, scope);
             let Ok(after) = transfer.resume(after, &[], cx) else {
                 return refuse(from, slot, Exchange::Busy { session }, cx);
             };
-            (transfer.read_page(after, limit, cx), PageContent::Records(cx.stamp(slot)))
+            (transfer.read_page(after, limit, cx), PageContent::Records(cx.stamp(slot), scope))
         } else {
             if !slots.get(&slot).is_some_and(|rebuild| rebuild.phase.has_new_copy()) {
                 return refuse(from, slot, Exchange::Incomplete { session }, cx);
@@ -140,18 +162,26 @@ impl PageServer {
         let me = cx.config.me;
         let buffered = |end| Exchange::Buffered { session, writes: buffered_writes(page, me), end };
         let answer = match (content, page.end_by_key()) {
-            (PageContent::Records(stamp), Ok(end)) if cx.is_complete(slot) => {
-                let skipped = cx.config.bug.is(Bug::RecordNotSent).into();
-                let records = Vec::from_iter(page.records.iter().skip(skipped).cloned());
-                let item = |(key, record): &(Bytes, Bytes)| {
-                    Some(HashedItem::of(slot, key, &Record::decode(record.clone()).ok()?, cx))
-                };
-                let sent = Vec::from_iter(records.iter().filter_map(item));
-                let transfer = Transfer { slot, peer: to, kind: TransferKind::Copy };
-                match transfer.check_page(page.job, &sent, &end, cx) {
-                    Ok(()) => Exchange::Rebuilt { session, stamp, records, end },
-                    Err(_) => Exchange::Busy { session },
+            (PageContent::Records(stamp, scope), Ok(end)) if cx.is_complete(slot) => {
+                let (mut records, mut sent) = (Vec::new(), Vec::new());
+                for (key, encoded) in page.records.iter().skip(cx.config.bug.is(Bug::RecordNotSent).into()) {
+                    if let Ok(record) = Record::decode(encoded.clone()) {
+                        if matches!(scope, FetchScope::Newer(since) if record.hi <= since) {
+                            continue;
+                        }
+                        sent.push(HashedItem::of(slot, key, &record, cx));
+                    }
+                    records.push((key.clone(), encoded.clone()));
                 }
+                let transfer = transfer(slot, to, scope);
+                let answer = if scope == FetchScope::All {
+                    let checked = transfer.check_page(page.job, &sent, &end, cx);
+                    checked.map(|()| Exchange::Rebuilt { session, stamp, records, end })
+                } else {
+                    let omitted = transfer.unsent_after(page.job, &sent, &end, cx);
+                    omitted.map(|omitted| Exchange::Supplemented { session, stamp, records, end, omitted })
+                };
+                answer.unwrap_or(Exchange::Busy { session })
             }
             (PageContent::Buffer, Ok(end)) => buffered(end),
             // Unreadable parts of a buffer are left out. More may follow the damage, unless the page is empty.
@@ -169,4 +199,21 @@ impl PageServer {
 
 fn refuse(to: MemberNumber, slot: Slot, answer: Exchange, cx: &mut Context<'_>) {
     cx.send(to, Some(slot), 0, Body::Exchange(answer));
+}
+
+fn transfer(slot: Slot, peer: MemberNumber, scope: FetchScope) -> Transfer {
+    let kind =
+        if let FetchScope::Newer(since) = scope { TransferKind::Newer(since) } else { TransferKind::Copy };
+    Transfer { slot, peer, kind }
+}
+
+/// Sends the root of a complete copy in place of its records.
+fn send_root(to: MemberNumber, slot: Slot, session: u64, cx: &mut Context<'_>) {
+    let Some(omitted) = cx.known_root(slot) else {
+        bulk::recount(slot, cx);
+        return refuse(to, slot, Exchange::Busy { session }, cx);
+    };
+    let (stamp, records, end) = (cx.stamp(slot), Vec::new(), ListEnd::Complete);
+    let answer = Exchange::Supplemented { session, stamp, records, end, omitted };
+    cx.answer(to, slot, cx.acceptor().entered_lsn(), Body::Exchange(answer));
 }

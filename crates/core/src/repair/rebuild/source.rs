@@ -1,4 +1,4 @@
-//! Fetches a slot from all its other owners concurrently, page by page.
+//! Fetches a slot from its other owners, page by page. One sends all its records, and the others prove that they have no more (rule R110).
 //!
 //! A *source* is another owner. If its copy is complete, it sends its records. If it is rebuilding the slot itself, it
 //! sends only its buffer, because it has already offered its older data to the other owners.
@@ -8,114 +8,36 @@
 //! owner needs only a single complete source.
 
 use super::{
-    pending::{ItemOutcome, PendingRequests, WaitFor},
+    pending::{PendingRequests, WaitFor},
+    progress::{FetchScope, SourceProgress, SourceState},
     throttle::{FetchBudget, is_moving_here},
 };
 use crate::{
     base::{ids::MemberNumber, small_map::SmallMap, small_sort::SmallSort},
     bug::Bug,
     limits::{CELLS, REBUILD_AGAIN_MS},
-    local::audit::PageReceipt,
     local::replica::{Context, report_receipt},
-    protocol::message::{Body, Exchange, ListEnd, Stamp, Watermarks},
-    records::slot::Slot,
+    protocol::message::{ProtocolLevel, Stamp},
+    records::{slot::Slot, version::Record},
     time::hlc::Hlc,
 };
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-/// Where the fetch from one source stands.
-#[derive(PartialEq, Eq, Debug, Default)]
-enum SourceState {
-    /// The next page can be requested.
-    #[default]
-    Idle,
-    Requested {
-        session: u64,
-    },
-    /// A page is being stored. If one of its items fails, the page is requested again.
-    Storing {
-        end: ListEnd<Bytes>,
-        open_items: usize,
-        has_failed: bool,
-    },
-    /// The source is asked again after a pause.
-    Failed,
-    /// Everything that the source has is stored here.
-    Done,
+/// Writes that are this much older than a fetch have usually reached all owners.
+const SETTLED_MS: u64 = 3_000;
+
+/// The sum of the fetched records that have not changed after `since`.
+#[derive(Debug)]
+pub(super) struct OlderRecords {
+    pub(super) since: Hlc,
+    pub(super) sum: u128,
 }
 
-/// Progress in fetching from one source.
-#[derive(Debug, Default)]
-pub(super) struct SourceProgress {
-    state: SourceState,
-    /// The incarnation in which the source began to send records; `None` if it has sent none.
-    pub(super) incarnation: Option<u32>,
-    /// Everything up to this key is stored here.
-    after: Option<Bytes>,
-    pub(super) receipt: PageReceipt,
-}
-
-impl SourceProgress {
-    /// Only a complete copy sends records. Any other sends its buffer.
-    pub(super) fn has_sent_records(&self) -> bool {
-        self.incarnation.is_some()
-    }
-
-    fn is_done(&self) -> bool {
-        self.state == SourceState::Done
-    }
-
-    fn is_busy(&self) -> bool {
-        matches!(self.state, SourceState::Requested { .. } | SourceState::Storing { .. })
-    }
-
-    fn request_page(
-        &mut self,
-        slot: Slot,
-        owner: MemberNumber,
-        pending: &mut PendingRequests,
-        cx: &mut Context<'_>,
-    ) {
-        let session = cx.next_request_id();
-        let meta = cx.stored_meta(slot);
-        let watermarks = Watermarks { fence: meta.fence, watermark: meta.watermark };
-        self.state = SourceState::Requested { session };
-        self.receipt.note_request(self.after.as_ref());
-        pending.fetches.insert(session, (slot, owner));
-        let request = Exchange::Rebuild { session, watermarks, after: self.after.clone() };
-        cx.send(owner, Some(slot), 0, Body::Exchange(request));
-    }
-
-    pub(super) fn request_failed(&mut self, session: u64) {
-        if self.state == (SourceState::Requested { session }) {
-            self.state = SourceState::Failed;
-        }
-    }
-
-    /// One item more is counted, which the caller ends when all lookups have started.
-    pub(super) fn begin_storing(&mut self, items: usize, end: ListEnd<Bytes>) {
-        self.state = SourceState::Storing { end, open_items: items + 1, has_failed: false };
-    }
-
-    /// Returns whether that was the last item of its page.
-    pub(super) fn item_ended(&mut self, outcome: ItemOutcome, bug: Bug) -> bool {
-        let SourceState::Storing { end, open_items, has_failed } = &mut self.state else { return false };
-        *open_items -= 1;
-        *has_failed |= outcome == ItemOutcome::Failed;
-        if *open_items > 0 {
-            return false;
-        }
-        self.state = match end {
-            _ if *has_failed => SourceState::Failed,
-            _ if bug.is(Bug::CursorDropped) => SourceState::Done,
-            ListEnd::More(last) => {
-                self.after = Some(last.clone());
-                SourceState::Idle
-            }
-            ListEnd::Complete => SourceState::Done,
-        };
-        true
+impl OlderRecords {
+    /// What a record adds to the sum.
+    pub(super) fn digest(&self, slot: Slot, key: &[u8], record: &Record, cx: &Context<'_>) -> u128 {
+        if record.hi <= self.since { cx.item(slot, key, record).digest } else { 0 }
     }
 }
 
@@ -135,13 +57,18 @@ pub(super) struct Fetching {
     /// Whether the slot has the write fence and GC watermark of a complete owner.
     pub(super) has_watermarks: bool,
     pub(super) sources: SmallMap<MemberNumber, SourceProgress>,
+    /// The highest key that any source has sent. The slot has no record above it.
+    pub(super) last_key: Option<Bytes>,
+    pub(super) older: OlderRecords,
     /// When sources that were not complete are asked again, in monotonic milliseconds.
     retry_ms: Option<u64>,
 }
 
 impl Fetching {
-    pub(super) fn new(attempt: u64, has_watermarks: bool) -> Fetching {
-        Fetching { attempt, has_watermarks, sources: SmallMap::new(), retry_ms: None }
+    pub(super) fn new(attempt: u64, has_watermarks: bool, cx: &Context<'_>) -> Fetching {
+        let since = Hlc::from_wall_ms(cx.now.wall_ms.saturating_sub(SETTLED_MS));
+        let older = OlderRecords { since, sum: 0 };
+        Fetching { attempt, has_watermarks, sources: SmallMap::new(), last_key: None, older, retry_ms: None }
     }
 
     /// Answers did not arrive in time. The sources are asked again. A page that is being stored stays, because its lookups will end.
@@ -163,16 +90,30 @@ impl Fetching {
         cx: &mut Context<'_>,
     ) -> Result<(), WaitFor> {
         let (owners, is_move) = (cx.other_owners(slot), is_moving_here(slot, cx));
-        let mut chosen = Vec::from_iter(owners.iter().copied().filter(|&owner| cx.liveness.is_live(owner)));
+        let mut chosen = by_preference(slot, &owners, cx);
         self.check_receipts(slot, cx);
         if is_move {
-            chosen = self.only_source(slot, chosen, cx).into_iter().collect();
+            chosen = self.only_source(chosen).into_iter().collect();
         }
+        self.compare_sums(slot, &chosen, cx);
         let mut is_throttled = false;
         for &owner in &chosen {
+            // Right after a start the levels of the members are not known.
+            let may_compare = cx.protocol.at_most >= ProtocolLevel::V12 && !is_move;
+            let full = self.full_source(&chosen).filter(|_| may_compare).map(SourceProgress::is_done);
+            let is_new = !self.sources.contains_key(&owner);
             let source = self.sources.entry(owner).or_default();
+            if is_new && full.is_some() {
+                source.scope = FetchScope::Root;
+            }
             if source.state != SourceState::Idle {
                 continue;
+            }
+            if source.scope != FetchScope::All && !cx.all_speak(ProtocolLevel::V12) {
+                if full == Some(false) {
+                    continue;
+                }
+                source.restart(FetchScope::All);
             }
             // The budget is checked for each page, because a slot may have thousands of them.
             if budget.allows(pending, cx) && (!is_move || budget.moves.allows()) && cx.may_fetch_from(owner) {
@@ -197,7 +138,7 @@ impl Fetching {
             return Ok(());
         }
         for source in self.sources.values_mut().filter(|source| source.state == SourceState::Failed) {
-            source.state = SourceState::Idle;
+            source.retry();
         }
         if !has_complete_source {
             self.retry_incomplete_sources(cx.now.mono_ms);
@@ -221,17 +162,46 @@ impl Fetching {
         if has_new_incarnation || are_records_outdated { PageVerdict::StartOver } else { PageVerdict::Join }
     }
 
-    /// The single source of a slot that a layout change copies. A source that has begun to send stays. Otherwise the
-    /// choice rotates by slot and by new owner, to spread the work. Owners in the same data centre come first.
-    fn only_source(&self, slot: Slot, mut live: Vec<MemberNumber>, cx: &Context<'_>) -> Option<MemberNumber> {
-        if !live.is_empty() {
-            let holders = cx.layout_record.holders(slot).iter();
-            let rank =
-                holders.filter(|it| **it < cx.config.me && !cx.layout.owners(slot).contains(it)).count();
-            let first = (usize::from(slot.number() / CELLS) + rank) % live.len();
-            live.rotate_left(first);
-            live.small_sort_by_key(|&owner| !cx.is_near(owner));
+    /// The source that has sent all its records, or else one that is doing so.
+    fn full_source(&self, live: &[MemberNumber]) -> Option<&SourceProgress> {
+        let full = self
+            .sources
+            .iter()
+            .filter(|(owner, it)| it.sends_all() && (it.is_done() || live.contains(owner)));
+        full.map(|(_, source)| source).max_by_key(|source| source.is_done())
+    }
+
+    /// Rule R110: a source is done if what it has left out is here. Otherwise it is asked for more.
+    fn compare_sums(&mut self, slot: Slot, live: &[MemberNumber], cx: &Context<'_>) {
+        for owner in live {
+            let full = self.full_source(live);
+            if full.is_some_and(|source| !source.is_done()) {
+                return;
+            }
+            let has_many_pages = full.is_some_and(|source| source.after.is_some());
+            let Some(source) = self.sources.get_mut(owner) else { continue };
+            if source.state == SourceState::Summed {
+                let is_root = source.scope == FetchScope::Root;
+                let own = if is_root { cx.known_root(slot) } else { Some(self.older.sum) };
+                if own == Some(source.omitted) {
+                    source.state = SourceState::Done;
+                } else if is_root && has_many_pages {
+                    source.restart(FetchScope::Newer(self.older.since));
+                } else {
+                    source.restart(FetchScope::All);
+                }
+            }
+            // The newer records of the next source would change the sum with which this one is compared.
+            if matches!(source.scope, FetchScope::Newer(_))
+                && !matches!(source.state, SourceState::Done | SourceState::Failed)
+            {
+                return;
+            }
         }
+    }
+
+    /// The single source of a slot that a layout change copies. A source that has begun to send stays.
+    fn only_source(&self, mut live: Vec<MemberNumber>) -> Option<MemberNumber> {
         live.retain(|owner| self.sources.get(owner).is_none_or(|source| source.state != SourceState::Failed));
         let has_begun = |source: &SourceProgress| {
             source.has_sent_records()
@@ -243,11 +213,15 @@ impl Fetching {
 
     /// Rule R105: a source is done only if its receipt agrees. Otherwise it is fetched again after a pause.
     fn check_receipts(&mut self, slot: Slot, cx: &mut Context<'_>) {
-        for (&owner, source) in self.sources.iter_mut().filter(|(_, source)| source.is_done()) {
+        for (&owner, source) in self
+            .sources
+            .iter_mut()
+            .filter(|(_, it)| matches!(it.state, SourceState::Done | SourceState::Summed))
+        {
             report_receipt(slot, owner, source.receipt.is_complete(), cx);
             if !source.receipt.is_complete() {
-                (source.state, source.after) = (SourceState::Failed, None);
-                source.receipt = PageReceipt::default();
+                source.restart(source.scope);
+                source.state = SourceState::Failed;
             }
         }
     }
@@ -261,4 +235,17 @@ impl Fetching {
         }
         self.retry_ms = Some(now_ms + REBUILD_AGAIN_MS);
     }
+}
+
+/// The owners that answer. The order rotates by slot and by new owner, to spread the work. Those in the same data centre come first.
+fn by_preference(slot: Slot, owners: &[MemberNumber], cx: &Context<'_>) -> Vec<MemberNumber> {
+    let mut live = Vec::from_iter(owners.iter().copied().filter(|&owner| cx.liveness.is_live(owner)));
+    if !live.is_empty() {
+        let holders = cx.layout_record.holders(slot).iter();
+        let rank = holders.filter(|it| **it < cx.config.me && !cx.layout.owners(slot).contains(it)).count();
+        let first = (usize::from(slot.number() / CELLS) + rank) % live.len();
+        live.rotate_left(first);
+        live.small_sort_by_key(|&owner| (!cx.is_near(owner), cx.is_straggler(owner)));
+    }
+    live
 }

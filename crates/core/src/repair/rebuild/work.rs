@@ -10,13 +10,14 @@ use super::{
     source::Fetching,
     stats::RebuildStats,
     throttle::FetchBudget,
+    unflushed::Unflushed,
 };
 use crate::{
     base::ids::{Lsn, MemberNumber},
     base::small_map::SmallMap,
     bug::Bug,
     limits::{REBUILD_REST_MS, REBUILD_TIMEOUT_MS, REBUILD_WINDOW, REBUILD_WINDOW_BUSY},
-    local::replica::Context,
+    local::replica::{Context, bulk},
     protocol::message::Watermarks,
     records::{slot::Slot, version::SlotState},
 };
@@ -40,6 +41,8 @@ pub(crate) struct Rebuilds {
     /// The log position of the last change of a slot's state.
     pub(super) states_lsn: Lsn,
     due: VecDeque<Slot>,
+    /// Whether slots have begun since `due` was sorted.
+    has_new_slots: bool,
     backing_off: BTreeSet<(u64, Slot)>,
     /// Slots that wait for an answer.
     active: BTreeSet<Slot>,
@@ -47,6 +50,7 @@ pub(crate) struct Rebuilds {
     /// Results of earlier attempts to fetch a slot carry lower numbers, and are ignored.
     last_attempt: u64,
     pub(super) budget: FetchBudget,
+    pub(super) unflushed: Unflushed,
     pub(super) server: PageServer,
     /// Figures since the start.
     pub(super) counts: RebuildStats,
@@ -67,11 +71,18 @@ impl Rebuilds {
     /// Starts work on a slot, or starts it again, in this phase.
     pub(super) fn begin(&mut self, slot: Slot, phase: Phase, cx: &mut Context<'_>) {
         self.end(slot, cx);
-        let rebuild =
-            SlotRebuild { phase, paused_until_ms: 0, progress_ms: 0, dropped: Lsn(0), awaited: Vec::new() };
+        let rebuild = SlotRebuild {
+            phase,
+            paused_until_ms: 0,
+            progress_ms: 0,
+            dropped: Lsn(0),
+            unlogged: Lsn(0),
+            awaited: Vec::new(),
+        };
         cx.set_partial(slot, Some(rebuild.partial()));
         self.slots.insert(slot, rebuild);
         self.due.push_back(slot);
+        self.has_new_slots = true;
     }
 
     /// Moves a slot to another phase. Replies to its pending requests will be ignored.
@@ -129,6 +140,7 @@ impl Rebuilds {
             // a source rises, so the slot should be finished soon.
             WaitFor::Budget => self.due.push_front(slot),
             WaitFor::RateLimit => self.due.push_back(slot),
+            WaitFor::Flush(lsn) => self.unflushed.wait(slot, lsn),
             WaitFor::Backoff => {
                 let rebuild = self.slots.get_mut(&slot).expect("only an incomplete slot waits");
                 rebuild.paused_until_ms = now_ms + REBUILD_REST_MS;
@@ -137,7 +149,7 @@ impl Rebuilds {
         }
     }
 
-    /// Queues slots whose pause is over, and repeats the requests that have timed out.
+    /// Queues slots whose pause is over, ends those that are flushed, and repeats the requests that have timed out.
     pub(super) fn run_timers(&mut self, cx: &mut Context<'_>) {
         let now_ms = cx.now.mono_ms;
         while let Some(&(until_ms, slot)) = self.backing_off.first()
@@ -146,6 +158,12 @@ impl Rebuilds {
             self.backing_off.pop_first();
             if self.slots.get(&slot).is_some_and(|rebuild| rebuild.paused_until_ms == until_ms) {
                 self.due.push_back(slot);
+            }
+        }
+        let expects_more = |cell| self.active.iter().chain(&self.due).any(|slot| slot.cell() == cell);
+        for slot in self.unflushed.tick(expects_more, cx) {
+            if self.joining(slot).is_some() {
+                self.advance(slot, cx);
             }
         }
         let is_late = |slot: &&Slot| {
@@ -171,6 +189,10 @@ impl Rebuilds {
     /// Continues with slots that are due, as many at a time as the window and the budget allow.
     pub(super) fn advance_due(&mut self, cx: &mut Context<'_>) {
         let window = if cx.load.busy { REBUILD_WINDOW_BUSY.get() } else { REBUILD_WINDOW.get() };
+        if core::mem::take(&mut self.has_new_slots) {
+            // Cell by cell, so that flushes write few, large tables.
+            self.due.make_contiguous().sort_by_key(|slot| slot.cell());
+        }
         let mut rate_limited = 0;
         while self.active.len() < window
             && rate_limited < REBUILD_WINDOW.get()
@@ -224,6 +246,9 @@ impl Rebuilds {
             }
             Phase::Joining(joining) => {
                 joining.scan.advance_in_buffer(slot, &mut self.pending, cx)?;
+                if !bulk::is_flushed(slot, rebuild.unlogged, cx) {
+                    return Err(WaitFor::Flush(rebuild.unlogged));
+                }
                 self.mark_complete(slot, cx)?;
             }
         }
@@ -246,7 +271,7 @@ impl Rebuilds {
 
     pub(super) fn begin_fetching(&mut self, slot: Slot, has_watermarks: bool, cx: &mut Context<'_>) {
         self.last_attempt += 1;
-        self.set_phase(slot, Phase::Fetching(Fetching::new(self.last_attempt, has_watermarks)), cx);
+        self.set_phase(slot, Phase::Fetching(Fetching::new(self.last_attempt, has_watermarks, cx)), cx);
     }
 
     pub(super) fn begin_joining(&mut self, slot: Slot, cx: &mut Context<'_>) {

@@ -1,0 +1,63 @@
+//! Fills a slot that is being rebuilt, without lookups and log entries (rule R109).
+
+use super::{Context, Current, Fate};
+use crate::{
+    base::ids::Lsn,
+    protocol::outbox::Forgets,
+    records::version::{self, Record},
+    records::{slot::Slot, storage::Probe},
+};
+use bytes::Bytes;
+
+/// Stores the records of keys that the slot does not have, up to the first one that is refused, and passes each to `on_stored`. The
+/// caller has checked their stamp (R5). Returns the position that must be flushed, if the log was skipped.
+pub(crate) fn append(
+    slot: Slot,
+    records: &[(Bytes, Bytes)],
+    may_skip_log: bool,
+    cx: &mut Context<'_>,
+    mut on_stored: impl FnMut(&[u8], &Record, &Context<'_>),
+) -> Option<Lsn> {
+    let none =
+        Current { record: Record::default(), encoded: Bytes::new(), lsn: Lsn(0), probe: Probe::default() };
+    let (meta, mut last) = (cx.slot_meta(slot), None);
+    let skips_log = cx.store.skip_log(slot, may_skip_log);
+    cx.store_transferred(|cx| {
+        for (key, encoded) in records {
+            crate::slow_assert!(
+                cx.store.get_from_memory(slot, key).is_none_or(|stored| stored.is_empty()),
+                "R109: only new keys are appended"
+            );
+            let Ok(record) = Record::decode(encoded.clone()) else { return };
+            if version::amnesia(&none.record, &meta, cx.actor(), &record.seen) {
+                cx.take_incarnation(Forgets::Told);
+            }
+            if let Some((_, dot)) = record.mark {
+                let fate = if dot.actor.decides() { Fate::Decided } else { Fate::Latest };
+                cx.observe(key, record.mark, &record.seen, fate);
+            }
+            if !record.is_known_to(&none.record) {
+                let Ok(lsn) = cx.keep(slot, key, &cx.before(slot, key, &none), &record) else { return };
+                last = Some(lsn);
+            }
+            on_stored(key, &record, cx);
+        }
+    });
+    cx.store.skip_log(slot, false);
+    last.filter(|_| skips_log)
+}
+
+/// Begins to flush what was appended to the slot's cell.
+pub(crate) fn flush(slot: Slot, cx: &mut Context<'_>) {
+    cx.store.flush_unlogged(slot);
+}
+
+/// Whether what was appended up to this position is durable.
+pub(crate) fn is_flushed(slot: Slot, lsn: Lsn, cx: &Context<'_>) -> bool {
+    lsn <= cx.store.flushed(slot)
+}
+
+/// Has the slot's sums counted again.
+pub(crate) fn recount(slot: Slot, cx: &mut Context<'_>) {
+    cx.replica.trees.suspect(slot);
+}

@@ -1,0 +1,111 @@
+//! Bulk copies (rules R109 and R110). Anti-entropy is off, so only the rebuild can bring a record.
+
+use super::{ALL, Lab};
+use clockwise_core::{bug::Bug, records::slot::Slot, repair::rebuild::RebuildStats};
+use clockwise_sim::{profile::RunPlan, server::Stop};
+
+const KEYS: u64 = 60;
+
+fn count(lab: &Lab, figure: fn(RebuildStats) -> u64) -> u64 {
+    lab.world.servers[2].stats().map(|stats| figure(stats.rebuild)).sum()
+}
+
+fn wait_until(lab: &mut Lab, holds: impl Fn(&Lab) -> bool) {
+    for _ in 0..30_000 {
+        if holds(lab) {
+            return;
+        }
+        lab.wait_ms(1);
+    }
+    panic!("the rebuild stands still");
+}
+
+fn is_complete(lab: &Lab) -> bool {
+    let mut units = lab.world.servers[2].process.as_ref().unwrap().units.iter();
+    units.all(|unit| unit.shard.incomplete_slots().is_some_and(|slots| slots.len() == 0))
+}
+
+/// Server 3 has fetched a part of a slot again.
+fn copying(has_real_sizes: bool) -> Lab {
+    let mut lab = Lab::planned(RunPlan { anti_entropy: false, ..RunPlan::quiet(3, Bug::None) });
+    lab.padding = 2_000;
+    for number in 0..KEYS {
+        lab.use_key(&format!("{{tag}}{number}"));
+        lab.set(1, ALL);
+    }
+    lab.stop(3, Stop::Clean);
+    lab.world.servers[2].disk.files.has_real_sizes = has_real_sizes;
+    lab.start(3);
+    for server in &mut lab.world.servers {
+        let units = &mut server.process.as_mut().unwrap().units;
+        units.iter_mut().for_each(|unit| unit.shard.limit_transfers(Some(100_000)));
+    }
+    lab.wait_ms(3_000);
+    let slot = Slot::of(b"tag");
+    let shard = lab.world.servers[2].shard_of(Some(slot));
+    lab.world.servers[2].report_damage(shard, slot, lab.world.queue.now_us());
+    wait_until(&mut lab, |lab| count(lab, |it| it.records_fetched) >= KEYS / 3);
+    assert!(count(&lab, |it| it.records_fetched) < KEYS);
+    lab
+}
+
+fn assert_nothing_is_lost(mut lab: Lab) {
+    wait_until(&mut lab, is_complete);
+    for number in 0..KEYS {
+        lab.use_key(&format!("{{tag}}{number}"));
+        assert!(lab.all_hold_the_same(), "key {number}");
+    }
+}
+
+#[test]
+fn a_slot_is_copied_once_past_the_log_and_survives_a_power_cut() {
+    let mut lab = copying(true);
+    // The rebuild joins this write to a record that has no log entry.
+    lab.use_key("{tag}0");
+    lab.set(1, ALL);
+    wait_until(&mut lab, is_complete);
+    assert_eq!(count(&lab, |it| it.records_fetched), KEYS);
+    let units = &lab.world.servers[2].process.as_ref().unwrap().units;
+    let logged_bytes: u64 = units.iter().map(|unit| unit.store.engine.logged_bytes()).sum();
+    assert!(logged_bytes < 20_000, "{logged_bytes}");
+    lab.wait_ms(50);
+    lab.stop(3, Stop::Power);
+    lab.start(3);
+    assert!(is_complete(&lab) && count(&lab, |it| it.records_fetched) == 0);
+    assert_nothing_is_lost(lab);
+}
+
+#[test]
+fn an_interrupted_copy_goes_on() {
+    for server in 1..=3 {
+        let mut lab = copying(server == 3);
+        lab.stop(server, Stop::Power);
+        lab.start(server);
+        assert_nothing_is_lost(lab);
+    }
+}
+
+#[test]
+fn a_copy_that_meets_a_full_disk_goes_on() {
+    let mut lab = copying(false);
+    lab.world.servers[2].disk.files.fill(true);
+    lab.wait_ms(3_000);
+    assert!(!is_complete(&lab));
+    lab.world.servers[2].disk.files.fill(false);
+    assert_nothing_is_lost(lab);
+}
+
+#[test]
+fn a_damaged_copy_is_fetched_again() {
+    let mut lab = copying(false);
+    lab.wait_ms(100);
+    assert!(lab.world.servers[2].disk.files.rot(".sst") > 0);
+    wait_until(&mut lab, is_complete);
+    // Reads find the damage.
+    for number in 0..KEYS {
+        lab.use_key(&format!("{{tag}}{number}"));
+        lab.ask(3, super::Op::Get, super::ONE, None);
+    }
+    wait_until(&mut lab, |lab| count(lab, |it| it.slots_damaged) > 1);
+    assert_nothing_is_lost(lab);
+}
