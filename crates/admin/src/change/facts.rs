@@ -28,6 +28,8 @@ pub(super) struct ClusterFacts {
     pub(super) proposers: BTreeMap<Slot, MemberNumber>,
     /// The lowest rate limit for copying among the members, in bytes per second.
     pub(super) pace: Option<u64>,
+    /// The highest rate that a member has measured in its last copy. Lower ones may come from a limit that is lifted.
+    pub(super) copy_rate: Option<u64>,
     /// New servers, by their addresses in the request.
     pub(super) new: Vec<(String, Identified)>,
     /// The free disk space of new servers above their reserves, by their node ids, if they report it.
@@ -92,7 +94,13 @@ impl ClusterFacts {
                 .collect(),
             record: members.record.clone(),
             members: views.keys().map(|member| (*member, member_facts(*member, &views))).collect(),
-            pace: changes.values().flatten().filter_map(|view| view.pace_after_pause).min(),
+            pace: changes
+                .values()
+                .flatten()
+                .flat_map(|view| [view.pace_after_pause, view.transfer_limit])
+                .flatten()
+                .min(),
+            copy_rate: changes.values().flatten().filter_map(|view| view.copy_rate).max(),
             new,
             new_free_bytes,
         })

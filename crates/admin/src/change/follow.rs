@@ -34,7 +34,10 @@ pub fn follow<E: From<Error>>(
     loop {
         let views = members.refresh();
         let mut progress = ChangeProgress::of(&members.record, &views);
-        speed.measure(&mut progress);
+        // Servers up to 0.5 measure no rate, and a small copy has none.
+        if views.values().flatten().all(|view| view.copy_rate.is_none()) {
+            speed.measure(&mut progress);
+        }
         on_progress(&progress)?;
         let is_stable = progress.stage == Stage::Stable;
         if let Some(target) = target.filter(|target| !leads_to(&members.record, target)) {

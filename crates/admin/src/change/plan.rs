@@ -23,7 +23,7 @@ use clockwise_core::{
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Bytes that a server copies per second, measured on two cores under client load. Better machines are faster.
+/// Bytes that a server copies per second on two cores under client load. Assumed until a member has measured its own rate.
 const BYTES_PER_S: u64 = 30 << 20;
 /// Small slots that a server copies per second, measured in the same way.
 const SLOTS_PER_S: u64 = 4_000;
@@ -49,6 +49,8 @@ pub struct ChangePlan {
     pub tolerance: [FaultTolerance; 2],
     /// The expected time of the copying, in milliseconds.
     pub takes_ms: u64,
+    /// The measured bytes per second on which that time rests. `None`: the rate is assumed.
+    pub copy_rate: Option<u64>,
     /// A sentence for each risk.
     pub warnings: Vec<String>,
 }
@@ -103,7 +105,8 @@ pub(super) fn plan_from(
         replicas: layouts.map(|layout| layout.spec().replicas),
         by_dc: layouts.map(|layout| layout.spec().replicas_by_dc.clone()),
         tolerance: layouts.map(FaultTolerance::of),
-        takes_ms: takes_ms(received(&moves).into_values(), facts.pace),
+        takes_ms: takes_ms(received(&moves).into_values(), facts.copy_rate, facts.pace),
+        copy_rate: facts.copy_rate,
         warnings: warnings(facts, &copy, &moves),
         moves,
         target,
@@ -184,14 +187,19 @@ impl ChangePlan {
             "keys": keys,
             "bytes": bytes,
             "expected_ms": self.takes_ms,
+            "measured_bytes_per_s": self.copy_rate,
             "warnings": self.warnings,
         })
     }
 }
 
 /// How long the copying takes, in milliseconds. Members copy concurrently. `pace` limits each, in bytes per second.
-pub(super) fn takes_ms(received: impl Iterator<Item = (u64, u64)>, pace: Option<u64>) -> u64 {
-    let bytes_per_s = pace.unwrap_or(BYTES_PER_S).clamp(1, BYTES_PER_S);
+pub(super) fn takes_ms(
+    received: impl Iterator<Item = (u64, u64)>,
+    measured: Option<u64>,
+    pace: Option<u64>,
+) -> u64 {
+    let bytes_per_s = measured.unwrap_or(BYTES_PER_S).min(pace.unwrap_or(u64::MAX)).max(1);
     let takes = |(slots, bytes): (u64, u64)| {
         (bytes.saturating_mul(1_000) / bytes_per_s).saturating_add(slots.saturating_mul(1_000) / SLOTS_PER_S)
     };

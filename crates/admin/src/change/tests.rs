@@ -45,6 +45,7 @@ pub(super) fn cluster(count: u32, replicas: u8) -> ClusterFacts {
         record: LayoutRecord::first(Arc::new(Layout::new(spec(count, replicas)).unwrap())),
         members: (1..=count).map(|number| (MemberNumber(number), state.clone())).collect(),
         pace: None,
+        copy_rate: None,
         namespaces: BTreeMap::new(),
         proposers: BTreeMap::new(),
         slots_in_use: [].into(),
@@ -160,6 +161,9 @@ fn the_expected_time_follows_the_limit_for_copying() {
     };
     let (free, limited) = (takes_ms(None), takes_ms(Some(1 << 20)));
     assert!(limited > 100_000 && limited > 2 * free, "{free} ms, with 1 MiB a second {limited} ms");
+    (facts.pace, facts.copy_rate) = (None, Some(1 << 20));
+    let plan = planned(&facts, ChangeRequest { add, ..ChangeRequest::default() }).unwrap();
+    assert_eq!(plan.takes_ms, limited, "a measured rate replaces the assumed one");
 }
 
 #[test]
@@ -391,6 +395,19 @@ fn progress_is_put_together_from_all_members() {
         );
         assert_eq!((progress.left_ms.is_some(), progress.reasons().len()), (promises, 1), "{brief}");
     }
+    let slot = Slot::all().find(|slot| record.gains(MemberNumber(1), *slot)).unwrap().number();
+    for (member, mib) in [(1, 100), (2, 900)] {
+        let namespace_bytes = [(slot, mib << 20)].into();
+        views.insert(
+            MemberNumber(member),
+            Ok(ChangeView { namespace_bytes, copy_rate: Some(8 << 20), ..view(member, 1) }),
+        );
+    }
+    assert_eq!(
+        ChangeProgress::of(&record, &views).left_ms,
+        Some(100_000),
+        "the rest of a namespace, at the measured rate"
+    );
     let paused = ChangeView { pace: Some(0), ..view(1, 25) };
     views.insert(MemberNumber(1), Ok(paused));
     assert_eq!(ChangeProgress::of(&record, &views).pace, Some(0));

@@ -21,6 +21,12 @@ pub struct ChangeView {
     pub pace: Option<u64>,
     /// What `pace` becomes when a pause ends.
     pub pace_after_pause: Option<u64>,
+    /// Its setting `transfer-limit`.
+    pub transfer_limit: Option<u64>,
+    /// Bytes that it has stored per second in its present or last copy; `null` if its process has made none.
+    pub copy_rate: Option<u64>,
+    /// About how many bytes it stores of each namespace that gets a new owner, by slot.
+    pub namespace_bytes: BTreeMap<u16, u64>,
     /// The cluster ports of new servers that have notified this server that they wait to be added.
     pub new_servers: Vec<String>,
     /// The addresses of `new_servers`, by node id.

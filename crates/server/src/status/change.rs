@@ -6,8 +6,10 @@ use clockwise_admin::view::{ChangeView, PartView, WorkView};
 use clockwise_core::{
     base::ids::MemberNumber,
     membership::layout_log::{LayoutRecord, Stage},
+    records::slot::Slot,
 };
 use clockwise_store::Space;
+use std::collections::BTreeMap;
 
 /// The progress of the current layout change.
 pub(crate) fn change(shared: &Shared) -> ChangeView {
@@ -15,6 +17,8 @@ pub(crate) fn change(shared: &Shared) -> ChangeView {
         stage: "stable".to_owned(),
         pace: shared.copy_limit.now(),
         pace_after_pause: shared.copy_limit.after_pause(),
+        transfer_limit: shared.run_time.current().values.transfer_limit,
+        copy_rate: shared.metrics.copy_rate.bytes_per_s(),
         new_servers: shared.new_servers(),
         new_nodes: shared.new_nodes(),
         room_bytes: room_bytes(shared),
@@ -48,8 +52,20 @@ pub(crate) fn change(shared: &Shared) -> ChangeView {
         waits_for: record.awaited().iter().filter(|it| !is_ready(it)).map(ToString::to_string).collect(),
         members: everyone.filter(takes_part).map(part).collect(),
         unreached: unreached(shared, &record),
+        namespace_bytes: namespace_bytes(shared, &record),
         ..limits
     }
+}
+
+/// See [`ChangeView::namespace_bytes`].
+fn namespace_bytes(shared: &Shared, record: &LayoutRecord) -> BTreeMap<u16, u64> {
+    let all = shared.admin.namespace_usage.of_server(&shared.policy.current().namespaces);
+    // Tables are compressed, so the namespaces may count more bytes than the server has.
+    let counted: u64 = all.iter().map(|it| it.bytes).sum();
+    let percent = (100 * shared.metrics.data_bytes() / counted.max(1)).clamp(1, 100);
+    let moves = |slot| record.holders(slot).len() > record.layout().owners(slot).len();
+    let moving = all.iter().filter(|it| Slot::new(it.slot).is_some_and(moves));
+    moving.map(|it| (it.slot, it.bytes * percent / 100)).collect()
 }
 
 /// Free bytes of the disk above the reserve. Read from the file system, because a new server has no engine statistics yet.

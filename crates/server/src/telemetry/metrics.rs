@@ -233,6 +233,7 @@ pub(crate) struct Metrics {
     log: Mutex<LogStats>,
     pub(crate) refused_clients: AtomicU64,
     pub(crate) http_slow_clients: AtomicU64,
+    pub(crate) copy_rate: super::copy_rate::CopyRate,
     pub(crate) traffic: ServerTraffic,
     /// What recovery found when the server started.
     recovery: OnceLock<Numbers>,

@@ -1,6 +1,7 @@
 //! What the server counts and remembers about its own work.
 
 pub(crate) mod condition;
+mod copy_rate;
 pub(crate) mod cpu_time;
 mod flushes;
 mod fullness;

@@ -52,9 +52,11 @@ pub(super) fn plan_page(plan: &ChangePlan) -> String {
             vec![from.to_string(), to.to_string(), slots.to_string(), keys.to_string(), size(*bytes)]
         }));
         let [slots, keys, bytes] = plan.total();
+        let measured =
+            plan.copy_rate.map_or(String::new(), |rate| format!(" (the last copy ran at {}/s)", size(rate)));
         text.push_str(&format!("\n{}", columns(&rows)));
         text.push_str(&format!(
-            "\ncopies {slots} slots with about {keys} keys and {}; expected time about {}\n",
+            "\ncopies {slots} slots with about {keys} keys and {}; expected time about {}{measured}\n",
             size(bytes),
             span(plan.takes_ms.max(1_000))
         ));
@@ -219,6 +221,7 @@ mod tests {
             by_dc: [[].into(), [("west".to_owned(), 2), ("east".to_owned(), 2)].into()],
             tolerance: [(); 2].map(|()| FaultTolerance::of(&Layout::new(spec()).unwrap())),
             takes_ms: 0,
+            copy_rate: None,
             warnings: Vec::new(),
         };
         let (page, copies) = (plan_page(&plan), "3 → 4 (east=2,west=2) copies of every key");

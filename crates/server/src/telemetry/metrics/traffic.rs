@@ -2,6 +2,7 @@
 
 use super::{Metrics, counter::Counter};
 use crate::sync::Mutex;
+use crate::telemetry::copy_rate::CopySample;
 use clockwise_admin::view::{Rates, Traffic};
 use clockwise_core::records::counts::DatabaseCounts;
 use std::{
@@ -75,6 +76,8 @@ struct Measurement {
 impl Metrics {
     /// Compares the totals with those of a second ago.
     pub(crate) fn measure_rates(&self, now_ms: u64) {
+        let (fetched_records, data_bytes) = (self.fetched_records(), self.data_bytes());
+        self.copy_rate.note(CopySample { at_ms: now_ms, fetched_records, data_bytes });
         let mut totals = Rates::default();
         for shard in &self.shards {
             let commands = shard.commands.iter();
