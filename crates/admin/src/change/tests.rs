@@ -395,19 +395,6 @@ fn progress_is_put_together_from_all_members() {
         );
         assert_eq!((progress.left_ms.is_some(), progress.reasons().len()), (promises, 1), "{brief}");
     }
-    let slot = Slot::all().find(|slot| record.gains(MemberNumber(1), *slot)).unwrap().number();
-    for (member, mib) in [(1, 100), (2, 900)] {
-        let namespace_bytes = [(slot, mib << 20)].into();
-        views.insert(
-            MemberNumber(member),
-            Ok(ChangeView { namespace_bytes, copy_rate: Some(8 << 20), ..view(member, 1) }),
-        );
-    }
-    assert_eq!(
-        ChangeProgress::of(&record, &views).left_ms,
-        Some(100_000),
-        "the rest of a namespace, at the measured rate"
-    );
     let paused = ChangeView { pace: Some(0), ..view(1, 25) };
     views.insert(MemberNumber(1), Ok(paused));
     assert_eq!(ChangeProgress::of(&record, &views).pace, Some(0));
@@ -506,4 +493,23 @@ fn a_cluster_keeps_its_placement_until_a_plan_names_another() {
     assert!(planned(&facts, replace.clone()).unwrap_err().contains("cannot use allocated virtual nodes"));
     facts.new[0].1.layout_format = 3;
     assert_eq!(planned(&facts, replace).unwrap().moves.len(), 1);
+}
+
+#[test]
+fn the_rest_of_a_namespace_takes_its_time_at_the_measured_rate() {
+    let facts = cluster(4, 3);
+    let spec = facts.record.layout().spec().clone();
+    let spec = LayoutSpec { members: spec.members[..3].to_vec(), ..spec };
+    let record = facts.record.begin(spec, Vec::new()).unwrap();
+    let slot = Slot::all().find(|slot| record.gains(MemberNumber(1), *slot)).unwrap().number();
+    let view = |mib: u64| ChangeView {
+        epoch: 2,
+        namespace_bytes: [(slot, mib << 20)].into(),
+        ..ChangeView::default()
+    };
+    let left = Some(WorkView { slots_to_copy: 1, ..WorkView::default() });
+    let part = PartView { member: "s1".to_owned(), own: true, slots: 1, left, ..PartView::default() };
+    let copying = ChangeView { members: vec![part], copy_rate: Some(8 << 20), ..view(100) };
+    let views = [(MemberNumber(1), Ok(copying)), (MemberNumber(2), Ok(view(900)))].into();
+    assert_eq!(ChangeProgress::of(&record, &views).left_ms, Some(100_000));
 }

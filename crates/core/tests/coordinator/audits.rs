@@ -18,11 +18,12 @@ const LIST: usize = EXCHANGE_KEYS.real;
 const PAGE: usize = REBUILD_FEW_RECORDS;
 
 fn key(number: usize) -> String {
-    format!("{{app}}{number:04}")
+    format!("{{web}}{number:04}")
 }
 
+/// In this slot server 1 prefers server 2 as the source of all records.
 fn slot() -> Slot {
-    Slot::of(b"app")
+    Slot::of(b"web")
 }
 
 /// As with values of 4 KB: eight pages of storage fill a list exactly.
@@ -279,7 +280,7 @@ fn lookups_that_outlast_the_timeout_do_not_end_a_source() {
 #[test]
 fn wrong_or_unknown_sums_are_counted_again() {
     let mut cluster = rebuilding(Bug::None, 9);
-    let wrong = Mutation::Forget { key: b"{app}none", live: 0, sums: &[Sum { name: 4, value: 1 << 40 }] };
+    let wrong = Mutation::Forget { key: b"{web}none", live: 0, sums: &[Sum { name: 4, value: 1 << 40 }] };
     cluster.servers[1].store.apply(slot(), &[wrong]);
     cluster.servers[2].store.unknown.insert(slot());
     cluster.pass_with_disks(1_000);
@@ -307,7 +308,7 @@ fn an_older_release_gets_short_pages() {
 #[test]
 fn the_second_source_sends_what_the_first_one_lacks() {
     const KEYS: usize = PAGE + 9;
-    for (age_ms, expected) in [(0, KEYS + 1), (4_000, 2 * KEYS)] {
+    for (age_ms, expected) in [(1_000, KEYS + 1), (4_000, 2 * KEYS)] {
         let mut cluster = Cluster::new(3, 3, Bug::None);
         (0..KEYS).for_each(|number| set(&mut cluster, 2, &key(number), "v"));
         cluster.pass_with_disks(4_000);

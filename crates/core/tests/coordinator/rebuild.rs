@@ -142,6 +142,7 @@ fn a_large_slot_is_fetched_at_the_same_pace_as_many_small_ones() {
     for number in 0..1_500 {
         set(&mut cluster, 1, &format!("{{tag}}{number}"), &value);
     }
+    cluster.servers.iter_mut().for_each(|server| server.store.most_page_records = Some(256));
     cluster.servers[0].shard.limit_transfers(Some(10_000_000));
     damaged(&mut cluster, 1);
     let (mut fetched, mut most) = (0, 0);
@@ -303,6 +304,7 @@ fn a_page_under_a_higher_gc_watermark_voids_what_was_fetched_before() {
 #[test]
 fn a_source_in_another_incarnation_is_asked_for_everything_again() {
     let mut cluster = cluster(Bug::None);
+    cluster.servers.iter_mut().for_each(|server| server.store.most_page_records = Some(256));
     // Enough for several pages.
     for number in 0..1_000 {
         set(&mut cluster, 1, &format!("{{tag}}{number}"), "value");

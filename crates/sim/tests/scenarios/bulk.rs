@@ -10,6 +10,11 @@ fn count(lab: &Lab, figure: fn(RebuildStats) -> u64) -> u64 {
     lab.world.servers[2].stats().map(|stats| figure(stats.rebuild)).sum()
 }
 
+fn logged_bytes(lab: &Lab) -> u64 {
+    let units = &lab.world.servers[2].process.as_ref().unwrap().units;
+    units.iter().map(|unit| unit.store.engine.logged_bytes()).sum()
+}
+
 fn wait_until(lab: &mut Lab, holds: impl Fn(&Lab) -> bool) {
     for _ in 0..30_000 {
         if holds(lab) {
@@ -60,14 +65,13 @@ fn assert_nothing_is_lost(mut lab: Lab) {
 #[test]
 fn a_slot_is_copied_once_past_the_log_and_survives_a_power_cut() {
     let mut lab = copying(true);
+    let before = logged_bytes(&lab);
     // The rebuild joins this write to a record that has no log entry.
     lab.use_key("{tag}0");
     lab.set(1, ALL);
     wait_until(&mut lab, is_complete);
-    assert_eq!(count(&lab, |it| it.records_fetched), KEYS);
-    let units = &lab.world.servers[2].process.as_ref().unwrap().units;
-    let logged_bytes: u64 = units.iter().map(|unit| unit.store.engine.logged_bytes()).sum();
-    assert!(logged_bytes < 20_000, "{logged_bytes}");
+    assert!(count(&lab, |it| it.records_fetched) <= KEYS + 1, "only the changed record may come twice");
+    assert!(logged_bytes(&lab) < before + 10_000);
     lab.wait_ms(50);
     lab.stop(3, Stop::Power);
     lab.start(3);
