@@ -509,14 +509,6 @@ impl SimServer {
         self.disk.tick(process.units.iter_mut().map(|unit| &mut unit.store));
     }
 
-    /// Tells a shard that a slot is damaged, without touching the files.
-    pub fn report_damage(&mut self, shard: usize, slot: Slot, at_us: u64) {
-        let now = self.clock.now(at_us);
-        let Some(process) = &mut self.process else { return };
-        let Unit { shard, store, out } = &mut process.units[shard];
-        shard.on_slots_damaged([slot].into_iter(), now, store, out);
-    }
-
     /// Notifies the shards of the damage that the stores have found.
     fn notify_damage(&mut self, now: Now) {
         let Some(process) = &mut self.process else { return };

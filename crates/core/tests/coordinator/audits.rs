@@ -182,6 +182,7 @@ fn finish(cluster: &mut Cluster) -> Ending {
 /// The source sends one page, and begins to read the next.
 fn send_page(cluster: &mut Cluster) {
     while cluster.servers[1].store.jobs.is_empty() {
+        assert!(!is_rebuilt(cluster), "no page is left");
         cluster.pass(10);
         cluster.settle_with_disk(1);
     }

@@ -48,7 +48,9 @@ fn copying(has_real_sizes: bool) -> Lab {
     lab.wait_ms(3_000);
     let slot = Slot::of(b"tag");
     let shard = lab.world.servers[2].shard_of(Some(slot));
-    lab.world.servers[2].report_damage(shard, slot, lab.world.queue.now_us());
+    let now = lab.world.servers[2].clock.now(lab.world.queue.now_us());
+    let unit = &mut lab.world.servers[2].process.as_mut().unwrap().units[shard];
+    unit.shard.on_slots_damaged([slot].into_iter(), now, &mut unit.store, &mut unit.out);
     wait_until(&mut lab, |lab| count(lab, |it| it.records_fetched) >= KEYS / 3);
     assert!(count(&lab, |it| it.records_fetched) < KEYS);
     lab
