@@ -7,6 +7,7 @@ use crate::{
     tolerance::missing_copies,
     view::{MetricGroup, NamespaceUsage, NamespaceView, StatusView},
 };
+use clockwise_core::protocol::message::Fitness;
 
 /// A certificate that expires within this many days gets a warning, as in the shipped alerts.
 const EXPIRY_WARNING_DAYS: i64 = 7;
@@ -50,6 +51,8 @@ pub enum Cause {
     Misses(String),
     /// Slots are being rebuilt.
     Filling,
+    /// The server is behind, loses packets or has a hung disk.
+    Unfit,
     /// Transfers of slots have failed their audit.
     TransferMismatch,
     /// The disk takes no more data.
@@ -96,6 +99,10 @@ impl Cause {
                 ("If this lasts, check the network between the peer ports, and the cluster secret.", None)
             }
             Cause::Filling => ("Keep the other owners running until the slots are filled.", WAIT),
+            Cause::Unfit => (
+                "Keep the other servers running. A backlog shrinks by itself; a disk or a network needs a check.",
+                WAIT,
+            ),
             Cause::TransferMismatch => (
                 "All data is kept, and the transfers are repeated. If this lasts, keep all servers, compare the copies, and report a bug.",
                 Some("clockwise verify"),
@@ -273,6 +280,28 @@ pub fn incomplete_slots(view: &StatusView, changes: bool) -> u64 {
     }
 }
 
+/// A verdict, as the rest of a sentence about the server. `None` if it is fit.
+pub fn unfitness(fitness: Fitness) -> Option<&'static str> {
+    match fitness {
+        Fitness::Fit => None,
+        Fitness::Behind => Some("is catching up"),
+        Fitness::PacketLoss => Some("loses packets"),
+        Fitness::HungDisk => Some("has a hung disk"),
+    }
+}
+
+/// Why a server is unfit, unless its incomplete slots say it all.
+pub fn unfit(view: &StatusView) -> Option<String> {
+    let health = view.health.as_ref()?;
+    let rebuilds = health.incomplete_slots > 0 && health.fitness.as_deref() == Some(Fitness::Behind.name());
+    if rebuilds { None } else { health.unfit.clone() }
+}
+
+/// Slots in which a server has yet to catch up. `None` for an older server.
+pub fn backlog_slots(view: &StatusView) -> Option<u64> {
+    view.health.as_ref()?.backlog_slots
+}
+
 /// What needs attention at a server.
 fn flaws(view: &StatusView, joins: bool, changes: bool) -> Vec<(Cause, String)> {
     let mut flaws = Vec::new();
@@ -287,6 +316,7 @@ fn flaws(view: &StatusView, joins: bool, changes: bool) -> Vec<(Cause, String)> 
     }
     let incomplete = incomplete_slots(view, changes);
     flaws.extend((incomplete > 0).then(|| (Cause::Filling, format!("{incomplete} slots are being filled"))));
+    flaws.extend(unfit(view).map(|why| (Cause::Unfit, why)));
     let mismatches = view.metrics.total(MetricGroup::Exchange, "mismatches");
     if mismatches > 0 {
         flaws.push((

@@ -310,6 +310,9 @@ pub const DIAL_BACK_MS: u64 = 3_000;
 pub const DIAL_AFTER_START_MS: u64 = 100;
 /// A server that comes back must answer this long before the routing map names it again, in milliseconds.
 pub const MAP_RETURN_MS: u64 = 1_000;
+/// How long a server that is behind stays in the routing map, or stays a Sentinel master, in milliseconds. Moving its clients costs
+/// more than a short resync.
+pub(crate) const BEHIND_PATIENCE_MS: u64 = 2_000;
 /// The other servers are assumed to name a new master at most this long after this server does, in milliseconds.
 pub const MAP_SPREAD_MS: u64 = 1_000;
 /// Former routing maps with which the keys of a connection are compared, ...

@@ -283,6 +283,12 @@ pub struct HealthView {
     pub slots_without_write_quorum: u64,
     /// Slots that the server owns but cannot serve reads from.
     pub incomplete_slots: u64,
+    /// `fit`, `behind`, `packet_loss` or `hung_disk`; `null` from an older server.
+    pub fitness: Option<String>,
+    /// Why the server is not fit.
+    pub unfit: Option<String>,
+    /// Slots in which the server has yet to catch up; `null` from an older server.
+    pub backlog_slots: Option<u64>,
     /// The copies that each key lacks because servers have left the cluster.
     pub missing_copies: u64,
     /// For each shard the milliseconds since it last ran.

@@ -95,6 +95,12 @@ impl Shard {
         self.machines.rebuilds.incomplete()
     }
 
+    /// Whether complete slots may lack the writes of a time in which this server was away.
+    pub fn awaits_resync(&self) -> bool {
+        let backlog = &self.env.replica.backlog;
+        backlog.slot_count() > 0
+    }
+
     /// For each other owner, how many incomplete slots wait for that owner.
     pub fn rebuilds_wait_for(&self) -> SmallMap<MemberNumber, u64> {
         self.machines.rebuilds.wait_for()

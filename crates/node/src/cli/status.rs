@@ -7,7 +7,7 @@ use crate::{
 use clap::Args;
 use clockwise_admin::{
     amounts::span,
-    findings::{Findings, Grade, incomplete_slots, warnings},
+    findings::{Findings, Grade, backlog_slots, incomplete_slots, unfit, warnings},
     names::find_member,
     replicas::shown,
     survey::{StatusReply, Survey, Surveyed, ask_first},
@@ -157,8 +157,8 @@ fn default_user(survey: &Survey) -> &'static str {
 }
 
 /// Columns that matter only where servers differ.
-const MOSTLY_SAME: [&str; 9] =
-    ["dc", "rack", "weight", "epoch", "shards", "durability", "version", "owned slots", "policy"];
+const MOSTLY_SAME: [&str; 10] =
+    ["dc", "rack", "weight", "epoch", "shards", "durability", "version", "owned slots", "policy", "backlog"];
 
 /// Removes each `MOSTLY_SAME` column on which all answering servers agree, so that the table fits a terminal. Returns them as one line.
 fn collapse_equal_columns(rows: &mut [Vec<String>]) -> String {
@@ -195,13 +195,18 @@ fn certificate(name: &str, view: &StatusView) -> String {
     text
 }
 
-/// Why requests through a server fail.
+/// Why requests through a server fail, or why others avoid it.
 fn health(name: &str, view: &StatusView) -> String {
     let Some(health) = &view.health else { return String::new() };
     let no_writes = if health.no_quorum.is_some() { None } else { health.no_write_quorum.as_ref() };
     let not_ready = health.not_ready.as_ref().filter(|why| Some(*why) != health.no_quorum.as_ref());
-    let lines =
-        [("NO QUORUM", health.no_quorum.as_ref()), ("NO WRITE QUORUM", no_writes), ("NOT READY", not_ready)];
+    let unfit = unfit(view);
+    let lines = [
+        ("NO QUORUM", health.no_quorum.as_ref()),
+        ("NO WRITE QUORUM", no_writes),
+        ("NOT READY", not_ready),
+        ("UNFIT", unfit.as_ref()),
+    ];
     lines.iter().filter_map(|(word, why)| Some(format!("\n{name}: {word}, {}", (*why)?))).collect()
 }
 
@@ -340,6 +345,9 @@ fn row(server: &Surveyed, survey: &Survey) -> Vec<(&'static str, String)> {
         ("owned slots", owned.map_or("?".to_owned(), |slots| slots.to_string())),
     ];
     cells.extend(has_policy.then(|| ("policy", own(|view| view.policy_version.to_string()))));
+    if survey.views().any(|(_, view)| backlog_slots(view).is_some()) {
+        cells.push(("backlog", own(|view| backlog_slots(view).map_or("?".to_owned(), |it| it.to_string()))));
+    }
     cells
 }
 

@@ -17,7 +17,7 @@ import { capitalised, marked, serverLink, stateBadge, toneOf } from "../parts/st
 const SLOW_FACTOR = 4;
 const SLOW_FLOOR_US = 10000;
 const HIGH_SHARE = 0.85;
-/** Above this many servers, the matrix of links is drawn smaller. */
+/** With more servers, the matrix is dense. */
 const ROOMY_MATRIX = 12;
 
 export function serversPage() {
@@ -61,7 +61,7 @@ function isSlow(server, servers, field) {
   return (server.numbers?.[field] ?? 0) > Math.max(SLOW_FLOOR_US, SLOW_FACTOR * median);
 }
 
-/** What is wrong with a server. @param {Server} server @param {Server[]} servers */
+/** @param {Server} server @param {Server[]} servers */
 function troubles(server, servers) {
   const { answers, error, numbers } = server;
   if (!answers || !numbers) return [`no answer. ${error ?? ""}`];
@@ -73,6 +73,7 @@ function troubles(server, servers) {
       : isNearlyFull && `the disk is over ${percent(HIGH_SHARE)} full.`,
     (numbers.cpu_permille ?? 0) > HIGH_SHARE * 1000 && `the CPU is over ${percent(HIGH_SHARE)} busy.`,
     ["wrong", "apart"].includes(numbers.clock.state) && "the clock differs from the others.",
+    numbers.unfit,
     numbers.incomplete_slots > 0 && `rebuilding ${counted(numbers.incomplete_slots, "slot")}.`,
     isSlow(server, servers, "p99_us") && "requests are much slower than at the others.",
     isSlow(server, servers, "sync_p99_us") && "syncs of the log are much slower than at the others.",
@@ -139,15 +140,16 @@ function list(servers, chosen) {
     [
       ["Server", (server) => [serverLink(server.name), h("small", name(server.address))]],
       ["State", (server) => [stateBadge(server.state), h("small", age(server))]],
-      ["Version", number(({ version }) => version)],
-      ["Requests/s", number(({ requests }) => about(requests)), "number"],
+      ["Version", number((it) => it.version)],
+      ["Requests/s", number((it) => about(it.requests)), "number"],
       ["p99", timing("p99_us"), "number"],
       ["Sync p99", timing("sync_p99_us"), "number"],
       ["CPU", number(({ cpu_permille }) => gauge(cpu_permille === null ? null : cpu_permille / 1000)), "number"],
-      ["Disk", number((numbers) => gauge(diskShare(numbers))), "number"],
+      ["Disk", number((it) => gauge(diskShare(it))), "number"],
       ["Clock", number(clockCell), "number"],
       ["Hints", number(hintsCell), "number"],
-      ["Repair lag", number(({ repair_lag_ms }) => `≤ ${duration(repair_lag_ms)}`), "number"],
+      ["Backlog", number((it) => about(it.backlog_slots)), "number"],
+      ["Repair lag", number((it) => `≤ ${duration(it.repair_lag_ms)}`), "number"],
     ],
     { rowClass: (server) => (server === chosen ? "chosen" : !server.answers && "outdated") },
   );

@@ -15,6 +15,7 @@ pub(crate) mod resolve;
 pub(crate) mod scaling;
 pub(crate) mod sentinel;
 mod topology;
+mod unfit;
 pub(crate) mod upgrade;
 
 pub(crate) use book::{CLUSTERS_DIFFER, DialTarget, Refusals, SECRETS_DIFFER};
@@ -23,3 +24,4 @@ pub(crate) use layouts::Layouts;
 pub(crate) use membership::MembershipView;
 pub(crate) use resolve::resolve;
 pub(crate) use topology::{MapUpdater, Topology};
+pub(crate) use unfit::UnfitMembers;

@@ -33,7 +33,7 @@ pub(crate) struct MapUpdater {
     /// The thread that computes the next map.
     next: Option<JoinHandle<Topology>>,
     live: Vec<MemberNumber>,
-    /// Live members whose clocks are wrong. They keep their copies, but the map does not name them.
+    /// Live members that leave, are unfit or have wrong clocks. They keep their copies, but the map does not name them.
     wrong: Vec<MemberNumber>,
     /// When the first check was, in monotonic milliseconds.
     began_ms: Option<u64>,
@@ -49,13 +49,13 @@ impl MapUpdater {
         layout: &Arc<Layout>,
         dc: &str,
         is_live: &dyn Fn(MemberNumber) -> bool,
-        is_clock_wrong: &dyn Fn(MemberNumber) -> bool,
+        is_avoided: &dyn Fn(MemberNumber) -> bool,
         now_ms: u64,
     ) -> Option<Topology> {
         match self.next.take() {
             Some(next) if !next.is_finished() => self.next = Some(next),
             Some(next) => return Some(self.show(next.join().expect("maps can be computed for all layouts"))),
-            None => self.next = self.compute(layout, dc, is_live, is_clock_wrong, now_ms),
+            None => self.next = self.compute(layout, dc, is_live, is_avoided, now_ms),
         }
         None
     }
@@ -78,7 +78,7 @@ impl MapUpdater {
         layout: &Arc<Layout>,
         dc: &str,
         is_live: &dyn Fn(MemberNumber) -> bool,
-        is_clock_wrong: &dyn Fn(MemberNumber) -> bool,
+        is_avoided: &dyn Fn(MemberNumber) -> bool,
         now_ms: u64,
     ) -> Option<JoinHandle<Topology>> {
         let mut live = Vec::with_capacity(self.live.len());
@@ -92,7 +92,7 @@ impl MapUpdater {
                 live.push(number);
             }
         }
-        let wrong: Vec<MemberNumber> = live.iter().copied().filter(|&it| is_clock_wrong(it)).collect();
+        let wrong: Vec<MemberNumber> = live.iter().copied().filter(|&it| is_avoided(it)).collect();
         if self.epoch == layout.epoch() && self.live == live && self.wrong == wrong {
             return None;
         }
@@ -172,11 +172,11 @@ mod tests {
         keeper: &mut MapUpdater,
         layout: &Arc<Layout>,
         is_live: &dyn Fn(MemberNumber) -> bool,
-        is_clock_wrong: &dyn Fn(MemberNumber) -> bool,
+        is_avoided: &dyn Fn(MemberNumber) -> bool,
         now_ms: u64,
     ) -> Option<Topology> {
         loop {
-            let found = keeper.poll(layout, "", is_live, is_clock_wrong, now_ms);
+            let found = keeper.poll(layout, "", is_live, is_avoided, now_ms);
             if found.is_some() || keeper.next.is_none() {
                 return found;
             }

@@ -205,7 +205,10 @@ impl Driver {
         let Some(core) = &mut self.core else { return };
         let used = core.transfer_bytes_per_s();
         core.limit_transfers(self.shared.transfer_limit.share(self.id, self.shared.shards, used));
+        core.note_write_stall(self.store.write_stall());
+        core.set_fitness_of_other_shards(self.shared.health.fitness_without(self.id));
         core.on_tick(self.reading.now, &mut self.store, &mut self.outbox);
+        self.shared.health.note_fitness(self.id, core.shard_fitness(), core.awaits_resync());
         if core.wants_confirmation() {
             self.shared.identity.confirm_alone(self.reading.now, true);
         }

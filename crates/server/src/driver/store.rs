@@ -1,7 +1,10 @@
 //! The storage that `core` uses: the engine of a shard. When the commit log is behind, it also slows writers down, and
 //! finally refuses their writes.
 
-use crate::{limits::SLOW_READ_BYTES, threads::LogQueue};
+use crate::{
+    limits::{SLOW_READ_BYTES, WRITE_PRESSURE},
+    threads::LogQueue,
+};
 use bytes::Bytes;
 use clockwise_core::{
     base::ids::Lsn,
@@ -105,6 +108,19 @@ impl Store {
     /// How far flushes, merges and the log are behind, from 0 to 1,000. At 1,000 no write is admitted.
     pub(crate) fn pressure(&self) -> u32 {
         self.engine.pressure().max(self.log.pressure())
+    }
+
+    /// While writes are held back for the log or for a flush: a number that changes when that work makes progress. A long merge or a
+    /// lack of space is no sign of a hung disk.
+    pub(super) fn write_stall(&self) -> Option<u64> {
+        if self.pressure() < WRITE_PRESSURE || self.log.is_stalled() {
+            return None;
+        }
+        if self.log.pressure() >= WRITE_PRESSURE {
+            return Some(self.written.0);
+        }
+        let stats = self.engine.stats();
+        (stats.backlog > 0 && !stats.disk_full).then_some(stats.flushes + stats.compactions)
     }
 
     /// How many live keys of these slots have an expiry. A slot counts only while its Merkle tree is known.

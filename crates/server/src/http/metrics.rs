@@ -11,6 +11,7 @@ use clockwise_admin::view::{
     AuditCounts, ChangeView, ClockView, GossipView, HintsView, HistogramSnapshot, MetricGroup,
     MetricsSnapshot, Numbers, ScaleLoad, ScaleView, StatusView, TlsView, WaitView,
 };
+use clockwise_core::protocol::message::Fitness;
 use std::path::Path;
 
 /// All metrics of a server.
@@ -250,14 +251,18 @@ fn health(status: &StatusView, change: &ChangeView) -> Vec<Family> {
     let awaited = if health.change_stage_ms.is_some() { change.waits_for.len() as u64 } else { 0 };
     let mut families = Vec::from(singles! {
         gauge "ready" health.not_ready.is_none(), "1 while this server can take requests";
-        gauge "serving" health.not_serving.is_none(), "1 while this server is ready and not cut off from the others";
+        gauge "serving" health.not_serving.is_none(), "1 while this server is ready, not cut off, and not avoided as unfit";
         gauge "safe_to_stop" health.not_safe_to_stop.is_none(), "1 while requests would succeed without this server";
         gauge "slots_without_quorum" health.slots_without_quorum, "Slots that may have no quorum of owners that can serve";
         gauge "slots_without_write_quorum" health.slots_without_write_quorum,
             "Slots that may have no quorum of owners that can serve and have disk space";
         gauge "incomplete_slots" health.incomplete_slots, "Slots that this server owns and cannot answer reads from";
+        gauge "backlog_slots" health.backlog_slots.unwrap_or(0), "Slots in which this server has yet to catch up";
         gauge "missing_copies" health.missing_copies, "Copies that each key lacks because servers have left the cluster";
     });
+    let is =
+        |it: Fitness| sample([("state", it.name())], u64::from(health.fitness.as_deref() == Some(it.name())));
+    families.push(Family::new("fitness", "1 for the verdict on this server", Fitness::ALL.map(is)));
     families.push(Family::new("shard_tick_age", "Time since a shard last ran", ages).in_unit("seconds"));
     families.extend(singles! {
         gauge "epoch" status.identity.epoch, "Epoch of this server's layout; 0 without one";

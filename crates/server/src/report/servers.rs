@@ -6,7 +6,7 @@ use super::{
     traffic::{Throughput, rounded},
 };
 use clockwise_admin::{
-    findings::{incomplete_slots, not_ready},
+    findings::{backlog_slots, incomplete_slots, not_ready, unfit},
     survey::{Survey, Surveyed},
     view::{MemberView, MetricGroup, StatusView},
 };
@@ -108,6 +108,8 @@ fn numbers(answer: &MemberAnswer, changes: bool) -> Value {
         "hints": view.hints.iter().filter(|hints| hints.bytes > 0).collect::<Vec<_>>(),
         "repair_lag_ms": view.metrics.oldest_unreplicated_ms,
         "incomplete_slots": incomplete_slots(view, changes),
+        "backlog_slots": backlog_slots(view),
+        "unfit": unfit(view),
         "certificate_expires_at_ms": certificate_expiry_ms(view),
         "last_backup_at_ms": view.last_backup_ms,
         "links": others.map(|member| link(view, member)).collect::<Vec<_>>(),

@@ -4,18 +4,20 @@ use super::{
     announcement::{Announcement, ITEMS, Nomination, Nominations},
     reach::Majority,
 };
+use crate::limits::BEHIND_PATIENCE_MS;
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
     base::small_map::SmallMap,
+    protocol::message::Fitness,
 };
 use std::collections::BTreeMap;
 
-/// How long a master that still answers may seem unfit, in milliseconds. Its next announcement may be on the way. Also the least
+/// How long a master that still answers may be suspected, in milliseconds. Its next announcement may be on the way. Also the least
 /// time between two switches by one server, so that servers that disagree do not flood each other.
 const SUSPICION_MS: u64 = 500;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Fitness {
+enum Eligibility {
     Works,
     /// This server does not reach it, but another one does, and can replace it if necessary.
     LeftToOthers,
@@ -29,6 +31,7 @@ pub(super) struct Nominees<'a> {
     /// Of all Sentinels, with this server.
     pub(super) announcements: &'a SmallMap<MemberNumber, Announcement>,
     pub(super) majority: &'a Majority<'a>,
+    pub(super) fitness: &'a dyn Fn(MemberNumber) -> Fitness,
     /// The master of the slot in the routing map.
     pub(super) usual: Option<MemberNumber>,
     /// The proposer that the layout pins, while no layout change is under way.
@@ -45,36 +48,55 @@ impl Nominees<'_> {
         reached.map(|(_, it)| it).filter(move |it| it.reaches(member))
     }
 
-    fn fitness(&self, member: MemberNumber) -> Fitness {
+    fn eligibility(&self, member: MemberNumber) -> Eligibility {
         let has_majority = |it: &Announcement| self.majority.is_met(|other| it.reaches(other));
         if !self.own.reaches(member) {
             return if self.witnesses(member).any(has_majority) {
-                Fitness::LeftToOthers
+                Eligibility::LeftToOthers
             } else {
-                Fitness::Failed
+                Eligibility::Failed
             };
         }
         match self.announcements.get(&member) {
-            Some(it) if !it.takes_clients => Fitness::Failed,
+            Some(it) if !it.takes_clients => Eligibility::Failed,
             Some(it) if self.needed_port.is_some_and(|name| !it.namespace_ports.contains_key(name)) => {
-                Fitness::Failed
+                Eligibility::Failed
             }
-            Some(it) if has_majority(it) => Fitness::Works,
-            _ => Fitness::Suspected,
+            Some(it) if has_majority(it) => Eligibility::Works,
+            _ => Eligibility::Suspected,
         }
     }
 
     /// The members that work and offer themselves as replicas, except the master.
     pub(super) fn replicas(&self, master: MemberNumber) -> impl Iterator<Item = MemberNumber> {
         let offers = |member: &MemberNumber| self.announcements.get(member).is_some_and(|it| it.is_replica);
-        let offered = self.majority.members.iter().copied().filter(offers);
-        offered.filter(move |member| *member != master && self.fitness(*member) == Fitness::Works)
+        let offered = self
+            .majority
+            .members
+            .iter()
+            .copied()
+            .filter(offers)
+            .filter(|it| (self.fitness)(*it) <= Fitness::Behind);
+        offered.filter(move |member| *member != master && self.eligibility(*member) == Eligibility::Works)
     }
 
-    /// Owners come first. Any other server can forward requests to them.
+    /// Lower is better. Owners come first, unless their disk or network is faulty: any other server can forward requests to them.
+    fn rank(&self, member: MemberNumber) -> (bool, bool, Fitness) {
+        let fitness = (self.fitness)(member);
+        (fitness > Fitness::Behind, !self.majority.members.contains(&member), fitness)
+    }
+
+    fn is_ideal(&self, member: MemberNumber) -> bool {
+        self.rank(member) == (false, false, Fitness::Fit)
+    }
+
     fn best(&self, first: Option<MemberNumber>) -> Option<MemberNumber> {
-        let mut all = first.iter().chain(self.majority.members).chain(self.announcements.keys()).copied();
-        all.find(|member| self.fitness(*member) == Fitness::Works)
+        let all = first.iter().chain(self.majority.members).chain(self.announcements.keys()).copied();
+        let working = all.filter(|member| self.eligibility(*member) == Eligibility::Works);
+        working
+            .clone()
+            .find(|member| self.is_ideal(*member))
+            .or_else(|| working.min_by_key(|member| self.rank(*member)))
     }
 }
 
@@ -95,7 +117,9 @@ impl Tenure {
         }
         if let Some(member) = nominees.pinned.filter(|it| *it != self.nomination.member) {
             // A server that has just joined may not have announced itself yet.
-            if nominees.fitness(member) != Fitness::Works {
+            if nominees.eligibility(member) != Eligibility::Works
+                || (nominees.fitness)(member) != Fitness::Fit
+            {
                 return;
             }
             self.nomination = Nomination { term: self.nomination.term.saturating_add(1), member };
@@ -149,14 +173,18 @@ impl MasterChoices {
         // Not the usual one: routing maps differ just after a failure, and all servers should pick the same successor.
         let successor = || nominees.best(None);
         let owns = |member| nominees.majority.members.contains(&member);
-        let fitness = match nominees.fitness(member) {
-            Fitness::Works if !owns(member) && successor().is_some_and(owns) => Fitness::Suspected,
-            fitness => fitness,
+        let is_better = |next| nominees.rank(next) < nominees.rank(member);
+        let (eligibility, patience_ms) = match nominees.eligibility(member) {
+            Eligibility::Works if !nominees.is_ideal(member) && successor().is_some_and(is_better) => {
+                let is_behind = (nominees.fitness)(member) == Fitness::Behind;
+                (Eligibility::Suspected, if is_behind { BEHIND_PATIENCE_MS } else { SUSPICION_MS })
+            }
+            eligibility => (eligibility, SUSPICION_MS),
         };
         tenure.suspected_since_ms =
-            (fitness == Fitness::Suspected).then(|| tenure.suspected_since_ms.unwrap_or(now_ms));
-        if fitness == Fitness::Failed
-            || tenure.suspected_since_ms.is_some_and(|since_ms| now_ms >= since_ms + SUSPICION_MS)
+            (eligibility == Eligibility::Suspected).then(|| tenure.suspected_since_ms.unwrap_or(now_ms));
+        if eligibility == Eligibility::Failed
+            || tenure.suspected_since_ms.is_some_and(|since_ms| now_ms >= since_ms + patience_ms)
         {
             // Two servers that own nothing and do not reach each other would take turns for ever.
             let needs_owner =
@@ -192,6 +220,7 @@ mod tests {
         choices: Vec<MasterChoices>,
         now_ms: u64,
         pinned: Option<MemberNumber>,
+        verdicts: Vec<Fitness>,
     }
 
     impl Sentinels {
@@ -200,6 +229,7 @@ mod tests {
                 choices: (0..count).map(|_| MasterChoices::default()).collect(),
                 now_ms: 0,
                 pinned: None,
+                verdicts: vec![Fitness::Fit; count],
             };
             assert_eq!(new.run(1, |_, _| false), vec![Some((1, 1)); count]);
             new
@@ -230,6 +260,7 @@ mod tests {
                         own,
                         announcements,
                         majority,
+                        fitness: &|member| self.verdicts[member.0 as usize],
                         usual: Some(MemberNumber(1)),
                         pinned: self.pinned,
                         epoch: Epoch(self.pinned.is_some().into()),
@@ -249,6 +280,33 @@ mod tests {
         let mut sentinels = Sentinels::new(3);
         assert_eq!(sentinels.run(1, |a, b| a == 1 || b == 1), [Some((0, 2)), None, Some((0, 2))]);
         assert_eq!(sentinels.run(20, |_, _| false), [Some((0, 2)); 3]);
+    }
+
+    #[test]
+    fn an_unfit_master_gives_way_only_to_a_fitter_server() {
+        use Fitness::{Behind, Fit, HungDisk, PacketLoss};
+        let mut sentinels = Sentinels::new(3);
+        for (verdicts, rounds, named) in [
+            ([Behind; 3], 50, (1, 1)),
+            ([Behind, Behind, Fit], 19, (1, 1)),
+            ([Behind, Behind, Fit], 3, (2, 2)),
+            ([Fit; 3], 50, (2, 2)),
+            ([PacketLoss, Behind, HungDisk], 7, (1, 3)),
+            ([HungDisk; 3], 50, (1, 3)),
+        ] {
+            sentinels.verdicts = verdicts.into();
+            assert_eq!(sentinels.run(rounds, |_, _| false), [Some(named); 3], "{verdicts:?}");
+        }
+    }
+
+    #[test]
+    fn a_server_that_is_behind_is_neither_the_successor_nor_followed_as_a_pin() {
+        let mut sentinels = Sentinels::new(3);
+        sentinels.run(1, |_, _| false);
+        (sentinels.verdicts[0], sentinels.pinned) = (Fitness::Behind, Some(MemberNumber(0)));
+        assert_eq!(sentinels.run(9, |a, b| a == 1 || b == 1), [Some((2, 2)), None, Some((2, 2))]);
+        sentinels.verdicts[0] = Fitness::Fit;
+        assert_eq!(sentinels.run(9, |_, _| false), [Some((0, 3)); 3]);
     }
 
     #[test]

@@ -9,11 +9,13 @@
 //! | `vacancy` | what clients are told without a master |
 //! | `exchange` | when announcements are sent, and which ones are kept |
 //! | `directory` | the answers and the events of the Sentinel port |
+//! | `dismissal` | when an unfit server sends its clients away |
 //! | `monitor` | runs all of them |
 
 mod announcement;
 mod choice;
 mod directory;
+mod dismissal;
 mod exchange;
 mod monitor;
 mod reach;

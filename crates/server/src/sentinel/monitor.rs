@@ -4,6 +4,7 @@ use super::{
     announcement::Announcement,
     choice::{MasterChoices, Nominees},
     directory::DirectoryPublisher,
+    dismissal::Dismissals,
     exchange::AnnouncementExchange,
     reach::{Availability, Contact, Majority, Outages},
     vacancy::Vacancies,
@@ -16,7 +17,8 @@ use crate::{
     threads::ShardMessage,
 };
 use clockwise_core::{
-    base::ids::MemberNumber, membership::layout_log::LayoutRecord, records::key::Namespace,
+    base::ids::MemberNumber, membership::layout_log::LayoutRecord, protocol::message::Fitness,
+    records::key::Namespace,
 };
 use clockwise_policy::Namespaces;
 use clockwise_wire::namespace::SHARDED_NAME;
@@ -45,6 +47,7 @@ pub(crate) struct MasterMonitor {
     /// The unreached members that are known not to run.
     stopped: BTreeSet<MemberNumber>,
     outages: Outages,
+    dismissals: Dismissals,
     review_at_ms: u64,
     policy_generation: u64,
     /// `None` without a Sentinel port.
@@ -58,6 +61,7 @@ impl MasterMonitor {
             unreached: BTreeSet::new(),
             stopped: BTreeSet::new(),
             outages: Outages::default(),
+            dismissals: Dismissals::default(),
             review_at_ms: 0,
             policy_generation: 0,
             sentinel: own.map(|own| Sentinel { own, ..Sentinel::default() }),
@@ -117,6 +121,10 @@ impl MasterMonitor {
             sentinel.review(&keyspaces, &record, driver);
         }
         report_cut_off(&keyspaces, &shared);
+        let is_faulty = shared.health.fitness().fitness > Fitness::Behind && shared.health.is_outranked();
+        if self.dismissals.is_due(is_faulty, now.mono_ms) && shared.settings.closes_when_cut_off() {
+            dismiss_clients(&keyspaces, &shared);
+        }
     }
 
     fn forget_removed(&mut self, namespaces: &Namespaces) {
@@ -141,6 +149,15 @@ fn report_cut_off(keyspaces: &[ReviewedKeyspace<'_>], shared: &Shared) {
     if closes {
         shared.mailboxes.broadcast(|| ShardMessage::CutOff { is_new });
     }
+}
+
+/// The clients of a keyspace stay if the Sentinels have found no better master.
+fn dismiss_clients(keyspaces: &[ReviewedKeyspace<'_>], shared: &Shared) {
+    let directory = shared.sentinel.directory.get();
+    let is_master =
+        |name: &str| matches!(directory.masters.get(name), Some(Ok(it)) if it.endpoint.node == shared.node);
+    let left = Arc::new(keyspaces.iter().filter(|it| !is_master(&it.name)).map(|it| it.namespace).collect());
+    shared.mailboxes.broadcast(|| ShardMessage::Unfit(Arc::clone(&left)));
 }
 
 /// The part that runs only with a Sentinel port.
@@ -173,7 +190,9 @@ impl Sentinel {
         self.own.is_replica = shared.settings.sentinel_replica && self.speaks(now_ms);
         // A server without a Sentinel port follows the routing map, and two proposers would preempt each other.
         let masters_propose = reached.iter().all(|member| known.contains_key(member));
-        let directory = self.directory(keyspaces, record, shared, now_ms);
+        let fitness =
+            |member| driver.core().and_then(|core| core.fitness_of(member)).unwrap_or_default().fitness;
+        let directory = self.directory(keyspaces, record, &fitness, shared, now_ms);
         self.publisher.publish(directory, driver);
         let nominations = self.choices.nominations();
         let namespaces = keyspaces.iter().filter_map(|it| it.namespace);
@@ -210,6 +229,7 @@ impl Sentinel {
         &mut self,
         keyspaces: &[ReviewedKeyspace<'_>],
         record: &LayoutRecord,
+        fitness: &dyn Fn(MemberNumber) -> Fitness,
         shared: &Shared,
         now_ms: u64,
     ) -> MasterDirectory {
@@ -237,6 +257,7 @@ impl Sentinel {
                     own,
                     announcements,
                     majority,
+                    fitness,
                     usual,
                     pinned,
                     epoch: record.epoch(),

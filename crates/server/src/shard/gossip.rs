@@ -2,7 +2,7 @@
 //! publishes the state of the members.
 
 use crate::{
-    cluster_state::{MapUpdater, MembershipView},
+    cluster_state::{MapUpdater, MembershipView, UnfitMembers},
     driver::Driver,
     shared::Shared,
     telemetry::{OwnLoad, condition::Condition, health::Peer},
@@ -12,6 +12,7 @@ use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
     membership::gossip::{Gossip, GossipConfig, GossipOut, Membership, Verdict},
     membership::layout_log::LayoutRecord,
+    protocol::message::Fitness,
     records::slot::Slot,
 };
 use std::sync::Arc;
@@ -23,6 +24,9 @@ pub(super) struct GossipHost {
     own_load: OwnLoad,
     /// Decides when there is a new routing map.
     map: MapUpdater,
+    unfit: UnfitMembers,
+    /// The verdict on this server that the log has last reported.
+    logged_fitness: Fitness,
     /// Whether the protocol levels of all members have been learnt since the start.
     knows_versions: bool,
 }
@@ -30,7 +34,14 @@ pub(super) struct GossipHost {
 impl GossipHost {
     pub(super) fn new(shared: &Shared) -> GossipHost {
         let own_load = OwnLoad::new(shared.shards, shared.settings.memory_bytes);
-        GossipHost { gossip: None, own_load, map: MapUpdater::default(), knows_versions: false }
+        GossipHost {
+            gossip: None,
+            own_load,
+            map: MapUpdater::default(),
+            unfit: UnfitMembers::default(),
+            logged_fitness: Fitness::Fit,
+            knows_versions: false,
+        }
     }
 
     pub(super) fn is_running(&self) -> bool {
@@ -59,22 +70,27 @@ impl GossipHost {
         }
     }
 
-    /// Publishes a new routing map if the live members have changed.
+    /// Publishes a new routing map if the live or the fit members have changed.
     pub(super) fn update_routing_map(&mut self, driver: &Driver) {
-        let Some(core) = driver.core() else { return };
-        let now_ms = driver.reading.now.mono_ms;
-        let own = core.layout().by_node(driver.shared.node);
-        if driver.id == 0
-            && let Some(topology) = self.map.poll(
-                core.layout(),
-                own.map_or(&driver.shared.settings.dc, |member| &member.dc),
-                &|peer| core.is_live(peer),
-                // These members are avoided as masters: clients should have moved away before a member leaves.
-                &|it| core.is_clock_wrong(it) || core.record().leaves(it),
-                now_ms,
-            )
-        {
-            driver.shared.set_topology(Arc::new(topology));
+        let (0, Some(core)) = (driver.id, driver.core()) else { return };
+        let (shared, layout, now_ms) = (&driver.shared, core.layout(), driver.reading.now.mono_ms);
+        // These members are avoided as masters: clients should have moved away before a member leaves.
+        let is_barred = |it| core.is_clock_wrong(it) || core.record().leaves(it);
+        let verdict = |it| {
+            (core.is_live(it) && !is_barred(it)).then(|| core.fitness_of(it).unwrap_or_default().fitness)
+        };
+        // Older servers know no verdicts, and all must compute the same map.
+        let members = if core.follows_verdicts() { &layout.spec().members[..] } else { &[] };
+        let unfit = self.unfit.left_out(
+            members.iter().map(|it| (it.number, verdict(it.number))),
+            |it| shared.topology().is_some_and(|topology| !topology.is_live(it)),
+            layout.replicas(),
+            now_ms,
+        );
+        let dc = layout.by_node(shared.node).map_or(&shared.settings.dc, |member| &member.dc);
+        let is_avoided = |it| is_barred(it) || unfit.contains(&it);
+        if let Some(topology) = self.map.poll(layout, dc, &|peer| core.is_live(peer), &is_avoided, now_ms) {
+            shared.set_topology(Arc::new(topology));
         }
     }
 
@@ -122,6 +138,17 @@ impl GossipHost {
             board.note_incomplete(driver.id, slots, owns, now_ms);
         }
         let Some(gossip) = &mut self.gossip else { return };
+        let fitness = core.fitness_of(me).unwrap_or_default().fitness;
+        if std::mem::replace(&mut self.logged_fitness, fitness) != fitness {
+            match fitness {
+                Fitness::Fit => tracing::info!("this server is fit again"),
+                Fitness::Behind => tracing::info!("this server is behind, and catches up"),
+                _ => tracing::warn!(
+                    verdict = fitness.name(),
+                    "this server is unfit, and leaves its work to others"
+                ),
+            }
+        }
         gossip.set_protocol(driver.shared.upgrade.own_level());
         gossip.set_condition(driver.shared.condition(now_ms).map_or(Condition::UNKNOWN, Condition::encode));
         let others = gossip.reports().map(|(member, _)| member).filter(|member| *member != me);
@@ -133,6 +160,7 @@ impl GossipHost {
                 process: gossip.written_by(member),
                 epoch: contents.map(|contents| contents.epoch).unwrap_or_default(),
                 condition: contents.and_then(|contents| contents.condition()),
+                fitness: core.fitness_of(member).unwrap_or_default().fitness,
             }
         });
         board.note_peers(peers, record.epoch(), now_ms);

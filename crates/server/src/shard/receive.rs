@@ -147,6 +147,7 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
 fn handle_for_clients(shard: &ShardThread, message: ShardMessage) {
     let (driver, clients) = (|| shard.driver.borrow_mut(), || shard.clients.borrow_mut());
     match message {
+        ShardMessage::Unfit(keyspaces) => clients().on_unfit(&mut driver(), keyspaces),
         ShardMessage::Published(batch) => clients().on_published(&mut driver(), batch),
         ShardMessage::Delivered(batch) => clients().on_delivered(&mut driver(), &batch),
         ShardMessage::SubscriptionsKnown(connection) => {

@@ -14,7 +14,9 @@ impl Shared {
     pub(crate) fn condition(&self, now_ms: u64) -> Option<Condition> {
         Some(Condition {
             incomplete: self.health.incomplete()?,
-            starting: !self.identity.is_confirmed() || self.clock.judgement().standing == Standing::Unknown,
+            starting: !self.identity.is_confirmed()
+                || self.clock.judgement().standing == Standing::Unknown
+                || self.health.awaits_resync(),
             stalled: self.health.tick_ages_ms(now_ms).any(|age_ms| age_ms >= SHARD_STALL_MS),
             disk_full: self.metrics.disk_full(),
             evicts_too_slowly: self.eviction.is_too_slow(),

@@ -7,11 +7,11 @@ use crate::{
     shared::Shared,
     telemetry::condition::Condition,
 };
-use clockwise_admin::{tolerance::missing_copies, view::HealthView};
+use clockwise_admin::{findings::unfitness, tolerance::missing_copies, view::HealthView};
 use clockwise_core::{
     base::ids::MemberNumber,
     limits::{LONG_STEP_MS, SLOTS},
-    protocol::request::Need,
+    protocol::{message::FitnessReport, request::Need},
     time::{hlc::Hlc, timekeeper::Standing},
 };
 
@@ -34,16 +34,34 @@ pub(crate) fn ready(shared: &Shared) -> Result<(), String> {
     awaited_policy(shared).map_or(Ok(()), Err)
 }
 
-/// Whether a load balancer should send clients here: the server is ready and not cut off. Single slots do not count, because one
+/// Whether a load balancer should send clients here: the server is ready, fit and not cut off. Single slots do not count, because one
 /// without a quorum would take all servers out of service.
 pub(crate) fn serving(shared: &Shared) -> Result<(), String> {
     ready(shared)?;
     if !shared.sentinel.cut_off.get().contains(&None) {
-        return Ok(());
+        return fit_enough(shared);
     }
     let silent = shared.health.peers().into_iter().filter(|peer| !peer.answers).map(|peer| peer.member);
     let why = unreached(shared, silent).unwrap_or_else(|| "too few of the other servers answer".to_owned());
     Err(format!("this server is cut off: {why}"))
+}
+
+/// Fails if this server is unfit, and enough others can take its clients.
+fn fit_enough(shared: &Shared) -> Result<(), String> {
+    match unfit(shared.health.fitness()) {
+        Some(why) if shared.health.is_outranked() && !shared.sentinel.cut_off.get().contains(&None) => {
+            Err(why)
+        }
+        _ => Ok(()),
+    }
+}
+
+fn unfit(report: FitnessReport) -> Option<String> {
+    let state = unfitness(report.fitness)?;
+    Some(match report.backlog_slots {
+        0 => format!("this server {state}"),
+        slots => format!("this server {state}, with a backlog of {slots} slots"),
+    })
 }
 
 /// Whether Sentinels may name this server. Unlike readiness, this outlasts the long steps of a busy server.
@@ -53,7 +71,7 @@ pub(crate) fn takes_clients(shared: &Shared) -> bool {
         && shards_run(shared, LONG_STEP_MS + SHARD_STALL_MS).is_ok()
 }
 
-/// Whether this server is ready and has all its slots. Readiness also decides who gets requests, so the slots do not count if no
+/// Whether this server is ready, fit and has all its slots. Readiness also decides who gets requests, so the slots do not count if no
 /// other server could take the requests: one damaged slot must not take the whole cluster out of service.
 pub(crate) fn complete(shared: &Shared) -> Result<(), String> {
     ready(shared)?;
@@ -64,7 +82,9 @@ pub(crate) fn complete(shared: &Shared) -> Result<(), String> {
     let incomplete: Vec<bool> = conditions.map(|it| it.is_some_and(|it| it.incomplete.count > 0)).collect();
     // A server that reaches nobody must assume that the others are complete.
     let is_needed = peers.is_empty() || (!incomplete.is_empty() && !incomplete.contains(&false));
-    if slots == 0 || is_needed {
+    if slots == 0 {
+        fit_enough(shared)
+    } else if is_needed {
         Ok(())
     } else {
         Err(format!("{slots} slots of this server are being filled"))
@@ -175,7 +195,11 @@ pub(crate) fn view(shared: &Shared) -> HealthView {
     let [reads, writes] =
         [QuorumFor::Reads, QuorumFor::Writes].map(|quorum_for| shortfall(shared, quorum_for));
     let changes = shared.record().is_some_and(|record| record.next().is_some());
+    let report = board.fitness();
     HealthView {
+        fitness: Some(report.fitness.name().to_owned()),
+        unfit: unfit(report),
+        backlog_slots: Some(report.backlog_slots.into()),
         not_ready: ready(shared).err(),
         not_serving: serving(shared).err(),
         not_safe_to_stop: safe_to_stop(shared).err(),

@@ -9,13 +9,13 @@ use crate::{
         health::Peer,
     },
 };
-use clockwise_admin::tolerance::missing_copies;
+use clockwise_admin::{findings::unfitness, tolerance::missing_copies};
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
     base::small_map::SmallMap,
     membership::layout_log::{LayoutRecord, Stage},
     placement::layout::Layout,
-    protocol::request::Need,
+    protocol::{message::Fitness, request::Need},
     records::slot::Slot,
 };
 use std::{fmt, sync::Arc};
@@ -32,6 +32,7 @@ pub(super) enum Obstacle {
     Incomplete(Incomplete),
     DiskFull,
     Starting,
+    Unfit(Fitness),
     /// The server that asks whether it may stop.
     Stopped,
 }
@@ -42,7 +43,7 @@ pub(super) enum QuorumFor {
     Reads,
     /// Reads and writes.
     Writes,
-    /// Reads and writes if this server stops now. Members that are still starting do not count.
+    /// Reads and writes if this server stops now. Members that are still starting or are unfit do not count.
     Stop,
 }
 
@@ -171,7 +172,15 @@ fn of_peer(peer: &Peer, met: u32, due: Option<Epoch>, quorum_for: QuorumFor) -> 
     if due.is_some_and(|due| peer.epoch < due) {
         return Some(Obstacle::OldLayout(peer.epoch));
     }
-    of_condition(Condition::decode(peer.condition?), quorum_for)
+    let obstacle = of_condition(Condition::decode(peer.condition?), quorum_for);
+    match (peer.fitness, obstacle) {
+        _ if quorum_for != QuorumFor::Stop => obstacle,
+        // A member that is behind only for a rebuild counts for its other slots.
+        (Fitness::Fit, _)
+        | (Fitness::Behind, Some(Obstacle::Incomplete(_)))
+        | (_, Some(Obstacle::DiskFull)) => obstacle,
+        (fitness, _) => Some(Obstacle::Unfit(fitness)),
+    }
 }
 
 fn of_condition(condition: Option<Condition>, quorum_for: QuorumFor) -> Option<Obstacle> {
@@ -196,6 +205,7 @@ impl fmt::Display for Obstacle {
             Obstacle::Incomplete(slots) => write!(f, "has {} slots that are being filled", slots.count),
             Obstacle::DiskFull => f.write_str("has a full disk"),
             Obstacle::Starting => f.write_str("is still starting"),
+            Obstacle::Unfit(fitness) => f.write_str(unfitness(*fitness).unwrap_or_default()),
             Obstacle::Stopped => f.write_str("would be stopped"),
         }
     }
@@ -277,11 +287,16 @@ mod tests {
             process: 2,
             epoch: Epoch(4),
             condition: Some(condition.encode()),
+            fitness: Fitness::Fit,
         };
         let well = says(Condition::default());
         let stalled = says(Condition { stalled: true, ..Condition::default() });
         let full = says(Condition { disk_full: true, ..Condition::default() });
         let starting = says(Condition { starting: true, ..Condition::default() });
+        let incomplete = Incomplete::of(Slot::all().take(1));
+        let rebuilding =
+            Peer { fitness: Fitness::Behind, ..says(Condition { incomplete, ..Condition::default() }) };
+        let [behind, hung] = [Fitness::Behind, Fitness::HungDisk].map(|fitness| Peer { fitness, ..well });
         for (peer, met, due, quorum_for, expected) in [
             (well, 2, Some(4), QuorumFor::Stop, None),
             (well, 3, Some(4), QuorumFor::Reads, Some(Obstacle::Unheard)),
@@ -294,6 +309,10 @@ mod tests {
             (full, 2, None, QuorumFor::Writes, Some(Obstacle::DiskFull)),
             (starting, 2, None, QuorumFor::Writes, None),
             (starting, 2, None, QuorumFor::Stop, Some(Obstacle::Starting)),
+            (behind, 2, None, QuorumFor::Writes, None),
+            (behind, 2, None, QuorumFor::Stop, Some(Obstacle::Unfit(Fitness::Behind))),
+            (hung, 2, None, QuorumFor::Stop, Some(Obstacle::Unfit(Fitness::HungDisk))),
+            (rebuilding, 2, None, QuorumFor::Stop, Some(Obstacle::Incomplete(incomplete))),
         ] {
             assert_eq!(of_peer(&peer, met, due.map(Epoch), quorum_for), expected, "{peer:?} {quorum_for:?}");
         }

@@ -6,7 +6,7 @@ use clockwise_core::records::slot::Slot;
 /// What a server reports about its ability to serve.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Condition {
-    /// It has just started, and takes no writes yet.
+    /// It has just started or returned: it takes no writes yet, or may lack those that it has missed.
     pub(crate) starting: bool,
     /// One of the server's shards is stalled.
     pub(crate) stalled: bool,

@@ -5,9 +5,10 @@ use super::condition::{Condition, Incomplete};
 use crate::{limits::PUBLISH_MS, sync::Mutex};
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
+    protocol::message::{Fitness, FitnessReport},
     records::slot::Slot,
 };
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 /// The latest health reports of shards and peers. Times are monotonic milliseconds.
 #[derive(Debug)]
@@ -26,6 +27,17 @@ struct ShardReport {
     incomplete: AtomicU64,
     /// When the incomplete slots are counted again; 0 while there are none.
     count_due_ms: AtomicU64,
+    /// The index of its verdict in the upper half, and its backlog in the lower one.
+    fitness: AtomicU64,
+    /// It may lack writes of a time in which the server was away.
+    awaits_resync: AtomicBool,
+}
+
+impl ShardReport {
+    fn fitness(&self) -> FitnessReport {
+        let bits = self.fitness.load(Relaxed);
+        FitnessReport { fitness: Fitness::ALL[(bits >> 32) as usize], backlog_slots: bits as u32 }
+    }
 }
 
 /// Another member, as shard 0 knows it.
@@ -38,6 +50,7 @@ pub(crate) struct Peer {
     pub(crate) epoch: Epoch,
     /// The encoded `Condition`. `None` if the member's release does not report one.
     pub(crate) condition: Option<u64>,
+    pub(crate) fitness: Fitness,
 }
 
 #[derive(Debug, Default)]
@@ -103,6 +116,38 @@ impl HealthBoard {
         })
     }
 
+    pub(crate) fn note_fitness(&self, shard: u16, own: FitnessReport, awaits_resync: bool) {
+        let report = &self.shards[usize::from(shard)];
+        report.fitness.store((own.fitness as u64) << 32 | u64::from(own.backlog_slots), Relaxed);
+        report.awaits_resync.store(awaits_resync, Relaxed);
+    }
+
+    /// The worst verdict and the whole backlog of all shards but one.
+    pub(crate) fn fitness_without(&self, shard: u16) -> FitnessReport {
+        let others = self.shards.iter().zip(0..).filter(|(_, id)| *id != shard);
+        others.map(|(report, _)| report.fitness()).fold(FitnessReport::default(), FitnessReport::combine)
+    }
+
+    /// The same for the whole server. It counts as behind until it knows what it has missed.
+    pub(crate) fn fitness(&self) -> FitnessReport {
+        let fitness = if self.awaits_resync() { Fitness::Behind } else { Fitness::Fit };
+        let at_best = FitnessReport { fitness, backlog_slots: 0 };
+        self.shards.iter().map(ShardReport::fitness).fold(at_best, FitnessReport::combine)
+    }
+
+    pub(crate) fn awaits_resync(&self) -> bool {
+        self.shards.iter().any(|shard| shard.awaits_resync.load(Relaxed))
+    }
+
+    /// Whether clients should avoid this server.
+    pub(crate) fn is_outranked(&self) -> bool {
+        let (own, reports) = (self.fitness().fitness, self.peer_reports.lock());
+        is_outranked(
+            own,
+            reports.peers.iter().filter(|peer| peer.answers).map(|peer| peer.fitness).chain([own]),
+        )
+    }
+
     /// Stores the reports of all other members. `own`: the epoch under which this server works.
     pub(crate) fn note_peers(&self, peers: impl Iterator<Item = Peer>, own: Epoch, now_ms: u64) {
         let mut peer_reports = self.peer_reports.lock();
@@ -138,6 +183,12 @@ impl HealthBoard {
     }
 }
 
+/// Whether at least half of the servers that answer have a better verdict. Fewer could not take the clients of all others.
+pub(crate) fn is_outranked(fitness: Fitness, answering: impl Iterator<Item = Fitness> + Clone) -> bool {
+    fitness != Fitness::Fit
+        && 2 * answering.clone().filter(|other| *other < fitness).count() >= answering.count()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -167,11 +218,30 @@ mod tests {
     }
 
     #[test]
+    fn a_server_is_as_unfit_as_its_worst_shard() {
+        let (board, report) =
+            (HealthBoard::new(2), |fitness, backlog_slots| FitnessReport { fitness, backlog_slots });
+        board.note_fitness(0, report(Fitness::Fit, 0), true);
+        assert_eq!(board.fitness(), report(Fitness::Behind, 0), "the backlog is not known yet");
+        board.note_fitness(0, report(Fitness::Behind, 7), true);
+        board.note_fitness(1, report(Fitness::HungDisk, 2), false);
+        assert_eq!(board.fitness(), report(Fitness::HungDisk, 9));
+        assert_eq!(board.fitness_without(1), report(Fitness::Behind, 7));
+        assert!(!board.is_outranked(), "no other server could take its clients");
+    }
+
+    #[test]
     fn a_lag_lasts_until_this_server_takes_a_step() {
         let board = HealthBoard::new(1);
         let lag = |answers, theirs, own, now_ms| {
-            let peer =
-                Peer { member: MemberNumber(2), answers, process: 1, epoch: Epoch(theirs), condition: None };
+            let peer = Peer {
+                member: MemberNumber(2),
+                answers,
+                process: 1,
+                epoch: Epoch(theirs),
+                condition: None,
+                fitness: Fitness::Fit,
+            };
             board.note_peers([peer].into_iter(), Epoch(own), now_ms);
             board.lag().map(|lag| (lag.newest.0, lag.since_ms))
         };

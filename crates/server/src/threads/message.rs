@@ -133,6 +133,8 @@ pub(crate) enum ShardMessage {
     Announcement,
     /// The server is cut off from some keyspaces. `is_new`: from one of them since just now.
     CutOff { is_new: bool },
+    /// The server is unfit, and the clients of these keyspaces should go to another one.
+    Unfit(Arc<std::collections::BTreeSet<Option<Namespace>>>),
     /// An incarnation is durable.
     Incarnation(u32),
     /// The shard may create writes.

@@ -1,6 +1,7 @@
 //! The Sentinel port, and what a server that is cut off does with its clients.
 
 mod failover;
+mod fitness;
 mod followers;
 mod port;
 mod replacement;

@@ -1,14 +1,21 @@
-//! Closes connections when the server is full or cut off.
+//! Closes connections when the server is full, cut off or unfit.
 
 use super::table::Clients;
 use crate::{
     clock::wall_ms,
     driver::Driver,
     limits::UNAUTHENTICATED_KEEP_MS,
-    redis::connection::{ClosedKeyspaces, Connection, TOO_MANY},
+    redis::{
+        connection::{ClosedKeyspaces, Connection, TOO_MANY},
+        requests::blocking,
+    },
     threads::Port,
 };
-use std::sync::atomic::Ordering::Relaxed;
+use clockwise_core::records::key::Namespace;
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
 
 /// How long a spare connection stays open while it waits for no reply.
 const KEEP_MS: u64 = 5_000;
@@ -27,6 +34,18 @@ impl Clients {
         for connection in leaving {
             self.with(driver, connection, |handler| handler.close_cut_off());
         }
+    }
+
+    /// Sends the clients of these keyspaces to other servers. Commands that have begun still get their replies.
+    pub(crate) fn on_unfit(&mut self, driver: &mut Driver, keyspaces: Arc<BTreeSet<Option<Namespace>>>) {
+        let closed = ClosedKeyspaces(keyspaces);
+        let leaving =
+            self.iter().filter(|(_, client)| !client.lifecycle.is_closing() && closed.include(client));
+        for connection in Vec::from_iter(leaving.map(|(connection, _)| connection)) {
+            driver.metrics.cut_off_clients.one();
+            self.with(driver, connection, blocking::send_away);
+        }
+        driver.flush_later();
     }
 
     /// Called once a second. If clients were refused since the last call, ends the connections of this shard that have

@@ -1,4 +1,4 @@
-//! Which connections a server closes while it is cut off. Those of operators stay: they are needed most at that time.
+//! Which connections a server closes while it is cut off or unfit. Those of operators stay: they are needed most at that time.
 
 use super::state::Connection;
 use crate::{redis::session::Session, shared::Shared, threads::Port};
@@ -7,7 +7,7 @@ use clockwise_core::{protocol::request::Need, records::key::Namespace};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// The keyspaces whose clients should go to another server.
-pub(crate) struct ClosedKeyspaces(Arc<BTreeSet<Option<Namespace>>>);
+pub(crate) struct ClosedKeyspaces(pub(crate) Arc<BTreeSet<Option<Namespace>>>);
 
 impl ClosedKeyspaces {
     /// `None` if the server closes no connections.
