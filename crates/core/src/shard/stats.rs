@@ -98,7 +98,7 @@ impl Shard {
     /// Whether complete slots may lack the writes of a time in which this server was away.
     pub fn awaits_resync(&self) -> bool {
         let backlog = &self.env.replica.backlog;
-        backlog.slot_count() > 0
+        !backlog.is_known() || backlog.slot_count() > 0
     }
 
     /// For each other owner, how many incomplete slots wait for that owner.
