@@ -19,7 +19,7 @@ use crate::{
 pub(super) struct OwnFitness {
     backlog: BacklogWatch,
     disk: DiskWatch,
-    pub(super) askers: Askers,
+    askers: Askers,
     of_shard: FitnessReport,
     of_other_shards: FitnessReport,
     /// Both together, at the last tick.
@@ -33,13 +33,19 @@ impl OwnFitness {
             return self.askers.forget(from);
         }
         self.askers.note(from, ping.slot, cx.now.mono_ms);
-        if self.of_server != FitnessReport::default() || cx.liveness.loss.is_delayed(cx.now.mono_ms) {
+        if self.report(cx) != FitnessReport::default() || cx.liveness.loss.is_delayed(cx.now.mono_ms) {
             self.tell(from, ping.slot, cx);
         }
     }
 
+    /// A ping may come before the first tick.
+    fn report(&self, cx: &Context<'_>) -> FitnessReport {
+        let fitness = if cx.backlog().is_known() { Fitness::Fit } else { Fitness::Behind };
+        self.of_server.combine(FitnessReport { fitness, backlog_slots: 0 })
+    }
+
     fn tell(&self, to: MemberNumber, slot: Option<Slot>, cx: &mut Context<'_>) {
-        let (report, is_delayed) = (self.of_server, cx.liveness.loss.is_delayed(cx.now.mono_ms));
+        let (report, is_delayed) = (self.report(cx), cx.liveness.loss.is_delayed(cx.now.mono_ms));
         cx.send(to, slot, 0, Body::Straggler(StragglerMessage::Verdict { report, is_delayed }));
     }
 
@@ -95,6 +101,15 @@ impl Shard {
         self.env.liveness.fitness.is_followed()
     }
 
+    /// A link is about to come up or go down.
+    pub(super) fn reset_fitness_of(&mut self, peer: MemberNumber) {
+        self.machines.fitness.askers.forget(peer);
+        // Without anti-entropy there is no resync.
+        if self.env.config.anti_entropy && self.env.liveness.was_met(peer) && !self.env.liveness.is_up(peer) {
+            self.env.liveness.fitness.await_report(peer);
+        }
+    }
+
     /// Time passed.
     pub(super) fn tick_fitness(&mut self, now: Now, store: &mut dyn Storage, out: &mut Outbox) {
         let of_shard = self.judge_fitness(now, store);
@@ -125,7 +140,7 @@ impl Shard {
         self.machines.detector.note_disk_wait(own.disk.stalled_since_ms(), now_ms);
         own.count_rebuilds(&self.machines.rebuilds, env, now_ms);
         let resync_slots = env.replica.backlog.slot_count();
-        let is_behind = own.backlog.tick(resync_slots, now_ms);
+        let is_behind = own.backlog.tick(resync_slots, now_ms) || !env.replica.backlog.is_known();
         let fitness = match (is_hung, env.liveness.loss.tick(is_serving, now_ms), is_behind) {
             (true, ..) => Fitness::HungDisk,
             (_, true, _) => Fitness::PacketLoss,

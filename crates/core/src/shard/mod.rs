@@ -255,8 +255,8 @@ impl Shard {
         store: &mut dyn Storage,
         out: &mut Outbox,
     ) {
+        self.reset_fitness_of(peer);
         self.env.liveness.link(peer, state == LinkState::Up, now, &mut out.events);
-        self.machines.fitness.askers.forget(peer);
         self.machines.comparer.expect_differences();
         if state == LinkState::Down {
             self.input(now, store, out, |machines, cx| {

@@ -1,7 +1,7 @@
 //! Whether a shard's links lose packets.
 //!
-//! TCP hides a loss, but a retransmission takes 200 ms or more. So a lossy link has *spikes*: a prompt answer to a ping is followed by a
-//! very late one. A long queue delays all answers, and an outage makes only one spike. A busy thread does make spikes, but knows so.
+//! TCP hides a loss, but a retransmission takes 200 ms or more. So a lossy link has *spikes*: an answer to a ping is much later
+//! than the one before. A long queue delays all answers, and an outage makes only one spike. A busy thread does make spikes, but knows so.
 
 use super::IDLE_TICK_MS;
 use crate::{
@@ -9,10 +9,10 @@ use crate::{
     membership::hold::VerdictHold,
 };
 
-/// An answer is prompt up to this delay beyond the fastest round trip, ...
-const PROMPT_MS: u64 = 50;
-/// ... and may have waited for a retransmission from this delay on.
+/// An answer is late from this delay beyond the fastest round trip on, ...
 const RETRANSMITTED_MS: u64 = 180;
+/// ... and a spike if the delay has also grown by so much.
+const JUMP_MS: u64 = 130;
 /// A link is lossy with this many spikes ...
 const SPIKES: usize = 4;
 /// ... in this time.
@@ -26,7 +26,7 @@ const BUSY_MS: u64 = 1_000;
 
 #[derive(Debug, Default)]
 struct LinkDelays {
-    was_prompt: bool,
+    last_delay_ms: u64,
     /// The peer has said that its next answer may be late.
     is_excused: bool,
     /// When the last spikes stop counting, the oldest first.
@@ -81,7 +81,7 @@ impl LossWatch {
         let is_busy = self.is_busy(now_ms);
         let link = self.links.entry(peer).or_default();
         let is_explained = core::mem::take(&mut link.is_excused) || is_busy;
-        let was_prompt = core::mem::replace(&mut link.was_prompt, delay_ms <= PROMPT_MS);
+        let has_jumped = core::mem::replace(&mut link.last_delay_ms, delay_ms) + JUMP_MS <= delay_ms;
         if delay_ms < RETRANSMITTED_MS {
             return;
         }
@@ -89,7 +89,7 @@ impl LossWatch {
         link.late_until_ms = self.late_until_ms;
         if !is_explained {
             link.unexplained_until_ms = self.late_until_ms;
-            if was_prompt {
+            if has_jumped {
                 link.spikes_until_ms.rotate_left(1);
                 link.spikes_until_ms[SPIKES - 1] = now_ms + SPIKES_MS;
             }
@@ -141,6 +141,6 @@ mod tests {
         assert!(!finds_loss([lossy, &[0]], false, false), "one link");
         assert!(!finds_loss([lossy; 2], true, false), "this shard is busy");
         assert!(!finds_loss([lossy; 2], false, true), "the peers are busy");
-        assert!(!finds_loss([&[0, 90, 200, 400, 200, 90]; 2], false, false), "queues grow and shrink");
+        assert!(!finds_loss([&[0, 90, 200, 320, 200, 90]; 2], false, false), "queues grow and shrink");
     }
 }

@@ -6,7 +6,10 @@ use crate::{
     protocol::message::{ASKS_VERDICT, ClusterProtocol, Fitness, FitnessReport, ProtocolLevel},
     records::slot::Slot,
 };
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
 
 /// A server that joins lowers the cluster's level for less than this time.
 const LEVEL_DIP_MS: u64 = 5_000;
@@ -18,6 +21,8 @@ const ANSWERS_TO_END: u8 = 3;
 pub(crate) struct FitnessTable {
     /// The reports that name a problem, each with the number of answers to pings since.
     reports: SmallMap<MemberNumber, (FitnessReport, u8)>,
+    /// The peers that have returned, and not answered a ping yet.
+    awaited: BTreeSet<MemberNumber>,
     /// The bad verdicts that steer choices.
     followed: Vec<(MemberNumber, Fitness)>,
     /// Some member ignores verdicts. To follow them would give slots two proposers.
@@ -56,8 +61,17 @@ impl FitnessTable {
         self.update_followed();
     }
 
+    /// A peer returns. It is avoided until it answers a ping, or it would get its work back for just that round trip.
+    pub(crate) fn await_report(&mut self, peer: MemberNumber) {
+        self.awaited.insert(peer);
+        self.update_followed();
+    }
+
     /// A peer has answered a ping.
     pub(crate) fn answered(&mut self, peer: MemberNumber) {
+        if self.awaited.remove(&peer) {
+            self.update_followed();
+        }
         if let Some((_, answers)) = self.reports.get_mut(&peer) {
             *answers += 1;
             if *answers == ANSWERS_TO_END {
@@ -80,11 +94,13 @@ impl FitnessTable {
 
     pub(crate) fn retain(&mut self, is_member: impl Fn(MemberNumber) -> bool) {
         self.reports.retain(|member, _| is_member(*member));
+        self.awaited.retain(|member| is_member(*member));
         self.update_followed();
     }
 
     fn update_followed(&mut self) {
         let verdicts = self.reports.iter().map(|(member, (report, _))| (*member, report.fitness));
+        let verdicts = verdicts.chain(self.awaited.iter().map(|peer| (*peer, Fitness::Behind)));
         self.followed = verdicts.filter(|(_, it)| *it != Fitness::Fit && !self.has_older_member).collect();
     }
 }
