@@ -56,6 +56,8 @@ pub enum FaultEnd {
     Speed { from: usize, to: usize },
     /// A disk is as fast as before.
     Disk { server: usize },
+    /// A disk hangs no more, and the links of its server lose no packets.
+    Lasting { server: usize },
 }
 
 struct QueuedEvent {

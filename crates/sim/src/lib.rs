@@ -14,6 +14,7 @@
 //! | [`knobs`] | which limits are tiny in a run |
 //! | `server`, `clock` | one server: processes, disk and clocks |
 //! | `network`, `frame` | links and the frames on them |
+//! | `lasting` | hung disks, packet loss and long absences |
 //! | `connection` | the server's side of a Redis connection |
 //! | [`apps`] | clients that use locks, counters, tokens, `WATCH` and pipelines, with their checkers |
 //! | [`batches`] | clients that use transactions on one slot and large collections, with their checkers |
@@ -46,6 +47,8 @@ mod eviction;
 pub mod frame;
 pub mod history;
 pub mod knobs;
+#[doc(hidden)]
+pub mod lasting;
 #[doc(hidden)]
 pub mod network;
 #[doc(hidden)]

@@ -19,6 +19,9 @@ const LARGE_WAITS_US: u64 = 5_000;
 /// Longest time that a frame travels, in microseconds.
 const LONGEST_US: u64 = 2_000_000;
 
+/// After this time TCP sends a lost packet again, in microseconds. Each further loss doubles the time.
+const RETRANSMIT_US: u64 = 200_000;
+
 /// How the network behaves while no fault is active.
 #[derive(Clone, Copy, Debug)]
 pub struct Style {
@@ -63,6 +66,8 @@ struct Direction {
     in_flight: usize,
     /// How many times slower than usual.
     slowness: u64,
+    /// Per mille of packets that are lost and sent again.
+    loss_per_mille: u32,
     /// Whether the sending end believes that the link is up.
     up: bool,
 }
@@ -250,6 +255,13 @@ impl Network {
         link.lanes[direction].slowness = slowness;
     }
 
+    /// Lets all links of a server lose packets. As with TCP, the frames arrive late and in order.
+    pub fn lose_packets(&mut self, server: usize, per_mille: u32) {
+        for peer in (0..self.servers).filter(|peer| *peer != server) {
+            self.link(server, peer).0.lanes.iter_mut().for_each(|way| way.loss_per_mille = per_mille);
+        }
+    }
+
     /// Sets a server's processing time per frame. Later frames queue meanwhile.
     pub fn busy(&mut self, server: usize, each_us: u64) {
         self.handling[server].0 = each_us;
@@ -325,7 +337,11 @@ impl Direction {
         if again {
             delay *= rng.u64(1..=100);
         }
-        let at_us = now_us + (delay * self.slowness.max(1)).min(LONGEST_US);
+        // Frames behind a lost packet travel with its retransmission.
+        let may_be_lost = self.loss_per_mille > 0 && self.last_us[lane] <= now_us + style.delay_high_us;
+        let losses = (0..3).take_while(|_| may_be_lost && chance(rng, self.loss_per_mille));
+        let resent_us: u64 = losses.map(|loss| RETRANSMIT_US << loss).sum();
+        let at_us = now_us + (delay * self.slowness.max(1) + resent_us).min(LONGEST_US);
         if !style.ordered {
             return at_us;
         }

@@ -4,6 +4,7 @@
 //! the log in groups, and collects the effects after every input.
 
 pub mod files;
+mod fitness;
 mod gossip;
 mod layout_log;
 mod layouts;

@@ -25,6 +25,7 @@ use crate::{
     client::{Client, ClientAnswer},
     event::{Event, FaultEnd, Queue},
     history::{History, Operation},
+    lasting::HungDisks,
     network::Network,
     profile::RunPlan,
     random::{span, stream},
@@ -133,6 +134,9 @@ pub struct World {
     /// Until then, some server extends the deadlines of new requests because of a large change.
     pub large_change_until_us: u64,
     reach: reach::ReachCheck,
+    hung_disks: HungDisks,
+    /// Whether the first fault was injected.
+    has_faults: bool,
     /// Why the run cannot go on.
     pub broken: Option<String>,
     /// The first transfer that has failed its audit. The run goes on, to show whether anything is lost.
@@ -177,6 +181,8 @@ impl World {
             overload: overload::OverloadCheck::new(&plan),
             large_change_until_us: 0,
             reach: Default::default(),
+            hung_disks: HungDisks::default(),
+            has_faults: false,
             broken: None,
             mismatch: None,
             servers,
@@ -220,7 +226,13 @@ impl World {
         let Some(event) = self.queue.pop() else { return false };
         self.stats.events += 1;
         self.trace.number(self.queue.now_us());
-        self.happen(event);
+        let event = match addressee(&event) {
+            Some(server) => self.hung_disks.pass(server, &self.servers[server], event),
+            None => Some(event),
+        };
+        if let Some(event) = event {
+            self.happen(event);
+        }
         true
     }
 
@@ -291,6 +303,9 @@ impl World {
     fn next_fault(&mut self) {
         if self.healing {
             return;
+        }
+        if !std::mem::replace(&mut self.has_faults, true) {
+            self.inflict_lasting();
         }
         self.fault();
         if self.plan.upgrade_from.is_some()
@@ -372,6 +387,7 @@ impl World {
         if let Some(apps) = self.apps.as_mut().filter(|_| !self.healing) {
             apps.on_tick(server, &mut self.servers[server], &mut self.queue);
         }
+        self.servers[server].share_fitness();
         self.drive_all(server, || ShardInput::Tick);
         self.releases.on_tick(server, &mut self.servers[server], at_us);
         self.overload.look_at(&self.servers[server], at_us);

@@ -1,6 +1,7 @@
 //! A fault that lasts until the check of progress ends it. Every slot keeps a majority of owners that reach each other.
 
 use crate::{
+    lasting::{Hang, LastingFault},
     network::Cut,
     profile::faults::FaultKind,
     server::{ProcessState, Stop},
@@ -15,6 +16,7 @@ pub(super) enum Outage {
     Stopped(Vec<usize>, Stop),
     Paused(Vec<usize>),
     CutOff(Vec<usize>),
+    HungDisks(Vec<usize>, Hang),
     /// `is_noticed`: the connection closes. Otherwise it only falls silent.
     BrokenLink {
         from: usize,
@@ -37,6 +39,9 @@ impl Outage {
         rng.shuffle(&mut owners);
         owners.sort_by_key(|owner| Some(*owner) != damaged_server(world));
         let minority = owners[..(owners.len() - 1) / 2].to_vec();
+        if LastingFault::of(&world.plan).is_some() && rng.bool() {
+            return Outage::HungDisks(minority, if rng.bool() { Hang::Writes } else { Hang::Everything });
+        }
         let peer = rng.choice(Vec::from_iter(members.iter().copied().filter(|it| *it != owners[0])));
         match (rng.u8(..7), peer) {
             (0..3, Some(peer)) if !minority.is_empty() => {
@@ -53,7 +58,10 @@ impl Outage {
     /// The servers whose clients are promised nothing.
     pub(super) fn failed(&self) -> &[usize] {
         match self {
-            Outage::Stopped(servers, _) | Outage::Paused(servers) | Outage::CutOff(servers) => servers,
+            Outage::Stopped(servers, _)
+            | Outage::Paused(servers)
+            | Outage::CutOff(servers)
+            | Outage::HungDisks(servers, _) => servers,
             Outage::BrokenLink { .. } => &[],
         }
     }
@@ -64,6 +72,9 @@ impl Outage {
         world.overload.applies = false;
         match *self {
             Outage::Stopped(ref servers, how) => servers.iter().for_each(|at| world.stop_server(*at, how)),
+            Outage::HungDisks(ref servers, hang) => {
+                servers.iter().for_each(|at| world.begin_lasting(*at, LastingFault::Disk(hang)))
+            }
             Outage::Paused(ref servers) => {
                 for &at in servers {
                     if world.servers[at].state == ProcessState::Running {

@@ -2,6 +2,7 @@
 
 use crate::{
     event::{Event, FaultEnd},
+    lasting::LastingFault,
     network::Cut,
     profile::{
         Profile,
@@ -148,6 +149,28 @@ impl World {
                 let side: Vec<bool> = (0..servers).map(|server| owners.contains(&server)).collect();
                 self.separate(&side);
             }
+        }
+    }
+
+    /// Injects the lasting fault of the plan, if it has one, at the first owner of a key.
+    pub(super) fn inflict_lasting(&mut self) {
+        let Some((fault, lasts_us)) = LastingFault::of(&self.plan) else { return };
+        let server = self.owners_of_a_key()[0];
+        if fault == LastingFault::Absence {
+            return self.halt_for(server, Stop::Kill, lasts_us);
+        }
+        self.begin_lasting(server, fault);
+        self.queue.after(lasts_us, Event::FaultEnds(FaultEnd::Lasting { server }));
+    }
+
+    /// Begins a fault that lasts until [`World::heal`].
+    pub fn begin_lasting(&mut self, server: usize, fault: LastingFault) {
+        self.note(|| format!("lasting fault {fault:?} at s{}", server + 1));
+        self.overload.applies = false;
+        match fault {
+            LastingFault::Disk(hang) => self.hung_disks.hang(server, hang),
+            LastingFault::PacketLoss => self.network.lose_packets(server, 200),
+            LastingFault::Absence => self.stop_server(server, Stop::Kill),
         }
     }
 
@@ -365,6 +388,10 @@ impl World {
                 for (at_us, bytes) in arrivals {
                     self.queue.at(at_us, Event::Frame { from, to, session, bytes });
                 }
+            }
+            FaultEnd::Lasting { server } => {
+                self.network.lose_packets(server, 0);
+                self.hung_disks.release(server).into_iter().for_each(|event| self.queue.after(0, event));
             }
             FaultEnd::Break { a, b } => self.break_link(a, b),
             FaultEnd::Speed { from, to } => self.network.slow(from, to, 1),

@@ -50,6 +50,7 @@ impl World {
             self.break_link(a, b);
         }
         for server in 0..self.servers.len() {
+            self.end_fault(crate::event::FaultEnd::Lasting { server });
             let host = &mut self.servers[server];
             host.disk_slowness = 1;
             host.sync_fails = false;

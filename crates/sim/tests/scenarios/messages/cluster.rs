@@ -183,7 +183,8 @@ impl Cluster {
         let (now_us, namespace) = (self.now_us(), namespace());
         let (host, running) = (&mut self.world.servers[server], self.buses[server].as_mut().unwrap());
         let (now, is_stopping) = (host.clock.now(now_us), host.is_stopping());
-        let Unit { shard, store, out } = &mut host.process.as_mut().unwrap().units[0];
+        let at = host.shard_of(Some(namespace.into()));
+        let Unit { shard, store, out } = &mut host.process.as_mut().unwrap().units[at];
         let view = View {
             now_ms: now.mono_ms,
             proposer: shard.proposer_of(namespace, now, store, out),

@@ -9,7 +9,7 @@ fn plan(bug: Bug) -> RunPlan {
 }
 
 impl Cluster {
-    fn without_events(plan: RunPlan) -> Cluster {
+    pub(super) fn without_events(plan: RunPlan) -> Cluster {
         let mut cluster = Cluster::new(plan);
         cluster.events = EventFlags::default();
         cluster.wait(SECOND_US);
@@ -22,7 +22,7 @@ impl Cluster {
         self.wait(SECOND_US / 2);
     }
 
-    fn wait(&mut self, us: u64) {
+    pub(super) fn wait(&mut self, us: u64) {
         let until_us = self.now_us() + us;
         while self.now_us() < until_us {
             self.step().unwrap();
@@ -38,7 +38,7 @@ impl Cluster {
         self.world.servers.iter_mut().flat_map(|it| &mut it.process).flat_map(|it| &mut it.units)
     }
 
-    fn expired_events(&self) -> usize {
+    pub(super) fn expired_events(&self) -> usize {
         self.notices
             .iter()
             .filter(|(_, it)| matches!(it, Notice::Message(it) if it.starts_with("expired")))

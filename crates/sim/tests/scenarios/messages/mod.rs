@@ -4,6 +4,7 @@ mod cache;
 mod clients;
 mod cluster;
 mod expiry;
+mod fitness;
 mod history;
 
 use clients::Clients;
