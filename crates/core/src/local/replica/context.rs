@@ -4,7 +4,7 @@ use super::{Replica, backlog::Backlog};
 use crate::{
     base::ids::{Actor, Epoch, Lsn, MemberNumber},
     base::{rate_limit::RateLimit, small_map::SmallMap},
-    limits::{FULL_GRACE_MS, GC_CANDIDATE_MS},
+    limits::{FULL_GRACE_MS, GC_CANDIDATE_MS, SILENT_MS},
     local::config::{Durability, Rmw, ShardConfig},
     membership::{incarnations::Incarnations, layout_log::LayoutRecord, liveness::Liveness},
     placement::layout::{Layout, RoutingMap},
@@ -249,6 +249,14 @@ impl Context<'_> {
     #[inline]
     pub(crate) fn fitness(&self, member: MemberNumber) -> Fitness {
         self.liveness.fitness.followed(member)
+    }
+
+    /// Whether this server's disk hangs at this moment. The verdict lasts longer.
+    pub(crate) fn is_disk_hanging(&self) -> bool {
+        let waits = [self.replica.awaits_log_since_ms(), self.replica.awaits_record_since_ms()];
+        self.fitness(self.config.me) == Fitness::HungDisk
+            && (waits.into_iter().flatten().any(|since_ms| since_ms + SILENT_MS <= self.now.mono_ms)
+                || self.admits() == Err(Refusal::Backlog))
     }
 
     /// How many owners of a slot answer.

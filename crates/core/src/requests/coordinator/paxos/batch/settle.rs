@@ -48,6 +48,10 @@ impl RoundPhase {
 impl BatchProposer<'_> {
     /// Settles a proposal that this owner has held for too long, unless this server is working on it.
     pub(super) fn settle_held(&mut self, slot: Slot, subject: Unsettled, cx: &mut Context<'_>) {
+        // This owner could not store the result, so it would preempt the proposer at each of its turns.
+        if cx.is_disk_hanging() {
+            return;
+        }
         let name = subject.name();
         let is_about = |(round, phase): &(Round, RoundPhase)| {
             let other = match phase {
