@@ -11,7 +11,7 @@ const FIRST_RATE: u64 = 16 * 1024;
 const MOST_RATE: u64 = 1024 * 1024;
 /// How often the rate is adapted.
 const PERIOD_MS: u64 = 50;
-/// A mean delay may exceed its baseline by this, or by half of the baseline.
+/// A mean delay may exceed its baseline by this, by half of the baseline, or by twice its usual deviation.
 const MARGIN_MS: u64 = 4;
 /// The distance between ticks that are on time.
 const TICK_MS: u64 = 10;
@@ -19,6 +19,8 @@ const TICK_MS: u64 = 10;
 const SAVED_MS: u64 = 20;
 /// An overdraft is paid off within this time, so that no waiting request times out.
 const DEBT_MS: u64 = 1_000;
+/// The longest round trip at which requests in flight can use the whole rate.
+const WINDOW_MS: u64 = 150;
 /// One step takes the budget of this time.
 const STEP_MS: u64 = 8;
 
@@ -38,6 +40,8 @@ struct DelaySignal {
     total_ms: u64,
     /// The mean in periods with hardly any transfers.
     baseline_us: Option<u64>,
+    /// How far the means of those periods usually are from the baseline.
+    deviation_us: u64,
 }
 
 impl DelaySignal {
@@ -52,10 +56,12 @@ impl DelaySignal {
         let total_us = core::mem::take(&mut self.total_ms).saturating_mul(1_000);
         let Some(mean_us) = total_us.checked_div(core::mem::take(&mut self.samples)) else { return false };
         let baseline_us = self.baseline_us.unwrap_or(if was_quiet { mean_us } else { 0 });
-        let allowed_us = baseline_us + (baseline_us / 2).max(MARGIN_MS * 1_000);
+        let allowed_us = baseline_us + (baseline_us / 2).max(MARGIN_MS * 1_000).max(2 * self.deviation_us);
         if was_quiet {
             // One stall must not become the standard.
-            self.baseline_us = Some((7 * baseline_us + mean_us.min(2 * allowed_us)) / 8);
+            let sample_us = mean_us.min(2 * allowed_us);
+            self.baseline_us = Some((7 * baseline_us + sample_us) / 8);
+            self.deviation_us = (7 * self.deviation_us + sample_us.abs_diff(baseline_us)) / 8;
         }
         mean_us > allowed_us
     }
@@ -118,6 +124,10 @@ impl TransferScheduler {
     /// How many bytes one step should take at most.
     pub(crate) fn step_bytes(&self) -> usize {
         (self.rate.max(LEAST_RATE) * STEP_MS) as usize
+    }
+
+    pub(crate) fn window_bytes(&self) -> usize {
+        (self.rate * WINDOW_MS) as usize
     }
 
     /// What was transferred recently.

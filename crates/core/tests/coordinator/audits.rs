@@ -7,23 +7,33 @@ use crate::{
 };
 use clockwise_core::{
     bug::Bug,
-    limits::{EXCHANGE_KEYS, REBUILD_FEW_RECORDS, REBUILD_RECORDS, REBUILD_TIMEOUT_MS},
+    limits::{CELLS, EXCHANGE_KEYS, REBUILD_FEW_RECORDS, REBUILD_RECORDS, REBUILD_TIMEOUT_MS},
     protocol::message::{Body, Exchange, ProtocolLevel},
     protocol::outbox::Event,
     records::storage::{Mutation, Refusal, Storage},
     records::{slot::Slot, tree::Sum},
 };
+use std::sync::LazyLock;
 
 const LIST: usize = EXCHANGE_KEYS.real;
 const PAGE: usize = REBUILD_FEW_RECORDS;
 
+/// A hash tag in whose slot server 1 prefers server 2 as the source of all records.
+static TAG: LazyLock<String> = LazyLock::new(|| {
+    let layout = Cluster::new(3, 3, Bug::None).servers[0].shard.layout().clone();
+    let fits = |slot: Slot| layout.owners(slot).is_sorted() && (slot.number() / CELLS).is_multiple_of(2);
+    (100..999)
+        .map(|tag| tag.to_string())
+        .find(|tag| fits(Slot::of(tag.as_bytes())))
+        .expect("one in twelve fits")
+});
+
 fn key(number: usize) -> String {
-    format!("{{web}}{number:04}")
+    format!("{{{}}}{number:04}", *TAG)
 }
 
-/// In this slot server 1 prefers server 2 as the source of all records.
 fn slot() -> Slot {
-    Slot::of(b"web")
+    Slot::of(TAG.as_bytes())
 }
 
 /// As with values of 4 KB: eight pages of storage fill a list exactly.
@@ -281,7 +291,8 @@ fn lookups_that_outlast_the_timeout_do_not_end_a_source() {
 #[test]
 fn wrong_or_unknown_sums_are_counted_again() {
     let mut cluster = rebuilding(Bug::None, 9);
-    let wrong = Mutation::Forget { key: b"{web}none", live: 0, sums: &[Sum { name: 4, value: 1 << 40 }] };
+    let none = key(99);
+    let wrong = Mutation::Forget { key: none.as_bytes(), live: 0, sums: &[Sum { name: 4, value: 1 << 40 }] };
     cluster.servers[1].store.apply(slot(), &[wrong]);
     cluster.servers[2].store.unknown.insert(slot());
     cluster.pass_with_disks(1_000);

@@ -21,7 +21,8 @@ pub(crate) fn append(
     let none =
         Current { record: Record::default(), encoded: Bytes::new(), lsn: Lsn(0), probe: Probe::default() };
     let (meta, mut last) = (cx.slot_meta(slot), None);
-    let skips_log = cx.store.skip_log(slot, may_skip_log);
+    // A record may end a proposal, and answers then wait for its position in the log.
+    let skips_log = cx.store.skip_log(slot, may_skip_log && !cx.replica.acceptor.has_proposals_in(slot));
     cx.store_transferred(|cx| {
         for (key, encoded) in records {
             crate::slow_assert!(

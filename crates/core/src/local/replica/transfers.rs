@@ -30,6 +30,11 @@ impl Context<'_> {
         self.replica.transfers.step_bytes().min(EXCHANGE_BYTES.get())
     }
 
+    /// How many bytes may be requested and not charged yet.
+    pub(crate) fn transfer_window_bytes(&self) -> usize {
+        self.replica.transfers.window_bytes()
+    }
+
     /// Stores what a transfer has brought, so that it does not count as writes of clients.
     pub(crate) fn store_transferred<R>(&mut self, store: impl FnOnce(&mut Self) -> R) -> R {
         let before = self.store.write_load().logged_bytes;

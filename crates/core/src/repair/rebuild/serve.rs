@@ -15,7 +15,7 @@ use crate::{
     local::audit::{HashedItem, Transfer, TransferKind},
     local::replica::{Context, bulk},
     protocol::message::{Body, Exchange, ListEnd, ProtocolLevel, Stamp, Watermarks},
-    records::storage::{JobId, LoadError, Page, PageLimit},
+    records::storage::{JobId, LoadError, Page, PageEnd, PageLimit},
     records::{slot::Slot, version::Record},
 };
 use alloc::{
@@ -159,6 +159,12 @@ impl PageServer {
         let Some(serving) = self.pages.remove(&page.job) else { return false };
         let PageRead { to, session, slot, content } = serving;
         self.costs.spend(page.records.iter().map(|(key, record)| key.len() + record.len()).sum(), cx);
+        if matches!(content, PageContent::Records(_, FetchScope::Newer(_)))
+            && page.result == Ok(PageEnd::More)
+        {
+            // The scan may have passed many older records.
+            cx.transferred(cx.transfer_step_bytes());
+        }
         let me = cx.config.me;
         let buffered = |end| Exchange::Buffered { session, writes: buffered_writes(page, me), end };
         let answer = match (content, page.end_by_key()) {

@@ -16,12 +16,14 @@ pub(super) struct PageCosts {
 }
 
 impl PageCosts {
-    /// Whether another page fits beside the pending ones.
+    fn expected_bytes(&self, pages: usize, cx: &Context<'_>) -> usize {
+        pages * if self.average_bytes == 0 { cx.transfer_step_bytes() / 4 } else { self.average_bytes }
+    }
+
+    /// Whether a source may read another page beside the pending ones.
     pub(super) fn allows(&self, pending_pages: usize, cx: &Context<'_>) -> bool {
-        let each = if self.average_bytes == 0 { cx.transfer_step_bytes() / 4 } else { self.average_bytes };
-        // Pages that arrive together are handled together, while requests wait.
-        let most = REBUILD_PENDING_BYTES.get() / if cx.load.serving { 4 } else { 1 };
-        pending_pages * each < most && cx.may_transfer_beside(pending_pages * each)
+        let bytes = self.expected_bytes(pending_pages, cx);
+        bytes < most_pending_bytes(cx) && cx.may_transfer_beside(bytes)
     }
 
     pub(super) fn spend(&mut self, bytes: usize, cx: &mut Context<'_>) {
@@ -41,8 +43,15 @@ pub(super) struct FetchBudget {
 
 impl FetchBudget {
     pub(super) fn allows(&self, pending: &PendingRequests, cx: &Context<'_>) -> bool {
-        self.pages.allows(pending.fetches.len(), cx)
+        // Requests in flight may exceed the budget, or a long round trip would limit the rate.
+        cx.may_transfer() && self.pages.expected_bytes(pending.fetches.len(), cx) < most_pending_bytes(cx)
     }
+}
+
+/// Pages that arrive together are handled together, while requests wait. But a link between data centres needs many in flight.
+fn most_pending_bytes(cx: &Context<'_>) -> usize {
+    let most = REBUILD_PENDING_BYTES.get() / if cx.load.serving && cx.layout.has_one_dc() { 4 } else { 1 };
+    most.min(cx.transfer_window_bytes())
 }
 
 /// Whether a layout change is copying the slot to this server.

@@ -122,6 +122,10 @@ impl Acceptor {
         proposals.filter(|it| it.may_predate_layout || may_be_answered(it)).map(|it| it.accepted_ms).max()
     }
 
+    pub(crate) fn has_proposals_in(&self, slot: Slot) -> bool {
+        !self.proposals.of_slot(slot).is_empty()
+    }
+
     /// Up to this log position, a crash can take writes of batches out of the records again.
     pub(crate) fn entered_lsn(&self) -> crate::base::ids::Lsn {
         self.batches.entered_lsn
