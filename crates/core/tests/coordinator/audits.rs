@@ -335,3 +335,21 @@ fn the_second_source_sends_what_the_first_one_lacks() {
         assert_eq!(fetched(&cluster), expected);
     }
 }
+
+#[test]
+fn a_page_that_was_read_ahead_is_audited() {
+    for (refusal, pages) in [(None, 3), (Some(Refusal::Backlog), 5)] {
+        let mut cluster = Cluster::new(3, 3, Bug::None);
+        (0..3 * PAGE).for_each(|number| set(&mut cluster, 2, &key(number), &"v".repeat(200)));
+        lose_slot(&mut cluster);
+        send_page(&mut cluster);
+        cluster.servers[0].store.refusal = refusal;
+        assert!(cluster.load(2));
+        assert_eq!(cluster.servers[1].store.paged_records, 3 * PAGE, "before the third request");
+        cluster.settle_with_disk(3);
+        cluster.servers[0].store.refusal = None;
+        [1, PAGE + 1, 2 * PAGE + 1].into_iter().for_each(|number| set(&mut cluster, 2, &key(number), "new"));
+        assert_eq!(finish(&mut cluster), Ending::Right);
+        assert_eq!(cluster.servers[1].store.paged_records, pages * PAGE);
+    }
+}

@@ -75,6 +75,16 @@ impl KeyAudit {
         self.reached.after.as_ref() == Some(after)
     }
 
+    /// Like [`KeyAudit::resume`], if this job reads the page at the cursor already.
+    pub(super) fn adopt_page(&mut self, after: &Bytes, job: JobId) -> bool {
+        let fits = self.reached.after.as_ref() == Some(after)
+            && self.page.as_ref().is_some_and(|page| page.job == job);
+        if fits {
+            self.requested = self.reached.clone();
+        }
+        fits
+    }
+
     /// Whether the last request was for the start of the slot.
     pub(super) fn is_first_request(&self) -> bool {
         self.requested.after.is_none()

@@ -18,7 +18,7 @@ pub(crate) enum AuditFailure {
 /// A page has the records from when its read began. Whether a later change concerns the next page shows only when this one has ended.
 #[derive(Debug)]
 pub(super) struct OpenPage<Change> {
-    job: JobId,
+    pub(super) job: JobId,
     changes: Vec<Change>,
     has_overflowed: bool,
 }

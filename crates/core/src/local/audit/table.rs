@@ -84,6 +84,12 @@ impl Audits {
         }
     }
 
+    /// Whether the open page is this job's, and continues an audited pass at this cursor.
+    pub(crate) fn adopt_page(&mut self, transfer: Transfer, after: &Bytes, job: JobId) -> bool {
+        let Some(Audit::ByKey(audit)) = self.renew(transfer) else { return false };
+        audit.adopt_page(after, job)
+    }
+
     /// Begins a pass at the first key of a slot with these sums. Empty `names` stand for all sums.
     pub(crate) fn begin(
         &mut self,

@@ -54,6 +54,11 @@ impl Transfer {
         job
     }
 
+    /// Like [`Transfer::resume`], for a request whose page was read ahead. False: this job does not answer the request.
+    pub(crate) fn adopt_page(self, after: &Bytes, job: JobId, cx: &mut Context<'_>) -> bool {
+        cx.replica.audits.adopt_page(self, after, job)
+    }
+
     pub(crate) fn read_spans(self, spans: &[HashSpan], limit: PageLimit, cx: &mut Context<'_>) -> JobId {
         let job = cx.page_by_hash(self.slot, spans.to_vec(), KeyScope::All, limit);
         if let Some(ranges) = cx.store.range_sums(self.slot) {

@@ -24,6 +24,7 @@
 //! | `receive` | storing the records that the other owners send |
 //! | `work` | the transitions between phases, and the order of work |
 //! | `serve` | sending a slot to another owner that rebuilds it |
+//! | `read_ahead` | reading a page before it is requested |
 //! | `undecided` | when open proposals keep a slot from being sent |
 //! | `phase` | the phase of each slot that is not complete |
 //! | `salvage` | offering readable versions to the other owners |
@@ -53,6 +54,7 @@ mod moved;
 mod pending;
 mod phase;
 mod progress;
+mod read_ahead;
 mod receive;
 mod salvage;
 mod scan;

@@ -4,6 +4,7 @@
 use super::{
     phase::IncompleteSlots,
     progress::FetchScope,
+    read_ahead::ReadAhead,
     scan::buffered_writes,
     throttle::PageCosts,
     undecided::{BlockedOwners, Verdict},
@@ -74,12 +75,14 @@ pub(super) struct PageServer {
     waiting: VecDeque<(PageRequest, u64)>,
     blocked: BlockedOwners,
     costs: PageCosts,
+    ahead: ReadAhead,
 }
 
 impl PageServer {
     /// The layout has changed. Requests under the old layout get no reply.
     pub(super) fn forget(&mut self) {
         self.pages.clear();
+        self.ahead = ReadAhead::default();
         self.waiting.clear();
         self.blocked = BlockedOwners::default();
     }
@@ -108,6 +111,7 @@ impl PageServer {
 
     /// Serves queued requests while the budget lasts.
     pub(super) fn serve_waiting(&mut self, slots: &IncompleteSlots, cx: &mut Context<'_>) {
+        self.ahead.expire(cx.now.mono_ms);
         for _ in 0..self.waiting.len() {
             if !self.costs.allows(self.pages.len(), cx) {
                 return;
@@ -130,10 +134,7 @@ impl PageServer {
 
     fn serve(&mut self, request: PageRequest, slots: &IncompleteSlots, cx: &mut Context<'_>) {
         let PageRequest { from, slot, session, watermarks, after, scope } = request;
-        let mut limit = PageLimit { records: REBUILD_RECORDS.get(), bytes: cx.transfer_step_bytes() };
-        if !cx.all_speak(ProtocolLevel::V12) || !cx.is_complete(slot) {
-            limit.records = limit.records.min(REBUILD_FEW_RECORDS);
-        }
+        let limit = page_limit(slot, cx);
         let (job, content) = if cx.is_complete(slot) {
             // Rule R5: raise the watermarks first, then read.
             cx.raise_watermarks(slot, watermarks);
@@ -141,6 +142,14 @@ impl PageServer {
                 return send_root(from, slot, session, cx);
             }
             let transfer = transfer(slot, from, scope);
+            if let Some((job, page)) = self.ahead.take(transfer, after.as_ref(), cx) {
+                let content = PageContent::Records(cx.stamp(slot), scope);
+                self.pages.insert(job, PageRead { to: from, session, slot, content });
+                if let Some(page) = page {
+                    self.send_page(&page, cx);
+                }
+                return;
+            }
             let Ok(after) = transfer.resume(after, &[], cx) else {
                 return refuse(from, slot, Exchange::Busy { session }, cx);
             };
@@ -156,9 +165,10 @@ impl PageServer {
 
     /// Sends a page to the owner that has asked for it. Returns false if the page was read for something else.
     pub(super) fn send_page(&mut self, page: &Page, cx: &mut Context<'_>) -> bool {
-        let Some(serving) = self.pages.remove(&page.job) else { return false };
+        let Some(serving) = self.pages.remove(&page.job) else { return self.ahead.keep(page) };
         let PageRead { to, session, slot, content } = serving;
-        self.costs.spend(page.records.iter().map(|(key, record)| key.len() + record.len()).sum(), cx);
+        let bytes = page.records.iter().map(|(key, record)| key.len() + record.len()).sum();
+        self.costs.spend(bytes, cx);
         if matches!(content, PageContent::Records(_, FetchScope::Newer(_)))
             && page.result == Ok(PageEnd::More)
         {
@@ -197,6 +207,9 @@ impl PageServer {
             },
             _ => Exchange::Incomplete { session },
         };
+        if let Exchange::Rebuilt { end: ListEnd::More(last), .. } = &answer {
+            self.ahead.begin(transfer(slot, to, FetchScope::All), bytes, last, page_limit(slot, cx), cx);
+        }
         // The requester has lost its votes. So it must not become the only owner with the writes of a batch (rule R44).
         cx.answer(to, slot, cx.acceptor().entered_lsn(), Body::Exchange(answer));
         true
@@ -222,4 +235,10 @@ fn send_root(to: MemberNumber, slot: Slot, session: u64, cx: &mut Context<'_>) {
     let (stamp, records, end) = (cx.stamp(slot), Vec::new(), ListEnd::Complete);
     let answer = Exchange::Supplemented { session, stamp, records, end, omitted };
     cx.answer(to, slot, cx.acceptor().entered_lsn(), Body::Exchange(answer));
+}
+
+fn page_limit(slot: Slot, cx: &Context<'_>) -> PageLimit {
+    let may_be_long = cx.all_speak(ProtocolLevel::V12) && cx.is_complete(slot);
+    let records = REBUILD_RECORDS.get().min(if may_be_long { usize::MAX } else { REBUILD_FEW_RECORDS });
+    PageLimit { records, bytes: cx.transfer_step_bytes() }
 }
