@@ -127,6 +127,28 @@ fn the_oldest_write_that_a_server_may_lack_has_an_age() {
 }
 
 #[test]
+fn a_backlog_stays_until_the_records_have_arrived() {
+    let mut cluster = cluster(Bug::None);
+    let behind = |cluster: &Cluster| [0, 1, 2].map(|at| cluster.servers[at].shard.awaits_resync());
+    cluster.pass_with_disks(100);
+    away(&mut cluster, 3);
+    set(&mut cluster, 1, "key", "value");
+    cluster.pass_with_disks(3_000);
+    cluster.lost = Some(|_, body| matches!(body, Body::Exchange(Exchange::NewerRecords { .. })));
+    back(&mut cluster, 3);
+    cluster.pass_with_disks(100);
+    assert_eq!(behind(&cluster), [false, false, true]);
+    // Too short for another absence, and long enough for many rounds without a peer.
+    away(&mut cluster, 3);
+    cluster.pass_with_disks(1_000);
+    assert_eq!(behind(&cluster), [false, false, true]);
+    cluster.lost = None;
+    back(&mut cluster, 3);
+    cluster.pass_with_disks(500);
+    assert!(are_the_same(&cluster) && behind(&cluster) == [false; 3]);
+}
+
+#[test]
 fn what_is_sent_is_counted_where_it_leaves() {
     let mut cluster = cluster(Bug::None);
     away(&mut cluster, 3);
@@ -287,6 +309,8 @@ fn comparisons_yield_to_slow_requests_and_go_on_afterwards() {
     for number in 0..KEYS {
         set(&mut cluster, 1, &format!("{{tag}}{number}"), &value);
     }
+    cluster.servers[2].shard.note_latency(1);
+    cluster.pass_with_disks(100);
     back(&mut cluster, 3);
     // These requests are never answered, which keeps the server busy.
     cluster.lost = Some(|_, body| matches!(body, Body::Read { .. }));
@@ -295,15 +319,17 @@ fn comparisons_yield_to_slow_requests_and_go_on_afterwards() {
     }
     say_behind(&mut cluster, 3, Slot::of(b"tag"));
     let fetched = |cluster: &Cluster| cluster.servers[2].shard.stats().exchange.records_fetched as usize;
-    for _ in 0..200 {
-        let took_ms = if fetched(&cluster) == 0 { 1 } else { 4_000 };
+    // Requests are slow if more than 5 MB a second arrive.
+    for _ in 0..60 {
+        let before = fetched(&cluster);
+        cluster.pass_with_disks(50);
+        let took_ms = if fetched(&cluster) - before > 25 { 100 } else { 1 };
         cluster.servers[2].shard.note_latency(took_ms);
-        cluster.pass_with_disks(10);
     }
     let busy = fetched(&cluster);
     assert!((KEYS / 10..KEYS * 3 / 4).contains(&busy), "slowly, but it goes on: {busy}");
     // These requests have ended by now.
-    cluster.pass_with_disks(3_100);
+    cluster.pass_with_disks(2_100);
     cluster.pass_with_disks(1_000);
     assert_eq!(fetched(&cluster), KEYS);
     assert!(are_the_same(&cluster));

@@ -10,12 +10,14 @@ pub(crate) struct Backlog {
     /// By the number of the slot. Empty outside a resync.
     slots: Vec<bool>,
     count: usize,
-    /// The server has restarted, and its resync has not begun.
-    pub(super) is_unknown: bool,
+    /// The server has been away, and its resync has not begun.
+    pub(crate) is_unknown: bool,
+    /// Until then the first round of the resync is taken to advance, in monotonic milliseconds.
+    pub(crate) advances_until_ms: u64,
 }
 
 impl Backlog {
-    /// False from a restart until the resync begins.
+    /// False from the end of an absence until the resync begins.
     pub(crate) fn is_known(&self) -> bool {
         !self.is_unknown
     }
@@ -30,9 +32,9 @@ impl Backlog {
         self.slots.get(usize::from(slot.number())) == Some(&true)
     }
 
-    /// Whether the slot awaits its resync, or will as soon as the resync begins.
-    pub(crate) fn may_have(&self, slot: Slot) -> bool {
-        !self.is_known() || self.has(slot)
+    /// Whether a resync is about to bring what the slot lacks, so that no other search for differences should begin.
+    pub(crate) fn is_resyncing(&self, slot: Slot, now_ms: u64) -> bool {
+        self.is_unknown || self.has(slot) && now_ms < self.advances_until_ms
     }
 
     pub(crate) fn insert(&mut self, slot: Slot) {

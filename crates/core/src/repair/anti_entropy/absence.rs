@@ -3,7 +3,7 @@
 use crate::{limits::SILENT_MS, local::replica::Context, protocol::message::ProtocolLevel, time::hlc::Hlc};
 
 /// A shorter absence is left to the regular exchanges, in milliseconds. Mere load can stall a shard for a second.
-const ABSENCE_MS: u64 = 2_000;
+pub(super) const ABSENCE_MS: u64 = 2_000;
 /// How long a resync waits for the remaining links and for the peers' protocol levels, in milliseconds.
 const LINKS_MS: u64 = 1_000;
 
@@ -39,11 +39,16 @@ impl AbsenceDetector {
         self.ended.is_some()
     }
 
+    /// Whether this server was present at a tick since this time.
+    pub(super) fn was_present_since(&self, since_ms: u64) -> bool {
+        self.present.is_some_and(|(present_ms, _)| present_ms >= since_ms)
+    }
+
     /// Returns an absence when its resync should begin. Writes are missed until the last link is up, so the resync waits a little.
     pub(super) fn tick(&mut self, cx: &Context<'_>) -> Option<Absence> {
         let (members, now_ms) = (&cx.layout.spec().members, cx.now.mono_ms);
         let live = members.iter().filter(|member| cx.is_live(member.number)).count();
-        if !cx.backlog().is_known() && self.ended.is_none() && live >= members.len().min(2) {
+        if !cx.backlog().is_known() && self.present.is_none() && live >= members.len().min(2) {
             self.ended = Some((Absence { since: cx.config.clock_floor, is_restart: true }, now_ms));
             self.present = Some((now_ms, cx.config.clock_floor));
         }

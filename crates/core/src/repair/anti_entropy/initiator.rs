@@ -217,6 +217,7 @@ impl Initiator {
         if session.peer != from {
             return;
         }
+        self.resync.note_answer(cx);
         let (findings, bytes) = (&mut self.findings, answer.bytes());
         findings.counts.bytes += bytes as u64;
         let listed = match &answer {
@@ -249,7 +250,9 @@ impl Initiator {
                 findings.differing.remove(&(from, slot));
                 session.end_slot(slot);
             }
-            (Exchange::Busy { .. }, Some(slot), _) if !cx.is_near(from) => session.requeue_slot(slot),
+            (Exchange::Busy { .. }, Some(slot), _) if !cx.is_near(from) || session.since.is_some() => {
+                session.requeue_slot(slot)
+            }
             _ => return self.abort_session(cx),
         }
         self.advance_session(cx);
@@ -276,8 +279,7 @@ impl Initiator {
         if has_finished {
             if let SessionScope::Cell(cell) = session.scope {
                 self.findings.compared.insert((session.peer, cell), session.began_ms..cx.now.mono_ms);
-                let slots = self.shared.get(session.peer, cell).asked.slots(cell);
-                self.resync.compared(session.peer, slots, &self.findings, cx);
+                self.resync.note_compared((session.peer, cell), &self.shared, &self.findings, cx);
             }
             self.findings.counts.sessions += 1;
             self.session = None;

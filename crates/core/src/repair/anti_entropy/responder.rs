@@ -269,7 +269,8 @@ impl Responder {
             }
             // The peer would search the slot, only to find what this server has missed.
             Exchange::Keys { above: None, .. } | Exchange::Ranges { .. }
-                if cx.backlog().may_have(slot) && !self.watched.contains_key(&(from, session)) =>
+                if cx.backlog().is_resyncing(slot, cx.now.mono_ms)
+                    && !self.watched.contains_key(&(from, session)) =>
             {
                 self.reply(requester, Exchange::Incomplete { session }, cx);
             }
@@ -351,6 +352,10 @@ impl Responder {
         }
         if let Some(newer) = self.newer_pages.remove(&page.job) {
             cx.transferred(page.records.iter().map(|(key, record)| key.len() + record.len()).sum());
+            if page.records.last().is_some_and(|(_, record)| Record::time_of(record) <= Some(newer.since)) {
+                // The scan has passed many old records, which it does not return.
+                cx.transferred(EXCHANGE_BYTES.get());
+            }
             self.reply(newer.requester, newer.answer(page, cx), cx);
             return true;
         }

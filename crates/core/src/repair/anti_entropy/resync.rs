@@ -2,14 +2,20 @@
 //! keys (rule R108). A slot is in the backlog until an exchange has left nothing to fetch.
 
 use super::{
-    absence::{Absence, AbsenceDetector},
+    absence::{ABSENCE_MS, Absence, AbsenceDetector},
     findings::SessionFindings,
     shared_slots::SharedSlotTable,
 };
-use crate::{base::ids::MemberNumber, local::replica::Context, records::slot::Slot, time::hlc::Hlc};
+use crate::{
+    base::ids::MemberNumber, limits::EXCHANGE_TIMEOUT_MS, local::replica::Context, protocol::task::Members,
+    records::slot::Slot, time::hlc::Hlc,
+};
+use alloc::collections::BTreeSet;
 
 /// After so many rounds in a row without progress, no live owner can serve the rest of the backlog. Regular exchanges take over.
 const STALLED_ROUNDS: u8 = 4;
+/// After so long, regular exchanges have done the work of a resync that stalled, in milliseconds.
+const STALLED_KEPT_MS: u64 = 300_000;
 
 /// The resync of a shard, if one is under way.
 #[derive(Debug, Default)]
@@ -21,6 +27,11 @@ pub(super) struct Resync {
     rounds_left: u8,
     /// The smallest backlog at the start of a round. `None`: no round has begun under this layout.
     least_slots: Option<usize>,
+    /// When that round began.
+    shrunk_ms: u64,
+    is_first_round: bool,
+    /// The peers and cells whose exchange has finished.
+    compared: BTreeSet<(MemberNumber, u16)>,
 }
 
 impl Resync {
@@ -33,11 +44,24 @@ impl Resync {
     }
 
     /// Returns whether a resync begins.
-    pub(super) fn tick(&mut self, cx: &Context<'_>) -> bool {
-        let Some(absence) = self.detector.tick(cx) else { return false };
+    pub(super) fn tick(&mut self, cx: &mut Context<'_>) -> bool {
+        if !self.needs_ticks() && self.detector.was_present_since(self.shrunk_ms + STALLED_KEPT_MS) {
+            self.absence = None;
+        }
+        let Some(absence) = self.detector.tick(cx) else {
+            cx.backlog_mut().is_unknown |= self.detector.has_pending();
+            return false;
+        };
         self.absence = Some(absence.join(self.absence));
         (self.rounds_left, self.least_slots) = (STALLED_ROUNDS, None);
         true
+    }
+
+    /// A peer has answered. Only the first round holds back other searches, or two servers that return together would wait for each other.
+    pub(super) fn note_answer(&self, cx: &mut Context<'_>) {
+        if self.is_first_round {
+            cx.backlog_mut().advances_until_ms = cx.now.mono_ms + EXCHANGE_TIMEOUT_MS;
+        }
     }
 
     /// The layout has changed, and with it the shared slots.
@@ -56,7 +80,10 @@ impl Resync {
         if !self.is_running() {
             return;
         }
-        if self.least_slots.is_none() {
+        self.is_first_round = self.least_slots.is_none();
+        cx.backlog_mut().advances_until_ms = 0;
+        if self.is_first_round {
+            self.compared.clear();
             cx.backlog_mut().clear();
             for (peer, cell) in shared.pairs() {
                 for slot in shared.get(peer, cell).asked.slots(cell) {
@@ -71,7 +98,9 @@ impl Resync {
             (self.rounds_left, self.absence) = (0, None);
         } else if self.least_slots.is_none_or(|least| slots < least) {
             (self.rounds_left, self.least_slots) = (STALLED_ROUNDS, Some(slots));
-        } else {
+            self.shrunk_ms = cx.now.mono_ms;
+        } else if self.rounds_left > 1 || cx.now.mono_ms > self.shrunk_ms + ABSENCE_MS {
+            // Rounds without a live peer take no time. Links that stay down for longer make a new absence.
             self.rounds_left -= 1;
         }
         if !self.is_running() {
@@ -79,21 +108,44 @@ impl Resync {
         }
     }
 
-    /// An exchange has compared these slots with a peer.
-    pub(super) fn compared(
-        &self,
-        peer: MemberNumber,
-        slots: impl Iterator<Item = Slot>,
+    /// An exchange has compared a cell with a peer.
+    pub(super) fn note_compared(
+        &mut self,
+        (peer, cell): (MemberNumber, u16),
+        shared: &SharedSlotTable,
         findings: &SessionFindings,
         cx: &mut Context<'_>,
     ) {
         if !self.is_running() {
             return;
         }
-        for slot in slots {
-            if !findings.lacking.contains_key(&(peer, slot)) || cx.is_partial(slot) {
+        self.compared.insert((peer, cell));
+        for slot in shared.get(peer, cell).asked.slots(cell) {
+            if cx.backlog().has(slot) && (self.is_current(slot, findings, cx) || cx.is_partial(slot)) {
                 cx.backlog_mut().remove(slot);
             }
         }
+    }
+
+    /// Whether this server has all that the live owners have, or all of enough owners for every quorum and data centre. An owner in
+    /// the own data centre may have been cut off too.
+    fn is_current(&self, slot: Slot, findings: &SessionFindings, cx: &Context<'_>) -> bool {
+        let others = cx.other_owners(slot);
+        let is_fetched = |&owner: &MemberNumber| {
+            self.compared.contains(&(owner, slot.cell())) && !findings.lacking.contains_key(&(owner, slot))
+        };
+        let mut fetched: Members = others.iter().copied().filter(is_fetched).collect();
+        if fetched.is_empty() {
+            return false;
+        }
+        let mut left =
+            others.iter().filter(|owner| !fetched.contains(owner) && cx.is_live(**owner)).peekable();
+        if left.peek().is_none() {
+            return true;
+        }
+        let covers_dcs =
+            left.all(|&owner| fetched.iter().any(|&other| cx.layout.dc(other) == cx.layout.dc(owner)));
+        fetched.push(cx.config.me);
+        covers_dcs && cx.cover_quorums(slot, &fetched)
     }
 }

@@ -81,7 +81,7 @@ impl GarbageCollector {
         let backs_off = self.backoffs.get(&slot).is_some_and(|until_ms| cx.now.mono_ms < *until_ms);
         let is_in_round = self.has_round(slot) || self.participations.contains_key(&slot);
         let is_ready = !cx.incarnations.is_changing() && cx.clocks.may_collect() && cx.config.confirmed;
-        let waits = awaits_upgrade(cx) || cx.backlog().may_have(slot);
+        let waits = awaits_upgrade(cx) || cx.backlog().is_resyncing(slot, cx.now.mono_ms);
         is_ready && !waits && !backs_off && !is_in_round && self.rounds.len() < max_rounds
     }
 }

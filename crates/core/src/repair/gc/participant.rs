@@ -121,7 +121,7 @@ impl GarbageCollector {
         let has_older_proposal = cx.oldest_proposal(slot).is_some_and(|time| time <= upto);
         let is_fence_safe = !is_ahead && !cx.clocks.leapt && !has_older_proposal;
         // The round would fetch what the resync brings, at a far higher cost.
-        let is_behind = cx.backlog().may_have(slot);
+        let is_behind = cx.backlog().is_resyncing(slot, cx.now.mono_ms);
         if !is_listed || !is_fence_safe || is_full || is_behind || self.has_round(slot) {
             return self.refuse_round(coordinator, slot, round, cx);
         }
