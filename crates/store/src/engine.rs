@@ -120,6 +120,8 @@ pub struct Engine {
     installing: bool,
     /// The cell whose tables are being merged. A shard merges in one cell at a time.
     compacting: Option<usize>,
+    /// What is left of [`Options::merge_delay_ticks`].
+    merge_delay_ticks: u32,
     /// Replaced tables, which new lookups do not use. Each is removed when nothing uses it any more.
     gone: Vec<Arc<Table>>,
     /// Tables whose files are being removed.
@@ -194,6 +196,7 @@ impl Engine {
             flushing: false,
             installing: false,
             compacting: None,
+            merge_delay_ticks: options.merge_delay_ticks,
             gone: Vec::new(),
             removing: 0,
             dropped: Vec::new(),
@@ -308,6 +311,7 @@ impl Engine {
         self.copies.release();
         self.searches.release();
         self.savings.earn();
+        self.merge_delay_ticks = self.merge_delay_ticks.saturating_sub(1);
         self.bound_log();
         self.free_log_if_exhausted();
         self.space.due = true;

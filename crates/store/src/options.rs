@@ -90,6 +90,9 @@ pub struct Options {
     /// Returns the time of a record. Tables need it for their range of times, because the engine does not know what
     /// records mean.
     pub record_time: RecordTime,
+    /// For so many ticks after the start, or until its first flush, an engine does not merge runs. The flush of a clean stop often makes a
+    /// merge due, which would compete with catching up.
+    pub merge_delay_ticks: u32,
     /// Syncs a part of a table that no request waits for. A server pauses a little each time, which the engine cannot
     /// do without a clock.
     pub sync_part: SyncPart,
@@ -131,6 +134,7 @@ impl Options {
             range_bytes: 1 << 30,
             hash_seed: 0,
             record_time: |_, _| None,
+            merge_delay_ticks: 0,
             sync_part: |file| file.sync(),
             part_bytes: PART_BYTES.get(),
             bug: Bug::None,

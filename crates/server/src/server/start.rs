@@ -198,7 +198,13 @@ fn report_recovery(report: &RecoveryReport) {
 }
 
 fn open(options: Options, folder: &Folder) -> Result<Opened, StartError> {
-    let options = Options { hash_seed: random()?, record_time, sync_part: sync_and_rest, ..options };
+    let options = Options {
+        hash_seed: random()?,
+        record_time,
+        merge_delay_ticks: crate::limits::MERGE_DELAY_S,
+        sync_part: sync_and_rest,
+        ..options
+    };
     clockwise_store::open(Arc::clone(&folder.disk), options).map_err(StartError::Open)
 }
 

@@ -146,6 +146,9 @@ impl Engine {
         let runs = self.cells.iter().map(most_runs).max().unwrap_or_default();
         let slow = runs.saturating_sub(SLOW_RUNS.get()) * 1_000 / (stall_runs() - SLOW_RUNS.get());
         self.pressure_of_runs = slow.min(1_000) as u32;
+        if runs >= SLOW_RUNS.get() || self.stats.flushes > 0 || self.space.nearly_full {
+            self.merge_delay_ticks = 0;
+        }
         self.plan_install(jobs);
         self.plan_flush(jobs);
         self.plan_checkpoint(jobs);
@@ -318,7 +321,7 @@ impl Engine {
         // The range with the most runs gains most.
         let candidates = self.key_ranges().filter_map(|(at, range)| {
             let cell = &self.cells[at];
-            if range.len() < COMPACT_RUNS.get() || cell.work.resting {
+            if range.len() < COMPACT_RUNS.get() || cell.work.resting || self.merge_delay_ticks > 0 {
                 return None;
             }
             // The drops matter here only if some table is damaged.

@@ -106,3 +106,25 @@ fn a_start_after_a_flush_and_a_clean_stop_reads_no_old_batches() {
     assert!(server.report.clean && server.report.batches == 1, "{:?}", server.report);
     assert_eq!(newer(&mut server, 0, 50).0.len(), 200);
 }
+
+#[test]
+fn a_merge_that_is_due_at_the_start_waits_a_little() {
+    let options = Options { shards: 1, merge_delay_ticks: 2, ..Options::default() };
+    let (disk, mut server) = Server::on_empty_disk(&options);
+    for key in 0..clockwise_store::limits::COMPACT_RUNS.get() as u32 {
+        put(&mut server, key, 1, 100);
+        server.commit().unwrap();
+        server.engines[0].freeze_all();
+        // The server stops as soon as the last table is in the manifest.
+        while server.engines[0].stats().tables <= u64::from(key) {
+            assert!(server.step(&mut Rng::with_seed(1)));
+        }
+    }
+    drop(server);
+    let mut server = Server::open(Arc::new(disk), &options).unwrap();
+    for compactions in [0, 1] {
+        server.engines[0].tick();
+        server.settle();
+        assert_eq!(server.engines[0].stats().compactions, compactions);
+    }
+}
