@@ -17,6 +17,8 @@ use alloc::vec::Vec;
 const WINDOW_MS: u64 = 250;
 /// The usual time between two ticks of a shard that is not idle.
 const TICK_MS: u64 = 10;
+/// How often a straggler reminds the shards that do not ping it.
+const REMINDER_MS: u64 = 2_000;
 const FACTOR: u64 = 2;
 const MARGIN_MS: u64 = 5;
 /// Most peers that a shard compares itself with.
@@ -85,6 +87,7 @@ pub(crate) struct StragglerDetector {
     /// One bit for each of the last windows: whether it was bad.
     bad: u16,
     hold: VerdictHold,
+    reminds_from_ms: u64,
     /// See [`StragglerDetector::peers_disk_ms`].
     peers_disk_ms: Option<u64>,
 }
@@ -93,6 +96,13 @@ impl StragglerDetector {
     /// For how much longer this shard is a straggler.
     pub(crate) fn left_ms(&self, now_ms: u64) -> Option<u64> {
         self.hold.left_ms(now_ms)
+    }
+
+    /// Like [`StragglerDetector::left_ms`], if a reminder is due.
+    pub(crate) fn take_reminder(&mut self, now_ms: u64) -> Option<u64> {
+        let left_ms = self.left_ms(now_ms).filter(|_| self.reminds_from_ms <= now_ms)?;
+        self.reminds_from_ms = now_ms + REMINDER_MS;
+        Some(left_ms)
     }
 
     /// The lower median of the peers' waits for their disks in the last judged window. `None`: no peer was asked.

@@ -129,6 +129,7 @@ impl Shard {
 
     fn judge_fitness(&mut self, now: Now, store: &dyn Storage) -> FitnessReport {
         let (now_ms, is_serving) = (now.mono_ms, self.is_serving(now));
+        let awaits_resync = self.awaits_resync();
         let (env, own) = (&mut self.env, &mut self.machines.fitness);
         let waits = DiskWaits {
             log_since_ms: env.replica.awaits_log_since_ms(),
@@ -140,7 +141,9 @@ impl Shard {
         self.machines.detector.note_disk_wait(own.disk.stalled_since_ms(), now_ms);
         own.count_rebuilds(&self.machines.rebuilds, env, now_ms);
         let resync_slots = env.replica.backlog.slot_count();
-        let is_behind = own.backlog.tick(resync_slots, now_ms) || !env.replica.backlog.is_known();
+        let has_returned = |ms| env.liveness.has_new_peer(ms, now);
+        let is_behind =
+            own.backlog.tick(awaits_resync, has_returned, now_ms) || !env.replica.backlog.is_known();
         let fitness = match (is_hung, env.liveness.loss.tick(is_serving, now_ms), is_behind) {
             (true, ..) => Fitness::HungDisk,
             (_, true, _) => Fitness::PacketLoss,

@@ -4,7 +4,7 @@
 use super::Shard;
 use crate::{
     base::ids::MemberNumber,
-    limits::LOG_STALL_MS,
+    limits::{CELLS, LOG_STALL_MS},
     local::replica::Context,
     membership::straggler::StragglerDetector,
     protocol::message::{Body, ProtocolLevel, StragglerMessage},
@@ -87,6 +87,13 @@ fn end_window(detector: &mut StragglerDetector, own: Option<Slot>, cx: &mut Cont
     if let Some(event) = detector.judge(cx.now.mono_ms) {
         cx.out.events.push(event);
         cx.liveness.linked().for_each(|peer| announce(detector, peer, own, cx));
+    }
+    // With another number of shards, the shard that must take over the duties of a cell may ping another shard of this server.
+    if let Some(for_ms) = detector.take_reminder(cx.now.mono_ms).filter(|_| cx.config.shards > 1) {
+        for cell in (cx.config.shard..CELLS).step_by(cx.config.shards.into()) {
+            let body = Body::Straggler(StragglerMessage::Avoid { for_ms });
+            cx.send_all(cx.liveness.linked().collect(), Slot::new(cell), 0, body);
+        }
     }
     let mut peers: Vec<_> = cx.liveness.round_trips().filter(|(peer, _)| cx.is_near(*peer)).collect();
     // Each server asks those after itself, so that no server is asked by all.

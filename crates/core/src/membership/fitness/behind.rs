@@ -2,8 +2,8 @@
 
 /// A backlog counts when it has lasted so long, ...
 const BEGIN_MS: u64 = 300;
-/// ... and at once in this first time of a process, when the other owners still have its work.
-const START_MS: u64 = 5_000;
+/// ... and at once within this time after a start or a partition, when the other owners still have the work.
+const RETURN_MS: u64 = 5_000;
 /// The verdict outlasts the backlog by so long. The shards of a server find theirs at different moments.
 const HOLD_MS: u64 = 500;
 /// How often incomplete slots are counted.
@@ -27,7 +27,6 @@ pub(crate) struct BacklogWatch {
     rebuilds: RebuildProgress,
     progressed_ms: u64,
     counts_from_ms: u64,
-    started_ms: Option<u64>,
     backlog_since_ms: Option<u64>,
     behind_until_ms: u64,
 }
@@ -54,15 +53,19 @@ impl BacklogWatch {
         self.rebuilds.slots
     }
 
-    /// Time passed. Returns whether the shard is behind.
-    pub(crate) fn tick(&mut self, resync_slots: usize, now_ms: u64) -> bool {
-        let is_starting = now_ms < *self.started_ms.get_or_insert(now_ms) + START_MS;
+    /// Time passed. Returns whether the shard is behind. `has_returned`: whether a peer has become live within so long.
+    pub(crate) fn tick(
+        &mut self,
+        awaits_resync: bool,
+        has_returned: impl FnOnce(u64) -> bool,
+        now_ms: u64,
+    ) -> bool {
         // A few slots that no owner can restore must not cost the server the work of all others.
         let is_stuck = self.progressed_ms + STUCK_MS <= now_ms && !self.rebuilds.are_most;
-        let has_backlog = resync_slots > 0 || self.rebuilds.slots > 0 && !is_stuck;
+        let has_backlog = awaits_resync || self.rebuilds.slots > 0 && !is_stuck;
         self.backlog_since_ms = has_backlog.then(|| self.backlog_since_ms.unwrap_or(now_ms));
         if let Some(since_ms) = self.backlog_since_ms
-            && (is_starting || since_ms + BEGIN_MS <= now_ms || now_ms < self.behind_until_ms)
+            && (since_ms + BEGIN_MS <= now_ms || now_ms < self.behind_until_ms || has_returned(RETURN_MS))
         {
             self.behind_until_ms = now_ms + HOLD_MS;
         }
@@ -75,10 +78,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_short_backlog_counts_only_after_a_start() {
+    fn a_short_backlog_counts_only_after_a_return() {
         let mut watch = BacklogWatch::default();
-        assert!(watch.tick(1, 0) && watch.tick(0, HOLD_MS - 1) && !watch.tick(0, HOLD_MS));
-        assert!(!watch.tick(1, START_MS) && watch.tick(1, START_MS + BEGIN_MS));
+        let mut tick = |awaits_resync, now_ms| watch.tick(awaits_resync, |ms| now_ms < ms, now_ms);
+        assert!(tick(true, 0) && tick(false, HOLD_MS - 1) && !tick(false, HOLD_MS));
+        assert!(!tick(true, RETURN_MS) && tick(true, RETURN_MS + BEGIN_MS));
     }
 
     #[test]
@@ -86,9 +90,9 @@ mod tests {
         let is_behind = |are_most, records| {
             let mut watch = BacklogWatch::default();
             watch.counted(RebuildProgress { slots: 1, are_most, records: 0 }, 0);
-            assert!(watch.tick(0, 0));
+            assert!(watch.tick(false, |_| true, 0));
             watch.counted(RebuildProgress { slots: 1, are_most, records }, STUCK_MS);
-            watch.tick(0, STUCK_MS)
+            watch.tick(false, |_| true, STUCK_MS)
         };
         assert!(!is_behind(false, 0) && is_behind(false, 1) && is_behind(true, 0));
     }

@@ -58,6 +58,13 @@ pub(super) fn fittest(
     }
 }
 
+/// The owner with the background duties of a slot: active expiry, reclaiming and the sweep (rule R107). The batches of a straggler would
+/// lose against those of the owner that proposes in its place. An older release would not take the duties over.
+pub(super) fn duty_holder(slot: Slot, cx: &Context<'_>) -> Option<MemberNumber> {
+    let yields = |owner| yields_as_straggler(owner, cx) && cx.liveness.fitness.is_followed();
+    candidates(slot, cx).filter(|it| cx.is_live(*it)).min_by_key(|it| (cx.fitness(*it), yields(*it)))
+}
+
 /// Whether this owner's state of a slot lets it propose. A change may turn out to need a batch, and the proposer of a batch must vote.
 #[inline]
 pub(super) fn may_propose(request: &Request, slot: Slot, cx: &Context<'_>) -> bool {

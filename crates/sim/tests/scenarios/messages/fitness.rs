@@ -42,11 +42,8 @@ impl FitnessScene {
         let plan =
             RunPlan { profile: Profile::NamespacesThree, anti_entropy: true, shards: shards.into(), ..quiet };
         let cluster = Cluster::without_events(plan);
-        FitnessScene { owners: cluster.owners(), cluster, verdicts: Default::default(), count: 0 }
-    }
-
-    fn listening() -> FitnessScene {
-        let mut scene = FitnessScene::new([1; 3]);
+        let mut scene =
+            FitnessScene { owners: cluster.owners(), cluster, verdicts: Default::default(), count: 0 };
         scene.cluster.events = EventFlags::parse(b"Ex").unwrap();
         scene.cluster.subscribe(scene.owners[2]);
         scene.work(500);
@@ -139,7 +136,7 @@ impl FitnessScene {
 #[test]
 fn a_hung_disk_loses_its_proposals_and_duties() {
     for hang in [Hang::Writes, Hang::Everything] {
-        let mut scene = FitnessScene::listening();
+        let mut scene = FitnessScene::new([1; 3]);
         scene.begin(0, LastingFault::Disk(hang));
         scene.work_until_all_know(HungDisk, 2_500);
         scene.assert_expiry_is_announced();
@@ -151,7 +148,6 @@ fn a_hung_disk_loses_its_proposals_and_duties() {
 #[test]
 fn hung_flushes_of_one_shard_are_known_to_all_shards() {
     let mut scene = FitnessScene::new([2, 3, 4]);
-    scene.work(100);
     scene.begin(0, LastingFault::Disk(Hang::Tables));
     scene.write_kilobytes(150);
     scene.work_until_all_know(HungDisk, 5_500);
@@ -160,8 +156,20 @@ fn hung_flushes_of_one_shard_are_known_to_all_shards() {
 }
 
 #[test]
+fn a_slow_disk_loses_its_duties_as_a_straggler() {
+    for shards in [[1, 1, 1], [2, 1, 1], [3, 2, 4]] {
+        let mut scene = FitnessScene::new(shards);
+        // A sync takes 90 ms, and a read up to 1.5 s.
+        scene.cluster.world.servers[scene.owners[0]].disk_slowness = 300;
+        scene.work(2_500);
+        (0..5).for_each(|_| scene.assert_expiry_is_announced());
+        assert!(!scene.first_owner_proposes());
+    }
+}
+
+#[test]
 fn packet_loss_is_blamed_on_its_server_without_flapping() {
-    let mut scene = FitnessScene::listening();
+    let mut scene = FitnessScene::new([1; 3]);
     scene.begin(0, LastingFault::PacketLoss);
     scene.work_until_all_know(PacketLoss, 20_000);
     scene.work(20_000);
@@ -172,7 +180,7 @@ fn packet_loss_is_blamed_on_its_server_without_flapping() {
 #[test]
 fn a_server_proposes_only_after_its_resync_or_rebuild() {
     for loses_disk in [true, false] {
-        let mut scene = FitnessScene::listening();
+        let mut scene = FitnessScene::new([1; 3]);
         let first = scene.owners[0];
         scene.begin(0, LastingFault::Absence);
         scene.write_kilobytes(300);
@@ -193,7 +201,7 @@ fn a_server_proposes_only_after_its_resync_or_rebuild() {
 
 #[test]
 fn where_all_are_unfit_the_first_owner_does_the_work() {
-    let mut scene = FitnessScene::listening();
+    let mut scene = FitnessScene::new([1; 3]);
     (0..3).for_each(|owner| scene.begin(owner, LastingFault::Disk(Hang::Writes)));
     let sharded =
         ProbeTarget { server: 0, namespace: None, level: Level::DEFAULT, slots: (Slot::FIRST, Slot::LAST) };

@@ -9,7 +9,6 @@ use super::{
     check::confirms,
     round::{Attachment, Check, Job, JobKind, Rerun, Round, RoundPhase, Votes, send},
     run::Run,
-    sweep::usual_proposer,
 };
 use crate::{
     base::ids::MemberNumber,
@@ -22,6 +21,7 @@ use crate::{
     protocol::{request::Level, task::Members},
     records::slot::Slot,
     requests::coordinator::roles::voters,
+    requests::coordinator::roles::{candidates, fittest},
 };
 use alloc::sync::Arc;
 
@@ -33,7 +33,7 @@ impl BatchProposer<'_> {
             && run.key_count() <= cx.config.capacity.attached_keys
             && first.and_then(|op| self.operations.get(op)).is_some_and(|it| may_attach(it, cx))
             && cx.all_speak(ProtocolLevel::V9)
-            && usual_proposer(job.slot, cx) == Some(cx.config.me)
+            && fittest(candidates(job.slot, cx).filter(|it| cx.is_live(*it)), cx) == Some(cx.config.me)
             && cx.admits().is_ok()
             && !cx.liveness.has_full_peer(cx.now)
             // A new process could not say that it has never accepted the batch.

@@ -1,6 +1,6 @@
 //! Active expiry: in an observed namespace, the proposer decides each expiry without waiting for a read (rule R104).
 
-use super::{BatchProposer, reclaim::is_proposer, sweep::usual_proposer};
+use super::{BatchProposer, reclaim::is_proposer};
 use crate::{
     Knob,
     base::ids::MemberNumber,
@@ -10,7 +10,7 @@ use crate::{
     protocol::message::{OpId, StampedRecord},
     protocol::task::Task,
     records::{slot::Slot, version::Record},
-    requests::coordinator::rmw::request::RmwRequest,
+    requests::coordinator::{rmw::request::RmwRequest, roles::duty_holder},
 };
 use alloc::{boxed::Box, collections::BTreeMap};
 use bytes::Bytes;
@@ -90,7 +90,7 @@ impl ActiveExpiry {
 
 /// The proposer may have missed the writes of these keys, and anti-entropy can take long to bring them.
 fn report_overdue(slot: Slot, cx: &mut Context<'_>) {
-    if let Some(proposer) = usual_proposer(slot, cx).filter(|it| *it != cx.config.me)
+    if let Some(proposer) = duty_holder(slot, cx).filter(|it| *it != cx.config.me)
         && !cx.config.bug.is(Bug::MissedKeysNotReported)
     {
         for key in ObservedSlots::take_expired(slot, REPORTED_KEYS.get(), REPORT_AFTER_MS, cx) {

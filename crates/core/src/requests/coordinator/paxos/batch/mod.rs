@@ -59,6 +59,7 @@ use crate::{
     protocol::message::{Batch, BatchAnswer, BatchRequest},
     protocol::task::Members,
     records::slot::Slot,
+    requests::coordinator::roles::duty_holder,
     requests::coordinator::{
         operation::Operations,
         roles::{self, reaches_majority, voters},
@@ -149,7 +150,7 @@ impl BatchProposer<'_> {
     ) {
         let slots = &mut self.paxos.batches.refused_by_proposer;
         match answer {
-            _ if sweep::usual_proposer(slot, cx) != Some(from) => {}
+            _ if duty_holder(slot, cx) != Some(from) => {}
             BatchAnswer::Refused => _ = slots.insert(slot),
             BatchAnswer::Report(_) => _ = slots.remove(&slot),
             _ => {}

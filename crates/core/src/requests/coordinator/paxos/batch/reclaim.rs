@@ -2,7 +2,7 @@
 //!
 //! The marker stays, so no flushed value returns however incomplete this work is.
 
-use super::{BatchProposer, pace::is_full, sweep::usual_proposer};
+use super::{BatchProposer, pace::is_full};
 use crate::{
     Knob,
     base::ids::Dot,
@@ -16,6 +16,7 @@ use crate::{
     requests::coordinator::{
         operation::{Operation, OperationKind, Origin},
         rmw::{Phase, RmwOp, request::RmwRequest},
+        roles::duty_holder,
     },
     time::hlc::Hlc,
 };
@@ -78,7 +79,7 @@ pub(crate) struct FlushReclaimer {
 }
 
 pub(crate) fn is_proposer(slot: Slot, cx: &Context<'_>) -> bool {
-    cx.owns(slot) && !cx.withholds(slot) && usual_proposer(slot, cx) == Some(cx.config.me)
+    cx.owns(slot) && !cx.withholds(slot) && duty_holder(slot, cx) == Some(cx.config.me)
 }
 
 impl BatchProposer<'_> {

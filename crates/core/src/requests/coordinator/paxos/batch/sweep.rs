@@ -9,7 +9,6 @@ use super::{
     pace::{SHORT_STEPS_MS, is_full, takes_short_steps},
 };
 use crate::{
-    base::ids::MemberNumber,
     changes::pages::{PageId, SHORT_STEP_PART, names},
     limits::{
         DEFAULT_TIMEOUT_MS, PAGE_SWEEP_BUSY_MS, PAGE_SWEEP_PAGES, PAGE_SWEEP_PAUSE_MS, PAGE_SWEEP_WAITS,
@@ -27,7 +26,7 @@ use crate::{
     requests::coordinator::{
         operation::{Operation, OperationKind, Origin},
         rmw::{Phase, RmwOp, request::RmwRequest},
-        roles::{candidates, fittest},
+        roles::duty_holder,
     },
 };
 use alloc::{collections::VecDeque, vec::Vec};
@@ -233,13 +232,7 @@ impl PageSweep {
 
 /// Whether this server sweeps a slot. That can end during a pass, and then its batches would preempt those of the proposer's clients.
 fn is_sweeper(slot: Slot, proposer: &BatchProposer<'_>, cx: &Context<'_>) -> bool {
-    usual_proposer(slot, cx) == Some(cx.config.me)
-        || proposer.paxos.batches.refused_by_proposer.contains(&slot)
-}
-
-/// The owner with the background duties of a slot: active expiry, reclaiming and the sweep.
-pub(super) fn usual_proposer(slot: Slot, cx: &Context<'_>) -> Option<MemberNumber> {
-    fittest(candidates(slot, cx).filter(|it| cx.is_live(*it)), cx)
+    duty_holder(slot, cx) == Some(cx.config.me) || proposer.paxos.batches.refused_by_proposer.contains(&slot)
 }
 
 /// Whether this server's records lead from the header of a generation to its root.
