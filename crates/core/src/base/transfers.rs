@@ -22,7 +22,7 @@ const DEBT_MS: u64 = 1_000;
 /// The longest round trip at which requests in flight can use the whole rate.
 const WINDOW_MS: u64 = 150;
 /// One step takes the budget of this time.
-const STEP_MS: u64 = 8;
+const STEP_MS: u64 = 16;
 
 /// What a shard's storage reports to the scheduler.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -33,7 +33,7 @@ fn is_complete(lab: &Lab) -> bool {
 /// Server 3 has fetched a part of a slot again.
 fn copying(has_real_sizes: bool) -> Lab {
     let mut lab = Lab::planned(RunPlan { anti_entropy: false, ..RunPlan::quiet(3, Bug::None) });
-    lab.padding = 2_000;
+    lab.padding = 4_000;
     for number in 0..KEYS {
         lab.use_key(&format!("{{tag}}{number}"));
         lab.set(1, ALL);
@@ -43,7 +43,7 @@ fn copying(has_real_sizes: bool) -> Lab {
     lab.start(3);
     for server in &mut lab.world.servers {
         let units = &mut server.process.as_mut().unwrap().units;
-        units.iter_mut().for_each(|unit| unit.shard.limit_transfers(Some(100_000)));
+        units.iter_mut().for_each(|unit| unit.shard.limit_transfers(Some(150_000)));
     }
     lab.wait_ms(3_000);
     let slot = Slot::of(b"tag");
@@ -73,7 +73,7 @@ fn a_slot_is_copied_once_past_the_log_and_survives_a_power_cut() {
     lab.set(1, ALL);
     wait_until(&mut lab, is_complete);
     assert!(count(&lab, |it| it.records_fetched) <= KEYS + 1, "only the changed record may come twice");
-    assert!(logged_bytes(&lab) < before + 10_000);
+    assert!(logged_bytes(&lab) < before + 20_000);
     lab.wait_ms(50);
     lab.stop(3, Stop::Power);
     lab.start(3);

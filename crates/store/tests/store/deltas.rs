@@ -4,7 +4,7 @@ use crate::{
     damage::{Outcome, Values, look},
     harness::{Change, Op, Server, dump, key, similar_op, similar_record, small},
 };
-use clockwise_store::{Options, SimDisk, disk::Loss};
+use clockwise_store::{Options, SimDisk, bulk, disk::Loss};
 use fastrand::Rng;
 use std::sync::Arc;
 
@@ -67,5 +67,31 @@ fn a_recovery_that_flushes_bases_can_be_interrupted_at_any_change() {
                 "cut after {cut}"
             );
         }
+    }
+}
+
+/// Rule R109.
+#[test]
+fn a_record_without_a_log_entry_is_no_base_and_is_durable_after_its_flush() {
+    for flushes in [false, true] {
+        let options = Options { memtable_bytes: 1 << 20, ..small(1) };
+        let ((disk, mut server), slot) = (Server::on_empty_disk(&options), key(0).0);
+        let put = |name: &[u8], serial| Op {
+            slot,
+            changes: vec![Change::Put(name.into(), similar_record(b"a", serial), 1)],
+        };
+        assert!(bulk::skip_log(slot, true, server.engine(slot)));
+        let lsn = server.apply(&put(b"a", 1));
+        bulk::skip_log(slot, false, server.engine(slot));
+        server.apply(&put(b"b", 2));
+        if flushes {
+            bulk::flush_unlogged(slot, server.engine(slot));
+        }
+        server.commit_and_settle();
+        assert_eq!(bulk::flushed(slot, server.engine(slot)) >= lsn, flushes);
+        let mut again = Server::open(Arc::new(disk.fork(0)), &options).unwrap();
+        assert!(again.report.damaged_slots.is_empty());
+        assert_eq!(again.get(slot, b"a").unwrap().is_some(), flushes);
+        assert_eq!(again.get(slot, b"b").unwrap().unwrap(), similar_record(b"a", 2));
     }
 }

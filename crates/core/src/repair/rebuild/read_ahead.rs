@@ -11,8 +11,8 @@ use bytes::Bytes;
 
 /// Pages that a shard reads ahead at a time. Many slots keep the receiver busy without that.
 const AHEAD_PAGES: Knob = knob!(AHEAD_PAGES, 4, 1..=2);
-/// After a smaller page nothing is read ahead: the rate is low anyway.
-const AHEAD_BYTES: Knob = knob!(AHEAD_BYTES, 48 * 1024, 0..=16);
+/// After a smaller page nothing is read ahead: its read is short.
+const AHEAD_BYTES: Knob = knob!(AHEAD_BYTES, 32 * 1024, 0..=16);
 /// A page that nobody asks for is dropped after this long.
 const KEPT_MS: u64 = 1_000;
 

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     base::ids::MemberNumber,
     bug::Bug,
-    limits::{REBUILD_FEW_RECORDS, REBUILD_RECORDS, REBUILD_SERVED},
+    limits::{EXCHANGE_BYTES, REBUILD_FEW_RECORDS, REBUILD_RECORDS, REBUILD_SERVED},
     local::audit::{HashedItem, Transfer, TransferKind},
     local::replica::{Context, bulk},
     protocol::message::{Body, Exchange, ListEnd, ProtocolLevel, Stamp, Watermarks},
@@ -134,7 +134,7 @@ impl PageServer {
 
     fn serve(&mut self, request: PageRequest, slots: &IncompleteSlots, cx: &mut Context<'_>) {
         let PageRequest { from, slot, session, watermarks, after, scope } = request;
-        let limit = page_limit(slot, cx);
+        let limit = page_limit(slot, from, cx);
         let (job, content) = if cx.is_complete(slot) {
             // Rule R5: raise the watermarks first, then read.
             cx.raise_watermarks(slot, watermarks);
@@ -208,7 +208,7 @@ impl PageServer {
             _ => Exchange::Incomplete { session },
         };
         if let Exchange::Rebuilt { end: ListEnd::More(last), .. } = &answer {
-            self.ahead.begin(transfer(slot, to, FetchScope::All), bytes, last, page_limit(slot, cx), cx);
+            self.ahead.begin(transfer(slot, to, FetchScope::All), bytes, last, page_limit(slot, to, cx), cx);
         }
         // The requester has lost its votes. So it must not become the only owner with the writes of a batch (rule R44).
         cx.answer(to, slot, cx.acceptor().entered_lsn(), Body::Exchange(answer));
@@ -237,8 +237,10 @@ fn send_root(to: MemberNumber, slot: Slot, session: u64, cx: &mut Context<'_>) {
     cx.answer(to, slot, cx.acceptor().entered_lsn(), Body::Exchange(answer));
 }
 
-fn page_limit(slot: Slot, cx: &Context<'_>) -> PageLimit {
+fn page_limit(slot: Slot, to: MemberNumber, cx: &Context<'_>) -> PageLimit {
     let may_be_long = cx.all_speak(ProtocolLevel::V12) && cx.is_complete(slot);
     let records = REBUILD_RECORDS.get().min(if may_be_long { usize::MAX } else { REBUILD_FEW_RECORDS });
-    PageLimit { records, bytes: cx.transfer_step_bytes() }
+    // A slot gets one page in a round trip.
+    let bytes = if cx.is_near(to) { cx.transfer_step_bytes() } else { EXCHANGE_BYTES.get() };
+    PageLimit { records, bytes }
 }
