@@ -168,6 +168,18 @@ fn a_slow_disk_loses_its_duties_as_a_straggler() {
 }
 
 #[test]
+fn a_hung_disk_keeps_no_slot_reserved() {
+    for hang in [Hang::Tables, Hang::Writes, Hang::Everything] {
+        let mut scene = FitnessScene::new([1; 3]);
+        scene.begin(0, LastingFault::Disk(hang));
+        let pairs: String = (0..1_100).map(|key| format!(" k{key} v")).collect();
+        scene.cluster.send(scene.owners[2], &format!("MSET{pairs}"));
+        scene.wait(12_000);
+        assert!(scene.work(500) < 500, "{hang:?}");
+    }
+}
+
+#[test]
 fn packet_loss_is_blamed_on_its_server_without_flapping() {
     let mut scene = FitnessScene::new([1; 3]);
     scene.begin(0, LastingFault::PacketLoss);

@@ -32,7 +32,7 @@ use crate::{
         failover::has_other_proposer,
         operation::{Operation, Operations, Origin},
         rmw::{Phase, Results, RmwResult},
-        roles::reaches_majority,
+        roles::{duty_holder, reaches_majority},
     },
     time::hlc::Hlc,
 };
@@ -253,7 +253,13 @@ impl BatchProposer<'_> {
                     queue.iter().flat_map(|it| &it.deferred_keys).flat_map(|key| self.paxos.queues.iter(key));
                 let requests: Vec<_> =
                     queue.iter().flat_map(|it| &it.waiting).copied().chain(deferred).chain([op]).collect();
-                large.renew(slot, &requests, self.operations, cx);
+                if cx.is_disk_hanging() && duty_holder(slot, cx) != Some(cx.config.me) {
+                    // The reservation would keep the slot from a fitter owner (rule R107).
+                    self.operations.cut_deadlines(requests, cx.now.mono_ms);
+                    large.end(slot, cx);
+                } else {
+                    large.renew(slot, &requests, self.operations, cx);
+                }
             }
         }
     }
