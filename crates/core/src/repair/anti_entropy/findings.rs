@@ -58,6 +58,17 @@ impl SessionFindings {
         true
     }
 
+    /// The peer cannot compare the slot at the moment. A full scan that it has refused may begin again without the pause.
+    pub(super) fn note_refused(&mut self, peer: MemberNumber, slot: Slot) {
+        self.differing.remove(&(peer, slot));
+        self.full_scans.remove(&(peer, slot));
+    }
+
+    /// After an absence, earlier full scans are outdated.
+    pub(super) fn forget_full_scans(&mut self) {
+        self.full_scans.clear();
+    }
+
     /// All differences in a cell that are older than this time were found.
     fn compared_ms(&self, pair: (MemberNumber, u16)) -> u64 {
         self.compared.get(&pair).map_or(0, |times| times.start)

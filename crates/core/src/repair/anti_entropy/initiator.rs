@@ -124,6 +124,7 @@ impl Initiator {
         let now_ms = cx.now.mono_ms;
         if self.resync.tick(cx) {
             (self.session, self.next_ms, self.quiet) = (None, now_ms, 0);
+            self.findings.forget_full_scans();
             self.round.clear();
         }
         if let Some(session) = &self.session {
@@ -247,7 +248,7 @@ impl Initiator {
             }
             (answer, Some(slot), _) if is_for_fetch => session.slot_answered(slot, answer, findings, cx),
             (Exchange::Incomplete { .. }, Some(slot), _) => {
-                findings.differing.remove(&(from, slot));
+                findings.note_refused(from, slot);
                 session.end_slot(slot);
             }
             (Exchange::Busy { .. }, Some(slot), _) if !cx.is_near(from) || session.since.is_some() => {
