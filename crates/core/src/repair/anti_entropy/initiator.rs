@@ -251,9 +251,7 @@ impl Initiator {
                 findings.note_refused(from, slot);
                 session.end_slot(slot);
             }
-            (Exchange::Busy { .. }, Some(slot), _) if !cx.is_near(from) || session.since.is_some() => {
-                session.requeue_slot(slot)
-            }
+            (Exchange::Busy { .. }, Some(slot), _) if !cx.is_near(from) => session.requeue_slot(slot),
             _ => return self.abort_session(cx),
         }
         self.advance_session(cx);

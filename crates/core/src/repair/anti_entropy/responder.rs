@@ -9,8 +9,8 @@ use crate::{
     bug::Bug,
     knob,
     limits::{
-        EXCHANGE_BYTES, EXCHANGE_KEYS, EXCHANGE_RECORDS, EXCHANGE_SERVED, EXCHANGE_SUMS, EXCHANGE_WAIT_MS,
-        ROUND_WATCHED, SCRUB_BYTES, SCRUB_RECORDS,
+        EXCHANGE_BYTES, EXCHANGE_FAR_WINDOW, EXCHANGE_KEYS, EXCHANGE_RECORDS, EXCHANGE_SERVED, EXCHANGE_SUMS,
+        EXCHANGE_WAIT_MS, ROUND_WATCHED, SCRUB_BYTES, SCRUB_RECORDS,
     },
     local::audit::{HashedItem, Transfer, TransferKind},
     local::replica::Context,
@@ -208,12 +208,7 @@ impl Responder {
     }
 
     fn is_full(&self) -> bool {
-        self.listings.len()
-            + self.range_lists.len()
-            + self.queued.len()
-            + self.newer_pages.len()
-            + self.batches.len()
-            >= EXCHANGE_SERVED.get()
+        self.listings.len() + self.range_lists.len() + self.batches.len() >= EXCHANGE_SERVED.get()
     }
 
     /// Answers [`Exchange::Roots`]. Returns whether the roots differ.
@@ -281,6 +276,12 @@ impl Responder {
                 let (depth, sums) = cx.range_sums(slot).and_then(sums).unwrap_or_default();
                 self.reply(requester, Exchange::RangeSums { session, step, depth, sums }, cx);
             }
+            // The queue holds the windows of many peers: after `Busy` a peer would begin the slot again.
+            Exchange::Newer { .. } if self.queued.len() < EXCHANGE_SERVED.real * EXCHANGE_FAR_WINDOW.real => {
+                self.queued.push_back((cx.now.mono_ms, requester, request));
+                self.read_newer_pages(cx);
+            }
+            Exchange::Newer { .. } => self.reply(requester, Exchange::Busy { session }, cx),
             _ if self.is_full() => self.reply(requester, Exchange::Busy { session }, cx),
             Exchange::Keys { names, after, above, .. } => {
                 let mode = above.map_or(FetchMode::BestEffort, |above| FetchMode::Strict { above });
@@ -296,10 +297,6 @@ impl Responder {
                 self.range_lists
                     .insert(requester.transfer().read_spans(&spans, limit, cx), (requester, step));
             }
-            Exchange::Newer { .. } => {
-                self.queued.push_back((cx.now.mono_ms, requester, request));
-                self.read_newer_pages(cx);
-            }
             Exchange::Want { watermarks, keys, .. } => self.look_up_records(requester, watermarks, keys, cx),
             _ => {}
         }
@@ -312,6 +309,7 @@ impl Responder {
     /// Begins the queued requests that the scheduler allows. The clients are at this server, not at the one that returns.
     pub(super) fn read_newer_pages(&mut self, cx: &mut Context<'_>) {
         while let Some(&(asked_ms, ..)) = self.queued.front()
+            && self.newer_pages.len() < EXCHANGE_SERVED.get()
             && (cx.may_transfer() || cx.now.mono_ms >= asked_ms + EXCHANGE_WAIT_MS)
             && let Some((_, requester, Exchange::Newer { step, watermarks, since, until, after, .. })) =
                 self.queued.pop_front()
@@ -357,6 +355,7 @@ impl Responder {
                 cx.transferred(EXCHANGE_BYTES.get());
             }
             self.reply(newer.requester, newer.answer(page, cx), cx);
+            self.read_newer_pages(cx);
             return true;
         }
         let Some(mut listing) = self.listings.remove(&page.job) else { return false };
