@@ -16,6 +16,10 @@ use std::{
 };
 
 const POLL: Duration = Duration::from_millis(500);
+/// The pause between polls while the end is near.
+const FAST_POLL: Duration = Duration::from_millis(100);
+/// The end is near if the copying needs less than this time, and the change has moved within it.
+const NEAR: Duration = Duration::from_secs(3);
 /// How long a change may make no progress while a member does not answer.
 const STALL_WITH_SILENT: Duration = Duration::from_secs(60);
 /// How long a change may make no progress while all members answer: a disk may be full, or the machine very slow.
@@ -23,7 +27,8 @@ const STALL: Duration = Duration::from_secs(600);
 /// The window over which the speed is measured.
 const MEASURED: Duration = Duration::from_secs(20);
 
-/// Waits until the change to `target` is complete, or any change if there is no target. Calls `on_progress` twice a second.
+/// Waits until the change to `target` is complete, or any change if there is no target. Calls `on_progress` twice a second,
+/// and at each new stage.
 pub fn follow<E: From<Error>>(
     members: &mut Members,
     target: Option<&LayoutSpec>,
@@ -31,6 +36,7 @@ pub fn follow<E: From<Error>>(
 ) -> Result<(), E> {
     let mut speed = Speed::default();
     let (mut last_step, mut last_state) = (Instant::now(), [0; 4]);
+    let mut reported: Option<(Instant, u64)> = None;
     loop {
         let views = members.refresh();
         let mut progress = ChangeProgress::of(&members.record, &views);
@@ -38,7 +44,10 @@ pub fn follow<E: From<Error>>(
         if views.values().flatten().all(|view| view.copy_rate.is_none()) {
             speed.measure(&mut progress);
         }
-        on_progress(&progress)?;
+        if reported.is_none_or(|(at, epoch)| epoch != progress.epoch || at.elapsed() >= POLL) {
+            reported = Some((Instant::now(), progress.epoch));
+            on_progress(&progress)?;
+        }
         let is_stable = progress.stage == Stage::Stable;
         if let Some(target) = target.filter(|target| !leads_to(&members.record, target)) {
             let fate = if is_stable { "was given up" } else { "was replaced by another one" };
@@ -67,7 +76,9 @@ pub fn follow<E: From<Error>>(
                  abort` gives the change up{reasons}"
             );
         }
-        sleep(POLL);
+        let ends_soon = progress.stage != Stage::Copy
+            || progress.left_ms.is_some_and(|ms| Duration::from_millis(ms) < NEAR);
+        sleep(if ends_soon && last_step.elapsed() < NEAR { FAST_POLL } else { POLL });
     }
 }
 

@@ -153,6 +153,12 @@ impl LayoutLogHost {
         is_stable && self.entering.is_none() && self.active_at.is_none_or(|at| at.elapsed() > BALLOT_ACTIVITY)
     }
 
+    /// The time until this server proposes the next step of a change.
+    pub(super) fn until_advance(&self) -> Option<Duration> {
+        let due_ms = self.chain.as_ref().filter(|_| self.entering.is_none())?.advance_ms()?;
+        Some(Duration::from_millis(due_ms.saturating_sub(self.shared.clock.read().now.mono_ms) + 1))
+    }
+
     /// Called periodically, and when a shard has switched to a new layout.
     pub(super) fn poll(&mut self, folder: &mut Folder) -> io::Result<()> {
         let newest =

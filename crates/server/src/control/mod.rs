@@ -61,8 +61,7 @@ pub(crate) fn start_control_thread(
         control.start_layout_log();
         let mut heap = HeapTrimmer::new(Instant::now());
         loop {
-            let is_idle = control.retries.is_empty() && control.chain.is_idle();
-            match steps.recv_timeout(if is_idle { IDLE_WAIT } else { RETRY_PAUSE }) {
+            match steps.recv_timeout(control.longest_wait()) {
                 Ok(Control::End) | Err(RecvTimeoutError::Disconnected) => break,
                 Ok(step) => control.step(step),
                 Err(RecvTimeoutError::Timeout) => {}
@@ -124,6 +123,13 @@ impl Control {
 }
 
 impl ControlThread {
+    fn longest_wait(&self) -> Duration {
+        if self.retries.is_empty() && self.chain.is_idle() {
+            return IDLE_WAIT;
+        }
+        self.chain.until_advance().filter(|_| !self.disk_full).unwrap_or(RETRY_PAUSE).min(RETRY_PAUSE)
+    }
+
     fn step(&mut self, step: Control) {
         // A later step of the same kind replaces earlier ones.
         let kind = discriminant(&step);

@@ -200,6 +200,11 @@ impl LayoutLog {
         self.newest.awaited().iter().copied().filter(move |member| !self.reports.is_ready(*member, epoch))
     }
 
+    /// When [`LayoutLog::on_tick`] will propose the next step, in monotonic milliseconds.
+    pub fn advance_ms(&self) -> Option<u64> {
+        self.advance_ms
+    }
+
     /// A peer works under a newer record.
     pub fn peer_has_newer(&mut self, from: MemberNumber, now_ms: u64) -> LayoutLogOut {
         let mut out = LayoutLogOut::default();
