@@ -57,6 +57,22 @@ pub fn back(cluster: &mut Cluster, number: u32) {
 }
 
 #[test]
+fn the_fetch_of_a_round_counts_as_a_transfer() {
+    let mut cluster = cluster(3, Bug::None);
+    away(&mut cluster, 3);
+    set(&mut cluster, 1, "{tag}kept", &"v".repeat(100_000));
+    set(&mut cluster, 1, "{tag}deleted", "1");
+    delete(&mut cluster, 1, "{tag}deleted");
+    back(&mut cluster, 3);
+    let mut top_rate = 0;
+    for _ in 0..2 * COLLECTED_MS / 50 {
+        cluster.pass_with_disks(50);
+        top_rate = top_rate.max(cluster.servers[2].shard.transfer_bytes_per_s());
+    }
+    assert!(held(&cluster) == [1; 3] && top_rate > 100_000, "{top_rate}");
+}
+
+#[test]
 fn what_is_deleted_everywhere_leaves_the_disk() {
     let mut cluster = cluster(3, Bug::None);
     for key in ["a", "b", "c"] {

@@ -90,6 +90,27 @@ impl Change {
 }
 
 #[test]
+fn catching_up_keeps_to_the_transfer_limit() {
+    let [free_ms, limited_ms] = [None, Some(1_000_000)].map(|limit| {
+        let mut change = Change::begin(&[1, 2, 3], &[2, 3, 4], (3, 3), Bug::None);
+        change.copy();
+        for number in 0..40 {
+            change.cluster.set(1, &format!("{{tag}}{number}"), &"v".repeat(100_000), Basis::Plain, STRICT);
+        }
+        change.cluster.servers[3].shard.limit_transfers(limit);
+        change.join();
+        let began_ms = change.cluster.mono_ms;
+        while !change.is_ready() {
+            assert!(change.cluster.mono_ms < began_ms + 2 * MOVES_MS);
+            change.cluster.pass_with_disks(100);
+        }
+        assert_eq!(change.cluster.servers[3].shard.stats().collect.fetches_failed, 0);
+        change.cluster.mono_ms - began_ms
+    });
+    assert!(limited_ms > free_ms + 3_000, "{free_ms} {limited_ms}");
+}
+
+#[test]
 fn a_change_moves_all_that_was_written_before_and_meanwhile() {
     let mut change = Change::begin(&[1, 2, 3], &[2, 3, 4], (3, 3), Bug::None);
     let key = change.key(&[1, 2, 3], &[2, 3, 4]);

@@ -413,8 +413,9 @@ impl Responder {
         if batch.left > 0 {
             return;
         }
-        let RecordBatch { requester, stamp, records, .. } =
+        let RecordBatch { requester, stamp, records, bytes, .. } =
             self.batches.remove(&number).expect("it was found above");
+        cx.transferred(bytes);
         let answer = match cx.withholds(requester.slot) {
             true => Exchange::Incomplete { session: requester.session },
             false => Exchange::Records { session: requester.session, stamp, records },

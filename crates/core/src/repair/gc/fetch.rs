@@ -1,9 +1,11 @@
 //! Fetches for GC rounds and for layout changes, a few at a time. A failed fetch voids its round.
+//!
+//! All are charged to the scheduler of transfers. Only those of a layout change wait for it: a round could time out meanwhile.
 
 use super::GarbageCollector;
 use crate::{
     base::ids::MemberNumber,
-    limits::{EXCHANGE_SUMS, ROUND_FETCH_MS, ROUND_FETCHES},
+    limits::{EXCHANGE_SUMS, EXCHANGE_WAIT_MS, ROUND_FETCH_MS, ROUND_FETCHES},
     local::audit::FetchReceipt,
     local::replica::{Context, Current, report_receipt},
     protocol::message::{Body, Exchange},
@@ -45,6 +47,10 @@ impl FetchPurpose {
             // write can move a key to another sum meanwhile.
             Self::CatchUp => FetchMode::Strict { above: Hlc::ZERO },
         }
+    }
+
+    fn is_paced(self) -> bool {
+        matches!(self, Self::CatchUp)
     }
 
     /// Whether records count that the peer has sent in this incarnation.
@@ -103,12 +109,16 @@ impl GarbageCollector {
         self.fetch(FetchSpec { slot, peer, purpose: FetchPurpose::CatchUp }, cx);
     }
 
-    /// Time passed: fails stalled fetches and starts queued ones.
+    /// Time passed: fails stalled fetches, continues paused ones and starts queued ones.
     pub(super) fn fetches_tick(&mut self, cx: &mut Context<'_>) {
         let late = |fetch: &RoundFetch| fetch.progress_ms + ROUND_FETCH_MS < cx.now.mono_ms;
         let open = self.fetches.iter();
         let late: Vec<u64> = open.filter(|(_, fetch)| late(fetch)).map(|(&session, _)| session).collect();
         late.into_iter().for_each(|session| self.end_fetch(session, FetchOutcome::Failed, cx));
+        let paused = self.fetches.iter().filter(|(_, it)| it.spec.purpose.is_paced() && it.fetch.is_idle());
+        for session in paused.map(|(&session, _)| session).collect::<Vec<_>>() {
+            self.advance_fetch(session, cx);
+        }
         // A fetch in a large slot may take longer than a round may last.
         let running = self.fetches.values().map(|fetch| fetch.spec);
         for spec in running.filter(|spec| self.is_needed(spec)).collect::<Vec<_>>() {
@@ -190,6 +200,7 @@ impl GarbageCollector {
         }
         *progress_ms = cx.now.mono_ms;
         self.counters.fetched_bytes += answer.bytes() as u64;
+        cx.transferred(answer.bytes());
         if !is_needed {
             return self.end_fetch(session, FetchOutcome::Failed, cx);
         }
@@ -268,16 +279,18 @@ impl GarbageCollector {
         cx.send(peer, Some(slot), 0, Body::Exchange(request));
     }
 
-    /// Asks for what is needed next, or ends the fetch. Does nothing while an answer is awaited.
+    /// Asks for what is needed next, or ends the fetch. Does nothing while an answer or the scheduler is awaited.
     fn advance_fetch(&mut self, session: u64, cx: &mut Context<'_>) {
-        let RoundFetch { spec, fetch, .. } =
+        let RoundFetch { spec, fetch, progress_ms, .. } =
             self.fetches.get_mut(&session).expect("only a running fetch advances");
         if fetch.has_missed_records {
             return self.end_fetch(session, FetchOutcome::Failed, cx);
         }
-        if !fetch.is_idle() {
+        let may_wait = spec.purpose.is_paced() && cx.now.mono_ms < *progress_ms + EXCHANGE_WAIT_MS;
+        if !fetch.is_idle() || may_wait && !cx.may_transfer() {
             return;
         }
+        *progress_ms = cx.now.mono_ms;
         let (peer, slot) = (spec.peer, spec.slot);
         match fetch.ask_next(cx) {
             Some(request) => self.send_request(peer, slot, request, cx),
