@@ -316,7 +316,10 @@ fn flaws(view: &StatusView, joins: bool, changes: bool) -> Vec<(Cause, String)> 
     }
     let incomplete = incomplete_slots(view, changes);
     flaws.extend((incomplete > 0).then(|| (Cause::Filling, format!("{incomplete} slots are being filled"))));
-    flaws.extend(unfit(view).map(|why| (Cause::Unfit, why)));
+    // A server whose resync has stalled is fit.
+    let backlog = backlog_slots(view).filter(|slots| *slots > 0 && incomplete == 0);
+    let lacks = backlog.map(|slots| format!("{slots} slots may lack writes that this server has missed"));
+    flaws.extend(unfit(view).or(lacks).map(|why| (Cause::Unfit, why)));
     let mismatches = view.metrics.total(MetricGroup::Exchange, "mismatches");
     if mismatches > 0 {
         flaws.push((

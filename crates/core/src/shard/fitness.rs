@@ -140,7 +140,7 @@ impl Shard {
         let is_hung = own.disk.tick(waits, || store.admits() == Err(Refusal::DiskFull), now_ms);
         self.machines.detector.note_disk_wait(own.disk.stalled_since_ms(), now_ms);
         own.count_rebuilds(&self.machines.rebuilds, env, now_ms);
-        let resync_slots = env.replica.backlog.slot_count();
+        let resync_slots = env.replica.backlog.slot_count() + env.replica.backlog.stalled.len();
         let has_returned = |ms| env.liveness.has_new_peer(ms, now);
         let is_behind =
             own.backlog.tick(awaits_resync, has_returned, now_ms) || !env.replica.backlog.is_known();

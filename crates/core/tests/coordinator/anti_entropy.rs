@@ -149,6 +149,25 @@ fn a_backlog_stays_until_the_records_have_arrived() {
 }
 
 #[test]
+fn a_stalled_resync_reports_its_backlog_until_the_records_have_arrived() {
+    let mut cluster = cluster(Bug::None);
+    let report = |cluster: &Cluster| cluster.servers[2].shard.shard_fitness();
+    cluster.pass_with_disks(100);
+    away(&mut cluster, 3);
+    set(&mut cluster, 1, "key", "value");
+    cluster.pass_with_disks(3_000);
+    cluster.lost = Some(|_, body| {
+        matches!(body, Body::Exchange(Exchange::Records { .. } | Exchange::NewerRecords { .. }))
+    });
+    back(&mut cluster, 3);
+    cluster.pass_with_disks(12 * ROUND_MS);
+    assert!(report(&cluster).fitness.name() == "fit" && report(&cluster).backlog_slots > 0);
+    cluster.lost = None;
+    cluster.pass_with_disks(2 * ROUND_MS);
+    assert!(are_the_same(&cluster) && report(&cluster).backlog_slots == 0);
+}
+
+#[test]
 fn what_is_sent_is_counted_where_it_leaves() {
     let mut cluster = cluster(Bug::None);
     away(&mut cluster, 3);

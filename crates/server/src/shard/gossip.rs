@@ -154,13 +154,15 @@ impl GossipHost {
         let others = gossip.reports().map(|(member, _)| member).filter(|member| *member != me);
         let peers = others.map(|member| {
             let contents = gossip.contents(member);
+            let report = core.fitness_of(member).unwrap_or_default();
             Peer {
                 member,
                 answers: core.is_live(member),
                 process: gossip.written_by(member),
                 epoch: contents.map(|contents| contents.epoch).unwrap_or_default(),
                 condition: contents.and_then(|contents| contents.condition()),
-                fitness: core.fitness_of(member).unwrap_or_default().fitness,
+                fitness: report.fitness,
+                has_backlog: report.backlog_slots > 0,
             }
         });
         board.note_peers(peers, record.epoch(), now_ms);

@@ -175,6 +175,7 @@ fn of_peer(peer: &Peer, met: u32, due: Option<Epoch>, quorum_for: QuorumFor) -> 
     let obstacle = of_condition(Condition::decode(peer.condition?), quorum_for);
     match (peer.fitness, obstacle) {
         _ if quorum_for != QuorumFor::Stop => obstacle,
+        (Fitness::Fit, None) if peer.has_backlog => Some(Obstacle::Unfit(Fitness::Behind)),
         // A member that is behind only for a rebuild counts for its other slots.
         (Fitness::Fit, _)
         | (Fitness::Behind, Some(Obstacle::Incomplete(_)))
@@ -288,6 +289,7 @@ mod tests {
             epoch: Epoch(4),
             condition: Some(condition.encode()),
             fitness: Fitness::Fit,
+            has_backlog: false,
         };
         let well = says(Condition::default());
         let stalled = says(Condition { stalled: true, ..Condition::default() });
@@ -297,6 +299,7 @@ mod tests {
         let rebuilding =
             Peer { fitness: Fitness::Behind, ..says(Condition { incomplete, ..Condition::default() }) };
         let [behind, hung] = [Fitness::Behind, Fitness::HungDisk].map(|fitness| Peer { fitness, ..well });
+        let lacking = Peer { has_backlog: true, ..well };
         for (peer, met, due, quorum_for, expected) in [
             (well, 2, Some(4), QuorumFor::Stop, None),
             (well, 3, Some(4), QuorumFor::Reads, Some(Obstacle::Unheard)),
@@ -311,6 +314,8 @@ mod tests {
             (starting, 2, None, QuorumFor::Stop, Some(Obstacle::Starting)),
             (behind, 2, None, QuorumFor::Writes, None),
             (behind, 2, None, QuorumFor::Stop, Some(Obstacle::Unfit(Fitness::Behind))),
+            (lacking, 2, None, QuorumFor::Writes, None),
+            (lacking, 2, None, QuorumFor::Stop, Some(Obstacle::Unfit(Fitness::Behind))),
             (hung, 2, None, QuorumFor::Stop, Some(Obstacle::Unfit(Fitness::HungDisk))),
             (rebuilding, 2, None, QuorumFor::Stop, Some(Obstacle::Incomplete(incomplete))),
         ] {

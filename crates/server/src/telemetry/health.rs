@@ -51,6 +51,8 @@ pub(crate) struct Peer {
     /// The encoded `Condition`. `None` if the member's release does not report one.
     pub(crate) condition: Option<u64>,
     pub(crate) fitness: Fitness,
+    /// A fit member has one too after a resync that has stalled.
+    pub(crate) has_backlog: bool,
 }
 
 #[derive(Debug, Default)]
@@ -235,6 +237,7 @@ mod tests {
         let board = HealthBoard::new(1);
         let lag = |answers, theirs, own, now_ms| {
             let peer = Peer {
+                has_backlog: false,
                 member: MemberNumber(2),
                 answers,
                 process: 1,

@@ -1,7 +1,7 @@
 //! What this shard may lack after an absence.
 
 use crate::{limits::SLOTS, records::slot::Slot};
-use alloc::vec::Vec;
+use alloc::{collections::BTreeSet, vec::Vec};
 
 /// The complete slots that may lack writes of a time in which this server was away. Slots that are being rebuilt are
 /// not among them.
@@ -10,6 +10,8 @@ pub(crate) struct Backlog {
     /// By the number of the slot. Empty outside a resync.
     slots: Vec<bool>,
     count: usize,
+    /// The slots that a stalled resync has left to the regular exchanges. They are reported, but do not make the server unfit.
+    pub(crate) stalled: BTreeSet<Slot>,
     /// The server has been away, and its resync has not begun.
     pub(crate) is_unknown: bool,
     /// Until then the first round of the resync is taken to advance, in monotonic milliseconds.
@@ -43,8 +45,15 @@ impl Backlog {
     }
 
     pub(crate) fn remove(&mut self, slot: Slot) {
+        self.stalled.remove(&slot);
         self.count -=
             usize::from(self.slots.get_mut(usize::from(slot.number())).is_some_and(core::mem::take));
+    }
+
+    /// The resync is over, and the remaining slots count as stalled.
+    pub(crate) fn end_resync(&mut self) {
+        let stalled = Slot::all().filter(|slot| self.has(*slot)).take(self.count).collect();
+        *self = Backlog { stalled, ..Backlog::default() };
     }
 
     pub(crate) fn clear(&mut self) {

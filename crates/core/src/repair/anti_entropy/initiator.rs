@@ -142,7 +142,7 @@ impl Initiator {
             // While many records are written or hints are delivered, slots differ because writes are under way.
             // Comparing them all would be useless work.
             let changes = cx.take_changes();
-            if changes > 0 {
+            if changes > 0 || !cx.backlog().stalled.is_empty() {
                 self.quiet = 0;
             }
             let more_ms = match self.urgent.is_empty() && hints.is_delivering(cx.liveness) {

@@ -67,6 +67,7 @@ impl Resync {
     /// The layout has changed, and with it the shared slots.
     pub(super) fn forget(&mut self) {
         self.least_slots = None;
+        self.compared.clear();
     }
 
     /// Writes to a cell with a later time may be missing. `None` outside a resync.
@@ -78,7 +79,13 @@ impl Resync {
     /// Fills the backlog before the first round, and ends the resync after the last.
     pub(super) fn begin_round(&mut self, shared: &SharedSlotTable, cx: &mut Context<'_>) {
         if !self.is_running() {
-            return;
+            // A layout change may have taken slots away, or their other owners.
+            let is_shared = |slot: &Slot| {
+                shared
+                    .pairs()
+                    .any(|(peer, cell)| cell == slot.cell() && shared.get(peer, cell).asked.contains(*slot))
+            };
+            return cx.backlog_mut().stalled.retain(is_shared);
         }
         self.is_first_round = self.least_slots.is_none();
         cx.backlog_mut().advances_until_ms = 0;
@@ -104,7 +111,7 @@ impl Resync {
             self.rounds_left -= 1;
         }
         if !self.is_running() {
-            cx.backlog_mut().clear();
+            cx.backlog_mut().end_resync();
         }
     }
 
@@ -116,12 +123,13 @@ impl Resync {
         findings: &SessionFindings,
         cx: &mut Context<'_>,
     ) {
-        if !self.is_running() {
+        if !self.is_running() && cx.backlog().stalled.is_empty() {
             return;
         }
         self.compared.insert((peer, cell));
         for slot in shared.get(peer, cell).asked.slots(cell) {
-            if cx.backlog().has(slot) && (self.is_current(slot, findings, cx) || cx.is_partial(slot)) {
+            let may_lack = cx.backlog().has(slot) || cx.backlog().stalled.contains(&slot);
+            if may_lack && (self.is_current(slot, findings, cx) || cx.is_partial(slot)) {
                 cx.backlog_mut().remove(slot);
             }
         }
