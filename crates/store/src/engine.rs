@@ -33,6 +33,7 @@ use clockwise_core::{
     records::{counts::HiddenCounts, slot::Slot},
     time::hlc::Hlc,
 };
+use scan::PageKind;
 use settings::Settings;
 use space::SpaceWatch;
 use std::{borrow::Cow, sync::Arc};
@@ -439,11 +440,15 @@ impl Storage for Engine {
     }
 
     fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
-        self.start_page(ScanRange { after, ..ScanRange::slot(slot) }, None, limit)
+        self.start_page(ScanRange { after, ..ScanRange::slot(slot) }, PageKind::Plain, limit)
+    }
+
+    fn page_in_bulk(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
+        self.start_page(ScanRange { after, ..ScanRange::slot(slot) }, PageKind::Bulk, limit)
     }
 
     fn page_newer(&mut self, slot: Slot, since: Hlc, after: Option<Bytes>, limit: PageLimit) -> JobId {
-        self.start_page(ScanRange { after, ..ScanRange::slot(slot) }, Some(since), limit)
+        self.start_page(ScanRange { after, ..ScanRange::slot(slot) }, PageKind::Newer(since), limit)
     }
 
     fn recovered_time(&self, slot: Slot) -> Hlc {
@@ -476,6 +481,10 @@ impl Storage for Engine {
         let lsn = Lsn(self.next_lsn);
         self.next_lsn += self.settings.shards as u64;
         self.stats.applies += 1;
+        if self.skips_log {
+            // Bulk loading looks nothing up.
+            self.prefetch_expected();
+        }
         if self.cells[place].active.is_untouched() {
             self.cells[place].oldest_mark = self.replay_cost();
             self.cells[place].others_mark = self.log_growth.others();

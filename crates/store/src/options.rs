@@ -90,8 +90,8 @@ pub struct Options {
     /// Returns the time of a record. Tables need it for their range of times, because the engine does not know what
     /// records mean.
     pub record_time: RecordTime,
-    /// For so many ticks after the start, or until its first flush, an engine does not merge runs. The flush of a clean stop often makes a
-    /// merge due, which would compete with catching up.
+    /// For so many ticks after the start, or until its first flush, an engine neither merges runs nor erases. The flush of a clean stop often
+    /// makes a merge due, which would compete with catching up.
     pub merge_delay_ticks: u32,
     /// Syncs a part of a table that no request waits for. A server pauses a little each time, which the engine cannot
     /// do without a clock.

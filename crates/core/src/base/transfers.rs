@@ -12,7 +12,7 @@ const MOST_RATE: u64 = 1024 * 1024;
 /// How often the rate is adapted.
 const PERIOD_MS: u64 = 50;
 /// A mean delay may exceed its baseline by this, by half of the baseline, or by twice its usual deviation.
-const MARGIN_MS: u64 = 4;
+const MARGIN_MS: u64 = 3;
 /// The distance between ticks that are on time.
 const TICK_MS: u64 = 10;
 /// Unused budget is saved for this long. More would allow bursts, which delay clients.

@@ -381,6 +381,12 @@ pub trait Storage {
         self.page(slot, after, limit)
     }
 
+    /// Like [`Storage::page`], for a reader that no client waits for and that keeps no part of the page. Keys and records share large
+    /// buffers, and the page may end before its limit.
+    fn page_in_bulk(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
+        self.page(slot, after, limit)
+    }
+
     /// The latest time of the records that earlier processes have left in the slot's cell.
     fn recovered_time(&self, _slot: Slot) -> Hlc {
         Hlc::ZERO

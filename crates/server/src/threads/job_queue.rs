@@ -61,11 +61,11 @@ impl JobQueue {
             let mut waiting = self.lanes[lane as usize].0.lock();
             let (mut needed, mut taken_along, mut last) = (0, 0, None);
             for job in jobs.extract_if(.., |job| job.kind().lane() == lane) {
-                let kind = job.kind();
-                if last == Some(kind) && taken_along + 1 < kind.concurrency() {
+                let batching @ (_, most) = job.batching();
+                if last == Some(batching) && taken_along + 1 < most {
                     taken_along += 1;
                 } else {
-                    (needed, taken_along, last) = (needed + 1, 0, Some(kind));
+                    (needed, taken_along, last) = (needed + 1, 0, Some(batching));
                 }
                 waiting.jobs.push_back((shard, job));
             }
@@ -88,8 +88,8 @@ impl JobQueue {
         }
         let Some((_, first)) = waiting.jobs.front() else { return false };
         // The first job, and the following jobs of the same kind, up to the number that one thread should take in a batch.
-        let kind = first.kind();
-        let same = waiting.jobs.iter().take(kind.concurrency()).take_while(|(_, job)| job.kind() == kind);
+        let batching @ (_, most) = first.batching();
+        let same = waiting.jobs.iter().take(most).take_while(|(_, job)| job.batching() == batching);
         let count = same.count();
         jobs.extend(waiting.jobs.drain(..count));
         true

@@ -313,6 +313,10 @@ impl Storage for ShardStore {
         self.engine.page(slot, after, limit)
     }
 
+    fn page_in_bulk(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
+        self.engine.page_in_bulk(slot, after, limit)
+    }
+
     fn page_newer(&mut self, slot: Slot, since: Hlc, after: Option<Bytes>, limit: PageLimit) -> JobId {
         self.engine.page_newer(slot, since, after, limit)
     }

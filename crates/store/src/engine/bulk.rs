@@ -3,8 +3,8 @@
 //! They have positions like all changes, but are durable only once their cell is flushed. After a crash, later changes are replayed
 //! without them. So the caller must drop the slot then, unless it has seen the flush.
 
-use super::{Engine, cell::Cell, memtable};
-use crate::table::KeyRef;
+use super::{Engine, cell::Cell, job::FlushJob, memtable};
+use crate::{limits::LARGE_PART_BYTES, table::KeyRef};
 use clockwise_core::{base::ids::Lsn, records::slot::Slot};
 
 /// A memtable with such changes is closed at this part of the budget, so that the next one fills during its flush.
@@ -36,6 +36,16 @@ pub fn flush_unlogged(slot: Slot, engine: &mut Engine) {
 /// See [`Storage::flushed`](clockwise_core::records::storage::Storage::flushed).
 pub fn flushed(slot: Slot, engine: &Engine) -> Lsn {
     engine.cells[engine.place(slot)].flushed
+}
+
+/// Takes the pauses out of a flush of such changes. They would cap a transfer, whose scheduler already yields to clients.
+pub(super) fn hasten(mut job: FlushJob, engine: &Engine) -> FlushJob {
+    if engine.cells.iter().any(|cell| cell.work.flushing && cell.unlogged > cell.flushed) {
+        job.urgent = true;
+        job.builder.sync_part = |file| file.sync();
+        job.builder.part_bytes = job.builder.part_bytes.max(LARGE_PART_BYTES);
+    }
+    job
 }
 
 impl Cell {

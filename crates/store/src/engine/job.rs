@@ -12,6 +12,7 @@ use crate::{
     table::{Damage, Table},
 };
 use clockwise_core::{
+    Knob, knob,
     records::slot::Slot,
     records::storage::{JobId, Page, PinnedWork},
 };
@@ -39,6 +40,8 @@ pub(crate) use scan::ScanJob;
 
 /// How many lookups a thread takes at a time. The disk works on all of them at once, and the slowest one delays the others.
 const CONCURRENT_READS: usize = 16;
+/// How many bulk pages a thread takes at a time. With a thread for each page, shards would wait for the processor.
+const BULK_PAGES_IN_TURN: Knob = knob!(BULK_PAGES_IN_TURN, 6, 1..=2);
 
 /// A piece of work for the disk.
 pub struct Job {
@@ -208,6 +211,14 @@ impl Job {
             Work::Truncate(_) => JobKind::Truncate,
             Work::Space(_) => JobKind::Space,
             Work::Survey(_) => JobKind::Survey,
+        }
+    }
+
+    /// A thread takes waiting jobs together if they have the same kind and the same concurrency, up to that number.
+    pub fn batching(&self) -> (JobKind, usize) {
+        match &self.work {
+            Work::Scan(job) if job.is_bulk => (JobKind::Scan, BULK_PAGES_IN_TURN.get()),
+            _ => (self.kind(), self.kind().concurrency()),
         }
     }
 

@@ -175,7 +175,7 @@ impl Engine {
         if self.compacting.is_none() && !self.failed {
             self.plan_indexing(jobs);
         }
-        if self.compacting.is_none() && !self.failed {
+        if self.compacting.is_none() && !self.failed && self.merge_delay_ticks == 0 {
             self.plan_erasure(jobs);
         }
         if self.compacting.is_some() || self.flushing {
@@ -307,8 +307,8 @@ impl Engine {
             self.flushing = true;
             let keys = memtables.iter().map(|flushing| flushing.frozen.memtable.len() as u64).sum();
             let builder = self.promise(Builds::Flush, keys, memtables.len());
-            let shortage = Arc::clone(&self.space.shortage);
-            let job = FlushJob { memtables, builder, shortage, urgent: self.pressure() > 0 };
+            let (shortage, urgent) = (Arc::clone(&self.space.shortage), self.pressure() > 0);
+            let job = super::bulk::hasten(FlushJob { memtables, builder, shortage, urgent }, self);
             jobs.push(Job::of(self.shard, Work::Flush(job)));
         }
     }

@@ -31,6 +31,16 @@ use std::{sync::Arc, vec::IntoIter};
 const SKIPPED_RECORDS: Knob = knob!(SKIPPED_RECORDS, 16_384, 1..=16);
 /// A shard searches at most so many entries of its memtable for newer records in one step.
 const FILTERED_ENTRIES: Knob = knob!(FILTERED_ENTRIES, 32_768, 1..=64);
+/// A bulk page takes at most so many records from the active memtable. Most of them would belong to later pages of a large slot.
+const BULK_COPIED_RECORDS: Knob = knob!(BULK_COPIED_RECORDS, 256, 1..=4);
+
+/// Which method of [`Storage`](clockwise_core::records::storage::Storage) a page is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum PageKind {
+    Plain,
+    Newer(Hlc),
+    Bulk,
+}
 
 /// The range to read: slots of one cell, in order.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -92,6 +102,8 @@ struct ScanInput {
 pub struct Scan {
     state: State,
     filter: Option<TimeFilter>,
+    /// The stored key at which a page must end, because later records of the active memtable were not copied.
+    last_copied: Option<Vec<u8>>,
 }
 
 enum State {
@@ -119,13 +131,19 @@ impl Engine {
         id
     }
 
-    /// Begins to read a page of one slot, if `since` is set without most older records.
-    pub(super) fn start_page(&mut self, range: ScanRange, since: Option<Hlc>, limit: PageLimit) -> JobId {
-        let (id, slot) = (JobId(self.next_job), range.first);
+    /// Begins to read a page of one slot.
+    pub(super) fn start_page(&mut self, range: ScanRange, kind: PageKind, limit: PageLimit) -> JobId {
+        let (id, slot, record_time) = (JobId(self.next_job), range.first, self.settings.builder.record_time);
         self.next_job += 1;
-        let filter = since.map(|since| TimeFilter { since, record_time: self.settings.builder.record_time });
-        let scan = self.scan_for(range, filter, limit.records);
-        self.slices.push(Job::of(self.shard, Work::Scan(Box::new(ScanJob { id, slot, scan, limit }))));
+        let scan = match kind {
+            PageKind::Plain => self.scan_for(range, None, limit.records),
+            PageKind::Newer(since) => {
+                self.scan_for(range, Some(TimeFilter { since, record_time }), limit.records)
+            }
+            PageKind::Bulk => self.scan_for(range, None, limit.records.min(BULK_COPIED_RECORDS.get())),
+        };
+        let job = ScanJob { id, slot, scan, limit, is_bulk: kind == PageKind::Bulk };
+        self.slices.push(Job::of(self.shard, Work::Scan(Box::new(job))));
         id
     }
 
@@ -134,7 +152,7 @@ impl Engine {
         self.scan_for(range, None, usize::MAX)
     }
 
-    /// Like [`Engine::scan`], for a reader that takes at most this many records.
+    /// Like [`Engine::scan`], for one page with at most this many records of the active memtable.
     fn scan_for(&mut self, range: ScanRange, filter: Option<TimeFilter>, records: usize) -> Scan {
         assert_eq!(range.first.cell(), range.last.cell(), "a scan stays in a cell");
         let at = self.place(range.first);
@@ -156,8 +174,13 @@ impl Engine {
             bounds: Arc::clone(&bounds),
         };
         let mut inputs = Vec::with_capacity(1 + cell.frozen.len() + cell.tables.len());
+        let mut last_copied = None;
         if cell.active.len() > 0 {
             let heads = newer.unwrap_or_else(|| copied(&cell.active, &bounds.range, filter, records));
+            let kept = || heads.iter().filter(|(_, value)| matches!(value, TableValue::Record(_)));
+            if kept().count() == records {
+                last_copied = kept().map(|(key, _)| key).max().cloned();
+            }
             inputs.push(input(ScanSource::Copied(heads), cell.active.last()));
         }
         let closed =
@@ -174,7 +197,7 @@ impl Engine {
         let empty = || input(ScanSource::Copied(Vec::new()), Lsn(0));
         inputs.extend(layers.into_iter().map(|tables| ScanInput { later: tables.into_iter(), ..empty() }));
         self.stats.scans += 1;
-        Scan { state: State::Waiting(inputs), filter }
+        Scan { state: State::Waiting(inputs), filter, last_copied }
     }
 }
 
@@ -352,7 +375,11 @@ impl Scan {
     /// range. Waits for the disk. After an error every call returns that error, because nothing that cannot be read is skipped.
     pub fn next_page(&mut self, bytes: usize, page: &mut Vec<Scanned>) -> Result<bool, LoadError> {
         let mut limit = PageLimit { records: usize::MAX, bytes };
-        self.go_on(&mut limit, page).map_err(|stopped| {
+        let mut copies = Copies::default();
+        let mut push = |KeyRef { slot, key }: KeyRef<'_>, record: &[u8]| {
+            page.push(Scanned { slot, key: Bytes::copy_from_slice(key), record: copies.of(record) });
+        };
+        self.go_on(&mut limit, &mut push).map_err(|stopped| {
             self.state = State::Stopped(stopped);
             stopped.error
         })
@@ -363,11 +390,11 @@ impl Scan {
     pub(crate) fn next_page_past_damage(
         &mut self,
         mut limit: PageLimit,
-        page: &mut Vec<Scanned>,
+        push: &mut dyn FnMut(KeyRef<'_>, &[u8]),
         damaged: &mut Vec<u64>,
     ) -> Result<bool, LoadError> {
         loop {
-            let stopped = match self.go_on(&mut limit, page) {
+            let stopped = match self.go_on(&mut limit, push) {
                 Ok(more) => return Ok(more),
                 Err(stopped) => stopped,
             };
@@ -381,7 +408,11 @@ impl Scan {
     }
 
     /// Reads until the limit is used up. False at the end of the range.
-    fn go_on(&mut self, limit: &mut PageLimit, page: &mut Vec<Scanned>) -> Result<bool, MergeError> {
+    fn go_on(
+        &mut self,
+        limit: &mut PageLimit,
+        push: &mut dyn FnMut(KeyRef<'_>, &[u8]),
+    ) -> Result<bool, MergeError> {
         let merge = match &mut self.state {
             State::Stopped(stopped) => return Err(*stopped),
             State::Going(merge) => merge,
@@ -389,10 +420,10 @@ impl Scan {
                 let mut inputs = std::mem::take(inputs);
                 inputs.iter_mut().for_each(|input| input.source.sort(&input.bounds.range));
                 self.state = State::Going(Merge::new(inputs));
-                return self.go_on(limit, page);
+                return self.go_on(limit, push);
             }
         };
-        let (mut copies, mut skipped) = (Copies::default(), 0);
+        let mut skipped = 0;
         while limit.bytes > 0 && limit.records > 0 {
             let Some(next) = merge.next_entry()? else { return Ok(false) };
             if let (Some(record), Some(key)) = (next.record, KeyRef::parse(next.key)) {
@@ -406,8 +437,10 @@ impl Scan {
                 }
                 limit.bytes = limit.bytes.saturating_sub(next.key.len() + record.len());
                 limit.records -= 1;
-                let record = copies.of(record);
-                page.push(Scanned { slot: key.slot, key: Bytes::copy_from_slice(key.key), record });
+                push(key, record);
+                if self.last_copied.as_deref() == Some(next.key) {
+                    break;
+                }
             }
         }
         Ok(true)

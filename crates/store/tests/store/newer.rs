@@ -1,4 +1,4 @@
-//! Pages of the records that are newer than a time: what they contain, and what they cost.
+//! Pages for transfers, in bulk or of the records that are newer than a time: what they contain, and what they cost.
 
 use crate::harness::{Change, Op, Server, slot, small};
 use clockwise_core::{
@@ -127,4 +127,34 @@ fn a_merge_that_is_due_at_the_start_waits_a_little() {
         server.settle();
         assert_eq!(server.engines[0].stats().compactions, compactions);
     }
+}
+
+#[test]
+fn bulk_pages_skip_nothing_where_they_take_a_part_of_the_memtable() {
+    let (_disk, mut server) = Server::on_empty_disk(&Options { shards: 1, ..Options::default() });
+    let (mut rng, mut model) = (Rng::with_seed(84), BTreeMap::new());
+    for time in [1, 2] {
+        server.engines[0].freeze_all();
+        for _ in 0..2_000 {
+            let (key, longest) = (rng.u32(..3_000), if rng.u8(..100) == 0 { 40_000 } else { 300 });
+            let length = rng.usize(..longest);
+            put(&mut server, key, time, length);
+            model.insert(key.to_be_bytes().to_vec(), (Some(time), 8 + length));
+        }
+        server.commit_and_settle();
+    }
+    let (mut found, mut after) = (Vec::new(), None);
+    loop {
+        server.engine(slot(1)).page_in_bulk(slot(1), after, PageLimit { records: 1_024, bytes: 1 << 20 });
+        server.settle();
+        let page = server.take_pages().pop().unwrap();
+        assert!(page.records.len() < 1_024);
+        found
+            .extend(page.records.iter().map(|(key, record)| (key.to_vec(), (time_of(record), record.len()))));
+        if page.result == Ok(PageEnd::Done) {
+            break;
+        }
+        after = Some(page.records.last().unwrap().0.clone());
+    }
+    assert_eq!(found, Vec::from_iter(model));
 }

@@ -33,7 +33,7 @@ impl PageReceipt {
 
     pub(crate) fn note_page<'a>(&mut self, keys: impl Iterator<Item = &'a Bytes>, end: &ListEnd<Bytes>) {
         // A sender that has lost its audit starts again, with keys that are stored already.
-        self.unstored.extend(keys.filter(|key| Some(*key) > self.requested.as_ref()).cloned());
+        self.unstored.append(&mut keys.filter(|key| Some(*key) > self.requested.as_ref()).cloned().collect());
         match end {
             ListEnd::More(last) => self.furthest = self.furthest.take().max(Some(last.clone())),
             ListEnd::Complete => self.has_ended = true,

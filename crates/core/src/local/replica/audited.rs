@@ -48,6 +48,7 @@ impl Transfer {
             TransferKind::Newer(since) if since >= cx.watermarks(self.slot).watermark => {
                 cx.page_newer(self.slot, since, after, limit)
             }
+            TransferKind::Copy => cx.store.page_in_bulk(self.slot, after, limit),
             _ => cx.page(self.slot, after, limit),
         };
         cx.replica.audits.begin_page(self, job);

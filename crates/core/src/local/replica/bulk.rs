@@ -2,12 +2,17 @@
 
 use super::{Context, Current, Fate};
 use crate::{
+    Knob,
     base::ids::Lsn,
+    knob,
     protocol::outbox::Forgets,
     records::version::{self, Record},
     records::{slot::Slot, storage::Probe},
 };
 use bytes::Bytes;
+
+/// So many keys are prefetched together, so that their cache misses overlap.
+const PREFETCHED_KEYS: Knob = knob!(PREFETCHED_KEYS, 32, 1..=2);
 
 /// Stores the records of keys that the slot does not have, up to the first one that is refused, and passes each to `on_stored`. The
 /// caller has checked their stamp (R5). Returns the position that must be flushed, if the log was skipped.
@@ -23,8 +28,15 @@ pub(crate) fn append(
     let (meta, mut last) = (cx.slot_meta(slot), None);
     // A record may end a proposal, and answers then wait for its position in the log.
     let skips_log = cx.store.skip_log(slot, may_skip_log && !cx.replica.acceptor.has_proposals_in(slot));
+    let before = cx.before(slot, &[], &none);
     cx.store_transferred(|cx| {
-        for (key, encoded) in records {
+        for (at, (key, encoded)) in records.iter().enumerate() {
+            if at.is_multiple_of(PREFETCHED_KEYS.get()) {
+                records[at..]
+                    .iter()
+                    .take(PREFETCHED_KEYS.get())
+                    .for_each(|(key, _)| cx.store.prefetch(slot, key));
+            }
             crate::slow_assert!(
                 cx.store.get_from_memory(slot, key).is_none_or(|stored| stored.is_empty()),
                 "R109: only new keys are appended"
@@ -38,7 +50,7 @@ pub(crate) fn append(
                 cx.observe(key, record.mark, &record.seen, fate);
             }
             if !record.is_known_to(&none.record) {
-                let Ok(lsn) = cx.keep(slot, key, &cx.before(slot, key, &none), &record) else { return };
+                let Ok(lsn) = cx.keep(slot, key, &before, &record) else { return };
                 last = Some(lsn);
             }
             on_stored(key, &record, cx);

@@ -179,7 +179,8 @@ impl PageServer {
         let buffered = |end| Exchange::Buffered { session, writes: buffered_writes(page, me), end };
         let answer = match (content, page.end_by_key()) {
             (PageContent::Records(stamp, scope), Ok(end)) if cx.is_complete(slot) => {
-                let (mut records, mut sent) = (Vec::new(), Vec::new());
+                let (mut records, mut sent) =
+                    (Vec::with_capacity(page.records.len()), Vec::with_capacity(page.records.len()));
                 for (key, encoded) in page.records.iter().skip(cx.config.bug.is(Bug::RecordNotSent).into()) {
                     if let Ok(record) = Record::decode(encoded.clone()) {
                         if matches!(scope, FetchScope::Newer(since) if record.hi <= since) {

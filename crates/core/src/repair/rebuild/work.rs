@@ -160,7 +160,9 @@ impl Rebuilds {
                 self.due.push_back(slot);
             }
         }
-        let expects_more = |cell| self.active.iter().chain(&self.due).any(|slot| slot.cell() == cell);
+        // A slot that was put back to the end of the queue must not hold up the flush of its cell.
+        let next = || self.active.iter().chain(self.due.iter().take(REBUILD_WINDOW.get()));
+        let expects_more = |cell| next().any(|slot| slot.cell() == cell);
         for slot in self.unflushed.tick(expects_more, cx) {
             if self.joining(slot).is_some() {
                 self.advance(slot, cx);

@@ -38,7 +38,8 @@ impl<'a> Sorted<'a> {
             }
             entries[at] |= u64::from(memtable.entry(place(entries[at])).header.slot) << 32;
         }
-        entries.sort_unstable_by_key(|entry| entry >> 32);
+        // By place within a slot: entries that have arrived in key order then need no further sorting.
+        entries.sort_unstable();
         Sorted { memtable, entries, next: 0, sorted: 0 }
     }
 
