@@ -11,7 +11,8 @@ use clockwise_core::{
 pub(crate) struct UnfitMembers(SmallMap<MemberNumber, u64>);
 
 impl UnfitMembers {
-    /// `members`: the verdict of each, or `None` if the map cannot name it anyway. `is_returning`: the present map shows it as down.
+    /// `members`: the verdict of each in this data centre, or `None` if the map cannot name it anyway. `is_returning`: the present map
+    /// shows it as down. `replicas`: how many of them own each slot.
     pub(crate) fn left_out(
         &mut self,
         members: impl Iterator<Item = (MemberNumber, Option<Fitness>)> + Clone,

@@ -190,8 +190,9 @@ impl Sentinel {
         self.own.is_replica = shared.settings.sentinel_replica && self.speaks(now_ms);
         // A server without a Sentinel port follows the routing map, and two proposers would preempt each other.
         let masters_propose = reached.iter().all(|member| known.contains_key(member));
-        let fitness =
-            |member| driver.core().and_then(|core| core.fitness_of(member)).unwrap_or_default().fitness;
+        // Older Sentinels know no verdicts, and all must name the same master.
+        let core = driver.core().filter(|core| core.follows_verdicts());
+        let fitness = |member| core.and_then(|core| core.fitness_of(member)).unwrap_or_default().fitness;
         let directory = self.directory(keyspaces, record, &fitness, shared, now_ms);
         self.publisher.publish(directory, driver);
         let nominations = self.choices.nominations();

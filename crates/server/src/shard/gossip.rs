@@ -81,13 +81,13 @@ impl GossipHost {
         };
         // Older servers know no verdicts, and all must compute the same map.
         let members = if core.follows_verdicts() { &layout.spec().members[..] } else { &[] };
+        let dc = layout.by_node(shared.node).map_or(&shared.settings.dc, |member| &member.dc);
         let unfit = self.unfit.left_out(
-            members.iter().map(|it| (it.number, verdict(it.number))),
+            members.iter().filter(|it| it.dc == *dc).map(|it| (it.number, verdict(it.number))),
             |it| shared.topology().is_some_and(|topology| !topology.is_live(it)),
-            layout.replicas(),
+            layout.least_owners_in(dc),
             now_ms,
         );
-        let dc = layout.by_node(shared.node).map_or(&shared.settings.dc, |member| &member.dc);
         let is_avoided = |it| is_barred(it) || unfit.contains(&it);
         if let Some(topology) = self.map.poll(layout, dc, &|peer| core.is_live(peer), &is_avoided, now_ms) {
             shared.set_topology(Arc::new(topology));
@@ -152,12 +152,14 @@ impl GossipHost {
         gossip.set_protocol(driver.shared.upgrade.own_level());
         gossip.set_condition(driver.shared.condition(now_ms).map_or(Condition::UNKNOWN, Condition::encode));
         let others = gossip.reports().map(|(member, _)| member).filter(|member| *member != me);
+        let dc = |member| record.member(member).map(|it| &it.dc);
         let peers = others.map(|member| {
             let contents = gossip.contents(member);
             let report = core.fitness_of(member).unwrap_or_default();
             Peer {
                 member,
                 answers: core.is_live(member),
+                is_near: dc(member) == dc(me),
                 process: gossip.written_by(member),
                 epoch: contents.map(|contents| contents.epoch).unwrap_or_default(),
                 condition: contents.and_then(|contents| contents.condition()),

@@ -290,6 +290,7 @@ mod tests {
             condition: Some(condition.encode()),
             fitness: Fitness::Fit,
             has_backlog: false,
+            is_near: true,
         };
         let well = says(Condition::default());
         let stalled = says(Condition { stalled: true, ..Condition::default() });

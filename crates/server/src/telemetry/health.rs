@@ -45,6 +45,8 @@ impl ShardReport {
 pub(crate) struct Peer {
     pub(crate) member: MemberNumber,
     pub(crate) answers: bool,
+    /// It is in the data centre of this server.
+    pub(crate) is_near: bool,
     /// The member's process that reported the other fields; 0 if none has.
     pub(crate) process: u32,
     pub(crate) epoch: Epoch,
@@ -130,23 +132,27 @@ impl HealthBoard {
         others.map(|(report, _)| report.fitness()).fold(FitnessReport::default(), FitnessReport::combine)
     }
 
-    /// The same for the whole server. It counts as behind until it knows what it has missed.
+    /// The same for the whole server.
     pub(crate) fn fitness(&self) -> FitnessReport {
-        let fitness = if self.awaits_resync() { Fitness::Behind } else { Fitness::Fit };
-        let at_best = FitnessReport { fitness, backlog_slots: 0 };
-        self.shards.iter().map(ShardReport::fitness).fold(at_best, FitnessReport::combine)
+        self.shards.iter().map(ShardReport::fitness).fold(FitnessReport::default(), FitnessReport::combine)
     }
 
     pub(crate) fn awaits_resync(&self) -> bool {
         self.shards.iter().any(|shard| shard.awaits_resync.load(Relaxed))
     }
 
-    /// Whether clients should avoid this server.
+    /// Whether clients should avoid this server. Other data centres do not count: a bad uplink makes all servers behind it unfit,
+    /// and their clients have no better choice.
     pub(crate) fn is_outranked(&self) -> bool {
         let (own, reports) = (self.fitness().fitness, self.peer_reports.lock());
         is_outranked(
             own,
-            reports.peers.iter().filter(|peer| peer.answers).map(|peer| peer.fitness).chain([own]),
+            reports
+                .peers
+                .iter()
+                .filter(|peer| peer.answers && peer.is_near)
+                .map(|peer| peer.fitness)
+                .chain([own]),
         )
     }
 
@@ -224,7 +230,7 @@ mod tests {
         let (board, report) =
             (HealthBoard::new(2), |fitness, backlog_slots| FitnessReport { fitness, backlog_slots });
         board.note_fitness(0, report(Fitness::Fit, 0), true);
-        assert_eq!(board.fitness(), report(Fitness::Behind, 0), "the backlog is not known yet");
+        assert_eq!(board.fitness(), report(Fitness::Fit, 0), "the shard decides when a backlog counts");
         board.note_fitness(0, report(Fitness::Behind, 7), true);
         board.note_fitness(1, report(Fitness::HungDisk, 2), false);
         assert_eq!(board.fitness(), report(Fitness::HungDisk, 9));
@@ -233,11 +239,33 @@ mod tests {
     }
 
     #[test]
+    fn only_servers_of_the_own_data_centre_outrank() {
+        let board = HealthBoard::new(1);
+        board.note_fitness(0, FitnessReport { fitness: Fitness::PacketLoss, backlog_slots: 0 }, false);
+        let peer = |(number, is_near, fitness)| Peer {
+            member: MemberNumber(number),
+            answers: true,
+            is_near,
+            process: 1,
+            epoch: Epoch(1),
+            condition: None,
+            fitness,
+            has_backlog: false,
+        };
+        for near in [Fitness::PacketLoss, Fitness::Fit] {
+            let peers = [(2, true, near), (3, false, Fitness::Fit), (4, false, Fitness::Fit)];
+            board.note_peers(peers.into_iter().map(peer), Epoch(1), 0);
+            assert_eq!(board.is_outranked(), near == Fitness::Fit);
+        }
+    }
+
+    #[test]
     fn a_lag_lasts_until_this_server_takes_a_step() {
         let board = HealthBoard::new(1);
         let lag = |answers, theirs, own, now_ms| {
             let peer = Peer {
                 has_backlog: false,
+                is_near: true,
                 member: MemberNumber(2),
                 answers,
                 process: 1,

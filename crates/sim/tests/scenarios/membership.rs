@@ -138,3 +138,15 @@ fn two_halves_leave_each_other_out_until_they_meet_again() {
     lab.wait_ms(2_000);
     assert_eq!(counts(&lab.world.verdicts), (12, 12));
 }
+
+#[test]
+fn a_layout_knows_the_owners_that_every_slot_has_in_a_data_centre() {
+    for (places, least) in [(1, 3), (2, 1), (3, 1), (4, 0)] {
+        let lab = Lab::planned(clockwise_sim::profile::RunPlan {
+            places,
+            ..clockwise_sim::profile::RunPlan::quiet(4, Bug::None)
+        });
+        let layout = lab.world.record.layout();
+        assert_eq!(["dc1", "elsewhere"].map(|dc| layout.least_owners_in(dc)), [least, 0], "{places}");
+    }
+}

@@ -302,6 +302,20 @@ impl Layout {
         Some(self.tables.dcs[self.place(number)?])
     }
 
+    /// Every slot has at least so many owners in this data centre.
+    pub fn least_owners_in(&self, dc: &str) -> usize {
+        let share = if self.spec.replicas_by_dc.is_empty() {
+            // The number of a data centre is the index of its first member.
+            let firsts = self.tables.dcs.iter().enumerate().filter(|(at, dc)| *at == usize::from(**dc));
+            let (all, others) = (self.replicas(), firsts.skip(1).count());
+            // Each data centre gets one owner. Then all others may fill their fair share first.
+            all.saturating_sub(others * all.div_ceil(others + 1)).max(usize::from(all > others))
+        } else {
+            self.spec.replicas_by_dc.get(dc).map_or(0, |count| usize::from(*count))
+        };
+        self.spec.members.iter().filter(|member| member.dc == dc).take(share).count()
+    }
+
     /// The number of the data centre with this name; `None` if it has no members.
     pub fn dc_named(&self, name: &str) -> Option<u16> {
         Some(self.tables.dcs[self.spec.members.iter().position(|member| member.dc == name)?])
