@@ -1,7 +1,14 @@
 //! Bulk copies (rules R109 and R110). Anti-entropy is off, so only the rebuild can bring a record.
 
 use super::{ALL, Lab};
-use clockwise_core::{bug::Bug, records::slot::Slot, repair::rebuild::RebuildStats};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    membership::layout_log::LayoutChange,
+    placement::layout::{Placement, SlotPin},
+    records::slot::Slot,
+    repair::rebuild::RebuildStats,
+};
 use clockwise_sim::{profile::RunPlan, server::Stop};
 
 const KEYS: u64 = 60;
@@ -30,21 +37,29 @@ fn is_complete(lab: &Lab) -> bool {
     units.all(|unit| unit.shard.incomplete_slots().is_some_and(|slots| slots.len() == 0))
 }
 
-/// Server 3 has fetched a part of a slot again.
-fn copying(has_real_sizes: bool) -> Lab {
-    let mut lab = Lab::planned(RunPlan { anti_entropy: false, ..RunPlan::quiet(3, Bug::None) });
+fn fill(lab: &mut Lab) {
     lab.padding = 4_000;
     for number in 0..KEYS {
         lab.use_key(&format!("{{tag}}{number}"));
         lab.set(1, ALL);
     }
-    lab.stop(3, Stop::Clean);
-    lab.world.servers[2].disk.files.has_real_sizes = has_real_sizes;
-    lab.start(3);
+}
+
+fn limit_transfers(lab: &mut Lab) {
     for server in &mut lab.world.servers {
         let units = &mut server.process.as_mut().unwrap().units;
         units.iter_mut().for_each(|unit| unit.shard.limit_transfers(Some(150_000)));
     }
+}
+
+/// Server 3 has fetched a part of a slot again.
+fn copying(has_real_sizes: bool) -> Lab {
+    let mut lab = Lab::planned(RunPlan { anti_entropy: false, ..RunPlan::quiet(3, Bug::None) });
+    fill(&mut lab);
+    lab.stop(3, Stop::Clean);
+    lab.world.servers[2].disk.files.has_real_sizes = has_real_sizes;
+    lab.start(3);
+    limit_transfers(&mut lab);
     lab.wait_ms(3_000);
     let slot = Slot::of(b"tag");
     let shard = lab.world.servers[2].shard_of(Some(slot));
@@ -114,4 +129,51 @@ fn a_damaged_copy_is_fetched_again() {
     }
     wait_until(&mut lab, |lab| count(lab, |it| it.slots_damaged) > 1);
     assert_nothing_is_lost(lab);
+}
+
+/// A slot moves from server 4 to server 3 as a namespace does, and a part has arrived.
+fn moving() -> Lab {
+    let mut lab = Lab::planned(RunPlan { placement: Placement::Allocated, ..RunPlan::quiet(4, Bug::None) });
+    let pinned = |lab: &Lab, third| {
+        let pin = SlotPin { owners: [1, 2, third].map(MemberNumber).into(), is_manual: true };
+        lab.world.record.layout().spec().clone().with_pins(&[(Slot::of(b"tag"), pin)].into()).unwrap()
+    };
+    lab.change(pinned(&lab, 4), &[]);
+    lab.wait_ms(1_000);
+    fill(&mut lab);
+    limit_transfers(&mut lab);
+    lab.wait_ms(3_000);
+    let change =
+        LayoutChange::Begin { on: lab.world.record.epoch(), wanted: pinned(&lab, 3), dead: Vec::new() };
+    lab.world.change_layout(0, change).unwrap();
+    wait_until(&mut lab, |lab| count(lab, |it| it.records_fetched) >= KEYS / 3);
+    assert!(count(&lab, |it| it.records_fetched) < KEYS);
+    lab
+}
+
+fn assert_move_ends(mut lab: Lab) {
+    lab.world.await_layout();
+    assert!(lab.world.record.next().is_none() && lab.owners() == [1, 2, 3]);
+    lab.wait_ms(1_000);
+    assert_nothing_is_lost(lab);
+}
+
+#[test]
+fn an_interrupted_move_goes_on() {
+    for server in 1..=4 {
+        let mut lab = moving();
+        lab.stop(server, Stop::Power);
+        lab.start(server);
+        assert_move_ends(lab);
+    }
+}
+
+#[test]
+fn a_move_that_meets_a_full_disk_goes_on() {
+    let mut lab = moving();
+    lab.world.servers[2].disk.files.fill(true);
+    lab.wait_ms(3_000);
+    assert!(!is_complete(&lab) && lab.owners() == [1, 2, 4]);
+    lab.world.servers[2].disk.files.fill(false);
+    assert_move_ends(lab);
 }

@@ -1,6 +1,6 @@
 //! Resync: after an absence a server fetches what it missed by time, and nobody lists keys (rule R108).
 
-use super::{Lab, QUORUM, anti_entropy::lab};
+use super::{Lab, ONE, QUORUM, anti_entropy::lab};
 use clockwise_core::{
     bug::Bug,
     protocol::request::{Basis, Op},
@@ -69,23 +69,87 @@ fn a_healed_partition_costs_the_missed_writes() {
     assert!(after.0 == before.0 && after.1 - before.1 <= 700, "{before:?} {after:?}");
 }
 
+/// Server 3 has fetched a part of what it missed.
+fn resyncing() -> Lab {
+    let mut lab = filled(50);
+    lab.stop(3, Stop::Kill);
+    write(&mut lab, 25..1_000);
+    lab.world.start_server(2);
+    let fetched = |lab: &Lab| cost(lab, 3).1 - cost(lab, 2).1;
+    for _ in 0..3_000 {
+        if fetched(&lab) == 0 {
+            lab.wait_ms(1);
+        }
+    }
+    assert!((1..800).contains(&fetched(&lab)), "under way: {}", fetched(&lab));
+    lab
+}
+
+fn awaits_resync(lab: &Lab) -> bool {
+    lab.world.servers[2].process.as_ref().unwrap().units[0].shard.awaits_resync()
+}
+
 #[test]
 fn an_interrupted_resync_goes_on() {
     for crashed in [1, 2, 3] {
-        let mut lab = filled(50);
-        lab.stop(3, Stop::Kill);
-        write(&mut lab, 25..1_000);
-        lab.world.start_server(2);
-        let fetched = |lab: &Lab| cost(lab, 3).1 - cost(lab, 2).1;
-        for _ in 0..3_000 {
-            if fetched(&lab) == 0 {
-                lab.wait_ms(1);
-            }
-        }
-        assert!((1..800).contains(&fetched(&lab)), "under way: {}", fetched(&lab));
+        let mut lab = resyncing();
         lab.stop(crashed, Stop::Kill);
         lab.start(crashed);
         lab.wait_ms(3_000);
         assert_equal_copies(&mut lab);
+    }
+}
+
+#[test]
+fn a_resync_that_meets_a_full_disk_goes_on() {
+    let mut lab = filled(50);
+    lab.stop(3, Stop::Kill);
+    write(&mut lab, 25..1_000);
+    lab.world.servers[2].disk.files.fill(true);
+    lab.start(3);
+    lab.wait_ms(10_000);
+    let backlog = |lab: &Lab| {
+        lab.world.servers[2].process.as_ref().unwrap().units[0].shard.shard_fitness().backlog_slots
+    };
+    assert!(backlog(&lab) > 0);
+    lab.world.servers[2].disk.files.fill(false);
+    lab.wait_ms(10_000);
+    assert_equal_copies(&mut lab);
+    assert_eq!(backlog(&lab), 0);
+}
+
+#[test]
+fn a_resync_ends_although_its_first_source_stays_down() {
+    // Both runs are the same until the stop, so one of them stops the source.
+    for (down, other) in [(1, 2), (2, 1)] {
+        let mut lab = resyncing();
+        lab.stop(down, Stop::Kill);
+        lab.wait_ms(5_000);
+        let now_us = lab.world.queue.now_us();
+        let [theirs, own] =
+            [other, 3].map(|it| lab.world.servers[it - 1].records_of(Slot::of(b"tag"), now_us).unwrap());
+        assert!(theirs == own && !awaits_resync(&lab), "without s{down}");
+    }
+}
+
+#[test]
+fn a_slot_returns_to_the_backlog_only_if_much_is_new() {
+    for (unshared, returns) in [(1, false), (200, true)] {
+        let mut lab = filled(50);
+        lab.stop(3, Stop::Kill);
+        write(&mut lab, 50..450);
+        lab.cut(1, 2);
+        lab.cut(2, 1);
+        for key in 0..2 * unshared {
+            lab.use_key(&format!("{{tag}}unshared{key}"));
+            lab.set(1 + key % 2, ONE);
+        }
+        lab.world.start_server(2);
+        let (until_us, mut states) = (lab.world.queue.now_us() + 3_000_000, vec![true]);
+        while lab.world.queue.now_us() < until_us && lab.world.step() {
+            states.push(lab.world.servers[2].process.is_none() || awaits_resync(&lab));
+        }
+        states.dedup();
+        assert_eq!(states, [true, false].repeat(1 + usize::from(returns)), "{unshared}");
     }
 }

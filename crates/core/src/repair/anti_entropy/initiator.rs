@@ -18,6 +18,7 @@ use crate::{
     protocol::message::Exchange,
     records::{slot::Slot, storage::Refusal},
     repair::fetch::FetchResult,
+    time::hlc::Hlc,
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -43,6 +44,8 @@ pub(super) struct Initiator {
     urgent: BTreeSet<(MemberNumber, Slot)>,
     findings: SessionFindings,
     resync: Resync,
+    /// When the last resync began.
+    returned: Hlc,
 }
 
 impl Initiator {
@@ -89,21 +92,30 @@ impl Initiator {
     }
 
     /// Orders all pairs of peer and cell for a round. Near peers come first, so that no record crosses data centres if
-    /// a near peer has it. Within each of the two groups, every cell is compared once before any is compared twice, so
-    /// that a server that was down catches up soon.
-    fn begin_round(&mut self, is_near: impl Fn(MemberNumber) -> bool) {
+    /// a near peer has it. In both groups stragglers come last.
+    fn begin_round(&mut self, cx: &Context<'_>) {
         let asked = self.shared.pairs().filter(|&(peer, cell)| !self.shared.get(peer, cell).asked.is_empty());
-        let mut left: Vec<(MemberNumber, u16)> = asked.collect();
-        let mut times = BTreeMap::<(bool, u16), usize>::new();
+        let pairs = asked.collect();
+        self.order_round(pairs, |peer| (!cx.is_near(peer), cx.is_straggler(peer)));
+    }
+
+    /// Lower ranks come first. Within a rank, every cell is compared once before any is compared twice, so that a server that was down
+    /// catches up soon.
+    fn order_round<R: Copy + Ord>(
+        &mut self,
+        mut left: Vec<(MemberNumber, u16)>,
+        rank: impl Fn(MemberNumber) -> R,
+    ) {
+        let mut times = BTreeMap::<(R, u16), usize>::new();
         let mut order = Vec::with_capacity(left.len());
         while !left.is_empty() {
             let at = self.random(left.len());
             let (peer, cell) = left.swap_remove(at);
-            let time = times.entry((is_near(peer), cell)).or_default();
+            let time = times.entry((rank(peer), cell)).or_default();
             *time += 1;
-            order.push((!is_near(peer), *time, (peer, cell)));
+            order.push((rank(peer), *time, (peer, cell)));
         }
-        order.small_sort_by_key(|(is_far, time, _)| (*is_far, *time));
+        order.small_sort_by_key(|(rank, time, _)| (*rank, *time));
         self.round = order.into_iter().rev().map(|(.., pair)| pair).collect();
     }
 
@@ -124,6 +136,7 @@ impl Initiator {
         let now_ms = cx.now.mono_ms;
         if self.resync.tick(cx) {
             (self.session, self.next_ms, self.quiet) = (None, now_ms, 0);
+            self.returned = cx.clock.read(cx.now);
             self.findings.forget_full_scans();
             self.round.clear();
         }
@@ -170,7 +183,7 @@ impl Initiator {
         }
         if self.round.is_empty() {
             self.resync.begin_round(&self.shared, cx);
-            self.begin_round(|peer| cx.is_near(peer));
+            self.begin_round(cx);
         }
         while let Some((peer, cell)) = self.round.pop() {
             if !cx.liveness.is_live(peer) {
@@ -178,6 +191,7 @@ impl Initiator {
             }
             let mut session = Session::new(peer, SessionScope::Cell(cell), VecDeque::new(), cx);
             session.since = self.resync.since(cell, cx);
+            session.returned = self.returned;
             let sums = self.shared.get(peer, cell).asked.group_sums(cell, cx);
             let root = sums.into_iter().fold(0, u128::wrapping_add);
             let request = Exchange::Roots { session: session.id, root };
@@ -257,6 +271,19 @@ impl Initiator {
         self.advance_session(cx);
     }
 
+    /// Whether a session fetches the writes of an absence for a slot that has already left the backlog.
+    pub(super) fn counts_new_records(&self, id: u64, slot: Slot, cx: &Context<'_>) -> bool {
+        !cx.backlog().has(slot)
+            && self.session.as_ref().is_some_and(|it| it.id == id && it.fetches_absence(slot))
+    }
+
+    /// Such a fetch has changed a record.
+    pub(super) fn note_new_record(&mut self, slot: Slot, cx: &mut Context<'_>) {
+        if let Some(session) = &mut self.session {
+            session.note_new_record(slot, cx);
+        }
+    }
+
     /// A task of a fetch has ended. Records that rule R5 refuses are fetched by a later exchange.
     pub(super) fn task_ended(&mut self, id: u64, slot: Slot, result: FetchResult, cx: &mut Context<'_>) {
         self.findings.counts.records_fetched += u64::from(result == FetchResult::Joined);
@@ -294,5 +321,20 @@ impl Initiator {
             slots_waiting: self.urgent.len() as u64,
             ..self.findings.stats(&self.shared, self.now_ms)
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_round_covers_all_cells_early_and_asks_a_straggler_last() {
+        let (mut initiator, straggler) = (Initiator::new(1), MemberNumber(2));
+        let pairs = (1..=3).flat_map(|peer| (0..8).map(move |cell| (MemberNumber(peer), cell)));
+        initiator.order_round(pairs.collect(), |peer| peer == straggler);
+        let order = Vec::from_iter(initiator.round.into_iter().rev());
+        assert_eq!(BTreeSet::from_iter(order[..8].iter().map(|(_, cell)| cell)).len(), 8);
+        assert_eq!(order.iter().position(|(peer, _)| *peer == straggler), Some(16));
     }
 }

@@ -157,7 +157,12 @@ impl AntiEntropy {
     ) {
         match task {
             ExchangeTask::Fetch(session, task) => {
+                let root = self.initiator.counts_new_records(session, slot, cx).then(|| cx.root(slot));
                 let result = task.run(slot, &key, current, SpaceUse::Data, cx);
+                // A root of 0 may be unknown.
+                if root.is_some_and(|root| root == 0 || root != cx.root(slot)) {
+                    self.initiator.note_new_record(slot, cx);
+                }
                 self.initiator.task_ended(session, slot, result, cx);
             }
             ExchangeTask::AddToBatch(number) => {

@@ -12,8 +12,9 @@ use super::{
 };
 use crate::{
     base::ids::MemberNumber,
+    limits::EXCHANGE_KEYS,
     local::replica::Context,
-    protocol::message::{Body, Exchange, ListEnd},
+    protocol::message::{Body, Exchange},
     records::slot::Slot,
     repair::fetch::FetchResult,
     time::hlc::Hlc,
@@ -45,6 +46,8 @@ pub(super) struct Session {
     pub(super) window: Window,
     /// Set in a resync: writes with a later time may be missing.
     pub(super) since: Option<Hlc>,
+    /// When that resync began.
+    pub(super) returned: Hlc,
     /// The reply to [`Exchange::Roots`] is outstanding.
     awaits_groups: bool,
     /// Groups that differ and whose roots are not requested yet.
@@ -69,6 +72,7 @@ impl Session {
             progress_ms: cx.now.mono_ms,
             window: Window::new(cx.is_near(peer)),
             since: None,
+            returned: Hlc::ZERO,
             awaits_groups: matches!(scope, SessionScope::Cell(_)),
             queued_groups: Vec::new(),
             requested_groups: Vec::new(),
@@ -160,7 +164,7 @@ impl Session {
             Exchange::SlotSums { watermarks, sums, .. } => {
                 let verdict = comparison.compare_sums(slot, watermarks, sums.as_deref(), cx);
                 if let (SumsVerdict::Different | SumsVerdict::Unknown, Some(since)) = (&verdict, self.since)
-                    && let Some(request) = comparison.ask_newer(slot, since, cx)
+                    && let Some(request) = comparison.ask_newer(slot, since..self.returned, cx)
                 {
                     return self.send(Some(slot), request, findings, cx);
                 }
@@ -184,14 +188,23 @@ impl Session {
             Exchange::Records { stamp, records, .. } => {
                 findings.counts.record_bytes += comparison.fetch.join(stamp, records, cx) as u64;
             }
-            Exchange::NewerRecords { ref end, .. } => {
-                if *end != ListEnd::Complete && self.since.is_some() {
-                    // The slot may have been compared with an owner that was away too.
-                    cx.backlog_mut().insert(slot);
-                }
+            Exchange::NewerRecords { .. } => {
                 findings.counts.record_bytes += comparison.fetch.join_newer(answer, cx) as u64;
             }
             listing => findings.counts.keys_listed += comparison.fetch.compare(listing, cx) as u64,
+        }
+    }
+
+    pub(super) fn fetches_absence(&self, slot: Slot) -> bool {
+        self.active.get(&slot).is_some_and(SlotComparison::fetches_absence)
+    }
+
+    /// More than a page of new records returns a slot to the backlog: it was compared with an owner that was away too.
+    pub(super) fn note_new_record(&mut self, slot: Slot, cx: &mut Context<'_>) {
+        let Some(comparison) = self.active.get_mut(&slot) else { return };
+        comparison.new_records += 1;
+        if comparison.new_records > EXCHANGE_KEYS.get().div_ceil(4) {
+            cx.backlog_mut().insert(slot);
         }
     }
 

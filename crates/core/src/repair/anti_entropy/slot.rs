@@ -8,6 +8,7 @@ use crate::{
     repair::fetch::{Fetch, FetchMode},
     time::hlc::Hlc,
 };
+use core::ops::Range;
 
 /// The spans of time that a resync fetches of a slot with many keys: how many milliseconds before the absence each begins, and how many sums
 /// must still differ. Writes were in flight when the absence began, and a crash may have interrupted an earlier resync.
@@ -21,6 +22,10 @@ pub(super) struct SlotComparison {
     comparisons: u8,
     /// How many of the [`SPANS`] were requested.
     spans: usize,
+    /// The records with a later time were requested.
+    requested_after: Option<Hlc>,
+    /// The fetched records that this server lacked, although the slot had left the backlog.
+    pub(super) new_records: usize,
     /// The fetch is by time, so the sums are compared again at its end.
     is_by_time: bool,
     pub(super) awaits_sums: bool,
@@ -43,6 +48,8 @@ impl SlotComparison {
             fetch: Fetch::new(session, slot, FetchMode::BestEffort),
             comparisons: 0,
             spans: 0,
+            requested_after: None,
+            new_records: 0,
             is_by_time: false,
             awaits_sums: false,
         }
@@ -54,20 +61,42 @@ impl SlotComparison {
     }
 
     /// The sums differ in a resync: asks for the next span of time, unless listing the keys is likely to cost less.
-    pub(super) fn ask_newer(&mut self, slot: Slot, since: Hlc, cx: &Context<'_>) -> Option<Exchange> {
-        let &(before_ms, least_sums) = SPANS.get(self.spans)?;
+    pub(super) fn ask_newer(
+        &mut self,
+        slot: Slot,
+        absence: Range<Hlc>,
+        cx: &Context<'_>,
+    ) -> Option<Exchange> {
+        let &(_, least_sums) = SPANS.get(self.spans)?;
         let is_first = self.spans == 0;
-        let is_cheaper = match cx.live(slot) > SCRUB_RECORDS.get() as u64 {
+        let is_large = cx.live(slot) > SCRUB_RECORDS.get() as u64;
+        let is_cheaper = match is_large {
             true => is_first && cx.backlog().has(slot) || self.fetch.names.len() >= least_sums,
             false => is_first,
         };
         if !is_cheaper || !cx.all_speak(ProtocolLevel::V12) {
             return None;
         }
-        let earlier = |ms| Hlc(since.0.saturating_sub(Hlc::from_wall_ms(ms).0));
-        let until = if is_first { Hlc(u64::MAX) } else { earlier(SPANS[self.spans - 1].0) };
-        (self.spans, self.is_by_time) = (self.spans + 1, true);
-        Some(self.fetch.ask_newer(earlier(before_ms), until, cx))
+        let span = self.next_span(absence, is_large && !cx.backlog().has(slot));
+        self.is_by_time = true;
+        Some(self.fetch.ask_newer(span.start, span.end, cx))
+    }
+
+    /// `is_delivered`: another owner has sent the writes of the absence, so the difference is likely to be in later ones.
+    fn next_span(&mut self, absence: Range<Hlc>, is_delivered: bool) -> Range<Hlc> {
+        let since = if is_delivered && self.requested_after.is_none() && !absence.is_empty() {
+            absence.end
+        } else {
+            let (before_ms, _) = SPANS[self.spans];
+            self.spans += 1;
+            Hlc(absence.start.0.saturating_sub(Hlc::from_wall_ms(before_ms).0))
+        };
+        since..self.requested_after.replace(since).unwrap_or(Hlc(u64::MAX))
+    }
+
+    /// Whether the fetch is for one of the [`SPANS`].
+    pub(super) fn fetches_absence(&self) -> bool {
+        self.is_by_time && self.spans > 0
     }
 
     /// The next request of an idle fetch; `None` at its end.
@@ -106,6 +135,24 @@ impl SlotComparison {
             SumsVerdict::CompareAgain
         } else {
             SumsVerdict::Different
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_second_owner_is_asked_for_later_writes_first_and_no_time_is_skipped() {
+        let ([before, left, returned], end) = ([9_000, 10_000, 70_000].map(Hlc::from_wall_ms), Hlc(u64::MAX));
+        for (is_delivered, spans) in
+            [(false, &[left..end, before..left][..]), (true, &[returned..end, left..returned, before..left])]
+        {
+            let mut comparison = SlotComparison::new(1, Slot::of(b"key"));
+            for span in spans {
+                assert_eq!(comparison.next_span(left..returned, is_delivered), *span);
+            }
         }
     }
 }
