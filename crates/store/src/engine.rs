@@ -86,6 +86,8 @@ pub struct Engine {
     batch: LogBatch,
     deltas: DeltaEncoder,
     skips_log: bool,
+    /// A bulk page has closed a memtable since the last tick.
+    has_frozen_for_bulk: bool,
     batch_capacity: usize,
     /// The emptied buffer of a written batch, for reuse.
     spare_payload: Vec<u8>,
@@ -173,6 +175,7 @@ impl Engine {
             batch: LogBatch { shard: shard as u16, ..LogBatch::default() },
             deltas: DeltaEncoder::default(),
             skips_log: false,
+            has_frozen_for_bulk: false,
             batch_capacity: 0,
             spare_payload: Vec::new(),
             durable: Lsn(0),
@@ -312,6 +315,7 @@ impl Engine {
         self.copies.release();
         self.searches.release();
         self.savings.earn();
+        self.has_frozen_for_bulk = false;
         self.merge_delay_ticks = self.merge_delay_ticks.saturating_sub(1);
         self.bound_log();
         self.free_log_if_exhausted();

@@ -35,6 +35,7 @@ mod key;
 mod merge;
 mod page_cache;
 mod properties;
+mod read_ahead;
 mod reader;
 mod stream;
 #[cfg(test)]
@@ -88,6 +89,7 @@ pub enum Broken {
 
 /// The parts of a table that can be read.
 struct TableBody {
+    read_ahead: read_ahead::ReadAhead,
     file: Box<dyn DiskFile>,
     index: Index,
     /// `None` if the filter is damaged or was dropped to save memory. Then no key is excluded.

@@ -84,6 +84,7 @@ enum ScanSource {
 struct Bounds {
     range: ScanRange,
     drops: Drops,
+    reads_ahead: bool,
 }
 
 /// A source, limited to the range and without dropped slots.
@@ -133,15 +134,20 @@ impl Engine {
 
     /// Begins to read a page of one slot.
     pub(super) fn start_page(&mut self, range: ScanRange, kind: PageKind, limit: PageLimit) -> JobId {
-        let (id, slot, record_time) = (JobId(self.next_job), range.first, self.settings.builder.record_time);
+        let (id, slot) = (JobId(self.next_job), range.first);
         self.next_job += 1;
-        let scan = match kind {
-            PageKind::Plain => self.scan_for(range, None, limit.records),
-            PageKind::Newer(since) => {
-                self.scan_for(range, Some(TimeFilter { since, record_time }), limit.records)
+        let (at, mut records) = (self.place(slot), limit.records);
+        if kind == PageKind::Bulk {
+            records = records.min(BULK_COPIED_RECORDS.get());
+            // Each page visits all entries of its slot in the active memtable, but only its own in a closed one.
+            if range.after.is_some()
+                && self.cells[at].active.count_of(slot) > 2 * BULK_COPIED_RECORDS.get()
+                && !std::mem::replace(&mut self.has_frozen_for_bulk, true)
+            {
+                self.freeze(at);
             }
-            PageKind::Bulk => self.scan_for(range, None, limit.records.min(BULK_COPIED_RECORDS.get())),
-        };
+        }
+        let scan = self.scan_for(range, kind, records);
         let job = ScanJob { id, slot, scan, limit, is_bulk: kind == PageKind::Bulk };
         self.slices.push(Job::of(self.shard, Work::Scan(Box::new(job))));
         id
@@ -149,11 +155,14 @@ impl Engine {
 
     /// Starts a scan of what is visible now. The slots must be of one cell of this shard, and the first must not be after the last.
     pub fn scan(&mut self, range: ScanRange) -> Scan {
-        self.scan_for(range, None, usize::MAX)
+        self.scan_for(range, PageKind::Plain, usize::MAX)
     }
 
     /// Like [`Engine::scan`], for one page with at most this many records of the active memtable.
-    fn scan_for(&mut self, range: ScanRange, filter: Option<TimeFilter>, records: usize) -> Scan {
+    fn scan_for(&mut self, range: ScanRange, kind: PageKind, records: usize) -> Scan {
+        let record_time = self.settings.builder.record_time;
+        let filter =
+            if let PageKind::Newer(since) = kind { Some(TimeFilter { since, record_time }) } else { None };
         assert_eq!(range.first.cell(), range.last.cell(), "a scan stays in a cell");
         let at = self.place(range.first);
         // The scan copies its entries from the active memtable. If there are too many, the memtable is closed instead.
@@ -165,7 +174,7 @@ impl Engine {
         }
         let cell = &self.cells[at];
         let drops = cell.drops_between(range.first, range.last);
-        let bounds = Arc::new(Bounds { range, drops });
+        let bounds = Arc::new(Bounds { range, drops, reads_ahead: kind == PageKind::Bulk });
         let input = |source, newest| ScanInput {
             source,
             newest,
@@ -333,7 +342,7 @@ impl ScanSource {
 
 impl Entries for ScanInput {
     fn advance(&mut self, stored: &mut Vec<u8>) -> Result<bool, LoadError> {
-        let Bounds { range, drops } = &*self.bounds;
+        let Bounds { range, drops, reads_ahead } = &*self.bounds;
         loop {
             while self.source.advance(stored)?
                 && let Some(key) = KeyRef::parse(stored).filter(|key| key.slot <= range.last)
@@ -343,8 +352,9 @@ impl Entries for ScanInput {
                 }
             }
             let Some(table) = self.later.next() else { return Ok(false) };
-            self.source =
-                ScanSource::Table(Box::new(table.stream_past(drops, Some(range.from()), Some(range.last))));
+            let mut stream = Box::new(table.stream_past(drops, Some(range.from()), Some(range.last)));
+            stream.reads_ahead = *reads_ahead;
+            self.source = ScanSource::Table(stream);
             (self.newest, self.owner) = (table.info().newest, Some(table.owner()));
         }
     }

@@ -281,7 +281,14 @@ impl Builder {
         out.write(out.bytes.len())?;
         out.file.sync()?;
         let path = path(cell, info.number);
-        let body = TableBody { file: out.file, index, filter: Some(filter), hash_index, properties };
+        let body = TableBody {
+            read_ahead: Default::default(),
+            file: out.file,
+            index,
+            filter: Some(filter),
+            hash_index,
+            properties,
+        };
         Ok(Table { owner, path, info, body: Ok(body) })
     }
 }

@@ -81,7 +81,8 @@ pub fn open(disk: &dyn Disk, cell: u16, listed: TableInfo) -> Result<Table, Open
     let owner = owner(cell, listed.number);
     let why = match open_parts(disk, &path, owner, &listed) {
         Ok(Some((file, Parts { index, filter, hash_index, properties }))) => {
-            let body = TableBody { file, index, filter, hash_index, properties };
+            let body =
+                TableBody { read_ahead: Default::default(), file, index, filter, hash_index, properties };
             return Ok(Table { owner, path, info: listed, body: Ok(body) });
         }
         Ok(None) => Broken::Damaged,

@@ -27,6 +27,8 @@ const FIRST_PIECE_BYTES: Knob = knob!(FIRST_PIECE_BYTES, 16 * 1024, 64..=1_024);
 /// A stream of the entries of a table.
 pub struct Stream {
     table: Arc<Table>,
+    /// Further streams will probably go on where this one ends.
+    pub(crate) reads_ahead: bool,
     /// The key to begin at, until its block has been read.
     from: Option<Vec<u8>>,
     places: Places,
@@ -234,6 +236,7 @@ impl Stream {
         let places = Places::new(drops, last);
         Stream {
             table,
+            reads_ahead: false,
             from,
             places,
             piece: Vec::new(),
@@ -311,6 +314,12 @@ impl Stream {
         if self.table.read(first.offset, (end - first.offset) as usize, &mut self.piece).is_err() {
             // Perhaps only one of the blocks cannot be read, so each is read by itself.
             self.piece.clear();
+        }
+        if self.reads_ahead
+            && let Ok(body) = self.table.body()
+            && let Some(next) = body.read_ahead.note(first.offset..end)
+        {
+            body.file.will_read((next.end - next.start) as usize, next.start);
         }
         self.piece_bytes = (2 * self.piece_bytes).min(STREAM_BYTES.get());
         Ok(!self.closed.is_empty())

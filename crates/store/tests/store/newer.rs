@@ -148,7 +148,7 @@ fn bulk_pages_skip_nothing_where_they_take_a_part_of_the_memtable() {
         server.engine(slot(1)).page_in_bulk(slot(1), after, PageLimit { records: 1_024, bytes: 1 << 20 });
         server.settle();
         let page = server.take_pages().pop().unwrap();
-        assert!(page.records.len() < 1_024);
+        assert!(!found.is_empty() || page.records.len() < 1_024, "the first page ends early");
         found
             .extend(page.records.iter().map(|(key, record)| (key.to_vec(), (time_of(record), record.len()))));
         if page.result == Ok(PageEnd::Done) {

@@ -43,7 +43,8 @@ pub(crate) struct Rebuilds {
     due: VecDeque<Slot>,
     /// Whether slots have begun since `due` was sorted.
     has_new_slots: bool,
-    backing_off: BTreeSet<(u64, Slot)>,
+    /// The end of each pause. All pauses are equally long, so slots that fail together stay in the order of their cells.
+    backing_off: VecDeque<(u64, Slot)>,
     /// Slots that wait for an answer.
     active: BTreeSet<Slot>,
     pub(super) pending: PendingRequests,
@@ -144,7 +145,7 @@ impl Rebuilds {
             WaitFor::Backoff => {
                 let rebuild = self.slots.get_mut(&slot).expect("only an incomplete slot waits");
                 rebuild.paused_until_ms = now_ms + REBUILD_REST_MS;
-                self.backing_off.insert((rebuild.paused_until_ms, slot));
+                self.backing_off.push_back((rebuild.paused_until_ms, slot));
             }
         }
     }
@@ -152,10 +153,10 @@ impl Rebuilds {
     /// Queues slots whose pause is over, ends those that are flushed, and repeats the requests that have timed out.
     pub(super) fn run_timers(&mut self, cx: &mut Context<'_>) {
         let now_ms = cx.now.mono_ms;
-        while let Some(&(until_ms, slot)) = self.backing_off.first()
+        while let Some(&(until_ms, slot)) = self.backing_off.front()
             && until_ms <= now_ms
         {
-            self.backing_off.pop_first();
+            self.backing_off.pop_front();
             if self.slots.get(&slot).is_some_and(|rebuild| rebuild.paused_until_ms == until_ms) {
                 self.due.push_back(slot);
             }
