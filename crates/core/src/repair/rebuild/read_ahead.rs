@@ -32,7 +32,7 @@ struct EarlyPage {
 pub(super) struct ReadAhead(Vec<EarlyPage>);
 
 impl ReadAhead {
-    /// A page of `sent_bytes` has ended at `after`. Reads on if a request would be served now.
+    /// A page of `sent_bytes` has ended at `after`. Reads on. The caller has checked that a request would be served now.
     pub(super) fn begin(
         &mut self,
         transfer: Transfer,
@@ -42,10 +42,7 @@ impl ReadAhead {
         cx: &mut Context<'_>,
     ) {
         let began_ms = cx.now.mono_ms;
-        if sent_bytes >= AHEAD_BYTES.get()
-            && self.0.len() < AHEAD_PAGES.get()
-            && cx.acceptor().newest_uncommitted(transfer.slot, Some(began_ms)).is_none()
-        {
+        if sent_bytes >= AHEAD_BYTES.get() && self.0.len() < AHEAD_PAGES.get() {
             let (stamp, job) = (cx.stamp(transfer.slot), transfer.read_page(Some(after.clone()), limit, cx));
             self.0.push(EarlyPage { transfer, job, stamp, began_ms, page: None });
         }

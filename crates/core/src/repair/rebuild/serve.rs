@@ -94,6 +94,11 @@ impl PageServer {
 
     /// Queues another owner's request for a page. Requests are served in order, as fast as the budget allows.
     pub(super) fn enqueue(&mut self, request: PageRequest, slots: &IncompleteSlots, cx: &mut Context<'_>) {
+        match (request.scope, &request.after) {
+            (FetchScope::Root, _) => self.blocked.end_pass(request.from, request.slot),
+            (_, None) => self.blocked.begin_pass(request.from, request.slot, cx.now.mono_ms),
+            (_, Some(_)) => {}
+        }
         // An owner that times out repeats its request, and ignores the reply to the earlier request.
         let same =
             |(other, _): &&mut (PageRequest, u64)| (other.from, other.slot) == (request.from, request.slot);
@@ -208,7 +213,13 @@ impl PageServer {
             },
             _ => Exchange::Incomplete { session },
         };
-        if let Exchange::Rebuilt { end: ListEnd::More(last), .. } = &answer {
+        if page.result != Ok(PageEnd::More) {
+            self.blocked.end_pass(to, slot);
+        }
+        let voted_until_ms = self.blocked.voted_until_ms(to, slot, cx.now.mono_ms);
+        if let Exchange::Rebuilt { end: ListEnd::More(last), .. } = &answer
+            && cx.acceptor().newest_uncommitted(slot, Some(voted_until_ms)).is_none()
+        {
             self.ahead.begin(transfer(slot, to, FetchScope::All), bytes, last, page_limit(slot, to, cx), cx);
         }
         // The requester has lost its votes. So it must not become the only owner with the writes of a batch (rule R44).

@@ -1,7 +1,7 @@
 //! Decides when a complete copy may be sent although this server holds proposals in the slot (rules R33 and R44).
 //!
-//! Such a proposal may be decided and answered, with the write in no record but the one that the requester has lost. So a request waits for
-//! the proposals that were open when it arrived. Later proposals do not count: the requester has not voted on them.
+//! Such a proposal may be decided and answered, with the write in no record but the one that the requester has lost. So each page waits for
+//! the proposals that were open when the first page was requested. Later proposals do not count: the requester has not voted on them.
 //!
 //! An owner that rebuilds does not vote. If a decision needs its vote, it gets the copy without the decision. No more owners get the copy
 //! than a majority needs, so every majority still includes this server and its proposal.
@@ -30,9 +30,25 @@ pub(super) enum Verdict {
 pub(super) struct BlockedOwners {
     /// When the owner's last request was refused, in monotonic milliseconds. At most one entry for each owner of each slot.
     refused_ms: BTreeMap<(Slot, MemberNumber), u64>,
+    /// When the first page of an unfinished pass was requested.
+    began_ms: BTreeMap<(Slot, MemberNumber), u64>,
 }
 
 impl BlockedOwners {
+    /// An owner asks for the first page of a slot. Every rebuild begins so, and its owner does not vote until its end.
+    pub(super) fn begin_pass(&mut self, from: MemberNumber, slot: Slot, now_ms: u64) {
+        self.began_ms.insert((slot, from), now_ms);
+    }
+
+    pub(super) fn end_pass(&mut self, from: MemberNumber, slot: Slot) {
+        self.began_ms.remove(&(slot, from));
+    }
+
+    /// The owner has voted on no proposal that is later than this.
+    pub(super) fn voted_until_ms(&self, from: MemberNumber, slot: Slot, asked_ms: u64) -> u64 {
+        self.began_ms.get(&(slot, from)).copied().unwrap_or(asked_ms)
+    }
+
     /// Judges a request for a complete copy. The request has arrived at `asked_ms`, in monotonic milliseconds.
     pub(super) fn judge(
         &mut self,
@@ -49,7 +65,7 @@ impl BlockedOwners {
         // A new owner copies during a layout change, when nothing is answered early.
         let needs_answered =
             is_owner && owners.len() == EARLY_OWNERS && !cx.config.bug.is(Bug::RebuildIgnoresProposals);
-        let answered_until_ms = if needs_answered { Some(asked_ms) } else { None };
+        let answered_until_ms = needs_answered.then(|| self.voted_until_ms(from, slot, asked_ms));
         if let Some(accepted_ms) = cx.acceptor().newest_uncommitted(slot, answered_until_ms)
             && !(is_owner && self.needs_vote(from, slot, accepted_ms, cx))
         {
