@@ -150,7 +150,7 @@ impl Table {
 
     /// Whether the table says that it has no key of a slot.
     pub(crate) fn lacks_slot(&self, slot: Slot) -> bool {
-        self.properties().is_some_and(|properties| properties.slot(slot).entries == 0)
+        self.properties().is_some_and(|properties| !properties.has_slot(slot))
     }
 
     /// The positions between which the entries were written, as far as they are known.

@@ -57,6 +57,8 @@ pub struct Properties {
     pub kinds: u64,
     /// Entries and bytes of each slot, in their stored form.
     slots: Bytes,
+    /// One bit for each slot of the cell, up to the last one with entries. A scan of a slot asks every table.
+    slot_bits: Vec<u64>,
 }
 
 /// How much of a table belongs to a slot.
@@ -79,14 +81,24 @@ impl Properties {
         Slots { reader: Reader::new(self.slots.clone()), next: 0, left: 0 }.map_while(Result::ok)
     }
 
-    /// Counts of one slot; zeros if it has no entries.
-    pub fn slot(&self, slot: Slot) -> SlotCount {
-        let found = self.slots().find(|count| count.slot >= slot).filter(|count| count.slot == slot);
-        found.unwrap_or(SlotCount { slot, entries: 0, raw_bytes: 0 })
+    /// Whether a slot of the table's cell has entries.
+    pub fn has_slot(&self, slot: Slot) -> bool {
+        let (word, bit) = slot_bit(slot);
+        self.slot_bits.get(word).is_some_and(|word| word & bit != 0)
+    }
+
+    fn with_slots(self, slots: Bytes) -> Properties {
+        let (mut properties, mut slot_bits) = (Properties { slots, ..self }, Vec::new());
+        for (word, bit) in properties.slots().filter(|it| it.entries > 0).map(|it| slot_bit(it.slot)) {
+            slot_bits.resize(slot_bits.len().max(word + 1), 0);
+            slot_bits[word] |= bit;
+        }
+        properties.slot_bits = slot_bits;
+        properties
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.slots.len()
+        self.slots.len() + 8 * self.slot_bits.capacity()
     }
 
     pub(super) fn encode(&self, info: &TableInfo, out: &mut Vec<u8>) {
@@ -138,7 +150,23 @@ fn decode(section: Bytes) -> Result<(TableInfo, Properties), varint::Malformed> 
     };
     let slots = Bytes::copy_from_slice(&reader.take(reader.remaining())?);
     let oldest = Lsn(oldest);
-    Ok((info, Properties { oldest, times, blocks, block_bytes, stored_bytes, partitions, kinds, slots }))
+    let properties = Properties {
+        oldest,
+        times,
+        blocks,
+        block_bytes,
+        stored_bytes,
+        partitions,
+        kinds,
+        ..Properties::default()
+    };
+    Ok((info, properties.with_slots(slots)))
+}
+
+/// The word and the bit of a slot in `slot_bits`.
+fn slot_bit(slot: Slot) -> (usize, u64) {
+    let place = usize::from(slot.number() / CELLS);
+    (place / 64, 1 << (place % 64))
 }
 
 /// Reads the counts of the slots. They are stored in runs of neighbouring slots of a cell: the first slot, how many
@@ -199,6 +227,6 @@ impl SlotCounter {
                 put_varint(&mut out, count.raw_bytes);
             }
         }
-        Properties { slots: out.into(), ..properties }
+        properties.with_slots(out.into())
     }
 }

@@ -272,8 +272,8 @@ fn properties_are_read_as_they_were_written_or_not_at_all() {
     let found: Vec<_> =
         properties.slots().map(|count| (count.slot, count.entries, count.raw_bytes)).collect();
     assert_eq!(found, expected);
-    assert_eq!(properties.slot(expected[2].0).entries, 200);
-    assert_eq!(properties.slot(Slot::new(53).expect("below 16384")).entries, 0);
+    assert!(expected.iter().all(|(slot, ..)| properties.has_slot(*slot)));
+    assert!(!properties.has_slot(Slot::new(53).expect("below 16384")));
     let mut bytes = Vec::new();
     properties.encode(&info, &mut bytes);
     assert_eq!(Properties::decode(Bytes::from(bytes.clone())), Ok((info.clone(), properties.clone())));

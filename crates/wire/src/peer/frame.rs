@@ -36,7 +36,8 @@ pub fn cluster_tag(cluster: &[u8; 16]) -> u64 {
 
 /// Appends one frame, or nothing if the message is over [`FRAME_BYTES`].
 pub fn encode_frame(message: &Message, cluster_tag: u64, out: &mut Vec<u8>) -> Result<(), TooLarge> {
-    out.reserve(128);
+    // A page of records would otherwise be copied at each doubling.
+    out.reserve(128 + if let Body::Exchange(exchange) = &message.body { exchange.bytes() } else { 0 });
     let start = envelope::open(out, message.body.code());
     let slot = message.slot.map_or(NO_SLOT, Slot::number).to_le_bytes();
     let mut head = [0; TAG_BYTES + 11];

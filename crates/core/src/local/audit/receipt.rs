@@ -6,8 +6,30 @@ use crate::{
     records::tree::{self, POINT_HASH_BITS, RangeSums, Sum},
     time::hlc::Hlc,
 };
-use alloc::collections::BTreeSet;
+use alloc::collections::VecDeque;
 use bytes::Bytes;
+
+/// Keys in order, each once. They are mostly added and removed in that order, which costs much less here than in a tree.
+#[derive(Debug, Default)]
+struct SortedKeys(VecDeque<Bytes>);
+
+impl SortedKeys {
+    fn insert(&mut self, key: &Bytes) {
+        if self.0.back().is_none_or(|last| last < key) {
+            self.0.push_back(key.clone());
+        } else if let Err(at) = self.0.binary_search(key) {
+            self.0.insert(at, key.clone());
+        }
+    }
+
+    fn remove(&mut self, key: &[u8]) {
+        if self.0.front().is_some_and(|first| first == key) {
+            self.0.pop_front();
+        } else if let Ok(at) = self.0.binary_search_by(|it| it[..].cmp(key)) {
+            self.0.remove(at);
+        }
+    }
+}
 
 /// Confirms that pages in key order had no gap, that the last one said "complete", and that all their records are stored.
 #[derive(Debug, Default)]
@@ -17,23 +39,23 @@ pub(crate) struct PageReceipt {
     /// The highest cursor that the sender has named.
     furthest: Option<Bytes>,
     /// Keys of the last page that are not stored yet.
-    unstored: BTreeSet<Bytes>,
+    unstored: SortedKeys,
     has_gap: bool,
     has_ended: bool,
 }
 
 impl PageReceipt {
     pub(crate) fn note_request(&mut self, after: Option<&Bytes>) {
-        let skips_keys = self.unstored.first().is_some_and(|key| Some(key) <= after);
+        let skips_keys = self.unstored.0.front().is_some_and(|key| Some(key) <= after);
         self.has_gap |= skips_keys || after > self.furthest.as_ref();
         // The other keys will come again.
-        self.unstored.clear();
+        self.unstored.0.clear();
         (self.requested, self.has_ended) = (after.cloned(), false);
     }
 
     pub(crate) fn note_page<'a>(&mut self, keys: impl Iterator<Item = &'a Bytes>, end: &ListEnd<Bytes>) {
         // A sender that has lost its audit starts again, with keys that are stored already.
-        self.unstored.append(&mut keys.filter(|key| Some(*key) > self.requested.as_ref()).cloned().collect());
+        keys.filter(|key| Some(*key) > self.requested.as_ref()).for_each(|key| self.unstored.insert(key));
         match end {
             ListEnd::More(last) => self.furthest = self.furthest.take().max(Some(last.clone())),
             ListEnd::Complete => self.has_ended = true,
@@ -46,7 +68,7 @@ impl PageReceipt {
     }
 
     pub(crate) fn is_complete(&self) -> bool {
-        self.has_ended && !self.has_gap && self.unstored.is_empty()
+        self.has_ended && !self.has_gap && self.unstored.0.is_empty()
     }
 }
 
@@ -73,7 +95,7 @@ impl FetchReceipt {
         match request {
             Exchange::Keys { after, .. } => self.pages.note_request(after.as_ref()),
             Exchange::RangeKeys { .. } => {
-                self.pages.has_gap |= !core::mem::take(&mut self.pages.unstored).is_empty()
+                self.pages.has_gap |= !core::mem::take(&mut self.pages.unstored).0.is_empty()
             }
             _ => {}
         }
@@ -99,7 +121,7 @@ impl FetchReceipt {
                 Some(Exchange::RangeKeys { step: asked, spans, .. }),
                 Exchange::RangeList { step, keys, end, .. },
             ) if asked == step => {
-                self.pages.unstored.extend(keys.iter().map(|(key, _)| key.clone()));
+                keys.iter().for_each(|(key, _)| self.pages.unstored.insert(key));
                 let next = if let ListEnd::More(next) = end { *next } else { u32::MAX };
                 self.covered_hashes += spans
                     .iter()
@@ -118,5 +140,28 @@ impl FetchReceipt {
 
     pub(crate) fn is_complete(&self) -> bool {
         self.pages.is_complete()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use alloc::collections::BTreeSet;
+
+    #[test]
+    fn sorted_keys_are_a_set() {
+        let (mut keys, mut known, mut rng) =
+            (SortedKeys::default(), BTreeSet::new(), fastrand::Rng::with_seed(1));
+        for _ in 0..2_000 {
+            let key = Bytes::copy_from_slice(&[rng.u8(..12)]);
+            if rng.bool() {
+                keys.insert(&key);
+                known.insert(key);
+            } else {
+                keys.remove(&key);
+                known.remove(&key);
+            }
+            assert!(keys.0.iter().eq(&known));
+        }
     }
 }
