@@ -20,27 +20,38 @@ use crate::{
 };
 use std::sync::Arc;
 
+/// For so many ticks after a step of a transfer, only merges that are free of charge begin.
+const TRANSFER_TICKS: u8 = 3;
+
 /// How many bytes may be rewritten to remove only a few forgotten keys.
 pub(super) struct Savings {
     bytes: u64,
     /// Whether to look for forgotten keys. Each tick sets it, and it is cleared when nothing can be done.
     due: bool,
+    paused_ticks: u8,
 }
 
 impl Savings {
     pub(super) fn new() -> Savings {
-        Savings { bytes: ERASE_SAVED_BYTES.get(), due: false }
+        Savings { bytes: ERASE_SAVED_BYTES.get(), due: false, paused_ticks: 0 }
     }
 
     /// Adds what is saved in one tick, which is about a second.
     pub(super) fn earn(&mut self) {
         self.bytes = (self.bytes + ERASE_TICK_BYTES.get()).min(ERASE_SAVED_BYTES.get());
         self.due = true;
+        self.paused_ticks = self.paused_ticks.saturating_sub(1);
+    }
+
+    /// A transfer flushes often, and each flush of a busy slot has the markers of a few proposals or buffered writes. To rewrite the range
+    /// for each would take the time that the transfer needs.
+    pub(super) fn note_transfer(&mut self) {
+        self.paused_ticks = TRANSFER_TICKS;
     }
 
     /// Whether there are enough savings for this many bytes. A cost above the limit of the savings needs the full savings.
     fn suffice(&self, bytes: u64) -> bool {
-        self.bytes >= bytes.min(ERASE_SAVED_BYTES.get())
+        bytes == 0 || self.paused_ticks == 0 && self.bytes >= bytes.min(ERASE_SAVED_BYTES.get())
     }
 }
 
@@ -80,6 +91,9 @@ impl Engine {
         if !(self.savings.due || self.space.nearly_full) || !self.full_merges.may_begin() {
             return;
         }
+        if self.space.nearly_full {
+            self.savings.paused_ticks = 0;
+        }
         let candidates = self.key_ranges().filter_map(|(at, range)| {
             let (cell, end) = (&self.cells[at], range.end);
             let tables = &cell.tables[range.clone()];
@@ -113,6 +127,17 @@ impl Engine {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_free_merges_begin_beside_a_transfer() {
+        let mut savings = Savings::new();
+        savings.note_transfer();
+        for _ in 0..TRANSFER_TICKS {
+            assert!(savings.suffice(0) && !savings.suffice(1));
+            savings.earn();
+        }
+        assert!(savings.suffice(u64::MAX));
+    }
 
     #[test]
     fn savings_come_back_slowly() {

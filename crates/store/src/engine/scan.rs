@@ -137,6 +137,9 @@ impl Engine {
         let (id, slot) = (JobId(self.next_job), range.first);
         self.next_job += 1;
         let (at, mut records) = (self.place(slot), limit.records);
+        if kind != PageKind::Plain {
+            self.savings.note_transfer();
+        }
         if kind == PageKind::Bulk {
             records = records.min(BULK_COPIED_RECORDS.get());
             // Each page visits all entries of its slot in the active memtable, but only its own in a closed one.
