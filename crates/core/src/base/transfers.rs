@@ -13,6 +13,8 @@ const MOST_RATE: u64 = 1024 * 1024;
 const PERIOD_MS: u64 = 50;
 /// A mean delay may exceed its baseline by this, by half of the baseline, or by twice its usual deviation.
 const MARGIN_MS: u64 = 3;
+/// The mean of few requests is noisy, so their margin grows by this, divided by the root of their number.
+const NOISE_MS: u64 = 6;
 /// The distance between ticks that are on time.
 const TICK_MS: u64 = 10;
 /// Unused budget is saved for this long. More would allow bursts, which delay clients.
@@ -54,9 +56,11 @@ impl DelaySignal {
     /// Returns whether the mean of the period was too far above the baseline.
     fn end_period(&mut self, was_quiet: bool) -> bool {
         let total_us = core::mem::take(&mut self.total_ms).saturating_mul(1_000);
-        let Some(mean_us) = total_us.checked_div(core::mem::take(&mut self.samples)) else { return false };
+        let samples = core::mem::take(&mut self.samples);
+        let Some(mean_us) = total_us.checked_div(samples) else { return false };
+        let margin_us = MARGIN_MS * 1_000 + NOISE_MS * 1_000 / samples.isqrt();
         let baseline_us = self.baseline_us.unwrap_or(if was_quiet { mean_us } else { 0 });
-        let allowed_us = baseline_us + (baseline_us / 2).max(MARGIN_MS * 1_000).max(2 * self.deviation_us);
+        let allowed_us = baseline_us + (baseline_us / 2).max(margin_us).max(2 * self.deviation_us);
         if was_quiet {
             // One stall must not become the standard.
             let sample_us = mean_us.min(2 * allowed_us);
@@ -210,6 +214,15 @@ mod tests {
         assert!(rate(None, 0, false, |_| 80) > MOST_RATE / 2, "a high latency that no transfer causes");
         let rate = rate(None, 0, false, |bytes| if bytes > 500_000 { 20 } else { 1 });
         assert!((35_000..55_000).contains(&rate), "{rate}");
+    }
+
+    #[test]
+    fn one_slow_request_is_noise_but_many_are_a_delay() {
+        for (requests, is_delayed) in [(1, false), (100, true)] {
+            let mut signal = DelaySignal::default();
+            (0..requests).for_each(|_| signal.note(MARGIN_MS + NOISE_MS));
+            assert_eq!(signal.end_period(false), is_delayed);
+        }
     }
 
     #[test]
