@@ -86,6 +86,7 @@ fn level_of_exchange(exchange: &Exchange) -> ProtocolLevel {
     match exchange {
         Exchange::Newer { .. }
         | Exchange::NewerRecords { .. }
+        | Exchange::SlotSize { .. }
         | Exchange::Supplement { .. }
         | Exchange::Supplemented { .. } => ProtocolLevel::V12,
         Exchange::Ranges { .. }

@@ -1,4 +1,4 @@
-//! Bulk copies (rules R109 and R110). Anti-entropy is off, so only the rebuild can bring a record.
+//! Bulk copies (rules R109 and R110). Where anti-entropy is off, only the rebuild can bring a record.
 
 use super::{ALL, Lab};
 use clockwise_core::{
@@ -6,8 +6,9 @@ use clockwise_core::{
     bug::Bug,
     membership::layout_log::LayoutChange,
     placement::layout::{Placement, SlotPin},
-    records::slot::Slot,
+    records::{slot::Slot, storage::Storage},
     repair::rebuild::RebuildStats,
+    shard::Capacity,
 };
 use clockwise_sim::{profile::RunPlan, server::Stop};
 
@@ -45,10 +46,10 @@ fn fill(lab: &mut Lab) {
     }
 }
 
-fn limit_transfers(lab: &mut Lab) {
+fn limit_transfers(lab: &mut Lab, bytes_per_s: Option<u64>) {
     for server in &mut lab.world.servers {
         let units = &mut server.process.as_mut().unwrap().units;
-        units.iter_mut().for_each(|unit| unit.shard.limit_transfers(Some(150_000)));
+        units.iter_mut().for_each(|unit| unit.shard.limit_transfers(bytes_per_s));
     }
 }
 
@@ -59,7 +60,7 @@ fn copying(has_real_sizes: bool) -> Lab {
     lab.stop(3, Stop::Clean);
     lab.world.servers[2].disk.files.has_real_sizes = has_real_sizes;
     lab.start(3);
-    limit_transfers(&mut lab);
+    limit_transfers(&mut lab, Some(150_000));
     lab.wait_ms(3_000);
     let slot = Slot::of(b"tag");
     let shard = lab.world.servers[2].shard_of(Some(slot));
@@ -94,6 +95,33 @@ fn a_slot_is_copied_once_past_the_log_and_survives_a_power_cut() {
     lab.start(3);
     assert!(is_complete(&lab) && count(&lab, |it| it.records_fetched) == 0);
     assert_nothing_is_lost(lab);
+}
+
+/// The slot is the first to be fetched, while the new folder still has the level of an older release.
+#[test]
+fn a_large_slot_comes_once_to_an_empty_disk_and_needs_no_second_read() {
+    let capacity = Capacity { large_slot_keys: KEYS / 2, ..Capacity::default() };
+    let mut lab = Lab::planned(RunPlan { capacity, ..RunPlan::quiet(3, Bug::None) });
+    let tag = (0u32..).map(|it| it.to_string()).find(|it| Slot::of(it.as_bytes()) == Slot::FIRST).unwrap();
+    lab.padding = 4_000;
+    for number in 0..KEYS {
+        lab.use_key(&format!("{{{tag}}}{number}"));
+        lab.set(1, ALL);
+    }
+    lab.wait_ms(3_000);
+    lab.lose_disk(3);
+    limit_transfers(&mut lab, Some(100_000));
+    let ranges = |lab: &Lab, server: usize| {
+        let server = &lab.world.servers[server];
+        let unit = &server.process.as_ref().unwrap().units[server.shard_of(Some(Slot::FIRST))];
+        unit.store.engine.range_sums(Slot::FIRST).cloned()
+    };
+    wait_until(&mut lab, |lab| ranges(lab, 2).is_some());
+    assert!(count(&lab, |it| it.records_fetched) < KEYS, "the ranges come before the last page");
+    limit_transfers(&mut lab, None);
+    wait_until(&mut lab, is_complete);
+    assert_eq!(count(&lab, |it| it.records_fetched), KEYS);
+    assert_eq!(ranges(&lab, 2), ranges(&lab, 0));
 }
 
 #[test]
@@ -141,7 +169,7 @@ fn moving() -> Lab {
     lab.change(pinned(&lab, 4), &[]);
     lab.wait_ms(1_000);
     fill(&mut lab);
-    limit_transfers(&mut lab);
+    limit_transfers(&mut lab, Some(150_000));
     lab.wait_ms(3_000);
     let change =
         LayoutChange::Begin { on: lab.world.record.epoch(), wanted: pinned(&lab, 3), dead: Vec::new() };

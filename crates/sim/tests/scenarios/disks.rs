@@ -13,7 +13,7 @@ const REBUILD_MS: u64 = 20_000;
 
 impl Lab {
     /// A server gets an empty disk and continues as the same member.
-    fn lose_disk(&mut self, server: usize) {
+    pub(super) fn lose_disk(&mut self, server: usize) {
         self.stop(server, Stop::Power);
         self.world.replace_disk(server - 1);
         self.start(server);

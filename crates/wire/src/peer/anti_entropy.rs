@@ -69,6 +69,7 @@ variants! {
             end: ListEnd<Key>,
             omitted: u128,
         },
+        24 => SlotSize { session: u64, keys: u64 },
     }
 }
 

@@ -269,6 +269,7 @@ fn golden_supplements() {
         content(answer),
         [&[23, 7, 5, 6, 8], &times[..], &[1, 1, b'b', 1, b'r', 0, 9], &[0; 15]].concat()
     );
+    assert_eq!(content(Exchange::SlotSize { session, keys: 300 }), [24, 7, 0xac, 2]);
 }
 
 #[test]

@@ -70,6 +70,18 @@ pub(crate) fn is_flushed(slot: Slot, lsn: Lsn, cx: &Context<'_>) -> bool {
     lsn <= cx.store.flushed(slot)
 }
 
+/// Has the records so far counted, with the leaves and ranges for this number of keys.
+pub(crate) fn presize(slot: Slot, keys: u64, cx: &mut Context<'_>) {
+    if cx.config.anti_entropy {
+        cx.replica.trees.presize(slot, keys);
+    }
+}
+
+/// Whether an urgent count of the slot is running.
+pub(crate) fn is_counting(slot: Slot, cx: &Context<'_>) -> bool {
+    cx.replica.trees.is_counting(slot)
+}
+
 /// Has the slot's sums counted again.
 pub(crate) fn recount(slot: Slot, cx: &mut Context<'_>) {
     cx.replica.trees.suspect(slot);

@@ -59,6 +59,8 @@ pub(super) struct Trees {
     due: BTreeSet<Slot>,
     /// Slots whose sums an audit needs, or has found not to match. They are counted first.
     suspects: BTreeSet<Slot>,
+    /// Large slots whose copy has begun, with the number of keys that they will have.
+    presized: BTreeMap<Slot, u64>,
     /// The large slots in order, and when to look for them again.
     large: Vec<Slot>,
     large_ms: u64,
@@ -90,6 +92,15 @@ impl Trees {
         self.suspects.insert(slot);
     }
 
+    /// Schedules an urgent count of a slot that is being filled.
+    pub(super) fn presize(&mut self, slot: Slot, keys: u64) {
+        self.presized.insert(slot, keys);
+    }
+
+    pub(super) fn is_counting(&self, slot: Slot) -> bool {
+        self.urgent.as_ref().is_some_and(|count| count.slot == slot)
+    }
+
     /// Applies a change of a key's size to a running count of its slot.
     pub(super) fn resized(&mut self, slot: Slot, key: &[u8], bytes: i64) {
         for count in self.urgent.iter_mut().chain(&mut self.regular).filter(|count| count.slot == slot) {
@@ -110,6 +121,7 @@ impl Context<'_> {
         trees.urgent.take_if(|count| count.slot == slot);
         trees.regular.take_if(|count| count.slot == slot);
         trees.due.remove(&slot);
+        trees.presized.remove(&slot);
         trees.unreadable.remove(&slot);
     }
 
@@ -159,6 +171,15 @@ impl Context<'_> {
     pub(crate) fn scrub(&mut self) {
         if self.config.anti_entropy {
             self.check_large_slots();
+        }
+        while self.replica.trees.urgent.is_none()
+            && let Some((slot, keys)) = self.replica.trees.presized.pop_first()
+        {
+            if self.is_partial(slot) {
+                let ranges = RangeSums::depth_for(keys, self.config.capacity.large_slot_keys);
+                self.replica.trees.regular.take_if(|count| count.slot == slot);
+                self.replica.trees.urgent = Some(self.count_with(slot, tree::depth_for(keys, 0), ranges));
+            }
         }
         if self.replica.trees.urgent.is_none()
             && let Some(slot) = self.next_urgent_slot()
@@ -229,6 +250,10 @@ impl Context<'_> {
     /// A count that has not read anything yet.
     fn begin_count(&self, slot: Slot) -> Recount {
         let depth = tree::depth_for(self.live(slot), self.store.tree_depth(slot).unwrap_or(0));
+        self.count_with(slot, depth, self.wanted_range_depth(slot))
+    }
+
+    fn count_with(&self, slot: Slot, depth: u8, range_depth: Option<u8>) -> Recount {
         let (sums, pending) = (Sums::default(), Vec::new());
         Recount {
             slot,
@@ -236,9 +261,7 @@ impl Context<'_> {
             depth,
             after: None,
             sums,
-            ranges: self
-                .wanted_range_depth(slot)
-                .map(|depth| RangeSums::new(self.layout.spec().digest_key, depth)),
+            ranges: range_depth.map(|depth| RangeSums::new(self.layout.spec().digest_key, depth)),
             live: 0,
             hidden: HiddenCounts::default(),
             pending,

@@ -208,6 +208,13 @@ pub enum Exchange {
         /// The key after which the next page begins, if there is more.
         end: ListEnd<Bytes>,
     },
+    /// Precedes a page of a large slot, so that the requester can size its sums. It may be lost.
+    SlotSize {
+        /// The session.
+        session: u64,
+        /// The live keys of the slot.
+        keys: u64,
+    },
     /// Like `Rebuild`, from a requester that gets all records from another owner (rule R110).
     Supplement {
         /// The session.
@@ -281,6 +288,7 @@ impl Exchange {
             | Exchange::RangeList { .. }
             | Exchange::Records { .. }
             | Exchange::Rebuilt { .. }
+            | Exchange::SlotSize { .. }
             | Exchange::Supplemented { .. }
             | Exchange::Buffered { .. }
             | Exchange::Incomplete { .. }
@@ -325,6 +333,7 @@ impl Exchange {
             | Exchange::Records { session, .. }
             | Exchange::Rebuild { session, .. }
             | Exchange::Rebuilt { session, .. }
+            | Exchange::SlotSize { session, .. }
             | Exchange::Supplement { session, .. }
             | Exchange::Supplemented { session, .. }
             | Exchange::Buffered { session, .. }

@@ -30,6 +30,7 @@
 //! | `salvage` | offering readable versions to the other owners |
 //! | `source` | asking the other owners for their records |
 //! | `progress` | where the fetch from one owner stands |
+//! | `presizing` | sizing the sums of a large slot early |
 //! | `scan` | copying writes into and out of the buffer |
 //! | `unflushed` | when fetched records are flushed |
 //! | `throttle` | charging pages to the budget for transfers |
@@ -53,6 +54,7 @@ mod inputs;
 mod moved;
 mod pending;
 mod phase;
+mod presizing;
 mod progress;
 mod read_ahead;
 mod receive;

@@ -39,6 +39,10 @@ impl Rebuilds {
         let Some(&(slot, _)) = self.pending.fetches.get(&session).filter(|(_, owner)| *owner == from) else {
             return;
         };
+        if let Exchange::SlotSize { keys, .. } = answer {
+            // The page follows.
+            return self.fetching(slot).into_iter().for_each(|it| it.presizing.announce(keys));
+        }
         self.budget.pages.spend(answer.bytes(), cx);
         cx.fetched(from, answer.bytes());
         if is_moving_here(slot, cx) {
@@ -233,6 +237,7 @@ impl Rebuilds {
         }
         meta.state = SlotState::Rebuilding { has_watermarks };
         self.counts.discarded += 1;
+        cx.drop_count(slot);
         cx.mark_slot(slot, &meta, true);
         self.begin_fetching(slot, has_watermarks, cx);
     }

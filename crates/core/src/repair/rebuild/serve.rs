@@ -146,6 +146,9 @@ impl PageServer {
             if scope == FetchScope::Root {
                 return send_root(from, slot, session, cx);
             }
+            if scope == FetchScope::All {
+                announce_size(from, slot, session, cx);
+            }
             let transfer = transfer(slot, from, scope);
             if let Some((job, page)) = self.ahead.take(transfer, after.as_ref(), cx) {
                 let content = PageContent::Records(cx.stamp(slot), scope);
@@ -236,6 +239,14 @@ fn transfer(slot: Slot, peer: MemberNumber, scope: FetchScope) -> Transfer {
     let kind =
         if let FetchScope::Newer(since) = scope { TransferKind::Newer(since) } else { TransferKind::Copy };
     Transfer { slot, peer, kind }
+}
+
+/// Tells the size of a large slot before each page, because the requester's level may become known only after the first ones.
+fn announce_size(to: MemberNumber, slot: Slot, session: u64, cx: &mut Context<'_>) {
+    let keys = cx.live(slot);
+    if keys > cx.config.capacity.large_slot_keys && cx.all_speak(ProtocolLevel::V12) {
+        cx.send(to, Some(slot), 0, Body::Exchange(Exchange::SlotSize { session, keys }));
+    }
 }
 
 /// Sends the root of a complete copy in place of its records.

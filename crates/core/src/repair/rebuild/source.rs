@@ -9,6 +9,7 @@
 
 use super::{
     pending::{PendingRequests, WaitFor},
+    presizing::Presizing,
     progress::{FetchScope, SourceProgress, SourceState},
     throttle::{FetchBudget, is_moving_here},
 };
@@ -60,6 +61,7 @@ pub(super) struct Fetching {
     /// The highest key that any source has sent. The slot has no record above it.
     pub(super) last_key: Option<Bytes>,
     pub(super) older: OlderRecords,
+    pub(super) presizing: Presizing,
     /// When sources that were not complete are asked again, in monotonic milliseconds.
     retry_ms: Option<u64>,
 }
@@ -68,7 +70,8 @@ impl Fetching {
     pub(super) fn new(attempt: u64, has_watermarks: bool, cx: &Context<'_>) -> Fetching {
         let since = Hlc::from_wall_ms(cx.now.wall_ms.saturating_sub(SETTLED_MS));
         let older = OlderRecords { since, sum: 0 };
-        Fetching { attempt, has_watermarks, sources: SmallMap::new(), last_key: None, older, retry_ms: None }
+        let (sources, presizing) = (SmallMap::new(), Presizing::default());
+        Fetching { attempt, has_watermarks, sources, last_key: None, older, presizing, retry_ms: None }
     }
 
     /// Answers did not arrive in time. The sources are asked again. A page that is being stored stays, because its lookups will end.
@@ -96,11 +99,14 @@ impl Fetching {
             chosen = self.only_source(chosen).into_iter().collect();
         }
         self.compare_sums(slot, &chosen, cx);
+        self.presizing.advance(slot, cx);
+        if self.presizing == Presizing::Counting {
+            return Err(WaitFor::Answer);
+        }
         let mut is_throttled = false;
         for &owner in &chosen {
-            // Right after a start the levels of the members are not known.
-            let may_compare = cx.protocol.at_most >= ProtocolLevel::V12 && !is_move;
-            let full = self.full_source(&chosen).filter(|_| may_compare).map(SourceProgress::is_done);
+            // Further sources wait for the first at any level, because a new folder reaches V12 only a moment after its start.
+            let full = self.full_source(&chosen).filter(|_| !is_move).map(SourceProgress::is_done);
             let is_new = !self.sources.contains_key(&owner);
             let source = self.sources.entry(owner).or_default();
             if is_new && full.is_some() {

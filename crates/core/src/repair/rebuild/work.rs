@@ -4,6 +4,7 @@
 use super::{
     pending::{PendingRequests, WaitFor},
     phase::{BufferJoin, IncompleteSlots, Phase, SlotRebuild},
+    presizing::Presizing,
     salvage::Salvage,
     scan::WriteScan,
     serve::PageServer,
@@ -150,7 +151,7 @@ impl Rebuilds {
         }
     }
 
-    /// Queues slots whose pause is over, ends those that are flushed, and repeats the requests that have timed out.
+    /// Queues slots whose pause is over, continues those that are flushed or counted, and repeats the requests that have timed out.
     pub(super) fn run_timers(&mut self, cx: &mut Context<'_>) {
         let now_ms = cx.now.mono_ms;
         while let Some(&(until_ms, slot)) = self.backing_off.front()
@@ -168,6 +169,10 @@ impl Rebuilds {
             if self.joining(slot).is_some() {
                 self.advance(slot, cx);
             }
+        }
+        let is_counting = |slot: &&Slot| matches!(self.phase(**slot), Some(Phase::Fetching(it)) if it.presizing == Presizing::Counting);
+        for slot in self.active.iter().filter(is_counting).copied().collect::<Vec<_>>() {
+            self.advance(slot, cx);
         }
         let is_late = |slot: &&Slot| {
             self.slots.get(*slot).is_some_and(|rebuild| rebuild.progress_ms + REBUILD_TIMEOUT_MS <= now_ms)
