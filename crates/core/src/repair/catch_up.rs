@@ -153,6 +153,17 @@ impl CatchUp {
         }
     }
 
+    /// An old owner has refused a request for a cell, because it has not entered `Joint` yet. It is asked again before the timeout.
+    pub(crate) fn owner_lags(&mut self, slot: Slot, from: MemberNumber, cx: &Context<'_>) {
+        self.asked.retain(|_, (group, _)| {
+            let is_refused = (group.owner, group.cell) == (from, slot.cell());
+            if is_refused {
+                self.groups.insert(*group, cx.now.mono_ms + CATCH_UP_REST_MS);
+            }
+            !is_refused
+        });
+    }
+
     /// A fetch has ended.
     pub(crate) fn fetched(
         &mut self,

@@ -403,10 +403,10 @@ impl Machines {
             }
             Body::NeedLayout { op: Some(op) } => self.coordinator.resend_later(op, from, true, cx),
             Body::NeedLayout { op: None } => {
-                message
-                    .slot
-                    .into_iter()
-                    .for_each(|slot| self.coordinator.batches().owner_lags(slot, from, cx));
+                let Some(slot) = message.slot else { return };
+                self.coordinator.batches().owner_lags(slot, from, cx);
+                self.rebuilds.source_lags(slot, from, cx);
+                self.catch_up.owner_lags(slot, from, cx);
             }
             Body::Behind => {
                 if let Some(slot) = message.slot {

@@ -111,6 +111,31 @@ fn catching_up_keeps_to_the_transfer_limit() {
 }
 
 #[test]
+fn a_new_owner_that_enters_a_stage_first_waits_for_no_timeout() {
+    let [together_ms, first_ms] = [0, 30].map(|lead_ms| {
+        let mut change = Change::begin(&[1, 2, 3], &[2, 3, 4], (3, 3), Bug::None);
+        let copy = change.cluster.record(1).begin(change.next.spec().clone(), Vec::new()).unwrap();
+        let joint = copy.advance().unwrap();
+        [copy, joint].map(Arc::new).map(|record| {
+            let began_ms = change.cluster.mono_ms;
+            for number in [4, 1, 2, 3] {
+                let record = Arc::clone(&record);
+                change
+                    .cluster
+                    .with(number, |shard, now, store, out| shard.on_record(record, now, store, out));
+                change.cluster.pass_with_disks(if number == 4 { lead_ms } else { 0 });
+            }
+            while !change.is_ready() {
+                assert!(change.cluster.mono_ms < began_ms + 2 * MOVES_MS);
+                change.cluster.pass_with_disks(50);
+            }
+            change.cluster.mono_ms - began_ms
+        })
+    });
+    assert!((0..2).all(|stage| first_ms[stage] < together_ms[stage] + 500), "{together_ms:?} {first_ms:?}");
+}
+
+#[test]
 fn a_change_moves_all_that_was_written_before_and_meanwhile() {
     let mut change = Change::begin(&[1, 2, 3], &[2, 3, 4], (3, 3), Bug::None);
     let key = change.key(&[1, 2, 3], &[2, 3, 4]);

@@ -5,7 +5,7 @@
 use super::{
     pending::ItemOutcome,
     phase::Phase,
-    progress::{FetchScope, SourceProgress},
+    progress::{FetchScope, SourceProgress, SourceState},
     source::PageVerdict,
     throttle::is_moving_here,
     work::Rebuilds,
@@ -244,6 +244,15 @@ impl Rebuilds {
 
     fn source(&mut self, slot: Slot, owner: MemberNumber) -> Option<&mut SourceProgress> {
         self.fetching(slot)?.sources.get_mut(&owner)
+    }
+
+    /// A source has refused a request for the slot, because it still works under an older layout.
+    pub(crate) fn source_lags(&mut self, slot: Slot, from: MemberNumber, cx: &mut Context<'_>) {
+        if let Some(&mut SourceProgress { state: SourceState::Requested { session }, .. }) =
+            self.source(slot, from)
+        {
+            self.request_failed(slot, from, session, cx);
+        }
     }
 
     /// A request got no usable answer. It is repeated after a pause.
