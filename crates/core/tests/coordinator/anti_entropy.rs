@@ -114,8 +114,12 @@ fn the_oldest_write_that_a_server_may_lack_has_an_age() {
     cluster.pass_with_disks(10 * ROUND_MS);
     assert!(oldest_lacks(&cluster)[2] >= cluster.mono_ms - written_ms, "{:?}", oldest_lacks(&cluster));
     cluster.lost = None;
-    cluster.pass_with_disks(3 * ROUND_MS);
-    assert!(oldest_lacks(&cluster).iter().all(|age| *age < 2 * ROUND_MS), "{:?}", oldest_lacks(&cluster));
+    // Afterwards the ages rise again, because rounds without a difference slow down.
+    let deadline_ms = cluster.mono_ms + 3 * ROUND_MS;
+    while oldest_lacks(&cluster).iter().any(|age| *age >= 2 * ROUND_MS) {
+        assert!(cluster.mono_ms < deadline_ms, "{:?}", oldest_lacks(&cluster));
+        cluster.pass_with_disks(100);
+    }
     // A slot that always differs because it is written all the time must not count as old.
     for _ in 0..6 * ROUND_MS / 10 {
         cluster.lost = Some(|to, body| to.0 == 3 && is_write(body));

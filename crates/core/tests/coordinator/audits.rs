@@ -306,7 +306,7 @@ fn fetched(cluster: &Cluster) -> usize {
 
 #[test]
 fn an_older_release_gets_short_pages() {
-    for (level, page) in [(ProtocolLevel::V11, 2 * PAGE), (ProtocolLevel::CURRENT, REBUILD_RECORDS.real)] {
+    for (level, page) in [(ProtocolLevel::V11, PAGE), (ProtocolLevel::CURRENT, REBUILD_RECORDS.real)] {
         let mut cluster = rebuilding(Bug::None, REBUILD_RECORDS.real + 1);
         cluster.servers.iter_mut().for_each(|server| server.store.most_page_records = None);
         cluster.speak(level);

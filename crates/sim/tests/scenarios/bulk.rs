@@ -101,16 +101,16 @@ fn a_slot_is_copied_once_past_the_log_and_survives_a_power_cut() {
 #[test]
 fn a_large_slot_comes_once_to_an_empty_disk_and_needs_no_second_read() {
     let capacity = Capacity { large_slot_keys: KEYS / 2, ..Capacity::default() };
-    let mut lab = Lab::planned(RunPlan { capacity, ..RunPlan::quiet(3, Bug::None) });
+    let mut lab = Lab::planned(RunPlan { capacity, anti_entropy: true, ..RunPlan::quiet(3, Bug::None) });
     let tag = (0u32..).map(|it| it.to_string()).find(|it| Slot::of(it.as_bytes()) == Slot::FIRST).unwrap();
     lab.padding = 4_000;
     for number in 0..KEYS {
         lab.use_key(&format!("{{{tag}}}{number}"));
         lab.set(1, ALL);
     }
+    limit_transfers(&mut lab, Some(100_000));
     lab.wait_ms(3_000);
     lab.lose_disk(3);
-    limit_transfers(&mut lab, Some(100_000));
     let ranges = |lab: &Lab, server: usize| {
         let server = &lab.world.servers[server];
         let unit = &server.process.as_ref().unwrap().units[server.shard_of(Some(Slot::FIRST))];
@@ -118,6 +118,7 @@ fn a_large_slot_comes_once_to_an_empty_disk_and_needs_no_second_read() {
     };
     wait_until(&mut lab, |lab| ranges(lab, 2).is_some());
     assert!(count(&lab, |it| it.records_fetched) < KEYS, "the ranges come before the last page");
+    wait_until(&mut lab, |lab| count(lab, |it| it.records_fetched) >= KEYS);
     limit_transfers(&mut lab, None);
     wait_until(&mut lab, is_complete);
     assert_eq!(count(&lab, |it| it.records_fetched), KEYS);

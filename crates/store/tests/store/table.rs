@@ -182,8 +182,9 @@ fn a_large_index_stays_on_the_disk() {
     let (disk, entries) = (disk(), entries(&mut rng, 20_000));
     let flat = write(&disk, 1, &entries, options(Compression::Lz4, 1 << 20));
     let cut = write(&disk, 2, &entries, options(Compression::Lz4, 1 << 12));
-    let filter = entries.len() * 10 / 8;
-    let (flat_bytes, cut_bytes) = (flat.memory_bytes() - filter, cut.memory_bytes() - filter);
+    // The filter, and a bit for each slot of the cell.
+    let others = (entries.len() * 10 + 1_024) / 8;
+    let (flat_bytes, cut_bytes) = (flat.memory_bytes() - others, cut.memory_bytes() - others);
     assert!(
         (25_000..35_000).contains(&flat_bytes) && cut_bytes < flat_bytes / 20,
         "{flat_bytes} and {cut_bytes}"

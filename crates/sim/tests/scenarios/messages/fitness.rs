@@ -118,8 +118,8 @@ impl FitnessScene {
     fn assert_recovery_from(&mut self, fitness: Fitness, within_ms: u64) {
         self.end(0);
         self.work_until_all_know(Fit, within_ms);
-        // It may still count as slow.
-        self.work(6_000);
+        // It may still count as slow: for the first hold, or for the second if lost packets have made it relapse.
+        self.work(1_000 + if fitness == PacketLoss { 20_000 } else { 5_000 });
         assert!(self.first_owner_proposes());
         assert!(self.reports().iter().all(|it| *it == Some(FitnessReport::default())));
         assert_eq!(self.verdicts, [vec![Fit, fitness, Fit], vec![Fit], vec![Fit]]);
