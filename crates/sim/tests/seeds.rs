@@ -164,6 +164,13 @@ fn a_proposer_does_not_preempt_its_own_seal() {
     replay(Profile::CommandsMembers, 1_798_620_000_483);
 }
 
+/// In this seed a peer has room for one list of keys, and is asked for eight at a time.
+#[test]
+#[ignore = "long: several seconds of CPU"]
+fn gate_an_exchange_goes_on_beside_busy_replies() {
+    replay_with_knobs(Profile::Rot, 84_010_300_940, "EXCHANGE_SERVED=1");
+}
+
 /// In this seed a link breaks in one direction while all peers count as late.
 #[test]
 fn requests_leave_a_proposer_that_they_do_not_reach() {

@@ -64,6 +64,13 @@ impl SessionFindings {
         self.full_scans.remove(&(peer, slot));
     }
 
+    /// A full scan for which the peer had no room may begin again without the pause.
+    pub(super) fn note_busy(&mut self, peer: MemberNumber, slot: Slot) {
+        if let Some(began_ms) = self.full_scans.remove(&(peer, slot)) {
+            self.differing.entry((peer, slot)).or_insert(began_ms);
+        }
+    }
+
     /// After an absence, earlier full scans are outdated.
     pub(super) fn forget_full_scans(&mut self) {
         self.full_scans.clear();

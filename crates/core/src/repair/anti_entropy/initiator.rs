@@ -265,7 +265,12 @@ impl Initiator {
                 findings.note_refused(from, slot);
                 session.end_slot(slot);
             }
-            (Exchange::Busy { .. }, Some(slot), _) if !cx.is_near(from) => session.requeue_slot(slot),
+            (Exchange::Busy { .. }, Some(slot), _) => {
+                findings.note_busy(from, slot);
+                if !session.requeue_slot(slot, cx.is_near(from)) {
+                    return self.abort_session(cx);
+                }
+            }
             _ => return self.abort_session(cx),
         }
         self.advance_session(cx);

@@ -274,11 +274,17 @@ impl Session {
         self.window.widen();
     }
 
-    /// The peer is busy: requeues the slot and narrows the window.
-    pub(super) fn requeue_slot(&mut self, slot: Slot) {
-        if self.active.remove(&slot).is_some() {
-            self.window.narrow();
-            self.queued_slots.push_back(slot);
+    /// The peer is busy: requeues the slot and narrows the window. Returns false if a near peer serves none of the session's slots.
+    pub(super) fn requeue_slot(&mut self, slot: Slot, is_near: bool) -> bool {
+        if self.active.remove(&slot).is_none() {
+            return true;
         }
+        self.queued_slots.push_back(slot);
+        match is_near {
+            true => self.window.narrow_to(self.active.len()),
+            false => self.window.narrow(),
+        }
+        // Without a round trip or another slot to wait for, the request would be repeated without a pause.
+        !is_near || !self.active.is_empty()
     }
 }

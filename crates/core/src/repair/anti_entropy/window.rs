@@ -1,8 +1,7 @@
 //! How many slots a session compares concurrently.
 //!
-//! With a near peer the number is small and fixed. With a peer in another data centre it follows
-//! additive increase, multiplicative decrease: it grows with each compared slot, and halves when
-//! the peer is busy or replies exceed the budget.
+//! The number follows additive increase, multiplicative decrease: it grows with each compared slot, and halves when
+//! the peer is busy or replies exceed the budget. With a near peer it stays small.
 
 use crate::limits::{EXCHANGE_FAR_WINDOW, EXCHANGE_WINDOW};
 
@@ -29,7 +28,12 @@ impl Window {
 
     /// Backpressure: halves the window.
     pub(super) fn narrow(&mut self) {
-        self.slots = (self.slots / 2).max(EXCHANGE_WINDOW.get());
+        self.slots = (self.slots / 2).max(EXCHANGE_WINDOW.get().min(self.slots));
+    }
+
+    /// A near peer is busy, and serves only the `active` slots.
+    pub(super) fn narrow_to(&mut self, active: usize) {
+        self.slots = active.max(1);
     }
 }
 
@@ -50,5 +54,8 @@ mod tests {
             far.narrow();
         }
         assert_eq!((near.slots, far.slots), (EXCHANGE_WINDOW.real, EXCHANGE_WINDOW.real));
+        near.narrow_to(2);
+        near.narrow();
+        assert_eq!(near.slots, 2);
     }
 }
