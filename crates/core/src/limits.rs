@@ -195,6 +195,8 @@ pub const CATCH_UP_FETCHES: Knob = knob!(CATCH_UP_FETCHES, 64, 1..=4);
 pub const CATCH_UP_TIMEOUT_MS: u64 = 2_000;
 /// Catch-up repeats a failed request after this long, in milliseconds.
 pub const CATCH_UP_REST_MS: u64 = 200;
+/// Catch-up waits this long for an old owner that loses a slot and is out of reach but not down, in milliseconds.
+pub const CATCH_UP_PATIENCE_MS: u64 = 15_000;
 /// How often a shard checks which slots have caught up, in milliseconds.
 pub const CATCH_UP_CHECK_MS: u64 = 50;
 /// Slots that a shard has lost by a layout change and whose data it removes in one tick.

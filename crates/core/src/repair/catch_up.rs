@@ -11,7 +11,8 @@ use crate::{
     base::ids::{Lsn, MemberNumber},
     bug::Bug,
     limits::{
-        CATCH_UP_CHECK_MS, CATCH_UP_FETCHES, CATCH_UP_REST_MS, CATCH_UP_TIMEOUT_MS, CELLS, EXCHANGE_GROUP,
+        CATCH_UP_CHECK_MS, CATCH_UP_FETCHES, CATCH_UP_PATIENCE_MS, CATCH_UP_REST_MS, CATCH_UP_TIMEOUT_MS,
+        CELLS, EXCHANGE_GROUP,
     },
     local::replica::Context,
     membership::layout_log::Stage,
@@ -58,6 +59,8 @@ pub(crate) struct CatchUp {
     differing: BTreeMap<(Slot, MemberNumber), u64>,
     /// Fetches that have not ended.
     fetching: BTreeSet<(Slot, MemberNumber)>,
+    /// Until when old owners that are out of reach are waited for.
+    patient_until_ms: u64,
     /// When it was last checked which slots have caught up.
     checked_ms: u64,
     /// Everything that was fetched is in the log up to here.
@@ -67,7 +70,8 @@ pub(crate) struct CatchUp {
 impl CatchUp {
     /// A new layout record has taken effect: finds the slots that must catch up.
     pub(crate) fn enter(&mut self, cx: &Context<'_>) {
-        *self = CatchUp { begun: true, ..CatchUp::default() };
+        let patient_until_ms = cx.now.mono_ms + CATCH_UP_PATIENCE_MS;
+        *self = CatchUp { begun: true, patient_until_ms, ..CatchUp::default() };
         if cx.layout_record.stage() != Stage::Joint || cx.config.bug.is(Bug::CaughtUpEarly) {
             return;
         }
@@ -187,7 +191,8 @@ impl CatchUp {
     /// Removes the slots that have caught up.
     fn remove_caught_up(&mut self, cx: &mut Context<'_>) {
         let Some((&slot, _)) = self.slots.last_key_value() else { return };
-        self.slots.retain(|&slot, done| !has_caught_up(slot, done, cx));
+        let is_patient = cx.now.mono_ms < self.patient_until_ms;
+        self.slots.retain(|&slot, done| !has_caught_up(slot, done, is_patient, cx));
         if self.slots.is_empty() {
             // This position covers all records that are here now.
             self.fetched_lsn = cx.mark_slot(slot, &cx.slot_meta(slot), false);
@@ -208,7 +213,7 @@ impl CatchUp {
 }
 
 /// Rule R25: this server has the records of every old owner that is up, and of enough owners to intersect every quorum.
-fn has_caught_up(slot: Slot, fetched_from: &[MemberNumber], cx: &Context<'_>) -> bool {
+fn has_caught_up(slot: Slot, fetched_from: &[MemberNumber], is_patient: bool, cx: &Context<'_>) -> bool {
     let mut sources = Members::from_slice(fetched_from);
     if cx.owns(slot) {
         sources.push(cx.config.me);
@@ -216,7 +221,11 @@ fn has_caught_up(slot: Slot, fetched_from: &[MemberNumber], cx: &Context<'_>) ->
     if cx.config.bug.is(Bug::CaughtUpFromOne) && !sources.is_empty() {
         return true;
     }
-    let is_missing = |owner| cx.liveness.is_live(owner) && !fetched_from.contains(&owner);
+    // An owner that loses the slot drops the writes that only it has, so a short outage must not leave it out.
+    let leaves = |owner| cx.layout_record.joint_owners(slot).is_some_and(|next| !next.contains(&owner));
+    let is_awaited = |owner| is_patient && leaves(owner) && !cx.liveness.is_down(owner);
+    let is_missing =
+        |owner| (cx.liveness.is_live(owner) || is_awaited(owner)) && !fetched_from.contains(&owner);
     if cx.other_owners(slot).into_iter().any(is_missing) && !cx.config.bug.is(Bug::CaughtUpFromEnough) {
         return false;
     }

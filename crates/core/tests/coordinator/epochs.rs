@@ -132,6 +132,25 @@ fn gate_a_new_owner_catches_up_with_all_that_answer() {
     assert!(caught_up_without_the_only_copy(Bug::CaughtUpFromEnough), "the bug is caught");
 }
 
+#[test]
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_new_owner_waits_a_while_for_a_leaving_owner_that_is_out_of_reach() {
+    for is_healed in [true, false] {
+        let mut change = Change::begin(&[1, 2], &[1, 3], (2, 2), Bug::None);
+        let key = change.key(&[1, 2], &[1, 3]);
+        change.copy();
+        change.cluster.cut = vec![(2, 1), (2, 3), (3, 2)];
+        assert!(matches!(change.cluster.run(2, &key, plain("v"), level(1, false)), Outcome::Written(_)));
+        change.catch_up();
+        assert!(!change.is_ready());
+        change.cluster.cut.retain(|link| !is_healed || *link == (2, 1));
+        change.cluster.pass_with_disks(MOVES_MS);
+        assert!(change.is_ready());
+        change.complete();
+        assert_eq!(change.cluster.value(3, &key, STRICT).is_some(), is_healed);
+    }
+}
+
 /// Two of three owners have a write, and the slot loses one of them. Returns whether the one that lacks the write gets it.
 fn the_rest_has_it(bug: Bug) -> bool {
     let mut change = Change::begin(&[1, 2, 3], &[1, 2, 3], (3, 2), bug);
