@@ -16,7 +16,7 @@ use crate::{
     log::{Flushed, LogBatch, deltas::DeltaEncoder},
     options::Options,
     shortage::Shortage,
-    table::{KeyRef, Table},
+    table::KeyRef,
 };
 use bytes::Bytes;
 use cell::Cell;
@@ -58,6 +58,7 @@ mod plan;
 mod ranges;
 mod reclaim;
 mod remembered;
+mod replaced;
 mod retained;
 mod scan;
 mod search;
@@ -125,10 +126,7 @@ pub struct Engine {
     compacting: Option<usize>,
     /// What is left of [`Options::merge_delay_ticks`].
     merge_delay_ticks: u32,
-    /// Replaced tables, which new lookups do not use. Each is removed when nothing uses it any more.
-    gone: Vec<Arc<Table>>,
-    /// Tables whose files are being removed.
-    removing: usize,
+    replaced: replaced::ReplacedTables,
     /// Memtables whose contents are in tables, but whose memory is not freed yet. It still counts towards the budget.
     dropped: Vec<Arc<cell::Frozen>>,
     /// A job is freeing the memory of a memtable from `dropped`.
@@ -201,8 +199,7 @@ impl Engine {
             installing: false,
             compacting: None,
             merge_delay_ticks: options.merge_delay_ticks,
-            gone: Vec::new(),
-            removing: 0,
+            replaced: replaced::ReplacedTables::default(),
             dropped: Vec::new(),
             freeing: false,
             flushed: Vec::new(),
@@ -335,7 +332,7 @@ impl Engine {
         }
         if std::mem::take(&mut self.work_due) {
             self.plan(jobs);
-        } else if !self.gone.is_empty() {
+        } else if self.replaced.has_waiting() {
             self.remove_unused(jobs);
         }
     }

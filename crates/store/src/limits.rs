@@ -79,8 +79,7 @@ pub(crate) fn stall_runs() -> usize {
 }
 /// How many bytes are copied at a time when a folder is copied.
 pub const COPY_BYTES: usize = 1024 * 1024;
-/// How many merged tables scans and checkpoints may keep open, for each cell of an engine. With more of them merges
-/// wait.
+/// How many merged tables scans may keep open, for each cell of an engine. With more of them merges wait.
 pub const HELD_TABLES: Knob = knob!(HELD_TABLES, STALL_RUNS + 2, 8..=10);
 
 /// Most files of tables that are open at a time: the tables of the cells, those that merges write, and those that are

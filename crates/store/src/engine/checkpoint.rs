@@ -6,7 +6,7 @@
 //!
 //! Each shard makes its part. [`crate::checkpoint::seal`] completes the folder when it has all parts.
 
-use super::{Draft, Engine, cell::Cell};
+use super::{Draft, Engine, cell::Cell, replaced::PinnedTables};
 use crate::{
     checkpoint::Part,
     engine::job::{CheckpointJob, Job, Work},
@@ -35,6 +35,8 @@ impl Making {
 pub(crate) struct Noted {
     pub(crate) cell: u16,
     pub(crate) manifest: Draft,
+    /// Other cells may have to merge before they can flush.
+    _pin: PinnedTables,
 }
 
 impl Engine {
@@ -76,7 +78,7 @@ impl Engine {
             tables: cell.tables.clone(),
             slots: Arc::clone(&cell.flushed_slots),
         };
-        making.noted.push(Noted { cell: cell.number, manifest });
+        making.noted.push(Noted { cell: cell.number, manifest, _pin: self.replaced.pin(&cell.tables) });
     }
 
     /// Appends the job that makes the folder, once all cells are noted.

@@ -4,6 +4,7 @@ use super::{
     Engine,
     job::{Job, Work},
     memtable::{Memtable, MemtableEntry},
+    replaced::PinnedTables,
 };
 use crate::{
     drops::Drops,
@@ -28,6 +29,7 @@ struct CellPin {
     memtables: Vec<(Lsn, SortedEntries)>,
     /// A layer has one table of each key range, in the order of their keys.
     layers: Vec<Vec<Arc<Table>>>,
+    tables: PinnedTables,
     drops: Drops,
 }
 
@@ -49,7 +51,7 @@ pub fn pin_cell(first: Slot, engine: &mut Engine) -> Box<dyn PinnedCell> {
             layers[layer].push(Arc::clone(table));
         }
     }
-    Box::new(CellPin { memtables, layers, drops })
+    Box::new(CellPin { memtables, layers, tables: engine.replaced.pin(&cell.tables), drops })
 }
 
 /// See [`Pinning::run`](clockwise_core::records::storage::Pinning::run).
@@ -62,7 +64,7 @@ pub fn run_on_pin(slot: Slot, work: PinnedWork, engine: &mut Engine) -> JobId {
 
 /// Whether the disk is nearly full, and the pin keeps a table that a merge has replaced.
 pub fn pin_wastes_space(pinned: &dyn PinnedCell, engine: &Engine) -> bool {
-    engine.space.nearly_full && engine.gone.iter().any(|table| pinned.keeps_table(table.owner()))
+    engine.space.nearly_full && engine.replaced.pinned().iter().any(|table| pinned.keeps_table(table.owner()))
 }
 
 fn sorted(memtable: &Memtable) -> Vec<CopiedEntry> {
@@ -145,7 +147,7 @@ impl PinnedCell for CellPin {
     }
 
     fn keeps_table(&self, id: u64) -> bool {
-        self.layers.iter().flatten().any(|table| table.owner() == id)
+        self.tables.has(id)
     }
 }
 

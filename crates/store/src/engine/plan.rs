@@ -248,14 +248,11 @@ impl Engine {
             jobs.push(Job::of(shard, Work::Free(FreeJob::Whole(frozen))));
         }
         let urgent = self.is_removal_urgent();
-        // If only this list refers to a table, nothing can get another reference to it.
-        let unused = self.gone.extract_if(.., |table| Arc::strong_count(table) == 1);
-        let (before, mut freed) = (jobs.len(), 0);
-        jobs.extend(unused.map(|table| {
+        let mut freed = 0;
+        jobs.extend(self.replaced.take_unused().into_iter().map(|table| {
             freed += table.memory_bytes();
             Job::of(shard, Work::Remove { table, urgent })
         }));
-        self.removing += jobs.len() - before;
         if freed > 0 {
             self.table_memory.held_bytes -= freed;
             self.fit_cache();
@@ -405,9 +402,7 @@ impl Engine {
         jobs: &mut Vec<Job>,
     ) {
         // Replaced tables stay open as long as something reads them, so their number is limited.
-        if self.gone.len() + self.removing + tables.len().min(stall_runs())
-            > self.cells.len() * HELD_TABLES.get()
-        {
+        if self.replaced.held() + tables.len().min(stall_runs()) > self.cells.len() * HELD_TABLES.get() {
             return;
         }
         let bottom = self.cells[at].ranges.is_bottom(&tables);
@@ -482,7 +477,7 @@ impl Engine {
                 self.slices.push(Job::of(self.shard, Work::Truncate(job)));
             }
             Done::Remove(result) => {
-                self.removing -= 1;
+                self.replaced.removed();
                 self.space.due |= self.space.nearly_full;
                 self.stats.failed_jobs += u64::from(result.is_err());
             }
@@ -590,7 +585,7 @@ impl Engine {
             let owners: Vec<u64> = next.gone.iter().map(|table| table.owner()).collect();
             owners.iter().for_each(|owner| self.damages.forget(*owner));
             self.cache.purge(owners);
-            self.gone.extend(next.gone);
+            self.replaced.add(next.gone);
         }
         cell.forget_drops();
         cell.work.reclaim_due = true;

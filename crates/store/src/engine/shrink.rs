@@ -170,7 +170,7 @@ impl Engine {
 
     /// Whether tables that a merge has replaced are still on the disk.
     pub fn has_replaced_tables(&self) -> bool {
-        !self.gone.is_empty() || self.removing > 0
+        !self.replaced.is_empty()
     }
 
     fn is_flushed(&self, request: ShrinkRequest) -> bool {

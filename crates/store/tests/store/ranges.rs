@@ -5,7 +5,7 @@ use clockwise_core::{
     records::slot::Slot,
     records::storage::{SpaceUse, Storage},
 };
-use clockwise_store::{Disk, Options, ScanRange, SimDisk, pinned::pin_cell};
+use clockwise_store::{Disk, Options, ScanRange, SimDisk, limits::HELD_TABLES, pinned::pin_cell};
 use fastrand::Rng;
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -159,4 +159,28 @@ fn a_pin_reads_all_ranges_as_they_were() {
             assert_eq!(pin.get(SLOT, &key), Ok(record.map(Into::into)));
         }
     }
+}
+
+#[test]
+fn merges_go_on_while_a_pin_holds_the_tables_of_many_ranges() {
+    let options = Options { range_bytes: 4 << 10, memtable_bytes: 1 << 20, ..small(16) };
+    let (disk, mut server) = Server::on_empty_disk(&options);
+    let mut rng = Rng::with_seed(1);
+    let mut overwrite = |server: &mut Server| {
+        (0..100).for_each(|_| write(server, rng.u32(..2_000), Some(noise(&mut rng, 100))));
+        server.flush();
+        server.engines[0].stats()
+    };
+    let enough = (0..200).any(|_| overwrite(&mut server).tables > HELD_TABLES.real as u64 + 10);
+    assert!(enough, "{:?}", server.engines[0].stats());
+    let pin = pin_cell(SLOT, &mut server.engines[0]);
+    for _ in 0..100 {
+        let stats = overwrite(&mut server);
+        assert_eq!((stats.pressure, stats.backlog), (0, 0), "{stats:?}");
+    }
+    assert!(server.engines[0].has_replaced_tables());
+    drop(pin);
+    server.settle();
+    let files = disk.paths().into_iter().filter(|path| path.ends_with(".sst")).count();
+    assert_eq!(files as u64, server.engines[0].stats().tables);
 }
