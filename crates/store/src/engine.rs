@@ -53,6 +53,7 @@ mod log_growth;
 mod lookup;
 mod memory;
 pub(crate) mod memtable;
+mod merges;
 pub mod pinned;
 mod plan;
 mod ranges;
@@ -60,6 +61,7 @@ mod reclaim;
 mod remembered;
 mod replaced;
 mod retained;
+mod running;
 mod scan;
 mod search;
 mod settings;
@@ -122,8 +124,7 @@ pub struct Engine {
     flushing: bool,
     /// Manifests are being written.
     installing: bool,
-    /// The cell whose tables are being merged. A shard merges in one cell at a time.
-    compacting: Option<usize>,
+    merges: running::RunningMerges,
     /// What is left of [`Options::merge_delay_ticks`].
     merge_delay_ticks: u32,
     replaced: replaced::ReplacedTables,
@@ -197,7 +198,7 @@ impl Engine {
             work_due: true,
             flushing: false,
             installing: false,
-            compacting: None,
+            merges: running::RunningMerges::default(),
             merge_delay_ticks: options.merge_delay_ticks,
             replaced: replaced::ReplacedTables::default(),
             dropped: Vec::new(),

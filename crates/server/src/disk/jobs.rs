@@ -10,12 +10,15 @@ use std::{
     time::{Duration, Instant},
 };
 
+/// So many shards share a thread for their merges.
+const SHARDS_PER_MERGE_THREAD: usize = 4;
+
 /// Name and number of a lane's threads. Threads that read spend most of their time waiting for the disk.
-fn threads_of(lane: JobLane) -> (&'static str, usize) {
+fn threads_of(lane: JobLane, shards: usize) -> (&'static str, usize) {
     match lane {
         JobLane::Read => ("read", 32),
         JobLane::Flush => ("flush", 1),
-        JobLane::Merge => ("compaction", 1),
+        JobLane::Merge => ("compaction", shards.div_ceil(SHARDS_PER_MERGE_THREAD)),
         JobLane::Free => ("free", 1),
     }
 }
@@ -49,7 +52,7 @@ pub(crate) fn start_job_threads(
 ) -> io::Result<Vec<JoinHandle<()>>> {
     let mut threads = Vec::new();
     for lane in JobLane::ALL {
-        let (name, count) = threads_of(lane);
+        let (name, count) = threads_of(lane, shared.mailboxes.iter().count());
         for number in 0..count {
             let (shared, disk) = (Arc::clone(shared), Arc::clone(disk));
             let thread = thread::Builder::new().name(format!("{name}-{number}"));

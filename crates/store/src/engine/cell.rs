@@ -113,11 +113,11 @@ pub(crate) struct Installing {
     pub(crate) slots: Arc<Remembered>,
     /// Whether the manifest contains a flush, so that the oldest closed memtable can go.
     pub(crate) flush: bool,
-    /// The merge whose result the manifest contains.
     pub(crate) compaction: Option<Compaction>,
 }
 
-/// The result of a merge.
+/// The result of the merges that one manifest contains.
+#[derive(Default)]
 pub(crate) struct Compaction {
     /// The numbers of the merged tables.
     pub(crate) merged: Vec<u64>,
@@ -571,8 +571,9 @@ impl Cell {
                     next.tables.splice(..0, tables);
                 }
                 Edit::Compacted { inputs, tables, left_out } => {
-                    let merged = tables.iter().map(|table| table.info().number).collect();
-                    next.compaction = Some(Compaction { merged, left_out });
+                    let compaction = next.compaction.get_or_insert_default();
+                    compaction.merged.extend(tables.iter().map(|table| table.info().number));
+                    compaction.left_out |= left_out;
                     let is_input = |table: &Arc<Table>| inputs.contains(&table.info().number);
                     let start =
                         next.tables.iter().position(is_input).expect("only compaction removes tables");

@@ -9,7 +9,6 @@
 
 use super::{
     Engine,
-    checkpoint::Making,
     ranges::{file_bytes, runs},
 };
 use crate::{
@@ -118,9 +117,7 @@ impl Engine {
             return;
         };
         self.savings.bytes = self.savings.bytes.saturating_sub(cost_bytes);
-        let until = Making::drops_until(self.checkpoint.as_ref(), at, self.durable);
-        let drops = self.cells[at].durable_drops(until);
-        self.merge(at, first..end, false, drops, jobs);
+        self.merge(at, first..end, false, jobs);
     }
 }
 

@@ -81,11 +81,11 @@ pub enum JobKind {
 /// Jobs that share threads. Jobs of different lanes should not wait for each other, so each lane needs its own threads.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Lane {
-    /// Cold reads and pages of scans. Each waits for the disk, so many of them should run at a time.
+    /// Cold reads, pages of scans, and surveys. Each waits for the disk, so many of them should run at a time.
     Read,
     /// Jobs that must end before memory can be freed: flushes and installs. Also other short work on the disk.
     Flush,
-    /// Merges, surveys and truncations, which nobody waits for; see [`Job::is_patient`].
+    /// Merges and truncations, which nobody waits for; see [`Job::is_patient`].
     Merge,
     /// The freeing of memory, which is quick.
     Free,
@@ -109,11 +109,11 @@ impl JobKind {
     /// The lane whose threads run jobs of this kind.
     pub fn lane(self) -> Lane {
         match self {
-            JobKind::Read | JobKind::Scan => Lane::Read,
+            JobKind::Read | JobKind::Scan | JobKind::Survey => Lane::Read,
             JobKind::Install | JobKind::Flush | JobKind::Space | JobKind::Checkpoint | JobKind::Remove => {
                 Lane::Flush
             }
-            JobKind::Compact | JobKind::Survey | JobKind::Truncate => Lane::Merge,
+            JobKind::Compact | JobKind::Truncate => Lane::Merge,
             JobKind::Free => Lane::Free,
         }
     }

@@ -19,7 +19,7 @@ const PLANNED_PERCENT: usize = 85;
 /// The largest index that stays in memory as a whole if not all indexes can, in bytes.
 const SMALL_INDEX_BYTES: Knob = knob!(SMALL_INDEX_BYTES, 128 * 1024, 1..=256);
 
-/// The kinds of jobs that build tables. At most one job of each kind runs at a time.
+/// The kinds of jobs that build tables.
 #[derive(Clone, Copy)]
 pub(super) enum Builds {
     Flush,
@@ -32,18 +32,25 @@ pub(super) struct TableMemory {
     /// Memory of all tables that exist: those in use, those that no manifest lists yet, and replaced ones that are not
     /// freed yet.
     pub(super) held_bytes: usize,
-    /// Memory that is reserved for filters that are being built, by kind of job.
-    promised_bytes: [usize; 2],
+    /// Memory that is reserved for filters that are being built: by the one flush, and by all merges.
+    flush_bytes: usize,
+    merge_bytes: usize,
 }
 
 impl TableMemory {
     fn all_bytes(&self) -> usize {
-        self.held_bytes + self.promised_bytes.iter().sum::<usize>()
+        self.held_bytes + self.flush_bytes + self.merge_bytes
     }
 
-    /// Counts the tables that a job has built, in place of the memory that was reserved for them.
-    pub(super) fn built<'a>(&mut self, by: Builds, tables: impl Iterator<Item = &'a Arc<Table>>) {
-        self.promised_bytes[by as usize] = 0;
+    /// Counts the tables of a flush, in place of the memory that was reserved for them.
+    pub(super) fn flushed<'a>(&mut self, tables: impl Iterator<Item = &'a Arc<Table>>) {
+        self.flush_bytes = 0;
+        self.held_bytes += tables.map(|table| table.memory_bytes()).sum::<usize>();
+    }
+
+    /// The same for a merge, for which [`Engine::promise`] has reserved so many bytes.
+    pub(super) fn merged<'a>(&mut self, promised_bytes: usize, tables: impl Iterator<Item = &'a Arc<Table>>) {
+        self.merge_bytes -= promised_bytes;
         self.held_bytes += tables.map(|table| table.memory_bytes()).sum::<usize>();
     }
 }
@@ -128,8 +135,8 @@ impl Engine {
     }
 
     /// Chooses how a job must build its tables, so that they fit into the free memory, and reserves memory for their
-    /// filters. `keys` is the most keys that all of them have together.
-    pub(super) fn promise(&mut self, by: Builds, keys: u64, tables: usize) -> BuilderOptions {
+    /// filters. `keys` is the most keys that all of them have together. Also returns the reserved bytes.
+    pub(super) fn promise(&mut self, by: Builds, keys: u64, tables: usize) -> (BuilderOptions, usize) {
         let free = self.table_memory_limit().saturating_sub(self.table_memory.all_bytes());
         let builder = self.settings.builder;
         let tables = tables.max(1);
@@ -142,14 +149,18 @@ impl Engine {
             true => (free - filter_bytes) / 2 / tables,
             false => SMALL_INDEX_BYTES.get().min(free / 4 / tables),
         };
-        self.table_memory.promised_bytes[by as usize] = filter_bytes;
+        match by {
+            Builds::Flush => self.table_memory.flush_bytes = filter_bytes,
+            Builds::Merge => self.table_memory.merge_bytes += filter_bytes,
+        }
         self.fit_cache();
-        BuilderOptions {
+        let builder = BuilderOptions {
             bloom_bits_per_key: bits as u32,
             flat_index_bytes: builder.flat_index_bytes.min(index_bytes),
             sync_part: if self.pressure() == 0 { builder.sync_part } else { |file| file.sync() },
             indexed: super::large::indexed_slots(&self.cells),
             ..builder
-        }
+        };
+        (builder, filter_bytes)
     }
 }

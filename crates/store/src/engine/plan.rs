@@ -1,7 +1,7 @@
-//! Plans background work and takes its results: which memtables are closed and flushed, which tables are merged and
+//! Plans background work and takes its results: which memtables are closed and flushed, which tables are
 //! removed, and when manifests are written.
 //!
-//! - A shard runs at most one flush and one merge at a time.
+//! - A shard runs at most one flush at a time. `merges` plans the merges.
 //! - One job at a time writes manifests, with all results that have come in.
 //! - Work that failed is tried again after the next tick. If it is unknown whether a manifest is durable, the engine fails.
 //! - While the disk has no space for flushes and manifests, writes are refused.
@@ -9,29 +9,21 @@
 use super::{
     Engine,
     cell::{Cell, Edit},
-    checkpoint::Making,
-    compaction::{self, Run},
     memory::Builds,
     memtable::FEW_ENTRIES,
     ranges::{file_bytes, runs},
-    reclaim,
 };
 use crate::{
-    drops::Drops,
-    engine::job::{
-        CompactDone, CompactJob, CompactPlan, Done, FlushDone, FlushJob, Flushing, FreeJob, Installed, Job,
-        Output, Work,
-    },
+    engine::job::{Done, FlushDone, FlushJob, Flushing, FreeJob, Installed, Job, Output, Work},
     error::is_full_or_read_only,
-    limits::{COMPACT_RUNS, FLUSH_BYTES, HELD_TABLES, RECLAIM_TABLES, SLOW_RUNS, TABLES, stall_runs},
+    limits::{FLUSH_BYTES, SLOW_RUNS, TABLES, stall_runs},
     log::Flushed,
-    table::Table,
 };
 use clockwise_core::{
     records::slot::Slot,
     records::storage::{LoadError, Loaded},
 };
-use std::{io, ops::Range, sync::Arc};
+use std::{io, sync::Arc};
 
 /// On a full disk the log is kept within this part of the reserve.
 const LOG_PART_WHEN_FULL: u64 = 8;
@@ -42,19 +34,7 @@ fn most_runs(cell: &Cell) -> usize {
     if cell.tables.len() < TABLES / 2 { most } else { most.max(stall_runs()) }
 }
 
-/// Takes the numbers for the tables of a flush or merge.
-fn next_output(cell: &mut Cell) -> Output {
-    let output = Output { cell: cell.number, number: cell.next_number, cuts: cell.ranges.cuts().to_vec() };
-    cell.next_number += output.cuts.len() as u64 + 1;
-    output
-}
-
 impl Engine {
-    /// The index of each cell, with the tables of each of its key ranges.
-    pub(super) fn key_ranges(&self) -> impl Iterator<Item = (usize, Range<usize>)> {
-        self.cells.iter().enumerate().flat_map(|(at, cell)| cell.ranges.iter().map(move |range| (at, range)))
-    }
-
     /// Closes the memtable that takes the most memory.
     pub(super) fn freeze_largest(&mut self) {
         let largest = (0..self.cells.len()).max_by_key(|&at| self.cells[at].active.bytes());
@@ -156,85 +136,10 @@ impl Engine {
         if self.is_recovering() && runs < stall_runs() {
             return;
         }
-        if self.compacting.is_none() {
-            self.adjust_ranges();
-        }
-        // These merges come in long series, during which flushes must not stall.
-        if self.compacting.is_none() && runs <= SLOW_RUNS.get() {
-            self.plan_shrink(jobs);
-        }
-        if self.compacting.is_none() && runs <= SLOW_RUNS.get() {
-            self.plan_split(jobs);
-        }
-        if self.compacting.is_none() {
-            self.plan_compaction(jobs);
-        }
-        if self.compacting.is_none() && runs > SLOW_RUNS.get() {
-            self.plan_shrink(jobs);
-        }
-        if self.compacting.is_none() && !self.failed {
-            self.plan_indexing(jobs);
-        }
-        if self.compacting.is_none() && !self.failed && self.merge_delay_ticks == 0 {
-            self.plan_erasure(jobs);
-        }
-        if self.compacting.is_some() || self.flushing {
+        self.plan_merges(runs, jobs);
+        if !self.merges.is_empty() || self.flushing {
             self.pressure_of_runs = self.pressure_of_runs.max(self.space.pressure());
         }
-    }
-
-    /// Sets [`Options::allows_key_ranges`](crate::Options::allows_key_ranges) while the engine runs.
-    pub fn allow_key_ranges(&mut self) {
-        self.settings.options.allows_key_ranges = true;
-    }
-
-    /// Finds the key ranges when an engine starts.
-    pub(super) fn recover_ranges(&mut self) {
-        let limit_bytes = self.settings.options.range_limit(self.space.last, 0);
-        self.cells.iter_mut().for_each(|cell| cell.ranges.recover(&mut cell.tables, limit_bytes));
-    }
-
-    /// Whether a merge can read these tables, and certainly has space.
-    fn may_split(&self, tables: &[Arc<Table>]) -> bool {
-        file_bytes(tables) < self.space.last.available_bytes
-            && tables.iter().all(|table| self.damages.is_mergeable(table, &Drops::default()))
-    }
-
-    /// Joins small key ranges, and chooses cuts in large ones. No merge may be running.
-    fn adjust_ranges(&mut self) {
-        let own_bytes = self.cells.iter().map(|cell| file_bytes(&cell.tables)).sum();
-        let total_bytes = self.full_merges.total_bytes(self.shard, own_bytes);
-        let limit_bytes = self.settings.options.range_limit(self.space.last, total_bytes);
-        for at in 0..self.cells.len() {
-            let cell = &self.cells[at];
-            let is_large = |range: &Range<usize>| {
-                let tables = &cell.tables[range.clone()];
-                file_bytes(tables) > limit_bytes && cell.ranges.uncut(tables) == 0 && self.may_split(tables)
-            };
-            let large: Vec<_> = cell.ranges.iter().filter(is_large).collect();
-            let cell = &mut self.cells[at];
-            if large.into_iter().any(|range| cell.ranges.split(&cell.tables[range], limit_bytes))
-                || cell.ranges.join(&cell.tables, limit_bytes)
-            {
-                cell.show(cell.tables.clone(), None);
-            }
-        }
-    }
-
-    /// Starts a merge of tables that span a cut.
-    fn plan_split(&mut self, jobs: &mut Vec<Job>) {
-        let next = self.key_ranges().find_map(|(at, range)| {
-            let cell = &self.cells[at];
-            let uncut = range.start..range.start + cell.ranges.uncut(&cell.tables[range]);
-            (!uncut.is_empty() && !cell.work.resting && self.may_split(&cell.tables[uncut.clone()]))
-                .then_some((at, uncut))
-        });
-        let Some((at, tables)) = next else { return };
-        if self.failed || !self.full_merges.may_begin() {
-            return;
-        }
-        let until = Making::drops_until(self.checkpoint.as_ref(), at, self.durable);
-        self.merge(at, tables, false, self.cells[at].durable_drops(until), jobs);
     }
 
     /// Appends jobs that free memtables and tables that nothing uses any more.
@@ -298,131 +203,16 @@ impl Engine {
                 break;
             }
             cell.work.flushing = true;
-            memtables.push(Flushing { output: next_output(cell), frozen });
+            memtables.push(Flushing { output: Output::next_of(cell), frozen });
         }
         if !memtables.is_empty() {
             self.flushing = true;
             let keys = memtables.iter().map(|flushing| flushing.frozen.memtable.len() as u64).sum();
-            let builder = self.promise(Builds::Flush, keys, memtables.len());
+            let (builder, _) = self.promise(Builds::Flush, keys, memtables.len());
             let (shortage, urgent) = (Arc::clone(&self.space.shortage), self.pressure() > 0);
             let job = super::bulk::hasten(FlushJob { memtables, builder, shortage, urgent }, self);
             jobs.push(Job::of(self.shard, Work::Flush(job)));
         }
-    }
-
-    fn plan_compaction(&mut self, jobs: &mut Vec<Job>) {
-        if self.failed {
-            return;
-        }
-        let may_merge_oldest = self.full_merges.may_begin();
-        // The range with the most runs gains most.
-        let candidates = self.key_ranges().filter_map(|(at, range)| {
-            let cell = &self.cells[at];
-            if range.len() < COMPACT_RUNS.get() || cell.work.resting || self.merge_delay_ticks > 0 {
-                return None;
-            }
-            // The drops matter here only if some table is damaged.
-            let drops = match self.damages.is_empty() {
-                true => Drops::default(),
-                false => cell.durable_drops(Making::drops_until(self.checkpoint.as_ref(), at, self.durable)),
-            };
-            let run = |tables: &[Arc<Table>]| Run {
-                bytes: file_bytes(tables),
-                mergeable: tables.iter().all(|table| self.damages.is_mergeable(table, &drops)),
-            };
-            let tables = &cell.tables[range.clone()];
-            let mut sizes: Vec<Run> = runs(tables).map(run).collect();
-            sizes.last_mut()?.mergeable &= may_merge_oldest;
-            let picked = match cell.tables.len() >= TABLES / 4 {
-                true => {
-                    Some(sizes.iter().take_while(|run| run.mergeable).count()).filter(|count| *count > 1)?
-                }
-                false => compaction::pick(&sizes, self.tables_are_over_their_memory()),
-            };
-            let count: usize = runs(tables).take(picked).map(<[_]>::len).sum();
-            (count > 0).then_some((sizes.len(), count, at, range.start))
-        });
-        let Some((_, count, at, start)) = candidates.max() else { return self.plan_reclaim(jobs) };
-        let until = Making::drops_until(self.checkpoint.as_ref(), at, self.durable);
-        let drops = self.cells[at].durable_drops(until);
-        self.merge(at, start..start + count, false, drops, jobs);
-    }
-
-    /// Rewrites a table that lacks the hash index of a large slot, if the disk has space to spare.
-    fn plan_indexing(&mut self, jobs: &mut Vec<Job>) {
-        let spare_bytes = self.space.last.available_bytes.saturating_sub(self.space.reserve_bytes);
-        let next =
-            self.cells.iter().enumerate().filter(|(_, cell)| !cell.work.resting).find_map(|(at, cell)| {
-                let is_due = |table: &Arc<Table>| {
-                    cell.lacks_hash_index(table)
-                        && table.info().file_bytes < spare_bytes / 2
-                        && self.damages.is_mergeable(table, &Drops::default())
-                };
-                Some((at, cell.tables.iter().position(is_due)?))
-            });
-        let Some((at, table)) = next else { return };
-        let until = Making::drops_until(self.checkpoint.as_ref(), at, self.durable);
-        self.merge(at, table..table + 1, false, self.cells[at].durable_drops(until), jobs);
-    }
-
-    /// When no other merge is due: rewrites or deletes the table with the most dropped data, if there is enough of it.
-    fn plan_reclaim(&mut self, jobs: &mut Vec<Job>) {
-        let (mut most, mut tables) = (None, 0);
-        let free_bytes_if_full = self.space.is_full().then_some(self.space.last.available_bytes);
-        for (at, cell) in self.cells.iter_mut().enumerate() {
-            if !std::mem::take(&mut cell.work.reclaim_due) || !cell.has_drops() {
-                continue;
-            }
-            if cell.work.resting || tables >= RECLAIM_TABLES.get() {
-                // This cell is checked later.
-                cell.work.reclaim_due = true;
-                self.work_due |= !cell.work.resting;
-                continue;
-            }
-            tables += cell.tables.len();
-            let until = Making::drops_until(self.checkpoint.as_ref(), at, self.durable);
-            let drops = cell.durable_drops(until);
-            if let Some(waste) = reclaim::most_wasteful(cell, &drops, &self.damages, free_bytes_if_full) {
-                cell.work.reclaim_due = true;
-                most = most.max(Some((waste, at)));
-            }
-        }
-        let Some((waste, at)) = most else { return };
-        let until = Making::drops_until(self.checkpoint.as_ref(), at, self.durable);
-        let drops = self.cells[at].durable_drops(until);
-        self.merge(at, waste.table..waste.table + 1, waste.whole, drops, jobs);
-    }
-
-    pub(super) fn merge(
-        &mut self,
-        at: usize,
-        tables: Range<usize>,
-        nothing_left: bool,
-        drops: Drops,
-        jobs: &mut Vec<Job>,
-    ) {
-        // Replaced tables stay open as long as something reads them, so their number is limited.
-        if self.replaced.held() + tables.len().min(stall_runs()) > self.cells.len() * HELD_TABLES.get() {
-            return;
-        }
-        let bottom = self.cells[at].ranges.is_bottom(&tables);
-        if bottom && !nothing_left && !self.full_merges.begin() {
-            return;
-        }
-        let keys = self.cells[at].merged_keys(tables.clone());
-        let builder = self.promise(Builds::Merge, if nothing_left { 0 } else { keys }, 1);
-        let cell = &mut self.cells[at];
-        let plan = CompactPlan {
-            output: next_output(cell),
-            bottom,
-            inputs: cell.tables[tables].to_vec(),
-            keys,
-            drops,
-            nothing_left,
-            builder,
-        };
-        self.compacting = Some(at);
-        jobs.push(Job::of(self.shard, Work::Compact(Box::new(CompactJob::new(plan)))));
     }
 
     /// Takes the result of a job other than a lookup. Appends the pages that it completes to `loaded`.
@@ -449,7 +239,7 @@ impl Engine {
             Done::Flush(done) => {
                 self.flushing = false;
                 let tables = done.iter().filter_map(|done| done.result.as_ref().ok()).flatten();
-                self.table_memory.built(Builds::Flush, tables);
+                self.table_memory.flushed(tables);
                 self.fit_cache();
                 done.into_iter().for_each(|done| self.flush_done(done));
             }
@@ -465,7 +255,7 @@ impl Engine {
                 }
             }
             Done::Compact(done) => {
-                self.table_memory.built(Builds::Merge, done.result.iter().flatten());
+                self.table_memory.merged(done.promised_bytes, done.result.iter().flatten());
                 self.fit_cache();
                 self.compact_done(done);
             }
@@ -537,32 +327,6 @@ impl Engine {
         }
     }
 
-    fn compact_done(&mut self, done: CompactDone) {
-        let CompactDone { cell, inputs, drops, result } = done;
-        let at = usize::from(cell) / self.settings.shards;
-        match result {
-            Ok(tables) => {
-                self.stats.compactions += 1;
-                self.stats.compacted_in_bytes += file_bytes(&inputs);
-                self.stats.compacted_out_bytes += file_bytes(&tables);
-                let inputs = inputs.iter().map(|table| table.info().number).collect();
-                let left_out = !drops.is_empty();
-                self.cells[at].work.edits.push(Edit::Compacted { inputs, tables, left_out });
-            }
-            Err(failure) => {
-                self.stats.failed_jobs += 1;
-                self.compacting = None;
-                self.full_merges.fail();
-                match failure {
-                    Some(merge) if merge.error == LoadError::Damaged => {
-                        self.note_unmergeable(at, &inputs[merge.input], &drops);
-                    }
-                    _ => self.cells[at].work.resting = true,
-                }
-            }
-        }
-    }
-
     /// Updates a cell after its new manifest has become durable.
     fn install(&mut self, at: usize) {
         let cell = &mut self.cells[at];
@@ -578,8 +342,9 @@ impl Engine {
         }
         let cell = &mut self.cells[at];
         if next.compaction.is_some() {
-            self.compacting = None;
-            self.full_merges.end();
+            if self.merges.end(&next.gone) {
+                self.full_merges.end();
+            }
             let newest = next.gone.iter().map(|table| table.info().newest).max();
             cell.merged = cell.merged.max(newest.unwrap_or(cell.merged));
             let owners: Vec<u64> = next.gone.iter().map(|table| table.owner()).collect();

@@ -37,7 +37,7 @@ fn spans(table: &Table, cut: &Bytes) -> bool {
 }
 
 impl KeyRanges {
-    pub(super) fn cuts(&self) -> &[Bytes] {
+    pub(crate) fn cuts(&self) -> &[Bytes] {
         &self.cuts
     }
 

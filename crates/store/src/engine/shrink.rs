@@ -3,7 +3,6 @@
 
 use super::{
     Engine,
-    checkpoint::Making,
     ranges::{file_bytes, runs},
 };
 use crate::{engine::job::Job, table::Table};
@@ -100,7 +99,7 @@ impl FullMerges {
         self.holds_gate || !self.is_serial
     }
 
-    /// The engine's merge has ended, whatever its kind and its result.
+    /// The merge that began first has ended, whatever its kind and its result.
     pub(super) fn end(&mut self) {
         self.runs_request = false;
         if std::mem::take(&mut self.holds_gate) {
@@ -108,7 +107,7 @@ impl FullMerges {
         }
     }
 
-    /// The engine's merge has failed. If it was a requested one, the request ends.
+    /// The merge that began first has failed. If it was a requested one, the request ends.
     pub(super) fn fail(&mut self) {
         if self.runs_request {
             self.replace_request(None);
@@ -184,7 +183,7 @@ impl Engine {
             return;
         }
         let (at, cell) = (request.at, &self.cells[request.at]);
-        let drops = cell.durable_drops(Making::drops_until(self.checkpoint.as_ref(), at, self.durable));
+        let drops = self.drops_to_apply(at);
         let merged_from = request.merged_from.unwrap_or(cell.next_number);
         let is_due = |tables: &[Arc<Table>]| {
             let has_waste =
@@ -196,7 +195,7 @@ impl Engine {
         let next = cell.ranges.iter().find(|range| !self.failed && is_due(&cell.tables[range.clone()]));
         let Some(range) = next else { return self.full_merges.replace_request(None) };
         self.full_merges.replace_request(Some(ShrinkRequest { merged_from: Some(merged_from), ..request }));
-        self.merge(at, range, false, drops, jobs);
-        self.full_merges.runs_request = self.compacting.is_some();
+        self.merge(at, range, false, jobs);
+        self.full_merges.runs_request = !self.merges.is_empty();
     }
 }

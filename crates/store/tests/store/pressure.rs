@@ -7,10 +7,11 @@ use clockwise_core::{
     records::storage::{Refusal, Storage},
 };
 use clockwise_store::{
-    Lane, Options, SimDisk,
+    JobKind, Lane, Options, SimDisk,
     limits::{SLOW_RUNS, STALL_RUNS},
 };
-use std::sync::Arc;
+use fastrand::Rng;
+use std::{collections::BTreeMap, sync::Arc};
 
 #[test]
 fn a_backlog_is_felt_smoothly() {
@@ -112,4 +113,38 @@ fn memory_is_counted_until_it_is_given_back() {
         server.engines[0].take_jobs(&mut free);
     }
     assert!(pieces >= 6 && left == 0, "{pieces} pieces, {left} bytes left");
+}
+
+#[test]
+fn new_tables_are_merged_while_a_long_merge_runs() {
+    let options = Options { memtable_bytes: 64 << 20, log_bytes: 64 << 20, ..small(1) };
+    let (_disk, mut server) = Server::on_empty_disk(&options);
+    let (slot, mut rng, mut model) = (Slot::FIRST, Rng::with_seed(1), BTreeMap::new());
+    let mut write = |server: &mut Server, keys: u32| {
+        for _ in 0..keys {
+            let (key, mut record) = (rng.u32(..4_000).to_be_bytes().to_vec(), vec![0; 100]);
+            rng.fill(&mut record);
+            model.insert(key.clone(), record.clone());
+            server.apply(&Op { slot, changes: vec![Change::Put(key, record, 0)] });
+        }
+        server.commit().expect("no fault");
+        server.engines[0].freeze_all();
+    };
+    let mut long = None;
+    for round in 0..4 + 3 * STALL_RUNS {
+        write(&mut server, if round < 4 { 2_000 } else { 5 });
+        while server.step(&mut Rng::with_seed(round as u64)) {
+            if long.is_none() {
+                long = server.jobs.extract_if(.., |job| job.kind() == JobKind::Compact).next();
+            }
+        }
+        let stats = server.engines[0].stats();
+        assert_eq!((stats.pressure, stats.backlog), (0, 0), "{stats:?}");
+    }
+    assert!(server.engines[0].stats().compactions > 20);
+    server.jobs.push(long.expect("the large tables are merged"));
+    server.settle();
+    for (key, record) in model {
+        assert_eq!(server.get(slot, &key), Ok(Some(record.into())));
+    }
 }

@@ -29,6 +29,8 @@ pub(crate) struct CompactPlan {
     /// Everything in the inputs is dropped, so none of them has to be read.
     pub(crate) nothing_left: bool,
     pub(crate) builder: BuilderOptions,
+    /// The memory that is reserved for the filters.
+    pub(crate) promised_bytes: usize,
 }
 
 /// The merged tables. The error says which input could not be read; it is `None` if the
@@ -81,6 +83,7 @@ pub(crate) struct CompactDone {
     pub(crate) inputs: Vec<Arc<Table>>,
     /// The drops that the merge has applied.
     pub(crate) drops: Drops,
+    pub(crate) promised_bytes: usize,
     pub(crate) result: CompactResult,
 }
 
@@ -117,11 +120,11 @@ impl CompactJob {
             Stopped::Reading(error) => Some(error),
             Stopped::Writing => None,
         });
-        let CompactPlan { output, inputs, drops, .. } = self.plan;
+        let CompactPlan { output, inputs, drops, promised_bytes, .. } = self.plan;
         if result.is_err() {
             output.discard(disk);
         }
-        Done::Compact(CompactDone { cell: output.cell, inputs, drops, result })
+        Done::Compact(CompactDone { cell: output.cell, inputs, drops, promised_bytes, result })
     }
 
     /// Runs one slice. True if the merge is complete.

@@ -2,6 +2,7 @@
 
 use crate::{
     disk::{Disk, remove_if_there},
+    engine::cell::Cell,
     table,
 };
 use bytes::Bytes;
@@ -15,6 +16,14 @@ pub(crate) struct Output {
 }
 
 impl Output {
+    /// Takes the numbers for the tables of a flush or merge.
+    pub(crate) fn next_of(cell: &mut Cell) -> Output {
+        let output =
+            Output { cell: cell.number, number: cell.next_number, cuts: cell.ranges.cuts().to_vec() };
+        cell.next_number += output.cuts.len() as u64 + 1;
+        output
+    }
+
     /// The number of the table for a stored key, and the cut at which that table ends.
     pub(super) fn part_of(&self, key: &[u8]) -> (u64, Option<Bytes>) {
         let part = self.cuts.partition_point(|cut| cut[..] <= *key);

@@ -1,0 +1,252 @@
+//! Chooses the next merge, and takes its result. While a merge runs, only the [size-tiered rules](super::compaction) begin
+//! [further ones](super::running).
+
+use super::{
+    Engine,
+    cell::Edit,
+    checkpoint::Making,
+    compaction::{self, Run},
+    memory::Builds,
+    ranges::{file_bytes, runs},
+    reclaim,
+};
+use crate::{
+    drops::Drops,
+    engine::job::{CompactDone, CompactJob, CompactPlan, Job, Output, Work},
+    limits::{COMPACT_RUNS, HELD_TABLES, RECLAIM_TABLES, SLOW_RUNS, TABLES, stall_runs},
+    table::Table,
+};
+use clockwise_core::records::storage::LoadError;
+use std::{ops::Range, sync::Arc};
+
+impl Engine {
+    /// Starts the most urgent merge. `runs` is the most runs that a key range has.
+    pub(super) fn plan_merges(&mut self, runs: usize, jobs: &mut Vec<Job>) {
+        if !self.merges.is_empty() {
+            return self.plan_compaction(jobs);
+        }
+        self.adjust_ranges();
+        // These merges come in long series, during which flushes must not stall.
+        if runs <= SLOW_RUNS.get() {
+            self.plan_shrink(jobs);
+        }
+        if self.merges.is_empty() && runs <= SLOW_RUNS.get() {
+            self.plan_split(jobs);
+        }
+        if self.merges.is_empty() {
+            self.plan_compaction(jobs);
+        }
+        if self.merges.is_empty() && runs > SLOW_RUNS.get() {
+            self.plan_shrink(jobs);
+        }
+        if self.merges.is_empty() && !self.failed {
+            self.plan_indexing(jobs);
+        }
+        if self.merges.is_empty() && !self.failed && self.merge_delay_ticks == 0 {
+            self.plan_erasure(jobs);
+        }
+    }
+
+    /// The index of each cell, with the tables of each of its key ranges.
+    pub(super) fn key_ranges(&self) -> impl Iterator<Item = (usize, Range<usize>)> {
+        self.cells.iter().enumerate().flat_map(|(at, cell)| cell.ranges.iter().map(move |range| (at, range)))
+    }
+
+    /// Sets [`Options::allows_key_ranges`](crate::Options::allows_key_ranges) while the engine runs.
+    pub fn allow_key_ranges(&mut self) {
+        self.settings.options.allows_key_ranges = true;
+    }
+
+    /// Finds the key ranges when an engine starts.
+    pub(super) fn recover_ranges(&mut self) {
+        let limit_bytes = self.settings.options.range_limit(self.space.last, 0);
+        self.cells.iter_mut().for_each(|cell| cell.ranges.recover(&mut cell.tables, limit_bytes));
+    }
+
+    /// Whether a merge can read these tables, and certainly has space.
+    fn may_split(&self, tables: &[Arc<Table>]) -> bool {
+        file_bytes(tables) < self.space.last.available_bytes
+            && tables.iter().all(|table| self.damages.is_mergeable(table, &Drops::default()))
+    }
+
+    /// Joins small key ranges, and chooses cuts in large ones. No merge may be running.
+    fn adjust_ranges(&mut self) {
+        let own_bytes = self.cells.iter().map(|cell| file_bytes(&cell.tables)).sum();
+        let total_bytes = self.full_merges.total_bytes(self.shard, own_bytes);
+        let limit_bytes = self.settings.options.range_limit(self.space.last, total_bytes);
+        for at in 0..self.cells.len() {
+            let cell = &self.cells[at];
+            let is_large = |range: &Range<usize>| {
+                let tables = &cell.tables[range.clone()];
+                file_bytes(tables) > limit_bytes && cell.ranges.uncut(tables) == 0 && self.may_split(tables)
+            };
+            let large: Vec<_> = cell.ranges.iter().filter(is_large).collect();
+            let cell = &mut self.cells[at];
+            if large.into_iter().any(|range| cell.ranges.split(&cell.tables[range], limit_bytes))
+                || cell.ranges.join(&cell.tables, limit_bytes)
+            {
+                cell.show(cell.tables.clone(), None);
+            }
+        }
+    }
+
+    /// Starts a merge of tables that span a cut.
+    fn plan_split(&mut self, jobs: &mut Vec<Job>) {
+        let next = self.key_ranges().find_map(|(at, range)| {
+            let cell = &self.cells[at];
+            let uncut = range.start..range.start + cell.ranges.uncut(&cell.tables[range]);
+            (!uncut.is_empty() && !cell.work.resting && self.may_split(&cell.tables[uncut.clone()]))
+                .then_some((at, uncut))
+        });
+        let Some((at, tables)) = next else { return };
+        if self.failed || !self.full_merges.may_begin() {
+            return;
+        }
+        self.merge(at, tables, false, jobs);
+    }
+
+    fn plan_compaction(&mut self, jobs: &mut Vec<Job>) {
+        let (room_bytes, is_first) = (self.merges.room_bytes(), self.merges.is_empty());
+        if self.failed || room_bytes == 0 {
+            return;
+        }
+        let may_merge_oldest = self.full_merges.may_begin() && (is_first || !self.full_merges.is_serial());
+        // The range with the most runs gains most.
+        let candidates = self.key_ranges().filter_map(|(at, range)| {
+            let cell = &self.cells[at];
+            if range.len() < COMPACT_RUNS.get() || cell.work.resting || self.merge_delay_ticks > 0 {
+                return None;
+            }
+            // The drops matter here only if some table is damaged.
+            let drops = match self.damages.is_empty() {
+                true => Drops::default(),
+                false => self.drops_to_apply(at),
+            };
+            let is_free =
+                |table: &Arc<Table>| !self.merges.has(table) && self.damages.is_mergeable(table, &drops);
+            let mut all_bytes = 0;
+            let run = |tables: &[Arc<Table>]| {
+                let bytes = file_bytes(tables);
+                all_bytes += bytes;
+                Run { bytes, mergeable: all_bytes <= room_bytes && tables.iter().all(is_free) }
+            };
+            let tables = &cell.tables[range.clone()];
+            let mut sizes: Vec<Run> = runs(tables).map(run).collect();
+            sizes.last_mut()?.mergeable &= may_merge_oldest;
+            let picked = match cell.tables.len() >= TABLES / 4 {
+                true => {
+                    Some(sizes.iter().take_while(|run| run.mergeable).count()).filter(|count| *count > 1)?
+                }
+                false => compaction::pick(&sizes, self.tables_are_over_their_memory()),
+            };
+            let count: usize = runs(tables).take(picked).map(<[_]>::len).sum();
+            (count > 0).then_some((sizes.len(), count, at, range.start))
+        });
+        match candidates.max() {
+            Some((_, count, at, start)) => self.merge(at, start..start + count, false, jobs),
+            None if is_first => self.plan_reclaim(jobs),
+            None => {}
+        }
+    }
+
+    /// Rewrites a table that lacks the hash index of a large slot, if the disk has space to spare.
+    fn plan_indexing(&mut self, jobs: &mut Vec<Job>) {
+        let spare_bytes = self.space.last.available_bytes.saturating_sub(self.space.reserve_bytes);
+        let next =
+            self.cells.iter().enumerate().filter(|(_, cell)| !cell.work.resting).find_map(|(at, cell)| {
+                let is_due = |table: &Arc<Table>| {
+                    cell.lacks_hash_index(table)
+                        && table.info().file_bytes < spare_bytes / 2
+                        && self.damages.is_mergeable(table, &Drops::default())
+                };
+                Some((at, cell.tables.iter().position(is_due)?))
+            });
+        let Some((at, table)) = next else { return };
+        self.merge(at, table..table + 1, false, jobs);
+    }
+
+    /// When no other merge is due: rewrites or deletes the table with the most dropped data, if there is enough of it.
+    fn plan_reclaim(&mut self, jobs: &mut Vec<Job>) {
+        let (mut most, mut tables) = (None, 0);
+        let free_bytes_if_full = self.space.is_full().then_some(self.space.last.available_bytes);
+        for (at, cell) in self.cells.iter_mut().enumerate() {
+            if !std::mem::take(&mut cell.work.reclaim_due) || !cell.has_drops() {
+                continue;
+            }
+            if cell.work.resting || tables >= RECLAIM_TABLES.get() {
+                // This cell is checked later.
+                cell.work.reclaim_due = true;
+                self.work_due |= !cell.work.resting;
+                continue;
+            }
+            tables += cell.tables.len();
+            let until = Making::drops_until(self.checkpoint.as_ref(), at, self.durable);
+            let drops = cell.durable_drops(until);
+            if let Some(waste) = reclaim::most_wasteful(cell, &drops, &self.damages, free_bytes_if_full) {
+                cell.work.reclaim_due = true;
+                most = most.max(Some((waste, at)));
+            }
+        }
+        let Some((waste, at)) = most else { return };
+        self.merge(at, waste.table..waste.table + 1, waste.whole, jobs);
+    }
+
+    /// The drops of slots that a merge in this cell applies.
+    pub(super) fn drops_to_apply(&self, at: usize) -> Drops {
+        self.cells[at].durable_drops(Making::drops_until(self.checkpoint.as_ref(), at, self.durable))
+    }
+
+    pub(super) fn merge(&mut self, at: usize, tables: Range<usize>, nothing_left: bool, jobs: &mut Vec<Job>) {
+        // Replaced tables stay open as long as something reads them, so their number is limited.
+        if self.replaced.held() + tables.len().min(stall_runs()) > self.cells.len() * HELD_TABLES.get() {
+            return;
+        }
+        let bottom = self.cells[at].ranges.is_bottom(&tables);
+        if bottom && !nothing_left && self.merges.is_empty() && !self.full_merges.begin() {
+            return;
+        }
+        let keys = self.cells[at].merged_keys(tables.clone());
+        let (builder, promised_bytes) = self.promise(Builds::Merge, if nothing_left { 0 } else { keys }, 1);
+        let drops = self.drops_to_apply(at);
+        let cell = &mut self.cells[at];
+        let plan = CompactPlan {
+            output: Output::next_of(cell),
+            bottom,
+            inputs: cell.tables[tables].to_vec(),
+            keys,
+            drops,
+            nothing_left,
+            builder,
+            promised_bytes,
+        };
+        self.merges.begin(&plan.inputs);
+        jobs.push(Job::of(self.shard, Work::Compact(Box::new(CompactJob::new(plan)))));
+    }
+
+    pub(super) fn compact_done(&mut self, done: CompactDone) {
+        let CompactDone { cell, inputs, drops, result, .. } = done;
+        let at = usize::from(cell) / self.settings.shards;
+        match result {
+            Ok(tables) => {
+                self.stats.compactions += 1;
+                self.stats.compacted_in_bytes += file_bytes(&inputs);
+                self.stats.compacted_out_bytes += file_bytes(&tables);
+                let inputs = inputs.iter().map(|table| table.info().number).collect();
+                let left_out = !drops.is_empty();
+                self.cells[at].work.edits.push(Edit::Compacted { inputs, tables, left_out });
+            }
+            Err(failure) => {
+                self.stats.failed_jobs += 1;
+                if self.merges.end(&inputs) {
+                    self.full_merges.fail();
+                }
+                match failure {
+                    Some(merge) if merge.error == LoadError::Damaged => {
+                        self.note_unmergeable(at, &inputs[merge.input], &drops);
+                    }
+                    _ => self.cells[at].work.resting = true,
+                }
+            }
+        }
+    }
+}
