@@ -24,6 +24,8 @@ const MEMORY_BYTES_MIN: usize = 10 << 20;
 
 /// Lowest limit for copying between data centres, in bytes a second: a single answer may take 256 KiB.
 const DC_COPY_LIMIT_MIN: u64 = 64 << 10;
+/// The lowest `erase-within-ms`. Removed keys reach the tables after up to 20 s, and merges begin at half of the deadline.
+const ERASE_WITHIN_MS_MIN: u64 = 60_000;
 /// The lowest `transfer-limit`. With less, requests for pages would time out.
 const TRANSFER_LIMIT_MIN: ByteSize = ByteSize(1 << 20);
 
@@ -277,6 +279,9 @@ pub(super) fn run_time_bounds(values: &RunTimeValues) -> Result<(), SettingsErro
     )?;
     if let Some(bytes) = values.transfer_limit {
         at_least("transfer-limit", ByteSize(bytes as usize), TRANSFER_LIMIT_MIN)?;
+    }
+    if let Some(ms) = values.erase_within_ms {
+        at_least("erase-within-ms", ms, ERASE_WITHIN_MS_MIN)?;
     }
     if let Some(bytes) = values.evict_above_bytes {
         at_least("evict-above", ByteSize(bytes as usize), EVICT_ABOVE_MIN)?;

@@ -74,6 +74,7 @@ syntaxes! {
     i64 => i64: value_parser!(i64), scalar(parse_number::<i64>);
     OrNone<u16> => Option<u16>: <Self as Value>::parse, scalar(Self::parse);
     OrNone<u32> => Option<u32>: <Self as Value>::parse, scalar(Self::parse);
+    OrNone<Millis> => Option<u64>: <Self as Value>::parse, scalar(Self::parse);
     OrNone<Size<u64>> => Option<u64>: <Self as Value>::parse, scalar(Self::parse);
     OrAuto<DiskReserve> => Option<DiskReserve>: <Self as Value>::parse, scalar(Self::parse);
     Millis => u64: parse_ms, scalar(parse_ms);

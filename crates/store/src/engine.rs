@@ -116,7 +116,7 @@ pub struct Engine {
     fresh_drops: Option<(Lsn, Lsn)>,
     /// Jobs to return next: pages of scans, and further slices of merges and of the freeing of memory.
     slices: Vec<Job>,
-    savings: erase::Savings,
+    erasure: erase::Erasure,
     full_merges: shrink::FullMerges,
     /// Something has happened that may make background work due.
     work_due: bool,
@@ -192,7 +192,7 @@ impl Engine {
             pressure_of_runs: 0,
             fresh_drops: None,
             slices: Vec::new(),
-            savings: erase::Savings::new(),
+            erasure: erase::Erasure::new(options),
             full_merges: shrink::FullMerges::new(gate, options.serial_full_merges),
             log_growth: log_growth::LogGrowth::new(logged_bytes),
             work_due: true,
@@ -246,12 +246,14 @@ impl Engine {
         Some(std::mem::replace(&mut self.batch, next))
     }
 
-    /// Takes over the options that may change while the engine runs: the compression of new tables, the reserve, and whether
-    /// full merges are serial.
+    /// Takes over the options that may change while the engine runs: the compression of new tables, the reserve, the deadline
+    /// for erasure, and whether full merges are serial.
     pub fn reconfigure(&mut self, options: &Options) {
         let &Options { compression, reserve_bytes, reserve_percent, reserve_bytes_percent, .. } = options;
         self.settings.builder.compression = compression;
         self.settings.options.serial_full_merges = options.serial_full_merges;
+        self.settings.options.erase_ticks = options.erase_ticks;
+        self.cells.iter_mut().for_each(|cell| cell.work.reclaim_due = true);
         let before = self.settings.options.clone();
         self.settings.options =
             Options { compression, reserve_bytes, reserve_percent, reserve_bytes_percent, ..before };
@@ -312,7 +314,8 @@ impl Engine {
         }
         self.copies.release();
         self.searches.release();
-        self.savings.earn();
+        let table_bytes = self.cells.iter().map(|cell| ranges::file_bytes(&cell.tables)).sum();
+        self.erasure.tick(table_bytes, &self.settings.options);
         self.has_frozen_for_bulk = false;
         self.merge_delay_ticks = self.merge_delay_ticks.saturating_sub(1);
         self.bound_log();

@@ -57,10 +57,10 @@ pub const EXPECTED_KEYS: Knob = knob!(EXPECTED_KEYS, 64, 1..=2);
 pub const COMPACT_RUNS: Knob = knob!(COMPACT_RUNS, 4, 2..=3);
 /// Tables with deletion markers are merged immediately if that frees one in this many of their bytes.
 pub const ERASE_PART: u64 = 4;
-/// How many bytes an engine may rewrite beyond [`ERASE_PART`] in each tick, which is about a second.
-pub const ERASE_TICK_BYTES: Knob<u64> = knob!(ERASE_TICK_BYTES, 1024 * 1024, 1_024..=16_384);
-/// Most of that budget that an engine may save up, in bytes.
-pub const ERASE_SAVED_BYTES: Knob<u64> = knob!(ERASE_SAVED_BYTES, 1024 * 1024 * 1024, 65_536..=131_072);
+/// How many bytes a server with little data may rewrite beyond [`ERASE_PART`] in each tick, which is about a second.
+pub const ERASE_TICK_BYTES: Knob<u64> = knob!(ERASE_TICK_BYTES, 4 * 1024, 256..=1_024);
+/// That budget at the start of a server, in bytes.
+pub const ERASE_SAVED_BYTES: Knob<u64> = knob!(ERASE_SAVED_BYTES, 4 * 1024 * 1024, 65_536..=131_072);
 /// How many tables one step checks for dropped data. That takes about a millisecond.
 pub const RECLAIM_TABLES: Knob = knob!(RECLAIM_TABLES, 128, 1..=2);
 /// How much memory of memtables one flush writes together, in bytes. A larger memtable is flushed alone.

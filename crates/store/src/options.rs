@@ -80,6 +80,8 @@ pub struct Options {
     /// Whether only one shard at a time may merge the oldest table of a key range. Such a merge needs free space for the whole
     /// range, and a disk that is kept nearly full has space for one.
     pub serial_full_merges: bool,
+    /// Forgotten keys leave the tables within so many ticks of their flush, whatever that costs, unless the merges need more than half of that time.
+    pub erase_ticks: Option<u64>,
     /// Whether large cells are divided into key ranges. Release 0.3 can read their tables, but stalls with so many.
     pub allows_key_ranges: bool,
     /// On a large disk no key range of a cell is split below this size, in bytes.
@@ -130,6 +132,7 @@ impl Options {
             reserve_percent: 5,
             reserve_bytes_percent: 10,
             serial_full_merges: false,
+            erase_ticks: None,
             allows_key_ranges: true,
             range_bytes: 1 << 30,
             hash_seed: 0,

@@ -74,6 +74,16 @@ pub struct Table {
     path: String,
     info: TableInfo,
     body: Result<TableBody, Broken>,
+    pub(crate) markers: MarkerFacts,
+}
+
+/// What the process that wrote a table knows about its deletion markers. It is not stored.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct MarkerFacts {
+    /// About how many bytes the markers take on the disk, with the entries that they hide.
+    pub(crate) freed_bytes: Option<u64>,
+    /// The engine's tick at which the oldest marker was flushed.
+    pub(crate) since_tick: Option<u64>,
 }
 
 /// Why nothing of a table can be read.
@@ -135,7 +145,13 @@ pub enum Guess {
 impl Table {
     /// A table that the manifest lists, but of which nothing can be read.
     pub(crate) fn broken(cell: u16, info: TableInfo, why: Broken) -> Table {
-        Table { owner: owner(cell, info.number), path: path(cell, info.number), info, body: Err(why) }
+        Table {
+            owner: owner(cell, info.number),
+            path: path(cell, info.number),
+            info,
+            body: Err(why),
+            markers: MarkerFacts::default(),
+        }
     }
 
     /// The table's entry in the manifest.
@@ -241,9 +257,24 @@ impl Table {
     /// Whether the key is outside of the key range, or excluded by the Bloom filter. `hash` must be its [`hash`].
     #[inline]
     pub(crate) fn excludes(&self, key: KeyRef<'_>, hash: u64) -> bool {
-        !self.may_hold(hash)
-            || key.cmp_stored(&self.info.first).is_lt()
-            || key.cmp_stored(&self.info.last).is_gt()
+        !self.may_hold(hash) || !self.spans(key)
+    }
+
+    /// Whether the key is within the table's key range.
+    #[inline]
+    pub(crate) fn spans(&self, key: KeyRef<'_>) -> bool {
+        key.cmp_stored(&self.info.first).is_ge() && key.cmp_stored(&self.info.last).is_le()
+    }
+
+    /// Looks a key up without any cache, and waits for the disk. `hash` must be its [`hash`].
+    pub(crate) fn find(&self, key: KeyRef<'_>, hash: u64) -> Result<Option<TableValue>, LoadError> {
+        let place = match self.guess(key, hash) {
+            Guess::Absent => return Ok(None),
+            Guess::Broken => return Err(LoadError::Damaged),
+            Guess::Block(place) => place,
+            Guess::Partition(place) => self.locate(place, &self.read_block(place)?, key)?,
+        };
+        find_in_block(&self.read_block(place)?, key, hash)
     }
 
     /// Whether the Bloom filter does not exclude the key with this [`hash`].

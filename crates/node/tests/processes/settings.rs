@@ -211,6 +211,7 @@ fn values_hold_after_a_restart_without_a_majority(cluster: &mut TestCluster) {
         ("dc-copy-limit", "1048576"),
         ("transfer-limit", "8388608"),
         ("disk-reserve", "1048576"),
+        ("erase-within-ms", "604800000"),
         ("hints", "4096"),
         ("read-level", "one"),
         ("timeout-ms", "2500"),

@@ -41,6 +41,7 @@ fn values_have_the_spellings_and_the_limits_of_the_flags() {
         ("log-level", "loud", "is no level"),
         ("log-level", "info\r\n+OK", "one line"),
         ("transfer-limit", "1", "at least 1MiB"),
+        ("erase-within-ms", "30", "at least 60000"),
         ("dc-copy-limit", "1", "at least 64KiB"),
         ("maxclients", "0", "at least 1"),
         ("autoscale-cpu", "99", "5 to 95 percent"),

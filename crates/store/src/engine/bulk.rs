@@ -17,7 +17,7 @@ pub fn skip_log(slot: Slot, skips: bool, engine: &mut Engine) -> bool {
         engine.freeze(at);
         engine.space.due = true;
     }
-    engine.savings.note_transfer();
+    engine.erasure.note_transfer();
     // The free space does not show what memtables hold, and their flush frees no log. That must not use up the reserve.
     let needed_bytes = engine.space.reserve_bytes + 3 * engine.settings.options.memtable_bytes as u64;
     engine.skips_log = skips && engine.space.last.available_bytes > needed_bytes;

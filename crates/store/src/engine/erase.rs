@@ -2,44 +2,63 @@
 //! key range. So neither the markers nor the entries that they hide are left. For the commit log, [`Log::turn_over`](crate::Log::turn_over) does
 //! the same.
 //!
-//! Such a merge also rewrites the entries that stay. It is free of charge if it removes a large share of the tables' bytes. Otherwise the
-//! merge is charged to a budget (`Savings`) that grows slowly. So a few deletes among many live records cost little, and have to wait if
-//! earlier deletes have used up the budget. On a full disk no merge waits for the budget, and a range is also merged as soon as a small
-//! share of it may be replaced.
+//! Such a merge also rewrites the entries that stay. Each byte that it frees pays for [`ERASE_PART`] rewritten bytes. The rest is
+//! charged to a budget, which grows by a tenth of the tables a day, and by what earlier merges have not used. So a few deletes among many
+//! live records cost little, and wait long. No merge waits for the budget on a full disk, or when a [deadline](crate::Options::erase_ticks) is
+//! near. On a full disk, a range is also merged as soon as a small share of it may be replaced.
 
-use super::{
-    Engine,
-    ranges::{file_bytes, runs},
-};
+use super::ranges::{file_bytes, runs};
 use crate::{
-    drops::Drops,
-    engine::job::Job,
     limits::{ERASE_PART, ERASE_SAVED_BYTES, ERASE_TICK_BYTES},
+    options::Options,
     table::Table,
 };
 use std::sync::Arc;
 
-/// For so many ticks after a step of a transfer, only merges that are free of charge begin.
+/// For so many ticks after a step of a transfer, the budget is not used.
 const TRANSFER_TICKS: u8 = 3;
+/// In so many ticks, which are about ten days, the budget grows by the bytes of the tables.
+const REWRITE_TICKS: u64 = 10 * 24 * 3_600;
 
-/// How many bytes may be rewritten to remove only a few forgotten keys.
-pub(super) struct Savings {
-    bytes: u64,
+/// An engine's budget for erasure.
+pub(super) struct Erasure {
+    /// How many bytes may be rewritten beyond those that freed bytes pay for.
+    saved_bytes: u64,
     /// Whether to look for forgotten keys. Each tick sets it, and it is cleared when nothing can be done.
-    due: bool,
+    pub(super) is_due: bool,
     paused_ticks: u8,
+    now_tick: u64,
 }
 
-impl Savings {
-    pub(super) fn new() -> Savings {
-        Savings { bytes: ERASE_SAVED_BYTES.get(), due: false, paused_ticks: 0 }
+/// The tables of a key range from the newest one with forgotten keys to the oldest.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ErasureCandidate {
+    /// No marker has waited for half of the deadline.
+    pub(super) can_wait: bool,
+    /// What the budget must pay. It is negative if the merge frees more than it has to.
+    cost_bytes: i64,
+    /// The index of the first table in its range.
+    pub(super) first: usize,
+}
+
+impl Erasure {
+    pub(super) fn new(options: &Options) -> Erasure {
+        let saved_bytes = ERASE_SAVED_BYTES.get() / options.shards as u64;
+        Erasure { saved_bytes, is_due: false, paused_ticks: 0, now_tick: 0 }
     }
 
-    /// Adds what is saved in one tick, which is about a second.
-    pub(super) fn earn(&mut self) {
-        self.bytes = (self.bytes + ERASE_TICK_BYTES.get()).min(ERASE_SAVED_BYTES.get());
-        self.due = true;
+    pub(super) fn now_tick(&self) -> u64 {
+        self.now_tick
+    }
+
+    /// Adds what an engine with so many bytes of tables saves in one tick, which is about a second.
+    pub(super) fn tick(&mut self, table_bytes: u64, options: &Options) {
+        let shards = options.shards as u64;
+        let earned = (table_bytes / REWRITE_TICKS).max(ERASE_TICK_BYTES.get() / shards);
+        self.saved_bytes = (self.saved_bytes + earned).min(table_bytes.max(ERASE_SAVED_BYTES.get() / shards));
+        self.is_due = true;
         self.paused_ticks = self.paused_ticks.saturating_sub(1);
+        self.now_tick += 1;
     }
 
     /// A transfer flushes often, and each flush of a busy slot has the markers of a few proposals or buffered writes. To rewrite the range
@@ -48,28 +67,51 @@ impl Savings {
         self.paused_ticks = TRANSFER_TICKS;
     }
 
-    /// Whether there are enough savings for this many bytes. A cost above the limit of the savings needs the full savings.
-    fn suffice(&self, bytes: u64) -> bool {
-        bytes == 0 || self.paused_ticks == 0 && self.bytes >= bytes.min(ERASE_SAVED_BYTES.get())
+    /// The merge that erases a range's forgotten keys, if it has any. `takes_all`: a merge of the whole range in any case.
+    pub(super) fn candidate(
+        &self,
+        range: &[Arc<Table>],
+        takes_all: bool,
+        options: &Options,
+    ) -> Option<ErasureCandidate> {
+        let clean = runs(range).take_while(|run| !takes_all && marked(run).next().is_none());
+        let first = clean.map(<[_]>::len).sum();
+        let tables = &range[first..];
+        let oldest = runs(tables).next_back()?;
+        // Of an earlier process's markers, neither the age nor the hidden bytes are known.
+        let entry_bytes = file_bytes(oldest) / entries(oldest).max(1);
+        let freed = |table: &Table| table.markers.freed_bytes.unwrap_or(table.info().forgotten * entry_bytes);
+        let freed_bytes = marked(tables).map(freed).sum::<u64>().min(file_bytes(tables));
+        let is_overdue = |table: &Table| {
+            let age = table.markers.since_tick.map_or(u64::MAX, |since| self.now_tick - since);
+            options.erase_ticks.is_some_and(|ticks| age >= ticks / 2)
+        };
+        let cost_bytes = file_bytes(tables) as i64 - (freed_bytes * ERASE_PART) as i64;
+        Some(ErasureCandidate { can_wait: !marked(tables).any(is_overdue), cost_bytes, first })
+    }
+
+    /// Whether the budget allows a merge.
+    pub(super) fn allows(&self, candidate: ErasureCandidate) -> bool {
+        let available = if self.paused_ticks == 0 { self.saved_bytes } else { 0 };
+        !candidate.can_wait || candidate.cost_bytes <= available as i64
+    }
+
+    pub(super) fn charge(&mut self, candidate: ErasureCandidate) {
+        self.saved_bytes = self.saved_bytes.saturating_add_signed(-candidate.cost_bytes);
     }
 }
 
-/// The tables of a key range from the newest one with forgotten keys to the oldest.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct ErasureCandidate {
-    cost_bytes: u64,
-    cell: usize,
-    first: usize,
-    end: usize,
+fn marked(tables: &[Arc<Table>]) -> impl Iterator<Item = &Table> {
+    tables.iter().map(|table| &**table).filter(|table| table.info().forgotten > 0)
 }
 
-/// The cost of merging these tables, in bytes: their size minus [`ERASE_PART`] times the bytes that the merge frees.
-fn cost_bytes(tables: &[Arc<Table>]) -> u64 {
-    let sum = |part: fn(&Table) -> u64| tables.iter().map(|table| part(table)).sum::<u64>();
-    let (file, entries) = (sum(|table| table.info().file_bytes), sum(|table| table.info().entries));
-    // Assumes that each deletion marker hides one entry of average length.
-    let gone = sum(|table| table.info().forgotten).saturating_mul(file / entries.max(1));
-    file.saturating_sub(gone.saturating_mul(ERASE_PART))
+fn entries(tables: &[Arc<Table>]) -> u64 {
+    tables.iter().map(|table| table.info().entries).sum()
+}
+
+/// The tick at which the oldest marker of these tables was flushed; `None` if an earlier process did that.
+pub(super) fn since_tick(tables: &[Arc<Table>]) -> Option<u64> {
+    marked(tables).map(|table| table.markers.since_tick).min().flatten()
 }
 
 /// On a full disk a range is merged when its newer runs have this part of the bytes or entries of its oldest run. Replaced records then take
@@ -77,74 +119,40 @@ fn cost_bytes(tables: &[Arc<Table>]) -> u64 {
 const REPLACED_PART_WHEN_FULL: u64 = 48;
 
 /// Whether the newer runs of a range may replace enough for a merge on a full disk. Tombstones are short, so entries count too.
-fn may_have_replaced(range: &[Arc<Table>]) -> bool {
+pub(super) fn may_have_replaced(range: &[Arc<Table>]) -> bool {
     let (newer, oldest) = range.split_at(range.len() - runs(range).next_back().map_or(0, <[_]>::len));
-    let entries = |tables: &[Arc<Table>]| tables.iter().map(|table| table.info().entries).sum::<u64>();
     file_bytes(newer) > file_bytes(oldest) / REPLACED_PART_WHEN_FULL
         || entries(newer) > entries(oldest) / REPLACED_PART_WHEN_FULL
-}
-
-impl Engine {
-    /// Starts the cheapest merge that removes forgotten keys, if the savings suffice for one.
-    pub(super) fn plan_erasure(&mut self, jobs: &mut Vec<Job>) {
-        if !(self.savings.due || self.space.nearly_full) || !self.full_merges.may_begin() {
-            return;
-        }
-        if self.space.nearly_full {
-            self.savings.paused_ticks = 0;
-        }
-        let candidates = self.key_ranges().filter_map(|(at, range)| {
-            let (cell, end) = (&self.cells[at], range.end);
-            let tables = &cell.tables[range.clone()];
-            let frees = self.space.nearly_full
-                && may_have_replaced(tables)
-                && file_bytes(tables) < self.space.last.available_bytes;
-            let clean =
-                runs(tables).take_while(|run| !frees && run.iter().all(|table| table.info().forgotten == 0));
-            let first = range.start + clean.map(<[_]>::len).sum::<usize>();
-            let to_merge = Some(&cell.tables[first..end]).filter(|tables| !tables.is_empty())?;
-            let readable =
-                || to_merge.iter().all(|table| self.damages.is_mergeable(table, &Drops::default()));
-            let cost_bytes = cost_bytes(to_merge);
-            let is_due = self.space.is_full() || self.savings.suffice(cost_bytes);
-            if cell.work.resting || !is_due || !readable() {
-                return None;
-            }
-            Some(ErasureCandidate { cost_bytes, cell: at, first, end })
-        });
-        let Some(ErasureCandidate { cost_bytes, cell: at, first, end }) = candidates.min() else {
-            self.savings.due = false;
-            return;
-        };
-        self.savings.bytes = self.savings.bytes.saturating_sub(cost_bytes);
-        self.merge(at, first..end, false, jobs);
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn only_free_merges_begin_beside_a_transfer() {
-        let mut savings = Savings::new();
-        savings.note_transfer();
-        for _ in 0..TRANSFER_TICKS {
-            assert!(savings.suffice(0) && !savings.suffice(1));
-            savings.earn();
-        }
-        assert!(savings.suffice(u64::MAX));
+    fn costing(cost_bytes: u64) -> ErasureCandidate {
+        ErasureCandidate { can_wait: true, cost_bytes: cost_bytes as i64, first: 0 }
     }
 
     #[test]
-    fn savings_come_back_slowly() {
-        let mut savings = Savings::new();
-        assert!(savings.suffice(u64::MAX), "a cell of any size has its turn");
-        savings.bytes = 0;
-        assert!(savings.suffice(0) && !savings.suffice(1));
-        savings.earn();
-        assert!(savings.suffice(ERASE_TICK_BYTES.real) && !savings.suffice(ERASE_TICK_BYTES.real + 1));
-        (0..2 * ERASE_SAVED_BYTES.real / ERASE_TICK_BYTES.real).for_each(|_| savings.earn());
-        assert_eq!(savings.bytes, ERASE_SAVED_BYTES.real);
+    fn only_free_and_overdue_merges_begin_beside_a_transfer() {
+        let options = Options::default();
+        let mut erasure = Erasure::new(&options);
+        erasure.note_transfer();
+        for _ in 0..TRANSFER_TICKS {
+            assert!(erasure.allows(costing(0)) && !erasure.allows(costing(1)));
+            assert!(erasure.allows(ErasureCandidate { can_wait: false, ..costing(1 << 40) }));
+            erasure.tick(0, &options);
+        }
+        assert!(erasure.allows(costing(ERASE_SAVED_BYTES.real)));
+    }
+
+    #[test]
+    fn the_budget_grows_by_a_tenth_of_the_tables_a_day() {
+        let (options, table_bytes) = (Options::default(), 1 << 40);
+        let mut erasure = Erasure::new(&options);
+        (0..24 * 3_600).for_each(|_| erasure.tick(table_bytes, &options));
+        assert!(erasure.allows(costing(table_bytes / 11)) && !erasure.allows(costing(table_bytes / 9)));
+        erasure.charge(costing(table_bytes / 11));
+        assert!(!erasure.allows(costing(table_bytes / 100)));
     }
 }

@@ -10,6 +10,8 @@
 //! tables do not contain the key, so the record is then valid at the present stage too. This is safe in all cases:
 //! - A newer write, or a deletion marker, is found first. At first it is in a memtable, then in a table with a later stage, and merges keep
 //!   that stage.
+//! - A merge may leave out a marker while older tables stay. So a key that is forgotten leaves the cache, and a job caches nothing for a key
+//!   that was changed meanwhile.
 //! - The drop of a slot hides all older tables, and every newer table has a later stage than what was read before.
 //! - A merge that may have left out dropped slots gives its stage to all tables. So a record that it left out is not
 //!   returned any more, even after the drop has been forgotten.
@@ -192,15 +194,22 @@ impl Engine {
             self.note_damaged(place, owner, job.slot);
         }
         let key = KeyRef { slot: job.slot, key: &job.key };
-        self.cache_read_result(place, key, job.stage, &result, blocks, is_alone);
+        let cell = &self.cells[place];
+        let is_outdated = cell.flushed > job.flushed && self.may_be_newer(place, key, job.flushed);
+        let is_current = !is_outdated && cell.in_memory(self.settings.hash_seed, key).is_none();
+        self.cache_read_result(
+            place,
+            key,
+            job.stage,
+            if is_current { &result } else { &Ok(None) },
+            blocks,
+            is_alone,
+        );
         let cell = &self.cells[place];
         let (result, lsn, probe) = if let Some(entry) = cell.in_memory(self.settings.hash_seed, key) {
             // Written since the lookup started, so it is newer than anything on disk.
             (Ok(entry.owned_record(&mut self.copies)), entry.lsn(), Probe { memtable: true, ..probe })
-        } else if cell.hides(job.slot, job.flushed)
-            || cell.drops_over > job.drops_over
-            || cell.flushed > job.flushed && self.may_be_newer(place, key, job.flushed)
-        {
+        } else if cell.hides(job.slot, job.flushed) || cell.drops_over > job.drops_over || is_outdated {
             // The slot was dropped meanwhile, or a table that the job did not search may have the key.
             match self.search(place, key) {
                 Search::Record(record, probe) => (Ok(Some(record)), Lsn(0), probe),

@@ -6,13 +6,14 @@ use super::{
     cell::Edit,
     checkpoint::Making,
     compaction::{self, Run},
+    erase,
     memory::Builds,
     ranges::{file_bytes, runs},
     reclaim,
 };
 use crate::{
     drops::Drops,
-    engine::job::{CompactDone, CompactJob, CompactPlan, Job, Output, Work},
+    engine::job::{CompactDone, CompactJob, CompactPlan, Job, Markers, Output, Work},
     limits::{COMPACT_RUNS, HELD_TABLES, RECLAIM_TABLES, SLOW_RUNS, TABLES, stall_runs},
     table::Table,
 };
@@ -33,6 +34,9 @@ impl Engine {
         if self.merges.is_empty() && runs <= SLOW_RUNS.get() {
             self.plan_split(jobs);
         }
+        if self.merges.is_empty() && runs <= SLOW_RUNS.get() && self.settings.options.erase_ticks.is_some() {
+            self.plan_erasure(true, jobs);
+        }
         if self.merges.is_empty() {
             self.plan_compaction(jobs);
         }
@@ -42,8 +46,8 @@ impl Engine {
         if self.merges.is_empty() && !self.failed {
             self.plan_indexing(jobs);
         }
-        if self.merges.is_empty() && !self.failed && self.merge_delay_ticks == 0 {
-            self.plan_erasure(jobs);
+        if self.merges.is_empty() {
+            self.plan_erasure(false, jobs);
         }
     }
 
@@ -167,7 +171,7 @@ impl Engine {
 
     /// When no other merge is due: rewrites or deletes the table with the most dropped data, if there is enough of it.
     fn plan_reclaim(&mut self, jobs: &mut Vec<Job>) {
-        let (mut most, mut tables) = (None, 0);
+        let (mut most, mut tables, erases) = (None, 0, self.settings.options.erase_ticks.is_some());
         let free_bytes_if_full = self.space.is_full().then_some(self.space.last.available_bytes);
         for (at, cell) in self.cells.iter_mut().enumerate() {
             if !std::mem::take(&mut cell.work.reclaim_due) || !cell.has_drops() {
@@ -182,13 +186,46 @@ impl Engine {
             tables += cell.tables.len();
             let until = Making::drops_until(self.checkpoint.as_ref(), at, self.durable);
             let drops = cell.durable_drops(until);
-            if let Some(waste) = reclaim::most_wasteful(cell, &drops, &self.damages, free_bytes_if_full) {
+            if let Some(waste) =
+                reclaim::most_wasteful(cell, &drops, &self.damages, free_bytes_if_full, erases)
+            {
                 cell.work.reclaim_due = true;
                 most = most.max(Some((waste, at)));
             }
         }
         let Some((waste, at)) = most else { return };
         self.merge(at, waste.table..waste.table + 1, waste.whole, jobs);
+    }
+
+    /// Starts the most urgent or the cheapest merge that removes forgotten keys, if the budget allows one.
+    fn plan_erasure(&mut self, only_overdue: bool, jobs: &mut Vec<Job>) {
+        let is_due = self.erasure.is_due || self.space.nearly_full;
+        if !is_due || self.failed || self.merge_delay_ticks > 0 || !self.full_merges.may_begin() {
+            return;
+        }
+        let candidates = self.key_ranges().filter_map(|(at, range)| {
+            let cell = &self.cells[at];
+            let tables = &cell.tables[range.clone()];
+            let takes_all = self.space.nearly_full
+                && erase::may_have_replaced(tables)
+                && file_bytes(tables) < self.space.last.available_bytes;
+            let candidate = self.erasure.candidate(tables, takes_all, &self.settings.options)?;
+            let is_readable = |table: &Arc<Table>| self.damages.is_mergeable(table, &Drops::default());
+            let may_begin = !cell.work.resting
+                && (self.space.is_full() || self.erasure.allows(candidate))
+                && tables[candidate.first..].iter().all(is_readable);
+            may_begin.then_some((candidate, at, range.start + candidate.first, range.end))
+        });
+        match candidates.min() {
+            None => self.erasure.is_due = false,
+            Some((candidate, ..)) if only_overdue && candidate.can_wait => {}
+            Some((candidate, at, first, end)) => {
+                self.merge(at, first..end, false, jobs);
+                if !self.merges.is_empty() {
+                    self.erasure.charge(candidate);
+                }
+            }
+        }
     }
 
     /// The drops of slots that a merge in this cell applies.
@@ -209,9 +246,15 @@ impl Engine {
         let (builder, promised_bytes) = self.promise(Builds::Merge, if nothing_left { 0 } else { keys }, 1);
         let drops = self.drops_to_apply(at);
         let cell = &mut self.cells[at];
+        let end = cell
+            .ranges
+            .iter()
+            .find(|range| range.contains(&tables.start))
+            .map_or(cell.tables.len(), |range| range.end);
+        let markers =
+            Markers::new(&cell.tables[tables.end..end], erase::since_tick(&cell.tables[tables.clone()]));
         let plan = CompactPlan {
             output: Output::next_of(cell),
-            bottom,
             inputs: cell.tables[tables].to_vec(),
             keys,
             drops,
@@ -220,7 +263,7 @@ impl Engine {
             promised_bytes,
         };
         self.merges.begin(&plan.inputs);
-        jobs.push(Job::of(self.shard, Work::Compact(Box::new(CompactJob::new(plan)))));
+        jobs.push(Job::of(self.shard, Work::Compact(Box::new(CompactJob::new(plan, markers)))));
     }
 
     pub(super) fn compact_done(&mut self, done: CompactDone) {

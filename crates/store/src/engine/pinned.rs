@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     drops::Drops,
-    table::{self, Entries, Guess, KeyRef, Merge, Stream, Table, TableValue},
+    table::{self, Entries, KeyRef, Merge, Stream, Table, TableValue},
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -109,13 +109,7 @@ impl PinnedCell for CellPin {
         }
         let hash = table::hash(key);
         for table in self.layers.iter().filter_map(|layer| self.on_disk(layer, key).next()) {
-            let place = match table.guess(key, hash) {
-                Guess::Absent => continue,
-                Guess::Broken => return Err(LoadError::Damaged),
-                Guess::Block(place) => place,
-                Guess::Partition(place) => table.locate(place, &table.read_block(place)?, key)?,
-            };
-            match table::find_in_block(&table.read_block(place)?, key, hash)? {
+            match table.find(key, hash)? {
                 Some(TableValue::Record(record)) => return Ok(Some(record)),
                 Some(TableValue::Forgotten) => break,
                 None => {}

@@ -14,7 +14,7 @@ use super::{
     ranges::{file_bytes, runs},
 };
 use crate::{
-    engine::job::{Done, FlushDone, FlushJob, Flushing, FreeJob, Installed, Job, Output, Work},
+    engine::job::{Done, FlushDone, FlushJob, Flushing, FreeJob, Installed, Job, Markers, Output, Work},
     error::is_full_or_read_only,
     limits::{FLUSH_BYTES, SLOW_RUNS, TABLES, stall_runs},
     log::Flushed,
@@ -203,7 +203,8 @@ impl Engine {
                 break;
             }
             cell.work.flushing = true;
-            memtables.push(Flushing { output: Output::next_of(cell), frozen });
+            let markers = Markers::new(&cell.tables, Some(self.erasure.now_tick()));
+            memtables.push(Flushing { output: Output::next_of(cell), frozen, markers });
         }
         if !memtables.is_empty() {
             self.flushing = true;

@@ -22,12 +22,14 @@ pub(super) struct Waste {
 }
 
 /// The table of a cell with the most dropped data, if it is worth rewriting or deleting. `free_bytes_if_full`: the free space, if the
-/// disk is nearly full. Tables that do not fit wait until smaller ones have freed space.
+/// disk is nearly full. Tables that do not fit wait until smaller ones have freed space. `erases`: any dropped data is worth a rewrite,
+/// because its keys may be deleted at their new owners.
 pub(super) fn most_wasteful(
     cell: &Cell,
     drops: &Drops,
     damages: &Damages,
     free_bytes_if_full: Option<u64>,
+    erases: bool,
 ) -> Option<Waste> {
     let part = if free_bytes_if_full.is_some() { DROPPED_PART_WHEN_FULL } else { DROPPED_PART };
     let older = cell.tables.iter().enumerate().filter(|(_, table)| drops.can_hide(table.info().newest));
@@ -35,7 +37,7 @@ pub(super) fn most_wasteful(
         let all = table.info().raw_bytes;
         let bytes = dropped_bytes(table, drops);
         let waste = Waste { whole: bytes > 0 && bytes >= all, bytes, table: at };
-        let much = bytes > 0 && bytes >= all / part || damages.is_damaged(table);
+        let much = bytes > 0 && (erases || bytes >= all / part) || damages.is_damaged(table);
         let stays = u128::from(table.info().file_bytes) * u128::from(all.saturating_sub(bytes))
             / u128::from(all.max(1));
         let fits = free_bytes_if_full.is_none_or(|free_bytes_if_full| stays < u128::from(free_bytes_if_full));

@@ -138,7 +138,7 @@ impl Engine {
         self.next_job += 1;
         let (at, mut records) = (self.place(slot), limit.records);
         if kind != PageKind::Plain {
-            self.savings.note_transfer();
+            self.erasure.note_transfer();
         }
         if kind == PageKind::Bulk {
             records = records.min(BULK_COPIED_RECORDS.get());

@@ -289,6 +289,6 @@ impl Builder {
             hash_index,
             properties,
         };
-        Ok(Table { owner, path, info, body: Ok(body) })
+        Ok(Table { owner, path, info, body: Ok(body), markers: Default::default() })
     }
 }

@@ -83,7 +83,7 @@ pub fn open(disk: &dyn Disk, cell: u16, listed: TableInfo) -> Result<Table, Open
         Ok(Some((file, Parts { index, filter, hash_index, properties }))) => {
             let body =
                 TableBody { read_ahead: Default::default(), file, index, filter, hash_index, properties };
-            return Ok(Table { owner, path, info: listed, body: Ok(body) });
+            return Ok(Table { owner, path, info: listed, body: Ok(body), markers: Default::default() });
         }
         Ok(None) => Broken::Damaged,
         Err(PartsError::Unsupported(version)) => return Err(OpenError::Unsupported { path, version }),

@@ -1,8 +1,9 @@
 //! Forgotten keys leave the disk: their entries and the notes about them in tables, and the commit log.
 
 use crate::harness::{Change, Op, Server, slot, small};
-use clockwise_core::records::storage::{Mutation, Storage};
-use clockwise_store::SimDisk;
+use clockwise_core::records::storage::{Lookup, Mutation, PageLimit, Storage};
+use clockwise_store::{Compression, Options, SimDisk};
+use fastrand::Rng;
 use std::sync::Arc;
 
 const SLOTS: [u16; 3] = [0, 1, 16];
@@ -131,4 +132,94 @@ fn a_committed_proposal_leaves_no_marker_and_asks_for_no_erasure() {
     disk.power_loss();
     let mut server = Server::open(Arc::new(disk), &small(1)).expect("recovers");
     assert_eq!([b"flushed", &b"brief"[..]].map(|key| server.get(hints, key)), [Ok(None), Ok(None)]);
+}
+
+/// A cell with 6 MB in one table, which is more than the budget at the start. The values of `long` keys have 100 KB.
+fn large_cell(erase_ticks: Option<u64>, long: u32) -> (SimDisk, Server, Options) {
+    let options = Options { erase_ticks, compression: Compression::None, ..Options::default() };
+    let (disk, mut server) = Server::on_empty_disk(&options);
+    for number in 0..6_000 - 100 * long {
+        let mut record = format!("<{number}>").into_bytes();
+        record.resize(if number < long { 100_000 } else { 1_000 }, b'.');
+        server.apply(&Op { slot: slot(0), changes: vec![Change::Put(name("key ", number), record, 1)] });
+    }
+    server.flush();
+    (disk, server, options)
+}
+
+fn forget(server: &mut Server, numbers: impl IntoIterator<Item = u32>) {
+    for number in numbers {
+        server.apply(&Op { slot: slot(0), changes: vec![Change::Forget(name("key ", number), -1)] });
+    }
+    turn_over(server);
+}
+
+#[test]
+fn a_trickle_of_deletes_rewrites_nothing_large_until_a_deadline_is_near() {
+    for (erase_ticks, rewrites) in [(None, 0..=0), (Some(20), 2..=3)] {
+        let (disk, mut server, _) = large_cell(erase_ticks, 0);
+        (0..30).for_each(|number| forget(&mut server, [number]));
+        assert!(rewrites.contains(&(server.engines[0].stats().compacted_out_bytes / 6_000_000)));
+        assert_eq!(files_with(&disk, &["<19>"]).is_empty(), erase_ticks.is_some());
+    }
+}
+
+#[test]
+fn a_restart_does_not_extend_the_deadline() {
+    let (disk, mut server, options) = large_cell(Some(1_000), 0);
+    forget(&mut server, [7]);
+    assert!(!files_with(&disk, &["<7>"]).is_empty());
+    disk.kill();
+    turn_over(&mut Server::open(Arc::new(disk.clone()), &options).expect("recovers"));
+    assert_eq!(files_with(&disk, &["<7>"]), [""; 0]);
+}
+
+#[test]
+fn space_returns_after_mass_deletes_and_after_few_deletes_of_long_values() {
+    for (long, batches) in [(20, &[20][..]), (0, &[3_000, 100])] {
+        let (_disk, mut server, _) = large_cell(None, long);
+        // A transfer keeps the budget of the start from paying for the first merge.
+        server.engines[0].page_in_bulk(slot(1), None, PageLimit { records: 1, bytes: 1 });
+        let (mut first, mut live_bytes) = (0, 6_000_000);
+        for count in batches {
+            forget(&mut server, first..first + count);
+            live_bytes -= u64::from(*count) * if long > 0 { 100_000 } else { 1_000 };
+            first += count;
+            let stats = server.engines[0].stats();
+            assert!(stats.tables == 1 && stats.table_bytes < live_bytes / 10 * 11, "{long}: {stats:?}");
+            (0..3).for_each(|_| server.engines[0].tick());
+        }
+    }
+}
+
+#[test]
+fn a_short_lived_key_leaves_no_marker_above_a_large_table() {
+    let (_disk, mut server, _) = large_cell(None, 0);
+    let mut rng = Rng::with_seed(1);
+    for _ in 0..20 {
+        let numbers = Vec::from_iter((0..20).map(|_| rng.u32(10_000..)));
+        for number in &numbers {
+            server.apply(&Op {
+                slot: slot(0),
+                changes: vec![Change::Put(name("key ", *number), vec![7; 50], 1)],
+            });
+        }
+        if rng.bool() {
+            server.flush();
+        }
+        forget(&mut server, numbers);
+    }
+    let stats = server.engines[0].stats();
+    assert!(stats.table_entries < 6_100 && stats.compacted_out_bytes < 100_000, "{stats:?}");
+}
+
+#[test]
+fn a_lookup_that_ends_after_a_key_was_forgotten_caches_nothing() {
+    let (disk, mut server, _) = large_cell(None, 0);
+    disk.set_page_cache(0);
+    let key = name("key ", 7);
+    assert!(matches!(server.engines[0].get(slot(0), &key), Lookup::Job(_)));
+    server.apply(&Op { slot: slot(0), changes: vec![Change::Forget(key, -1)] });
+    server.commit_and_settle();
+    assert_eq!(server.engines[0].stats().records, 0);
 }

@@ -1,11 +1,11 @@
 //! Merges neighbouring tables of a key range into one run. For each key the newest entry stays. Entries of dropped slots are left out, and so are
-//! deletion markers if there is no older table with entries that they could hide. The inputs stay as they are until the manifest has
+//! [deletion markers](super::markers) that hide nothing in older tables. The inputs stay as they are until the manifest has
 //! changed.
 //!
 //! A merge runs in slices, each of which is a job of a few milliseconds. So whoever runs the jobs decides how much CPU
 //! time merges get, and what runs in between.
 
-use super::{Done, Output, Pacer};
+use super::{Done, Markers, Output, Pacer};
 use crate::{
     disk::Disk,
     drops::Drops,
@@ -22,8 +22,6 @@ pub(crate) struct CompactPlan {
     pub(crate) inputs: Vec<Arc<Table>>,
     /// About how many keys the merged table will have.
     pub(crate) keys: u64,
-    /// Whether the oldest table of the key range is among the inputs.
-    pub(crate) bottom: bool,
     /// Durable drops of slots. Entries that they hide are left out, and blocks with no other entries are not even read.
     pub(crate) drops: Drops,
     /// Everything in the inputs is dropped, so none of them has to be read.
@@ -47,8 +45,8 @@ pub(crate) struct CompactJob {
 }
 
 /// What a merge has written so far.
-#[derive(Default)]
 struct Written {
+    markers: Markers,
     tables: Vec<Arc<Table>>,
     /// The table that is not complete, with the cut at which it ends.
     open: Option<(Builder, Option<Bytes>)>,
@@ -71,7 +69,9 @@ impl Written {
             builder.fit_filter();
         }
         let span = plan.inputs.iter().map(|table| table.span()).reduce(LsnSpan::join);
-        self.tables.push(Arc::new(builder.finish(span.unwrap_or_default())?));
+        let mut table = builder.finish(span.unwrap_or_default())?;
+        table.markers = self.markers.take_facts();
+        self.tables.push(Arc::new(table));
         Ok(())
     }
 }
@@ -106,8 +106,13 @@ impl From<io::Error> for Stopped {
 }
 
 impl CompactJob {
-    pub(crate) fn new(plan: CompactPlan) -> CompactJob {
-        CompactJob { plan, merge: None, written: Written::default(), urgent: false }
+    pub(crate) fn new(plan: CompactPlan, markers: Markers) -> CompactJob {
+        CompactJob {
+            plan,
+            merge: None,
+            written: Written { markers, tables: Vec::new(), open: None },
+            urgent: false,
+        }
     }
 
     pub(super) fn run(mut self, disk: &dyn Disk, pacer: &mut Pacer<'_>) -> Done {
@@ -148,12 +153,15 @@ impl CompactJob {
             let bytes = stored.len() + record.map_or(0, <[u8]>::len);
             done += bytes;
             pacer.add(bytes);
-            if record.is_some() || !plan.bottom {
+            if record.is_some() || self.written.markers.is_needed(key) {
                 let builder = match &mut self.written.open {
                     Some((builder, end)) if end.as_ref().is_none_or(|end| *stored < end[..]) => builder,
                     _ => self.written.begin(disk, plan, stored)?,
                 };
                 builder.add(stored, record)?;
+                if record.is_none() {
+                    self.written.markers.add(key);
+                }
             }
         }
         Ok(false)

@@ -2,7 +2,7 @@
 //! durable, but no manifest lists them yet. A job takes the memtables that were closed while the job before it ran. So
 //! the busier an engine is, the fewer syncs its flushes cost.
 
-use super::{Done, Output, Pacer};
+use super::{Done, Markers, Output, Pacer};
 use crate::{
     disk::Disk,
     engine::cell::Frozen,
@@ -24,6 +24,7 @@ pub(crate) struct FlushJob {
 pub(crate) struct Flushing {
     pub(crate) output: Output,
     pub(crate) frozen: Arc<Frozen>,
+    pub(crate) markers: Markers,
 }
 
 /// The result for one memtable: its tables.
@@ -36,9 +37,11 @@ pub(crate) struct FlushDone {
 impl FlushJob {
     pub(super) fn run(self, disk: &dyn Disk, pacer: &mut Pacer<'_>) -> Done {
         let mut done: Vec<FlushDone> = Vec::with_capacity(self.memtables.len());
-        for Flushing { output, frozen } in self.memtables {
-            let mut write =
-                || build(disk, &output, &frozen, self.builder, pacer).inspect_err(|_| output.discard(disk));
+        for Flushing { output, frozen, mut markers } in self.memtables {
+            let mut write = || {
+                build(disk, &output, &frozen, &mut markers, self.builder, pacer)
+                    .inspect_err(|_| output.discard(disk))
+            };
             let result = match self.shortage.is_blocking(output.cell) {
                 true => self.shortage.with_loan(disk, SPARE_AFTER_FLUSH_BYTES, write),
                 false => write(),
@@ -59,6 +62,7 @@ fn build(
     disk: &dyn Disk,
     output: &Output,
     frozen: &Frozen,
+    markers: &mut Markers,
     options: BuilderOptions,
     pacer: &mut Pacer<'_>,
 ) -> io::Result<Vec<Arc<Table>>> {
@@ -73,16 +77,28 @@ fn build(
     }
     let (mut entries, mut key, mut tables) = (memtable.sorted(), Vec::new(), Vec::new());
     for (number, count) in (output.number..).zip(counts).filter(|(_, count)| *count > 0) {
-        let mut builder = Builder::new(disk, output.cell, number, count as u64, options)?;
-        let mut oldest = memtable.last();
+        let (mut open, mut oldest) = (None, memtable.last());
         for entry in entries.by_ref().take(count) {
+            pacer.add(entry.key().key.len() + entry.record().map_or(0, <[u8]>::len));
+            if entry.record().is_none() {
+                if !markers.is_needed(entry.key()) {
+                    continue;
+                }
+                markers.add(entry.key());
+            }
+            let builder = match &mut open {
+                Some(builder) => builder,
+                None => open.insert(Builder::new(disk, output.cell, number, count as u64, options)?),
+            };
             key.clear();
             entry.key().store(&mut key);
             builder.add(&key, entry.record())?;
-            pacer.add(key.len() + entry.record().map_or(0, <[u8]>::len));
             oldest = oldest.min(entry.lsn());
         }
-        tables.push(Arc::new(builder.finish(LsnSpan { oldest, newest: memtable.last() })?));
+        let Some(builder) = open else { continue };
+        let mut table = builder.finish(LsnSpan { oldest, newest: memtable.last() })?;
+        table.markers = markers.take_facts();
+        tables.push(Arc::new(table));
     }
     assert!(entries.next().is_none(), "every entry was counted");
     Ok(tables)
