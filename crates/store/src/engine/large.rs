@@ -1,4 +1,6 @@
 //! The large slots of a cell: those with range sums. New tables get a hash index for them, and older tables are rewritten to get one.
+//!
+//! Slots grow together. So a cell with a large slot also indexes the slots that may become large, and is rewritten only once.
 
 use super::cell::{Cell, place};
 use crate::table::{IndexedSlots, Table};
@@ -31,6 +33,15 @@ impl Cell {
         unranged.chain(self.ranged_slots().map(|(slot, _)| slot))
     }
 
+    /// The large slots, and if there are any, all slots for which a table might be rewritten later.
+    fn indexed_slots(&self) -> impl Iterator<Item = Slot> {
+        let searched =
+            if self.trees.range_sums().is_empty() { &[] } else { &self.live[..=place(Slot::LAST)] };
+        let growing =
+            searched.iter().enumerate().filter(|(_, live)| (**live).max(0) as u64 > UNINDEXED_ENTRIES.get());
+        growing.filter_map(|(at, _)| self.slot_at(at)).chain(self.ranged_slots().map(|(slot, _)| slot))
+    }
+
     /// Whether a table should be rewritten, because it has many keys of a large slot and no usable hash index for them.
     pub(super) fn lacks_hash_index(&self, table: &Table) -> bool {
         let lacks = |slot| {
@@ -49,7 +60,6 @@ impl Cell {
 
 /// The slots for which new tables get a hash index.
 pub(super) fn indexed_slots(cells: &[Cell]) -> Option<IndexedSlots> {
-    let mut ranged = cells.iter().flat_map(Cell::ranged_slots).peekable();
-    let digest_key = ranged.peek()?.1.digest_key();
-    Some(IndexedSlots::new(digest_key, ranged.map(|(slot, _)| slot)))
+    let (_, ranges) = cells.iter().flat_map(Cell::ranged_slots).next()?;
+    Some(IndexedSlots::new(ranges.digest_key(), cells.iter().flat_map(Cell::indexed_slots)))
 }

@@ -161,3 +161,20 @@ fn an_old_table_gets_an_index_whose_damage_loses_nothing() {
     (100..footer(0)).step_by(100).for_each(|offset| assert!(disk.bit_flip(&table(), offset, 0)));
     assert_eq!(first_page(&mut server).0, Err(LoadError::Damaged));
 }
+
+#[test]
+fn slots_that_become_large_in_turn_cause_one_rewrite() {
+    let (_disk, mut server) = Server::on_empty_disk(&Options::default());
+    let slots = Vec::from_iter(Slot::of_cell(0).take(6));
+    for (slot, number) in slots.iter().flat_map(|slot| (0..2_000u32).map(|number| (*slot, number))) {
+        let put = Mutation::Put { key: &number.to_be_bytes(), record: b"value", live: 1, sums: &[] };
+        server.engine(slot).apply(slot, &[put]);
+    }
+    server.flush();
+    for slot in slots {
+        server.engine(slot).apply(slot, &[Mutation::Ranges(Some(&RangeSums::new(DIGEST_KEY, 4)))]);
+        server.engine(slot).tick();
+        server.commit_and_settle();
+        assert_eq!(server.engine(slot).stats().compactions, 1);
+    }
+}
