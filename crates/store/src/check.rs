@@ -82,6 +82,8 @@ pub enum What {
     BlockUnreadable,
     /// A table's Bloom filter is damaged. It excludes nothing, which only costs reads.
     Filter,
+    /// A table's expiry index is damaged. The table is read through instead, and rewritten.
+    ExpiryIndex,
     /// A table's entries do not match its properties or its filter.
     Entries(&'static str),
     /// The log is missing although tables were written from it.
@@ -299,6 +301,7 @@ impl fmt::Display for What {
             What::Filter => {
                 f.write_str("the Bloom filter is damaged; it excludes nothing, and nothing is lost")
             }
+            What::ExpiryIndex => f.write_str("the expiry index is damaged; the server writes it again, and nothing is lost"),
             What::Entries(what) => f.write_str(what),
             What::LogMissing => f.write_str("the commit log is missing"),
             What::SegmentHeader => f.write_str("the segment's header is damaged"),

@@ -26,8 +26,8 @@ use clockwise_core::{
     knob,
     limits::CELLS,
     records::storage::{
-        Found, HashSelection, JobId, Loaded, Lookup, Mutation, PageLimit, Refusal, Similarity, SpaceUse,
-        Storage,
+        ExpiryCursor, Found, HashSelection, JobId, Loaded, Lookup, Mutation, PageLimit, Refusal, Similarity,
+        SpaceUse, Storage,
     },
     records::tree::{RangeSums, Sum},
     records::{counts::HiddenCounts, slot::Slot},
@@ -246,34 +246,6 @@ impl Engine {
         Some(std::mem::replace(&mut self.batch, next))
     }
 
-    /// Takes over the options that may change while the engine runs: the compression of new tables, the reserve, the deadline
-    /// for erasure, and whether full merges are serial.
-    pub fn reconfigure(&mut self, options: &Options) {
-        let &Options { compression, reserve_bytes, reserve_percent, reserve_bytes_percent, .. } = options;
-        self.settings.builder.compression = compression;
-        self.settings.options.serial_full_merges = options.serial_full_merges;
-        self.settings.options.erase_ticks = options.erase_ticks;
-        self.cells.iter_mut().for_each(|cell| cell.work.reclaim_due = true);
-        let before = self.settings.options.clone();
-        self.settings.options =
-            Options { compression, reserve_bytes, reserve_percent, reserve_bytes_percent, ..before };
-        self.judge_space(self.space.last);
-        self.work_due = true;
-    }
-
-    /// Compares the free space with the reserve.
-    fn judge_space(&mut self, space: Space) {
-        self.space.last = space;
-        self.space.reserve_bytes = self.settings.options.reserve(space);
-        let nearly_full = self.settings.options.nearly_full(space);
-        if nearly_full || self.space.nearly_full {
-            // On a full disk the free space decides which tables are rewritten.
-            self.cells.iter_mut().for_each(|cell| cell.work.reclaim_due = true);
-        }
-        self.space.nearly_full = nearly_full;
-        self.full_merges.set_serial(nearly_full || self.settings.options.serial_full_merges);
-    }
-
     /// Takes back a batch that is written, so that a later one needs no allocation.
     pub fn reuse(&mut self, LogBatch { mut payload, .. }: LogBatch) {
         if payload.capacity() <= crate::limits::REUSED_BATCH_BYTES.get() {
@@ -462,6 +434,16 @@ impl Storage for Engine {
 
     fn page_by_hash(&mut self, slot: Slot, selection: HashSelection, limit: PageLimit) -> JobId {
         self.start_hash_page(slot, selection, limit)
+    }
+
+    fn page_expiring(
+        &mut self,
+        slot: Slot,
+        second: u64,
+        from: Option<ExpiryCursor>,
+        limit: PageLimit,
+    ) -> JobId {
+        self.start_expiry_page(slot, second, from, limit)
     }
 
     fn range_sums(&self, slot: Slot) -> Option<&RangeSums> {

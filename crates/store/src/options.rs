@@ -92,6 +92,8 @@ pub struct Options {
     /// Returns the time of a record. Tables need it for their range of times, because the engine does not know what
     /// records mean.
     pub record_time: RecordTime,
+    /// Returns the number under which the expiry index of a table lists a record.
+    pub record_expiry: RecordTime,
     /// For so many ticks after the start, or until its first flush, an engine neither merges runs nor erases. The flush of a clean stop often
     /// makes a merge due, which would compete with catching up.
     pub merge_delay_ticks: u32,
@@ -137,6 +139,7 @@ impl Options {
             range_bytes: 1 << 30,
             hash_seed: 0,
             record_time: |_, _| None,
+            record_expiry: clockwise_core::records::storage::record_expiry,
             merge_delay_ticks: 0,
             sync_part: |file| file.sync(),
             part_bytes: PART_BYTES.get(),

@@ -14,19 +14,25 @@ use crate::{
 use bloom::Bloom;
 use bytes::Bytes;
 use clockwise_core::records::{slot::Slot, storage::LoadError};
+use expiry_index::ExpiryIndex;
 use hash_index::HashIndex;
 use index::Index;
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering::Relaxed},
+};
 
 mod block;
 mod block_list;
 mod bloom;
 mod borrowed;
 mod builder;
+mod by_expiry;
 mod by_hash;
 mod compress;
 mod damage;
 mod envelope;
+mod expiry_index;
 mod fences;
 mod hash_index;
 mod index;
@@ -45,6 +51,7 @@ pub(crate) use block::{BlockValue, find_value};
 pub use block::{TableValue, find_in_block};
 pub use bloom::hash;
 pub use builder::{Builder, BuilderOptions};
+pub(crate) use by_expiry::ExpiringRecords;
 pub use damage::Damage;
 pub(crate) use hash_index::EntryPosition;
 pub use hash_index::IndexedSlots;
@@ -106,6 +113,10 @@ struct TableBody {
     filter: Option<Bloom>,
     /// `None` if the table has no large slot, or if the directory is damaged.
     hash_index: Option<HashIndex>,
+    /// `None` if an older release has written the table, or if the directory is damaged.
+    expiry_index: Option<ExpiryIndex>,
+    /// The expiry index is damaged, or a sweep had to read much because there is no index.
+    needs_expiry_index: AtomicBool,
     properties: Properties,
 }
 
@@ -241,7 +252,25 @@ impl Table {
         let own = size_of::<Table>() + self.path.capacity() + self.info.first.len() + self.info.last.len();
         let rest =
             self.body.as_ref().map_or(0, |body| body.index.memory_bytes() + body.properties.memory_bytes());
-        own + rest + self.filter_bytes() + self.hash_index().map_or(0, HashIndex::memory_bytes)
+        let expiries = self
+            .body
+            .as_ref()
+            .ok()
+            .and_then(|body| body.expiry_index.as_ref())
+            .map_or(0, ExpiryIndex::memory_bytes);
+        own + rest + expiries + self.filter_bytes() + self.hash_index().map_or(0, HashIndex::memory_bytes)
+    }
+
+    /// Reads the expiry index, if there is one. Returns whether a part of it is damaged.
+    pub(crate) fn has_damaged_expiry_index(&self) -> bool {
+        let index = self.body.as_ref().ok().and_then(|body| body.expiry_index.as_ref());
+        self.needs_expiry_index()
+            || index.into_iter().flat_map(ExpiryIndex::places).any(|place| self.read_block(place).is_err())
+    }
+
+    /// Whether the table should be rewritten to get an expiry index.
+    pub(crate) fn needs_expiry_index(&self) -> bool {
+        self.body.as_ref().is_ok_and(|body| body.needs_expiry_index.load(Relaxed))
     }
 
     fn body(&self) -> Result<&TableBody, LoadError> {

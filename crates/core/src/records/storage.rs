@@ -8,7 +8,7 @@
 use crate::{
     base::{ids::Lsn, transfers::WriteLoad},
     records::key::{Database, Databases, StoredKey},
-    records::tree::{HashSpan, RangeSums, Sum, point_hash},
+    records::tree::{HashSpan, RangeSums, Sum, point_hash, stored_collectable_from},
     records::{counts::HiddenCounts, list_end::ListEnd, slot::Slot, version::DigestKey},
     time::hlc::Hlc,
 };
@@ -125,6 +125,17 @@ pub enum PageEnd {
     Done,
     /// Only for [`Storage::page_by_hash`]: the page has all selected records with a lower hash, and may be empty.
     Before(u32),
+    /// Only for [`Storage::page_expiring`]: where the next page begins. This one may be empty.
+    Resume(ExpiryCursor),
+}
+
+/// A position in the storage's files, for [`Storage::page_expiring`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ExpiryCursor {
+    /// The number of a table.
+    pub table: u64,
+    /// The number of a block in that table.
+    pub block: u32,
 }
 
 /// The records that [`Storage::page_by_hash`] reads.
@@ -295,6 +306,16 @@ pub fn record_time(slot: Slot, record: &[u8]) -> Option<u64> {
     if slot.keeps_hints() { None } else { super::version::Record::time_of(record).map(|time| time.0) }
 }
 
+/// The [`expiry_second`] of a stored record's bucket. Hints and records that do not expire have none.
+pub fn record_expiry(slot: Slot, record: &[u8]) -> Option<u64> {
+    if slot.keeps_hints() { None } else { stored_collectable_from(record).map(expiry_second) }
+}
+
+/// The number by which [`Storage::page_expiring`] selects the records of buckets with this end.
+pub fn expiry_second(end: Hlc) -> u64 {
+    end.wall_ms() / 1_000
+}
+
 /// Keys with their encoded records, in order.
 pub type PinnedRecords<'a> = Box<dyn Iterator<Item = Result<(Bytes, Bytes), LoadError>> + 'a>;
 /// Work that reads a [`PinnedCell`].
@@ -342,7 +363,7 @@ impl Page {
         match self.result? {
             PageEnd::Done => Ok(ListEnd::Complete),
             PageEnd::Before(hash) => Ok(ListEnd::More(hash)),
-            PageEnd::More => unreachable!("a page by hash names the next hash"),
+            PageEnd::More | PageEnd::Resume(_) => unreachable!("a page by hash names the next hash"),
         }
     }
 
@@ -395,6 +416,16 @@ pub trait Storage {
     /// Like [`Storage::page`], in the order of the keys' hashes. Keys with the same hash are in one page. In a slot with range sums the cost
     /// depends on the limit and not on the slot. After an error the page is useless.
     fn page_by_hash(&mut self, slot: Slot, selection: HashSelection, limit: PageLimit) -> JobId;
+
+    /// Reads records of the slot with this [`record_expiry`], in any order. The cost depends on their number and not on the slot. A record may
+    /// be outdated, or come twice. One that is in memory at the first page may be missing.
+    fn page_expiring(
+        &mut self,
+        slot: Slot,
+        second: u64,
+        from: Option<ExpiryCursor>,
+        limit: PageLimit,
+    ) -> JobId;
 
     /// The slot's range sums, if it has any.
     fn range_sums(&self, slot: Slot) -> Option<&RangeSums>;

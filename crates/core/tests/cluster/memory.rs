@@ -8,8 +8,9 @@ use clockwise_core::{
     base::ids::Lsn,
     limits::RECORD_BYTES,
     records::storage::{
-        Found, HashSelection, JobId, LoadError, Loaded, LoadedRecord, Lookup, Mutation, Page, PageEnd,
-        PageLimit, PinnedCell, PinnedWork, Pinning, Probe, Refusal, SpaceUse, Storage,
+        ExpiryCursor, Found, HashSelection, JobId, LoadError, Loaded, LoadedRecord, Lookup, Mutation, Page,
+        PageEnd, PageLimit, PinnedCell, PinnedWork, Pinning, Probe, Refusal, SpaceUse, Storage,
+        record_expiry,
     },
     records::tree::{RangeSums, Sum, Sums},
     records::{counts::HiddenCounts, slot::Slot},
@@ -198,6 +199,16 @@ impl Storage for Memory {
             page.records.truncate(page.records.partition_point(|it| hash(it) < Some(end)));
             page.result = page.result.and(Ok(PageEnd::Before(end)));
         }
+        self.paged_records = before + page.records.len();
+        job
+    }
+
+    fn page_expiring(&mut self, slot: Slot, second: u64, _: Option<ExpiryCursor>, limit: PageLimit) -> JobId {
+        let (before, most) = (self.paged_records, self.most_page_records.take());
+        let job = self.page(slot, None, PageLimit { records: usize::MAX, ..limit });
+        self.most_page_records = most;
+        let Some(Loaded::Page(page)) = self.jobs.back_mut() else { panic!("the page is the last job") };
+        page.records.retain(|(_, record)| record_expiry(slot, record) == Some(second));
         self.paged_records = before + page.records.len();
         job
     }

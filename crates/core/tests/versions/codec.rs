@@ -10,6 +10,11 @@ use clockwise_core::{
         DotSet, Kind, Mark, Origin, Payload, Record, Repeated, Retries, Retry, RetryOutcome, RetryToken,
         Revision, SlotMeta, Token, Value, Version, Write,
     },
+    records::{
+        slot::Slot,
+        storage::{expiry_second, record_expiry},
+        tree::collectable_from,
+    },
     time::hlc::Hlc,
 };
 use std::{sync::Arc, vec::Vec};
@@ -142,6 +147,20 @@ fn everything_comes_back_as_it_was() {
         assert_eq!(Record::decode(Bytes::from(of_record(&record))), Ok(record));
         let write = some_write(&mut rng);
         assert_eq!(read_write(&of_write(&write)), Ok(write));
+    }
+}
+
+#[test]
+fn the_expiry_index_lists_a_record_under_the_end_of_its_bucket() {
+    let mut rng = fastrand::Rng::with_seed(5);
+    for _ in 0..10_000 {
+        let record = some_record(&mut rng);
+        let (stored, expected) = (of_record(&record), collectable_from(&record).map(expiry_second));
+        assert_eq!(
+            [Slot::FIRST, Slot::FIRST.hints()].map(|slot| record_expiry(slot, &stored)),
+            [expected, None],
+            "{record:?}"
+        );
     }
 }
 

@@ -12,8 +12,8 @@ use clockwise_core::{
     records::counts::{DatabaseCounts, HiddenCounts},
     records::slot::Slot,
     records::storage::{
-        HashSelection, JobId, LoadedRecord, Lookup, Mutation, PageLimit, PinnedCell, PinnedWork, Pinning,
-        Refusal, Similarity, SpaceUse, Storage,
+        ExpiryCursor, HashSelection, JobId, LoadedRecord, Lookup, Mutation, PageLimit, PinnedCell,
+        PinnedWork, Pinning, Refusal, Similarity, SpaceUse, Storage,
     },
     records::tree::{RangeSums, Sum, lasting},
     time::hlc::Hlc,
@@ -240,6 +240,17 @@ impl Storage for Store {
     fn page_by_hash(&mut self, slot: Slot, selection: HashSelection, limit: PageLimit) -> JobId {
         self.touched = true;
         self.engine.page_by_hash(slot, selection, limit)
+    }
+
+    fn page_expiring(
+        &mut self,
+        slot: Slot,
+        second: u64,
+        from: Option<ExpiryCursor>,
+        limit: PageLimit,
+    ) -> JobId {
+        self.touched = true;
+        self.engine.page_expiring(slot, second, from, limit)
     }
 
     fn range_sums(&self, slot: Slot) -> Option<&RangeSums> {

@@ -10,8 +10,8 @@ use clockwise_core::{
     membership::{identity::Identity, upgrade::FormatVersion},
     protocol::message::ProtocolLevel,
     records::storage::{
-        HashSelection, JobId, LoadError, Loaded, LoadedRecord, Lookup, Mutation, PageLimit, PinnedCell,
-        PinnedWork, Pinning, Probe, Refusal, Similarity, SpaceUse, Storage,
+        ExpiryCursor, HashSelection, JobId, LoadError, Loaded, LoadedRecord, Lookup, Mutation, PageLimit,
+        PinnedCell, PinnedWork, Pinning, Probe, Refusal, Similarity, SpaceUse, Storage,
     },
     records::tree::{RangeSums, Sum},
     records::{counts::HiddenCounts, slot::Slot},
@@ -327,6 +327,16 @@ impl Storage for ShardStore {
 
     fn page_by_hash(&mut self, slot: Slot, selection: HashSelection, limit: PageLimit) -> JobId {
         self.engine.page_by_hash(slot, selection, limit)
+    }
+
+    fn page_expiring(
+        &mut self,
+        slot: Slot,
+        second: u64,
+        from: Option<ExpiryCursor>,
+        limit: PageLimit,
+    ) -> JobId {
+        self.engine.page_expiring(slot, second, from, limit)
     }
 
     fn range_sums(&self, slot: Slot) -> Option<&RangeSums> {

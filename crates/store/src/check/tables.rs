@@ -46,6 +46,9 @@ pub(super) fn check(
     if !table.has_filter() {
         report.add(&*path, None, What::Filter, Vec::new());
     }
+    if table.has_damaged_expiry_index() {
+        report.add(&*path, None, What::ExpiryIndex, Vec::new());
+    }
     let damage = table.damage();
     for block in &damage {
         let what = match block.error {

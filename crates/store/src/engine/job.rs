@@ -20,6 +20,7 @@ use std::{io, sync::Arc};
 
 mod checkpoint;
 mod compact;
+mod expiry_page;
 mod flush;
 mod free;
 mod hash_page;
@@ -31,6 +32,7 @@ mod scan;
 
 pub(crate) use checkpoint::CheckpointJob;
 pub(crate) use compact::{CompactDone, CompactJob, CompactPlan};
+pub(crate) use expiry_page::ExpiryPageJob;
 pub(crate) use flush::{FlushDone, FlushJob, Flushing};
 pub(crate) use free::FreeJob;
 pub(crate) use hash_page::HashPageJob;
@@ -131,6 +133,7 @@ pub(crate) enum Work {
     Read(ReadJob),
     Scan(Box<ScanJob>),
     HashPage(Box<HashPageJob>),
+    ExpiryPage(Box<ExpiryPageJob>),
     Pinned(JobId, Slot, PinnedWork),
     Flush(FlushJob),
     Compact(Box<CompactJob>),
@@ -203,7 +206,7 @@ impl Job {
     pub fn kind(&self) -> JobKind {
         match self.work {
             Work::Read(_) => JobKind::Read,
-            Work::Scan(_) | Work::HashPage(_) | Work::Pinned(..) => JobKind::Scan,
+            Work::Scan(_) | Work::HashPage(_) | Work::ExpiryPage(_) | Work::Pinned(..) => JobKind::Scan,
             Work::Flush(_) => JobKind::Flush,
             Work::Compact(_) => JobKind::Compact,
             Work::Checkpoint(_) => JobKind::Checkpoint,
@@ -254,6 +257,7 @@ impl Job {
             Work::Read(job) => Done::Read(job.run()),
             Work::Scan(job) => job.run(),
             Work::HashPage(job) => job.run(),
+            Work::ExpiryPage(job) => job.run(),
             Work::Pinned(id, slot, work) => {
                 Done::Scan { page: Page::of_work(id, slot, work), damaged: Vec::new() }
             }

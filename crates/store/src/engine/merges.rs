@@ -153,13 +153,13 @@ impl Engine {
         }
     }
 
-    /// Rewrites a table that lacks the hash index of a large slot, if the disk has space to spare.
+    /// Rewrites a table that lacks the hash index of a large slot or its expiry index, if the disk has space to spare.
     fn plan_indexing(&mut self, jobs: &mut Vec<Job>) {
         let spare_bytes = self.space.last.available_bytes.saturating_sub(self.space.reserve_bytes);
         let next =
             self.cells.iter().enumerate().filter(|(_, cell)| !cell.work.resting).find_map(|(at, cell)| {
                 let is_due = |table: &Arc<Table>| {
-                    cell.lacks_hash_index(table)
+                    (cell.lacks_hash_index(table) || table.needs_expiry_index())
                         && table.info().file_bytes < spare_bytes / 2
                         && self.damages.is_mergeable(table, &Drops::default())
                 };

@@ -14,10 +14,12 @@ use super::{
     ranges::{file_bytes, runs},
 };
 use crate::{
+    disk::Space,
     engine::job::{Done, FlushDone, FlushJob, Flushing, FreeJob, Installed, Job, Markers, Output, Work},
     error::is_full_or_read_only,
     limits::{FLUSH_BYTES, SLOW_RUNS, TABLES, stall_runs},
     log::Flushed,
+    options::Options,
 };
 use clockwise_core::{
     records::slot::Slot,
@@ -113,6 +115,34 @@ impl Engine {
         if many || self.cells[at].earlier_drops() > FEW_ENTRIES.get() {
             self.freeze(at);
         }
+    }
+
+    /// Takes over the options that may change while the engine runs: the compression of new tables, the reserve, the deadline
+    /// for erasure, and whether full merges are serial.
+    pub fn reconfigure(&mut self, options: &Options) {
+        let &Options { compression, reserve_bytes, reserve_percent, reserve_bytes_percent, .. } = options;
+        self.settings.builder.compression = compression;
+        self.settings.options.serial_full_merges = options.serial_full_merges;
+        self.settings.options.erase_ticks = options.erase_ticks;
+        self.cells.iter_mut().for_each(|cell| cell.work.reclaim_due = true);
+        let before = self.settings.options.clone();
+        self.settings.options =
+            Options { compression, reserve_bytes, reserve_percent, reserve_bytes_percent, ..before };
+        self.judge_space(self.space.last);
+        self.work_due = true;
+    }
+
+    /// Compares the free space with the reserve.
+    fn judge_space(&mut self, space: Space) {
+        self.space.last = space;
+        self.space.reserve_bytes = self.settings.options.reserve(space);
+        let nearly_full = self.settings.options.nearly_full(space);
+        if nearly_full || self.space.nearly_full {
+            // On a full disk the free space decides which tables are rewritten.
+            self.cells.iter_mut().for_each(|cell| cell.work.reclaim_due = true);
+        }
+        self.space.nearly_full = nearly_full;
+        self.full_merges.set_serial(nearly_full || self.settings.options.serial_full_merges);
     }
 
     /// Appends the jobs that are due now.

@@ -7,14 +7,14 @@
 use super::{
     Engine,
     cell::Frozen,
-    job::{HashPageJob, Job, ScanJob, Work},
+    job::{ExpiryPageJob, HashPageJob, Job, ScanJob, Work},
     memtable::{FEW_ENTRIES, KeyCursor, Memtable, MemtableEntry},
     times::TimeFilter,
 };
 use crate::{
     damage::SlotRange,
     drops::Drops,
-    table::{Entries, KeyRef, Merge, MergeError, Stream, Table, TableValue},
+    table::{Entries, ExpiringRecords, KeyRef, Merge, MergeError, Stream, Table, TableValue},
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -22,7 +22,7 @@ use clockwise_core::{
     base::{copies::Copies, ids::Lsn},
     knob,
     records::slot::Slot,
-    records::storage::{HashSelection, JobId, LoadError, PageLimit},
+    records::storage::{ExpiryCursor, HashSelection, JobId, LoadError, PageLimit},
     time::hlc::Hlc,
 };
 use std::{sync::Arc, vec::IntoIter};
@@ -129,6 +129,26 @@ impl Engine {
         self.freeze_if_slot_is_large(at, slot);
         let job = HashPageJob::new(id, slot, selection, limit, &self.cells[at]);
         self.slices.push(Job::of(self.shard, Work::HashPage(Box::new(job))));
+        id
+    }
+
+    /// See [`clockwise_core::records::storage::Storage::page_expiring`].
+    pub(super) fn start_expiry_page(
+        &mut self,
+        slot: Slot,
+        second: u64,
+        from: Option<ExpiryCursor>,
+        limit: PageLimit,
+    ) -> JobId {
+        let (id, at) = (JobId(self.next_job), self.place(slot));
+        self.next_job += 1;
+        self.stats.scans += 1;
+        if from.is_none() {
+            self.freeze_if_slot_is_large(at, slot);
+        }
+        let page = ExpiringRecords::new(slot, second, self.settings.options.record_expiry, limit);
+        let job = ExpiryPageJob::new(id, page, from, &self.cells[at]);
+        self.slices.push(Job::of(self.shard, Work::ExpiryPage(Box::new(job))));
         id
     }
 

@@ -30,6 +30,7 @@ impl Settings {
             bloom_bits_per_key: options.bloom_bits_per_key,
             flat_index_bytes: options.flat_index_bytes,
             record_time: options.record_time,
+            record_expiry: Some(options.record_expiry),
             // Recovery syncs each table once and does not pause. `begin_above` sets the configured values.
             sync_part: |file| file.sync(),
             part_bytes: usize::MAX,

@@ -7,7 +7,9 @@ use super::{
     block_list::BlockList,
     bloom::BloomBuilder,
     compress::Compressor,
-    create, envelope, fences, hash,
+    create, envelope,
+    expiry_index::{ExpiryIndex, ExpiryIndexBuilder, ExpiryItem},
+    fences, hash,
     hash_index::{EntryPosition, HashIndex, HashIndexBuilder, IndexedSlots},
     index::{Index, Partitioned, encode_flat},
     owner, path,
@@ -39,6 +41,8 @@ pub struct BuilderOptions {
     pub flat_index_bytes: usize,
     /// Returns the time of a record.
     pub record_time: RecordTime,
+    /// Returns the expiry of a record. Without it the table gets no expiry index.
+    pub record_expiry: Option<RecordTime>,
     /// Syncs the part of the file that is written.
     pub sync_part: SyncPart,
     /// How many bytes are written between two syncs.
@@ -61,6 +65,7 @@ pub struct Builder {
     /// The hashes of the keys in `block`. The filter gets them at the end of the block, when its cache lines have arrived.
     hashes: Vec<u64>,
     hash_index: Option<HashIndexBuilder>,
+    expiry_index: ExpiryIndexBuilder,
     slots: SlotCounter,
     times: Option<(u64, u64)>,
     properties: Properties,
@@ -149,6 +154,7 @@ impl Builder {
             filter: BloomBuilder::new(keys, options.bloom_bits_per_key),
             hashes: Vec::new(),
             hash_index: options.indexed.map(HashIndexBuilder::new),
+            expiry_index: ExpiryIndexBuilder::default(),
             slots: SlotCounter::default(),
             times: None,
             properties: Properties::default(),
@@ -178,6 +184,13 @@ impl Builder {
         self.slots.add(parsed.slot, raw_bytes);
         let time = value.and_then(|record| (self.options.record_time)(parsed.slot, record));
         self.times = join_times(self.times, time.map(|time| (time, time)));
+        if let Some(second) = value.and_then(|record| self.options.record_expiry?(parsed.slot, record)) {
+            self.expiry_index.add(ExpiryItem {
+                slot: parsed.slot,
+                second,
+                block: self.properties.blocks as u32,
+            });
+        }
         if let Some(index) = &mut self.hash_index {
             index.add(
                 parsed,
@@ -245,6 +258,12 @@ impl Builder {
         Ok((Some(index), bytes as u32))
     }
 
+    /// Writes the chunks of the expiry index, if there is one. Returns its directory.
+    fn write_expiry_index(&mut self) -> io::Result<Option<ExpiryIndex>> {
+        let builder = std::mem::take(&mut self.expiry_index);
+        self.options.record_expiry.map(|_| builder.finish(|chunk| self.section(chunk, true))).transpose()
+    }
+
     /// Completes and syncs the table, which must not be empty.
     pub fn finish(mut self, span: LsnSpan) -> io::Result<Table> {
         assert!(!self.is_empty(), "a table has entries");
@@ -256,6 +275,9 @@ impl Builder {
         let (index, index_place) = self.write_index()?;
         let filter = std::mem::replace(&mut self.filter, BloomBuilder::new(0, 1)).finish();
         let filter_place = self.section(filter.bytes(), false)?;
+        let expiry_index = self.write_expiry_index()?;
+        let expiries = expiry_index.as_ref().map(ExpiryIndex::encode);
+        let expiry_bytes = expiries.as_ref().map_or(0, |raw| envelope::HEADER_BYTES + raw.len());
         let (hash_index, directory_bytes) = self.write_hash_index()?;
         let Builder { cell, mut out, slots, times, properties, mut info, .. } = self;
         let mut properties = slots.finish(properties);
@@ -267,13 +289,16 @@ impl Builder {
         loop {
             raw.clear();
             properties.encode(&info, &mut raw);
-            let end = at + (envelope::HEADER_BYTES + raw.len() + FOOTER_BYTES) as u64;
+            let end = at + (envelope::HEADER_BYTES + raw.len() + expiry_bytes + FOOTER_BYTES) as u64;
             if info.file_bytes == end {
                 break;
             }
             info.file_bytes = end;
         }
         let length = out.seal(&raw, false)?;
+        if let Some(expiries) = expiries {
+            out.seal(&expiries, false)?;
+        }
         let (owner, end) = (out.owner, out.end());
         let footer =
             Footer { index: index_place, filter: filter_place, properties: (at, length), directory_bytes };
@@ -287,6 +312,8 @@ impl Builder {
             index,
             filter: Some(filter),
             hash_index,
+            expiry_index,
+            needs_expiry_index: false.into(),
             properties,
         };
         Ok(Table { owner, path, info, body: Ok(body), markers: Default::default() })

@@ -68,7 +68,7 @@ impl Table {
         Ok((Bytes::copy_from_slice(KeyRef::parse(&stored).ok_or(LoadError::Damaged)?.key), record))
     }
 
-    fn block_place(&self, number: u32) -> Result<Place, LoadError> {
+    pub(super) fn block_place(&self, number: u32) -> Result<Place, LoadError> {
         let index = &self.body()?.index;
         let Index::Partitioned(list) = index else { return index.place(number).ok_or(LoadError::Damaged) };
         let partition = index.place(list.partition_of(number)).ok_or(LoadError::Damaged)?;

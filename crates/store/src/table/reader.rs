@@ -3,7 +3,7 @@
 
 use super::{
     Broken, FOOTER_BYTES, HEADER_BYTES, Properties, Table, TableBody, TableInfo, VERSION, bloom::Bloom,
-    compress, envelope, hash_index::HashIndex, index::Index, owner, path,
+    compress, envelope, expiry_index::ExpiryIndex, hash_index::HashIndex, index::Index, owner, path,
 };
 use crate::{
     checksum,
@@ -12,6 +12,7 @@ use crate::{
     limits::INDEX_BYTES,
 };
 use bytes::Bytes;
+use clockwise_core::base::varint::Malformed;
 use rustix::io::Errno;
 use std::io;
 
@@ -80,9 +81,19 @@ pub fn open(disk: &dyn Disk, cell: u16, listed: TableInfo) -> Result<Table, Open
     let path = path(cell, listed.number);
     let owner = owner(cell, listed.number);
     let why = match open_parts(disk, &path, owner, &listed) {
-        Ok(Some((file, Parts { index, filter, hash_index, properties }))) => {
-            let body =
-                TableBody { read_ahead: Default::default(), file, index, filter, hash_index, properties };
+        Ok(Some((file, Parts { index, filter, hash_index, expiry_index, properties }))) => {
+            let needs_expiry_index = expiry_index.is_err().into();
+            let expiry_index = expiry_index.unwrap_or_default();
+            let body = TableBody {
+                read_ahead: Default::default(),
+                file,
+                index,
+                filter,
+                hash_index,
+                expiry_index,
+                needs_expiry_index,
+                properties,
+            };
             return Ok(Table { owner, path, info: listed, body: Ok(body), markers: Default::default() });
         }
         Ok(None) => Broken::Damaged,
@@ -146,6 +157,7 @@ struct Parts {
     index: Index,
     filter: Option<Bloom>,
     hash_index: Option<HashIndex>,
+    expiry_index: Result<Option<ExpiryIndex>, Malformed>,
     properties: Properties,
 }
 
@@ -185,7 +197,12 @@ fn read_parts(file: &dyn DiskFile, owner: u64, listed: &TableInfo) -> Result<Opt
         bytes => section((footer.properties.0.saturating_sub(bytes), bytes))?
             .and_then(|raw| HashIndex::decode(raw).ok()),
     };
-    Ok(Some(Parts { index, filter, hash_index, properties }))
+    let properties_end = footer.properties.0 + footer.properties.1;
+    let expiry_index = match footer_at - properties_end {
+        0 => Ok(None),
+        bytes => section((properties_end, bytes))?.ok_or(Malformed).and_then(ExpiryIndex::decode).map(Some),
+    };
+    Ok(Some(Parts { index, filter, hash_index, expiry_index, properties }))
 }
 
 /// A section's raw bytes; `None` if it is damaged.

@@ -4,7 +4,7 @@
 
 use crate::harness::{Change, Op, Server, small};
 use clockwise_core::records::{slot::Slot, storage::Storage, tree::Sum};
-use clockwise_store::{Disk, SimDisk, meta, table};
+use clockwise_store::{Disk, Options, SimDisk, meta, table};
 use std::{fmt::Write, path::PathBuf, sync::Arc};
 
 fn slot() -> Slot {
@@ -17,7 +17,8 @@ fn put(key: &str, record: &str) -> Change {
 
 /// A small folder with one of everything.
 fn folder() -> SimDisk {
-    let (disk, mut server) = Server::on_empty_disk(&small(2));
+    let options = Options { record_expiry: |_, record| (record == b"green").then_some(77), ..small(2) };
+    let (disk, mut server) = Server::on_empty_disk(&options);
     let repeated = "a record that compresses, ".repeat(12);
     let tables = [
         vec![put("apple", "red"), put("pear", "green"), Change::SlotMeta(b"lines".to_vec())],
@@ -41,8 +42,8 @@ fn folder() -> SimDisk {
 /// The files that are compared, by format and version.
 const FILES: [(&str, &str); 4] = [
     ("log.v2", "log/0000000000000001.log"),
-    ("sstable.v2", "cells/00-000000000001.sst"),
-    ("manifest.v3", "cells/00.manifest"),
+    ("sstable.v2-expiries", "cells/00-000000000001.sst"),
+    ("manifest.v3-expiries", "cells/00.manifest"),
     ("meta.v1", "identity.meta"),
 ];
 
@@ -87,17 +88,20 @@ fn golden_bytes_are_written() {
 
 #[test]
 fn golden_bytes_are_read() {
-    let sums = read_golden().expect("they were written");
-    assert!(!sums.is_empty());
+    // Releases up to 0.5 wrote no expiry index.
+    for suffix in ["-expiries", ""] {
+        assert!(!read_golden(suffix).expect("they were written").is_empty());
+    }
 }
 
 /// Opens the folder of the golden files.
-fn read_golden() -> Option<Vec<Sum>> {
+fn read_golden(suffix: &str) -> Option<Vec<Sum>> {
     let disk = SimDisk::new(2);
     disk.create_dir("log").expect("no fault");
     disk.create_dir("cells").expect("no fault");
     for (name, path) in FILES {
-        disk.put(path, &from_hex(&std::fs::read_to_string(golden(name)).expect("it is in the repository")));
+        let name = name.replace("-expiries", suffix);
+        disk.put(path, &from_hex(&std::fs::read_to_string(golden(&name)).expect("it is in the repository")));
     }
     assert_eq!(meta::load(&disk, "identity.meta").expect("sound").as_deref(), Some(&b"who I am"[..]));
     let mut server = Server::open(Arc::new(disk), &small(1)).expect("every released format opens");

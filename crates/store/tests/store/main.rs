@@ -11,6 +11,7 @@ mod deltas;
 mod dropping;
 mod endurance;
 mod erasing;
+mod expiring;
 mod faults;
 mod full;
 mod golden;

@@ -48,7 +48,7 @@ fn entries(rng: &mut Rng, count: u32) -> Entries {
     (0..count).map(entry).collect()
 }
 
-fn options(compression: Compression, flat_index_bytes: usize) -> BuilderOptions {
+pub fn options(compression: Compression, flat_index_bytes: usize) -> BuilderOptions {
     let record_time = |_, record: &[u8]| Some(record.len() as u64).filter(|length| *length > 0);
     BuilderOptions {
         compression,
@@ -56,6 +56,7 @@ fn options(compression: Compression, flat_index_bytes: usize) -> BuilderOptions 
         bloom_bits_per_key: 10,
         flat_index_bytes,
         record_time,
+        record_expiry: None,
         sync_part: |file| file.sync(),
         part_bytes: 1 << 18,
         indexed: None,

@@ -11,7 +11,7 @@ use crate::{
     protocol::message::{Body, ClusterProtocol, Fitness, Message, OpId, ProtocolLevel},
     protocol::outbox::{Action, Event, Forgets, Outbox, Send},
     protocol::task::{Members, Step, Steps},
-    records::storage::{JobId, PageLimit, Refusal, SpaceUse, Storage},
+    records::storage::{ExpiryCursor, JobId, PageLimit, Refusal, SpaceUse, Storage, expiry_second},
     records::{counts::HiddenCounts, slot::Slot, tree::Sum},
     time::hlc::{Hlc, Now},
     time::{clock::Clock, timekeeper::Judgement},
@@ -447,6 +447,17 @@ impl Context<'_> {
         limit: PageLimit,
     ) -> JobId {
         self.store.page_newer(slot, since, after, limit)
+    }
+
+    /// See [`Storage::page_expiring`].
+    pub(crate) fn page_expiring(
+        &mut self,
+        slot: Slot,
+        end: Hlc,
+        from: Option<ExpiryCursor>,
+        limit: PageLimit,
+    ) -> JobId {
+        self.store.page_expiring(slot, expiry_second(end), from, limit)
     }
 
     /// Whether reading a page of a slot would close a memtable.

@@ -61,8 +61,7 @@ pub(super) struct Trees {
     suspects: BTreeSet<Slot>,
     /// Large slots whose copy has begun, with the number of keys that they will have.
     presized: BTreeMap<Slot, u64>,
-    /// The large slots in order, and when to look for them again.
-    large: Vec<Slot>,
+    /// When to look for large slots again.
     large_ms: u64,
     /// The place after the last slot of the regular count.
     next: usize,
@@ -146,7 +145,7 @@ impl Context<'_> {
         }
         if let Some(end) = new.ends()
             && self.config.gc
-            && (self.expires_soon(end) || self.replica.trees.large.binary_search(&slot).is_ok())
+            && self.expires_soon(end)
         {
             self.queue_step(Step::Expires(slot, key.into(), end));
         }
@@ -215,14 +214,12 @@ impl Context<'_> {
         if self.now.mono_ms < self.replica.trees.large_ms {
             return;
         }
-        let mut large = self.store.large_slots(self.config.capacity.large_slot_keys);
-        large.sort_unstable();
-        for &slot in &large {
+        for slot in self.store.large_slots(self.config.capacity.large_slot_keys) {
             if self.replica.trees.due.len() < SCRUB_WAITING.get() && self.needs_other_ranges(slot) {
                 self.replica.trees.due.insert(slot);
             }
         }
-        (self.replica.trees.large, self.replica.trees.large_ms) = (large, self.now.mono_ms + SCRUB_PAUSE_MS);
+        self.replica.trees.large_ms = self.now.mono_ms + SCRUB_PAUSE_MS;
     }
 
     /// Whether a count would change the number of the slot's ranges, and can be made.
@@ -349,7 +346,7 @@ impl Context<'_> {
         self.replica.intents.note_page(page, self.now.mono_ms);
         match page.result {
             Ok(PageEnd::More) if in_turn => self.replica.trees.regular = Some(count),
-            Ok(PageEnd::More | PageEnd::Before(_)) => {
+            Ok(PageEnd::More | PageEnd::Before(_) | PageEnd::Resume(_)) => {
                 count.ask(self.store);
                 self.replica.trees.urgent = Some(count);
             }

@@ -35,8 +35,8 @@ mod sums;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use name::is_collectable;
 pub use name::{Item, collectable_from, die, kept_until, key_hash};
+pub(crate) use name::{is_collectable, stored_collectable_from};
 pub(crate) use proof::SumProof;
 pub use ranges::RangeSums;
 pub(crate) use spans::UnreadSpans;

@@ -10,6 +10,7 @@ use crate::{
     records::version::{DigestKey, Record, RecordHeader},
     time::hlc::Hlc,
 };
+use bytes::Bytes;
 
 /// Lower names are leaves.
 pub(super) const FIRST_BUCKET: u64 = 1 << 20;
@@ -80,6 +81,15 @@ pub fn die(record: &Record) -> Option<u64> {
 /// that does not expire.
 pub fn collectable_from(record: &Record) -> Option<Hlc> {
     end(bucket(die(record)?, record.hi.wall_ms()))
+}
+
+/// [`collectable_from`] for a stored record. Most need no decoding.
+pub(crate) fn stored_collectable_from(stored: &[u8]) -> Option<Hlc> {
+    let hi_ms = Record::time_of(stored)?.wall_ms();
+    match Record::glance(stored).filter(|view| view.value.is_some()) {
+        Some(view) => end(bucket(view.expires_ms?.max(hi_ms), hi_ms)),
+        None => collectable_from(&Record::decode(Bytes::copy_from_slice(stored)).ok()?),
+    }
 }
 
 /// Whether an owner with this GC watermark may have collected the record.

@@ -1,34 +1,40 @@
 //! Collects records (rule R8) in slots whose digest tree has a bucket at or below the GC watermark. Most of their keys
-//! are [`candidates`](super::candidates). If the tree shows more garbage, the slot is *swept*: scanned page by page.
+//! are [`candidates`](super::candidates). If the tree shows more garbage, the slot is *swept*: the storage's expiry index gives the
+//! records of each bucket that is due. If these are a large part of the slot, the slot is read whole.
 //!
 //! Each record is checked again just before it is removed. The same batch saves this server's highest used counter in
 //! the slot metadata. A record with a version that does not expire is never removed.
 
-use super::{GarbageCollector, expiries::RangeExpiries};
+use super::GarbageCollector;
 use crate::{
+    Knob,
     bug::Bug,
+    knob,
     limits::{
         GC_CANDIDATE_BYTES, GC_TICK_KEYS, SCRUB_BYTES, SCRUB_RECORDS, SWEEP_PAGE_RECORDS, SWEEP_PAUSE_MS,
         SWEEP_READS_PER_KEY, SWEEP_RECORDS_PER_PAUSE_MS, SWEEP_TICK_RECORDS, SWEEPS,
     },
     local::replica::{Context, Current},
     protocol::task::{GcTask, Task},
-    records::storage::{JobId, KeyScope, Page, PageEnd, PageLimit},
-    records::tree::{self, UnreadSpans},
+    records::storage::{ExpiryCursor, JobId, Page, PageEnd, PageLimit},
+    records::tree,
     records::{key::StoredKey, slot::Slot, version::Record},
     requests::coordinator::is_proposer,
     time::hlc::Hlc,
 };
-use alloc::boxed::Box;
+use alloc::{boxed::Box, collections::BTreeSet};
 use bytes::Bytes;
+
+/// A slot is read whole unless it has more than so many records for each one that is due.
+const WHOLE_SLOT_RECORDS: Knob<u64> = knob!(WHOLE_SLOT_RECORDS, 8, 1..=2);
 
 /// What a sweep has yet to read.
 #[derive(Debug)]
 enum SweepScope {
     /// The whole slot, after a key or from its start.
     Slot { after: Option<Bytes> },
-    /// The ranges of a large slot that are due.
-    Ranges(UnreadSpans),
+    /// The buckets with these ends. The cursor is for the first one.
+    Buckets { ends: BTreeSet<Hlc>, from: Option<ExpiryCursor> },
 }
 
 impl SweepScope {
@@ -39,10 +45,13 @@ impl SweepScope {
                 *after = page.records.last().map(|(key, _)| key.clone());
                 page.result == Ok(PageEnd::More) && after.is_some()
             }
-            SweepScope::Ranges(spans) => {
-                let Ok(end) = page.end_by_hash() else { return false };
-                spans.advance(end);
-                !spans.is_empty()
+            SweepScope::Buckets { ends, from } => {
+                let Ok(end) = page.result else { return false };
+                *from = if let PageEnd::Resume(cursor) = end { Some(cursor) } else { None };
+                if from.is_none() {
+                    ends.pop_first();
+                }
+                !ends.is_empty()
             }
         }
     }
@@ -56,9 +65,9 @@ pub(super) struct Sweep {
     scope: SweepScope,
     /// The slot had no candidates when the sweep began, so the sweep adds the keys that become collectable soon.
     adds_candidates: bool,
-    /// How many records were read, and how many of them were collectable.
-    read: usize,
-    collectable: usize,
+    /// How many records were read, and about how many were collectable when the sweep began.
+    read: u64,
+    due: u64,
 }
 
 impl GarbageCollector {
@@ -73,29 +82,24 @@ impl GarbageCollector {
         }
         let limit = if busy { SWEEPS.get() / 8 } else { SWEEPS.get() };
         let backs_off = self.sweep_backoffs.get(&slot).is_some_and(|until_ms| cx.now.mono_ms < *until_ms);
-        if self.sweeps.len() >= limit || self.sweeps.contains_key(&slot) {
+        if self.sweeps.len() >= limit || self.sweeps.contains_key(&slot) || backs_off {
             return;
         }
-        let scope = match self.expiries.get_mut(&slot).and_then(|expiries| expiries.take_due(watermark)) {
-            Some(spans) => SweepScope::Ranges(spans),
-            None if backs_off => return,
-            None => {
-                if let Some(ranges) = cx.range_sums(slot) {
-                    self.expiries.insert(slot, RangeExpiries::new(ranges));
-                }
-                SweepScope::Slot { after: None }
-            }
+        let Some(sums) = cx.sums(slot) else { return };
+        let ends = BTreeSet::from_iter(tree::bucket_ends(&sums).filter(|end| *end <= watermark));
+        let due = tree::gone(&sums, watermark);
+        let scope = match !ends.is_empty() && cx.record_count(slot) > due * WHOLE_SLOT_RECORDS.get() {
+            true => SweepScope::Buckets { ends, from: None },
+            false => SweepScope::Slot { after: None },
         };
         let adds_candidates = !self.candidates.has(slot);
-        self.sweeps.insert(slot, Sweep { job: None, scope, adds_candidates, read: 0, collectable: 0 });
+        self.sweeps.insert(slot, Sweep { job: None, scope, adds_candidates, read: 0, due });
     }
 
     /// Notes a key that becomes collectable when the GC watermark reaches `end`.
     pub(crate) fn note_expiry(&mut self, slot: Slot, key: Box<[u8]>, end: Hlc, cx: &Context<'_>) {
         if cx.expires_soon(end) && self.candidates.has_room(&key, candidate_bytes(cx)) {
             self.candidates.add(slot, key, end);
-        } else if let Some(expiries) = self.expiries.get_mut(&slot) {
-            expiries.note(&key, end);
         }
     }
 
@@ -127,7 +131,12 @@ impl GarbageCollector {
             self.budget -= SWEEP_PAGE_RECORDS as i64;
             let limit = PageLimit { records: SCRUB_RECORDS.get(), bytes: SCRUB_BYTES.get() };
             sweep.job = Some(match &sweep.scope {
-                SweepScope::Ranges(spans) => cx.page_by_hash(slot, spans.front(), KeyScope::All, limit),
+                SweepScope::Buckets { ends, from } => cx.page_expiring(
+                    slot,
+                    *ends.first().expect("a sweep ends with its last bucket"),
+                    *from,
+                    limit,
+                ),
                 SweepScope::Slot { after } => cx.page(slot, after.clone(), limit),
             });
         }
@@ -158,37 +167,30 @@ impl GarbageCollector {
             return false;
         };
         let (adds_candidates, watermark) = (sweep.adds_candidates, gc_watermark(slot, cx));
-        let mut collectable = 0;
         for (key, record) in &page.records {
             let Ok(record) = Record::decode(record.clone()) else { continue };
             let Some(from) = tree::collectable_from(&record) else { continue };
             if from <= watermark {
-                collectable += 1;
                 cx.look_up(slot, key.clone(), Task::Gc(Box::new(GcTask::Collect)));
             } else if adds_candidates && cx.expires_soon(from) {
                 self.note_expiry(slot, key[..].into(), from, cx);
-            } else if let Some(expiries) = self.expiries.get_mut(&slot) {
-                expiries.note(key, from);
             }
         }
-        self.budget -= page.records.len() as i64;
+        // A page of a bucket that has reached its limit has read the blocks of many other records.
+        let others = if let Ok(PageEnd::Resume(_)) = page.result { SCRUB_RECORDS.get() / 4 } else { 0 };
+        let read = page.records.len().max(others);
+        self.budget -= read as i64;
         let sweep = self.sweeps.get_mut(&slot).expect("it was found above");
         sweep.job = None;
-        sweep.read += page.records.len();
-        sweep.collectable += collectable;
+        sweep.read += read as u64;
         let has_more = sweep.scope.advance(page);
         if !has_more {
             // A large slot with little to collect is read less often.
-            let wasted_reads =
-                sweep.read.saturating_sub(sweep.collectable * SWEEP_READS_PER_KEY.get()) as u64;
+            let wasted_reads = sweep.read.saturating_sub(sweep.due * SWEEP_READS_PER_KEY.get() as u64);
             let backoff_ms = SWEEP_PAUSE_MS + wasted_reads / SWEEP_RECORDS_PER_PAUSE_MS;
             self.sweeps.remove(&slot);
             self.counters.slots_swept += 1;
-            // Sweeps of ranges must not put off the sweep of the whole slot for ever.
-            let until_ms = self.sweep_backoffs.entry(slot).or_default();
-            if *until_ms <= cx.now.mono_ms {
-                *until_ms = cx.now.mono_ms + backoff_ms;
-            }
+            self.sweep_backoffs.insert(slot, cx.now.mono_ms + backoff_ms);
         }
         true
     }

@@ -24,8 +24,6 @@ impl GarbageCollector {
             self.scan_from = 0;
             self.sweep_backoffs.retain(|_, until_ms| cx.now.mono_ms < *until_ms);
             self.blockers.retain(|slot, _| cx.leaves_total(*slot).is_none());
-            self.expiries
-                .retain(|slot, expiries| cx.range_sums(*slot).is_some_and(|ranges| expiries.fits(ranges)));
             self.backlog.end_pass(&mut self.counters);
         }
     }

@@ -15,7 +15,6 @@
 //! | `fetch` | fetching the records that a peer has and this server lacks |
 //! | `collect` | collecting records |
 //! | `candidates` | keys whose records become collectable soon |
-//! | `expiries` | the ranges of a large slot that a sweep must read |
 //! | `stats` | counters, and the members that block GC |
 //!
 //! W never exceeds the write fence g. Anything unexpected voids the whole round: a restart, a new incarnation, a new layout, a
@@ -28,7 +27,6 @@
 mod candidates;
 mod collect;
 mod due;
-mod expiries;
 mod fetch;
 mod participant;
 mod round;
@@ -50,7 +48,6 @@ use alloc::{
 };
 use candidates::Candidates;
 use collect::Sweep;
-use expiries::RangeExpiries;
 use fetch::{FetchSpec, RoundFetch};
 use participant::Participation;
 use round::Round;
@@ -74,8 +71,6 @@ pub(crate) struct GarbageCollector {
     /// The members that block each slot whose rounds this server coordinates.
     blockers: BTreeMap<Slot, Members>,
     candidates: Candidates,
-    /// For large slots that a sweep has read, or is reading, from their start.
-    expiries: BTreeMap<Slot, RangeExpiries>,
     /// Slots whose candidates are being removed.
     collecting: BTreeSet<Slot>,
     sweeps: BTreeMap<Slot, Sweep>,
@@ -109,7 +104,6 @@ impl GarbageCollector {
         self.backoffs.clear();
         self.blockers.clear();
         self.candidates.clear();
-        self.expiries.clear();
         self.collecting.clear();
     }
 

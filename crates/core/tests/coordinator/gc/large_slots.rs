@@ -128,11 +128,11 @@ fn a_round_lasts_as_long_as_its_fetches_make_progress() {
 }
 
 #[test]
-fn only_the_first_sweep_reads_the_whole_slot() {
+fn a_sweep_reads_only_what_is_due() {
     const LONG_MS: u64 = 2 * GC_CANDIDATE_MS;
     let mut cluster = filled(false);
     set_expiring(&mut cluster, 0, 3 * LONG_MS);
-    for (round, left, most_read) in [(1, KEYS - 1, 3 * KEYS), (2, KEYS - 3, 60), (3, KEYS - 4, 60)] {
+    for (round, left, most_read) in [(1, KEYS - 1, 3), (2, KEYS - 3, 6), (3, KEYS - 4, 3)] {
         set_expiring(&mut cluster, round, LONG_MS);
         cluster.mono_ms += 2 * LONG_MS;
         cluster.pass_with_disks(3_000);
