@@ -101,6 +101,21 @@ impl Lane {
 }
 
 impl JobKind {
+    /// All kinds, in their order.
+    pub const ALL: [JobKind; JobKind::Truncate as usize + 1] = [
+        JobKind::Read,
+        JobKind::Free,
+        JobKind::Install,
+        JobKind::Flush,
+        JobKind::Space,
+        JobKind::Scan,
+        JobKind::Checkpoint,
+        JobKind::Survey,
+        JobKind::Compact,
+        JobKind::Remove,
+        JobKind::Truncate,
+    ];
+
     /// How many waiting jobs of this kind a thread should take at a time. Several lookups cost hardly more wake-ups
     /// than one, and [`Job::prefetch`] lets the disk work on all of them.
     pub const fn concurrency(self) -> usize {

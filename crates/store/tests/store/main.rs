@@ -5,6 +5,7 @@ mod by_hash;
 mod cached;
 mod check;
 mod checkpoints;
+mod costs;
 mod crash;
 mod damage;
 mod deltas;
