@@ -242,15 +242,15 @@ impl<T> Lanes<T> {
         self.held.values().flatten().map(|(_, call, kept)| (call, kept))
     }
 
-    /// Starts the next commands of an idle lane.
-    pub fn next_round(&mut self, env: &Environment) -> Option<LaneRound<T>> {
+    /// Starts the next commands of an idle lane. In a namespace, these are at most `most_ordered`.
+    pub fn next_round(&mut self, env: &Environment, most_ordered: usize) -> Option<LaneRound<T>> {
         let id = self.ready.pop_front()?;
         let held = self.held.get_mut(&id).expect("a ready lane has held commands");
         let mut current = held[0].0;
         let overlapping = held.iter().take_while(|(uses, ..)| uses.overlaps(&current)).count();
         let shared = match () {
             () if !env.allows_batches || self.is_by_key => 0,
-            () if current.is_ordered() => ordered_commands(held, env),
+            () if current.is_ordered() => ordered_commands(held, env, most_ordered),
             () => shared_commands(held, env),
         };
         let is_shared = shared > overlapping;
@@ -296,7 +296,7 @@ fn shared_commands<T>(held: &VecDeque<(LaneUse, Call, T)>, env: &Environment) ->
 }
 
 /// The same in a namespace.
-fn ordered_commands<T>(held: &VecDeque<(LaneUse, Call, T)>, env: &Environment) -> usize {
+fn ordered_commands<T>(held: &VecDeque<(LaneUse, Call, T)>, env: &Environment, most: usize) -> usize {
     let mut commands = 0;
     let joins = |(_, call, _): &&(LaneUse, Call, T)| {
         commands += match &call.command {
@@ -309,7 +309,7 @@ fn ordered_commands<T>(held: &VecDeque<(LaneUse, Call, T)>, env: &Environment) -
         };
         commands <= ROUND_COMMANDS.get()
     };
-    match held.iter().take_while(joins).count() {
+    match held.iter().take(most).take_while(joins).count() {
         // Only a runner repeats a change whose proposer has failed.
         0 | 1 => usize::from(held[0].1.lane_access() != LaneAccess::Read),
         count => count,

@@ -200,6 +200,14 @@ pub const PACE_LEAST: usize = 32;
 /// ... when they take longer than this on average, in milliseconds. Requests that queue in the servers for long would
 /// time out.
 pub const PACE_MS: u64 = 100;
+/// The initial limit on the pipelined commands that a shard's clients of namespaces have in flight, ...
+pub const ROUND_PACE_FIRST: usize = 1_024;
+/// ... its lower bound, at which a round may have a single command, ...
+pub const ROUND_PACE_LEAST: usize = 64;
+/// ... and its upper bound.
+pub const ROUND_PACE_MOST: usize = 4_096;
+/// That limit falls if rounds take longer than this on average, in milliseconds.
+pub const ROUND_PACE_MS: u64 = 400;
 /// Large values that the clients of a shard may write at a time, in bytes. As many bytes may wait for the shard's
 /// links.
 pub const LARGE_WRITES_BYTES: usize = 1024 * 1024;

@@ -104,7 +104,8 @@ impl Environment {
         self
     }
 
-    pub(crate) fn is_namespaced(&self) -> bool {
+    /// Whether the connection is in a namespace.
+    pub fn is_namespaced(&self) -> bool {
         self.database.namespace().is_some()
     }
 

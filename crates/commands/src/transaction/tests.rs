@@ -317,7 +317,7 @@ fn a_lane_holds_commands_until_they_can_start_together() {
             assert!(!lanes.has_round());
             lanes.end(lane);
         }
-        let round = lanes.next_round(&env).unwrap();
+        let round = lanes.next_round(&env, usize::MAX).unwrap();
         running = numbers.len();
         assert_eq!(
             (round.commands.iter().map(|it| it.1).collect::<Vec<_>>(), round.is_shared),

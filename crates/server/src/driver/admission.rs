@@ -9,7 +9,7 @@
 //! The number of requests in flight is divided among the connections as well ([`Pace`]): a single long pipeline may
 //! have many, and each of twenty gets a share.
 
-use super::{Driver, pace::Pace};
+use super::{Driver, pace::Pace, round_pace::RoundPace};
 use crate::{
     limits::{
         LARGE_BYTES, LARGE_PRESSURE, LARGE_REST, LARGE_REST_MS, LARGE_WRITES_BYTES, LOG_LARGE_BYTES,
@@ -82,6 +82,7 @@ pub(crate) struct AdmissionControl {
     /// When the last small request ended.
     small_ms: u64,
     pub(super) pace: Pace,
+    rounds: RoundPace,
 }
 
 impl AdmissionControl {
@@ -94,6 +95,7 @@ impl AdmissionControl {
             large_from_ms: 0,
             small_ms: 0,
             pace: Pace::new(),
+            rounds: RoundPace::new(),
         }
     }
 
@@ -122,6 +124,11 @@ impl Driver {
     #[inline]
     pub(crate) fn allows_request(&mut self, own: usize) -> bool {
         self.admission.pace.allows(own, self.requests.len())
+    }
+
+    /// The limit on pipelined commands of namespaces.
+    pub(crate) fn round_pace(&mut self) -> &mut RoundPace {
+        &mut self.admission.rounds
     }
 
     /// Whether a write of this many bytes may skip [`Driver::admit`]: it is small, no small write is queued, and no shard is overloaded.
@@ -200,6 +207,7 @@ impl Driver {
             // Half of the coordinators' capacity is reserved for requests that other servers forward.
             let most = OPERATIONS / 2 / usize::from(self.shared.shards);
             self.admission.pace.adapt(most, self.reading.now.mono_ms);
+            self.admission.rounds.adapt(self.reading.now.mono_ms);
         }
         let full = self.store.pressure() >= WRITE_PRESSURE;
         self.shared.crowding.set_full(self.id, full);

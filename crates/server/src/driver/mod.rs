@@ -21,6 +21,7 @@ mod namespaces;
 mod pace;
 mod peers;
 mod requests;
+mod round_pace;
 mod server_calls;
 mod settings;
 mod store;
@@ -29,6 +30,7 @@ pub(crate) use admission::{Admission, WriteIntent};
 pub(crate) use arena::Arena;
 pub(crate) use local_pages::LocalPages;
 pub(crate) use requests::{RequestPart, Requester};
+pub(crate) use round_pace::RoundShare;
 pub(crate) use store::ReplySize;
 
 use crate::{

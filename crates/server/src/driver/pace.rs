@@ -6,13 +6,13 @@
 
 use crate::limits::{PACE_FIRST, PACE_LEAST, PACE_MS};
 
-/// The time that a lowered limit needs to show in the latency, in milliseconds.
-const SETTLING_MS: u64 = 2 * PACE_MS;
-
 /// An adaptive limit on the requests in flight.
 #[derive(Debug)]
 pub(crate) struct Pace {
     limit: usize,
+    least: usize,
+    /// Above this mean latency the limit falls, in milliseconds.
+    slow_ms: u64,
     /// A connection was held back since the last tick.
     was_limited: bool,
     /// Requests that ended since the last tick, and how long they took together, in milliseconds.
@@ -24,7 +24,20 @@ pub(crate) struct Pace {
 
 impl Pace {
     pub(crate) fn new() -> Pace {
-        Pace { limit: PACE_FIRST, was_limited: false, ended: 0, took_ms: 0, lowered_until_ms: 0 }
+        Pace::with(PACE_FIRST, PACE_LEAST, PACE_MS)
+    }
+
+    pub(super) fn with(limit: usize, least: usize, slow_ms: u64) -> Pace {
+        Pace { limit, least, slow_ms, was_limited: false, ended: 0, took_ms: 0, lowered_until_ms: 0 }
+    }
+
+    pub(super) fn limit(&self) -> usize {
+        self.limit
+    }
+
+    /// A connection was held back.
+    pub(super) fn note_limited(&mut self) {
+        self.was_limited = true;
     }
 
     /// Whether a connection with `own` requests in flight may start another one. `in_flight` counts those of all
@@ -45,10 +58,11 @@ impl Pace {
     /// Adapts the limit; called with every tick.
     pub(crate) fn adapt(&mut self, most: usize, now_ms: u64) {
         let Some(mean_ms) = self.took_ms.checked_div(self.ended) else { return };
-        if mean_ms > PACE_MS && now_ms >= self.lowered_until_ms {
-            self.limit = (self.limit * 3 / 4).max(PACE_LEAST);
-            self.lowered_until_ms = now_ms + SETTLING_MS;
-        } else if mean_ms < PACE_MS / 2 && self.was_limited {
+        if mean_ms > self.slow_ms && now_ms >= self.lowered_until_ms {
+            self.limit = (self.limit * 3 / 4).max(self.least);
+            // A lowered limit needs time to show in the latency.
+            self.lowered_until_ms = now_ms + 2 * self.slow_ms;
+        } else if mean_ms < self.slow_ms / 2 && self.was_limited {
             self.limit = (self.limit + self.limit / 16 + 1).min(most);
         }
         (self.was_limited, self.ended, self.took_ms) = (false, 0, 0);

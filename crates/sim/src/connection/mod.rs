@@ -276,7 +276,7 @@ impl SimConnection {
         if take(&mut self.is_gathering) && self.execution.is_none() {
             return self.start_next() || self.start_round();
         }
-        let Some(round) = self.lanes.next_round(&self.env) else { return false };
+        let Some(round) = self.lanes.next_round(&self.env, usize::MAX) else { return false };
         if round.is_shared {
             let mut runner =
                 Runner::of_round(round.commands.iter().map(|(call, _)| call), self.environment());

@@ -2,6 +2,7 @@
 
 use crate::{
     budgets::SetAside,
+    driver::RoundShare,
     threads::{CountTargets, Seq},
 };
 use clockwise_commands::{Arrival, Runner};
@@ -40,6 +41,8 @@ pub(crate) struct PendingRun {
     pub(crate) wanted_bytes: usize,
     /// For a shared round: one of its commands may write.
     pub(crate) may_write: bool,
+    /// For a round of a namespace, until it first waits for its client.
+    pub(crate) share: Option<RoundShare>,
     /// The size of the awaited reply, which is counted in advance once there is room.
     pub(crate) expected_bytes: usize,
 }

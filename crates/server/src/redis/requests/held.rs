@@ -58,7 +58,12 @@ pub(super) fn start_rounds(handler: &mut Handler<'_>) {
     while handler.client.held.lanes.has_round() && !waits_for_pause(handler) {
         handler.follow_policy();
         let env = environment(&handler.client.session, handler.driver);
-        let mut round = handler.client.held.lanes.next_round(&env).expect("a lane is idle");
+        let mut round = handler
+            .client
+            .held
+            .lanes
+            .next_round(&env, handler.driver.round_pace().share())
+            .expect("a lane is idle");
         round.commands.retain(|(_, held)| is_still_allowed(handler, held));
         if !round.is_shared || round.commands.is_empty() {
             round.commands.into_iter().for_each(|(call, held)| start(handler, held.seq, held.slot, call));
@@ -77,6 +82,9 @@ pub(super) fn start_rounds(handler: &mut Handler<'_>) {
         client.held.without_request += places.len() - 1;
         client.replies.get_mut(first).expect("a held command keeps its place").work =
             PendingWork::Round(places);
+        let now_ms = handler.driver.reading.now.mono_ms;
+        let share =
+            env.is_namespaced().then(|| handler.driver.round_pace().begin(round.commands.len(), now_ms));
         let mut runner = Runner::of_round(round.commands.iter().map(|(call, _)| call), env);
         runner.pace(usize::MAX);
         // After large replies the round reserves memory first: the result of a write cannot be dropped.
@@ -84,7 +92,9 @@ pub(super) fn start_rounds(handler: &mut Handler<'_>) {
         let wanted_bytes =
             if may_be_large { client.estimate(ReplySize::Foreign, 0).min(STRING_BYTES) } else { 0 };
         let may_write = round.commands.iter().any(|(call, _)| call.may_write());
-        client.runs.start(first, PendingRun { wanted_bytes, may_write, ..PendingRun::new(runner, true) });
+        client
+            .runs
+            .start(first, PendingRun { wanted_bytes, may_write, share, ..PendingRun::new(runner, true) });
     }
 }
 

@@ -178,6 +178,10 @@ impl Handler<'_> {
     fn end_run(&mut self, seq: Seq, RunEnd { ending, rendered, weakenings, flushes }: RunEnd) {
         flushes.into_iter().for_each(|scope| self.client.record_flush(self.driver, scope));
         let run = self.client.runs.open.remove(&seq).expect("the caller has driven it");
+        if let Some(share) = run.share {
+            let now_ms = self.driver.reading.now.mono_ms;
+            self.driver.round_pace().end(share, now_ms);
+        }
         self.driver.shared.client_memory.gathered(self.client.id);
         let pending = self.client.replies.get_mut(seq).expect("a runner keeps the place of its command");
         let name = pending.metric.label();
