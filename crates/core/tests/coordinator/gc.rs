@@ -7,6 +7,7 @@ use crate::cluster::{Cluster, level};
 use clockwise_core::{
     bug::Bug,
     limits::ROUND_SILENCE_MS,
+    protocol::message::{Body, RoundStep},
     protocol::request::{Basis, Level, Op, Outcome},
     records::{slot::Slot, storage::Storage},
     shard::LinkState,
@@ -70,6 +71,40 @@ fn the_fetch_of_a_round_counts_as_a_transfer() {
         top_rate = top_rate.max(cluster.servers[2].shard.transfer_bytes_per_s());
     }
     assert!(held(&cluster) == [1; 3] && top_rate > 100_000, "{top_rate}");
+}
+
+#[test]
+fn an_owner_takes_part_in_a_rival_round_once_the_first_is_void() {
+    let mut cluster = cluster(3, Bug::None);
+    let owners = cluster.servers[0].shard.layout().owners(Slot::of(b"a")).to_vec();
+    set(&mut cluster, 1, "a", "1");
+    delete(&mut cluster, 1, "a");
+    let tick = |cluster: &mut Cluster, at: usize| {
+        cluster.with(owners[at].0, |shard, now, store, out| shard.on_tick(now, store, out))
+    };
+    let pull = loop {
+        cluster.mono_ms += 10;
+        tick(&mut cluster, 0);
+        let pulls = cluster
+            .hold(|body| matches!(body, Body::Rounds(it) if matches!(it[0].1, RoundStep::Pull { .. })));
+        if let Some((.., pull)) = pulls.into_iter().next() {
+            break pull;
+        }
+        (1..3).for_each(|at| tick(&mut cluster, at));
+        cluster.settle_with_disks();
+    };
+    let takes_pull_of = |cluster: &mut Cluster, from: usize| {
+        cluster.queue.push_back((owners[from], owners[1], pull.clone()));
+        cluster.settle();
+        tick(cluster, 1);
+        !cluster
+            .hold(|body| matches!(body, Body::Rounds(it) if matches!(it[0].1, RoundStep::Pulled { .. })))
+            .is_empty()
+    };
+    assert!(takes_pull_of(&mut cluster, 0) && !takes_pull_of(&mut cluster, 2));
+    cluster.link(owners[0].0, owners[2].0, LinkState::Down);
+    cluster.pass_with_disks(20);
+    assert!(takes_pull_of(&mut cluster, 2));
 }
 
 #[test]

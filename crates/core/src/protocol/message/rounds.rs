@@ -61,7 +61,7 @@ pub enum RoundStep {
         /// The sender's incarnation.
         incarnation: u32,
     },
-    /// The answer to any request if the sender cannot take part in this round.
+    /// The answer to any request if the sender cannot take part in this round. From the coordinator: the round is over.
     Void {
         /// The round.
         round: u64,

@@ -184,7 +184,11 @@ impl GarbageCollector {
                 self.push_asked(from, slot, round, watermarks, root, cx)
             }
             RoundStep::Confirm { round, incarnation } => self.confirmed(from, slot, round, incarnation, cx),
-            RoundStep::Void { round } => self.round_refused(from, slot, round, cx),
+            RoundStep::Void { round } => {
+                if !self.leave_round(from, slot, round) {
+                    self.round_refused(from, slot, round, cx);
+                }
+            }
             RoundStep::Fact { watermarks } => {
                 if cx.holds(slot) && cx.is_complete(slot) {
                     cx.raise_watermarks(slot, watermarks);

@@ -48,6 +48,12 @@ impl GarbageCollector {
         self.participations.retain(|_, part| now_ms < part.renewed_ms + ROUND_TIMEOUT_MS);
     }
 
+    /// Ends this server's part in a round that its coordinator has voided. Returns false if it has no such part.
+    pub(super) fn leave_round(&mut self, coordinator: MemberNumber, slot: Slot, round: u64) -> bool {
+        let has_part = self.participations.get(&slot).is_some_and(|part| part.is_of(coordinator, round));
+        has_part && self.participations.remove(&slot).is_some()
+    }
+
     /// A coordinator asks for the floor. If this server already takes part in that round, the coordinator still pulls.
     pub(super) fn floor_asked(
         &mut self,

@@ -250,10 +250,14 @@ impl GarbageCollector {
     }
 
     /// Ends a round without a result, and backs off.
-    pub(super) fn void_round(&mut self, slot: Slot, cx: &Context<'_>) {
-        if self.rounds.remove(&slot).is_some() {
-            self.counters.rounds_void += 1;
-            self.back_off(slot, cx);
+    fn void_round(&mut self, slot: Slot, cx: &mut Context<'_>) {
+        let Some(state) = self.rounds.remove(&slot) else { return };
+        self.counters.rounds_void += 1;
+        self.back_off(slot, cx);
+        // An owner that still takes part refuses other coordinators. Two of them could each keep one owner for ever.
+        let me = cx.config.me;
+        for member in state.owners().filter(|owner| *owner != me && state.phase != RoundPhase::Asking) {
+            self.queue_step(member, slot, RoundStep::Void { round: state.id }, cx);
         }
     }
 
@@ -265,7 +269,7 @@ impl GarbageCollector {
         self.backoffs.insert(slot, cx.now.mono_ms + backoff_ms);
     }
 
-    pub(super) fn void_rounds_with(&mut self, peer: MemberNumber, cx: &Context<'_>) {
+    pub(super) fn void_rounds_with(&mut self, peer: MemberNumber, cx: &mut Context<'_>) {
         let rounds = self.rounds.iter();
         let affected = rounds
             .filter(|(_, state)| state.awaited.contains(&peer) || state.owners().any(|owner| owner == peer));
