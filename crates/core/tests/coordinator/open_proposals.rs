@@ -1,7 +1,7 @@
 //! Reads and rebuilds of a slot in which an owner holds an open proposal (rules R36 and R44).
 
 use super::{
-    cluster::{Cluster, layout, level},
+    cluster::{Cluster, kinds::is_acceptance, layout, level},
     commits::{start, without_commit},
     paxos::{change, owners, rmw_reply, settle_without},
 };
@@ -95,6 +95,28 @@ fn a_rebuild_waits_for_an_open_proposal_without_a_limit() {
         cluster.pass_with_disks(12_000);
         assert!(!is_rebuilt(&cluster, first));
     }
+}
+
+#[test]
+fn an_owner_that_may_not_vote_gets_rid_of_a_proposal_that_only_it_has() {
+    let (mut cluster, [first, second, third]) = start(Bug::None);
+    assert_eq!(increment(&mut cluster, first), "1");
+    cluster.cut = vec![(first, third)];
+    cluster.lost = Some(|_, body| is_acceptance(body));
+    cluster.begin(first, "k", change("+1"), Level::DEFAULT);
+    cluster.pass_with_disks(20);
+    cluster.servers[second as usize - 1].store.damage(Slot::of(b"k").hints(), b"another proposal");
+    cluster.restart(first);
+    cluster.restart(second);
+    cluster.cut.clear();
+    cluster.pass_with_disks(20);
+    let open = |cluster: &Cluster| {
+        [first, second, third].map(|at| cluster.servers[at as usize - 1].shard.stats().proposals)
+    };
+    assert_eq!(open(&cluster), [0, 1, 0]);
+    cluster.lost = None;
+    cluster.pass_with_disks(5_000);
+    assert_eq!((open(&cluster), increment(&mut cluster, third)), ([0; 3], "2".to_owned()));
 }
 
 #[test]

@@ -109,7 +109,11 @@ impl Coordinator {
         // A recovery is no rival: the large change may wait for it, and its proposer may not hold the open proposal.
         let is_rival = origin != Origin::NoClient
             && roles::reserved_for(slot, cx).is_some_and(|holder| holder != cx.config.me);
-        if is_rival || !cx.owns(slot) || !roles::may_propose(&request, slot, cx) {
+        // The recovery of one key needs no batch, so an owner that may not vote can still get rid of its open proposal.
+        let is_recovery = origin == Origin::NoClient && !roles::is_ordered(&request.key, cx);
+        let may_propose =
+            if is_recovery { !cx.withholds(slot) } else { roles::may_propose(&request, slot, cx) };
+        if is_rival || !cx.owns(slot) || !may_propose {
             return self.answer_origin(origin, Outcome::Rejected(Rejected::NotReady), cx);
         }
         self.propose_here(origin, slot, request, cx);
