@@ -10,7 +10,7 @@ use crate::{
     log::{self, batch::Change},
     manifest,
     manifest::Manifest,
-    meta, table,
+    meta, sum_log, table,
 };
 use clockwise_core::{base::ids::Lsn, limits::CELLS, records::key::is_hidden};
 use read_only_disk::ReadOnlyDisk;
@@ -84,6 +84,8 @@ pub enum What {
     Filter,
     /// A table's expiry index is damaged. The table is read through instead, and rewritten.
     ExpiryIndex,
+    /// A sum log does not reach the position of its manifest. The sums are counted again.
+    SumLog,
     /// A table's entries do not match its properties or its filter.
     Entries(&'static str),
     /// The log is missing although tables were written from it.
@@ -168,6 +170,9 @@ fn manifest_of(disk: &dyn Disk, cell: u16, report: &mut CheckReport) -> io::Resu
         }
     };
     report.cells += u64::from(manifest.flushed.0 > 0);
+    for path in sum_log::unusable(disk, cell, &manifest).map_err(|error| at(&path, &error))? {
+        report.add(path, None, What::SumLog, Vec::new());
+    }
     let slots = manifest.slots.iter().map(|info| info.slot);
     let wrong = if manifest.tables.iter().any(|table| table.number >= manifest.next_number) {
         Some("a table has a number that was never given out")
@@ -302,6 +307,7 @@ impl fmt::Display for What {
                 f.write_str("the Bloom filter is damaged; it excludes nothing, and nothing is lost")
             }
             What::ExpiryIndex => f.write_str("the expiry index is damaged; the server writes it again, and nothing is lost"),
+            What::SumLog => f.write_str("the sum log is damaged or outdated; the server counts its sums again, and nothing is lost"),
             What::Entries(what) => f.write_str(what),
             What::LogMissing => f.write_str("the commit log is missing"),
             What::SegmentHeader => f.write_str("the segment's header is damaged"),

@@ -43,6 +43,7 @@ pub mod open;
 pub mod options;
 mod shortage;
 pub mod spare;
+mod sum_log;
 pub mod table;
 mod vacant;
 

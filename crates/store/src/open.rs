@@ -16,7 +16,7 @@ use crate::{
     manifest::{self, Manifest},
     options::Options,
     shortage::Shortage,
-    table,
+    sum_log, table,
 };
 use clockwise_core::{
     Knob,
@@ -155,9 +155,11 @@ fn open_cells(
     damaged: &mut Vec<SlotRange>,
 ) -> Result<Vec<Cell>, OpenError> {
     let mut cells = Vec::new();
-    let mut listed = BTreeSet::new();
+    let (mut listed, mut unused) = (BTreeSet::new(), BTreeSet::new());
     for number in 0..CELLS {
-        let manifest: Manifest = manifest::load(disk, number)?;
+        let mut manifest: Manifest = manifest::load(disk, number)?;
+        let sum_log = sum_log::load(disk, number, &mut manifest)?;
+        unused.extend(sum_log.unused_paths(number));
         let mut tables = Vec::new();
         for info in &manifest.tables {
             listed.insert((number, info.number));
@@ -169,12 +171,12 @@ fn open_cells(
             tables.push(Arc::new(table));
         }
         report.tables += tables.len() as u64;
-        cells.push(Cell::new(number, manifest, tables));
+        cells.push(Cell::new(number, manifest, tables, sum_log));
     }
     for name in disk.list(table::DIR)? {
         let orphan = match table::parse_name(&name) {
             Some(table) => !listed.contains(&table),
-            None => name.ends_with(".tmp"),
+            None => name.ends_with(".tmp") || unused.contains(&format!("{}/{name}", table::DIR)),
         };
         if orphan {
             disk.remove(&format!("{}/{name}", table::DIR))?;

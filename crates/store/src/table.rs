@@ -62,6 +62,7 @@ pub use merge::{Entries, Merge, MergeError, Merged};
 pub(crate) use page_cache::PageCacheReader;
 pub(crate) use properties::join_times;
 pub use properties::{LsnSpan, Properties, SlotCount};
+pub(crate) use reader::is_media_error;
 pub use reader::open;
 pub use stream::Stream;
 

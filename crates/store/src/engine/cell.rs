@@ -13,6 +13,7 @@ use crate::{
     limits::SLOT_META_BYTES,
     log::batch::{Applied, Change},
     manifest::Manifest,
+    sum_log::SumLogEnd,
     table::{KeyRef, Table},
 };
 use bytes::Bytes;
@@ -68,6 +69,7 @@ pub(crate) struct Cell {
     pub(crate) drops_over: u64,
     /// The per-slot state in the manifest on disk.
     pub(crate) flushed_slots: Arc<Remembered>,
+    pub(crate) sum_log: SumLogEnd,
     /// The tables contain all changes up to this position.
     pub(crate) flushed: Lsn,
     /// The position of the last change that is not in the log.
@@ -142,7 +144,7 @@ pub(super) fn place(slot: Slot) -> usize {
 
 impl Cell {
     /// A cell as its manifest describes it.
-    pub(crate) fn new(number: u16, manifest: Manifest, tables: Vec<Arc<Table>>) -> Cell {
+    pub(crate) fn new(number: u16, manifest: Manifest, tables: Vec<Arc<Table>>, sum_log: SumLogEnd) -> Cell {
         let mut live = vec![0; usize::from(STORED_SLOTS / CELLS)];
         let (mut hidden, mut slot_meta, mut dropped) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         let mut trees = Trees::new();
@@ -169,6 +171,7 @@ impl Cell {
             earlier: Vec::new(),
             drops_over: 0,
             flushed_slots: Arc::new(Remembered::Listed(manifest.slots)),
+            sum_log,
             live,
             hidden,
             trees,

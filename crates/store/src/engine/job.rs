@@ -5,9 +5,7 @@
 use crate::{
     checkpoint::Part,
     disk::{Disk, Space},
-    engine::Draft,
-    limits::{PAUSE_BYTES, SPARE_AFTER_MANIFEST_BYTES},
-    manifest, meta,
+    limits::PAUSE_BYTES,
     shortage::Shortage,
     table::{Damage, Table},
 };
@@ -24,6 +22,7 @@ mod expiry_page;
 mod flush;
 mod free;
 mod hash_page;
+mod install;
 mod markers;
 mod output;
 mod read;
@@ -36,6 +35,7 @@ pub(crate) use expiry_page::ExpiryPageJob;
 pub(crate) use flush::{FlushDone, FlushJob, Flushing};
 pub(crate) use free::FreeJob;
 pub(crate) use hash_page::HashPageJob;
+pub(crate) use install::{InstallJob, Installed, NextManifest};
 pub(crate) use markers::Markers;
 pub(crate) use output::Output;
 pub(crate) use read::{ReadDone, ReadJob};
@@ -153,8 +153,7 @@ pub(crate) enum Work {
     Flush(FlushJob),
     Compact(Box<CompactJob>),
     Checkpoint(CheckpointJob),
-    /// Manifests of cells.
-    Install(Vec<(u16, Draft)>, Arc<Shortage>),
+    Install(InstallJob),
     /// The memory of a flushed memtable.
     Free(FreeJob),
     /// A table that nothing reads any more: its file, and the memory of its index and filter.
@@ -196,15 +195,6 @@ pub(crate) enum Done {
         owner: u64,
         damage: Vec<Damage>,
     },
-}
-
-/// The result of writing manifests.
-pub(crate) enum Installed {
-    Durably,
-    /// The old manifests are still in place.
-    Not(io::Error),
-    /// Each cell may have its old or its new manifest.
-    Perhaps,
 }
 
 impl Job {
@@ -279,10 +269,7 @@ impl Job {
             Work::Flush(job) => job.run(disk, pacer),
             Work::Compact(job) => job.run(disk, pacer),
             Work::Checkpoint(job) => Done::Checkpoint(job.run(disk)),
-            Work::Install(manifests, shortage) => {
-                let cells = manifests.iter().map(|(cell, _)| *cell).collect();
-                Done::Install { cells, result: install(disk, &manifests, &shortage) }
-            }
+            Work::Install(job) => job.run(disk),
             Work::Free(job) => job.run(),
             Work::Remove { table, urgent } => remove::remove(disk, table, urgent),
             Work::Truncate(job) => job.run(pacer),
@@ -311,22 +298,6 @@ impl Pacer<'_> {
             self.bytes = 0;
             self.pause.iter_mut().for_each(|pause| pause());
         }
-    }
-}
-
-fn install(disk: &dyn Disk, manifests: &[(u16, Draft)], shortage: &Shortage) -> Installed {
-    let records: Vec<(String, Vec<u8>)> =
-        manifests.iter().map(|(cell, manifest)| (manifest::name(*cell), manifest.encode())).collect();
-    let prepare = || {
-        meta::prepare_all(disk, records.iter().map(|(name, bytes)| (name.as_str(), bytes.as_slice())))
-            .inspect_err(|_| records.iter().for_each(|(name, _)| meta::discard_prepared(disk, name)))
-    };
-    match shortage.with_loan(disk, SPARE_AFTER_MANIFEST_BYTES, prepare) {
-        Err(error) => Installed::Not(error),
-        Ok(()) => match meta::replace_all(disk, records.iter().map(|(name, _)| name.as_str())) {
-            Err(_) => Installed::Perhaps,
-            Ok(()) => Installed::Durably,
-        },
     }
 }
 

@@ -15,7 +15,10 @@ use super::{
 };
 use crate::{
     disk::Space,
-    engine::job::{Done, FlushDone, FlushJob, Flushing, FreeJob, Installed, Job, Markers, Output, Work},
+    engine::job::{
+        Done, FlushDone, FlushJob, Flushing, FreeJob, InstallJob, Installed, Job, Markers, NextManifest,
+        Output, Work,
+    },
     error::is_full_or_read_only,
     limits::{FLUSH_BYTES, SLOW_RUNS, TABLES, stall_runs},
     log::Flushed,
@@ -207,10 +210,18 @@ impl Engine {
         // Each manifest frees the space of its old version for the next one.
         let most = if self.space.refuses { 1 } else { usize::MAX };
         let changed = self.cells.iter_mut().filter(|cell| cell.wants_install()).take(most);
-        let manifests: Vec<_> = changed.map(|cell| (cell.number, cell.begin_install())).collect();
+        let manifests: Vec<_> = changed
+            .map(|cell| NextManifest {
+                cell: cell.number,
+                draft: cell.begin_install(),
+                old_slots: Arc::clone(&cell.flushed_slots),
+                sum_log: cell.sum_log,
+            })
+            .collect();
         if !manifests.is_empty() {
             self.installing = true;
-            jobs.push(Job::of(self.shard, Work::Install(manifests, Arc::clone(&self.space.shortage))));
+            let job = InstallJob { manifests, shortage: Arc::clone(&self.space.shortage) };
+            jobs.push(Job::of(self.shard, Work::Install(job)));
         }
     }
 
@@ -316,9 +327,12 @@ impl Engine {
         let shards = self.settings.shards;
         let places = cells.into_iter().map(|cell| usize::from(cell) / shards);
         match result {
-            Installed::Durably => {
+            Installed::Durably(sum_logs) => {
                 self.space.refuses = false;
-                places.for_each(|at| self.install(at));
+                for (at, sum_log) in places.zip(sum_logs) {
+                    self.cells[at].sum_log = sum_log;
+                    self.install(at);
+                }
             }
             Installed::Not(error) => {
                 self.note_failure(&error);

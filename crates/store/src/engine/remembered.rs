@@ -46,7 +46,7 @@ impl Remembered {
     }
 
     /// All slots that have any state, in order.
-    fn slots(&self) -> Vec<SlotInfo> {
+    pub(crate) fn slots(&self) -> Vec<SlotInfo> {
         match self {
             Remembered::Listed(slots) => slots.clone(),
             Remembered::Copied(copied) => copied.slots(),
@@ -99,12 +99,12 @@ pub(crate) struct Draft {
 }
 
 impl Draft {
-    /// Encodes the meta record. This takes long, so only jobs may do it.
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    /// The manifest with all its sums. This takes long, so only jobs may do it.
+    pub(crate) fn manifest(&self) -> Manifest {
         let mut tables: Vec<_> = self.tables.iter().map(|table| table.info().clone()).collect();
         // The format knows no key ranges.
         tables.small_sort_by_key(|info| std::cmp::Reverse(info.newest));
         let (flushed, next_number) = (self.flushed, self.next_number);
-        Manifest { flushed, next_number, tables, slots: self.slots.slots() }.encode()
+        Manifest { flushed, next_number, tables, slots: self.slots.slots() }
     }
 }

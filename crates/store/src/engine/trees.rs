@@ -48,8 +48,8 @@ pub(crate) struct Trees {
     rows: Vec<Row>,
     /// By slot index: the number of its list in `lists`, or [`NO_LIST`]. Empty as long as no slot has had a list.
     list_of: Vec<u16>,
-    /// The sums of slots that need more than a row.
-    lists: Vec<Vec<Sum>>,
+    /// The sums of slots that need more than a row. A manifest shares each list until the slot changes.
+    lists: Vec<Arc<Vec<Sum>>>,
     /// By slot index. Such a slot always has a list, so that writes to slots with a row need not look here.
     ranges: BTreeMap<usize, Arc<RangeSums>>,
 }
@@ -141,13 +141,13 @@ impl Trees {
             summed: self.summed,
             rows: self.rows.clone(),
             list_of: self.list_of.clone(),
-            lists: vec![Vec::new(); self.lists.len()],
+            lists: vec![Arc::default(); self.lists.len()],
             ranges: self.ranges.clone(),
         };
         for (place, &at) in self.list_of.iter().enumerate() {
             match self.lists.get(usize::from(at)) {
                 None => {}
-                Some(list) if list.len() <= SLOT_SUMS.get() => kept.lists[usize::from(at)] = list.clone(),
+                Some(list) if list.len() <= SLOT_SUMS.get() => kept.lists[usize::from(at)] = Arc::clone(list),
                 Some(_) => kept.set_depth(place, UNKNOWN),
             }
         }
@@ -203,7 +203,7 @@ impl Trees {
         }
         for &at in self.list_of.get(places.clone()).unwrap_or_default() {
             if let Some(list) = self.lists.get_mut(usize::from(at)) {
-                *list = Vec::new();
+                *list = Arc::default();
             }
         }
         self.ranges.retain(|place, _| !places.contains(place));
@@ -237,7 +237,7 @@ impl Trees {
                 self.add_to_range(place, key, *delta);
             }
             let leaf = delta.name.wrapping_sub(1 << depth) as usize;
-            let list = &mut self.lists[usize::from(self.list_of[place])];
+            let list = Arc::make_mut(&mut self.lists[usize::from(self.list_of[place])]);
             match list.get_mut(leaf).filter(|sum| sum.name == delta.name) {
                 Some(sum) if sum.value.wrapping_add(delta.value) != 0 => {
                     sum.value = sum.value.wrapping_add(delta.value);
@@ -296,13 +296,13 @@ impl Trees {
             self.list_of.resize(PLACES, NO_LIST);
         }
         self.list_of[place] = self.lists.len() as u16;
-        self.lists.push(sums);
+        self.lists.push(Arc::new(sums));
     }
 
     /// The slot's list, empty or not, if it ever had one.
     fn list(&mut self, place: usize) -> Option<&mut Vec<Sum>> {
         let at = *self.list_of.get(place)?;
-        self.lists.get_mut(usize::from(at))
+        self.lists.get_mut(usize::from(at)).map(Arc::make_mut)
     }
 
     #[inline]

@@ -113,7 +113,7 @@ pub fn open(disk: &dyn Disk, cell: u16, listed: TableInfo) -> Result<Table, Open
 
 /// Whether an error means that data on the disk cannot be read. File systems return these errors if a sector is bad or
 /// their own checksum is wrong.
-fn is_media_error(error: &io::Error) -> bool {
+pub(crate) fn is_media_error(error: &io::Error) -> bool {
     const OF_THE_MEDIUM: &[Errno] = &[
         Errno::IO,
         Errno::ILSEQ,

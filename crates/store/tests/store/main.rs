@@ -30,5 +30,6 @@ mod retained;
 mod scan;
 mod shrinking;
 mod start;
+mod sum_log;
 mod table;
 mod tap;

@@ -33,7 +33,7 @@ impl CheckpointJob {
                 }
             }
             if cell.manifest.flushed.0 > 0 {
-                meta::save(&folder, &manifest::name(cell.cell), &cell.manifest.encode())?;
+                meta::save(&folder, &manifest::name(cell.cell), &cell.manifest.manifest().encode())?;
             }
             part.flushed.push((cell.cell, cell.manifest.flushed));
         }

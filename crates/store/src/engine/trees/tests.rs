@@ -45,7 +45,7 @@ fn rows_and_lists_are_what_plain_lists_are() {
             if trees.get(place).as_deref() != plain[place].as_deref() {
                 trees.set(place, plain[place].as_deref());
             }
-            *(if trees.lists.iter().all(Vec::is_empty) { &mut few } else { &mut many }) += 1;
+            *(if trees.lists.iter().all(|list| list.is_empty()) { &mut few } else { &mut many }) += 1;
             let has_none = plain[place].as_ref().is_some_and(Vec::is_empty);
             assert_eq!(trees.next_summed(place) != Some(place), has_none);
             let has_only_leaves = plain[place].as_deref().is_some_and(tree::only_leaves);
