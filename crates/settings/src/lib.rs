@@ -373,6 +373,8 @@ settings! {
             "hints" hint_bytes as "hints": u64 = 1 << 30 => Size<u64>, "SIZE", "CLOCKWISE_HINTS";
             /// Compression of new tables: none, lz4, zstd, or zstd:LEVEL with a level from 1 to 19 [default: lz4]
             "compression" compression: Compression = Compression::Lz4 => Compression, "NAME", "CLOCKWISE_COMPRESSION";
+            /// Replaces lz4 in the oldest tables while the data is larger than the machine's memory [default: zstd:1]
+            "cold-compression" cold_compression: Compression = Compression::COLD => Compression, "NAME", "CLOCKWISE_COLD_COMPRESSION";
             /// Time within which deleted and expired values leave the files once all owners have removed them, such as 7d; each
             /// half of it may rewrite all data [default: none, they leave when that costs little]
             "erase-within-ms" erase_within_ms: Option<u64> = None => OrNone<Millis>, "TIME", "CLOCKWISE_ERASE_WITHIN_MS";
@@ -488,6 +490,7 @@ impl Settings {
         let options = Options {
             shards,
             compression: values.compression,
+            cold_compression: values.cold_compression,
             erase_ticks: values.erase_within_ms.map(|ms| ms / 1_000),
             part_bytes,
             headroom_bytes: clockwise_core::limits::RECORD_BYTES,

@@ -29,6 +29,12 @@ pub enum Compression {
     },
 }
 
+impl Compression {
+    /// The default of [`Options::cold_compression`].
+    pub const COLD: Compression =
+        if cfg!(feature = "zstd") { Compression::Zstd { level: 1 } } else { Compression::Lz4 };
+}
+
 /// Returns the time of a slot's record, in the unit that records use; `None` if the record has none.
 pub type RecordTime = fn(Slot, &[u8]) -> Option<u64>;
 
@@ -57,6 +63,10 @@ pub struct Options {
     pub cache_bytes: usize,
     /// Compression of new tables.
     pub compression: Compression,
+    /// Replaces LZ4 in the oldest run of each key range, once a server's tables have more than `cold_above_bytes`.
+    pub cold_compression: Compression,
+    /// Tables of up to this size may all be in the page cache, where decompression is most of a read.
+    pub cold_above_bytes: u64,
     /// Size of a full log segment, in bytes. Segments are smaller if half of `memtable_bytes` is less, but not below 2
     /// MiB for that reason.
     pub segment_bytes: u64,
@@ -124,6 +134,8 @@ impl Options {
             headroom_bytes: 0,
             cache_bytes: share,
             compression: Compression::Lz4,
+            cold_compression: Compression::COLD,
+            cold_above_bytes: u64::MAX,
             segment_bytes: 16 << 20,
             first_segment_bytes: 1 << 20,
             log_bytes: (share as u64).saturating_mul(LOG_PER_MEMTABLES).clamp(LOG_BYTES.0, LOG_BYTES.1),
@@ -154,7 +166,8 @@ impl Options {
         if self.block_bytes < 256 || self.block_bytes > BLOCK_TARGET_BYTES {
             return Err(OpenError::Options("block_bytes must be 256 to 65536"));
         }
-        if let Compression::Zstd { level } = self.compression {
+        for compression in [self.compression, self.cold_compression] {
+            let Compression::Zstd { level } = compression else { continue };
             if !cfg!(feature = "zstd") {
                 return Err(OpenError::Options("compression with zstd is left out of this build"));
             }

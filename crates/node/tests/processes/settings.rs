@@ -207,6 +207,7 @@ fn values_hold_after_a_restart_without_a_majority(cluster: &mut TestCluster) {
         ("autoscale-min", "2"),
         ("autoscale-operations", "9000"),
         ("autoscale-spare", "40"),
+        ("cold-compression", "lz4"),
         ("compression", "zstd:5"),
         ("dc-copy-limit", "1048576"),
         ("transfer-limit", "8388608"),

@@ -201,6 +201,7 @@ fn open(options: Options, folder: &Folder) -> Result<Opened, StartError> {
     let options = Options {
         hash_seed: random()?,
         record_time,
+        cold_above_bytes: crate::settings::machine_memory_bytes().unwrap_or(u64::MAX),
         merge_delay_ticks: crate::limits::MERGE_DELAY_S,
         sync_part: sync_and_rest,
         ..options

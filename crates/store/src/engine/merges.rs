@@ -15,6 +15,7 @@ use crate::{
     drops::Drops,
     engine::job::{CompactDone, CompactJob, CompactPlan, Job, Markers, Output, Work},
     limits::{COMPACT_RUNS, HELD_TABLES, RECLAIM_TABLES, SLOW_RUNS, TABLES, stall_runs},
+    options::Compression,
     table::Table,
 };
 use clockwise_core::records::storage::LoadError;
@@ -73,11 +74,14 @@ impl Engine {
             && tables.iter().all(|table| self.damages.is_mergeable(table, &Drops::default()))
     }
 
+    /// The bytes of the tables of all shards.
+    fn server_table_bytes(&self) -> u64 {
+        self.full_merges.total_bytes(self.shard, self.cells.iter().map(|cell| file_bytes(&cell.tables)).sum())
+    }
+
     /// Joins small key ranges, and chooses cuts in large ones. No merge may be running.
     fn adjust_ranges(&mut self) {
-        let own_bytes = self.cells.iter().map(|cell| file_bytes(&cell.tables)).sum();
-        let total_bytes = self.full_merges.total_bytes(self.shard, own_bytes);
-        let limit_bytes = self.settings.options.range_limit(self.space.last, total_bytes);
+        let limit_bytes = self.settings.options.range_limit(self.space.last, self.server_table_bytes());
         for at in 0..self.cells.len() {
             let cell = &self.cells[at];
             let is_large = |range: &Range<usize>| {
@@ -243,7 +247,15 @@ impl Engine {
             return;
         }
         let keys = self.cells[at].merged_keys(tables.clone());
-        let (builder, promised_bytes) = self.promise(Builds::Merge, if nothing_left { 0 } else { keys }, 1);
+        let (mut builder, promised_bytes) =
+            self.promise(Builds::Merge, if nothing_left { 0 } else { keys }, 1);
+        let options = &self.settings.options;
+        if bottom
+            && builder.compression == Compression::Lz4
+            && self.server_table_bytes() > options.cold_above_bytes
+        {
+            builder.compression = options.cold_compression;
+        }
         let drops = self.drops_to_apply(at);
         let cell = &mut self.cells[at];
         let end = cell

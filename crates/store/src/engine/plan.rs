@@ -126,6 +126,7 @@ impl Engine {
         let &Options { compression, reserve_bytes, reserve_percent, reserve_bytes_percent, .. } = options;
         self.settings.builder.compression = compression;
         self.settings.options.serial_full_merges = options.serial_full_merges;
+        self.settings.options.cold_compression = options.cold_compression;
         self.settings.options.erase_ticks = options.erase_ticks;
         self.cells.iter_mut().for_each(|cell| cell.work.reclaim_due = true);
         let before = self.settings.options.clone();

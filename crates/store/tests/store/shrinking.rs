@@ -5,7 +5,7 @@ use clockwise_core::{
     records::slot::Slot,
     records::storage::{Mutation, Storage},
 };
-use clockwise_store::{Lane, Options, SimDisk};
+use clockwise_store::{Compression, Lane, Options, SimDisk};
 use std::sync::Arc;
 
 const KEYS: u32 = 50;
@@ -79,4 +79,30 @@ fn a_dropped_slot_counts_as_space_that_a_merge_frees() {
     server.commit().expect("no fault");
     let bytes = server.engine(slot).slot_bytes(slot);
     assert_eq!((bytes.kept.len(), bytes.dropped), (0, u64::from(KEYS) * 222));
+}
+
+#[test]
+fn only_the_oldest_tables_of_much_data_get_the_cold_compression() {
+    let zstd = |disk: &SimDisk| {
+        let tables = clockwise_store::manifest::load(disk, 0).expect("sound").tables.into_iter();
+        let opened = tables.map(|info| clockwise_store::table::open(disk, 0, info).expect("sound"));
+        Vec::from_iter(opened.map(|table| table.properties().expect("sound").kinds & 4 != 0))
+    };
+    for (compression, cold_above_bytes, is_cold) in [
+        (Compression::Lz4, 1_000, true),
+        (Compression::Lz4, 1 << 30, false),
+        (Compression::None, 1_000, false),
+    ] {
+        let (disk, mut server) =
+            Server::on_empty_disk(&Options { compression, cold_above_bytes, ..Options::default() });
+        for (round, keys) in (0u32..).zip([200u32, 200, 200, 200, 5, 5, 5, 5]) {
+            for key in 0..keys {
+                let changes =
+                    vec![Change::Put((1_000 * round + key).to_be_bytes().into(), b"text ".repeat(50), 1)];
+                server.apply(&Op { slot: Slot::FIRST, changes });
+            }
+            server.flush();
+        }
+        assert_eq!(zstd(&disk), [false, is_cold && cfg!(feature = "zstd")]);
+    }
 }
