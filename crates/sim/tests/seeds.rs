@@ -171,6 +171,13 @@ fn gate_an_exchange_goes_on_beside_busy_replies() {
     replay_with_knobs(Profile::Rot, 84_010_300_940, "EXCHANGE_SERVED=1");
 }
 
+/// In this seed one owner preempts a proposal that has failed six checks, and the disk of the other hangs.
+#[test]
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_preempted_proposal_does_not_wait_for_a_hung_disk() {
+    replay(Profile::BatchesLayout, 84_010_502_108);
+}
+
 /// In this seed a link breaks in one direction while all peers count as late.
 #[test]
 fn requests_leave_a_proposer_that_they_do_not_reach() {

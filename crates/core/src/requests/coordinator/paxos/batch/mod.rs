@@ -178,6 +178,7 @@ impl BatchProposer<'_> {
         round.votes.outstanding.retain(|member| *member != from);
         if let BatchAnswer::Preempted { number } = answer {
             round.job.preempted = round.job.preempted.max(number);
+            round.votes.is_preempted = true;
         }
         match phase {
             RoundPhase::Check(check) => self.check_answered(round, check, from, answer, cx),
@@ -261,7 +262,9 @@ impl BatchProposer<'_> {
                 self.evaluate_reports(round, inquiry, cx);
             }
         }
-        for number in self.select(|round, _| round.votes.until_ms <= now_ms) {
+        for number in self
+            .select(|round, _| round.votes.until_ms <= now_ms || round.votes.awaits_straggler(&round.job, cx))
+        {
             self.round_overdue(number, cx);
         }
         for (slot, subject) in batch::tick(cx) {

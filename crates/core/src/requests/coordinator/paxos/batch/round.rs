@@ -194,6 +194,8 @@ pub(super) struct Votes {
     repeats: u8,
     /// How long a busy owner may work on the request, in milliseconds.
     work_ms: u64,
+    /// An owner has seen a higher ballot. A new round can get its vote.
+    pub(super) is_preempted: bool,
 }
 
 impl Votes {
@@ -273,6 +275,7 @@ impl Votes {
             request: None,
             repeats: 0,
             work_ms: 0,
+            is_preempted: false,
         }
     }
 
@@ -296,6 +299,21 @@ impl Votes {
         }
         self.request = None;
         self.can_meet(job, cx)
+    }
+
+    /// Whether a preempted round depends on an owner that is known to be slow. An owner whose disk hangs answers pings, and the wait
+    /// for a slow owner grows to seconds.
+    pub(super) fn awaits_straggler(&self, job: &Job, cx: &Context<'_>) -> bool {
+        let keeps_up = |owner: &MemberNumber| {
+            self.counted.contains(owner)
+                || !(cx.is_straggler(*owner) || cx.liveness.connectivity.steps_aside(*owner, cx.config.me))
+        };
+        self.is_preempted
+            && self.request.is_none()
+            && self.began_ms + BATCH_ROUND_MS + self.work_ms + trip_ms(&self.outstanding, cx)
+                <= cx.now.mono_ms
+            && cx.tally(job.slot, job.level, self.possible(cx).filter(keeps_up))
+                < cx.needed(job.slot, job.level.need)
     }
 
     /// Whether the level is met if all outstanding answers count.
