@@ -179,13 +179,12 @@ fn restricted_knobs(profile: Profile) -> String {
         // Their small tables cannot serve in time if each transaction is a large change.
         overrides.push("LONG_RUN_COMMANDS=real");
     } else if profile == Profile::BatchesHealthy {
-        // Its tables are as small, and its clients do not wait for the extended deadlines of large changes (rule R58).
-        overrides.push("LONG_RUN_COMMANDS=real,SMALL_RUN_LOADS=real");
         // The sweep removes one page with each batch. With pages of a few bytes it misses its deadline.
         overrides.push("SCRUB_RECORDS=8-32,SCRUB_BYTES=2048-8192");
     } else if profile.has_batches() {
         // Their collections can have a thousand tiny pages. With a round trip for each, none is copied or repaired in time.
         overrides.push("REBUILD_RECORDS=8-32,EXCHANGE_BYTES=2048-8192,REPORTED_RECORDS=8-32,COLD_PAGES=8-32");
+        overrides.push("EXCHANGE_KEYS=8-32");
     } else if profile == Profile::NamespacesMembers {
         // With one tiny list at a time, `DBSIZE` misses the bound on progress.
         overrides.push("LISTS_SERVED=2-3");

@@ -136,8 +136,7 @@ fn no_job_is_lost_or_doubled() {
         let calls = [
             call(0, Task::Insert, 0..1, Returned::Done),
             call(0, Task::Pop(1), 2..3, popped),
-            call(0, Task::ReadAll, 4..5, items(first)),
-            call(1, Task::ReadAll, 4..5, items(second)),
+            call(0, Task::ReadBoth, 4..5, Returned::Items(first.chain(second).map(|it| (0, it)).collect())),
         ];
         found(GroupKind::Jobs, &calls)
     };

@@ -516,3 +516,17 @@ fn a_reservation_does_not_stop_the_recovery_that_its_change_waits_for() {
 fn the_counts_of_an_abandoned_poll_admit_no_write() {
     replay_with_knobs(Profile::NamespacesFive, 83_010_902_156, "");
 }
+
+#[test]
+#[ignore = "long: the seed takes seconds"]
+fn a_late_move_does_not_double_a_job() {
+    replay_with_knobs(Profile::BatchesFive, 84_010_600_786, "");
+}
+
+#[test]
+#[ignore = "long: the seeds take seconds"]
+fn a_request_with_an_extended_deadline_gets_its_outcome() {
+    for seed in [84_010_602_449, 84_010_600_420] {
+        replay_with_knobs(Profile::BatchesHealthy, seed, "LONG_RUN_COMMANDS=real,SMALL_RUN_LOADS=real");
+    }
+}

@@ -2,7 +2,7 @@
 
 use super::{
     history::{Handed, Health},
-    users::{Ending, FIRST_TICKET, ServerView, Users, send_try},
+    users::{Ending, FIRST_TICKET, GRACE_MS, ServerView, Users, send_try},
 };
 use crate::{
     checkers::Violation,
@@ -15,6 +15,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_commands::Environment;
 use clockwise_core::{
+    limits::{LARGE_EXTENSION_MS, RESERVATION_MS},
     protocol::message::ProtocolLevel,
     protocol::request::{Level, Need, Op, Outcome, Rejected},
     records::slot::Slot,
@@ -139,6 +140,8 @@ pub struct CallDriver<S> {
     tickets: Vec<usize>,
     handed: u64,
     repeats: u64,
+    /// The latest deadline that a large change can have given to a request.
+    extended_until_us: u64,
 }
 
 impl<S: CallSource> CallDriver<S> {
@@ -157,6 +160,7 @@ impl<S: CallSource> CallDriver<S> {
             tickets: Vec::new(),
             handed: 0,
             repeats: 0,
+            extended_until_us: 0,
         }
     }
 
@@ -239,6 +243,13 @@ impl<S: CallSource> CallDriver<S> {
         let outcome = match answer {
             Some(ClientAnswer::Outcome { outcome, .. }) => *outcome,
             Some(ClientAnswer::Refused) => Outcome::Rejected(Rejected::NotReady),
+            // Without faults a client awaits its server's verdict, which is what the checker judges.
+            None if self.health == Health::Healthy && queue.now_us() < self.extended_until_us => {
+                open.awaited.insert(ticket, AwaitedEvent::Outcome(id));
+                let timeout = Event::Timeout { client: open.client, operation: ticket };
+                queue.after(self.extended_until_us - queue.now_us(), timeout);
+                return None;
+            }
             _ => return Some(CallResult::Missing),
         };
         match &outcome {
@@ -270,6 +281,10 @@ impl<S: CallSource> Users for CallDriver<S> {
 
     fn see_servers(&mut self, servers: &mut dyn Iterator<Item = ServerView>, _: &mut Vec<(usize, Bytes)>) {
         self.servers = servers.collect();
+    }
+
+    fn see_large_change(&mut self, now_us: u64) {
+        self.extended_until_us = now_us + (RESERVATION_MS + LARGE_EXTENSION_MS + GRACE_MS) * 1_000;
     }
 
     fn wake(&mut self, client: usize, queue: &mut Queue) {

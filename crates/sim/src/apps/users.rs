@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 /// The ticket of the first request. Lower tickets belong to the operations of other clients.
 pub const FIRST_TICKET: u64 = 1 << 32;
 /// How long a client waits after the deadline of its request, in milliseconds.
-const GRACE_MS: u64 = 500;
+pub const GRACE_MS: u64 = 500;
 /// Longest time that a request takes to its server, in microseconds.
 const CLIENT_LATENCY_US: u64 = 400;
 
@@ -52,6 +52,9 @@ pub trait Users {
 
     /// Tells such clients the keys for their last reads.
     fn see_keys(&mut self, _: BTreeSet<Bytes>) {}
+
+    /// A server has reserved a slot for a large change, so deadlines are extended (rule R58).
+    fn see_large_change(&mut self, _now_us: u64) {}
 
     /// A client sends its next commands, unless it waits for replies.
     fn wake(&mut self, client: usize, queue: &mut Queue);

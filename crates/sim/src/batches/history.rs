@@ -124,6 +124,8 @@ pub enum Task {
     Expire(u64),
     /// Reads a whole collection.
     ReadAll,
+    /// Reads both lists at one instant.
+    ReadBoth,
 }
 
 /// An item of a collection: the call that added it, and its index in the block.

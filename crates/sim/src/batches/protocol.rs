@@ -30,6 +30,11 @@ for at = 2, #ARGV do
 end
 return reply";
 
+const BOTH_LISTS: &str = "\
+local jobs = redis.call('lrange', KEYS[1], 0, -1)
+for _, job in ipairs(redis.call('lrange', KEYS[2], 0, -1)) do table.insert(jobs, job) end
+return jobs";
+
 fn argument(access: &Access) -> String {
     match *access {
         Access::Read(key) => format!("read,{key}"),
@@ -71,6 +76,7 @@ pub fn line(group: &KeyGroup, number: u32, call: &GroupCall) -> String {
         (Task::Expire(ms), _) => format!("PEXPIRE {key} {ms}"),
         (Task::ReadAll, GroupKind::Hashes) => format!("HKEYS {key}"),
         (Task::ReadAll, GroupKind::SortedSets) => format!("ZRANGE {key} 0 -1"),
+        (Task::ReadBoth, _) => format!("EVAL {} 2 {key} {}", BOTH_LISTS.replace(' ', "\t"), group.key(1)),
         (Task::ReadAll, _) => format!("LRANGE {key} 0 -1"),
     }
 }

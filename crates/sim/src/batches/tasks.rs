@@ -13,6 +13,9 @@ pub fn any(kind: GroupKind, blocks: &[u32], rng: &mut Rng) -> (KeyIndex, Task) {
 pub fn last_reads(kind: GroupKind) -> [(KeyIndex, Task); 2] {
     if kind.has_registers() {
         [(SIDE, Task::Get), (0, Task::Transaction((0..REGISTERS).map(Access::Read).collect()))]
+    } else if kind == GroupKind::Jobs {
+        // A move with an unknown outcome may take effect between two reads.
+        [(0, Task::ReadAll), (0, Task::ReadBoth)]
     } else {
         [(0, Task::ReadAll), (1, Task::ReadAll)]
     }

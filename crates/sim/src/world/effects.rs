@@ -176,6 +176,7 @@ impl World {
             Action::FinishRename(intent) => self.unfinished_renames.push((server, intent)),
             Action::LongSteps(slot) => {
                 self.large_change_until_us = self.queue.now_us() + RESERVATION_MS * 1_000;
+                self.apps.iter_mut().for_each(|apps| apps.see_large_change(self.queue.now_us()));
                 let now = self.servers[server].clock.now(self.queue.now_us());
                 let units = self.servers[server].process.iter_mut().flat_map(|process| &mut process.units);
                 units.for_each(|unit| unit.shard.on_long_steps(slot, now));

@@ -44,21 +44,20 @@ fn once_each(calls: &Calls<'_>) -> Result<BTreeSet<ItemId>, String> {
 /// No job is lost or doubled: in the end each is popped or in one list. Only a pop with an unknown outcome may lose jobs.
 pub fn jobs(calls: &Calls<'_>) -> Result<(), String> {
     let mut found = once_each(calls)?;
-    let changed_us = calls.iter().filter(|(_, it)| it.task != Task::ReadAll).map(|(_, it)| it.ended_us).max();
-    for key in 0..2 {
-        let is_read = |call: &GroupCall| {
-            call.task == Task::ReadAll
-                && call.key == key
-                && call.is_done()
-                && Some(call.invoked_us) >= changed_us
-        };
-        let (_, last) =
-            calls.iter().rfind(|(_, call)| is_read(call)).ok_or("a list was not read in the end")?;
-        if let Some(job) = items_of(last).iter().find(|job| !found.insert(**job)) {
-            return Err(format!("job {job:?} is in list {key}, but also popped or in the other list"));
-        }
+    let changes = calls.iter().filter(|(_, it)| !matches!(it.task, Task::ReadAll | Task::ReadBoth));
+    let changed_us = changes.map(|(_, it)| it.ended_us).max();
+    let is_last_read = |call: &GroupCall| {
+        call.task == Task::ReadBoth && call.is_done() && Some(call.invoked_us) >= changed_us
+    };
+    let (_, last) =
+        calls.iter().rfind(|(_, call)| is_last_read(call)).ok_or("the lists were not read in the end")?;
+    if let Some(job) = items_of(last).iter().find(|job| !found.insert(**job)) {
+        return Err(format!("job {job:?} is in a list, but also popped"));
     }
-    let seen: BTreeSet<u32> = calls.iter().flat_map(|(_, call)| items_of(call)).map(|job| job.0).collect();
+    // A push with an unknown outcome may take effect after the last read.
+    let earlier = calls.iter().filter(|(_, call)| call.ended_us <= last.invoked_us);
+    let seen: BTreeSet<u32> =
+        earlier.flat_map(|(_, call)| items_of(call)).chain(&found).map(|job| job.0).collect();
     let pushed = calls
         .iter()
         .filter(|(number, it)| it.task == Task::Insert && (it.is_done() || seen.contains(number)));
