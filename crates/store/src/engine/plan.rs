@@ -9,6 +9,7 @@
 use super::{
     Engine,
     cell::{Cell, Edit},
+    damage::Damages,
     memory::Builds,
     memtable::FEW_ENTRIES,
     ranges::{file_bytes, runs},
@@ -34,8 +35,13 @@ use std::{io, sync::Arc};
 const LOG_PART_WHEN_FULL: u64 = 8;
 
 /// The most runs in a key range of a cell. A cell whose manifest is half full counts as stalled.
-fn most_runs(cell: &Cell) -> usize {
-    let most = cell.ranges.iter().map(|range| runs(&cell.tables[range]).count()).max().unwrap_or(0);
+///
+/// A damaged run and all older ones do not count. No merge reaches them before the repair, and the repair needs flushes.
+fn most_runs(cell: &Cell, damages: &Damages) -> usize {
+    let sound = |range| {
+        runs(&cell.tables[range]).take_while(|run| !run.iter().any(|it| damages.is_damaged(it))).count()
+    };
+    let most = cell.ranges.iter().map(sound).max().unwrap_or(0);
     if cell.tables.len() < TABLES / 2 { most } else { most.max(stall_runs()) }
 }
 
@@ -157,7 +163,7 @@ impl Engine {
         }
         self.remove_unused(jobs);
         self.plan_surveys(jobs);
-        let runs = self.cells.iter().map(most_runs).max().unwrap_or_default();
+        let runs = self.cells.iter().map(|cell| most_runs(cell, &self.damages)).max().unwrap_or_default();
         let slow = runs.saturating_sub(SLOW_RUNS.get()) * 1_000 / (stall_runs() - SLOW_RUNS.get());
         self.pressure_of_runs = slow.min(1_000) as u32;
         if runs >= SLOW_RUNS.get() || self.stats.flushes > 0 || self.space.nearly_full {
@@ -231,7 +237,9 @@ impl Engine {
         if self.flushing || self.failed {
             return;
         }
-        let ready = |cell: &Cell| !cell.work.flushing && !cell.work.resting && most_runs(cell) < stall_runs();
+        let ready = |cell: &Cell| {
+            !cell.work.flushing && !cell.work.resting && most_runs(cell, &self.damages) < stall_runs()
+        };
         let waiting = self.cells.iter().enumerate().filter(|(_, cell)| ready(cell));
         let mut oldest: Vec<(u64, usize)> =
             waiting.filter_map(|(at, cell)| Some((cell.frozen.back()?.oldest_mark, at))).collect();
@@ -264,12 +272,17 @@ impl Engine {
         self.work_due |= !matches!(
             done,
             Done::Scan { .. }
+                | Done::Listed { .. }
                 | Done::Compacting(_)
                 | Done::Truncating(_)
                 | Done::Freeing { rest: Some(_), .. }
         );
         match done {
             Done::Read(_) => {}
+            Done::Listed { page, damaged, listing } => {
+                self.listings.give_back(*listing, &page);
+                self.work_done(Done::Scan { page, damaged }, loaded);
+            }
             Done::Scan { page, damaged } => {
                 if page.result == Err(LoadError::Damaged) {
                     self.stats.damaged_reads += 1;

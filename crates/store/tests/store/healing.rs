@@ -429,3 +429,31 @@ fn pages_go_on_behind_damage_and_show_nothing_that_is_out_of_date() {
         assert!(went_on > 0, "{path}");
     }
 }
+
+#[test]
+fn a_damaged_table_on_top_of_many_does_not_stop_the_flushes() {
+    let (disk, mut server) = Server::on_empty_disk(&Options::default());
+    let flush_without_merges = |server: &mut Server, round: usize| {
+        server.apply(&put(slot(0), &round.to_be_bytes(), vec![7; 100]));
+        server.commit().unwrap();
+        server.engines[0].freeze_all();
+        server.collect();
+        while let Some(at) = server.jobs.iter().position(|job| job.kind() != JobKind::Compact) {
+            let done = server.jobs.remove(at).run(&disk);
+            server.engines[0].on_job_done(done, &mut server.loaded);
+            server.collect();
+        }
+    };
+    let rounds = clockwise_store::limits::STALL_RUNS;
+    (0..rounds).for_each(|round| flush_without_merges(&mut server, round));
+    let newest = disk.paths().into_iter().filter(|path| path.ends_with(".sst")).max().unwrap();
+    assert!(disk.bit_flip(&newest, 24, 0));
+    disk.kill();
+    // The merge at the start meets the damage.
+    let mut server = Server::open(Arc::new(disk.clone()), &Options::default()).unwrap();
+    assert_eq!(server.get(slot(0), &(rounds - 1).to_be_bytes()), Err(LoadError::Damaged));
+    server.apply(&put(slot(1), b"later", vec![7; 100]));
+    server.engines[0].tick();
+    server.flush();
+    assert_eq!((server.engines[0].stats().backlog, server.engines[0].pressure()), (0, 0));
+}
