@@ -178,6 +178,13 @@ fn gate_a_preempted_proposal_does_not_wait_for_a_hung_disk() {
     replay(Profile::BatchesLayout, 84_010_502_108);
 }
 
+/// In this seed one owner refuses a proposal while it holds a rival, and the disk of the other hangs.
+#[test]
+#[ignore = "long: several seconds of CPU"]
+fn gate_a_refused_proposal_does_not_wait_for_a_hung_disk() {
+    replay_with_knobs(Profile::CommandsThree, 84_020_300_582, "");
+}
+
 /// In this seed a link breaks in one direction while all peers count as late.
 #[test]
 fn requests_leave_a_proposer_that_they_do_not_reach() {

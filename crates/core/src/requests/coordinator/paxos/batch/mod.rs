@@ -179,6 +179,8 @@ impl BatchProposer<'_> {
         if let BatchAnswer::Preempted { number } = answer {
             round.job.preempted = round.job.preempted.max(number);
             round.votes.is_preempted = true;
+        } else if answer == BatchAnswer::Refused && from != cx.config.me && phase.is_prepare_or_accept() {
+            round.votes.note_refusal(from, cx);
         }
         match phase {
             RoundPhase::Check(check) => self.check_answered(round, check, from, answer, cx),
@@ -266,6 +268,11 @@ impl BatchProposer<'_> {
             .select(|round, _| round.votes.until_ms <= now_ms || round.votes.awaits_straggler(&round.job, cx))
         {
             self.round_overdue(number, cx);
+        }
+        for (round, _) in
+            self.paxos.batches.rounds.values_mut().filter(|(_, phase)| phase.is_prepare_or_accept())
+        {
+            round.votes.retry_refusals((round.job.slot, round.number), cx);
         }
         for (slot, subject) in batch::tick(cx) {
             self.settle_held(slot, subject, cx);

@@ -41,6 +41,16 @@ pub(super) enum RoundPhase {
     Join { fetch: Fetch, records: Vec<(Bytes, StampedRecord)> },
 }
 
+impl RoundPhase {
+    /// Whether the round is one of the two Paxos phases for an existing proposal.
+    pub(super) fn is_prepare_or_accept(&self) -> bool {
+        matches!(
+            self,
+            RoundPhase::Accept(_) | RoundPhase::Inquiry(Inquiry { step: SettleStep::Prepare { .. }, .. })
+        )
+    }
+}
+
 /// The check of a run, which is also the prepare if the run writes.
 #[derive(Debug)]
 pub(super) struct Check {
@@ -189,13 +199,23 @@ pub(super) struct Votes {
     /// When the round is repeated or given up, in monotonic milliseconds.
     pub(super) until_ms: u64,
     pub(super) began_ms: u64,
-    /// What is repeated. `None` for a pause, and after a refusal: the same request would be refused again.
+    /// What is repeated. `None` for a pause, and after a refusal, which limits the time of the round.
     request: Option<BatchRequest>,
     repeats: u8,
     /// How long a busy owner may work on the request, in milliseconds.
     work_ms: u64,
     /// An owner has seen a higher ballot. A new round can get its vote.
     pub(super) is_preempted: bool,
+    refusals: Option<Box<Refusals>>,
+}
+
+/// Owners that have refused a request, perhaps for a reason that passes, such as another held proposal.
+#[derive(Debug)]
+struct Refusals {
+    request: BatchRequest,
+    owners: Members,
+    /// When they are asked again, in monotonic milliseconds.
+    retry_ms: u64,
 }
 
 impl Votes {
@@ -276,6 +296,7 @@ impl Votes {
             repeats: 0,
             work_ms: 0,
             is_preempted: false,
+            refusals: None,
         }
     }
 
@@ -299,6 +320,30 @@ impl Votes {
         }
         self.request = None;
         self.can_meet(job, cx)
+    }
+
+    /// Another owner has refused a prepare or an accept. Call this before [`Votes::may_succeed`].
+    pub(super) fn note_refusal(&mut self, owner: MemberNumber, cx: &Context<'_>) {
+        let retry_ms = cx.now.mono_ms + BATCH_ROUND_MS + self.work_ms;
+        if let Some(refusals) = &mut self.refusals {
+            refusals.owners.push(owner);
+            refusals.retry_ms = retry_ms;
+        } else if let Some(request) = self.request.clone() {
+            self.refusals =
+                Some(Box::new(Refusals { request, owners: Members::from_slice(&[owner]), retry_ms }));
+        }
+    }
+
+    /// Asks the owners again that have refused, if that is due. The wait for the others grows to seconds, and their disks may hang.
+    /// A new round would lose the vote of an owner that is only slow.
+    pub(super) fn retry_refusals(&mut self, round: (Slot, u64), cx: &mut Context<'_>) {
+        let Some(refusals) = self.refusals.as_mut().filter(|it| it.retry_ms <= cx.now.mono_ms) else {
+            return;
+        };
+        let live: Members = refusals.owners.iter().copied().filter(|owner| cx.is_live(*owner)).collect();
+        refusals.owners.retain(|owner| !live.contains(owner));
+        send(&live, round, refusals.request.clone(), cx);
+        self.outstanding.extend(live);
     }
 
     /// Whether a preempted round depends on an owner that is known to be slow. An owner whose disk hangs answers pings, and the wait
