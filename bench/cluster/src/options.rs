@@ -35,6 +35,8 @@ pub enum Scenario {
     Tables,
     /// Keys in tables against Cassandra, with the workloads of YCSB; needs JDK 17, Maven and 10 GB of memory
     Cassandra,
+    /// Keys on disk in both keyspaces, against Kvrocks with two replicas; needs kvrocks
+    Kvrocks,
     /// Very many keys: loading, memory, disk, latency during merges, and a start after kill -9
     Large,
     /// More servers and shards, against separate clusters of three and against Redis Cluster
@@ -99,7 +101,7 @@ pub struct Options {
     /// Bytes of a value
     #[arg(long, default_value_t = 100)]
     pub value: usize,
-    /// Distinct keys [default: 200000, slow-server 20000]
+    /// Distinct keys [default: 200000, slow-server 20000, kvrocks 1000000]
     #[arg(long, value_parser = value_parser!(u64).range(1..))]
     pub keys: Option<u64>,
     /// Keys of `tables` and `cassandra`
@@ -231,6 +233,8 @@ pub struct Programs {
     pub baseline: Option<PathBuf>,
     /// `redis-server`.
     pub redis_server: Option<PathBuf>,
+    /// `kvrocks`, if the run includes it.
+    pub kvrocks: Option<PathBuf>,
     /// The JVM for Cassandra, if the run includes it.
     pub java: Option<PathBuf>,
     /// Why programs are missing.
@@ -255,6 +259,10 @@ impl Programs {
         if programs.redis_server.is_none() {
             programs.absent.push("the comparison: redis-server is absent".into());
         }
+        if options.includes(Scenario::Kvrocks) {
+            programs.kvrocks = find_program("kvrocks");
+            programs.absent.extend(programs.kvrocks.is_none().then(|| "kvrocks is absent".to_owned()));
+        }
         if options.includes(Scenario::Cassandra) {
             programs.java = cassandra::find_java();
             programs.absent.extend(programs.java.is_none().then(|| "cassandra: java is absent".to_owned()));
@@ -269,7 +277,7 @@ impl Programs {
         };
         serde_json::json!({
             "clockwise": version(&self.clockwise), "redis": version(&self.redis_server),
-            "java": version(&self.java),
+            "java": version(&self.java), "kvrocks": version(&self.kvrocks),
             "cassandra": self.java.as_ref().map(|_| cassandra::VERSION),
         })
     }

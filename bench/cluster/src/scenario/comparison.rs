@@ -24,6 +24,8 @@ pub struct Side {
     pub workload: Workload,
     /// Whether reads are at R = 1.
     pub reads_one: bool,
+    /// Whether the tables leave the page cache before each turn.
+    pub is_cold: bool,
     /// Where the clients of [`Setup::Clusters`] send their requests.
     pub access: Access,
 }
@@ -31,7 +33,14 @@ pub struct Side {
 impl Side {
     /// A side whose reads are at a quorum.
     pub fn new(setup: Setup, data: Data, workload: impl Into<Workload>) -> Self {
-        Self { setup, data, workload: workload.into(), reads_one: false, access: Access::Plain }
+        Self {
+            setup,
+            data,
+            workload: workload.into(),
+            reads_one: false,
+            is_cold: false,
+            access: Access::Plain,
+        }
     }
 }
 

@@ -76,7 +76,7 @@ fn fill(system: &System, load: &mut Load) -> Result<()> {
             let faults = load.fill(kind, first..end)?;
             let name = system.setup.name();
             ensure!(faults.errors == 0, "{name}: {} errors while filling: {:?}", faults.errors, faults.first);
-            if keys > STEP_KEYS {
+            if keys >= STEP_KEYS {
                 let us = system.usage().since(&before).total_s() * 1e6 / (end - first) as f64;
                 eprintln!(
                     "    {end} keys, the last step in {:.1?} with {us:.1} us for each key",

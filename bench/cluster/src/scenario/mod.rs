@@ -30,7 +30,7 @@ use std::{path::PathBuf, rc::Rc, time::Duration};
 
 /// The names of the comparisons that the options choose.
 pub fn chosen_rows(options: &Options) -> Vec<String> {
-    let all: [(Scenario, Vec<Comparison>); 9] = [
+    let all: [(Scenario, Vec<Comparison>); 10] = [
         (Scenario::Zones, namespaces::in_zones()),
         (Scenario::Namespace, namespaces::on_loopback()),
         (Scenario::Pairs, pairs::rows(options)),
@@ -38,6 +38,7 @@ pub fn chosen_rows(options: &Options) -> Vec<String> {
         (Scenario::Applications, applications::rows()),
         (Scenario::Tables, tables::beyond_memory(options)),
         (Scenario::Cassandra, tables::cassandra(options)),
+        (Scenario::Kvrocks, tables::kvrocks(options)),
         (Scenario::Large, tables::large(options)),
         (Scenario::Scaling, scaling::rows(options)),
     ];
@@ -71,7 +72,7 @@ impl Bench {
     /// Runs the scenarios that the options include, and stops all systems. One that fails does not end the others.
     pub fn run_scenarios(&mut self) {
         type Function = fn(&mut Bench) -> Result<()>;
-        let all: [(Scenario, Function); 12] = [
+        let all: [(Scenario, Function); 13] = [
             (Scenario::Pairs, |bench| compare(bench, pairs::rows(&bench.options))),
             (Scenario::Changes, |bench| compare(bench, changes::rows(&bench.options))),
             (Scenario::Applications, |bench| compare(bench, applications::rows())),
@@ -81,6 +82,7 @@ impl Bench {
             (Scenario::Idle, idle::idle),
             (Scenario::Tables, |bench| compare(bench, tables::beyond_memory(&bench.options))),
             (Scenario::Cassandra, |bench| compare(bench, tables::cassandra(&bench.options))),
+            (Scenario::Kvrocks, |bench| compare(bench, tables::kvrocks(&bench.options))),
             (Scenario::Large, large::large),
             (Scenario::Scaling, scaling::scaling),
             (Scenario::SlowServer, slow_server::slow_server),

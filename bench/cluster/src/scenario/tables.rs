@@ -1,4 +1,4 @@
-//! Keys in tables: against keys in memory, against Cassandra, and against ten times as many.
+//! Keys in tables: against keys in memory, against Kvrocks and Cassandra, and against ten times as many.
 //!
 //! Reads come before writes in each list, so that reads do not pay for merges that writes have left.
 
@@ -68,4 +68,31 @@ pub fn cassandra(options: &Options) -> Vec<Comparison> {
         row("uniform YCSB A", 50, Distribution::Uniform, None),
         row("uniform YCSB B", 5, Distribution::Uniform, None),
     ]
+}
+
+/// Both keyspaces against Kvrocks, without pipelines.
+pub fn kvrocks(options: &Options) -> Vec<Comparison> {
+    let data =
+        Data { keys: options.keys.unwrap_or(1_000_000), value_bytes: 1_000, ..options.in_page_cache() };
+    let [sharded, namespace] =
+        [Setup::ClockwisePlain, Setup::ClockwiseNamespace].map(|it| Side::new(it, data, Kind::Get));
+    let cold = |side, kind: Kind| Side { is_cold: true, workload: kind.into(), ..side };
+    let rows = [
+        ("sharded GET, page cache", sharded, 1.7),
+        ("sharded GET, cold", cold(sharded, Kind::Get), 1.0),
+        ("sharded GET at R=1, cold", Side { reads_one: true, ..cold(sharded, Kind::Get) }, 2.0),
+        ("namespace GET, page cache", namespace, 1.0),
+        ("namespace GET, cold", cold(namespace, Kind::Get), 0.7),
+        ("sharded SET, cold", cold(sharded, Kind::Set), 1.8),
+        ("namespace SET, cold", cold(namespace, Kind::Set), 1.0),
+    ];
+    Vec::from(rows.map(|(name, side, target)| Comparison {
+        name: format!("{name} / Kvrocks"),
+        sides: vec![side, Side { setup: Setup::Kvrocks, reads_one: false, ..side }],
+        figure: Figure::PerCpu,
+        depth: 1,
+        target: Some(target),
+        turn_s: 1.0,
+        pairs: 5,
+    }))
 }

@@ -114,6 +114,9 @@ impl<'a> Turns<'a> {
         let order =
             |pair: usize| (0..sides).map(move |at| if pair.is_multiple_of(2) { at } else { sides - 1 - at });
         for side in (0..pairs).flat_map(order) {
+            if self.row.sides[side].is_cold {
+                self.systems[side].uncache()?;
+            }
             let began_s = self.end_turn_of(side, &mut turns);
             let segments_before = tcp_segments();
             let stretch = self.drive(side, length)?;

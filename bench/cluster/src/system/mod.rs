@@ -1,9 +1,10 @@
-//! The systems that are measured: Clockwise, Redis and Cassandra, in their setups.
+//! The systems that are measured: Clockwise, Redis, Kvrocks and Cassandra, in their setups.
 //!
 //! A started system answers SET on each of its ports. It has a fresh folder, and it stops when the value is dropped.
 //! The folder stays until the next start, so that a failed run leaves its logs.
 
 mod clusters;
+mod kvrocks;
 mod observe;
 mod relay;
 mod slots;
@@ -113,6 +114,8 @@ pub enum Setup {
     RedisReplicated(Durability),
     /// One Redis server.
     RedisAlone,
+    /// A Kvrocks primary with two replicas, and synced writes.
+    Kvrocks,
     /// Three nodes of Cassandra.
     Cassandra,
     /// Clusters of any size.
@@ -139,6 +142,7 @@ impl Setup {
             Setup::RedisReplicated(Durability::Periodic) => "redis 1+2",
             Setup::RedisReplicated(Durability::Sync) => "redis 1+2 always",
             Setup::Cassandra => "cassandra",
+            Setup::Kvrocks => "kvrocks 1+2",
             Setup::RedisAlone => "redis",
             Setup::Zones(Zoned::Sharded) => "zones sharded",
             Setup::Zones(Zoned::Namespace) => "zones namespace",
@@ -185,6 +189,7 @@ impl Setup {
             | Setup::RedisReplicatedTls
             | Setup::Zones(Zoned::Redis)
             | Setup::RedisAloneTls => programs.redis_server.as_deref(),
+            Setup::Kvrocks => programs.kvrocks.as_deref(),
             Setup::Cassandra => programs.java.as_deref(),
             Setup::Clusters(topology) => match topology.software {
                 Software::Clockwise | Software::Synced(_) => programs.clockwise.as_deref(),
@@ -282,6 +287,11 @@ impl System {
                     self.dialect = Dialect::RespThenWait;
                 }
                 return Ok(());
+            }
+            Setup::Kvrocks => {
+                let port = kvrocks::start(&mut self.servers, &self.folder, program, options.port)?;
+                (self.ports, self.dialect) = (vec![port], Dialect::RespThenWait);
+                return kvrocks::fill(port, self.data);
             }
             Setup::Cassandra => {
                 let (port, statements) =
@@ -396,7 +406,7 @@ impl System {
 
     /// Whether the system has started with all its keys.
     pub fn is_loaded(&self) -> bool {
-        self.setup == Setup::Cassandra || self.loaded_mark().exists()
+        matches!(self.setup, Setup::Cassandra | Setup::Kvrocks) || self.loaded_mark().exists()
     }
 
     /// The file to create when all keys are written.

@@ -104,9 +104,11 @@ impl System {
         Ok(files(&self.folder)?.values().map(|(_, bytes)| bytes).sum())
     }
 
-    /// Reads all files, so that the page cache has them.
+    /// Reads all files but the commit log, so that the page cache has them.
     pub fn read_files(&self) -> Result<()> {
-        for (path, _) in files(&self.folder)?.values() {
+        // Read-ahead would put the commit log into large folios, which slow down its syncs.
+        let is_log = |path: &Path| path.parent().is_some_and(|it| it.ends_with("log"));
+        for (path, _) in files(&self.folder)?.values().filter(|(path, _)| !is_log(path)) {
             match File::open(path) {
                 // A merge has removed the file.
                 Err(error) if error.kind() == ErrorKind::NotFound => {}

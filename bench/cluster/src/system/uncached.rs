@@ -15,6 +15,11 @@ use std::{
 const INTERVAL: Duration = Duration::from_millis(500);
 
 impl System {
+    /// Removes the tables from the page cache.
+    pub fn uncache(&self) -> Result<()> {
+        uncache(&self.folder)
+    }
+
     /// Removes the tables from the page cache again and again, until the returned function is called or dropped.
     pub fn keep_uncached(&self) -> impl FnOnce() -> Result<()> + use<> {
         let (folder, (running, ended)) = (self.folder.clone(), channel::<()>());
