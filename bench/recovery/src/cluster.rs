@@ -62,11 +62,16 @@ impl Ports {
 
     /// The keys that a server stores. To read them instead would repair them.
     pub fn stored_keys(self, server: usize) -> Result<u64> {
+        self.metric(server, "clockwise_live_keys")
+    }
+
+    /// A metric, added up over the shards.
+    pub fn metric(self, server: usize, name: &str) -> Result<u64> {
         let mut stream = self.connect(server, Listener::Http)?.into_stream();
         let request = format!("GET /metrics HTTP/1.0\r\nHost: {}\r\n\r\n", stream.peer_addr()?);
         stream.write_all(request.as_bytes())?;
         let text = io::read_to_string(stream)?;
-        let shards = text.lines().filter(|line| line.starts_with("clockwise_live_keys"));
+        let shards = text.lines().filter(|line| line.starts_with(name));
         Ok(shards.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum::<f64>() as u64)
     }
 
@@ -92,22 +97,35 @@ impl Ports {
 pub struct RecoveryCluster {
     pub ports: Ports,
     program: PathBuf,
+    /// Further flags of each server.
+    flags: Vec<String>,
     servers: [Servers; SPARE + 1],
     folder: TempDir,
 }
 
 impl RecoveryCluster {
     pub fn create(program: &Path) -> Result<RecoveryCluster> {
+        RecoveryCluster::with_members(program, SPARE, Vec::new())
+    }
+
+    /// A cluster in which each member has all data.
+    pub fn with_members(program: &Path, members: usize, flags: Vec<String>) -> Result<RecoveryCluster> {
         let folder = TempDir::with_prefix("recovery-bench-")?;
         let ports = Ports(free_ports(17_800, (SPARE as u16 + 1) * SERVER_PORTS, &[])?);
         let servers = std::array::from_fn(|_| Servers::new(folder.path()));
-        let mut cluster = RecoveryCluster { ports, program: program.to_owned(), servers, folder };
-        (0..SPARE).try_for_each(|server| cluster.start(server))?;
-        let all = Vec::from_iter((0..SPARE).map(|server| ports.address(server)));
-        succeed(Command::new(program).args(["init", "--server", &all.join(",")]))?;
+        let mut cluster = RecoveryCluster { ports, program: program.to_owned(), flags, servers, folder };
+        (0..members).try_for_each(|server| cluster.start(server))?;
+        let all = Vec::from_iter((0..members).map(|server| ports.address(server)));
+        succeed(Command::new(program).args([
+            "init",
+            "--server",
+            &all.join(","),
+            "--replicas",
+            &members.to_string(),
+        ]))?;
         let mut add = cluster.command(0, &["namespace", "add", NAMESPACE]);
         cluster.servers[0].administer(&mut add)?;
-        for server in 0..SPARE {
+        for server in 0..members {
             cluster.servers[server]
                 .retry(RETRY, || ports.connect(server, Listener::Namespace)?.must(&["DEL", "ready"]))?;
         }
@@ -121,7 +139,10 @@ impl RecoveryCluster {
     /// Starts a server, and waits until it listens.
     pub fn start(&mut self, server: usize) -> Result<()> {
         let (mut command, ports) = (server_command(&self.program, "TERM"), self.ports);
-        command.args(["start", "--shards=1", "--weight=1", "--data"]).arg(self.data(server));
+        command
+            .args(["start", "--shards=1", "--weight=1", "--data"])
+            .arg(self.data(server))
+            .args(&self.flags);
         for (flag, listener) in [
             ("listen-cluster=127.0.0.1:", Listener::Cluster),
             ("listen-plain=127.0.0.1:", Listener::Plain),

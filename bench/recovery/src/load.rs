@@ -1,6 +1,6 @@
 //! The keys, and the clients that use them.
 
-use crate::cluster::{Listener, Ports, SPARE, TIMEOUT};
+use crate::cluster::{Listener, Ports, TIMEOUT};
 use anyhow::{Result, ensure};
 use harness::client::{Client, Reply};
 use std::{
@@ -12,7 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-const VALUE_BYTES: usize = 300;
+pub const VALUE_BYTES: usize = 300;
 /// A key with its value.
 pub const KEY_BYTES: f64 = 16.0 + VALUE_BYTES as f64;
 pub const PIPELINE: u32 = 25;
@@ -28,27 +28,29 @@ pub struct Keyspace {
     pub name: &'static str,
     pub listener: Listener,
     pub keys: u64,
+    pub value_bytes: usize,
 }
 
 /// Names are in random order, like ids.
-fn key(number: u64) -> String {
+pub fn key(number: u64) -> String {
     format!("{:016x}", number.wrapping_mul(0x9e37_79b9_7f4a_7c15))
 }
 
-fn set(number: u64) -> String {
-    let mut value = vec![0; VALUE_BYTES];
-    fastrand::Rng::new().fill(&mut value);
-    value.iter_mut().for_each(|byte| *byte = b'0' + *byte % 64);
-    format!("SET {} {}", key(number), String::from_utf8_lossy(&value))
-}
-
 impl Keyspace {
-    /// Writes all keys. Refused writes are repeated.
-    pub fn fill(self, ports: Ports) -> Result<()> {
+    pub fn set(self, number: u64) -> String {
+        let mut value = vec![0; self.value_bytes];
+        fastrand::Rng::new().fill(&mut value);
+        value.iter_mut().for_each(|byte| *byte = b'0' + *byte % 64);
+        format!("SET {} {}", key(number), String::from_utf8_lossy(&value))
+    }
+
+    /// Writes all keys, at so many servers. Refused writes are repeated.
+    pub fn fill(self, ports: Ports, servers: usize) -> Result<()> {
         let part = move |nth: u64| {
-            let mut client = ports.connect(nth as usize % SPARE, self.listener)?;
+            let mut client = ports.connect(nth as usize % servers, self.listener)?;
             for first in (nth * FILL_PIPELINE..self.keys).step_by((FILL_CLIENTS * FILL_PIPELINE) as usize) {
-                let commands = Vec::from_iter((first..self.keys.min(first + FILL_PIPELINE)).map(set));
+                let commands =
+                    Vec::from_iter((first..self.keys.min(first + FILL_PIPELINE)).map(|it| self.set(it)));
                 let began = Instant::now();
                 while let Err(error) = client.pipeline(&commands) {
                     ensure!(began.elapsed() < TIMEOUT, "cannot load the keys: {error:#}");
@@ -62,7 +64,7 @@ impl Keyspace {
     }
 
     pub fn overwrite(self) -> String {
-        set(fastrand::u64(..self.keys))
+        self.set(fastrand::u64(..self.keys))
     }
 
     fn read(self) -> String {
@@ -163,7 +165,7 @@ impl FullLoad {
             let connect = |server| move || ports.connect(server, keyspace.listener);
             let (adds, added) = (Arc::clone(&load.adds_keys), Arc::clone(&load.added_keys));
             let write = move || match adds.load(Relaxed) {
-                true => set(keyspace.keys + added.fetch_add(1, Relaxed)),
+                true => keyspace.set(keyspace.keys + added.fetch_add(1, Relaxed)),
                 false => keyspace.overwrite(),
             };
             let pipeline = move || (0..PIPELINE).map(|_| write()).collect();

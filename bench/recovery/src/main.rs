@@ -2,6 +2,8 @@
 
 mod cluster;
 mod copy;
+mod endurance;
+mod folder;
 mod latency;
 mod load;
 mod options;
@@ -13,7 +15,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use cluster::Listener;
 use harness::{launcher::clockwise_binary, machine, output::exit_code};
-use load::Keyspace;
+use load::{Keyspace, VALUE_BYTES};
 use options::{Options, Phase};
 use std::{collections::BTreeSet, fs, path::Path, process::ExitCode};
 use targets::Targets;
@@ -31,15 +33,24 @@ fn run(options: &Options) -> Result<()> {
     let program = clockwise_binary(options.clockwise.as_deref(), "release")?;
     println!("{}", machine::description());
     let mut targets = Targets::default();
+    if let Some(minutes) = options.endurance.minutes {
+        endurance::run(&program, minutes, options, &mut targets)?;
+        return targets.verdict();
+    }
     let mut measure = |program: Option<&Path>, divisor: u64, phases: &BTreeSet<Phase>, is_baseline| {
         let Some(program) = program.filter(|_| !phases.is_empty()) else { return Ok(Findings::default()) };
         let sharded = options.keys / divisor;
-        let namespaced = options.namespace_keys.unwrap_or(options.keys * 15 / 100) / divisor;
+        let namespaced = options.namespaced_keys() / divisor;
         let version = machine::version(program).unwrap_or_default();
         targets.begin(format!("{version}, {sharded} + {namespaced} keys"), is_baseline);
         let keyspaces = [
-            Keyspace { name: "sharded", listener: Listener::Plain, keys: sharded },
-            Keyspace { name: "namespace", listener: Listener::Namespace, keys: namespaced },
+            Keyspace { name: "sharded", listener: Listener::Plain, keys: sharded, value_bytes: VALUE_BYTES },
+            Keyspace {
+                name: "namespace",
+                listener: Listener::Namespace,
+                keys: namespaced,
+                value_bytes: VALUE_BYTES,
+            },
         ];
         trial::run(program, keyspaces, phases, options, &mut targets)
     };
@@ -50,8 +61,7 @@ fn run(options: &Options) -> Result<()> {
     let small = measure((!options.one_size).then_some(&program), 10, &under_load, false)?;
     let baseline = measure(older.as_deref(), 1, &large.copies.keys().map(yardstick).collect(), true)?;
     compare(&large, &small, &baseline, &mut targets);
-    ensure!(targets.missed.is_empty(), "missed targets:\n{}", targets.missed.join("\n"));
-    Ok(())
+    targets.verdict()
 }
 
 /// The copy of the older release that a copy is compared with.

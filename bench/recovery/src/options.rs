@@ -1,6 +1,6 @@
 //! The command line.
 
-use clap::{Parser, ValueEnum, value_parser};
+use clap::{Args, Parser, ValueEnum, value_parser};
 use std::path::PathBuf;
 
 /// Measures how three servers of this machine recover. Exits with 1 if a target is missed.
@@ -43,6 +43,31 @@ pub struct Options {
     /// Write the latency over time, with all keys, to this SVG file
     #[arg(long, value_name = "FILE")]
     pub plot: Option<PathBuf>,
+    #[command(flatten)]
+    pub endurance: EnduranceOptions,
+}
+
+impl Options {
+    pub fn namespaced_keys(&self) -> u64 {
+        self.namespace_keys.unwrap_or(self.keys * 15 / 100)
+    }
+}
+
+#[derive(Args)]
+#[command(next_help_heading = "Endurance")]
+pub struct EnduranceOptions {
+    /// Instead of the phases: reads, overwrites, expiry and deletes for so long, with a backup, a restart and a join
+    #[arg(long = "endure", value_name = "MINUTES", value_parser = value_parser!(u32).range(4..=1_440))]
+    pub minutes: Option<u32>,
+    /// One server instead of three, without the restart and the join
+    #[arg(long, requires = "minutes")]
+    pub alone: bool,
+    /// Bytes of a value
+    #[arg(long, value_name = "BYTES", default_value_t = 1_000, requires = "minutes", value_parser = value_parser!(u16).range(1..))]
+    pub value: u16,
+    /// The share of each table that may stay in the page cache
+    #[arg(long, value_name = "PERCENT", default_value_t = 10, requires = "minutes", value_parser = value_parser!(u64).range(..=100))]
+    pub cached: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]

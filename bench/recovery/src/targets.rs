@@ -8,7 +8,7 @@ pub struct Targets {
     scope: String,
     /// The figures of the older release are only printed.
     is_baseline: bool,
-    pub missed: Vec<String>,
+    missed: Vec<String>,
 }
 
 impl Targets {
@@ -21,6 +21,11 @@ impl Targets {
         let is_missed = !holds && !self.is_baseline;
         println!("{text}{}", if is_missed { "  MISSED" } else { "" });
         self.missed.extend(is_missed.then(|| format!("{}: {text}", self.scope)));
+    }
+
+    pub fn verdict(&self) -> anyhow::Result<()> {
+        anyhow::ensure!(self.missed.is_empty(), "missed targets:\n{}", self.missed.join("\n"));
+        Ok(())
     }
 
     pub fn at_most(&mut self, name: &str, figure: f64, most: f64) {

@@ -58,7 +58,7 @@ pub fn run(
     targets: &mut Targets,
 ) -> Result<Findings> {
     let (began, cluster) = (Instant::now(), RecoveryCluster::create(program)?);
-    keyspaces.iter().try_for_each(|it| it.fill(cluster.ports))?;
+    keyspaces.iter().try_for_each(|it| it.fill(cluster.ports, SPARE))?;
     settle(&cluster)?;
     println!(
         "loaded in {:.0} s, with up to {} MiB",
