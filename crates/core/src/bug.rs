@@ -210,7 +210,7 @@ pub enum Bug {
     WakeNotSent,
     /// On the fast path, a replica stores the coordinator's record although its own record differs from the overwritten one.
     OverwriteNotCompared,
-    /// R56: an owner stores the coordinator's record without a lookup, although its sum differs from the coordinator's.
+    /// R56, R111: an owner stores or confirms the coordinator's record without a lookup, although its sum differs from the coordinator's.
     SumNotCompared,
     /// On the fast path, a replica answers a read with "same digest" without comparing the digests.
     DigestNotCompared,

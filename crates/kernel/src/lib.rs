@@ -1,4 +1,4 @@
-//! Safe forms of Linux calls that need unsafe code: batched socket calls, the scheduling policy of a thread, a look
+//! Safe forms of Linux calls that need unsafe code: batched socket calls, asynchronous file reads, the scheduling policy of a thread, a look
 //! into the page cache, and the choice of resolvers.
 //!
 //! The system may refuse any of them, and a caller must then do without. On other systems all of them fail.
@@ -23,7 +23,7 @@ mod resolver;
     )),
     path = "without_ring.rs"
 )]
-mod sockets;
+mod ring;
 #[cfg(not(target_os = "linux"))]
 mod without_linux;
 
@@ -32,6 +32,6 @@ pub use page_cache::is_in_page_cache;
 #[cfg(target_os = "linux")]
 pub use policy::Policy;
 pub use resolver::use_built_in_resolvers;
-pub use sockets::{BATCH_CALLS, Results, SocketCalls};
+pub use ring::{BATCH_CALLS, FileReads, Results, SocketCalls};
 #[cfg(not(target_os = "linux"))]
 pub use without_linux::{Policy, is_in_page_cache};

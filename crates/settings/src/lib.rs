@@ -279,7 +279,7 @@ settings! {
     }
 
     heading("Performance") {
-        /// Reads and writes many sockets in one system call, where the system allows io_uring [default: true]
+        /// Batches the calls of sockets and reads the disk without threads, where the system allows io_uring [default: true]
         #[arg(action = ArgAction::Set)]
         io_uring: bool = true => bool, "BOOL", "CLOCKWISE_IO_URING";
         /// Lets busy threads wait for their core instead of preempting others, and sleep for a moment on a crowded core

@@ -2,14 +2,14 @@
 //! folder itself is `""`. A new name is durable only after [`Disk::sync_dir`] of its folder, the bytes and the length
 //! of a file only after [`DiskFile::sync`].
 
-use std::io;
+use std::{io, os::fd::BorrowedFd};
 
 mod real;
 mod sim;
 mod sub;
 
 pub use real::RealDisk;
-pub use sim::{Loss, SimDisk};
+pub use sim::{DiskTraffic, Loss, SimDisk};
 pub use sub::SubDisk;
 
 /// The size and the free space of a disk.
@@ -60,6 +60,10 @@ pub trait DiskFile: Send + Sync {
     /// Whether [`DiskFile::read_cached`] would leave the disk alone. If the page cache lacks the bytes, that call may ask the disk
     /// for them. `None` if the system cannot tell.
     fn is_cached(&self, _length: usize, _offset: u64) -> Option<bool> {
+        None
+    }
+    /// The descriptor of a real file, for asynchronous reads.
+    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
         None
     }
     /// Asks the disk to prefetch these bytes. Never fails. The file system may first have to read where they are.

@@ -49,6 +49,7 @@ mod expected;
 mod filter_budget;
 pub mod job;
 mod large;
+mod listings;
 mod log_growth;
 mod lookup;
 mod memory;
@@ -105,6 +106,7 @@ pub struct Engine {
     /// Lookups to prefetch: the index of the cell, the hash of the key, and its slot if the record changes.
     expected: Vec<(usize, u64, Option<Slot>)>,
     searches: search::Searches,
+    listings: listings::Listings,
     next_job: u64,
     /// Lookups that [`Engine::take_jobs`] will return as jobs.
     reads: Vec<Job>,
@@ -186,6 +188,7 @@ impl Engine {
             copies: Copies::default(),
             expected: Vec::new(),
             searches: search::Searches::default(),
+            listings: listings::Listings::default(),
             next_job: 1,
             reads: Vec::new(),
             reads_running: 0,
@@ -286,6 +289,7 @@ impl Engine {
         }
         self.copies.release();
         self.searches.release();
+        self.listings.tick();
         let table_bytes = self.cells.iter().map(|cell| ranges::file_bytes(&cell.tables)).sum();
         self.erasure.tick(table_bytes, &self.settings.options);
         self.has_frozen_for_bulk = false;
@@ -416,6 +420,16 @@ impl Storage for Engine {
         looked.ok().map(|(record, ..)| record.unwrap_or_default())
     }
 
+    #[inline]
+    fn came_from_file(&self, slot: Slot, key: &[u8], record: &[u8]) -> bool {
+        self.searches.last.has_found(KeyRef { slot, key }, record)
+    }
+
+    fn position_of(&self, slot: Slot, key: &[u8]) -> Option<Lsn> {
+        let entry = self.cells[self.place(slot)].in_memory(self.settings.hash_seed, KeyRef { slot, key });
+        Some(entry.map_or(Lsn(0), |entry| entry.lsn()))
+    }
+
     fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
         self.start_page(ScanRange { after, ..ScanRange::slot(slot) }, PageKind::Plain, limit)
     }
@@ -433,7 +447,12 @@ impl Storage for Engine {
     }
 
     fn page_by_hash(&mut self, slot: Slot, selection: HashSelection, limit: PageLimit) -> JobId {
-        self.start_hash_page(slot, selection, limit)
+        self.start_hash_page(slot, selection, limit, None)
+    }
+
+    fn page_of_names(&mut self, slot: Slot, selection: HashSelection, limit: PageLimit) -> JobId {
+        let listing = self.listings.take(slot, &selection);
+        self.start_hash_page(slot, selection, limit, listing)
     }
 
     fn page_expiring(

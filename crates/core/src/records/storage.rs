@@ -9,7 +9,8 @@ use crate::{
     base::{ids::Lsn, transfers::WriteLoad},
     records::key::{Database, Databases, StoredKey},
     records::tree::{HashSpan, RangeSums, Sum, point_hash, stored_collectable_from},
-    records::{counts::HiddenCounts, list_end::ListEnd, slot::Slot, version::DigestKey},
+    records::version::{DigestKey, Record, Value},
+    records::{counts::HiddenCounts, list_end::ListEnd, slot::Slot},
     time::hlc::Hlc,
 };
 use alloc::{borrow::Cow, boxed::Box, vec::Vec};
@@ -303,12 +304,30 @@ impl SpaceUse {
 
 /// The time of a stored record, by which [`Storage::page_newer`] selects. Hints have none.
 pub fn record_time(slot: Slot, record: &[u8]) -> Option<u64> {
-    if slot.keeps_hints() { None } else { super::version::Record::time_of(record).map(|time| time.0) }
+    if slot.keeps_hints() { None } else { Record::time_of(record).map(|time| time.0) }
 }
 
 /// The [`expiry_second`] of a stored record's bucket. Hints and records that do not expire have none.
 pub fn record_expiry(slot: Slot, record: &[u8]) -> Option<u64> {
     if slot.keeps_hints() { None } else { stored_collectable_from(record).map(expiry_second) }
+}
+
+/// Appends a stored record whose values are empty. Its digest, expiry and origin stay the same.
+pub fn without_values(stored: &[u8], out: &mut Vec<u8>) {
+    if let Some(value) = Record::glance(stored).and_then(|view| view.value) {
+        let length_bytes = value.len().max(1).ilog2() as usize / 7 + 1;
+        out.extend_from_slice(&stored[..value.start - length_bytes]);
+        return out.push(0);
+    }
+    let Ok(mut record) = Record::decode(Bytes::copy_from_slice(stored)) else {
+        return out.extend_from_slice(stored);
+    };
+    for version in &mut record.versions {
+        if let Value::Bytes(bytes) = &mut version.value {
+            bytes.clear();
+        }
+    }
+    record.encode(out);
 }
 
 /// The number by which [`Storage::page_expiring`] selects the records of buckets with this end.
@@ -386,6 +405,16 @@ pub trait Storage {
         None
     }
 
+    /// Whether this is the key's present record, and the last lookup has read it from a file.
+    fn came_from_file(&self, _slot: Slot, _key: &[u8], _record: &[u8]) -> bool {
+        false
+    }
+
+    /// The [`Found::lsn`] that a lookup would return, without reading a file. `None`: the storage cannot tell.
+    fn position_of(&self, _slot: Slot, _key: &[u8]) -> Option<Lsn> {
+        None
+    }
+
     /// A lookup for a large change, which may wait for the disk: a script names its next key only when it has this one. `None`: the
     /// shard has waited long enough in this step, or the engine cannot wait.
     fn get_blocking(&mut self, _slot: Slot, _key: &[u8]) -> Option<LoadedRecord> {
@@ -416,6 +445,12 @@ pub trait Storage {
     /// Like [`Storage::page`], in the order of the keys' hashes. Keys with the same hash are in one page. In a slot with range sums the cost
     /// depends on the limit and not on the slot. After an error the page is useless.
     fn page_by_hash(&mut self, slot: Slot, selection: HashSelection, limit: PageLimit) -> JobId;
+
+    /// Like [`Storage::page_by_hash`] with one span, for a listing. Records may come [without their values](without_values), so that
+    /// the storage can keep the next ones in memory.
+    fn page_of_names(&mut self, slot: Slot, selection: HashSelection, limit: PageLimit) -> JobId {
+        self.page_by_hash(slot, selection, limit)
+    }
 
     /// Reads records of the slot with this [`record_expiry`], in any order. The cost depends on their number and not on the slot. A record may
     /// be outdated, or come twice. One that is in memory at the first page may be missing.

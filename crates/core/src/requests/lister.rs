@@ -331,7 +331,7 @@ impl Listing {
         };
         let records = records.max(LEAST_RECORDS.get()).min(SCRUB_RECORDS.get() as u64) as usize;
         let limit = PageLimit { records, ..full_page() };
-        cx.page_by_hash(stored, alloc::vec![span], KeyScope::Clients(databases), limit)
+        cx.page_of_names(stored, span, KeyScope::Clients(databases), limit)
     }
 
     /// The key after which the next page begins. It skips the pages of collections and other namespaces, which may be large.

@@ -239,6 +239,8 @@ impl Machines {
                 {
                     let Err(reason) = cx.try_fast_read(from, op, (slot, &key), digest) else { return };
                     cx.count_slow(reason);
+                } else if digest.is_some_and(|it| cx.try_proven_read(from, op, (slot, &key), it, true)) {
+                    return;
                 }
                 self.task(slot, key, Task::AnswerRead(Requester { from, op, until_ms }, digest, durable), cx);
             }

@@ -27,6 +27,8 @@ pub struct ShardStats {
     pub late_reads: u64,
     /// Writes of other servers that were stored without a lookup (rule R56).
     pub writes_without_lookup: u64,
+    /// Reads of other servers that a sum has answered.
+    pub reads_without_lookup: u64,
     /// Why requests have left the fast path.
     pub slow_path: SlowPathStats,
     /// Paxos proposals that this shard has accepted and whose decision is not in its records yet.
@@ -68,6 +70,7 @@ impl Shard {
             },
             late_reads: self.env.replica.late_reads(),
             writes_without_lookup: self.env.replica.writes_without_lookup,
+            reads_without_lookup: self.env.replica.reads_without_lookup,
             proposals: self.env.replica.acceptor.proposals(),
             attached: coordinator.attached(),
             batches: coordinator.decided_batches(),

@@ -12,7 +12,7 @@ use clockwise_core::{
     },
     records::{
         slot::Slot,
-        storage::{expiry_second, record_expiry},
+        storage::{expiry_second, record_expiry, without_values},
         tree::collectable_from,
     },
     time::hlc::Hlc,
@@ -351,4 +351,23 @@ fn announced_lengths_reserve_nothing() {
     let mut value = Vec::from([1, 0, 0, 0, 0, 0, 0, 0, 0, 1, 4, 5, 0, 1, 8, 2, 5, 0]);
     value.extend_from_slice(&huge);
     assert_eq!(Record::decode(Bytes::from(value)), Err(Malformed));
+}
+
+#[test]
+fn a_record_without_its_values_keeps_all_else() {
+    let mut rng = fastrand::Rng::with_seed(5);
+    for round in 0..2_000 {
+        let mut record = some_record(&mut rng);
+        let [stored, expected] = [[0, 1, 127, 128, 16_383, 16_384][round % 6], 0].map(|length| {
+            for version in record.versions.iter_mut().filter(|it| it.value != Value::Freed) {
+                version.value = Value::Bytes(vec![7; length].into());
+            }
+            let mut encoded = Vec::new();
+            record.encode(&mut encoded);
+            encoded
+        });
+        let mut short = Vec::new();
+        without_values(&stored, &mut short);
+        assert_eq!(short, expected);
+    }
 }

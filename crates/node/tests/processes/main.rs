@@ -14,6 +14,8 @@ mod chaos;
 mod check;
 mod clocks;
 mod cluster;
+#[cfg(target_os = "linux")]
+mod cold_reads;
 mod command_line;
 mod console;
 mod containers;

@@ -54,6 +54,7 @@ impl Driver {
             self.shared.log.post(LogMessage::Batch(batch));
         }
         self.store.engine.take_jobs(&mut self.engine_work.jobs);
+        self.ring_reads.start(&mut self.engine_work.jobs);
         self.shared.jobs.run(self.id, &mut self.engine_work.jobs);
         self.store.engine.take_flushed(&mut self.engine_work.flushed);
         for flushed in self.engine_work.flushed.drain(..) {
@@ -136,6 +137,20 @@ impl Driver {
         self.store.engine.freeze_all();
         self.store.touch();
         self.flush_later();
+    }
+
+    /// Ends the lookups whose reads io_uring has completed.
+    pub(crate) fn on_ring_reads(&mut self) {
+        self.begin();
+        while let Some(completed) = self.ring_reads.next_completed() {
+            match completed {
+                Ok(done) => {
+                    self.metrics.ring_reads.add(1);
+                    self.on_job_done(done, 0);
+                }
+                Err(job) => self.shared.jobs.run(self.id, &mut vec![*job]),
+            }
+        }
     }
 
     /// Handles the result of a job of the engine. `scan_ns` is the CPU time of a scan.

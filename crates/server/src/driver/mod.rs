@@ -21,6 +21,7 @@ mod namespaces;
 mod pace;
 mod peers;
 mod requests;
+mod ring_reads;
 mod round_pace;
 mod server_calls;
 mod settings;
@@ -98,6 +99,7 @@ pub(crate) struct Driver {
     /// The newest layout epoch that this shard has applied durably.
     entered: Epoch,
     engine_work: EngineWork,
+    pub(crate) ring_reads: ring_reads::RingReads,
     sampler: Sampler,
     namespaces: namespaces::ShardNamespaces,
     report_pages: key_reports::ReportPages,
@@ -127,6 +129,7 @@ impl Driver {
             proposers_map: None,
             entered: Epoch(0),
             engine_work: EngineWork::default(),
+            ring_reads: ring_reads::RingReads::new(id, &shared),
             // Any seed will do.
             sampler: shared.hot_keys.sampler(id, getrandom::u64().unwrap_or(1)),
             namespaces: Default::default(),

@@ -218,6 +218,14 @@ impl Storage for Store {
         loaded
     }
 
+    fn came_from_file(&self, slot: Slot, key: &[u8], record: &[u8]) -> bool {
+        self.engine.came_from_file(slot, key, record)
+    }
+
+    fn position_of(&self, slot: Slot, key: &[u8]) -> Option<Lsn> {
+        self.engine.position_of(slot, key)
+    }
+
     fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
         self.touched = true;
         self.engine.page(slot, after, limit)
@@ -240,6 +248,11 @@ impl Storage for Store {
     fn page_by_hash(&mut self, slot: Slot, selection: HashSelection, limit: PageLimit) -> JobId {
         self.touched = true;
         self.engine.page_by_hash(slot, selection, limit)
+    }
+
+    fn page_of_names(&mut self, slot: Slot, selection: HashSelection, limit: PageLimit) -> JobId {
+        self.touched = true;
+        self.engine.page_of_names(slot, selection, limit)
     }
 
     fn page_expiring(

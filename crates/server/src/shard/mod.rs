@@ -2,7 +2,7 @@
 //!
 //! It hosts the [`Driver`], the [`Links`] to peers and the Redis [`Clients`], which do not know each other. This module
 //! connects them: it dispatches the mailbox ([`receive`]), carries out effects once per wake-up ([`effects`]), and ticks
-//! ([`ticker`]). Nothing on this thread blocks: other threads wait for the disk, and other shards are reached through
+//! ([`ticker`]). Nothing on this thread blocks: io_uring and other threads wait for the disk, and other shards are reached through
 //! mailboxes. The only exception is a short sleep on a crowded core, see [`ThreadPolicy`].
 
 mod clocks;
@@ -40,6 +40,7 @@ use std::{
 };
 use ticker::Ticker;
 use tokio::{
+    io::{Interest, unix::AsyncFd},
     runtime::{Builder, LocalOptions},
     task::spawn_local,
 };
@@ -142,6 +143,7 @@ pub(crate) fn start_shard(
 }
 
 async fn run(shard: Rc<ShardThread>, listeners: Option<Listeners>) {
+    watch_ring_reads(Rc::clone(&shard.driver));
     spawn_local(read_loop(Rc::clone(&shard)));
     spawn_local(watch_loop(shard.clients.clone()));
     spawn_local(pubsub_loop(shard.clients.clone()));
@@ -151,6 +153,24 @@ async fn run(shard: Rc<ShardThread>, listeners: Option<Listeners>) {
         listeners.open(&shard);
     }
     receive::receive(&shard).await;
+}
+
+/// Starts the task that takes the completions of disk reads.
+#[expect(
+    deprecated,
+    reason = "the other function is unsafe; the task keeps the driver, which keeps the descriptor open"
+)]
+fn watch_ring_reads(driver: DriverRef) {
+    let descriptor = driver.borrow().ring_reads.descriptor();
+    let Some(Ok(ring)) = descriptor.map(|it| AsyncFd::with_interest(it, Interest::READABLE)) else {
+        return driver.borrow_mut().ring_reads.close();
+    };
+    spawn_local(async move {
+        while let Ok(mut ready) = ring.readable().await {
+            ready.clear_ready();
+            driver.borrow_mut().on_ring_reads();
+        }
+    });
 }
 
 /// Reads the clients' sockets that are ready, a batch at a time. Other tasks run between two batches.

@@ -184,6 +184,8 @@ pub(crate) struct ShardMetrics {
     pub(crate) clock_cuts: Counter,
     pub(crate) late_ticks: Counter,
     pub(crate) paused_ms: Counter,
+    /// Lookups that a read through io_uring has ended.
+    pub(crate) ring_reads: Counter,
     /// Writes that waited for memory.
     pub(crate) slowed_writes: Counter,
     pub(crate) evicted_keys: Counter,

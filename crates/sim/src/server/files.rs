@@ -3,7 +3,7 @@
 use crate::server::Stop;
 use bytes::Bytes;
 use clockwise_core::{base::ids::Lsn, bug::Bug, records::storage::Loaded};
-use clockwise_store::{Disk, Engine, Job, Log, Options, SimDisk, meta, open};
+use clockwise_store::{Disk, Engine, Job, Log, Options, SimDisk, disk::DiskTraffic, meta, open};
 use std::sync::Arc;
 
 /// How many calls of [`Files::tick`] make one tick of the engines. Engines expect a tick about every second.
@@ -29,6 +29,8 @@ pub struct Files {
     rotten: bool,
     /// From the next start on, memtables and files have the sizes of a real server, for tests with many megabytes.
     pub has_real_sizes: bool,
+    /// The most bytes that one job has read and written.
+    pub longest_job_bytes: u64,
 }
 
 impl Files {
@@ -37,7 +39,15 @@ impl Files {
         let disk = SimDisk::new(seed);
         // Lookups read on the shard's thread, in jobs, or both.
         disk.set_page_cache([0, 50, 100][(seed % 3) as usize]);
-        Files { disk, log: None, ticks: 0, erase_in: None, rotten: false, has_real_sizes: false }
+        Files {
+            disk,
+            log: None,
+            ticks: 0,
+            erase_in: None,
+            rotten: false,
+            has_real_sizes: false,
+            longest_job_bytes: 0,
+        }
     }
 
     /// Runs recovery, which gives one engine for each shard. Damage is an error unless bits were flipped on purpose.
@@ -142,9 +152,27 @@ impl Files {
             && self.log.as_mut().is_some_and(|log| log.turn_over() == Ok(true))
     }
 
+    /// What was read and written so far.
+    pub fn traffic(&self) -> DiskTraffic {
+        self.disk.traffic()
+    }
+
     /// Runs a job of an engine. Returns the lookups that it answers.
     pub fn run(&mut self, job: Job, engine: &mut Engine) -> Vec<Loaded> {
-        let done = job.run(&self.disk);
+        let bytes = |it: DiskTraffic| it.read_bytes + it.written_bytes;
+        let before = bytes(self.traffic());
+        // As in a server with io_uring.
+        let fetched = job.first_extent().map(|(file, offset, length)| {
+            let mut block = vec![0; length];
+            let read = file.read_at(&mut block, offset).unwrap_or(0);
+            block.truncate(read);
+            block
+        });
+        let done = match fetched {
+            Some(block) => job.complete_with(&block).unwrap_or_else(|job| job.run(&self.disk)),
+            None => job.run(&self.disk),
+        };
+        self.longest_job_bytes = self.longest_job_bytes.max(bytes(self.traffic()) - before);
         let mut loaded = Vec::new();
         engine.on_job_done(done, &mut loaded);
         let mut flushed = Vec::new();

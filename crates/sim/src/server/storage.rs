@@ -309,6 +309,14 @@ impl Storage for ShardStore {
         self.engine.read_blocking(slot, key).inspect(|read| self.loaded_bytes += record_bytes(read) as u64)
     }
 
+    fn came_from_file(&self, slot: Slot, key: &[u8], record: &[u8]) -> bool {
+        self.engine.came_from_file(slot, key, record)
+    }
+
+    fn position_of(&self, slot: Slot, key: &[u8]) -> Option<Lsn> {
+        self.engine.position_of(slot, key)
+    }
+
     fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
         self.engine.page(slot, after, limit)
     }
@@ -327,6 +335,10 @@ impl Storage for ShardStore {
 
     fn page_by_hash(&mut self, slot: Slot, selection: HashSelection, limit: PageLimit) -> JobId {
         self.engine.page_by_hash(slot, selection, limit)
+    }
+
+    fn page_of_names(&mut self, slot: Slot, selection: HashSelection, limit: PageLimit) -> JobId {
+        self.engine.page_of_names(slot, selection, limit)
     }
 
     fn page_expiring(

@@ -268,6 +268,11 @@ impl DiskFile for RealFile {
     }
 
     #[cfg(target_os = "linux")]
+    fn descriptor(&self) -> Option<std::os::fd::BorrowedFd<'_>> {
+        Some(self.file.as_fd())
+    }
+
+    #[cfg(target_os = "linux")]
     fn will_read(&self, length: usize, offset: u64) {
         let length = std::num::NonZeroU64::new(length as u64);
         let _only_advice = rustix::fs::fadvise(&self.file, offset, length, rustix::fs::Advice::WillNeed);

@@ -65,6 +65,7 @@ struct DiskState {
     /// The share of reads that the page cache serves, and the random numbers that choose these reads.
     page_cache: (u8, SplitMix64),
     reads_started: u64,
+    traffic: DiskTraffic,
 }
 
 /// One name operation that no folder sync has covered yet.
@@ -78,6 +79,17 @@ impl Loss {
     /// All kinds of losses.
     pub const ALL: [Loss; 6] =
         [Loss::Random, Loss::Everything, Loss::Nothing, Loss::Prefix, Loss::Zeros, Loss::Garbage];
+}
+
+/// The counters of a [`SimDisk`].
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DiskTraffic {
+    /// Calls that have read from a file.
+    pub reads: u64,
+    /// What these calls have asked for.
+    pub read_bytes: u64,
+    /// Bytes written to files.
+    pub written_bytes: u64,
 }
 
 impl SimDisk {
@@ -104,6 +116,7 @@ impl SimDisk {
             total_bytes: 1 << 40,
             page_cache: (0, SplitMix64(!seed)),
             reads_started: 0,
+            traffic: DiskTraffic::default(),
         };
         SimDisk { state: Arc::new(Mutex::new(state)) }
     }
@@ -163,6 +176,11 @@ impl SimDisk {
     /// How many of 100 calls of [`DiskFile::read_cached`] find their bytes in the page cache. On a new disk none does.
     pub fn set_page_cache(&self, percent: u8) {
         self.state().page_cache.0 = percent;
+    }
+
+    /// What was read and written so far.
+    pub fn traffic(&self) -> DiskTraffic {
+        self.state().traffic
     }
 
     /// How many prefetches, and reads that missed the page cache, have started the disk. On a real file system such a call may wait.

@@ -4,7 +4,7 @@
 
 use crate::{
     checkpoint::Part,
-    disk::{Disk, Space},
+    disk::{Disk, DiskFile, Space},
     limits::PAUSE_BYTES,
     shortage::Shortage,
     table::{Damage, Table},
@@ -173,6 +173,12 @@ pub(crate) enum Done {
         /// [`Table::owner`] of each table in which the scan met damage.
         damaged: Vec<u64>,
     },
+    /// A scan that has borrowed a listing.
+    Listed {
+        page: Page,
+        damaged: Vec<u64>,
+        listing: Box<super::listings::OpenListing>,
+    },
     Flush(Vec<FlushDone>),
     /// A merge that is not complete yet.
     Compacting(Box<CompactJob>),
@@ -247,6 +253,23 @@ impl Job {
     pub fn prefetch(&self) {
         if let Work::Read(job) = &self.work {
             job.prefetch();
+        }
+    }
+
+    /// For a lookup: the file, the offset and the length of the block that most likely has its key.
+    pub fn first_extent(&self) -> Option<(&dyn DiskFile, u64, usize)> {
+        if let Work::Read(job) = &self.work { job.first_extent() } else { None }
+    }
+
+    /// Ends a lookup with the bytes of [`Job::first_extent`], without waiting. If they lack the key or are not sound, the job comes
+    /// back and must be [run](Job::run). So errors and damage are reported in one place.
+    pub fn complete_with(self, bytes: &[u8]) -> Result<JobDone, Box<Job>> {
+        let Work::Read(job) = self.work else { return Err(Box::new(self)) };
+        match job.search_extent(bytes) {
+            Some((reading, record)) => {
+                Ok(JobDone { shard: self.shard, done: Done::Read(job.end(reading, Ok(record))) })
+            }
+            None => Err(Box::new(Job::of(self.shard, Work::Read(job)))),
         }
     }
 

@@ -8,6 +8,7 @@ use super::{
     Engine,
     cell::Frozen,
     job::{ExpiryPageJob, HashPageJob, Job, ScanJob, Work},
+    listings::OpenListing,
     memtable::{FEW_ENTRIES, KeyCursor, Memtable, MemtableEntry},
     times::TimeFilter,
 };
@@ -122,12 +123,13 @@ impl Engine {
         slot: Slot,
         selection: HashSelection,
         limit: PageLimit,
+        listing: Option<OpenListing>,
     ) -> JobId {
         let (id, at) = (JobId(self.next_job), self.place(slot));
         self.next_job += 1;
         self.stats.scans += 1;
         self.freeze_if_slot_is_large(at, slot);
-        let job = HashPageJob::new(id, slot, selection, limit, &self.cells[at]);
+        let job = HashPageJob::new(id, slot, selection, limit, listing, &self.cells[at]);
         self.slices.push(Job::of(self.shard, Work::HashPage(Box::new(job))));
         id
     }

@@ -81,6 +81,13 @@ impl LastSearch {
         None
     }
 
+    /// Whether it has found this record. Any change forgets the search, so the record is the present one.
+    #[inline]
+    pub(super) fn has_found(&self, key: KeyRef<'_>, record: &[u8]) -> bool {
+        matches!(&self.result, Some((slot, _, Search::Record(found, _) | Search::Answer(Some(found), _)))
+            if *slot == key.slot && self.key == key.key && std::ptr::eq(&found[..], record))
+    }
+
     #[inline]
     pub(super) fn forget(&mut self) {
         if self.result.is_some() {

@@ -2,7 +2,7 @@
 //! the slot are read.
 
 use super::{
-    Entries, EntryPosition, KeyRef, Place, Table,
+    ChunkCache, Entries, EntryPosition, KeyRef, Place, Table,
     block::{self, BlockValue},
     hash_index::HashIndex,
     index::Index,
@@ -30,9 +30,10 @@ impl Table {
         self: &Arc<Table>,
         slot: Slot,
         selection: &HashSelection,
+        chunks: &mut ChunkCache,
         offer: &mut impl FnMut(u32, EntryPosition) -> bool,
     ) -> Result<(), LoadError> {
-        let read = |place| self.read_block(place);
+        let read = |place| chunks.read(self, place);
         if self.hash_index().is_some_and(|index| index.find(slot, selection, read, offer))
             || self.lacks_slot(slot)
         {

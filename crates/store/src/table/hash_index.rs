@@ -201,7 +201,7 @@ impl HashIndex {
         &self,
         slot: Slot,
         selection: &HashSelection,
-        read: impl Fn(Place) -> Result<Bytes, LoadError>,
+        mut read: impl FnMut(Place) -> Result<Bytes, LoadError>,
         offer: &mut impl FnMut(u32, EntryPosition) -> bool,
     ) -> bool {
         if !self.covers(slot) || self.digest_key != selection.digest_key {
@@ -209,7 +209,7 @@ impl HashIndex {
         }
         let mut runs =
             self.runs.iter().filter(|run| run.slot == slot && selection.scope.includes(run.database));
-        let is_read = runs.all(|run| run.find(selection, &read, offer).is_ok());
+        let is_read = runs.all(|run| run.find(selection, &mut read, offer).is_ok());
         self.has_failed.fetch_or(!is_read, Relaxed);
         is_read
     }
@@ -225,7 +225,7 @@ impl HashRun {
     fn find(
         &self,
         selection: &HashSelection,
-        read: impl Fn(Place) -> Result<Bytes, LoadError>,
+        mut read: impl FnMut(Place) -> Result<Bytes, LoadError>,
         offer: &mut impl FnMut(u32, EntryPosition) -> bool,
     ) -> Result<(), LoadError> {
         let chunks_before = |hash| self.first_hashes.partition_point(|first| *first < hash);

@@ -10,7 +10,7 @@ use super::{
 use clockwise_core::{Knob, knob};
 
 /// The longest block that is read here, stored or decompressed, in bytes.
-const MOST_BYTES: Knob = knob!(MOST_BYTES, 128 * 1024, 128..=1_024);
+pub(super) const MOST_BYTES: Knob = knob!(MOST_BYTES, 128 * 1024, 128..=1_024);
 /// How many bytes of blocks one step of a shard may read: about 2,000 blocks of the default size.
 const STEP_BYTES: Knob = knob!(STEP_BYTES, 8 * 1024 * 1024, 4_096..=16_384);
 /// What a read counts for at least, in bytes, because the system call takes time too.

@@ -14,7 +14,7 @@ use crate::{
     bug::Bug,
     limits::{RECORD_BYTES, TREE_DEPTH},
     protocol::message::{ASKS_HEAD, ASKS_RECORD, Body, OpId, ProtocolLevel, ReadVerdict, WriteVerdict},
-    records::tree::{self, Item, Sum, SumProof},
+    records::tree::{self, Item, ReadProof, Sum, SumProof},
     records::version::{Record, RecordHeader, Write},
     records::{slot::Slot, storage::Mutation},
     time::hlc::Hlc,
@@ -121,6 +121,9 @@ impl Context<'_> {
         (slot, key): (Slot, &[u8]),
         digest: u128,
     ) -> Result<(), SlowReason> {
+        if self.try_proven_read(from, op, (slot, key), digest, false) {
+            return Ok(());
+        }
         let stored = self.fast_record(slot, key, RecordUse::Read)?;
         if digest >= ASKS_HEAD {
             let (is_whole, watermark) = (digest == ASKS_RECORD, self.stamp(slot).watermark);
@@ -133,6 +136,25 @@ impl Context<'_> {
         let verdict = ReadVerdict::Same { stamp: self.stamp(slot) };
         self.send(from, Some(slot), 0, Body::ReadAck { op, verdict });
         Ok(())
+    }
+
+    /// Answers another server's read without a lookup, if its digest is a proof that holds here.
+    #[inline]
+    pub(crate) fn try_proven_read(
+        &mut self,
+        from: MemberNumber,
+        op: OpId,
+        (slot, key): (Slot, &[u8]),
+        digest: u128,
+        is_strict: bool,
+    ) -> bool {
+        let is_proven =
+            ReadProof::in_digest(digest).is_some_and(|it| it.confirms(slot, key, is_strict, self));
+        if is_proven {
+            let verdict = ReadVerdict::Same { stamp: self.stamp(slot) };
+            self.send(from, Some(slot), 0, Body::ReadAck { op, verdict });
+        }
+        is_proven
     }
 
     /// Stores and acknowledges another server's write if it replaces the whole record.

@@ -12,6 +12,7 @@ use crate::{
     protocol::task::{Requester, Step},
     records::slot::Slot,
     records::storage::{Refusal, SpaceUse},
+    records::tree::ReadProof,
     records::version::{self, Mark, Record, SlotMeta, Token, Write},
     time::hlc::Hlc,
 };
@@ -153,7 +154,10 @@ impl Context<'_> {
     ) {
         let stamp = self.stamp(slot);
         let digest_key = &self.layout.spec().digest_key;
-        let is_same = digest.is_some_and(|theirs| theirs == digest_key.digest(slot, key, &current.record));
+        let is_same = digest.is_some_and(|theirs| {
+            theirs == digest_key.digest(slot, key, &current.record)
+                || ReadProof::in_digest(theirs).is_some_and(|proof| proof.holds(slot, key, self))
+        });
         let verdict = if KnownFlushes::may_cover(slot, key, &current.record, self) {
             ReadVerdict::MaybeFlushed { stamp, record: if is_same { None } else { Some(current.encoded) } }
         } else if is_same {

@@ -34,6 +34,7 @@
 //! The replica does not know the purpose of a task.
 
 mod context;
+mod proven_reads;
 mod quorum;
 
 mod audited;
@@ -55,6 +56,7 @@ mod range_sums;
 mod reader;
 mod recent;
 mod record;
+mod scrub_pace;
 pub(crate) mod size;
 mod slot_meta;
 mod slow_reason;
@@ -131,6 +133,8 @@ pub(crate) struct Replica {
     pub(crate) slow_path: SlowCounts,
     /// How many writes of other servers were stored without a lookup (rule R56).
     pub(crate) writes_without_lookup: u64,
+    /// The same for reads (rule R111).
+    pub(crate) reads_without_lookup: u64,
 }
 
 impl Replica {

@@ -38,6 +38,18 @@ impl Context<'_> {
         )
     }
 
+    /// Like [`Context::page_by_hash`], for a listing: records may lack their values.
+    pub(crate) fn page_of_names(
+        &mut self,
+        slot: Slot,
+        span: HashSpan,
+        scope: KeyScope,
+        limit: PageLimit,
+    ) -> JobId {
+        let digest_key = self.layout.spec().digest_key;
+        self.store.page_of_names(slot, HashSelection { digest_key, spans: alloc::vec![span], scope }, limit)
+    }
+
     /// Begins to read a page of a large slot in the order of hashes. The page arrives later.
     pub(crate) fn page_by_hash(
         &mut self,

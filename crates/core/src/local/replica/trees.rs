@@ -2,17 +2,15 @@
 //! their sums:
 //!
 //! - **Urgent:** a slot whose sums are not known, or whose leaves or ranges have become too full or too empty, is counted without delay.
-//! - **Regular:** all slots are counted in turn, to find bit rot and bugs. This reads a page a second, however many
-//!   keys a slot has. It waits up to a minute if the page would close a memtable: otherwise large slots that are written
-//!   would be flushed every second.
+//! - **Regular:** all slots are counted in turn, to find bit rot and bugs. [`ScrubPace`] says how fast.
 //!
 //! A recount is exact although writes continue. It adds up the pages, each a snapshot from when it was requested, and all later changes to
 //! their keys. Other modules answer the requests of other owners.
 
-use super::{Context, size};
+use super::{Context, scrub_pace::ScrubPace, size};
 use crate::{
     bug::Bug,
-    limits::{SCRUB_AGAIN_MS, SCRUB_BYTES, SCRUB_PAUSE_MS, SCRUB_RECORDS, SCRUB_WAITING, SCRUB_WAITS},
+    limits::{SCRUB_AGAIN_MS, SCRUB_BYTES, SCRUB_PAUSE_MS, SCRUB_RECORDS, SCRUB_WAITING, TREE_DEPTH_LEAST},
     protocol::{outbox::Event, task::Step},
     records::storage::{JobId, LoadError, Mutation, Page, PageEnd, PageLimit, Storage},
     records::tree::{self, Deltas, Item, RangeSums, Sum, Sums},
@@ -65,10 +63,7 @@ pub(super) struct Trees {
     large_ms: u64,
     /// The place after the last slot of the regular count.
     next: usize,
-    /// When the regular count reads its next page.
-    regular_ms: u64,
-    /// How many pauses the regular count has waited for its next page.
-    waits: u32,
+    pace: ScrubPace,
     /// The place of the last slot that was counted because its sums were not known.
     unknown: usize,
     /// When to check again for slots with unknown sums.
@@ -154,7 +149,10 @@ impl Context<'_> {
             && live != 0
         {
             let keys = self.live(slot).saturating_add_signed(i64::from(live));
-            if tree::depth_for(keys, depth) != depth && self.replica.trees.due.len() < SCRUB_WAITING.get() {
+            if tree::depth_for(keys, depth) != depth
+                && !self.keeps_few_leaves(slot, self.range_sums(slot).is_some())
+                && self.replica.trees.due.len() < SCRUB_WAITING.get()
+            {
                 self.replica.trees.due.insert(slot);
             }
         }
@@ -189,7 +187,7 @@ impl Context<'_> {
         if let Some(count) = self.replica.trees.urgent.as_mut().filter(|count| count.job.is_none()) {
             count.ask(self.store);
         }
-        if self.now.mono_ms < self.replica.trees.regular_ms || self.load.busy || !self.config.anti_entropy {
+        if !self.replica.trees.pace.is_due(self.now.mono_ms) || !self.config.anti_entropy {
             return;
         }
         if self.replica.trees.regular.is_none() {
@@ -198,14 +196,13 @@ impl Context<'_> {
         let trees = &mut self.replica.trees;
         match &mut trees.regular {
             Some(count) if count.job.is_some() => {}
-            Some(count) if trees.waits >= SCRUB_WAITS.get() || !self.store.page_is_costly(count.slot) => {
-                trees.waits = 0;
-                count.ask(self.store);
+            Some(count) => {
+                if trees.pace.admits(self.now.mono_ms, self.load.busy, self.store.page_is_costly(count.slot))
+                {
+                    count.ask(self.store);
+                }
             }
-            waiting => {
-                trees.waits += u32::from(waiting.is_some());
-                trees.regular_ms = self.now.mono_ms + SCRUB_PAUSE_MS;
-            }
+            None => trees.pace.skip(self.now.mono_ms),
         }
     }
 
@@ -237,11 +234,19 @@ impl Context<'_> {
 
     /// Whether the slot's leaves are too full or too empty. Keys that expire are in no leaf, so no count would deepen their tree.
     fn needs_other_leaves(&self, slot: Slot) -> bool {
-        self.sums(slot).is_some_and(|sums| {
-            let depth = tree::depth(&sums);
-            tree::depth_for(tree::lasting(&sums), depth) > depth
-                || tree::depth_for(self.live(slot), depth) < depth
-        })
+        !self.keeps_few_leaves(slot, self.range_sums(slot).is_some())
+            && self.sums(slot).is_some_and(|sums| {
+                let depth = tree::depth(&sums);
+                tree::depth_for(tree::lasting(&sums), depth) > depth
+                    || tree::depth_for(self.live(slot), depth) < depth
+            })
+    }
+
+    /// Range sums find the differences of a large slot, so further leaves would only cost memory and writes. A namespace keeps them:
+    /// it has many writes in flight, and a proof (rule R111) holds only in a leaf without any.
+    #[inline(never)]
+    fn keeps_few_leaves(&self, slot: Slot, has_ranges: bool) -> bool {
+        has_ranges && !self.hidden(slot).has_namespace()
     }
 
     /// A count that has not read anything yet.
@@ -255,7 +260,7 @@ impl Context<'_> {
         Recount {
             slot,
             job: None,
-            depth,
+            depth: if self.keeps_few_leaves(slot, range_depth.is_some()) { TREE_DEPTH_LEAST } else { depth },
             after: None,
             sums,
             ranges: range_depth.map(|depth| RangeSums::new(self.layout.spec().digest_key, depth)),
@@ -338,9 +343,6 @@ impl Context<'_> {
         let Some(mut count) = regular.or_else(|| self.replica.trees.urgent.take_if(mine)) else {
             return false;
         };
-        if in_turn {
-            self.replica.trees.regular_ms = self.now.mono_ms + SCRUB_PAUSE_MS;
-        }
         count.take(self, page);
         // Wrong counts may have kept the start from scanning this slot for intents.
         self.replica.intents.note_page(page, self.now.mono_ms);

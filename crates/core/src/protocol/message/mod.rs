@@ -214,7 +214,7 @@ pub enum Body {
         op: OpId,
         /// The key.
         key: Bytes,
-        /// Digest of the coordinator's own record. A replica with the same record does not send it.
+        /// Digest of the coordinator's own record, or a proof for it (rule R111). A replica with the same record does not send it.
         digest: Option<u128>,
         /// Whether the answer must be on disk.
         durable: bool,

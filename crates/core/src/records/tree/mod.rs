@@ -21,7 +21,7 @@
 //! | `sums` | the list of a slot: changes, totals, comparison |
 //! | `ranges` | the finer sums of a large slot |
 //! | `spans` | intervals of key hashes |
-//! | `proof` | how a sum shows that two owners have the same record |
+//! | `proof`, `read_proof` | how a sum shows that two owners have the same record |
 //!
 //! The tree does not detect damaged bytes: block checksums and the scrub do. See "The digest tree" in
 //! `docs/internals/anti-entropy.md`.
@@ -29,6 +29,7 @@
 mod name;
 mod proof;
 mod ranges;
+mod read_proof;
 mod spans;
 mod sums;
 
@@ -39,6 +40,7 @@ pub use name::{Item, collectable_from, die, kept_until, key_hash};
 pub(crate) use name::{is_collectable, stored_collectable_from};
 pub(crate) use proof::SumProof;
 pub use ranges::RangeSums;
+pub(crate) use read_proof::ReadProof;
 pub(crate) use spans::UnreadSpans;
 pub use spans::{HashSpan, POINT_HASH_BITS, point_hash};
 pub(crate) use sums::total_of;

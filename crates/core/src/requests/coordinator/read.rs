@@ -19,7 +19,7 @@ use crate::{
     protocol::message::{Body, OpId, ReadVerdict, RepairVerdict, StampedRecord, Watermarks},
     protocol::request::{Ack, Level, Need, Outcome, ReadAnswer, Rejected, Request},
     protocol::task::{HintTask, Members, Task, Waiter},
-    records::{slot::Slot, storage::SpaceUse, version::Record},
+    records::{slot::Slot, storage::SpaceUse, tree::ReadProof, version::Record},
 };
 use alloc::boxed::Box;
 use bytes::Bytes;
@@ -143,7 +143,10 @@ impl Coordinator {
         let alone = cx.tally(slot, operation.level, iter::once(me)) >= operation.required;
         // A sampled read asks the other owners although one answer is enough. The client does not wait for them.
         let more = !read.asked && (!alone || self.sampler.count_unless(cx.load.busy, cx.now.mono_ms));
-        let digest = more.then(|| cx.layout.spec().digest_key.digest(slot, &operation.key, &record));
+        let digest = more.then(|| match ReadProof::of_lookup(slot, &operation.key, &encoded, cx) {
+            Some(ReadProof(proof)) => proof,
+            None => cx.layout.spec().digest_key.digest(slot, &operation.key, &record),
+        });
         let stamp = Some(cx.stamp(slot));
         if !take(&mut read.outstanding, me) {
             return;

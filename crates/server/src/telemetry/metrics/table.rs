@@ -78,6 +78,8 @@ numbers! {
             => counter("late_reads", "Reads for other servers that the disk did not answer in time");
         "writes_without_lookup" shard.writes_without_lookup
             => counter("writes_without_lookup", "Writes of other servers that were stored without reading the old record");
+        "reads_without_lookup" shard.reads_without_lookup
+            => counter("reads_without_lookup", "Reads of other servers that were confirmed without reading the record");
         "hints" shard.hints.held => gauge("hints", "Writes held for servers that are down");
         "hint_bytes" shard.hints.bytes => gauge("hint_bytes", "Bytes of writes held for servers that are down");
         "hint_oldest_ms" shard.hints.oldest.map_or(0, Hlc::wall_ms)
@@ -146,6 +148,8 @@ numbers! {
             => counter("pubsub_closed_clients", "Subscribers disconnected because they did not read, had too slow patterns, lost a right, or may have missed messages");
         "pubsub_gaps" counters.pubsub.gaps.get()
             => counter("pubsub_gaps", "Times that a subscriber in a namespace may have missed messages");
+        "io_uring_reads" counters.ring_reads.get()
+            => counter("io_uring_reads", "Lookups on disk that io_uring has served without a thread");
         "paused_ms" counters.paused_ms.get()
             => counter("paused_ms", "Milliseconds that writing connections were made to wait, all added up"),
                counter("paused", "Time that writing connections were made to wait, all added up").seconds();

@@ -31,7 +31,9 @@ fn gone() -> io::Error {
 
 impl DiskFile for Handle {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        let state = self.step(Op::Read)?;
+        let mut state = self.step(Op::Read)?;
+        state.traffic.reads += 1;
+        state.traffic.read_bytes += buffer.len() as u64;
         Ok(state.files.get(&self.id).ok_or_else(gone)?.read(buffer, offset))
     }
 
@@ -54,6 +56,7 @@ impl DiskFile for Handle {
         let growth = state.files.get(&self.id).ok_or_else(gone)?.growth(offset + bytes.len() as u64);
         state.room_for(growth)?;
         state.files.get_mut(&self.id).ok_or_else(gone)?.write(bytes, offset);
+        state.traffic.written_bytes += bytes.len() as u64;
         Ok(())
     }
 

@@ -6,9 +6,10 @@ use super::Done;
 use crate::{
     engine::{
         cell::{Cell, Frozen},
+        listings::OpenListing,
         memtable::MemtableEntry,
     },
-    table::{EntryPosition, Table},
+    table::{ChunkCache, EntryPosition, Table},
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -29,13 +30,14 @@ pub(crate) struct HashPageJob {
     selection: HashSelection,
     most_bytes: usize,
     lowest: LowestEntries,
+    listing: Option<OpenListing>,
     /// Both newest first.
     frozen: Vec<Arc<Frozen>>,
     tables: Vec<Arc<Table>>,
 }
 
 enum HashedEntry {
-    /// A key of a memtable, and its record unless the key is forgotten.
+    /// A key from memory, and its record unless the key is forgotten.
     Copied(Bytes, Option<Bytes>),
     /// The index of a table in [`HashPageJob::tables`], and a position in that table.
     InTable(usize, EntryPosition),
@@ -70,12 +72,16 @@ impl LowestEntries {
             && let Some((&(last, _), _)) = self.entries.last_key_value()
             && self.entries.first_key_value().is_some_and(|((first, _), _)| *first < last)
         {
-            self.end = Some(last);
-            while let Some(entry) = self.entries.last_entry().filter(|entry| entry.key().0 == last) {
-                entry.remove();
-            }
+            self.end_before(last);
         }
         true
+    }
+
+    fn end_before(&mut self, hash: u32) {
+        self.end = Some(self.end.map_or(hash, |end| end.min(hash)));
+        while let Some(entry) = self.entries.last_entry().filter(|entry| entry.key().0 >= hash) {
+            entry.remove();
+        }
     }
 }
 
@@ -85,6 +91,7 @@ impl HashPageJob {
         slot: Slot,
         selection: HashSelection,
         limit: PageLimit,
+        listing: Option<OpenListing>,
         cell: &Cell,
     ) -> HashPageJob {
         let frozen = cell.frozen.iter().filter(|frozen| !cell.hides(slot, frozen.memtable.last()));
@@ -100,7 +107,7 @@ impl HashPageJob {
                 lowest.offer(hash, || HashedEntry::copy(&entry, &mut copies));
             }
         }
-        HashPageJob { id, slot, selection, most_bytes: limit.bytes, lowest, frozen, tables }
+        HashPageJob { id, slot, selection, most_bytes: limit.bytes, lowest, listing, frozen, tables }
     }
 
     pub(super) fn run(mut self) -> Done {
@@ -109,7 +116,29 @@ impl HashPageJob {
             damaged.extend((error == LoadError::Damaged).then(|| self.tables[at].owner()));
             error
         });
-        Done::Scan { page: Page { job: self.id, slot: self.slot, records, result }, damaged }
+        let page = Page { job: self.id, slot: self.slot, records, result };
+        match self.listing {
+            Some(listing) => Done::Listed { page, damaged, listing: Box::new(listing) },
+            None => Done::Scan { page, damaged },
+        }
+    }
+
+    /// Offers the selected entries of the table with this index.
+    fn offer_table(&mut self, at: usize, copies: &mut Copies) -> Result<(), LoadError> {
+        let HashPageJob { slot, selection, lowest, listing, tables, .. } = self;
+        if let Some((names, end)) = listing.as_ref().and_then(|it| it.names_of(&tables[at])) {
+            if end < selection.spans[0].to {
+                lowest.end_before(end);
+            }
+            names.within(selection.spans[0]).all(|(hash, key, record)| {
+                lowest.offer(hash, || HashedEntry::Copied(copies.of(key), record.map(|it| copies.of(it))))
+            });
+            return Ok(());
+        }
+        let mut own_chunks = ChunkCache::default();
+        let chunks = listing.as_mut().map_or(&mut own_chunks, |it| &mut it.chunks);
+        let mut offer = |hash, position| lowest.offer(hash, || HashedEntry::InTable(at, position));
+        tables[at].find_by_hash(*slot, selection, chunks, &mut offer)
     }
 
     /// An error comes with the index of its table.
@@ -120,9 +149,9 @@ impl HashPageJob {
                 self.lowest.offer(hash, || HashedEntry::copy(entry, &mut copies))
             });
         }
-        for (at, table) in self.tables.iter().enumerate() {
-            let mut offer = |hash, position| self.lowest.offer(hash, || HashedEntry::InTable(at, position));
-            table.find_by_hash(self.slot, &self.selection, &mut offer).map_err(|error| (at, error))?;
+        self.listing.iter_mut().for_each(|it| it.read_ahead(&self.tables, self.lowest.most));
+        for at in 0..self.tables.len() {
+            self.offer_table(at, &mut copies).map_err(|error| (at, error))?;
         }
         let (mut bytes, mut last_hash, mut seen) = (0, None, Vec::new());
         let mut ahead = self.lowest.entries.values();

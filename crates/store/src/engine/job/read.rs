@@ -1,7 +1,10 @@
-//! A lookup in tables that an engine could not answer from memory. It runs to its end on another thread, and returns
+//! A lookup in tables that an engine could not answer from memory. It ends with an asynchronous read, or on another thread. It returns
 //! the blocks that it read, for the cache. If the cache is full, a short record returns without its block.
 
-use crate::table::{self, BlockValue, Guess, KeyRef, Place, Table, TableValue};
+use crate::{
+    disk::DiskFile,
+    table::{self, BlockValue, Guess, KeyRef, Place, Table, TableValue},
+};
 use bytes::Bytes;
 use clockwise_core::{
     base::ids::Lsn,
@@ -55,14 +58,35 @@ impl ReadJob {
         }
     }
 
-    pub(crate) fn run(mut self) -> ReadDone {
-        let mut reading = Reading {
+    /// The part of a file that most likely ends the lookup.
+    pub(crate) fn first_extent(&self) -> Option<(&dyn DiskFile, u64, usize)> {
+        self.tables.first()?.extent(self.block?)
+    }
+
+    /// Searches the bytes of [`ReadJob::first_extent`]. `None`: they lack the key, or are not sound.
+    pub(super) fn search_extent(&self, bytes: &[u8]) -> Option<(Reading, Option<Bytes>)> {
+        let (mut reading, key) = (self.reading(), KeyRef { slot: self.slot, key: &self.key });
+        match reading
+            .look_in_block(self.tables.first()?, self.block?, Some(bytes), key, table::hash(key))
+            .ok()??
+        {
+            TableValue::Record(record) => Some((reading, Some(record))),
+            TableValue::Forgotten => Some((reading, None)),
+        }
+    }
+
+    fn reading(&self) -> Reading {
+        Reading {
             probe: self.probe,
             blocks: Vec::new(),
             false_blocks: 0,
             alone_bytes: self.alone_bytes,
             is_alone: false,
-        };
+        }
+    }
+
+    pub(crate) fn run(self) -> ReadDone {
+        let mut reading = self.reading();
         let (mut result, mut damaged, mut known) = (Ok(None), None, self.block);
         let key = KeyRef { slot: self.slot, key: &self.key };
         let hash = table::hash(key);
@@ -83,14 +107,18 @@ impl ReadJob {
                 }
             }
         }
+        ReadDone { damaged, ..self.end(reading, result) }
+    }
+
+    pub(super) fn end(mut self, reading: Reading, result: Result<Option<Bytes>, LoadError>) -> ReadDone {
         let Reading { probe, blocks, false_blocks, is_alone, .. } = reading;
         // The tables must not be kept until the engine takes the result.
         self.tables = Vec::new();
-        ReadDone { job: self, result, probe, blocks, is_alone, false_blocks, damaged }
+        ReadDone { job: self, result, probe, blocks, is_alone, false_blocks, damaged: None }
     }
 }
 
-struct Reading {
+pub(super) struct Reading {
     probe: Probe,
     blocks: Vec<(u64, u32, Bytes)>,
     false_blocks: u64,
@@ -134,29 +162,40 @@ impl Reading {
             Guess::Absent => return Ok(None),
             Guess::Broken => return Err(LoadError::Damaged),
         };
-        loop {
-            let is_block = !place.is_partition();
-            self.probe.tables_read = self.probe.tables_read.saturating_add(is_block.into());
+        if place.is_partition() {
             self.probe.disk_reads = self.probe.disk_reads.saturating_add(1);
-            let bytes = if is_block && self.alone_bytes > 0 {
-                match table.with_block(place, |raw| self.take(raw, key, hash))? {
-                    Taken::Block(bytes) => bytes,
-                    Taken::Record(record) => {
-                        self.is_alone = true;
-                        return Ok(Some(TableValue::Record(record)));
-                    }
-                }
-            } else {
-                table.read_block(place)?
-            };
-            self.blocks.push((table.owner(), place.number, bytes.clone()));
-            if is_block {
+            let partition = table.read_block(place)?;
+            self.blocks.push((table.owner(), place.number, partition.clone()));
+            place = table.locate(place, &partition, key)?;
+        }
+        self.look_in_block(table, place, None, key, hash)
+    }
+
+    fn look_in_block(
+        &mut self,
+        table: &Table,
+        place: Place,
+        fetched: Option<&[u8]>,
+        key: KeyRef<'_>,
+        hash: u64,
+    ) -> Result<Option<TableValue>, LoadError> {
+        self.probe.tables_read = self.probe.tables_read.saturating_add(1);
+        self.probe.disk_reads = self.probe.disk_reads.saturating_add(1);
+        let taken = match (fetched, self.alone_bytes) {
+            (None, 0) => Taken::Block(table.read_block(place)?),
+            _ => table.with_block(place, fetched, |raw| self.take(raw, key, hash))?,
+        };
+        match taken {
+            Taken::Record(record) => {
+                self.is_alone = true;
+                Ok(Some(TableValue::Record(record)))
+            }
+            Taken::Block(bytes) => {
+                self.blocks.push((table.owner(), place.number, bytes.clone()));
                 let found = table::find_in_block(&bytes, key, hash)?;
                 self.false_blocks += u64::from(found.is_none());
-                return Ok(found);
+                Ok(found)
             }
-            // The partition names the block.
-            place = table.locate(place, &bytes, key)?;
         }
     }
 }

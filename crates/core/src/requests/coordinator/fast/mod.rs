@@ -31,7 +31,7 @@ use crate::{
     },
     protocol::{sizes::Sizes, task::Members},
     records::version::{Intent, MintInput, Payload, Record, RecordHeader, Token, Write},
-    records::{slot::Slot, storage::SpaceUse, tree},
+    records::{slot::Slot, storage::SpaceUse, tree, tree::ReadProof},
 };
 use alloc::sync::Arc;
 use bytes::Bytes;
@@ -185,7 +185,10 @@ impl Coordinator {
         self.fast_guard(Access::QuorumRead, (slot, key), level, cx)?;
         let mut others = other_owners(client, cx)?;
         let record = cx.fast_record(slot, key, RecordUse::LocalQuorumRead)?;
-        let digest = Some(cx.fast_digest(slot, key, &record)?);
+        let digest = Some(match ReadProof::of_lookup(slot, key, &record, cx) {
+            Some(ReadProof(proof)) if RecordHeader::of(&record).is_some() => proof,
+            _ => cx.fast_digest(slot, key, &record)?,
+        });
         self.sampler.count(cx.now.mono_ms);
         self.coalesced.count(slot);
         if rank(others[1], cx) < rank(others[0], cx) {
