@@ -54,15 +54,18 @@ pub struct MeteredNamespace {
     pub slot: Slot,
     /// The client's server.
     pub server: usize,
+    pub database: Database,
     rounds: u64,
 }
 
 impl MeteredNamespace {
     /// `cold`: every record comes from the disk, so changes run again.
     pub fn new(replicas: u8, cold: bool) -> MeteredNamespace {
-        let quiet = RunPlan::quiet(replicas.into(), Bug::None);
-        let mut world =
-            World::new(RunPlan { profile: Profile::NamespacesThree, cold, replicas, ..quiet }, false);
+        MeteredNamespace::planned(RunPlan { cold, replicas, ..RunPlan::quiet(replicas.into(), Bug::None) })
+    }
+
+    pub fn planned(plan: RunPlan) -> MeteredNamespace {
+        let mut world = World::new(RunPlan { profile: Profile::NamespacesThree, ..plan }, false);
         for server in 0..world.servers.len() {
             world.stop_server(server, Stop::Kill);
             world.servers[server].disk.files.has_real_sizes = true;
@@ -71,15 +74,15 @@ impl MeteredNamespace {
         world.run_for(6_000_000);
         let slot = Slot::of(b"k");
         let server = world.record.layout().owners(slot)[0].0 as usize - 1;
-        MeteredNamespace { world, slot, server, rounds: 0 }
+        let database = Database::new(PROBED_DATABASE).unwrap().within(Namespace::new(1, slot.number()));
+        MeteredNamespace { world, slot, server, database, rounds: 0 }
     }
 
     /// Sends a pipeline on a new connection, and returns the last reply. None may be an error.
     pub fn send(&mut self, pipeline: &[Vec<Bytes>]) -> Reply {
-        let database = Database::new(PROBED_DATABASE).unwrap().within(Namespace::new(1, self.slot.number()));
         let env =
             Environment { replicas: self.world.servers.len(), ..Environment::with_defaults(self.rounds) };
-        let mut connection = SimConnection::new(env.within(database));
+        let mut connection = SimConnection::new(env.within(self.database));
         connection.number = ConnectionIds::default().next(|| fastrand::Rng::with_seed(self.rounds).u128(..));
         pipeline.iter().for_each(|command| connection.send_args(args(command)));
         let mut replies = self.drive(&mut connection);

@@ -1,5 +1,6 @@
 //! Cost follows the request (rule R94): every command on keys runs in a namespace at one size and at ten times that size.
 
+mod background;
 mod cases;
 mod data;
 mod exceptions;
