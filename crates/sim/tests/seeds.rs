@@ -185,6 +185,13 @@ fn gate_a_refused_proposal_does_not_wait_for_a_hung_disk() {
     replay_with_knobs(Profile::CommandsThree, 84_020_300_582, "");
 }
 
+/// In this seed the credit in bytes allows more deliveries of hints than their owner takes at a time.
+#[test]
+#[ignore = "long: several seconds of CPU"]
+fn gate_hints_do_not_overrun_their_owner() {
+    replay(Profile::BatchesStorm, 84_020_401_858);
+}
+
 /// In this seed a link breaks in one direction while all peers count as late.
 #[test]
 fn requests_leave_a_proposer_that_they_do_not_reach() {

@@ -10,7 +10,7 @@ use crate::{
     base::small_map::SmallMap,
     bug::Bug,
     knob,
-    limits::{DELIVERED_WRITES, DELIVERY_BYTES, DELIVERY_TIMEOUT_MS, HINT_REST_MS},
+    limits::{DELIVERED_WRITES, DELIVERIES, DELIVERY_BYTES, DELIVERY_TIMEOUT_MS, HINT_REST_MS},
     local::replica::{Context, Cursor, Progress},
     protocol::message::{Body, Delivered, OpId},
     protocol::task::{HintTask, Step},
@@ -67,6 +67,7 @@ struct Walk {
     reading: bool,
     /// Hints of the slot that were read and are not sent yet.
     queue: VecDeque<Write>,
+    unanswered_deliveries: usize,
     unanswered_bytes: usize,
     credit_bytes: usize,
     paused_until_ms: u64,
@@ -81,6 +82,7 @@ impl Default for Walk {
             done: false,
             reading: false,
             queue: VecDeque::new(),
+            unanswered_deliveries: 0,
             unanswered_bytes: 0,
             credit_bytes: FIRST_CREDIT_BYTES.get(),
             paused_until_ms: 0,
@@ -91,7 +93,12 @@ impl Default for Walk {
 impl Walk {
     /// Whether more hints can be read: the queue is empty, credit is left, and the walk has a slot to read.
     fn can_read_ahead(&self) -> bool {
-        self.queue.is_empty() && self.slot.is_some() && self.unanswered_bytes < self.credit_bytes
+        self.queue.is_empty() && self.slot.is_some() && self.has_credit()
+    }
+
+    /// Small hints of many slots exceed the owner's limit on deliveries before its credit in bytes. Each refusal would pause the walk.
+    fn has_credit(&self) -> bool {
+        self.unanswered_bytes < self.credit_bytes && self.unanswered_deliveries < DELIVERIES.get()
     }
 }
 
@@ -202,7 +209,8 @@ impl Hints {
         let owns = cx.counted_owners(slot).contains(&target);
         if owns && target != me && !cx.liveness.is_live(target) {
             // The queued hints may be outdated by the time the owner is back, so the walk restarts then.
-            *walk = Walk { unanswered_bytes: walk.unanswered_bytes, ..Walk::default() };
+            let Walk { unanswered_deliveries, unanswered_bytes, .. } = *walk;
+            *walk = Walk { unanswered_deliveries, unanswered_bytes, ..Walk::default() };
             return;
         }
         if !walk.queue.is_empty() {
@@ -288,7 +296,7 @@ impl Hints {
     /// Sends the hints that were read, as far as the credit allows.
     fn deliver(&mut self, target: MemberNumber, slot: Slot, cx: &mut Context<'_>) {
         while let Some(walk) = self.replays.walks.get_mut(&target) {
-            if walk.queue.is_empty() || walk.unanswered_bytes >= walk.credit_bytes {
+            if walk.queue.is_empty() || !walk.has_credit() {
                 break;
             }
             let (mut writes, mut bytes) = (Vec::new(), 0);
@@ -297,6 +305,7 @@ impl Hints {
                 bytes += write.key.len() + write.value_bytes();
                 writes.push(write);
             }
+            walk.unanswered_deliveries += 1;
             walk.unanswered_bytes += bytes;
             self.leave_slot(target, slot, cx.now.mono_ms);
             let op = cx.next_delivery_id();
@@ -349,6 +358,7 @@ impl Hints {
         }
         let delivery = replays.deliveries.remove(&op)?;
         if let Some(walk) = replays.walks.get_mut(&from) {
+            walk.unanswered_deliveries = walk.unanswered_deliveries.saturating_sub(1);
             walk.unanswered_bytes = walk.unanswered_bytes.saturating_sub(delivery.bytes);
         }
         Some(delivery)
