@@ -344,7 +344,9 @@ impl SimConnection {
         };
         let uses = self.lanes.use_of(call.lane_access(), key);
         let next_key = self.input.front().and_then(|(next, _)| next.command.key());
-        self.is_gathering = uses.is_ordered()
+        // As in a server, `CW.ONCE` is never held.
+        let is_once = matches!(call.command, Command::Modify { change: Change::Once { .. }, .. });
+        self.is_gathering = uses.is_ordered() && !is_once
             || self.watched.is_empty()
                 && call.gathers()
                 && next_key.is_some_and(|next| Slot::of(next) == uses.slot);
@@ -355,7 +357,7 @@ impl SimConnection {
             self.lanes.start(uses);
             let place = self.place(Some(uses.lane));
             self.start(call.command, place);
-        } else if self.watched.is_empty() || uses.is_ordered() {
+        } else if !is_once && (self.watched.is_empty() || uses.is_ordered()) {
             let place = self.place(Some(uses.lane));
             self.lanes.hold(uses, call, place);
         } else {
