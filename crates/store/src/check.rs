@@ -82,7 +82,7 @@ pub enum What {
     BlockUnreadable,
     /// A table's Bloom filter is damaged. It excludes nothing, which only costs reads.
     Filter,
-    /// A table's expiry index is damaged. The table is read through instead, and rewritten.
+    /// A table's expiry index, or one of its key blocks, is damaged. The table is read through instead, and rewritten.
     ExpiryIndex,
     /// A sum log does not reach the position of its manifest. The sums are counted again.
     SumLog,
@@ -306,7 +306,7 @@ impl fmt::Display for What {
             What::Filter => {
                 f.write_str("the Bloom filter is damaged; it excludes nothing, and nothing is lost")
             }
-            What::ExpiryIndex => f.write_str("the expiry index is damaged; the server writes it again, and nothing is lost"),
+            What::ExpiryIndex => f.write_str("an index of expiries or keys is damaged; the server writes it again, and nothing is lost"),
             What::SumLog => f.write_str("the sum log is damaged or outdated; the server counts its sums again, and nothing is lost"),
             What::Entries(what) => f.write_str(what),
             What::LogMissing => f.write_str("the commit log is missing"),

@@ -12,37 +12,28 @@ use crate::{
     cache::Cache,
     disk::Space,
     engine::job::{Done, Job, JobDone},
-    limits::PENDING_LOG_BYTES,
     log::{Flushed, LogBatch, deltas::DeltaEncoder},
     options::Options,
     shortage::Shortage,
-    table::KeyRef,
 };
-use bytes::Bytes;
 use cell::Cell;
 use clockwise_core::{
     Knob,
     base::{copies::Copies, ids::Lsn},
     knob,
     limits::CELLS,
-    records::storage::{
-        ExpiryCursor, Found, HashSelection, JobId, Loaded, Lookup, Mutation, PageLimit, Refusal, Similarity,
-        SpaceUse, Storage,
-    },
-    records::tree::{RangeSums, Sum},
-    records::{counts::HiddenCounts, slot::Slot},
-    time::hlc::Hlc,
+    records::{slot::Slot, storage::Loaded},
 };
-use scan::PageKind;
 use settings::Settings;
 use space::SpaceWatch;
-use std::{borrow::Cow, sync::Arc};
+use std::sync::Arc;
 
 pub mod bulk;
 pub(crate) mod cell;
 mod checkpoint;
 mod cold_keys;
 mod compaction;
+mod compaction_filter;
 mod damage;
 mod erase;
 mod expected;
@@ -69,6 +60,7 @@ mod settings;
 mod shrink;
 mod space;
 mod stats;
+mod storage;
 mod times;
 pub(crate) mod trees;
 
@@ -142,7 +134,7 @@ pub struct Engine {
     damages: damage::Damages,
     recovered_times: times::RecoveredTimes,
     log_growth: log_growth::LogGrowth,
-    /// Refusals since the last tick. A `std::cell::Cell`, because [`Storage::admits`] has only a shared reference.
+    /// Refusals since the last tick. A `std::cell::Cell`, because `Storage::admits` has only a shared reference.
     refusals: std::cell::Cell<u64>,
     /// All refusals because of a backlog.
     backlog_refusals: std::cell::Cell<u64>,
@@ -395,206 +387,5 @@ impl Engine {
     /// Counts replayed bytes of the log, so that memtables with old changes are closed in time.
     pub(crate) fn note_replayed(&mut self, bytes: u64) {
         self.stats.logged_bytes += bytes;
-    }
-}
-
-impl Storage for Engine {
-    fn get(&mut self, slot: Slot, key: &[u8]) -> Lookup {
-        let place = self.place(slot);
-        let key = KeyRef { slot, key };
-        match self.look(place, key) {
-            Ok((Some(record), lsn, probe)) => Lookup::Hit(Found { record, lsn, probe }),
-            Ok((None, _, probe)) => Lookup::Miss(probe),
-            Err((unread, probe)) => {
-                let id = JobId(self.next_job);
-                self.next_job += 1;
-                self.stats.cold_reads += 1;
-                self.read_on_disk(id, place, key, unread, probe);
-                Lookup::Job(id)
-            }
-        }
-    }
-
-    fn get_from_memory(&mut self, slot: Slot, key: &[u8]) -> Option<Bytes> {
-        let looked = self.look(self.place(slot), KeyRef { slot, key });
-        looked.ok().map(|(record, ..)| record.unwrap_or_default())
-    }
-
-    #[inline]
-    fn came_from_file(&self, slot: Slot, key: &[u8], record: &[u8]) -> bool {
-        self.searches.last.has_found(KeyRef { slot, key }, record)
-    }
-
-    fn position_of(&self, slot: Slot, key: &[u8]) -> Option<Lsn> {
-        let entry = self.cells[self.place(slot)].in_memory(self.settings.hash_seed, KeyRef { slot, key });
-        Some(entry.map_or(Lsn(0), |entry| entry.lsn()))
-    }
-
-    fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
-        self.start_page(ScanRange { after, ..ScanRange::slot(slot) }, PageKind::Plain, limit)
-    }
-
-    fn page_in_bulk(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
-        self.start_page(ScanRange { after, ..ScanRange::slot(slot) }, PageKind::Bulk, limit)
-    }
-
-    fn page_newer(&mut self, slot: Slot, since: Hlc, after: Option<Bytes>, limit: PageLimit) -> JobId {
-        self.start_page(ScanRange { after, ..ScanRange::slot(slot) }, PageKind::Newer(since), limit)
-    }
-
-    fn recovered_time(&self, slot: Slot) -> Hlc {
-        self.recovered_times.of(slot)
-    }
-
-    fn page_by_hash(&mut self, slot: Slot, selection: HashSelection, limit: PageLimit) -> JobId {
-        self.start_hash_page(slot, selection, limit, None)
-    }
-
-    fn page_of_names(&mut self, slot: Slot, selection: HashSelection, limit: PageLimit) -> JobId {
-        let listing = self.listings.take(slot, &selection);
-        self.start_hash_page(slot, selection, limit, listing)
-    }
-
-    fn page_expiring(
-        &mut self,
-        slot: Slot,
-        second: u64,
-        from: Option<ExpiryCursor>,
-        limit: PageLimit,
-    ) -> JobId {
-        self.start_expiry_page(slot, second, from, limit)
-    }
-
-    fn range_sums(&self, slot: Slot) -> Option<&RangeSums> {
-        self.cells[self.place(slot)].range_sums(slot)
-    }
-
-    fn large_slots(&self, keys: u64) -> Vec<Slot> {
-        self.cells.iter().flat_map(|cell| cell.large_slots(keys)).collect()
-    }
-
-    fn page_is_costly(&self, slot: Slot) -> bool {
-        self.slot_is_large(self.place(slot), slot)
-    }
-
-    fn apply(&mut self, slot: Slot, mutations: &[Mutation<'_>]) -> Lsn {
-        let place = self.place(slot);
-        if mutations.iter().any(|mutation| matches!(mutation, Mutation::DropSlot)) {
-            self.freeze_if_slot_is_large(place, slot);
-            self.retain_nothing(place);
-        }
-        self.searches.last.forget();
-        let lsn = Lsn(self.next_lsn);
-        self.next_lsn += self.settings.shards as u64;
-        self.stats.applies += 1;
-        if self.skips_log {
-            // Bulk loading looks nothing up.
-            self.prefetch_expected();
-        }
-        if self.cells[place].active.is_untouched() {
-            self.cells[place].oldest_mark = self.replay_cost();
-            self.cells[place].others_mark = self.log_growth.others();
-        }
-        let (cell, seed) = (&mut self.cells[place], self.settings.hash_seed);
-        if self.skips_log {
-            cell.unlogged = lsn;
-            self.deltas.clear();
-        } else if self.deltas.is_idle() {
-            self.batch.push(lsn, slot, mutations, |_, _, _| false);
-        } else {
-            self.batch.push(lsn, slot, mutations, |at, record, pieces| {
-                self.deltas.encode(at, record, |key| cell.delta_base(seed, key), pieces)
-            });
-            self.deltas.clear();
-        }
-        let before = cell.active.bytes();
-        for mutation in mutations {
-            cell.apply(self.settings.hash_seed, slot, mutation, lsn);
-            if let Mutation::Forget { key, .. } | Mutation::Put { key, live: ..0, .. } = *mutation {
-                let key = KeyRef { slot, key };
-                self.cache.forget_record(memtable::hash(self.settings.hash_seed, key), key);
-            }
-            if matches!(mutation, Mutation::DropSlot) {
-                self.fresh_drops = Some((self.fresh_drops.map_or(lsn, |(first, _)| first), lsn));
-            }
-        }
-        self.active_bytes = self.active_bytes + cell.active.bytes() - before;
-        if self.active_bytes >= self.settings.flush_bytes {
-            self.freeze_largest();
-        }
-        self.fit_retained();
-        lsn
-    }
-
-    fn apply_decided(&mut self, slot: Slot, mutations: &[Mutation<'_>]) -> Lsn {
-        // A commit looks nothing up.
-        self.prefetch_expected();
-        let forgets = self.batch.forgets;
-        let lsn = self.apply(slot, mutations);
-        self.batch.forgets = forgets;
-        lsn
-    }
-
-    fn note_similar(&mut self, similarity: Similarity) {
-        self.deltas.note(similarity);
-    }
-
-    fn slot_meta(&self, slot: Slot) -> Option<Bytes> {
-        self.cells[self.place(slot)].slot_meta(slot)
-    }
-
-    fn hidden(&self, slot: Slot) -> &HiddenCounts {
-        self.cells[self.place(slot)].hidden(slot)
-    }
-
-    fn live(&self, slot: Slot) -> u64 {
-        self.cells[self.place(slot)].live(slot)
-    }
-
-    fn sums(&self, slot: Slot) -> Option<Cow<'_, [Sum]>> {
-        self.cells[self.place(slot)].sums(slot)
-    }
-
-    fn leaves_total(&self, slot: Slot) -> Option<u128> {
-        self.cells[self.place(slot)].leaves_total(slot)
-    }
-
-    fn next_special(&self, from: Slot) -> Option<Slot> {
-        self.cells[self.place(from)].next_special(from)
-    }
-
-    fn next_summed(&self, from: Slot) -> Option<Slot> {
-        self.cells[self.place(from)].next_summed(from)
-    }
-
-    fn next_kept(&self, from: Slot) -> Option<Slot> {
-        self.cells[self.place(from)].next_kept(from)
-    }
-
-    fn tree_depth(&self, slot: Slot) -> Option<u8> {
-        self.cells[self.place(slot)].tree_depth(slot)
-    }
-
-    fn admits_for(&self, usage: SpaceUse) -> Result<(), Refusal> {
-        let memory = self.active_bytes + self.frozen_bytes;
-        let refusal = if self.failed {
-            Refusal::Failed
-        } else if !self.space.admits(usage) {
-            Refusal::DiskFull
-        } else if memory
-            > self.settings.memtable_bytes + self.settings.excess_bytes().max(self.settings.headroom_bytes)
-            || self.batch.bytes() > PENDING_LOG_BYTES.get()
-        {
-            Refusal::Backlog
-        } else {
-            return Ok(());
-        };
-        self.refusals.set(self.refusals.get() + 1);
-        self.backlog_refusals.set(self.backlog_refusals.get() + u64::from(refusal == Refusal::Backlog));
-        Err(refusal)
-    }
-
-    fn durable(&self) -> Lsn {
-        self.durable
     }
 }

@@ -17,6 +17,7 @@ use clockwise_core::records::{slot::Slot, storage::LoadError};
 use expiry_index::ExpiryIndex;
 use hash_index::HashIndex;
 use index::Index;
+use key_blocks::KeyBlocks;
 use std::sync::{
     Arc,
     atomic::{AtomicBool, Ordering::Relaxed},
@@ -39,6 +40,7 @@ mod hash_index;
 mod index;
 mod info;
 mod key;
+mod key_blocks;
 mod merge;
 mod names;
 mod page_cache;
@@ -61,6 +63,7 @@ pub use hash_index::IndexedSlots;
 pub(crate) use index::IndexStep;
 pub use info::TableInfo;
 pub use key::KeyRef;
+pub(crate) use key_blocks::KeyStream;
 pub use merge::{Entries, Merge, MergeError, Merged};
 pub(crate) use names::TableNames;
 pub(crate) use page_cache::PageCacheReader;
@@ -120,8 +123,9 @@ struct TableBody {
     hash_index: Option<HashIndex>,
     /// `None` if an older release has written the table, or if the directory is damaged.
     expiry_index: Option<ExpiryIndex>,
-    /// The expiry index is damaged, or a sweep had to read much because there is no index.
-    needs_expiry_index: AtomicBool,
+    key_blocks: KeyBlocks,
+    /// The expiry index or a key block is damaged, or a sweep had to read much because there is no index.
+    needs_indexes: AtomicBool,
     properties: Properties,
 }
 
@@ -257,25 +261,32 @@ impl Table {
         let own = size_of::<Table>() + self.path.capacity() + self.info.first.len() + self.info.last.len();
         let rest =
             self.body.as_ref().map_or(0, |body| body.index.memory_bytes() + body.properties.memory_bytes());
-        let expiries = self
-            .body
-            .as_ref()
-            .ok()
-            .and_then(|body| body.expiry_index.as_ref())
-            .map_or(0, ExpiryIndex::memory_bytes);
-        own + rest + expiries + self.filter_bytes() + self.hash_index().map_or(0, HashIndex::memory_bytes)
+        let derived = self.body.as_ref().map_or(0, |body| {
+            body.expiry_index.as_ref().map_or(0, ExpiryIndex::memory_bytes) + body.key_blocks.memory_bytes()
+        });
+        own + rest + derived + self.filter_bytes() + self.hash_index().map_or(0, HashIndex::memory_bytes)
     }
 
-    /// Reads the expiry index, if there is one. Returns whether a part of it is damaged.
-    pub(crate) fn has_damaged_expiry_index(&self) -> bool {
-        let index = self.body.as_ref().ok().and_then(|body| body.expiry_index.as_ref());
-        self.needs_expiry_index()
-            || index.into_iter().flat_map(ExpiryIndex::places).any(|place| self.read_block(place).is_err())
+    /// Reads the expiry index and the key blocks. Returns whether a part of them is damaged.
+    pub(crate) fn has_damaged_indexes(&self) -> bool {
+        let Ok(body) = &self.body else { return false };
+        let mut places =
+            body.expiry_index.iter().flat_map(ExpiryIndex::places).chain(body.key_blocks.places());
+        self.needs_indexes() || places.any(|place| self.read_block(place).is_err())
     }
 
-    /// Whether the table should be rewritten to get an expiry index.
-    pub(crate) fn needs_expiry_index(&self) -> bool {
-        self.body.as_ref().is_ok_and(|body| body.needs_expiry_index.load(Relaxed))
+    fn key_blocks(&self) -> Option<&KeyBlocks> {
+        Some(&self.body.as_ref().ok()?.key_blocks).filter(|it| !it.is_empty() && !self.needs_indexes())
+    }
+
+    /// Whether a listing reads no values.
+    pub(crate) fn has_key_blocks(&self) -> bool {
+        self.key_blocks().is_some()
+    }
+
+    /// Whether the table should be rewritten to get an expiry index or sound key blocks.
+    pub(crate) fn needs_indexes(&self) -> bool {
+        self.body.as_ref().is_ok_and(|body| body.needs_indexes.load(Relaxed))
     }
 
     fn body(&self) -> Result<&TableBody, LoadError> {

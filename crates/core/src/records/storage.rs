@@ -13,7 +13,7 @@ use crate::{
     records::{counts::HiddenCounts, list_end::ListEnd, slot::Slot},
     time::hlc::Hlc,
 };
-use alloc::{borrow::Cow, boxed::Box, vec::Vec};
+use alloc::{borrow::Cow, boxed::Box, sync::Arc, vec::Vec};
 use bytes::Bytes;
 
 /// A lookup or scan that needs the disk. Unique within a shard while it is open.
@@ -335,6 +335,9 @@ pub fn expiry_second(end: Hlc) -> u64 {
     end.wall_ms() / 1_000
 }
 
+/// Selects, by key and stored record, what a compaction drops.
+pub type CompactionFilter = Arc<dyn Fn(&[u8], &[u8]) -> bool + Send + Sync>;
+
 /// Keys with their encoded records, in order.
 pub type PinnedRecords<'a> = Box<dyn Iterator<Item = Result<(Bytes, Bytes), LoadError>> + 'a>;
 /// Work that reads a [`PinnedCell`].
@@ -425,6 +428,11 @@ pub trait Storage {
     /// close a memtable if the slot is large, so it must not be done for every request.
     fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId;
 
+    /// Like [`Storage::page`], but records may come [without their values](without_values), and those of hints may be empty.
+    fn page_of_keys(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
+        self.page(slot, after, limit)
+    }
+
     /// Like [`Storage::page`], but may leave out records whose time is not above `since`. Any such record in the page may be outdated, and
     /// only serves as the cursor. `since` must be at least the slot's GC watermark, or collected records may appear.
     fn page_newer(&mut self, slot: Slot, _since: Hlc, after: Option<Bytes>, limit: PageLimit) -> JobId {
@@ -491,6 +499,15 @@ pub trait Storage {
 
     /// Says that the record of a key will soon be read and replaced. No result depends on that.
     fn prefetch(&mut self, _slot: Slot, _key: &[u8]) {}
+
+    /// Rewrites the tables that hold much of the slot without the selected records. The slot's sums and counts then are too high until
+    /// the next [`Mutation::Tree`], which must wait for the end of the filter. After a restart the sums are unknown instead.
+    fn start_filter(&mut self, _slot: Slot, _filter: CompactionFilter) {}
+
+    /// Whether a filter may still drop records of the slot.
+    fn is_filtering(&self, _slot: Slot) -> bool {
+        false
+    }
 
     /// The slot metadata as it was last applied. It is always in memory.
     fn slot_meta(&self, slot: Slot) -> Option<Bytes>;

@@ -12,8 +12,8 @@ use clockwise_core::{
     records::counts::{DatabaseCounts, HiddenCounts},
     records::slot::Slot,
     records::storage::{
-        ExpiryCursor, HashSelection, JobId, LoadedRecord, Lookup, Mutation, PageLimit, PinnedCell,
-        PinnedWork, Pinning, Refusal, Similarity, SpaceUse, Storage,
+        CompactionFilter, ExpiryCursor, HashSelection, JobId, LoadedRecord, Lookup, Mutation, PageLimit,
+        PinnedCell, PinnedWork, Pinning, Refusal, Similarity, SpaceUse, Storage,
     },
     records::tree::{RangeSums, Sum, lasting},
     time::hlc::Hlc,
@@ -231,6 +231,11 @@ impl Storage for Store {
         self.engine.page(slot, after, limit)
     }
 
+    fn page_of_keys(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
+        self.touched = true;
+        self.engine.page_of_keys(slot, after, limit)
+    }
+
     fn page_in_bulk(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
         self.touched = true;
         self.engine.page_in_bulk(slot, after, limit)
@@ -296,6 +301,15 @@ impl Storage for Store {
 
     fn note_similar(&mut self, similarity: Similarity) {
         self.engine.note_similar(similarity);
+    }
+
+    fn start_filter(&mut self, slot: Slot, filter: CompactionFilter) {
+        self.touched = true;
+        self.engine.start_filter(slot, filter);
+    }
+
+    fn is_filtering(&self, slot: Slot) -> bool {
+        self.engine.is_filtering(slot)
     }
 
     fn slot_meta(&self, slot: Slot) -> Option<Bytes> {

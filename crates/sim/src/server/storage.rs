@@ -10,8 +10,8 @@ use clockwise_core::{
     membership::{identity::Identity, upgrade::FormatVersion},
     protocol::message::ProtocolLevel,
     records::storage::{
-        ExpiryCursor, HashSelection, JobId, LoadError, Loaded, LoadedRecord, Lookup, Mutation, PageLimit,
-        PinnedCell, PinnedWork, Pinning, Probe, Refusal, Similarity, SpaceUse, Storage,
+        CompactionFilter, ExpiryCursor, HashSelection, JobId, LoadError, Loaded, LoadedRecord, Lookup,
+        Mutation, PageLimit, PinnedCell, PinnedWork, Pinning, Probe, Refusal, Similarity, SpaceUse, Storage,
     },
     records::tree::{RangeSums, Sum},
     records::{counts::HiddenCounts, slot::Slot},
@@ -321,6 +321,10 @@ impl Storage for ShardStore {
         self.engine.page(slot, after, limit)
     }
 
+    fn page_of_keys(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
+        self.engine.page_of_keys(slot, after, limit)
+    }
+
     fn page_in_bulk(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
         self.engine.page_in_bulk(slot, after, limit)
     }
@@ -376,6 +380,15 @@ impl Storage for ShardStore {
 
     fn note_similar(&mut self, similarity: Similarity) {
         self.engine.note_similar(similarity);
+    }
+
+    fn start_filter(&mut self, slot: Slot, filter: CompactionFilter) {
+        self.is_due = true;
+        self.engine.start_filter(slot, filter);
+    }
+
+    fn is_filtering(&self, slot: Slot) -> bool {
+        self.engine.is_filtering(slot)
     }
 
     fn slot_meta(&self, slot: Slot) -> Option<Bytes> {

@@ -46,7 +46,7 @@ pub(super) fn check(
     if !table.has_filter() {
         report.add(&*path, None, What::Filter, Vec::new());
     }
-    if table.has_damaged_expiry_index() {
+    if table.has_damaged_indexes() {
         report.add(&*path, None, What::ExpiryIndex, Vec::new());
     }
     let damage = table.damage();

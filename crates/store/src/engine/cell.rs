@@ -64,7 +64,7 @@ pub(crate) struct Cell {
     /// yet apply the later drop applies the earlier one. Otherwise the entries that the earlier drop hides would look as new as
     /// the entries that they are merged with.
     earlier: Vec<(usize, Lsn)>,
-    /// How many drops were forgotten because nothing that they hide is left. If this count has changed since a lookup started,
+    /// Rises when a merge has left records out, or a drop is forgotten. If this count has changed since a lookup started,
     /// the lookup must search again.
     pub(crate) drops_over: u64,
     /// The per-slot state in the manifest on disk.
@@ -97,6 +97,7 @@ pub(crate) struct CellWork {
     pub(crate) resting: bool,
     /// A drop has become durable, or the tables have changed, since they were last checked for dropped data.
     pub(crate) reclaim_due: bool,
+    pub(crate) filters: Vec<super::compaction_filter::SlotFilter>,
 }
 
 /// A change of the set of tables.
@@ -123,7 +124,7 @@ pub(crate) struct Installing {
 pub(crate) struct Compaction {
     /// The numbers of the merged tables.
     pub(crate) merged: Vec<u64>,
-    /// Whether the merge may have left out entries of dropped slots. The merged table does not show that.
+    /// Whether the merge may have left out entries of dropped slots, or filtered ones. The merged table does not show that.
     pub(crate) left_out: bool,
 }
 
@@ -331,7 +332,7 @@ impl Cell {
             Mutation::Tree { live, hidden, sums } => {
                 self.change_hidden(slot, |counts| counts.clone_from(hidden));
                 self.live[place(slot)] = live as i64;
-                self.trees.set(place(slot), Some(sums));
+                self.trees.set_exact(place(slot), sums);
                 self.active.touch(lsn);
             }
             Mutation::Resize(database, bytes) => {
@@ -354,7 +355,7 @@ impl Cell {
                 self.live[place(slot)] = 0;
                 self.hidden.remove(&place(slot));
                 self.trees.set_ranges(place(slot), None);
-                self.trees.set(place(slot), Some(&[]));
+                self.trees.set_exact(place(slot), &[]);
             }
         }
     }

@@ -109,8 +109,13 @@ impl OpenListing {
         }
         let from = self.selection.spans[0].from;
         self.names.retain(|owner, _| from < self.window.to && tables.iter().any(|it| it.owner() == *owner));
-        let counts = tables.iter().filter_map(|it| it.properties()?.slots().find(|it| it.slot == self.slot));
-        let (entries, bytes) = counts.fold((1, 0), |all, it| (all.0 + it.entries, all.1 + it.raw_bytes));
+        let counts = tables.iter().filter_map(|table| {
+            let count = table.properties()?.slots().find(|it| it.slot == self.slot)?;
+            let bytes =
+                if table.has_key_blocks() { count.entries * self.name_bytes as u64 } else { count.raw_bytes };
+            Some((count.entries, bytes))
+        });
+        let (entries, bytes) = counts.fold((1, 0), |all, it| (all.0 + it.0, all.1 + it.1));
         if self.names.is_empty() {
             self.window.to = 1 << POINT_HASH_BITS;
         }

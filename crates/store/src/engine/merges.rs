@@ -6,6 +6,7 @@ use super::{
     cell::Edit,
     checkpoint::Making,
     compaction::{self, Run},
+    compaction_filter::SlotFilter,
     erase,
     memory::Builds,
     ranges::{file_bytes, runs},
@@ -28,8 +29,17 @@ impl Engine {
             return self.plan_compaction(jobs);
         }
         self.adjust_ranges();
+        let (damages, free_bytes) = (&self.damages, self.space.last.available_bytes);
+        let due = |(at, cell)| Some((at, SlotFilter::next_table(cell, damages, free_bytes)?));
+        let unfiltered = Vec::from_iter(self.cells.iter_mut().enumerate().filter_map(due));
         // These merges come in long series, during which flushes must not stall.
-        if runs <= SLOW_RUNS.get() {
+        if let Some((at, table)) = unfiltered.into_iter().find(|(at, _)| !self.cells[*at].work.resting)
+            && runs <= SLOW_RUNS.get()
+            && !self.failed
+        {
+            self.merge(at, table..table + 1, false, jobs);
+        }
+        if self.merges.is_empty() && runs <= SLOW_RUNS.get() {
             self.plan_shrink(jobs);
         }
         if self.merges.is_empty() && runs <= SLOW_RUNS.get() {
@@ -157,13 +167,13 @@ impl Engine {
         }
     }
 
-    /// Rewrites a table that lacks the hash index of a large slot or its expiry index, if the disk has space to spare.
+    /// Rewrites a table that lacks the hash index of a large slot or its other indexes, if the disk has space to spare.
     fn plan_indexing(&mut self, jobs: &mut Vec<Job>) {
         let spare_bytes = self.space.last.available_bytes.saturating_sub(self.space.reserve_bytes);
         let next =
             self.cells.iter().enumerate().filter(|(_, cell)| !cell.work.resting).find_map(|(at, cell)| {
                 let is_due = |table: &Arc<Table>| {
-                    (cell.lacks_hash_index(table) || table.needs_expiry_index())
+                    (cell.lacks_hash_index(table) || table.needs_indexes())
                         && table.info().file_bytes < spare_bytes / 2
                         && self.damages.is_mergeable(table, &Drops::default())
                 };
@@ -256,7 +266,11 @@ impl Engine {
         {
             builder.compression = options.cold_compression;
         }
-        let drops = self.drops_to_apply(at);
+        let (drops, filters) = (self.drops_to_apply(at), SlotFilter::in_force(&self.cells[at]));
+        if !filters.is_empty() {
+            // Lookups would still find the filtered records there.
+            self.retain_nothing(at);
+        }
         let cell = &mut self.cells[at];
         let end = cell
             .ranges
@@ -270,6 +284,7 @@ impl Engine {
             inputs: cell.tables[tables].to_vec(),
             keys,
             drops,
+            filters,
             nothing_left,
             builder,
             promised_bytes,
@@ -279,7 +294,7 @@ impl Engine {
     }
 
     pub(super) fn compact_done(&mut self, done: CompactDone) {
-        let CompactDone { cell, inputs, drops, result, .. } = done;
+        let CompactDone { cell, inputs, drops, is_filtered, result, .. } = done;
         let at = usize::from(cell) / self.settings.shards;
         match result {
             Ok(tables) => {
@@ -287,11 +302,13 @@ impl Engine {
                 self.stats.compacted_in_bytes += file_bytes(&inputs);
                 self.stats.compacted_out_bytes += file_bytes(&tables);
                 let inputs = inputs.iter().map(|table| table.info().number).collect();
-                let left_out = !drops.is_empty();
+                let left_out = is_filtered || !drops.is_empty();
                 self.cells[at].work.edits.push(Edit::Compacted { inputs, tables, left_out });
             }
             Err(failure) => {
                 self.stats.failed_jobs += 1;
+                // The records that stay may not fit on the disk, and GC of the slot waits for the filter.
+                self.cells[at].work.filters.iter_mut().for_each(SlotFilter::give_up);
                 if self.merges.end(&inputs) {
                     self.full_merges.fail();
                 }

@@ -400,7 +400,9 @@ impl Engine {
             self.retire(at, frozen);
         }
         let cell = &mut self.cells[at];
-        if next.compaction.is_some() {
+        if let Some(compaction) = &next.compaction {
+            // A lookup that is under way may return a record that a filter has dropped.
+            cell.drops_over += u64::from(compaction.left_out);
             if self.merges.end(&next.gone) {
                 self.full_merges.end();
             }

@@ -15,7 +15,7 @@ use super::{
 use crate::{
     damage::SlotRange,
     drops::Drops,
-    table::{Entries, ExpiringRecords, KeyRef, Merge, MergeError, Stream, Table, TableValue},
+    table::{Entries, ExpiringRecords, KeyRef, KeyStream, Merge, MergeError, Stream, Table, TableValue},
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -41,6 +41,7 @@ pub(super) enum PageKind {
     Plain,
     Newer(Hlc),
     Bulk,
+    Keys,
 }
 
 /// The range to read: slots of one cell, in order.
@@ -79,13 +80,14 @@ enum ScanSource {
     /// The sorted entries of a memtable that are still to come, and the value of the current one.
     Sorted(IntoIter<Head>, TableValue),
     Table(Box<Stream>),
+    Keys(Box<KeyStream>),
 }
 
 /// The range of a scan, and the drops that it applies to all sources.
 struct Bounds {
     range: ScanRange,
     drops: Drops,
-    reads_ahead: bool,
+    kind: PageKind,
 }
 
 /// A source, limited to the range and without dropped slots.
@@ -159,7 +161,7 @@ impl Engine {
         let (id, slot) = (JobId(self.next_job), range.first);
         self.next_job += 1;
         let (at, mut records) = (self.place(slot), limit.records);
-        if kind != PageKind::Plain {
+        if matches!(kind, PageKind::Newer(_) | PageKind::Bulk) {
             self.erasure.note_transfer();
         }
         if kind == PageKind::Bulk {
@@ -199,7 +201,7 @@ impl Engine {
         }
         let cell = &self.cells[at];
         let drops = cell.drops_between(range.first, range.last);
-        let bounds = Arc::new(Bounds { range, drops, reads_ahead: kind == PageKind::Bulk });
+        let bounds = Arc::new(Bounds { range, drops, kind });
         let input = |source, newest| ScanInput {
             source,
             newest,
@@ -340,7 +342,9 @@ impl ScanSource {
                 return;
             }
             ScanSource::Closed(frozen) => copied(&frozen.memtable, range, None, usize::MAX),
-            ScanSource::Sorted(..) | ScanSource::InPlace(..) | ScanSource::Table(_) => return,
+            ScanSource::Sorted(..) | ScanSource::InPlace(..) | ScanSource::Table(_) | ScanSource::Keys(_) => {
+                return;
+            }
         };
         heads.sort_unstable_by(|left, right| left.0.cmp(&right.0));
         *self = ScanSource::Sorted(heads.into_iter(), TableValue::Forgotten);
@@ -350,6 +354,7 @@ impl ScanSource {
         match self {
             ScanSource::Copied(_) | ScanSource::Closed(_) => Ok(false),
             ScanSource::Table(stream) => stream.advance(key),
+            ScanSource::Keys(stream) => stream.advance(key),
             ScanSource::InPlace(frozen, cursor) => {
                 let Some(entry) = cursor.advance(&frozen.memtable) else { return Ok(false) };
                 key.clear();
@@ -367,7 +372,7 @@ impl ScanSource {
 
 impl Entries for ScanInput {
     fn advance(&mut self, stored: &mut Vec<u8>) -> Result<bool, LoadError> {
-        let Bounds { range, drops, reads_ahead } = &*self.bounds;
+        let Bounds { range, drops, kind } = &*self.bounds;
         loop {
             while self.source.advance(stored)?
                 && let Some(key) = KeyRef::parse(stored).filter(|key| key.slot <= range.last)
@@ -377,9 +382,13 @@ impl Entries for ScanInput {
                 }
             }
             let Some(table) = self.later.next() else { return Ok(false) };
-            let mut stream = Box::new(table.stream_past(drops, Some(range.from()), Some(range.last)));
-            stream.reads_ahead = *reads_ahead;
-            self.source = ScanSource::Table(stream);
+            self.source = if *kind == PageKind::Keys && table.has_key_blocks() {
+                ScanSource::Keys(Box::new(KeyStream::new(&table, range.from())))
+            } else {
+                let mut stream = Box::new(table.stream_past(drops, Some(range.from()), Some(range.last)));
+                stream.reads_ahead = *kind == PageKind::Bulk;
+                ScanSource::Table(stream)
+            };
             (self.newest, self.owner) = (table.info().newest, Some(table.owner()));
         }
     }
@@ -387,6 +396,7 @@ impl Entries for ScanInput {
     fn record(&self) -> Option<&[u8]> {
         match &self.source {
             ScanSource::Table(stream) => stream.record(),
+            ScanSource::Keys(stream) => stream.record(),
             ScanSource::InPlace(frozen, cursor) => cursor.current(&frozen.memtable)?.record(),
             ScanSource::Sorted(_, TableValue::Record(record)) => Some(record),
             ScanSource::Sorted(..) | ScanSource::Copied(_) | ScanSource::Closed(_) => None,
@@ -396,6 +406,7 @@ impl Entries for ScanInput {
     fn skip_damage(&mut self) -> Result<Vec<u8>, LoadError> {
         match &mut self.source {
             ScanSource::Table(stream) => stream.skip_damage(),
+            ScanSource::Keys(stream) => stream.skip_damage(),
             // Memtables have no damaged blocks to skip.
             ScanSource::Copied(_)
             | ScanSource::Closed(_)

@@ -44,6 +44,8 @@ pub(crate) struct Trees {
     special: Places,
     /// The places that have a sum, or whose sums are not known.
     summed: Places,
+    /// The places whose sums may include records that a compaction filter has dropped.
+    stale: Places,
     /// By slot index, so that a row is found without reading anything else. Empty as long as no slot has needed one.
     rows: Vec<Row>,
     /// By slot index: the number of its list in `lists`, or [`NO_LIST`]. Empty as long as no slot has had a list.
@@ -64,6 +66,7 @@ impl Trees {
             depths: vec![ROW; PLACES],
             special: Places::default(),
             summed: Places::default(),
+            stale: Places::default(),
             rows: Vec::new(),
             list_of: Vec::new(),
             lists: Vec::new(),
@@ -133,12 +136,13 @@ impl Trees {
         prefetch(self.rows.get(place));
     }
 
-    /// A copy for the manifest, which does not keep trees with very many sums. Such trees are computed again after a start.
+    /// A copy for the manifest, which does not keep stale trees, nor those with very many sums. Such trees are computed again after a start.
     pub(crate) fn as_kept(&self) -> Trees {
         let mut kept = Trees {
             depths: self.depths.clone(),
             special: self.special,
             summed: self.summed,
+            stale: Places::default(),
             rows: self.rows.clone(),
             list_of: self.list_of.clone(),
             lists: vec![Arc::default(); self.lists.len()],
@@ -151,7 +155,24 @@ impl Trees {
                 Some(_) => kept.set_depth(place, UNKNOWN),
             }
         }
+        for place in std::iter::successors(self.stale.next(0), |place| self.stale.next(place + 1)) {
+            kept.set(place, None);
+        }
         kept
+    }
+
+    pub(crate) fn mark_stale(&mut self, place: usize) {
+        self.stale.set(place, true);
+    }
+
+    pub(crate) fn is_stale(&self, place: usize) -> bool {
+        self.stale.has(place)
+    }
+
+    /// Replaces the sums of a slot by those of its records.
+    pub(crate) fn set_exact(&mut self, place: usize, sums: &[Sum]) {
+        self.stale.set(place, false);
+        self.set(place, Some(sums));
     }
 
     /// Whether the slot has a sum, or its sums are not known.

@@ -12,9 +12,10 @@ use super::{
     fences, hash,
     hash_index::{EntryPosition, HashIndex, HashIndexBuilder, IndexedSlots},
     index::{Index, Partitioned, encode_flat},
+    key_blocks::{KeyBlocks, KeyBlocksBuilder},
     owner, path,
     properties::{SlotCounter, join_times},
-    reader::{Footer, header},
+    reader::{Footer, encode_directories, header},
 };
 use crate::{
     disk::{Disk, DiskFile},
@@ -41,7 +42,7 @@ pub struct BuilderOptions {
     pub flat_index_bytes: usize,
     /// Returns the time of a record.
     pub record_time: RecordTime,
-    /// Returns the expiry of a record. Without it the table gets no expiry index.
+    /// Returns the expiry of a record. Without it the table gets neither an expiry index nor key blocks.
     pub record_expiry: Option<RecordTime>,
     /// Syncs the part of the file that is written.
     pub sync_part: SyncPart,
@@ -66,6 +67,7 @@ pub struct Builder {
     hashes: Vec<u64>,
     hash_index: Option<HashIndexBuilder>,
     expiry_index: ExpiryIndexBuilder,
+    key_blocks: Option<Box<KeyBlocksBuilder>>,
     slots: SlotCounter,
     times: Option<(u64, u64)>,
     properties: Properties,
@@ -155,6 +157,7 @@ impl Builder {
             hashes: Vec::new(),
             hash_index: options.indexed.map(HashIndexBuilder::new),
             expiry_index: ExpiryIndexBuilder::default(),
+            key_blocks: options.record_expiry.map(|_| Box::default()),
             slots: SlotCounter::default(),
             times: None,
             properties: Properties::default(),
@@ -191,6 +194,7 @@ impl Builder {
                 block: self.properties.blocks as u32,
             });
         }
+        self.key_blocks.take_if(|it| !it.add(parsed, value, self.info.raw_bytes));
         if let Some(index) = &mut self.hash_index {
             index.add(
                 parsed,
@@ -275,8 +279,12 @@ impl Builder {
         let (index, index_place) = self.write_index()?;
         let filter = std::mem::replace(&mut self.filter, BloomBuilder::new(0, 1)).finish();
         let filter_place = self.section(filter.bytes(), false)?;
+        let key_blocks = match self.key_blocks.take() {
+            Some(builder) => builder.finish(self.info.raw_bytes, |raw| self.section(raw, true))?,
+            None => KeyBlocks::default(),
+        };
         let expiry_index = self.write_expiry_index()?;
-        let expiries = expiry_index.as_ref().map(ExpiryIndex::encode);
+        let expiries = expiry_index.as_ref().map(|it| encode_directories(it, &key_blocks));
         let expiry_bytes = expiries.as_ref().map_or(0, |raw| envelope::HEADER_BYTES + raw.len());
         let (hash_index, directory_bytes) = self.write_hash_index()?;
         let Builder { cell, mut out, slots, times, properties, mut info, .. } = self;
@@ -313,7 +321,8 @@ impl Builder {
             filter: Some(filter),
             hash_index,
             expiry_index,
-            needs_expiry_index: false.into(),
+            key_blocks,
+            needs_indexes: false.into(),
             properties,
         };
         Ok(Table { owner, path, info, body: Ok(body), markers: Default::default() })

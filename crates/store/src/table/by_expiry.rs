@@ -59,14 +59,13 @@ impl ExpiringRecords {
     /// Reads a table from this block on. Returns the block at which the next page goes on, if this one is full.
     pub(crate) fn read_table(&mut self, table: &Table, mut from: u32) -> Result<Option<u32>, LoadError> {
         let body = table.body()?;
-        while let Some(index) = body.expiry_index.as_ref().filter(|_| !body.needs_expiry_index.load(Relaxed))
-        {
+        while let Some(index) = body.expiry_index.as_ref().filter(|_| !body.needs_indexes.load(Relaxed)) {
             let item = ExpiryItem { slot: self.slot, second: self.second, block: from };
             let (blocks, next) = match index.blocks(item, |place| table.read_block(place)) {
                 Ok(found) => found,
                 Err(LoadError::Io) => return Err(LoadError::Io),
                 Err(LoadError::Damaged) => {
-                    body.needs_expiry_index.store(true, Relaxed);
+                    body.needs_indexes.store(true, Relaxed);
                     break;
                 }
             };
@@ -83,7 +82,7 @@ impl ExpiringRecords {
         for block in first.max(from)..body.properties.blocks as u32 {
             if self.is_full() {
                 // The slot has more than a page in this table.
-                body.needs_expiry_index.fetch_or(from > first, Relaxed);
+                body.needs_indexes.fetch_or(from > first, Relaxed);
                 return Ok(Some(block));
             }
             if !self.read_block(table, block)? {

@@ -1,7 +1,6 @@
 //! Some entries of a table without their values, in memory and in the order of their hashes.
 
-use super::{Entries, KeyRef, Table};
-use crate::drops::Drops;
+use super::{Entries, KeyRef, KeyStream, Table};
 use clockwise_core::records::{
     slot::Slot,
     storage::{HashSelection, LoadError, without_values},
@@ -85,7 +84,7 @@ impl TableNames {
         most_bytes: usize,
     ) -> Result<usize, LoadError> {
         let NamesProgress::Reading(next) = &self.progress else { return Ok(0) };
-        let mut stream = table.stream_past(&Drops::default(), Some(KeyRef { slot, key: next }), Some(slot));
+        let mut stream = KeyStream::new(table, KeyRef { slot, key: next });
         let (mut stored, mut bytes) = (Vec::new(), 0);
         while stream.advance(&mut stored)?
             && let Some(KeyRef { key, .. }) = KeyRef::parse(&stored).filter(|key| key.slot == slot)

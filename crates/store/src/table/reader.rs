@@ -3,7 +3,8 @@
 
 use super::{
     Broken, FOOTER_BYTES, HEADER_BYTES, Properties, Table, TableBody, TableInfo, VERSION, bloom::Bloom,
-    compress, envelope, expiry_index::ExpiryIndex, hash_index::HashIndex, index::Index, owner, path,
+    compress, envelope, expiry_index::ExpiryIndex, hash_index::HashIndex, index::Index,
+    key_blocks::KeyBlocks, owner, path,
 };
 use crate::{
     checksum,
@@ -12,7 +13,7 @@ use crate::{
     limits::INDEX_BYTES,
 };
 use bytes::Bytes;
-use clockwise_core::base::varint::Malformed;
+use clockwise_core::base::varint::{Malformed, Reader};
 use rustix::io::Errno;
 use std::io;
 
@@ -81,9 +82,9 @@ pub fn open(disk: &dyn Disk, cell: u16, listed: TableInfo) -> Result<Table, Open
     let path = path(cell, listed.number);
     let owner = owner(cell, listed.number);
     let why = match open_parts(disk, &path, owner, &listed) {
-        Ok(Some((file, Parts { index, filter, hash_index, expiry_index, properties }))) => {
-            let needs_expiry_index = expiry_index.is_err().into();
-            let expiry_index = expiry_index.unwrap_or_default();
+        Ok(Some((file, Parts { index, filter, hash_index, directories, properties }))) => {
+            let needs_indexes = directories.is_err().into();
+            let (expiry_index, key_blocks) = directories.unwrap_or_default();
             let body = TableBody {
                 read_ahead: Default::default(),
                 file,
@@ -91,7 +92,8 @@ pub fn open(disk: &dyn Disk, cell: u16, listed: TableInfo) -> Result<Table, Open
                 filter,
                 hash_index,
                 expiry_index,
-                needs_expiry_index,
+                key_blocks,
+                needs_indexes,
                 properties,
             };
             return Ok(Table { owner, path, info: listed, body: Ok(body), markers: Default::default() });
@@ -157,7 +159,7 @@ struct Parts {
     index: Index,
     filter: Option<Bloom>,
     hash_index: Option<HashIndex>,
-    expiry_index: Result<Option<ExpiryIndex>, Malformed>,
+    directories: Result<(Option<ExpiryIndex>, KeyBlocks), Malformed>,
     properties: Properties,
 }
 
@@ -198,11 +200,33 @@ fn read_parts(file: &dyn DiskFile, owner: u64, listed: &TableInfo) -> Result<Opt
             .and_then(|raw| HashIndex::decode(raw).ok()),
     };
     let properties_end = footer.properties.0 + footer.properties.1;
-    let expiry_index = match footer_at - properties_end {
-        0 => Ok(None),
-        bytes => section((properties_end, bytes))?.ok_or(Malformed).and_then(ExpiryIndex::decode).map(Some),
+    let directories = match footer_at - properties_end {
+        0 => Ok(Default::default()),
+        bytes => section((properties_end, bytes))?.ok_or(Malformed).and_then(decode_directories),
     };
-    Ok(Some(Parts { index, filter, hash_index, expiry_index, properties }))
+    Ok(Some(Parts { index, filter, hash_index, directories, properties }))
+}
+
+/// The first byte of the section behind the properties, if the directory of the key blocks precedes that of the expiry index.
+const WITH_KEY_BLOCKS: u8 = 2;
+
+pub(super) fn encode_directories(expiry_index: &ExpiryIndex, key_blocks: &KeyBlocks) -> Vec<u8> {
+    let mut out = Vec::new();
+    if !key_blocks.is_empty() {
+        out.push(WITH_KEY_BLOCKS);
+        key_blocks.encode(&mut out);
+    }
+    out.extend(expiry_index.encode());
+    out
+}
+
+fn decode_directories(section: Bytes) -> Result<(Option<ExpiryIndex>, KeyBlocks), Malformed> {
+    if section.first() != Some(&WITH_KEY_BLOCKS) {
+        return Ok((Some(ExpiryIndex::decode(section)?), KeyBlocks::default()));
+    }
+    let mut reader = Reader::new(section.slice(1..));
+    let key_blocks = KeyBlocks::decode(&mut reader)?;
+    Ok((Some(ExpiryIndex::decode(reader.take(reader.remaining())?)?), key_blocks))
 }
 
 /// A section's raw bytes; `None` if it is damaged.

@@ -465,6 +465,11 @@ impl Context<'_> {
         self.store.page_is_costly(slot)
     }
 
+    /// See [`Storage::page_of_keys`].
+    pub(crate) fn page_of_keys(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
+        self.store.page_of_keys(slot, after, limit)
+    }
+
     /// Begins to read a page of a slot. The page arrives later.
     pub(crate) fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
         self.store.page(slot, after, limit)

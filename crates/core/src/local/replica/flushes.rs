@@ -7,7 +7,7 @@ use crate::{
     protocol::message::ProtocolLevel,
     records::{key, slot::Slot, version::Record},
 };
-use alloc::{collections::BTreeMap, sync::Arc};
+use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 use bytes::Bytes;
 
 /// The flushes of a slot at one owner.
@@ -31,6 +31,14 @@ impl FlushMarkers {
     /// The key of the slot's marker.
     pub(crate) fn key(slot: Slot, cx: &mut Context<'_>) -> Bytes {
         cx.replica.flushes.entry(slot).0.clone()
+    }
+
+    /// Lets [`FlushMarkers::unreclaimed`] include the flushes before a restart.
+    pub(crate) fn track_all(cx: &mut Context<'_>) {
+        let slots = cx.summed_slots(0).map(|(_, slot)| slot).filter(|slot| cx.hidden(*slot).has_namespace());
+        for slot in Vec::from_iter(slots) {
+            cx.replica.flushes.entry(slot);
+        }
     }
 
     /// Whether the slot's marker was used or written since the start.

@@ -17,7 +17,7 @@
 //! | `quorum` | how many answers a level needs, also by data centre |
 //! | `trees` | the sums of slots, which are counted again from time to time |
 //! | `size`, `quota` | the bytes of namespaces; their limits and their eviction |
-//! | `flushes`, `names` | the flush markers of namespaces; the names of their keys, in memory |
+//! | `flushes`, `flush_removal`, `names` | the flush markers of namespaces; the removal of their flushed records; the names of their keys, in memory |
 //! | `uses` | which keys were used, for LRU and LFU |
 //! | `observers`, `expiries` | the namespaces with notifications or tracking, and when their keys expire |
 //! | `range_sums` | which slots have range sums, and reading them by hash |
@@ -42,6 +42,7 @@ mod backlog;
 pub(crate) mod bulk;
 mod expiries;
 mod fast;
+mod flush_removal;
 mod flushes;
 mod growth;
 mod intents;
@@ -71,6 +72,7 @@ pub(crate) use context::{Context, Load, ShardEnv};
 
 pub(crate) use audited::report_receipt;
 pub(crate) use fast::{RecordUse, Replacement};
+pub(crate) use flush_removal::FlushRemovals;
 pub(crate) use flushes::{FlushMarkers, KnownFlushes};
 pub(crate) use growth::{Growth, use_of_change};
 pub(crate) use intents::{NotedIntents, has_lasting_internal_keys};
@@ -116,6 +118,7 @@ pub(crate) struct Replica {
     pub(crate) uses: uses::UseTracker,
     intents: NotedIntents,
     flushes: FlushMarkers,
+    removals: FlushRemovals,
     names: NameIndexes,
     observed_slots: ObservedSlots,
     /// The expired keys that this shard has counted, and not reported yet.
@@ -151,6 +154,7 @@ impl Replica {
         self.acceptor.records_lost(slot);
         self.audits.records_lost(slot);
         self.flushes.forget(slot);
+        self.removals.forget(slot);
         self.names.forget(slot);
         self.observed_slots.records_lost(slot);
     }

@@ -134,7 +134,7 @@ impl NameIndexes {
         {
             return IndexState::Absent;
         }
-        let scan = Some((cx.page(slot, Some(namespace.key_prefix()), page_limit()), BTreeSet::new()));
+        let scan = Some((cx.page_of_keys(slot, Some(namespace.key_prefix()), page_limit()), BTreeSet::new()));
         cx.replica
             .names
             .indexes
@@ -208,7 +208,7 @@ impl NameIndexes {
             return true;
         }
         if let (Ok(PageEnd::More), Some((last, _))) = (page.result, page.records.last().filter(is_own)) {
-            index.scan = Some((cx.page(slot, Some(last.clone()), page_limit()), BTreeSet::new()));
+            index.scan = Some((cx.page_of_keys(slot, Some(last.clone()), page_limit()), BTreeSet::new()));
         }
         cx.replica.names.indexes.insert(slot, index);
         true

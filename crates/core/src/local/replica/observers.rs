@@ -133,6 +133,14 @@ impl ObservedSlots {
         self.slots.entry(slot).and_modify(|it| *it = ObservedSlot::new(it.observers));
     }
 
+    /// Records have gone without a change. GC goes on waiting for the expiries that are not decided.
+    pub(super) fn index_again(slot: Slot, cx: &mut Context<'_>) {
+        if let Some(it) = cx.replica.observed_slots.slots.get_mut(&slot) {
+            it.since_ms = it.earliest_unreported_ms().map(|from_ms| from_ms.min(cx.now.wall_ms));
+            (it.expiries, it.scan, it.is_scan_incomplete) = Default::default();
+        }
+    }
+
     #[inline]
     pub(super) fn indexes(slot: Slot, key: &[u8], cx: &Context<'_>) -> bool {
         ObservedSlots::of(slot, cx)

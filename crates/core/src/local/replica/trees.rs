@@ -7,7 +7,7 @@
 //! A recount is exact although writes continue. It adds up the pages, each a snapshot from when it was requested, and all later changes to
 //! their keys. Other modules answer the requests of other owners.
 
-use super::{Context, scrub_pace::ScrubPace, size};
+use super::{Context, FlushRemovals, scrub_pace::ScrubPace, size};
 use crate::{
     bug::Bug,
     limits::{SCRUB_AGAIN_MS, SCRUB_BYTES, SCRUB_PAUSE_MS, SCRUB_RECORDS, SCRUB_WAITING, TREE_DEPTH_LEAST},
@@ -184,6 +184,8 @@ impl Context<'_> {
             self.replica.trees.regular.take_if(|count| count.slot == slot);
             self.replica.trees.urgent = Some(self.begin_count(slot));
         }
+        // Records that a filter drops meanwhile would stay in the count.
+        self.replica.trees.urgent.take_if(|count| self.store.is_filtering(count.slot));
         if let Some(count) = self.replica.trees.urgent.as_mut().filter(|count| count.job.is_none()) {
             count.ask(self.store);
         }
@@ -303,16 +305,18 @@ impl Context<'_> {
             None => self.sums(slot).is_some_and(|sums| !sums.is_empty()),
         };
         let is_due =
-            |(_, slot): &(usize, Slot)| !self.is_partial(*slot) && counted != Some(*slot) && has_sums(*slot);
+            |(_, slot): &(usize, Slot)| self.scrubs(*slot) && counted != Some(*slot) && has_sums(*slot);
         let behind = self.summed_slots(self.replica.trees.next);
         let (place, slot) = behind.chain(self.summed_slots(0)).find(is_due)?;
         self.replica.trees.next = place + 1;
         Some(slot)
     }
 
-    /// Whether this shard may count the slot: the slot is in one of its cells, and not known to be incomplete.
+    /// Whether this shard may count the slot: the slot is in one of its cells, not known to be incomplete, and not being filtered.
     fn scrubs(&self, slot: Slot) -> bool {
-        slot.cell() % self.config.shards == self.config.shard && !self.is_partial(slot)
+        slot.cell() % self.config.shards == self.config.shard
+            && !self.is_partial(slot)
+            && !self.store.is_filtering(slot)
     }
 
     /// The next slot whose sums are not known. Slots that could not be read get at most every second turn, because they
@@ -371,14 +375,17 @@ impl Context<'_> {
             && self.store.live(slot) == live
             && self.range_sums(slot) == count.ranges.as_ref()
             && *self.store.hidden(slot) == count.hidden;
-        if right || !self.admits_cleanup() {
+        let is_stale = FlushRemovals::is_running(slot, self);
+        if right && !is_stale || !self.admits_cleanup() {
             return;
         }
         let wrong = |sums: &[Sum]| !tree::differing(sums, count.sums.list(), Hlc::ZERO).is_empty();
         let ranges = self.range_sums(slot).zip(count.ranges.as_ref());
-        if known.as_deref().is_some_and(wrong)
-            || ranges.is_some_and(|(kept, counted)| kept.sum(1) != counted.sum(1))
-        {
+        let is_wrong = known.as_deref().is_some_and(wrong)
+            || ranges.is_some_and(|(kept, counted)| kept.sum(1) != counted.sum(1));
+        if is_stale {
+            self.replica.removals.counted(slot);
+        } else if is_wrong {
             self.replica.trees.repaired += 1;
             self.out.events.push(Event::TreeRepaired);
         }

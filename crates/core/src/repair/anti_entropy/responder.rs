@@ -13,7 +13,7 @@ use crate::{
         EXCHANGE_WAIT_MS, ROUND_WATCHED, SCRUB_BYTES, SCRUB_RECORDS,
     },
     local::audit::{HashedItem, Transfer, TransferKind},
-    local::replica::Context,
+    local::replica::{Context, FlushRemovals},
     protocol::message::{Body, Exchange, ListEnd, Stamp, Watermarks},
     protocol::task::{ExchangeTask, Task},
     records::storage::{JobId, Page, PageLimit},
@@ -108,6 +108,12 @@ impl KeyListing {
         self.keys.push((key.clone(), (item.digest >> 64) as u64));
         Some(listed)
     }
+}
+
+/// `None` if the root says nothing. A new owner that catches up must not mistake an incomplete copy for an empty one.
+fn comparable_root(slot: Slot, cx: &Context<'_>) -> Option<u128> {
+    let is_known = !cx.withholds(slot) && cx.has_sums(slot) && !FlushRemovals::is_running(slot, cx);
+    (is_known && !cx.acceptor().may_lack_earlier_decision(slot)).then(|| cx.root(slot))
 }
 
 /// A list of records that is being prepared.
@@ -239,17 +245,21 @@ impl Responder {
         match request {
             Exchange::Slots { group, .. } => {
                 let slots = shared.of_group(slot.cell(), group);
-                // A new owner that catches up must not mistake an incomplete copy for an empty one.
-                let known = |slot: Slot| {
-                    !cx.withholds(slot) && cx.has_sums(slot) && !cx.acceptor().may_lack_earlier_decision(slot)
-                };
-                let roots =
-                    slots.map(|slot| if known(slot) { cx.root(slot) } else { UNKNOWN_ROOT }).collect();
+                let roots = slots.map(|slot| comparable_root(slot, cx).unwrap_or(UNKNOWN_ROOT)).collect();
                 self.reply(requester, Exchange::SlotRoots { session, group, roots }, cx);
             }
             // Under the same layout, peers send all other requests only for shared slots.
             _ if !is_shared => {}
             _ if cx.withholds(slot) || cx.acceptor().may_lack_earlier_decision(slot) => {
+                self.reply(requester, Exchange::Incomplete { session }, cx);
+            }
+            // The peer would fetch the flushed records that it has removed.
+            Exchange::Sums { .. }
+            | Exchange::Keys { .. }
+            | Exchange::Ranges { .. }
+            | Exchange::RangeKeys { .. }
+                if FlushRemovals::is_running(slot, cx) =>
+            {
                 self.reply(requester, Exchange::Incomplete { session }, cx);
             }
             Exchange::Sums { watermarks, watch, .. } => {

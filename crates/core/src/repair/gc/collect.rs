@@ -14,7 +14,7 @@ use crate::{
         GC_CANDIDATE_BYTES, GC_TICK_KEYS, SCRUB_BYTES, SCRUB_RECORDS, SWEEP_PAGE_RECORDS, SWEEP_PAUSE_MS,
         SWEEP_READS_PER_KEY, SWEEP_RECORDS_PER_PAUSE_MS, SWEEP_TICK_RECORDS, SWEEPS,
     },
-    local::replica::{Context, Current},
+    local::replica::{Context, Current, FlushRemovals},
     protocol::task::{GcTask, Task},
     records::storage::{ExpiryCursor, JobId, Page, PageEnd, PageLimit},
     records::tree,
@@ -96,6 +96,12 @@ impl GarbageCollector {
         self.sweeps.insert(slot, Sweep { job: None, scope, adds_candidates, read: 0, due });
     }
 
+    /// Starts the sweep of a [removal](FlushRemovals), in place of any other.
+    pub(super) fn sweep_whole(&mut self, slot: Slot, cx: &Context<'_>) {
+        let (scope, due) = (SweepScope::Slot { after: None }, cx.live(slot));
+        self.sweeps.insert(slot, Sweep { job: None, scope, adds_candidates: false, read: 0, due });
+    }
+
     /// Notes a key that becomes collectable when the GC watermark reaches `end`.
     pub(crate) fn note_expiry(&mut self, slot: Slot, key: Box<[u8]>, end: Hlc, cx: &Context<'_>) {
         if cx.expires_soon(end) && self.candidates.has_room(&key, candidate_bytes(cx)) {
@@ -169,10 +175,10 @@ impl GarbageCollector {
         let (adds_candidates, watermark) = (sweep.adds_candidates, gc_watermark(slot, cx));
         for (key, record) in &page.records {
             let Ok(record) = Record::decode(record.clone()) else { continue };
-            let Some(from) = tree::collectable_from(&record) else { continue };
-            if from <= watermark {
+            let from = tree::collectable_from(&record);
+            if from.is_some_and(|from| from <= watermark) || FlushRemovals::takes(slot, key, &record, cx) {
                 cx.look_up(slot, key.clone(), Task::Gc(Box::new(GcTask::Collect)));
-            } else if adds_candidates && cx.expires_soon(from) {
+            } else if let Some(from) = from.filter(|from| adds_candidates && cx.expires_soon(*from)) {
                 self.note_expiry(slot, key[..].into(), from, cx);
             }
         }
@@ -214,7 +220,12 @@ impl GarbageCollector {
         // A pending proposal may have been computed from the value that this record deletes.
         let is_needed =
             cx.acceptor().may_hold_proposal(slot, key) && !cx.config.bug.is(Bug::CollectedUnderProposal);
-        if is_collectable(slot, &current.record, cx) && !is_needed && cx.admits_cleanup() {
+        if is_needed || !cx.admits_cleanup() {
+            return;
+        }
+        if FlushRemovals::takes(slot, key, &current.record, cx) {
+            cx.forget(slot, key, current);
+        } else if is_collectable(slot, &current.record, cx) {
             cx.forget(slot, key, current);
             self.counters.collected += 1;
             self.counters.expired += u64::from(!current.record.versions.is_empty());

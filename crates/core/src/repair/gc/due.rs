@@ -5,7 +5,10 @@ use super::{GarbageCollector, participant::awaits_upgrade};
 use crate::{
     bug::Bug,
     limits::{GC_TICK_SLOTS, ROUND_MARGIN_MS, ROUND_SILENCE_MS, ROUNDS},
-    local::{hints::Hints, replica::Context},
+    local::{
+        hints::Hints,
+        replica::{Context, FlushRemovals},
+    },
     records::{slot::Slot, tree},
     time::hlc::Hlc,
 };
@@ -29,7 +32,7 @@ impl GarbageCollector {
     }
 
     fn check_slot(&mut self, slot: Slot, hints: &mut Hints, cx: &mut Context<'_>) {
-        if cx.leaves_total(slot).is_some() {
+        if cx.leaves_total(slot).is_some() || FlushRemovals::is_running(slot, cx) {
             return;
         }
         // The wall clock, not the hybrid clock: the hybrid clock stays ahead when all wall clocks are set back, so live
@@ -74,7 +77,7 @@ impl GarbageCollector {
         }
     }
 
-    fn may_begin_round(&self, slot: Slot, cx: &Context<'_>) -> bool {
+    pub(super) fn may_begin_round(&self, slot: Slot, cx: &Context<'_>) -> bool {
         let max_rounds = if cx.load.busy { ROUNDS.get() / 4 } else { ROUNDS.get() };
         let backs_off = self.backoffs.get(&slot).is_some_and(|until_ms| cx.now.mono_ms < *until_ms);
         let is_in_round = self.has_round(slot) || self.participations.contains_key(&slot);

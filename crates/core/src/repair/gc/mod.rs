@@ -15,6 +15,7 @@
 //! | `fetch` | fetching the records that a peer has and this server lacks |
 //! | `collect` | collecting records |
 //! | `candidates` | keys whose records become collectable soon |
+//! | `flushes` | rounds and sweeps after the flush of a namespace |
 //! | `stats` | counters, and the members that block GC |
 //!
 //! W never exceeds the write fence g. Anything unexpected voids the whole round: a restart, a new incarnation, a new layout, a
@@ -28,6 +29,7 @@ mod candidates;
 mod collect;
 mod due;
 mod fetch;
+mod flushes;
 mod participant;
 mod round;
 mod stats;
@@ -80,6 +82,8 @@ pub(crate) struct GarbageCollector {
     sweep_backoffs: BTreeMap<Slot, u64>,
     /// Where the next tick continues its scan over the slots.
     scan_from: usize,
+    /// When the flushes are checked next, in monotonic milliseconds.
+    flushes_from_ms: u64,
     counters: GcStats,
     backlog: GcBacklog,
     sent_bytes: u64,
@@ -110,6 +114,7 @@ impl GarbageCollector {
     /// Time passed.
     pub(crate) fn tick(&mut self, hints: &mut Hints, cx: &mut Context<'_>) {
         if cx.config.gc {
+            self.check_flushes(hints, cx);
             self.scan_slots(hints, cx);
             self.advance_sweeps(cx);
         }

@@ -12,7 +12,7 @@ use crate::{
     base::ids::MemberNumber,
     bug::Bug,
     limits::{ROUND_PARTICIPATIONS, ROUND_RENEW_MS, ROUND_TIMEOUT_MS},
-    local::replica::Context,
+    local::replica::{Context, FlushRemovals},
     protocol::message::{ProtocolLevel, RoundStep, Watermarks},
     protocol::task::{FetchOutcome, Waiter},
     records::slot::Slot,
@@ -89,6 +89,7 @@ impl GarbageCollector {
             && !cx.incarnations.is_changing()
             && cx.admits_cleanup()
             && !awaits_upgrade(cx)
+            && !FlushRemovals::is_running(slot, cx)
     }
 
     pub(super) fn pull_asked(

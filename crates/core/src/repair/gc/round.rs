@@ -250,7 +250,7 @@ impl GarbageCollector {
     }
 
     /// Ends a round without a result, and backs off.
-    fn void_round(&mut self, slot: Slot, cx: &mut Context<'_>) {
+    pub(super) fn void_round(&mut self, slot: Slot, cx: &mut Context<'_>) {
         let Some(state) = self.rounds.remove(&slot) else { return };
         self.counters.rounds_void += 1;
         self.back_off(slot, cx);

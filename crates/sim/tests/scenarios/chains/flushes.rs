@@ -1,9 +1,13 @@
-//! Flushes of a namespace between writes, reads and listings, under the faults of a chain (rules R88 and R90).
+//! Flushes of a namespace between writes, reads and listings, under the faults of a chain (rules R88, R90 and R112).
 //!
 //! The flushes share no key with most writes, so only the marker orders them. The check goes by the times of the commands.
 
 use super::{Workload, find, many_seeds, pass};
-use clockwise_core::{bug::Bug, records::key::Namespace};
+use clockwise_core::{
+    bug::Bug,
+    records::key::{self, Namespace},
+    records::{storage::Storage, version::Record},
+};
 use clockwise_sim::{
     probes::{Calls, ProbeTarget},
     world::World,
@@ -67,6 +71,23 @@ impl Flushers {
             }
             _ => {}
         }
+    }
+
+    /// Once the marker has no counts any more, `DBSIZE` relies on those of the owners.
+    fn check_counts(&self, keys: u64, world: &mut World) -> Result<(), String> {
+        let slot = self.target.slots.0;
+        for store in world.servers.iter_mut().flat_map(|it| &mut it.process).map(|it| &mut it.units[0].store)
+        {
+            let marker = store.get_blocking(slot, &key::flush_marker(slot.number())).unwrap().result.unwrap();
+            let value = marker.and_then(|it| Record::decode(it.record).unwrap().versions[0].entry());
+            let counted = store.live(slot) - store.hidden(slot).internal();
+            if value.is_some_and(|it| it.bytes[10] == 1) && counted > keys {
+                return Err(format!(
+                    "the space counts as reclaimed, but an owner has {counted} keys for {keys}"
+                ));
+            }
+        }
+        Ok(())
     }
 
     fn check_history(&self) -> Result<(), String> {
@@ -155,8 +176,8 @@ impl Workload for Flushers {
 
     fn check(&mut self, world: &mut World) -> Result<(), String> {
         let reads = String::from_iter((0..KEYS).map(|key| format!("; GET k{key}")));
-        // The second time, the space of the flushed keys has returned.
-        for pause_us in [0, 4_000_000] {
+        // Meanwhile the space of the flushed keys returns.
+        for pause_us in [0, 4_000_000, 8_000_000] {
             world.run_for(pause_us);
             self.send(self.target.server, format!("KEYS *; DBSIZE{reads}"), world);
             while self.in_flight() > 0 {
@@ -167,6 +188,7 @@ impl Workload for Flushers {
             if replies[0].len() != values || replies[1] != [values.to_string()] {
                 return Err(format!("KEYS, DBSIZE and the values differ: {replies:?}"));
             }
+            self.check_counts(values as u64, world)?;
         }
         self.check_history()
     }

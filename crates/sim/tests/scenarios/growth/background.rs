@@ -1,6 +1,8 @@
 //! Background work costs what has changed. Three servers make the same change beside one size of data and beside ten times that size,
 //! in a namespace and in a large slot of the sharded keyspace. The engine's own jobs are in `crates/store/tests/store/costs.rs`.
 
+mod flushes;
+
 use super::{
     FACTOR,
     meter::{MeteredNamespace, words},

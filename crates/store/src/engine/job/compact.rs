@@ -13,6 +13,7 @@ use crate::{
     table::{self, Builder, BuilderOptions, KeyRef, LsnSpan, Merge, MergeError, Merged, Stream, Table},
 };
 use bytes::Bytes;
+use clockwise_core::records::{slot::Slot, storage::CompactionFilter};
 use std::{io, sync::Arc};
 
 /// What a merge must do.
@@ -24,11 +25,25 @@ pub(crate) struct CompactPlan {
     pub(crate) keys: u64,
     /// Durable drops of slots. Entries that they hide are left out, and blocks with no other entries are not even read.
     pub(crate) drops: Drops,
+    /// The records that these filters select are dropped too.
+    pub(crate) filters: Vec<(Slot, CompactionFilter)>,
     /// Everything in the inputs is dropped, so none of them has to be read.
     pub(crate) nothing_left: bool,
     pub(crate) builder: BuilderOptions,
     /// The memory that is reserved for the filters.
     pub(crate) promised_bytes: usize,
+}
+
+impl CompactPlan {
+    /// Whether a new table may have far fewer keys than were planned. Only the keys of the whole cell are counted.
+    fn overestimates_keys(&self) -> bool {
+        !self.output.cuts.is_empty() || !self.filters.is_empty()
+    }
+
+    #[inline]
+    fn filters_out(&self, key: KeyRef<'_>, record: &[u8]) -> bool {
+        self.filters.iter().any(|(slot, filter)| *slot == key.slot && filter(key.key, record))
+    }
 }
 
 /// The merged tables. The error says which input could not be read; it is `None` if the
@@ -58,14 +73,13 @@ impl Written {
     fn begin(&mut self, disk: &dyn Disk, plan: &CompactPlan, key: &[u8]) -> io::Result<&mut Builder> {
         self.complete(plan)?;
         let (number, end) = plan.output.part_of(key);
-        let keys = if plan.output.cuts.is_empty() { plan.keys } else { plan.keys.next_multiple_of(2_048) };
+        let keys = if plan.overestimates_keys() { plan.keys.next_multiple_of(2_048) } else { plan.keys };
         Ok(&mut self.open.insert((Builder::new(disk, plan.output.cell, number, keys, plan.builder)?, end)).0)
     }
 
     fn complete(&mut self, plan: &CompactPlan) -> io::Result<()> {
         let Some((mut builder, _)) = self.open.take() else { return Ok(()) };
-        if !plan.output.cuts.is_empty() {
-            // Only the keys of the whole cell are counted.
+        if plan.overestimates_keys() {
             builder.fit_filter();
         }
         let span = plan.inputs.iter().map(|table| table.span()).reduce(LsnSpan::join);
@@ -83,6 +97,7 @@ pub(crate) struct CompactDone {
     pub(crate) inputs: Vec<Arc<Table>>,
     /// The drops that the merge has applied.
     pub(crate) drops: Drops,
+    pub(crate) is_filtered: bool,
     pub(crate) promised_bytes: usize,
     pub(crate) result: CompactResult,
 }
@@ -125,11 +140,12 @@ impl CompactJob {
             Stopped::Reading(error) => Some(error),
             Stopped::Writing => None,
         });
-        let CompactPlan { output, inputs, drops, promised_bytes, .. } = self.plan;
+        let CompactPlan { output, inputs, drops, filters, promised_bytes, .. } = self.plan;
         if result.is_err() {
             output.discard(disk);
         }
-        Done::Compact(CompactDone { cell: output.cell, inputs, drops, promised_bytes, result })
+        let is_filtered = !filters.is_empty();
+        Done::Compact(CompactDone { cell: output.cell, inputs, drops, is_filtered, promised_bytes, result })
     }
 
     /// Runs one slice. True if the merge is complete.
@@ -153,6 +169,7 @@ impl CompactJob {
             let bytes = stored.len() + record.map_or(0, <[u8]>::len);
             done += bytes;
             pacer.add(bytes);
+            let record = record.filter(|record| !plan.filters_out(key, record));
             if record.is_some() || self.written.markers.is_needed(key) {
                 let builder = match &mut self.written.open {
                     Some((builder, end)) if end.as_ref().is_none_or(|end| *stored < end[..]) => builder,

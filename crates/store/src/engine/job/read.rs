@@ -25,7 +25,7 @@ pub(crate) struct ReadJob {
     pub(crate) stage: u64,
     /// The position up to which the cell had been flushed when the lookup started.
     pub(crate) flushed: Lsn,
-    /// How many drops the cell had forgotten when the lookup started.
+    /// The cell's `drops_over` when the lookup started.
     pub(crate) drops_over: u64,
     pub(crate) probe: Probe,
     /// The longest key with its record that returns without its block, in bytes.

@@ -1,5 +1,6 @@
 //! Frees the space of flushed keys: their proposer writes a tombstone for each, in the background (rule R88).
 //!
+//! After a large flush only those are left that the owners do not [remove by themselves](FlushRemovals).
 //! The marker stays, so no flushed value returns however incomplete this work is.
 
 use super::{BatchProposer, pace::is_full};
@@ -8,7 +9,7 @@ use crate::{
     base::ids::Dot,
     knob,
     limits::DEFAULT_TIMEOUT_MS,
-    local::replica::{Context, FlushMarkers, KnownFlushes},
+    local::replica::{Context, FlushMarkers, FlushRemovals, KnownFlushes},
     protocol::{message::OpId, request::Level},
     records::key::{self, StoredKey},
     records::storage::{JobId, Page, PageEnd, PageLimit},
@@ -34,6 +35,8 @@ const THROTTLED_KEYS: Knob = knob!(THROTTLED_KEYS, 32, 1..=2);
 const CHECK_MS: u64 = 1_000;
 /// ... and after how many checks all slots are, for the flushes before a restart.
 const CHECKS_PER_SEARCH: u64 = 30;
+/// How long tombstones wait for a removal to begin, in milliseconds. A removal needs a GC round, which any owner can hold up.
+const REMOVAL_WAIT_MS: u64 = 10_000;
 
 fn page_limit() -> PageLimit {
     PageLimit { records: 8 * REQUEST_KEYS.get(), bytes: 2 << 20 }
@@ -45,8 +48,8 @@ struct ReclaimPass {
     slot: Slot,
     /// Of the last flush before the pass.
     cutoff: Dot,
-    /// The GC watermark had passed the flush, so this owner has all flushed keys.
-    is_complete: bool,
+    /// The GC watermark before the pass. It tells whether this owner had all flushed keys.
+    watermark: Hlc,
     /// The pass has found flushed keys, or could not read all keys.
     must_repeat: bool,
     /// `None` after the last page.
@@ -73,6 +76,8 @@ pub(crate) struct FlushReclaimer {
     request: Option<OpId>,
     /// The flushes of which this owner has no key left, but other owners may.
     awaiting_gc: BTreeMap<Slot, Dot>,
+    /// Until when the slots wait for their removal, in monotonic milliseconds.
+    awaiting_removal: BTreeMap<Slot, u64>,
     checks: u64,
     /// Monotonic milliseconds.
     checks_from_ms: u64,
@@ -124,7 +129,7 @@ impl FlushReclaimer {
             self.passes.rotate_left(self.passes.len().min(1));
         }
         let Some(pass @ &ReclaimPass { slot, cutoff, .. }) = self.passes.front() else { return };
-        if !is_proposer(slot, cx) {
+        if !is_proposer(slot, cx) || FlushRemovals::is_running(slot, cx) {
             self.found.clear();
         } else if !self.found.is_empty() {
             // The keys and the marker must fit into a small batch. A large change would reserve the slot.
@@ -133,10 +138,10 @@ impl FlushReclaimer {
             return self.queue(slot, RmwRequest::Reclaim { flushed, finished: None }, proposer, cx);
         } else if pass.after.is_some() {
             if !matches!(KnownFlushes::of(slot, cx), KnownFlushes::Unknown) {
-                self.job = Some(cx.page(slot, pass.after.clone(), page_limit()));
+                self.job = Some(cx.page_of_keys(slot, pass.after.clone(), page_limit()));
             }
             return;
-        } else if !pass.must_repeat && pass.is_complete {
+        } else if !pass.must_repeat && pass.watermark > FlushRemovals::complete_above(slot, cutoff, cx) {
             self.queue(
                 slot,
                 RmwRequest::Reclaim { flushed: [].into(), finished: Some(cutoff) },
@@ -150,31 +155,34 @@ impl FlushReclaimer {
     }
 
     fn begin_passes(&mut self, cx: &mut Context<'_>) {
-        (self.checks, self.checks_from_ms) = (self.checks + 1, cx.now.mono_ms + CHECK_MS);
-        let mut slots = Vec::from_iter(FlushMarkers::unreclaimed(cx));
         if self.checks.is_multiple_of(CHECKS_PER_SEARCH) {
-            self.awaiting_gc.retain(|slot, _| slots.contains(slot));
-            slots.extend(
-                cx.summed_slots(0).map(|(_, slot)| slot).filter(|slot| cx.hidden(*slot).has_namespace()),
-            );
+            FlushMarkers::track_all(cx);
         }
+        (self.checks, self.checks_from_ms) = (self.checks + 1, cx.now.mono_ms + CHECK_MS);
+        let slots = Vec::from_iter(FlushMarkers::unreclaimed(cx));
+        self.awaiting_gc.retain(|slot, _| slots.contains(slot));
+        self.awaiting_removal.retain(|slot, _| slots.contains(slot));
         for slot in slots {
             if is_proposer(slot, cx)
+                && !FlushRemovals::is_running(slot, cx)
                 && self.passes.iter().all(|pass| pass.slot != slot)
                 && let KnownFlushes::Marker(marker) = KnownFlushes::of(slot, cx)
                 && marker.unreclaimed().next().is_some()
                 && let Some(cutoff) = marker.last_cutoff()
             {
-                let is_complete = cx.watermarks(slot).watermark > Hlc(cutoff.counter);
-                if is_complete || self.awaiting_gc.get(&slot) != Some(&cutoff) {
+                if !FlushRemovals::is_expected(slot, &marker, cx) {
+                    self.awaiting_removal.remove(&slot);
+                } else if cx.now.mono_ms
+                    < *self.awaiting_removal.entry(slot).or_insert(cx.now.mono_ms + REMOVAL_WAIT_MS)
+                {
+                    continue;
+                }
+                let watermark = cx.watermarks(slot).watermark;
+                if watermark > FlushRemovals::complete_above(slot, cutoff, cx)
+                    || self.awaiting_gc.get(&slot) != Some(&cutoff)
+                {
                     let after = Some(marker.namespace.key_prefix());
-                    self.passes.push_back(ReclaimPass {
-                        slot,
-                        cutoff,
-                        is_complete,
-                        must_repeat: false,
-                        after,
-                    });
+                    self.passes.push_back(ReclaimPass { slot, cutoff, watermark, must_repeat: false, after });
                 }
             }
         }
