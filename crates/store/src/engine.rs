@@ -95,8 +95,7 @@ pub struct Engine {
     retained_bytes: usize,
     /// Allocates the copies of records that lookups find in memtables and in the page cache.
     copies: Copies,
-    /// Lookups to prefetch: the index of the cell, the hash of the key, and its slot if the record changes.
-    expected: Vec<(usize, u64, Option<Slot>)>,
+    expected: expected::ExpectedKeys,
     searches: search::Searches,
     listings: listings::Listings,
     next_job: u64,
@@ -119,6 +118,7 @@ pub struct Engine {
     /// Manifests are being written.
     installing: bool,
     merges: running::RunningMerges,
+    filters: compaction_filter::CompactionFilters,
     /// What is left of [`Options::merge_delay_ticks`].
     merge_delay_ticks: u32,
     replaced: replaced::ReplacedTables,
@@ -178,7 +178,7 @@ impl Engine {
             frozen_bytes: 0,
             retained_bytes: 0,
             copies: Copies::default(),
-            expected: Vec::new(),
+            expected: expected::ExpectedKeys::default(),
             searches: search::Searches::default(),
             listings: listings::Listings::default(),
             next_job: 1,
@@ -194,6 +194,7 @@ impl Engine {
             flushing: false,
             installing: false,
             merges: running::RunningMerges::default(),
+            filters: compaction_filter::CompactionFilters::default(),
             merge_delay_ticks: options.merge_delay_ticks,
             replaced: replaced::ReplacedTables::default(),
             dropped: Vec::new(),

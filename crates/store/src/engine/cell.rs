@@ -97,7 +97,6 @@ pub(crate) struct CellWork {
     pub(crate) resting: bool,
     /// A drop has become durable, or the tables have changed, since they were last checked for dropped data.
     pub(crate) reclaim_due: bool,
-    pub(crate) filters: Vec<super::compaction_filter::SlotFilter>,
 }
 
 /// A change of the set of tables.

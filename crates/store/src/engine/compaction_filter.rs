@@ -4,23 +4,26 @@
 //! corrected. Manifests store them as unknown from before the first compaction until they are counted again.
 
 use super::{
-    Engine,
     cell::{Cell, place},
     damage::Damages,
 };
 use crate::{drops::Drops, table::Table};
 use clockwise_core::{
+    Knob,
     base::ids::Lsn,
-    records::slot::Slot,
-    records::storage::{CompactionFilter, Storage},
+    knob,
+    records::{slot::Slot, storage::CompactionFilter},
 };
 use std::sync::Arc;
 
 /// A table is rewritten for a filter if the slot has at least this part of its bytes.
-const FILTERED_PART: u64 = 4;
+const FILTERED_PART: Knob<u64> = knob!(FILTERED_PART, 4, 1..=64);
 
-/// The filter of one slot.
-pub(crate) struct SlotFilter {
+/// The filters of an engine, at most one for each slot.
+#[derive(Default)]
+pub(super) struct CompactionFilters(Vec<SlotFilter>);
+
+struct SlotFilter {
     slot: Slot,
     filter: CompactionFilter,
     /// Compactions apply the filter once the cell is flushed up to here.
@@ -29,47 +32,46 @@ pub(crate) struct SlotFilter {
     filtered_from: Option<u64>,
 }
 
-impl SlotFilter {
-    /// See [`Storage::start_filter`].
-    pub(super) fn start(slot: Slot, filter: CompactionFilter, engine: &mut Engine) {
-        let (at, begun) = (engine.place(slot), engine.apply(slot, &[]));
-        // The log must drop the records too.
-        engine.batch.forgets = true;
-        let cell = &mut engine.cells[at];
+impl CompactionFilters {
+    /// `begun` must be the position of the cell's last change, and the caller must close its memtable.
+    pub(super) fn start(&mut self, slot: Slot, filter: CompactionFilter, begun: Lsn, cell: &mut Cell) {
         cell.trees.mark_stale(place(slot));
         cell.active.touch(begun);
-        cell.work.filters.retain(|it| it.slot != slot);
-        cell.work.filters.push(SlotFilter { slot, filter, begun, filtered_from: None });
-        engine.freeze(at);
+        self.0.retain(|it| it.slot != slot);
+        self.0.push(SlotFilter { slot, filter, begun, filtered_from: None });
     }
 
-    /// See [`Storage::is_filtering`].
-    pub(super) fn is_running(slot: Slot, cell: &Cell) -> bool {
-        cell.work.filters.iter().any(|it| it.slot == slot && it.is_valid(cell))
-    }
-
-    /// A drop of the slot ends its filter, because the sums are exact from then on.
-    fn is_valid(&self, cell: &Cell) -> bool {
-        cell.trees.is_stale(place(self.slot))
+    pub(super) fn has(&self, slot: Slot, cell: &Cell) -> bool {
+        self.0.iter().any(|it| it.slot == slot && it.is_valid_in(cell))
     }
 
     /// The filters that a compaction in this cell applies.
-    pub(super) fn in_force(cell: &Cell) -> Vec<(Slot, CompactionFilter)> {
-        let filters = cell.work.filters.iter().filter(|it| it.filtered_from.is_some() && it.is_valid(cell));
+    pub(super) fn in_force(&self, cell: &Cell) -> Vec<(Slot, CompactionFilter)> {
+        let filters = self.0.iter().filter(|it| it.filtered_from.is_some() && it.is_valid_in(cell));
         filters.map(|it| (it.slot, Arc::clone(&it.filter))).collect()
     }
 
-    /// No further table is rewritten for the filter.
-    pub(super) fn give_up(&mut self) {
-        self.filtered_from = self.filtered_from.and(Some(0));
+    /// No further table of the cell is rewritten for the filters in force.
+    pub(super) fn give_up(&mut self, cell: u16) {
+        for it in self.0.iter_mut().filter(|it| it.slot.cell() == cell) {
+            it.filtered_from = it.filtered_from.and(Some(0));
+        }
     }
 
-    /// Ends the filters of a cell that are done, and returns the next table to rewrite. No compaction may be running.
-    pub(super) fn next_table(cell: &mut Cell, damages: &Damages, free_bytes: u64) -> Option<usize> {
-        let (mut filters, mut next) = (std::mem::take(&mut cell.work.filters), None);
-        filters.retain_mut(|it| {
-            if !it.is_valid(cell) || cell.flushed < it.begun {
-                return it.is_valid(cell);
+    /// Ends the filters that are done, and returns the indexes of the next cell and table to rewrite. No compaction may be running.
+    pub(super) fn next_table(
+        &mut self,
+        cells: &[Cell],
+        damages: &Damages,
+        free_bytes: u64,
+    ) -> Option<(usize, usize)> {
+        let mut next = None;
+        self.0.retain_mut(|it| {
+            let Some((at, cell)) = cells.iter().enumerate().find(|(_, cell)| it.is_valid_in(cell)) else {
+                return false;
+            };
+            if cell.flushed < it.begun {
+                return true;
             }
             let from = *it.filtered_from.get_or_insert(cell.next_number);
             // The oldest table comes first, so that newer ones need no markers.
@@ -78,11 +80,17 @@ impl SlotFilter {
                     && it.is_worth_rewriting(table, free_bytes)
                     && damages.is_mergeable(table, &Drops::default())
             });
-            next = next.or(due);
+            next = next.or(due.filter(|_| !cell.work.resting).map(|table| (at, table)));
             due.is_some()
         });
-        cell.work.filters = filters;
         next
+    }
+}
+
+impl SlotFilter {
+    /// A drop of the slot ends its filter, because the sums are exact from then on.
+    fn is_valid_in(&self, cell: &Cell) -> bool {
+        self.slot.cell() == cell.number && cell.trees.is_stale(place(self.slot))
     }
 
     fn is_worth_rewriting(&self, table: &Table, free_bytes: u64) -> bool {
@@ -90,7 +98,7 @@ impl SlotFilter {
         counts.find(|it| it.slot == self.slot).is_some_and(|own| {
             let others = u128::from(info.file_bytes) * u128::from(info.raw_bytes - own.raw_bytes)
                 / u128::from(info.raw_bytes.max(1));
-            own.raw_bytes >= info.raw_bytes / FILTERED_PART && others < u128::from(free_bytes)
+            own.raw_bytes >= info.raw_bytes / FILTERED_PART.get() && others < u128::from(free_bytes)
         })
     }
 }

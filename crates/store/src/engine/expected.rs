@@ -4,48 +4,43 @@
 //! steps is a short loop of its own, because a processor overlaps only the misses of instructions that are close to each other. No result
 //! depends on any of this. [`super::cold_keys`] goes on to the tables.
 
-use super::{Engine, memtable};
-use crate::{limits::EXPECTED_KEYS, table::KeyRef};
+use super::{cell::Cell, cold_keys::ColdKeys};
+use crate::{cache::Cache, limits::EXPECTED_KEYS};
 use clockwise_core::records::slot::Slot;
 
-impl Engine {
-    /// Queues a prefetch for a key of this shard that will be looked up soon. `changes`: its record will be replaced too.
+/// Lookups to prefetch: the index of the cell, the hash of the key, and its slot if the record changes.
+#[derive(Default)]
+pub(super) struct ExpectedKeys(Vec<(usize, u64, Option<Slot>)>);
+
+impl ExpectedKeys {
     #[inline]
-    pub fn expect(&mut self, slot: Slot, key: &[u8], changes: bool) {
-        if self.expected.len() == EXPECTED_KEYS.get() {
-            self.prefetch_expected();
-        }
-        let (place, hash) = (self.place(slot), memtable::hash(self.settings.hash_seed, KeyRef { slot, key }));
-        self.expected.push((place, hash, changes.then_some(slot)));
-        if self.searches.cold_keys.is_active() {
-            self.searches.cold_keys.push(place, KeyRef { slot, key }, hash);
-        }
+    pub(super) fn is_full(&self) -> bool {
+        self.0.len() == EXPECTED_KEYS.get()
     }
 
-    /// Prefetches what is needed to store or drop a proposal in a slot of this shard.
     #[inline]
-    pub fn expect_proposal(&self, slot: Slot) {
-        self.cells[self.place(slot)].prefetch_live(slot.hints());
+    pub(super) fn push(&mut self, place: usize, hash: u64, changed: Option<Slot>) {
+        self.0.push((place, hash, changed));
     }
 
     /// Prefetches the entries of all queued keys.
     #[inline]
-    pub(super) fn prefetch_expected(&mut self) {
-        if self.expected.is_empty() {
+    pub(super) fn prefetch(&mut self, cells: &[Cell], cold_keys: &mut ColdKeys, cache: &Cache) {
+        if self.0.is_empty() {
             return;
         }
-        for &(place, hash, changed) in &self.expected {
-            let cell = &self.cells[place];
+        for &(place, hash, changed) in &self.0 {
+            let cell = &cells[place];
             cell.active.prefetch_bucket(hash);
             cell.older().for_each(|older| older.prefetch_bucket(hash));
             changed.into_iter().for_each(|slot| cell.prefetch_sums(slot));
         }
-        for &(place, hash, _) in &self.expected {
-            self.cells[place].prefetch_entry(hash);
+        for &(place, hash, _) in &self.0 {
+            cells[place].prefetch_entry(hash);
         }
-        if self.searches.cold_keys.is_active() {
-            self.searches.cold_keys.prefetch(&self.cells, &self.cache);
+        if cold_keys.is_active() {
+            cold_keys.prefetch(cells, cache);
         }
-        self.expected.clear();
+        self.0.clear();
     }
 }

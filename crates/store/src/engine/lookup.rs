@@ -40,6 +40,30 @@ use clockwise_core::{
 };
 
 impl Engine {
+    /// Queues a prefetch for a key of this shard that will be looked up soon. `changes`: its record will be replaced too.
+    #[inline]
+    pub fn expect(&mut self, slot: Slot, key: &[u8], changes: bool) {
+        if self.expected.is_full() {
+            self.prefetch_expected();
+        }
+        let (place, hash) = (self.place(slot), memtable::hash(self.settings.hash_seed, KeyRef { slot, key }));
+        self.expected.push(place, hash, changes.then_some(slot));
+        if self.searches.cold_keys.is_active() {
+            self.searches.cold_keys.push(place, KeyRef { slot, key }, hash);
+        }
+    }
+
+    /// Prefetches what is needed to store or drop a proposal in a slot of this shard.
+    #[inline]
+    pub fn expect_proposal(&self, slot: Slot) {
+        self.cells[self.place(slot)].prefetch_live(slot.hints());
+    }
+
+    #[inline]
+    pub(super) fn prefetch_expected(&mut self) {
+        self.expected.prefetch(&self.cells, &mut self.searches.cold_keys, &self.cache);
+    }
+
     /// Looks up a key without waiting for the disk: the record, if there is one, with its position. The error says where the search
     /// must continue on the disk.
     #[inline]

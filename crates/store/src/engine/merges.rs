@@ -6,7 +6,6 @@ use super::{
     cell::Edit,
     checkpoint::Making,
     compaction::{self, Run},
-    compaction_filter::SlotFilter,
     erase,
     memory::Builds,
     ranges::{file_bytes, runs},
@@ -29,11 +28,9 @@ impl Engine {
             return self.plan_compaction(jobs);
         }
         self.adjust_ranges();
-        let (damages, free_bytes) = (&self.damages, self.space.last.available_bytes);
-        let due = |(at, cell)| Some((at, SlotFilter::next_table(cell, damages, free_bytes)?));
-        let unfiltered = Vec::from_iter(self.cells.iter_mut().enumerate().filter_map(due));
         // These merges come in long series, during which flushes must not stall.
-        if let Some((at, table)) = unfiltered.into_iter().find(|(at, _)| !self.cells[*at].work.resting)
+        if let Some((at, table)) =
+            self.filters.next_table(&self.cells, &self.damages, self.space.last.available_bytes)
             && runs <= SLOW_RUNS.get()
             && !self.failed
         {
@@ -266,7 +263,7 @@ impl Engine {
         {
             builder.compression = options.cold_compression;
         }
-        let (drops, filters) = (self.drops_to_apply(at), SlotFilter::in_force(&self.cells[at]));
+        let (drops, filters) = (self.drops_to_apply(at), self.filters.in_force(&self.cells[at]));
         if !filters.is_empty() {
             // Lookups would still find the filtered records there.
             self.retain_nothing(at);
@@ -308,7 +305,7 @@ impl Engine {
             Err(failure) => {
                 self.stats.failed_jobs += 1;
                 // The records that stay may not fit on the disk, and GC of the slot waits for the filter.
-                self.cells[at].work.filters.iter_mut().for_each(SlotFilter::give_up);
+                self.filters.give_up(cell);
                 if self.merges.end(&inputs) {
                     self.full_merges.fail();
                 }

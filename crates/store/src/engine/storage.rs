@@ -1,6 +1,6 @@
 //! The engine as the [`Storage`] of a shard.
 
-use super::{Engine, ScanRange, compaction_filter::SlotFilter, memtable, scan::PageKind};
+use super::{Engine, ScanRange, memtable, scan::PageKind};
 use crate::{limits::PENDING_LOG_BYTES, table::KeyRef};
 use bytes::Bytes;
 use clockwise_core::{
@@ -161,11 +161,15 @@ impl Storage for Engine {
     }
 
     fn start_filter(&mut self, slot: Slot, filter: CompactionFilter) {
-        SlotFilter::start(slot, filter, self);
+        let (at, begun) = (self.place(slot), self.apply(slot, &[]));
+        // The log must drop the records too.
+        self.batch.forgets = true;
+        self.filters.start(slot, filter, begun, &mut self.cells[at]);
+        self.freeze(at);
     }
 
     fn is_filtering(&self, slot: Slot) -> bool {
-        SlotFilter::is_running(slot, &self.cells[self.place(slot)])
+        self.filters.has(slot, &self.cells[self.place(slot)])
     }
 
     fn slot_meta(&self, slot: Slot) -> Option<Bytes> {

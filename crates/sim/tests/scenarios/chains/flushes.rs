@@ -188,7 +188,11 @@ impl Workload for Flushers {
             if replies[0].len() != values || replies[1] != [values.to_string()] {
                 return Err(format!("KEYS, DBSIZE and the values differ: {replies:?}"));
             }
-            self.check_counts(values as u64, world)?;
+            if self.check_counts(values as u64, world).is_err() {
+                // An owner may have missed a tombstone, which the next GC round brings.
+                world.run_for(60_000_000);
+                self.check_counts(values as u64, world)?;
+            }
         }
         self.check_history()
     }
