@@ -55,6 +55,11 @@ impl Driver {
         }
         self.store.engine.take_jobs(&mut self.engine_work.jobs);
         self.ring_reads.start(&mut self.engine_work.jobs);
+        for job in self.engine_work.jobs.extract_if(.., |job| job.is_trivial()) {
+            // The mailbox lets clients have their turn before the next pages are asked for.
+            let done = ShardMessage::JobDone(Box::new(job.run_inline()), 0);
+            self.shared.mailboxes[usize::from(self.id)].post(done);
+        }
         self.shared.jobs.run(self.id, &mut self.engine_work.jobs);
         self.store.engine.take_flushed(&mut self.engine_work.flushed);
         for flushed in self.engine_work.flushed.drain(..) {

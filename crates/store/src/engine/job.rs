@@ -248,6 +248,17 @@ impl Job {
         }
     }
 
+    /// Whether the work needs no disk, and takes less time than waking a thread.
+    pub fn is_trivial(&self) -> bool {
+        matches!(&self.work, Work::Scan(job) if job.scan.lists_only_copies())
+    }
+
+    /// Does the work of a [trivial](Job::is_trivial) job.
+    pub fn run_inline(self) -> JobDone {
+        let Work::Scan(job) = self.work else { unreachable!("only scans are trivial") };
+        JobDone { shard: self.shard, done: job.run() }
+    }
+
     /// Prefetches the first block of a lookup from the disk, without waiting. A thread that has taken several jobs calls this
     /// for all of them, so that the disk works on all of them concurrently.
     pub fn prefetch(&self) {

@@ -347,6 +347,11 @@ impl Memtable {
         self.indexes.iter().flat_map(Index::iter).map(|place| self.entry(place))
     }
 
+    /// Makes the next searches for slots quick.
+    pub(crate) fn expect_scans(&mut self) {
+        self.slots.sort_fresh();
+    }
+
     /// How many entries a slot has.
     pub(crate) fn count_of(&self, slot: Slot) -> usize {
         self.slots.count(slot)

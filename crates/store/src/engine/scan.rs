@@ -23,7 +23,7 @@ use clockwise_core::{
     base::{copies::Copies, ids::Lsn},
     knob,
     records::slot::Slot,
-    records::storage::{ExpiryCursor, HashSelection, JobId, LoadError, PageLimit},
+    records::storage::{ExpiryCursor, HashSelection, JobId, LoadError, PageLimit, without_values},
     time::hlc::Hlc,
 };
 use std::{sync::Arc, vec::IntoIter};
@@ -199,6 +199,7 @@ impl Engine {
             Some(slot) => self.freeze_if_slot_is_large(at, slot),
             None => self.freeze_unless_small(at),
         }
+        self.cells[at].active.expect_scans();
         let cell = &self.cells[at];
         let drops = cell.drops_between(range.first, range.last);
         let bounds = Arc::new(Bounds { range, drops, kind });
@@ -212,7 +213,7 @@ impl Engine {
         let mut inputs = Vec::with_capacity(1 + cell.frozen.len() + cell.tables.len());
         let mut last_copied = None;
         if cell.active.len() > 0 {
-            let heads = newer.unwrap_or_else(|| copied(&cell.active, &bounds.range, filter, records));
+            let heads = newer.unwrap_or_else(|| copied(&cell.active, &bounds.range, filter, records, kind));
             let kept = || heads.iter().filter(|(_, value)| matches!(value, TableValue::Record(_)));
             if kept().count() == records {
                 last_copied = kept().map(|(key, _)| key).max().cloned();
@@ -266,20 +267,31 @@ fn stored(slot: Slot, key: &[u8]) -> Vec<u8> {
 }
 
 /// The entries of a memtable that are in the range, in no particular order. Records after the first so many may be left out.
-fn copied(memtable: &Memtable, range: &ScanRange, filter: Option<TimeFilter>, records: usize) -> Vec<Head> {
+fn copied(
+    memtable: &Memtable,
+    range: &ScanRange,
+    filter: Option<TimeFilter>,
+    records: usize,
+    kind: PageKind,
+) -> Vec<Head> {
     let in_range = |entry: &MemtableEntry<'_>| {
         range.holds_key(entry.key())
             && filter
                 .zip(entry.record())
                 .is_none_or(|(filter, record)| filter.accepts(entry.key().slot, record))
     };
-    let mut copies = Copies::default();
+    let (mut copies, mut shortened) = (Copies::default(), Vec::new());
     let head = |entry: MemtableEntry<'_>| {
         let key = entry.key();
-        (
-            stored(key.slot, key.key),
-            entry.owned_record(&mut copies).map_or(TableValue::Forgotten, TableValue::Record),
-        )
+        let record = match entry.record() {
+            Some(record) if kind == PageKind::Keys && !key.slot.keeps_hints() => {
+                shortened.clear();
+                without_values(record, &mut shortened);
+                Some(copies.of(&shortened))
+            }
+            _ => entry.owned_record(&mut copies),
+        };
+        (stored(key.slot, key.key), record.map_or(TableValue::Forgotten, TableValue::Record))
     };
     match range.only_slot() {
         Some(slot) => {
@@ -341,7 +353,7 @@ impl ScanSource {
                 *self = ScanSource::InPlace(Arc::clone(frozen), cursor);
                 return;
             }
-            ScanSource::Closed(frozen) => copied(&frozen.memtable, range, None, usize::MAX),
+            ScanSource::Closed(frozen) => copied(&frozen.memtable, range, None, usize::MAX, PageKind::Plain),
             ScanSource::Sorted(..) | ScanSource::InPlace(..) | ScanSource::Table(_) | ScanSource::Keys(_) => {
                 return;
             }
@@ -417,6 +429,16 @@ impl Entries for ScanInput {
 }
 
 impl Scan {
+    /// Whether it lists nothing but keys that were copied when it started.
+    pub(super) fn lists_only_copies(&self) -> bool {
+        let is_copy = |input: &ScanInput| {
+            input.bounds.kind == PageKind::Keys
+                && matches!(input.source, ScanSource::Copied(_))
+                && input.later.len() == 0
+        };
+        matches!(&self.state, State::Waiting(inputs) if inputs.iter().all(is_copy))
+    }
+
     /// Appends the next keys with their records, until the page has this many bytes or the range ends. False at the end of the
     /// range. Waits for the disk. After an error every call returns that error, because nothing that cannot be read is skipped.
     pub fn next_page(&mut self, bytes: usize, page: &mut Vec<Scanned>) -> Result<bool, LoadError> {

@@ -8,6 +8,8 @@ use std::collections::BTreeSet;
 
 /// How many keys are sorted at a time.
 const RUN: Knob = knob!(RUN, 4_096, 2..=4);
+/// So many keys are searched faster than they are sorted in.
+const UNSORTED_KEYS: Knob = knob!(UNSORTED_KEYS, 256, 0..=2);
 
 /// The keys of a memtable, by slot.
 #[derive(Default)]
@@ -15,6 +17,8 @@ pub(super) struct Slots {
     /// Sorted lists of at most [`RUN`] keys each.
     runs: Vec<Vec<(Slot, u64)>>,
     fresh: Vec<(Slot, u64)>,
+    /// So many keys at the front of `fresh` are sorted.
+    sorted: usize,
     removable: BTreeSet<(Slot, u64)>,
 }
 
@@ -49,16 +53,33 @@ impl Slots {
         let mut run = std::mem::replace(&mut self.fresh, Vec::with_capacity(RUN.get()));
         run.sort_unstable();
         self.runs.push(run);
+        self.sorted = 0;
+    }
+
+    /// Sorts the keys that are in no run yet, unless few have come since the last time.
+    pub(super) fn sort_fresh(&mut self) {
+        if self.fresh.len() - self.sorted > UNSORTED_KEYS.get() {
+            // A stable sort uses the sorted front.
+            self.fresh.sort();
+            self.sorted = self.fresh.len();
+        }
+    }
+
+    /// The parts of the sorted lists that have a slot's keys, and the unsorted keys of all slots.
+    fn lists_of(&self, slot: Slot) -> (impl Iterator<Item = &[(Slot, u64)]>, &[(Slot, u64)]) {
+        let (front, unsorted) = self.fresh.split_at(self.sorted);
+        let parts = self.runs.iter().map(Vec::as_slice).chain([front]).map(move |run| {
+            let rest = &run[run.partition_point(|(of, _)| *of < slot)..];
+            &rest[..rest.partition_point(|(of, _)| *of == slot)]
+        });
+        (parts, unsorted)
     }
 
     /// The hashes of a slot's keys, each once.
     pub(super) fn of(&self, slot: Slot) -> Vec<u64> {
-        let mut hashes: Vec<u64> =
-            self.fresh.iter().filter(|(of, _)| *of == slot).map(|(_, hash)| *hash).collect();
-        for run in &self.runs {
-            let from = run.partition_point(|(of, _)| *of < slot);
-            hashes.extend(run[from..].iter().take_while(|(of, _)| *of == slot).map(|(_, hash)| *hash));
-        }
+        let (parts, unsorted) = self.lists_of(slot);
+        let keys = parts.flatten().chain(unsorted.iter().filter(|(of, _)| *of == slot));
+        let mut hashes: Vec<u64> = keys.map(|(_, hash)| *hash).collect();
         hashes.extend(self.removable_of(slot));
         hashes.sort_unstable();
         hashes.dedup();
@@ -67,11 +88,9 @@ impl Slots {
 
     /// How many keys a slot has.
     pub(super) fn count(&self, slot: Slot) -> usize {
-        let of = |run: &Vec<(Slot, u64)>| {
-            run.partition_point(|(of, _)| *of <= slot) - run.partition_point(|(of, _)| *of < slot)
-        };
-        self.fresh.iter().filter(|(of, _)| *of == slot).count()
-            + self.runs.iter().map(of).sum::<usize>()
+        let (parts, unsorted) = self.lists_of(slot);
+        unsorted.iter().filter(|(of, _)| *of == slot).count()
+            + parts.map(<[_]>::len).sum::<usize>()
             + self.removable_of(slot).count()
     }
 
@@ -85,6 +104,7 @@ impl Slots {
             taken.extend(run.drain(from..from + count).map(|(_, hash)| hash));
         }
         self.runs.retain(|run| !run.is_empty());
+        self.sorted = 0;
         taken.extend(self.fresh.extract_if(.., |(of, _)| *of == slot).map(|(_, hash)| hash));
         taken
     }
@@ -104,6 +124,10 @@ mod tests {
             let (of, hash) = (slot(rng.u16(..50)), rng.u64(..1 << 40));
             if known.entry(of).or_default().insert(hash) {
                 slots.note(of, hash);
+            }
+            if step % 700 == 0 {
+                slots.sort_fresh();
+                assert_eq!(slots.of(of), Vec::from_iter(known[&of].iter().copied()));
             }
             if step % 3_000 == 2_999 {
                 let mut taken = slots.take(slot(step as u16 % 50));
