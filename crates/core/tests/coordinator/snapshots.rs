@@ -69,9 +69,13 @@ impl<'a> Tool<'a> {
 
     /// The keys with their values, as they are listed. `None`: there is no majority.
     fn read(self, sources: SnapshotSources) -> Option<Vec<(Bytes, Bytes)>> {
+        let lists_values = self.failure.is_some_and(|(left, _)| left % 2 == 0);
         let (mut reader, mut found) =
             (SnapshotReader::new(self, sources, vec![slot()], None).ok()?, Vec::new());
         while let Some((position, mut listed)) = reader.next_key().ok()? {
+            if lists_values {
+                reader.list_values(found.len() % 4 < 2);
+            }
             if listed.omitted_bytes > 0 || position.name.ends_with(b"y") {
                 listed.record = reader.get(&[position.key()]).ok()?.remove(0).expect("the first key fits");
             }
@@ -399,6 +403,34 @@ fn a_value_that_several_owners_have_counts_once() {
     cluster.run(1, "k", set(vec![7; 100_000]), Level::MAJORITY);
     let (_, listed) = reader_of(&mut cluster).next_key().expect("a majority").expect("a key");
     assert_eq!(listed.omitted_bytes, 99_999);
+}
+
+#[test]
+fn listed_values_need_no_lookup_unless_the_first_owner_has_missed_them() {
+    for behind in 1..=3 {
+        let mut cluster = Cluster::new(3, 3, Bug::None);
+        cluster.speak(ProtocolLevel::CURRENT);
+        for key in ["{k}a", "{k}b"] {
+            cluster.run(1, key, set(vec![1; 1_000]), Level::MAJORITY);
+        }
+        crate::gc::away(&mut cluster, behind);
+        cluster.run(behind % 3 + 1, "{k}b", set(vec![2; 1_000]), Level::MAJORITY);
+        crate::gc::back(&mut cluster, behind);
+        let mut reader = reader_of(&mut cluster);
+        reader.list_values(true);
+        for (byte, may_lack) in [(1, false), (2, behind == 1)] {
+            let (position, mut listed) = reader.next_key().expect("a majority").expect("a key");
+            if listed.omitted_bytes > 0 {
+                assert!(may_lack, "{position:?}, server {behind} is behind");
+                listed.record =
+                    reader.get(&[position.key()]).expect("a majority").remove(0).expect("it fits");
+            }
+            assert_eq!(
+                listed.record.plain(0).and_then(|it| it.entry()).expect("a value").bytes,
+                vec![byte; 1_000]
+            );
+        }
+    }
 }
 
 #[test]

@@ -256,6 +256,7 @@ impl<'a> Tenant<'a> {
         let (slots, mut found) = (vec![self.slot], SlotContents::new());
         let mut reader = SnapshotReader::new(self, sources, slots, None).ok()?;
         while let Some((position, listed)) = reader.next_key().ok()? {
+            reader.list_values(found.len() % 8 >= 4);
             let record = match listed.omitted_bytes {
                 0 => listed.record,
                 _ => {

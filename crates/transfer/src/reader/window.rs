@@ -14,16 +14,20 @@ use bytes::Bytes;
 use clockwise_commands::collection::{Collection, LeafWalk, Root, ValueType};
 use clockwise_core::{
     changes::{change, pages::PageId, rename::RenameIntent},
-    records::version::{Record, Version},
+    records::version::{Record, Value as StoredValue, Version},
     records::{key, slot::Slot},
     requests::snapshot::{JoinedRecord, NoMajority, SnapshotReader},
 };
 use ring::digest;
+use std::mem::take;
 
 /// A window is full with this many bytes, ...
 const WINDOW_BYTES: usize = 4 * 1024 * 1024;
 /// ... of which a key takes so many besides its name and values.
 const KEY_OVERHEAD_BYTES: usize = 512;
+
+/// Owners list values while at least this part of the listed bytes is needed.
+const NEEDED_PART: usize = 4;
 
 /// The error of a snapshot that lacks a majority. Another attempt may succeed.
 pub(super) fn lost(NoMajority(slot): NoMajority) -> Error {
@@ -60,11 +64,14 @@ pub(super) struct WindowReader {
     snapshot: SnapshotReader<SnapshotSession>,
     options: ReadOptions,
     listed: Vec<ListedKey>,
+    /// The bytes of the values that were listed since the last window, and of those among them that are returned.
+    listed_bytes: usize,
+    needed_bytes: usize,
 }
 
 impl WindowReader {
     pub(super) fn new(snapshot: SnapshotReader<SnapshotSession>, options: ReadOptions) -> WindowReader {
-        WindowReader { snapshot, options, listed: Vec::new() }
+        WindowReader { snapshot, options, listed: Vec::new(), listed_bytes: 0, needed_bytes: 0 }
     }
 
     pub(super) fn next_window(
@@ -72,6 +79,8 @@ impl WindowReader {
         is_wanted: impl Fn(&Key) -> bool,
         baseline: &mut dyn Baseline,
     ) -> Result<EntryWindow> {
+        let (listed_bytes, needed_bytes) = (take(&mut self.listed_bytes), take(&mut self.needed_bytes));
+        self.snapshot.list_values(needed_bytes * NEEDED_PART > listed_bytes);
         let (count, end) = self.list(is_wanted, baseline)?;
         let mut keys: Vec<ListedKey> = self.listed.drain(..count).collect();
         self.fetch_values(&mut keys, baseline)?;
@@ -138,9 +147,12 @@ impl WindowReader {
             let digest = if is_wanted(&key) { self.digest(&listed.record) } else { None };
             let is_known = digest.is_some_and(|digest| baseline.has(&key, digest));
             // The owners have also read what is not wanted. A value that is still to be fetched counts then.
-            let unfetched = if digest.is_none() || is_known { listed.omitted_bytes as usize } else { 0 };
-            let sent = listed.record.versions.iter().filter_map(|it| Some(it.entry()?.bytes.len()));
-            self.options.pace.take(key.name().len() + unfetched + sent.sum::<usize>());
+            let (is_needed, omitted) = (digest.is_some() && !is_known, listed.omitted_bytes as usize);
+            let sent: usize =
+                listed.record.versions.iter().filter_map(|it| Some(it.entry()?.bytes.len())).sum();
+            self.options.pace.take(key.name().len() + sent + if is_needed { 0 } else { omitted });
+            self.listed_bytes += sent + omitted;
+            self.needed_bytes += if is_needed { sent + omitted } else { 0 };
             baseline.keep_alive();
             let Some(digest) = digest else { continue };
             let values = listed.record.versions.iter().filter_map(Version::entry);
@@ -249,8 +261,11 @@ impl WindowReader {
 fn detached(mut key: ListedKey) -> ListedKey {
     key.key = Key::new(key.key.database(), Bytes::copy_from_slice(key.key.name()));
     key.listed.record.drop_retry_tokens();
+    if key.is_known {
+        key.listed.record.versions.iter_mut().for_each(|it| it.value = StoredValue::Bytes(Bytes::new()));
+    }
     for version in &mut key.listed.record.versions {
-        if let clockwise_core::records::version::Value::Bytes(bytes) = &mut version.value {
+        if let StoredValue::Bytes(bytes) = &mut version.value {
             *bytes = Bytes::copy_from_slice(bytes);
         }
     }

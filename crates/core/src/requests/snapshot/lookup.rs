@@ -20,6 +20,8 @@ use bytes::Bytes;
 
 /// A list has the values of records up to this size, which saves a second question.
 const LISTED_BYTES: Knob = knob!(LISTED_BYTES, 320, 1..=64);
+/// The same for a list with values. A longer value is worth a lookup.
+const LISTED_VALUE_BYTES: Knob = knob!(LISTED_VALUE_BYTES, 64 * 1024, 64..=1_024);
 /// An answer ends when this much was read for it, ...
 const READ_BYTES: Knob = knob!(READ_BYTES, 16 * 1024 * 1024, 1..=512);
 /// ... or with this many rows.
@@ -45,6 +47,8 @@ struct RowWriter {
     out: Vec<u8>,
     rows: usize,
     read_bytes: usize,
+    /// Longer records are listed without their values.
+    listed_bytes: usize,
     shown_root: SnapshotRoot,
 }
 
@@ -89,6 +93,9 @@ impl RowWriter {
 
     /// A record with its roots converted.
     fn shown(&self, stored: Bytes) -> Bytes {
+        if Record::glance(&stored).is_some_and(|view| !view.typed) {
+            return stored;
+        }
         let Ok(mut record) = Record::decode(stored.clone()) else { return stored };
         let (mut is_converted, mut encoded) = (false, Vec::new());
         for version in record.versions.iter_mut().filter(|it| it.typed) {
@@ -107,7 +114,7 @@ impl RowWriter {
     fn push_head(&mut self, key: &[u8], stored: Bytes) -> Result<bool, LoadError> {
         let stored = self.shown(stored);
         self.read_bytes += stored.len();
-        if stored.len() <= LISTED_BYTES.get() {
+        if stored.len() <= self.listed_bytes {
             return Ok(self.push(key, 0, &stored));
         }
         let mut record = Record::decode(stored).map_err(|_| LoadError::Damaged)?;
@@ -128,8 +135,17 @@ impl RowWriter {
 
 impl PinnedState {
     pub(super) fn answer(&self, cell: Slot, question: &SnapshotQuestion) -> Result<Bytes, LoadError> {
-        let mut rows =
-            RowWriter { out: vec![VERSION, 0], rows: 0, read_bytes: 0, shown_root: self.shown_root };
+        let listed_bytes = match question {
+            SnapshotQuestion::ListValues(..) => LISTED_VALUE_BYTES.get(),
+            _ => LISTED_BYTES.get(),
+        };
+        let mut rows = RowWriter {
+            out: vec![VERSION, 0],
+            rows: 0,
+            read_bytes: 0,
+            listed_bytes,
+            shown_root: self.shown_root,
+        };
         match question {
             SnapshotQuestion::Proposals(_, skipped) => self.list_proposals(*skipped as usize, &mut rows),
             SnapshotQuestion::Predecessors(_, skipped) => {
@@ -141,7 +157,7 @@ impl PinnedState {
                 rows.push_writes(writes.map(|write| (0, (&write.key, Some(write)))).skip(*skipped as usize));
             }
             SnapshotQuestion::Intents(_, skipped) => self.list_intents(cell, *skipped, &mut rows)?,
-            SnapshotQuestion::List(_, slots, after) => {
+            SnapshotQuestion::List(_, slots, after) | SnapshotQuestion::ListValues(_, slots, after) => {
                 for &slot in slots {
                     if !self.list(slot, after.as_ref().filter(|after| after.slot == slot), &mut rows)? {
                         break;

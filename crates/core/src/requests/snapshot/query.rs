@@ -56,6 +56,8 @@ pub enum SnapshotQuestion {
     Proposals(MemberNumber, u64),
     /// A member's records of clients' keys in these slots, after a position. Long values are left out.
     List(MemberNumber, Vec<Slot>, Option<Position>),
+    /// The same with all but very long values. Needs protocol level V12.
+    ListValues(MemberNumber, Vec<Slot>, Option<Position>),
     /// A member's records of the first of these stored keys. Long values are left out.
     Heads(MemberNumber, Vec<Bytes>),
     /// The same with all values.
@@ -84,6 +86,7 @@ impl SnapshotQuestion {
             | Self::Intents(it, _)
             | Self::Predecessors(it, _)
             | Self::List(it, ..)
+            | Self::ListValues(it, ..)
             | Self::Heads(it, _)
             | Self::Records(it, _) => Some(*it),
         }
@@ -118,13 +121,14 @@ impl SnapshotQuery {
             SnapshotQuestion::Release => (9, 0),
             SnapshotQuestion::Intents(_, skipped) => (10, *skipped),
             SnapshotQuestion::Predecessors(_, skipped) => (11, *skipped),
+            SnapshotQuestion::ListValues(_, slots, _) => (12, slots.len() as u64),
         };
         let member = self.question.member().map_or(0, |member| member.0.into());
         for field in [self.cell.number().into(), self.id, kind, member, number] {
             put_u64(&mut out, field);
         }
         match &self.question {
-            SnapshotQuestion::List(_, slots, after) => {
+            SnapshotQuestion::List(_, slots, after) | SnapshotQuestion::ListValues(_, slots, after) => {
                 slots.iter().for_each(|slot| put_u64(&mut out, slot.number().into()));
                 after.iter().for_each(|after| put_bytes(&mut out, &after.key()));
             }
@@ -154,10 +158,11 @@ impl SnapshotQuery {
             2 => SnapshotQuestion::Keep,
             3 => SnapshotQuestion::End,
             4 => SnapshotQuestion::Proposals(member, number),
-            5 => {
+            5 | 12 => {
                 let slots = list(input, number, slot)?;
                 let after = (input.remaining() > 0).then(|| Position::of(&key(input)?).ok_or(Malformed));
-                SnapshotQuestion::List(member, slots, after.transpose()?)
+                let question = if kind == 5 { SnapshotQuestion::List } else { SnapshotQuestion::ListValues };
+                question(member, slots, after.transpose()?)
             }
             6 => SnapshotQuestion::Heads(member, list(input, number, key)?),
             7 => SnapshotQuestion::Records(member, list(input, number, key)?),
@@ -253,7 +258,8 @@ mod tests {
     #[test]
     fn queries_keep_their_bytes() {
         let (cell, member, key) = (Slot::new(3).unwrap(), MemberNumber(2), Bytes::from_static(b"k"));
-        let golden: [(_, &[u8]); 12] = [
+        let golden: [(_, &[u8]); 13] = [
+            (ListValues(member, vec![cell], Position::of(&key)), &[12, 2, 1, 3, 1, b'k']),
             (Predecessors(member, 7), &[11, 2, 7]),
             (Hold(50), &[8, 0, 50]),
             (Release, &[9, 0, 0]),

@@ -26,6 +26,11 @@ use core::ops::Bound;
 pub trait SnapshotRelay {
     /// Waits for the answer. It is empty if the member has refused or failed.
     fn ask(&mut self, question: SnapshotQuestion) -> Bytes;
+
+    /// The same for a question that older servers refuse. So a refusal is neither repeated nor a failure.
+    fn probe(&mut self, question: SnapshotQuestion) -> Bytes {
+        self.ask(question)
+    }
 }
 
 /// Too few owners of this slot have the snapshot.
@@ -72,7 +77,7 @@ enum ProposedKey {
 }
 
 /// How much of a record is fetched.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum RecordPart {
     /// Without long values.
     Head,
@@ -82,6 +87,7 @@ enum RecordPart {
 /// How far one member's slots are listed.
 struct MemberListing {
     member: MemberNumber,
+    part: RecordPart,
     /// Empty after the last page.
     slots: Vec<Slot>,
     records: VecDeque<(Position, JoinedRecord)>,
@@ -99,6 +105,10 @@ pub struct SnapshotReader<R> {
     after: Option<Position>,
     /// Empty until the slots are assigned to members.
     listings: Vec<MemberListing>,
+    /// What the first owner of each slot lists. The others list heads.
+    first_lists: RecordPart,
+    /// Whether the servers can list values, once that was asked.
+    can_list_values: Option<bool>,
     /// The writes of the adopted proposals, and those of their keys that are to be listed.
     adopted: BTreeMap<Bytes, Vec<Write>>,
     adopted_keys: BTreeSet<Position>,
@@ -122,6 +132,8 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
             slots,
             after,
             listings,
+            first_lists: RecordPart::Head,
+            can_list_values: None,
             adopted,
             adopted_keys,
             flushes: None,
@@ -135,6 +147,25 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
     /// The time of the snapshot.
     pub fn wall_ms(&self) -> u64 {
         self.sources.wall_ms
+    }
+
+    /// Whether further keys should come with their values. That is one sequential read, where [`Self::get`] needs two lookups for each key.
+    pub fn list_values(&mut self, is_wanted: bool) {
+        if is_wanted
+            && self.can_list_values.is_none()
+            && let Some(member) = self.sources.slots.iter().find_map(|(_, owners)| owners.first())
+        {
+            let answer = self.relay.probe(SnapshotQuestion::ListValues(*member, Vec::new(), None));
+            self.can_list_values = Some(!answer.is_empty());
+        }
+        let part = if is_wanted && self.can_list_values == Some(true) {
+            RecordPart::Whole
+        } else {
+            RecordPart::Head
+        };
+        if core::mem::replace(&mut self.first_lists, part) != part {
+            self.listings.clear();
+        }
     }
 
     /// The next key of a client. It may be deleted or have expired.
@@ -346,26 +377,35 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
     fn fill_listings(&mut self) -> Result<(), Interruption> {
         let first = self.after.as_ref().map_or(Slot::FIRST, |after| after.slot);
         if self.listings.is_empty() {
-            let mut assigned: SmallMap<MemberNumber, Vec<Slot>> = SmallMap::new();
+            let mut assigned: BTreeMap<_, Vec<Slot>> = BTreeMap::new();
             for &slot in self.slots.iter().filter(|slot| **slot >= first) {
-                self.majority(slot)?.iter().for_each(|owner| assigned.entry(*owner).or_default().push(slot));
+                let parts = core::iter::once(self.first_lists).chain(core::iter::repeat(RecordPart::Head));
+                for source in self.majority(slot)?.iter().copied().zip(parts) {
+                    assigned.entry(source).or_default().push(slot);
+                }
             }
-            let listing = |(member, slots)| MemberListing { member, slots, records: VecDeque::new() };
+            let listing =
+                |((member, part), slots)| MemberListing { member, part, slots, records: VecDeque::new() };
             self.listings.extend(assigned.into_iter().map(listing));
         }
         while let Some(at) = self.listings.iter().position(|it| it.records.is_empty() && !it.slots.is_empty())
         {
-            let (member, mut records) = (self.listings[at].member, VecDeque::new());
+            let (MemberListing { member, part, .. }, mut records) = (&self.listings[at], VecDeque::new());
+            let (member, part) = (*member, *part);
             let mut slots = core::mem::take(&mut self.listings[at].slots);
             slots.retain(|slot| *slot >= first);
-            let question = SnapshotQuestion::List(member, slots.clone(), self.after.clone());
+            let question = match part {
+                RecordPart::Head => SnapshotQuestion::List,
+                RecordPart::Whole => SnapshotQuestion::ListValues,
+            };
+            let question = question(member, slots.clone(), self.after.clone());
             let has_more = self.rows(question, |key, omitted_bytes, record| {
                 let record = JoinedRecord { record: Record::decode(record)?, omitted_bytes };
                 records.push_back((Position::of(&key).ok_or(Malformed)?, record));
                 Ok(())
             })?;
             self.listings[at] =
-                MemberListing { member, slots: if has_more { slots } else { Vec::new() }, records };
+                MemberListing { member, part, slots: if has_more { slots } else { Vec::new() }, records };
         }
         Ok(())
     }

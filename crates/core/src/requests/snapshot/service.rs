@@ -80,6 +80,7 @@ impl SnapshotService {
             {
                 Rejected::BadRequest
             }
+            SnapshotQuestion::ListValues(..) if !cx.all_speak(ProtocolLevel::V12) => Rejected::BadRequest,
             SnapshotQuestion::Keep | SnapshotQuestion::End => {
                 self.ask(awaited, 0, query, cx);
                 return reply(ticket, Bytes::new(), cx);
