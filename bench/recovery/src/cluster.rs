@@ -10,7 +10,7 @@ use serde_json::Value;
 use std::{
     fs,
     io::{self, Write},
-    path::{Path, PathBuf},
+    path::{self, Path, PathBuf},
     process::Command,
     time::Duration,
 };
@@ -93,38 +93,56 @@ impl Ports {
     }
 }
 
-/// Dropping it stops the servers, then removes their data.
+/// Dropping it stops the servers, then removes their data unless that is to be kept.
 pub struct RecoveryCluster {
     pub ports: Ports,
     program: PathBuf,
     /// Further flags of each server.
     flags: Vec<String>,
     servers: [Servers; SPARE + 1],
-    folder: TempDir,
+    folder: PathBuf,
+    _temporary: TempDir,
 }
 
 impl RecoveryCluster {
     pub fn create(program: &Path) -> Result<RecoveryCluster> {
-        RecoveryCluster::with_members(program, SPARE, Vec::new())
+        RecoveryCluster::with_members(program, SPARE, Vec::new(), None)
     }
 
-    /// A cluster in which each member has all data.
-    pub fn with_members(program: &Path, members: usize, flags: Vec<String>) -> Result<RecoveryCluster> {
-        let folder = TempDir::with_prefix("recovery-bench-")?;
+    /// A cluster in which each member has all data. It may exist already in the folder `kept`.
+    pub fn with_members(
+        program: &Path,
+        members: usize,
+        flags: Vec<String>,
+        kept: Option<&Path>,
+    ) -> Result<RecoveryCluster> {
+        let temporary = TempDir::with_prefix("recovery-bench-")?;
+        let folder = path::absolute(kept.unwrap_or(temporary.path()))?;
+        fs::create_dir_all(&folder)?;
         let ports = Ports(free_ports(17_800, (SPARE as u16 + 1) * SERVER_PORTS, &[])?);
-        let servers = std::array::from_fn(|_| Servers::new(folder.path()));
-        let mut cluster = RecoveryCluster { ports, program: program.to_owned(), flags, servers, folder };
+        let servers = std::array::from_fn(|_| Servers::new(&folder));
+        let mut cluster = RecoveryCluster {
+            ports,
+            program: program.to_owned(),
+            flags,
+            servers,
+            folder,
+            _temporary: temporary,
+        };
+        let is_new = !cluster.data(0).exists();
         (0..members).try_for_each(|server| cluster.start(server))?;
-        let all = Vec::from_iter((0..members).map(|server| ports.address(server)));
-        succeed(Command::new(program).args([
-            "init",
-            "--server",
-            &all.join(","),
-            "--replicas",
-            &members.to_string(),
-        ]))?;
-        let mut add = cluster.command(0, &["namespace", "add", NAMESPACE]);
-        cluster.servers[0].administer(&mut add)?;
+        if is_new {
+            let all = Vec::from_iter((0..members).map(|server| ports.address(server))).join(",");
+            succeed(Command::new(program).args([
+                "init",
+                "--server",
+                &all,
+                "--replicas",
+                &members.to_string(),
+            ]))?;
+            let mut add = cluster.command(0, &["namespace", "add", NAMESPACE]);
+            cluster.servers[0].administer(&mut add)?;
+        }
         for server in 0..members {
             cluster.servers[server]
                 .retry(RETRY, || ports.connect(server, Listener::Namespace)?.must(&["DEL", "ready"]))?;
@@ -133,7 +151,7 @@ impl RecoveryCluster {
     }
 
     pub fn data(&self, server: usize) -> PathBuf {
-        self.folder.path().join(server.to_string())
+        self.folder.join(server.to_string())
     }
 
     /// Starts a server, and waits until it listens.
@@ -163,7 +181,7 @@ impl RecoveryCluster {
 
     /// Stops a server in good order.
     pub fn stop(&mut self, server: usize) {
-        self.servers[server] = Servers::new(self.folder.path());
+        self.servers[server] = Servers::new(&self.folder);
     }
 
     /// Gives a stopped server an empty folder.
@@ -177,7 +195,7 @@ impl RecoveryCluster {
     /// A command of the program that talks to a server.
     pub fn command(&self, server: usize, words: &[&str]) -> Command {
         let mut command = server_command(&self.program, "KILL");
-        command.args(words).args(["--server", &self.ports.address(server)]).current_dir(self.folder.path());
+        command.args(words).args(["--server", &self.ports.address(server)]).current_dir(&self.folder);
         command
     }
 

@@ -60,9 +60,12 @@ pub fn run(program: &Path, minutes: u32, options: &Options, targets: &mut Target
     let memory = DEFAULT_MEMORY.max(11 * MIB * keys / 1_000_000).max(live_bytes / 100);
     targets
         .begin(format!("{members} servers, each with {keys} keys and {} MB", live_bytes / 1_000_000), false);
-    let cluster =
-        RecoveryCluster::with_members(program, members, vec![format!("--memory={}MiB", memory / MIB)])?;
-    for keyspace in keyspaces {
+    let (flags, began) = (vec![format!("--memory={}MiB", memory / MIB)], Instant::now());
+    let cluster = RecoveryCluster::with_members(program, members, flags, options.endurance.keep.as_deref())?;
+    let stored = cluster.ports.stored_keys(0)?;
+    println!("started in {:.1?}, with {stored} keys", began.elapsed());
+    // An earlier run has deleted some of the last tenth.
+    for keyspace in keyspaces.into_iter().filter(|_| stored < keys - keys / 10) {
         let began = Instant::now();
         keyspace.fill(cluster.ports, members)?;
         println!("{}: loaded in {:.0?}", keyspace.name, began.elapsed());
@@ -129,7 +132,7 @@ impl Endurance {
     }
 
     fn back_up(&mut self) -> Result<()> {
-        let backup = self.cluster.command(0, &["backup", "--to", "backups"]);
+        let backup = self.cluster.command(0, &["backup", "--full", "--to", "backups"]);
         self.task = Some(thread::spawn(|| timed("backup", backup)));
         Ok(())
     }
