@@ -67,7 +67,10 @@ pub fn run(program: &Path, minutes: u32, options: &Options, targets: &mut Target
     // An earlier run has deleted some of the last tenth.
     for keyspace in keyspaces.into_iter().filter(|_| stored < keys - keys / 10) {
         let began = Instant::now();
-        keyspace.fill(cluster.ports, members)?;
+        match keyspace.listener {
+            Listener::Plain if options.endurance.sorted => keyspace.fill_sorted(cluster.ports, members)?,
+            _ => keyspace.fill(cluster.ports, members)?,
+        }
         println!("{}: loaded in {:.0?}", keyspace.name, began.elapsed());
     }
     let (is_trimming, trimmer) = trim_page_caches(&cluster, options.endurance.cached);

@@ -2,10 +2,14 @@
 
 use crate::cluster::{Listener, Ports, TIMEOUT};
 use anyhow::{Result, ensure};
+use clockwise_core::{
+    limits::{CELLS, SLOTS},
+    records::slot::Slot,
+};
 use harness::client::{Client, Reply};
 use std::{
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     thread::{self, JoinHandle},
@@ -16,8 +20,8 @@ pub const VALUE_BYTES: usize = 300;
 /// A key with its value.
 pub const KEY_BYTES: f64 = 16.0 + VALUE_BYTES as f64;
 pub const PIPELINE: u32 = 25;
-const FILL_PIPELINE: u64 = 250;
-const FILL_CLIENTS: u64 = 6;
+const FILL_PIPELINE: usize = 250;
+const FILL_CLIENTS: usize = 6;
 const PROBE_PERIOD: Duration = Duration::from_millis(20);
 /// For each keyspace, so 20 writes a second in all.
 const LIGHT_PERIOD: Duration = Duration::from_millis(100);
@@ -33,7 +37,11 @@ pub struct Keyspace {
 
 /// Names are in random order, like ids.
 pub fn key(number: u64) -> String {
-    format!("{:016x}", number.wrapping_mul(0x9e37_79b9_7f4a_7c15))
+    format!("{:016x}", scramble(number))
+}
+
+fn scramble(number: u64) -> u64 {
+    number.wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
 impl Keyspace {
@@ -44,13 +52,41 @@ impl Keyspace {
         format!("SET {} {}", key(number), String::from_utf8_lossy(&value))
     }
 
-    /// Writes all keys, at so many servers. Refused writes are repeated.
+    /// Writes all keys, at so many servers.
     pub fn fill(self, ports: Ports, servers: usize) -> Result<()> {
-        let part = move |nth: u64| {
-            let mut client = ports.connect(nth as usize % servers, self.listener)?;
-            for first in (nth * FILL_PIPELINE..self.keys).step_by((FILL_CLIENTS * FILL_PIPELINE) as usize) {
-                let commands =
-                    Vec::from_iter((first..self.keys.min(first + FILL_PIPELINE)).map(|it| self.set(it)));
+        let starts = (0..self.keys).step_by(FILL_PIPELINE);
+        let batches = starts.map(|first| Vec::from_iter((first..self.keys).take(FILL_PIPELINE)));
+        self.write_all(ports, servers, batches)
+    }
+
+    /// The same for sharded keys, in the order in which they are stored. That leaves little to compact.
+    pub fn fill_sorted(self, ports: Ports, servers: usize) -> Result<()> {
+        let mut slots = vec![Vec::new(); SLOTS.into()];
+        for number in 0..self.keys {
+            slots[usize::from(Slot::of_client(key(number).as_bytes()).number())].push(u32::try_from(number)?);
+        }
+        let batches = (0..CELLS).flat_map(Slot::of_cell).flat_map(|slot| {
+            let numbers = std::mem::take(&mut slots[usize::from(slot.number())]);
+            let mut numbers = Vec::from_iter(numbers.into_iter().map(u64::from));
+            numbers.sort_unstable_by_key(|it| scramble(*it));
+            Vec::from_iter(numbers.chunks(FILL_PIPELINE).map(Vec::from))
+        });
+        self.write_all(ports, servers, batches)
+    }
+
+    /// Sends each batch of keys as a pipeline. Refused writes are repeated.
+    fn write_all(
+        self,
+        ports: Ports,
+        servers: usize,
+        batches: impl Iterator<Item = Vec<u64>> + Send,
+    ) -> Result<()> {
+        let batches = Mutex::new(batches);
+        let next = || batches.lock().expect("a client does not panic").next();
+        let part = |nth: usize| {
+            let mut client = ports.connect(nth % servers, self.listener)?;
+            while let Some(numbers) = next() {
+                let commands = Vec::from_iter(numbers.into_iter().map(|it| self.set(it)));
                 let began = Instant::now();
                 while let Err(error) = client.pipeline(&commands) {
                     ensure!(began.elapsed() < TIMEOUT, "cannot load the keys: {error:#}");
@@ -59,8 +95,10 @@ impl Keyspace {
             }
             Ok(())
         };
-        let threads = Vec::from_iter((0..FILL_CLIENTS).map(|nth| thread::spawn(move || part(nth))));
-        threads.into_iter().try_for_each(|it| it.join().expect("a client does not panic"))
+        thread::scope(|scope| {
+            let threads = Vec::from_iter((0..FILL_CLIENTS).map(|nth| scope.spawn(move || part(nth))));
+            threads.into_iter().try_for_each(|it| it.join().expect("a client does not panic"))
+        })
     }
 
     pub fn overwrite(self) -> String {

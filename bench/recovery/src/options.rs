@@ -65,6 +65,9 @@ pub struct EnduranceOptions {
     /// Keep the server's data in this folder. If the folder has data of an earlier run, no keys are loaded
     #[arg(long, value_name = "DIR", requires = "alone")]
     pub keep: Option<PathBuf>,
+    /// Load the sharded keys in the order in which they are stored, which is faster
+    #[arg(long, requires = "minutes")]
+    pub sorted: bool,
     /// Bytes of a value
     #[arg(long, value_name = "BYTES", default_value_t = 1_000, requires = "minutes", value_parser = value_parser!(u16).range(1..))]
     pub value: u16,
