@@ -10,7 +10,9 @@ use bytes::Bytes;
 use clockwise_core::{
     base::ids::MemberNumber,
     bug::Bug,
-    limits::{BUSY_OPERATIONS, SCRUB_PAUSE_MS, SCRUB_RECORDS, SCRUB_WAITS},
+    limits::{
+        BUSY_OPERATIONS, RESIZE_RECORDS_PER_MS, SCRUB_PAUSE_MS, SCRUB_RECORDS, SCRUB_WAITS, SERVING_MS,
+    },
     protocol::message::{Body, Message},
     protocol::outbox::Event,
     protocol::request::{Basis, Op},
@@ -248,6 +250,26 @@ fn a_slot_with_many_keys_is_counted_no_faster_than_many_slots_with_few() {
     let times = counted(&cluster) - before;
     assert!((2..=4).contains(&times), "four pages each, {times} times in twelve pauses");
     trees_are_right(&cluster);
+}
+
+#[test]
+fn a_slot_that_has_grown_is_counted_slowly_only_beside_clients() {
+    let (slot, keys) = (Slot::of(b"tag"), SCRUB_RECORDS.real * 7 / 2);
+    let limited_ms = (3 * SCRUB_RECORDS.real / RESIZE_RECORDS_PER_MS.real) as u64;
+    for (has_clients, expected_ms) in [(false, 0..20), (true, limited_ms..2 * limited_ms)] {
+        let mut cluster = cluster(Bug::None);
+        (0..keys).for_each(|key| set(&mut cluster, 1, &format!("{{tag}}{key}"), "1"));
+        cluster.mono_ms += SERVING_MS;
+        let (began_ms, depth) = (cluster.mono_ms, cluster.servers[0].store.tree_depth(slot));
+        while cluster.servers[0].store.tree_depth(slot) == depth && cluster.mono_ms < began_ms + 1_000 {
+            if has_clients {
+                set(&mut cluster, 1, "{tag}0", "2");
+            }
+            cluster.pass_with_disks(10);
+        }
+        assert!(expected_ms.contains(&(cluster.mono_ms - began_ms)), "{} ms", cluster.mono_ms - began_ms);
+        trees_are_right(&cluster);
+    }
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! Maintains the digest trees of this shard's slots. Each write updates the sums of its slot. In addition, a scrub scans slots and recounts
 //! their sums:
 //!
-//! - **Urgent:** a slot whose sums are not known, or whose leaves or ranges have become too full or too empty, is counted without delay.
+//! - **Urgent:** a slot whose sums are not known is counted without delay. So is one whose leaves or ranges have become too full or too
+//!   empty, but such a *resize* is rate-limited while the shard serves clients: all slots of a shard grow alike, and are due together.
 //! - **Regular:** all slots are counted in turn, to find bit rot and bugs. [`ScrubPace`] says how fast.
 //!
 //! A recount is exact although writes continue. It adds up the pages, each a snapshot from when it was requested, and all later changes to
@@ -10,11 +11,19 @@
 use super::{Context, FlushRemovals, scrub_pace::ScrubPace, size};
 use crate::{
     bug::Bug,
-    limits::{SCRUB_AGAIN_MS, SCRUB_BYTES, SCRUB_PAUSE_MS, SCRUB_RECORDS, SCRUB_WAITING, TREE_DEPTH_LEAST},
+    limits::{
+        RESIZE_RECORDS_PER_MS, SCRUB_AGAIN_MS, SCRUB_BYTES, SCRUB_PAUSE_MS, SCRUB_RECORDS, SCRUB_WAITING,
+        TREE_DEPTH_LEAST,
+    },
     protocol::{outbox::Event, task::Step},
     records::storage::{JobId, LoadError, Mutation, Page, PageEnd, PageLimit, Storage},
     records::tree::{self, Deltas, Item, RangeSums, Sum, Sums},
-    records::{counts::HiddenCounts, key::StoredKey, slot::Slot, version::Record},
+    records::{
+        counts::HiddenCounts,
+        key::{self, StoredKey},
+        slot::Slot,
+        version::{Record, RecordHeader},
+    },
     time::hlc::Hlc,
 };
 use alloc::{
@@ -36,6 +45,8 @@ struct PendingDelta {
 #[derive(Debug)]
 struct Recount {
     slot: Slot,
+    /// Whether only the number of the slot's leaves or ranges is to change.
+    is_resize: bool,
     /// The page that is being read.
     job: Option<JobId>,
     depth: u8,
@@ -59,6 +70,8 @@ pub(super) struct Trees {
     suspects: BTreeSet<Slot>,
     /// Large slots whose copy has begun, with the number of keys that they will have.
     presized: BTreeMap<Slot, u64>,
+    /// When the rate limit allows the next page of a resize.
+    resize_ms: u64,
     /// When to look for large slots again.
     large_ms: u64,
     /// The place after the last slot of the regular count.
@@ -127,7 +140,7 @@ impl Context<'_> {
     /// Returns what the change of a record adds to the sums of its slot. Also applies the change to a running count of the slot.
     pub(crate) fn tree_changed(&mut self, slot: Slot, key: &[u8], live: i8, old: Item, new: Item) -> Deltas {
         self.replica.acceptor.invalidate(slot, key);
-        if crate::records::key::is_flush_marker(key) {
+        if key::is_flush_marker(key) {
             self.replica.flushes.invalidate(slot);
         }
         let hash = tree::key_hash(&self.layout.spec().digest_key, key);
@@ -179,16 +192,14 @@ impl Context<'_> {
             }
         }
         if self.replica.trees.urgent.is_none()
-            && let Some(slot) = self.next_urgent_slot()
+            && let Some(count) = self.next_urgent_count()
         {
-            self.replica.trees.regular.take_if(|count| count.slot == slot);
-            self.replica.trees.urgent = Some(self.begin_count(slot));
+            self.replica.trees.regular.take_if(|regular| regular.slot == count.slot);
+            self.replica.trees.urgent = Some(count);
         }
         // Records that a filter drops meanwhile would stay in the count.
         self.replica.trees.urgent.take_if(|count| self.store.is_filtering(count.slot));
-        if let Some(count) = self.replica.trees.urgent.as_mut().filter(|count| count.job.is_none()) {
-            count.ask(self.store);
-        }
+        self.continue_urgent_count();
         if !self.replica.trees.pace.is_due(self.now.mono_ms) || !self.config.anti_entropy {
             return;
         }
@@ -205,6 +216,17 @@ impl Context<'_> {
                 }
             }
             None => trees.pace.skip(self.now.mono_ms),
+        }
+    }
+
+    fn continue_urgent_count(&mut self) {
+        let trees = &mut self.replica.trees;
+        let is_awaited = !trees.suspects.is_empty() || !trees.presized.is_empty();
+        let resize_waits = self.load.serving && self.now.mono_ms < trees.resize_ms && !is_awaited;
+        if let Some(count) = trees.urgent.as_mut().filter(|count| count.job.is_none())
+            && !(count.is_resize && resize_waits)
+        {
+            count.ask(self.store);
         }
     }
 
@@ -261,6 +283,7 @@ impl Context<'_> {
         let (sums, pending) = (Sums::default(), Vec::new());
         Recount {
             slot,
+            is_resize: false,
             job: None,
             depth: if self.keeps_few_leaves(slot, range_depth.is_some()) { TREE_DEPTH_LEAST } else { depth },
             after: None,
@@ -272,12 +295,11 @@ impl Context<'_> {
         }
     }
 
-    /// The next slot for an urgent count.
-    fn next_urgent_slot(&mut self) -> Option<Slot> {
+    fn next_urgent_count(&mut self) -> Option<Recount> {
         while let Some(slot) = self.replica.trees.suspects.pop_first() {
             let retry_ms = self.replica.trees.unreadable.get(&slot);
             if !self.is_partial(slot) && retry_ms.is_none_or(|retry_ms| *retry_ms <= self.now.mono_ms) {
-                return Some(slot);
+                return Some(self.begin_count(slot));
             }
         }
         if !self.config.anti_entropy {
@@ -285,7 +307,8 @@ impl Context<'_> {
         }
         while let Some(slot) = self.replica.trees.due.pop_first() {
             if !self.is_partial(slot) && self.needs_other_leaves(slot) || self.needs_other_ranges(slot) {
-                return Some(slot);
+                let is_resize = self.store.tree_depth(slot).is_some();
+                return Some(Recount { is_resize, ..self.begin_count(slot) });
             }
         }
         if self.now.mono_ms < self.replica.trees.next_ms {
@@ -295,7 +318,7 @@ impl Context<'_> {
         if unknown.is_none() {
             self.replica.trees.next_ms = self.now.mono_ms + SCRUB_PAUSE_MS;
         }
-        unknown
+        unknown.map(|slot| self.begin_count(slot))
     }
 
     fn next_regular_slot(&mut self) -> Option<Slot> {
@@ -348,13 +371,17 @@ impl Context<'_> {
             return false;
         };
         count.take(self, page);
+        if count.is_resize {
+            let pause_ms = page.records.len() / RESIZE_RECORDS_PER_MS.get();
+            self.replica.trees.resize_ms = self.now.mono_ms + pause_ms as u64;
+        }
         // Wrong counts may have kept the start from scanning this slot for intents.
         self.replica.intents.note_page(page, self.now.mono_ms);
         match page.result {
             Ok(PageEnd::More) if in_turn => self.replica.trees.regular = Some(count),
             Ok(PageEnd::More | PageEnd::Before(_) | PageEnd::Resume(_)) => {
-                count.ask(self.store);
                 self.replica.trees.urgent = Some(count);
+                self.continue_urgent_count();
             }
             Ok(PageEnd::Done) => self.count_done(count),
             Err(LoadError::Damaged | LoadError::Io) => {
@@ -442,12 +469,25 @@ impl Recount {
 
     fn take(&mut self, cx: &Context<'_>, page: &Page) {
         self.job = None;
-        for (key, record) in &page.records {
-            let record = Record::decode(record.clone()).unwrap_or_default();
-            let item = cx.item(self.slot, key, &record);
-            let hash = tree::key_hash(&cx.layout.spec().digest_key, key);
-            let deltas: Deltas = tree::delta(Item::default(), item, hash, self.depth);
-            self.add(key, i8::from(!record.versions.is_empty()), &deltas, size::of_record(key, &record));
+        let digest_key = &cx.layout.spec().digest_key;
+        let has_sums = !self.slot.keeps_hints() && !cx.config.bug.is(Bug::SumsNotKept);
+        for (key, stored) in &page.records {
+            // Only the size of a key in a namespace needs its value.
+            let header = RecordHeader::of(stored).filter(|_| has_sums && !key::is_namespaced(key));
+            let (item, is_live, bytes) = match header {
+                Some(header) => (Item::of_header(digest_key, self.slot, key, &header), header.has_version, 0),
+                None => {
+                    let record = Record::decode(stored.clone()).unwrap_or_default();
+                    (
+                        cx.item(self.slot, key, &record),
+                        !record.versions.is_empty(),
+                        size::of_record(key, &record),
+                    )
+                }
+            };
+            let deltas: Deltas =
+                tree::delta(Item::default(), item, tree::key_hash(digest_key, key), self.depth);
+            self.add(key, i8::from(is_live), &deltas, bytes);
         }
         if let Some((last, _)) = page.records.last() {
             self.after = Some(last.clone());
