@@ -52,6 +52,8 @@ const CHECK_EVERY: u64 = 31;
 pub enum ShardInput {
     /// A client's request.
     Request(Ticket, Request),
+    /// A delete whose count nobody reads, as in a flush.
+    Uncounted(Ticket, Request),
     /// A client asks for a page of keys.
     List(Ticket, ListRequest),
     /// A backup asks about a snapshot.
@@ -428,6 +430,9 @@ impl SimServer {
         let Some(Unit { shard, store, out }) = process.units.get_mut(shard) else { return };
         match input {
             ShardInput::Request(ticket, request) => requests::begin(shard, ticket, request, now, store, out),
+            ShardInput::Uncounted(ticket, it) => {
+                requests::begin_uncounted(shard, ticket, it, now, store, out)
+            }
             ShardInput::List(ticket, list) => shard.on_list(ticket, list, now, store, out),
             ShardInput::Snapshot(ticket, query) => shard.on_snapshot(ticket, query, now, store, out),
             ShardInput::Message(from, message) => match crate::frame::batched(&message) {

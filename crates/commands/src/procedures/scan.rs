@@ -119,8 +119,8 @@ pub(crate) struct KeyScan {
     keys: Vec<Bytes>,
     /// For `CW.LIST`: one for each key.
     digests: Vec<u64>,
-    /// For `SCAN … TYPE`: the keys whose type only a read can tell.
-    unread: Vec<Bytes>,
+    /// For `SCAN … TYPE` and a sharded flush: the keys that may be no strings, or on which the owners disagree.
+    unsure: Vec<Bytes>,
     /// The length of all these keys.
     bytes: usize,
     /// Where the next page begins.
@@ -164,7 +164,7 @@ impl KeyScan {
             looked: 0,
             keys: Vec::new(),
             digests: Vec::new(),
-            unread: Vec::new(),
+            unsure: Vec::new(),
             bytes: 0,
             after,
             names: None,
@@ -224,7 +224,7 @@ impl KeyScan {
 
     fn key_bytes(&self) -> usize {
         self.bytes
-            + (self.keys.len() + self.unread.len()) * size_of::<Bytes>()
+            + (self.keys.len() + self.unsure.len()) * size_of::<Bytes>()
             + size_of_val(&self.digests[..])
     }
 
@@ -246,8 +246,13 @@ impl KeyScan {
                 continue;
             }
             let keys = match self.goal {
-                ScanGoal::Some(_, Some(_)) if at >= page.strings => &mut self.unread,
+                ScanGoal::Some(_, Some(_)) if at >= page.strings => &mut self.unsure,
                 ScanGoal::Some(_, Some(wanted)) if wanted != ValueType::String => continue,
+                ScanGoal::Delete | ScanGoal::DeleteAll
+                    if at >= page.strings && self.only_slot().is_none() =>
+                {
+                    &mut self.unsure
+                }
                 _ => &mut self.keys,
             };
             self.bytes += key.len();
@@ -355,24 +360,28 @@ impl KeyScan {
         }
         // The keys of several small pages are deleted together.
         let together = if self.only_slot().is_some() { DELETED_KEYS.get() } else { RUN_WINDOW.get() };
-        if self.is_flush() && self.keys.len() >= if self.after.is_some() { together } else { 1 } {
-            let keys = take(&mut self.keys);
-            self.bytes = 0;
+        let least = if self.after.is_some() { together } else { 1 };
+        if self.is_flush() && self.keys.len().max(self.unsure.len()) >= least {
+            let (keys, each) = match self.keys.len() >= least {
+                true => (take(&mut self.keys), EachKey::DeleteUncounted),
+                false => (take(&mut self.unsure), EachKey::Delete),
+            };
+            self.bytes -= keys.iter().map(Bytes::len).sum::<usize>();
             self.has_deleted = true;
             if self.only_slot().is_some() {
                 self.is_fanning_out = true;
                 return Ok(Next::run(BatchDelete::new(keys)));
             }
-            return Ok(self.fan_out(keys, EachKey::Delete));
+            return Ok(self.fan_out(keys, each));
         }
         if self.goal == ScanGoal::Random && self.is_done() && !self.has_jumped {
             self.jump(cx);
         }
         let next = if self.looked > 0 && self.is_done() { None } else { self.after };
         let Some(from) = next else {
-            return Ok(match (self.goal, take(&mut self.unread)) {
-                (ScanGoal::Some(_, Some(wanted)), unread) if !unread.is_empty() => {
-                    self.fan_out(unread, EachKey::HasType(wanted))
+            return Ok(match (self.goal, take(&mut self.unsure)) {
+                (ScanGoal::Some(_, Some(wanted)), unsure) if !unsure.is_empty() => {
+                    self.fan_out(unsure, EachKey::HasType(wanted))
                 }
                 _ => Next::reply(self.reply(cx.random())),
             });

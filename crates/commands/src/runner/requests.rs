@@ -13,7 +13,7 @@ use crate::{
     Change, ChangeResult, PagedChange, Watched,
     change::{numbered::Attempt, piece::OVERTAKEN},
     limits::RUN_WINDOW,
-    reply::integer,
+    reply::{integer, ok},
     without_envelope,
 };
 use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
@@ -21,7 +21,7 @@ use bytes::Bytes;
 use clockwise_core::{
     changes::awaited,
     changes::change::{Entry, READ_ONLY},
-    protocol::request::{AttemptKind, Detail, Level, ListRequest, Op, Outcome, Rejected, Request},
+    protocol::request::{AttemptKind, Basis, Detail, Level, ListRequest, Op, Outcome, Rejected, Request},
     protocol::{message::ProtocolLevel, sizes::Sizes},
 };
 use clockwise_wire::resp::Reply;
@@ -52,6 +52,8 @@ pub enum Arrival {
     Outcome(Box<Outcome>),
     /// The live value, for a read that needs [no more](super::Runner::detail_of).
     Value(Option<Entry>),
+    /// An [uncounted](Detail::Uncounted) delete is done.
+    Deleted,
 }
 
 impl From<Outcome> for Arrival {
@@ -168,7 +170,11 @@ impl OpenRequests {
     pub(super) fn add(&mut self, caller: Caller, query: Query, cx: &RunContext) {
         let (env, mut guards, mut piece, mut awaited) = (&cx.env, None, None, Vec::new());
         let request = |key, op, level| Request { key, op, level, timeout_ms: env.timeout_ms };
-        let is_value = matches!(query, Query::Read(_, ReadFor::ClientValue));
+        let detail = match query {
+            Query::Read(_, ReadFor::ClientValue) => Detail::ValueOnly,
+            Query::UncountedDelete(_) => Detail::Uncounted,
+            _ => Detail::Full,
+        };
         let (mut dispatch, impact) = match query {
             Query::Read(key, purpose) => {
                 let level =
@@ -179,6 +185,10 @@ impl OpenRequests {
                 assert!(!cx.guards.cover(&key, env.allows_batches), "a plain write cannot carry guards");
                 (Dispatch::Request(request(key, op, env.write)), Impact::Write)
             }
+            Query::UncountedDelete(key) => (
+                Dispatch::Request(request(key, Op::Delete { basis: Basis::Plain }, env.write)),
+                Impact::Write,
+            ),
             Query::Await(mut keys, change, impact) => {
                 awaited = keys.split_off(1);
                 (awaiting(keys.remove(0), &change, impact, env), impact)
@@ -212,7 +222,7 @@ impl OpenRequests {
             caller,
             dispatch,
             impact,
-            detail: if is_value { Detail::ValueOnly } else { Detail::Full },
+            detail,
             guards,
             piece,
             awaited,
@@ -369,6 +379,7 @@ impl OpenRequests {
         let mut ending = match arrival {
             Arrival::Outcome(outcome) => self.open[id].ending(*outcome, &self.numbered, cx),
             Arrival::Value(value) => Ok(Answer::Value(value)),
+            Arrival::Deleted => Ok(Answer::Result(ok().into())),
         };
         match &ending {
             Err(failure) if self.schedule_retry(id, failure, cx) => return None,

@@ -2,6 +2,7 @@
 
 mod listing;
 
+use crate::server::ShardInput;
 use bytes::Bytes;
 use clockwise_commands::{
     Answer, Call, Change, ChangeResult, Command, ConnectionCommand, ConnectionIds, Dispatch, Ending,
@@ -9,7 +10,7 @@ use clockwise_commands::{
     Source, Watched, WriteNumber,
 };
 use clockwise_core::{
-    protocol::request::{AttemptKind, Basis, ListRequest, Op, Outcome, Request},
+    protocol::request::{AttemptKind, Basis, Detail, ListRequest, Op, Outcome, Request, Ticket},
     records::slot::Slot,
     records::version::{Token, Version},
 };
@@ -185,6 +186,16 @@ impl SimConnection {
         match self.jobs.get(&job) {
             Some((JobState::Running(runner), _)) => runner.attempt_of(number),
             _ => AttemptKind::Only,
+        }
+    }
+
+    /// How a request goes to its shard.
+    pub fn input_of(&self, (job, number): RequestId) -> fn(Ticket, Request) -> ShardInput {
+        match self.jobs.get(&job) {
+            Some((JobState::Running(runner), _)) if runner.detail_of(number) == Detail::Uncounted => {
+                ShardInput::Uncounted
+            }
+            _ => ShardInput::Request,
         }
     }
 

@@ -9,12 +9,15 @@ use clockwise_core::{
         Purpose, StragglerMessage,
     },
     protocol::request::Op,
-    records::version::{Payload, Write},
+    records::version::{Payload, Record, Write},
 };
 
 /// The lowest level at which a server understands a message.
 pub fn level_of(body: &Body) -> ProtocolLevel {
     match body {
+        Body::Overwrite { record, .. } if Record::glance(record).is_some_and(|it| it.value.is_none()) => {
+            ProtocolLevel::V12
+        }
         _ if is_of_v11(body) => ProtocolLevel::V11,
         Body::Deliver { writes, .. } => writes.iter().map(level_of_write).max().unwrap_or(V2),
         Body::Accept { write, current: true, .. } => level_of_write(write).max(V5),

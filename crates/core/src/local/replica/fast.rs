@@ -7,7 +7,7 @@
 //!
 //! [`Context::fast_record`] is the guard. After a [`SlowReason`] nothing has changed, and the caller takes the slow path.
 
-use super::{Context, NotedIntents, SlowReason};
+use super::{Context, NotedIntents, SlowReason, record::SCRATCH_BYTES};
 use crate::{
     base::copies::Copies,
     base::ids::{Lsn, MemberNumber},
@@ -187,7 +187,8 @@ impl Context<'_> {
         }
         let time = Record::time_of(record).ok_or(SlowReason::Record)?;
         let stored = self.fast_record(slot, key, RecordUse::Write(time))?;
-        let new = Record::glance(record).filter(|new| new.value.is_some()).ok_or(SlowReason::Record)?;
+        let new = Record::glance(record).ok_or(SlowReason::Record)?;
+        let has_version = new.value.is_some();
         let is_blind = self.config.bug.is(Bug::OverwriteNotCompared) && !stored.is_empty();
         let is_same =
             |head: &[u8]| stored.starts_with(head) && head.is_empty() == stored.is_empty() || is_blind;
@@ -198,10 +199,11 @@ impl Context<'_> {
                 let old = Record::glance(&stored).ok_or(SlowReason::Record)?;
                 let (digest, had_version) = (u128::from_le_bytes(*digest), old.value.is_some());
                 let item = |hi| Item::of_parts(digest, had_version, old.expires_ms, hi);
-                let new = Item::of_parts(digest.wrapping_add(change), true, new.expires_ms, time);
-                (i8::from(!had_version), Record::time_of(&stored).map_or(Item::default(), item), new)
+                let new = Item::of_parts(digest.wrapping_add(change), has_version, new.expires_ms, time);
+                let live = i8::from(has_version) - i8::from(had_version);
+                (live, Record::time_of(&stored).map_or(Item::default(), item), new)
             }
-            Some(_) if is_same(over) && new.expires_ms.is_none() => {
+            Some(_) if is_same(over) && has_version && new.expires_ms.is_none() => {
                 (0, Item::default(), Item::of_leaf(change))
             }
             _ => return Err(SlowReason::Record),
@@ -230,9 +232,10 @@ impl Context<'_> {
         }
         let time = Record::time_of(record).ok_or(SlowReason::Record)?;
         self.allows_fast(slot, key, RecordUse::Write(time))?;
-        let new = Record::glance(record).filter(|new| new.value.is_some()).ok_or(SlowReason::Record)?;
-        let (old, live) = (proof.item(), i8::from(!proof.had_version));
-        let new = Item::of_parts(old.digest.wrapping_add(change), true, new.expires_ms, time);
+        let new = Record::glance(record).ok_or(SlowReason::Record)?;
+        let has_version = new.value.is_some();
+        let (old, live) = (proof.item(), i8::from(has_version) - i8::from(proof.had_version));
+        let new = Item::of_parts(old.digest.wrapping_add(change), has_version, new.expires_ms, time);
         let sums = self.tree_changed(slot, key, live, old, new);
         let lsn = self.store.apply(slot, &[Mutation::Put { key, record, live, sums: &sums }]);
         self.replica.writes_without_lookup += 1;
@@ -324,12 +327,12 @@ impl Context<'_> {
             let digest_key = &self.layout.spec().digest_key;
             let item = |header| Item::of_header(digest_key, slot, &write.key, header);
             let (old, new) = (item(before), item(&after));
-            let live = 1 - i8::from(before.has_version);
+            let live = i8::from(after.has_version) - i8::from(before.has_version);
             let sums = self.tree_changed(slot, &write.key, live, old, new);
             let put = Mutation::Put { key: &write.key, record: &encoded, live, sums: &sums };
             let lsn = self.store.apply(slot, &[put]);
             let change = new.digest.wrapping_sub(old.digest);
-            let mut parts = if !shares {
+            let mut parts = if !shares || !after.has_version && !self.all_speak(ProtocolLevel::V12) {
                 None
             } else if before.is_lasting() && after.is_lasting() && write.lo == write.dot.counter {
                 Some((stored.slice(..before.head), change, self.replica.copies.of(&encoded)))
@@ -351,7 +354,10 @@ impl Context<'_> {
             }
             Replacement { lsn, parts }
         });
-        self.replica.scratch = encoded;
+        // As on the slow path: a large buffer may still contain the deleted value.
+        if after.has_version || encoded.capacity() <= SCRATCH_BYTES {
+            self.replica.scratch = encoded;
+        }
         replacement
     }
 }

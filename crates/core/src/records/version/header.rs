@@ -2,8 +2,8 @@
 //! do, because their coordinator has seen what the replicas hold. Then the new record follows from
 //! the write alone, and the old record need not be decoded, joined and checked.
 
-use super::{COUNTER_MAX, DotSet, Kind, Mark, MintInput, Write, mint::time_above};
-use crate::{base::ids::Dot, time::hlc::Hlc};
+use super::{COUNTER_MAX, DotSet, Kind, Mark, MintInput, Payload, Write, mint::time_above};
+use crate::{base::ids::Dot, records::key::StoredKey, time::hlc::Hlc};
 
 /// A record with at most one version, without its value.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -27,7 +27,12 @@ impl RecordHeader {
     /// The header after a write, if the write replaces everything in this record.
     pub(crate) fn after(&self, write: &Write) -> Option<RecordHeader> {
         let Write { dot, ctx, time, .. } = write;
-        let super::Payload::Value { expires_ms, .. } = &write.payload else { return None };
+        let (has_version, expires_ms) = match write.payload {
+            Payload::Value { expires_ms, .. } => (true, expires_ms),
+            // The slow path has further duties for other keys.
+            Payload::Delete if is_sharded_client_key(&write.key) => (false, None),
+            Payload::Delete => return None,
+        };
         let is_plain = write.kind == Kind::Register
             && !dot.actor.decides()
             && write.retries.is_none()
@@ -39,7 +44,7 @@ impl RecordHeader {
         let mut seen = ctx.clone();
         seen.add_range(dot.actor, write.lo, dot.counter);
         let mark = Some((*time, *dot));
-        Some(RecordHeader { seen, mark, hi: *time, has_version: true, expires_ms: *expires_ms, head: 0 })
+        Some(RecordHeader { seen, mark, hi: *time, has_version, expires_ms, head: 0 })
     }
 
     /// Whether there is a value that does not expire.
@@ -50,6 +55,11 @@ impl RecordHeader {
     /// Whether there is a value at this instant.
     pub(crate) fn has_value(&self, wall_ms: u64) -> bool {
         self.has_version && self.expires_ms.is_none_or(|at| at > wall_ms)
+    }
+
+    /// Whether there is a value at this instant, and no read-modify-write has written it.
+    pub(crate) fn has_plain_value(&self, wall_ms: u64) -> bool {
+        self.has_value(wall_ms) && self.mark.is_none_or(|(_, dot)| !dot.actor.decides())
     }
 
     /// Creates the plain write that [`super::mint()`] would create over the record, without `learned`. `None`: no counter
@@ -75,4 +85,8 @@ impl RecordHeader {
             retries: None,
         })
     }
+}
+
+fn is_sharded_client_key(key: &[u8]) -> bool {
+    matches!(StoredKey::parse(key), StoredKey::Client(database, _) if database.namespace().is_none())
 }

@@ -189,7 +189,7 @@ impl Write {
     /// The plain write that a record consists of. `None`: the record has anything else.
     pub(crate) fn from_record(key: Bytes, stored: Bytes, epoch: Epoch) -> Option<Write> {
         let record = Record::decode(stored).ok().filter(|record| record.check().is_ok())?;
-        let [version] = &record.versions[..] else { return None };
+        let [version] = &record.versions[..] else { return Write::from_tombstone(key, &record, epoch) };
         let Dot { actor, counter } = version.dot;
         // The write has claimed the counters directly below its own that its context lacks.
         let range = record.seen.ranges().iter().rfind(|range| range.actor == actor && range.lo <= counter)?;
@@ -200,6 +200,24 @@ impl Write {
             return None;
         }
         Some(Write { lo, ..Write::again(&key, &record, version, epoch)? })
+    }
+
+    /// The plain delete that is the last write of a tombstone. Its context includes the unused counters that it has claimed.
+    fn from_tombstone(key: Bytes, record: &Record, epoch: Epoch) -> Option<Write> {
+        let (time, dot) = record.mark?;
+        let is_plain = record.versions.is_empty() && record.retries.is_none() && !dot.actor.decides();
+        (is_plain && time == record.hi).then(|| Write {
+            key,
+            dot,
+            lo: dot.counter,
+            ctx: record.seen.without(dot),
+            cmark: None,
+            time,
+            kind: Kind::Register,
+            payload: Payload::Delete,
+            epoch,
+            retries: None,
+        })
     }
 
     /// The write that created a version of a record. Unlike the original, it has the given epoch, which no replica checks, and claims

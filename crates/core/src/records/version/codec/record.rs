@@ -122,17 +122,15 @@ impl Record {
 }
 
 impl Write {
-    /// Appends the stored form of a record that holds only this plain write of a value, and has seen `seen`: the context of
+    /// Appends the stored form of a record that holds only this plain write, and has seen `seen`: the context of
     /// the write and the counters that it claims, none of which is in the context.
     pub(crate) fn encode_alone(&self, seen: &DotSet, out: &mut Vec<u8>) {
-        let Payload::Value { bytes, expires_ms, typed } = &self.payload else {
-            unreachable!("a delete takes the slow path")
-        };
-        out.reserve(2 * VERSION_BYTES + bytes.len());
+        out.reserve(2 * VERSION_BYTES + self.value_bytes());
         out.push(FORMAT);
         put_time(out, self.time);
         seen.encode(out);
         put_mark(out, Some((self.time, self.dot)), self.time);
+        let Payload::Value { bytes, expires_ms, typed } = &self.payload else { return out.push(0) };
         out.push(1);
         let rest_of_seen = if self.lo == self.dot.counter { REST_OF_SEEN } else { 0 };
         out.push(REGISTER | rest_of_seen | value_flags(*expires_ms, *typed));

@@ -22,6 +22,7 @@ use super::{
 use crate::{
     base::ids::{Epoch, MemberNumber},
     base::small_sort::SmallSort,
+    bug::Bug,
     limits::{LARGE_MESSAGE_BYTES, STORED_KEY_BYTES},
     local::replica::{Context, Current, RecordUse, Replacement, SlowReason},
     protocol::message::{Body, OpId, ProtocolLevel},
@@ -151,6 +152,9 @@ impl Coordinator {
             Op::Delete { basis: Basis::Plain } if !needs_proposer(request, slot, cx) => {
                 self.fast_write(client, cx)
             }
+            Op::Delete { basis: Basis::Plain } if client.detail == Detail::Uncounted => {
+                self.delete_without_proposer(client, cx)
+            }
             _ => Err(SlowReason::Command),
         };
         let begun = if begun == Err(SlowReason::NotOwner) { self.fast_remote(client, cx) } else { begun };
@@ -201,14 +205,46 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Mints a plain write, stores it, and sends it to the other owners.
+    /// Deletes a plain value as its proposer would, while all owners are up (rule R113).
+    #[inline(never)]
+    fn delete_without_proposer(
+        &mut self,
+        client: ClientRequest<'_>,
+        cx: &mut Context<'_>,
+    ) -> Result<(), SlowReason> {
+        let (slot, key) = (client.slot, &client.request.key);
+        self.fast_guard(Access::Write(client), (slot, key), client.request.level, cx)?;
+        let others = other_owners(client, cx)?;
+        SlowReason::Proposal.unless(!cx.acceptor().holds_proposal(slot, key))?;
+        let stored = cx.fast_record(slot, key, RecordUse::Local)?;
+        let is_plain = RecordHeader::of(&stored).is_some_and(|it| it.has_plain_value(cx.now.wall_ms));
+        SlowReason::Record.unless(is_plain || cx.config.bug.is(Bug::DecidedValueDeletedPlainly))?;
+        self.overwrite(client, stored, Ok(others), cx);
+        Ok(())
+    }
+
+    /// Begins a plain write.
     fn fast_write(&mut self, client: ClientRequest<'_>, cx: &mut Context<'_>) -> Result<(), SlowReason> {
-        let ClientRequest { origin, slot, request, .. } = client;
+        let ClientRequest { slot, request, .. } = client;
         let (key, required) = (&request.key, request.level.need.of(cx.layout.replicas()));
         self.fast_guard(Access::Write(client), (slot, key), request.level, cx)?;
         let others = other_owners(client, cx);
         SlowReason::Owners.unless(others.is_ok() || cx.live_owners(slot) >= required)?;
         let stored = cx.fast_record(slot, key, RecordUse::Local)?;
+        self.overwrite(client, stored, others, cx);
+        Ok(())
+    }
+
+    /// Mints a plain write over a stored record, stores it, and sends it to the other owners.
+    #[inline(always)]
+    fn overwrite(
+        &mut self,
+        client: ClientRequest<'_>,
+        stored: Bytes,
+        others: Result<[MemberNumber; 2], SlowReason>,
+        cx: &mut Context<'_>,
+    ) {
+        let ClientRequest { origin, slot, request: request @ Request { key, .. }, .. } = client;
         let mut minted = mint_overwrite(client, &stored, cx);
         if let (Ok((_, existed, Replacement { lsn, parts })), Ok(others)) = (&mut minted, others)
             && let Some((over, change, record)) = parts.take()
@@ -217,8 +253,7 @@ impl Coordinator {
             let (op, left_ms) = self.operations.insert_fast(client, record.clone(), others, state, cx);
             let body = Body::Overwrite { op, key: key.clone(), over, change, record };
             cx.send_all(Members::from_slice(&others), Some(slot), left_ms, body);
-            self.count_own(op, *lsn, cx);
-            return Ok(());
+            return self.count_own(op, *lsn, cx);
         }
         self.slow_path.count(minted.as_ref().err().copied().or(others.err()).unwrap_or(SlowReason::Record));
         let op = self.insert_write(origin, slot, request.clone(), cx);
@@ -237,7 +272,6 @@ impl Coordinator {
             // The record cannot be decoded. The slow path's lookup reports the damage.
             self.look_up_for_mint(op, slot, key.clone(), cx);
         }
-        Ok(())
     }
 
     /// Starts a request for a slot of other servers.
@@ -336,7 +370,10 @@ impl Coordinator {
 #[inline]
 fn other_owners(client: ClientRequest<'_>, cx: &Context<'_>) -> Result<[MemberNumber; 2], SlowReason> {
     let others = cx.layout.two_other_owners(client.slot, cx.config.me).ok_or(SlowReason::Owners)?;
-    SlowReason::Command.unless(client.detail == Detail::ValueOnly)?;
+    // A fast outcome does not tell whether a delete has found a value.
+    let needed =
+        if matches!(client.request.op, Op::Delete { .. }) { Detail::Uncounted } else { Detail::ValueOnly };
+    SlowReason::Command.unless(client.detail == needed)?;
     SlowReason::Level.unless(client.request.level.need.of(3) == REQUIRED)?;
     SlowReason::Owners.unless(are_live(others, cx))?;
     Ok(others)
@@ -353,13 +390,17 @@ fn mint_overwrite(
     stored: &Bytes,
     cx: &mut Context<'_>,
 ) -> Result<(Write, bool, Replacement), SlowReason> {
-    let Op::Set { value, expires_ms, .. } = &request.op else { return Err(SlowReason::Command) };
+    let (payload, usage) = match &request.op {
+        Op::Set { value, expires_ms, .. } => {
+            (Payload::Value { bytes: value.clone(), expires_ms: *expires_ms, typed: false }, SpaceUse::Data)
+        }
+        _ => (Payload::Delete, SpaceUse::Delete),
+    };
     SlowReason::Proposal.unless(!cx.acceptor().holds_proposal(slot, &request.key))?;
     let before = RecordHeader::of(stored).ok_or(SlowReason::Record)?;
-    let clock = time_of_write(SpaceUse::Data, cx).or(Err(SlowReason::Backpressure))?;
+    let clock = time_of_write(usage, cx).or(Err(SlowReason::Backpressure))?;
     let (me, meta, epoch) = (cx.actor(), cx.slot_meta(slot), cx.layout.epoch());
     let intent = Intent::Plain { learned: &Token::EMPTY };
-    let payload = Payload::Value { bytes: value.clone(), expires_ms: *expires_ms, typed: false };
     let residue = residue(slot, cx);
     let input = MintInput { key: &request.key, me, meta: &meta, clock, residue, intent, payload, epoch };
     let write = before.mint(input).ok_or(SlowReason::Record)?;
