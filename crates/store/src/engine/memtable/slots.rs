@@ -11,15 +11,18 @@ const RUN: Knob = knob!(RUN, 4_096, 2..=4);
 /// So many keys are searched faster than they are sorted in.
 const UNSORTED_KEYS: Knob = knob!(UNSORTED_KEYS, 256, 0..=2);
 
+/// A key's slot and hash.
+type Key = (Slot, u64);
+
 /// The keys of a memtable, by slot.
 #[derive(Default)]
 pub(super) struct Slots {
     /// Sorted lists of at most [`RUN`] keys each.
-    runs: Vec<Vec<(Slot, u64)>>,
-    fresh: Vec<(Slot, u64)>,
+    runs: Vec<Vec<Key>>,
+    fresh: Vec<Key>,
     /// So many keys at the front of `fresh` are sorted.
     sorted: usize,
-    removable: BTreeSet<(Slot, u64)>,
+    removable: BTreeSet<Key>,
 }
 
 impl Slots {
@@ -66,7 +69,7 @@ impl Slots {
     }
 
     /// The parts of the sorted lists that have a slot's keys, and the unsorted keys of all slots.
-    fn lists_of(&self, slot: Slot) -> (impl Iterator<Item = &[(Slot, u64)]>, &[(Slot, u64)]) {
+    fn lists_of(&self, slot: Slot) -> (impl Iterator<Item = &[Key]>, &[Key]) {
         let (front, unsorted) = self.fresh.split_at(self.sorted);
         let parts = self.runs.iter().map(Vec::as_slice).chain([front]).map(move |run| {
             let rest = &run[run.partition_point(|(of, _)| *of < slot)..];
