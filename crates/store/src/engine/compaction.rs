@@ -1,7 +1,7 @@
 //! Chooses which tables of a cell to merge, by their sizes alone. A merge takes the newest tables, without gaps. For
 //! the reasons see `docs/internals/decisions/own-engine.md`.
 //!
-//! There are three rules:
+//! There are four rules:
 //! - *Space*: if the newer tables together are as large as the oldest one, all tables are merged. So outdated entries
 //!   never take more space than live ones and a few flushes. While filters and indexes are short of memory, half as large is
 //!   enough, because outdated entries take that memory too.
@@ -9,6 +9,8 @@
 //!   half as large as the others together. So an entry is rewritten about once each time its table triples. Where
 //!   nothing can be merged, sizes grow by half from each table to the next older one. So the number of tables grows
 //!   only with the logarithm of the data.
+//! - *Headroom*: small flushes into a large range make that logarithm large. So before writers are slowed down, the merge
+//!   is made that comes closest to these rules.
 //! - *Progress*: if there are so many tables that flushes wait, the newest are merged whatever their sizes. No new table
 //!   would come to satisfy the other rules.
 
@@ -31,6 +33,8 @@ pub(crate) fn pick(runs: &[Run], short_of_memory: bool) -> usize {
     let mergeable = runs.iter().take_while(|run| run.mergeable).count();
     let mut newer = 0u64;
     let mut best = 0;
+    // The highest share of the needed bytes that the newer tables have, in thousandths, and the tables of that merge.
+    let mut closest = (0, 0);
     for (at, run) in runs[..mergeable].iter().enumerate() {
         let count = at + 1;
         let needed = match count == runs.len() {
@@ -38,13 +42,21 @@ pub(crate) fn pick(runs: &[Run], short_of_memory: bool) -> usize {
             true => run.bytes,
             false => run.bytes.saturating_mul(DOMINANCE),
         };
-        if count >= COMPACT_RUNS.get() && needed <= newer {
-            best = count;
+        if count >= COMPACT_RUNS.get() {
+            if needed <= newer {
+                best = count;
+            } else {
+                closest = closest.max((u128::from(newer) * 1_000 / u128::from(needed), count));
+            }
         }
         newer = newer.saturating_add(run.bytes);
     }
     if best == 0 && runs.len() >= stall_runs() && mergeable > 1 {
         return mergeable.min(runs.len() + 1 - SLOW_RUNS.get());
+    }
+    // The inputs of a running merge do not count, or each flush would rewrite all that came since its start.
+    if best == 0 && mergeable >= SLOW_RUNS.get() - SLOW_RUNS.get() / 5 {
+        return closest.1;
     }
     best
 }
@@ -72,8 +84,26 @@ mod tests {
     #[test]
     fn merges_tables_of_any_sizes_while_flushes_wait() {
         let doubling: Vec<u64> = (0..stall_runs()).map(|at| 1 << at).collect();
-        assert_eq!(pick(&runs(&doubling[1..])), 0);
+        assert_eq!(pick(&runs(&doubling[..15])), 0);
         assert_eq!(doubling.len() + 1 - pick(&runs(&doubling)), SLOW_RUNS.real);
+    }
+
+    #[test]
+    fn small_flushes_into_the_largest_range_slow_no_writer_down() {
+        let (mut sizes, mut rng) = (vec![31 << 30], fastrand::Rng::with_seed(1));
+        let (mut flushed, mut written, mut most_runs) = (0, 0, 0);
+        for _ in 0..120_000 {
+            sizes.insert(0, rng.u64(50_000..150_000));
+            flushed += sizes[0];
+            most_runs = most_runs.max(sizes.len());
+            while let count @ 1.. = pick(&runs(&sizes)) {
+                let merged = sizes.drain(..count).sum();
+                written += merged;
+                sizes.insert(0, merged);
+            }
+        }
+        assert!(most_runs < SLOW_RUNS.real, "{most_runs} tables");
+        assert!(written <= flushed * 9, "write amplification of {}", written / flushed);
     }
 
     #[test]
