@@ -192,6 +192,12 @@ fn gate_hints_do_not_overrun_their_owner() {
     replay(Profile::BatchesStorm, 84_020_401_858);
 }
 
+/// In this seed a transaction validates a key that is longer than a piece.
+#[test]
+fn a_validation_sends_at_least_one_key() {
+    replay_with_knobs(Profile::CommandsHealthy, 840_401_280, "");
+}
+
 /// In this seed a link breaks in one direction while all peers count as late.
 #[test]
 fn requests_leave_a_proposer_that_they_do_not_reach() {

@@ -40,8 +40,10 @@ impl Procedure for Validation {
         let Some(anchor) = self.keys.last() else { return Ok(Next::reply(ok())) };
         let (exists, mut bytes) = (Change::Command(Args::from_slices(&[b"exists", b""])), 0);
         let keys = self.keys.iter().rev().take(self.size.items()).take_while(|key| {
+            // A piece always takes its first key, or a long key would never be sent.
+            let has_room = bytes < PIECE_BYTES.get();
             bytes += key.len();
-            bytes < PIECE_BYTES.get()
+            has_room
         });
         let changes: Vec<Change> = keys.map(|key| exists.clone().on(key, anchor)).collect();
         self.sent = changes.len();
