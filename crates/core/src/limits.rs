@@ -142,7 +142,7 @@ pub const RANGE_SHARE: Knob = knob!(RANGE_SHARE, 8, 1..=2);
 pub const SCRUB_RECORDS: Knob = knob!(SCRUB_RECORDS, 1_000, 1..=8);
 /// Bytes in one page of a scrub.
 pub const SCRUB_BYTES: Knob = knob!(SCRUB_BYTES, 256 * 1024, 2..=1_024);
-/// How fast slots are read for more or fewer leaves or ranges, while the shard serves clients. That takes about a tenth of its time.
+/// How fast slots are read for more or fewer leaves or ranges, while the shard serves clients.
 pub const RESIZE_RECORDS_PER_MS: Knob = knob!(RESIZE_RECORDS_PER_MS, 40, 1..=4);
 /// Pause between two pages of the regular scrub, in milliseconds.
 pub const SCRUB_PAUSE_MS: u64 = 1_000;
