@@ -27,6 +27,8 @@ pub enum Scenario {
     Bullmq,
     /// Latency and rate with 1 ms between the servers and 1 ms more for a sync, against Redis with two replicas. Needs cc
     Zones,
+    /// Reads of a namespace in the same zones, with all clients at the Sentinel master. Needs cc; BullMQ as in `bullmq`
+    Reads,
     /// CPU time and written bytes of a namespace, against Redis with two replicas
     Namespace,
     /// Memory of servers that do nothing
@@ -170,7 +172,7 @@ pub struct Options {
     /// Keep the Clockwise folders of --table-keys and --large-keys, and use them again instead of loading
     #[arg(long)]
     pub keep: bool,
-    /// The first port to try. Clockwise also takes ports 1000 below, and 1000 and 2000 above
+    /// The first port to try. Clockwise also takes ports 1000 and 2000 below, and 1000, 2000 and 3000 above
     #[arg(long, default_value_t = 17_001, value_parser = value_parser!(u16).range(2_025..=60_000))]
     pub port: u16,
     /// Folder for the servers' data; its disk is what is measured [default: target]

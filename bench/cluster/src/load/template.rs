@@ -11,6 +11,8 @@ use std::ops::Range;
 const KEY_DIGITS: usize = 12;
 /// The fields of [`Kind::Session`].
 const FIELDS: usize = 50;
+/// The fields of [`Kind::Profile`].
+const PROFILE_FIELDS: usize = 10;
 const SCRIPT: &str =
     "local n = redis.call('INCR', KEYS[1]) if n == 1 then redis.call('EXPIRE', KEYS[1], 3600) end return n";
 const SCRIPT_SHA1: &str = "3cd80106763141b00812375402c7e40c08a71d9d";
@@ -29,6 +31,7 @@ fn commands(kind: Kind, value_bytes: usize) -> Vec<(String, Expected)> {
         [one("MULTI", Expected::Done), first, second, one("EXEC", Expected::Array(2))].concat()
     };
     let value = Expected::Value(value_bytes);
+    let fields = |count: usize| String::from_iter((0..count).map(|field| format!(" field:{field:02} ~")));
     match kind {
         Kind::Set => one("SET key:# ~", Expected::Done),
         Kind::Get => one("GET key:#", value),
@@ -43,10 +46,9 @@ fn commands(kind: Kind, value_bytes: usize) -> Vec<(String, Expected)> {
         Kind::HSet => one("HSET hsh:# data ~", Expected::Zero),
         Kind::HGet => one("HGET hsh:# data", value),
         Kind::MGet => one(&format!("MGET{}", " key:?".repeat(10)), Expected::Array(10)),
-        Kind::Session => {
-            let fields = String::from_iter((0..FIELDS).map(|field| format!(" field:{field:02} ~")));
-            one(&format!("HMSET ses:#{fields}"), Expected::Done)
-        }
+        Kind::Profile => one(&format!("HMSET pro:#{}", fields(PROFILE_FIELDS)), Expected::Done),
+        Kind::ProfileRead => one("HGETALL pro:#", Expected::Array(2 * PROFILE_FIELDS)),
+        Kind::Session => one(&format!("HMSET ses:#{}", fields(FIELDS)), Expected::Done),
         Kind::SessionRead => one("HGETALL ses:#", Expected::Array(2 * FIELDS)),
         Kind::SessionWrite => transaction(["HSET ses:# field:%% ~", "EXPIRE ses:# 3600"]),
         Kind::Eval => one("EVAL script 1 lim:#", Expected::Positive),

@@ -35,6 +35,10 @@ pub enum Kind {
     HGet,
     /// `MGET` of ten plain values.
     MGet,
+    /// `HMSET` of a hash with 10 fields.
+    Profile,
+    /// `HGETALL` of that hash.
+    ProfileRead,
     /// `HMSET` of a hash with 50 fields.
     Session,
     /// `HGETALL` of that hash.
@@ -61,7 +65,7 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds, in the order of their numbers.
-    pub const ALL: [Kind; 24] = [
+    pub const ALL: [Kind; 26] = [
         Kind::Set,
         Kind::Get,
         Kind::SetEx,
@@ -75,6 +79,8 @@ impl Kind {
         Kind::HSet,
         Kind::HGet,
         Kind::MGet,
+        Kind::Profile,
+        Kind::ProfileRead,
         Kind::Session,
         Kind::SessionRead,
         Kind::SessionWrite,
@@ -90,7 +96,10 @@ impl Kind {
 
     /// Whether the request writes nothing.
     pub fn is_read(self) -> bool {
-        matches!(self, Kind::Get | Kind::HGet | Kind::MGet | Kind::SessionRead | Kind::ZRevRank)
+        matches!(
+            self,
+            Kind::Get | Kind::HGet | Kind::MGet | Kind::ProfileRead | Kind::SessionRead | Kind::ZRevRank
+        )
     }
 
     /// The request that must follow on the same key.

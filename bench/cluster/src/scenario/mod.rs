@@ -12,6 +12,7 @@ mod idle;
 mod large;
 mod namespaces;
 mod pairs;
+mod reads;
 mod scaling;
 mod slow_server;
 mod tables;
@@ -30,8 +31,9 @@ use std::{path::PathBuf, rc::Rc, time::Duration};
 
 /// The names of the comparisons that the options choose.
 pub fn chosen_rows(options: &Options) -> Vec<String> {
-    let all: [(Scenario, Vec<Comparison>); 10] = [
+    let all: [(Scenario, Vec<Comparison>); 11] = [
         (Scenario::Zones, namespaces::in_zones()),
+        (Scenario::Reads, reads::rows()),
         (Scenario::Namespace, namespaces::on_loopback()),
         (Scenario::Pairs, pairs::rows(options)),
         (Scenario::Changes, changes::rows(options)),
@@ -72,13 +74,15 @@ impl Bench {
     /// Runs the scenarios that the options include, and stops all systems. One that fails does not end the others.
     pub fn run_scenarios(&mut self) {
         type Function = fn(&mut Bench) -> Result<()>;
-        let all: [(Scenario, Function); 13] = [
+        let all: [(Scenario, Function); 15] = [
             (Scenario::Pairs, |bench| compare(bench, pairs::rows(&bench.options))),
             (Scenario::Changes, |bench| compare(bench, changes::rows(&bench.options))),
             (Scenario::Applications, |bench| compare(bench, applications::rows())),
             (Scenario::Zones, |bench| compare(bench, namespaces::in_zones())),
+            (Scenario::Reads, |bench| compare(bench, reads::rows())),
+            (Scenario::Reads, bullmq::at_master),
             (Scenario::Namespace, |bench| compare(bench, namespaces::on_loopback())),
-            (Scenario::Bullmq, bullmq::bullmq),
+            (Scenario::Bullmq, bullmq::on_loopback),
             (Scenario::Idle, idle::idle),
             (Scenario::Tables, |bench| compare(bench, tables::beyond_memory(&bench.options))),
             (Scenario::Cassandra, |bench| compare(bench, tables::cassandra(&bench.options))),

@@ -146,6 +146,7 @@ impl Setup {
             Setup::RedisAlone => "redis",
             Setup::Zones(Zoned::Sharded) => "zones sharded",
             Setup::Zones(Zoned::Namespace) => "zones namespace",
+            Setup::Zones(Zoned::Master) => "zones master",
             Setup::Zones(Zoned::OwnerDown) => "zones owner down",
             Setup::Zones(Zoned::Redis) => "zones redis",
             Setup::Clusters(topology) => match topology.software {
@@ -181,7 +182,7 @@ impl Setup {
             | Setup::Encrypted
             | Setup::ClockwiseTls
             | Setup::ClockwisePlain
-            | Setup::Zones(Zoned::Sharded | Zoned::Namespace | Zoned::OwnerDown)
+            | Setup::Zones(Zoned::Sharded | Zoned::Namespace | Zoned::Master | Zoned::OwnerDown)
             | Setup::ClockwiseNamespace => programs.clockwise.as_deref(),
             Setup::Baseline(_) | Setup::BaselinePlain => programs.baseline.as_deref(),
             Setup::RedisReplicated(_)
@@ -430,6 +431,19 @@ impl System {
         )
     }
 
+    /// The port of the client with this number.
+    pub fn port_for(&self, client: usize) -> Result<u16> {
+        if let Some(master) = self.zones.as_ref().map_or(Ok(None), zones::Zones::master)? {
+            return Ok(master);
+        }
+        let port = self.ports[client % self.ports.len()] + self.tls.as_ref().map_or(0, |(_, offset)| *offset);
+        Ok(port.saturating_add_signed(match self.setup {
+            Setup::ClockwisePlain | Setup::BaselinePlain => PLAIN_PORT_OFFSET,
+            Setup::ClockwiseNamespace => NAMESPACE_PORT_OFFSET,
+            _ => 0,
+        }))
+    }
+
     /// Connects the client of the load with this number, and sends the command `session` unless that is empty.
     fn socket(&self, client: usize, session: &[&str]) -> Result<Socket> {
         if self.setup == Setup::Cassandra {
@@ -439,14 +453,7 @@ impl System {
                 CqlClient::connect(cassandra::address(node, self.ports[0]))?.into_stream(),
             ));
         }
-        let offset = self.tls.as_ref().map_or(0, |(_, offset)| *offset);
-        let mut port = self.ports[client % self.ports.len()] + offset;
-        if matches!(self.setup, Setup::ClockwisePlain | Setup::BaselinePlain) {
-            port = port.saturating_add_signed(PLAIN_PORT_OFFSET);
-        } else if self.setup == Setup::ClockwiseNamespace {
-            port = port.saturating_add_signed(NAMESPACE_PORT_OFFSET);
-        }
-        let tcp = TcpStream::connect(("127.0.0.1", port))?;
+        let tcp = TcpStream::connect(("127.0.0.1", self.port_for(client)?))?;
         tcp.set_read_timeout(Some(REPLY_TIMEOUT))?;
         let mut socket = match &self.tls {
             Some((connector, _)) => Socket::Tls(Box::new(connector.connect("127.0.0.1", tcp)?)),

@@ -15,6 +15,8 @@ use std::{net::Ipv4Addr, path::Path, process::Command, time::Duration};
 /// What a round trip between two servers, and a sync, take more.
 const DELAY: Duration = Duration::from_millis(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// The distance from a cluster port to the Sentinel port.
+const SENTINEL_PORT_OFFSET: i16 = 3_000;
 
 /// What runs in the zones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,7 +25,9 @@ pub enum Zoned {
     Sharded,
     /// The same, on the ports of a namespace.
     Namespace,
-    /// The same after one server was killed.
+    /// The same with Sentinel ports. Each client connects to the master that a Sentinel names.
+    Master,
+    /// A namespace after one server was killed.
     OwnerDown,
     /// A Redis primary with two replicas, and `appendfsync always`.
     Redis,
@@ -33,6 +37,8 @@ pub enum Zoned {
 pub struct Zones {
     /// The ports that get load.
     pub ports: Vec<u16>,
+    /// The port that names the master, if clients ask for one.
+    sentinel: Option<u16>,
     relays: Vec<Relay>,
 }
 
@@ -53,14 +59,12 @@ impl Zones {
             .status();
         ensure!(compiler.context("run cc")?.success(), "the library that delays syncs does not compile");
         servers.preload(&library);
-        let first = free_ports(first_port, SERVERS, &[&PORT_OFFSETS[..], &[NAMESPACE_PORT_OFFSET]].concat())?;
+        let offsets = [&PORT_OFFSETS[..], &[NAMESPACE_PORT_OFFSET, SENTINEL_PORT_OFFSET]].concat();
+        let first = free_ports(first_port, SERVERS, &offsets)?;
         let ports = Vec::from_iter(first..first + SERVERS);
         let (mut zones, links) = match zoned {
             Zoned::Redis => (Zones::of_redis(program, servers, &ports)?, 2),
-            Zoned::Sharded => (Zones::of_clockwise(program, servers, &ports, PLAIN_PORT_OFFSET)?, 3),
-            Zoned::Namespace | Zoned::OwnerDown => {
-                (Zones::of_clockwise(program, servers, &ports, NAMESPACE_PORT_OFFSET)?, 3)
-            }
+            _ => (Zones::of_clockwise(zoned, program, servers, &ports)?, 3),
         };
         servers.retry(RETRY_PAUSE, || {
             ensure!(
@@ -100,20 +104,23 @@ impl Zones {
             )?;
         }
         servers.wait_for_replicas(primary, 2)?;
-        Ok(Zones { ports: vec![primary], relays: vec![relay] })
+        Ok(Zones { ports: vec![primary], sentinel: None, relays: vec![relay] })
     }
 
-    fn of_clockwise(program: &Path, servers: &mut Servers, ports: &[u16], load_offset: i16) -> Result<Zones> {
+    fn of_clockwise(zoned: Zoned, program: &Path, servers: &mut Servers, ports: &[u16]) -> Result<Zones> {
+        let sentinel_of =
+            |port: u16| (zoned == Zoned::Master).then(|| port.saturating_add_signed(SENTINEL_PORT_OFFSET));
         let mut relays = Vec::new();
         for &port in ports {
             let (peer, namespace) = (peer_port(port), port.saturating_add_signed(NAMESPACE_PORT_OFFSET));
             let relay = Relay::start((Ipv4Addr::LOCALHOST, peer).into(), (BEHIND_RELAY, peer).into())?;
             relay.delay(DELAY);
             relays.push(relay);
-            let line = format!(
+            let mut line = format!(
                 "start --port {port} --data {port} --rack zone{port} --namespace-port bench={namespace} \
                  --advertise-host 127.0.0.1 --listen-peer {BEHIND_RELAY}:{peer}"
             );
+            line.extend(sentinel_of(port).map(|sentinel| format!(" --sentinel-port {sentinel}")));
             servers.spawn(server_command(program, "KILL").args(line.split(' ')), &format!("{port}.log"))?;
             servers
                 .retry(RETRY_PAUSE, || Client::connect(port, REPLY_TIMEOUT)?.must(&["INFO", "clockwise"]))?;
@@ -121,9 +128,21 @@ impl Zones {
         create_cluster(program, ports, ports.len())?;
         let server = format!("127.0.0.1:{}", ports[0]);
         servers.administer(Command::new(program).args(["namespace", "add", "bench", "--server", &server]))?;
+        let sentinel = sentinel_of(ports[0]);
+        let load_offset = if zoned == Zoned::Sharded { PLAIN_PORT_OFFSET } else { NAMESPACE_PORT_OFFSET };
         let ports = Vec::from_iter(ports.iter().map(|port| port.saturating_add_signed(load_offset)));
         ports.iter().try_for_each(|&port| servers.wait_until_ready(port, |_| Ok(())))?;
-        Ok(Zones { ports, relays })
+        let zones = Zones { ports, sentinel, relays };
+        servers.retry(RETRY_PAUSE, || zones.master())?;
+        Ok(zones)
+    }
+
+    /// The port of the namespace's master, if clients ask a Sentinel.
+    pub fn master(&self) -> Result<Option<u16>> {
+        let Some(sentinel) = self.sentinel else { return Ok(None) };
+        let question = ["SENTINEL", "GET-MASTER-ADDR-BY-NAME", "bench"];
+        let address = Client::connect(sentinel, REPLY_TIMEOUT)?.list(&question)?;
+        Ok(Some(address.last().context("the Sentinel names no master")?.parse()?))
     }
 
     /// The bytes that the servers have sent to each other.
