@@ -2,14 +2,12 @@
 //! may have, and the baseline of the counters in `INFO`. None of this survives a restart.
 
 use super::scripts::Scripts;
-use crate::threads::ConnectionId;
 use crate::{
     cluster_state::{map_fetches::Fetches, map_history::Maps},
     sync::Mutex,
     telemetry::{namespace_clients::NamespaceClients, slow_log::SlowLog},
 };
 use clockwise_admin::view::MetricsSnapshot;
-use clockwise_core::records::key::Namespace;
 use clockwise_policy::Namespaces;
 use std::sync::{
     Arc,
@@ -18,9 +16,6 @@ use std::sync::{
         Ordering::{Acquire, Relaxed, Release},
     },
 };
-
-/// The namespace, the shard and the place of a connection.
-type ConnectionPlace = (Option<Namespace>, u16, ConnectionId);
 
 /// State that all Redis connections of a server share.
 #[derive(Debug, Default)]
@@ -31,8 +26,7 @@ pub(crate) struct Admin {
     pub(crate) blocked: super::blocked::BlockedClients,
     pub(crate) scripts: Scripts,
     pub(crate) namespace_clients: NamespaceClients,
-    /// By their ids.
-    pub(crate) connections: Mutex<std::collections::BTreeMap<u64, ConnectionPlace>>,
+    pub(crate) connections: super::directory::ConnectionDirectory,
     pub(crate) maps: Maps,
     pub(crate) fetches: Fetches,
     pub(crate) look_ahead: clockwise_commands::Permits,
@@ -42,10 +36,6 @@ pub(crate) struct Admin {
 }
 
 impl Admin {
-    pub(crate) fn find_connection(&self, namespace: Namespace, id: u64) -> Option<(u16, ConnectionId)> {
-        self.connections.lock().get(&id).filter(|it| it.0 == Some(namespace)).map(|it| (it.1, it.2))
-    }
-
     /// Frees what was kept for namespaces that no longer exist.
     pub(crate) fn keep_only(&self, namespaces: &Namespaces) {
         self.slow_log.keep_only(namespaces);

@@ -2,6 +2,7 @@
 
 pub(crate) mod admin;
 pub(crate) mod blocked;
+pub(crate) mod directory;
 pub(crate) mod pubsub;
 mod scripts;
 pub(crate) mod server_call;

@@ -146,7 +146,7 @@ async fn ask_shards(
 ) -> Bytes {
     let (sender, receiver) = mpsc::channel(shared.shards.into());
     let query = ClientListQuery { to: ListReceiver::Task(sender), purpose, namespace };
-    shared.mailboxes.broadcast(|| ShardMessage::ListClients(query.clone().into()));
+    shared.admin.connections.ask_all(&shared.mailboxes, &query);
     for (id, line) in gather(receiver, shared.shards.into()).await.into_iter().flatten() {
         if reply.len() + line.len() < PUBSUB_MESSAGE_BYTES {
             put_pair(&mut reply, id, line.as_bytes());

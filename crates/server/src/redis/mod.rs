@@ -30,4 +30,4 @@ mod serve;
 mod session;
 
 pub(crate) use clients::{Clients, ClientsRef, pubsub_loop, watch_loop};
-pub(crate) use serve::{accept, accept_with_tls, welcome};
+pub(crate) use serve::{accept, accept_with_tls, adopt, welcome};

@@ -161,11 +161,10 @@ fn handle_for_clients(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::DropCaches(namespace) => {
             clients().invalidate(&mut driver(), namespace, &Default::default())
         }
-        ShardMessage::Invalidated(namespace, connection, keys) => {
-            clients().with(&mut driver(), connection, |client| {
-                client.pubsub(|it| it.on_redirected(namespace, keys))
-            })
+        ShardMessage::Invalidated(namespace, id, keys) => {
+            clients().on_redirected(&mut driver(), namespace, id, keys)
         }
+        ShardMessage::MovedClient(moved) => redis::adopt(&shard.clients, moved),
         ShardMessage::PubSubQuery(from, cell, bytes) => {
             clients().on_peer_query(&mut driver(), from, cell, bytes)
         }

@@ -163,6 +163,7 @@ pub(crate) struct ShardMetrics {
     pub(crate) clients: Counter,
     pub(crate) slow_clients: Counter,
     pub(crate) cut_off_clients: Counter,
+    pub(crate) moved_clients: Counter,
     pub(crate) sentinel_switches: Counter,
     /// Connections that wait in a blocking pop.
     pub(crate) blocked_pops: Counter,

@@ -62,6 +62,8 @@ pub(crate) enum ShardMessage {
     JobDone(Box<JobDone>, u64),
     /// A client connected.
     Client(Detached, Port),
+    /// Another shard hands over a connection of a namespace. Only the module `redis` knows the type.
+    MovedClient(Box<dyn std::any::Any + Send>),
     /// A peer has connected and proved its identity.
     Link(Box<Handover>),
     /// The peer book has a new number of shards for a peer.
@@ -125,8 +127,8 @@ pub(crate) enum ShardMessage {
     ListenersClosed(Arc<BTreeSet<u64>>),
     /// The tracking clients of this namespace must drop their caches.
     DropCaches(Namespace),
-    /// Invalidations that a connection of this namespace has redirected. Without keys: for all.
-    Invalidated(Namespace, ConnectionId, Vec<Bytes>),
+    /// Invalidations that a connection of this namespace has redirected to the one with this id. Without keys: for all.
+    Invalidated(Namespace, u64, Vec<Bytes>),
     /// A question or an answer of `PUBSUB` from another server, with the slot of its message.
     PubSubQuery(MemberNumber, Slot, Bytes),
     /// The announcement of another Sentinel waits for shard 0.

@@ -38,6 +38,8 @@ pub(crate) struct Output {
     pub(crate) blocked: bool,
     /// The output is in the shard's list of outputs to write.
     pub(crate) dirty: bool,
+    /// The connection goes on with another output.
+    is_replaced: bool,
 }
 
 /// Parts of an output, each with whether other outputs share it. None is empty.
@@ -69,6 +71,7 @@ impl Output {
             keep: KEEP_BUFFER_BYTES,
             blocked: false,
             dirty: false,
+            is_replaced: false,
         }
     }
 
@@ -131,6 +134,13 @@ impl Output {
 
     pub(crate) fn transport(&self) -> &Transport {
         &self.transport
+    }
+
+    /// Ends an output that has nothing to send, and leaves its socket open.
+    pub(crate) fn into_transport(mut self) -> Transport {
+        assert_eq!(self.waiting(), 0, "no byte is dropped");
+        self.is_replaced = true;
+        self.transport.clone()
     }
 
     /// Prepares the output for [`Ring::send`](super::Ring::send). False if it has nothing to send now.
@@ -250,6 +260,8 @@ impl Output {
 impl Drop for Output {
     /// Closes the sending direction, because the reading task may keep the socket open for longer.
     fn drop(&mut self) {
-        self.finish();
+        if !self.is_replaced {
+            self.finish();
+        }
     }
 }

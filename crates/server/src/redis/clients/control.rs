@@ -35,6 +35,7 @@ fn is_seen_from(namespace: Option<Namespace>, client: &Connection) -> bool {
 impl Clients {
     /// Runs a query on this shard's connections, and sends the result to the shard that asked.
     pub(crate) fn on_list_query(&mut self, driver: &mut Driver, query: &ClientListQuery) {
+        self.queries += 1;
         let named = |ids: Vec<u64>| ids.into_iter().map(|id| (id, String::new())).collect();
         let lines = match &query.purpose {
             Purpose::List(filter) => self.describe_clients(driver, query.namespace, filter),

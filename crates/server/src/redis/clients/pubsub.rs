@@ -81,6 +81,22 @@ impl Clients {
         }
     }
 
+    /// Passes invalidations to the connection with this id, which may have moved to another shard since they were posted.
+    pub(crate) fn on_redirected(
+        &mut self,
+        driver: &mut Driver,
+        namespace: Namespace,
+        id: u64,
+        keys: Vec<Bytes>,
+    ) {
+        let Some(place) = driver.shared.admin.connections.find(namespace, id) else { return };
+        match place.connection.filter(|_| place.shard == driver.id) {
+            Some(to) => self.with(driver, to, |client| client.pubsub(|it| it.on_redirected(namespace, keys))),
+            None => driver.shared.mailboxes[usize::from(place.shard)]
+                .post(ShardMessage::Invalidated(namespace, id, keys)),
+        }
+    }
+
     /// Answers the `PUBLISH` commands of a batch that all shards have delivered.
     pub(crate) fn on_delivered(&mut self, driver: &mut Driver, batch: &MessageBatch) {
         let Some(publishers) = &batch.publishers else { return };

@@ -36,6 +36,7 @@ impl ClientsRef {
             connections: Arena::new(),
             queues: Queues::default(),
             reads: ReadBatcher::default(),
+            queries: 0,
             refusals_seen: 0,
             doubled_since_ms: None,
         };
@@ -52,6 +53,8 @@ pub(crate) struct Clients {
     pub(crate) connections: Arena<ConnectionId, Connection>,
     pub(crate) queues: Queues,
     pub(crate) reads: ReadBatcher,
+    /// How many queries of `CLIENT LIST` and its relatives this shard has run.
+    pub(crate) queries: u64,
     /// The number of refused clients when this shard last checked.
     pub(super) refusals_seen: u64,
     /// Since when clients hold twice their memory limit, in monotonic milliseconds.

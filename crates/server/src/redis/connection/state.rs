@@ -119,7 +119,7 @@ pub(crate) struct Connection {
     pub(crate) publishing: usize,
     pub(crate) call: super::pending::CallState,
     /// The largest recent reply, in bytes: the estimate for replies of unknown size.
-    largest_reply: usize,
+    pub(super) largest_reply: usize,
 }
 
 impl Connection {
@@ -198,7 +198,7 @@ impl Connection {
         };
         self.session.database = self.session.database.within(namespace);
         if self.memory.namespace != namespace {
-            shared.admin.connections.lock().entry(self.id).and_modify(|it| it.0 = namespace);
+            shared.admin.connections.set_namespace(self.id, namespace);
             let charged = self.memory.charged();
             self.memory = shared.client_memory.accounts.open(namespace);
             self.memory.charge(charged);

@@ -80,7 +80,7 @@ pub(super) fn query_clients(handler: &mut Handler<'_>, purpose: Purpose) {
     let (shard, connection, seq) =
         (handler.driver.id, handler.connection, handler.begin(PendingWork::ClientList(list.into())));
     let query = ClientListQuery { to: ListReceiver::Client { shard, connection, seq }, purpose, namespace };
-    shared.mailboxes.broadcast(|| ShardMessage::ListClients(query.clone().into()));
+    shared.admin.connections.ask_all(&shared.mailboxes, &query);
     if namespace.is_some() {
         let replies = handler.driver.call_servers(namespace, &ServerCall::Clients(query.purpose));
         spawn_local(async move {

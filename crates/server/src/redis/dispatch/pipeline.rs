@@ -40,6 +40,8 @@ pub(crate) enum NextStep {
     Yield,
     /// The connection ends.
     Close,
+    /// The connection goes on at this shard, which has its namespace.
+    Move(u16),
 }
 
 /// A command that may not start yet.

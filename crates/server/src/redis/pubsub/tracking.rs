@@ -60,7 +60,7 @@ impl PubSubClient<'_> {
         }
         if options
             .redirect
-            .is_some_and(|id| self.driver.shared.admin.find_connection(namespace, id).is_none())
+            .is_some_and(|id| self.driver.shared.admin.connections.find(namespace, id).is_none())
         {
             return Err("ERR The client ID you want redirect to does not exist at this server".into());
         }
@@ -209,10 +209,9 @@ impl PubSubClient<'_> {
             && let Some(keys) = tracker.pop(replied)
         {
             let shared = &self.driver.shared;
-            let target = tracker
-                .options
-                .redirect
-                .map(|id| shared.admin.find_connection(tracker.namespace, id).ok_or(id));
+            let target = tracker.options.redirect.map(|id| {
+                shared.admin.connections.find(tracker.namespace, id).map(|it| (it.shard, id)).ok_or(id)
+            });
             tracker.is_redirect_broken = matches!(target, Some(Err(_)));
             match target {
                 Some(Ok((shard, to))) => shared.mailboxes[usize::from(shard)]

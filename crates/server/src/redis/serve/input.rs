@@ -30,10 +30,11 @@ pub(super) struct ClientInput {
 }
 
 impl ClientInput {
-    pub(super) fn new(reader: Transport) -> ClientInput {
+    /// `buffer`: what another shard has read.
+    pub(super) fn new(reader: Transport, buffer: BytesMut) -> ClientInput {
         ClientInput {
             reader,
-            buffer: BytesMut::new(),
+            buffer,
             ahead: VecDeque::new(),
             ahead_bytes: 0,
             space: CLIENT_READ_BYTES,
@@ -44,6 +45,16 @@ impl ClientInput {
     /// Bytes that are not executed yet.
     pub(super) fn waiting(&self) -> usize {
         self.buffer.len() + self.ahead_bytes
+    }
+
+    /// Whether the buffer and the socket have all remaining input.
+    pub(super) fn is_portable(&self) -> bool {
+        self.ahead_bytes == 0 && !self.ended
+    }
+
+    /// Gives up the socket.
+    pub(super) fn into_buffer(self) -> BytesMut {
+        self.buffer
     }
 
     /// Whether the client has closed its side.

@@ -4,16 +4,17 @@
 //! served. It reads ahead only for a client that does not read its replies. After a short turn it yields to other connections. It
 //! does not write to the socket. It outlives its client until a command of several steps is finished.
 
-use super::input::ClientInput;
+use super::{input::ClientInput, migration::Migrant};
 use crate::{
     access::{ClientTls, PlainClient},
+    client_state::directory::ConnectionPlace,
     limits::{
         DRAIN_MS, INPUT_POLL_MS, LINGER_MS, READ_AHEAD_AFTER_MS, SLOW_WRITES_MS, UNAUTHENTICATED_COMMANDS,
         UNAUTHENTICATED_PAUSE_MS, UNAUTHENTICATED_RATE,
     },
     redis::{
         clients::ClientsRef,
-        connection::{Connection, TOO_MANY},
+        connection::{Connection, PortableState, TOO_MANY},
         dispatch::{NextStep, Turn, run_commands},
         requests::{Handler, blocking},
         session::{Session, Tenancy},
@@ -21,8 +22,9 @@ use crate::{
     threads::{ConnectionId, Port},
     transport::{Detached, TLS_FIRST_BYTE},
 };
+use bytes::BytesMut;
 use clockwise_wire::resp::RequestParser;
-use std::{future::poll_fn, io, task::Poll, time::Duration};
+use std::{any::Any, future::poll_fn, io, sync::Arc, task::Poll, time::Duration};
 use tokio::{
     task::{spawn_local, yield_now},
     time::{sleep, timeout},
@@ -39,7 +41,7 @@ fn is_tls_handshake(parser: &RequestParser, input: &[u8]) -> bool {
 
 /// Adds an accepted connection to this shard.
 pub(crate) fn welcome(shard: &ClientsRef, socket: Detached, port: Port) {
-    let (driver, mut clients) = (shard.driver.borrow(), shard.borrow_mut());
+    let driver = shard.driver.borrow();
     let shared = &driver.shared;
     let Ok((remote, transport)) =
         socket.attach().and_then(|transport| Ok((transport.remote_address()?, transport)))
@@ -57,7 +59,6 @@ pub(crate) fn welcome(shard: &ClientsRef, socket: Detached, port: Port) {
     };
     let plain_client =
         if transport.is_encrypted() { None } else { shared.tls.as_ref().map(ClientTls::count_plain_client) };
-    let input = ClientInput::new(transport.clone());
     let session = Session::new(shared, remote, port);
     let member = shared.record().and_then(|it| Some(it.by_node(shared.node)?.number.0)).unwrap_or(0);
     let mut client =
@@ -71,9 +72,30 @@ pub(crate) fn welcome(shard: &ClientsRef, socket: Detached, port: Port) {
         transport.write_and_finish(format!("-{TOO_MANY}\r\n").as_bytes());
         return if is_spare { shared.clients.release_spare() } else { shared.clients.release() };
     }
+    begin_task(shard, client, BytesMut::new(), plain_client);
+}
+
+/// Adds a connection that another shard has handed over.
+pub(crate) fn adopt(shard: &ClientsRef, moved: Box<dyn Any + Send>) {
+    let Migrant { socket, state, input, plain_client } =
+        *moved.downcast().expect("only a migrant is handed over");
+    let shared = &shard.driver.borrow().shared;
+    match socket.and_then(Detached::attach) {
+        Ok(transport) => begin_task(shard, state.into_connection(transport, shared), input, plain_client),
+        Err(_) => {
+            shared.admin.connections.remove(state.id);
+            shared.clients.release();
+        }
+    }
+}
+
+fn begin_task(shard: &ClientsRef, client: Connection, input: BytesMut, plain_client: Option<PlainClient>) {
+    let (driver, mut clients) = (shard.driver.borrow(), shard.borrow_mut());
+    let input = ClientInput::new(client.output.transport().clone(), input);
     let (id, namespace, connection) =
         (client.id, client.session.database.namespace(), clients.connections.insert(client));
-    shared.admin.connections.lock().insert(id, (namespace, driver.id, connection));
+    let place = ConnectionPlace { namespace, shard: driver.id, connection: Some(connection) };
+    driver.shared.admin.connections.insert(id, place);
     driver.metrics.clients.set(clients.connections.len() as u64);
     spawn_local(ConnectionTask { shard: shard.clone(), connection }.serve(input, plain_client));
 }
@@ -104,7 +126,7 @@ impl ConnectionTask {
         self.with(|handler| handler.client.note_input(&handler.driver.shared.client_memory, bytes));
     }
 
-    async fn serve(self, mut input: ClientInput, _plain_client: Option<PlainClient>) {
+    async fn serve(self, mut input: ClientInput, plain_client: Option<PlainClient>) {
         self.with(|handler| {
             handler.close_if_cut_off();
             // It was accepted just before the stop.
@@ -112,8 +134,17 @@ impl ConnectionTask {
                 blocking::on_stop(handler);
             }
         });
-        self.execute_all(&mut input).await;
-        self.with(|handler| handler.driver.shared.admin.connections.lock().remove(&handler.client.id));
+        let shared = Arc::clone(&self.shard.driver.borrow().shared);
+        while let Some(destination) = self.execute_all(&mut input).await {
+            let queries = self.shard.borrow_mut().queries;
+            if let Some(departure) = shared.admin.connections.begin_move(queries) {
+                let migrant = Migrant::take(&self.shard, self.connection, input, plain_client);
+                return migrant.send(destination, departure, &shared.mailboxes);
+            }
+            yield_now().await;
+            self.begin();
+        }
+        self.with(|handler| shared.admin.connections.remove(handler.client.id));
         self.with(blocking::abandon);
         self.with(|handler| handler.pubsub(|it| it.leave()));
         input.forget();
@@ -138,8 +169,8 @@ impl ConnectionTask {
         driver.metrics.clients.set(clients.connections.len() as u64);
     }
 
-    /// Reads and executes commands until the connection ends.
-    async fn execute_all(&self, input: &mut ClientInput) {
+    /// Reads and executes commands until the connection ends, or should move to the returned shard.
+    async fn execute_all(&self, input: &mut ClientInput) -> Option<u16> {
         let mut is_authenticated = self.with(|handler| handler.client.session.login.is_authenticated());
         let client_memory_bytes = self.shard.driver.borrow().shared.client_memory.most;
         let mut parser = RequestParser::new(is_authenticated).within_memory(client_memory_bytes);
@@ -151,11 +182,18 @@ impl ConnectionTask {
         loop {
             let (next, turn) = self.with(|handler| {
                 let mut turn = Turn::new(is_authenticated, handler.connections, prefetched);
-                (run_commands(handler, &mut parser, &mut input.buffer, held.take(), &mut turn), turn)
+                let next = match PortableState::destination(handler.client, handler.driver) {
+                    Some(shard) if held.is_none() && parser.is_between_commands() && input.is_portable() => {
+                        NextStep::Move(shard)
+                    }
+                    _ => run_commands(handler, &mut parser, &mut input.buffer, held.take(), &mut turn),
+                };
+                (next, turn)
             });
             (is_authenticated, prefetched) = (turn.is_known, turn.expected);
             match next {
-                NextStep::Close => return,
+                NextStep::Close => return None,
+                NextStep::Move(shard) => return Some(shard),
                 NextStep::Yield => {
                     yield_now().await;
                     self.begin();
@@ -182,13 +220,13 @@ impl ConnectionTask {
                     }
                     let at_command_start = parser.is_between_commands() && input.buffer.is_empty();
                     if !at_command_start && is_tls_handshake(&parser, &input.buffer) {
-                        return self.with(|handler| handler.close_with_error(NO_TLS));
+                        self.with(|handler| handler.close_with_error(NO_TLS));
+                        return None;
                     }
-                    let Ok(Some(arrived)) =
-                        input.next(&self.shard, self.connection, turn.read_bytes, at_command_start).await
-                    else {
-                        return;
-                    };
+                    let arrived = input
+                        .next(&self.shard, self.connection, turn.read_bytes, at_command_start)
+                        .await
+                        .ok()??;
                     (read_bytes, prefetched) = (arrived.bytes, arrived.prefetched);
                     self.begin();
                 }

@@ -119,6 +119,8 @@ numbers! {
             => counter("slow_clients", "Clients disconnected because they did not read their replies");
         "cut_off_clients" counters.cut_off_clients.get()
             => counter("cut_off_clients", "Clients disconnected because this server reached no majority or was unfit");
+        "moved_clients" counters.moved_clients.get()
+            => counter("moved_clients", "Connections that have moved to the shard of their namespace");
         "sentinel_switches" counters.sentinel_switches.get()
             => counter("sentinel_switches", "Times that the Sentinel port has named another master");
         "blocked_clients" counters.blocked_pops.get() + counters.traffic.blocked.get()
