@@ -4,10 +4,11 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clockwise_models::catalog::{long_scopes, random_batches, random_chains, small_scopes};
+use clockwise_models::lease;
 use clockwise_models::scope::Scope;
 use clockwise_models::search::{Coverage, explore, walk};
 
-const USAGE: &str = "usage: check scopes [PART_OF_NAME] | check walks batches|chains COUNT FIRST_SEED";
+const USAGE: &str = "usage: check scopes [PART_OF_NAME] | check walks batches|chains COUNT FIRST_SEED | check leases [PART_OF_NAME]";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -16,6 +17,8 @@ fn main() -> ExitCode {
         ["scopes", filter] => scopes(filter),
         ["walks", "batches", count, seed] => walks(random_batches, count, seed),
         ["walks", "chains", count, seed] => walks(random_chains, count, seed),
+        ["leases"] => leases(""),
+        ["leases", filter] => leases(filter),
         _ => Err(USAGE.into()),
     };
     if let Err(message) = result {
@@ -35,6 +38,23 @@ fn scopes(filter: &str) -> Result<(), String> {
         let began = Instant::now();
         let coverage = explore(&scope).map_err(|found| format!("{name}: {found}"))?;
         println!("{name}: {coverage:?} in {:.1?}", began.elapsed());
+    }
+    Ok(())
+}
+
+fn leases(filter: &str) -> Result<(), String> {
+    let mut scopes = [lease::catalog::small_scopes(), lease::catalog::long_scopes()].concat();
+    scopes.retain(|(name, _)| name.contains(filter));
+    if scopes.is_empty() {
+        return Err(format!("no scope has {filter:?} in its name"));
+    }
+    for (name, scope) in scopes {
+        let began = Instant::now();
+        let coverage = lease::explore(&scope).map_err(|found| format!("{name}: {found}"))?;
+        println!("{name}: {coverage:?} in {:.1?}", began.elapsed());
+        if coverage.confirmed_at_end == 0 || scope.leases && coverage.with_lease == 0 {
+            return Err(format!("{name}: the scope checks nothing"));
+        }
     }
     Ok(())
 }

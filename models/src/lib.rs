@@ -2,6 +2,8 @@
 //!
 //! A [`scope::Scope`] names a few operations and faults. A [`search`] interleaves their [`step::Step`]s, and
 //! checks in each state that every majority can finish alone, with a strictly serializable result.
+//!
+//! [`lease`] is a separate, more abstract model of slot checks (R114) and leases.
 
 #![forbid(unsafe_code)]
 
@@ -9,6 +11,7 @@ pub mod bug;
 pub mod catalog;
 mod check;
 mod hashing;
+pub mod lease;
 pub mod operation;
 mod protocol;
 pub mod scope;

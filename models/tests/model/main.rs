@@ -3,6 +3,7 @@
 mod broken_batches;
 mod broken_chains;
 mod intact;
+mod leases;
 
 use clockwise_models::bug::Bug;
 use clockwise_models::scope::Scope;
