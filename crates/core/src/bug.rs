@@ -331,6 +331,14 @@ pub enum Bug {
     CheckCountsAsVote,
     /// R80: a read beside the queue of its slot is answered whatever the other owner reports.
     ReadUnconfirmed,
+    /// R114: an owner confirms a slot check whatever its root is.
+    RootNotCompared,
+    /// R114: an owner confirms a slot check although it holds a batch that may be decided.
+    HeldBatchConfirmed,
+    /// R114: the proposer sends a slot check although it holds such a batch itself.
+    OwnHeldBatchIgnored,
+    /// R114: a read shares a slot check that has left before the read arrived.
+    LateReadSharesCheck,
     /// R81: recovery skips the deltas in the log.
     DeltasNotReplayed,
     /// R86: a run during the votes sees the versions of the undecided batch, but the values from before it.
@@ -533,6 +541,10 @@ impl Bug {
         Bug::LastReplyShared,
         Bug::PreviewTrusted,
     ];
+
+    /// Bugs in slot checks.
+    pub const OF_SLOT_CHECKS: [Bug; 4] =
+        [Bug::RootNotCompared, Bug::HeldBatchConfirmed, Bug::OwnHeldBatchIgnored, Bug::LateReadSharesCheck];
 
     /// Bugs in the flush of a namespace.
     pub const OF_FLUSHES: [Bug; 3] =

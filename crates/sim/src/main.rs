@@ -131,6 +131,7 @@ fn bugs(name: &str) -> Option<Vec<Bug>> {
         .chain(Bug::OF_ATTACHING)
         .chain(Bug::OF_BATCHES)
         .chain(Bug::OF_WRITE_PATH)
+        .chain(Bug::OF_SLOT_CHECKS)
         .chain(Bug::OF_FLUSHES)
         .chain(OF_COMMANDS)
         .chain(OF_NAMESPACES)

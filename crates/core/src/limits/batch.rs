@@ -75,5 +75,9 @@ pub const LOADED_MS: u64 = 2_000;
 pub const REPORTED_RECORDS: Knob = knob!(REPORTED_RECORDS, 16_384, 1..=4);
 /// How long a chain waits for its next batch before it ends with an ordinary commit, in milliseconds.
 pub const CHAIN_LINGER_MS: u64 = 10;
+/// After a slot check has failed, one without reads is sent this often, plus a round trip. In milliseconds.
+pub const SLOT_PROBE_MS: u64 = 10;
+/// Owners compare a slot before all others when slot checks have found different roots for this long, in milliseconds.
+pub const ROOTS_DIFFER_MS: u64 = 1_000;
 /// Most checks of reads that a slot has in flight beside its queue. Further reads wait, and share the next check.
 pub const PARALLEL_READS: Knob = knob!(PARALLEL_READS, 4, 1..=2);

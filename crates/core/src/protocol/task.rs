@@ -59,6 +59,12 @@ pub(crate) enum Step {
     SlotLoaded(Slot),
     /// This server's acceptor has answered the round of its own proposer of batches with this number.
     BatchAnswered(u64, Box<BatchAnswer>),
+    /// The slot check of a client's read has failed, so the read begins as a quorum read.
+    ReadAgain(Ticket, Box<Request>),
+    /// A change that only reads has failed at this owner, which is not its proposer.
+    ForwardRead(OpId),
+    /// The copies of a slot have differed for a while.
+    Behind(Slot),
     /// The fetch from an old owner of a slot has ended.
     CaughtUp(Slot, MemberNumber, FetchOutcome),
 }

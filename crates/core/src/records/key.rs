@@ -256,7 +256,8 @@ pub fn hidden_range() -> ([u8; 8], [u8; 8]) {
     (MAGIC, (u64::from_be_bytes(MAGIC) + 1).to_be_bytes())
 }
 
-pub(crate) fn hidden(database: Database, name: &[u8]) -> Bytes {
+/// The stored key of a name in another database than [`Database::ZERO`].
+pub fn hidden(database: Database, name: &[u8]) -> Bytes {
     let place = (u64::from(NAMESPACED) << 56 | database.0).to_be_bytes();
     let place = if database.namespace().is_some() { &place[..] } else { &[CLIENT, database.number()] };
     [&MAGIC, place, name].concat().into()

@@ -35,7 +35,7 @@ mod transfers;
 
 pub use crate::local::config::{Capacity, Durability, Rmw, ShardConfig};
 pub use crate::local::replica::{SlowCounts, SlowPathStats, SlowReason, uses::CellUses};
-pub use crate::requests::coordinator::AttachedStats;
+pub use crate::requests::coordinator::{AttachedStats, CheckedGets, SlotCheckStats};
 pub use stats::ShardStats;
 
 use crate::{

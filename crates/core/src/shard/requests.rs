@@ -11,7 +11,7 @@ use crate::{
     protocol::request::{Detail, Level, ListRequest, Op, ReadAnswer, Request, Ticket},
     protocol::{outbox::Outbox, sizes::Sizes},
     records::{key::Namespace, slot::Slot, storage::Storage},
-    requests::coordinator::{ClientRequest, Origin, is_ordered},
+    requests::coordinator::{CheckedGets, ClientRequest, Origin, is_ordered},
     requests::expiry::{ExpiryStep, Keyspace},
     time::hlc::Now,
 };
@@ -77,6 +77,9 @@ impl Shard {
                 if request.op == Op::Get {
                     let read = Some((request.key.clone(), request.level));
                     machines.expiries.begin(ticket, Keyspace::Namespace, read, request.timeout_ms, cx);
+                    if machines.coordinator.batches().try_checked_read(ticket, slot, &request, cx) {
+                        return;
+                    }
                 }
                 machines.coordinator.begin_ordered((Origin::Client(ticket), detail), slot, request, cx);
             } else if !machines.coordinator.try_fast(
@@ -90,6 +93,24 @@ impl Shard {
                 machines.coordinator.begin(Origin::Client(ticket), request, cx);
             }
         });
+    }
+
+    /// The fast path of a namespace's `GET`s (rule R114). Returns each key with its string, which **no client may see yet**. The ticket comes back with
+    /// [`Outcome::Changed`](crate::protocol::request::Outcome::Changed) if the values are confirmed. After any other outcome they must be dropped.
+    ///
+    /// `None`: the ticket is not used, and the reads must be begun as requests.
+    pub fn on_checked_gets(
+        &mut self,
+        ticket: Ticket,
+        gets: CheckedGets<'_>,
+        now: Now,
+        store: &mut dyn Storage,
+        out: &mut Outbox,
+    ) -> Option<Vec<(Bytes, Option<Bytes>)>> {
+        self.asked_ms = Some(now.mono_ms);
+        self.input(now, store, out, |machines, cx| {
+            machines.coordinator.batches().try_checked_gets(ticket, gets, cx)
+        })
     }
 
     /// The fast path of a read: answers it if one answer is enough and the record is in memory. `None`: nothing has changed,

@@ -8,9 +8,10 @@ use crate::{
     local::replica::{Context, Current, LookupResult, NotedIntents, batch, decision, refusal},
     protocol::message::{BatchAnswer, Body, Delivered, ReadVerdict, RepairVerdict, Vote, WriteVerdict},
     protocol::task::{HintTask, Requester, Step, Task, Waiter},
-    protocol::{outbox::Event, request::Rejected},
+    protocol::{outbox::Event, request::Detail, request::Rejected},
     records::slot::Slot,
     records::storage::{LoadError, Page, Probe},
+    requests::coordinator::Origin,
 };
 use bytes::Bytes;
 
@@ -62,6 +63,14 @@ impl Machines {
                 Step::BatchAnswered(round, answer) => {
                     self.coordinator.batches().answered(round, cx.config.me, *answer, cx)
                 }
+                Step::ReadAgain(ticket, read) => self.coordinator.begin_ordered(
+                    (Origin::Client(ticket), Detail::Full),
+                    read.slot(),
+                    *read,
+                    cx,
+                ),
+                Step::ForwardRead(op) => self.coordinator.forward_read(op, cx),
+                Step::Behind(slot) => self.comparer.slot_behind(slot, cx),
                 Step::CaughtUp(slot, from, outcome) => self.catch_up.fetched(slot, from, outcome, cx),
             }
         }

@@ -7,7 +7,7 @@ use crate::{
     local::replica::SlowPathStats,
     records::slot::Slot,
     repair::{anti_entropy::AntiEntropyStats, gc::GcStats, rebuild::RebuildStats},
-    requests::coordinator::AttachedStats,
+    requests::coordinator::{AttachedStats, SlotCheckStats},
 };
 
 /// Numbers about a shard, for metrics.
@@ -35,6 +35,8 @@ pub struct ShardStats {
     pub proposals: usize,
     /// Paxos proposals that were sent with their prepare.
     pub attached: AttachedStats,
+    /// The slot checks that this shard has sent (rule R114).
+    pub slot_checks: SlotCheckStats,
     /// Batches that this shard has decided as their proposer.
     pub batches: u64,
     /// Hints for owners that are down.
@@ -73,6 +75,7 @@ impl Shard {
             reads_without_lookup: self.env.replica.reads_without_lookup,
             proposals: self.env.replica.acceptor.proposals(),
             attached: coordinator.attached(),
+            slot_checks: coordinator.slot_checks(),
             batches: coordinator.decided_batches(),
             hints: hints.stats(),
             exchange,

@@ -77,7 +77,7 @@ pub struct Cluster {
     pub asked_for_layouts: usize,
     protocol: ProtocolLevel,
     inputs: usize,
-    next: u64,
+    pub next: u64,
 }
 
 pub fn layout(epoch: u64, numbers: &[u32], replicas: u8) -> Arc<Layout> {

@@ -17,6 +17,7 @@ use clockwise_core::{
     protocol::sizes::Sizes,
     records::slot::Slot,
     requests::snapshot::SnapshotQuery,
+    shard::CheckedGets,
 };
 use std::sync::Arc;
 
@@ -162,6 +163,26 @@ impl Driver {
         self.admission.ended(false, 0, now.mono_ms);
         self.admission.pace.ended(0);
         Some(value)
+    }
+
+    /// See [`Shard::on_checked_gets`](clockwise_core::shard::Shard::on_checked_gets). `None` too if another shard has the namespace.
+    pub(crate) fn submit_checked_gets(
+        &mut self,
+        part: RequestPart,
+        gets: CheckedGets<'_>,
+    ) -> Option<Vec<(Bytes, Option<Bytes>)>> {
+        if self.stopping || self.owner_of(gets.slot) != self.id || self.requests.len() >= OPERATIONS {
+            return None;
+        }
+        let (ticket, now) = (self.open_ticket(Requester::Client(part), 0), self.reading.now);
+        let found = self
+            .core
+            .as_mut()
+            .and_then(|core| core.on_checked_gets(ticket, gets, now, &mut self.store, &mut self.outbox));
+        if found.is_none() {
+            self.requests.remove(ticket.0);
+        }
+        found
     }
 
     /// Rejects a request that has not started.

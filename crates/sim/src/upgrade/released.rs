@@ -18,6 +18,10 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
         Body::Overwrite { record, .. } if Record::glance(record).is_some_and(|it| it.value.is_none()) => {
             ProtocolLevel::V12
         }
+        Body::Batch { request, .. } if matches!(**request, BatchRequest::Check(_)) => ProtocolLevel::V12,
+        Body::BatchAck { answer, .. } if matches!(**answer, BatchAnswer::Compared { .. }) => {
+            ProtocolLevel::V12
+        }
         _ if is_of_v11(body) => ProtocolLevel::V11,
         Body::Deliver { writes, .. } => writes.iter().map(level_of_write).max().unwrap_or(V2),
         Body::Accept { write, current: true, .. } => level_of_write(write).max(V5),

@@ -11,7 +11,7 @@ use clockwise_core::{
     limits::{ALL_OPERATIONS, BATCH_KEYS},
     protocol::message::{
         Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, CompressedBatch, HeldProposal, KeysQuestion,
-        KeysReport, OpId, Purpose, Stamp, Watermarks,
+        KeysReport, OpId, Purpose, SlotCheck, SlotVerdict, Stamp, Watermarks,
     },
 };
 
@@ -19,6 +19,7 @@ fields! { Actor { member: MemberNumber, incarnation: u32 } }
 fields! { Dot { actor: Actor, counter: u64 } }
 fields! { BatchId { dot: Dot, proposer: MemberNumber } }
 fields! { CompressedBatch { outline: Shared<Batch>, deltas: List<u32, BATCH_KEYS> where deltas.is_sorted_by(|a, b| a < b) } }
+fields! { SlotCheck { watermarks: Watermarks, root: u128, undecided: Option<BatchId> } }
 fields! { HeldProposal { dot: Dot, origin: Option<BatchId> } }
 fields! { KeysQuestion { purpose: Purpose, watermarks: Watermarks, keys: List<(Key, u128), BATCH_KEYS> } }
 
@@ -53,6 +54,14 @@ variants! {
 }
 
 variants! {
+    SlotVerdict {
+        0 => Same,
+        1 => Differs,
+        2 => Unclear,
+    }
+}
+
+variants! {
     BatchRequest {
         0 => Ask(question: Shared<KeysQuestion>),
         1 => Accept(batch: Shared<Batch>),
@@ -62,6 +71,7 @@ variants! {
         5 => Reserve { is_active: bool, extended: List<OpId, ALL_OPERATIONS> },
         6 => Offer { question: Option<Shared<KeysQuestion>>, batch: CompressedBatch, reports_check: bool },
         7 => Decided(origin: BatchId),
+        8 => Check(check: SlotCheck),
     }
 }
 
@@ -74,6 +84,7 @@ variants! {
         4 => Refused,
         5 => Checked,
         6 => ReportInChain { predecessor: BatchId, report: KeysReport },
+        7 => Compared { stamp: Stamp, verdict: SlotVerdict },
     }
 }
 

@@ -6,7 +6,7 @@ use clockwise_core::{
     limits::BATCH_KEYS,
     protocol::message::{
         Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, Body, CompressedBatch, HeldProposal,
-        KeysQuestion, KeysReport, Message, OpId, Purpose, Stamp, Watermarks,
+        KeysQuestion, KeysReport, Message, OpId, Purpose, SlotCheck, SlotVerdict, Stamp, Watermarks,
     },
     records::version::{DotSet, Kind, Payload, Write},
     time::hlc::Hlc,
@@ -103,6 +103,15 @@ fn every_request_and_answer_is_read_back() {
         answer(BatchAnswer::Report(report(BatchFate::NotCommitted))),
         answer(BatchAnswer::ReportInChain { predecessor: origin(), report: report(BatchFate::Forgotten) }),
         answer(BatchAnswer::Checked),
+        request(BatchRequest::Check(SlotCheck {
+            watermarks: Watermarks::default(),
+            root: u128::MAX,
+            undecided: Some(origin()),
+        })),
+        answer(BatchAnswer::Compared {
+            stamp: report(BatchFate::Forgotten).stamp,
+            verdict: SlotVerdict::Differs,
+        }),
         answer(BatchAnswer::Stored),
         answer(BatchAnswer::NotHeld),
         answer(BatchAnswer::Refused),
@@ -122,6 +131,12 @@ fn kinds_and_codes_keep_their_bytes() {
         frame(&request(BatchRequest::Release { origin: BatchId { dot: own, ..origin() }, dot: own }));
     assert_eq!(release[5], 53);
     assert!(release[..release.len() - 4].ends_with(&[4, 3, 5, 6, 7, 2, 5, 6, 7]), "{release:?}");
+    let check = SlotCheck { watermarks: Watermarks::default(), root: 9, undecided: None };
+    let check = frame(&request(BatchRequest::Check(check)));
+    assert!(
+        check[..check.len() - 4].ends_with(&[&[4, 8][..], &[0; 16], &[9], &[0; 16]].concat()),
+        "{check:?}"
+    );
 }
 
 #[test]

@@ -409,6 +409,11 @@ impl Context<'_> {
         self.store.live(slot)
     }
 
+    /// The stored form of a record, if no wait for the disk is needed. It is empty if the key has no record.
+    pub(crate) fn record_in_memory(&mut self, slot: Slot, key: &[u8]) -> Option<Bytes> {
+        self.store.get_from_memory(slot, key)
+    }
+
     /// The sums of a slot's digest tree (see [`crate::records::tree`]), if they are known.
     pub(crate) fn sums(&self, slot: Slot) -> Option<Cow<'_, [Sum]>> {
         self.store.sums(slot)

@@ -211,6 +211,28 @@ pub struct KeysQuestion {
     pub keys: Vec<(Bytes, u128)>,
 }
 
+/// Asks whether an owner has the proposer's copy of a whole slot (rule R114). The answer is [`BatchAnswer::Compared`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct SlotCheck {
+    /// The proposer's watermarks for the slot.
+    pub watermarks: Watermarks,
+    /// The root of its digest tree at that GC watermark.
+    pub root: u128,
+    /// The batch on whose first proposal it awaits votes. The reads are ordered before this batch.
+    pub undecided: Option<BatchId>,
+}
+
+/// The result of a [`SlotCheck`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SlotVerdict {
+    /// The owner has the same records, and no proposal is in the way.
+    Same,
+    /// The roots differ at the same GC watermark.
+    Differs,
+    /// A proposal, a layout change, another GC watermark or unknown sums leave the question open.
+    Unclear,
+}
+
 /// What a proposer asks of an owner.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum BatchRequest {
@@ -259,6 +281,8 @@ pub enum BatchRequest {
     },
     /// The first proposal of a batch is decided, and a chain may go on from it. Not acknowledged, and valid under any layout.
     Decided(BatchId),
+    /// From protocol level V12: see [`SlotCheck`].
+    Check(SlotCheck),
 }
 
 impl BatchRequest {
@@ -269,6 +293,7 @@ impl BatchRequest {
             BatchRequest::Commit { batch, .. } => batch.as_ref(),
             BatchRequest::Offer { batch, .. } => Some(&batch.outline),
             BatchRequest::Ask(_)
+            | BatchRequest::Check(_)
             | BatchRequest::Decided(_)
             | BatchRequest::Release { .. }
             | BatchRequest::Reserve { .. } => None,
@@ -362,5 +387,12 @@ pub enum BatchAnswer {
         predecessor: BatchId,
         /// The report.
         report: KeysReport,
+    },
+    /// The answer to a [`SlotCheck`].
+    Compared {
+        /// The state of the owner's slot.
+        stamp: Stamp,
+        /// What it has found.
+        verdict: SlotVerdict,
     },
 }

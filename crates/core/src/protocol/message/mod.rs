@@ -19,7 +19,7 @@ pub use crate::records::list_end::ListEnd;
 pub use anti_entropy::{Exchange, Watermarks};
 pub use batch::{
     Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, CompressedBatch, HeldProposal, KeysQuestion,
-    KeysReport, Purpose,
+    KeysReport, Purpose, SlotCheck, SlotVerdict,
 };
 pub use borrowed::{BodyRef, MessageRef, OpRef};
 pub use gossip::{

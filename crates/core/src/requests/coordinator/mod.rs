@@ -55,8 +55,8 @@ mod write;
 
 pub(crate) use fast::{ClientRequest, ShortAnswer};
 pub(crate) use operation::{Again, Origin, OwnerAnswer};
-pub use paxos::AttachedStats;
 pub(crate) use paxos::{ActiveExpiry, FlushReclaimer, IntentFinder, PageSweep, is_proposer};
+pub use paxos::{AttachedStats, CheckedGets, SlotCheckStats};
 pub(crate) use queries::count_live;
 pub(crate) use roles::{is_ordered, proposer};
 
@@ -218,6 +218,11 @@ impl Coordinator {
     /// Numbers about attached proposals.
     pub(crate) fn attached(&self) -> AttachedStats {
         self.paxos.attached
+    }
+
+    /// Numbers about slot checks.
+    pub(crate) fn slot_checks(&self) -> SlotCheckStats {
+        self.paxos.slot_checks()
     }
 
     /// How many batches this shard has decided as their proposer.

@@ -5,7 +5,7 @@
 
 use super::proposer_rank::{Drawback, ProposerRank, best};
 use crate::{
-    base::ids::MemberNumber,
+    base::{ids::MemberNumber, small_sort::SmallSort},
     bug::Bug,
     limits::{BROKEN_LINK_MS, ORDERED_BROKEN_LINK_MS},
     local::config::Rmw,
@@ -16,6 +16,7 @@ use crate::{
     records::slot::Slot,
     records::storage::{Refusal, SpaceUse},
 };
+use bytes::Bytes;
 
 /// Whether all writes of a key go through the queue of its slot: the key is in a namespace (rule R62).
 #[inline]
@@ -111,19 +112,15 @@ pub(crate) fn proposer(
     refused: &Members,
     cx: &Context<'_>,
 ) -> Option<MemberNumber> {
-    if let Some(holder) = reserved_for(slot, cx)
-        && !refused.contains(&holder)
-    {
-        return Some(holder);
-    }
-    let choice = ProposerChoice { request, slot, is_ordered: is_ordered(&request.key, cx), cx };
-    if cx.liveness.connectivity.has_broken_link()
-        && let Some(owner) = choice.reached_by_all(refused)
-    {
-        return Some(owner);
-    }
-    let owners = candidates(slot, cx).filter(|owner| !refused.contains(owner));
-    best(owners.filter_map(|owner| Some((owner, choice.rank(owner)?))))
+    ProposerChoice { request, slot, is_ordered: is_ordered(&request.key, cx), cx }.best(refused)
+}
+
+/// Whether this server gets the writes of the namespace in a slot.
+pub(super) fn proposes_batches(slot: Slot, cx: &Context<'_>) -> bool {
+    let op = Op::Rmw { change: Bytes::new() };
+    let request = Request { key: Bytes::new(), op, level: Level::MAJORITY, timeout_ms: 0 };
+    ProposerChoice { request: &request, slot, is_ordered: true, cx }.best(&Members::new())
+        == Some(cx.config.me)
 }
 
 /// What the choice of a proposer depends on.
@@ -135,6 +132,23 @@ struct ProposerChoice<'a, 'b> {
 }
 
 impl ProposerChoice<'_, '_> {
+    #[inline(always)]
+    fn best(&self, refused: &Members) -> Option<MemberNumber> {
+        let ProposerChoice { slot, cx, .. } = *self;
+        if let Some(holder) = reserved_for(slot, cx)
+            && !refused.contains(&holder)
+        {
+            return Some(holder);
+        }
+        if cx.liveness.connectivity.has_broken_link()
+            && let Some(owner) = self.reached_by_all(refused)
+        {
+            return Some(owner);
+        }
+        let owners = candidates(slot, cx).filter(|owner| !refused.contains(owner));
+        best(owners.filter_map(|owner| Some((owner, self.rank(owner)?))))
+    }
+
     fn rank(&self, owner: MemberNumber) -> Option<ProposerRank> {
         // Inlining reduces each call of `has` to one of its arms.
         ProposerRank::of(
@@ -267,6 +281,26 @@ pub(super) fn has_space(slot: Slot, level: Level, usage: SpaceUse, cx: &Context<
 pub(super) fn voters(slot: Slot, cx: &Context<'_>) -> Members {
     let stays = |owner: MemberNumber| cx.liveness.is_up(owner) && !cx.liveness.is_stopping(owner);
     cx.counted_owners(slot).iter().copied().filter(|&owner| owner == cx.config.me || stays(owner)).collect()
+}
+
+/// The nearest other owners that meet a level together with this server.
+pub(super) fn confirming_owners(
+    slot: Slot,
+    level: Level,
+    avoided: Option<MemberNumber>,
+    cx: &Context<'_>,
+) -> Option<Members> {
+    let (me, mut others) = (cx.config.me, voters(slot, cx));
+    others.retain(|it| *it != me && cx.is_live(*it) && !cx.liveness.is_unresponsive(*it));
+    others.small_sort_by_key(|it| {
+        (cx.is_slow(*it) || cx.is_straggler(*it), !cx.is_near(*it), avoided == Some(*it))
+    });
+    let meets = |count: &usize| {
+        cx.tally(slot, level, others[..*count].iter().copied().chain([me])) >= cx.needed(slot, level.need)
+    };
+    let count = (0..=others.len()).find(meets)?;
+    others.truncate(count);
+    Some(others)
 }
 
 /// Whether this server reaches enough owners for a read or a list. Then stand-ins do not count, however slow the owners are: a stand-in

@@ -14,5 +14,6 @@ mod renames;
 mod scene;
 mod settling;
 mod sizes;
+mod slot_checks;
 mod slow;
 mod uses;

@@ -40,7 +40,7 @@ fn step_of(body: &Body) -> Step {
     match body {
         Body::Batch { request, .. } => match &**request {
             BatchRequest::Ask(question) if matches!(question.purpose, Purpose::Settle { .. }) => Step::Settle,
-            BatchRequest::Ask(_) | BatchRequest::Reserve { .. } => Step::Other,
+            BatchRequest::Ask(_) | BatchRequest::Check(_) | BatchRequest::Reserve { .. } => Step::Other,
             BatchRequest::Accept(_) | BatchRequest::Attached { .. } | BatchRequest::Offer { .. } => {
                 Step::Accept
             }

@@ -5,6 +5,7 @@ mod logins;
 mod messages;
 mod notifications;
 mod operating;
+mod reads;
 mod tracking;
 mod whole;
 

@@ -1,6 +1,6 @@
 //! What a connection takes along to the shard of its namespace, where its requests need no other thread.
 
-use super::{state::Connection, wait::Written};
+use super::{pending::LeadingGets, state::Connection, wait::Written};
 use crate::{
     driver::{Admission, Driver},
     redis::session::Session,
@@ -75,6 +75,7 @@ fn is_portable(client: &Connection) -> bool {
         && session.watched.is_empty()
         && client.subscriber.is_none()
         && client.is_idle()
+        && client.leading_gets == LeadingGets::NotBegun
         && is_serving
         && !(client.is_writing() || client.held.is_killed || is_waiting || is_unsent)
 }

@@ -25,7 +25,9 @@ pub(super) use cut_off::ClosedKeyspaces;
 pub(super) use held::Held;
 pub(super) use migration::PortableState;
 pub(super) use output::render_replies;
-pub(super) use pending::{CallState, ClientList, Pending, PendingWork, Ready, Rendered, outcome_bytes};
+pub(super) use pending::{
+    CallState, ClientList, LeadingGets, Pending, PendingWork, Ready, Rendered, UncheckedValues, outcome_bytes,
+};
 pub(super) use pop::{PendingPop, PopState};
 pub(super) use queues::{Queues, raise_estimate};
 pub(super) use reader::{ReadBatcher, ReadRequest, Reader};

@@ -44,6 +44,8 @@ pub(crate) enum PendingWork {
     Run,
     /// The runner of a shared round, with the places of its commands.
     Round(Vec<Seq>),
+    /// `GET`s of a namespace that have run, and wait for their slot check.
+    CheckedGets(Box<UncheckedValues>),
     /// The waves of a transaction.
     Waves,
     /// `INFO`, which waits for the number of keys.
@@ -54,6 +56,27 @@ pub(crate) enum PendingWork {
     Wait(Box<PendingWait>),
     /// `BLPOP` and its relatives.
     Pop(Box<PendingPop>),
+}
+
+/// What `GET`s have found. No client may see that before their slot check is confirmed (rule R114).
+#[derive(Debug, Default)]
+pub(crate) struct UncheckedValues {
+    /// Each stored key with its value.
+    pub(crate) found: Vec<(Bytes, Option<Bytes>)>,
+    /// The length of the commands.
+    pub(crate) input_bytes: usize,
+}
+
+/// The `GET`s at the start of a connection's input. They stay there until their slot check has ended, because they may have to run again.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum LeadingGets {
+    #[default]
+    NotBegun,
+    Unchecked,
+    /// So many bytes of the input are answered.
+    Answered(usize),
+    /// They take the slow path.
+    Refused,
 }
 
 /// A `CLIENT LIST`, `KILL` or `UNBLOCK` that is collecting the answers of all shards.

@@ -12,7 +12,7 @@ use super::{
     audited::AuditedCommands,
     cork::Cork,
     held::HeldCommands,
-    pending::{Pending, PendingWork, Ready},
+    pending::{LeadingGets, Pending, PendingWork, Ready},
     pop::PendingPop,
     reader::Reader,
     replies::ReplyQueue,
@@ -118,6 +118,7 @@ pub(crate) struct Connection {
     /// How many places in `replies` are those of unanswered `PUBLISH` commands.
     pub(crate) publishing: usize,
     pub(crate) call: super::pending::CallState,
+    pub(crate) leading_gets: LeadingGets,
     /// The largest recent reply, in bytes: the estimate for replies of unknown size.
     pub(super) largest_reply: usize,
 }
@@ -167,6 +168,7 @@ impl Connection {
             subscriber: None,
             publishing: 0,
             call: Default::default(),
+            leading_gets: LeadingGets::NotBegun,
             largest_reply: 0,
         }
     }

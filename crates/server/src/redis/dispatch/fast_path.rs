@@ -218,6 +218,16 @@ impl Handler<'_> {
         self.answer_get(key).map(|()| length)
     }
 
+    /// Begins the `GET`s at the start of `input` together, if this shard is the proposer of their namespace.
+    #[inline(never)]
+    pub(super) fn try_checked_gets(&mut self, input: &[u8]) -> bool {
+        self.client.replies.is_empty()
+            && RequestParser::leading_get(input).is_some()
+            && self.allows_fast_path(Demand::READ).is_ok()
+            && !self.driver.shared.client_memory.is_crowded()
+            && self.begin_checked_gets(input)
+    }
+
     #[inline(never)]
     fn answer_get_in(&mut self, database: Database, key: &[u8]) -> Option<()> {
         if database.namespace().is_some() {

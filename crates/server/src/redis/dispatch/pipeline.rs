@@ -8,7 +8,7 @@ use crate::{
         TURN_LEAST_US, TURN_MOST_US,
     },
     redis::{
-        connection::{AccessCheck, PendingRun, PendingWork, access},
+        connection::{AccessCheck, LeadingGets, PendingRun, PendingWork, access},
         requests::Handler,
         session::environment,
     },
@@ -129,6 +129,23 @@ pub(crate) fn run_commands(
     if handler.client.is_closed() {
         return NextStep::Close;
     }
+    if handler.client.session.database.namespace().is_some() {
+        let may_begin = waiting.is_none() && handler.client.due.is_none() && parser.is_between_commands();
+        if awaits_slot_check(handler, may_begin, input) {
+            return NextStep::Wait(None);
+        }
+    }
+    run_in_order(handler, parser, input, waiting, turn)
+}
+
+#[inline(always)]
+fn run_in_order(
+    handler: &mut Handler<'_>,
+    parser: &mut RequestParser,
+    input: &mut BytesMut,
+    waiting: Option<WaitingCommand>,
+    turn: &mut Turn,
+) -> NextStep {
     let (mut next, mut next_args) = waiting.map_or((None, None), |waiting| waiting.resume(handler));
     let mut in_transaction = true;
     // Input that cannot be parsed is answered as well, so it must be limited while the client reads nothing.
@@ -196,6 +213,20 @@ pub(crate) fn run_commands(
         }
         turn.follow_login(handler, parser);
     }
+}
+
+/// Continues the `GET`s at the start of the input, or begins them. Returns whether the connection must wait for them.
+fn awaits_slot_check(handler: &mut Handler<'_>, may_begin: bool, input: &mut BytesMut) -> bool {
+    match std::mem::take(&mut handler.client.leading_gets) {
+        LeadingGets::NotBegun => {}
+        LeadingGets::Answered(bytes) => input.advance(bytes),
+        LeadingGets::Refused => return false,
+        LeadingGets::Unchecked => {
+            handler.client.leading_gets = LeadingGets::Unchecked;
+            return true;
+        }
+    }
+    may_begin && handler.try_checked_gets(input)
 }
 
 /// Checks the rights for a command, and parses it. `Err(None)`: the check must wait.

@@ -3,6 +3,7 @@
 //! [`Handler`] borrows one connection and the shard's driver for that. The command has passed all checks when it arrives here.
 
 pub(super) mod blocking;
+mod checked_gets;
 pub(super) mod continuation;
 mod handler;
 pub(super) mod held;

@@ -39,6 +39,9 @@ impl Handler<'_> {
             self.driver.metrics.traffic.looked_up(read.record.plain(wall_ms).is_some());
         }
         let PendingWork::One(kind) = &pending.work else {
+            if matches!(pending.work, PendingWork::CheckedGets(_)) {
+                return self.end_checked_gets(seq, matches!(outcome, Outcome::Changed(_)));
+            }
             self.client
                 .runs
                 .open

@@ -4,14 +4,14 @@ use super::{continuation, handler::Handler};
 use crate::{
     limits::{CONNECTION_REPLY_BYTES, FIRST_READS, FOREIGN_REPLY_BYTES, PACED_REPLY_BYTES},
     redis::{
-        connection::{Pending, PendingWork, Ready, outcome_bytes},
+        connection::{LeadingGets, Pending, PendingWork, Ready, UncheckedValues, outcome_bytes},
         render::ReplyKind,
         session::{environment, protocol_level},
     },
     threads::Seq,
 };
 use bytes::Bytes;
-use clockwise_commands::{Change, Environment, LaneAccess, LaneUse, RequestOptions};
+use clockwise_commands::{Change, Environment, LaneAccess, LaneUse, Metric, RequestOptions};
 use clockwise_core::{
     limits::RETRY_AHEAD_MS,
     protocol::request::{Basis, Op, Outcome, Rejected, Request},
@@ -76,7 +76,7 @@ impl Handler<'_> {
     pub(crate) fn begin_request(&mut self, request: Request, uses: LaneUse, kind: ReplyKind, part: u32) {
         let detail = kind.detail();
         let seq = self.reserve_place(&request.key, uses, kind);
-        let is_script = matches!(self.metric, clockwise_commands::Metric::Eval);
+        let is_script = matches!(self.metric, Metric::Eval);
         let is_early_read = seq < FIRST_READS as Seq && (matches!(request.op, Op::Get) || is_script);
         let mut bytes = self.submit(detail, (seq, part), uses.slot, request);
         // The value of its key says nothing about the reply of a script.
@@ -98,8 +98,45 @@ impl Handler<'_> {
             command: self.client.command.take(),
             ..Pending::new(self.metric, self.driver.reading.mono_us, PendingWork::One(kind))
         };
-        let bytes = outcome_bytes(&outcome);
-        let ready = Ready::One(pending, Box::new(outcome));
+        self.answer_in_turn(Ready::One(pending, Box::new(outcome)));
+    }
+
+    /// Begins the `GET`s at the start of a namespace's input with one request: their slot check. False: nothing has changed.
+    pub(crate) fn begin_checked_gets(&mut self, input: &[u8]) -> bool {
+        let part = self.request_part(self.client.replies.next_seq(), 0);
+        let Some(values) = UncheckedValues::read(input, &self.client.session, part, self.driver) else {
+            return false;
+        };
+        self.metric = Metric::Get;
+        self.begin(PendingWork::CheckedGets(Box::new(values)));
+        (self.client.active_ms, self.client.last_command) = (self.driver.reading.now.mono_ms, "get");
+        self.client.leading_gets = LeadingGets::Unchecked;
+        true
+    }
+
+    /// The slot check of the `GET`s at `seq` has ended.
+    pub(super) fn end_checked_gets(&mut self, seq: Seq, is_confirmed: bool) {
+        let mut confirmed = None;
+        let placeholder = self.client.finish(seq, 0, |pending| {
+            if let PendingWork::CheckedGets(values) = pending.work {
+                confirmed = is_confirmed.then_some((values, pending.started_us));
+            }
+            Ready::Bytes(Vec::new())
+        });
+        self.render(placeholder);
+        self.client.wake();
+        self.client.leading_gets = LeadingGets::Refused;
+        let Some((values, started_us)) = confirmed else { return };
+        self.client.leading_gets = LeadingGets::Answered(values.input_bytes);
+        values
+            .into_replies(started_us, &self.client.session, self.driver)
+            .for_each(|it| self.answer_in_turn(it));
+    }
+
+    /// Renders a reply that has no place yet, or keeps it until its turn.
+    #[inline]
+    fn answer_in_turn(&mut self, ready: Ready) {
+        let bytes = ready.bytes();
         if self.client.replies.is_empty() && self.client.can_render(bytes) {
             return self.render(Some(ready));
         }

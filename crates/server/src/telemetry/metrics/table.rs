@@ -80,6 +80,10 @@ numbers! {
             => counter("writes_without_lookup", "Writes of other servers that were stored without reading the old record");
         "reads_without_lookup" shard.reads_without_lookup
             => counter("reads_without_lookup", "Reads of other servers that were confirmed without reading the record");
+        "slot_checks" shard.slot_checks.confirmed
+            => counter("slot_checks", "Checks of a whole namespace, for reads, that another owner has confirmed");
+        "slot_checks_failed" shard.slot_checks.failed
+            => counter("slot_checks_failed", "Such checks that have failed, so that their reads took a slower path");
         "hints" shard.hints.held => gauge("hints", "Writes held for servers that are down");
         "hint_bytes" shard.hints.bytes => gauge("hint_bytes", "Bytes of writes held for servers that are down");
         "hint_oldest_ms" shard.hints.oldest.map_or(0, Hlc::wall_ms)

@@ -104,7 +104,10 @@ impl Coordinator {
             && !proposes_anywhere
             && proposer(&request, slot, &Members::new(), cx) != Some(cx.config.me)
         {
-            return self.forward(origin, slot, request, cx);
+            if !self.proposer().try_read_without_proposer(origin, slot, &request, cx) {
+                self.forward(origin, slot, request, cx);
+            }
+            return;
         }
         // A recovery is no rival: the large change may wait for it, and its proposer may not hold the open proposal.
         let is_rival = origin != Origin::NoClient
@@ -117,6 +120,13 @@ impl Coordinator {
             return self.answer_origin(origin, Outcome::Rejected(Rejected::NotReady), cx);
         }
         self.propose_here(origin, slot, request, cx);
+    }
+
+    /// A change that only reads has failed at this owner: the proposer gets it.
+    pub(crate) fn forward_read(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let Some(slot) = self.slot_of(op) else { return };
+        let (origin, request) = self.proposer().withdraw(op, cx);
+        self.forward(origin, slot, request, cx);
     }
 
     /// Begins a request with this server as its proposer, which need not be an owner.

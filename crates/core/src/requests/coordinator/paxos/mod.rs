@@ -37,6 +37,7 @@ mod wake;
 
 pub use attach::AttachedStats;
 pub(crate) use batch::{ActiveExpiry, FlushReclaimer, IntentFinder, PageSweep, is_proposer};
+pub use batch::{CheckedGets, SlotCheckStats};
 pub(crate) use commit::GroupReply;
 
 use super::{
@@ -51,7 +52,8 @@ use crate::{
     limits::ATTACHING_OWNERS,
     local::replica::{Context, PROPOSALS_PER_PROMISE},
     protocol::message::{OpId, Vote},
-    protocol::{request::Level, task::Step},
+    protocol::request::{Level, Op, Request},
+    protocol::task::Step,
     records::{slot::Slot, version::Write},
 };
 use alloc::vec::Vec;
@@ -99,6 +101,10 @@ impl Paxos {
     /// How many batches this server has decided as their proposer.
     pub(super) fn decided_batches(&self) -> u64 {
         self.batches.decided
+    }
+
+    pub(super) fn slot_checks(&self) -> SlotCheckStats {
+        self.batches.checks.stats
     }
 
     /// Removes a request from the queue of its key.
@@ -173,6 +179,33 @@ impl Proposer<'_> {
         } else if self.paxos.queues.push(key, op) {
             self.begin_first_round(op, cx);
         }
+    }
+
+    /// Runs a client's change here if it only reads, which saves the round trip to the proposer (rule R80). False: it must be forwarded.
+    fn try_read_without_proposer(
+        &mut self,
+        origin: Origin,
+        slot: Slot,
+        request: &Request,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        let Op::Rmw { change } = &request.op else { return false };
+        let read = RmwRequest::Apply(change.clone());
+        if !(read.is_read_only()
+            && is_ordered(&request.key, cx)
+            && self.paxos.batches.reads.may_spare_proposer(slot, cx))
+        {
+            return false;
+        }
+        self.paxos.arrivals += 1;
+        let mut rmw =
+            RmwOp::new(read, request.level, self.paxos.arrivals, Phase::InSlotQueue { is_proposed: false });
+        rmw.spares_proposer = true;
+        let (level, kind) = (roles::level(request.level, slot, cx), OperationKind::Rmw(rmw));
+        let operation =
+            Operation::new(origin, (slot, request.key.clone()), level, request.timeout_ms, kind, cx);
+        self.paxos.batches.reads.push(slot, self.operations.insert(operation), cx);
+        true
     }
 
     /// Begins the request at the front of its key's queue, unless it must wait for the queue of its slot.

@@ -36,6 +36,8 @@ pub(crate) struct RmwOp {
     pub(super) followers: Option<Vec<OpId>>,
     /// The request is a recovery whose group has moved to the queue of the slot without it.
     pub(super) is_left_behind: bool,
+    /// The request only reads, and another owner is the proposer. It never joins a queue here.
+    pub(super) spares_proposer: bool,
     pub(super) attempts: Attempts,
     /// The highest watermarks that owners have reported.
     pub(super) watermarks: Watermarks,
@@ -137,6 +139,7 @@ impl RmwOp {
             phase,
             followers: None,
             is_left_behind: false,
+            spares_proposer: false,
             attempts: Attempts::default(),
             watermarks: Watermarks::default(),
             preempted: 0,

@@ -11,7 +11,7 @@ use super::{
     stored::{Placed, StoredBatch},
 };
 use crate::{
-    base::ids::{Dot, Lsn, MemberNumber},
+    base::ids::{Actor, Dot, Lsn, MemberNumber},
     bug::Bug,
     limits::{ORPHAN_TURN_MS, SETTLE_AWAITED_MS, SETTLE_MS},
     local::replica::Context,
@@ -107,6 +107,12 @@ impl HeldBatches {
     /// A batch whose writes are not all in the records yet.
     pub(in super::super) fn unentered(&self, slot: Slot, origin: BatchId) -> Option<&Batch> {
         self.batches.get(&(slot, origin)).filter(|held| !held.is_entered).map(|held| &*held.batch)
+    }
+
+    pub(super) fn of_slot(&self, slot: Slot) -> impl Iterator<Item = &HeldBatch> {
+        let actor = Actor { member: MemberNumber(0), incarnation: 0 };
+        let first = BatchId { dot: Dot { actor, counter: 0 }, proposer: actor.member };
+        self.batches.range((slot, first)..).map_while(move |((of, _), held)| (*of == slot).then_some(held))
     }
 
     /// The batches that are kept beside their successors.

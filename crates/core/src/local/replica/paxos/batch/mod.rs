@@ -6,6 +6,7 @@
 //! | `answers` | the names of the answers to accepts and commits |
 //! | `votes` | the answers to accepts |
 //! | `reports` | the answers to questions |
+//! | `slot_check` | the answer to a check of the whole slot |
 //! | `entering` | commits and releases, also those that a chain implies |
 //! | `attached` | the answer to a prepare that carries its batch |
 //! | `held`, `stored` | the accepted batches, in memory and in storage |
@@ -26,6 +27,7 @@ mod placeholders;
 mod reports;
 mod reservations;
 mod settlers;
+mod slot_check;
 mod stored;
 mod votes;
 

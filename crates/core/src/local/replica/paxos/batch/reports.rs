@@ -1,6 +1,7 @@
 //! An owner's promises, and its reports on the keys of a question (rules R50, R73 and R80).
 
 use super::{
+    super::proposals::Accepted,
     held,
     loaded::{BoundedLoader, NotLoaded, load, prefetch},
     placeholders::Placeholders,
@@ -12,7 +13,7 @@ use crate::{
     local::replica::{Context, Current, decision::may_answer_early, key_hash, size},
     protocol::message::{BatchAnswer, BatchFate, BatchId, HeldProposal, KeysQuestion, KeysReport, Purpose},
     protocol::{request::Level, sizes::Sizes},
-    records::{slot::Slot, version::Record},
+    records::{key::is_flush_marker, slot::Slot, version::Record},
     time::hlc::Hlc,
 };
 use alloc::vec::Vec;
@@ -163,8 +164,11 @@ impl<'q> Asked<'q> {
         {
             return (None, Lsn(0));
         }
+        let is_read = matches!(self.question.purpose, Purpose::Read | Purpose::ReadBefore { .. });
         let entries = self.keys().filter_map(|key| cx.replica.acceptor.proposals.get(self.slot, key));
-        let obstacles = entries.filter(|it| !is_ignored(it.proposal()));
+        // Every run of a namespace reads the flush marker, so otherwise each batch would be in the way of all reads at the other owners.
+        let only_reads_marker = |it: &Accepted| is_read && it.is_learned && is_flush_marker(&it.write.key);
+        let obstacles = entries.filter(|it| !is_ignored(it.proposal()) && !only_reads_marker(it));
         obstacles.fold((None, Lsn(0)), |(held, lsn), it| (held.max(Some(it.proposal())), lsn.max(it.lsn)))
     }
 

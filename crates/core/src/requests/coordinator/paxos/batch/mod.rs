@@ -1,4 +1,4 @@
-//! The proposer of batches: proposals for several keys of a slot (rules R49 to R58, R73, R74, R80 and R86). The acceptor is in `replica::paxos::batch`.
+//! The proposer of batches: proposals for several keys of a slot (rules R49 to R58, R73, R74, R80, R86 and R114). The acceptor is in `replica::paxos::batch`.
 //!
 //! 1. *Run*: the requests in the queue of the slot run on this server's records.
 //! 2. *Check*: a majority promises for all keys that they have used, and confirms the records. Requests that write nothing end here.
@@ -13,6 +13,7 @@
 //! | `chain` | batches that do not wait for the commit of the one before |
 //! | `delay` | adaptive group commit |
 //! | `reads` | requests that only read, beside the queue |
+//! | `slot_checks`, `checked_reads` | the confirmation of a whole slot, and the reads that need nothing else |
 //! | `round` | one request to the owners, and their answers |
 //! | `check` | the check of a run, which is also the prepare |
 //! | `decide` | accept, commit and release |
@@ -28,6 +29,7 @@
 mod attach;
 mod chain;
 mod check;
+mod checked_reads;
 mod decide;
 mod delay;
 mod expire;
@@ -43,12 +45,15 @@ mod renames;
 mod round;
 mod run;
 mod settle;
+mod slot_checks;
 mod source;
 mod sweep;
 
+pub use checked_reads::CheckedGets;
 pub(crate) use expire::ActiveExpiry;
 pub(crate) use reclaim::{FlushReclaimer, is_proposer};
 pub(crate) use renames::IntentFinder;
+pub use slot_checks::SlotCheckStats;
 pub(crate) use sweep::PageSweep;
 
 use super::Paxos;
@@ -85,6 +90,7 @@ pub(super) struct Batches {
     refused_by_proposer: BTreeSet<Slot>,
     large: large_turns::LargeTurns,
     pub(super) reads: reads::ParallelReads,
+    pub(super) checks: slot_checks::SlotChecks,
     /// The longest time that a run has reported since the last tick, in milliseconds.
     longest_run_ms: u64,
     /// Nothing runs during the votes before this time, because a slow run would delay their decision. In monotonic milliseconds.
@@ -103,7 +109,11 @@ impl Batches {
     }
 
     pub(super) fn has_work(&self) -> bool {
-        !self.queues.is_empty() || !self.rounds.is_empty() || !self.large.is_empty() || !self.reads.is_empty()
+        !self.queues.is_empty()
+            || !self.rounds.is_empty()
+            || !self.large.is_empty()
+            || !self.reads.is_empty()
+            || !self.checks.is_idle()
     }
 }
 
@@ -167,8 +177,14 @@ impl BatchProposer<'_> {
     ) {
         let rounds = &mut self.paxos.batches.rounds;
         if !rounds.get(&number).is_some_and(|(round, _)| round.votes.outstanding.contains(&from)) {
-            let ended = self.paxos.batches.reads.answered(number, from, &answer, cx);
-            return self.end_reads(ended, cx);
+            return match self.paxos.batches.checks.answered(number, from, &answer, cx) {
+                Some((check, true)) => self.check_confirmed(check, from, cx),
+                Some((check, false)) => self.check_refused(check, cx),
+                None => {
+                    let ended = self.paxos.batches.reads.answered(number, from, &answer, cx);
+                    self.end_reads(ended, cx)
+                }
+            };
         }
         let (mut round, phase) = rounds.remove(&number).expect("it was just found");
         if answer == BatchAnswer::Checked && !cx.config.bug.is(Bug::CheckCountsAsVote) {
@@ -277,7 +293,9 @@ impl BatchProposer<'_> {
         for (slot, subject) in batch::tick(cx) {
             self.settle_held(slot, subject, cx);
         }
-        for (number, silent) in self.paxos.batches.reads.tick(cx) {
+        for (number, silent) in
+            [self.paxos.batches.checks.tick(cx), self.paxos.batches.reads.tick(self.operations, cx)].concat()
+        {
             self.answered(number, silent, BatchAnswer::Refused, cx);
         }
         self.renew_reservations(cx);
@@ -301,13 +319,17 @@ impl BatchProposer<'_> {
 
     /// The link to a peer went down.
     pub(crate) fn peer_lost(&mut self, peer: MemberNumber, cx: &mut Context<'_>) {
-        for number in self.paxos.batches.rounds.keys().copied().collect::<Vec<_>>() {
+        let checks = self.paxos.batches.checks.all().into_iter().map(|(number, _)| number);
+        for number in self.paxos.batches.rounds.keys().copied().chain(checks).collect::<Vec<_>>() {
             self.answered(number, peer, BatchAnswer::Refused, cx);
         }
     }
 
     /// A new layout is valid. Answers under the old one do not count (rule R24).
     pub(crate) fn layout_changed(&mut self, cx: &mut Context<'_>) {
+        for (number, owner) in self.paxos.batches.checks.all() {
+            self.answered(number, owner, BatchAnswer::Refused, cx);
+        }
         for (mut round, phase) in core::mem::take(&mut self.paxos.batches.rounds).into_values() {
             let job = &mut round.job;
             job.level = roles::level(job.level, job.slot, cx);

@@ -7,7 +7,6 @@ use super::{
     BatchProposer, Batches,
     chain::Chain,
     delay::CommitDelay,
-    reads::ReadsEnd,
     round::{Check, Job, JobKind, Rerun, Round, RoundPhase, Votes, backoff_end_ms},
     run::{Run, RunMode},
     source::NotRun,
@@ -144,6 +143,13 @@ impl Batches {
         !self.queues.is_empty() && self.queues.contains_key(&slot)
     }
 
+    /// Reads are about to run: lets the other owners enter the last decided batch. Returns the batch on which they vote.
+    pub(super) fn announce_chain(&mut self, slot: Slot, cx: &mut Context<'_>) -> Option<BatchId> {
+        let chain = &mut self.queues.get_mut(&slot)?.chain;
+        chain.announce(slot, cx);
+        chain.undecided()
+    }
+
     /// Appends a request to the queue of its slot.
     pub(in super::super) fn push(&mut self, slot: Slot, op: OpId, cx: &mut Context<'_>) {
         let queue = self.queues.entry(slot).or_default();
@@ -274,12 +280,9 @@ impl BatchProposer<'_> {
     /// Begins the reads and the next batch of a slot, if they are ready.
     pub(crate) fn advance(&mut self, slot: Slot, cx: &mut Context<'_>) {
         while self.paxos.batches.reads.is_ready(slot, cx) {
-            let Batches { queues, reads, .. } = &mut self.paxos.batches;
-            let undecided = queues.get_mut(&slot).and_then(|queue| {
-                queue.chain.announce(slot, cx);
-                queue.chain.undecided()
-            });
-            let ended = reads.begin(slot, undecided, self.operations, cx);
+            let undecided = self.paxos.batches.announce_chain(slot, cx);
+            let Batches { reads, checks, .. } = &mut self.paxos.batches;
+            let ended = reads.begin(slot, undecided, self.operations, checks, cx);
             self.end_reads(ended, cx);
         }
         let Some(queue) = self.paxos.batches.queues.get_mut(&slot) else { return };
@@ -297,16 +300,6 @@ impl BatchProposer<'_> {
             self.paxos.batches.queues.entry(slot).and_modify(|queue| queue.chain.announce(slot, cx));
             // After the announcement, so that the counts include the last batch.
             Quotas::advance_poll(slot, cx);
-        }
-    }
-
-    pub(super) fn end_reads(&mut self, ended: Option<ReadsEnd>, cx: &mut Context<'_>) {
-        match ended {
-            Some(ReadsEnd::Confirmed(results)) => self.answer(results, &Acks::new(), cx),
-            Some(ReadsEnd::Queued(slot, reads)) => {
-                reads.into_iter().for_each(|op| self.paxos.batches.push(slot, op, cx))
-            }
-            None => {}
         }
     }
 

@@ -1,29 +1,42 @@
-//! Requests of a namespace that only read run beside the queue of their slot (rule R80). If their run or check fails, they join that queue.
+//! Requests of a namespace that only read run beside the queue of their slot (rule R80). If their run or check fails, they join that queue,
+//! which is at the proposer.
 
 use super::{
+    BatchProposer,
     check::confirms,
     round::send,
     run::{Run, RunMode},
+    slot_checks::{CheckedRead, ReadTerms, SlotChecks},
     source::NotRun,
 };
 use crate::{
-    base::{ids::MemberNumber, small_sort::SmallSort},
+    base::ids::MemberNumber,
     bug::Bug,
     limits::{BATCH_PAUSE_MS, BATCH_RUN_US, PARALLEL_READS, PAXOS_PATIENCE_MS},
     local::replica::{
         Context,
         batch::{confirms_own, is_loading},
     },
-    protocol::message::{BatchAnswer, BatchId, BatchRequest, KeysQuestion, OpId, Purpose},
-    protocol::request::Level,
+    protocol::message::{
+        BatchAnswer, BatchId, BatchRequest, Fitness, KeysQuestion, OpId, ProtocolLevel, Purpose,
+    },
+    protocol::request::Acks,
     protocol::task::{Members, Step},
     records::slot::Slot,
-    requests::coordinator::{operation::Operations, rmw::Results, roles::voters},
+    requests::coordinator::{
+        operation::{Operation, OperationKind, Operations},
+        rmw::Results,
+        roles::confirming_owners,
+    },
 };
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 
 /// How often reads run again for records from the disk.
 const LOADS: u8 = 8;
+/// After so many failures in a row, an owner that is not the proposer stops running reads for a while. Their keys are probably hot.
+const FAILURES: u8 = 3;
+/// How long such failures are remembered, in milliseconds.
+const FAILURE_MEMORY_MS: u64 = 1_000;
 
 /// Reads that have run, and wait until other owners confirm the records.
 #[derive(Debug)]
@@ -44,11 +57,34 @@ struct SlotReads {
     loads: u8,
     /// After a long run, reads take their turns in the queue until then (rule R63). In monotonic milliseconds.
     from_ms: u64,
+    /// How often in a row reads have had to go on to the proposer.
+    failures: u8,
+    /// When they last did, in monotonic milliseconds.
+    failed_ms: u64,
+}
+
+impl SlotReads {
+    /// Sends reads on to the proposer.
+    fn forward(&mut self, reads: Vec<OpId>, cx: &mut Context<'_>) {
+        if !reads.is_empty() {
+            (self.failures, self.failed_ms) = (self.failures.saturating_add(1), cx.now.mono_ms);
+            reads.into_iter().for_each(|op| cx.queue_step(Step::ForwardRead(op)));
+        }
+    }
+
+    /// Whether an owner that is not the proposer forwards reads without trying them.
+    fn forwards(&self, now_ms: u64) -> bool {
+        now_ms < self.from_ms || self.failures >= FAILURES && now_ms < self.failed_ms + PAXOS_PATIENCE_MS
+    }
+}
+
+fn spares_proposer(operation: &Operation) -> bool {
+    matches!(&operation.kind, OperationKind::Rmw(rmw) if rmw.spares_proposer)
 }
 
 /// How reads end here.
 pub(super) enum ReadsEnd {
-    Confirmed(Results),
+    Confirmed(Slot, Results),
     /// They must join the queue of this slot.
     Queued(Slot, Vec<OpId>),
 }
@@ -73,6 +109,16 @@ impl ParallelReads {
         cx.queue_step(Step::NextBatch(slot));
     }
 
+    /// Whether it pays to run reads here although another owner is the proposer.
+    pub(in super::super) fn may_spare_proposer(&self, slot: Slot, cx: &Context<'_>) -> bool {
+        cx.owns(slot)
+            && !cx.withholds(slot)
+            && !cx.acceptor().is_reserved(slot)
+            && cx.all_speak(ProtocolLevel::V12)
+            && cx.fitness(cx.config.me) == Fitness::Fit
+            && self.slots.get(&slot).is_none_or(|it| !it.forwards(cx.now.mono_ms))
+    }
+
     /// Whether [`ParallelReads::begin`] has something to do.
     pub(super) fn is_ready(&self, slot: Slot, cx: &Context<'_>) -> bool {
         self.slots.get(&slot).is_some_and(|it| {
@@ -88,11 +134,13 @@ impl ParallelReads {
         slot: Slot,
         undecided: Option<BatchId>,
         operations: &Operations,
+        checks: &mut SlotChecks,
         cx: &mut Context<'_>,
     ) -> Option<ReadsEnd> {
         let reads = self.slots.get_mut(&slot)?;
         reads.waiting.retain(|op| operations.get(*op).is_some());
-        let level = operations.get(*reads.waiting.first()?)?.level;
+        let (level, deadline_ms) =
+            operations.get(*reads.waiting.first()?).map(|it| (it.level, it.deadline_ms))?;
         let may_run = reads.from_ms <= cx.now.mono_ms
             && cx.owns(slot)
             && !cx.withholds(slot)
@@ -116,14 +164,23 @@ impl ParallelReads {
             reads.from_ms = cx.now.mono_ms + 10 * (run.spent_us / 1_000).max(BATCH_PAUSE_MS.0);
         }
         let done = reads.waiting.drain(..run.results.len());
+        if run.writes() {
+            return Some(ReadsEnd::Queued(slot, done.collect()));
+        }
+        let terms = ReadTerms { slot, level, timeout_ms: deadline_ms.saturating_sub(cx.now.mono_ms) };
+        if let Some(plan) = checks.plan(terms, undecided, cx) {
+            run.note_uses(cx);
+            checks.confirm(slot, plan, CheckedRead::Run(run.results), cx);
+            return None;
+        }
         let question =
             run.question(undecided.map_or(Purpose::Read, |undecided| Purpose::ReadBefore { undecided }), cx);
-        if run.writes() || !confirms_own(slot, &question, run.logged_records(), cx) {
+        if !confirms_own(slot, &question, run.logged_records(), cx) {
             return Some(ReadsEnd::Queued(slot, done.collect()));
         }
         run.note_uses(cx);
         if others.is_empty() {
-            return Some(ReadsEnd::Confirmed(run.results));
+            return Some(ReadsEnd::Confirmed(slot, run.results));
         }
         let number = cx.next_request_id();
         send(&others, (slot, number), BatchRequest::Ask(Arc::clone(&question)), cx);
@@ -157,7 +214,7 @@ impl ParallelReads {
         if !check.outstanding.is_empty() {
             return None;
         }
-        self.end(number, cx).map(|check| ReadsEnd::Confirmed(check.results))
+        self.end(number, cx).map(|check| ReadsEnd::Confirmed(check.slot, check.results))
     }
 
     fn end(&mut self, number: u64, cx: &mut Context<'_>) -> Option<ReadCheck> {
@@ -171,31 +228,37 @@ impl ParallelReads {
     }
 
     /// Time passed. Returns the checks that are overdue, each with a silent owner.
-    pub(super) fn tick(&mut self, cx: &mut Context<'_>) -> Vec<(u64, MemberNumber)> {
+    pub(super) fn tick(&mut self, operations: &Operations, cx: &mut Context<'_>) -> Vec<(u64, MemberNumber)> {
         let now_ms = cx.now.mono_ms;
-        self.slots.retain(|_, it| !it.waiting.is_empty() || it.checks > 0 || now_ms < it.from_ms);
+        // The proposer's disk may be faster than this one.
+        let is_stuck = |it: &Operation| spares_proposer(it) && it.began_ms + PAXOS_PATIENCE_MS <= now_ms;
+        self.slots.retain(|_, it| {
+            let stuck = it.waiting.extract_if(.., |op| operations.get(*op).is_some_and(is_stuck)).collect();
+            it.forward(stuck, cx);
+            let remembers = it.failures > 0 && now_ms < it.failed_ms + FAILURE_MEMORY_MS;
+            !it.waiting.is_empty() || it.checks > 0 || now_ms < it.from_ms || remembers
+        });
         self.slots.keys().for_each(|slot| cx.queue_step(Step::NextBatch(*slot)));
         let overdue = self.checks.iter().filter(|(_, check)| check.until_ms <= now_ms);
         overdue.map(|(number, check)| (*number, check.outstanding[0])).collect()
     }
 }
 
-/// The nearest other owners that meet a level together with this server.
-fn confirming_owners(
-    slot: Slot,
-    level: Level,
-    avoided: Option<MemberNumber>,
-    cx: &Context<'_>,
-) -> Option<Members> {
-    let (me, mut others) = (cx.config.me, voters(slot, cx));
-    others.retain(|it| *it != me && cx.is_live(*it) && !cx.liveness.is_unresponsive(*it));
-    others.small_sort_by_key(|it| {
-        (cx.is_slow(*it) || cx.is_straggler(*it), !cx.is_near(*it), avoided == Some(*it))
-    });
-    let meets = |count: &usize| {
-        cx.tally(slot, level, others[..*count].iter().copied().chain([me])) >= cx.needed(slot, level.need)
-    };
-    let count = (0..=others.len()).find(meets)?;
-    others.truncate(count);
-    Some(others)
+impl BatchProposer<'_> {
+    pub(super) fn end_reads(&mut self, ended: Option<ReadsEnd>, cx: &mut Context<'_>) {
+        let slots = &mut self.paxos.batches.reads.slots;
+        match ended {
+            Some(ReadsEnd::Confirmed(slot, results)) => {
+                slots.entry(slot).and_modify(|it| it.failures = 0);
+                self.answer(results, &Acks::new(), cx)
+            }
+            Some(ReadsEnd::Queued(slot, mut reads)) => {
+                let forwarded =
+                    reads.extract_if(.., |op| self.operations.get(*op).is_some_and(spares_proposer));
+                slots.entry(slot).or_default().forward(forwarded.collect(), cx);
+                reads.into_iter().for_each(|op| self.paxos.batches.push(slot, op, cx));
+            }
+            None => {}
+        }
+    }
 }
