@@ -76,7 +76,7 @@ pub fn run(program: &Path, minutes: u32, options: &Options, targets: &mut Target
     let (is_trimming, trimmer) = trim_page_caches(&cluster, options.endurance.cached);
     let senders = at_half_rate(cluster.ports, keyspaces, members);
     let (mut run, began) = (Endurance { cluster, members, task: None }, Instant::now());
-    let states = run.play(began, minutes)?;
+    let states = run.play(began, minutes, options.endurance.only_join)?;
     let samples = senders.map(stop_all);
     drop(is_trimming);
     trimmer.join().expect("the thread does not panic")?;
@@ -98,9 +98,10 @@ pub fn run(program: &Path, minutes: u32, options: &Options, targets: &mut Target
 
 impl Endurance {
     /// Runs for at least so many minutes, and until the last event has ended.
-    fn play(&mut self, began: Instant, minutes: u32) -> Result<Vec<Minute>> {
+    fn play(&mut self, began: Instant, minutes: u32, only_join: bool) -> Result<Vec<Minute>> {
         let events = [Endurance::back_up, Endurance::restart, Endurance::join];
-        let mut events = (1..).zip(events).take(if self.members == 1 { 1 } else { 3 }).peekable();
+        let events = (1..).zip(events).take(if self.members == 1 { 1 } else { 3 });
+        let mut events = events.skip(if only_join { 2 } else { 0 }).peekable();
         let mut states = Vec::new();
         for minute in 0.. {
             if let Some(task) = self.task.take_if(|it| it.is_finished()) {

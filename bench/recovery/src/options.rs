@@ -62,6 +62,9 @@ pub struct EnduranceOptions {
     /// One server instead of three, without the restart and the join
     #[arg(long, requires = "minutes")]
     pub alone: bool,
+    /// Keep the data in this folder. If the folder has data of an earlier run without a join, no keys are loaded
+    #[arg(long, conflicts_with = "alone")]
+    pub only_join: bool,
     /// Keep the server's data in this folder. If the folder has data of an earlier run, no keys are loaded
     #[arg(long, value_name = "DIR", requires = "alone")]
     pub keep: Option<PathBuf>,
