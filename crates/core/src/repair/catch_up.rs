@@ -6,20 +6,24 @@
 //! loses owners, the remaining owners catch up as well; rule R25 has the other cases.
 //!
 //! The roots of 128 slots are compared with one request. Only slots that differ are fetched.
+//!
+//! A fetch lists keys, which reads the whole slot at both ends. Beside steady writes all slots differ. So a shard with many keys
+//! first runs a resync, which brings the writes since its copy began by their time.
 
 use crate::{
     base::ids::{Lsn, MemberNumber},
     bug::Bug,
     limits::{
-        CATCH_UP_CHECK_MS, CATCH_UP_FETCHES, CATCH_UP_PATIENCE_MS, CATCH_UP_REST_MS, CATCH_UP_TIMEOUT_MS,
-        CELLS, EXCHANGE_GROUP,
+        CATCH_UP_CHECK_MS, CATCH_UP_FETCHES, CATCH_UP_PATIENCE_MS, CATCH_UP_REST_MS, CATCH_UP_RESYNC_KEYS,
+        CATCH_UP_TIMEOUT_MS, CELLS, EXCHANGE_GROUP,
     },
     local::replica::Context,
     membership::layout_log::Stage,
-    protocol::message::{Body, Exchange},
+    protocol::message::{Body, Exchange, ProtocolLevel},
     protocol::task::{FetchOutcome, Members},
     records::slot::Slot,
-    repair::gc::GarbageCollector,
+    repair::{anti_entropy::AntiEntropy, gc::GarbageCollector},
+    time::hlc::Hlc,
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -65,13 +69,20 @@ pub(crate) struct CatchUp {
     checked_ms: u64,
     /// Everything that was fetched is in the log up to here.
     fetched_lsn: Lsn,
+    /// When this process first saw the stage `Copy` of the present change.
+    copied_from: Option<Hlc>,
+    /// A resync was begun in this stage, and has not ended.
+    awaits_resync: bool,
 }
 
 impl CatchUp {
     /// A new layout record has taken effect: finds the slots that must catch up.
-    pub(crate) fn enter(&mut self, cx: &Context<'_>) {
-        let patient_until_ms = cx.now.mono_ms + CATCH_UP_PATIENCE_MS;
+    pub(crate) fn enter(&mut self, comparer: &mut AntiEntropy, cx: &Context<'_>) {
+        let (patient_until_ms, copied_from) = (cx.now.mono_ms + CATCH_UP_PATIENCE_MS, self.copied_from);
         *self = CatchUp { begun: true, patient_until_ms, ..CatchUp::default() };
+        if cx.layout_record.stage() == Stage::Copy {
+            self.copied_from = copied_from.or(Some(cx.clock.read(cx.now)));
+        }
         if cx.layout_record.stage() != Stage::Joint || cx.config.bug.is(Bug::CaughtUpEarly) {
             return;
         }
@@ -83,17 +94,37 @@ impl CatchUp {
             let groups = cx.other_owners(slot).into_iter().map(|owner| (Group { owner, cell, group }, 0));
             self.groups.extend(groups);
         }
+        let copied_keys: u64 =
+            self.slots.keys().filter(|slot| !cx.owns(**slot)).map(|slot| cx.live(*slot)).sum();
+        if let Some(since) = copied_from
+            && copied_keys >= CATCH_UP_RESYNC_KEYS.get()
+            && cx.config.anti_entropy
+            && cx.all_speak(ProtocolLevel::V12)
+        {
+            comparer.begin_resync(since, cx);
+            self.awaits_resync = true;
+        }
     }
 
     /// Time passed: compares groups, and fetches slots that differ.
-    pub(crate) fn tick(&mut self, gc: &mut GarbageCollector, cx: &mut Context<'_>) {
+    pub(crate) fn tick(
+        &mut self,
+        gc: &mut GarbageCollector,
+        comparer: &mut AntiEntropy,
+        cx: &mut Context<'_>,
+    ) {
         if !self.begun {
-            self.enter(cx);
+            self.enter(comparer, cx);
         }
         if self.slots.is_empty() {
             return;
         }
         let now_ms = cx.now.mono_ms;
+        if self.awaits_resync {
+            self.awaits_resync = comparer.is_resyncing();
+            self.patient_until_ms = now_ms + CATCH_UP_PATIENCE_MS;
+            return;
+        }
         let groups = &mut self.groups;
         self.asked.retain(|_, (group, sent_ms)| {
             let waits = *sent_ms + CATCH_UP_TIMEOUT_MS > now_ms;

@@ -62,7 +62,7 @@ impl Machines {
         self.lister.forget();
         self.rebuilds.follow(before, cx);
         self.gc.forget();
-        self.catch_up.enter(cx);
+        self.catch_up.enter(&mut self.comparer, cx);
         self.coordinator.batches().layout_changed(cx);
         self.coordinator.restart_all(cx);
     }

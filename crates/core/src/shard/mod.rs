@@ -240,7 +240,7 @@ impl Shard {
                 machines.active_expiry.tick(machines.coordinator.batches(), cx);
                 machines.renames.tick(cx);
             }
-            machines.catch_up.tick(&mut machines.gc, cx);
+            machines.catch_up.tick(&mut machines.gc, &mut machines.comparer, cx);
             machines.report_ready(cx);
         });
         self.tick_fitness(now, store, out);

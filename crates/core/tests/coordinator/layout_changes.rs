@@ -13,7 +13,7 @@ use clockwise_core::{
     shard::LinkState,
     time::hlc::Hlc,
 };
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 pub const STRICT: Level = Level { need: Need::Quorum, strict: true };
 pub const SLOPPY: Level = Level { need: Need::Quorum, strict: false };
@@ -108,6 +108,33 @@ fn catching_up_keeps_to_the_transfer_limit() {
         change.cluster.mono_ms - began_ms
     });
     assert!(limited_ms > free_ms + 3_000, "{free_ms} {limited_ms}");
+}
+
+#[test]
+fn a_new_owner_with_many_keys_catches_up_without_listing_them() {
+    for (keys, lists) in [(9_999, true), (10_000, false)] {
+        let mut change = Change::begin(&[1, 2, 3], &[2, 3, 4], (3, 3), Bug::None);
+        let write = |change: &mut Change, numbers: Range<u32>, value| {
+            for number in numbers {
+                change.cluster.set(1, &format!("{{{}}}{number}", number % 20), value, Basis::Plain, SLOPPY);
+            }
+        };
+        write(&mut change, 0..keys, "copied");
+        change.cluster.exchange(Bug::None);
+        change.cluster.pass_with_disks(5_000);
+        change.copy();
+        write(&mut change, 0..40, "missed");
+        change.join();
+        let began_ms = change.cluster.mono_ms;
+        while !change.is_ready() {
+            assert!(change.cluster.mono_ms < began_ms + MOVES_MS);
+            change.cluster.pass_with_disks(100);
+        }
+        let [old, new] = [0, 3].map(|at| &change.cluster.servers[at]);
+        let stats = new.shard.stats();
+        assert_eq!(stats.collect.fetches + stats.exchange.keys_listed > 0, lists, "{keys}: {stats:?}");
+        assert!(old.store.records() == new.store.records());
+    }
 }
 
 #[test]

@@ -129,16 +129,30 @@ impl Initiator {
         self.urgent.extend(cx.other_owners(slot).into_iter().map(|owner| (owner, slot)));
     }
 
+    pub(super) fn begin_resync(&mut self, since: Hlc, cx: &Context<'_>) {
+        self.resync.begin_since(since);
+        self.start_over(cx);
+    }
+
+    pub(super) fn is_resyncing(&self) -> bool {
+        self.resync.is_running()
+    }
+
+    /// A resync begins.
+    fn start_over(&mut self, cx: &Context<'_>) {
+        (self.session, self.next_ms, self.quiet) = (None, cx.now.mono_ms, 0);
+        self.returned = cx.clock.read(cx.now);
+        self.findings.forget_full_scans();
+        self.round.clear();
+    }
+
     /// Time passed: continues the session, or begins the next one if it is due.
     pub(super) fn tick(&mut self, hints: &Hints, cx: &mut Context<'_>) {
         self.now_ms = cx.now.mono_ms;
         self.shared.update(cx);
         let now_ms = cx.now.mono_ms;
         if self.resync.tick(cx) {
-            (self.session, self.next_ms, self.quiet) = (None, now_ms, 0);
-            self.returned = cx.clock.read(cx.now);
-            self.findings.forget_full_scans();
-            self.round.clear();
+            self.start_over(cx);
         }
         if let Some(session) = &self.session {
             let is_late =

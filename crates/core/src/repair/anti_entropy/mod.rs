@@ -51,6 +51,7 @@ use crate::{
     protocol::task::ExchangeTask,
     records::slot::Slot,
     records::storage::{LoadError, Page, SpaceUse},
+    time::hlc::Hlc,
 };
 use bytes::Bytes;
 use initiator::Initiator;
@@ -92,6 +93,15 @@ impl AntiEntropy {
 
     pub(crate) fn slot_behind(&mut self, slot: Slot, cx: &Context<'_>) {
         self.initiator.slot_behind(slot, cx);
+    }
+
+    /// Fetches the records that were written since this time, as after an absence.
+    pub(crate) fn begin_resync(&mut self, since: Hlc, cx: &Context<'_>) {
+        self.initiator.begin_resync(since, cx);
+    }
+
+    pub(crate) fn is_resyncing(&self) -> bool {
+        self.initiator.is_resyncing()
     }
 
     pub(crate) fn tick(&mut self, hints: &Hints, cx: &mut Context<'_>) {

@@ -52,9 +52,19 @@ impl Resync {
             cx.backlog_mut().is_unknown |= self.detector.has_pending();
             return false;
         };
+        self.begin(absence);
+        true
+    }
+
+    /// Begins without an absence. The margin is for writes that were in flight, and for clocks that differ.
+    pub(super) fn begin_since(&mut self, since: Hlc) {
+        let since = Hlc::from_wall_ms(since.wall_ms().saturating_sub(ABSENCE_MS));
+        self.begin(Absence { since, is_restart: false });
+    }
+
+    fn begin(&mut self, absence: Absence) {
         self.absence = Some(absence.join(self.absence));
         (self.rounds_left, self.least_slots) = (STALLED_ROUNDS, None);
-        true
     }
 
     /// A peer has answered. Only the first round holds back other searches, or two servers that return together would wait for each other.
