@@ -195,6 +195,8 @@ pub const REBUILD_SERVED: Knob = knob!(REBUILD_SERVED, 128, 24..=32);
 pub const CATCH_UP_FETCHES: Knob = knob!(CATCH_UP_FETCHES, 64, 1..=4);
 /// A shard that has copied so many keys fetches the writes of that time with a resync before it catches up.
 pub const CATCH_UP_RESYNC_KEYS: Knob<u64> = knob!(CATCH_UP_RESYNC_KEYS, 10_000, 1..=4);
+/// While a new owner copies a slot with so many keys, neither GC nor anti-entropy compares that copy.
+pub const UNCOMPARED_COPY_KEYS: Knob<u64> = knob!(UNCOMPARED_COPY_KEYS, 64, 1..=4);
 /// Catch-up repeats an unanswered request after this long, in milliseconds.
 pub const CATCH_UP_TIMEOUT_MS: u64 = 2_000;
 /// Catch-up repeats a failed request after this long, in milliseconds.

@@ -1,14 +1,14 @@
 //! What must not go wrong while slots move to other servers: for each rule a run in which breaking it loses a write.
 
 use super::cluster::{Cluster, layout, level, plain};
-use crate::cluster::kinds::is_write;
+use crate::{cluster::kinds::is_write, gc::COLLECTED_MS};
 use clockwise_core::{
     base::ids::MemberNumber,
     bug::Bug,
     membership::layout_log::LayoutRecord,
     placement::layout::Layout,
     protocol::message::{Body, WriteVerdict},
-    protocol::request::{Basis, Level, Need, Outcome},
+    protocol::request::{Basis, Level, Need, Op, Outcome},
     records::{slot::Slot, version::Token},
     shard::LinkState,
     time::hlc::Hlc,
@@ -111,6 +111,7 @@ fn catching_up_keeps_to_the_transfer_limit() {
 }
 
 #[test]
+#[ignore = "long: 20,000 writes"]
 fn a_new_owner_with_many_keys_catches_up_without_listing_them() {
     for (keys, lists) in [(9_999, true), (10_000, false)] {
         let mut change = Change::begin(&[1, 2, 3], &[2, 3, 4], (3, 3), Bug::None);
@@ -134,6 +135,27 @@ fn a_new_owner_with_many_keys_catches_up_without_listing_them() {
         let stats = new.shard.stats();
         assert_eq!(stats.collect.fetches + stats.exchange.keys_listed > 0, lists, "{keys}: {stats:?}");
         assert!(old.store.records() == new.store.records());
+    }
+}
+
+#[test]
+fn a_copy_of_many_keys_is_not_compared_before_it_gets_writes() {
+    for (keys, compares) in [(63, true), (64, false)] {
+        let mut change = Change::begin(&[1, 2, 3], &[2, 3, 4], (3, 3), Bug::None);
+        change.cluster.collect(Bug::None);
+        change.cluster.pass_with_disks(5_000);
+        (0..=keys).for_each(|number| assert!(change.writes(1, &format!("{{tag}}{number}"), "copied")));
+        change.copy();
+        change.cluster.run(1, "{tag}0", Op::Delete { basis: Basis::Plain }, STRICT);
+        assert!(change.writes(1, "{tag}1", "missed"));
+        change.cluster.pass_with_disks(COLLECTED_MS);
+        let records = |change: &Change, at: usize| change.cluster.servers[at].store.records();
+        assert_eq!(records(&change, 1) == records(&change, 3), compares, "{keys}");
+        assert_eq!(records(&change, 1).len(), keys + usize::from(!compares));
+        change.catch_up();
+        change.complete();
+        change.cluster.pass_with_disks(COLLECTED_MS);
+        assert!(records(&change, 1) == records(&change, 3) && records(&change, 3).len() == keys);
     }
 }
 

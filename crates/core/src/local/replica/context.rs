@@ -4,7 +4,7 @@ use super::{Replica, backlog::Backlog};
 use crate::{
     base::ids::{Actor, Epoch, Lsn, MemberNumber},
     base::{rate_limit::RateLimit, small_map::SmallMap},
-    limits::{FULL_GRACE_MS, GC_CANDIDATE_MS, SILENT_MS},
+    limits::{FULL_GRACE_MS, GC_CANDIDATE_MS, SILENT_MS, UNCOMPARED_COPY_KEYS},
     local::config::{Durability, Rmw, ShardConfig},
     membership::{incarnations::Incarnations, layout_log::LayoutRecord, liveness::Liveness},
     placement::layout::{Layout, RoutingMap},
@@ -297,6 +297,14 @@ impl Context<'_> {
     /// Whether this server copies a slot that it will own.
     pub(crate) fn gains(&self, slot: Slot) -> bool {
         self.layout_record.gains(self.config.me, slot)
+    }
+
+    /// Whether a new owner copies the slot, and comparisons with that copy should wait. It gets no writes yet, so it would differ again and
+    /// again, and each search would read the whole slot at both ends.
+    pub(crate) fn is_being_copied(&self, slot: Slot) -> bool {
+        self.layout_record.stage() == crate::membership::layout_log::Stage::Copy
+            && self.layout_record.holders(slot).len() > self.layout.owners(slot).len()
+            && self.live(slot) >= UNCOMPARED_COPY_KEYS.get()
     }
 
     /// The owners whose answers count: the current owners, plus the next owners while a layout change needs joint quorums.

@@ -244,7 +244,8 @@ impl Session {
     }
 
     fn begin_slot(&mut self, slot: Slot, findings: &mut SessionFindings, cx: &mut Context<'_>) {
-        if cx.withholds(slot) || self.since.is_none() && cx.awaits_ranges(slot) {
+        let waits = || cx.awaits_ranges(slot) || cx.is_being_copied(slot) && !cx.owns(slot);
+        if cx.withholds(slot) || self.since.is_none() && waits() {
             return;
         }
         let mut comparison = SlotComparison::new(self.id, slot);

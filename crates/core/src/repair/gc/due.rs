@@ -9,7 +9,7 @@ use crate::{
         hints::Hints,
         replica::{Context, FlushRemovals},
     },
-    records::{slot::Slot, tree},
+    records::{slot::Slot, storage::Refusal, tree},
     time::hlc::Hlc,
 };
 use alloc::vec::Vec;
@@ -82,7 +82,8 @@ impl GarbageCollector {
         let backs_off = self.backoffs.get(&slot).is_some_and(|until_ms| cx.now.mono_ms < *until_ms);
         let is_in_round = self.has_round(slot) || self.participations.contains_key(&slot);
         let is_ready = !cx.incarnations.is_changing() && cx.clocks.may_collect() && cx.config.confirmed;
-        let waits = awaits_upgrade(cx) || cx.backlog().is_resyncing(slot, cx.now.mono_ms);
+        let awaits_copy = cx.is_being_copied(slot) && cx.admits() != Err(Refusal::DiskFull);
+        let waits = awaits_upgrade(cx) || awaits_copy || cx.backlog().is_resyncing(slot, cx.now.mono_ms);
         is_ready && !waits && !backs_off && !is_in_round && self.rounds.len() < max_rounds
     }
 }
