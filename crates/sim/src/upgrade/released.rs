@@ -15,13 +15,7 @@ use clockwise_core::{
 /// The lowest level at which a server understands a message.
 pub fn level_of(body: &Body) -> ProtocolLevel {
     match body {
-        Body::Overwrite { record, .. } if Record::glance(record).is_some_and(|it| it.value.is_none()) => {
-            ProtocolLevel::V12
-        }
-        Body::Batch { request, .. } if matches!(**request, BatchRequest::Check(_)) => ProtocolLevel::V12,
-        Body::BatchAck { answer, .. } if matches!(**answer, BatchAnswer::Compared { .. }) => {
-            ProtocolLevel::V12
-        }
+        _ if is_of_v12(body) => ProtocolLevel::V12,
         _ if is_of_v11(body) => ProtocolLevel::V11,
         Body::Deliver { writes, .. } => writes.iter().map(level_of_write).max().unwrap_or(V2),
         Body::Accept { write, current: true, .. } => level_of_write(write).max(V5),
@@ -101,6 +95,15 @@ fn level_of_exchange(exchange: &Exchange) -> ProtocolLevel {
         | Exchange::RangeKeys { .. }
         | Exchange::RangeList { .. } => ProtocolLevel::V9,
         _ => V2,
+    }
+}
+
+fn is_of_v12(body: &Body) -> bool {
+    match body {
+        Body::Overwrite { record, .. } => Record::glance(record).is_some_and(|it| it.value.is_none()),
+        Body::Batch { request, .. } => matches!(**request, BatchRequest::Check(_)),
+        Body::BatchAck { answer, .. } => matches!(**answer, BatchAnswer::Compared { .. }),
+        _ => false,
     }
 }
 
