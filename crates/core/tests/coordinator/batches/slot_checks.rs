@@ -68,7 +68,7 @@ fn begin_gets(scene: &mut BatchScene, groups: &[&str]) -> Vec<(Ticket, String)> 
             let gets = CheckedGets { slot, keys, level: Level::DEFAULT, timeout_ms: 5_000, most_bytes: 9 };
             let found = shard.on_checked_gets(ticket, gets, now, store, out)?;
             let text =
-                |value: Option<Bytes>| String::from_utf8(value.unwrap_or("-".into()).to_vec()).unwrap();
+                |value: Option<Bytes>| String::from_utf8_lossy(&value.unwrap_or("-".into())).into_owned();
             Some((ticket, Vec::from_iter(found.into_iter().map(|(_, value)| text(value))).join(",")))
         });
         begun.collect()
