@@ -17,7 +17,7 @@ use crate::{
     bug::Bug,
     limits::{ANSWER_MS, VALUE_BYTES},
     local::{config::Rmw, replica::Context},
-    protocol::message::{ASKS_SHORT_ANSWER, Body, OpId, ProtocolLevel},
+    protocol::message::{ASKS_SHORT_ANSWER, Body, Fitness, OpId, ProtocolLevel},
     protocol::request::{Level, Need, Op, Outcome, Receipt, Rejected, Request},
     protocol::{sizes::Sizes, task::Members},
     records::slot::Slot,
@@ -269,10 +269,13 @@ pub(super) fn forward_target(
             && !is_deaf(*owner)
     };
     let is_prompt = |owner: &MemberNumber| is_healthy(owner) && !cx.is_slow(*owner);
+    // An owner whose disk hangs answers pings on time, and refuses writes.
+    let has_disk = |owner: &MemberNumber| cx.fitness(*owner) != Fitness::HungDisk;
     // A straggler in this data centre may still be faster than an owner in another one.
     all()
         .find(|owner| near(owner) && is_prompt(owner) && !cx.is_straggler(*owner))
-        .or_else(|| owners().find(is_prompt))
+        .or_else(|| owners().filter(has_disk).find(is_prompt))
+        .or_else(|| owners().filter(has_disk).find(is_healthy))
         .or_else(|| owners().find(is_healthy))
         .or_else(|| owners().find(|&owner| cx.is_live_with_good_clock(owner)))
         .or_else(|| owners().find(|&owner| cx.liveness.is_live(owner)))
