@@ -550,3 +550,15 @@ fn a_request_with_an_extended_deadline_gets_its_outcome() {
         replay_with_knobs(Profile::BatchesHealthy, seed, "LONG_RUN_COMMANDS=real,SMALL_RUN_LOADS=real");
     }
 }
+
+#[test]
+#[ignore = "long: the seed takes seconds"]
+fn a_forwarded_write_avoids_a_hung_disk_beside_owners_that_are_behind() {
+    replay_with_knobs(Profile::Long, 840_504_673, "");
+}
+
+#[test]
+#[ignore = "long: the seed takes seconds"]
+fn a_sharded_flush_ends_beside_a_hung_disk() {
+    replay_with_knobs(Profile::NamespacesFive, 840_504_239, "");
+}
