@@ -72,6 +72,7 @@ fn config(at: usize) -> ShardConfig {
         capacity: Default::default(),
         anti_entropy: false,
         gc: false,
+        allows_leases: false,
         rmw: Rmw::Linearizable,
         apply: |change, old, conditions| apply(change, old, conditions, no_scripts),
         snapshot_root: |_| None,

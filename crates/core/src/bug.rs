@@ -339,6 +339,18 @@ pub enum Bug {
     OwnHeldBatchIgnored,
     /// R114: a read shares a slot check that has left before the read arrived.
     LateReadSharesCheck,
+    /// R115: an owner that has granted a lease votes for a rival.
+    GrantorVotes,
+    /// R115: a new process votes at once.
+    RestartForgetsGrant,
+    /// R115: a lease begins when its answer arrives.
+    LeaseFromAnswer,
+    /// R115: the holder keeps its lease when it votes for a rival.
+    HolderVoteKeepsLease,
+    /// R115: the holder keeps its lease while its records lack a write that it has decided.
+    ReadBeforeEntered,
+    /// R115: new owners do not wait for the leases of the old ones.
+    NewOwnersDoNotWait,
     /// R81: recovery skips the deltas in the log.
     DeltasNotReplayed,
     /// R86: a run during the votes sees the versions of the undecided batch, but the values from before it.
@@ -545,6 +557,16 @@ impl Bug {
     /// Bugs in slot checks.
     pub const OF_SLOT_CHECKS: [Bug; 4] =
         [Bug::RootNotCompared, Bug::HeldBatchConfirmed, Bug::OwnHeldBatchIgnored, Bug::LateReadSharesCheck];
+
+    /// Bugs in read leases.
+    pub const OF_LEASES: [Bug; 6] = [
+        Bug::GrantorVotes,
+        Bug::RestartForgetsGrant,
+        Bug::LeaseFromAnswer,
+        Bug::HolderVoteKeepsLease,
+        Bug::ReadBeforeEntered,
+        Bug::NewOwnersDoNotWait,
+    ];
 
     /// Bugs in the flush of a namespace.
     pub const OF_FLUSHES: [Bug; 3] =

@@ -3,6 +3,7 @@
 mod batch;
 mod failover;
 pub(crate) mod knobs;
+mod lease;
 
 pub use batch::{
     BATCH_BYTES, BATCH_COMMIT_TRIES, BATCH_INBOX_BYTES, BATCH_KEY_BYTES, BATCH_KEY_MS, BATCH_KEYS,
@@ -17,6 +18,7 @@ pub use failover::{
     BROKEN_LINK_MS, EARLY_PING_MS, LATE_ANSWER_BYTES, LATENESS_MEMORY_MS, LOG_STALL_MS,
     ORDERED_BROKEN_LINK_MS, ORPHAN_TURN_MS, UNRESPONSIVE_MS,
 };
+pub use lease::{GRANT_MS, GRANT_PAUSE_MS, LEASE_IDLE_MS, LEASE_MS, LEASE_RENEW_MS, LEASE_TRIP_MS};
 
 use crate::{Knob, knob};
 

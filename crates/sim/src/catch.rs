@@ -65,6 +65,7 @@ pub fn profile_against(bug: Bug) -> Profile {
         }
         Bug::DeleteAnywhere | Bug::AllPromisesForgotten | Bug::RefusalLeavesDoubt => Profile::AppsHealthy,
         Bug::BatchNeedsAllOwners | Bug::UnheardMemberIsOldest => Profile::BatchesThree,
+        _ if Bug::OF_LEASES.contains(&bug) || Bug::OF_SLOT_CHECKS.contains(&bug) => Profile::NamespacesLeases,
         Bug::SnapshotOfOneOwner => Profile::NamespacesThree,
         Bug::BatchSizeIgnored => Profile::NamespacesHealthy,
         _ if Bug::OF_UPGRADES.contains(&bug) => Profile::Upgrade,

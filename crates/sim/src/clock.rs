@@ -1,6 +1,7 @@
 //! The two clocks of a server, and the time that its process uses.
 //!
-//! The wall clock has an offset, drifts and jumps. The monotonic clock starts with the process and is always right. The checkers tolerate
+//! The wall clock has an offset, drifts and jumps. The monotonic clock starts with the process. Only in runs with leases may it drift or freeze.
+//! The checkers tolerate
 //! the largest skew that any two servers had during the run.
 
 use clockwise_core::{
@@ -22,6 +23,12 @@ pub struct Clock {
     since_us: u64,
     /// When the process started.
     pub started_us: u64,
+    /// How much faster than the true time the monotonic clock runs.
+    pub mono_ppm: i64,
+    /// Since when the monotonic clock stands still, as in a paused virtual machine.
+    frozen_since_us: Option<u64>,
+    /// How long it has stood still in this process.
+    lost_us: u64,
     /// How far the time that the process uses is ahead of its monotonic clock.
     shown_ahead_ms: i64,
     /// The latest time that the process has shown its clients.
@@ -39,7 +46,18 @@ impl Clock {
     }
 
     fn mono_ms(&self, at_us: u64) -> u64 {
-        at_us.saturating_sub(self.started_us) / 1000
+        let run_us = self.frozen_since_us.unwrap_or(at_us).saturating_sub(self.started_us + self.lost_us);
+        run_us.saturating_add_signed(run_us as i64 * self.mono_ppm / 1_000_000) / 1000
+    }
+
+    /// Stops the monotonic clock.
+    pub fn freeze(&mut self, at_us: u64) {
+        self.frozen_since_us.get_or_insert(at_us);
+    }
+
+    /// Lets the monotonic clock go on from where it has stopped.
+    pub fn thaw(&mut self, at_us: u64) {
+        self.lost_us += self.frozen_since_us.take().map_or(0, |since_us| at_us - since_us);
     }
 
     /// What the wall clock shows.
@@ -55,7 +73,7 @@ impl Clock {
 
     /// A process starts.
     pub fn start(&mut self, at_us: u64) {
-        (self.started_us, self.latest_ms) = (at_us, 0);
+        (self.started_us, self.latest_ms, self.frozen_since_us, self.lost_us) = (at_us, 0, None, 0);
         self.shown_ahead_ms = self.machine_ms(at_us) as i64;
         self.extremes_us = self.extremes_us(at_us);
     }

@@ -26,7 +26,8 @@ usage: cargo run -p clockwise-sim --example sim --
                  batches-members or batches-upgrade;
                  commands-healthy, commands-three, commands-five, commands-slow or commands-members;
                  namespaces-healthy, namespaces-three, namespaces-five, namespaces-members,
-                 namespaces-moves, namespaces-calm-moves, namespaces-storm or namespaces-upgrade;
+                 namespaces-moves, namespaces-calm-moves, namespaces-storm, namespaces-upgrade,
+                 namespaces-leases or namespaces-frozen;
                  `apps`, `batches`, `commands` and `namespaces` run the profiles that begin so in turn
                  (default: all, with namespaces in a third of the seeds)
   --bug NAME     switch on a known bug; `all` runs the same seeds with each of them
@@ -132,6 +133,7 @@ fn bugs(name: &str) -> Option<Vec<Bug>> {
         .chain(Bug::OF_BATCHES)
         .chain(Bug::OF_WRITE_PATH)
         .chain(Bug::OF_SLOT_CHECKS)
+        .chain(Bug::OF_LEASES)
         .chain(Bug::OF_FLUSHES)
         .chain(OF_COMMANDS)
         .chain(OF_NAMESPACES)
@@ -184,6 +186,7 @@ struct Totals {
     batches: u64,
     large_frames: u64,
     fast_replies: u64,
+    local_reads: u64,
     attached: [u64; 2],
     second_rounds: u64,
     read_repairs: u64,
@@ -235,8 +238,8 @@ fn run_seeds(arguments: &Arguments, bug: Bug) -> bool {
         totals.batches, totals.large_frames, totals.fast_replies
     );
     println!(
-        "            {} attached proposals, {} of them declined",
-        totals.attached[0], totals.attached[1]
+        "            {} attached proposals, {} of them declined, {} reads under a lease",
+        totals.attached[0], totals.attached[1], totals.local_reads
     );
     let ProbeStats { outages, longest_us, snapshots, at_limit } = totals.probes;
     println!(
@@ -259,6 +262,7 @@ impl Totals {
         self.batches += report.batches;
         self.large_frames += report.large_frames;
         self.fast_replies += report.fast_replies;
+        self.local_reads += report.local_reads;
         self.attached[0] += report.attached[0];
         self.attached[1] += report.attached[1];
         self.second_rounds += report.second_rounds;

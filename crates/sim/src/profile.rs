@@ -104,6 +104,10 @@ pub struct RunPlan {
     pub eviction: Eviction,
     /// The size limit of a further namespace, which is written and backed up during the faults.
     pub quota: Option<Quota>,
+    /// Whether namespaces have local reads most of the time. Monotonic clocks then drift as far as leases allow.
+    pub local_reads: bool,
+    /// Whether a pause stops the monotonic clock too. Clients then accept no lease.
+    pub freezes_clocks: bool,
     /// The routing maps of the servers.
     pub maps: Maps,
     /// What applications do, if they take the place of the clients.
@@ -214,6 +218,9 @@ impl RunPlan {
             upgrade_from: upgrade_from(profile),
             eviction: Eviction::None,
             quota: None,
+            local_reads: profile == Profile::NamespacesLeases
+                || profile == Profile::NamespacesFrozen && seed.is_multiple_of(2),
+            freezes_clocks: profile == Profile::NamespacesFrozen,
             maps: Maps::None,
             apps: None,
             batches: None,

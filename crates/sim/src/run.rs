@@ -81,6 +81,8 @@ pub struct RunReport {
     pub rounds: [u64; 2],
     /// Values that eviction has deleted.
     pub evicted: u64,
+    /// Reads under a lease that were compared with the other servers' records.
+    pub local_reads: u64,
     /// Verdicts of gossip that a server is down.
     pub downs: u64,
     /// How often a server found that it had forgotten writes of its own.
@@ -149,11 +151,9 @@ fn judge(world: &mut World) -> Vec<Violation> {
         violations.extend(applications.judge(&mut |line| world.note(line)));
     }
     violations.extend(world.releases.judge());
-    violations.extend(world.mismatch.take().map(|what| Violation {
-        checker: "audit",
-        key: String::new(),
-        what,
-    }));
+    for (checker, what) in [("audit", world.mismatch.take()), ("lease", world.leases.stale.take())] {
+        violations.extend(what.map(|what| Violation { checker, key: String::new(), what }));
+    }
     if let Some(what) = world.broken.take() {
         violations.insert(0, Violation { checker: "run", key: String::new(), what });
     }
@@ -185,7 +185,10 @@ fn restricted_knobs(profile: Profile) -> String {
         // Their collections can have a thousand tiny pages. With a round trip for each, none is copied or repaired in time.
         overrides.push("REBUILD_RECORDS=8-32,EXCHANGE_BYTES=2048-8192,REPORTED_RECORDS=8-32,COLD_PAGES=8-32");
         overrides.push("EXCHANGE_KEYS=8-32");
-    } else if matches!(profile, Profile::NamespacesMembers | Profile::NamespacesFive) {
+    } else if matches!(
+        profile,
+        Profile::NamespacesMembers | Profile::NamespacesFive | Profile::NamespacesLeases
+    ) {
         // With one tiny list at a time, and a disk read for each record, `DBSIZE` and `FLUSHDB` miss the bound on progress.
         overrides.push("LISTS_SERVED=2-3");
     }
@@ -251,6 +254,7 @@ pub fn run_plan(plan: RunPlan, trace: bool) -> RunReport {
         rounds: world.stats.rounds,
         downs: world.verdicts.iter().filter(|logged| logged.verdict == Verdict::Down).count() as u64,
         evicted: world.stats.evicted,
+        local_reads: world.leases.reads,
         amnesia: world.stats.amnesia,
         probes: probes.stats,
         simulated_us: world.queue.now_us(),

@@ -6,10 +6,13 @@
 pub mod files;
 mod fitness;
 mod gossip;
+mod input;
 mod layout_log;
 mod layouts;
 mod requests;
 pub mod storage;
+
+pub use input::ShardInput;
 
 use self::{
     gossip::new_gossip,
@@ -27,13 +30,11 @@ use clockwise_core::{
     membership::identity::Identity,
     membership::layout_log::{LayoutLog, LayoutRecord},
     placement::layout::RoutingMap,
-    protocol::message::{ClusterProtocol, LayoutMessage, Message},
+    protocol::message::ClusterProtocol,
     protocol::outbox::Outbox,
-    protocol::request::{ListRequest, Request, Ticket},
     records::slot::Slot,
     records::storage::{Loaded, PageLimit, Storage},
-    requests::snapshot::SnapshotQuery,
-    shard::{Capacity, Durability, LinkState, Rmw, Shard, ShardConfig, ShardStats},
+    shard::{Capacity, Durability, Rmw, Shard, ShardConfig, ShardStats},
     time::hlc::{Hlc, Now},
     time::timekeeper::{Judgement, Standing, Timekeeper},
 };
@@ -46,43 +47,6 @@ use std::{
 const FAR_BYTES_PER_S: u64 = 200_000;
 /// A shard's invariants are checked after one of this many inputs. A prime, so that the ticks of all shards have their turn.
 const CHECK_EVERY: u64 = 31;
-
-/// An input of a shard.
-#[derive(Debug)]
-pub enum ShardInput {
-    /// A client's request.
-    Request(Ticket, Request),
-    /// A delete whose count nobody reads, as in a flush.
-    Uncounted(Ticket, Request),
-    /// A client asks for a page of keys.
-    List(Ticket, ListRequest),
-    /// A backup asks about a snapshot.
-    Snapshot(Ticket, SnapshotQuery),
-    /// A peer's message.
-    Message(MemberNumber, Message),
-    /// The answer to a lookup that went to the disk.
-    Loaded(Loaded),
-    /// More of the log is synced.
-    Durable,
-    /// The timer fires.
-    Tick,
-    /// A link changed.
-    Link(MemberNumber, LinkState),
-    /// A message could not be sent, because its link is down.
-    SendFailed(MemberNumber, Message),
-    /// A message could not be sent, because its link is full.
-    LinkFull(MemberNumber, Message),
-    /// The next layout record is durable.
-    Record(Arc<LayoutRecord>),
-    /// Messages about layout records, for other servers.
-    LayoutLog(Vec<(MemberNumber, LayoutMessage)>),
-    /// An incarnation is durable.
-    Incarnation(u32),
-    /// A reservation of the clock is durable.
-    Reserved(Hlc),
-    /// The server is asked to stop.
-    Stop,
-}
 
 /// A shard, its store and its effects.
 pub struct Unit {
@@ -147,6 +111,8 @@ pub struct SimServer {
     pub protocol: ClusterProtocol,
     /// The size limits of namespaces, for its next process.
     pub quotas: Vec<Quota>,
+    /// Whether its next process grants leases.
+    pub allows_leases: bool,
     pub clock: Clock,
     pub disk: Disk,
     pub process: Option<Process>,
@@ -241,6 +207,7 @@ impl SimServer {
             process_number: 0,
             protocol: ClusterProtocol::default(),
             quotas: Vec::new(),
+            allows_leases: false,
             clock,
             disk,
             process: None,
@@ -308,6 +275,7 @@ impl SimServer {
                     far_bytes_per_s: Some(FAR_BYTES_PER_S),
                     anti_entropy: self.anti_entropy,
                     gc: self.gc,
+                    allows_leases: self.allows_leases,
                     rmw: self.rmw,
                     apply: self.apply,
                     snapshot_root: clockwise_commands::collection::Root::for_snapshot,

@@ -9,6 +9,7 @@ mod faults;
 mod final_checks;
 mod joining;
 mod layout_log;
+mod leases;
 mod links;
 pub mod namespaces;
 mod overload;
@@ -133,6 +134,7 @@ pub struct World {
     pub overload: overload::OverloadCheck,
     /// Until then, some server extends the deadlines of new requests because of a large change.
     pub large_change_until_us: u64,
+    pub leases: leases::LeaseCheck,
     reach: reach::ReachCheck,
     hung_disks: HungDisks,
     /// Whether the first fault was injected.
@@ -180,6 +182,7 @@ impl World {
             busy_keys: VecDeque::new(),
             overload: overload::OverloadCheck::new(&plan),
             large_change_until_us: 0,
+            leases: leases::LeaseCheck::new(&plan),
             reach: Default::default(),
             hung_disks: HungDisks::default(),
             has_faults: false,
@@ -233,6 +236,7 @@ impl World {
         if let Some(event) = event {
             self.happen(event);
         }
+        self.leases.read(&mut self.servers, self.queue.now_us());
         true
     }
 
@@ -375,6 +379,7 @@ impl World {
     /// Lets a paused process go on. It first gets the events that it has missed.
     pub fn resume(&mut self, server: usize) {
         self.servers[server].state = ProcessState::Running;
+        self.servers[server].clock.thaw(self.queue.now_us());
         for event in std::mem::take(&mut self.servers[server].held) {
             self.queue.after(0, event);
         }
@@ -388,12 +393,16 @@ impl World {
             apps.on_tick(server, &mut self.servers[server], &mut self.queue);
         }
         self.servers[server].share_fitness();
+        self.leases.on_tick(&mut self.servers[server]);
         self.drive_all(server, || ShardInput::Tick);
         self.releases.on_tick(server, &mut self.servers[server], at_us);
         self.overload.look_at(&self.servers[server], at_us);
         self.tick_layout_log(server);
         if self.plan.turn_us > 0 && !self.healing && self.servers[server].is_in_round() {
             self.strike(server);
+        }
+        if !self.healing && self.leases.strikes(server) {
+            self.strike_holder(server);
         }
         let next_us = if self.idle { IDLE_TICK_US } else { TICK_US };
         self.queue.after(next_us, Event::Tick { server, process_number });

@@ -116,6 +116,10 @@ fn pass_some(profile: Profile, seeds: RangeInclusive<u64>) {
             "the layout changes"
         );
     }
+    assert!(
+        sum(|it| it.local_reads) > 10 * operations || profile != Profile::NamespacesLeases,
+        "leases are held"
+    );
     if profile.has_batches() {
         assert!(2 * sum(|it| it.outcomes[0]) > operations, "most operations are done");
         assert!(sum(|it| it.repeats) > 0 || profile == Profile::BatchesHealthy, "clients send batches again");

@@ -58,6 +58,9 @@ pub struct ShardConfig {
     pub anti_entropy: bool,
     /// Whether the shard collects deleted and expired records and coordinates GC rounds.
     pub gc: bool,
+    /// Whether the shard grants read leases, and waits for those that earlier processes and owners may have granted (rule R115).
+    /// The same on all servers.
+    pub allows_leases: bool,
     /// How read-modify-writes take effect.
     pub rmw: Rmw,
     /// Computes a read-modify-write. All servers must get the same results.

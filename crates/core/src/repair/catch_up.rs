@@ -15,7 +15,7 @@ use crate::{
     bug::Bug,
     limits::{
         CATCH_UP_CHECK_MS, CATCH_UP_FETCHES, CATCH_UP_PATIENCE_MS, CATCH_UP_REST_MS, CATCH_UP_RESYNC_KEYS,
-        CATCH_UP_TIMEOUT_MS, CELLS, EXCHANGE_GROUP,
+        CATCH_UP_TIMEOUT_MS, CELLS, EXCHANGE_GROUP, GRANT_MS,
     },
     local::replica::Context,
     membership::layout_log::Stage,
@@ -69,6 +69,8 @@ pub(crate) struct CatchUp {
     checked_ms: u64,
     /// Everything that was fetched is in the log up to here.
     fetched_lsn: Lsn,
+    /// Leases that the old owners have granted may last until then, in monotonic milliseconds (rule R115).
+    leased_until_ms: u64,
     /// When this process first saw the stage `Copy` of the present change.
     copied_from: Option<Hlc>,
     /// A resync was begun in this stage, and has not ended.
@@ -227,6 +229,9 @@ impl CatchUp {
         if self.slots.is_empty() {
             // This position covers all records that are here now.
             self.fetched_lsn = cx.mark_slot(slot, &cx.slot_meta(slot), false);
+            if cx.config.allows_leases && !cx.config.bug.is(Bug::NewOwnersDoNotWait) {
+                self.leased_until_ms = cx.now.mono_ms + GRANT_MS;
+            }
         }
     }
 
@@ -239,6 +244,7 @@ impl CatchUp {
     pub(crate) fn is_over(&self, cx: &Context<'_>) -> bool {
         self.begun
             && self.slots.is_empty()
+            && self.leased_until_ms <= cx.now.mono_ms
             && (self.fetched_lsn <= cx.durable() || cx.config.bug.is(Bug::ReadyBeforeSync))
     }
 }

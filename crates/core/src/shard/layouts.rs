@@ -5,7 +5,7 @@ use super::Machines;
 use crate::{
     base::ids::{Epoch, MemberNumber},
     limits::LAYOUT_AGAIN_MS,
-    local::replica::{Context, batch},
+    local::replica::{Context, Leases, batch},
     membership::layout_log::{LayoutRecord, Stage},
     protocol::message::{Body, OpId},
     protocol::outbox::Action,
@@ -57,6 +57,7 @@ impl Machines {
         }
         self.hints.follow(before, cx);
         cx.drop_lost_proposals();
+        Leases::of(cx).end_all();
         batch::drop_requests(cx);
         self.comparer.forget();
         self.lister.forget();

@@ -34,8 +34,9 @@ mod stragglers;
 mod transfers;
 
 pub use crate::local::config::{Capacity, Durability, Rmw, ShardConfig};
+pub use crate::local::replica::NamespaceReadStats;
 pub use crate::local::replica::{SlowCounts, SlowPathStats, SlowReason, uses::CellUses};
-pub use crate::requests::coordinator::{AttachedStats, CheckedGets, SlotCheckStats};
+pub use crate::requests::coordinator::{AttachedStats, CheckedGets, LeaseObstacle, SlotCheckStats};
 pub use stats::ShardStats;
 
 use crate::{
@@ -256,6 +257,7 @@ impl Shard {
         out: &mut Outbox,
     ) {
         self.reset_fitness_of(peer);
+        self.env.replica.leases.link_changed(peer);
         self.env.liveness.link(peer, state == LinkState::Up, now, &mut out.events);
         self.machines.comparer.expect_differences();
         if state == LinkState::Down {
@@ -557,6 +559,7 @@ impl Shard {
             coordinator.has_work() || self.machines.drain.has_work() || waits || self.is_serving(now);
         let has_background_work = comparer.needs_ticks()
             || self.machines.catch_up.left() > 0
+            || self.env.replica.leases.has_work(now.mono_ms)
             || rebuilds.has_work()
             || self.machines.reclaimer.has_work()
             || self.machines.active_expiry.has_work()

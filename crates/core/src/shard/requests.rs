@@ -11,7 +11,7 @@ use crate::{
     protocol::request::{Detail, Level, ListRequest, Op, ReadAnswer, Request, Ticket},
     protocol::{outbox::Outbox, sizes::Sizes},
     records::{key::Namespace, slot::Slot, storage::Storage},
-    requests::coordinator::{CheckedGets, ClientRequest, Origin, is_ordered},
+    requests::coordinator::{CheckedGets, ClientRequest, LeaseObstacle, Origin, OwnCopy, is_ordered},
     requests::expiry::{ExpiryStep, Keyspace},
     time::hlc::Now,
 };
@@ -113,7 +113,7 @@ impl Shard {
         })
     }
 
-    /// The fast path of a read: answers it if one answer is enough and the record is in memory. `None`: nothing has changed,
+    /// The fast path of a read: answers it if one answer or a lease is enough, and the record is in memory. `None`: nothing has changed,
     /// and the read must be begun as a request.
     pub fn read_from_memory(
         &mut self,
@@ -123,11 +123,11 @@ impl Shard {
         store: &mut dyn Storage,
         out: &mut Outbox,
     ) -> Option<ReadAnswer> {
-        if crate::records::key::is_namespaced(key) {
-            return None;
-        }
         let answer = self.input(now, store, out, |machines, cx| {
-            let answer = machines.coordinator.read_from_memory(key, level, cx);
+            let answer = match crate::records::key::is_namespaced(key) {
+                true => OwnCopy::under_lease(Slot::of(key), level, cx)?.read(key, cx),
+                false => machines.coordinator.read_from_memory(key, level, cx),
+            };
             if uses::are_tracked(cx) && answer.is_some() {
                 uses::note(Slot::of(key), key, false, cx);
             }
@@ -158,6 +158,50 @@ impl Shard {
         })?;
         self.asked_ms = Some(now.mono_ms);
         Some(value)
+    }
+
+    /// Like [`Shard::value_from_memory`], for a key of a namespace. It needs a lease (rule R115).
+    pub fn value_under_lease(
+        &mut self,
+        slot: Slot,
+        key: &[u8],
+        level: Level,
+        now: Now,
+        store: &mut dyn Storage,
+        out: &mut Outbox,
+    ) -> Option<Option<Bytes>> {
+        let value = self.input(now, store, out, |_, cx| {
+            let value = OwnCopy::under_lease(slot, level, cx)?.read_string(key, cx)?;
+            if uses::are_tracked(cx) {
+                uses::note(slot, key, false, cx);
+            }
+            Some(value)
+        })?;
+        self.asked_ms = Some(now.mono_ms);
+        Some(value)
+    }
+
+    /// Replaces the list of slots whose namespaces have local reads. There, a read whose level is not strict may be answered under a lease.
+    /// So `now` must be from a clock that counts a suspend, and must be read after the request has arrived. The same holds for messages.
+    pub fn set_local_reads(&mut self, slots: &[Slot]) {
+        self.env.replica.leases.enable(slots);
+    }
+
+    /// Whether the slot is in that list.
+    #[inline]
+    pub fn has_local_reads(&self, slot: Slot) -> bool {
+        self.env.replica.leases.is_enabled(slot)
+    }
+
+    /// Why the namespace in a slot cannot have local reads, as far as this server knows.
+    pub fn lease_obstacle(
+        &mut self,
+        slot: Slot,
+        now: Now,
+        store: &mut dyn Storage,
+        out: &mut Outbox,
+    ) -> Option<LeaseObstacle> {
+        self.input(now, store, out, |_, cx| LeaseObstacle::of(slot, cx))
     }
 
     /// Replaces the size limits of this shard's namespaces.

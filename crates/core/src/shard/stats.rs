@@ -37,6 +37,8 @@ pub struct ShardStats {
     pub attached: AttachedStats,
     /// The slot checks that this shard has sent (rule R114).
     pub slot_checks: SlotCheckStats,
+    /// How reads of namespaces were answered (rule R115).
+    pub namespace_reads: super::NamespaceReadStats,
     /// Batches that this shard has decided as their proposer.
     pub batches: u64,
     /// Hints for owners that are down.
@@ -76,6 +78,7 @@ impl Shard {
             proposals: self.env.replica.acceptor.proposals(),
             attached: coordinator.attached(),
             slot_checks: coordinator.slot_checks(),
+            namespace_reads: self.env.replica.leases.stats,
             batches: coordinator.decided_batches(),
             hints: hints.stats(),
             exchange,

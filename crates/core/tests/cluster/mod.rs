@@ -154,6 +154,7 @@ fn config(number: u32, bug: Bug) -> ShardConfig {
         capacity: Capacity { attached_keys: 0, ..Capacity::default() },
         anti_entropy: false,
         gc: false,
+        allows_leases: false,
         rmw: Rmw::Linearizable,
         apply,
         snapshot_root: |_| None,

@@ -59,6 +59,7 @@ impl Driver {
                     capacity: Default::default(),
                     anti_entropy: true,
                     gc: true,
+                    allows_leases: true,
                     rmw: self.shared.settings.rmw,
                     apply,
                     snapshot_root: clockwise_commands::collection::Root::for_snapshot,

@@ -159,6 +159,7 @@ impl CommandClients {
         if let Errand::Visit { trial, .. } | Errand::LastRead { trial, .. } = errand {
             env = env.within(Database::ZERO.within(self.keyspaces[trial % self.keyspaces.len()]));
         }
+        env.accepts_lease &= !self.plan.freezes_clocks;
         let has_stand_ins = self.servers.len() > env.replicas && self.health != Health::Healthy;
         match errand {
             Errand::Visit { trial, .. } if has_stand_ins && self.trials[trial].0.needs_owners => {

@@ -92,11 +92,15 @@ pub enum Profile {
     NamespacesCalmMoves,
     /// Namespaces under all kinds of faults, most often those of disks: full, slow, rotting or lost, and failed syncs.
     NamespacesStorm,
+    /// Local reads, with drifting clocks and changes of the mode, under faults. A third of the seeds has layout changes.
+    NamespacesLeases,
+    /// Pauses that stop the clock, with and without leases.
+    NamespacesFrozen,
 }
 
 /// How many seeds of each profile the tests run, from 1 on. `clock` has many because few of its seeds need
 /// the second round of a plain write.
-pub const TESTED: [(Profile, u64); 43] = [
+pub const TESTED: [(Profile, u64); 45] = [
     (Profile::Calm, 30),
     (Profile::Network, 100),
     (Profile::Crash, 100),
@@ -140,6 +144,8 @@ pub const TESTED: [(Profile, u64); 43] = [
     (Profile::NamespacesMoves, 50),
     (Profile::NamespacesCalmMoves, 40),
     (Profile::NamespacesStorm, 140),
+    (Profile::NamespacesLeases, 60),
+    (Profile::NamespacesFrozen, 20),
 ];
 
 impl Profile {
@@ -258,6 +264,8 @@ impl Profile {
             Profile::NamespacesMoves => "namespaces-moves",
             Profile::NamespacesCalmMoves => "namespaces-calm-moves",
             Profile::NamespacesStorm => "namespaces-storm",
+            Profile::NamespacesLeases => "namespaces-leases",
+            Profile::NamespacesFrozen => "namespaces-frozen",
         }
     }
 

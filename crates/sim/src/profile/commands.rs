@@ -24,6 +24,8 @@ pub fn plan(base: RunPlan) -> RunPlan {
         Profile::CommandsFive | Profile::NamespacesFive => (5, 0),
         Profile::CommandsMembers | Profile::NamespacesMembers => (5, 2),
         Profile::NamespacesMoves | Profile::NamespacesCalmMoves => (7, 0),
+        Profile::NamespacesLeases if rng.u8(..3) == 0 => (5, 0),
+        Profile::NamespacesLeases | Profile::NamespacesFrozen => (3, 0),
         Profile::NamespacesStorm => (rng.usize(3..=5), 0),
         _ => (base.shards.len(), 0),
     };
@@ -55,7 +57,17 @@ pub fn plan(base: RunPlan) -> RunPlan {
         quota: base.profile.has_namespaces().then(|| quota(&mut rng)),
         ..base
     };
-    if plan.profile == Profile::NamespacesStorm { storm(plan, &mut rng) } else { plan }
+    match plan.profile {
+        Profile::NamespacesStorm => storm(plan, &mut rng),
+        Profile::NamespacesLeases | Profile::NamespacesFrozen => for_leases(plan),
+        _ => plan,
+    }
+}
+
+/// A lease needs calm to begin, so faults are rarer and shorter. Further ones are aimed at its holder.
+fn for_leases(mut plan: RunPlan) -> RunPlan {
+    plan.weights[FaultKind::Operators as usize] *= u32::from(plan.shards.len() > 3);
+    RunPlan { gap_us: 5 * plan.gap_us, lasts_us: plan.lasts_us / 2, faults: FAULTS, ..plan }
 }
 
 /// A run has only a few dozen faults, so those of disks get more weight.

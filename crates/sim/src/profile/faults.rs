@@ -149,6 +149,7 @@ impl Profile {
             Profile::Eviction | Profile::NamespacesFive => APPS,
             Profile::Long => LONG,
             Profile::Storm | Profile::BatchesStorm | Profile::NamespacesStorm => STORM,
+            Profile::NamespacesLeases | Profile::NamespacesFrozen => LEASES,
             Profile::Rot => ROT,
             Profile::Deletes | Profile::BatchesDeletes => DELETES,
             Profile::StandIn => STAND_IN,
@@ -223,6 +224,23 @@ const COMMANDS: &[(FaultKind, u32)] = &[
     (FaultKind::CutOwners, 2),
     (FaultKind::Lag, 2),
     (FaultKind::Jump, 1),
+];
+
+/// The holder of a lease is paused or cut off, and its grantor restarts.
+const LEASES: &[(FaultKind, u32)] = &[
+    (FaultKind::Pause, 6),
+    (FaultKind::Kill, 2),
+    (FaultKind::Power, 1),
+    (FaultKind::Restart, 1),
+    (FaultKind::Orderly, 1),
+    (FaultKind::Reset, 3),
+    (FaultKind::OneWay, 3),
+    (FaultKind::Pair, 3),
+    (FaultKind::Split, 3),
+    (FaultKind::Lag, 3),
+    (FaultKind::SlowDisk, 1),
+    (FaultKind::Jump, 1),
+    (FaultKind::Operators, 3),
 ];
 
 /// Servers, links and disks are slow, but no link breaks.

@@ -65,6 +65,7 @@ impl World {
         }
         process.open.insert(operation, (shard, at_us));
         let process_number = host.process_number;
+        self.leases.note_request(&request.key);
         self.reach.note_request((server, operation), &request, at_us);
         if let Some(record) = self.history.operations.get_mut(operation as usize) {
             record.server = server;

@@ -91,6 +91,26 @@ impl World {
         }
     }
 
+    /// Pauses the holder of a lease, or closes its links, so that rivals begin at once. A grantor may restart within its grant.
+    pub fn strike_holder(&mut self, holder: usize) {
+        if self.fault_rng.u8(..3) == 0 {
+            return self.inflict(FaultKind::Pause, holder);
+        }
+        self.stats.faults += 1;
+        self.note(|| format!("the holder s{} is cut off", holder + 1));
+        let (lasts, others) = (self.lasts_from(50_000), (0..self.servers.len()).filter(|it| *it != holder));
+        for other in others.clone() {
+            for (from, to) in [(holder, other), (other, holder)] {
+                let cut = self.network.cut(from, to, Cut::Swallow);
+                self.queue.after(lasts, Event::FaultEnds(FaultEnd::Link { from, to, cut }));
+            }
+            self.break_link(holder, other);
+        }
+        if self.fault_rng.bool() {
+            others.for_each(|other| self.halt_for(other, Stop::Clean, 1_000));
+        }
+    }
+
     /// Injects a fault at a server. The fault ends by itself.
     pub fn inflict(&mut self, kind: FaultKind, one: usize) {
         let servers = self.servers.len();
@@ -292,6 +312,9 @@ impl World {
             return;
         }
         self.servers[server].state = ProcessState::Paused;
+        if self.plan.freezes_clocks {
+            self.servers[server].clock.freeze(self.queue.now_us());
+        }
         let lasts = self.lasts();
         let process_number = self.servers[server].process_number;
         self.queue.after(lasts, Event::FaultEnds(FaultEnd::Resume { server, process_number }));

@@ -28,6 +28,9 @@ use std::sync::Arc;
 /// How many slots a row of a routing map has.
 const ROW_SLOTS: usize = 1_024;
 
+/// The most that leases allow a monotonic clock to be off.
+const MONO_DRIFT_PPM: i64 = 100_000;
+
 /// The first layout, as `clockwise init` creates it.
 pub fn first_layout(servers: usize, plan: &RunPlan, rng: &mut Rng) -> Layout {
     let members = (1..=servers as u32)
@@ -101,8 +104,12 @@ pub fn new_server(plan: &RunPlan, index: usize, record: &LayoutRecord, rng: &mut
     let mut clock = Clock::default();
     let bound = plan.skew_us as i64;
     clock.jump(rng.i64(-bound..=bound), 0);
+    if plan.local_reads {
+        clock.mono_ppm = [-MONO_DRIFT_PPM, 0, MONO_DRIFT_PPM][rng.usize(..3)];
+    }
     let disk = Disk::new(plan.cold, stream(plan.seed, "disk", index as u64));
     let mut server = SimServer::new(config, disk, clock);
+    server.allows_leases = plan.local_reads || plan.freezes_clocks;
     server.quotas.extend(plan.quota.clone());
     if member.is_some() {
         server.disk.format = Releases::first_format(plan);

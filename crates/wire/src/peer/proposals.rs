@@ -19,7 +19,7 @@ fields! { Actor { member: MemberNumber, incarnation: u32 } }
 fields! { Dot { actor: Actor, counter: u64 } }
 fields! { BatchId { dot: Dot, proposer: MemberNumber } }
 fields! { CompressedBatch { outline: Shared<Batch>, deltas: List<u32, BATCH_KEYS> where deltas.is_sorted_by(|a, b| a < b) } }
-fields! { SlotCheck { watermarks: Watermarks, root: u128, undecided: Option<BatchId> } }
+fields! { SlotCheck { watermarks: Watermarks, root: u128, undecided: Option<BatchId>, wants_lease: bool } }
 fields! { HeldProposal { dot: Dot, origin: Option<BatchId> } }
 fields! { KeysQuestion { purpose: Purpose, watermarks: Watermarks, keys: List<(Key, u128), BATCH_KEYS> } }
 
@@ -58,6 +58,7 @@ variants! {
         0 => Same,
         1 => Differs,
         2 => Unclear,
+        3 => Granted,
     }
 }
 

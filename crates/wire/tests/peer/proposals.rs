@@ -107,7 +107,12 @@ fn every_request_and_answer_is_read_back() {
             watermarks: Watermarks::default(),
             root: u128::MAX,
             undecided: Some(origin()),
+            wants_lease: true,
         })),
+        answer(BatchAnswer::Compared {
+            stamp: report(BatchFate::Forgotten).stamp,
+            verdict: SlotVerdict::Granted,
+        }),
         answer(BatchAnswer::Compared {
             stamp: report(BatchFate::Forgotten).stamp,
             verdict: SlotVerdict::Differs,
@@ -131,10 +136,10 @@ fn kinds_and_codes_keep_their_bytes() {
         frame(&request(BatchRequest::Release { origin: BatchId { dot: own, ..origin() }, dot: own }));
     assert_eq!(release[5], 53);
     assert!(release[..release.len() - 4].ends_with(&[4, 3, 5, 6, 7, 2, 5, 6, 7]), "{release:?}");
-    let check = SlotCheck { watermarks: Watermarks::default(), root: 9, undecided: None };
+    let check = SlotCheck { watermarks: Watermarks::default(), root: 9, undecided: None, wants_lease: true };
     let check = frame(&request(BatchRequest::Check(check)));
     assert!(
-        check[..check.len() - 4].ends_with(&[&[4, 8][..], &[0; 16], &[9], &[0; 16]].concat()),
+        check[..check.len() - 4].ends_with(&[&[4, 8][..], &[0; 16], &[9], &[0; 16], &[1]].concat()),
         "{check:?}"
     );
 }

@@ -79,7 +79,8 @@ pub(crate) use intents::{NotedIntents, has_lasting_internal_keys};
 pub(crate) use names::{IndexState, KeySummary, NameIndexes};
 pub(crate) use observed::Fate;
 pub(crate) use observers::{ObservedSlots, UNCHANGED};
-pub(crate) use paxos::{PROPOSALS_PER_PROMISE, Replaced, batch, decision, grace};
+pub use paxos::NamespaceReadStats;
+pub(crate) use paxos::{Leases, PROPOSALS_PER_PROMISE, Replaced, batch, decision, grace};
 pub(crate) use reader::{Cursor, Progress};
 pub(crate) use recent::hash as key_hash;
 pub(crate) use record::Current;
@@ -112,6 +113,7 @@ pub(crate) struct Replica {
     pub(crate) audits: Audits,
     pub(crate) backlog: backlog::Backlog,
     pub(crate) acceptor: Acceptor,
+    pub(crate) leases: Leases,
     awaited: DecisionWaiters,
     observed: Observed,
     pub(crate) quotas: quota::Quotas,
@@ -152,6 +154,7 @@ impl Replica {
     /// Drops what is kept in memory of a slot's records.
     fn records_lost(&mut self, slot: crate::records::slot::Slot) {
         self.acceptor.records_lost(slot);
+        self.leases.end(slot);
         self.audits.records_lost(slot);
         self.flushes.forget(slot);
         self.removals.forget(slot);

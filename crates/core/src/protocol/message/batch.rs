@@ -220,6 +220,8 @@ pub struct SlotCheck {
     pub root: u128,
     /// The batch on whose first proposal it awaits votes. The reads are ordered before this batch.
     pub undecided: Option<BatchId>,
+    /// The proposer asks for a lease (rule R115).
+    pub wants_lease: bool,
 }
 
 /// The result of a [`SlotCheck`].
@@ -231,6 +233,8 @@ pub enum SlotVerdict {
     Differs,
     /// A proposal, a layout change, another GC watermark or unknown sums leave the question open.
     Unclear,
+    /// Like [`SlotVerdict::Same`], and the owner has granted a lease.
+    Granted,
 }
 
 /// What a proposer asks of an owner.

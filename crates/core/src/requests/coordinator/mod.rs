@@ -55,8 +55,9 @@ mod write;
 
 pub(crate) use fast::{ClientRequest, ShortAnswer};
 pub(crate) use operation::{Again, Origin, OwnerAnswer};
+pub(crate) use paxos::OwnCopy;
 pub(crate) use paxos::{ActiveExpiry, FlushReclaimer, IntentFinder, PageSweep, is_proposer};
-pub use paxos::{AttachedStats, CheckedGets, SlotCheckStats};
+pub use paxos::{AttachedStats, CheckedGets, LeaseObstacle, SlotCheckStats};
 pub(crate) use queries::count_live;
 pub(crate) use roles::{is_ordered, proposer};
 

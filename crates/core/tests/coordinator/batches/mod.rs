@@ -8,6 +8,7 @@ pub mod chains;
 mod expiry;
 mod garbage;
 mod large;
+mod leases;
 mod long_values;
 mod proposing;
 mod renames;

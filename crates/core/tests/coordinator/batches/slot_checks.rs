@@ -23,7 +23,7 @@ use clockwise_core::{
 };
 use std::sync::Arc;
 
-fn key(name: char) -> Bytes {
+pub fn key(name: char) -> Bytes {
     key::stored(Database::ZERO.within(Some(namespace())), name.to_string().into())
 }
 
@@ -44,7 +44,7 @@ fn ticket(scene: &mut BatchScene) -> Ticket {
     Ticket(scene.cluster.next)
 }
 
-fn begin(scene: &mut BatchScene, at: u32, name: char, op: Op) -> Ticket {
+pub fn begin(scene: &mut BatchScene, at: u32, name: char, op: Op) -> Ticket {
     let (ticket, request) =
         (ticket(scene), Request { key: key(name), op, level: Level::DEFAULT, timeout_ms: 5_000 });
     scene.cluster.with(at, |shard, now, store, out| {
@@ -248,7 +248,7 @@ fn with_proposer_b() -> BatchScene {
     scene
 }
 
-fn read() -> Op {
+pub fn read() -> Op {
     Op::Rmw { change: vec![READ_ONLY].into() }
 }
 

@@ -14,17 +14,21 @@
 //! | `decision` | how a decided write enters the record |
 //! | `recovery` | proposals after a restart, under a new layout, and without their proposer |
 //! | `grace` | how long a recovery waits for the rounds of a long value |
+//! | `leases` | the leases for local reads, and the proposers that their grants keep out |
 //! | `batch` | proposals for several keys |
 
 mod attached;
 pub(crate) mod batch;
 pub(crate) mod decision;
 pub(crate) mod grace;
+mod leases;
 mod promises;
 mod proposals;
 mod recovery;
 mod votes;
 
+pub(crate) use leases::Leases;
+pub use leases::NamespaceReadStats;
 pub(crate) use proposals::Replaced;
 
 use crate::{
@@ -129,6 +133,11 @@ impl Acceptor {
     /// Up to this log position, a crash can take writes of batches out of the records again.
     pub(crate) fn entered_lsn(&self) -> crate::base::ids::Lsn {
         self.batches.entered_lsn
+    }
+
+    /// Whether this proposal is the last one that has entered the records.
+    pub(crate) fn has_just_entered(&self, batch: &Batch) -> bool {
+        self.batches.last_entered == Some((batch.origin, batch.dot()))
     }
 
     /// Whether this server does not vote in a slot before the next layout, because stored proposals may be lost.

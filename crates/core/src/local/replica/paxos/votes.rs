@@ -1,7 +1,7 @@
 //! An owner's promises and votes for one key, and the end of an accepted proposal (rules R30 to R33).
 
 use super::{
-    Acceptor, FORMAT, PROPOSALS_PER_PROMISE,
+    Acceptor, FORMAT, Leases, PROPOSALS_PER_PROMISE,
     batch::held,
     decision,
     grace::Grace,
@@ -77,6 +77,9 @@ impl Context<'_> {
     ) -> Result<(), Vote> {
         if !self.may_vote(slot) || !self.clock.covers(Hlc(number)) {
             self.clock.need(Hlc(number), self.now);
+            return Err(Vote::Refused);
+        }
+        if !Leases::admit(to, slot, self) {
             return Err(Vote::Refused);
         }
         // Rule R5: raise the watermarks first, then read.
@@ -171,7 +174,7 @@ impl Context<'_> {
         if number == decided {
             return (current.lsn, Vote::Accepted);
         }
-        if !self.may_vote(slot) || !write.dot.actor.decides() {
+        if !self.may_vote(slot) || !write.dot.actor.decides() || !Leases::admit(from, slot, self) {
             return (Lsn(0), Vote::Refused);
         }
         let is_own = from == self.config.me;
@@ -233,6 +236,7 @@ impl Context<'_> {
         let may_accept = (!breaks_promise || self.config.bug.is(Bug::PromiseNotKept))
             && !self.replica.acceptor.holds_proposal(slot, key)
             && self.may_vote(slot)
+            && Leases::admit(from, slot, self)
             && self.is_above_watermarks(slot, write, watermark, write.ctx.is_empty())
             && self.has_space_for(write, is_own, false, false, None);
         if !may_accept {

@@ -11,7 +11,7 @@ use super::{
 use crate::{
     base::ids::{Actor, Dot, MemberNumber},
     bug::Bug,
-    local::replica::{Context, ObservedSlots, decision, use_of_change},
+    local::replica::{Context, Leases, ObservedSlots, decision, use_of_change},
     protocol::message::{Body, OpId, ProtocolLevel, Vote, Watermarks},
     protocol::request::{Reply, WriteAnswer},
     protocol::task::{Members, Proposal, Step, Task},
@@ -428,6 +428,8 @@ impl Proposer<'_> {
     fn decided(&mut self, op: OpId, cx: &mut Context<'_>) {
         let operation = self.operations.in_flight(op);
         let epoch = operation.epoch;
+        // The write may reach clients before it reaches the record (rule R115).
+        Leases::of(cx).end(operation.slot);
         let rmw = operation.kind.rmw();
         let Phase::Accept(accept) = core::mem::replace(&mut rmw.phase, Phase::Queued) else {
             unreachable!("the caller has checked the phase")

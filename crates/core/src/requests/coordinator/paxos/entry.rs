@@ -11,10 +11,10 @@ use super::{
 use crate::{
     base::ids::MemberNumber,
     bug::Bug,
-    changes::pages::swept,
+    changes::{change::READ_ONLY, pages::swept},
     limits::PAXOS_BACKOFF_MS,
     local::config::Rmw,
-    local::replica::{Context, Current, Fate, use_of_change},
+    local::replica::{Context, Current, Fate, Leases, use_of_change},
     protocol::message::{OpId, Vote},
     protocol::request::{AttemptKind, Basis, Detail, Level, Op, Outcome, Rejected, Request, RmwAnswer},
     protocol::sizes::Sizes,
@@ -67,7 +67,11 @@ impl Coordinator {
         if is_causal || cx.config.rmw == Rmw::Available {
             return self.answer_origin(origin, Outcome::Rejected(Rejected::BadRequest), cx);
         }
-        request.level = roles::level(request.level, slot, cx);
+        // Paxos is strict anyway. A change that only reads keeps the flag, which says whether a lease may answer it (rule R115).
+        let accepts_lease = !request.level.strict
+            && Leases::of(cx).is_enabled(slot)
+            && matches!(&request.op, Op::Rmw { change } if change.first() == Some(&READ_ONLY));
+        request.level = Level { strict: !accepts_lease, ..roles::level(request.level, slot, cx) };
         self.failover.watch();
         let attempt = if let Origin::Client(ticket) = origin { ticket.attempt() } else { AttemptKind::Only };
         if attempt == AttemptKind::LateAnswer {

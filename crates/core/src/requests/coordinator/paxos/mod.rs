@@ -36,8 +36,9 @@ mod retry;
 mod wake;
 
 pub use attach::AttachedStats;
+pub(crate) use batch::OwnCopy;
 pub(crate) use batch::{ActiveExpiry, FlushReclaimer, IntentFinder, PageSweep, is_proposer};
-pub use batch::{CheckedGets, SlotCheckStats};
+pub use batch::{CheckedGets, LeaseObstacle, SlotCheckStats};
 pub(crate) use commit::GroupReply;
 
 use super::{

@@ -112,6 +112,7 @@ impl Commit<'_> {
         }
         let batches = &mut cx.replica.acceptor.batches;
         batches.entered_lsn = batches.entered_lsn.max(lsn);
+        batches.last_entered = Some((origin, dot));
         if batches.held.batches.get(&(slot, origin)).is_some_and(|it| it.batch.dot() <= dot) {
             held::note_entered(slot, origin, cx);
             batch.writes.iter().for_each(|write| cx.resume_reads(slot, &write.key));

@@ -45,7 +45,7 @@ impl Waiting {
         let from = self.from;
         Some(match &self.request {
             BatchRequest::Ask(question) => Asked { from, slot, question }.answer(cx),
-            BatchRequest::Check(check) => check.answer(slot, cx),
+            BatchRequest::Check(check) => check.answer(from, slot, cx),
             request if self.is_large && request.batch().is_some() && self.awaits_flush(cx) => {
                 Err(NotLoaded::Pending)
             }

@@ -41,7 +41,10 @@ pub(crate) use reservations::Reservations;
 pub(crate) use settlers::Settlers;
 pub(crate) use votes::{accept, replaced_records};
 
-use crate::{limits::SETTLE_MS, local::replica::Context, records::slot::Slot};
+use crate::{
+    base::ids::Dot, limits::SETTLE_MS, local::replica::Context, protocol::message::BatchId,
+    records::slot::Slot,
+};
 use alloc::vec::Vec;
 
 /// What a shard's acceptor knows of batches.
@@ -55,6 +58,8 @@ pub(super) struct BatchAcceptor {
     pub(super) parts: stored::ReadParts,
     /// The log position of the last write of a batch that has entered the records.
     pub(super) entered_lsn: crate::base::ids::Lsn,
+    /// The last proposal whose writes have all entered the records.
+    pub(super) last_entered: Option<(BatchId, Dot)>,
     judged: attached::JudgedBatches,
     commits: commits::Commits,
     inbox: inbox::Inbox,

@@ -1,7 +1,7 @@
 //! An owner's promises, and its reports on the keys of a question (rules R50, R73 and R80).
 
 use super::{
-    super::proposals::Accepted,
+    super::{Leases, proposals::Accepted},
     held,
     loaded::{BoundedLoader, NotLoaded, load, prefetch},
     placeholders::Placeholders,
@@ -53,6 +53,8 @@ pub(super) fn promise_all(hashes: &[u64], ballot: u64, to: MemberNumber, cx: &mu
 enum NoPromise {
     /// The ballot is beyond the persisted range of the clock, so a restart could break the promise.
     ClockNotReserved,
+    /// The owner has granted a lease to another proposer (rule R115).
+    Granted,
     /// The owner has promised, accepted or learned this number.
     Preempted(u64),
 }
@@ -119,7 +121,7 @@ impl<'q> Asked<'q> {
         let (held, held_lsn) = self.highest_held(cx);
         match self.promise(held, records.iter().map(|it| &it.record), cx) {
             Ok(()) => {}
-            Err(NoPromise::ClockNotReserved) => return (Lsn(0), BatchAnswer::Refused),
+            Err(NoPromise::ClockNotReserved | NoPromise::Granted) => return (Lsn(0), BatchAnswer::Refused),
             Err(NoPromise::Preempted(number)) => return (Lsn(0), BatchAnswer::Preempted { number }),
         }
         if question.purpose.checks_run() && held.is_some() {
@@ -183,6 +185,9 @@ impl<'q> Asked<'q> {
         if !cx.clock.covers(Hlc(ballot)) {
             cx.clock.need(Hlc(ballot), cx.now);
             return Err(NoPromise::ClockNotReserved);
+        }
+        if !Leases::admit(self.from, self.slot, cx) {
+            return Err(NoPromise::Granted);
         }
         let hashes = hashes(self.keys(), cx);
         let promised = hashes.iter().map(|hash| cx.replica.acceptor.promises.of(*hash));

@@ -2,9 +2,9 @@
 
 use super::reports::{Answered, REFUSED};
 use crate::{
-    base::ids::Lsn,
+    base::ids::{Lsn, MemberNumber},
     bug::Bug,
-    local::replica::{Context, decision::may_answer_early},
+    local::replica::{Context, Leases, decision::may_answer_early},
     protocol::message::{BatchAnswer, BatchId, SlotCheck, SlotVerdict},
     protocol::request::Level,
     records::slot::Slot,
@@ -20,7 +20,7 @@ impl SlotCheck {
     }
 
     /// The answer needs no sync. The records of a namespace have only decided writes, and no crash undoes a decision.
-    pub(super) fn answer(&self, slot: Slot, cx: &mut Context<'_>) -> Answered {
+    pub(super) fn answer(&self, from: MemberNumber, slot: Slot, cx: &mut Context<'_>) -> Answered {
         if !cx.may_vote(slot) {
             return REFUSED;
         }
@@ -30,7 +30,12 @@ impl SlotCheck {
             && may_answer_early(slot, Level::MAJORITY, cx)
             && (!holds_obstacle(slot, self.undecided, cx) || bug.is(Bug::HeldBatchConfirmed));
         let verdict = match cx.known_root(slot).filter(|_| is_comparable) {
-            Some(root) if root == self.root || bug.is(Bug::RootNotCompared) => SlotVerdict::Same,
+            Some(root) if root == self.root || bug.is(Bug::RootNotCompared) => {
+                match self.wants_lease && Leases::grant(from, slot, cx) {
+                    true => SlotVerdict::Granted,
+                    false => SlotVerdict::Same,
+                }
+            }
             Some(_) => SlotVerdict::Differs,
             None => SlotVerdict::Unclear,
         };

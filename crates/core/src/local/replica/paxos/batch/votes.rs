@@ -1,7 +1,7 @@
 //! An owner's votes on batches (rule R52).
 
 use super::{
-    super::{PROPOSALS_PER_PROMISE, Replaced, decision},
+    super::{Leases, PROPOSALS_PER_PROMISE, Replaced, decision},
     entering::{follow, space_use},
     held::{self, drop_batch},
     loaded::{BoundedLoader, NotLoaded, load, load_all},
@@ -119,7 +119,7 @@ pub(super) fn store<'k>(
     cx: &mut Context<'_>,
 ) -> Option<Lsn> {
     let growth = || Growth::of_batch(batch, base.clone().map(|(key, record, _)| (key, record)));
-    if !is_admitted(slot, batch, from == cx.config.me, growth, cx) {
+    if !Leases::admit(from, slot, cx) || !is_admitted(slot, batch, from == cx.config.me, growth, cx) {
         return None;
     }
     batch.writes.iter().for_each(|write| cx.observe(&write.key, write.cmark, &write.ctx, Fate::Proposed));

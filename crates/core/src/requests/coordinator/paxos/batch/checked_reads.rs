@@ -2,20 +2,19 @@
 
 use super::{
     BatchProposer,
+    local_reads::OwnCopy,
     slot_checks::{CheckPlan, CheckedRead, OpenCheck, ReadTerms},
 };
 use crate::{
     base::ids::MemberNumber,
     local::config::Rmw,
-    local::replica::{Context, KnownFlushes, uses},
+    local::replica::{Context, Leases, uses},
     protocol::request::{
         Ack, Acks, Level, Outcome, ReadAnswer, Receipt, Rejected, Request, RmwAnswer, Ticket,
     },
     protocol::task::Step,
-    records::version::{Record, Version},
-    records::{slot::Slot, tree},
+    records::slot::Slot,
     requests::coordinator::{operation::Origin, roles},
-    time::hlc::Hlc,
 };
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
@@ -34,29 +33,6 @@ pub struct CheckedGets<'a> {
     pub most_bytes: usize,
 }
 
-/// This server's copy of a namespace, in the step in which a check is planned.
-struct OwnCopy {
-    slot: Slot,
-    plan: CheckPlan,
-    flushes: KnownFlushes,
-    watermark: Hlc,
-}
-
-impl OwnCopy {
-    /// `None`: the record is not in memory, or is damaged.
-    fn record(&self, key: &[u8], cx: &mut Context<'_>) -> Option<Record> {
-        let mut record = Record::decode(cx.record_in_memory(self.slot, key)?).ok()?;
-        // The root does not cover such a record.
-        if tree::collectable_from(&record).is_some_and(|from| from <= self.watermark) {
-            return Some(Record::default());
-        }
-        if self.flushes.marker().is_some_and(|marker| marker.deletes(key, &record)) {
-            record.versions.clear();
-        }
-        Some(record)
-    }
-}
-
 impl BatchProposer<'_> {
     /// The check for reads that run now. They are ordered before the batch on which the owners vote.
     pub(super) fn plan_check(&mut self, terms: ReadTerms, cx: &mut Context<'_>) -> Option<CheckPlan> {
@@ -70,15 +46,25 @@ impl BatchProposer<'_> {
         level: Level,
         timeout_ms: u64,
         cx: &mut Context<'_>,
-    ) -> Option<OwnCopy> {
+    ) -> Option<(OwnCopy, CheckPlan)> {
         if cx.config.rmw != Rmw::Linearizable || !cx.owns(slot) {
             return None;
         }
         let plan =
             self.plan_check(ReadTerms { slot, level: roles::level(level, slot, cx), timeout_ms }, cx)?;
-        match KnownFlushes::of(slot, cx) {
-            KnownFlushes::Unknown => None,
-            flushes => Some(OwnCopy { slot, plan, flushes, watermark: cx.watermarks(slot).watermark }),
+        Some((OwnCopy::of(slot, cx)?, plan))
+    }
+
+    /// Time passed: renews the leases that reads still want (rule R115).
+    pub(super) fn renew_leases(&mut self, cx: &mut Context<'_>) {
+        let now_ms = cx.now.mono_ms;
+        for slot in Leases::of(cx).tick(now_ms) {
+            let terms = ReadTerms { slot, level: Level::MAJORITY, timeout_ms: u64::MAX };
+            if cx.owns(slot)
+                && let Some(plan) = self.plan_check(terms, cx)
+            {
+                self.paxos.batches.checks.renew_lease(slot, plan, cx);
+            }
         }
     }
 
@@ -90,10 +76,18 @@ impl BatchProposer<'_> {
         request: &Request,
         cx: &mut Context<'_>,
     ) -> bool {
-        let Some(copy) = self.own_copy(slot, request.level, request.timeout_ms, cx) else { return false };
+        let under_lease = OwnCopy::under_lease(slot, request.level, cx);
+        if let Some(answer) = under_lease.and_then(|copy| copy.read(&request.key, cx)) {
+            Origin::Client(ticket).reply(Outcome::Read(answer), cx);
+            return true;
+        }
+        Leases::of(cx).stats.quorum += 1;
+        let Some((copy, plan)) = self.own_copy(slot, request.level, request.timeout_ms, cx) else {
+            return false;
+        };
         let Some(record) = copy.record(&request.key, cx) else { return false };
         let read = CheckedRead::One(ticket, Box::new((request.clone(), record)));
-        self.paxos.batches.checks.confirm(slot, copy.plan, read, cx);
+        self.paxos.batches.checks.confirm(slot, plan, read, cx);
         true
     }
 
@@ -104,22 +98,21 @@ impl BatchProposer<'_> {
         gets: CheckedGets<'_>,
         cx: &mut Context<'_>,
     ) -> Option<Vec<(Bytes, Option<Bytes>)>> {
-        let copy = self.own_copy(gets.slot, gets.level, gets.timeout_ms, cx)?;
+        let slot = gets.slot;
+        if Leases::allow_read(slot, gets.level, cx) {
+            return None;
+        }
+        let (copy, plan) = self.own_copy(slot, gets.level, gets.timeout_ms, cx)?;
         let (mut found, mut room) = (Vec::with_capacity(gets.keys.size_hint().0), gets.most_bytes);
         for key in gets.keys {
-            let record = copy.record(&key, cx)?;
-            let entry = record.plain(cx.now.wall_ms).and_then(Version::entry);
-            // An expiry must be decided first (rule R76).
-            if entry.as_ref().map_or(!record.versions.is_empty(), |entry| entry.typed) {
-                return None;
-            }
-            room = room.checked_sub(entry.as_ref().map_or(0, |entry| entry.bytes.len()))?;
-            found.push((key, entry.map(|entry| entry.bytes)));
+            let value = copy.string(&key, cx)?;
+            room = room.checked_sub(value.as_ref().map_or(0, Bytes::len))?;
+            found.push((key, value));
         }
         if uses::are_tracked(cx) {
-            found.iter().for_each(|(key, _)| uses::note(copy.slot, key, false, cx));
+            found.iter().for_each(|(key, _)| uses::note(slot, key, false, cx));
         }
-        self.paxos.batches.checks.confirm(copy.slot, copy.plan, CheckedRead::Values(ticket), cx);
+        self.paxos.batches.checks.confirm(slot, plan, CheckedRead::Values(ticket, found.len()), cx);
         Some(found)
     }
 
@@ -129,14 +122,18 @@ impl BatchProposer<'_> {
         let receipt = Receipt { epoch: cx.layout.epoch(), required: 2, acks: acks[..].into() };
         for read in check.reads {
             match read {
-                CheckedRead::Values(ticket) => {
+                CheckedRead::Values(ticket, count) => {
+                    Leases::of(cx).stats.quorum += count as u64;
                     let answer = RmwAnswer { reply: Bytes::new(), receipt: receipt.clone() };
                     Origin::Client(ticket).reply(Outcome::Changed(answer), cx);
                 }
                 CheckedRead::One(ticket, found) => {
                     Origin::Client(ticket).reply(Outcome::Read(ReadAnswer::new(found.1, receipt.clone())), cx)
                 }
-                CheckedRead::Run(results) => self.answer(results, &Acks::new(), cx),
+                CheckedRead::Run(results) => {
+                    Leases::of(cx).stats.quorum += results.len() as u64;
+                    self.answer(results, &Acks::new(), cx)
+                }
             }
         }
     }
@@ -146,7 +143,7 @@ impl BatchProposer<'_> {
         let waited_ms = cx.now.mono_ms - check.sent_ms;
         for read in check.reads {
             match read {
-                CheckedRead::Values(ticket) => {
+                CheckedRead::Values(ticket, _) => {
                     Origin::Client(ticket).reply(Outcome::Rejected(Rejected::NotReady), cx)
                 }
                 CheckedRead::One(ticket, found) => {

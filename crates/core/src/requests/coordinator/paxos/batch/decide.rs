@@ -11,7 +11,7 @@ use crate::{
     bug::Bug,
     limits::{BATCH_COMMIT_TRIES, LARGE_PATIENCE_MS, LATE_VOTE_BYTES, RELEASED_BATCHES},
     local::replica::{
-        Context, Growth, ObservedSlots,
+        Context, Growth, Leases, ObservedSlots,
         batch::{Unsettled, accept, answer, space_use},
         decision::may_answer_early,
     },
@@ -331,6 +331,11 @@ impl BatchProposer<'_> {
         };
         send(&named, (slot, number), commit(None), cx);
         send(&sent, (slot, number), commit(Some(batch)), cx);
+        // Clients may learn of the batch from now on, so a lease needs its writes in the records (rule R115).
+        let is_readable = cx.acceptor().has_just_entered(batch) && !is_large(batch, cx);
+        if !is_readable && !cx.config.bug.is(Bug::ReadBeforeEntered) {
+            Leases::of(cx).end(slot);
+        }
         // Longer waits are for slow owners. Without links to a majority, the slot would still be waiting when they are back.
         let is_linked = cx.tally(slot, job.level, owners.iter().copied()) >= cx.needed(slot, job.level.need);
         let failures = if is_linked { job.failures } else { 0 };

@@ -1,4 +1,4 @@
-//! The proposer of batches: proposals for several keys of a slot (rules R49 to R58, R73, R74, R80, R86 and R114). The acceptor is in `replica::paxos::batch`.
+//! The proposer of batches: proposals for several keys of a slot (rules R49 to R58, R73, R74, R80, R86, R114 and R115). The acceptor is in `replica::paxos::batch`.
 //!
 //! 1. *Run*: the requests in the queue of the slot run on this server's records.
 //! 2. *Check*: a majority promises for all keys that they have used, and confirms the records. Requests that write nothing end here.
@@ -14,6 +14,7 @@
 //! | `delay` | adaptive group commit |
 //! | `reads` | requests that only read, beside the queue |
 //! | `slot_checks`, `checked_reads` | the confirmation of a whole slot, and the reads that need nothing else |
+//! | `local_reads` | the reads that need only a lease |
 //! | `round` | one request to the owners, and their answers |
 //! | `check` | the check of a run, which is also the prepare |
 //! | `decide` | accept, commit and release |
@@ -37,6 +38,7 @@ mod flush;
 mod free_list;
 mod keys;
 mod large_turns;
+mod local_reads;
 mod pace;
 mod queue;
 mod reads;
@@ -51,6 +53,8 @@ mod sweep;
 
 pub use checked_reads::CheckedGets;
 pub(crate) use expire::ActiveExpiry;
+pub use local_reads::LeaseObstacle;
+pub(crate) use local_reads::OwnCopy;
 pub(crate) use reclaim::{FlushReclaimer, is_proposer};
 pub(crate) use renames::IntentFinder;
 pub use slot_checks::SlotCheckStats;
@@ -298,6 +302,7 @@ impl BatchProposer<'_> {
         {
             self.answered(number, silent, BatchAnswer::Refused, cx);
         }
+        self.renew_leases(cx);
         self.renew_reservations(cx);
         self.wake_queues(cx);
     }

@@ -14,13 +14,13 @@ use crate::{
     bug::Bug,
     limits::{BATCH_PAUSE_MS, BATCH_RUN_US, PARALLEL_READS, PAXOS_PATIENCE_MS},
     local::replica::{
-        Context,
+        Context, Leases,
         batch::{confirms_own, is_loading},
     },
     protocol::message::{
         BatchAnswer, BatchId, BatchRequest, Fitness, KeysQuestion, OpId, ProtocolLevel, Purpose,
     },
-    protocol::request::Acks,
+    protocol::request::{Acks, Level},
     protocol::task::{Members, Step},
     records::slot::Slot,
     requests::coordinator::{
@@ -82,8 +82,15 @@ fn spares_proposer(operation: &Operation) -> bool {
     matches!(&operation.kind, OperationKind::Rmw(rmw) if rmw.spares_proposer)
 }
 
+/// Only a client that accepts a lease asks for a level that is not strict.
+fn client_level(operation: &Operation) -> Level {
+    if let OperationKind::Rmw(rmw) = &operation.kind { rmw.client_level } else { operation.level }
+}
+
 /// How reads end here.
 pub(super) enum ReadsEnd {
+    /// Under a lease (rule R115).
+    Local(Results),
     Confirmed(Slot, Results),
     /// They must join the queue of this slot.
     Queued(Slot, Vec<OpId>),
@@ -167,6 +174,11 @@ impl ParallelReads {
         if run.writes() {
             return Some(ReadsEnd::Queued(slot, done.collect()));
         }
+        let mut levels = run.results.iter().map(|(op, _)| operations.get(*op).map_or(level, client_level));
+        if levels.all(|level| Leases::allow_read(slot, level, cx)) {
+            run.note_uses(cx);
+            return Some(ReadsEnd::Local(run.results));
+        }
         let terms = ReadTerms { slot, level, timeout_ms: deadline_ms.saturating_sub(cx.now.mono_ms) };
         if let Some(plan) = checks.plan(terms, undecided, cx) {
             run.note_uses(cx);
@@ -248,7 +260,12 @@ impl BatchProposer<'_> {
     pub(super) fn end_reads(&mut self, ended: Option<ReadsEnd>, cx: &mut Context<'_>) {
         let slots = &mut self.paxos.batches.reads.slots;
         match ended {
+            Some(ReadsEnd::Local(results)) => {
+                Leases::of(cx).stats.local += results.len() as u64;
+                self.answer(results, &Acks::new(), cx)
+            }
             Some(ReadsEnd::Confirmed(slot, results)) => {
+                Leases::of(cx).stats.quorum += results.len() as u64;
                 slots.entry(slot).and_modify(|it| it.failures = 0);
                 self.answer(results, &Acks::new(), cx)
             }
@@ -256,6 +273,7 @@ impl BatchProposer<'_> {
                 let forwarded =
                     reads.extract_if(.., |op| self.operations.get(*op).is_some_and(spares_proposer));
                 slots.entry(slot).or_default().forward(forwarded.collect(), cx);
+                Leases::of(cx).stats.quorum += reads.len() as u64;
                 reads.into_iter().for_each(|op| self.paxos.batches.push(slot, op, cx));
             }
             None => {}

@@ -4,8 +4,8 @@ use super::round::send;
 use crate::{
     base::ids::MemberNumber,
     bug::Bug,
-    limits::{HEDGE_READ_SILENT_MS, PAXOS_PATIENCE_MS, ROOTS_DIFFER_MS, SLOT_PROBE_MS},
-    local::replica::{Context, batch::SlotVersion},
+    limits::{HEDGE_READ_SILENT_MS, LEASE_TRIP_MS, PAXOS_PATIENCE_MS, ROOTS_DIFFER_MS, SLOT_PROBE_MS},
+    local::replica::{Context, Leases, batch::SlotVersion},
     protocol::message::{
         BatchAnswer, BatchId, BatchRequest, Body, ProtocolLevel, SlotCheck, SlotVerdict, Watermarks,
     },
@@ -22,8 +22,8 @@ use alloc::{boxed::Box, collections::BTreeMap, vec::Vec};
 /// Reads that have run, and wait for their check.
 #[derive(Debug)]
 pub(super) enum CheckedRead {
-    /// The caller has the values.
-    Values(Ticket),
+    /// The caller has so many values.
+    Values(Ticket, usize),
     /// A request with the record that it has found.
     One(Ticket, Box<(Request, Record)>),
     /// Changes that only read.
@@ -43,7 +43,7 @@ pub struct SlotCheckStats {
 #[derive(Debug)]
 pub(super) struct OpenCheck {
     pub(super) slot: Slot,
-    /// Empty in a probe.
+    /// Empty in a probe, and in the renewal of a lease.
     pub(super) reads: Vec<CheckedRead>,
     /// Monotonic milliseconds.
     pub(super) sent_ms: u64,
@@ -140,8 +140,10 @@ impl SlotChecks {
             return None;
         }
         let [owner] = confirming_owners(slot, level, self.avoided, cx)?[..] else { return None };
-        let plan =
-            CheckPlan::Send(SlotCheck { watermarks, root: cx.known_root(slot)?, undecided }, owner, level);
+        let wants_lease =
+            Leases::of(cx).is_wanted(slot, now_ms) && cx.liveness.fastest_ms(owner) <= LEASE_TRIP_MS;
+        let check = SlotCheck { watermarks, root: cx.known_root(slot)?, undecided, wants_lease };
+        let plan = CheckPlan::Send(check, owner, level);
         let Some(probes_ms) = &mut state.probes_ms else {
             return is_in_time(patience_ms(owner, cx)).then_some(plan);
         };
@@ -156,6 +158,13 @@ impl SlotChecks {
         self.carry_out(slot, plan, cx).reads.push(read);
     }
 
+    /// Sends a check without reads, if it asks for a lease.
+    pub(super) fn renew_lease(&mut self, slot: Slot, plan: CheckPlan, cx: &mut Context<'_>) {
+        if matches!(plan, CheckPlan::Send(check, ..) if check.wants_lease) {
+            self.carry_out(slot, plan, cx);
+        }
+    }
+
     /// The message joins the outbox at once, so that the owner gets it before the commit of a later batch.
     fn carry_out(&mut self, slot: Slot, plan: CheckPlan, cx: &mut Context<'_>) -> &mut OpenCheck {
         let (check, owner, level) = match plan {
@@ -166,6 +175,9 @@ impl SlotChecks {
         let latest =
             LatestCheck { number, outbox_index: cx.out.sends.len(), version: SlotVersion::of(slot, cx) };
         self.slots.entry(slot).or_default().latest = Some(latest);
+        if check.wants_lease {
+            Leases::of(cx).asked(slot, number, sent_ms);
+        }
         send(&[owner], (slot, number), BatchRequest::Check(check), cx);
         let (asked, until_ms) = (Members::from_slice(&[owner]), sent_ms + patience_ms(owner, cx));
         self.open.entry(number).or_insert(OpenCheck {
@@ -201,7 +213,11 @@ impl SlotChecks {
             _ => SlotVerdict::Unclear,
         };
         let state = self.slots.entry(open.slot).or_default();
-        if verdict == SlotVerdict::Same {
+        if verdict == SlotVerdict::Granted {
+            let from_ms = if cx.config.bug.is(Bug::LeaseFromAnswer) { cx.now.mono_ms } else { open.sent_ms };
+            Leases::of(cx).granted(open.slot, number, from_ms);
+        }
+        if matches!(verdict, SlotVerdict::Same | SlotVerdict::Granted) {
             (state.probes_ms, state.differs_ms) = (None, None);
             self.stats.confirmed += 1;
             return Some((open, true));
@@ -211,6 +227,7 @@ impl SlotChecks {
             cx.send(from, Some(open.slot), 0, Body::Behind);
             cx.queue_step(Step::Behind(open.slot));
         }
+        Leases::of(cx).check_failed(open.slot);
         self.avoided = Some(from);
         self.stats.failed += 1;
         Some((open, false))
