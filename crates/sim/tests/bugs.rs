@@ -294,6 +294,18 @@ fn the_checkers_of_namespaces_find_bugs() {
     }
 }
 
+/// The other bugs of slot checks and leases need rarer events, and have scenes in `core/tests/coordinator/batches`.
+#[test]
+#[ignore = "long: runs seeds until one finds the bug"]
+fn seeds_find_stale_reads_of_a_proposer() {
+    let of_leases = Bug::OF_LEASES.into_iter().filter(|bug| *bug != Bug::NewOwnersDoNotWait);
+    for bug in of_leases.chain([Bug::RootNotCompared, Bug::HeldBatchConfirmed]) {
+        let found = catch(bug, 1).unwrap_or_else(|| panic!("{bug:?}: no seed finds it")).report;
+        assert!(["lease", "serializable"].contains(&found.violations[0].checker), "{:?}", found.violations);
+        println!("{bug:?}: seed {}", found.seed);
+    }
+}
+
 #[test]
 fn an_injected_bug_leaves_the_fast_paths_on() {
     let (profile, bug) = (Profile::AppsHealthy, Bug::AckBeforeSync);

@@ -117,7 +117,7 @@ fn pass_some(profile: Profile, seeds: RangeInclusive<u64>) {
         );
     }
     assert!(
-        sum(|it| it.local_reads) > 10 * operations || profile != Profile::NamespacesLeases,
+        sum(|it| it.local_reads) > operations / 2 || profile != Profile::NamespacesLeases,
         "leases are held"
     );
     if profile.has_batches() {

@@ -67,7 +67,14 @@ pub fn plan(base: RunPlan) -> RunPlan {
 /// A lease needs calm to begin, so faults are rarer and shorter. Further ones are aimed at its holder.
 fn for_leases(mut plan: RunPlan) -> RunPlan {
     plan.weights[FaultKind::Operators as usize] *= u32::from(plan.shards.len() > 3);
-    RunPlan { gap_us: 5 * plan.gap_us, lasts_us: plan.lasts_us / 2, faults: FAULTS, ..plan }
+    // With cold lookups, commits wait behind the questions of other owners.
+    RunPlan {
+        cold: plan.seed % 4 == 3,
+        gap_us: 5 * plan.gap_us,
+        lasts_us: plan.lasts_us / 2,
+        faults: FAULTS,
+        ..plan
+    }
 }
 
 /// A run has only a few dozen faults, so those of disks get more weight.

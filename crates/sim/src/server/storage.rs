@@ -35,6 +35,8 @@ pub struct Disk {
     pub format: FormatVersion,
     /// For the checker: the level of the newest release by whose rules a process has worked on this folder.
     pub worked_at: ProtocolLevel,
+    /// Fast paths find records in memory even if other lookups wait.
+    pub has_fast_paths: bool,
     cold: bool,
     rng: Rng,
 }
@@ -47,6 +49,7 @@ pub struct ShardStore {
     cold: bool,
     /// Whether that of a missing key does too. In a real server, filters spare most of these waits.
     has_cold_misses: bool,
+    has_fast_paths: bool,
     /// If `cold`: the keys that were written in this step. Tasks that have waited for the same lookup rely on finding them.
     written: Vec<Vec<u8>>,
     /// Answers to lookups that must seem to come from the disk.
@@ -81,6 +84,7 @@ impl Disk {
             files: Files::new(rng.u64(..)),
             format: FormatVersion::OF_NEW,
             worked_at: ProtocolLevel::V2,
+            has_fast_paths: !cold,
             cold,
             rng,
         }
@@ -108,6 +112,7 @@ impl Disk {
             engine: Box::new(engine),
             cold,
             has_cold_misses: cold && !self.files.has_real_sizes,
+            has_fast_paths: self.has_fast_paths,
             written: Vec::new(),
             waiting: Vec::new(),
             jobs: 0,
@@ -301,7 +306,7 @@ impl Storage for ShardStore {
     }
 
     fn get_from_memory(&mut self, slot: Slot, key: &[u8]) -> Option<Bytes> {
-        let record = if self.cold { None } else { self.engine.get_from_memory(slot, key) };
+        let record = if self.has_fast_paths { self.engine.get_from_memory(slot, key) } else { None };
         record.inspect(|record| self.loaded_bytes += record.len() as u64)
     }
 

@@ -47,6 +47,8 @@ const RELAPSE_US: u64 = 20_000;
 const RELAPSES: u8 = 3;
 /// Longest time that a frame of a server that lags usually travels.
 const LAG_US: u64 = 500_000;
+/// An answer that takes this long is just in time for its slot check.
+const LATE_ANSWER_US: u64 = 45_000;
 /// How far beyond the usual bound a clock may jump.
 const BEYOND_US: u64 = 2_000_000;
 
@@ -91,14 +93,20 @@ impl World {
         }
     }
 
-    /// Pauses the holder of a lease, or closes its links, so that rivals begin at once. A grantor may restart within its grant.
+    /// Pauses the holder of a lease, delays what it receives, or closes its links, so that rivals begin at once. A grantor may then
+    /// restart within its grant.
     pub fn strike_holder(&mut self, holder: usize) {
-        if self.fault_rng.u8(..3) == 0 {
+        let kind = self.fault_rng.u8(..4);
+        if kind == 0 {
             return self.inflict(FaultKind::Pause, holder);
         }
         self.stats.faults += 1;
-        self.note(|| format!("the holder s{} is cut off", holder + 1));
+        self.note(|| format!("fault {kind} at the holder s{}", holder + 1));
         let (lasts, others) = (self.lasts_from(50_000), (0..self.servers.len()).filter(|it| *it != holder));
+        if kind == 1 {
+            let slowness = LATE_ANSWER_US / self.plan.style.delay_high_us;
+            return self.slow_for_a_while(&Vec::from_iter(others.map(|it| (it, holder))), slowness);
+        }
         for other in others.clone() {
             for (from, to) in [(holder, other), (other, holder)] {
                 let cut = self.network.cut(from, to, Cut::Swallow);
@@ -106,8 +114,12 @@ impl World {
             }
             self.break_link(holder, other);
         }
-        if self.fault_rng.bool() {
-            others.for_each(|other| self.halt_for(other, Stop::Clean, 1_000));
+        let others = Vec::from_iter(others.filter(|_| kind == 3));
+        if let Some(&restarted) = self.fault_rng.choice(&others) {
+            self.halt_for(restarted, Stop::Clean, 1_000);
+            for &peer in others.iter().filter(|it| **it != restarted) {
+                self.queue.after(12_000, Event::Reconnect { a: peer.min(restarted), b: peer.max(restarted) });
+            }
         }
     }
 

@@ -23,7 +23,7 @@ const RECENT_MS: u64 = 1_000;
 const OFF_PER_MILLE: u32 = 2;
 
 /// Per mille of a holder's ticks after which it is paused or cut off.
-const STRIKES_PER_MILLE: u32 = 25;
+const STRIKES_PER_MILLE: u32 = 60;
 
 /// A client at every server, also at a paused one, that only takes reads which need no message.
 #[derive(Debug)]

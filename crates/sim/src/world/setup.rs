@@ -110,6 +110,7 @@ pub fn new_server(plan: &RunPlan, index: usize, record: &LayoutRecord, rng: &mut
     let disk = Disk::new(plan.cold, stream(plan.seed, "disk", index as u64));
     let mut server = SimServer::new(config, disk, clock);
     server.allows_leases = plan.local_reads || plan.freezes_clocks;
+    server.disk.has_fast_paths |= plan.local_reads;
     server.quotas.extend(plan.quota.clone());
     if member.is_some() {
         server.disk.format = Releases::first_format(plan);
