@@ -8,15 +8,16 @@ use clockwise_core::{
     time::hlc::{Now, steady_ms},
     time::timekeeper::{self, Judgement, Pong, Timekeeper},
 };
+use rustix::time::{ClockId, clock_gettime};
 use std::{
     sync::atomic::{AtomicI64, AtomicU64, Ordering},
-    time::{Instant, SystemTime, UNIX_EPOCH},
+    time::{SystemTime, UNIX_EPOCH},
 };
 
 /// Reads the machine's clocks. All shards of a server share it.
 #[derive(Debug)]
 pub(crate) struct Clock {
-    started: Instant,
+    started_us: u64,
     /// How far the server's time is ahead of the monotonic clock, in milliseconds.
     ahead_ms: AtomicI64,
     /// The latest time that was returned, in milliseconds. After a small step back of the clock it is returned again,
@@ -41,7 +42,7 @@ impl Clock {
     pub(crate) fn start() -> Clock {
         let timekeeper = Timekeeper::new(0, wall_ms());
         Clock {
-            started: Instant::now(),
+            started_us: since_boot_us(),
             ahead_ms: AtomicI64::new(timekeeper.ahead_ms()),
             latest_ms: AtomicU64::new(0),
             timekeeper: Mutex::new(timekeeper),
@@ -55,12 +56,12 @@ impl Clock {
 
     /// Monotonic milliseconds since the start. Cheaper than `read`.
     pub(crate) fn mono_ms(&self) -> u64 {
-        u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
+        since_boot_us().saturating_sub(self.started_us) / 1000
     }
 
     /// Like `read`, but reuses the wall clock of `last` within the same millisecond.
     pub(crate) fn read_after(&self, last: Option<Now>) -> Reading {
-        let mono_us = u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX);
+        let mono_us = since_boot_us().saturating_sub(self.started_us);
         let mono_ms = mono_us / 1000;
         let machine_ms =
             last.filter(|last| last.mono_ms == mono_ms).map_or_else(wall_ms, |last| last.machine_ms);
@@ -122,6 +123,18 @@ impl Clock {
         let mono_ms = self.read().now.mono_ms;
         self.timekeeper.lock().off_ms(mono_ms).collect()
     }
+}
+
+/// A monotonic clock that counts a suspend, as leases demand (rule R115). `Instant` does not.
+#[inline]
+fn since_boot_us() -> u64 {
+    #[cfg(target_os = "linux")]
+    const CLOCK: ClockId = ClockId::Boottime;
+    // On macOS this clock goes on while the system sleeps.
+    #[cfg(not(target_os = "linux"))]
+    const CLOCK: ClockId = ClockId::Monotonic;
+    let now = clock_gettime(CLOCK);
+    now.tv_sec as u64 * 1_000_000 + now.tv_nsec as u64 / 1_000
 }
 
 /// What the machine's wall clock shows, right or wrong, in milliseconds since the Unix epoch; 0 for a clock that is set

@@ -1,4 +1,4 @@
-//! The names of namespaces, and the passwords that tools make for their users.
+//! The names and modes of namespaces, and the passwords that tools make for their users.
 
 use crate::error::echo;
 use alloc::{format, string::String};
@@ -28,6 +28,33 @@ pub fn check_name(name: &str) -> Result<(), String> {
         "'{}' is no name for a namespace: take 1 to {NAME_BYTES} letters, digits, '-', '_' and '.', with a letter or digit first",
         echo(name.as_bytes())
     ))
+}
+
+/// Who answers the reads of a namespace.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum ReadMode {
+    /// Two owners together. That needs no clock.
+    #[default]
+    Quorum,
+    /// The proposer alone, under a lease.
+    Local,
+}
+
+impl ReadMode {
+    /// The text that [`ReadMode::parse`] reads.
+    pub fn text(self) -> &'static str {
+        match self {
+            ReadMode::Quorum => "quorum",
+            ReadMode::Local => "local",
+        }
+    }
+
+    /// Ignores case. The error has no code.
+    pub fn parse(text: &str) -> Result<ReadMode, String> {
+        let found =
+            [ReadMode::Quorum, ReadMode::Local].into_iter().find(|it| text.eq_ignore_ascii_case(it.text()));
+        found.ok_or_else(|| format!("'{}' is no mode of reads: take quorum or local", echo(text.as_bytes())))
+    }
 }
 
 /// The reply to a client that names a namespace which the cluster lacks.

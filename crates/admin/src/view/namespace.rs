@@ -16,6 +16,8 @@ pub struct NamespaceView {
     pub max_bytes: Option<u64>,
     /// Which keys go at that limit: `none`, `volatile`, `all`, or Redis' name for LRU or LFU.
     pub eviction: String,
+    /// Who answers its reads: `quorum` or `local`. Empty from a server of 0.5.
+    pub reads: String,
     /// The letters of `notify-keyspace-events`.
     pub events: String,
     /// Its id before any replacement of its content.

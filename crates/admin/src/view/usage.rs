@@ -36,6 +36,9 @@ pub struct NamespaceUsage {
     pub evicts_any_key: bool,
     /// Whether writes are refused for the limit.
     pub full: bool,
+    /// Why its reads are not local although that is switched on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub not_local: Option<String>,
 }
 
 impl NamespaceUsage {
@@ -56,5 +59,6 @@ impl NamespaceUsage {
         self.errors = self.errors.saturating_add(part.errors);
         self.errors_per_s += part.errors_per_s;
         self.full |= part.full;
+        self.not_local = self.not_local.take().or_else(|| part.not_local.clone());
     }
 }

@@ -8,6 +8,7 @@ use clockwise_core::{
     local::eviction::Eviction,
     records::slot::Slot,
 };
+use clockwise_wire::namespace::ReadMode;
 use clockwise_wire::resp::Args;
 
 /// A Redis command that one server answers from its own state.
@@ -67,13 +68,15 @@ pub enum NamespaceCommand {
     Use(Option<String>),
 }
 
-/// The limits that a command gives a namespace. `None` leaves one as it is.
+/// The limits and modes that a command gives a namespace. `None` leaves one as it is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct NamespaceLimits {
     /// `MAXBYTES`. `Some(None)` lifts the limit.
     pub max_bytes: Option<Option<u64>>,
     /// `EVICTION`.
     pub eviction: Option<Eviction>,
+    /// `READS`.
+    pub reads: Option<ReadMode>,
 }
 
 /// A command that shows or changes settings.

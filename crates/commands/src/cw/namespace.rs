@@ -11,11 +11,11 @@ use clockwise_core::local::eviction::Eviction;
 use clockwise_wire::{
     decimal,
     error::{WireError, echo},
-    namespace::check_name,
+    namespace::{ReadMode, check_name},
     resp::Args,
 };
 
-const OPTIONS: &str = "name [PASSWORD password] [MAXBYTES bytes] [EVICTION policy]";
+const OPTIONS: &str = "name [PASSWORD password] [MAXBYTES bytes] [EVICTION policy] [READS QUORUM|LOCAL]";
 
 const fn row(name: &'static str, summary: &'static str) -> CommandSpec {
     subcommand(name, Group::Cluster, ADMIN)
@@ -98,6 +98,7 @@ fn with_options(
             () if is(word, "eviction") => {
                 limits.eviction = Some(Eviction::parse(&echo(&value)).map_err(refusal)?)
             }
+            () if is(word, "reads") => limits.reads = Some(ReadMode::parse(&echo(&value)).map_err(refusal)?),
             () => return Err(syntax()),
         }
     }

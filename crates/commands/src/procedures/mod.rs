@@ -28,7 +28,7 @@ pub use scan::{KeyFilter, KeySelection, ScanGoal};
 pub(crate) use single::procedure_of;
 
 use crate::{
-    Call, Change, ChangeResult, Command, Cursor, KeyRead, Keys, Pop,
+    Call, Change, ChangeResult, Command, Cursor, KeyRead, Keys, Pop, Steps,
     runner::{Environment, ReadFor, Runner},
 };
 use alloc::boxed::Box;
@@ -45,10 +45,19 @@ use slot_keys::SlotKeys;
 impl Runner {
     /// A command that names its keys. `None`: only a server can execute the command.
     pub fn of_command(command: Command, env: Environment) -> Option<Runner> {
-        if SlotKeys::runs(&command, &env) {
-            return Some(Runner::new(Box::new(SlotKeys::new(command)), env));
-        }
-        Some(Runner::new(procedure_of(command, &env)?, env))
+        let only_reads = match &command {
+            Command::Get { .. }
+            | Command::Read { .. }
+            | Command::Exists { .. }
+            | Command::MultiGet { .. } => true,
+            Command::Steps(steps @ (Steps::Derive(_) | Steps::Sort(_))) => !steps.writes(),
+            _ => false,
+        };
+        let procedure = match SlotKeys::runs(&command, &env) {
+            true => Box::new(SlotKeys::new(command)),
+            false => procedure_of(command, &env)?,
+        };
+        Some(Runner::new(procedure, env).accepting_lease(only_reads))
     }
 
     /// Goes on with a change of `key` whose encoded result says that it was too large. A transaction ends with several results.
@@ -67,7 +76,7 @@ impl Runner {
 
     /// Goes on with a read that has found the root of a collection in pages.
     pub fn after_root(key: Bytes, read: KeyRead, root: Entry, env: Environment) -> Runner {
-        Runner::new(Box::new(reading::KeyReading::new(key, read, Some(root))), env)
+        Runner::new(Box::new(reading::KeyReading::new(key, read, Some(root))), env).accepting_lease(true)
     }
 
     /// A reply that needs all items of a key. `hidden`: the root to read, if a newer sibling hides it.
@@ -95,10 +104,13 @@ impl Runner {
             let (key, change) = call.as_change().expect("only such commands share a round");
             GroupMember::new(call, key.clone(), change)
         });
-        match env.is_namespaced() {
-            true => Runner::new(Box::new(ordered_round::OrderedRound::new(members.collect())), env),
-            false => Runner::new(Box::new(CommandGroup::new(members.collect(), Cohesion::Pipeline)), env),
+        if !env.is_namespaced() {
+            return Runner::new(Box::new(CommandGroup::new(members.collect(), Cohesion::Pipeline)), env);
         }
+        let mut only_reads = true;
+        let round =
+            ordered_round::OrderedRound::new(members.inspect(|it| only_reads &= !it.writes).collect());
+        Runner::new(Box::new(round), env).accepting_lease(only_reads)
     }
 
     /// A command that goes through the keys.

@@ -44,6 +44,8 @@ pub struct Environment {
     pub database: Database,
     /// Whether the user may list and delete all keys of its namespace.
     pub has_all_keys: bool,
+    /// In a namespace: the connection's read level is not strict, so a lease may answer commands that only read (rule R115).
+    pub accepts_lease: bool,
     /// In a namespace: the number of the command's first write. Without one, no write with an unknown outcome is repeated.
     pub number: Option<WriteNumber>,
     /// Random, and different for each command.
@@ -87,6 +89,7 @@ impl Environment {
             refuses_pieces: false,
             database: Database::ZERO,
             has_all_keys: true,
+            accepts_lease: false,
             number: None,
             seed,
             bug: Bug::None,
@@ -98,6 +101,7 @@ impl Environment {
     pub fn within(mut self, database: Database) -> Environment {
         self.database = database;
         if self.is_namespaced() {
+            self.accepts_lease = !self.read.strict;
             self.read = self.read.at_least_majority(self.replicas);
             self.write = self.write.at_least_majority(self.replicas);
         }

@@ -116,9 +116,16 @@ impl Runner {
         runner
     }
 
+    /// Lets a lease answer the requests, if the connection allows that. No write may depend on the results (rule R115).
+    pub(crate) fn accepting_lease(mut self, only_reads: bool) -> Runner {
+        self.requests.accepts_lease = only_reads && self.cx.env.accepts_lease;
+        self
+    }
+
     /// Makes the command read these keys as `WATCH` does, so that it returns nothing older than the watch has seen.
     pub fn watching(mut self, watched: &Watched) -> Runner {
         self.requests.watched = watched.clone();
+        self.requests.accepts_lease &= watched.is_empty();
         self
     }
 

@@ -164,12 +164,15 @@ pub(super) struct OpenRequests {
     pub(super) may_have_applied: bool,
     /// The keys that the connection watches.
     pub(super) watched: Watched,
+    /// The requests are not strict, which tells `core` that a lease may answer them.
+    pub(super) accepts_lease: bool,
 }
 
 impl OpenRequests {
     pub(super) fn add(&mut self, caller: Caller, query: Query, cx: &RunContext) {
         let (env, mut guards, mut piece, mut awaited) = (&cx.env, None, None, Vec::new());
         let request = |key, op, level| Request { key, op, level, timeout_ms: env.timeout_ms };
+        let relaxed = |level: Level| Level { strict: level.strict && !self.accepts_lease, ..level };
         let detail = match query {
             Query::Read(_, ReadFor::ClientValue) => Detail::ValueOnly,
             Query::UncountedDelete(_) => Detail::Uncounted,
@@ -179,7 +182,7 @@ impl OpenRequests {
             Query::Read(key, purpose) => {
                 let level =
                     env.level_of(purpose, self.watched.get(&key).is_some_and(|watch| !watch.is_sloppy()));
-                (Dispatch::Request(request(key, Op::Get, level)), Impact::Read)
+                (Dispatch::Request(request(key, Op::Get, relaxed(level))), Impact::Read)
             }
             Query::Write(key, op) => {
                 assert!(!cx.guards.cover(&key, env.allows_batches), "a plain write cannot carry guards");
@@ -195,7 +198,7 @@ impl OpenRequests {
             }
             Query::Change(key, change, Impact::Unseen) => {
                 let change = encode_unseen(&change, env);
-                (Dispatch::Unseen(request(key, Op::Rmw { change }, Level::MAJORITY)), Impact::Unseen)
+                (Dispatch::Unseen(request(key, Op::Rmw { change }, relaxed(Level::MAJORITY))), Impact::Unseen)
             }
             Query::Change(key, mut change, impact) => {
                 if cx.guards.cover(&key, env.allows_batches) {
@@ -493,10 +496,11 @@ fn awaiting(key: Bytes, change: &Change, impact: Impact, env: &Environment) -> D
     }
 }
 
-/// Whether an unseen change has only commands, which are reads then. A script may take long.
-fn is_short_read(change: &Change) -> bool {
+/// Whether an unseen change has only commands, which are reads then, and scripts that cannot write.
+fn is_read(change: &Change) -> bool {
     match change.target().1 {
-        Change::Transaction(changes) => changes.iter().all(is_short_read),
+        Change::Transaction(changes) => changes.iter().all(is_read),
+        Change::Eval(script) => script.reads_only,
         Change::Paged(paged) => matches!(**paged, PagedChange::Read { .. } | PagedChange::Fetch { .. }),
         other => matches!(other, Change::Command(_) | Change::IfResultsFit { .. }),
     }
@@ -508,7 +512,7 @@ fn encode_unseen(change: &Change, env: &Environment) -> Bytes {
     let is_declared = env.is_namespaced()
         && env.level >= ProtocolLevel::V11
         && encoded.len() < Sizes::SMALL.change_bytes
-        && is_short_read(change);
+        && is_read(change);
     if is_declared { [&[READ_ONLY], &encoded[..]].concat().into() } else { encoded }
 }
 

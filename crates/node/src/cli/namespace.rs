@@ -16,6 +16,7 @@ use clockwise_admin::{
     survey::{Survey, ask_first},
     view::{NamespaceUsage, NamespaceView, SentinelView},
 };
+use clockwise_wire::namespace::ReadMode;
 use serde_json::json;
 use std::{
     io::{self, IsTerminal},
@@ -45,8 +46,8 @@ enum NamespaceAction {
     Add(NamespaceFlags),
     /// Show all namespaces with their keys, size, load, errors and servers
     List(ReportFlags),
-    /// Change the limit or the password of a namespace
-    #[command(group(ArgGroup::new("change").required(true).multiple(true).args(["max_size", "eviction", "new_password", "new_password_file"])))]
+    /// Change the limit, the mode of reads or the password of a namespace
+    #[command(group(ArgGroup::new("change").required(true).multiple(true).args(["max_size", "eviction", "reads", "new_password", "new_password_file"])))]
     Set {
         /// Replace the passwords of the namespace's own user, and print the new URL
         #[arg(long)]
@@ -82,6 +83,10 @@ struct NamespaceFlags {
     /// that were written first
     #[arg(long, value_name = "POLICY", value_parser = Eviction::parse)]
     eviction: Option<Eviction>,
+    /// Who answers reads: quorum, two owners together; or local, one owner alone, which assumes that clocks run. A new
+    /// namespace has quorum
+    #[arg(long, value_name = "MODE", value_parser = ReadMode::parse)]
+    reads: Option<ReadMode>,
     #[command(flatten)]
     source: PasswordSource,
     #[command(flatten)]
@@ -112,13 +117,14 @@ impl NamespaceCommands {
 impl NamespaceFlags {
     /// Sends the subcommand, and prints what is `done`.
     fn apply(&self, (subcommand, done): (&str, &str), sets_password: bool) -> CommandResult<Client> {
-        let NamespaceFlags { name, max_size, eviction, source, report } = self;
+        let NamespaceFlags { name, max_size, eviction, reads, source, report } = self;
         let password = sets_password.then(|| source.read_for(Some(name))).transpose()?;
         let max_bytes = max_size.map(|bytes| bytes.to_string());
         let mut words = vec!["CW.NAMESPACE", subcommand, name];
         words.extend(password.iter().flat_map(|password| ["PASSWORD", &password.text]));
         words.extend(max_bytes.iter().flat_map(|bytes| ["MAXBYTES", bytes]));
         words.extend(eviction.iter().flat_map(|eviction| ["EVICTION", eviction.text()]));
+        words.extend(reads.iter().flat_map(|reads| ["READS", reads.text()]));
         let scheme = if report.server.connector()?.is_some() { "rediss" } else { "redis" };
         let mut client = edit(report, &words)?;
         let text = format!("the namespace {name} is {done}");
@@ -226,13 +232,23 @@ fn list(report: &ReportFlags) -> CommandResult<()> {
         "proposer",
         "owners",
     ];
+    let mut notes = String::new();
     let (mut rows, mut objects) = (vec![heads.map(str::to_owned).to_vec()], Vec::new());
     for (view, usage) in survey(report)? {
         let (mut object, figures) = (json!(view), json!(usage));
-        for field in ["keys", "bytes", "commands_per_s", "cpu_cores", "errors", "errors_per_s", "full"] {
+        for field in
+            ["keys", "bytes", "commands_per_s", "cpu_cores", "errors", "errors_per_s", "full", "not_local"]
+        {
             object[field] = figures[field].clone();
         }
         objects.push(object);
+        match usage.as_ref().and_then(|it| it.not_local.as_ref()) {
+            Some(why) => notes += &format!("\n{}: reads are not local at present, because {why}", view.name),
+            None if view.reads == ReadMode::Local.text() => {
+                notes += &format!("\n{}: reads are local", view.name)
+            }
+            None => {}
+        }
         let cell = |show: fn(&NamespaceUsage) -> String| usage.as_ref().map_or("?".to_owned(), show);
         rows.push(vec![
             view.name,
@@ -249,7 +265,7 @@ fn list(report: &ReportFlags) -> CommandResult<()> {
     }
     report.print(objects.into(), || match rows.len() {
         1 => "there is no namespace: `clockwise namespace add NAME` makes one".to_owned(),
-        _ => columns(&rows).trim_end().to_owned(),
+        _ => columns(&rows).trim_end().to_owned() + &notes,
     })
 }
 

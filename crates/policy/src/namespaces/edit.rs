@@ -87,6 +87,7 @@ impl NamespaceEdit {
         }
         entry.max_bytes = limits.max_bytes.unwrap_or(entry.max_bytes);
         entry.eviction = limits.eviction.unwrap_or(entry.eviction);
+        entry.reads = limits.reads.unwrap_or(entry.reads);
         namespaces.insert(entry);
         Ok(())
     }
@@ -110,6 +111,7 @@ impl NamespaceEdit {
         text.extend(password.as_ref().map(|_| " password (redacted)"));
         text.extend(limits.max_bytes.map(|bytes| format!(" maxbytes {}", bytes.unwrap_or(0))));
         text.extend(limits.eviction.map(|eviction| format!(" eviction {}", eviction.text())));
+        text.extend(limits.reads.map(|reads| format!(" reads {}", reads.text())));
         text
     }
 }

@@ -4,6 +4,7 @@ use clockwise_core::{
     base::small_map::SmallMap, changes::events::EventFlags, local::eviction::Eviction,
     records::key::Namespace,
 };
+use clockwise_wire::namespace::ReadMode;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::{collections::BTreeMap, sync::Arc};
@@ -19,6 +20,8 @@ pub struct NamespaceEntry {
     pub max_bytes: Option<u64>,
     /// Which keys go at that limit.
     pub eviction: Eviction,
+    /// Who answers its reads.
+    pub reads: ReadMode,
     /// `notify-keyspace-events`.
     pub events: EventFlags,
     /// The id with which it was made. A replacement of its content gives it another id, and keeps this one.
@@ -41,6 +44,7 @@ impl NamespaceEntry {
             namespace,
             max_bytes: None,
             eviction: Eviction::None,
+            reads: ReadMode::default(),
             events: EventFlags::default(),
             first_id: namespace.id(),
             staged_for: None,
@@ -135,6 +139,8 @@ struct StoredEntry {
     #[serde(skip_serializing_if = "Option::is_none")]
     max_bytes: Option<u64>,
     eviction: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reads: Option<String>,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     events: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -148,8 +154,17 @@ struct StoredEntry {
 impl From<Namespaces> for StoredList {
     fn from(namespaces: Namespaces) -> StoredList {
         let live = namespaces.iter().map(|entry| {
-            let NamespaceEntry { name, namespace, max_bytes, eviction, events, first_id, staged_for, later } =
-                NamespaceEntry::clone(entry);
+            let NamespaceEntry {
+                name,
+                namespace,
+                max_bytes,
+                eviction,
+                reads,
+                events,
+                first_id,
+                staged_for,
+                later,
+            } = NamespaceEntry::clone(entry);
             let (id, slot, eviction) = (namespace.id(), namespace.slot_number(), eviction.text().to_owned());
             let first_id = Some(first_id).filter(|it| *it != id);
             (
@@ -159,6 +174,7 @@ impl From<Namespaces> for StoredList {
                     slot,
                     max_bytes,
                     eviction,
+                    reads: (reads != ReadMode::default()).then(|| reads.text().to_owned()),
                     events: events.text(),
                     first_id,
                     staged_for,
@@ -178,8 +194,10 @@ impl TryFrom<StoredList> for Namespaces {
     fn try_from(stored: StoredList) -> Result<Namespaces, String> {
         let place = |id, slot| Namespace::new(id, slot).ok_or("a namespace has an invalid id or slot");
         let mut namespaces = Namespaces { last_id: stored.last_id, ..Namespaces::default() };
-        for (name, StoredEntry { id, slot, max_bytes, eviction, events, first_id, staged_for, later }) in
-            stored.live
+        for (
+            name,
+            StoredEntry { id, slot, max_bytes, eviction, reads, events, first_id, staged_for, later },
+        ) in stored.live
         {
             let events =
                 EventFlags::parse(events.as_bytes()).ok_or("a namespace has unknown keyspace events")?;
@@ -189,6 +207,7 @@ impl TryFrom<StoredList> for Namespaces {
                 namespace,
                 max_bytes,
                 eviction,
+                reads: reads.as_deref().map_or(Ok(ReadMode::default()), ReadMode::parse)?,
                 events,
                 first_id: first_id.unwrap_or(id),
                 staged_for,

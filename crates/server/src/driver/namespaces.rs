@@ -12,8 +12,10 @@ use clockwise_core::{
     local::eviction::{Eviction, Quota, UseScope, UseTracking},
     records::key::{Databases, Namespace},
     records::{slot::Slot, storage::Storage},
+    shard::LeaseObstacle,
 };
 use clockwise_policy::{NamespaceEntry, Namespaces};
+use clockwise_wire::namespace::ReadMode;
 use std::{mem::replace, sync::Arc};
 use tokio::task::{JoinHandle, spawn_local};
 
@@ -85,6 +87,15 @@ fn sketches(namespaces: &Namespaces, cluster: Eviction, memory_bytes: usize) -> 
         .collect()
 }
 
+fn describe(obstacle: LeaseObstacle) -> &'static str {
+    match obstacle {
+        LeaseObstacle::OlderMember => "a member runs a release before 0.6",
+        LeaseObstacle::Owners => "it does not have three owners",
+        LeaseObstacle::LayoutChange => "the layout is changing",
+        LeaseObstacle::Distance => "no other owner answers its proposer within 60 ms",
+    }
+}
+
 impl Driver {
     /// The policy has changed, or `core` has started. `eviction` is the cluster's setting.
     pub(super) fn follow_namespaces(&mut self, eviction: Eviction) {
@@ -117,7 +128,20 @@ impl Driver {
         (own.live, own.removed, own.applies) = (live.iter().map(|it| it.namespace).collect(), removed, None);
         own.by_slot = vec![None; own.live.iter().max().map_or(0, |last| usize::from(last.slot_number()) + 1)];
         own.live.iter().for_each(|it| own.by_slot[usize::from(it.slot_number())] = Some(*it));
+        self.follow_read_modes();
         self.publish_proposers();
+    }
+
+    /// Tells `core` which namespaces have local reads. A server that is about to stop lets its leases run out, so that no grant holds up
+    /// the next proposer.
+    pub(crate) fn follow_read_modes(&mut self) {
+        let policy = self.shared.policy.current();
+        let is_local = |it: &&Namespace| {
+            policy.namespaces.find(**it).is_some_and(|it| it.reads == ReadMode::Local)
+                && !self.shared.lifecycle.stopping()
+        };
+        let slots: Vec<Slot> = self.namespaces.live.iter().filter(is_local).map(|it| (*it).into()).collect();
+        self.core.iter_mut().for_each(|core| core.set_local_reads(&slots));
     }
 
     fn publish_proposers(&mut self) {
@@ -125,6 +149,18 @@ impl Driver {
         for &namespace in &self.namespaces.live {
             let proposer = core.proposer_of(namespace, self.reading.now, &mut self.store, &mut self.outbox);
             self.shared.admin.namespace_usage.set_proposer(namespace, proposer);
+            let obstacle = if !core.has_local_reads(namespace.into()) {
+                None
+            } else if self.shared.run_time.requests().read.strict {
+                Some("the default read level is strict")
+            } else {
+                core.lease_obstacle(namespace.into(), self.reading.now, &mut self.store, &mut self.outbox)
+                    .map(describe)
+            };
+            self.shared
+                .admin
+                .namespace_usage
+                .update(namespace, |it| it.not_local = obstacle.map(str::to_owned));
         }
     }
 

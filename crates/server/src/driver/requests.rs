@@ -165,6 +165,27 @@ impl Driver {
         Some(value)
     }
 
+    /// Whether this shard has a namespace, and its reads are local.
+    #[inline]
+    pub(crate) fn has_local_reads(&self, slot: Slot) -> bool {
+        !self.stopping && self.core().is_some_and(|core| core.has_local_reads(slot))
+    }
+
+    /// Like [`Driver::value_from_memory`], in a namespace with local reads.
+    #[inline]
+    pub(crate) fn value_under_lease(
+        &mut self,
+        slot: Slot,
+        key: &[u8],
+        level: Level,
+    ) -> Option<Option<Bytes>> {
+        let (core, now) = (self.core.as_mut()?, self.reading.now);
+        let value = core.value_under_lease(slot, key, level, now, &mut self.store, &mut self.outbox)?;
+        self.admission.ended(false, 0, now.mono_ms);
+        self.admission.pace.ended(0);
+        Some(value)
+    }
+
     /// See [`Shard::on_checked_gets`](clockwise_core::shard::Shard::on_checked_gets). `None` too if another shard has the namespace.
     pub(crate) fn submit_checked_gets(
         &mut self,

@@ -16,15 +16,17 @@ use crate::{
     shared::Shared,
     threads::{ControlQueue, Exit, ShardMessage},
 };
-use clockwise_core::{membership::witness::Process, records::storage::record_time};
+use clockwise_core::{limits::GRANT_MS, membership::witness::Process, records::storage::record_time};
 use clockwise_policy::PolicyRecord;
 use clockwise_store::{OpenError, Opened, Options, RecoveryReport};
+use clockwise_wire::namespace::ReadMode;
 use socket2::{Domain, Protocol, Socket, Type};
 use std::{
     fmt, io,
     net::{SocketAddr, TcpListener},
     sync::Arc,
     thread::{self, JoinHandle},
+    time::Duration,
 };
 
 /// Why a server does not start.
@@ -235,6 +237,10 @@ fn start_threads(
 fn supervise(shared: &Arc<Shared>, threads: Threads) {
     shared.lifecycle.wait_for_stop();
     let grace = shared.admin.blocked.grace(shared.clock.read().now.mono_ms);
+    if shared.policy.current().namespaces.iter().any(|it| it.reads == ReadMode::Local) {
+        shared.mailboxes.broadcast(|| ShardMessage::EndLeases);
+        shared.lifecycle.wait_for_failure(Duration::from_millis(GRANT_MS));
+    }
     if !grace.is_zero() && shared.lifecycle.failure().is_none() {
         // No new connection is accepted, so Sentinel must name the successor at once.
         shared.mailboxes[0].post(ShardMessage::Announcement);

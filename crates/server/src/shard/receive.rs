@@ -114,6 +114,7 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::Script(namespace, text) => driver().share_script(namespace, text),
         ShardMessage::Bus(namespace, request) => driver().ask_bus(namespace, *request),
         ShardMessage::CallReply(to, cell, reply) => driver().send_pubsub(&[to], cell, reply),
+        ShardMessage::EndLeases => driver().follow_read_modes(),
         ShardMessage::CopyLimit => driver().limit_copies(),
         ShardMessage::Record(record) => on_record(shard, record, false),
         ShardMessage::Joined(record) => on_record(shard, record, true),

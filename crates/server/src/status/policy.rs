@@ -47,6 +47,7 @@ pub(crate) fn namespaces(shared: &Shared) -> Vec<NamespaceView> {
             slot: entry.namespace.slot_number(),
             max_bytes: entry.max_bytes,
             eviction: entry.eviction.text().to_owned(),
+            reads: entry.reads.text().to_owned(),
             events: entry.events.text(),
             first_id: entry.first_id,
             staged_for: entry.staged_for.clone(),

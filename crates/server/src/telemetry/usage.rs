@@ -63,7 +63,7 @@ impl UsageBoard {
                 max_bytes: entry.max_bytes,
                 evicts_any_key: matches!(entry.eviction, Eviction::All | Eviction::AllBy(_)),
                 full: row.usage.full && entry.max_bytes.is_some(),
-                ..row.usage
+                ..row.usage.clone()
             })
         };
         self.0.lock().iter().filter_map(named).collect()

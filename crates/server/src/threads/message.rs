@@ -89,6 +89,8 @@ pub(crate) enum ShardMessage {
     PolicyRequest(Box<Request>),
     /// The rate limit for copying slots has changed.
     CopyLimit,
+    /// The server is about to stop, so its read leases must run out.
+    EndLeases,
     /// A client asks for a list of all connections.
     ListClients(Box<ClientListQuery>),
     /// The HTTP thread asks for the lines of `CLIENT LIST`.

@@ -1,6 +1,7 @@
 //! Namespaces as operators and applications meet them: commands, logins, ports and isolation.
 
 mod isolation;
+mod local_reads;
 mod logins;
 mod messages;
 mod notifications;

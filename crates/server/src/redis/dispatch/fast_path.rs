@@ -8,10 +8,10 @@ use crate::{
     redis::{
         connection::{Pending, PendingRun, PendingWork, Ready, raise_estimate},
         render::ReplyKind,
-        requests::{Handler, continuation, held, set_expire},
+        requests::{GET_POSITION, Handler, continuation, held, set_expire},
         session::{Silence, lacking_level, protocol_level},
     },
-    telemetry::metrics::SlowReason,
+    telemetry::{metrics::SlowReason, namespace_clients::Total},
     threads::Seq,
 };
 use bytes::{Buf, Bytes, BytesMut};
@@ -204,15 +204,12 @@ impl Handler<'_> {
     pub(crate) fn try_get(&mut self, input: &[u8]) -> Option<usize> {
         let level = self.client.session.read;
         let (key, length) = RequestParser::leading_get(input)?;
-        if !self.needs_one(level) || !self.client.session.login.may_get(key) {
-            return None;
-        }
         let database = self.client.session.database;
         if database != Database::ZERO {
             return self.answer_get_in(database, key).map(|()| length);
         }
         // A key that must be escaped is left to the parser.
-        if key::is_hidden(key) {
+        if !self.needs_one(level) || !self.client.session.login.may_get(key) || key::is_hidden(key) {
             return None;
         }
         self.answer_get(key).map(|()| length)
@@ -230,10 +227,33 @@ impl Handler<'_> {
 
     #[inline(never)]
     fn answer_get_in(&mut self, database: Database, key: &[u8]) -> Option<()> {
-        if database.namespace().is_some() {
+        if !self.client.session.login.may_get(key) {
             return None;
         }
-        self.answer_get(&key::stored(database, Bytes::copy_from_slice(key)))
+        match database.namespace() {
+            Some(namespace) => self.answer_local_get(namespace.into(), key),
+            None if !self.needs_one(self.client.session.read) => None,
+            None => self.answer_get(&key::stored(database, Bytes::copy_from_slice(key))),
+        }
+    }
+
+    /// Answers a `GET` in a namespace under a lease (rule R115). No earlier command may be open, because it could see a later state.
+    #[inline(always)]
+    fn answer_local_get(&mut self, slot: Slot, name: &[u8]) -> Option<()> {
+        if !self.driver.has_local_reads(slot) || !self.client.replies.is_empty() {
+            return None;
+        }
+        self.allows_fast_path(Demand::READ).ok()?;
+        let key = key::hidden(self.client.session.database, name);
+        let value = self.driver.value_under_lease(slot, &key, self.client.session.read)?;
+        let begin = self.client.output.buffer().len();
+        self.answer_value(&key, value)?;
+        if let Some(counters) = self.client.session.login.counters() {
+            counters.add(Total::Commands, 1);
+            counters
+                .count_reply(&self.client.output.buffer()[begin..], Some((Metric::Get, *GET_POSITION, 0)));
+        }
+        Some(())
     }
 
     /// Answers a `GET` of a stored key from memory, if possible.
@@ -243,6 +263,12 @@ impl Handler<'_> {
         // The reason for the slow path is counted later, in `try_fast_path`.
         self.allows_fast_path(Demand::READ).ok().filter(|()| self.client.held.lanes.may_read(key))?;
         let value = self.driver.value_from_memory(key, level)?;
+        self.answer_value(key, value)
+    }
+
+    /// Answers a `GET` with the value that was found. `None`: the client memory has no room for the reply.
+    #[inline(always)]
+    fn answer_value(&mut self, key: &[u8], value: Option<Bytes>) -> Option<()> {
         let is_large = value.as_ref().is_some_and(|value| value.len() > PACED_REPLY_BYTES);
         if is_large && !self.driver.shared.client_memory.has_room_for_reply(&self.client.memory) {
             return None;

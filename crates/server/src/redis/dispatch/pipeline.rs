@@ -226,6 +226,11 @@ fn awaits_slot_check(handler: &mut Handler<'_>, may_begin: bool, input: &mut Byt
             return true;
         }
     }
+    if may_begin && let Some(length) = handler.try_get(input) {
+        // The proposer has a lease, so the others need no check either.
+        input.advance(length);
+        return false;
+    }
     may_begin && handler.try_checked_gets(input)
 }
 

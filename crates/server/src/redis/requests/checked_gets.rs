@@ -17,7 +17,8 @@ use clockwise_core::{records::key, shard::CheckedGets};
 use clockwise_wire::resp::RequestParser;
 use std::sync::LazyLock;
 
-static GET_POSITION: LazyLock<Option<u16>> = LazyLock::new(|| find(b"get").and_then(position_of));
+/// The place of `GET` in the statistics of commands.
+pub(crate) static GET_POSITION: LazyLock<Option<u16>> = LazyLock::new(|| find(b"get").and_then(position_of));
 
 /// The keys of the `GET`s at the start of `input`, each with the length of its command.
 fn leading_gets(mut input: &[u8]) -> impl Iterator<Item = (&[u8], usize)> {

@@ -13,4 +13,5 @@ mod running;
 pub(super) mod set_expire;
 mod single;
 
+pub(super) use checked_gets::GET_POSITION;
 pub(super) use handler::{Counted, Handler};

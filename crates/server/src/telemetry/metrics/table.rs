@@ -84,6 +84,10 @@ numbers! {
             => counter("slot_checks", "Checks of a whole namespace, for reads, that another owner has confirmed");
         "slot_checks_failed" shard.slot_checks.failed
             => counter("slot_checks_failed", "Such checks that have failed, so that their reads took a slower path");
+        "namespace_reads_local" shard.namespace_reads.local
+            => counter("namespace_reads_local", "Reads of namespaces that this server has answered alone, under a lease");
+        "namespace_reads_quorum" shard.namespace_reads.quorum
+            => counter("namespace_reads_quorum", "Reads of namespaces that have needed another owner");
         "hints" shard.hints.held => gauge("hints", "Writes held for servers that are down");
         "hint_bytes" shard.hints.bytes => gauge("hint_bytes", "Bytes of writes held for servers that are down");
         "hint_oldest_ms" shard.hints.oldest.map_or(0, Hlc::wall_ms)
