@@ -32,6 +32,11 @@ impl Case {
         Case { name: format!("{name} at all servers"), clients: Zoned::Namespace, ..case }
     }
 
+    fn local(name: &str, workload: impl Into<Workload>, depth: u32) -> Case {
+        let case = Case::at_master(name, workload, depth);
+        Case { name: format!("{name} with local reads"), clients: Zoned::LocalReads, ..case }
+    }
+
     fn with_targets(self, per_cpu: f64, rate: f64) -> Case {
         Case { targets: [Some(per_cpu), Some(rate)], ..self }
     }
@@ -65,9 +70,18 @@ pub fn rows() -> Vec<Comparison> {
         Case::spread("GET", 1),
         Case::spread("pipelined GET", PIPELINE),
         Case { data: HASHES, ..Case::at_master("HGETALL", Kind::ProfileRead, 1) }.with_targets(0.45, 0.32),
+        Case::local("GET", Kind::Get, 1).with_targets(0.7, 0.8),
+        Case::local("pipelined GET", Kind::Get, PIPELINE).with_targets(0.7, 0.7),
+        Case::local("95 % reads, uniform,", mix(95, uniform).workload, 1),
+        Case::local("SET", Kind::Set, 1).with_targets(0.76, 1.07),
+        Case { data: HASHES, ..Case::local("HGETALL", Kind::ProfileRead, 1) }.with_targets(0.7, 0.7),
     ];
-    let mut rows = vec![cases[0].row(format!("one client's {}", cases[0].name), Figure::OneClient, None)];
+    let mut rows = Vec::new();
     for case in &cases {
+        if case.name.starts_with("GET") && case.clients != Zoned::Namespace {
+            let target = (case.clients == Zoned::LocalReads).then_some(2.0);
+            rows.push(case.row(format!("one client's {}", case.name), Figure::OneClient, target));
+        }
         rows.push(case.row(format!("{} per CPU", case.name), Figure::PerCpu, case.targets[0]));
         rows.push(case.row(format!("rate of {}", case.name), Figure::Rate, case.targets[1]));
     }

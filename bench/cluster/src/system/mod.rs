@@ -147,6 +147,7 @@ impl Setup {
             Setup::Zones(Zoned::Sharded) => "zones sharded",
             Setup::Zones(Zoned::Namespace) => "zones namespace",
             Setup::Zones(Zoned::Master) => "zones master",
+            Setup::Zones(Zoned::LocalReads) => "zones local reads",
             Setup::Zones(Zoned::OwnerDown) => "zones owner down",
             Setup::Zones(Zoned::Redis) => "zones redis",
             Setup::Clusters(topology) => match topology.software {
@@ -182,7 +183,9 @@ impl Setup {
             | Setup::Encrypted
             | Setup::ClockwiseTls
             | Setup::ClockwisePlain
-            | Setup::Zones(Zoned::Sharded | Zoned::Namespace | Zoned::Master | Zoned::OwnerDown)
+            | Setup::Zones(
+                Zoned::Sharded | Zoned::Namespace | Zoned::Master | Zoned::LocalReads | Zoned::OwnerDown,
+            )
             | Setup::ClockwiseNamespace => programs.clockwise.as_deref(),
             Setup::Baseline(_) | Setup::BaselinePlain => programs.baseline.as_deref(),
             Setup::RedisReplicated(_)

@@ -27,6 +27,8 @@ pub enum Zoned {
     Namespace,
     /// The same with Sentinel ports. Each client connects to the master that a Sentinel names.
     Master,
+    /// The same with `--reads local`.
+    LocalReads,
     /// A namespace after one server was killed.
     OwnerDown,
     /// A Redis primary with two replicas, and `appendfsync always`.
@@ -108,8 +110,10 @@ impl Zones {
     }
 
     fn of_clockwise(zoned: Zoned, program: &Path, servers: &mut Servers, ports: &[u16]) -> Result<Zones> {
-        let sentinel_of =
-            |port: u16| (zoned == Zoned::Master).then(|| port.saturating_add_signed(SENTINEL_PORT_OFFSET));
+        let sentinel_of = |port: u16| {
+            matches!(zoned, Zoned::Master | Zoned::LocalReads)
+                .then(|| port.saturating_add_signed(SENTINEL_PORT_OFFSET))
+        };
         let mut relays = Vec::new();
         for &port in ports {
             let (peer, namespace) = (peer_port(port), port.saturating_add_signed(NAMESPACE_PORT_OFFSET));
@@ -127,7 +131,10 @@ impl Zones {
         }
         create_cluster(program, ports, ports.len())?;
         let server = format!("127.0.0.1:{}", ports[0]);
-        servers.administer(Command::new(program).args(["namespace", "add", "bench", "--server", &server]))?;
+        let mode = (zoned == Zoned::LocalReads).then_some("--reads=local");
+        servers.administer(
+            Command::new(program).args(["namespace", "add", "bench", "--server", &server]).args(mode),
+        )?;
         let sentinel = sentinel_of(ports[0]);
         let load_offset = if zoned == Zoned::Sharded { PLAIN_PORT_OFFSET } else { NAMESPACE_PORT_OFFSET };
         let ports = Vec::from_iter(ports.iter().map(|port| port.saturating_add_signed(load_offset)));
