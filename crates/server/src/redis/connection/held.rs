@@ -26,6 +26,8 @@ pub(crate) struct HeldCommands {
     pub(crate) without_request: usize,
     /// Commands wait for the end of a pause. No other command of the connection starts meanwhile.
     pub(crate) is_paused: bool,
+    /// The next round waits until the replies of the last one are written.
+    pub(crate) awaits_write: bool,
     pub(crate) is_killed: bool,
 }
 
@@ -36,6 +38,7 @@ impl HeldCommands {
             bytes: 0,
             without_request: 0,
             is_paused: false,
+            awaits_write: false,
             is_killed: false,
         }
     }

@@ -14,7 +14,7 @@ use crate::{
     },
     threads::Seq,
 };
-use clockwise_commands::{Call, Command, Flag, LaneUse, Runner};
+use clockwise_commands::{Call, Change, Command, Flag, LaneUse, Runner};
 use clockwise_core::{limits::STRING_BYTES, protocol::request::Request, records::slot::Slot};
 use clockwise_wire::resp::Args;
 
@@ -55,7 +55,10 @@ pub(crate) fn start_or_hold(handler: &mut Handler<'_>, call: Call, args: &Args, 
 
 /// Starts the held commands whose lanes are idle.
 pub(super) fn start_rounds(handler: &mut Handler<'_>) {
-    while handler.client.held.lanes.has_round() && !waits_for_pause(handler) {
+    while handler.client.held.lanes.has_round()
+        && !handler.client.held.awaits_write
+        && !waits_for_pause(handler)
+    {
         handler.follow_policy();
         let env = environment(&handler.client.session, handler.driver);
         let mut round = handler
@@ -95,6 +98,16 @@ pub(super) fn start_rounds(handler: &mut Handler<'_>) {
         client
             .runs
             .start(first, PendingRun { wanted_bytes, may_write, share, ..PendingRun::new(runner, true) });
+    }
+}
+
+/// A round has ended. Scripts of the next one may run on this thread for milliseconds. So the replies leave first, and the clients
+/// work meanwhile.
+pub(super) fn reply_before_scripts(handler: &mut Handler<'_>) {
+    let next = handler.client.held.lanes.held().next();
+    if next.is_some_and(|(call, _)| matches!(call.command, Command::Modify { change: Change::Eval(_), .. })) {
+        handler.client.held.awaits_write = true;
+        handler.mark_dirty();
     }
 }
 

@@ -238,6 +238,7 @@ impl Handler<'_> {
                     ending => vec![ending.and_then(Answer::into_result); places.len()],
                 };
                 take(places).into_iter().zip(results).for_each(|(seq, result)| self.answer(seq, result, 1));
+                held::reply_before_scripts(self);
             }
             (_, ending, _) => {
                 let result = ending.and_then(|answer| self.result_of(answer));
@@ -315,6 +316,7 @@ impl Handler<'_> {
 
     /// After a write to the socket: wakes the connection's task, or closes the connection if too many bytes wait.
     pub(crate) fn after_write(&mut self) {
+        self.client.held.awaits_write = false;
         if self.client.exceeds_output_limit() {
             self.driver.metrics.slow_clients.one();
             return self.disconnect();
