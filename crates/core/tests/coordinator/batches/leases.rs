@@ -216,6 +216,10 @@ fn strict_levels_expired_values_and_the_default_mode_need_another_owner() {
     let expires_ms = Some(1_000_000 + scene.cluster.mono_ms + 30);
     scene.request(&ALL, key('x'), Op::Set { basis: Basis::Plain, value: "brief".into(), expires_ms });
     assert_eq!(local(&mut scene).as_deref(), Some("brief"));
+    let found = scene
+        .cluster
+        .with(A, |shard, now, store, out| shard.read_from_memory(&key('x'), Level::DEFAULT, now, store, out));
+    assert!(found.unwrap().record.plain(u64::MAX).is_some(), "a late reply shows no expiry");
     scene.cluster.mono_ms += 30;
     assert_eq!(local(&mut scene), None);
     scene.request(&ALL, key('x'), plain("new"));

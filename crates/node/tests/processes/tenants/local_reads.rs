@@ -79,9 +79,13 @@ fn each_kind_of_read_is_local_and_no_transaction_is() {
             is_local(&cluster, server, || assert_eq!(pipeline(&mut client, commands).join("; "), replies))
         });
     }
-    for commands in
-        ["MULTI; GET k; EXEC", "WATCH k; GET k; UNWATCH", "CW.SESSION LEVEL STRICT; GET k; MGET k h"]
-    {
+    for commands in [
+        "MULTI; GET k; EXEC",
+        "MULTI; MGET k h; EXEC",
+        "WATCH k; GET k; UNWATCH",
+        "WATCH k; GET k; HGET h f; UNWATCH",
+        "CW.SESSION LEVEL STRICT; GET k; MGET k h",
+    ] {
         wait_until("the lease is back", || is_local(&cluster, server, || drop(client.text("GET k"))));
         assert_eq!(
             kinds_of(&cluster, server, || drop(run(&mut client, commands))),

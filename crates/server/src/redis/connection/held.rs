@@ -2,6 +2,7 @@
 
 use crate::threads::Seq;
 use clockwise_commands::Lanes;
+use clockwise_core::protocol::request::Level;
 use clockwise_core::{bug::Bug, records::slot::Slot, shard::Rmw};
 use clockwise_wire::resp::Args;
 
@@ -15,6 +16,8 @@ pub(crate) struct Held {
     pub(crate) bytes: usize,
     /// The arguments, and the revision of the login that has allowed them. `None` in a transaction, which runs to its end.
     pub(crate) checked: Option<(Args, u64)>,
+    /// See [`Connection::read_level`](super::Connection::read_level), at the command's arrival.
+    pub(crate) read: Level,
 }
 
 /// The order of a connection's commands, with those that are held.

@@ -49,6 +49,7 @@ use crate::{
 };
 use clockwise_commands::{Call, Weakening};
 use clockwise_commands::{CommandSpec, position_of};
+use clockwise_core::protocol::request::Level;
 use clockwise_core::records::slot::Slot;
 use std::{net::SocketAddr, task::Waker};
 
@@ -180,6 +181,16 @@ impl Connection {
         self.session.login.stay_in_namespace_of(before.login);
         self.session.login.log_in_by_certificate(shared, self.output.transport());
         self.follow_namespace(shared);
+    }
+
+    /// The level of a read that arrives now. No lease answers a command of a transaction.
+    #[inline]
+    pub(crate) fn read_level(&self) -> Level {
+        let level = self.session.read_level();
+        Level {
+            strict: level.strict || self.due.is_some() && self.session.database.namespace().is_some(),
+            ..level
+        }
     }
 
     /// A command starts.

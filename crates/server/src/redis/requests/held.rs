@@ -15,7 +15,11 @@ use crate::{
     threads::Seq,
 };
 use clockwise_commands::{Call, Change, Command, Flag, LaneUse, Runner};
-use clockwise_core::{limits::STRING_BYTES, protocol::request::Request, records::slot::Slot};
+use clockwise_core::{
+    limits::STRING_BYTES,
+    protocol::request::{Level, Request},
+    records::slot::Slot,
+};
 use clockwise_wire::resp::Args;
 
 /// Starts a [simple](Command::is_simple) command, or holds it if its lane is not free.
@@ -29,10 +33,10 @@ pub(crate) fn start_or_hold(handler: &mut Handler<'_>, call: Call, args: &Args, 
         lane: Some(uses.lane),
         ..Pending::new(handler.metric, 0, PendingWork::Run)
     };
-    let seq = client.replies.start(pending);
+    let (seq, read) = (client.replies.start(pending), client.read_level());
     if client.held.lanes.is_free(&uses) {
         client.held.lanes.start(uses);
-        return start(handler, seq, uses.slot, call);
+        return start(handler, seq, uses.slot, read, call);
     }
     if !call.has_small_reply() {
         let mut bytes = client.estimate(ReplySize::Foreign, handler.queues.large_reply);
@@ -49,7 +53,7 @@ pub(crate) fn start_or_hold(handler: &mut Handler<'_>, call: Call, args: &Args, 
     let checked = client.due.is_none().then(|| (args.clone(), client.session.login.revision()));
     client.held.bytes += bytes;
     client.held.without_request += 1;
-    client.held.lanes.hold(uses, call, Held { seq, slot: uses.slot, bytes, checked });
+    client.held.lanes.hold(uses, call, Held { seq, slot: uses.slot, bytes, checked, read });
     handler.account();
 }
 
@@ -60,7 +64,7 @@ pub(super) fn start_rounds(handler: &mut Handler<'_>) {
         && !waits_for_pause(handler)
     {
         handler.follow_policy();
-        let env = environment(&handler.client.session, handler.driver);
+        let mut env = environment(&handler.client.session, handler.driver);
         let mut round = handler
             .client
             .held
@@ -69,7 +73,10 @@ pub(super) fn start_rounds(handler: &mut Handler<'_>) {
             .expect("a lane is idle");
         round.commands.retain(|(_, held)| is_still_allowed(handler, held));
         if !round.is_shared || round.commands.is_empty() {
-            round.commands.into_iter().for_each(|(call, held)| start(handler, held.seq, held.slot, call));
+            round
+                .commands
+                .into_iter()
+                .for_each(|(call, held)| start(handler, held.seq, held.slot, held.read, call));
             continue;
         }
         let client = &mut *handler.client;
@@ -88,6 +95,7 @@ pub(super) fn start_rounds(handler: &mut Handler<'_>) {
         let now_ms = handler.driver.reading.now.mono_ms;
         let share =
             env.is_namespaced().then(|| handler.driver.round_pace().begin(round.commands.len(), now_ms));
+        env.accepts_lease &= round.commands.iter().all(|(_, held)| !held.read.strict);
         let mut runner = Runner::of_round(round.commands.iter().map(|(call, _)| call), env);
         runner.pace(usize::MAX);
         // After large replies the round reserves memory first: the result of a write cannot be dropped.
@@ -137,7 +145,7 @@ fn is_still_allowed(handler: &mut Handler<'_>, held: &Held) -> bool {
 }
 
 #[inline(always)]
-fn start(handler: &mut Handler<'_>, seq: Seq, slot: Slot, call: Call) {
+fn start(handler: &mut Handler<'_>, seq: Seq, slot: Slot, read: Level, call: Call) {
     let (reading, has_small_reply) = (handler.driver.reading, call.has_small_reply());
     let (key, op, kind) = ReplyKind::request_of(call.command, reading.now.wall_ms);
     let detail = kind.detail();
@@ -145,7 +153,7 @@ fn start(handler: &mut Handler<'_>, seq: Seq, slot: Slot, call: Call) {
     pending.started_us = reading.mono_us;
     pending.work = PendingWork::One(kind);
     let session = &handler.client.session;
-    let level = if op.is_write() { session.write } else { session.read };
+    let level = if op.is_write() { session.write } else { read };
     let request = Request { key, op, level, timeout_ms: session.timeout_ms };
     let bytes = handler.submit(detail, (seq, 0), slot, request);
     handler.client.replies.charge(seq, if has_small_reply { 0 } else { bytes });

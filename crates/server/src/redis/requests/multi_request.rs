@@ -53,8 +53,9 @@ impl Handler<'_> {
             return;
         }
         let session = &self.client.session;
-        let mut runner = Runner::of_command(command, environment(session, self.driver))
-            .expect("the command names its keys");
+        let mut env = environment(session, self.driver);
+        env.accepts_lease &= !self.client.read_level().strict;
+        let mut runner = Runner::of_command(command, env).expect("the command names its keys");
         runner.reserve(reads);
         let run = PendingRun { first, ..PendingRun::new(runner.watching(&session.watched), writes) };
         self.begin_run(PendingWork::Run, run);

@@ -30,7 +30,7 @@ impl Handler<'_> {
             let named = self.client_deadline_ms(options.timeout_ms);
             options.timeout_ms = named.map(|named| named.saturating_sub(waited_ms).max(1));
         }
-        let default = if op.is_write() { self.client.session.write } else { self.client.session.read };
+        let default = if op.is_write() { self.client.session.write } else { self.client.read_level() };
         let timeout_ms = options.timeout_ms.unwrap_or(self.client.session.timeout_ms);
         self.client.session.note_own(&key, &op);
         let is_watched = op == Op::Get && self.client.session.watches(&key);

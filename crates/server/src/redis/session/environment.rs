@@ -13,7 +13,7 @@ pub(crate) fn environment(session: &Session, driver: &Driver) -> Environment {
     let (shared, settings) = (&driver.shared, &driver.shared.settings);
     let (protocol, allows_batches) = (shared.membership().protocol(), shared.allows_batches());
     Environment {
-        read: session.read,
+        read: session.read_level(),
         write: session.write,
         timeout_ms: session.timeout_ms,
         deadline_ms: session

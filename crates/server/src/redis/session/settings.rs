@@ -77,6 +77,13 @@ impl Session {
         }
     }
 
+    /// The level of plain reads. A transaction may build on any read after `WATCH`, so in a namespace no lease answers those (rule R115).
+    #[inline]
+    pub(crate) fn read_level(&self) -> Level {
+        let is_guarded = !self.watched.is_empty() && self.database.namespace().is_some();
+        Level { strict: self.read.strict || is_guarded, ..self.read }
+    }
+
     /// Whether reads of this key need the level of `WATCH`.
     pub(crate) fn watches(&self, key: &Bytes) -> bool {
         self.watched.get(key).is_some_and(|watch| !watch.is_sloppy())

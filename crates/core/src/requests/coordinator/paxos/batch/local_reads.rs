@@ -75,7 +75,9 @@ impl OwnCopy {
 
     /// Answers a read of any key under a lease.
     pub(crate) fn read(&self, key: &[u8], cx: &mut Context<'_>) -> Option<ReadAnswer> {
-        let record = self.record(key, cx).filter(|it| !is_overdue(it, cx))?;
+        let mut record = self.record(key, cx).filter(|it| !is_overdue(it, cx))?;
+        // The reply is written later, when the value may have expired.
+        record.versions.iter_mut().for_each(|it| it.is_found_alive = !it.expired(cx.now.wall_ms));
         Leases::of(cx).stats.local += 1;
         let acks = [Ack { member: cx.config.me, owner: true, durable: false }][..].into();
         Some(ReadAnswer::new(record, Receipt { epoch: cx.layout.epoch(), required: 1, acks }))
