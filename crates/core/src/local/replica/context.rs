@@ -67,10 +67,7 @@ pub(crate) struct ShardEnv {
 impl ShardEnv {
     /// The state at the start of a process.
     pub(crate) fn new(config: ShardConfig, record: Arc<LayoutRecord>) -> ShardEnv {
-        let mut replica = Replica::new(config.clock_floor);
-        if config.allows_leases {
-            replica.leases = super::Leases::after_start(config.bug);
-        }
+        let mut replica = Replica::new(&config);
         replica.backlog.is_unknown = config.anti_entropy && config.clock_floor > Hlc::ZERO;
         ShardEnv {
             liveness: Liveness::new(config.clock_floor > Hlc::ZERO),

@@ -90,9 +90,8 @@ pub(crate) use waiting::{LookupResult, refusal};
 
 use crate::{
     base::{copies::Copies, small_map::SmallMap, transfers::TransferScheduler},
-    local::audit::Audits,
+    local::{audit::Audits, config::ShardConfig},
     records::key::Namespace,
-    time::hlc::Hlc,
 };
 use alloc::vec::Vec;
 
@@ -143,9 +142,10 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
-    pub(crate) fn new(clock_floor: Hlc) -> Replica {
+    pub(crate) fn new(config: &ShardConfig) -> Replica {
         Replica {
-            acceptor: Acceptor::new(clock_floor),
+            acceptor: Acceptor::new(config.clock_floor),
+            leases: if config.allows_leases { Leases::after_start(config.bug) } else { Leases::default() },
             transfers: TransferScheduler::new(),
             ..Replica::default()
         }
