@@ -9,4 +9,5 @@ mod leaving;
 mod load;
 mod model;
 mod namespaces;
+mod stateful_set;
 mod world;

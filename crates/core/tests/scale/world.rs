@@ -218,6 +218,7 @@ impl World {
             changing: self.change.is_some(),
             waiting: self.waiting.iter().cloned().collect(),
             lost: adds.filter(|_| self.provider == Provider::Breaks).cloned().collect(),
+            provided: None,
         }
     }
 

@@ -50,6 +50,7 @@ pub(super) fn view(shared: &Shared) -> Option<(MemberNumber, View)> {
             changing: record.next().is_some(),
             waiting: shared.new_servers(),
             lost: lost(&record, &is_down),
+            provided: None,
         },
     ))
 }

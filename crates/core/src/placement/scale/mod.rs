@@ -29,6 +29,8 @@
 //! | `order` | what the scaler sees and orders, and what can go wrong |
 //! | `scaler` | carries decisions out, with time limits |
 //! | `choice` | asks the provider which member may leave |
+//! | `spares` | the servers that are to be added or stopped |
+//! | `orphans` | cleans up after a scaler that has died |
 //! | `late` | servers that arrive although their order has failed |
 //! | `backoff` | exponential back-off after failures |
 
@@ -43,10 +45,12 @@ mod late;
 mod load;
 mod meter;
 mod order;
+mod orphans;
 mod policy;
 mod relief;
 mod scaler;
 mod situation;
+mod spares;
 mod turn;
 
 pub use choice::Consent;
@@ -61,3 +65,4 @@ pub use policy::{BadPolicy, Policy, Targets};
 pub use relief::{DiskFills, ReliefGoal};
 pub use scaler::Scaler;
 pub use situation::{NamespaceShare, ScaledServer, Situation};
+pub use turn::actors;

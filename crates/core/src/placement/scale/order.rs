@@ -29,6 +29,9 @@ pub struct View {
     pub waiting: Vec<String>,
     /// New servers that the change under way adds, and that do not answer.
     pub lost: Vec<String>,
+    /// Set for an *ordinal* provider, such as a StatefulSet: it numbers its servers, lists them, and can stop only the last ones.
+    /// These are its servers after the last member, as it has last listed them.
+    pub provided: Option<Vec<String>>,
 }
 
 /// What the scaler is doing.

@@ -14,14 +14,16 @@ use super::{
     history::History,
     late::Late,
     order::{Order, Tally, Task, Trouble, View},
+    orphans::{Cleanup, Orphans, surplus},
     policy::Policy,
     relief::{ReliefGoal, ReliefTurn},
     situation::Situation,
+    spares::Spares,
     turn::{ActingTurn, actors, another_acts},
 };
 use crate::{
     base::ids::MemberNumber,
-    limits::{SCALE_HELD, SCALE_KEEP_MS, SCALE_LEAVE_MS, SCALE_PROPOSE_MS, SCALE_STOPS},
+    limits::{SCALE_LEAVE_MS, SCALE_PROPOSE_MS, SCALE_STOPS},
 };
 use alloc::{string::String, vec::Vec};
 
@@ -46,12 +48,10 @@ pub struct Scaler {
     began: bool,
     /// When to repeat an abort, if the change is still under way.
     abort_ms: Option<u64>,
-    /// Servers that were started here and are not members yet.
-    held: Vec<String>,
-    /// Since when the cluster does not need the servers in `held`.
-    unneeded_ms: Option<u64>,
-    /// Servers that the provider is to stop.
-    unwanted: Vec<String>,
+    spares: Spares,
+    orphans: Orphans,
+    /// See [`View::provided`].
+    is_ordinal: bool,
     /// How many servers the last order asked for.
     ordered: usize,
     late: Late,
@@ -84,9 +84,9 @@ impl Scaler {
             until_ms: 0,
             began: false,
             abort_ms: None,
-            held: Vec::new(),
-            unneeded_ms: None,
-            unwanted: Vec::new(),
+            spares: Spares::default(),
+            orphans: Orphans::default(),
+            is_ordinal: false,
             ordered: 0,
             late: Late::default(),
             candidates: Vec::new(),
@@ -113,10 +113,7 @@ impl Scaler {
 
     /// Whether nothing is under way, and no server that was ordered here still has to be added or stopped.
     pub fn is_idle(&self) -> bool {
-        self.task == Task::None
-            && self.held.is_empty()
-            && self.unwanted.is_empty()
-            && !self.late.is_expected()
+        self.task == Task::None && self.spares.is_empty() && !self.late.is_expected()
     }
 
     /// What was decided last.
@@ -146,7 +143,7 @@ impl Scaler {
 
     /// Servers that the provider has named, and that are not members yet.
     pub fn held(&self) -> &[String] {
-        &self.held
+        self.spares.held()
     }
 
     /// Waiting servers that are attributed to a failed order.
@@ -163,13 +160,12 @@ impl Scaler {
 
     /// Renames a started server that advertises another name than the provider gave.
     pub fn rename(&mut self, given: &str, advertised: String) {
-        self.held.retain(|name| name != given);
-        self.hold([advertised].into());
+        self.spares.rename(given, advertised);
     }
 
     /// Whether this server is carrying out a decision, so that other members must not start a change.
     pub fn acts(&self) -> bool {
-        !self.held.is_empty() || !matches!(self.task, Task::None | Task::Stopping { .. })
+        !self.held().is_empty() || !matches!(self.task, Task::None | Task::Stopping { .. })
     }
 
     /// Decides anew.
@@ -193,7 +189,8 @@ impl Scaler {
         let goal = ReliefGoal::of(&self.policy, &situation, &self.decision, self.changes.failures() > 0);
         self.relief.see(self.me, goal, &view.servers, now_ms);
         let is_settled = matches!(self.decision, Decision::Stay(Stay::Fits { .. } | Stay::AtLeast(_)));
-        if is_settled && !matches!(self.trouble, Some(Trouble::NotStopped(_))) {
+        let is_tidy = view.provided.as_ref().is_some_and(Vec::is_empty);
+        if is_settled && (is_tidy || !matches!(self.trouble, Some(Trouble::NotStopped(_)))) {
             // Another server has carried the decision out, or the need is gone.
             self.trouble = None;
         }
@@ -203,12 +200,14 @@ impl Scaler {
     pub fn on_tick(&mut self, view: &View, now_ms: u64) -> Option<Order> {
         self.observe(view, now_ms);
         let timeout_ms = self.timeout_ms?;
-        self.held.retain(|name| !view.names.contains(name));
-        // An operator may have added a server that was to be stopped.
-        self.unwanted.retain(|name| !view.names.contains(name));
-        let is_loose = |name: &&String| {
-            [&view.names, &self.held, &self.unwanted].iter().all(|names| !names.contains(name))
-        };
+        self.is_ordinal = view.provided.is_some();
+        self.spares.forget_members(&view.names);
+        if self.is_ordinal && another_acts(self.me, &view.servers) {
+            // The provider may have given the same servers to that member. If not, they become orphans.
+            self.spares.take_unwanted();
+        }
+        self.orphans.see(self.me, &self.decision, view, self.task != Task::None, now_ms);
+        let is_loose = |name: &&String| !view.names.contains(name) && !self.spares.contains(name);
         self.late.see(&view.waiting.iter().filter(is_loose).collect::<Vec<_>>(), now_ms);
         if let Some(order) = self.abort_again(view, now_ms) {
             return Some(order);
@@ -216,7 +215,7 @@ impl Scaler {
         match core::mem::replace(&mut self.task, Task::None) {
             Task::None => self.begin(view, now_ms, timeout_ms),
             Task::Starting { order } if now_ms >= self.until_ms => {
-                self.late.missed(self.ordered, now_ms);
+                self.missed(self.ordered, now_ms);
                 self.fail(Trouble::NoAnswer, now_ms);
                 Some(Order::GiveUp { order })
             }
@@ -250,14 +249,14 @@ impl Scaler {
         let is_awaited = self.task == Task::Starting { order };
         match result {
             Ok(names) if is_awaited && !names.is_empty() => {
-                self.hold(names);
+                self.spares.hold(names);
                 self.task = Task::Arriving;
             }
             // The order was given up in the meantime.
-            Ok(names) if !is_awaited => self.discard(names),
+            Ok(names) if !is_awaited => self.spares.discard(names),
             _ if is_awaited => {
                 self.task = Task::None;
-                self.late.missed(self.ordered, now_ms);
+                self.missed(self.ordered, now_ms);
                 self.fail(Trouble::Failed, now_ms);
             }
             _ => {}
@@ -302,7 +301,7 @@ impl Scaler {
         self.task = Task::None;
         match result {
             Ok(()) => {
-                self.unwanted.clear();
+                self.spares.take_unwanted();
                 self.stops.succeeded();
             }
             Err(()) => self.not_stopped(now_ms),
@@ -313,18 +312,26 @@ impl Scaler {
         let is_mine =
             self.turn.is_mine(self.me, &self.decision, &view.servers, self.changes.failures(), now_ms);
         let may_try = self.changes.may_try(now_ms);
-        self.give_back(now_ms);
+        self.spares.give_back(needs_no_more(&self.decision), now_ms);
+        match self.orphans.take_due(self.me, view, timeout_ms, now_ms) {
+            Some(Cleanup::Stop(names)) if self.spares.is_empty() => self.spares.discard(names),
+            Some(Cleanup::Abort(lost)) => return Some(self.abort(lost, now_ms)),
+            _ => {}
+        }
+        let surplus = surplus(view);
+        // The provider names its own waiting servers again.
+        let others_wait = Vec::from_iter(view.waiting.iter().filter(|name| !surplus.contains(name)).cloned());
         if let Some(order) = self.settle_late(view, now_ms) {
             return Some(order);
         }
-        if self.held.is_empty()
+        if self.held().is_empty()
             && let Some(goal) = self.relief.take_due(&self.policy, now_ms)
         {
             return Some(Order::Relieve(goal));
         }
         match &self.decision {
-            Decision::Grow { more, .. } if !self.held.is_empty() && may_try => {
-                let names: Vec<String> = self.held.iter().take(count(more)).cloned().collect();
+            Decision::Grow { more, .. } if !self.held().is_empty() && may_try => {
+                let names: Vec<String> = self.held().iter().take(count(more)).cloned().collect();
                 self.propose(Task::Adding(names.clone()), now_ms);
                 return Some(Order::Add(names));
             }
@@ -333,10 +340,10 @@ impl Scaler {
             Decision::Grow { .. }
                 if is_mine
                     && may_try
-                    && !view.waiting.is_empty()
-                    && view.servers.len() + view.waiting.len() >= usize::from(self.policy.most()) =>
+                    && !others_wait.is_empty()
+                    && view.servers.len() + others_wait.len() >= usize::from(self.policy.most()) =>
             {
-                self.fail(Trouble::OthersWait(view.waiting.clone()), now_ms);
+                self.fail(Trouble::OthersWait(others_wait), now_ms);
             }
             Decision::Grow { more, .. } if is_mine && may_try => {
                 let more = more.clone();
@@ -346,8 +353,10 @@ impl Scaler {
                 self.task = Task::Starting { order };
                 return Some(Order::Start { order, more });
             }
+            // The provider can stop no member before the servers after it.
+            Decision::Shrink { .. } if !surplus.is_empty() => {}
             Decision::Shrink { .. }
-                if is_mine && may_try && self.asks.may_try(now_ms) && self.held.is_empty() =>
+                if is_mine && may_try && self.asks.may_try(now_ms) && self.held().is_empty() =>
             {
                 self.choice.begin(self.candidates.clone(), self.me);
                 return self.choose(now_ms, timeout_ms);
@@ -355,12 +364,12 @@ impl Scaler {
             _ => {}
         }
         // While a layout change is under way, stop nothing: a delayed proposal may be adding these servers.
-        if self.unwanted.is_empty() || view.changing || !self.stops.may_try(now_ms) {
+        if self.spares.unwanted().is_empty() || view.changing || !self.stops.may_try(now_ms) {
             return None;
         }
         let order = self.next_order(now_ms + timeout_ms);
         self.task = Task::Stopping { order };
-        Some(Order::Stop { order, servers: self.unwanted.clone() })
+        Some(Order::Stop { order, servers: self.spares.unwanted().to_vec() })
     }
 
     fn list_candidates(&mut self, situation: &Situation, view: &View) {
@@ -409,60 +418,60 @@ impl Scaler {
     fn settle_late(&mut self, view: &View, now_ms: u64) -> Option<Order> {
         // A server that seems late may be one that another member has ordered, or one that is about to be stopped under
         // another name.
-        let is_free =
-            self.held.is_empty() && self.unwanted.is_empty() && !another_acts(self.me, &view.servers);
+        let is_free = self.spares.is_empty() && !another_acts(self.me, &view.servers);
         let place = actors(&view.servers, None).iter().take_while(|actor| **actor != self.me).count() as u64;
         match &self.decision {
             Decision::Grow { more, .. } if is_free => {
                 let names = self.late.take_needed(count(more), place, now_ms);
                 if !names.is_empty() {
-                    self.hold(names.clone());
+                    self.spares.hold(names.clone());
                     self.propose(Task::Adding(names.clone()), now_ms);
                     return Some(Order::Add(names));
                 }
             }
             decision if is_free && needs_no_more(decision) => {
                 let overdue = self.late.take_overdue(place, now_ms);
-                self.discard(overdue);
+                self.spares.discard(overdue);
             }
             _ => self.late.wait(),
         }
         None
     }
 
-    /// Servers that nobody has needed for a while go back to the provider.
-    fn give_back(&mut self, now_ms: u64) {
-        if !needs_no_more(&self.decision) || self.held.is_empty() {
-            self.unneeded_ms = None;
-        } else if now_ms >= *self.unneeded_ms.get_or_insert(now_ms) + SCALE_KEEP_MS {
-            let held = core::mem::take(&mut self.held);
-            self.discard(held);
-        }
-    }
-
     fn await_arrival(&mut self, view: &View, now_ms: u64) -> Option<Order> {
-        let (came, missing): (Vec<String>, Vec<String>) =
-            core::mem::take(&mut self.held).into_iter().partition(|name| view.waiting.contains(name));
-        if came.is_empty() && missing.is_empty() {
+        let is_missing = |name: &String| !view.waiting.contains(name);
+        if self.held().is_empty() {
             // The provider has named only servers that are members already.
             self.fail(Trouble::Failed, now_ms);
-        } else if missing.is_empty() {
-            self.held = came;
-        } else if now_ms < self.until_ms {
-            self.held = came.into_iter().chain(missing).collect();
-            self.task = Task::Arriving;
-        } else {
+        } else if self.held().iter().any(is_missing) {
+            if now_ms < self.until_ms {
+                self.task = Task::Arriving;
+                return None;
+            }
             // The servers that did arrive are still added.
-            self.discard(missing.clone());
-            self.late.missed(missing.len(), now_ms);
-            if came.is_empty() {
+            let missing = self.spares.discard_failed(is_missing, self.is_ordinal);
+            self.missed(missing.len(), now_ms);
+            if self.held().is_empty() {
                 self.fail(Trouble::NeverCame(missing), now_ms);
             } else {
                 self.trouble = Some(Trouble::NeverCame(missing));
             }
-            self.held = came;
         }
         None
+    }
+
+    /// An ordinal provider lists its servers, so none needs to be recognised as late.
+    fn missed(&mut self, servers: usize, now_ms: u64) {
+        if !self.is_ordinal {
+            self.late.missed(servers, now_ms);
+        }
+    }
+
+    fn abort(&mut self, lost: Vec<String>, now_ms: u64) -> Order {
+        self.spares.discard_failed(|name| lost.contains(name), self.is_ordinal);
+        self.fail(Trouble::Died(lost), now_ms);
+        self.abort_ms = Some(now_ms + SCALE_PROPOSE_MS);
+        Order::Abort
     }
 
     fn add(&mut self, names: Vec<String>, view: &View, now_ms: u64, timeout_ms: u64) -> Option<Order> {
@@ -472,15 +481,9 @@ impl Scaler {
             if first || !lost {
                 self.until_ms = now_ms + timeout_ms;
             }
-            let dead = now_ms >= self.until_ms;
-            if dead {
-                let (died, alive): (Vec<String>, Vec<String>) =
-                    core::mem::take(&mut self.held).into_iter().partition(|name| view.lost.contains(name));
-                self.held = alive;
-                self.discard(died.clone());
-                self.fail(Trouble::Died(died), now_ms);
-                self.abort_ms = Some(now_ms + SCALE_PROPOSE_MS);
-                return Some(Order::Abort);
+            if now_ms >= self.until_ms {
+                let died = self.held().iter().filter(|name| view.lost.contains(name)).cloned().collect();
+                return Some(self.abort(died, now_ms));
             }
             self.task = Task::Adding(names);
         } else if names.iter().all(|name| view.names.contains(name)) {
@@ -488,8 +491,7 @@ impl Scaler {
             self.changes.succeeded();
             self.trouble = None;
         } else if !self.began && now_ms >= self.until_ms {
-            self.held.retain(|name| !names.contains(name));
-            self.discard(names.clone());
+            self.spares.discard_failed(|name| names.contains(name), self.is_ordinal);
             self.fail(Trouble::NotAdded(names), now_ms);
         } else if !self.began {
             self.task = Task::Adding(names);
@@ -509,7 +511,7 @@ impl Scaler {
             self.trouble = None;
             // The removed server still announces its removal, and stops by itself.
             self.stops.postpone(now_ms + SCALE_LEAVE_MS);
-            self.discard([name].into());
+            self.spares.discard([name].into());
         } else if self.began || now_ms >= self.until_ms {
             self.fail(Trouble::NotRemoved(server), now_ms);
         } else {
@@ -541,21 +543,6 @@ impl Scaler {
         (self.task, self.began, self.until_ms) = (task, false, now_ms + SCALE_PROPOSE_MS);
     }
 
-    /// Keeps these servers for adding. The provider may name a server twice, even one that was to be stopped.
-    fn hold(&mut self, names: Vec<String>) {
-        for name in names {
-            if self.held.len() < SCALE_HELD && !self.held.contains(&name) {
-                self.unwanted.retain(|unwanted| *unwanted != name);
-                self.held.push(name);
-            }
-        }
-    }
-
-    fn discard(&mut self, names: Vec<String>) {
-        let headroom = SCALE_HELD.saturating_sub(self.unwanted.len());
-        self.unwanted.extend(names.into_iter().take(headroom));
-    }
-
     fn fail(&mut self, trouble: Trouble, now_ms: u64) {
         self.trouble = Some(trouble);
         self.tally.failures += 1;
@@ -565,8 +552,9 @@ impl Scaler {
 
     fn not_stopped(&mut self, now_ms: u64) {
         self.tally.failures += 1;
-        if self.stops.failed(now_ms) >= SCALE_STOPS {
-            self.trouble = Some(Trouble::NotStopped(core::mem::take(&mut self.unwanted)));
+        // The servers of an ordinal provider become orphans: a late retry could hit a server that another member is adding.
+        if self.stops.failed(now_ms) >= SCALE_STOPS || self.is_ordinal {
+            self.trouble = Some(Trouble::NotStopped(self.spares.take_unwanted()));
             self.stops.succeeded();
         }
     }

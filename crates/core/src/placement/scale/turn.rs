@@ -22,7 +22,7 @@ pub(super) fn another_acts(me: MemberNumber, servers: &[ScaledServer]) -> bool {
 }
 
 /// The servers that may act, in their order.
-pub(super) fn actors(servers: &[ScaledServer], leaves: Option<MemberNumber>) -> Vec<MemberNumber> {
+pub fn actors(servers: &[ScaledServer], leaves: Option<MemberNumber>) -> Vec<MemberNumber> {
     let can = |server: &&ScaledServer| server.report.scales && Some(server.number) != leaves;
     servers.iter().filter(can).map(|server| server.number).take(SCALE_ACTORS).collect()
 }
