@@ -77,9 +77,11 @@ impl Cause {
         const WAIT: Option<&str> = Some("clockwise wait --for healthy");
         match self {
             Cause::NoCluster => ("Form a cluster with `clockwise init`, or add this server to one.", None),
-            Cause::Silent(ErrorKind::WrongServer) => {
-                ("Start the member on its own data folder. If that is lost, use `clockwise rejoin`.", None)
-            }
+            Cause::Silent(ErrorKind::WrongServer) => (
+                "Start the member on its own data folder. If that is lost, use `clockwise rejoin`. If half of the members \
+                 have lost theirs, use `clockwise cluster recover`.",
+                None,
+            ),
             Cause::Silent(ErrorKind::Invalid | ErrorKind::Refused(_) | ErrorKind::Tls) => (
                 "The server may be well, but cannot be asked: see the reason. The command line logs in by itself.",
                 Some("clockwise status"),

@@ -130,7 +130,10 @@ fn newest_record(name: &str, answers: &Answers<StatusView>) -> Result<LayoutReco
     let (answered, all) = (answers.values().flatten().count(), answers.len());
     if answered <= all / 2 {
         let why = failures(answers).next().map(|(_, why)| format!(": {why}")).unwrap_or_default();
-        bail!(Unavailable, "{answered} of the {all} other members answer; more than half must{why}");
+        bail!(
+            Unavailable,
+            "{answered} of the {all} other members answer; more than half must{why}. If they have lost their data too, see `clockwise cluster recover`"
+        );
     }
     ensure!(!is_seen(name, answers), Invalid, "{name} answers to others: its folder is not lost");
     let records = answers.values().flatten().filter_map(|view| view.identity.decode_record());

@@ -4,6 +4,7 @@
 mod cli;
 mod dev;
 mod flags;
+mod kubernetes;
 mod out;
 mod rejoining;
 

@@ -46,6 +46,7 @@ mod cluster_state;
 mod collection_view;
 mod control;
 mod disk;
+pub mod dns_cache;
 mod driver;
 mod eviction;
 pub mod folder;

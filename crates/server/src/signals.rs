@@ -1,7 +1,9 @@
 //! Handles signals: SIGTERM and SIGINT stop the process, SIGHUP stops it or has it read files again.
 
 use std::{
-    io, thread,
+    io, process,
+    sync::atomic::{AtomicBool, Ordering::SeqCst},
+    thread,
     time::{Duration, Instant},
 };
 use tokio::signal::unix::{SignalKind, signal};
@@ -9,6 +11,9 @@ use tokio::signal::unix::{SignalKind, signal};
 /// Signals within this time count as one, in milliseconds: `timeout` and some supervisors signal a process and then its
 /// group.
 const DEBOUNCE_MS: u64 = 500;
+
+/// The command stops in its own way.
+static HAS_HANDLER: AtomicBool = AtomicBool::new(false);
 
 /// What happens when the terminal is closed.
 pub enum Hangup {
@@ -29,6 +34,31 @@ fn ignores_hangup() -> bool {
     mask.is_some_and(|mask| mask & 1 != 0)
 }
 
+/// The kernel does not let a signal end process 1, as which a container runs its command. This ends that process on SIGTERM and
+/// SIGINT like any other, until [`on_stop`] takes over.
+pub fn end_process_1_on_stop() -> io::Result<()> {
+    if process::id() != 1 {
+        return Ok(());
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let inside = runtime.enter();
+    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    drop(inside);
+    let wait = move || {
+        let received = runtime.block_on(async {
+            tokio::select! {
+                _ = terminate.recv() => SignalKind::terminate(),
+                _ = interrupt.recv() => SignalKind::interrupt(),
+            }
+        });
+        if !HAS_HANDLER.load(SeqCst) {
+            // The code with which shells report the end by a signal.
+            process::exit(128 + received.as_raw_value());
+        }
+    };
+    thread::Builder::new().name("signals".to_owned()).spawn(wait).map(drop)
+}
+
 /// Calls `stop` on SIGTERM and SIGINT from now on, and passes it the number of earlier calls.
 pub fn on_stop(hangup: Hangup, mut stop: impl FnMut(usize) + Send + 'static) -> io::Result<()> {
     let is_detached = ignores_hangup();
@@ -39,6 +69,7 @@ pub fn on_stop(hangup: Hangup, mut stop: impl FnMut(usize) + Send + 'static) -> 
     let (mut first, mut second) =
         (signal(SignalKind::user_defined1())?, signal(SignalKind::user_defined2())?);
     drop(inside);
+    HAS_HANDLER.store(true, SeqCst);
     thread::Builder::new().name("signals".to_owned()).spawn(move || {
         runtime.block_on(async {
             let mut before = 0;

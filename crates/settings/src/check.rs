@@ -19,6 +19,8 @@ use std::{fmt, net::SocketAddr, ops::RangeInclusive, os::unix::fs::PermissionsEx
 const SECRET_BYTES_MIN: usize = 16;
 /// Longest cluster secret, in bytes.
 const SECRET_BYTES_MAX: usize = 4 * 1024;
+/// Most memory for entries that wait for the commit log.
+const LOG_MEMORY_BYTES: usize = 64 << 20;
 /// Least memory for data, in bytes.
 const MEMORY_BYTES_MIN: usize = 10 << 20;
 
@@ -70,7 +72,12 @@ pub(super) fn check(mut settings: Settings) -> Result<Checked, SettingsError> {
     s.http_allowed_hosts = allowed_hosts(&s.http_allowed_hosts)?;
     bounds(s)?;
     run_time_bounds(&own)?;
-    let scales = own.autoscale_max.is_some() || s.autoscale_command.is_some();
+    let scales =
+        own.autoscale_max.is_some() || s.autoscale_command.is_some() || s.autoscale_statefulset.is_some();
+    ensure(
+        s.autoscale_command.is_none() || s.autoscale_statefulset.is_none(),
+        "give either --autoscale-command or --autoscale-statefulset".to_owned(),
+    )?;
     if scales {
         within("autoscale-timeout-ms", s.autoscale_timeout_ms, 1_000..=86_400_000)?;
     }
@@ -189,12 +196,7 @@ fn warnings(settings: &Settings) -> Vec<String> {
             )
         })
     });
-    let memory = settings.memory.and_then(|memory| {
-        let has = machine::memory_bytes()?;
-        (memory.0 as u64 > has).then(|| {
-            format!("--memory {memory} is more than the {} MiB that this process may have", has >> 20)
-        })
-    });
+    let memory = machine::memory_bytes().and_then(|has| memory_warning(settings, has));
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     let provider = super::autoscale::provider_warning(settings);
     open.chain(spaced)
@@ -203,6 +205,20 @@ fn warnings(settings: &Settings) -> Vec<String> {
         .chain(super::sentinel::warning(settings))
         .chain(misspelt(names))
         .collect()
+}
+
+/// A warning if the budgets of the server exceed the bytes that its process may have.
+pub(super) fn memory_warning(settings: &Settings, has: u64) -> Option<String> {
+    let (data, clients) =
+        (settings.memory.unwrap_or(ByteSize(settings.memory_bytes)), ByteSize(settings.client_memory_bytes));
+    let all = [data.0, clients.0, LOG_MEMORY_BYTES].into_iter().fold(0, usize::saturating_add) as u64;
+    (all > has).then(|| {
+        format!(
+            "--memory {data}, --client-memory {clients} and the commit log may take {} MiB, more than the {} MiB that this process may have",
+            all >> 20,
+            has >> 20
+        )
+    })
 }
 
 /// Environment variables that look like settings but are not.
@@ -219,7 +235,7 @@ fn misspelt(names: impl Iterator<Item = String>) -> impl Iterator<Item = String>
 }
 
 /// Variables that other commands read, and variables that one process sets for the next.
-const OTHER_VARIABLES: [&str; 11] = [
+const OTHER_VARIABLES: [&str; 12] = [
     "CLOCKWISE_CONFIG",
     "CLOCKWISE_SERVER",
     "CLOCKWISE_USER",
@@ -229,6 +245,7 @@ const OTHER_VARIABLES: [&str; 11] = [
     "CLOCKWISE_CLIENT_CERT",
     "CLOCKWISE_CLIENT_KEY",
     "CLOCKWISE_STARTUP_PASSWORD_FILE",
+    "CLOCKWISE_URL_HOST",
     "CLOCKWISE_BEGUN_ANEW",
     "CLOCKWISE_CANARY",
 ];
@@ -255,6 +272,7 @@ fn bounds(s: &Settings) -> Result<(), SettingsError> {
         format!("the cluster secret has {secret} bytes: take at least {SECRET_BYTES_MIN}"),
     )?;
     within("shards", s.shards, 1..=usize::from(CELLS))?;
+    within("dns-cache-ms", s.dns_cache_ms, 0..=3_600_000)?;
     within("sync-every-ms", s.sync_every_ms, 1..=60_000)?;
     at_least("memory", ByteSize(s.memory_bytes), ByteSize(MEMORY_BYTES_MIN))?;
     ensure((1..=NAME_BYTES).contains(&s.dc.len()), format!("--dc: 1 to {NAME_BYTES} bytes"))?;

@@ -197,6 +197,9 @@ settings! {
         namespace_port: Vec<String> = Vec::new() => Vec<String>, "NAME=[IP:]PORT", "CLOCKWISE_NAMESPACE_PORT";
         /// Host name or address under which others reach this server [default: the address bound to]
         advertise_host: Option<String> = None => String, "HOST", "CLOCKWISE_ADVERTISE_HOST";
+        /// How long DNS may cache the advertised name, in milliseconds or like 30s. After a restart, clients are sent to other
+        /// servers for this time. For servers whose address changes [default: 0]
+        dns_cache_ms: u64 = 0 => Millis, "TIME", "CLOCKWISE_DNS_CACHE_MS";
         /// Where other servers of the cluster may be found, separated by commas: host, and their port for servers if it is not
         /// the same as here. Used by new servers, and when the others are not where they were. A name with several
         /// addresses counts for all of them
@@ -339,6 +342,8 @@ settings! {
         /// Program that starts and stops servers, once --autoscale-max is set here or for the cluster. Without one,
         /// this server only says what it would do
         autoscale_command: Option<PathBuf> = None => PathBuf, "FILE", "CLOCKWISE_AUTOSCALE_COMMAND";
+        /// Instead of a program: the StatefulSet in which this server runs, whose pods are then added and removed
+        autoscale_statefulset: Option<String> = None => Name, "NAME", "CLOCKWISE_AUTOSCALE_STATEFULSET";
         /// Time in which a server that the program starts must wait to be added, in milliseconds or like 5m
         /// [default: 300000]
         autoscale_timeout_ms: u64 = 300_000 => Millis, "TIME", "CLOCKWISE_AUTOSCALE_TIMEOUT_MS";

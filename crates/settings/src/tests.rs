@@ -131,6 +131,10 @@ fn likely_mistakes_give_warnings() {
     mode(0o644);
     assert!(warnings(&["--password-file", path])[0].contains("chmod 600"));
     assert!(warnings(&["--memory", "4096TiB"])[0].contains("this process may have"));
+    let of_defaults = |mib: u64| super::check::memory_warning(&super::Settings::default(), mib << 20);
+    assert!(
+        of_defaults(256).unwrap().contains("640 MiB, more than the 256 MiB") && of_defaults(640).is_none()
+    );
 }
 
 #[test]

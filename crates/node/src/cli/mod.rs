@@ -38,9 +38,9 @@ mod verify;
 mod wait;
 mod wait_local;
 
-use crate::{dev, out};
+use crate::{dev, kubernetes, out};
 use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand};
-use clockwise::{arenas, stderr};
+use clockwise::{arenas, signals, stderr};
 use std::process::ExitCode;
 
 /// A leaderless, replicated key-value store that speaks Redis
@@ -66,6 +66,9 @@ enum Command {
     /// Pass a request for servers on to `dev`
     #[command(hide = true)]
     DevProvider(dev::DevProvider),
+    /// Change the StatefulSet of this pod, for automatic scaling and the Helm chart
+    #[command(hide = true)]
+    Kubernetes(kubernetes::Kubernetes),
     /// Add, remove and replace servers, and change weights, while the cluster serves
     Cluster(cluster::Cluster),
     /// Show and change settings of the whole cluster while it runs
@@ -125,11 +128,23 @@ enum Command {
 
 /// Runs the subcommand that the command line names.
 pub fn run() -> ExitCode {
-    let done = match parse().command {
-        Command::Start(start) => arenas::limit().map_err(Into::into).and_then(|heaps| start.run(heaps)),
+    let code = run_command(parse().command).unwrap_or_else(|error| {
+        out::complain(&error.to_string());
+        ExitCode::FAILURE
+    });
+    stderr::flush();
+    code
+}
+
+fn run_command(command: Command) -> out::CommandResult {
+    let heaps = if matches!(command, Command::Start(_)) { arenas::limit()? } else { None };
+    signals::end_process_1_on_stop()?;
+    match command {
+        Command::Start(start) => start.run(heaps),
         Command::Init(init) => init.run(),
         Command::Dev(dev) => dev.run(),
         Command::DevProvider(provider) => provider.run(),
+        Command::Kubernetes(kubernetes) => kubernetes.run(),
         Command::Cluster(cluster) => cluster.run(),
         Command::Config(config) => config.run(),
         Command::Autoscale(autoscale) => autoscale.run(),
@@ -156,13 +171,7 @@ pub fn run() -> ExitCode {
         Command::Completions(completions) => completions.run(),
         Command::Complete => completions::complete(Cli::command()),
         Command::ManPages(pages) => pages.run(Cli::command()),
-    };
-    let code = done.unwrap_or_else(|error| {
-        out::complain(&error.to_string());
-        ExitCode::FAILURE
-    });
-    stderr::flush();
-    code
+    }
 }
 
 /// Reads the command line and the environment.

@@ -87,6 +87,9 @@ struct NamespaceFlags {
     /// namespace has quorum
     #[arg(long, value_name = "MODE", value_parser = ReadMode::parse)]
     reads: Option<ReadMode>,
+    /// The host in the printed URL, such as that of a load balancer [default: that of --server]
+    #[arg(long, value_name = "HOST", env = "CLOCKWISE_URL_HOST")]
+    url_host: Option<String>,
     #[command(flatten)]
     source: PasswordSource,
     #[command(flatten)]
@@ -117,7 +120,7 @@ impl NamespaceCommands {
 impl NamespaceFlags {
     /// Sends the subcommand, and prints what is `done`.
     fn apply(&self, (subcommand, done): (&str, &str), sets_password: bool) -> CommandResult<Client> {
-        let NamespaceFlags { name, max_size, eviction, reads, source, report } = self;
+        let NamespaceFlags { name, max_size, eviction, reads, url_host, source, report } = self;
         let password = sets_password.then(|| source.read_for(Some(name))).transpose()?;
         let max_bytes = max_size.map(|bytes| bytes.to_string());
         let mut words = vec!["CW.NAMESPACE", subcommand, name];
@@ -132,7 +135,11 @@ impl NamespaceFlags {
             return report.print(json!({ "name": name }), || text).map(|()| client);
         };
         let generated = is_generated.then_some(password.as_str());
-        let url = format!("{scheme}://{name}:{}@{}", generated.unwrap_or("PASSWORD"), client.address());
+        let address = match (url_host, client.address().rsplit_once(':')) {
+            (Some(host), Some((_, port))) => format!("{host}:{port}"),
+            _ => client.address().to_owned(),
+        };
+        let url = format!("{scheme}://{name}:{}@{address}", generated.unwrap_or("PASSWORD"));
         let note = if *is_generated { ", with a password that is shown only this once" } else { "" };
         let mut answer = json!({ "name": name, "user": name, "password": generated, "url": url });
         // An error must not keep the password from being shown.

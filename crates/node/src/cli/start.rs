@@ -5,7 +5,7 @@ use super::supervised::{NEEDS_OPERATOR, needs_operator};
 use crate::out::{self, CommandResult};
 use clap::Args;
 use clockwise::{
-    autoscale,
+    autoscale, dns_cache,
     folder::Folder,
     http::{HttpListener, Served},
     logging,
@@ -80,7 +80,7 @@ impl Start {
             tracing::warn!("{why}");
         }
         checked.warnings.iter().for_each(|why| tracing::warn!("{why}"));
-        let settings = checked.settings;
+        let mut settings = checked.settings;
         let started: Arc<OnceLock<ServerHandle>> = Arc::default();
         *manager = ServiceManager::connect(&started);
         check_files().map_err(|error| SettingsError(error.to_string()))?;
@@ -116,6 +116,9 @@ impl Start {
         })?;
         // Loading the data may take long. HTTP answers meanwhile, so that liveness checks succeed.
         let listener = HttpListener::open_with(&settings, http, Arc::clone(&started) as Arc<dyn Served>)?;
+        dns_cache::wait_beside_older_members(&mut settings, &folder, || {
+            stop_requested.load(Ordering::SeqCst)
+        });
         let handle = Server::start_on(listeners, settings.clone(), folder)?;
         let handle = started.get_or_init(|| handle).clone();
         autoscale::start(&settings, handle.clone())?;

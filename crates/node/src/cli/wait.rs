@@ -14,7 +14,7 @@ use clockwise_admin::{
     survey::{Survey, ask_first},
 };
 use std::{
-    net::SocketAddr,
+    net::{SocketAddr, ToSocketAddrs},
     process::ExitCode,
     sync::mpsc,
     thread,
@@ -46,6 +46,9 @@ pub struct Wait {
     /// answer, ask --server
     #[arg(long)]
     local: bool,
+    /// Give up when DNS says that the host of --server does not exist, as after its deployment has been deleted
+    #[arg(long)]
+    while_name_exists: bool,
     #[command(flatten)]
     server: ServerFlags,
 }
@@ -76,7 +79,7 @@ enum Probe {
 impl Wait {
     /// Returns when the state is reached or the time is up.
     pub fn run(self) -> CommandResult {
-        let Wait { state, timeout_ms, at_least_ms, local, mut server } = self;
+        let Wait { state, timeout_ms, at_least_ms, local, while_name_exists, mut server } = self;
         let name = state.to_possible_value().expect("no state is hidden").get_name().to_owned();
         if timeout_ms == 0 {
             return Err("--timeout-ms must be at least 1".into());
@@ -101,7 +104,13 @@ impl Wait {
         // Poll in another thread, so that a frozen server cannot delay this thread beyond the timeout.
         let (sender, probes) = mpsc::sync_channel(0);
         thread::Builder::new().name("ask".to_owned()).spawn(move || {
-            let ask = || http.and_then(probe_http).unwrap_or_else(|| probe(state, &server, &credentials));
+            let ask =
+                || match http.and_then(probe_http).unwrap_or_else(|| probe(state, &server, &credentials)) {
+                    Probe::NotYet(_) if while_name_exists && is_unknown_name(&server.server) => {
+                        Probe::Hopeless(format!("the name of {} does not exist", server.server))
+                    }
+                    probe => probe,
+                };
             while sender.send(ask()).is_ok() {
                 thread::sleep(POLL);
             }
@@ -119,6 +128,11 @@ impl Wait {
         out::complain(&format!("the state `{name}` was not reached in {timeout_ms} ms: {last}"));
         Ok(ExitCode::from(TIMED_OUT))
     }
+}
+
+/// A name server that fails or is silent does not count. The standard library tells the cases apart only in the message of glibc.
+fn is_unknown_name(address: &str) -> bool {
+    address.to_socket_addrs().is_err_and(|error| error.to_string().contains("Name or service not known"))
 }
 
 /// `None` without an answer: a flag of the server may have moved the port.

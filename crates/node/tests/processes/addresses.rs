@@ -1,6 +1,6 @@
-//! Servers that all move at the same time, and a member whose data folder is empty.
+//! Servers that move, and a member whose data folder is empty.
 
-use super::harness::{Pipe, TestCluster, eventually, finish, ok};
+use super::harness::{Pipe, TestCluster, comes_true, eventually, finish, get, ok};
 use clockwise_admin::client::has_quorum;
 use clockwise_wire::resp::Reply;
 use std::{fs, net::SocketAddr, time::Duration};
@@ -83,4 +83,31 @@ fn an_empty_server_at_a_members_address_says_how_to_replace_the_member() {
     // No client can give a member another layout.
     let foreign = cluster.call(0, &["CW.INSTALL", "00"]);
     assert!(matches!(foreign, Reply::Error(_)), "{foreign:?}");
+}
+
+#[test]
+#[ignore = "long: runs servers for some seconds"]
+fn a_restarted_server_gets_no_clients_while_dns_may_have_its_old_address() {
+    let mut cluster = TestCluster::ready(3, &["--advertise-host", "localhost"]);
+    let is_in_map = |cluster: &TestCluster| {
+        let Reply::Array(ranges) = cluster.call(0, &["CLUSTER", "SLOTS"]) else { panic!("no map") };
+        let port = Reply::Integer(cluster.cluster(2).port().into());
+        ranges.iter().any(|range| matches!(range, Reply::Array(it) if matches!(&it[2], Reply::Array(master) if master[1] == port)))
+    };
+    let readiness = |cluster: &TestCluster| get(cluster.http(2), "/health/ready?complete", &[]);
+    cluster.stop(2);
+    cluster.start(2, &["--dns-cache-ms", "10m"]);
+    wait_for_quorum(cluster.http(2), Duration::from_secs(30));
+    eventually("it says why it waits", Duration::from_secs(30), || {
+        readiness(&cluster).body.contains("DNS caches")
+    });
+    assert_eq!(cluster.call_when_able(2, &["SET", "a", "1"]), ok(), "it serves those who find it");
+    assert!(!comes_true(Duration::from_secs(3), || is_in_map(&cluster) || readiness(&cluster).status == 200));
+
+    cluster.stop(2);
+    cluster.start(2, &["--dns-cache-ms", "1s"]);
+    wait_for_quorum(cluster.http(2), Duration::from_secs(30));
+    eventually("it gets clients", Duration::from_secs(30), || {
+        is_in_map(&cluster) && readiness(&cluster).status == 200
+    });
 }

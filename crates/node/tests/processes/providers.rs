@@ -1,4 +1,4 @@
-//! The example providers of automatic scaling, with stand-ins for `kubectl` and `systemctl` that keep their state in files.
+//! The example provider of automatic scaling, with a stand-in for `systemctl` that keeps its state in files.
 
 use serde_json::{Value, json};
 use std::{
@@ -8,17 +8,6 @@ use std::{
     process::{Command, Stdio},
 };
 use tempfile::TempDir;
-
-/// A StatefulSet in `replicas` and `pvc/`. A file `fail-VERB` makes that verb fail once.
-const KUBECTL: &str = r#"
-[ ! -e "fail-$1" ] || { rm "fail-$1"; echo "the server does not answer" >&2; exit 1; }
-case $1 in
-get) cat replicas ;;
-scale) printf %s "${4#--replicas=}" >replicas ;;
-delete) case $* in *--ignore-not-found*) rm -f "pvc/$3" ;; *) rm "pvc/$3" ;; esac ;;
-*) exit 2 ;;
-esac
-"#;
 
 /// Instances in `enabled/` and `active/`. One that starts makes its data folder, unless there is a file `broken-PORT`.
 const SYSTEMCTL: &str = r#"
@@ -30,8 +19,6 @@ case "$1 $2" in
 *) exit 2 ;;
 esac
 "#;
-
-const DOMAIN: &str = ".clockwise.prod.svc.cluster.local";
 
 /// An example, and the folder with its stand-in.
 struct Example {
@@ -49,13 +36,6 @@ impl Example {
         let mut install = Command::new("install");
         install.current_dir(example.folder.path()).args(["-D", "stand-in", &format!("bin/{tool}")]);
         assert!(install.status().unwrap().success());
-        example
-    }
-
-    fn kubernetes(replicas: u32) -> Example {
-        let example = Example::new("kubernetes.sh", "kubectl", KUBECTL, &[]);
-        example.put("replicas", &replicas.to_string());
-        (0..replicas).for_each(|number| example.put(&format!("pvc/data-clockwise-{number}"), ""));
         example
     }
 
@@ -107,54 +87,6 @@ impl Example {
 fn start(count: u32, host: &str, members: &[String]) -> Value {
     let dcs = json!([{ "dc": "dc1", "count": count }]);
     json!({ "action": "start", "count": count, "dcs": dcs, "seeds": [format!("{host}:9001")], "members": members })
-}
-
-fn pod(number: u32) -> String {
-    format!("clockwise-{number}{DOMAIN}:7001")
-}
-
-#[test]
-#[ignore = "long: needs jq"]
-fn kubernetes_starts_the_same_pods_when_it_is_asked_again() {
-    let example = Example::kubernetes(3);
-    example.put("pvc/data-clockwise-4", "of a server that has left");
-    let mut request = start(2, &format!("clockwise-0{DOMAIN}"), &[pod(0), pod(1), pod(2)]);
-    for _ in 0..2 {
-        assert_eq!(example.call(&request), Ok(json!({ "servers": [pod(3), pod(4)] })));
-        assert_eq!(example.read("replicas"), "5");
-    }
-    assert_eq!(example.list("pvc"), ["data-clockwise-0", "data-clockwise-1", "data-clockwise-2"]);
-    // An older server does not name the members.
-    request.as_object_mut().unwrap().remove("members");
-    assert_eq!(example.call(&request), Ok(json!({ "servers": [pod(5), pod(6)] })));
-}
-
-#[test]
-#[ignore = "long: needs jq"]
-fn kubernetes_agrees_to_the_last_pod_only() {
-    let example = Example::kubernetes(11);
-    assert!(example.allows("", &pod(10)));
-    for other in [pod(1), pod(9), "clockwise-west-10.clockwise:7001".to_owned(), "10.0.0.1:7001".to_owned()] {
-        assert!(!example.allows("", &other), "{other}");
-        assert!(example.call(&json!({ "action": "stop", "servers": [other] })).is_err(), "{other}");
-    }
-    example.put("fail-get", "");
-    assert!(!example.allows("", &pod(10)), "what cannot be checked is refused");
-    assert_eq!((example.read("replicas").as_str(), example.list("pvc").len()), ("11", 11));
-}
-
-#[test]
-#[ignore = "long: needs jq"]
-fn kubernetes_finishes_a_stop_that_has_failed() {
-    let example = Example::kubernetes(3);
-    let request = json!({ "action": "stop", "servers": [pod(1), pod(2)] });
-    example.put("fail-delete", "");
-    assert!(example.call(&request).unwrap_err().contains("does not answer"));
-    for _ in 0..2 {
-        assert_eq!(example.call(&request), Ok(Value::Null));
-        assert_eq!(example.read("replicas"), "1");
-        assert_eq!(example.list("pvc"), ["data-clockwise-0"]);
-    }
 }
 
 #[test]

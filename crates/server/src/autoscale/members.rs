@@ -12,7 +12,7 @@ use clockwise_admin::{
     view::Identified,
 };
 use clockwise_core::{
-    base::ids::{MemberNumber, NodeId},
+    base::ids::{Epoch, MemberNumber, NodeId},
     placement::scale::Resource,
 };
 
@@ -73,6 +73,31 @@ impl ClusterAccess {
             _ => None,
         });
         new.collect()
+    }
+
+    /// Fails unless a majority of the members knows no later layout than that of `epoch`. A server that was cut off may
+    /// take a new member for a server that nobody needs.
+    pub(super) fn confirm(&self, me: MemberNumber, epoch: Epoch) -> Result<()> {
+        let mut members = self.members(me)?;
+        let views = members.refresh();
+        let is_current =
+            members.record.epoch() == epoch && views.values().flatten().all(|view| view.epoch <= epoch.0);
+        if is_current && 2 * views.values().flatten().count() > views.len() {
+            return Ok(());
+        }
+        Err(Error {
+            kind: ErrorKind::Conflict,
+            message: "the other members do not confirm this server's layout".to_owned(),
+        })
+    }
+
+    /// The new servers that this one reaches by their names. DNS may need a while for a new name.
+    pub(super) fn reachable(&self, names: Vec<String>) -> Vec<String> {
+        let found = identify_each(&names, &self.server.credentials());
+        let is_usable = |server: &Result<Identified>| {
+            server.as_ref().is_ok_and(|it| it.cluster.is_none() && it.unresolved.is_none())
+        };
+        names.into_iter().zip(found).filter(|(_, server)| is_usable(server)).map(|(name, _)| name).collect()
     }
 
     /// Returns the servers that may be stopped, and why each of the others must not be. A server that does not answer

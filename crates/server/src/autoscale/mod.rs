@@ -7,6 +7,7 @@
 mod members;
 mod namespaces;
 mod provider;
+mod stateful_set;
 mod text;
 
 use crate::{server::ServerHandle, settings::Settings};
@@ -20,16 +21,16 @@ use clockwise_admin::{
 use clockwise_core::{
     base::ids::MemberNumber,
     placement::scale::{
-        Consent, More, Order, Policy, Pressure, ReliefGoal, Scaler, Tally, Task, Trouble, View,
+        Consent, More, Order, Policy, Pressure, ReliefGoal, Scaler, Tally, Task, Trouble, View, actors,
     },
 };
 use members::ClusterAccess;
 use namespaces::LargestNamespaces;
-use provider::{Call, started, veto};
+use provider::{Call, Program, started, veto};
 use serde_json::{Value, json};
+use stateful_set::{Listing, StatefulSet};
 use std::{
     io,
-    path::PathBuf,
     thread::{self, sleep},
     time::Duration,
 };
@@ -41,15 +42,16 @@ const SEARCH_EVERY_MS: u64 = 5_000;
 
 /// Starts the thread. It does nothing while automatic scaling is off.
 pub fn start(settings: &Settings, server: ServerHandle) -> io::Result<()> {
+    let program = Program::of(settings)?;
+    let host =
+        settings.advertise.cluster.rsplit_once(':').map(|(host, _)| host.to_owned()).unwrap_or_default();
+    let built_in = program.clone().filter(|_| settings.autoscale_statefulset.is_some());
     let autoscaler = Autoscaler {
-        program: settings.autoscale_command.clone(),
+        stateful_set: built_in.map(|program| StatefulSet::start(program, host.clone())).transpose()?,
+        listing: Listing::default(),
+        program,
         timeout_ms: settings.autoscale_timeout_ms,
-        host: settings
-            .advertise
-            .cluster
-            .rsplit_once(':')
-            .map(|(host, _)| host.to_owned())
-            .unwrap_or_default(),
+        host,
         cluster: ClusterAccess::new(settings, server.clone()),
         namespaces: LargestNamespaces::default(),
         next_search_ms: 0,
@@ -67,7 +69,11 @@ pub fn start(settings: &Settings, server: ServerHandle) -> io::Result<()> {
 
 /// The state of the thread.
 struct Autoscaler {
-    program: Option<PathBuf>,
+    program: Option<Program>,
+    /// Set if the program is the provider for Kubernetes.
+    stateful_set: Option<StatefulSet>,
+    /// Its last list.
+    listing: Listing,
     timeout_ms: u64,
     /// The host that this server advertises.
     host: String,
@@ -133,6 +139,7 @@ impl Autoscaler {
         };
         scaler.set_policy(policy);
         self.poll_provider(&mut scaler, now_ms);
+        self.list_pods(me, &mut view, now_ms);
         self.find_new_servers(me, &mut scaler, &mut view, now_ms);
         if scaler.pressures().iter().any(|it| it.permille > 1_000)
             && !view.changing
@@ -146,16 +153,40 @@ impl Autoscaler {
         for name in scaler.late().filter(|name| !late.contains(name)) {
             self.note(format!("takes {name} for a server of an order that has failed"));
         }
+        if scaler.trouble(now_ms).is_some_and(|(it, _)| matches!(it, Trouble::NeverCame(_)))
+            && !self.listing.obstacles.is_empty()
+        {
+            self.failure = Some(self.listing.obstacles.join("; "));
+        }
         self.publish(&scaler, &view, now_ms);
         let trouble = scaler.trouble(now_ms).map(|(trouble, _)| trouble);
         if let Some(trouble) = trouble.filter(|trouble| before.as_ref() != Some(trouble)) {
-            self.warn(text::trouble(trouble));
+            self.warn(text::trouble(trouble) + &self.details());
         }
         if let Some(order) = order {
             self.execute(order, me, &view, &mut scaler);
             self.publish(&scaler, &view, now_ms);
         }
         self.scaler = Some((me, scaler));
+    }
+
+    /// Completes the view with the pods that are no members, and reports what is new about them.
+    fn list_pods(&mut self, me: MemberNumber, view: &mut View, now_ms: u64) {
+        let Some(set) = &mut self.stateful_set else { return };
+        let is_paused = view.servers.iter().any(|it| it.up && it.report.paused);
+        let listing = if !is_paused && actors(&view.servers, None).contains(&me) {
+            set.reconcile(&view.names, now_ms);
+            set.listing()
+        } else {
+            Listing::default()
+        };
+        let problems = |it: &Listing| Vec::from_iter(it.obstacles.iter().chain(&it.failure).cloned());
+        for why in problems(&listing).into_iter().filter(|why| !problems(&self.listing).contains(why)) {
+            tracing::warn!("autoscale: {why}");
+            self.server.note_scaling(why);
+        }
+        view.provided = Some(listing.servers.clone());
+        self.listing = listing;
     }
 
     /// Adds the new servers that other members know of to `view.waiting`: a new server announces itself to only one member.
@@ -173,7 +204,9 @@ impl Autoscaler {
         view.waiting.extend(self.waiting.iter().filter(|name| !view.names.contains(name)).cloned());
         view.waiting.sort();
         view.waiting.dedup();
-        if is_arriving && view.waiting.iter().any(|name| !scaler.held().contains(name)) {
+        if is_arriving && self.stateful_set.is_some() {
+            view.waiting = self.cluster.reachable(std::mem::take(&mut view.waiting));
+        } else if is_arriving && view.waiting.iter().any(|name| !scaler.held().contains(name)) {
             let missing = scaler.held().iter().filter(|name| !view.waiting.contains(name)).cloned().collect();
             for (given, advertised) in self.cluster.advertised(missing) {
                 if view.waiting.contains(&advertised) {
@@ -228,7 +261,11 @@ impl Autoscaler {
         consent
     }
 
-    fn stop(&mut self, order: u64, servers: Vec<String>, scaler: &mut Scaler) {
+    fn stop(&mut self, order: u64, servers: Vec<String>, me: MemberNumber, view: &View, scaler: &mut Scaler) {
+        if let Err(why) = self.cluster.confirm(me, view.epoch) {
+            self.fail(format!("the provider is not told to stop {}: {why}", servers.join(", ")));
+            return scaler.stopped(order, Err(()), self.server.now_ms());
+        }
         let (servers, reasons) = self.cluster.stoppable(servers);
         reasons
             .into_iter()
@@ -237,7 +274,8 @@ impl Autoscaler {
             return scaler.stopped(order, Ok(()), self.server.now_ms());
         }
         self.note(format!("has the provider stop {}", servers.join(", ")));
-        if !self.call_provider(order, json!({ "action": "stop", "servers": servers })) {
+        if !self.call_provider(order, json!({ "action": "stop", "servers": servers, "members": view.names }))
+        {
             scaler.stopped(order, Err(()), self.server.now_ms());
         }
     }
@@ -264,7 +302,7 @@ impl Autoscaler {
                     scaler.not_asked(order, self.server.now_ms());
                 }
             }
-            Order::Stop { order, servers } => self.stop(order, servers, scaler),
+            Order::Stop { order, servers } => self.stop(order, servers, me, view, scaler),
             Order::GiveUp { .. } => {
                 if let Some(call) = self.call.take() {
                     call.end();
@@ -293,7 +331,7 @@ impl Autoscaler {
         let Some(program) = &self.program else { return false };
         match Call::begin(program, order, &request) {
             Ok(call) => self.call = Some(call),
-            Err(error) => self.fail(format!("{} cannot be started: {error}", program.display())),
+            Err(error) => self.fail(format!("{} cannot be started: {error}", program.path.display())),
         }
         self.call.is_some()
     }
@@ -346,17 +384,27 @@ impl Autoscaler {
 
     fn note(&self, text: String) {
         tracing::info!("autoscale {text}");
-        self.server.note_scaling(text);
+        self.record(text, false);
     }
 
     fn warn(&self, text: String) {
         tracing::warn!("autoscale gives up: {text}");
-        self.server.note_scaling(format!("gives up: {text}"));
+        self.record(format!("gives up: {text}"), true);
+    }
+
+    fn record(&self, text: String, is_warning: bool) {
+        self.stateful_set.iter().for_each(|set| set.record_event(&text, is_warning));
+        self.server.note_scaling(text);
+    }
+
+    /// What is known about the last failure, in brackets.
+    fn details(&self) -> String {
+        self.failure.as_ref().map(|why| format!(" ({why})")).unwrap_or_default()
     }
 
     fn fail(&mut self, why: String) {
         tracing::warn!("autoscale: {why}");
-        self.server.note_scaling(why.clone());
+        self.record(why.clone(), true);
         self.failure = Some(why);
     }
 
@@ -380,7 +428,6 @@ impl Autoscaler {
         {
             self.failure = Some(refusal);
         }
-        let details = self.failure.as_ref().map(|why| format!(" ({why})")).unwrap_or_default();
         let load = |pressure: &Pressure| ScaleLoad {
             dc: self.server.dc_name(pressure.dc),
             resource: text::resource(pressure.resource).to_owned(),
@@ -397,7 +444,9 @@ impl Autoscaler {
             decision: word.to_owned(),
             reason,
             task: text::task(scaler.task()),
-            trouble: trouble.map(|(trouble, _)| text::trouble(trouble) + &details),
+            trouble: trouble
+                .map(|(trouble, _)| text::trouble(trouble) + &self.details())
+                .or_else(|| self.listing.failure.clone()),
             next_attempt_ms: trouble.map_or(0, |(_, wait_ms)| wait_ms),
             waiting: cluster.waiting.clone(),
             late: scaler.late().cloned().collect(),

@@ -4,7 +4,7 @@
 //! The program runs without a shell, and in a process group of its own, so that it can be killed with all its children
 //! if it hangs. The size of its captured output is limited.
 
-use crate::limits::PROVIDER_BYTES;
+use crate::{limits::PROVIDER_BYTES, settings::Settings};
 use clockwise_admin::address::parse_server;
 use clockwise_core::limits::SCALE_HELD;
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -13,7 +13,7 @@ use serde_json::Value;
 use std::{
     io::{self, Read, Write},
     os::unix::process::CommandExt,
-    path::Path,
+    path::PathBuf,
     process::{Child, Command, ExitStatus, Stdio},
     sync::{Arc, Mutex, PoisonError},
     thread,
@@ -22,8 +22,29 @@ use std::{
 
 /// How long to wait for the end of the output after the program exits. A server that it has started may hold the pipe open.
 const OUTPUT_GRACE: Duration = Duration::from_millis(500);
+const POLL: Duration = Duration::from_millis(20);
 /// Characters of an error that are kept.
-const SHOWN: usize = 300;
+const SHOWN: usize = 500;
+
+/// The operator's program, or the provider for Kubernetes that is part of this one.
+#[derive(Clone, Debug)]
+pub(super) struct Program {
+    pub(super) path: PathBuf,
+    arguments: Vec<String>,
+}
+
+impl Program {
+    pub(super) fn of(settings: &Settings) -> io::Result<Option<Program>> {
+        let Some(name) = &settings.autoscale_statefulset else {
+            return Ok(settings
+                .autoscale_command
+                .clone()
+                .map(|path| Program { path, arguments: Vec::new() }));
+        };
+        let arguments = ["kubernetes", "provider", "--statefulset", name].map(str::to_owned).into();
+        Ok(Some(Program { path: std::env::current_exe()?, arguments }))
+    }
+}
 
 /// One call of the program.
 #[derive(Debug)]
@@ -76,8 +97,9 @@ impl Capture {
 
 impl Call {
     /// Starts the program.
-    pub(super) fn begin(program: &Path, order: u64, request: &Value) -> io::Result<Call> {
-        let mut command = Command::new(program);
+    pub(super) fn begin(program: &Program, order: u64, request: &Value) -> io::Result<Call> {
+        let mut command = Command::new(&program.path);
+        command.args(&program.arguments);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
         let mut child = command.spawn()?;
         let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
@@ -112,6 +134,19 @@ impl Call {
         }
         let last: String = errors.lines().last().unwrap_or("it says nothing").chars().take(SHOWN).collect();
         Some(Err(format!("{status}: {last}")))
+    }
+
+    /// Waits for the result, and kills the program after `timeout`.
+    pub(super) fn wait(mut self, timeout: Duration) -> Result<String, String> {
+        let began = Instant::now();
+        while began.elapsed() < timeout {
+            if let Some(result) = self.result() {
+                return result;
+            }
+            thread::sleep(POLL);
+        }
+        self.end();
+        Err(format!("no answer in {} s", timeout.as_secs()))
     }
 
     /// Kills the program and its process group.
@@ -149,14 +184,9 @@ pub(super) fn veto(output: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Call, started, veto};
+    use super::{Call, Program, started, veto};
     use serde_json::json;
-    use std::{
-        fs,
-        os::unix::fs::PermissionsExt,
-        thread::sleep,
-        time::{Duration, Instant},
-    };
+    use std::{fs, os::unix::fs::PermissionsExt, time::Duration};
 
     const HANG: Duration = Duration::from_secs(20);
 
@@ -166,20 +196,14 @@ mod tests {
         let program = folder.path().join("provider");
         fs::write(&program, format!("#!/bin/sh\n{script}\n")).unwrap();
         fs::set_permissions(&program, fs::Permissions::from_mode(0o700)).unwrap();
+        let program = Program { path: program, arguments: Vec::new() };
         let call = Call::begin(&program, 1, &json!({ "action": "start" })).unwrap();
         (folder, call)
     }
 
     fn answer(script: &str) -> Result<String, String> {
-        let (_folder, mut call) = call(script);
-        let began = Instant::now();
-        loop {
-            if let Some(result) = call.result() {
-                return result;
-            }
-            assert!(began.elapsed() < HANG, "no answer");
-            sleep(Duration::from_millis(10));
-        }
+        let (_folder, call) = call(script);
+        call.wait(HANG)
     }
 
     #[test]

@@ -64,7 +64,7 @@ impl OwnAddress {
         Some(format!(
             "this data folder is empty, but {by} knows {member} at this address. If the data of {member} is lost, stop \
              this server, run `clockwise rejoin {member} --data {data} --server {by}` and start it again: the others \
-             fill it"
+             fill it. If half of the members have lost their data, run `clockwise cluster recover --server {by}` instead"
         ))
     }
 

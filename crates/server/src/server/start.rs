@@ -135,6 +135,7 @@ impl Server {
             shared.identity.confirm_if_enough();
         }
         crate::shared::run_time::refresh(&shared);
+        crate::dns_cache::hold_clients_back(&shared).map_err(StartError::Machine)?;
         let threads =
             start_threads(&shared, opened, folder, listeners, steps).map_err(StartError::Machine)?;
         shared.tls.iter().for_each(|tls| tls.log_certificate());

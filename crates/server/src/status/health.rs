@@ -11,7 +11,10 @@ use clockwise_admin::{findings::unfitness, tolerance::missing_copies, view::Heal
 use clockwise_core::{
     base::ids::MemberNumber,
     limits::{LONG_STEP_MS, SLOTS},
-    protocol::{message::FitnessReport, request::Need},
+    protocol::{
+        message::{Fitness, FitnessReport},
+        request::Need,
+    },
     time::{hlc::Hlc, timekeeper::Standing},
 };
 
@@ -48,7 +51,7 @@ pub(crate) fn serving(shared: &Shared) -> Result<(), String> {
 
 /// Fails if this server is unfit, and enough others can take its clients.
 fn fit_enough(shared: &Shared) -> Result<(), String> {
-    match unfit(shared.health.fitness()) {
+    match unfit(shared, shared.health.fitness()) {
         Some(why) if shared.health.is_outranked() && !shared.sentinel.cut_off.get().contains(&None) => {
             Err(why)
         }
@@ -56,7 +59,11 @@ fn fit_enough(shared: &Shared) -> Result<(), String> {
     }
 }
 
-fn unfit(report: FitnessReport) -> Option<String> {
+fn unfit(shared: &Shared, report: FitnessReport) -> Option<String> {
+    if shared.health.awaits_dns() && report == (FitnessReport { fitness: Fitness::Behind, backlog_slots: 0 })
+    {
+        return Some("this server waits until DNS caches have its new address".to_owned());
+    }
     let state = unfitness(report.fitness)?;
     Some(match report.backlog_slots {
         0 => format!("this server {state}"),
@@ -198,7 +205,7 @@ pub(crate) fn view(shared: &Shared) -> HealthView {
     let report = board.fitness();
     HealthView {
         fitness: Some(report.fitness.name().to_owned()),
-        unfit: unfit(report),
+        unfit: unfit(shared, report),
         backlog_slots: Some(report.backlog_slots.into()),
         not_ready: ready(shared).err(),
         not_serving: serving(shared).err(),

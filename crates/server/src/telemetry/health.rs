@@ -17,6 +17,8 @@ pub(crate) struct HealthBoard {
     peer_reports: Mutex<PeerReports>,
     /// When this process got its newest record of the layout.
     record_ms: AtomicU64,
+    /// DNS may still give clients an old address of this server.
+    awaits_dns: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -78,6 +80,7 @@ impl HealthBoard {
             shards: (0..shards).map(|_| ShardReport::default()).collect(),
             peer_reports: Mutex::default(),
             record_ms: AtomicU64::new(0),
+            awaits_dns: AtomicBool::new(false),
         }
     }
 
@@ -129,12 +132,27 @@ impl HealthBoard {
     /// The worst verdict and the whole backlog of all shards but one.
     pub(crate) fn fitness_without(&self, shard: u16) -> FitnessReport {
         let others = self.shards.iter().zip(0..).filter(|(_, id)| *id != shard);
-        others.map(|(report, _)| report.fitness()).fold(FitnessReport::default(), FitnessReport::combine)
+        others.map(|(report, _)| report.fitness()).fold(self.fitness_of_name(), FitnessReport::combine)
     }
 
     /// The same for the whole server.
     pub(crate) fn fitness(&self) -> FitnessReport {
-        self.shards.iter().map(ShardReport::fitness).fold(FitnessReport::default(), FitnessReport::combine)
+        self.shards.iter().map(ShardReport::fitness).fold(self.fitness_of_name(), FitnessReport::combine)
+    }
+
+    fn fitness_of_name(&self) -> FitnessReport {
+        FitnessReport {
+            fitness: if self.awaits_dns() { Fitness::Behind } else { Fitness::Fit },
+            backlog_slots: 0,
+        }
+    }
+
+    pub(crate) fn set_awaits_dns(&self, awaits: bool) {
+        self.awaits_dns.store(awaits, Relaxed);
+    }
+
+    pub(crate) fn awaits_dns(&self) -> bool {
+        self.awaits_dns.load(Relaxed)
     }
 
     pub(crate) fn awaits_resync(&self) -> bool {

@@ -1,0 +1,90 @@
+//! Keeps clients away from a restarted server while DNS may still give them its old address (rule R116).
+
+use crate::{folder::Folder, settings::Settings, shared::Shared};
+use clockwise_admin::survey::{Survey, ask_first};
+use std::{
+    io,
+    net::{ToSocketAddrs, UdpSocket},
+    sync::Arc,
+    thread,
+    time::{Duration, Instant},
+};
+
+const POLL: Duration = Duration::from_millis(200);
+/// The advertised name may never lead to an address of this machine, as behind NAT.
+const GIVE_UP_AFTER: Duration = Duration::from_secs(600);
+
+/// The wait of a process until its name leads to it.
+#[derive(Debug)]
+struct NameWait {
+    address: String,
+    cache: Duration,
+}
+
+impl NameWait {
+    /// `None`: nothing is to be waited for. Clients have never looked up the name of a server without a cluster.
+    fn of(settings: &Settings, is_member: bool) -> Option<NameWait> {
+        let (address, cache) =
+            (settings.advertise.cluster.clone(), Duration::from_millis(settings.dns_cache_ms));
+        let is_name = address.parse::<std::net::SocketAddr>().is_err();
+        (is_member && is_name && !cache.is_zero()).then_some(NameWait { address, cache })
+    }
+
+    /// The time covers the caches of clients. The lookup covers name servers that cache for longer, or are updated late.
+    fn run(&self, is_stopping: impl Fn() -> bool) {
+        let began = Instant::now();
+        while !is_stopping() && (began.elapsed() < self.cache || !self.leads_here()) {
+            if began.elapsed() > self.cache + GIVE_UP_AFTER {
+                let name = &self.address;
+                return tracing::warn!(
+                    "{name} does not lead to an address of this machine: see --dns-cache-ms"
+                );
+            }
+            thread::sleep(POLL);
+        }
+    }
+
+    fn leads_here(&self) -> bool {
+        let found = self.address.to_socket_addrs();
+        found.is_ok_and(|mut all| all.any(|address| UdpSocket::bind((address.ip(), 0)).is_ok()))
+    }
+}
+
+/// Has the server count as behind until its name leads to it.
+pub(crate) fn hold_clients_back(shared: &Arc<Shared>) -> io::Result<()> {
+    let Some(wait) = NameWait::of(&shared.settings, shared.record().is_some()) else { return Ok(()) };
+    shared.health.set_awaits_dns(true);
+    let shared = Arc::clone(shared);
+    let run = move || {
+        wait.run(|| shared.lifecycle.stopping());
+        shared.health.set_awaits_dns(false);
+    };
+    thread::Builder::new().name("dns".to_owned()).spawn(run).map(drop)
+}
+
+/// Servers up to release 0.5 send clients to every server that answers. Beside one of them, this waits before the server starts,
+/// and switches the later wait off.
+pub fn wait_beside_older_members(settings: &mut Settings, folder: &Folder, is_stopping: impl Fn() -> bool) {
+    let (Some(wait), Some(record)) = (NameWait::of(settings, true), &folder.record) else { return };
+    let others = record.everyone().into_iter().filter(|member| member.node != folder.identity.node);
+    let others = Vec::from_iter(others.map(|member| member.addresses.cluster.as_str())).join(",");
+    let credentials = settings.login(vec![settings.cluster_secret.clone()]);
+    let Ok((_, first)) = ask_first(&others, &credentials) else { return };
+    let survey = Survey::around(first, &credentials);
+    if survey.views().any(|(_, view)| view.health.as_ref().is_none_or(|health| health.fitness.is_none())) {
+        tracing::info!("other members run an older release: starting when DNS caches have expired");
+        wait.run(is_stopping);
+        settings.dns_cache_ms = 0;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_name_of_this_machine_leads_here() {
+        let leads_here = |address: &str| NameWait { address: address.to_owned(), cache: POLL }.leads_here();
+        assert!(leads_here("localhost:7001") && !leads_here("192.0.2.1:7001"));
+    }
+}
