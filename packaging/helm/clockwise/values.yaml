@@ -14,6 +14,13 @@ servers: 3
 # Copies of every key in a new cluster. Keep it equal to the cluster's number: below 3, `safeStopSeconds` is ignored.
 copies: 3
 
+# Lets the cluster add and remove pods with its load. `servers` is then ignored. `settings` takes the targets, such as `autoscale-cpu`.
+autoscale:
+  enabled: false
+  # Also the size of a new cluster.
+  min: 3
+  max: 6
+
 # An existing secret with the keys `cluster-secret` and `password`, and `cluster-secret-extra` during a rotation.
 # Default: the name of the StatefulSet.
 existingSecret: ""
@@ -79,6 +86,8 @@ podSecurityContext:
 drainSeconds: 10
 # How long it then waits until the others can do without it. 0: not at all.
 safeStopSeconds: 120
+# How long DNS servers and clients may cache the name of a pod. A replaced pod gets no clients, and is not ready, for this time.
+dnsCacheSeconds: 30
 
 # Lets a drain take one server at a time.
 disruptionBudget:

@@ -16,7 +16,7 @@
 metadata:
   {{- include "clockwise.podMetadata" (list . $command) | nindent 2 }}
 spec:
-  {{- include "clockwise.pod" . | nindent 2 }}
+  {{- include "clockwise.pod" (list .) | nindent 2 }}
   {{- with $backup.serviceAccountName }}
   serviceAccountName: {{ quote . }}
   {{- end }}
@@ -31,7 +31,7 @@ spec:
       args: {{ concat $args ($backup.s3.flags | default list) | toJson }}
       env:
         {{- $env := dict
-          "SERVER" (include "clockwise.servers" .)
+          "SERVER" (include "clockwise.servers" (list . (include "clockwise.size" . | fromYaml).first))
           "USER" $backup.user
           "PASSWORD_FILE" "/etc/clockwise/login/password"
           "CACERT" (and $tls "/etc/clockwise/tls/ca.crt")

@@ -12,10 +12,11 @@
 {{ include "clockwise.name" . }}-servers.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end -}}
 
-{{/* The cluster ports of all servers, separated by commas. */}}
+{{/* The cluster ports of the first pods, separated by commas. Takes the root and the number of pods. */}}
 {{- define "clockwise.servers" -}}
-{{- range $at := until (int .Values.servers) -}}
-{{ if $at }},{{ end }}{{ include "clockwise.name" $ }}-{{ $at }}.{{ include "clockwise.domain" $ }}:7001
+{{- $root := first . -}}
+{{- range $at := until (int (last .)) -}}
+{{ if $at }},{{ end }}{{ include "clockwise.name" $root }}-{{ $at }}.{{ include "clockwise.domain" $root }}:7001
 {{- end -}}
 {{- end -}}
 
@@ -56,23 +57,28 @@ annotations:
 {{- end }}
 {{- end -}}
 
-{{/* What the specs of all pods share. */}}
+{{/* What the specs of all pods share. Takes the root, and the component whose service account the pod gets, if any. */}}
 {{- define "clockwise.pod" -}}
+{{- $values := (first .).Values -}}
+{{- with first (rest .) -}}
+serviceAccountName: {{ include "clockwise.name" (first $) }}-{{ . }}
+{{- else -}}
 automountServiceAccountToken: false
+{{- end }}
 enableServiceLinks: false
 securityContext:
-  {{- toYaml .Values.podSecurityContext | nindent 2 }}
-{{- with .Values.image.pullSecrets }}
+  {{- toYaml $values.podSecurityContext | nindent 2 }}
+{{- with $values.image.pullSecrets }}
 imagePullSecrets:
   {{- range . }}
   - name: {{ quote . }}
   {{- end }}
 {{- end }}
-{{- with .Values.nodeSelector }}
+{{- with $values.nodeSelector }}
 nodeSelector:
   {{- toYaml . | nindent 2 }}
 {{- end }}
-{{- with .Values.tolerations }}
+{{- with $values.tolerations }}
 tolerations:
   {{- toYaml . | nindent 2 }}
 {{- end }}
@@ -107,15 +113,24 @@ securityContext:
 {{- define "clockwise.initPod" -}}
 {{- $root := first . -}}
 {{- $tls := $root.Values.tls.existingSecret -}}
+{{- $size := include "clockwise.size" $root | fromYaml -}}
+{{- $isInit := eq (index . 1) "init" -}}
+{{- $grows := and $isInit ($root.Values.autoscale).enabled -}}
+{{- $servers := include "clockwise.servers" (list $root (ternary $size.first $size.most $isInit)) -}}
 metadata:
   {{- include "clockwise.podMetadata" (slice . 0 2) | nindent 2 }}
 spec:
-  {{- include "clockwise.pod" $root | nindent 2 }}
+  {{- include "clockwise.pod" (list $root (and $grows "autoscale")) | nindent 2 }}
   restartPolicy: Never
+  {{- if $grows }}
+  # Without `replicas`, a StatefulSet begins with one pod.
+  initContainers:
+    {{- include "clockwise.apiContainer" (list $root "grow" "--at-least" (toString (int $size.first))) | nindent 4 }}
+  {{- end }}
   containers:
     - name: {{ index . 1 }}
       {{- include "clockwise.container" $root | nindent 6 }}
-      args: {{ concat (list "init") (slice . 2) (list "--server" (include "clockwise.servers" $root)) | toJson }}
+      args: {{ concat (list "init") (slice . 2) (list "--server" $servers) | toJson }}
       env:
         # This login works at new servers too, and does not depend on the cluster's users.
         - { name: CLOCKWISE_LOGIN_SECRET_FILE, value: /etc/clockwise/secrets/cluster-secret }

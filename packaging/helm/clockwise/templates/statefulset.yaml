@@ -1,10 +1,21 @@
 {{- $name := include "clockwise.name" . -}}
 {{- $server := list . "server" -}}
 {{- $tls := .Values.tls -}}
+{{- $size := include "clockwise.size" . | fromYaml -}}
+{{- $scales := (.Values.autoscale).enabled -}}
 {{- /* With fewer than three copies no server is ever safe to stop. */ -}}
-{{- $wait := ternary (int .Values.safeStopSeconds) 0 (ge (min .Values.servers .Values.copies) 3) -}}
-{{- /* `--reuse-values` keeps the defaults of an older chart, which lack this value. */ -}}
+{{- $wait := ternary (int .Values.safeStopSeconds) 0 (ge (min $size.first .Values.copies) 3) -}}
+{{- /* `--reuse-values` keeps the defaults of an older chart, which lack these values. */ -}}
 {{- $drain := ternary (int .Values.drainSeconds) 10 (hasKey .Values "drainSeconds") -}}
+{{- $dnsCache := ternary (int .Values.dnsCacheSeconds) 30 (hasKey .Values "dnsCacheSeconds") -}}
+{{- $settings := dict "dns-cache-ms" (printf "%ds" $dnsCache) "url-host" (printf "%s.%s.svc.%s" $name .Release.Namespace .Values.clusterDomain) -}}
+{{- if $scales -}}
+{{- $_ := merge $settings (dict "seeds" (include "clockwise.domain" .) "autoscale-statefulset" $name) -}}
+{{- $_ := merge $settings (dict "autoscale-min" $size.first "autoscale-max" (.Values.autoscale.max | default 6)) -}}
+{{- end -}}
+{{- range $flag, $value := .Values.settings -}}
+{{- $_ := set $settings $flag $value -}}
+{{- end -}}
 {{- if and (not $tls.existingSecret) (ne $tls.authClients "no") -}}
 {{- fail "tls.authClients needs a certificate for the servers: set tls.existingSecret" -}}
 {{- end -}}
@@ -13,14 +24,21 @@ kind: StatefulSet
 metadata:
   name: {{ $name }}
   {{- include "clockwise.metadata" $server | nindent 2 }}
+  {{- if $size.leftOut }}
+  annotations:
+    clockwise/replicas-left-out: "true"
+  {{- end }}
 spec:
   serviceName: {{ $name }}-servers
-  replicas: {{ int .Values.servers }}
+  {{- if not $size.leftOut }}
+  replicas: {{ int $size.replicas }}
+  {{- end }}
   # No server is ready before `init`, and `init` needs all of them.
   podManagementPolicy: Parallel
   updateStrategy: { type: RollingUpdate }
   # Time for the other servers to learn that a server is back. Older Kubernetes ignores it here, and has only `drainSeconds`.
-  minReadySeconds: 10
+  # The wait for DNS caches counts too.
+  minReadySeconds: {{ max 0 (sub 10 $dnsCache) }}
   selector:
     matchLabels:
       {{- include "clockwise.selector" $server | nindent 6 }}
@@ -28,7 +46,7 @@ spec:
     metadata:
       {{- include "clockwise.podMetadata" $server | nindent 6 }}
     spec:
-      {{- include "clockwise.pod" . | nindent 6 }}
+      {{- include "clockwise.pod" (list . (and $scales "autoscale")) | nindent 6 }}
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ quote . }}
       {{- end }}
@@ -77,7 +95,7 @@ spec:
             {{- if (.Values.sentinel).enabled }}
             - { name: CLOCKWISE_SENTINEL_PORT, value: "26379" }
             {{- end }}
-            {{- range $flag, $value := .Values.settings }}
+            {{- range $flag, $value := $settings }}
             - name: CLOCKWISE_{{ $flag | upper | replace "-" "_" }}
               {{- /* `quote` alone would write large numbers with an exponent. */}}
               value: {{ ternary $value (toJson $value) (kindIs "string" $value) | quote }}
@@ -106,7 +124,7 @@ spec:
             preStop:
               exec:
                 {{- if $wait }}
-                command: [clockwise, wait, --at-least, {{ $drain }}s, --for, safe-to-stop, --timeout, {{ $wait }}s]
+                command: [clockwise, wait, --at-least, {{ $drain }}s, --for, safe-to-stop, --timeout, {{ $wait }}s, --while-name-exists]
                 {{- else }}
                 command: [clockwise, wait, --at-least, {{ $drain }}s, --for, ready, --timeout, 1s]
                 {{- end }}

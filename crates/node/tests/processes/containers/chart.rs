@@ -13,6 +13,7 @@ pub fn all_options() -> Value {
     json!({
         "image": { "repository": "registry.example/clockwise", "tag": "1", "pullPolicy": "Always", "pullSecrets": ["pull"] },
         "servers": 5,
+        "autoscale": { "enabled": true, "min": 4, "max": 7 },
         "existingSecret": "secrets",
         "settings": { "memory": "512MiB", "down-after-ms": 5_000, "hints": 2_000_000_000, "io-uring": false },
         "storage": { "size": "1Ti", "className": "fast" },
@@ -101,6 +102,7 @@ fn the_chart_passes_lint_and_refuses_bad_values() {
     for (values, reason) in [
         (json!({ "replicas": 5 }), "replicas"),
         (json!({ "servers": 0 }), "servers"),
+        (json!({ "autoscale": { "enabled": true, "min": 7 } }), "more than autoscale.max"),
         (json!({ "settings": { "password": "visible" } }), "password"),
         (json!({ "tls": { "authClients": "yes" } }), "set tls.existingSecret"),
         (json!({ "backup": { "enabled": true } }), "set backup.to or backup.existingClaim"),
@@ -159,7 +161,9 @@ fn the_values_reach_the_hooks_and_jobs() {
     let [default, again, repair, all] = [json!({}), json!({ "initRun": 1 }), repair, values.clone()]
         .map(|values| Manifests::render(home.path(), &values));
     let pod = |owner: &Value| owner["spec"]["template"]["spec"].clone();
-    for (chart, rest) in [(&default, "safe-to-stop --timeout 120s"), (&repair, "ready --timeout 1s")] {
+    for (chart, rest) in
+        [(&default, "safe-to-stop --timeout 120s --while-name-exists"), (&repair, "ready --timeout 1s")]
+    {
         let server = pod(chart.get("StatefulSet", "server"));
         let hook = texts(&server["containers"][0]["lifecycle"]["preStop"]["exec"]["command"]);
         assert_eq!(hook.join(" "), format!("clockwise wait --at-least 10s --for {rest}"));
@@ -181,4 +185,25 @@ fn the_values_reach_the_hooks_and_jobs() {
     assert_eq!(["nightly", "cluster-secret"].map(have), [[true, false], [false, true]]);
     let refused = helm(home.path(), &["template", "--is-upgrade", RELEASE], &values);
     assert!(refused.err.contains("would restore again"), "{refused:?}");
+}
+
+#[test]
+#[ignore = "long: needs helm and kubectl"]
+fn automatic_scaling_gets_rights_only_to_the_pods_above_its_minimum() {
+    if !has_tools("the rights of the chart", &["helm", "kubectl"]) {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let rights = |max: u32| {
+        let chart = Manifests::render(home.path(), &json!({ "autoscale": { "enabled": true, "max": max } }));
+        assert!(chart.get("StatefulSet", "server")["spec"]["replicas"].is_null());
+        let rules = chart.get("Role", "autoscale")["rules"].as_array().unwrap().iter();
+        Vec::from_iter(rules.map(|rule| {
+            ["verbs", "resources", "resourceNames"].map(|it| texts(&rule[it]).join(",")).join(" ")
+        }))
+    };
+    let always = ["get,patch statefulsets/scale shop-clockwise", "create events "];
+    assert_eq!(rights(3), always);
+    let of_pods = ["get pods shop-clockwise-3", "get,delete persistentvolumeclaims data-shop-clockwise-3"];
+    assert_eq!(rights(4), [always, of_pods].concat());
 }
