@@ -139,6 +139,8 @@ fn the_image_runs_as_process_1_without_root() {
     assert_eq!(field("NSpid:").next_back(), Some("1"));
     assert!(field("Uid:").all(|user| user == "65532"), "{status}");
     assert_eq!(field("CapEff:").next(), Some("0000000000000000"));
+    let waiting = runtime.start(0, &container.exec(&["clockwise", "wait", "--at-least", "10m"]));
+    assert_eq!(waiting.terminate(), Some(143), "a command without a handler of its own");
     let log = server.stop();
     assert!(log.contains("stopped cleanly"), "{log}");
 

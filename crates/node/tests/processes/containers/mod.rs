@@ -1,14 +1,13 @@
 //! The image, the Compose file, the Helm chart, the alert rules and the board.
 //!
-//! No container engine and no kubelet runs. `runtime` does their part: it runs the files of the image as the rendered
-//! manifests say, in bubblewrap and in network namespaces.
+//! No container engine runs. `runtime` does its part: it runs the files of the image in bubblewrap and in network namespaces.
+//! The tests with real pods are in `packaging/helm/tests`.
 
 mod api_server;
 mod chart;
 mod compose;
 mod image;
 mod monitoring;
-mod pods;
 mod runtime;
 
 use crate::harness::{Finished, in_repository};

@@ -76,6 +76,17 @@ impl Running {
         self.wait()
     }
 
+    /// Sends SIGTERM until the process ends, because one that has just started may miss it. Returns the exit code.
+    pub fn terminate(mut self) -> Option<i32> {
+        retry("the container ends", || {
+            if !self.0.is_running() {
+                return Ok(self.0.wait(LIMIT).code());
+            }
+            run(Command::new("kill").args(["-TERM", &self.pid()]), "");
+            Err("it runs".to_owned())
+        })
+    }
+
     /// Sends SIGKILL, and returns when the process has ended.
     pub fn kill(mut self) {
         send_signal("-KILL", &self.pid());
