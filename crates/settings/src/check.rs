@@ -235,7 +235,7 @@ fn misspelt(names: impl Iterator<Item = String>) -> impl Iterator<Item = String>
 }
 
 /// Variables that other commands read, and variables that one process sets for the next.
-const OTHER_VARIABLES: [&str; 12] = [
+const OTHER_VARIABLES: [&str; 13] = [
     "CLOCKWISE_CONFIG",
     "CLOCKWISE_SERVER",
     "CLOCKWISE_USER",
@@ -246,6 +246,7 @@ const OTHER_VARIABLES: [&str; 12] = [
     "CLOCKWISE_CLIENT_KEY",
     "CLOCKWISE_STARTUP_PASSWORD_FILE",
     "CLOCKWISE_URL_HOST",
+    "CLOCKWISE_WHILE_NAME_EXISTS",
     "CLOCKWISE_BEGUN_ANEW",
     "CLOCKWISE_CANARY",
 ];

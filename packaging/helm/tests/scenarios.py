@@ -28,6 +28,11 @@ def restart_all(flags=""):
     assert not before & pod_ids()
 
 
+def demand_servers(is_high):
+    """Any load then exceeds the target, or none does."""
+    run(clockwise(f"config set autoscale-operations {1 if is_high else 1_000_000}"))
+
+
 def restarts():
     """Upgrades and drains, which clients must hardly notice."""
     install()
@@ -77,7 +82,7 @@ def locked():
         )
     read("kubectl create secret generic key --from-file=key=<(openssl rand -hex 32)")
     claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    install(f"--set tls.existingSecret=server,tls.authClients=yes,tls.clientSecret=client {AUTOSCALE}")
+    install(f"--set tls.existingSecret=server,tls.authClients=yes,tls.clientSecret=client {AUTOSCALE},autoscale.max=4")
     tls = {"ssl": True, "ssl_ca_certs": "ca.crt", "ssl_certfile": "client.crt", "ssl_keyfile": "client.key"}
     client = redis.Redis("clockwise.default.svc.cluster.local", 6001, password=PASSWORD, **tls)
     client.set("precious", "value")
@@ -90,7 +95,8 @@ def locked():
     client.delete("precious")
     run(f"helm get values clockwise -o yaml | helm template clockwise {CHART} -f - -s templates/restore.yaml --set restore.enabled=true | kubectl create -f -")
     run("kubectl wait --for condition=complete job/clockwise-restore --timeout 2m")
-    run(clockwise("config set autoscale-min 4"))
+    demand_servers(True)
+    until("a pod is ordered", lambda: all(client.get("precious") for _ in range(50)) and replicas() == 4)
     await_stable(4)
     assert client.get("precious") == b"value"
 
@@ -111,10 +117,10 @@ def from_release():
 
 
 def switch_autoscale_on():
-    run(upgrade(f"{AUTOSCALE} --set dnsCacheSeconds=5,drainSeconds=1"))
+    run(upgrade(f"{AUTOSCALE} --set autoscale.max=4,drainSeconds=1"))
     assert replicas() == 3
     read("kubectl rollout status statefulset/clockwise --timeout 10m")
-    run(clockwise("config set autoscale-min 4"))
+    demand_servers(True)
     await_stable(4)
     before = pod_ids()
     run(upgrade("--set initRun=1"))
@@ -124,9 +130,11 @@ def switch_autoscale_on():
 def client_side():
     """Releases of Helm 3 are applied client-side."""
     install("--server-side=false")
+    writers = Writers()
     switch_autoscale_on()
     assert not attempt("helm rollback clockwise")[0] and "--remove s4" in read("kubectl logs job/clockwise-guard-back")
     assert replicas() == 4
+    writers.check_writes()
 
 
 def autoscale():
@@ -167,12 +175,12 @@ def autoscale():
     writers.check_pauses(None)
     load.check_data()
     writers.check_writes()
-    say("\n".join(["events:", *[event for event in events() if "Pod" not in event]]))
+    print_events()
 
 
 def scaler_faults():
     """A refusing API server, a pending pod, and scalers that die."""
-    install(f"{AUTOSCALE} --set settings.autoscale-timeout-ms=45s,dnsCacheSeconds=5")
+    install(f"{AUTOSCALE} --set settings.autoscale-timeout-ms=60s")
     writers = Writers()
     account = "--as system:serviceaccount:default:clockwise-autoscale"
     for right in ["delete pvc/data-clockwise-2", "get secrets", "patch statefulset/clockwise", "delete pod/clockwise-3"]:
@@ -187,7 +195,7 @@ def scaler_faults():
 
     manifest = read("helm get manifest clockwise")
     run("kubectl delete rolebinding clockwise-autoscale")
-    run(clockwise("config set autoscale-min 5"))
+    demand_servers(True)
     until("the refusal is explained", lambda: explains("the provider failed") and explains("403 Forbidden"))
     assert has_only(3)
 
@@ -195,24 +203,28 @@ def scaler_faults():
     run(f"kubectl cordon {spare}")
     attempt("kubectl create -f -", manifest)
     until("an event names the pending pod", lambda: any("clockwise-4 is pending" in event for event in events()), 240)
-    run(clockwise("config set autoscale-min 4"))
-    await_stable(4)
+    until("the pending pod and its claim are gone", lambda: has_only(4))
 
-    run(f"kubectl uncordon {spare} && " + clockwise("config set autoscale-min 5"))
+    run(f"kubectl uncordon {spare}")
     until("a pod is ordered", lambda: replicas() == 5, 300)
     kill(last_actor("asks the provider"))
     await_stable(5, 300)
 
-    run(clockwise("config set autoscale-min 4"))
+    run("kubectl scale statefulset clockwise --replicas 4")
+    until("the member has its pod again", lambda: replicas() == 5, 60)
+    await_stable(5)
+
+    demand_servers(False)
     until("a member leaves", lambda: any(event.startswith("removes") for event in events()), 400)
     kill(last_actor("removes"))
-    await_stable(4, 400)
-
-    run("kubectl scale statefulset clockwise --replicas 3")
-    until("the member has its pod again", lambda: replicas() == 4, 60)
-    await_stable(4)
+    await_stable(3, 600)
     writers.check_pauses(None)
     writers.check_writes()
+    print_events()
+
+
+def print_events():
+    say("\n".join(["events:", *[event for event in events() if "StatefulSet clockwise" not in event]]))
 
 
 def last_actor(message):

@@ -29,6 +29,8 @@ struct Member {
     provided: Vec<String>,
     /// As the others know it, a few seconds late.
     acts: bool,
+    /// A stop that a slow API server delays: when it takes effect, its order, and its pods.
+    stop: Option<(u64, u64, BTreeSet<usize>)>,
 }
 
 struct Cluster {
@@ -37,6 +39,8 @@ struct Cluster {
     random: fastrand::Rng,
     /// The share of requests that the API server refuses, in percent.
     refusals: u8,
+    /// How long a stop takes.
+    stop_ms: u64,
     /// Ordinals whose pods do not run, unless they are members.
     pending: BTreeSet<usize>,
     pods: Vec<Pod>,
@@ -63,6 +67,7 @@ impl Cluster {
             demand,
             random: fastrand::Rng::with_seed(seed),
             refusals: 0,
+            stop_ms: 0,
             pending: BTreeSet::new(),
             pods: vec![Pod::default(); 3],
             members: Vec::new(),
@@ -81,6 +86,12 @@ impl Cluster {
             for at in 0..self.members.len() {
                 if self.now_ms.is_multiple_of(15_000) && !self.is_refused() {
                     self.members[at].provided = (self.members.len()..self.pods.len()).map(name).collect();
+                }
+                if let Some((_, order, ordinals)) =
+                    self.members[at].stop.take_if(|stop| stop.0 <= self.now_ms)
+                {
+                    let result = self.stop(&ordinals);
+                    self.members[at].scaler.stopped(order, result, self.now_ms);
                 }
                 let view = self.view(at);
                 if let Some(order) = self.members[at].scaler.on_tick(&view, self.now_ms) {
@@ -110,6 +121,7 @@ impl Cluster {
     fn restart(&mut self, at: usize) {
         let member = &mut self.members[at];
         (member.scaler, member.provided) = (scaler(member.number, self.now_ms), Vec::new());
+        member.stop = None;
     }
 
     /// Members and pods.
@@ -172,8 +184,8 @@ impl Cluster {
                 self.members[at].scaler.answered(order, if is_last { Consent::Yes } else { Consent::No });
             }
             Order::Stop { order, servers } => {
-                let result = self.stop(&servers.iter().map(|it| it.parse().expect("an ordinal")).collect());
-                self.members[at].scaler.stopped(order, result, now_ms);
+                let ordinals = servers.iter().map(|it| it.parse().expect("an ordinal")).collect();
+                self.members[at].stop = Some((now_ms + self.stop_ms, order, ordinals));
             }
             Order::Add(names) => {
                 let next = count..count + names.len();
@@ -236,6 +248,7 @@ impl Cluster {
                 scaler: scaler(number, self.now_ms),
                 provided: Vec::new(),
                 acts: false,
+                stop: None,
             });
         }
     }
@@ -286,14 +299,32 @@ fn a_join_is_given_up_after_its_scaler_and_its_new_server_have_died() {
     assert_eq!(cluster.troubles, [Trouble::Died(vec![name(3)])]);
 }
 
+#[test]
+fn no_member_orders_the_pods_that_another_one_is_stopping() {
+    let mut cluster = Cluster::new(1, HIGH);
+    (cluster.stop_ms, cluster.pending) = (100_000, [3].into());
+    cluster.run_until(|it| it.members[0].stop.is_some());
+    cluster.pending.clear();
+    cluster.run(100);
+    cluster.run_until(|it| it.sizes() == (5, 5));
+}
+
+#[test]
+fn a_pod_that_cannot_start_is_replaced_although_another_one_follows_it() {
+    let mut cluster = Cluster::new(1, 1_700);
+    cluster.pods.extend([Pod { has_left: true, ..Pod::default() }, Pod::default()]);
+    cluster.run_until(|it| it.sizes() == (4, 4));
+}
+
 fn faults_leave_nothing_behind(seeds: std::ops::Range<u64>) {
     for seed in seeds {
         println!("seed {seed}");
         let (mut cluster, mut random) = (Cluster::new(seed, HIGH), fastrand::Rng::with_seed(!seed));
         for _ in 0..30 {
-            match random.u8(..5) {
+            match random.u8(..6) {
                 0 => cluster.demand = random.u32(LOW..HIGH),
                 1 => cluster.refusals = [0, 0, 30, 100][random.usize(..4)],
+                3 => cluster.stop_ms = random.u64(..TIMEOUT_MS - 10_000),
                 2 => cluster.pending = (3..5).filter(|_| random.u8(..3) == 0).collect(),
                 _ => {
                     let acting = cluster.members.iter().position(|it| *it.scaler.task() != Task::None);

@@ -46,9 +46,9 @@ pub struct Wait {
     /// answer, ask --server
     #[arg(long)]
     local: bool,
-    /// Give up when DNS says that the host of --server does not exist, as after its deployment has been deleted
-    #[arg(long)]
-    while_name_exists: bool,
+    /// With `--for safe-to-stop`: give up when DNS says that this name does not exist, as after a deployment has been deleted
+    #[arg(long, value_name = "NAME", env = "CLOCKWISE_WHILE_NAME_EXISTS")]
+    while_name_exists: Option<String>,
     #[command(flatten)]
     server: ServerFlags,
 }
@@ -104,13 +104,16 @@ impl Wait {
         // Poll in another thread, so that a frozen server cannot delay this thread beyond the timeout.
         let (sender, probes) = mpsc::sync_channel(0);
         thread::Builder::new().name("ask".to_owned()).spawn(move || {
-            let ask =
-                || match http.and_then(probe_http).unwrap_or_else(|| probe(state, &server, &credentials)) {
-                    Probe::NotYet(_) if while_name_exists && is_unknown_name(&server.server) => {
-                        Probe::Hopeless(format!("the name of {} does not exist", server.server))
-                    }
-                    probe => probe,
-                };
+            let name = while_name_exists.as_deref().filter(|_| state == Goal::SafeToStop);
+            let ask = || match (
+                http.and_then(probe_http).unwrap_or_else(|| probe(state, &server, &credentials)),
+                name,
+            ) {
+                (Probe::NotYet(_), Some(name)) if is_unknown_name(name) => {
+                    Probe::Hopeless(format!("{name} does not exist"))
+                }
+                (probe, _) => probe,
+            };
             while sender.send(ask()).is_ok() {
                 thread::sleep(POLL);
             }
@@ -131,8 +134,8 @@ impl Wait {
 }
 
 /// A name server that fails or is silent does not count. The standard library tells the cases apart only in the message of glibc.
-fn is_unknown_name(address: &str) -> bool {
-    address.to_socket_addrs().is_err_and(|error| error.to_string().contains("Name or service not known"))
+fn is_unknown_name(name: &str) -> bool {
+    (name, 0).to_socket_addrs().is_err_and(|error| error.to_string().contains("Name or service not known"))
 }
 
 /// `None` without an answer: a flag of the server may have moved the port.

@@ -11,7 +11,7 @@ const LEFT_OUT: &str = "clockwise/replicas-left-out";
 /// How often a change is tried while others change the StatefulSet, as its controller does with the status.
 const ATTEMPTS: usize = 8;
 const CONFLICT: Option<u16> = Some(409);
-const FORBIDDEN: Option<u16> = Some(403);
+pub(super) const FORBIDDEN: Option<u16> = Some(403);
 const NOT_FOUND: Option<u16> = Some(404);
 
 /// The state of a pod's volume claim.

@@ -5,7 +5,7 @@
 //! is never deleted unasked.
 
 use super::{
-    api::{Claim, StatefulSet},
+    api::{Claim, FORBIDDEN, StatefulSet},
     connection::ApiError,
 };
 use clockwise_core::limits::SCALE_HELD;
@@ -25,6 +25,8 @@ pub(super) struct Request {
     members: Vec<String>,
     count: u32,
     dcs: Vec<Value>,
+    /// The data centre of the caller.
+    dc: String,
     candidate: String,
     servers: Vec<String>,
     message: String,
@@ -97,10 +99,11 @@ impl<'a> Provider<'a> {
     }
 
     fn start(&self) -> Result<Value, ApiError> {
-        if self.request.dcs.len() > 1 {
+        let Request { dc, dcs, .. } = &self.request;
+        if let Some(other) = dcs.iter().find(|it| it["dc"] != *dc) {
             return Err(format!(
-                "the StatefulSet {} serves one data centre, and several want servers",
-                self.name
+                "the StatefulSet {} is in {dc}, and servers are wanted in {}",
+                self.name, other["dc"]
             )
             .into());
         }
@@ -166,13 +169,18 @@ impl<'a> Provider<'a> {
             }
             _ => Ok(replicas.min(first)),
         };
-        let delete_claims = || named.iter().rev().try_for_each(|ordinal| self.set.delete_claim(*ordinal));
         lowered(self.set.replicas()?)?;
-        delete_claims()?;
+        for ordinal in named.iter().rev() {
+            match self.set.delete_claim(*ordinal) {
+                // A pod beyond the chart's bounds must not stay for that. The second attempt names its claim.
+                Err(error) if error.status == FORBIDDEN => {}
+                result => result?,
+            }
+        }
         self.set.scale(&lowered)?;
         // Kubernetes creates the claim of a pending pod again.
         self.set.pause();
-        delete_claims()
+        named.iter().try_for_each(|ordinal| self.set.delete_claim(*ordinal))
     }
 
     /// Gives every member a pod, and lists the other pods. An operator who has stopped all pods is not overruled.
@@ -277,6 +285,14 @@ mod tests {
             let answer = set.ask(3, json!({ "action": "start", "count": count }));
             assert_eq!((answer, set.replicas.get()), (Ok(json!({ "servers": pods(3..3 + count) })), 5));
         }
+    }
+
+    #[test]
+    fn servers_for_another_data_centre_are_refused() {
+        let start = |dc| {
+            Fake::new(3).ask(3, json!({ "action": "start", "count": 1, "dc": "west", "dcs": [{ "dc": dc }] }))
+        };
+        assert!(start("west").is_ok() && start("east").unwrap_err().contains("is in west"));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Servers that move, and a member whose data folder is empty.
 
-use super::harness::{Pipe, TestCluster, comes_true, eventually, finish, get, ok};
+use super::harness::{Pipe, TestCluster, comes_true, eventually, finish, http::get, ok};
 use clockwise_admin::client::has_quorum;
 use clockwise_wire::resp::Reply;
 use std::{fs, net::SocketAddr, time::Duration};

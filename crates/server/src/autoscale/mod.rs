@@ -287,8 +287,10 @@ impl Autoscaler {
                 self.note(format!("asks the provider for servers: {count}"));
                 let dc = |more: &More| json!({ "dc": self.server.dc_name(more.dc), "count": more.servers });
                 let dcs: Vec<Value> = more.iter().map(dc).collect();
+                let own_dc =
+                    view.servers.iter().find(|it| it.number == me).map(|it| self.server.dc_name(it.dc));
                 let seeds = self.server.seeds();
-                let request = json!({ "action": "start", "count": count, "dcs": dcs, "seeds": seeds, "members": view.names });
+                let request = json!({ "action": "start", "count": count, "dcs": dcs, "dc": own_dc, "seeds": seeds, "members": view.names });
                 if !self.call_provider(order, request) {
                     scaler.started(order, Err(()), self.server.now_ms());
                 }

@@ -4,6 +4,7 @@ The number of pods, as YAML.
   first        of a new installation
   most         that may be members
   replicas     for the manifest
+  kept         that a change to this manifest leaves running
   leftOut      the manifest has no `replicas`, so that upgrades and rollbacks keep the live number
   wasLeftOut   neither has the installed manifest
 
@@ -23,10 +24,11 @@ Client-side apply, as in Helm 3, resets a field that leaves the manifest. So suc
 {{- range dig "metadata" "managedFields" list $live -}}
 {{- $leftOut = or $leftOut (and (eq .manager "helm") (eq .operation "Apply")) -}}
 {{- end -}}
-{{ dict "first" $least "most" (max $most $replicas) "replicas" $replicas "leftOut" $leftOut "wasLeftOut" $wasLeftOut | toYaml }}
+{{- $most = max $most $replicas -}}
+{{ dict "first" $least "most" $most "kept" (ternary $most (max 1 $replicas) $leftOut) "replicas" $replicas "leftOut" $leftOut "wasLeftOut" $wasLeftOut | toYaml }}
 {{- else -}}
 {{- $servers := int .Values.servers -}}
-{{ dict "first" $servers "most" $servers "replicas" $servers | toYaml }}
+{{ dict "first" $servers "most" $servers "kept" $servers "replicas" $servers | toYaml }}
 {{- end -}}
 {{- end -}}
 

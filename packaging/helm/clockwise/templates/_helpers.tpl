@@ -116,7 +116,7 @@ securityContext:
 {{- $size := include "clockwise.size" $root | fromYaml -}}
 {{- $isInit := eq (index . 1) "init" -}}
 {{- $grows := and $isInit ($root.Values.autoscale).enabled -}}
-{{- $servers := include "clockwise.servers" (list $root (ternary $size.first $size.most $isInit)) -}}
+{{- $servers := include "clockwise.servers" (list $root (ternary $size.first $size.kept $isInit)) -}}
 metadata:
   {{- include "clockwise.podMetadata" (slice . 0 2) | nindent 2 }}
 spec:

@@ -82,6 +82,8 @@ spec:
             # For the wait before a stop, and for `kubectl exec`.
             - { name: CLOCKWISE_SERVER, value: "$(CLOCKWISE_ADVERTISE_HOST):7001" }
             - { name: CLOCKWISE_LOGIN_SECRET_FILE, value: /etc/clockwise/secrets/cluster-secret }
+            # After `helm uninstall`, the last pods would never be safe to stop.
+            - { name: CLOCKWISE_WHILE_NAME_EXISTS, value: "{{ include "clockwise.domain" . }}." }
             {{- if $tls.existingSecret }}
             - { name: CLOCKWISE_CACERT, value: /etc/clockwise/tls/ca.crt }
             - { name: CLOCKWISE_TLS, value: {{ $tls.mode }} }
@@ -124,7 +126,7 @@ spec:
             preStop:
               exec:
                 {{- if $wait }}
-                command: [clockwise, wait, --at-least, {{ $drain }}s, --for, safe-to-stop, --timeout, {{ $wait }}s, --while-name-exists]
+                command: [clockwise, wait, --at-least, {{ $drain }}s, --for, safe-to-stop, --timeout, {{ $wait }}s]
                 {{- else }}
                 command: [clockwise, wait, --at-least, {{ $drain }}s, --for, ready, --timeout, 1s]
                 {{- end }}

@@ -165,7 +165,13 @@ impl Scaler {
 
     /// Whether this server is carrying out a decision, so that other members must not start a change.
     pub fn acts(&self) -> bool {
-        !self.held().is_empty() || !matches!(self.task, Task::None | Task::Stopping { .. })
+        match self.task {
+            _ if !self.held().is_empty() => true,
+            Task::None => false,
+            // An ordinal provider would name the same servers to a member that orders some.
+            Task::Stopping { .. } => self.is_ordinal,
+            _ => true,
+        }
     }
 
     /// Decides anew.
@@ -367,6 +373,7 @@ impl Scaler {
         if self.spares.unwanted().is_empty() || view.changing || !self.stops.may_try(now_ms) {
             return None;
         }
+        self.spares.discard_after_unwanted(&surplus);
         let order = self.next_order(now_ms + timeout_ms);
         self.task = Task::Stopping { order };
         Some(Order::Stop { order, servers: self.spares.unwanted().to_vec() })

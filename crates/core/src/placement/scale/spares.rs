@@ -72,6 +72,12 @@ impl Spares {
         failed
     }
 
+    /// `listed`: the servers of an ordinal provider, which can stop none before those after it.
+    pub(super) fn discard_after_unwanted(&mut self, listed: &[String]) {
+        let later = listed.iter().skip_while(|name| !self.unwanted.contains(name));
+        self.discard(later.filter(|name| !self.contains(name)).cloned().collect());
+    }
+
     /// An operator or another member may have added a server, even one that was to be stopped.
     pub(super) fn forget_members(&mut self, members: &[String]) {
         self.held.retain(|name| !members.contains(name));

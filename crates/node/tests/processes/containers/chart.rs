@@ -161,9 +161,7 @@ fn the_values_reach_the_hooks_and_jobs() {
     let [default, again, repair, all] = [json!({}), json!({ "initRun": 1 }), repair, values.clone()]
         .map(|values| Manifests::render(home.path(), &values));
     let pod = |owner: &Value| owner["spec"]["template"]["spec"].clone();
-    for (chart, rest) in
-        [(&default, "safe-to-stop --timeout 120s --while-name-exists"), (&repair, "ready --timeout 1s")]
-    {
+    for (chart, rest) in [(&default, "safe-to-stop --timeout 120s"), (&repair, "ready --timeout 1s")] {
         let server = pod(chart.get("StatefulSet", "server"));
         let hook = texts(&server["containers"][0]["lifecycle"]["preStop"]["exec"]["command"]);
         assert_eq!(hook.join(" "), format!("clockwise wait --at-least 10s --for {rest}"));
