@@ -18,6 +18,7 @@
 //! | `cluster_state` | addresses, members, layouts, the routing map and the policy |
 //! | `client_state` | scripts, channels and blocked clients |
 //! | `shared` | one of each of these for all threads, and the run-time settings that reach several |
+//! | [`dns_cache`] | keeps clients away while DNS may have an old address of this server |
 //! | `runs` | commands of several requests outside a Redis connection |
 //! | `purge` | deletes the keys of removed namespaces |
 //! | `status` | health checks and status reports, read from `shared` |

@@ -70,7 +70,7 @@ def operations():
 
 
 def locked():
-    """TLS with client certificates, users, and an encrypted backup."""
+    """TLS with client certificates, users, an encrypted backup, growth, and a new installation that finds its fourth member."""
     new_key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2"
     read(f"openssl req -x509 {new_key} -subj /CN=ca -keyout ca.key -out ca.crt")
     names = "subjectAltName=DNS:*.clockwise-servers.default.svc.cluster.local,DNS:clockwise.default.svc.cluster.local"
@@ -82,7 +82,8 @@ def locked():
         )
     read("kubectl create secret generic key --from-file=key=<(openssl rand -hex 32)")
     claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    install(f"--set tls.existingSecret=server,tls.authClients=yes,tls.clientSecret=client {AUTOSCALE},autoscale.max=4")
+    values = f"--set tls.existingSecret=server,tls.authClients=yes,tls.clientSecret=client {AUTOSCALE},autoscale.max=4"
+    install(values)
     tls = {"ssl": True, "ssl_ca_certs": "ca.crt", "ssl_certfile": "client.crt", "ssl_keyfile": "client.key"}
     client = redis.Redis("clockwise.default.svc.cluster.local", 6001, password=PASSWORD, **tls)
     client.set("precious", "value")
@@ -94,9 +95,14 @@ def locked():
     run("kubectl create job nightly --from cronjob/clockwise-backup && kubectl wait --for condition=complete job/nightly --timeout 2m")
     client.delete("precious")
     run(f"helm get values clockwise -o yaml | helm template clockwise {CHART} -f - -s templates/restore.yaml --set restore.enabled=true | kubectl create -f -")
-    run("kubectl wait --for condition=complete job/clockwise-restore --timeout 2m")
+    run("kubectl wait --for jsonpath='{.status.conditions}' job/clockwise-restore --timeout 2m")
+    say(read("kubectl logs job/clockwise-restore").splitlines()[-1])
     demand_servers(True)
     until("a pod is ordered", lambda: all(client.get("precious") for _ in range(50)) and replicas() == 4)
+    await_stable(4)
+    run("helm uninstall clockwise --wait")
+    until("all pods have ended", lambda: not pod_ids(), 60)
+    install(values)
     await_stable(4)
     assert client.get("precious") == b"value"
 

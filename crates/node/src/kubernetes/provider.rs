@@ -112,7 +112,11 @@ impl<'a> Provider<'a> {
         for ordinal in new.clone() {
             self.finish_stop(ordinal)?;
         }
-        self.set.grow_to(new.end)?;
+        // The scheduler takes pods of the same moment in any order. If there are too few nodes, the last pods must stay pending.
+        for ordinal in new.clone() {
+            self.set.grow_to(ordinal + 1)?;
+            self.set.pause();
+        }
         Ok(json!({ "servers": Vec::from_iter(new.map(address)) }))
     }
 

@@ -28,7 +28,7 @@ use members::ClusterAccess;
 use namespaces::LargestNamespaces;
 use provider::{Call, Program, started, veto};
 use serde_json::{Value, json};
-use stateful_set::{Listing, StatefulSet};
+use stateful_set::{PodList, StatefulSet};
 use std::{
     io,
     thread::{self, sleep},
@@ -48,7 +48,7 @@ pub fn start(settings: &Settings, server: ServerHandle) -> io::Result<()> {
     let built_in = program.clone().filter(|_| settings.autoscale_statefulset.is_some());
     let autoscaler = Autoscaler {
         stateful_set: built_in.map(|program| StatefulSet::start(program, host.clone())).transpose()?,
-        listing: Listing::default(),
+        listing: PodList::default(),
         program,
         timeout_ms: settings.autoscale_timeout_ms,
         host,
@@ -73,7 +73,7 @@ struct Autoscaler {
     /// Set if the program is the provider for Kubernetes.
     stateful_set: Option<StatefulSet>,
     /// Its last list.
-    listing: Listing,
+    listing: PodList,
     timeout_ms: u64,
     /// The host that this server advertises.
     host: String,
@@ -178,9 +178,9 @@ impl Autoscaler {
             set.reconcile(&view.names, now_ms);
             set.listing()
         } else {
-            Listing::default()
+            PodList::default()
         };
-        let problems = |it: &Listing| Vec::from_iter(it.obstacles.iter().chain(&it.failure).cloned());
+        let problems = |it: &PodList| Vec::from_iter(it.obstacles.iter().chain(&it.failure).cloned());
         for why in problems(&listing).into_iter().filter(|why| !problems(&self.listing).contains(why)) {
             tracing::warn!("autoscale: {why}");
             self.server.note_scaling(why);

@@ -23,7 +23,7 @@ const QUEUED_CALLS: usize = 16;
 
 /// The provider's answer to `reconcile`.
 #[derive(Clone, Debug, Default, Deserialize)]
-pub(super) struct Listing {
+pub(super) struct PodList {
     /// The pods after the last member.
     pub(super) servers: Vec<String>,
     /// Why some of them do not start.
@@ -36,7 +36,7 @@ pub(super) struct Listing {
 /// The way to the thread.
 pub(super) struct StatefulSet {
     requests: SyncSender<Value>,
-    listing: Arc<Mutex<Listing>>,
+    listing: Arc<Mutex<PodList>>,
     next_list_ms: u64,
     /// The host that this server advertises.
     host: String,
@@ -45,7 +45,7 @@ pub(super) struct StatefulSet {
 impl StatefulSet {
     pub(super) fn start(program: Program, host: String) -> io::Result<StatefulSet> {
         let (requests, queued) = sync_channel::<Value>(QUEUED_CALLS);
-        let listing = Arc::new(Mutex::new(Listing::default()));
+        let listing = Arc::new(Mutex::new(PodList::default()));
         let latest = Arc::clone(&listing);
         thread::Builder::new().name("kubernetes".to_owned()).spawn(move || {
             for request in queued {
@@ -74,7 +74,7 @@ impl StatefulSet {
         }
     }
 
-    pub(super) fn listing(&self) -> Listing {
+    pub(super) fn listing(&self) -> PodList {
         self.listing.lock().clone()
     }
 
