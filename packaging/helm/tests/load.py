@@ -61,8 +61,7 @@ class Load:
             with standalone(socket_timeout=10) as client:
                 end = now() + random.uniform(0.5, 1.5) * CONNECTION_S
                 while now() < end:
-                    # A backlog of over a second is dropped, as callers would give up.
-                    due = max(due + random.expovariate(self.rate / CONNECTIONS), now() - 1)
+                    due += random.expovariate(self.rate / CONNECTIONS)
                     time.sleep(max(0, due - now()))
                     number = random.randrange(KEYS)
                     try:
