@@ -210,12 +210,12 @@ fn values_hold_after_a_restart_without_a_majority(cluster: &mut TestCluster) {
         ("cold-compression", "lz4"),
         ("compression", "zstd:5"),
         ("dc-copy-limit", "1048576"),
-        ("transfer-limit", "8388608"),
         ("disk-reserve", "1048576"),
         ("erase-within-ms", "604800000"),
         ("hints", "4096"),
         ("read-level", "one"),
         ("timeout-ms", "2500"),
+        ("transfer-limit", "8388608"),
         ("write-level", "1"),
     ];
     let mut values = values.map(|(name, value)| format!("cw-{name} {value}")).to_vec();
