@@ -5,7 +5,7 @@ use super::{
     relay::{read_step, write_step},
     start_new, wait_for_links, wait_for_log, wait_for_record,
 };
-use crate::harness::{SECRET, TestCluster};
+use crate::harness::{SECRET, TestCluster, wait_until};
 use clockwise_core::base::ids::NodeId;
 use clockwise_wire::peer::{Handshake, Hello, LinkPurpose, NO_CLUSTER, PlainMark, Side, signed_bytes};
 use hmac::{Hmac, KeyInit, Mac};
@@ -70,7 +70,10 @@ fn dial(server: SocketAddr, ours: &Hello) -> Result<TcpStream, String> {
         refusal => return Err(format!("{refusal:?}")),
     };
     write_step(&mut stream, &Handshake::Proof(mac(Side::Dialer, ours, &theirs))).unwrap();
-    assert_eq!(read_step(&mut stream).unwrap(), Handshake::Welcome(mac(Side::Acceptor, ours, &theirs)));
+    match read_step(&mut stream).unwrap() {
+        Handshake::Welcome(proof) => assert_eq!(proof, mac(Side::Acceptor, ours, &theirs)),
+        refusal => return Err(format!("{refusal:?}")),
+    }
     Ok(stream)
 }
 
@@ -90,7 +93,13 @@ fn an_older_server_gets_plain_links_until_all_are_upgraded() {
     wait_for_links(&cluster, 0, (0, 1));
     drop((dialled, listener));
     wait_for_links(&cluster, 0, (0, 0));
-    let accepted = dial(cluster.peer(0), &old).unwrap();
+    // The server's own handshake holds its claim on the link for a moment. A real peer dials again too.
+    let mut accepted = Err(String::new());
+    wait_until("the claim has ended", || {
+        accepted = dial(cluster.peer(0), &old);
+        !accepted.as_ref().is_err_and(|refusal| refusal.contains("has dialled the same link"))
+    });
+    let accepted = accepted.unwrap();
     wait_for_links(&cluster, 0, (0, 1));
     let page = page(&cluster, 0);
     assert!(
