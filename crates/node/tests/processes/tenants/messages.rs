@@ -79,24 +79,28 @@ fn an_orderly_stop_has_no_gap_and_a_killed_sequencer_disconnects_subscribers() {
     for (is_killed, offset) in [false, true].into_iter().flat_map(|it| (0..4).map(move |at| (it, at))) {
         // Restarts move the proposer, so a fixed order of servers could miss it each time.
         let failing = (proposer(&cluster) + offset) % 4;
-        let mut subscriber = subscribe(&cluster, (failing + 1) % 4, "SUBSCRIBE c");
+        let mut subscribers = [1, 3].map(|step| subscribe(&cluster, (failing + step) % 4, "SUBSCRIBE c"));
         let mut publisher = namespace_client(cluster.plain((failing + 2) % 4), "app");
         let publishing =
             thread::spawn(move || (0..600).all(|_| matches!(publisher.say(NUMBERED), Reply::Integer(_))));
-        let mut received = receive(&mut subscriber, 20);
+        let mut received = subscribers.each_mut().map(|it| receive(it, 20));
         if is_killed {
             cluster.kill(failing)
         } else {
             cluster.stop(failing)
         }
         assert!(publishing.join().unwrap());
-        received.extend(receive(&mut subscriber, 580));
-        assert!(
-            received.iter().zip(next..).all(|(text, number)| *text == number.to_string()),
-            "{received:?}"
-        );
-        assert!(is_killed || received.len() == 600, "server {failing}: {}", received.len());
-        gaps += usize::from(received.len() < 600);
+        for (received, subscriber) in received.iter_mut().zip(&mut subscribers) {
+            received.extend(receive(subscriber, 580));
+            // A proposer that is replaced can learn of its last decision after the next one has published.
+            let mut numbers = Vec::from_iter(received.iter().map(|it| it.parse::<usize>().unwrap()));
+            numbers.sort_unstable();
+            assert!(numbers.into_iter().eq(next..next + received.len()), "{received:?}");
+            assert!(is_killed || received.len() == 600, "server {failing}: {}", received.len());
+        }
+        let [one, other] = &received;
+        assert!(one.iter().zip(other).all(|(one, other)| one == other), "{received:?}");
+        gaps += usize::from(one.len() < 600);
         next += 600;
         cluster.start(failing, &[]);
         cluster.wait_until_ready();
