@@ -5,7 +5,7 @@ use super::{
     harness::{PATIENT, Pipe, TestCluster, eventually, finish, ok, skipped, text},
 };
 use clockwise_wire::resp::Reply;
-use std::{ops::Range, time::Duration};
+use std::{ops::Range, thread::sleep, time::Duration};
 
 const SERVERS: usize = 4;
 const DISK_BYTES: u64 = 32 << 20;
@@ -195,18 +195,17 @@ fn a_cache_stays_writable_and_loses_its_oldest_keys_also_while_a_server_is_down(
     let mut load = MixedLoad { pipes: [cache.pipe(0), cache.pipe(1)], written: 0, value_bytes };
     eventually("databases work", LIMIT, || load.pipes[1].call(&[b"SELECT", b"5"]).unwrap() == ok());
 
-    // The order is least exact in the middle of a round of turns, so one sample depends on its moment.
-    let (mut kept, mut samples) = (Vec::new(), Vec::new());
-    for quarters in 5..=8 {
-        load.write_until(quarters * capacity / 4);
+    // The number of keys and their order change within a round of turns, so one sample depends on its moment.
+    let (mut kept, mut samples, mut all, mut recent) = (Vec::new(), 0, 0, 0);
+    for sixteenths in 18..=32 {
+        load.write_until(sixteenths * capacity / 16);
         kept = load.existing();
-        let recent = kept.iter().filter(|number| **number >= load.written - kept.len());
-        samples.push(100 * recent.count() / kept.len());
+        recent += kept.iter().filter(|number| **number >= load.written - kept.len()).count();
+        (samples, all) = (samples + 1, all + kept.len());
     }
-    let (percent, recent_percent) =
-        (100 * kept.len() / capacity, samples.iter().sum::<usize>() / samples.len());
-    eprintln!("values take {percent} % of the disks, and {samples:?} % of them are the newest ones");
-    assert!(percent >= 35 && recent_percent >= 80, "{percent} %, {recent_percent} %");
+    let (permille, recent_permille) = (1_000 * all / samples / capacity, 1_000 * recent / all);
+    eprintln!("values take {permille} ‰ of the disks, and {recent_permille} ‰ of them are the newest ones");
+    assert!(permille >= 350 && recent_permille >= 800);
     assert!(kept.ends_with(&(load.written - capacity / 8..load.written).collect::<Vec<_>>()));
     assert!(kept[0] >= capacity / 2, "key {} is older than others that are gone", kept[0]);
     // Each key is counted once, although three owners may have tried. A turn may be under way.
@@ -219,6 +218,8 @@ fn a_cache_stays_writable_and_loses_its_oldest_keys_also_while_a_server_is_down(
     // No tombstone is collected while an owner is down.
     cache.cluster.stop(3);
     load.write_until(3 * capacity);
+    // The servers evict ahead of the writes until their moving average of the rate has fallen.
+    sleep(Duration::from_secs(4));
     let kept = load.existing();
     assert!(
         kept.len() >= capacity / 4 && kept[0] >= capacity * 3 / 2,
@@ -235,7 +236,8 @@ fn a_cache_stays_writable_and_loses_its_oldest_keys_also_while_a_server_is_down(
     }
     let repaired = load.existing();
     assert!(repaired.iter().all(|number| kept.binary_search(number).is_ok()), "an evicted key is back");
-    assert!(repaired.len() >= capacity / 4, "{} of {} keys", repaired.len(), kept.len());
+    eprintln!("{} of {} keys are left after the return", repaired.len(), kept.len());
+    assert!(repaired.len() >= capacity / 4);
     assert_eq!(cache.info(3, "maxmemory_policy"), "allkeys-lrm");
 }
 
