@@ -52,8 +52,11 @@ struct ObservedSlot {
     /// The present scan has left out keys.
     is_scan_incomplete: bool,
     failed_scans: u8,
-    /// GC does not wait for the keys that have expired before this wall-clock time. Set by the first tick.
+    /// GC does not wait for the keys that have expired before this wall-clock time. The first tick sets it to the GC watermark, because
+    /// former owners may have left any later expiry undecided.
     since_ms: Option<u64>,
+    /// The wall-clock time of that tick. GC waits for earlier expiries as long as for one at this time.
+    began_ms: u64,
     /// Since when all owners have worked without a break, in monotonic milliseconds.
     healthy_since_ms: u64,
     /// The last tick, in monotonic milliseconds.
@@ -70,6 +73,7 @@ impl ObservedSlot {
             is_scan_incomplete: false,
             failed_scans: 0,
             since_ms: None,
+            began_ms: 0,
             healthy_since_ms: 0,
             ticked_ms: 0,
         }
@@ -177,7 +181,9 @@ impl ObservedSlots {
                 *it = ObservedSlot::new(it.observers);
                 continue;
             }
-            it.since_ms.get_or_insert(cx.now.wall_ms);
+            if it.since_ms.is_none() {
+                (it.since_ms, it.began_ms) = (Some(cx.slot_meta(slot).watermark.wall_ms()), cx.now.wall_ms);
+            }
             let all_work = cx.now.mono_ms < it.ticked_ms + CATCH_UP_MS
                 && cx.clocks.may_collect()
                 && cx.other_owners(slot).iter().all(|owner| cx.is_live(*owner));
@@ -186,9 +192,9 @@ impl ObservedSlots {
             }
             it.ticked_ms = cx.now.mono_ms;
             if it.healthy_since_ms + CATCH_UP_MS <= cx.now.mono_ms
-                && it
-                    .earliest_unreported_ms()
-                    .is_some_and(|from_ms| cx.now.wall_ms.saturating_sub(from_ms) >= GC_HOLD_MS)
+                && it.earliest_unreported_ms().is_some_and(|from_ms| {
+                    cx.now.wall_ms.saturating_sub(from_ms.max(it.began_ms)) >= GC_HOLD_MS
+                })
             {
                 it.since_ms = Some(cx.now.wall_ms);
                 cx.out.actions.push(Action::Publish(it.observers.namespace, Bytes::new()));
