@@ -29,7 +29,7 @@ use std::ops::Range;
 /// The seeds in which the namespace moves between six servers.
 const MOVE_SEEDS: Range<u64> = 1_000_000..2_000_000;
 
-/// The kind of faults in a seed. The first four allow no gap.
+/// The kind of faults in a seed.
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Faults {
     None,
@@ -54,6 +54,10 @@ impl Faults {
         }
         [None, OrderlyStops, Layouts, Crashes, Links, HiddenProposer, Mixed, StalledDisks, Mixed]
             [seed as usize % 9]
+    }
+
+    fn may_have_gaps(self) -> bool {
+        !matches!(self, Faults::None | Faults::OrderlyStops | Faults::Layouts | Faults::Moves)
     }
 }
 
@@ -248,15 +252,15 @@ impl Scene {
             let for_us = self.rng.choice([50_000, 700_000, 2 * SECOND_US, 6 * SECOND_US]).unwrap();
             self.work(for_us, 30)?;
         }
-        let may_have_gaps =
-            !matches!(faults, Faults::None | Faults::OrderlyStops | Faults::Layouts | Faults::Moves);
+        let may_have_gaps = faults.may_have_gaps();
         if may_have_gaps {
             self.cluster.world.heal();
         }
         self.work(2 * SECOND_US, 20)?;
         // A late message is no violation, so a failed check is repeated.
-        let mut result = Ok(());
-        for _ in 0..6 {
+        let (mut result, mut tries) = (Ok(()), 6);
+        while tries > 0 {
+            let expired = self.expired_keys();
             self.work(2 * SECOND_US, 0)?;
             self.clients.read_all(0, &mut self.cluster);
             self.work(200_000, 0)?;
@@ -264,10 +268,16 @@ impl Scene {
             if result.is_ok() {
                 break;
             }
+            // A tiny expiry index holds three keys, and a scan refills it twice a second.
+            tries -= u8::from(self.expired_keys() == expired);
         }
         result.and(require(may_have_gaps || self.clients.history.gaps == 0, || {
             "gap: nothing has failed".into()
         }))
+    }
+
+    fn expired_keys(&self) -> usize {
+        self.clients.history.decided.keys().filter(|it| it.starts_with("expired e")).count()
     }
 
     fn check(&mut self, faults: Faults) -> Result<(), String> {
@@ -297,7 +307,9 @@ fn run(seed: u64, bug: Bug) -> Result<(), String> {
 
 fn pass(seeds: Range<u64>) {
     let failure = |seed| {
-        let knobs = KnobChoice::of(seed).apply();
+        // A gap is the right signal once the owners have forgotten a batch of a proposer that was replaced.
+        let restricted = if Faults::of(seed).may_have_gaps() { "" } else { "REMEMBERED_BATCHES=real" };
+        let knobs = KnobChoice::of(seed).overridden(restricted).unwrap().apply();
         run(seed, Bug::None).err().map(|why| format!("{why}\nknobs: {:?}", knobs.tiny()))
     };
     let failed = seeds.filter_map(failure).inspect(|why| println!("{why}"));
