@@ -345,7 +345,11 @@ impl World {
     }
 
     fn ask_any(&mut self, key: usize, op: Op, level: Level) -> u64 {
-        let runs = |server: &usize| self.servers[*server].process.is_some();
+        // A removed server ends by itself, and would take the request with it.
+        let runs = |server: &usize| {
+            let server = &self.servers[*server];
+            server.process.is_some() && self.record.member(server.number).is_some()
+        };
         let running: Vec<usize> = (0..self.servers.len()).filter(runs).collect();
         let server = running[self.work_rng.usize(0..running.len())];
         self.ask(server, key, op, level)
