@@ -16,7 +16,15 @@ use std::ops::Range;
 const NONE: [&str; 0] = [];
 
 fn call(key: KeyIndex, task: Task, time: Range<u64>, returned: Returned) -> GroupCall {
-    GroupCall { group: 0, key, task, invoked_us: time.start, ended_us: time.end, returned }
+    GroupCall {
+        group: 0,
+        key,
+        task,
+        invoked_us: time.start,
+        ended_us: time.end,
+        returned,
+        by_stand_in: false,
+    }
 }
 
 fn registers(read: &[(KeyIndex, &[u32])]) -> Returned {

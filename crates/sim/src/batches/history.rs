@@ -165,6 +165,8 @@ pub struct GroupCall {
     pub ended_us: u64,
     /// How it ended.
     pub returned: Returned,
+    /// The client has its reply, but from a stand-in. The write may take effect late, so `returned` is unknown.
+    pub by_stand_in: bool,
 }
 
 impl GroupCall {

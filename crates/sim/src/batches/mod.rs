@@ -106,7 +106,15 @@ impl CallSource for BatchClients {
             self.uses[group].blocks.push(number as u32);
         }
         let returned = Returned::Unknown;
-        let call = GroupCall { group, key, task, invoked_us: now_us, ended_us: u64::MAX, returned };
+        let call = GroupCall {
+            group,
+            key,
+            task,
+            invoked_us: now_us,
+            ended_us: u64::MAX,
+            returned,
+            by_stand_in: false,
+        };
         let mut line = protocol::line(&self.history.groups[group], number as u32, &call);
         // A repeated pop may not tell what it has removed, so only these tasks get a token.
         let may_repeat = matches!(call.task, Task::Transaction(_) | Task::Insert | Task::Move);
@@ -128,6 +136,7 @@ impl CallSource for BatchClients {
         let call = &mut self.history.calls[call];
         // What a stand-in has acknowledged may take effect late.
         let may_be_late = delivery.by_stand_in && matches!(call.task, Task::Set(_) | Task::Del);
+        call.by_stand_in = may_be_late && matches!(result, CallResult::Replies(_));
         let (returned, ending) = match result {
             CallResult::Replies(replies) if !may_be_late => {
                 (protocol::returned(call, &replies[0])?, Ending::Done)

@@ -72,8 +72,8 @@ fn siblings(calls: &Calls<'_>) -> Result<(), String> {
     Ok(())
 }
 
-/// No outcome is unknown while nothing fails.
+/// No client gets an unknown outcome while nothing fails. Stand-ins also answer for owners whose flushes are behind.
 fn unknown(calls: &Calls<'_>) -> Result<(), String> {
-    let unclear = calls.iter().find(|(_, call)| !call.is_done());
+    let unclear = calls.iter().find(|(_, call)| !call.is_done() && !call.by_stand_in);
     unclear.map_or(Ok(()), |(number, call)| Err(format!("nothing failed, but call {number} is {call}")))
 }
