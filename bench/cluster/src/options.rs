@@ -142,6 +142,10 @@ pub struct Options {
     /// Requests per second in `slow-server`
     #[arg(long, default_value_t = 1000, value_parser = value_parser!(u32).range(100..=1_000_000))]
     pub rate: u32,
+    /// Start Clockwise as `clockwise start` does: with `sync`, and a shard for each core unless a size sets them. Redis with replicas
+    /// syncs each write too. Rows about `periodic` are left out
+    #[arg(long)]
+    pub defaults: bool,
     /// The parts to run
     #[arg(long, value_delimiter = ',', value_name = "NAME", default_value = "pairs,changes,idle")]
     pub scenario: Vec<Scenario>,
@@ -222,7 +226,8 @@ impl Options {
     /// Whether the run includes the comparison with this name.
     pub fn chooses(&self, name: &str) -> bool {
         let has_any = |texts: &[String]| texts.iter().any(|text| name.contains(text));
-        (self.only.is_empty() || has_any(&self.only)) && !has_any(&self.skip)
+        let is_replaced = self.defaults && name.contains("periodic");
+        (self.only.is_empty() || has_any(&self.only)) && !has_any(&self.skip) && !is_replaced
     }
 }
 
@@ -313,6 +318,10 @@ mod tests {
         );
         assert_eq!(rows("--scenario cassandra --skip YCSB"), ["uniform writes / Cassandra"]);
         assert!(rows("--scenario changes --only writes").is_empty());
+        assert_eq!(
+            rows("--scenario changes --only INCR --defaults"),
+            ["sync INCR / Redis, depth 1", "sync INCR / Redis, depth 16"]
+        );
         assert_eq!(
             rows("--scenario scaling --sizes 12 --commands get --depths 16"),
             [

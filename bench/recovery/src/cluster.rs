@@ -105,10 +105,6 @@ pub struct RecoveryCluster {
 }
 
 impl RecoveryCluster {
-    pub fn create(program: &Path) -> Result<RecoveryCluster> {
-        RecoveryCluster::with_members(program, SPARE, Vec::new(), None)
-    }
-
     /// A cluster in which each member has all data. It may exist already in the folder `kept`.
     pub fn with_members(
         program: &Path,
@@ -157,10 +153,7 @@ impl RecoveryCluster {
     /// Starts a server, and waits until it listens.
     pub fn start(&mut self, server: usize) -> Result<()> {
         let (mut command, ports) = (server_command(&self.program, "TERM"), self.ports);
-        command
-            .args(["start", "--shards=1", "--weight=1", "--data"])
-            .arg(self.data(server))
-            .args(&self.flags);
+        command.args(["start", "--weight=1", "--data"]).arg(self.data(server)).args(&self.flags);
         for (flag, listener) in [
             ("listen-cluster=127.0.0.1:", Listener::Cluster),
             ("listen-plain=127.0.0.1:", Listener::Plain),

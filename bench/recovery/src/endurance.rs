@@ -60,7 +60,8 @@ pub fn run(program: &Path, minutes: u32, options: &Options, targets: &mut Target
     let memory = DEFAULT_MEMORY.max(11 * MIB * keys / 1_000_000).max(live_bytes / 100);
     targets
         .begin(format!("{members} servers, each with {keys} keys and {} MB", live_bytes / 1_000_000), false);
-    let (flags, began) = (vec![format!("--memory={}MiB", memory / MIB)], Instant::now());
+    let flags = vec![options.shards_flag(), format!("--memory={}MiB", memory / MIB)];
+    let began = Instant::now();
     let cluster = RecoveryCluster::with_members(program, members, flags, options.endurance.keep.as_deref())?;
     let stored = cluster.ports.stored_keys(0)?;
     println!("started in {:.1?}, with {stored} keys", began.elapsed());

@@ -19,6 +19,9 @@ pub struct Options {
     /// Keys of the namespace [default: 15 % of --keys]
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(10..1 << 32))]
     pub namespace_keys: Option<u64>,
+    /// Shards of each server
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u8).range(1..=16))]
+    pub shards: u8,
     /// Leave out the run with a tenth of the keys
     #[arg(long)]
     pub one_size: bool,
@@ -48,6 +51,10 @@ pub struct Options {
 }
 
 impl Options {
+    pub fn shards_flag(&self) -> String {
+        format!("--shards={}", self.shards)
+    }
+
     pub fn namespaced_keys(&self) -> u64 {
         self.namespace_keys.unwrap_or(self.keys * 15 / 100)
     }
@@ -62,7 +69,7 @@ pub struct EnduranceOptions {
     /// One server instead of three, without the restart and the join
     #[arg(long, requires = "minutes")]
     pub alone: bool,
-    /// Keep the data in this folder. If the folder has data of an earlier run without a join, no keys are loaded
+    /// Leave out the backup and the restart
     #[arg(long, conflicts_with = "alone")]
     pub only_join: bool,
     /// Keep the server's data in this folder. If the folder has data of an earlier run, no keys are loaded

@@ -57,7 +57,8 @@ pub fn run(
     options: &Options,
     targets: &mut Targets,
 ) -> Result<Findings> {
-    let (began, cluster) = (Instant::now(), RecoveryCluster::create(program)?);
+    let began = Instant::now();
+    let cluster = RecoveryCluster::with_members(program, SPARE, vec![options.shards_flag()], None)?;
     keyspaces.iter().try_for_each(|it| it.fill(cluster.ports, SPARE))?;
     settle(&cluster)?;
     println!(

@@ -40,6 +40,7 @@ pub fn rows(options: &Options) -> Vec<Comparison> {
         field_read(1),
         field_read(16),
         redis("sync HSET", sync, hashes, Kind::HSet, 1, Some(0.5)),
+        redis("sync HSET", sync, hashes, Kind::HSet, 16, None),
         redis("sync SET", sync, plain, Kind::Set, 1, None),
         redis("sync SET", sync, plain, Kind::Set, 16, None),
         redis("sync INCR", sync, counters, Kind::Incr, 1, None),

@@ -46,6 +46,7 @@ pub fn rows(options: &Options) -> Vec<Comparison> {
         &[1.5, 1.6, 1.0].map(Some),
     );
     add("GET at R=1 / Redis GET", [one, alone(Setup::RedisAlone)], &[1.1, 1.2, 1.0].map(Some));
+    add("quorum GET / Redis GET", [quorum, alone(Setup::RedisAlone)], &[None; 3]);
     add("cost of a quorum GET / GET at R=1", [quorum, one], &[2.2, 3.0].map(Some));
     add("durability sync / periodic", [synced, set], &[Some(0.7)]);
     let (tls_set, tls_one) =

@@ -77,7 +77,7 @@ impl System {
 
     /// Starts a server on each port. Returns their node ids.
     fn start_members(&mut self, topology: Topology, program: &Path) -> Result<Vec<String>> {
-        let durability = if matches!(topology.software, Software::Synced(_)) { "sync" } else { "periodic" };
+        let durability = self.durability();
         for &port in &self.ports {
             let mut command = server_command(program, "KILL");
             let shards = topology.size.shards;
@@ -108,7 +108,8 @@ impl System {
                 "--cluster-enabled yes --cluster-port {} --auto-aof-rewrite-percentage 0",
                 peer_port(port)
             );
-            self.servers.start_redis(program, port, None, &Vec::from_iter(flags.split(' ')))?;
+            let flags = Vec::from_iter(flags.split(' ').chain(self.redis_durability()));
+            self.servers.start_redis(program, port, None, &flags)?;
             self.servers
                 .retry(RETRY_PAUSE, || ask(port, &format!("CLUSTER SET-CONFIG-EPOCH {}", index + 1)))?;
             let (copies, count) = (usize::from(COPIES), self.ports.len());

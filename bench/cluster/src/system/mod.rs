@@ -163,6 +163,14 @@ impl Setup {
         if let Setup::Clusters(topology) = self { Some(topology) } else { None }
     }
 
+    fn is_sync(self) -> bool {
+        match self {
+            Setup::Clockwise(it) | Setup::Baseline(it) | Setup::RedisReplicated(it) => it == Durability::Sync,
+            Setup::Clusters(topology) => matches!(topology.software, Software::Synced(_)),
+            _ => matches!(self, Setup::ClockwiseNamespace | Setup::ClockwisePlain | Setup::BaselinePlain),
+        }
+    }
+
     fn is_clockwise(self) -> bool {
         matches!(
             self,
@@ -203,7 +211,7 @@ impl Setup {
     }
 }
 
-fn folder_name(setup: Setup, data: Data) -> String {
+fn folder_name(setup: Setup, data: Data, options: &Options) -> String {
     let kinds: String = data.kinds.iter().map(|kind| format!("-{kind:?}")).collect();
     let mut name = format!("{}-{:?}-{}x{}{kinds}", setup.name(), data.size, data.keys, data.value_bytes);
     if let Some(Topology { software, clusters, size }) = setup.topology() {
@@ -212,12 +220,15 @@ fn folder_name(setup: Setup, data: Data) -> String {
             name += &format!("-slow-{}", word(&slowness));
         }
     }
+    if options.defaults {
+        name += "-defaults";
+    }
     name.replace([' ', '+'], "-").to_lowercase()
 }
 
 /// Whether the system will start with a folder that an earlier run with `--keep` has loaded.
 pub fn is_kept(setup: Setup, data: Data, options: &Options) -> Result<bool> {
-    Ok(options.keep && options.cache()?.join(folder_name(setup, data)).join(LOADED_MARK).exists())
+    Ok(options.keep && options.cache()?.join(folder_name(setup, data, options)).join(LOADED_MARK).exists())
 }
 
 /// A running system.
@@ -231,6 +242,8 @@ pub struct System {
     /// How the load connects if it uses TLS, and the distance from each of `ports` to the port for that.
     tls: Option<(Connector, u16)>,
     dialect: Dialect,
+    /// Whether `--defaults` replaces the durability and the shards of `setup`.
+    has_defaults: bool,
     folder: PathBuf,
     servers: Servers,
     /// Carries the links of the last server, if they are to be slow.
@@ -247,7 +260,7 @@ impl System {
         options: &Options,
         parent: &Path,
     ) -> Result<Self> {
-        let name = folder_name(setup, data);
+        let name = folder_name(setup, data, options);
         let folder = if is_kept(setup, data, options)? {
             options.cache()?.join(name)
         } else if options.keep && setup.is_clockwise() && data.size != Size::Memory {
@@ -270,6 +283,7 @@ impl System {
             ports: Vec::new(),
             tls,
             dialect: Dialect::Resp,
+            has_defaults: options.defaults,
             folder,
             servers,
             relay: None,
@@ -325,22 +339,24 @@ impl System {
         self.start_redis(program, options.port, replicas)
     }
 
+    fn durability(&self) -> &'static str {
+        if self.has_defaults || self.setup.is_sync() { "sync" } else { "periodic" }
+    }
+
+    /// The flags of Redis for the same durability.
+    fn redis_durability(&self) -> [&'static str; 2] {
+        ["--appendfsync", if self.durability() == "sync" { "always" } else { "everysec" }]
+    }
+
     fn start_clockwise(&mut self, programs: &Programs) -> Result<()> {
         let program = self.setup.program(programs).context("the server is not installed")?;
-        let is_sync = matches!(
-            self.setup,
-            Setup::Clockwise(Durability::Sync)
-                | Setup::Baseline(Durability::Sync)
-                | Setup::ClockwiseNamespace
-                | Setup::ClockwisePlain
-                | Setup::BaselinePlain
-        );
         let (count, certificate) = (SERVERS.to_string(), self.certificate_flags());
         let shards = std::thread::available_parallelism()?.get().min(MOST_SHARDS).to_string();
-        let mut arguments =
-            vec!["--servers", &count, "--durability", if is_sync { "sync" } else { "periodic" }];
+        let mut arguments = vec!["--servers", &count, "--durability", self.durability()];
         if self.setup == Setup::ClockwiseNamespace {
             arguments.extend(["--namespace", "bench"]);
+        }
+        if self.has_defaults || self.setup == Setup::ClockwiseNamespace {
             // `dev` would divide the cores among the servers.
             arguments.extend(["--shards", shards.as_str()]);
         }
@@ -385,9 +401,7 @@ impl System {
                 ]);
                 source += TLS_PORT_OFFSET;
             }
-            if self.setup == Setup::RedisReplicated(Durability::Sync) {
-                flags.extend(["--appendfsync", "always"]);
-            }
+            flags.extend(self.redis_durability());
             self.servers.start_redis(program, port, (port != primary).then_some(source), &flags)?;
         }
         self.ports = vec![primary];
