@@ -13,7 +13,7 @@ use std::{env, fs, path::PathBuf, time::Instant};
 const ITEMS: usize = 1_000_000;
 /// The most CPU time that a shard may spend while a `PING` waits.
 const LIMIT: Duration = Duration::from_millis(50);
-/// An atomic change runs without a pause. Commands that begin like this get about twice their published time, in milliseconds.
+/// An atomic change runs without a pause. Commands that begin like this have limits of their own, in milliseconds.
 const LONGER_LIMITS_MS: [(&str, u64); 14] = [
     ("SUNIONSTORE {t}", 100),
     ("ZUNIONSTORE {t}", 100),
