@@ -92,10 +92,10 @@ impl Suspects {
             self.settled += 1;
             return None;
         }
-        let until_ms = first.at_ms.saturating_add(self.settle_ms);
-        if asked_ms >= until_ms {
+        if asked_ms.saturating_sub(first.at_ms) >= self.settle_ms {
             return Some(key);
         }
+        let until_ms = first.at_ms.saturating_add(self.settle_ms);
         let pause_ms = (answered_ms - first.at_ms).clamp(LEAST_PAUSE_MS, MOST_PAUSE_MS);
         self.due.insert((until_ms.min(answered_ms + pause_ms), key), Some(first));
         None

@@ -112,3 +112,14 @@ fn only_a_difference_that_lasts_is_reported() {
         assert_eq!(suspects.len(), 0);
     }
 }
+
+/// Otherwise the time that an answer takes would decide which differences fit into `--limit`.
+#[test]
+fn without_a_time_to_settle_the_first_look_counts_however_long_it_takes() {
+    for answered_ms in [0, 1, 5_000] {
+        let mut suspects = Suspects::new(0);
+        suspects.add(key(0));
+        let suspect = suspects.take_due(1, 0).pop().unwrap();
+        assert_eq!(suspects.judge(suspect, &records("a1 a1 b1"), (0, answered_ms)), Some(key(0)));
+    }
+}
