@@ -69,6 +69,33 @@ fn flipped_bits_of_one_server_spoil_no_answer() {
     }
 }
 
+/// `DAMAGED` points to `force-complete`, which is the wrong advice while another owner has the key.
+#[test]
+fn a_damaged_owner_beside_one_good_owner_lacks_a_quorum() {
+    let mut lab = Lab::new(3, Bug::None);
+    let written = write_to_tables(&mut lab);
+    // Later keys replace the earlier ones in the memtable and the cache.
+    for number in 0..4 * KEYS {
+        lab.use_key(&format!("later-{number}-{}", "x".repeat(200)));
+        lab.set(1, ALL);
+    }
+    lab.stop(3, Stop::Clean);
+    lab.wait_ms(2_500);
+    // The server keeps running, so that a read is the first to meet the damage.
+    (0..200).for_each(|seed| _ = lab.world.servers[1].disk.files.rot_some("sst", seed));
+    let mut refused = 0;
+    for (key, _) in &written {
+        lab.key = *key;
+        match lab.ask(2, Op::Get, STRICT, None) {
+            // A slot that is known to be damaged is withheld, which the server reports as overload.
+            Some(ClientAnswer::Read { .. } | ClientAnswer::Rejected(Rejected::Overloaded)) => {}
+            Some(ClientAnswer::Rejected(Rejected::NoQuorum { required: 2, alive: 1 })) => refused += 1,
+            other => panic!("{other:?}"),
+        }
+    }
+    assert!(refused > 0);
+}
+
 #[test]
 fn a_full_disk_refuses_writes_and_delays_nobody() {
     let mut lab = Lab::new(3, Bug::None);

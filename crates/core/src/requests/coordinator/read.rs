@@ -314,6 +314,10 @@ impl Coordinator {
         if expected < required {
             // A refused repair at this server's own replica, perhaps for lack of disk space, does not count as damage.
             let reason = match owed && member == me {
+                // `Damaged` says that no other replica is left, and points to accepting the loss.
+                true if own_reason == Rejected::Damaged && expected > 0 => {
+                    Rejected::NoQuorum { required: required as u8, alive: expected as u8 }
+                }
                 true => own_reason,
                 false => Rejected::NoQuorum { required: required as u8, alive: have as u8 },
             };

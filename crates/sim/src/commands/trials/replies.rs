@@ -17,7 +17,7 @@ const OF_RACES: [&str; 7] = [
     "has written a watched key",
     ":rename-conflict:",
 ];
-/// The codes of the refusals that faults can cause. None of these runs damages data.
+/// The codes of the refusals that faults can cause. These runs damage at most one copy.
 const OF_FAULTS: [&str; 5] = ["TRYAGAIN", "READTIMEOUT", "OVERLOADED", "CLUSTERDOWN", "DISKFULL"];
 
 /// Finds a value that was read, although the reply to its write said "not applied".
