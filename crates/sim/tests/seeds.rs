@@ -566,3 +566,10 @@ fn a_forwarded_write_avoids_a_hung_disk_beside_owners_that_are_behind() {
 fn a_sharded_flush_ends_beside_a_hung_disk() {
     replay_with_knobs(Profile::NamespacesFive, 840_504_239, "");
 }
+
+/// The former owner restarts, and learns of the move before it has read its stored batch.
+#[test]
+#[ignore = "long: the seed takes seconds"]
+fn a_server_drops_the_stored_proposals_of_a_slot_that_it_has_lost() {
+    replay_with_knobs(Profile::NamespacesMoves, 1_799_101_660_525, "");
+}

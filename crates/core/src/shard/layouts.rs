@@ -56,7 +56,7 @@ impl Machines {
             }
         }
         self.hints.follow(before, cx);
-        cx.drop_lost_proposals();
+        cx.proposals_follow_layout();
         Leases::of(cx).end_all();
         batch::drop_requests(cx);
         self.comparer.forget();

@@ -59,18 +59,27 @@ impl Context<'_> {
         if acceptor.batches.parts.drop_incomplete() {
             acceptor.barred.insert(slot);
         }
+        // The layout that took the slot away may have come before its proposals were read.
+        if !acceptor.proposals.of_slot(slot).is_empty() && !self.holds(slot) {
+            self.drop_lost_proposals();
+        }
     }
 
-    /// A new layout has taken effect: drops the accepted proposals of slots that this server no longer keeps.
-    pub(crate) fn drop_lost_proposals(&mut self) {
+    /// A new layout has taken effect.
+    pub(crate) fn proposals_follow_layout(&mut self) {
         self.replica.acceptor.barred.clear();
+        self.drop_lost_proposals();
+        for (_, accepted) in self.replica.acceptor.proposals.iter_mut() {
+            accepted.may_predate_layout = true;
+        }
+    }
+
+    /// Drops the accepted proposals of slots that this server no longer keeps.
+    fn drop_lost_proposals(&mut self) {
         held::drop_lost(self);
         let lost = self.replica.acceptor.proposals.iter().filter(|(slot, _)| !self.holds(*slot));
         for (slot, key) in lost.map(|(slot, it)| (slot, it.write.key.clone())).collect::<Vec<_>>() {
             self.drop_proposal(slot, &key);
-        }
-        for (_, accepted) in self.replica.acceptor.proposals.iter_mut() {
-            accepted.may_predate_layout = true;
         }
     }
 

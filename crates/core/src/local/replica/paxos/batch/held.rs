@@ -346,7 +346,7 @@ pub(in super::super) fn record_changed(slot: Slot, key: &[u8], record: &Record, 
     }
 }
 
-/// A new layout has taken effect: drops the batches of slots that this server no longer keeps.
+/// Drops the batches of slots that this server no longer keeps.
 pub(in super::super) fn drop_lost(cx: &mut Context<'_>) {
     let held = cx.replica.acceptor.batches.held.batches.keys().copied();
     for (slot, origin) in held.filter(|(slot, _)| !cx.holds(*slot)).collect::<Vec<_>>() {
