@@ -50,6 +50,11 @@ impl Clock {
         run_us.saturating_add_signed(run_us as i64 * self.mono_ppm / 1_000_000) / 1000
     }
 
+    /// How much true time a span of the monotonic clock takes.
+    pub fn true_span_us(&self, mono_us: u64) -> u64 {
+        mono_us * 1_000_000 / 1_000_000_u64.saturating_add_signed(self.mono_ppm)
+    }
+
     /// Stops the monotonic clock.
     pub fn freeze(&mut self, at_us: u64) {
         self.frozen_since_us.get_or_insert(at_us);

@@ -175,7 +175,8 @@ impl World {
             | Action::Publish(..) => {}
             Action::FinishRename(intent) => self.unfinished_renames.push((server, intent)),
             Action::LongSteps(slot) => {
-                self.large_change_until_us = self.queue.now_us() + RESERVATION_MS * 1_000;
+                let lasts_us = self.servers[server].clock.true_span_us(RESERVATION_MS * 1_000);
+                self.large_change_until_us = self.large_change_until_us.max(self.queue.now_us() + lasts_us);
                 self.apps.iter_mut().for_each(|apps| apps.see_large_change(self.queue.now_us()));
                 let now = self.servers[server].clock.now(self.queue.now_us());
                 let units = self.servers[server].process.iter_mut().flat_map(|process| &mut process.units);
