@@ -573,3 +573,10 @@ fn a_sharded_flush_ends_beside_a_hung_disk() {
 fn a_server_drops_the_stored_proposals_of_a_slot_that_it_has_lost() {
     replay_with_knobs(Profile::NamespacesMoves, 1_799_101_660_525, "");
 }
+
+/// A broken link hides the end of the lower reservation from the holder of the other one.
+#[test]
+#[ignore = "long: the seed takes seconds"]
+fn two_reservations_of_a_slot_leave_an_owner_that_takes_its_requests() {
+    replay_with_knobs(Profile::BatchesUpgrade, 1_799_101_661_398, "");
+}

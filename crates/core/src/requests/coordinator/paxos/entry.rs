@@ -114,8 +114,10 @@ impl Coordinator {
             return;
         }
         // A recovery is no rival: the large change may wait for it, and its proposer may not hold the open proposal.
+        // Nor is a request that queues behind this server's own large change. The other owners may know only that reservation.
         let is_rival = origin != Origin::NoClient
-            && roles::reserved_for(slot, cx).is_some_and(|holder| holder != cx.config.me);
+            && roles::reserved_for(slot, cx).is_some_and(|holder| holder != cx.config.me)
+            && !(roles::is_ordered(&request.key, cx) && self.paxos.batches.has_large_change(slot));
         // The recovery of one key needs no batch, so an owner that may not vote can still get rid of its open proposal.
         let is_recovery = origin == Origin::NoClient && !roles::is_ordered(&request.key, cx);
         let may_propose =

@@ -52,6 +52,10 @@ impl LargeTurns {
         self.0.iter().any(|turn| turn.op == op)
     }
 
+    pub(super) fn has_slot(&self, slot: Slot) -> bool {
+        self.0.iter().any(|turn| turn.slot == slot)
+    }
+
     fn take(&mut self, slot: Slot) -> Option<Turn> {
         self.0.remove(self.0.iter().position(|turn| turn.slot == slot)?)
     }

@@ -104,6 +104,11 @@ pub(super) struct Batches {
 }
 
 impl Batches {
+    /// Whether a large change of a slot waits or runs here.
+    pub(super) fn has_large_change(&self, slot: Slot) -> bool {
+        self.large.has_slot(slot)
+    }
+
     /// The commits that are only kept for slow owners.
     fn released_commits(&self) -> impl Iterator<Item = &Batch> + Clone {
         self.rounds.values().filter_map(|(_, phase)| match phase {
