@@ -98,7 +98,8 @@ def locked():
     run("kubectl wait --for jsonpath='{.status.conditions}' job/clockwise-restore --timeout 2m")
     say(read("kubectl logs job/clockwise-restore").splitlines()[-1])
     demand_servers(True)
-    until("a pod is ordered", lambda: all(client.get("precious") for _ in range(50)) and replicas() == 4)
+    # DNS may hide the new pod for 30 seconds. If the load ended meanwhile, the pod would be stopped again.
+    until("a fourth server joins", lambda: all(client.get("precious") for _ in range(50)) and ready_pods() == 4)
     await_stable(4)
     run("helm uninstall clockwise --wait")
     until("all pods have ended", lambda: not pod_ids(), 60)
