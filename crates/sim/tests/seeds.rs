@@ -580,3 +580,9 @@ fn a_server_drops_the_stored_proposals_of_a_slot_that_it_has_lost() {
 fn two_reservations_of_a_slot_leave_an_owner_that_takes_its_requests() {
     replay_with_knobs(Profile::BatchesUpgrade, 1_799_101_661_398, "");
 }
+
+#[test]
+#[ignore = "long: the seed takes seconds"]
+fn a_forwarded_change_follows_a_reservation_that_moves() {
+    replay_with_knobs(Profile::CommandsMembers, 1_799_102_715_663, "");
+}

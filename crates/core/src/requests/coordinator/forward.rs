@@ -97,8 +97,21 @@ impl Coordinator {
             let has_asked = matches!(forward.reason, Some(Rejected::NoQuorum { .. }));
             is_fit && has_asked && !cx.holds(slot) && reaches_majority(slot, Level::MAJORITY, cx).is_ok()
         };
+        // A reservation that moves between owners may have made each of them refuse in turn (rule R58).
+        let may_have_missed_holder = || {
+            is_rmw
+                && !forward.is_second_pass
+                && forward.reason == Some(Rejected::NotReady)
+                && cx.acceptor().expects_delays(cx.now.mono_ms)
+        };
         match next {
             Some(next) if next != me => self.forward_to(op, next, cx),
+            None if may_have_missed_holder() => {
+                let forward = self.operations.in_flight(op).kind.forward();
+                forward.refused.retain(|it| *it == me);
+                forward.is_second_pass = true;
+                self.forward_next(op, cx)
+            }
             None if !may_coordinate_here() => {
                 self.finish(op, Outcome::Rejected(forward.refusal(operation.required)), cx)
             }

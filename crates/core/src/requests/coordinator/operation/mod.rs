@@ -366,6 +366,8 @@ pub(crate) struct ForwardOp {
     pub(crate) reason: Option<Rejected>,
     /// The request is a write in a queue: see `order`.
     pub(crate) is_queued: bool,
+    /// All owners have refused once, and are asked again.
+    pub(crate) is_second_pass: bool,
     pub(crate) detail: Detail,
 }
 
@@ -378,6 +380,7 @@ impl ForwardOp {
             refused: Members::new(),
             reason: None,
             is_queued,
+            is_second_pass: false,
             detail: Detail::Full,
         }
     }
