@@ -12,7 +12,8 @@ from release import now, say
 
 KEYS = 100_000
 LONGEST_VALUE = 20_000
-CONNECTIONS = 16
+# Each waits for its reply, and throttled pods answer late. Fewer cannot keep four pods busy on a fast machine.
+CONNECTIONS = 48
 # A service balances connections, so new pods get load only from new ones.
 CONNECTION_S = 10
 BUCKET_S = 10
