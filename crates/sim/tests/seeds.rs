@@ -586,3 +586,9 @@ fn two_reservations_of_a_slot_leave_an_owner_that_takes_its_requests() {
 fn a_forwarded_change_follows_a_reservation_that_moves() {
     replay_with_knobs(Profile::CommandsMembers, 1_799_102_715_663, "");
 }
+
+#[test]
+#[ignore = "long: the seed takes seconds"]
+fn a_listing_outlasts_a_link_that_breaks_after_a_large_change() {
+    replay_with_knobs(Profile::NamespacesThree, 1_799_104_176_033, "");
+}

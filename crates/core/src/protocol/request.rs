@@ -226,13 +226,18 @@ pub struct Request {
     pub timeout_ms: u64,
 }
 
+/// A timeout with the time for a large change (rule R58).
+#[cold]
+pub(crate) fn extended_timeout_ms(timeout_ms: u64, ticket: Ticket) -> u64 {
+    let is_fixed = ticket.has_fixed_deadline() || timeout_ms < crate::limits::EXTENDED_TIMEOUT_MS;
+    if is_fixed { timeout_ms } else { timeout_ms.max(crate::limits::LARGE_EXTENSION_MS) }
+}
+
 impl Request {
     /// Adds the time for a large change (rule R58).
     #[cold]
     pub(crate) fn extend_timeout(&mut self, ticket: Ticket) {
-        if !ticket.has_fixed_deadline() && self.timeout_ms >= crate::limits::EXTENDED_TIMEOUT_MS {
-            self.timeout_ms = self.timeout_ms.max(crate::limits::LARGE_EXTENSION_MS);
-        }
+        self.timeout_ms = extended_timeout_ms(self.timeout_ms, ticket);
     }
 
     /// The slot of its key.

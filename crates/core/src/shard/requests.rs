@@ -249,11 +249,15 @@ impl Shard {
     pub fn on_list(
         &mut self,
         ticket: Ticket,
-        request: ListRequest,
+        mut request: ListRequest,
         now: Now,
         store: &mut dyn Storage,
         out: &mut Outbox,
     ) {
+        // A page may wait for a decision of the proposer, whose failure takes longer to notice beside a large change.
+        if self.env.replica.acceptor.expects_delays(now.mono_ms) {
+            request.timeout_ms = crate::protocol::request::extended_timeout_ms(request.timeout_ms, ticket);
+        }
         self.asked_ms = Some(now.mono_ms);
         self.input(now, store, out, |machines, cx| {
             let is_sharded = request.scope.databases.namespace().is_none();
