@@ -592,3 +592,9 @@ fn a_forwarded_change_follows_a_reservation_that_moves() {
 fn a_listing_outlasts_a_link_that_breaks_after_a_large_change() {
     replay_with_knobs(Profile::NamespacesThree, 1_799_104_176_033, "");
 }
+
+#[test]
+#[ignore = "long: the seed takes seconds"]
+fn an_overtaken_batch_is_dropped_without_the_report_of_a_paused_owner() {
+    replay_with_knobs(Profile::NamespacesMoves, 1_799_105_367_218, "");
+}

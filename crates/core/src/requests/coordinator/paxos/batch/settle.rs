@@ -216,9 +216,11 @@ impl BatchProposer<'_> {
                 .clients
                 .as_ref()
                 .is_some_and(|clients| fate(clients, &inquiry.reports) == BatchFate::Forgotten);
+        // This owner holds the batch while it waits, which blocks every other proposer of the slot.
+        let may_report = |owner: &MemberNumber| cx.is_live(*owner) && !cx.liveness.is_unresponsive(*owner);
         if !round.has_quorum(cx)
             || votes.outstanding.contains(&cx.config.me)
-            || lacks_fate && !votes.outstanding.is_empty() && self.has_clients(job)
+            || lacks_fate && votes.outstanding.iter().any(may_report) && self.has_clients(job)
         {
             return self.wait_in(round, RoundPhase::Inquiry(inquiry));
         }
