@@ -187,7 +187,10 @@ fn restricted_knobs(profile: Profile) -> String {
         overrides.push("EXCHANGE_KEYS=8-32");
     } else if matches!(
         profile,
-        Profile::NamespacesMembers | Profile::NamespacesFive | Profile::NamespacesLeases
+        Profile::NamespacesMembers
+            | Profile::NamespacesFive
+            | Profile::NamespacesLeases
+            | Profile::NamespacesFrozen
     ) {
         // With one tiny list at a time, and a disk read for each record, `DBSIZE` and `FLUSHDB` miss the bound on progress.
         overrides.push("LISTS_SERVED=2-3");
