@@ -17,6 +17,8 @@ const OF_RACES: [&str; 7] = [
     "has written a watched key",
     ":rename-conflict:",
 ];
+/// The error of the commands that follow a failed piece of their transaction.
+const SKIPPED: &str = "an earlier part of its transaction has failed";
 /// The codes of the refusals that faults can cause. These runs damage at most one copy.
 const OF_FAULTS: [&str; 5] = ["TRYAGAIN", "READTIMEOUT", "OVERLOADED", "CLUSTERDOWN", "DISKFULL"];
 
@@ -33,9 +35,17 @@ pub fn applied_refusal(history: &TrialHistory) -> Option<String> {
 
 /// Finds an error that neither other clients nor the faults of the run explain. A namespace also refuses what is too large.
 pub fn needless_error(history: &TrialHistory, health: Health, is_namespace: bool) -> Option<String> {
+    let is_race = |error: &String| OF_RACES.iter().any(|part| error.contains(part));
+    let has_lost_race = |command: &SentCommand| {
+        let visit = history.visits.iter().find(|visit| visit.iter().any(|it| std::ptr::eq(it, command)));
+        let mut transaction =
+            visit.into_iter().flatten().filter(|it| it.is_queued && it.began_us == command.began_us);
+        transaction.any(|it| it.reply.as_ref().is_err_and(is_race))
+    };
     let is_explained = |command: &SentCommand, error: &String| {
         let is_refusal = OF_FAULTS.iter().any(|code| error.starts_with(code));
-        OF_RACES.iter().any(|part| error.contains(part))
+        is_race(error)
+            || error.contains(SKIPPED) && has_lost_race(command)
             || is_namespace && command.is_too_large()
             || match health {
                 // The run checks that a memtable was full at that time. `RENAME` waits by itself.
