@@ -1,5 +1,5 @@
 //! Proves that the simulator finds injected bugs: one of the fixed seeds catches each of them.
-//! `seeds.rs` tests that the unmodified code passes the same seeds.
+//! `seeds/` tests that the unmodified code passes the same seeds.
 
 use clockwise_core::bug::Bug;
 use clockwise_sim::{
