@@ -238,3 +238,10 @@ fn a_listing_outlasts_a_link_that_breaks_after_a_large_change() {
 fn an_overtaken_batch_is_dropped_without_the_report_of_a_paused_owner() {
     replay_with_knobs(Profile::NamespacesMoves, 1_799_105_367_218, "");
 }
+
+/// The request waits in a long queue while the layout changes several times.
+#[test]
+#[ignore = "long: the seed takes seconds"]
+fn a_change_that_starts_again_is_not_proposed_just_before_its_deadline() {
+    replay_with_knobs(Profile::CommandsMembers, 1_799_106_072_158, "");
+}

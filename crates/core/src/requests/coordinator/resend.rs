@@ -167,16 +167,31 @@ impl Coordinator {
                 let op = self.operations.rename(op);
                 self.advance_list(op, cx);
             }
-            OperationKind::Rmw(_) => {
-                if let Some((origin, request)) = self.proposer().layout_changed(op, cx) {
-                    self.begin(origin, request, cx);
-                }
-            }
+            OperationKind::Rmw(_) => self.restart_rmw(op, cx),
             OperationKind::Fast(_) => unreachable!("`expand_mut` expands it"),
             OperationKind::Count(_) => {
                 let outcome = Outcome::Rejected(Rejected::NotReady);
                 self.finish(op, outcome, cx);
             }
+        }
+    }
+
+    /// Starts a change again under a new layout, unless it may have taken effect. It keeps its start time: the margin of
+    /// [`Operation::is_late`](super::operation::Operation::is_late) would else shrink with each layout.
+    fn restart_rmw(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let operation = self.operations.in_flight(op);
+        let (began_ms, is_late) = (operation.began_ms, operation.is_late(cx.now.mono_ms));
+        let Some((origin, request)) = self.proposer().layout_changed(op, cx) else { return };
+        if is_late {
+            return self.answer_origin(origin, Outcome::Rejected(Rejected::Overloaded), cx);
+        }
+        self.begin(origin, request, cx);
+        // A forwarded request counts its proposer's silence from its own start.
+        if let Some(next) = self.operations.successor(op)
+            && next.origin == origin
+            && matches!(next.kind, OperationKind::Rmw(_))
+        {
+            next.began_ms = began_ms;
         }
     }
 

@@ -142,6 +142,11 @@ impl Operations {
         Some(operation)
     }
 
+    /// The operation that was inserted next after this one was removed. It has taken the same entry.
+    pub(crate) fn successor(&mut self, removed: OpId) -> Option<&mut Operation> {
+        self.entries.get_mut(removed.entry() as usize)?.operation.as_mut()
+    }
+
     /// Gives an operation a new id, so that answers to the old one are ignored.
     pub(crate) fn rename(&mut self, op: OpId) -> OpId {
         let operation = self.remove(op).expect(IN_FLIGHT);
