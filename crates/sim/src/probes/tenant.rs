@@ -107,6 +107,9 @@ impl<'a> Tenant<'a> {
 
     /// In the healed cluster: writes more than the namespace holds, and checks its size.
     pub(super) fn fill(mut self) -> Result<(), Violation> {
+        self.repaired_size()?;
+        // Owners with different keys may have counted the same bytes by chance.
+        self.repair();
         let before = self.repaired_size()?;
         let (first, limit) = (self.ledger.writes.len(), self.quota.max_bytes);
         let server = self.rng.choice(serving(self.world)).expect("the cluster is healed");
@@ -144,17 +147,21 @@ impl<'a> Tenant<'a> {
             if let Some(size) = size.filter(|size| counters.iter().all(|counter| counter == size)) {
                 return Ok(size);
             }
-            let keys = self.ledger.writes.iter().flat_map(|write| write.keys.clone());
-            for key in Vec::from_iter(keys.filter(|key| key::is_namespaced(key))) {
-                let level = Level { need: Need::All, strict: true };
-                let request = Request { key, op: Op::Get, level, timeout_ms: DEFAULT_TIMEOUT_MS };
-                self.request(|ticket| ShardInput::Request(ticket, request));
-            }
+            self.repair();
         }
         Err(violation(
             "size-limit",
             format!("after healing a snapshot has {size:?} bytes, and the owners count {counters:?}"),
         ))
+    }
+
+    fn repair(&mut self) {
+        let keys = self.ledger.writes.iter().flat_map(|write| write.keys.clone());
+        for key in Vec::from_iter(keys.filter(|key| key::is_namespaced(key))) {
+            let level = Level { need: Need::All, strict: true };
+            let request = Request { key, op: Op::Get, level, timeout_ms: DEFAULT_TIMEOUT_MS };
+            self.request(|ticket| ShardInput::Request(ticket, request));
+        }
     }
 
     fn write(&mut self, server: usize, namespace: Option<Namespace>) {
