@@ -245,3 +245,9 @@ fn an_overtaken_batch_is_dropped_without_the_report_of_a_paused_owner() {
 fn a_change_that_starts_again_is_not_proposed_just_before_its_deadline() {
     replay_with_knobs(Profile::CommandsMembers, 1_799_106_072_158, "");
 }
+
+/// A proposer with full tables rejects the change as late, just before the sender would do so itself.
+#[test]
+fn a_late_change_is_not_forwarded_again() {
+    replay(Profile::AppsRestarts, 1_799_121_106_016);
+}

@@ -168,6 +168,7 @@ impl Coordinator {
             return self.failover.answered_late(op, from, outcome);
         };
         let is_owner = cx.layout.owners(operation.slot).contains(&from);
+        let is_late = matches!(outcome, Outcome::Rejected(_)) && operation.is_late_at_peer(cx.now.mono_ms);
         let OperationKind::Forward(forward) = &mut operation.kind else { return };
         if !forward.to.contains(&from) {
             return;
@@ -185,6 +186,10 @@ impl Coordinator {
             // To send so many bytes again with every tick would add to the overload.
             Rejected::Overloaded if matches!(&forward.request.op, Op::Rmw { change } | Op::Once { change, .. } if change.len() > VALUE_BYTES) =>
             {
+                return self.finish(op, outcome, cx);
+            }
+            // The owner has probably found the write late. A second attempt would have a much smaller margin there.
+            Rejected::Overloaded if forward.request.op.is_write() && is_late => {
                 return self.finish(op, outcome, cx);
             }
             // An owner will have capacity soon. A stand-in may not, so its answer is passed on.

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     base::ids::{Epoch, Lsn, MemberNumber},
-    limits::LAST_START_MS,
+    limits::{ANSWER_MS, LAST_START_MS},
     local::replica::Context,
     protocol::message::{Body, OpId, Stamp},
     protocol::request::{
@@ -174,6 +174,11 @@ impl Operation {
     /// Whether so little time is left that a write must not be sent anywhere: its outcome would likely be unknown.
     pub(super) fn is_late(&self, now_ms: u64) -> bool {
         now_ms + ((self.deadline_ms - self.began_ms) / 3).min(LAST_START_MS) > self.deadline_ms
+    }
+
+    /// Like [`Operation::is_late`], for the earlier deadline that a forwarded write has at its receiver.
+    pub(super) fn is_late_at_peer(&self, now_ms: u64) -> bool {
+        self.is_late(now_ms + ANSWER_MS.min((self.deadline_ms - self.began_ms) / 4))
     }
 
     pub(super) fn receipt(&self, acks: Acks) -> Receipt {
