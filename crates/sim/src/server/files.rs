@@ -200,6 +200,14 @@ impl Files {
         tables.iter().filter(|path| self.disk.bit_flip(path, FIRST_BLOCK, 3)).count()
     }
 
+    /// Flips a bit in the footer of every table, so that nothing of it can be read. Returns the number of broken tables.
+    pub fn break_tables(&mut self) -> usize {
+        self.rotten = true;
+        let tables = self.disk.paths().into_iter().filter(|path| path.ends_with(".sst"));
+        let length = |path: &str| self.disk.bytes(path).map_or(0, |bytes| bytes.len() as u64);
+        tables.filter(|path| self.disk.bit_flip(path, length(path) - 2, 3)).count()
+    }
+
     /// Flips a bit in every file whose name has this ending, like bit rot. Returns the number of damaged files.
     pub fn rot(&mut self, ending: &str) -> usize {
         self.rotten = true;

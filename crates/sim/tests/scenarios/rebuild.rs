@@ -6,7 +6,7 @@ use clockwise_core::{
     bug::Bug,
     protocol::request::{Level, Need, Op},
 };
-use clockwise_sim::{client::ClientAnswer, server::Stop};
+use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
 
 /// Longer than it takes to compare all cells with both other servers, and to rebuild all slots.
 const LONG_MS: u64 = 24_000;
@@ -296,4 +296,42 @@ fn one_is_damaged_while_another_is_away() {
     assert_eq!(lab.values(2, STRICT), [last]);
     lab.use_key(KEYS[1]);
     assert!(lab.values(3, STRICT).is_empty() && lab.values(2, ALONE).is_empty());
+}
+
+/// The key range of such a table has slots of other servers, and slots for hints. Neither kind is rebuilt.
+#[test]
+fn damaged_tables_go_with_more_servers_than_copies() {
+    for is_broken in [false, true] {
+        let mut lab = Lab::planned(RunPlan { anti_entropy: true, ..RunPlan::quiet(4, Bug::None) });
+        // Each table gets several blocks.
+        lab.padding = 1_000;
+        lab.stop(4, Stop::Kill);
+        lab.wait_ms(1_600);
+        let written = Vec::from_iter((0..200).map(|number| {
+            lab.use_key(&format!("key-{number}"));
+            (lab.key, lab.set(1, QUORUM))
+        }));
+        assert!(lab.world.servers[0].stats().any(|stats| stats.hints.held > 0));
+        lab.world.servers[0].flush_all();
+        lab.wait_ms(500);
+        lab.start(4);
+        lab.wait_ms(LONG_MS);
+        lab.stop(1, Stop::Clean);
+        let damaged = lab.tables(1);
+        let files = &mut lab.world.servers[0].disk.files;
+        assert!(if is_broken { files.break_tables() } else { files.damage_tables(&[]) } > 0);
+        lab.start(1);
+        for (key, _) in &written {
+            lab.key = *key;
+            lab.ask(1, Op::Get, ALONE, None);
+        }
+        lab.wait_ms(2 * LONG_MS);
+        assert_eq!((lab.world.slots_to_rebuild(), &lab.world.broken), (0, &None));
+        let left = Vec::from_iter(lab.tables(1).into_iter().filter(|table| damaged.contains(table)));
+        assert!(left.is_empty(), "broken: {is_broken}, {} of {} are left", left.len(), damaged.len());
+        for (key, number) in written {
+            lab.key = key;
+            assert_eq!(lab.values(1, ALL), [number]);
+        }
+    }
 }

@@ -2,6 +2,7 @@
 //! first: the active memtable, closed (frozen) ones, a retained one, then tables. A cell starts no work itself.
 
 use super::{
+    damage::Damages,
     memtable::{self, HashOrders, KeyOrders, Memtable, MemtableEntry},
     ranges::KeyRanges,
     remembered::{Draft, Remembered},
@@ -411,13 +412,13 @@ impl Cell {
     }
 
     /// Forgets drops that no longer hide anything. Visits each table that is older than a drop once.
-    pub(crate) fn forget_drops(&mut self) {
-        self.forget_hidden();
+    pub(super) fn forget_drops(&mut self, damages: &Damages) {
+        self.forget_hidden(damages);
         let (dropped, flushed) = (&self.dropped, self.flushed);
         self.earlier.retain(|(at, _)| dropped.get(at).is_some_and(|&dropped| dropped > flushed));
     }
 
-    fn forget_hidden(&mut self) {
+    fn forget_hidden(&mut self, damages: &Damages) {
         if self.dropped.is_empty() {
             return;
         }
@@ -425,11 +426,7 @@ impl Cell {
         let mut hiding = vec![false; self.live.len()];
         for table in self.tables.iter().filter(|table| drops.can_hide(table.info().newest)) {
             let newest = table.info().newest;
-            let mut mark = |slot| hiding[place(slot)] |= drops.hides(slot, newest);
-            match table.properties() {
-                Some(properties) => properties.slots().for_each(|count| mark(count.slot)),
-                None => table.slots().slots().for_each(mark),
-            }
+            damages.slots_of(table).for_each(|slot| hiding[place(slot)] |= drops.hides(slot, newest));
         }
         let oldest = self.frozen.iter().map(|frozen| frozen.memtable.last()).min();
         let before = self.dropped.len();

@@ -58,6 +58,16 @@ impl Damages {
         table.is_broken() || self.known.get(&table.owner()).is_some_and(damaged)
     }
 
+    /// The slots whose drops matter for a table: those with keys there, and all that an unreadable part spans. Such a part is skipped only if
+    /// all of its slots are dropped, also those without keys.
+    pub(super) fn slots_of<'a>(&'a self, table: &'a Table) -> impl Iterator<Item = Slot> + 'a {
+        let with_keys = table.properties().into_iter().flat_map(|it| it.slots().map(|count| count.slot));
+        let blocks =
+            self.known.get(&table.owner()).into_iter().flat_map(|known| known.ranges.iter().copied());
+        let unreadable = blocks.chain(table.properties().is_none().then(|| table.slots()));
+        with_keys.chain(unreadable.flat_map(|range| range.slots()))
+    }
+
     /// Whether a merge that applies these drops can read all that it needs of a table, judging by the known damage.
     pub(super) fn is_mergeable(&self, table: &Table, drops: &Drops) -> bool {
         let newest = table.info().newest;

@@ -413,7 +413,7 @@ impl Engine {
             self.cache.purge(owners);
             self.replaced.add(next.gone);
         }
-        cell.forget_drops();
+        cell.forget_drops(&self.damages);
         cell.work.reclaim_due = true;
         self.note_for_checkpoint(at);
     }

@@ -84,6 +84,12 @@ impl Context<'_> {
         self.store.apply(slot, &[Mutation::DropSlot, meta])
     }
 
+    /// Drops a slot for hints that has neither hints nor proposals, so that no read of it meets an older table.
+    pub(crate) fn drop_empty_hints(&mut self, slot: Slot) {
+        assert!(slot.keeps_hints() && self.live(slot) == 0, "nothing is lost");
+        self.store.apply(slot, &[Mutation::DropSlot]);
+    }
+
     /// Raises the watermarks here to those of another owner in the same epoch (R5).
     pub(crate) fn raise_watermarks(&mut self, slot: Slot, to: Watermarks) {
         let stored = self.stored_meta(slot);

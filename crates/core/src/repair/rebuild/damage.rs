@@ -16,8 +16,11 @@ impl Rebuilds {
     /// serves what can still be read; other reads fail.
     pub(crate) fn slots_damaged(&mut self, slots: impl Iterator<Item = Slot>, cx: &mut Context<'_>) {
         self.load_states(cx);
-        let is_affected = |slot: &Slot| !slot.keeps_hints() && cx.holds(*slot) && self.is_trusted(*slot);
-        let slots: Vec<Slot> = slots.filter(is_affected).collect();
+        let (mut slots, others): (Vec<Slot>, Vec<Slot>) =
+            slots.partition(|slot| !slot.keeps_hints() && cx.holds(*slot));
+        // The engine removes a damaged table only when all slots of its bad blocks were dropped, also the empty ones.
+        self.to_drop.extend(others);
+        slots.retain(|slot| self.is_trusted(*slot));
         if slots.is_empty() {
             return;
         }

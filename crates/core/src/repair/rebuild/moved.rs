@@ -78,8 +78,13 @@ impl Rebuilds {
         if cx.config.bug.is(Bug::GainedSlotKeepsData) {
             return;
         }
-        for slot in self.to_drop.iter().copied().take(LOST_SLOTS_A_TICK.get()).collect::<Vec<_>>() {
+        let due = self.to_drop.iter().copied().filter(|slot| !slot.keeps_hints() || cx.live(*slot) == 0);
+        for slot in due.take(LOST_SLOTS_A_TICK.get()).collect::<Vec<_>>() {
             self.to_drop.remove(&slot);
+            if slot.keeps_hints() {
+                cx.drop_empty_hints(slot);
+                continue;
+            }
             let mut meta = cx.stored_meta(slot);
             meta.state = SlotState::Complete;
             cx.drop_count(slot);

@@ -37,7 +37,7 @@ pub(crate) struct Rebuilds {
     pub(super) set_back: BTreeMap<Slot, Watermarks>,
     /// Whether a slot was found to be set back since the start, so that a new incarnation was taken.
     pub(super) was_set_back: bool,
-    /// Slots that this server does not hold any more, and whose data is still here.
+    /// Slots that this server does not hold, and whose data may still be here. Also damaged slots for hints, until they are empty.
     pub(super) to_drop: BTreeSet<Slot>,
     /// The log position of the last change of a slot's state.
     pub(super) states_lsn: Lsn,
