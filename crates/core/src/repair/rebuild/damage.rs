@@ -37,10 +37,13 @@ impl Rebuilds {
     /// slots without another owner are not served until an operator accepts the loss.
     pub(crate) fn slots_lost(&mut self, slots: impl Iterator<Item = Slot>, cx: &mut Context<'_>) {
         self.load_states(cx);
-        let is_only_owner = |slot: &Slot| !slot.keeps_hints() && cx.layout.owners(*slot) == [cx.config.me];
-        let slots: Vec<Slot> = slots.filter(is_only_owner).collect();
         for slot in slots {
-            self.slot_damaged(slot, cx);
+            if slot.keeps_hints() {
+                // After a gap in the log, a count of zero does not prove that the slot is empty.
+                self.to_drop.remove(&slot);
+            } else if cx.layout.owners(slot) == [cx.config.me] {
+                self.slot_damaged(slot, cx);
+            }
         }
     }
 

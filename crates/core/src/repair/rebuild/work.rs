@@ -61,7 +61,9 @@ pub(crate) struct Rebuilds {
 impl Rebuilds {
     /// Whether there are, or may be, slots that are not complete.
     pub(crate) fn has_work(&self) -> bool {
-        let rebuilds = !self.slots.is_empty() || !self.set_back.is_empty() || !self.to_drop.is_empty();
+        // Slots for hints come last, and may wait as long as an owner is down.
+        let drops = self.to_drop.first().is_some_and(|slot| !slot.keeps_hints());
+        let rebuilds = !self.slots.is_empty() || !self.set_back.is_empty() || drops;
         !self.has_loaded_states || rebuilds || self.server.has_work()
     }
 
