@@ -251,3 +251,9 @@ fn a_change_that_starts_again_is_not_proposed_just_before_its_deadline() {
 fn a_late_change_is_not_forwarded_again() {
     replay(Profile::AppsRestarts, 1_799_121_106_016);
 }
+
+/// The later write is done before the owner reports the resent one as beaten (rule R40).
+#[test]
+fn a_resent_write_ends_with_its_successor() {
+    replay_with_knobs(Profile::AppsRestarts, 1_799_122_702_984, "");
+}

@@ -46,6 +46,7 @@ mod read_result;
 mod relay;
 mod repair_sampling;
 mod resend;
+mod resent;
 mod rmw;
 mod roles;
 mod second_round;
@@ -80,6 +81,7 @@ use paxos::Paxos;
 use pending_relays::PendingRelays;
 use queue::Queues;
 use read_phase::WritesInReadPhase;
+use resent::ResentWrites;
 use roles::needs_proposer;
 use speculative_read::SpeculativeReads;
 use stand_in::{StandIns, coordinates_as_stand_in};
@@ -109,6 +111,7 @@ pub(crate) struct Coordinator {
     resends: Vec<(OpId, MemberNumber)>,
     /// Writes that an owner has reported as beaten. Those that have ended are removed at the next tick.
     contested: Vec<(Slot, OpId)>,
+    resent: ResentWrites,
     /// How many writes have begun here without the fast path.
     writes: u64,
     /// How many list operations are in flight.
@@ -163,6 +166,7 @@ impl Coordinator {
         self.proposer().tick(cx);
         self.batches().tick(cx);
         self.contested_tick(cx);
+        self.resent.tick(&self.operations);
         for op in self.operations.expired(cx.now.mono_ms) {
             self.timed_out(op, cx);
         }

@@ -107,6 +107,7 @@ impl Coordinator {
         let answers = |owner: &MemberNumber| cx.is_live(*owner) && cx.counted_owners(slot).contains(owner);
         match first_round(write, slot, level, cx) {
             _ if !is_checked => {}
+            _ if write.is_superseded => return self.write_done(op, cx),
             FirstRound::Stands => return self.write_done(op, cx),
             FirstRound::Beaten => {}
             FirstRound::Open if fate == Some(Fate::Decided) => return self.write_done(op, cx),
@@ -169,6 +170,7 @@ impl Coordinator {
     pub(super) fn may_end_beaten(&self, op: OpId) -> bool {
         !self.contested.is_empty()
             && self.slot_of(op).is_some_and(|slot| self.contested.iter().any(|(other, _)| *other == slot))
+            || self.resent.shares_key(op, &self.operations)
     }
 
     /// A write is about to complete. The beaten writes that it has replaced here become its followers, as in [`Self::write_overtaken`].
@@ -182,16 +184,24 @@ impl Coordinator {
             Some(minted) if may_lead => minted.write.dot,
             _ => return,
         };
-        let is_replaced = |dot: Dot| dot.actor == by.actor && dot < by;
+        let is_replaced = |write: &WriteOp, level: Level| {
+            let dot = write.minted.as_ref().map(|minted| minted.write.dot);
+            covers(need, level.need) && dot.is_some_and(|dot| dot.actor == by.actor && dot < by)
+        };
+        // These still need their own acknowledgements, and may turn out to be beaten.
+        self.resent.retain(&key, |op| {
+            let Some(operation) = self.operations.get_mut(*op) else { return false };
+            let OperationKind::Write(write) = &mut operation.kind else { return false };
+            write.is_superseded |= is_replaced(write, operation.level);
+            !write.is_superseded
+        });
         let follows = |&mut (other, op): &mut (Slot, OpId)| {
             if other != slot {
                 return false;
             }
             let Some(operation) = self.operations.get_mut(op) else { return false };
             let OperationKind::Write(write) = &mut operation.kind else { return false };
-            let follows = operation.key == key
-                && covers(need, operation.level.need)
-                && write.minted.as_ref().is_some_and(|minted| is_replaced(minted.write.dot));
+            let follows = operation.key == key && is_replaced(write, operation.level);
             if follows && !write.second_round {
                 (write.second_round, write.first_acks) = (true, core::mem::take(&mut write.acks));
             }

@@ -201,7 +201,10 @@ impl Coordinator {
             WriteVerdict::Taken { durable, beaten_by } => {
                 self.write_acked(op, from, durable, beaten_by, cx);
             }
-            WriteVerdict::TooOld => self.resends.push((op, from)),
+            WriteVerdict::TooOld => {
+                self.resent.note(op, &mut self.operations);
+                self.resends.push((op, from));
+            }
             WriteVerdict::Refused => self.write_failed(op, from, cx),
             WriteVerdict::NoRoom => {
                 if let Some(slot) = self.slot_of(op) {

@@ -251,6 +251,8 @@ pub(crate) struct WriteOp {
     /// Since when the beaten write waits for the other owners, in monotonic milliseconds.
     pub(crate) contested_ms: Option<u64>,
     pub(crate) second_round: bool,
+    /// A later write of this server has replaced it and is done, so it needs no second round.
+    pub(crate) is_superseded: bool,
     /// A majority read has shown that the first round is not permanently replaced.
     pub(crate) has_read: bool,
     /// The acknowledgements of the first round, once the second has begun. For a decided write: the owners that accepted the proposal.
@@ -295,6 +297,7 @@ impl WriteOp {
             uncompared: Members::new(),
             contested_ms: None,
             second_round: false,
+            is_superseded: false,
             has_read: false,
             first_acks: SmallVec::new(),
             hinted: SmallVec::new(),
