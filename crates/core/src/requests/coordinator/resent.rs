@@ -21,10 +21,13 @@ impl ResentWrites {
         }
     }
 
-    /// Whether there are any for the key of this operation.
     #[inline]
-    pub(super) fn shares_key(&self, op: OpId, operations: &Operations) -> bool {
-        !self.keys.is_empty() && operations.get(op).is_some_and(|it| self.keys.contains_key(&it.key))
+    pub(super) fn is_empty(&self) -> bool {
+        self.keys.is_empty()
+    }
+
+    pub(super) fn has_key(&self, key: &Bytes) -> bool {
+        self.keys.contains_key(key)
     }
 
     /// Keeps only those writes of a key for which `stays` holds.

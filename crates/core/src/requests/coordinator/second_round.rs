@@ -168,9 +168,16 @@ impl Coordinator {
     /// Whether the end of a write may end a beaten write too. The fast path cannot do that.
     #[inline]
     pub(super) fn may_end_beaten(&self, op: OpId) -> bool {
-        !self.contested.is_empty()
-            && self.slot_of(op).is_some_and(|slot| self.contested.iter().any(|(other, _)| *other == slot))
-            || self.resent.shares_key(op, &self.operations)
+        !(self.contested.is_empty() && self.resent.is_empty()) && self.is_beside_beaten(op)
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn is_beside_beaten(&self, op: OpId) -> bool {
+        self.operations.get(op).is_some_and(|operation| {
+            self.resent.has_key(&operation.key)
+                || self.contested.iter().any(|(slot, _)| *slot == operation.slot)
+        })
     }
 
     /// A write is about to complete. The beaten writes that it has replaced here become its followers, as in [`Self::write_overtaken`].
