@@ -2,7 +2,6 @@
 //! first: the active memtable, closed (frozen) ones, a retained one, then tables. A cell starts no work itself.
 
 use super::{
-    damage::Damages,
     memtable::{self, HashOrders, KeyOrders, Memtable, MemtableEntry},
     ranges::KeyRanges,
     remembered::{Draft, Remembered},
@@ -411,14 +410,14 @@ impl Cell {
         Slot::stored(place as u16 * CELLS + self.number)
     }
 
-    /// Forgets drops that no longer hide anything. Visits each table that is older than a drop once.
-    pub(super) fn forget_drops(&mut self, damages: &Damages) {
-        self.forget_hidden(damages);
+    /// Forgets drops that no longer hide anything. `slots_of` names the slots that matter for a table that is older than a drop.
+    pub(crate) fn forget_drops(&mut self, slots_of: impl Fn(&Table) -> Vec<Slot>) {
+        self.forget_hidden(slots_of);
         let (dropped, flushed) = (&self.dropped, self.flushed);
         self.earlier.retain(|(at, _)| dropped.get(at).is_some_and(|&dropped| dropped > flushed));
     }
 
-    fn forget_hidden(&mut self, damages: &Damages) {
+    fn forget_hidden(&mut self, slots_of: impl Fn(&Table) -> Vec<Slot>) {
         if self.dropped.is_empty() {
             return;
         }
@@ -426,7 +425,7 @@ impl Cell {
         let mut hiding = vec![false; self.live.len()];
         for table in self.tables.iter().filter(|table| drops.can_hide(table.info().newest)) {
             let newest = table.info().newest;
-            damages.slots_of(table).for_each(|slot| hiding[place(slot)] |= drops.hides(slot, newest));
+            slots_of(table).into_iter().for_each(|slot| hiding[place(slot)] |= drops.hides(slot, newest));
         }
         let oldest = self.frozen.iter().map(|frozen| frozen.memtable.last()).min();
         let before = self.dropped.len();

@@ -413,7 +413,7 @@ impl Engine {
             self.cache.purge(owners);
             self.replaced.add(next.gone);
         }
-        cell.forget_drops(&self.damages);
+        cell.forget_drops(|table| self.damages.slots_of(table).collect());
         cell.work.reclaim_due = true;
         self.note_for_checkpoint(at);
     }
