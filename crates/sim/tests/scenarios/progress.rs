@@ -87,7 +87,7 @@ fn longest_wait_after_restart_us(bug: Bug) -> u64 {
 #[test]
 fn a_blocked_request_does_not_keep_an_owner_from_settling_after_a_restart() {
     let [right, wrong] = [Bug::None, Bug::SettleOutbid].map(longest_wait_after_restart_us);
-    assert!(right < 1_500_000 && wrong > 1_500_000, "{right} us, and {wrong} us with the bug");
+    assert!(right < 1_000_000 && wrong > 1_000_000, "{right} us, and {wrong} us with the bug");
 }
 
 /// Rule R53. The proposer dies at some moment of a batch. A round trip between the others is longer than a back-off.
