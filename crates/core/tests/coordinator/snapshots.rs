@@ -1,6 +1,6 @@
 //! Snapshots (rule R60): random histories of one slot with a checker, and the limits of pins and pauses.
 
-use crate::cluster::Cluster;
+use crate::{cluster::Cluster, layout_changes::Change};
 use bytes::Bytes;
 use clockwise_core::{
     base::ids::MemberNumber,
@@ -15,7 +15,10 @@ use clockwise_core::{
 use fastrand::Rng;
 use std::{
     collections::BTreeMap,
-    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
 };
 
 fn slot() -> Slot {
@@ -263,6 +266,38 @@ fn a_reader_that_knows_no_chains_finds_the_predecessor() {
         let values = Vec::from_iter(tool.read(sources).unwrap().into_iter().map(|(_, value)| value));
         assert_eq!(values, ["1", "12", "2"], "{voters:?}");
     }
+}
+
+/// In Joint, while server 4 replaces server 3.
+fn joint() -> Change {
+    let mut change = Change::begin(&[1, 2, 3], &[1, 2, 4], (3, 3), Bug::None);
+    change.copy();
+    change.catch_up();
+    change
+}
+
+#[test]
+fn old_owners_that_have_missed_the_end_of_a_change_give_no_snapshot() {
+    let mut change = joint();
+    let stable = Arc::new(change.cluster.record(1).advance().unwrap());
+    for at in [2, 4] {
+        change.cluster.cut.extend([(at, 1), (1, at), (at, 3), (3, at)]);
+        change.cluster.with(at, |shard, now, store, out| shard.on_record(stable.clone(), now, store, out));
+    }
+    assert!(change.writes(2, "k", "new"));
+    let mut tool = Tool::new(&mut change.cluster);
+    let sources = tool.take();
+    assert_eq!(tool.read(sources), None);
+}
+
+#[test]
+fn a_joining_server_counts_among_the_next_owners() {
+    let mut change = joint();
+    assert!(change.writes(2, "k", "new"));
+    change.cluster.stop(2);
+    let mut tool = Tool::new(&mut change.cluster);
+    let sources = tool.take();
+    assert_eq!(tool.read(sources), Some(vec![("k".into(), "new".into())]));
 }
 
 fn with_keys(keys: &[Bytes]) -> Cluster {

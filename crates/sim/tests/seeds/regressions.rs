@@ -257,3 +257,9 @@ fn a_late_change_is_not_forwarded_again() {
 fn a_resent_write_ends_with_its_successor() {
     replay_with_knobs(Profile::AppsRestarts, 1_799_122_702_984, "");
 }
+
+/// Two old owners are still in Joint, while the others acknowledge writes under the next layout (rule R60).
+#[test]
+fn a_snapshot_in_joint_needs_the_next_owners() {
+    replay_with_knobs(Profile::NamespacesFive, 70, "");
+}

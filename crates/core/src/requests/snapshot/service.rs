@@ -13,8 +13,9 @@ use crate::{
     base::{small_map::SmallMap, small_sort::SmallSort},
     knob,
     local::replica::Context,
+    membership::layout_log::Stage,
     protocol::message::{Body, ClusterProtocol, ProtocolLevel},
-    protocol::request::{Outcome, Receipt, Rejected, RmwAnswer, Ticket},
+    protocol::request::{Level, Outcome, Receipt, Rejected, RmwAnswer, Ticket},
     protocol::task::Members,
     records::{slot::Slot, storage::Page},
 };
@@ -66,9 +67,9 @@ impl SnapshotService {
 
     /// A client asks.
     pub(crate) fn begin(&mut self, ticket: Ticket, query: SnapshotQuery, cx: &mut Context<'_>) {
-        let members = cx.layout.spec().members.iter().map(|member| member.number);
         let is_asked = |member: &MemberNumber| query.question.member().is_none_or(|it| it == *member);
-        let awaited: Members = members.filter(is_asked).filter(|member| cx.is_live(*member)).collect();
+        let awaited: Members =
+            participants(cx).filter(is_asked).filter(|member| cx.is_live(*member)).collect();
         let refusal = match query.question {
             SnapshotQuestion::Resume => Rejected::BadRequest,
             _ if !allows_snapshots(cx.protocol) => Rejected::NotReady,
@@ -245,9 +246,14 @@ impl SnapshotRound {
             if cx.config.bug.is(crate::bug::Bug::SnapshotOfOneOwner) {
                 return (1, owners.pop().into_iter().collect());
             }
+            // In Joint, a majority of the next owners may already acknowledge writes under the next layout.
+            let pinned = cx.layout_record.holders(slot).iter().filter(|it| self.answers.contains_key(it));
+            if cx.tally(slot, Level::MAJORITY, pinned.copied()) < cx.needed(slot, Level::MAJORITY.need) {
+                owners.clear();
+            }
             (cx.layout.owners(slot).len() / 2 + 1, owners)
         };
-        let mut members = cx.layout.spec().members.iter().map(|member| member.number);
+        let mut members = participants(cx);
         SnapshotSources {
             wall_ms: cx.now.wall_ms,
             lacks_member: members.any(|it| cx.is_live(it) && !is_slow(it) && !self.answers.contains_key(&it)),
@@ -257,6 +263,13 @@ impl SnapshotRound {
                 .collect(),
         }
     }
+}
+
+/// The members whose pins can count.
+fn participants(cx: &Context<'_>) -> impl Iterator<Item = MemberNumber> {
+    let is_joint = cx.layout_record.stage() == Stage::Joint;
+    let members = cx.layout_record.everyone().into_iter().map(|member| member.number);
+    members.filter(move |member| is_joint || cx.layout.member(*member).is_some())
 }
 
 fn reply(ticket: Ticket, reply: Bytes, cx: &mut Context<'_>) {
