@@ -134,6 +134,7 @@ impl Shard {
         let waits = DiskWaits {
             log_since_ms: env.replica.awaits_log_since_ms(),
             read_since_ms: env.replica.awaits_record_since_ms(),
+            layout_since_ms: self.machines.layouts.waits_since_ms(env.layout_record.epoch(), now_ms),
             peers_ms: self.machines.detector.peers_disk_ms(),
             has_large_change: env.replica.acceptor.expects_delays(now_ms),
         };

@@ -4,7 +4,7 @@
 use super::Machines;
 use crate::{
     base::ids::{Epoch, MemberNumber},
-    limits::LAYOUT_AGAIN_MS,
+    limits::{LAYOUT_AGAIN_MS, PING_MS},
     local::replica::{Context, Leases, batch},
     membership::layout_log::{LayoutRecord, Stage},
     protocol::message::{Body, OpId},
@@ -12,12 +12,25 @@ use crate::{
     records::slot::Slot,
 };
 
-/// When this shard last reported that a peer has a newer layout.
+/// Pings with a newer epoch that are further apart do not show that this shard has been waiting in between.
+const PING_GAP_MS: u64 = 3 * PING_MS;
+
+/// What this shard knows of newer layouts.
 #[derive(Debug, Default)]
 pub(super) struct Layouts {
+    /// The last one that it has reported.
     epoch: Epoch,
     /// The same epoch is not reported again before this time, in monotonic milliseconds.
     until_ms: u64,
+    wait: Option<LayoutWait>,
+}
+
+/// Peers have pinged with newer epochs, while this shard has stayed at one. Times are monotonic milliseconds.
+#[derive(Clone, Copy, Debug)]
+struct LayoutWait {
+    epoch: Epoch,
+    since_ms: u64,
+    pinged_ms: u64,
 }
 
 /// Refuses a request under another epoch. Nothing of it is applied.
@@ -41,9 +54,28 @@ impl Layouts {
     pub(super) fn peer_has_newer(&mut self, from: MemberNumber, epoch: Epoch, cx: &mut Context<'_>) {
         let again = epoch <= self.epoch && cx.now.mono_ms < self.until_ms;
         if epoch > cx.layout.epoch() && !again {
-            *self = Layouts { epoch, until_ms: cx.now.mono_ms + LAYOUT_AGAIN_MS };
+            (self.epoch, self.until_ms) = (epoch, cx.now.mono_ms + LAYOUT_AGAIN_MS);
             cx.out.actions.push(Action::PeerHasNewer(from));
         }
+    }
+
+    /// A peer that answers pings also answers a request for its layout. So only the disk can keep this server from entering it.
+    pub(super) fn pinged(&mut self, from: MemberNumber, newer: Epoch, cx: &mut Context<'_>) {
+        let (epoch, now_ms) = (cx.layout.epoch(), cx.now.mono_ms);
+        if newer <= epoch || cx.liveness.is_stalled(from, cx.now) {
+            return;
+        }
+        let since_ms = self.waits_since_ms(epoch, now_ms).unwrap_or(now_ms);
+        self.wait = Some(LayoutWait { epoch, since_ms, pinged_ms: now_ms });
+        // Without requests, only gossip would begin the fetch, which may take seconds.
+        if now_ms >= since_ms + LAYOUT_AGAIN_MS {
+            self.peer_has_newer(from, newer, cx);
+        }
+    }
+
+    /// Since when this shard has waited to leave its epoch. Meanwhile it refuses all requests, so nothing else waits for the disk.
+    pub(super) fn waits_since_ms(&self, epoch: Epoch, now_ms: u64) -> Option<u64> {
+        self.wait.filter(|it| it.epoch == epoch && now_ms <= it.pinged_ms + PING_GAP_MS).map(|it| it.since_ms)
     }
 }
 

@@ -434,6 +434,7 @@ impl Machines {
             Body::Straggler(body) => stragglers::receive(&mut self.detector, (from, message.slot), body, cx),
             Body::Ping { sent_ms } => {
                 stragglers::announce(&self.detector, from, message.slot, cx);
+                self.layouts.pinged(from, message.epoch, cx);
                 self.fitness.pinged(from, &message, cx);
                 answer_ping(from, message.slot, sent_ms, cx);
             }

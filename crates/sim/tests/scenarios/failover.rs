@@ -10,6 +10,7 @@ use clockwise_core::{
 use clockwise_sim::{
     Profile,
     commands::{PROBED_DATABASE, SimConnection},
+    lasting::{Hang, LastingFault},
     server::ProcessState,
 };
 use clockwise_wire::resp::Reply;
@@ -287,6 +288,29 @@ fn no_single_fault_causes_an_error_or_a_long_wait() {
     let cases = (1..=seeds).flat_map(|seed| [(3, 0, seed), (3, 1, seed), (5, 0, seed), (5, 1, seed)]);
     let failed: Vec<_> = cases.filter(|&(servers, role, seed)| !check_faults(servers, role, seed)).collect();
     assert_eq!(failed, []);
+}
+
+/// The proposer refuses every request for its epoch, so nothing waits for its log (rule R106).
+#[test]
+fn an_owner_whose_hung_disk_keeps_it_from_the_next_layout_is_avoided() {
+    let mut scene = Scene::new(5, 0, Bug::None);
+    let (victim, others) = (scene.roles[0], scene.roles[1..].to_vec());
+    let (on, mut wanted) = (scene.lab.world.record.epoch(), scene.lab.world.record.layout().spec().clone());
+    // A server that gains slots must log that it lacks them.
+    wanted.members[victim - 1].weight += 4;
+    scene.lab.world.begin_lasting(victim - 1, LastingFault::Disk(Hang::Everything));
+    let begin = LayoutChange::Begin { on, wanted, dead: Vec::new() };
+    for change in [begin, LayoutChange::GiveUp { on: Epoch(on.0 + 1) }] {
+        scene.lab.world.change_layout(others[0] - 1, change).unwrap();
+        scene.run(100);
+    }
+    scene.run(2_500);
+    let epoch = |server: usize| scene.lab.world.servers[server - 1].process.as_ref().unwrap().record.epoch();
+    assert!(epoch(victim) < epoch(others[0]));
+    scene.load(&others);
+    scene.run(500);
+    scene.finish(others[0]);
+    assert!(scene.longest.0 <= LONGEST_MS, "{:?}", scene.longest);
 }
 
 /// The proposer notices the pause first, so for a moment its link seems broken, and some requests go to the third owner.

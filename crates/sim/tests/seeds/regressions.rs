@@ -263,3 +263,10 @@ fn a_resent_write_ends_with_its_successor() {
 fn a_snapshot_in_joint_needs_the_next_owners() {
     replay_with_knobs(Profile::NamespacesFive, 70, "");
 }
+
+/// The disk of an owner hangs while the owner enters the layouts that it has missed (rule R106).
+#[test]
+#[ignore = "long: the seed takes seconds"]
+fn writes_are_not_forwarded_for_ever_to_an_owner_with_an_old_layout() {
+    replay_with_knobs(Profile::BatchesLayout, 1_799_130_561_999, "");
+}

@@ -3,7 +3,7 @@
 use super::IDLE_TICK_MS;
 use crate::{limits::LONG_STEP_MS, membership::hold::VerdictHold};
 
-/// The standstill of the log or of a read that makes a disk hung: beside peers that do not wait, and in any case.
+/// The standstill of the log, of a read or of the layout that makes a disk hung: beside peers that do not wait, and in any case.
 const HUNG_MS: (u64, u64) = (2_000, 10_000);
 /// The same for flushes and merges, which take longer.
 const HUNG_TABLES_MS: (u64, u64) = (5_000, 30_000);
@@ -17,6 +17,8 @@ pub(crate) struct DiskWaits {
     pub(crate) log_since_ms: Option<u64>,
     /// When the oldest open read began.
     pub(crate) read_since_ms: Option<u64>,
+    /// Since when the next layout record waits to be entered.
+    pub(crate) layout_since_ms: Option<u64>,
     /// How long the peers wait for their disks, if that is known.
     pub(crate) peers_ms: Option<u64>,
     pub(crate) has_large_change: bool,
@@ -44,6 +46,7 @@ pub(crate) struct DiskWatch {
     pub(crate) write_stall: Option<u64>,
     log: Standstill,
     read: Standstill,
+    layout: Standstill,
     tables: Standstill,
     ticked_ms: u64,
     hold: VerdictHold,
@@ -63,14 +66,17 @@ impl DiskWatch {
         let io_ms =
             self.log.pass(waits.log_since_ms, step_ms).max(self.read.pass(waits.read_since_ms, step_ms));
         let tables_ms = self.tables.pass(self.write_stall, step_ms);
+        let layout_ms = self.layout.pass(waits.layout_since_ms, step_ms);
+        // Peers that have entered the layout have working disks, even if nothing waits there.
+        let peers_ms = waits.peers_ms.or(waits.layout_since_ms.and(Some(0)));
         let limit_ms = |(least_ms, most_ms): (u64, u64)| {
             let least_ms = if self.hold.holds(now_ms) { least_ms / 2 } else { least_ms };
             let large_ms = if waits.has_large_change { LONG_STEP_MS } else { 0 };
-            waits
-                .peers_ms
+            peers_ms
                 .map_or(most_ms, |ms| ms.saturating_mul(2).saturating_add(least_ms + large_ms).min(most_ms))
         };
-        if (io_ms >= limit_ms(HUNG_MS) || tables_ms >= limit_ms(HUNG_TABLES_MS)) && !is_full() {
+        if (io_ms.max(layout_ms) >= limit_ms(HUNG_MS) || tables_ms >= limit_ms(HUNG_TABLES_MS)) && !is_full()
+        {
             self.hold.renew(now_ms);
         }
         self.hold.holds(now_ms)
@@ -81,8 +87,13 @@ impl DiskWatch {
 mod tests {
     use super::*;
 
-    const HUNG_LOG: DiskWaits =
-        DiskWaits { log_since_ms: Some(0), read_since_ms: None, peers_ms: Some(0), has_large_change: false };
+    const HUNG_LOG: DiskWaits = DiskWaits {
+        log_since_ms: Some(0),
+        read_since_ms: None,
+        layout_since_ms: None,
+        peers_ms: Some(0),
+        has_large_change: false,
+    };
 
     /// When the verdict comes, given the waits and the write stall at each time.
     fn hung_at_ms(state: impl Fn(u64) -> (DiskWaits, Option<u64>)) -> Option<u64> {
@@ -99,6 +110,8 @@ mod tests {
         let idle = DiskWaits { log_since_ms: None, ..HUNG_LOG };
         assert_eq!(hung_at_ms(|_| (HUNG_LOG, None)), Some(2_000));
         assert_eq!(hung_at_ms(|_| (DiskWaits { read_since_ms: Some(0), ..idle }, None)), Some(2_000));
+        let outdated = DiskWaits { layout_since_ms: Some(0), peers_ms: None, ..idle };
+        assert_eq!(hung_at_ms(|_| (outdated, None)), Some(2_000));
         assert_eq!(hung_at_ms(|_| (idle, Some(7))), Some(5_000));
         assert_eq!(hung_at_ms(|ms| (DiskWaits { peers_ms: Some(ms), ..HUNG_LOG }, None)), Some(10_000));
         assert_eq!(hung_at_ms(|_| (DiskWaits { peers_ms: Some(u64::MAX), ..idle }, Some(7))), Some(30_000));
