@@ -20,6 +20,8 @@ pub(super) struct OwnFitness {
     backlog: BacklogWatch,
     disk: DiskWatch,
     askers: Askers,
+    /// Since when writes or promises wait for a new incarnation or for a reservation of the clock, in monotonic milliseconds.
+    pub(super) identity_since_ms: Option<u64>,
     of_shard: FitnessReport,
     of_other_shards: FitnessReport,
     /// Both together, at the last tick.
@@ -131,10 +133,13 @@ impl Shard {
         let (now_ms, is_serving) = (now.mono_ms, self.is_serving(now));
         let awaits_resync = self.awaits_resync();
         let (env, own) = (&mut self.env, &mut self.machines.fitness);
+        let awaits_identity = env.incarnations.is_changing() || env.clock.awaits_reservation(now);
+        own.identity_since_ms = awaits_identity.then(|| own.identity_since_ms.unwrap_or(now_ms));
+        let layout_since_ms = self.machines.layouts.waits_since_ms(env.layout_record.epoch(), now_ms);
         let waits = DiskWaits {
             log_since_ms: env.replica.awaits_log_since_ms(),
             read_since_ms: env.replica.awaits_record_since_ms(),
-            layout_since_ms: self.machines.layouts.waits_since_ms(env.layout_record.epoch(), now_ms),
+            metadata_since_ms: own.identity_since_ms.or(layout_since_ms),
             peers_ms: self.machines.detector.peers_disk_ms(),
             has_large_change: env.replica.acceptor.expects_delays(now_ms),
         };

@@ -46,9 +46,9 @@ impl Shard {
             env.liveness.connectivity = Default::default();
             return;
         }
-        let has_stalled =
-            env.replica.awaits_log_since_ms().is_some_and(|ms| ms + LOG_STALL_MS <= now.mono_ms)
-                && !env.replica.acceptor.expects_delays(now.mono_ms);
+        let waits = [env.replica.awaits_log_since_ms(), self.machines.fitness.identity_since_ms];
+        let has_stalled = waits.into_iter().flatten().any(|ms| ms + LOG_STALL_MS <= now.mono_ms)
+            && !env.replica.acceptor.expects_delays(now.mono_ms);
         if has_stalled || self.machines.drain.has_begun() {
             env.liveness.connectivity.step_aside(now.mono_ms);
         }

@@ -41,6 +41,11 @@ impl Clock {
         self.next(now).is_some()
     }
 
+    /// Whether writes or promises must wait for a reservation that is being written.
+    pub(crate) fn awaits_reservation(&self, now: Now) -> bool {
+        self.asked > self.reserved && (self.needed > self.reserved || !self.may_mint(now))
+    }
+
     fn next(&self, now: Now) -> Option<Hlc> {
         let (next, wall) = (self.last.next(), Hlc::from_wall_ms(now.wall_ms));
         let time = if self.follows && wall > self.reserved { next } else { next.max(wall) };
@@ -113,6 +118,20 @@ mod tests {
 
     fn at(wall_ms: u64) -> Now {
         Now { wall_ms, ..Now::default() }
+    }
+
+    #[test]
+    fn awaits_only_a_reservation_that_holds_up_work() {
+        let mut clock = Clock::new(Hlc::from_wall_ms(1_000), Hlc::from_wall_ms(1_000));
+        assert!(!clock.awaits_reservation(at(1_000)));
+        let first = clock.wants(at(1_000)).unwrap();
+        assert!(clock.awaits_reservation(at(1_000)));
+        clock.reserve(first);
+        let later = at(first.wall_ms() - 1);
+        clock.wants(later).unwrap();
+        assert!(!clock.awaits_reservation(later));
+        clock.need(first.next(), later);
+        assert!(clock.awaits_reservation(later));
     }
 
     #[test]

@@ -270,3 +270,9 @@ fn a_snapshot_in_joint_needs_the_next_owners() {
 fn writes_are_not_forwarded_for_ever_to_an_owner_with_an_old_layout() {
     replay_with_knobs(Profile::BatchesLayout, 1_799_130_561_999, "");
 }
+
+/// The disk of an owner hangs from its start, before its clock is reserved (rule R106).
+#[test]
+fn writes_are_not_forwarded_for_ever_to_an_owner_without_a_reservation() {
+    replay_with_knobs(Profile::NamespacesFrozen, 1_799_136_466_016, "");
+}

@@ -3,7 +3,7 @@
 use super::IDLE_TICK_MS;
 use crate::{limits::LONG_STEP_MS, membership::hold::VerdictHold};
 
-/// The standstill of the log, of a read or of the layout that makes a disk hung: beside peers that do not wait, and in any case.
+/// The standstill of the log, of a read or of metadata that makes a disk hung: beside peers that do not wait, and in any case.
 const HUNG_MS: (u64, u64) = (2_000, 10_000);
 /// The same for flushes and merges, which take longer.
 const HUNG_TABLES_MS: (u64, u64) = (5_000, 30_000);
@@ -17,8 +17,8 @@ pub(crate) struct DiskWaits {
     pub(crate) log_since_ms: Option<u64>,
     /// When the oldest open read began.
     pub(crate) read_since_ms: Option<u64>,
-    /// Since when the next layout record waits to be entered.
-    pub(crate) layout_since_ms: Option<u64>,
+    /// Since when work waits for the next layout record or for the identity file.
+    pub(crate) metadata_since_ms: Option<u64>,
     /// How long the peers wait for their disks, if that is known.
     pub(crate) peers_ms: Option<u64>,
     pub(crate) has_large_change: bool,
@@ -46,7 +46,7 @@ pub(crate) struct DiskWatch {
     pub(crate) write_stall: Option<u64>,
     log: Standstill,
     read: Standstill,
-    layout: Standstill,
+    metadata: Standstill,
     tables: Standstill,
     ticked_ms: u64,
     hold: VerdictHold,
@@ -66,16 +66,17 @@ impl DiskWatch {
         let io_ms =
             self.log.pass(waits.log_since_ms, step_ms).max(self.read.pass(waits.read_since_ms, step_ms));
         let tables_ms = self.tables.pass(self.write_stall, step_ms);
-        let layout_ms = self.layout.pass(waits.layout_since_ms, step_ms);
-        // Peers that have entered the layout have working disks, even if nothing waits there.
-        let peers_ms = waits.peers_ms.or(waits.layout_since_ms.and(Some(0)));
+        let metadata_ms = self.metadata.pass(waits.metadata_since_ms, step_ms);
+        // A shard that lacks its metadata sends no requests, and so learns nothing about the disks of its peers.
+        let peers_ms = waits.peers_ms.or(waits.metadata_since_ms.and(Some(0)));
         let limit_ms = |(least_ms, most_ms): (u64, u64)| {
             let least_ms = if self.hold.holds(now_ms) { least_ms / 2 } else { least_ms };
             let large_ms = if waits.has_large_change { LONG_STEP_MS } else { 0 };
             peers_ms
                 .map_or(most_ms, |ms| ms.saturating_mul(2).saturating_add(least_ms + large_ms).min(most_ms))
         };
-        if (io_ms.max(layout_ms) >= limit_ms(HUNG_MS) || tables_ms >= limit_ms(HUNG_TABLES_MS)) && !is_full()
+        if (io_ms.max(metadata_ms) >= limit_ms(HUNG_MS) || tables_ms >= limit_ms(HUNG_TABLES_MS))
+            && !is_full()
         {
             self.hold.renew(now_ms);
         }
@@ -90,7 +91,7 @@ mod tests {
     const HUNG_LOG: DiskWaits = DiskWaits {
         log_since_ms: Some(0),
         read_since_ms: None,
-        layout_since_ms: None,
+        metadata_since_ms: None,
         peers_ms: Some(0),
         has_large_change: false,
     };
@@ -110,7 +111,7 @@ mod tests {
         let idle = DiskWaits { log_since_ms: None, ..HUNG_LOG };
         assert_eq!(hung_at_ms(|_| (HUNG_LOG, None)), Some(2_000));
         assert_eq!(hung_at_ms(|_| (DiskWaits { read_since_ms: Some(0), ..idle }, None)), Some(2_000));
-        let outdated = DiskWaits { layout_since_ms: Some(0), peers_ms: None, ..idle };
+        let outdated = DiskWaits { metadata_since_ms: Some(0), peers_ms: None, ..idle };
         assert_eq!(hung_at_ms(|_| (outdated, None)), Some(2_000));
         assert_eq!(hung_at_ms(|_| (idle, Some(7))), Some(5_000));
         assert_eq!(hung_at_ms(|ms| (DiskWaits { peers_ms: Some(ms), ..HUNG_LOG }, None)), Some(10_000));
