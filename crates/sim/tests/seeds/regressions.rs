@@ -276,3 +276,9 @@ fn writes_are_not_forwarded_for_ever_to_an_owner_with_an_old_layout() {
 fn writes_are_not_forwarded_for_ever_to_an_owner_without_a_reservation() {
     replay_with_knobs(Profile::NamespacesFrozen, 1_799_136_466_016, "");
 }
+
+/// An owner begins to settle while it reaches only an owner whose disk hangs (rule R53).
+#[test]
+fn a_round_does_not_wait_for_a_hung_disk_when_another_owner_is_back() {
+    replay_with_knobs(Profile::NamespacesThree, 1_799_136_464_707, "");
+}

@@ -346,17 +346,19 @@ impl Votes {
         self.outstanding.extend(live);
     }
 
-    /// Whether a preempted round depends on an owner that is known to be slow. An owner whose disk hangs answers pings, and the wait
-    /// for a slow owner grows to seconds.
+    /// Whether the round depends on an owner that is known to be slow, and a new round may not: this one was preempted, or an owner has come
+    /// back since. An owner whose disk hangs answers pings, and the wait for a slow owner grows to seconds.
     pub(super) fn awaits_straggler(&self, job: &Job, cx: &Context<'_>) -> bool {
         let keeps_up = |owner: &MemberNumber| {
             self.counted.contains(owner)
                 || !(cx.is_straggler(*owner) || cx.liveness.connectivity.steps_aside(*owner, cx.config.me))
         };
-        self.is_preempted
-            && self.request.is_none()
-            && self.began_ms + BATCH_ROUND_MS + self.work_ms + trip_ms(&self.outstanding, cx)
-                <= cx.now.mono_ms
+        let is_unasked = |owner: &MemberNumber| keeps_up(owner) && !self.possible(cx).any(|it| it == *owner);
+        self.began_ms + BATCH_ROUND_MS + self.work_ms + trip_ms(&self.outstanding, cx) <= cx.now.mono_ms
+            && match self.request {
+                None => self.is_preempted,
+                Some(_) => self.refusals.is_none() && voters(job.slot, cx).iter().any(is_unasked),
+            }
             && cx.tally(job.slot, job.level, self.possible(cx).filter(keeps_up))
                 < cx.needed(job.slot, job.level.need)
     }
