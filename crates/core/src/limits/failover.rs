@@ -6,9 +6,12 @@ use crate::{Knob, knob};
 pub const EARLY_PING_MS: u64 = 30;
 /// A silent peer is unresponsive when its answer to a ping is this late, in milliseconds: the least time, and the most for a busy peer.
 pub const UNRESPONSIVE_MS: (u64, u64) = (180, 750);
+/// A silence that began this long before a repeat was sent is not caused by the repeat, in milliseconds. Of two owners that fail together,
+/// the second one may get its first unanswered ping an early ping and some ticks later.
+pub const SILENT_BEFORE_MS: u64 = UNRESPONSIVE_MS.0 - 3 * EARLY_PING_MS;
 /// A late answer to a ping gives its peer more time for this long, in milliseconds.
 pub const LATENESS_MEMORY_MS: u64 = 10_000;
-/// A shard that has waited this long for its log leaves the proposals of namespaces to other owners, in milliseconds.
+/// A shard that has waited this long for its log or its identity file leaves the proposals of namespaces to other owners, in milliseconds.
 pub const LOG_STALL_MS: u64 = 250;
 /// A link is broken when servers have disagreed on a peer for this long, in milliseconds. Idle servers notice a failed peer late.
 pub const BROKEN_LINK_MS: u64 = 1_000;

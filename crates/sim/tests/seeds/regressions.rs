@@ -282,3 +282,9 @@ fn writes_are_not_forwarded_for_ever_to_an_owner_without_a_reservation() {
 fn a_round_does_not_wait_for_a_hung_disk_when_another_owner_is_back() {
     replay_with_knobs(Profile::NamespacesThree, 1_799_136_464_707, "");
 }
+
+/// Two of five owners are paused together, and the repeat goes to the second one (rule R70).
+#[test]
+fn a_repeat_leaves_a_proposer_that_failed_with_the_first_one() {
+    replay_with_knobs(Profile::BatchesFive, 1_799_136_462_927, "");
+}

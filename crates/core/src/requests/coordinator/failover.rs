@@ -11,7 +11,7 @@ use crate::{
     bug::Bug,
     limits::{
         DEFAULT_TIMEOUT_MS, EARLY_PING_MS, LATE_ANSWER_BYTES, LOG_STALL_MS, ORDERED_BROKEN_LINK_MS,
-        UNRESPONSIVE_MS,
+        SILENT_BEFORE_MS, UNRESPONSIVE_MS,
     },
     local::replica::{Context, key_hash},
     protocol::request::{AttemptKind, Op, Outcome, Rejected, Request, RmwAnswer},
@@ -126,7 +126,7 @@ fn with_failed_proposer<'a>(
     let is_empty = matches!(&forward.request.op, Op::Rmw { change } if change.is_empty());
     // Beside a large change, the first attempt may reach its deadline before the silence counts.
     let was_silent_before = ticket.attempt() == AttemptKind::Repeat
-        && cx.liveness.is_unanswered(to, cx.now.mono_ms - operation.began_ms + UNRESPONSIVE_MS.0, cx.now);
+        && cx.liveness.is_unanswered(to, cx.now.mono_ms - operation.began_ms + SILENT_BEFORE_MS, cx.now);
     let has_failed = (is_empty || was_silent_before || ticket.attempt() == AttemptKind::First)
         && (has_stepped_aside || cx.liveness.is_unresponsive(to))
         && responsive_proposer(&forward.request, operation.slot, cx).is_ok_and(|next| next != to)
