@@ -288,3 +288,9 @@ fn a_round_does_not_wait_for_a_hung_disk_when_another_owner_is_back() {
 fn a_repeat_leaves_a_proposer_that_failed_with_the_first_one() {
     replay_with_knobs(Profile::BatchesFive, 1_799_136_462_927, "");
 }
+
+/// A small namespace replaces all its keys during the pause after a search (rule R96).
+#[test]
+fn a_pause_of_the_search_does_not_refuse_writes_while_keys_can_go() {
+    replay_with_knobs(Profile::NamespacesStorm, 1_799_136_464_827, "");
+}

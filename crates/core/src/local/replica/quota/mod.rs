@@ -158,7 +158,9 @@ impl Context<'_> {
         let quota = &self.replica.quotas.limits[&slot];
         if key::namespace_of(key) == Some(quota.namespace) {
             let (present, eviction) = (victims.rank(key, record, quota, self), quota.eviction);
-            self.replica.quotas.victims.entry(slot).or_default().replace(key, present, eviction);
+            let victims = self.replica.quotas.victims.entry(slot).or_default();
+            victims.replace(key, present, eviction);
+            victims.note_value(eviction, self.now);
         }
     }
 

@@ -117,6 +117,13 @@ impl Victims {
         self.chosen.remove(key)
     }
 
+    /// A value was stored. If any key may be evicted, the next search is not in vain.
+    pub(super) fn note_value(&mut self, eviction: Eviction, now: Now) {
+        if eviction.gives_up(false) {
+            self.paused_until_ms = self.paused_until_ms.min(now.mono_ms);
+        }
+    }
+
     fn forget(&mut self) {
         (self.known, self.is_complete) = (Ranking::default(), false);
         if let Some(open) = &mut self.open {
