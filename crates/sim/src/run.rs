@@ -191,8 +191,9 @@ fn restricted_knobs(profile: Profile) -> String {
             | Profile::NamespacesFive
             | Profile::NamespacesLeases
             | Profile::NamespacesFrozen
+            | Profile::NamespacesUpgrade
     ) {
-        // With one tiny list at a time, and a disk read for each record, `DBSIZE` and `FLUSHDB` miss the bound on progress.
+        // With one tiny list at a time, and a disk read for each record, `KEYS`, `DBSIZE` and `FLUSHDB` miss the bound on progress.
         overrides.push("LISTS_SERVED=2-3");
     }
     overrides.join(",")
