@@ -40,6 +40,12 @@ impl OwnFitness {
         }
     }
 
+    /// Time passed. Call this before anything in the tick reads [`OwnFitness::identity_since_ms`]: the last tick may be long ago.
+    pub(super) fn watch_identity(&mut self, env: &ShardEnv, now: Now) {
+        let waits = env.incarnations.is_changing() || env.clock.awaits_reservation(now);
+        self.identity_since_ms = waits.then(|| self.identity_since_ms.unwrap_or(now.mono_ms));
+    }
+
     /// A ping may come before the first tick.
     fn report(&self, cx: &Context<'_>) -> FitnessReport {
         let fitness = if cx.backlog().is_known() { Fitness::Fit } else { Fitness::Behind };
@@ -133,8 +139,6 @@ impl Shard {
         let (now_ms, is_serving) = (now.mono_ms, self.is_serving(now));
         let awaits_resync = self.awaits_resync();
         let (env, own) = (&mut self.env, &mut self.machines.fitness);
-        let awaits_identity = env.incarnations.is_changing() || env.clock.awaits_reservation(now);
-        own.identity_since_ms = awaits_identity.then(|| own.identity_since_ms.unwrap_or(now_ms));
         let layout_since_ms = self.machines.layouts.waits_since_ms(env.layout_record.epoch(), now_ms);
         let waits = DiskWaits {
             log_since_ms: env.replica.awaits_log_since_ms(),

@@ -205,6 +205,7 @@ impl Shard {
             .find(|cell| cell % self.env.config.shards == self.env.config.shard)
             .and_then(Slot::new);
         self.env.replica.audits.tick(now.mono_ms);
+        self.machines.fitness.watch_identity(&self.env, now);
         self.report_reach(own, now, store, out);
         self.tick_detector(own, now, store, out);
         self.input(now, store, out, |machines, cx| {

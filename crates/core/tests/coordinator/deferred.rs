@@ -4,8 +4,10 @@ use super::cluster::{Cluster, level, plain};
 use clockwise_core::{
     bug::Bug,
     limits::STARTING_PROPOSER_MS,
+    protocol::message::{Body, StragglerMessage},
     protocol::request::{Level, Op, Outcome, Rejected},
     shard::LinkState,
+    time::hlc::Hlc,
 };
 
 /// Server 1 has just started, and no other server runs yet.
@@ -129,5 +131,25 @@ fn a_new_process_proposes_when_it_has_met_all_owners_or_has_waited_for_them() {
         }
         cluster.pass(if third_comes { 50 } else { STARTING_PROPOSER_MS });
         assert_eq!(super::paxos::rmw_reply(&cluster, ticket), "1");
+    }
+}
+
+/// An idle shard ticks rarely, so its next tick may come long after the reservation is on disk.
+#[test]
+fn a_server_steps_aside_only_while_it_waits_for_its_clock_reservation() {
+    for is_disk_hanging in [false, true] {
+        let mut cluster = Cluster::new(3, 3, Bug::None);
+        cluster.reconfigure(|config| config.clock_reserved = Hlc::ZERO);
+        cluster.with(1, |shard, now, store, out| {
+            // The first tick asks for the reservation, and the second one finds it missing.
+            (0..2).for_each(|_| shard.on_tick(now, store, out));
+            out.actions.retain(|_| !is_disk_hanging);
+        });
+        cluster.settle();
+        cluster.mono_ms += 290;
+        cluster.with(1, |shard, now, store, out| shard.on_tick(now, store, out));
+        let reports =
+            cluster.hold(|it| matches!(it, Body::Straggler(StragglerMessage::Reach(it)) if it.steps_aside));
+        assert_eq!(!reports.is_empty(), is_disk_hanging);
     }
 }
