@@ -177,7 +177,7 @@ impl BatchProposer<'_> {
         let number = cx.next_request_id();
         send(&others, (slot, number), first_request, cx);
         answer(me, (slot, number), lsn, BatchAnswer::ACCEPTED, cx);
-        let votes = Votes::expect(owners, Some(request), job.failures, cx);
+        let votes = Votes::expect(owners, Some(request), job.failures, cx).of_all_voters();
         self.wait_in(Round { number, job, votes }, RoundPhase::Accept(batch));
     }
 
@@ -339,7 +339,7 @@ impl BatchProposer<'_> {
         // Longer waits are for slow owners. Without links to a majority, the slot would still be waiting when they are back.
         let is_linked = cx.tally(slot, job.level, owners.iter().copied()) >= cx.needed(slot, job.level.need);
         let failures = if is_linked { job.failures } else { 0 };
-        let votes = Votes::expect(owners, Some(commit(Some(batch))), failures, cx);
+        let votes = Votes::expect(owners, Some(commit(Some(batch))), failures, cx).of_all_voters();
         self.wait_in(Round { number, job, votes }, RoundPhase::Commit(decision));
     }
 

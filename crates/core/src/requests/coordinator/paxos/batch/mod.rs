@@ -140,8 +140,11 @@ impl BatchProposer<'_> {
         let owners = if attaches { Members::from_slice(&[cx.config.me]) } else { voters(job.slot, cx) };
         send(&owners, (job.slot, number), request.clone(), cx);
         let mut votes = Votes::expect(owners, Some(request), job.failures, cx);
-        if !attaches && !votes.can_meet(&job, cx) {
-            votes.until_ms = round::backoff_end_ms(job.failures, cx);
+        if !attaches {
+            votes = votes.of_all_voters();
+            if !votes.can_meet(&job, cx) {
+                votes.until_ms = round::backoff_end_ms(job.failures, cx);
+            }
         }
         self.wait_in(Round { number, job, votes }, phase);
     }

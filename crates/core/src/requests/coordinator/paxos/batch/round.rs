@@ -202,6 +202,8 @@ pub(super) struct Votes {
     /// What is repeated. `None` for a pause, and after a refusal, which limits the time of the round.
     request: Option<BatchRequest>,
     repeats: u8,
+    /// How many [`voters`] there were at the start, if the round has asked them all.
+    voter_count: Option<u8>,
     /// How long a busy owner may work on the request, in milliseconds.
     work_ms: u64,
     /// An owner has seen a higher ballot. A new round can get its vote.
@@ -235,6 +237,12 @@ impl Votes {
         let mut votes = Votes { outstanding, request, work_ms, ..Votes::pause(failures, cx) };
         votes.wait(failures, cx);
         votes
+    }
+
+    /// Notes that the outstanding owners are all [`voters`].
+    pub(super) fn of_all_voters(mut self) -> Votes {
+        self.voter_count = Some(self.outstanding.len() as u8);
+        self
     }
 
     fn wait(&mut self, failures: u8, cx: &Context<'_>) {
@@ -294,6 +302,7 @@ impl Votes {
             began_ms: cx.now.mono_ms,
             request: None,
             repeats: 0,
+            voter_count: None,
             work_ms: 0,
             is_preempted: false,
             refusals: None,
@@ -353,11 +362,11 @@ impl Votes {
             self.counted.contains(owner)
                 || !(cx.is_straggler(*owner) || cx.liveness.connectivity.steps_aside(*owner, cx.config.me))
         };
-        let is_unasked = |owner: &MemberNumber| keeps_up(owner) && !self.possible(cx).any(|it| it == *owner);
+        let has_new_voter = |count: u8| voters(job.slot, cx).len() > usize::from(count);
         self.began_ms + BATCH_ROUND_MS + self.work_ms + trip_ms(&self.outstanding, cx) <= cx.now.mono_ms
             && match self.request {
                 None => self.is_preempted,
-                Some(_) => self.refusals.is_none() && voters(job.slot, cx).iter().any(is_unasked),
+                Some(_) => self.voter_count.is_some_and(has_new_voter),
             }
             && cx.tally(job.slot, job.level, self.possible(cx).filter(keeps_up))
                 < cx.needed(job.slot, job.level.need)
