@@ -59,7 +59,7 @@ impl Layouts {
         }
     }
 
-    /// A peer that answers pings also answers a request for its layout. So only the disk can keep this server from entering it.
+    /// A peer that answers pings normally also sends its layout on request. So a long wait points to the disk of this server.
     pub(super) fn pinged(&mut self, from: MemberNumber, newer: Epoch, cx: &mut Context<'_>) {
         let (epoch, now_ms) = (cx.layout.epoch(), cx.now.mono_ms);
         if newer <= epoch || cx.liveness.is_stalled(from, cx.now) {

@@ -67,17 +67,17 @@ impl DiskWatch {
             self.log.pass(waits.log_since_ms, step_ms).max(self.read.pass(waits.read_since_ms, step_ms));
         let tables_ms = self.tables.pass(self.write_stall, step_ms);
         let metadata_ms = self.metadata.pass(waits.metadata_since_ms, step_ms);
-        // A shard that lacks its metadata sends no requests, and so learns nothing about the disks of its peers.
-        let peers_ms = waits.peers_ms.or(waits.metadata_since_ms.and(Some(0)));
-        let limit_ms = |(least_ms, most_ms): (u64, u64)| {
+        let limit_ms = |(least_ms, most_ms): (u64, u64), peers_ms: Option<u64>| {
             let least_ms = if self.hold.holds(now_ms) { least_ms / 2 } else { least_ms };
             let large_ms = if waits.has_large_change { LONG_STEP_MS } else { 0 };
             peers_ms
                 .map_or(most_ms, |ms| ms.saturating_mul(2).saturating_add(least_ms + large_ms).min(most_ms))
         };
-        if (io_ms.max(metadata_ms) >= limit_ms(HUNG_MS) || tables_ms >= limit_ms(HUNG_TABLES_MS))
-            && !is_full()
-        {
+        let is_hung = io_ms >= limit_ms(HUNG_MS, waits.peers_ms)
+            || tables_ms >= limit_ms(HUNG_TABLES_MS, waits.peers_ms)
+            // A shard that lacks its metadata sends no requests, and so learns nothing about the disks of its peers.
+            || metadata_ms >= limit_ms(HUNG_MS, waits.peers_ms.or(Some(0)));
+        if is_hung && !is_full() {
             self.hold.renew(now_ms);
         }
         self.hold.holds(now_ms)
@@ -113,6 +113,8 @@ mod tests {
         assert_eq!(hung_at_ms(|_| (DiskWaits { read_since_ms: Some(0), ..idle }, None)), Some(2_000));
         let outdated = DiskWaits { metadata_since_ms: Some(0), peers_ms: None, ..idle };
         assert_eq!(hung_at_ms(|_| (outdated, None)), Some(2_000));
+        let brief = |ms| DiskWaits { metadata_since_ms: Some(ms), ..outdated };
+        assert_eq!(hung_at_ms(|ms| (brief(ms), Some(7))), Some(30_000));
         assert_eq!(hung_at_ms(|_| (idle, Some(7))), Some(5_000));
         assert_eq!(hung_at_ms(|ms| (DiskWaits { peers_ms: Some(ms), ..HUNG_LOG }, None)), Some(10_000));
         assert_eq!(hung_at_ms(|_| (DiskWaits { peers_ms: Some(u64::MAX), ..idle }, Some(7))), Some(30_000));
