@@ -195,6 +195,9 @@ fn restricted_knobs(profile: Profile) -> String {
     ) {
         // With one tiny list at a time, and a disk read for each record, `KEYS`, `DBSIZE` and `FLUSHDB` miss the bound on progress.
         overrides.push("LISTS_SERVED=2-3");
+    } else if profile == Profile::NamespacesCalmMoves {
+        // A restart would lose the sums. Until a tiny scrub has counted them, `DBSIZE` lists two keys a page and misses that bound.
+        overrides.push("SLOT_SUMS=real");
     }
     overrides.join(",")
 }
