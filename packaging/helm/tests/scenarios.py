@@ -177,6 +177,9 @@ def autoscale():
     traffic.rate = 50
     await_stable(3, 900)
     time.sleep(20)
+    # The checks read all data, which is load enough to order servers again.
+    run(clockwise("autoscale pause"))
+    assert replicas() == 3
     traffic.stop()
     (FOLDER / "autoscale-kubernetes.svg").write_text(traffic.plot(servers, (began, ended)))
     writers.check_pauses(None)
