@@ -174,7 +174,8 @@ def autoscale():
     restart_all()
     ended = now()
     assert replicas() == 5
-    traffic.rate = 50
+    # With the first rate, three servers are so near 70 % of the target that the fourth may rightly stay.
+    traffic.rate = 10
     await_stable(3, 900)
     time.sleep(20)
     # The checks read all data, which is load enough to order servers again.
