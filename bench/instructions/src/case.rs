@@ -101,7 +101,7 @@ impl Case {
     fn level(self) -> Level {
         match self {
             Case::GetOne => Level { need: Need::One, strict: false },
-            _ => Level::DEFAULT,
+            _ => Level::SLOPPY,
         }
     }
 
@@ -118,7 +118,7 @@ impl Case {
         let mut workload = Workload::new(self, |key| !self.is_forwarded() || !cluster.first_owns(key));
         for first in (0..self.keys()).step_by(DEPTH as usize) {
             let pipeline = workload.preparing(first);
-            pipeline.check(&cluster.serve(0, &pipeline.input, Level::DEFAULT))?;
+            pipeline.check(&cluster.serve(0, &pipeline.input, Level::SLOPPY))?;
         }
         if self == Case::GetCold {
             cluster.move_to_tables();

@@ -282,7 +282,7 @@ fn sizes_have_units() {
 
 #[test]
 fn levels_are_read() {
-    assert_eq!(parse_level("quorum"), Ok(Level::DEFAULT));
+    assert_eq!(parse_level("quorum"), Ok(Level::SLOPPY));
     assert!(parse_level("16").is_ok() && parse_level("17").is_err() && parse_level("0").is_err());
     assert_eq!(parse_level("ALL:strict"), Ok(Level { need: Need::All, strict: true }));
     assert_eq!(parse_level("local_quorum:strict"), Ok(Level { need: Need::LocalQuorum, strict: true }));

@@ -209,7 +209,7 @@ impl KeyScan {
             scope: ListScope { databases: *databases, kind },
             names: self.names.clone(),
             wanted: self.next_count(),
-            level: Level::DEFAULT,
+            level: Level::SLOPPY,
             timeout_ms: 0,
         };
         Query::List(

@@ -413,7 +413,7 @@ fn causal_commands_are_parsed() {
     );
     let options = RequestOptions { need: Some(Need::Count(2)), strict: None, timeout_ms: None };
     assert_eq!(parse("cw.get k R 2"), Ok(Command::CausalGet { key: "k".into(), options, any_type: false }));
-    assert_eq!(options.level(Level::DEFAULT), Level { need: Need::Count(2), strict: false });
+    assert_eq!(options.level(Level::SLOPPY), Level { need: Need::Count(2), strict: false });
     let options = RequestOptions { need: Some(Need::Quorum), strict: Some(false), timeout_ms: None };
     assert_eq!(
         parse("cw.del k w quorum sloppy"),
@@ -480,13 +480,13 @@ fn session_options_are_parsed() {
         panic!()
     };
     let strict = |need| Level { need, strict: true };
-    assert_eq!(change.levels(Level::DEFAULT, Level::DEFAULT), (strict(Need::One), strict(Need::All)));
+    assert_eq!(change.levels(Level::SLOPPY, Level::SLOPPY), (strict(Need::One), strict(Need::All)));
     let Ok(Command::Connection(ConnectionCommand::Session(change))) =
         parse("CW.SESSION R local_quorum W EACH_QUORUM")
     else {
         panic!()
     };
-    let (read, write) = change.levels(Level::DEFAULT, Level::DEFAULT);
+    let (read, write) = change.levels(Level::SLOPPY, Level::SLOPPY);
     assert_eq!((read.need, write.need), (Need::LocalQuorum, Need::EachQuorum));
     assert!(
         matches!(parse("cw.session"), Ok(Command::Connection(ConnectionCommand::Session(change))) if change.is_query())

@@ -128,8 +128,11 @@ impl Level {
     /// A majority of the owners.
     pub const MAJORITY: Level = Level { need: Need::Quorum, strict: true };
 
-    /// The default of both reads and writes.
-    pub const DEFAULT: Level = Level { need: Need::Quorum, strict: false };
+    /// As many answers as a majority of the owners, for which stand-ins count too. The default of causal reads and writes.
+    pub const SLOPPY: Level = Level { need: Need::Quorum, strict: false };
+
+    /// The default of all other reads and writes, which makes them linearizable.
+    pub const DEFAULT: Level = Level::MAJORITY;
 }
 
 /// Which existing versions a write replaces.

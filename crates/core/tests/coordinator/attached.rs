@@ -45,14 +45,14 @@ impl Scene {
 
     /// Begins a change at the first owner.
     fn first(&mut self, text: &str) -> Ticket {
-        self.cluster.begin(self.owners[0], "k", change(text), Level::DEFAULT)
+        self.cluster.begin(self.owners[0], "k", change(text), Level::SLOPPY)
     }
 
     /// Has the second owner begin a change, through a server that takes the first owner for dead.
     fn second(&mut self, text: &str) -> Ticket {
         let under_way = std::mem::take(&mut self.cluster.queue);
         self.cluster.link(self.others[0], self.owners[0], LinkState::Down);
-        let ticket = self.cluster.begin(self.others[0], "k", change(text), Level::DEFAULT);
+        let ticket = self.cluster.begin(self.others[0], "k", change(text), Level::SLOPPY);
         self.cluster.deliver();
         self.cluster.queue.extend(under_way);
         ticket
@@ -117,7 +117,7 @@ fn a_lock_is_taken_changed_and_deleted_in_one_round_trip_each() {
     scene.warm_up();
     for op in [change("?1"), change("+1"), Op::Delete { basis: Basis::Plain }, change("?7")] {
         let logged = scene.log_entries(a);
-        let ticket = scene.cluster.begin(a, "k", op, Level::DEFAULT);
+        let ticket = scene.cluster.begin(a, "k", op, Level::SLOPPY);
         let votes = settle_without(&mut scene.cluster, |body| !is_attached(body));
         assert!(!scene.cluster.replies.contains_key(&ticket));
         scene.cluster.queue.extend(votes);
@@ -170,7 +170,7 @@ fn the_proposer_waits_for_a_silent_owner_only_once() {
     assert_eq!((scene.cluster.replies.contains_key(&ticket), scene.proposals(a)), (false, 0));
     scene.cluster.pass(10);
     assert_eq!(rmw_reply(&scene.cluster, ticket), "1");
-    let ticket = scene.cluster.begin(a, "{k}2", change("+1"), Level::DEFAULT);
+    let ticket = scene.cluster.begin(a, "{k}2", change("+1"), Level::SLOPPY);
     assert!(scene.messages().contains(&"Attached".to_owned()));
     assert_eq!(rmw_reply(&scene.cluster, ticket), "1");
 }
@@ -433,7 +433,7 @@ fn value_with_five_owners(bug: Bug) -> String {
     scene.first("+10");
     scene.cluster.settle();
     [a, b].into_iter().for_each(|server| scene.cluster.stop(server));
-    let ticket = scene.cluster.begin(c, "k", change("="), Level::DEFAULT);
+    let ticket = scene.cluster.begin(c, "k", change("="), Level::SLOPPY);
     scene.reply(ticket)
 }
 

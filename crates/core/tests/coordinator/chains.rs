@@ -31,7 +31,7 @@ fn decide_unseen(cluster: &mut Cluster, [first, second, third]: [u32; 3], miss: 
     if miss == Miss::LinkDown {
         cluster.link(second, first, LinkState::Down);
     }
-    let ticket = cluster.begin(client, "k", change("+10"), Level::DEFAULT);
+    let ticket = cluster.begin(client, "k", change("+10"), Level::SLOPPY);
     while let Some((from, to, message)) = cluster.queue.front().cloned() {
         match message.body {
             Body::Attached { .. } | Body::Accept { .. } | Body::Prepare { .. } if to.0 == first => {
@@ -61,7 +61,7 @@ fn decide_unseen(cluster: &mut Cluster, [first, second, third]: [u32; 3], miss: 
 fn reply_in_doubt(is_held: bool, miss: Miss, relay: Relay) -> String {
     let (mut cluster, owners @ [first, second, third]) = start_at(ProtocolLevel::CURRENT, 5, Bug::None);
     cluster.cut = if is_held { vec![(first, second)] } else { vec![(first, second), (first, third)] };
-    let ticket = cluster.begin(first, "k", change("+1"), Level::DEFAULT);
+    let ticket = cluster.begin(first, "k", change("+1"), Level::SLOPPY);
     settle_without(&mut cluster, |body| matches!(body, Body::AttachedAck { .. }));
     cluster.cut.clear();
     (0..2).for_each(|_| decide_unseen(&mut cluster, owners, miss, relay));

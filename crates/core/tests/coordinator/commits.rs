@@ -35,7 +35,7 @@ pub(super) fn start(bug: Bug) -> (Cluster, [u32; 3]) {
 
 /// Runs a request for `k` until it is answered, and returns its commits, which are not delivered.
 pub(super) fn without_commit(cluster: &mut Cluster, at: u32, op: Op) -> Vec<Sent> {
-    let ticket = cluster.begin(at, "k", op, Level::DEFAULT);
+    let ticket = cluster.begin(at, "k", op, Level::SLOPPY);
     let commits = settle_without(cluster, |body| matches!(body, Body::Decided { .. } | Body::Write { .. }));
     let outcome = cluster.replies.get(&ticket);
     assert!(matches!(outcome, Some(Outcome::Changed(_) | Outcome::Written(_))), "{outcome:?}");
@@ -86,8 +86,7 @@ fn a_commit_has_no_value_no_answer_and_no_operation() {
 
 #[test]
 fn older_members_and_the_level_all_get_the_write() {
-    for (protocol, level) in [(ProtocolLevel::V5, Level::DEFAULT), (ProtocolLevel::CURRENT, level(3, false))]
-    {
+    for (protocol, level) in [(ProtocolLevel::V5, Level::SLOPPY), (ProtocolLevel::CURRENT, level(3, false))] {
         let (mut cluster, owners) = start_at(protocol, 3, Bug::None);
         let ticket = cluster.begin(owners[0], "k", change("+1"), level);
         let held = settle_without(&mut cluster, |it| matches!(it, Body::Decided { .. } | Body::Write { .. }));
@@ -125,7 +124,7 @@ fn a_commit_waits_behind_a_vote_that_waits_for_the_disk() {
 /// What the third owner has after it got only the commit of a request.
 fn after_a_missed_proposal(bug: Bug, op: Op) -> Vec<String> {
     let (mut cluster, owners) = start(bug);
-    cluster.run(owners[0], "k", change("+1"), Level::DEFAULT);
+    cluster.run(owners[0], "k", change("+1"), Level::SLOPPY);
     cluster.cut = vec![(owners[0], owners[2])];
     let commits = without_commit(&mut cluster, owners[0], op);
     cluster.cut.clear();
@@ -145,7 +144,7 @@ fn an_owner_without_the_proposal_gets_the_write() {
 fn an_owner_that_is_down_gets_a_hint() {
     let (mut cluster, owners) = start_at(ProtocolLevel::CURRENT, 5, Bug::None);
     cluster.stop(owners[2]);
-    cluster.run(owners[0], "k", change("+1"), Level::DEFAULT);
+    cluster.run(owners[0], "k", change("+1"), Level::SLOPPY);
     cluster.start_again(owners[2], Bug::None);
     cluster.pass_with_disks(500);
     assert_settled(&cluster, owners, &["1"]);
@@ -165,7 +164,7 @@ fn after_a_repeated_commit(bug: Bug) -> Vec<String> {
     let commits = without_commit(&mut cluster, owners[0], change("+1"));
     deliver(&mut cluster, commits.clone());
     cluster.cut = vec![(owners[0], owners[1]), (owners[2], owners[0])];
-    cluster.begin(owners[0], "k", change("+1"), Level::DEFAULT);
+    cluster.begin(owners[0], "k", change("+1"), Level::SLOPPY);
     cluster.settle();
     assert_eq!(cluster.servers[owners[2] as usize - 1].shard.stats().proposals, 1);
     deliver(&mut cluster, commits);
@@ -197,7 +196,7 @@ fn a_write_between_vote_and_commit_is_kept() {
 fn listed_without_the_proposer(bug: Bug, op: Op) -> Vec<Bytes> {
     let (mut cluster, owners) = start(bug);
     if op == DELETE {
-        cluster.run(owners[0], "k", change("?lock"), Level::DEFAULT);
+        cluster.run(owners[0], "k", change("?lock"), Level::SLOPPY);
     }
     assert_eq!(without_commit(&mut cluster, owners[0], op).len(), 2);
     cluster.stop(owners[0]);
@@ -228,16 +227,16 @@ fn a_proposal_takes_only_its_own_key_off_the_fast_path() {
         let counts = cluster.servers.iter().flat_map(|server| server.shard.stats().slow_path.iter());
         counts.filter(|(_, reason, _)| *reason == "proposal").map(|(.., count)| count).sum()
     };
-    cluster.set(owners[1], "{k}other", "2", Basis::Plain, Level::DEFAULT);
+    cluster.set(owners[1], "{k}other", "2", Basis::Plain, Level::SLOPPY);
     assert_eq!(slowed(&cluster), 0);
-    cluster.set(owners[1], "k", "5", Basis::Plain, Level::DEFAULT);
+    cluster.set(owners[1], "k", "5", Basis::Plain, Level::SLOPPY);
     assert_eq!(slowed(&cluster), 2, "at the coordinator and at the third owner");
 }
 
 #[test]
 fn a_delete_is_sent_whole_if_an_owner_may_lack_its_proposal() {
     let (mut cluster, owners) = start(Bug::None);
-    cluster.run(owners[0], "k", change("?lock"), Level::DEFAULT);
+    cluster.run(owners[0], "k", change("?lock"), Level::SLOPPY);
     cluster.cut = vec![(owners[0], owners[2])];
     let commits = without_commit(&mut cluster, owners[0], DELETE);
     assert!(commits.len() == 2 && commits.iter().all(|sent| matches!(sent.2.body, Body::Write { .. })));
@@ -257,10 +256,10 @@ fn a_read_waits_at_an_owner_that_has_promised_the_same_ballot_to_itself() {
             |sent: &Sent| if let Body::Prepare { number, .. } = sent.2.body { Some(number) } else { None };
         cluster.queue.iter().find_map(number).expect("it prepares")
     };
-    cluster.begin(second, "k", change("+10"), Level::DEFAULT);
+    cluster.begin(second, "k", change("+10"), Level::SLOPPY);
     let own_ballot = ballot(&cluster);
     cluster.queue.clear();
-    let ticket = cluster.begin(first, "k", change("+1"), Level::DEFAULT);
+    let ticket = cluster.begin(first, "k", change("+1"), Level::SLOPPY);
     assert_eq!(ballot(&cluster), own_ballot);
     let accepts = settle_without(&mut cluster, |body| matches!(body, Body::Accept { .. }));
     cluster.cut = vec![(first, third)];
@@ -277,12 +276,12 @@ fn a_read_waits_at_an_owner_that_has_promised_the_same_ballot_to_itself() {
 #[test]
 fn a_plain_write_wins_over_an_answered_delete_that_only_its_coordinator_holds() {
     let (mut cluster, [first, second, third]) = start(Bug::None);
-    cluster.run(first, "k", change("?lock"), Level::DEFAULT);
+    cluster.run(first, "k", change("?lock"), Level::SLOPPY);
     cluster.servers[first as usize - 1].skew_ms = 2_000;
     cluster.cut = vec![(first, third)];
     let commits = without_commit(&mut cluster, first, DELETE);
     cluster.cut = vec![(second, first)];
-    cluster.set(second, "k", "later", Basis::Plain, Level::DEFAULT);
+    cluster.set(second, "k", "later", Basis::Plain, Level::SLOPPY);
     cluster.cut.clear();
     deliver(&mut cluster, commits);
     assert_eq!([second, third].map(|at| stored_values(&cluster, at)), [["later"], ["later"]]);
@@ -311,7 +310,7 @@ fn an_owner_that_misses_a_commit_serves_no_rebuild() {
 #[test]
 fn a_proposer_that_has_not_voted_stores_its_delete_on_a_full_disk() {
     let (mut cluster, owners) = start(Bug::None);
-    cluster.run(owners[0], "k", change("?lock"), Level::DEFAULT);
+    cluster.run(owners[0], "k", change("?lock"), Level::SLOPPY);
     cluster.pass(1_100);
     // Only a proposer that serves clients waits for both other owners.
     owners.iter().for_each(|at| _ = cluster.get(*at, "k", level(1, false)));

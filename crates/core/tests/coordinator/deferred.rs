@@ -33,9 +33,9 @@ fn comes(cluster: &mut Cluster, number: u32) {
 #[test]
 fn requests_wait_for_the_others_and_keep_their_order() {
     let mut cluster = first_of_three();
-    let first = cluster.begin(1, "k", plain("first"), Level::DEFAULT);
+    let first = cluster.begin(1, "k", plain("first"), Level::SLOPPY);
     let second = cluster.begin(1, "k", plain("second"), level(1, false));
-    let read = cluster.begin(1, "other", Op::Get, Level::DEFAULT);
+    let read = cluster.begin(1, "other", Op::Get, Level::SLOPPY);
     cluster.pass(900);
     assert!(cluster.replies.is_empty(), "{:?}", cluster.replies);
     comes(&mut cluster, 2);
@@ -44,13 +44,13 @@ fn requests_wait_for_the_others_and_keep_their_order() {
         assert!(matches!(cluster.replies[&ticket], Outcome::Written(_)), "{:?}", cluster.replies[&ticket]);
     }
     assert!(matches!(cluster.replies[&read], Outcome::Read(_)));
-    assert_eq!(cluster.value(2, "k", Level::DEFAULT).as_deref(), Some("second"));
+    assert_eq!(cluster.value(2, "k", Level::SLOPPY).as_deref(), Some("second"));
 }
 
 #[test]
 fn a_request_that_waits_in_vain_is_rejected_at_its_deadline() {
     let mut cluster = first_of_three();
-    let ticket = cluster.begin(1, "k", plain("v"), Level::DEFAULT);
+    let ticket = cluster.begin(1, "k", plain("v"), Level::SLOPPY);
     cluster.pass(4_900);
     assert!(cluster.replies.is_empty());
     cluster.pass(200);
@@ -58,7 +58,7 @@ fn a_request_that_waits_in_vain_is_rejected_at_its_deadline() {
     assert_eq!(cluster.replies[&ticket], no_quorum);
     assert!(cluster.servers[0].store.is_empty());
     // By now no other server is expected soon.
-    let late = cluster.begin(1, "k", plain("v"), Level::DEFAULT);
+    let late = cluster.begin(1, "k", plain("v"), Level::SLOPPY);
     assert_eq!(cluster.replies[&late], no_quorum);
 }
 
@@ -68,7 +68,7 @@ fn a_quorum_that_was_lost_a_moment_ago_may_be_back_in_time() {
     cluster.pass(10_000);
     cluster.stop(2);
     cluster.stop(3);
-    let ticket = cluster.begin(1, "k", plain("v"), Level::DEFAULT);
+    let ticket = cluster.begin(1, "k", plain("v"), Level::SLOPPY);
     cluster.pass(500);
     assert!(cluster.replies.is_empty());
     comes(&mut cluster, 3);
@@ -82,7 +82,7 @@ fn a_process_that_is_not_confirmed_forwards_writes_to_another_owner() {
     cluster.pass(10_000);
     cluster.stop(3);
     cluster.restart_unconfirmed(1);
-    let ticket = cluster.begin(1, "k", plain("v"), Level::DEFAULT);
+    let ticket = cluster.begin(1, "k", plain("v"), Level::SLOPPY);
     cluster.settle();
     assert!(matches!(cluster.replies[&ticket], Outcome::Written(_)), "{:?}", cluster.replies.get(&ticket));
     // Alone it waits to be confirmed, and says so.
@@ -109,7 +109,7 @@ fn a_forwarded_write_waits_for_owners_before_the_first_tick() {
         cluster.link(peer, number, LinkState::Up);
     };
     start(&mut cluster, owners[0], stand_in);
-    let ticket = cluster.begin(stand_in, "k", plain("v"), Level::DEFAULT);
+    let ticket = cluster.begin(stand_in, "k", plain("v"), Level::SLOPPY);
     cluster.settle();
     assert!(cluster.replies.is_empty(), "{:?}", cluster.replies);
     start(&mut cluster, owners[1], owners[0]);
@@ -123,7 +123,7 @@ fn a_new_process_proposes_when_it_has_met_all_owners_or_has_waited_for_them() {
     for third_comes in [true, false] {
         let mut cluster = first_of_three();
         comes(&mut cluster, 2);
-        let ticket = cluster.begin(1, "k", super::paxos::change("+1"), Level::DEFAULT);
+        let ticket = cluster.begin(1, "k", super::paxos::change("+1"), Level::SLOPPY);
         cluster.pass(100);
         assert!(cluster.replies.is_empty(), "{:?}", cluster.replies);
         if third_comes {

@@ -29,8 +29,8 @@ fn run(seed: u64, detail: Detail) -> (Vec<String>, usize) {
         // The receivers of one message may be listed in any order.
         cluster.queue.make_contiguous().sort_by_key(|(_, to, _)| *to);
         match rng.u32(..200) {
-            0..25 => drop(cluster.begin_for(detail, at, key, set, Level::DEFAULT)),
-            25..50 => drop(cluster.begin_for(detail, at, key, Op::Get, Level::DEFAULT)),
+            0..25 => drop(cluster.begin_for(detail, at, key, set, Level::SLOPPY)),
+            25..50 => drop(cluster.begin_for(detail, at, key, Op::Get, Level::SLOPPY)),
             50..56 => drop(cluster.queue.pop_back()),
             56..60 => cluster.queue.extend(cluster.queue.front().cloned()),
             60..70 => cluster.pass([10, 10, 60, 300][rng.usize(..4)]),

@@ -59,7 +59,7 @@ fn it_has_the_same_answer_as_a_request() {
 fn only_a_read_that_needs_one_answer_and_no_disk_has_it() {
     let mut cluster = cluster();
     cluster.set(1, "k", "v", Basis::Plain, level(3, true));
-    for level in [level(1, true), Level::DEFAULT, level(2, false), Level { need: Need::All, strict: false }] {
+    for level in [level(1, true), Level::SLOPPY, level(2, false), Level { need: Need::All, strict: false }] {
         assert_eq!(from_memory(&mut cluster, 1, "k", level), None, "{level:?}");
     }
     cluster.servers[0].store.flush();

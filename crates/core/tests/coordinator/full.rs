@@ -52,7 +52,7 @@ fn a_replica_that_is_behind_takes_the_write_a_little_later() {
 fn forwarded(cluster: &mut Cluster) -> (u32, Ticket) {
     let owners = cluster.servers[0].shard.layout().owners(Slot::of(b"k")).to_vec();
     let other = (1..=4).find(|number| !owners.contains(&MemberNumber(*number))).expect("one of four");
-    (other, cluster.begin(other, "k", plain("v"), Level::DEFAULT))
+    (other, cluster.begin(other, "k", plain("v"), Level::SLOPPY))
 }
 
 /// Refuses each forwarded request, like an owner with too many requests in flight. Returns how many there were.

@@ -16,7 +16,7 @@ fn a_newer_layout_is_asked_for_once_however_many_messages_are_refused() {
     cluster.install(2, newer.clone());
     cluster.install(3, newer);
     let tickets: Vec<_> =
-        (0..50).map(|key| cluster.begin(1, &format!("key-{key}"), plain("v"), Level::DEFAULT)).collect();
+        (0..50).map(|key| cluster.begin(1, &format!("key-{key}"), plain("v"), Level::SLOPPY)).collect();
     let mut refusals = 0;
     while !cluster.queue.is_empty() {
         refusals +=
@@ -42,7 +42,7 @@ fn a_forwarded_write_that_an_owner_has_taken_in_the_end_stays_there() {
     let is_other = |key: &String| !four(1).owners(Slot::of(key.as_bytes())).contains(&MemberNumber(4));
     let key = (0..).map(|number| format!("key-{number}")).find(is_other).unwrap();
     let is_forward = |body: &Body| matches!(body, Body::Forward { .. });
-    let ticket = cluster.begin(4, &key, plain("v"), Level::DEFAULT);
+    let ticket = cluster.begin(4, &key, plain("v"), Level::SLOPPY);
     let forwarded = cluster.hold(is_forward);
     (1..=4).for_each(|server| cluster.install(server, four(2)));
     cluster.queue.extend(forwarded);

@@ -62,7 +62,7 @@ pub(super) fn scan(
     for cell in 0..CELLS {
         let mut next = Slot::new(cell).map(Point::first);
         while let Some(from) = next {
-            match page(cluster, at, from, wanted, Level::DEFAULT) {
+            match page(cluster, at, from, wanted, Level::SLOPPY) {
                 Outcome::Listed(KeyPage { keys, next: then, .. }) => {
                     assert!(then.is_none_or(|then| then > from), "each page gets further");
                     assert!(keys.len() <= LIST_KEYS.real + LIST_READS.real);
@@ -81,7 +81,7 @@ fn fill(cluster: &mut Cluster, keys: usize) -> BTreeSet<Bytes> {
     let names: Vec<String> = (0..keys).map(|key| format!("key:{key}")).collect();
     for (number, name) in names.iter().enumerate() {
         let at = number % cluster.servers.len() + 1;
-        cluster.set(at as u32, name, "v", Basis::Plain, Level::DEFAULT);
+        cluster.set(at as u32, name, "v", Basis::Plain, Level::SLOPPY);
     }
     names.into_iter().map(Bytes::from).collect()
 }
@@ -115,7 +115,7 @@ fn a_page_tells_strings_from_typed_values() {
         cluster.run(1, name, Op::Rmw { change: change.into() }, level(3, false));
     }
     cluster.pass(1_000);
-    let outcome = page(&mut cluster, 2, Point::first(Slot::of(b"a")), 10, Level::DEFAULT);
+    let outcome = page(&mut cluster, 2, Point::first(Slot::of(b"a")), 10, Level::SLOPPY);
     let Outcome::Listed(KeyPage { mut keys, strings, .. }) = outcome else { panic!("{outcome:?}") };
     let others = keys.split_off(strings);
     let expected = [["{a}2", "{a}4"], ["{a}1", "{a}3"]].map(|names| BTreeSet::from(names.map(Bytes::from)));
@@ -153,12 +153,12 @@ fn owners_that_missed_a_write_or_a_delete_do_not_matter() {
     cluster.pass(1_000);
     for number in 0..100 {
         let key = format!("key:{number}");
-        cluster.run(1, &key, Op::Delete { basis: Basis::Plain }, Level::DEFAULT);
+        cluster.run(1, &key, Op::Delete { basis: Basis::Plain }, Level::SLOPPY);
         keys.remove(key.as_bytes());
     }
     for number in 200..250 {
         let key = format!("key:{number}");
-        cluster.set(2, &key, "v", BLIND, Level::DEFAULT);
+        cluster.set(2, &key, "v", BLIND, Level::SLOPPY);
         keys.insert(key.into());
     }
     cluster.cut.clear();
@@ -183,7 +183,7 @@ fn a_scan_goes_on_when_a_server_dies_and_needs_a_quorum() {
     });
     assert_eq!(set_of(found), keys);
     cluster.stop(3);
-    let none = page(&mut cluster, 1, Point::first(Slot::FIRST), 10, Level::DEFAULT);
+    let none = page(&mut cluster, 1, Point::first(Slot::FIRST), 10, Level::SLOPPY);
     assert_eq!(none, Outcome::Rejected(Rejected::NoQuorum { required: 2, alive: 1 }));
     let one = page(&mut cluster, 1, Point::first(Slot::FIRST), 10, level(1, false));
     assert!(matches!(one, Outcome::Listed(_)), "R = 1 needs only this server");
@@ -208,9 +208,9 @@ fn keys_that_only_stand_ins_have_are_listed_at_sloppy_levels() {
     cluster.stop(owners[0].0);
     cluster.stop(owners[1].0);
     cluster.pass(4_000);
-    cluster.set(other, "key", "v", Basis::Plain, Level::DEFAULT);
+    cluster.set(other, "key", "v", Basis::Plain, Level::SLOPPY);
     let from = Point::first(Slot::of(b"key"));
-    let sloppy = page(&mut cluster, other, from, 1, Level::DEFAULT);
+    let sloppy = page(&mut cluster, other, from, 1, Level::SLOPPY);
     assert!(matches!(&sloppy, Outcome::Listed(page) if page.keys == ["key"]), "{sloppy:?}");
     let strict = page(&mut cluster, other, from, 1, level(2, true));
     assert!(matches!(strict, Outcome::Rejected(Rejected::NoQuorum { .. })), "{strict:?}");
@@ -237,7 +237,7 @@ fn only_the_wanted_slots_are_listed() {
         ranges: vec![(slot, slot)],
         scope: Some(Database::ZERO).into(),
         wanted: 100,
-        level: Level::DEFAULT,
+        level: Level::SLOPPY,
         timeout_ms: 1_000,
     };
     cluster.with(1, |shard, now, store, out| shard.on_list(ticket, request, now, store, out));
@@ -280,7 +280,7 @@ fn each_database_lists_and_counts_only_its_keys() {
             through,
             Point::first(slot),
             10,
-            Level::DEFAULT,
+            Level::SLOPPY,
             database.and_then(Database::new),
         );
         let Outcome::Listed(page) = listed else { panic!("{listed:?}") };

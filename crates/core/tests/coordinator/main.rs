@@ -105,9 +105,9 @@ fn a_receipt_names_who_acknowledged_and_one_is_enough_at_w_1() {
 fn too_few_owners_reject_before_anything_is_applied() {
     let mut cluster = Cluster::new(3, 3, Bug::None);
     cluster.stop(2);
-    cluster.set(1, "k", "v", Basis::Plain, Level::DEFAULT);
+    cluster.set(1, "k", "v", Basis::Plain, Level::SLOPPY);
     cluster.stop(3);
-    let outcome = cluster.run(1, "k", plain("w"), Level::DEFAULT);
+    let outcome = cluster.run(1, "k", plain("w"), Level::SLOPPY);
     assert_eq!(outcome, Outcome::Rejected(Rejected::NoQuorum { required: 2, alive: 1 }));
     assert_eq!(cluster.value(1, "k", level(1, false)).as_deref(), Some("v"));
 }
@@ -128,7 +128,7 @@ fn more_answers_than_replicas_are_refused_before_anything_is_applied() {
 fn a_peer_that_falls_silent_makes_a_write_unknown_never_failed() {
     let mut cluster = Cluster::new(3, 3, Bug::None);
     cluster.cut = vec![(2, 1), (3, 1)];
-    assert_eq!(cluster.run(1, "k", plain("v"), Level::DEFAULT), Outcome::Unknown { required: 2, acked: 1 });
+    assert_eq!(cluster.run(1, "k", plain("v"), Level::SLOPPY), Outcome::Unknown { required: 2, acked: 1 });
 }
 
 #[test]
@@ -147,9 +147,9 @@ fn a_plain_write_after_another_completed_never_loses_to_its_faster_clock() {
         cluster.servers[0].skew_ms = 400;
         // Nothing of the first write reaches s3, which creates the second one with its own slow clock.
         cluster.cut = vec![(1, 3)];
-        cluster.set(1, "k", "first", Basis::Plain, Level::DEFAULT);
+        cluster.set(1, "k", "first", Basis::Plain, Level::SLOPPY);
         cluster.cut = vec![];
-        cluster.set(3, "k", "second", Basis::Plain, Level::DEFAULT);
+        cluster.set(3, "k", "second", Basis::Plain, Level::SLOPPY);
         for at in 1..=3 {
             let read = cluster.value(at, "k", level(3, true));
             assert_eq!(read.as_deref(), Some(winner), "{bug:?} at s{at}");
@@ -164,7 +164,7 @@ fn a_strict_read_repairs_before_it_answers() {
     for bug in [Bug::None, Bug::ReadRepairNotAwaited] {
         let mut cluster = Cluster::new(3, 3, bug);
         cluster.cut = vec![(1, 2), (1, 3)];
-        cluster.run(1, "k", plain("v"), Level::DEFAULT);
+        cluster.run(1, "k", plain("v"), Level::SLOPPY);
         cluster.cut = vec![];
         // The answer of s2 has arrived. Its repair is not delivered yet.
         let ticket = cluster.begin(1, "k", Op::Get, level(2, true));
@@ -186,10 +186,10 @@ fn a_strict_read_repairs_before_it_answers() {
 fn a_lagging_replica_is_repaired_in_the_background_too() {
     let mut cluster = Cluster::new(3, 3, Bug::None);
     cluster.cut = vec![(1, 3)];
-    cluster.set(1, "k", "v", Basis::Plain, Level::DEFAULT);
+    cluster.set(1, "k", "v", Basis::Plain, Level::SLOPPY);
     cluster.cut = vec![];
     assert_eq!(cluster.value(3, "k", level(1, false)), None, "R + W <= N may read stale");
-    cluster.get(1, "k", Level::DEFAULT);
+    cluster.get(1, "k", Level::SLOPPY);
     assert_eq!(cluster.value(3, "k", level(1, false)).as_deref(), Some("v"));
 }
 
@@ -199,9 +199,9 @@ fn a_server_without_a_replica_forwards_the_request() {
     for key in 0..20 {
         let key = format!("key{key}");
         for at in 1..=5 {
-            cluster.set(at, &key, &format!("{key} by {at}"), Basis::Plain, Level::DEFAULT);
+            cluster.set(at, &key, &format!("{key} by {at}"), Basis::Plain, Level::SLOPPY);
             let other = at % 5 + 1;
-            let read = cluster.value(other, &key, Level::DEFAULT);
+            let read = cluster.value(other, &key, Level::SLOPPY);
             assert_eq!(read, Some(format!("{key} by {at}")));
         }
     }
@@ -212,7 +212,7 @@ fn acknowledgements_wait_for_the_log() {
     for bug in [Bug::None, Bug::AckBeforeSync] {
         let mut cluster = Cluster::new(1, 1, bug);
         cluster.servers[0].store.instant = false;
-        let ticket = cluster.begin(1, "k", plain("v"), Level::DEFAULT);
+        let ticket = cluster.begin(1, "k", plain("v"), Level::SLOPPY);
         assert_eq!(cluster.replies.contains_key(&ticket), bug == Bug::AckBeforeSync);
         cluster.servers[0].store.durable = 1;
         cluster.with(1, |shard, now, store, out| shard.on_durable(now, store, out));
@@ -229,9 +229,9 @@ fn an_older_layout_is_refused_and_learns_the_newer_one() {
     }
     for key in 0..40 {
         let key = format!("key{key}");
-        cluster.set(1, &key, "v", Basis::Plain, Level::DEFAULT);
+        cluster.set(1, &key, "v", Basis::Plain, Level::SLOPPY);
         assert_eq!(cluster.servers[0].shard.layout().epoch().0, 2);
-        assert_eq!(cluster.value(2, &key, Level::DEFAULT).as_deref(), Some("v"));
+        assert_eq!(cluster.value(2, &key, Level::SLOPPY).as_deref(), Some("v"));
     }
 }
 
@@ -240,12 +240,12 @@ fn siblings_have_a_limit_with_a_clear_error() {
     let mut cluster = Cluster::new(3, 3, Bug::None);
     let blind = || Op::Set { basis: BLIND, value: "v".into(), expires_ms: None };
     for _ in 0..clockwise_core::limits::SIBLINGS {
-        assert!(matches!(cluster.run(1, "k", blind(), Level::DEFAULT), Outcome::Written(_)));
+        assert!(matches!(cluster.run(1, "k", blind(), Level::SLOPPY), Outcome::Written(_)));
     }
-    let outcome = cluster.run(1, "k", blind(), Level::DEFAULT);
+    let outcome = cluster.run(1, "k", blind(), Level::SLOPPY);
     assert_eq!(outcome, Outcome::Rejected(Rejected::TooManySiblings));
-    cluster.set(1, "k", "one", Basis::Plain, Level::DEFAULT);
-    assert_eq!(cluster.get(2, "k", Level::DEFAULT).record.versions.len(), 1);
+    cluster.set(1, "k", "one", Basis::Plain, Level::SLOPPY);
+    assert_eq!(cluster.get(2, "k", Level::SLOPPY).record.versions.len(), 1);
 }
 
 #[test]
@@ -254,9 +254,9 @@ fn a_sloppy_read_that_repairs_its_own_replica_at_once_is_answered_once() {
     // one is still under way.
     let mut cluster = Cluster::new(3, 3, Bug::None);
     cluster.cut = vec![(1, 3)];
-    cluster.set(1, "k", "v", Basis::Plain, Level::DEFAULT);
+    cluster.set(1, "k", "v", Basis::Plain, Level::SLOPPY);
     cluster.cut = vec![];
-    let read = cluster.begin(3, "k", Op::Get, Level::DEFAULT);
+    let read = cluster.begin(3, "k", Op::Get, Level::SLOPPY);
     cluster.settle();
     assert!(cluster.events.contains(&(MemberNumber(3), Event::ReadRepair)));
     assert!(matches!(&cluster.replies[&read], Outcome::Read(answer) if answer.record.versions.len() == 1));

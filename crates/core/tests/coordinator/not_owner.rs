@@ -41,7 +41,7 @@ fn found(cluster: &Cluster, ticket: Ticket) -> Vec<String> {
 /// Writes a value that one owner misses.
 fn write_without(cluster: &mut Cluster, owners: &[u32], stale: u32, op: Op) {
     let at = *owners.iter().find(|owner| **owner != stale).expect("three owners");
-    cluster.begin(at, "k", op, Level::DEFAULT);
+    cluster.begin(at, "k", op, Level::SLOPPY);
     cluster.queue.retain(|(_, to, _)| to.0 != stale);
     cluster.settle();
 }
@@ -49,7 +49,7 @@ fn write_without(cluster: &mut Cluster, owners: &[u32], stale: u32, op: Op) {
 #[test]
 fn a_read_takes_one_round_trip_and_moves_the_value_once() {
     let (mut cluster, _, other) = start(Bug::None);
-    let ticket = cluster.begin_for(Detail::ValueOnly, other, "k", Op::Get, Level::DEFAULT);
+    let ticket = cluster.begin_for(Detail::ValueOnly, other, "k", Op::Get, Level::SLOPPY);
     assert_eq!(cluster.queue.len(), 2);
     let bodies = exchange(&mut cluster);
     let has_value =
@@ -68,7 +68,7 @@ fn a_read_finds_a_write_that_any_one_owner_has_missed() {
         [0, 1, 2].map(|stale| {
             let (mut cluster, owners, other) = start(bug);
             write_without(&mut cluster, &owners, owners[stale], op.clone());
-            values(&cluster.get(other, "k", Level::DEFAULT).record).join(" ")
+            values(&cluster.get(other, "k", Level::SLOPPY).record).join(" ")
         })
     };
     assert_eq!(reads(Bug::None, &plain("new")), ["new"; 3]);
@@ -83,7 +83,7 @@ fn reads_repair_every_owner_also_the_one_that_they_do_not_need() {
         let (mut cluster, owners, other) = start(Bug::None);
         write_without(&mut cluster, &owners, owners[stale], plain("new"));
         for _ in 0..16 {
-            (0..16).for_each(|_| _ = cluster.get(other, "k", Level::DEFAULT));
+            (0..16).for_each(|_| _ = cluster.get(other, "k", Level::SLOPPY));
             cluster.pass(10);
         }
         assert_eq!(cluster.value(owners[stale], "k", level(1, false)).as_deref(), Some("new"));
@@ -94,7 +94,7 @@ fn reads_repair_every_owner_also_the_one_that_they_do_not_need() {
 fn an_owner_counts_once_and_the_third_replaces_a_silent_one() {
     for silent in 0..2 {
         let (mut cluster, _, other) = start(Bug::None);
-        let ticket = cluster.begin(other, "k", Op::Get, Level::DEFAULT);
+        let ticket = cluster.begin(other, "k", Op::Get, Level::SLOPPY);
         cluster.queue.remove(silent);
         cluster.queue.push_back(cluster.queue[0].clone());
         cluster.settle();
@@ -108,7 +108,7 @@ fn an_owner_counts_once_and_the_third_replaces_a_silent_one() {
 fn a_read_goes_on_after_a_lost_link_or_under_a_new_layout() {
     for stops in [true, false] {
         let (mut cluster, _, other) = start(Bug::None);
-        let ticket = cluster.begin(other, "k", Op::Get, Level::DEFAULT);
+        let ticket = cluster.begin(other, "k", Op::Get, Level::SLOPPY);
         let (_, asked, _) = cluster.queue.pop_front().expect("a read");
         match stops {
             true => cluster.stop(asked.0),
@@ -124,13 +124,13 @@ fn only_a_server_that_asks_for_short_answers_gets_them() {
     for (protocol, expected) in [(ProtocolLevel::V9, 3), (ProtocolLevel::V8, 0)] {
         let (mut cluster, _, other) = start(Bug::None);
         cluster.speak(protocol);
-        let ticket = cluster.begin(other, "k", plain("new"), Level::DEFAULT);
-        cluster.begin(other, "{k}2", Op::Get, Level::DEFAULT);
+        let ticket = cluster.begin(other, "k", plain("new"), Level::SLOPPY);
+        cluster.begin(other, "{k}2", Op::Get, Level::SLOPPY);
         // The owners have not noticed a downgrade yet.
         cluster.speak(ProtocolLevel::V9);
         let is_short = |body: &&Body| matches!(body, Body::Written { .. } | Body::DirectReadAck { .. });
         assert_eq!(exchange(&mut cluster).iter().filter(is_short).count(), expected);
-        let record = cluster.get(other, "k", Level::DEFAULT).record;
+        let record = cluster.get(other, "k", Level::SLOPPY).record;
         let Outcome::Written(written) = &cluster.replies[&ticket] else { panic!("{:?}", cluster.replies) };
         assert_eq!((written.existed, written.time, written.reply.token()), (true, record.hi, record.token()));
     }
@@ -139,15 +139,15 @@ fn only_a_server_that_asks_for_short_answers_gets_them() {
 #[test]
 fn a_refused_set_does_not_overtake_the_next_one() {
     let (mut cluster, _, other) = start(Bug::None);
-    let [first, _] = ["a", "b"]
-        .map(|value| cluster.begin_for(Detail::ValueOnly, other, "k", plain(value), Level::DEFAULT));
+    let [first, _] =
+        ["a", "b"].map(|value| cluster.begin_for(Detail::ValueOnly, other, "k", plain(value), Level::SLOPPY));
     let (from, to, mut message) = cluster.queue.pop_front().expect("a write");
     let Body::Forward { op, .. } = message.body else { panic!("{message:?}") };
     message.body = Body::ForwardAck { op, outcome: Outcome::Rejected(Rejected::NotReady).into() };
     cluster.queue.push_front((to, from, message));
     cluster.pass(50);
     assert_eq!(cluster.replies[&first], Outcome::Rejected(Rejected::Overloaded));
-    assert_eq!(cluster.value(other, "k", Level::DEFAULT).as_deref(), Some("b"));
+    assert_eq!(cluster.value(other, "k", Level::SLOPPY).as_deref(), Some("b"));
 }
 
 #[test]
@@ -159,7 +159,7 @@ fn servers_that_forward_to_each_other_do_not_deadlock() {
     for at in [1, 2] {
         let keys = (0..).map(|number| format!("key{number}"));
         for key in Vec::from_iter(keys.filter(|key| owners(&cluster, key) != [at]).take(8)) {
-            tickets.push(cluster.begin(at, &key, change("+1"), Level::DEFAULT));
+            tickets.push(cluster.begin(at, &key, change("+1"), Level::SLOPPY));
         }
     }
     cluster.pass(200);

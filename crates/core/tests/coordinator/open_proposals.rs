@@ -50,7 +50,7 @@ fn answered_without_commit(bug: Bug) -> (Cluster, [u32; 3]) {
 
 /// The reply to an increment.
 fn increment(cluster: &mut Cluster, at: u32) -> String {
-    let ticket = cluster.begin(at, "k", change("+1"), Level::DEFAULT);
+    let ticket = cluster.begin(at, "k", change("+1"), Level::SLOPPY);
     cluster.pass_with_disks(100);
     rmw_reply(cluster, ticket)
 }
@@ -103,7 +103,7 @@ fn an_owner_that_may_not_vote_gets_rid_of_a_proposal_that_only_it_has() {
     assert_eq!(increment(&mut cluster, first), "1");
     cluster.cut = vec![(first, third)];
     cluster.lost = Some(|_, body| is_acceptance(body));
-    cluster.begin(first, "k", change("+1"), Level::DEFAULT);
+    cluster.begin(first, "k", change("+1"), Level::SLOPPY);
     cluster.pass_with_disks(20);
     cluster.servers[second as usize - 1].store.damage(Slot::of(b"k").hints(), b"another proposal");
     cluster.restart(first);
@@ -128,7 +128,7 @@ fn a_key_that_always_has_a_proposal_holds_up_no_rebuild() {
     for round in 0..10 {
         cluster.queue.extend(commits);
         cluster.settle();
-        cluster.begin(first, "k", change("+1"), Level::DEFAULT);
+        cluster.begin(first, "k", change("+1"), Level::SLOPPY);
         commits = settle_without(&mut cluster, is_commit);
         assert_eq!(cluster.servers[second as usize - 1].shard.stats().proposals, 1, "round {round}");
         cluster.pass_with_disks(10);
@@ -143,7 +143,7 @@ fn a_rebuild_waits_for_a_later_proposal_that_has_replaced_an_answered_one() {
     cluster.pass_with_disks(20);
     // The third owner has sent its copy by now. It adopts the proposal, and gets no vote.
     cluster.with(third, |shard, now, store, out| {
-        let request = Request { key: "k".into(), op: change("+1"), level: Level::DEFAULT, timeout_ms: 5_000 };
+        let request = Request { key: "k".into(), op: change("+1"), level: Level::SLOPPY, timeout_ms: 5_000 };
         let body = Body::Forward { op: OpId(1), request: request.into() };
         let (epoch, time) = (shard.layout().epoch(), Hlc::from_wall_ms(now.wall_ms));
         let message = Message { epoch, deadline_ms: 0, time, slot: Some(Slot::of(b"k")), body };
@@ -200,14 +200,14 @@ fn a_sloppy_read_of_two_owners_finds_an_answered_change_when_their_link_fails() 
     let (mut cluster, [first, second, third]) = answered_without_commit(Bug::None);
     cluster.stop(first);
     cluster.lost = Some(|_, body| super::cluster::kinds::is_prepare(body));
-    let read = cluster.begin(second, "k", Op::Get, Level::DEFAULT);
+    let read = cluster.begin(second, "k", Op::Get, Level::SLOPPY);
     cluster.pass(800);
     part(&mut cluster, second, third);
     cluster.pass(12_000);
     assert!(matches!(cluster.replies[&read], Outcome::Rejected(_)), "{:?}", cluster.replies[&read]);
     cluster.lost = None;
     heal(&mut cluster);
-    assert_eq!(cluster.value(third, "k", Level::DEFAULT).as_deref(), Some("1"));
+    assert_eq!(cluster.value(third, "k", Level::SLOPPY).as_deref(), Some("1"));
 }
 
 /// The holder of the only proposal restarts after `fault`, and the proposer is gone. Returns the outcome of the next increment.
@@ -217,7 +217,7 @@ fn increment_after_a_restart(fault: fn(&mut crate::cluster::Memory)) -> Outcome 
     fault(&mut cluster.servers[second as usize - 1].store);
     cluster.restart(second);
     cluster.pass_with_disks(1_000);
-    cluster.run(third, "k", change("+1"), Level::DEFAULT)
+    cluster.run(third, "k", change("+1"), Level::SLOPPY)
 }
 
 #[test]
@@ -252,7 +252,7 @@ fn a_repeated_proposal_is_accepted_again_and_applied_once() {
     let mut cluster = Cluster::new(5, 5, Bug::None);
     cluster.pass_with_disks(4_000);
     let proposer = owners(&cluster, "k")[0];
-    let ticket = cluster.begin(proposer, "k", change("+1"), Level::DEFAULT);
+    let ticket = cluster.begin(proposer, "k", change("+1"), Level::SLOPPY);
     let proposals = settle_without(&mut cluster, |body| matches!(body, Body::Accept { .. }));
     cluster.queue.extend(proposals.clone());
     proposals.iter().for_each(|_| cluster.deliver());

@@ -18,11 +18,11 @@ const ALL: Level = Level { need: Need::All, strict: true };
 /// s1 and s2 hold "fast" for this key, and s3 has written `other` once.
 fn with_fast(key: &str) -> Cluster {
     let mut cluster = Cluster::new(3, 3, Bug::None);
-    cluster.set(3, "other", "first", Basis::Plain, Level::DEFAULT);
+    cluster.set(3, "other", "first", Basis::Plain, Level::SLOPPY);
     // The clock is set only here. Otherwise the acknowledgement of s1 would have set the clock of s3 ahead too.
     cluster.servers[0].skew_ms = 400;
     cluster.cut = vec![(1, 3)];
-    cluster.set(1, key, "fast", Basis::Plain, Level::DEFAULT);
+    cluster.set(1, key, "fast", Basis::Plain, Level::SLOPPY);
     cluster.cut = vec![];
     cluster
 }
@@ -42,9 +42,9 @@ fn a_beaten_write_that_another_server_overwrote_meanwhile_is_done() {
     // s3 reaches only s2. Its own disk is slow, so its own copy is acknowledged last.
     cluster.cut = vec![(3, 1)];
     cluster.servers[2].store.instant = false;
-    let ticket = cluster.begin(3, "k", plain("beaten"), Level::DEFAULT);
+    let ticket = cluster.begin(3, "k", plain("beaten"), Level::SLOPPY);
     cluster.settle();
-    cluster.set(2, "k", "over both", Basis::Plain, Level::DEFAULT);
+    cluster.set(2, "k", "over both", Basis::Plain, Level::SLOPPY);
     assert!(!cluster.replies.contains_key(&ticket));
     let store = &mut cluster.servers[2].store;
     (store.instant, store.durable) = (true, store.last);
@@ -75,7 +75,7 @@ fn a_set_does_not_come_back_after_the_delete_behind_it() {
 #[test]
 fn a_write_does_not_come_back_after_what_replaced_it_was_deleted() {
     let mut cluster = with_fast("k");
-    let beaten = cluster.begin(3, "k", plain("beaten"), Level::DEFAULT);
+    let beaten = cluster.begin(3, "k", plain("beaten"), Level::SLOPPY);
     // A client reads the value at s3, replaces it and deletes that, all before the first acknowledgement arrives. These
     // are causal writes, so the mark stays that of the plain write.
     let one = level(1, false);
@@ -101,12 +101,12 @@ fn a_write_does_not_come_back_after_what_replaced_it_was_deleted() {
 #[test]
 fn a_sibling_from_the_same_server_does_not_rule_out_a_second_round() {
     let mut cluster = with_fast("k");
-    let beaten = cluster.begin(3, "k", plain("beaten"), Level::DEFAULT);
+    let beaten = cluster.begin(3, "k", plain("beaten"), Level::SLOPPY);
     let sibling = cluster.begin(
         3,
         "k",
         Op::Set { basis: BLIND, value: "beside".into(), expires_ms: None },
-        Level::DEFAULT,
+        Level::SLOPPY,
     );
     cluster.settle();
     assert!(is_done(&cluster, beaten) && is_done(&cluster, sibling), "{:?}", cluster.replies[&beaten]);
@@ -116,11 +116,11 @@ fn a_sibling_from_the_same_server_does_not_rule_out_a_second_round() {
 #[test]
 fn a_write_that_replaced_another_is_not_looked_for_among_other_keys() {
     let mut cluster = with_fast("k");
-    let beaten = cluster.begin(3, "k", plain("beaten"), Level::DEFAULT);
+    let beaten = cluster.begin(3, "k", plain("beaten"), Level::SLOPPY);
     // A later write replaces the beaten one and completes at once. A write of another key, which needs a majority, has
     // the same dot: the second one of s3.
     let heir = cluster.begin(3, "k", plain("heir"), level(1, false));
-    let other = cluster.begin(3, "other", plain("second"), Level::DEFAULT);
+    let other = cluster.begin(3, "other", plain("second"), Level::SLOPPY);
     let Outcome::Written(answer) = &cluster.replies[&heir] else { panic!("{:?}", cluster.replies[&heir]) };
     let heir = answer.reply.token();
     assert!(!cluster.replies.contains_key(&other), "it is under way");
@@ -151,7 +151,7 @@ fn race(
             done_before_last = (0..tickets.len()).filter(|at| is_done(cluster, tickets[*at])).collect();
             cluster.mono_ms += rng.u64(..3);
             let op = request(tickets.len(), rng.u8(..));
-            tickets.push(cluster.begin_for(detail, from, "k", op, Level::DEFAULT));
+            tickets.push(cluster.begin_for(detail, from, "k", op, Level::SLOPPY));
             if stall_ms > 0 && tickets.len() % 12 == 0 {
                 cluster.mono_ms += stall_ms;
                 cluster.tick();

@@ -525,7 +525,7 @@ fn later_write_beside_a_rebuild() -> (Cluster, clockwise_core::protocol::request
     cluster.cut = vec![(2, 3), (1, 3)];
     cluster.set(2, "{tag}k", "earlier", Basis::Plain, ONE);
     cluster.cut.clear();
-    let ticket = cluster.begin(3, "{tag}k", plain("later"), Level::DEFAULT);
+    let ticket = cluster.begin(3, "{tag}k", plain("later"), Level::SLOPPY);
     (cluster, ticket)
 }
 

@@ -36,7 +36,7 @@ fn load_others(cluster: &mut Cluster, slow: u32) {
 
 #[test]
 fn a_coordinator_whose_disk_hangs_asks_the_other_owners() {
-    for level in [level(1, false), level(1, true), Level::DEFAULT, level(2, true)] {
+    for level in [level(1, false), level(1, true), Level::SLOPPY, level(2, true)] {
         let mut cluster = Cluster::new(3, 3, Bug::None);
         cluster.set(1, "k", "v", Basis::Plain, self::level(3, true));
         flush_all(&mut cluster);
@@ -64,7 +64,7 @@ fn a_late_answer_of_its_own_disk_shows_which_server_is_behind() {
         cluster.set(writer, "k", value, Basis::Plain, level(1, false));
         cluster.cut = vec![];
         flush_all(&mut cluster);
-        let ticket = cluster.begin(1, "k", Op::Get, Level::DEFAULT);
+        let ticket = cluster.begin(1, "k", Op::Get, Level::SLOPPY);
         cluster.pass(PATIENCE_MS);
         load_others(&mut cluster, 1);
         assert!(matches!(cluster.replies.get(&ticket), Some(Outcome::Read(_))));
@@ -122,7 +122,7 @@ fn a_read_that_an_owner_does_not_answer_is_forwarded_to_the_next_one_too() {
 fn a_write_that_an_owner_does_not_answer_stays_with_it() {
     let (key, owners, other) = forwarded_writes();
     let mut cluster = Cluster::new(5, 3, Bug::None);
-    let ticket = cluster.begin(other, &key, plain("v"), Level::DEFAULT);
+    let ticket = cluster.begin(other, &key, plain("v"), Level::SLOPPY);
     let held = cluster.hold(|body| matches!(body, Body::Forward { .. }));
     cluster.pass(PATIENCE_MS);
     assert!(cluster.servers.iter().all(|server| server.store.is_empty()));
@@ -173,7 +173,7 @@ fn mints(cluster: &Cluster, number: usize) -> u64 {
 
 #[test]
 fn writes_that_wait_for_the_disk_go_to_another_owner_in_their_order() {
-    for level in [level(1, false), Level::DEFAULT, level(2, true)] {
+    for level in [level(1, false), Level::SLOPPY, level(2, true)] {
         let mut cluster = cold();
         let before = mints(&cluster, 1);
         let mut tickets: Vec<Ticket> =
@@ -202,7 +202,7 @@ fn writes_that_wait_for_the_disk_go_to_another_owner_in_their_order() {
 #[test]
 fn where_all_disks_hang_a_write_waits_for_one_of_them() {
     let mut cluster = cold();
-    let ticket = cluster.begin(1, "k", plain("new"), Level::DEFAULT);
+    let ticket = cluster.begin(1, "k", plain("new"), Level::SLOPPY);
     cluster.pass(3_000);
     assert!(!cluster.replies.contains_key(&ticket));
     let asked: u64 = cluster.servers.iter().map(|server| server.shard.stats().hedged).sum();
@@ -215,7 +215,7 @@ fn where_all_disks_hang_a_write_waits_for_one_of_them() {
 fn one_of_many_reads_at_r_1_repairs_replicas_that_are_behind() {
     let mut cluster = Cluster::new(3, 3, Bug::None);
     cluster.cut = vec![(1, 3)];
-    cluster.set(1, "k", "v", Basis::Plain, Level::DEFAULT);
+    cluster.set(1, "k", "v", Basis::Plain, Level::SLOPPY);
     cluster.cut = vec![];
     let one = level(1, false);
     let stale = (1..=REPAIR_SAMPLE_READS).filter(|_| cluster.value(3, "k", one).is_none()).count();

@@ -492,7 +492,7 @@ fn long_values_that_an_owner_has_missed_come_in_several_answers() {
 fn a_snapshot_lists_the_unfinished_renames() {
     let (mut cluster, _) = crate::commits::start(Bug::None);
     for step in [">park 0 5", ">finish 1 4"] {
-        let outcome = cluster.run(1, "k", crate::paxos::change(step), Level::DEFAULT);
+        let outcome = cluster.run(1, "k", crate::paxos::change(step), Level::SLOPPY);
         assert!(matches!(outcome, Outcome::Changed(_)), "{outcome:?}");
     }
     let open = [0, 4].map(|id| key::RenameKey::Intent.key(slot().number(), id));

@@ -20,7 +20,7 @@ fn cluster() -> Cluster {
 
 /// Begins a read through s1. Returns which servers it asks.
 fn read(cluster: &mut Cluster) -> (Ticket, Vec<u32>) {
-    let ticket = cluster.begin(1, "k", Op::Get, Level::DEFAULT);
+    let ticket = cluster.begin(1, "k", Op::Get, Level::SLOPPY);
     let asked = cluster.queue.iter().filter(|sent| matches!(sent.2.body, Body::Read { .. }));
     let mut asked: Vec<u32> = asked.map(|sent| sent.1.0).collect();
     asked.sort_unstable();
@@ -58,7 +58,7 @@ fn an_owner_with_many_reads_to_answer_gets_more_time() {
     cluster.cut = vec![(2, 1), (2, 3)];
     // Keys of their own, so that the reads are not coalesced. Too few for one to be sampled.
     let keys = (1..REPAIR_SAMPLE_READS.min(80)).map(|number| format!("k{number}"));
-    let tickets: Vec<Ticket> = keys.map(|key| cluster.begin(1, &key, Op::Get, Level::DEFAULT)).collect();
+    let tickets: Vec<Ticket> = keys.map(|key| cluster.begin(1, &key, Op::Get, Level::SLOPPY)).collect();
     cluster.settle();
     cluster.pass(10);
     assert_eq!(cluster.servers[0].shard.stats().hedged, 0);

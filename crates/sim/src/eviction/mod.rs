@@ -138,7 +138,7 @@ impl Users for Cache {
         };
         let (kind, level) = match op {
             Op::Get => (CacheRequest::Read(key), Level::MAJORITY),
-            _ => (CacheRequest::Write(key), Level::DEFAULT),
+            _ => (CacheRequest::Write(key), Level::SLOPPY),
         };
         let timeout_ms = self.rng.u64(200..1_500);
         self.send(kind, Request { key: self.keys[key].0.clone(), op, level, timeout_ms }, queue);

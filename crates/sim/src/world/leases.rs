@@ -107,7 +107,7 @@ impl LeaseCheck {
 fn read_locally(server: &mut SimServer, key: &Bytes, at_us: u64) -> Option<Record> {
     let (shard, now) = (server.shard_of(Some(Slot::of(key))), server.clock.now(at_us));
     let unit = &mut server.process.as_mut()?.units[shard];
-    Some(unit.shard.read_from_memory(key, Level::DEFAULT, now, &mut unit.store, &mut unit.out)?.record)
+    Some(unit.shard.read_from_memory(key, Level::SLOPPY, now, &mut unit.store, &mut unit.out)?.record)
 }
 
 fn stored(server: &mut SimServer, key: &Bytes) -> Option<Record> {

@@ -90,7 +90,7 @@ impl Meter {
             world.run_for(1_000_000);
         }
         let namespace = if setting == Setting::Sharded { None } else { Namespace::new(1, slot.number()) };
-        let target = ProbeTarget { server: owners[0], namespace, level: Level::DEFAULT, slots: (slot, slot) };
+        let target = ProbeTarget { server: owners[0], namespace, level: Level::SLOPPY, slots: (slot, slot) };
         Meter { world, calls: Calls::new(Rng::with_seed(1)), target }
     }
 

@@ -43,7 +43,7 @@ fn a_flush_of_many_keys_and_a_long_value_ends() {
         let target = ProbeTarget {
             server: seed as usize % 3,
             namespace,
-            level: Level::DEFAULT,
+            level: Level::SLOPPY,
             slots: (Slot::FIRST, Slot::LAST),
         };
         for part in 0..11 {
@@ -66,7 +66,7 @@ fn longest_wait_after_restart_us(bug: Bug) -> u64 {
     let mut world = World::new(RunPlan::quiet(3, bug), false);
     let mut calls = Calls::new(Rng::with_seed(1));
     let target =
-        ProbeTarget { server: 0, namespace: None, level: Level::DEFAULT, slots: (Slot::FIRST, Slot::LAST) };
+        ProbeTarget { server: 0, namespace: None, level: Level::SLOPPY, slots: (Slot::FIRST, Slot::LAST) };
     world.stop_server(2, Stop::Kill);
     succeed(&mut world, &mut calls, target, BATCH);
     let wait_us = |cut_us| {
@@ -101,7 +101,7 @@ fn blocked_requests_do_not_keep_a_distant_owner_from_settling() {
         let at = |server| ProbeTarget {
             server,
             namespace: None,
-            level: Level::DEFAULT,
+            level: Level::SLOPPY,
             slots: (Slot::FIRST, Slot::LAST),
         };
         let (dying, unreached) = (case % 3, (case + 1 + case / 3 % 2) % 3);

@@ -73,7 +73,7 @@ impl Order {
             _ if self.bug.is(Bug::EvictionUnchecked) => (Basis::Plain, Level::MAJORITY),
             // Decided among the changes of the key, so that no change builds on the value after a reader has missed it.
             Rmw::Linearizable => (Basis::Checked(record.token()), Level::MAJORITY),
-            Rmw::Available => (Basis::Causal(record.token()), Level::DEFAULT),
+            Rmw::Available => (Basis::Causal(record.token()), Level::SLOPPY),
         };
         Some(Request { key, op: Op::Delete { basis }, level, timeout_ms: 2 * DEFAULT_TIMEOUT_MS })
     }

@@ -47,7 +47,7 @@ impl Coordinator {
         let required = outstanding.len();
         let kind = OperationKind::Count(CountOp { keys, outstanding });
         let operation =
-            Operation::new(origin, (slot, Bytes::new()), Level::DEFAULT, DEFAULT_TIMEOUT_MS, kind, cx);
+            Operation::new(origin, (slot, Bytes::new()), Level::SLOPPY, DEFAULT_TIMEOUT_MS, kind, cx);
         let op = self.operations.insert(Operation { required, ..operation });
         for (member, ranges) in others {
             let body = Body::Count { op, ranges: ranges.clone() };

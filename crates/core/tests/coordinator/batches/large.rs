@@ -30,7 +30,7 @@ fn requests_of_the_slot_wait_behind_a_slow_large_change() {
 fn a_shard_runs_one_large_change_at_a_time() {
     let mut scene = scene();
     let first = scene.begin(A, "1XY");
-    let second = scene.cluster.begin(A, "another slot", change("&0^"), Level::DEFAULT);
+    let second = scene.cluster.begin(A, "another slot", change("&0^"), Level::SLOPPY);
     scene.pass(200, &ALL, &[Step::Accept]);
     assert_eq!(scene.cluster.servers[0].shard.stats().proposals, 1);
     assert_eq!([first, second].map(|ticket| scene.reply(ticket, &ALL)), [",", ""]);
@@ -49,7 +49,7 @@ fn the_reservation_of_a_lost_proposer_ends() {
 #[test]
 fn a_batch_in_parts_is_settled_after_all_owners_restart() {
     let (mut scene, long) = (scene(), "v".repeat(5_000));
-    scene.cluster.set(A, "{k}x", &long, Basis::Plain, Level::DEFAULT);
+    scene.cluster.set(A, "{k}x", &long, Basis::Plain, Level::SLOPPY);
     scene.begin(A, "1XY");
     scene.pass(50, &ALL, &[Step::Commit]);
     let stored = |scene: &BatchScene| scene.cluster.servers[1].store.live(Slot::of(b"k").hints());
@@ -57,7 +57,7 @@ fn a_batch_in_parts_is_settled_after_all_owners_restart() {
     ALL.into_iter().for_each(|server| scene.cluster.restart(server));
     scene.pass(10_000, &[B, C], &[]);
     assert!(
-        matches!(scene.cluster.run(B, "{k}y", change("="), Level::DEFAULT), Outcome::Changed(it) if it.reply == "1")
+        matches!(scene.cluster.run(B, "{k}y", change("="), Level::SLOPPY), Outcome::Changed(it) if it.reply == "1")
     );
     assert_eq!((scene.end(), stored(&scene)), (format!("{long}1,1"), 0));
 }
@@ -70,7 +70,7 @@ fn a_deadline_that_the_client_has_chosen_is_not_extended() {
     let tickets = [A, B].map(|at| {
         let ticket = Ticket(Ticket::FIXED_DEADLINE + u64::from(at));
         let request =
-            Request { key: "{k}x".into(), op: change("&2X"), level: Level::DEFAULT, timeout_ms: 1_000 };
+            Request { key: "{k}x".into(), op: change("&2X"), level: Level::SLOPPY, timeout_ms: 1_000 };
         scene.cluster.with(at, |shard, now, store, out| {
             shard.on_request((ticket, Detail::Full), request.slot(), request, now, store, out)
         });

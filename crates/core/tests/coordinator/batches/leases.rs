@@ -52,7 +52,7 @@ fn local_at(scene: &mut BatchScene, level: Level) -> Option<String> {
 
 /// What A reads without a message.
 fn local(scene: &mut BatchScene) -> Option<String> {
-    local_at(scene, Level::DEFAULT)
+    local_at(scene, Level::SLOPPY)
 }
 
 /// Lets these servers work until a request has succeeded. Returns how long that took.
@@ -218,7 +218,7 @@ fn strict_levels_expired_values_and_the_default_mode_need_another_owner() {
     assert_eq!(local(&mut scene).as_deref(), Some("brief"));
     let found = scene
         .cluster
-        .with(A, |shard, now, store, out| shard.read_from_memory(&key('x'), Level::DEFAULT, now, store, out));
+        .with(A, |shard, now, store, out| shard.read_from_memory(&key('x'), Level::SLOPPY, now, store, out));
     assert!(found.unwrap().record.plain(u64::MAX).is_some(), "a late reply shows no expiry");
     scene.cluster.mono_ms += 30;
     assert_eq!(local(&mut scene), None);

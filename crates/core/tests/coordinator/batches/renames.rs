@@ -37,7 +37,7 @@ fn start() -> (Cluster, [u32; 3]) {
 
 /// Runs a step of [`crate::cluster::renames`] in the slot of `k`.
 fn run(cluster: &mut Cluster, at: u32, step: &str, ids: Range<usize>) {
-    let outcome = cluster.run(at, "k", change(&format!(">{step} {} {}", ids.start, ids.end)), Level::DEFAULT);
+    let outcome = cluster.run(at, "k", change(&format!(">{step} {} {}", ids.start, ids.end)), Level::SLOPPY);
     assert!(matches!(outcome, Outcome::Changed(_)), "{outcome:?}");
 }
 
@@ -93,7 +93,7 @@ fn reads_wait_for_a_rename_that_has_begun_before_a_start() {
     cluster.pass_with_disks(100);
     ALL.into_iter().for_each(|at| cluster.restart(at));
     cluster.speak(ProtocolLevel::V8);
-    let reads = [Level::DEFAULT, Level::MAJORITY].map(|level| cluster.begin(first, "k", Op::Get, level));
+    let reads = [Level::SLOPPY, Level::MAJORITY].map(|level| cluster.begin(first, "k", Op::Get, level));
     cluster.settle();
     cluster.pass(100);
     cluster.pass_with_disks(500);
@@ -120,7 +120,7 @@ fn an_owner_that_loses_its_majority_does_not_end_the_wait_with_an_earlier_answer
         cluster.pass_with_disks(1_100);
         cluster.link(first, behind, LinkState::Up);
         cluster.link(behind, first, LinkState::Up);
-        let read = cluster.begin(first, "k", Op::Get, Level::DEFAULT);
+        let read = cluster.begin(first, "k", Op::Get, Level::SLOPPY);
         cluster.pass_with_disks(400);
         [second, behind].into_iter().for_each(|at| cluster.stop(at));
         cluster.pass_with_disks(6_000);
@@ -135,11 +135,11 @@ fn reads_that_wait_for_a_stuck_rename_leave_room_for_other_requests() {
     allow_batches(&mut cluster);
     let owners = owners(&cluster, "k");
     run(&mut cluster, owners[0], "park-k", 0..1);
-    for level in [Level::DEFAULT, Level::MAJORITY] {
+    for level in [Level::SLOPPY, Level::MAJORITY] {
         cluster.begin(owners[0], "k", Op::Get, level);
     }
     cluster.pass_with_disks(1_100);
-    let other = cluster.begin(owners[1], "{k}other", change(">receipt 1 2"), Level::DEFAULT);
+    let other = cluster.begin(owners[1], "{k}other", change(">receipt 1 2"), Level::SLOPPY);
     cluster.pass_with_disks(100);
     assert!(matches!(cluster.replies.get(&other), Some(Outcome::Changed(_))));
 }
@@ -147,7 +147,7 @@ fn reads_that_wait_for_a_stuck_rename_leave_room_for_other_requests() {
 #[test]
 fn the_intent_of_a_settled_batch_is_reported() {
     let (mut cluster, owners) = start();
-    cluster.begin(owners[0], "k", change(">park 0 1"), Level::DEFAULT);
+    cluster.begin(owners[0], "k", change(">park 0 1"), Level::SLOPPY);
     let mut scene = BatchScene { cluster, late: Vec::new() };
     scene.talk(&ALL, &[Step::Commit]);
     assert!(scene.holds(owners[1]));

@@ -89,7 +89,7 @@ impl BatchScene {
     pub fn begin(&mut self, at: u32, text: &str) -> Ticket {
         self.cluster.mono_ms += 1;
         let key = format!("{{k}}{}", text[1..2].to_lowercase());
-        self.cluster.begin(at, &key, change(&format!("&{text}")), Level::DEFAULT)
+        self.cluster.begin(at, &key, change(&format!("&{text}")), Level::SLOPPY)
     }
 
     /// Begins a strict `GET` that does not ask the servers in `without`. Returns its requests too, which do not arrive by themselves.
@@ -106,7 +106,7 @@ impl BatchScene {
         let set =
             |value: &'static str| Op::Set { basis: Basis::Plain, value: value.into(), expires_ms: None };
         let op = value.map_or(Op::Delete { basis: Basis::Plain }, set);
-        let ticket = self.cluster.begin(servers[0], key, op, Level::DEFAULT);
+        let ticket = self.cluster.begin(servers[0], key, op, Level::SLOPPY);
         self.reply(ticket, servers);
     }
 

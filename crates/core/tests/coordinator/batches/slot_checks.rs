@@ -46,7 +46,7 @@ fn ticket(scene: &mut BatchScene) -> Ticket {
 
 pub fn begin(scene: &mut BatchScene, at: u32, name: char, op: Op) -> Ticket {
     let (ticket, request) =
-        (ticket(scene), Request { key: key(name), op, level: Level::DEFAULT, timeout_ms: 5_000 });
+        (ticket(scene), Request { key: key(name), op, level: Level::SLOPPY, timeout_ms: 5_000 });
     scene.cluster.with(at, |shard, now, store, out| {
         shard.on_request((ticket, Detail::Full), request.slot(), request, now, store, out)
     });
@@ -65,7 +65,7 @@ fn begin_gets(scene: &mut BatchScene, groups: &[&str]) -> Vec<(Ticket, String)> 
     scene.cluster.with(A, |shard, now, store, out| {
         let begun = groups.iter().zip(tickets).filter_map(|(names, ticket)| {
             let (slot, keys) = (namespace().into(), &mut names.chars().map(key));
-            let gets = CheckedGets { slot, keys, level: Level::DEFAULT, timeout_ms: 5_000, most_bytes: 9 };
+            let gets = CheckedGets { slot, keys, level: Level::SLOPPY, timeout_ms: 5_000, most_bytes: 9 };
             let found = shard.on_checked_gets(ticket, gets, now, store, out)?;
             let text =
                 |value: Option<Bytes>| String::from_utf8_lossy(&value.unwrap_or("-".into())).into_owned();

@@ -61,7 +61,7 @@ fn a_sloppy_read_waits_while_a_majority_settles_slowly() {
     let mut scene = BatchScene::new(3, Bug::None);
     scene.decide(&[A, B], "1XY");
     scene.cluster.stop(A);
-    let get = scene.cluster.begin(C, "{k}y", Op::Get, Level::DEFAULT);
+    let get = scene.cluster.begin(C, "{k}y", Op::Get, Level::SLOPPY);
     scene.pass(1_200, &[B, C], &[Step::Settle]);
     assert_eq!(scene.reply(get, &[B, C]), "1");
 }

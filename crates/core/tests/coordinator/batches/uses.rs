@@ -192,7 +192,7 @@ fn all_owners_learn_of_a_read_that_one_has_answered_unless_a_member_is_old() {
                 false
             });
         }
-        cluster.set(1, "k", "v", Basis::Plain, Level::DEFAULT);
+        cluster.set(1, "k", "v", Basis::Plain, Level::SLOPPY);
         let owners =
             BTreeSet::from_iter(cluster.servers[0].shard.layout().owners(slot).iter().map(|it| it.0));
         cluster.get(

@@ -29,7 +29,7 @@ fn start(servers: u32, bug: Bug) -> (Cluster, [u32; 3], Vec<u32>) {
 }
 
 fn begin(cluster: &mut Cluster, at: u32, op: Op) -> Ticket {
-    cluster.begin(at, "k", op, Level::DEFAULT)
+    cluster.begin(at, "k", op, Level::SLOPPY)
 }
 
 /// How a request ends, in a word: the answer of a change, whether a write has found a value, or the failure.

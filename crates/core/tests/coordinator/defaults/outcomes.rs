@@ -31,8 +31,7 @@ fn gate_full_tables_slow_changes_down_and_fail_none() {
         let mut cluster = Cluster::new(3, 3, bug);
         cluster.shrink(Capacity { promises: 16, proposals: 4, prepared_keys: 2, ..Capacity::default() }, bug);
         cluster.pass(100);
-        let count =
-            |key: u32| cluster.begin(key % 3 + 1, &format!("key-{key}"), change("+1"), Level::DEFAULT);
+        let count = |key: u32| cluster.begin(key % 3 + 1, &format!("key-{key}"), change("+1"), Level::SLOPPY);
         let tickets: Vec<Ticket> = (0..60).map(count).collect();
         tickets.into_iter().filter(|ticket| end(&mut cluster, *ticket) != "1").count()
     };
@@ -146,7 +145,7 @@ fn the_master_in_the_routing_map_needs_no_other_particular_server() {
         let masters =
             keys.map(|key| (map.row(Slot::of(key.as_bytes())).master.0, key)).filter(|(at, _)| *at != 2);
         let tickets: Vec<_> =
-            masters.map(|(at, key)| cluster.begin(at, &key, change("+1"), Level::DEFAULT)).collect();
+            masters.map(|(at, key)| cluster.begin(at, &key, change("+1"), Level::SLOPPY)).collect();
         tickets.into_iter().filter(|ticket| end(&mut cluster, *ticket) != "1").count()
     };
     assert_eq!(failures(Bug::None), 0);

@@ -124,7 +124,7 @@ fn a_backlog_does_not_refuse_a_second_round() {
     cluster.servers[third as usize - 1].store.refusal =
         Some(clockwise_core::records::storage::Refusal::Backlog);
     assert_eq!(end(&mut cluster, ticket), "new");
-    assert_eq!(cluster.value(first, "k", Level::DEFAULT).as_deref(), Some("5"));
+    assert_eq!(cluster.value(first, "k", Level::SLOPPY).as_deref(), Some("5"));
 }
 
 #[test]
@@ -137,10 +137,10 @@ fn a_change_of_a_concurrent_write_is_not_taken_for_a_change_of_this_write() {
         let ticket = begin(&mut cluster, third, plain("5"));
         let acks = settle_without(&mut cluster, |body| matches!(body, Body::WriteAck { .. }));
         // A read repairs the coordinator. The repair names the write below the change only by its time.
-        cluster.value(third, "k", Level::DEFAULT);
+        cluster.value(third, "k", Level::SLOPPY);
         cluster.queue.extend(acks);
         assert_eq!(end(&mut cluster, ticket), "new");
-        cluster.value(third, "k", Level::DEFAULT).unwrap()
+        cluster.value(third, "k", Level::SLOPPY).unwrap()
     };
     assert_eq!([Bug::None, Bug::TimesShared].map(scene), ["5", "101"]);
 }
@@ -150,7 +150,7 @@ fn a_change_of_a_concurrent_write_is_not_taken_for_a_change_of_this_write() {
 fn changes_of_another_write_with_the_same_time_do_not_spare_the_second_round() {
     let (mut cluster, [first, second, third], _) = start(3, Bug::TimesShared);
     cluster.cut = vec![(first, third), (third, second)];
-    let Outcome::Written(earlier) = cluster.run(first, "k", plain("100"), Level::DEFAULT) else { panic!() };
+    let Outcome::Written(earlier) = cluster.run(first, "k", plain("100"), Level::SLOPPY) else { panic!() };
     assert_eq!(run(&mut cluster, first, change("+1")), "101");
     // The third owner gets only the second decision, which names the plain write by its time, and gets it late.
     cluster.cut = vec![(third, second)];

@@ -27,7 +27,7 @@ fn split_owners(bug: Bug) -> (Cluster, [u32; 3], Vec<u32>) {
 }
 
 fn read(cluster: &mut Cluster, at: u32) -> String {
-    cluster.value(at, "k", Level::DEFAULT).unwrap_or_default()
+    cluster.value(at, "k", Level::SLOPPY).unwrap_or_default()
 }
 
 /// Begins to list the slot of `k`.
@@ -40,7 +40,7 @@ fn begin_list(cluster: &mut Cluster, at: u32) -> Ticket {
         ranges,
         scope: None.into(),
         wanted: 10,
-        level: Level::DEFAULT,
+        level: Level::SLOPPY,
         timeout_ms: DEFAULT_TIMEOUT_MS,
     };
     cluster.with(at, |shard, now, store, out| shard.on_list(ticket, request, now, store, out));

@@ -270,7 +270,7 @@ pub fn catch_up() -> Scene {
 pub fn plain_requests() -> Scene {
     let mut scene = Scene::new(3, Cluster::exchange);
     scene.write_without(0, "bc", NEW);
-    scene.call(scene.owners[0], 'a', plain(NEW), Level::DEFAULT, "a");
+    scene.call(scene.owners[0], 'a', plain(NEW), Level::SLOPPY, "a");
     scene.call(scene.owners[0], 'b', Op::Get, level(3, true), "");
     scene.call(scene.owners[1], 'c', Op::Get, level(3, true), "");
     scene
@@ -282,9 +282,9 @@ pub fn decided_requests() -> Scene {
     scene.cluster.mono_ms += 4_000;
     scene.cluster.pass_with_disks(20);
     scene.write_without(0, "e", OLD);
-    scene.call(scene.owners[0], 'e', change("+11"), Level::DEFAULT, "e");
-    scene.call(scene.owners[0], 'a', change("+11"), Level::DEFAULT, "a");
-    scene.call(scene.owners[1], 'b', change("&2BC"), Level::DEFAULT, "bc");
+    scene.call(scene.owners[0], 'e', change("+11"), Level::SLOPPY, "e");
+    scene.call(scene.owners[0], 'a', change("+11"), Level::SLOPPY, "a");
+    scene.call(scene.owners[1], 'b', change("&2BC"), Level::SLOPPY, "bc");
     scene
 }
 
@@ -294,9 +294,9 @@ pub fn chained_batches() -> Scene {
     scene.cluster.reconfigure(|config| config.capacity = Capacity::default());
     scene.cluster.mono_ms += 4_000;
     scene.cluster.pass_with_disks(20);
-    scene.call(scene.owners[0], 'a', change("&2AB"), Level::DEFAULT, "ab");
+    scene.call(scene.owners[0], 'a', change("&2AB"), Level::SLOPPY, "ab");
     scene.cluster.settle_with_disk(scene.owners[0]);
-    scene.call(scene.owners[0], 'c', change("&2bCD"), Level::DEFAULT, "cd");
+    scene.call(scene.owners[0], 'c', change("&2bCD"), Level::SLOPPY, "cd");
     scene
 }
 

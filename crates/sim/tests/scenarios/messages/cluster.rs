@@ -110,7 +110,7 @@ impl Cluster {
         let (namespace, slots) = (Some(namespace()), (Slot::FIRST, Slot::LAST));
         self.calls.send(
             &mut self.world,
-            ProbeTarget { server, namespace, level: Level::DEFAULT, slots },
+            ProbeTarget { server, namespace, level: Level::SLOPPY, slots },
             pipeline,
         )
     }

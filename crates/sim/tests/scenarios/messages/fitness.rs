@@ -216,7 +216,7 @@ fn where_all_are_unfit_the_first_owner_does_the_work() {
     let mut scene = FitnessScene::new([1; 3]);
     (0..3).for_each(|owner| scene.begin(owner, LastingFault::Disk(Hang::Writes)));
     let sharded =
-        ProbeTarget { server: 0, namespace: None, level: Level::DEFAULT, slots: (Slot::FIRST, Slot::LAST) };
+        ProbeTarget { server: 0, namespace: None, level: Level::SLOPPY, slots: (Slot::FIRST, Slot::LAST) };
     scene.cluster.calls.send(&mut scene.cluster.world, sharded, "SET waits 1");
     scene.wait(13_000);
     (0..3).for_each(|owner| scene.end(owner));

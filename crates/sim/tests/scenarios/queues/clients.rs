@@ -138,7 +138,7 @@ impl Clients {
         self.numbers += 1;
         self.sent += 1;
         self.requests.insert(self.numbers, asker);
-        let request = Request { key, op, level: Level::DEFAULT, timeout_ms: self.timeout_ms };
+        let request = Request { key, op, level: Level::SLOPPY, timeout_ms: self.timeout_ms };
         self.world.send_request(server, self.numbers, request, None);
     }
 

@@ -264,7 +264,7 @@ mod tests {
             origin: Origin::Client(Ticket(1)),
             key: Bytes::from_static(b"k"),
             slot: Slot::of(b"k"),
-            level: Level::DEFAULT,
+            level: Level::SLOPPY,
             required: 1,
             epoch: Epoch(1),
             began_ms: 0,
