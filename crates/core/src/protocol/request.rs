@@ -135,6 +135,15 @@ impl Level {
     pub const DEFAULT: Level = Level::MAJORITY;
 }
 
+/// The levels that a user or the settings have chosen. `None` leaves the choice to others.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ChosenLevels {
+    /// The level of reads.
+    pub read: Option<Level>,
+    /// The level of writes.
+    pub write: Option<Level>,
+}
+
 /// Which existing versions a write replaces.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Basis {
