@@ -2,7 +2,6 @@
 
 use clap::ValueEnum;
 use clockwise_core::{
-    limits::REPLICAS,
     protocol::request::{Level, Need},
     shard::{Durability, Rmw},
 };
@@ -112,43 +111,12 @@ pub enum LogFormat {
 
 /// Reads a level: `one`, `quorum`, `all`, `local_quorum`, `each_quorum` or a number. It is sloppy unless `:strict` follows.
 pub fn parse_level(text: &str) -> Result<Level, String> {
-    let lower = text.trim().to_ascii_lowercase();
-    let (need, manner) = lower.split_once([':', ' ']).unwrap_or((&lower, "sloppy"));
-    let strict = match manner {
-        "strict" => true,
-        "sloppy" => false,
-        _ => return Err(not_a_level(text)),
-    };
-    let need = match need {
-        "one" => Need::One,
-        "quorum" | "majority" => Need::Quorum,
-        "all" => Need::All,
-        "local_quorum" => Need::LocalQuorum,
-        "each_quorum" => Need::EachQuorum,
-        number => match number.parse::<u8>() {
-            Ok(count) if (1..=REPLICAS).contains(&usize::from(count)) => Need::Count(count),
-            _ => return Err(not_a_level(text)),
-        },
-    };
-    Ok(Level { need, strict })
+    text.parse()
 }
 
 /// R or W as text.
 pub fn need_text(need: Need) -> String {
-    match need {
-        Need::Count(count) => count.to_string(),
-        Need::One => "one".to_owned(),
-        Need::Quorum => "quorum".to_owned(),
-        Need::All => "all".to_owned(),
-        Need::LocalQuorum => "local_quorum".to_owned(),
-        Need::EachQuorum => "each_quorum".to_owned(),
-    }
-}
-
-fn not_a_level(text: &str) -> String {
-    format!(
-        "`{text}` is not a level: write one, quorum, all, local_quorum, each_quorum or a number from 1 to {REPLICAS}, and :strict behind it if only owners may count"
-    )
+    need.to_string()
 }
 
 /// Level of zstd if none is given.
