@@ -11,6 +11,7 @@ use super::{
 };
 use bytes::Bytes;
 use clockwise_commands::{Category, find};
+use clockwise_core::protocol::request::Level;
 use clockwise_wire::{error::echo, limits::CREDENTIAL_BYTES, namespace::check_name};
 use std::{fmt, sync::Arc};
 
@@ -18,6 +19,7 @@ const SYNTAX: &str = "Syntax error";
 const UNKNOWN: &str = "Unknown command or category name in ACL";
 const BAD_HASH: &str =
     "The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters";
+const BAD_LEVEL: &str = "A level is default, or one, quorum, all, local_quorum, each_quorum or a number of replicas, followed by :strict or :sloppy";
 const SELECTORS: &str = "Selectors are not supported: create one user for each set of rights";
 
 /// One rule of `ACL SETUSER`.
@@ -40,6 +42,9 @@ pub(super) enum Rule {
     AllCommands(bool),
     Command(CommandRule),
     Namespace(Arc<str>),
+    /// `None` leaves the level to the server.
+    ReadLevel(Option<Level>),
+    WriteLevel(Option<Level>),
     Reset,
     /// An empty rule, or `clearselectors`.
     Nothing,
@@ -72,6 +77,12 @@ const KEYWORDS: [(&str, Rule); 20] = [
 /// Begins the rule that puts a new user into a namespace.
 const NAMESPACE: &[u8] = b"namespace=";
 
+/// Begin the rules that give a user levels of its own.
+const READ_LEVEL: &[u8] = b"read-level=";
+const WRITE_LEVEL: &[u8] = b"write-level=";
+/// Takes such a level away.
+const NO_LEVEL: &str = "default";
+
 /// The stored form of [`StartupPassword::AcceptedOrNoPass`]. Clients cannot send it.
 const STARTUP_OR_NOPASS: &str = "startup-password-or-nopass";
 
@@ -92,6 +103,12 @@ impl Rule {
         if let Some(name) = word.strip_prefix(NAMESPACE) {
             let name = str::from_utf8(name).ok().filter(|name| check_name(name).is_ok());
             return name.map(|name| Rule::Namespace(name.into())).ok_or("Invalid name of a namespace");
+        }
+        if let Some(text) = word.strip_prefix(READ_LEVEL) {
+            return parse_level(text).map(Rule::ReadLevel);
+        }
+        if let Some(text) = word.strip_prefix(WRITE_LEVEL) {
+            return parse_level(text).map(Rule::WriteLevel);
         }
         let remove = |hash| Rule::RemovePassword { hash, is_startup: false };
         match word {
@@ -135,6 +152,8 @@ impl Rule {
             Rule::Channels(pattern) => [b"&", &pattern[..]].concat(),
             Rule::Command(rule) => rule.text(),
             Rule::Namespace(name) => [NAMESPACE, name.as_bytes()].concat(),
+            Rule::ReadLevel(level) => level_rule(READ_LEVEL, *level),
+            Rule::WriteLevel(level) => level_rule(WRITE_LEVEL, *level),
             _ => KEYWORDS.iter().find(|(_, rule)| rule == self).map_or("", |(name, _)| name).into(),
         }
     }
@@ -143,6 +162,17 @@ impl Rule {
 /// Whether the text could not stand as one word in a line of `ACL LIST`.
 pub(super) fn has_space(text: &[u8]) -> bool {
     text.iter().any(|byte| matches!(byte, 0 | b' ' | b'\t'..=b'\r'))
+}
+
+fn parse_level(text: &[u8]) -> Result<Option<Level>, &'static str> {
+    match str::from_utf8(text) {
+        Ok(text) if text.eq_ignore_ascii_case(NO_LEVEL) => Ok(None),
+        text => text.ok().and_then(|text| text.parse().ok()).map(Some).ok_or(BAD_LEVEL),
+    }
+}
+
+fn level_rule(prefix: &[u8], level: Option<Level>) -> Vec<u8> {
+    [prefix, level.map_or(NO_LEVEL.to_owned(), |level| level.to_string()).as_bytes()].concat()
 }
 
 fn parse_pattern(pattern: &[u8]) -> Result<Bytes, &'static str> {
@@ -229,6 +259,19 @@ impl Rules {
         };
         let list = words.iter().map(|word| parse(word.as_ref())).collect::<Result<_, _>>()?;
         Ok(Rules { list, startup: startup.copied() })
+    }
+
+    /// Refuses a level that no request could reach in a cluster with so many replicas.
+    ///
+    /// # Errors
+    /// The reply to the client.
+    pub fn check_levels(&self, replicas: usize) -> Result<(), String> {
+        self.list.iter().try_for_each(|(rule, quoted)| match rule {
+            Rule::ReadLevel(Some(level)) | Rule::WriteLevel(Some(level)) if level.need.of(replicas) > replicas => {
+                Err(rule_error(quoted, &format!("That is more than the {replicas} replicas that keys have")))
+            }
+            _ => Ok(()),
+        })
     }
 }
 

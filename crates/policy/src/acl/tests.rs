@@ -327,7 +327,8 @@ fn the_stored_form_is_text_that_later_versions_may_extend() {
 fn random_rules_are_read_back_as_the_same_user() {
     let words = "on off nopass resetpass >a >b <a reset ~* %RW~* ~a %R~a %W~b resetkeys &* &a resetchannels +@all \
                  -@all +@read -@slow +@connection -@connection +get -get +select -select +select|1 +select|2 +client \
-                 -client +client|id -client|help +command -command|help +hget skip-sanitize-payload";
+                 -client +client|id -client|help +command -command|help +hget skip-sanitize-payload \
+                 read-level=one read-level=default write-level=2:strict write-level=default";
     let words: Vec<&str> = words.split(' ').collect();
     let (mut random, mut users) = (fastrand::Rng::with_seed(1), Users::default());
     for _ in 0..3_000 {
@@ -353,4 +354,37 @@ fn a_later_user_accepts_earlier_logins_only_if_it_has_all_their_passwords() {
         assert!(!accepts(words, Some(&hash)), "{words:?}");
     }
     assert!(accepts(&["-@admin"], None) && !accepts(&[">first"], None));
+}
+
+#[test]
+fn levels_outlast_other_rules_and_are_restored_exactly() {
+    let levels = |users: &Users| {
+        let own = users.get(b"u").unwrap().levels();
+        [own.read, own.write].map(|level| level.map_or("-".to_owned(), |it| it.to_string())).join(" ")
+    };
+    let mut users = Users::default();
+    for (rules, expected) in [
+        ("on read-level=ONE write-level=quorum:sloppy", "one:sloppy quorum:sloppy"),
+        ("off resetpass >a resetkeys nocommands", "one:sloppy quorum:sloppy"),
+        ("read-level=default write-level=3:strict", "- 3:strict"),
+    ] {
+        set(&mut users, "u", rules).unwrap();
+        assert_eq!(levels(&users), expected, "{rules}");
+    }
+    let mut restored = Users::default();
+    set(&mut restored, "u", "read-level=all").unwrap();
+    restored.set(b"u", &Rules::parse(&users.get(b"u").unwrap().restoring_rules(), None).unwrap()).unwrap();
+    assert_eq!(restored, users);
+    set(&mut users, "u", "reset").unwrap();
+    assert_eq!(levels(&users), "- -");
+}
+
+#[test]
+fn levels_that_cannot_hold_are_refused() {
+    for rule in ["read-level=", "read-level=0", "write-level=17", "write-level=quorum:", "write-level=some"] {
+        assert!(error(rule).contains(&format!("'{rule}': A level is")), "{rule}");
+    }
+    assert!(error("namespace=app write-level=one").contains("cannot have levels"));
+    let four = Rules::parse(&["on", "write-level=4"], None).unwrap();
+    assert!(four.check_levels(4).is_ok() && four.check_levels(3).unwrap_err().contains("the 3 replicas"));
 }

@@ -12,6 +12,7 @@ use super::{
 };
 use bytes::Bytes;
 use clockwise_commands::{CommandSpec, Flag, Topic, find, resolve, sort_has_key_patterns};
+use clockwise_core::protocol::request::ChosenLevels;
 use clockwise_wire::resp::{Args, ReplyWriter};
 use std::sync::Arc;
 
@@ -31,6 +32,7 @@ pub struct User {
     name: Bytes,
     namespace: Option<Arc<str>>,
     enabled: bool,
+    levels: ChosenLevels,
     /// Only shown: `RESTORE` always checks its payload. `None` for a `default` that never had the rule.
     sanitize_payload: Option<bool>,
     pub(super) credentials: Credentials,
@@ -51,6 +53,7 @@ impl User {
             name: Bytes::copy_from_slice(name),
             namespace: None,
             enabled: false,
+            levels: ChosenLevels::default(),
             sanitize_payload: None,
             credentials: Credentials::default(),
             keys: Patterns::default(),
@@ -74,6 +77,12 @@ impl User {
     /// The name of the user's namespace, which never changes. `None`: the sharded keyspace.
     pub fn namespace(&self) -> Option<&str> {
         self.namespace.as_deref()
+    }
+
+    /// The user's own levels. The user of a namespace has none.
+    #[inline]
+    pub fn levels(&self) -> ChosenLevels {
+        self.levels
     }
 
     /// The name.
@@ -288,6 +297,8 @@ impl User {
             Rule::AllCommands(allows) => self.commands = CommandRights::all(*allows),
             Rule::Command(rule) => self.commands.apply(rule),
             Rule::Namespace(name) => self.namespace = Some(Arc::clone(name)),
+            Rule::ReadLevel(level) => self.levels.read = *level,
+            Rule::WriteLevel(level) => self.levels.write = *level,
             Rule::Reset => *self = User { namespace: self.namespace.take(), ..User::new(&self.name) },
             Rule::Nothing => {}
         }
@@ -312,6 +323,8 @@ impl User {
             nopass.then_some(Rule::NoPass),
             self.sanitize_payload.map(Rule::SanitizePayload),
             self.namespace.clone().map(Rule::Namespace),
+            self.levels.read.map(|level| Rule::ReadLevel(Some(level))),
+            self.levels.write.map(|level| Rule::WriteLevel(Some(level))),
         ];
         flags.iter().flatten().map(Rule::shown).collect()
     }
@@ -350,6 +363,7 @@ impl User {
         rules.retain(|rule| *rule != as_new);
         let mut resets = if keeps_passwords { Vec::new() } else { vec![Rule::ResetPasswords] };
         resets.extend([Rule::AllKeys(false), Rule::AllChannels(false), Rule::AllCommands(false)]);
+        resets.extend([Rule::ReadLevel(None), Rule::WriteLevel(None)]);
         resets.into_iter().map(|rule| rule.shown()).chain(rules).collect()
     }
 

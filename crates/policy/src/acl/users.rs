@@ -11,6 +11,7 @@ use super::{
     user::{DEFAULT_USER, User},
 };
 use bytes::Bytes;
+use clockwise_core::protocol::request::ChosenLevels;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 use std::{
     collections::{BTreeMap, HashMap},
@@ -22,6 +23,8 @@ const LAST_ADMINISTRATOR: &str = "ERR This would leave no administrator: first c
 
 const SHARED_PASSWORD: &str = "ERR This password is taken: 'default' and the users of namespaces need passwords of \
     their own, because a password alone logs them in";
+
+const LEVELS_IN_NAMESPACE: &str = "ERR The user of a namespace cannot have levels, because all commands of a namespace are strict";
 
 /// The users by name. `default` is always one of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -132,7 +135,7 @@ impl Users {
         Some(user)
     }
 
-    /// Refuses a user that changes its namespace, or for which there is no room.
+    /// Refuses a user that changes its namespace or has levels there, or for which there is no room.
     fn check_place(&self, user: &User) -> Result<(), String> {
         let alike =
             || self.iter().filter(|other| other.namespace().is_some() == user.namespace().is_some()).count();
@@ -140,6 +143,7 @@ impl Users {
             (Some(before), namespace) if before.namespace() != namespace => {
                 Err("ERR A user cannot change its namespace: delete it, and create it again".to_owned())
             }
+            (_, Some(_)) if user.levels() != ChosenLevels::default() => Err(LEVELS_IN_NAMESPACE.to_owned()),
             (None, None) if alike() >= USERS => Err(format!("ERR There may be at most {USERS} users")),
             (None, Some(_)) if alike() >= NAMESPACE_USERS => {
                 Err(format!("ERR There may be at most {NAMESPACE_USERS} users in all namespaces"))

@@ -86,6 +86,8 @@ impl Reports {
                 "enabled": user.is_enabled(),
                 "has_password": !is_open,
                 "role": Role::of(user).map(Role::name),
+                "read_level": user.levels().read.map(|level| level.to_string()),
+                "write_level": user.levels().write.map(|level| level.to_string()),
                 "rules": String::from_utf8_lossy(&user.rights().join(&b' ')),
             })
         };

@@ -7,6 +7,7 @@ mod administrator;
 mod import;
 mod pages;
 pub(super) mod secret;
+mod set;
 
 use crate::{
     flags::{ReportFlags, parse_namespace},
@@ -21,6 +22,7 @@ use clap::{
 use clockwise_policy::Role;
 use pages::Report;
 use secret::PasswordSource;
+use set::{LevelFlags, SetUser};
 use std::process::ExitCode;
 
 /// Flags of `user`.
@@ -39,6 +41,8 @@ enum UserCommand {
     Add(Add),
     /// Create the users of a Redis from its ACL file, its redis.conf or the output of ACL LIST
     Import(import::ImportUsers),
+    /// Change the levels of a user
+    Set(SetUser),
     /// Remove a user, and close that user's connections
     Remove(Named),
     /// Show all users
@@ -77,12 +81,14 @@ struct Add {
     /// [default: none; with --replace, those that the user has]
     #[arg(long, value_name = "PATTERN", value_parser = parse_channels)]
     channels: Vec<String>,
-    /// If the user exists, replace role and keys. The passwords stay, unless a flag gives another or none
+    /// If the user exists, replace role and keys. Passwords and levels stay, unless a flag changes them
     #[arg(long)]
     replace: bool,
     /// The user gets no password, and logs in only with a client certificate
     #[arg(long, conflicts_with = "new_password_file")]
     certificate_only: bool,
+    #[command(flatten)]
+    levels: LevelFlags,
     #[command(flatten)]
     source: PasswordSource,
     #[command(flatten)]
@@ -157,6 +163,7 @@ impl UserCommands {
         match self.command {
             UserCommand::Add(add) => add.run()?,
             UserCommand::Import(import) => return import.run(),
+            UserCommand::Set(set) => set.run()?,
             UserCommand::Remove(Named { name, report }) => remove(&name, &report)?,
             UserCommand::List(report) => {
                 let all = Accounts::new(report.server.connect()?).list()?;
@@ -176,7 +183,7 @@ impl UserCommands {
 
 impl Add {
     fn run(self) -> CommandResult<()> {
-        let Add { role, namespace, keys, channels, replace, certificate_only, source, target } = self;
+        let Add { role, namespace, keys, channels, replace, certificate_only, levels, source, target } = self;
         let Named { name, report } = target;
         if !keys.is_empty() && !role.takes_keys() {
             return Err(
@@ -206,7 +213,7 @@ impl Add {
         }
         let wants_password = !certificate_only && (!exists || source.is_given());
         let password = wants_password.then(|| source.read_for(namespace)).transpose()?;
-        let mut rules = role.rules(&keys);
+        let mut rules = [role.rules(&keys), levels.rules()].concat();
         rules.extend(namespace.map(|namespace| format!("namespace={namespace}")));
         rules.extend((!channels.is_empty()).then(|| "resetchannels".to_owned()));
         // No pattern may follow `*`.

@@ -9,7 +9,7 @@ use crate::{
     out::{self, CommandResult, columns},
 };
 use clockwise_admin::error::Error;
-use clockwise_policy::Role;
+use clockwise_policy::{Role, User};
 use serde_json::{Value, json};
 
 /// A change that was made.
@@ -65,12 +65,20 @@ fn login(Account { user, hashes, .. }: &Account) -> String {
     }
 }
 
+fn levels(user: &User) -> String {
+    let own = [("read", user.levels().read), ("write", user.levels().write)];
+    let own: Vec<_> = own.iter().filter_map(|(kind, level)| Some(format!("{kind} {}", (*level)?))).collect();
+    if own.is_empty() { "default".to_owned() } else { own.join(", ") }
+}
+
 pub(super) fn json(account: &Account) -> Value {
     json!({
         "user": name(account),
         "namespace": account.user.namespace(),
         "role": Role::of(&account.user).map(Role::name),
         "keys": keys(account),
+        "read_level": account.user.levels().read.map(|level| level.to_string()),
+        "write_level": account.user.levels().write.map(|level| level.to_string()),
         "enabled": account.user.is_enabled(),
         "nopass": account.user.is_nopass(None),
         "passwords": account.hashes.len(),
@@ -78,13 +86,13 @@ pub(super) fn json(account: &Account) -> Value {
     })
 }
 
-const HEADS: [&str; 4] = ["user", "role", "keys", "login"];
+const HEADS: [&str; 5] = ["user", "role", "keys", "login", "levels"];
 
-fn cells(account: &Account) -> [String; 4] {
+fn cells(account: &Account) -> [String; 5] {
     let mut role = Role::of(&account.user).map_or("(own rules)", Role::name).to_owned();
     role.extend(account.user.namespace().map(|namespace| format!(" in {namespace}")));
     let keys = Some(keys(account).join(" ")).filter(|keys| !keys.is_empty());
-    [name(account), role, keys.unwrap_or_else(|| "none".to_owned()), login(account)]
+    [name(account), role, keys.unwrap_or_else(|| "none".to_owned()), login(account), levels(&account.user)]
 }
 
 pub(super) fn table(accounts: &[Account]) -> String {

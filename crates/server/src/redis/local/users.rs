@@ -83,7 +83,10 @@ pub(super) fn require_password(pairs: &[(Bytes, Bytes)], login: &Login, shared: 
 /// Hashes the passwords in the rules, and starts the edit.
 fn set_user(login: &Login, shared: &Shared, name: &[u8], rules: &[impl AsRef<[u8]>]) -> LocalReply {
     let startup = shared.logins.startup();
-    match Users::check_name(name).and_then(|()| Rules::parse(rules, startup)) {
+    let fitting = |rules: Rules| {
+        shared.layout().map_or(Ok(()), |layout| rules.check_levels(layout.replicas())).map(|()| rules)
+    };
+    match Users::check_name(name).and_then(|()| Rules::parse(rules, startup)).and_then(fitting) {
         Ok(rules) => {
             LocalReply::edit_policy(login, PolicyEdit::SetUser { name: Bytes::copy_from_slice(name), rules })
         }
