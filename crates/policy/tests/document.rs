@@ -32,6 +32,16 @@ fn a_document_keeps_its_bytes() {
 }
 
 #[test]
+fn levels_and_revocations_keep_their_text() {
+    let golden = r#""carts":"on sanitize-payload read-level=one:sloppy write-level=2:strict -@all revocations=1""#;
+    let mut policy = ClusterPolicy::default();
+    set_user("carts", &["on", "write-level=2:strict", "read-level=one", "revoke"]).apply(&mut policy, STAMP).unwrap();
+    let bytes = Document::new(policy.clone()).unwrap().bytes().clone();
+    assert!(String::from_utf8_lossy(&bytes).contains(golden), "{bytes:?}");
+    assert_eq!(Document::decode(&bytes).unwrap().policy().users, policy.users);
+}
+
+#[test]
 fn whatever_cannot_be_read_is_a_damaged_record() {
     let golden = [HEADER, TEXT.as_bytes()].concat();
     let is_damaged = |bytes: &[u8]| matches!(PolicyRecord::decode(bytes), PolicyRecord::Damaged);

@@ -45,13 +45,17 @@ pub(super) enum Rule {
     /// `None` leaves the level to the server.
     ReadLevel(Option<Level>),
     WriteLevel(Option<Level>),
+    /// Ends the logins that the user does not accept any more.
+    Revoke,
+    /// How often [`Rule::Revoke`] was applied. Clients cannot send it.
+    Revocations(u64),
     Reset,
     /// An empty rule, or `clearselectors`.
     Nothing,
 }
 
 /// The rules that are one fixed word. The first word of a rule is the one that is shown.
-const KEYWORDS: [(&str, Rule); 20] = [
+const KEYWORDS: [(&str, Rule); 21] = [
     ("on", Rule::Enabled(true)),
     ("off", Rule::Enabled(false)),
     ("sanitize-payload", Rule::SanitizePayload(true)),
@@ -69,6 +73,7 @@ const KEYWORDS: [(&str, Rule); 20] = [
     ("allcommands", Rule::AllCommands(true)),
     ("-@all", Rule::AllCommands(false)),
     ("nocommands", Rule::AllCommands(false)),
+    ("revoke", Rule::Revoke),
     ("reset", Rule::Reset),
     ("clearselectors", Rule::Nothing),
     ("", Rule::Nothing),
@@ -86,11 +91,17 @@ const NO_LEVEL: &str = "default";
 /// The stored form of [`StartupPassword::AcceptedOrNoPass`]. Clients cannot send it.
 const STARTUP_OR_NOPASS: &str = "startup-password-or-nopass";
 
+/// Begins the stored form of [`Rule::Revocations`].
+const REVOCATIONS: &[u8] = b"revocations=";
+
 impl Rule {
     /// Parses a stored rule. Names of commands and lengths are not checked, because a later version may have written it.
     pub(super) fn parse_stored(word: &[u8]) -> Result<Rule, &'static str> {
         if word == STARTUP_OR_NOPASS.as_bytes() {
             return Ok(Rule::Startup(StartupPassword::AcceptedOrNoPass));
+        }
+        if let Some(count) = word.strip_prefix(REVOCATIONS) {
+            return str::from_utf8(count).ok().and_then(|it| it.parse().ok()).map(Rule::Revocations).ok_or(SYNTAX);
         }
         Rule::parse(word)
     }
@@ -152,6 +163,7 @@ impl Rule {
             Rule::Channels(pattern) => [b"&", &pattern[..]].concat(),
             Rule::Command(rule) => rule.text(),
             Rule::Namespace(name) => [NAMESPACE, name.as_bytes()].concat(),
+            Rule::Revocations(count) => [REVOCATIONS, count.to_string().as_bytes()].concat(),
             Rule::ReadLevel(level) => level_rule(READ_LEVEL, *level),
             Rule::WriteLevel(level) => level_rule(WRITE_LEVEL, *level),
             _ => KEYWORDS.iter().find(|(_, rule)| rule == self).map_or("", |(name, _)| name).into(),

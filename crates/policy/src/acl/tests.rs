@@ -328,7 +328,7 @@ fn random_rules_are_read_back_as_the_same_user() {
     let words = "on off nopass resetpass >a >b <a reset ~* %RW~* ~a %R~a %W~b resetkeys &* &a resetchannels +@all \
                  -@all +@read -@slow +@connection -@connection +get -get +select -select +select|1 +select|2 +client \
                  -client +client|id -client|help +command -command|help +hget skip-sanitize-payload \
-                 read-level=one read-level=default write-level=2:strict write-level=default";
+                 read-level=one read-level=default write-level=2:strict write-level=default revoke";
     let words: Vec<&str> = words.split(' ').collect();
     let (mut random, mut users) = (fastrand::Rng::with_seed(1), Users::default());
     for _ in 0..3_000 {
@@ -339,21 +339,12 @@ fn random_rules_are_read_back_as_the_same_user() {
 }
 
 #[test]
-fn a_later_user_accepts_earlier_logins_only_if_it_has_all_their_passwords() {
-    let hash = PasswordHash::of(b"startup");
-    let accepts = |words: &[&str], startup: Option<&PasswordHash>| {
-        let mut users = Users::default();
-        users.set(b"admin", &Rules::parse(&["on", ">admin", "+@all"], startup).unwrap()).unwrap();
-        users.set(DEFAULT_USER, &Rules::parse(words, startup).unwrap()).unwrap();
-        users.default_user().accepts_logins_of(Users::default().default_user(), startup)
-    };
-    for words in [&["-@admin"][..], &[">second"], &["resetpass", ">startup"], &["nopass"]] {
-        assert!(accepts(words, Some(&hash)), "{words:?}");
-    }
-    for words in [&["off"][..], &["resetpass"], &["resetpass", ">other"]] {
-        assert!(!accepts(words, Some(&hash)), "{words:?}");
-    }
-    assert!(accepts(&["-@admin"], None) && !accepts(&[">first"], None));
+fn only_the_rule_revoke_ends_logins_and_its_count_is_not_shown() {
+    assert_eq!(user("on >a off resetpass reset").revocations(), 0);
+    let revoked = user("revoke reset revoke on");
+    assert_eq!((revoked.revocations(), line(&revoked)), (2, line(&user("on"))));
+    assert_eq!(revoked.restoring_rules(), user("on").restoring_rules());
+    assert!(error("revocations=0").ends_with("Syntax error"));
 }
 
 #[test]

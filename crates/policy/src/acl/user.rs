@@ -33,6 +33,7 @@ pub struct User {
     namespace: Option<Arc<str>>,
     enabled: bool,
     levels: ChosenLevels,
+    revocations: u64,
     /// Only shown: `RESTORE` always checks its payload. `None` for a `default` that never had the rule.
     sanitize_payload: Option<bool>,
     pub(super) credentials: Credentials,
@@ -54,6 +55,7 @@ impl User {
             namespace: None,
             enabled: false,
             levels: ChosenLevels::default(),
+            revocations: 0,
             sanitize_payload: None,
             credentials: Credentials::default(),
             keys: Patterns::default(),
@@ -90,7 +92,12 @@ impl User {
         &self.name
     }
 
-    /// Whether the user is `on`. Connections of a user that is `off` go on, but no new one logs in.
+    /// Changes whenever open connections must prove their login again. A count, because a server may miss versions.
+    pub fn revocations(&self) -> u64 {
+        self.revocations
+    }
+
+    /// Whether the user is `on`. No connection logs in as a user that is `off`.
     pub fn is_enabled(&self) -> bool {
         self.enabled
     }
@@ -299,7 +306,12 @@ impl User {
             Rule::Namespace(name) => self.namespace = Some(Arc::clone(name)),
             Rule::ReadLevel(level) => self.levels.read = *level,
             Rule::WriteLevel(level) => self.levels.write = *level,
-            Rule::Reset => *self = User { namespace: self.namespace.take(), ..User::new(&self.name) },
+            Rule::Revoke => self.revocations = self.revocations.wrapping_add(1),
+            Rule::Revocations(count) => self.revocations = *count,
+            Rule::Reset => {
+                let (namespace, revocations) = (self.namespace.take(), self.revocations);
+                *self = User { namespace, revocations, ..User::new(&self.name) };
+            }
             Rule::Nothing => {}
         }
         Ok(())
@@ -340,7 +352,7 @@ impl User {
         if self.channels.all { vec![b"&*".to_vec()] } else { patterns.collect() }
     }
 
-    /// The rules that make this user from one without flags. They do not depend on a server.
+    /// The rules that make this user from one without flags, except for its revocations. They do not depend on a server.
     pub(super) fn stored_rules(&self) -> Vec<Vec<u8>> {
         let Credentials { nopass, passwords, startup } = &self.credentials;
         let mut words = self.flags(*nopass);
@@ -389,15 +401,6 @@ impl User {
     pub fn rights_line(&self) -> Vec<u8> {
         let without_secrets = User { credentials: Credentials::default(), ..self.clone() };
         [vec![b"user".to_vec(), self.name.to_vec()], without_secrets.stored_rules()].concat().join(&b' ')
-    }
-
-    /// Whether this user accepts every password or certificate that logs in `earlier`.
-    pub fn accepts_logins_of(&self, earlier: &User, startup: Option<&PasswordHash>) -> bool {
-        if earlier.accepts_certificate() {
-            return self.accepts_certificate();
-        }
-        let has_all = || earlier.credentials.hashes(startup).all(|hash| self.has_password(&hash, startup));
-        self.enabled && (self.is_nopass(startup) || !earlier.is_nopass(startup) && has_all())
     }
 
     /// Reads a line of `ACL LIST`.

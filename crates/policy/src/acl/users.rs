@@ -206,7 +206,8 @@ fn read_user(name: &str, rules: &str) -> Result<User, &'static str> {
 impl Serialize for Users {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_map(self.iter().map(|user| {
-            let words: Vec<String> = user.stored_rules().iter().map(|word| escape(word)).collect();
+            let count = (user.revocations() > 0).then(|| Rule::Revocations(user.revocations()).shown());
+            let words: Vec<String> = user.stored_rules().iter().chain(&count).map(|word| escape(word)).collect();
             (escape(user.name()), words.join(" "))
         }))
     }

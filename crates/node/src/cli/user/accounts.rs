@@ -1,9 +1,13 @@
 //! Reads and changes users through one connection.
 
-use crate::out::CommandResult;
-use clockwise_admin::{client::Client, error::Error, view::PolicyView};
+use super::secret::NewPassword;
+use crate::{flags::ReportFlags, out::CommandResult};
+use clockwise_admin::{Credentials, client::{Client, connect}, error::Error, view::PolicyView};
 use clockwise_policy::User;
 use clockwise_wire::resp::Reply;
+
+/// The rule that closes the connections whose login the user does not accept any more.
+pub(super) const REVOKE: &str = "revoke";
 
 /// A user, as `ACL LIST` shows it.
 pub(super) struct Account {
@@ -37,9 +41,11 @@ impl Accounts {
         Accounts { client }
     }
 
-    /// The address of the server.
-    pub(super) fn address(&self) -> &str {
-        self.client.address()
+    /// Goes on with a new connection to the same server, as this user.
+    pub(super) fn log_in(&mut self, name: &str, password: &NewPassword, flags: &ReportFlags) -> CommandResult<()> {
+        let (user, password) = (Some(name.to_owned()), Some(password.text.clone()));
+        self.client = connect(self.client.address(), &Credentials { user, password, ..flags.server.credentials()? })?;
+        Ok(())
     }
 
     pub(super) fn list(&mut self) -> CommandResult<Vec<Account>> {
@@ -76,6 +82,19 @@ impl Accounts {
     pub(super) fn set(&mut self, name: &str, rules: &[String]) -> CommandResult<()> {
         let words = ["ACL", "SETUSER", name].into_iter().chain(rules.iter().map(String::as_str));
         self.call(&words.collect::<Vec<_>>()).map(drop)
+    }
+
+    /// Applies the rules, leaves the user no other password, and closes the connections of the others.
+    pub(super) fn replace_passwords(&mut self, name: &str, rules: &[String], password: Option<&NewPassword>, flags: &ReportFlags) -> CommandResult<()> {
+        let is_own = self.is_logged_in_as(name).unwrap_or(false);
+        let mut rules = [rules, &["resetpass".to_owned(), REVOKE.to_owned()]].concat();
+        rules.extend(password.map(NewPassword::rule));
+        self.set(name, &rules)?;
+        if let Some(password) = password.filter(|_| is_own) {
+            // An error must not keep the password from being shown. The report warns that it could not ask.
+            let _ = self.log_in(name, password, flags);
+        }
+        Ok(())
     }
 
     pub(super) fn remove(&mut self, name: &str) -> CommandResult<()> {

@@ -1,7 +1,7 @@
 //! `user secure` and `user reset-admin`: the first administrator, and the way back in.
 
 use super::{
-    accounts::Accounts,
+    accounts::{Accounts, REVOKE},
     pages::Report,
     parse_name,
     secret::{NewPassword, PasswordSource},
@@ -92,16 +92,14 @@ fn lower_default(
     password: Option<&NewPassword>,
 ) -> CommandResult<()> {
     if let Some(password) = password {
-        let (user, password) = (Some(ADMIN.to_owned()), Some(password.text.clone()));
-        let credentials = Credentials { user, password, ..report.server.credentials()? };
-        *accounts = Accounts::new(connect(accounts.address(), &credentials)?);
+        accounts.log_in(ADMIN, password, report)?;
     }
     accounts.set(DEFAULT, &Role::Write.rules(ALL_KEYS))
 }
 
 /// The rules of an administrator who has only this password.
 fn administrator_rules(password: &NewPassword) -> Vec<String> {
-    let mut rules = vec!["on".to_owned(), "resetpass".to_owned(), password.rule()];
+    let mut rules = vec!["on".to_owned(), "resetpass".to_owned(), password.rule(), REVOKE.to_owned()];
     rules.extend(Role::Admin.rules(ALL_KEYS));
     rules
 }

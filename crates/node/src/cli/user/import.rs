@@ -1,7 +1,7 @@
 //! `user import`: creates the users of a Redis. The whole file is checked before the first change.
 
 use super::{
-    accounts::{Account, Accounts},
+    accounts::{Account, Accounts, REVOKE},
     pages::warn_of_lacking,
     parse_name,
 };
@@ -198,6 +198,7 @@ impl ImportUsers {
             }
             Some(_) if !self.replace => "it exists with other rules or passwords: give --replace or --rename",
             _ => {
+                all.push(REVOKE.to_owned());
                 let Err(error) = accounts.set(name, &all) else { return Ok(None) };
                 let refusal =
                     error.downcast_ref::<Error>().and_then(|error| error.reply()?.strip_prefix("ERR "));

@@ -13,7 +13,7 @@ use crate::{
     flags::{ReportFlags, parse_namespace},
     out::CommandResult,
 };
-use accounts::{Account, Accounts};
+use accounts::{Account, Accounts, REVOKE};
 use administrator::{ResetAdmin, Secure};
 use clap::{
     Args, Subcommand,
@@ -41,7 +41,7 @@ enum UserCommand {
     Add(Add),
     /// Create the users of a Redis from its ACL file, its redis.conf or the output of ACL LIST
     Import(import::ImportUsers),
-    /// Change the levels of a user
+    /// Change the levels of a user, or switch it off or on
     Set(SetUser),
     /// Remove a user, and close that user's connections
     Remove(Named),
@@ -98,7 +98,7 @@ struct Add {
 #[derive(Args)]
 #[command(
     after_help = "To change a password without a failed request: add one, move the applications to it, then run the command \
-                  with --drop-old. Open connections stay logged in."
+                  with --drop-old. Connections that have logged in with a dropped password are closed."
 )]
 struct Rotate {
     /// Add no password, and keep only the newest one
@@ -225,9 +225,12 @@ impl Add {
                 .map(|pattern| format!("&{pattern}")),
         );
         rules.extend((!exists).then(|| "on".to_owned()));
-        rules.extend((exists && (certificate_only || wants_password)).then(|| "resetpass".to_owned()));
-        rules.extend(password.iter().map(|password| password.rule()));
-        accounts.set(&name, &rules)?;
+        if exists && (certificate_only || wants_password) {
+            accounts.replace_passwords(&name, &rules, password.as_ref(), &report)?;
+        } else {
+            rules.extend(password.iter().map(|password| password.rule()));
+            accounts.set(&name, &rules)?;
+        }
         let on = if keys.is_empty() { String::new() } else { format!(" on the keys {}", keys.join(" ")) };
         let on = on + &namespace.map(|name| format!(" in the namespace {name}")).unwrap_or_default();
         let text = format!(
@@ -253,9 +256,9 @@ impl Rotate {
         if drop_old {
             let newest = hashes.last().ok_or_else(|| format!("the user {name} has no password"))?;
             // A single password may be the start-up password, whose hash must not enter the policy.
-            if hashes.len() > 1 {
-                accounts.set(&name, &["resetpass".to_owned(), format!("#{newest}")])?;
-            }
+            let mut rules = if hashes.len() > 1 { vec!["resetpass".to_owned(), format!("#{newest}")] } else { Vec::new() };
+            rules.push(REVOKE.to_owned());
+            accounts.set(&name, &rules)?;
             let text = format!("the user {name} has only the newest password: {} dropped", hashes.len() - 1);
             return Report { name: &name, text, password: None }.print(&report, &mut accounts);
         }
@@ -267,17 +270,15 @@ impl Rotate {
             .into());
         }
         let password = source.read_for(user.namespace())?;
-        let mut rules = Vec::new();
         if replace {
-            rules.push("resetpass".to_owned());
-        } else if hashes.contains(&password.hash()) {
+            accounts.replace_passwords(&name, &[], Some(&password), &report)?;
+        } else {
             // The newest password must be the last one.
-            rules.push(format!("!{}", password.hash()));
+            let again = hashes.contains(&password.hash()).then(|| format!("!{}", password.hash()));
+            accounts.set(&name, &Vec::from_iter(again.into_iter().chain([password.rule()])))?;
         }
-        rules.push(password.rule());
-        accounts.set(&name, &rules)?;
         let text = match replace {
-            true => format!("the user {name} has a new password, and no other"),
+            true => format!("the user {name} has a new password. The others are dropped, and their connections closed"),
             false => format!(
                 "the user {name} has a further password. When all applications use it: clockwise user password {name} --drop-old"
             ),

@@ -1,6 +1,6 @@
-//! `user set`: the levels of a user.
+//! `user set`: the levels of a user, and whether it is on.
 
-use super::{Named, accounts::Accounts, pages::Report};
+use super::{Named, accounts::{Accounts, REVOKE}, pages::Report};
 use crate::out::CommandResult;
 use clap::{ArgGroup, Args};
 use clockwise_core::protocol::request::Level;
@@ -31,23 +31,31 @@ impl LevelFlags {
 }
 
 #[derive(Args)]
-#[command(group = ArgGroup::new("change").args(["read_level", "write_level"]).required(true).multiple(true))]
+#[command(group = ArgGroup::new("change").args(["read_level", "write_level", "on", "off"]).required(true).multiple(true))]
 pub(super) struct SetUser {
     #[command(flatten)]
     levels: LevelFlags,
+    /// Forbid logins, and close the user's connections at all servers
+    #[arg(long)]
+    off: bool,
+    /// Allow logins again
+    #[arg(long, conflicts_with = "off")]
+    on: bool,
     #[command(flatten)]
     target: Named,
 }
 
 impl SetUser {
     pub(super) fn run(self) -> CommandResult<()> {
-        let SetUser { levels, target: Named { name, report } } = self;
+        let SetUser { levels, off, on, target: Named { name, report } } = self;
         let mut accounts = Accounts::new(report.server.connect()?);
         // `ACL SETUSER` would create a user whose name is misspelt.
         accounts.get(&name)?;
-        let rules = levels.rules();
-        accounts.set(&name, &rules)?;
+        let mut rules = levels.rules();
+        rules.extend(on.then(|| "on".to_owned()).or(off.then(|| "off".to_owned())));
         let text = format!("the user {name} is changed: {}", rules.join(" "));
+        rules.extend(off.then(|| REVOKE.to_owned()));
+        accounts.set(&name, &rules)?;
         Report { name: &name, text, password: None }.print(&report, &mut accounts)
     }
 }

@@ -92,7 +92,7 @@ impl Logins {
         users.with_password(&hash).or(fallback)
     }
 
-    /// Whether a password logs the user in. The caller has a turn from the throttle.
+    /// Whether a password logs the user in. For a password that is not proven yet, the caller has a turn from the throttle.
     pub(crate) fn accepts(&self, user: &User, password: &PasswordHash, address: IpAddr) -> bool {
         let is_right = match user.is_nopass(self.startup()) {
             // Where `nopass` does not hold, clients go on with the start-up password.

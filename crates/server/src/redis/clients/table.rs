@@ -178,6 +178,10 @@ impl Clients {
         for connection in self.connections.keys() {
             self.with(driver, connection, |handler| {
                 handler.follow_policy();
+                // An element may arrive before the next tick closes the connection.
+                if handler.client.session.login.is_revoked() && handler.client.blocking_pop().is_some() {
+                    return blocking::send_away(handler);
+                }
                 // Other clients get the error with their next command.
                 let Some(text) = handler.client.session.login.namespace_error() else { return };
                 if !blocking::interrupt(handler, Reply::Error(text.clone().into()))

@@ -142,7 +142,7 @@ pub(super) fn log_in(
     if user.is_err() && is_for_namespace {
         client.session.login.require_credentials();
     }
-    client.session.login.log_in(user?, &policy, shared);
+    client.session.login.log_in(user?, Some(PasswordHash::of(password)), &policy, shared);
     client.follow_namespace(shared);
     Ok(())
 }

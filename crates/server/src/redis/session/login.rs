@@ -14,7 +14,7 @@ use bytes::Bytes;
 use clockwise_admin::view::Traffic;
 use clockwise_commands::{KeyFilter, Topic, find};
 use clockwise_core::records::key::Database;
-use clockwise_policy::{ClusterPolicy, KeyAccess, User};
+use clockwise_policy::{ClusterPolicy, KeyAccess, PasswordHash, User};
 use clockwise_wire::resp::Args;
 use std::{net::IpAddr, sync::Arc};
 
@@ -30,17 +30,19 @@ const SERVER_ERRORS: &str = "APPLIED BADCONTEXT BUSYKEY CLUSTERDOWN DAMAGED DISK
 enum Proof {
     /// It has not logged in. It acts as `default` only while that user needs no password.
     None,
-    /// `default` needed no password when the connection began. As in Redis, a later password does not log it out.
+    /// `default` needed no password when the connection began. As in Redis, a later password alone does not log it out.
     Implicit,
     /// It has not logged in, and must do so even if `default` needs no password: it is meant for a namespace.
     Required,
     /// It has come through the port of a namespace.
     Port,
-    /// A password or a certificate.
-    Credentials,
+    /// The password with this hash.
+    Password(PasswordHash),
+    /// A client certificate.
+    Certificate,
     /// The cluster secret. The policy does not apply.
     ClusterSecret,
-    /// The user was deleted.
+    /// The user was deleted, or has revoked the login.
     Revoked,
 }
 
@@ -193,15 +195,16 @@ impl Login {
         self.namespace().is_none_or(|own| user.namespace() == Some(own))
     }
 
-    /// Makes the connection a user whose password or certificate was checked just now.
-    pub(crate) fn log_in(&mut self, user: Arc<User>, policy: &ClusterPolicy, shared: &Shared) {
+    /// Makes the connection a user whose password, or else certificate, was checked just now.
+    pub(crate) fn log_in(&mut self, user: Arc<User>, password: Option<PasswordHash>, policy: &ClusterPolicy, shared: &Shared) {
         assert!(self.may_become(&user), "the caller has checked the namespace");
         if !self.is_confined() && !self.is_at_sentinel {
             self.tenancy =
                 user.namespace().map(|name| Box::new(Tenancy::new(name, Entrance::Login, policy, shared)));
         }
         // `user` is at least as new as `seen`, so the next comparison with the policy notices any later edit.
-        (self.user, self.proof, self.is_provisional) = (user, Proof::Credentials, !self.seen.is_current);
+        (self.user, self.is_provisional) = (user, !self.seen.is_current);
+        self.proof = password.map_or(Proof::Certificate, Proof::Password);
         self.derive(true);
     }
 
@@ -225,7 +228,7 @@ impl Login {
             .by_certificate(&policy.users, name.as_bytes())
             .filter(|user| self.may_become(user))
         {
-            Some(user) => self.log_in(user, &policy, shared),
+            Some(user) => self.log_in(user, None, &policy, shared),
             None if !self.seen.is_current => self.certificate_name = Some(name),
             None => {}
         }
@@ -270,11 +273,14 @@ impl Login {
         let user = policy.users.get(self.user.name()).filter(|user| !policy.has_deleted(user.name(), since));
         let user = user.filter(|user| self.keeps_namespace_as(user));
         let is_open = shared.logins.anonymous(&policy.users, self.address).is_some();
-        let accepts_again = |user: &User| user.accepts_logins_of(&self.user, shared.logins.startup());
+        let is_revoked = user.is_some_and(|user| user.revocations() != self.user.revocations());
+        let must_prove = is_revoked || self.is_provisional;
         self.proof = match (self.proof, user) {
             (_, None) => Proof::Revoked,
             (Proof::Implicit, _) if self.is_provisional && !is_open => Proof::None,
-            (Proof::Credentials, Some(user)) if self.is_provisional && !accepts_again(user) => Proof::Revoked,
+            (Proof::Implicit, _) if is_revoked && !is_open => Proof::Revoked,
+            (Proof::Password(hash), Some(user)) if must_prove && !shared.logins.accepts(user, &hash, self.address) => Proof::Revoked,
+            (Proof::Certificate, Some(user)) if must_prove && !user.accepts_certificate() => Proof::Revoked,
             (proof, _) => proof,
         };
         self.is_provisional &= !self.seen.is_current;
@@ -328,6 +334,11 @@ impl Login {
     #[inline]
     pub(crate) fn is_authenticated(&self) -> bool {
         self.is_authenticated
+    }
+
+    /// Whether the connection must be closed.
+    pub(crate) fn is_revoked(&self) -> bool {
+        self.proof == Proof::Revoked
     }
 
     /// Whether the connection may send the commands of its port.
