@@ -29,7 +29,6 @@ pub(crate) fn families(
     families.extend(members(status));
     families.extend(status.tls.iter().flat_map(tls));
     families.extend(super::link_metrics::families(status));
-    families.extend(super::namespace_metrics::families(&status.namespaces));
     families.extend(policy(status));
     families.extend(autoscale(scaling));
     families.extend(process_families(status.uptime_ms));

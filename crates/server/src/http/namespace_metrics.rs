@@ -9,14 +9,12 @@ fn gauge(value: u64) -> SampleValue {
     SampleValue::Gauge(value as f64)
 }
 
-fn family(namespaces: &[NamespaceUsage], name: &'static str, help: &'static str, value: &ValueOf) -> Family {
-    let sample = |usage: &NamespaceUsage| Some(Sample::new([("name", &usage.name)], value(usage)?));
-    Family::new(name, help, namespaces.iter().filter_map(sample))
-}
-
-/// What the users of one namespace must not learn of another.
-pub(super) fn for_monitors(namespaces: &[NamespaceUsage]) -> [Family; 4] {
-    let family = |name, help, value: &ValueOf| family(namespaces, name, help, value);
+/// These name namespaces, so they need a login.
+pub(super) fn families(namespaces: &[NamespaceUsage]) -> [Family; 9] {
+    let family = |name, help, value: &ValueOf| {
+        let sample = |usage: &NamespaceUsage| Some(Sample::new([("name", &usage.name)], value(usage)?));
+        Family::new(name, help, namespaces.iter().filter_map(sample))
+    };
     [
         family("namespace_cpu", "CPU time of this server for a namespace", &|it| {
             Some(SampleValue::Seconds(it.cpu_us as f64 / 1e6))
@@ -31,13 +29,6 @@ pub(super) fn for_monitors(namespaces: &[NamespaceUsage]) -> [Family; 4] {
         family("namespace_evicts_any_key", "1 if a namespace may evict any key for its limit", &|it| {
             Some(gauge(it.evicts_any_key.into()))
         }),
-    ]
-}
-
-/// The metrics that need no login.
-pub(super) fn families(namespaces: &[NamespaceUsage]) -> [Family; 5] {
-    let family = |name, help, value: &ValueOf| family(namespaces, name, help, value);
-    [
         family("namespace_keys", "Keys in this server's copy of a namespace", &|it| Some(gauge(it.keys))),
         family("namespace_used", "The size of that copy, as the limit counts it", &|it| {
             Some(gauge(it.bytes))

@@ -104,7 +104,7 @@ async fn metrics(State(served): State<Backend>, head: Parts) -> Response {
     if let Some(usage) = served.reports().map(|it| it.own_usage()).filter(|it| !it.is_empty())
         && guard::may_list_namespaces(&*served, &head).await
     {
-        families.extend(namespace_metrics::for_monitors(&usage));
+        families.extend(namespace_metrics::families(&usage));
     }
     let (kind, text) = if plain_text::is_requested(&head.headers) {
         (plain_text::CONTENT_TYPE, plain_text::encode(&families))

@@ -10,8 +10,6 @@ use serde_json::json;
 
 /// Part of every name and value outside of the namespace `app`.
 const MARK: &str = "foreign";
-/// What `/metrics` tells anyone about a namespace.
-const PUBLIC: [&str; 5] = ["keys", "used_bytes", "limit_bytes", "commands_total", "evicted_keys_total"];
 
 /// A request for each described operation, and one for each of its parameters that lead to another keyspace or server.
 fn all_requests() -> Vec<String> {
@@ -60,13 +58,7 @@ fn no_route_shows_a_team_more_of_another_keyspace_than_the_public_metrics() {
 
     let team = login("app", &namespace_password("app"));
     let reveals = |request: &str, headers: &[&str]| {
-        let is_public =
-            |line: &str| PUBLIC.iter().any(|it| line.starts_with(&format!("clockwise_namespace_{it}{{")));
-        send(cluster.http(0), request, headers)
-            .response
-            .body
-            .lines()
-            .any(|line| line.contains(MARK) && !is_public(line))
+        send(cluster.http(0), request, headers).response.body.contains(MARK)
     };
     let requests = all_requests();
     for request in &requests {

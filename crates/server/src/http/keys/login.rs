@@ -88,7 +88,7 @@ impl Login {
         Ok(Login { user, address, policy })
     }
 
-    /// The user of a request that needs none. Credentials that name no user may be meant for a proxy, and are no failed login.
+    /// The user of a request that needs none. Credentials with an unknown name may be meant for a proxy, and are no failed login.
     pub(in crate::http) async fn optional(
         keys: &dyn KeyService,
         head: &Parts,
@@ -97,13 +97,14 @@ impl Login {
         let users = &keys.known_policy().users;
         let given =
             head.headers.get(header::AUTHORIZATION).and_then(|it| Authorization::parse(it.as_bytes()));
-        if let Some(Authorization { name: Some(name), password }) = given
-            && users.get(&name).is_some()
-        {
-            return timeout(OPTIONAL_WAIT, keys.log_in(&name, &password, state.remote)).await.ok()?.ok();
-        }
         let certificate = head.extensions.get::<CertificateName>().map(|name| &*name.0);
-        keys.log_in_without_password(users, certificate, state.remote)
+        let implied = keys.log_in_without_password(users, certificate, state.remote);
+        let (name, password) = match &given {
+            Some(Authorization { name: Some(name), password }) if users.get(name).is_some() => (&name[..], password),
+            Some(Authorization { name: None, password }) if implied.is_none() => (DEFAULT_USER, password),
+            _ => return implied,
+        };
+        timeout(OPTIONAL_WAIT, keys.log_in(name, password, state.remote)).await.ok()?.ok()
     }
 
     pub(in crate::http) fn user(&self) -> &Arc<User> {
