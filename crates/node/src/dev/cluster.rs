@@ -249,11 +249,11 @@ pub(super) fn connect(plan: &DevPlan, server: &ServerProcess) -> CommandResult<C
     Ok(Client::open(&address(server), &plan.credentials(), REQUEST_TIMEOUT)?)
 }
 
-/// Whether a Sentinel says that it names no master for the namespace. False if it demands a login.
+/// Whether a Sentinel says that it names no master for the namespace. False if it refuses the login.
 fn lacks_master(plan: &DevPlan, sentinel: SocketAddr, name: &str) -> bool {
     // The Sentinel port does not know `CW.PROVE`.
-    let anonymous = Credentials { secrets: Vec::new(), password: None, ..plan.credentials() };
-    let client = Client::open(&sentinel.to_string(), &anonymous, REQUEST_TIMEOUT);
+    let credentials = Credentials { secrets: Vec::new(), ..plan.credentials() };
+    let client = Client::open(&sentinel.to_string(), &credentials, REQUEST_TIMEOUT);
     // Unlike `SENTINEL`, `INFO` causes no nomination (rule R85).
     let info = client.and_then(|mut client| client.call_words(&["INFO", "sentinel"]));
     info.is_ok_and(|info| {

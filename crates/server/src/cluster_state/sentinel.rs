@@ -62,6 +62,19 @@ pub(crate) fn switch_event(name: &str, old: &Endpoint, new: &Endpoint) -> String
     format!("{name} {} {} {} {}", old.host, old.port, new.host, new.port)
 }
 
+/// The message of any event, as a subscriber gets it that `sees` only some names. Some libraries subscribe without a login or a
+/// question, and ask again after any event. So an event loses its name, but is not left out.
+pub(crate) fn event_for(message: &[u8], sees: impl FnOnce(&str) -> bool) -> String {
+    let message = String::from_utf8_lossy(message);
+    let mut words: Vec<&str> = message.split(' ').collect();
+    // The name comes first in a switch. In the other events, only the master's host and port follow it.
+    let at = words.iter().position(|word| *word == "@").map_or(0, |sign| sign + 1);
+    if let Some(name) = words.get_mut(at).filter(|name| !sees(name)) {
+        *name = "(redacted)";
+    }
+    words.join(" ")
+}
+
 /// The address that a connection was given for a name.
 #[derive(Debug)]
 pub(crate) struct NamedMaster {
@@ -138,6 +151,11 @@ impl SentinelBoard {
     /// The master of a keyspace in which this server reports the role `slave`.
     pub(crate) fn replica_of(&self, namespace: Option<&str>) -> Option<Endpoint> {
         self.directory.get().replica_of.get(namespace.unwrap_or(SHARDED_NAME)).cloned()
+    }
+
+    /// The name, if a keyspace or an alias has it.
+    pub(crate) fn known_name(&self, name: &[u8]) -> Option<Arc<str>> {
+        self.directory.get().masters.get_key_value(str::from_utf8(name).ok()?).map(|(name, _)| Arc::clone(name))
     }
 
     /// The event that corrects an earlier answer, if the master has changed since.

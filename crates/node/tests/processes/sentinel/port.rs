@@ -1,7 +1,7 @@
 //! The commands, logins and limits of the Sentinel port.
 
 use super::{agreed, app_port, named, sentinel_port, sentinels, words};
-use crate::harness::{Client, add_namespace, wait_until};
+use crate::harness::{Client, add_namespace, http, namespace_client, wait_until};
 use std::io::Write;
 
 /// Sends each command, and looks for a part of its reply. The form is `command => part; …`.
@@ -67,6 +67,64 @@ fn strangers_get_answers_within_small_limits() {
     assert_eq!((0..12).map(|_| words(&client.reply())).collect::<Vec<_>>()[11], "subscribe m 13");
     expect(&mut client, "PING => pong; SENTINEL masters => Can't execute");
     assert!((0..100).any(|at| words(&client.say(&format!("SUBSCRIBE {at:01000}"))).contains("too many subscriptions")));
+}
+
+#[test]
+fn a_stranger_learns_no_name_and_a_namespace_only_its_own() {
+    let cluster = sentinels(1, &[]);
+    let mut admin = Client::connect(cluster.plain(0));
+    for name in ["app", "jobs"] {
+        add_namespace(cluster.plain(0), name);
+        wait_until("the namespace is named", || named(&cluster, 0, name).is_some());
+    }
+    expect(&mut admin, "ACL SETUSER default >secret => OK");
+    for (first, names) in [
+        ("PING", "default"),
+        ("SENTINEL get-master-addr-by-name jobs", "default jobs"),
+        ("AUTH app cwns_app", "app default mymaster"),
+        ("AUTH secret", "app default jobs mymaster"),
+    ] {
+        let mut client = Client::connect(sentinel_port(&cluster, 0));
+        client.say(first);
+        for command in ["SENTINEL masters", "ROLE", "INFO"] {
+            let reply = words(&client.say(command));
+            let told = ["app", "default", "jobs", "mymaster"].into_iter().filter(|name| reply.contains(name));
+            assert_eq!(Vec::from_iter(told).join(" "), names, "{first}; {command}: {reply}");
+        }
+    }
+    assert_eq!(named(&cluster, 0, "app"), Some(app_port(&cluster, 0)));
+    let metrics = |headers| http::get(cluster.http(0), "/metrics", headers).body;
+    expect(&mut namespace_client(cluster.plain(0), "jobs"), "SET k v => OK");
+    wait_until("a login shows the name", || metrics(&["Authorization: Bearer secret"]).contains("jobs"));
+    assert!(metrics(&[]).contains("clockwise_commands") && !metrics(&[]).contains("jobs"));
+}
+
+#[test]
+#[ignore = "long: waits for a failover"]
+fn events_name_a_namespace_only_to_those_who_may_know_it() {
+    let mut cluster = sentinels(3, &[]);
+    add_namespace(cluster.plain(0), "app");
+    let master = agreed(&cluster, &[0, 1, 2]);
+    let other = (master + 1) % 3;
+    expect(&mut Client::connect(cluster.plain(other)), "ACL SETUSER default >secret => OK");
+    let subscribers = ["PING", "SENTINEL get-master-addr-by-name app", "AUTH app cwns_app"].map(|first| {
+        let mut client = Client::connect(sentinel_port(&cluster, other));
+        client.say(first);
+        expect(&mut client, "SUBSCRIBE +switch-master => subscribe");
+        expect(&mut client, "PSUBSCRIBE +sd* => psubscribe");
+        client
+    });
+    let old = app_port(&cluster, master).port().to_string();
+    cluster.kill(master);
+    for (mut client, names) in subscribers.into_iter().zip(["(redacted) (redacted)", "app (redacted)", "app mymaster"]) {
+        // A switch and its `+sdown`, for the namespace and then for its alias.
+        let events = std::iter::repeat_with(|| words(&client.reply())).filter(|event| event.contains(&old));
+        let events: Vec<String> = events.take(4).collect();
+        for (pair, name) in events.chunks(2).zip(names.split(' ')) {
+            assert!(pair[0].starts_with(&format!("message +switch-master {name} 127")), "{events:?}");
+            assert!(pair[1].contains(&format!(" @ {name} 127")), "{events:?}");
+        }
+    }
 }
 
 #[test]

@@ -11,7 +11,7 @@ use crate::{clock::Clock, settings::Settings};
 use clockwise_policy::{ClusterPolicy, DEFAULT_USER, PasswordHash, User, Users};
 use clockwise_wire::namespace::PASSWORD_PREFIX;
 use std::{
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     sync::Arc,
     time::Duration,
 };
@@ -62,6 +62,11 @@ impl Logins {
     pub(crate) fn is_nopass(&self, user: &User, address: IpAddr) -> bool {
         let is_shut_out = || user.name() == DEFAULT_USER && !address.to_canonical().is_loopback();
         user.is_nopass(self.startup()) && !(self.is_protected && is_shut_out())
+    }
+
+    /// Whether no client at all is `default` without a login.
+    pub(crate) fn has_password(&self, users: &Users) -> bool {
+        self.anonymous(users, Ipv4Addr::LOCALHOST.into()).is_none()
     }
 
     /// The user of a client that has not logged in: `default`, if it is on and needs no password.
@@ -168,8 +173,8 @@ mod tests {
     use super::*;
     use clockwise_policy::Rules;
 
-    const LOCAL: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
-    const REMOTE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 1));
+    const LOCAL: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+    const REMOTE: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 
     fn logins(password: Option<&str>, insecure: bool) -> Logins {
         let mut settings = Settings::default();

@@ -34,7 +34,7 @@ pub(super) fn parse(
 ) -> Result<SentinelStep, WireError> {
     let is_sentinel = args.get(0).is_some_and(|name| name.eq_ignore_ascii_case(b"sentinel"));
     let spec = if is_sentinel { &SENTINEL } else { resolve(args)? };
-    let (replies, subscriber) = (SentinelReplies::new(shared), client.subscriber.as_ref());
+    let subscriber = client.subscriber.as_ref();
     let reply = match spec.name {
         // Lettuce asks only the first Sentinel whose handshake succeeds. Other libraries treat this code as a failed connection.
         "hello" if shared.sentinel.is_cut_off_from_all() => {
@@ -57,6 +57,12 @@ pub(super) fn parse(
         "sentinel" => {
             let query = SentinelQuery::parse(args)?;
             shared.sentinel.note_use();
+            if let SentinelQuery::About(_, name) = query
+                && let Some(name) = shared.sentinel.known_name(name)
+            {
+                client.session.login.note_master(name);
+            }
+            let replies = SentinelReplies::new(shared, &client.session.login);
             if let Some(named) = replies.address(query) {
                 client.named_master = Some(Box::new(named));
             }
@@ -68,8 +74,8 @@ pub(super) fn parse(
         }
         // rueidis sends this on every connection. The port has no keys to track.
         "client|tracking" => Reply::Simple("OK".into()),
-        "role" => replies.role(),
-        "info" => replies.info(&args.iter().skip(1).collect::<Vec<_>>()),
+        "role" => SentinelReplies::new(shared, &client.session.login).role(),
+        "info" => SentinelReplies::new(shared, &client.session.login).info(&args.iter().skip(1).collect::<Vec<_>>()),
         name => {
             let text = format!(
                 "ERR unknown command '{name}' on the Sentinel port: SENTINEL GET-MASTER-ADDR-BY-NAME names the port for data"

@@ -15,15 +15,16 @@ use std::sync::Arc;
 const UNKNOWN: &str = "ERR No such master with that name";
 const NO_MASTER: &str = "NOQUORUM this server names no master at present: ask another Sentinel";
 
-/// The answers of this server at one moment.
+/// The answers of this server to one connection, at one moment.
 pub(crate) struct SentinelReplies<'a> {
     shared: &'a Shared,
+    login: &'a Login,
     directory: Arc<MasterDirectory>,
 }
 
-impl SentinelReplies<'_> {
-    pub(crate) fn new(shared: &Shared) -> SentinelReplies<'_> {
-        SentinelReplies { shared, directory: shared.sentinel.directory.get() }
+impl<'a> SentinelReplies<'a> {
+    pub(crate) fn new(shared: &'a Shared, login: &'a Login) -> SentinelReplies<'a> {
+        SentinelReplies { shared, login, directory: shared.sentinel.directory.get() }
     }
 
     /// What keeps this server from answering a question about one name.
@@ -119,8 +120,10 @@ impl SentinelReplies<'_> {
         }
     }
 
+    /// The masters that the connection may learn of.
     fn named(&self) -> impl Iterator<Item = (&str, &Master)> {
-        self.directory.masters.iter().filter_map(|(name, master)| Some((&**name, self.usable(master).ok()?)))
+        let seen = self.directory.masters.iter().filter(|(name, _)| self.login.sees_master(name, self.shared));
+        seen.filter_map(|(name, master)| Some((&**name, self.usable(master).ok()?)))
     }
 
     fn others(&self) -> impl Iterator<Item = &(Endpoint, bool)> {

@@ -15,8 +15,8 @@ use clockwise_admin::view::Traffic;
 use clockwise_commands::{KeyFilter, Topic, find};
 use clockwise_core::records::key::Database;
 use clockwise_policy::{ClusterPolicy, KeyAccess, PasswordHash, User};
-use clockwise_wire::resp::Args;
-use std::{net::IpAddr, sync::Arc};
+use clockwise_wire::{namespace::SHARDED_NAME, resp::Args};
+use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
 /// The name that logs and `CLIENT LIST` show for a login by cluster secret.
 pub(crate) const CLUSTER_SECRET: &[u8] = b"(cluster-secret)";
@@ -71,6 +71,8 @@ pub(crate) struct Login {
     is_at_sentinel: bool,
     /// The port answers without a login, within the limits for unauthenticated clients.
     admits_unauthenticated: bool,
+    /// The masters that the connection has asked a Sentinel for. Only names that exist are kept.
+    asked_masters: BTreeSet<Arc<str>>,
     address: IpAddr,
     /// The name in the client's certificate, while an outdated policy lacks such a user.
     certificate_name: Option<Box<str>>,
@@ -107,6 +109,7 @@ impl Login {
             tenancy: None,
             is_at_sentinel: port == Port::Sentinel,
             admits_unauthenticated: port == Port::Sentinel && !shared.settings.sentinel_login,
+            asked_masters: BTreeSet::new(),
             address,
             certificate_name: None,
             seen,
@@ -193,6 +196,20 @@ impl Login {
     /// Whether the connection may learn of a user.
     pub(crate) fn sees(&self, user: &User) -> bool {
         self.namespace().is_none_or(|own| user.namespace() == Some(own))
+    }
+
+    /// Whether a Sentinel may tell the connection the name of a master.
+    pub(crate) fn sees_master(&self, name: &str, shared: &Shared) -> bool {
+        let alias = shared.settings.sentinel_aliases.iter().find(|(alias, _)| alias == name);
+        let keyspace = alias.map_or(name, |(_, target)| target);
+        keyspace == SHARDED_NAME
+            || self.asked_masters.contains(name)
+            || self.is_authenticated && self.user.namespace().is_none_or(|own| own == keyspace)
+    }
+
+    /// The connection has shown that it knows the name of this master.
+    pub(crate) fn note_master(&mut self, name: Arc<str>) {
+        self.asked_masters.insert(name);
     }
 
     /// Makes the connection a user whose password, or else certificate, was checked just now.
