@@ -10,6 +10,7 @@ use super::{
     time_slice::TimeSlice,
 };
 use crate::{
+    cluster_state::sentinel::{event_for, event_namespace},
     limits::{COPIED_MESSAGE_BYTES, SUBSCRIBER_OUTPUT_BYTES, SUBSCRIBER_STEPS},
     threads::MessageBatch,
     transport::Output,
@@ -32,6 +33,9 @@ impl PubSubClient<'_> {
             return;
         }
         let run = &batch.messages[recipient.run.clone()];
+        if batch.namespace == event_namespace() {
+            return run.iter().for_each(|(event, _)| self.offer_event(event, recipient, slice));
+        }
         let message = &run[0].0;
         // Only a user that may read a key learns its name.
         let is_hidden = |(database, key)| {
@@ -55,6 +59,12 @@ impl PubSubClient<'_> {
         if batch.publishers.is_some() {
             run.iter().for_each(|(_, receivers)| _ = receivers.fetch_add(copies, Relaxed));
         }
+    }
+
+    /// An event of the Sentinel port names only a master that the connection may learn of.
+    fn offer_event(&mut self, event: &Publication, recipient: &Recipient, slice: &mut TimeSlice) {
+        let message = event_for(&event.message, |name| self.session.login.sees_master(name, &self.driver.shared));
+        self.offer(&[(Publication { message: message.into(), ..event.clone() }, AtomicUsize::new(0))], recipient, slice);
     }
 
     /// Returns the number of copies of each message.
