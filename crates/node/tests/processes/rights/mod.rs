@@ -3,6 +3,7 @@
 mod audit_log;
 mod changed_users;
 pub mod every_command;
+mod user_commands;
 
 use crate::harness::{Pipe, TestCluster, eventually};
 use clockwise_wire::resp::Reply;
