@@ -33,9 +33,12 @@ fn a_document_keeps_its_bytes() {
 
 #[test]
 fn levels_and_revocations_keep_their_text() {
-    let golden = r#""carts":"on sanitize-payload read-level=one:sloppy write-level=2:strict -@all revocations=1""#;
+    let golden =
+        r#""carts":"on sanitize-payload read-level=one:sloppy write-level=2:strict -@all revocations=1""#;
     let mut policy = ClusterPolicy::default();
-    set_user("carts", &["on", "write-level=2:strict", "read-level=one", "revoke"]).apply(&mut policy, STAMP).unwrap();
+    set_user("carts", &["on", "write-level=2:strict", "read-level=one", "revoke"])
+        .apply(&mut policy, STAMP)
+        .unwrap();
     let bytes = Document::new(policy.clone()).unwrap().bytes().clone();
     assert!(String::from_utf8_lossy(&bytes).contains(golden), "{bytes:?}");
     assert_eq!(Document::decode(&bytes).unwrap().policy().users, policy.users);

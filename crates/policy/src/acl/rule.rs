@@ -101,7 +101,11 @@ impl Rule {
             return Ok(Rule::Startup(StartupPassword::AcceptedOrNoPass));
         }
         if let Some(count) = word.strip_prefix(REVOCATIONS) {
-            return str::from_utf8(count).ok().and_then(|it| it.parse().ok()).map(Rule::Revocations).ok_or(SYNTAX);
+            return str::from_utf8(count)
+                .ok()
+                .and_then(|it| it.parse().ok())
+                .map(Rule::Revocations)
+                .ok_or(SYNTAX);
         }
         Rule::parse(word)
     }
@@ -279,7 +283,9 @@ impl Rules {
     /// The reply to the client.
     pub fn check_levels(&self, replicas: usize) -> Result<(), String> {
         self.list.iter().try_for_each(|(rule, quoted)| match rule {
-            Rule::ReadLevel(Some(level)) | Rule::WriteLevel(Some(level)) if level.need.of(replicas) > replicas => {
+            Rule::ReadLevel(Some(level)) | Rule::WriteLevel(Some(level))
+                if level.need.of(replicas) > replicas =>
+            {
                 Err(rule_error(quoted, &format!("That is more than the {replicas} replicas that keys have")))
             }
             _ => Ok(()),

@@ -24,7 +24,8 @@ const LAST_ADMINISTRATOR: &str = "ERR This would leave no administrator: first c
 const SHARED_PASSWORD: &str = "ERR This password is taken: 'default' and the users of namespaces need passwords of \
     their own, because a password alone logs them in";
 
-const LEVELS_IN_NAMESPACE: &str = "ERR The user of a namespace cannot have levels, because all commands of a namespace are strict";
+const LEVELS_IN_NAMESPACE: &str =
+    "ERR The user of a namespace cannot have levels, because all commands of a namespace are strict";
 
 /// The users by name. `default` is always one of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -207,7 +208,8 @@ impl Serialize for Users {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_map(self.iter().map(|user| {
             let count = (user.revocations() > 0).then(|| Rule::Revocations(user.revocations()).shown());
-            let words: Vec<String> = user.stored_rules().iter().chain(&count).map(|word| escape(word)).collect();
+            let words: Vec<String> =
+                user.stored_rules().iter().chain(&count).map(|word| escape(word)).collect();
             (escape(user.name()), words.join(" "))
         }))
     }

@@ -161,6 +161,11 @@ impl PolicyCopy {
     pub(crate) fn publish(&self, record: PolicyRecord) {
         self.policy.set(record.policy());
         self.record.set(record);
+        self.review_logins();
+    }
+
+    /// Makes every connection check its login again.
+    pub(crate) fn review_logins(&self) {
         self.generation.fetch_add(1, Release);
         self.mailboxes.broadcast(|| ShardMessage::PolicyChanged);
     }

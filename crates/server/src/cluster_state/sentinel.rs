@@ -155,7 +155,11 @@ impl SentinelBoard {
 
     /// The name, if a keyspace or an alias has it.
     pub(crate) fn known_name(&self, name: &[u8]) -> Option<Arc<str>> {
-        self.directory.get().masters.get_key_value(str::from_utf8(name).ok()?).map(|(name, _)| Arc::clone(name))
+        self.directory
+            .get()
+            .masters
+            .get_key_value(str::from_utf8(name).ok()?)
+            .map(|(name, _)| Arc::clone(name))
     }
 
     /// The event that corrects an earlier answer, if the master has changed since.

@@ -16,7 +16,11 @@ pub(super) fn start_reload_thread(shared: &Arc<Shared>) -> io::Result<Thread> {
             thread::park_timeout(Duration::from_millis(RELOAD_FILES_MS));
             let Some(shared) = shared.upgrade().filter(|shared| !shared.lifecycle.stopping()) else { return };
             let _guard = shared.panic_guard("the reload thread");
+            let generation = shared.secrets.current().generation;
             shared.secrets.reload();
+            if shared.secrets.current().generation != generation {
+                shared.policy.review_logins();
+            }
             shared.logins.password_file.compare(&shared.settings);
             if let Some(tls) = &shared.tls {
                 tls.reload();

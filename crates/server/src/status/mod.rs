@@ -136,7 +136,8 @@ pub(crate) fn status(shared: &Shared) -> StatusView {
                 .iter()
                 .map(|(at, _)| at.to_string())
                 .collect(),
-            needs_login: shared.settings.sentinel_login || shared.logins.has_password(&shared.policy.current().users),
+            needs_login: shared.settings.sentinel_login
+                || shared.logins.has_password(&shared.policy.current().users),
         }),
         metrics: MetricsSnapshot {
             resident_bytes: Some(crate::process::memory().resident).filter(|bytes| *bytes > 0),

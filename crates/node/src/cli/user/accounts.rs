@@ -2,7 +2,12 @@
 
 use super::secret::NewPassword;
 use crate::{flags::ReportFlags, out::CommandResult};
-use clockwise_admin::{Credentials, client::{Client, connect}, error::Error, view::PolicyView};
+use clockwise_admin::{
+    Credentials,
+    client::{Client, connect},
+    error::Error,
+    view::PolicyView,
+};
 use clockwise_policy::User;
 use clockwise_wire::resp::Reply;
 
@@ -42,9 +47,15 @@ impl Accounts {
     }
 
     /// Goes on with a new connection to the same server, as this user.
-    pub(super) fn log_in(&mut self, name: &str, password: &NewPassword, flags: &ReportFlags) -> CommandResult<()> {
+    pub(super) fn log_in(
+        &mut self,
+        name: &str,
+        password: &NewPassword,
+        flags: &ReportFlags,
+    ) -> CommandResult<()> {
         let (user, password) = (Some(name.to_owned()), Some(password.text.clone()));
-        self.client = connect(self.client.address(), &Credentials { user, password, ..flags.server.credentials()? })?;
+        self.client =
+            connect(self.client.address(), &Credentials { user, password, ..flags.server.credentials()? })?;
         Ok(())
     }
 
@@ -85,7 +96,13 @@ impl Accounts {
     }
 
     /// Applies the rules, leaves the user no other password, and closes the connections of the others.
-    pub(super) fn replace_passwords(&mut self, name: &str, rules: &[String], password: Option<&NewPassword>, flags: &ReportFlags) -> CommandResult<()> {
+    pub(super) fn replace_passwords(
+        &mut self,
+        name: &str,
+        rules: &[String],
+        password: Option<&NewPassword>,
+        flags: &ReportFlags,
+    ) -> CommandResult<()> {
         let is_own = self.is_logged_in_as(name).unwrap_or(false);
         let mut rules = [rules, &["resetpass".to_owned(), REVOKE.to_owned()]].concat();
         rules.extend(password.map(NewPassword::rule));

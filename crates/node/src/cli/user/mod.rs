@@ -256,7 +256,11 @@ impl Rotate {
         if drop_old {
             let newest = hashes.last().ok_or_else(|| format!("the user {name} has no password"))?;
             // A single password may be the start-up password, whose hash must not enter the policy.
-            let mut rules = if hashes.len() > 1 { vec!["resetpass".to_owned(), format!("#{newest}")] } else { Vec::new() };
+            let mut rules = if hashes.len() > 1 {
+                vec!["resetpass".to_owned(), format!("#{newest}")]
+            } else {
+                Vec::new()
+            };
             rules.push(REVOKE.to_owned());
             accounts.set(&name, &rules)?;
             let text = format!("the user {name} has only the newest password: {} dropped", hashes.len() - 1);
@@ -278,7 +282,9 @@ impl Rotate {
             accounts.set(&name, &Vec::from_iter(again.into_iter().chain([password.rule()])))?;
         }
         let text = match replace {
-            true => format!("the user {name} has a new password. The others are dropped, and their connections closed"),
+            true => format!(
+                "the user {name} has a new password. The others are dropped, and their connections closed"
+            ),
             false => format!(
                 "the user {name} has a further password. When all applications use it: clockwise user password {name} --drop-old"
             ),

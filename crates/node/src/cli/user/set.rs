@@ -1,6 +1,10 @@
 //! `user set`: the levels of a user, and whether it is on.
 
-use super::{Named, accounts::{Accounts, REVOKE}, pages::Report};
+use super::{
+    Named,
+    accounts::{Accounts, REVOKE},
+    pages::Report,
+};
 use crate::out::CommandResult;
 use clap::{ArgGroup, Args};
 use clockwise_core::protocol::request::Level;

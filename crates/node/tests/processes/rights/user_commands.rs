@@ -1,14 +1,17 @@
 //! `clockwise user` ends logins at all servers, and gives users their levels.
 
 use super::{Caller, FLAGS, PATIENCE, one_server};
-use crate::harness::{TestCluster, add_namespace, eventually, namespace_client};
+use crate::harness::{HANG_GUARD, SECRET, TestCluster, add_namespace, eventually, namespace_client};
+use clockwise_admin::{Credentials, client::Client};
 use serde_json::json;
 
 /// Connections of `shop` at the second server: idle, subscribed and blocked.
 fn connections(cluster: &TestCluster, password: &str) -> [Caller; 3] {
     let mut callers = [(); 3].map(|()| Caller::open(cluster.plain(1)));
     for caller in &mut callers {
-        eventually("the user has arrived", PATIENCE, || caller.call(&format!("AUTH shop {password}")) == "OK");
+        eventually("the user has arrived", PATIENCE, || {
+            caller.call(&format!("AUTH shop {password}")) == "OK"
+        });
     }
     callers[1].expect("SUBSCRIBE news", "[subscribe");
     callers[2].send(&["BLPOP jobs 0"]);
@@ -53,6 +56,16 @@ fn an_administrator_who_replaces_its_own_password_learns_who_has_the_change() {
     implicit.expect("PING", "PONG");
     assert_eq!(cluster.operate(0, "user password default --replace --json").json()["lacking"], json!([]));
     implicit.expect_closed();
+}
+
+#[test]
+fn a_replaced_cluster_secret_loses_its_connections() {
+    let cluster = one_server(&[]);
+    let credentials = Credentials { secrets: vec![SECRET.into()], ..Credentials::default() };
+    let mut client = Client::open(&cluster.cluster(0).to_string(), &credentials, HANG_GUARD).unwrap();
+    std::fs::write(cluster.folder.path().join("secret"), "the secret that replaces a leaked one").unwrap();
+    cluster.process(0).signal("-HUP");
+    eventually("the connection is closed", PATIENCE, || client.call(&[b"PING"]).is_err());
 }
 
 #[test]

@@ -116,7 +116,9 @@ fn events_name_a_namespace_only_to_those_who_may_know_it() {
     });
     let old = app_port(&cluster, master).port().to_string();
     cluster.kill(master);
-    for (mut client, names) in subscribers.into_iter().zip(["(redacted) (redacted)", "app (redacted)", "app mymaster"]) {
+    for (mut client, names) in
+        subscribers.into_iter().zip(["(redacted) (redacted)", "app (redacted)", "app mymaster"])
+    {
         // A switch and its `+sdown`, for the namespace and then for its alias.
         let events = std::iter::repeat_with(|| words(&client.reply())).filter(|event| event.contains(&old));
         let events: Vec<String> = events.take(4).collect();

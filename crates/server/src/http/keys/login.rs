@@ -100,7 +100,9 @@ impl Login {
         let certificate = head.extensions.get::<CertificateName>().map(|name| &*name.0);
         let implied = keys.log_in_without_password(users, certificate, state.remote);
         let (name, password) = match &given {
-            Some(Authorization { name: Some(name), password }) if users.get(name).is_some() => (&name[..], password),
+            Some(Authorization { name: Some(name), password }) if users.get(name).is_some() => {
+                (&name[..], password)
+            }
             Some(Authorization { name: None, password }) if implied.is_none() => (DEFAULT_USER, password),
             _ => return implied,
         };

@@ -75,7 +75,9 @@ pub(super) fn parse(
         // rueidis sends this on every connection. The port has no keys to track.
         "client|tracking" => Reply::Simple("OK".into()),
         "role" => SentinelReplies::new(shared, &client.session.login).role(),
-        "info" => SentinelReplies::new(shared, &client.session.login).info(&args.iter().skip(1).collect::<Vec<_>>()),
+        "info" => {
+            SentinelReplies::new(shared, &client.session.login).info(&args.iter().skip(1).collect::<Vec<_>>())
+        }
         name => {
             let text = format!(
                 "ERR unknown command '{name}' on the Sentinel port: SENTINEL GET-MASTER-ADDR-BY-NAME names the port for data"

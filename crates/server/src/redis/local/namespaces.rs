@@ -22,7 +22,8 @@ pub(super) fn run(
     shared: &Shared,
 ) -> Result<LocalReply, String> {
     let rules = |password: Option<Bytes>| {
-        let words = password.map(|password| [b"resetpass".to_vec(), [b">", &password[..]].concat(), b"revoke".to_vec()]);
+        let words = password
+            .map(|password| [b"resetpass".to_vec(), [b">", &password[..]].concat(), b"revoke".to_vec()]);
         words.map(|words| Rules::parse(&words, shared.logins.startup())).transpose()
     };
     if let NamespaceCommand::Add(.., limits) | NamespaceCommand::Set(.., limits) = &command {

@@ -65,6 +65,6 @@ fn check(
             .record(client.actor(CLUSTER_SECRET, now_ms), AuditEvent::FailedLogin { user_exists: true });
         return Err("WRONGPASS this server has another cluster secret, or a proxy in between ends TLS");
     };
-    client.session.login.log_in_with_secret();
+    client.session.login.log_in_with_secret(secret);
     Ok(transcript.sign(Prover::Server, secret))
 }

@@ -63,8 +63,13 @@ impl PubSubClient<'_> {
 
     /// An event of the Sentinel port names only a master that the connection may learn of.
     fn offer_event(&mut self, event: &Publication, recipient: &Recipient, slice: &mut TimeSlice) {
-        let message = event_for(&event.message, |name| self.session.login.sees_master(name, &self.driver.shared));
-        self.offer(&[(Publication { message: message.into(), ..event.clone() }, AtomicUsize::new(0))], recipient, slice);
+        let message =
+            event_for(&event.message, |name| self.session.login.sees_master(name, &self.driver.shared));
+        self.offer(
+            &[(Publication { message: message.into(), ..event.clone() }, AtomicUsize::new(0))],
+            recipient,
+            slice,
+        );
     }
 
     /// Returns the number of copies of each message.

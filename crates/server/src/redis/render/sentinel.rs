@@ -122,7 +122,8 @@ impl<'a> SentinelReplies<'a> {
 
     /// The masters that the connection may learn of.
     fn named(&self) -> impl Iterator<Item = (&str, &Master)> {
-        let seen = self.directory.masters.iter().filter(|(name, _)| self.login.sees_master(name, self.shared));
+        let seen =
+            self.directory.masters.iter().filter(|(name, _)| self.login.sees_master(name, self.shared));
         seen.filter_map(|(name, master)| Some((&**name, self.usable(master).ok()?)))
     }
 

@@ -40,9 +40,9 @@ enum Proof {
     Password(PasswordHash),
     /// A client certificate.
     Certificate,
-    /// The cluster secret. The policy does not apply.
-    ClusterSecret,
-    /// The user was deleted, or has revoked the login.
+    /// The cluster secret with this hash. The policy does not apply.
+    ClusterSecret(PasswordHash),
+    /// The user was deleted, or the proof does not count any more.
     Revoked,
 }
 
@@ -213,7 +213,13 @@ impl Login {
     }
 
     /// Makes the connection a user whose password, or else certificate, was checked just now.
-    pub(crate) fn log_in(&mut self, user: Arc<User>, password: Option<PasswordHash>, policy: &ClusterPolicy, shared: &Shared) {
+    pub(crate) fn log_in(
+        &mut self,
+        user: Arc<User>,
+        password: Option<PasswordHash>,
+        policy: &ClusterPolicy,
+        shared: &Shared,
+    ) {
         assert!(self.may_become(&user), "the caller has checked the namespace");
         if !self.is_confined() && !self.is_at_sentinel {
             self.tenancy =
@@ -252,8 +258,9 @@ impl Login {
     }
 
     /// Gives all rights to a connection that has proven the cluster secret.
-    pub(crate) fn log_in_with_secret(&mut self) {
-        (self.user, self.proof) = (Arc::new(User::unrestricted(CLUSTER_SECRET)), Proof::ClusterSecret);
+    pub(crate) fn log_in_with_secret(&mut self, secret: &[u8]) {
+        self.user = Arc::new(User::unrestricted(CLUSTER_SECRET));
+        self.proof = Proof::ClusterSecret(PasswordHash::of(secret));
         self.derive(true);
     }
 
@@ -275,12 +282,19 @@ impl Login {
         if self.proof == Proof::Revoked {
             return true;
         }
+        if let Proof::ClusterSecret(proven) = self.proof
+            && !shared.secrets.current().iter().any(|secret| PasswordHash::of(secret.bytes()) == proven)
+        {
+            self.proof = Proof::Revoked;
+            self.derive(false);
+            return false;
+        }
         if let Some(tenancy) = &mut self.tenancy {
             tenancy.follow(&policy, shared);
         }
         self.try_certificate(shared);
         // A connection whose namespace is gone stays open until it has been told so.
-        if matches!(self.proof, Proof::ClusterSecret | Proof::Port | Proof::Required)
+        if matches!(self.proof, Proof::ClusterSecret(_) | Proof::Port | Proof::Required)
             || self.namespace_error().is_some()
         {
             self.derive(self.is_authenticated);
@@ -296,7 +310,11 @@ impl Login {
             (_, None) => Proof::Revoked,
             (Proof::Implicit, _) if self.is_provisional && !is_open => Proof::None,
             (Proof::Implicit, _) if is_revoked && !is_open => Proof::Revoked,
-            (Proof::Password(hash), Some(user)) if must_prove && !shared.logins.accepts(user, &hash, self.address) => Proof::Revoked,
+            (Proof::Password(hash), Some(user))
+                if must_prove && !shared.logins.accepts(user, &hash, self.address) =>
+            {
+                Proof::Revoked
+            }
             (Proof::Certificate, Some(user)) if must_prove && !user.accepts_certificate() => Proof::Revoked,
             (proof, _) => proof,
         };
@@ -333,7 +351,7 @@ impl Login {
 
     /// Whether the server's policy may be outdated, and applies to this connection.
     pub(crate) fn awaits_policy(&self) -> bool {
-        !self.seen.is_current && self.proof != Proof::ClusterSecret
+        !self.seen.is_current && !matches!(self.proof, Proof::ClusterSecret(_))
     }
 
     /// How long the connection has waited for the current policy, in milliseconds. The first call starts the time.
