@@ -200,7 +200,7 @@ impl Login {
 
     /// Whether a Sentinel may tell the connection the name of a master.
     pub(crate) fn sees_master(&self, name: &str, shared: &Shared) -> bool {
-        let alias = shared.settings.sentinel_aliases.iter().find(|(alias, _)| alias == name);
+        let alias = shared.settings.sentinel_aliases.iter().find(|(alias, _)| *alias == name);
         let keyspace = alias.map_or(name, |(_, target)| target);
         keyspace == SHARDED_NAME
             || self.asked_masters.contains(name)
