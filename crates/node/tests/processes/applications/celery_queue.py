@@ -23,7 +23,7 @@ def connect(target: str) -> Celery:
     app.conf.broker_url = ";".join(f"sentinel://{name}:{password}@{address}" for address in sentinels)
     app.conf.broker_transport_options = dict(
         master_name=name, socket_connect_timeout=1, socket_timeout=5,
-        sentinel_kwargs=dict(socket_connect_timeout=1, socket_timeout=1),
+        sentinel_kwargs=dict(username=name, password=password, socket_connect_timeout=1, socket_timeout=1),
     )
 
     return app
@@ -33,7 +33,8 @@ def observer(target: str) -> Redis:
     if not name:
         return Redis.from_url(target)
     sentinels = [address.split(":") for address in target.split(",")]
-    return Sentinel(sentinels).master_for(name, username=name, password=password)
+    login = dict(username=name, password=password)
+    return Sentinel(sentinels, sentinel_kwargs=login, **login).master_for(name)
 
 
 app = connect(os.environ.get("WORKER_TARGET") or sys.argv[-1])
