@@ -43,7 +43,7 @@ fn all_requests() -> Vec<String> {
 }
 
 #[test]
-fn no_route_shows_a_team_more_of_another_keyspace_than_the_public_metrics() {
+fn no_route_shows_a_team_or_a_stranger_anything_of_another_keyspace() {
     let cluster = TestCluster::ready(2, &[&FLAGS[..], &["--slowlog-log-slower-than", "0"]].concat());
     let [mut app, mut other] = ["app", MARK].map(|name| add_namespace(cluster.plain(0), name));
     assert_eq!(app.say("SET own v"), ok());

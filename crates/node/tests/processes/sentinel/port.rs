@@ -95,8 +95,9 @@ fn a_stranger_learns_no_name_and_a_namespace_only_its_own() {
     assert_eq!(named(&cluster, 0, "app"), Some(app_port(&cluster, 0)));
     let metrics = |headers| http::get(cluster.http(0), "/metrics", headers).body;
     expect(&mut namespace_client(cluster.plain(0), "jobs"), "SET k v => OK");
-    wait_until("a login shows the name", || metrics(&["Authorization: Bearer secret"]).contains("jobs"));
-    assert!(metrics(&[]).contains("clockwise_commands") && !metrics(&[]).contains("jobs"));
+    wait_until("a login shows the name", || metrics(&["Authorization: Bearer secret"]).contains("\"jobs\""));
+    let public = metrics(&[]);
+    assert!(public.contains("clockwise_commands") && !public.contains("\"jobs\""), "{public}");
 }
 
 #[test]
