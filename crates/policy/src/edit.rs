@@ -172,6 +172,13 @@ impl ClusterPolicy {
         let deletes = later.filter_map(|change| change.summary.strip_prefix(DELETE_USER));
         deletes.flat_map(|names| names.split(' ')).any(|deleted| deleted == String::from_utf8_lossy(name))
     }
+
+    /// Whether [`Self::has_deleted`] may overlook a deletion, because the list of changes or a summary was cut.
+    pub fn may_hide_deletion(&self, after: u64) -> bool {
+        let mut later = self.changes.iter().rev().take_while(|change| change.number > after);
+        self.changes.front().is_some_and(|first| first.number > after.saturating_add(1))
+            || later.any(|change| change.summary.starts_with(DELETE_USER) && change.summary.ends_with('…'))
+    }
 }
 
 pub(crate) fn too_large() -> EditError {
@@ -203,6 +210,8 @@ mod tests {
         }
         assert!(policy.has_deleted(b"shop", 1));
         assert!(!policy.has_deleted(b"shop", 2) && !policy.has_deleted(b"sho", 1));
-        assert!(!policy.has_deleted(b"default", 1));
+        assert!(!policy.has_deleted(b"default", 1) && !policy.may_hide_deletion(0));
+        policy.changes.drain(..2);
+        assert!(policy.may_hide_deletion(1) && !policy.may_hide_deletion(2));
     }
 }

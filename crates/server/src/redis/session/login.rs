@@ -305,7 +305,7 @@ impl Login {
         let user = user.filter(|user| self.keeps_namespace_as(user));
         let is_open = shared.logins.anonymous(&policy.users, self.address).is_some();
         let is_revoked = user.is_some_and(|user| user.revocations() != self.user.revocations());
-        let must_prove = is_revoked || self.is_provisional;
+        let must_prove = is_revoked || self.is_provisional || policy.may_hide_deletion(since);
         self.proof = match (self.proof, user) {
             (_, None) => Proof::Revoked,
             (Proof::Implicit, _) if self.is_provisional && !is_open => Proof::None,
