@@ -30,6 +30,8 @@ pub(crate) struct Written {
     keys: Vec<u8>,
     /// The lowest number of copies that any of the writes is known to have. `None`: nothing was written.
     copies: Option<usize>,
+    /// Keys were dropped from the list, so reads do not prove that all writes have their copies.
+    has_forgotten: bool,
 }
 
 const _: () = assert!(clockwise_core::limits::STORED_KEY_BYTES <= u16::MAX as usize);
@@ -54,6 +56,7 @@ impl Written {
                 cut += 2 + self.length_at(cut);
             }
             self.keys.drain(..cut);
+            self.has_forgotten = true;
         }
         self.keys.extend_from_slice(&(key.len() as u16).to_le_bytes());
         self.keys.extend_from_slice(key);
@@ -173,6 +176,9 @@ impl PendingWait {
         let copies = self.reads.take().expect("the caller has seen them end");
         self.alive = None;
         match failure {
+            None if written.has_forgotten && copies > current_copies(driver) => {
+                self.again_ms = driver.reading.now.mono_ms + WAIT_AGAIN_MS
+            }
             None if copies >= owners => *written = Written::default(),
             None => written.copies = Some(copies),
             Some(Failure::Rejected(Rejected::NoQuorum { alive, .. }))
@@ -197,6 +203,15 @@ fn copies(shared: &Shared) -> (usize, usize) {
     (owners, live.min().unwrap_or(0))
 }
 
+/// How many owners of every slot answer and have caught up.
+fn current_copies(driver: &Driver) -> usize {
+    let Some(core) = driver.core() else { return 0 };
+    let is_current = |owner| core.fitness_of(owner).is_some_and(|report| report.backlog_slots == 0);
+    let current =
+        Slot::all().map(|slot| core.layout().owners(slot).iter().filter(|&&owner| is_current(owner)).count());
+    current.min().unwrap_or(0)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -211,7 +226,9 @@ mod tests {
         (0..100).for_each(|number: u32| written.note(number.to_string().as_bytes(), 100));
         let left = written.distinct();
         assert!(written.keys.len() <= 100 && left.len() > 10, "{left:?}");
-        assert!(left.contains(&Bytes::from("99")) && !left.contains(&Bytes::from("a")));
+        assert!(
+            written.has_forgotten && left.contains(&Bytes::from("99")) && !left.contains(&Bytes::from("a"))
+        );
     }
 
     #[test]
