@@ -21,6 +21,9 @@ const NOT_ATOMIC: &str = "ERR the transaction cannot be atomic: it is too large,
                           the setting non-atomic-transactions is refuse; nothing was applied";
 const NO_PIECES: &str = "TOOLARGE the command is too large to be atomic, and the setting writes-in-pieces is refuse; nothing was applied";
 
+const NO_QUORUM_REMEDY: &str = "too few of the key's owners answer; nothing was applied. Bring them back: `clockwise status` names \
+                                them. Data that must stay writable without them needs CW.SET or the level quorum:sloppy";
+
 /// Why a request or a command was not done.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Failure {
@@ -138,7 +141,7 @@ impl Failure {
     fn rejection_text(why: Rejected) -> String {
         match why {
             Rejected::NoQuorum { required, alive } => {
-                return format!("TRYAGAIN NOQUORUM required={required} alive={alive}");
+                return format!("TRYAGAIN NOQUORUM required={required} alive={alive} {NO_QUORUM_REMEDY}");
             }
             Rejected::ReadTimeout { required, acked } => {
                 return format!("READTIMEOUT required={required} acked={acked}");
@@ -182,7 +185,7 @@ mod tests {
     #[test]
     fn only_what_was_certainly_not_applied_may_be_retried() {
         let no_quorum = Failure::Rejected(Rejected::NoQuorum { required: 2, alive: 1 });
-        assert_eq!(no_quorum.text(), "TRYAGAIN NOQUORUM required=2 alive=1");
+        assert!(no_quorum.text().starts_with("TRYAGAIN NOQUORUM required=2 alive=1 too few"));
         assert_eq!(no_quorum.in_part().text(), "UNKNOWN required=2 acked=0 applied=maybe");
         assert_eq!(
             Failure::Rejected(Rejected::DiskFull).in_part().text(),

@@ -168,7 +168,10 @@ impl Failure {
         let conflict = |code, message: String| Failure::rejected(StatusCode::CONFLICT, code, message);
         match why {
             Rejected::NoQuorum { required, alive } => {
-                let message = format!("too few servers answer: {required} are needed, and there are {alive}");
+                let message = format!(
+                    "too few of the key's owners answer: {required} are needed, and there are {alive}. Bring them back: \
+                     `clockwise status` names them. Data that must stay writable without them needs contexts or level=sloppy"
+                );
                 let failure = Failure::rejected(StatusCode::SERVICE_UNAVAILABLE, "no_quorum", message);
                 Failure { required: Some(required), alive: Some(alive), ..failure }
             }
