@@ -395,10 +395,10 @@ settings! {
         }
 
         heading("Requests") {
-            /// Level of reads that name none: one, quorum, all, local_quorum, each_quorum or a number, with :strict behind it
-            /// [default: quorum]
+            /// Level of reads that name none: one, quorum, all, local_quorum, each_quorum or a number. With :strict behind it
+            /// only owners count; with :sloppy or nothing, stand-ins too [default: quorum:strict; for CW.GET quorum:sloppy]
             "read-level" read_level: Level = Level::DEFAULT => Level, "LEVEL", "CLOCKWISE_READ_LEVEL";
-            /// Level of writes that name none [default: quorum]
+            /// Level of writes that name none [default: quorum:strict; for CW.SET and CW.DEL quorum:sloppy]
             "write-level" write_level: Level = Level::DEFAULT => Level, "LEVEL", "CLOCKWISE_WRITE_LEVEL";
             /// Deadline of requests that name none, in milliseconds or like 2s [default: 1500]
             "timeout-ms" timeout_ms: u64 = DEFAULT_TIMEOUT_MS => Millis, "TIME", "CLOCKWISE_TIMEOUT_MS";

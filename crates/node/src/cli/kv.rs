@@ -34,7 +34,8 @@ enum Strictness {
 #[derive(Args)]
 struct RequestFlags {
     /// Whether other servers may stand in for the key's owners. How many must answer, such as `quorum`, is set with --r
-    /// for reads and --w for writes [default: the server's]
+    /// for reads and --w for writes [default: that of the user or the server; else strict, or sloppy with --context
+    /// and --causal]
     #[arg(long, value_name = "strict|sloppy", ignore_case = true)]
     level: Option<Strictness>,
     /// Deadline, in milliseconds or with a unit, such as 2s [default: the server's]
@@ -111,8 +112,10 @@ pub struct Del {
 
 impl Get {
     /// Reads and prints.
-    pub fn run(self) -> CommandResult {
+    pub fn run(mut self) -> CommandResult {
         let mut client = self.server.connect_to_database()?;
+        // `CW.GET` is sloppy by default, but this command reads like `GET`.
+        self.request.level.get_or_insert_with(|| Strictness::of_reads(&mut client));
         let mut command = vec!["CW.GET".to_owned(), self.key];
         self.request.options("R", self.r, &mut command);
         let reply = match client.call_words(&command) {
@@ -229,6 +232,15 @@ impl RequestFlags {
 }
 
 impl Strictness {
+    /// That of the connection's `GET`. Strict if the user may not ask.
+    fn of_reads(client: &mut Client) -> Strictness {
+        let session = client.call(&[b"CW.SESSION"]).ok();
+        match session.as_ref().and_then(|session| session.field(b"r_level")?.as_bytes()) {
+            Some(b"sloppy") => Strictness::Sloppy,
+            _ => Strictness::Strict,
+        }
+    }
+
     fn word(self) -> &'static str {
         match self {
             Strictness::Strict => "STRICT",

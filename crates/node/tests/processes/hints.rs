@@ -1,10 +1,10 @@
 //! Hints in a cluster of five servers with three replicas: while one server is down, writes at the default level go on
-//! without errors. Other servers keep what it misses and deliver it when it is back.
+//! without errors. Other servers keep what it misses and deliver it when it is back. While two owners are down, only causal requests and
+//! sloppy levels go on.
 
-use super::harness::{PATIENT, TestCluster, eventually, ok, wait_until};
+use super::harness::{PATIENT, TestCluster, http::Http, is_error, ok, text, wait_until};
 use bytes::Bytes;
 use clockwise_wire::resp::Reply;
-use std::time::Duration;
 
 const KEYS: usize = 120;
 /// Low, because the disk of a test machine may be nearly full, and that is not tested here.
@@ -70,28 +70,80 @@ fn stand_ins_deliver_what_a_killed_server_missed() {
     }
 }
 
+/// The values of a reply of `CW.GET`, sorted.
+fn values(reply: &Reply) -> Vec<String> {
+    let versions = reply.field(b"values").and_then(Reply::as_elements).unwrap_or_else(|| panic!("{reply:?}"));
+    let mut values: Vec<_> = versions.iter().map(|version| text(version.field(b"value").unwrap())).collect();
+    values.sort();
+    values
+}
+
+fn assert_refused(reply: &Reply) {
+    let error = text(reply);
+    assert!(
+        is_error(reply, "TRYAGAIN NOQUORUM") && error.contains("CW.SET or the level quorum:sloppy"),
+        "{error}"
+    );
+}
+
+/// Plain commands are refused through every interface. A cart is written and read through them all.
+fn use_without_a_majority(cluster: &TestCluster, at: usize) {
+    for command in ["SET {a}session new", "GET {a}session", "DEL {a}session", "MGET {a}session {a}cart"] {
+        assert_refused(&cluster.pipe(at).say(command).unwrap());
+    }
+    for line in ["get {a}session", "put {a}session new", "del {a}session"] {
+        cluster.operate(at, line).assert_err(1, "NOQUORUM");
+    }
+    let http = Http::connect(cluster.http(at));
+    for line in ["GET /v1/kv/%7Ba%7Dsession", "PUT /v1/kv/%7Ba%7Dsession"] {
+        assert_eq!(http.send(line, &["Accept: application/json"], "").json()["code"], "no_quorum");
+    }
+
+    let written = cluster.call(at, &["CW.SET", "{a}cart", &format!("redis{at}")]);
+    let context = format!("X-Clockwise-Context: {}", text(written.field(b"context").unwrap()));
+    assert!(values(&cluster.call(at, &["CW.GET", "{a}cart"])).contains(&format!("redis{at}")));
+    assert_eq!(http.send("PUT /v1/kv/%7Ba%7Dcart", &[&context], &format!("http{at}")).status, 204);
+    let read = http.send("GET /v1/kv/%7Ba%7Dcart", &[&context, "Accept: application/json"], "").json();
+    assert!(read["values"].to_string().contains(&format!("http{at}")), "{read}");
+    cluster.operate(at, &format!("put {{a}}cart tool{at} --causal")).assert_ok();
+    cluster.operate(at, "get {a}cart --level sloppy").assert_out(0, &format!("tool{at}"));
+}
+
 #[test]
-#[ignore = "long: runs servers for some seconds"]
-fn with_two_owners_gone_only_sloppy_levels_take_writes() {
-    let mut cluster = TestCluster::ready(5, &FLAGS);
-    let two = owners(&cluster, "k");
-    assert_eq!(two.len(), 3, "three replicas");
-    cluster.kill(two[1]);
-    cluster.kill(two[2]);
-    let at = two[0];
-    eventually("strict levels refuse", Duration::from_secs(5), || {
-        let reply = cluster.call(at, &["CW.SET", "k", "strict", "W", "quorum", "STRICT"]);
-        matches!(reply, Reply::Error(text) if text.starts_with(b"TRYAGAIN NOQUORUM"))
-    });
-    assert_eq!(cluster.call(at, &["SET", "k", "sloppy"]), ok());
-    assert_eq!(cluster.call(at, &["GET", "k"]), Reply::Bulk(Bytes::from("sloppy")));
-    for server in [two[1], two[2]] {
+fn with_two_owners_gone_a_cart_stays_writable_and_a_session_is_refused() {
+    let mut cluster = TestCluster::ready(5, &[FLAGS, PATIENT].concat());
+    assert_eq!(cluster.call_when_able(0, &["SET", "{a}session", "old"]), ok());
+    let [owner, first, second] = owners(&cluster, "{a}cart")[..] else { panic!("three replicas") };
+    let stand_in = (0..5).find(|server| ![owner, first, second].contains(server)).unwrap();
+    cluster.kill(first);
+    cluster.kill(second);
+    for at in [owner, stand_in] {
+        wait_until("the server misses both", || {
+            is_error(&cluster.call(at, &["GET", "{a}session"]), "TRYAGAIN NOQUORUM")
+        });
+        use_without_a_majority(&cluster, at);
+    }
+    let mut sloppy = cluster.pipe(stand_in);
+    assert_eq!(sloppy.say("CW.SESSION LEVEL SLOPPY").unwrap(), ok());
+    assert_eq!(sloppy.say("SET {a}chosen v").unwrap(), ok());
+    assert_eq!(sloppy.say("GET {a}chosen").unwrap(), Reply::Bulk(Bytes::from("v")));
+    assert!(hints(&cluster, &cluster.running()) > 0.0);
+
+    for server in [first, second] {
         cluster.start(server, &[]);
         cluster.wait_until_it_answers(server);
     }
-    eventually("hints drain", Duration::from_secs(10), || hints(&cluster, &[0, 1, 2, 3, 4]) == 0.0);
-    cluster.wait_until_all_meet();
-    let reply = cluster.call_when_able(two[2], &["CW.GET", "k", "R", "all", "STRICT"]);
-    let values = reply.field(b"values").and_then(Reply::as_elements).map(<[Reply]>::len);
-    assert_eq!(values, Some(1), "{reply:?}");
+    wait_until("hints drain", || hints(&cluster, &[0, 1, 2, 3, 4]) == 0.0);
+    assert!(
+        cluster.metric(first, "clockwise_hints_taken") + cluster.metric(second, "clockwise_hints_taken")
+            > 0.0
+    );
+    let mut expected =
+        ["http", "tool"].map(|way| [format!("{way}{owner}"), format!("{way}{stand_in}")]).concat();
+    expected.sort();
+    assert_eq!(
+        values(&cluster.call_when_able(first, &["CW.GET", "{a}cart", "R", "all", "STRICT"])),
+        expected
+    );
+    assert_eq!(cluster.call_when_able(first, &["GET", "{a}session"]), Reply::Bulk(Bytes::from("old")));
 }

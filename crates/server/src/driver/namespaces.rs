@@ -151,8 +151,6 @@ impl Driver {
             self.shared.admin.namespace_usage.set_proposer(namespace, proposer);
             let obstacle = if !core.has_local_reads(namespace.into()) {
                 None
-            } else if self.shared.run_time.requests().read.strict {
-                Some("the default read level is strict")
             } else {
                 core.lease_obstacle(namespace.into(), self.reading.now, &mut self.store, &mut self.outbox)
                     .map(describe)

@@ -11,7 +11,10 @@ use axum::{
     http::{HeaderMap, HeaderValue, StatusCode, Uri, header, request::Parts},
     response::{IntoResponse, Response},
 };
-use clockwise_core::records::key::Namespace;
+use clockwise_core::{
+    protocol::request::Level,
+    records::key::{Database, Namespace},
+};
 use clockwise_policy::User;
 use clockwise_wire::resp::Args;
 use serde::Serialize;
@@ -54,6 +57,11 @@ impl<'a> Viewer<'a> {
     /// Logs in as a request for a key does, checks `Host`, and counts the connection as a client. Refuses the user of a namespace.
     pub(super) async fn of(served: &'a dyn Served, head: &'a Parts) -> Result<Viewer<'a>, Refusal> {
         Viewer::of_keys(served, head).await?.outside_namespaces()
+    }
+
+    /// The level of the viewer's reads in a database.
+    pub(super) fn read_level(&self, database: Database) -> Level {
+        self.login.levels(self.service, database.namespace()).read
     }
 
     /// Like [`Viewer::of`] for any user. The route must show nothing outside of [`Viewer::namespace`].

@@ -2,10 +2,12 @@
 
 mod credentials;
 mod features;
+mod levels;
 mod members;
 pub(crate) mod run_time;
 
 pub(crate) use credentials::{connect_to_member, member_credentials};
+pub(crate) use levels::Levels;
 pub use run_time::RequestDefaults;
 
 use crate::{

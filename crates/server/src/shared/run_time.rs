@@ -7,12 +7,12 @@ use crate::{
     budgets::client_count::ClientLimit,
     logging,
     settings::{
-        OwnValues, RUN_TIME_ROWS, RunTimeValues,
+        OwnValues, RUN_TIME_ROWS,
         run_time::{Effective, Texts},
     },
     sync::Mutex,
 };
-use clockwise_core::protocol::request::{Level, Need};
+use clockwise_core::protocol::request::{ChosenLevels, Level, Need};
 use std::sync::{
     Arc,
     atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
@@ -21,45 +21,43 @@ use std::sync::{
 /// The levels and the deadline of requests that name none.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RequestDefaults {
-    /// The level of reads.
-    pub read: Level,
-    /// The level of writes.
-    pub write: Level,
+    /// The levels that the settings name.
+    pub levels: ChosenLevels,
     /// The deadline, in milliseconds.
     pub timeout_ms: u64,
 }
 
 /// The needs without a number. Their codes are their places here; higher codes are counts.
 const NAMED_NEEDS: [Need; 5] = [Need::One, Need::Quorum, Need::All, Need::LocalQuorum, Need::EachQuorum];
+/// The code of a level that is not set.
+const NO_LEVEL: u8 = u8::MAX;
 
 impl RequestDefaults {
-    pub(crate) fn of(values: &RunTimeValues) -> RequestDefaults {
-        RequestDefaults { read: values.read_level, write: values.write_level, timeout_ms: values.timeout_ms }
+    pub(crate) fn of(effective: &Effective) -> RequestDefaults {
+        RequestDefaults { levels: effective.levels(), timeout_ms: effective.values.timeout_ms }
     }
 
     /// One byte for each level, and the deadline above them, so that one load gives all three.
     fn pack(self) -> u64 {
-        let code = |level: Level| {
+        let code = |level: Option<Level>| {
+            let Some(level) = level else { return u64::from(NO_LEVEL) };
             let need = match level.need {
                 Need::Count(count) => NAMED_NEEDS.len() + usize::from(count),
                 named => NAMED_NEEDS.iter().position(|need| *need == named).expect("all others are listed"),
             };
             (need as u64) << 1 | u64::from(level.strict)
         };
-        self.timeout_ms << 16 | code(self.write) << 8 | code(self.read)
+        self.timeout_ms << 16 | code(self.levels.write) << 8 | code(self.levels.read)
     }
 
     fn unpack(packed: u64) -> RequestDefaults {
         let level = |code: u8| {
             let count = || Need::Count((code >> 1) - NAMED_NEEDS.len() as u8);
             let need = NAMED_NEEDS.get(usize::from(code >> 1)).copied().unwrap_or_else(count);
-            Level { need, strict: code & 1 == 1 }
+            (code != NO_LEVEL).then_some(Level { need, strict: code & 1 == 1 })
         };
-        RequestDefaults {
-            read: level(packed as u8),
-            write: level((packed >> 8) as u8),
-            timeout_ms: packed >> 16,
-        }
+        let levels = ChosenLevels { read: level(packed as u8), write: level((packed >> 8) as u8) };
+        RequestDefaults { levels, timeout_ms: packed >> 16 }
     }
 }
 
@@ -88,7 +86,7 @@ impl RunTime {
         let effective = Arc::new(Effective::new(own, &Texts::new(), &Texts::new(), None));
         RunTime {
             has_own_max_connections: own.has_max_connections(),
-            requests: AtomicU64::new(RequestDefaults::of(&effective.values).pack()),
+            requests: AtomicU64::new(RequestDefaults::of(&effective).pack()),
             max_connections: AtomicUsize::new(effective.values.max_connections),
             state: Mutex::new(State { effective, temporary: Texts::new(), is_applied: false }),
         }
@@ -142,7 +140,7 @@ pub(crate) fn refresh(shared: &Shared) -> Arc<Effective> {
         return before;
     }
     let values = &after.values;
-    run_time.requests.store(RequestDefaults::of(values).pack(), Relaxed);
+    run_time.requests.store(RequestDefaults::of(&after).pack(), Relaxed);
     if is_first || values.max_connections != before.values.max_connections {
         shared.files.raise_limit(values.max_connections);
         run_time.max_connections.store(values.max_connections, Relaxed);
@@ -182,9 +180,12 @@ mod tests {
     #[test]
     fn every_level_fits_into_the_atomic() {
         for need in (1..=REPLICAS as u8).map(Need::Count).chain(NAMED_NEEDS) {
-            let (read, write) = (Level { need, strict: true }, Level { need, strict: false });
-            let defaults = RequestDefaults { read, write, timeout_ms: MAX_TIMEOUT_MS };
-            assert_eq!(RequestDefaults::unpack(defaults.pack()), defaults);
+            let (strict, sloppy) = (Some(Level { need, strict: true }), Some(Level { need, strict: false }));
+            for (read, write) in [(strict, sloppy), (None, strict), (sloppy, None)] {
+                let defaults =
+                    RequestDefaults { levels: ChosenLevels { read, write }, timeout_ms: MAX_TIMEOUT_MS };
+                assert_eq!(RequestDefaults::unpack(defaults.pack()), defaults);
+            }
         }
     }
 }

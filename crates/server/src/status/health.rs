@@ -166,15 +166,13 @@ pub(crate) fn safe_to_stop(shared: &Shared) -> Result<(), String> {
     }
     let replicas = record.layout().replicas();
     let owners = Owners::now(shared, record, &topology, QuorumFor::Stop);
-    let defaults = shared.run_time.requests();
+    let defaults = shared.run_time.requests().levels;
     let mut needs = vec![(Need::Quorum, "no quorum")];
     for (level, lacks) in [
         (defaults.read, "too few owners for --read-level"),
         (defaults.write, "too few owners for --write-level"),
     ] {
-        if level.need != Need::Quorum {
-            needs.push((level.need, lacks));
-        }
+        needs.extend(level.filter(|level| level.need != Need::Quorum).map(|level| (level.need, lacks)));
     }
     for (need, lacks) in needs {
         let slots = owners.slots_short_of(need);

@@ -3,6 +3,7 @@
 use super::Row;
 use crate::{OwnValues, RUN_TIME_ROWS, RunTimeValues, check::run_time_bounds, need_text};
 use clockwise_admin::view::{SettingSource, SettingView};
+use clockwise_core::protocol::request::ChosenLevels;
 use std::collections::BTreeMap;
 
 /// Texts by the names of settings.
@@ -54,6 +55,15 @@ impl Effective {
     /// Where the value of a setting comes from.
     pub fn source(&self, row: &Row) -> SettingSource {
         self.sources.get(row.name).copied().unwrap_or_default()
+    }
+
+    /// The levels that are set. A value that equals the default counts too, because causal requests have another default.
+    pub fn levels(&self) -> ChosenLevels {
+        let chosen = |name, level| self.sources.contains_key(name).then_some(level);
+        ChosenLevels {
+            read: chosen("read-level", self.values.read_level),
+            write: chosen("write-level", self.values.write_level),
+        }
     }
 
     /// All settings, and then the stored values that this version does not know.

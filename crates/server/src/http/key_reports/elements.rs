@@ -112,7 +112,7 @@ pub(super) async fn run(
     let (keys, defaults) = (viewer.service(), viewer.service().request_defaults());
     let layout = keys.layout().ok_or_else(|| Failure::not_ready("this server is in no cluster yet"))?;
     let env = Environment {
-        read: defaults.read,
+        read: viewer.read_level(key.database),
         timeout_ms: defaults.timeout_ms,
         deadline_ms: Some(defaults.timeout_ms),
         replicas: layout.replicas(),

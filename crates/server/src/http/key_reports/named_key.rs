@@ -47,10 +47,10 @@ impl NamedKey {
         Ok(NamedKey { database, name, stored })
     }
 
-    /// A request at the server's read level.
+    /// A request at the viewer's read level.
     pub(super) fn request(&self, viewer: &Viewer<'_>, op: Op) -> Request {
-        let defaults = viewer.service().request_defaults();
-        Request { key: self.stored.clone(), op, level: defaults.read, timeout_ms: defaults.timeout_ms }
+        let timeout_ms = viewer.service().request_defaults().timeout_ms;
+        Request { key: self.stored.clone(), op, level: viewer.read_level(self.database), timeout_ms }
     }
 }
 

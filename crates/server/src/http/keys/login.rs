@@ -3,9 +3,13 @@
 //! Every request logs in anew, so a changed or removed user counts at once, also on a connection that is kept alive.
 
 use super::{CONTEXT, Failure, Form, KeyService, Target, Verb};
-use crate::http::{LoginRefusal, connection::ConnectionState, tls::CertificateName, web_pages};
+use crate::{
+    http::{LoginRefusal, connection::ConnectionState, tls::CertificateName, web_pages},
+    shared::Levels,
+};
 use axum::http::{HeaderMap, header, request::Parts};
 use base64::{Engine, engine::general_purpose::STANDARD};
+use clockwise_commands::SessionChange;
 use clockwise_core::records::key::Namespace;
 use clockwise_policy::{ClusterPolicy, DEFAULT_USER, Denial, User};
 use clockwise_wire::resp::Args;
@@ -111,6 +115,12 @@ impl Login {
 
     pub(in crate::http) fn user(&self) -> &Arc<User> {
         &self.user
+    }
+
+    /// The levels of the user's requests in a keyspace.
+    pub(in crate::http) fn levels(&self, keys: &dyn KeyService, namespace: Option<Namespace>) -> Levels {
+        let levels = if namespace.is_some() { Levels::in_namespace } else { Levels::new };
+        levels(keys.request_defaults().levels, self.user.levels(), &SessionChange::default())
     }
 
     /// The namespace of a request: the user's own, or the one that an administrator has `chosen`. `None`: the sharded keyspace.

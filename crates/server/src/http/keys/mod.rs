@@ -106,8 +106,6 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> R
     if key::is_hidden(&key) {
         keys.allows_hidden_keys().map_err(Failure::no_hidden_keys)?;
     }
-    let defaults = keys.request_defaults();
-    let level = options.level(if verb == Verb::Get { defaults.read } else { defaults.write });
     if namespace.is_some() {
         refuse_weak_level(keys, &key, options.level(Level::MAJORITY))?;
     }
@@ -135,7 +133,8 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> R
             Op::Delete { basis: basis(keys, &key, &head.headers)? }
         }
     };
-    let timeout_ms = options.timeout_ms.unwrap_or(defaults.timeout_ms);
+    let level = options.level(login.levels(keys, namespace).of(&op, head.headers.contains_key(CONTEXT)));
+    let timeout_ms = options.timeout_ms.unwrap_or(keys.request_defaults().timeout_ms);
     let request = |op| KeyRequest { key: key.clone(), op, level, timeout_ms };
     let outcome = keys.request(request(op), options.timeout_ms, guard).await;
     refuse_replaced(keys, namespace)?;

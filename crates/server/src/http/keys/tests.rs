@@ -84,7 +84,10 @@ impl KeyService for FakeServer {
     }
 
     fn request_defaults(&self) -> crate::http::RequestDefaults {
-        crate::http::RequestDefaults::of(&Default::default())
+        crate::http::RequestDefaults {
+            levels: Default::default(),
+            timeout_ms: clockwise_core::limits::DEFAULT_TIMEOUT_MS,
+        }
     }
 
     fn policy(&self) -> Option<Arc<ClusterPolicy>> {

@@ -1,7 +1,7 @@
 //! Which connections a server closes while it is cut off or unfit. Those of operators stay: they are needed most at that time.
 
 use super::state::Connection;
-use crate::{redis::session::Session, shared::Shared, threads::Port};
+use crate::{shared::Shared, threads::Port};
 use clockwise_commands::{Flag, Group, find};
 use clockwise_core::{protocol::request::Need, records::key::Namespace};
 use std::{collections::BTreeSet, sync::Arc};
@@ -20,7 +20,7 @@ impl ClosedKeyspaces {
         match session.database.namespace() {
             keyspace if !self.0.contains(&keyspace) => false,
             Some(_) => session.login.is_confined(),
-            None => client.port == Port::Plain && uses_data(client) && !works_in_minority(session),
+            None => client.port == Port::Plain && uses_data(client) && !works_in_minority(client),
         }
     }
 }
@@ -34,9 +34,13 @@ fn uses_data(client: &Connection) -> bool {
         })
 }
 
-/// Whether the levels were chosen so that the client can go on during a partition.
-fn works_in_minority(session: &Session) -> bool {
-    [session.read, session.write]
-        .iter()
-        .all(|level| matches!(level.need, Need::One | Need::Count(1) | Need::LocalQuorum))
+/// Whether the client has chosen commands or levels with which it can go on during a partition.
+fn works_in_minority(client: &Connection) -> bool {
+    let session = &client.session;
+    let own_level = session.chosen.strict.or(session.login.user().levels().write.map(|level| level.strict));
+    own_level == Some(false)
+        || matches!(client.last_command, "cw.get" | "cw.set" | "cw.del")
+        || [session.levels.read, session.levels.write]
+            .iter()
+            .all(|level| matches!(level.need, Need::One | Need::Count(1) | Need::LocalQuorum))
 }

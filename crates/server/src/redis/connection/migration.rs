@@ -56,7 +56,6 @@ impl PortableState {
         let new = Connection::new(id, accepted_on, remote, transport, session, shared);
         let mut client = Connection { connected_ms, written, active_ms, last_command, largest_reply, ..new };
         // The defaults may have changed on the way.
-        client.session.follow(shared.run_time.requests());
         client.follow_namespace(shared);
         client
     }

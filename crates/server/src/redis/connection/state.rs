@@ -202,7 +202,7 @@ impl Connection {
         }
     }
 
-    /// Moves the connection into the namespace of its login. Call this after every change of the login.
+    /// Gives the connection the namespace and the levels of its login. Call this after every change of the login.
     pub(crate) fn follow_namespace(&mut self, shared: &Shared) {
         let tenancy = self.session.login.tenancy();
         let namespace = match self.accepted_on {
@@ -220,6 +220,7 @@ impl Connection {
         if std::mem::replace(&mut self.port, port) != port {
             self.map = (port == Port::Cluster).then(|| ClientMap::new(shared.map_number()));
         }
+        self.session.follow(shared.run_time.requests());
     }
 
     /// Fails if the connection holds something that belongs to its present keyspace.

@@ -50,7 +50,10 @@ impl Handler<'_> {
         require(session.login.is_authenticated(), SlowReason::Unauthenticated)?;
         require(session.transaction.is_none() && session.watched.is_empty(), SlowReason::Transaction)?;
         require(session.silence == Silence::Nothing && client.subscriber.is_none(), SlowReason::ReplyMode)?;
-        require(!session.read.need.is_by_dc() && !session.write.need.is_by_dc(), SlowReason::DcLevel)?;
+        require(
+            !session.levels.read.need.is_by_dc() && !session.levels.write.need.is_by_dc(),
+            SlowReason::DcLevel,
+        )?;
         require(client.lifecycle.is_open() && !client.is_spare, SlowReason::Closing)?;
         require(client.barrier.is_none() && !client.held.is_paused, SlowReason::Ordering)?;
         require(client.admission == Admission::None && client.waited_ms == 0, SlowReason::Admission)?;
@@ -99,7 +102,7 @@ impl Handler<'_> {
             return if allowed.is_ok() { self.begin_or_hold(call, args, uses) } else { Some(call) };
         }
         let (now, session) = (self.driver.reading.now, &self.client.session);
-        let (read, write, timeout_ms) = (session.read, session.write, session.timeout_ms);
+        let (read, write, timeout_ms) = (session.levels.read, session.levels.write, session.timeout_ms);
         (self.client.active_ms, self.client.last_command) = (now.mono_ms, call.spec.name);
         match call.command {
             Command::Get { key } => {
@@ -202,7 +205,7 @@ impl Handler<'_> {
     /// in bytes.
     #[inline]
     pub(crate) fn try_get(&mut self, input: &[u8]) -> Option<usize> {
-        let level = self.client.session.read;
+        let level = self.client.session.levels.read;
         let (key, length) = RequestParser::leading_get(input)?;
         let database = self.client.session.database;
         if database != Database::ZERO {
@@ -232,7 +235,7 @@ impl Handler<'_> {
         }
         match database.namespace() {
             Some(namespace) => self.answer_local_get(namespace.into(), key),
-            None if !self.needs_one(self.client.session.read) => None,
+            None if !self.needs_one(self.client.session.levels.read) => None,
             None => self.answer_get(&key::stored(database, Bytes::copy_from_slice(key))),
         }
     }
@@ -245,7 +248,7 @@ impl Handler<'_> {
         }
         self.allows_fast_path(Demand::READ).ok()?;
         let key = key::hidden(self.client.session.database, name);
-        let value = self.driver.value_under_lease(slot, &key, self.client.session.read)?;
+        let value = self.driver.value_under_lease(slot, &key, self.client.session.levels.read)?;
         let begin = self.client.output.buffer().len();
         self.answer_value(&key, value)?;
         if let Some(counters) = self.client.session.login.counters() {
@@ -259,7 +262,7 @@ impl Handler<'_> {
     /// Answers a `GET` of a stored key from memory, if possible.
     #[inline(always)]
     fn answer_get(&mut self, key: &[u8]) -> Option<()> {
-        let level = self.client.session.read;
+        let level = self.client.session.levels.read;
         // The reason for the slow path is counted later, in `try_fast_path`.
         self.allows_fast_path(Demand::READ).ok().filter(|()| self.client.held.lanes.may_read(key))?;
         let value = self.driver.value_from_memory(key, level)?;

@@ -7,6 +7,7 @@ use crate::{
         connection::Connection,
         session::{Session, Silence},
     },
+    shared::Levels,
     threads::Purpose,
 };
 use clockwise_commands::{ClientCommand, Hello, HelloReply, ReplyMode, SessionChange};
@@ -107,7 +108,7 @@ fn choose_replies(mode: ReplyMode, session: &mut Session) -> LocalReply {
 /// `CW.SESSION`: sets the levels and the timeout of the connection, or shows them if there are no arguments.
 pub(crate) fn choose_levels(change: SessionChange, session: &mut Session, driver: &Driver) -> LocalReply {
     let replicas = driver.core().map(|core| core.layout().replicas());
-    let (read, write) = change.levels(session.read, session.write);
+    let (read, write) = change.levels(session.levels.read, session.levels.write);
     let above = |level: Level| replicas.is_some_and(|replicas| level.need.of(replicas) > replicas);
     if let Some(level) = [read, write].into_iter().find(|level| above(*level)) {
         let replicas = replicas.unwrap_or_default();
@@ -116,11 +117,15 @@ pub(crate) fn choose_levels(change: SessionChange, session: &mut Session, driver
         return LocalReply::refusal(why);
     }
     session.chosen.merge(&change);
-    session.follow(driver.shared.run_time.requests());
+    let defaults = driver.shared.run_time.requests();
+    session.follow(defaults);
     if !change.is_query() {
         return LocalReply::ok();
     }
-    let (read, write, timeout_ms) = (session.read, session.write, session.timeout_ms);
+    // In a namespace, the session's own read level says whether a lease may answer.
+    let Levels { read, write, .. } =
+        Levels::new(defaults.levels, session.login.user().levels(), &session.chosen);
+    let timeout_ms = session.timeout_ms;
     LocalReply::with(move |writer| {
         writer.map(5);
         for (name, level) in [("r", read), ("w", write)] {

@@ -273,7 +273,11 @@ fn redis_edit(
 
 /// Whether a setting has this value already, and not just for the time being.
 fn is_settled(row: &Row, effective: &Effective, value: &str) -> bool {
+    // A level that is set also holds for causal requests, which have another default.
+    let is_unset_level =
+        matches!(row.name, "read-level" | "write-level") && effective.source(row) == SettingSource::Default;
     (row.has_value(&effective.values, value) || value.eq_ignore_ascii_case(&redis_value(row, effective)))
+        && !is_unset_level
         && effective.source(row) != SettingSource::Temporary
         && !effective.skipped.contains_key(row.name)
 }

@@ -48,7 +48,7 @@ impl UncheckedValues {
         let keys =
             &mut leading_gets(&input[..input_bytes]).map(|(name, _)| key::hidden(session.database, name));
         let (slot, level, timeout_ms) =
-            (session.database.namespace()?.into(), session.read, session.timeout_ms);
+            (session.database.namespace()?.into(), session.levels.read, session.timeout_ms);
         let gets = CheckedGets { slot, keys, level, timeout_ms, most_bytes: PACED_REPLY_BYTES };
         Some(UncheckedValues { found: driver.submit_checked_gets(part, gets)?, input_bytes })
     }

@@ -153,7 +153,7 @@ fn start(handler: &mut Handler<'_>, seq: Seq, slot: Slot, read: Level, call: Cal
     pending.started_us = reading.mono_us;
     pending.work = PendingWork::One(kind);
     let session = &handler.client.session;
-    let level = if op.is_write() { session.write } else { read };
+    let level = if op.is_write() { session.levels.write } else { read };
     let request = Request { key, op, level, timeout_ms: session.timeout_ms };
     let bytes = handler.submit(detail, (seq, 0), slot, request);
     handler.client.replies.charge(seq, if has_small_reply { 0 } else { bytes });

@@ -28,7 +28,7 @@ pub(crate) fn expiry(
 ) -> Option<(&'static str, u64)> {
     let session = &client.session;
     // The input does not follow the commands of a transaction.
-    if client.due.is_some() || !needs_majority(session.write, driver, &request.key) {
+    if client.due.is_some() || !needs_majority(session.levels.write, driver, &request.key) {
         return None;
     }
     let mut command = BytesMut::from(command);

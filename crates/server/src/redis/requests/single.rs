@@ -8,6 +8,7 @@ use crate::{
         render::ReplyKind,
         session::{environment, protocol_level},
     },
+    shared::Levels,
     threads::Seq,
 };
 use bytes::Bytes;
@@ -30,7 +31,9 @@ impl Handler<'_> {
             let named = self.client_deadline_ms(options.timeout_ms);
             options.timeout_ms = named.map(|named| named.saturating_sub(waited_ms).max(1));
         }
-        let default = if op.is_write() { self.client.session.write } else { self.client.read_level() };
+        let wants_context = matches!(kind, ReplyKind::Versions { any_type: false, .. });
+        let levels = Levels { read: self.client.read_level(), ..self.client.session.levels };
+        let default = levels.of(&op, wants_context);
         let timeout_ms = options.timeout_ms.unwrap_or(self.client.session.timeout_ms);
         self.client.session.note_own(&key, &op);
         let is_watched = op == Op::Get && self.client.session.watches(&key);

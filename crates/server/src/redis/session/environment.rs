@@ -14,7 +14,7 @@ pub(crate) fn environment(session: &Session, driver: &Driver) -> Environment {
     let (protocol, allows_batches) = (shared.membership().protocol(), shared.allows_batches());
     Environment {
         read: session.read_level(),
-        write: session.write,
+        write: session.levels.write,
         timeout_ms: session.timeout_ms,
         deadline_ms: session
             .chosen

@@ -2,7 +2,7 @@
 
 use super::{login::Login, random::WriteNumbers, transaction::Transaction};
 use crate::{
-    shared::{RequestDefaults, Shared},
+    shared::{Levels, RequestDefaults, Shared},
     threads::Port,
 };
 use bytes::Bytes;
@@ -26,13 +26,10 @@ pub(crate) struct Session {
     pub(crate) name: Vec<u8>,
     pub(crate) library: Vec<u8>,
     pub(crate) library_version: Vec<u8>,
-    /// The level of the connection's plain reads.
-    pub(crate) read: Level,
-    /// The level of the connection's plain writes.
-    pub(crate) write: Level,
+    pub(crate) levels: Levels,
     /// The timeout of the connection's requests, in milliseconds.
     pub(crate) timeout_ms: u64,
-    /// What `CW.SESSION` has set. The rest of the levels and the timeout follows the server's settings.
+    /// What `CW.SESSION` has set. The rest of the levels and the timeout follows the user and the server's settings.
     pub(crate) chosen: SessionChange,
     /// The commands since `MULTI`. `None` outside of a transaction.
     pub(crate) transaction: Option<Box<Transaction>>,
@@ -49,26 +46,27 @@ impl Session {
         self.writes.next().writer()
     }
 
-    /// Takes the server's defaults where the connection has not chosen.
+    /// Takes the user's levels and the server's defaults where the connection has not chosen.
     pub(crate) fn follow(&mut self, defaults: RequestDefaults) {
-        (self.read, self.write) = self.chosen.levels(defaults.read, defaults.write);
+        let levels = if self.database.namespace().is_some() { Levels::in_namespace } else { Levels::new };
+        self.levels = levels(defaults.levels, self.login.user().levels(), &self.chosen);
         self.timeout_ms = self.chosen.timeout_ms.unwrap_or(defaults.timeout_ms);
     }
 
     /// The session of a new connection.
     pub(crate) fn new(shared: &Shared, remote: SocketAddr, port: Port) -> Session {
-        let RequestDefaults { read, write, timeout_ms } = shared.run_time.requests();
+        let (defaults, login) = (shared.run_time.requests(), Login::new(shared, remote.ip(), port));
+        let levels = Levels::new(defaults.levels, login.user().levels(), &SessionChange::default());
         Session {
             protocol: Protocol::Resp2,
-            login: Login::new(shared, remote.ip(), port),
+            login,
             challenge: None,
             database: Database::ZERO,
             name: Vec::new(),
             library: Vec::new(),
             library_version: Vec::new(),
-            read,
-            write,
-            timeout_ms,
+            levels,
+            timeout_ms: defaults.timeout_ms,
             chosen: SessionChange::default(),
             transaction: None,
             watched: Watched::default(),
@@ -81,7 +79,7 @@ impl Session {
     #[inline]
     pub(crate) fn read_level(&self) -> Level {
         let is_guarded = !self.watched.is_empty() && self.database.namespace().is_some();
-        Level { strict: self.read.strict || is_guarded, ..self.read }
+        Level { strict: self.levels.read.strict || is_guarded, ..self.levels.read }
     }
 
     /// Whether reads of this key need the level of `WATCH`.
