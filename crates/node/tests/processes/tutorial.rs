@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 const PAGE: &str = include_str!("../../../../docs/start/tutorial.md");
 /// Words that the reader copies from an output into later commands.
-const PLACEHOLDERS: [&str; 3] = ["PID", "PORT", "CONTEXT"];
+const PLACEHOLDERS: [&str; 5] = ["PID1", "PID2", "PID3", "PORT", "CONTEXT"];
 /// Subcommands that change nothing. They are repeated until the cluster has caught up with the page.
 const REPEATABLE: [&str; 3] = ["get", "status", "explain"];
 const LIMIT: Duration = Duration::from_secs(30);
@@ -98,7 +98,7 @@ impl Terminals {
     fn run(&mut self, Example { command, shown }: &Example) {
         let words = self.words(command);
         match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-            ["kill", signal, pid] => send_signal(signal, pid),
+            ["kill", signal, ref pids @ ..] => pids.iter().for_each(|pid| send_signal(signal, pid)),
             ["redis-cli", ref arguments @ ..] => {
                 // Without a terminal, redis-cli would leave out quotes and types.
                 let output = Command::new("redis-cli").arg("--no-raw").args(arguments).output().unwrap();
@@ -171,8 +171,8 @@ fn the_tutorial_prints_what_it_shows() {
 #[test]
 fn other_output_than_the_shown_one_is_noticed() {
     let mut copied = Copied::new();
-    assert!(shows(&["2 pid PID b …", "OK"], "OK\n2 pid 5 a\n2  pid 7 b c d", &mut copied));
-    assert_eq!(copied["PID"], "7");
+    assert!(shows(&["2 pid PID2 b …", "OK"], "OK\n2 pid 5 a\n2  pid 7 b c d", &mut copied));
+    assert_eq!(copied["PID2"], "7");
     assert!(shows(&["2) \"PORT\""], "1) \"host\"\n2) \"5\"", &mut copied));
     assert_eq!(copied["PORT"], "5");
     for output in ["", "value", "value hello again", "a value hello"] {
