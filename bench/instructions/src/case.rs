@@ -15,6 +15,10 @@ pub enum Case {
     Set,
     /// `GET` at a quorum
     Get,
+    /// `SET` at a sloppy quorum
+    SetSloppy,
+    /// `GET` in the same way
+    GetSloppy,
     /// `GET` at R = 1
     GetOne,
     /// `GET` at a quorum, of keys in tables that the page cache has
@@ -54,6 +58,8 @@ impl Case {
         match self {
             Case::Set => "quorum SET",
             Case::Get => "quorum GET",
+            Case::SetSloppy => "sloppy SET",
+            Case::GetSloppy => "sloppy GET",
             Case::GetOne => "GET at R = 1",
             Case::GetCold => "GET, tables",
             Case::SetEx => "SET … EX",
@@ -101,7 +107,8 @@ impl Case {
     fn level(self) -> Level {
         match self {
             Case::GetOne => Level { need: Need::One, strict: false },
-            _ => Level::SLOPPY,
+            Case::SetSloppy | Case::GetSloppy => Level::SLOPPY,
+            _ => Level::DEFAULT,
         }
     }
 
@@ -118,7 +125,7 @@ impl Case {
         let mut workload = Workload::new(self, |key| !self.is_forwarded() || !cluster.first_owns(key));
         for first in (0..self.keys()).step_by(DEPTH as usize) {
             let pipeline = workload.preparing(first);
-            pipeline.check(&cluster.serve(0, &pipeline.input, Level::SLOPPY))?;
+            pipeline.check(&cluster.serve(0, &pipeline.input, Level::DEFAULT))?;
         }
         if self == Case::GetCold {
             cluster.move_to_tables();

@@ -63,11 +63,11 @@ impl Workload {
         let sets = (number + round).is_multiple_of(2);
         let counter = &mut self.counters[index as usize];
         match (self.case, sets) {
-            (Case::Set | Case::SetForwarded | Case::NamespaceSet, _)
+            (Case::Set | Case::SetSloppy | Case::SetForwarded | Case::NamespaceSet, _)
             | (Case::Node | Case::NamespacePipeline, true) => pipeline.set(number, &[&VALUE]),
             (Case::SetEx, _) => pipeline.set(number, &[&VALUE, b"EX", b"3600"]),
             (Case::SetNew, _) => pipeline.set((round + 1) * self.case.keys() + number, &[&VALUE]),
-            (Case::Get | Case::GetOne | Case::GetCold | Case::GetForwarded, _)
+            (Case::Get | Case::GetSloppy | Case::GetOne | Case::GetCold | Case::GetForwarded, _)
             | (Case::Node | Case::NamespacePipeline, false) => {
                 let length = format!("${}\r\n", VALUE.len());
                 pipeline.push(b"GET", number, &[], &[length.as_bytes(), &VALUE].concat());
