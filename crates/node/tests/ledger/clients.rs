@@ -85,11 +85,8 @@ impl Client {
             self.ledger.require(write.key, write.result);
             return;
         }
-        // At a sloppy level, `DEL` may miss a `SET` that a stand-in has acknowledged.
-        let is_sloppy = write.key.namespace.is_none() && write.kind == ValueType::String;
-        let is_unknown = has_code("UNKNOWN") || is_sloppy && reply == Some(&Reply::Integer(0));
         if let Some(reply) = reply
-            && !is_unknown
+            && !has_code("UNKNOWN")
         {
             let (name, got, expected) = (&write.command[0], text(reply), text(&write.reply));
             self.ledger.wrong_replies.push(format!("{name:?} {:?}: {got}, not {expected}", write.key));

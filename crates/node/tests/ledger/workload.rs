@@ -1,5 +1,5 @@
-//! The writes of one client. Each key has one writer, and gets either plain writes or read-modify-writes: the default levels
-//! promise less for a mix. Nothing reads, so that read repair does not help.
+//! The writes of one client. Each key has one writer, who mixes plain writes and read-modify-writes.
+//! Nothing reads, so that read repair does not help.
 
 use crate::{
     harness::ok,
@@ -169,7 +169,7 @@ impl Workload {
 
     fn expire(&mut self, key: Key, old: &Content) -> Write {
         let mut write;
-        if old.kind == ValueType::String && key.namespace.is_none() {
+        if old.kind == ValueType::String && self.rng.bool() {
             write = self.add(key, old.kind, None);
             write.command.push("PXAT".into());
         } else {

@@ -167,7 +167,7 @@ impl Tenant<'_> {
 fn namespaces_are_strictly_serializable_under_faults_and_joins() {
     let menu = Menu { required: &[Kill, Restart, Pause, Delay, OneWay, Bridge, Split, Skew], ..ALL_FAULTS };
     // The first change replaces a server. With three, it gives each namespace a new owner.
-    let plan = Plan { menu, ..plan(setting("CLOCKWISE_OUTSIDE_SERVERS", 3) as usize, false, 45) };
+    let plan = Plan { menu, ..plan(setting("CLOCKWISE_OUTSIDE_SERVERS", 3) as usize, true, 45) };
     let mut faults = start(plan);
     NAMESPACES.iter().for_each(|name| drop(add_namespace(faults.cluster.plain(0), name)));
     let world = &World::new(&faults.cluster, faults.present());

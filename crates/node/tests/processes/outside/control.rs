@@ -65,7 +65,7 @@ pub fn forgeries_are_noticed(record: &Record) {
 /// A command: its connection, when it was sent in milliseconds, and its outcome. It takes 5 ms.
 type Line = (u64, u64, Command, Outcome);
 
-/// Whether a history is legal: at a strict level, at the default level without stand-ins, and with stand-ins.
+/// Whether a history is legal: at a strict level, at a sloppy level without stand-ins, and with stand-ins.
 fn legal(lines: &[Line], last: Option<i64>) -> [bool; 3] {
     let operation = |(&(connection, sent_ms, command, outcome), sequence): (&Line, u64)| {
         let (sent, ended) = (Duration::from_millis(sent_ms), Duration::from_millis(sent_ms + 5));

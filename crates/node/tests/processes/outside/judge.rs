@@ -1,5 +1,5 @@
-//! Decides what is promised for each command of a history, and has `porcupine-rs` check that. Two promises of the
-//! default level are no matter of linearizability and are checked here: what a stale read may return, and which write
+//! Decides what is promised for each command of a history, and has `porcupine-rs` check that. Two promises of
+//! sloppy levels are no matter of linearizability and are checked here: what a stale read may return, and which write
 //! may remain in the end.
 
 use super::{

@@ -31,7 +31,7 @@ use run::Plan;
 use schedule::Menu;
 use std::{thread, time::Duration};
 
-const STRICT: &[&str] = &["--read-level", "quorum:strict", "--write-level", "quorum:strict"];
+const SLOPPY: &[&str] = &["--read-level", "quorum:sloppy", "--write-level", "quorum:sloppy"];
 
 const ALL_FAULTS: Menu = Menu {
     required: &[Kill, Restart, Pause, Delay, OneWay, Bridge, Split],
@@ -42,7 +42,7 @@ const ALL_FAULTS: Menu = Menu {
 fn plan(servers: usize, is_strict: bool, seconds: u64) -> Plan {
     Plan {
         servers,
-        flags: if is_strict { STRICT } else { &[] },
+        flags: if is_strict { &[] } else { SLOPPY },
         is_strict,
         menu: ALL_FAULTS,
         length: Duration::from_secs(setting("CLOCKWISE_OUTSIDE_SECONDS", seconds)),
@@ -62,7 +62,7 @@ fn check(plan: Plan) -> Result<String, String> {
 #[test]
 #[ignore = "long: runs servers for ten seconds or more"]
 fn five_servers_at_the_default_level() {
-    match check(Plan { menu: Menu { changes_layout: false, ..ALL_FAULTS }, ..plan(5, false, 12) }) {
+    match check(Plan { menu: Menu { changes_layout: false, ..ALL_FAULTS }, ..plan(5, true, 12) }) {
         Ok(report) => println!("{report}"),
         Err(report) => panic!("{report}"),
     }
@@ -70,7 +70,7 @@ fn five_servers_at_the_default_level() {
 
 #[test]
 #[ignore = "long: four clusters under faults for a minute"]
-fn three_and_five_servers_at_default_and_strict_levels() {
+fn three_and_five_servers_at_default_and_sloppy_levels() {
     let only = setting("CLOCKWISE_OUTSIDE_ONLY", 0);
     let clusters = (1..).zip([(3, false), (3, true), (5, false), (5, true)]);
     let start = |(number, (servers, is_strict))| {

@@ -111,7 +111,7 @@ impl Client<'_> {
 fn queues_give_no_element_twice_and_lose_only_those_of_doubtful_pops() {
     let required = &[Kill, Restart, Pause, Split];
     let menu = Menu { required, more: &[Bridge, OneWay, Reset], changes_layout: true };
-    let plan = Plan { menu, ..plan(4, false, 12) };
+    let plan = Plan { menu, ..plan(4, true, 12) };
     let mut faults = start(plan);
     let world = World::new(&faults.cluster, faults.present());
     let mut operator = Operator::new(plan.servers, stream(plan.seed, "operator", 0)).beginning_with_join();

@@ -39,7 +39,7 @@ pub struct Plan {
     pub servers: usize,
     /// The settings of all servers.
     pub flags: &'static [&'static str],
-    /// Whether the promises of strict levels are demanded, or those of the default level.
+    /// Whether the promises of strict levels are demanded, or those of sloppy ones.
     pub is_strict: bool,
     pub menu: Menu,
     pub length: Duration,
