@@ -4,6 +4,7 @@
 
 mod accounts;
 mod administrator;
+pub(super) mod declared;
 mod import;
 mod pages;
 pub(super) mod secret;

@@ -14,7 +14,7 @@ const PASSWORD_BYTES: usize = 32;
 pub(in crate::cli) struct PasswordSource {
     /// Take the new password from this file [default: a generated one, which is printed once]
     #[arg(long, value_name = "FILE")]
-    new_password_file: Option<PathBuf>,
+    pub(super) new_password_file: Option<PathBuf>,
 }
 
 pub(in crate::cli) struct NewPassword {
