@@ -1,9 +1,10 @@
 //! Compares a list of servers with their cluster, for tools that declare the servers and run at every deployment.
 //!
-//! A step only ever adds servers. A member that is missing from the list may be down, and removing it is the operator's decision.
+//! A step only ever adds servers and corrects racks. A member that is missing from the list may be down, and removing it is the operator's decision.
 
 use crate::{
     Credentials,
+    change::{ChangePlan, ChangeRequest, plan},
     contacts::Contact,
     error::{Result, bail, ensure},
     hex::hex,
@@ -12,14 +13,22 @@ use crate::{
 };
 use clockwise_core::base::ids::{Epoch, NodeId};
 
+/// A change of racks may fill a disk up to this share.
+const FULL_PERMILLE: u32 = 900;
+
+/// The rack of the server that advertises a cluster port, if the deployment knows it better than the server.
+pub type RackOf<'a> = &'a dyn Fn(&str) -> Option<String>;
+
 /// What to do next, so that all servers of a list become members.
 pub enum GrowStep {
-    /// Run `init` with the remaining contacts: there is no cluster, or its `init` was interrupted.
+    /// Run `init`: no server has a cluster.
     Create,
+    /// Run `init` with the remaining contacts: an earlier one was interrupted.
+    Complete,
     /// Wait for the change that is under way.
     Await(Members),
-    /// Add these servers.
-    Add(Members, Vec<String>),
+    /// Begin this change, which the text describes.
+    Change(Members, Box<ChangePlan>, String),
     /// All servers are members of one cluster.
     Done {
         /// The id of the cluster.
@@ -30,7 +39,16 @@ pub enum GrowStep {
 }
 
 /// Finds the next step. For an interrupted `init`, removes the contacts that were no part of it.
-pub fn next_step(contacts: &mut Vec<Contact>, credentials: &Credentials) -> Result<GrowStep> {
+pub fn next_step(
+    contacts: &mut Vec<Contact>,
+    credentials: &Credentials,
+    rack_of: RackOf<'_>,
+) -> Result<GrowStep> {
+    for Contact { identified, .. } in contacts.iter_mut() {
+        if let Some(rack) = rack_of(&identified.addresses.cluster) {
+            identified.rack = rack;
+        }
+    }
     let in_cluster = contacts.iter().filter(|contact| contact.identified.cluster.is_some());
     let Some(newest) = in_cluster.max_by_key(|contact| contact.identified.epoch) else {
         check_not_missed(contacts)?;
@@ -57,9 +75,9 @@ pub fn next_step(contacts: &mut Vec<Contact>, credentials: &Credentials) -> Resu
     let lacks_layout = |contact: &Contact| is_member(contact) && contact.identified.cluster.is_none();
     if record.epoch() == Epoch(1) && contacts.iter().any(lacks_layout) {
         contacts.retain(is_member);
-        return Ok(GrowStep::Create);
+        return Ok(GrowStep::Complete);
     }
-    let mut new = Vec::new();
+    let mut request = ChangeRequest::default();
     for Contact { server, identified, .. } in contacts.iter().filter(|contact| !is_member(contact)) {
         // As a new member it would leave the old one down for good.
         let is_here =
@@ -70,16 +88,54 @@ pub fn next_step(contacts: &mut Vec<Contact>, credentials: &Credentials) -> Resu
                 "{server} has the address of {member}, but not its data: start it with --rejoin-if-empty, or see `clockwise rejoin --help`"
             );
         }
-        new.push(server.clone());
+        request.add.push(server.clone());
+        request.rack.push((server.clone(), identified.rack.clone()));
     }
-    if !new.is_empty() {
-        return Ok(GrowStep::Add(members, new));
+    let moved = record.layout().spec().members.iter().filter_map(|member| {
+        let rack = rack_of(members.address(member.number)).filter(|rack| *rack != member.rack)?;
+        Some((member.number.to_string(), rack))
+    });
+    request.rack.extend(moved);
+    if !request.rack.is_empty() {
+        return plan_change(members, contacts, &request);
     }
     let is_listed =
         |node| contacts.iter().any(|contact| NodeId::parse(&contact.identified.node) == Some(node));
     let left_out = record.layout().spec().members.iter().filter(|member| !is_listed(member.node));
     let left_out = left_out.map(|member| format!("{} at {}", member.number, members.address(member.number)));
     Ok(GrowStep::Done { cluster, left_out: left_out.collect() })
+}
+
+/// Plans a request that names the rack of each new server, and then those of the members whose rack changes.
+fn plan_change(members: Members, contacts: &[Contact], request: &ChangeRequest) -> Result<GrowStep> {
+    let plan = plan(&members, request)?;
+    let moved = &request.rack[request.add.len()..];
+    let moves =
+        format!("moving {}", listed(moved.iter().map(|(member, rack)| format!("{member} to rack {rack}"))));
+    if !moved.is_empty() {
+        // No server is safe to stop during a change, so an upgrade must end first.
+        if let Some(other) = contacts.iter().find(|it| it.identified.version != env!("CARGO_PKG_VERSION")) {
+            bail!(Unavailable, "{moves} waits until {} runs this release", other.server);
+        }
+        // Nobody has read this plan, and a server that is alone in its rack may get a copy of every key.
+        let [before, after] = plan.disks.each_ref().map(|disks| disks.fullest_permille());
+        ensure!(
+            after <= before.max(FULL_PERMILLE),
+            Invalid,
+            "{moves} would fill a disk to {} %: enlarge the disks, or spread the servers evenly over the racks",
+            after / 10
+        );
+    }
+    let adds = (!request.add.is_empty()).then(|| format!("adding {}", listed(&request.add)));
+    let text = Vec::from_iter(adds.into_iter().chain((!moved.is_empty()).then_some(moves))).join("; ");
+    Ok(GrowStep::Change(members, Box::new(plan), text))
+}
+
+/// Whether all these servers answer, and none has a cluster.
+pub fn are_empty(servers: &[String], credentials: &Credentials) -> bool {
+    servers
+        .iter()
+        .all(|server| Contact::open(server, credentials).is_ok_and(|it| it.identified.cluster.is_none()))
 }
 
 /// Fails if a cluster misses a member at one of these empty servers: a second cluster would take the writes of its clients.

@@ -78,6 +78,16 @@ fn parts_of(text: &str) -> Vec<&str> {
     parts
 }
 
+/// The syntax of `--replicas`.
+impl fmt::Display for Replicas {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Replicas::InAll(count) => write!(f, "{count}"),
+            Replicas::ByDc(counts) => f.write_str(&list(&counts.iter().cloned().collect())),
+        }
+    }
+}
+
 impl Replicas {
     /// Resolves the request against these data centres. With counts per data centre, each one that has servers needs a count.
     pub(crate) fn numbers(&self, servers: &ServersByDc) -> Result<ReplicaCounts> {

@@ -66,7 +66,9 @@ fn wait_for_names(contacts: &mut [Contact]) -> Result<()> {
     for Contact { server, client, identified } in contacts {
         while identified.unresolved.is_some() && identified.cluster.is_none() && Instant::now() < end {
             sleep(Duration::from_millis(100));
-            *identified = client.identify().map_err(|error| naming(server, error))?;
+            // The caller may have chosen the rack.
+            let rack = identified.rack.clone();
+            *identified = Identified { rack, ..client.identify().map_err(|error| naming(server, error))? };
         }
     }
     Ok(())

@@ -1,18 +1,21 @@
 //! `init`: forms a cluster of running servers that belong to none, or completes an interrupted `init`.
 //! `--grow` and `--check` serve tools that declare the servers, such as Helm and Compose.
 
+use super::user::declared::DeclaredUser;
 use crate::{
     flags::AllServers,
+    kubernetes::zones::Zones,
     out::{self, CommandResult},
 };
 use clap::Args;
 use clockwise_admin::{
     Credentials,
-    change::{ChangeRequest, follow, plan, propose},
+    change::{follow, propose},
+    client::connect,
     contacts::Contact,
-    error::{ErrorKind, Result},
+    error::{Error, ErrorKind, Result},
     findings::{incomplete_slots, not_ready},
-    grow::{GrowStep, check_covered, next_step},
+    grow::{GrowStep, are_empty, check_covered, next_step},
     hex::hex,
     init::{FirstLayout, initialise, too_few_servers, wait_until_serving},
     names::{alike, listed},
@@ -20,12 +23,16 @@ use clockwise_admin::{
     survey::{Survey, ask_first},
 };
 use std::{
+    fs,
+    path::PathBuf,
     thread::sleep,
     time::{Duration, Instant},
 };
 
 /// Pause after an attempt of `--grow` or `--check` that may succeed later.
 const RETRY: Duration = Duration::from_millis(500);
+/// `--check --no-create` judges by the first servers, because the later ones may start only with this deployment.
+const FIRST_SERVERS: usize = 3;
 
 /// Flags of `init`.
 #[derive(Args)]
@@ -41,15 +48,29 @@ pub struct Init {
     accept_fewer_servers: bool,
     /// If some of the servers have a cluster already, add the others to it. Never removes a member, and keeps the cluster's
     /// number of replicas
-    #[arg(long)]
+    #[arg(long, group = "declared")]
     grow: bool,
     /// Change nothing, and fail if the cluster has a member that is not among the servers. Succeeds if no member answers
     /// within the timeout
-    #[arg(long, conflicts_with = "grow")]
+    #[arg(long, group = "declared")]
     check: bool,
     /// With --check: also fail if a member is down, not ready or rebuilding until the timeout
     #[arg(long, requires = "check", conflicts_with = "grow")]
     all_up: bool,
+    /// With --grow or --check: these servers had a cluster, so fail if all are empty
+    #[arg(long, requires = "declared")]
+    no_create: bool,
+    /// With --grow: write this file once the cluster exists. If the file exists, act as with --no-create. Keep it apart
+    /// from the data folders
+    #[arg(long, value_name = "FILE", requires = "grow", conflicts_with = "check")]
+    marker: Option<PathBuf>,
+    /// With --grow: add the user of the folder's files `username` and `password`, unless it exists. Repeat the flag for more
+    #[arg(long, value_name = "ROLE=FOLDER", value_parser = DeclaredUser::parse, requires = "grow", conflicts_with = "check")]
+    add_user: Vec<DeclaredUser>,
+    /// With --grow, in Kubernetes: make each server's rack the zone of its pod. Takes the DNS name of the headless
+    /// service, and needs the right to list EndpointSlices
+    #[arg(long, value_name = "DOMAIN", requires = "grow", conflicts_with = "check")]
+    zones_from: Option<String>,
 }
 
 impl Init {
@@ -88,11 +109,28 @@ impl Init {
 
     /// Takes steps until all servers are members. Servers may restart or rejoin meanwhile, so a failed step is repeated.
     fn grow(&self) -> CommandResult {
-        let (_, credentials) = self.servers.read()?;
+        let (servers, credentials) = self.servers.read()?;
+        let is_marked = match &self.marker {
+            Some(file) => file.try_exists().map_err(|why| format!("--marker {}: {why}", file.display()))?,
+            None => false,
+        };
+        let refusal = (self.no_create || is_marked).then(|| self.data_is_missing(&servers));
         let (mut last_progress, mut last_reason) = (Instant::now(), String::new());
         loop {
-            match self.grow_by_a_step(self.servers.contact()?, &credentials) {
-                Ok((text, true)) => return out::done(text),
+            let contacts = self.servers.contact()?;
+            // A pod whose name resolves is in the EndpointSlices, so they are read second.
+            let zones = self.zones_from.as_deref().map(Zones::read).transpose()?.unwrap_or_default();
+            match self.grow_by_a_step(contacts, &credentials, &zones, refusal.as_ref()) {
+                Ok((text, true)) => {
+                    if let Some(file) = self.marker.as_ref().filter(|_| !is_marked) {
+                        fs::write(file, format!("{text}\n"))
+                            .map_err(|why| format!("--marker {}: {why}", file.display()))?;
+                    }
+                    for user in &self.add_user {
+                        user.add(connect(&servers.join(","), &credentials)?)?;
+                    }
+                    return out::done(text);
+                }
                 Ok((text, false)) => {
                     out::line(text)?;
                     last_progress = Instant::now();
@@ -109,24 +147,40 @@ impl Init {
         }
     }
 
+    /// The error for servers that had a cluster, and are all empty.
+    fn data_is_missing(&self, servers: &[String]) -> Error {
+        let message = format!(
+            "these servers had a cluster, but their data folders are empty. No new cluster is created, because it would \
+             answer that no key exists. Bring the volumes back. To restore a backup or to begin anew, first create an empty \
+             cluster: clockwise init --replicas {} --server {}",
+            self.replicas,
+            servers.join(",")
+        );
+        Error { kind: ErrorKind::DataLoss, message }
+    }
+
     /// Returns what was done, and whether that was the last step.
     fn grow_by_a_step(
         &self,
         mut contacts: Vec<Contact>,
         credentials: &Credentials,
+        zones: &Zones,
+        refusal: Option<&Error>,
     ) -> Result<(String, bool)> {
-        let text = match next_step(&mut contacts, credentials)? {
-            GrowStep::Create => self.create(&mut contacts)?,
+        let text = match next_step(&mut contacts, credentials, &|address| zones.of(address))? {
+            GrowStep::Create => match refusal {
+                Some(error) => return Err(error.clone()),
+                None => self.create(&mut contacts)?,
+            },
+            GrowStep::Complete => self.create(&mut contacts)?,
             GrowStep::Await(mut members) => {
                 follow(&mut members, None, |_| Result::<()>::Ok(()))?;
                 format!("the change has ended; epoch {}", members.record.epoch().0)
             }
-            GrowStep::Add(mut members, add) => {
-                let names = listed(&add);
-                let plan = plan(&members, &ChangeRequest { add, ..ChangeRequest::default() })?;
+            GrowStep::Change(mut members, plan, text) => {
                 plan.warnings.iter().for_each(|why| out::complain(&format!("warning: {why}")));
                 propose::begin(&mut members, &plan.target)?;
-                format!("adding {names}: see `clockwise cluster status --watch`")
+                format!("{text}: see `clockwise cluster status --watch`")
             }
             GrowStep::Done { cluster, left_out } => {
                 if !left_out.is_empty() {
@@ -162,6 +216,10 @@ impl Init {
                     return Err(error.into());
                 }
                 Err(error) if began.elapsed() >= self.servers.timeout() => {
+                    let first = &servers[..servers.len().min(FIRST_SERVERS)];
+                    if self.no_create && are_empty(first, &credentials) {
+                        return Err(self.data_is_missing(first).into());
+                    }
                     return out::done(format!("nothing was checked, because no member answers: {error}"));
                 }
                 Err(_) => sleep(RETRY),

@@ -2,7 +2,10 @@
 
 use super::rejoin_if_empty::RejoinFlags;
 use super::supervised::{NEEDS_OPERATOR, needs_operator};
-use crate::out::{self, CommandResult};
+use crate::{
+    kubernetes::zones::Zones,
+    out::{self, CommandResult},
+};
 use clap::Args;
 use clockwise::{
     autoscale, dns_cache,
@@ -43,6 +46,9 @@ pub struct Start {
     /// Stop in order when standard input ends: `dev` starts servers so, which then never outlive it
     #[arg(long, hide = true)]
     stop_on_stdin_eof: bool,
+    /// Until the server is a member, take its rack from the zone of its pod: see `init --zones-from`
+    #[arg(long, hide = true, value_name = "DOMAIN")]
+    zones_from: Option<String>,
     #[command(flatten)]
     rejoin: RejoinFlags,
     #[command(flatten)]
@@ -116,9 +122,14 @@ impl Start {
         })?;
         // Loading the data may take long. HTTP answers meanwhile, so that liveness checks succeed.
         let listener = HttpListener::open_with(&settings, http, Arc::clone(&started) as Arc<dyn Served>)?;
-        dns_cache::wait_beside_older_members(&mut settings, &folder, || {
-            stop_requested.load(Ordering::SeqCst)
-        });
+        let is_stopping = || stop_requested.load(Ordering::SeqCst);
+        dns_cache::wait_beside_older_members(&mut settings, &folder, is_stopping);
+        // A member has its rack in the layout, and so restarts without the API server.
+        if let Some(domain) = self.zones_from.as_deref().filter(|_| folder.identity.epoch.0 == 0)
+            && let Some(zone) = Zones::await_pod(domain, &settings.advertise.cluster, is_stopping)?
+        {
+            settings.rack = zone;
+        }
         let handle = Server::start_on(listeners, settings.clone(), folder)?;
         let handle = started.get_or_init(|| handle).clone();
         autoscale::start(&settings, handle.clone())?;

@@ -50,6 +50,12 @@ pub(super) trait StatefulSet {
     }
 }
 
+/// Names become parts of a URL.
+pub(super) fn check_name(name: &str) -> Result<(), String> {
+    let is_valid = !name.is_empty() && name.bytes().all(|c| c.is_ascii_alphanumeric() || b"-.".contains(&c));
+    if is_valid { Ok(()) } else { Err(format!("{name:?} is no name of Kubernetes")) }
+}
+
 pub(super) struct Api {
     connection: Connection,
     name: String,
@@ -58,11 +64,7 @@ pub(super) struct Api {
 
 impl Api {
     pub(super) fn of_pod(name: &str, volume: &str) -> Result<Api, String> {
-        let is_valid =
-            |it: &&str| !it.is_empty() && it.bytes().all(|c| c.is_ascii_alphanumeric() || b"-.".contains(&c));
-        if let Some(bad) = [name, volume].into_iter().find(|it| !is_valid(it)) {
-            return Err(format!("{bad:?} is no name of Kubernetes"));
-        }
+        [name, volume].into_iter().try_for_each(check_name)?;
         Ok(Api { connection: Connection::of_pod()?, name: name.to_owned(), volume: volume.to_owned() })
     }
 

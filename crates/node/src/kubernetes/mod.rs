@@ -5,10 +5,12 @@
 //! | `connection` | HTTPS to the API server, with the pod's service account |
 //! | `api` | the requests for one StatefulSet, its pods and its volume claims |
 //! | `provider` | the provider of automatic scaling |
+//! | `zones` | the zones of the pods, which become racks |
 
 mod api;
 mod connection;
 mod provider;
+pub mod zones;
 
 use crate::out::{self, CommandResult};
 use api::{Api, StatefulSet};

@@ -2,19 +2,33 @@
 //! `/health/ready?complete` and the login by cluster secret.
 
 use super::harness::{
-    Finished, TestCluster, clockwise, eventually, finish,
+    Client as RespClient, Finished, TestCluster, clockwise, eventually, finish,
     http::{Http, Response},
     ok, socket,
 };
 use crate::tls::Pki;
-use clockwise_admin::{client::Client, hex::hex};
+use clockwise_admin::{
+    Credentials,
+    change::{follow, propose},
+    client::Client,
+    contacts::Contact,
+    error::Error,
+    grow::{GrowStep, next_step},
+    hex::hex,
+    init::initialise,
+    replicas::Replicas,
+};
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber, NodeId},
     placement::layout::{Layout, LayoutSpec, Member},
-    records::version::{DigestKey, TokenKey},
+    records::{
+        slot::Slot,
+        version::{DigestKey, TokenKey},
+    },
 };
 use clockwise_wire::resp::Reply;
 use std::{
+    collections::BTreeSet,
     fs,
     time::{Duration, Instant},
 };
@@ -63,6 +77,98 @@ fn init_grows_a_cluster_and_names_members_that_are_left_out() {
     init(&cluster, &[0, 1], &["--check", "--user", "default"]).assert_says(1, "NOAUTH");
     init(&cluster, &[2], &grow).assert_says(0, "made of 1 servers");
     init(&cluster, &[0, 1, 2], &grow).assert_says(1, "data of two clusters is not merged");
+}
+
+#[test]
+#[ignore = "long: runs servers for some seconds"]
+fn servers_that_had_a_cluster_get_an_empty_one_only_on_purpose() {
+    let mut cluster = TestCluster::servers(1, &FLAGS);
+    let marker = cluster.folder.path().join("marker");
+    let marked = ["--grow", "--timeout-ms", "60s", "--replicas", "1", "--marker", marker.to_str().unwrap()];
+    let (unmarked, check) = (["--grow", "--no-create"], ["--check", "--no-create", "--timeout-ms", "100"]);
+    init(&cluster, &[0], &marked).assert_says(0, "made of 1 servers");
+    for flags in [&marked[..], &unmarked, &check] {
+        init(&cluster, &[0], flags).assert_says(0, "all 1 ");
+    }
+    lose_folder(&mut cluster, 0);
+    init(&cluster, &[0], &check).assert_says(0, "nothing was checked");
+    cluster.start(0, &[]);
+    for flags in [&marked[..], &unmarked, &check] {
+        init(&cluster, &[0], flags).assert_says(1, "their data folders are empty");
+    }
+    assert!(RespClient::connect(cluster.plain(0)).text("GET key").contains("CLUSTERDOWN"));
+    let remedy = format!("clockwise init --replicas 1 --server {}", cluster.cluster(0));
+    init(&cluster, &[0], &marked).assert_says(1, &remedy);
+    finish(remedy.split(' ').skip(1)).assert_says(0, "made of 1 servers");
+    init(&cluster, &[0], &marked).assert_says(0, "all 1 servers are members");
+    init(&cluster, &[0], &["--no-create"]).assert_says(2, "--grow");
+}
+
+#[test]
+#[ignore = "long: runs servers for some seconds"]
+fn init_adds_a_user_without_administration_and_keeps_later_edits() {
+    let cluster = TestCluster::servers(1, &[&FLAGS[..], &["--password", "of the administrator"]].concat());
+    let folder = tempfile::tempdir().unwrap();
+    let user = format!("write={}", folder.path().display());
+    let grow = || init(&cluster, &[0], &["--grow", "--timeout-ms", "60s", "--add-user", &user]);
+    grow().assert_says(0, "no user with the role write is added");
+    fs::write(folder.path().join("username"), "shop\n").unwrap();
+    grow().assert_says(1, "password");
+    fs::write(folder.path().join("password"), "first\n").unwrap();
+    grow().assert_says(0, "the user shop is added");
+
+    let mut shop = RespClient::connect(cluster.plain(0));
+    assert_eq!(shop.texts(&["AUTH shop first", "SET key value"]), ["OK", "OK"]);
+    assert_eq!(shop.say("PUBLISH news hello"), Reply::Integer(0));
+    for command in ["CW.NAMESPACE REMOVE jobs", "CW.NAMESPACE LIST", "ACL SETUSER shop +@all", "FLUSHALL"] {
+        assert!(shop.text(command).contains("NOPERM"), "{command}");
+    }
+    let mut admin = RespClient::connect(cluster.plain(0));
+    assert_eq!(admin.call(&[b"AUTH", b"of the administrator"]), ok());
+    assert_eq!(admin.say("ACL SETUSER shop resetpass >second"), ok());
+    grow().assert_says(0, "the user shop exists, and lacks the password");
+    assert!(admin.text("AUTH shop first").contains("WRONGPASS"));
+    init(&cluster, &[0], &["--grow", "--add-user", "boss=folder"]).assert_says(2, "write a role");
+}
+
+/// Takes the steps of `init --grow` for the first servers, each with its zone or an empty one. Returns the layout.
+fn grow_in_zones(cluster: &TestCluster, zones: &[&str]) -> Layout {
+    let servers = Vec::from_iter((0..zones.len()).map(|server| cluster.cluster(server).to_string()));
+    let zone_of = |address: &str| {
+        let zone = zones[servers.iter().position(|server| server == address)?];
+        (!zone.is_empty()).then(|| zone.to_owned())
+    };
+    let login = Credentials::default();
+    let step = || {
+        let mut contacts =
+            servers.iter().map(|it| Contact::open(it, &login)).collect::<Result<Vec<_>, _>>()?;
+        match next_step(&mut contacts, &login, &zone_of)? {
+            GrowStep::Create | GrowStep::Complete => drop(initialise(&mut contacts, &Replicas::InAll(2))?),
+            GrowStep::Await(mut members) => drop(follow(&mut members, None, |_| Ok::<(), Error>(()))?),
+            GrowStep::Change(mut members, plan, _) => drop(propose::begin(&mut members, &plan.target)?),
+            GrowStep::Done { .. } => return Ok(true),
+        }
+        Ok::<bool, Error>(false)
+    };
+    eventually("no step is left", LIMIT, || step().inspect_err(|why| println!("{why}")) == Ok(true));
+    Client::connect(&servers[0], None, LIMIT).unwrap().identify().unwrap().decode_layout().unwrap()
+}
+
+#[test]
+#[ignore = "long: changes the layout twice"]
+fn the_racks_of_new_servers_and_of_members_follow_their_zones() {
+    let cluster = TestCluster::servers(4, &FLAGS);
+    let racks = |layout: &Layout| Vec::from_iter(layout.spec().members.iter().map(|it| it.rack.clone()));
+    let first = grow_in_zones(&cluster, &["a", "", ""]);
+    assert_eq!((racks(&first).join(" ").as_str(), first.epoch()), ("a rack1 rack1", Epoch(1)));
+    assert_eq!(cluster.call_when_able(0, &["SET", "key", "value"]), ok());
+    assert_eq!(racks(&grow_in_zones(&cluster, &["a", "b", ""])), ["a", "b", "rack1"]);
+    let layout = grow_in_zones(&cluster, &["", "b", "a", "b"]);
+    assert_eq!(racks(&layout), ["a", "b", "a", "b"]);
+    let racks_of =
+        |slot| BTreeSet::from_iter(layout.owners(slot).iter().map(|it| &layout.member(*it).unwrap().rack));
+    assert!(Slot::all().all(|slot| racks_of(slot).len() == 2));
+    assert_eq!(cluster.call_when_able(3, &["GET", "key"]), Reply::Bulk("value".into()));
 }
 
 #[test]
