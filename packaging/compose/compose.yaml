@@ -46,8 +46,13 @@ services:
   # `up --wait` takes that for a failure: run `up -d`, and then `up --wait s1 s2 s3`.
   init:
     <<: *container
-    command: [init, --grow, --timeout-ms, 5m, --server, "s1:7001,s2:7001,s3:7001"]
-    restart: on-failure
+    command: [init, --grow, --marker, /marker/has-cluster, --timeout-ms, 5m, --server, "s1:7001,s2:7001,s3:7001"]
+    restart: on-failure:3
+    # The marker outlives the volumes and the project's name, so that missing volumes do not pass for a new cluster.
+    volumes: ["./secrets:/marker"]
+    # Only its owner may enter that folder, and the owner's id is unknown here.
+    user: "0"
+    cap_add: [DAC_OVERRIDE]
     depends_on: [s1, s2, s3]
     secrets: [cluster-secret]
     environment:

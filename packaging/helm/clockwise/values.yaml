@@ -22,10 +22,18 @@ autoscale:
   max: 6
 
 # An existing secret with the keys `cluster-secret` and `password`, and `cluster-secret-extra` during a rotation.
-# Default: the name of the StatefulSet.
+# Default: the name of the StatefulSet. `password` is that of the administrator `default`.
 existingSecret: ""
 
+# Adds a user who may read, write and publish, but not administer. Its login is in the secret NAME-user-app.
+applicationUser: true
+
+# Lets a first installation create the cluster. Tools that only render the chart take every run for the first: there, set false
+# once the cluster exists.
+mayCreateCluster: true
+
 # Settings of the servers, by the flags of docs/reference/settings.md: { memory: 2GiB, log-format: json }.
+# With more servers than copies, each server's rack is the zone of its node. Setting `rack` turns that off.
 settings:
   # Equal pods get equal shares, whatever the size of their nodes.
   weight: 1
@@ -93,7 +101,7 @@ dnsCacheSeconds: 30
 disruptionBudget:
   enabled: true
 
-# Refuses an upgrade or a rollback that would leave a member without a pod.
+# Refuses an upgrade or a rollback that would leave a member without a pod, or that finds the volumes empty.
 guard:
   enabled: true
   # An upgrade is also refused while a member is down. Allow that only for the upgrade that repairs the member.
@@ -150,7 +158,8 @@ restore:
 serviceMonitor:
   enabled: false
   interval: 15s
-  # The metrics and alerts of namespaces need a login. Both parts are keys of a Secret:
+  # The metrics and alerts of namespaces need a login with the role `monitor`. Default: a user that the chart adds, or none
+  # where the chart is only rendered. Both parts are keys of a Secret:
   # { username: { name: metrics, key: user }, password: { name: metrics, key: password } }
   basicAuth: {}
   labels: {}

@@ -1,4 +1,5 @@
 """One release of the chart, through helm and kubectl, as the manual describes it."""
+import base64
 import json
 import secrets
 import subprocess
@@ -77,6 +78,18 @@ def node_of(pod):
     return read(f"kubectl get pod {pod} -o jsonpath={{.spec.nodeName}}")
 
 
+def application_login() -> dict[str, str]:
+    data = json.loads(read("kubectl get secret clockwise-user-app -o json"))["data"]
+    return {key: base64.b64decode(value).decode() for key, value in data.items()}
+
+
+def check_racks() -> None:
+    """Each member's rack is the zone of its pod's node."""
+    zones = {node["metadata"]["name"]: node["metadata"]["labels"]["topology.kubernetes.io/zone"] for node in items("nodes")}
+    for member in json.loads(read(clockwise("status --json")))["status"]["members"]:
+        assert member["rack"] == zones[node_of(member["addresses"]["cluster"].split(".")[0])], member
+
+
 def events():
     return [event["message"] for event in items("events --field-selector involvedObject.kind=StatefulSet")]
 
@@ -95,7 +108,7 @@ def await_stable(size=3, seconds=180):
 def install(flags="", chart=CHART):
     if not attempt("kubectl get secret clockwise")[0]:
         read(f"kubectl create secret generic clockwise --from-literal=cluster-secret={secrets.token_hex(32)} --from-literal=password={PASSWORD}")
-    run(f"helm install clockwise {chart} --set sentinel.enabled=true {flags} --wait")
+    run(f"helm install clockwise {chart} --set sentinel.enabled=true {flags} --wait --wait-for-jobs")
 
 
 def print_state():

@@ -10,8 +10,8 @@ import redis
 import load
 from clients import Writers
 from release import (
-    CHART, PASSWORD, SERVERS, attempt, await_stable, clockwise, events, has_only, install, node_of, now, pod_ids, print_state, read,
-    ready_pods, replicas, run, say, until, upgrade,
+    CHART, PASSWORD, SERVERS, application_login, attempt, await_stable, check_racks, clockwise, events, has_only, install, node_of, now,
+    pod_ids, print_state, read, ready_pods, replicas, run, say, until, upgrade,
 )
 
 FOLDER = Path(sys.argv[2])
@@ -49,11 +49,12 @@ def restarts():
 
 
 def operations():
-    """The manual's steps for resizing, a lost volume and a new installation on kept volumes."""
+    """The manual's steps for resizing, a lost volume, a new installation on kept volumes, and the loss of all volumes."""
     install()
     writers = Writers()
     run(upgrade("--set servers=4 --wait"))
     await_stable(4)
+    check_racks()
     assert not attempt(upgrade("--set servers=3"))[0] and "--remove s4" in read("kubectl logs job/clockwise-guard")
     run(clockwise("cluster plan --remove s4 --commit --wait"))
     run(upgrade("--set servers=3") + " && kubectl delete pvc data-clockwise-3")
@@ -67,6 +68,25 @@ def operations():
     await_stable()
     writers.check_pauses(None)
     writers.check_writes()
+    run(f"kubectl delete pvc --all --wait=false && kubectl delete pods {SERVERS} --grace-period 1")
+    until("three empty servers run", lambda: read(f"kubectl get pods {SERVERS}").count("Running") == 3)
+    # DNS may still have the addresses of the old pods.
+    time.sleep(35)
+    assert not attempt(upgrade(""))[0]
+    run(clockwise(read("kubectl logs job/clockwise-guard").split("empty cluster: clockwise ")[1].strip()))
+    await_stable()
+    run(upgrade("--wait --wait-for-jobs"))
+    check_application_user()
+
+
+def check_application_user() -> None:
+    client = redis.Redis("clockwise", 6001, **application_login())
+    assert client.set("of the application", "value")
+    try:
+        client.execute_command("CW.NAMESPACE", "LIST")
+    except redis.exceptions.NoPermissionError:
+        return
+    raise AssertionError("the application may administer")
 
 
 def locked():
@@ -101,6 +121,7 @@ def locked():
     # DNS may hide the new pod for 30 seconds. If the load ended meanwhile, the pod would be stopped again.
     until("a fourth server joins", lambda: all(client.get("precious") for _ in range(50)) and ready_pods() == 4)
     await_stable(4)
+    check_racks()
     run("helm uninstall clockwise --wait")
     until("all pods have ended", lambda: not pod_ids(), 60)
     install(values)
@@ -117,6 +138,7 @@ def from_release():
     assert not before & pod_ids()
     await_stable()
     writers.check_pauses(MOST_PAUSE_S)
+    check_application_user()
     switch_autoscale_on()
     run("helm rollback clockwise")
     assert replicas() == 4

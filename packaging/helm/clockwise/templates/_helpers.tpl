@@ -109,48 +109,6 @@ securityContext:
     {{- end }}
 {{- end -}}
 
-{{/* The pod of a job that runs `clockwise init` with all servers. Takes the root, the component and further arguments. */}}
-{{- define "clockwise.initPod" -}}
-{{- $root := first . -}}
-{{- $tls := $root.Values.tls.existingSecret -}}
-{{- $size := include "clockwise.size" $root | fromYaml -}}
-{{- $isInit := eq (index . 1) "init" -}}
-{{- $grows := and $isInit ($root.Values.autoscale).enabled -}}
-{{- $servers := include "clockwise.servers" (list $root (ternary $size.first $size.kept $isInit)) -}}
-metadata:
-  {{- include "clockwise.podMetadata" (slice . 0 2) | nindent 2 }}
-spec:
-  {{- include "clockwise.pod" (list $root (and $grows "autoscale")) | nindent 2 }}
-  restartPolicy: Never
-  {{- if $grows }}
-  # Without `replicas`, a StatefulSet begins with one pod.
-  initContainers:
-    {{- include "clockwise.apiContainer" (list $root "grow" "--at-least" (toString (int $size.first))) | nindent 4 }}
-  {{- end }}
-  containers:
-    - name: {{ index . 1 }}
-      {{- include "clockwise.container" $root | nindent 6 }}
-      args: {{ concat (list "init") (slice . 2) (list "--server" $servers) | toJson }}
-      env:
-        # This login works at new servers too, and does not depend on the cluster's users.
-        - { name: CLOCKWISE_LOGIN_SECRET_FILE, value: /etc/clockwise/secrets/cluster-secret }
-        {{- if $tls }}
-        - { name: CLOCKWISE_CACERT, value: /etc/clockwise/tls/ca.crt }
-        {{- end }}
-      resources:
-        {{- toYaml $root.Values.jobResources | nindent 8 }}
-      volumeMounts:
-        - { name: secrets, mountPath: /etc/clockwise/secrets, readOnly: true }
-        {{- if $tls }}
-        - { name: tls, mountPath: /etc/clockwise/tls, readOnly: true }
-        {{- end }}
-  volumes:
-    {{- include "clockwise.secretVolume" (list "secrets" (include "clockwise.secret" $root) "cluster-secret") | nindent 4 }}
-    {{- if $tls }}
-    {{- include "clockwise.secretVolume" (list "tls" $tls "ca.crt") | nindent 4 }}
-    {{- end }}
-{{- end -}}
-
 {{/* The secret with the client certificate of the backup and of Prometheus. Empty if they show none. */}}
 {{- define "clockwise.clientSecret" -}}
 {{- if and .Values.tls.existingSecret (eq .Values.tls.authClients "yes") -}}

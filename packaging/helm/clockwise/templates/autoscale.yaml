@@ -4,6 +4,9 @@
 {{- $extra := untilStep (int $size.first) (int $size.most) 1 }}
 {{- $scale := dict "apiGroups" (list "apps") "resources" (list "statefulsets/scale") "resourceNames" (list $name) "verbs" (list "get" "patch") }}
 {{- $rules := list $scale (dict "apiGroups" (list "") "resources" (list "events") "verbs" (list "create")) }}
+{{- if include "clockwise.isZoned" . }}
+{{- $rules = append $rules (include "clockwise.zonesRule" . | fromYaml) }}
+{{- end }}
 {{- /* Only the pods above the minimum. A rule without names would cover the whole namespace. */}}
 {{- if $extra }}
 {{- $pods := list }}

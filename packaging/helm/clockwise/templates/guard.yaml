@@ -2,8 +2,13 @@
 {{- range $component, $hook := dict "guard" "pre-upgrade" "guard-back" "pre-rollback" }}
 {{- /* A rollback takes no values, and must be able to undo an upgrade that has broken a pod. */}}
 {{- $flags := ternary (list) (list "--all-up") (or $.Values.guard.allowMembersDown (eq $hook "pre-rollback")) }}
+{{- /* A rollback may bring back the job of the installation. Argo CD renders every sync as an installation. */}}
+{{- if not (and (eq $hook "pre-upgrade") $.Release.IsUpgrade (include "clockwise.creates" $)) }}
+{{- $flags = append $flags "--no-create" }}
+{{- end }}
 ---
-# Fails, and so stops Helm, if a member of the cluster would have no pod. With --all-up also if a member is down.
+# Fails, and so stops Helm, if a member of the cluster would have no pod. With --all-up also if a member is down, and
+# with --no-create if the volumes are empty.
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -18,6 +18,12 @@ spec:
       basicAuth:
         {{- toYaml . | nindent 8 }}
       {{- end }}
+      {{- if (include "clockwise.users" . | fromYaml).metrics }}
+      basicAuth:
+        {{- range list "username" "password" }}
+        {{ . }}: { name: {{ include "clockwise.userSecret" (list $ "metrics") }}, key: {{ . }} }
+        {{- end }}
+      {{- end }}
       relabelings:
         - { action: replace, targetLabel: job, replacement: {{ include "clockwise.job" . | quote }} }
         # The address of a pod changes with each restart.

@@ -71,7 +71,8 @@ spec:
       containers:
         - name: clockwise
           {{- include "clockwise.container" . | nindent 10 }}
-          args: [start, --rejoin-if-empty]
+          {{- /* No job sees the pods that the cluster adds by itself. */}}
+          args: [start, --rejoin-if-empty{{ if and $scales (include "clockwise.isZoned" .) }}, --zones-from, {{ include "clockwise.domain" . }}{{ end }}]
           env:
             - name: POD_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }

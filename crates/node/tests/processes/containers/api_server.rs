@@ -2,7 +2,7 @@
 
 use super::{
     chart::{NAMESPACE, RELEASE, all_options, helm},
-    curl, retry, run, tool,
+    curl, list, retry, run, tool,
 };
 use crate::{
     harness::{Finished, Ports, Process, has_tools},
@@ -80,6 +80,26 @@ impl ApiServer {
         run(kubectl.arg("--kubeconfig").arg(self.home().join("kubeconfig")).args(words), input)
     }
 
+    /// Whether the only job `init` may create a cluster.
+    fn may_create(&self) -> bool {
+        let jobs = ["get", "jobs", "--selector=app.kubernetes.io/component=init", "--output=json"];
+        let jobs = self.kubectl(&jobs, "").json();
+        let [job] = list(&jobs["items"]) else { panic!("{jobs}") };
+        !job["spec"].to_string().contains("--no-create")
+    }
+
+    /// Does the part of the controller of jobs.
+    fn complete_job(&self) {
+        let job = self.kubectl(&["get", "jobs", "--output=name"], "").assert_ok();
+        let patch = r#"--patch={"status":{"succeeded":1}}"#;
+        self.kubectl(&["patch", job.trim(), "--subresource=status", "--type=merge", patch], "").assert_ok();
+    }
+
+    fn password_of(&self, user: &str) -> String {
+        let secret = format!("secret/shop-clockwise-user-{user}");
+        self.kubectl(&["get", &secret, "--output=jsonpath={.data.password}"], "").assert_ok()
+    }
+
     /// Validates objects without storing them. Pod security only warns of the pods in a template.
     fn validate(&self, manifests: &str) -> Finished {
         self.kubectl(
@@ -150,4 +170,34 @@ fn an_api_server_accepts_the_chart_and_its_upgrades() {
         first.contains("-init-") && second.contains("-init-") && !second.contains(&first),
         "{first} {second}"
     );
+    check_later_revisions(&api);
+}
+
+/// Begins with a release whose jobs have never run.
+fn check_later_revisions(api: &ApiServer) {
+    let install = |release, values| helm(api.home(), &["install", release], &values).assert_ok();
+    let uninstall = || {
+        run(tool("helm", api.home()).args(["uninstall", RELEASE, "--namespace", NAMESPACE]), "").assert_ok()
+    };
+    let password = api.password_of("app");
+    assert!(api.may_create(), "an upgrade repairs the installation");
+    api.complete_job();
+    helm(api.home(), &["upgrade", "--no-hooks", RELEASE], &json!({ "initRun": 1 })).assert_ok();
+    assert!(!api.may_create(), "the cluster has existed");
+
+    uninstall();
+    install(RELEASE, json!({ "serviceMonitor": { "enabled": true } }));
+    assert!(!api.may_create(), "the volumes outlive the release");
+    assert!(
+        password.len() > 40 && password == api.password_of("app") && password != api.password_of("metrics")
+    );
+    let monitor = api.kubectl(&["get", "servicemonitor/shop-clockwise", "--output=json"], "").json();
+    assert_eq!(
+        monitor["spec"]["endpoints"][0]["basicAuth"]["password"]["name"],
+        "shop-clockwise-user-metrics"
+    );
+
+    uninstall();
+    let notes = install("renamed", json!({ "existingSecret": "shop-clockwise" }));
+    assert!(!api.may_create() && notes.contains("creates no empty one"), "{notes}");
 }

@@ -156,10 +156,14 @@ fn the_values_reach_the_hooks_and_jobs() {
     let mut values = all_options();
     values["restore"] = json!({ "enabled": true, "flags": ["--merge"] });
     // A null removes the default, as `--reuse-values` does after an older chart.
-    let repair =
-        json!({ "copies": 1, "drainSeconds": null, "restore": null, "guard": { "allowMembersDown": true } });
-    let [default, again, repair, all] = [json!({}), json!({ "initRun": 1 }), repair, values.clone()]
-        .map(|values| Manifests::render(home.path(), &values));
+    let repair = json!({
+        "copies": 1, "drainSeconds": null, "restore": null, "applicationUser": null, "mayCreateCluster": null,
+        "guard": { "allowMembersDown": true },
+    });
+    let bare = json!({ "applicationUser": false, "mayCreateCluster": false });
+    let [default, again, bare, repair, all] =
+        [json!({}), json!({ "initRun": 1 }), bare, repair, values.clone()]
+            .map(|values| Manifests::render(home.path(), &values));
     let pod = |owner: &Value| owner["spec"]["template"]["spec"].clone();
     for (chart, rest) in [(&default, "safe-to-stop --timeout 120s"), (&repair, "ready --timeout 1s")] {
         let server = pod(chart.get("StatefulSet", "server"));
@@ -170,7 +174,17 @@ fn the_values_reach_the_hooks_and_jobs() {
     let args = |job: &Value| texts(&pod(job)["containers"][0]["args"]).join(" ");
     let guards = [default.get("Job", "guard"), default.get("Job", "guard-back"), repair.get("Job", "guard")];
     assert_eq!(guards.map(|job| args(job).contains("--all-up")), [true, false, false]);
-    assert!(guards.iter().all(|job| job["spec"]["activeDeadlineSeconds"] == 300));
+    assert!(
+        guards
+            .iter()
+            .all(|job| job["spec"]["activeDeadlineSeconds"] == 300 && args(job).contains("--no-create"))
+    );
+    let have_flag =
+        |flag| [&default, &bare, &repair].map(|chart| args(chart.get("Job", "init")).contains(flag));
+    assert_eq!(
+        ["--no-create", "--add-user write="].map(have_flag),
+        [[false, true, false], [true, false, true]]
+    );
     assert_ne!(default.get("Job", "init")["metadata"]["name"], again.get("Job", "init")["metadata"]["name"]);
 
     let jobs = [&all.get("CronJob", "backup")["spec"]["jobTemplate"], all.get("Job", "restore")];
@@ -203,5 +217,37 @@ fn automatic_scaling_gets_rights_only_to_the_pods_above_its_minimum() {
     let always = ["get,patch statefulsets/scale shop-clockwise", "create events "];
     assert_eq!(rights(3), always);
     let of_pods = ["get pods shop-clockwise-3", "get,delete persistentvolumeclaims data-shop-clockwise-3"];
-    assert_eq!(rights(4), [always, of_pods].concat());
+    assert_eq!(rights(4), [&always[..], &["list endpointslices "], &of_pods].concat());
+}
+
+#[test]
+#[ignore = "long: needs helm and kubectl"]
+fn zones_are_read_wherever_servers_outnumber_copies() {
+    if !has_tools("the zones of the chart", &["helm", "kubectl"]) {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    for (values, account, readers) in [
+        (json!({}), None, [false, false]),
+        (json!({ "servers": 4, "settings": { "rack": "mine" } }), None, [false, false]),
+        (json!({ "servers": 4 }), Some("init"), [true, false]),
+        (json!({ "autoscale": { "enabled": true } }), Some("autoscale"), [true, true]),
+    ] {
+        let chart = Manifests::render(home.path(), &values);
+        let pods = [chart.get("Job", "init"), chart.get("StatefulSet", "server")]
+            .map(|it| &it["spec"]["template"]["spec"]);
+        let flag = "--zones-from shop-clockwise-servers.data.svc.cluster.local";
+        assert_eq!(
+            pods.map(|pod| texts(&pod["containers"][0]["args"]).join(" ").contains(flag)),
+            readers,
+            "{values}"
+        );
+        let name = json!(account.map(|it| format!("shop-clockwise-{it}")));
+        let accounts = readers.map(|reads| if reads { &name } else { &Value::Null });
+        assert_eq!(pods.map(|pod| &pod["serviceAccountName"]), accounts, "{values}");
+        match account {
+            Some(account) => assert!(chart.get("Role", account).to_string().contains("endpointslices")),
+            None => assert!(chart.0.iter().all(|object| object["kind"] != "Role"), "{values}"),
+        }
+    }
 }

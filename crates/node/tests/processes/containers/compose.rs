@@ -47,9 +47,9 @@ impl Project {
             container.mounts.push((file.into(), format!("/run/secrets/{}", text(&secret["source"]))));
         }
         for volume in list(&service["volumes"]) {
-            container
-                .mounts
-                .push((self.runtime.volume(text(&volume["source"])), text(&volume["target"]).to_owned()));
+            // The runtime has only the image's user, so a folder that this user may write stands in for one of the host.
+            let source = if volume["type"] == "bind" { "host" } else { text(&volume["source"]) };
+            container.mounts.push((self.runtime.volume(source), text(&volume["target"]).to_owned()));
         }
         container
     }
@@ -94,4 +94,8 @@ fn the_compose_file_forms_a_cluster_that_survives_a_lost_volume() {
     project.client(2).assert_keys("CW.GET KEY R 1");
     let log = third.stop();
     assert!(log.contains("rejoined as s3") && !log.contains("no such setting"), "{log}");
+
+    SERVERS.iter().for_each(|name| fs::remove_dir_all(project.runtime.volume(name)).unwrap());
+    let _empty = [0, 1, 2].map(|host| project.runtime.start(host, &project.container(SERVERS[host])));
+    project.runtime.run(INIT_HOST, &project.container("init")).assert_says(1, "their data folders are empty");
 }
