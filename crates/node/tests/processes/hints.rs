@@ -113,6 +113,15 @@ fn use_without_a_majority(cluster: &TestCluster, at: usize) {
 fn with_two_owners_gone_a_cart_stays_writable_and_a_session_is_refused() {
     let mut cluster = TestCluster::ready(5, &[FLAGS, PATIENT].concat());
     assert_eq!(cluster.call_when_able(0, &["SET", "{a}session", "old"]), ok());
+    assert_eq!(cluster.call_when_able(0, &["ACL", "SETUSER", "cache", "on", ">secret", "~*", "+@all"]), ok());
+    let mut cache = cluster.pipe(0);
+    assert_eq!(cache.say("AUTH cache secret").unwrap(), ok());
+    cluster.operate(0, "user set cache --read-level quorum:sloppy --write-level quorum").assert_ok();
+    let session = cache.say("CW.SESSION").unwrap();
+    assert!(
+        text(&session).contains("r_level sloppy w_level sloppy"),
+        "an open connection follows: {session:?}"
+    );
     let [owner, first, second] = owners(&cluster, "{a}cart")[..] else { panic!("three replicas") };
     let stand_in = (0..5).find(|server| ![owner, first, second].contains(server)).unwrap();
     cluster.kill(first);
@@ -123,10 +132,16 @@ fn with_two_owners_gone_a_cart_stays_writable_and_a_session_is_refused() {
         });
         use_without_a_majority(&cluster, at);
     }
-    let mut sloppy = cluster.pipe(stand_in);
-    assert_eq!(sloppy.say("CW.SESSION LEVEL SLOPPY").unwrap(), ok());
-    assert_eq!(sloppy.say("SET {a}chosen v").unwrap(), ok());
-    assert_eq!(sloppy.say("GET {a}chosen").unwrap(), Reply::Bulk(Bytes::from("v")));
+    for choice in ["CW.SESSION LEVEL SLOPPY", "AUTH cache secret"] {
+        let mut sloppy = cluster.pipe(stand_in);
+        assert_eq!(sloppy.say(choice).unwrap(), ok());
+        assert_eq!(sloppy.call_words(&["SET", "{a}chosen", choice]).unwrap(), ok());
+        assert_eq!(sloppy.say("GET {a}chosen").unwrap(), Reply::Bulk(Bytes::from(choice)));
+    }
+    // `cache:secret`
+    let (http, login) = (Http::connect(cluster.http(owner)), "Authorization: Basic Y2FjaGU6c2VjcmV0");
+    assert_eq!(http.send("PUT /v1/kv/%7Ba%7Dweb", &[login], "v").status, 204);
+    assert_eq!(http.send("GET /v1/kv/%7Ba%7Dweb", &[login], "").body, "v");
     assert!(hints(&cluster, &cluster.running()) > 0.0);
 
     for server in [first, second] {
