@@ -52,8 +52,8 @@ class Writers:
     def __init__(self):
         self.namespace = json.loads(run(clockwise("namespace add app --json")))
         hosts = [(f"clockwise-{number}.clockwise-servers.default.svc.cluster.local", 26379) for number in range(3)]
-        self.sentinel = redis.Sentinel(hosts, sentinel_kwargs=ONCE | {"socket_timeout": 1}, **ONCE)
         login = {"username": "app", "password": self.namespace["password"]}
+        self.sentinel = redis.Sentinel(hosts, sentinel_kwargs=ONCE | login | {"socket_timeout": 1}, **ONCE)
         timeouts = {"socket_connect_timeout": 1, "socket_timeout": 2, "topology_refresh_min_interval": 0.1}
         self.all = [
             Writer("sentinel", lambda: self.sentinel.master_for("app", **login)),
