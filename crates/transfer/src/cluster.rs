@@ -70,22 +70,6 @@ struct KnownServers {
     /// The servers of this map and of earlier ones. The map of a server that is cut off lacks the others.
     servers: Vec<String>,
     avoided_until: HashMap<String, Instant>,
-    sent_writes: HashMap<String, WriteCounts>,
-}
-
-/// Numbers of commands that write.
-#[derive(Clone, Copy, Default, Debug)]
-pub(crate) struct WriteCounts {
-    pub(crate) all: u64,
-    /// Those that add a causal value.
-    pub(crate) causal: u64,
-}
-
-impl std::ops::AddAssign for WriteCounts {
-    fn add_assign(&mut self, more: WriteCounts) {
-        self.all += more.all;
-        self.causal += more.causal;
-    }
 }
 
 impl Cluster {
@@ -223,30 +207,6 @@ impl Cluster {
             .into_iter()
             .filter_map(|address| answer(&address).map(|it| (address, it)))
             .collect()
-    }
-
-    /// Also asks the avoided servers, and those that have come back. All are asked at the same time, so silent ones cost one timeout.
-    pub(crate) fn ask_all<T: Send>(&self, ask: fn(&mut Client) -> Result<T>) -> HashMap<String, T> {
-        self.refresh();
-        thread::scope(|scope| {
-            let threads = Vec::from_iter(self.candidates(None).0.into_iter().filter_map(|address| {
-                let answer = move || {
-                    let mut client = self.open(&address, 0).ok()?;
-                    Some((address, ask(&mut client).ok()?))
-                };
-                thread::Builder::new().spawn_scoped(scope, answer).ok()
-            }));
-            threads.into_iter().filter_map(|it| it.join().ok()?).collect()
-        })
-    }
-
-    pub(crate) fn note_sent_writes(&self, address: &str, writes: WriteCounts) {
-        *self.lock().sent_writes.entry(address.to_owned()).or_default() += writes;
-    }
-
-    /// What was sent to each address since the last call, in all keyspaces.
-    pub(crate) fn take_sent_writes(&self) -> HashMap<String, WriteCounts> {
-        std::mem::take(&mut self.lock().sent_writes)
     }
 
     /// How far the cluster's clock is ahead of this machine's, in milliseconds. 0 if the user may not run `TIME`.

@@ -38,6 +38,8 @@ pub(crate) enum Added {
     All,
     /// A client has written or deleted the key, and that holds.
     Overtaken,
+    /// The key had the oldest siblings already, from an interrupted run or from a client. It stays as it is.
+    Begun,
     /// A client's causal write came between. It holds beside the oldest sibling, and the later ones are left out.
     Cut,
     /// A client's write came between, and an added value cannot be taken back: its context was lost, or a client has replaced it.
@@ -45,22 +47,13 @@ pub(crate) enum Added {
 }
 
 impl LaterSiblings<'_> {
-    pub(crate) fn key_exists(&mut self, key: &Key) -> Result<bool> {
-        loop {
-            let sent = self.send(key, |pipeline| pipeline.push(&[b"CW.DUMP", key.name(), b"DIGEST"]));
-            match sent.and_then(|index| self.pipelines.open[index].receive()) {
-                Ok(reply) => {
-                    self.retry.succeeded();
-                    return Ok(reply != Reply::Null);
-                }
-                Err(setback) => self.recover(key, setback)?,
-            }
-        }
-    }
-
-    /// Adds what the keys lack, so it also continues an interrupted run. The keys must differ.
-    pub(crate) fn add(&mut self, entries: &[Entry]) -> Result<Vec<Added>> {
-        let mut additions = Vec::from_iter(entries.iter().map(Addition::new));
+    /// Adds what the keys lack. The keys must differ. Unless the values of a key `may_be_own`, it must be missing.
+    pub(crate) fn add(
+        &mut self,
+        entries: &[Entry],
+        may_be_own: impl Fn(&Entry) -> bool,
+    ) -> Result<Vec<Added>> {
+        let mut additions = Vec::from_iter(entries.iter().map(|it| Addition::new(it, may_be_own(it))));
         loop {
             match additions.iter().map(Addition::result).collect::<Option<Vec<_>>>() {
                 Some(results) => return Ok(results),
@@ -156,12 +149,14 @@ struct Addition<'a> {
     contexts: Vec<Vec<u8>>,
     /// A value may have been added whose context is not known.
     is_in_doubt: bool,
+    /// Values that equal the entry's count as added. Otherwise a client has written them.
+    may_be_own: bool,
 }
 
 impl<'a> Addition<'a> {
-    fn new(entry: &'a Entry) -> Addition<'a> {
+    fn new(entry: &'a Entry, may_be_own: bool) -> Addition<'a> {
         let done = usize::from(entry.siblings[0].kind == Kind::Register);
-        Addition { entry, step: AddingStep::Read, done, contexts: Vec::new(), is_in_doubt: false }
+        Addition { entry, step: AddingStep::Read, done, contexts: Vec::new(), is_in_doubt: false, may_be_own }
     }
 
     fn result(&self) -> Option<Added> {
@@ -222,7 +217,7 @@ impl<'a> Addition<'a> {
 
     /// A sibling hides a collection that no reply can hold. So no plain write has replaced the two.
     fn on_hidden_collection(&mut self, clock_offset_ms: i64) {
-        let found = match self.has_large_collection() {
+        let found = match self.may_be_own && self.has_large_collection() {
             true => (0..self.done.max(2)).map(|at| Some(self.first_equal(at))).collect(),
             false => vec![None],
         };
@@ -254,6 +249,12 @@ impl<'a> Addition<'a> {
     fn judge(&mut self, found: &[Option<usize>], clock_offset_ms: i64) {
         let saved = &self.entry.siblings;
         let wanted = Vec::from_iter((0..saved.len()).map(|at| Some(self.first_equal(at))));
+        if !self.may_be_own && (self.done > 0 || !found.is_empty()) {
+            let is_begun = (1..wanted.len()).contains(&found.len()) && wanted.starts_with(found);
+            self.step = AddingStep::Withdraw(if is_begun { Added::Begun } else { Added::Overtaken });
+            return;
+        }
+        self.may_be_own = true;
         let copies = |all: &[Option<usize>], at: usize| all.iter().filter(|it| **it == wanted[at]).count();
         let is_there = |at: usize| copies(found, at) >= copies(&wanted[..=at], at);
         let is_lost = |at: usize| !is_there(at) && is_surely_live(&saved[at], clock_offset_ms);

@@ -1,12 +1,6 @@
 //! Pipelined connections to the coordinators of keys. They are opened when they are first needed.
 
-use crate::{
-    Cluster, Key, Result,
-    cluster::{WriteCounts, answer_time},
-    entry::Database,
-    retry::Setback,
-    slot_map::SlotMap,
-};
+use crate::{Cluster, Key, Result, cluster::answer_time, entry::Database, retry::Setback, slot_map::SlotMap};
 use bytes::Bytes;
 use clockwise_admin::client::Client;
 use clockwise_wire::resp::{Reply, encode_command};
@@ -14,18 +8,14 @@ use std::sync::Arc;
 
 /// Commands are sent when this many bytes have accumulated, or when a reply is awaited.
 const SEND_BYTES: usize = 32 * 1024;
-/// The commands of a transfer that servers count as writes.
-const WRITES: [&[u8]; 6] = [b"SET", b"RESTORE", b"DEL", b"CW.SET", b"CW.DEL", b"CW.LOAD"];
 
 /// One connection. It stays in its database: after a refused `SELECT`, later commands of a pipeline would use the wrong one.
 #[derive(Debug)]
 pub(crate) struct Pipeline {
-    cluster: Cluster,
     client: Client,
     database: Database,
     unsent: Vec<u8>,
     unsent_commands: usize,
-    unsent_writes: WriteCounts,
     /// Commands without a reply, sent or not.
     unanswered: usize,
 }
@@ -45,8 +35,6 @@ impl Pipeline {
         encode_command(&mut self.unsent, arguments);
         self.unanswered += 1;
         self.unsent_commands += 1;
-        self.unsent_writes.all += u64::from(WRITES.contains(&arguments[0]));
-        self.unsent_writes.causal += u64::from(arguments[0] == b"CW.SET");
         if self.unsent.len() >= SEND_BYTES { self.flush() } else { Ok(()) }
     }
 
@@ -59,7 +47,6 @@ impl Pipeline {
         if self.unsent.is_empty() {
             return Ok(());
         }
-        self.cluster.note_sent_writes(self.client.address(), std::mem::take(&mut self.unsent_writes));
         let sent = self.client.send(&self.unsent);
         self.unsent.clear();
         self.unsent_commands = 0;
@@ -134,12 +121,10 @@ impl Pipelines {
             }
             let client = self.cluster.open(address, database.number())?;
             self.open.push(Pipeline {
-                cluster: self.cluster.clone(),
                 client,
                 database,
                 unsent: Vec::new(),
                 unsent_commands: 0,
-                unsent_writes: WriteCounts::default(),
                 unanswered: 0,
             });
             Ok(self.open.len() - 1)

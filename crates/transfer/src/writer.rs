@@ -1,6 +1,6 @@
 //! Writes entries into a cluster, pipelined to the coordinator of each key.
 //!
-//! One plain string is one `SET`, at the cluster's write level, and one collection is one `RESTORE`. Any other entry takes two steps at strict quorum: the writer reads
+//! One plain string is one `SET`, and one collection is one `RESTORE`. Any other entry takes two steps: the writer reads
 //! the key's context, and then replaces what the context covers. So a second attempt does not add to the siblings of the first.
 //!
 //! A large collection is written alone: its server reads no further command while it loads the collection. Above
@@ -13,7 +13,6 @@
 
 mod commands;
 mod filling;
-mod other_clients;
 
 pub(crate) use filling::RefusedKeys;
 
@@ -25,15 +24,15 @@ use crate::{
     large::LargeTransfer,
     later_siblings::{Added, LaterSiblings},
     pipelines::{Pipeline, Pipelines},
+    reader::await_delivery,
     retry::{Retry, Setback},
 };
 use bytes::Bytes;
 use clockwise_commands::limits::UNPAGED_BYTES;
 use clockwise_commands::{LOAD_LOST, collection::ValueType, limits::UNDIVIDED_BYTES, rdb};
 use clockwise_wire::resp::Reply;
-use commands::{WriteCondition, push_plain, push_siblings};
+use commands::{push_plain, push_siblings};
 use filling::HeldEntries;
-use other_clients::OtherClients;
 use std::{
     collections::{HashSet, VecDeque},
     mem::take,
@@ -78,8 +77,8 @@ pub struct Written {
     pub kept: u64,
     /// The cluster was [seen](Writer::watch_evictions) to evict keys, perhaps some of these.
     pub has_evicted: bool,
-    /// A client's write that was to be [kept](Writer::only_missing) may be overwritten or hidden. A warning says why.
-    pub may_have_overwritten: bool,
+    /// A client's write that was to be [kept](Writer::only_missing) may be hidden by a sibling. A warning says why.
+    pub may_hide_writes: bool,
 }
 
 impl std::ops::AddAssign for Written {
@@ -91,7 +90,7 @@ impl std::ops::AddAssign for Written {
         self.damaged += more.damaged;
         self.kept += more.kept;
         self.has_evicted |= more.has_evicted;
-        self.may_have_overwritten |= more.may_have_overwritten;
+        self.may_hide_writes |= more.may_hide_writes;
     }
 }
 
@@ -137,7 +136,13 @@ pub struct Writer {
     /// Only while a keyspace is [filled](Writer::filling).
     refused: Option<RefusedKeys>,
     evictions: Option<EvictionWatch>,
-    others: Option<OtherClients>,
+    /// The keys may be those of an interrupted run.
+    resumes: bool,
+}
+
+fn is_rmw_available(cluster: &Cluster) -> bool {
+    let answers = cluster.ask_each(|client| client.call_words(&["CONFIG", "GET", "cw-rmw"]));
+    answers.values().any(|it| it.field(b"cw-rmw").and_then(Reply::as_bytes) == Some(b"available"))
 }
 
 fn is_damaged_stream(sibling: &Sibling) -> bool {
@@ -171,25 +176,28 @@ impl Writer {
             held: HeldEntries::default(),
             refused: None,
             evictions: None,
-            others: None,
+            resumes: false,
             options,
         })
     }
 
     /// Whether keys that exist stay as they are, also those that clients create meanwhile.
     #[must_use]
-    pub fn only_missing(self, only_missing: bool) -> Writer {
-        let others = (only_missing && self.cluster.namespace().is_none())
-            .then(|| OtherClients::watch(&self.cluster, &self.options.progress));
-        Writer { only_missing, others, ..self }
+    pub fn only_missing(mut self, only_missing: bool) -> Writer {
+        if only_missing && self.cluster.namespace().is_none() {
+            await_delivery(&self.cluster, &self.options.progress);
+            if is_rmw_available(&self.cluster) {
+                self.options.progress.warn("with rmw = available, one owner alone checks that a key is missing, so a write that has not reached it can be overwritten".to_owned());
+                self.written.may_hide_writes = true;
+            }
+        }
+        Writer { only_missing, ..self }
     }
 
-    /// Like [`Writer::only_missing`], but plain values stay plain, causal ones causal, and a key that has only its older siblings gets the others.
-    /// No key may come twice.
-    pub(crate) fn filling(self) -> Writer {
-        let writer = self.only_missing(true);
-        let others = writer.others.map(OtherClients::with_plain_strings);
-        Writer { refused: Some(RefusedKeys::default()), others, ..writer }
+    /// Like [`Writer::only_missing`], but causal values stay causal, and no key may come twice.
+    /// With `resumes`, a key that has only its older siblings gets the others.
+    pub(crate) fn filling(self, resumes: bool) -> Writer {
+        Writer { refused: Some(RefusedKeys::default()), resumes, ..self.only_missing(true) }
     }
 
     /// Waits for all replies. These keys count as kept, although they may have the values of their entries.
@@ -259,20 +267,13 @@ impl Writer {
             self.flush()?;
             self.evictions.iter_mut().try_for_each(|watch| watch.look(&entry, self.only_missing))?;
         }
-        if self.others.as_ref().is_some_and(OtherClients::is_due) {
-            self.flush()?;
-            self.others.iter_mut().for_each(OtherClients::look);
-        }
         if !self.only_missing || plain_value(&entry).is_some() {
             self.backlog.push_back(entry);
         } else if self.refused.is_some() {
             self.held.push(entry);
         } else {
             self.flush()?;
-            match self.later_siblings().key_exists(&entry.key)? {
-                true => self.written.kept += 1,
-                false => self.create_with_siblings(&[entry])?,
-            }
+            self.create_with_siblings(&[entry])?;
         }
         if self.held.is_due() { self.flush() } else { self.run(self.received_at.elapsed() > SETTLE) }
     }
@@ -280,13 +281,24 @@ impl Writer {
     /// All earlier entries must be acknowledged.
     fn create_with_siblings(&mut self, entries: &[Entry]) -> Result<()> {
         // The reads of `LaterSiblings` tell what has become of these writes.
-        let counts = (self.written, self.in_doubt, self.refused.take());
+        let counts = (self.written, self.in_doubt, self.refused.replace(RefusedKeys::default()));
         let plain = entries.iter().filter(|it| it.siblings[0].kind == Kind::Register);
         self.backlog
             .extend(plain.map(|it| Entry { key: it.key.clone(), siblings: it.siblings[..1].to_vec() }));
         self.run(true)?;
+        let (refused, has_lost_replies) = (self.refused.take().unwrap_or_default(), self.in_doubt > counts.1);
         (self.written, self.in_doubt, self.refused) = counts;
-        let results = self.later_siblings().add(entries)?;
+        let may_be_own = |it: &Entry| {
+            self.resumes
+                || it.siblings[0].kind == Kind::Register
+                    && (has_lost_replies || !refused.may_contain(&it.key))
+        };
+        let mut siblings = LaterSiblings {
+            pipelines: &mut self.pipelines,
+            retry: &mut self.retry,
+            clock_offset_ms: self.clock_offset_ms,
+        };
+        let results = siblings.add(entries, may_be_own)?;
         for (entry, added) in entries.iter().zip(results) {
             let (key, progress) = (&entry.key, &self.options.progress);
             self.written += match added {
@@ -297,6 +309,10 @@ impl Writer {
                     Written { keys: 1, bytes: entry.bytes() as u64, ..Written::default() }
                 }
                 Added::Overtaken => Written { kept: 1, ..Written::default() },
+                Added::Begun => {
+                    progress.warn(format!("key {key} has only the oldest of its siblings. If an interrupted run has left it so, delete it and repeat"));
+                    Written { kept: 1, trimmed: 1, ..Written::default() }
+                }
                 Added::Cut => {
                     progress.warn(format!(
                         "key {key} was written meanwhile, so only its oldest sibling was added"
@@ -310,14 +326,6 @@ impl Writer {
             };
         }
         Ok(())
-    }
-
-    fn later_siblings(&mut self) -> LaterSiblings<'_> {
-        LaterSiblings {
-            pipelines: &mut self.pipelines,
-            retry: &mut self.retry,
-            clock_offset_ms: self.clock_offset_ms,
-        }
     }
 
     /// Queues the deletion of a key, in order with the entries.
@@ -345,8 +353,10 @@ impl Writer {
         {
             self.options.progress.warn(format!("replies were lost, so up to {keys} of the keys that count as kept were written by this command"));
         }
-        self.written.may_have_overwritten = self.written.keys + self.in_doubt > 0
-            && self.others.as_mut().is_some_and(OtherClients::may_have_lost_writes);
+        if self.only_missing && self.cluster.namespace().is_none() && self.written.keys + self.in_doubt > 0 {
+            await_delivery(&self.cluster, &self.options.progress);
+            self.written.may_hide_writes |= self.options.progress.may_lack_writes();
+        }
         self.written.has_evicted = self.evictions.map_or(Ok(false), EvictionWatch::end)?;
         Ok(self.written)
     }
@@ -357,9 +367,7 @@ impl Writer {
             self.send_backlog().and_then(|()| if to_end { self.receive_down_to(0) } else { Ok(()) })
         {
             self.take_back(&setback);
-            if !self.others.as_mut().is_some_and(|it| it.falls_back_after(&setback.error)) {
-                self.retry.failed(setback)?;
-            }
+            self.retry.failed(setback)?;
             self.pipelines.reset();
         }
         Ok(())
@@ -399,12 +407,7 @@ impl Writer {
                 pipeline.push(&[b"DEL", entry.key.name()])?;
                 Awaited::Writes(1)
             } else if let Some(sibling) = plain_value(entry) {
-                let condition = match &mut self.others {
-                    Some(others) if !sibling.value.is_collection() => others.next_string(),
-                    _ if self.only_missing => WriteCondition::IfMissing,
-                    _ => WriteCondition::Always,
-                };
-                push_plain(pipeline, &entry.key, sibling, self.last_part.as_deref(), condition)?;
+                push_plain(pipeline, &entry.key, sibling, self.last_part.as_deref(), self.only_missing)?;
                 if self.only_missing { Awaited::Creation } else { Awaited::Writes(1) }
             } else {
                 pipeline.push(&[b"CW.DUMP", entry.key.name(), b"CONTEXT"])?;

@@ -13,7 +13,7 @@ pub const INCOMPLETE: u8 = 3;
 /// The exit code of a command whose writer has finished.
 pub fn exit_code(written: &Written, allows_eviction: bool) -> ExitCode {
     let has_evicted_unasked = written.has_evicted && !allows_eviction;
-    if written.trimmed + written.damaged == 0 && !has_evicted_unasked && !written.may_have_overwritten {
+    if written.trimmed + written.damaged == 0 && !has_evicted_unasked && !written.may_hide_writes {
         ExitCode::SUCCESS
     } else {
         ExitCode::from(INCOMPLETE)

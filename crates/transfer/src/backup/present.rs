@@ -87,16 +87,21 @@ impl PresentEntries {
         if is_written { self.take_room(needed_bytes, added_bytes) } else { Ok(()) }
     }
 
-    /// Whether the key of the backup's next entry is absent, or has another value.
-    pub(super) fn lacks(&mut self, entry: &Entry) -> Result<bool> {
+    /// Whether the keyspace has a key that is not compared yet.
+    pub(super) fn has_keys(&mut self) -> bool {
+        self.rest.peek().is_some()
+    }
+
+    /// The values that the key of the backup's next entry has in the keyspace.
+    pub(super) fn siblings_of(&mut self, entry: &Entry) -> Result<Vec<Sibling>> {
         let beside = |found: &Entry| entry.key.clone().within(found.key.namespace());
         while let Some(next) = self.rest.next_if(|next| !matches!(next, Ok((it, _)) if it.key > beside(it))) {
             let (found, _) = next?;
             if found.key == beside(&found) {
-                return Ok(!are_among(&found.siblings, &entry.siblings)?);
+                return Ok(found.siblings);
             }
         }
-        Ok(true)
+        Ok(Vec::new())
     }
 
     fn take_room(&mut self, needed_bytes: i64, added_bytes: i64) -> Result<()> {
@@ -136,7 +141,8 @@ fn is_live(entry: &Entry) -> bool {
     entry.siblings.iter().any(|it| it.expires_ms.is_none_or(|at_ms| at_ms > now_ms()))
 }
 
-fn are_among(found: &[Sibling], saved: &[Sibling]) -> crate::Result<bool> {
+/// Whether each of the values that were `found` is one of the `saved` ones.
+pub(super) fn are_among(found: &[Sibling], saved: &[Sibling]) -> crate::Result<bool> {
     for sibling in found {
         let alike = saved.iter().filter(|it| it.expires_ms == sibling.expires_ms);
         if !alike

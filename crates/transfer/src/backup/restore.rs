@@ -1,4 +1,4 @@
-//! Writes a backup into a running cluster. The chain is read twice: first to check it, then to write it.
+//! Writes a backup into a running cluster. The chain is read to check it, to write it, and to compare it with the result.
 
 use super::{
     catalog::{Catalog, Choice},
@@ -8,7 +8,7 @@ use super::{
     flushes::{self, LastBefore},
     manifest::{MANIFEST, Manifest, POLICY, Summary},
     object::Location,
-    present::{PresentEntries, RestoreMode},
+    present::{PresentEntries, RestoreMode, are_among},
     record::Content,
     stream::{Merge, Part},
     users::{Policy, namespaces_in},
@@ -24,7 +24,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_wire::glob::Pattern;
-use std::collections::BTreeSet;
+use std::{cell::Cell, collections::BTreeSet};
 
 /// What to restore, and how.
 #[derive(Clone, Debug, Default)]
@@ -105,9 +105,12 @@ pub fn restore(
     let names = only.map(|name| (name, options.new_name.as_deref().unwrap_or(name)));
     let mut destinations = Destinations::new(cluster, saved, names)?;
     policy.iter().try_for_each(|it| it.check_names(cluster, only, progress))?;
+    let resumes = Cell::new(false);
     let present = |keyspace| {
         let room_bytes = destinations.room_bytes(keyspace, mode, options.allow_eviction)?;
-        Ok(destinations.present(keyspace, mode, room_bytes, options.reading()))
+        let mut present = destinations.present(keyspace, mode, room_bytes, options.reading());
+        resumes.set(resumes.get() || keyspace.is_none() && present.has_keys());
+        Ok(present)
     };
     let differing = backup.check(destinations.keyspaces().collect(), present, progress)?;
     let overwritten = match mode {
@@ -128,7 +131,7 @@ pub fn restore(
     };
     // Without the id, a repeat could choose a newer backup, even one of the half-filled cluster.
     let repeat = |error| format!("{error}. {state}: run it again with --id {}", summary.id);
-    let written = backup.write(cluster, &destinations, options).map_err(repeat)?;
+    let written = backup.write(cluster, &destinations, options, resumes.get()).map_err(repeat)?;
     if mode == RestoreMode::Replace && written.trimmed + written.damaged > 0 {
         return Err(format!("not all keys can be restored. {state}: --into NAME restores the others").into());
     }
@@ -245,11 +248,13 @@ impl<'a> Restorable<'a> {
         wanted.into_iter().try_for_each(|empty| close(open(empty)?))
     }
 
+    /// `resumes`: the sharded keyspace has keys of an interrupted run.
     fn write(
         &self,
         cluster: &Cluster,
         destinations: &Destinations<'_>,
         options: &RestoreOptions,
+        resumes: bool,
     ) -> Result<Written> {
         let (pattern, mut written) = (options.pattern.clone().map(Pattern::new), Written::default());
         let writing = WriteOptions { progress: options.progress.clone(), ..WriteOptions::default() };
@@ -269,7 +274,7 @@ impl<'a> Restorable<'a> {
             let cluster = destinations.cluster_of(keyspace).expect("the namespaces were created");
             let writer = Writer::new(&cluster, writing.clone())?;
             let writer = match options.mode {
-                RestoreMode::Fill => writer.filling(),
+                RestoreMode::Fill => writer.filling(resumes),
                 mode => writer.only_missing(mode == RestoreMode::OnlyMissing),
             };
             Ok(writer
@@ -290,32 +295,66 @@ impl<'a> Restorable<'a> {
         };
         // Queued entries would be missing when the next writer measures the disks.
         let pause = |writer: &mut Writer| Ok(writer.flush()?);
-        let all = || destinations.keyspaces().collect();
-        self.each_by_keyspace(all(), &options.progress, open, write, pause, finish)?;
+        self.each_by_keyspace(
+            destinations.keyspaces().collect(),
+            &options.progress,
+            open,
+            write,
+            pause,
+            finish,
+        )?;
         written.has_evicted |= evictions.end()?;
-        if refused.keys > 0 {
-            // Keys of an interrupted run, or of a write whose reply was lost, count as restored.
-            options.progress.begin("checking");
-            let (mut keys, mut bytes, offset_ms) = (refused.keys, refused.bytes, cluster.clock_offset_ms());
-            let open = |it| Ok(destinations.present(it, RestoreMode::Merge, None, options.reading()));
-            let compare = |present: Option<&mut PresentEntries>, entry: Entry| {
-                options.progress.add(1, entry.bytes() as u64);
-                if let Some(present) = present
-                    && is_wanted(&entry)
-                    && present.lacks(&entry)?
-                    && refused.may_contain(&entry.key)
-                    && entry.siblings.iter().any(|it| is_surely_live(it, offset_ms))
-                {
-                    (keys, bytes) = (keys.saturating_sub(1), bytes.saturating_sub(entry.bytes() as u64));
-                }
-                Ok(())
-            };
-            self.each_by_keyspace(all(), &options.progress, open, compare, |_| Ok(()), |_| Ok(()))?;
-            written += Written { keys, bytes, ..Written::default() };
-            written.kept -= keys;
+        if matches!(options.mode, RestoreMode::Fill | RestoreMode::OnlyMissing) {
+            self.review(cluster, destinations, options, &refused, &mut written)?;
         }
         watch.finish(&options.progress, options.mode == RestoreMode::OnlyMissing, written.has_evicted)?;
         Ok(written)
+    }
+
+    /// Compares the cluster with the backup after conditional writes. A refused key counts as restored if it has the backup's value,
+    /// from an interrupted run or a write whose reply was lost. A client's write that has become an older sibling is named.
+    fn review(
+        &self,
+        cluster: &Cluster,
+        destinations: &Destinations<'_>,
+        options: &RestoreOptions,
+        refused: &RefusedKeys,
+        written: &mut Written,
+    ) -> Result<()> {
+        // A namespace has no siblings.
+        let is_reviewed = |it: &SavedKeyspace| refused.keys > 0 || it.is_none() && written.keys > 0;
+        let reviewed = BTreeSet::from_iter(destinations.keyspaces().filter(is_reviewed));
+        if reviewed.is_empty() {
+            return Ok(());
+        }
+        options.progress.begin("checking");
+        let (mut keys, mut bytes, offset_ms) = (refused.keys, refused.bytes, cluster.clock_offset_ms());
+        let pattern = options.pattern.clone().map(Pattern::new);
+        let open = |it| Ok(destinations.present(it, RestoreMode::Merge, None, options.reading()));
+        let compare = |present: Option<&mut PresentEntries>, entry: Entry| {
+            options.progress.add(1, entry.bytes() as u64);
+            let is_wanted = pattern.as_ref().is_none_or(|it| it.matches(entry.key.name()));
+            let Some(present) = present.filter(|_| is_wanted) else { return Ok(()) };
+            let (found, Entry { key, siblings }) = (present.siblings_of(&entry)?, &entry);
+            if refused.may_contain(key)
+                && siblings.iter().any(|it| is_surely_live(it, offset_ms))
+                && (found.is_empty() || !are_among(&found, siblings)?)
+            {
+                (keys, bytes) = (keys.saturating_sub(1), bytes.saturating_sub(entry.bytes() as u64));
+            }
+            let (older, newest) = found.split_at(found.len().saturating_sub(1));
+            if !are_among(older, siblings)? && are_among(newest, siblings)? {
+                options.progress.warn(format!(
+                    "key {key} has a client's write behind the restored value: CW.GET shows both"
+                ));
+                written.may_hide_writes = true;
+            }
+            Ok(())
+        };
+        self.each_by_keyspace(reviewed, &options.progress, open, compare, |_| Ok(()), |_| Ok(()))?;
+        *written += Written { keys, bytes, ..Written::default() };
+        written.kept -= keys;
+        Ok(())
     }
 
     /// Checks all objects, and compares the `compared` keyspaces with their destinations. Returns the sum of [`PresentEntries::finish`].

@@ -18,7 +18,7 @@ struct HintStatus {
 
 /// Returns when no server holds an earlier write for an owner that is up, or after the cluster's patience. Warns unless it is certain
 /// that the owners have all acknowledged writes.
-pub(crate) fn await_delivery(cluster: &Cluster, progress: &Progress) {
+pub fn await_delivery(cluster: &Cluster, progress: &Progress) {
     let began = Instant::now();
     loop {
         let (statuses, is_refused) = ask_servers(cluster);

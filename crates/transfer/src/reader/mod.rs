@@ -12,7 +12,7 @@ mod baseline;
 mod by_key;
 mod cells;
 mod dumps;
-pub(crate) mod hints;
+mod hints;
 mod listing;
 mod moment;
 mod parked;
@@ -21,6 +21,7 @@ mod window;
 
 pub(crate) use baseline::{Baseline, EntrySource};
 pub(crate) use dumps::parse_sibling;
+pub use hints::await_delivery;
 pub(crate) use listing::ListedDigest;
 
 use crate::{

@@ -7,16 +7,6 @@ use bytes::Bytes;
 use clockwise_commands::rdb;
 use clockwise_wire::resp::Reply;
 
-/// When a last-write-wins value is written.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum WriteCondition {
-    Always,
-    /// The value loses to a `SET` that arrives late, but `DEL` needs a majority.
-    IfMissing,
-    /// A string counts as written by an unconditional `SET`.
-    IfMissingAsPlain,
-}
-
 /// Queues the writes that replace what `context` covers with the siblings, the oldest first. Returns their number.
 ///
 /// A plain value that is not the oldest becomes a causal one, because `SET` would replace the older siblings. Only the
@@ -40,7 +30,7 @@ pub(super) fn push_siblings(
         (None, _) => pipeline.push(&[b"DEL", name]).map(|()| true)?,
     };
     match oldest.kind {
-        Kind::Register => push_plain(pipeline, key, oldest, last_part, WriteCondition::Always)?,
+        Kind::Register => push_plain(pipeline, key, oldest, last_part, false)?,
         Kind::Causal => {
             push_write(pipeline, b"CW.SET", key, oldest, replacing.as_deref().unwrap_or(&STRICT_QUORUM))?
         }
@@ -54,16 +44,14 @@ pub(super) fn push_plain(
     key: &Key,
     sibling: &Sibling,
     last_part: Option<&[Bytes]>,
-    condition: WriteCondition,
+    only_missing: bool,
 ) -> Result<(), Setback> {
-    use WriteCondition::{Always, IfMissing, IfMissingAsPlain};
-    match (last_part, sibling.value.is_collection(), condition) {
+    match (last_part, sibling.value.is_collection(), only_missing) {
         (Some(command), ..) => pipeline.push_owned(command),
-        (None, false, Always) => push_write(pipeline, b"SET", key, sibling, &[]),
-        (None, false, IfMissing) => push_write(pipeline, b"SET", key, sibling, &[b"NX"]),
-        (None, false, IfMissingAsPlain) => push_write(pipeline, b"SET", key, sibling, &[b"NX", b"CW.PLAIN"]),
-        (None, true, Always) => push_write(pipeline, b"RESTORE", key, sibling, &[b"REPLACE"]),
-        (None, true, _) => push_write(pipeline, b"RESTORE", key, sibling, &[]),
+        (None, false, false) => push_write(pipeline, b"SET", key, sibling, &[]),
+        (None, false, true) => push_write(pipeline, b"SET", key, sibling, &[b"NX"]),
+        (None, true, false) => push_write(pipeline, b"RESTORE", key, sibling, &[b"REPLACE"]),
+        (None, true, true) => push_write(pipeline, b"RESTORE", key, sibling, &[]),
     }
 }
 

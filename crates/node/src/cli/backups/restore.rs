@@ -148,8 +148,8 @@ fn page(restored: &Restored, options: &RestoreOptions) -> String {
     if restored.has_evicted {
         text += "; keys were evicted meanwhile";
     }
-    if written.may_have_overwritten {
-        text += "; writes of clients may be overwritten or hidden";
+    if written.may_hide_writes {
+        text += "; writes of clients may be hidden: see the warning";
     }
     if written.expired > 0 {
         text += &format!("; {} had expired", written.expired);

@@ -74,7 +74,7 @@ fn import(cluster: &TestCluster, lines: &str, planned: Interferences) -> Value {
         &["import", &save(cluster, "lines", lines), "--only-missing", "--json", "--allow-eviction"],
         planned,
     );
-    assert_eq!(code, Some(if result.contains("only its oldest sibling") { 3 } else { 0 }), "{err}");
+    assert_eq!(code, Some(if result.contains("oldest") { 3 } else { 0 }), "{err}");
     json(&result)
 }
 
@@ -145,7 +145,7 @@ fn siblings_arrive_once_and_yield_to_a_set_between_them() {
             vec![("SET k", LoseReply), ("CW.SET k b", LoseReply), ("CW.SET k c", Answer("-UNKNOWN\r\n"))],
             "a b c",
         ),
-        (vec![("CW.DUMP k", Before("SET k a"))], "a"),
+        (vec![("SET k", Before("SET k a"))], "a"),
         (vec![("SET k", Before("CW.SET k new"))], "new"),
         (vec![("CW.SET k b", Before("SET k new"))], "new"),
         (vec![("CW.SET k c", Before("SET k new"))], "new"),
@@ -158,6 +158,19 @@ fn siblings_arrive_once_and_yield_to_a_set_between_them() {
         let values = dump.as_elements().unwrap()[2].as_elements().unwrap().iter();
         assert_eq!(Vec::from_iter(values.map(|it| text(&it.as_elements().unwrap()[3]))).join(" "), expected);
         cluster.call(0, &["DEL", "k"]);
+    }
+}
+
+#[test]
+fn a_repeat_names_the_key_whose_siblings_an_interruption_has_cut() {
+    let cluster = TestCluster::ready(1, &FLAGS);
+    let lines = save(&cluster, "lines", lines_of(&cluster, "CW.SET k a; CW.SET k b; CW.SET k c"));
+    let words = ["import", &lines, "--only-missing"];
+    run_relayed(&cluster, &words, vec![("CW.SET k c", Answer("-DISKFULL\r\n"))]).assert_says(1, "DISKFULL");
+    run(cluster.cluster(0), &words).assert_says(3, "key \"k\" has only the oldest of its siblings");
+    cluster.call(0, &["DEL", "k"]);
+    for said in ["Imported 1 key", "Kept 1 key"] {
+        run(cluster.cluster(0), &words).assert_says(0, said);
     }
 }
 

@@ -56,26 +56,6 @@ fn the_removal_of_a_namespace_leaves_a_backup_complete() {
 }
 
 #[test]
-#[ignore = "long: waits for servers to be down"]
-fn restored_strings_can_be_deleted_without_a_majority() {
-    let source = TestCluster::ready(1, &FLAGS);
-    (0..100).for_each(|at| drop(send(&source, &format!("SET a{at} v; SET b{at} v EX 9999"))));
-    let (location, mut cluster) = (back_up(&source, &[]).0, TestCluster::ready(4, &FLAGS));
-    // The second restore runs while a server is down.
-    for (down, pattern) in [(1, "a*"), (2, "b*")] {
-        succeed(cluster.cluster(0), &["restore", "--from", &location, "--match", pattern]);
-        assert_eq!(succeed(cluster.cluster(0), &["export"]).lines().count(), 100 * down);
-        cluster.stop(4 - down);
-        harness::wait_until("the server is down", || {
-            (0..2).all(|at| cluster.metric(at, "clockwise_members{state=\"down\"}") == down as f64)
-        });
-    }
-    for key in (0..100).flat_map(|at| [format!("a{at}"), format!("b{at}")]) {
-        assert_eq!(send(&cluster, &format!("DEL {key}")), "1", "{key}");
-    }
-}
-
-#[test]
 fn an_unknown_error_fails_a_backup() {
     let cluster = TestCluster::ready(1, &FLAGS);
     let words = ["backup", "--to", &back_up(&cluster, &[]).0];
@@ -106,100 +86,78 @@ fn a_restore_yields_to_clients_and_notices_flushes_and_evictions() {
     run_relayed(&cluster, &[&words[..], &["--only-missing"]].concat(), drained).assert_says(0, "Restored");
     let evicting = vec![("INFO stats", Before("PING")), ("INFO stats", Answer("$14\r\nevicted_keys:7\r\n"))];
     restore(evicting).assert_says(1, "--allow-eviction");
-    for refusal in
-        ["-ERR syntax error\r\n", "-ERR the server that changes this key does not know the command\r\n"]
-    {
-        restore(vec![("SET k old NX CW.PLAIN", Answer(refusal))]).assert_says(0, "a release before 0.6");
-        assert_eq!(send(&cluster, "MGET k a"), "old old");
-    }
     restore(vec![("SET k", After("SELECT 3; FLUSHDB"))]).assert_says(0, "Restored 3 keys");
     run(cluster.cluster(0), &words).assert_says(0, "Restored 3 keys");
 }
 
 #[test]
+fn a_restore_writes_only_what_is_absent_and_names_a_write_behind_its_own() {
+    let cluster = TestCluster::ready(1, &FLAGS);
+    send(&cluster, "SET k old; SET p a; CW.SET p b; CW.SET c a; CW.SET c b");
+    let words = ["restore", "--from", &back_up(&cluster, &[]).0];
+    let restore = |more: &[&str], planned| {
+        send(&cluster, "FLUSHALL");
+        run_relayed(&cluster, &[&words, more].concat(), planned)
+    };
+    // A client's value is its own, even if it equals the oldest sibling.
+    restore(&[], vec![("SET p", Before("SET p a")), ("CW.DUMP c", Before("CW.SET c a"))])
+        .assert_says(3, "left out 2 keys");
+    assert_eq!(send(&cluster, "MGET k p c"), "old a a");
+    // This is what a write leaves that reaches the owners late.
+    for more in [&[][..], &["--only-missing"]] {
+        restore(more, vec![("SET k", After("SET k late; CW.SET k old"))])
+            .assert_says(3, "key \"k\" has a client's write behind");
+    }
+}
+
+#[test]
 #[ignore = "long: restores many times"]
 fn a_restore_tells_the_writes_of_clients_from_its_own() {
-    for rmw in ["linearizable", "available"] {
-        let cluster = TestCluster::ready(1, &[&FLAGS[..], &["--rmw", rmw]].concat());
-        send(&cluster, "SET k old; RPUSH jobs old; CW.SET c a; CW.SET c b; CW.SET c a; SET p a; CW.SET p b");
-        let words = ["restore", "--from", &back_up(&cluster, &[]).0];
-        let saved = succeed(cluster.cluster(0), &["export"]);
-        let restore = |planned| {
-            send(&cluster, "FLUSHALL");
-            run_relayed(&cluster, &words, planned)
-        };
-        for (at, race, values) in [
-            ("SET k", "CW.SET k new", "new a b"),
-            ("CW.DUMP c", "SET c b", "old b b"),
-            ("CW.SET c a", "CW.SET c new", "old new b"),
-            ("CW.SET c b", "SET c new", "old new b"),
-            ("CW.SET c b", "DEL c", "old (nil) b"),
-            ("SET p", "SET p new", "old a new"),
-            ("CW.SET p b", "APPEND p +", "old a a+"),
-        ] {
-            restore(vec![(at, Before(race))]).assert_says(3, "left out 1 key");
-            assert_eq!(send(&cluster, "MGET k c p"), values, "{race}");
-        }
-        restore(vec![("CW.SET p b", After("APPEND p +"))]).assert_says(3, "may have hidden");
-        // A client's queue was in the way, and is empty again.
-        restore(vec![("RESTORE jobs", Answer("-BUSYKEY\r\n"))]).assert_says(3, "left out 1 key");
-        for at in ["SET k", "RESTORE jobs", "SET p", "CW.SET c b"] {
-            for (failure, code) in [(LoseReply, 0), (Answer("-UNKNOWN\r\n"), 0), (Answer("-DISKFULL\r\n"), 1)]
-            {
-                let mut done = restore(vec![(at, failure)]);
-                assert_eq!(done.code, Some(code), "{done:?}");
-                if code == 1 {
-                    done = run(cluster.cluster(0), &words);
-                }
-                assert_eq!(done.err.contains("rmw = available"), rmw == "available");
-                done.assert_says(0, "Restored 4 keys");
-                assert_same_lines(&succeed(cluster.cluster(0), &["export"]), &saved);
-            }
-        }
-    }
-}
-
-#[test]
-#[ignore = "long: restores many times"]
-fn with_rmw_available_only_a_restore_without_other_writers_succeeds() {
-    let mut cluster = TestCluster::ready(3, &[&FLAGS[..], &["--rmw", "available"]].concat());
-    send(&cluster, "MSET a v b v c v; RPUSH c1 v; CW.SET c2 v");
-    let location = back_up(&cluster, &[]).0;
-    let restore = |pattern| ["restore", "--from", location.as_str(), "--match", pattern];
-    send(&cluster, "FLUSHALL");
-    let racing = || vec![("SET", Before("SET other v PX 1"))];
-    run_relayed(&cluster, &restore("a"), racing()).assert_says(3, "other clients wrote");
-    let import = ["import", "--only-missing", &save(&cluster, "lines", plain_line("c", "v"))];
-    run_relayed(&cluster, &import, racing()).assert_says(3, "other clients wrote");
-    run_relayed(&cluster, &restore("b"), vec![("SET", Before("GET b"))]).assert_says(0, "Restored 1 key");
-    cluster.kill(2);
-    run(cluster.plain(0), &restore("c*")).assert_says(0, "Restored 3 keys");
-}
-
-#[test]
-#[ignore = "long: waits for a server to be down"]
-fn siblings_are_in_doubt_only_if_clients_write_beside_stand_ins() {
-    // A strict write makes no hints while all servers are up. The key expires, because the next restore would refuse it.
-    const CAUSAL: &str = "CW.SET other v PX 1 W QUORUM STRICT";
-    let source = TestCluster::ready(1, &FLAGS);
-    for at in 0..50 {
-        send(&source, &format!("CW.SET a{at} v; CW.SET b{at} v; CW.SET c{at} v; MSET d{at} v e{at} v"));
-    }
-    let location = back_up(&source, &[]).0;
-    let restore = |pattern| ["restore", "--from", location.as_str(), "--match", pattern];
-    let beside = |cluster: &TestCluster, pattern, at, write| {
-        run_relayed(cluster, &restore(pattern), vec![(at, Before(write))])
+    let cluster = TestCluster::ready(1, &FLAGS);
+    send(&cluster, "SET k old; RPUSH jobs old; CW.SET c a; CW.SET c b; CW.SET c a; SET p a; CW.SET p b");
+    let words = ["restore", "--from", &back_up(&cluster, &[]).0];
+    let saved = succeed(cluster.cluster(0), &["export"]);
+    let restore = |planned| {
+        send(&cluster, "FLUSHALL");
+        run_relayed(&cluster, &words, planned)
     };
-    let mut cluster = TestCluster::ready(4, &FLAGS);
-    beside(&cluster, "a*", "CW.SET", CAUSAL).assert_says(0, "Restored 50 keys");
-    cluster.kill(3);
-    harness::wait_until("the server is down", || {
-        (0..3).all(|at| cluster.metric(at, "clockwise_members{state=\"down\"}") == 1.0)
-    });
-    beside(&cluster, "b*", "CW.SET", "SET other v PX 1").assert_says(3, "while stand-ins held writes");
-    run(cluster.cluster(0), &restore("c*")).assert_says(0, "Restored 50 keys");
-    beside(&cluster, "d*", "SET", "SET other v PX 1").assert_says(0, "Restored 50 keys");
-    beside(&cluster, "e*", "SET", CAUSAL).assert_says(3, "while stand-ins held writes");
+    for (at, race, values) in [
+        ("SET k", "CW.SET k new", "new a b"),
+        ("CW.DUMP c", "SET c b", "old b b"),
+        ("CW.SET c a", "CW.SET c new", "old new b"),
+        ("CW.SET c b", "SET c new", "old new b"),
+        ("CW.SET c b", "DEL c", "old (nil) b"),
+        ("SET p", "SET p new", "old a new"),
+        ("CW.SET p b", "APPEND p +", "old a a+"),
+    ] {
+        restore(vec![(at, Before(race))]).assert_says(3, "left out 1 key");
+        assert_eq!(send(&cluster, "MGET k c p"), values, "{race}");
+    }
+    restore(vec![("CW.SET p b", After("APPEND p +"))]).assert_says(3, "may have hidden");
+    // A client's queue was in the way, and is empty again.
+    restore(vec![("RESTORE jobs", Answer("-BUSYKEY\r\n"))]).assert_says(3, "left out 1 key");
+    for at in ["SET k", "RESTORE jobs", "SET p", "CW.SET c b"] {
+        for (failure, code) in [(LoseReply, 0), (Answer("-UNKNOWN\r\n"), 0), (Answer("-DISKFULL\r\n"), 1)] {
+            let mut done = restore(vec![(at, failure)]);
+            assert_eq!(done.code, Some(code), "{done:?}");
+            if code == 1 {
+                done = run(cluster.cluster(0), &words);
+            }
+            done.assert_says(0, "Restored 4 keys");
+            assert_same_lines(&succeed(cluster.cluster(0), &["export"]), &saved);
+        }
+    }
+}
+
+#[test]
+#[ignore = "long: starts its own servers for a special case"]
+fn with_rmw_available_a_restore_promises_nothing() {
+    let cluster = TestCluster::ready(1, &[&FLAGS[..], &["--rmw", "available"]].concat());
+    send(&cluster, "SET k v");
+    let location = back_up(&cluster, &[]).0;
+    send(&cluster, "FLUSHALL");
+    run(cluster.cluster(0), &["restore", "--from", &location]).assert_says(3, "rmw = available");
+    assert_eq!(send(&cluster, "GET k"), "v");
 }
 
 #[test]
