@@ -441,6 +441,21 @@ fn a_value_that_several_owners_have_counts_once() {
 }
 
 #[test]
+fn a_reader_of_all_owners_finds_a_write_that_only_one_has() {
+    for only in 1..=3 {
+        let mut cluster = Cluster::new(3, 3, Bug::None);
+        let others = || (1..=3).filter(|it| *it != only);
+        cluster.pass_with_disks(400);
+        others().for_each(|it| cluster.stop(it));
+        cluster.run(only, "k", set(vec![7]), Level { need: Need::One, strict: false });
+        others().for_each(|it| cluster.restart(it));
+        let mut reader = reader_of(&mut cluster);
+        reader.join_all_owners();
+        assert!(reader.next_key().expect("a majority").is_some(), "server {only}");
+    }
+}
+
+#[test]
 fn listed_values_need_no_lookup_unless_the_first_owner_has_missed_them() {
     for behind in 1..=3 {
         let mut cluster = Cluster::new(3, 3, Bug::None);

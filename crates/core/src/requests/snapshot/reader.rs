@@ -107,6 +107,8 @@ pub struct SnapshotReader<R> {
     listings: Vec<MemberListing>,
     /// What the first owner of each slot lists. The others list heads.
     first_lists: RecordPart,
+    /// Whether the records of all sources are joined, and not only those of a majority.
+    joins_all: bool,
     /// Whether the servers can list values, once that was asked.
     can_list_values: Option<bool>,
     /// The writes of the adopted proposals, and those of their keys that are to be listed.
@@ -133,6 +135,7 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
             after,
             listings,
             first_lists: RecordPart::Head,
+            joins_all: false,
             can_list_values: None,
             adopted,
             adopted_keys,
@@ -142,6 +145,11 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
         reader.adopted_keys = reader.adopted.keys().filter_map(Position::of).collect();
         reader.all_sources = Some(reader.sources.clone());
         Ok(reader)
+    }
+
+    /// Also finds a write that only one owner has, because the stand-in that acknowledged it too is down. Call it before reading.
+    pub fn join_all_owners(&mut self) {
+        self.joins_all = true;
     }
 
     /// The time of the snapshot.
@@ -295,7 +303,8 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
 
     fn majority(&self, slot: Slot) -> Result<&[MemberNumber], Interruption> {
         let (majority, owners) = &self.sources.slots[usize::from(slot.number() / CELLS)];
-        owners.get(..*majority).ok_or(Interruption::Lost(NoMajority(slot)))
+        let joined = if self.joins_all { owners.len().max(*majority) } else { *majority };
+        owners.get(..joined).ok_or(Interruption::Lost(NoMajority(slot)))
     }
 
     /// Settles the open proposals as rule R53 does: one is adopted whole, unless a key has a higher proposal or a later decision.
