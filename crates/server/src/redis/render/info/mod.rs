@@ -217,6 +217,8 @@ fn clockwise(driver: &Driver) -> Lines {
     let layout = driver.shared.layout();
     let epoch = layout.as_ref().map_or(0, |layout| layout.epoch().0);
     let members = layout.as_ref().map_or(0, |layout| layout.spec().members.len());
+    let live = driver.shared.topology().map(|topology| topology.live.clone()).unwrap_or_default();
+    let due = driver.shared.metrics.hints_by_target().into_values().filter(|it| live.contains(&it.target));
     let durability = match driver.shared.settings.durability {
         Durability::Sync => "sync",
         Durability::Periodic => "periodic",
@@ -227,7 +229,9 @@ fn clockwise(driver: &Driver) -> Lines {
         ("cluster_address", driver.shared.settings.advertise.cluster.clone()),
         ("epoch", epoch.to_string()),
         ("members", members.to_string()),
-        ("live_members", driver.shared.topology().map_or(0, |topology| topology.live.len()).to_string()),
+        ("live_members", live.len().to_string()),
+        ("replicas", layout.as_ref().map_or(0, |layout| layout.replicas()).to_string()),
+        ("hint_bytes_due", due.map(|it| it.bytes).sum::<u64>().to_string()),
         ("incarnation", driver.shared.identity.start_state().incarnation.to_string()),
         ("shards", driver.shared.shards.to_string()),
         ("durability", durability.to_owned()),
