@@ -94,7 +94,7 @@ impl Progress {
 
     /// Warns that acknowledged writes may not have been read. The text names no key or namespace, because a manifest keeps it unencrypted.
     pub(crate) fn warn_of_gap(&self, warning: String) {
-        self.warn(warning.clone());
+        self.warn_once(warning.clone());
         let mut gaps = self.gaps.lock().unwrap_or_else(PoisonError::into_inner);
         if gaps.len() < WARNINGS {
             gaps.push(warning);

@@ -353,7 +353,7 @@ impl Writer {
         {
             self.options.progress.warn(format!("replies were lost, so up to {keys} of the keys that count as kept were written by this command"));
         }
-        if self.only_missing && self.cluster.namespace().is_none() && self.written.keys + self.in_doubt > 0 {
+        if self.only_missing && self.written.keys + self.in_doubt > 0 {
             await_delivery(&self.cluster, &self.options.progress);
             self.written.may_hide_writes |= self.options.progress.may_lack_writes();
         }

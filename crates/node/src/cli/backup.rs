@@ -40,11 +40,11 @@ const BACKUP_ATTEMPTS: u32 = 10;
     mut_arg("pace", |arg| arg.env("CLOCKWISE_BACKUP_PACE")),
     after_help = "--to backs up the whole cluster from any machine: each key once, and after the first time only what has changed. \
                   `clockwise restore --from` writes it into a running cluster of any size. Credentials for S3 come from the \
-                  AWS_* variables. Exit codes: 0 done, 1 no backup was made or pruning has failed.\n\n\
+                  AWS_* variables. Exit codes: 0 done, 1 no backup was made or pruning has failed, 3 the backup may lack writes.\n\n\
                   DIR makes a local copy of data folders. Run it on the server's machine: it reads the server's data folder. The copy has every write that the server \
                   had when the command began, and is read again to verify it. A cluster needs the copies of all its servers \
                   in one DIR: `clockwise check DIR` says whether they can be restored, and `clockwise restore DIR` makes a \
-                  cluster of them. Exit codes: 0 done, 1 a copy is missing or damaged, or with --all the copies cannot be restored."
+                  cluster of them. Exit codes: 0 done, 1 a copy is missing or damaged, or with --all the copies cannot be restored or may lack writes."
 )]
 pub struct Backup {
     /// A folder on this machine. Each server's copy goes into a new folder in it with the member's name, such as `s1`
@@ -63,7 +63,7 @@ impl Backup {
     /// Backs up the cluster, or copies data folders.
     pub fn run(self) -> CommandResult {
         match self.dir {
-            Some(to) => LocalBackup { to, all: self.all, server: self.server }.run(),
+            Some(to) => LocalBackup { to, all: self.all, server: self.server }.run(&self.whole),
             None => self.whole.run(&self.server),
         }
     }
@@ -81,7 +81,7 @@ type Taken = (BackupSource, CommandResult<Snapshot>);
 
 impl LocalBackup {
     /// Backs up one server, or all.
-    fn run(self) -> CommandResult {
+    fn run(self, flags: &BackupTo) -> CommandResult {
         if std::env::var_os("CLOCKWISE_BACKUP_KEY_FILE").is_some() {
             out::complain(
                 "warning: a local copy is not encrypted: CLOCKWISE_BACKUP_KEY_FILE is only for --to",
@@ -89,6 +89,8 @@ impl LocalBackup {
         }
         local_folder(&self.to)?;
         let credentials = self.server.credentials()?;
+        // A hint that is delivered between two copies may be in neither.
+        let are_hints_delivered = flags.await_hints(&self.server);
         let taken = match self.all {
             true => self.take_all(&credentials)?,
             false => vec![take(
@@ -96,7 +98,7 @@ impl LocalBackup {
                 &credentials,
             )],
         };
-        let (mut failed, mut newest) = (false, None::<Layout>);
+        let (mut failed, mut newest) = (self.all && !are_hints_delivered, None::<Layout>);
         for (BackupSource { address, .. }, snapshot) in taken {
             match snapshot.and_then(|snapshot| self.write(&address, &snapshot.copy)) {
                 Ok(layout) => newest = newest.into_iter().chain([layout]).max_by_key(Layout::epoch),

@@ -24,7 +24,8 @@ use std::{
 #[command(
     override_usage = "clockwise restore [OPTIONS] --from <LOCATION>\n       clockwise restore [OPTIONS] --data <DIR> <COPY>...",
     after_help = "--from writes a backup of `clockwise backup --to` into a running cluster of any size. It checks all objects \
-                  first, and prints the id of the backup. After an interruption, run it again with --id and that id.\n\n\
+                  first, and prints the id of the backup. After an interruption, run it again with --id and that id. \
+                  Without --merge or --replace, it writes only keys that are absent. Exit codes: 0 done, 1 failed, 3 done, except for what is named.\n\n\
                   COPY makes the data folders of a new cluster. A copy is a folder that `clockwise backup DIR` made, or the data folder of a server that is stopped. Every copy is \
                   verified. The new cluster has every write that a majority had acknowledged before the first copy was taken; \
                   if the copies cannot show that, they are refused. If the copy of a member is lost, restore the others with \

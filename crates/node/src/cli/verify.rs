@@ -11,7 +11,7 @@ use clockwise_admin::verify::{
     Difference, DifferenceKind, Verification, VerifyObserver, VerifyOptions, verify,
 };
 use clockwise_core::{limits::SLOTS, records::slot::Slot};
-use clockwise_transfer::{Pace, Progress};
+use clockwise_transfer::{Cluster, Pace, Progress, reader::await_delivery};
 use std::{process::ExitCode, time::Duration};
 
 /// The exit code if copies differ, whether or not everything was compared.
@@ -67,7 +67,17 @@ impl Verify {
         let (members, line) = (self.server.members()?, ProgressLine::start(!self.quiet));
         let observer = PacedProgress(line.progress(), Pace::new(Some(options.bytes_per_second)));
         observer.0.begin("verifying");
-        let found = verify(members, &options, &observer)?;
+        // Owners that all lack a write are equal.
+        let hints = Progress::default();
+        if options.namespace.is_none()
+            && let Ok(cluster) = Cluster::connect(&self.server.server, &self.server.credentials()?)
+        {
+            await_delivery(&cluster.with_patience(options.patience), &hints);
+        }
+        let mut found = verify(members, &options, &observer)?;
+        if found.complete && hints.may_lack_writes() {
+            (found.complete, found.equal, found.not_compared) = (false, false, hints.warnings());
+        }
         drop(line);
         found.not_compared.iter().for_each(|why| out::complain(&format!("not compared: {why}")));
         out::line(if self.json { serde_json::to_string_pretty(&found)? } else { text(&found) })?;

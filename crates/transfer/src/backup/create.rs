@@ -6,7 +6,9 @@ use super::{
     earlier::EarlierKeys,
     error::{BackupError, Result},
     flushes,
-    manifest::{CHAIN, MANIFEST, Manifest, NamespaceKeys, NotedFlush, POLICY, Summary, new_id},
+    manifest::{
+        CHAIN, MANIFEST, Manifest, NAMESPACE_REMOVED, NamespaceKeys, NotedFlush, POLICY, Summary, new_id,
+    },
     object::{Location, Objects},
     prune::remove,
     record::Content,
@@ -25,9 +27,6 @@ use clockwise_admin::{
     members::{Members, failures},
 };
 use std::collections::BTreeMap;
-
-/// This warning leaves a backup complete: if its snapshot lacks keys of the namespace, so did the cluster at that moment.
-const NAMESPACE_REMOVED: &str = "a namespace was removed during the backup, so its keys may be missing";
 
 /// How to back up.
 #[derive(Clone, Debug, Default)]
@@ -49,13 +48,6 @@ pub struct Created {
     pub stored_bytes: u64,
     /// The damage of the newest chain, if the backup is a full one for that reason.
     pub damage: Option<String>,
-}
-
-impl Created {
-    /// Whether the backup may lack writes that the cluster has.
-    pub fn may_lack_writes(&self) -> bool {
-        self.summary.warnings.iter().any(|it| it != NAMESPACE_REMOVED)
-    }
 }
 
 /// The cluster, as a backup reads it.

@@ -84,7 +84,16 @@ pub struct NotedFlush {
     pub database: Option<u8>,
 }
 
+/// This warning leaves a backup complete: if its snapshot lacks keys of the namespace, so did the cluster at that moment.
+pub(super) const NAMESPACE_REMOVED: &str =
+    "a namespace was removed during the backup, so its keys may be missing";
+
 impl Summary {
+    /// Whether the backup may lack writes that the cluster had.
+    pub fn may_lack_writes(&self) -> bool {
+        self.warnings.iter().any(|it| it != NAMESPACE_REMOVED)
+    }
+
     /// The ids of the backups that a restore needs, oldest first.
     pub(super) fn chain(&self) -> impl Iterator<Item = &String> {
         self.builds_on.iter().chain([&self.id])

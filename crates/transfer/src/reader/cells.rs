@@ -90,6 +90,8 @@ pub(super) struct CellScan {
     ready: VecDeque<ReadEntry>,
     wait_ms: u64,
     has_begun: bool,
+    /// A majority of the owners may lack a write that one of them has acknowledged with a stand-in.
+    needs_all_owners: bool,
     retry: Retry,
 }
 
@@ -117,6 +119,7 @@ impl CellScan {
             ready,
             wait_ms,
             has_begun,
+            needs_all_owners: false,
             retry,
         }
     }
@@ -171,8 +174,11 @@ impl CellScan {
         }
         let mut joint = CellSnapshots::new();
         for (cell, (session, sources, server)) in (0..CELLS).zip(taken) {
-            let snapshot = SnapshotReader::new(session, sources, Slot::of_cell(cell).collect(), None)
+            let mut snapshot = SnapshotReader::new(session, sources, Slot::of_cell(cell).collect(), None)
                 .map_err(|why| Setback::at(&server, lost(why)))?;
+            if self.needs_all_owners {
+                snapshot.join_all_owners();
+            }
             joint.insert(cell, (WindowReader::new(snapshot, self.options.clone()), server));
         }
         self.parked = parked_entries(&mut joint, baseline)?;
@@ -222,8 +228,11 @@ impl CellScan {
             name: key.name().clone(),
             database: key.database(),
         });
-        let snapshot = SnapshotReader::new(session, sources, slots, after)
+        let mut snapshot = SnapshotReader::new(session, sources, slots, after)
             .map_err(|why| Setback::at(&server, lost(why)))?;
+        if self.needs_all_owners {
+            snapshot.join_all_owners();
+        }
         if let Some(why) = self.why_separate.take() {
             let warning = format!(
                 "not all slots are read as of the same time: {why}. This can miss a value that is renamed across slots meanwhile"
@@ -312,9 +321,8 @@ impl CellScan {
 
 impl EntrySource for CellScan {
     fn next_entry(&mut self, baseline: &mut dyn Baseline) -> Result<Option<ReadEntry>> {
-        // A namespace has no stand-ins.
         if !std::mem::replace(&mut self.has_begun, true) && self.cluster.namespace().is_none() {
-            hints::await_delivery(&self.cluster, &self.options.progress);
+            self.needs_all_owners = hints::await_delivery(&self.cluster, &self.options.progress);
             if self.all == ALL && !self.cluster.is_confined() {
                 self.take_joint_snapshots(baseline)?;
             }

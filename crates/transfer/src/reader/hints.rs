@@ -1,14 +1,23 @@
 //! Waits for hinted hand-off before a cluster is read. A strict read asks only owners, so it can miss a write that stand-ins have
 //! acknowledged until they have delivered it.
 
-use crate::{Cluster, Progress, ReplyError};
-use clockwise_admin::view::{HintsView, MemberView};
+use crate::{
+    Cluster, Progress, ReplyError, Result,
+    foreign::{field, number},
+};
+use clockwise_admin::{
+    client::Client,
+    view::{HintsView, MemberView},
+};
 use std::{
+    collections::BTreeSet,
     thread,
     time::{Duration, Instant},
 };
 
 const POLL: Duration = Duration::from_millis(500);
+/// Servers count their hints once a second.
+const PUBLICATION: Duration = Duration::from_millis(1_200);
 
 /// The parts of a server's status that tell of hints.
 struct HintStatus {
@@ -16,55 +25,102 @@ struct HintStatus {
     hints: Vec<HintsView>,
 }
 
+/// What the servers have told in one round.
+#[derive(Default)]
+struct HintSurvey {
+    has_stand_ins: bool,
+    down_members: usize,
+    doubt: Option<Doubt>,
+}
+
 /// Returns when no server holds an earlier write for an owner that is up, or after the cluster's patience. Warns unless it is certain
-/// that the owners have all acknowledged writes.
-pub fn await_delivery(cluster: &Cluster, progress: &Progress) {
-    let began = Instant::now();
+/// that the owners have all acknowledged writes. True: a stand-in may be down, so a write may be at only one owner.
+pub fn await_delivery(cluster: &Cluster, progress: &Progress) -> bool {
+    // A namespace has no stand-ins.
+    if cluster.namespace().is_some() {
+        return false;
+    }
+    let (mut began, mut is_fresh, mut may_see_status) = (Instant::now(), false, true);
     loop {
-        let (statuses, is_refused) = ask_servers(cluster);
-        let doubt = match doubt(&statuses, began.elapsed()) {
-            // A single server has no stand-ins.
-            _ if statuses.is_empty() && cluster.map().servers().len() == 1 => None,
-            _ if is_refused => {
-                Some(Doubt::Lasting("this user may not ask for hints with CW.STATUS".to_owned()))
-            }
-            doubt => doubt,
+        // Each further refusal would add a line to the audit log.
+        let by_status = may_see_status.then(|| survey_by_status(cluster, began.elapsed())).flatten();
+        may_see_status = by_status.is_some();
+        let survey = by_status.unwrap_or_else(|| survey_by_info(cluster));
+        if survey.has_stand_ins && !std::mem::replace(&mut is_fresh, true) {
+            thread::sleep(PUBLICATION);
+            began = Instant::now();
+            continue;
+        }
+        // They may be cut off together, and acknowledge writes of which nobody else knows.
+        let split = (survey.has_stand_ins && survey.down_members > 1)
+            .then(|| Doubt::Lasting(format!("{} servers do not answer", survey.down_members)));
+        let warn = |why| {
+            progress
+                .warn_of_gap(format!("{why}, so writes that only stand-ins have acknowledged may be missing"))
         };
-        match doubt {
+        match survey.doubt.or(split) {
             Some(Doubt::Passing(why)) if began.elapsed() < cluster.patience() => {
                 progress.set_obstacle(Some(why));
                 thread::sleep(POLL);
                 continue;
             }
             Some(Doubt::Passing(why) | Doubt::Lasting(why)) => {
-                if !is_refused {
-                    progress.note_failure();
-                }
-                progress.warn_of_gap(format!(
-                    "{why}, so writes that only stand-ins have acknowledged may be missing"
-                ));
+                progress.note_failure();
+                warn(why);
             }
+            Some(Doubt::Forbidden) => warn("this user may not ask for hints with CW.STATUS".to_owned()),
             None => {}
         }
-        return progress.set_obstacle(None);
+        progress.set_obstacle(None);
+        return survey.has_stand_ins && survey.down_members > 0;
     }
 }
 
-/// The status of each server that answers, and whether the user lacks the right to ask.
-fn ask_servers(cluster: &Cluster) -> (Vec<HintStatus>, bool) {
-    let mut statuses = Vec::new();
-    for address in cluster.preferred(None) {
-        match cluster.open(&address, 0).and_then(|mut client| client.status()) {
-            Ok(status) => statuses.push(HintStatus { members: status.members, hints: status.hints }),
-            // Each further refusal would add a line to the audit log.
-            Err(error) if error.is(ReplyError::NoPermission) => {
-                return (statuses, true);
-            }
-            // The gossip of the others stands in for this server.
+/// The answer of each server that gives one. `None`: the user lacks the right to ask.
+fn ask_servers<T>(cluster: &Cluster, ask: impl Fn(&mut Client) -> Result<T>) -> Option<Vec<T>> {
+    let (preferred, mut answers) = (cluster.preferred(None), Vec::new());
+    let last_resort = preferred.is_empty().then(|| cluster.client());
+    for client in preferred.iter().map(|address| cluster.open(address, 0)).chain(last_resort) {
+        match client.and_then(|mut client| ask(&mut client)) {
+            Ok(answer) => answers.push(answer),
+            Err(error) if error.is(ReplyError::NoPermission) => return None,
+            // The others tell what they know of this server.
             Err(_) => {}
         }
     }
-    (statuses, false)
+    Some(answers)
+}
+
+/// Judges the writes that are older than `age`. `None`: the user may not run `CW.STATUS`.
+fn survey_by_status(cluster: &Cluster, age: Duration) -> Option<HintSurvey> {
+    let views = ask_servers(cluster, Client::status)?;
+    let has_stand_ins = views.iter().any(|it| it.members.len() > usize::from(it.replicas));
+    let statuses =
+        Vec::from_iter(views.into_iter().map(|it| HintStatus { members: it.members, hints: it.hints }));
+    Some(HintSurvey { has_stand_ins, down_members: down_members(&statuses), doubt: doubt(&statuses, age) })
+}
+
+/// `INFO` tells nothing of the hints of other servers, so each must be asked.
+fn survey_by_info(cluster: &Cluster) -> HintSurvey {
+    let info = |client: &mut Client| {
+        let reply = client.call(&[b"INFO", b"clockwise"])?;
+        Ok(String::from_utf8_lossy(reply.as_bytes().unwrap_or_default()).into_owned())
+    };
+    let infos = ask_servers(cluster, info).unwrap_or_default();
+    let most = |name| infos.iter().filter_map(|it| number(it, name)).max().unwrap_or(0) as usize;
+    let asked = BTreeSet::from_iter(infos.iter().map(|it| field(it, "node_id"))).len();
+    let (has_stand_ins, down_members) =
+        (most("members") > most("replicas"), most("members").saturating_sub(most("live_members")));
+    let doubt = match () {
+        () if most("hint_bytes_due") > 0 => {
+            Some(Doubt::Passing("a server has not got all writes that it has missed".to_owned()))
+        }
+        () if asked == 0 || has_stand_ins && down_members < 2 && asked < most("live_members") => {
+            Some(Doubt::Forbidden)
+        }
+        () => None,
+    };
+    HintSurvey { has_stand_ins, down_members, doubt }
 }
 
 /// Why the owners may lack an acknowledged write.
@@ -73,38 +129,43 @@ enum Doubt {
     /// Waiting may help.
     Passing(String),
     Lasting(String),
+    /// The user cannot find out, however often it tries.
+    Forbidden,
 }
 
-/// Judges the writes that are older than `age`.
+fn is_up(statuses: &[HintStatus], name: &str) -> bool {
+    statuses.iter().flat_map(|status| &status.members).any(|member| member.member == name && member.live)
+}
+
+fn down_members(statuses: &[HintStatus]) -> usize {
+    statuses.iter().take(1).flat_map(|it| &it.members).filter(|it| !is_up(statuses, &it.member)).count()
+}
+
+/// Judges the hints that are older than `age`, at the servers that are up.
 fn doubt(statuses: &[HintStatus], age: Duration) -> Option<Doubt> {
     let Some(first) = statuses.first() else {
         return Some(Doubt::Lasting("no server told whether it holds hints".to_owned()));
     };
-    let members = || statuses.iter().flat_map(|status| &status.members);
-    let is_up = |name: &str| members().any(|member| member.member == name && member.live);
-    let mut earlier = statuses
-        .iter()
-        .flat_map(|status| &status.hints)
-        .filter(|held| held.hints > 0 && u128::from(held.oldest_age_ms) >= age.as_millis());
-    if let Some(held) = earlier.clone().find(|held| is_up(&held.member)) {
+    let is_earlier = |held: &&HintsView| held.hints > 0 && u128::from(held.oldest_age_ms) >= age.as_millis();
+    let mut earlier = statuses.iter().flat_map(|status| &status.hints).filter(is_earlier);
+    if let Some(held) = earlier.find(|held| is_up(statuses, &held.member)) {
         return Some(Doubt::Passing(format!("{} has not got all writes that it has missed", held.member)));
     }
-    let down = first.members.iter().filter(|member| !is_up(&member.member)).count();
     // Of a server that was not asked, gossip tells the number of its hints, but not whom they are for.
-    let was_asked = |name: &str| members().any(|member| member.member == name && member.own);
+    let was_asked =
+        |name: &str| statuses.iter().flat_map(|it| &it.members).any(|it| it.member == name && it.own);
+    let unasked = first.members.iter().filter(|it| is_up(statuses, &it.member) && !was_asked(&it.member));
     let may_hold = |member: &&MemberView| member.gossip.as_ref().and_then(|gossip| gossip.hints) != Some(0);
-    let mut unasked =
-        first.members.iter().filter(|member| is_up(&member.member) && !was_asked(&member.member));
-    if let Some(member) = unasked.find(may_hold) {
-        let why = format!("{} could not be asked and may hold writes for other servers", member.member);
-        return Some(if down == 0 { Doubt::Passing(why) } else { Doubt::Lasting(why) });
+    let is_outdated = |member: &&MemberView| {
+        member.gossip.iter().any(|it| u128::from(it.heartbeat_age_ms) > age.as_millis())
+    };
+    let why = |member: &MemberView| {
+        format!("{} could not be asked and may hold writes for other servers", member.member)
+    };
+    match unasked.clone().find(may_hold) {
+        Some(member) if down_members(statuses) > 0 => Some(Doubt::Lasting(why(member))),
+        found => found.or_else(|| unasked.clone().find(is_outdated)).map(|it| Doubt::Passing(why(it))),
     }
-    // With one owner down, the others are a majority that has each write, or gets it as a hint.
-    if down < 2 {
-        return None;
-    }
-    let held = earlier.next()?;
-    Some(Doubt::Lasting(format!("{down} servers are down, and stand-ins hold writes for {}", held.member)))
 }
 
 #[cfg(test)]
@@ -136,7 +197,7 @@ mod tests {
         let judged = |status, age_s| match doubt(&[status], Duration::from_secs(age_s)) {
             None => "go on",
             Some(Doubt::Passing(_)) => "wait",
-            Some(Doubt::Lasting(_)) => "warn",
+            Some(_) => "warn",
         };
         assert_eq!(judged(status(&[], 0, None), 0), "go on");
         assert_eq!(judged(status(&[], 0, Some("s3")), 0), "wait");
@@ -144,7 +205,9 @@ mod tests {
         assert_eq!(judged(status(&[], 7, None), 0), "wait");
         assert_eq!(judged(status(&["s4"], 7, None), 0), "warn");
         assert_eq!(judged(status(&["s4"], 0, Some("s4")), 0), "go on");
-        assert_eq!(judged(status(&["s3", "s4"], 0, Some("s4")), 0), "warn");
+        let mut silent = status(&[], 0, None);
+        silent.members[1].gossip.as_mut().unwrap().heartbeat_age_ms = 3_000;
+        assert_eq!(judged(silent, 2), "wait", "gossip from before the start");
         assert!(matches!(doubt(&[], Duration::ZERO), Some(Doubt::Lasting(_))));
     }
 }

@@ -11,7 +11,11 @@ use crate::{
 };
 use clap::Args;
 use clockwise_admin::amounts::{size, span};
-use clockwise_transfer::backup::{self, BackupOptions, Created, PruneOptions};
+use clockwise_transfer::{
+    Progress,
+    backup::{self, BackupOptions, Created, PruneOptions},
+    reader::await_delivery,
+};
 use serde_json::json;
 use std::process::ExitCode;
 
@@ -39,6 +43,16 @@ impl BackupTo {
     /// The ids of the flags that `backup DIR` refuses.
     pub const FLAGS: [&str; 9] =
         ["to", "full", "keep_last", "keep_hourly", "keep_daily", "keep_weekly", "key_file", "pace", "json"];
+
+    /// Waits until stand-ins have delivered their writes, and says why if they may not have. A server that cannot be reached fails later.
+    pub fn await_hints(&self, server: &ServerFlags) -> bool {
+        let progress = Progress::default();
+        if let Ok(cluster) = self.transfer.cluster(server) {
+            await_delivery(&cluster, &progress);
+        }
+        progress.warnings().iter().for_each(|why| out::complain(&format!("warning: {why}")));
+        !progress.may_lack_writes()
+    }
 
     /// Makes the backup.
     pub fn run(self, server: &ServerFlags) -> CommandResult {
@@ -79,7 +93,7 @@ impl BackupTo {
             good_pruning.map_or(Ok(()), |pruned| out::line(pages::pruned(pruned, false)))?;
         }
         pruned.transpose().map_err(|why| format!("the backup is complete, but pruning has failed: {why}"))?;
-        Ok(if created.may_lack_writes() { INCOMPLETE.into() } else { ExitCode::SUCCESS })
+        Ok(if created.summary.may_lack_writes() { INCOMPLETE.into() } else { ExitCode::SUCCESS })
     }
 }
 
@@ -99,6 +113,6 @@ fn page(created: &Created, location: &str) -> String {
         summary.keys,
         size(*stored_bytes),
         span(summary.finished_ms.saturating_sub(summary.started_ms)),
-        if created.may_lack_writes() { "; writes may be missing: see the warning" } else { "" }
+        if summary.may_lack_writes() { "; writes may be missing: see the warning" } else { "" }
     )
 }

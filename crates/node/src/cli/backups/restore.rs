@@ -113,6 +113,7 @@ impl RestoreFrom {
         let Restored { summary, written, namespaces, users, settings, .. } = &restored;
         let code = if restored.has_evicted && !options.allow_eviction
             || options.mode == RestoreMode::Fill && written.kept > 0
+            || summary.may_lack_writes()
         {
             INCOMPLETE.into()
         } else {
@@ -145,6 +146,9 @@ fn page(restored: &Restored, options: &RestoreOptions) -> String {
     let Restored { summary, written, namespaces, users, settings, .. } = restored;
     let mut text =
         format!("Restored {} keys ({}) from backup {}", written.keys, size(written.bytes), summary.id);
+    if summary.may_lack_writes() {
+        text += ", which may lack writes";
+    }
     if restored.has_evicted {
         text += "; keys were evicted meanwhile";
     }

@@ -5,7 +5,7 @@ use crate::{
     cli::transfer_flags::INCOMPLETE,
     out::{self, CommandResult},
 };
-use clockwise_transfer::{Cluster, follow::verify::compare, redis::RedisSource};
+use clockwise_transfer::{Cluster, follow::verify::compare, reader::await_delivery, redis::RedisSource};
 use serde_json::json;
 use std::process::ExitCode;
 
@@ -15,6 +15,8 @@ pub(super) fn run(flags: &Import, source: &RedisSource, cluster: &Cluster) -> Co
     }
     let (line, mut different) = (flags.transfer.show_progress(), 0_u64);
     source.warn_of_side_effects(&line.progress());
+    await_delivery(cluster, &line.progress());
+    let may_lack_writes = line.progress().may_lack_writes();
     line.print_warnings();
     let compared = compare(source, cluster, &line.progress(), &mut |key| {
         different += 1;
@@ -42,5 +44,9 @@ pub(super) fn run(flags: &Import, source: &RedisSource, cluster: &Cluster) -> Co
             out::counted(different, "difference")
         ))?,
     }
-    Ok(if different == 0 && harm.is_none() { ExitCode::SUCCESS } else { ExitCode::from(INCOMPLETE) })
+    Ok(if different == 0 && harm.is_none() && !may_lack_writes {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::from(INCOMPLETE)
+    })
 }

@@ -61,11 +61,16 @@ fn import_and_export_go_on_when_the_given_server_is_killed() {
 fn an_export_needs_a_quorum_and_has_the_writes_that_stand_ins_acknowledged() {
     let mut cluster = TestCluster::ready(5, &FLAGS);
     let file = save(&cluster, "all.jsonl", "an earlier export");
+    say(
+        &mut connect(cluster.plain(0)),
+        "ACL SETUSER reader on >pw ~* +@read +@connection +info +cluster -@admin",
+    );
     cluster.kill(3);
     cluster.kill(4);
+    let mut pipe = connect(cluster.plain(0));
+    (0..300).for_each(|at| drop(say(&mut pipe, &format!("CW.SET k{at} v SLOPPY"))));
     let lines: String = (0..300).map(|at| plain_line(&format!("k{at}"), "v")).collect();
-    let done = end_with(spawn(cluster.cluster(0), &["import"]), &lines);
-    assert_eq!(done.code, Some(0), "{}", done.err);
+    let lines = lines.replace("\"}", "\",\"kind\":\"causal\"}");
     let failed = run(cluster.cluster(0), &["export", &file, "--retry-for", "1s"]);
     let is_clear = ["gave up after", "NOQUORUM", "slot"].iter().all(|part| failed.err.contains(part));
     assert!(failed.code == Some(1) && is_clear, "{failed:?}");
@@ -74,6 +79,39 @@ fn an_export_needs_a_quorum_and_has_the_writes_that_stand_ins_acknowledged() {
     cluster.start(3, &[]);
     cluster.start(4, &[]);
     cluster.wait_until_ready();
-    let exported = succeed(cluster.cluster(3), &["export"]);
-    assert_same_lines(&exported, &lines);
+    for login in [&["--user", "reader", "--password", "pw"][..], &[]] {
+        assert_same_lines(&succeed(cluster.cluster(3), &[&["export"], login].concat()), &lines);
+    }
+}
+
+#[test]
+#[ignore = "long: waits for two servers to be down"]
+fn a_rack_that_may_be_cut_off_makes_backup_export_and_restore_incomplete() {
+    let mut cluster = TestCluster::planned(4, 1, &FLAGS);
+    for (at, rack) in ["a", "b", "c", "c"].into_iter().enumerate() {
+        cluster.start(at, &["--rack", rack]);
+    }
+    cluster.init();
+    cluster.wait_until_ready();
+    let mut pipe = connect(cluster.plain(0));
+    say(&mut pipe, "ACL SETUSER reader on >pw ~* +@read +@connection +info +cluster -@admin");
+    say(&mut pipe, "SET k v");
+    let (location, whole) = restoring::back_up(&cluster, &[]);
+    say(&mut pipe, "DEL k");
+    // No stand-in that can be asked holds a hint.
+    succeed(cluster.cluster(0), &["verify"]);
+    for (server, code) in [(3, 0), (2, 3)] {
+        cluster.kill(server);
+        eventually("the server is down", PATIENCE, || {
+            (0..2).all(|at| cluster.metric(at, "clockwise_members{state=\"down\"}") == (4 - server) as f64)
+        });
+        for words in [&["export"][..], &["export", "--user", "reader", "--password", "pw"]] {
+            assert_eq!(run(cluster.cluster(0), words).code, Some(code), "{words:?}");
+        }
+    }
+    let doubt = "2 servers do not answer";
+    run(cluster.cluster(0), &["restore", "--from", &location, "--id", &whole]).assert_says(3, doubt);
+    run(cluster.cluster(0), &["backup", "--to", &location]).assert_says(3, doubt);
+    let other = TestCluster::ready(1, &FLAGS);
+    run(other.cluster(0), &["restore", "--from", &location]).assert_says(3, "which may lack writes");
 }
