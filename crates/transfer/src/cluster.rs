@@ -380,6 +380,18 @@ fn namespace_of(client: &mut Client, has_info: bool) -> Result<(Option<String>, 
     })
 }
 
+/// Makes the reads and writes of a connection strict quorums, whatever the levels of the cluster and the user are. A higher write level
+/// stays, because readers may rely on it. False: the user may not choose levels.
+pub(crate) fn require_strict_quorums(client: &mut Client) -> Result<bool> {
+    let present = match client.call(&[b"CW.SESSION"]) {
+        Err(error) if error.is(ReplyError::NoPermission) => return Ok(false),
+        reply => reply?,
+    };
+    let is_higher = |level: &&[u8]| matches!(*level, b"all" | b"each_quorum") || parse_u64(level) > Some(2);
+    let write = present.field(b"w").and_then(Reply::as_bytes).filter(is_higher).unwrap_or(b"quorum");
+    client.call(&[b"CW.SESSION", b"R", b"quorum", b"W", write, b"LEVEL", b"STRICT"]).map(|_| true)
+}
+
 fn replaced(name: &str) -> Error {
     Error { kind: ErrorKind::Conflict, message: format!("namespace {name} was replaced meanwhile") }
 }

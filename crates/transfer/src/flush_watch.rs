@@ -3,6 +3,7 @@
 
 use crate::{
     Cluster, Entry, Progress, ReplyError, Result,
+    cluster::require_strict_quorums,
     entry::now_ms,
     flush_records::{FlushRecords, FlushVerdict},
     retry::Retry,
@@ -94,6 +95,7 @@ impl FlushWatch {
 impl KeySample {
     fn is_gone(&self, cluster: &Cluster, database: u8) -> Result<bool> {
         let mut client = cluster.open_any(None, |address| cluster.open(address, database))?;
+        require_strict_quorums(&mut client)?;
         for name in self.keys.keys() {
             if client.call(&[b"EXISTS", name])? != Reply::Integer(0) {
                 return Ok(false);

@@ -1,6 +1,12 @@
 //! Pipelined connections to the coordinators of keys. They are opened when they are first needed.
 
-use crate::{Cluster, Key, Result, cluster::answer_time, entry::Database, retry::Setback, slot_map::SlotMap};
+use crate::{
+    Cluster, Key, Result,
+    cluster::{answer_time, require_strict_quorums},
+    entry::Database,
+    retry::Setback,
+    slot_map::SlotMap,
+};
 use bytes::Bytes;
 use clockwise_admin::client::Client;
 use clockwise_wire::resp::{Reply, encode_command};
@@ -14,6 +20,8 @@ const SEND_BYTES: usize = 32 * 1024;
 pub(crate) struct Pipeline {
     client: Client,
     database: Database,
+    /// False: the levels of the cluster or the user apply.
+    pub(crate) is_strict: bool,
     unsent: Vec<u8>,
     unsent_commands: usize,
     /// Commands without a reply, sent or not.
@@ -119,10 +127,13 @@ impl Pipelines {
             if let Some(index) = self.open.iter().position(fits) {
                 return Ok(index);
             }
-            let client = self.cluster.open(address, database.number())?;
+            let mut client = self.cluster.open(address, database.number())?;
+            // A namespace is strict at any level.
+            let is_strict = self.cluster.namespace().is_some() || require_strict_quorums(&mut client)?;
             self.open.push(Pipeline {
                 client,
                 database,
+                is_strict,
                 unsent: Vec::new(),
                 unsent_commands: 0,
                 unanswered: 0,

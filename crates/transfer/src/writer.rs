@@ -1,4 +1,4 @@
-//! Writes entries into a cluster, pipelined to the coordinator of each key.
+//! Writes entries into a cluster, pipelined to the coordinator of each key, at strict quorum.
 //!
 //! One plain string is one `SET`, and one collection is one `RESTORE`. Any other entry takes two steps: the writer reads
 //! the key's context, and then replaces what the context covers. So a second attempt does not add to the siblings of the first.
@@ -50,6 +50,7 @@ const COLLECTION_WEIGHT: usize = 8;
 const WEIGHT_BYTES: usize = 4 * 1024;
 /// If entries come too slowly to fill the window, they are sent and acknowledged this often.
 const SETTLE: Duration = Duration::from_millis(500);
+const UNCHOSEN_LEVELS: &str = "this user may not run CW.SESSION, so keys are written at its own write level";
 
 /// How a writer writes.
 #[derive(Clone, Default, Debug)]
@@ -402,6 +403,9 @@ impl Writer {
             }
             let index = self.pipelines.choose(&entry.key, entry.key.database())?;
             let pipeline = &mut self.pipelines.open[index];
+            if !pipeline.is_strict {
+                self.options.progress.warn_once(UNCHOSEN_LEVELS.to_owned());
+            }
             large_bytes.map(|bytes| pipeline.allow_time_for(bytes)).transpose()?;
             let awaited = if entry.siblings.is_empty() {
                 pipeline.push(&[b"DEL", entry.key.name()])?;

@@ -3,6 +3,7 @@
 use super::{destinations::Destinations, error::Result};
 use crate::{
     Cluster, Entry, Key, Progress,
+    cluster::require_strict_quorums,
     entry::{Database, now_ms},
     flush_records::{FlushRecords, FlushVerdict},
     namespaces,
@@ -80,6 +81,7 @@ impl<'a> RestoreWatch<'a> {
             let cluster =
                 self.destinations.cluster_of(database.namespace()).expect("keys were written to it");
             let is_any_left = Retry::new(&cluster, progress).call(|client| {
+                require_strict_quorums(client)?;
                 if database.number() > 0 {
                     client.call_words(&["SELECT", &database.number().to_string()])?;
                 }

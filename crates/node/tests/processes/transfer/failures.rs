@@ -115,3 +115,14 @@ fn a_rack_that_may_be_cut_off_makes_backup_export_and_restore_incomplete() {
     let other = TestCluster::ready(1, &FLAGS);
     run(other.cluster(0), &["restore", "--from", &location]).assert_says(3, "which may lack writes");
 }
+
+#[test]
+#[ignore = "long: waits for two servers to be down"]
+fn an_import_needs_a_majority_at_any_level_of_the_cluster() {
+    let mut cluster = TestCluster::ready(3, &[&FLAGS[..], &["--write-level", "one"]].concat());
+    cluster.kill(1);
+    cluster.kill(2);
+    say(&mut connect(cluster.plain(0)), "SET client v");
+    let import = ["import", &save(&cluster, "lines", plain_line("k", "v")), "--retry-for", "1s"];
+    run(cluster.cluster(0), &import).assert_err(1, "could not be written");
+}
