@@ -93,7 +93,13 @@ fn read<'a>(
     Ok(Box::new(selected.map(|line| line.map(FileRecord::Entry))))
 }
 
-fn read_head(input: &mut dyn Read) -> io::Result<Vec<u8>> {
+/// Whether an input that begins so ends with a checksum, without which none of its keys can be trusted.
+pub fn has_checksum(head: &[u8]) -> bool {
+    head.starts_with(GZIP) || rdb::begins_file(head)
+}
+
+/// The first bytes of an input, which tell its format.
+pub fn read_head(input: &mut dyn Read) -> io::Result<Vec<u8>> {
     let mut head = Vec::new();
     input.take(1).read_to_end(&mut head)?;
     // A line from a slow pipe must not wait for the next one.

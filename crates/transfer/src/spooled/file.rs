@@ -18,7 +18,9 @@ static LACK_OF_SPACE: OnceLock<String> = OnceLock::new();
 /// A warning, if this process had to keep blocks in memory.
 pub(crate) fn lack_of_space() -> Option<String> {
     let why = LACK_OF_SPACE.get()?;
-    Some(format!("a large collection was held in memory, because a temporary file failed: {why}. Set TMPDIR"))
+    Some(format!(
+        "a large collection or a piped file was held in memory, because a temporary file failed: {why}. Set TMPDIR"
+    ))
 }
 
 /// Blocks that are appended, and read by their numbers.
@@ -34,6 +36,10 @@ pub(crate) struct Spool {
 impl Spool {
     pub(crate) fn len(&self) -> usize {
         self.ends.len() + self.in_memory.len()
+    }
+
+    pub(super) fn len_in_memory(&self) -> usize {
+        self.in_memory.len()
     }
 
     pub(crate) fn push(&mut self, block: &[u8]) {

@@ -1,4 +1,4 @@
-//! Imports JSON lines or an RDB file. A file is checked completely before a key is written; a pipe can be read only once.
+//! Imports JSON lines or an RDB file. All input is checked before a key is written, except plain lines in a pipe: each stands for itself.
 
 use super::{Import, skipped::SkipReport, summary};
 use crate::{
@@ -9,7 +9,7 @@ use clockwise_admin::amounts::size;
 use clockwise_core::records::key::Database;
 use clockwise_transfer::{
     Entry, Progress, Writer, entry::now_ms, flush_watch::FlushWatch, import_file, lines::TargetDatabase,
-    rdb::FileRecord, writer::Written,
+    rdb::FileRecord, spooled::SpooledInput, writer::Written,
 };
 use std::{
     fs::File,
@@ -23,9 +23,51 @@ use std::{
 /// Most texts in the JSON field `left_out`. Further ones are only counted.
 const LISTED_OMISSIONS: usize = 10_000;
 
+/// Where the bytes of an import are.
+enum ImportInput {
+    File {
+        file: File,
+        start: u64,
+        bytes: u64,
+    },
+    Spooled(SpooledInput),
+    /// It can be read once. `head` was taken from it already.
+    Pipe {
+        head: Vec<u8>,
+        rest: File,
+    },
+}
+
+impl ImportInput {
+    fn new(mut file: File, is_read_once: bool, progress: &Progress) -> CommandResult<ImportInput> {
+        let metadata = file.metadata()?;
+        if metadata.is_file() {
+            return Ok(ImportInput::File { start: file.stream_position()?, bytes: metadata.len(), file });
+        }
+        let head = import_file::read_head(&mut file)?;
+        if is_read_once || !import_file::has_checksum(&head) {
+            return Ok(ImportInput::Pipe { head, rest: file });
+        }
+        progress.begin("reading");
+        Ok(ImportInput::Spooled(SpooledInput::read(head.chain(file), progress)?))
+    }
+
+    fn reader<'a>(&'a self, progress: &'a Progress) -> io::Result<MeasuredFile<'a>> {
+        let (file, length): (Box<dyn Read>, _) = match self {
+            ImportInput::File { file, start, bytes } => {
+                (&*file).seek(SeekFrom::Start(*start))?;
+                (Box::new(file), Some(*bytes))
+            }
+            ImportInput::Spooled(all) => (Box::new(all.reader()), Some(all.bytes)),
+            ImportInput::Pipe { head, rest } => (Box::new(head.chain(rest)), None),
+        };
+        Ok(MeasuredFile { file, progress, read_bytes: 0, length })
+    }
+}
+
 /// A file that reports how much of it has been read.
 struct MeasuredFile<'a> {
-    file: &'a File,
+    file: Box<dyn Read + 'a>,
     progress: &'a Progress,
     read_bytes: u64,
     /// `None` for a pipe.
@@ -140,24 +182,22 @@ pub(super) fn import(flags: &Import) -> CommandResult {
     let cluster = (!flags.check).then(|| flags.transfer.cluster(&flags.keyspace.server())).transpose()?;
     let line = flags.transfer.show_progress();
     let progress = line.progress();
-    let length = Some(file.metadata()?).filter(|it| it.is_file()).map(|it| it.len());
+    let input = ImportInput::new(file, flags.check, &progress).map_err(|error| format!("{name}: {error}"))?;
     let string_bytes =
         cluster.as_ref().map_or(flags.checked_string_bytes(), |cluster| cluster.string_bytes());
     let records = || {
-        let input = MeasuredFile { file: &file, progress: &progress, read_bytes: 0, length };
-        import_file::records(input, target(flags), flags.pattern(), string_bytes)
+        let bytes = input.reader(&progress).map_err(|error| format!("{name}: {error}"))?;
+        import_file::records(bytes, target(flags), flags.pattern(), string_bytes)
             .map_err(|error| format!("{name}: {error}"))
     };
     progress.begin("checking");
-    if length.is_some() && !flags.check {
-        let start = (&file).stream_position()?;
+    if !matches!(input, ImportInput::Pipe { .. }) && !flags.check {
         for record in records()? {
             let record = record.map_err(|error| format!("{name}, {error}. Nothing was imported"))?;
             if let FileRecord::Entry(entry) = record {
                 progress.add(1, entry.bytes() as u64);
             }
         }
-        (&file).seek(SeekFrom::Start(start))?;
     }
     progress.begin(if flags.check { "checking" } else { "importing" });
     let begin = |cluster| flags.writer(cluster, &progress).map(|it| (it, FlushWatch::begin(cluster)));

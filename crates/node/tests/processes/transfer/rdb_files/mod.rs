@@ -27,14 +27,23 @@ fn a_file_is_checked_first_and_all_that_is_left_out_is_named() {
     let moved = run(server, &["import", &path, "--match", "hi*", "--db", "0", "--json"]);
     assert!(moved.code == Some(3) && json(&moved.out)["skipped"] == 0, "{moved:?}");
     assert_eq!(succeed(server, &["export"]), plain_line("high", "v"));
-    let piped = |input: &[u8]| {
+    let through_pipe = |input: &[u8]| {
         let child = spawn(server, &["import", "--json"]);
         child.stdin.as_ref().unwrap().write_all(input).unwrap();
-        let done = end_with(child, "");
+        end_with(child, "")
+    };
+    let lines = gzip(String::from_iter((0..100).map(|at| plain_line(&format!("k{at}"), "v"))).as_bytes());
+    let mut damaged = [whole.clone(), lines.clone()];
+    // This byte belongs to the checksum in both formats.
+    damaged.iter_mut().for_each(|bytes| *bytes.iter_mut().nth_back(5).unwrap() ^= 1);
+    for bad in [cut, &lines[..lines.len() - 1], &damaged[0], &damaged[1]] {
+        through_pipe(bad).assert_err(1, "Nothing was imported");
+    }
+    assert_eq!(succeed(server, &["export"]), plain_line("high", "v"));
+    let piped = |input: &[u8]| {
+        let done = through_pipe(input);
         (done.code.unwrap(), json(&done.out))
     };
-    let (code, result) = piped(cut);
-    assert!(code == 1 && result["error"].as_str().unwrap().ends_with("imported: 11 keys"), "{result}");
     let (code, result) = piped(&whole);
     assert!(
         code == 3 && result["keys"] == 11 && result["expired"] == 1 && result["skipped"] == 4,
