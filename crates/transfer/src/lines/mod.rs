@@ -7,6 +7,7 @@ mod collection;
 mod decode;
 mod encode;
 mod long;
+mod output;
 mod split;
 mod stream;
 mod utf16;
@@ -16,6 +17,7 @@ mod tests;
 
 pub(crate) use encode::write_bytes;
 pub use encode::write_entry;
+pub use output::LineOutput;
 
 use crate::{Entry, Error, ErrorKind, Result, Sibling, Value, entry::Database, parts::PartJoiner};
 use base64::{

@@ -18,7 +18,7 @@ use clockwise_admin::amounts::{size, span};
 use clockwise_core::records::key::Database;
 use clockwise_transfer::{
     Cluster, Progress, Reader,
-    lines::write_entry,
+    lines::{LineOutput, write_entry},
     reader::{ALL, ReadOptions},
 };
 use serde_json::{Value, json};
@@ -26,14 +26,15 @@ use std::{
     error::Error,
     ffi::OsString,
     fs::{self, File, OpenOptions},
-    io::{self, BufWriter, IsTerminal, Write},
-    os::unix::{ffi::OsStringExt, fs::OpenOptionsExt},
+    io::{self, IsTerminal, Write},
+    os::{
+        fd::AsFd,
+        unix::{ffi::OsStringExt, fs::OpenOptionsExt},
+    },
     path::{Path, PathBuf},
     process::ExitCode,
     time::Instant,
 };
-
-const BUFFER_BYTES: usize = 64 * 1024;
 
 /// The flags of `export`.
 #[derive(Args)]
@@ -89,11 +90,10 @@ impl Export {
             Some(file) => {
                 to_file(&reader, file).map_err(|error| named(error, &file.display().to_string()))?
             }
-            None => match write_all(&reader, io::stdout().lock()) {
-                // The reader has enough, as `head` does.
+            None => match write_all(&reader, &io::stdout().as_fd().try_clone_to_owned()?.into()) {
                 Err(error) if is_broken_pipe(&*error) => {
                     progress.warn("the reader has closed the pipe, so not all keys were exported".to_owned());
-                    return Ok(ExitCode::SUCCESS);
+                    return Ok(ExitCode::from(INCOMPLETE));
                 }
                 written => written.map_err(|error| named(error, "standard output"))?,
             },
@@ -151,8 +151,8 @@ fn named(error: Box<dyn Error>, output: &str) -> Box<dyn Error> {
     if error.is::<io::Error>() { format!("{output}: {error}").into() } else { error }
 }
 
-fn write_all(reader: &Reader, output: impl Write) -> CommandResult<Exported> {
-    let (mut output, mut keys, mut bytes) = (BufWriter::with_capacity(BUFFER_BYTES, output), 0, 0);
+fn write_all(reader: &Reader, output: &File) -> CommandResult<Exported> {
+    let (mut output, mut keys, mut bytes) = (LineOutput::new(output), 0, 0);
     for read in reader.entries(ALL) {
         let (entry, _) = read?;
         write_entry(&mut output, &entry)?;
@@ -172,7 +172,7 @@ fn is_stream(path: &Path) -> bool {
 /// Writes `FILE.partial` and renames it, so that a failed export neither looks complete nor destroys an earlier one.
 fn to_file(reader: &Reader, path: &Path) -> CommandResult<Exported> {
     if is_stream(path) {
-        return write_all(reader, OpenOptions::new().append(true).open(path)?);
+        return write_all(reader, &OpenOptions::new().append(true).open(path)?);
     }
     let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let mut partial = path.clone().into_os_string();
