@@ -7,7 +7,7 @@ use clockwise_core::{
     bug::Bug,
     limits::SNAPSHOT_IDLE_MS,
     protocol::message::{Body, ClusterProtocol, ProtocolLevel},
-    protocol::request::{Basis, Detail, Level, Op, Outcome, Request, Ticket},
+    protocol::request::{Basis, Detail, Level, Need, Op, Outcome, Request, Ticket},
     records::key::{self, Database, Namespace, POLICY},
     records::slot::Slot,
     requests::snapshot::{SnapshotQuery, SnapshotQuestion, SnapshotReader, SnapshotRelay, SnapshotSources},
@@ -444,11 +444,10 @@ fn a_value_that_several_owners_have_counts_once() {
 fn a_reader_of_all_owners_finds_a_write_that_only_one_has() {
     for only in 1..=3 {
         let mut cluster = Cluster::new(3, 3, Bug::None);
-        let others = || (1..=3).filter(|it| *it != only);
         cluster.pass_with_disks(400);
-        others().for_each(|it| cluster.stop(it));
+        crate::gc::away(&mut cluster, only);
         cluster.run(only, "k", set(vec![7]), Level { need: Need::One, strict: false });
-        others().for_each(|it| cluster.restart(it));
+        crate::gc::back(&mut cluster, only);
         let mut reader = reader_of(&mut cluster);
         reader.join_all_owners();
         assert!(reader.next_key().expect("a majority").is_some(), "server {only}");
