@@ -44,7 +44,7 @@ impl BackupTo {
     pub const FLAGS: [&str; 9] =
         ["to", "full", "keep_last", "keep_hourly", "keep_daily", "keep_weekly", "key_file", "pace", "json"];
 
-    /// Waits until stand-ins have delivered their writes, and says why if they may not have. A server that cannot be reached fails later.
+    /// Waits until stand-ins have delivered their writes, or warns and returns false. The copy reports a server that cannot be reached.
     pub fn await_hints(&self, server: &ServerFlags) -> bool {
         let progress = Progress::default();
         if let Ok(cluster) = self.transfer.cluster(server) {
@@ -63,7 +63,9 @@ impl BackupTo {
             BackupOptions { full: self.full, pace: self.transfer.pace(), progress: line.progress() };
         let created = backup::back_up(&cluster, &location, &options)
             .map_err(|why| format!("no backup was made: {why}"))?;
-        let not_told = backup::report(&cluster, credentials);
+        // The alert on the age of the last backup must not rest on one that may lack writes.
+        let may_lack_writes = created.summary.may_lack_writes();
+        let not_told = if may_lack_writes { Vec::new() } else { backup::report(&cluster, credentials) };
         let pruned = self.retention.retention().map(|retention| {
             let (cluster, progress) = (Some(created.summary.cluster.clone()), options.progress);
             backup::prune(
@@ -93,7 +95,7 @@ impl BackupTo {
             good_pruning.map_or(Ok(()), |pruned| out::line(pages::pruned(pruned, false)))?;
         }
         pruned.transpose().map_err(|why| format!("the backup is complete, but pruning has failed: {why}"))?;
-        Ok(if created.summary.may_lack_writes() { INCOMPLETE.into() } else { ExitCode::SUCCESS })
+        Ok(if may_lack_writes { INCOMPLETE.into() } else { ExitCode::SUCCESS })
     }
 }
 

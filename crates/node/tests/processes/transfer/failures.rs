@@ -111,7 +111,10 @@ fn a_rack_that_may_be_cut_off_makes_backup_export_and_restore_incomplete() {
     }
     let doubt = "2 servers do not answer";
     run(cluster.cluster(0), &["restore", "--from", &location, "--id", &whole]).assert_says(3, doubt);
+    let last_backup = || cluster.metric(0, "clockwise_last_backup_timestamp_seconds");
+    let before = last_backup();
     run(cluster.cluster(0), &["backup", "--to", &location]).assert_says(3, doubt);
+    assert!(before > 0.0 && last_backup() == before);
     let other = TestCluster::ready(1, &FLAGS);
     run(other.cluster(0), &["restore", "--from", &location]).assert_says(3, "which may lack writes");
 }
