@@ -1,7 +1,7 @@
 //! An input that can be read only once, kept so that it can be read again.
 
 use super::Spool;
-use crate::{Error, ErrorKind, Progress, Result};
+use crate::{Error, ErrorKind, Result};
 use bytes::{Buf, Bytes};
 use std::io::{self, Read};
 
@@ -18,8 +18,8 @@ pub struct SpooledInput {
 }
 
 impl SpooledInput {
-    /// Reads the input to its end.
-    pub fn read(mut input: impl Read, progress: &Progress) -> Result<SpooledInput> {
+    /// Reads the input to its end. `on_bytes` gets the length of each block.
+    pub fn read(mut input: impl Read, on_bytes: impl Fn(u64)) -> Result<SpooledInput> {
         let failed = |message| Error { kind: ErrorKind::Local, message };
         let (mut spooled, mut block) = (SpooledInput { blocks: Spool::default(), bytes: 0 }, Vec::new());
         loop {
@@ -31,7 +31,7 @@ impl SpooledInput {
             }
             spooled.blocks.push(&block);
             spooled.bytes += count;
-            progress.add(0, count);
+            on_bytes(count);
             if spooled.blocks.len_in_memory() > BLOCKS_IN_MEMORY {
                 let why = "no temporary file can hold it until its checksum is checked: set TMPDIR, or save it as a file";
                 return Err(failed(why.to_owned()));

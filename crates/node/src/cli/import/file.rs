@@ -49,7 +49,7 @@ impl ImportInput {
             return Ok(ImportInput::Pipe { head, rest: file });
         }
         progress.begin("reading");
-        Ok(ImportInput::Spooled(SpooledInput::read(head.chain(file), progress)?))
+        Ok(ImportInput::Spooled(SpooledInput::read(head.chain(file), |count| progress.add(0, count))?))
     }
 
     fn reader<'a>(&'a self, progress: &'a Progress) -> io::Result<MeasuredFile<'a>> {

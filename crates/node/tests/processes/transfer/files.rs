@@ -214,3 +214,13 @@ fn a_flush_during_an_import_is_no_success() {
     say(&mut pipe, "FLUSHALL");
     end_with(import, &plain_line("last", "v")).assert_err(3, "flushed");
 }
+
+#[test]
+fn an_export_whose_reader_goes_away_is_no_success() {
+    let cluster = TestCluster::ready(1, &FLAGS);
+    // No pipe holds this value.
+    say(&mut connect(cluster.plain(0)), "SETRANGE k 200000 v");
+    let mut export = spawn(cluster.cluster(0), &["export"]);
+    drop(export.stdout.take());
+    end_with(export, "").assert_err(3, "closed the pipe");
+}
