@@ -60,3 +60,19 @@ impl Read for BlockReader<'_> {
         (&mut self.rest).reader().read(buffer)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_input_of_several_blocks_can_be_read_twice() {
+        let bytes = Vec::from_iter((0..2 * BLOCK_BYTES + 7).map(|at| (at % 251) as u8));
+        let spooled = SpooledInput::read(&bytes[..], |_| {}).unwrap();
+        for _ in 0..2 {
+            let mut read = Vec::new();
+            spooled.reader().read_to_end(&mut read).unwrap();
+            assert!(read == bytes && spooled.bytes == bytes.len() as u64);
+        }
+    }
+}

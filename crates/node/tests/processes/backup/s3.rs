@@ -107,7 +107,8 @@ fn a_backup_under_writes_and_a_kill_is_restored_into_one_server_and_into_five() 
         backup.err()
     );
     during.finish();
-    assert!(source.metric(1, "clockwise_last_backup_timestamp_seconds") > 1e9, "{}", backup.err());
+    let is_reported = source.metric(1, "clockwise_last_backup_timestamp_seconds") > 1e9;
+    assert_eq!(is_reported, code == Some(0), "{}", backup.err());
     source.kill(1);
     s3.place.back_up(&source, &["--retry-for", "1s"]).assert_err(1, "no backup was made");
     drop(source);
@@ -116,7 +117,12 @@ fn a_backup_under_writes_and_a_kill_is_restored_into_one_server_and_into_five() 
     assert_eq!(backups.as_array().unwrap().len(), 1, "the backup without a quorum has left nothing");
     for servers in [1, 5] {
         let target = TestCluster::ready(servers, &FLAGS);
-        assert_eq!(good(s3.place.restore(&target, &[]))["keys"], backups[0]["keys"]);
+        let restored = s3.place.restore(&target, &[]);
+        assert_eq!(restored.code, code, "{restored:?}");
+        assert_eq!(
+            serde_json::from_str::<serde_json::Value>(&restored.out).unwrap()["keys"],
+            backups[0]["keys"]
+        );
         before.iter().for_each(|history| history.check(&mut target.pipe(servers - 1)).unwrap());
         check_special_keys(&target, servers - 1);
         assert_eq!(

@@ -23,7 +23,7 @@ const OUTAGE: Duration = Duration::from_secs(60);
 
 fn at_level(cluster: &TestCluster, server: usize, level: &str) -> Pipe {
     let mut pipe = cluster.pipe(server);
-    let session = [&b"CW.SESSION"[..], b"R", level.as_bytes(), b"W", level.as_bytes()];
+    let session = [&b"CW.SESSION"[..], b"R", level.as_bytes(), b"W", level.as_bytes(), b"LEVEL", b"SLOPPY"];
     assert_eq!(pipe.call(&session).unwrap(), Reply::Simple("OK".into()));
     pipe
 }
