@@ -10,8 +10,8 @@ use std::{
 };
 
 /// Larger blocks are overwritten at both ends only: the whole pages between them go back to the system, see
-/// [`give_back`](crate::give_back).
-const WHOLE: usize = 1 << 20;
+/// [`give_back`](crate::give_back). That does not trim the top of a thread's heap, so this is the size that no such heap can hold.
+const WHOLE: usize = 64 << 20;
 /// The minimum page size, in bytes.
 const PAGE: usize = 4 << 10;
 
@@ -106,8 +106,9 @@ mod tests {
 
     #[test]
     fn a_block_keeps_its_bytes_when_it_grows_shrinks_or_cannot_grow() {
-        for size in [100, super::WHOLE, super::WHOLE + 1] {
-            let expected = Vec::from_iter((0..size).map(|at| (at % 251) as u8 + 1));
+        for size in [100, 1 << 20, super::WHOLE + 1] {
+            let mut expected = Vec::from_iter(1..=251_u8).repeat(size / 251 + 1);
+            expected.truncate(size);
             let mut block = expected.clone();
             assert!(block.try_reserve_exact(1 << 60).is_err() && block == expected, "{size} bytes");
             for more in [1, 3 * size] {
@@ -117,6 +118,19 @@ mod tests {
             block.shrink_to_fit();
             assert!(block == expected, "{size} bytes");
         }
+    }
+
+    #[test]
+    fn the_middle_of_a_large_block_is_overwritten() {
+        // Once glibc has unmapped a block, it takes smaller ones from its heaps.
+        drop(std::hint::black_box(vec![7_u8; 24 << 20]));
+        let mut pieces: Vec<Vec<u8>> = (0..3).map(|_| vec![7; 3 << 20]).collect();
+        let (piece, mut seen) = (pieces.swap_remove(1), vec![0; 600]);
+        let middle = piece.as_ptr() as u64 + (1 << 20);
+        drop(piece);
+        let memory = File::open("/proc/self/mem").expect("Linux has it");
+        let is_mapped = memory.read_exact_at(&mut seen, middle).is_ok();
+        assert!(!is_mapped || seen != [7; 600]);
     }
 
     #[test]
