@@ -90,7 +90,7 @@ pub struct Options {
     /// Whether only one shard at a time may merge the oldest table of a key range. Such a merge needs free space for the whole
     /// range, and a disk that is kept nearly full has space for one.
     pub serial_full_merges: bool,
-    /// Forgotten keys leave the tables within so many ticks of their flush, whatever that costs, unless the merges need more than half of that time.
+    /// Forgotten keys and replaced records leave the tables within so many ticks of the flush that hides them, whatever that costs, unless the merges need more than half of that time.
     pub erase_ticks: Option<u64>,
     /// Whether large cells are divided into key ranges. Release 0.3 can read their tables, but stalls with so many.
     pub allows_key_ranges: bool,

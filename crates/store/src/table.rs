@@ -97,7 +97,7 @@ pub struct Table {
 pub(crate) struct MarkerFacts {
     /// About how many bytes the markers take on the disk, with the entries that they hide.
     pub(crate) freed_bytes: Option<u64>,
-    /// The engine's tick at which the oldest marker was flushed.
+    /// The engine's tick at which the oldest entry or marker was flushed.
     pub(crate) since_tick: Option<u64>,
 }
 

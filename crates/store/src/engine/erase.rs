@@ -5,7 +5,7 @@
 //! Such a merge also rewrites the entries that stay. Each byte that it frees pays for [`ERASE_PART`] rewritten bytes. The rest is
 //! charged to a budget, which grows by a tenth of the tables a day, and by what earlier merges have not used. So a few deletes among many
 //! live records cost little, and wait long. No merge waits for the budget on a full disk, or when a [deadline](crate::Options::erase_ticks) is
-//! near. On a full disk, a range is also merged as soon as a small share of it may be replaced.
+//! near. A deadline also covers replaced records, so it makes every newer run due. On a full disk, a range is also merged as soon as a small share of it may be replaced.
 
 use super::ranges::{file_bytes, runs};
 use crate::{
@@ -33,7 +33,7 @@ pub(super) struct Erasure {
 /// The tables of a key range from the newest one with forgotten keys to the oldest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ErasureCandidate {
-    /// No marker has waited for half of the deadline.
+    /// No marker or newer run has waited for half of the deadline.
     pub(super) can_wait: bool,
     /// What the budget must pay. It is negative if the merge frees more than it has to.
     cost_bytes: i64,
@@ -67,13 +67,20 @@ impl Erasure {
         self.paused_ticks = TRANSFER_TICKS;
     }
 
-    /// The merge that erases a range's forgotten keys, if it has any. `takes_all`: a merge of the whole range in any case.
+    /// The merge that erases a range's forgotten keys or overdue replaced records, if it has any. `takes_all`: a merge of the whole range in any case.
     pub(super) fn candidate(
         &self,
         range: &[Arc<Table>],
         takes_all: bool,
         options: &Options,
     ) -> Option<ErasureCandidate> {
+        let is_overdue = |table: &Table| {
+            let age = table.markers.since_tick.map_or(u64::MAX, |since| self.now_tick - since);
+            options.erase_ticks.is_some_and(|ticks| age >= ticks / 2)
+        };
+        // Any entry above the oldest run may replace one below it.
+        let hides_overdue = runs(range).rev().skip(1).flatten().any(|table| is_overdue(table));
+        let takes_all = takes_all || hides_overdue;
         let clean = runs(range).take_while(|run| !takes_all && marked(run).next().is_none());
         let first = clean.map(<[_]>::len).sum();
         let tables = &range[first..];
@@ -82,12 +89,9 @@ impl Erasure {
         let entry_bytes = file_bytes(oldest) / entries(oldest).max(1);
         let freed = |table: &Table| table.markers.freed_bytes.unwrap_or(table.info().forgotten * entry_bytes);
         let freed_bytes = marked(tables).map(freed).sum::<u64>().min(file_bytes(tables));
-        let is_overdue = |table: &Table| {
-            let age = table.markers.since_tick.map_or(u64::MAX, |since| self.now_tick - since);
-            options.erase_ticks.is_some_and(|ticks| age >= ticks / 2)
-        };
         let cost_bytes = file_bytes(tables) as i64 - (freed_bytes * ERASE_PART) as i64;
-        Some(ErasureCandidate { can_wait: !marked(tables).any(is_overdue), cost_bytes, first })
+        let can_wait = !hides_overdue && !marked(tables).any(is_overdue);
+        Some(ErasureCandidate { can_wait, cost_bytes, first })
     }
 
     /// Whether the budget allows a merge.
@@ -109,9 +113,9 @@ fn entries(tables: &[Arc<Table>]) -> u64 {
     tables.iter().map(|table| table.info().entries).sum()
 }
 
-/// The tick at which the oldest marker of these tables was flushed; `None` if an earlier process did that.
+/// The tick at which the oldest of these tables was flushed; `None` if an earlier process did that.
 pub(super) fn since_tick(tables: &[Arc<Table>]) -> Option<u64> {
-    marked(tables).map(|table| table.markers.since_tick).min().flatten()
+    tables.iter().map(|table| table.markers.since_tick).min().flatten()
 }
 
 /// On a full disk a range is merged when its newer runs have this part of the bytes or entries of its oldest run. Replaced records then take

@@ -165,6 +165,23 @@ fn a_trickle_of_deletes_rewrites_nothing_large_until_a_deadline_is_near() {
 }
 
 #[test]
+fn the_deadline_covers_a_replaced_record() {
+    for erase_ticks in [None, Some(20)] {
+        let (disk, mut server, _) = large_cell(erase_ticks, 0);
+        server.apply(&Op { slot: slot(0), changes: vec![Change::Put(name("key ", 7), b"new".into(), 0)] });
+        (0..12).for_each(|_| turn_over(&mut server));
+        assert_eq!(files_with(&disk, &["<7>"]).is_empty(), erase_ticks.is_some());
+        let rewritten_bytes = server.engines[0].stats().compacted_out_bytes;
+        (0..30).for_each(|_| turn_over(&mut server));
+        assert_eq!(
+            server.engines[0].stats().compacted_out_bytes,
+            rewritten_bytes,
+            "nothing is left to erase"
+        );
+    }
+}
+
+#[test]
 fn a_restart_does_not_extend_the_deadline() {
     let (disk, mut server, options) = large_cell(Some(1_000), 0);
     forget(&mut server, [7]);
