@@ -30,6 +30,8 @@ const ERASE_QUIET: Duration = Duration::from_secs(5);
 /// ... and at the latest this long after the first key was removed. Erasing flushes all memtables, so it should not
 /// happen often.
 const ERASE_AFTER: Duration = Duration::from_secs(20);
+/// With `erase-within-ms`, any write may have replaced a value. It waits for this part of the deadline, but at least for [`ERASE_AFTER`].
+const ERASE_DEADLINE_PART: u64 = 10;
 /// If no write follows a sync for this long, the log records that the sync was completed.
 const QUIET: Duration = Duration::from_millis(100);
 
@@ -60,6 +62,8 @@ pub(crate) fn start_log_thread(shared: &Arc<Shared>, mut log: Log) -> io::Result
             note_at: None,
             retry_at: None,
             forgotten: None,
+            written_since: None,
+            replaced_wait: None,
             preparer,
             syncer,
         };
@@ -96,6 +100,10 @@ struct LogWriter {
     retry_at: Option<Instant>,
     /// Set while the log still holds records of removed keys: when the first and the last of these keys were removed.
     forgotten: Option<(Instant, Instant)>,
+    /// When the first write since the last erasure was seen.
+    written_since: Option<Instant>,
+    /// How long that write may wait for an erasure. `None`: there is no deadline.
+    replaced_wait: Option<Duration>,
     preparer: Preparer,
     /// `None`: this thread syncs, and the batches that arrive meanwhile share the next sync.
     syncer: Option<Syncer>,
@@ -160,6 +168,9 @@ impl LogWriter {
         if bytes > 0 {
             self.queue.written(bytes);
             self.unsynced = true;
+        }
+        if self.unsynced {
+            self.written_since.get_or_insert_with(Instant::now);
         }
         if self.shared.settings.durability == Durability::Periodic {
             // This also repeats positions that the shards know because they wrote the log themselves.
@@ -234,11 +245,14 @@ impl LogWriter {
     /// Erases the records of removed keys from the log files, if that is due.
     fn erase(&mut self) -> Result<(), LogError> {
         let now = Instant::now();
+        let deadline_ms = self.shared.run_time.current().values.erase_within_ms;
+        self.replaced_wait =
+            deadline_ms.map(|ms| Duration::from_millis(ms / ERASE_DEADLINE_PART).max(ERASE_AFTER));
         let mut noted = self.with_log(Log::take_forgotten);
         // All writes wait for the sync that ends the segment, so a background sync does most of that work first.
         let is_synced = |at| self.syncer.is_none() || !self.unsynced || self.synced_at >= at;
         if self.next_erasure().is_some_and(|at| at <= now && is_synced(at)) {
-            self.forgotten = None;
+            (self.forgotten, self.written_since) = (None, None);
             if self.with_log(Log::turn_over)? {
                 self.shared.mailboxes.broadcast(|| ShardMessage::Flush);
             } else {
@@ -252,13 +266,14 @@ impl LogWriter {
         Ok(())
     }
 
-    /// When to begin a new segment, so that old segments with removed keys can be deleted. Not during a sync.
+    /// When to begin a new segment, so that old segments with removed keys or replaced values can be deleted. Not during a sync.
     fn next_erasure(&self) -> Option<Instant> {
         if self.is_syncing() {
             return None;
         }
-        let (first, last) = self.forgotten?;
-        Some((first + ERASE_AFTER).min(last + ERASE_QUIET))
+        let forgotten = self.forgotten.map(|(first, last)| (first + ERASE_AFTER).min(last + ERASE_QUIET));
+        let replaced = self.written_since.zip(self.replaced_wait).and_then(|(at, wait)| at.checked_add(wait));
+        forgotten.into_iter().chain(replaced).min()
     }
 
     /// When the next step is due, if no message arrives before.
