@@ -9,7 +9,7 @@ pub enum Weakening {
     WatchAcrossSlots,
     /// One command was too large to be atomic, and other clients could see a part of it.
     WriteInPieces,
-    /// A command on several keys of one slot could not be one change. No setting refuses it, because release 0.3 always ran it so.
+    /// A command on several keys of one slot was too large for one change, or has fallen back at a sloppy level.
     KeyByKey,
 }
 
@@ -54,7 +54,7 @@ impl Weakening {
                  `non-atomic-transactions = refuse` refuses such transactions."
             }
             Weakening::KeyByKey => {
-                "Look for missing servers, full disks and overload, or name fewer keys. In a script, the command is atomic or fails."
+                "Name fewer keys. At a sloppy level, also look for missing servers, full disks and overload."
             }
             Weakening::WriteInPieces => {
                 "Send fewer items in one command, or fill a new key with the same hash tag and RENAME it. \

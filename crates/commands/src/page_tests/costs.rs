@@ -123,7 +123,7 @@ fn sources_of_one_slot_are_read_together_while_there_is_a_majority() {
     let (mut store, mut requests) = (sources(false), 0);
     assert_eq!(store.run_with("sintercard 2 {k}few {k}mid", |_, _| requests += 1), integer(2));
     assert_eq!(requests, 1);
-    store.has_no_majority = true;
+    (store.has_no_majority, store.is_sloppy) = (true, true);
     assert_eq!(store.run("sintercard 2 {k}few {k}mid"), integer(2));
 }
 
@@ -156,7 +156,7 @@ fn a_short_collection_in_pages_is_read_without_a_majority() {
 }
 
 #[test]
-fn a_command_on_one_slot_that_goes_key_by_key_is_reported() {
+fn a_command_on_one_slot_goes_key_by_key_only_at_a_sloppy_level() {
     use clockwise_core::protocol::request::{Outcome, Rejected};
     let no_quorum = Rejected::NoQuorum { required: 2, alive: 1 };
     for (line, reason) in [
@@ -164,12 +164,25 @@ fn a_command_on_one_slot_that_goes_key_by_key_is_reported() {
         ("mset {k}a 1 {k}b 2", Rejected::Overloaded),
         ("mget {k}a {k}text", Rejected::DiskFull),
         ("exists {k}a {k}text", Rejected::NotReady),
+        ("del {k}a {k}b", no_quorum),
         ("sinter {k}few {k}mid", no_quorum),
+        ("sinter {k}few {k}mid", Rejected::DiskFull),
     ] {
         let mut store = Store { has_large_limits: true, ..sources(false) };
         let atomic = words(&store.run(line));
         assert_eq!(store.weakening, None, "{line}");
-        store.failure = Some(Outcome::Rejected(reason));
+        let refusing = |store: &mut Store, step: &crate::Step| {
+            let is_atomic = match step {
+                crate::Step::Change(_, change) => {
+                    !matches!(change, crate::Change::Set { .. } | crate::Change::Delete)
+                }
+                _ => false,
+            };
+            store.failure = is_atomic.then_some(Outcome::Rejected(reason));
+        };
+        let refusal = Reply::Error(crate::Failure::Rejected(reason).text().into());
+        assert_eq!((store.run_with(line, refusing), store.weakening), (refusal, None), "{line}");
+        (store.failure, store.is_sloppy) = (Some(Outcome::Rejected(reason)), true);
         assert_eq!(
             (words(&store.run(line)), store.weakening),
             (atomic, Some(crate::Weakening::KeyByKey)),

@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use clockwise_core::{
     protocol::message::ProtocolLevel,
-    protocol::request::{Need, Rejected},
+    protocol::request::{Level, Need, Rejected},
     records::{key, slot::Slot},
 };
 use clockwise_wire::resp::{Args, Reply};
@@ -20,7 +20,7 @@ use clockwise_wire::resp::{Args, Reply};
 /// A larger command that is refused for overload stays refused: its keys would add to the load.
 const CONTENDED_BYTES: usize = 64 * 1024;
 
-/// Without a majority, and beyond the limits of a change, the command goes key by key.
+/// Beyond the limits of a change the command goes key by key. At a sloppy level it also does so instead of failing.
 #[derive(Debug)]
 pub(super) struct SlotKeys {
     /// `None` once it goes key by key.
@@ -36,6 +36,10 @@ fn share_slot<'a>(mut keys: impl Iterator<Item = &'a Bytes>) -> bool {
 
 fn writes(command: &Command) -> bool {
     matches!(command, Command::MultiSet { .. } | Command::Delete { .. })
+}
+
+fn level_of(command: &Command, env: &Environment) -> Level {
+    if writes(command) { env.write } else { env.read }
 }
 
 /// The keys of the command, and its change of the first one. `has_memory`: the reply may be large.
@@ -61,7 +65,7 @@ fn change_of(command: &mut Command, has_memory: bool) -> (Vec<Bytes>, Change) {
 impl SlotKeys {
     /// Whether this is the procedure of a command. A change is decided by a majority, so it cannot serve a connection with another level.
     pub(super) fn runs(command: &Command, env: &Environment) -> bool {
-        let level = if writes(command) { env.write } else { env.read };
+        let level = level_of(command, env);
         let has_one_slot = || match command {
             Command::MultiSet { pairs } => share_slot(pairs.iter().map(|(key, _)| key)),
             Command::Delete { keys } | Command::MultiGet { keys } | Command::Exists { keys } => {
@@ -124,6 +128,7 @@ impl Procedure for SlotKeys {
                 self.key_by_key(true, cx)
             }
             Ok(result) => Ok(Next::Done(Answer::Result(result))),
+            Err(failure) if level_of(command, &cx.env).strict => Err(failure),
             // A batch that only reads may have to seal keys, which takes space.
             Err(Failure::Rejected(Rejected::DiskFull)) if !matches!(command, Command::MultiSet { .. }) => {
                 self.key_by_key(false, cx)
