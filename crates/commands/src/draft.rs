@@ -110,6 +110,12 @@ impl<'a> Draft<'a> {
         self.entry.is_some()
     }
 
+    /// See [`Entry::has_siblings`].
+    #[inline]
+    pub(crate) fn has_siblings(&self) -> bool {
+        self.entry().is_some_and(|entry| entry.has_siblings)
+    }
+
     /// Replaces the note that the value has changed, to see whether one command changes it.
     pub(crate) fn swap_changed(&mut self, changed: bool) -> bool {
         core::mem::replace(&mut self.changed, changed)

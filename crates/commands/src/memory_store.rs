@@ -2,7 +2,8 @@
 
 use crate::{
     Answer, Call, Change, ChangeResult, Command, Dispatch, Ending, Environment, ExecStep, Execution, Expiry,
-    Failure, RunState, RunThread, Runner, Step, Watched, Weakening, no_scripts, reply::ok, without_envelope,
+    Failure, RunScript, RunState, RunThread, Runner, Step, Watched, Weakening, no_scripts, reply::ok,
+    without_envelope,
 };
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
 use bytes::Bytes;
@@ -10,7 +11,7 @@ use clockwise_core::{
     base::ids::{Actor, Dot, Epoch},
     changes::change::{Conditions, Effect, Entry, Target, Unavailable, View},
     protocol::message::ProtocolLevel,
-    protocol::request::{Op, Outcome, ReadAnswer, Receipt, Rejected, Request, RmwAnswer},
+    protocol::request::{Level, Op, Outcome, ReadAnswer, Receipt, Rejected, Request, RmwAnswer},
     records::version::{Kind, Record, Value, Version},
     time::hlc::Hlc,
 };
@@ -29,6 +30,8 @@ pub(crate) struct Store {
     pub(crate) has_large_limits: bool,
     /// The first one of the last runner.
     pub(crate) weakening: Option<Weakening>,
+    pub(crate) scripts: Option<RunScript>,
+    pub(crate) is_sloppy: bool,
 }
 
 pub(crate) use crate::sorted_sets::tests::args;
@@ -60,7 +63,8 @@ impl View for Store {
 impl Store {
     pub(crate) fn env(&self) -> Environment {
         let level = if self.has_large_limits { ProtocolLevel::V10 } else { ProtocolLevel::V9 };
-        Environment { level, ..Environment::with_defaults(self.wall_ms << 8) }
+        let quorum = if self.is_sloppy { Level::SLOPPY } else { Level::DEFAULT };
+        Environment { level, read: quorum, write: quorum, ..Environment::with_defaults(self.wall_ms << 8) }
     }
 
     pub(crate) fn live(&self, key: &[u8]) -> Option<Entry> {
@@ -81,7 +85,7 @@ impl Store {
             change,
             target,
             Conditions { level: self.env().level, ..Conditions::at(self.wall_ms) },
-            no_scripts,
+            self.scripts.unwrap_or(no_scripts),
         );
         for (key, effect) in changed.others.into_iter().chain([(key.clone(), changed.effect)]) {
             match effect {
@@ -94,7 +98,7 @@ impl Store {
     }
 
     fn record(&self, key: &[u8]) -> Record {
-        let version = self.live(key).map(|Entry { bytes, expires_ms, typed }| Version {
+        let version = self.live(key).map(|Entry { bytes, expires_ms, typed, .. }| Version {
             is_found_alive: false,
             dot: Dot { actor: Actor::decider(Epoch(1)), counter: 1 },
             ctx: Default::default(),
@@ -105,7 +109,8 @@ impl Store {
             expires_ms,
             typed,
         });
-        Record { versions: version.into_iter().collect(), ..Record::default() }
+        let copies = 1 + usize::from(self.live(key).is_some_and(|entry| entry.has_siblings));
+        Record { versions: version.iter().cycle().take(copies).cloned().collect(), ..Record::default() }
     }
 
     fn request(

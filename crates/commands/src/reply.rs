@@ -8,6 +8,10 @@ use clockwise_wire::resp::Reply;
 /// The answer to `RESTORE` of a key that exists.
 pub(crate) const BUSY: &str = "BUSYKEY Target key name already exists.";
 
+/// The error of a command that would keep or use only the newest of a key's values.
+pub(crate) const HAS_SIBLINGS: &str = "SIBLINGS the key has concurrent values, and this command would drop all but one: \
+                                       read them with CW.GET, then merge them by CW.SET with that context; nothing was applied";
+
 pub(crate) fn simple(text: &'static str) -> Reply {
     Reply::Simple(Bytes::from_static(text.as_bytes()))
 }

@@ -7,7 +7,12 @@ use crate::{
     listing::Listings,
     read_ahead::ReadAhead,
 };
-use alloc::{boxed::Box, collections::BTreeMap, sync::Arc, vec::Vec};
+use alloc::{
+    boxed::Box,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    vec::Vec,
+};
 use bytes::Bytes;
 use clockwise_core::{
     changes::change::{Channel, Conditions, Effect, Entry, KeyHistory, Unavailable, View},
@@ -93,6 +98,8 @@ pub(crate) struct UsedKeys {
     /// For a script: those that the earlier commands of its transaction have flushed.
     flushed_before: DatabaseSet,
     ahead: ReadAhead,
+    /// For a script: the keys of which it has read one sibling.
+    partly_read: BTreeSet<Bytes>,
 }
 
 impl UsedKeys {
@@ -177,6 +184,10 @@ impl<'a> SlotDraft<'a> {
 
     pub(crate) fn trees(&self) -> RefMut<'_, KeptTrees> {
         RefMut::map(self.contents(), |contents| &mut contents.trees)
+    }
+
+    pub(crate) fn partly_read(&self) -> RefMut<'_, BTreeSet<Bytes>> {
+        RefMut::map(self.contents(), |contents| &mut contents.partly_read)
     }
 
     /// Where the search for a free generation goes on.

@@ -25,11 +25,7 @@ fn check(input: &[u8], rng: &mut Rng) {
     };
     let spec = find(args.get(0).unwrap_or_default()).expect("a parsed command is in the table");
     assert!(spec.takes(args.len()) && spec.keys(&args, 0).len() <= args.len(), "{command:?}");
-    let old = rng.bool().then(|| Entry {
-        bytes: "12".into(),
-        expires_ms: rng.bool().then_some(5_000),
-        typed: false,
-    });
+    let old = rng.bool().then(|| Entry::string("12".into(), rng.bool().then_some(5_000)));
     match command {
         Command::Server(ServerCommand::Command(query)) => one_reply(|writer| query.write(writer)),
         Command::Server(ServerCommand::Help(spec)) => one_reply(|writer| write_help(spec, writer)),

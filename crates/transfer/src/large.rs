@@ -42,7 +42,7 @@ impl<'a> LargeTransfer<'a> {
     /// The collection whose root `CW.DUMP` has answered, as it is at one later moment.
     pub(crate) fn fetch(&mut self, root: Bytes) -> Result<Sibling> {
         let failed = |error: WireError| refused(error.text());
-        let root = change::Entry { bytes: root, expires_ms: None, typed: true };
+        let root = change::Entry::new(root, None, true);
         if let Some(sibling) = self.fetch_unchanged(&root)? {
             return Ok(sibling);
         }

@@ -6,6 +6,7 @@ use super::{
     listed::ListedDatabase,
     messages,
     notifications::Notifier,
+    siblings::ValueUse,
     stream_reads,
 };
 use crate::{
@@ -18,7 +19,7 @@ use crate::{
     items::moves::Move,
     keys::expire,
     limits::{ENCODING_BYTES, LCS_CELLS},
-    reply::{error, integer, ok},
+    reply::{HAS_SIBLINGS, error, integer, ok},
     string_value::StringReader,
     strings::{self, numbers, ranges},
     table::resolve,
@@ -70,25 +71,51 @@ impl<'a> Executor<'a> {
         }
     }
 
-    /// Lets `act` read and change the value of a stored key.
+    /// Lets `act` read and change the value of a stored key, unless the key has siblings.
     #[inline]
     pub(super) fn on<T>(&mut self, key: &Bytes, act: impl FnOnce(&mut Draft) -> T) -> Result<T, Abort> {
-        self.on_key(key, true, act)
+        self.on_key(key, ValueUse::Edit, true, act)
+    }
+
+    /// Like [`Executor::on`], for a use that siblings may allow.
+    #[inline]
+    pub(super) fn on_for<T>(
+        &mut self,
+        key: &Bytes,
+        usage: ValueUse,
+        act: impl FnOnce(&mut Draft) -> T,
+    ) -> Result<T, Abort> {
+        self.on_key(key, usage, true, act)
+    }
+
+    /// Lets `act` read the newest value of a stored key.
+    #[inline]
+    pub(super) fn read<T>(&mut self, key: &Bytes, act: impl FnOnce(&Draft) -> T) -> Result<T, Abort> {
+        self.on_for(key, ValueUse::Read, |draft| act(draft))
     }
 
     /// Like [`Executor::on`], for a command that only tests, deletes or replaces the value. It may see an empty string instead.
-    fn on_name<T>(&mut self, key: &Bytes, act: impl FnOnce(&mut Draft) -> T) -> Result<T, Abort> {
-        self.on_key(key, false, act)
+    fn on_name<T>(
+        &mut self,
+        key: &Bytes,
+        usage: ValueUse,
+        act: impl FnOnce(&mut Draft) -> T,
+    ) -> Result<T, Abort> {
+        self.on_key(key, usage, false, act)
     }
 
     #[inline]
     fn on_key<T>(
         &mut self,
         key: &Bytes,
+        usage: ValueUse,
         needs_value: bool,
         act: impl FnOnce(&mut Draft) -> T,
     ) -> Result<T, Abort> {
         let mut other = if key == self.slot.anchor() { None } else { Some(self.open(key, needs_value)?) };
+        if other.as_ref().unwrap_or(&self.own).has_siblings() {
+            usage.admit(key, self.slot, self.run.is_none())?;
+        }
         let was_changed = self.notifier.as_mut().is_some_and(|it| match &mut other {
             Some(draft) => it.before(key, draft),
             None => it.before(key, &mut self.own),
@@ -235,7 +262,9 @@ impl<'a> Executor<'a> {
                     Change::Delete
                         | Change::Set { keeps_expiry: false, only_if: None, reply: SetReply::Status, .. }
                 );
-                self.on_key(key, !is_blind, |draft| change_value(change, draft).into())
+                self.on_key(key, ValueUse::of_change(&change), !is_blind, |draft| {
+                    change_value(change, draft).into()
+                })
             }
         }
     }
@@ -247,8 +276,9 @@ impl<'a> Executor<'a> {
             return self.on(key, |draft| unshared(strings::set_if_equal(args, draft), draft));
         };
         let entry = Entry::string(value, expiry.map(|expiry| expiry.at_ms(self.own.wall_ms())));
-        let reply =
-            self.on(key, |draft| strings::set(entry.clone(), Some(false), SetReply::Status, draft))?;
+        let reply = self.on_for(key, ValueUse::Test, |draft| {
+            strings::set(entry.clone(), Some(false), SetReply::Status, draft)
+        })?;
         if reply == ok() && self.slot.conditions().allows_batches && !key::is_namespaced(key) {
             self.slot.overwrite(key, Some(entry));
         }
@@ -276,11 +306,11 @@ impl<'a> Executor<'a> {
             self.write_trees()?;
         }
         match spec.handler {
-            Handler::Read(function) => self.on(key, |draft| unshared(function(args, draft), draft)),
+            Handler::Read(function) => self.read(key, |draft| unshared(function(args, draft), draft)),
             Handler::Write(function) => self.on(key, |draft| unshared(function(args, draft), draft)),
             Handler::Parse(parse) => match parse(args).map_err(|_| Abort::UnknownCommand)? {
-                Command::Get { .. } => self.on(key, |draft| strings::get(draft)),
-                Command::Read { read, .. } => self.on(key, |draft| unshared(Ok(read.reply(draft)), draft)),
+                Command::Get { .. } => self.read(key, strings::get),
+                Command::Read { read, .. } => self.read(key, |draft| unshared(Ok(read.reply(draft)), draft)),
                 Command::Steps(Steps::Pop(pop)) if pop.keys.len() == 1 || pop.streams.is_some() => {
                     match &pop.streams {
                         Some(read) => stream_reads::apply(read, key, self),
@@ -318,8 +348,8 @@ impl<'a> Executor<'a> {
             self.slot.load(&command.stored_keys()).map_err(|_| self.fault())?;
         }
         Ok(match command {
-            Command::Get { key } => self.on(&key, |draft| strings::get(draft))?,
-            Command::Read { key, read } => self.on(&key, |draft| read.reply(draft))?,
+            Command::Get { key } => self.read(&key, strings::get)?,
+            Command::Read { key, read } => self.read(&key, |draft| read.reply(draft))?,
             Command::Set { key, value, expiry } => {
                 self.change(&key, Change::set(value, expiry))?.into_reply()
             }
@@ -327,9 +357,9 @@ impl<'a> Executor<'a> {
             Command::Modify { key, change } => self.change(&key, change)?.into_reply(),
             Command::MultiGet { keys } => {
                 let mut long_bytes = 0;
-                let mut value = |draft: &mut Draft| strings::get_one_of_many(draft, &mut long_bytes);
+                let mut value = |draft: &Draft| strings::get_one_of_many(draft, &mut long_bytes);
                 let values =
-                    keys.iter().map(|key| self.on(key, &mut value)).collect::<Result<Vec<_>, _>>()?;
+                    keys.iter().map(|key| self.read(key, &mut value)).collect::<Result<Vec<_>, _>>()?;
                 let bytes =
                     values.iter().map(|value| if let Reply::Bulk(bytes) = value { bytes.len() } else { 0 });
                 // One key may be named many times, and the result would copy its value each time.
@@ -338,11 +368,11 @@ impl<'a> Executor<'a> {
                 }
                 Reply::Array(values)
             }
-            Command::Exists { keys } => self.count(&keys, |draft| draft.exists())?,
-            Command::Delete { keys } => self.count(&keys, |draft| draft.delete())?,
+            Command::Exists { keys } => self.count(&keys, ValueUse::Test, |draft| draft.exists())?,
+            Command::Delete { keys } => self.count(&keys, ValueUse::Replace, |draft| draft.delete())?,
             Command::MultiSet { pairs } => {
                 for (key, value) in pairs {
-                    self.on_name(&key, |draft| draft.set(value, None))?;
+                    self.on_name(&key, ValueUse::Replace, |draft| draft.set(value, None))?;
                 }
                 ok()
             }
@@ -350,7 +380,7 @@ impl<'a> Executor<'a> {
                 let (mut values, mut cells) = (Vec::new(), 1_usize);
                 for key in &keys {
                     let Ok(value) =
-                        self.on(key, |draft| StringReader::of(draft).and_then(strings::lcs::operand))?
+                        self.read(key, |draft| StringReader::of(draft).and_then(strings::lcs::operand))?
                     else {
                         return Ok(error(strings::lcs::NO_STRINGS));
                     };
@@ -376,11 +406,19 @@ impl<'a> Executor<'a> {
         })
     }
 
-    fn count(&mut self, keys: &[Bytes], act: fn(&mut Draft) -> bool) -> Result<Reply, Abort> {
+    fn count(
+        &mut self,
+        keys: &[Bytes],
+        usage: ValueUse,
+        act: fn(&mut Draft) -> bool,
+    ) -> Result<Reply, Abort> {
         if self.run.is_none() && keys.len() > 8 {
             self.slot.expect(keys.to_vec());
         }
-        keys.iter().map(|key| self.on_name(key, act).map(usize::from)).sum::<Result<usize, _>>().map(integer)
+        keys.iter()
+            .map(|key| self.on_name(key, usage, act).map(usize::from))
+            .sum::<Result<usize, _>>()
+            .map(integer)
     }
 
     /// Applies the changes of a transaction in order. As in Redis, a failed command does not stop the others.
@@ -421,7 +459,10 @@ impl<'a> Executor<'a> {
             if change.is_condition() || result_bytes > fitting_bytes {
                 continue;
             }
-            let result = self.change(key, change)?;
+            let result = match self.change(key, change) {
+                Err(Abort::Siblings) => error(HAS_SIBLINGS).into(),
+                result => result?,
+            };
             // An unfinished search, behind the comparisons of `WATCH`.
             if matches!(result, ChangeResult::TooLarge(_)) {
                 return if results.is_empty() { Ok(result) } else { Err(Abort::Fault(Fault::TooLarge)) };
@@ -447,7 +488,8 @@ impl<'a> Executor<'a> {
 
     /// Whether a part of a transaction is a comparison that fails.
     fn conflicts(&mut self, key: &Bytes, change: &Change) -> Result<bool, Abort> {
-        let mut digest = |of: fn(&Entry) -> u128| self.on(key, |draft| draft.entry().map(of));
+        let mut digest =
+            |of: fn(&Entry) -> u128| self.on_for(key, ValueUse::Test, |draft| draft.entry().map(of));
         Ok(match change {
             Change::IfUnchanged { digest: expected } => digest(Entry::digest)? != *expected,
             Change::IfUnwritten(state) => {
@@ -500,7 +542,7 @@ pub(super) fn change_value(change: Change, draft: &mut Draft) -> Reply {
         }
         Change::Put { value, expiry, only_if, reply } => {
             let expires_ms = expiry.map(|expiry| expiry.at_ms(draft.wall_ms()));
-            strings::set(Entry { bytes: value, expires_ms, typed: true }, only_if, reply, draft)
+            strings::set(Entry::new(value, expires_ms, true), only_if, reply, draft)
         }
         Change::IncrBy { by } => numbers::incr_by(by, draft),
         Change::IncrByFloat { by } => numbers::incr_by_float(&by, draft),

@@ -106,7 +106,7 @@ impl ListedDatabase<'_, '_> {
             let keys = self.stored(core::mem::take(&mut page.names));
             self.executor.slot.load(&keys).map_err(|_| self.executor.fault())?;
             for key in keys {
-                if self.executor.on(&key, |draft| draft.entry().map(ValueType::of))? == value_type {
+                if self.executor.read(&key, |draft| draft.entry().map(ValueType::of))? == value_type {
                     page.names.push(key.slice_ref(key::name(&key)));
                 }
             }

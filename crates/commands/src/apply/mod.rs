@@ -11,8 +11,11 @@ mod paged;
 mod piece;
 mod script;
 mod several;
+mod siblings;
 mod stream_reads;
 
+#[cfg(test)]
+mod sibling_tests;
 #[cfg(test)]
 mod slot_tests;
 #[cfg(test)]
@@ -27,6 +30,7 @@ use crate::{
     collection::ValueType,
     cw::fetch_load::LOAD_LOST,
     limits::{ChangeLimits, ENCODING_BYTES},
+    reply::HAS_SIBLINGS,
     slot_draft::ChangeScope,
     table::resolve,
 };
@@ -148,6 +152,8 @@ enum Abort {
     OtherKey,
     /// The pages of a new collection have expired before their root was stored.
     LoadLost,
+    /// The command would drop a sibling. It has changed nothing, so the rest of its transaction goes on.
+    Siblings,
     /// The client's server must list these keys first.
     NeedsListing(Box<ListingQuery>),
 }
@@ -163,6 +169,7 @@ impl Abort {
             Abort::NeedsListing(_) => "ERR a script with CW.ONCE cannot list keys; nothing was applied".into(),
 Abort::ResultsFit(count) => return crate::reply::integer(count).into(),
             Abort::LoadLost => LOAD_LOST.into(),
+            Abort::Siblings => HAS_SIBLINGS.into(),
             Abort::Fault(fault) => fault.text().into(),
             Abort::OtherKey => Fault::NoBatches.text().into(),
             Abort::Exceeds(limit) => limit.text(),

@@ -1,6 +1,6 @@
 //! Applies the changes with which a client's server reads and writes a collection in pages.
 
-use super::{Abort, executor::Executor};
+use super::{Abort, executor::Executor, siblings::ValueUse};
 use crate::{
     Call, Change, ChangeResult, Command, Draft, Exceeded, Fault, PagedChange, SetReply, SlotDraft, Steps,
     args::is,
@@ -50,7 +50,9 @@ pub(super) fn apply(
                 writes: command.writes(),
                 is_unfinished: false,
             };
-            let reply = executor.on(key, |draft| command.run(&args, draft, &mut step))?;
+            let reply = executor.on_for(key, ValueUse::of_source(step.writes), |draft| {
+                command.run(&args, draft, &mut step)
+            })?;
             if step.is_unfinished {
                 let next = PagedChange::Search { budget_bytes, args, cursor: step.cursor };
                 return Ok(ChangeResult::too_large(
@@ -70,12 +72,13 @@ pub(super) fn apply(
                 remove(&args, draft)
             })?
         }
-        PagedChange::Fetch { generation, known_changes, wanted, tree } => executor
-            .on(key, |draft| fetch_pages(draft.entry(), slot, (generation, known_changes), tree, &wanted))?,
+        PagedChange::Fetch { generation, known_changes, wanted, tree } => executor.read(key, |draft| {
+            fetch_pages(draft.entry(), slot, (generation, known_changes), tree, &wanted)
+        })?,
         PagedChange::FetchHidden { root, wanted } => {
-            let entry = Entry { bytes: root, expires_ms: None, typed: true };
+            let entry = Entry::new(root, None, true);
             let root = Root::of(&entry).ok_or(Abort::Fault(Fault::Damaged))?;
-            executor.on(key, |_| {
+            executor.read(key, |_| {
                 fetch_pages(
                     Some(&entry),
                     slot,
@@ -93,7 +96,9 @@ pub(super) fn apply(
             // The other changes of a transaction rely on the value, so none may be applied without it.
             let root = taken.ok_or(Abort::LoadLost)?;
             let expires_ms = expiry.map(|expiry| expiry.at_ms(executor.own.wall_ms()));
-            executor.on(key, |draft| adopt(Entry { expires_ms, ..root }, only_if, reply, draft))?
+            executor.on_for(key, ValueUse::of_set(only_if, reply), |draft| {
+                adopt(Entry { expires_ms, ..root }, only_if, reply, draft)
+            })?
         }
     };
     Ok(reply.unwrap_or_else(|failure| Reply::from(&failure)).into())
@@ -104,11 +109,13 @@ fn select(executor: &mut Executor<'_>, key: &Bytes, args: &Args) -> Result<Chang
         return Err(Abort::UnknownCommand);
     };
     let (_, selection) = derivation.selection_in_pages().ok_or(Abort::UnknownCommand)?;
-    Ok(ChangeResult::from(match executor.on(key, |draft| selection.of(draft))? {
-        Ok(selected) if selected.is_empty() => Reply::Null,
-        Ok(selected) => Reply::Bulk(selected.into_entry(None).bytes),
-        Err(failure) => Reply::from(&failure),
-    }))
+    Ok(ChangeResult::from(
+        match executor.on_for(key, ValueUse::of_source(derivation.writes()), |draft| selection.of(draft))? {
+            Ok(selected) if selected.is_empty() => Reply::Null,
+            Ok(selected) => Reply::Bulk(selected.into_entry(None).bytes),
+            Err(failure) => Reply::from(&failure),
+        },
+    ))
 }
 
 fn search_args(change: &Change) -> Option<&Args> {
@@ -142,7 +149,7 @@ fn load(
     is_first: bool,
     pages: Vec<(u64, Bytes)>,
 ) -> Result<Reply, WireError> {
-    let root = Entry { bytes: root, expires_ms: Some(draft.wall_ms() + LOAD_EXPIRY_MS), typed: true };
+    let root = Entry::new(root, Some(draft.wall_ms() + LOAD_EXPIRY_MS), true);
     let generation = generation_of(&root).ok_or_else(|| slot.fail(Fault::Damaged))?;
     let keys: Vec<Bytes> =
         pages.iter().map(|(number, _)| PageId { generation, number: *number }.key(slot.slot())).collect();

@@ -9,7 +9,7 @@ use crate::{
     ServerCommand, SlotDraft, Steps,
     draft::ParkedDraft,
     limits::{ChangeLimits, LONG_RUN_COMMANDS},
-    reply::ok,
+    reply::{HAS_SIBLINGS, ok},
     slot_draft::UsedKeys,
 };
 use alloc::{
@@ -44,7 +44,7 @@ pub fn no_scripts(
 /// Why nothing of a script is applied. The script cannot catch it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ScriptEnd {
-    /// The script cannot be compiled, or exceeds a limit of the interpreter. With the error for the client.
+    /// The script cannot be compiled, exceeds a limit of the interpreter, or would drop a sibling. With the error for the client.
     Error(String),
     /// A command cannot be a part of the change.
     Fault(Fault),
@@ -282,6 +282,7 @@ impl ScriptState {
             Err(Abort::Fault(fault)) => Err(ScriptRefusal::End(ScriptEnd::Fault(fault))),
             Err(Abort::Exceeds(limit)) => Err(ScriptRefusal::End(ScriptEnd::Exceeds(limit))),
             Err(Abort::NeedsListing(query)) => Err(ScriptRefusal::End(ScriptEnd::NeedsListing(query))),
+            Err(Abort::Siblings) => Err(ScriptRefusal::End(ScriptEnd::Error(HAS_SIBLINGS.into()))),
             Err(Abort::OtherKey) => Err(ScriptRefusal::OtherKey),
             Err(Abort::UnknownCommand) => Err(ScriptRefusal::NotAllowed),
             Ok(reply) if !is_too_large => Ok(reply),

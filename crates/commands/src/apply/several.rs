@@ -4,6 +4,7 @@ use super::{
     Abort,
     executor::{Executor, change_value},
     key_uses::database_of,
+    siblings::ValueUse,
 };
 use crate::{
     Change, ChangeResult, Draft, Exceeded, Fault, Rename, Step, StepOutcome, Steps,
@@ -42,10 +43,15 @@ impl Executor<'_> {
         let most_pauses =
             if self.slot.scope == ChangeScope::Write { limits.command_pauses } else { limits.pauses };
         let mut outcome = StepOutcome::Begun;
+        let usage = if let Steps::SetNew(_) = steps {
+            ValueUse::Test
+        } else {
+            ValueUse::of_source(steps.stores_sources())
+        };
         if let Steps::Derive(derivation) = &mut steps
             && let Some((source, selection)) = derivation.selection_in_pages()
         {
-            match self.on(source, |draft| selection.of(draft))? {
+            match self.on_for(source, usage, |draft| selection.of(draft))? {
                 Ok(selected) => derivation.take_selected(selected),
                 Err(failure) => return Ok(Reply::from(&failure)),
             }
@@ -57,7 +63,7 @@ impl Executor<'_> {
                 Step::Read(key) if !is_script && !self.slot.contains(&key) => {
                     return Err(Abort::Fault(Fault::TooLarge));
                 }
-                Step::Read(key) => match self.on(&key, |draft| read(draft, steps.extent())) {
+                Step::Read(key) => match self.on_for(&key, usage, |draft| read(draft, steps.extent())) {
                     Ok(Ok(value)) => StepOutcome::Value(value),
                     Ok(Err(failure)) => return Ok(Reply::from(&failure)),
                     // This run is lost. It goes on, so that the keys which the patterns name are loaded together.
@@ -90,10 +96,11 @@ impl Executor<'_> {
             return self.change(key, change);
         }
         // In one draft, so that the batch does not count the value beside its pages.
-        let stored = self.on(key, |draft| match change_value(change, draft) {
-            reply @ (Reply::Integer(1) | Reply::Simple(_)) => split(draft).map(|()| reply),
-            refusal => Ok(refusal),
-        })?;
+        let stored =
+            self.on_for(key, ValueUse::of_change(&change), |draft| match change_value(change, draft) {
+                reply @ (Reply::Integer(1) | Reply::Simple(_)) => split(draft).map(|()| reply),
+                refusal => Ok(refusal),
+            })?;
         stored.map(ChangeResult::from).map_err(|_| Abort::TooLarge(Exceeded::WrittenBytes(UNPAGED_BYTES)))
     }
 
@@ -107,11 +114,12 @@ impl Executor<'_> {
         let Some(entry) = self.on(from, |draft| draft.entry().cloned())? else {
             return Ok(if database.is_some() { done(false) } else { error(NO_SUCH_KEY) });
         };
-        if from == to || *only_new && self.on(to, |draft| draft.exists())? {
+        if from == to || *only_new && self.on_for(to, ValueUse::Test, |draft| draft.exists())? {
             return Ok(done(false));
         }
         self.on(from, |draft| draft.delete())?;
-        self.on(to, |draft| draft.adopt(entry))?.map_err(|_| Abort::Fault(Fault::NoBatches))?;
+        self.on_for(to, ValueUse::Replace, |draft| draft.adopt(entry))?
+            .map_err(|_| Abort::Fault(Fault::NoBatches))?;
         Ok(done(true))
     }
 
@@ -132,6 +140,10 @@ impl Executor<'_> {
     /// Moves an element or a member to another key, with the checks of Redis in their order.
     pub(super) fn move_item(&mut self, source: &Bytes, item: Move) -> Result<Reply, Abort> {
         let destination = &key::stored(database_of(source), item.destination);
+        if !key::is_namespaced(source) {
+            // Siblings must refuse the move before the item is taken.
+            self.on(destination, |_| ())?;
+        }
         let (start, mut middle) = (self.messages.bytes(), 0);
         let mut call = |key: &Bytes, name: &str, rest: Option<&Bytes>| {
             middle = self.messages.bytes();

@@ -1,6 +1,6 @@
 //! `XREAD` and `XREADGROUP` on the streams of one slot, inside one change. The request's key only names the database.
 
-use super::{Abort, executor::Executor, key_uses::database_of};
+use super::{Abort, executor::Executor, key_uses::database_of, siblings::ValueUse};
 use crate::{
     compound::stream_read::StreamRead,
     limits::STREAM_REPLY_BYTES,
@@ -25,7 +25,9 @@ fn peek_all(read: &StreamRead, anchor: &Bytes, executor: &mut Executor<'_>) -> R
     let (keys, mut reply, mut has_entries) = (stored_keys(read, anchor), Vec::new(), false);
     executor.slot.load(&keys).map_err(|_| executor.fault())?;
     for (source, key) in read.sources.iter().zip(&keys) {
-        match executor.on(key, |draft| reads::peek(read, source, draft))? {
+        match executor.on_for(key, ValueUse::of_source(read.group.is_some()), |draft| {
+            reads::peek(read, source, draft)
+        })? {
             Ok((after, is_followed)) => {
                 reply.push(after);
                 has_entries |= is_followed;
@@ -48,7 +50,9 @@ pub(super) fn apply(read: &StreamRead, anchor: &Bytes, executor: &mut Executor<'
     for (at, (source, key)) in read.sources.iter().zip(stored_keys(read, anchor)).enumerate() {
         // Equal shares, so that a long stream does not hide the later ones.
         let mut budget = ReplyBudget::new(left_bytes.div_ceil(read.sources.len() - at));
-        match executor.on(&key, |draft| reads::read_source(read, source, &mut budget, draft))? {
+        match executor.on_for(&key, ValueUse::of_source(read.group.is_some()), |draft| {
+            reads::read_source(read, source, &mut budget, draft)
+        })? {
             Ok(entries) => streams.extend(entries.map(|entries| (Reply::Bulk(source.name.clone()), entries))),
             Err(error) => return Ok(Reply::from(&error)),
         }

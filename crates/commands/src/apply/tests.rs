@@ -14,7 +14,7 @@ use clockwise_core::{limits::STRING_BYTES, protocol::sizes::Sizes};
 use clockwise_wire::resp::{Args, Reply};
 
 fn entry(text: &str, expires_ms: Option<u64>) -> Entry {
-    Entry { bytes: Bytes::copy_from_slice(text.as_bytes()), expires_ms, typed: false }
+    Entry::string(Bytes::copy_from_slice(text.as_bytes()), expires_ms)
 }
 
 /// The answer and the new value, as text.
@@ -172,7 +172,7 @@ fn reads_that_would_make_a_change_too_large_stay_apart() {
 
 #[test]
 fn the_dump_of_the_longest_value_fits_a_result() {
-    let old = Entry { bytes: vec![b'x'; Sizes::SMALL.string_bytes].into(), expires_ms: None, typed: false };
+    let old = Entry::string(vec![b'x'; Sizes::SMALL.string_bytes].into(), None);
     let (result, _) = command("dump k").apply(Some(&old), 1_000, no_scripts);
     let reply = ChangeResult::decode(&result.encode()).unwrap().into_reply();
     assert!(matches!(reply, Reply::Bulk(bytes) if bytes.len() > Sizes::SMALL.string_bytes));
@@ -197,7 +197,7 @@ fn a_proposer_applies_nothing_of_a_change_with_an_unknown_command() {
 }
 
 fn lasting(text: &'static str) -> Entry {
-    Entry { bytes: text.into(), expires_ms: None, typed: false }
+    Entry::string(text.into(), None)
 }
 
 #[test]
@@ -252,7 +252,7 @@ fn nothing_is_done_if_a_watched_value_has_changed() {
 
 #[test]
 fn many_small_changes_of_a_long_value_do_what_they_do_one_by_one() {
-    let old = Entry { bytes: vec![0; 1_000_000].into(), expires_ms: Some(9_000), typed: false };
+    let old = Entry::string(vec![0; 1_000_000].into(), Some(9_000));
     let add =
         FieldStep { offset: 77, width: 9, signed: false, op: FieldOp::Add(3), overflow: Overflow::Wrap };
     let round = |at: u32| {
@@ -288,7 +288,7 @@ fn many_small_changes_of_a_long_value_do_what_they_do_one_by_one() {
 #[test]
 fn what_would_take_too_long_is_refused_as_a_whole() {
     let long = Bytes::from(vec![b'x'; 900_000]);
-    let old = Entry { bytes: long.clone(), expires_ms: None, typed: false };
+    let old = Entry::string(long.clone(), None);
     let reads = vec![Change::get(); 56];
     let anew = [Change::Delete, Change::SetBit { offset: 8_000_000, bit: true }];
     for changes in [reads, anew.iter().cycle().take(820).cloned().collect()] {

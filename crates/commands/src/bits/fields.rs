@@ -195,7 +195,7 @@ mod tests {
     }
 
     fn run(steps: &[FieldStep], old: &str) -> (Vec<Reply>, Effect) {
-        let old = Entry { bytes: old.to_owned().into(), expires_ms: None, typed: false };
+        let old = Entry::string(old.to_owned().into(), None);
         let mut draft = Draft::new(Some(old), 0);
         let Reply::Array(answers) = bit_field(steps, &mut draft) else { panic!("a list") };
         (answers, draft.effect())
@@ -210,10 +210,7 @@ mod tests {
         let set = step("u8", 4, FieldOp::Set(255), Overflow::Wrap);
         let (answers, effect) = run(&[set, get("u16", 0)], "\0\0");
         assert_eq!(answers, [Reply::Integer(0), Reply::Integer(0x0ff0)]);
-        assert_eq!(
-            effect,
-            Effect::Set(Entry { bytes: vec![0x0f, 0xf0].into(), expires_ms: None, typed: false })
-        );
+        assert_eq!(effect, Effect::Set(Entry::string(vec![0x0f, 0xf0].into(), None)));
     }
 
     #[test]

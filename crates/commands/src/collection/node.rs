@@ -305,7 +305,7 @@ impl Node {
 
 /// The value under which a page is stored.
 pub fn page_entry(page: Bytes) -> Entry {
-    Entry { bytes: page, expires_ms: None, typed: true }
+    Entry::new(page, None, true)
 }
 
 /// The version that a page carries. `None`: the bytes are no page.

@@ -371,7 +371,7 @@ impl Collection {
 
     /// The value to store. The collection must not be empty, nor longer than [`VALUE_BYTES`].
     pub fn into_entry(self, expires_ms: Option<u64>) -> Entry {
-        Entry { bytes: self.bytes, expires_ms, typed: true }
+        Entry::new(self.bytes, expires_ms, true)
     }
 }
 

@@ -284,7 +284,7 @@ impl Root {
             out.push(top.height);
             top.encode(*order, &mut out);
         }
-        Entry { bytes: out.into(), expires_ms: None, typed: true }
+        Entry::new(out.into(), None, true)
     }
 
     /// Encodes the changed pages below a node, and gives numbers to the new ones.

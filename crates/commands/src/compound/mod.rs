@@ -116,6 +116,11 @@ impl Steps {
         matches!(self, Steps::Rename(_) | Steps::Derive(_)) && self.writes()
     }
 
+    /// Whether the command stores what it makes of the values that it reads.
+    pub(crate) fn stores_sources(&self) -> bool {
+        self.writes() && !matches!(self, Steps::SetNew(_) | Steps::Restore(_))
+    }
+
     /// Whether the command may write a key.
     pub fn writes(&self) -> bool {
         match self {

@@ -90,7 +90,7 @@ pub struct Observation {
 impl Observation {
     /// What a read by a majority has found.
     pub fn of(record: &Record, asked_ms: u64, answered_ms: u64) -> Observation {
-        let value = record.plain(answered_ms).and_then(|version| version.entry());
+        let value = record.value(answered_ms);
         let digest = value.as_ref().map(|value| value.digest());
         let stable_digest = value.as_ref().filter(|it| it.typed).map(WatchedState::digest_of).or(digest);
         Observation {

@@ -7,7 +7,7 @@ use crate::{
     command::row::*,
     limits::UNPAGED_BYTES,
     rdb::{self, PayloadError},
-    reply::{BUSY, error},
+    reply::{BUSY, HAS_SIBLINGS, error},
     string_value::StringReader,
 };
 use alloc::format;
@@ -29,6 +29,7 @@ pub(crate) static DUMP: CommandSpec = readonly("dump", Group::Generic, &[], Metr
 fn dump(draft: &Draft) -> Result<Reply, WireError> {
     let Some(entry) = draft.entry() else { return Ok(Reply::Null) };
     let payload = match ValueType::of(entry) {
+        _ if entry.has_siblings => return Ok(error(HAS_SIBLINGS)),
         ValueType::String => rdb::encode_string(&StringReader::of(draft)?.whole()?.unwrap_or_default()),
         ValueType::Stream => rdb::encode_stream(&draft.whole(ValueType::Stream)?)
             .ok_or(WireError::answer(Fault::Damaged.text()))?,

@@ -104,7 +104,8 @@ pub(crate) fn expire(ms: i64, from_now: bool, only_if: Option<ExpireIf>, draft: 
 
 pub(crate) fn persist(draft: &mut Draft) -> Reply {
     let expires = draft.expires_ms().is_some();
-    if expires {
+    // A sibling may expire although the key does not.
+    if expires || draft.has_siblings() {
         draft.set_expiry(None);
     }
     integer(expires)
@@ -155,7 +156,7 @@ mod tests {
 
     #[test]
     fn the_time_to_live_is_rounded_as_in_redis() {
-        let until = |expires_ms| Draft::new(Some(Entry { bytes: "v".into(), expires_ms, typed: false }), 0);
+        let until = |expires_ms| Draft::new(Some(Entry::string("v".into(), expires_ms)), 0);
         assert_eq!(time_to_live(&Draft::default(), 0, 1_000), Reply::Integer(-2));
         assert_eq!(time_to_live(&until(None), 0, 1), Reply::Integer(-1));
         assert_eq!(time_to_live(&until(Some(1_499)), 0, 1_000), Reply::Integer(1));

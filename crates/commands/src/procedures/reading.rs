@@ -100,7 +100,7 @@ impl Procedure for KeyReading {
             Answer::Record(record) => {
                 let version = record.plain(cx.wall_ms);
                 let age_ms = version.map_or(0, |version| cx.wall_ms.saturating_sub(version.time.wall_ms()));
-                self.on_value(version.and_then(|version| version.entry()), age_ms, cx)
+                self.on_value(record.value(cx.wall_ms), age_ms, cx)
             }
             Answer::Whole(value, _) => self.on_value(value, 0, cx),
             Answer::Result(ChangeResult::TooLarge(echo))

@@ -55,6 +55,7 @@ impl Stepwise {
         match answer {
             Answer::Result(result @ ChangeResult::TooLarge(_)) => Err(Failure::of_error(result)),
             Answer::Result(result) => Ok(StepOutcome::Changed(result)),
+            read if self.steps.stores_sources() => read.into_source(cx.wall_ms).map(StepOutcome::Value),
             read => read.into_value(cx.wall_ms).map(StepOutcome::Value),
         }
     }
@@ -79,7 +80,7 @@ impl Stepwise {
         }
         let selected = match result.into_reply() {
             Reply::Null => Some(Collection::empty(ValueType::SortedSet)),
-            Reply::Bulk(bytes) => Collection::of(&Entry { bytes, expires_ms: None, typed: true }),
+            Reply::Bulk(bytes) => Collection::of(&Entry::new(bytes, None, true)),
             _ => None,
         };
         if let (Steps::Derive(derivation), Some(selected)) = (&mut self.steps, selected) {
@@ -137,10 +138,9 @@ impl Procedure for Stepwise {
                     return Ok(Next::Done(Answer::Result(result)));
                 }
                 // Separate reads take sources of any size, and need no space and perhaps no majority. They find any other error again.
-                Ok(_)
-                | Err(Failure::Rejected(
-                    Rejected::RecordTooLarge | Rejected::DiskFull | Rejected::NotReady,
-                )) => StepOutcome::Begun,
+                Ok(_) | Err(Failure::Rejected(Rejected::RecordTooLarge)) => StepOutcome::Begun,
+                Err(failure) if cx.env.read.strict && !self.steps.writes() => return Err(failure),
+                Err(Failure::Rejected(Rejected::DiskFull | Rejected::NotReady)) => StepOutcome::Begun,
                 Err(failure) if failure.lacks_majority() => StepOutcome::Begun,
                 Err(failure) => return Err(failure),
             },

@@ -51,7 +51,7 @@ pub(super) fn value_of_type(
 ) -> Result<Option<Entry>, PayloadError> {
     if type_byte == super::STRING {
         let bytes = Bytes::copy_from_slice(&input.string()?.into_bytes());
-        return input.end_of_value().map(|()| Some(Entry { bytes, expires_ms: None, typed: false }));
+        return input.end_of_value().map(|()| Some(Entry::string(bytes, None)));
     }
     if super::is_stream(type_byte) {
         let stream = StreamDecoder::new(type_byte, most_bytes).finish(input.length()?, input)?;

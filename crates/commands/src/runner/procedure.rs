@@ -169,7 +169,15 @@ impl Answer {
     pub(crate) fn into_value(self, wall_ms: u64) -> Result<Option<Entry>, Failure> {
         match self {
             Answer::Value(value) | Answer::Whole(value, _) => Ok(value),
-            other => Ok(other.into_record()?.plain(wall_ms).and_then(|version| version.entry())),
+            other => Ok(other.into_record()?.value(wall_ms)),
+        }
+    }
+
+    /// The value from which a command makes another. One sibling must not stand for all.
+    pub(crate) fn into_source(self, wall_ms: u64) -> Result<Option<Entry>, Failure> {
+        match self.into_value(wall_ms)? {
+            Some(value) if value.has_siblings => Err(Failure::Refused(crate::reply::HAS_SIBLINGS.into())),
+            value => Ok(value),
         }
     }
 }

@@ -262,7 +262,7 @@ fn parse_getex(args: &Args) -> Result<Command, WireError> {
 
 pub(crate) fn get_ex(expiry: Option<Expiry>, draft: &mut Draft) -> Reply {
     let (old, expires_ms) = (get(draft), expiry.map(|expiry| expiry.at_ms(draft.wall_ms())));
-    if expires_ms != draft.expires_ms() {
+    if expires_ms != draft.expires_ms() || draft.has_siblings() {
         draft.set_expiry(expires_ms);
     }
     old

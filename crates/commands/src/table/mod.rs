@@ -4,7 +4,7 @@ mod acl;
 pub(crate) mod describe;
 mod isolation;
 mod once;
-mod syntax;
+pub(crate) mod syntax;
 
 #[cfg(test)]
 mod reply_tests;

@@ -31,11 +31,7 @@ fn some_errors_depend_on_the_key() {
 /// The answer to a command about this value.
 fn ask(line: &str, value: Option<impl AsRef<[u8]>>) -> String {
     let Ok(Command::Read { read, .. }) = parse(line) else { panic!("{line}") };
-    let entry = value.map(|value| Entry {
-        bytes: Bytes::copy_from_slice(value.as_ref()),
-        expires_ms: Some(9_000),
-        typed: false,
-    });
+    let entry = value.map(|value| Entry::string(Bytes::copy_from_slice(value.as_ref()), Some(9_000)));
     let mut out = Vec::new();
     ReplyWriter::new(&mut out, Protocol::Resp2)
         .reply(&read.reply(&Draft::new(entry, 1_000).with_age_ms(2_900)));

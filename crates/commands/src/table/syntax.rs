@@ -188,6 +188,29 @@ fn one(mut row: Vec<Argument>) -> Argument {
     if row.len() == 1 { row.remove(0) } else { Argument::of("block", row) }
 }
 
+/// Random arguments that follow a syntax text. `value` gets the name of each argument that is no literal word.
+#[cfg(test)]
+pub(crate) fn sample(
+    syntax: &str,
+    rng: &mut fastrand::Rng,
+    value: &mut dyn FnMut(&str) -> String,
+) -> Vec<String> {
+    let (mut words, mut open) = (Vec::new(), Vec::from_iter(read(syntax).into_iter().rev()));
+    while let Some(mut argument) = open.pop() {
+        if argument.optional && rng.u8(..3) != 0 {
+            continue;
+        }
+        words.extend(argument.token);
+        match argument.kind {
+            "pure-token" => {}
+            "oneof" => open.push(argument.parts.swap_remove(rng.usize(..argument.parts.len()))),
+            "block" => open.extend(argument.parts.into_iter().rev()),
+            _ => words.push(value(&argument.name)),
+        }
+    }
+    words
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

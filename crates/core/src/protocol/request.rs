@@ -577,8 +577,8 @@ impl FastOutcome {
     /// The value of any type that a read has found, with its expiry.
     pub fn into_entry(self) -> Option<Entry> {
         let (FastKind::Read(Some(_)) | FastKind::Typed) = self.kind else { return None };
-        let ValueView { value, expires_ms, typed } = Record::glance(&self.record)?;
-        Some(Entry { bytes: narrow(self.record, value?), expires_ms, typed })
+        let ValueView { value, expires_ms, typed, .. } = Record::glance(&self.record)?;
+        Some(Entry::new(narrow(self.record, value?), expires_ms, typed))
     }
 }
 

@@ -109,7 +109,8 @@ fn first(layout: Arc<Layout>) -> Arc<LayoutRecord> {
 }
 
 /// Changes for tests: `+` adds a number, `?` sets a value if there is none, `=` only reads. Each returns the value after
-/// it. `#` and a text stores the text as a typed value. `&` begins a change of [`several`], and `>` one of [`renames`].
+/// it. `#` and a text stores the text as a typed value. `@` sets the expiry, or
+/// without a number removes it. `&` begins a change of [`several`], and `>` one of [`renames`].
 fn apply(change: &Bytes, target: Target<'_>, _: Conditions) -> Changed {
     if let Some(change) = change.strip_prefix(b"&") {
         return several::apply(change, target).unwrap_or_else(|_| Changed::new(Effect::None, Bytes::new()));
@@ -123,6 +124,10 @@ fn apply(change: &Bytes, target: Target<'_>, _: Conditions) -> Changed {
         changed.others.push((flush_marker(Slot::of(target.key).number()), request));
         return changed;
     }
+    if let (Some(at_ms), Some(old)) = (change.strip_prefix(b"@"), target.old) {
+        let expires_ms = std::str::from_utf8(at_ms).ok().and_then(|text| text.parse().ok());
+        return Changed::new(Effect::Set(Entry { expires_ms, ..old.clone() }), Bytes::new());
+    }
     let old = target.old.map(|old| old.bytes.clone());
     let number = |bytes: &[u8]| {
         std::str::from_utf8(bytes).ok().and_then(|text| text.parse::<i64>().ok()).expect("a number")
@@ -134,7 +139,7 @@ fn apply(change: &Bytes, target: Target<'_>, _: Conditions) -> Changed {
         (b'!', _) => return Changed { unstored_bytes: 1, ..Changed::new(Effect::None, change.clone()) },
         _ => return Changed::new(Effect::None, old.unwrap_or_default()),
     };
-    Changed::new(Effect::Set(Entry { bytes: new.clone(), expires_ms: None, typed: change[0] == b'#' }), new)
+    Changed::new(Effect::Set(Entry::new(new.clone(), None, change[0] == b'#')), new)
 }
 
 fn config(number: u32, bug: Bug) -> ShardConfig {

@@ -26,7 +26,7 @@ pub fn apply(change: &[u8], slot: Slot) -> Changed {
             }
             "park-pages" => {
                 let bytes = [&[ROOT_BIT][..], &1u64.to_le_bytes()].concat().into();
-                let root = Effect::Set(Entry { bytes, expires_ms: None, typed: true });
+                let root = Effect::Set(Entry::new(bytes, None, true));
                 let header = Effect::Set(Entry::string(value.clone(), None));
                 vec![(value, root), (PageId::header(1).key(slot), header), (intent, set(None))]
             }

@@ -11,7 +11,7 @@ use clockwise_core::{
 /// between them. `^` makes the key of the request the root of generation 1, with a header and one page.
 pub fn apply(change: &[u8], target: Target<'_>) -> Result<Changed, Unavailable> {
     let (mut changed, mut values) = (Changed::new(Effect::None, Bytes::new()), Vec::new());
-    let set = |bytes: Bytes, typed| Effect::Set(Entry { bytes, expires_ms: None, typed });
+    let set = |bytes: Bytes, typed| Effect::Set(Entry::new(bytes, None, typed));
     for letter in &change[1..] {
         if *letter == b'^' {
             changed.effect = set([&[ROOT_BIT][..], &1u64.to_le_bytes()].concat().into(), true);

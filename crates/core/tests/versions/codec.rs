@@ -61,6 +61,11 @@ fn some_retries(rng: &mut fastrand::Rng) -> Arc<Retries> {
         let origin = some_mark(rng).map(|(time, dot)| Origin { time, dot });
         retries.repeated = Some(Repeated { revision, undecided: rng.u64(..), origin });
     }
+    if retries.by_use && rng.bool() {
+        let mut record = Record::default();
+        record.seen.add(some_dot(rng));
+        retries.renewal = Some(record.renew(rng.bool().then(|| rng.u64(1..)), 0).0);
+    }
     for _ in 0..rng.usize(..4) {
         let name = retries.list.last().map_or(retries.floor, |last| last.name) + rng.u128(1..1 << 90);
         let ended =

@@ -112,7 +112,7 @@ fn retries_in_the_second_form() {
     let (before, write) = plain();
     let revision = Revision { hi: write.time, mark: Some((write.time, write.dot)) };
     let repeated = Some(Repeated { revision, undecided: 7, origin: None });
-    let retries = Some(Arc::new(Retries { floor: 9, list, by_use: true, repeated }));
+    let retries = Some(Arc::new(Retries { floor: 9, list, by_use: true, repeated, renewal: None }));
     let dot = Dot { actor: Actor::decider(Epoch(1)), counter: 32 };
     let write = Write { dot, lo: 32, retries, ..write };
     let names = "090000000000000000000000000000008101010500000000000000000000000000000002ac0205\
@@ -137,6 +137,17 @@ fn a_repeat_with_its_origin() {
     let retries = Some(Arc::new(Retries { by_use: true, repeated, ..Retries::default() }));
     let encoded = of_write(&Write { retries, ..write });
     assert!(encoded.ends_with("810100020907060504030201010401000700000000000000040100"), "{encoded}");
+}
+
+#[test]
+fn a_renewal() {
+    let (before, write) = plain();
+    for (expires_ms, end) in [(Some(1_000), "e807"), (None, "00")] {
+        let renewal = Some(before.record.renew(expires_ms, 0).0);
+        let retries = Some(Arc::new(Retries { by_use: true, renewal, ..Retries::default() }));
+        let encoded = of_write(&Write { retries, ..write.clone() });
+        assert!(encoded.ends_with(&format!("810100040204010401{end}")), "{encoded}");
+    }
 }
 
 #[test]

@@ -130,6 +130,39 @@ fn a_replayed_record_keeps_its_repeat_in_any_order() {
 }
 
 #[test]
+fn renewals_give_the_same_expiries_in_any_order() {
+    for seed in 0..500 {
+        let rng = &mut fastrand::Rng::with_seed(seed);
+        let (mut proposer, mut other, mut writes) = (Server::new(1), Server::new(2), Vec::new());
+        let (mut expected, mut unseen) = (std::collections::BTreeMap::new(), Vec::new());
+        for name in 1..12 {
+            let clock = u64::from(name) * 10;
+            if rng.bool() {
+                let write = other.put(&Token::EMPTY, name, clock);
+                expected.insert(write.dot, None);
+                unseen.push(write.clone());
+                writes.push(write);
+                continue;
+            }
+            unseen.extract_if(.., |_| rng.bool()).for_each(|write| proposer.receive_write(&write));
+            let (renewal, ctx) = proposer.record.renew(rng.bool().then_some(1_000 + clock), 0);
+            expected.extend(proposer.record.versions.iter().map(|it| (it.dot, renewal.expires_ms)));
+            let retries =
+                Some(Arc::new(Retries { by_use: true, renewal: Some(renewal), ..Retries::default() }));
+            let write = Write { ctx, retries, ..decided(&proposer.record, clock, None) };
+            proposer.receive_write(&write);
+            writes.push(write);
+        }
+        rng.shuffle(&mut writes);
+        let mut replica = Server::new(3);
+        writes.iter().for_each(|write| replica.receive_write(write));
+        let deltas = Vec::from_iter(writes.iter().rev().map(Write::delta));
+        assert_eq!(joined(&Vec::from_iter(&deltas)), replica.record, "seed {seed}");
+        assert!(replica.record.versions.iter().map(|it| (it.dot, it.expires_ms)).eq(expected), "seed {seed}");
+    }
+}
+
+#[test]
 fn a_copy_without_retry_tokens_keeps_the_origin() {
     let mut server = Server::new(1);
     let first = server.set(b'a', 10);

@@ -22,7 +22,7 @@ fn run(script: &Script, old: Option<&Entry>, wall_ms: u64) -> (ChangeResult, Eff
 }
 
 fn entry(text: &str) -> Entry {
-    Entry { bytes: text.to_owned().into(), expires_ms: None, typed: false }
+    Entry::string(text.to_owned().into(), None)
 }
 
 /// The answer and what happens to the value `old`.
@@ -178,9 +178,7 @@ fn a_script_sees_its_own_writes_and_they_take_effect_together() {
         "local n = redis.call('incrby', KEYS[1], 2) if n == 2 then redis.call('pexpire', KEYS[1], 500) end \
          return {n, redis.call('pttl', KEYS[1]), redis.call('get', KEYS[1])}",
     );
-    let effect = |bytes: &str, expires_ms| {
-        Effect::Set(Entry { bytes: bytes.to_owned().into(), expires_ms, typed: false })
-    };
+    let effect = |bytes: &str, expires_ms| Effect::Set(Entry::string(bytes.to_owned().into(), expires_ms));
     assert_eq!(answer(&count, None), ("*3 :2 :500 $1 2".into(), effect("2", Some(1_500))));
     assert_eq!(answer(&count, Some(&entry("5"))), ("*3 :7 :-1 $1 7".into(), effect("7", None)));
     let release = script(

@@ -32,7 +32,7 @@ impl<'a> LocalPages<'a> {
         let view = Record::glance(&record)?;
         let bytes = record.slice(view.value?);
         self.left_bytes.set(left_bytes.checked_sub(bytes.len())?);
-        Some(Entry { bytes, expires_ms: view.expires_ms, typed: view.typed })
+        Some(Entry::new(bytes, view.expires_ms, view.typed))
     }
 }
 

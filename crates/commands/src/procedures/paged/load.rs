@@ -59,7 +59,7 @@ impl StoreWhole {
         let Some(last) = last else { return Ok(true) };
         check_long_string(last, &self.key, cx.env.level)?;
         let Change::Put { ref value, expiry, only_if, reply } = *last else { return Ok(true) };
-        let entry = Entry { bytes: value.clone(), expires_ms: None, typed: true };
+        let entry = Entry::new(value.clone(), None, true);
         let Some(collection) = Collection::of(&entry).filter(needs_pages) else { return Ok(true) };
         if !cx.env.allows_batches {
             return if value.len() <= UNPAGED_BYTES {

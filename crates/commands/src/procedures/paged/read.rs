@@ -104,7 +104,12 @@ impl Procedure for ReadWhole {
             if self.most_bytes.is_some() {
                 return Ok(Next::Done(answer));
             }
-            return match answer.into_value(cx.wall_ms)? {
+            let is_source = matches!(self.purpose, ReadFor::Write);
+            return match if is_source {
+                answer.into_source(cx.wall_ms)
+            } else {
+                answer.into_value(cx.wall_ms)
+            }? {
                 Some(root) if generation_of(&root).is_some() => self.begin(&root, false, cx),
                 value => Ok(Next::Done(Answer::Whole(value, None))),
             };

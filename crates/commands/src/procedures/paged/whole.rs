@@ -151,7 +151,7 @@ impl WholeRead {
             return Err(damaged());
         };
         let expires_ms = if let Reply::Integer(ms) = expiry { Some(ms.cast_unsigned()) } else { None };
-        let root = Entry { bytes: bytes.clone(), expires_ms, typed: true };
+        let root = Entry::new(bytes.clone(), expires_ms, true);
         self.snapshot.set_root(Root::of(&root).ok_or_else(damaged)?);
         check_size(&self.snapshot, self.most_bytes)?;
         for page in pages.chunks(2) {

@@ -142,7 +142,7 @@ impl Renaming {
     fn advance(&mut self, ending: Ending, cx: &mut RunContext) -> Result<Next, Failure> {
         match core::mem::replace(&mut self.phase, RenamePhase::Source) {
             RenamePhase::Source => {
-                let Some(value) = ending?.into_value(cx.wall_ms)? else {
+                let Some(value) = ending?.into_source(cx.wall_ms)? else {
                     return Ok(Next::reply(error(NO_SUCH_KEY)));
                 };
                 // A collection that is too large to be read stays where it is.

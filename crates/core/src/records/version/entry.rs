@@ -13,13 +13,22 @@ pub struct Entry {
     pub expires_ms: Option<u64>,
     /// The value is no string: its first byte names its type. This crate only carries the bit.
     pub typed: bool,
+    /// This is only the newest of its key's values, and `expires_ms` is when the last of them expires. A change that keeps the bit
+    /// may change only the expiry, which then holds for all the values (rule R120).
+    pub has_siblings: bool,
 }
 
 impl Entry {
+    /// The only value of a key.
+    #[inline]
+    pub fn new(bytes: Bytes, expires_ms: Option<u64>, typed: bool) -> Entry {
+        Entry { bytes, expires_ms, typed, has_siblings: false }
+    }
+
     /// A string.
     #[inline]
     pub fn string(bytes: Bytes, expires_ms: Option<u64>) -> Entry {
-        Entry { bytes, expires_ms, typed: false }
+        Entry::new(bytes, expires_ms, false)
     }
 
     /// A 128-bit hash of the value and its expiry.

@@ -65,12 +65,13 @@ impl Record {
         context.seen.contains(version.dot) || self.repeats(version, context.mark)
     }
 
-    /// Drops the retry tokens from a copy that is only joined and read. The origin, which is stored with them, stays.
+    /// Drops the retry tokens from a copy that is only joined and read. The origin and the renewal, which are stored with them, stay.
     pub fn drop_retry_tokens(&mut self) {
-        if self.repeat().is_none() {
+        if self.repeat().is_none() && self.renewal().is_none() {
             self.retries = None;
         } else if let Some((_, retries)) = &mut self.retries {
-            *retries = Arc::new(Retries { by_use: true, repeated: retries.repeated, ..Retries::default() });
+            let (repeated, renewal) = (retries.repeated, retries.renewal.clone());
+            *retries = Arc::new(Retries { by_use: true, repeated, renewal, ..Retries::default() });
         }
     }
 

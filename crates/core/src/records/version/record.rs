@@ -64,7 +64,7 @@ impl Version {
     #[inline]
     pub fn entry(&self) -> Option<Entry> {
         let Value::Bytes(bytes) = &self.value else { return None };
-        Some(Entry { bytes: bytes.clone(), expires_ms: self.expires_ms, typed: self.typed })
+        Some(Entry::new(bytes.clone(), self.expires_ms, self.typed))
     }
 
     /// Whether the version has expired at `wall_ms`.
@@ -131,16 +131,12 @@ impl Record {
 
     /// The version that `GET` returns: the one with the latest origin that has not expired.
     pub fn plain(&self, wall_ms: u64) -> Option<&Version> {
-        self.versions
-            .iter()
-            .filter(|v| !v.expired(wall_ms))
-            .max_by(|a, b| self.origin(a).cmp(&self.origin(b)))
+        self.live(wall_ms).max_by(|a, b| self.origin(a).cmp(&self.origin(b)))
     }
 
     /// The versions that have not expired, the oldest first.
     pub fn siblings(&self, wall_ms: u64) -> Vec<&Version> {
-        let mut live: Vec<&Version> =
-            self.versions.iter().filter(|version| !version.expired(wall_ms)).collect();
+        let mut live: Vec<&Version> = self.live(wall_ms).collect();
         live.small_sort_by_key(|version| self.origin(version));
         live
     }
@@ -168,6 +164,7 @@ impl Record {
         self.mark = self.mark.max(other.mark);
         self.hi = self.hi.max(other.hi);
         self.join_retries(other.retries.as_ref());
+        self.apply_renewal();
         self.keep_winners();
         if let Some(replaced) = replaced {
             self.drop_replaced_repeat(replaced);
@@ -220,6 +217,7 @@ impl Record {
             let at = self.versions.partition_point(|other| other.dot < version.dot);
             self.versions.insert(at, version);
         }
+        self.apply_renewal();
         self.keep_winners();
         if let Some(replaced) = replaced {
             self.drop_replaced_repeat(replaced);

@@ -6,7 +6,7 @@
 //! A name that is not in the list is new, unless it is at or below the floor: then it may have been evicted. Older releases know only the
 //! first form of the list, which has no last-use times and so evicts names in the order of their creation.
 
-use super::Repeated;
+use super::{Renewal, Repeated};
 use crate::limits::{RETRIES, RETRIES_IN_USE, RETRY_ANSWER_BYTES, RETRY_MS, RETRY_SINGLE_MS};
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -72,6 +72,8 @@ pub struct Retries {
     pub by_use: bool,
     /// Set if the write that carries this list only repeats the present value. Only in the second form.
     pub repeated: Option<Repeated>,
+    /// The last change of expiry that has kept causal versions. Only in the second form.
+    pub renewal: Option<Renewal>,
 }
 
 /// Whether the request with a retry token was applied before.
@@ -195,7 +197,7 @@ impl Retries {
             false => retry.used_ms == RetryToken::made_ms(retry.name) && retry.name > self.floor,
         };
         self.list.len() <= self.most()
-            && (self.by_use || self.repeated.is_none())
+            && (self.by_use || self.repeated.is_none() && self.renewal.is_none())
             && self.list.is_sorted_by(|a, b| a.name < b.name)
             && self.list.iter().all(|retry| fits_form(retry) && short(retry))
     }

@@ -29,7 +29,7 @@ pub enum Payload {
 
 impl From<Entry> for Payload {
     #[inline]
-    fn from(Entry { bytes, expires_ms, typed }: Entry) -> Payload {
+    fn from(Entry { bytes, expires_ms, typed, .. }: Entry) -> Payload {
         Payload::Value { bytes, expires_ms, typed }
     }
 }

@@ -85,7 +85,7 @@ impl RowWriter {
 
     /// Returns whether a typed value has changed.
     fn convert_root(&self, bytes: &mut Bytes) -> bool {
-        let shown = (self.shown_root)(&Entry { bytes: bytes.clone(), expires_ms: None, typed: true });
+        let shown = (self.shown_root)(&Entry::new(bytes.clone(), None, true));
         let Some(shown) = shown else { return false };
         *bytes = shown;
         true

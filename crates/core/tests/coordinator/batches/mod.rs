@@ -12,6 +12,7 @@ mod leases;
 mod long_values;
 mod proposing;
 mod renames;
+mod renewals;
 mod scene;
 mod settling;
 mod sizes;

@@ -8,7 +8,7 @@ use clockwise_core::{
 
 /// The value that `GET` returns.
 pub(crate) fn live_entry(record: &Record, wall_ms: u64) -> Option<Entry> {
-    record.plain(wall_ms)?.entry()
+    record.value(wall_ms)
 }
 
 #[inline]

@@ -308,7 +308,7 @@ fn resized(
     };
     let new = match write.payload.clone() {
         Payload::Value { bytes, expires_ms, typed } => {
-            Some(crate::changes::change::Entry { bytes, expires_ms, typed })
+            Some(crate::changes::change::Entry::new(bytes, expires_ms, typed))
         }
         Payload::Delete => None,
     };

@@ -2,7 +2,7 @@
 
 use super::{
     FIRST_INCARNATION,
-    record::{EXPIRES, FORMAT, FREED, MARKED, REST_OF_SEEN, TYPED},
+    record::{EXPIRES, FORMAT, FREED, MARKED, REGISTER, REST_OF_SEEN, TYPED},
 };
 use crate::{
     base::ids::{Actor, Dot, MemberNumber},
@@ -104,6 +104,8 @@ pub struct ValueView {
     pub expires_ms: Option<u64>,
     /// The first byte of the value names its type.
     pub typed: bool,
+    /// A causal write has stored the value.
+    pub is_causal: bool,
 }
 
 impl RecordHeader {
@@ -194,7 +196,8 @@ impl Record {
         }
         let length = usize::try_from(rest.u64()?).ok()?;
         let value = Some(stored.len().checked_sub(length)?..stored.len());
-        (rest.0.len() == length).then_some(ValueView { value, expires_ms, typed: flags & TYPED != 0 })
+        let (typed, is_causal) = (flags & TYPED != 0, flags & REGISTER == 0);
+        (rest.0.len() == length).then_some(ValueView { value, expires_ms, typed, is_causal })
     }
 }
 

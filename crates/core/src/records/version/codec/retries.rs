@@ -1,5 +1,5 @@
 //! The retry tokens in a record or a write: `floor · number of names · name …`, or in the second
-//! form `floor · 129 · number of names · name … · repeated`.
+//! form `floor · 129 · number of names · name … · repeated · renewal`.
 
 use super::{
     get_bytes, get_dot, get_mark, get_time, get_time_below, minimal_u64, put_dot, put_mark, put_time,
@@ -8,7 +8,9 @@ use super::{
 use crate::{
     base::varint::{Malformed, Reader, put_bytes, put_u64},
     limits::{RETRIES, RETRY_ANSWER_BYTES},
-    records::version::{Origin, Repeated, Retries, Retry, RetryOutcome, RetryToken, Revision},
+    records::version::{
+        DotSet, Origin, Renewal, Repeated, Retries, Retry, RetryOutcome, RetryToken, Revision,
+    },
 };
 use alloc::vec::Vec;
 
@@ -20,6 +22,8 @@ const NEW: u8 = 1 << 2;
 const NOT_REPEATED: u8 = 0;
 const REPEATED: u8 = 1;
 const REPEATED_WITH_ORIGIN: u8 = 2;
+/// Added to one of the three codes above.
+const RENEWED: u8 = 1 << 2;
 
 /// Marks the second form. It takes the position of the first form's number of names.
 const SECOND_FORM: u64 = 129;
@@ -28,7 +32,8 @@ const _: () = assert!(SECOND_FORM > RETRIES as u64);
 impl Retries {
     /// An estimate of the encoded size, in bytes.
     pub(in crate::records::version) fn encoded_bytes(&self) -> usize {
-        112 + self.list.len() * (32 + RETRY_ANSWER_BYTES)
+        let renewal = self.renewal.as_ref().map_or(0, |it| 32 * (1 + it.dots.ranges().len()));
+        112 + renewal + self.list.len() * (32 + RETRY_ANSWER_BYTES)
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
@@ -54,7 +59,13 @@ impl Retries {
             }
         }
         if self.by_use {
+            let code_at = out.len();
             put_repeated(out, self.repeated);
+            if let Some(Renewal { dots, expires_ms }) = &self.renewal {
+                out[code_at] |= RENEWED;
+                dots.encode(out);
+                put_u64(out, expires_ms.unwrap_or(0));
+            }
         }
     }
 
@@ -82,7 +93,12 @@ impl Retries {
             retries.list.push(Retry { name, number, ended, is_new: code & NEW != 0, used_ms });
         }
         if by_use {
-            retries.repeated = get_repeated(reader)?;
+            let code = reader.u8()?;
+            retries.repeated = get_repeated(code & !RENEWED, reader)?;
+            if code & RENEWED != 0 {
+                let (dots, at_ms) = (DotSet::decode(reader)?, minimal_u64(reader)?);
+                retries.renewal = Some(Renewal { dots, expires_ms: (at_ms > 0).then_some(at_ms) });
+            }
         }
         if retries.is_well_formed() { Ok(retries) } else { Err(Malformed) }
     }
@@ -100,8 +116,8 @@ fn put_repeated(out: &mut Vec<u8>, repeated: Option<Repeated>) {
     }
 }
 
-fn get_repeated(reader: &mut Reader) -> Result<Option<Repeated>, Malformed> {
-    let has_origin = match reader.u8()? {
+fn get_repeated(code: u8, reader: &mut Reader) -> Result<Option<Repeated>, Malformed> {
+    let has_origin = match code {
         NOT_REPEATED => return Ok(None),
         REPEATED => false,
         REPEATED_WITH_ORIGIN => true,

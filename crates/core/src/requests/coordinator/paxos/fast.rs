@@ -231,13 +231,13 @@ fn apply_to_stored(
     let exists = header.has_value(cx.now.wall_ms);
     match request {
         RmwRequest::Apply(change) if !change.is_empty() => {
-            let Some(ValueView { value, expires_ms, typed }) = Record::glance(stored) else {
+            // A change of expiry must keep a causal version (rule R120).
+            let Some(ValueView { value, expires_ms, typed, is_causal: false }) = Record::glance(stored)
+            else {
                 return FastEffect::NeedsSlowPath;
             };
             let old = match value {
-                Some(value) if exists => {
-                    Some(Entry { bytes: narrow(stored.clone(), value), expires_ms, typed })
-                }
+                Some(value) if exists => Some(Entry::new(narrow(stored.clone(), value), expires_ms, typed)),
                 _ => None,
             };
             let history = || {

@@ -311,7 +311,7 @@ fn apply_each(
     cx: &Context<'_>,
 ) -> Option<Applied> {
     let wall_ms = cx.now.wall_ms;
-    let mut value = base.plain(wall_ms).and_then(Version::entry);
+    let mut value = base.value(wall_ms);
     let mut retries = base.retries.as_ref().map(|(_, retries)| Arc::clone(retries));
     let (mut changed, mut has_new_token) = (false, false);
     let mut results = Vec::with_capacity(requests.len());
@@ -371,6 +371,13 @@ fn apply_each(
             Effect::Delete => value = None,
         }
         changed = true;
+    }
+    // Owners refuse a single proposal whose context lacks their causal versions, so a renewal is a batch (rule R120).
+    if changed
+        && value.as_ref().is_some_and(|new| base.is_renewed_by(new, wall_ms))
+        && cx.conditions().allows_batches
+    {
+        return None;
     }
     Some(Applied { results, payload: changed.then(|| payload(value)), retries, has_new_token })
 }

@@ -84,9 +84,10 @@ impl KeyState {
 
     /// About how many bytes the key adds to the batch.
     fn bytes(&self, key: &[u8]) -> usize {
-        let value = if self.is_changed || self.is_overdue {
+        let keeps_siblings = self.value.as_ref().is_some_and(|entry| entry.has_siblings);
+        let value = if self.is_changed && !keeps_siblings || self.is_overdue {
             self.value.as_ref().map_or(0, |entry| entry.bytes.len())
-        } else if self.is_pinned || self.needs_seal() {
+        } else if self.is_changed || self.is_pinned || self.needs_seal() {
             let plain = self.record.versions.iter().find(|version| version.kind == Kind::Register);
             plain.and_then(Version::entry).map_or(0, |entry| entry.bytes.len())
         } else {
@@ -209,8 +210,10 @@ impl<'a, 'b> Keys<'a, 'b> {
             Arc::make_mut(retries).prepare_next_write(false, wall_ms);
         }
         let is_flushed = flushes.as_ref().is_some_and(|it| it.deletes(key, &record));
-        let value = if is_flushed { None } else { record.plain(wall_ms).and_then(Version::entry) };
-        *expires_ms = expiry_ms(&value).min(*expires_ms);
+        let value = if is_flushed { None } else { record.value(wall_ms) };
+        if value.is_some() {
+            *expires_ms = record.live(wall_ms).filter_map(|it| it.expires_ms).fold(*expires_ms, u64::min);
+        }
         let retries = record.retries.as_ref().map(|(_, retries)| Arc::clone(retries));
         let is_overdue = value.is_none() && !is_flushed && source.cx.is_overdue(source.slot, key, &record);
         if is_overdue {
@@ -368,8 +371,7 @@ impl<'a, 'b> Keys<'a, 'b> {
         for (key, state) in used {
             state.is_flushed = flushes.deletes(key, &state.record);
             state.is_overdue = state.is_flushed || state.is_pinned;
-            let version = if state.is_flushed { None } else { state.record.plain(source.cx.now.wall_ms) };
-            state.value = version.and_then(Version::entry);
+            state.value = if state.is_flushed { None } else { state.record.value(source.cx.now.wall_ms) };
         }
     }
 
@@ -518,7 +520,7 @@ impl View for RefCell<Keys<'_, '_>> {
             btree_map::Entry::Occupied(known) => known.into_mut(),
             btree_map::Entry::Vacant(vacant) => vacant.insert(keys.source.load(key, ValueNeed::Required)?),
         };
-        Ok(record.plain(keys.source.cx.now.wall_ms).and_then(Version::entry))
+        Ok(record.value(keys.source.cx.now.wall_ms))
     }
 }
 

@@ -19,7 +19,7 @@ use crate::{
     },
     protocol::message::{Batch, CompressedBatch, KeysQuestion, OpId, Purpose},
     records::slot::Slot,
-    records::version::{Payload, Record, Repeated, Version, Write},
+    records::version::{DotSet, Payload, Record, Repeated, Retries, Revision, Version, Write},
     requests::coordinator::{
         mint::residue,
         operation::Operation,
@@ -297,30 +297,17 @@ impl Run {
         let time = reserve(time).unwrap_or(time);
         let (mut reads, mut writes) = (Vec::new(), Vec::new());
         for (key, state) in &self.keys {
-            let KeyState { record, value, is_changed, is_pinned, is_overwritten, retries, .. } = state;
+            let KeyState { record, value, is_changed, is_pinned, is_overwritten, .. } = state;
             if !is_changed && !is_pinned {
                 reads.push(key.clone());
                 continue;
             }
-            let (ctx, payload) = match *is_changed || state.is_overdue {
-                true => (record.seen.clone(), value.clone().map_or(Payload::Delete, Payload::from)),
-                false => (record.seen_without_causal(), register(record, cx)),
-            };
+            let (ctx, payload, retries) = contents(state, time, cx);
             assert!(
                 !state.has_placeholder
                     || !matches!(&payload, Payload::Value { bytes, .. } if Placeholders::of(cx).is(bytes)),
                 "R89: no placeholder is proposed"
             );
-            // Clients that watch the key must not mistake a seal for a modification.
-            let (mut retries, repeated) = (
-                retries.clone(),
-                (!is_changed || state.is_reorganized).then(|| Repeated::of(record, cx.names_origins())),
-            );
-            if repeated != retries.as_ref().and_then(|retries| retries.repeated) {
-                let retries = Arc::make_mut(retries.get_or_insert_default());
-                retries.by_use = true;
-                retries.repeated = repeated;
-            }
             let deletes_from = if *is_overwritten { rank } else { Hlc::ZERO };
             let draft = Draft { key: key.clone(), number, ctx, payload, retries, deletes_from };
             let mut write = draft.over((&record.seen, record.mark, record.hi), watermark, time, cx);
@@ -332,6 +319,38 @@ impl Run {
         }
         (reads, writes)
     }
+}
+
+/// The context, payload and retry tokens of the write that a key gets at this time.
+fn contents(state: &KeyState, time: Hlc, cx: &Context<'_>) -> (DotSet, Payload, Option<Arc<Retries>>) {
+    let KeyState { record, value, is_changed, .. } = state;
+    let (mut retries, wall_ms) = (state.retries.clone(), cx.now.wall_ms);
+    // Clients that watch the key must not mistake a seal for a modification.
+    let mut repeated =
+        (!is_changed || state.is_reorganized).then(|| Repeated::of(record, cx.names_origins()));
+    let (ctx, payload) = match value {
+        Some(new) if repeated.is_none() && !state.is_overwritten && record.is_renewed_by(new, wall_ms) => {
+            let ((renewal, ctx), mut payload) = (record.renew(new.expires_ms, wall_ms), register(record, cx));
+            if let Payload::Value { expires_ms, .. } = &mut payload {
+                *expires_ms = new.expires_ms;
+            }
+            Arc::make_mut(retries.get_or_insert_default()).renewal = Some(renewal);
+            // The plain value keeps its origin, but the key gets a new revision.
+            let revision = Revision { hi: time, mark: record.mark };
+            repeated = Some(Repeated { revision, ..Repeated::of(record, true) });
+            (ctx, payload)
+        }
+        _ if *is_changed || state.is_overdue => {
+            (record.seen.clone(), value.clone().map_or(Payload::Delete, Payload::from))
+        }
+        _ => (record.seen_without_causal(), register(record, cx)),
+    };
+    if repeated != retries.as_ref().and_then(|retries| retries.repeated) {
+        let retries = Arc::make_mut(retries.get_or_insert_default());
+        retries.by_use = true;
+        retries.repeated = repeated;
+    }
+    (ctx, payload, retries)
 }
 
 #[inline]
