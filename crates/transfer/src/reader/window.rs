@@ -110,7 +110,7 @@ impl WindowReader {
 
     /// The value of a stored key, without its pages.
     pub(super) fn value(&mut self, stored: &Bytes) -> Result<Option<change::Entry>> {
-        Ok(self.record(stored)?.plain(self.snapshot.wall_ms()).and_then(Version::entry))
+        Ok(self.record(stored)?.value(self.snapshot.wall_ms()))
     }
 
     /// The whole value of a stored key, under another name.
