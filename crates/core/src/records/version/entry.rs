@@ -31,9 +31,12 @@ impl Entry {
         Entry::new(bytes, expires_ms, false)
     }
 
-    /// A 128-bit hash of the value and its expiry.
+    /// A 128-bit hash of the value, its expiry, and whether it has siblings.
     pub fn digest(&self) -> u128 {
         let mut hasher = SipHasher24::new();
+        if self.has_siblings {
+            hasher.write_u64(u64::MAX);
+        }
         // No expiry reaches the highest bit. Servers of all releases compare the digests of strings.
         hasher.write_u64(self.expires_ms.unwrap_or(0) ^ u64::from(self.typed) << 63);
         hasher.write(&self.bytes);

@@ -1,6 +1,6 @@
 //! A change of expiry keeps siblings, and the contexts that cover them (rule R120).
 
-use super::scene::{A, ALL, B, BatchScene, C};
+use super::scene::{A, ALL, B, BatchScene, C, D, E, Step};
 use crate::{paxos::change, values};
 use clockwise_core::{
     bug::Bug,
@@ -58,4 +58,24 @@ fn a_context_from_before_the_change_replaces_what_it_has_read() {
             assert_eq!((values(&record), record.versions[0].expires_ms), (vec![round.to_string()], None));
         }
     }
+}
+
+#[test]
+fn a_sibling_that_is_due_during_the_round_is_renewed_with_the_others() {
+    // With five owners, a round trip lies between the run and its proposal.
+    let (scene, all) = (&mut BatchScene::new(5, Bug::None), [A, B, C, D, E]);
+    write(scene, &all, "bread", Basis::Causal(Token::EMPTY));
+    let expires_ms = Some(read(scene, &all).hi.wall_ms() + 100);
+    scene.request(
+        &all,
+        KEY,
+        Op::Set { basis: Basis::Causal(Token::EMPTY), value: "eggs".into(), expires_ms },
+    );
+    let ticket = scene.cluster.begin(A, KEY, change("@"), Level::MAJORITY);
+    scene.talk(&all, &[Step::Answer]);
+    assert!(!scene.late.is_empty(), "the batch waits for its promises");
+    scene.cluster.mono_ms += 150;
+    scene.resend(Step::Answer, &all);
+    scene.reply(ticket, &all);
+    assert_eq!(values(&read(scene, &all)), ["bread", "eggs"]);
 }

@@ -39,6 +39,8 @@ pub(super) struct KeyState {
     pub(super) record: Arc<Record>,
     /// The log position of the record.
     pub(super) lsn: Lsn,
+    /// When the record was read, in wall-clock milliseconds. A sibling may expire before the proposal.
+    pub(super) read_ms: u64,
     /// What [`Keys::added_bytes`] has counted for the key.
     counted_bytes: usize,
     /// The value after the requests so far.
@@ -229,6 +231,7 @@ impl<'a, 'b> Keys<'a, 'b> {
             is_flushed,
             record,
             lsn,
+            read_ms: wall_ms,
             counted_bytes: 0,
             value,
             is_changed: false,

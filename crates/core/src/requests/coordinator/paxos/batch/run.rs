@@ -19,7 +19,7 @@ use crate::{
     },
     protocol::message::{Batch, CompressedBatch, KeysQuestion, OpId, Purpose},
     records::slot::Slot,
-    records::version::{DotSet, Payload, Record, Repeated, Retries, Revision, Version, Write},
+    records::version::{DotSet, Entry, Kind, Payload, Record, Repeated, Retries, Revision, Version, Write},
     requests::coordinator::{
         mint::residue,
         operation::Operation,
@@ -324,16 +324,16 @@ impl Run {
 /// The context, payload and retry tokens of the write that a key gets at this time.
 fn contents(state: &KeyState, time: Hlc, cx: &Context<'_>) -> (DotSet, Payload, Option<Arc<Retries>>) {
     let KeyState { record, value, is_changed, .. } = state;
-    let (mut retries, wall_ms) = (state.retries.clone(), cx.now.wall_ms);
+    let (mut retries, wall_ms) = (state.retries.clone(), state.read_ms);
     // Clients that watch the key must not mistake a seal for a modification.
     let mut repeated =
         (!is_changed || state.is_reorganized).then(|| Repeated::of(record, cx.names_origins()));
     let (ctx, payload) = match value {
         Some(new) if repeated.is_none() && !state.is_overwritten && record.is_renewed_by(new, wall_ms) => {
-            let ((renewal, ctx), mut payload) = (record.renew(new.expires_ms, wall_ms), register(record, cx));
-            if let Payload::Value { expires_ms, .. } = &mut payload {
-                *expires_ms = new.expires_ms;
-            }
+            let (renewal, ctx) = record.renew(new.expires_ms, wall_ms);
+            let plain = record.live(wall_ms).find(|it| it.kind == Kind::Register).and_then(Version::entry);
+            let payload =
+                plain.map_or(Payload::Delete, |it| Entry { expires_ms: new.expires_ms, ..it }.into());
             Arc::make_mut(retries.get_or_insert_default()).renewal = Some(renewal);
             // The plain value keeps its origin, but the key gets a new revision.
             let revision = Revision { hi: time, mark: record.mark };
