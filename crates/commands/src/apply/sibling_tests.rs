@@ -73,6 +73,8 @@ fn random_line(name: &str, syntax: &str, rng: &mut Rng) -> String {
         _ if ["key", "source", "dest"].iter().any(|it| name.contains(it)) && !name.starts_with("num") => {
             KEYS[picks.usize(..KEYS.len())].into()
         }
+        "min" => ["0", "-"][picks.usize(..2)].into(),
+        "max" => ["2", "+"][picks.usize(..2)].into(),
         _ if name.contains("seconds") => "100000".into(),
         _ => ["1", "1", "1", "2", "0"][picks.usize(..5)].into(),
     };
@@ -131,8 +133,9 @@ fn no_command_drops_a_sibling_unless_it_replaces_the_value() {
         untried.extend((!has_run && spec.has_flag(Flag::Write)).then_some(spec.name));
     }
     untried.sort_unstable();
-    // These name what they replace, or take no key.
-    assert_eq!(untried, [""; 0], "a new command needs arguments that reach the key");
+    // These name what they replace, wrap another command, or take no key.
+    let expected = ["cw.del", "cw.once", "cw.set", "flushall", "flushdb", "function|flush"];
+    assert_eq!(untried, expected, "a new command needs arguments that reach the key");
 }
 
 #[test]
