@@ -9,6 +9,7 @@ use alloc::{collections::BTreeMap, string::String, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
     base::ids::{Actor, Dot, Epoch},
+    changes::awaited,
     changes::change::{Conditions, Effect, Entry, Target, Unavailable, View},
     protocol::message::ProtocolLevel,
     protocol::request::{Level, Op, Outcome, ReadAnswer, Receipt, Rejected, Request, RmwAnswer},
@@ -123,6 +124,7 @@ impl Store {
                 return Outcome::Rejected(Rejected::NoQuorum { required: 2, alive: 1 });
             }
             Op::Rmw { change } | Op::Await { change } => {
+                let change = awaited::open(&change).map_or(change, |(_, change)| change);
                 Step::Change(key.clone(), Change::decode(&without_envelope(&change)).unwrap())
             }
             Op::Set { value, expires_ms, .. } => {

@@ -10,7 +10,8 @@ use super::{
     stream_reads,
 };
 use crate::{
-    Change, ChangeResult, Command, Draft, Exceeded, Fault, PubSubCommand, Script, SetReply, SlotDraft, Steps,
+    Change, ChangeResult, Command, Draft, Exceeded, Fault, PopTimeout, PubSubCommand, Script, SetReply,
+    SlotDraft, Steps,
     bits::{self, fields},
     blocking,
     collection::WRONG_TYPE,
@@ -50,6 +51,8 @@ pub(super) struct Executor<'a> {
     pub(super) has_pieces: bool,
     /// The last command was a move whose destination has the wrong type.
     pub(super) has_wrong_destination: bool,
+    /// The expiry that the key of the last blocking pop had.
+    pub(super) popped_expiry: Option<u64>,
     /// What the proposer is to publish.
     pub(super) messages: Messages,
     /// Of the outermost command that is running, if it makes notifications.
@@ -66,6 +69,7 @@ impl<'a> Executor<'a> {
             pauses: 0,
             has_pieces: false,
             has_wrong_destination: false,
+            popped_expiry: None,
             messages: Messages::default(),
             notifier: None,
         }
@@ -238,7 +242,8 @@ impl<'a> Executor<'a> {
                 })
             }
             Change::On { key, change } => self.change(&key, *change),
-            Change::Once { change, .. } | Change::PushBack(change) => self.change(key, *change),
+            Change::Once { change, .. } => self.change(key, *change),
+            Change::PushBack { change, expires_ms } => self.push_back(key, *change, expires_ms),
             Change::Listed { listings, change } => {
                 *self.slot.listings() = Some(listings);
                 self.change(key, *change)
@@ -267,6 +272,22 @@ impl<'a> Executor<'a> {
                 })
             }
         }
+    }
+
+    #[cold]
+    fn push_back(
+        &mut self,
+        key: &Bytes,
+        push: Change,
+        expires_ms: Option<u64>,
+    ) -> Result<ChangeResult, Abort> {
+        let is_new = !self.on(key, |draft| draft.exists())?;
+        let Some(at_ms) = expires_ms.filter(|_| is_new) else { return self.change(key, push) };
+        if at_ms <= self.own.wall_ms() {
+            return Ok(integer(0usize).into());
+        }
+        let result = self.change(key, push)?;
+        self.on(key, |draft| draft.set_expiry(Some(at_ms))).map(|()| result)
     }
 
     /// `SET` with `IFEQ` or `CW.PLAIN`.
@@ -314,7 +335,14 @@ impl<'a> Executor<'a> {
                 Command::Steps(Steps::Pop(pop)) if pop.keys.len() == 1 || pop.streams.is_some() => {
                     match &pop.streams {
                         Some(read) => stream_reads::apply(read, key, self),
-                        None => self.on(key, |draft| unshared(blocking::apply(&pop, draft), draft)),
+                        None => {
+                            let apply = |draft: &mut Draft| {
+                                (draft.expires_ms(), unshared(blocking::apply(&pop, draft), draft))
+                            };
+                            let (expires_ms, reply) = self.on(key, apply)?;
+                            self.popped_expiry = expires_ms.filter(|_| pop.timeout != PopTimeout::NoWait);
+                            Ok(reply)
+                        }
                     }
                 }
                 Command::Keyspace(command) => {
@@ -565,7 +593,7 @@ pub(super) fn change_value(change: Change, draft: &mut Draft) -> Reply {
         Change::Command(_)
         | Change::On { .. }
         | Change::Listed { .. }
-        | Change::PushBack(_)
+        | Change::PushBack { .. }
         | Change::PeekStreams(_)
         | Change::Paged(_)
         | Change::MoveTo { .. }

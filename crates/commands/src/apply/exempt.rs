@@ -29,7 +29,7 @@ fn is_exempt(change: &Change) -> bool {
         | Change::Persist
         | Change::IfResultsFit { .. }
         | Change::Delete
-        | Change::PushBack(_) => true,
+        | Change::PushBack { .. } => true,
         _ => false,
     }
 }
@@ -43,6 +43,8 @@ mod tests {
     fn only_a_push_that_takes_a_pop_back_is_exempt() {
         let push = Change::Command(Args::from_slices(&[b"lpush", b"q", b"job"]));
         assert!(!Change::is_exempt_from_oom(&push.encode()));
-        assert!(Change::is_exempt_from_oom(&Change::PushBack(push.into()).encode()));
+        assert!(Change::is_exempt_from_oom(
+            &Change::PushBack { change: push.into(), expires_ms: None }.encode()
+        ));
     }
 }

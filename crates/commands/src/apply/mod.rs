@@ -249,7 +249,13 @@ impl Change {
             Abort::Fault(Fault::NoBatches) if is_upgrade_ending => Abort::UpgradeEnding,
             abort => abort,
         })?;
-        let Executor { own, messages, .. } = executor;
+        let Executor { own, messages, popped_expiry, .. } = executor;
+        let result = match (result, popped_expiry) {
+            (ChangeResult::Resp3(reply), Some(at_ms)) if slot.scope == ChangeScope::Write => {
+                ChangeResult::Expiring((reply, at_ms).into())
+            }
+            (result, _) => result,
+        };
         let effect = own.effect();
         // The client's server cannot know what a script writes or publishes.
         if conditions.level < ProtocolLevel::V8

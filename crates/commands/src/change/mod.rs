@@ -140,8 +140,8 @@ pub enum Change {
     /// An `XREAD` or `XREADGROUP` that only looks. It fails as the command would. Otherwise it answers for each stream the id after which
     /// the command would read, and then 1 if any entry follows.
     PeekStreams(Args),
-    /// A push that takes a pop back, which a full namespace must not refuse.
-    PushBack(Box<Change>),
+    /// A push that takes a pop back, which a full namespace must not refuse. A key that it creates gets the expiry that it had at the pop.
+    PushBack { change: Box<Change>, expires_ms: Option<u64> },
     /// One request of a command on a large collection.
     Paged(Box<PagedChange>),
     /// A plain `SET`, or without a value a plain `DEL`, beside other commands. Like a plain write, it wins over earlier plain writes that
@@ -260,7 +260,7 @@ impl Change {
             | Change::Put { value: bytes, .. }
             | Change::Set { value: bytes, .. } => bytes.len(),
             Change::Transaction(changes) => changes.iter().map(Change::value_bytes).sum(),
-            Change::Once { change, .. } | Change::PushBack(change) => change.value_bytes(),
+            Change::Once { change, .. } | Change::PushBack { change, .. } => change.value_bytes(),
             Change::Listed { listings, change } => listings.encoded_bytes() + change.value_bytes(),
             Change::PeekStreams(args) => args.frame_bytes(),
             Change::IfUnwritten(_) => WatchedState::BYTES,
@@ -398,6 +398,8 @@ pub enum ChangeResult {
     Denied(Box<(ScriptDenial, ChangeResult)>),
     /// The result of a script with the messages that it has published. The client's server sends them.
     Published(Box<(Vec<Publication>, ChangeResult)>),
+    /// The RESP3 of a blocking pop, with the expiry that its key had. The elements may have to go back.
+    Expiring(Box<(Bytes, u64)>),
     /// Nothing was done, because the change is too large for a batch.
     TooLarge(Box<Oversized>),
 }
@@ -470,6 +472,7 @@ impl ChangeResult {
             | ChangeResult::Pairs(bytes)
             | ChangeResult::Streams(bytes)
             | ChangeResult::Resp3(bytes) => bytes.len(),
+            ChangeResult::Expiring(popped) => popped.0.len(),
             ChangeResult::TooLarge(oversized) => oversized.change.len() + oversized.error.len(),
             ChangeResult::Denied(denied) => {
                 let (ScriptDenial { command, key }, result) = &**denied;
@@ -551,6 +554,7 @@ impl ChangeResult {
                 results.iter().for_each(|result| result.write(writer));
             }
             ChangeResult::Conflict => writer.null_array(),
+            ChangeResult::Expiring(popped) => ChangeResult::Resp3(popped.0.clone()).write(writer),
             ChangeResult::Denied(denied) => denied.1.write(writer),
             ChangeResult::Published(published) => published.1.write(writer),
             ChangeResult::TooLarge(oversized) => writer.reply(&Reply::Error(oversized.error.clone())),
@@ -568,6 +572,7 @@ impl ChangeResult {
                 Reply::Array(results.into_iter().map(ChangeResult::into_reply).collect())
             }
             ChangeResult::Conflict => Reply::Null,
+            ChangeResult::Expiring(popped) => ChangeResult::Resp3(popped.0).into_reply(),
             ChangeResult::Denied(denied) => denied.1.into_reply(),
             ChangeResult::Published(published) => published.1.into_reply(),
             ChangeResult::TooLarge(oversized) => Reply::Error(oversized.error),

@@ -168,10 +168,11 @@ impl Runner {
 
     /// Puts back what a turn has taken for a client that has gone. `None`: the result has removed no element.
     pub fn of_push_back(pop: &Pop, result: ChangeResult, env: Environment) -> Option<Runner> {
+        let expires_ms = if let ChangeResult::Expiring(popped) = &result { Some(popped.1) } else { None };
         let (key, change) = pop.push_back(result.into_reply())?;
         let push = pop::PushBack {
             key,
-            change: if env.is_namespaced() { Change::PushBack(change.into()) } else { change },
+            change: Change::PushBack { change: change.into(), expires_ms },
             since_ms: None,
         };
         Some(Runner::new(Box::new(push), Environment { deadline_ms: None, ..env }))

@@ -80,3 +80,47 @@ impl Procedure for PushBack {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::{
+        Call, Command, Runner, Steps,
+        memory_store::{Store, args, words},
+    };
+
+    #[test]
+    fn elements_that_go_back_keep_the_expiry_of_their_key() {
+        for (fill, line) in [
+            ("rpush {q}b x", "blpop {q}b 0"),
+            ("rpush {q}b x y", "blmpop 0 2 {q}a {q}b right count 5"),
+            ("zadd {q}b 1 x", "bzpopmin {q}a {q}b 0"),
+        ] {
+            for (pause_ms, refill, expected) in
+                [(0, None, "9000"), (9_000, None, "-2"), (0, Some(fill), "-1")]
+            {
+                let mut store = Store { has_large_limits: true, ..Store::default() };
+                store.run(fill);
+                store.run("pexpireat {q}b 9000");
+                let Command::Steps(Steps::Pop(mut pop)) = Call::parse(&args(line)).unwrap().command else {
+                    panic!("{line}")
+                };
+                pop.join_slots();
+                let turn = store.drive(Runner::of_turn(&pop, 0, store.env()), |_, _| {});
+                let result = turn.unwrap().into_result().unwrap();
+                assert!(words(&result.clone().into_reply()).starts_with("{q}b "), "{line}");
+                store.wall_ms += pause_ms;
+                refill.into_iter().for_each(|refill| drop(store.run(refill)));
+                store.steps(Runner::of_push_back(&pop, result, store.env()).unwrap(), |_, _| {});
+                assert_eq!(words(&store.run("pexpiretime {q}b")), expected, "{line}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_push_back_and_the_result_of_its_pop_keep_their_bytes() {
+        use crate::{Change, ChangeResult};
+        let change = Change::PushBack { change: Change::Delete.into(), expires_ms: Some(300) };
+        assert_eq!(change.encode(), [32, 1, 0xac, 2, 11][..]);
+        assert_eq!(ChangeResult::Expiring(("x".into(), 300).into()).encode(), [14, 1, b'x', 0xac, 2][..]);
+    }
+}

@@ -34,7 +34,6 @@ const MOVE_CODE: u8 = 24;
 /// Only the changes of namespaces have these two codes: a change with listings, and a script with the source of an earlier one.
 const LISTED_CODE: u8 = 26;
 const SAME_SOURCE_CODE: u8 = 27;
-/// Only in namespaces too.
 const PUSH_BACK_CODE: u8 = 32;
 /// How many sources of one change later scripts can name.
 const SOURCES: usize = 16;
@@ -51,6 +50,7 @@ const RESULTS_FIT_CODE: u8 = 41;
 const TOO_LARGE_CODE: u8 = 13;
 /// The code of the result of a script with messages.
 const PUBLISHED_CODE: u8 = 12;
+const EXPIRING_CODE: u8 = 14;
 /// The code of the reads that have a compact encoding of their own.
 const READ_CODE: u8 = 10;
 /// The reads with `READ_CODE`, each with the bytes after the code. Decoding yields the first matching name and an empty key.
@@ -248,7 +248,9 @@ impl Encoder {
             Change::Persist => self.byte(9),
             Change::Delete => self.byte(11),
             Change::Transaction(changes) => self.byte(12).list(changes.iter(), Self::change),
-            Change::PushBack(change) => self.byte(PUSH_BACK_CODE).change(change),
+            Change::PushBack { change, expires_ms } => {
+                self.byte(PUSH_BACK_CODE).option(*expires_ms, Self::varint).change(change)
+            }
             Change::Eval(script) => self.script(script),
             Change::Listed { listings, change } => {
                 listings.encode(&mut self.byte(LISTED_CODE).0);
@@ -346,6 +348,7 @@ impl Encoder {
             ChangeResult::Resp3(bytes) => self.byte(7).bytes(bytes),
             ChangeResult::Published(published) => self.published(&published.0).result(&published.1),
             ChangeResult::Conflict => self.byte(8),
+            ChangeResult::Expiring(popped) => self.byte(EXPIRING_CODE).bytes(&popped.0).varint(popped.1),
             ChangeResult::TooLarge(oversized) => self
                 .byte(TOO_LARGE_CODE)
                 .bytes(&oversized.change)
@@ -467,7 +470,10 @@ impl Decoder {
                 token: RetryToken { name: self.u128()?, number: self.0.u64().ok()? },
                 change: self.change(Within::Once)?.into(),
             },
-            PUSH_BACK_CODE if within == Within::Request => Change::PushBack(self.change(Within::On)?.into()),
+            PUSH_BACK_CODE if within == Within::Request => Change::PushBack {
+                expires_ms: self.option(|input| input.0.u64().ok())?,
+                change: self.change(Within::On)?.into(),
+            },
             17 => Change::Error { error: self.value()? },
             MERGE_SKETCH_CODE => Change::MergeSketch(self.value()?),
             PAGED_CODE => PagedChange::decode(&mut self.0)?.into(),
@@ -565,6 +571,7 @@ impl Decoder {
             }
             7 => ChangeResult::Resp3(self.long_bytes()?),
             8 => ChangeResult::Conflict,
+            EXPIRING_CODE => ChangeResult::Expiring((self.long_bytes()?, self.0.u64().ok()?).into()),
             TOO_LARGE_CODE if within == Within::Request => {
                 let change = self.long_bytes()?;
                 let ChangeResult::Reply(Reply::Error(error)) = self.result(Within::Denied)? else {
