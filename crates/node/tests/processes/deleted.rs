@@ -80,3 +80,20 @@ fn deleted_values_leave_the_disks_and_the_memory() {
         });
     }
 }
+
+#[test]
+#[ignore = "long: waits for a deadline of a minute"]
+fn a_deadline_erases_what_was_removed_from_keys_that_stay() {
+    let cluster = TestCluster::ready(1, &["--erase-within-ms", "1m", "--compression", "none"]);
+    let secret = std::str::from_utf8(PART).unwrap();
+    let send = |command: &[&str]| {
+        let reply = cluster.call_when_able(0, command);
+        assert!(!matches!(reply, Reply::Error(_)), "{command:?}: {reply:?}");
+    };
+    send(&["SET", "name", secret]);
+    send(&["HSET", "user", "card", secret, "city", "Oslo"]);
+    eventually("the files have the values", LIMIT, || on_disk(&cluster.data(0)) >= 2);
+    send(&["SET", "name", "anonymous"]);
+    send(&["HDEL", "user", "card"]);
+    eventually("no file has them", LIMIT, || on_disk(&cluster.data(0)) == 0);
+}
