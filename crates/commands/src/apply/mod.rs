@@ -13,6 +13,7 @@ mod script;
 mod several;
 mod siblings;
 mod stream_reads;
+mod value;
 
 #[cfg(test)]
 mod sibling_tests;

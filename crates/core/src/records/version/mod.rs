@@ -14,8 +14,7 @@
 //! | `header` | the fast path: plain writes that replace a whole record |
 //! | `retries` | retry tokens, which make read-modify-writes idempotent |
 //! | `revision` | whether a key was written between two reads |
-//! | `origin` | the identity of a value that is decided again |
-//! | `renewal` | a change of expiry that keeps siblings |
+//! | `origin` | the identity of a value that is decided again, or whose expiry changes |
 //! | `token` | a context, as clients have it |
 //! | `mint` | creating a write at its coordinator |
 //! | `slot_meta` | what a replica remembers of a slot beside its records |
@@ -39,7 +38,6 @@ mod header;
 mod mint;
 mod origin;
 mod record;
-mod renewal;
 mod retries;
 mod revision;
 mod slot_meta;
@@ -57,8 +55,7 @@ pub(crate) use header::RecordHeader;
 pub use mint::{Intent, MintError, MintInput, amnesia, mint};
 pub use origin::Origin;
 pub use record::{Kind, Mark, Record, Value, Version};
-pub use renewal::Renewal;
-pub use retries::{Retries, Retry, RetryOutcome, RetryStatus, RetryToken};
+pub use retries::{Renewal, Retries, Retry, RetryOutcome, RetryStatus, RetryToken};
 pub use revision::{Repeated, Revision};
 pub use slot_meta::{SlotMeta, SlotState};
 pub use token::{Token, TokenError, TokenKey};

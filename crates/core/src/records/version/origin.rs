@@ -2,8 +2,11 @@
 //!
 //! A seal or a recovery writes the same value under a new dot. Such a *repeat* names its origin, the write that had set the value. A
 //! context that covers the origin or one of its repeats covers all of them.
+//!
+//! Causal versions keep even their dots when only the expiry changes (rule R120). The decided write carries a [`Renewal`], and each
+//! replica sets their expiry itself.
 
-use super::{Mark, Record, Repeated, Retries, Token, Version, Write};
+use super::{DotSet, Entry, Kind, Mark, Record, Renewal, Repeated, Retries, Token, Version, Write};
 use crate::{base::ids::Dot, time::hlc::Hlc};
 use alloc::sync::Arc;
 
@@ -107,6 +110,37 @@ impl Record {
         if let Some(repeat) = self.repeat().filter(|it| replaced.into_iter().any(|mark| it.is_named_by(mark)))
         {
             self.versions.retain(|version| version.dot != repeat.dot);
+        }
+    }
+
+    /// Whether `new` differs from the value at most in its expiry, and a causal version has to stay.
+    pub(crate) fn is_renewed_by(&self, new: &Entry, wall_ms: u64) -> bool {
+        self.live(wall_ms).any(|version| version.kind == Kind::Causal)
+            && self.value(wall_ms).is_some_and(|old| Entry { expires_ms: new.expires_ms, ..old } == *new)
+    }
+
+    /// A renewal of this record, and the context of its write. The context removes the expired versions, which must not return.
+    pub fn renew(&self, expires_ms: Option<u64>, wall_ms: u64) -> (Renewal, DotSet) {
+        let mut dots = self.seen.clone();
+        if let Some(earlier) = self.renewal() {
+            dots.union(&earlier.dots);
+        }
+        let kept = self.live(wall_ms).filter(|version| version.kind == Kind::Causal);
+        (Renewal { dots, expires_ms }, kept.fold(self.seen.clone(), |ctx, it| ctx.without(it.dot)))
+    }
+
+    fn renewal(&self) -> Option<&Renewal> {
+        self.retries.as_ref()?.1.renewal.as_ref()
+    }
+
+    /// Ends a join. The versions and their renewal may arrive in any order.
+    #[inline]
+    pub(super) fn apply_renewal(&mut self) {
+        let Some(renewal) = self.retries.as_ref().and_then(|(_, it)| it.renewal.as_ref()) else { return };
+        for version in &mut self.versions {
+            if version.kind == Kind::Causal && renewal.dots.contains(version.dot) {
+                version.expires_ms = renewal.expires_ms;
+            }
         }
     }
 }

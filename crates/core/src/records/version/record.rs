@@ -134,6 +134,21 @@ impl Record {
         self.live(wall_ms).max_by(|a, b| self.origin(a).cmp(&self.origin(b)))
     }
 
+    /// The value that commands see: that of [`Record::plain`], with the expiry of the whole key.
+    pub fn value(&self, wall_ms: u64) -> Option<Entry> {
+        let mut entry = self.plain(wall_ms)?.entry()?;
+        if self.versions.len() > 1 {
+            entry.has_siblings = self.live(wall_ms).count() > 1;
+            entry.expires_ms = self.live(wall_ms).try_fold(0, |last, it| Some(it.expires_ms?.max(last)));
+        }
+        Some(entry)
+    }
+
+    /// The versions that have not expired.
+    pub(crate) fn live(&self, wall_ms: u64) -> impl Iterator<Item = &Version> {
+        self.versions.iter().filter(move |version| !version.expired(wall_ms))
+    }
+
     /// The versions that have not expired, the oldest first.
     pub fn siblings(&self, wall_ms: u64) -> Vec<&Version> {
         let mut live: Vec<&Version> = self.live(wall_ms).collect();

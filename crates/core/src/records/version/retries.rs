@@ -6,7 +6,7 @@
 //! A name that is not in the list is new, unless it is at or below the floor: then it may have been evicted. Older releases know only the
 //! first form of the list, which has no last-use times and so evicts names in the order of their creation.
 
-use super::{Renewal, Repeated};
+use super::{DotSet, Repeated};
 use crate::limits::{RETRIES, RETRIES_IN_USE, RETRY_ANSWER_BYTES, RETRY_MS, RETRY_SINGLE_MS};
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -59,6 +59,15 @@ impl Retry {
     fn is_single(&self) -> bool {
         self.number == 0
     }
+}
+
+/// The expiry of the causal versions that a key had when its expiry was last changed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Renewal {
+    /// Includes the dots of every earlier renewal, so the order of joins makes no difference.
+    pub dots: DotSet,
+    /// In wall-clock milliseconds; `None`: never.
+    pub expires_ms: Option<u64>,
 }
 
 /// The retry tokens of a key.
