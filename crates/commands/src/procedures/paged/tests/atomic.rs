@@ -92,7 +92,7 @@ fn a_refused_item_leaves_the_earlier_commands_on_its_tree() {
 #[test]
 fn a_command_on_keys_of_one_slot_is_one_request_while_there_is_a_majority() {
     for has_no_majority in [false, true] {
-        let mut store = Store { has_no_majority, ..large() };
+        let mut store = Store { has_no_majority, is_sloppy: has_no_majority, ..large() };
         for (line, expected) in [
             ("MSET {t}a 1 {t}b 2 {t}a 3", "OK"),
             ("MGET {t}a {t}c {t}b", "3 nil 2"),
