@@ -1,18 +1,21 @@
-//! Keeps the commands of a connection on one slot in their order. Each slot in use has a *lane*, and lanes do not wait for each other.
+//! Keeps the commands of a connection on one slot in their order. Each slot in use has a *lane*.
 //!
 //! Reads run beside reads, and plain `SET`s beside those of the same key, which `core` keeps in order. Any other command is *held*
 //! until its lane is idle. The held commands then start as one *round*, and share a change if that saves round trips.
 //!
+//! Only a [hand-over](LaneAccess::HandOver) waits for other lanes too, and only for the commands that came before it.
+//!
 //! In a namespace nothing overlaps, not even reads, and scripts and transactions share rounds too (rule R62).
 
 use crate::{
-    Call, Change, Command,
+    Call, Change, Command, Group, KeyFlag,
     command::division::Division,
+    epochs::Epochs,
     limits::{ROUND_COMMAND_ARGUMENTS, ROUND_COMMANDS, SCRIPT_COMMANDS},
     runner::Environment,
 };
 use alloc::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     vec::Vec,
 };
 use clockwise_core::{
@@ -35,8 +38,12 @@ pub enum LaneAccess {
     Read,
     /// A plain `SET`.
     Set,
-    /// Any other write.
+    /// Any other write that only stores data.
     Change,
+    /// A write that may give another client a job or a lock. That client must find the earlier writes of the connection.
+    HandOver,
+    /// A `DEL`. It is a hand-over, but in a row of them only the last waits for the others, so that bulk deletes overlap.
+    Delete,
     /// Any command in a namespace.
     Ordered,
 }
@@ -73,6 +80,17 @@ impl LaneUse {
     }
 
     #[inline]
+    fn hands_over(&self) -> bool {
+        matches!(self.access, LaneAccess::HandOver | LaneAccess::Delete)
+    }
+
+    /// A read may wait for the replies before its own to leave. So a hand-over among them must not wait for the read.
+    #[inline]
+    fn may_join(&self, lane_epoch: u64, own_epoch: u64) -> bool {
+        self.access != LaneAccess::Read || lane_epoch == own_epoch
+    }
+
+    #[inline]
     fn overlaps(&self, other: &LaneUse) -> bool {
         self.access == other.access
             && self.key == other.key
@@ -97,6 +115,16 @@ struct Lane {
     current: LaneUse,
     running: u32,
     has_held: bool,
+    /// Of its oldest command.
+    epoch: u64,
+}
+
+#[derive(Debug)]
+struct HeldCommand<T> {
+    uses: LaneUse,
+    epoch: u64,
+    call: Call,
+    kept: T,
 }
 
 /// Held commands that start together, each with what its caller keeps of it.
@@ -112,9 +140,18 @@ pub struct LaneRound<T> {
 #[derive(Debug)]
 pub struct Lanes<T> {
     lanes: HashTable<Lane>,
-    held: BTreeMap<LaneId, VecDeque<(LaneUse, Call, T)>>,
+    held: BTreeMap<LaneId, VecDeque<HeldCommand<T>>>,
     /// The idle lanes with held commands.
     ready: VecDeque<LaneId>,
+    /// The idle lanes whose next command is a hand-over that waits for other lanes, each with its epoch.
+    blocked: BTreeSet<(u64, LaneId)>,
+    epochs: Epochs,
+    /// The epochs of the commands behind the first open one, for each shared round that has several epochs. A round may pause as a read does.
+    rounds: BTreeMap<LaneId, VecDeque<u64>>,
+    /// The present epoch has only commands with [`LaneAccess::Delete`].
+    has_only_deletes: bool,
+    /// A `DEL` has arrived behind the present command.
+    delete_follows: bool,
     /// A write has started or was held since the lanes were last empty.
     has_writes: bool,
     /// Each key has a lane of its own.
@@ -130,10 +167,20 @@ impl<T> Lanes<T> {
             lanes: HashTable::new(),
             held: BTreeMap::new(),
             ready: VecDeque::new(),
+            blocked: BTreeSet::new(),
+            epochs: Epochs::default(),
+            rounds: BTreeMap::new(),
+            has_only_deletes: false,
+            delete_follows: false,
             has_writes: false,
             is_by_key,
             bug,
         }
+    }
+
+    /// Says for a `DEL` whether the next command is one too.
+    pub fn note_delete_follows(&mut self, follows: bool) {
+        self.delete_follows = follows;
     }
 
     /// The place of a command on a stored key.
@@ -142,7 +189,11 @@ impl<T> Lanes<T> {
         let slot = Slot::of(key);
         let is_ordered =
             is_namespaced(key) && !(self.bug.is(Bug::NamespaceReadsOverlap) && access == LaneAccess::Read);
-        let access = if is_ordered { LaneAccess::Ordered } else { access };
+        let access = match access {
+            _ if is_ordered => LaneAccess::Ordered,
+            LaneAccess::Delete if !self.delete_follows => LaneAccess::HandOver,
+            access => access,
+        };
         let lane = LaneId(if self.is_by_key { (hash_of(key) >> 48) as u16 } else { slot.number() });
         LaneUse { slot, lane, access, key: if access == LaneAccess::Set { hash_of(key) } else { 0 } }
     }
@@ -151,8 +202,17 @@ impl<T> Lanes<T> {
     #[inline(always)]
     pub fn is_free(&self, uses: &LaneUse) -> bool {
         let find = || self.lanes.find(uses.lane.hash(), |lane| lane.current.lane == uses.lane);
+        let present = self.epochs.present();
+        if uses.hands_over() {
+            let is_oldest = || self.epochs.oldest(None) == present;
+            return self.lanes.is_empty() || self.joins_deletes(uses) && is_oldest() && find().is_none();
+        }
         !self.has_writes && uses.access == LaneAccess::Read
-            || find().is_none_or(|lane| lane.current.overlaps(uses))
+            || find().is_none_or(|lane| lane.current.overlaps(uses) && uses.may_join(lane.epoch, present))
+    }
+
+    fn joins_deletes(&self, uses: &LaneUse) -> bool {
+        self.has_only_deletes && uses.access == LaneAccess::Delete
     }
 
     /// The same for a read, without the cost of its slot if there are no writes.
@@ -183,29 +243,40 @@ impl<T> Lanes<T> {
     #[inline(always)]
     pub fn start(&mut self, uses: LaneUse) {
         self.has_writes |= uses.access != LaneAccess::Read;
+        self.has_only_deletes = uses.access == LaneAccess::Delete;
         let entry = self.lanes.entry(
             uses.lane.hash(),
             |lane| lane.current.lane == uses.lane,
             |lane| lane.current.lane.hash(),
         );
-        entry.or_insert(Lane { current: uses, running: 0, has_held: false }).into_mut().running += 1;
+        let lane = Lane { current: uses, running: 0, has_held: false, epoch: self.epochs.present() };
+        entry.or_insert(lane).into_mut().running += 1;
     }
 
-    /// Holds a command whose lane is not free. The caller limits their memory.
+    /// Holds a command that may not start now. The caller limits their memory.
     pub fn hold(&mut self, uses: LaneUse, call: Call, kept: T) {
-        let lane = self.lane(uses.lane);
-        lane.current.access = LaneAccess::Change;
-        lane.has_held = true;
-        self.has_writes = true;
-        self.held.entry(uses.lane).or_default().push_back((uses, call, kept));
+        if uses.hands_over() && !self.joins_deletes(&uses) {
+            self.epochs.advance(self.lanes.len());
+        }
+        let (id, epoch) = (uses.lane, self.epochs.present());
+        let entry = self.lanes.entry(id.hash(), |it| it.current.lane == id, |it| it.current.lane.hash());
+        let entry = entry.or_insert_with(|| {
+            self.blocked.insert((epoch, id));
+            Lane { current: uses, running: 0, has_held: true, epoch }
+        });
+        let lane = entry.into_mut();
+        (lane.current.access, lane.has_held) = (LaneAccess::Change, true);
+        (self.has_writes, self.has_only_deletes) = (true, uses.access == LaneAccess::Delete);
+        self.held.entry(id).or_default().push_back(HeldCommand { uses, epoch, call, kept });
     }
 
     /// Makes an idle lane hold its commands until [`Lanes::next_round`], so that the first one shares a round with those behind it. The
     /// caller must then [hold](Lanes::hold) that first one, which is a change.
     pub fn gather(&mut self, uses: LaneUse) {
         self.start(uses);
-        self.lane(uses.lane).has_held = true;
-        self.end(uses.lane);
+        let lane = self.lane(uses.lane);
+        (lane.running, lane.has_held) = (lane.running - 1, true);
+        self.ready.push_back(uses.lane);
     }
 
     /// A command that has started has its outcome.
@@ -217,9 +288,12 @@ impl<T> Lanes<T> {
         let lane = entry.get_mut();
         lane.running -= 1;
         match (lane.running, lane.has_held) {
-            (0, true) => self.ready.push_back(id),
+            (0, true) => self.on_idle(id),
             (0, false) => {
-                entry.remove();
+                let epoch = entry.remove().0.epoch;
+                if epoch < self.epochs.present() {
+                    self.move_lane(epoch, self.epochs.present());
+                }
                 if self.lanes.is_empty() {
                     self.has_writes = false;
                     if self.lanes.capacity() > KEPT_LANES.get() {
@@ -227,7 +301,41 @@ impl<T> Lanes<T> {
                     }
                 }
             }
+            _ if !self.rounds.is_empty() => self.on_round_step(id),
             _ => {}
+        }
+    }
+
+    /// The commands of a shared round end in their order.
+    #[inline(never)]
+    fn on_round_step(&mut self, id: LaneId) {
+        let Some(later) = self.rounds.get_mut(&id) else { return };
+        let epoch = later.pop_front().expect("an empty list is removed");
+        if later.is_empty() {
+            self.rounds.remove(&id);
+        }
+        let before = core::mem::replace(&mut self.lane(id).epoch, epoch);
+        self.move_lane(before, epoch);
+    }
+
+    #[inline(never)]
+    fn on_idle(&mut self, id: LaneId) {
+        let HeldCommand { uses, epoch, .. } = self.held[&id][0];
+        match uses.hands_over() {
+            true => _ = self.blocked.insert((epoch, id)),
+            false => self.ready.push_back(id),
+        }
+        let before = core::mem::replace(&mut self.lane(id).epoch, epoch);
+        self.move_lane(before, epoch);
+    }
+
+    /// See [`Epochs::move_lane`]. Hand-overs that have waited for the lane become ready.
+    #[inline(never)]
+    fn move_lane(&mut self, from: u64, to: u64) {
+        self.epochs.move_lane(from, to);
+        let oldest = self.epochs.oldest(None);
+        while self.blocked.first().is_some_and(|(epoch, _)| *epoch <= oldest) {
+            self.ready.extend(self.blocked.pop_first().map(|(_, id)| id));
         }
     }
 
@@ -239,23 +347,31 @@ impl<T> Lanes<T> {
 
     /// The held commands.
     pub fn held(&self) -> impl Iterator<Item = (&Call, &T)> {
-        self.held.values().flatten().map(|(_, call, kept)| (call, kept))
+        self.held.values().flatten().map(|it| (&it.call, &it.kept))
     }
 
     /// Starts the next commands of an idle lane. In a namespace, these are at most `most_ordered`.
     pub fn next_round(&mut self, env: &Environment, most_ordered: usize) -> Option<LaneRound<T>> {
         let id = self.ready.pop_front()?;
+        let epoch = self.lane(id).epoch;
+        let oldest = self.epochs.oldest(Some(epoch));
         let held = self.held.get_mut(&id).expect("a ready lane has held commands");
-        let mut current = held[0].0;
-        let overlapping = held.iter().take_while(|(uses, ..)| uses.overlaps(&current)).count();
+        let mut current = held[0].uses;
+        let overlapping = held
+            .iter()
+            .take_while(|it| it.uses.overlaps(&current) && current.may_join(epoch, it.epoch))
+            .count();
         let shared = match () {
             () if !env.allows_batches || self.is_by_key => 0,
             () if current.is_ordered() => ordered_commands(held, env, most_ordered),
-            () => shared_commands(held, env),
+            () => shared_commands(held, env, oldest),
         };
         let is_shared = shared > overlapping;
+        if is_shared && shared > 1 && held[shared - 1].epoch > epoch {
+            self.rounds.insert(id, held.range(1..shared).map(|it| it.epoch).collect());
+        }
         let commands: Vec<_> =
-            held.drain(..shared.max(overlapping).max(1)).map(|(_, call, kept)| (call, kept)).collect();
+            held.drain(..shared.max(overlapping).max(1)).map(|it| (it.call, it.kept)).collect();
         let has_held = !held.is_empty();
         if !has_held {
             self.held.remove(&id);
@@ -263,7 +379,7 @@ impl<T> Lanes<T> {
         if has_held || is_shared {
             current.access = LaneAccess::Change;
         }
-        *self.lane(id) = Lane { current, running: commands.len() as u32, has_held };
+        *self.lane(id) = Lane { current, running: commands.len() as u32, has_held, epoch };
         Some(LaneRound { commands, is_shared })
     }
 
@@ -280,14 +396,16 @@ impl<T> Lanes<T> {
 }
 
 /// How many commands at the front should share a change, or 0. Reads at either end need only one round trip without it.
-fn shared_commands<T>(held: &VecDeque<(LaneUse, Call, T)>, env: &Environment) -> usize {
+/// `oldest`: the epoch of the oldest command in other lanes.
+fn shared_commands<T>(held: &VecDeque<HeldCommand<T>>, env: &Environment, oldest: u64) -> usize {
     let (mut count, mut changes, mut has_several_keys) = (0, 0, false);
-    for (at, (uses, call, _)) in held.iter().take(ROUND_COMMANDS.get()).enumerate() {
+    for (at, HeldCommand { uses, epoch, call, .. }) in held.iter().take(ROUND_COMMANDS.get()).enumerate() {
         let is_read = uses.access == LaneAccess::Read;
-        if !call.may_share_round() || is_read && (at == 0 || !env.reads_in_changes()) {
+        let must_wait = uses.hands_over() && *epoch > oldest;
+        if must_wait || !call.may_share_round() || is_read && (at == 0 || !env.reads_in_changes()) {
             break;
         }
-        has_several_keys |= call.command.key() != held[0].1.command.key();
+        has_several_keys |= call.command.key() != held[0].call.command.key();
         changes += usize::from(matches!(call.command, Command::Modify { .. }));
         count = if is_read { count } else { at + 1 };
     }
@@ -296,9 +414,9 @@ fn shared_commands<T>(held: &VecDeque<(LaneUse, Call, T)>, env: &Environment) ->
 }
 
 /// The same in a namespace.
-fn ordered_commands<T>(held: &VecDeque<(LaneUse, Call, T)>, env: &Environment, most: usize) -> usize {
+fn ordered_commands<T>(held: &VecDeque<HeldCommand<T>>, env: &Environment, most: usize) -> usize {
     let mut commands = 0;
-    let joins = |(_, call, _): &&(LaneUse, Call, T)| {
+    let joins = |HeldCommand { call, .. }: &&HeldCommand<T>| {
         commands += match &call.command {
             Command::Modify { change: Change::Transaction(changes), .. } => changes.len(),
             Command::Modify { change: Change::Eval(_), .. } => SCRIPT_COMMANDS,
@@ -311,7 +429,7 @@ fn ordered_commands<T>(held: &VecDeque<(LaneUse, Call, T)>, env: &Environment, m
     };
     match held.iter().take(most).take_while(joins).count() {
         // Only a runner repeats a change whose proposer has failed.
-        0 | 1 => usize::from(held[0].1.lane_access() != LaneAccess::Read),
+        0 | 1 => usize::from(held[0].call.lane_access() != LaneAccess::Read),
         count => count,
     }
 }
@@ -321,10 +439,21 @@ impl Call {
     pub fn lane_access(&self) -> LaneAccess {
         match self.command {
             Command::Set { .. } => LaneAccess::Set,
+            Command::Delete { .. } => LaneAccess::Delete,
+            Command::Modify { .. } if self.hands_over() => LaneAccess::HandOver,
             Command::Modify { .. } => LaneAccess::Change,
             _ if self.may_write() => LaneAccess::Change,
             _ => LaneAccess::Read,
         }
+    }
+
+    /// Whether a change may add to a queue of any type, remove something, or do whatever a script does.
+    #[inline]
+    fn hands_over(&self) -> bool {
+        use Group::{List, Scripting, Set, SortedSet, Stream, Transactions};
+        matches!(self.spec.group, List | Set | SortedSet | Stream | Scripting | Transactions)
+            || self.spec.key_flags.contains(&KeyFlag::Delete)
+            || matches!(self.command, Command::Modify { change: Change::Once { .. }, .. })
     }
 
     /// Whether the command [waits](Lanes::gather) for those of its slot that have arrived behind it. Commands on strings do not pay for that check.

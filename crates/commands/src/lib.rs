@@ -31,7 +31,7 @@
 //! | `table` | all commands by name, parsing, and the commands about other commands |
 //! | `apply` | applies changes at the proposer, in transactions and in scripts |
 //! | `procedures` | what the runner drives: collections in pages, many keys, scans, `RENAME`, groups of commands on one slot |
-//! | `transaction`, `lanes` | the planner of `EXEC`, and the order of a connection's commands on each slot |
+//! | `transaction`, `lanes`, `epochs` | the planner of `EXEC`, and the order of a connection's commands |
 #![no_std]
 #![forbid(unsafe_code)]
 
@@ -53,6 +53,7 @@ mod command;
 mod compound;
 mod cw;
 mod draft;
+mod epochs;
 mod expiry;
 mod fault;
 mod geo;

@@ -292,6 +292,74 @@ fn plain_commands_of_a_transaction_across_slots_need_no_majority() {
     );
 }
 
+/// The numbers of the commands that run together, for each round trip of a pipeline.
+fn round_trips(lines: &str) -> Vec<Vec<usize>> {
+    let (mut lanes, env) = (Lanes::new(Rmw::Linearizable, Bug::None), Environment::with_defaults(0));
+    let lines = Vec::from_iter(lines.split("; "));
+    let (mut running, mut trips) = (Vec::new(), Vec::new());
+    for (number, line) in lines.iter().enumerate() {
+        let call = Call::parse(&args(line)).unwrap();
+        lanes.note_delete_follows(lines.get(number + 1).is_some_and(|next| next.starts_with("DEL")));
+        let uses = lanes.use_of(call.lane_access(), call.command.key().unwrap());
+        if lanes.is_free(&uses) {
+            lanes.start(uses);
+            running.push((number, uses.lane));
+        } else {
+            lanes.hold(uses, call, (number, uses.lane));
+        }
+    }
+    while !running.is_empty() {
+        running.sort_unstable();
+        trips.push(running.iter().map(|it| it.0).collect());
+        running.drain(..).for_each(|(_, lane)| lanes.end(lane));
+        while let Some(round) = lanes.next_round(&env, usize::MAX) {
+            running.extend(round.commands.into_iter().map(|it| it.1));
+        }
+    }
+    trips
+}
+
+#[test]
+fn a_hand_over_waits_for_all_earlier_commands_and_holds_up_only_its_slot() {
+    let hand_overs =
+        "RPUSH q 1,XADD q * a b,ZADD q 1 a,SADD q a,LREM q 0 a,XACK q g 1,DEL q,GETDEL q,HDEL q a";
+    for line in hand_overs.split(',') {
+        let trips = round_trips(&format!("HSET a f v; GET b; SET c v; {line}; INCR d"));
+        assert_eq!(trips, [vec![0, 1, 2, 4], vec![3]], "{line}");
+        assert_eq!(round_trips(&format!("RPUSH a 1; {line}")), [[0], [1]], "{line}");
+    }
+    assert_eq!(round_trips("SET a 1; SET b 1; HSET c f v; INCR d; EXPIRE e 9; GET f"), [[0, 1, 2, 3, 4, 5]]);
+    // The push must not wait for the second read, which may wait for the push's reply.
+    assert_eq!(round_trips("GET a; RPUSH q 1; GET a"), [vec![0], vec![1, 2]]);
+}
+
+#[test]
+fn many_jobs_and_many_deletes_take_few_round_trips() {
+    let trips = |line: fn(usize) -> String| round_trips(&Vec::from_iter((0..50).map(line)).join("; ")).len();
+    assert_eq!(trips(|n| format!("HSET job{n} f v; RPUSH q {n}")), 2);
+    assert_eq!(trips(|n| format!("INCR jobs; RPUSH q {n}")), 3);
+    assert_eq!(trips(|n| format!("RPUSH q {n}")), 2);
+    assert_eq!(trips(|n| format!("DEL k{n}")), 2);
+    assert_eq!(round_trips("SET a 1; DEL b; DEL c; DEL lock"), [vec![0], vec![1, 2], vec![3]]);
+}
+
+#[test]
+fn a_hand_over_does_not_wait_for_the_later_commands_of_a_round() {
+    let (mut lanes, env) = (Lanes::new(Rmw::Linearizable, Bug::None), Environment::with_defaults(0));
+    let first = lanes.use_of(LaneAccess::Change, b"a");
+    lanes.start(first);
+    for line in ["GETSET a 1", "RPUSH q 1", "GETSET a 2"] {
+        let call = Call::parse(&args(line)).unwrap();
+        lanes.hold(lanes.blocked_use(&call).unwrap(), call, line);
+    }
+    for expected in [&["GETSET a 1", "GETSET a 2"][..], &["RPUSH q 1"]] {
+        assert!(!lanes.has_round());
+        lanes.end(first.lane);
+        let round = lanes.next_round(&env, usize::MAX).unwrap();
+        assert_eq!(Vec::from_iter(round.commands.iter().map(|it| it.1)), expected);
+    }
+}
+
 #[test]
 fn a_lane_holds_commands_until_they_can_start_together() {
     let (mut lanes, env) = (Lanes::new(Rmw::Linearizable, Bug::None), Environment::with_defaults(0));

@@ -52,6 +52,19 @@ fn a_pipeline_gives_the_same_replies_as_its_commands_one_by_one() {
 }
 
 #[test]
+fn a_job_is_handed_over_after_the_writes_before_it() {
+    let cluster = Cluster::periodic(&[2]);
+    let (mut producer, mut worker) = (cluster.servers[0].plain_client(), cluster.servers[0].plain_client());
+    for (hand_over, poll) in [("RPUSH q 1", "LLEN q"), ("SADD s 1", "SCARD s"), ("ZADD z 1 a", "ZCARD z")] {
+        let pipeline = [increments("job"), lines(hand_over)].concat();
+        producer.send(&pipeline);
+        wait_until("the job arrives", || worker.text(poll) == "1");
+        assert_eq!(worker.text("GETDEL job"), "9", "{hand_over}");
+        pipeline.iter().for_each(|_| drop(producer.reply()));
+    }
+}
+
+#[test]
 fn a_change_that_waits_for_its_followers_starts_whatever_follows() {
     let cluster = Cluster::start_with(&[1], |_| {});
     let mut client = cluster.servers[0].plain_client();

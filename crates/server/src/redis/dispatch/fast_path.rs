@@ -1,5 +1,5 @@
-//! The fast path of commands with one key and one request. It is for connections on which nothing but an earlier command on the
-//! same slot can delay a command, and nothing can change its reply. [`Handler::allows_fast_path`] is its only guard; everything
+//! The fast path of commands with one key and one request. It is for connections on which nothing but the order of
+//! their commands can delay a command, and nothing can change its reply. [`Handler::allows_fast_path`] is its only guard; everything
 //! else takes the slow path, [`Handler::execute`]. The user's rights are checked before either path.
 
 use crate::{
@@ -145,9 +145,9 @@ impl Handler<'_> {
                 if lacking_level(protocol_level(change), &self.driver.shared).is_none() =>
             {
                 let has_small_reply = call.has_small_reply();
-                (key, Demand { has_small_reply, ..Demand::write(LaneAccess::Change, change.value_bytes()) })
+                (key, Demand { has_small_reply, ..Demand::write(call.lane_access(), change.value_bytes()) })
             }
-            Command::Delete { keys } if keys.len() == 1 => (&keys[0], Demand::write(LaneAccess::Change, 0)),
+            Command::Delete { keys } if keys.len() == 1 => (&keys[0], Demand::write(LaneAccess::Delete, 0)),
             // Otherwise the slow path may answer the read from memory.
             Command::Read { key, .. } if !self.client.held.lanes.may_read(key) => (key, Demand::READ),
             _ => return Some(call),

@@ -195,6 +195,10 @@ fn run_in_order(
             },
         };
         turn.commands += 1;
+        if matches!(call.command, Command::Delete { .. }) {
+            let follows = handler.client.due.is_none() && starts_with_delete(input);
+            handler.client.held.lanes.note_delete_follows(follows);
+        }
         let unparsed = input.len();
         let Some(call) = handler.try_fast_path(call, &args, first_try, input) else {
             if input.len() < unparsed {
@@ -213,6 +217,12 @@ fn run_in_order(
         }
         turn.follow_login(handler, parser);
     }
+}
+
+fn starts_with_delete(input: &[u8]) -> bool {
+    [&b"*2\r\n$3\r\ndel\r\n"[..], b"*2\r\n$6\r\nunlink\r\n"]
+        .iter()
+        .any(|head| input.get(..head.len()).is_some_and(|it| it.eq_ignore_ascii_case(head)))
 }
 
 /// Continues the `GET`s at the start of the input, or begins them. Returns whether the connection must wait for them.

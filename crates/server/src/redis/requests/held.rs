@@ -1,4 +1,4 @@
-//! Held commands: they wait for earlier commands on their slot, without holding up the commands on other slots behind them.
+//! Held commands: they wait for earlier commands, without holding up the commands on other slots behind them.
 //!
 //! A held command has passed all checks and has its place among the replies. [`Lanes`](clockwise_commands::Lanes) says when it starts, and its deadline counts
 //! from then. `CLIENT PAUSE` can still delay it, and `CLIENT KILL` or a change of rights can still refuse it.
