@@ -6,10 +6,11 @@ use crate::server::ShardInput;
 use bytes::Bytes;
 use clockwise_commands::{
     Answer, Call, Change, ChangeResult, Command, ConnectionCommand, ConnectionIds, Dispatch, Ending,
-    Environment, ExecStep, Execution, Failure, LaneId, Lanes, PipelineOrder, RunState, RunThread, Runner,
-    Source, Watched, WriteNumber,
+    Environment, ExecStep, Execution, Failure, LaneAccess, LaneId, Lanes, PipelineOrder, RunState, RunThread,
+    Runner, Source, Watched, WriteNumber,
 };
 use clockwise_core::{
+    bug::Bug,
     protocol::request::{AttemptKind, Basis, Detail, ListRequest, Op, Outcome, Request, Ticket},
     records::slot::Slot,
     records::version::{Token, Version},
@@ -353,7 +354,16 @@ impl SimConnection {
             let place = self.place(None);
             return self.start(call.command, place);
         };
-        let uses = self.lanes.use_of(call.lane_access(), key);
+        let is_delete = |(next, _): &(Call, Args)| matches!(next.command, Command::Delete { .. });
+        self.lanes.note_delete_follows(self.execution.is_none() && self.input.front().is_some_and(is_delete));
+        // Waiting hand-overs would hide these bugs.
+        let is_hasty = self.env.bug.is(Bug::SlotOrderIgnored)
+            || self.env.bug.is(Bug::WavesIgnored) && self.execution.is_some();
+        let access = match call.lane_access() {
+            LaneAccess::HandOver | LaneAccess::Delete if is_hasty => LaneAccess::Change,
+            access => access,
+        };
+        let uses = self.lanes.use_of(access, key);
         let next_key = self.input.front().and_then(|(next, _)| next.command.key());
         // As in a server, `CW.ONCE` is never held.
         let is_once = matches!(call.command, Command::Modify { change: Change::Once { .. }, .. });

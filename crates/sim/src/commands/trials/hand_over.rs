@@ -9,7 +9,7 @@ use crate::commands::{
     proposer::COMMANDS,
 };
 
-/// A job is written and pushed in a pipeline on one slot, or in a transaction on any slots.
+/// A job is written and pushed in a pipeline or in a transaction, on any slots.
 pub const JOBS: Trial =
     Trial { name: "jobs", visits: 30, needs_owners: true, next: use_queue, check: unfinished_job };
 
@@ -43,7 +43,7 @@ fn use_queue(with: &mut Composer, sent: &[SentCommand]) -> Vec<String> {
             let mut lines = write_data(with, &job);
             lines.push(format!("RPUSH {queue} {job}"));
             lines.extend(with.rng.bool().then(|| "PUBLISH news job".to_owned()));
-            if tag == 0 && with.rng.u8(..4) > 0 { lines } else { multi(lines) }
+            if with.rng.u8(..4) > u8::from(tag > 0) { lines } else { multi(lines) }
         }
         Some(last) if !last.is("LPOP") => Vec::new(),
         last => match last.map(SentCommand::found) {
