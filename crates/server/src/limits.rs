@@ -142,8 +142,7 @@ pub const PUBLISHED_BATCH_MESSAGES: usize = 1_024;
 pub const PUBLISHED_BATCH_BYTES: usize = 64 * 1024;
 /// Memory of this server's published messages that wait for shards, from which on `PUBLISH` waits.
 pub const PUBLISHERS_WAIT_BYTES: usize = 8 * 1024 * 1024;
-/// Memory of published messages that wait for shards, from which on those of scripts are dropped. Those of other servers have a
-/// limit of their own of the same size.
+/// The same, from which on the messages of scripts become a gap.
 pub const PUBLISHED_BYTES: usize = 32 * 1024 * 1024;
 /// Frames of publish and subscribe that may wait for one link to a peer, in bytes. Further ones are dropped.
 pub const LINK_PUBSUB_BYTES: usize = 32 * 1024 * 1024;
@@ -155,8 +154,6 @@ pub const BUS_START_MS: u64 = 1_500;
 pub const SERVER_CALL_MS: u64 = 1_000;
 /// The pairs of a key and a connection that a server tracks. Each takes about 25 bytes.
 pub const TRACKED_KEYS: usize = 1_000_000;
-/// The published messages of the sharded keyspace that a server keeps to send them again, in bytes.
-pub const RETRANSMIT_BYTES: usize = 8 << 20;
 /// How long `INFO` in a namespace waits for the owners' count of keys, in milliseconds.
 pub const INFO_COUNT_MS: u64 = 500;
 /// The memory of one connection's tracking prefixes, ...
@@ -325,6 +322,8 @@ pub(crate) const BEHIND_PATIENCE_MS: u64 = 2_000;
 pub const MAP_SPREAD_MS: u64 = 1_000;
 /// Former routing maps with which the keys of a connection are compared, ...
 pub const FORMER_MAPS: usize = 8;
+/// How long a cluster client's scan of all servers is assumed to take, in milliseconds.
+pub const SCAN_MS: u64 = 600_000;
 /// ... the number of commands after which the comparison ends without a result, ...
 pub const MAP_EVIDENCE_COMMANDS: u32 = 1_024;
 /// ... and how often the connection may get `MOVED` as the result, for each new map.

@@ -3,14 +3,14 @@
 
 use super::topology::Topology;
 use crate::{
-    limits::{FORMER_MAPS, MAP_SPREAD_MS},
+    limits::{FORMER_MAPS, MAP_SPREAD_MS, SCAN_MS},
     sync::Published,
 };
 use clockwise_core::{
     base::ids::{MemberNumber, NodeId},
     base::small_map::SmallMap,
     limits::SLOTS,
-    placement::layout::RoutingMap,
+    placement::layout::{MapRow, RoutingMap},
     records::slot::Slot,
 };
 use std::{collections::BTreeSet, sync::Arc};
@@ -48,8 +48,8 @@ pub(crate) struct MapHistory {
     named_since: SmallMap<MemberNumber, u64>,
     /// When a map last gained a master (a newcomer), in monotonic milliseconds.
     grown_ms: u64,
-    /// Oldest first, each with the number of the map that replaced it.
-    former: Vec<(Arc<RoutingMap>, u64)>,
+    /// Oldest first, each with the number and the time of the map that replaced it.
+    former: Vec<(Arc<RoutingMap>, u64, u64)>,
     /// The former maps that name this server and lack a present master.
     pub(crate) outdated: Vec<OutdatedMap>,
 }
@@ -89,14 +89,14 @@ impl MapHistory {
         let mut former = Vec::new();
         if let Some(last) = last {
             former.extend(last.former.iter().cloned());
-            former.push((Arc::clone(&last.map), number));
-            former.retain(|(old, _)| old != map);
+            former.push((Arc::clone(&last.map), number, now_ms));
+            former.retain(|(old, ..)| old != map);
             former.drain(..former.len().saturating_sub(FORMER_MAPS));
         }
         let map = Arc::clone(map);
         let mut history = MapHistory { number, map, me, named_since, grown_ms, former, outdated: Vec::new() };
         history.outdated =
-            history.former.iter().filter_map(|(old, until)| history.judge(old, *until)).collect();
+            history.former.iter().filter_map(|(old, until, _)| history.judge(old, *until)).collect();
         history
     }
 
@@ -159,23 +159,39 @@ impl MapHistory {
         let now =
             self.map.rows.iter().filter(|row| is_mine(row.master) || self.is_newcomer(row.master, since));
         let before = self.outdated.iter().filter(|old| old.until > since).flat_map(|old| &old.map.rows);
-        let rows = now.chain(before.filter(|row| is_mine(row.master)));
-        let sorted: BTreeSet<(Slot, Slot)> = rows.map(|row| (row.first, row.last)).collect();
-        let mut ranges = Ranges::new();
-        for (first, last) in sorted {
-            match ranges.last_mut() {
-                Some((_, end)) if first.number() <= end.number() + 1 => *end = last.max(*end),
-                _ => ranges.push((first, last)),
-            }
-        }
-        ranges
+        joined(now.chain(before.filter(|row| is_mine(row.master))))
     }
+
+    /// The slots for a `SCAN` of a client that asks one server after the other. The others may have answered under an earlier map, so
+    /// this server also covers its slots in the maps of the last minutes, and in those since map `since`.
+    pub(crate) fn scanned_slots(&self, since: u64, now_ms: u64) -> Ranges {
+        // A server that has just started, and is not named yet, cannot know which slots the client expects.
+        if !self.map.rows.iter().any(|row| Some(row.master) == self.me) {
+            return vec![(Slot::FIRST, Slot::LAST)];
+        }
+        let recent =
+            self.former.iter().filter(|(_, until, at_ms)| *until > since || now_ms < at_ms + SCAN_MS);
+        let maps = recent.map(|(map, ..)| map).chain([&self.map]);
+        let own = maps.flat_map(|map| &map.rows).filter(|row| Some(row.master) == self.me);
+        joined(own.chain(self.map.rows.iter().filter(|row| self.is_newcomer(row.master, since))))
+    }
+}
+
+fn joined<'a>(rows: impl Iterator<Item = &'a MapRow>) -> Ranges {
+    let sorted: BTreeSet<(Slot, Slot)> = rows.map(|row| (row.first, row.last)).collect();
+    let mut ranges = Ranges::new();
+    for (first, last) in sorted {
+        match ranges.last_mut() {
+            Some((_, end)) if first.number() <= end.number() + 1 => *end = last.max(*end),
+            _ => ranges.push((first, last)),
+        }
+    }
+    ranges
 }
 
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use clockwise_core::placement::layout::MapRow;
 
     pub(crate) fn slot(number: u16) -> Slot {
         Slot::new(number).expect("a slot")
@@ -212,6 +228,16 @@ pub(crate) mod tests {
     fn a_map_that_only_loses_a_server_leaves_no_doubt() {
         let history = history(&[&[1, 2, 3], &[1, 2]]);
         assert!(!history.has_newcomer(0) && history.outdated.is_empty());
+    }
+
+    #[test]
+    fn a_scan_covers_the_slots_that_the_server_has_lost_lately() {
+        let shifted = history(&[&[2, 1, 3, 4], &[2, 1]]);
+        let (both, own) = ([(slot(4_096), Slot::LAST)], [(slot(8_192), Slot::LAST)]);
+        assert_eq!(shifted.scanned_slots(2, 19 + SCAN_MS), both);
+        assert_eq!(shifted.scanned_slots(1, 20 + SCAN_MS), both, "the connection is older than the map");
+        assert_eq!(shifted.scanned_slots(2, 20 + SCAN_MS), own);
+        assert_eq!(history(&[&[2, 3]]).scanned_slots(1, SCAN_MS), [(Slot::FIRST, Slot::LAST)]);
     }
 
     #[test]

@@ -34,7 +34,7 @@ pub(crate) enum KeylessCommand {
 pub(crate) struct Part {
     /// The slots for which the routing map names this server.
     pub(crate) own: Ranges,
-    /// A superset of `own`, if the client's map may lack a server that the routing map has named recently.
+    /// A superset of `own`, if the client's map may differ from the routing map.
     pub(super) covering: Option<Ranges>,
 }
 
@@ -75,11 +75,20 @@ impl RoutedClient<'_> {
     }
 
     /// The slots of a command that goes through the keys, or the text of its error.
-    pub(super) fn slot_part(&mut self, driver: &Driver, command: KeylessCommand) -> Result<Part, String> {
+    pub(super) fn slot_part(
+        &mut self,
+        driver: &Driver,
+        command: KeylessCommand,
+        is_scan: bool,
+    ) -> Result<Part, String> {
         let not_ready = || Failure::Rejected(Rejected::NotReady).text();
         let since = self.check_map(driver, command)?;
         let history = driver.shared.admin.maps.history().ok_or_else(not_ready)?;
         let own = history.own_slots().ok_or_else(not_ready)?;
-        Ok(Part { own, covering: history.has_newcomer(since).then(|| history.covering_slots(since)) })
+        let covering = match is_scan {
+            true => Some(history.scanned_slots(since, driver.reading.now.mono_ms)),
+            false => history.has_newcomer(since).then(|| history.covering_slots(since)),
+        };
+        Ok(Part { own, covering })
     }
 }

@@ -6,9 +6,11 @@ use crate::cluster_state::Topology;
 use clockwise_core::{base::ids::MemberNumber, limits::SLOTS};
 use std::{collections::BTreeSet, fmt::Write};
 
-pub(super) fn text(topology: Option<&Topology>, me: Option<MemberNumber>) -> String {
+/// valkey-glide scans a server again if `cluster_my_epoch` has changed meanwhile, and otherwise takes all its slots as done. So the epoch
+/// rises with each map, not only with each layout.
+pub(super) fn text(topology: Option<&Topology>, me: Option<MemberNumber>, map_number: u64) -> String {
     let slots = if topology.is_some() { SLOTS } else { 0 };
-    let epoch = topology.map_or(0, |topology| topology.layout.epoch().0);
+    let epoch = topology.map_or(0, |topology| topology.layout.epoch().0 + map_number);
     let members = topology.map_or(1, |topology| shown(topology, me).len());
     let masters: BTreeSet<MemberNumber> =
         topology.iter().flat_map(|topology| topology.map.rows.iter().map(|row| row.master)).collect();

@@ -28,7 +28,9 @@ pub(crate) fn write(shared: &Shared, command: ClusterCommand, writer: &mut Reply
     match (command, topology.as_deref()) {
         (ClusterCommand::MyId, _) => writer.bulk(shared.node.to_string().as_bytes()),
         (ClusterCommand::KeySlot(slot), _) => writer.integer(i64::from(slot.number())),
-        (ClusterCommand::Info, topology) => writer.verbatim(info::text(topology, me(shared)).as_bytes()),
+        (ClusterCommand::Info, topology) => {
+            writer.verbatim(info::text(topology, me(shared), shared.map_number()).as_bytes())
+        }
         (ClusterCommand::Nodes, topology) => writer.verbatim(nodes::text(shared, topology).as_bytes()),
         (ClusterCommand::Slots, Some(topology)) => slots::write(shared, topology, writer),
         (ClusterCommand::Shards, Some(topology)) => shards::write(shared, topology, writer),

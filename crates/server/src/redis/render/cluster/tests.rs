@@ -142,8 +142,9 @@ fn slots_shards_and_nodes_name_the_same_masters() {
     let line = nodes_text.lines().find(|line| line.starts_with(&down)).unwrap();
     assert_eq!(line, format!("{down} 10.0.0.3:7001@9001 master,fail - 0 0 4 disconnected"));
     assert!(nodes_text.contains("10.0.0.1:7001@9001 myself,master - 0 0 4 connected"));
-    let info = info::text(Some(&topology), Some(MemberNumber(1)));
+    let info = info::text(Some(&topology), Some(MemberNumber(1)), 1);
     assert!(info.contains("cluster_known_nodes:5\r\n") && info.contains("cluster_size:4\r\n"), "{info}");
+    assert!(info.contains("cluster_my_epoch:5\r\n"), "each map raises the epoch: {info}");
 }
 
 #[test]
@@ -154,7 +155,7 @@ fn clients_see_the_servers_of_one_data_centre() {
         let text = nodes::text(&shared, Some(&topology));
         let slots = from_slots(&parse(|writer| super::slots::write(&shared, &topology, writer)));
         assert_eq!(slots, from_nodes(&text));
-        let info = info::text(Some(&topology), Some(MemberNumber(1)));
+        let info = info::text(Some(&topology), Some(MemberNumber(1)), 1);
         assert!(info.contains(&format!("cluster_known_nodes:{}\r\n", text.lines().count())), "{info}");
         text
     };
@@ -181,7 +182,7 @@ fn a_server_without_a_layout_shows_only_itself_and_the_state_fail() {
     let (shared, _) = topology(0);
     let text = nodes::text(&shared, None);
     assert_eq!(text, format!("{} 10.0.0.1:7001@9001 myself,master - 0 0 0 connected\n", NodeId([1; 20])));
-    assert!(info::text(None, None).starts_with("cluster_state:fail\r\n"));
+    assert!(info::text(None, None, 0).starts_with("cluster_state:fail\r\n"));
 }
 
 #[test]
