@@ -5,9 +5,19 @@ use clockwise_core::{
     changes::change::{Channel, Conditions, View},
     changes::events::Messages,
     protocol::message::ProtocolLevel,
-    records::key,
+    records::key::{self, Namespace},
 };
 use clockwise_wire::resp::Reply;
+
+/// The reply to `PUBLISH`.
+pub(super) fn count(
+    message: &Publication,
+    namespace: Option<Namespace>,
+    view: &dyn View,
+) -> Result<Reply, Fault> {
+    let channel = Channel { namespace, is_sharded: message.is_sharded, name: message.channel.clone() };
+    Ok(Reply::Integer(view.subscribers(&channel).or(Err(Fault::Unavailable))?.into()))
+}
 
 /// Adds a message to those of a change of this stored key, and returns the reply to `PUBLISH`. `None`: the proposer does not send it.
 pub(super) fn publish(
@@ -19,8 +29,7 @@ pub(super) fn publish(
 ) -> Result<Option<Reply>, Fault> {
     let is_ordered = conditions.level >= ProtocolLevel::V11 && conditions.allows_batches;
     let (Some(namespace), true) = (key::namespace_of(key), is_ordered) else { return Ok(None) };
-    let channel = Channel { namespace, is_sharded: message.is_sharded, name: message.channel.clone() };
-    let count = view.subscribers(&channel).or(Err(Fault::Unavailable))?;
+    let reply = count(message, Some(namespace), view)?;
     messages.publish(message.is_sharded, &message.channel, &message.message);
-    Ok(Some(Reply::Integer(count.into())))
+    Ok(Some(reply))
 }

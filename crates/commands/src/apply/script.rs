@@ -108,7 +108,7 @@ impl ScriptState {
         }
     }
 
-    /// Lets a script without a slot publish in a namespace. `PUBLISH` returns 0.
+    /// Lets a script without a slot publish in a namespace. `PUBLISH` counts what the client's server knows.
     #[must_use]
     pub fn without_counts(self) -> ScriptState {
         ScriptState { counts_receivers: false, ..self }
@@ -155,6 +155,16 @@ impl ScriptState {
                 Err(ScriptEnd::NeedsKey(key::stored(self.database, Bytes::new())))
             }
             None => Ok(None),
+        }
+    }
+
+    /// The reply to `PUBLISH` for a message in the script's result.
+    pub fn count_receivers(&self, message: &crate::Publication, view: &dyn View) -> Result<Reply, ScriptEnd> {
+        match self.anchor.is_none() || self.conditions.allows_batches {
+            true => {
+                super::messages::count(message, self.database.namespace(), view).map_err(ScriptEnd::Fault)
+            }
+            false => Ok(Reply::Integer(0)),
         }
     }
 

@@ -155,7 +155,7 @@ pub trait View {
         Ok(())
     }
 
-    /// How many subscriptions a message would meet. The change becomes a batch, whose proposer sends its messages (rule R101).
+    /// How many subscriptions a message would meet. The change becomes a batch. In a namespace, its proposer sends its messages (rule R101).
     fn subscribers(&self, _channel: &Channel) -> Result<u32, Unavailable> {
         Ok(0)
     }
@@ -170,11 +170,11 @@ pub trait View {
     }
 }
 
-/// A channel of publish and subscribe in a namespace.
+/// A channel of publish and subscribe.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Channel {
-    /// Each has its own channels.
-    pub namespace: Namespace,
+    /// Each keyspace has its own channels.
+    pub namespace: Option<Namespace>,
     /// Of `SPUBLISH`.
     pub is_sharded: bool,
     /// As the client has written it.

@@ -195,10 +195,12 @@ impl Running {
         let receivers = self.keys.publish(&message, view).map_err(Refusal::End)?;
         *bytes += message.encoded_bytes();
         *count += 1;
-        if receivers.is_none() {
-            self.messages.push(message);
+        if let Some(receivers) = receivers {
+            return Ok(receivers);
         }
-        Ok(receivers.unwrap_or(Reply::Integer(0)))
+        let receivers = self.keys.count_receivers(&message, view).map_err(Refusal::End)?;
+        self.messages.push(message);
+        Ok(receivers)
     }
 
     fn command(&mut self, arguments: &Args, view: &dyn View) -> std::result::Result<Reply, Refusal> {
