@@ -1,4 +1,4 @@
-//! One server's part in the messages of one namespace.
+//! One server's part in the messages of one keyspace.
 
 use crate::{
     batch::Term,
@@ -36,6 +36,7 @@ pub struct Bus<T> {
     has_left: bool,
     /// This server must not be the sequencer: if it then stopped, nobody would know of its messages.
     abstains: bool,
+    bug: Option<Bug>,
     out: Vec<Effect<T>>,
 }
 
@@ -51,6 +52,7 @@ impl<T> Bus<T> {
             viewed_ms: 0,
             has_left: false,
             abstains: false,
+            bug,
             out: Vec::new(),
         }
     }
@@ -77,11 +79,14 @@ impl<T> Bus<T> {
 
     /// The subscriptions that a message would meet. Only owners and the sequencer know those of other servers.
     pub fn subscribers(&self, is_sharded: bool, channel: &[u8]) -> u32 {
-        let others = self.peers.all.values().filter(|it| it.is_reachable()).map(|it| &it.interest);
-        others
-            .chain([&self.subscriber.interest])
-            .filter_map(|it| it.matches(is_sharded, channel, &mut 0))
-            .fold(0, u32::saturating_add)
+        let others = self.peers.all.values().map(|it| (&it.interest, it.is_reachable()));
+        let (mut count, mut is_sent) = (0_u32, false);
+        for (interest, is_counted) in others.chain([(&self.subscriber.interest, true)]) {
+            if let Some(found) = interest.matches(is_sharded, channel, &mut 0) {
+                (count, is_sent) = (count.saturating_add(if is_counted { found } else { 0 }), true);
+            }
+        }
+        count.max(is_sent.into())
     }
 
     /// Whether any server, reachable or not, has a subscription: for this shard channel, or with `None` for anything.
@@ -151,6 +156,9 @@ impl<T> Bus<T> {
             return;
         };
         if let Some(id) = peer.session.id.replaced_by(&header) {
+            if id.peer != peer.session.id.peer && peer.may_hold_messages() {
+                self.on_lost_peer(view);
+            }
             self.reset(from, id, true);
         }
         let session = &mut self.peers.all.entry(from).or_default().session;
@@ -158,6 +166,13 @@ impl<T> Bus<T> {
             session.receive(self.peers.process, &header, input, !view.is_backlogged, self.peers.now_ms)
         {
             self.on_item(from, item, view.now_ms);
+        }
+    }
+
+    /// A process has ended without leaving, or may have. It may have answered publishers while it was cut off.
+    fn on_lost_peer(&mut self, view: &View) {
+        if !view.closes_when_cut_off && self.bug != Some(Bug::SilentLoss) {
+            self.out.push(Effect::Gap);
         }
     }
 
@@ -240,6 +255,10 @@ impl<T> Bus<T> {
         if self.peers.all.len() > view.peers.len() {
             let is_member = |member: &MemberNumber| view.peers.iter().any(|(it, _)| it == member);
             for removed in Vec::from_iter(self.peers.all.keys().copied().filter(|it| !is_member(it))) {
+                if self.peers.all.get(&removed).is_some_and(|it| it.may_hold_messages() && !it.is_reachable())
+                {
+                    self.on_lost_peer(view);
+                }
                 self.drop_backlog(removed);
                 self.peers.all.remove(&removed);
             }
@@ -270,6 +289,7 @@ impl<T> Bus<T> {
             && (has_subscribers || self.election.rivals().next().is_some());
         if (!self.sequencer.is_idle() || is_chosen && self.election.may_take_over_idly(&self.peers))
             && !self.abstains
+            && !view.is_sharded
             && self.election.stand(&mut self.peers)
         {
             self.has_left = false;
@@ -278,7 +298,7 @@ impl<T> Bus<T> {
         if view.is_stopping && self.sequencer.is_idle() && !core::mem::replace(&mut self.has_left, true) {
             self.election.resign();
             // This server does not wait for unreachable peers, and may be gone before a candidate asks for their batches.
-            if self.peers.all.values().any(|it| !it.is_reachable()) {
+            if !view.is_sharded && self.peers.all.values().any(|it| !it.is_reachable()) {
                 self.peers.relay_to(target);
             }
             self.peers.broadcast(&Item::Leave);
@@ -287,9 +307,12 @@ impl<T> Bus<T> {
         if self.election.becomes_cut_off(&self.peers) {
             self.out.push(Effect::Gap);
         }
+        if self.peers.write_off_lost() {
+            self.on_lost_peer(view);
+        }
         let lacks_sequencer =
             self.election.rivals().any(|it| self.peers.all.get(&it).is_some_and(|peer| !peer.is_reachable()));
-        if self.subscriber.becomes_stale(view, &self.peers, lacks_sequencer) {
+        if !view.is_sharded && self.subscriber.becomes_stale(view, &self.peers, lacks_sequencer) {
             self.out.push(Effect::Stale);
         }
         self.peers.report_suspects(view);
@@ -320,7 +343,11 @@ impl<T> Bus<T> {
             if view.is_backlogged || steps > MATCH_STEPS || !self.sequencer.is_ready(&self.peers) {
                 return;
             }
-            let Some(term) = self.election.use_term(&mut self.peers) else { return };
+            let term = match view.is_sharded {
+                true => self.peers.pass_over_unknown().then_some(Term::ZERO),
+                false => self.election.use_term(&mut self.peers),
+            };
+            let Some(term) = term else { return };
             let Some(Sequenced { publisher, number, counts, own }) =
                 self.sequencer.next(term, &self.subscriber.interest, &mut self.peers, &mut steps)
             else {

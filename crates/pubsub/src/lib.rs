@@ -1,6 +1,7 @@
-//! Total order multicast of a namespace's messages, without I/O (rules R98 to R100 in `docs/internals/message-order.md`).
+//! Multicast of a keyspace's messages, without I/O (rules R47 and R98 to R100 in `docs/internals/message-order.md`).
 //!
-//! Each server has a [`Bus`] for the namespace. One of them is the *sequencer*: all messages pass it, and it sends them on in one order.
+//! Each server has a [`Bus`] for the keyspace. In a namespace, one of them is the *sequencer*: all messages pass it, and it sends them on in one order.
+//! In the sharded keyspace, each server is the sequencer of its own messages.
 //!
 //! | module | owns |
 //! |---|---|
@@ -15,7 +16,6 @@
 //! | `election` | which server is the sequencer |
 //! | `sequencer` | the messages that this server puts in order |
 //! | `bus` | passes each input to these parts |
-//! | [`retransmit`] | the messages of the sharded keyspace, which has no bus |
 #![no_std]
 #![forbid(unsafe_code)]
 
@@ -29,7 +29,6 @@ mod interest;
 pub mod limits;
 mod peers;
 mod publisher;
-pub mod retransmit;
 mod sequencer;
 mod session;
 mod subscriber;

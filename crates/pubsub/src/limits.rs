@@ -26,6 +26,8 @@ pub const TAKEOVER_MS: u64 = 500;
 pub const IDLE_TAKEOVER_MS: u64 = 1_000;
 /// Subscribers are told of a gap when their sequencer has been unreachable for this long.
 pub const UNREACHED_MS: u64 = 30_000;
+/// A member that may hold messages, and is unreachable for this long, may never deliver them. That is a gap.
+pub const LOST_MS: u64 = 10_000;
 /// Timeouts count at most so much of the time between two polls. After a stall of this server, answers wait in its sockets.
 pub const STALL_MS: u64 = 400;
 /// The batches that a server has on their way to the sequencer.

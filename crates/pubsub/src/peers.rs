@@ -4,7 +4,7 @@ use crate::{
     batch::{Batch, BatchId, HighWaterMarks, ProcessId, Term},
     frame::Item,
     interest::Interest,
-    limits::{RELAY_BYTES, SILENT_MS},
+    limits::{LOST_MS, RELAY_BYTES, SILENT_MS},
     session::{Session, SessionId},
     view::View,
 };
@@ -25,6 +25,10 @@ pub(crate) struct Peer {
     /// It has sent `Leave`, or this server has.
     pub(crate) is_leaving: bool,
     pub(crate) is_told_of_leave: bool,
+    /// The subscribers have had a gap since it became unreachable, or it had left before the session was reset.
+    is_written_off: bool,
+    /// It has been sent a gap, because its subscriptions are not known.
+    is_passed_over: bool,
     /// This server has put batches in order during the session.
     pub(crate) has_sequenced: bool,
     /// The last `Suspects` from it, and to it.
@@ -36,6 +40,11 @@ pub(crate) struct Peer {
 impl Peer {
     pub(crate) fn is_reachable(&self) -> bool {
         self.unreached_since_ms.is_none()
+    }
+
+    /// Whether the end of its process would be a gap.
+    pub(crate) fn may_hold_messages(&self) -> bool {
+        self.session.id.peer != 0 && !self.is_leaving && !self.is_written_off
     }
 
     /// Queues a batch for the peer's subscribers, unless it has come before from another sequencer.
@@ -71,8 +80,35 @@ impl Peers {
             }
             peer.is_live = *is_live;
             let is_reachable = *is_live && peer.session.waited_ms(self.now_ms) < SILENT_MS;
+            peer.is_written_off &= !is_reachable;
             peer.unreached_since_ms = (!is_reachable).then(|| peer.unreached_since_ms.unwrap_or(self.now_ms));
         }
+    }
+
+    /// True once for a peer that may hold messages, when it has been unreachable for too long.
+    pub(crate) fn write_off_lost(&mut self) -> bool {
+        let mut has_lost = false;
+        for peer in self.all.values_mut().filter(|it| it.may_hold_messages()) {
+            peer.is_written_off =
+                peer.unreached_since_ms.is_some_and(|since_ms| since_ms + LOST_MS <= self.now_ms);
+            has_lost |= peer.is_written_off;
+        }
+        has_lost
+    }
+
+    /// Whether a batch of the sharded keyspace may be sent: the subscriptions of all reachable peers are known. Other peers
+    /// whose subscriptions are unknown get a gap.
+    pub(crate) fn pass_over_unknown(&mut self) -> bool {
+        let unknown = self.all.iter().filter(|(_, it)| !it.has_synced);
+        if unknown.clone().any(|(_, it)| it.is_reachable()) {
+            return false;
+        }
+        for member in Vec::from_iter(unknown.filter(|(_, it)| !it.is_passed_over).map(|(member, _)| *member))
+        {
+            self.all.entry(member).and_modify(|it| it.is_passed_over = true);
+            self.send_gap(member);
+        }
+        true
     }
 
     pub(crate) fn send(&mut self, to: MemberNumber, item: Item) {
@@ -90,6 +126,9 @@ impl Peers {
 
     /// Where this server sends its batches: to the proposer, or else to the first owner that it reaches, or else to itself.
     pub(crate) fn sequencer(&self, view: &View) -> MemberNumber {
+        if view.is_sharded {
+            return self.me;
+        }
         let serves = |member: &&MemberNumber| match self.all.get(member) {
             Some(peer) => peer.is_reachable() && !peer.is_leaving,
             None => **member == self.me && !view.is_stopping,
@@ -99,7 +138,7 @@ impl Peers {
 
     /// An owner tells the servers with subscribers which owners do not answer it.
     pub(crate) fn report_suspects(&mut self, view: &View) {
-        if !view.owners.contains(&self.me) {
+        if view.is_sharded || !view.owners.contains(&self.me) {
             return;
         }
         let silent = view.peers.iter().filter(|(member, is_live)| !is_live && view.owners.contains(member));
@@ -154,7 +193,14 @@ impl Peers {
             Vec::from_iter(peer.session.unacked().filter(|it| is_first_contact && is_batch(it)).cloned());
         let has_gap = peer.has_sequenced || kept.is_empty() && peer.session.unacked().any(|it| is_batch(&it));
         let Peer { is_live, unreached_since_ms, .. } = *peer;
-        *peer = Peer { session: Session::new(id), is_live, unreached_since_ms, ..Peer::default() };
+        let is_written_off = id.peer == peer.session.id.peer && (peer.is_written_off || peer.is_leaving);
+        *peer = Peer {
+            session: Session::new(id),
+            is_live,
+            unreached_since_ms,
+            is_written_off,
+            ..Peer::default()
+        };
         peer.session.greet();
         kept.into_iter().for_each(|item| peer.session.push(item));
         if has_gap {

@@ -60,16 +60,16 @@ impl Sequencer {
     ) -> Option<Sequenced> {
         let (publisher, id, payload) = self.waiting.pop_front()?;
         let (all, is_new) = (Vec::from_iter(messages(&payload)), self.sequenced.raise(id));
-        let (batch, mut counts) = (Batch { id, term, payload }, vec![0_u32; all.len()]);
+        let (batch, mut counts) = (Batch { id, term, payload }, vec![(0_u32, false); all.len()]);
         let mut needs = |interest: &Interest, is_counted: bool| {
             let (mut is_needed, most_steps) = (all.is_empty(), *steps + 8 * MATCH_STEPS);
-            for (message, count) in all.iter().zip(&mut counts) {
+            for (message, (count, is_sent)) in all.iter().zip(&mut counts) {
                 let found = if *steps < most_steps {
                     interest.matches(message.is_sharded, &message.channel, steps)
                 } else {
                     Some(0)
                 };
-                is_needed |= found.is_some();
+                (is_needed, *is_sent) = (is_needed | found.is_some(), *is_sent | found.is_some());
                 *count = count.saturating_add(if is_counted { found.unwrap_or(0) } else { 0 });
             }
             is_needed && is_new
@@ -82,6 +82,8 @@ impl Sequencer {
             }
         }
         let own = needs(own, true).then_some(batch);
+        // But 0 says that nobody gets the message.
+        let counts = counts.into_iter().map(|(count, is_sent)| count.max(is_sent.into())).collect();
         Some(Sequenced { publisher, number: id.number, counts, own })
     }
 }

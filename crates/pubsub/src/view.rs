@@ -11,7 +11,7 @@ pub struct View {
     pub now_ms: u64,
     /// The other members, and whether each answers.
     pub peers: Vec<(MemberNumber, bool)>,
-    /// The owners of the namespace's slot.
+    /// The owners of the namespace's slot. In the sharded keyspace, all members.
     pub owners: Vec<MemberNumber>,
     /// The owner that decides the namespace's writes.
     pub proposer: Option<MemberNumber>,
@@ -21,24 +21,32 @@ pub struct View {
     pub is_backlogged: bool,
     /// This server sends its clients away when it is cut off, so it puts nothing in order then.
     pub closes_when_cut_off: bool,
+    /// The sharded keyspace: messages have only the order of their server, which sends them itself.
+    pub is_sharded: bool,
 }
 
 impl View {
     /// The peers and owners that a shard knows, in both layouts of a change. While `is_starting`, all peers count as answering.
-    pub fn of_members(core: &Shard, namespace: Namespace, is_starting: bool) -> View {
+    pub fn of_members(core: &Shard, namespace: impl Into<Option<Namespace>>, is_starting: bool) -> View {
         let record = core.record();
         let layouts = || [record.layout()].into_iter().chain(record.next().map(|it| &it.layout));
         let members = BTreeSet::from_iter(layouts().flat_map(|it| &it.spec().members).map(|it| it.number));
-        let mut owners = Vec::new();
-        for owner in layouts().flat_map(|it| it.owners(namespace.into())) {
-            if !owners.contains(owner) {
-                owners.push(*owner);
+        let (namespace, mut owners) = (namespace.into(), Vec::new());
+        match namespace {
+            None => owners.extend(&members),
+            Some(namespace) => {
+                for owner in layouts().flat_map(|it| it.owners(namespace.into())) {
+                    if !owners.contains(owner) {
+                        owners.push(*owner);
+                    }
+                }
             }
         }
         let peers = members.into_iter().filter(|it| *it != core.me());
         View {
             peers: peers.map(|it| (it, is_starting || core.is_listening(it))).collect(),
             owners,
+            is_sharded: namespace.is_none(),
             ..View::default()
         }
     }
@@ -68,6 +76,8 @@ pub enum Bug {
     NoRelay,
     /// R100: a takeover from an unreachable sequencer signals no gap.
     SilentTakeover,
+    /// R100: the end of a member that did not leave in order signals no gap.
+    SilentLoss,
     /// R99: a subscription is confirmed before other servers know it.
     ConfirmedEarly,
     /// R98: a subscriber's server delivers duplicates.

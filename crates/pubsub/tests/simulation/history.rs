@@ -44,6 +44,8 @@ impl Subscription {
 pub struct History {
     pub messages: Vec<Message>,
     pub subscriptions: Vec<Subscription>,
+    /// Messages have only the order of their publisher.
+    pub is_sharded: bool,
 }
 
 pub fn require(holds: bool, violation: impl FnOnce() -> String) -> Result<(), String> {
@@ -75,6 +77,9 @@ impl History {
                 require(received.contains(&id), || {
                     format!("loss: message {id} of server {} at server {}", message.server, one.server)
                 })?;
+            }
+            if self.is_sharded {
+                continue;
             }
             let mut latest = 0;
             for message in one.received.iter().map(|id| &self.messages[*id]).filter(|it| one.is_owed(it)) {

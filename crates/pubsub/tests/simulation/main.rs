@@ -1,4 +1,4 @@
-//! Runs the buses of a namespace under faults (rules R98 to R100). `CLOCKWISE_PUBSUB_SEEDS=FIRST..END` chooses other seeds.
+//! Runs the buses of a keyspace under faults (rules R47 and R98 to R100). `CLOCKWISE_PUBSUB_SEEDS=FIRST..END` chooses other seeds.
 #![allow(clippy::unwrap_used, reason = "all of this is test code")]
 
 mod history;
@@ -56,10 +56,10 @@ fn use_clients(world: &mut World) {
     world.run_ms(STEP_MS);
 }
 
-fn run(seed: u64, profile: Profile, bug: Option<Bug>) -> Result<(), String> {
+fn run(seed: u64, profile: Profile, is_sharded: bool, bug: Option<Bug>) -> Result<(), String> {
     let world = &mut World::new(seed, bug);
     world.loss_percent = world.rng.u8(..3) * 4;
-    world.closes_when_cut_off = seed % 2 == 1;
+    (world.history.is_sharded, world.closes_when_cut_off) = (is_sharded, !is_sharded && seed % 2 == 1);
     let steps_per_fault = world.rng.u8(5..60);
     for _ in 0..world.rng.u16(100..600) {
         if world.rng.u8(..steps_per_fault) == 0 {
@@ -98,9 +98,10 @@ fn check(profile: Profile) {
     let seeds = std::env::var("CLOCKWISE_PUBSUB_SEEDS").unwrap_or("0..60".into());
     let (first, end) = seeds.split_once("..").expect("FIRST..END");
     let seeds = first.parse::<u64>().unwrap()..end.parse().unwrap();
-    let failures = Vec::from_iter(
-        seeds.filter_map(|seed| Some(format!("seed {seed}: {}", run(seed, profile, None).err()?))),
-    );
+    let runs = seeds.flat_map(|seed| [(seed, false), (seed, true)]);
+    let failures = Vec::from_iter(runs.filter_map(|(seed, is_sharded)| {
+        Some(format!("seed {seed}, sharded {is_sharded}: {}", run(seed, profile, is_sharded, None).err()?))
+    }));
     assert!(failures.is_empty(), "{} failures: {:#?}", failures.len(), &failures[..failures.len().min(8)]);
 }
 
@@ -129,11 +130,13 @@ fn injected_bugs_are_found() {
     for (bug, profile, violation) in [
         (Bug::NoRelay, Profile::Handovers, "loss"),
         (Bug::SilentTakeover, Profile::Crashes, "loss"),
+        (Bug::SilentLoss, Profile::Crashes, "loss"),
         (Bug::ConfirmedEarly, Profile::Handovers, "gap"),
         (Bug::DuplicatesDelivered, Profile::Crashes, "repeat"),
     ] {
         assert!(
-            (0..300).any(|seed| run(seed, profile, Some(bug)).is_err_and(|it| it.starts_with(violation))),
+            (0..300).any(|seed| run(seed, profile, bug == Bug::SilentLoss, Some(bug))
+                .is_err_and(|it| it.starts_with(violation))),
             "{bug:?}"
         );
     }
@@ -141,7 +144,12 @@ fn injected_bugs_are_found() {
 
 /// Server 0 is the sequencer, and server 4 has a subscriber.
 fn with_subscriber() -> World {
+    with_subscriber_in(false, true)
+}
+
+fn with_subscriber_in(is_sharded: bool, closes_when_cut_off: bool) -> World {
     let mut world = World::new(1, None);
+    (world.history.is_sharded, world.closes_when_cut_off) = (is_sharded, closes_when_cut_off);
     world.subscribe(4, Some(1));
     world.run_ms(1_000);
     world
@@ -256,9 +264,11 @@ fn a_server_that_ends_while_it_is_cut_off_loses_no_answered_message_silently() {
     for (publisher, missed) in
         [(0, 0..SERVERS), (2, 0..SERVERS), (3, 0..SERVERS), (0, 4..SERVERS), (2, 4..SERVERS)]
     {
-        for is_orderly in [true, false] {
-            let world = &mut with_subscriber();
-            world.closes_when_cut_off = true;
+        for (is_orderly, (is_sharded, closes_when_cut_off)) in [true, false]
+            .into_iter()
+            .flat_map(|it| [(false, true), (false, false), (true, false)].map(|mode| (it, mode)))
+        {
+            let world = &mut with_subscriber_in(is_sharded, closes_when_cut_off);
             missed.clone().for_each(|other| cut(world, publisher, other, true));
             world.servers[publisher].proposer = publisher;
             for _ in 0..50 {
@@ -282,8 +292,39 @@ fn a_server_that_ends_while_it_is_cut_off_loses_no_answered_message_silently() {
             assert_eq!(
                 world.history.check_open_subscriptions(),
                 Ok(()),
-                "{publisher} {missed:?} {is_orderly}"
+                "{publisher} {missed:?} {is_orderly} {is_sharded} {closes_when_cut_off}"
             );
         }
     }
+}
+
+#[test]
+fn the_last_messages_of_a_server_that_never_returns_are_one_gap() {
+    for (is_sharded, is_orderly) in [(true, true), (true, false), (false, true), (false, false)] {
+        let world = &mut with_subscriber_in(is_sharded, false);
+        (0..SERVERS).for_each(|other| cut(world, 3, other, true));
+        world.publish(3, 1, 0);
+        world.run_ms(4_000);
+        assert!(world.history.messages[0].answered.is_some());
+        match is_orderly {
+            true => world.servers[3].is_stopping = true,
+            false => world.crash(3),
+        }
+        world.run_ms(limits::LOST_MS);
+        assert_eq!(received_and_gaps(world), (0, 1));
+        world.subscribe(4, Some(1));
+        world.run_ms(limits::BACKLOG_MS + 2 * limits::LOST_MS);
+        assert_eq!(world.history.gaps(), 1);
+    }
+}
+
+#[test]
+fn a_short_outage_delays_sharded_messages_which_count_as_delivered() {
+    let world = &mut with_subscriber_in(true, false);
+    cut(world, 0, 4, true);
+    publish_for(world, 8, 0);
+    cut(world, 0, 4, false);
+    world.run_ms(1_000);
+    assert_eq!(received_and_gaps(world), (16, 0));
+    assert!(world.history.messages.iter().all(|it| it.count == 1));
 }

@@ -165,11 +165,12 @@ impl World {
                 .filter(|it| *it != at)
                 .map(|it| (member(it), server.silence[it] < SILENT_STEPS))
                 .collect(),
-            owners: (0..OWNERS).map(member).collect(),
+            owners: (0..if self.history.is_sharded { SERVERS } else { OWNERS }).map(member).collect(),
             proposer: Some(member(server.proposer)),
             is_stopping: server.is_stopping,
             is_backlogged: server.is_backlogged,
             closes_when_cut_off: self.closes_when_cut_off,
+            is_sharded: self.history.is_sharded,
         };
         let bus = server.bus.as_mut().unwrap();
         for (_, from, frame) in server.inbox.extract_if(.., |(arrival, ..)| *arrival <= self.step) {

@@ -1,31 +1,26 @@
 //! What the shards share for publish and subscribe: the names that have subscribers, and the messages on their way to
 //! the shards. `docs/internals/pubsub.md` has the rule, R47.
 //!
-//! A shard collects the messages of its clients in batches. The same bytes go to the other servers, and decoded to every
-//! shard that has subscribers. Batches that wait for shards have a limit for each source, so that a flood from
-//! another server does not stop the publishers of this one.
+//! Buses pass their batches, decoded, to every shard that has subscribers. Batches that wait for shards have a limit for each
+//! source.
 
 use crate::{
     budgets::ClientMemory,
-    limits::{COPIED_MESSAGE_BYTES, PUBLISHED_BATCH_MESSAGES, PUBLISHED_BYTES},
+    limits::{COPIED_MESSAGE_BYTES, PUBLISHED_BYTES},
     sync::Mutex,
-    threads::{BatchSource, Mailboxes, MessageBatch, Publishers, ShardMessage},
+    threads::{BatchSource, BusWaiter, Mailboxes, MessageBatch, Publishers, ShardMessage},
 };
 use bytes::Bytes;
 use clockwise_commands::{Publication, Topic};
-use clockwise_core::{
-    base::{small_map::SmallMap, varint::Reader},
-    records::key::Namespace,
-};
-use clockwise_pubsub::retransmit::BatchNumber;
+use clockwise_core::{base::small_map::SmallMap, records::key::Namespace};
+use clockwise_pubsub::Bus;
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     ops::Bound::{Excluded, Unbounded},
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU16, AtomicUsize, Ordering::SeqCst},
     },
-    time::Instant,
 };
 
 const _: () = assert!(crate::limits::SHARDS <= u16::BITS as usize);
@@ -33,26 +28,22 @@ const _: () = assert!(crate::limits::SHARDS <= u16::BITS as usize);
 /// The memory of a batch that waits for a sequencer, besides its messages.
 const HELD_BATCH_BYTES: usize = 256;
 
-/// The first byte of a message between servers: a batch of published messages, ...
-pub(crate) const BATCH: u8 = 0;
-/// ... a question of `PUBSUB`, ...
+/// The first byte of a message between servers: a question of `PUBSUB`, ...
 pub(crate) const QUESTION: u8 = 1;
 /// ... or its answer.
 pub(crate) const ANSWER: u8 = 2;
-/// The id and the slot of a namespace follow, and then a batch, a question or a script of that namespace.
+/// The id and the slot of a namespace follow, and then a frame, a question or a script of that namespace.
 const NAMESPACE: u8 = 3;
 /// The source of a script follows.
 pub(crate) const SCRIPT: u8 = 4;
 /// What a Sentinel tells the others.
 pub(crate) const ANNOUNCEMENT: u8 = 5;
-/// A frame for the bus of a namespace.
+/// A frame for the bus of a keyspace.
 pub(crate) const BUS: u8 = 6;
 /// A number follows, and a call about the scripts or clients of a namespace, ...
 pub(crate) const CALL: u8 = 7;
 /// ... or the reply to that call.
 pub(crate) const REPLY: u8 = 8;
-/// A heartbeat, a NAK or a skip for batches.
-pub(crate) const CONTROL: u8 = 9;
 
 /// A message between servers for the keyspace to which it belongs.
 pub(crate) fn with_namespace(namespace: Option<Namespace>, message: &[u8]) -> Vec<u8> {
@@ -68,30 +59,8 @@ pub(crate) fn split_namespace(bytes: &[u8]) -> Option<(Option<Namespace>, &[u8])
     Some((Some(Namespace::new(u32::from_le_bytes(id), u16::from_le_bytes([low, high]))?), message))
 }
 
-/// What a batch has before its messages.
-pub(crate) fn batch_head(batch: BatchNumber) -> Vec<u8> {
-    [&[BATCH][..], &batch.stream.to_le_bytes(), &batch.number.to_le_bytes()].concat()
-}
-
-/// The reverse of [`batch_head`].
-pub(crate) fn batch_number(batch: &[u8]) -> Option<BatchNumber> {
-    let (stream, rest) = batch.strip_prefix(&[BATCH])?.split_first_chunk()?;
-    Some(BatchNumber {
-        stream: u64::from_le_bytes(*stream),
-        number: u64::from_le_bytes(*rest.first_chunk()?),
-    })
-}
-
-/// `None`: the bytes are malformed.
-fn decode(bytes: Bytes) -> Option<(BatchNumber, Vec<Publication>)> {
-    let number = batch_number(&bytes)?;
-    let mut input = Reader::new(bytes.slice(1 + 2 * size_of::<u64>()..));
-    let mut messages = Vec::new();
-    while input.remaining() > 0 && messages.len() < PUBLISHED_BATCH_MESSAGES {
-        messages.push(Publication::decode(&mut input)?);
-    }
-    input.end().ok().map(|()| (number, messages))
-}
+/// The shard of a bus runs it. Scripts at other shards read that of the sharded keyspace.
+pub(crate) type SharedBus = Arc<Mutex<Bus<BusWaiter>>>;
 
 /// For each [`Topic`], the number of subscribers by name.
 type SubscribedNames = [BTreeMap<Bytes, usize>; 3];
@@ -104,17 +73,14 @@ pub(crate) struct PubSub {
     listening: AtomicU16,
     /// The memory of the batches that wait for shards, in bytes, for each [`BatchSource`].
     waiting_bytes: [AtomicUsize; 3],
-    /// Since when the sharded keyspace has subscribers.
-    listening_since: Mutex<Option<Instant>>,
+    /// The bus of the sharded keyspace, from its first use on.
+    pub(crate) sharded_bus: Arc<OnceLock<SharedBus>>,
 }
 
 impl PubSub {
     pub(crate) fn add_subscriber(&self, namespace: Option<Namespace>, topic: Topic, name: &Bytes) {
         *self.names.lock().entry(namespace).or_default()[topic as usize].entry(name.clone()).or_default() +=
             1;
-        if namespace.is_none() {
-            self.listening_since.lock().get_or_insert_with(Instant::now);
-        }
     }
 
     pub(crate) fn remove_subscriber(&self, namespace: Option<Namespace>, topic: Topic, name: Bytes) {
@@ -129,9 +95,6 @@ impl PubSub {
         }
         if names.iter().all(BTreeMap::is_empty) {
             all.remove(&namespace);
-            if namespace.is_none() {
-                *self.listening_since.lock() = None;
-            }
         }
     }
 
@@ -190,16 +153,6 @@ impl PubSub {
     pub(crate) fn is_backlogged(&self) -> bool {
         self.waiting_bytes[BatchSource::Bus as usize].load(SeqCst) >= PUBLISHED_BYTES / 2
     }
-
-    /// Whether there is room for a batch that another server has sent to all.
-    pub(crate) fn takes_foreign(&self) -> bool {
-        self.waiting_bytes[BatchSource::OtherServer as usize].load(SeqCst) < PUBLISHED_BYTES
-    }
-
-    /// For how long the sharded keyspace has had subscribers at this server.
-    pub(crate) fn listening_ms(&self) -> Option<u64> {
-        self.listening_since.lock().map(|it| it.elapsed().as_millis() as u64)
-    }
 }
 
 /// Passes batches to the shards with subscribers.
@@ -210,38 +163,24 @@ pub(crate) struct FanOut<'a> {
 }
 
 impl FanOut<'_> {
-    /// Passes a batch of this server to the shards with subscribers. Its publishers get it back in any case.
-    pub(crate) fn post_own(&self, bytes: Bytes, publishers: Publishers) {
-        let length = bytes.len();
-        let (namespace, batch) = split_namespace(&bytes).expect("this shard has encoded the batch");
-        let (_, messages) = decode(bytes.slice_ref(batch)).expect("this shard has encoded the batch");
-        self.post(namespace, messages, length, BatchSource::OwnClient, Some(publishers));
-    }
-
     /// Answers publishers once the shards have delivered all earlier batches.
     pub(crate) fn answer(&self, publishers: Publishers) {
         self.post(None, Vec::new(), 0, BatchSource::OwnClient, Some(publishers));
     }
 
-    pub(crate) fn post_ordered(&self, namespace: Namespace, messages: Vec<Publication>, bytes: usize) {
-        self.post(Some(namespace), messages, bytes, BatchSource::Bus, None);
+    pub(crate) fn post_ordered(
+        &self,
+        namespace: Option<Namespace>,
+        messages: Vec<Publication>,
+        bytes: usize,
+    ) {
+        self.post(namespace, messages, bytes, BatchSource::Bus, None);
     }
 
     /// Passes messages of the server itself to its own subscribers.
     pub(crate) fn post_events(&self, namespace: Option<Namespace>, messages: Vec<Publication>) {
         let bytes = messages.iter().map(Publication::encoded_bytes).sum();
-        self.post(namespace, messages, bytes, BatchSource::OtherServer, None);
-    }
-
-    /// Passes a batch of another server to the shards with subscribers. False: the batch is malformed.
-    pub(crate) fn post_foreign(&self, namespace: Option<Namespace>, bytes: &[u8]) -> bool {
-        if self.pubsub.listening.load(SeqCst) == 0 {
-            return true;
-        }
-        // A copy, because a small batch would keep the whole buffer of its link in memory.
-        let Some((_, messages)) = decode(Bytes::copy_from_slice(bytes)) else { return false };
-        self.post(namespace, messages, bytes.len(), BatchSource::OtherServer, None);
-        true
+        self.post(namespace, messages, bytes, BatchSource::Sentinel, None);
     }
 
     fn post(
@@ -256,7 +195,6 @@ impl FanOut<'_> {
             long.message = self.client_memory.accounts.open(namespace).attach(long.message.clone());
         }
         let listening = self.pubsub.listening.load(SeqCst);
-        let messages: Vec<_> = messages.into_iter().map(|message| (message, AtomicUsize::new(0))).collect();
         let memory_bytes =
             bytes + size_of_val(&messages[..]) + size_of::<MessageBatch>() + size_of::<ShardMessage>();
         self.pubsub.waiting_bytes[source as usize].fetch_add(memory_bytes, SeqCst);
@@ -287,8 +225,6 @@ impl FanOut<'_> {
 mod tests {
     use super::*;
 
-    const GOLDEN: &[u8] = b"\x00\x07\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x00\x02ch\x03one\x01\x01s\x00";
-
     #[test]
     fn messages_of_a_namespace_keep_their_bytes() {
         let (namespace, bytes) = (Namespace::new(0x0102_0304, 0x0506), b"\x03\x04\x03\x02\x01\x06\x05\x04x");
@@ -296,23 +232,5 @@ mod tests {
         assert_eq!(split_namespace(bytes), Some((namespace, &bytes[7..])));
         assert!((1..7).all(|length| split_namespace(&bytes[..length]).is_none()));
         assert_eq!(split_namespace(b"\x03\0\0\0\0\0\0\0"), None);
-    }
-
-    #[test]
-    fn a_batch_has_golden_bytes_and_malformed_ones_are_refused() {
-        let number = BatchNumber { stream: 7, number: 2 };
-        let messages = vec![
-            Publication { is_sharded: false, channel: "ch".into(), message: "one".into() },
-            Publication { is_sharded: true, channel: "s".into(), message: "".into() },
-        ];
-        let mut bytes = batch_head(number);
-        messages.iter().for_each(|message| message.encode(&mut bytes));
-        assert_eq!(bytes, GOLDEN);
-        assert_eq!(decode(bytes.into()), Some((number, messages)));
-        let whole = (0..GOLDEN.len()).filter(|end| decode(Bytes::from_static(&GOLDEN[..*end])).is_some());
-        assert_eq!(whole.collect::<Vec<_>>(), [17, 25], "only between two messages");
-        assert_eq!(decode([&GOLDEN[..17], b"\x02\0\0"].concat().into()), None);
-        let too_many = [&GOLDEN[..17], &[0; 3 * (PUBLISHED_BATCH_MESSAGES + 1)]].concat();
-        assert_eq!(decode(too_many.into()), None);
     }
 }

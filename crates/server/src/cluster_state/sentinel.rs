@@ -22,10 +22,10 @@ pub(crate) fn event_namespace() -> Option<Namespace> {
     Namespace::new(u32::MAX, 0)
 }
 
-/// The namespace whose bus carries the messages of a keyspace. Events need none: each Sentinel makes its own, and must
+/// Whether a bus carries the messages of a keyspace. Events need none: each Sentinel makes its own, and must
 /// deliver them while other servers fail.
-pub(crate) fn bus_namespace(keyspace: Option<Namespace>) -> Option<Namespace> {
-    if keyspace == event_namespace() { None } else { keyspace }
+pub(crate) fn has_bus(keyspace: Option<Namespace>) -> bool {
+    keyspace != event_namespace()
 }
 
 /// A port of a server, as clients reach it.

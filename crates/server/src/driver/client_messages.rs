@@ -2,38 +2,25 @@
 
 use super::{
     Driver,
-    buses::{BusHost, BusInput},
+    buses::{BusHost, BusInput, slot_of},
 };
 use crate::{
-    client_state::pubsub::{ANNOUNCEMENT, BATCH, BUS, CALL, CONTROL, REPLY, SCRIPT, split_namespace},
+    client_state::pubsub::{ANNOUNCEMENT, BUS, CALL, REPLY, SCRIPT, split_namespace},
     threads::{BusRequest, Publishers, ShardMessage},
 };
 use bytes::Bytes;
 use clockwise_core::{
     base::{ids::MemberNumber, varint::Reader},
+    changes::change::Subscriptions,
     records::{key::Namespace, slot::Slot},
 };
-use clockwise_pubsub::retransmit::Control;
 
 impl Driver {
     /// Takes a message of another server. False: the message is dropped.
     pub(super) fn on_client_message(&mut self, from: MemberNumber, cell: Slot, bytes: Bytes) -> bool {
-        let (shared, now_ms) = (&self.shared, self.reading.now.mono_ms);
+        let shared = &self.shared;
         match split_namespace(&bytes) {
-            Some((namespace, batch @ [BATCH, ..])) => {
-                let resends = namespace.is_none() && self.has_buses();
-                return self.broadcast.accept((from, cell), batch, resends, shared, now_ms)
-                    && shared.fan_out().post_foreign(namespace, batch);
-            }
-            Some((None, [CONTROL, control @ ..])) => {
-                let Some(control) = Control::decode(Reader::new(bytes.slice_ref(control))) else {
-                    return false;
-                };
-                for answer in self.broadcast.on_control((from, cell), control, shared, now_ms) {
-                    self.send_pubsub(&[from], cell, answer);
-                }
-            }
-            Some((Some(namespace), [BUS, frame @ ..])) => {
+            Some((namespace, [BUS, frame @ ..])) => {
                 self.buses.push(namespace, BusInput::Frame(from, bytes.slice_ref(frame)))
             }
             Some((namespace, [CALL, call @ ..])) => {
@@ -54,9 +41,9 @@ impl Driver {
         true
     }
 
-    /// Whether the messages of namespaces go through their buses.
-    pub(crate) fn has_buses(&self) -> bool {
-        self.buses.is_enabled(&self.shared)
+    /// How many subscriptions a message would meet, as far as this shard knows.
+    pub(crate) fn subscriptions(&self) -> &dyn Subscriptions {
+        &*self.buses.table
     }
 
     /// Sends encoded messages of this shard's clients to their subscribers.
@@ -66,21 +53,13 @@ impl Driver {
         messages: Vec<u8>,
         publishers: Publishers,
     ) {
-        if let Some(namespace) = namespace
-            && self.has_buses()
-        {
-            self.shared.pubsub.hold(messages.len());
-            return self.ask_bus(namespace, BusRequest::Publish(messages.into(), publishers));
-        }
-        let batch = self.broadcast.push(namespace, &messages, self.reading.now.mono_ms);
-        // Also to the peers that are silent for a moment: a link keeps a limited amount for them.
-        self.send_pubsub(&self.linked_peers(), self.own_cell(), batch.clone());
-        self.shared.fan_out().post_own(batch, publishers);
+        self.shared.pubsub.hold(messages.len());
+        self.ask_bus(namespace, BusRequest::Publish(messages.into(), publishers));
     }
 
-    /// Passes a request to the bus of a namespace. The requests of one shard keep their order.
-    pub(crate) fn ask_bus(&mut self, namespace: Namespace, request: BusRequest) {
-        match self.owner_of(namespace.into()) {
+    /// Passes a request to the bus of a keyspace. The requests of one shard keep their order.
+    pub(crate) fn ask_bus(&mut self, namespace: Option<Namespace>, request: BusRequest) {
+        match self.owner_of(slot_of(namespace)) {
             shard if shard == self.id => self.buses.push(namespace, BusInput::Request(request)),
             shard => {
                 self.outgoing[usize::from(shard)].answers.push(ShardMessage::Bus(namespace, request.into()))

@@ -124,7 +124,7 @@ impl Driver {
                     continue;
                 }
                 Action::Publish(namespace, messages) => {
-                    self.buses.push(namespace, super::buses::BusInput::Decided(messages));
+                    self.buses.push(Some(namespace), super::buses::BusInput::Decided(messages));
                     continue;
                 }
                 Action::Ready(epoch) => {

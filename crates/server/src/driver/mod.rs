@@ -6,7 +6,6 @@
 
 mod admission;
 mod arena;
-mod broadcast;
 mod buses;
 mod client_messages;
 mod effects;
@@ -103,7 +102,6 @@ pub(crate) struct Driver {
     sampler: Sampler,
     namespaces: namespaces::ShardNamespaces,
     report_pages: key_reports::ReportPages,
-    broadcast: broadcast::Broadcast,
     buses: buses::Buses,
     calls: server_calls::OpenCalls,
 }
@@ -134,8 +132,7 @@ impl Driver {
             sampler: shared.hot_keys.sampler(id, getrandom::u64().unwrap_or(1)),
             namespaces: Default::default(),
             report_pages: Default::default(),
-            broadcast: broadcast::Broadcast::new(shared.shards),
-            buses: Default::default(),
+            buses: buses::Buses::new(&shared),
             calls: Default::default(),
             shared,
         }
@@ -219,11 +216,6 @@ impl Driver {
         }
         self.buses.on_tick(&self.shared, self.stopping, self.reading.now.mono_ms);
         self.poll_buses();
-        if let Some(heartbeat) = self.broadcast.on_tick(&self.shared, self.reading.now.mono_ms)
-            && self.has_buses()
-        {
-            self.send_pubsub(&self.linked_peers(), self.own_cell(), heartbeat);
-        }
     }
 
     /// Accepts nothing new from now on. Requests in flight may end.

@@ -187,7 +187,6 @@ impl Driver {
             core.on_link(peer, state, self.reading.now, &mut self.store, &mut self.outbox);
             if state == LinkState::Up {
                 self.buses.on_link_up(peer);
-                self.broadcast.sent.on_link_up(self.reading.now.mono_ms);
             }
             if self.id == 0 && state == LinkState::Up {
                 self.shared.policy.on_peer(peer, None);

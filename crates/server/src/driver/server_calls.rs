@@ -77,10 +77,7 @@ impl Driver {
         number: u64,
         call: &ServerCall,
     ) -> usize {
-        let (peers, mut message) = (
-            if self.has_buses() { self.live_peers() } else { Vec::new() },
-            with_namespace(namespace, &[CALL]),
-        );
+        let (peers, mut message) = (self.live_peers(), with_namespace(namespace, &[CALL]));
         put_u64(&mut message, number);
         call.encode(&mut message);
         if message.len() > PUBSUB_MESSAGE_BYTES {

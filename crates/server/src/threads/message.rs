@@ -120,7 +120,7 @@ pub(crate) enum ShardMessage {
     /// The other servers have answered the call for which a connection's command waits.
     CallEnded(ConnectionId),
     /// For the bus of a namespace.
-    Bus(Namespace, Box<BusRequest>),
+    Bus(Option<Namespace>, Box<BusRequest>),
     /// The answer to [`BusRequest::Sync`].
     SubscriptionsKnown(ConnectionId),
     /// The subscribers of this namespace may have missed messages.

@@ -25,5 +25,5 @@ pub(crate) use message::{
     ClientListQuery, CountTargets, ExternalRequest, Handover, Lines, ListReceiver, LogMessage, Port, Purpose,
     RunEnd, ShardMessage, WorkedRun,
 };
-pub(crate) use published::{BatchSource, BusRequest, MessageBatch, Publishers};
+pub(crate) use published::{BatchSource, BusRequest, BusWaiter, MessageBatch, Publishers};
 pub(crate) use reply_place::{ConnectionId, Seq};

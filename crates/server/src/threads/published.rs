@@ -12,14 +12,14 @@ pub(crate) struct Publishers {
     pub(crate) shard: u16,
     /// The index of the message, and the place of the reply.
     pub(crate) places: Vec<(usize, ConnectionId, Seq)>,
-    /// The receivers of each message, if a sequencer has counted them.
+    /// The receivers of each message.
     pub(crate) counts: Vec<u32>,
 }
 
 /// Each has its own limit on the batches that wait for shards.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum BatchSource {
-    OtherServer,
+    Sentinel,
     OwnClient,
     Bus,
 }
@@ -29,19 +29,28 @@ pub(crate) enum BatchSource {
 pub(crate) struct MessageBatch {
     /// Whose channels the messages name.
     pub(crate) namespace: Option<Namespace>,
-    /// Each with the number of subscriptions that it has reached.
-    pub(crate) messages: Vec<(Publication, AtomicUsize)>,
-    /// `None`: the batch comes from another server.
+    pub(crate) messages: Vec<Publication>,
+    /// They are answered when all shards have delivered the batches before this one.
     pub(crate) publishers: Option<Publishers>,
     pub(crate) shards_left: AtomicUsize,
     pub(crate) memory_bytes: usize,
     pub(crate) source: BatchSource,
 }
 
-/// What clients ask of the bus of their namespace, which is at the shard of its slot.
+/// Who waits for a bus.
+#[derive(Debug)]
+pub(crate) enum BusWaiter {
+    /// With the size of the batch.
+    Publishers(usize, Option<Publishers>),
+    Subscriber(u16, ConnectionId),
+}
+
+/// What clients ask of the bus of their keyspace, which is at one shard.
 #[derive(Debug)]
 pub(crate) enum BusRequest {
     Publish(Bytes, Publishers),
+    /// Messages of a script or transaction are lost.
+    Gap,
     /// So many subscriptions have been added.
     Interest(Topic, Bytes, i32),
     /// A connection waits until other servers know its changes.

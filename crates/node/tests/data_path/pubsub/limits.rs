@@ -46,10 +46,13 @@ fn slow_patterns_close_only_their_subscriber_and_many_patterns_cost_nothing() {
     assert!(client_bytes(&mut publisher) > 5_000 * 400, "subscriptions count as client memory");
     let mut plain = subscriber(&cluster, 0, "PSUBSCRIBE a*");
     let channel = format!("a7:{}b", "a".repeat(4_000));
-    assert_eq!(publisher.text(&format!("PUBLISH {channel} m")), "2");
+    // Counting has a limit of steps too.
+    assert_eq!(publisher.text(&format!("PUBLISH {channel} m")), "1");
     assert_eq!(slow.try_reply(), None);
     assert_eq!(next(&mut many), format!("pmessage a7:*a*b {channel} m"));
     assert_eq!(next(&mut plain), format!("pmessage a* {channel} m"));
+    wait_until("the slow patterns end", || publisher.text("PUBSUB NUMPAT") == "5001");
+    assert_eq!(publisher.text(&format!("PUBLISH {channel} m")), "2");
     drop(many);
     wait_until("the subscriptions end", || publisher.text("PUBSUB NUMPAT") == "1");
     assert!(
@@ -68,7 +71,6 @@ fn a_command_with_many_names_lets_others_in_and_ends_at_the_limit() {
         some.iter().for_each(|_| drop(greedy.reply()));
     }
     greedy.send(&[format!("SUBSCRIBE {}", last.join(" "))]);
-    // The confirmations begin to arrive while the command runs.
     assert!(next(&mut greedy).ends_with(" 9001"));
     assert_eq!(other.text("PING"), "PONG");
     let confirmed =

@@ -82,7 +82,7 @@ fn every_subscriber_gets_each_message_once_and_in_the_order_of_its_publisher() {
         client.send(&(0..MESSAGES).map(line).collect::<Vec<_>>());
     }
     for client in &mut publishers {
-        (0..MESSAGES).for_each(|_| assert_eq!(next(client), "3", "the subscribers of this server"));
+        (0..MESSAGES).for_each(|_| assert_eq!(next(client), "9", "the subscribers of all servers"));
     }
     for client in &mut subscribers {
         let mut expected = [0; 6];
@@ -113,7 +113,7 @@ fn a_message_follows_the_writes_before_it_and_the_plain_port_counts_all_servers(
         assert_eq!(next(&mut waiter), format!("message done {round}"));
         assert_eq!(reader.text("GET result"), round.to_string());
         let last = lines.iter().map(|_| next(&mut worker)).last().unwrap();
-        assert_eq!(last, ["0", "OK 0", "0 OK 1"][round % 3]);
+        assert_eq!(last, ["1", "OK 1", "1 OK 1"][round % 3]);
     }
 
     let commands = [

@@ -32,7 +32,7 @@ fn a_script_publishes_once_after_its_writes_whoever_proposes_it() {
     let eval = format!("EVALSHA {digest} 1 t:");
     converse(&mut client, &["MULTI", &eval, &eval, "EXEC"], &["OK", "QUEUED", "QUEUED", "1 2"]);
     let mixed = ["WATCH t:", "MULTI", &eval, "PUBLISH c between", &eval, "EXEC"];
-    converse(&mut client, &mixed, &["OK", "OK", "QUEUED", "QUEUED", "QUEUED", "3 0 4"]);
+    converse(&mut client, &mixed, &["OK", "OK", "QUEUED", "QUEUED", "QUEUED", "3 1 4"]);
     converse(
         &mut client,
         &["WATCH t:", "INCR t:", "MULTI", &eval, "EXEC"],
@@ -42,7 +42,11 @@ fn a_script_publishes_once_after_its_writes_whoever_proposes_it() {
     let mut run = |command: &str, script: &str, keys: &[&[u8]]| {
         text(&client.call(&[&[command.as_bytes(), script.as_bytes()], keys].concat()))
     };
-    assert_eq!(run("EVAL", "return redis.call('publish', 'c', 'keyless')", &[b"0"]), "0");
+    assert_eq!(run("EVAL", "return redis.call('publish', 'c', 'keyless')", &[b"0"]), "1");
+    for key in ["a", "b", "c", "d"] {
+        assert_eq!(run("EVAL", "return redis.call('publish', 'c', KEYS[1])", &[b"1", key.as_bytes()]), "1");
+        assert_eq!(run("EVAL", "return redis.call('spublish', 'c', 'no')", &[b"1", key.as_bytes()]), "0");
+    }
     assert!(
         run("EVAL", "redis.call('publish', 'c', 'failed'); error('late')", &[b"1", b"k"]).contains("late")
     );
@@ -57,8 +61,10 @@ fn a_script_publishes_once_after_its_writes_whoever_proposes_it() {
     );
     let flood = "for i = 1, 34 do redis.call('spublish', 'c', string.rep('x', 500000)) end";
     assert!(run("EVAL", flood, &[b"1", b"k"]).starts_with("ERR a script may publish at most"));
-    assert_eq!(client.text("PUBLISH c end"), "0");
-    for message in ["once:1", "t:1", "t:2", "t:3", "between", "t:4", "keyless", "failed", "end"] {
+    assert_eq!(client.text("PUBLISH c end"), "1");
+    for message in
+        ["once:1", "t:1", "t:2", "t:3", "between", "t:4", "keyless", "a", "b", "c", "d", "failed", "end"]
+    {
         assert_eq!(next(&mut listener), format!("message c {message}"));
     }
 }

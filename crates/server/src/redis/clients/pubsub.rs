@@ -12,12 +12,7 @@ use clockwise_core::{
     base::ids::MemberNumber,
     records::{key::Namespace, slot::Slot},
 };
-use std::{
-    collections::BTreeSet,
-    rc::Rc,
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
-};
+use std::{collections::BTreeSet, rc::Rc, sync::Arc, time::Duration};
 use tokio::{task::yield_now, time::timeout};
 
 /// The task of a shard that delivers messages and changes subscriptions.
@@ -59,7 +54,7 @@ impl Clients {
     /// A batch has arrived in the shard's mailbox.
     pub(crate) fn on_published(&mut self, driver: &mut Driver, batch: Arc<MessageBatch>) {
         if let Some(namespace) = batch.namespace {
-            for (message, _) in batch.messages.iter().filter(|(it, _)| it.is_invalidation()) {
+            for message in batch.messages.iter().filter(|it| it.is_invalidation()) {
                 self.invalidate(driver, namespace, &message.message);
             }
         }
@@ -101,16 +96,15 @@ impl Clients {
     pub(crate) fn on_delivered(&mut self, driver: &mut Driver, batch: &MessageBatch) {
         let Some(publishers) = &batch.publishers else { return };
         for &(index, connection, seq) in &publishers.places {
-            let counted = publishers.counts.get(index).map_or(0, |count| *count as usize);
-            let receivers = batch.messages.get(index).map_or(counted, |(_, reached)| reached.load(Relaxed));
+            let receivers = publishers.counts.get(index).copied().unwrap_or(0);
             self.with(driver, connection, |handler| {
                 handler.client.publishing -= 1;
-                handler.finish_with(seq, Counted::DoneWithTime, |writer| writer.integer(receivers as i64));
+                handler.finish_with(seq, Counted::DoneWithTime, |writer| writer.integer(receivers.into()));
             });
         }
     }
 
-    /// Finishes a command that has changed subscriptions in a namespace.
+    /// Finishes a command that has changed subscriptions.
     pub(crate) fn on_subscriptions_known(&mut self, driver: &mut Driver, connection: ConnectionId) {
         self.with(driver, connection, |handler| {
             if let Some((seq, reply)) = handler.pubsub(|it| it.on_synced()) {

@@ -81,6 +81,12 @@ pub(crate) fn render_replies(
                 client.cork.note_first(pending);
             }
             cx.count(pending.metric, verdict);
+            if verdict == Verdict::Unknown
+                && matches!(pending.metric, Metric::Eval | Metric::Exec)
+                && client.results_carry_messages()
+            {
+                queues.pubsub.outgoing.push_gap(driver);
+            }
             ended.push((pending.metric, pending.started_us));
             note_if_slow(pending, client, &cx);
         }

@@ -118,6 +118,8 @@ pub(crate) struct Connection {
     pub(crate) subscriber: Option<Box<Subscriber>>,
     /// How many places in `replies` are those of unanswered `PUBLISH` commands.
     pub(crate) publishing: usize,
+    /// It has sent a script or a transaction that may publish.
+    pub(crate) has_atomic_messages: std::cell::Cell<bool>,
     pub(crate) call: super::pending::CallState,
     pub(crate) leading_gets: LeadingGets,
     /// The largest recent reply, in bytes: the estimate for replies of unknown size.
@@ -168,6 +170,7 @@ impl Connection {
             audited: AuditedCommands::default(),
             subscriber: None,
             publishing: 0,
+            has_atomic_messages: false.into(),
             call: Default::default(),
             leading_gets: LeadingGets::NotBegun,
             largest_reply: 0,
@@ -383,6 +386,11 @@ impl Connection {
             ReplySize::Cold => self.largest_reply.max(large).max(COLD_REPLY_BYTES),
             ReplySize::Foreign => self.largest_reply.max(large).max(FOREIGN_REPLY_BYTES),
         }
+    }
+
+    /// Whether messages may be lost with the result of a script or transaction. In a namespace, the proposer sends them.
+    pub(crate) fn results_carry_messages(&self) -> bool {
+        self.has_atomic_messages.get() && self.session.database.namespace().is_none()
     }
 
     /// Whether the unsent output exceeds the hard limit, so that the connection must be closed.

@@ -52,7 +52,7 @@ fn call_for(handler: &Handler<'_>, namespace: Option<Namespace>, command: &Comma
         (!lacking.is_empty()).then_some(ServerCall::FetchScripts(lacking))
     };
     match command {
-        _ if !session.login.is_admitted() || !handler.driver.has_buses() => None,
+        _ if !session.login.is_admitted() => None,
         // Also before it is queued, because `EXEC` prepares all its scripts at once.
         Command::Eval(Eval { source: Source::Digest(digest), .. }) => fetch(std::slice::from_ref(digest)),
         Command::Server(ServerCommand::Script(ScriptCommand::Exists(digests))) => fetch(digests),

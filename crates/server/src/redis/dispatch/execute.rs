@@ -1,6 +1,7 @@
 //! Executes one command of a connection: it is answered immediately, started, or delayed until it may start.
 //!
 //! Commands start in order, and those on one slot take effect in order: a command whose lane is busy is [held].
+//! So is a push or another hand-over, until all earlier commands are done.
 //! A command that may use several keys waits for everything before it and holds back everything after it until it is done.
 //! While all commands are on one slot, their lane keeps that order.
 //! Nothing starts beyond the connection's budgets. A command that waits here holds up all later ones.
@@ -158,6 +159,7 @@ impl Handler<'_> {
             return Step::Taken;
         }
         if is_queued {
+            self.client.has_atomic_messages.update(|it| it || call.command.publishes());
             return Step::Queued(call);
         }
         if self.client.lifecycle.has_hung_up() && call.spec.has_flag(Flag::ReadOnly) {

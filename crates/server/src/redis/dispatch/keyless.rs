@@ -8,7 +8,7 @@ use crate::{
         render::ReplyKind,
         requests::{Counted, Handler},
     },
-    threads::{InstallError, ReplyTo, Seq},
+    threads::{InstallError, Port, ReplyTo, Seq},
 };
 use clockwise_commands::{PubSubCommand, Publication, Topic};
 use clockwise_core::protocol::request::Rejected;
@@ -93,7 +93,15 @@ impl Handler<'_> {
     }
 
     pub(super) fn pubsub_command(&mut self, command: PubSubCommand) {
+        // The buses of the others ignore a server that is no member.
+        let lacks_bus = self.client.port != Port::Sentinel
+            && self.driver.core().is_none_or(|core| core.record().by_node(self.driver.shared.node).is_none());
         match command {
+            PubSubCommand::Publish(_) | PubSubCommand::Subscribe(..) | PubSubCommand::Unsubscribe(..)
+                if lacks_bus =>
+            {
+                self.refuse(Rejected::NotReady)
+            }
             PubSubCommand::Publish(message) => self.publish(&message),
             PubSubCommand::ScriptResult(result) => {
                 self.client.subscriber.iter_mut().for_each(|it| it.on_script_result(&result.0));
@@ -132,15 +140,6 @@ impl Handler<'_> {
 
     /// `PUBLISH` and `SPUBLISH`.
     fn publish(&mut self, message: &Publication) {
-        // The buses of the others ignore a server that has been removed.
-        let is_ordered = self.client.session.database.namespace().is_some();
-        if self
-            .driver
-            .core()
-            .is_none_or(|core| is_ordered && core.record().by_node(self.driver.shared.node).is_none())
-        {
-            return self.refuse(Rejected::NotReady);
-        }
         let seq = self.begin(PendingWork::One(ReplyKind::Done));
         self.client.publishing += 1;
         self.queues.pubsub.outgoing.push(

@@ -17,12 +17,32 @@ use clockwise_commands::{
     Source, limits::ChangeLimits,
 };
 use clockwise_core::{
-    changes::change::{Conditions, NoKeys},
+    changes::change::{Channel, Conditions, Entry, Unavailable, View},
     protocol::message::ProtocolLevel,
     records::key::Namespace,
 };
 use clockwise_wire::{error::WireError, resp::Reply};
 use std::sync::atomic::Ordering::Relaxed;
+
+/// What a script sees at its client's server: subscriptions, but no keys.
+struct KeylessView<'a>(&'a Driver);
+
+impl View for KeylessView<'_> {
+    fn get(&self, _: &Bytes) -> Result<Option<Entry>, Unavailable> {
+        Err(Unavailable)
+    }
+
+    fn subscribers(&self, channel: &Channel) -> Result<u32, Unavailable> {
+        Ok(self.0.subscriptions().count(channel))
+    }
+}
+
+/// Whether the source or an argument names `PUBLISH` or `SPUBLISH`.
+fn may_publish(script: &Script) -> bool {
+    let names =
+        |text: &Bytes| text.windows(7).any(|it| it[2] | 0x20 == b'b' && it.eq_ignore_ascii_case(b"publish"));
+    names(&script.text) || script.args.iter().any(|it| it.len() <= 8 && names(it))
+}
 
 /// Turns script commands into read-modify-writes or replies, using the scripts that this server knows.
 pub(crate) struct ScriptRunner<'a> {
@@ -79,6 +99,7 @@ impl<'a> ScriptRunner<'a> {
             Ok(script) => script,
             Err(error) => return Command::Reply(Reply::from(&error)),
         };
+        self.client.has_atomic_messages.update(|it| it || self.namespace().is_none() && may_publish(&script));
         if has_text {
             match self.shared.admin.scripts.check(self.namespace(), &script.text) {
                 Ok(is_new) => self.share_with_others(&script.text, usize::from(is_new)),
@@ -127,7 +148,7 @@ impl<'a> ScriptRunner<'a> {
         let allows_batches = may_use_keys && self.shared.allows_batches();
         let state =
             ScriptState::without_slot(script, Conditions { allows_batches, ..Conditions::at(self.wall_ms) });
-        match clockwise_script::run(script, &state, &NoKeys) {
+        match clockwise_script::run(script, &state, &KeylessView(self.driver)) {
             Ok((result, _)) => Ok(result),
             Err(ScriptEnd::Error(text)) => Ok(ChangeResult::error(text)),
             Err(ScriptEnd::Fault(fault)) => Ok(ChangeResult::error(fault.text())),
@@ -148,7 +169,7 @@ impl<'a> ScriptRunner<'a> {
             return None;
         }
         let state = ScriptState::without_slot(script, Conditions::at(self.wall_ms)).without_counts();
-        clockwise_script::run(script, &state, &NoKeys).ok().map(|(result, _)| result)
+        clockwise_script::run(script, &state, &KeylessView(self.driver)).ok().map(|(result, _)| result)
     }
 
     /// Sends a script to the other servers this many times.

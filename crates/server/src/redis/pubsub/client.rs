@@ -156,8 +156,9 @@ impl PubSubClient<'_> {
         if let Some(subscriber) = self.subscriber.as_ref().filter(|it| it.is_confirmed) {
             self.driver.metrics.pubsub.gaps.one();
             // A listener is told to drop its cache. With a new connection it would lose the id to which others redirect.
-            let is_listener = subscriber.subscriptions.all(|_, name| name == INVALIDATION_CHANNEL);
-            if self.driver.shared.settings.closes_when_cut_off() && !is_listener {
+            let is_listener = self.namespace().is_some()
+                && subscriber.subscriptions.all(|_, name| name == INVALIDATION_CHANNEL);
+            if !is_listener {
                 self.close("it may have missed messages");
             }
         }

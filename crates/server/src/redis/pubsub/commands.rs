@@ -8,7 +8,7 @@ use super::{
     time_slice::TimeSlice,
 };
 use crate::{
-    cluster_state::sentinel::bus_namespace,
+    cluster_state::sentinel::has_bus,
     limits::SUBSCRIPTIONS_SHARE,
     threads::{BusRequest, Port, Seq},
 };
@@ -51,7 +51,7 @@ impl PubSubClient<'_> {
         let user = self.session.login.user();
         let subscriber = self.subscriber.get_or_insert_with(|| Box::new(Subscriber::new(Arc::clone(user))));
         subscriber.is_subscribing = matches!(task, CommandTask::Subscribe(..) | CommandTask::Track)
-            && bus_namespace(self.session.database.namespace()).is_some();
+            && has_bus(self.session.database.namespace());
         subscriber.command = Some(RunningCommand { seq, task, argument_bytes, reply: Vec::new() });
         self.shard.has_work.notify_one();
     }
@@ -70,9 +70,7 @@ impl PubSubClient<'_> {
         }
         let (namespace, subscriber) =
             (self.namespace(), self.subscriber.as_mut().expect("no step removes it"));
-        if let Some(namespace) = bus_namespace(namespace)
-            && command.query().is_none()
-        {
+        if has_bus(namespace) && command.query().is_none() {
             let (shard, connection, subscribes) =
                 (self.driver.id, self.connection, subscriber.is_subscribing);
             self.driver.ask_bus(namespace, BusRequest::Sync { shard, connection, subscribes });
@@ -92,6 +90,7 @@ impl PubSubClient<'_> {
         subscriber.tracker.iter_mut().for_each(|it| it.is_confirmed = true);
         if self.owes_replies {
             self.output.buffer().extend_from_slice(&confirmations);
+            self.effects.flush = true;
         }
         Some((command.seq, command.reply))
     }
@@ -170,8 +169,8 @@ impl PubSubClient<'_> {
         };
         // A connection that has ended with an error gets nothing after the error.
         if self.owes_replies {
-            let buffer = match (bus_namespace(self.namespace()), &mut self.subscriber) {
-                (Some(_), Some(subscriber)) => &mut subscriber.unconfirmed,
+            let buffer = match (has_bus(self.namespace()), &mut self.subscriber) {
+                (true, Some(subscriber)) => &mut subscriber.unconfirmed,
                 _ => self.output.buffer(),
             };
             let writer = &mut ReplyWriter::new(buffer, self.session.protocol);

@@ -18,7 +18,6 @@ use crate::{
 use clockwise_commands::{Publication, limits::SHORT_MESSAGE_BYTES};
 use clockwise_core::changes::events::notified_key;
 use clockwise_wire::resp::{Protocol, ReplyWriter};
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// The steps of trying a pattern, besides those of matching.
 const PATTERN_STEPS: usize = 16;
@@ -26,7 +25,7 @@ const PATTERN_STEPS: usize = 16;
 const BYTES_A_STEP: usize = 8;
 
 impl PubSubClient<'_> {
-    /// Gives the connection one copy of a message for each matching subscription, and counts them for the publisher.
+    /// Gives the connection one copy of a message for each matching subscription.
     pub(crate) fn deliver(&mut self, batch: &MessageBatch, recipient: &Recipient, slice: &mut TimeSlice) {
         // The index may still list a subscription from before the connection changed its namespace.
         if batch.namespace != self.namespace() {
@@ -34,9 +33,9 @@ impl PubSubClient<'_> {
         }
         let run = &batch.messages[recipient.run.clone()];
         if batch.namespace == event_namespace() {
-            return run.iter().for_each(|(event, _)| self.offer_event(event, recipient, slice));
+            return run.iter().for_each(|event| self.offer_event(event, recipient, slice));
         }
-        let message = &run[0].0;
+        let message = &run[0];
         // Only a user that may read a key learns its name.
         let is_hidden = |(database, key)| {
             let rights = self.session.login.keys();
@@ -55,41 +54,28 @@ impl PubSubClient<'_> {
         {
             subscriber.follows_transaction = true;
         }
-        let copies = self.offer(run, recipient, slice);
-        if batch.publishers.is_some() {
-            run.iter().for_each(|(_, receivers)| _ = receivers.fetch_add(copies, Relaxed));
-        }
+        self.offer(run, recipient, slice);
     }
 
     /// An event of the Sentinel port names only a master that the connection may learn of.
     fn offer_event(&mut self, event: &Publication, recipient: &Recipient, slice: &mut TimeSlice) {
         let message =
             event_for(&event.message, |name| self.session.login.sees_master(name, &self.driver.shared));
-        self.offer(
-            &[(Publication { message: message.into(), ..event.clone() }, AtomicUsize::new(0))],
-            recipient,
-            slice,
-        );
+        self.offer(&[Publication { message: message.into(), ..event.clone() }], recipient, slice);
     }
 
-    /// Returns the number of copies of each message.
-    fn offer(
-        &mut self,
-        run: &[(Publication, AtomicUsize)],
-        recipient: &Recipient,
-        slice: &mut TimeSlice,
-    ) -> usize {
+    fn offer(&mut self, run: &[Publication], recipient: &Recipient, slice: &mut TimeSlice) {
         let (&Recipient { interest, number, .. }, message, protocol) =
-            (recipient, &run[0].0, self.session.protocol);
+            (recipient, &run[0], self.session.protocol);
         let (defers, unsent_bytes) = (self.defers_messages(), self.output.waiting());
         if self.lifecycle.is_closing() {
-            return 0;
+            return;
         }
-        let Some(subscriber) = self.subscriber.as_mut() else { return 0 };
+        let Some(subscriber) = self.subscriber.as_mut() else { return };
         if unsent_bytes + subscriber.deferred.len() > SUBSCRIBER_OUTPUT_BYTES {
             self.driver.metrics.slow_clients.one();
             self.close("it does not read its messages");
-            return 0;
+            return;
         }
         let mut send = |pattern| {
             let deferred = defers.then_some(&mut subscriber.deferred);
@@ -100,7 +86,7 @@ impl PubSubClient<'_> {
                 &mut self.shard.inbox.rendered[usize::from(protocol == Protocol::Resp3)];
             if std::mem::replace(rendered_number, number) != number {
                 rendered.clear();
-                run.iter().for_each(|(it, _)| _ = write(self.output, Some(rendered), protocol, None, it));
+                run.iter().for_each(|it| _ = write(self.output, Some(rendered), protocol, None, it));
             }
             deferred.unwrap_or(self.output.buffer()).extend_from_slice(rendered);
             rendered.len() / BYTES_A_STEP
@@ -133,14 +119,13 @@ impl PubSubClient<'_> {
         slice.spend(2 * (steps - before));
         if steps > SUBSCRIBER_STEPS {
             self.close("its patterns take too long for one message");
-            return 0;
+            return;
         }
         if copies > 0 {
             slice.spend(if self.output.dirty { 0 } else { TimeSlice::WRITE });
             self.driver.metrics.pubsub.delivered.add((copies * run.len()) as u64);
             self.effects.flush = true;
         }
-        copies
     }
 }
 

@@ -63,14 +63,14 @@ impl Inbox {
                 return Some(Recipient { connection, interest, run: self.run.clone(), number: self.number });
             }
             let batch = self.batches.front()?;
-            let (message, _) = batch.messages.get(self.run.end)?;
+            let message = batch.messages.get(self.run.end)?;
             let look_ups = index.find(batch.namespace, message, &mut self.candidates);
             slice.spend(look_ups * TimeSlice::NAME / 2 + 8 * self.candidates.len());
             // The right to a notification depends on its key.
             let may_run = !message.channel.starts_with(b"__key")
                 && self.candidates.iter().all(|it| matches!(it.1, Interest::Channel));
             let mut bytes = 0;
-            let alike = batch.messages[self.run.end..].iter().take_while(|(it, _)| {
+            let alike = batch.messages[self.run.end..].iter().take_while(|it| {
                 bytes += it.encoded_bytes();
                 may_run
                     && bytes <= RUN_BYTES

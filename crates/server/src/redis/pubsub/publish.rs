@@ -6,7 +6,7 @@
 use crate::{
     driver::Driver,
     limits::{PUBLISHED_BATCH_BYTES, PUBLISHED_BATCH_MESSAGES, PUBLISHED_BYTES, PUBLISHERS_WAIT_BYTES},
-    threads::{ConnectionId, Publishers, Seq},
+    threads::{BusRequest, ConnectionId, Publishers, Seq},
 };
 use clockwise_commands::Publication;
 use clockwise_core::records::key::{Database, Namespace};
@@ -16,6 +16,8 @@ use clockwise_core::records::key::{Database, Namespace};
 pub(crate) struct PublishQueue {
     batches: Vec<OpenBatch>,
     bytes: usize,
+    /// Messages of the sharded keyspace are lost.
+    has_gap: bool,
 }
 
 struct OpenBatch {
@@ -54,13 +56,15 @@ impl PublishQueue {
         driver.metrics.pubsub.published.one();
     }
 
-    /// Queues the messages of a script. The script has run and cannot wait, so they are dropped if the queues are full.
+    /// Queues the messages of a script. The script has run and cannot wait, so they become a gap if the queues are full.
     #[inline]
     pub(crate) fn push_all(&mut self, driver: &Driver, database: Database, messages: &[Publication]) {
-        // With a bus, only a script that has waited for room gets here.
-        let may_drop = || database.namespace().is_none() || !driver.has_buses();
-        if !messages.is_empty() && self.waiting_bytes(driver) >= PUBLISHED_BYTES && may_drop() {
-            return driver.metrics.pubsub.dropped.one();
+        // In a namespace, only a script that has waited for room gets here.
+        if !messages.is_empty()
+            && database.namespace().is_none()
+            && self.waiting_bytes(driver) >= PUBLISHED_BYTES
+        {
+            return self.push_gap(driver);
         }
         let is_key_report =
             |message: &Publication| database.namespace().is_some() && message.is_invalidation();
@@ -68,6 +72,13 @@ impl PublishQueue {
             .iter()
             .filter(|it| !is_key_report(it))
             .for_each(|message| self.push(driver, database, message, None));
+    }
+
+    /// Tells all subscribers of the sharded keyspace that messages may be lost.
+    #[cold]
+    pub(crate) fn push_gap(&mut self, driver: &Driver) {
+        driver.metrics.pubsub.dropped.one();
+        self.has_gap = true;
     }
 
     /// Whether publishers must wait until the shards have delivered what is queued.
@@ -78,7 +89,7 @@ impl PublishQueue {
     /// Passes the queued messages to the other servers, and to the shards of this one.
     #[inline]
     pub(crate) fn send(&mut self, driver: &mut Driver) {
-        if !self.batches.is_empty() {
+        if !self.batches.is_empty() || self.has_gap {
             self.send_batches(driver);
         }
     }
@@ -86,6 +97,10 @@ impl PublishQueue {
     #[inline(never)]
     fn send_batches(&mut self, driver: &mut Driver) {
         self.bytes = 0;
+        // First, so that no subscriber gets a later message than a lost one.
+        if std::mem::take(&mut self.has_gap) {
+            driver.ask_bus(None, BusRequest::Gap);
+        }
         for OpenBatch { namespace, encoded, places, .. } in std::mem::take(&mut self.batches) {
             driver.publish(namespace, encoded, Publishers { shard: driver.id, places, counts: Vec::new() });
         }

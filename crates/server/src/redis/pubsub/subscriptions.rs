@@ -4,7 +4,7 @@
 //! whose prefix begins its channel, however many others there are.
 
 use crate::{
-    cluster_state::sentinel::bus_namespace,
+    cluster_state::sentinel::has_bus,
     driver::Driver,
     threads::{BusRequest, ConnectionId},
 };
@@ -154,7 +154,7 @@ impl SubscriptionIndex {
         *self.by_topic[topic as usize].entry((namespace, indexed, connection.into())).or_default() += 1;
         driver.shared.pubsub.add_subscriber(namespace, topic, &name);
         self.set_count(driver, self.count + 1);
-        if let Some(namespace) = bus_namespace(namespace) {
+        if has_bus(namespace) {
             driver.ask_bus(namespace, BusRequest::Interest(topic, name, 1));
         }
     }
@@ -179,7 +179,7 @@ impl SubscriptionIndex {
         if *entry.get() == 0 {
             entry.remove();
         }
-        if let Some(namespace) = bus_namespace(namespace) {
+        if has_bus(namespace) {
             driver.ask_bus(namespace, BusRequest::Interest(topic, name.clone(), -1));
         }
         driver.shared.pubsub.remove_subscriber(namespace, topic, name);
@@ -191,7 +191,7 @@ impl SubscriptionIndex {
         self.trackers += by;
         self.set_count(driver, self.count);
         driver.shared.admin.namespace_clients.count_trackers(namespace, by);
-        driver.ask_bus(namespace, BusRequest::Interest(Topic::ShardChannel, INVALIDATIONS.into(), by));
+        driver.ask_bus(Some(namespace), BusRequest::Interest(Topic::ShardChannel, INVALIDATIONS.into(), by));
     }
 
     fn set_count(&mut self, driver: &Driver, count: u64) {

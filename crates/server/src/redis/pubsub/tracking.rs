@@ -49,11 +49,6 @@ impl PubSubClient<'_> {
         let namespace = self.namespace().ok_or(
             "ERR CLIENT TRACKING is not supported: clients are not told when a key changes. Use a namespace",
         )?;
-        if !self.driver.has_buses() {
-            return Err(
-                "ERR CLIENT TRACKING is not supported until the upgrade of all servers is finished".into()
-            );
-        }
         // The reads of the transaction have run already.
         if self.is_executing {
             return Err("ERR CLIENT TRACKING cannot be switched on inside MULTI".into());

@@ -243,6 +243,15 @@ impl Handler<'_> {
         }
     }
 
+    /// The results of the commands in progress will be dropped, with any messages in them.
+    pub(crate) fn abandon_messages(&mut self) {
+        let client = &*self.client;
+        if client.results_carry_messages() && !client.replies.is_empty() && client.blocking_pop().is_none() {
+            self.queues.pubsub.outgoing.push_gap(self.driver);
+            self.driver.flush_later();
+        }
+    }
+
     /// Closes the connection if the server is cut off from its keyspace.
     pub(crate) fn close_if_cut_off(&mut self) {
         if ClosedKeyspaces::now(&self.driver.shared).is_some_and(|closed| closed.include(self.client)) {
@@ -269,6 +278,7 @@ impl Handler<'_> {
             self.client.output.write();
             return self.disconnect();
         }
+        self.abandon_messages();
         self.client.end();
         self.driver.shared.client_memory.gathered(self.client.id);
         ReplyWriter::new(self.client.output.buffer(), self.client.session.protocol).error(text);

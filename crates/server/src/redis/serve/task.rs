@@ -145,6 +145,7 @@ impl ConnectionTask {
             self.begin();
         }
         self.with(|handler| shared.admin.connections.remove(handler.client.id));
+        self.with(|handler| handler.abandon_messages());
         self.with(blocking::abandon);
         self.with(|handler| handler.pubsub(|it| it.leave()));
         input.forget();

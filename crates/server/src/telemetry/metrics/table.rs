@@ -157,7 +157,7 @@ numbers! {
         "pubsub_closed_clients" counters.pubsub.closed.get()
             => counter("pubsub_closed_clients", "Subscribers disconnected because they did not read, had too slow patterns, lost a right, or may have missed messages");
         "pubsub_gaps" counters.pubsub.gaps.get()
-            => counter("pubsub_gaps", "Times that a subscriber in a namespace may have missed messages");
+            => counter("pubsub_gaps", "Times that a subscriber may have missed messages");
         "io_uring_reads" counters.ring_reads.get()
             => counter("io_uring_reads", "Lookups on disk that io_uring has served without a thread");
         "paused_ms" counters.paused_ms.get()
