@@ -115,6 +115,6 @@ fn messages_need_no_majority() {
     let (mut cluster, mut clients) = four_servers(&[]);
     let mut subscriber = subscribe(&cluster, 0, "SUBSCRIBE c");
     (1..4).for_each(|server| cluster.kill(server));
-    expect(&mut clients[0], "PUBLISH c one => 1; EVAL return(redis.call('publish','c','two')) 0 => 0");
+    expect(&mut clients[0], "PUBLISH c one => 1; EVAL return(redis.call('publish','c','two')) 0 => 1");
     assert_eq!(receive(&mut subscriber, 2), ["one", "two"]);
 }
