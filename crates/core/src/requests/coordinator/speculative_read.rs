@@ -1,4 +1,4 @@
-//! Speculative reads: a sloppy read asks only as many owners as it needs, and keeps the others *in reserve*. They are asked
+//! Speculative reads: a sloppy read or a read phase asks only as many owners as it needs, and keeps the others *in reserve*. They are asked
 //!
 //! - immediately, if an owner that was asked fails or refuses, or if the answers differ;
 //! - after [`HEDGE_READ_SILENT_MS`], if an owner that was asked is silent: it may be stalled. The time grows with the load;
@@ -112,7 +112,7 @@ impl Operation {
         let (slot, key) = (self.slot, self.key.clone());
         let digest = read.own.as_ref().map(|own| cx.layout.spec().digest_key.digest(slot, &key, own));
         let left_ms = remaining_ms(self.deadline_ms, cx.now.mono_ms);
-        cx.send_all(reserve, Some(slot), left_ms, Body::Read { op, key, digest, durable: false });
+        cx.send_all(reserve, Some(slot), left_ms, Body::Read { op, key, digest, durable: self.level.strict });
     }
 }
 

@@ -73,9 +73,8 @@ impl Coordinator {
         // What a local quorum has written may be unknown to a majority of all owners.
         let need = if operation.level.need.is_by_dc() { operation.level.need } else { Need::Quorum };
         self.read_phase.push(&operation.key, op);
-        // A sloppy read is enough. It may return a mark that is not on disk yet and is lost in a power failure, but
-        // such a mark is only higher than necessary.
-        let (slot, read) = (operation.slot, operation.read_request(Level { need, strict: false }, cx));
+        // A sloppy read could count stand-ins, or stop waiting for a proposal whose client has its answer.
+        let (slot, read) = (operation.slot, operation.read_request(Level { need, strict: true }, cx));
         self.begin_read(Origin::ReadPhase(op), slot, read, cx);
     }
 
