@@ -7,8 +7,9 @@ use crate::{
     base::ids::{Lsn, MemberNumber},
     bug::Bug,
     limits::HEDGE_MS,
-    protocol::message::{Body, OpId, ReadVerdict, RepairVerdict, StampedRecord, WriteVerdict},
+    protocol::message::{Body, Fitness, OpId, ReadVerdict, RepairVerdict, StampedRecord, WriteVerdict},
     protocol::outbox::{Event, Forgets},
+    protocol::request::{Level, Need},
     protocol::task::{Requester, Step},
     records::slot::Slot,
     records::storage::{Refusal, SpaceUse},
@@ -178,14 +179,36 @@ impl Context<'_> {
         records: &[StampedRecord],
         current: Current,
     ) {
-        let result = self.join_records(slot, key, records, current, SpaceUse::Data);
+        let usage = self.use_of_repair(slot, op.is_some());
+        let result = self.join_records(slot, key, records, current, usage);
         let Some(op) = op else { return };
         let (lsn, verdict) = result.unwrap_or_else(|refusal| (Lsn(0), refusal));
         self.answer(from, slot, lsn, Body::RepairAck { op, verdict });
     }
 
+    /// A strict read awaits its repair, which may therefore use the disk's reserve. It does so only if the other owners may be too few:
+    /// otherwise reads would use up the reserve of a single full disk.
+    pub(crate) fn use_of_repair(&mut self, slot: Slot, is_awaited: bool) -> SpaceUse {
+        if !is_awaited || self.admits().is_ok() {
+            return SpaceUse::Data;
+        }
+        // The others may have become full at the same moment, and not have told yet.
+        let is_just_full = self.admits_from_peer(SpaceUse::Data);
+        let stores = |owner: &MemberNumber| {
+            *owner != self.config.me
+                && self.is_live(*owner)
+                && !self.is_full(*owner)
+                && !self.liveness.is_unresponsive(*owner)
+                && self.fitness(*owner) != Fitness::HungDisk
+        };
+        let others = self.counted_owners(slot).iter().copied().filter(stores);
+        let is_needed = self.tally(slot, Level::MAJORITY, others) < self.needed(slot, Need::Quorum);
+        if is_needed || is_just_full { SpaceUse::Shrink } else { SpaceUse::Data }
+    }
+
     /// Joins records if rule R5 allows it. Returns the log position that the result relies on, and the verdict: `Newer` if this server
-    /// has a later plain write than all of these records, otherwise `Joined`. After an error nothing was applied.
+    /// has a later plain write than all of these records, `Again` if an open proposal may undo the latest one, otherwise `Joined`. After an
+    /// error nothing was applied.
     pub(crate) fn join_records(
         &mut self,
         slot: Slot,
@@ -231,7 +254,9 @@ impl Context<'_> {
             current.record.join(&record);
             changed = true;
         }
-        let verdict = if current.record.mark > highest {
+        let verdict = if self.may_tie_with_proposal(slot, key, current.record.mark) {
+            RepairVerdict::Again { fence: meta.fence, watermark: meta.watermark }
+        } else if current.record.mark > highest {
             RepairVerdict::Newer
         } else {
             RepairVerdict::Joined { durable: self.answers_are_durable() }

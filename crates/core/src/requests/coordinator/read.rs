@@ -196,7 +196,8 @@ impl Coordinator {
         if operation.kind.read().asked {
             return;
         }
-        let reserve = match digest.is_some() && !strict {
+        let is_read_phase = matches!(operation.origin, Origin::ReadPhase(_));
+        let reserve = match digest.is_some() && (!strict || is_read_phase) {
             true => {
                 self.speculative.take_reserve((op, operation), needed, &mut others, &mut self.sampler, cx)
             }
@@ -493,7 +494,7 @@ impl Coordinator {
     ) {
         // A proposer cannot even delete a key before it has the latest record.
         let proposes = op.is_none() && self.batches().has_queue(slot);
-        let usage = if proposes { SpaceUse::Shrink } else { SpaceUse::Data };
+        let usage = if proposes { SpaceUse::Shrink } else { cx.use_of_repair(slot, op.is_some()) };
         let result = cx.join_records(slot, key, records, current, usage);
         let Some(op) = op else { return };
         match result {
@@ -541,7 +542,8 @@ impl Coordinator {
                     self.repaired(op, cx);
                 }
             }
-            // The owner's write fence or GC watermark is above the values under which the records were read.
+            // The owner's write fence or GC watermark is above the values under which the records were read, or the owner must first
+            // learn the decision on a proposal (rule R45).
             RepairVerdict::Again { fence, watermark } => {
                 let Some(repair) = self.operations.repair(op) else { return };
                 repair.raise_watermarks(Watermarks { fence, watermark }, cx);

@@ -8,7 +8,8 @@ use crate::{
     base::{ids::Lsn, prefetch::prefetch},
     limits::{SETTLE_AWAITED_MS, SLOTS},
     protocol::message::{BatchId, HeldProposal},
-    records::{slot::Slot, tree::Item, version::Write},
+    records::version::{Mark, Write},
+    records::{slot::Slot, tree::Item},
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use smallvec::SmallVec;
@@ -67,6 +68,8 @@ pub(super) struct Accepted {
     pub(super) adopts: bool,
     /// This process has made the proposal.
     pub(super) is_own: bool,
+    /// Since the vote, the record has got a mark with which the proposal [ties](Accepted::ties_with).
+    pub(super) is_tied: bool,
     pub(super) withdrawal: Withdrawal,
     /// `Some` if the write replaces the whole record, and the record has not changed since the vote.
     pub(super) replaces: Option<Replaced>,
@@ -75,6 +78,14 @@ pub(super) struct Accepted {
 }
 
 impl Accepted {
+    /// Whether the proposal would beat this plain write without knowing it, because it was computed from another write with the same time
+    /// (rule R45).
+    pub(super) fn ties_with(&self, mark: Mark) -> bool {
+        mark.is_some_and(|(time, dot)| {
+            time == self.write.rank().0 && !dot.actor.decides() && !self.write.ctx.contains(dot)
+        })
+    }
+
     /// The proposal as a report names it.
     pub(super) fn proposal(&self) -> HeldProposal {
         HeldProposal { dot: self.write.dot, origin: self.batch.as_deref().copied() }
@@ -95,6 +106,7 @@ impl Accepted {
             may_predate_layout: true,
             adopts: true,
             is_own: false,
+            is_tied: false,
             withdrawal: Withdrawal::Impossible,
             replaces: None,
             batch: None,

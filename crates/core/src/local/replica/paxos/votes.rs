@@ -16,7 +16,7 @@ use crate::{
     protocol::task::{Proposal, Requester, Step, Task, Waiter},
     records::slot::Slot,
     records::storage::{Mutation, Similarity, SpaceUse},
-    records::version::{Kind, Payload, Record, Write},
+    records::version::{Kind, Mark, Payload, Record, Write},
     time::hlc::Hlc,
 };
 use alloc::{boxed::Box, sync::Arc};
@@ -431,6 +431,7 @@ impl Context<'_> {
         if !self.config.bug.is(Bug::CommitOverChangedRecord) {
             accepted.replaces = None;
         }
+        accepted.is_tied |= accepted.ties_with(record.mark);
         // A repair may have brought a write of a held batch.
         self.replica.acceptor.batches.entered_lsn = lsn;
         self.learn_from_record(slot, key, record);
@@ -478,12 +479,24 @@ impl Context<'_> {
         let Some(unread) = &acceptor.unread else { return self.live(slot.hints()) > 0 };
         let is_open = acceptor.proposals.get(slot, key).is_some_and(|it| {
             // Another proposer may have chosen the same ballot, so the promise alone does not say whose proposal this is.
-            let is_unanswered = it.is_own && !it.adopts && self.holds_promise(key, it.write.dot.counter);
+            let is_unanswered =
+                it.is_own && !it.adopts && !it.is_tied && self.holds_promise(key, it.write.dot.counter);
             let is_ignored = self.config.bug.is(Bug::BatchNotAwaited) && it.batch.is_some();
             let is_awaited = || recent(it.accepted_ms) || is_decided_soon(slot, it, self);
             !it.is_learned && !is_unanswered && !is_ignored && is_awaited()
         });
         is_open || !unread.is_empty() && unread.contains(&slot) && recent(acceptor.began_ms)
+    }
+
+    /// Whether a strict read must not count on this mark, because an open proposal may tie with it (rule R45).
+    pub(in crate::local::replica) fn may_tie_with_proposal(
+        &self,
+        slot: Slot,
+        key: &[u8],
+        mark: Mark,
+    ) -> bool {
+        let proposal = self.replica.acceptor.proposals.get(slot, key);
+        self.undecided_keys(slot).is_none() || proposal.is_some_and(|it| !it.is_learned && it.ties_with(mark))
     }
 
     /// The time of the oldest accepted proposal in a slot. A GC round must stay below that time.
