@@ -110,7 +110,7 @@ pub const MAP_ROWS: usize = 2_000;
 pub const NAME_BYTES: usize = 255;
 /// Clocks that are at most this far apart agree, in milliseconds. A timestamp that is further ahead is not adopted.
 pub const CLOCK_SKEW_MS: u64 = 500;
-/// For so long after an expiry, a server with a slower clock or a change under way may still extend the value. In milliseconds.
+/// A value that expires within so many milliseconds may do so before the reply to a read is written.
 pub const EXPIRY_WINDOW_MS: u64 = 2 * CLOCK_SKEW_MS + DEFAULT_TIMEOUT_MS;
 /// Clocks are compared this often, in milliseconds.
 pub const CLOCK_JUDGE_MS: u64 = 50;

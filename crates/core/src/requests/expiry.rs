@@ -9,9 +9,8 @@ use crate::{
     knob,
     limits::EXPIRY_WINDOW_MS,
     local::{config::Rmw, replica::Context},
-    protocol::message::ProtocolLevel,
     protocol::request::{Level, Need, Op, Outcome, Rejected, Request, Ticket},
-    records::version::{Kind, Record},
+    records::version::Record,
     records::{key::StoredKey, slot::Slot},
     time::hlc::Now,
 };
@@ -26,29 +25,20 @@ pub(crate) fn verdict(key: &Bytes, exists: bool) -> Bytes {
     if exists { key.clone() } else { Bytes::new() }
 }
 
-/// Whether servers may disagree on whether a value of the sharded keyspace has expired.
+/// Whether a value of the sharded keyspace has expired, or may do so before the reply to a read is written.
 #[inline]
 pub(crate) fn is_near_expiry(key: &[u8], expires_ms: Option<u64>, cx: &Context<'_>) -> bool {
-    expires_ms.is_some_and(|at_ms| at_ms.abs_diff(cx.now.wall_ms) < EXPIRY_WINDOW_MS)
+    expires_ms.is_some_and(|at_ms| at_ms < cx.now.wall_ms.saturating_add(EXPIRY_WINDOW_MS))
         && StoredKey::parse(key).database().is_some_and(|it| it.namespace().is_none())
         && cx.config.rmw == Rmw::Linearizable
-        && cx.protocol.at_most >= ProtocolLevel::V11
         && !cx.config.bug.is(Bug::ExpiryUndecided)
 }
 
-/// Whether the last value of a key of the sharded keyspace has expired so recently that it may yet be extended.
-#[inline]
-pub(crate) fn has_just_expired(key: &[u8], record: &Record, cx: &Context<'_>) -> bool {
-    record.versions.iter().any(|it| is_near_expiry(key, it.expires_ms, cx))
-        && record.plain(cx.now.wall_ms).is_none()
-}
-
-/// Whether a proposer must decide such a key again, which deletes its plain value. After a leap of the clocks, values are kept.
+/// Whether all values of a key of the sharded keyspace have expired. Until the proposer has deleted them, a slower clock brings them back.
 #[inline]
 pub(crate) fn needs_tombstone(key: &[u8], record: &Record, cx: &Context<'_>) -> bool {
-    has_just_expired(key, record, cx)
-        && record.versions.iter().any(|it| it.kind == Kind::Register)
-        && cx.clocks.may_collect()
+    record.versions.iter().any(|it| is_near_expiry(key, it.expires_ms, cx))
+        && record.plain(cx.now.wall_ms).is_none()
 }
 
 /// Whether a read of the sharded keyspace may ask the proposer. Lower levels are chosen so that no majority is awaited.
@@ -61,8 +51,15 @@ pub(crate) fn asks_proposer(key: &[u8], level: Level, cx: &Context<'_>) -> bool 
 pub(crate) enum Keyspace {
     /// Only the proposer's clock counts, and a read fails without a decision.
     Namespace,
-    /// No read returns a value that has expired by this server's clock. Without a decision, that clock alone counts.
-    Sharded,
+    /// A read waits until the proposer's clock agrees with this server's. Without a decision, a strict read fails, and any other goes by
+    /// this server's clock.
+    Sharded { is_strict: bool },
+}
+
+impl Keyspace {
+    fn needs_decision(self) -> bool {
+        self != Keyspace::Sharded { is_strict: false }
+    }
 }
 
 /// What follows an outcome.
@@ -90,7 +87,7 @@ struct HeldAnswer {
 #[derive(Debug)]
 struct OpenRead {
     keyspace: Keyspace,
-    /// The read, unless it has been repeated in a namespace.
+    /// The read, unless it has been repeated for the last time.
     read: Option<(Bytes, Level)>,
     decides_expiry: bool,
     timeout_ms: u64,
@@ -134,7 +131,8 @@ impl ExpiryGate {
     /// A read of the sharded keyspace enters only with its answer, so that other reads cost nothing here.
     pub(crate) fn begin_sharded(&mut self, ticket: Ticket, read: Request, cx: &Context<'_>) {
         if !self.open.contains_key(&ticket) && asks_proposer(&read.key, read.level, cx) {
-            self.begin(ticket, Keyspace::Sharded, Some((read.key, read.level)), read.timeout_ms, cx);
+            let keyspace = Keyspace::Sharded { is_strict: read.level.strict };
+            self.begin(ticket, keyspace, Some((read.key, read.level)), read.timeout_ms, cx);
         }
     }
 
@@ -153,15 +151,15 @@ impl ExpiryGate {
     pub(crate) fn on_reply(&mut self, at: usize, cx: &mut Context<'_>) -> ExpiryStep {
         let (ticket, outcome) = &cx.out.replies[at];
         let Some(open) = self.open.get_mut(ticket) else { return ExpiryStep::Answer };
-        let is_just_expired = match (open.keyspace, outcome, &open.read) {
-            (Keyspace::Sharded, Outcome::Read(found), Some((key, _))) => {
-                has_just_expired(key, &found.record, cx)
+        let is_expired = match (open.keyspace, outcome, &open.read) {
+            (Keyspace::Sharded { .. }, Outcome::Read(found), Some((key, _))) => {
+                needs_tombstone(key, &found.record, cx)
             }
             _ => false,
         };
         let (ticket, outcome) = &mut cx.out.replies[at];
         let step = match open.held.take() {
-            None => open.on_found(outcome, is_just_expired, cx.now),
+            None => open.on_found(outcome, is_expired, cx.now),
             Some(held) => open.on_verdict(held, outcome, cx.now),
         };
         if matches!(step, ExpiryStep::Answer) {
@@ -172,10 +170,10 @@ impl ExpiryGate {
 }
 
 impl OpenRead {
-    fn on_found(&mut self, outcome: &mut Outcome, is_just_expired: bool, now: Now) -> ExpiryStep {
+    fn on_found(&mut self, outcome: &mut Outcome, is_expired: bool, now: Now) -> ExpiryStep {
         let overdue = match (&mut *outcome, &self.read) {
             (Outcome::Read(found), Some((key, _)))
-                if is_just_expired
+                if is_expired
                     || found.may_be_flushed
                     || self.decides_expiry
                         && found.record.versions.iter().any(|it| it.expired(now.wall_ms)) =>
@@ -187,8 +185,12 @@ impl OpenRead {
                 found.record.versions.iter_mut().for_each(|version| version.is_found_alive = true);
                 return ExpiryStep::Answer;
             }
-            (Outcome::Read(found), _) if self.keyspace == Keyspace::Sharded => {
-                found.record.versions.iter_mut().for_each(|it| it.is_found_alive = !it.expired(now.wall_ms));
+            (Outcome::Read(found), read) if self.keyspace != Keyspace::Namespace => {
+                // The proposer has said that the key exists, and its clock is far behind this one.
+                let is_overruled = read.is_none() && found.record.plain(now.wall_ms).is_none();
+                for version in &mut found.record.versions {
+                    version.is_found_alive = is_overruled || !version.expired(now.wall_ms);
+                }
                 return ExpiryStep::Answer;
             }
             (Outcome::Listed(page), _) if !page.overdue.is_empty() => core::mem::take(&mut page.overdue),
@@ -199,12 +201,14 @@ impl OpenRead {
         self.decide(Box::new(held), now)
     }
 
-    /// Until when decisions are awaited. In the sharded keyspace, time is left to answer without one.
+    /// Until when decisions are awaited.
     fn decides_until_ms(&self) -> u64 {
-        match self.keyspace {
-            Keyspace::Namespace => self.deadline_ms,
-            Keyspace::Sharded => self.deadline_ms - self.timeout_ms / 3,
-        }
+        if self.keyspace.needs_decision() { self.deadline_ms } else { self.waits_until_ms() }
+    }
+
+    /// Until when a read of the sharded keyspace waits for the proposer or its clock. Time is left to answer without them.
+    fn waits_until_ms(&self) -> u64 {
+        self.deadline_ms - self.timeout_ms / 3
     }
 
     fn request(&self, key: Bytes, op: Op, level: Level, now: Now) -> Request {
@@ -239,20 +243,20 @@ impl OpenRead {
             self.held = Some(held);
             return ExpiryStep::Ask(Vec::new());
         }
-        let (is_sharded, has_time) =
-            (self.keyspace == Keyspace::Sharded, now.mono_ms < self.decides_until_ms());
+        let needs_decision = self.keyspace.needs_decision();
+        let may_pause = self.keyspace != Keyspace::Namespace && now.mono_ms < self.waits_until_ms();
         match (held.failure, &mut held.outcome) {
             // The proposer has failed. The next one can decide the same again.
-            (Some(Rejected::ReadTimeout { .. }), _) if has_time => {
+            (Some(Rejected::ReadTimeout { .. }), _) if now.mono_ms < self.decides_until_ms() => {
                 return self.decide(held, now);
             }
-            (Some(_), Outcome::Listed(page)) if is_sharded => page.keys.append(&mut held.alive),
+            (Some(_), Outcome::Listed(page)) if !needs_decision => page.keys.append(&mut held.alive),
             // The key has been extended, or the proposer's clock will soon agree with this one.
-            (None, Outcome::Read(_)) if is_sharded && has_time && !held.alive.is_empty() => {
+            (None, Outcome::Read(_)) if may_pause && !held.alive.is_empty() => {
                 self.is_paused = true;
                 return ExpiryStep::Ask(Vec::new());
             }
-            (_, Outcome::Read(_)) if is_sharded => {}
+            (_, Outcome::Read(_)) if !needs_decision => {}
             (Some(reason), answer) => *answer = Outcome::Rejected(reason),
             (None, Outcome::Listed(page)) => {
                 page.keys.append(&mut held.alive);

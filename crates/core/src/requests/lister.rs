@@ -302,10 +302,9 @@ impl Listing {
                 summary.digest | if summary.is_typed { TYPED_MARK } else { 0 }
             }
             _ if self.request.scope.kind == ListKind::Stored => NO_DIGEST,
+            _ if summary.collectable_from <= cx.watermarks(point.slot).watermark => return,
             _ if crate::requests::expiry::is_near_expiry(key, Some(summary.expires_ms), cx) => NO_DIGEST,
-            _ if cx.decides_expiry(key) && cx.watermarks(point.slot).watermark < summary.collectable_from => {
-                OVERDUE_DIGEST
-            }
+            _ if cx.decides_expiry(key) => OVERDUE_DIGEST,
             _ => return,
         };
         self.add(point, key, digest);

@@ -261,7 +261,11 @@ impl Shard {
         self.asked_ms = Some(now.mono_ms);
         self.input(now, store, out, |machines, cx| {
             let is_sharded = request.scope.databases.namespace().is_none();
-            let keyspace = if is_sharded { Keyspace::Sharded } else { Keyspace::Namespace };
+            let keyspace = if is_sharded {
+                Keyspace::Sharded { is_strict: request.level.strict }
+            } else {
+                Keyspace::Namespace
+            };
             machines.expiries.begin(ticket, keyspace, None, request.timeout_ms, cx);
             machines.coordinator.begin_list(ticket, request, cx)
         });

@@ -64,7 +64,7 @@ pub struct Judgement {
     /// Other members whose clocks are wrong, by number.
     pub wrong: Vec<MemberNumber>,
     /// The effective time has jumped forward within [`CLOCK_LEAP_REST_MS`]. GC pauses meanwhile: if the jump was a mistake, the values that
-    /// it made expire are still there when the clocks are set back.
+    /// it made expire are still there when the clocks are set back, unless a command has found them expired.
     pub leapt: bool,
 }
 

@@ -21,7 +21,7 @@ use crate::{
     protocol::task::{KeyListRequest, Members, Requester, Step},
     records::key::{Database, Databases},
     records::{point::Point, slot::Slot},
-    requests::expiry::{asks_proposer, has_just_expired},
+    requests::expiry::{asks_proposer, needs_tombstone},
     requests::lister::{NAMESPACE_PAGE_KEYS, OVERDUE_DIGEST, TYPED_MARK, following},
 };
 use alloc::{collections::BTreeMap, vec::Vec};
@@ -225,7 +225,7 @@ impl ListOp {
                     }
                 } else if read.may_be_flushed
                     || !read.record.versions.is_empty() && cx.decides_expiry(key)
-                    || has_just_expired(key, &read.record, cx) && asks_proposer(key, self.request.level, cx)
+                    || needs_tombstone(key, &read.record, cx) && asks_proposer(key, self.request.level, cx)
                 {
                     self.page.overdue.push(core::mem::take(&mut self.disputed[usize::from(number)]));
                 }

@@ -7,7 +7,7 @@
 //! - a write goes directly to the owners that a relay should have reached;
 //! - a read that waits for this server's own disk asks the other owners;
 //! - a list of keys asks other owners;
-//! - a read that was forwarded to an owner is also sent to the next one;
+//! - a read that was forwarded to an owner is also sent to the next one, and so is the decision of an expiry;
 //! - a write that is not created yet, because it waits for this server's own disk, is forwarded to another owner.
 //!
 //! Reads that have asked only some owners ask the rest sooner; see `speculative_read`. A read that was forwarded to a completely silent
@@ -27,7 +27,7 @@ use crate::{
     limits::{FORWARD_SILENT_MS, HEDGE_MS},
     local::replica::Context,
     protocol::message::{Body, OpId},
-    protocol::request::{Op, Outcome, Rejected},
+    protocol::request::{Op, Outcome, Rejected, Request},
 };
 
 impl Coordinator {
@@ -284,7 +284,7 @@ impl Coordinator {
                     self.advance_read(op, cx);
                 }
                 OperationKind::Forward(forward)
-                    if forward.request.op == Op::Get && forward.to.len() == 1 && !crowded =>
+                    if is_hedged(&forward.request, cx) && forward.to.len() == 1 && !crowded =>
                 {
                     self.hedged += u64::from(self.forward_to_next(op, cx));
                 }
@@ -295,5 +295,14 @@ impl Coordinator {
                 _ => {}
             }
         }
+    }
+}
+
+/// Whether a forwarded request may go to two owners: a read, or the empty change by which a read has an expiry decided (rule R76).
+/// A namespace has its own [failover](super::failover).
+fn is_hedged(request: &Request, cx: &Context<'_>) -> bool {
+    match &request.op {
+        Op::Rmw { change } => change.is_empty() && !super::is_ordered(&request.key, cx),
+        op => *op == Op::Get,
     }
 }
