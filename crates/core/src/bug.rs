@@ -499,7 +499,7 @@ impl Bug {
         Bug::AttachedForgotten,
     ];
 
-    /// Bugs that break the guarantees of the default level. `core/tests/coordinator/defaults` catches each step by step.
+    /// Bugs that break the guarantees of the sloppy level. `core/tests/coordinator/defaults` catches each step by step.
     pub const OF_DEFAULTS: [Bug; 15] = [
         Bug::TimesShared,
         Bug::LateChangesAnswered,

@@ -188,7 +188,7 @@ impl ProposerChoice<'_, '_> {
     #[inline]
     fn lags(&self, owner: MemberNumber) -> bool {
         let cx = self.cx;
-        if self.is_del() && !self.is_ordered {
+        if self.is_del() && !self.is_ordered && !self.request.level.strict {
             // Servers often disagree on who is slow, and with two proposers a plain delete would count twice.
             return cx.liveness.is_stalled(owner, cx.now);
         }

@@ -7,7 +7,7 @@ use super::{
 use crate::{
     base::ids::{Actor, Dot, MemberNumber},
     base::varint::front_u64,
-    limits::{DOT_RANGES, EXPIRY_WINDOW_MS},
+    limits::DOT_RANGES,
     records::version::{COUNTER_MAX, DotRange, DotSet, Mark, Record, RecordHeader},
     time::hlc::Hlc,
 };
@@ -146,17 +146,9 @@ impl Record {
         watermark: impl FnOnce() -> Hlc,
     ) -> Option<ValueView> {
         let view = Record::glance(stored)?;
-        if let Some(expires_ms) = view.expires_ms {
-            if expires_ms <= wall_ms {
-                // The slow path has a recent expiry decided (rule R76).
-                return (wall_ms - expires_ms >= EXPIRY_WINDOW_MS).then(ValueView::default);
-            }
-            // Other owners may have collected the record already, if this server's clock is behind.
-            if expires_ms <= watermark().wall_ms() {
-                return None;
-            }
-        }
-        Some(view)
+        // The slow path has an expiry decided (rule R76). If this server's clock is behind, other owners may have collected the record.
+        let has_expired = view.expires_ms.is_some_and(|at_ms| at_ms <= wall_ms.max(watermark().wall_ms()));
+        (!has_expired).then_some(view)
     }
 
     /// A stored record up to its value, or all of it unless it has exactly one value. Records with equal heads are equal.

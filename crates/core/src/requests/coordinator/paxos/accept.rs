@@ -166,7 +166,7 @@ impl Proposer<'_> {
         let is_agreed = prepared.is_some_and(|it| it.is_agreed)
             || matches!(applied.results[..], [(_, RmwResult::Outdated)]);
         let expires =
-            || needs_tombstone(key, &base.record, cx) && has_space(*slot, *level, SpaceUse::Data, cx);
+            || needs_tombstone(key, &base.record, cx) && has_space(*slot, *level, SpaceUse::Delete, cx);
         // No promise shows the open proposal of an owner that may not vote. Only a later decision ends it.
         let hides_proposal = || cx.acceptor().is_barred(*slot) && cx.acceptor().open_proposal(key).is_some();
         if applied.changes_nothing() && is_final && is_agreed && !expires() && !hides_proposal() {
@@ -176,6 +176,7 @@ impl Proposer<'_> {
         }
         let usage = match &applied.payload {
             Some(payload) => use_of_change(key, &base.record, payload),
+            None if expires() => SpaceUse::Delete,
             None => SpaceUse::CatchUp,
         };
         if self.may_propose(op, usage, cx) {
@@ -242,7 +243,9 @@ impl Proposer<'_> {
             if payload.is_some() { deletes_from(requests).unwrap_or(Hlc::ZERO) } else { Hlc::ZERO };
         let (ctx, payload) = match payload {
             Some(payload) => (record.seen.clone(), payload),
-            None if repeats => (record.seen_without_causal(), register(record, cx)),
+            None if repeats && !needs_tombstone(&key, record, cx) => {
+                (record.seen_without_causal(), register(record, cx))
+            }
             None => (record.seen.clone(), present(record, cx)),
         };
         let floor = known_watermarks(slot, rmw.watermarks, cx).fence.max(cx.slot_meta(slot).time_floor);

@@ -269,7 +269,7 @@ fn apply_to_stored(
             FastEffect::Write {
                 result: RmwResult::Deleted(exists),
                 payload: Payload::Delete,
-                deletes_from: *at,
+                deletes_from: if *strict { Hlc::ZERO } else { *at },
             }
         }
         RmwRequest::Replace(token, Payload::Delete) if exists && header.seen == token.seen => {

@@ -382,11 +382,16 @@ fn apply_each(
     Some(Applied { results, payload: changed.then(|| payload(value)), retries, has_new_token })
 }
 
-/// For a group of deletes: the time before which plain writes lose to the deletes.
+/// For a group of sloppy deletes: the time before which plain writes lose to the deletes. A strict delete has none: it could report that
+/// it found nothing, and still remove a concurrent `SET`.
 pub(crate) fn deletes_from(requests: &[(OpId, RmwRequest)]) -> Option<Hlc> {
     requests
         .iter()
-        .filter_map(|(_, request)| if let RmwRequest::Delete { at, .. } = request { Some(*at) } else { None })
+        .filter_map(
+            |(_, request)| {
+                if let RmwRequest::Delete { at, strict: false } = request { Some(*at) } else { None }
+            },
+        )
         .max()
 }
 

@@ -123,6 +123,8 @@ pub(super) struct Keys<'a, 'b> {
     pub(super) messages: Messages,
     /// How many keys of clients it has found expired.
     expired: usize,
+    /// Whether its client's level is strict.
+    pub(super) is_strict: bool,
 }
 
 impl<'a, 'b> Keys<'a, 'b> {
@@ -149,6 +151,7 @@ impl<'a, 'b> Keys<'a, 'b> {
             events,
             messages: Messages::default(),
             expired: 0,
+            is_strict: false,
         }
     }
 
@@ -237,7 +240,7 @@ impl<'a, 'b> Keys<'a, 'b> {
             is_changed: false,
             is_reorganized: false,
             is_pinned,
-            is_overdue: is_overdue || is_flushed,
+            is_overdue: is_pinned || is_flushed,
             is_overwritten: false,
             plain_value: None,
             writer: 0,
@@ -426,12 +429,15 @@ impl<'a, 'b> Keys<'a, 'b> {
         if let Some(root) = self.state(&header)?.value.clone().filter(|it| Slot::of(&it.bytes) == slot)
             && !self.source.cx.config.bug.is(Bug::SweepAlone)
         {
+            let is_used = self.used.contains_key(&root.bytes);
             let state = self.state_to_change(&root.bytes)?;
             let is_named = match state.is_changed {
                 true => state.value.as_ref().and_then(generation_of) == Some(generation),
                 false => names(&state.record, generation, wall_ms, trusts_clock),
             };
             if is_named {
+                // After a leap of the clocks, a sharded key is kept until a client finds it expired.
+                state.is_pinned &= is_used || key::is_namespaced(&root.bytes);
                 return Ok(());
             }
             // A server with a slower clock must not bring an expired root back.
@@ -502,10 +508,12 @@ impl View for RefCell<Keys<'_, '_>> {
     }
 
     fn overwrite(&self, key: &Bytes, value: Option<Entry>) {
+        // A strict delete must not report that it found nothing, and still remove a concurrent `SET` (rule R38).
+        let ranks_by_time = value.is_some() || !self.borrow().is_strict;
         if let Ok(state) = self.borrow_mut().include(key, StateAccess::Change, ValueNeed::Optional) {
             // The effect of the change replaces a placeholder, unless the change is refused.
             state.is_changed |= !state.holds_placeholder();
-            state.is_overwritten = true;
+            state.is_overwritten |= ranks_by_time;
             state.plain_value = value;
         }
     }

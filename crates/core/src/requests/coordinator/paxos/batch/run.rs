@@ -22,7 +22,7 @@ use crate::{
     records::version::{DotSet, Entry, Kind, Payload, Record, Repeated, Retries, Revision, Version, Write},
     requests::coordinator::{
         mint::residue,
-        operation::Operation,
+        operation::{Operation, OperationKind},
         rmw::{
             Results, RmwResult,
             request::{RmwRequest, register},
@@ -116,6 +116,7 @@ impl Run {
         let keys = RefCell::new(keys);
         for (op, Operation { key, kind, .. }) in requests {
             let request = kind.request();
+            keys.borrow_mut().is_strict = matches!(kind, OperationKind::Rmw(it) if it.client_level.strict);
             let result = match request {
                 _ if request.is_large() && !is_large && tried == 0 => return Err(budget.on_excess),
                 _ if request.is_large() && !is_large => break,
