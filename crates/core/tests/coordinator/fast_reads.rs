@@ -49,9 +49,10 @@ fn it_has_the_same_answer_as_a_request() {
     for key in ["plain", "expiring"] {
         assert_eq!(value(key), Some(Some("v".into())), "{key}");
     }
-    for key in ["deleted", "expired", "absent"] {
+    for key in ["deleted", "absent"] {
         assert_eq!(value(key), Some(None), "{key}");
     }
+    assert_eq!(value("expired"), None, "the expiry may have to be decided");
     assert_eq!(value("siblings"), None, "all versions have to be considered");
 }
 

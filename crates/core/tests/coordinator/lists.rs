@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 const ALL: (Slot, Slot) = (Slot::FIRST, Slot::LAST);
 
 /// One page. The disks of all servers answer.
-fn page(cluster: &mut Cluster, at: u32, from: Point, wanted: usize, level: Level) -> Outcome {
+pub(super) fn page(cluster: &mut Cluster, at: u32, from: Point, wanted: usize, level: Level) -> Outcome {
     page_of(cluster, at, from, wanted, level, Some(Database::ZERO))
 }
 

@@ -41,6 +41,7 @@ mod single_faults;
 mod slow;
 mod snapshots;
 mod speculative_reads;
+mod strict;
 mod transfer_limits;
 
 use clockwise_core::{

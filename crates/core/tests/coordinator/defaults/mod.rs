@@ -1,4 +1,4 @@
-//! What the default level promises for locks, counters and pipelines. Each bug of [`Bug::OF_DEFAULTS`] has a scene here that
+//! What the sloppy level promises for locks, counters and pipelines. Each bug of [`Bug::OF_DEFAULTS`] has a scene here that
 //! ends differently with it.
 
 mod deletes;

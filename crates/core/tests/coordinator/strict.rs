@@ -1,0 +1,189 @@
+//! What the default levels promise beside open proposals, equal times, expiries and full disks.
+
+use super::{
+    cluster::{BLIND, Cluster, Sent, kinds::*, plain},
+    commits::{start, start_at, without_commit},
+    lists::page,
+    paxos::{change, settle_without},
+    values,
+};
+use clockwise_core::{
+    bug::Bug,
+    limits::FULL_GRACE_MS,
+    protocol::message::{Body, ProtocolLevel},
+    protocol::request::{Basis, Level, Op, Outcome, Rejected, Ticket, WriteAnswer},
+    records::{point::Point, slot::Slot},
+};
+
+const DELETE: Op = Op::Delete { basis: Basis::Plain };
+
+fn written(cluster: &Cluster, ticket: Ticket) -> &WriteAnswer {
+    let Some(Outcome::Written(answer)) = cluster.replies.get(&ticket) else {
+        panic!("{:?}", cluster.replies)
+    };
+    answer
+}
+
+/// Writes `k` at all owners, and lets it expire four seconds ago.
+fn expire(cluster: &mut Cluster, basis: Basis) {
+    let expires_ms = Some(1_000_000 + cluster.mono_ms + 1_000);
+    cluster.run(1, "k", Op::Set { basis, value: "1".into(), expires_ms }, Level::DEFAULT);
+    cluster.pass(5_000);
+}
+
+#[test]
+fn reads_and_writes_never_pass_a_proposal_that_may_be_answered() {
+    let (mut cluster, [first, second, third]) = start(Bug::None);
+    cluster.cut = vec![(first, third)];
+    without_commit(&mut cluster, first, change("+1"));
+    cluster.stop(first);
+    cluster.lost = Some(|_, body| is_prepare(body));
+    cluster.pass(12_000);
+    for (at, op) in [(second, Op::Get), (third, Op::Get), (second, plain("5")), (third, plain("5"))] {
+        let outcome = cluster.run(at, "k", op, Level::DEFAULT);
+        assert!(matches!(outcome, Outcome::Rejected(_)), "{outcome:?}");
+    }
+    cluster.lost = None;
+    cluster.pass(5_000);
+    assert_eq!(cluster.value(third, "k", Level::DEFAULT).as_deref(), Some("1"));
+}
+
+#[test]
+fn no_stand_in_answers_a_read_phase() {
+    let (mut cluster, [first, second, third]) = start_at(ProtocolLevel::CURRENT, 5, Bug::None);
+    cluster.run(first, "k", plain("old"), Level::DEFAULT);
+    cluster.servers[first as usize - 1].store.flush();
+    // The other owners go while the coordinator reads its own record.
+    let ticket = cluster.begin(first, "k", plain("new"), Level::DEFAULT);
+    cluster.stop(second);
+    cluster.stop(third);
+    cluster.settle_with_disks();
+    assert_eq!(cluster.replies[&ticket], Outcome::Rejected(Rejected::NoQuorum { required: 2, alive: 1 }));
+}
+
+/// `SET 100` is done and was read. `SET 5` has the same time and wins, but only its coordinator has it, which the proposer does not reach.
+/// Returns the proposer and the two coordinators, the writes, and the messages of the second one.
+fn with_tied_writes() -> (Cluster, [u32; 3], [Ticket; 2], Vec<Sent>) {
+    let (mut cluster, [first, second, third]) = start(Bug::TimesShared);
+    let (low, high) = (second.min(third), second.max(third));
+    let sets =
+        [(low, "100"), (high, "5")].map(|(at, value)| cluster.begin(at, "k", plain(value), Level::DEFAULT));
+    let (late, early): (Vec<_>, Vec<_>) =
+        settle_without(&mut cluster, is_write).into_iter().partition(|sent| sent.0.0 == high);
+    cluster.cut = vec![(low, high), (first, high)];
+    cluster.queue.extend(early);
+    cluster.settle();
+    assert_eq!(cluster.value(first, "k", Level::DEFAULT).as_deref(), Some("100"));
+    cluster.cut = vec![(first, high), (high, first)];
+    (cluster, [first, low, high], sets, late)
+}
+
+/// Lets the read get as far as it can, and then delivers the late messages.
+fn assert_increment_is_read(cluster: &mut Cluster, read: Ticket, sets: [Ticket; 2], late: Vec<Sent>) {
+    cluster.settle();
+    cluster.cut.clear();
+    cluster.queue.extend(late);
+    cluster.pass(100);
+    assert_eq!(written(cluster, sets[0]).time, written(cluster, sets[1]).time);
+    let Outcome::Read(found) = &cluster.replies[&read] else { panic!("{:?}", cluster.replies[&read]) };
+    assert_eq!(values(&found.record), ["101"], "5 would lie between 100 and its increment");
+}
+
+#[test]
+fn no_read_returns_a_write_that_a_change_of_another_write_with_its_time_will_undo() {
+    let (mut cluster, [first, low, high], sets, mut late) = with_tied_writes();
+    // An owner answers the read, accepts the change, and then gets the read's repair.
+    let read = cluster.begin(high, "k", Op::Get, Level::DEFAULT);
+    let repairs = settle_without(&mut cluster, |body| matches!(body, Body::Repair { .. }));
+    assert!(repairs.iter().any(|sent| sent.1.0 == low));
+    late.extend(without_commit(&mut cluster, first, change("+1")));
+    cluster.queue.extend(repairs);
+    assert_increment_is_read(&mut cluster, read, sets, late);
+}
+
+#[test]
+fn a_proposer_holds_back_a_write_that_its_change_will_undo() {
+    let (mut cluster, [first, low, high], sets, late) = with_tied_writes();
+    // Without an attached proposal, the proposer votes first.
+    cluster.speak(ProtocolLevel::V5);
+    cluster.begin(first, "k", change("+1"), Level::DEFAULT);
+    let votes = settle_without(&mut cluster, is_acceptance);
+    cluster.cut = vec![(low, high), (high, low)];
+    cluster.queue.extend(late);
+    cluster.settle();
+    let read = cluster.begin(high, "k", Op::Get, Level::DEFAULT);
+    assert_increment_is_read(&mut cluster, read, sets, votes);
+}
+
+#[test]
+fn a_delete_that_finds_nothing_leaves_a_concurrent_set() {
+    let (mut cluster, [first, _, third]) = start(Bug::None);
+    expire(&mut cluster, Basis::Plain);
+    let set = cluster.begin(third, "k", plain("5"), Level::DEFAULT);
+    let late = settle_without(&mut cluster, is_write);
+    cluster.pass(10);
+    cluster.cut = vec![(first, third), (third, first)];
+    let delete = cluster.begin(first, "k", DELETE, Level::DEFAULT);
+    cluster.pass(50);
+    assert!(!written(&cluster, delete).existed);
+    cluster.cut.clear();
+    cluster.queue.extend(late);
+    cluster.settle();
+    written(&cluster, set);
+    assert_eq!(cluster.value(first, "k", Level::DEFAULT).as_deref(), Some("5"));
+}
+
+#[test]
+fn what_a_read_or_a_listing_has_found_expired_is_deleted_also_on_full_disks() {
+    for (basis, lists) in [(Basis::Plain, false), (Basis::Plain, true), (BLIND, false), (BLIND, true)] {
+        let (mut cluster, [first, _, third]) = start(Bug::None);
+        expire(&mut cluster, basis);
+        cluster.servers.iter_mut().for_each(|server| server.store.is_in_reserve = true);
+        cluster.pass(2 * FULL_GRACE_MS);
+        if lists {
+            let listed = page(&mut cluster, third, Point::first(Slot::of(b"k")), 10, Level::DEFAULT);
+            assert!(matches!(&listed, Outcome::Listed(it) if it.keys.is_empty()), "{listed:?}");
+        } else {
+            cluster.get(third, "k", Level::DEFAULT);
+        }
+        cluster.servers.iter_mut().for_each(|server| server.skew_ms = -60_000);
+        assert!(cluster.get(first, "k", Level::DEFAULT).record.is_tombstone());
+    }
+}
+
+/// A server that has just joined takes the lowest protocol level until it has heard from all members.
+#[test]
+fn a_new_member_has_an_expiry_decided() {
+    let (mut cluster, [first, _, third]) = start_at(ProtocolLevel::V2, 3, Bug::None);
+    expire(&mut cluster, Basis::Plain);
+    cluster.get(third, "k", Level::DEFAULT);
+    cluster.servers.iter_mut().for_each(|server| server.skew_ms = -60_000);
+    assert!(cluster.get(first, "k", Level::DEFAULT).record.is_tombstone());
+}
+
+#[test]
+fn a_strict_read_fails_if_the_expiry_that_it_finds_cannot_be_decided() {
+    let (mut cluster, [first, ..]) = start(Bug::None);
+    expire(&mut cluster, Basis::Plain);
+    cluster.lost = Some(|_, body| is_prepare(body));
+    assert!(matches!(cluster.run(first, "k", Op::Get, Level::DEFAULT), Outcome::Rejected(_)));
+    assert!(matches!(cluster.run(first, "k", Op::Get, Level::SLOPPY), Outcome::Read(_)));
+}
+
+#[test]
+fn a_read_repairs_a_full_disk_only_if_it_needs_that_owner() {
+    for (is_coordinator_stale, is_needed) in [(true, true), (false, true), (true, false), (false, false)] {
+        let (mut cluster, [first, second, stale]) = start(Bug::None);
+        cluster.cut = vec![(first, stale)];
+        cluster.run(first, "k", plain("v"), Level::DEFAULT);
+        cluster.cut.clear();
+        cluster.servers[stale as usize - 1].store.is_in_reserve = true;
+        if is_needed {
+            cluster.stop(second);
+        }
+        cluster.pass(2 * FULL_GRACE_MS);
+        let at = if is_coordinator_stale { stale } else { first };
+        assert_eq!(cluster.value(at, "k", Level::DEFAULT).as_deref(), Some("v"));
+        assert_eq!(cluster.servers[stale as usize - 1].store.is_empty(), !is_needed);
+    }
+}
