@@ -2,7 +2,7 @@
 //! it changes when that server cannot answer.
 
 use crate::{
-    history::{Class, Rank, Seen},
+    history::{Class, Seen},
     random::chance,
 };
 use bytes::Bytes;
@@ -23,7 +23,7 @@ pub enum ClientAnswer {
     /// The versions of a key, with the sealed context.
     Read { seen: Vec<Seen>, context: Option<Bytes> },
     /// An acknowledgement, with the sealed context.
-    Written { time: Hlc, rank: Option<Rank>, context: Option<Bytes> },
+    Written { time: Hlc, rank: Option<Hlc>, context: Option<Bytes> },
     /// The new list.
     Changed(Vec<u64>),
     /// Each owner's copy of the key.

@@ -81,16 +81,7 @@ pub struct Writing {
     /// Causal: the operations whose values came with the token.
     pub direct: Vec<u64>,
     /// Plain: its place among plain writes, if the answer tells.
-    pub rank: Option<Rank>,
-}
-
-/// The place of a write among plain writes, as its server reports it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Rank {
-    /// A decided delete ranks by its arrival, before its own time (rule R38).
-    pub time: Hlc,
-    /// Whether the key had a value. A strict delete that finds none keeps the rank of an earlier write.
-    pub existed: bool,
+    pub rank: Option<Hlc>,
 }
 
 /// One version in an answer.

@@ -21,14 +21,15 @@ usage: cargo run -p clockwise-sim --example sim --
   --seeds N      how many seeds to run, from --seed on (default 20)
   --seed S       the first seed (default 1)
   --profile NAME calm, network, crash, clock, layout, members, data-centres, everything, stand-in, decide, long,
-                 deletes, rot, storm, apps-three, apps-five, apps-strict, apps-healthy, apps-restarts,
+                 deletes, rot, storm, apps-three, apps-five, apps-healthy, apps-restarts;
+                 defaults-healthy, defaults-faults, defaults-clocks, defaults-layout or defaults-storm;
                  batches-healthy, batches-three, batches-five, batches-layout, batches-deletes, batches-storm,
                  batches-members or batches-upgrade;
                  commands-healthy, commands-three, commands-five, commands-slow or commands-members;
                  namespaces-healthy, namespaces-three, namespaces-five, namespaces-members,
                  namespaces-moves, namespaces-calm-moves, namespaces-storm, namespaces-upgrade,
                  namespaces-leases or namespaces-frozen;
-                 `apps`, `batches`, `commands` and `namespaces` run the profiles that begin so in turn
+                 `defaults`, `apps`, `batches`, `commands` and `namespaces` run the profiles that begin so in turn
                  (default: all, with namespaces in a third of the seeds)
   --bug NAME     switch on a known bug; `all` runs the same seeds with each of them
   --operations N more client operations in each seed than the thousand that it has by itself
@@ -88,7 +89,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
             "--profile" | "--mix" => {
                 let name = value()?;
                 arguments.profiles = match name.as_str() {
-                    "apps" | "batches" | "commands" | "namespaces" => {
+                    "defaults" | "apps" | "batches" | "commands" | "namespaces" => {
                         Profile::ALL.into_iter().filter(|profile| profile.name().starts_with(&name)).collect()
                     }
                     _ => vec![Profile::parse(&name).ok_or(format!("there is no profile {name}"))?],

@@ -5,6 +5,7 @@ mod apps;
 mod batches;
 mod catalogue;
 mod commands;
+mod defaults;
 pub mod faults;
 
 pub use catalogue::{Profile, TESTED};
@@ -21,7 +22,7 @@ use clockwise_core::{
     local::eviction::{Eviction, Quota},
     local::hints::HintBudget,
     placement::layout::Placement,
-    protocol::message::ProtocolLevel,
+    protocol::{message::ProtocolLevel, request::Level},
     shard::{Capacity, Rmw},
 };
 use fastrand::Rng;
@@ -74,6 +75,8 @@ pub struct RunPlan {
     pub shares: Shares,
     /// The keys of the clients share so many hash tags, and clients soon leave their own keys alone. With 0, keys have no tags.
     pub hash_tags: usize,
+    /// The level of Redis clients and of probes.
+    pub level: Level,
     /// Whether every level is at least a majority. A write that only a minority has acknowledged may be lost with an
     /// old layout or a damaged disk.
     pub majorities: bool,
@@ -198,6 +201,7 @@ impl RunPlan {
             weights: weights(if cuts_only { CUTS } else { profile.faults() }),
             shares: shares(profile, seed, &mut rng),
             hash_tags: 0,
+            level: profile.level(seed),
             majorities: matches!(
                 profile,
                 Profile::Layout | Profile::Members | Profile::DataCentres | Profile::Rot | Profile::Storm
@@ -259,6 +263,7 @@ impl RunPlan {
             anti_entropy: false,
             gc: false,
             clients: 0,
+            level: Level::DEFAULT,
             skew_us: 0,
             beyond_per_mille: 0,
             sync_us: (300, 300),
@@ -277,6 +282,7 @@ fn for_its_clients(plan: RunPlan) -> RunPlan {
             rmw: if plan.seed.is_multiple_of(5) { Rmw::Available } else { Rmw::Linearizable },
             ..plan
         },
+        profile if profile.has_defaults() => defaults::plan(apps::plan(plan)),
         profile if profile.has_apps() => apps::plan(plan),
         profile if profile.has_batches() => batches::plan(apps::plan(plan)),
         profile if profile.has_commands() => commands::plan(apps::plan(plan)),

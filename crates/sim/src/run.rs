@@ -9,7 +9,7 @@ use crate::{
     server::SimServer,
     world::World,
 };
-use clockwise_core::{bug::Bug, membership::gossip::Verdict};
+use clockwise_core::{bug::Bug, membership::gossip::Verdict, protocol::request::Level};
 use std::{
     collections::BTreeMap,
     panic::{AssertUnwindSafe, catch_unwind},
@@ -148,7 +148,7 @@ fn judge(world: &mut World) -> Vec<Violation> {
     if let Some(applications) = world.apps.take() {
         world.stats.repeats = applications.repeats();
         world.stats.evicted = applications.evicted();
-        violations.extend(applications.judge(&mut |line| world.note(line)));
+        violations.extend(applications.judge(world.largest_skew_us(), &mut |line| world.note(line)));
     }
     violations.extend(world.releases.judge());
     for (checker, what) in [("audit", world.mismatch.take()), ("lease", world.leases.stale.take())] {
@@ -204,9 +204,14 @@ fn restricted_knobs(profile: Profile) -> String {
 
 /// Like [`run`], with other knobs than those of the seed. The plan stays the same.
 pub fn run_with_knobs(options: RunOptions, knobs: KnobChoice) -> RunReport {
+    run_at_level(options, knobs, options.profile.level(options.seed))
+}
+
+/// Like [`run_with_knobs`], with this level for Redis clients and probes.
+pub fn run_at_level(options: RunOptions, knobs: KnobChoice, level: Level) -> RunReport {
     let knobs = knobs.overridden(&restricted_knobs(options.profile)).expect("a valid list").apply();
     let RunOptions { profile, seed, bug, operations, trace } = options;
-    let mut plan = RunPlan::new(profile, seed, bug);
+    let mut plan = RunPlan { level, ..RunPlan::new(profile, seed, bug) };
     if !KnobChoice::of(seed).is_real() {
         plan.crowd_slots();
     }

@@ -15,7 +15,7 @@ use clockwise_sim::apps::{
 const NONE: [&str; 0] = [];
 const ABSENT: Reply = Reply::Value(Value::Absent);
 
-/// A call at the default level that lasts from one instant to another.
+/// A call at the sloppy level that lasts from one instant to another.
 fn call(client: usize, (invoked_us, ended_us): (u64, u64), command: Command, reply: Reply) -> Call {
     Call {
         client,
@@ -47,7 +47,7 @@ fn number(number: i64) -> Reply {
 
 /// The checkers that find a violation.
 fn found_in(health: Health, used_as: Use, calls: Vec<Call>) -> Vec<&'static str> {
-    let history = History { keys: vec![AppKey { name: "k".into(), used_as }], calls, health };
+    let history = History { keys: vec![AppKey { name: "k".into(), used_as }], calls, health, skew_us: 0 };
     let mut names: Vec<_> = checkers::check(&history).into_iter().map(|it| it.checker).collect();
     names.dedup();
     names
@@ -182,4 +182,32 @@ fn a_sloppy_read_may_miss_a_change_only_among_faults() {
     assert_eq!(found_in(Health::Healthy, Use::Mixed, after_a_change), ["linearizable"]);
     let after_a_set = in_turn(&[(Append, list(&[0])), (Set, Done), (Get, list(&[0]))]);
     assert_eq!(found(Use::Mixed, after_a_set), ["linearizable"]);
+}
+
+#[test]
+fn a_key_expires_in_time_and_stays_gone() {
+    // Calls are 100 ms apart.
+    let strict = |calls: &[(Command, Reply)]| {
+        let stretch = |call: Call| Call {
+            strict: true,
+            invoked_us: call.invoked_us * 10_000,
+            ended_us: call.invoked_us * 10_000 + 1,
+            ..call
+        };
+        found(Use::Mixed, in_turn(calls).into_iter().map(stretch).collect())
+    };
+    let reads = |ttl_ms, first, second| strict(&[(SetPx(ttl_ms), Done), (Get, first), (Get, second)]);
+    assert_eq!(reads(150, list(&[0]), ABSENT), NONE);
+    assert_eq!(reads(150, ABSENT, ABSENT), ["linearizable"], "too early");
+    assert_eq!(reads(150, list(&[0]), list(&[0])), ["linearizable"], "too late");
+    let back = [(SetPx(50), Unknown), (Get, list(&[0])), (Get, ABSENT), (Get, list(&[0]))];
+    assert_eq!(strict(&back[..3]), NONE);
+    assert_eq!(strict(&back), ["linearizable"]);
+    let extended = |reply| strict(&[(SetPx(150), Done), (Expire, reply), (Get, list(&[0]))]);
+    assert_eq!([extended(Flag(true)), extended(Unknown)], [NONE; 2]);
+    assert_eq!(extended(Rejected), ["linearizable"]);
+    let appended =
+        |last| strict(&[(Set, Done), (Pexpire(150), Flag(true)), (Append, list(&[0, 2])), (Get, last)]);
+    assert_eq!(appended(ABSENT), NONE);
+    assert_eq!(appended(list(&[0, 2])), ["linearizable"]);
 }

@@ -10,7 +10,7 @@ use clockwise_sim::{
     catch::median,
     checkers,
     clock::WALL_BASE_MS,
-    history::{Class, End, History, Key, Operation, Rank, Seen, What, Writing},
+    history::{Class, End, History, Key, Operation, Seen, What, Writing},
 };
 
 fn operation(what: What, began_ms: u64, end: End) -> Operation {
@@ -79,19 +79,16 @@ fn an_expiry_that_is_off_by_more_than_the_clocks_is_found() {
 
 #[test]
 fn a_delete_that_ranks_before_it_was_sent_is_found() {
-    let found = |rank_ms: u64, strict: bool, existed: bool| {
+    let found = |rank_ms: u64, strict: bool| {
         let time = |ms| Hlc::from_wall_ms(WALL_BASE_MS + ms);
-        let rank = Some(Rank { time: time(rank_ms), existed });
+        let rank = Some(time(rank_ms));
         let writing =
             Writing { plain: true, delete: true, expires: false, ttl_ms: None, direct: vec![], rank };
         let delete = operation(What::Write(writing), 1_000, End::Written(Some(time(1_001))));
         violations("returned", vec![Operation { level: Level { need: Need::Quorum, strict }, ..delete }])
     };
-    assert_eq!(found(600, false, true), [""; 0]);
-    assert_eq!(found(500, true, false), [""; 0]);
-    for (strict, existed) in [(false, false), (false, true), (true, true)] {
-        assert_eq!(found(500, strict, existed), ["delete 0 ranks before it was sent"]);
-    }
+    assert_eq!([found(600, false), found(500, true)], [[""; 0]; 2]);
+    assert_eq!(found(500, false), ["delete 0 ranks before it was sent"]);
 }
 
 #[test]

@@ -96,7 +96,7 @@ pub trait CallSource {
     fn contended(&self) -> Vec<Slot>;
     fn begin_last_reads(&mut self);
     fn unread(&self) -> Option<usize>;
-    fn judge(self, note: &mut dyn FnMut(&dyn Fn() -> String)) -> Vec<Violation>;
+    fn judge(self, skew_us: u64, note: &mut dyn FnMut(&dyn Fn() -> String)) -> Vec<Violation>;
 }
 
 /// A command behind `CW.ONCE`. The name of its retry token consists of `made_us` and `id`.
@@ -392,7 +392,7 @@ impl<S: CallSource> Users for CallDriver<S> {
         self.repeats
     }
 
-    fn judge(self: Box<Self>, note: &mut dyn FnMut(&dyn Fn() -> String)) -> Vec<Violation> {
-        self.source.judge(note)
+    fn judge(self: Box<Self>, skew_us: u64, note: &mut dyn FnMut(&dyn Fn() -> String)) -> Vec<Violation> {
+        self.source.judge(skew_us, note)
     }
 }

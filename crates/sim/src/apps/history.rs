@@ -67,6 +67,10 @@ pub enum Command {
     Append,
     /// `EXPIRE`, with a time that is longer than any run.
     Expire,
+    /// `SET` with `PX` and so many milliseconds.
+    SetPx(u64),
+    /// `PEXPIRE` with so many milliseconds.
+    Pexpire(u64),
     /// `GET` in a transaction: a read-modify-write that changes nothing.
     Look,
     /// `INCR`.
@@ -75,6 +79,13 @@ pub enum Command {
     SetIf(Value),
     /// The same with `DEL`.
     DelIf(Value),
+}
+
+impl Command {
+    /// After how many milliseconds it lets the key expire, if that may be during the run.
+    pub fn ttl_ms(&self) -> Option<u64> {
+        if let Command::SetPx(ttl_ms) | Command::Pexpire(ttl_ms) = self { Some(*ttl_ms) } else { None }
+    }
 }
 
 /// How a call ended.
@@ -132,7 +143,7 @@ pub struct Call {
     pub invoked_us: u64,
     /// When it ended; `u64::MAX` until then.
     pub ended_us: u64,
-    /// Of its last request. `None` if no shard got one.
+    /// Of its last request. `None` if no shard got one, or if it has several keys.
     pub handed: Option<Handed>,
     /// How it ended.
     pub reply: Reply,
@@ -172,4 +183,6 @@ pub struct History {
     pub calls: Vec<Call>,
     /// What went wrong in the cluster.
     pub health: Health,
+    /// How far any two clocks were apart at most, in microseconds.
+    pub skew_us: u64,
 }

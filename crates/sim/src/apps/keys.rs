@@ -85,10 +85,10 @@ impl KeyPools {
         self.wear[key].calls >= CALLS || self.wear[key].unclear >= UNCLEAR
     }
 
-    /// Counts a call. False if the key has had too many.
-    pub fn admit(&mut self, key: usize) -> bool {
-        let has_room = self.wear[key].calls < MOST_CALLS;
-        self.wear[key].calls += usize::from(has_room);
+    /// Counts calls. False if the key has had too many.
+    pub fn admit(&mut self, key: usize, calls: usize) -> bool {
+        let has_room = self.wear[key].calls + calls <= MOST_CALLS;
+        self.wear[key].calls += calls * usize::from(has_room);
         has_room
     }
 

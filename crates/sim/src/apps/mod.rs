@@ -28,12 +28,13 @@ use history::{Call, Command, Health, History, Reply};
 use keys::KeyPools;
 use program::{Naming, PlannedCall, Program};
 use protocol::Form;
+use std::collections::BTreeSet;
 
 /// What the applications of a run do, and what they may expect.
 #[derive(Clone, Copy, Debug)]
 pub struct Workload {
-    /// Whether reads and writes are strict. All need a quorum.
-    pub strict: bool,
+    /// Whether some `SET`s, `GET`s and `DEL`s are commands with a second key of the slot, and so run in batches.
+    pub shares_slots: bool,
     /// What goes wrong in the cluster.
     pub health: Health,
     /// Whether the run begins with servers that refuse collections.
@@ -57,18 +58,31 @@ struct Client {
 #[derive(Debug)]
 pub struct Applications {
     workload: Workload,
+    /// Whether reads and writes are strict. Only then do keys expire.
+    is_strict: bool,
     clients: Vec<Client>,
     keys: KeyPools,
     calls: Vec<Call>,
+    /// The calls with a second key. A process does not queue them with its `SET`s.
+    batched: BTreeSet<usize>,
     /// After healing: the keys that still need their last read.
     unread: Option<Vec<usize>>,
 }
 
 impl Applications {
     /// Clients that have not done anything yet.
-    pub fn new(workload: Workload, clients: usize) -> Applications {
-        let clients = (0..clients).map(|_| Client::default()).collect();
-        Applications { workload, clients, keys: KeyPools::default(), calls: Vec::new(), unread: None }
+    pub fn new(workload: Workload, is_strict: bool, clients: usize) -> Applications {
+        let clients =
+            (0..clients).map(|_| Client { program: Program::new(is_strict), ..Client::default() }).collect();
+        Applications {
+            workload,
+            is_strict,
+            clients,
+            keys: KeyPools::default(),
+            calls: Vec::new(),
+            batched: BTreeSet::new(),
+            unread: None,
+        }
     }
 
     /// Whether a ticket is that of an application.
@@ -90,8 +104,9 @@ impl Applications {
             _ if step.apart => CallRoute::Anywhere,
             _ => CallRoute::Home,
         };
-        let strict = self.workload.strict || self.unread.is_some();
+        let strict = self.is_strict || self.unread.is_some();
         self.clients[client].last = Some(call);
+        self.batched.extend(step.has_neighbour.then_some(call));
         self.calls.push(Call {
             client,
             key: step.key,
@@ -119,7 +134,12 @@ impl CallSource for Applications {
             None => loop {
                 let last = who.last.take().map(|number| (number as u64, &self.calls[number]));
                 let mut steps = who.program.next(last, &self.workload.weights, &mut self.keys, rng);
-                steps.retain(|step| self.keys.admit(step.key));
+                // The checker counts an expiry as one more call.
+                let calls = |step: &PlannedCall| 1 + usize::from(step.command.ttl_ms().is_some());
+                steps.retain(|step| self.keys.admit(step.key, calls(step)));
+                if let [step] = &mut steps[..] {
+                    step.has_neighbour = self.workload.shares_slots && !step.watches && rng.u8(..3) == 0;
+                }
                 if !steps.is_empty() {
                     break steps;
                 }
@@ -137,6 +157,7 @@ impl CallSource for Applications {
         delivery: CallDelivery,
         now_us: u64,
     ) -> Option<Ending> {
+        let is_queued = !self.batched.contains(&call);
         let call = &mut self.calls[call];
         let form = Form::of(call.key, self.keys.all[call.key].used_as);
         call.reply = match result {
@@ -157,9 +178,10 @@ impl CallSource for Applications {
             CallResult::Missing => Reply::Missing,
         };
         call.ended_us = now_us;
-        call.handed = delivery.handed;
-        call.by_stand_in =
-            delivery.by_stand_in && matches!(call.command, Command::Get | Command::Set | Command::Del);
+        call.handed = delivery.handed.filter(|_| is_queued);
+        call.by_stand_in = delivery.by_stand_in
+            && !call.strict
+            && matches!(call.command, Command::Get | Command::Set | Command::Del);
         self.keys.note(call.key, &call.reply, call.by_stand_in);
         if call.reply.is_done() {
             return Some(Ending::Done);
@@ -186,8 +208,9 @@ impl CallSource for Applications {
         self.unread.as_ref().map(Vec::len)
     }
 
-    fn judge(self, note: &mut dyn FnMut(&dyn Fn() -> String)) -> Vec<Violation> {
-        let history = History { keys: self.keys.all, calls: self.calls, health: self.workload.health };
+    fn judge(self, skew_us: u64, note: &mut dyn FnMut(&dyn Fn() -> String)) -> Vec<Violation> {
+        let history =
+            History { keys: self.keys.all, calls: self.calls, health: self.workload.health, skew_us };
         for (number, call) in history.calls.iter().enumerate() {
             note(&|| format!("call {number} of {:?}: {call}", history.keys[call.key].name));
         }

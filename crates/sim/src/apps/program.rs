@@ -25,6 +25,8 @@ pub struct PlannedCall {
     pub apart: bool,
     /// Whether it is a read behind `WATCH`, or the transaction after such a read.
     pub watches: bool,
+    /// Whether a `SET`, `GET` or `DEL` is sent as a command with a second key of the slot.
+    pub has_neighbour: bool,
 }
 
 /// How a client chooses retry tokens.
@@ -38,7 +40,7 @@ pub enum Naming {
 
 /// A command without any option.
 pub fn step(key: usize, command: Command) -> PlannedCall {
-    PlannedCall { key, command, padding: 0, once: None, apart: false, watches: false }
+    PlannedCall { key, command, padding: 0, once: None, apart: false, watches: false, has_neighbour: false }
 }
 
 /// The state of one application.
@@ -50,9 +52,16 @@ pub struct Program {
     own: Option<(usize, bool)>,
     /// Whether its conditional write uses `WATCH`, and not a script.
     watches: bool,
+    /// Whether it lets mixed keys expire.
+    expires: bool,
 }
 
 impl Program {
+    /// An application that has not done anything yet.
+    pub fn new(expires: bool) -> Program {
+        Program { expires, ..Program::default() }
+    }
+
     /// The commands to send together. `last`: the last call of the commands before, which have all ended.
     pub fn next(
         &mut self,
@@ -79,6 +88,7 @@ impl Program {
                 }]
             }
             5 => self.pipeline(keys, rng),
+            _ if self.expires && rng.bool() => expiring(keys.any(Pool::Mixed, rng), rng),
             _ => mixed(keys.any(Pool::Mixed, rng), rng),
         }
     }
@@ -174,4 +184,11 @@ fn mixed(key: usize, rng: &mut Rng) -> Vec<PlannedCall> {
     use Command::{Append, Del, Expire, Get, GetDel, GetSet, Look, Set, SetNx};
     let commands = [Set, Del, Append, GetSet, SetNx, GetDel, Expire, Look, Get];
     vec![step(key, commands[weighted(rng, &[8, 4, 6, 1, 3, 1, 2, 3, 2])].clone())]
+}
+
+/// Sets an expiry that is shorter or longer than the pauses between calls, or reads.
+fn expiring(key: usize, rng: &mut Rng) -> Vec<PlannedCall> {
+    let ttl_ms = [1, 10, 40, 200][rng.usize(..4)];
+    let commands = [Command::SetPx(ttl_ms), Command::Pexpire(ttl_ms), Command::Get];
+    vec![step(key, commands[weighted(rng, &[3, 2, 10])].clone())]
 }

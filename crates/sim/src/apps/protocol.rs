@@ -37,7 +37,7 @@ impl Form {
         }
     }
 
-    /// `$k` stands for the key, and `$v` for the value. Conditions are left out.
+    /// `$k` stands for the key, `$v` for the value, and `$t` for the time to live. Conditions are left out.
     fn templates(self, command: &Command) -> &'static [&'static str] {
         match (self, command) {
             (Form::Hash, Command::Get) => &["HGET $k f"],
@@ -65,6 +65,8 @@ impl Form {
             (_, Command::GetDel) => &["GETDEL $k"],
             (_, Command::Append) => &["APPEND $k $v", "GET $k"],
             (_, Command::Expire) => &["EXPIRE $k 86400"],
+            (_, Command::SetPx(_)) => &["SET $k $v PX $t"],
+            (_, Command::Pexpire(_)) => &["PEXPIRE $k $t"],
             (_, Command::Incr) => &["INCR $k"],
         }
     }
@@ -76,6 +78,9 @@ pub fn lines(step: &PlannedCall, form: Form, key: &str, number: usize) -> Vec<St
     let plain = templates.join("\n");
     let text = match &step.command {
         Command::Get if step.watches => format!("WATCH $k\n{plain}"),
+        Command::Get if step.has_neighbour && form == Form::String => "MGET $k {$k}absent".to_owned(),
+        Command::Set if step.has_neighbour => "MSET $k $v {$k}other 1".to_owned(),
+        Command::Del if step.has_neighbour => "DEL $k {$k}absent".to_owned(),
         Command::Get => plain,
         Command::SetIf(expected) | Command::DelIf(expected) if !step.watches => {
             // These values have no padding.
@@ -92,6 +97,7 @@ pub fn lines(step: &PlannedCall, form: Form, key: &str, number: usize) -> Vec<St
         _ => format!("MULTI\n{plain}\nEXEC"),
     };
     let value = format!("{number}:{}", ".".repeat(step.padding));
+    let text = text.replace("$t", &step.command.ttl_ms().unwrap_or(0).to_string());
     text.lines().map(|line| line.replace("$k", key).replace("$v", &value)).collect()
 }
 
@@ -111,8 +117,8 @@ pub fn reply(command: &Command, form: Form, replies: &[Resp]) -> Option<Reply> {
         return awaits_upgrade.then_some(Reply::Rejected);
     }
     match (command, replies.last()?) {
-        (Command::Set, Resp::Simple(_)) => Some(Reply::Done),
-        (Command::Del | Command::SetNx | Command::Expire, Resp::Integer(count)) => {
+        (Command::Set | Command::SetPx(_), Resp::Simple(_)) => Some(Reply::Done),
+        (Command::Del | Command::SetNx | Command::Expire | Command::Pexpire(_), Resp::Integer(count)) => {
             Some(Reply::Flag(*count == 1))
         }
         (Command::SetIf(_) | Command::DelIf(_), Resp::Array(_)) => Some(Reply::Flag(true)),
@@ -123,6 +129,7 @@ pub fn reply(command: &Command, form: Form, replies: &[Resp]) -> Option<Reply> {
         (Command::Get, _) if form == Form::List => {
             replies.iter().find_map(value_in).or(Some(Reply::Rejected))
         }
+        (Command::Get, Resp::Array(values)) if form == Form::String => value_in(values.first()?),
         (Command::Append, Resp::Array(parts)) if form == Form::List => list_or_string(parts.get(2..)?),
         (Command::Look | Command::GetDel | Command::GetSet, Resp::Array(parts)) if form == Form::List => {
             list_or_string(parts)

@@ -91,8 +91,8 @@ pub trait Users {
         0
     }
 
-    /// Checks what the clients saw. `note` gets a line for each call.
-    fn judge(self: Box<Self>, note: &mut dyn FnMut(&dyn Fn() -> String)) -> Vec<Violation>;
+    /// Checks what the clients saw, with clocks that were at most `skew_us` apart. `note` gets a line for each call.
+    fn judge(self: Box<Self>, skew_us: u64, note: &mut dyn FnMut(&dyn Fn() -> String)) -> Vec<Violation>;
 }
 
 /// Sends a request after `late_us`, and lets the client give up some time after the deadline.

@@ -50,6 +50,8 @@ struct GroupUse {
 #[derive(Debug)]
 pub struct BatchClients {
     work: BatchWork,
+    /// Whether all calls are strict. Otherwise half of the writes are sloppy.
+    is_strict: bool,
     tags: Vec<String>,
     turn_us: u64,
     history: GroupHistory,
@@ -62,12 +64,13 @@ pub struct BatchClients {
 
 impl BatchClients {
     /// Clients that have not done anything yet. Groups take turns of `turn_us`, unless that is 0.
-    pub fn new(work: BatchWork, seed: u64, turn_us: u64) -> Self {
+    pub fn new(work: BatchWork, is_strict: bool, seed: u64, turn_us: u64) -> Self {
         let mut rng = stream(seed, "batch clients", 0);
         BatchClients {
             tags: (0..work.tags).map(|_| format!("{{{:x}}}", rng.u32(..))).collect(),
             history: GroupHistory { health: work.health, ..GroupHistory::default() },
             work,
+            is_strict,
             turn_us,
             uses: Vec::new(),
             current: BTreeMap::new(),
@@ -121,7 +124,8 @@ impl CallSource for BatchClients {
         if may_repeat && self.unread.is_none() && chance(rng, 250) {
             line = once(&line, now_us, number, 0);
         }
-        let strict = matches!(call.task, Task::Get | Task::ReadAll | Task::Sibling) || rng.bool();
+        let strict =
+            matches!(call.task, Task::Get | Task::ReadAll | Task::Sibling) || rng.bool() || self.is_strict;
         self.history.calls.push(call);
         vec![Submission { call: number, lines: vec![line], strict, route: CallRoute::Anywhere }]
     }
@@ -170,7 +174,7 @@ impl CallSource for BatchClients {
         self.unread.as_ref().map(Vec::len)
     }
 
-    fn judge(self, note: &mut dyn FnMut(&dyn Fn() -> String)) -> Vec<Violation> {
+    fn judge(self, _skew_us: u64, note: &mut dyn FnMut(&dyn Fn() -> String)) -> Vec<Violation> {
         for (number, call) in self.history.calls.iter().enumerate() {
             note(&|| format!("call {number} of {}: {call}", self.history.groups[call.group].name));
         }

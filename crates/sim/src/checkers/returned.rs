@@ -21,7 +21,7 @@ pub fn check(case: &Case<'_>, found: &mut Vec<String>) {
                 continue;
             }
             // A record keeps its highest plain time long after the value is gone.
-            let rank = over.rank.filter(|_| over.delete).map(|rank| rank.time).or(time_of(winner));
+            let rank = over.rank.filter(|_| over.delete).or(time_of(winner));
             if writing.plain && rank.is_some_and(|time| seen.time < time) {
                 found.push(format!("plain write {value} is back although write {by} beat it"));
             }
@@ -40,14 +40,14 @@ pub fn check(case: &Case<'_>, found: &mut Vec<String>) {
     }
 }
 
-/// A delete with too low a rank would excuse the values that come back after it. So a rank before the delete's own time must not be
-/// earlier than the slowest clock was when the client sent the delete.
+/// A sloppy delete with too low a rank would excuse the values that come back after it. So a rank before the delete's own time must not be
+/// earlier than the slowest clock was when the client sent the delete. A strict delete keeps the rank of what it has read (rule R38).
 fn check_ranks(case: &Case<'_>, found: &mut Vec<String>) {
     for (number, (delete, writing)) in case.writes.iter().filter(|(_, (_, it))| it.plain && it.delete) {
-        let Some(rank) = writing.rank.filter(|rank| rank.existed || !delete.level.strict) else { continue };
+        let Some(rank) = writing.rank.filter(|_| !delete.level.strict) else { continue };
         let earliest_us =
             (WALL_BASE_MS * 1_000 + delete.invoked_us - ROUNDING_US).saturating_sub(case.skew_us);
-        if Some(rank.time) < time_of(delete) && rank.time.wall_ms() * 1_000 < earliest_us {
+        if Some(rank) < time_of(delete) && rank.wall_ms() * 1_000 < earliest_us {
             found.push(format!("delete {number} ranks before it was sent"));
         }
     }

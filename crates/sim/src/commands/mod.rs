@@ -152,6 +152,8 @@ impl CommandClients {
 
     fn connect(&mut self, server: usize, errand: Errand, queue: &mut Queue) {
         let mut env = Environment {
+            read: self.plan.level,
+            write: self.plan.level,
             bug: self.plan.bug,
             level: self.servers[server].level,
             ..Environment::with_defaults(self.rng.u64(..))
@@ -159,7 +161,7 @@ impl CommandClients {
         if let Errand::Visit { trial, .. } | Errand::LastRead { trial, .. } = errand {
             env = env.within(Database::ZERO.within(self.keyspaces[trial % self.keyspaces.len()]));
         }
-        env.accepts_lease &= !self.plan.freezes_clocks;
+        env.accepts_lease = env.is_namespaced() && !self.plan.freezes_clocks;
         let has_stand_ins = self.servers.len() > env.replicas && self.health != Health::Healthy;
         match errand {
             Errand::Visit { trial, .. } if has_stand_ins && self.trials[trial].0.needs_owners => {
@@ -356,7 +358,7 @@ impl Users for CommandClients {
         0
     }
 
-    fn judge(self: Box<Self>, note: &mut dyn FnMut(&dyn Fn() -> String)) -> Vec<Violation> {
+    fn judge(self: Box<Self>, _skew_us: u64, note: &mut dyn FnMut(&dyn Fn() -> String)) -> Vec<Violation> {
         let mut violations = Vec::new();
         for (trial, (kind, history)) in self.trials.iter().enumerate() {
             for (visit, commands) in history.visits.iter().chain([&history.last]).enumerate() {

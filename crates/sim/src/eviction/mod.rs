@@ -234,7 +234,7 @@ impl Users for Cache {
         self.evicted
     }
 
-    fn judge(self: Box<Self>, _: &mut dyn FnMut(&dyn Fn() -> String)) -> Vec<Violation> {
+    fn judge(self: Box<Self>, _skew_us: u64, _: &mut dyn FnMut(&dyn Fn() -> String)) -> Vec<Violation> {
         self.violations
     }
 }

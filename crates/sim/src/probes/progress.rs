@@ -170,8 +170,12 @@ impl<'a> ProgressCheck<'a> {
             }
             self.rng.shuffle(&mut chores);
             for (at, &server) in servers.iter().enumerate() {
-                let target =
-                    ProbeTarget { server, namespace, level: Level::SLOPPY, slots: (self.slot, self.slot) };
+                let target = ProbeTarget {
+                    server,
+                    namespace,
+                    level: self.world.plan.level,
+                    slots: (self.slot, self.slot),
+                };
                 let mut chores = chores.split_off(chores.len() - chores.len() / (servers.len() - at));
                 if self.doubly_faulty == Some(server) {
                     chores.retain(

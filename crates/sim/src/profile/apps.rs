@@ -35,7 +35,7 @@ pub fn plan(base: RunPlan) -> RunPlan {
     };
     RunPlan {
         apps: Some(Workload {
-            strict: profile == Profile::AppsStrict,
+            shares_slots: false,
             health,
             is_upgrade: base.upgrade_from.is_some(),
             weights: works(&mut rng),

@@ -1,6 +1,10 @@
 //! The profiles, their names, and how many seeds of each the tests run.
 
-use crate::apps::history::Health;
+use crate::{
+    apps::history::Health,
+    random::{chance, stream},
+};
+use clockwise_core::protocol::request::Level;
 
 /// A fault profile: what a run is mostly about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -38,18 +42,26 @@ pub enum Profile {
     Upgrade,
     /// Servers evict keys that clients keep writing, under faults of servers and links.
     Eviction,
-    /// Applications at the default level on three servers, under faults of servers and links.
+    /// Applications at the sloppy level on three servers, under faults of servers and links.
     AppsThree,
     /// Like `AppsThree`, with more servers than replicas, and layout changes.
     AppsFive,
-    /// Applications at a strict level on three or five servers, under the same faults.
-    AppsStrict,
-    /// Applications at the default level, and no fault: no outcome may be unknown.
+    /// Applications at the sloppy level, and no fault: no outcome may be unknown.
     AppsHealthy,
     /// Like `AppsHealthy`, during a rolling restart.
     AppsRestarts,
     /// Applications during a rolling upgrade from release 0.2, under faults of servers and links.
     AppsUpgrade,
+    /// Applications at the default levels, with keys that expire, on 3 to 9 servers. No fault: no outcome may be unknown.
+    DefaultsHealthy,
+    /// Like `DefaultsHealthy`, under faults of servers and links.
+    DefaultsFaults,
+    /// Like `DefaultsFaults`, while single clocks and all clocks step by seconds.
+    DefaultsClocks,
+    /// Like `DefaultsFaults`, while slots move and servers join, leave and are replaced.
+    DefaultsLayout,
+    /// Like `DefaultsFaults`, under all kinds of faults together.
+    DefaultsStorm,
     /// Batches and large collections, and no fault: no outcome may be unknown.
     BatchesHealthy,
     /// Batches on three servers, under faults of servers and links.
@@ -100,7 +112,7 @@ pub enum Profile {
 
 /// How many seeds of each profile the tests run, from 1 on. `clock` has many because few of its seeds need
 /// the second round of a plain write.
-pub const TESTED: [(Profile, u64); 45] = [
+pub const TESTED: [(Profile, u64); 49] = [
     (Profile::Calm, 30),
     (Profile::Network, 100),
     (Profile::Crash, 100),
@@ -119,10 +131,14 @@ pub const TESTED: [(Profile, u64); 45] = [
     (Profile::Eviction, 30),
     (Profile::AppsThree, 150),
     (Profile::AppsFive, 100),
-    (Profile::AppsStrict, 60),
     (Profile::AppsHealthy, 100),
     (Profile::AppsRestarts, 40),
     (Profile::AppsUpgrade, 20),
+    (Profile::DefaultsHealthy, 20),
+    (Profile::DefaultsFaults, 70),
+    (Profile::DefaultsClocks, 60),
+    (Profile::DefaultsLayout, 40),
+    (Profile::DefaultsStorm, 20),
     (Profile::BatchesHealthy, 30),
     (Profile::BatchesThree, 100),
     (Profile::BatchesFive, 30),
@@ -164,10 +180,12 @@ impl Profile {
         all
     };
 
-    /// The profiles through which consecutive seeds cycle. Those of namespaces repeat until they are a third.
+    /// The profiles through which consecutive seeds cycle. Those of `defaults` come three times, and those of namespaces repeat until they
+    /// are a third.
     pub fn mix() -> Vec<Profile> {
         let (namespaces, mut mix): (Vec<_>, Vec<_>) =
             Profile::ALL.into_iter().partition(|it| it.has_namespaces());
+        mix.extend(Profile::ALL.repeat(2).into_iter().filter(|it| it.has_defaults()));
         let count = mix.len().div_ceil(2);
         mix.extend(namespaces.into_iter().cycle().take(count));
         mix
@@ -183,6 +201,7 @@ impl Profile {
     pub fn health(self) -> Health {
         match self {
             Profile::AppsHealthy
+            | Profile::DefaultsHealthy
             | Profile::BatchesHealthy
             | Profile::CommandsHealthy
             | Profile::NamespacesHealthy
@@ -195,7 +214,24 @@ impl Profile {
 
     /// Whether its clients are applications.
     pub fn has_apps(self) -> bool {
-        self.name().starts_with("apps-")
+        self.name().starts_with("apps-") || self.has_defaults()
+    }
+
+    /// Whether its clients are applications at the default levels.
+    pub fn has_defaults(self) -> bool {
+        self.name().starts_with("defaults-")
+    }
+
+    /// The level of the Redis clients and probes of a seed. The clients of single keys choose a level for each request.
+    pub fn level(self, seed: u64) -> Level {
+        let sloppy_per_mille = match self {
+            // Only here do commands meet stand-ins often.
+            Profile::CommandsFive => 500,
+            _ if self.has_defaults() || self.has_namespaces() => 0,
+            _ if self.has_commands() || self.has_batches() => 250,
+            _ => 1_000,
+        };
+        if chance(&mut stream(seed, "level", 0), sloppy_per_mille) { Level::SLOPPY } else { Level::DEFAULT }
     }
 
     /// Whether its clients use batches.
@@ -240,9 +276,13 @@ impl Profile {
             Profile::AppsUpgrade => "apps-upgrade",
             Profile::AppsThree => "apps-three",
             Profile::AppsFive => "apps-five",
-            Profile::AppsStrict => "apps-strict",
             Profile::AppsHealthy => "apps-healthy",
             Profile::AppsRestarts => "apps-restarts",
+            Profile::DefaultsHealthy => "defaults-healthy",
+            Profile::DefaultsFaults => "defaults-faults",
+            Profile::DefaultsClocks => "defaults-clocks",
+            Profile::DefaultsLayout => "defaults-layout",
+            Profile::DefaultsStorm => "defaults-storm",
             Profile::BatchesHealthy => "batches-healthy",
             Profile::BatchesThree => "batches-three",
             Profile::BatchesFive => "batches-five",

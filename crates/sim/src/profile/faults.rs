@@ -53,10 +53,12 @@ pub enum FaultKind {
     Lag,
     /// A server is asked to stop, finishes its work first, and is started again.
     Orderly,
+    /// All wall clocks step together.
+    JumpAll,
 }
 
 /// How many kinds there are.
-pub const KINDS: usize = 24;
+pub const KINDS: usize = 25;
 
 /// All kinds, in the order of their weights.
 pub const ALL: [FaultKind; KINDS] = [
@@ -84,6 +86,7 @@ pub const ALL: [FaultKind; KINDS] = [
     FaultKind::Bridge,
     FaultKind::Lag,
     FaultKind::Orderly,
+    FaultKind::JumpAll,
 ];
 
 /// Longest time that a fault lasts in most profiles: too short for gossip to declare a server down.
@@ -127,14 +130,17 @@ impl Profile {
             Profile::Everything | Profile::Decide => EVERYTHING,
             Profile::Layout
             | Profile::Members
+            | Profile::DefaultsLayout
             | Profile::BatchesMembers
             | Profile::NamespacesMembers
             | Profile::NamespacesMoves => LAYOUT,
             Profile::DataCentres => DATA_CENTRES,
             Profile::AppsThree | Profile::BatchesThree => &APPS[..APPS.len() - OF_MORE_SERVERS],
-            Profile::AppsFive | Profile::AppsStrict | Profile::BatchesFive => APPS,
+            Profile::AppsFive | Profile::DefaultsFaults | Profile::BatchesFive => APPS,
+            Profile::DefaultsClocks => CLOCKS,
             Profile::BatchesLayout => LAYOUT_AND_LOST_DISK,
             Profile::AppsHealthy
+            | Profile::DefaultsHealthy
             | Profile::BatchesHealthy
             | Profile::CommandsHealthy
             | Profile::NamespacesHealthy => &[],
@@ -148,7 +154,9 @@ impl Profile {
             | Profile::NamespacesUpgrade => &APPS[..APPS.len() - OF_MORE_SERVERS],
             Profile::Eviction | Profile::NamespacesFive => APPS,
             Profile::Long => LONG,
-            Profile::Storm | Profile::BatchesStorm | Profile::NamespacesStorm => STORM,
+            Profile::Storm | Profile::DefaultsStorm | Profile::BatchesStorm | Profile::NamespacesStorm => {
+                STORM
+            }
             Profile::NamespacesLeases | Profile::NamespacesFrozen => LEASES,
             Profile::Rot => ROT,
             Profile::Deletes | Profile::BatchesDeletes => DELETES,
@@ -210,6 +218,21 @@ const APPS: &[(FaultKind, u32)] = &[
 ];
 /// How many faults at the end of [`APPS`] need more servers than replicas.
 const OF_MORE_SERVERS: usize = 2;
+
+/// Wrong clocks matter when servers miss writes, and when another owner takes over.
+const CLOCKS: &[(FaultKind, u32)] = &[
+    (FaultKind::Jump, 8),
+    (FaultKind::JumpAll, 3),
+    (FaultKind::Drift, 2),
+    (FaultKind::Kill, 2),
+    (FaultKind::Power, 1),
+    (FaultKind::Pause, 2),
+    (FaultKind::OneWay, 3),
+    (FaultKind::Bridge, 2),
+    (FaultKind::Split, 1),
+    (FaultKind::Lag, 3),
+    (FaultKind::Operators, 2),
+];
 
 /// Commands lose their server or their majority between two requests.
 const COMMANDS: &[(FaultKind, u32)] = &[

@@ -5,7 +5,7 @@ use crate::{
     apps::Applications,
     client::ClientAnswer,
     event::Event,
-    history::{Rank, list_in, seen_in, writer_of},
+    history::{list_in, seen_in, writer_of},
     server::{ProcessState, ShardInput},
     world::{FIRST_PROBE_TICKET, World},
 };
@@ -149,7 +149,7 @@ impl World {
                 let token = written.reply.token();
                 ClientAnswer::Written {
                     time: written.time,
-                    rank: token.mark.map(|(time, _)| Rank { time, existed: written.existed }),
+                    rank: token.mark.map(|(time, _)| time),
                     context: seal(&token),
                 }
             }

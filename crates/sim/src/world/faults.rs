@@ -82,6 +82,7 @@ impl World {
             self.plan.profile,
             Profile::Layout
                 | Profile::Members
+                | Profile::DefaultsLayout
                 | Profile::BatchesLayout
                 | Profile::BatchesMembers
                 | Profile::NamespacesMembers
@@ -156,6 +157,7 @@ impl World {
                 self.queue.after(lasts, Event::FaultEnds(FaultEnd::Disk { server: one }));
             }
             FaultKind::Jump => self.jump(one),
+            FaultKind::JumpAll => self.jump_all(),
             FaultKind::Drift => {
                 let at_us = self.queue.now_us();
                 let drift_ppm = self.fault_rng.i64(-20_000..=20_000);
@@ -338,6 +340,11 @@ impl World {
         let bound = if beyond { BEYOND_US } else { self.plan.skew_us } as i64;
         let offset_us = self.fault_rng.i64(-bound..=bound);
         self.servers[server].clock.jump(offset_us, at_us);
+    }
+
+    fn jump_all(&mut self) {
+        let offset_us = self.fault_rng.i64(-(BEYOND_US as i64)..=BEYOND_US as i64);
+        self.servers.iter_mut().for_each(|server| server.clock.jump(offset_us, self.queue.now_us()));
     }
 
     fn split(&mut self) {

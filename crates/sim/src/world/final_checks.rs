@@ -163,9 +163,14 @@ impl World {
             self.history.finals.push(last);
         }
         self.history.ended_us = self.queue.now_us();
-        let extremes = self.servers.iter().map(|server| server.clock.extremes_us(self.history.ended_us));
+        self.history.skew_us = self.largest_skew_us();
+    }
+
+    /// How far the times that any two processes have used, or one of them and the true time, can have been apart.
+    pub fn largest_skew_us(&self) -> u64 {
+        let extremes = self.servers.iter().map(|server| server.clock.extremes_us(self.queue.now_us()));
         let (least, most) = extremes.fold((0, 0), |(a, b), (c, d)| (a.min(c), b.max(d)));
-        self.history.skew_us = least.abs_diff(most);
+        least.abs_diff(most)
     }
 
     /// Waits until every hint is delivered, every damaged slot is rebuilt, and every accepted proposal is decided.

@@ -67,11 +67,11 @@ pub fn users(plan: &RunPlan) -> Option<Box<dyn Users>> {
         return Some(Box::new(CommandClients::new(plan)));
     }
     if let Some(work) = &plan.batches {
-        let source = BatchClients::new(work.clone(), seed, plan.turn_us);
+        let source = BatchClients::new(work.clone(), plan.level.strict, seed, plan.turn_us);
         return Some(Box::new(CallDriver::new(source, work.health, seed, clients, servers, plan.think_us)));
     }
     let work = plan.apps?;
-    let source = Applications::new(work, clients);
+    let source = Applications::new(work, plan.level.strict, clients);
     Some(Box::new(CallDriver::new(source, work.health, seed, clients, servers, plan.think_us)))
 }
 

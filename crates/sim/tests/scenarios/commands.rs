@@ -1,7 +1,6 @@
-//! Redis commands on the minority side of a partition, and plain writes that share a round.
+//! Sloppy Redis commands on the minority side of a partition, and plain writes that share a round.
 
 use super::*;
-use clockwise_commands::Environment;
 use clockwise_core::records::slot::Slot;
 use clockwise_sim::{
     Profile,
@@ -45,7 +44,7 @@ impl Partition {
     /// Commas divide the commands, and the replies. An error is shown by its code.
     fn send(&mut self, server: usize, pipeline: &str) -> String {
         let lines: Vec<String> = pipeline.split(", ").map(str::to_owned).collect();
-        let mut connection = SimConnection::new(Environment::with_defaults(self.tickets));
+        let mut connection = SimConnection::new(sloppy(self.tickets));
         lines.iter().for_each(|line| connection.send(line));
         self.lab.wait_ms(10);
         self.plain_writes = 0;

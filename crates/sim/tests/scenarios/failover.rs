@@ -1,4 +1,4 @@
-//! What the clients of a namespace see while one server or link fails (rules R70 to R72).
+//! What clients see while one server or link fails (rules R70 to R72).
 
 use super::*;
 use clockwise_commands::Environment;
@@ -452,4 +452,25 @@ fn full_disks_refuse_at_once_although_no_check_succeeds() {
     scene.inflict(Fault::Kill, roles[1]);
     scene.run(1_500);
     scene.expect_disk_full(roles[0]);
+}
+
+/// The reads of the expired key need a proposer, which is the server that fails.
+#[test]
+fn sharded_reads_and_writes_go_on_beside_a_failed_owner() {
+    for fault in [Fault::Kill, Fault::Pause, Fault::Deaf, Fault::HungDisk, Fault::StalledLog] {
+        let mut scene = Scene::new(3, 0, Bug::None);
+        scene.env = Environment::with_defaults(0);
+        let owners = scene.lab.world.record.layout().owners(Slot::of(b"e"));
+        let [victim, one, other] = [0, 1, 2].map(|at| owners[at].0 as usize);
+        for pipeline in ["SET s 1", "GET s", "SET e 1 PX 1", "GET e"] {
+            [one, other].into_iter().for_each(|server| _ = scene.connect(server, pipeline, true));
+        }
+        scene.run(200);
+        scene.inflict(fault, victim);
+        scene.run(1_500);
+        scene.heal(fault, victim);
+        scene.run(300);
+        scene.finish(one);
+        assert!(scene.longest.0 <= LONGEST_MS, "{fault:?}: {:?}", scene.longest);
+    }
 }

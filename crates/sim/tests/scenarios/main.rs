@@ -38,6 +38,7 @@ mod stragglers;
 mod time;
 
 use bytes::Bytes;
+use clockwise_commands::Environment;
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
     bug::Bug,
@@ -57,7 +58,7 @@ use clockwise_sim::{
     world::World,
 };
 
-/// The default level of reads and writes.
+/// The sloppy level, which is the default of causal reads and writes.
 const QUORUM: Level = Level { need: Need::Quorum, strict: false };
 /// A majority of owners; reads wait for their read repair.
 const STRICT: Level = Level { need: Need::Quorum, strict: true };
@@ -238,6 +239,11 @@ impl Lab {
         self.world.servers[server - 1].clock.jump(ahead_ms * 1_000, at_us);
         self.wait_ms(CLOCK_JUDGE_MS + 10);
     }
+}
+
+/// The settings of a Redis connection at the sloppy level.
+fn sloppy(seed: u64) -> Environment {
+    Environment { read: QUORUM, write: QUORUM, ..Environment::with_defaults(seed) }
 }
 
 fn causal() -> Op {

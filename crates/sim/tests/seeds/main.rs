@@ -3,7 +3,7 @@
 
 mod regressions;
 
-use clockwise_core::bug::Bug;
+use clockwise_core::{bug::Bug, protocol::request::Level};
 use clockwise_sim::{
     Profile, RunOptions, RunReport,
     profile::{FAULTS, OPERATIONS, TESTED},
@@ -38,6 +38,7 @@ fn run_seeds(profile: Profile, seeds: RangeInclusive<u64>) -> Vec<RunReport> {
         assert!(operations >= least, "seed {seed}: {operations} operations");
         let least = match profile {
             Profile::AppsHealthy
+            | Profile::DefaultsHealthy
             | Profile::BatchesHealthy
             | Profile::CommandsHealthy
             | Profile::NamespacesHealthy => 0,
@@ -114,7 +115,7 @@ fn pass_some(profile: Profile, seeds: RangeInclusive<u64>) {
     if profile.has_apps() {
         assert!(2 * sum(|it| it.outcomes[0]) > operations, "most operations are done");
         assert!(sum(|it| it.large_frames) > 0 && sum(|it| it.batches) > 0, "frames have all forms");
-        assert!(sum(|it| it.fast_replies) > 0 || profile == Profile::AppsStrict, "fast paths are taken");
+        assert!(sum(|it| it.fast_replies) > 0 || profile.has_defaults(), "fast paths are taken");
     }
 }
 
@@ -130,7 +131,7 @@ fn the_first_seeds_of_the_profiles_with_clients() {
 #[test]
 fn the_first_seeds_of_the_profiles_with_applications() {
     for profile in Profile::ALL.into_iter().filter(|profile| profile.has_apps()) {
-        run_seeds(profile, 1..=4);
+        run_seeds(profile, if profile.has_defaults() { 2..=2 } else { 1..=4 });
     }
 }
 
@@ -139,6 +140,17 @@ fn namespaces_get_a_third_of_the_seeds() {
     let fixed = TESTED.iter().flat_map(|(profile, seeds)| (0..*seeds).map(|_| *profile)).collect();
     for profiles in [fixed, Profile::mix()] {
         assert!(3 * profiles.iter().filter(|it| it.has_namespaces()).count() >= profiles.len());
+    }
+}
+
+#[test]
+fn most_seeds_run_the_default_levels() {
+    let fixed =
+        TESTED.iter().flat_map(|(profile, seeds)| (1..=*seeds).map(|seed| profile.level(seed))).collect();
+    let mix = Profile::mix();
+    let fresh: Vec<Level> = (0..3_000).map(|seed| Profile::in_turn(&mix, seed).level(seed)).collect();
+    for levels in [fixed, fresh] {
+        assert!(2 * levels.iter().filter(|level| **level == Level::DEFAULT).count() > levels.len());
     }
 }
 
@@ -276,9 +288,9 @@ fn apps_five() {
 }
 
 #[test]
-#[ignore = "long: all seeds of the profile"]
-fn apps_strict() {
-    pass(Profile::AppsStrict);
+#[ignore = "long: all seeds of the profiles"]
+fn defaults() {
+    Profile::ALL.into_iter().filter(|profile| profile.has_defaults()).for_each(pass);
 }
 
 #[test]

@@ -1,16 +1,16 @@
 //! Single seeds that have shown a bug.
 
-use clockwise_core::bug::Bug;
+use clockwise_core::{bug::Bug, protocol::request::Level};
 use clockwise_sim::{
     Profile, RunOptions, RunReport,
     knobs::KnobChoice,
     profile::RunPlan,
-    run::{run_plan, run_with_knobs},
+    run::{run_at_level, run_plan},
 };
 
-/// Runs a seed with the real limits, under which it has shown a bug.
+/// Runs a seed with the real limits and at the sloppy level, under which it has shown a bug.
 fn replay(profile: Profile, seed: u64) -> RunReport {
-    let report = run_plan(RunPlan::new(profile, seed, Bug::None), false);
+    let report = run_plan(RunPlan { level: Level::SLOPPY, ..RunPlan::new(profile, seed, Bug::None) }, false);
     assert!(report.violations.is_empty(), "{:#?}", report.violations.first());
     report
 }
@@ -18,7 +18,8 @@ fn replay(profile: Profile, seed: u64) -> RunReport {
 /// Like [`replay`], with the tiny knobs that the seed chooses.
 fn replay_with_knobs(profile: Profile, seed: u64, overrides: &str) {
     let options = RunOptions { profile, seed, bug: Bug::None, operations: 0, trace: false };
-    let report = run_with_knobs(options, KnobChoice::of(seed).overridden(overrides).expect("a valid list"));
+    let knobs = KnobChoice::of(seed).overridden(overrides).expect("a valid list");
+    let report = run_at_level(options, knobs, Level::SLOPPY);
     assert!(report.violations.is_empty(), "{:#?}", report.violations.first());
 }
 
@@ -129,7 +130,8 @@ fn a_read_repair_that_finds_its_link_full_is_sent_again() {
 fn a_batch_is_dropped_although_its_release_is_forgotten() {
     let options =
         RunOptions { profile: Profile::CommandsThree, seed: 1, bug: Bug::None, operations: 0, trace: false };
-    let report = run_with_knobs(options, KnobChoice::of(1).overridden("real,REMEMBERED_BATCHES=2").unwrap());
+    let knobs = KnobChoice::of(1).overridden("real,REMEMBERED_BATCHES=2").unwrap();
+    let report = run_at_level(options, knobs, Level::SLOPPY);
     assert_eq!(report.knobs.len(), 1);
     assert!(report.violations.is_empty(), "{:#?}", report.violations.first());
 }

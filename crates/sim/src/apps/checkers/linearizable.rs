@@ -6,12 +6,20 @@
 //!   read-modify-write.
 //! - The count of `DEL` is compared only where it is exact.
 //! - An aborted transaction has no effect. `watch` checks its cause.
+//! - An expiry is one more step of the order. It comes at the time that its call has set, within the distance of the clocks.
 
-use super::{Case, model::RedisKeyModel};
+use super::{
+    Case,
+    model::{KeyState, RedisKeyModel},
+};
 use crate::{
-    apps::history::{Call, Command, Health, Reply, Value},
+    apps::history::{Call, Command, Health, Reply},
     serial_order::{Placing, search, set_of},
 };
+use std::ops::RangeInclusive;
+
+/// Servers read their clocks in whole milliseconds.
+const ROUNDING_US: u64 = 2_000;
 
 pub fn check(case: &Case<'_>, found: &mut Vec<String>) {
     if find_order(case, true).is_err() {
@@ -53,6 +61,8 @@ fn counts(call: &Call, case: &Case<'_>) -> bool {
     let is_quiet = || !case.calls.iter().any(|(_, other)| writes(other) && is_under_way(other));
     match call.command {
         Command::Get => is_certain(call) && (call.strict || is_quiet() && !may_miss_a_change(call, case)),
+        // It ends a shorter expiry.
+        Command::Expire if case.calls.iter().any(|(_, other)| other.command.ttl_ms().is_some()) => true,
         Command::Look | Command::Expire => is_certain(call),
         _ => call.reply != Reply::Aborted,
     }
@@ -64,6 +74,13 @@ fn is_queued_before(first: &Call, second: &Call) -> bool {
     let handed = first.handed.zip(second.handed);
     handed.is_some_and(|(first, second)| first.process == second.process && first.order < second.order)
         && [first, second].iter().all(|call| is_certain(call) && call.command == Command::Set)
+}
+
+/// When the expiry that a call has set may come.
+fn expiry_us(call: &Call, case: &Case<'_>) -> RangeInclusive<u64> {
+    let (ttl_us, margin_us) = (1_000 * call.command.ttl_ms().unwrap_or(0), case.skew_us + ROUNDING_US);
+    let latest_us = if is_certain(call) { call.ended_us + ttl_us + margin_us } else { u64::MAX };
+    (call.invoked_us + ttl_us).saturating_sub(margin_us)..=latest_us
 }
 
 fn find_order(case: &Case<'_>, keeps_queues: bool) -> Result<(), String> {
@@ -85,13 +102,25 @@ fn find_order(case: &Case<'_>, keeps_queues: bool) -> Result<(), String> {
         }
         placings.push(Placing { after, is_certain: is_certain(call), writes: writes(call), is_blind: false });
     }
-    let apply = |at: usize, _, old: Value| {
-        let (number, call) = calls[at];
-        let (reply, new) = model.apply(number, &call.command, &old);
+    let expiries: Vec<usize> =
+        (0..calls.len()).filter(|at| calls[*at].1.command.ttl_ms().is_some()).collect();
+    for by in &expiries {
+        let earliest_us = *expiry_us(calls[*by].1, case).start();
+        let after = set_of(&calls, |(_, other)| is_certain(other) && other.ended_us < earliest_us);
+        placings.push(Placing { after, is_certain: false, writes: true, is_blind: false });
+    }
+    let apply = |at: usize, _, old: KeyState| {
+        let Some(&(number, call)) = calls.get(at) else {
+            return (old.expires_by == Some(expiries[at - calls.len()])).then(KeyState::default);
+        };
+        if old.expires_by.is_some_and(|by| *expiry_us(calls[by].1, case).end() < call.invoked_us) {
+            return None;
+        }
+        let (reply, new) = model.apply(number, &call.command, &old.value);
         let is_compared = is_certain(call)
             && call.reply != Reply::Done
             && (call.command != Command::Del || case.counts_exactly(call));
-        (!is_compared || reply == call.reply).then_some(new)
+        (!is_compared || reply == call.reply).then(|| old.after(at, &call.command, new))
     };
     search(&placings, &apply, |at| format!("call {}: {}", calls[at].0, calls[at].1))
 }

@@ -31,12 +31,13 @@ const CHECKERS: [(&str, Option<Use>, Checker); 7] = [
 struct Case<'a> {
     used_as: Use,
     health: Health,
+    skew_us: u64,
     /// The calls that were not rejected, with their numbers. So no checker can explain a reply by a rejected call.
     calls: Vec<(u64, &'a Call)>,
 }
 
 impl Case<'_> {
-    /// Whether `DEL` counts exactly. At the default level an owner deletes a plain value without asking the others.
+    /// Whether `DEL` counts exactly. At a sloppy level an owner deletes a plain value without asking the others.
     fn counts_exactly(&self, call: &Call) -> bool {
         call.strict
             || !self.used_as.has_sets()
@@ -49,6 +50,7 @@ pub fn check(history: &History) -> Vec<Violation> {
     let case = |key: &super::history::AppKey| Case {
         used_as: key.used_as,
         health: history.health,
+        skew_us: history.skew_us,
         calls: Vec::new(),
     };
     let mut cases: Vec<Case<'_>> = history.keys.iter().map(case).collect();

@@ -3,6 +3,27 @@
 use crate::apps::history::{Call, Command, Reply, Value};
 use std::collections::BTreeSet;
 
+/// The state of a key.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub struct KeyState {
+    pub value: Value,
+    /// The position of the call that has set the expiry.
+    pub expires_by: Option<usize>,
+}
+
+impl KeyState {
+    /// The state after the call at this position has left this value.
+    pub fn after(&self, at: usize, command: &Command, value: Value) -> KeyState {
+        let expires_by = match command {
+            _ if value == Value::Absent => None,
+            Command::SetPx(_) | Command::Pexpire(_) => Some(at),
+            Command::Set | Command::GetSet | Command::Expire => None,
+            _ => self.expires_by,
+        };
+        KeyState { value, expires_by }
+    }
+}
+
 pub struct RedisKeyModel<'a> {
     /// All prefixes of the lists that a client has seen.
     seen: BTreeSet<&'a [u64]>,
@@ -37,12 +58,12 @@ impl<'a> RedisKeyModel<'a> {
         let returned = |new: Value| (Reply::Value(new.clone()), new);
         match (command, old) {
             (Command::Get | Command::Look, _) => returned(old.clone()),
-            (Command::Set, _) => (Reply::Done, own()),
+            (Command::Set | Command::SetPx(_), _) => (Reply::Done, own()),
             (Command::Del, _) => (Reply::Flag(exists), Value::Absent),
             (Command::SetNx, _) => only_if(!exists, own()),
             (Command::GetSet, _) => (Reply::Value(old.clone()), own()),
             (Command::GetDel, _) => (Reply::Value(old.clone()), Value::Absent),
-            (Command::Expire, _) => (Reply::Flag(exists), old.clone()),
+            (Command::Expire | Command::Pexpire(_), _) => (Reply::Flag(exists), old.clone()),
             (Command::SetIf(watched), _) => only_if(watched == old, own()),
             (Command::DelIf(watched), _) => only_if(watched == old, Value::Absent),
             (Command::Append, Value::Absent) => returned(own()),

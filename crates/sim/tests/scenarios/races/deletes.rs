@@ -1,4 +1,4 @@
-//! `DEL` with one owner of three, after batches have used the key.
+//! A sloppy `DEL` with one owner of three, after batches have used the key, and a strict one beside a `SET`.
 
 use super::*;
 use clockwise_core::records::slot::Slot;
@@ -6,6 +6,7 @@ use clockwise_core::records::slot::Slot;
 #[test]
 fn only_the_values_of_read_modify_writes_need_a_majority() {
     let mut race = Race::new(5, false, Bug::None);
+    race.connections = (1..=5).map(|seed| SimConnection::new(sloppy(seed))).collect();
     let owners: Vec<usize> =
         (1..=5).filter(|server| race.lab.world.servers[server - 1].owns(Slot::of(b"t"))).collect();
     let histories = [
@@ -36,4 +37,22 @@ fn only_the_values_of_read_modify_writes_need_a_majority() {
     for (at, (history, reply)) in histories.into_iter().enumerate() {
         assert_eq!(race.send(owners[1], &format!("GET {{t}}{at}")) == "nil", reply == "1", "{history}");
     }
+}
+
+#[test]
+fn a_delete_of_several_keys_that_finds_nothing_leaves_a_concurrent_set() {
+    let mut race = Race::new(3, false, Bug::None);
+    let owners = race.lab.world.record.layout().owners(clockwise_core::records::slot::Slot::of(b"k"));
+    let [proposer, other, writer] = [0, 1, 2].map(|at| owners[at].0 as usize);
+    let op = Op::Set { basis: Basis::Plain, value: "5".into(), expires_ms: None };
+    let set = Request { key: "k".into(), op, level: Level::DEFAULT, timeout_ms: 1_000 };
+    race.lab.world.request_arrives(writer - 1, 1_000, set, None);
+    // The questions of its read phase arrive, and the write is late.
+    race.lab.world.run_for(300);
+    let cuts = [proposer, other].map(|to| (to, race.lab.cut(writer, to)));
+    race.lab.wait_ms(5);
+    assert_eq!(race.send(proposer, "DEL k {k}other"), "0");
+    cuts.into_iter().for_each(|(to, cut)| race.lab.heal(writer, to, cut));
+    race.lab.wait_ms(100);
+    assert_eq!(race.send(other, "GET k"), "5");
 }

@@ -110,14 +110,46 @@ fn a_read_does_not_miss_a_sharded_key_whose_extension_is_under_way() {
 }
 
 #[test]
-fn a_sharded_key_expires_without_a_majority_of_its_owners() {
+fn a_sloppy_read_finds_a_key_expired_without_a_majority_of_its_owners() {
     let mut race = Race::new(5, false, Bug::None);
     let slot = clockwise_core::records::slot::Slot::of(b"k");
     let owners = Vec::from_iter((1..=5).filter(|it| race.lab.world.servers[it - 1].owns(slot)));
     race.send(owners[0], "SET k 1, PEXPIRE k 4000");
+    race.connections[owners[0] - 1] = SimConnection::new(sloppy(0));
     owners[1..].iter().for_each(|owner| race.lab.stop(*owner, Stop::Kill));
     race.lab.wait_ms(3_900);
     assert_eq!(race.send(owners[0], "GET k"), "1");
     race.lab.wait_ms(200);
     assert_eq!(race.send(owners[0], "GET k"), "nil");
+}
+
+fn set_all_clocks(race: &mut Race, ahead_ms: i64) {
+    let world = &mut race.lab.world;
+    world.servers.iter_mut().for_each(|server| server.clock.jump(ahead_ms * 1_000, world.queue.now_us()));
+    race.lab.wait_ms(2_000);
+}
+
+#[test]
+fn a_sharded_key_that_was_found_expired_stays_gone_when_all_clocks_go_back() {
+    let more = [("SET k 1", "DEL k", "0"), ("SET k 1", "DEL k other", "0"), ("SET k 1", "PERSIST k", "0")];
+    // The keys expire by the passing of time, or by a leap of the clocks.
+    for (ttl_ms, leap_ms) in [(30, 0), (30_000, 60_000)] {
+        let mut race = Race::new(3, false, Bug::None);
+        let looks = || LOOKS.into_iter().chain(more).enumerate();
+        let named = |line: &str, at: usize| line.replace("other", "{k}other").replace('k', &format!("k{at}"));
+        for (at, (make, ..)) in looks() {
+            race.send(1, &named(&format!("{make}, PEXPIRE k {ttl_ms}"), at));
+        }
+        race.send(1, &format!("SET unread 1, PEXPIRE unread {ttl_ms}"));
+        set_all_clocks(&mut race, leap_ms);
+        race.lab.wait_ms(2_000);
+        for (at, (_, look, absent)) in looks() {
+            assert_eq!(race.send(at % 3 + 1, &named(look, at)), absent, "{look}");
+        }
+        set_all_clocks(&mut race, -60_000);
+        for (at, (_, look, _)) in looks() {
+            assert_eq!(race.send(2, &named("EXISTS k", at)), "0", "{look}");
+        }
+        assert_eq!(race.send(2, "EXISTS unread"), "1", "no command has found it expired");
+    }
 }
