@@ -51,6 +51,7 @@ pub fn profile_against(bug: Bug) -> Profile {
         | Bug::VoteBeforeEntering
         | Bug::VoteNotKept => Profile::Everything,
         Bug::ExpiryFromArrival => Profile::Network,
+        Bug::ExpiryUndecided => Profile::DefaultsClocks,
         Bug::AllCountAsLocal => Profile::DataCentres,
         Bug::PromiseNotKept
         | Bug::AcceptedNotTold

@@ -240,6 +240,12 @@ fn catch_by_checker(bug: Bug, checker: &str) {
 }
 
 #[test]
+#[ignore = "long: runs seeds until one finds the bug"]
+fn the_seeds_of_the_default_levels_find_an_expired_key_that_returns() {
+    catch_by_checker(Bug::ExpiryUndecided, "linearizable");
+}
+
+#[test]
 fn the_checkers_of_upgrades_and_eviction_find_bugs() {
     Bug::OF_UPGRADES.into_iter().for_each(|bug| catch_by_checker(bug, "upgrade"));
     Bug::OF_EVICTION.into_iter().for_each(|bug| catch_by_checker(bug, "eviction"));
