@@ -78,15 +78,8 @@ pub(super) fn apply(
         PagedChange::FetchHidden { root, wanted } => {
             let entry = Entry::new(root, None, true);
             let root = Root::of(&entry).ok_or(Abort::Fault(Fault::Damaged))?;
-            executor.read(key, |_| {
-                fetch_pages(
-                    Some(&entry),
-                    slot,
-                    (root.generation(), root.changes()),
-                    WhichTree::First,
-                    &wanted,
-                )
-            })?
+            let known = (root.generation(), root.changes());
+            executor.read(key, |_| fetch_pages(Some(&entry), slot, known, WhichTree::First, &wanted))?
         }
         PagedChange::Load { root, is_first, pages } => {
             executor.on(key, |draft| load(draft, slot, root, is_first, pages))?
