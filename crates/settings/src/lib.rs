@@ -380,7 +380,7 @@ settings! {
             "compression" compression: Compression = Compression::Lz4 => Compression, "NAME", "CLOCKWISE_COMPRESSION";
             /// Replaces lz4 in the oldest tables while the data is larger than the machine's memory [default: zstd:1]
             "cold-compression" cold_compression: Compression = Compression::COLD => Compression, "NAME", "CLOCKWISE_COLD_COMPRESSION";
-            /// Time within which deleted and expired values leave the files once all owners have removed them, such as 7d; each
+            /// Time within which deleted, replaced and expired values leave the files once all owners have removed them, such as 7d; each
             /// half of it may rewrite all data [default: none, they leave when that costs little]
             "erase-within-ms" erase_within_ms: Option<u64> = None => OrNone<Millis>, "TIME", "CLOCKWISE_ERASE_WITHIN_MS";
         }

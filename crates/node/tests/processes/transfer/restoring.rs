@@ -133,7 +133,7 @@ fn a_restore_tells_the_writes_of_clients_from_its_own() {
         restore(vec![(at, Before(race))]).assert_says(3, "left out 1 key");
         assert_eq!(send(&cluster, "MGET k c p"), values, "{race}");
     }
-    restore(vec![("CW.SET p b", After("APPEND p +"))]).assert_says(3, "may have hidden");
+    restore(vec![("CW.SET p b", After("SET p + XX"))]).assert_says(3, "may have hidden");
     // A client's queue was in the way, and is empty again.
     restore(vec![("RESTORE jobs", Answer("-BUSYKEY\r\n"))]).assert_says(3, "left out 1 key");
     for at in ["SET k", "RESTORE jobs", "SET p", "CW.SET c b"] {

@@ -150,14 +150,8 @@ impl Run {
                 break;
             }
         }
-        let Keys {
-            used: keys,
-            usage,
-            flushes,
-            expires_ms,
-            source: Source { missing, spent_us, work, .. },
-            ..
-        } = keys.into_inner();
+        let Keys { used: keys, usage, flushes, expires_ms, source, .. } = keys.into_inner();
+        let Source { missing, spent_us, work, .. } = source;
         if missing.is_some() {
             return Err(NotRun::Loading(tried));
         }
