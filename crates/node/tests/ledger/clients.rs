@@ -6,7 +6,6 @@ use crate::{
     workload::{Share, Workload, Write},
 };
 use bytes::Bytes;
-use clockwise_commands::collection::ValueType;
 use clockwise_wire::resp::Reply;
 use fastrand::Rng;
 use std::{

@@ -23,13 +23,7 @@ pub(crate) fn render_replies(
     driver: &Driver,
     queues: &mut Queues,
 ) {
-    let cx = RenderContext {
-        shared: &driver.shared,
-        layout: driver.core().map(|core| &**core.layout()),
-        clock_threshold: driver.shared.settings.clock_threshold,
-        metrics: &driver.metrics,
-        reading: driver.reading,
-    };
+    let cx = render_context(driver);
     let protocol = client.session.protocol;
     let ended = &mut queues.ended;
     while let Some(mut ready) = next {
@@ -81,10 +75,7 @@ pub(crate) fn render_replies(
                 client.cork.note_first(pending);
             }
             cx.count(pending.metric, verdict);
-            if verdict == Verdict::Unknown
-                && matches!(pending.metric, Metric::Eval | Metric::Exec)
-                && client.results_carry_messages()
-            {
+            if verdict == Verdict::Unknown && may_have_published(pending, client) {
                 queues.pubsub.outgoing.push_gap(driver);
             }
             ended.push((pending.metric, pending.started_us));
@@ -100,6 +91,22 @@ pub(crate) fn render_replies(
         raise_estimate(&mut queues.large_reply, bytes, is_get);
         next = client.next_reply();
     }
+}
+
+#[inline(always)]
+fn render_context(driver: &Driver) -> RenderContext<'_> {
+    RenderContext {
+        shared: &driver.shared,
+        layout: driver.core().map(|core| &**core.layout()),
+        clock_threshold: driver.shared.settings.clock_threshold,
+        metrics: &driver.metrics,
+        reading: driver.reading,
+    }
+}
+
+/// Whether the result of a command would have had messages, which are lost with it.
+fn may_have_published(pending: &Pending, client: &Connection) -> bool {
+    matches!(pending.metric, Metric::Eval | Metric::Exec) && client.results_carry_messages()
 }
 
 #[inline(always)]
