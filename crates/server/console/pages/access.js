@@ -55,8 +55,6 @@ function users({ users }) {
       ["State", ({ enabled }) => (enabled ? badge("good", "On") : badge("plain", "Off"))],
       ["Role", ({ role }) => role ?? "own rules"],
       ["Password", ({ has_password }) => (has_password ? "Needed" : "Not needed")],
-      ["Read level", ({ read_level }) => read_level ?? "default"],
-      ["Write level", ({ write_level }) => write_level ?? "default"],
       ["Rules", ({ rules }) => name(rules), "wide"],
     ]),
     commands(
