@@ -33,6 +33,8 @@ fn the_command_line_adds_lists_changes_and_removes() {
     wait_until("the key is counted", || json("namespace list")[0]["keys"] == 1);
 
     let changed = json("namespace set app --max-size none --new-password");
+    assert_eq!(client.try_reply(), None, "the login with the old password ends");
+    let mut client = Client::connect(cluster.plain(0));
     expect(&mut client, &format!("{} => WRONGPASS; {} => OK", auth(&added), auth(&changed)));
     assert_eq!(client.text("CONFIG GET maxmemory*"), "maxmemory 0 maxmemory-policy allkeys-lrm");
     let reader = json("user add reader --role read --namespace app");

@@ -273,11 +273,11 @@ fn redis_edit(
 
 /// Whether a setting has this value already, and not just for the time being.
 fn is_settled(row: &Row, effective: &Effective, value: &str) -> bool {
-    // A level that is set also holds for causal requests, which have another default.
+    // A level that is set also holds for causal requests, which have another default. Only the echo of `CONFIG GET` leaves it unset.
     let is_unset_level =
         matches!(row.name, "read-level" | "write-level") && effective.source(row) == SettingSource::Default;
-    (row.has_value(&effective.values, value) || value.eq_ignore_ascii_case(&redis_value(row, effective)))
-        && !is_unset_level
+    (row.has_value(&effective.values, value) && !is_unset_level
+        || value.eq_ignore_ascii_case(&redis_value(row, effective)))
         && effective.source(row) != SettingSource::Temporary
         && !effective.skipped.contains_key(row.name)
 }
@@ -367,6 +367,7 @@ mod tests {
         let all = find(all(&settings, &effective).collect(), &["*".into()]);
         let pairs: Vec<(&str, &str)> = all.iter().map(|(name, value)| (&**name, &**value)).collect();
         assert_eq!(set(&pairs), Ok(Vec::new()));
+        assert_eq!(set(&[("cw-read-level", "quorum:strict")]).unwrap(), ["read-level"]);
         for shown in [("cw-hints", "1073741824"), ("cw-disk-reserve", "auto"), ("loglevel", "notice")] {
             assert!(pairs.contains(&shown), "{shown:?}");
         }
