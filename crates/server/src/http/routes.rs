@@ -101,10 +101,14 @@ fn verdict(answer: Result<(), String>, code: &str, yes: &'static str) -> Respons
 /// The metrics in OpenMetrics, unless the client accepts only the older text format.
 async fn metrics(State(served): State<Backend>, head: Parts) -> Response {
     let mut families = served.families();
-    if let Some(usage) = served.reports().map(|it| it.own_usage()).filter(|it| !it.is_empty())
-        && guard::may_list_namespaces(&*served, &head).await
-    {
-        families.extend(namespace_metrics::families(&usage));
+    if let Some(reports) = served.reports() {
+        let mut usage = reports.own_usage();
+        if !usage.is_empty() && !guard::may_list_namespaces(&*served, &head).await {
+            usage.retain(|it| reports.is_open_to_strangers(&it.name));
+        }
+        if !usage.is_empty() {
+            families.extend(namespace_metrics::families(&usage));
+        }
     }
     let (kind, text) = if plain_text::is_requested(&head.headers) {
         (plain_text::CONTENT_TYPE, plain_text::encode(&families))

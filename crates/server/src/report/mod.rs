@@ -135,6 +135,15 @@ impl Reports {
         self.shared.admin.namespace_usage.of_server(&self.shared.policy.current().namespaces)
     }
 
+    /// Whether whoever reaches the HTTP port can also use a namespace without a login, so that its figures are no secret.
+    pub(crate) fn is_open_to_strangers(&self, namespace: &str) -> bool {
+        let settings = &self.shared.settings;
+        settings
+            .namespace_sockets
+            .iter()
+            .any(|(name, at)| name == namespace && at.ip() == settings.listen.http.ip())
+    }
+
     /// The answer of `CW.POLICY`.
     pub(crate) fn policy(&self) -> Value {
         json!(status::policy(&self.shared))

@@ -96,6 +96,8 @@ fn a_stranger_learns_no_name_and_a_namespace_only_its_own() {
     let metrics = |headers| http::get(cluster.http(0), "/metrics", headers).body;
     expect(&mut namespace_client(cluster.plain(0), "jobs"), "SET k v => OK");
     wait_until("a login shows the name", || metrics(&["Authorization: Bearer secret"]).contains("\"jobs\""));
+    expect(&mut namespace_client(cluster.plain(0), "app"), "SET k v => OK");
+    wait_until("a namespace with a port without a login is no secret", || metrics(&[]).contains("\"app\""));
     let public = metrics(&[]);
     assert!(public.contains("clockwise_commands") && !public.contains("\"jobs\""), "{public}");
 }
