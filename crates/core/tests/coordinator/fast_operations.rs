@@ -3,7 +3,7 @@
 use super::cluster::{Cluster, layout};
 use clockwise_core::{
     bug::Bug,
-    protocol::message::ProtocolLevel,
+    protocol::message::{Body, ProtocolLevel},
     protocol::request::{Basis, Detail, FastKind, Level, Op, Outcome},
     records::version::Record,
     shard::LinkState,
@@ -14,7 +14,9 @@ use std::mem::discriminant;
 fn run(seed: u64, detail: Detail) -> (Vec<String>, usize) {
     let mut rng = fastrand::Rng::with_seed(seed);
     let members: Vec<u32> = (1..=3 + seed as u32 % 2).collect();
-    let protocol = if seed % 4 < 2 { ProtocolLevel::V2 } else { ProtocolLevel::CURRENT };
+    let protocol = if seed % 6 < 2 { ProtocolLevel::V2 } else { ProtocolLevel::CURRENT };
+    let has_expired_values = seed % 6 >= 4;
+    let expiries = if has_expired_values { 1_000_000..1_300_000 } else { 9_000_000..9_300_000 };
     let mut cluster = Cluster::new(members.len() as u32, 3, Bug::None);
     cluster.speak(protocol);
     cluster.pass(10_000);
@@ -24,7 +26,7 @@ fn run(seed: u64, detail: Detail) -> (Vec<String>, usize) {
         // From V8Ready on, new keys and values that expire have fast operations too.
         let is_varied = protocol == ProtocolLevel::CURRENT;
         let key = &if is_varied { format!("{key}{}", step / 100) } else { key.to_owned() };
-        let expires_ms = (is_varied && rng.bool()).then(|| rng.u64(1_000_000..1_300_000));
+        let expires_ms = (is_varied && rng.bool()).then(|| rng.u64(expiries.clone()));
         let set = Op::Set { basis: Basis::Plain, value: step.to_string().into(), expires_ms };
         // The receivers of one message may be listed in any order.
         cluster.queue.make_contiguous().sort_by_key(|(_, to, _)| *to);
@@ -49,13 +51,21 @@ fn run(seed: u64, detail: Detail) -> (Vec<String>, usize) {
             74..90 => cluster.settle(),
             _ => {
                 let next = rng.usize(..cluster.queue.len().max(1));
-                seen.extend(deliver(&mut cluster, next, rng.usize(1..4), detail == Detail::ValueOnly));
+                // The expiries that a batch finds are decided after its last message, so a batch ends with an answer to a read.
+                let answer =
+                    cluster.queue.range(next..).position(|it| has_expired_values && may_end_read(&it.2.body));
+                let most = rng.usize(1..4).min(answer.map_or(usize::MAX, |at| at + 1));
+                seen.extend(deliver(&mut cluster, next, most, detail == Detail::ValueOnly));
             }
         }
         fast += cluster.fast_replies.len();
         seen.extend(take_replies(&mut cluster).into_iter().map(|reply| format!("{step}: {reply}")));
     }
     (seen, fast)
+}
+
+fn may_end_read(body: &Body) -> bool {
+    matches!(body, Body::ReadAck { .. } | Body::DirectReadAck { .. } | Body::ForwardAck { .. })
 }
 
 /// Delivers a message, and up to `most` in all that follow it on its link. Returns their kinds.
@@ -102,7 +112,7 @@ fn take_replies(cluster: &mut Cluster) -> Vec<String> {
 #[test]
 #[ignore = "long: several seconds of CPU"]
 fn gate_servers_and_clients_see_the_same_as_with_general_operations() {
-    for seed in 0..20 {
+    for seed in 0..30 {
         let ((general, none), (seen, fast)) = (run(seed, Detail::Full), run(seed, Detail::ValueOnly));
         assert_eq!(general.iter().zip(&seen).find(|(left, right)| left != right), None, "seed {seed}");
         assert_eq!((general.len(), none), (seen.len(), 0), "seed {seed}");
