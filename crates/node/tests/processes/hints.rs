@@ -117,11 +117,9 @@ fn with_two_owners_gone_a_cart_stays_writable_and_a_session_is_refused() {
     let mut cache = cluster.pipe(0);
     assert_eq!(cache.say("AUTH cache secret").unwrap(), ok());
     cluster.operate(0, "user set cache --read-level quorum:sloppy --write-level quorum").assert_ok();
-    let session = cache.say("CW.SESSION").unwrap();
-    assert!(
-        text(&session).contains("r_level sloppy w_level sloppy"),
-        "an open connection follows: {session:?}"
-    );
+    wait_until("an open connection follows its user", || {
+        text(&cache.say("CW.SESSION").unwrap()).contains("r_level sloppy w_level sloppy")
+    });
     let [owner, first, second] = owners(&cluster, "{a}cart")[..] else { panic!("three replicas") };
     let stand_in = (0..5).find(|server| ![owner, first, second].contains(server)).unwrap();
     cluster.kill(first);
@@ -142,17 +140,16 @@ fn with_two_owners_gone_a_cart_stays_writable_and_a_session_is_refused() {
     let (http, login) = (Http::connect(cluster.http(owner)), "Authorization: Basic Y2FjaGU6c2VjcmV0");
     assert_eq!(http.send("PUT /v1/kv/%7Ba%7Dweb", &[login], "v").status, 204);
     assert_eq!(http.send("GET /v1/kv/%7Ba%7Dweb", &[login], "").body, "v");
-    assert!(hints(&cluster, &cluster.running()) > 0.0);
+    wait_until("hints are counted", || hints(&cluster, &cluster.running()) > 0.0);
 
     for server in [first, second] {
         cluster.start(server, &[]);
         cluster.wait_until_it_answers(server);
     }
     wait_until("hints drain", || hints(&cluster, &[0, 1, 2, 3, 4]) == 0.0);
-    assert!(
-        cluster.metric(first, "clockwise_hints_taken") + cluster.metric(second, "clockwise_hints_taken")
-            > 0.0
-    );
+    wait_until("an owner has taken hints", || {
+        [first, second].iter().any(|&server| cluster.metric(server, "clockwise_hints_taken") > 0.0)
+    });
     let mut expected =
         ["http", "tool"].map(|way| [format!("{way}{owner}"), format!("{way}{stand_in}")]).concat();
     expected.sort();
