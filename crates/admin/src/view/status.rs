@@ -43,6 +43,9 @@ pub struct StatusView {
     /// The hints that it holds for each member that is down.
     #[serde(default)]
     pub hints: Vec<HintsView>,
+    /// It has just started, and holds further hints.
+    #[serde(default)]
+    pub has_uncounted_hints: bool,
     /// Members for which the garbage collection of deletes waits.
     #[serde(default)]
     pub collection_waits: Vec<WaitView>,

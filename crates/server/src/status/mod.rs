@@ -115,6 +115,7 @@ pub(crate) fn status(shared: &Shared) -> StatusView {
         weakenings: shared.weakenings.view(own_name).into_iter().chain(cross_slot(&metrics)).collect(),
         members,
         hints: hints(shared),
+        has_uncounted_hints: shared.metrics.has_uncounted_hints(),
         collection_waits: waits(shared),
         tls: shared.tls.as_ref().map(|tls| tls.view()),
         policy_version: shared.policy.current().version.number,

@@ -23,6 +23,7 @@ const PUBLICATION: Duration = Duration::from_millis(1_200);
 struct HintStatus {
     members: Vec<MemberView>,
     hints: Vec<HintsView>,
+    has_uncounted_hints: bool,
 }
 
 /// What the servers have told in one round.
@@ -95,8 +96,11 @@ fn ask_servers<T>(cluster: &Cluster, ask: impl Fn(&mut Client) -> Result<T>) -> 
 fn survey_by_status(cluster: &Cluster, age: Duration) -> Option<HintSurvey> {
     let views = ask_servers(cluster, Client::status)?;
     let has_stand_ins = views.iter().any(|it| it.members.len() > usize::from(it.replicas));
-    let statuses =
-        Vec::from_iter(views.into_iter().map(|it| HintStatus { members: it.members, hints: it.hints }));
+    let statuses = Vec::from_iter(views.into_iter().map(|it| HintStatus {
+        members: it.members,
+        hints: it.hints,
+        has_uncounted_hints: it.has_uncounted_hints,
+    }));
     Some(HintSurvey { has_stand_ins, down_members: down_members(&statuses), doubt: doubt(&statuses, age) })
 }
 
@@ -112,7 +116,7 @@ fn survey_by_info(cluster: &Cluster) -> HintSurvey {
     let (has_stand_ins, down_members) =
         (most("members") > most("replicas"), most("members").saturating_sub(most("live_members")));
     let doubt = match () {
-        () if most("hint_bytes_due") > 0 => {
+        () if most("hint_bytes_due") > 0 || most("has_uncounted_hints") > 0 => {
             Some(Doubt::Passing("a server has not got all writes that it has missed".to_owned()))
         }
         () if asked == 0 || has_stand_ins && down_members < 2 && asked < most("live_members") => {
@@ -146,6 +150,9 @@ fn doubt(statuses: &[HintStatus], age: Duration) -> Option<Doubt> {
     let Some(first) = statuses.first() else {
         return Some(Doubt::Lasting("no server told whether it holds hints".to_owned()));
     };
+    if statuses.iter().any(|status| status.has_uncounted_hints) {
+        return Some(Doubt::Passing("a server has just started, and is counting its hints".to_owned()));
+    }
     let is_earlier = |held: &&HintsView| held.hints > 0 && u128::from(held.oldest_age_ms) >= age.as_millis();
     let mut earlier = statuses.iter().flat_map(|status| &status.hints).filter(is_earlier);
     if let Some(held) = earlier.find(|held| is_up(statuses, &held.member)) {
@@ -189,7 +196,7 @@ mod tests {
         };
         let held = |name| json!({ "member": name, "hints": 1, "bytes": 9, "oldest_age_ms": 5_000 });
         let hints = serde_json::from_value(held_for.into_iter().map(held).collect()).unwrap();
-        HintStatus { members: ["s1", "s2", "s3", "s4"].map(member).into(), hints }
+        HintStatus { members: ["s1", "s2", "s3", "s4"].map(member).into(), hints, has_uncounted_hints: false }
     }
 
     #[test]
@@ -205,6 +212,7 @@ mod tests {
         assert_eq!(judged(status(&[], 7, None), 0), "wait");
         assert_eq!(judged(status(&["s4"], 7, None), 0), "warn");
         assert_eq!(judged(status(&["s4"], 0, Some("s4")), 0), "go on");
+        assert_eq!(judged(HintStatus { has_uncounted_hints: true, ..status(&[], 0, None) }, 9), "wait");
         let mut silent = status(&[], 0, None);
         silent.members[1].gossip.as_mut().unwrap().heartbeat_age_ms = 3_000;
         assert_eq!(judged(silent, 2), "wait", "gossip from before the start");

@@ -35,6 +35,8 @@ pub struct HintStats {
     pub lost: u64,
     /// Slots in which an owner has missed a write that no stand-in holds for it, counted for each owner.
     pub behind: u64,
+    /// Slots whose hints are missing from these counters, because they have not been read since the start.
+    pub uncounted: u64,
 }
 
 /// The hints for one owner.
@@ -253,6 +255,7 @@ impl Ledger {
             taken: self.taken,
             lost: self.lost,
             behind: 0,
+            uncounted: self.uncounted.as_ref().map_or(0, |slots| slots.len() as u64),
         }
     }
 

@@ -60,7 +60,8 @@ impl Metrics {
             let gauges = shard.gauges();
             load.kept_bytes += gauges.engine.table_bytes;
             load.live_keys += gauges.live_keys;
-            load.hints += gauges.hints_for.iter().map(|queue| queue.hints).sum::<u64>();
+            // Each slot that is not counted yet has at least one.
+            load.hints += gauges.shard.hints.held + gauges.shard.hints.uncounted;
             load.index_bytes += gauges.engine.index_bytes;
             load.operations += shard.reads.count() + shard.writes.count();
             // All shards share one disk.
@@ -99,6 +100,11 @@ impl Metrics {
     /// Bytes of all hints.
     pub(crate) fn hint_bytes(&self) -> u64 {
         self.shards.iter().map(|shard| shard.gauges().shard.hints.bytes).sum()
+    }
+
+    /// Whether the server has hints from before its start that [`Self::hints_by_target`] lacks.
+    pub(crate) fn has_uncounted_hints(&self) -> bool {
+        self.shards.iter().any(|shard| shard.gauges().shard.hints.uncounted > 0)
     }
 
     /// The hints for each server that is down, over all shards.

@@ -232,6 +232,7 @@ fn clockwise(driver: &Driver) -> Lines {
         ("live_members", live.len().to_string()),
         ("replicas", layout.as_ref().map_or(0, |layout| layout.replicas()).to_string()),
         ("hint_bytes_due", due.map(|it| it.bytes).sum::<u64>().to_string()),
+        ("has_uncounted_hints", u8::from(driver.shared.metrics.has_uncounted_hints()).to_string()),
         ("incarnation", driver.shared.identity.start_state().incarnation.to_string()),
         ("shards", driver.shared.shards.to_string()),
         ("durability", durability.to_owned()),
