@@ -99,3 +99,20 @@ fn a_late_owner_does_not_hold_up_a_large_change_and_still_gets_its_writes() {
     assert_eq!(scene.cluster.servers[2].store.live(Slot::of(b"k")), 2);
     assert_eq!(scene.end(), "1,1");
 }
+
+/// The request has the deadline that a large change before it has left.
+#[test]
+fn an_extension_ends_when_the_disk_of_the_proposer_hangs() {
+    let mut scene = BatchScene::new(3, Bug::None);
+    scene.cluster.set(A, "{k}y", "on disk", Basis::Plain, Level::SLOPPY);
+    scene.cluster.servers[0].store.flush();
+    scene.cluster.set(A, "{k}x", "in memory", Basis::Plain, Level::SLOPPY);
+    let ticket = Ticket(1 << 20);
+    let request =
+        Request { key: "{k}x".into(), op: change("&1XY"), level: Level::DEFAULT, timeout_ms: 30_000 };
+    scene.cluster.with(A, |shard, now, store, out| {
+        shard.on_request((ticket, Detail::Full), request.slot(), request, now, store, out)
+    });
+    scene.cluster.pass(12_000);
+    assert_eq!(scene.cluster.replies.get(&ticket), Some(&Outcome::Rejected(Rejected::Overloaded)));
+}

@@ -203,14 +203,14 @@ impl Operations {
 
     /// Moves the deadlines of operations to this time.
     #[cold]
-    pub(crate) fn cut_deadlines(&mut self, mut ops: Vec<OpId>, now_ms: u64) {
+    pub(crate) fn cut_deadlines(&mut self, mut ops: Vec<OpId>, end_ms: u64) {
         ops.sort_unstable_by_key(|op| op.0);
         ops.dedup();
-        ops.retain(|op| self.expand_mut(*op).map(|it| it.deadline_ms = now_ms).is_some());
+        ops.retain(|op| self.expand_mut(*op).map(|it| it.deadline_ms = end_ms).is_some());
         for bucket in self.deadlines.values_mut() {
             bucket.retain(|op| ops.binary_search_by_key(&op.0, |it| it.0).is_err());
         }
-        self.deadlines.entry(now_ms >> TICK_SHIFT).or_default().extend(ops);
+        self.deadlines.entry(end_ms >> TICK_SHIFT).or_default().extend(ops);
     }
 
     /// Removes the deadlines that have passed, and returns their operations if these are still in flight.

@@ -15,8 +15,8 @@ use crate::{
     base::{ids::MemberNumber, small_sort::SmallSort},
     bug::Bug,
     limits::{
-        BATCH_PAUSE_MS, BATCH_QUICK_TRIES, EARLY_RUN_PAUSE_MS, LARGE_TRIES, PAXOS_PATIENCE_MS,
-        SMALL_RUN_LOADS,
+        BATCH_PAUSE_MS, BATCH_QUICK_TRIES, DEFAULT_TIMEOUT_MS, EARLY_RUN_PAUSE_MS, LARGE_TRIES,
+        PAXOS_PATIENCE_MS, SMALL_RUN_LOADS,
     },
     local::replica::{
         Context,
@@ -243,6 +243,9 @@ impl BatchProposer<'_> {
 
     /// Keeps the slots of large changes reserved, and ends the turns of those that are done.
     pub(super) fn renew_reservations(&mut self, cx: &mut Context<'_>) {
+        if cx.is_disk_hanging() {
+            self.withdraw_extensions(cx);
+        }
         for (slot, op) in self.paxos.batches.large.all() {
             let Batches { queues, large, .. } = &mut self.paxos.batches;
             let queue = queues.get(&slot);
@@ -268,6 +271,21 @@ impl BatchProposer<'_> {
                 }
             }
         }
+    }
+
+    /// An extension outlasts its large change, and would keep a request from a fitter owner for as long (rule R107).
+    #[cold]
+    fn withdraw_extensions(&mut self, cx: &Context<'_>) {
+        let end_ms = cx.now.mono_ms + DEFAULT_TIMEOUT_MS;
+        let mut extended = Vec::new();
+        for (slot, queue) in &self.paxos.batches.queues {
+            if duty_holder(*slot, cx) != Some(cx.config.me) {
+                extended.extend(&queue.waiting);
+                extended.extend(queue.deferred_keys.iter().flat_map(|key| self.paxos.queues.iter(key)));
+            }
+        }
+        extended.retain(|op| self.operations.get(*op).is_some_and(|it| it.deadline_ms > end_ms));
+        self.operations.cut_deadlines(extended, end_ms);
     }
 
     /// Time passed: continues the queues whose wait is over.
