@@ -11,8 +11,8 @@ use crate::{
     local::{config::Rmw, replica::Context},
     protocol::request::{Level, Need, Op, Outcome, Rejected, Request, Ticket},
     records::version::Record,
-    records::{key::StoredKey, slot::Slot},
-    time::hlc::Now,
+    records::{key::StoredKey, slot::Slot, tree::is_collectable},
+    time::hlc::{Hlc, Now},
 };
 use alloc::{boxed::Box, collections::BTreeMap, vec, vec::Vec};
 use bytes::Bytes;
@@ -39,6 +39,12 @@ pub(crate) fn is_near_expiry(key: &[u8], expires_ms: Option<u64>, cx: &Context<'
 pub(crate) fn needs_tombstone(key: &[u8], record: &Record, cx: &Context<'_>) -> bool {
     record.versions.iter().any(|it| is_near_expiry(key, it.expires_ms, cx))
         && record.plain(cx.now.wall_ms).is_none()
+}
+
+/// Whether GC may collect a record whose values this server's clock has not seen expire. Reads have then found the key gone.
+#[inline]
+pub(crate) fn has_outrun_clock(record: &Record, watermark: Hlc, cx: &Context<'_>) -> bool {
+    cx.now.wall_ms < watermark.wall_ms() && !record.versions.is_empty() && is_collectable(record, watermark)
 }
 
 /// Whether a read of the sharded keyspace may ask the proposer. Lower levels are chosen so that no majority is awaited.

@@ -295,14 +295,17 @@ impl Listing {
     }
 
     fn add_summary(&mut self, point: Point, key: &[u8], summary: &KeySummary, cx: &Context<'_>) {
+        let is_collectable = || {
+            summary.expires_ms != u64::MAX && summary.collectable_from <= cx.watermarks(point.slot).watermark
+        };
         let digest = match &self.flushes {
             KnownFlushes::Marker(marker) if marker.deletes_origin(key, Some(summary.origin)) => return,
             KnownFlushes::Unknown => NO_DIGEST,
-            _ if cx.now.wall_ms < summary.expires_ms => {
+            _ if cx.now.wall_ms < summary.expires_ms && !is_collectable() => {
                 summary.digest | if summary.is_typed { TYPED_MARK } else { 0 }
             }
             _ if self.request.scope.kind == ListKind::Stored => NO_DIGEST,
-            _ if summary.collectable_from <= cx.watermarks(point.slot).watermark => return,
+            _ if is_collectable() => return,
             _ if crate::requests::expiry::is_near_expiry(key, Some(summary.expires_ms), cx) => NO_DIGEST,
             _ if cx.decides_expiry(key) => OVERDUE_DIGEST,
             _ => return,

@@ -4,7 +4,7 @@ use super::{
     cluster::{BLIND, Cluster, Sent, kinds::*, plain},
     commits::{start, start_at, without_commit},
     lists::page,
-    paxos::{change, settle_without},
+    paxos::{change, rmw_reply, settle_without},
     values,
 };
 use clockwise_core::{
@@ -12,7 +12,9 @@ use clockwise_core::{
     limits::FULL_GRACE_MS,
     protocol::message::{Body, ProtocolLevel},
     protocol::request::{Basis, Level, Op, Outcome, Rejected, Ticket, WriteAnswer},
-    records::{point::Point, slot::Slot},
+    records::storage::{Mutation, Storage},
+    records::{point::Point, slot::Slot, version::SlotMeta},
+    time::hlc::Hlc,
 };
 
 const DELETE: Op = Op::Delete { basis: Basis::Plain };
@@ -148,6 +150,38 @@ fn what_a_read_or_a_listing_has_found_expired_is_deleted_also_on_full_disks() {
         }
         cluster.servers.iter_mut().for_each(|server| server.skew_ms = -60_000);
         assert!(cluster.get(first, "k", Level::DEFAULT).record.is_tombstone());
+    }
+}
+
+#[test]
+fn what_gc_may_collect_stays_gone_when_the_clocks_go_back() {
+    for (basis, text, reply) in [(Basis::Plain, "+1", "1"), (BLIND, "+1", "1"), (Basis::Plain, "&1X", "")] {
+        let (mut cluster, [first, _, third]) = start(Bug::None);
+        let (slot, expires_ms) = (Slot::of(b"k"), Some(1_000_000 + cluster.mono_ms + 1_000));
+        for key in ["{k}", "{k}x"] {
+            cluster.run(
+                1,
+                key,
+                Op::Set { basis: basis.clone(), value: "1".into(), expires_ms },
+                Level::DEFAULT,
+            );
+        }
+        cluster.pass(40_000);
+        let watermark = Hlc::from_wall_ms(1_000_000 + cluster.mono_ms - 2_000);
+        let mut meta = Vec::new();
+        SlotMeta { fence: watermark, watermark, ..SlotMeta::default() }.encode(&mut meta);
+        for number in 1..=3 {
+            cluster.servers[number as usize - 1].store.apply(slot, &[Mutation::SlotMeta(&meta)]);
+            cluster.restart(number);
+        }
+        cluster.pass_with_disks(4_000);
+        assert_eq!(cluster.value(third, "{k}", Level::DEFAULT), None);
+        cluster.servers.iter_mut().for_each(|server| server.skew_ms = -60_000);
+        let listed = page(&mut cluster, third, Point::first(slot), 10, Level::DEFAULT);
+        assert!(matches!(&listed, Outcome::Listed(it) if it.keys.is_empty()), "{listed:?}");
+        let changed = cluster.begin(first, "{k}", change(text), Level::DEFAULT);
+        cluster.pass_with_disks(200);
+        assert_eq!(rmw_reply(&cluster, changed), reply, "{text}");
     }
 }
 

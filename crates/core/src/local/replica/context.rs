@@ -159,9 +159,7 @@ impl Context<'_> {
 
     /// Whether a key expires only by a decision of its proposer (rule R76).
     pub(crate) fn decides_expiry(&self, key: &[u8]) -> bool {
-        crate::records::key::is_namespaced(key)
-            && self.protocol.at_most >= ProtocolLevel::V11
-            && !self.config.bug.is(crate::bug::Bug::ExpiryUndecided)
+        crate::records::key::is_namespaced(key) && !self.config.bug.is(crate::bug::Bug::ExpiryUndecided)
     }
 
     /// Whether such a decision is due for a stored record.

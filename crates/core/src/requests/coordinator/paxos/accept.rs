@@ -27,7 +27,7 @@ use crate::{
         },
         roles::{has_space, voters},
     },
-    requests::expiry::needs_tombstone,
+    requests::expiry::{has_outrun_clock, needs_tombstone},
     time::hlc::Hlc,
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
@@ -243,6 +243,9 @@ impl Proposer<'_> {
             if payload.is_some() { deletes_from(requests).unwrap_or(Hlc::ZERO) } else { Hlc::ZERO };
         let (ctx, payload) = match payload {
             Some(payload) => (record.seen.clone(), payload),
+            None if has_outrun_clock(record, base.watermarks.watermark, cx) => {
+                (record.seen.clone(), Payload::Delete)
+            }
             None if repeats && !needs_tombstone(&key, record, cx) => {
                 (record.seen_without_causal(), register(record, cx))
             }

@@ -71,7 +71,11 @@ impl Proposer<'_> {
         let (slot, key, rmw) = (operation.slot, &operation.key, operation.kind.rmw());
         let Ok(stored) = cx.fast_record(slot, key, RecordUse::Local) else { return false };
         let Some(header) = RecordHeader::of(&stored) else { return false };
-        let existed = header.has_value(cx.now.wall_ms);
+        let (existed, meta) = (header.has_value(cx.now.wall_ms), cx.slot_meta(slot));
+        // The clock is behind, and GC may collect the value (rule R76).
+        if existed && !header.has_value(meta.watermark.wall_ms()) {
+            return false;
+        }
         let (result, payload, deletes_from) = match apply_to_stored(&rmw.request, key, &stored, &header, cx) {
             FastEffect::Write { result, payload, deletes_from } => (result, payload, deletes_from),
             FastEffect::Unchanged => {
@@ -84,7 +88,6 @@ impl Proposer<'_> {
             }
             FastEffect::NeedsSlowPath => return false,
         };
-        let meta = cx.slot_meta(slot);
         let watermarks = Watermarks { fence: meta.fence, watermark: meta.watermark };
         let ballot = self.paxos.next_ballot(header.seen.top(Actor::decider(cx.layout.epoch())), cx);
         let Some(number) = attached_number(ballot, slot, cx) else { return false };

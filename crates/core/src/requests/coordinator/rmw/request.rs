@@ -12,6 +12,7 @@ use crate::{
         Kind, Payload, Record, Repeated, Retries, RetryOutcome, RetryStatus, RetryToken, Token, Version,
         Write,
     },
+    requests::expiry::{has_outrun_clock, verdict},
     time::hlc::Hlc,
 };
 use alloc::{boxed::Box, sync::Arc, vec, vec::Vec};
@@ -311,14 +312,14 @@ fn apply_each(
     cx: &Context<'_>,
 ) -> Option<Applied> {
     let wall_ms = cx.now.wall_ms;
-    let mut value = base.value(wall_ms);
+    let mut value = base.value(wall_ms).filter(|_| !has_outrun_clock(base, watermark, cx));
     let mut retries = base.retries.as_ref().map(|(_, retries)| Arc::clone(retries));
     let (mut changed, mut has_new_token) = (false, false);
     let mut results = Vec::with_capacity(requests.len());
     for (op, request) in requests {
         let change = match request {
             RmwRequest::Apply(change) if change.is_empty() => {
-                results.push((*op, RmwResult::Reply(crate::requests::expiry::verdict(key, value.is_some()))));
+                results.push((*op, RmwResult::Reply(verdict(key, value.is_some()))));
                 continue;
             }
             // Owners do not know the writes that stand-ins hold. So at a sloppy level there is always something to delete.

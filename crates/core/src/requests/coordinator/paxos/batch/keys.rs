@@ -215,7 +215,7 @@ impl<'a, 'b> Keys<'a, 'b> {
             Arc::make_mut(retries).prepare_next_write(false, wall_ms);
         }
         let is_flushed = flushes.as_ref().is_some_and(|it| it.deletes(key, &record));
-        let value = if is_flushed { None } else { record.value(wall_ms) };
+        let value = if is_flushed { None } else { source.value(&record) };
         if value.is_some() {
             *expires_ms = record.live(wall_ms).filter_map(|it| it.expires_ms).fold(*expires_ms, u64::min);
         }
@@ -225,7 +225,7 @@ impl<'a, 'b> Keys<'a, 'b> {
             self.messages.notify(self.events, EventClass::Expired, "expired", key);
             self.expired += usize::from(matches!(StoredKey::parse(key), StoredKey::Client(..)));
         }
-        let is_pinned = is_overdue || value.is_none() && needs_tombstone(key, &record, source.cx);
+        let is_pinned = is_overdue || value.is_none() && source.needs_tombstone(key, &record);
         if let Some(undo) = undo {
             undo.push((key.clone(), None));
         }
@@ -377,7 +377,7 @@ impl<'a, 'b> Keys<'a, 'b> {
         for (key, state) in used {
             state.is_flushed = flushes.deletes(key, &state.record);
             state.is_overdue = state.is_flushed || state.is_pinned;
-            state.value = if state.is_flushed { None } else { state.record.value(source.cx.now.wall_ms) };
+            state.value = if state.is_flushed { None } else { source.value(&state.record) };
         }
     }
 
@@ -531,7 +531,7 @@ impl View for RefCell<Keys<'_, '_>> {
             btree_map::Entry::Occupied(known) => known.into_mut(),
             btree_map::Entry::Vacant(vacant) => vacant.insert(keys.source.load(key, ValueNeed::Required)?),
         };
-        Ok(record.value(keys.source.cx.now.wall_ms))
+        Ok(keys.source.value(record))
     }
 }
 

@@ -11,7 +11,11 @@ use crate::{
         batch::{NotLoaded, ValueNeed, load_for},
     },
     protocol::{message::Batch, request::Rejected, sizes::Sizes},
-    records::{slot::Slot, version::Record},
+    records::{
+        slot::Slot,
+        version::{Entry, Record},
+    },
+    requests::expiry::{has_outrun_clock, needs_tombstone},
 };
 use alloc::sync::Arc;
 use bytes::Bytes;
@@ -69,6 +73,22 @@ pub(super) struct Source<'a, 'b> {
 }
 
 impl Source<'_, '_> {
+    /// The value that the run sees in a record.
+    #[inline]
+    pub(super) fn value(&self, record: &Record) -> Option<Entry> {
+        let value = record.value(self.cx.now.wall_ms)?;
+        (value.expires_ms.is_none() || !self.has_outrun_clock(record)).then_some(value)
+    }
+
+    /// Whether a slower clock would find a value in a record that has none.
+    pub(super) fn needs_tombstone(&self, key: &[u8], record: &Record) -> bool {
+        needs_tombstone(key, record, self.cx) || !record.versions.is_empty() && self.has_outrun_clock(record)
+    }
+
+    fn has_outrun_clock(&self, record: &Record) -> bool {
+        has_outrun_clock(record, self.cx.watermarks(self.slot).watermark, self.cx)
+    }
+
     /// Unless the value is required, a large change of a namespace may get a placeholder for it (rule R89).
     pub(super) fn load(&mut self, key: &Bytes, need: ValueNeed) -> Result<(Arc<Record>, Lsn), Unavailable> {
         self.is_over_budget |= self.work > self.budget.read_bytes;
