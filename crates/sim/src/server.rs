@@ -36,7 +36,7 @@ use clockwise_core::{
     records::storage::{Loaded, PageLimit, Storage},
     shard::{Capacity, Durability, Rmw, Shard, ShardConfig, ShardStats},
     time::hlc::{Hlc, Now},
-    time::timekeeper::{Judgement, Standing, Timekeeper},
+    time::timekeeper::{Judgement, Timekeeper},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -286,7 +286,7 @@ impl SimServer {
                 shard.set_routing_map(self.map.clone());
                 shard.set_quotas(self.quotas.clone());
                 shard.track_uses(&sketches);
-                shard.on_clocks(Judgement { standing: Standing::Unknown, ..Judgement::default() });
+                shard.on_clocks(Judgement::UNKNOWN);
                 let mut unit = Unit { shard, store, out: Outbox::default() };
                 if let Some(next) = &next {
                     unit.shard.on_record(Arc::clone(next), now, &mut unit.store, &mut unit.out);

@@ -10,7 +10,7 @@ use crate::{
     limits::EXPIRY_WINDOW_MS,
     local::{config::Rmw, replica::Context},
     protocol::request::{Level, Need, Op, Outcome, Rejected, Request, Ticket},
-    records::version::Record,
+    records::version::{Record, Version},
     records::{key::StoredKey, slot::Slot, tree::is_collectable},
     time::hlc::{Hlc, Now},
 };
@@ -43,8 +43,18 @@ pub(crate) fn needs_tombstone(key: &[u8], record: &Record, cx: &Context<'_>) -> 
 
 /// Whether GC may collect a record whose values this server's clock has not seen expire. Reads have then found the key gone.
 #[inline]
-pub(crate) fn has_outrun_clock(record: &Record, watermark: Hlc, cx: &Context<'_>) -> bool {
+pub(crate) fn has_outrun_clock(watermark: Hlc, record: &Record, cx: &Context<'_>) -> bool {
     cx.now.wall_ms < watermark.wall_ms() && !record.versions.is_empty() && is_collectable(record, watermark)
+}
+
+/// Whether a value has expired only by a time that no majority has confirmed. To decide that would delete it for good.
+#[inline]
+pub(crate) fn is_expiry_in_doubt(versions: &[Version], cx: &Context<'_>) -> bool {
+    let (now_ms, doubt_ms) = (cx.now.wall_ms, cx.clocks.doubt_ms);
+    doubt_ms > 0
+        // A sole owner may never reach another clock.
+        && (doubt_ms < u64::MAX || cx.layout.replicas() > 1)
+        && versions.iter().any(|it| it.expired(now_ms) && !it.expired(now_ms.saturating_sub(doubt_ms)))
 }
 
 /// Whether a read of the sharded keyspace may ask the proposer. Lower levels are chosen so that no majority is awaited.

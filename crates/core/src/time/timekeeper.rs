@@ -66,9 +66,15 @@ pub struct Judgement {
     /// The effective time has jumped forward within [`CLOCK_LEAP_REST_MS`]. GC pauses meanwhile: if the jump was a mistake, the values that
     /// it made expire are still there when the clocks are set back, unless a command has found them expired.
     pub leapt: bool,
+    /// How far the effective time may be ahead of the true time, in milliseconds. 0 once a majority has agreed on a time.
+    pub doubt_ms: u64,
 }
 
 impl Judgement {
+    /// That of a process that has measured no clock yet.
+    pub const UNKNOWN: Judgement =
+        Judgement { standing: Standing::Unknown, wrong: Vec::new(), leapt: false, doubt_ms: u64::MAX };
+
     /// Whether this server forwards requests to servers whose clocks are right.
     pub(crate) fn defers_to_peers(&self) -> bool {
         matches!(self.standing, Standing::Unknown | Standing::Wrong)
@@ -135,6 +141,8 @@ pub struct Timekeeper {
     /// When the machine's wall clock last stepped, in monotonic milliseconds.
     stepped_ms: Option<u64>,
     leapt_ms: Option<u64>,
+    /// A majority has agreed on a time since the start.
+    is_confirmed: bool,
     judgement: Judgement,
 }
 
@@ -151,7 +159,8 @@ impl Timekeeper {
             judged_ms: mono_ms,
             stepped_ms: None,
             leapt_ms: None,
-            judgement: Judgement { standing: Standing::Unknown, ..Judgement::default() },
+            is_confirmed: false,
+            judgement: Judgement::UNKNOWN,
         }
     }
 
@@ -225,7 +234,7 @@ impl Timekeeper {
             self.leapt_ms = Some(now.mono_ms);
         }
         let leapt = self.leapt_ms.is_some_and(|leapt_ms| now.mono_ms < leapt_ms + CLOCK_LEAP_REST_MS);
-        let judgement = Judgement { standing, wrong, leapt };
+        let judgement = Judgement { standing, wrong, leapt, doubt_ms: self.doubt_ms() };
         let news = judgement != self.judgement;
         self.judgement = judgement;
         news
@@ -249,6 +258,7 @@ impl Timekeeper {
             spans.pop();
             return (self.undecided(&spans, mono_ms), Vec::new());
         };
+        self.is_confirmed = true;
         let wrong = others.iter().filter(|(_, span)| !agrees(*span)).map(|(member, _)| *member).collect();
         if agrees(own) {
             self.ahead_ms = self.own_ms;
@@ -258,6 +268,17 @@ impl Timekeeper {
             self.ahead_ms = nearest.middle();
         }
         (Standing::Wrong, wrong)
+    }
+
+    /// The lead over the slowest known clock. It is rounded, so that the judgement does not change with each measurement.
+    fn doubt_ms(&self) -> u64 {
+        let slowest = self.clocks.iter().map(|(_, clock)| clock.span.high).min();
+        match slowest.map(|it| self.ahead_ms - it.min(self.own_ms)) {
+            _ if self.is_confirmed => 0,
+            None => u64::MAX,
+            Some(lead_ms) if lead_ms <= CLOCK_SKEW_MS as i64 => 0,
+            Some(lead_ms) => lead_ms.unsigned_abs().next_power_of_two(),
+        }
     }
 
     /// No majority agrees, because too few servers answer or because their clocks differ.

@@ -14,7 +14,10 @@ use clockwise_core::{
     protocol::request::{Basis, Level, Op, Outcome, Rejected, Ticket, WriteAnswer},
     records::storage::{Mutation, Storage},
     records::{point::Point, slot::Slot, version::SlotMeta},
-    time::hlc::Hlc,
+    time::{
+        hlc::Hlc,
+        timekeeper::{Judgement, Standing},
+    },
 };
 
 const DELETE: Op = Op::Delete { basis: Basis::Plain };
@@ -154,6 +157,27 @@ fn what_a_read_or_a_listing_has_found_expired_is_deleted_also_on_full_disks() {
 }
 
 #[test]
+fn a_time_that_no_majority_has_confirmed_deletes_nothing() {
+    let (mut cluster, [first, ..]) = start(Bug::None);
+    let expires_ms = Some(1_000_000 + cluster.mono_ms + 30_000);
+    cluster.run(1, "{k}x", Op::Set { basis: Basis::Plain, value: "1".into(), expires_ms }, Level::DEFAULT);
+    let set_clocks = |cluster: &mut Cluster, skew_ms, standing, doubt_ms| {
+        for server in &mut cluster.servers {
+            server.skew_ms = skew_ms;
+            server.shard.on_clocks(Judgement { standing, doubt_ms, ..Judgement::default() });
+        }
+    };
+    set_clocks(&mut cluster, 60_000, Standing::Apart, 65_536);
+    for (key, op) in [("{k}x", Op::Get), ("{k}x", change("+1")), ("{k}y", change("&1YX"))] {
+        let outcome = cluster.run(first, key, op, Level::DEFAULT);
+        assert!(matches!(outcome, Outcome::Rejected(_)), "{outcome:?}");
+    }
+    assert!(matches!(cluster.run(first, "k", change("+1"), Level::DEFAULT), Outcome::Changed(_)));
+    set_clocks(&mut cluster, 0, Standing::Right, 0);
+    assert!(cluster.get(first, "{k}x", Level::DEFAULT).record.plain(0).is_some());
+}
+
+#[test]
 fn what_gc_may_collect_stays_gone_when_the_clocks_go_back() {
     for (basis, text, reply) in [(Basis::Plain, "+1", "1"), (BLIND, "+1", "1"), (Basis::Plain, "&1X", "")] {
         let (mut cluster, [first, _, third]) = start(Bug::None);
@@ -175,7 +199,7 @@ fn what_gc_may_collect_stays_gone_when_the_clocks_go_back() {
             cluster.restart(number);
         }
         cluster.pass_with_disks(4_000);
-        assert_eq!(cluster.value(third, "{k}", Level::DEFAULT), None);
+        assert!(cluster.get(third, "{k}", Level::DEFAULT).record.is_empty());
         cluster.servers.iter_mut().for_each(|server| server.skew_ms = -60_000);
         let listed = page(&mut cluster, third, Point::first(slot), 10, Level::DEFAULT);
         assert!(matches!(&listed, Outcome::Listed(it) if it.keys.is_empty()), "{listed:?}");

@@ -178,3 +178,18 @@ fn spans_that_touch_overlap() {
     assert_eq!(shared_by(&spans, 3), [span(8, 9)]);
     assert_eq!(shared_by(&spans, 4), []);
 }
+
+#[test]
+fn a_time_is_in_doubt_until_a_majority_has_agreed_on_one() {
+    let doubt_ms = |lab: &Lab| lab.keeper.judgement().doubt_ms;
+    assert_eq!(doubt_ms(&Lab::start(0, &[None, None])), u64::MAX);
+    assert_eq!(doubt_ms(&Lab::start(0, &[Some(20), None, None, None])), 0);
+    let mut lab = Lab::start(0, &[Some(HOUR_MS), None]);
+    assert!(lab.off_ms() > HOUR_MS - 100 && doubt_ms(&lab) > HOUR_MS as u64);
+    lab.others[1] = Some(0);
+    lab.pass(1_000);
+    assert_eq!((lab.off_ms(), doubt_ms(&lab)), (0, 0));
+    lab.others = vec![Some(-HOUR_MS), None];
+    lab.pass(20_000);
+    assert_eq!((lab.standing(), doubt_ms(&lab)), (Standing::Apart, 0));
+}

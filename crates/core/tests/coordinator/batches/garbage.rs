@@ -77,7 +77,7 @@ fn after_a_leap_of_the_clocks_the_sweep_leaves_an_expired_key_alone() {
     scene.request(&ALL, "{k}x", Op::Set { basis: Basis::Plain, value: "9".into(), expires_ms: Some(1) });
     for (leapt, left) in [(true, "{k}x"), (false, "")] {
         for server in &mut scene.cluster.servers {
-            server.shard.on_clocks(Judgement { standing: Standing::Right, wrong: Vec::new(), leapt });
+            server.shard.on_clocks(Judgement { standing: Standing::Right, leapt, ..Judgement::default() });
         }
         scene.pass(12_000, &ALL, &[]);
         assert_eq!(scene.get(&ALL, page(1)), left);

@@ -13,7 +13,7 @@ use crate::{
     bug::Bug,
     local::replica::{Context, Leases, ObservedSlots, decision, use_of_change},
     protocol::message::{Body, OpId, ProtocolLevel, Vote, Watermarks},
-    protocol::request::{Reply, WriteAnswer},
+    protocol::request::{Outcome, Rejected, Reply, WriteAnswer},
     protocol::task::{Members, Proposal, Step, Task},
     records::version::{DotSet, Kind, Mark, Payload, Record, Retries, Write},
     records::{slot::Slot, storage::SpaceUse},
@@ -27,7 +27,7 @@ use crate::{
         },
         roles::{has_space, voters},
     },
-    requests::expiry::{has_outrun_clock, needs_tombstone},
+    requests::expiry::{has_outrun_clock, is_expiry_in_doubt, needs_tombstone},
     time::hlc::Hlc,
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
@@ -117,7 +117,7 @@ impl Proposer<'_> {
         prepared: Option<PrepareResult>,
         cx: &mut Context<'_>,
     ) -> Option<Results> {
-        if !self.may_begin_round(op, cx) {
+        if !self.may_begin_round(op, cx) || self.awaits_clocks(op, &base.record, cx) {
             return None;
         }
         let Group { requests, early } = self.group(op, prepared.map_or(0, |prepared| prepared.arrivals), cx);
@@ -186,6 +186,18 @@ impl Proposer<'_> {
         None
     }
 
+    /// Leaves a request to another owner, or to a later round, if this server's time must not decide an expiry (rule R76).
+    fn awaits_clocks(&mut self, op: OpId, record: &Record, cx: &mut Context<'_>) -> bool {
+        if !is_expiry_in_doubt(&record.versions, cx) {
+            return false;
+        }
+        match self.get(op).1.may_take_effect(cx) {
+            true => self.back_off(op, cx),
+            false => self.end_group(op, Outcome::Rejected(Rejected::NotReady), cx),
+        }
+        true
+    }
+
     /// Proposes under a promise that this server holds already.
     pub(super) fn propose_again(&mut self, op: OpId, number: u64, base: Base, cx: &mut Context<'_>) {
         let results = self.propose(op, number, base, None, cx);
@@ -243,7 +255,7 @@ impl Proposer<'_> {
             if payload.is_some() { deletes_from(requests).unwrap_or(Hlc::ZERO) } else { Hlc::ZERO };
         let (ctx, payload) = match payload {
             Some(payload) => (record.seen.clone(), payload),
-            None if has_outrun_clock(record, base.watermarks.watermark, cx) => {
+            None if has_outrun_clock(base.watermarks.watermark, record, cx) => {
                 (record.seen.clone(), Payload::Delete)
             }
             None if repeats && !needs_tombstone(&key, record, cx) => {

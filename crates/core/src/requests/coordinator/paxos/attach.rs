@@ -26,6 +26,7 @@ use crate::{
         rmw::{Accept, Attachment, Base, Phase, Prepare, Results, request::apply},
         roles::{has_space, voters},
     },
+    requests::expiry::is_expiry_in_doubt,
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 
@@ -110,7 +111,11 @@ impl Proposer<'_> {
         let (slot, key, me) = (operation.slot, &operation.key, cx.config.me);
         let mut others = voters(slot, cx);
         others.retain(|member| *member != me);
-        if cx.acceptor().holds_proposal(slot, key) || !may_attach(operation, cx) || others.is_empty() {
+        if cx.acceptor().holds_proposal(slot, key)
+            || !may_attach(operation, cx)
+            || others.is_empty()
+            || is_expiry_in_doubt(&record.versions, cx)
+        {
             return self.send_prepare(op, cx);
         }
         let digest = cx.layout.spec().digest_key.digest(slot, key, &record);

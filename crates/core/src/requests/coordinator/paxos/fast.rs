@@ -143,6 +143,7 @@ impl Proposer<'_> {
         };
         let is_usual = others.iter().all(is_healthy)
             && !cx.liveness.has_full_peer(cx.now)
+            && cx.clocks.doubt_ms == 0
             && cx.admits().is_ok()
             && !cx.withholds(slot)
             && !cx.acceptor().holds_proposal(slot, key)

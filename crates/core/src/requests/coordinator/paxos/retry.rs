@@ -270,7 +270,7 @@ impl Proposer<'_> {
     }
 
     /// Ends a request and its followers. The next request of the key begins.
-    fn end_group(&mut self, op: OpId, outcome: Outcome, cx: &mut Context<'_>) {
+    pub(super) fn end_group(&mut self, op: OpId, outcome: Outcome, cx: &mut Context<'_>) {
         let operation = self.operations.in_flight(op);
         let (key, followers) = (operation.key.clone(), operation.kind.rmw().followers.take());
         for op in core::iter::once(op).chain(followers.into_iter().flatten()) {

@@ -312,7 +312,7 @@ fn apply_each(
     cx: &Context<'_>,
 ) -> Option<Applied> {
     let wall_ms = cx.now.wall_ms;
-    let mut value = base.value(wall_ms).filter(|_| !has_outrun_clock(base, watermark, cx));
+    let mut value = base.value(wall_ms).filter(|_| !has_outrun_clock(watermark, base, cx));
     let mut retries = base.retries.as_ref().map(|(_, retries)| Arc::clone(retries));
     let (mut changed, mut has_new_token) = (false, false);
     let mut results = Vec::with_capacity(requests.len());

@@ -10,6 +10,7 @@ use super::{
 use crate::{
     limits::{BATCH_BYTES, BATCH_LOADS, LOADED_BYTES, LOADED_MS, SLOTS, SMALL_BATCH_KEYS, UNNEEDED_BYTES},
     local::replica::{Context, Current, LookupResult},
+    protocol::request::Rejected,
     protocol::task::{Step, Task},
     records::slot::Slot,
     records::storage::{Found, LoadError, Probe},
@@ -22,7 +23,13 @@ use bytes::Bytes;
 pub(crate) enum NotLoaded {
     /// The disk is being read. [`Step::SlotLoaded`] follows.
     Pending,
-    Failed(LoadError),
+    Failed(Rejected),
+}
+
+impl From<LoadError> for NotLoaded {
+    fn from(error: LoadError) -> NotLoaded {
+        NotLoaded::Failed(error.into())
+    }
 }
 
 /// The records that were read from the disk for batches.
@@ -188,7 +195,7 @@ pub(crate) fn load_for(
     let mut found = match kept {
         Some((KeptRecord::Whole(lookup), used_ms)) => {
             *used_ms = cx.now.mono_ms;
-            Current::new(lookup.clone(), Probe::default()).map_err(NotLoaded::Failed)
+            Current::new(lookup.clone(), Probe::default()).map_err(NotLoaded::from)
         }
         Some((KeptRecord::WithPlaceholder(current), used_ms)) if need != ValueNeed::Required => {
             *used_ms = cx.now.mono_ms;
@@ -225,9 +232,9 @@ fn find_blocking(
         let copy = |found: Found| Found { record: Bytes::copy_from_slice(&found.record), ..found };
         let (batches, lookup) = (&mut cx.replica.acceptor.batches, read.result.map(|found| found.map(copy)));
         batches.loaded.keep(slot, key, (lookup.clone(), need), cx.now.mono_ms, &batches.reservations);
-        return Current::new(lookup, read.probe).map_err(NotLoaded::Failed);
+        return Current::new(lookup, read.probe).map_err(NotLoaded::from);
     }
-    Current::new(read.result, read.probe).map_err(NotLoaded::Failed)
+    Current::new(read.result, read.probe).map_err(NotLoaded::from)
 }
 
 /// Like [`load_for`], for a caller that changes the record. Tasks that wait for the disk must run before that.
@@ -252,7 +259,7 @@ fn find(need: ValueNeed, slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Resul
     }
     let mut task = Some(Task::Load(key.clone()));
     match (cx.find(slot, key, &mut task), task) {
-        (Some((lookup, probe)), _) => Current::new(lookup, probe).map_err(NotLoaded::Failed),
+        (Some((lookup, probe)), _) => Current::new(lookup, probe).map_err(NotLoaded::from),
         (None, None) => {
             cx.replica.acceptor.batches.loaded.pending.entry(slot).or_default().insert(key.clone(), need);
             Err(NotLoaded::Pending)
@@ -261,7 +268,7 @@ fn find(need: ValueNeed, slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Resul
         (None, Some(_)) if cx.replica.acceptor.batches.loaded.pending.contains_key(&slot) => {
             Err(NotLoaded::Pending)
         }
-        (None, Some(_)) => Err(NotLoaded::Failed(LoadError::Io)),
+        (None, Some(_)) => Err(LoadError::Io.into()),
     }
 }
 

@@ -23,7 +23,6 @@ use crate::{
         RmwResult,
         request::{PublishingResult, look_up_token},
     },
-    requests::expiry::needs_tombstone,
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet, btree_map},
@@ -173,7 +172,7 @@ impl<'a, 'b> Keys<'a, 'b> {
             self.undo = undo;
             match marker? {
                 Ok(marker) => self.flushes = Some(RunFlushes { key, marker, is_changed: false }),
-                Err(_) => self.source.missing = Some(NotLoaded::Failed(LoadError::Damaged)),
+                Err(_) => self.source.missing = Some(LoadError::Damaged.into()),
             }
         }
         self.flushes.as_mut().ok_or(Unavailable)

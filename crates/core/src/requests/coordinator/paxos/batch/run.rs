@@ -132,7 +132,7 @@ impl Run {
             let fits = !is_over_budget && keys.used.len() <= budget.keys && bytes <= most as isize;
             match missing {
                 _ if tried == 0 && is_over_budget => return Err(budget.on_excess),
-                Some(NotLoaded::Failed(error)) if tried == 0 => return Err(NotRun::Rejected(error.into())),
+                Some(NotLoaded::Failed(error)) if tried == 0 => return Err(NotRun::Rejected(error)),
                 Some(NotLoaded::Failed(_)) => return Err(NotRun::Loading(tried)),
                 None if !fits && tried == 0 => return Err(budget.on_excess),
                 None if !fits => {

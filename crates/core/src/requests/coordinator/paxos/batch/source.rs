@@ -15,7 +15,7 @@ use crate::{
         slot::Slot,
         version::{Entry, Record},
     },
-    requests::expiry::{has_outrun_clock, needs_tombstone},
+    requests::expiry::{has_outrun_clock, is_expiry_in_doubt, needs_tombstone},
 };
 use alloc::sync::Arc;
 use bytes::Bytes;
@@ -86,7 +86,7 @@ impl Source<'_, '_> {
     }
 
     fn has_outrun_clock(&self, record: &Record) -> bool {
-        has_outrun_clock(record, self.cx.watermarks(self.slot).watermark, self.cx)
+        has_outrun_clock(self.cx.watermarks(self.slot).watermark, record, self.cx)
     }
 
     /// Unless the value is required, a large change of a namespace may get a placeholder for it (rule R89).
@@ -103,7 +103,13 @@ impl Source<'_, '_> {
         } else {
             ValueNeed::Unwanted
         };
-        let mut current = load_for(need, self.slot, key, self.cx).map_err(|why| {
+        let loaded = load_for(need, self.slot, key, self.cx).and_then(|it| {
+            match is_expiry_in_doubt(&it.record.versions, self.cx) {
+                true => Err(NotLoaded::Failed(Rejected::NotReady)),
+                false => Ok(it),
+            }
+        });
+        let mut current = loaded.map_err(|why| {
             self.missing = self.missing.filter(|first| *first != NotLoaded::Pending).or(Some(why));
             Unavailable
         })?;
