@@ -181,7 +181,12 @@ fn a_command_on_one_slot_goes_key_by_key_only_at_a_sloppy_level() {
             store.failure = is_atomic.then_some(Outcome::Rejected(reason));
         };
         let refusal = Reply::Error(crate::Failure::Rejected(reason).text().into());
-        assert_eq!((store.run_with(line, refusing), store.weakening), (refusal, None), "{line}");
+        let strict = store.run_with(line, refusing);
+        match reason {
+            // Reads go on, and no write can come between them.
+            Rejected::DiskFull => assert_eq!(words(&strict), atomic, "{line}"),
+            _ => assert_eq!((strict, store.weakening), (refusal, None), "{line}"),
+        }
         (store.failure, store.is_sloppy) = (Some(Outcome::Rejected(reason)), true);
         assert_eq!(
             (words(&store.run(line)), store.weakening),

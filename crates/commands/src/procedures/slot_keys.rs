@@ -128,8 +128,9 @@ impl Procedure for SlotKeys {
                 self.key_by_key(true, cx)
             }
             Ok(result) => Ok(Next::Done(Answer::Result(result))),
+            // A batch that only reads may have to seal keys. Without room for that, no write can come between the single reads either.
+            Err(Failure::Rejected(Rejected::DiskFull)) if !writes(command) => self.key_by_key(false, cx),
             Err(failure) if level_of(command, &cx.env).strict => Err(failure),
-            // A batch that only reads may have to seal keys, which takes space.
             Err(Failure::Rejected(Rejected::DiskFull)) if !matches!(command, Command::MultiSet { .. }) => {
                 self.key_by_key(false, cx)
             }

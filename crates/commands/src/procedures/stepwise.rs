@@ -138,9 +138,11 @@ impl Procedure for Stepwise {
                     return Ok(Next::Done(Answer::Result(result)));
                 }
                 // Separate reads take sources of any size, and need no space and perhaps no majority. They find any other error again.
-                Ok(_) | Err(Failure::Rejected(Rejected::RecordTooLarge)) => StepOutcome::Begun,
+                Ok(_) | Err(Failure::Rejected(Rejected::RecordTooLarge | Rejected::DiskFull)) => {
+                    StepOutcome::Begun
+                }
                 Err(failure) if cx.env.read.strict && !self.steps.writes() => return Err(failure),
-                Err(Failure::Rejected(Rejected::DiskFull | Rejected::NotReady)) => StepOutcome::Begun,
+                Err(Failure::Rejected(Rejected::NotReady)) => StepOutcome::Begun,
                 Err(failure) if failure.lacks_majority() => StepOutcome::Begun,
                 Err(failure) => return Err(failure),
             },
