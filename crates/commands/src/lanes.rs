@@ -450,10 +450,13 @@ impl Call {
     /// Whether a change may add to a queue of any type, remove something, or do whatever a script does.
     #[inline]
     fn hands_over(&self) -> bool {
-        use Group::{List, Scripting, Set, SortedSet, Stream, Transactions};
-        matches!(self.spec.group, List | Set | SortedSet | Stream | Scripting | Transactions)
+        use Group::{Geo, List, Scripting, Set, SortedSet, Stream, Transactions};
+        matches!(self.spec.group, List | Set | SortedSet | Geo | Stream | Scripting | Transactions)
             || self.spec.key_flags.contains(&KeyFlag::Delete)
-            || matches!(self.command, Command::Modify { change: Change::Once { .. }, .. })
+            || matches!(
+                self.command,
+                Command::Modify { change: Change::Once { .. } | Change::Expire { ms: ..=0, .. }, .. }
+            )
     }
 
     /// Whether the command [waits](Lanes::gather) for those of its slot that have arrived behind it. Commands on strings do not pay for that check.
@@ -484,4 +487,18 @@ fn hash_of(key: &[u8]) -> u64 {
     let (words, rest) = key.as_chunks::<8>();
     let hash = words.iter().fold(key.len() as u64, |hash, word| mix(hash, u64::from_le_bytes(*word)));
     rest.iter().fold(hash, |hash, &byte| mix(hash, u64::from(byte)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_adds_to_a_queue_or_removes_a_key_is_a_hand_over() {
+        let access = |line| Call::parse(&crate::memory_store::args(line)).unwrap().lane_access();
+        for line in ["rpush k v", "geoadd k 1 1 m", "pexpire k 0", "getdel k"] {
+            assert!(access(line) == LaneAccess::HandOver, "{line}");
+        }
+        assert!(access("pexpire k 1") == LaneAccess::Change);
+    }
 }
