@@ -143,6 +143,7 @@ fn commands_that_copy_or_take_one_sibling_are_refused() {
     for line in [
         "append K x",
         "getdel K",
+        "getex K pxat 1",
         "getset K x",
         "dump K",
         "copy K {t}none",

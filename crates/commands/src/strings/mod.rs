@@ -262,6 +262,10 @@ fn parse_getex(args: &Args) -> Result<Command, WireError> {
 
 pub(crate) fn get_ex(expiry: Option<Expiry>, draft: &mut Draft) -> Reply {
     let (old, expires_ms) = (get(draft), expiry.map(|expiry| expiry.at_ms(draft.wall_ms())));
+    // This would delete the values that the client does not get, like `GETDEL`.
+    if draft.has_siblings() && expires_ms.is_some_and(|at_ms| at_ms <= draft.wall_ms()) {
+        return error(crate::reply::HAS_SIBLINGS);
+    }
     if expires_ms != draft.expires_ms() || draft.has_siblings() {
         draft.set_expiry(expires_ms);
     }
