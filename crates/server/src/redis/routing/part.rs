@@ -79,13 +79,13 @@ impl RoutedClient<'_> {
         &mut self,
         driver: &Driver,
         command: KeylessCommand,
-        is_scan: bool,
+        may_overlap: bool,
     ) -> Result<Part, String> {
         let not_ready = || Failure::Rejected(Rejected::NotReady).text();
         let since = self.check_map(driver, command)?;
         let history = driver.shared.admin.maps.history().ok_or_else(not_ready)?;
         let own = history.own_slots().ok_or_else(not_ready)?;
-        let covering = match is_scan {
+        let covering = match may_overlap {
             true => Some(history.scanned_slots(since, driver.reading.now.mono_ms)),
             false => history.has_newcomer(since).then(|| history.covering_slots(since)),
         };
