@@ -136,7 +136,7 @@ pub use lanes::{LaneAccess, LaneId, LaneRound, LaneUse, Lanes};
 pub use listing::{FlushScope, ListingQuery, Listings};
 pub use metric::{Access, Metric};
 pub use procedures::paged::{ReadProgress, WholeRead};
-pub use procedures::{KeyFilter, KeySelection, Permits, ScanGoal, WholeReply};
+pub use procedures::{CountedKeys, KeyFilter, KeySelection, Permits, ScanGoal, WholeReply};
 pub use runner::{
     Answer, Arrival, CommandResult, Dispatch, Ending, Environment, Failure, Forecast, RunState, RunThread,
     Runner,

@@ -21,6 +21,7 @@ mod stream_turn;
 mod validation;
 mod watch;
 
+pub use count::CountedKeys;
 pub(crate) use group::{Cohesion, CommandGroup, GroupMember, fitting, passed_limit};
 pub use look_ahead::Permits;
 pub use reading::WholeReply;
@@ -131,9 +132,9 @@ impl Runner {
         Runner::new(Box::new(scan::KeyScan::new(goal, selection, from, permits.clone())), env)
     }
 
-    /// Counts the keys.
-    pub fn of_count(with_expiring: bool, env: Environment) -> Runner {
-        Runner::new(Box::new(count::KeyCount::new(with_expiring)), env)
+    /// Counts the keys of the sharded keyspace, for `DBSIZE`, or with `None` for `INFO`.
+    pub fn of_count(counted: Option<CountedKeys>, env: Environment) -> Runner {
+        Runner::new(Box::new(count::KeyCount::new(counted)), env)
     }
 
     /// Counts the keys of a namespace. For `INFO` it ends soon even if the owners do not agree.

@@ -16,8 +16,8 @@ use clockwise_core::{
     time::hlc::Hlc,
 };
 
-/// A namespace with at most so many keys and bytes is cheap to list, which leaves out expired keys.
-const SMALL_KEYS: Knob<u64> = knob!(SMALL_KEYS, 1_024, 1..=4);
+/// A keyspace with at most so many keys and bytes is cheap to list, which leaves out expired keys.
+pub(super) const SMALL_KEYS: Knob<u64> = knob!(SMALL_KEYS, 1_024, 1..=4);
 const SMALL_BYTES: Knob<u64> = knob!(SMALL_BYTES, 4 << 20, 1..=512);
 /// How often the owners of a larger namespace are asked before its first page is listed.
 const FIRST_ROUNDS: u32 = 4;

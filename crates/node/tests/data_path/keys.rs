@@ -1,6 +1,6 @@
 //! `SCAN`, `KEYS` and `RANDOMKEY` through all servers.
 
-use crate::harness::{Client, Cluster};
+use crate::harness::{Client, Cluster, wait_until};
 use clockwise_wire::resp::Reply;
 use std::{
     collections::BTreeSet,
@@ -99,4 +99,22 @@ fn timed_few_keys_take_few_round_trips_between_distant_servers() {
         let took = time(line, expected);
         assert!(took < 12 * round_trip, "{line}: {took:?}, with round trips of {round_trip:?}");
     }
+}
+
+#[test]
+fn a_count_leaves_out_expired_keys_and_needs_a_majority() {
+    let mut cluster = Cluster::start_with(&[1, 1, 1], |_| {});
+    let mut client = cluster.servers[0].plain_client();
+    for line in ["SET lasting v", "SET brief v PX 1"] {
+        assert_eq!(client.text(line), "OK");
+    }
+    // Nothing reads the key, so it stays stored until GC collects it.
+    let mut clock = cluster.servers[0].plain_client();
+    assert_eq!(clock.text("SET later v PX 5"), "OK");
+    wait_until("time has passed", || clock.text("EXISTS later") == "0");
+    assert_eq!(client.text("DBSIZE"), "1");
+    for server in &mut cluster.servers[1..] {
+        server.stop();
+    }
+    wait_until("the count is refused", || client.text("DBSIZE").contains("NOQUORUM"));
 }

@@ -9,6 +9,8 @@ use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
     base::small_map::SmallMap,
     placement::layout::{Layout, RoutingMap},
+    protocol::request::Rejected,
+    records::slot::Slot,
 };
 use std::{
     sync::Arc,
@@ -22,6 +24,26 @@ pub(crate) struct Topology {
     pub(crate) map: Arc<RoutingMap>,
     /// Members that answer.
     pub(crate) live: Vec<MemberNumber>,
+}
+
+impl Topology {
+    /// Fails if most owners of one of these slots do not answer. The others may then lack writes.
+    pub(crate) fn reaches_majorities(&self, ranges: &[(Slot, Slot)]) -> Result<(), Rejected> {
+        if self.layout.spec().members.iter().all(|member| self.live.contains(&member.number)) {
+            return Ok(());
+        }
+        let slots = ranges.iter().flat_map(|(first, last)| first.number()..=last.number());
+        slots.filter_map(Slot::new).try_for_each(|slot| {
+            let owners = self.layout.owners(slot);
+            let (required, alive) =
+                (owners.len() / 2 + 1, owners.iter().filter(|it| self.live.contains(it)).count());
+            if alive < required {
+                Err(Rejected::NoQuorum { required: required as u8, alive: alive as u8 })
+            } else {
+                Ok(())
+            }
+        })
+    }
 }
 
 /// Decides when there is a new map. Computing a map takes milliseconds, so another thread does that.

@@ -7,10 +7,10 @@ use super::{
     take,
 };
 use crate::{
-    base::ids::MemberNumber,
+    base::{ids::MemberNumber, small_map::SmallMap},
     limits::{CELLS, DEFAULT_TIMEOUT_MS, LISTS},
     local::replica::Context,
-    protocol::message::{Body, KeyList, OpId},
+    protocol::message::{Body, Fitness, KeyList, OpId},
     protocol::request::{
         Explanation, Holding, KeyPage, Level, ListRequest, Outcome, Rejected, Request, Ticket,
     },
@@ -38,11 +38,11 @@ impl Coordinator {
         if !self.operations.has_capacity() {
             return origin.reply(Outcome::Rejected(Rejected::Overloaded), cx);
         }
-        let me = cx.config.me;
-        let own = targets.iter().filter(|(member, _)| *member == me);
+        let (me, targets) = (cx.config.me, avoiding_behind(slot.cell(), targets, cx));
+        let own = targets.iter().filter(|(member, _)| **member == me);
         let mut keys = DatabaseCounts::default();
         own.for_each(|(_, ranges)| keys += &count_live(slot.cell(), ranges, cx));
-        let others = targets.iter().filter(|(member, ranges)| *member != me && !ranges.is_empty());
+        let others = targets.iter().filter(|(member, ranges)| **member != me && !ranges.is_empty());
         let outstanding: Members = others.clone().map(|(member, _)| *member).collect();
         let required = outstanding.len();
         let kind = OperationKind::Count(CountOp { keys, outstanding });
@@ -220,11 +220,37 @@ impl Coordinator {
     }
 }
 
+/// Gives the slots of a member that is catching up to another owner, if there is a fit one.
+fn avoiding_behind(
+    cell: u16,
+    targets: &[(MemberNumber, Vec<(Slot, Slot)>)],
+    cx: &Context<'_>,
+) -> SmallMap<MemberNumber, Vec<(Slot, Slot)>> {
+    let is_fit = |member: &MemberNumber| cx.fitness(*member) == Fitness::Fit;
+    let mut fit: SmallMap<MemberNumber, Vec<(Slot, Slot)>> = SmallMap::new();
+    for (member, ranges) in targets {
+        if is_fit(member) {
+            fit.entry(*member).or_default().extend(ranges);
+            continue;
+        }
+        for slot in slots_in(cell, ranges) {
+            let other = cx.counted_owners(slot).iter().find(|it| is_fit(it) && cx.is_live(**it));
+            fit.entry(*other.unwrap_or(member)).or_default().push((slot, slot));
+        }
+    }
+    fit.values_mut().for_each(|ranges| ranges.sort_unstable());
+    fit
+}
+
+fn slots_in(cell: u16, ranges: &[(Slot, Slot)]) -> impl Iterator<Item = Slot> {
+    let slots = ranges.iter().flat_map(|(first, last)| first.number()..=last.number());
+    slots.filter_map(Slot::new).filter(move |slot| slot.cell() == cell)
+}
+
 /// Counts the live keys of one cell in ranges of slots.
 pub(crate) fn count_live(cell: u16, ranges: &[(Slot, Slot)], cx: &Context<'_>) -> DatabaseCounts {
-    let slots = ranges.iter().flat_map(|(first, last)| first.number()..=last.number());
     let mut counts = DatabaseCounts::default();
-    for slot in slots.filter_map(Slot::new).filter(|slot| slot.cell() == cell) {
+    for slot in slots_in(cell, ranges) {
         cx.hidden(slot).count_live(cx.live(slot), &mut counts);
     }
     counts

@@ -14,7 +14,9 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_admin::reply_error::{NO_SNAPSHOTS, SNAPSHOT_HAS_NAMESPACES};
-use clockwise_commands::{Command, Cursor, FlushScope, KeySelection, Runner, Scan, ScanGoal, Steps};
+use clockwise_commands::{
+    Command, CountedKeys, Cursor, FlushScope, KeySelection, Runner, Scan, ScanGoal, Steps,
+};
 use clockwise_core::{
     base::{ids::MemberNumber, small_map::SmallMap},
     protocol::{message::ProtocolLevel, request::Rejected},
@@ -89,11 +91,21 @@ impl Handler<'_> {
         let only_mine = self.client.port == Port::Cluster;
         let Some(topology) = self.driver.shared.topology() else { return self.refuse(Rejected::NotReady) };
         let mut by_master: SmallMap<MemberNumber, Vec<(Slot, Slot)>> = SmallMap::new();
+        let mut ranges = Vec::new();
         for row in topology.map.rows.iter().filter(|row| !only_mine || Some(row.master) == me) {
             by_master.entry(row.master).or_default().push((row.first, row.last));
+            ranges.push((row.first, row.last));
         }
+        if report.is_none()
+            && self.client.read_level().strict
+            && let Err(reason) = topology.reaches_majorities(&ranges)
+        {
+            return self.refuse(reason);
+        }
+        let (database, permits) = (self.client.session.database, self.driver.shared.admin.look_ahead.clone());
+        let counted = report.is_none().then_some(CountedKeys { database, ranges, permits });
         let targets: Arc<CountTargets> = Arc::new(by_master.into_iter().collect());
-        let runner = Runner::of_count(report.is_some(), environment(&self.client.session, self.driver));
+        let runner = Runner::of_count(counted, environment(&self.client.session, self.driver));
         let work = report.map_or(PendingWork::Run, |report| PendingWork::Info(Some(Box::new(report))));
         self.begin_run(work, PendingRun { targets: Some(targets), ..PendingRun::new(runner, false) });
     }
