@@ -42,6 +42,7 @@ fn timed_plain_commands_take_the_fast_path_and_others_are_counted() {
     let cluster = Cluster::start_with(&[1, 1, 1], |_| {});
     let mut client = cluster.servers[0].plain_client();
     let total = || ["redis", "coordinator", "replica"].map(|layer| slow(&cluster, layer, ""));
+    assert_eq!(client.text("CW.SESSION LEVEL SLOPPY"), "OK");
     assert_eq!(client.text("SET k v NX"), "OK");
     wait_until("the change is counted", || total()[1] > 0);
 

@@ -126,7 +126,8 @@ fn with_two_owners_gone_a_cart_stays_writable_and_a_session_is_refused() {
     cluster.kill(second);
     for at in [owner, stand_in] {
         wait_until("the server misses both", || {
-            let read = ["CW.GET", "{a}session", "STRICT", "TIMEOUT", "200"];
+            // A request that comes while the server expects its peers back waits until its deadline.
+            let read = ["CW.GET", "{a}session", "STRICT", "TIMEOUT", "3500"];
             is_error(&cluster.call(at, &read), "TRYAGAIN NOQUORUM")
         });
         use_without_a_majority(&cluster, at);

@@ -283,7 +283,11 @@ fn a_busy_cluster_is_equal_but_not_during_a_layout_change() {
     let (stop, mut clients) = (Arc::new(AtomicBool::new(false)), Vec::new());
     for server in 0..4 {
         let (address, stop, is_tenant) = (cluster.plain(server), Arc::clone(&stop), server < 2);
-        let client = if is_tenant { namespace_client(address, "shop") } else { Client::connect(address) };
+        let mut client = if is_tenant { namespace_client(address, "shop") } else { Client::connect(address) };
+        // Sloppy writes are faster, so a run meets them sooner.
+        if server == 3 {
+            assert_eq!(client.text("CW.SESSION LEVEL SLOPPY"), "OK");
+        }
         clients.push(thread::spawn(move || keep_busy(client, is_tenant, &stop)));
     }
     let hot = format!("--slot {},{}", Slot::of(b"hot").number(), Slot::of(b"count").number());
