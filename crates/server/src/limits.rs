@@ -237,8 +237,6 @@ pub const KEEP_CLIENT_BUFFER_BYTES: usize = 16 * 1024;
 pub const CLIENT_READ_BYTES: usize = 1024;
 /// Most space that is added to a client's read buffer at a time.
 pub const CLIENT_READ_MOST_BYTES: usize = 64 * 1024;
-/// A link batches forwarded requests once this many consecutive checks of gossip, a second apart, show that the peer can read them.
-pub const BATCHES_AFTER_CHECKS: u8 = 3;
 /// Space that is added to a peer's read buffer when there is too little.
 pub const PEER_READ_BYTES: usize = 64 * 1024;
 /// Least free space in a peer's read buffer.

@@ -249,6 +249,8 @@ impl PeerEntry {
 
 /// Why a peer with another secret is refused.
 pub(crate) const SECRETS_DIFFER: &str = "the cluster secrets differ";
+/// Why a server with another version of the protocol is refused.
+pub(crate) const VERSIONS_DIFFER: &str = "the versions of the protocol between servers differ";
 /// Why a server of another cluster is refused.
 pub(crate) const CLUSTERS_DIFFER: &str = "the clusters differ";
 

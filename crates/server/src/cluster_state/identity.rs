@@ -23,9 +23,6 @@ const CONFIRM_MS: u64 = 3_000;
 /// Replaces `CONFIRM_MS` while a write waits only for the confirmation.
 const CONFIRM_URGENT_MS: u64 = 400;
 
-/// Session numbers begin here. Only release 0.1 sends lower ones, which it makes from the wall clock.
-pub(crate) const FIRST_SESSION: u64 = 1 << 63;
-
 /// What is known about a peer's process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Judged {
@@ -135,7 +132,7 @@ impl Identity {
     /// A number for a session with a peer. It is higher than all earlier ones, even those of earlier starts, whatever
     /// the clocks say.
     pub(crate) fn next_session(&self) -> u64 {
-        FIRST_SESSION + (u64::from(self.start_state().starts) << 31) + self.next_session.fetch_add(1, Relaxed)
+        (u64::from(self.start_state().starts) << 31) + self.next_session.fetch_add(1, Relaxed)
     }
 
     /// The identity of this process.
@@ -206,6 +203,11 @@ impl Identity {
             drop(known);
             self.mailboxes.broadcast(|| ShardMessage::Confirmed);
         }
+    }
+
+    /// Whether this process and those that it has met are a majority of the members.
+    pub(crate) fn has_met_majority(&self) -> bool {
+        self.known.lock().confirmation.is_majority(self.layouts.others().unwrap_or_default().into_iter())
     }
 
     /// Whether shards may create writes.

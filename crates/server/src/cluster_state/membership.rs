@@ -5,7 +5,6 @@ use clockwise_admin::view::{AGAIN_SOON, GossipView};
 use clockwise_core::{
     base::ids::MemberNumber,
     membership::gossip::{Gossip, MemberState, MemberView},
-    membership::upgrade::HeardLevels,
     placement::scale::ScaleReport,
     protocol::message::{ClusterProtocol, ProtocolLevel},
 };
@@ -23,26 +22,23 @@ pub(crate) struct MembershipView {
     /// The protocol level of each member, this server included. `None`: gossip has not heard from it since the start.
     levels: Vec<(MemberNumber, Option<ProtocolLevel>)>,
     protocol: ClusterProtocol,
-    heard: HeardLevels,
     stalls: u64,
 }
 
 impl MembershipView {
-    /// Only this server's level is known.
-    pub(crate) fn before_gossip(own: ProtocolLevel) -> MembershipView {
-        let heard =
-            HeardLevels { lowest: ClusterProtocol::default().limited_to(own), ..HeardLevels::default() };
-        MembershipView { heard, ..MembershipView::default() }
-    }
-
     pub(crate) fn of(gossip: &Gossip, now_ms: u64) -> MembershipView {
         let members = gossip.views(now_ms).map(|view| (view.member, view.state, gossip_view(view))).collect();
         let level = |member| gossip.contents(member).map(|contents| contents.protocol());
         let levels: Vec<_> = gossip.reports().map(|(member, _)| (member, level(member))).collect();
-        let heard = HeardLevels::of(gossip);
         let contents = gossip.reports().filter_map(|(member, _)| Some((member, gossip.contents(member)?)));
         let reports = contents.map(|(member, contents)| (member, contents.report())).collect();
-        MembershipView { members, reports, levels, protocol: heard.lowest, heard, stalls: gossip.stalls() }
+        MembershipView {
+            members,
+            reports,
+            levels,
+            protocol: ClusterProtocol::exactly(ProtocolLevel::CURRENT),
+            stalls: gossip.stalls(),
+        }
     }
 
     /// What a member, or this server, reports for automatic scaling. Empty if it has not been heard.
@@ -53,16 +49,7 @@ impl MembershipView {
 
     /// The lowest protocol level among the members.
     pub(crate) fn protocol(&self) -> ClusterProtocol {
-        self.protocol
-    }
-
-    pub(super) fn set_protocol(&mut self, protocol: ClusterProtocol) {
-        self.protocol = protocol;
-    }
-
-    /// What gossip alone says of the levels, without what the folder proves.
-    pub(crate) fn heard(&self) -> HeardLevels {
-        self.heard
+        ClusterProtocol::exactly(ProtocolLevel::CURRENT)
     }
 
     /// The protocol level of a member. `None`: gossip has not heard from it since the start.

@@ -16,9 +16,8 @@ pub(crate) mod scaling;
 pub(crate) mod sentinel;
 mod topology;
 mod unfit;
-pub(crate) mod upgrade;
 
-pub(crate) use book::{CLUSTERS_DIFFER, DialTarget, Refusals, SECRETS_DIFFER};
+pub(crate) use book::{CLUSTERS_DIFFER, DialTarget, Refusals, SECRETS_DIFFER, VERSIONS_DIFFER};
 pub(crate) use identity::{Judged, StartState};
 pub(crate) use layouts::Layouts;
 pub(crate) use membership::MembershipView;

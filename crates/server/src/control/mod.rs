@@ -9,7 +9,7 @@ mod proposal;
 
 use crate::{
     cluster_state::policy::PolicyEvent,
-    folder::{Folder, FormatVersion},
+    folder::Folder,
     shared::Shared,
     threads::{Control, InstallError, InstallRequester, ShardMessage},
 };
@@ -58,9 +58,14 @@ pub(crate) fn start_control_thread(
             retries: Vec::new(),
             disk_full: false,
         };
-        control.start_layout_log();
+        if !control.folder.is_of_older_release() {
+            control.start_layout_log();
+        }
         let mut heap = HeapTrimmer::new(Instant::now());
         loop {
+            if control.folder.is_of_older_release() && control.shared.identity.has_met_majority() {
+                control.end_upgrade();
+            }
             match steps.recv_timeout(control.longest_wait()) {
                 Ok(Control::End) | Err(RecvTimeoutError::Disconnected) => break,
                 Ok(step) => control.step(step),
@@ -68,8 +73,6 @@ pub(crate) fn start_control_thread(
             }
             control.retry_due();
             control.poll_layout_log();
-            // Storing a layout may have raised the format.
-            control.shared.upgrade.note_raised(control.folder.format);
             control.backups.poll(&control.shared, &control.folder);
             heap.note_policy(control.shared.policy.generation(), Instant::now());
             heap.poll(&control.shared.metrics);
@@ -101,9 +104,7 @@ impl Control {
             Control::CopyLimit => Some(Control::CopyLimit),
             Control::ScalePause => Some(Control::ScalePause),
             Control::Flushes => Some(Control::Flushes),
-            Control::Encrypted => Some(Control::Encrypted),
             Control::Policy => Some(Control::Policy),
-            Control::RaiseFormat(to) => Some(Control::RaiseFormat(*to)),
             Control::ReserveClock(up_to) => Some(Control::ReserveClock(*up_to)),
             // The operator or the peer repeats the request.
             Control::ChangeLayout(_)
@@ -168,7 +169,6 @@ impl ControlThread {
                 self.shared.lifecycle.end_outlived();
                 ("note that the folder is old", result)
             }
-            Control::Encrypted => ("note that links are encrypted", self.folder.mark_encrypted()),
             Control::Witness(bytes) => ("remember a peer", self.folder.save_witness(&bytes)),
             Control::CopyLimit => {
                 let limit = self.shared.copy_limit.encode();
@@ -195,7 +195,6 @@ impl ControlThread {
                 }
                 result => ("write down the addresses of the other servers", result),
             },
-            Control::RaiseFormat(to) => ("raise the format of the folder", self.raise_format(to)),
             Control::ReserveClock(up_to) => ("reserve the clock", self.reserve_clock(up_to)),
             Control::End => unreachable!("the loop of the thread ends on it"),
         };
@@ -216,6 +215,22 @@ impl ControlThread {
             }
             Err(error) => self.shared.lifecycle.fail(format!("cannot {action}: {error}")),
         }
+    }
+
+    /// Most members run this program, so this server need not go back to an older one. Its shards begin to serve.
+    fn end_upgrade(&mut self) {
+        if let Err(error) = self.folder.raise_format() {
+            return self.handle_result("raise the format of the folder", Err(error), None);
+        }
+        tracing::info!(
+            format = self.folder.format.0,
+            "the data folder has a new format, which older releases refuse"
+        );
+        self.shared.lifecycle.set_awaits_upgrade(false);
+        for record in self.folder.records() {
+            self.shared.mailboxes.broadcast(|| ShardMessage::Record(Arc::clone(&record)));
+        }
+        self.start_layout_log();
     }
 
     fn start_layout_log(&mut self) {
@@ -239,7 +254,7 @@ impl ControlThread {
         match (asker, result) {
             // The requesting thread may have timed out.
             (InstallRequester::Thread(reply), result) => drop(reply.try_send(result)),
-            (InstallRequester::Client { shard, connection, seq, .. }, result) => {
+            (InstallRequester::Client { shard, connection, seq }, result) => {
                 self.shared.mailboxes[usize::from(shard)].post(ShardMessage::Installed {
                     connection,
                     seq,
@@ -252,11 +267,6 @@ impl ControlThread {
     /// Installs the first layout of a new server. Installing the same layout again succeeds. Later layouts are decided by
     /// the members of the cluster.
     fn install(&mut self, bytes: Bytes, asker: &InstallRequester) -> Result<(), InstallError> {
-        let (from_client, all_are_new) = match asker {
-            InstallRequester::Client { format, .. } => (true, *format >= FormatVersion::NEWEST as u8),
-            // The members run in this process, so none of them has an older release.
-            _ => (false, true),
-        };
         let layout = Arc::new(Layout::decode(bytes).map_err(InstallError::Malformed)?);
         if layout.by_node(self.shared.node).is_none() {
             return Err(InstallError::NotAMember);
@@ -268,7 +278,7 @@ impl ControlThread {
             if old.spec() == layout.spec() {
                 return Ok(());
             }
-            if from_client {
+            if matches!(asker, InstallRequester::Client { .. }) {
                 return Err(InstallError::Member);
             }
             return Err(InstallError::Older);
@@ -278,11 +288,7 @@ impl ControlThread {
         }
         let record = Arc::new(LayoutRecord::first(Arc::clone(&layout)));
         let io = |error: io::Error| InstallError::Io(error.kind(), error.to_string());
-        if all_are_new {
-            self.folder.raise_format(FormatVersion::NEWEST).map_err(io)?;
-        }
         self.folder.save_first(&record).map_err(io)?;
-        self.shared.upgrade.note_raised(self.folder.format);
         tracing::info!(epoch = layout.epoch().0, members = layout.spec().members.len(), "layout installed");
         self.shared.set_record(Arc::clone(&record));
         self.shared.identity.confirm_if_enough();
@@ -326,18 +332,6 @@ impl ControlThread {
         self.shared.identity.set_start_state(|start| start.incarnation = incarnation);
         self.shared.mailboxes.broadcast(|| ShardMessage::Incarnation(incarnation));
         self.shared.identity.confirmed_alone();
-        Ok(())
-    }
-
-    fn raise_format(&mut self, to: FormatVersion) -> io::Result<()> {
-        // A write that has failed is repeated, perhaps after a later one.
-        let to = to.max(self.folder.format);
-        self.folder.raise_format(to)?;
-        tracing::info!(
-            "all servers are upgraded: the data folder has format {}, which older versions refuse",
-            to as u8
-        );
-        self.shared.upgrade.note_raised(to);
         Ok(())
     }
 

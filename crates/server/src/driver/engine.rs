@@ -7,9 +7,7 @@ use crate::{
     telemetry::{cpu_time, metrics::Gauges},
     threads::{LogMessage, ShardMessage},
 };
-use clockwise_core::{
-    base::ids::Lsn, membership::upgrade::FormatVersion, records::storage::Loaded, shard::Durability,
-};
+use clockwise_core::{base::ids::Lsn, records::storage::Loaded, shard::Durability};
 use clockwise_store::{Flushed, Job, JobDone, checkpoint::Part};
 use std::{
     io,
@@ -217,9 +215,6 @@ impl Driver {
     pub(crate) fn publish_gauges(&mut self) {
         let Some(core) = &self.core else { return };
         self.sampler.forget_old(self.reading.now.mono_ms);
-        if self.shared.upgrade.format() >= FormatVersion::V5 as u8 {
-            self.store.engine.allow_key_ranges();
-        }
         self.store.engine.tick();
         self.store.touch();
         let mut engine = self.store.engine.stats();

@@ -38,6 +38,7 @@ impl Driver {
             Some(core) => core.on_record(record, now, &mut self.store, &mut self.outbox),
             None => {
                 let Some(me) = me else { return };
+                self.store.engine.allow_key_ranges();
                 let start = self.shared.identity.start_state();
                 let (hints, far_bytes_per_s) = shard_limits(
                     &self.shared.run_time.current().values,

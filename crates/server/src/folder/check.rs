@@ -44,7 +44,7 @@ pub fn check(disk: &dyn Disk) -> Result<Checked, String> {
             }
         }
     }
-    if version == format::FormatVersion::V1 && report.has_hidden_keys {
+    if version == format::FormatVersion::FIRST && report.has_hidden_keys {
         report.note(format::FORMAT, What::ReservedKey);
     }
     if is_backup && report.segments == 0 && report.is_good() {

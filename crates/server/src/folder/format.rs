@@ -1,12 +1,22 @@
 //! The record `format`: it distinguishes a data folder from other folders, and one version of the format from the next.
 
 use super::{BootError, Problem};
-pub use clockwise_core::membership::upgrade::FormatVersion;
 use clockwise_store::{Disk, MetaError, meta, spare, table};
 use std::{io, path::Path};
 
 /// The name of the record, which is the first one that is written to a new folder.
 pub(super) const FORMAT: &str = "format";
+
+/// The version of a data folder or a backup. Each allows more contents than the one before, and none converts data.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct FormatVersion(pub u8);
+
+impl FormatVersion {
+    /// Clients could still write any key.
+    pub(super) const FIRST: FormatVersion = FormatVersion(1);
+    /// What this build writes. Older programs refuse such a folder.
+    pub const CURRENT: FormatVersion = FormatVersion(7);
+}
 
 /// The content of the record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -16,31 +26,22 @@ pub(super) struct Format {
     pub(super) is_backup: bool,
 }
 
-const TEXTS: [(&[u8], Format); 12] = [
-    (b"clockwise 1", Format { version: FormatVersion::V1, is_backup: false }),
-    (b"clockwise 2", Format { version: FormatVersion::V2, is_backup: false }),
-    (b"clockwise 3", Format { version: FormatVersion::V3, is_backup: false }),
-    (b"clockwise 4", Format { version: FormatVersion::V4, is_backup: false }),
-    (b"clockwise 5", Format { version: FormatVersion::V5, is_backup: false }),
-    (b"clockwise 6", Format { version: FormatVersion::V6, is_backup: false }),
-    (b"clockwise backup 1", Format { version: FormatVersion::V1, is_backup: true }),
-    (b"clockwise backup 2", Format { version: FormatVersion::V2, is_backup: true }),
-    (b"clockwise backup 3", Format { version: FormatVersion::V3, is_backup: true }),
-    (b"clockwise backup 4", Format { version: FormatVersion::V4, is_backup: true }),
-    (b"clockwise backup 5", Format { version: FormatVersion::V5, is_backup: true }),
-    (b"clockwise backup 6", Format { version: FormatVersion::V6, is_backup: true }),
-];
-
 impl Format {
     /// The error is the beginning of the unknown text.
     fn parse(found: &[u8]) -> Result<Format, String> {
-        let known = TEXTS.iter().find(|(text, _)| *text == found).map(|(_, format)| *format);
+        let versions = (FormatVersion::FIRST.0..=FormatVersion::CURRENT.0).map(FormatVersion);
+        let mut all =
+            versions.flat_map(|version| [false, true].map(|is_backup| Format { version, is_backup }));
+        let known = all.find(|format| format.text().as_bytes() == found);
         known.ok_or_else(|| String::from_utf8_lossy(&found[..found.len().min(64)]).into_owned())
     }
 
+    fn text(self) -> String {
+        format!("clockwise {}{}", if self.is_backup { "backup " } else { "" }, self.version.0)
+    }
+
     fn save(self, disk: &dyn Disk) -> io::Result<()> {
-        let (text, _) = TEXTS.iter().find(|(_, format)| *format == self).expect("each format has a text");
-        meta::save(disk, FORMAT, text)
+        meta::save(disk, FORMAT, self.text().as_bytes())
     }
 }
 

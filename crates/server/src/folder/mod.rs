@@ -27,7 +27,7 @@ pub use format::{FormatVersion, is_unfinished};
 pub use new_folder::NewFolder;
 pub use rejoin::{may_rejoin, rejoin};
 
-use crate::settings::Settings;
+use crate::settings::{PeerEncryption, Settings};
 use bytes::Bytes;
 use clockwise_core::{
     base::ids::{Epoch, NodeId},
@@ -154,7 +154,7 @@ impl Folder {
         let layout = layout.map(|bytes| Layout::decode(bytes).map_err(|_| Problem::Damaged(LAYOUT).at(path)));
         let layout = layout.transpose()?.map(Arc::new);
         let record = layout.map(|layout| load_record(&*disk, path, layout)).transpose()?;
-        let format = marked.unwrap_or(FormatVersion::OF_NEW);
+        let format = marked.unwrap_or(FormatVersion::CURRENT);
         if marked.is_none() {
             format::mark(&*disk, format).map_err(io("mark it"))?;
         }
@@ -180,10 +180,15 @@ impl Folder {
         Ok(folder)
     }
 
-    /// Makes a higher format durable, so that older programs refuse the folder.
-    pub(crate) fn raise_format(&mut self, to: FormatVersion) -> io::Result<()> {
-        spare::with_room(&*self.disk, || format::mark(&*self.disk, to))?;
-        self.format = to;
+    /// Whether an older program may still use the folder.
+    pub(crate) fn is_of_older_release(&self) -> bool {
+        self.format < FormatVersion::CURRENT
+    }
+
+    /// Makes the current format durable, so that older programs refuse the folder.
+    pub(crate) fn raise_format(&mut self) -> io::Result<()> {
+        spare::with_room(&*self.disk, || format::mark(&*self.disk, FormatVersion::CURRENT))?;
+        self.format = FormatVersion::CURRENT;
         Ok(())
     }
 
@@ -195,10 +200,6 @@ impl Folder {
 
     /// Makes a record of a layout durable. The server does not work under it until [`Folder::enter`].
     pub(crate) fn save_layout_record(&mut self, record: &LayoutRecord) -> io::Result<()> {
-        let needed = self.format.holding(record);
-        if needed > self.format {
-            self.raise_format(needed)?;
-        }
         self.save_record(&layout_record(record.epoch()), &record.encode())
     }
 
@@ -267,16 +268,16 @@ impl Folder {
         meta::load(&*self.disk, COPY_LIMIT).ok().flatten().unwrap_or_default()
     }
 
-    /// Stores that the server refuses links in plain text.
-    pub(crate) fn mark_encrypted(&self) -> io::Result<()> {
-        self.save_record(ENCRYPTED, &[1])?;
-        tracing::info!("links between servers must be encrypted from now on");
-        Ok(())
-    }
-
-    /// Whether the server refuses links in plain text. A damaged record counts too.
-    pub(crate) fn is_encrypted(&self) -> bool {
-        !matches!(meta::load(&*self.disk, ENCRYPTED), Ok(None))
+    /// Whether the server refuses links in plain text. Once the settings have wanted that, it holds for good. A damaged record counts too.
+    pub(crate) fn requires_encryption(&self, settings: &Settings) -> io::Result<bool> {
+        let is_recorded = !matches!(meta::load(&*self.disk, ENCRYPTED), Ok(None));
+        let is_wanted =
+            settings.peer_encryption == PeerEncryption::Always || !settings.listen.peer.ip().is_loopback();
+        if is_wanted && !is_recorded {
+            self.save_record(ENCRYPTED, &[1])?;
+            tracing::info!("links between servers must be encrypted from now on");
+        }
+        Ok(is_wanted || is_recorded)
     }
 
     /// Stores the latest flushes. They get none of the spare room, which a full disk needs for restarts.

@@ -50,7 +50,7 @@ pub fn rejoin(
         disk.remove(IDENTITY).and_then(|()| disk.sync_dir("")).map_err(io("remove its identity"))?;
     }
     let node = record.member(member).expect("the caller found the member in this layout").node;
-    format::mark(&*disk, format::FormatVersion::OF_NEW.holding(record)).map_err(io("mark it"))?;
+    format::mark(&*disk, format::FormatVersion::CURRENT).map_err(io("mark it"))?;
     vacant(Arc::clone(&disk), Options::default(), rebuild::vacant(record, member)).map_err(|error| {
         let error = match error {
             OpenError::Io(error) => error,

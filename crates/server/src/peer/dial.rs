@@ -202,9 +202,8 @@ async fn connect(
     let mut at = None;
     let attempt = async {
         let stream = TcpStream::connect(&resolve_rotated(&address, attempt).await?[..]).await?;
-        let reached = stream.peer_addr()?;
-        at = Some(reached);
-        let ends = Ends { peer, shard, to_shard, session, address: reached, at_home };
+        at = Some(stream.peer_addr()?);
+        let ends = Ends { peer, shard, to_shard, session, at_home };
         Channel::dial(shared, stream, async |channel| {
             handshake::dial(channel, shared, &record, ends, is_linked).await
         })

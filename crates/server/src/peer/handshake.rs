@@ -10,15 +10,11 @@
 //! the record of that layout. A server that has left the cluster is notified of that.
 //!
 //! A server without a cluster may also dial: it proves that it knows the secret, and waits to be added.
-//!
-//! A server of release 0.1 gets no link, because it cannot decode the messages of Paxos, key lists and layout changes.
 
 use super::{channel::Channel, pairs::Pairing, refusal::Refusal, signing::Signing};
 use crate::{
     access::secrets::Authentication,
-    cluster_state::{
-        CLUSTERS_DIFFER, Judged, SECRETS_DIFFER, identity::FIRST_SESSION, link_claims::LinkClaim,
-    },
+    cluster_state::{CLUSTERS_DIFFER, Judged, SECRETS_DIFFER, link_claims::LinkClaim},
     shared::Shared,
     transport::Transport,
 };
@@ -28,9 +24,9 @@ use clockwise_core::{
     limits::RECORDS_BYTES,
     membership::layout_log::LayoutRecord,
 };
-use clockwise_wire::peer::{Handshake, Hello, Invitation, LinkPurpose, NO_CLUSTER, NONCE_BYTES, Side};
+use clockwise_wire::peer::{Handshake, Hello, Invitation, NO_CLUSTER, NONCE_BYTES, Side};
 use sha2::{Digest, Sha256};
-use std::{fmt, io, net::SocketAddr};
+use std::{fmt, io};
 
 /// A peer that has proven its identity.
 #[derive(Debug)]
@@ -64,7 +60,6 @@ pub(super) struct Ends {
     pub(super) shard: u16,
     pub(super) to_shard: u16,
     pub(super) session: u64,
-    pub(super) address: SocketAddr,
     /// The dialled address is one where the peer was, or should be.
     pub(super) at_home: bool,
 }
@@ -74,7 +69,7 @@ pub(super) async fn dial(
     mut channel: Channel,
     shared: &Shared,
     record: &LayoutRecord,
-    Ends { peer, shard, to_shard, session, address, at_home }: Ends,
+    Ends { peer, shard, to_shard, session, at_home }: Ends,
     is_linked: &dyn Fn() -> bool,
 ) -> Result<Proven, Refusal> {
     let ours = channel.greet(own_hello(shared, Some(record), shard, to_shard, session)?).await?;
@@ -97,9 +92,6 @@ pub(super) async fn dial(
     }
     if (theirs.shard, theirs.to_shard) != (to_shard, shard) {
         return Err(signing.channel.refuse("the answer is for other shards".to_owned()).await);
-    }
-    if !signing.transcript.both_rotate() && runs_release_0_1(shared, address).await? {
-        return Err(signing.channel.refuse(too_old(peer)).await);
     }
     match shared.identity.judge(peer, theirs.process) {
         Judged::Current if is_linked() || !claim(shared, peer, &theirs, true) => return Err(Refusal::Linked),
@@ -133,25 +125,6 @@ pub(super) async fn dial(
     }
 }
 
-/// Whether a member that does not know TLS runs release 0.1 rather than 0.2. Both accept with the same hello. So a second connection sends
-/// the hello of a server without a cluster, which only 0.1 refuses.
-async fn runs_release_0_1(shared: &Shared, address: SocketAddr) -> Result<bool, Refusal> {
-    let mut channel = Channel::fall_back(address).await?;
-    channel.greet(own_hello(shared, None, 0, 0, 0)?).await?;
-    match channel.hello().await {
-        Ok(_) => {
-            channel.refuse("this connection only checked the release; nothing is wrong".to_owned()).await;
-            Ok(false)
-        }
-        Err(Refusal::Theirs(why)) if why == CLUSTERS_DIFFER => Ok(true),
-        Err(other) => Err(other),
-    }
-}
-
-fn too_old(peer: MemberNumber) -> String {
-    format!("{peer} runs release 0.1, and a link needs 0.2 or later: upgrade {peer}")
-}
-
 /// Whether no handshake in the other direction has come further. See [`link_claims`](crate::cluster_state::link_claims).
 fn claim(shared: &Shared, peer: MemberNumber, theirs: &Hello, is_dialled: bool) -> bool {
     let claim = LinkClaim { is_dialled, process: theirs.process, session: theirs.session };
@@ -165,12 +138,10 @@ async fn invite(signing: &mut Signing, record: &LayoutRecord) -> Result<(), Refu
         u32::try_from(bytes.len()).map_err(|_| Refusal::Ours("the record is too long".to_owned()))?;
     let invitation = Invitation { length, digest: Sha256::digest(&bytes).into() };
     signing.send(Side::Inviting(invitation), |mac| Handshake::Invited(invitation, mac)).await?;
-    // The record holds the key of the cluster's tokens. Older releases take it without proving themselves.
-    if signing.transcript.both_rotate() {
-        match signing.next().await? {
-            Handshake::Welcome(proof) if signing.proves(Side::Acceptor, proof) => {}
-            other => return Err(Refusal::unexpected(&other)),
-        }
+    // The record holds the key of the cluster's tokens.
+    match signing.next().await? {
+        Handshake::Welcome(proof) if signing.proves(Side::Acceptor, proof) => {}
+        other => return Err(Refusal::unexpected(&other)),
     }
     signing.channel.transport.write_all(&bytes).await?;
     Ok(())
@@ -214,9 +185,6 @@ pub(super) async fn accept(channel: Channel, shared: &Shared, theirs: Hello) -> 
             None => return Err(channel.refuse(why.to_string()).await),
         },
     };
-    if theirs.session < FIRST_SESSION {
-        return Err(channel.refuse(too_old(peer)).await);
-    }
     let ours = channel
         .greet(own_hello(shared, Some(&record), theirs.to_shard, theirs.shard, theirs.session)?)
         .await?;
@@ -268,9 +236,7 @@ async fn accept_without_cluster(channel: Channel, shared: &Shared, theirs: Hello
             Err(Refusal::Awaited(member, theirs.addresses))
         }
         Handshake::Invited(invitation, proof) if signing.proves(Side::Inviting(invitation), proof) => {
-            if signing.transcript.both_rotate() {
-                signing.send(Side::Acceptor, Handshake::Welcome).await?;
-            }
+            signing.send(Side::Acceptor, Handshake::Welcome).await?;
             Err(Refusal::Invited(read_record(signing.channel, invitation).await?))
         }
         other => Err(Refusal::unexpected(&other)),
@@ -339,7 +305,6 @@ fn own_hello(
         shards: shared.shards,
         shard,
         to_shard,
-        purpose: LinkPurpose::Foreground,
         process: shared.identity.process(),
         session,
         nonce,
@@ -386,9 +351,6 @@ fn check(shared: &Shared, record: &LayoutRecord, theirs: &Hello) -> Result<Membe
     };
     if theirs.member.is_some_and(|number| number != member.number) {
         return refuse(format!("node {} has another number in the other's layout", theirs.node));
-    }
-    if theirs.purpose != LinkPurpose::Foreground {
-        return refuse("bulk links are not served yet".to_owned());
     }
     Ok(member.number)
 }

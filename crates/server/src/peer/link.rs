@@ -3,13 +3,13 @@
 use super::{large_frames::LargeFrames, rotation::Trust};
 use crate::{
     limits::{
-        BATCHES_AFTER_CHECKS, KEEP_BUFFER_BYTES, LARGE_BYTES, LINK_ANSWER_BYTES, LINK_BYTES, LINK_NEXT_BYTES,
-        LINK_PATIENCE, LINK_PUBSUB_BYTES, LINK_WRITE_BYTES,
+        KEEP_BUFFER_BYTES, LARGE_BYTES, LINK_ANSWER_BYTES, LINK_BYTES, LINK_NEXT_BYTES, LINK_PATIENCE,
+        LINK_PUBSUB_BYTES, LINK_WRITE_BYTES,
     },
     transport::{Output, WriteResult},
 };
 use bytes::Bytes;
-use clockwise_core::protocol::message::{Message, MessageRef, ProtocolLevel};
+use clockwise_core::protocol::message::{Message, MessageRef};
 use clockwise_wire::peer::{BatchWriter, encode_frame};
 use std::collections::VecDeque;
 
@@ -19,8 +19,6 @@ pub(super) struct Link {
     output: Output,
     /// The batch at the end of the output.
     batch: BatchWriter,
-    /// How many consecutive checks of gossip have confirmed that the peer can read batches with forwarded requests.
-    batch_confirmations: u8,
     pub(super) session: u64,
     /// Large frames that are not in the output yet.
     pub(super) large: LargeFrames,
@@ -82,7 +80,6 @@ impl Link {
         Link {
             output,
             batch: BatchWriter::default(),
-            batch_confirmations: 0,
             session,
             large: LargeFrames::default(),
             pubsub: VecDeque::new(),
@@ -126,18 +123,6 @@ impl Link {
     /// Marks the link for the next flush. False if it is marked already.
     pub(super) fn mark(&mut self) -> bool {
         !std::mem::replace(&mut self.output.dirty, true)
-    }
-
-    /// Records the lowest protocol level of the members, as gossip reports it.
-    pub(super) fn note_protocol(&mut self, level: ProtocolLevel) {
-        self.batch_confirmations =
-            if level >= ProtocolLevel::V8Ready { self.batch_confirmations.saturating_add(1) } else { 0 };
-    }
-
-    /// Whether a message may be sent in a batch. A new connection may come from an older release before gossip has reported that.
-    #[inline]
-    pub(super) fn takes_batched(&self, message: &MessageRef<'_>) -> bool {
-        self.batch_confirmations >= BATCHES_AFTER_CHECKS || !message.body.is_forwarding()
     }
 
     /// Queues a message in a batch.

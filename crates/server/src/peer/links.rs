@@ -15,7 +15,7 @@ use crate::{
 };
 use clockwise_core::{
     base::{ids::MemberNumber, small_map::SmallMap},
-    protocol::message::{Body, Message, ProtocolLevel},
+    protocol::message::{Body, Message},
     shard::LinkState,
 };
 use clockwise_wire::peer::batchable;
@@ -289,12 +289,6 @@ impl Links {
         self.frame.clear();
     }
 
-    /// Notes the lowest protocol level of the members, as far as gossip knows. To be called once a second.
-    pub(crate) fn note_protocol(&mut self, level: ProtocolLevel) {
-        let remote_shards = self.peers.values_mut().flat_map(|peer| peer.remote_shards.values_mut());
-        remote_shards.filter_map(|remote| remote.link.as_mut()).for_each(|link| link.note_protocol(level));
-    }
-
     /// Appends a message to the right link to a peer.
     fn append(
         &mut self,
@@ -307,7 +301,7 @@ impl Links {
         let mut append = |shard| {
             let remote = found.remote_shards.get_mut(&shard);
             let link = remote.and_then(|remote| remote.link.as_mut()).ok_or(Unsent::Missing)?;
-            match batchable(message).filter(|message| link.takes_batched(message)) {
+            match batchable(message) {
                 Some(batched) => link.push(&batched, message.is_answer(), self.cluster_tag)?,
                 None if matches!(message.body, Body::PubSub(_)) => {
                     link.append_pubsub(self.frame.fill(message, self.cluster_tag)?)?

@@ -48,11 +48,11 @@ impl Trust {
         (self.theirs, self.compared) = (Some(proofs), None);
     }
 
-    /// This server's proofs, if the peer has not got them yet and can read them.
+    /// This server's proofs, if the peer has not got them yet.
     fn unsent_proofs(&mut self, secrets: &SecretSet) -> Option<SecretProofs> {
         let Authentication { transcript, is_dialer, .. } = &self.handshake;
         let is_news = self.sent.replace(secrets.generation) != Some(secrets.generation);
-        (is_news && transcript.both_rotate()).then(|| prove(secrets, transcript, holder(*is_dialer)))
+        is_news.then(|| prove(secrets, transcript, holder(*is_dialer)))
     }
 
     fn compare(&mut self, secrets: &SecretSet) -> Comparison {
@@ -97,11 +97,8 @@ pub(crate) fn check_links(links: &mut Links, driver: &mut Driver, dirty: &mut Ve
         let Some(trust) = &mut link.trust else { continue };
         let Comparison { has_any, has_extra, has_other } = trust.compare(&secrets);
         let is_encrypted = trust.handshake.transcript.exporter.is_some();
-        let is_valid = has_any && (is_encrypted || !driver.shared.encryption.is_required());
-        if trust.has_expired(is_valid, driver.reading.now.mono_ms) {
-            let why =
-                if has_any { "it is not encrypted" } else { "the peer has none of the cluster secrets" };
-            tracing::warn!(%peer, why, "a link is closed");
+        if trust.has_expired(has_any, driver.reading.now.mono_ms) {
+            tracing::warn!(%peer, why = "the peer has none of the cluster secrets", "a link is closed");
             link.output().shut_down();
             continue;
         }
@@ -120,16 +117,13 @@ pub(crate) fn check_links(links: &mut Links, driver: &mut Driver, dirty: &mut Ve
         }
     }
     driver.shared.encryption.report(driver.id, reports);
-    if driver.id == 0 {
-        driver.shared.settle_encryption();
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use clockwise_core::{base::ids::NodeId, membership::witness::Process, placement::layout::Addresses};
-    use clockwise_wire::peer::{Hello, LinkPurpose, Transcript};
+    use clockwise_wire::peer::{Hello, Transcript};
 
     fn secrets(generation: u64, main: &str, extra: Option<&str>) -> SecretSet {
         let secret = |text: &str| Secret::new(text.as_bytes());
@@ -145,7 +139,6 @@ mod tests {
             shards: 1,
             shard: 0,
             to_shard: 0,
-            purpose: LinkPurpose::Foreground,
             process: Process { starts: 1, run: 1 },
             session: 1,
             nonce: [nonce; 32],
@@ -187,9 +180,8 @@ mod tests {
     }
 
     #[test]
-    fn an_older_release_gets_no_proofs_and_loses_its_link_with_the_secret() {
+    fn a_link_without_a_common_secret_ends_after_a_grace_period() {
         let (mut ours, new) = (end(true, None), secrets(1, "new", None));
-        assert_eq!(ours.unsent_proofs(&new), None);
         assert!(!ours.compare(&new).has_any);
         assert!(!ours.has_expired(false, 5) && !ours.has_expired(true, 5 + SECRET_GRACE_MS));
         assert!(

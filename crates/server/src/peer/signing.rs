@@ -28,7 +28,7 @@ pub(super) struct Signing {
 impl Signing {
     pub(super) fn new(shared: &Shared, channel: Channel, dialer: &Hello, acceptor: &Hello) -> Signing {
         let transcript =
-            Transcript { dialer: dialer.clone(), acceptor: acceptor.clone(), exporter: channel.exporter() };
+            Transcript { dialer: dialer.clone(), acceptor: acceptor.clone(), exporter: channel.exporter };
         let secrets = shared.secrets.current();
         Signing { channel, transcript, secrets, extra_proof: None, proven: OnceCell::new() }
     }
@@ -43,9 +43,7 @@ impl Signing {
             return self.channel.send(&step(mac(secret, &self.transcript, side))).await;
         }
         let SecretProofs { main, extra } = prove(&self.secrets, &self.transcript, side);
-        if let Some(extra) = extra
-            && self.transcript.both_rotate()
-        {
+        if let Some(extra) = extra {
             self.channel.send(&Handshake::ExtraProof(extra)).await?;
         }
         self.channel.send(&step(main)).await

@@ -6,7 +6,7 @@ use crate::{
     control::start_control_thread,
     disk::{start_job_threads, start_log_thread, sync_and_rest},
     eviction::start_eviction_thread,
-    folder::{Folder, FormatVersion},
+    folder::Folder,
     policy_thread::start_policy_thread,
     settings::{
         Settings,
@@ -94,7 +94,7 @@ impl Server {
         let values = Effective::new(&settings.own, &Texts::new(), &stored.unwrap_or_default(), None).values;
         crate::budgets::raise_limit(values.max_connections);
         let mut options = settings.store_options(&values);
-        options.allows_key_ranges = folder.format >= FormatVersion::V5;
+        options.allows_key_ranges = !folder.is_of_older_release();
         let opened = open(options, &folder)?;
         let before = folder.identity.incarnation;
         take_new_incarnation_after_loss(&mut folder, &opened.report)?;
@@ -110,30 +110,18 @@ impl Server {
         let (node, witness) = (folder.identity.node, folder.witness.clone());
         let addresses = std::mem::take(&mut folder.addresses);
         let shared = Arc::new(Shared::new(settings, node, start, process, witness, addresses, control));
-        shared.upgrade.start(folder.format);
-        if folder.record.is_some() {
-            shared.set_membership(crate::cluster_state::MembershipView::before_gossip(
-                shared.upgrade.own_level(),
-            ));
-        }
+        shared
+            .encryption
+            .set_required(folder.requires_encryption(&shared.settings).map_err(StartError::Machine)?);
         if let Some(path) = &shared.settings.audit_log {
             shared.audit.file.open(path).map_err(StartError::Machine)?;
         }
         shared.copy_limit.restore(&folder.copy_limit());
         shared.history.flushes.restore(&folder.flushes());
         shared.scaling.pause(folder.scaling_is_paused());
-        shared.encryption.start(folder.is_encrypted(), folder.record.is_some());
-        shared.settle_encryption();
         shared.metrics.recovered(&opened.report);
         load_policy(&shared, &folder);
-        // An earlier process may have begun to work under a later record, and told others so.
-        for record in folder.records() {
-            shared.set_record(Arc::clone(&record));
-            shared.mailboxes.broadcast(|| ShardMessage::Record(Arc::clone(&record)));
-        }
-        if shared.record().is_some() {
-            shared.identity.confirm_if_enough();
-        }
+        load_layout(&shared, &folder);
         crate::shared::run_time::refresh(&shared);
         crate::dns_cache::hold_clients_back(&shared).map_err(StartError::Machine)?;
         let threads =
@@ -146,6 +134,24 @@ impl Server {
             .spawn(move || supervise(&supervisor, threads))
             .map_err(StartError::Machine)?;
         Ok(ServerHandle::new(shared, reload))
+    }
+}
+
+/// Gives the shards their layout. On the folder of an older release they only open links, and leave the data alone until the control thread
+/// has raised the format. So a server that was replaced too early can go back.
+fn load_layout(shared: &Shared, folder: &Folder) {
+    // An earlier process may have begun to work under a later record, and told others so.
+    for record in folder.records() {
+        shared.set_record(Arc::clone(&record));
+        match folder.is_of_older_release() {
+            true => shared.mailboxes.broadcast(|| ShardMessage::PeerShards),
+            false => shared.mailboxes.broadcast(|| ShardMessage::Record(Arc::clone(&record))),
+        }
+    }
+    shared.identity.confirm_if_enough();
+    if folder.is_of_older_release() && !shared.identity.has_met_majority() {
+        shared.lifecycle.set_awaits_upgrade(true);
+        tracing::warn!("{}", crate::status::health::AWAITS_UPGRADE);
     }
 }
 
@@ -162,8 +168,7 @@ fn load_policy(shared: &Shared, folder: &Folder) {
             "the record `policy` is damaged: nothing is served until another copy of it is found"
         );
     }
-    // The first edit needs format 2 in all folders.
-    if record.is_missing() || members > 1 && folder.format >= FormatVersion::V2 {
+    if record.is_missing() || members > 1 {
         shared.policy.suspend();
     }
     shared.policy.publish(record);

@@ -121,7 +121,7 @@ impl GossipHost {
         };
         self.gossip
             .insert(Gossip::new(config, &membership, now_ms))
-            .set_protocol(driver.shared.upgrade.own_level());
+            .set_protocol(clockwise_core::protocol::message::ProtocolLevel::CURRENT);
     }
 
     /// Reports the incomplete slots of this shard. Shard 0 also exchanges the conditions of all servers with gossip.
@@ -149,7 +149,7 @@ impl GossipHost {
                 ),
             }
         }
-        gossip.set_protocol(driver.shared.upgrade.own_level());
+        gossip.set_protocol(clockwise_core::protocol::message::ProtocolLevel::CURRENT);
         gossip.set_condition(driver.shared.condition(now_ms).map_or(Condition::UNKNOWN, Condition::encode));
         let others = gossip.reports().map(|(member, _)| member).filter(|member| *member != me);
         let dc = |member| record.member(member).map(|it| &it.dc);
@@ -241,7 +241,7 @@ impl GossipHost {
         if let Some(gossip) = &self.gossip {
             driver.shared.set_membership(MembershipView::of(gossip, driver.reading.now.mono_ms));
         }
-        self.knows_versions = driver.shared.membership().heard().is_conclusive();
+        self.knows_versions = true;
         let protocol = driver.shared.protocol();
         driver.core_mut().expect("checked above").set_protocol(protocol);
         if self.knows_versions && self.gossip.is_some() {

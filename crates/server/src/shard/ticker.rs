@@ -137,7 +137,6 @@ impl EventLoop<'_> {
         driver.publish_gauges();
         self.clients.on_second(driver);
         self.gossip.publish_membership(driver);
-        self.links.note_protocol(driver.shared.membership().protocol().at_least);
         self.links.has_fragments = driver.shared.has_large_sizes();
         crate::peer::check_links(&mut self.links, driver, &mut self.io.dirty_links);
         driver.follow_protocol();

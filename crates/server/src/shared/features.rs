@@ -10,7 +10,7 @@ impl Shared {
     /// Whether other databases than 0, and the policy, may be used. The error is the reply to a client.
     #[inline]
     pub(crate) fn allows_hidden_keys(&self) -> Result<(), String> {
-        if self.upgrade.allows_hidden_keys() { Ok(()) } else { Err(self.why_no_hidden_keys()) }
+        Ok(())
     }
 
     /// Whether one change may use several keys of a slot. A member that is down must not cost a transaction its atomicity,
@@ -22,7 +22,7 @@ impl Shared {
 
     /// The protocol level of the cluster. Before gossip has begun, the folder's format limits what may be stored.
     pub(crate) fn protocol(&self) -> ClusterProtocol {
-        self.membership().protocol().limited_to(self.upgrade.own_level())
+        self.membership().protocol()
     }
 
     /// Whether the [large sizes](clockwise_core::protocol::sizes) apply.
@@ -42,20 +42,7 @@ impl Shared {
     pub(crate) fn require_eviction(&self, eviction: Option<crate::settings::Eviction>) -> Result<(), String> {
         if eviction.is_some_and(|it| it.use_order().is_some()) {
             self.membership().require(ProtocolLevel::V11, "has no LRU and no LFU")?;
-            if self.upgrade.own_level() < ProtocolLevel::V11 {
-                return Err("TRYAGAIN the upgrade is not finished: LRU and LFU work a few seconds after all servers run this version".to_owned());
-            }
         }
         Ok(())
-    }
-
-    #[cold]
-    fn why_no_hidden_keys(&self) -> String {
-        let lack = "has no databases, users and cluster settings";
-        self.membership().require(ProtocolLevel::V5, lack).err().unwrap_or_else(|| {
-            "TRYAGAIN the upgrade is not finished: databases, users and cluster settings work a few seconds after all \
-             servers run this version"
-                .to_owned()
-        })
     }
 }

@@ -23,10 +23,6 @@ impl Shared {
         })
     }
 
-    pub(crate) fn settle_encryption(&self) {
-        self.encryption.settle(|| self.membership().heard().lowest.at_least, &self.control);
-    }
-
     /// Notes what a peer announced after it proved its identity. `dialled` is the address at which it was reached, if this
     /// server dialled.
     pub(crate) fn learn(

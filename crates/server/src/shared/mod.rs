@@ -21,7 +21,6 @@ use crate::{
     cluster_state::{
         Layouts, MembershipView, Refusals, StartState, Topology, addresses::OwnAddress, book::PeerBook,
         encryption, identity::Identity, joining::Joining, link_claims, policy, scaling::Scaling, sentinel,
-        upgrade::UpgradeBoard,
     },
     folder::KnownAddresses,
     settings::Settings,
@@ -89,7 +88,6 @@ pub(crate) struct Shared {
     pub(crate) own_address: OwnAddress,
     pub(crate) joining: Joining,
     pub(crate) scaling: Scaling,
-    pub(crate) upgrade: UpgradeBoard,
     /// `None` without a certificate.
     pub(crate) tls: Option<Arc<ClientTls>>,
     pub(crate) clients: ClientCount,
@@ -157,13 +155,12 @@ impl Shared {
             gates: (0..shards).map(|_| Gate::default()).collect(),
             crowding: Crowding::default(),
             book: PeerBook::new(&settings.advertise, &settings.seeds, addresses),
-            encryption: encryption::LinkEncryption::new(&settings),
+            encryption: encryption::LinkEncryption::default(),
             secrets: Arc::clone(&secrets),
             own_address: OwnAddress::new(&settings.advertise, settings.data_dir.clone()),
             link_claims: Default::default(),
             joining: Joining::default(),
             scaling: Scaling::default(),
-            upgrade: UpgradeBoard::default(),
             log: Arc::new(LogQueue::default()),
             jobs: JobQueue::default(),
             workers: workers::Workers::default(),
@@ -245,8 +242,7 @@ impl Shared {
         self.membership.get()
     }
 
-    pub(crate) fn set_membership(&self, mut view: MembershipView) {
-        self.upgrade.follow(&mut view, &self.control);
+    pub(crate) fn set_membership(&self, view: MembershipView) {
         self.membership.set(Arc::new(view));
     }
 

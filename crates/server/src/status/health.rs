@@ -2,7 +2,7 @@
 
 use super::owners::{Obstacle, Owners, QuorumFor};
 use crate::{
-    cluster_state::{CLUSTERS_DIFFER, SECRETS_DIFFER},
+    cluster_state::{CLUSTERS_DIFFER, SECRETS_DIFFER, VERSIONS_DIFFER},
     limits::{DRAIN_MS, LAYOUT_LAG_MS, MEET_MS, SETTLE_MS, SHARD_HUNG_MS, SHARD_STALL_MS},
     shared::Shared,
     telemetry::condition::Condition,
@@ -21,6 +21,8 @@ use clockwise_core::{
 /// The most members that one reason names.
 const NAMED: usize = 5;
 const RESTORED_APART: &str = "If their copies were restored one by one, the layout changed between the copies: restore all with one `clockwise restore`";
+pub(crate) const AWAITS_UPGRADE: &str = "this server has the data of an older release, and serves once most members run this program: \
+    restart all servers together with it. Until then the older program can use the data folder again";
 const UNCONFIRMED: &str = "too few of the other servers have confirmed this process yet";
 
 /// Whether the process works; else it needs a restart.
@@ -109,8 +111,12 @@ fn ready_but_for_policy(shared: &Shared) -> Result<(), String> {
     if shared.layout().is_none() {
         return Err(no_layout(shared));
     }
+    if shared.lifecycle.awaits_upgrade() {
+        return Err(AWAITS_UPGRADE.to_owned());
+    }
     clock_ready(shared)?;
     check_self(shared)?;
+    cut_off_by(VERSIONS_DIFFER, shared).map_or(Ok(()), Err)?;
     cut_off_by(SECRETS_DIFFER, shared).map_or(Ok(()), Err)?;
     cut_off_by(CLUSTERS_DIFFER, shared).map_or(Ok(()), |why| Err(format!("{why}. {RESTORED_APART}")))?;
     let Some(since_ms) = shared.identity.confirmed_ms() else {
@@ -325,6 +331,9 @@ fn unknown_version(shared: &Shared) -> Option<String> {
 
 /// Why there is no routing map yet.
 fn no_routing_map(shared: &Shared) -> String {
+    if shared.lifecycle.awaits_upgrade() {
+        return AWAITS_UPGRADE.to_owned();
+    }
     let layout = shared.layout();
     let members = layout.iter().flat_map(|layout| &layout.spec().members).map(|member| member.number);
     let unreached = unreached(shared, members).map(|why| format!(": {why}")).unwrap_or_default();

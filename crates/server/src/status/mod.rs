@@ -44,8 +44,8 @@ pub(crate) fn identify(shared: &Shared) -> Identified {
         cluster: layout.as_ref().map(|layout| hex(&layout.spec().cluster)),
         layout: layout.as_ref().map(|layout| hex(&layout.encode())),
         layout_format: Layout::NEWEST_FORMAT,
-        folder_format: shared.upgrade.format(),
-        newest_folder_format: crate::folder::FormatVersion::NEWEST as u8,
+        folder_format: crate::folder::FormatVersion::CURRENT.0,
+        newest_folder_format: crate::folder::FormatVersion::CURRENT.0,
         record: shared.record().map(|record| hex(&record.encode())),
         joins: shared.joins(),
         missed_member: match shared.own_address.awaited_member() {

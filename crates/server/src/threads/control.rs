@@ -31,8 +31,8 @@ const WAITING: usize = 256;
 pub(crate) enum InstallRequester {
     /// A thread that waits.
     Thread(SyncSender<Result<(), InstallError>>),
-    /// A client, by its connection and the place of the reply. `format` is the newest folder format that all members read.
-    Client { shard: u16, connection: ConnectionId, seq: Seq, format: u8 },
+    /// A client, by its connection and the place of the reply.
+    Client { shard: u16, connection: ConnectionId, seq: Seq },
 }
 
 /// A durable step.
@@ -68,10 +68,6 @@ pub(crate) enum Control {
     Flushes,
     /// Store the copy of the policy.
     Policy,
-    /// Raise the format of the folder, so that older programs refuse it.
-    RaiseFormat(crate::folder::FormatVersion),
-    /// Store that links in plain text are refused for good.
-    Encrypted,
     /// Mark the folder as outdated, so that no server starts on it again, and stop.
     Outlived,
     /// Preserve the data as of now for a client to copy, or remove it again if `release` is set.

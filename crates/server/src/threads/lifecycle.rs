@@ -35,6 +35,7 @@ pub(crate) struct Lifecycle {
     changed: Condvar,
     stopping: AtomicBool,
     was_ready: AtomicBool,
+    awaits_upgrade: AtomicBool,
     drained_shards: AtomicU16,
 }
 
@@ -44,6 +45,15 @@ impl Lifecycle {
         self.stopping.store(true, Relaxed);
         self.phase.lock().stop = true;
         self.changed.notify_all();
+    }
+
+    /// Whether the server does not serve yet, because its data folder is that of an older release.
+    pub(crate) fn awaits_upgrade(&self) -> bool {
+        self.awaits_upgrade.load(Relaxed)
+    }
+
+    pub(crate) fn set_awaits_upgrade(&self, awaits: bool) {
+        self.awaits_upgrade.store(awaits, Relaxed);
     }
 
     /// Reports that the server cannot go on.

@@ -6,8 +6,8 @@ use crate::error::{Text, WireError};
 use alloc::{format, vec::Vec};
 use bytes::{Buf, Bytes, BytesMut};
 
-/// The version of the protocol between servers that this crate speaks.
-pub const PEER_VERSION: u8 = 1;
+/// The version of the protocol between servers. Servers link only if theirs is the same, so it rises with every change of a message.
+pub const PEER_VERSION: u8 = 2;
 
 /// A message is longer than the limit of a frame; nothing was appended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -22,9 +22,21 @@ const CHECKSUM_BYTES: usize = 4;
 
 /// Appends the part before the content. Returns where the frame starts.
 pub(super) fn open(out: &mut Vec<u8>, kind: u8) -> usize {
+    open_as(PEER_VERSION, out, kind)
+}
+
+/// The same for a server of another version.
+#[inline]
+pub(super) fn open_as(version: u8, out: &mut Vec<u8>, kind: u8) -> usize {
     let start = out.len();
-    out.extend_from_slice(&[0, 0, 0, 0, PEER_VERSION, kind]);
+    out.extend_from_slice(&[0, 0, 0, 0, version, kind]);
     start
+}
+
+/// The version in the envelope at the front of `buf`, if it has arrived and the length is possible.
+pub(super) fn version(buf: &[u8], limit_bytes: usize) -> Option<u8> {
+    let (length, rest) = buf.split_first_chunk::<LENGTH_BYTES>()?;
+    rest.first().copied().filter(|_| u32::from_le_bytes(*length) as usize <= limit_bytes)
 }
 
 /// Appends the checksum and sets the length. A frame over the limit is removed again.

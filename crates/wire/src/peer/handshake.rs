@@ -18,7 +18,9 @@
 //!
 //! A server without a cluster answers with a hello for the cluster [`NO_CLUSTER`]. If the dialer has met a member at
 //! this address before, it names that member in `Awaited`. If a new layout has the server as a member, the dialer sends
-//! `Invited` and then the record of that layout; between servers that know TLS, only after the acceptor's welcome. Releases that do not know these steps close the connection.
+//! `Invited`, and after the acceptor's welcome the record of that layout.
+//!
+//! `Refuse` has the same form in all versions of the protocol, so a server of another version can be told why it gets no link.
 //!
 //! A server that has left the cluster gets `Left` in place of the acceptor's welcome.
 //!
@@ -30,7 +32,7 @@
 
 use super::{
     envelope::{self, TooLarge, malformed},
-    field::{Field, Variants, fields, variants},
+    field::{Field, fields},
     parts::Fixed,
 };
 use crate::{
@@ -66,15 +68,6 @@ const USE_TLS: u8 = 0xFA;
 
 /// The cluster in the hello of a server without a cluster.
 pub const NO_CLUSTER: [u8; 16] = [0; 16];
-
-/// What a link is for.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum LinkPurpose {
-    /// Requests and their answers.
-    Foreground,
-    /// Hints, rebuilds and anti-entropy.
-    Bulk,
-}
 
 /// The role in which a server signs the hellos.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -123,8 +116,6 @@ pub struct Hello {
     pub shard: u16,
     /// The receiver's shard for this link.
     pub to_shard: u16,
-    /// The purpose of the link. The acceptor repeats the purpose that the dialer sent.
-    pub purpose: LinkPurpose,
     /// The server's current process.
     pub process: Process,
     /// Grows with every attempt to link the same two ends. Frames of an older session are dropped.
@@ -157,9 +148,9 @@ pub enum Handshake {
     Invited(Invitation, [u8; MAC_BYTES]),
     /// No link: the receiver has left the cluster. Proves that the sender knows the secret.
     Left([u8; MAC_BYTES]),
-    /// The MAC of the next step, made with the sender's extra secret. Only for receivers that know TLS.
+    /// The MAC of the next step, made with the sender's extra secret.
     ExtraProof([u8; MAC_BYTES]),
-    /// No link in plain text: the receiver must dial again with TLS. Only for receivers that know TLS.
+    /// No link in plain text: the receiver must dial again with TLS.
     UseTls,
     /// No link, with a human-readable reason: no line breaks, at most [`REASON_BYTES`].
     Refuse(String),
@@ -199,12 +190,21 @@ pub fn encode_handshake(step: &Handshake, out: &mut Vec<u8>) -> Result<(), TooLa
             out.extend_from_slice(mac);
             MemberNumber::put(member, out);
         }
-        Handshake::Refuse(reason) => {
-            let end = (0..=reason.len().min(REASON_BYTES)).rev().find(|&at| reason.is_char_boundary(at));
-            out.extend_from_slice(&reason.as_bytes()[..end.unwrap_or(0)]);
-        }
+        Handshake::Refuse(reason) => put_reason(reason, out),
     }
     envelope::close(out, start, HANDSHAKE_BYTES)
+}
+
+/// Appends `Refuse` for a server that speaks another version.
+pub fn encode_refusal(version: u8, reason: &str, out: &mut Vec<u8>) {
+    let start = envelope::open_as(version, out, REFUSE);
+    put_reason(reason, out);
+    envelope::close(out, start, HANDSHAKE_BYTES).expect("a reason fits into a step");
+}
+
+fn put_reason(reason: &str, out: &mut Vec<u8>) {
+    let end = (0..=reason.len().min(REASON_BYTES)).rev().find(|&at| reason.is_char_boundary(at));
+    out.extend_from_slice(&reason.as_bytes()[..end.unwrap_or(0)]);
 }
 
 /// Parses the steps of the handshake. Bytes after the last step stay in the buffer.
@@ -212,6 +212,11 @@ pub fn encode_handshake(step: &Handshake, out: &mut Vec<u8>) -> Result<(), TooLa
 pub struct HandshakeParser;
 
 impl HandshakeParser {
+    /// The version of the step at the front of `buf`, if it is not that of this server.
+    pub fn other_version(&self, buf: &[u8]) -> Option<u8> {
+        envelope::version(buf, HANDSHAKE_BYTES).filter(|version| *version != envelope::PEER_VERSION)
+    }
+
     /// Removes the next complete step from the front of `buf`; `None` if more bytes are needed. After an error the link
     /// must be closed.
     pub fn next(&mut self, buf: &mut BytesMut) -> Result<Option<Handshake>, WireError> {
@@ -297,17 +302,9 @@ fields! {
         shard: Fixed<u16> where shard < shards,
         to_shard: Fixed<u16> where usize::from(to_shard) < SHARDS,
         process: Process,
-        purpose: LinkPurpose,
         member: Option<MemberNumber>,
         addresses: Addresses,
     }
 }
 
 fields! { Process { starts: u32, run: Fixed<u64> } }
-
-variants! {
-    LinkPurpose {
-        0 => Foreground,
-        1 => Bulk,
-    }
-}

@@ -32,7 +32,7 @@ pub use envelope::{PEER_VERSION, TooLarge};
 pub use fragments::{Reassembly, encode_fragment};
 pub use frame::{Frame, FrameParser, cluster_tag, encode_frame};
 pub use handshake::{
-    Handshake, HandshakeParser, Hello, Invitation, LinkPurpose, MAC_BYTES, NO_CLUSTER, NONCE_BYTES, Side,
-    encode_handshake, signed_bytes,
+    Handshake, HandshakeParser, Hello, Invitation, MAC_BYTES, NO_CLUSTER, NONCE_BYTES, Side,
+    encode_handshake, encode_refusal, signed_bytes,
 };
-pub use proofs::{EXPORTER_BYTES, PlainMark, SecretProofs, Transcript};
+pub use proofs::{EXPORTER_BYTES, SecretProofs, Transcript};

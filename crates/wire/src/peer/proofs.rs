@@ -14,37 +14,6 @@ pub(super) const KIND: u8 = 0xE0;
 /// Where the digit of the version is in the label of a MAC.
 const LABEL_VERSION_AT: usize = "clockwise peer ".len();
 
-/// Why a server that knows TLS sends its hello in plain text. The mark ends its nonce, where older releases do not notice it.
-/// Every MAC covers the nonce, so nobody can remove a mark.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum PlainMark {
-    /// The sender does not need TLS on this connection.
-    Optional,
-    /// The sender needs TLS unless the receiver is too old, and has tried it in vain.
-    Fallback,
-}
-
-impl PlainMark {
-    fn bytes(self) -> &'static [u8; 8] {
-        match self {
-            PlainMark::Optional => b"cw-plain",
-            PlainMark::Fallback => b"cw-notls",
-        }
-    }
-}
-
-impl Hello {
-    /// Ends the nonce with a mark.
-    pub fn set_mark(&mut self, mark: PlainMark) {
-        *self.nonce.last_chunk_mut().expect("a nonce is longer than a mark") = *mark.bytes();
-    }
-
-    /// The mark at the end of the nonce. In plain text, only a release without TLS sends none.
-    pub fn mark(&self) -> Option<PlainMark> {
-        [PlainMark::Optional, PlainMark::Fallback].into_iter().find(|mark| self.nonce.ends_with(mark.bytes()))
-    }
-}
-
 /// What all MACs of one connection cover.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Transcript {
@@ -65,11 +34,6 @@ impl Transcript {
             out.extend_from_slice(exporter);
         }
         out
-    }
-
-    /// Whether both servers know [`SecretProofs`] and the step `ExtraProof`.
-    pub fn both_rotate(&self) -> bool {
-        self.exporter.is_some() || self.dialer.mark().is_some() && self.acceptor.mark().is_some()
     }
 }
 

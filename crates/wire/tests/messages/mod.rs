@@ -25,7 +25,7 @@ use clockwise_core::{
     repair::anti_entropy::{Exchange, Watermarks},
     time::hlc::Hlc,
 };
-use clockwise_wire::peer::{Handshake, Hello, LinkPurpose, MAC_BYTES};
+use clockwise_wire::peer::{Handshake, Hello, MAC_BYTES};
 use fastrand::Rng;
 
 /// How many kinds of bodies there are.
@@ -67,7 +67,6 @@ pub fn hello(rng: &mut Rng) -> Hello {
         shards,
         shard: rng.u16(0..shards),
         to_shard: rng.u16(0..16),
-        purpose: if rng.bool() { LinkPurpose::Bulk } else { LinkPurpose::Foreground },
         process: Process { starts: rng.u32(..), run: rng.u64(..) },
         session: rng.u64(..),
         nonce: array(rng),

@@ -11,8 +11,8 @@ use clockwise_wire::{
     error::WireError,
     limits::HANDSHAKE_BYTES,
     peer::{
-        Frame, FrameParser, Handshake, HandshakeParser, Hello, LinkPurpose, PlainMark, SecretProofs, Side,
-        TooLarge, Transcript, encode_handshake, signed_bytes,
+        Frame, FrameParser, Handshake, HandshakeParser, Hello, PEER_VERSION, SecretProofs, Side, TooLarge,
+        Transcript, encode_handshake, encode_refusal, signed_bytes,
     },
 };
 use fastrand::Rng;
@@ -25,7 +25,6 @@ fn hello() -> Hello {
         shards: 2,
         shard: 1,
         to_shard: 0,
-        purpose: LinkPurpose::Bulk,
         process: Process { starts: 300, run: 9 },
         session: 77,
         nonce: [0xe3; 32],
@@ -92,14 +91,14 @@ fn every_handshake_step_is_decoded_as_encoded() {
 fn golden_hello() {
     let mut bytes = Vec::new();
     encode_handshake(&Handshake::Hello(hello()), &mut bytes).unwrap();
-    let mut expected = vec![114, 0, 0, 0, 1, 0xF0];
+    let mut expected = vec![113, 0, 0, 0, 2, 0xF0];
     expected.extend_from_slice(&[0xc1; 16]);
     expected.extend_from_slice(&[0xd2; 20]);
     expected.extend_from_slice(&[0xe3; 32]);
     expected.extend_from_slice(&[77, 0, 0, 0, 0, 0, 0, 0]);
     expected.extend_from_slice(&[2, 0, 1, 0, 0, 0]);
     expected.extend_from_slice(&[0xac, 0x02, 9, 0, 0, 0, 0, 0, 0, 0]);
-    expected.extend_from_slice(&[1, 1, 5]);
+    expected.extend_from_slice(&[1, 5]);
     expected.extend_from_slice(b"\x03a:1\x03b:2\x03c:3\x00");
     assert_eq!(bytes[..bytes.len() - 4], expected);
 }
@@ -143,19 +142,25 @@ fn a_long_reason_is_shortened_and_has_no_line_breaks() {
 #[test]
 fn golden_steps_and_marks_for_tls() {
     for (step, expected) in [
-        (Handshake::UseTls, vec![6, 0, 0, 0, 1, 0xFA]),
-        (Handshake::ExtraProof([7; 32]), [&[38, 0, 0, 0, 1, 0xF9][..], &[7; 32]].concat()),
+        (Handshake::UseTls, vec![6, 0, 0, 0, 2, 0xFA]),
+        (Handshake::ExtraProof([7; 32]), [&[38, 0, 0, 0, 2, 0xF9][..], &[7; 32]].concat()),
     ] {
         let mut bytes = Vec::new();
         encode_handshake(&step, &mut bytes).unwrap();
         assert_eq!(bytes[..bytes.len() - 4], expected);
     }
-    assert_eq!(hello().mark(), None);
-    for (mark, end) in [(PlainMark::Optional, b"cw-plain"), (PlainMark::Fallback, b"cw-notls")] {
-        let mut marked = hello();
-        marked.set_mark(mark);
-        assert_eq!((marked.mark(), &marked.nonce[..]), (Some(mark), &[&[0xe3; 24][..], end].concat()[..]));
-    }
+}
+
+#[test]
+fn a_server_of_another_version_is_recognised_and_refused_in_its_own() {
+    let mut bytes = Vec::new();
+    encode_refusal(1, "no", &mut bytes);
+    assert_eq!(bytes[..bytes.len() - 4], [8, 0, 0, 0, 1, 0xF3, b'n', b'o']);
+    assert_eq!([5, 4].map(|length| HandshakeParser.other_version(&bytes[..length])), [Some(1), None]);
+    assert_eq!(HandshakeParser.other_version(b"GET / HTTP/1.1"), None);
+    bytes.clear();
+    encode_refusal(PEER_VERSION, "no", &mut bytes);
+    assert_eq!(steps([&bytes[..]]), (vec![Handshake::Refuse("no".into())], None));
 }
 
 #[test]
@@ -179,7 +184,7 @@ fn golden_proofs_of_secrets() {
     for (extra, length) in [(None, 46), (Some([2; 32]), 78)] {
         let (proofs, mut bytes) = (SecretProofs { main: [1; 32], extra }, Vec::new());
         proofs.encode(7, &mut bytes);
-        let mut expected = [&[length, 0, 0, 0, 1, 0xE0, 7, 0, 0, 0, 0, 0, 0, 0][..], &[1; 32]].concat();
+        let mut expected = [&[length, 0, 0, 0, 2, 0xE0, 7, 0, 0, 0, 0, 0, 0, 0][..], &[1; 32]].concat();
         expected.extend(extra.iter().flatten());
         assert_eq!(bytes[..bytes.len() - 4], expected);
         assert_eq!(FrameParser::new(7).next(&mut bytes[..].into()), Ok(Some(Frame::Proofs(proofs))));
@@ -196,6 +201,6 @@ fn signed_bytes_contain_the_side_and_both_hellos() {
     assert_ne!(dialer, signed_bytes(Side::Dialer, &other, &hello()));
     let mut sent = Vec::new();
     encode_handshake(&Handshake::Hello(hello()), &mut sent).unwrap();
-    assert_eq!(dialer[25..29], 108u32.to_le_bytes());
-    assert_eq!(dialer[29..29 + 108], sent[6..sent.len() - 4]);
+    assert_eq!(dialer[25..29], 107u32.to_le_bytes());
+    assert_eq!(dialer[29..29 + 107], sent[6..sent.len() - 4]);
 }

@@ -1,10 +1,8 @@
 //! Encryption between servers, and the rotation of the cluster secret.
 
 mod namespaces;
-mod old_server;
 mod relay;
 mod rotation;
-mod upgrade;
 
 use super::{
     cluster::{done, start_new, told},
@@ -89,16 +87,10 @@ fn a_rolling_restart_encrypts_the_links_and_a_relay_neither_reads_nor_joins_them
     assert_eq!(is_seen(&cluster, &relay, "in-plain-text"), [true, true]);
     assert!(!page(&cluster, 0).contains("encrypted") && !cluster.data(0).join("encrypted").exists());
 
-    // A server that has not heard all members yet still falls back for older ones.
     relay.switch_to(Mode::DropTls);
     restart(&mut cluster, 0, &ALWAYS);
-    let is_refused = |reason: &str| {
-        wait_for_log(&cluster, 0, &format!("the other side says: {reason}"));
-        assert_eq!(encryption(&cluster, 0).totals(), (0, 0));
-    };
-    is_refused("both servers know TLS");
-    relay.switch_to(Mode::DropTlsAndMarks);
-    is_refused("the cluster secrets differ");
+    wait_for_log(&cluster, 0, "closed the connection without a hello");
+    assert_eq!(encryption(&cluster, 0).totals(), (0, 0));
 
     relay.switch_to(Mode::Pass);
     wait_for_links(&cluster, 0, (4, 0));
@@ -119,7 +111,7 @@ fn a_rolling_restart_encrypts_the_links_and_a_relay_neither_reads_nor_joins_them
     assert_eq!(cluster.metric(0, "clockwise_peer_encryption_required"), 1.0);
 
     assert_no_link(&cluster, &relay, Mode::EndTls, "the cluster secrets differ");
-    assert_no_link(&cluster, &relay, Mode::DropTls, "takes encrypted links only");
+    assert_no_link(&cluster, &relay, Mode::DropTls, "closed the connection without a hello");
     assert_eq!(relay.plain_connections(), 0);
     relay.switch_to(Mode::Pass);
     cluster.wait_until_all_meet();

@@ -18,10 +18,8 @@ use std::{
 pub enum Mode {
     #[default]
     Pass,
-    /// Closes connections that begin with TLS, as an older release does.
+    /// Closes connections that begin with TLS.
     DropTls,
-    /// Also removes the marks from plain hellos.
-    DropTlsAndMarks,
     /// Ends TLS at both sides, and passes the steps of the handshake on.
     EndTls,
 }
@@ -85,7 +83,7 @@ fn carry(dialer: &TcpStream, target: SocketAddr, state: &Mutex<State>) -> io::Re
         state.plain_connections += usize::from(!is_tls);
         state.mode
     };
-    if is_tls && matches!(mode, Mode::DropTls | Mode::DropTlsAndMarks) {
+    if is_tls && mode == Mode::DropTls {
         return Ok(());
     }
     let acceptor = TcpStream::connect(target)?;
@@ -97,33 +95,24 @@ fn carry(dialer: &TcpStream, target: SocketAddr, state: &Mutex<State>) -> io::Re
             let client = ClientConnection::new(tls.dialer, PeerTls::name()).unwrap();
             pass_steps(&mut dialer, &mut StreamOwned::new(client, &acceptor))
         }
-        Mode::DropTlsAndMarks => pass_steps(&mut &*dialer, &mut &acceptor),
         Mode::Pass | Mode::DropTls => {
             forward(dialer, &acceptor, |bytes| state.lock().unwrap().recording.extend(bytes))
         }
     }
 }
 
-/// Passes on the four steps of a handshake, with hellos that have no mark.
+/// Passes on the four steps of a handshake.
 fn pass_steps(dialer: &mut (impl Read + Write), acceptor: &mut (impl Read + Write)) -> io::Result<()> {
-    let unmarked = |mut step| {
-        if let Handshake::Hello(hello) = &mut step
-            && hello.mark().is_some()
-        {
-            hello.nonce[31] ^= 1;
-        }
-        step
-    };
     for _ in 0..2 {
-        write_step(acceptor, &unmarked(read_step(dialer)?))?;
-        write_step(dialer, &unmarked(read_step(acceptor)?))?;
+        write_step(acceptor, &read_step(dialer)?)?;
+        write_step(dialer, &read_step(acceptor)?)?;
     }
     // If this has become a link, the test must see it.
     thread::sleep(Duration::from_millis(100));
     Ok(())
 }
 
-pub fn read_step(from: &mut impl Read) -> io::Result<Handshake> {
+fn read_step(from: &mut impl Read) -> io::Result<Handshake> {
     let mut input = BytesMut::new();
     loop {
         if let Some(step) = HandshakeParser.next(&mut input).map_err(|it| io::Error::other(it.to_string()))? {
@@ -135,7 +124,7 @@ pub fn read_step(from: &mut impl Read) -> io::Result<Handshake> {
     }
 }
 
-pub fn write_step(to: &mut impl Write, step: &Handshake) -> io::Result<()> {
+fn write_step(to: &mut impl Write, step: &Handshake) -> io::Result<()> {
     let mut bytes = Vec::new();
     encode_handshake(step, &mut bytes).unwrap();
     to.write_all(&bytes).and_then(|()| to.flush())

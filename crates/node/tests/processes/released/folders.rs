@@ -88,16 +88,13 @@ fn the_data_folder_of_0_2_opens_without_loss() {
     }
     cluster.serves();
 
-    // The server raises the format by itself, and has the other databases from then on.
     assert_eq!(cluster.call_when_able(0, &["SELECT", "1"]), Reply::Simple("OK".into()));
     assert_eq!(cluster.call(0, &["COPY", "early:plain", "copy", "DB", "1"]), Reply::Integer(1));
     assert_eq!(cluster.call_when_able(0, &["HSET", "hash", "field", "value"]), Reply::Integer(1));
     let long = "v".repeat(2 << 20);
     assert_eq!(cluster.call_when_able(0, &["SET", "hash:long", &long]), Reply::Simple("OK".into()));
     assert_eq!(cluster.call(0, &["DEL", "hash:long"]), Reply::Integer(1));
-    crate::harness::eventually("the newest format", std::time::Duration::from_secs(30), || {
-        fs::read(cluster.data(0).join("format")).unwrap().ends_with(b"clockwise 6")
-    });
+    assert!(fs::read(cluster.data(0).join("format")).unwrap().ends_with(b"clockwise 7"));
     cluster.stop(0);
     assert_undamaged(&cluster.data(0));
     cluster.start(0, &[]);

@@ -13,7 +13,7 @@ use std::{
 };
 
 /// The errors of a server that starts or stops, which promise that nothing was applied.
-pub const REFUSALS: [&str; 2] = ["TRYAGAIN", "CLUSTERDOWN"];
+const REFUSALS: [&str; 2] = ["TRYAGAIN", "CLUSTERDOWN"];
 /// Hash tags, so that the keys have different owners.
 const TAGS: usize = 8;
 /// The fields that each hash begins with, enough to store it in pages.
@@ -59,8 +59,6 @@ struct Sent {
 pub struct Load {
     namespace: Option<&'static str>,
     sent: Arc<Mutex<Vec<Sent>>>,
-    /// The replies that were errors, and broken connections.
-    failures: Arc<Mutex<Vec<String>>>,
     running: Arc<()>,
     clients: Vec<JoinHandle<()>>,
 }
@@ -74,14 +72,13 @@ impl Load {
                 Reply::Integer(FIELDS as i64)
             );
         }
-        let (sent, failures, running) = (Arc::default(), Arc::default(), Arc::new(()));
+        let (sent, running) = (Arc::default(), Arc::new(()));
         let client = |server| {
             let (address, sent, running) =
                 (cluster.plain(server), Arc::clone(&sent), Arc::downgrade(&running));
-            let failures = Arc::clone(&failures);
-            thread::spawn(move || write(server, address, namespace, &sent, &failures, &running))
+            thread::spawn(move || write(server, address, namespace, &sent, &running))
         };
-        Load { namespace, clients: (0..cluster.servers.len()).map(client).collect(), sent, failures, running }
+        Load { namespace, clients: (0..cluster.servers.len()).map(client).collect(), sent, running }
     }
 
     /// Waits until each running server has acknowledged another write to every key.
@@ -96,11 +93,6 @@ impl Load {
                     == KINDS.len() * TAGS
             });
         }
-    }
-
-    /// The requests that have failed since the last call.
-    pub fn take_failures(&self) -> Vec<String> {
-        std::mem::take(&mut self.failures.lock().unwrap())
     }
 
     /// Ends the clients. Each acknowledged write must have taken effect once, and no refused write at all.
@@ -131,7 +123,6 @@ fn write(
     address: SocketAddr,
     namespace: Option<&str>,
     sent: &Mutex<Vec<Sent>>,
-    failures: &Mutex<Vec<String>>,
     running: &Weak<()>,
 ) {
     let mut connection = None;
@@ -144,9 +135,6 @@ fn write(
             (KINDS[number / TAGS % KINDS.len()], number % TAGS, format!("{server}-{number}"));
         let reply = last_reply(&mut pipe, &kind.commands(tag, &item)).ok();
         connection = reply.is_some().then_some(pipe);
-        if matches!(reply, None | Some(Reply::Error(_))) {
-            failures.lock().unwrap().push(format!("server {server}, {kind:?}: {reply:?}"));
-        }
         let reply = match reply {
             Some(Reply::Error(text)) if REFUSALS.iter().any(|code| text.starts_with(code.as_bytes())) => {
                 continue;

@@ -1,27 +1,16 @@
-//! The current binary reads what releases have stored, and replaces their servers in a running cluster.
+//! The current binary reads what releases have stored, and replaces their servers under load.
 
 mod fixtures;
 mod folders;
 mod load;
-mod new_commands;
-mod rolling;
+mod upgrade;
 
-use crate::harness::{Pipe, finish, ok, skipped, wait_until};
+use crate::harness::{Pipe, finish, ok, wait_until};
 use clockwise_wire::resp::Reply;
-use std::{env, ffi::OsString, fs, io, net::SocketAddr, path::Path, process::Command};
+use std::{fs, io, net::SocketAddr, path::Path, process::Command};
 
 /// The releases whose archives `fixtures/make` wrote, the oldest first.
 const RELEASES: [&str; 3] = ["0.3", "0.4", "0.5"];
-
-/// The binary of a release, from a variable such as `CLOCKWISE_TEST_RELEASE_0_3`. Reports the skip if that is not set.
-pub fn release_binary(release: &str, test: &str) -> Option<OsString> {
-    let variable = format!("CLOCKWISE_TEST_RELEASE_{}", release.replace('.', "_"));
-    let binary = env::var_os(&variable);
-    if binary.is_none() {
-        skipped(test, &format!("{variable} does not name the binary of release {release}"));
-    }
-    binary
-}
 
 fn password_of(namespace: &str) -> String {
     format!("password-of-{namespace}")

@@ -1,15 +1,9 @@
-//! `clockwise namespace`, upgrades, and the cost of many namespaces.
+//! `clockwise namespace`, and the cost of many namespaces.
 
 use super::{expect, one_server};
-use crate::{
-    harness::{
-        Client, HANG_GUARD, PATIENT, TestCluster, add_namespace, comes_true, finish, namespace_client,
-        wait_until,
-    },
-    released::release_binary,
-};
+use crate::harness::{Client, HANG_GUARD, add_namespace, comes_true, finish, wait_until};
 use serde_json::Value;
-use std::{process::Command, thread};
+use std::thread;
 
 #[test]
 fn the_command_line_adds_lists_changes_and_removes() {
@@ -56,30 +50,6 @@ fn the_command_line_adds_lists_changes_and_removes() {
     json("namespace remove app --yes");
     assert!(run("namespace list").out.starts_with("there is no namespace"));
     assert!(run("namespace add app").err.contains("clockwise user secure"));
-}
-
-#[test]
-#[ignore = "long: needs the binary of a release"]
-fn namespaces_are_refused_during_an_upgrade_from_release_0_3() {
-    let Some(old) = release_binary("0.3", "namespaces_are_refused_during_an_upgrade_from_release_0_3") else {
-        return;
-    };
-    let mut cluster = TestCluster::planned(3, 1, &PATIENT);
-    (0..2).for_each(|server| cluster.start(server, &[]));
-    cluster.start_with(Command::new(old), 2, &[]);
-    cluster.init();
-    let mut admin = Client::connect(cluster.plain(0));
-    let mut is_refused = || {
-        let reply = admin.text("CW.NAMESPACE ADD app");
-        assert_ne!(reply, "OK");
-        reply.contains("runs a version that has no namespaces")
-    };
-    wait_until("the refusal names the old server", &mut is_refused);
-    cluster.stop(2);
-    assert!(is_refused());
-    cluster.start(2, &[]);
-    wait_until("the upgrade is finished", || admin.text("CW.NAMESPACE ADD app PASSWORD cwns_app") == "OK");
-    expect(&mut namespace_client(cluster.plain(2), "app"), "SET k v => OK");
 }
 
 #[test]

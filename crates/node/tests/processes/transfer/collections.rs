@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::harness::{Ports, RedisServer, SourceRedis, ok};
-use clockwise_store::{RealDisk, meta};
 use std::collections::BTreeMap;
 
 /// Each type, with binary strings, infinite scores, an expiry, another database, and beside a later causal value.
@@ -101,45 +100,6 @@ fn older_siblings_of_a_collection_are_named(cluster: &TestCluster) {
     let done = run(cluster.cluster(0), &["import", &save(cluster, "late.jsonl", line)]);
     done.assert_err(3, "\"late\" has siblings that are older");
     assert_eq!(json(&succeed(cluster.cluster(0), &["export", "--match", "late"]))["type"], "set");
-}
-
-#[test]
-#[ignore = "long: runs servers for some seconds"]
-fn no_collection_is_restored_before_the_end_of_an_upgrade() {
-    const LIST: &[u8] = b"\x01\x01\x01a\x0a\x00\xf5\xb0\x52\x93\x8d\xc0\xe4\x62";
-    let mut cluster = TestCluster::ready(3, &FLAGS);
-    for server in 0..3 {
-        cluster.stop(server);
-        meta::save(&RealDisk::open(&cluster.data(server)).unwrap(), "format", b"clockwise 2").unwrap();
-    }
-    // The third server may still run the older program.
-    (0..2).for_each(|server| cluster.start(server, &[]));
-    cluster.wait_until_ready();
-    let (mut pipe, restore) = (connect(cluster.plain(0)), [b"RESTORE", &b"k"[..], b"0", LIST]);
-    say(&mut pipe, "SET string v");
-    let string = payload(&mut pipe, "string");
-    eventually("a string is restored", PATIENCE, || {
-        pipe.call(&[b"RESTORE", b"copy", b"0", &string, b"REPLACE"]).unwrap() == ok()
-    });
-    let token = say(&mut pipe, "CW.TOKEN");
-    let mut refuses = |command: &[&[u8]], why: &str| {
-        let reply = format!("{:?}", pipe.call(command).unwrap());
-        assert!(reply.contains(why), "{why}: {reply}");
-    };
-    refuses(&restore, "upgrade");
-    refuses(&[&[&b"CW.ONCE"[..], token.as_bytes().unwrap()], &restore[..]].concat(), "upgrade");
-    refuses(&[b"EVAL", b"return redis.call('RESTORE', KEYS[1], 0, ARGV[1])", b"1", b"k", LIST], "upgrade");
-    for (command, why) in [(&[&b"MULTI"[..]][..], "OK"), (&restore, "upgrade"), (&[b"EXEC"], "EXECABORT")] {
-        refuses(command, why);
-    }
-    let done = run(cluster.cluster(0), &["import", &save(&cluster, "list", CHANGED), "--retry-for", "1s"]);
-    done.assert_err(1, "upgrade");
-    assert_eq!(say(&mut pipe, "EXISTS k tags"), Reply::Integer(0));
-    cluster.start(2, &[]);
-    import(&cluster, CHANGED);
-    eventually("the list is restored", PATIENCE, || {
-        pipe.call(&[&restore[..], &[b"REPLACE"]].concat()).unwrap() == ok()
-    });
 }
 
 /// Writes each type small and large, so that Redis uses each of its encodings. Returns the command that reads each key.

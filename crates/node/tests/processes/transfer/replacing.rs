@@ -156,21 +156,3 @@ fn a_server_that_has_missed_the_replacement_serves_nothing_of_the_old_keys() {
         assert_eq!(values(&cluster, late), SAVED);
     }
 }
-
-#[test]
-#[ignore = "long: needs the binary of release 0.4"]
-fn during_an_upgrade_from_release_0_4_a_backup_works_and_a_replacement_is_refused() {
-    let Some(released) = crate::released::release_binary("0.4", "a replacement during an upgrade") else {
-        return;
-    };
-    let mut cluster = TestCluster::planned(2, 1, &FLAGS);
-    cluster.start(0, &[]);
-    cluster.start_with(Command::new(&released), 1, &[]);
-    cluster.init();
-    let location = spoil(&cluster);
-    for server in 0..2 {
-        run(cluster.cluster(server), &replace(&location)).assert_says(1, "cannot replace a namespace");
-        assert_eq!((values(&cluster, server), listed(&cluster).len()), (SPOILED.to_owned(), 1));
-        succeed(cluster.cluster(server), &["backup", "--to", &location]);
-    }
-}

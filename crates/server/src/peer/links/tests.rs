@@ -2,14 +2,11 @@
 //! a cluster of five servers, one in a cluster of six.
 
 use super::{LinkChange, LinkPlan, Links};
-use crate::{
-    limits::BATCHES_AFTER_CHECKS,
-    transport::{Output, Transport},
-};
+use crate::transport::{Output, Transport};
 use bytes::BytesMut;
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
-    protocol::message::{Body, Message, OpId, ProtocolLevel, WriteVerdict},
+    protocol::message::{Body, Message, OpId, WriteVerdict},
     protocol::request::{Level, Op, Request},
     records::slot::Slot,
     shard::LinkState::{Down, Up},
@@ -137,22 +134,13 @@ fn is_batched(links: &mut Links, body: Body) -> bool {
 }
 
 #[test]
-fn a_peer_that_may_run_an_older_version_gets_no_forwarded_requests_in_batches() {
+fn answers_and_forwarded_requests_leave_in_batches() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
-        let (outputs, _others) = outputs(2).await;
+        let (mut outputs, _others) = outputs(1).await;
         let mut links = Links::new(0, 1);
         follow(&mut links, 2, 1);
-        // The second connection may be that of an older version, which gossip has not reported yet.
-        for (session, output) in (1..).zip(outputs) {
-            links.connect(PEER, 0, session, output).expect("it is needed");
-            for _ in 0..BATCHES_AFTER_CHECKS {
-                assert_eq!(are_batched(&mut links), [true, false]);
-                links.note_protocol(ProtocolLevel::V8Ready);
-            }
-            assert_eq!(are_batched(&mut links), [true, true]);
-        }
-        links.note_protocol(ProtocolLevel::V5);
-        assert_eq!(are_batched(&mut links), [true, false]);
+        links.connect(PEER, 0, 1, outputs.remove(0)).expect("it is needed");
+        assert_eq!(are_batched(&mut links), [true, true]);
     });
 }

@@ -31,7 +31,7 @@ pub(crate) fn run(command: AdminCommand, login: &Login, shared: &Shared) -> Loca
         }
         AdminCommand::Identify => LocalReply::json(&crate::status::identify(shared)),
         AdminCommand::Policy => LocalReply::json(&crate::status::policy(shared)),
-        AdminCommand::Install { layout, format } => install(layout, format),
+        AdminCommand::Install { layout, .. } => install(layout),
         AdminCommand::Layout(command) => change_layout(command, shared),
         AdminCommand::Scale(command) => scale(command, shared),
         AdminCommand::Backup { release } => ask_control(move |to| Control::Backup { release, to }),
@@ -107,9 +107,9 @@ fn policy_for_backup(with_namespaces: bool, login: &Login, shared: &Shared) -> L
 }
 
 /// `CW.INSTALL`: answered when the layout is durable and every shard has been informed.
-fn install(layout: Bytes, format: u8) -> LocalReply {
+fn install(layout: Bytes) -> LocalReply {
     LocalReply::later(move |shared, ReplyTo { shard, connection, seq }| {
-        let asker = InstallRequester::Client { shard, connection, seq, format };
+        let asker = InstallRequester::Client { shard, connection, seq };
         let is_sent = shared.control.send(Control::Layout { layout, asker });
         if is_sent { Ok(()) } else { Err(format!("ERR {}", InstallError::Unavailable)) }
     })

@@ -10,7 +10,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{Failure, NamespaceCommand};
-use clockwise_core::protocol::{message::ProtocolLevel, request::Rejected};
+use clockwise_core::protocol::request::Rejected;
 use clockwise_policy::{NamespaceEdit, PolicyEdit, Rules, SlotChooser};
 use clockwise_wire::namespace::unknown;
 use std::sync::Arc;
@@ -39,14 +39,7 @@ pub(super) fn run(
         }
         NamespaceCommand::Set(name, password, limits) => NamespaceEdit::Set(name, rules(password)?, limits),
         NamespaceCommand::Remove(name) => NamespaceEdit::Remove(name),
-        NamespaceCommand::Stage(name, staging) => {
-            // Release 0.4 would go on serving the old content to a server that has missed the replacement.
-            shared.membership().require(ProtocolLevel::V11, "cannot replace a namespace")?;
-            if shared.upgrade.own_level() < ProtocolLevel::V11 {
-                return Err("TRYAGAIN the upgrade is not finished: a namespace can be replaced a few seconds after all servers run this version".to_owned());
-            }
-            NamespaceEdit::Stage(name, staging, slot_chooser(shared)?)
-        }
+        NamespaceCommand::Stage(name, staging) => NamespaceEdit::Stage(name, staging, slot_chooser(shared)?),
         NamespaceCommand::Replace(name, id) => NamespaceEdit::Replace(name, id),
     };
     Ok(LocalReply::edit_policy(&client.session.login, PolicyEdit::Namespace(edit)))
@@ -67,10 +60,6 @@ fn enter(name: Option<&str>, client: &mut Connection, shared: &Shared) -> Result
 fn slot_chooser(shared: &Shared) -> Result<SlotChooser, String> {
     let (layout, topology) =
         shared.layout().zip(shared.topology()).ok_or_else(|| Failure::Rejected(Rejected::NotReady).text())?;
-    shared.membership().require(ProtocolLevel::V10, "has no namespaces")?;
-    if shared.upgrade.own_level() < ProtocolLevel::V10 {
-        return Err("TRYAGAIN the upgrade is not finished: namespaces work a few seconds after all servers run this version".to_owned());
-    }
     // Each data centre has its own routing map, so with several the first owner proposes.
     let follows_map = layout.has_one_dc();
     Ok(SlotChooser::new(Arc::clone(&layout), |slot| {
