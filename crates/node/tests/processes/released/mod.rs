@@ -10,7 +10,7 @@ use clockwise_wire::resp::Reply;
 use std::{fs, io, net::SocketAddr, path::Path, process::Command};
 
 /// The releases whose archives `fixtures/make` wrote, the oldest first.
-const RELEASES: [&str; 3] = ["0.3", "0.4", "0.5"];
+const RELEASES: [&str; 4] = ["0.3", "0.4", "0.5", "0.6"];
 
 fn password_of(namespace: &str) -> String {
     format!("password-of-{namespace}")
