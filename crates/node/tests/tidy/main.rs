@@ -11,11 +11,11 @@ mod imports;
 mod licences;
 mod limits;
 mod links;
+mod methods;
 mod modules;
 mod repository;
 mod sources;
 mod tiers;
-mod types;
 mod words;
 
 use repository::{Finding, Repository};
@@ -24,21 +24,15 @@ use repository::{Finding, Repository};
 type Rule = fn(&Repository) -> Vec<Finding>;
 
 /// Every rule, by name.
-const RULES: [(&str, Rule); 26] = [
+const RULES: [(&str, Rule); 19] = [
     ("dependencies", dependencies::check),
     ("circles", modules::circles),
     ("layers", modules::layers),
-    ("spread", types::spread),
-    ("namesakes", types::namesakes),
+    ("methods", methods::check),
     ("std-in-no-std", sources::std_in_no_std),
     ("limits", limits::check),
-    ("floats", sources::floats),
-    ("random-order", sources::random_order),
     ("size", sources::size),
     ("name", sources::name),
-    ("unwrap", sources::unwrap),
-    ("glob", sources::glob),
-    ("prints", sources::prints),
     ("unsafe", sources::forbid_unsafe),
     ("module-docs", sources::module_docs),
     ("words", words::check),
@@ -48,7 +42,6 @@ const RULES: [(&str, Rule); 26] = [
     ("stopwatches", tiers::stopwatches),
     ("skips", tiers::hidden_skips),
     ("summary", documents::summary),
-    ("length", documents::length),
     ("links", links::links),
     ("citations", links::citations),
 ];

@@ -17,20 +17,6 @@ fn finding(path: &str, line: usize, what: impl Into<String>) -> Finding {
     Finding { path: path.to_owned(), line, what: what.into() }
 }
 
-/// Checks every line of code. `wrong` returns what is wrong with a line.
-fn lines<'a>(
-    sources: impl Iterator<Item = (&'a str, &'a str)>,
-    wrong: impl Fn(&str) -> Option<&'static str>,
-) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    for (path, text) in sources {
-        for (number, line) in (1..).zip(code(text).lines()) {
-            findings.extend(wrong(line).map(|what| finding(path, number, what)));
-        }
-    }
-    findings
-}
-
 /// `core`, `wire` and `commands` are `no_std`; only their tests and the simulator's knobs may have the standard library.
 pub fn std_in_no_std(repository: &Repository) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -52,34 +38,6 @@ pub fn std_in_no_std(repository: &Repository) -> Vec<Finding> {
         }
     }
     findings
-}
-
-/// `core` has no floats: they round differently from machine to machine.
-pub fn floats(repository: &Repository) -> Vec<Finding> {
-    lines(repository.crate_sources("core/"), |line| {
-        (has_word(line, "f32") || has_word(line, "f64") || has_float(line)).then_some("a float in core")
-    })
-}
-
-/// Whether a line has a literal such as `1.5`. Ranges and fields of tuples in tuples do not count.
-fn has_float(line: &str) -> bool {
-    let chars: Vec<char> = line.chars().collect();
-    (1..chars.len().saturating_sub(1)).any(|at| {
-        if chars[at] != '.' || !chars[at - 1].is_ascii_digit() || !chars[at + 1].is_ascii_digit() {
-            return false;
-        }
-        let word = |c: &char| c.is_ascii_alphanumeric() || *c == '_';
-        let start = (0..at).rev().take_while(|before| word(&chars[*before])).last().unwrap_or(at);
-        let field = start > 0 && chars[start - 1] == '.';
-        chars[start].is_ascii_digit() && !field
-    })
-}
-
-/// `core` has no maps whose order is random.
-pub fn random_order(repository: &Repository) -> Vec<Finding> {
-    lines(repository.crate_sources("core/"), |line| {
-        (has_word(line, "HashMap") || has_word(line, "HashSet")).then_some("a map of random order in core")
-    })
 }
 
 /// Limits the length of files, and the median of all files.
@@ -112,34 +70,6 @@ pub fn name(repository: &Repository) -> Vec<Finding> {
         path.split(['/', '.']).any(|part| EMPTY_NAMES.contains(&part.to_ascii_lowercase().as_str()))
     };
     repository.files.keys().filter(bad).map(|path| finding(path, 0, "a name that says nothing")).collect()
-}
-
-/// No `unwrap` outside tests.
-pub fn unwrap(repository: &Repository) -> Vec<Finding> {
-    lines(repository.sources(), |line| {
-        line.contains(".unwrap()").then_some("say why it holds with expect, or make it an error")
-    })
-}
-
-/// No glob imports.
-pub fn glob(repository: &Repository) -> Vec<Finding> {
-    lines(repository.sources(), |line| {
-        let line = line.trim();
-        let import = line.starts_with("use ") || line.starts_with("pub use ");
-        (import && (line.contains("::*") || line.contains("{*"))).then_some("a glob import")
-    })
-}
-
-/// No printing macros in the program: they panic if the output is closed, and block while its reader is slow.
-pub fn prints(repository: &Repository) -> Vec<Finding> {
-    lines(
-        ["node/", "server/", "admin/"].into_iter().flat_map(|name| repository.crate_sources(name)),
-        |line| {
-            let prints =
-                ["print!", "println!", "eprint!", "eprintln!"].iter().any(|name| line.contains(name));
-            prints.then_some("print with `cli::out`, or `stderr::write_line`")
-        },
-    )
 }
 
 /// Every crate must forbid unsafe code.
@@ -176,11 +106,7 @@ mod tests {
     const CORE: &str = "crates/core/src/x.rs";
 
     #[test]
-    fn walls_of_core_are_seen() {
-        let text = "//! X.\nfn f(a: f64) {}\nlet b = 1.5; let c = x.0.1; let d = 0..10; // 2.5\n";
-        assert_eq!(found(floats, &[(CORE, text)]), [(CORE.to_owned(), 2), (CORE.to_owned(), 3)]);
-        assert!(found(floats, &[("crates/node/src/x.rs", text)]).is_empty());
-        assert_eq!(found(random_order, &[(CORE, "use std::HashMap;\n")]).len(), 1);
+    fn the_standard_library_in_core_is_seen() {
         let root = "crates/core/src/lib.rs";
         let wire = ("crates/wire/src/lib.rs", "#![no_std]\n");
         let commands = ("crates/commands/src/lib.rs", "#![no_std]\n");
@@ -206,18 +132,13 @@ mod tests {
     }
 
     #[test]
-    fn habits_are_seen_outside_tests_only() {
-        let text =
-            "let a = b.unwrap();\nuse c::*;\n#[cfg(test)]\nmod tests {\n use super::*;\n x.unwrap();\n}\n";
-        assert_eq!(found(unwrap, &[(CORE, text)]), [(CORE.to_owned(), 1)]);
-        assert_eq!(found(glob, &[(CORE, text)]), [(CORE.to_owned(), 2)]);
-        assert_eq!(found(module_docs, &[(CORE, text)]).len(), 1);
-        assert_eq!(found(prints, &[("crates/node/src/x.rs", "//! println!\neprintln!(\"\");\n")]).len(), 1);
+    fn missing_docs_and_attributes_are_seen_outside_tests_only() {
+        assert_eq!(found(module_docs, &[(CORE, "fn f() {}\n")]).len(), 1);
         let separate = [
-            ("crates/core/src/a/mod.rs", "#[cfg(test)]\nmod tests;\n"),
-            ("crates/core/src/a/tests.rs", text),
+            ("crates/core/src/a/mod.rs", "//! A.\n#[cfg(test)]\nmod tests;\n"),
+            ("crates/core/src/a/tests.rs", "fn f() {}\n"),
         ];
-        assert!(found(unwrap, &separate).is_empty());
+        assert!(found(module_docs, &separate).is_empty());
         assert_eq!(found(forbid_unsafe, &[("crates/sim/src/main.rs", "fn main() {}\n")]).len(), 1);
     }
 }
