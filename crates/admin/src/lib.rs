@@ -20,6 +20,8 @@
 //! | [`error`], [`reply_error`] | the error type; what the error replies of servers mean |
 //! | [`random`] | random bytes for ids, keys and seeds |
 #![forbid(unsafe_code)]
+// The printing macros panic if the output is closed, and block while its reader is slow.
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod address;
 pub mod amounts;

@@ -32,6 +32,7 @@
 //! | [`shard`] | One shard of one server: routes inputs, messages and steps to the state machines |
 #![no_std]
 #![forbid(unsafe_code)]
+#![cfg_attr(not(test), warn(clippy::disallowed_types, clippy::float_arithmetic))]
 
 extern crate alloc;
 #[cfg(any(test, feature = "bugs"))]

@@ -1,5 +1,7 @@
 //! The `clockwise` binary. It reads flags and prints; `server` and `admin` do the work.
 #![forbid(unsafe_code)]
+// The printing macros panic if the output is closed, and block while its reader is slow.
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod cli;
 mod dev;

@@ -36,6 +36,8 @@
 //! | [`autoscale`] | adds and removes servers as the load demands |
 //! | [`service_manager`] | reports start, health and stop to systemd |
 #![forbid(unsafe_code)]
+// The printing macros panic if the output is closed, and block while its reader is slow.
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod access;
 pub mod arenas;
