@@ -5,7 +5,7 @@ use clockwise_core::{
     base::ids::MemberNumber,
     bug::Bug,
     protocol::message::{Body, Message},
-    protocol::request::{Level, Outcome, Rejected, Ticket},
+    protocol::request::{Level, Op, Outcome, Rejected, Ticket},
     records::{slot::Slot, storage::Refusal},
 };
 
@@ -28,6 +28,26 @@ fn a_write_is_offered_again_while_links_are_full() {
     }
     cluster.settle();
     assert!(matches!(cluster.replies[&ticket], Outcome::Written(_)), "{:?}", cluster.replies[&ticket]);
+}
+
+#[test]
+fn a_read_repair_that_finds_its_link_full_is_sent_again() {
+    let mut cluster = Cluster::new(3, 3, Bug::None);
+    cluster.cut = vec![(1, 2), (1, 3)];
+    cluster.begin(1, "k", plain("v"), level(1, false));
+    cluster.settle();
+    cluster.cut.clear();
+    let ticket = cluster.begin(1, "k", Op::Get, Level::MAJORITY);
+    while !cluster.queue.iter().any(|(.., message)| matches!(message.body, Body::Repair { .. })) {
+        assert!(!cluster.queue.is_empty(), "the read repairs nothing");
+        cluster.deliver();
+    }
+    for (_, to, message) in cluster.hold(|body| matches!(body, Body::Repair { .. })) {
+        cluster.with(1, |shard, now, store, out| shard.on_link_full(to, &message, now, store, out));
+    }
+    cluster.hold(|_| true);
+    cluster.pass(30);
+    assert!(matches!(cluster.replies.get(&ticket), Some(Outcome::Read(_))), "{:?}", cluster.replies);
 }
 
 #[test]

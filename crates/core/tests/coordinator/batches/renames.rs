@@ -103,6 +103,34 @@ fn reads_wait_for_a_rename_that_has_begun_before_a_start() {
     assert!(reads.iter().all(|read| matches!(cluster.replies[read], Outcome::Read(_))));
 }
 
+/// Rule R83. The coordinator has read its own record before the rename. The other owner has the empty source, but not the intent.
+#[test]
+fn a_read_that_began_before_a_rename_waits_for_it() {
+    let (mut cluster, [first, second, behind]) = start();
+    cluster.set(first, "k", "v", Basis::Plain, Level::MAJORITY);
+    cluster.pass_with_disks(100);
+    cluster.link(first, second, LinkState::Down);
+    let read = cluster.begin(first, "k", Op::Get, Level::MAJORITY);
+    cluster.link(first, second, LinkState::Up);
+    let questions = cluster.hold(|_| true);
+    cluster.cut = vec![(first, behind), (second, behind)];
+    run(&mut cluster, first, "park-k", 0..1);
+    cluster.pass_with_disks(20);
+    let slot = Slot::of(b"k");
+    let record = &cluster.servers[first as usize - 1].store.records()[&(slot, b"k".to_vec())];
+    cluster.servers[behind as usize - 1]
+        .store
+        .apply(slot, &[Mutation::Put { key: b"k", record, live: -1, sums: &[] }]);
+    assert!(!cluster.replies.contains_key(&read), "the read is still under way");
+    cluster.cut.clear();
+    cluster.queue.extend(questions);
+    cluster.pass_with_disks(200);
+    assert!(!cluster.replies.contains_key(&read), "{:?}", cluster.replies[&read]);
+    run(&mut cluster, first, "finish", 0..1);
+    cluster.pass_with_disks(100);
+    assert!(matches!(cluster.replies[&read], Outcome::Read(_)));
+}
+
 #[test]
 fn an_owner_that_loses_its_majority_does_not_end_the_wait_with_an_earlier_answer() {
     for servers in [3, 5] {

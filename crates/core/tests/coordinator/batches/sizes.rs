@@ -5,7 +5,8 @@ use crate::{cluster::Cluster, paxos::change};
 use clockwise_core::{
     bug::Bug,
     local::eviction::{Eviction, Quota, UseOrder},
-    protocol::request::{Basis, Op},
+    protocol::message::Body,
+    protocol::request::{Basis, Detail, Level, Op, Outcome, Request, Ticket},
     records::key::{self, Database, Namespace},
     records::storage::{Mutation, Storage},
     records::version::Record,
@@ -121,4 +122,33 @@ fn owners_that_have_each_missed_deletes_refuse_nothing_that_fits_and_still_bound
     assert_eq!(sizes(&scene), [800, 700, 500]);
     let taken = (20..40).take_while(|name| set(&mut scene, &[A, B], *name) != "OOM").count();
     assert!((5..=15).contains(&taken), "{taken}");
+}
+
+/// The count with which A began its poll is close to that of C, which has missed writes. Together they would be a majority.
+#[test]
+fn the_counts_of_an_abandoned_poll_admit_no_write() {
+    let mut scene = limited(1_000, Eviction::None, 1_000);
+    let of_bytes = |bytes: usize| Op::Set {
+        basis: Basis::Plain,
+        value: vec![b'v'; bytes - 65].into(),
+        expires_ms: None,
+    };
+    (0..8).for_each(|name| _ = set(&mut scene, &ALL, name));
+    scene.request(&ALL, key(8), of_bytes(90));
+    scene.pass(150, &ALL, &[]);
+    scene.request(&[A, B], key(8), of_bytes(100));
+    scene.pass(150, &[A, B], &[]);
+
+    let request = Request { key: key(20), op: of_bytes(200), level: Level::MAJORITY, timeout_ms: 200 };
+    scene.cluster.with(A, |shard, now, store, out| {
+        shard.on_request((Ticket(1), Detail::Full), request.slot(), request, now, store, out)
+    });
+    scene.pass(300, &[A], &[]);
+    assert!(scene.late.iter().any(|sent| matches!(sent.2.body, Body::ListDatabase { .. })), "A polls");
+    assert!(matches!(scene.cluster.replies[&Ticket(1)], Outcome::Rejected(_)));
+
+    set(&mut scene, &[B, A], 9);
+    scene.pass(150, &[A, B], &[]);
+    assert_eq!(sizes(&scene), [1_000, 1_000, 890]);
+    assert_eq!(set(&mut scene, &ALL, 10), "OOM");
 }
