@@ -9,7 +9,7 @@ use crate::{
     server::SimServer,
     world::World,
 };
-use clockwise_core::{bug::Bug, membership::gossip::Verdict, protocol::request::Level};
+use clockwise_core::{bug::Bug, membership::gossip::Verdict};
 use std::{
     collections::BTreeMap,
     panic::{AssertUnwindSafe, catch_unwind},
@@ -185,33 +185,15 @@ fn restricted_knobs(profile: Profile) -> String {
         // Their collections can have a thousand tiny pages. With a round trip for each, none is copied or repaired in time.
         overrides.push("REBUILD_RECORDS=8-32,EXCHANGE_BYTES=2048-8192,REPORTED_RECORDS=8-32,COLD_PAGES=8-32");
         overrides.push("EXCHANGE_KEYS=8-32");
-    } else if matches!(
-        profile,
-        Profile::NamespacesMembers
-            | Profile::NamespacesFive
-            | Profile::NamespacesLeases
-            | Profile::NamespacesFrozen
-            | Profile::NamespacesUpgrade
-    ) {
-        // With one tiny list at a time, and a disk read for each record, `KEYS`, `DBSIZE` and `FLUSHDB` miss the bound on progress.
-        overrides.push("LISTS_SERVED=2-3");
-    } else if profile == Profile::NamespacesCalmMoves {
-        // A restart would lose the sums. Until a tiny scrub has counted them, `DBSIZE` lists two keys a page and misses that bound.
-        overrides.push("SLOT_SUMS=real");
     }
     overrides.join(",")
 }
 
 /// Like [`run`], with other knobs than those of the seed. The plan stays the same.
 pub fn run_with_knobs(options: RunOptions, knobs: KnobChoice) -> RunReport {
-    run_at_level(options, knobs, options.profile.level(options.seed))
-}
-
-/// Like [`run_with_knobs`], with this level for Redis clients and probes.
-pub fn run_at_level(options: RunOptions, knobs: KnobChoice, level: Level) -> RunReport {
     let knobs = knobs.overridden(&restricted_knobs(options.profile)).expect("a valid list").apply();
     let RunOptions { profile, seed, bug, operations, trace } = options;
-    let mut plan = RunPlan { level, ..RunPlan::new(profile, seed, bug) };
+    let mut plan = RunPlan::new(profile, seed, bug);
     if !KnobChoice::of(seed).is_real() {
         plan.crowd_slots();
     }

@@ -8,15 +8,19 @@ use crate::{
     server::{MemberState, ProcessState, ShardInput},
     world::{FIRST_PROBE_TICKET, World},
 };
+use bytes::Bytes;
 use clockwise_commands::Environment;
 use clockwise_core::{
     protocol::request::{Level, Outcome, Ticket},
     records::key::{Database, Namespace},
-    records::slot::Slot,
+    records::{point::Point, slot::Slot},
 };
 use clockwise_wire::resp::Reply;
 use fastrand::Rng;
-use std::{collections::BTreeMap, mem::take};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem::take,
+};
 
 const TICK_US: u64 = 10_000;
 
@@ -61,6 +65,8 @@ struct OpenPipeline {
     process_number: u64,
     lines: Vec<String>,
     began_us: u64,
+    /// The places within slots from which its listings have gone on: by hash, or by name.
+    pages: BTreeSet<(Point, Option<Bytes>)>,
 }
 
 /// The calls that are under way, and the results that nobody has taken yet.
@@ -120,6 +126,7 @@ impl Calls {
             process_number: host.process_number,
             lines,
             began_us: world.queue.now_us(),
+            pages: BTreeSet::new(),
         };
         self.pipelines.insert(call, open);
         self.advance(world, call);
@@ -180,6 +187,11 @@ impl Calls {
         true
     }
 
+    /// How many pages the listings of an open call have got through.
+    pub(super) fn pages(&self, call: u64) -> usize {
+        self.pipelines.get(&call).map_or(0, |open| open.pages.len())
+    }
+
     /// Closes the connections of all pipelines that have not ended.
     pub fn hang_up(&mut self) {
         self.pipelines.clear();
@@ -204,6 +216,10 @@ impl Calls {
                 self.requests.insert(Ticket(ticket).with_attempt(attempt).0, (call, name));
             }
             for (name, list) in open.connection.take_lists() {
+                let after = list.names.as_ref().map(|names| names.after.clone()).filter(|it| !it.is_empty());
+                if list.from.hash > 0 || after.is_some() {
+                    open.pages.insert((list.from, after));
+                }
                 let ticket = self.ask(world, open.server, list.from.slot, |it| ShardInput::List(it, list));
                 self.requests.insert(ticket, (call, name));
             }

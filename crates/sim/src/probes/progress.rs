@@ -14,10 +14,11 @@ use crate::{
 use bytes::Bytes;
 use clockwise_commands::Change;
 use clockwise_core::{
-    limits::{DEFAULT_TIMEOUT_MS, DOWN_AFTER_MS, LARGE_EXTENSION_MS},
+    limits::{DEFAULT_TIMEOUT_MS, DOWN_AFTER_MS, LARGE_EXTENSION_MS, LISTS_SERVED},
     protocol::request::{Level, Op, Outcome, Request},
     records::{key::Namespace, slot::Slot},
 };
+use clockwise_store::limits::SLOT_SUMS;
 use fastrand::Rng;
 
 /// The kinds of commands. `@` stands for the hash tag.
@@ -38,6 +39,8 @@ const KINDS: [&str; 11] = [
 const LISTINGS: [&str; 3] = ["KEYS *", "FLUSHDB", "DBSIZE"];
 /// How long a command may take with all its tries: a first try may run into its deadline, and the second one compete with all other clients.
 const BOUND_US: u64 = 3 * DEFAULT_TIMEOUT_MS * 1_000;
+/// The listings of a round: each of [`LISTINGS`] twice in both keyspaces, but `DBSIZE` only in the namespace.
+const ROUND_LISTINGS: usize = 10;
 /// The pause before the next try.
 const AGAIN_US: u64 = 30_000;
 /// After this time gossip has declared a silent server down, and requests wait for it no longer.
@@ -50,6 +53,12 @@ enum Chore {
     Touch(Bytes),
 }
 
+impl Chore {
+    fn is_listing(&self) -> bool {
+        matches!(self, Chore::Commands(kind) if LISTINGS.contains(&kind.as_str()))
+    }
+}
+
 struct Prober {
     target: ProbeTarget,
     /// The last one is under way.
@@ -58,6 +67,22 @@ struct Prober {
     call: Option<u64>,
     next_try_us: u64,
     error: Option<String>,
+    /// The most pages that a try of the chore has listed.
+    pages: usize,
+}
+
+impl Prober {
+    /// How long the chore may take. Two tiny limits make a listing slower without stopping it: the listings of a round take turns
+    /// for an owner's few lists, and `DBSIZE` lists a whole namespace whose sums were too many to store.
+    fn bound_us(&self) -> u64 {
+        let are_real = LISTS_SERVED.get() == LISTS_SERVED.real && SLOT_SUMS.get() == SLOT_SUMS.real;
+        if are_real || !self.chores.last().is_some_and(Chore::is_listing) {
+            return BOUND_US;
+        }
+        let turns = ROUND_LISTINGS.div_ceil(LISTS_SERVED.get()) as u64;
+        // A page has a deadline of its own. Asking for the same page again earns no time.
+        turns * BOUND_US + self.pages as u64 * DEFAULT_TIMEOUT_MS * 1_000
+    }
 }
 
 /// One outage with its rounds.
@@ -178,9 +203,7 @@ impl<'a> ProgressCheck<'a> {
                 };
                 let mut chores = chores.split_off(chores.len() - chores.len() / (servers.len() - at));
                 if self.doubly_faulty == Some(server) {
-                    chores.retain(
-                        |it| !matches!(it, Chore::Commands(kind) if LISTINGS.contains(&kind.as_str())),
-                    );
+                    chores.retain(|it| !it.is_listing());
                 }
                 self.probers.push(Prober {
                     target,
@@ -189,6 +212,7 @@ impl<'a> ProgressCheck<'a> {
                     call: None,
                     next_try_us: 0,
                     error: None,
+                    pages: 0,
                 });
             }
         }
@@ -222,9 +246,12 @@ impl<'a> ProgressCheck<'a> {
     fn tend(&mut self, prober: &mut Prober) -> Result<(), &'static str> {
         let now_us = self.world.queue.now_us();
         self.longest_us = self.longest_us.max(now_us - prober.since_us);
+        prober.pages = prober.pages.max(prober.call.map_or(0, |call| self.calls.pages(call)));
         // Beside a large change, the deadline of a try is longer (rule R58).
         let has_large = prober.since_us < self.world.large_change_until_us;
-        if now_us > prober.since_us + BOUND_US + if has_large { LARGE_EXTENSION_MS * 1_000 } else { 0 } {
+        if now_us
+            > prober.since_us + prober.bound_us() + if has_large { LARGE_EXTENSION_MS * 1_000 } else { 0 }
+        {
             return Err("has not succeeded");
         }
         if let Some(call) = prober.call {
@@ -233,7 +260,7 @@ impl<'a> ProgressCheck<'a> {
             prober.error = result.err();
             if prober.error.is_none() {
                 prober.chores.pop();
-                prober.since_us = now_us;
+                (prober.since_us, prober.pages) = (now_us, 0);
             } else if self.is_single_fault && prober.target.namespace.is_some() {
                 return Err("gets an error");
             } else {

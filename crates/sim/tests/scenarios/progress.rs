@@ -1,13 +1,16 @@
-//! Commands end in time: after a restart that interrupts a batch, and if a flush fits into neither one batch nor the cache.
+//! Commands end in time: after a restart, beside small tables, as listings of many keys, and if a flush fits into neither one batch nor
+//! the cache.
 
 use clockwise_core::{
     bug::Bug,
     protocol::request::Level,
     records::{key::Namespace, slot::Slot},
+    shard::Capacity,
 };
 use clockwise_sim::{
     probes::{Calls, ProbeTarget},
     profile::{Profile, RunPlan},
+    run::run_plan,
     server::Stop,
     world::World,
 };
@@ -58,6 +61,58 @@ fn a_flush_of_many_keys_and_a_long_value_ends() {
         succeed(&mut world, &mut calls, target, "FLUSHALL");
         assert_eq!(succeed(&mut world, &mut calls, target, "KEYS *"), [""; 0], "seed {seed}");
     }
+}
+
+/// The seeds give listings more time if limits are tiny, so this test holds their cost with the real ones. One server is down, and the
+/// others have just restarted.
+#[test]
+fn concurrent_listings_of_many_keys_end_within_200_ms() {
+    const KEYS: usize = 5_000;
+    for namespace in [None, Namespace::new(1, 77)] {
+        let plan = RunPlan { profile: Profile::NamespacesThree, ..RunPlan::quiet(3, Bug::None) };
+        let (mut world, mut calls) = (World::new(plan, false), Calls::new(Rng::with_seed(1)));
+        let slot = namespace.map_or(Slot::of(b"k"), Slot::from);
+        let at = |server| ProbeTarget { server, namespace, level: Level::DEFAULT, slots: (slot, slot) };
+        world.run_for(1_000_000);
+        for part in 0..KEYS / 500 {
+            let pairs: String = (0..500).map(|key| format!(" {{k}}{part}:{key} v")).collect();
+            succeed(&mut world, &mut calls, at(0), &format!("MSET{pairs}"));
+        }
+        world.run_for(1_000_000);
+        (0..3).for_each(|server| world.stop_server(server, Stop::Kill));
+        (0..2).for_each(|server| world.start_server(server));
+        succeed(&mut world, &mut calls, at(0), "INCR {k}count");
+
+        let (began_us, count) = (world.queue.now_us(), vec![(KEYS + 1).to_string()]);
+        let commands = ["KEYS *", if namespace.is_some() { "DBSIZE" } else { "KEYS *" }];
+        let open = [0, 1].map(|server| commands.map(|it| calls.send(&mut world, at(server), it)));
+        for call in open.into_iter().flatten() {
+            while !calls.replies.contains_key(&call) {
+                assert!(calls.step(&mut world), "{:?}", world.broken);
+                assert!(world.queue.now_us() < began_us + 200_000, "{namespace:?}");
+            }
+            let reply = calls.replies[&call][0].reply.as_ref().unwrap();
+            assert!(reply.len() == KEYS + 1 || *reply == count, "{} words in {namespace:?}", reply.len());
+        }
+    }
+}
+
+/// Rule R30. The retries of different keys could push each other out of a small table of promises.
+#[test]
+fn retries_do_not_end_in_congestion_collapse() {
+    let is_congested = |plan| {
+        let capacity = Capacity { promises: 2, ..Capacity::default() };
+        let report = run_plan(RunPlan { level: Level::SLOPPY, capacity, ..plan }, false);
+        assert!(report.violations.is_empty(), "seed {}: {:#?}", report.seed, report.violations.first());
+        // Without faults, only the full table makes a request fail.
+        let [done, rejected, _] = report.outcomes;
+        assert!(done > 3 * rejected, "seed {}: {done} done, {rejected} rejected", report.seed);
+        rejected > 30
+    };
+    let plans =
+        (1_798_594_832_575..).take(2_000).map(|seed| RunPlan::new(Profile::AppsHealthy, seed, Bug::None));
+    let mut crowded = plans.filter(|plan| plan.shards == [1; 3] && plan.clients >= 20);
+    assert!(crowded.any(is_congested), "no seed fills the table");
 }
 
 /// One server is down. The others lose power at some moment of a batch. Returns the longest time that the next batch takes.

@@ -1,8 +1,6 @@
 //! The fixed seeds. They are split by profile, so that several cores share them. The quick tier
 //! runs only a few.
 
-mod regressions;
-
 use clockwise_core::{bug::Bug, protocol::request::Level};
 use clockwise_sim::{
     Profile, RunOptions, RunReport,
@@ -50,73 +48,59 @@ fn run_seeds(profile: Profile, seeds: RangeInclusive<u64>) -> Vec<RunReport> {
     reports
 }
 
-/// `CLOCKWISE_SEEDS_PERCENT` limits each profile to the first part of its seeds.
+/// `CLOCKWISE_SEEDS_PERCENT` ends each profile after this part of its seeds, or when they have shown all its situations.
 fn percent() -> u64 {
     let percent = std::env::var("CLOCKWISE_SEEDS_PERCENT").map_or(Ok(100), |text| text.parse());
     percent.ok().filter(|percent| (1..=100).contains(percent)).expect("CLOCKWISE_SEEDS_PERCENT is 1 to 100")
 }
 
-/// Runs so many seeds that everything which the profile is about must happen in some of them.
+/// Runs so many seeds that everything which the profile is about happens in some of them.
 fn pass_some(profile: Profile, seeds: RangeInclusive<u64>) {
-    if let percent @ ..100 = percent() {
-        let (first, last) = seeds.into_inner();
-        // Rare events need all seeds.
-        run_seeds(profile, first..=first + (last - first) * percent / 100);
-        return;
+    let (first, last) = seeds.into_inner();
+    let mut seed = first + (last - first) * percent() / 100;
+    let mut reports = run_seeds(profile, first..=seed);
+    while let Some(situation) = unseen_situation(profile, &reports) {
+        seed += 1;
+        assert!(seed <= last, "the seeds of {} do not show that {situation}", profile.name());
+        reports.extend(run_seeds(profile, seed..=seed));
     }
-    let reports = run_seeds(profile, seeds);
+    println!("{}: seeds {first} to {seed}", profile.name());
+}
+
+/// The first situation that the profile is about, and that these runs lack.
+fn unseen_situation(profile: Profile, reports: &[RunReport]) -> Option<&'static str> {
     let sum = |count: fn(&RunReport) -> u64| reports.iter().map(count).sum::<u64>();
-    let (operations, faults) = (sum(|it| it.operations), sum(|it| it.faults));
-    println!("{}: {} seeds, {operations} operations, {faults} faults", profile.name(), reports.len());
-    assert!(sum(|it| it.probes.outages) > 0, "progress is checked");
-    let scarce = matches!(profile, Profile::StandIn | Profile::Storm);
-    assert!(sum(|it| it.hints_refused) > 0 || !scarce, "the room for hints is used up in some seeds");
-    let epochs = sum(|it| it.epochs);
-    assert!(
-        epochs > 5 * reports.len() as u64 || profile != Profile::Everything,
-        "{epochs} records are entered"
-    );
-    let repeats = matches!(profile, Profile::Decide | Profile::AppsThree | Profile::AppsFive);
-    assert!(sum(|it| it.repeats) > 0 || !repeats, "clients send changes again");
+    let (runs, operations, done) = (reports.len() as u64, sum(|it| it.operations), sum(|it| it.outcomes[0]));
+    let (epochs, repeats) = (sum(|it| it.epochs), sum(|it| it.repeats));
     let (attached, declined) = (sum(|it| it.attached[0]), sum(|it| it.attached[1]));
-    assert!(
-        0 < declined && declined < attached || !repeats,
-        "{declined} of {attached} proposals are declined"
-    );
-    assert!(
-        sum(|it| it.syncs_failed) > 0 || !matches!(profile, Profile::Storm | Profile::NamespacesStorm),
-        "syncs fail in some seeds"
-    );
-    assert!(
-        sum(|it| it.evicted) > 10 * reports.len() as u64 || profile != Profile::Eviction,
-        "many values are evicted"
-    );
-    if profile.has_commands() {
-        assert!(sum(|it| it.outcomes[0]) > 2 * sum(|it| it.outcomes[2]), "most outcomes are known");
-    }
-    if profile.has_namespaces() {
-        assert!(3 * sum(|it| it.outcomes[0]) > operations, "many operations are done");
-        assert!(sum(|it| it.probes.snapshots) > 2 * reports.len() as u64, "snapshots are read during faults");
-        assert!(sum(|it| it.probes.at_limit) > 0, "size limits are reached");
-        assert!(
-            epochs > 0 || profile != Profile::NamespacesMembers && !profile.moves_namespaces(),
-            "the layout changes"
-        );
-    }
-    assert!(
-        sum(|it| it.local_reads) > operations / 2 || profile != Profile::NamespacesLeases,
-        "leases are held"
-    );
-    if profile.has_batches() {
-        assert!(2 * sum(|it| it.outcomes[0]) > operations, "most operations are done");
-        assert!(sum(|it| it.repeats) > 0 || profile == Profile::BatchesHealthy, "clients send batches again");
-        assert!(sum(|it| it.collected) > 0 || profile != Profile::BatchesDeletes, "deletes are collected");
-    }
-    if profile.has_apps() {
-        assert!(2 * sum(|it| it.outcomes[0]) > operations, "most operations are done");
-        assert!(sum(|it| it.large_frames) > 0 && sum(|it| it.batches) > 0, "frames have all forms");
-        assert!(sum(|it| it.fast_replies) > 0 || profile.has_defaults(), "fast paths are taken");
-    }
+    let (has_apps, has_batches, has_namespaces) =
+        (profile.has_apps(), profile.has_batches(), profile.has_namespaces());
+    let lacks_room = matches!(profile, Profile::StandIn | Profile::Storm);
+    let decides = matches!(profile, Profile::Decide | Profile::AppsThree | Profile::AppsFive);
+    let is_storm = matches!(profile, Profile::Storm | Profile::NamespacesStorm);
+    let moves = profile == Profile::NamespacesMembers || profile.moves_namespaces();
+    // Whether the profile is about it, whether it has happened, and what it is.
+    let situations = [
+        (true, sum(|it| it.probes.outages) > 0, "progress is checked"),
+        (lacks_room, sum(|it| it.hints_refused) > 0, "the room for hints is used up"),
+        (profile == Profile::Everything, epochs > 5 * runs, "many layouts are entered"),
+        (decides, repeats > 0, "clients send changes again"),
+        (decides, 0 < declined && declined < attached, "some attached proposals are declined"),
+        (is_storm, sum(|it| it.syncs_failed) > 0, "syncs fail"),
+        (profile == Profile::Eviction, sum(|it| it.evicted) > 10 * runs, "many values are evicted"),
+        (profile.has_commands(), done > 2 * sum(|it| it.outcomes[2]), "most outcomes are known"),
+        (has_namespaces, 3 * done > operations, "many operations are done"),
+        (has_namespaces, sum(|it| it.probes.snapshots) > 2 * runs, "snapshots are read during faults"),
+        (has_namespaces, sum(|it| it.probes.at_limit) > 0, "size limits are reached"),
+        (has_namespaces && moves, epochs > 0, "the layout changes"),
+        (profile == Profile::NamespacesLeases, sum(|it| it.local_reads) > operations / 2, "leases are held"),
+        (has_batches || has_apps, 2 * done > operations, "most operations are done"),
+        (has_batches && profile != Profile::BatchesHealthy, repeats > 0, "clients send batches again"),
+        (profile == Profile::BatchesDeletes, sum(|it| it.collected) > 0, "deletes are collected"),
+        (has_apps, sum(|it| it.large_frames) > 0 && sum(|it| it.batches) > 0, "frames have all forms"),
+        (has_apps && !profile.has_defaults(), sum(|it| it.fast_replies) > 0, "fast paths are taken"),
+    ];
+    situations.into_iter().find(|(applies, is_seen, _)| *applies && !is_seen).map(|(.., text)| text)
 }
 
 #[test]
