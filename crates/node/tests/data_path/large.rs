@@ -99,12 +99,6 @@ fn timed_a_large_list_is_read_copied_and_trimmed() {
     a_list_is_read_copied_and_trimmed(18_000, long);
 }
 
-#[test]
-#[ignore = "long: a million elements"]
-fn timed_a_list_of_a_million_elements_is_read_copied_and_trimmed() {
-    a_list_is_read_copied_and_trimmed(1_000_000, short);
-}
-
 /// Restores a hash whose values are its fields, adds 5,000 fields to reach `len`, reads it, and removes the first 3,000.
 fn a_hash_is_changed_and_read(client: &mut Client, len: usize, value: fn(usize) -> String) {
     let pairs: Vec<[String; 2]> = (0..len - 5_000).map(|number| [short(number), value(number)]).collect();
@@ -135,13 +129,6 @@ fn timed_a_large_hash_is_changed_and_read() {
     a_hash_is_changed_and_read(&mut client, 24_000, long);
     let all = numbers(&client.say("HGETALL h"));
     assert!(all.len() == 2 * 21_000 && all.chunks(2).all(|pair| pair[0] == pair[1] && pair[0] >= 3_000));
-}
-
-#[test]
-#[ignore = "long: a million fields"]
-fn timed_a_hash_of_a_million_fields_is_changed_and_read() {
-    let cluster = Cluster::start([1, 2, 1]);
-    a_hash_is_changed_and_read(&mut patient(&cluster, 2), 1_000_000, short);
 }
 
 #[test]

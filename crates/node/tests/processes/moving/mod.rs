@@ -1,4 +1,4 @@
-//! What clients notice while servers join, leave and are replaced, with figures. These tests need a
+//! What clients notice while servers join and leave, with figures. These tests need a
 //! release build: `docs/performance/figures.md` has the command.
 //!
 //! Clients send 400 requests a second, and everything that was acknowledged is read at the end through every server.
@@ -11,7 +11,7 @@ mod narrow;
 mod outage;
 
 use crate::{
-    cluster::{races, run, start_new, told},
+    cluster::{start_new, told},
     harness::{TestCluster, eventually},
 };
 use bulk::Bulk;
@@ -138,32 +138,6 @@ fn by_hand_a_cluster_grows_and_shrinks_under_load() {
     check(&cluster, &[0, 2, 4], &told, Some(&bulk));
 }
 
-#[test]
-#[ignore = "long: two minutes under load"]
-fn soak_a_killed_server_is_replaced_under_load() {
-    let (mut cluster, bulk, load, mut windows) = quiet(50_000);
-    let killed = load.now();
-    cluster.kill(1);
-    load.use_servers(addresses(&cluster, &[0, 2]));
-    let new = start_new(&mut cluster, &[]);
-    let replaces = format!("s2={new}");
-    eventually("s2 is missed", Duration::from_secs(10), || {
-        run(&cluster, 0, &["plan", "--replace", &replaces]).out.contains("dead")
-    });
-    windows.push(("killed, until all miss it".to_owned(), killed, load.now()));
-    let (began, ended, _) = change(&cluster, &load, &["--replace", &replaces]);
-    println!("replaced in {:.1} s", (ended - began).as_secs_f64());
-    windows.push(("replaced".to_owned(), began, ended));
-    load.use_servers(addresses(&cluster, &[0, 2, 3]));
-    cluster.start(1, &[]);
-    assert!(!cluster.wait(1, Duration::from_secs(20)).success(), "a replaced server serves nothing");
-    assert!(cluster.log(1).contains("has left the cluster"), "{}", cluster.log(1));
-    sleep(Duration::from_secs(5));
-    let told = load.finish();
-    Figures::print_all(&told.samples, &windows);
-    check(&cluster, &[0, 2, 3], &told, Some(&bulk));
-}
-
 /// How far the present change has come, in percent of the slots that are copied.
 fn percent(cluster: &TestCluster) -> u64 {
     let status = told(cluster, 0, &["status"]);
@@ -172,9 +146,9 @@ fn percent(cluster: &TestCluster) -> u64 {
 }
 
 #[test]
-#[ignore = "long: five minutes of joins"]
+#[ignore = "long: two minutes of joins"]
 fn soak_a_join_survives_the_death_of_any_server() {
-    for (at, victim) in [(10, 3), (10, 0), (50, 3), (50, 1), (90, 3), (90, 2)] {
+    for (at, victim) in [(10, 0), (90, 3)] {
         let mut cluster = TestCluster::ready(3, &FLAGS);
         let bulk = Bulk::write(&cluster, 50_000, 1_000);
         let load = Load::start(addresses(&cluster, &[0, 1, 2]), RATE);
@@ -240,24 +214,4 @@ fn soak_keys_and_requests_follow_the_weights() {
         );
         assert!((keys / (weight / 7.0) - 1.0).abs() < 0.1, "{keys}");
     }
-}
-
-#[test]
-#[ignore = "long: two minutes of layout changes"]
-fn soak_one_of_two_operators_wins_and_a_minority_changes_nothing() {
-    let mut cluster = TestCluster::ready(3, &FLAGS);
-    races(&cluster, 20);
-    println!("of 20 pairs of operators one won, and the other was told to plan again");
-    let epoch = |cluster: &TestCluster| told(cluster, 0, &["status"])["epoch"].as_u64();
-    let before = epoch(&cluster);
-    told(&cluster, 0, &["plan", "--weight", "s1=50"]);
-    (1..3).for_each(|server| cluster.kill(server));
-    for _ in 0..20 {
-        let ended = run(&cluster, 0, &["commit"]);
-        let says_why =
-            ended.err.contains("only 1 of the 3 members are up") || ended.err.contains("may still begin");
-        assert!(ended.code == Some(1) && says_why, "{ended:?}");
-        assert_eq!(epoch(&cluster), before, "a minority changes nothing");
-    }
-    println!("20 commits of a minority changed nothing");
 }

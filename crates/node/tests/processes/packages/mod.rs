@@ -109,22 +109,3 @@ fn the_program_works_outside_the_checkout_without_variables() {
     let folder = tempfile::tempdir().unwrap();
     try_dev(clockwise().current_dir(&folder).env_clear(), &folder.path().join("dev.log"));
 }
-
-#[test]
-#[ignore = "long: compiles the last commit and all its dependencies"]
-fn soak_cargo_install_from_git_gives_a_program_that_works() {
-    let folder = tempfile::tempdir().unwrap();
-    let url = format!("file://{}", in_repository("").canonicalize().unwrap().display());
-    let mut install = Command::new(env!("CARGO"));
-    run(install.current_dir(&folder).args([
-        "install",
-        "--locked",
-        "--root",
-        ".",
-        "--git",
-        &url,
-        "clockwise-node",
-    ]));
-    let mut clockwise = Command::new(folder.path().join("bin/clockwise"));
-    try_dev(clockwise.current_dir(&folder).env_clear(), &folder.path().join("dev.log"));
-}

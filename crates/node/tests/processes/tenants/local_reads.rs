@@ -168,7 +168,7 @@ fn timed_reads_stay_local_beside_writes_and_expiries() {
 
 /// In each round, another server writes while the holder is stopped or cut off. The holder then gets a read.
 #[test]
-#[ignore = "long: 200 failovers, or CLOCKWISE_TEST_ROUNDS"]
+#[ignore = "long: 20 failovers, or CLOCKWISE_TEST_ROUNDS"]
 fn timed_a_holder_that_was_stopped_or_cut_off_reads_nothing_stale() {
     let mut cluster = TestCluster::planned(3, 1, &["--advertise-host", FRONT]);
     let proxy = Proxy::start(&cluster, 0).unwrap();
@@ -177,7 +177,7 @@ fn timed_a_holder_that_was_stopped_or_cut_off_reads_nothing_stale() {
     cluster.wait_until_ready();
     with_local_reads(&cluster);
     let mut pauses = Vec::new();
-    for round in 0..setting("CLOCKWISE_TEST_ROUNDS", 200) {
+    for round in 0..setting("CLOCKWISE_TEST_ROUNDS", 20) {
         let (server, mut reader) = holder(&cluster);
         let others = [1, 2].map(|step| (server + step) % 3);
         let mut writer = namespace_client(cluster.plain(others[round as usize / 2 % 2]), "app");

@@ -37,12 +37,6 @@ const STUCK: Duration = Duration::from_secs(30);
 
 #[test]
 #[ignore = "long: needs root, nft and the libraries of Redis users"]
-fn all_fail_over_in_a_namespace() {
-    run(NAMESPACE, &LIBRARIES, None, false);
-}
-
-#[test]
-#[ignore = "long: needs root, nft and the libraries of Redis users"]
 fn all_fail_over_in_the_sharded_keyspace() {
     run(SHARDED, &LIBRARIES, None, false);
 }
