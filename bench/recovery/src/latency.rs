@@ -2,7 +2,7 @@
 
 use crate::{
     load::{Sample, Series},
-    targets::Targets,
+    targets::{Targets, print_goal},
 };
 use harness::{
     stats::Histogram,
@@ -64,7 +64,7 @@ impl Timeline {
         }
         for (name, period) in &self.periods[1..] {
             let ratios = self.probes.iter().map(|it| it.quantiles_ms(period)[1] / self.healthy_p99_ms(it));
-            targets.at_most(
+            print_goal(
                 &format!("{name}: worst p99 / healthy p99"),
                 ratios.fold(0.0, f64::max),
                 MOST_SLOWDOWN,

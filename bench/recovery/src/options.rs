@@ -3,16 +3,14 @@
 use clap::{Args, Parser, ValueEnum, value_parser};
 use std::path::PathBuf;
 
-/// Measures how three servers of this machine recover. Exits with 1 if a target is missed.
+/// Measures how three servers of this machine recover. Exits with 1 if a request fails or a server exceeds its memory.
+/// Goals for speed are only reported.
 #[derive(Parser)]
 #[command(name = "recovery-bench", version)]
 pub struct Options {
     /// The clockwise binary [default: ../../target/release/clockwise, built first]
     #[arg(long, value_name = "PATH")]
     pub clockwise: Option<PathBuf>,
-    /// The binary of release 0.5. Without it, the rates of copying have no target
-    #[arg(long, value_name = "PATH")]
-    pub against: Option<PathBuf>,
     /// Sharded keys. `return` and `lost-disk` also run with a tenth of all keys
     #[arg(long, value_name = "N", default_value_t = 2_000_000, value_parser = value_parser!(u64).range(100..1 << 32))]
     pub keys: u64,

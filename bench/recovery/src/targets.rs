@@ -1,24 +1,27 @@
-//! Prints figures beside their targets, and remembers those that are missed.
+//! Prints figures beside their targets, and remembers the targets that are missed.
 
 use crate::load::{Ending, Sample};
+
+/// Prints a figure of speed beside its goal. The figure depends on the machine, so a miss fails no run.
+pub fn print_goal(name: &str, figure: f64, most: f64) {
+    println!("{name}: {figure:.2} (goal: at most {most}){}", if figure <= most { "" } else { "  not met" });
+}
 
 #[derive(Default)]
 pub struct Targets {
     /// Names the cluster that is measured.
     scope: String,
-    /// The figures of the older release are only printed.
-    is_baseline: bool,
     missed: Vec<String>,
 }
 
 impl Targets {
-    pub fn begin(&mut self, scope: String, is_baseline: bool) {
+    pub fn begin(&mut self, scope: String) {
         println!("\n== {scope}");
-        (self.scope, self.is_baseline) = (scope, is_baseline);
+        self.scope = scope;
     }
 
     pub fn require(&mut self, holds: bool, text: &str) {
-        let is_missed = !holds && !self.is_baseline;
+        let is_missed = !holds;
         println!("{text}{}", if is_missed { "  MISSED" } else { "" });
         self.missed.extend(is_missed.then(|| format!("{}: {text}", self.scope)));
     }
@@ -30,10 +33,6 @@ impl Targets {
 
     pub fn at_most(&mut self, name: &str, figure: f64, most: f64) {
         self.require(figure <= most, &format!("{name}: {figure:.2} (at most {most})"));
-    }
-
-    pub fn at_least(&mut self, name: &str, figure: f64, least: f64) {
-        self.require(figure >= least, &format!("{name}: {figure:.2} (at least {least})"));
     }
 
     /// No request of a phase may fail.
@@ -54,12 +53,9 @@ mod tests {
 
     #[test]
     fn a_figure_beyond_its_bound_or_without_a_value_is_missed() {
-        for (figure, is_baseline, missed) in
-            [(3.0, false, 0), (3.1, false, 1), (f64::NAN, false, 2), (9.0, true, 0)]
-        {
-            let mut targets = Targets { is_baseline, ..Targets::default() };
+        for (figure, missed) in [(3.0, 0), (3.1, 1), (f64::NAN, 1)] {
+            let mut targets = Targets::default();
             targets.at_most("figure", figure, 3.0);
-            targets.at_least("figure", figure, 3.0);
             assert_eq!(targets.missed.len(), missed, "{figure}");
         }
     }

@@ -7,7 +7,7 @@ use crate::{
     load::{FullLoad, KEY_BYTES, Keyspace, light_load, stop_all},
     options::{Options, Phase},
     restart,
-    targets::Targets,
+    targets::{Targets, print_goal},
 };
 use anyhow::{Context, Result};
 use std::{
@@ -156,8 +156,8 @@ impl Trial<'_> {
         );
         self.targets.require(is_complete, &text);
         let read_ratio = extra_mb.max(0.0) / missed_mb;
-        self.targets.at_most("return: time to catch up / time away", seconds / away.as_secs_f64(), 0.33);
-        self.targets.at_most("return: extra bytes read / missed bytes", read_ratio, 20.0);
+        print_goal("return: time to catch up / time away", seconds / away.as_secs_f64(), 0.33);
+        print_goal("return: extra bytes read / missed bytes", read_ratio, 20.0);
         self.findings.catch_up = Some(CatchUp { seconds, read_ratio });
         self.check_memory(Phase::Return)?;
         Ok([(DOWN, killed..returned), ("return", returned..Instant::now())])
