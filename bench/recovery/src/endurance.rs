@@ -58,8 +58,7 @@ pub fn run(program: &Path, minutes: u32, options: &Options, targets: &mut Target
     let live_bytes = keys * (key(0).len() + value_bytes) as u64;
     // As `docs/performance/sizing.md` recommends.
     let memory = DEFAULT_MEMORY.max(11 * MIB * keys / 1_000_000).max(live_bytes / 100);
-    targets
-        .begin(format!("{members} servers, each with {keys} keys and {} MB", live_bytes / 1_000_000), false);
+    targets.begin(format!("{members} servers, each with {keys} keys and {} MB", live_bytes / 1_000_000));
     let flags = vec![options.shards_flag(), format!("--memory={}MiB", memory / MIB)];
     let began = Instant::now();
     let cluster = RecoveryCluster::with_members(program, members, flags, options.endurance.keep.as_deref())?;
