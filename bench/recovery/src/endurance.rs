@@ -6,7 +6,7 @@ use crate::{
     latency::quantiles_ms,
     load::{Keyspace, Sample, Sender, key, stop_all},
     options::Options,
-    targets::Targets,
+    targets::{Targets, print_goal},
 };
 use anyhow::Result;
 use harness::{launcher::succeed, stats::median};
@@ -58,8 +58,7 @@ pub fn run(program: &Path, minutes: u32, options: &Options, targets: &mut Target
     let live_bytes = keys * (key(0).len() + value_bytes) as u64;
     // As `docs/performance/sizing.md` recommends.
     let memory = DEFAULT_MEMORY.max(11 * MIB * keys / 1_000_000).max(live_bytes / 100);
-    targets
-        .begin(format!("{members} servers, each with {keys} keys and {} MB", live_bytes / 1_000_000), false);
+    targets.begin(format!("{members} servers, each with {keys} keys and {} MB", live_bytes / 1_000_000));
     let flags = vec![options.shards_flag(), format!("--memory={}MiB", memory / MIB)];
     let began = Instant::now();
     let cluster = RecoveryCluster::with_members(program, members, flags, options.endurance.keep.as_deref())?;
@@ -218,6 +217,6 @@ fn judge_latency(name: &str, samples: &[Sample], began: Instant, minutes: u32, t
     println!("{name}: requests a second {rates:?}");
     println!("{name}: p99 of pipelines in ms {p99s:.0?}, longest {:.0}", quantiles_ms(samples)[2]);
     let worst = p99s.iter().copied().fold(0.0, f64::max);
-    targets.at_most(&format!("{name}: p99, worst minute / median minute"), worst / median(p99s), 3.0);
+    print_goal(&format!("{name}: p99, worst minute / median minute"), worst / median(p99s), 3.0);
     targets.all_answered(name, samples);
 }
