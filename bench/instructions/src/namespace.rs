@@ -45,7 +45,7 @@ impl NamespaceClients {
         };
         let calls = commands.iter().map(|arguments| {
             let mut call = Call::parse(arguments).expect("the workload is valid");
-            let _is_hidden = call.command.enter(env.database);
+            call.command.enter(env.database);
             call.join_namespace(arguments, env.replicas).expect("the workload has no causal command");
             call
         });

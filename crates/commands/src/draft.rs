@@ -143,11 +143,7 @@ impl<'a> Draft<'a> {
 
     /// Whether the key has a long string, or may get one.
     pub(crate) fn takes_long_string(&self) -> bool {
-        self.has_long_string()
-            || self.place.is_some_and(|(slot, key)| {
-                slot.conditions().allows_batches
-                    && segments::check_allowed(key, slot.conditions().level).is_ok()
-            })
+        self.has_long_string() || self.place.is_some_and(|(_, key)| segments::check_allowed(key).is_ok())
     }
 
     /// Counts items that a command passes as work.

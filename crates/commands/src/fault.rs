@@ -13,8 +13,6 @@ pub enum Fault {
     OtherSlot,
     /// A page is missing, or is not the one that its parent names.
     Damaged,
-    /// The change needs a batch, and the cluster allows none.
-    NoBatches,
 }
 
 impl Fault {
@@ -26,9 +24,6 @@ impl Fault {
             Fault::OtherSlot => "CROSSSLOT Keys in request don't hash to the same slot",
             Fault::Damaged => {
                 "DAMAGED a page of this collection is missing or outdated; DEL removes the collection"
-            }
-            Fault::NoBatches => {
-                "ERR several keys and large collections need the setting rmw = linearizable, and this version on all servers"
             }
         }
     }

@@ -24,7 +24,6 @@ use clockwise_core::{
     knob,
     protocol::request::Op,
     records::{key::is_namespaced, slot::Slot},
-    shard::Rmw,
 };
 use hashbrown::HashTable;
 
@@ -154,15 +153,12 @@ pub struct Lanes<T> {
     delete_follows: bool,
     /// A write has started or was held since the lanes were last empty.
     has_writes: bool,
-    /// Each key has a lane of its own.
-    is_by_key: bool,
     bug: Bug,
 }
 
 impl<T> Lanes<T> {
     /// With `rmw = available` no change has several keys, so the order of a slot would cost a round trip for each command.
-    pub fn new(rmw: Rmw, bug: Bug) -> Lanes<T> {
-        let is_by_key = rmw == Rmw::Available || bug.is(Bug::SlotOrderIgnored);
+    pub fn new(bug: Bug) -> Lanes<T> {
         Lanes {
             lanes: HashTable::new(),
             held: BTreeMap::new(),
@@ -173,7 +169,6 @@ impl<T> Lanes<T> {
             has_only_deletes: false,
             delete_follows: false,
             has_writes: false,
-            is_by_key,
             bug,
         }
     }
@@ -194,7 +189,11 @@ impl<T> Lanes<T> {
             LaneAccess::Delete if !self.delete_follows => LaneAccess::HandOver,
             access => access,
         };
-        let lane = LaneId(if self.is_by_key { (hash_of(key) >> 48) as u16 } else { slot.number() });
+        let lane = LaneId(if self.bug.is(Bug::SlotOrderIgnored) {
+            (hash_of(key) >> 48) as u16
+        } else {
+            slot.number()
+        });
         LaneUse { slot, lane, access, key: if access == LaneAccess::Set { hash_of(key) } else { 0 } }
     }
 
@@ -231,7 +230,7 @@ impl<T> Lanes<T> {
 
     /// How many commands are running or held on the slot of a key. 0 if lanes do not keep the order of a slot.
     pub fn commands_on_slot(&self, key: &[u8]) -> usize {
-        if self.is_by_key {
+        if self.bug.is(Bug::SlotOrderIgnored) {
             return 0;
         }
         let id = LaneId(Slot::of(key).number());
@@ -362,7 +361,7 @@ impl<T> Lanes<T> {
             .take_while(|it| it.uses.overlaps(&current) && current.may_join(epoch, it.epoch))
             .count();
         let shared = match () {
-            () if !env.allows_batches || self.is_by_key => 0,
+            () if self.bug.is(Bug::SlotOrderIgnored) => 0,
             () if current.is_ordered() => ordered_commands(held, env, most_ordered),
             () => shared_commands(held, env, oldest),
         };
@@ -385,7 +384,7 @@ impl<T> Lanes<T> {
 
     /// Forgets all commands.
     pub fn clear(&mut self) {
-        *self = Lanes { is_by_key: self.is_by_key, ..Lanes::new(Rmw::Linearizable, self.bug) };
+        *self = Lanes::new(self.bug);
     }
 
     fn lane(&mut self, id: LaneId) -> &mut Lane {

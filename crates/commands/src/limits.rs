@@ -1,18 +1,16 @@
 //! All limits of this crate, with the relations that must hold between them.
 
-use clockwise_core::{
-    Knob, knob,
-    limits::VALUE_BYTES,
-    protocol::{message::ProtocolLevel, sizes::Sizes},
-};
+use clockwise_core::limits::{BATCH_BYTES, BATCH_KEYS, SMALL_CHANGE_BYTES};
+use clockwise_core::{Knob, knob, limits::VALUE_BYTES};
 use clockwise_wire::limits::{CHANGE_BYTES, REPLY_ELEMENTS};
-use core::cmp::Ordering;
 
 /// The limits of one atomic change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ChangeLimits {
-    /// The limits of its request, its reply and its batch.
-    pub sizes: Sizes,
+    /// Bytes of its request, and of its reply.
+    pub change_bytes: usize,
+    /// Keys and pages of its batch.
+    pub batch_keys: usize,
     /// Commands of a transaction, with the comparisons of `WATCH`. Also the messages of a script.
     pub commands: usize,
     /// Bytes of strings that the commands write, and items that they pass. Limits the time that the change takes.
@@ -23,7 +21,9 @@ pub struct ChangeLimits {
     pub published_bytes: usize,
     /// Bytes of the pages that the commands read.
     pub(crate) read_bytes: usize,
-    /// `BITCOUNT`s and `BITPOS`s. Release 0.3 does not count them as work.
+    /// Bytes of the keys and pages that they write.
+    pub(crate) written_bytes: usize,
+    /// `BITCOUNT`s and `BITPOS`s.
     pub(crate) scans: usize,
     /// Neighbouring items that one command copies from pages, ...
     pub(crate) slice_items: usize,
@@ -42,14 +42,16 @@ pub struct ChangeLimits {
 }
 
 impl ChangeLimits {
-    /// The limits of release 0.3, which hold while a server can be set back to it.
+    /// The limits of a read that can take a snapshot instead, and so need not hold up the slot's proposer.
     pub const SMALL: ChangeLimits = ChangeLimits {
-        sizes: Sizes::SMALL,
+        change_bytes: SMALL_CHANGE_BYTES,
+        batch_keys: 1_024,
         commands: 10_000,
         work: 16 << 20,
         script_bytes: 2 << 20,
         published_bytes: 5 << 18,
         read_bytes: 24 << 20,
+        written_bytes: 4 << 20,
         scans: 16,
         slice_items: 65_536,
         slice_bytes: 4 << 20,
@@ -60,17 +62,16 @@ impl ChangeLimits {
         command_pauses: 6,
     };
 
-    /// The limits at [`ProtocolLevel::V10`].
-    const OF_V10: ChangeLimits = ChangeLimits { sizes: Sizes::OF_V10, ..ChangeLimits::LARGE };
-
-    /// The limits from [`ProtocolLevel::V11`] on.
+    /// The limits of every other change.
     pub const LARGE: ChangeLimits = ChangeLimits {
-        sizes: Sizes::LARGE,
+        change_bytes: CHANGE_BYTES,
+        batch_keys: BATCH_KEYS,
         commands: CHANGES,
         work: 384 << 20,
         script_bytes: 40 << 20,
         published_bytes: 16 << 20,
         read_bytes: USED_BYTES,
+        written_bytes: USED_BYTES,
         scans: CHANGES,
         slice_items: 262_144,
         slice_bytes: CHANGE_BYTES,
@@ -81,19 +82,26 @@ impl ChangeLimits {
         command_pauses: 128,
     };
 
-    /// The limits in a cluster with this level.
-    pub fn at(level: ProtocolLevel) -> &'static ChangeLimits {
-        match level.cmp(&ProtocolLevel::V10) {
-            Ordering::Greater => &ChangeLimits::LARGE,
-            Ordering::Equal => &ChangeLimits::OF_V10,
-            Ordering::Less => &ChangeLimits::SMALL,
+    /// The limits of a change.
+    #[inline]
+    pub fn get() -> &'static ChangeLimits {
+        #[cfg(test)]
+        if ARE_SMALL.get() {
+            return &ChangeLimits::SMALL;
         }
+        &ChangeLimits::LARGE
     }
 
     /// The longest change that a result can repeat, with the error that follows it.
     pub(crate) fn echo_bytes(&self) -> usize {
-        self.sizes.change_bytes - 4 * ENCODING_BYTES
+        self.change_bytes - 4 * ENCODING_BYTES
     }
+}
+
+#[cfg(test)]
+std::thread_local! {
+    /// Gives all changes the small limits, which a test exceeds quickly.
+    pub(crate) static ARE_SMALL: core::cell::Cell<bool> = const { core::cell::Cell::new(false) };
 }
 
 // The client's server parses a result, in which an item may be an array of two strings.
@@ -101,8 +109,8 @@ const _: () = assert!(3 * ChangeLimits::LARGE.slice_items < REPLY_ELEMENTS);
 
 /// The most bytes of keys and pages that a change reads, and that it writes. The rest of a batch is for the other parts of their
 /// records: a change can be divided only if it reaches its own limit first.
-pub(crate) const USED_BYTES: usize = Sizes::LARGE.batch_bytes / 8 * 7;
-/// The most commands in a change at any level, and the most steps of one `BITFIELD`.
+pub(crate) const USED_BYTES: usize = BATCH_BYTES / 8 * 7;
+/// The most commands in a change, and the most steps of one `BITFIELD`.
 pub const CHANGES: usize = 200_000;
 /// So many bytes of pages that a command passes or changes count as one unit of [work](ChangeLimits::work).
 pub(crate) const PAGE_BYTES_PER_WORK: usize = 8;
@@ -133,8 +141,6 @@ pub(crate) const OPTIONAL_WHOLE_BYTES: Knob = knob!(OPTIONAL_WHOLE_BYTES, 64 * 1
 pub(crate) const REBUILT_BYTES: Knob = knob!(REBUILT_BYTES, 256 * 1024, 64..=1_024);
 /// The largest collection that is stored as one value, or decoded while other clients wait, in bytes.
 pub const UNPAGED_BYTES: usize = 1024 * 1024;
-/// The longest published message below protocol level V11, in bytes. From then on it may be as long as a string.
-pub const SHORT_MESSAGE_BYTES: usize = 1024 * 1024;
 /// The longest `PUBSUB NUMSUB`, in bytes.
 pub(crate) const NUMSUB_BYTES: usize = 1024 * 1024;
 /// The longest pattern over channels, in bytes.
@@ -158,8 +164,7 @@ pub(crate) const UNION_BYTES: usize = 64 * 1024 * 1024;
 /// Inside a change, a command with steps cannot pause. Each byte that it reads counts this many times against [`ChangeLimits::work`].
 pub(crate) const SCRIPT_STEP_WORK: usize = 4;
 
-const _: () =
-    assert!(CHANGE_BYTES > VALUE_BYTES + ENCODING_BYTES * CHANGES && Sizes::LARGE.batch_keys < CHANGES);
+const _: () = assert!(CHANGE_BYTES > VALUE_BYTES + ENCODING_BYTES * CHANGES && BATCH_KEYS < CHANGES);
 
 /// The most keys of one pop. Each step of a blocked client visits the queues of all its keys.
 pub const POP_KEYS: usize = 1_024;

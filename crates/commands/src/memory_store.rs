@@ -11,7 +11,6 @@ use clockwise_core::{
     base::ids::{Actor, Dot, Epoch},
     changes::awaited,
     changes::change::{Conditions, Effect, Entry, Target, Unavailable, View},
-    protocol::message::ProtocolLevel,
     protocol::request::{Level, Op, Outcome, ReadAnswer, Receipt, Rejected, Request, RmwAnswer},
     records::version::{Kind, Record, Value, Version},
     time::hlc::Hlc,
@@ -63,9 +62,9 @@ impl View for Store {
 
 impl Store {
     pub(crate) fn env(&self) -> Environment {
-        let level = if self.has_large_limits { ProtocolLevel::V10 } else { ProtocolLevel::V9 };
+        crate::limits::ARE_SMALL.set(!self.has_large_limits);
         let quorum = if self.is_sloppy { Level::SLOPPY } else { Level::DEFAULT };
-        Environment { level, read: quorum, write: quorum, ..Environment::with_defaults(self.wall_ms << 8) }
+        Environment { read: quorum, write: quorum, ..Environment::with_defaults(self.wall_ms << 8) }
     }
 
     pub(crate) fn live(&self, key: &[u8]) -> Option<Entry> {

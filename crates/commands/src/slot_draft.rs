@@ -179,7 +179,7 @@ impl<'a> SlotDraft<'a> {
     }
 
     pub(crate) fn limits(&self) -> &'static ChangeLimits {
-        ChangeLimits::at(self.conditions.level)
+        ChangeLimits::get()
     }
 
     pub(crate) fn trees(&self) -> RefMut<'_, KeptTrees> {
@@ -334,9 +334,7 @@ impl<'a> SlotDraft<'a> {
     /// The change has [so many commands](crate::limits::LONG_RUN_COMMANDS) that it needs the time of a large change.
     #[cold]
     pub(crate) fn ask_for_time(&self) -> Result<(), Fault> {
-        let has_large = self.conditions.allows_batches
-            && self.conditions.level >= clockwise_core::protocol::message::ProtocolLevel::V10;
-        if has_large { self.view.begin_long_run().or(Err(Fault::Unavailable)) } else { Ok(()) }
+        self.view.begin_long_run().or(Err(Fault::Unavailable))
     }
 
     /// Asks for stored keys that the change is likely to use, so that the proposer loads them together.
@@ -346,7 +344,7 @@ impl<'a> SlotDraft<'a> {
         let mut distinct: Vec<&Bytes> = keys.iter().filter(|key| *key != self.anchor).collect();
         distinct.sort_unstable();
         distinct.dedup();
-        distinct.truncate(self.limits().sizes.batch_keys);
+        distinct.truncate(self.limits().batch_keys);
         if key::is_namespaced(self.anchor) && !distinct.is_empty() {
             distinct.iter().try_for_each(|key| self.check(key))?;
             return self.view.preload(&distinct).map_err(|Unavailable| self.fail(Fault::Unavailable));
@@ -461,20 +459,16 @@ impl<'a> SlotDraft<'a> {
     }
 
     fn check(&self, key: &[u8]) -> Result<(), WireError> {
-        match () {
-            () if !self.conditions.allows_batches => Err(self.fail(Fault::NoBatches)),
-            () if !self.contains(key) => Err(self.fail(Fault::OtherSlot)),
-            () => Ok(()),
-        }
+        if self.contains(key) { Ok(()) } else { Err(self.fail(Fault::OtherSlot)) }
     }
 
     /// Checks the number of keys beside that of the request.
     pub(crate) fn limit_keys(&self, others: usize) -> Result<(), WireError> {
-        self.limit(others + 1, self.limits().sizes.batch_keys, Exceeded::Keys)
+        self.limit(others + 1, self.limits().batch_keys, Exceeded::Keys)
     }
 
     pub(crate) fn limit_written(&self, bytes: usize) -> Result<(), WireError> {
-        self.limit(bytes, self.limits().sizes.batch_bytes.min(USED_BYTES), Exceeded::WrittenBytes)
+        self.limit(bytes, self.limits().written_bytes, Exceeded::WrittenBytes)
     }
 
     fn insert(&self, key: &Bytes, used: Used) -> Result<(), WireError> {

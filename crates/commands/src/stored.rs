@@ -39,7 +39,7 @@ impl<'a> Draft<'a> {
     #[inline(never)]
     fn tree(&self, kind: ValueType) -> Result<Box<Tree<'a>>, WireError> {
         let root = self.root(kind)?;
-        let (slot, _) = self.place().ok_or(WireError::answer(Fault::NoBatches.text()))?;
+        let (slot, _) = self.place().ok_or(WireError::answer(Fault::OtherSlot.text()))?;
 
         Tree::open(root, slot).map(Box::new)
     }
@@ -82,7 +82,7 @@ impl<'a> Draft<'a> {
         if self.is_trial() {
             return Collection::pack(kind, items).map(|_| false);
         }
-        let Some((slot, _)) = self.place().filter(|(slot, _)| slot.conditions().allows_batches) else {
+        let Some((slot, _)) = self.place() else {
             return Ok(true);
         };
         let copies = if kind == ValueType::SortedSet { 2 } else { 1 };
@@ -198,13 +198,13 @@ impl<'a> Draft<'a> {
 
     /// Whether [`Draft::store`] is certain to build pages of this collection. The order of a set's members then does not matter.
     pub(crate) fn stores_in_pages(&self, collection: &Collection) -> bool {
-        needs_pages(collection) && self.place().is_some_and(|(slot, _)| slot.conditions().allows_batches)
+        needs_pages(collection) && self.place().is_some()
     }
 
     #[inline(never)]
     fn store_large(&mut self, collection: Collection) -> Result<(), WireError> {
         let (kind, bytes) = (collection.kind(), collection.stored_bytes());
-        let Some((slot, key)) = self.place().filter(|(slot, _)| slot.conditions().allows_batches) else {
+        let Some((slot, key)) = self.place() else {
             if bytes > UNPAGED_BYTES && !self.is_trial() {
                 return Err(too_large(kind));
             }
@@ -231,7 +231,7 @@ impl<'a> Draft<'a> {
     /// delete the other key.
     pub(crate) fn adopt(&mut self, entry: Entry) -> Result<(), WireError> {
         if let Some(generation) = generation_of(&entry) {
-            let (slot, key) = self.place().ok_or(WireError::answer(Fault::NoBatches.text()))?;
+            let (slot, key) = self.place().ok_or(WireError::answer(Fault::OtherSlot.text()))?;
             write_header(slot, generation, key)?;
             slot.trees().unwritten.entry(generation).and_modify(|holder| holder.clone_from(key));
         }

@@ -296,12 +296,6 @@ pub enum Bug {
     SourceReadSloppily,
     /// A command that has applied a write answers the refusal of a later request. See `docs/internals/runner.md`.
     PartRefused,
-    /// A server raises the format of its folder although it has not heard from every member.
-    FormatRaisedEarly,
-    /// A server sends new kinds of messages whatever the levels of the members are.
-    OlderMembersIgnored,
-    /// R79: a member that gossip has not heard counts as release 0.2, whatever the folder proves.
-    UnheardMemberIsOldest,
     /// A batch is refused unless its proposer reaches all owners.
     BatchNeedsAllOwners,
     /// R65: a size limit overlooks the earlier changes of the same batch.
@@ -426,9 +420,6 @@ impl Bug {
     /// Bugs in the repair of damaged slots. Random runs inject no damage, so only scripted tests catch these.
     pub const OF_DAMAGE: [Bug; 4] =
         [Bug::FillAckBeforeItsLine, Bug::FillingServes, Bug::FillKeptAboveItsLine, Bug::SalvageSkipped];
-
-    /// Bugs in rolling upgrades, which random runs catch.
-    pub const OF_UPGRADES: [Bug; 2] = [Bug::FormatRaisedEarly, Bug::OlderMembersIgnored];
 
     /// Bugs in eviction, which random runs catch.
     pub const OF_EVICTION: [Bug; 2] = [Bug::EvictionUnchecked, Bug::EvictionFreesTwice];

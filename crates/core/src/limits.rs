@@ -34,11 +34,16 @@ pub const KEY_BYTES: usize = 4 * 1024;
 pub const STORED_KEY_BYTES: usize = KEY_BYTES + 32;
 /// Longest string of a client, in bytes: a value, an element, a member or a field.
 pub const STRING_BYTES: usize = 8 * 1024 * 1024;
-/// Longest stored value, in bytes: a page with the longest string, its field or score, and the page's head. This limit and those of
-/// records, changes and batches are [lower during an upgrade](crate::protocol::sizes).
+/// Longest stored value, in bytes: a page with the longest string, its field or score, and the page's head.
 pub const VALUE_BYTES: usize = STRING_BYTES + 64 * 1024;
 /// Longest encoded read-modify-write, and longest reply to one, in bytes. A transaction may carry several values.
 pub const CHANGE_BYTES: usize = 48 * 1024 * 1024;
+/// A longer value takes the slow path and gets more time, in bytes.
+pub const SMALL_VALUE_BYTES: usize = 1024 * 1024;
+/// A longer change, or one with a longer reply, is a large change (rule R58), in bytes.
+pub const SMALL_CHANGE_BYTES: usize = 4 * 1024 * 1024;
+/// An owner's report to a proposer takes no more records once it has this many bytes.
+pub const REPORT_BYTES: usize = 8 * 1024 * 1024;
 /// Smaller messages may overtake a message of this many bytes on a link between servers.
 pub const LARGE_MESSAGE_BYTES: Knob = knob!(LARGE_MESSAGE_BYTES, 16 * 1024, 256..=2_048);
 /// Most concurrent versions of one key; a write that would add another is refused.
@@ -211,7 +216,7 @@ pub const CATCH_UP_CHECK_MS: u64 = 50;
 pub const LOST_SLOTS_A_TICK: Knob = knob!(LOST_SLOTS_A_TICK, 64, 4..=16);
 /// Records in one page for an owner that rebuilds a slot.
 pub const REBUILD_RECORDS: Knob = knob!(REBUILD_RECORDS, 1_024, 1..=4);
-/// The most that releases up to 0.5 accept in such a page, and the most keys in a page of a buffer.
+/// The same for a source that is incomplete itself, and the most keys in a page of a buffer.
 pub const REBUILD_FEW_RECORDS: usize = 256;
 /// Most lookups of rebuilds, exchanges, deliveries and GC that wait for the disk in a shard.
 /// A page is requested again if one of its lookups is refused.

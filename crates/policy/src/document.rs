@@ -2,7 +2,7 @@
 
 use crate::{Namespaces, User, Users};
 use bytes::{Buf, BufMut, Bytes};
-use clockwise_core::{protocol::sizes::Sizes, records::key::Namespace};
+use clockwise_core::records::key::Namespace;
 use clockwise_wire::namespace::unknown;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -13,7 +13,7 @@ use std::{
 };
 
 /// The longest encoded document.
-pub const POLICY_BYTES: usize = Sizes::SMALL.value_bytes;
+pub const POLICY_BYTES: usize = clockwise_core::limits::SMALL_VALUE_BYTES;
 /// How many changes a document lists.
 pub const CHANGES: usize = 200;
 /// The first byte of a document.

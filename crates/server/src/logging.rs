@@ -27,7 +27,7 @@ static REPLACE_FILTER: OnceLock<Box<dyn Fn(Targets) + Send + Sync>> = OnceLock::
 pub(crate) fn set_level(level: &str) {
     let filter = parse_filter(level).ok().and_then(|filter| filter.parse().ok());
     if let Some((replace, filter)) = REPLACE_FILTER.get().zip(filter) {
-        replace(with_released_paths(&filter));
+        replace(filter);
     }
 }
 
@@ -45,7 +45,6 @@ pub fn start(log: &LogSettings) -> Result<(), SettingsError> {
         .filter
         .parse()
         .map_err(|error| SettingsError(format!("--log-level `{}`: {error}", log.filter)))?;
-    let filter = with_released_paths(&filter);
     let builder = fmt()
         .with_max_level(LevelFilter::TRACE)
         .with_writer(|| stderr::LogWriter)
@@ -64,48 +63,6 @@ pub fn start(log: &LogSettings) -> Result<(), SettingsError> {
     });
     log_panics();
     Ok(())
-}
-
-/// Modules that log, each with the paths under which earlier releases logged the same events. Existing filters use the old paths.
-const RELEASED_PATHS: &[(&str, &[&str])] = &[
-    ("clockwise::control", &["clockwise::server::control"]),
-    ("clockwise::control::backup", &["clockwise::server::backup"]),
-    ("clockwise::control::layout_log", &["clockwise::server::chain"]),
-    ("clockwise::disk::log", &["clockwise::log::thread"]),
-    ("clockwise::driver", &["clockwise::shard::state"]),
-    ("clockwise::shard::gossip", &["clockwise::shard::membership"]),
-    ("clockwise::access::audit::file", &["clockwise::shared::audit::file"]),
-    ("clockwise::access::client_tls", &["clockwise::shared::client_tls"]),
-    ("clockwise::access::logins::password_file", &["clockwise::shared::logins::password_file"]),
-    ("clockwise::access::secrets", &["clockwise::shared::secrets"]),
-    ("clockwise::budgets::files", &["clockwise::shared::files", "clockwise::server::files"]),
-    (
-        "clockwise::cluster_state::addresses",
-        &["clockwise::shared::addresses", "clockwise::server::addresses"],
-    ),
-    ("clockwise::cluster_state::book", &["clockwise::shared::book", "clockwise::server::shared"]),
-    ("clockwise::cluster_state::identity", &["clockwise::shared::identity", "clockwise::server::identity"]),
-    ("clockwise::cluster_state::topology", &["clockwise::shared::topology", "clockwise::shard::state"]),
-    ("clockwise::purge", &["clockwise::shared::purge"]),
-    ("clockwise::runs", &["clockwise::shared::runs"]),
-    ("clockwise::telemetry::flushes", &["clockwise::shared::flushes"]),
-    ("clockwise::telemetry::weakenings", &["clockwise::shared::weakenings"]),
-    ("clockwise::threads::lifecycle", &["clockwise::shared::lifecycle", "clockwise::server::lifecycle"]),
-    ("clockwise::transport", &["clockwise::shard::output"]),
-    ("clockwise_script::lua::log", &["clockwise_script::lua::native"]),
-];
-
-/// Gives each of [`RELEASED_PATHS`] the level of the longest directive that matches one of its paths.
-fn with_released_paths(filter: &Targets) -> Targets {
-    let level = |path: &str, released: &[&str]| {
-        let matching = filter.iter().filter(|(prefix, _)| {
-            path.starts_with(prefix) || released.iter().any(|it| it.starts_with(prefix))
-        });
-        let longest = matching.max_by_key(|(prefix, _)| prefix.len());
-        longest.map(|(_, level)| level).or(filter.default_level()).unwrap_or(LevelFilter::OFF)
-    };
-    let levels = RELEASED_PATHS.iter().map(|&(path, released)| (path, level(path, released)));
-    filter.clone().with_targets(levels)
 }
 
 /// The line that explains why other lines are missing.
@@ -141,62 +98,4 @@ fn log_panics() {
         tracing::error!(thread = name, backtrace, "{}", info.to_string().replace('\n', " "));
         stderr::flush();
     }));
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::path::Path;
-    use tracing::Level;
-
-    #[test]
-    fn released_filters_select_the_same_events() {
-        for text in [
-            "info",
-            "clockwise=debug",
-            "clockwise::server=debug",
-            "warn,clockwise::shard=debug,clockwise::log=off",
-            "debug,clockwise::server::control=error",
-            "clockwise::server=debug,clockwise::server::chain=off,clockwise::shard::membership=info",
-            "error,clockwise::peer=debug,clockwise_script::lua::native=info",
-        ] {
-            let filter: Targets = text.parse().unwrap();
-            let expanded = with_released_paths(&filter);
-            let unmoved = [("clockwise::peer::dial", &["clockwise::peer::dial"][..])];
-            for (path, released) in RELEASED_PATHS.iter().chain(&unmoved) {
-                for level in [Level::ERROR, Level::WARN, Level::INFO, Level::DEBUG] {
-                    assert_eq!(
-                        expanded.would_enable(path, &level),
-                        filter.would_enable(released[released.len() - 1], &level),
-                        "{text}: {path}"
-                    );
-                }
-            }
-        }
-    }
-
-    #[test]
-    fn filters_of_release_0_4_select_the_same_events() {
-        let filter = with_released_paths(
-            &"warn,clockwise::shared=debug,clockwise::shared::weakenings=off".parse().unwrap(),
-        );
-        assert!(filter.would_enable("clockwise::cluster_state::book", &Level::DEBUG));
-        assert!(!filter.would_enable("clockwise::telemetry::weakenings", &Level::WARN));
-    }
-
-    #[test]
-    fn present_paths_are_filters_too() {
-        let filter = with_released_paths(&"warn,clockwise::control=debug".parse().unwrap());
-        assert!(filter.would_enable("clockwise::control::backup", &Level::DEBUG));
-        assert!(!filter.would_enable("clockwise::disk::log", &Level::INFO));
-    }
-
-    #[test]
-    fn the_table_names_modules_that_exist() {
-        for (path, _) in RELEASED_PATHS {
-            let file = path.replace("clockwise::", "src/").replace("clockwise_script::", "../script/src/");
-            let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(file.replace("::", "/"));
-            assert!(file.is_dir() || file.with_extension("rs").is_file(), "{path} has moved");
-        }
-    }
 }

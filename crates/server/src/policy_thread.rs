@@ -11,7 +11,6 @@ use crate::{
 use bytes::Bytes;
 use clockwise_core::{
     limits::DEFAULT_TIMEOUT_MS,
-    protocol::message::ProtocolLevel,
     protocol::request::{Basis, Level, Op, Outcome, Rejected, Request},
     records::version::{Token, Value},
     records::{key, slot::Slot},
@@ -221,34 +220,18 @@ impl PolicyThread {
 
 /// The cluster as the keeper needs to know it. `None` on a server without a layout.
 fn situation(shared: &Shared) -> Option<Situation> {
-    let (record, membership, reports) = (shared.record()?, shared.membership(), shared.health.peers());
+    let (record, reports) = (shared.record()?, shared.health.peers());
     let me = record.by_node(shared.node).map(|member| member.number);
     let others = record.everyone().into_iter().map(|member| member.number).filter(|it| Some(*it) != me);
     let peers: Vec<PolicyPeer> = others
         .map(|member| PolicyPeer {
             member,
             is_live: reports.iter().any(|report| report.member == member && report.answers),
-            is_upgraded: membership.level(member).map(|level| level >= ProtocolLevel::V5),
         })
         .collect();
-    // Stricter than for databases: a server relies on there being no policy while any member could still run an old program.
-    let unready = peers.iter().find(|peer| membership.level(peer.member) < Some(ProtocolLevel::V8Ready));
-    let key_refusal = shared.allows_hidden_keys().err().or_else(|| {
-        let member = unready?.member;
-        Some(format!(
-            "TRYAGAIN the first change of users or settings waits until {member} reports that it is upgraded"
-        ))
-    });
     let owns_key = me.is_some_and(|me| record.layout().owners(Slot::of(key::POLICY)).contains(&me));
     let now = shared.clock.read().now;
-    Some(Situation {
-        now_ms: now.mono_ms,
-        wall_ms: now.wall_ms,
-        epoch: record.epoch().0,
-        peers,
-        owns_key,
-        key_refusal,
-    })
+    Some(Situation { now_ms: now.mono_ms, wall_ms: now.wall_ms, epoch: record.epoch().0, peers, owns_key })
 }
 
 /// Why a request for the key was rejected, for the client of an edit.

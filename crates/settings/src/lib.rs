@@ -17,6 +17,7 @@ mod duration;
 mod error;
 mod filter;
 mod from_redis;
+mod gone;
 pub mod limits;
 mod load;
 mod login;
@@ -49,7 +50,7 @@ pub use tls::{AuthClients, CertificateField, TlsMode, TlsSettings};
 pub use words::need_text;
 pub use words::{
     DurabilityName, LogFormat, NonAtomicTransactions, PeerEncryption, WritesInPieces, compression_text,
-    durability_text, parse_compression, parse_level, rmw_text,
+    durability_text, parse_compression, parse_level,
 };
 
 use crate::limits::CLIENT_MEMORY_BYTES;
@@ -59,7 +60,7 @@ use clockwise_core::{
     limits::{CELLS, CLOCK_PAIRS, DEFAULT_TIMEOUT_MS, DOWN_AFTER_MS, GOSSIP_INTERVAL_MS, SCALE_COOL_DOWN_MS},
     placement::layout::Addresses,
     protocol::request::Level,
-    shard::{Durability, Rmw},
+    shard::Durability,
 };
 use clockwise_store::{Compression, Options};
 use run_time::{Row, Value};
@@ -314,10 +315,6 @@ settings! {
     }
 
     heading("Requests") {
-        /// Consistency of read-modify-write commands, such as INCR and SET NX. `linearizable` keeps locks and counters right;
-        /// `available` goes on without a majority of a key's owners, and may lose updates [default: linearizable]
-        #[arg(ignore_case = true)]
-        rmw: Rmw = Rmw::Linearizable => Rmw, "HOW", "CLOCKWISE_RMW";
         /// What EXEC does with a transaction that cannot be atomic, such as one with keys in several slots: `allow` runs its
         /// commands one after another, and `refuse` answers an error [default: allow]
         #[arg(ignore_case = true)]

@@ -23,11 +23,11 @@ pub struct Flags(ArgMatches);
 impl Args for Flags {
     fn augment_args(command: Command) -> Command {
         // For an update no flag is required.
-        Settings::augment_args_for_update(command)
+        Settings::augment_args_for_update(command).args(crate::gone::flags())
     }
 
     fn augment_args_for_update(command: Command) -> Command {
-        Settings::augment_args_for_update(command)
+        Flags::augment_args(command)
     }
 }
 
@@ -44,6 +44,9 @@ impl FromArgMatches for Flags {
 
 /// Reads the file, if one is named, replaces its settings by the given flags, and checks the result.
 pub fn load(flags: Flags, file: Option<&Path>) -> Result<Checked, SettingsError> {
+    if let Some(error) = crate::gone::among(&flags.0) {
+        return Err(SettingsError(error));
+    }
     let (mut settings, keys) = match file {
         Some(path) => read(path)?,
         None => (Settings::default(), FileKeys::new()),
@@ -128,7 +131,7 @@ fn file_error(error: &toml::de::Error, file: &str, is_setting: impl Fn(&str) -> 
         false if line.contains('@') && is_setting(key) => format!("`{key}` has a wrong value"),
         false => match redis_advice(key) {
             Some(advice) => format!("unknown field `{key}`, a setting of Redis: {advice}"),
-            None => error.message().to_owned(),
+            None => crate::gone::named(key).unwrap_or_else(|| error.message().to_owned()),
         },
     };
     let (number, column) = (before.matches('\n').count() + 1, before[begins..].chars().count() + 1);

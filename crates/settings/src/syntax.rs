@@ -5,18 +5,14 @@ use super::{
     AuthClients, ByteSize, CertificateField, DiskReserve, DurabilityName, Eviction, LogFormat,
     PeerEncryption, TlsMode, parse_compression, parse_level, parse_ms,
     run_time::Value,
-    words::{NonAtomicTransactions, RmwName, WritesInPieces},
+    words::{NonAtomicTransactions, WritesInPieces},
 };
 use clap::{
     ValueEnum,
     builder::{TypedValueParser, ValueParser},
     value_parser,
 };
-use clockwise_core::{
-    base::ids::NodeId,
-    protocol::request::Level,
-    shard::{Durability, Rmw},
-};
+use clockwise_core::{base::ids::NodeId, protocol::request::Level, shard::Durability};
 use clockwise_store::Compression;
 use serde::{Deserialize, Deserializer, de};
 use std::{
@@ -93,7 +89,6 @@ syntaxes! {
     Compression => Compression: parse_compression, scalar(parse_compression);
     Eviction => Eviction: Eviction::parse, scalar(Eviction::parse);
     Durability => DurabilityName: value_parser!(DurabilityName).map(Durability::from), scalar(parse_word);
-    Rmw => RmwName: value_parser!(RmwName).map(Rmw::from), scalar(parse_word);
     NonAtomicTransactions => NonAtomicTransactions: value_parser!(NonAtomicTransactions), scalar(parse_word);
     WritesInPieces => WritesInPieces: value_parser!(WritesInPieces), scalar(parse_word);
     PeerEncryption => PeerEncryption: value_parser!(PeerEncryption), scalar(parse_word);

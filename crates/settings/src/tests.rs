@@ -6,7 +6,7 @@ use super::{
 use clap::{CommandFactory, Parser};
 use clockwise_core::{
     protocol::request::{Level, Need},
-    shard::{Durability, Rmw},
+    shard::Durability,
 };
 use clockwise_store::Compression;
 use std::{io::Write, os::unix::fs::PermissionsExt, path::Path};
@@ -40,7 +40,7 @@ fn defaults_are_on_loopback() {
     assert_eq!(settings.listen.http.port(), 8001);
     assert_eq!(settings.listen.peer.port(), 9001);
     assert_eq!(settings.advertise.cluster, "127.0.0.1:7001");
-    assert_eq!((settings.durability, settings.rmw), (Durability::Sync, Rmw::Linearizable));
+    assert_eq!(settings.durability, Durability::Sync);
     assert_eq!(settings.own.over_defaults().disk_reserve, None);
 }
 
@@ -74,7 +74,7 @@ fn flags_and_the_file_give_own_values_even_if_these_are_the_defaults() {
 fn words_have_any_case_and_numbers_any_quotes() {
     let config = file(
         "port = \"7100\"\nhost = \"localhost\"\nread_level = 2\nwrite_level = \"All Strict\"\ndurability = \"Periodic\"\n\
-         sync_every_ms = \"500\"\ninsecure = \"Yes\"\nrack = 12\nmemory = \"64Mi\"\nlog_format = \"JSON\"\nrmw = \"Available\"\n",
+         sync_every_ms = \"500\"\ninsecure = \"Yes\"\nrack = 12\nmemory = \"64Mi\"\nlog_format = \"JSON\"\n",
     );
     let checked = load(flags(&[]), Some(config.path())).unwrap();
     let settings = checked.settings;
@@ -84,16 +84,15 @@ fn words_have_any_case_and_numbers_any_quotes() {
     assert_eq!((settings.durability, settings.sync_every_ms), (Durability::Periodic, 500));
     assert_eq!((settings.insecure, settings.rack.as_str(), settings.memory_bytes), (true, "12", 64 << 20));
     assert_eq!(checked.log.format, LogFormat::Json);
-    assert_eq!(settings.rmw, Rmw::Available);
-    let settings = load(flags(&["--rmw", "AVAILABLE"]), None).unwrap().settings;
-    assert_eq!(settings.rmw, Rmw::Available);
+    let gone = load(flags(&["--rmw", "available"]), None).err().unwrap().to_string();
+    assert!(gone.contains("`rmw` (CLOCKWISE_RMW) is gone: delete it"), "{gone}");
     let said = flags(&["--durability", "PERIODIC", "--insecure=Yes", "--listen-http", "localhost:8100"]);
     let settings = load(said, None).unwrap().settings;
     assert_eq!((settings.durability, settings.insecure), (Durability::Periodic, true));
     assert_eq!(settings.listen.http, "127.0.0.1:8100".parse().unwrap());
     for (line, word) in [
         ("durability = \"perodic\"", "sync or periodic"),
-        ("rmw = \"fast\"", "linearizable or available"),
+        ("rmw = \"linearizable\"", "is gone: delete it"),
         ("log_format = 7", "text or json"),
         ("insecure = \"perhaps\"", "true or false"),
         ("port = 70000", "70000"),

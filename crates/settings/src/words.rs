@@ -3,7 +3,7 @@
 use clap::ValueEnum;
 use clockwise_core::{
     protocol::request::{Level, Need},
-    shard::{Durability, Rmw},
+    shard::Durability,
 };
 use clockwise_store::Compression;
 
@@ -51,32 +51,6 @@ pub enum WritesInPieces {
     Allow,
     /// It gets an error, and nothing is applied
     Refuse,
-}
-
-/// How changes of a value take effect, by name.
-#[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum RmwName {
-    /// A majority of the owners decides on each
-    Linearizable,
-    /// The first owner that is up applies them alone
-    Available,
-}
-
-impl From<RmwName> for Rmw {
-    fn from(name: RmwName) -> Rmw {
-        match name {
-            RmwName::Linearizable => Rmw::Linearizable,
-            RmwName::Available => Rmw::Available,
-        }
-    }
-}
-
-/// The text that `--rmw` reads.
-pub fn rmw_text(rmw: Rmw) -> &'static str {
-    match rmw {
-        Rmw::Linearizable => "linearizable",
-        Rmw::Available => "available",
-    }
 }
 
 /// When links between servers are encrypted.

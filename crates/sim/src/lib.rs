@@ -62,7 +62,6 @@ pub mod server;
 #[doc(hidden)]
 pub mod trace;
 #[doc(hidden)]
-pub mod upgrade;
 pub mod workload;
 #[doc(hidden)]
 pub mod world;

@@ -22,8 +22,8 @@ use clockwise_core::{
     local::eviction::{Eviction, Quota},
     local::hints::HintBudget,
     placement::layout::Placement,
-    protocol::{message::ProtocolLevel, request::Level},
-    shard::{Capacity, Rmw},
+    protocol::request::Level,
+    shard::Capacity,
 };
 use fastrand::Rng;
 use faults::{CUTS, KINDS, LASTS_US, LONG_US, weights};

@@ -30,11 +30,10 @@ use clockwise_core::{
     membership::identity::Identity,
     membership::layout_log::{LayoutLog, LayoutRecord},
     placement::layout::RoutingMap,
-    protocol::message::ClusterProtocol,
     protocol::outbox::Outbox,
     records::slot::Slot,
     records::storage::{Loaded, PageLimit, Storage},
-    shard::{Capacity, Durability, Rmw, Shard, ShardConfig, ShardStats},
+    shard::{Capacity, Durability, Shard, ShardConfig, ShardStats},
     time::hlc::{Hlc, Now},
     time::timekeeper::{Judgement, Timekeeper},
 };

@@ -65,10 +65,10 @@ pub const RECEIPT_ACKS: usize = 4 * REPLICAS;
 /// Longest encoded read-modify-write, and longest reply to one, in bytes.
 pub const CHANGE_BYTES: usize = core_limits::CHANGE_BYTES;
 /// The longest message about the policy: a document, which is a value, and a header.
-pub const POLICY_MESSAGE_BYTES: usize = clockwise_core::protocol::sizes::Sizes::SMALL.value_bytes + 1024;
+pub const POLICY_MESSAGE_BYTES: usize = core_limits::SMALL_VALUE_BYTES + 1024;
 /// The longest message of publish and subscribe, in bytes. Only a list of channels gets that long.
 pub const PUBSUB_MESSAGE_BYTES: usize = 8 * 1024 * 1024;
-/// The same for a batch of published messages, which holds the longest string and its channel. From protocol level V11.
+/// The same for a batch of published messages, which holds the longest string and its channel.
 pub const PUBSUB_BATCH_BYTES: usize = clockwise_core::limits::VALUE_BYTES;
 /// Longest message about a snapshot.
 pub const SNAPSHOT_MESSAGE_BYTES: usize = RECORD_BYTES + clockwise_core::limits::SNAPSHOT_PAGE_BYTES.real;

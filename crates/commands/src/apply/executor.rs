@@ -1,7 +1,7 @@
 //! Applies changes and commands to the keys of one slot.
 
 use super::{
-    Abort, RunScript, ScriptEnd, ScriptState, is_too_new,
+    Abort, RunScript, ScriptEnd, ScriptState,
     key_uses::{database_of, named_keys, only_reads},
     listed::ListedDatabase,
     messages,
@@ -146,9 +146,6 @@ impl<'a> Executor<'a> {
     where
         'a: 'k,
     {
-        if self.run.is_none() && !self.slot.conditions().allows_batches {
-            return Err(Abort::OtherKey);
-        }
         let entry = match needs_value || !key::is_namespaced(key) {
             true => self.slot.get(key),
             false => self.slot.exists(key).map(|exists| exists.then(|| Entry::string(Bytes::new(), None))),
@@ -296,7 +293,7 @@ impl<'a> Executor<'a> {
         let reply = self.on_for(key, ValueUse::Test, |draft| {
             strings::set(entry.clone(), Some(false), SetReply::Status, draft)
         })?;
-        if reply == ok() && self.slot.conditions().allows_batches && !key::is_namespaced(key) {
+        if reply == ok() && !key::is_namespaced(key) {
             self.slot.overwrite(key, Some(entry));
         }
         Ok(reply)
@@ -310,9 +307,6 @@ impl<'a> Executor<'a> {
             return self.notifying(notifier, key, |it| it.args(key, args));
         }
         let spec = resolve(args).map_err(|_| Abort::UnknownCommand)?;
-        if is_too_new(spec.level, self.slot.conditions()) {
-            return Err(Abort::NewCommand);
-        }
         if spec.moves.is_some()
             && let Some(step) = Move::between_keys(spec.moves, args)
         {
@@ -348,9 +342,9 @@ impl<'a> Executor<'a> {
                     self.conditional_set(key, args)
                 }
                 Command::PubSub(PubSubCommand::Publish(message)) if key::is_namespaced(key) => {
-                    messages::publish(&message, key, self.slot.conditions(), self.slot, &mut self.messages)
+                    messages::publish(&message, key, self.slot, &mut self.messages)
                         .map_err(Abort::Fault)?
-                        .ok_or(Abort::NewCommand)
+                        .ok_or(Abort::UnknownCommand)
                 }
                 // It would come back here without end.
                 Command::Modify { change: Change::Command(inner), .. } if inner.iter().eq(args.iter()) => {
@@ -358,7 +352,7 @@ impl<'a> Executor<'a> {
                 }
                 mut command => {
                     // Only a cluster that allows hidden keys sends such a change.
-                    let _is_hidden = command.enter(database_of(key));
+                    command.enter(database_of(key));
                     self.has_pieces = true;
                     self.command(command)
                 }
@@ -387,7 +381,7 @@ impl<'a> Executor<'a> {
                 let bytes =
                     values.iter().map(|value| if let Reply::Bulk(bytes) = value { bytes.len() } else { 0 });
                 // One key may be named many times, and the result would copy its value each time.
-                if self.run.is_some() && bytes.sum::<usize>() > self.slot.limits().sizes.change_bytes {
+                if self.run.is_some() && bytes.sum::<usize>() > self.slot.limits().change_bytes {
                     return Err(Abort::ReplyTooLarge);
                 }
                 Reply::Array(values)
@@ -454,9 +448,7 @@ impl<'a> Executor<'a> {
         self.slot.keeps_trees.set(true);
         let mut others = Vec::new();
         // A command reports a key that it may not use in its own turn.
-        let is_usable = |named: &Bytes| {
-            named != key && self.slot.conditions().allows_batches && self.slot.contains(named)
-        };
+        let is_usable = |named: &Bytes| named != key && self.slot.contains(named);
         for change in &changes {
             named_keys(key, change, &mut |named, _| {
                 if is_usable(named) {
@@ -496,7 +488,7 @@ impl<'a> Executor<'a> {
                 return Err(Abort::ResultsFit(results.len()));
             }
             self.limit_work()?;
-            let most_bytes = self.slot.limits().sizes.change_bytes;
+            let most_bytes = self.slot.limits().change_bytes;
             if result_bytes > most_bytes {
                 return Err(Abort::TooLarge(Exceeded::ReplyBytes(most_bytes)));
             }

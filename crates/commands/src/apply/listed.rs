@@ -3,7 +3,7 @@
 
 use super::{Abort, executor::Executor};
 use crate::{
-    Command, KeyspaceCommand, Scan,
+    KeyspaceCommand, Scan,
     collection::ValueType,
     limits::LISTING_PAGE_KEYS,
     listing::{FlushScope, ListedNames, ListingQuery},
@@ -13,7 +13,6 @@ use alloc::{boxed::Box, string::ToString, vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
     changes::flush::DatabaseSet,
-    protocol::message::ProtocolLevel,
     records::key::{self, Database, Databases, StoredKey},
 };
 use clockwise_wire::{glob::Pattern, resp::Reply};
@@ -29,7 +28,6 @@ pub(super) struct ListedDatabase<'a, 'b> {
 impl ListedDatabase<'_, '_> {
     pub(super) fn run(mut self, command: KeyspaceCommand) -> Result<Reply, Abort> {
         let namespace = self.database.namespace();
-        let has_markers = self.executor.slot.conditions().level >= ProtocolLevel::V11;
         Ok(match command {
             _ if namespace.is_none() => return Err(Abort::UnknownCommand),
             KeyspaceCommand::Keys { pattern } => array(self.list(pattern, 0, 0)?.names),
@@ -39,22 +37,10 @@ impl ListedDatabase<'_, '_> {
                 let ListedNames { next, names } = self.scan(scan)?;
                 Reply::Array(vec![Reply::Bulk(next.to_string().into()), array(names)])
             }
-            KeyspaceCommand::Delete if has_markers => {
+            KeyspaceCommand::Delete => {
                 self.mark(FlushScope::Database(self.database.number()), Databases::One(self.database).into())?
             }
-            KeyspaceCommand::DeleteAll if has_markers => {
-                self.mark(FlushScope::All, Databases::All(namespace).into())?
-            }
-            KeyspaceCommand::Delete => {
-                self.flush(FlushScope::Database(self.database.number())).map(|()| ok())?
-            }
-            KeyspaceCommand::DeleteAll => {
-                for database in Database::all() {
-                    self.database = database.within(namespace);
-                    self.flush(FlushScope::All)?;
-                }
-                ok()
-            }
+            KeyspaceCommand::DeleteAll => self.mark(FlushScope::All, Databases::All(namespace).into())?,
             _ => return Err(Abort::UnknownCommand),
         })
     }
@@ -133,14 +119,6 @@ impl ListedDatabase<'_, '_> {
             own.delete();
         }
         slot.flush(databases).map(|()| ok()).map_err(|_| self.executor.fault())
-    }
-
-    /// Flushes key by key, while a server may not know markers.
-    fn flush(&mut self, scope: FlushScope) -> Result<(), Abort> {
-        let (database, flush) = (self.database.within(None), Some(scope));
-        let names =
-            self.answer(ListingQuery { database, pattern: ANY_NAME, cursor: 0, count: 0, flush })?.names;
-        self.executor.command(Command::Delete { keys: self.stored(names).into() }).map(drop)
     }
 
     fn stored(&self, names: Vec<Bytes>) -> Vec<Bytes> {

@@ -2,9 +2,8 @@
 
 use crate::{Fault, Publication};
 use clockwise_core::{
-    changes::change::{Channel, Conditions, View},
+    changes::change::{Channel, View},
     changes::events::Messages,
-    protocol::message::ProtocolLevel,
     records::key::{self, Namespace},
 };
 use clockwise_wire::resp::Reply;
@@ -23,12 +22,10 @@ pub(super) fn count(
 pub(super) fn publish(
     message: &Publication,
     key: &[u8],
-    conditions: Conditions,
     view: &dyn View,
     messages: &mut Messages,
 ) -> Result<Option<Reply>, Fault> {
-    let is_ordered = conditions.level >= ProtocolLevel::V11 && conditions.allows_batches;
-    let (Some(namespace), true) = (key::namespace_of(key), is_ordered) else { return Ok(None) };
+    let Some(namespace) = key::namespace_of(key) else { return Ok(None) };
     let reply = count(message, Some(namespace), view)?;
     messages.publish(message.is_sharded, &message.channel, &message.message);
     Ok(Some(reply))

@@ -2,7 +2,6 @@
 
 use crate::{
     Call, Change, Command, ConnectionCommand, PopTimeout, Steps,
-    items::moves::Move,
     limits::{ChangeLimits, ENCODING_BYTES},
     server::connection,
 };
@@ -55,7 +54,7 @@ impl Call {
             return;
         }
         let mut keys = self.command.stored_keys();
-        if keys.len() < limits.sizes.batch_keys && !crosses_slots(&keys) {
+        if keys.len() < limits.batch_keys && !crosses_slots(&keys) {
             self.command =
                 Command::Modify { key: keys.swap_remove(0), change: Change::Command(args.clone()) };
         }
@@ -91,11 +90,6 @@ impl Call {
             self.command = Command::Modify { key, change: Change::Command(args.clone()) };
         }
         Ok(())
-    }
-
-    /// Whether the command moves an element or a member to another key.
-    pub fn moves_between_keys(&self, args: &Args) -> bool {
-        Move::between_keys(self.spec.moves, args).is_some()
     }
 
     /// The call that runs a whole transaction as this change.

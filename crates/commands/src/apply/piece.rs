@@ -95,7 +95,7 @@ pub(super) fn apply(
         let (digest, expires_ms) = new.map_or((0, 0), |new| (new.digest(), new.expires_ms.unwrap_or(0)));
         report.push(KeyNote { hash, digest, expires_ms, is_read: false, is_written });
     }
-    let most_bytes = ChangeLimits::at(conditions.level).sizes.change_bytes;
+    let most_bytes = ChangeLimits::get().change_bytes;
     if changed.reply.len() + envelope_bytes(report.len()) > most_bytes {
         return refuse(ChangeResult::too_large(change, Exceeded::ReplyBytes(most_bytes).text()));
     }

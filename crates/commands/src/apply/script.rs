@@ -1,12 +1,11 @@
 //! What the commands of a script read and change. The crate `script` has the interpreter.
 
 use super::{
-    Abort, executor::Executor, is_too_new, key_uses::database_of, listed::ListedDatabase,
-    notifications::Notifier,
+    Abort, executor::Executor, key_uses::database_of, listed::ListedDatabase, notifications::Notifier,
 };
 use crate::{
-    Call, Change, ChangeResult, Command, ConnectionCommand, Exceeded, Fault, ListingQuery, Script,
-    ServerCommand, SlotDraft, Steps,
+    Change, ChangeResult, Command, ConnectionCommand, Exceeded, Fault, ListingQuery, Script, ServerCommand,
+    SlotDraft, Steps,
     draft::ParkedDraft,
     limits::{ChangeLimits, LONG_RUN_COMMANDS},
     reply::{HAS_SIBLINGS, ok},
@@ -20,7 +19,6 @@ use bytes::Bytes;
 use clockwise_core::{
     changes::change::{Conditions, Effect, Entry, View},
     changes::events::Messages,
-    protocol::message::ProtocolLevel,
     records::key::{self, Database},
 };
 use clockwise_wire::{
@@ -61,7 +59,7 @@ pub enum ScriptEnd {
 pub enum ScriptRefusal {
     /// Scripts cannot use the command.
     NotAllowed,
-    /// The command names a key other than the script's key, and the cluster allows no batches.
+    /// The command names a key other than the script's key, which this script must not.
     OtherKey,
     /// The command names a key of another slot. It has changed nothing.
     OtherSlot,
@@ -85,6 +83,8 @@ pub struct ScriptState {
     declares_keys: bool,
     is_in_transaction: bool,
     counts_receivers: bool,
+    /// The script may use keys other than its anchor.
+    may_use_keys: bool,
     pub(super) messages: Messages,
     /// How many commands on keys the script has called.
     calls: usize,
@@ -102,7 +102,8 @@ impl ScriptState {
             database,
             declares_keys: script.keys > 0,
             is_in_transaction: false,
-            counts_receivers: database.namespace().is_some() && conditions.allows_batches,
+            counts_receivers: database.namespace().is_some(),
+            may_use_keys: true,
             calls: 0,
             messages: Messages::default(),
         }
@@ -133,13 +134,7 @@ impl ScriptState {
 
     /// The limits of the change.
     pub fn limits(&self) -> &'static ChangeLimits {
-        ChangeLimits::at(self.conditions.level)
-    }
-
-    /// Whether all servers take a published message of so many bytes.
-    pub fn allows_message(&self, bytes: usize) -> bool {
-        bytes <= crate::limits::SHORT_MESSAGE_BYTES
-            || self.conditions.level >= clockwise_core::protocol::message::ProtocolLevel::V11
+        ChangeLimits::get()
     }
 
     /// Takes a message for the proposer to send, and returns the reply to `PUBLISH`. `None`: the message belongs in the script's result.
@@ -149,8 +144,9 @@ impl ScriptState {
         view: &dyn View,
     ) -> Result<Option<Reply>, ScriptEnd> {
         match &self.anchor {
-            Some(key) => super::messages::publish(message, key, self.conditions, view, &mut self.messages)
-                .map_err(ScriptEnd::Fault),
+            Some(key) => {
+                super::messages::publish(message, key, view, &mut self.messages).map_err(ScriptEnd::Fault)
+            }
             None if self.counts_receivers => {
                 Err(ScriptEnd::NeedsKey(key::stored(self.database, Bytes::new())))
             }
@@ -160,12 +156,7 @@ impl ScriptState {
 
     /// The reply to `PUBLISH` for a message in the script's result.
     pub fn count_receivers(&self, message: &crate::Publication, view: &dyn View) -> Result<Reply, ScriptEnd> {
-        match self.anchor.is_none() || self.conditions.allows_batches {
-            true => {
-                super::messages::count(message, self.database.namespace(), view).map_err(ScriptEnd::Fault)
-            }
-            false => Ok(Reply::Integer(0)),
-        }
+        super::messages::count(message, self.database.namespace(), view).map_err(ScriptEnd::Fault)
     }
 
     /// Whether the script may share its time with its neighbours in a pipeline. If the time runs out, none of them is applied.
@@ -183,14 +174,10 @@ impl ScriptState {
         self.database
     }
 
-    /// Whether the script may use several keys.
-    pub fn allows_batches(&self) -> bool {
-        self.conditions.allows_batches
-    }
-
-    /// Whether some member may not know the command.
-    pub fn is_too_new(&self, call: &Call) -> bool {
-        is_too_new(call.needed_level(), self.conditions)
+    /// Refuses every command that names another key than the script's own.
+    #[must_use]
+    pub fn without_other_keys(self) -> ScriptState {
+        ScriptState { may_use_keys: false, ..self.without_counts() }
     }
 
     /// Executes a `redis.call`. The keys of `command` are those of the client.
@@ -218,17 +205,11 @@ impl ScriptState {
                 let parts = [wall_ms / 1_000, wall_ms % 1_000 * 1_000];
                 return Ok(Reply::Array(parts.map(|part| Reply::Bulk(part.to_string().into())).to_vec()));
             }
-            Command::Lcs { .. } | Command::Steps(Steps::Restore(_))
-                if self.allows_batches() && self.conditions.level >= ProtocolLevel::V10 => {}
-            Command::Steps(Steps::Restore(_)) => {
-                return Ok(Reply::Error(
-                    "ERR a script cannot restore a collection of more than 1 MiB".into(),
-                ));
-            }
+            Command::Lcs { .. } | Command::Steps(Steps::Restore(_)) => {}
             Command::Keyspace(ref listing)
                 if listing.runs_on_listing() && self.database.namespace().is_some() =>
             {
-                let needs_slot = self.anchor.is_none() && self.allows_batches();
+                let needs_slot = self.anchor.is_none() && self.may_use_keys;
                 if needs_slot {
                     return Err(ScriptRefusal::End(ScriptEnd::NeedsKey(key::stored(
                         self.database,
@@ -237,17 +218,10 @@ impl ScriptState {
                 }
             }
             _ if !command.runs_in_changes() => return Err(ScriptRefusal::NotAllowed),
-            Command::Steps(
-                Steps::Copy { .. } | Steps::Rename(_) | Steps::Combine { .. } | Steps::SetNew(_),
-            ) if !self.allows_batches() => {
-                return Err(ScriptRefusal::NotAllowed);
-            }
             _ => {}
         }
-        // A cluster that allows batches also allows hidden keys.
-        let _is_hidden = command.enter(self.database);
-        if !self.allows_batches() && command.stored_keys().iter().any(|key| Some(key) != self.anchor.as_ref())
-        {
+        command.enter(self.database);
+        if !self.may_use_keys && command.stored_keys().iter().any(|key| Some(key) != self.anchor.as_ref()) {
             return Err(ScriptRefusal::OtherKey);
         }
         let Some(anchor) = &self.anchor.clone() else {
@@ -293,7 +267,6 @@ impl ScriptState {
             Err(Abort::Exceeds(limit)) => Err(ScriptRefusal::End(ScriptEnd::Exceeds(limit))),
             Err(Abort::NeedsListing(query)) => Err(ScriptRefusal::End(ScriptEnd::NeedsListing(query))),
             Err(Abort::Siblings) => Err(ScriptRefusal::End(ScriptEnd::Error(HAS_SIBLINGS.into()))),
-            Err(Abort::OtherKey) => Err(ScriptRefusal::OtherKey),
             Err(Abort::UnknownCommand) => Err(ScriptRefusal::NotAllowed),
             Ok(reply) if !is_too_large => Ok(reply),
             _ => Err(ScriptRefusal::TooLarge),
@@ -322,7 +295,7 @@ impl Command {
 
 #[cfg(test)]
 impl Command {
-    /// Executes a `redis.call` on the only key of a script, in a cluster without batches.
+    /// Executes a `redis.call` on the only key of a script.
     pub(crate) fn execute_in_script(
         self,
         own: Option<&(Database, Bytes)>,
@@ -331,10 +304,12 @@ impl Command {
         let anchor =
             own.map(|(database, name)| clockwise_core::records::key::stored(*database, name.clone()));
         let script = Script { key: anchor.clone().unwrap_or_default(), keys: 1, ..Script::default() };
-        let conditions =
-            Conditions { allows_batches: false, level: ProtocolLevel::V9, ..Conditions::at(draft.wall_ms()) };
-        let mut state =
-            ScriptState { anchor, own: take(draft).park(), ..ScriptState::without_slot(&script, conditions) };
+        let conditions = Conditions::at(draft.wall_ms());
+        let mut state = ScriptState {
+            anchor,
+            own: take(draft).park(),
+            ..ScriptState::without_slot(&script, conditions).without_other_keys()
+        };
         let reply = state.call(self, &Args::from_slices(&[]), &clockwise_core::changes::change::NoKeys);
         *draft = state.own.resume(conditions.wall_ms);
         reply

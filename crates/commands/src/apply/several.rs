@@ -84,7 +84,7 @@ impl Executor<'_> {
     }
 
     fn write(&mut self, key: &Bytes, change: Change) -> Result<ChangeResult, Abort> {
-        if let Err(refusal) = check_long_string(&change, key, self.slot.conditions().level) {
+        if let Err(refusal) = check_long_string(&change, key) {
             return Ok(Reply::from(&refusal).into());
         }
         if !matches!(change, Change::Put { .. }) {
@@ -114,7 +114,7 @@ impl Executor<'_> {
         }
         self.on(from, |draft| draft.delete())?;
         self.on_for(to, ValueUse::Replace, |draft| draft.adopt(entry))?
-            .map_err(|_| Abort::Fault(Fault::NoBatches))?;
+            .map_err(|_| Abort::Fault(Fault::OtherSlot))?;
         Ok(done(true))
     }
 

@@ -95,7 +95,7 @@ fn send(store: &mut Store, line: &str, way: u8) -> Option<Reply> {
         1 => script(store, "{t}none", line),
         2 => script(store, KEY, line),
         _ => {
-            let _is_hidden = call.command.enter(clockwise_core::records::key::Database::ZERO);
+            call.command.enter(clockwise_core::records::key::Database::ZERO);
             call.join_steps(&args(line), store.env().limits());
             match call.command {
                 Command::Modify { key, change } => store.send(&key, change, |_, _| {}),

@@ -57,8 +57,7 @@ impl ValueUse {
             slot.partly_read().insert(key.clone());
         }
         let is_allowed = match self {
-            ValueUse::Test | ValueUse::Read => true,
-            ValueUse::Expire { .. } => slot.conditions().allows_batches,
+            ValueUse::Test | ValueUse::Read | ValueUse::Expire { .. } => true,
             ValueUse::Replace => !is_script || !slot.partly_read().contains(key),
             ValueUse::Edit => false,
         };

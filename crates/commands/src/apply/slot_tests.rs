@@ -11,7 +11,6 @@ use bytes::Bytes;
 use clockwise_core::{
     changes::change::{Conditions, Effect, Entry, Target},
     changes::pages::{PageId, generation_of},
-    protocol::message::ProtocolLevel,
     records::key::{self, Database},
     records::slot::Slot,
 };
@@ -21,7 +20,7 @@ struct Values(BTreeMap<Bytes, Entry>);
 
 fn call(line: &str, database: Database) -> Call {
     let mut call = Call::parse(&args(line)).unwrap_or_else(|error| Call::failed(&error));
-    let _is_hidden = call.command.enter(database);
+    call.command.enter(database);
     call
 }
 

@@ -10,7 +10,7 @@ use crate::{
     *,
 };
 use alloc::{string::String, vec};
-use clockwise_core::{limits::STRING_BYTES, protocol::sizes::Sizes};
+use clockwise_core::limits::STRING_BYTES;
 use clockwise_wire::resp::{Args, Reply};
 
 fn entry(text: &str, expires_ms: Option<u64>) -> Entry {

@@ -30,10 +30,7 @@ use crate::{
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{
-    protocol::sizes::Sizes,
-    records::{key, version::RetryToken},
-};
+use clockwise_core::records::{key, version::RetryToken};
 use clockwise_wire::resp::{Args, Reply, ReplyWriter};
 use resp3::{parse_pairs, parse_resp3, parse_streams, resp3_bytes};
 
@@ -118,9 +115,9 @@ pub enum Change {
         /// The digest of the watched value; `None`: the key did not exist.
         digest: Option<u128>,
     },
-    /// The same after any write, even of the same value. From protocol level V11.
+    /// The same after any write, even of the same value.
     IfUnwritten(Box<WatchedState>),
-    /// First in a transaction: aborts it if the results have more bytes than this, or ends it early if it only reads. From protocol level V11.
+    /// First in a transaction: aborts it if the results have more bytes than this, or ends it early if it only reads.
     IfResultsFit { bytes: u32 },
     /// `BITFIELD`.
     BitField(Vec<FieldStep>),
@@ -275,7 +272,9 @@ impl Change {
                 script.text.len() + script.args.iter().chain(rights).map(Bytes::len).sum::<usize>()
             }
             // With the length before each argument.
-            Change::Command(args) if self.needs_command_code() => args.iter().map(|arg| arg.len() + 4).sum(),
+            Change::Command(args) if Change::has_long_form(args) => {
+                args.iter().map(|arg| arg.len() + 4).sum()
+            }
             Change::Command(_)
             | Change::IncrBy { .. }
             | Change::SetBit { .. }
@@ -418,9 +417,8 @@ impl From<Reply> for ChangeResult {
     fn from(reply: Reply) -> ChangeResult {
         match &reply {
             Reply::Integer(_) | Reply::Null | Reply::NullArray => ChangeResult::Reply(reply),
-            // Release 0.3 decodes no longer string in this form.
             Reply::Bulk(bytes) | Reply::Simple(bytes) | Reply::Error(bytes)
-                if bytes.len() <= Sizes::SMALL.value_bytes =>
+                if bytes.len() <= clockwise_core::limits::VALUE_BYTES =>
             {
                 ChangeResult::Reply(reply)
             }

@@ -21,10 +21,9 @@ const KEPT_MS: u64 = 120_000;
 /// ... and how long a repeat keeps the earlier attempts from taking effect. A paused server may still have one.
 const FENCED_MS: u64 = 24 * 3_600_000;
 
-/// The flags of the envelope. All but the first need protocol level V11.
+/// The flags of the envelope.
 const REPEAT: u8 = 1;
-const SHARED: u8 = 2;
-const PREVIEWED: u8 = 4;
+const PREVIEWED: u8 = 2;
 
 /// Gives ids to the connections of a shard, so that those which begin one after another share their record of last replies.
 #[derive(Clone, Copy, Debug, Default)]
@@ -67,8 +66,6 @@ pub(crate) struct Attempt {
     pub(crate) sent_ms: u64,
     /// An earlier attempt may have taken effect, or may still do so.
     pub(crate) is_repeat: bool,
-    /// The last reply is in a shared record (rule R82), and the answer may be a [`Preview`].
-    pub(crate) is_shared: bool,
     /// The digests of the preview that the client's server has got.
     pub(crate) previewed: Option<Bytes>,
 }
@@ -78,9 +75,7 @@ impl Attempt {
 
     pub(crate) fn wrap(&self, change: &[u8]) -> Bytes {
         let mut out = Vec::with_capacity(Attempt::BYTES + change.len());
-        let flags = u8::from(self.is_repeat) * REPEAT
-            + u8::from(self.is_shared) * SHARED
-            + u8::from(self.previewed.is_some()) * PREVIEWED;
+        let flags = u8::from(self.is_repeat) * REPEAT + u8::from(self.previewed.is_some()) * PREVIEWED;
         out.put_slice(&[NUMBERED_CODE, flags]);
         out.put_u128(self.number.connection);
         out.put_u64(self.number.command);
@@ -107,13 +102,7 @@ impl Attempt {
             let length = rest.try_get_u32().ok()? as usize;
             previewed = Some((length <= rest.len()).then(|| rest.split_to(length))?);
         }
-        let attempt = Attempt {
-            number,
-            sent_ms,
-            is_repeat: flags & REPEAT != 0,
-            is_shared: flags & SHARED != 0,
-            previewed,
-        };
+        let attempt = Attempt { number, sent_ms, is_repeat: flags & REPEAT != 0, previewed };
         (*rest.first()? != NUMBERED_CODE).then_some((attempt, rest))
     }
 
@@ -131,7 +120,7 @@ impl Attempt {
         apply: impl FnOnce() -> Changed,
     ) -> Changed {
         let answer = |result: &[u8]| Bytes::from([LOST, result].concat());
-        let mut last = LastReply::read(target, self.number.connection, self.is_shared);
+        let mut last = LastReply::read(target, self.number.connection, true);
         let position = (self.number.command, self.number.request);
         let kept_until_ms = self.sent_ms.saturating_add(KEPT_MS);
         let is_late = wall_ms + KEPT_MS / 2 > kept_until_ms;
@@ -155,7 +144,6 @@ impl Attempt {
             || changed.messages.bytes() > 0
         {
             if (PREVIEW_BYTES.get()..=STORED_REPLY_BYTES).contains(&changed.reply.len())
-                && self.is_shared
                 && !self.is_repeat
                 && self.previewed.is_none()
                 && let Some(preview) = preview(&changed.reply)
@@ -187,7 +175,6 @@ mod tests {
             number: WriteNumber { connection: 1, command, request: 3 },
             sent_ms: 4,
             is_repeat,
-            is_shared: false,
             previewed: None,
         }
     }
@@ -232,7 +219,6 @@ mod tests {
     fn a_neighbour_at_a_proposer_whose_clock_is_ahead_lets_no_write_apply_twice() {
         let of = |connection, is_repeat| Attempt {
             number: WriteNumber { connection, command: 1, request: 0 },
-            is_shared: true,
             ..attempt(1, is_repeat)
         };
         for has_expired in [false, true] {

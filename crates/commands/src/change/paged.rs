@@ -44,7 +44,7 @@ pub enum PagedChange {
     Search { budget_bytes: u32, args: Args, cursor: SearchCursor },
     /// Like `Fetch`, for a root that a newer sibling hides. Any key of the slot may be that of the request.
     FetchHidden { root: Bytes, wanted: Vec<(u64, u64)> },
-    /// Answers what a command such as `GEOSEARCHSTORE` would store, in the inline form, or null. It writes nothing. From protocol level V10.
+    /// Answers what a command such as `GEOSEARCHSTORE` would store, in the inline form, or null. It writes nothing.
     Select { args: Args },
 }
 

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use clockwise_core::base::varint::{Reader, put_u64};
 
-/// No change and no result has this code. Release 0.3 lacks it.
+/// No change and no result has this code.
 const PIECE_CODE: u8 = 25;
 
 /// The result of a piece whose notes do not hold. It comes without an envelope.

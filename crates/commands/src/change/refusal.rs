@@ -7,7 +7,7 @@ use clockwise_wire::resp::Reply;
 /// Why a change has applied nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ChangeRefusal {
-    /// The proposer runs an older release.
+    /// The proposer cannot run the command.
     UnknownCommand,
     /// The change exceeds the limits of a batch.
     TooLarge,

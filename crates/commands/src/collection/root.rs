@@ -111,18 +111,6 @@ impl Root {
         })
     }
 
-    /// A root with an unswept removal, in the form that release 0.4 reads. Only its first tree is valid. `None` for all other values.
-    pub fn for_snapshot(entry: &Entry) -> Option<Bytes> {
-        let root = Root::of(entry).filter(|root| root.detached.is_some())?;
-        let mut tops = root.tops()?;
-        // With its stale names, the second tree would count too many members.
-        for top in &mut tops[1..] {
-            top.children.truncate(1);
-            top.children[0].len = root.len;
-        }
-        Some(Root { detached: None, ..root }.encode(&tops).bytes)
-    }
-
     /// The root of a new collection, during its first change.
     pub(super) fn without_pages(kind: ValueType, generation: u64, len: usize) -> Root {
         Root {

@@ -88,9 +88,9 @@ pub(super) fn matching_leaves<'n>(
         step.cursor.unsearched.push(0..len);
     }
     let most_leaves = match step.writes {
-        true => pager.draft.limits().sizes.batch_keys.min(MATCHED_PAGES.get()),
+        true => pager.draft.limits().batch_keys.min(MATCHED_PAGES.get()),
         // A whole read is atomic too, and holds up nobody.
-        false if root.item_bytes() <= WHOLE_BYTES => ChangeLimits::SMALL.sizes.batch_keys,
+        false if root.item_bytes() <= WHOLE_BYTES => ChangeLimits::SMALL.batch_keys,
         false => MATCHED_PAGES.get(),
     };
     let mut walk = Walk {

@@ -8,7 +8,6 @@ use alloc::{vec, vec::Vec};
 use clockwise_core::{
     changes::{change::Entry, pages::ROOT_BIT},
     limits::STRING_BYTES,
-    protocol::message::ProtocolLevel,
     records::key,
 };
 use clockwise_wire::error::WireError;
@@ -18,13 +17,9 @@ const _: () =
     assert!(STRING_BYTES.is_multiple_of(SEGMENT_BYTES) && LONG_STRING_BYTES.is_multiple_of(SEGMENT_BYTES));
 
 /// Fails unless a stored key may get a long string (rule R97).
-pub(crate) fn check_allowed(key: &[u8], level: ProtocolLevel) -> Result<(), WireError> {
+pub(crate) fn check_allowed(key: &[u8]) -> Result<(), WireError> {
     if !key::is_namespaced(key) {
         Err(WireError::answer("ERR value is too long (at most 8 MiB outside a namespace)"))
-    } else if level < ProtocolLevel::V11 {
-        Err(WireError::answer(
-            "ERR value is too long (at most 8 MiB until the upgrade of all servers is finished)",
-        ))
     } else {
         Ok(())
     }

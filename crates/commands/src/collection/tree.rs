@@ -24,7 +24,6 @@ use clockwise_core::{
     Knob,
     changes::{change::Entry, pages::name_hash},
     knob,
-    protocol::message::ProtocolLevel,
 };
 use clockwise_wire::error::WireError;
 use core::{any::Any, cmp::Ordering, mem::take, ops::Range};
@@ -279,7 +278,7 @@ impl<'a> Tree<'a> {
         if ranks.len() == self.root.len && self.root.detached.is_none() {
             self.draft.limit(self.root.item_bytes, self.limits().slice_bytes, Exceeded::ItemBytes)?;
         }
-        let most_bytes = self.limits().slice_bytes.max(self.draft.limits().sizes.value_bytes);
+        let most_bytes = self.limits().slice_bytes.max(clockwise_core::limits::VALUE_BYTES);
         self.leaves_of(0, ranks, most_bytes)
     }
 
@@ -431,7 +430,7 @@ impl<'a> Tree<'a> {
             .clamp(DETACHED_MEMBERS.get(), 8 * DETACHED_MEMBERS.get());
         let is_scattered = has_names && ranks.len().min(self.root.pages) > most_members;
         let most_bytes = if has_names { DETACHED_MEMBER_BYTES.get() } else { DETACHED_BYTES.get() };
-        if !self.may_detach() || !is_scattered && self.is_within(&ranks, most_bytes)? {
+        if !is_scattered && self.is_within(&ranks, most_bytes)? {
             return self.splice(ranks, &[]);
         }
         if has_names {
@@ -454,17 +453,10 @@ impl<'a> Tree<'a> {
             .min(self.items_in(REBUILT_BYTES.get()))
             .min(ChangeLimits::SMALL.slice_items / 2);
         let mut is_cheaper = kept.iter().map(Range::len).sum::<usize>() <= most;
-        if self.may_detach() {
-            for ranks in kept.iter() {
-                is_cheaper = is_cheaper && self.is_within(ranks, REBUILT_BYTES.get())?;
-            }
+        for ranks in kept.iter() {
+            is_cheaper = is_cheaper && self.is_within(ranks, REBUILT_BYTES.get())?;
         }
         Ok(is_cheaper)
-    }
-
-    /// Whether all servers know roots with detached pages.
-    fn may_detach(&self) -> bool {
-        self.draft.conditions().level >= ProtocolLevel::V11
     }
 
     /// Removes the elements with these ascending ranks from a list.
@@ -511,7 +503,7 @@ impl<'a> Tree<'a> {
     pub(crate) fn discard(mut self, deletes_header: bool) -> Result<(), WireError> {
         let tops = take(&mut self.tops);
         // The batch would read each page that it deletes.
-        let is_long = self.may_detach() && self.root.stored_bytes() > DETACHED_BYTES.get();
+        let is_long = self.root.stored_bytes() > DETACHED_BYTES.get();
         if is_long || self.root.pages > DELETED_PAGES.get() || self.root.detached.is_some() {
             return Ok(());
         }

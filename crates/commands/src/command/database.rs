@@ -7,35 +7,32 @@ use clockwise_core::records::key::{self, Database};
 
 impl Command {
     /// Replaces every key with its stored form in `database`. Call this exactly once, before the command is queued or
-    /// started. Returns whether the command needs a cluster that allows hidden keys.
+    /// started.
     #[inline]
-    #[must_use]
-    pub fn enter(&mut self, database: Database) -> bool {
+    pub fn enter(&mut self, database: Database) {
         let is_unchanged = database == Database::ZERO
             && !matches!(self, Command::Dump { .. })
             && self.key().is_some_and(|key| !key::is_hidden(key));
-        !is_unchanged && self.store_keys(database)
+        if !is_unchanged {
+            self.store_keys(database);
+        }
     }
 
     #[inline(never)]
-    fn store_keys(&mut self, database: Database) -> bool {
-        let mut has_hidden_key = false;
+    fn store_keys(&mut self, database: Database) {
         self.visit_keys(|key, named| {
             let database = named.unwrap_or(database).within(database.namespace());
             if database != Database::ZERO || key::is_hidden(key) {
                 *key = key::stored(database, core::mem::take(key));
-                has_hidden_key = true;
             }
         });
         match self {
             Command::Connection(ConnectionCommand::Select(selected)) => {
                 *selected = selected.within(database.namespace());
-                return *selected != Database::ZERO;
             }
             Command::Eval(eval) => eval.database = database,
             _ => {}
         }
-        has_hidden_key
     }
 
     /// The keys that a command names before it has begun. The first is in the database of the connection. The destination

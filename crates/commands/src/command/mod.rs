@@ -25,7 +25,6 @@ use crate::{
 use alloc::{boxed::Box, format, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    protocol::message::ProtocolLevel,
     protocol::request::{Basis, Level, Need, Op},
     records::key::{self, Database},
     records::{slot::Slot, version::RetryToken},
@@ -179,12 +178,6 @@ impl Call {
             command if command.is_local() && self.spec.metric != Metric::Ping => Metric::Connection,
             _ => self.spec.metric,
         }
-    }
-
-    /// The protocol level that all members need before the command is accepted.
-    #[inline]
-    pub fn needed_level(&self) -> Option<ProtocolLevel> {
-        self.spec.option_level.and_then(|find| find(&self.command)).or(self.spec.level)
     }
 
     /// What the command waits for in a pipeline.
@@ -465,17 +458,10 @@ impl Eval {
         self,
         text: Bytes,
         rights: Option<Arc<Bytes>>,
-        allows_batches: bool,
         limits: &ChangeLimits,
     ) -> Result<Script, WireError> {
         let key = self.keys.first().cloned().unwrap_or_else(|| key::stored(self.database, Bytes::new()));
         let has_names = self.keys.iter().any(|other| *other != key);
-        if has_names && !allows_batches {
-            return Err(WireError::answer(
-                "ERR a script can name one key only: each key is changed by the servers that own it, and other keys \
-                 belong to other servers",
-            ));
-        }
         if has_names && self.keys.iter().any(|other| Slot::of(other) != Slot::of(&key)) {
             return Err(WireError::answer(Fault::OtherSlot.text()));
         }

@@ -7,11 +7,10 @@ pub(crate) use super::attributes::{Category, Flag::*, Group, KeyFlag::*, Tip::*}
 pub(crate) use super::division::{Division, HandOver, ListSearch};
 pub(crate) use super::event::KeyEvent;
 pub(crate) use crate::{CommandSpec, Metric, items::moves::MoveKind};
-pub(crate) use clockwise_core::protocol::message::ProtocolLevel;
 
 use super::{
     Handler, ParseFn, ReadFn, WriteFn,
-    spec::{KeyFlagsFn, KeyIndexFn, OptionLevelFn},
+    spec::{KeyFlagsFn, KeyIndexFn},
 };
 use crate::{Flag, KeyFlag, Tip, args::syntax};
 
@@ -67,14 +66,6 @@ pub(crate) const fn command(name: &'static str, group: Group, flags: &[Flag]) ->
         moves: None,
         event: KeyEvent::None,
         has_two_databases: false,
-        level: match group {
-            Group::Hash | Group::Set | Group::SortedSet | Group::List | Group::PubSub => {
-                Some(ProtocolLevel::V8)
-            }
-            Group::HyperLogLog | Group::Geo | Group::Stream => Some(ProtocolLevel::V10),
-            _ => None,
-        },
-        option_level: None,
         // A container keeps this handler but never runs it: without a subcommand, the arity check fails first.
         handler: Handler::Parse(|_| Err(syntax())),
     };
@@ -139,9 +130,6 @@ impl CommandSpec {
         categories(own_categories: &'static [Category]) { own_categories }
         tips(tips: &'static [Tip]) { tips }
         metric(metric: Metric) { metric }
-        /// Replaces the protocol level of the group.
-        needs(level: ProtocolLevel) { level: Some(level) }
-        option_level(function: OptionLevelFn) { option_level: Some(function) }
         barrier() { barrier: true }
         not_queued() { queued: false }
         not_redirected() { redirects: false }

@@ -7,7 +7,6 @@ use crate::{
 };
 use alloc::{format, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::protocol::message::ProtocolLevel;
 use clockwise_wire::{
     decimal,
     error::{Text, WireError},
@@ -79,10 +78,6 @@ pub struct CommandSpec {
     pub(crate) moves: Option<MoveKind>,
     /// The command uses its key in two databases.
     pub(crate) has_two_databases: bool,
-    /// The command is refused until all members have this protocol level.
-    pub(crate) level: Option<ProtocolLevel>,
-    /// Finds the higher level that a newer option of the command needs.
-    pub(crate) option_level: Option<OptionLevelFn>,
     pub(crate) handler: Handler,
 }
 
@@ -225,7 +220,6 @@ pub(crate) type ReadFn = fn(&Args, &Draft) -> Result<Reply, WireError>;
 pub(crate) type WriteFn = fn(&Args, &mut Draft) -> Result<Reply, WireError>;
 pub(crate) type KeyFlagsFn = fn(&Args, usize) -> &'static [KeyFlag];
 pub(crate) type KeyIndexFn = fn(&Args, usize) -> Option<usize>;
-pub(crate) type OptionLevelFn = fn(&Command) -> Option<ProtocolLevel>;
 pub(crate) type ParseFn = fn(&Args) -> Result<Command, WireError>;
 
 /// A read of one key with its arguments.

@@ -114,7 +114,7 @@ impl Pop {
         Pop { streams: Some(read.into()), ..pop }
     }
 
-    /// Lets the neighbouring stored keys of a slot share a request. That needs batches and protocol level V11.
+    /// Lets the neighbouring stored keys of a slot share a request.
     pub fn join_slots(&mut self) {
         // The order of streams is no priority.
         if self.streams.is_some() {

@@ -1,6 +1,6 @@
 //! The steps of `RENAME`, `RENAMENX` and `MOVE`, which is a `RENAMENX` into another database.
 //!
-//! These steps are for clusters that cannot park a value: with `rmw = available`, and during an upgrade. The value is copied to the new
+//! These steps run only if the keys share a slot, but the command cannot be one change. The value is copied to the new
 //! key, and the old key is deleted if it still has that value. The copy is never taken back, because another client that renames the
 //! same key may rely on it. So a race ends with `UNKNOWN`, and loses nothing.
 

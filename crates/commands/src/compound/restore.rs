@@ -12,9 +12,7 @@ use alloc::{
     string::{String, ToString},
 };
 use bytes::Bytes;
-use clockwise_core::{
-    changes::change::Entry, limits::STRING_BYTES, protocol::message::ProtocolLevel, records::key,
-};
+use clockwise_core::{changes::change::Entry, limits::STRING_BYTES, records::key};
 use clockwise_wire::{error::WireError, resp::Reply};
 
 /// `RESTORE` with its progress.
@@ -69,10 +67,10 @@ impl Restore {
 }
 
 /// Fails if the change of a step stores a long string where there may be none.
-pub(crate) fn check_long_string(change: &Change, key: &[u8], level: ProtocolLevel) -> Result<(), WireError> {
+pub(crate) fn check_long_string(change: &Change, key: &[u8]) -> Result<(), WireError> {
     match change {
         Change::Put { value, .. } if value.first() == Some(&(ValueType::String as u8)) => {
-            segments::check_allowed(key, level)
+            segments::check_allowed(key)
         }
         _ => Ok(()),
     }

@@ -2,7 +2,7 @@
 //! collection may have any size.
 
 use crate::{
-    Change, Command, Draft, Fault, PagedChange, SlotDraft,
+    Change, Draft, Fault, PagedChange, SlotDraft,
     args::{LimitedArgs, integer_at, is, syntax},
     change::WANTED_PAGES,
     collection::{BulkLoad, Collection, Root, ValueType, WhichTree, changed_pages, read_page, segments},
@@ -18,7 +18,6 @@ use clockwise_core::{
     changes::change::Entry,
     changes::pages::{generation_of, name_hash},
     limits::VALUE_BYTES,
-    protocol::message::ProtocolLevel,
     records::key,
 };
 use clockwise_wire::{
@@ -41,10 +40,6 @@ pub(crate) static CW_FETCH: CommandSpec = readonly("cw.fetch", Group::Generic, &
 pub(crate) static CW_LOAD: CommandSpec = write("cw.load", Group::Generic, &[DenyOom, NoScript], Metric::Set)
     .split(Division::ByClient)
     .args(-7, "key id length offset expiry items [NX]")
-    .option_level(|command| {
-        matches!(command, Command::Modify { change: Change::Command(args), .. } if args.len() > 7)
-            .then_some(ProtocolLevel::V10)
-    })
     .docs("0.1.0", "Stores a part of a large collection; the last part replaces the key")
     .complexity("O(N) for N bytes")
     .key_flags(&[Ow, Update])
@@ -84,7 +79,7 @@ fn fetch(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
     if draft.entry().and_then(generation_of).is_none() {
         return Ok(Reply::Null);
     }
-    let (slot, _) = draft.place().ok_or(WireError::answer(Fault::NoBatches.text()))?;
+    let (slot, _) = draft.place().ok_or(WireError::answer(Fault::OtherSlot.text()))?;
     fetch_pages(draft.entry(), slot, known, WhichTree::First, &wanted)
 }
 
@@ -175,7 +170,7 @@ fn load(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
         Some(_) if draft.exists() => return Ok(error(BUSY)),
         _ => {}
     }
-    let Some((slot, key)) = draft.place() else { return Ok(error(Fault::NoBatches.text())) };
+    let Some((slot, key)) = draft.place() else { return Ok(error(Fault::OtherSlot.text())) };
     // The key is a part of the name, so that the right to write one key gives no access to the load of another.
     let temporary = key::temporary(slot.slot().number(), u128::from(name_hash(key)) << 64 | u128::from(id));
     let held = slot.get(&temporary)?;
@@ -184,7 +179,7 @@ fn load(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
         return Err(WireError::answer("ERR the items are not those of a stream"));
     }
     if part.kind() == ValueType::String {
-        segments::check_allowed(key, slot.conditions().level)?;
+        segments::check_allowed(key)?;
         if !segments::are_well_formed(&part, offset, len) {
             return Err(WireError::answer(
                 "ERR the items are not those of a string above 8 and up to 64 MiB",

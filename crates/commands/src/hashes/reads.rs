@@ -1,14 +1,10 @@
 //! Commands that read a hash.
 
 use crate::{
-    Command, Draft,
+    Draft,
     collection::{Entries, Item, ValueType},
     command::row::*,
-    items::{
-        random::random_items,
-        replies::ReplyBudget,
-        scan::{omits_values, scan},
-    },
+    items::{random::random_items, replies::ReplyBudget, scan::scan},
     reply::integer,
 };
 use clockwise_wire::{
@@ -107,10 +103,6 @@ pub(crate) static HRANDFIELD: CommandSpec = row("hrandfield", &[])
 
 pub(crate) static HSCAN: CommandSpec = row("hscan", &[])
     .args(-3, "key cursor [MATCH pattern] [COUNT count] [NOVALUES]")
-    .option_level(|command| {
-        matches!(command, Command::Read { read, .. } if omits_values(&read.args))
-            .then_some(ProtocolLevel::V10)
-    })
     .docs("2.8.0", "Answers some fields with their values, and the cursor for the next call")
     .tips(&[Nondeterministic])
     .read(|args, draft| scan(args, draft, ValueType::Hash, |hash, item| Some(hash.bulk(item.value))));

@@ -110,7 +110,6 @@ pub(crate) static HDEL: CommandSpec = row("hdel", &[Fast])
     .event(KeyEvent::OnChange("hdel"));
 
 pub(crate) static HGETDEL: CommandSpec = row("hgetdel", &[Fast])
-    .needs(ProtocolLevel::V10)
     .split(Division::Never)
     .args(-5, "key FIELDS numfields field [field ...]")
     .docs("8.0.0", "Answers the values of fields, and deletes the fields")

@@ -2,7 +2,7 @@
 
 use crate::{
     Draft,
-    args::{LimitedArgs, Params, has_word, is, loose_u64, syntax},
+    args::{LimitedArgs, Params, is, loose_u64, syntax},
     collection::{Entries, Item, ValueType},
     reply::bulk,
 };
@@ -56,11 +56,6 @@ pub(crate) fn scan(
     }
     let next = if next == 0 { bulk("0") } else { Reply::Bulk(next.to_string().into()) };
     Ok(Reply::Array(vec![next, Reply::Array(elements)]))
-}
-
-/// Whether an `HSCAN` has the option `NOVALUES`.
-pub(crate) fn omits_values(args: &Args) -> bool {
-    has_word(args, 3, "novalues") && matches!(parse_options(args, ValueType::Hash), Ok((_, _, true)))
 }
 
 /// Returns the last `MATCH`, the last `COUNT`, and whether there is a `NOVALUES`.

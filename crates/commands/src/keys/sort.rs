@@ -19,7 +19,6 @@ const fn row(name: &'static str, flags: &[Flag], metric: Metric) -> CommandSpec 
         .complexity("O(N log N) for N elements, and one read for each key that a pattern names")
         .key_range(1, 1, 1)
         .key_flags(&[Ro, Access])
-        .needs(ProtocolLevel::V8)
         .categories(&[Category::Set, Category::SortedSet, Category::List, Category::Dangerous])
         .metric(metric)
 }

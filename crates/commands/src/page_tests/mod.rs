@@ -23,7 +23,6 @@ use bytes::Bytes;
 use clockwise_core::{
     changes::change::{Conditions, Effect, Entry, Target, Unavailable, View},
     changes::pages::{PageId, RECLAIM, RECLAIM_FEW},
-    protocol::message::ProtocolLevel,
     records::slot::Slot,
 };
 use clockwise_wire::resp::{Args, Reply};

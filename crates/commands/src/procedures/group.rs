@@ -109,8 +109,7 @@ pub(crate) fn fitting<'a>(
     limits: &ChangeLimits,
 ) -> usize {
     let mut keys: BTreeSet<&Bytes> = guards.0.iter().map(|guard| &guard.key).collect();
-    let has_few_keys =
-        members.size_hint().1.is_some_and(|count| count + keys.len() < limits.sizes.batch_keys);
+    let has_few_keys = members.size_hint().1.is_some_and(|count| count + keys.len() < limits.batch_keys);
     let mut bytes: usize = guards.0.iter().map(|guard| guard.bytes() + ENCODING_BYTES).sum();
     let (mut scans, mut anchor) = (0, None);
     let fits = |member: &&'a GroupMember| {
@@ -120,7 +119,7 @@ pub(crate) fn fitting<'a>(
         if !has_few_keys {
             keys.insert(&member.key);
         }
-        bytes <= limits.echo_bytes() && scans <= limits.scans && keys.len() < limits.sizes.batch_keys
+        bytes <= limits.echo_bytes() && scans <= limits.scans && keys.len() < limits.batch_keys
     };
     members.take(limits.commands.saturating_sub(guards.0.len())).take_while(fits).count()
 }
@@ -133,15 +132,15 @@ pub(crate) fn passed_limit<'a>(
 ) -> Exceeded {
     let count = fitting(members.clone(), guards, limits);
     let mut with_any_keys = *limits;
-    with_any_keys.sizes.batch_keys = usize::MAX;
+    with_any_keys.batch_keys = usize::MAX;
     if count + guards.0.len() >= limits.commands {
         Exceeded::Commands(limits.commands)
     } else if members.clone().take(count + 1).filter(|member| member.scans).count() > limits.scans {
         Exceeded::Scans(limits.scans)
     } else if fitting(members, guards, &with_any_keys) > count {
-        Exceeded::Keys(limits.sizes.batch_keys)
+        Exceeded::Keys(limits.batch_keys)
     } else {
-        Exceeded::RequestBytes(limits.sizes.change_bytes)
+        Exceeded::RequestBytes(limits.change_bytes)
     }
 }
 
@@ -253,7 +252,7 @@ impl CommandGroup {
                 is_validating: false,
             });
         }
-        limits.sizes.change_bytes -= envelope_bytes(limits.sizes.batch_keys);
+        limits.change_bytes -= envelope_bytes(limits.batch_keys);
         // The transaction is not atomic anyway, so a piece need not hold up others for long.
         Ok(fitting(self.rest.iter().take(most.min(PIECE_ITEMS.get())), &cx.guards, &limits))
     }
@@ -358,13 +357,11 @@ impl CommandGroup {
                 {
                     Next::run(OneChange::new(first.key.clone(), first.change.clone(), first.impact()))
                 }
-                None => {
-                    first.divide(Exceeded::RequestBytes(cx.env.limits().sizes.change_bytes).text().into())
-                }
+                None => first.divide(Exceeded::RequestBytes(cx.env.limits().change_bytes).text().into()),
             });
         }
         // A namespace has no plain writes to rank, and a preview could not take an overwrite back.
-        self.overwrites &= cx.env.allows_batches && !cx.env.is_namespaced();
+        self.overwrites &= !cx.env.is_namespaced();
         let (mut used, mut has_used_all) = (BTreeSet::new(), false);
         let changes = self.rest.iter().take(count).map(|member| {
             // A write that a transaction has not seen must win over all that the transaction derives from the key.
@@ -436,7 +433,6 @@ impl CommandGroup {
                 self.shrink(Failure::of_error(result).text().into(), cx);
                 Ok(())
             }
-            (Some(ChangeRefusal::UnknownCommand), Cohesion::Slot) if take(&mut self.overwrites) => Ok(()),
             _ => self.on_failure(Failure::of_error(result)),
         }
     }

@@ -89,9 +89,7 @@ impl ListedChange {
         Arc::make_mut(&mut self.listings).insert(query, listing);
         let parts = if let Change::Transaction(parts) = &self.change { parts.len() } else { 1 };
         if self.memory_bytes() + parts * ENCODING_BYTES > cx.env.limits().echo_bytes() {
-            return Err(Failure::Refused(
-                Exceeded::RequestBytes(cx.env.limits().sizes.change_bytes).text().into(),
-            ));
+            return Err(Failure::Refused(Exceeded::RequestBytes(cx.env.limits().change_bytes).text().into()));
         }
         self.pages.0 += 1;
         if next.cursor != 0 && self.pages.0 < self.pages.1 {

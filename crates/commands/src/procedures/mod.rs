@@ -36,7 +36,6 @@ use alloc::boxed::Box;
 use bytes::Bytes;
 use clockwise_core::{
     changes::change::Entry,
-    protocol::message::ProtocolLevel,
     records::key::{Databases, Namespace},
 };
 use fan_out::{EachKey, FanOut};
@@ -122,11 +121,7 @@ impl Runner {
         permits: &Permits,
         env: Environment,
     ) -> Runner {
-        if matches!(goal, ScanGoal::Delete | ScanGoal::DeleteAll)
-            && env.is_namespaced()
-            && env.has_all_keys
-            && env.level >= ProtocolLevel::V11
-        {
+        if matches!(goal, ScanGoal::Delete | ScanGoal::DeleteAll) && env.is_namespaced() && env.has_all_keys {
             return Runner::new(Box::new(listed_change::ListedChange::of_flush(selection.databases)), env);
         }
         Runner::new(Box::new(scan::KeyScan::new(goal, selection, from, permits.clone())), env)
@@ -160,9 +155,7 @@ impl Runner {
     /// The turn of a blocking pop at the span of the key with this index.
     pub fn of_turn(pop: &Pop, key: usize, env: Environment) -> Runner {
         match &pop.streams {
-            Some(read) => {
-                Runner::new(Box::new(stream_turn::StreamTurn::new(pop, read, Some(key), &env)), env)
-            }
+            Some(read) => Runner::new(Box::new(stream_turn::StreamTurn::new(pop, read, Some(key))), env),
             None => Runner::new(Box::new(pop::PopTurn::new(pop.of_span(key))), env),
         }
     }

@@ -14,7 +14,7 @@ use crate::{
     runner::{Answer, CommandResult, Event, Failure, Impact, Next, Procedure, Query, RunContext},
 };
 use alloc::{collections::VecDeque, vec::Vec};
-use clockwise_core::protocol::{message::ProtocolLevel, request::Rejected};
+use clockwise_core::protocol::request::Rejected;
 use clockwise_wire::resp::Reply;
 use core::{mem::take, slice};
 
@@ -89,8 +89,8 @@ impl OrderedRound {
             targets.map(|(key, change)| change.clone().on(key.unwrap_or(&member.key), &first.key))
         });
         let bytes = if impact == Impact::Write { STORED_REPLY_BYTES } else { ROUND_READ_BYTES.get() } as u32;
-        let condition = (cx.env.level >= ProtocolLevel::V11).then_some(Change::IfResultsFit { bytes });
-        Next::change(&first.key, Change::Transaction(condition.into_iter().chain(changes).collect()), impact)
+        let changes = core::iter::once(Change::IfResultsFit { bytes }).chain(changes);
+        Next::change(&first.key, Change::Transaction(changes.collect()), impact)
     }
 
     fn writes(&self) -> bool {

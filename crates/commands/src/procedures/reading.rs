@@ -37,18 +37,14 @@ impl KeyReading {
         let root = value.as_ref().and_then(Root::of);
         let keeps_root = root.is_some() && !matches!(self.division, Some(Division::ByClient));
         self.root = if keeps_root { value.clone() } else { None };
-        let mut slot = SlotDraft::new(
-            &self.key,
-            &NoKeys,
-            Conditions { level: cx.env.level, ..Conditions::at(cx.wall_ms) },
-        );
+        let mut slot = SlotDraft::new(&self.key, &NoKeys, Conditions::at(cx.wall_ms));
         slot.scope = ChangeScope::Read;
         let draft = Draft::new(value, cx.wall_ms).with_seed(cx.random()).with_age_ms(age_ms);
         let reply = self.read.reply(&if root.is_some() { draft.in_slot(&slot, &self.key) } else { draft });
         let (Some(fault), Some(root)) = (slot.fault(), root) else { return Next::reply(reply) };
         if fault == Fault::TooLarge
             || self.is_scattered(&root)
-            || self.read.args.frame_bytes() > ChangeLimits::SMALL.sizes.change_bytes / 2
+            || self.read.args.frame_bytes() > ChangeLimits::SMALL.change_bytes / 2
         {
             return self.read_whole();
         }

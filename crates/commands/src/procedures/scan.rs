@@ -26,7 +26,6 @@ use bytes::Bytes;
 use clockwise_core::{
     Knob, knob,
     limits::{CELLS, LIST_KEYS},
-    protocol::message::ProtocolLevel,
     protocol::request::{KeyPage, Level, ListKind, ListRequest, ListScope, NameFilter},
     records::key::{self, Database, Databases, StoredKey},
     records::point::{POINT_HASH_BITS, Point},
@@ -350,11 +349,7 @@ impl KeyScan {
 
     /// Deletes what is listed, asks for the next page, or answers.
     fn go_on(&mut self, cx: &mut RunContext) -> Result<Next, Failure> {
-        if self.goal == ScanGoal::All
-            && self.names.is_none()
-            && self.only_slot().is_some()
-            && cx.env.level >= ProtocolLevel::V11
-        {
+        if self.goal == ScanGoal::All && self.names.is_none() && self.only_slot().is_some() {
             let (prefix, infix) = self.selection.pattern.as_ref().map(Pattern::literals).unwrap_or_default();
             self.names = Some(Box::new(NameFilter { prefix, infix, after: Bytes::new() }));
         }

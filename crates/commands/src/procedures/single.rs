@@ -46,13 +46,13 @@ pub(crate) fn procedure_of(command: Command, env: &Environment) -> Option<Box<dy
         Command::Steps(Steps::SetNew(new)) => Box::new(SetAllNew::new(new.pairs)),
         Command::Steps(Steps::Rename(mut rename)) => {
             rename.bug = env.bug;
-            match env.allows_batches && rename.crosses_slots() && !env.bug.is(Bug::RenameRolledBack) {
+            match rename.crosses_slots() && !env.bug.is(Bug::RenameRolledBack) {
                 true => Box::new(Renaming::new(rename)),
                 false => Box::new(Stepwise::new(Steps::Rename(rename))),
             }
         }
         Command::Steps(Steps::Pop(pop)) if pop.streams.is_some() => {
-            Box::new(StreamTurn::new(&pop, pop.streams.as_ref()?, None, env))
+            Box::new(StreamTurn::new(&pop, pop.streams.as_ref()?, None))
         }
         Command::Steps(steps) => Box::new(Stepwise::new(steps)),
         _ => return None,
@@ -134,7 +134,7 @@ impl OneChange {
         }
         let mut command = Call::parse_in(&args, database_of(key))?.command;
         // The cluster has accepted the same keys in the change.
-        let _is_hidden = command.enter(database_of(key));
+        command.enter(database_of(key));
         match &mut command {
             Command::Modify { .. } => return Ok(indivisible),
             // Its keys would not be a consistent snapshot.

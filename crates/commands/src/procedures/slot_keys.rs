@@ -11,7 +11,6 @@ use crate::{
 use alloc::vec::Vec;
 use bytes::Bytes;
 use clockwise_core::{
-    protocol::message::ProtocolLevel,
     protocol::request::{Level, Need, Rejected},
     records::{key, slot::Slot},
 };
@@ -73,7 +72,7 @@ impl SlotKeys {
             }
             _ => false,
         };
-        env.allows_batches && env.level >= ProtocolLevel::V10 && level.need == Need::Quorum && has_one_slot()
+        level.need == Need::Quorum && has_one_slot()
     }
 
     pub(super) fn new(command: Command) -> SlotKeys {
@@ -99,7 +98,7 @@ impl Procedure for SlotKeys {
                 let ((keys, change), limits) =
                     (change_of(command, cx.forecast.whole_bytes > 0), cx.env.limits());
                 self.bytes = change.value_bytes() + keys.len() * ENCODING_BYTES;
-                if keys.len() > limits.sizes.batch_keys || self.bytes > limits.echo_bytes() {
+                if keys.len() > limits.batch_keys || self.bytes > limits.echo_bytes() {
                     return self.key_by_key(true, cx);
                 }
                 return Ok(Next::change(

@@ -69,7 +69,7 @@ impl Stepwise {
         let change = |args| {
             if selection.is_some() { PagedChange::Select { args }.into() } else { Change::Command(args) }
         };
-        (cx.env.allows_batches && cx.env.reads_in_changes() && args.frame_bytes() <= ONE_READ_BYTES.get())
+        (cx.env.reads_in_changes() && args.frame_bytes() <= ONE_READ_BYTES.get())
             .then(|| Next::change(key, change(args.clone()), Impact::Unseen))
     }
 

@@ -6,7 +6,7 @@ use crate::{
     Change, ChangeResult, Pop,
     compound::stream_read::StreamRead,
     limits::STREAM_REPLY_BYTES,
-    runner::{Answer, Ending, Environment, Event, Failure, Impact, Next, Procedure, Query, RunContext},
+    runner::{Answer, Ending, Event, Failure, Impact, Next, Procedure, Query, RunContext},
     stream_form::StreamId,
 };
 use alloc::{
@@ -41,20 +41,19 @@ pub(super) struct StreamTurn {
 
 impl StreamTurn {
     /// `turn`: the index of the key at which a client that may wait has its turn.
-    pub(super) fn new(pop: &Pop, read: &StreamRead, turn: Option<usize>, env: &Environment) -> StreamTurn {
+    pub(super) fn new(pop: &Pop, read: &StreamRead, turn: Option<usize>) -> StreamTurn {
         let stored: BTreeMap<&Bytes, &Bytes> = pop.names.iter().zip(&pop.keys).collect();
-        let domain = |key: &Bytes| (Slot::of(key), (!env.allows_batches).then(|| key.clone()));
         let mut parts = BTreeMap::<_, SourcePart>::new();
         for (index, source) in read.sources.iter().enumerate() {
             let key = stored[&source.name];
-            parts.entry(domain(key)).or_insert_with(|| (key.clone(), Vec::new())).1.push(index);
+            parts.entry(Slot::of(key)).or_insert_with(|| (key.clone(), Vec::new())).1.push(index);
         }
         let (mut peeks, mut reads, in_group) = (VecDeque::new(), VecDeque::new(), read.group.is_some());
         if read.is_waiting
             && let Some(woken) = turn
         {
             let key = &pop.keys[woken];
-            let (_, all) = parts.remove(&domain(key)).expect("each key has a source");
+            let (_, all) = parts.remove(&Slot::of(key)).expect("each key has a source");
             let own: Vec<usize> = all
                 .iter()
                 .copied()

@@ -7,10 +7,8 @@ use crate::{
 use clockwise_core::{
     bug::Bug,
     limits::DEFAULT_TIMEOUT_MS,
-    protocol::message::ProtocolLevel,
     protocol::request::{Level, Need},
     records::key::Database,
-    shard::Rmw,
 };
 
 /// The settings under which a command runs, from its start to its end.
@@ -28,14 +26,6 @@ pub struct Environment {
     pub closes_when_cut_off: bool,
     /// How many owners a slot has.
     pub replicas: usize,
-    /// How read-modify-writes are decided.
-    pub rmw: Rmw,
-    /// No member is known to be below this level.
-    pub level: ProtocolLevel,
-    /// Whether a change may use several keys.
-    pub allows_batches: bool,
-    /// Whether all members decode [commands as arguments](crate::Change::needs_command_code).
-    pub has_command_code: bool,
     /// The setting `non-atomic-transactions = refuse`.
     pub refuses_non_atomic: bool,
     /// The setting `writes-in-pieces = refuse`.
@@ -81,10 +71,6 @@ impl Environment {
             deadline_ms: None,
             closes_when_cut_off: false,
             replicas: 3,
-            rmw: Rmw::Linearizable,
-            level: ProtocolLevel::CURRENT,
-            allows_batches: true,
-            has_command_code: true,
             refuses_non_atomic: false,
             refuses_pieces: false,
             database: Database::ZERO,
@@ -115,16 +101,14 @@ impl Environment {
 
     /// The limits of one change.
     pub fn limits(&self) -> &'static ChangeLimits {
-        ChangeLimits::at(self.level)
+        ChangeLimits::get()
     }
 
     /// The level of a read on which a write depends, such as every read of a watched key: a majority of the owners, or more.
     pub fn guard_level(&self) -> Level {
-        match (self.majority_level(), self.rmw) {
-            // Read-modify-writes need no majority then, so a strict read would protect nothing.
-            (level, Rmw::Available) => level,
-            (Level { need: Need::LocalQuorum, .. }, _) => Level::MAJORITY,
-            (level, _) => Level { strict: true, ..level },
+        match self.majority_level() {
+            Level { need: Need::LocalQuorum, .. } => Level::MAJORITY,
+            level => Level { strict: true, ..level },
         }
     }
 

@@ -5,10 +5,7 @@
 //! codes: `UNKNOWN`, because the write may have been applied; `READTIMEOUT`, because each attempt takes until the
 //! deadline; and all errors that a retry would not change.
 
-use crate::{
-    ChangeResult, Exceeded, Weakening,
-    limits::{ChangeLimits, GATHER_BYTES},
-};
+use crate::{ChangeResult, Exceeded, Weakening, limits::GATHER_BYTES};
 use alloc::{borrow::ToOwned, format, string::String};
 use bytes::Bytes;
 use clockwise_core::{
@@ -77,8 +74,8 @@ impl Failure {
     }
 
     /// What [`Rejected::RecordTooLarge`] means for a read-modify-write. The commands have counted its keys before.
-    pub fn batch_too_large(limits: &ChangeLimits) -> Failure {
-        Failure::Refused(Exceeded::RecordBytes(limits.sizes.batch_bytes).text().into())
+    pub fn batch_too_large() -> Failure {
+        Failure::Refused(Exceeded::RecordBytes(clockwise_core::limits::BATCH_BYTES).text().into())
     }
 
     /// The failure for a result that is an error.

@@ -41,10 +41,8 @@ impl Guards {
     }
 
     /// Whether a change of this key can carry the guards.
-    pub(super) fn cover(&self, key: &Bytes, allows_batches: bool) -> bool {
-        self.0
-            .first()
-            .is_some_and(|guard| guard.key == key || allows_batches && Slot::of(&guard.key) == Slot::of(key))
+    pub(super) fn cover(&self, key: &Bytes) -> bool {
+        self.0.first().is_some_and(|guard| Slot::of(&guard.key) == Slot::of(key))
     }
 
     /// The change of `key` behind the comparisons, as one transaction.

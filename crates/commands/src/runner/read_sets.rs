@@ -11,9 +11,7 @@ use crate::{
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{
-    bug::Bug, changes::pages::name_hash, protocol::message::ProtocolLevel, records::slot::Slot,
-};
+use clockwise_core::{bug::Bug, changes::pages::name_hash, records::slot::Slot};
 
 /// The keys of one slot, by their hashes.
 #[derive(Debug, Default)]
@@ -41,10 +39,7 @@ pub(crate) struct ReadSets(BTreeMap<Slot, ReadSet>);
 impl ReadSets {
     /// Returns whether the caller has got a new set, which it must [end](ReadSets::end).
     pub(crate) fn begin(&mut self, slot: Slot, named_keys: Option<NamedKeys>, env: &Environment) -> bool {
-        let begins = env.allows_batches
-            && env.level >= ProtocolLevel::V9
-            && !self.0.contains_key(&slot)
-            && !env.bug.is(Bug::PiecesUnchecked);
+        let begins = !self.0.contains_key(&slot) && !env.bug.is(Bug::PiecesUnchecked);
         if begins {
             self.0.insert(slot, ReadSet { named_keys, ..ReadSet::default() });
         }
@@ -72,7 +67,7 @@ impl ReadSets {
 
     /// Whether one envelope holds all notes.
     pub(crate) fn fit(&self, slot: Slot, env: &Environment) -> bool {
-        self.0.get(&slot).is_none_or(|set| set.notes.len() <= env.limits().sizes.batch_keys)
+        self.0.get(&slot).is_none_or(|set| set.notes.len() <= env.limits().batch_keys)
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
@@ -109,7 +104,7 @@ impl ReadSets {
         let others = set.notes.values().map(|it| it.0).take_while(|_| reads.has_unnamed_keys);
         let all = named.chain(others.filter(|note| !reads.named.contains_key(&note.hash)));
         let notes: Vec<KeyNote> =
-            blank(TRUNCATED).into_iter().chain(all).take(env.limits().sizes.batch_keys).collect();
+            blank(TRUNCATED).into_iter().chain(all).take(env.limits().batch_keys).collect();
         (piece::wrap(&notes, &change.encode()), Some(reads))
     }
 

@@ -8,7 +8,6 @@ use crate::{
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    protocol::message::ProtocolLevel,
     protocol::request::{Op, Request},
 };
 
@@ -34,16 +33,14 @@ impl NumberedWrites {
         let (Some(first), Some(change), false) = (cx.env.number, change_of(request), self.is_open) else {
             return false;
         };
-        if change.len() + Attempt::BYTES > cx.env.limits().sizes.change_bytes {
+        if change.len() + Attempt::BYTES > cx.env.limits().change_bytes {
             return false;
         }
         let mut number = WriteNumber { request: first.request + self.count, ..first };
         if cx.env.bug.is(Bug::LastReplyShared) {
             number.connection |= 0xff;
         }
-        let is_shared = cx.env.level >= ProtocolLevel::V11;
-        *change = Attempt { number, sent_ms: cx.wall_ms, is_repeat: false, is_shared, previewed: None }
-            .wrap(change);
+        *change = Attempt { number, sent_ms: cx.wall_ms, is_repeat: false, previewed: None }.wrap(change);
         (self.count, self.is_open) = (self.count + 1, true);
         true
     }

@@ -22,7 +22,6 @@ use clockwise_core::{
     changes::awaited,
     changes::change::{Entry, READ_ONLY},
     protocol::request::{AttemptKind, Basis, Detail, Level, ListRequest, Op, Outcome, Rejected, Request},
-    protocol::{message::ProtocolLevel, sizes::Sizes},
 };
 use clockwise_wire::resp::Reply;
 use slab::Slab;
@@ -120,7 +119,7 @@ impl OpenQuery {
                     None => {}
                 },
                 (Outcome::Rejected(Rejected::RecordTooLarge), true) => {
-                    return Err(Failure::batch_too_large(cx.env.limits()));
+                    return Err(Failure::batch_too_large());
                 }
                 (Outcome::Rejected(why), true) => return Err(Failure::Rejected(*why)),
                 _ => {}
@@ -143,7 +142,7 @@ impl OpenQuery {
                 Outcome::Rejected(Rejected::RecordTooLarge),
             ) => Ok(Answer::Result(ChangeResult::too_large(
                 without_envelope(change),
-                Failure::batch_too_large(cx.env.limits()).text(),
+                Failure::batch_too_large().text(),
             ))),
             (_, outcome) => ending_of(outcome),
         }
@@ -185,7 +184,7 @@ impl OpenRequests {
                 (Dispatch::Request(request(key, Op::Get, relaxed(level))), Impact::Read)
             }
             Query::Write(key, op) => {
-                assert!(!cx.guards.cover(&key, env.allows_batches), "a plain write cannot carry guards");
+                assert!(!cx.guards.cover(&key), "a plain write cannot carry guards");
                 (Dispatch::Request(request(key, op, env.write)), Impact::Write)
             }
             Query::UncountedDelete(key) => (
@@ -201,7 +200,7 @@ impl OpenRequests {
                 (Dispatch::Unseen(request(key, Op::Rmw { change }, relaxed(Level::MAJORITY))), Impact::Unseen)
             }
             Query::Change(key, mut change, impact) => {
-                if cx.guards.cover(&key, env.allows_batches) {
+                if cx.guards.cover(&key) {
                     guards = Some(AttachedGuards {
                         remaining: cx.guards.after(&key, &change).compared_at(cx.wall_ms),
                         is_wrapped: !matches!(change, Change::Transaction(_)),
@@ -509,10 +508,8 @@ fn is_read(change: &Change) -> bool {
 /// In a namespace, a change that only reads says so (rule R80).
 fn encode_unseen(change: &Change, env: &Environment) -> Bytes {
     let encoded = change.encode();
-    let is_declared = env.is_namespaced()
-        && env.level >= ProtocolLevel::V11
-        && encoded.len() < Sizes::SMALL.change_bytes
-        && is_read(change);
+    let is_declared =
+        env.is_namespaced() && encoded.len() < clockwise_core::limits::SMALL_CHANGE_BYTES && is_read(change);
     if is_declared { [&[READ_ONLY], &encoded[..]].concat().into() } else { encoded }
 }
 

@@ -19,7 +19,6 @@ use bytes::Bytes;
 use clockwise_core::{
     changes::change::{Conditions, Effect, Entry, Target, Unavailable, View},
     limits::STRING_BYTES,
-    protocol::message::ProtocolLevel,
     records::key::{self, Database, Namespace},
 };
 use clockwise_wire::resp::{Args, Reply};

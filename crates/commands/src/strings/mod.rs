@@ -69,7 +69,6 @@ pub(crate) static SET: CommandSpec = write("set", Group::String, &[DenyOom], Met
             &[Ow, Update]
         }
     })
-    .option_level(|command| compares(command).then_some(ProtocolLevel::V10))
     .parse(parse_set)
     .event(KeyEvent::Set);
 
@@ -84,14 +83,6 @@ fn parse_set(args: &Args) -> Result<Command, WireError> {
     }
     let reply = if returns_old { SetReply::Old } else { SetReply::Status };
     Ok(Command::Modify { key, change: Change::Set { value, expiry, keeps_expiry, only_if, reply } })
-}
-
-/// Whether a `SET` has `IFEQ` or `CW.PLAIN`. No other travels as its arguments.
-fn compares(command: &Command) -> bool {
-    match command {
-        Command::Modify { change: Change::Once { change, .. }, .. } => matches!(**change, Change::Command(_)),
-        command => matches!(command, Command::Modify { change: Change::Command(_), .. }),
-    }
 }
 
 /// The value and expiry of `SET … NX CW.PLAIN`.

@@ -1,7 +1,7 @@
 //! The planner of `EXEC`: one atomic change if that is possible, and otherwise waves.
 
 use super::{
-    units::{Domain, ResultPlace, Unit, Units, WatchedSlot},
+    units::{ResultPlace, Unit, Units, WatchedSlot},
     waves::{Wave, WaveKind, WaveUnit, Waves},
 };
 use crate::{
@@ -14,16 +14,15 @@ use crate::{
 use alloc::{
     boxed::Box,
     collections::{BTreeMap, BTreeSet, VecDeque},
-    format, vec,
+    vec,
     vec::Vec,
 };
 use bytes::Bytes;
+use clockwise_core::records::slot::Slot;
 use clockwise_core::{
     base::small_sort::SmallSort,
     bug::Bug,
-    protocol::message::ProtocolLevel,
     records::key::{self, Database},
-    records::slot::Slot,
 };
 use clockwise_wire::{error::WireError, resp::Args};
 use core::mem::take;
@@ -61,7 +60,7 @@ pub(super) fn plan(
     }
     let keys: Vec<Vec<Bytes>> = calls.iter_mut().map(|call| call.command.stored_keys()).collect();
     let guards = guards_of(calls, &keys, &watched, env);
-    let units = Units::of(calls, arguments, &keys, WatchedSlot::of(&guards, calls, &keys, env), env);
+    let units = Units::of(calls, arguments, &keys, WatchedSlot::of(&guards, calls, &keys), env);
     let has_keys = !units.list.is_empty() || !units.barriers.is_empty();
     let is_exact = !has_keys || guards.0.len() == watched.len() && !units.cuts_guards;
     let cohesion = match (&units.list[..], &units.barriers[..]) {
@@ -72,7 +71,7 @@ pub(super) fn plan(
             Some(Cohesion::Slot)
         }
         ([unit], []) if watched.is_empty() && is_one_request(unit, calls) => Some(Cohesion::Slot),
-        ([unit], []) if is_exact && !unit.members.is_empty() => cohesion_of(unit, calls, &guards, env)?,
+        ([unit], []) if is_exact && !unit.members.is_empty() => cohesion_of(unit, calls, &guards, env),
         _ => None,
     };
     let mut weakenings = Vec::new();
@@ -126,7 +125,7 @@ fn join_listings(calls: &mut [Call], arguments: &[Args], is_watched: bool, mut d
 /// the change if they might take it beyond a limit, or if another command must come between.
 fn join_messages(calls: &mut [Call], arguments: &[Args], env: &Environment) {
     let publishes = |call: &Call| matches!(call.command, Command::PubSub(PubSubCommand::Publish(_)));
-    if env.level < ProtocolLevel::V11 || !calls.iter().any(publishes) {
+    if !calls.iter().any(publishes) {
         return;
     }
     let may_join = |call: &Call| match &call.command {
@@ -134,7 +133,7 @@ fn join_messages(calls: &mut [Call], arguments: &[Args], env: &Environment) {
         command => command.is_keyless() || command.runs_in_changes(),
     };
     let bytes: usize = arguments.iter().flat_map(Args::iter).map(<[u8]>::len).sum();
-    let fits = calls.len() <= env.limits().commands / 2 && bytes <= env.limits().sizes.change_bytes / 2;
+    let fits = calls.len() <= env.limits().commands / 2 && bytes <= env.limits().change_bytes / 2;
     // The messages of a script must not overtake earlier ones.
     let last_script =
         calls.iter().rposition(|it| matches!(it.command, Command::Modify { change: Change::Eval(_), .. }));
@@ -169,21 +168,19 @@ fn guards_of(calls: &[Call], keys: &[Vec<Bytes>], watched: &Watched, env: &Envir
     let (mut used, mut written) = (BTreeMap::new(), BTreeSet::new());
     for (call, keys) in calls.iter().zip(keys) {
         for key in keys {
-            *used.entry(Domain::of(key, env)).or_insert(false) |=
-                call.may_write() && call.uses_several_keys();
+            *used.entry(Slot::of(key)).or_insert(false) |= call.may_write() && call.uses_several_keys();
             if call.may_write() {
                 written.insert(key);
             }
         }
     }
-    let has_revision =
-        env.level >= ProtocolLevel::V11 && env.allows_batches && !env.bug.is(Bug::WatchComparesValues);
-    let mut guards: BTreeMap<Domain, Vec<Guard>> = BTreeMap::new();
+    let has_revision = !env.bug.is(Bug::WatchComparesValues);
+    let mut guards: BTreeMap<Slot, Vec<Guard>> = BTreeMap::new();
     for (key, watch) in watched.iter() {
-        let domain = Domain::of(key, env);
-        if let Some(writes_any) = used.get(&domain) {
+        let slot = Slot::of(key);
+        if let Some(writes_any) = used.get(&slot) {
             let is_written = *writes_any || written.contains(key);
-            guards.entry(domain).or_default().push(Guard {
+            guards.entry(slot).or_default().push(Guard {
                 key: key.clone(),
                 state: watch.state(has_revision),
                 has_revision,
@@ -196,7 +193,7 @@ fn guards_of(calls: &[Call], keys: &[Vec<Bytes>], watched: &Watched, env: &Envir
         guards.into_values().min_by_key(|guards| guards.iter().all(is_unwritten)).unwrap_or_default();
     // A batch needs room for the commands too.
     guards.small_sort_by_key(is_unwritten);
-    guards.truncate(env.limits().sizes.batch_keys - 2);
+    guards.truncate(env.limits().batch_keys - 2);
     Guards(guards)
 }
 
@@ -205,30 +202,15 @@ fn is_one_request(unit: &Unit, calls: &[Call]) -> bool {
 }
 
 /// For the only unit of a transaction. `None`: it is too large for one change.
-fn cohesion_of(
-    unit: &Unit,
-    calls: &[Call],
-    guards: &Guards,
-    env: &Environment,
-) -> Result<Option<Cohesion>, WireError> {
+fn cohesion_of(unit: &Unit, calls: &[Call], guards: &Guards, env: &Environment) -> Option<Cohesion> {
     let key = &unit.members[0].key;
     let has_one_key = guards.0.iter().all(|guard| guard.key == key)
         && unit.members.iter().all(|member| member.key == key)
         && calls
             .iter()
             .all(|call| call.has_failed() || call.command.has_one_key() && !call.uses_several_keys());
-    if fitting(unit.members.iter(), guards, env.limits()) == unit.members.len() {
-        return Ok(Some(if has_one_key { Cohesion::OneKey } else { Cohesion::Atomic }));
-    }
-    if env.allows_batches
-        || !has_one_key
-        || unit.members.iter().any(|member| !member.writes && member.change.needs_command_code())
-    {
-        return Ok(None);
-    }
-    let allowance = passed_limit(unit.members.iter(), guards, env.limits()).allowance();
-    let most = allowance.split_once(' ').map_or("", |(_verb, most)| most);
-    Err(answer(format!("ERR a transaction on one key has {most}; nothing was applied")))
+    let fits = fitting(unit.members.iter(), guards, env.limits()) == unit.members.len();
+    fits.then_some(if has_one_key { Cohesion::OneKey } else { Cohesion::Atomic })
 }
 
 fn one_request(unit: Unit, cohesion: Cohesion) -> Call {

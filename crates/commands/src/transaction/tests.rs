@@ -12,7 +12,6 @@ use clockwise_core::{
     bug::Bug,
     protocol::request::{Outcome, Rejected},
     records::key::{self, RenameKey},
-    shard::Rmw,
 };
 
 const NO_QUORUM: Outcome = Outcome::Rejected(Rejected::NoQuorum { required: 2, alive: 1 });
@@ -294,7 +293,7 @@ fn plain_commands_of_a_transaction_across_slots_need_no_majority() {
 
 /// The numbers of the commands that run together, for each round trip of a pipeline.
 fn round_trips(lines: &str) -> Vec<Vec<usize>> {
-    let (mut lanes, env) = (Lanes::new(Rmw::Linearizable, Bug::None), Environment::with_defaults(0));
+    let (mut lanes, env) = (Lanes::new(Bug::None), Environment::with_defaults(0));
     let lines = Vec::from_iter(lines.split("; "));
     let (mut running, mut trips) = (Vec::new(), Vec::new());
     for (number, line) in lines.iter().enumerate() {
@@ -345,7 +344,7 @@ fn many_jobs_and_many_deletes_take_few_round_trips() {
 
 #[test]
 fn a_hand_over_does_not_wait_for_the_later_commands_of_a_round() {
-    let (mut lanes, env) = (Lanes::new(Rmw::Linearizable, Bug::None), Environment::with_defaults(0));
+    let (mut lanes, env) = (Lanes::new(Bug::None), Environment::with_defaults(0));
     let first = lanes.use_of(LaneAccess::Change, b"a");
     lanes.start(first);
     for line in ["GETSET a 1", "RPUSH q 1", "GETSET a 2"] {
@@ -362,7 +361,7 @@ fn a_hand_over_does_not_wait_for_the_later_commands_of_a_round() {
 
 #[test]
 fn a_lane_holds_commands_until_they_can_start_together() {
-    let (mut lanes, env) = (Lanes::new(Rmw::Linearizable, Bug::None), Environment::with_defaults(0));
+    let (mut lanes, env) = (Lanes::new(Bug::None), Environment::with_defaults(0));
     let lines = [
         "SET {t}a 1",
         "SET {t}a 2",

@@ -13,22 +13,9 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::{
-    protocol::message::ProtocolLevel,
-    records::{key, slot::Slot},
-};
+use clockwise_core::records::{key, slot::Slot};
 use clockwise_wire::resp::Args;
 use smallvec::smallvec;
-
-/// The keys that one change can have: a slot, or in a cluster without batches one key.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct Domain(Slot, Option<Bytes>);
-
-impl Domain {
-    pub(super) fn of(key: &Bytes, env: &Environment) -> Domain {
-        Domain(Slot::of(key), (!env.allows_batches).then(|| key.clone()))
-    }
-}
 
 /// Where a result belongs: the position of its command, and the index of its key if the command is split.
 pub(super) type ResultPlace = (usize, Option<usize>);
@@ -70,27 +57,22 @@ impl Unit {
 /// The slot that has the guards.
 #[derive(Debug)]
 pub(super) struct WatchedSlot {
-    domain: Domain,
+    slot: Slot,
     /// The position of the first write of a watched key, or else of the slot, and that of the slot's last write.
     writes: Option<(usize, usize)>,
 }
 
 impl WatchedSlot {
-    pub(super) fn of(
-        guards: &Guards,
-        calls: &[Call],
-        keys: &[Vec<Bytes>],
-        env: &Environment,
-    ) -> Option<WatchedSlot> {
-        let domain = Domain::of(&guards.0.first()?.key, env);
+    pub(super) fn of(guards: &Guards, calls: &[Call], keys: &[Vec<Bytes>]) -> Option<WatchedSlot> {
+        let slot = Slot::of(&guards.0.first()?.key);
         let watched: BTreeSet<&Bytes> = guards.0.iter().map(|guard| &guard.key).collect();
         let writes_slot =
-            |at: &usize| calls[*at].may_write() && keys[*at].iter().any(|key| Domain::of(key, env) == domain);
+            |at: &usize| calls[*at].may_write() && keys[*at].iter().any(|key| Slot::of(key) == slot);
         let writes: Vec<usize> = (0..calls.len()).filter(writes_slot).collect();
         let first = writes
             .iter()
             .find(|at| calls[**at].uses_several_keys() || keys[**at].iter().any(|key| watched.contains(key)));
-        Some(WatchedSlot { domain, writes: first.or(writes.first()).copied().zip(writes.last().copied()) })
+        Some(WatchedSlot { slot, writes: first.or(writes.first()).copied().zip(writes.last().copied()) })
     }
 }
 
@@ -104,7 +86,7 @@ pub(super) struct Units {
     guarded_stage: usize,
     /// The guards end at a barrier, before the last write of their slot.
     pub(super) cuts_guards: bool,
-    latest: BTreeMap<Domain, usize>,
+    latest: BTreeMap<Slot, usize>,
     stage: usize,
     watched: Option<WatchedSlot>,
 }
@@ -119,8 +101,8 @@ impl Units {
         env: &Environment,
     ) -> Units {
         let mut units = Units { watched, ..Units::default() };
-        let mut all = keys.iter().flatten().map(|key| Domain::of(key, env));
-        let is_one_domain = all.next().is_some_and(|first| all.all(|other| other == first));
+        let mut all = keys.iter().flatten().map(|key| Slot::of(key));
+        let is_one_slot = all.next().is_some_and(|first| all.all(|other| other == first));
         for (position, ((call, args), keys)) in calls.iter().zip(arguments).zip(keys).enumerate() {
             match &call.command {
                 // The connection's levels apply to the commands after them.
@@ -129,23 +111,20 @@ impl Units {
                 // A change does not know the age of a value, and answers 0.
                 _ if call.spec.reads_age && env.is_namespaced() => {
                     let member = GroupMember::new(call, keys[0].clone(), Change::Command(args.clone()));
-                    units.add_member((position, None), member, env)
+                    units.add_member((position, None), member)
                 }
                 // A pattern may name any key.
-                Command::Steps(Steps::Sort(sort)) if sort.names_keys() && !is_one_domain => {
-                    units.add_barrier(position, call, keys, env)
+                Command::Steps(Steps::Sort(sort)) if sort.names_keys() && !is_one_slot => {
+                    units.add_barrier(position, call, keys)
                 }
-                Command::Modify { .. } if *call.spec == SORT && !is_one_domain => {
-                    units.add_barrier(position, call, keys, env)
+                Command::Modify { .. } if *call.spec == SORT && !is_one_slot => {
+                    units.add_barrier(position, call, keys)
                 }
                 Command::Lcs { .. } | Command::Steps(Steps::Restore(_)) => {
-                    match env.level >= ProtocolLevel::V10 {
-                        true => units.add(position, call, args, keys, env),
-                        false => units.add_alone(position, keys, env),
-                    }
+                    units.add(position, call, args, keys, env)
                 }
                 command if command.runs_in_changes() => units.add(position, call, args, keys, env),
-                _ => units.add_barrier(position, call, keys, env),
+                _ => units.add_barrier(position, call, keys),
             }
         }
         for at in (0..units.list.len()).rev() {
@@ -164,17 +143,12 @@ impl Units {
 
     fn add(&mut self, position: usize, call: &Call, args: &Args, keys: &[Bytes], env: &Environment) {
         if let Some((key, change)) = call.as_change() {
-            return self.add_member((position, None), GroupMember::new(call, key.clone(), change), env);
+            return self.add_member((position, None), GroupMember::new(call, key.clone(), change));
         }
-        let (change, domain) = (Change::Command(args.clone()), Domain::of(&keys[0], env));
-        let fits =
-            keys.len() < env.limits().sizes.batch_keys && change.value_bytes() < env.limits().echo_bytes();
-        if env.allows_batches
-            && fits
-            && !call.spec.reads_age
-            && keys.iter().all(|key| Domain::of(key, env) == domain)
-        {
-            return self.add_member((position, None), GroupMember::new(call, keys[0].clone(), change), env);
+        let (change, slot) = (Change::Command(args.clone()), Slot::of(&keys[0]));
+        let fits = keys.len() < env.limits().batch_keys && change.value_bytes() < env.limits().echo_bytes();
+        if fits && !call.spec.reads_age && keys.iter().all(|key| Slot::of(key) == slot) {
+            return self.add_member((position, None), GroupMember::new(call, keys[0].clone(), change));
         }
         for (index, key) in keys.iter().enumerate() {
             let read = || Change::Command(Args::from_slices(&[call.spec.name.as_bytes(), key::name(key)]));
@@ -189,25 +163,21 @@ impl Units {
                 }
                 Command::Delete { .. } => (Command::Delete { keys: only }, Change::Delete),
                 Command::Exists { .. } => (Command::Exists { keys: only }, read()),
-                Command::MultiGet { .. } if env.allows_batches => (Command::MultiGet { keys: only }, read()),
-                _ => return self.add_alone(position, keys, env),
+                Command::MultiGet { .. } => (Command::MultiGet { keys: only }, read()),
+                _ => return self.add_alone(position, keys),
             };
             self.add_member(
                 (position, Some(index)),
                 GroupMember::new(&Call { spec: call.spec, command }, key.clone(), change),
-                env,
             );
         }
     }
 
-    fn add_member(&mut self, place: ResultPlace, member: GroupMember, env: &Environment) {
-        if !env.has_command_code && member.change.needs_command_code() {
-            return self.add_alone(place.0, &[member.key], env);
-        }
-        let domain = Domain::of(&member.key, env);
+    fn add_member(&mut self, place: ResultPlace, member: GroupMember) {
+        let slot = Slot::of(&member.key);
         let (is_watched, latest) = (
-            self.watched.as_ref().is_some_and(|watched| watched.domain == domain),
-            self.latest.get(&domain).copied(),
+            self.watched.as_ref().is_some_and(|watched| watched.slot == slot),
+            self.latest.get(&slot).copied(),
         );
         match latest.map(|at| &mut self.list[at]) {
             Some(unit)
@@ -218,7 +188,7 @@ impl Units {
                 unit.members.push(member);
             }
             _ => {
-                self.latest.insert(domain, self.list.len());
+                self.latest.insert(slot, self.list.len());
                 let after = latest.into_iter().collect();
                 self.list.push(Unit {
                     places: vec![place],
@@ -231,15 +201,15 @@ impl Units {
         }
     }
 
-    fn add_alone(&mut self, position: usize, keys: &[Bytes], env: &Environment) {
-        let (at, is_watched) = (self.list.len(), self.uses_watched(keys, env));
+    fn add_alone(&mut self, position: usize, keys: &[Bytes]) {
+        let (at, is_watched) = (self.list.len(), self.uses_watched(keys));
         // The command has keys of other slots too, which a barrier before it may have written.
         if is_watched && self.barriers.last().is_some_and(|barrier| *barrier >= self.guarded_stage) {
             self.cut_guards(position);
         }
         let after = keys
             .iter()
-            .filter_map(|key| self.latest.insert(Domain::of(key, env), at))
+            .filter_map(|key| self.latest.insert(Slot::of(key), at))
             .filter(|other| *other != at)
             .collect();
         let is_watched = is_watched && self.watched.is_some();
@@ -252,9 +222,9 @@ impl Units {
         });
     }
 
-    fn add_barrier(&mut self, position: usize, call: &Call, keys: &[Bytes], env: &Environment) {
+    fn add_barrier(&mut self, position: usize, call: &Call, keys: &[Bytes]) {
         // The watched slot cannot run ahead of a command that sees it.
-        let uses_slot = keys.is_empty() || self.uses_watched(keys, env);
+        let uses_slot = keys.is_empty() || self.uses_watched(keys);
         let may_have_patterns = *call.spec == SORT || matches!(call.command, Command::Steps(Steps::Sort(_)));
         if uses_slot || may_have_patterns {
             match self.watched.as_ref().and_then(|watched| watched.writes) {
@@ -273,9 +243,7 @@ impl Units {
             self.watched.take().and_then(|watched| watched.writes).is_some_and(|(_, last)| position <= last);
     }
 
-    fn uses_watched(&self, keys: &[Bytes], env: &Environment) -> bool {
-        self.watched
-            .as_ref()
-            .is_some_and(|watched| keys.iter().any(|key| Domain::of(key, env) == watched.domain))
+    fn uses_watched(&self, keys: &[Bytes]) -> bool {
+        self.watched.as_ref().is_some_and(|watched| keys.iter().any(|key| Slot::of(key) == watched.slot))
     }
 }

@@ -1,4 +1,4 @@
-//! The envelope in which an [`Op::Await`](crate::protocol::request::Op::Await) names further keys of its slot (rule R46). From protocol level V11.
+//! The envelope in which an [`Op::Await`](crate::protocol::request::Op::Await) names further keys of its slot (rule R46).
 //!
 //! It is outside all other envelopes, and the proposer removes it before it applies the change.
 

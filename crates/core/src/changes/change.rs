@@ -9,7 +9,6 @@ pub use crate::records::version::Entry;
 
 use crate::{
     changes::events::{EventFlags, Messages},
-    protocol::message::ProtocolLevel,
     records::version::{Record, Revision},
     records::{key::Namespace, tree::is_collectable},
     time::hlc::Hlc,
@@ -54,23 +53,14 @@ pub struct Changed {
 pub struct Conditions {
     /// The wall clock in milliseconds.
     pub wall_ms: u64,
-    /// No member is known to be below this level.
-    pub level: ProtocolLevel,
-    /// Whether the change may use other keys. Not with `rmw = available`, nor below protocol level V8.
-    pub allows_batches: bool,
     /// The keyspace notifications that the change is to make.
     pub events: EventFlags,
 }
 
 impl Conditions {
-    /// This time, in a cluster in which all members run this build.
+    /// This time, without notifications.
     pub fn at(wall_ms: u64) -> Conditions {
-        Conditions {
-            wall_ms,
-            level: ProtocolLevel::CURRENT,
-            allows_batches: true,
-            events: EventFlags::default(),
-        }
+        Conditions { wall_ms, events: EventFlags::default() }
     }
 }
 

@@ -24,9 +24,6 @@ pub const RECLAIM_FEW: &[u8] = &[0xf5, 1];
 /// Beside a few clients, a step of the sweep has this part of its usual size. Their commands wait for each step at each owner.
 pub const SHORT_STEP_PART: usize = 4;
 
-/// Gives the bytes that a snapshot shows for a root, if they are not the stored ones.
-pub type SnapshotRoot = fn(&Entry) -> Option<Bytes>;
-
 /// The name of a page within its slot. Stored keys sort in the same way.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct PageId {

@@ -14,17 +14,6 @@ pub enum Durability {
     Periodic,
 }
 
-/// How read-modify-writes take effect. The setting should be the same on all servers.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Rmw {
-    /// Paxos among the owners decides each, so that all take effect once and in one order.
-    #[default]
-    Linearizable,
-    /// The first live owner applies them alone. They work without a majority, but may be lost or
-    /// applied twice when servers disagree on who is up.
-    Available,
-}
-
 /// Settings of a shard, fixed when it starts.
 #[derive(Clone, Debug)]
 pub struct ShardConfig {
@@ -61,12 +50,8 @@ pub struct ShardConfig {
     /// Whether the shard grants read leases, and waits for those that earlier processes and owners may have granted (rule R115).
     /// The same on all servers.
     pub allows_leases: bool,
-    /// How read-modify-writes take effect.
-    pub rmw: Rmw,
     /// Computes a read-modify-write. All servers must get the same results.
     pub apply: Apply,
-    /// Converts the roots that the tools of release 0.4 could not read.
-    pub snapshot_root: crate::changes::pages::SnapshotRoot,
     /// The injected bug, for tests.
     pub bug: Bug,
 }

@@ -9,7 +9,6 @@
 //! | `straggler` | whether work waits much longer here than at the peers |
 //! | `fitness` | the verdict on each server: fit, behind, packet loss or a hung disk |
 //! | `hold` | how long a bad verdict lasts |
-//! | [`upgrade`] | when a server raises the format of its folder, and which protocol level it announces |
 //! | [`identity`] | what must be on disk before a server creates writes |
 //! | `incarnations` | the incarnations of all servers |
 //! | [`witness`] | detects data folders that are copies or outdated |
@@ -23,5 +22,4 @@ pub(crate) mod incarnations;
 pub mod layout_log;
 pub(crate) mod liveness;
 pub(crate) mod straggler;
-pub mod upgrade;
 pub mod witness;

@@ -5,7 +5,6 @@
 //! | [`request`] | requests and replies of clients |
 //! | `level_text` | levels as text |
 //! | [`message`] | messages between servers |
-//! | [`sizes`] | the lower limits during an upgrade |
 //! | [`outbox`] | all effects of a shard |
 //! | `task` | what state machines ask of each other, and what waits for the disk |
 
@@ -13,5 +12,4 @@ mod level_text;
 pub mod message;
 pub mod outbox;
 pub mod request;
-pub mod sizes;
 pub(crate) mod task;

@@ -189,12 +189,12 @@ pub enum Op {
         change: Bytes,
     },
     /// A read-modify-write whose client may go on to wait for a value. The proposer answers the next value of the key with
-    /// [`Action::Wake`](crate::protocol::outbox::Action::Wake) at the client's server (rule R46). Needs protocol level V8.
+    /// [`Action::Wake`](crate::protocol::outbox::Action::Wake) at the client's server (rule R46).
     Await {
         /// What [`Apply`](crate::changes::change::Apply) gets.
         change: Bytes,
     },
-    /// Deletes pages of the generation whose header is the key, unless it has a root (rule R55). Needs protocol level V9.
+    /// Deletes pages of the generation whose header is the key, unless it has a root (rule R55).
     Sweep {
         /// Their numbers, as varints.
         pages: Bytes,
@@ -263,7 +263,7 @@ impl Request {
 pub enum ListKind {
     /// The keys that exist.
     Live,
-    /// The keys that a flush must delete: also those that have expired, or that only some owners have. Below protocol level V9 like `Live`.
+    /// The keys that a flush must delete: also those that have expired, or that only some owners have.
     Stored,
     /// No keys, but what each owner has counted of a namespace.
     Tally,
@@ -303,9 +303,9 @@ pub struct ListRequest {
     pub from: Point,
     /// First and last slot of each range, ascending. Other slots are left out.
     pub ranges: Vec<(Slot, Slot)>,
-    /// Only these keys. Any choice but database 0 needs protocol level V8Ready.
+    /// Only these keys.
     pub scope: ListScope,
-    /// Replaces `from` and `wanted`. Only for one database of a namespace, from protocol level V11 on.
+    /// Replaces `from` and `wanted`. Only for one database of a namespace.
     pub names: Option<Box<NameFilter>>,
     /// About how many keys the page should have. The answer has more if a slot has more, and fewer at the end of the cell.
     pub wanted: usize,

@@ -132,8 +132,6 @@ pub(crate) enum Task {
     MintAsStandIn(OpId),
     /// A decided write enters the record.
     Commit(OpId),
-    /// The coordinator applies a read-modify-write without Paxos.
-    RmwWithoutPaxos(OpId),
     /// The proposer tries to skip the prepare phase, or to attach its proposal.
     SkipPrepare(OpId),
     /// A prepare from a proposer, with its ballot.

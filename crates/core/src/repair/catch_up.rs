@@ -19,7 +19,7 @@ use crate::{
     },
     local::replica::Context,
     membership::layout_log::Stage,
-    protocol::message::{Body, Exchange, ProtocolLevel},
+    protocol::message::{Body, Exchange},
     protocol::task::{FetchOutcome, Members},
     records::slot::Slot,
     repair::{anti_entropy::AntiEntropy, gc::GarbageCollector},
@@ -101,7 +101,6 @@ impl CatchUp {
         if let Some(since) = copied_from
             && copied_keys >= CATCH_UP_RESYNC_KEYS.get()
             && cx.config.anti_entropy
-            && cx.all_speak(ProtocolLevel::V12)
         {
             comparer.begin_resync(since, cx);
             self.awaits_resync = true;

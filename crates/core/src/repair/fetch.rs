@@ -14,7 +14,7 @@ use crate::{
     bug::Bug,
     limits::EXCHANGE_RECORDS,
     local::replica::{Context, Current},
-    protocol::message::{Exchange, ListEnd, ProtocolLevel, RepairVerdict, Stamp, StampedRecord, Watermarks},
+    protocol::message::{Exchange, ListEnd, RepairVerdict, Stamp, StampedRecord, Watermarks},
     protocol::task::{ExchangeTask, FetchTask, GcTask, Task},
     records::slot::Slot,
     records::storage::{LoadError, SpaceUse},
@@ -140,7 +140,7 @@ impl Fetch {
 
     /// The first request after the sums.
     pub(crate) fn ask_keys(&mut self, cx: &Context<'_>) -> Exchange {
-        self.unlisted = match cx.range_sums(self.slot).is_some() && cx.all_speak(ProtocolLevel::V9) {
+        self.unlisted = match cx.range_sums(self.slot).is_some() {
             true => Unlisted::Searching(Descent::new()),
             false => Unlisted::Keys { after: None },
         };

@@ -9,7 +9,7 @@ use crate::{
     base::{ids::MemberNumber, small_map::SmallMap},
     limits::CELLS,
     local::replica::Context,
-    protocol::message::{Body, OpId, ProtocolLevel},
+    protocol::message::{Body, OpId},
     protocol::task::Members,
     records::slot::Slot,
     requests::coordinator::Coordinator,
@@ -35,8 +35,7 @@ pub(crate) struct Drain {
 impl Drain {
     /// This server begins to stop.
     pub(crate) fn begin(&mut self, cx: &mut Context<'_>) {
-        let peers =
-            if cx.all_speak(ProtocolLevel::V5) { cx.liveness.linked().collect() } else { Members::new() };
+        let peers: Members = cx.liveness.linked().collect();
         let awaited = self.awaited.insert(BTreeSet::new());
         let (shard, shards) = (cx.config.shard, cx.config.shards);
         for cell in (0..CELLS).filter(|cell| cell % shards == shard).filter_map(Slot::new) {

@@ -8,7 +8,7 @@ use crate::{
     bug::Bug,
     knob,
     limits::EXPIRY_WINDOW_MS,
-    local::{config::Rmw, replica::Context},
+    local::replica::Context,
     protocol::request::{Level, Need, Op, Outcome, Rejected, Request, Ticket},
     records::version::{Record, Version},
     records::{key::StoredKey, slot::Slot, tree::is_collectable},
@@ -30,7 +30,6 @@ pub(crate) fn verdict(key: &Bytes, exists: bool) -> Bytes {
 pub(crate) fn is_near_expiry(key: &[u8], expires_ms: Option<u64>, cx: &Context<'_>) -> bool {
     expires_ms.is_some_and(|at_ms| at_ms < cx.now.wall_ms.saturating_add(EXPIRY_WINDOW_MS))
         && StoredKey::parse(key).database().is_some_and(|it| it.namespace().is_none())
-        && cx.config.rmw == Rmw::Linearizable
         && !cx.config.bug.is(Bug::ExpiryUndecided)
 }
 

@@ -6,7 +6,7 @@ use crate::{
     limits::CELLS,
     local::replica::{Context, ShardEnv},
     membership::fitness::{Askers, BacklogWatch, DiskWaits, DiskWatch, RebuildProgress},
-    protocol::message::{ASKS_VERDICT, Body, Fitness, FitnessReport, Message, StragglerMessage},
+    protocol::message::{Body, Fitness, FitnessReport, Message, StragglerMessage},
     protocol::outbox::Outbox,
     records::slot::Slot,
     records::storage::{Refusal, Storage},
@@ -29,11 +29,8 @@ pub(super) struct OwnFitness {
 }
 
 impl OwnFitness {
-    /// Sends the verdict ahead of the answer to a ping that asks for it, unless there is nothing to tell.
+    /// Sends the verdict ahead of the answer to a ping, unless there is nothing to tell.
     pub(super) fn pinged(&mut self, from: MemberNumber, ping: &Message, cx: &mut Context<'_>) {
-        if ping.deadline_ms != ASKS_VERDICT {
-            return self.askers.forget(from);
-        }
         self.askers.note(from, ping.slot, cx.now.mono_ms);
         if self.report(cx) != FitnessReport::default() || cx.liveness.loss.is_delayed(cx.now.mono_ms) {
             self.tell(from, ping.slot, cx);
@@ -94,7 +91,6 @@ impl Shard {
     }
 
     /// The report on a member, which may be this server. `None`: the peer does not answer, and has last reported no problem.
-    /// A peer of an older release seems fit.
     pub fn fitness_of(&self, member: MemberNumber) -> Option<FitnessReport> {
         if member == self.env.config.me {
             return Some(self.machines.fitness.of_server);
@@ -104,14 +100,8 @@ impl Shard {
         liveness.fitness.report(member).or(answers.then(FitnessReport::default))
     }
 
-    /// Whether verdicts steer the choices on which all servers must agree. They do not while a member runs an older release.
-    pub fn follows_verdicts(&self) -> bool {
-        self.env.liveness.fitness.is_followed()
-    }
-
     /// A link is about to come up or go down.
     pub(super) fn reset_fitness_of(&mut self, peer: MemberNumber) {
-        self.machines.fitness.askers.forget(peer);
         // Without anti-entropy there is no resync.
         if self.env.config.anti_entropy && self.env.liveness.was_met(peer) && !self.env.liveness.is_up(peer) {
             self.env.liveness.fitness.await_report(peer);

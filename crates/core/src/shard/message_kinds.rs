@@ -13,6 +13,7 @@ pub(super) fn is_for_client(body: &Body) -> bool {
             | Body::Attached { .. }
             | Body::Batch { .. }
             | Body::Read { .. }
+            | Body::DirectRead { .. }
             | Body::Forward { .. }
             | Body::List { .. }
             | Body::ListDatabase { .. }
@@ -38,6 +39,7 @@ pub(super) fn epoch_bound_request(body: &Body) -> Option<EpochBoundRequest> {
         | Body::SharedWrite { op, .. }
         | Body::PassedWrite { op, .. }
         | Body::Read { op, .. }
+        | Body::DirectRead { op, .. }
         | Body::Forward { op, .. }
         | Body::Probe { op, .. }
         | Body::Prepare { op, .. }

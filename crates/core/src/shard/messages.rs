@@ -10,8 +10,8 @@ use crate::{
     bug::Bug,
     local::replica::{Context, batch, decision, quota::Quotas, uses},
     protocol::message::{
-        ASKS_SHORT_ANSWER, BatchAnswer, Body, BodyRef, Exchange, Message, MessageRef, OpId, OpRef,
-        ReadVerdict, Vote, Watermarks, WriteVerdict,
+        BatchAnswer, Body, BodyRef, Exchange, Message, MessageRef, OpId, OpRef, ReadVerdict, Vote,
+        Watermarks, WriteVerdict,
     },
     protocol::outbox::{Action, Outbox},
     protocol::request::{Outcome, Rejected, Request},
@@ -95,6 +95,9 @@ impl Machines {
                 return cx.try_fast_overwrite(from, op, (slot, key), (over, change, record)).is_ok();
             }
             BodyRef::Read { key, digest } => return cx.try_fast_read(from, op, (slot, key), digest).is_ok(),
+            BodyRef::DirectRead { key, is_whole } => {
+                return cx.try_direct_read(from, op, (slot, key), is_whole).is_ok();
+            }
             BodyRef::Taken { durable } => {
                 let verdict = WriteVerdict::Taken { durable, beaten_by: None };
                 self.coordinator.write_answered(op, from, verdict, cx);
@@ -106,7 +109,7 @@ impl Machines {
             BodyRef::Forward { key, request, level, timeout_ms } => {
                 let (key, asked) = (cx.copies().of(key), request.to_op(|bytes| cx.copies().of(bytes)));
                 let request = Request { key, op: asked, level, timeout_ms: timeout_ms.into() };
-                self.forwarded((from, op, slot), request, (message.time, message.deadline_ms), cx);
+                self.forwarded((from, op, slot), request, message.time, cx);
             }
             BodyRef::DirectReadAck { watermark, is_whole, record } => {
                 let record = cx.copies().of(record);
@@ -149,12 +152,7 @@ impl Machines {
             }
             if let Some(slot) = message.slot {
                 if let Body::Forward { op, request } = message.body {
-                    return self.forwarded(
-                        (from, op, slot),
-                        *request,
-                        (message.time, message.deadline_ms),
-                        cx,
-                    );
+                    return self.forwarded((from, op, slot), *request, message.time, cx);
                 }
                 let until_ms = match message.deadline_ms {
                     0 => u64::MAX,
@@ -177,7 +175,7 @@ impl Machines {
         &mut self,
         (from, op, slot): (MemberNumber, OpId, Slot),
         mut request: Request,
-        (sent, deadline_ms): (Hlc, u32),
+        sent: Hlc,
         cx: &mut Context<'_>,
     ) {
         let is_timed = request.op.is_write() && !cx.config.bug.is(Bug::LateForwardsApplied);
@@ -190,12 +188,7 @@ impl Machines {
             let outcome = Box::new(Outcome::Rejected(Rejected::NotReady));
             return cx.send(from, Some(slot), 0, Body::ForwardAck { op, outcome });
         }
-        self.coordinator.begin_forwarded(
-            Origin::Peer(from, op, slot),
-            request,
-            deadline_ms == ASKS_SHORT_ANSWER,
-            cx,
-        );
+        self.coordinator.begin_forwarded(Origin::Peer(from, op, slot), request, cx);
     }
 
     /// Handles a request of a peer, which waits for the answer until `until_ms`.
@@ -232,6 +225,11 @@ impl Machines {
             Body::PassedWrite { op, coordinator, write } => {
                 self.coordinator.proposer().saw_proposal(&write);
                 self.task(slot, write.key.clone(), Task::TakeWrite(coordinator, op, write), cx);
+            }
+            Body::DirectRead { op, key, is_whole } => {
+                let Err(reason) = cx.try_direct_read(from, op, (slot, &key), is_whole) else { return };
+                cx.count_slow(reason);
+                self.task(slot, key, Task::AnswerRead(Requester { from, op, until_ms }, None, false), cx);
             }
             Body::Read { op, key, digest, durable } => {
                 if let Some(digest) = digest
@@ -492,6 +490,7 @@ impl Machines {
             | Body::Overwrite { op, .. }
             | Body::SharedWrite { op, .. }
             | Body::Read { op, .. }
+            | Body::DirectRead { op, .. }
             | Body::Probe { op, .. }
             | Body::Count { op, .. }
             | Body::List { op, .. }
@@ -520,12 +519,9 @@ impl Machines {
         &mut self,
         from: MemberNumber,
         slot: Option<Slot>,
-        mut answer: Exchange,
+        answer: Exchange,
         cx: &mut Context<'_>,
     ) {
-        if !cx.all_speak(crate::protocol::message::ProtocolLevel::V12) {
-            answer.distrust_full_list();
-        }
         let session = answer.session();
         if self.rebuilds.is_rebuild_session(session) {
             self.rebuilds.answered(from, answer, cx);

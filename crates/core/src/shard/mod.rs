@@ -33,7 +33,7 @@ mod stats;
 mod stragglers;
 mod transfers;
 
-pub use crate::local::config::{Capacity, Durability, Rmw, ShardConfig};
+pub use crate::local::config::{Capacity, Durability, ShardConfig};
 pub use crate::local::replica::NamespaceReadStats;
 pub use crate::local::replica::{SlowCounts, SlowPathStats, SlowReason, uses::CellUses};
 pub use crate::requests::coordinator::{AttachedStats, CheckedGets, LeaseObstacle, SlotCheckStats};
@@ -48,7 +48,7 @@ use crate::{
     membership::gossip::{Gossip, GossipOut, Verdict},
     membership::{layout_log::LayoutRecord, straggler::StragglerDetector},
     placement::layout::{Layout, RoutingMap},
-    protocol::message::{Body, ClusterProtocol, LayoutMessage, Message, ProtocolLevel},
+    protocol::message::{Body, LayoutMessage, Message},
     protocol::outbox::{Action, Event, Outbox},
     records::slot::Slot,
     records::storage::{Loaded, Storage},
@@ -198,7 +198,6 @@ impl Shard {
         for peer in self.machines.coordinator.failover.take_awaited() {
             self.env.liveness.ping_early(peer, now);
         }
-        self.env.liveness.fitness.tick(self.env.protocol, now.mono_ms);
         let pings = self.env.liveness.tick(now, &mut out.events);
         // Pings name a slot of this shard, so that the answers come back to this shard.
         let own = (0..CELLS)
@@ -210,7 +209,7 @@ impl Shard {
         self.tick_detector(own, now, store, out);
         self.input(now, store, out, |machines, cx| {
             for peer in pings {
-                cx.send(peer, own, cx.liveness.fitness.ping_flag(), Body::Ping { sent_ms: now.mono_ms });
+                cx.send(peer, own, 0, Body::Ping { sent_ms: now.mono_ms });
             }
             if cx.clocks.standing != Standing::Unknown
                 && let Some(reserved) = cx.clock.wants(now)
@@ -286,6 +285,7 @@ impl Shard {
             | Body::Overwrite { op, .. }
             | Body::SharedWrite { op, .. }
             | Body::Read { op, .. }
+            | Body::DirectRead { op, .. }
             | Body::Probe { op, .. }
             | Body::Repair { op: Some(op), .. }
             | Body::Forward { op, .. }
@@ -338,14 +338,6 @@ impl Shard {
     /// A member reports that it has done its part of the layout change in this epoch.
     pub fn on_report(&mut self, member: MemberNumber, epoch: Epoch) {
         self.env.reports.insert(member, epoch);
-    }
-
-    /// Sets the members' protocol levels, as known from gossip.
-    pub fn set_protocol(&mut self, protocol: ClusterProtocol) {
-        self.env.protocol = protocol;
-        if self.env.config.bug.is(Bug::OlderMembersIgnored) {
-            self.env.protocol.at_least = ProtocolLevel::CURRENT;
-        }
     }
 
     /// Whether this shard has applied the last layout record durably. Until all shards have, this server must not note the record as

@@ -15,7 +15,7 @@ use alloc::rc::Rc;
 use bytes::Bytes;
 
 impl Shard {
-    /// Sends a message of publish and subscribe, once. All members must have protocol level V8.
+    /// Sends a message of publish and subscribe, once.
     pub fn send_pubsub(
         &mut self,
         (to, slot): (&[MemberNumber], Slot),

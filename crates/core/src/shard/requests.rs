@@ -8,8 +8,8 @@ use crate::{
         Context,
         uses::{self, CellUses},
     },
+    protocol::outbox::Outbox,
     protocol::request::{Detail, Level, ListRequest, Op, ReadAnswer, Request, Ticket},
-    protocol::{outbox::Outbox, sizes::Sizes},
     records::{key::Namespace, slot::Slot, storage::Storage},
     requests::coordinator::{CheckedGets, ClientRequest, LeaseObstacle, Origin, OwnCopy, is_ordered},
     requests::expiry::{ExpiryStep, Keyspace},
@@ -87,7 +87,7 @@ impl Shard {
                 cx,
             ) {
                 // A few such values at once keep links and disks busy for longer than the default deadline.
-                if matches!(&request.op, Op::Set { value, .. } if value.len() > Sizes::SMALL.string_bytes) {
+                if matches!(&request.op, Op::Set { value, .. } if value.len() > crate::limits::SMALL_VALUE_BYTES) {
                     request.extend_timeout(ticket);
                 }
                 machines.coordinator.begin(Origin::Client(ticket), request, cx);

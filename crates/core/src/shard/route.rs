@@ -108,9 +108,6 @@ impl Machines {
         }
         let current = match (Current::new(looked, probe), &task) {
             (current, &Task::Commit(op)) => return self.coordinator.commit_decided(op, slot, current, cx),
-            (current, &Task::RmwWithoutPaxos(op)) => {
-                return self.coordinator.rmw_without_paxos(op, slot, &key, current, cx);
-            }
             (current, &Task::SkipPrepare(op)) => {
                 return self.coordinator.rmw_record_loaded(op, slot, &key, current, cx);
             }
@@ -184,11 +181,7 @@ impl Machines {
                     self.coordinator.proposer().ask_other_voters(requester.op, true, cx);
                 }
             }
-            Task::Hint(_)
-            | Task::Load(_)
-            | Task::Commit(_)
-            | Task::RmwWithoutPaxos(_)
-            | Task::SkipPrepare(_) => {
+            Task::Hint(_) | Task::Load(_) | Task::Commit(_) | Task::SkipPrepare(_) => {
                 unreachable!("handled above")
             }
         }
@@ -207,9 +200,6 @@ impl Machines {
             Task::Gc(task) => self.gc.refused(*task, error, cx),
             Task::Mint(op) | Task::MintAsStandIn(op) => self.coordinator.write_rejected(op, error.into(), cx),
             Task::Commit(op) => self.coordinator.commit_decided(op, slot, Err(error), cx),
-            Task::RmwWithoutPaxos(op) => {
-                self.coordinator.rmw_without_paxos(op, slot, &Bytes::new(), Err(error), cx)
-            }
             Task::SkipPrepare(op) => {
                 self.coordinator.rmw_record_loaded(op, slot, &Bytes::new(), Err(error), cx)
             }

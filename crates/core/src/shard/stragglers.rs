@@ -7,7 +7,7 @@ use crate::{
     limits::{CELLS, LOG_STALL_MS},
     local::replica::Context,
     membership::straggler::StragglerDetector,
-    protocol::message::{Body, ProtocolLevel, StragglerMessage},
+    protocol::message::{Body, StragglerMessage},
     protocol::outbox::Outbox,
     records::{slot::Slot, storage::Storage},
     time::hlc::Now,
@@ -42,10 +42,6 @@ impl Shard {
         out: &mut Outbox,
     ) {
         let env = &mut self.env;
-        if env.protocol.at_least < ProtocolLevel::V11 {
-            env.liveness.connectivity = Default::default();
-            return;
-        }
         let waits = [env.replica.awaits_log_since_ms(), self.machines.fitness.identity_since_ms];
         let has_stalled = waits.into_iter().flatten().any(|ms| ms + LOG_STALL_MS <= now.mono_ms)
             && !env.replica.acceptor.expects_delays(now.mono_ms);
@@ -73,7 +69,7 @@ impl Shard {
         detector.note_run(self.machines.coordinator.batches().take_longest_run_ms());
         detector.note_disk_wait(self.env.replica.awaits_log_since_ms(), now_ms);
         detector.note_disk_wait(self.env.replica.awaits_record_since_ms(), now_ms);
-        if !detector.tick(is_serving, now_ms) || self.env.protocol.at_least < ProtocolLevel::V9 {
+        if !detector.tick(is_serving, now_ms) {
             return;
         }
         self.input(now, store, out, |machines, cx| end_window(&mut machines.detector, own, cx));
@@ -114,12 +110,10 @@ pub(super) fn announce(
     slot: Option<Slot>,
     cx: &mut Context<'_>,
 ) {
-    if let Some(for_ms) = detector.left_ms(cx.now.mono_ms)
-        && cx.all_speak(ProtocolLevel::V9)
-    {
+    if let Some(for_ms) = detector.left_ms(cx.now.mono_ms) {
         cx.send(to, slot, 0, Body::Straggler(StragglerMessage::Avoid { for_ms }));
     }
-    if !cx.liveness.connectivity.own().is_whole() && cx.all_speak(ProtocolLevel::V11) {
+    if !cx.liveness.connectivity.own().is_whole() {
         cx.send(to, slot, 0, reach(cx));
     }
 }

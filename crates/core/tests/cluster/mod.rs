@@ -21,7 +21,7 @@ use clockwise_core::{
     local::hints::HintBudget,
     membership::layout_log::LayoutRecord,
     placement::layout::{Addresses, Layout, LayoutSpec, Member},
-    protocol::message::{Body, ClusterProtocol, Message, ProtocolLevel},
+    protocol::message::{Body, Message},
     protocol::outbox::{Action, Event, Outbox},
     protocol::request::{
         Basis, Detail, FastOutcome, Level, Need, Op, Outcome, ReadAnswer, Request, Ticket, WriteAnswer,
@@ -29,7 +29,7 @@ use clockwise_core::{
     records::key::{Databases, flush_marker},
     records::slot::Slot,
     records::version::{DigestKey, Token, TokenKey},
-    shard::{Capacity, Durability, LinkState, Rmw, Shard, ShardConfig},
+    shard::{Capacity, Durability, LinkState, Shard, ShardConfig},
     time::hlc::{Hlc, Now},
 };
 use std::{

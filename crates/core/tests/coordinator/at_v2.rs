@@ -5,6 +5,5 @@
 mod paxos;
 
 use super::{cluster, values};
-use clockwise_core::protocol::message::ProtocolLevel;
 
 const PROTOCOL: ProtocolLevel = ProtocolLevel::V2;

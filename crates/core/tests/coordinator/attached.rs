@@ -6,7 +6,7 @@ use super::{
 };
 use clockwise_core::{
     bug::Bug,
-    protocol::message::{Body, ProtocolLevel, Vote},
+    protocol::message::{Body, Vote},
     protocol::request::{Basis, Level, Op, Outcome, Ticket},
     records::storage::Refusal,
     shard::LinkState,

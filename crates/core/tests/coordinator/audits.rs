@@ -8,7 +8,7 @@ use crate::{
 use clockwise_core::{
     bug::Bug,
     limits::{CELLS, EXCHANGE_KEYS, REBUILD_FEW_RECORDS, REBUILD_RECORDS, REBUILD_TIMEOUT_MS},
-    protocol::message::{Body, Exchange, ProtocolLevel},
+    protocol::message::{Body, Exchange},
     protocol::outbox::Event,
     records::storage::{Mutation, Refusal, Storage},
     records::{slot::Slot, tree::Sum},

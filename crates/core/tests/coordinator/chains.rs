@@ -7,7 +7,7 @@ use super::{
 };
 use clockwise_core::{
     bug::Bug,
-    protocol::message::{Body, ProtocolLevel, Vote},
+    protocol::message::{Body, Vote},
     protocol::request::Level,
     shard::LinkState,
 };

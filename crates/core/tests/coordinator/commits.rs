@@ -11,7 +11,7 @@ use bytes::Bytes;
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
     bug::Bug,
-    protocol::message::{Body, Exchange, Message, ProtocolLevel, Watermarks},
+    protocol::message::{Body, Exchange, Message, Watermarks},
     protocol::request::{Basis, Level, Op, Outcome},
     records::{slot::Slot, storage::Storage, version::Record},
     shard::LinkState,

@@ -3,7 +3,7 @@
 use super::cluster::{Cluster, layout};
 use clockwise_core::{
     bug::Bug,
-    protocol::message::{Body, ProtocolLevel},
+    protocol::message::Body,
     protocol::request::{Basis, Detail, FastKind, Level, Op, Outcome},
     records::version::Record,
     shard::LinkState,

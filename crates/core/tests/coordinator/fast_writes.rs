@@ -5,7 +5,7 @@ use super::cluster::{BLIND, Cluster, level, plain};
 use clockwise_core::{
     base::ids::{Actor, MemberNumber},
     bug::Bug,
-    protocol::message::{Body, ProtocolLevel},
+    protocol::message::Body,
     protocol::request::{Basis, Detail, Level, Op, Outcome},
     records::slot::Slot,
     records::storage::{Mutation, Storage},

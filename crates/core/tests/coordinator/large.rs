@@ -9,7 +9,6 @@ use clockwise_core::{
     bug::Bug,
     limits::STRING_BYTES,
     protocol::request::{Basis, Op, Outcome, Rejected},
-    protocol::{message::ProtocolLevel, sizes::Sizes},
     records::storage::Refusal,
 };
 

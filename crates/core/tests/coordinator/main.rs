@@ -47,7 +47,7 @@ mod transfer_limits;
 use clockwise_core::{
     base::ids::MemberNumber,
     bug::Bug,
-    protocol::message::{Body, ProtocolLevel},
+    protocol::message::Body,
     protocol::outbox::Event,
     protocol::request::{Basis, Level, Need, Op, Outcome, Rejected},
     records::version::{Record, Value, Version, print_clock},

@@ -7,7 +7,7 @@ use super::{
 };
 use clockwise_core::{
     bug::Bug,
-    protocol::message::{Body, ProtocolLevel},
+    protocol::message::Body,
     protocol::request::{Basis, Detail, Level, Op, Outcome, Rejected, Ticket},
     records::slot::Slot,
     shard::Capacity,

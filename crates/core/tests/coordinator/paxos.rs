@@ -1,7 +1,6 @@
 //! Read-modify-writes, which the owners decide with Paxos.
 
 use super::{
-    PROTOCOL,
     cluster::{BLIND, Cluster, Sent, layout, level, plain},
     values,
 };
@@ -9,7 +8,7 @@ use crate::cluster::kinds::{is_acceptance, is_prepare, is_proposal, is_vote, is_
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    protocol::message::{Body, ProtocolLevel},
+    protocol::message::Body,
     protocol::request::{Basis, Op, Outcome, Ticket},
     records::{slot::Slot, version::Token},
     shard::LinkState,

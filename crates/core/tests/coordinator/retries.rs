@@ -10,7 +10,6 @@ use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
     limits::{RETRIES, RETRIES_IN_USE, RETRY_MS},
-    protocol::message::ProtocolLevel,
     protocol::request::{Basis, Op, Outcome, Ticket},
     records::version::{RetryToken, Revision},
 };

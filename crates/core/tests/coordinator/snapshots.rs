@@ -6,7 +6,7 @@ use clockwise_core::{
     base::ids::MemberNumber,
     bug::Bug,
     limits::SNAPSHOT_IDLE_MS,
-    protocol::message::{Body, ClusterProtocol, ProtocolLevel},
+    protocol::message::Body,
     protocol::request::{Basis, Detail, Level, Need, Op, Outcome, Request, Ticket},
     records::key::{self, Database, Namespace, POLICY},
     records::slot::Slot,

@@ -10,7 +10,7 @@ use super::{
 use clockwise_core::{
     bug::Bug,
     limits::FULL_GRACE_MS,
-    protocol::message::{Body, ProtocolLevel},
+    protocol::message::Body,
     protocol::request::{Basis, Level, Op, Outcome, Rejected, Ticket, WriteAnswer},
     records::storage::{Mutation, Storage},
     records::{point::Point, slot::Slot, version::SlotMeta},

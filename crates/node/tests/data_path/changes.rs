@@ -1,7 +1,7 @@
 //! Changes of values and transactions through real servers.
 
 use super::harness::{Cluster, text};
-use clockwise_core::local::config::{Durability, Rmw};
+use clockwise_core::local::config::Durability;
 use clockwise_wire::resp::Reply;
 use std::{
     thread,

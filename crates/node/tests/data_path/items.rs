@@ -2,10 +2,7 @@
 //! the distribution of random picks.
 
 use crate::harness::{Client, Cluster, text};
-use clockwise_core::{
-    limits::VALUE_BYTES,
-    shard::{Durability, Rmw},
-};
+use clockwise_core::{limits::VALUE_BYTES, shard::Durability};
 use std::{collections::BTreeMap, time::Duration};
 
 const ITEM_TOO_LONG: &str =

@@ -33,8 +33,6 @@ struct PeerCopy {
     is_stored: bool,
     /// The peer may have missed messages, or restarted, since its last message.
     is_relinked: bool,
-    /// The peer has sent a policy message, so its release knows them.
-    has_spoken: bool,
     /// The peer counts as reachable until then, because a link or a message is newer than the liveness of the situation.
     heard_until_ms: u64,
     /// The peer is not asked again before this time.
@@ -119,7 +117,7 @@ impl Copies {
 
     pub(super) fn on_link(&mut self, peer: MemberNumber, situation: &Situation) {
         if let Some(copy) = self.peers.get_mut(&peer) {
-            (copy.is_relinked, copy.has_spoken, copy.ask_from_ms) = (true, false, 0);
+            (copy.is_relinked, copy.ask_from_ms) = (true, 0);
             copy.heard_until_ms = situation.now_ms + HEARD_MS;
         }
     }
@@ -135,7 +133,7 @@ impl Copies {
         // A member that has just joined may be ahead of this server's layout. It gets its answer all the same.
         if let Some(copy) = self.peers.get_mut(&from) {
             (copy.version, copy.is_stored) = (Some(message.version), message.is_stored);
-            (copy.is_relinked, copy.has_spoken) = (false, true);
+            copy.is_relinked = false;
             copy.heard_until_ms = situation.now_ms + HEARD_MS;
             copy.awaits_store |= is_news || !self.is_stored && message.asks != 0;
             if let Some(check) = self.check.as_mut()
@@ -251,7 +249,7 @@ impl Copies {
                 || now_ms >= copy.ask_from_ms && (is_awaited || is_open && is_reachable(peer, copy, now_ms))
         };
         let due: Vec<MemberNumber> =
-            self.upgraded(situation).filter(is_due).map(|(peer, _)| peer.member).collect();
+            self.with_copies(situation).filter(is_due).map(|(peer, _)| peer.member).collect();
         for member in due {
             let wants_document = source == Some(member);
             let question = PolicyMessage { asks: self.question, wants_document, ..self.message(false) };
@@ -277,7 +275,7 @@ impl Copies {
             PolicyRecord::Awaited if all_answered && self.key_was_empty => true,
             PolicyRecord::Awaited | PolicyRecord::Damaged => is_vouched && (is_enough || is_late),
         };
-        if self.cannot_exist(situation) || ends && self.sources(situation).next().is_none() {
+        if ends && self.sources(situation).next().is_none() {
             if self.record.is_missing() {
                 self.replace(PolicyRecord::Unedited, effects);
             }
@@ -318,30 +316,18 @@ impl Copies {
         copy.is_relinked || copy.version != Some(self.record.version())
     }
 
-    /// Whether the cluster certainly has no policy, because the first edit needs every member to be upgraded.
-    pub(super) fn cannot_exist(&self, situation: &Situation) -> bool {
-        self.record.document().is_none() && situation.peers.iter().any(|peer| peer.is_upgraded == Some(false))
-    }
-
-    /// The peers that may be sent a message. If a document exists, all members are upgraded.
-    fn upgraded<'a>(
+    fn with_copies<'a>(
         &'a self,
         situation: &'a Situation,
     ) -> impl Iterator<Item = (&'a PolicyPeer, &'a PeerCopy)> {
-        let has_document = self.record.document().is_some();
-        let peers = situation.peers.iter().filter_map(|peer| Some((peer, self.peers.get(&peer.member)?)));
-        // During an upgrade any member may be set back to a program that closes the link on such a message.
-        let may_ask = !self.cannot_exist(situation);
-        peers.filter(move |(peer, copy)| {
-            may_ask && (copy.has_spoken || peer.is_upgraded.unwrap_or(has_document))
-        })
+        situation.peers.iter().filter_map(|peer| Some((peer, self.peers.get(&peer.member)?)))
     }
 
     fn reachable<'a>(
         &'a self,
         situation: &'a Situation,
     ) -> impl Iterator<Item = (&'a PolicyPeer, &'a PeerCopy)> {
-        self.upgraded(situation).filter(|(peer, copy)| is_reachable(peer, copy, situation.now_ms))
+        self.with_copies(situation).filter(|(peer, copy)| is_reachable(peer, copy, situation.now_ms))
     }
 
     fn message(&self, with_document: bool) -> PolicyMessage {

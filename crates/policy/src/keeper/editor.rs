@@ -110,10 +110,7 @@ impl Editor {
         if !matches!(self.round, Round::Idle) {
             return;
         }
-        // A document proves that all members are upgraded.
-        let refusal =
-            if copies.record().document().is_some() { None } else { situation.key_refusal.as_ref() };
-        self.give_up(refusal, copies, situation, effects);
+        self.give_up(copies, situation, effects);
         // An edit of an outdated copy could replace a newer version, if the key has lost that version.
         let edits = if copies.is_current() { ROUND_EDITS } else { 0 };
         let tickets: Vec<u64> = self.open.iter().take(edits).map(|open| open.ticket).collect();
@@ -121,32 +118,25 @@ impl Editor {
         let is_due = !tickets.is_empty()
             || situation.owns_key && is_read_due(READ_MS)
             || copies.record().is_missing() && is_read_due(READ_MISSING_MS);
-        if is_due && refusal.is_none() && now_ms >= self.retry_from_ms {
+        if is_due && now_ms >= self.retry_from_ms {
             (self.round, self.read_ms) = (Round::Reading(tickets), Some(now_ms));
             effects.push(Effect::Read);
         }
     }
 
-    /// Answers the edits that have waited for too long, or that wait for the upgrade of a member.
-    fn give_up(
-        &mut self,
-        refusal: Option<&String>,
-        copies: &Copies,
-        situation: &Situation,
-        effects: &mut Vec<Effect>,
-    ) {
+    /// Answers the edits that have waited for too long.
+    fn give_up(&mut self, copies: &Copies, situation: &Situation, effects: &mut Vec<Effect>) {
         let (now_ms, progress_ms) = (situation.now_ms, self.progress_ms);
-        let is_hopeless = refusal.is_some() && copies.cannot_exist(situation);
         let is_late = |open: &mut OpenEdit| {
-            is_hopeless
-                || now_ms >= (open.since_ms.max(progress_ms) + UNAVAILABLE_MS).min(open.since_ms + EDIT_MS)
+            now_ms >= (open.since_ms.max(progress_ms) + UNAVAILABLE_MS).min(open.since_ms + EDIT_MS)
         };
         for open in self.open.extract_if(.., is_late) {
-            let error = match refusal {
-                _ if !open.doubts.is_empty() => EditError::Unknown,
-                Some(text) => EditError::Refused(text.clone()),
-                None if copies.is_current() => EditError::TryAgain(self.obstacle.clone()),
-                None => EditError::TryAgain("this server waits for the current ones".to_owned()),
+            let error = if !open.doubts.is_empty() {
+                EditError::Unknown
+            } else if copies.is_current() {
+                EditError::TryAgain(self.obstacle.clone())
+            } else {
+                EditError::TryAgain("this server waits for the current ones".to_owned())
             };
             effects.push(Effect::Answer(open.ticket, Err(error)));
         }

@@ -29,8 +29,6 @@ pub struct PolicyPeer {
     pub member: MemberNumber,
     /// It has a link to this server, and is not silent.
     pub is_live: bool,
-    /// Whether its release knows [`PolicyMessage`]. `None`: gossip has not told yet.
-    pub is_upgraded: Option<bool>,
 }
 
 /// The time and the cluster at an input.
@@ -46,8 +44,6 @@ pub struct Situation {
     pub peers: Vec<PolicyPeer>,
     /// This server is an owner of the policy's key.
     pub owns_key: bool,
-    /// Why the key must not be used yet, if a member may be too old for it. The text begins with the code of an error.
-    pub key_refusal: Option<String>,
 }
 
 /// What happens to a keeper.

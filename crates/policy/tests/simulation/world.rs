@@ -232,18 +232,15 @@ impl World {
     }
 
     fn step(&mut self, server: usize, input: Input) {
-        let peers = (0..SERVERS).filter(|other| *other != server).map(|other| PolicyPeer {
-            member: member(other),
-            is_live: self.reaches(server, other),
-            is_upgraded: Some(true),
-        });
+        let peers = (0..SERVERS)
+            .filter(|other| *other != server)
+            .map(|other| PolicyPeer { member: member(other), is_live: self.reaches(server, other) });
         let situation = Situation {
             now_ms: self.now_ms,
             wall_ms: self.now_ms,
             epoch: self.epoch,
             peers: peers.collect(),
             owns_key: server < OWNERS,
-            key_refusal: None,
         };
         let keeper = self.servers[server].keeper.as_mut().expect("it runs");
         let effects = keeper.step(input, &situation);

@@ -182,11 +182,6 @@ impl Running {
         if self.reads_only {
             return refuse(READS_ONLY);
         }
-        if !self.keys.allows_message(message.message.len()) {
-            return refuse(
-                b"ERR a message may have at most 1 MiB until the upgrade of all servers is finished",
-            );
-        }
         if *count == most || *bytes + message.encoded_bytes() > published_bytes {
             let text =
                 format!("ERR a script may publish at most {most} messages and {published_bytes} bytes");
@@ -227,9 +222,6 @@ impl Running {
             text if text == Fault::OtherSlot.text() => Refusal::OtherSlot,
             text => Refusal::Error(text.to_owned().into()),
         })?;
-        if self.keys.is_too_new(&call) {
-            return refuse(b"ERR this command is refused until the upgrade of all servers is finished");
-        }
         if let Command::PubSub(PubSubCommand::Publish(message)) = call.command {
             return self.publish(*message, view);
         }

@@ -154,7 +154,7 @@ pub(super) fn answer(
         bytes: limits.script_bytes,
     };
     match budget.as_command(|| builder.reply(value, 0)).map(|reply| ChangeResult::resp3(&reply)) {
-        Ok(ChangeResult::Resp3(bytes)) if bytes.len() > limits.sizes.change_bytes => {
+        Ok(ChangeResult::Resp3(bytes)) if bytes.len() > limits.change_bytes => {
             Err(budget.exceed(Excess::Answer(limits.script_bytes)))
         }
         Ok(result) => Ok(result),

@@ -122,10 +122,7 @@ pub(crate) fn run(
         let refund =
             before.saturating_sub(left.own).min(Duration::from_micros(START_TIME_US)).min(left.commands);
         LEFT.set(TimeLeft { own: left.own + refund, commands: left.commands - refund, ..left });
-    } else if IS_IN_TIME.replace(false)
-        && before < Duration::from_millis(LEAST_TIME_MS)
-        && state.allows_batches()
-    {
+    } else if IS_IN_TIME.replace(false) && before < Duration::from_millis(LEAST_TIME_MS) {
         // No script is to blame, so the pieces get their full time.
         STEP.set(step);
         return Err(ScriptEnd::Exceeds(Exceeded::ScriptMs(TIME_MS)));
@@ -377,7 +374,7 @@ impl Interpreter {
         running.messages.extend(running.report.and_then(|it| it.into_message()));
         if !running.messages.is_empty() {
             result = ChangeResult::Published((running.messages, result).into());
-            let most = running.keys.limits().sizes.change_bytes;
+            let most = running.keys.limits().change_bytes;
             if result.value_bytes() > most {
                 return Err(format!(
                     "ERR the answer and the messages of the script are too large (at most {} MiB); nothing was applied",

@@ -7,7 +7,6 @@ use clockwise_commands::{
 };
 use clockwise_core::{
     changes::change::{Changed, Conditions, Effect, Entry, NoKeys, Target, View},
-    protocol::message::ProtocolLevel,
     records::key::{self, Database},
 };
 use clockwise_wire::resp::{Args, Reply};
@@ -18,7 +17,7 @@ fn script(text: &str, keys: &[&str], database: Database) -> Script {
     let words: Vec<&[u8]> =
         [&["eval", text, &count], keys, &["arg"]].concat().into_iter().map(str::as_bytes).collect();
     let mut command = Call::parse(&Args::from_slices(&words)).unwrap().command;
-    let _is_hidden = command.enter(database);
+    command.enter(database);
     let Command::Eval(eval) = command else { panic!("it is a script") };
     eval.with_text(text.to_owned().into(), None, true, &ChangeLimits::LARGE).unwrap()
 }

@@ -140,7 +140,7 @@ fn process_cores(view: &View, server: MemberNumber, status: &StatusView) -> f64 
     f64::from(cpu.soon.min(cpu.peak)) * millicores as f64 / 1e6
 }
 
-/// The CPU microseconds a second of each namespace at one server, and of the sharded keyspace. `None` if nothing is measured, as in 0.4.
+/// The CPU microseconds a second of each namespace at one server, and of the sharded keyspace. `None` if nothing is measured.
 ///
 /// The sharded keyspace has no counter. Of the unmeasured time it gets its share of the commands, or all that is too much for overhead.
 fn measured_cpu(
@@ -187,7 +187,7 @@ mod tests {
         assert_eq!(largest(scripts, 0.1, 0.5), Some((0, 900)), "the load of the process lags");
         assert_eq!(largest(scripts, 0.9, 0.8), Some((0, 450)), "many sharded commands");
         assert_eq!(largest([0.0, 0.02, 0.0], 0.86, 0.005), Some((1, 25)), "few heavy sharded commands");
-        assert_eq!(largest([0.0; 3], 0.9, 0.0), None, "a server of 0.4");
+        assert_eq!(largest([0.0; 3], 0.9, 0.0), None, "nothing is measured");
     }
 
     #[test]

@@ -50,7 +50,7 @@ pub(super) fn reason(
             Stay::Changing => "a change of the cluster is under way".to_owned(),
             Stay::Down(server) => format!("{server} is down: nothing changes before it is back or removed"),
             Stay::Unmeasured(server) => {
-                format!("the load of {server} is not known: it has just started, or runs an older version")
+                format!("the load of {server} is not known: it has just started")
             }
             Stay::Resting { then, left_ms, now } => {
                 let (what, now) = (if *then == Direction::Grow { "added" } else { "removed" }, pressure(now));

@@ -6,10 +6,7 @@ use crate::{
 };
 use clockwise_commands::LayoutCommand;
 use clockwise_core::{
-    base::ids::MemberNumber,
-    membership::layout_log::LayoutChange,
-    placement::layout::{Layout, Placement},
-    protocol::message::ProtocolLevel,
+    base::ids::MemberNumber, membership::layout_log::LayoutChange, placement::layout::Layout,
 };
 use std::io;
 
@@ -41,30 +38,6 @@ impl Proposal {
     }
 }
 
-/// Fails unless all members, except the dead ones, run a release that supports layout changes.
-fn check_versions(shared: &Shared, dead: &[MemberNumber]) -> Result<(), String> {
-    let record = shared.record();
-    let counts = |member| {
-        !dead.contains(&member) && record.as_ref().is_some_and(|record| record.member(member).is_some())
-    };
-    shared.membership().may_change_layout(&counts, &|member| is_running(shared, member))
-}
-
-/// Fails if a member that is not dead could not read allocated virtual nodes. A planner cannot ask the members that are down.
-fn check_allocation(shared: &Shared, dead: &[MemberNumber]) -> Result<(), String> {
-    let (members, view) =
-        (shared.record().map(|record| record.members()).unwrap_or_default(), shared.membership());
-    let is_old = |member: &MemberNumber| {
-        !dead.contains(member) && view.level(*member).is_some_and(|it| it < ProtocolLevel::V9)
-    };
-    match members.into_iter().find(is_old) {
-        Some(old) => Err(format!(
-            "{old} cannot use allocated virtual nodes, because the version is too old: finish the upgrade first"
-        )),
-        None => Ok(()),
-    }
-}
-
 fn is_running(shared: &Shared, member: MemberNumber) -> bool {
     let own = shared.record().and_then(|record| Some(record.by_node(shared.node)?.number));
     own == Some(member) || shared.topology().is_some_and(|topology| topology.is_live(member))
@@ -80,10 +53,6 @@ fn decode(command: LayoutCommand, shared: &Shared) -> Result<LayoutChange, Strin
             let unknown = |number: &&MemberNumber| layout.member(**number).is_some();
             if let Some(number) = dead.iter().find(unknown) {
                 return Err(format!("{number} is named as dead, but stays a member"));
-            }
-            check_versions(shared, &dead)?;
-            if layout.spec().placement() == Placement::Allocated {
-                check_allocation(shared, &dead)?;
             }
             Ok(LayoutChange::Begin { on, wanted: layout.spec().clone(), dead })
         }
@@ -104,7 +73,6 @@ fn decode(command: LayoutCommand, shared: &Shared) -> Result<LayoutChange, Strin
             if is_running(shared, member) {
                 return Err(format!("{member} runs: its disk is not lost"));
             }
-            check_versions(shared, &[member])?;
             Ok(LayoutChange::Renew { on, member, node })
         }
         LayoutCommand::Pace { .. } | LayoutCommand::Status => Err("this proposes no change".to_owned()),

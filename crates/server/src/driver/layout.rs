@@ -8,7 +8,6 @@ use clockwise_core::{
     bug::Bug,
     changes::change::{Changed, Conditions, Target},
     membership::layout_log::LayoutRecord,
-    protocol::message::ProtocolLevel,
     records::slot::Slot,
     shard::{LinkState, Shard, ShardConfig},
 };
@@ -61,13 +60,10 @@ impl Driver {
                     anti_entropy: true,
                     gc: true,
                     allows_leases: true,
-                    rmw: self.shared.settings.rmw,
                     apply,
-                    snapshot_root: clockwise_commands::collection::Root::for_snapshot,
                     bug: bug(),
                 };
                 let mut core = Shard::new(config, record);
-                core.set_protocol(self.shared.protocol());
                 core.set_subscriptions(self.buses.table.clone());
                 self.buses.started_ms = now.mono_ms;
                 core.on_clocks(self.shared.clock.judgement());
@@ -109,25 +105,13 @@ impl Driver {
         if self.proposers_map != Some(number)
             && let Some(core) = &mut self.core
         {
-            let follows_map = self.shared.membership().protocol().at_most >= ProtocolLevel::V5;
-            let topology = if follows_map { self.shared.topology() } else { None };
+            let topology = self.shared.topology();
             let masters = self.shared.sentinel.proposers();
             core.set_routing_map(
                 topology.map(|it| Arc::new(it.layout.proposers(&it.map).with_masters(&masters))),
             );
             self.proposers_map = Some(number);
         }
-    }
-
-    /// Passes the protocol levels of the members to `core`.
-    pub(crate) fn follow_protocol(&mut self) {
-        let protocol = self.shared.protocol();
-
-        if let Some(core) = &mut self.core {
-            core.set_protocol(protocol);
-        }
-        // The versions of the members may have changed.
-        self.proposers_map = None;
     }
 
     /// Declares slots complete by order of an operator, or all slots if none are named.

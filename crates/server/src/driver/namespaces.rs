@@ -89,7 +89,6 @@ fn sketches(namespaces: &Namespaces, cluster: Eviction, memory_bytes: usize) -> 
 
 fn describe(obstacle: LeaseObstacle) -> &'static str {
     match obstacle {
-        LeaseObstacle::OlderMember => "a member runs a release before 0.6",
         LeaseObstacle::Owners => "it does not have three owners",
         LeaseObstacle::LayoutChange => "the layout is changing",
         LeaseObstacle::Distance => "no other owner answers its proposer within 60 ms",

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use clockwise_core::{
     base::ids::MemberNumber,
     membership::gossip::{Gossip, GossipOut},
-    protocol::message::{Body, BodyRef, LayoutMessage, Message, MessageRef, ProtocolLevel},
+    protocol::message::{Body, BodyRef, LayoutMessage, Message, MessageRef},
     protocol::outbox::Send,
     protocol::request::{Outcome, Rejected},
     records::{key::Namespace, slot::Slot},
@@ -209,19 +209,9 @@ impl Driver {
         }
     }
 
-    /// The peers to which this shard has its links, except those that are known to lack publish and subscribe.
+    /// The peers to which this shard has its links.
     pub(crate) fn linked_peers(&self) -> Vec<MemberNumber> {
-        let membership = self.shared.membership();
-        let may_know =
-            |peer: &MemberNumber| membership.level(*peer).is_none_or(|level| level >= ProtocolLevel::V8);
-        self.core.iter().flat_map(|core| core.linked()).filter(may_know).collect()
-    }
-
-    /// The linked peers that are known to have publish and subscribe.
-    pub(crate) fn pubsub_peers(&self) -> Vec<MemberNumber> {
-        let (membership, mut peers) = (self.shared.membership(), self.linked_peers());
-        peers.retain(|peer| membership.level(*peer).is_some());
-        peers
+        self.core.iter().flat_map(|core| core.linked()).collect()
     }
 
     /// The peers that answer.

@@ -14,7 +14,6 @@ use clockwise_core::{
         AttemptKind, Detail, FastOutcome, Level, ListRequest, Op, Outcome, ReadAnswer, Rejected, Request,
         Ticket,
     },
-    protocol::sizes::Sizes,
     records::slot::Slot,
     requests::snapshot::SnapshotQuery,
     shard::CheckedGets,
@@ -79,7 +78,9 @@ impl Driver {
         let large_bytes = match &request.op {
             Op::Set { value, .. } if value.len() >= LARGE_BYTES => value.len(),
             // Admission lets a shard have one such change in flight, which bounds their memory.
-            Op::Rmw { change } | Op::Once { change, .. } if change.len() > Sizes::SMALL.change_bytes => {
+            Op::Rmw { change } | Op::Once { change, .. }
+                if change.len() > clockwise_core::limits::SMALL_CHANGE_BYTES =>
+            {
                 change.len()
             }
             _ => 0,

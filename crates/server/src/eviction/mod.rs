@@ -27,7 +27,6 @@ use crate::{
 use clockwise_core::{
     limits::CELLS,
     local::eviction::{Blocked, Rank},
-    protocol::message::ProtocolLevel,
 };
 use clockwise_store::Disk;
 use shards::{Interrupted, ShardAccess};
@@ -172,7 +171,6 @@ impl<'a> Evictor<'a> {
             }
             remedy => remedy,
         };
-        let level = if self.eviction.use_order().is_some() { ProtocolLevel::V11 } else { ProtocolLevel::V8 };
         let blocked = match remedy {
             Remedy::Nothing => {
                 if Instant::now() >= self.next_early_flush && disk.may_gain_room_by_flush() {
@@ -194,11 +192,10 @@ impl<'a> Evictor<'a> {
                 return Ok(Next::Watch(PAUSE.0));
             }
             Remedy::Blocked(blocked) => blocked,
-            // A server that has just started does not know the versions of the others yet.
+            // A server that has just started cannot write yet.
             Remedy::Evict if !self.shared.identity.is_confirmed() => {
                 return Ok(Next::Stuck(BACKOFF_BOUNDS.0));
             }
-            Remedy::Evict if self.shared.membership().protocol().at_most < level => Blocked::OldMember,
             // The backup has hard links to the tables, so a merge would take space instead of freeing it.
             Remedy::Evict if self.shared.settings.data_dir.join(BACKUP).exists() => Blocked::Backup,
             Remedy::Evict => return self.take_turn(&disk),

@@ -78,16 +78,13 @@ pub(super) fn run(
         *reached = cutoff;
         deletes.run(shards, &slots, order, cutoff)?;
     }
-    // A member that has not been heard yet may run 0.3, unless this folder shows that all were upgraded.
-    if shards.shared.has_large_sizes() {
-        let groups = sweeps.up_to(if deletes.failures == 0 { choice.cutoff } else { None });
-        deletes.send(
-            shards,
-            groups
-                .map(|it| Delete { sample: it.last_key(), bytes: it.bytes, request: it.into_request() })
-                .collect(),
-        )?;
-    }
+    let groups = sweeps.up_to(if deletes.failures == 0 { choice.cutoff } else { None });
+    deletes.send(
+        shards,
+        groups
+            .map(|it| Delete { sample: it.last_key(), bytes: it.bytes, request: it.into_request() })
+            .collect(),
+    )?;
     if deletes.deleted_bytes < choice.least_deleted_bytes {
         return Ok(Err(if deletes.failures > 0 { Blocked::DeletesFail } else { Blocked::Tombstones }));
     }
@@ -195,7 +192,7 @@ impl Deletes {
                     score: uses.score(slot, &key),
                     ..order
                 };
-                let Some(request) = order.delete(key, &record, cutoff, shards.shared.settings.rmw) else {
+                let Some(request) = order.delete(key, &record, cutoff) else {
                     continue;
                 };
                 chosen_bytes += size_of::<Delete>() + request.key.len();

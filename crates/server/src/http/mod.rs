@@ -128,8 +128,6 @@ pub trait KeyService: Send + Sync {
     fn layout(&self) -> Option<Arc<Layout>>;
     /// The server's time, in milliseconds since 1970.
     fn wall_ms(&self) -> u64;
-    /// Whether all members know databases. The error is that for Redis clients.
-    fn allows_hidden_keys(&self) -> Result<(), String>;
     /// Counts a connection as a client. `None`: there are too many.
     fn count_client(&self, socket: RawFd) -> Option<ResourceGuard>;
     /// Reserves client memory. Waits until enough is free.

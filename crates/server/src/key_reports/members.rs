@@ -137,10 +137,6 @@ fn ask_one<T: DeserializeOwned>(
 
 fn reason(error: &Error) -> String {
     match error.reply() {
-        // The rest of this reply repeats the question.
-        Some(reply) if reply.starts_with("ERR unknown command") => {
-            "runs a version that has no reports about keys: upgrade it".to_owned()
-        }
         Some(reply) if reply.starts_with("OVERLOADED") => BUSY.to_owned(),
         None if error.message.starts_with("not asked") => format!("was {error}"),
         _ => format!("did not answer: {error}"),

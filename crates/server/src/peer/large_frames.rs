@@ -20,9 +20,9 @@ impl LargeFrames {
         self.bytes
     }
 
-    /// Queues a frame, unless the queue is full. `fragment_tag`: the cluster tag, if the peer knows fragments.
-    pub(super) fn push(&mut self, frame: &Bytes, is_answer: bool, fragment_tag: Option<u64>) -> bool {
-        let tag = if frame.len() > FRAGMENTED_BYTES { fragment_tag } else { None };
+    /// Queues a frame, unless the queue is full.
+    pub(super) fn push(&mut self, frame: &Bytes, is_answer: bool, cluster_tag: u64) -> bool {
+        let tag = (frame.len() > FRAGMENTED_BYTES).then_some(cluster_tag);
         let (queued, most) = match tag {
             Some(_) => (self.fragmented_bytes, LINK_FRAGMENTED_BYTES),
             None => (self.bytes - self.fragmented_bytes, LINK_LARGE_BYTES),

@@ -143,18 +143,18 @@ impl Link {
         if self.output.waiting() < most { Ok(()) } else { Err(Unsent::Full) }
     }
 
-    /// Queues a frame for the socket. `fragment_tag`: see [`LargeFrames::push`].
+    /// Queues a frame for the socket.
     pub(super) fn append(
         &mut self,
         frame: &Encoded,
         is_answer: bool,
-        fragment_tag: Option<u64>,
+        cluster_tag: u64,
     ) -> Result<(), Unsent> {
         // A peer that was down comes back to a full link, and its requests must still be answered. So answers have a
         // higher limit.
         match &frame.large {
             Some(frame) => {
-                if !self.large.push(frame, is_answer, fragment_tag) {
+                if !self.large.push(frame, is_answer, cluster_tag) {
                     return Err(Unsent::Full);
                 }
             }

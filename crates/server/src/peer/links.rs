@@ -100,8 +100,6 @@ pub(crate) struct Links {
     frame: Encoded,
     /// False if no link has large frames. Then a flush need not visit all links.
     may_have_large: bool,
-    /// Whether all peers know fragments.
-    pub(crate) has_fragments: bool,
 }
 
 impl Links {
@@ -114,7 +112,6 @@ impl Links {
             departing: BTreeSet::new(),
             frame: Encoded::default(),
             may_have_large: false,
-            has_fragments: false,
         }
     }
 
@@ -307,11 +304,10 @@ impl Links {
                     link.append_pubsub(self.frame.fill(message, self.cluster_tag)?)?
                 }
                 None => {
-                    let fragment_tag = self.has_fragments.then_some(self.cluster_tag);
                     link.append(
                         self.frame.fill(message, self.cluster_tag)?,
                         message.is_answer(),
-                        fragment_tag,
+                        self.cluster_tag,
                     )?;
                     self.may_have_large |= link.large.bytes() > 0;
                 }

@@ -33,9 +33,7 @@ pub(super) struct MemberAnswer {
     /// When the answer arrived.
     pub(super) at: Instant,
     pub(super) status: StatusView,
-    /// Empty for an older server.
     pub(super) history: HistoryView,
-    /// Empty for a server that is too old for changes.
     pub(super) change: ChangeView,
 }
 
@@ -187,14 +185,9 @@ impl Contact {
 
 fn question(mut client: Client, member: &MemberView, joins: bool, own: &Identified) -> Result<MemberAnswer> {
     let status = status_of(&mut client, member, joins, own)?.view;
-    let history = unless_refused(client.json(&[b"CW.STATUS", b"HISTORY"]))?;
-    let change = unless_refused(client.change_status())?;
+    let history = client.json(&[b"CW.STATUS", b"HISTORY"])?;
+    let change = client.change_status()?;
     Ok(MemberAnswer { at: Instant::now(), status, history, change })
-}
-
-/// Older servers refuse commands that they do not know.
-fn unless_refused<T: Default>(result: Result<T>) -> Result<T> {
-    result.or_else(|error| if error.reply().is_some() { Ok(T::default()) } else { Err(error) })
 }
 
 impl Snapshot {

@@ -13,9 +13,7 @@ use std::{
     sync::Arc,
 };
 
-/// The kind, eight zeros and the version. Older releases take the zeros for the number of a question that they have never asked,
-/// and ignore the message.
-const HEAD: [u8; 10] = [ANNOUNCEMENT, 0, 0, 0, 0, 0, 0, 0, 0, 1];
+const HEAD: [u8; 1] = [ANNOUNCEMENT];
 /// The most items of each list. A cluster has fewer namespaces.
 pub(super) const ITEMS: usize = MEMBERS;
 

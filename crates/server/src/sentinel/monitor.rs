@@ -190,8 +190,7 @@ impl Sentinel {
         self.own.is_replica = shared.settings.sentinel_replica && self.speaks(now_ms);
         // A server without a Sentinel port follows the routing map, and two proposers would preempt each other.
         let masters_propose = reached.iter().all(|member| known.contains_key(member));
-        // Older Sentinels know no verdicts, and all must name the same master.
-        let core = driver.core().filter(|core| core.follows_verdicts());
+        let core = driver.core();
         let fitness = |member| core.and_then(|core| core.fitness_of(member)).unwrap_or_default().fitness;
         let directory = self.directory(keyspaces, record, &fitness, shared, now_ms);
         self.publisher.publish(directory, driver);
@@ -200,7 +199,7 @@ impl Sentinel {
         let proposers = namespaces.filter_map(|it| Some((it.into(), nominations.get(&it.id())?.member)));
         shared.sentinel.set_proposers(if masters_propose { proposers.collect() } else { Default::default() });
         if let Some((peers, bytes)) =
-            self.exchange.due(&self.own, &nominations, driver.pubsub_peers(), now_ms)
+            self.exchange.due(&self.own, &nominations, driver.linked_peers(), now_ms)
         {
             driver.send_pubsub(&peers, driver.own_cell(), bytes);
         }

@@ -145,10 +145,6 @@ impl KeyService for ServerHandle {
         self.shared.clock.read().now.wall_ms
     }
 
-    fn allows_hidden_keys(&self) -> Result<(), String> {
-        self.shared.allows_hidden_keys()
-    }
-
     fn count_client(&self, socket: RawFd) -> Option<ResourceGuard> {
         self.shared
             .admit_client(socket, false)

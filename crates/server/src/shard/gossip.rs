@@ -27,8 +27,6 @@ pub(super) struct GossipHost {
     unfit: UnfitMembers,
     /// The verdict on this server that the log has last reported.
     logged_fitness: Fitness,
-    /// Whether the protocol levels of all members have been learnt since the start.
-    knows_versions: bool,
 }
 
 impl GossipHost {
@@ -40,7 +38,6 @@ impl GossipHost {
             map: MapUpdater::default(),
             unfit: UnfitMembers::default(),
             logged_fitness: Fitness::Fit,
-            knows_versions: false,
         }
     }
 
@@ -79,8 +76,7 @@ impl GossipHost {
         let verdict = |it| {
             (core.is_live(it) && !is_barred(it)).then(|| core.fitness_of(it).unwrap_or_default().fitness)
         };
-        // Older servers know no verdicts, and all must compute the same map.
-        let members = if core.follows_verdicts() { &layout.spec().members[..] } else { &[] };
+        let members = &layout.spec().members;
         let dc = layout.by_node(shared.node).map_or(&shared.settings.dc, |member| &member.dc);
         let unfit = self.unfit.left_out(
             members.iter().filter(|it| it.dc == *dc).map(|it| (it.number, verdict(it.number))),
@@ -104,7 +100,7 @@ impl GossipHost {
         let (membership, now_ms) = (Membership::of(record), driver.reading.now.mono_ms);
         if let Some(gossip) = &mut self.gossip {
             gossip.on_layout(&membership, now_ms);
-            // Some commands are refused while a member's protocol level is too low. Members that have left must not count.
+            // Members that have left must not count.
             return self.publish_membership(driver);
         }
         let mut seed = [0; 8];
@@ -119,9 +115,8 @@ impl GossipHost {
             addresses: settings.advertise.clone(),
             seed: u64::from_le_bytes(seed),
         };
-        self.gossip
-            .insert(Gossip::new(config, &membership, now_ms))
-            .set_protocol(clockwise_core::protocol::message::ProtocolLevel::CURRENT);
+        self.gossip = Some(Gossip::new(config, &membership, now_ms));
+        self.publish_membership(driver);
     }
 
     /// Reports the incomplete slots of this shard. Shard 0 also exchanges the conditions of all servers with gossip.
@@ -149,7 +144,6 @@ impl GossipHost {
                 ),
             }
         }
-        gossip.set_protocol(clockwise_core::protocol::message::ProtocolLevel::CURRENT);
         gossip.set_condition(driver.shared.condition(now_ms).map_or(Condition::UNKNOWN, Condition::encode));
         let others = gossip.reports().map(|(member, _)| member).filter(|member| *member != me);
         let dc = |member| record.member(member).map(|it| &it.dc);
@@ -230,22 +224,5 @@ impl GossipHost {
         self.own_load.measure(&load, cool_down_ms, driver.reading.now.mono_ms);
         gossip.set_report(driver.shared.scaling.report(self.own_load.load()));
         driver.shared.set_membership(MembershipView::of(gossip, driver.reading.now.mono_ms));
-    }
-
-    /// After a start, tells `core` as soon as gossip knows the levels of the members. Until then `core` works at the level that
-    /// the folder proves.
-    pub(super) fn learn_versions(&mut self, driver: &mut Driver) {
-        if self.knows_versions || driver.core().is_none() {
-            return;
-        }
-        if let Some(gossip) = &self.gossip {
-            driver.shared.set_membership(MembershipView::of(gossip, driver.reading.now.mono_ms));
-        }
-        self.knows_versions = true;
-        let protocol = driver.shared.protocol();
-        driver.core_mut().expect("checked above").set_protocol(protocol);
-        if self.knows_versions && self.gossip.is_some() {
-            driver.shared.mailboxes.broadcast(|| ShardMessage::VersionsKnown);
-        }
     }
 }

@@ -120,7 +120,6 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::Joined(record) => on_record(shard, record, true),
         ShardMessage::Entered(record) => gossip().follow_layout(&driver(), &record),
         ShardMessage::Ready(epoch) => gossip().set_ready(epoch),
-        ShardMessage::VersionsKnown => gossip().learn_versions(&mut driver()),
         ShardMessage::Reported(member, epoch) => with_core(shard, |core| core.on_report(member, epoch)),
         ShardMessage::Incarnation(incarnation) => with_core(shard, |core| core.on_incarnation(incarnation)),
         ShardMessage::Confirmed => with_core(shard, |core| core.on_confirmed()),

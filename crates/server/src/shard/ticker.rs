@@ -103,7 +103,6 @@ impl EventLoop<'_> {
         if driver.id == 0 {
             judge_clocks(driver);
         }
-        self.gossip.learn_versions(driver);
         driver.on_tick();
         if driver.core().is_some() {
             self.gossip.run(driver, true);
@@ -137,9 +136,7 @@ impl EventLoop<'_> {
         driver.publish_gauges();
         self.clients.on_second(driver);
         self.gossip.publish_membership(driver);
-        self.links.has_fragments = driver.shared.has_large_sizes();
         crate::peer::check_links(&mut self.links, driver, &mut self.io.dirty_links);
-        driver.follow_protocol();
         driver.repair_damage();
         clockwise_heap::ThreadCache::clear();
     }

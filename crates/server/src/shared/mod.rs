@@ -1,7 +1,6 @@
 //! Puts together what all threads of a server share. The data of requests is not part of it: that belongs to the shards.
 
 mod credentials;
-mod features;
 mod levels;
 mod members;
 pub(crate) mod run_time;
@@ -111,7 +110,6 @@ impl Shared {
             Failure::Rejected(Rejected::DiskFull) => {
                 self.explain_full_disk().map(|why| format!("{}; {why}", failure.text()))
             }
-            Failure::Rejected(Rejected::BadRequest) => self.why_no_large_sizes(),
             _ => None,
         };
         explained.unwrap_or_else(|| failure.text())

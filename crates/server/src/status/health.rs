@@ -124,7 +124,7 @@ fn ready_but_for_policy(shared: &Shared) -> Result<(), String> {
     };
     if !shared.lifecycle.was_ready() {
         let waits = shared.clock.read().now.mono_ms < since_ms + MEET_MS;
-        let reason = quorum(shared).err().or_else(|| clock_waits(shared)).or_else(|| unknown_version(shared));
+        let reason = quorum(shared).err().or_else(|| clock_waits(shared));
         if waits && let Some(reason) = reason {
             return Err(reason);
         }
@@ -152,12 +152,7 @@ pub(crate) fn write_quorum(shared: &Shared) -> Result<(), String> {
 /// Why requests at quorum are not served yet.
 pub(crate) fn waits_for(shared: &Shared, health: &HealthView) -> Option<String> {
     let unconfirmed = || (!shared.identity.is_confirmed()).then(|| UNCONFIRMED.to_owned());
-    health
-        .no_quorum
-        .clone()
-        .or_else(unconfirmed)
-        .or_else(|| unknown_version(shared))
-        .or_else(|| awaited_policy(shared))
+    health.no_quorum.clone().or_else(unconfirmed).or_else(|| awaited_policy(shared))
 }
 
 /// Whether requests at quorum, and at this server's default levels, would succeed without this server.
@@ -315,18 +310,6 @@ fn clock_waits(shared: &Shared) -> Option<String> {
     let known = shared.clock.judgement().standing != Standing::Unknown;
     (!known || !reserved)
         .then(|| "its clock has not been compared with those of the other servers yet".to_owned())
-}
-
-/// Names a member that answers, but whose version gossip has not reported yet. Until then this server follows the rules of the
-/// oldest version. Only a server that was never ready waits for this: a member that joins later must not make it unready.
-fn unknown_version(shared: &Shared) -> Option<String> {
-    if shared.lifecycle.was_ready() {
-        return None;
-    }
-    let topology = shared.topology()?;
-    let (own, membership) = (topology.layout.by_node(shared.node)?.number, shared.membership());
-    let member = topology.live.iter().find(|&&member| member != own && !membership.has_heard(member))?;
-    Some(format!("the version of {member} is not known yet"))
 }
 
 /// Why there is no routing map yet.

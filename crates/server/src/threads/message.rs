@@ -149,8 +149,6 @@ pub(crate) enum ShardMessage {
     Verdict(MemberNumber, Verdict),
     /// The owners of this slot work on a large change.
     LongSteps(Slot),
-    /// Gossip has learned the versions of the members.
-    VersionsKnown,
     /// There is a new judgement of the servers' clocks.
     Clocks(Judgement),
     /// Stop: accept nothing new, finish the requests in flight, then end.

@@ -16,7 +16,6 @@ use bytes::Bytes;
 use clockwise_commands::Environment;
 use clockwise_core::{
     limits::{LARGE_EXTENSION_MS, RESERVATION_MS},
-    protocol::message::ProtocolLevel,
     protocol::request::{Level, Need, Op, Outcome, Rejected},
     records::slot::Slot,
 };

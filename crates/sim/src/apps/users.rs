@@ -7,10 +7,7 @@ use crate::{
     server::SimServer,
 };
 use bytes::Bytes;
-use clockwise_core::{
-    protocol::{message::ProtocolLevel, request::Request},
-    records::slot::Slot,
-};
+use clockwise_core::{protocol::request::Request, records::slot::Slot};
 use std::collections::BTreeSet;
 
 /// The ticket of the first request. Lower tickets belong to the operations of other clients.

@@ -87,7 +87,7 @@ impl SimConnection {
             execution: None,
             waiting: None,
             watched: Watched::new(),
-            lanes: Lanes::new(env.rmw, env.bug),
+            lanes: Lanes::new(env.bug),
             jobs: BTreeMap::new(),
             started: 0,
             has_barrier: false,
@@ -110,7 +110,7 @@ impl SimConnection {
     /// Adds a command with any bytes in its arguments.
     pub fn send_args(&mut self, args: Args) {
         let mut call = Call::parse_in(&args, self.env.database).expect("clients send valid commands");
-        let _is_hidden = call.command.enter(self.env.database);
+        call.command.enter(self.env.database);
         match self.env.database.namespace() {
             Some(_) => {
                 call.join_namespace(&args, self.env.replicas).expect("clients send no causal commands")

@@ -25,7 +25,6 @@ use clockwise_core::{
     local::eviction::Eviction,
     protocol::request::{Basis, Level, Op, Outcome, Request},
     records::{slot::Slot, version::Version},
-    shard::Rmw,
 };
 use fastrand::Rng;
 use std::collections::BTreeMap;

@@ -7,7 +7,6 @@ use clockwise_core::{
     local::eviction::{Census, Eviction, Order, Rank},
     protocol::request::Request,
     records::{slot::Slot, version::Record},
-    shard::Rmw,
 };
 use clockwise_store::SlotBytes;
 

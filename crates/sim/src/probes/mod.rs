@@ -21,10 +21,7 @@ use crate::{
     random::stream,
     world::World,
 };
-use clockwise_core::{
-    limits::FULL_GRACE_MS,
-    shard::{Capacity, Rmw},
-};
+use clockwise_core::{limits::FULL_GRACE_MS, shard::Capacity};
 use fastrand::Rng;
 use ledger::Ledger;
 use progress::ProgressCheck;

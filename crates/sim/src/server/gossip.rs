@@ -7,7 +7,6 @@ use clockwise_core::{
     limits::{DOWN_AFTER_MS, GOSSIP_INTERVAL_MS},
     membership::gossip::{Gossip, GossipConfig, Membership},
     membership::layout_log::LayoutRecord,
-    protocol::message::{ClusterProtocol, ProtocolLevel},
     time::hlc::Now,
 };
 

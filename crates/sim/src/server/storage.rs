@@ -8,7 +8,6 @@ use clockwise_core::{
     bug::Bug,
     membership::layout_log::{LayoutRecord, Vote},
     membership::{identity::Identity, upgrade::FormatVersion},
-    protocol::message::ProtocolLevel,
     records::storage::{
         CompactionFilter, ExpiryCursor, HashSelection, JobId, LoadError, Loaded, LoadedRecord, Lookup,
         Mutation, PageLimit, PinnedCell, PinnedWork, Pinning, Probe, Refusal, Similarity, SpaceUse, Storage,

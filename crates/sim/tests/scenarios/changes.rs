@@ -5,7 +5,6 @@ use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
     protocol::request::{Op, Rejected},
-    shard::Rmw,
 };
 use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
 

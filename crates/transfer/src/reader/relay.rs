@@ -117,10 +117,6 @@ impl SnapshotSession {
 }
 
 impl SnapshotRelay for SnapshotSession {
-    fn probe(&mut self, question: SnapshotQuestion) -> Bytes {
-        self.link.call(question).unwrap_or_default()
-    }
-
     fn ask(&mut self, question: SnapshotQuestion) -> Bytes {
         let mut is_confirmed = false;
         while let Some(retry) = &mut self.retry {

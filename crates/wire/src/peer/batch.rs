@@ -1,7 +1,6 @@
 //! Batches: frames with several of the most frequent messages, which share the envelope and its checksum.
 //!
-//! All fields have a fixed size, and a reader borrows keys and records from the frame. The sender must know that the
-//! receiver's version reads batches.
+//! All fields have a fixed size, and a reader borrows keys and records from the frame.
 
 use super::{
     envelope::{self, malformed},
@@ -42,6 +41,8 @@ const CREATED: u8 = 38;
 const REPLACED: u8 = 39;
 const HEAD: u8 = 40;
 const RECORD: u8 = 41;
+const READ_HEAD: u8 = 42;
+const READ_RECORD: u8 = 43;
 
 /// Appends fixed-size integers, with one check of the buffer's capacity for all of them.
 macro_rules! put {
@@ -88,6 +89,7 @@ impl BatchWriter {
             BodyRef::Taken { durable: true } => TAKEN_DURABLY,
             BodyRef::Overwrite { .. } => OVERWRITE,
             BodyRef::Read { .. } => READ,
+            BodyRef::DirectRead { is_whole, .. } => READ_HEAD + u8::from(is_whole),
             BodyRef::Attached { .. } => ATTACHED,
             BodyRef::AttachedAck { .. } => ATTACHED_ACK,
             BodyRef::Same(_) => SAME,
@@ -106,6 +108,10 @@ impl BatchWriter {
             }
             BodyRef::Read { key, digest } | BodyRef::Decided { key, digest } => {
                 put!(out, digest, key.len() as u16);
+                out.extend_from_slice(key);
+            }
+            BodyRef::DirectRead { key, .. } => {
+                put!(out, key.len() as u16);
                 out.extend_from_slice(key);
             }
             BodyRef::DirectReadAck { watermark, record, .. } => {
@@ -237,6 +243,10 @@ fn take_message<'a>(epoch: Epoch, rest: &mut &'a [u8]) -> Option<MessageRef<'a>>
             fence: Hlc(take!(rest, u64)),
             watermark: Hlc(take!(rest, u64)),
         }),
+        READ_HEAD | READ_RECORD => {
+            let length = take!(rest, u16);
+            BodyRef::DirectRead { is_whole: code == READ_RECORD, key: rest.split_off(..usize::from(length))? }
+        }
         HEAD | RECORD => {
             let (watermark, length) = (Hlc(take!(rest, u64)), take!(rest, u16));
             BodyRef::DirectReadAck {

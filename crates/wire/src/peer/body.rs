@@ -40,6 +40,7 @@ variants! {
         6 => RepairAck { op: OpId, verdict: RepairVerdict },
         7 => Forward { op: OpId, request: Boxed<Request> },
         8 => ForwardAck { op: OpId, outcome: Boxed<Outcome> },
+        79 => DirectRead { op: OpId, key: Key, is_whole: bool },
         70 => DirectReadAck { op: OpId, watermark: Hlc, is_whole: bool, record: LastRecord },
         71 => Written { op: OpId, acks: [Ack; 2], existed: bool, head: LastRecord },
         9 => Probe { op: OpId, key: Key },

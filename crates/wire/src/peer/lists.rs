@@ -1,4 +1,4 @@
-//! The scope of a list of keys, and the answer. Release 0.3 knows only the forms 0 and 1 of each.
+//! The scope of a list of keys, and the answer.
 
 use super::{
     field::{Field, fields},

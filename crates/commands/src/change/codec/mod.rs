@@ -28,7 +28,6 @@ const LIMITED_SCRIPT_CODE: u8 = 19;
 const ON_CODE: u8 = 21;
 /// The code of a script that declares different keys.
 const NAMES_SCRIPT_CODE: u8 = 22;
-/// Release 0.3 lacks these two codes, and refuses a change with one of them as an unknown command.
 const OVERWRITE_CODE: u8 = 23;
 const MOVE_CODE: u8 = 24;
 /// Only the changes of namespaces have these two codes: a change with listings, and a script with the source of an earlier one.
@@ -41,9 +40,9 @@ const SOURCES: usize = 16;
 const PEEK_CODE: u8 = 29;
 /// The code of a request of a command on a large collection.
 const PAGED_CODE: u8 = 30;
-/// From protocol level V10.
+///
 const MERGE_SKETCH_CODE: u8 = 34;
-/// From protocol level V11.
+///
 const UNWRITTEN_CODE: u8 = 40;
 const RESULTS_FIT_CODE: u8 = 41;
 /// The code of a result that repeats its change.
@@ -91,26 +90,9 @@ impl Change {
         Decoder::all(bytes, |input| input.change(Within::Request))
     }
 
-    /// Whether a part of the change travels as the arguments of a command, which older servers cannot decode.
-    pub fn needs_command_code(&self) -> bool {
-        match self {
-            Change::Command(args) => read_form(args).is_none(),
-            Change::Transaction(changes) => changes.iter().any(Change::needs_command_code),
-            Change::Once { change, .. } | Change::On { change, .. } => change.needs_command_code(),
-            _ => false,
-        }
-    }
-
-    /// Whether the change carries a collection or names several keys, which only servers with protocol level V8 can decode.
-    #[inline]
-    pub fn carries_collection(&self) -> bool {
-        match self {
-            Change::Put { .. } | Change::On { .. } => true,
-            Change::Eval(script) => script.has_names,
-            Change::Transaction(changes) => changes.iter().any(Change::carries_collection),
-            Change::Once { change, .. } => change.carries_collection(),
-            _ => false,
-        }
+    /// Whether a command travels with all its arguments, and not in a short form.
+    pub(super) fn has_long_form(args: &Args) -> bool {
+        read_form(args).is_none()
     }
 }
 

@@ -5,9 +5,9 @@
 
 use crate::{
     Change, PagedChange,
-    collection::{Collection, build, needs_pages, too_large},
+    collection::{Collection, build, needs_pages},
     compound::restore::check_long_string,
-    limits::{LOAD_BYTES, LOAD_PAGES, UNPAGED_BYTES},
+    limits::{LOAD_BYTES, LOAD_PAGES},
     runner::{Event, Failure, Impact, Next, Procedure, RunContext},
 };
 use alloc::vec::{IntoIter, Vec};
@@ -57,17 +57,10 @@ impl StoreWhole {
             change => change.as_mut(),
         };
         let Some(last) = last else { return Ok(true) };
-        check_long_string(last, &self.key, cx.env.level)?;
+        check_long_string(last, &self.key)?;
         let Change::Put { ref value, expiry, only_if, reply } = *last else { return Ok(true) };
         let entry = Entry::new(value.clone(), None, true);
         let Some(collection) = Collection::of(&entry).filter(needs_pages) else { return Ok(true) };
-        if !cx.env.allows_batches {
-            return if value.len() <= UNPAGED_BYTES {
-                Ok(true)
-            } else {
-                Err(too_large(collection.kind()).into())
-            };
-        }
         if !core::mem::replace(&mut self.is_counted, true) {
             cx.work_bytes = cx.work_bytes.max(value.len());
             cx.retries_overload = true;

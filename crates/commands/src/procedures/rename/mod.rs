@@ -8,10 +8,8 @@ mod recovery;
 
 pub(super) use recovery::RenameRecovery;
 
-use super::stepwise::Stepwise;
 use crate::{
-    Change, ChangeResult, Rename, Steps,
-    change::ChangeRefusal,
+    Change, ChangeResult, Rename,
     compound::rename::NO_SUCH_KEY,
     limits::RESERVATION_MS,
     procedures::paged::WholeRead,
@@ -39,8 +37,6 @@ enum RenamePhase {
     Deliver(Option<Failure>),
     /// The delivery has certainly failed. Without a claim and a new source, the value can go back without a receipt.
     Undo(Failure),
-    /// The proposer runs a release that cannot park.
-    Copy,
     /// Deletes the reservation, and then ends in this way.
     Release(Box<Result<Next, Failure>>),
 }
@@ -100,11 +96,6 @@ impl Renaming {
     }
 
     fn on_parked(&mut self, result: ChangeResult) -> Result<Next, Failure> {
-        if ChangeRefusal::of(&result) == Some(ChangeRefusal::UnknownCommand) {
-            return Ok(
-                self.enter(RenamePhase::Copy, Next::run(Stepwise::new(Steps::Rename(self.command.clone()))))
-            );
-        }
         if Answer::Result(result).into_success()? == integer(0).into() {
             return Ok(Next::reply(error(NO_SUCH_KEY)));
         }
@@ -173,7 +164,6 @@ impl Renaming {
                 )),
                 _ => Ok(Next::Undone(Err(failure))),
             },
-            RenamePhase::Copy => ending.map(Next::Done),
             RenamePhase::Release(end) => *end,
         }
     }

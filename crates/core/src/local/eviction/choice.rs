@@ -7,7 +7,6 @@ use crate::{
     bug::Bug,
     changes::pages::{PageId, generation_of},
     limits::DEFAULT_TIMEOUT_MS,
-    local::config::Rmw,
     protocol::request::{Basis, Level, Op, Request},
     records::key::{StoredKey, is_namespaced},
     records::{slot::Slot, version::Record},
@@ -65,17 +64,19 @@ impl Order {
     }
 
     /// The request that evicts a record, if its rank is at most `cutoff`. It deletes no version that the record has not seen.
-    pub fn delete(self, key: Bytes, record: &Record, cutoff: Rank, rmw: Rmw) -> Option<Request> {
+    pub fn delete(self, key: Bytes, record: &Record, cutoff: Rank) -> Option<Request> {
         if self.rank(&key, record)? > cutoff {
             return None;
         }
-        let (basis, level) = match rmw {
-            _ if self.bug.is(Bug::EvictionUnchecked) => (Basis::Plain, Level::MAJORITY),
-            // Decided among the changes of the key, so that no change builds on the value after a reader has missed it.
-            Rmw::Linearizable => (Basis::Checked(record.token()), Level::MAJORITY),
-            Rmw::Available => (Basis::Causal(record.token()), Level::SLOPPY),
-        };
-        Some(Request { key, op: Op::Delete { basis }, level, timeout_ms: 2 * DEFAULT_TIMEOUT_MS })
+        // Decided among the changes of the key, so that no change builds on the value after a reader has missed it.
+        let basis =
+            if self.bug.is(Bug::EvictionUnchecked) { Basis::Plain } else { Basis::Checked(record.token()) };
+        Some(Request {
+            key,
+            op: Op::Delete { basis },
+            level: Level::MAJORITY,
+            timeout_ms: 2 * DEFAULT_TIMEOUT_MS,
+        })
     }
 
     /// `None`: the key must not be evicted.

@@ -25,8 +25,6 @@ pub use uses::{UseOrder, UseScope, UseTracking, fresh_from};
 /// Why eviction frees no space although space is short.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Blocked {
-    /// A member is not upgraded.
-    OldMember,
     /// A backup keeps replaced tables on the disk.
     Backup,
     /// Other files take the space.
@@ -49,7 +47,6 @@ impl Blocked {
     /// A sentence without its full stop, for errors, status and logs.
     pub fn text(self) -> &'static str {
         match self {
-            Blocked::OldMember => "eviction waits until all servers are upgraded",
             Blocked::Backup => "eviction waits for the end of a backup, which keeps old files on the disk",
             Blocked::OtherFiles => {
                 "eviction has stopped, because other files or the reserve leave room for less than half of the data"

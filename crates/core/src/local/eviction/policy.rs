@@ -26,7 +26,7 @@ pub enum Eviction {
 const UNSUPPORTED: [&str; 3] = ["allkeys-random", "volatile-random", "volatile-lrm"];
 
 impl Eviction {
-    /// How the policy counts uses, if it does. Such a policy needs protocol level V11.
+    /// How the policy counts uses, if it does.
     pub fn use_order(self) -> Option<UseOrder> {
         match self {
             Eviction::VolatileBy(order) | Eviction::AllBy(order) => Some(order),

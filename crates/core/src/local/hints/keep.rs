@@ -9,7 +9,7 @@ use crate::{
     bug::Bug,
     local::replica::{Context, LookupResult},
     protocol::message::{Body, OpId, ReadVerdict, WriteVerdict},
-    protocol::{sizes::Sizes, task::Requester},
+    protocol::task::Requester,
     records::slot::Slot,
     records::storage::{LoadError, Refusal},
     records::version::{Kind, SlotMeta, Write},
@@ -236,9 +236,7 @@ impl Hints {
         let (place, before) = (stored.slot.hints(), &stored.held);
         let mut encoded = Vec::new();
         after.encode(&mut encoded);
-        // Only added siblings can exceed what an older member takes.
-        let sizes = if after.hints.len() > before.hints.len().max(1) { cx.sizes() } else { Sizes::LARGE };
-        if encoded.len() > sizes.record_bytes {
+        if encoded.len() > crate::limits::RECORD_BYTES {
             return None;
         }
         let live = i8::from(!after.hints.is_empty()) - i8::from(!before.hints.is_empty());

@@ -5,10 +5,10 @@ use crate::{
     base::ids::{Actor, Epoch, Lsn, MemberNumber},
     base::{rate_limit::RateLimit, small_map::SmallMap},
     limits::{FULL_GRACE_MS, GC_CANDIDATE_MS, SILENT_MS, UNCOMPARED_COPY_KEYS},
-    local::config::{Durability, Rmw, ShardConfig},
+    local::config::{Durability, ShardConfig},
     membership::{incarnations::Incarnations, layout_log::LayoutRecord, liveness::Liveness},
     placement::layout::{Layout, RoutingMap},
-    protocol::message::{Body, ClusterProtocol, Fitness, Message, OpId, ProtocolLevel},
+    protocol::message::{Body, Fitness, Message, OpId},
     protocol::outbox::{Action, Event, Forgets, Outbox, Send},
     protocol::task::{Members, Step, Steps},
     records::storage::{ExpiryCursor, JobId, PageLimit, Refusal, SpaceUse, Storage, expiry_second},
@@ -31,7 +31,6 @@ pub(crate) struct Context<'a> {
     pub(crate) liveness: &'a Liveness,
     /// For each member, the last epoch in which the member finished its part of a layout change.
     pub(crate) reports: &'a SmallMap<MemberNumber, Epoch>,
-    pub(crate) protocol: ClusterProtocol,
     /// The routing map that this server shows to cluster clients.
     pub(crate) map: Option<&'a RoutingMap>,
     /// Which servers' wall clocks are considered wrong, including this server's.
@@ -53,7 +52,6 @@ pub(crate) struct ShardEnv {
     pub(crate) layout_record: Arc<LayoutRecord>,
     pub(crate) liveness: Liveness,
     pub(crate) reports: SmallMap<MemberNumber, Epoch>,
-    pub(crate) protocol: ClusterProtocol,
     pub(crate) map: Option<Arc<RoutingMap>>,
     pub(crate) clocks: Judgement,
     pub(crate) clock: Clock,
@@ -72,7 +70,6 @@ impl ShardEnv {
         ShardEnv {
             liveness: Liveness::new(config.clock_floor > Hlc::ZERO),
             reports: SmallMap::new(),
-            protocol: ClusterProtocol::default(),
             map: None,
             clocks: Judgement::default(),
             clock: Clock::new(config.clock_floor, config.clock_reserved),
@@ -112,7 +109,6 @@ impl ShardEnv {
             layout: self.layout_record.layout(),
             liveness: &self.liveness,
             reports: &self.reports,
-            protocol: self.protocol,
             map: self.map.as_deref(),
             clocks: &self.clocks,
             load,
@@ -142,21 +138,6 @@ impl Context<'_> {
         self.incarnations.own()
     }
 
-    /// Whether all members are known to have this protocol level.
-    pub(crate) fn all_speak(&self, level: ProtocolLevel) -> bool {
-        self.protocol.at_least >= level
-    }
-
-    /// Whether a repeat may name its origin (rule R68). A member that is down does not prevent that.
-    pub(crate) fn names_origins(&self) -> bool {
-        self.protocol.at_most >= ProtocolLevel::V10
-    }
-
-    /// Whether messages and the log may hold deltas (rule R81). The level includes this server, so its folder has format 6.
-    pub(crate) fn allows_deltas(&self) -> bool {
-        self.all_speak(ProtocolLevel::V11)
-    }
-
     /// Whether a key expires only by a decision of its proposer (rule R76).
     pub(crate) fn decides_expiry(&self, key: &[u8]) -> bool {
         crate::records::key::is_namespaced(key) && !self.config.bug.is(crate::bug::Bug::ExpiryUndecided)
@@ -178,21 +159,9 @@ impl Context<'_> {
         *self.replica.expired.entry(namespace).or_default() += keys;
     }
 
-    /// The size limits that all members accept.
-    pub(crate) fn sizes(&self) -> crate::protocol::sizes::Sizes {
-        crate::protocol::sizes::Sizes::at(self.protocol.at_most)
-    }
-
     /// The conditions under which a change is applied in this step.
     pub(crate) fn conditions(&self) -> crate::changes::change::Conditions {
-        let level = self.protocol.at_most;
-        let allows_batches = level >= ProtocolLevel::V8 && self.config.rmw == Rmw::Linearizable;
-        crate::changes::change::Conditions {
-            wall_ms: self.now.wall_ms,
-            level,
-            allows_batches,
-            events: Default::default(),
-        }
+        crate::changes::change::Conditions::at(self.now.wall_ms)
     }
 
     pub(crate) fn subscribers(&self, channel: &crate::changes::change::Channel) -> u32 {
@@ -351,11 +320,9 @@ impl Context<'_> {
         self.store.admits()
     }
 
-    /// Whether storage accepts a write for this use. Deletes may use the reserved disk space only if all members have
-    /// protocol level 3.
+    /// Whether storage accepts a write for this use.
     pub(crate) fn admits_for(&self, usage: SpaceUse) -> Result<(), Refusal> {
-        let is_older = usage == SpaceUse::Delete && !self.all_speak(ProtocolLevel::V5);
-        self.store.admits_for(if is_older { SpaceUse::Data } else { usage })
+        self.store.admits_for(usage)
     }
 
     /// Whether storage accepts the removal of records and slots. Lack of space prevents removal only if the commit log
@@ -366,7 +333,7 @@ impl Context<'_> {
 
     /// Whether the disk is full, as this server reports it to its peers.
     pub(crate) fn reports_full(&mut self) -> bool {
-        let is_full = self.all_speak(ProtocolLevel::V5) && self.admits() == Err(Refusal::DiskFull);
+        let is_full = self.admits() == Err(Refusal::DiskFull);
         let since_ms = &mut self.replica.full_since_ms;
         *since_ms = is_full.then(|| since_ms.unwrap_or(self.now.mono_ms));
         is_full
@@ -387,11 +354,10 @@ impl Context<'_> {
 
     /// Whether another server has reported that its disk has no space for this use.
     pub(crate) fn lacks_space(&self, member: MemberNumber, usage: SpaceUse) -> bool {
-        let uses_reserve =
-            || usage == SpaceUse::Delete || usage == SpaceUse::Shrink && self.all_speak(ProtocolLevel::V9);
+        let uses_reserve = matches!(usage, SpaceUse::Delete | SpaceUse::Shrink);
         self.is_full(member)
             && usage != SpaceUse::Policy
-            && (!uses_reserve() || self.liveness.is_exhausted(member))
+            && (!uses_reserve || self.liveness.is_exhausted(member))
     }
 
     /// Everything at or below this position survives a power cut.

@@ -13,7 +13,7 @@ use crate::{
     base::ids::{Lsn, MemberNumber},
     bug::Bug,
     limits::{RECORD_BYTES, TREE_DEPTH},
-    protocol::message::{ASKS_HEAD, ASKS_RECORD, Body, OpId, ProtocolLevel, ReadVerdict, WriteVerdict},
+    protocol::message::{Body, OpId, ReadVerdict, WriteVerdict},
     records::tree::{self, Item, ReadProof, Sum, SumProof},
     records::version::{Record, RecordHeader, Write},
     records::{slot::Slot, storage::Mutation},
@@ -125,16 +125,26 @@ impl Context<'_> {
             return Ok(());
         }
         let stored = self.fast_record(slot, key, RecordUse::Read)?;
-        if digest >= ASKS_HEAD {
-            let (is_whole, watermark) = (digest == ASKS_RECORD, self.stamp(slot).watermark);
-            let record = if is_whole { stored } else { Record::head_of(stored) };
-            self.send(from, Some(slot), 0, Body::DirectReadAck { op, watermark, is_whole, record });
-            return Ok(());
-        }
         let is_same = self.fast_digest(slot, key, &stored)? == digest;
         SlowReason::Record.unless(is_same || self.config.bug.is(Bug::DigestNotCompared))?;
         let verdict = ReadVerdict::Same { stamp: self.stamp(slot) };
         self.send(from, Some(slot), 0, Body::ReadAck { op, verdict });
+        Ok(())
+    }
+
+    /// Answers a [`Body::DirectRead`].
+    #[inline]
+    pub(crate) fn try_direct_read(
+        &mut self,
+        from: MemberNumber,
+        op: OpId,
+        (slot, key): (Slot, &[u8]),
+        is_whole: bool,
+    ) -> Result<(), SlowReason> {
+        let stored = self.fast_record(slot, key, RecordUse::Read)?;
+        let (record, watermark) =
+            (if is_whole { stored } else { Record::head_of(stored) }, self.stamp(slot).watermark);
+        self.send(from, Some(slot), 0, Body::DirectReadAck { op, watermark, is_whole, record });
         Ok(())
     }
 
@@ -246,7 +256,7 @@ impl Context<'_> {
     /// Whether overwrites get a proof. It costs bytes and time, which pays only if lookups may need the disk.
     #[inline(always)]
     fn sends_proofs(&self) -> bool {
-        self.now.mono_ms < self.replica.parked.cold_until_ms && self.all_speak(ProtocolLevel::V9)
+        self.now.mono_ms < self.replica.parked.cold_until_ms
     }
 
     /// Puts the proof for a record before `over`, directly after `deltas` have replaced the record. The buffer is overwritten.
@@ -332,11 +342,11 @@ impl Context<'_> {
             let put = Mutation::Put { key: &write.key, record: &encoded, live, sums: &sums };
             let lsn = self.store.apply(slot, &[put]);
             let change = new.digest.wrapping_sub(old.digest);
-            let mut parts = if !shares || !after.has_version && !self.all_speak(ProtocolLevel::V12) {
+            let mut parts = if !shares {
                 None
             } else if before.is_lasting() && after.is_lasting() && write.lo == write.dot.counter {
                 Some((stored.slice(..before.head), change, self.replica.copies.of(&encoded)))
-            } else if self.all_speak(ProtocolLevel::V8Ready) {
+            } else {
                 let length = encoded.len();
                 encoded.push(WITH_DIGEST);
                 encoded.extend_from_slice(&old.digest.to_le_bytes());
@@ -344,8 +354,6 @@ impl Context<'_> {
                 let mut over = self.replica.copies.of(&encoded);
                 let record = over.split_to(length);
                 Some((over, change, record))
-            } else {
-                None
             };
             if self.sends_proofs()
                 && let Some((over, ..)) = &mut parts

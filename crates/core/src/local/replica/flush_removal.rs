@@ -8,7 +8,6 @@ use crate::{
     base::ids::Dot,
     changes::flush::FlushMarker,
     knob,
-    protocol::message::ProtocolLevel,
     records::{key::Databases, slot::Slot, version::Record},
     time::hlc::Hlc,
 };
@@ -78,7 +77,6 @@ impl FlushRemovals {
             && flushed.saturating_mul(FLUSHED_PART.get()) >= cx.live(slot)
             && cx.replica.removals.0.get(&slot).and_then(|it| it.cutoff) != marker.last_cutoff()
             && cx.config.gc
-            && cx.protocol.at_most >= ProtocolLevel::V12
     }
 
     /// Begins a removal if one is due, and returns whether it has.

@@ -4,7 +4,6 @@ use super::{Context, batch::load};
 use crate::{
     bug::Bug,
     changes::flush::{FlushMarker, latest_origin},
-    protocol::message::ProtocolLevel,
     records::{key, slot::Slot, version::Record},
 };
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
@@ -39,11 +38,6 @@ impl FlushMarkers {
         for slot in Vec::from_iter(slots) {
             cx.replica.flushes.entry(slot);
         }
-    }
-
-    /// Whether the slot's marker was used or written since the start.
-    pub(crate) fn is_tracked(slot: Slot, cx: &Context<'_>) -> bool {
-        cx.replica.flushes.0.contains_key(&slot)
     }
 
     /// The record of the marker changes.
@@ -92,14 +86,7 @@ impl KnownFlushes {
         {
             return KnownFlushes::Unknown;
         }
-        // Other servers may have reached V11 already, and have written a marker, which is an internal key without an expiry.
-        let may_have_marker = cx.protocol.at_most >= ProtocolLevel::V11
-            || cx.protocol.at_most == ProtocolLevel::V11Ready && cx.hidden(slot).has_lasting_internal();
-        match known {
-            KnownFlushes::None | KnownFlushes::Unknown if !may_have_marker => KnownFlushes::None,
-            _ if cx.undecided_keys(slot).is_none() => KnownFlushes::Unknown,
-            known => known,
-        }
+        if cx.undecided_keys(slot).is_none() { KnownFlushes::Unknown } else { known }
     }
 
     pub(crate) fn marker(&self) -> Option<&FlushMarker> {

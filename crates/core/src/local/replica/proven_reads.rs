@@ -5,7 +5,6 @@ use crate::{
     Knob,
     bug::Bug,
     knob,
-    protocol::message::ProtocolLevel,
     records::slot::Slot,
     records::tree::{self, Item, ReadProof},
     records::version::{Record, RecordHeader},
@@ -27,11 +26,7 @@ impl ReadProof {
 
     #[inline(never)]
     fn of_record(slot: Slot, key: &[u8], stored: &[u8], cx: &Context<'_>) -> Option<ReadProof> {
-        if stored.is_empty()
-            || stored.len() > PROVEN_BYTES.get()
-            || !cx.has_one_dc()
-            || !cx.all_speak(ProtocolLevel::V12)
-        {
+        if stored.is_empty() || stored.len() > PROVEN_BYTES.get() || !cx.has_one_dc() {
             return None;
         }
         let digest_key = &cx.layout.spec().digest_key;

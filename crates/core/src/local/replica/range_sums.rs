@@ -2,7 +2,6 @@
 
 use super::Context;
 use crate::{
-    protocol::message::ProtocolLevel,
     records::slot::Slot,
     records::storage::{HashSelection, JobId, KeyScope, PageLimit},
     records::tree::{self, HashSpan, RangeSums},
@@ -28,9 +27,6 @@ impl Context<'_> {
     /// The depth that the slot's range sums should have. `None`: it should have none.
     pub(super) fn wanted_range_depth(&self, slot: Slot) -> Option<u8> {
         let depth = self.range_sums(slot).map(RangeSums::depth);
-        if !self.all_speak(ProtocolLevel::V10) {
-            return depth;
-        }
         let depth_for = |keys| RangeSums::depth_for(keys, self.config.capacity.large_slot_keys);
         depth.clamp(
             depth_for(self.live(slot)),

@@ -7,7 +7,6 @@ use crate::{
     bug::Bug,
     knob,
     limits::RECORD_BYTES,
-    local::config::Rmw,
     protocol::{outbox::Event, request::Rejected},
     records::storage::{LoadError, Mutation, Probe, Similarity},
     records::version::{Record, SlotMeta},
@@ -86,9 +85,7 @@ impl Context<'_> {
     /// See [`Storage::note_similar`](crate::records::storage::Storage::note_similar).
     #[inline(never)]
     pub(super) fn note_similar(&mut self, similarity: Similarity) {
-        if self.allows_deltas() {
-            self.store.note_similar(similarity);
-        }
+        self.store.note_similar(similarity);
     }
 
     /// Time passed: frees the buffer for records if a long one has enlarged it.
@@ -131,14 +128,11 @@ impl Context<'_> {
         encoded.clear();
         new.encode(&mut encoded);
         let lsn = match encoded.len() {
-            // A single version was checked by its coordinator.
-            bytes if new.versions.len() > 1 && bytes > self.sizes().record_bytes => Err(NotKept::TooLarge),
             0..=RECORD_BYTES => {
                 let sums = self.tree_changed(slot, key, live, before.item, self.item(slot, key, new));
                 // A `SET` seldom resembles the value before it.
                 if encoded.len().min(before.encoded.len()) >= MIN_TARGET_BYTES.get()
-                    && (new.mark.is_none_or(|(_, dot)| dot.actor.decides())
-                        || self.config.rmw == Rmw::Available)
+                    && new.mark.is_none_or(|(_, dot)| dot.actor.decides())
                 {
                     let (part, key) = (0..encoded.len(), Bytes::copy_from_slice(key));
                     self.note_similar(Similarity { mutation: 0, part, slot, key, from: 0 });

@@ -3,7 +3,7 @@
 use crate::{
     base::{ids::MemberNumber, small_map::SmallMap},
     limits::SILENT_MS,
-    protocol::message::{ASKS_VERDICT, ClusterProtocol, Fitness, FitnessReport, ProtocolLevel},
+    protocol::message::{Fitness, FitnessReport},
     records::slot::Slot,
 };
 use alloc::{
@@ -11,8 +11,6 @@ use alloc::{
     vec::Vec,
 };
 
-/// A server that joins lowers the cluster's level for less than this time.
-const LEVEL_DIP_MS: u64 = 5_000;
 /// A report comes before each answer to a ping, and ends with this many answers since. Time cannot end it: a lossy link is often silent.
 const ANSWERS_TO_END: u8 = 3;
 
@@ -25,10 +23,6 @@ pub(crate) struct FitnessTable {
     awaited: BTreeSet<MemberNumber>,
     /// The bad verdicts that steer choices.
     followed: Vec<(MemberNumber, Fitness)>,
-    /// Some member ignores verdicts. To follow them would give slots two proposers.
-    has_older_member: bool,
-    dip_until_ms: u64,
-    asks: bool,
 }
 
 impl FitnessTable {
@@ -38,18 +32,9 @@ impl FitnessTable {
         self.followed.iter().find(|(unfit, _)| *unfit == member).map_or(Fitness::Fit, |(_, fitness)| *fitness)
     }
 
-    pub(crate) fn is_followed(&self) -> bool {
-        !self.has_older_member
-    }
-
     /// The report of a member, if it names a problem.
     pub(crate) fn report(&self, member: MemberNumber) -> Option<FitnessReport> {
         self.reports.get(&member).map(|(report, _)| *report)
-    }
-
-    /// What pings have in place of a deadline.
-    pub(crate) fn ping_flag(&self) -> u32 {
-        if self.asks { ASKS_VERDICT } else { 0 }
     }
 
     pub(crate) fn reported(&mut self, member: MemberNumber, report: FitnessReport) {
@@ -80,18 +65,6 @@ impl FitnessTable {
         }
     }
 
-    /// Time passed.
-    pub(crate) fn tick(&mut self, protocol: ClusterProtocol, now_ms: u64) {
-        if protocol.at_least >= ProtocolLevel::V12 {
-            self.dip_until_ms = now_ms + LEVEL_DIP_MS;
-        }
-        let has_older_member = protocol.at_most < ProtocolLevel::V12 && self.dip_until_ms <= now_ms;
-        self.asks |= !has_older_member;
-        if core::mem::replace(&mut self.has_older_member, has_older_member) != has_older_member {
-            self.update_followed();
-        }
-    }
-
     pub(crate) fn retain(&mut self, is_member: impl Fn(MemberNumber) -> bool) {
         self.reports.retain(|member, _| is_member(*member));
         self.awaited.retain(|member| is_member(*member));
@@ -101,7 +74,7 @@ impl FitnessTable {
     fn update_followed(&mut self) {
         let verdicts = self.reports.iter().map(|(member, (report, _))| (*member, report.fitness));
         let verdicts = verdicts.chain(self.awaited.iter().map(|peer| (*peer, Fitness::Behind)));
-        self.followed = verdicts.filter(|(_, it)| *it != Fitness::Fit && !self.has_older_member).collect();
+        self.followed = verdicts.filter(|(_, it)| *it != Fitness::Fit).collect();
     }
 }
 
@@ -114,11 +87,6 @@ impl Askers {
         self.0.insert((peer, slot.map_or(0, Slot::cell)), now_ms);
     }
 
-    /// The link has changed, so the peer may run an older release now.
-    pub(crate) fn forget(&mut self, peer: MemberNumber) {
-        self.0.retain(|(asker, _), _| *asker != peer);
-    }
-
     /// Those that have asked lately, each with a slot of its shard.
     pub(crate) fn recent(&self, now_ms: u64) -> impl Iterator<Item = (MemberNumber, Option<Slot>)> {
         let recent = self.0.iter().filter(move |(_, asked_ms)| now_ms < **asked_ms + SILENT_MS);
@@ -128,26 +96,10 @@ impl Askers {
 
 #[cfg(test)]
 mod tests {
-    use super::{ProtocolLevel::*, *};
+    use super::*;
 
     const PEER: MemberNumber = MemberNumber(1);
     const BEHIND: FitnessReport = FitnessReport { fitness: Fitness::Behind, backlog_slots: 3 };
-
-    #[test]
-    fn a_lasting_lower_level_masks_verdicts_and_erases_none() {
-        let mut table = FitnessTable::default();
-        table.reported(PEER, BEHIND);
-        for (level, now_ms, is_followed) in [
-            (V12, 0, true),
-            (V11, LEVEL_DIP_MS - 1, true),
-            (V11, LEVEL_DIP_MS, false),
-            (V12, LEVEL_DIP_MS, true),
-        ] {
-            table.tick(ClusterProtocol::exactly(level), now_ms);
-            assert_eq!(table.followed(PEER) == Fitness::Behind, is_followed);
-            assert_eq!((table.report(PEER), table.ping_flag()), (Some(BEHIND), ASKS_VERDICT));
-        }
-    }
 
     #[test]
     fn a_report_ends_when_answers_come_without_it() {

@@ -18,9 +18,7 @@ mod judge;
 mod known;
 mod view;
 
-use crate::protocol::message::{
-    Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, ProtocolLevel, Suspicion,
-};
+use crate::protocol::message::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion};
 pub use judge::Verdict;
 pub use view::{MemberState, MemberView};
 
@@ -30,7 +28,7 @@ use crate::{
     limits::{GOSSIP_LOAD_MS, GOSSIP_LOADS, GOSSIP_STALL_MS, HEARTBEATS},
     membership::layout_log::LayoutRecord,
     placement::{layout::Addresses, scale::ScaleReport},
-    protocol::message::{CONDITION, HINTS, PROTOCOL, READY, REPORT, first_load},
+    protocol::message::{CONDITION, HINTS, READY, REPORT, first_load},
 };
 use alloc::vec::Vec;
 use known::KnownMember;
@@ -187,18 +185,6 @@ impl Gossip {
     /// Sets this server's report for automatic scaling.
     pub fn set_report(&mut self, report: ScaleReport) {
         self.load[REPORT] = report.encode();
-    }
-
-    pub(crate) fn me(&self) -> MemberNumber {
-        self.config.me
-    }
-
-    /// Sets the level that this server announces, which is [`ProtocolLevel::CURRENT`] by default. A new level goes out with the
-    /// next heartbeat.
-    pub fn set_protocol(&mut self, level: ProtocolLevel) {
-        if core::mem::replace(&mut self.load[PROTOCOL], level.bits()) != level.bits() {
-            self.load_due_ms = 0;
-        }
     }
 
     /// Sets [`GossipState::condition`]. Unlike the rest of the load, a new value goes out with the next heartbeat.

@@ -77,12 +77,6 @@ impl Gossip {
         (known.written.generation > 0).then_some(&known.contents)
     }
 
-    /// Whether the member itself has confirmed that its [`Gossip::contents`] are not those of an earlier process.
-    pub(crate) fn has_met(&self, member: MemberNumber) -> bool {
-        let known = self.index_of(member, 0).map(|at| &self.members[at]);
-        known.is_some_and(|it| (1..=it.written.generation).contains(&it.met_generation))
-    }
-
     /// Which process of a member wrote its [`Gossip::contents`], counted from 1; 0 if none have arrived.
     pub fn written_by(&self, member: MemberNumber) -> u32 {
         self.index_of(member, 0).map_or(0, |at| self.members[at].written.generation)

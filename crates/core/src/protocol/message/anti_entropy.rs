@@ -5,19 +5,12 @@
 
 use super::{ListEnd, Stamp};
 use crate::{
-    limits::{EXCHANGE_BYTES, EXCHANGE_KEYS},
     records::tree::{HashSpan, Sum},
     records::version::Write,
     time::hlc::Hlc,
 };
 use alloc::vec::Vec;
 use bytes::Bytes;
-
-/// With so many keys or bytes, a list of a release up to 0.5 is full. No knob: these releases have fixed it.
-const RELEASED_FULL_LIST: (usize, usize) = (512, 256 * 1024);
-// A complete list of this release must not look like a full one.
-const _: () =
-    assert!(EXCHANGE_KEYS.real <= RELEASED_FULL_LIST.0 && EXCHANGE_BYTES.real <= RELEASED_FULL_LIST.1);
 
 /// Write fence and GC watermark of a slot at one owner.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -294,16 +287,6 @@ impl Exchange {
             | Exchange::Incomplete { .. }
             | Exchange::Busy { .. }
             | Exchange::Unreadable { .. } => true,
-        }
-    }
-
-    /// Releases up to 0.5 call a full list of keys complete if it ends with a page of storage. So such a list goes on after its last key.
-    pub(crate) fn distrust_full_list(&mut self) {
-        let Exchange::KeyList { keys, end: end @ ListEnd::Complete, .. } = self else { return };
-        let Some((last, _)) = keys.last() else { return };
-        let (full_keys, full_bytes) = RELEASED_FULL_LIST;
-        if keys.len() >= full_keys || keys.iter().map(|(key, _)| key.len() + 9).sum::<usize>() >= full_bytes {
-            *end = ListEnd::More(last.clone());
         }
     }
 

@@ -274,7 +274,7 @@ pub enum BatchRequest {
         /// Requests that the receiver has forwarded, and whose deadlines the sender has extended.
         extended: Vec<OpId>,
     },
-    /// From protocol level V11: `Attached`, or without a question `Accept`. An owner that lacks the base of a delta answers `NotHeld`.
+    ///  `Attached`, or without a question `Accept`. An owner that lacks the base of a delta answers `NotHeld`.
     Offer {
         /// The prepare.
         question: Option<Arc<KeysQuestion>>,
@@ -285,7 +285,7 @@ pub enum BatchRequest {
     },
     /// The first proposal of a batch is decided, and a chain may go on from it. Not acknowledged, and valid under any layout.
     Decided(BatchId),
-    /// From protocol level V12: see [`SlotCheck`].
+    /// See [`SlotCheck`].
     Check(SlotCheck),
 }
 

@@ -88,6 +88,13 @@ pub enum BodyRef<'a> {
         /// The owners.
         acks: [Ack; 2],
     },
+    /// [`Body::DirectRead`].
+    DirectRead {
+        /// The key.
+        key: &'a [u8],
+        /// False: the head of the record is enough.
+        is_whole: bool,
+    },
     /// [`Body::DirectReadAck`].
     DirectReadAck {
         /// The owner's GC watermark for the slot.
@@ -165,12 +172,6 @@ impl BodyRef<'_> {
         let acks = receipt.acks[..].try_into().ok()?;
         (receipt.epoch == epoch && receipt.required == 2).then_some(BodyRef::Changed { reply, acks })
     }
-
-    /// Whether the message is older than this form of it, which needs protocol level V8Ready.
-    #[inline]
-    pub fn is_forwarding(&self) -> bool {
-        matches!(self, BodyRef::Forward { .. } | BodyRef::Changed { .. })
-    }
 }
 
 impl Message {
@@ -190,6 +191,7 @@ impl Message {
             Body::Attached { op, watermarks, digest, write } => {
                 (op, BodyRef::Attached { watermarks: *watermarks, digest: *digest, write })
             }
+            Body::DirectRead { op, key, is_whole } => (op, BodyRef::DirectRead { key, is_whole: *is_whole }),
             Body::AttachedAck { op, number } => (op, BodyRef::AttachedAck { number: *number }),
             Body::ReadAck { op, verdict: ReadVerdict::Same { stamp } } => (op, BodyRef::Same(*stamp)),
             Body::Decided { key, number, digest } => {
@@ -227,6 +229,7 @@ impl MessageRef<'_> {
             BodyRef::Taken { durable } => {
                 Body::WriteAck { op, verdict: WriteVerdict::Taken { durable, beaten_by: None } }
             }
+            BodyRef::DirectRead { key, is_whole } => Body::DirectRead { op, key: copy(key), is_whole },
             BodyRef::Read { key, digest } => {
                 Body::Read { op, key: copy(key), digest: Some(digest), durable: false }
             }
@@ -269,7 +272,7 @@ impl MessageRef<'_> {
     pub fn looks_up(&self) -> Option<(&[u8], bool)> {
         match self.body {
             BodyRef::Overwrite { key, .. } => Some((key, true)),
-            BodyRef::Read { key, .. } => Some((key, false)),
+            BodyRef::Read { key, .. } | BodyRef::DirectRead { key, .. } => Some((key, false)),
             BodyRef::Forward { key, request, .. } => Some((key, !matches!(request, OpRef::Get))),
             BodyRef::Changed { .. } | BodyRef::DirectReadAck { .. } | BodyRef::Written { .. } => None,
             BodyRef::Attached { write, .. } => Some((Write::short_key_of(write)?, true)),
@@ -285,7 +288,9 @@ impl MessageRef<'_> {
             BodyRef::Attached { write, .. } => write.len(),
             BodyRef::AttachedAck { .. } => 0,
             BodyRef::Overwrite { key, over, record, .. } => key.len() + over.len() + record.len(),
-            BodyRef::Read { key, .. } | BodyRef::Decided { key, .. } => key.len(),
+            BodyRef::Read { key, .. } | BodyRef::DirectRead { key, .. } | BodyRef::Decided { key, .. } => {
+                key.len()
+            }
             BodyRef::Forward { key, request, .. } => key.len() + request.bytes().len(),
             BodyRef::Changed { reply: bytes, .. }
             | BodyRef::DirectReadAck { record: bytes, .. }

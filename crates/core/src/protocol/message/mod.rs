@@ -22,14 +22,12 @@ pub use batch::{
     KeysReport, Purpose, SlotCheck, SlotVerdict,
 };
 pub use borrowed::{BodyRef, MessageRef, OpRef};
-pub use gossip::{
-    Beat, ClusterProtocol, GossipEntry, GossipMessage, GossipState, MemberProgress, ProtocolLevel, Suspicion,
-};
-pub(crate) use gossip::{CONDITION, FRAME_BYTES, HINTS, PROTOCOL, READY, REPORT, first_load, member_bytes};
+pub use gossip::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion};
+pub(crate) use gossip::{CONDITION, FRAME_BYTES, HINTS, READY, REPORT, first_load, member_bytes};
 pub use keys::{KeyCursor, KeyList};
 pub use layout_log::{AcceptedRecord, BallotMessage, BallotStep, LayoutMessage, ProposalNumber};
 pub use rounds::RoundStep;
-pub use straggler::{ASKS_VERDICT, Fitness, FitnessReport, Reach, StragglerMessage, Waits};
+pub use straggler::{Fitness, FitnessReport, Reach, StragglerMessage, Waits};
 pub use verdicts::{ReadVerdict, RepairVerdict, Stamp, StampedRecord, WriteVerdict};
 pub use vote::Vote;
 
@@ -77,16 +75,6 @@ impl OpId {
     }
 }
 
-// A request asks for a short answer with a value that release 0.3 ignores. So no server gets an answer that it cannot read, even right
-// after a downgrade.
-
-/// In place of the digest of a [`Body::Read`]: asks for the record in a [`Body::DirectReadAck`].
-pub const ASKS_RECORD: u128 = u128::MAX;
-/// Like [`ASKS_RECORD`], for the head of the record.
-pub const ASKS_HEAD: u128 = u128::MAX - 1;
-/// In place of the deadline of a [`Body::Forward`], whose request has a timeout anyway: the answer may be [`Body::Written`].
-pub const ASKS_SHORT_ANSWER: u32 = 0;
-
 /// A message from one server to another.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Message {
@@ -108,7 +96,9 @@ impl Message {
     #[inline]
     pub fn looks_up(&self) -> Option<(&[u8], bool)> {
         match &self.body {
-            Body::Read { key, .. } | Body::Prepare { key, .. } => Some((key, false)),
+            Body::Read { key, .. } | Body::DirectRead { key, .. } | Body::Prepare { key, .. } => {
+                Some((key, false))
+            }
             Body::Overwrite { key, .. } => Some((key, true)),
             Body::Attached { write, .. } => Some((Write::short_key_of(write)?, true)),
             Body::Write { write, .. } | Body::SharedWrite { write, .. } | Body::PassedWrite { write, .. } => {
@@ -226,7 +216,16 @@ pub enum Body {
         /// What the replica has.
         verdict: ReadVerdict,
     },
-    /// The short answer to a [`Body::Read`] of a server that is no owner.
+    /// A server that is no owner asks for a record. The answer is a [`Body::DirectReadAck`], or from the slow path a [`Body::ReadAck`].
+    DirectRead {
+        /// The operation.
+        op: OpId,
+        /// The key.
+        key: Bytes,
+        /// False: the head of the record is enough.
+        is_whole: bool,
+    },
+    /// The answer to a [`Body::DirectRead`].
     DirectReadAck {
         /// The operation.
         op: OpId,
@@ -515,9 +514,9 @@ pub enum Body {
     Script(Bytes),
     /// A message about the users and settings of the cluster, which the crate `policy` encodes. Valid under any layout.
     Policy(Bytes),
-    /// A question (first byte 0) or an answer (1) about a [snapshot](crate::requests::snapshot). Needs protocol level V9.
+    /// A question (first byte 0) or an answer (1) about a [snapshot](crate::requests::snapshot).
     Snapshot(Bytes),
-    /// Which keys were used, for LRU and LFU (rule R95). Needs protocol level V11, and is valid under any layout.
+    /// Which keys were used, for LRU and LFU (rule R95). Valid under any layout.
     Uses(Bytes),
     /// Published messages, or a question or an answer about subscriptions, which the crate `server` encodes. The slot stands
     /// for the shard that has published or asked. Valid under any layout.

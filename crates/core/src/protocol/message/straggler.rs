@@ -31,9 +31,6 @@ impl Reach {
     }
 }
 
-/// In place of the deadline of a ping: the sender understands [`StragglerMessage::Verdict`], and asks for it. Older releases ignore that.
-pub const ASKS_VERDICT: u32 = 1;
-
 /// The verdict on a running server, from best to worst (rule R106).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum Fitness {
@@ -95,9 +92,9 @@ pub enum StragglerMessage {
         /// For how long others should be preferred to it, in milliseconds.
         for_ms: u64,
     },
-    /// The sender's report. Needs protocol level V11.
+    /// The sender's report.
     Reach(Reach),
-    /// Goes only to a shard whose pings ask for it, and so has protocol level V12.
+    /// Precedes the answer to a ping, and follows each change of the verdict.
     Verdict {
         /// Of the sender's whole server.
         report: FitnessReport,

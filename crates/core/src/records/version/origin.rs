@@ -41,12 +41,12 @@ impl Repeat {
 impl Write {
     /// The retry tokens for a copy of this decided write under a new dot, which name the origin. `None`: the copy needs no other tokens.
     pub(crate) fn retries_of_repeat(&self) -> Option<Arc<Retries>> {
-        let repeated = Some(Repeated::of(&self.delta(), true)).filter(|it| it.origin.is_some())?;
+        let repeated = Some(Repeated::of(&self.delta())).filter(|it| it.origin.is_some())?;
         let retries = self.retries.as_deref().cloned().unwrap_or_default();
         retries
             .repeated
             .is_none()
-            .then(|| Arc::new(Retries { by_use: true, repeated: Some(repeated), ..retries }))
+            .then(|| Arc::new(Retries { is_first_form: false, repeated: Some(repeated), ..retries }))
     }
 }
 
@@ -74,7 +74,7 @@ impl Record {
             self.retries = None;
         } else if let Some((_, retries)) = &mut self.retries {
             let (repeated, renewal) = (retries.repeated, retries.renewal.clone());
-            *retries = Arc::new(Retries { by_use: true, repeated, renewal, ..Retries::default() });
+            *retries = Arc::new(Retries { repeated, renewal, ..Retries::default() });
         }
     }
 

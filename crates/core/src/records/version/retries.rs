@@ -3,12 +3,11 @@
 //! Only decided writes change the list, and each carries the whole list. So of two records, the one with the later decision has the tokens
 //! of both. The list outlives plain writes and deletes of the key.
 //!
-//! A name that is not in the list is new, unless it is at or below the floor: then it may have been evicted. Older releases know only the
-//! first form of the list, which has no last-use times and so evicts names in the order of their creation.
+//! A name that is not in the list is new, unless it is at or below the floor: then it may have been evicted.
 
 use super::{DotSet, Repeated};
 use crate::limits::{RETRIES, RETRIES_IN_USE, RETRY_ANSWER_BYTES, RETRY_MS, RETRY_SINGLE_MS};
-use alloc::vec::Vec;
+use alloc::{sync::Arc, vec::Vec};
 use bytes::Bytes;
 
 /// A client's idempotency key for a read-modify-write.
@@ -77,8 +76,8 @@ pub struct Retries {
     pub floor: u128,
     /// In the order of the names; at most [`RETRIES`] in the first form, else [`RETRIES_IN_USE`].
     pub list: Vec<Retry>,
-    /// The second form: names are evicted least recently used first. Set only if all members can read this form.
-    pub by_use: bool,
+    /// An old release has stored the list, without times of use. Its bytes stay the same until [`Retries::to_change`].
+    pub is_first_form: bool,
     /// Set if the write that carries this list only repeats the present value. Only in the second form.
     pub repeated: Option<Repeated>,
     /// The last change of expiry that has kept causal versions. Only in the second form.
@@ -97,6 +96,13 @@ pub enum RetryStatus {
 }
 
 impl Retries {
+    /// The list of a record, for a write that changes it.
+    pub fn to_change(retries: &mut Option<Arc<Retries>>) -> &mut Retries {
+        let retries = Arc::make_mut(retries.get_or_insert_default());
+        retries.is_first_form = false;
+        retries
+    }
+
     /// Looks a retry token up.
     pub fn look(&self, token: RetryToken) -> RetryStatus {
         match self.list.binary_search_by_key(&token.name, |retry| retry.name) {
@@ -119,7 +125,7 @@ impl Retries {
             false => RetryOutcome::Done,
         };
         // A name from a clock that is ahead is evicted last. Otherwise the floor would rise above the names that other clients make now.
-        let used_ms = RetryToken::made_ms(token.name).max(if self.by_use { wall_ms } else { 0 });
+        let used_ms = RetryToken::made_ms(token.name).max(wall_ms);
         let retry = Retry { name: token.name, number: token.number, ended, is_new: true, used_ms };
         match self.list.binary_search_by_key(&token.name, |retry| retry.name) {
             Ok(at) => self.list[at] = retry,
@@ -127,9 +133,6 @@ impl Retries {
         }
         if self.list.len() <= self.most() {
             return;
-        }
-        if !self.by_use {
-            return self.forget(0);
         }
         // Tokens without a number take at most half of a full list. The rest is for clients with sequence numbers.
         let only_singles = self.singles() > RETRIES_IN_USE / 2;
@@ -146,7 +149,7 @@ impl Retries {
 
     /// How many names the list may have.
     pub(super) fn most(&self) -> usize {
-        if self.by_use { RETRIES_IN_USE } else { RETRIES }
+        if self.is_first_form { RETRIES } else { RETRIES_IN_USE }
     }
 
     fn singles(&self) -> usize {
@@ -201,12 +204,12 @@ impl Retries {
             RetryOutcome::Replied(answer) => answer.len() <= RETRY_ANSWER_BYTES,
             RetryOutcome::Done | RetryOutcome::Unclear => true,
         };
-        let fits_form = |retry: &Retry| match self.by_use {
+        let fits_form = |retry: &Retry| match !self.is_first_form {
             true => retry.used_ms >= RetryToken::made_ms(retry.name),
             false => retry.used_ms == RetryToken::made_ms(retry.name) && retry.name > self.floor,
         };
         self.list.len() <= self.most()
-            && (self.by_use || self.repeated.is_none() && self.renewal.is_none())
+            && (!self.is_first_form || self.repeated.is_none() && self.renewal.is_none())
             && self.list.is_sorted_by(|a, b| a.name < b.name)
             && self.list.iter().all(|retry| fits_form(retry) && short(retry))
     }
@@ -270,13 +273,9 @@ mod tests {
         assert_eq!(retries.look(token(2, 0)), RetryStatus::Before(RetryOutcome::Unclear));
     }
 
-    fn by_use() -> Retries {
-        Retries { by_use: true, ..Retries::default() }
-    }
-
     #[test]
     fn the_name_that_was_used_longest_ago_is_forgotten() {
-        let (mut retries, most) = (by_use(), RETRIES_IN_USE as u64);
+        let (mut retries, most) = (Retries::default(), RETRIES_IN_USE as u64);
         (1..=most).for_each(|made_ms| retries.note(token(made_ms, 1), &"x".into(), made_ms));
         retries.note(token(1, 2), &"y".into(), most + 1);
         retries.note(token(most + 2, 1), &"x".into(), most + 2);
@@ -293,7 +292,7 @@ mod tests {
 
     #[test]
     fn single_changes_do_not_push_out_a_client_that_counts() {
-        let mut retries = by_use();
+        let mut retries = Retries::default();
         retries.note(token(1, 1), &"a".into(), 1);
         // From a clock that is ahead.
         retries.note(token(50_000, 0), &"b".into(), 1);
@@ -311,7 +310,7 @@ mod tests {
 
     #[test]
     fn a_name_stays_for_an_hour_after_its_last_use() {
-        let mut retries = by_use();
+        let mut retries = Retries::default();
         retries.note(token(1, 1), &"a".into(), RETRY_MS);
         retries.note(token(2, 1), &"b".into(), 2);
         assert_eq!(retries.keep_until_ms(), 2 * RETRY_MS);

@@ -30,16 +30,14 @@ pub struct Repeated {
     pub revision: Revision,
     /// A digest of the dots of that record, without those of decided writes. It reveals later causal writes, which do not change the mark.
     pub undecided: u64,
-    /// The write that has set the plain value. `None`: there is no such value, or the cluster is below protocol level V10.
+    /// The write that has set the plain value. `None`: there is no such value.
     pub origin: Option<Origin>,
 }
 
 impl Repeated {
-    /// For a write that repeats the value of this record. `names_origins`: all members can read an origin.
-    pub fn of(record: &Record, names_origins: bool) -> Repeated {
-        // A record with an origin shows that the cluster has reached V10, even if this server has not heard so yet.
-        let may_name = names_origins || record.repeat().is_some();
-        let plain = record.versions.iter().find(|version| may_name && version.kind == Kind::Register);
+    /// For a write that repeats the value of this record.
+    pub fn of(record: &Record) -> Repeated {
+        let plain = record.versions.iter().find(|version| version.kind == Kind::Register);
         let origin = plain.map(|version| record.origin(version));
         Repeated { revision: record.revision(), undecided: undecided(record), origin }
     }

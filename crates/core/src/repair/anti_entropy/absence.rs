@@ -3,13 +3,12 @@
 use crate::{
     limits::{LONG_STEP_MS, SILENT_MS},
     local::replica::Context,
-    protocol::message::ProtocolLevel,
     time::hlc::Hlc,
 };
 
 /// A shorter absence is left to the regular exchanges, in milliseconds. Mere load can stall a shard for a second.
 pub(super) const ABSENCE_MS: u64 = 2_000;
-/// How long a resync waits for the remaining links and for the peers' protocol levels, in milliseconds.
+/// How long a resync waits for the remaining links , in milliseconds.
 const LINKS_MS: u64 = 1_000;
 
 /// When an absence began.
@@ -85,8 +84,7 @@ impl AbsenceDetector {
             let absence = Absence { since, is_restart: false };
             self.ended = Some((absence.join(self.ended.map(|(earlier, _)| earlier)), now_ms));
         }
-        let knows_levels = cx.all_speak(ProtocolLevel::V12) || cx.protocol.at_most < ProtocolLevel::V12;
-        let is_linked = live == members.len() && knows_levels;
+        let is_linked = live == members.len();
         self.ended
             .take_if(|(_, ended_ms)| is_linked || now_ms >= *ended_ms + LINKS_MS)
             .map(|(absence, _)| absence)

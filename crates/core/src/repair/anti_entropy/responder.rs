@@ -82,7 +82,6 @@ impl KeyListing {
         for (key, record) in &page.records {
             listed.extend(self.add_key(key, record.clone(), cx));
             if self.is_full() {
-                // Also after the slot's last key: during an upgrade, the requester believes no full list to be complete.
                 let here = ListEnd::More(key.clone());
                 end = if cx.config.bug.ends_full_lists() && here == end { ListEnd::Complete } else { here };
                 break;

@@ -3,7 +3,7 @@
 use crate::{
     limits::{EXCHANGE_COMPARISONS, EXCHANGE_SUMS, SCRUB_RECORDS},
     local::replica::Context,
-    protocol::message::{Exchange, ProtocolLevel, Watermarks},
+    protocol::message::{Exchange, Watermarks},
     records::{slot::Slot, tree::Sum},
     repair::fetch::{Fetch, FetchMode},
     time::hlc::Hlc,
@@ -74,7 +74,7 @@ impl SlotComparison {
             true => is_first && cx.backlog().has(slot) || self.fetch.names.len() >= least_sums,
             false => is_first,
         };
-        if !is_cheaper || !cx.all_speak(ProtocolLevel::V12) {
+        if !is_cheaper {
             return None;
         }
         let span = self.next_span(absence, is_large && !cx.backlog().has(slot));

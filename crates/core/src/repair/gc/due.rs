@@ -1,7 +1,7 @@
 //! Decides which slots need a GC round, and which have records to collect. Each tick checks a few slots, cell by cell.
 //! The coordinator of a round is the first healthy owner in the preference list.
 
-use super::{GarbageCollector, participant::awaits_upgrade};
+use super::GarbageCollector;
 use crate::{
     bug::Bug,
     limits::{GC_TICK_SLOTS, ROUND_MARGIN_MS, ROUND_SILENCE_MS, ROUNDS},
@@ -83,7 +83,7 @@ impl GarbageCollector {
         let is_in_round = self.has_round(slot) || self.participations.contains_key(&slot);
         let is_ready = !cx.incarnations.is_changing() && cx.clocks.may_collect() && cx.config.confirmed;
         let awaits_copy = cx.is_being_copied(slot) && cx.admits() != Err(Refusal::DiskFull);
-        let waits = awaits_upgrade(cx) || awaits_copy || cx.backlog().is_resyncing(slot, cx.now.mono_ms);
+        let waits = awaits_copy || cx.backlog().is_resyncing(slot, cx.now.mono_ms);
         is_ready && !waits && !backs_off && !is_in_round && self.rounds.len() < max_rounds
     }
 }

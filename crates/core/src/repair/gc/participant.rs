@@ -13,7 +13,7 @@ use crate::{
     bug::Bug,
     limits::{ROUND_PARTICIPATIONS, ROUND_RENEW_MS, ROUND_TIMEOUT_MS},
     local::replica::{Context, FlushRemovals},
-    protocol::message::{ProtocolLevel, RoundStep, Watermarks},
+    protocol::message::{RoundStep, Watermarks},
     protocol::task::{FetchOutcome, Waiter},
     records::slot::Slot,
     time::hlc::Hlc,
@@ -88,7 +88,6 @@ impl GarbageCollector {
             && incarnation == cx.actor().incarnation
             && !cx.incarnations.is_changing()
             && cx.admits_cleanup()
-            && !awaits_upgrade(cx)
             && !FlushRemovals::is_running(slot, cx)
     }
 
@@ -234,9 +233,4 @@ impl GarbageCollector {
             cx,
         );
     }
-}
-
-/// Whether a member runs a release up to 0.5. One such owner may skip keys of another, and confirm the round all the same.
-pub(super) fn awaits_upgrade(cx: &Context<'_>) -> bool {
-    cx.protocol.at_most < ProtocolLevel::V12
 }

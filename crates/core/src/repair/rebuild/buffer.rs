@@ -16,7 +16,7 @@ use crate::{
     bug::Bug,
     local::hints::{Hints, StoredHints},
     local::replica::{Context, Current},
-    protocol::message::{Body, OpId, ProtocolLevel, WriteVerdict},
+    protocol::message::{Body, OpId, WriteVerdict},
     protocol::task::{BufferTask, RebuildTask, Task},
     records::version::{Kind, Token, Write},
     records::{slot::Slot, storage::Page},
@@ -66,7 +66,7 @@ impl Rebuilds {
                 match self.admit_write(slot, stored, &write, hints, cx) {
                     Ok(lsn) => {
                         let durable = cx.answers_are_durable();
-                        let verdict = WriteVerdict::Taken { durable, beaten_by: unknown_mark(&write, cx) };
+                        let verdict = WriteVerdict::Taken { durable, beaten_by: unknown_mark(&write) };
                         self.queue_join(slot, write, cx);
                         cx.answer(from, slot, lsn, Body::WriteAck { op, verdict });
                     }
@@ -196,9 +196,8 @@ impl Rebuilds {
     }
 }
 
-/// What the acknowledgement of a plain write says instead of a mark: this server cannot tell whether the write is beaten. An older
-/// coordinator would take that for a later write.
-fn unknown_mark(write: &Write, cx: &Context<'_>) -> Option<Box<Token>> {
+/// What the acknowledgement of a plain write says instead of a mark: this server cannot tell whether the write is beaten.
+fn unknown_mark(write: &Write) -> Option<Box<Token>> {
     let is_plain = write.kind == Kind::Register && !write.dot.actor.decides();
-    (is_plain && cx.all_speak(ProtocolLevel::V8)).then(|| Box::new(Token::EMPTY))
+    is_plain.then(|| Box::new(Token::EMPTY))
 }

@@ -15,7 +15,7 @@ use crate::{
     limits::{EXCHANGE_BYTES, REBUILD_FEW_RECORDS, REBUILD_RECORDS, REBUILD_SERVED},
     local::audit::{HashedItem, Transfer, TransferKind},
     local::replica::{Context, bulk},
-    protocol::message::{Body, Exchange, ListEnd, ProtocolLevel, Stamp, Watermarks},
+    protocol::message::{Body, Exchange, ListEnd, Stamp, Watermarks},
     records::storage::{JobId, LoadError, Page, PageEnd, PageLimit},
     records::{slot::Slot, version::Record},
 };
@@ -241,10 +241,10 @@ fn transfer(slot: Slot, peer: MemberNumber, scope: FetchScope) -> Transfer {
     Transfer { slot, peer, kind }
 }
 
-/// Tells the size of a large slot before each page, because the requester's level may become known only after the first ones.
+/// Tells the size of a large slot before each page.
 fn announce_size(to: MemberNumber, slot: Slot, session: u64, cx: &mut Context<'_>) {
     let keys = cx.live(slot);
-    if keys > cx.config.capacity.large_slot_keys && cx.all_speak(ProtocolLevel::V12) {
+    if keys > cx.config.capacity.large_slot_keys {
         cx.send(to, Some(slot), 0, Body::Exchange(Exchange::SlotSize { session, keys }));
     }
 }
@@ -261,7 +261,7 @@ fn send_root(to: MemberNumber, slot: Slot, session: u64, cx: &mut Context<'_>) {
 }
 
 fn page_limit(slot: Slot, to: MemberNumber, cx: &Context<'_>) -> PageLimit {
-    let may_be_long = cx.all_speak(ProtocolLevel::V12) && cx.is_complete(slot);
+    let may_be_long = cx.is_complete(slot);
     let records = REBUILD_RECORDS.get().min(if may_be_long { usize::MAX } else { REBUILD_FEW_RECORDS });
     // A slot gets one page in a round trip.
     let bytes = if cx.is_near(to) { cx.transfer_step_bytes() } else { EXCHANGE_BYTES.get() };

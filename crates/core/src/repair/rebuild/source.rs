@@ -18,7 +18,7 @@ use crate::{
     bug::Bug,
     limits::{CELLS, REBUILD_AGAIN_MS},
     local::replica::{Context, report_receipt},
-    protocol::message::{ProtocolLevel, Stamp},
+    protocol::message::Stamp,
     records::{slot::Slot, version::Record},
     time::hlc::Hlc,
 };
@@ -105,7 +105,6 @@ impl Fetching {
         }
         let mut is_throttled = false;
         for &owner in &chosen {
-            // Further sources wait for the first at any level, because a new folder reaches V12 only a moment after its start.
             let full = self.full_source(&chosen).filter(|_| !is_move).map(SourceProgress::is_done);
             let is_new = !self.sources.contains_key(&owner);
             let source = self.sources.entry(owner).or_default();
@@ -114,12 +113,6 @@ impl Fetching {
             }
             if source.state != SourceState::Idle {
                 continue;
-            }
-            if source.scope != FetchScope::All && !cx.all_speak(ProtocolLevel::V12) {
-                if full == Some(false) {
-                    continue;
-                }
-                source.restart(FetchScope::All);
             }
             // The budget is checked for each page, because a slot may have thousands of them.
             if budget.allows(pending, cx) && (!is_move || budget.moves.allows()) && cx.may_fetch_from(owner) {

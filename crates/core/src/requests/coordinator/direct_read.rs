@@ -13,7 +13,7 @@ use crate::{
     bug::Bug,
     limits::{FORWARD_SILENT_MS, HEDGE_MS, HEDGE_READ_MS},
     local::replica::Context,
-    protocol::message::{ASKS_HEAD, ASKS_RECORD, Body, OpId},
+    protocol::message::{Body, OpId},
     protocol::request::{Ack, Detail, FastKind, FastOutcome, Outcome, ReadAnswer, Request},
     records::{slot::Slot, tree, version::Record},
     time::hlc::Hlc,
@@ -57,8 +57,8 @@ impl DirectReads {
         let left_ms = remaining_ms(operation.deadline_ms, cx.now.mono_ms);
         let op = operations.insert(operation);
         self.watched.push(op);
-        for (&owner, asks) in owners[..required].iter().zip([ASKS_RECORD, ASKS_HEAD]) {
-            let body = Body::Read { op, key: key.clone(), digest: Some(asks), durable: false };
+        for (&owner, is_whole) in owners[..required].iter().zip([true, false]) {
+            let body = Body::DirectRead { op, key: key.clone(), is_whole };
             cx.send(owner, Some(slot), left_ms, body);
         }
     }
@@ -88,7 +88,7 @@ impl DirectReads {
                 Some(&next) if is_late => {
                     (read.asked, *hedged) = (read.asked + 1, *hedged + 1);
                     let key = operation.key.clone();
-                    let body = Body::Read { op, key, digest: Some(ASKS_RECORD), durable: false };
+                    let body = Body::DirectRead { op, key, is_whole: true };
                     cx.send(
                         next,
                         Some(operation.slot),

@@ -16,10 +16,10 @@ use crate::{
     base::ids::MemberNumber,
     bug::Bug,
     limits::{ANSWER_MS, VALUE_BYTES},
-    local::{config::Rmw, replica::Context},
-    protocol::message::{ASKS_SHORT_ANSWER, Body, Fitness, OpId, ProtocolLevel},
+    local::replica::Context,
+    protocol::message::{Body, Fitness, OpId},
     protocol::request::{Level, Need, Op, Outcome, Receipt, Rejected, Request},
-    protocol::{sizes::Sizes, task::Members},
+    protocol::task::Members,
     records::slot::Slot,
 };
 use alloc::boxed::Box;
@@ -28,7 +28,7 @@ impl Coordinator {
     /// Forwards a read-modify-write to its proposer, and a read to the first healthy owner, slow owners last. If no owner is healthy, a
     /// sloppy read goes to the first healthy stand-in.
     pub(crate) fn forward(&mut self, origin: Origin, slot: Slot, mut request: Request, cx: &mut Context<'_>) {
-        if matches!(&request.op, Op::Rmw { change } | Op::Once { change, .. } if change.len() > Sizes::SMALL.change_bytes)
+        if matches!(&request.op, Op::Rmw { change } | Op::Once { change, .. } if change.len() > crate::limits::SMALL_CHANGE_BYTES)
             && let Origin::Client(ticket) = origin
         {
             request.extend_timeout(ticket);
@@ -93,7 +93,7 @@ impl Coordinator {
         };
         // The owners may not reach each other, although this server reaches them.
         let may_coordinate_here = || {
-            let is_fit = if is_rmw { cx.config.rmw == Rmw::Linearizable } else { request.op == Op::Get };
+            let is_fit = is_rmw || request.op == Op::Get;
             let has_asked = matches!(forward.reason, Some(Rejected::NoQuorum { .. }));
             is_fit && has_asked && !cx.holds(slot) && reaches_majority(slot, Level::MAJORITY, cx).is_ok()
         };
@@ -136,11 +136,7 @@ impl Coordinator {
         } else if request.op == Op::Get && forward.to.len() == 1 {
             self.watch_forwarded(op, cx);
         }
-        let is_short = request.op.may_overlap()
-            && !super::is_ordered(&request.key, cx)
-            && cx.all_speak(ProtocolLevel::V9);
-        let deadline_ms = if is_short { ASKS_SHORT_ANSWER } else { left_ms };
-        cx.send(to, Some(slot), deadline_ms, Body::Forward { op, request: Box::new(request) });
+        cx.send(to, Some(slot), left_ms, Body::Forward { op, request: Box::new(request) });
     }
 
     /// Also forwards a read to the next healthy owner. Returns false if there is none.

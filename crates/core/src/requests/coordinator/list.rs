@@ -16,7 +16,7 @@ use crate::{
     base::{ids::MemberNumber, small_sort::SmallSort},
     limits::{LIST_KEYS, LIST_READS},
     local::replica::Context,
-    protocol::message::{Body, KeyList, OpId, ProtocolLevel},
+    protocol::message::{Body, KeyList, OpId},
     protocol::request::{KeyPage, Level, ListKind, ListRequest, Op, Outcome, Rejected, Request},
     protocol::task::{KeyListRequest, Members, Requester, Step},
     records::key::{Database, Databases},
@@ -85,10 +85,6 @@ pub(super) enum ListStep {
 impl ListOp {
     /// A page for which no server was asked yet. `None`: no slot is left.
     pub(super) fn new(mut request: ListRequest, cx: &Context<'_>) -> Option<ListOp> {
-        let is_sharded = request.scope.databases.namespace().is_none();
-        if is_sharded && !cx.all_speak(ProtocolLevel::V9) {
-            request.scope.kind = ListKind::Live;
-        }
         let slots = slots(&request, cx);
         let (first, last) = (*slots.first()?, *slots.last()?);
         request.ranges.retain(|range| range.0 <= last && range.1 >= first);

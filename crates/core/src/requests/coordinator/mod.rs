@@ -68,7 +68,7 @@ use crate::{
     limits::{BUSY_OPERATIONS, MAX_TIMEOUT_MS, RETRY_AHEAD_MS, STORED_KEY_BYTES},
     local::replica::{Context, SlowCounts},
     protocol::request::{Op, Outcome, Rejected, Request},
-    protocol::{message::OpId, sizes::Sizes, task::Members},
+    protocol::{message::OpId, task::Members},
     records::{slot::Slot, version::RetryToken},
 };
 use alloc::vec::Vec;
@@ -290,12 +290,10 @@ impl Coordinator {
         if handed_over || !self.operations.has_capacity() {
             return Err(Rejected::Overloaded);
         }
-        // The sender of a forwarded request may have learnt of the end of an upgrade first.
-        let sizes = || if matches!(origin, Origin::Peer(..)) { Sizes::LARGE } else { cx.sizes() };
         match &request.op {
-            Op::Set { value, .. } if value.len() > sizes().string_bytes => Err(Rejected::BadRequest),
+            Op::Set { value, .. } if value.len() > crate::limits::STRING_BYTES => Err(Rejected::BadRequest),
             Op::Rmw { change } | Op::Once { change, .. } | Op::Await { change }
-                if change.len() > sizes().change_bytes =>
+                if change.len() > crate::limits::CHANGE_BYTES =>
             {
                 Err(Rejected::BadRequest)
             }

@@ -378,7 +378,7 @@ impl Coordinator {
             return self.read_done(op, record, cx);
         }
         let joined = join(read);
-        if strict && joined.is_too_large(cx.sizes().record_bytes) {
+        if strict && joined.is_too_large(crate::limits::RECORD_BYTES) {
             // No replica would store the joined record, so a later read might not return it.
             return self.finish(op, Outcome::Rejected(Rejected::RecordTooLarge), cx);
         }

@@ -8,7 +8,6 @@ use crate::{
     base::{ids::MemberNumber, small_sort::SmallSort},
     bug::Bug,
     limits::{BROKEN_LINK_MS, ORDERED_BROKEN_LINK_MS},
-    local::config::Rmw,
     local::replica::{Context, batch::Reservations},
     protocol::message::Fitness,
     protocol::request::{Basis, Level, Need, Op, Rejected, Request},
@@ -31,17 +30,14 @@ pub(crate) fn needs_proposer(request: &Request, slot: Slot, cx: &Context<'_>) ->
     }
     let Op::Delete { basis: Basis::Plain } = request.op else { return request.op.is_decided() };
     let need = request.level.need;
-    cx.config.rmw == Rmw::Linearizable
-        && need != Need::LocalQuorum
-        && cx.overlaps(slot, need)
-        && !cx.config.bug.is(Bug::DeleteAnywhere)
+    need != Need::LocalQuorum && cx.overlaps(slot, need) && !cx.config.bug.is(Bug::DeleteAnywhere)
 }
 
 /// The owners in the order in which they propose.
 pub(super) fn candidates<'a>(slot: Slot, cx: &'a Context<'_>) -> impl Iterator<Item = MemberNumber> + 'a {
     let owners = cx.layout.owners(slot);
-    // Each data centre has its own routing map. Also, two servers may briefly have different maps, which is safe only with Paxos.
-    let follows_map = cx.layout.has_one_dc() && cx.config.rmw == Rmw::Linearizable;
+    // Each data centre has its own routing map.
+    let follows_map = cx.layout.has_one_dc();
     let map = if follows_map && !cx.config.bug.is(Bug::MasterDoesNotPropose) { cx.map } else { None };
     let master = map.map(|map| map.row(slot).master).filter(|master| owners.contains(master));
     master.into_iter().chain(owners.iter().copied().filter(move |owner| Some(*owner) != master))
@@ -60,26 +56,25 @@ pub(super) fn fittest(
 }
 
 /// The owner with the background duties of a slot: active expiry, reclaiming and the sweep (rule R107). The batches of a straggler would
-/// lose against those of the owner that proposes in its place. An older release would not take the duties over.
+/// lose against those of the owner that proposes in its place.
 pub(super) fn duty_holder(slot: Slot, cx: &Context<'_>) -> Option<MemberNumber> {
-    let yields = |owner| yields_as_straggler(owner, cx) && cx.liveness.fitness.is_followed();
-    candidates(slot, cx).filter(|it| cx.is_live(*it)).min_by_key(|it| (cx.fitness(*it), yields(*it)))
+    candidates(slot, cx)
+        .filter(|it| cx.is_live(*it))
+        .min_by_key(|it| (cx.fitness(*it), yields_as_straggler(*it, cx)))
 }
 
 /// Whether this owner's state of a slot lets it propose. A change may turn out to need a batch, and the proposer of a batch must vote.
 #[inline]
 pub(super) fn may_propose(request: &Request, slot: Slot, cx: &Context<'_>) -> bool {
-    let may_be_batch = || {
-        cx.config.rmw == Rmw::Linearizable
-            && (!matches!(request.op, Op::Delete { .. } | Op::Set { .. }) || is_ordered(&request.key, cx))
-    };
+    let may_be_batch =
+        || !matches!(request.op, Op::Delete { .. } | Op::Set { .. }) || is_ordered(&request.key, cx);
     !(cx.withholds(slot) || cx.acceptor().is_barred(slot) && may_be_batch())
 }
 
 /// Whether an owner leaves its proposals to the next one because it is a straggler. With several data centres the next one may be far away.
 #[inline]
 fn yields_as_straggler(owner: MemberNumber, cx: &Context<'_>) -> bool {
-    cx.liveness.stragglers.contains(owner) && cx.config.rmw == Rmw::Linearizable && cx.layout.has_one_dc()
+    cx.liveness.stragglers.contains(owner) && cx.layout.has_one_dc()
 }
 
 /// Whether this server is the usual proposer of a slot, and another owner proposes in its place.
@@ -160,24 +155,23 @@ impl ProposerChoice<'_, '_> {
     #[inline(always)]
     fn has(&self, owner: MemberNumber, drawback: Drawback) -> bool {
         let ProposerChoice { request, slot, is_ordered, cx } = *self;
-        let (me, uses_paxos) = (cx.config.me, cx.config.rmw == Rmw::Linearizable);
+        let me = cx.config.me;
         match drawback {
             Drawback::Unavailable if owner == me => !(may_propose(request, slot, cx) && cx.config.confirmed),
             Drawback::Unavailable => !cx.liveness.is_live(owner),
             Drawback::WrongClock => owner != me && cx.clocks.is_wrong(owner, me),
             Drawback::LosingSlot => {
-                uses_paxos && cx.layout_record.joint_owners(slot).is_some_and(|next| !next.contains(&owner))
+                cx.layout_record.joint_owners(slot).is_some_and(|next| !next.contains(&owner))
             }
-            // Servers often disagree on who lags. Without Paxos that would lose updates.
-            Drawback::Lagging => uses_paxos && self.lags(owner),
-            Drawback::Leaving => uses_paxos && cx.layout_record.leaves(owner),
+            Drawback::Lagging => self.lags(owner),
+            Drawback::Leaving => cx.layout_record.leaves(owner),
             Drawback::Full => is_full(owner, cx),
             Drawback::Exhausted => is_exhausted(owner, cx),
             Drawback::Unresponsive => self.is_unresponsive(owner),
             Drawback::SteppingAside => is_ordered && cx.liveness.connectivity.steps_aside(owner, me),
             // A sloppy delete may be a plain write. The straggler passes it on if it is not.
             Drawback::Straggler => yields_as_straggler(owner, cx) && (request.level.strict || !self.is_del()),
-            Drawback::Unfit(least) => cx.fitness(owner) >= least && uses_paxos,
+            Drawback::Unfit(least) => cx.fitness(owner) >= least,
         }
     }
 
@@ -211,10 +205,7 @@ impl ProposerChoice<'_, '_> {
     fn reached_by_all(&self, refused: &Members) -> Option<MemberNumber> {
         let cx = self.cx;
         let ends = link_ends(if self.is_ordered { ORDERED_BROKEN_LINK_MS } else { BROKEN_LINK_MS }, cx);
-        if ends.clone().next().is_none()
-            || cx.config.rmw == Rmw::Available
-            || cx.config.bug.is(Bug::BrokenLinkIgnored)
-        {
+        if ends.clone().next().is_none() || cx.config.bug.is(Bug::BrokenLinkIgnored) {
             return None;
         }
         let unsuitable = [

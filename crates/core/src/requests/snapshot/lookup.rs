@@ -4,8 +4,8 @@ use super::query::{Position, SnapshotQuestion, VERSION};
 use crate::{
     Knob,
     base::varint::{put_bytes, put_u64},
-    changes::pages::{SnapshotRoot, generation_of},
-    changes::{change::Entry, flush::FlushMarker},
+    changes::flush::FlushMarker,
+    changes::pages::generation_of,
     knob,
     limits::SNAPSHOT_PAGE_BYTES,
     local::replica::batch::Unsettled,
@@ -13,7 +13,7 @@ use crate::{
     records::key::{self, Database, Namespace, POLICY, RenameKey, StoredKey},
     records::slot::Slot,
     records::storage::{LoadError, PinnedCell, PinnedRecords},
-    records::version::{Payload, Record, Value, Write},
+    records::version::{Record, Value, Write},
 };
 use alloc::{boxed::Box, sync::Arc, vec, vec::Vec};
 use bytes::Bytes;
@@ -33,7 +33,6 @@ pub(super) struct PinnedState {
     pub(super) proposals: Vec<Unsettled>,
     /// The proposals that are decided, but that a majority may lack although a later one is held (rule R73).
     pub(super) predecessors: Vec<Arc<Batch>>,
-    pub(super) shown_root: SnapshotRoot,
 }
 
 impl core::fmt::Debug for PinnedState {
@@ -49,7 +48,6 @@ struct RowWriter {
     read_bytes: usize,
     /// Longer records are listed without their values.
     listed_bytes: usize,
-    shown_root: SnapshotRoot,
 }
 
 impl RowWriter {
@@ -71,10 +69,7 @@ impl RowWriter {
     fn push_writes<'a>(&mut self, keys: impl Iterator<Item = (usize, (&'a Bytes, Option<&'a Arc<Write>>))>) {
         for (number, (key, write)) in keys {
             let mut encoded = Vec::new();
-            if let Some(mut write) = write.map(|it| Write::clone(it)) {
-                if let Payload::Value { bytes, typed: true, .. } = &mut write.payload {
-                    self.convert_root(bytes);
-                }
+            if let Some(write) = write {
                 write.encode(&mut encoded);
             }
             if !self.push(key, number, &encoded) {
@@ -83,36 +78,8 @@ impl RowWriter {
         }
     }
 
-    /// Returns whether a typed value has changed.
-    fn convert_root(&self, bytes: &mut Bytes) -> bool {
-        let shown = (self.shown_root)(&Entry::new(bytes.clone(), None, true));
-        let Some(shown) = shown else { return false };
-        *bytes = shown;
-        true
-    }
-
-    /// A record with its roots converted.
-    fn shown(&self, stored: Bytes) -> Bytes {
-        if Record::glance(&stored).is_some_and(|view| !view.typed) {
-            return stored;
-        }
-        let Ok(mut record) = Record::decode(stored.clone()) else { return stored };
-        let (mut is_converted, mut encoded) = (false, Vec::new());
-        for version in record.versions.iter_mut().filter(|it| it.typed) {
-            if let Value::Bytes(bytes) = &mut version.value {
-                is_converted |= self.convert_root(bytes);
-            }
-        }
-        if !is_converted {
-            return stored;
-        }
-        record.encode(&mut encoded);
-        encoded.into()
-    }
-
     /// Adds a record. Of a long one, only the first byte of each value stays. A root stays whole, because it tells the size.
     fn push_head(&mut self, key: &[u8], stored: Bytes) -> Result<bool, LoadError> {
-        let stored = self.shown(stored);
         self.read_bytes += stored.len();
         if stored.len() <= self.listed_bytes {
             return Ok(self.push(key, 0, &stored));
@@ -139,13 +106,7 @@ impl PinnedState {
             SnapshotQuestion::ListValues(..) => LISTED_VALUE_BYTES.get(),
             _ => LISTED_BYTES.get(),
         };
-        let mut rows = RowWriter {
-            out: vec![VERSION, 0],
-            rows: 0,
-            read_bytes: 0,
-            listed_bytes,
-            shown_root: self.shown_root,
-        };
+        let mut rows = RowWriter { out: vec![VERSION, 0], rows: 0, read_bytes: 0, listed_bytes };
         match question {
             SnapshotQuestion::Proposals(_, skipped) => self.list_proposals(*skipped as usize, &mut rows),
             SnapshotQuestion::Predecessors(_, skipped) => {
@@ -170,11 +131,8 @@ impl PinnedState {
                     let stored = self.records.get(Slot::of(key), key)?.unwrap_or_default();
                     // The policy has the hashes of passwords, which need another right than keys.
                     let stored = if key == POLICY { Bytes::new() } else { stored };
-                    let fits = if is_whole {
-                        rows.push(&[], 0, &rows.shown(stored))
-                    } else {
-                        rows.push_head(&[], stored)?
-                    };
+                    let fits =
+                        if is_whole { rows.push(&[], 0, &stored) } else { rows.push_head(&[], stored)? };
                     if !fits {
                         break;
                     }
@@ -218,7 +176,7 @@ impl PinnedState {
         rows.push_writes(keys.skip(skipped));
     }
 
-    /// A flushed key is shown as deleted, because a reader of release 0.4 knows no markers.
+    /// A flushed key is shown as deleted.
     fn flushes(&self, slot: Slot) -> Result<Option<FlushMarker>, LoadError> {
         let stored = self.records.get(slot, &key::flush_marker(slot.number()))?.unwrap_or_default();
         Record::decode(stored).and_then(|it| FlushMarker::of(&it)).map_err(|_| LoadError::Damaged)

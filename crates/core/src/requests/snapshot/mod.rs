@@ -12,7 +12,6 @@
 //! | `service` | takes a snapshot for a client, and passes the client's questions to the owners |
 //! | `reader` | in the client: joins the pins of a majority |
 
-mod flushes;
 mod lookup;
 mod pins;
 mod query;
@@ -22,4 +21,3 @@ mod service;
 pub use query::{Position, SnapshotQuery, SnapshotQuestion, SnapshotSources};
 pub use reader::{JoinedRecord, NoMajority, SnapshotReader, SnapshotRelay};
 pub(crate) use service::SnapshotService;
-pub use service::allows_snapshots;

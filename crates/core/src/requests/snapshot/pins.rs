@@ -1,7 +1,6 @@
 //! An owner's part of snapshots: its pins, and the pause of its acknowledgements.
 
 use super::{
-    flushes,
     lookup::PinnedState,
     query::{CHAINED, SnapshotQuery, SnapshotQuestion, VERSION},
 };
@@ -19,7 +18,6 @@ use alloc::{
     boxed::Box,
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
-    vec::Vec,
 };
 use bytes::Bytes;
 
@@ -108,21 +106,18 @@ impl Pins {
             predecessors.iter().flat_map(|it| it.writes.first()).map(|it| Slot::of(&it.key)),
         );
         let until_ms = cx.now.mono_ms + 2 * wait_ms + PAUSE_MARGIN_MS;
-        let shown_root = cx.config.snapshot_root;
         let store = cx.pinning()?;
         if !self.is_pausing() {
             store.pause_log(!bug.is(Bug::PinnedWithoutPause));
         }
-        let pin = PinnedState { records: store.pin(cell), proposals, predecessors, shown_root };
+        let pin = PinnedState { records: store.pin(cell), proposals, predecessors };
         self.pins.insert(name, (Arc::new(pin), until_ms));
         self.pausing.insert(name);
         let mark = |slot| match cx.has_whole_state(slot) {
             true if chained.contains(&slot) => CHAINED,
             counts => counts.into(),
         };
-        let mut answer = Vec::from_iter([VERSION].into_iter().chain(Slot::of_cell(cell.cell()).map(mark)));
-        flushes::append_last(cell, &mut answer, cx);
-        Some(answer.into())
+        Some([VERSION].into_iter().chain(Slot::of_cell(cell.cell()).map(mark)).collect())
     }
 
     /// Extends the life of a pin whose pause has ended.

@@ -7,7 +7,7 @@ use crate::{
     records::key::{self, Database, StoredKey},
     records::slot::Slot,
 };
-use alloc::{collections::BTreeSet, vec, vec::Vec};
+use alloc::{vec, vec::Vec};
 use bytes::Bytes;
 
 /// The first byte of a query and of an answer. A refusal has no bytes.
@@ -56,7 +56,7 @@ pub enum SnapshotQuestion {
     Proposals(MemberNumber, u64),
     /// A member's records of clients' keys in these slots, after a position. Long values are left out.
     List(MemberNumber, Vec<Slot>, Option<Position>),
-    /// The same with all but very long values. Needs protocol level V12.
+    /// The same with all but very long values.
     ListValues(MemberNumber, Vec<Slot>, Option<Position>),
     /// A member's records of the first of these stored keys. Long values are left out.
     Heads(MemberNumber, Vec<Bytes>),
@@ -185,26 +185,19 @@ pub struct SnapshotSources {
     pub lacks_member: bool,
     /// For each slot of the cell: how many owners are a majority, and the owners with a complete copy, the nearest first.
     pub(super) slots: Vec<(usize, Vec<MemberNumber>)>,
-    /// The positions of the slots in which an owner holds a predecessor, whose writes a majority may lack (rule R73).
-    pub(super) chained: Vec<usize>,
+    /// An owner holds a predecessor, whose writes a majority may lack (rule R73).
+    pub(super) is_chained: bool,
 }
 
 impl SnapshotSources {
-    /// `barred`: the positions of the slots for which a reader of release 0.4 must find no majority.
-    pub(super) fn encode(&self, barred: &BTreeSet<usize>) -> Bytes {
+    pub(super) fn encode(&self) -> Bytes {
         let mut out = vec![VERSION, self.lacks_member.into()];
         put_u64(&mut out, self.wall_ms);
-        for (at, (majority, owners)) in self.slots.iter().enumerate() {
-            // A reader of release 0.4 asks for no predecessors. It finds their writes only if it joins the records of all owners.
-            let needed = if self.chained.contains(&at) { owners.len().max(*majority) } else { *majority };
-            let needed = if barred.contains(&at) { owners.len() + 1 } else { needed };
-            out.extend([needed as u8, owners.len() as u8]);
+        for (majority, owners) in &self.slots {
+            out.extend([*majority as u8, owners.len() as u8]);
             owners.iter().for_each(|owner| put_u64(&mut out, owner.0.into()));
         }
-        for at in (0..self.slots.len()).filter(|at| self.chained.contains(at) || barred.contains(at)) {
-            put_u64(&mut out, at as u64);
-            out.push(self.slots[at].0 as u8);
-        }
+        out.push(self.is_chained.into());
         out.into()
     }
 
@@ -220,20 +213,11 @@ impl SnapshotSources {
     pub fn decode(answer: Bytes) -> Result<SnapshotSources, Malformed> {
         let input = &mut open(answer)?;
         let (lacks_member, wall_ms) = (input.u8()? != 0, input.u64()?);
-        let mut slots = list(input, LIST_LENGTH as u64, |input| {
+        let slots = list(input, LIST_LENGTH as u64, |input| {
             let [majority @ 1..=u8::MAX, count] = input.array()? else { return Err(Malformed) };
             Ok((majority.into(), list(input, count.into(), |input| input.u32().map(MemberNumber))?))
         })?;
-        let mut chained = Vec::new();
-        while input.remaining() > 0 {
-            let at = input.u32()? as usize;
-            let (Some(slot), majority @ 1..) = (slots.get_mut(at), input.u8()?) else {
-                return Err(Malformed);
-            };
-            slot.0 = usize::from(majority);
-            chained.push(at);
-        }
-        Ok(SnapshotSources { wall_ms, lacks_member, slots, chained })
+        Ok(SnapshotSources { wall_ms, lacks_member, slots, is_chained: input.u8()? != 0 })
     }
 }
 

@@ -26,11 +26,6 @@ use core::ops::Bound;
 pub trait SnapshotRelay {
     /// Waits for the answer. It is empty if the member has refused or failed.
     fn ask(&mut self, question: SnapshotQuestion) -> Bytes;
-
-    /// The same for a question that older servers refuse. So a refusal is neither repeated nor a failure.
-    fn probe(&mut self, question: SnapshotQuestion) -> Bytes {
-        self.ask(question)
-    }
 }
 
 /// Too few owners of this slot have the snapshot.
@@ -109,8 +104,6 @@ pub struct SnapshotReader<R> {
     first_lists: RecordPart,
     /// Whether the records of all sources are joined, and not only those of a majority.
     joins_all: bool,
-    /// Whether the servers can list values, once that was asked.
-    can_list_values: Option<bool>,
     /// The writes of the adopted proposals, and those of their keys that are to be listed.
     adopted: BTreeMap<Bytes, Vec<Write>>,
     adopted_keys: BTreeSet<Position>,
@@ -136,7 +129,6 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
             listings,
             first_lists: RecordPart::Head,
             joins_all: false,
-            can_list_values: None,
             adopted,
             adopted_keys,
             flushes: None,
@@ -159,18 +151,7 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
 
     /// Whether further keys should come with their values. That is one sequential read, where [`Self::get`] needs two lookups for each key.
     pub fn list_values(&mut self, is_wanted: bool) {
-        if is_wanted
-            && self.can_list_values.is_none()
-            && let Some(member) = self.sources.slots.iter().find_map(|(_, owners)| owners.first())
-        {
-            let answer = self.relay.probe(SnapshotQuestion::ListValues(*member, Vec::new(), None));
-            self.can_list_values = Some(!answer.is_empty());
-        }
-        let part = if is_wanted && self.can_list_values == Some(true) {
-            RecordPart::Whole
-        } else {
-            RecordPart::Head
-        };
+        let part = if is_wanted { RecordPart::Whole } else { RecordPart::Head };
         if core::mem::replace(&mut self.first_lists, part) != part {
             self.listings.clear();
         }
@@ -370,7 +351,7 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
             Ok(())
         })? {}
         let open = keys.len();
-        while !self.sources.chained.is_empty()
+        while self.sources.is_chained
             && self.rows(
                 SnapshotQuestion::Predecessors(member, (keys.len() - open) as u64),
                 |key, _, write| {

@@ -2,9 +2,8 @@
 //! on through any other server.
 
 use super::{
-    flushes,
     pins::{Asker, PinJob, Pins},
-    query::{CHAINED, LIST_LENGTH, SnapshotQuery, SnapshotQuestion, SnapshotSources},
+    query::{CHAINED, SnapshotQuery, SnapshotQuestion, SnapshotSources},
 };
 use crate::{
     Knob,
@@ -14,16 +13,12 @@ use crate::{
     knob,
     local::replica::Context,
     membership::layout_log::Stage,
-    protocol::message::{Body, ClusterProtocol, ProtocolLevel},
+    protocol::message::Body,
     protocol::request::{Level, Outcome, Receipt, Rejected, RmwAnswer, Ticket},
     protocol::task::Members,
     records::{slot::Slot, storage::Page},
 };
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec,
-    vec::Vec,
-};
+use alloc::{collections::BTreeMap, vec, vec::Vec};
 use bytes::Bytes;
 
 /// Most questions of clients that wait for members.
@@ -35,11 +30,6 @@ const RESUME_MS: u64 = 2_000;
 /// The first byte of a message.
 const QUESTION: u8 = 0;
 const ANSWER: u8 = 1;
-
-/// Whether all members know the messages. Folders reach V10 only after all members were at V9, so then a silent member counts too.
-pub fn allows_snapshots(protocol: ClusterProtocol) -> bool {
-    protocol.at_least >= ProtocolLevel::V9 || protocol.at_most >= ProtocolLevel::V10
-}
 
 /// A question that was sent to members.
 #[derive(Debug)]
@@ -72,16 +62,6 @@ impl SnapshotService {
             participants(cx).filter(is_asked).filter(|member| cx.is_live(*member)).collect();
         let refusal = match query.question {
             SnapshotQuestion::Resume => Rejected::BadRequest,
-            _ if !allows_snapshots(cx.protocol) => Rejected::NotReady,
-            SnapshotQuestion::Hold(_)
-            | SnapshotQuestion::Release
-            | SnapshotQuestion::Intents(..)
-            | SnapshotQuestion::Predecessors(..)
-                if !cx.all_speak(ProtocolLevel::V11) =>
-            {
-                Rejected::BadRequest
-            }
-            SnapshotQuestion::ListValues(..) if !cx.all_speak(ProtocolLevel::V12) => Rejected::BadRequest,
             SnapshotQuestion::Keep | SnapshotQuestion::End => {
                 self.ask(awaited, 0, query, cx);
                 return reply(ticket, Bytes::new(), cx);
@@ -223,13 +203,7 @@ impl SnapshotRound {
     }
 
     fn reply(&self, cx: &Context<'_>) -> Bytes {
-        // A reader that gets a disputed slot asks a question of level V11.
-        let disputed = if cx.all_speak(ProtocolLevel::V11) {
-            flushes::disputed(self.answers.values())
-        } else {
-            BTreeSet::new()
-        };
-        self.sources(cx).encode(&disputed)
+        self.sources(cx).encode()
     }
 
     fn sources(&self, cx: &Context<'_>) -> SnapshotSources {
@@ -258,9 +232,7 @@ impl SnapshotRound {
             wall_ms: cx.now.wall_ms,
             lacks_member: members.any(|it| cx.is_live(it) && !is_slow(it) && !self.answers.contains_key(&it)),
             slots: Slot::of_cell(self.query.cell.cell()).enumerate().map(of_slot).collect(),
-            chained: (0..LIST_LENGTH)
-                .filter(|at| self.answers.values().any(|it| it.get(1 + at) == Some(&CHAINED)))
-                .collect(),
+            is_chained: self.answers.values().any(|it| it[1..].contains(&CHAINED)),
         }
     }
 }

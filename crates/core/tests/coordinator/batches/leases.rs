@@ -13,7 +13,6 @@ use crate::{
 use clockwise_core::{
     bug::Bug,
     limits::{GRANT_MS, GRANT_PAUSE_MS, LEASE_IDLE_MS, LEASE_MS},
-    protocol::message::{ClusterProtocol, ProtocolLevel},
     protocol::request::{Basis, Level, Need, Op, Outcome, Ticket},
     shard::{LeaseObstacle, LinkState},
 };

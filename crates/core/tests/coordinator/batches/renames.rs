@@ -11,7 +11,6 @@ use clockwise_core::{
     bug::Bug,
     changes::pages::PageId,
     limits::{INTENTS_PER_TICK, NOTED_INTENTS},
-    protocol::message::{ClusterProtocol, ProtocolLevel},
     protocol::request::{Basis, Level, Op, Outcome},
     records::counts::{DatabaseCounts, HiddenCounts},
     records::storage::{Mutation, Storage},

@@ -3,7 +3,6 @@
 use super::scene::{A, ALL, B, BatchScene, C, D, E, Step};
 use clockwise_core::{
     bug::Bug,
-    protocol::message::ProtocolLevel,
     protocol::request::{Basis, Level, Op},
     records::slot::Slot,
     shard::Capacity,

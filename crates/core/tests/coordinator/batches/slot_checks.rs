@@ -15,7 +15,7 @@ use clockwise_core::{
     bug::Bug,
     changes::change::READ_ONLY,
     placement::layout::{MapRow, RoutingMap},
-    protocol::message::{BatchRequest, Body, ProtocolLevel},
+    protocol::message::{BatchRequest, Body},
     protocol::request::{Basis, Detail, Level, Op, Outcome, Request, Ticket},
     records::key::{self, Database},
     records::slot::Slot,

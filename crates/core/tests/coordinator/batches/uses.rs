@@ -9,7 +9,7 @@ use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
     local::eviction::{Eviction, Quota, UseOrder, UseScope, UseTracking},
-    protocol::message::{Body, ProtocolLevel},
+    protocol::message::Body,
     protocol::request::{Basis, Level},
     records::key::{self, Database},
     records::slot::Slot,

@@ -5,7 +5,7 @@ use crate::{cluster::Cluster, lists::scan};
 use clockwise_core::{
     bug::Bug,
     limits::{GC_CANDIDATE_MS, ROUND_TIMEOUT_MS, SCRUB_WAITING},
-    protocol::message::{Body, Exchange, ProtocolLevel},
+    protocol::message::{Body, Exchange},
     protocol::request::{Basis, Op, Outcome},
     records::{slot::Slot, storage::Storage},
 };

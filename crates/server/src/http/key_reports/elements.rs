@@ -120,7 +120,7 @@ pub(super) async fn run(
     };
     let runner = Call::parse_in(&Args::from_slices(words), key.database).ok().and_then(|mut call| {
         // `NamedKey` has checked that the cluster allows the key.
-        let _is_hidden = call.command.enter(key.database);
+        call.command.enter(key.database);
         Runner::of_command(call.command, env.within(key.database))
     });
     let mut runner = runner.ok_or_else(|| Failure::bad_request("no command takes this key and cursor"))?;

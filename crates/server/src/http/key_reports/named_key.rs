@@ -41,9 +41,6 @@ impl NamedKey {
         viewer.require(&[command, name])?;
         let name = Bytes::copy_from_slice(name);
         let stored = key::stored(database, name.clone());
-        if key::is_hidden(&stored) {
-            viewer.service().allows_hidden_keys().map_err(Failure::no_hidden_keys)?;
-        }
         Ok(NamedKey { database, name, stored })
     }
 

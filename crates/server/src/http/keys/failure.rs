@@ -61,15 +61,6 @@ impl Failure {
         Failure::rejected(StatusCode::BAD_REQUEST, "no_such_namespace", message)
     }
 
-    /// `why` is the error for Redis clients.
-    pub(in crate::http) fn no_hidden_keys(why: String) -> Failure {
-        match why.split_once(' ') {
-            Some(("ERR", message)) => Failure::rejected(StatusCode::BAD_REQUEST, "old_version", message),
-            Some((_, message)) => Failure::not_ready(message),
-            None => Failure::not_ready(why),
-        }
-    }
-
     pub(super) fn unauthorized(message: &str) -> Failure {
         Failure::rejected(StatusCode::UNAUTHORIZED, "unauthorized", message)
     }
@@ -216,9 +207,7 @@ impl Failure {
             Rejected::AboveReplicas { required, replicas } => Failure::bad_request(format!(
                 "{required} answers are asked for, but keys have {replicas} replicas: no more can be asked for"
             )),
-            Rejected::BadRequest => Failure::bad_request(
-                "key, value or level out of bounds; until an upgrade is finished, a value has at most 1 MiB",
-            ),
+            Rejected::BadRequest => Failure::bad_request("key, value or level out of bounds"),
         }
     }
 }

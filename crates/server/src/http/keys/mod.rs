@@ -103,9 +103,6 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> R
     let Target { options, expiry, .. } = target;
     let namespace = login.namespace(keys, target.namespace.as_deref())?;
     let key = key::stored(target.database.within(namespace), target.key.clone());
-    if key::is_hidden(&key) {
-        keys.allows_hidden_keys().map_err(Failure::no_hidden_keys)?;
-    }
     if namespace.is_some() {
         refuse_weak_level(keys, &key, options.level(Level::MAJORITY))?;
     }

@@ -121,10 +121,6 @@ impl KeyService for FakeServer {
         NOW_MS
     }
 
-    fn allows_hidden_keys(&self) -> Result<(), String> {
-        Ok(())
-    }
-
     fn count_client(&self, _socket: RawFd) -> Option<ResourceGuard> {
         self.free_connections
             .fetch_update(SeqCst, SeqCst, |free_connections| free_connections.checked_sub(1))

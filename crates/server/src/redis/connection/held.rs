@@ -3,7 +3,7 @@
 use crate::threads::Seq;
 use clockwise_commands::Lanes;
 use clockwise_core::protocol::request::Level;
-use clockwise_core::{bug::Bug, records::slot::Slot, shard::Rmw};
+use clockwise_core::{bug::Bug, records::slot::Slot};
 use clockwise_wire::resp::Args;
 
 /// Memory of a connection's held commands at which no further command is held, in bytes.
@@ -35,9 +35,9 @@ pub(crate) struct HeldCommands {
 }
 
 impl HeldCommands {
-    pub(crate) fn new(rmw: Rmw) -> HeldCommands {
+    pub(crate) fn new() -> HeldCommands {
         HeldCommands {
-            lanes: Lanes::new(rmw, Bug::None),
+            lanes: Lanes::new(Bug::None),
             bytes: 0,
             without_request: 0,
             is_paused: false,

@@ -153,7 +153,7 @@ impl Connection {
             wrote: false,
             admission: Admission::None,
             waited_ms: 0,
-            held: HeldCommands::new(shared.settings.rmw),
+            held: HeldCommands::new(),
             runs: Runs::default(),
             begun_before_stop: None,
             due: None,

@@ -14,7 +14,7 @@ use crate::{
         local::{ScriptRunner, admin, authentication, client, key_reports, prove, server, transaction},
         render::ReplyKind,
         requests::{Handler, blocking, held},
-        session::{lacking_level, lacking_sizes, protocol_level, random_cursor},
+        session::random_cursor,
     },
     threads::Port,
 };
@@ -154,10 +154,6 @@ impl Handler<'_> {
             self.reply(|writer| writer.error(NOT_AUTHENTICATED));
             return Step::Taken;
         }
-        if self.refuses_during_upgrade(&call, args) {
-            transaction::abort(&mut self.client.session);
-            return Step::Taken;
-        }
         if is_queued {
             self.client.has_atomic_messages.update(|it| it || call.command.publishes());
             return Step::Queued(call);
@@ -203,14 +199,6 @@ impl Handler<'_> {
             || self.is_paused(&call.command)
             || self.waits_for_login(&call.command)
             || matches!(call.command, Command::Server(_)) && all_servers::waits(self, &call.command)
-    }
-
-    /// Replies with an error if some member lacks what a command needs. Returns whether the command was refused.
-    fn refuses_during_upgrade(&mut self, call: &Call, args: &Args) -> bool {
-        call.needed_level().is_some_and(|level| self.refuses_command(level))
-            || lacking_sizes(call, args, &self.driver.shared)
-                .map(|text| self.reply(|writer| writer.error(&text)))
-                .is_some()
     }
 
     /// Starts a command that has passed all checks, or holds it.
@@ -290,12 +278,6 @@ impl Handler<'_> {
         call.command.is_simple()
             && self.client.held.has_room()
             && (self.client.session.watched.is_empty() || call.is_namespaced())
-            && match &call.command {
-                Command::Modify { change, .. } => {
-                    lacking_level(protocol_level(change), &self.driver.shared).is_none()
-                }
-                _ => true,
-            }
     }
 
     fn start(&mut self, command: Command) -> Step {
@@ -352,11 +334,7 @@ impl Handler<'_> {
             KeyspaceCommand::CountKeys => self.count_keys(None),
             KeyspaceCommand::Scan(scan) => self.scan(scan),
             KeyspaceCommand::List { from, pattern, count, with_digests } => {
-                match self.driver.shared.allows_hidden_keys() {
-                    // Otherwise the list could silently lack the databases above 0.
-                    Err(text) => self.reply(|writer| writer.error(&text)),
-                    Ok(()) => self.start_scan(ScanGoal::List(count, with_digests), from, pattern),
-                }
+                self.start_scan(ScanGoal::List(count, with_digests), from, pattern)
             }
             KeyspaceCommand::Snapshot(query) => self.ask_snapshot(query),
             KeyspaceCommand::Keys { pattern } => self.start_scan(ScanGoal::All, Cursor::START, Some(pattern)),

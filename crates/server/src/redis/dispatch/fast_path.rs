@@ -9,7 +9,7 @@ use crate::{
         connection::{Pending, PendingRun, PendingWork, Ready, raise_estimate},
         render::ReplyKind,
         requests::{GET_POSITION, Handler, continuation, held, set_expire},
-        session::{Silence, lacking_level, protocol_level},
+        session::Silence,
     },
     telemetry::{metrics::SlowReason, namespace_clients::Total},
     threads::Seq,
@@ -133,17 +133,9 @@ impl Handler<'_> {
     #[inline(never)]
     fn try_other(&mut self, call: Call, args: &Args, input: &[u8]) -> Option<Call> {
         let (key, demand) = match &call.command {
-            _ if call
-                .needed_level()
-                .is_some_and(|level| lacking_level(level, &self.driver.shared).is_some()) =>
-            {
-                return Some(call);
-            }
             Command::Modify { change: Change::Once { .. }, .. } => return Some(call),
             _ if call.is_barrier() || self.client.publishing > 0 && call.may_publish() => return Some(call),
-            Command::Modify { key, change }
-                if lacking_level(protocol_level(change), &self.driver.shared).is_none() =>
-            {
+            Command::Modify { key, change } => {
                 let has_small_reply = call.has_small_reply();
                 (key, Demand { has_small_reply, ..Demand::write(call.lane_access(), change.value_bytes()) })
             }

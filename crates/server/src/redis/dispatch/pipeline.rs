@@ -22,7 +22,6 @@ use clockwise_commands::{
 use clockwise_core::{
     records::key::{self, Database},
     records::slot::Slot,
-    shard::Rmw,
 };
 use clockwise_wire::{
     error::WireError,
@@ -260,7 +259,7 @@ fn check_and_parse(handler: &mut Handler<'_>, args: &Args) -> Result<Call, Optio
     let (client, shared) = (&*handler.client, &handler.driver.shared);
     let mut call = Call::parse_in(args, client.session.database)
         .inspect_err(|error| client.audit_failure(&shared.audit, args, error.text()))?;
-    client.session.enter_database(shared, &mut call)?;
+    client.session.enter_database(&mut call);
     if client.session.database.namespace().is_some() {
         // The check of rights has counted the commands of other users.
         if client.session.login.is_unrestricted()
@@ -269,8 +268,8 @@ fn check_and_parse(handler: &mut Handler<'_>, args: &Args) -> Result<Call, Optio
             counters.add(Total::Commands, 1);
         }
         join_namespace(&mut call, args, handler.driver)?;
-    } else if matches!(call.command, Command::Steps(_)) && shared.allows_batches() {
-        call.join_steps(args, ChangeLimits::at(shared.membership().protocol().at_most));
+    } else if matches!(call.command, Command::Steps(_)) {
+        call.join_steps(args, ChangeLimits::get());
     }
     // Channels are checked apart, so that a user who lacks only channels needs no check for other commands.
     if matches!(call.command, Command::PubSub(_)) && client.session.login.lacks_only_channels() {
@@ -304,11 +303,6 @@ fn parse_for_sentinel(handler: &mut Handler<'_>, args: &Args) -> Result<Call, Op
 
 #[inline(never)]
 fn join_namespace(call: &mut Call, args: &Args, driver: &Driver) -> Result<(), WireError> {
-    if driver.shared.settings.rmw == Rmw::Available && !call.command.is_keyless() {
-        return Err(WireError::answer(
-            "ERR a namespace needs the setting rmw = linearizable, because a majority decides each of its writes",
-        ));
-    }
     call.join_namespace(args, driver.core().map_or(0, |core| core.layout().replicas()))
 }
 

@@ -7,7 +7,7 @@ use super::{reply::LocalReply, users};
 use crate::{
     redis::session::Login,
     settings::{
-        Eviction, RUN_TIME_ROWS, Settings, durability_text, redis_advice, rmw_text,
+        RUN_TIME_ROWS, Settings, durability_text, redis_advice,
         run_time::{
             Edit, Effective, Row, START_ONLY, SettingRefusal, find_row, redis_name, suggestion, unknown_name,
         },
@@ -17,9 +17,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_admin::view::SettingSource;
 use clockwise_commands::ConfigCommand;
-use clockwise_core::{
-    changes::events::EventFlags, limits::STRING_BYTES, protocol::message::ProtocolLevel, shard::Durability,
-};
+use clockwise_core::{changes::events::EventFlags, limits::STRING_BYTES, shard::Durability};
 use clockwise_policy::{Edited, NamespaceEdit, PolicyEdit};
 use clockwise_wire::{error::echo, glob};
 use std::{borrow::Cow, sync::Arc};
@@ -55,7 +53,7 @@ pub(super) fn run(command: ConfigCommand, login: &Login, shared: &Arc<Shared>) -
         }
         ConfigCommand::Show => return LocalReply::json(&effective.view()),
         ConfigCommand::Set(pairs) if login.namespace().is_some() => {
-            return set_in_namespace(&shown(shared, &effective, login), &pairs, login, shared)
+            return set_in_namespace(&shown(shared, &effective, login), &pairs, login)
                 .unwrap_or_else(LocalReply::error);
         }
         ConfigCommand::Set(pairs)
@@ -74,25 +72,11 @@ pub(super) fn run(command: ConfigCommand, login: &Login, shared: &Arc<Shared>) -
         ConfigCommand::Store(pairs) => checked(store_edit(&pairs), &effective, replicas),
         ConfigCommand::Unset(names) => checked(unset_edit(&effective, &names), &effective, replicas),
     };
-    match edit.and_then(|edit| require_versions(shared, edit)) {
+    match edit {
         Err(text) => LocalReply::error(text),
         Ok(edit) if edit.texts.is_empty() => LocalReply::ok(),
         Ok(edit) => submit(login, Arc::clone(shared), edit, is_redis),
     }
-}
-
-/// Refuses values about disk space that a member would skip.
-fn require_versions(shared: &Shared, edit: Edit) -> Result<Edit, String> {
-    if edit.texts.get("eviction").and_then(Option::as_deref).is_some_and(|text| text != Eviction::None.text())
-    {
-        shared.membership().require(ProtocolLevel::V8, "has no eviction")?;
-    }
-    let new = |name: &str| edit.texts.get(name).and_then(Option::as_deref);
-    shared.require_eviction(new("eviction").and_then(|text| Eviction::parse(text).ok()))?;
-    if new("evict-above").is_some() || new("disk-reserve").is_some_and(|text| text.ends_with('%')) {
-        shared.membership().require(ProtocolLevel::V10, "has no evict-above and no reserve in percent")?;
-    }
-    Ok(edit)
 }
 
 /// Writes the policy. `may_stay_here`: a change of the slow log that cannot be written holds for this server.
@@ -134,7 +118,6 @@ fn fixed(settings: &Settings) -> Vec<(&'static str, String)> {
         ("cw-namespace-reserve", settings.namespace_reserve.to_string()),
         ("cw-peer-encryption", settings.peer_encryption.text().to_owned()),
         ("cw-rack", settings.rack.clone()),
-        ("cw-rmw", rmw_text(settings.rmw).to_owned()),
         ("cw-sentinel-alias", settings.sentinel_alias.join(",")),
         ("cw-sentinel-login", settings.sentinel_login.to_string()),
         ("cw-sentinel-port", settings.sentinel_port.clone().unwrap_or_default()),
@@ -195,7 +178,6 @@ fn set_in_namespace(
     shown: &[(String, String)],
     pairs: &[(Bytes, Bytes)],
     login: &Login,
-    shared: &Shared,
 ) -> Result<LocalReply, String> {
     let is_same = |given: &Bytes, present: &str| given.eq_ignore_ascii_case(present.as_bytes());
     let mut events = None;
@@ -214,7 +196,6 @@ fn set_in_namespace(
     // Applications set it at each start.
     let changed = events.filter(|it| !shown.contains(&(EVENTS.to_owned(), it.text())));
     let Some((events, name)) = changed.zip(login.namespace()) else { return Ok(LocalReply::ok()) };
-    shared.membership().require(ProtocolLevel::V11, "has no keyspace notifications")?;
     Ok(LocalReply::edit_policy(
         login,
         PolicyEdit::Namespace(NamespaceEdit::SetEvents(name.to_owned(), events)),

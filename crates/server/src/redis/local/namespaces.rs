@@ -26,9 +26,6 @@ pub(super) fn run(
             .map(|password| [b"resetpass".to_vec(), [b">", &password[..]].concat(), b"revoke".to_vec()]);
         words.map(|words| Rules::parse(&words, shared.logins.startup())).transpose()
     };
-    if let NamespaceCommand::Add(.., limits) | NamespaceCommand::Set(.., limits) = &command {
-        shared.require_eviction(limits.eviction)?;
-    }
     let edit = match command {
         NamespaceCommand::List => return Ok(LocalReply::json(&crate::status::namespaces(shared))),
         NamespaceCommand::Use(name) => {

@@ -18,7 +18,6 @@ use clockwise_commands::{
 };
 use clockwise_core::{
     changes::change::{Channel, Conditions, Entry, Unavailable, View},
-    protocol::message::ProtocolLevel,
     records::key::Namespace,
 };
 use clockwise_wire::{error::WireError, resp::Reply};
@@ -78,7 +77,7 @@ impl<'a> ScriptRunner<'a> {
                 *command = self.command_in_time(eval.clone());
             }
         }
-        if calls.len() == 1 && !is_watched || !self.shared.allows_batches() {
+        if calls.len() == 1 && !is_watched {
             return;
         }
         // Only a run shows whether a script without declared keys has a slot.
@@ -116,14 +115,12 @@ impl<'a> ScriptRunner<'a> {
                 },
             };
             self.client.audit_scripts(self.driver, &result);
-            let refusal = || match once {
-                Some(_) => Some("ERR CW.ONCE needs a key to remember that a script has published".to_owned()),
-                None => self.shared.membership().require(ProtocolLevel::V8, "does not know PUBLISH").err(),
-            };
-            return match result.publishes().then(refusal).flatten() {
-                Some(refusal) => Command::Reply(Reply::Error(refusal.into())),
-                None => Command::of_result(result),
-            };
+            if once.is_some() && result.publishes() {
+                return Command::Reply(Reply::Error(
+                    "ERR CW.ONCE needs a key to remember that a script has published".into(),
+                ));
+            }
+            return Command::of_result(result);
         }
         let (key, change) = (script.key.clone(), Change::Eval(script));
         let change = match once {
@@ -135,19 +132,18 @@ impl<'a> ScriptRunner<'a> {
 
     fn script(&self, eval: Eval) -> Result<Script, WireError> {
         let rights = self.client.session.login.script_rights().cloned();
-        let limits = ChangeLimits::at(self.shared.membership().protocol().at_most);
+        let limits = ChangeLimits::get();
         // A retry token has no room for a report, so such a script drops its client's cache.
         let reports_keys = self.client.is_tracking() && eval.once.is_none();
         self.source(&eval.source)
-            .and_then(|text| eval.with_text(text, rights, self.shared.allows_batches(), limits))
+            .and_then(|text| eval.with_text(text, rights, limits))
             .map(|script| Script { reports_keys, ..script })
     }
 
     /// Runs a script that declares no key. If `may_use_keys`, it ends at its first key, which is the error.
     fn run_here(&self, script: &Script, may_use_keys: bool) -> Result<ChangeResult, Bytes> {
-        let allows_batches = may_use_keys && self.shared.allows_batches();
-        let state =
-            ScriptState::without_slot(script, Conditions { allows_batches, ..Conditions::at(self.wall_ms) });
+        let state = ScriptState::without_slot(script, Conditions::at(self.wall_ms));
+        let state = if may_use_keys { state } else { state.without_other_keys() };
         match clockwise_script::run(script, &state, &KeylessView(self.driver)) {
             Ok((result, _)) => Ok(result),
             Err(ScriptEnd::Error(text)) => Ok(ChangeResult::error(text)),

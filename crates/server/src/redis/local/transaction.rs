@@ -8,13 +8,10 @@ use crate::{
     limits::{INPUT_LARGE_BYTES, TRANSACTION_BYTES},
     redis::{
         connection::{Connection, access},
-        session::{DueTransaction, Session, Transaction, environment, lacking_level, protocol_level},
+        session::{DueTransaction, Session, Transaction, environment},
     },
 };
-use clockwise_commands::{
-    Call, ClientCommand, Command, ConnectionCommand, Execution, Fault, PopTimeout, Steps,
-};
-use clockwise_core::protocol::message::ProtocolLevel;
+use clockwise_commands::{Call, ClientCommand, Command, ConnectionCommand, Execution, PopTimeout, Steps};
 use clockwise_wire::{error::WireError, resp::Args};
 
 /// Why `EXEC` with arguments is refused.
@@ -63,13 +60,6 @@ pub(crate) fn queue(mut call: Call, args: Args, client: &mut Connection, driver:
         // The keys of the later commands are placed when they are queued.
         command if may_change_namespace(command, &client.session.login, &driver.shared) => {
             Some("ERR Command not allowed inside a transaction: it may change the namespace".to_owned())
-        }
-        _ if call.moves_between_keys(&args) && !driver.shared.allows_batches() => {
-            Some(Fault::NoBatches.text().to_owned())
-        }
-        // A command that some member does not know aborts the whole transaction, like one that this server does not know.
-        Command::Modify { change, .. } if protocol_level(change) > ProtocolLevel::V2 => {
-            lacking_level(protocol_level(change), &driver.shared)
         }
         _ => None,
     };

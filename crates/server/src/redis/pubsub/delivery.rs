@@ -15,7 +15,7 @@ use crate::{
     threads::MessageBatch,
     transport::Output,
 };
-use clockwise_commands::{Publication, limits::SHORT_MESSAGE_BYTES};
+use clockwise_commands::Publication;
 use clockwise_core::changes::events::notified_key;
 use clockwise_wire::resp::{Protocol, ReplyWriter};
 
@@ -154,5 +154,7 @@ fn write(
     }
     // The length of a message alone must not close its subscriber.
     PATTERN_STEPS
-        + (pattern.map_or(0, <[u8]>::len) + message.encoded_bytes().min(SHORT_MESSAGE_BYTES)) / BYTES_A_STEP
+        + (pattern.map_or(0, <[u8]>::len)
+            + message.encoded_bytes().min(clockwise_core::limits::SMALL_VALUE_BYTES))
+            / BYTES_A_STEP
 }

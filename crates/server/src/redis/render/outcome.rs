@@ -10,9 +10,7 @@ use crate::{
     version_view::{VersionView, Viewer, bytes_of, collection_of, has_collection, summary_of, type_of},
 };
 use bytes::Bytes;
-use clockwise_commands::{
-    ChangeResult, Draft, Failure, Metric, Publication, collection::WRONG_TYPE, limits::ChangeLimits,
-};
+use clockwise_commands::{ChangeResult, Draft, Failure, Metric, Publication, collection::WRONG_TYPE};
 use clockwise_core::{
     changes::change::Entry,
     placement::layout::Layout,
@@ -76,11 +74,9 @@ pub(crate) fn draft_for_read(entry: Option<Entry>, reading: &Reading) -> Draft<'
 
 /// The core has one refusal for a record and for a batch that are too large.
 #[cold]
-fn with_true_limit(failure: Failure, kind: &ReplyKind, cx: &RenderContext<'_>) -> Failure {
+fn with_true_limit(failure: Failure, kind: &ReplyKind) -> Failure {
     match (kind, failure) {
-        (ReplyKind::Change, Failure::Rejected(Rejected::RecordTooLarge)) => {
-            Failure::batch_too_large(ChangeLimits::at(cx.shared.membership().protocol().at_most))
-        }
+        (ReplyKind::Change, Failure::Rejected(Rejected::RecordTooLarge)) => Failure::batch_too_large(),
         (_, failure) => failure,
     }
 }
@@ -94,7 +90,7 @@ pub(crate) fn write_outcome(
     writer: &mut ReplyWriter<'_>,
 ) -> Verdict {
     if let Some(failure) = Failure::of(outcome) {
-        return fail(&with_true_limit(failure, kind, cx), cx.shared, writer);
+        return fail(&with_true_limit(failure, kind), cx.shared, writer);
     }
     let wall_ms = cx.reading.now.wall_ms;
     match (kind, outcome) {

@@ -19,7 +19,6 @@ use clockwise_commands::{
 };
 use clockwise_core::{
     limits::DEFAULT_TIMEOUT_MS,
-    protocol::message::ProtocolLevel,
     protocol::request::{Detail, Level, Need, Rejected, Request},
 };
 use clockwise_wire::resp::Reply;
@@ -43,10 +42,7 @@ pub(crate) fn begin(handler: &mut Handler<'_>, mut pop: Pop) {
     if handler.driver.is_stopping() || handler.driver.core().is_none() {
         return handler.refuse(Rejected::NotReady);
     }
-    let shared = &handler.driver.shared;
-    if shared.allows_batches() && shared.membership().protocol().at_most >= ProtocolLevel::V11 {
-        pop.join_slots();
-    }
+    pop.join_slots();
     let (now_ms, seq) = (handler.driver.reading.now.mono_ms, handler.client.replies.next_seq());
     let deadline_ms =
         if let PopTimeout::AfterMs(timeout_ms) = pop.timeout { now_ms.checked_add(timeout_ms) } else { None };

@@ -6,14 +6,12 @@ use crate::{
     redis::{
         connection::{ClosedKeyspaces, Connection, Pending, PendingWork, Queues, Ready, render_replies},
         pubsub::{PubSubClient, SocketEffects},
-        session::lacking_level,
     },
     telemetry::namespace_clients::Total,
     threads::{ConnectionId, Seq},
 };
 use clockwise_commands::{Failure, Metric};
 use clockwise_core::{
-    protocol::message::ProtocolLevel,
     protocol::request::{AttemptKind, Detail, Rejected, Request},
     records::slot::Slot,
 };
@@ -347,12 +345,5 @@ impl Handler<'_> {
         // Commands that have started get their replies, such as the `ACL DELUSER` of the user itself.
         client.lifecycle.drain();
         self.queues.leaving.push(self.connection);
-    }
-
-    /// Replies with an error if some member lacks the protocol level. Returns whether the command was refused.
-    pub(crate) fn refuses_command(&mut self, level: ProtocolLevel) -> bool {
-        lacking_level(level, &self.driver.shared)
-            .map(|text| self.reply(|writer| writer.error(&text)))
-            .is_some()
     }
 }

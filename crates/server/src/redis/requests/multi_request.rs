@@ -13,15 +13,15 @@ use crate::{
     threads::{CountTargets, Port, Seq},
 };
 use bytes::Bytes;
-use clockwise_admin::reply_error::{NO_SNAPSHOTS, SNAPSHOT_HAS_NAMESPACES};
+use clockwise_admin::reply_error::SNAPSHOT_HAS_NAMESPACES;
 use clockwise_commands::{
     Command, CountedKeys, Cursor, FlushScope, KeySelection, Runner, Scan, ScanGoal, Steps,
 };
 use clockwise_core::{
     base::{ids::MemberNumber, small_map::SmallMap},
-    protocol::{message::ProtocolLevel, request::Rejected},
+    protocol::request::Rejected,
     records::{key::Databases, slot::Slot},
-    requests::snapshot::{SnapshotQuery, allows_snapshots},
+    requests::snapshot::SnapshotQuery,
     shard::Durability,
 };
 use clockwise_wire::{glob::Pattern, resp::Reply};
@@ -50,9 +50,6 @@ impl Handler<'_> {
                 first = Some(self.driver.shared.client_memory.set_aside(keys.len()))
             }
             _ => {}
-        }
-        if matches!(command, Command::Steps(Steps::Restore(_))) && self.refuses_command(ProtocolLevel::V8) {
-            return;
         }
         let session = &self.client.session;
         let mut env = environment(session, self.driver);
@@ -120,10 +117,6 @@ impl Handler<'_> {
 
     /// `CW.SNAPSHOT`.
     pub(crate) fn ask_snapshot(&mut self, query: Box<SnapshotQuery>) {
-        let protocol = self.driver.shared.membership().protocol();
-        if !allows_snapshots(protocol) {
-            return self.reply(|writer| writer.error(NO_SNAPSHOTS));
-        }
         // A snapshot has all keyspaces of its slots, and a page does not say whose it is.
         let namespaces = &self.driver.shared.policy.current().namespaces;
         let backup = clockwise_wire::resp::Args::from_slices(&[b"cw.backup"]);
@@ -155,10 +148,7 @@ impl Handler<'_> {
             Ok(slots) => slots,
             Err(text) => return self.reply(|writer| writer.error(&text)),
         };
-        // Members of older versions have only database 0, and do not know the message that asks for all.
-        let is_all = matches!(goal, ScanGoal::DeleteAll | ScanGoal::List(..))
-            && (self.client.session.database.namespace().is_some()
-                || self.driver.shared.allows_hidden_keys().is_ok());
+        let is_all = matches!(goal, ScanGoal::DeleteAll | ScanGoal::List(..));
         let database = self.client.session.database;
         match goal {
             ScanGoal::Delete => {

@@ -37,7 +37,7 @@ pub(crate) fn expiry(
         return None;
     }
     let mut call = Call::parse(&args).ok()?;
-    session.enter_database(&driver.shared, &mut call).ok()?;
+    session.enter_database(&mut call);
     let Command::Modify { key, change: Change::Expire { ms, from_now, only_if: None } } = call.command else {
         return None;
     };

@@ -6,7 +6,7 @@ use crate::{
     redis::{
         connection::{LeadingGets, Pending, PendingWork, Ready, UncheckedValues, outcome_bytes},
         render::ReplyKind,
-        session::{environment, protocol_level},
+        session::environment,
     },
     shared::Levels,
     threads::Seq,
@@ -17,7 +17,6 @@ use clockwise_core::{
     limits::RETRY_AHEAD_MS,
     protocol::request::{Basis, Op, Outcome, Rejected, Request},
     records::version::{RetryToken, Token},
-    shard::Rmw,
 };
 
 impl Handler<'_> {
@@ -147,11 +146,8 @@ impl Handler<'_> {
         self.account();
     }
 
-    /// Starts a read-modify-write, if all members can decode it.
+    /// Starts a read-modify-write.
     pub(crate) fn modify(&mut self, key: Bytes, change: &Change) {
-        if self.refuses_command(protocol_level(change)) {
-            return;
-        }
         if let Some(op) = self.op_of(change) {
             self.start_one(key, op, None, ReplyKind::Change);
         }
@@ -162,9 +158,7 @@ impl Handler<'_> {
         let Change::Once { token, change: inner } = change else {
             return Some(Op::Rmw { change: change.encode() });
         };
-        let refusal = if self.driver.shared.settings.rmw == Rmw::Available {
-            "ERR CW.ONCE needs the setting rmw = linearizable: otherwise nobody can tell what took effect"
-        } else if RetryToken::made_ms(token.name) > self.driver.reading.now.wall_ms + RETRY_AHEAD_MS {
+        let refusal = if RetryToken::made_ms(token.name) > self.driver.reading.now.wall_ms + RETRY_AHEAD_MS {
             "ERR the token is from a clock that is more than a minute ahead: use CW.TOKEN"
         } else {
             // A token covers one request. Inside `Once`, a command keeps the full limits of a change.
@@ -184,11 +178,6 @@ impl Handler<'_> {
         options: RequestOptions,
         op: impl FnOnce(Basis) -> Op,
     ) {
-        if checked && self.driver.shared.settings.rmw == Rmw::Available {
-            let text =
-                "ERR IF needs the setting rmw = linearizable: otherwise no majority compares the context";
-            return self.reply(|writer| writer.error(text));
-        }
         let token = match self.open_context(&key, context) {
             Ok(token) => token,
             Err(why) => return self.refuse(why),

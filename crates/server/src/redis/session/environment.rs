@@ -6,12 +6,10 @@ use crate::{
     settings::{NonAtomicTransactions, WritesInPieces},
 };
 use clockwise_commands::{Environment, find};
-use clockwise_core::protocol::message::ProtocolLevel;
 
 /// The settings for a command that starts now.
 pub(crate) fn environment(session: &Session, driver: &Driver) -> Environment {
     let (shared, settings) = (&driver.shared, &driver.shared.settings);
-    let (protocol, allows_batches) = (shared.membership().protocol(), shared.allows_batches());
     Environment {
         read: session.read_level(),
         write: session.levels.write,
@@ -22,10 +20,6 @@ pub(crate) fn environment(session: &Session, driver: &Driver) -> Environment {
             .filter(|chosen| *chosen != shared.run_time.requests().timeout_ms),
         replicas: driver.core().map_or(0, |core| core.layout().replicas()),
         closes_when_cut_off: settings.closes_when_cut_off() && session.login.is_confined(),
-        rmw: settings.rmw,
-        level: protocol.at_most,
-        allows_batches,
-        has_command_code: allows_batches || protocol.at_least >= ProtocolLevel::V5,
         refuses_non_atomic: settings.non_atomic_transactions == NonAtomicTransactions::Refuse,
         refuses_pieces: settings.writes_in_pieces == WritesInPieces::Refuse,
         number: session.database.namespace().map(|_| session.writes.next()),

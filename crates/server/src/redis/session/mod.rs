@@ -9,7 +9,6 @@ mod random;
 mod settings;
 mod tenancy;
 mod transaction;
-mod upgrade;
 
 pub(super) use environment::environment;
 pub(super) use lifecycle::ConnectionLifecycle;
@@ -18,4 +17,3 @@ pub(super) use random::{next_seed, random_cursor};
 pub(super) use settings::{Session, Silence};
 pub(super) use tenancy::{Entrance, Tenancy};
 pub(super) use transaction::{DueTransaction, Transaction};
-pub(super) use upgrade::{lacking_level, lacking_sizes, protocol_level};

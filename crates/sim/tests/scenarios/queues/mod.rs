@@ -6,7 +6,7 @@ mod many_keys;
 mod starved;
 
 use clients::{Clients, Ending};
-use clockwise_core::{bug::Bug, limits::AWAIT_MS, records::slot::Slot, shard::Rmw};
+use clockwise_core::{bug::Bug, limits::AWAIT_MS, records::slot::Slot};
 use clockwise_sim::{profile::RunPlan, server::Stop};
 use clockwise_wire::resp::Reply;
 

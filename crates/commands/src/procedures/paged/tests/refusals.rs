@@ -5,10 +5,7 @@ use crate::{
     Change, ChangeResult, Environment, Exceeded, RunState, RunThread, Runner, sorted_sets::tests::args,
 };
 use alloc::{format, string::String};
-use clockwise_core::{
-    protocol::message::ProtocolLevel,
-    records::key::{self, Database, Namespace},
-};
+use clockwise_core::records::key::{self, Database, Namespace};
 
 fn env() -> Environment {
     Environment::with_defaults(1).within(Database::ZERO.within(Namespace::new(1, 7)))
@@ -34,13 +31,13 @@ fn a_transaction_gets_the_limit_that_it_passes() {
         let command = |at| {
             let args = args(&line(at));
             let mut call = Call::parse_in(&args, env.database).unwrap();
-            let _is_hidden = call.command.enter(env.database);
+            call.command.enter(env.database);
             (call, args)
         };
         let (calls, arguments) = (0..count).map(command).unzip();
         assert_eq!(Execution::plan(calls, arguments, Watched::new(), &env).unwrap_err().text(), limit.text());
     };
     check(10_001, |_| "incr k".into(), Exceeded::Commands(limits.commands));
-    check(2_000, |at| format!("incr k{at}"), Exceeded::Keys(limits.sizes.batch_keys));
-    check(100, |at| format!("set k {at:060000}"), Exceeded::RequestBytes(limits.sizes.change_bytes));
+    check(2_000, |at| format!("incr k{at}"), Exceeded::Keys(limits.batch_keys));
+    check(100, |at| format!("set k {at:060000}"), Exceeded::RequestBytes(limits.change_bytes));
 }

@@ -20,8 +20,7 @@ use bytes::Bytes;
 impl Context<'_> {
     /// The encoded form of a proposal, for [`Body::Attached`]. `base`: the record from which it was computed.
     pub(crate) fn encode_attached(&mut self, write: &Write, base: Option<&Record>) -> Bytes {
-        let compressed =
-            if self.allows_deltas() { base.and_then(|base| write.compressed(base)) } else { None };
+        let compressed = base.and_then(|base| write.compressed(base));
         let scratch = &mut self.replica.scratch;
         scratch.clear();
         match compressed {

@@ -9,7 +9,7 @@ use crate::{
     bug::Bug,
     limits::{EARLY_OWNERS, RECORD_BYTES},
     local::replica::{Context, Current, Fate, NameIndexes, SlowReason, record::SCRATCH_BYTES, size},
-    protocol::message::{Body, ProtocolLevel, StampedRecord},
+    protocol::message::{Body, StampedRecord},
     protocol::request::Level,
     protocol::task::{Members, Task},
     records::storage::{Mutation, Similarity, SpaceUse},
@@ -90,9 +90,7 @@ pub(crate) fn may_answer_early(slot: Slot, level: Level, cx: &Context<'_>) -> bo
 
 /// The other owners, if it is enough to name a decided write to them. An owner that is down needs a hint with the write.
 pub(crate) fn owners_to_notify(slot: Slot, write: &Write, level: Level, cx: &Context<'_>) -> Option<Members> {
-    let is_usual = cx.all_speak(ProtocolLevel::V8Ready)
-        && may_answer_early(slot, level, cx)
-        && write.epoch == cx.layout.epoch();
+    let is_usual = may_answer_early(slot, level, cx) && write.epoch == cx.layout.epoch();
     let others = cx.layout.two_other_owners(slot, cx.config.me)?;
     (is_usual && others.iter().all(|other| cx.liveness.is_live(*other))).then(|| Members::from_slice(&others))
 }

@@ -11,7 +11,7 @@ use crate::{
     base::ids::{Epoch, MemberNumber},
     limits::{CELLS, SLOTS},
     local::eviction::{UseOrder, UseScope, UseSketch, UseTracking},
-    protocol::message::{Body, ProtocolLevel},
+    protocol::message::Body,
     protocol::request::{Op, Request},
     records::key::{StoredKey, is_namespaced, namespace_of},
     records::{slot::Slot, version::DigestKey},
@@ -152,7 +152,7 @@ fn send_notes(is_due: impl Fn(UseScope) -> bool, cx: &mut Context<'_>) {
 }
 
 fn send(to: MemberNumber, scope: UseScope, message: &UseMessage, cx: &mut Context<'_>) {
-    if cx.all_speak(ProtocolLevel::V11) && cx.is_live(to) {
+    if cx.is_live(to) {
         let (slot, bytes) = message.encode(scope);
         cx.send(to, slot, 0, Body::Uses(bytes));
     }
@@ -189,9 +189,7 @@ fn plan_copies(cx: &mut Context<'_>) {
 }
 
 fn ask_for_page(cx: &mut Context<'_>) {
-    if cx.all_speak(ProtocolLevel::V11)
-        && let Some(page) = cx.replica.uses.copies.ask(cx.now.mono_ms, |it| cx.liveness.is_live(it))
-    {
+    if let Some(page) = cx.replica.uses.copies.ask(cx.now.mono_ms, |it| cx.liveness.is_live(it)) {
         send(page.source, page.scope, &UseMessage::Ask { from: page.from }, cx);
     }
 }

@@ -38,14 +38,14 @@ impl Retries {
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.floor.to_le_bytes());
-        if self.by_use {
+        if !self.is_first_form {
             put_u64(out, SECOND_FORM);
         }
         put_u64(out, self.list.len() as u64);
         for retry in &self.list {
             out.extend_from_slice(&retry.name.to_le_bytes());
             put_u64(out, retry.number);
-            if self.by_use {
+            if !self.is_first_form {
                 put_u64(out, retry.used_ms.saturating_sub(RetryToken::made_ms(retry.name)));
             }
             let code = match &retry.ended {
@@ -58,7 +58,7 @@ impl Retries {
                 put_bytes(out, answer);
             }
         }
-        if self.by_use {
+        if !self.is_first_form {
             let code_at = out.len();
             put_repeated(out, self.repeated);
             if let Some(Renewal { dots, expires_ms }) = &self.renewal {
@@ -72,16 +72,16 @@ impl Retries {
     pub(super) fn decode(reader: &mut Reader) -> Result<Retries, Malformed> {
         let floor = reader.array().map(u128::from_le_bytes)?;
         let head = minimal_u64(reader)?;
-        let by_use = head == SECOND_FORM;
-        let count = if by_use { minimal_u64(reader)? } else { head };
-        let mut retries = Retries { floor, by_use, ..Retries::default() };
+        let is_first_form = head != SECOND_FORM;
+        let count = if is_first_form { head } else { minimal_u64(reader)? };
+        let mut retries = Retries { floor, is_first_form, ..Retries::default() };
         if count > retries.most() as u64 {
             return Err(Malformed);
         }
         for _ in 0..count {
             let name = reader.array().map(u128::from_le_bytes)?;
             let number = minimal_u64(reader)?;
-            let age_ms = if by_use { minimal_u64(reader)? } else { 0 };
+            let age_ms = if is_first_form { 0 } else { minimal_u64(reader)? };
             let used_ms = RetryToken::made_ms(name).checked_add(age_ms).ok_or(Malformed)?;
             let code = reader.u8()?;
             let ended = match code & !NEW {
@@ -92,7 +92,7 @@ impl Retries {
             };
             retries.list.push(Retry { name, number, ended, is_new: code & NEW != 0, used_ms });
         }
-        if by_use {
+        if !is_first_form {
             let code = reader.u8()?;
             retries.repeated = get_repeated(code & !RENEWED, reader)?;
             if code & RENEWED != 0 {

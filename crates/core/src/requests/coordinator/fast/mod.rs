@@ -3,7 +3,7 @@
 //! - A read that needs one answer is served from memory, without an operation.
 //! - A read or plain write that needs two of three healthy owners is a `FastOp`.
 //! - Any other plain write that passes the guard is minted without a task, and continues as a general operation.
-//! - For a slot of other servers, a read is a direct read. A `SET` is forwarded without waiting in its queue, and asks for a [`ShortAnswer`].
+//! - For a slot of other servers, a read is a direct read. A `SET` is forwarded without waiting in its queue, and may get a [`ShortAnswer`].
 //!
 //! [`Coordinator::fast_guard`] is the guard. After a [`SlowReason`] nothing has changed, and the request takes the slow
 //! path, which handles every case.
@@ -25,12 +25,12 @@ use crate::{
     bug::Bug,
     limits::{LARGE_MESSAGE_BYTES, STORED_KEY_BYTES},
     local::replica::{Context, Current, RecordUse, Replacement, SlowReason},
-    protocol::message::{Body, OpId, ProtocolLevel},
+    protocol::message::{Body, OpId},
     protocol::request::{
         Ack, Basis, Detail, FastKind, FastOutcome, Level, Op, Outcome, ReadAnswer, Receipt, Reply, Request,
         WriteAnswer, narrow,
     },
-    protocol::{sizes::Sizes, task::Members},
+    protocol::task::Members,
     records::version::{Intent, MintInput, Payload, Record, RecordHeader, Token, Write},
     records::{slot::Slot, storage::SpaceUse, tree, tree::ReadProof},
 };
@@ -146,7 +146,7 @@ impl Coordinator {
         let ClientRequest { slot, request, .. } = client;
         let begun = match &request.op {
             Op::Get => self.fast_read(client, cx),
-            Op::Set { basis: Basis::Plain, value, .. } if value.len() <= Sizes::SMALL.string_bytes => {
+            Op::Set { basis: Basis::Plain, value, .. } if value.len() <= crate::limits::SMALL_VALUE_BYTES => {
                 self.fast_write(client, cx)
             }
             Op::Delete { basis: Basis::Plain } if !needs_proposer(request, slot, cx) => {
@@ -161,15 +161,10 @@ impl Coordinator {
         begun.inspect_err(|reason| self.slow_path.count(*reason)).is_ok()
     }
 
-    /// Starts a forwarded request. `is_short`: the sender takes the short answer.
-    pub(crate) fn begin_forwarded(
-        &mut self,
-        origin: Origin,
-        request: Request,
-        is_short: bool,
-        cx: &mut Context<'_>,
-    ) {
-        let may_be_fast = is_short && request.op.may_overlap() && !self.operations.is_crowded();
+    /// Starts a forwarded request.
+    pub(crate) fn begin_forwarded(&mut self, origin: Origin, request: Request, cx: &mut Context<'_>) {
+        let may_be_fast =
+            request.op.may_overlap() && !super::is_ordered(&request.key, cx) && !self.operations.is_crowded();
         let client =
             || ClientRequest { origin, slot: request.slot(), request: &request, detail: Detail::ValueOnly };
         if !(may_be_fast && self.try_fast(client(), cx)) {
@@ -278,7 +273,7 @@ impl Coordinator {
     #[inline(never)]
     fn fast_remote(&mut self, client: ClientRequest<'_>, cx: &mut Context<'_>) -> Result<(), SlowReason> {
         let ClientRequest { origin, slot, request, .. } = client;
-        SlowReason::NotOwner.unless(origin.peer().is_none() && cx.all_speak(ProtocolLevel::V9))?;
+        SlowReason::NotOwner.unless(origin.peer().is_none())?;
         SlowReason::Level.unless(!request.level.is_owners_only() && request.level.need.of(3) <= REQUIRED)?;
         SlowReason::LayoutChange.unless(cx.layout_record.next().is_none())?;
         SlowReason::Backpressure.unless(self.operations.has_capacity())?;

@@ -12,7 +12,7 @@ use crate::{
     base::ids::{Actor, Dot, MemberNumber},
     bug::Bug,
     local::replica::{Context, Leases, ObservedSlots, decision, use_of_change},
-    protocol::message::{Body, OpId, ProtocolLevel, Vote, Watermarks},
+    protocol::message::{Body, OpId, Vote, Watermarks},
     protocol::request::{Outcome, Rejected, Reply, WriteAnswer},
     protocol::task::{Members, Proposal, Step, Task},
     records::version::{DotSet, Kind, Mark, Payload, Record, Retries, Write},
@@ -131,7 +131,7 @@ impl Proposer<'_> {
             AttemptFate::Applied(attempt) if !cx.config.bug.is(Bug::AdoptionNotNoticed) => {
                 let results =
                     attempt.results.iter().map(|(op, result)| (*op, result.clone().by(&attempt.write)));
-                (repeat(results.collect(), &base.record, cx), true)
+                (repeat(results.collect(), &base.record), true)
             }
             AttemptFate::Unclear => {
                 self.fate_unclear(op, cx);
@@ -146,7 +146,7 @@ impl Proposer<'_> {
                     // An earlier proposal of the group must be ruled out first, by deciding the value again.
                     None if rmw.may_take_effect(cx) => {
                         let results = requests.iter().map(|(op, _)| (*op, RmwResult::NotApplied));
-                        (repeat(results.collect(), &base.record, cx), false)
+                        (repeat(results.collect(), &base.record), false)
                     }
                     None => {
                         self.move_to_slot(op, cx);
@@ -273,7 +273,7 @@ impl Proposer<'_> {
         );
         // The client of a checked write must learn of every existing value.
         let is_checked = matches!(rmw.request, RmwRequest::Replace(..));
-        let current = base.is_current && !is_checked && cx.all_speak(ProtocolLevel::V5);
+        let current = base.is_current && !is_checked;
         let proposal = Proposal {
             watermark: base.watermarks.watermark,
             repeats,
@@ -331,8 +331,7 @@ impl Proposer<'_> {
         if accept.is_missed {
             show_to_stopping(op, slot, &write, left_ms, cx);
         }
-        let compressed =
-            if accept.is_hot && cx.allows_deltas() { write.compressed(&accept.base.record) } else { None };
+        let compressed = if accept.is_hot { write.compressed(&accept.base.record) } else { None };
         let (is_compressed, write) = (compressed.is_some(), compressed.map_or(write, Arc::new));
         cx.send_all(
             others,
@@ -477,7 +476,7 @@ const UNMATCHED_DIGEST: u128 = u128::MAX;
 pub(super) fn show_to_stopping(op: OpId, slot: Slot, write: &Write, left_ms: u32, cx: &mut Context<'_>) {
     let stops = |owner: &MemberNumber| cx.liveness.is_up(*owner) && cx.liveness.is_stopping(*owner);
     let stopping: Members = cx.counted_owners(slot).iter().copied().filter(stops).collect();
-    if !stopping.is_empty() && cx.all_speak(ProtocolLevel::V8Ready) {
+    if !stopping.is_empty() {
         let (watermarks, write) = (Watermarks::default(), cx.encode_attached(write, None));
         cx.send_all(
             stopping,

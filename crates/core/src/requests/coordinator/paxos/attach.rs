@@ -16,7 +16,7 @@ use crate::{
     bug::Bug,
     limits::ATTACHING_OWNERS,
     local::replica::{Context, Current, RecordUse, Replaced},
-    protocol::message::{Body, OpId, ProtocolLevel, Vote},
+    protocol::message::{Body, OpId, Vote},
     protocol::task::{Members, Task},
     records::version::{Payload, RecordHeader},
     records::{slot::Slot, storage::SpaceUse},
@@ -97,7 +97,6 @@ pub(super) fn may_attach(operation: &Operation, cx: &Context<'_>) -> bool {
         || cx.config.bug.is(Bug::AttachedWithFiveOwners))
         && !operation.level.need.is_by_dc()
         && cx.layout_record.next().is_none()
-        && cx.all_speak(ProtocolLevel::V8Ready)
 }
 
 impl Proposer<'_> {

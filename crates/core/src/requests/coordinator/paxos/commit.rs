@@ -5,7 +5,7 @@
 use crate::{
     base::ids::{Epoch, MemberNumber},
     local::replica::{Context, Current, Fate, decision},
-    protocol::message::{OpId, ProtocolLevel},
+    protocol::message::OpId,
     protocol::request::{Ack, Acks, Basis, Reply, Request, WriteAnswer},
     protocol::task::Task,
     records::slot::Slot,
@@ -71,13 +71,12 @@ impl Coordinator {
         if is_stored {
             self.paxos.hot.insert(&key, write.dot, cx);
         }
-        let existed = matches!(self.operations.get(op).map(|it| &it.kind), Some(OperationKind::Write(it)) if it.existed);
-        // Before V8Ready, lists of keys leave out proposals. Then an early reply requires that the key has a value before and after the write.
-        let is_listed = existed && write.has_value() || cx.all_speak(ProtocolLevel::V8Ready);
-        let early = if is_stored && is_listed { self.early_reply(op, &write, cx) } else { None };
+        let early = if is_stored { self.early_reply(op, &write, cx) } else { None };
         let operation = self.operations.in_flight(op);
-        let (level, is_missed) =
-            (operation.level, matches!(&operation.kind, OperationKind::Write(it) if it.is_missed));
+        let (level, existed, is_missed) = match &operation.kind {
+            OperationKind::Write(it) => (operation.level, it.existed, it.is_missed),
+            _ => (operation.level, false, false),
+        };
         if early.is_some()
             && !is_missed
             && let Some(owners) = decision::owners_to_notify(slot, &write, level, cx)

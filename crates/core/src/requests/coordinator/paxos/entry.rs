@@ -6,36 +6,28 @@
 use super::{
     Proposer,
     batch::{BatchProposer, PageSweep},
-    commit::final_write,
 };
 use crate::{
     base::ids::MemberNumber,
     bug::Bug,
     changes::{change::READ_ONLY, pages::swept},
-    limits::PAXOS_BACKOFF_MS,
-    local::config::Rmw,
-    local::replica::{Context, Current, Fate, Leases, use_of_change},
+    local::replica::{Context, Current, Fate, Leases},
     protocol::message::{OpId, Vote},
-    protocol::request::{AttemptKind, Basis, Detail, Level, Op, Outcome, Rejected, Request, RmwAnswer},
-    protocol::sizes::Sizes,
-    protocol::task::{Members, Task},
+    protocol::request::{AttemptKind, Basis, Detail, Level, Op, Outcome, Rejected, Request},
+    protocol::task::Members,
     records::slot::Slot,
     records::storage::{LoadError, SpaceUse},
-    records::version::{self, Entry, Intent, MintInput, Payload, Token},
+    records::version::{Entry, Payload},
     requests::coordinator::{
         ClientRequest, Coordinator,
         failover::responsive_proposer,
-        mint::{residue, time_of_write},
-        operation::{Minted, Operation, OperationKind, Origin, WriteOp},
-        rmw::{
-            Phase, Results, RmwOp, RmwResult,
-            request::{Applied, RmwRequest, apply},
-        },
+        mint::residue,
+        operation::{OperationKind, Origin, WriteOp},
+        rmw::{Phase, request::RmwRequest},
         roles::{self, candidates, proposer, reaches_majority},
     },
-    time::hlc::Hlc,
 };
-use alloc::{boxed::Box, sync::Arc};
+use alloc::boxed::Box;
 use bytes::Bytes;
 
 impl Coordinator {
@@ -64,7 +56,7 @@ impl Coordinator {
             Op::Set { basis: Basis::Causal(_) | Basis::Checked(_), .. }
                 | Op::Delete { basis: Basis::Causal(_) }
         );
-        if is_causal || cx.config.rmw == Rmw::Available {
+        if is_causal {
             return self.answer_origin(origin, Outcome::Rejected(Rejected::BadRequest), cx);
         }
         // Paxos is strict anyway. A change that only reads keeps the flag, which says whether a lease may answer it (rule R115).
@@ -86,7 +78,7 @@ impl Coordinator {
             return origin.reply(Outcome::Rejected(reason), cx);
         }
         if let (Op::Set { value, .. }, Origin::Client(ticket)) = (&request.op, origin)
-            && value.len() > Sizes::SMALL.string_bytes
+            && value.len() > crate::limits::SMALL_VALUE_BYTES
         {
             request.extend_timeout(ticket);
         }
@@ -150,11 +142,6 @@ impl Coordinator {
                 *change = inner;
             }
         }
-        // Two versions of the policy under one number would give servers different users.
-        let needs_majority = matches!(origin, Origin::NoClient) || request.key == crate::records::key::POLICY;
-        if cx.config.rmw == Rmw::Available && !needs_majority {
-            return self.begin_without_paxos(origin, slot, request, cx);
-        }
         let level = roles::level(request.level, slot, cx);
         let rmw = match request.op {
             Op::Set { basis: Basis::Plain, value, expires_ms } => {
@@ -175,9 +162,7 @@ impl Coordinator {
                 RmwRequest::Expire
             }
             Op::Sweep { pages } => {
-                if let Some(pages) = swept(slot, &request.key, &pages)
-                    && cx.conditions().allows_batches
-                {
+                if let Some(pages) = swept(slot, &request.key, &pages) {
                     PageSweep::delete((origin, request.timeout_ms), slot, pages, &mut self.batches(), cx);
                 } else {
                     self.answer_origin(origin, Outcome::Rejected(Rejected::BadRequest), cx);
@@ -285,100 +270,5 @@ impl Coordinator {
             (origin, _) => origin.reply(Outcome::Rejected(Rejected::NotReady), cx),
         }
         true
-    }
-
-    /// Begins a request without Paxos, at the owner that applies it.
-    fn begin_without_paxos(&mut self, origin: Origin, slot: Slot, request: Request, cx: &mut Context<'_>) {
-        if let Err(reason) = self.stand_ins.required_to_write(request.level, slot, SpaceUse::Shrink, cx) {
-            return self.answer_origin(origin, Outcome::Rejected(reason), cx);
-        }
-        let Some(rmw @ RmwRequest::Apply(_)) = RmwRequest::of(request.op) else {
-            // Without Paxos, nobody can check that a client has seen all existing values.
-            return self.answer_origin(origin, Outcome::Rejected(Rejected::BadRequest), cx);
-        };
-        let (key, level, timeout_ms) = (request.key.clone(), request.level, request.timeout_ms);
-        let kind = OperationKind::Rmw(RmwOp::new(rmw, level, 0, Phase::WithoutPaxos));
-        let op = self.operations.insert(Operation::new(origin, (slot, key), level, timeout_ms, kind, cx));
-        cx.look_up(slot, request.key, Task::RmwWithoutPaxos(op));
-    }
-
-    /// This server's record was looked up: applies the request to it. Nobody else uses the record meanwhile.
-    pub(crate) fn rmw_without_paxos(
-        &mut self,
-        op: OpId,
-        slot: Slot,
-        key: &Bytes,
-        current: Result<Current, LoadError>,
-        cx: &mut Context<'_>,
-    ) {
-        let Some(operation) = self.operations.get(op) else { return };
-        let OperationKind::Rmw(rmw) = &operation.kind else { return };
-        let current = match current {
-            Ok(current) => current,
-            Err(error) => return self.finish(op, Outcome::Rejected(error.into()), cx),
-        };
-        let requests = [(op, rmw.request.clone())];
-        let Some(Applied { mut results, payload, .. }) =
-            apply(&requests, (key, &current.record), Hlc::ZERO, cx)
-        else {
-            // There are no batches without Paxos.
-            return self.finish(op, Outcome::Rejected(Rejected::BadRequest), cx);
-        };
-        if let Some(payload) = payload {
-            return self.write_without_paxos(op, slot, key, current, (payload, results), cx);
-        }
-        let receipt = operation.receipt(Default::default());
-        if let Some((_, RmwResult::Reply(reply))) = results.pop() {
-            self.finish(op, Outcome::Changed(RmwAnswer { reply, receipt }), cx);
-        }
-    }
-
-    /// Creates the write with the new value, and sends it to the other owners.
-    fn write_without_paxos(
-        &mut self,
-        op: OpId,
-        slot: Slot,
-        key: &Bytes,
-        mut current: Current,
-        (payload, results): (Payload, Results),
-        cx: &mut Context<'_>,
-    ) {
-        let may_write = cx.owns(slot) && cx.config.confirmed;
-        if may_write && cx.incarnations.is_changing() {
-            self.operations.in_flight(op).kind.rmw().retry_ms = Some(cx.now.mono_ms + PAXOS_BACKOFF_MS);
-            return self.paxos.timers.push(op);
-        }
-        let clock = if may_write {
-            let (usage, level) =
-                (use_of_change(key, &current.record, &payload), self.operations.in_flight(op).level);
-            self.stand_ins.required_to_write(level, slot, usage, cx).and_then(|_| time_of_write(usage, cx))
-        } else {
-            Err(Rejected::NotReady)
-        };
-        let clock = match clock {
-            Ok(clock) => clock,
-            Err(reason) => return self.finish(op, Outcome::Rejected(reason), cx),
-        };
-        let (before, meta, epoch) = (cx.before(slot, key, &current), cx.slot_meta(slot), cx.layout.epoch());
-        let existed = current.record.plain(cx.now.wall_ms).is_some();
-        let intent = Intent::Plain { learned: &Token::EMPTY };
-        let (me, write) = (cx.actor(), payload.clone());
-        cx.incarnations.note_use();
-        let residue = residue(slot, cx);
-        let input = MintInput { key, me, meta: &meta, clock, residue, intent, payload: write, epoch };
-        let kept =
-            version::mint(&mut current.record, input).or(Err(Rejected::BadRequest)).and_then(|write| {
-                let lsn = cx.keep(slot, key, &before, &current.record)?;
-                Ok(Minted { write: Arc::new(write), lsn, is_hint: false })
-            });
-        let minted = match kept {
-            Ok(minted) => minted,
-            Err(reason) => return self.finish(op, Outcome::Rejected(reason), cx),
-        };
-        cx.clock.observe(minted.write.time, cx.now);
-        self.paxos.wake_notes.written(&minted.write, cx);
-        self.operations.in_flight(op).kind =
-            OperationKind::Write(Box::new(final_write(payload, epoch, results)));
-        self.offer(op, minted, existed, None, cx);
     }
 }

@@ -11,7 +11,7 @@ use crate::{
     local::replica::{Context, batch::Settlers, grace::transfer_ms},
     protocol::message::{Body, OpId, Watermarks},
     protocol::request::{Level, Outcome, Rejected, Request},
-    protocol::task::{Step, Task},
+    protocol::task::Step,
     records::{storage::SpaceUse, version::Write},
     requests::coordinator::{
         operation::{OperationKind, Origin},
@@ -239,9 +239,6 @@ impl Proposer<'_> {
             }
             rmw.retry_ms = None;
             match rmw.phase {
-                Phase::WithoutPaxos => {
-                    cx.look_up(operation.slot, operation.key.clone(), Task::RmwWithoutPaxos(op))
-                }
                 Phase::Backoff => self.begin_round(op, cx),
                 Phase::Prepare(_) | Phase::Accept(_) | Phase::Fast(_) => self.round_failed(op, cx),
                 Phase::Lookup | Phase::Queued | Phase::Grouped | Phase::InSlotQueue { .. } => {}

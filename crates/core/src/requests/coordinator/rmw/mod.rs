@@ -53,8 +53,6 @@ pub(crate) struct RmwOp {
 
 #[derive(Debug)]
 pub(super) enum Phase {
-    /// This server looks up its record, to apply the request without Paxos.
-    WithoutPaxos,
     /// This server looks up its record, to go on without a prepare.
     Lookup,
     /// An earlier request of the key is under way.
@@ -157,12 +155,9 @@ impl RmwOp {
     /// The number of the current round, and the owners that have not answered it.
     pub(super) fn round(&self) -> Option<(u64, &Members)> {
         match &self.phase {
-            Phase::WithoutPaxos
-            | Phase::Lookup
-            | Phase::Queued
-            | Phase::Grouped
-            | Phase::InSlotQueue { .. }
-            | Phase::Backoff => None,
+            Phase::Lookup | Phase::Queued | Phase::Grouped | Phase::InSlotQueue { .. } | Phase::Backoff => {
+                None
+            }
             Phase::Prepare(prepare) => Some((prepare.number, &prepare.outstanding)),
             Phase::Accept(accept) => Some((accept.proposal.write.dot.counter, &accept.outstanding)),
             Phase::Fast(fast) => Some((fast.write.dot.counter, &fast.outstanding)),

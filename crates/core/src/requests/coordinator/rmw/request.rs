@@ -5,9 +5,9 @@ use crate::{
     changes::change::{Changed, Channel, Effect, Entry, KeyHistory, Target, Unavailable, View},
     limits::RETRY_MS,
     local::replica::Context,
-    protocol::message::{OpId, ProtocolLevel},
+    protocol::message::OpId,
+    protocol::outbox::Action,
     protocol::request::{Basis, Op, Outcome, Rejected, Reply, RmwAnswer, WriteAnswer},
-    protocol::{outbox::Action, sizes::Sizes},
     records::version::{
         Kind, Payload, Record, Repeated, Retries, RetryOutcome, RetryStatus, RetryToken, Token, Version,
         Write,
@@ -79,7 +79,7 @@ impl RmwRequest {
 
     /// Whether the request is known to be large before it runs (rule R58).
     pub(crate) fn is_large(&self) -> bool {
-        matches!(self, RmwRequest::Apply(change) | RmwRequest::Once(_, change) if change.len() > Sizes::SMALL.change_bytes)
+        matches!(self, RmwRequest::Apply(change) | RmwRequest::Once(_, change) if change.len() > crate::limits::SMALL_CHANGE_BYTES)
     }
 
     /// Converts the request back into the client's operation.
@@ -267,7 +267,7 @@ pub(crate) fn apply_alone(
     cx: &Context<'_>,
 ) -> Option<Changed> {
     // Only the queue of a slot bounds the memory of large changes, and gives them time.
-    let is_large = |bytes: &Bytes| bytes.len() > Sizes::SMALL.change_bytes && cx.conditions().allows_batches;
+    let is_large = |bytes: &Bytes| bytes.len() > crate::limits::SMALL_CHANGE_BYTES;
     // Only batches make notifications.
     if is_large(change) || crate::local::replica::ObservedSlots::include(key, cx) {
         return None;
@@ -284,23 +284,20 @@ pub(crate) fn apply(
     watermark: Hlc,
     cx: &Context<'_>,
 ) -> Option<Applied> {
-    apply_each(requests, (key, base), watermark, cx).map(|applied| mark_repeat(applied, base, cx))
+    apply_each(requests, (key, base), watermark, cx).map(|applied| mark_repeat(applied, base))
 }
 
 /// Leaves the value of `base` as it is, and gives the requests these results.
-pub(crate) fn repeat(results: Results, base: &Record, cx: &Context<'_>) -> Applied {
+pub(crate) fn repeat(results: Results, base: &Record) -> Applied {
     let retries = base.retries.as_ref().map(|(_, retries)| Arc::clone(retries));
-    mark_repeat(Applied { results, payload: None, retries, has_new_token: false }, base, cx)
+    mark_repeat(Applied { results, payload: None, retries, has_new_token: false }, base)
 }
 
-fn mark_repeat(mut applied: Applied, base: &Record, cx: &Context<'_>) -> Applied {
+fn mark_repeat(mut applied: Applied, base: &Record) -> Applied {
     // Clients that watch the key must not mistake a write that repeats the value for a modification.
-    let repeated = applied.payload.is_none().then(|| Repeated::of(base, cx.names_origins()));
-    let repeated = repeated.filter(|it| it.origin.is_some() || cx.all_speak(ProtocolLevel::V5));
+    let repeated = applied.payload.is_none().then(|| Repeated::of(base));
     if repeated != applied.retries.as_ref().and_then(|retries| retries.repeated) {
-        let retries = Arc::make_mut(applied.retries.get_or_insert_default());
-        retries.by_use = true;
-        retries.repeated = repeated;
+        Retries::to_change(&mut applied.retries).repeated = repeated;
     }
     applied
 }
@@ -356,9 +353,8 @@ fn apply_each(
         let history = || if changed { KeyHistory::JustWritten } else { KeyHistory::of(base, watermark) };
         let result = apply_alone(change, key, value.as_ref(), &history, cx)?;
         if let RmwRequest::Once(token, _) = request {
-            let retries = Arc::make_mut(retries.get_or_insert_default());
+            let retries = Retries::to_change(&mut retries);
             let floor = retries.floor;
-            retries.by_use |= cx.all_speak(ProtocolLevel::V5);
             retries.note(*token, &result.reply.slice(result.unstored_bytes..), wall_ms);
             if cx.config.bug.is(Bug::RetryFloorStays) {
                 retries.floor = floor;
@@ -374,10 +370,7 @@ fn apply_each(
         changed = true;
     }
     // Owners refuse a single proposal whose context lacks their causal versions, so a renewal is a batch (rule R120).
-    if changed
-        && value.as_ref().is_some_and(|new| base.is_renewed_by(new, wall_ms))
-        && cx.conditions().allows_batches
-    {
+    if changed && value.as_ref().is_some_and(|new| base.is_renewed_by(new, wall_ms)) {
         return None;
     }
     Some(Applied { results, payload: changed.then(|| payload(value)), retries, has_new_token })

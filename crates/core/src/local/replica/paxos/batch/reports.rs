@@ -12,7 +12,7 @@ use crate::{
     limits::REPORTED_RECORDS,
     local::replica::{Context, Current, decision::may_answer_early, key_hash, size},
     protocol::message::{BatchAnswer, BatchFate, BatchId, HeldProposal, KeysQuestion, KeysReport, Purpose},
-    protocol::{request::Level, sizes::Sizes},
+    protocol::request::Level,
     records::{key::is_flush_marker, slot::Slot, version::Record},
     time::hlc::Hlc,
 };
@@ -105,7 +105,7 @@ impl<'q> Asked<'q> {
         let (mut bytes, mut loads) = (0, Ok(()));
         for ((key, digest), current) in self.question.keys.iter().zip(&mut records) {
             if Placeholders::of(cx).is_in(&current.record)
-                && bytes < Sizes::SMALL.record_bytes as i64
+                && bytes < crate::limits::REPORT_BYTES as i64
                 && cx.layout.spec().digest_key.digest(self.slot, key, &current.record) != *digest
             {
                 bytes += size::of_record(key, &current.record);
@@ -257,7 +257,7 @@ fn add_differing(
             continue;
         }
         bytes += key.len() + current.encoded.len();
-        if (bytes > Sizes::SMALL.record_bytes || report.records.len() >= REPORTED_RECORDS.get())
+        if (bytes > crate::limits::REPORT_BYTES || report.records.len() >= REPORTED_RECORDS.get())
             && !report.records.is_empty()
             || Placeholders::of(cx).is_in(&current.record)
         {

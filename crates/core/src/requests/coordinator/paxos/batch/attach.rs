@@ -17,7 +17,7 @@ use crate::{
         Context,
         batch::{Unsettled, is_entered},
     },
-    protocol::message::{Batch, BatchAnswer, BatchRequest, KeysQuestion, ProtocolLevel},
+    protocol::message::{Batch, BatchAnswer, BatchRequest, KeysQuestion},
     protocol::{request::Level, task::Members},
     records::slot::Slot,
     requests::coordinator::roles::voters,
@@ -32,7 +32,6 @@ impl BatchProposer<'_> {
         job.failures == 0
             && run.key_count() <= cx.config.capacity.attached_keys
             && first.and_then(|op| self.operations.get(op)).is_some_and(|it| may_attach(it, cx))
-            && cx.all_speak(ProtocolLevel::V9)
             && fittest(candidates(job.slot, cx).filter(|it| cx.is_live(*it)), cx) == Some(cx.config.me)
             && cx.admits().is_ok()
             && !cx.liveness.has_full_peer(cx.now)
@@ -58,16 +57,12 @@ impl BatchProposer<'_> {
         }
         let request = BatchRequest::Attached { question: Arc::clone(&question), batch: Arc::clone(&batch) };
         let number = cx.next_request_id();
-        let first_request = if cx.allows_deltas() {
-            let may_skip_vote =
-                others.len() > 1 && others.iter().all(|it| self.paxos.deferred_votes.may_wait(*it, cx));
-            BatchRequest::Offer {
-                question: Some(Arc::clone(&question)),
-                batch: run.compress(&batch),
-                reports_check: !may_skip_vote,
-            }
-        } else {
-            request.clone()
+        let may_skip_vote =
+            others.len() > 1 && others.iter().all(|it| self.paxos.deferred_votes.may_wait(*it, cx));
+        let first_request = BatchRequest::Offer {
+            question: Some(Arc::clone(&question)),
+            batch: run.compress(&batch),
+            reports_check: !may_skip_vote,
         };
         send(&others, (job.slot, number), first_request, cx);
         self.queue(job.slot).chain.note_proposal(job.slot, &batch, &run, Some(&question), cx);

@@ -11,7 +11,7 @@ use crate::{
         Context, Replaced,
         batch::{SlotVersion, enter_own, replaced_records},
     },
-    protocol::message::{Batch, BatchId, BatchRequest, KeysQuestion, OpId, ProtocolLevel},
+    protocol::message::{Batch, BatchId, BatchRequest, KeysQuestion, OpId},
     records::slot::Slot,
     requests::coordinator::operation::{Operation, Operations},
 };
@@ -78,9 +78,7 @@ impl Chain {
     /// Whether the tail has waited long enough for a successor, or is of an earlier layout.
     pub(super) fn is_over(&self, cx: &Context<'_>) -> bool {
         self.tail.as_ref().is_some_and(|tail| {
-            tail.ends_ms <= cx.now.mono_ms
-                || tail.batch.dot().actor != Actor::decider(cx.layout.epoch())
-                || !cx.all_speak(ProtocolLevel::V11)
+            tail.ends_ms <= cx.now.mono_ms || tail.batch.dot().actor != Actor::decider(cx.layout.epoch())
         })
     }
 
@@ -103,7 +101,7 @@ impl Chain {
             }
             _ => Vec::new(),
         };
-        let is_attached = attached.is_some() && cx.all_speak(ProtocolLevel::V11);
+        let is_attached = attached.is_some();
         self.proposed =
             Some(Proposed { batch: Arc::clone(batch), is_attached, replaced, version: run.version });
         if let Some(tail) = &mut self.tail {

@@ -7,7 +7,6 @@ use super::{
 };
 use crate::{
     base::ids::MemberNumber,
-    local::config::Rmw,
     local::replica::{Context, Leases, uses},
     protocol::request::{
         Ack, Acks, Level, Outcome, ReadAnswer, Receipt, Rejected, Request, RmwAnswer, Ticket,
@@ -47,7 +46,7 @@ impl BatchProposer<'_> {
         timeout_ms: u64,
         cx: &mut Context<'_>,
     ) -> Option<(OwnCopy, CheckPlan)> {
-        if cx.config.rmw != Rmw::Linearizable || !cx.owns(slot) {
+        if !cx.owns(slot) {
             return None;
         }
         let plan =

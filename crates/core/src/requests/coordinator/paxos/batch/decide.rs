@@ -162,8 +162,7 @@ impl BatchProposer<'_> {
         if job.kind == JobKind::HeadOfQueue {
             let queue = self.queue(slot);
             queue.chain.note_proposal(slot, &batch, &run, None, cx);
-            if cx.allows_deltas()
-                && queue.are_owners_in_sync(cx.now.mono_ms)
+            if queue.are_owners_in_sync(cx.now.mono_ms)
                 && let compressed = run.compress(&batch)
                 && !compressed.deltas.is_empty()
             {

@@ -573,8 +573,7 @@ pub(super) fn apply(
     effects.map(|(key, effect)| keys.write_as(writer, &key, effect)).fold(Ok(()), Result::and)?;
     if let Some(token) = token {
         let state = keys.state_to_change(key)?;
-        let retries = Arc::make_mut(state.retries.get_or_insert_default());
-        retries.by_use = true;
+        let retries = Retries::to_change(&mut state.retries);
         retries.note(token, &reply.slice(unstored_bytes..), conditions.wall_ms);
         state.is_pinned = true;
     }

@@ -3,7 +3,6 @@
 use crate::{
     limits::{EARLY_OWNERS, LEASE_TRIP_MS},
     local::replica::{Context, KnownFlushes, Leases},
-    protocol::message::ProtocolLevel,
     protocol::request::{Ack, Level, ReadAnswer, Receipt, narrow},
     records::{slot::Slot, tree, version::Record},
     requests::coordinator::roles::proposes_batches,
@@ -92,8 +91,6 @@ fn is_overdue(record: &Record, cx: &Context<'_>) -> bool {
 /// Why a namespace has no local reads although they are switched on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LeaseObstacle {
-    /// A member runs a release without leases.
-    OlderMember,
     /// The slot does not have three owners.
     Owners,
     /// The layout changes.
@@ -105,9 +102,7 @@ pub enum LeaseObstacle {
 impl LeaseObstacle {
     pub(crate) fn of(slot: Slot, cx: &Context<'_>) -> Option<LeaseObstacle> {
         let is_near = |it: &_| cx.is_live(*it) && cx.liveness.fastest_ms(*it) <= LEASE_TRIP_MS;
-        if !cx.all_speak(ProtocolLevel::V12) {
-            Some(LeaseObstacle::OlderMember)
-        } else if cx.layout_record.next().is_some() {
+        if cx.layout_record.next().is_some() {
             Some(LeaseObstacle::LayoutChange)
         } else if cx.layout.owners(slot).len() != EARLY_OWNERS {
             Some(LeaseObstacle::Owners)

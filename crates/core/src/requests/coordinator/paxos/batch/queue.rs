@@ -25,7 +25,7 @@ use crate::{
     },
     protocol::message::{BatchId, BatchRequest, KeysQuestion, OpId},
     protocol::request::{Acks, Level, Outcome, Rejected, WriteAnswer},
-    protocol::{sizes::Sizes, task::Step},
+    protocol::task::Step,
     records::{slot::Slot, storage::Refusal, version::Token},
     requests::coordinator::{
         failover::has_other_proposer,
@@ -371,7 +371,7 @@ impl BatchProposer<'_> {
             true if failures >= LARGE_TRIES || queue.loads == u8::MAX => {
                 Err(NotRun::Rejected(Rejected::Overloaded))
             }
-            false if queue.loads > SMALL_RUN_LOADS.get() && cx.sizes() != Sizes::SMALL => Err(NotRun::Large),
+            false if queue.loads > SMALL_RUN_LOADS.get() => Err(NotRun::Large),
             true => begun.extend(requests, RunMode::Large, cx),
             false => begun.extend(requests, RunMode::Small, cx),
         };

@@ -17,9 +17,7 @@ use crate::{
         Context, Leases,
         batch::{confirms_own, is_loading},
     },
-    protocol::message::{
-        BatchAnswer, BatchId, BatchRequest, Fitness, KeysQuestion, OpId, ProtocolLevel, Purpose,
-    },
+    protocol::message::{BatchAnswer, BatchId, BatchRequest, Fitness, KeysQuestion, OpId, Purpose},
     protocol::request::{Acks, Level},
     protocol::task::{Members, Step},
     records::slot::Slot,
@@ -121,7 +119,6 @@ impl ParallelReads {
         cx.owns(slot)
             && !cx.withholds(slot)
             && !cx.acceptor().is_reserved(slot)
-            && cx.all_speak(ProtocolLevel::V12)
             && cx.fitness(cx.config.me) == Fitness::Fit
             && self.slots.get(&slot).is_none_or(|it| !it.forwards(cx.now.mono_ms))
     }

@@ -321,18 +321,17 @@ fn contents(state: &KeyState, time: Hlc, cx: &Context<'_>) -> (DotSet, Payload, 
     let KeyState { record, value, is_changed, .. } = state;
     let (mut retries, wall_ms) = (state.retries.clone(), state.read_ms);
     // Clients that watch the key must not mistake a seal for a modification.
-    let mut repeated =
-        (!is_changed || state.is_reorganized).then(|| Repeated::of(record, cx.names_origins()));
+    let mut repeated = (!is_changed || state.is_reorganized).then(|| Repeated::of(record));
     let (ctx, payload) = match value {
         Some(new) if repeated.is_none() && !state.is_overwritten && record.is_renewed_by(new, wall_ms) => {
             let (renewal, ctx) = record.renew(new.expires_ms, wall_ms);
             let plain = record.live(wall_ms).find(|it| it.kind == Kind::Register).and_then(Version::entry);
             let payload =
                 plain.map_or(Payload::Delete, |it| Entry { expires_ms: new.expires_ms, ..it }.into());
-            Arc::make_mut(retries.get_or_insert_default()).renewal = Some(renewal);
+            Retries::to_change(&mut retries).renewal = Some(renewal);
             // The plain value keeps its origin, but the key gets a new revision.
             let revision = Revision { hi: time, mark: record.mark };
-            repeated = Some(Repeated { revision, ..Repeated::of(record, true) });
+            repeated = Some(Repeated { revision, ..Repeated::of(record) });
             (ctx, payload)
         }
         _ if *is_changed || state.is_overdue => {
@@ -341,9 +340,7 @@ fn contents(state: &KeyState, time: Hlc, cx: &Context<'_>) -> (DotSet, Payload, 
         _ => (record.seen_without_causal(), register(record, cx)),
     };
     if repeated != retries.as_ref().and_then(|retries| retries.repeated) {
-        let retries = Arc::make_mut(retries.get_or_insert_default());
-        retries.by_use = true;
-        retries.repeated = repeated;
+        Retries::to_change(&mut retries).repeated = repeated;
     }
     (ctx, payload, retries)
 }

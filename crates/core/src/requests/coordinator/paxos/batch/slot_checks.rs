@@ -6,9 +6,7 @@ use crate::{
     bug::Bug,
     limits::{HEDGE_READ_SILENT_MS, LEASE_TRIP_MS, PAXOS_PATIENCE_MS, ROOTS_DIFFER_MS, SLOT_PROBE_MS},
     local::replica::{Context, Leases, batch::SlotVersion},
-    protocol::message::{
-        BatchAnswer, BatchId, BatchRequest, Body, ProtocolLevel, SlotCheck, SlotVerdict, Watermarks,
-    },
+    protocol::message::{BatchAnswer, BatchId, BatchRequest, Body, SlotCheck, SlotVerdict, Watermarks},
     protocol::request::{Level, Request, Ticket},
     protocol::task::{Members, Step},
     records::{slot::Slot, version::Record},
@@ -118,7 +116,6 @@ impl SlotChecks {
         cx: &mut Context<'_>,
     ) -> Option<CheckPlan> {
         if self.waiting >= cx.config.capacity.operations
-            || !cx.all_speak(ProtocolLevel::V12)
             || cx.acceptor().is_reserved(slot)
             || !SlotCheck::may_be_sent(slot, undecided, cx)
         {

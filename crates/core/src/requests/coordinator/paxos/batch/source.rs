@@ -3,14 +3,12 @@
 use crate::{
     base::ids::Lsn,
     changes::change::Unavailable,
-    limits::{
-        BATCH_BYTES, LOADED_BYTES, SMALL_BATCH_BYTES, SMALL_BATCH_KEYS, SMALL_RUN_BYTES, UNNEEDED_BYTES,
-    },
+    limits::{BATCH_BYTES, SMALL_BATCH_BYTES, SMALL_RUN_BYTES, UNNEEDED_BYTES},
     local::replica::{
         Context,
         batch::{NotLoaded, ValueNeed, load_for},
     },
-    protocol::{message::Batch, request::Rejected, sizes::Sizes},
+    protocol::{message::Batch, request::Rejected},
     records::{
         slot::Slot,
         version::{Entry, Record},
@@ -45,11 +43,7 @@ impl Budget {
     pub(super) fn of(is_large: bool, cx: &Context<'_>) -> Budget {
         let refused = NotRun::Rejected(Rejected::RecordTooLarge);
         let (keys, written_bytes, read_bytes, on_excess) = match is_large {
-            // The owners must keep all records in memory at once.
-            _ if cx.sizes() == Sizes::SMALL => {
-                (SMALL_BATCH_KEYS, SMALL_BATCH_BYTES, LOADED_BYTES.get() / 4 * 3, refused)
-            }
-            true => (cx.sizes().batch_keys, BATCH_BYTES, BATCH_BYTES, refused),
+            true => (crate::limits::BATCH_KEYS, BATCH_BYTES, BATCH_BYTES, refused),
             false => (cx.config.capacity.small_batch_keys, SMALL_BATCH_BYTES, SMALL_RUN_BYTES, NotRun::Large),
         };
         Budget { keys, written_bytes, read_bytes, on_excess }

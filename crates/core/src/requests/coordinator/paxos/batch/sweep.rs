@@ -120,8 +120,7 @@ impl PageSweep {
         };
         let slots =
             cx.summed_slots(0).map(|(_, slot)| slot).filter(|slot| has_lasting_internal_keys(*slot, cx));
-        let may_sweep = cx.conditions().allows_batches;
-        self.slots = slots.filter(|it| may_sweep && is_sweeper(*it, proposer, cx) && may_read(*it)).collect();
+        self.slots = slots.filter(|it| is_sweeper(*it, proposer, cx) && may_read(*it)).collect();
         self.reads_header_only = true;
         if self.slots.is_empty() {
             self.from_ms = cx.now.mono_ms + PAGE_SWEEP_PAUSE_MS;
