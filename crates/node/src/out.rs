@@ -1,6 +1,6 @@
 //! Output of the commands. A reader that closes the pipe early, as `head` does, is not an error. A full disk is an error.
 
-use clockwise::stderr;
+use clockwise::system::stderr;
 use std::{
     borrow::Cow,
     error::Error,

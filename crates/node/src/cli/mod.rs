@@ -40,7 +40,7 @@ mod wait_local;
 
 use crate::{dev, kubernetes, out};
 use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand};
-use clockwise::{arenas, signals, stderr};
+use clockwise::system::{arenas, signals, stderr};
 use std::process::ExitCode;
 
 /// A leaderless, replicated key-value store that speaks Redis

@@ -8,7 +8,7 @@ use crate::{
 use clap::{ArgGroup, Args, Subcommand};
 use clockwise::{
     settings::{ByteSize, Eviction},
-    stderr,
+    system::stderr,
 };
 use clockwise_admin::{
     amounts::size,

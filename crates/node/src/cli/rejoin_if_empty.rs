@@ -5,7 +5,7 @@
 
 use crate::{out::CommandResult, rejoining::prepare_folder};
 use clap::Args;
-use clockwise::{server::ServerHandle, settings::Settings, stderr};
+use clockwise::{server::ServerHandle, settings::Settings, system::stderr};
 use clockwise_admin::rejoin::LostMember;
 use std::{
     env, error::Error, os::unix::process::CommandExt, process::Command, thread::sleep, time::Duration,

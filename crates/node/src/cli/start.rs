@@ -8,15 +8,15 @@ use crate::{
 };
 use clap::Args;
 use clockwise::{
-    autoscale,
     folder::Folder,
     http::{HttpListener, Served},
-    logging,
+    server::autoscale,
+    server::service_manager::ServiceManager,
     server::{Exit, Listeners, Server, ServerHandle, StartError, check_files},
-    service_manager::ServiceManager,
     settings::{ByteSize, Flags, Settings, SettingsError, TlsSettings, durability_text, load},
-    signals::{self, Hangup},
-    stderr,
+    system::logging,
+    system::signals::{self, Hangup},
+    system::stderr,
 };
 use std::{
     io,

@@ -3,7 +3,7 @@
 //! The CA's key is not stored, so trusting this CA lets nobody issue further certificates.
 
 use super::place::DevFolder;
-use clockwise::stderr;
+use clockwise::system::stderr;
 use clockwise_tls::{Authority, CertificateRequest, CertifiedPair, now_s};
 use std::{fs, io, path::PathBuf};
 

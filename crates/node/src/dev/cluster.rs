@@ -7,7 +7,7 @@ use super::{
     shell::{command_name, quoted},
 };
 use crate::out::CommandResult;
-use clockwise::{folder, stderr};
+use clockwise::{folder, system::stderr};
 use clockwise_admin::{
     Credentials,
     client::{Client, has_quorum, is_ready},

@@ -25,7 +25,7 @@ use crate::{
 use clap::Args;
 use clockwise::{
     settings::{DurabilityName, parse_ms},
-    signals::{self, Hangup},
+    system::signals::{self, Hangup},
 };
 use cluster::DevCluster;
 pub use orders::DevProvider;

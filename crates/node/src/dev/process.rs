@@ -1,6 +1,6 @@
 //! One server process, started here or found running.
 
-use clockwise::{settings::Listen, stderr};
+use clockwise::{settings::Listen, system::stderr};
 use clockwise_admin::{Credentials, client::Client};
 use clockwise_wire::resp::Reply;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};

@@ -5,7 +5,7 @@ use super::{
     process::{ServerProcess, ServerSpec},
 };
 use crate::{out::CommandResult, rejoining::prepare_folder};
-use clockwise::{folder, stderr};
+use clockwise::{folder, system::stderr};
 use clockwise_admin::{rejoin::LostMember, view::Identified};
 use clockwise_core::base::ids::NodeId;
 use std::{

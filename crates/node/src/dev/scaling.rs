@@ -7,7 +7,7 @@ use super::{
     process::{ServerProcess, ServerSpec},
 };
 use crate::out::CommandResult;
-use clockwise::stderr;
+use clockwise::system::stderr;
 use serde::Deserialize;
 use serde_json::json;
 use std::{fs, io};

@@ -5,7 +5,7 @@ use super::{
     process::{ServerProcess, find},
 };
 use crate::out::CommandResult;
-use clockwise::{folder, stderr};
+use clockwise::{folder, system::stderr};
 use std::{
     collections::BTreeMap,
     sync::mpsc::RecvTimeoutError,

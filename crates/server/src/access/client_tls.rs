@@ -7,7 +7,7 @@ use super::secrets::ClusterSecrets;
 use crate::{
     limits::{TLS_HANDSHAKE_GRACE_MS, TLS_HANDSHAKE_MS},
     settings::{AuthClients, CertificateField, Settings, TlsMode, TlsSettings},
-    sync::{Mutex, Published},
+    system::sync::{Mutex, Published},
 };
 use clockwise_admin::view::TlsView;
 use clockwise_tls::{

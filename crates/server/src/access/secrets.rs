@@ -4,7 +4,7 @@
 
 use crate::{
     settings::{Settings, read_cluster_secret},
-    sync::{Mutex, Published},
+    system::sync::{Mutex, Published},
 };
 use clockwise_wire::peer::Transcript;
 use std::{

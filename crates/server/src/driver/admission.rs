@@ -15,7 +15,7 @@ use crate::{
         LARGE_BYTES, LARGE_PRESSURE, LARGE_REST, LARGE_REST_MS, LARGE_WRITES_BYTES, LOG_LARGE_BYTES,
         SLOWED_MS, WRITE_PRESSURE,
     },
-    threads::{ConnectionId, ExternalRequest},
+    state::queues::{ConnectionId, ExternalRequest},
 };
 use clockwise_core::{base::ids::MemberNumber, limits::OPERATIONS, records::slot::Slot};
 use std::{collections::VecDeque, sync::atomic::Ordering::Relaxed};

@@ -2,15 +2,15 @@
 //! that of the sharded keyspace.
 
 use crate::{
-    client_state::pubsub::{BUS, SharedBus, with_namespace},
     limits::{
         BUS_BACKLOG_BYTES, BUS_START_MS, PUBLISHED_BATCH_BYTES, PUBLISHED_BATCH_MESSAGES, PUBLISHED_BYTES,
         REST_MS,
     },
-    shared::Shared,
-    sync::Mutex,
+    state::Shared,
+    state::clients::pubsub::{BUS, SharedBus, with_namespace},
+    state::queues::{BusRequest, BusWaiter, Publishers, ShardMessage},
+    system::sync::Mutex,
     telemetry::metrics::ShardMetrics,
-    threads::{BusRequest, BusWaiter, Publishers, ShardMessage},
 };
 use bytes::Bytes;
 use clockwise_commands::Publication;

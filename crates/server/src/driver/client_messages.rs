@@ -5,8 +5,8 @@ use super::{
     buses::{BusHost, BusInput, slot_of},
 };
 use crate::{
-    client_state::pubsub::{ANNOUNCEMENT, BUS, CALL, REPLY, SCRIPT, split_namespace},
-    threads::{BusRequest, Publishers, ShardMessage},
+    state::clients::pubsub::{ANNOUNCEMENT, BUS, CALL, REPLY, SCRIPT, split_namespace},
+    state::queues::{BusRequest, Publishers, ShardMessage},
 };
 use bytes::Bytes;
 use clockwise_core::{

@@ -1,7 +1,7 @@
 //! What leaves the driver with each flush: messages for peers and for other shards, and state that the control thread must persist.
 
 use super::Driver;
-use crate::threads::{Control, ShardMessage};
+use crate::state::queues::{Control, ShardMessage};
 use clockwise_core::{
     base::ids::MemberNumber,
     protocol::message::{Body, Message},
@@ -106,7 +106,7 @@ impl Driver {
                     continue;
                 }
                 Action::FinishRename(intent) => {
-                    tokio::task::spawn_local(crate::runs::finish_rename(
+                    tokio::task::spawn_local(crate::background::runs::finish_rename(
                         self.shared.clone(),
                         self.id,
                         intent,

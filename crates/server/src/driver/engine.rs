@@ -4,8 +4,8 @@ use super::Driver;
 use crate::{
     folder::kept::BACKUP,
     limits::{SETTLE_BYTES, SETTLE_MS},
+    state::queues::{LogMessage, ShardMessage},
     telemetry::{cpu_time, metrics::Gauges},
-    threads::{LogMessage, ShardMessage},
 };
 use clockwise_core::{base::ids::Lsn, records::storage::Loaded, shard::Durability};
 use clockwise_store::{Flushed, Job, JobDone, checkpoint::Part};

@@ -1,7 +1,7 @@
 //! A shard's part in eviction: it reports sizes, and starts deletes and merges. The eviction thread decides.
 
 use super::{Driver, Requester};
-use crate::threads::eviction::{EvictionRequest, ShardUsage};
+use crate::state::queues::eviction::{EvictionRequest, ShardUsage};
 use clockwise_commands::Dispatch;
 use clockwise_core::{
     protocol::request::Detail,

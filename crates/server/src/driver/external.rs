@@ -4,7 +4,7 @@
 //! it waits there counts against a deadline that the client has set.
 
 use super::{Driver, Requester, WriteIntent, admission::Waiter};
-use crate::threads::ExternalRequest;
+use crate::state::queues::ExternalRequest;
 use clockwise_commands::Metric;
 use clockwise_core::protocol::request::{Detail, Op, Outcome, Rejected};
 use tokio::sync::oneshot;

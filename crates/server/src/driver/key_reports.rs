@@ -3,7 +3,7 @@
 //! The shard does not look into a page. Records are decoded and names are matched on the report's thread.
 
 use super::Driver;
-use crate::threads::copy_reads::{CopyRead, CopyState, SlotFacts, StoredPart};
+use crate::state::queues::copy_reads::{CopyRead, CopyState, SlotFacts, StoredPart};
 use bytes::Bytes;
 use clockwise_admin::verify::protocol::Unreadable;
 use clockwise_commands::{Call, Command, KeyFlag, resolve};

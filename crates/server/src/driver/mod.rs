@@ -34,11 +34,11 @@ pub(crate) use round_pace::RoundShare;
 pub(crate) use store::ReplySize;
 
 use crate::{
-    clock::Reading,
     limits::LATE_TICK_MS,
-    shared::Shared,
+    state::Shared,
+    state::queues::{Crossing, ShardMessage},
+    system::clock::Reading,
     telemetry::{cpu_time, hot_keys::Sampler, metrics::ShardMetrics},
-    threads::{Crossing, ShardMessage},
 };
 use admission::AdmissionControl;
 use clockwise_core::{

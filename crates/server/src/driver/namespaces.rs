@@ -2,8 +2,8 @@
 
 use super::{Driver, fence::RemovalFence};
 use crate::{
-    client_state::server_call::ServerCall,
-    purge::purge,
+    background::purge::purge,
+    state::clients::server_call::ServerCall,
     telemetry::{cpu_time, namespace_clients::Total},
 };
 use clockwise_commands::{Change, ChangeResult, Topic};

@@ -4,9 +4,9 @@
 
 use super::Driver;
 use crate::{
-    client_state::pubsub,
+    state::clients::pubsub,
+    state::queues::{Crossed, Crossing, ShardMessage},
     telemetry::cpu_time,
-    threads::{Crossed, Crossing, ShardMessage},
 };
 use bytes::Bytes;
 use clockwise_core::{

@@ -2,10 +2,10 @@
 
 use super::{Driver, ReplySize, external::ExternalReply};
 use crate::{
-    cluster_state::policy::PolicyEvent,
     limits::LARGE_BYTES,
+    state::cluster::policy::PolicyEvent,
+    state::queues::{ConnectionId, CountTargets, Seq, ShardMessage},
     telemetry::cpu_time,
-    threads::{ConnectionId, CountTargets, Seq, ShardMessage},
 };
 use bytes::Bytes;
 use clockwise_core::{

@@ -1,6 +1,6 @@
 //! A shard's lookups on disk through io_uring. What the ring cannot take or finish is left to the reading threads.
 
-use crate::shared::Shared;
+use crate::state::Shared;
 use clockwise_kernel::FileReads;
 use clockwise_store::{Job, JobDone, JobKind};
 use std::{

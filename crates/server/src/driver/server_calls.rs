@@ -2,13 +2,13 @@
 
 use super::Driver;
 use crate::{
-    client_state::{
+    limits::SERVER_CALL_MS,
+    state::Shared,
+    state::clients::{
         pubsub::{CALL, REPLY, with_namespace},
         server_call::{ServerCall, put_pair},
     },
-    limits::SERVER_CALL_MS,
-    shared::Shared,
-    threads::{ClientListQuery, ListReceiver, Purpose, ShardMessage},
+    state::queues::{ClientListQuery, ListReceiver, Purpose, ShardMessage},
 };
 use bytes::Bytes;
 use clockwise_core::{

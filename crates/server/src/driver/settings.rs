@@ -29,7 +29,7 @@ impl Driver {
         self.store.engine.reconfigure(&self.shared.settings.store_options(values));
         self.store.touch();
         // An idle log thread must notice a new deadline for erasure.
-        self.shared.log.post(crate::threads::LogMessage::Touched);
+        self.shared.log.post(crate::state::queues::LogMessage::Touched);
         self.shared.transfer_limit.set(values.transfer_limit);
         if let Some(core) = &mut self.core {
             let (hints, far_bytes_per_s) =

@@ -3,7 +3,7 @@
 
 use crate::{
     limits::{SLOW_READ_BYTES, WRITE_PRESSURE},
-    threads::LogQueue,
+    state::queues::LogQueue,
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -391,7 +391,7 @@ impl Storage for Store {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{limits::LOG_SLOW_BYTES, threads::LogMessage};
+    use crate::{limits::LOG_SLOW_BYTES, state::queues::LogMessage};
     use clockwise_store::{Options, SimDisk};
 
     #[test]

@@ -2,8 +2,8 @@
 
 use super::{BootError, Folder, Problem};
 use crate::{
-    cluster_state::book::tests::{layout_spec, member},
     settings::Settings,
+    state::cluster::book::tests::{layout_spec, member},
 };
 use clockwise_core::{
     base::ids::{Epoch, NodeId},

@@ -11,8 +11,8 @@ use super::{
 use crate::{
     access::ClientTls,
     limits::{HTTP_HEAD_BYTES, HTTP_HEAD_MS, HTTP_IDLE_MS},
-    sync::Mutex,
-    threads::ResourceGuard,
+    state::queues::ResourceGuard,
+    system::sync::Mutex,
 };
 use axum::{Router, extract::Request};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};

@@ -3,10 +3,10 @@
 use super::{Served, connection, readers::Responses, routes};
 use crate::{
     access::ClientTls,
-    budgets::{Files, Refused},
+    access::budgets::{Files, Refused},
     limits::{ACCEPT_PAUSE_MS, HTTP_CONNECTIONS, HTTP_DRAIN_MS},
     settings::Settings,
-    sockets,
+    system::sockets,
 };
 use std::{io, net::TcpListener, sync::Arc, thread, time::Duration};
 use tokio::{

@@ -2,9 +2,8 @@
 
 use super::{Family, Sample, SampleValue};
 use crate::{
-    clock,
     folder::last_backup,
-    process, stderr,
+    system::{clock, process, stderr},
     telemetry::metrics::{Metric, NUMBERS},
 };
 use clockwise_admin::view::{

@@ -28,11 +28,11 @@ mod web_pages;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub use crate::key_reports::KeyReports;
-pub use crate::report::Reports;
+pub use crate::reports::cluster::Reports;
+pub use crate::reports::keys::KeyReports;
 pub use crate::{
     access::{ClientTls, logins::LoginRefusal},
-    threads::ResourceGuard,
+    state::queues::ResourceGuard,
 };
 pub use error::ErrorBody;
 pub use exposition::{Family, Sample, SampleValue};
@@ -40,7 +40,7 @@ pub use listener::HttpListener;
 pub(crate) use metrics::families;
 
 use crate::settings::Settings;
-pub use crate::shared::RequestDefaults;
+pub use crate::state::RequestDefaults;
 use clockwise_core::{
     placement::layout::Layout,
     protocol::request::{Outcome, Request},

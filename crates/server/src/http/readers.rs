@@ -7,7 +7,7 @@
 
 use crate::{
     limits::{HTTP_REST_MS, HTTP_SAMPLE_MS},
-    sync::Mutex,
+    system::sync::Mutex,
 };
 use clockwise_core::base::small_sort::SmallSort;
 use std::{

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     access::namespaces::{may_enter, may_list},
-    report::{self, Listing, Reports, Snapshot},
+    reports::cluster::{self, Listing, Reports, Snapshot},
 };
 use axum::{
     Router,
@@ -40,10 +40,10 @@ pub(super) fn routes() -> Router<Arc<dyn Served>> {
         .route("/v1/openapi.json", get(openapi))
         .route("/v1/whoami", get(who_am_i))
         .route("/v1/session", get(session))
-        .route("/v1/cluster", get(|served, head| naming_clients(served, head, report::cluster)))
-        .route("/v1/servers", get(|served, head| surveyed(served, head, STATUS, report::servers)))
-        .route("/v1/events", get(|served, head| naming_clients(served, head, report::events)))
-        .route("/v1/change", get(|served, head| surveyed(served, head, CHANGE, report::change)))
+        .route("/v1/cluster", get(|served, head| naming_clients(served, head, cluster::cluster)))
+        .route("/v1/servers", get(|served, head| surveyed(served, head, STATUS, cluster::servers)))
+        .route("/v1/events", get(|served, head| naming_clients(served, head, cluster::events)))
+        .route("/v1/change", get(|served, head| surveyed(served, head, CHANGE, cluster::change)))
         .route("/v1/ring", get(ring))
         .route("/v1/namespaces", get(namespaces))
         .route("/v1/users", get(|served, head| of_policy(served, head, USERS, Reports::users)))
@@ -127,7 +127,7 @@ async fn ring(State(served): Backend, head: Parts) -> Answer {
     });
     let known = known.transpose()?;
     let snapshot = reports(&*served)?.snapshot().await.ok_or_else(stopping)?;
-    answer(&viewer, move || report::ring(&snapshot, known)).await
+    answer(&viewer, move || cluster::ring(&snapshot, known)).await
 }
 
 async fn namespaces(State(served): Backend, head: Parts) -> Answer {

@@ -7,7 +7,7 @@ use super::{ErrorBody, readers::ClientProgress, stall::StallLimit};
 use crate::{
     access::{ClientTls, PlainClient, unless_displaced},
     limits::HTTP_HEAD_MS,
-    transport::TLS_FIRST_BYTE,
+    system::transport::TLS_FIRST_BYTE,
 };
 use axum::{
     extract::Request,

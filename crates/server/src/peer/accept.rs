@@ -2,10 +2,10 @@
 
 use super::{channel::Channel, handshake, refusal::Refusal};
 use crate::{
-    budgets::Refused,
+    access::budgets::Refused,
     limits::{ACCEPT_PAUSE_MS, HANDSHAKE_MS, HANDSHAKES},
-    shared::Shared,
-    threads::{Control, Handover, ShardMessage},
+    state::Shared,
+    state::queues::{Control, Handover, ShardMessage},
 };
 use std::{cell::Cell, net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
 use tokio::{

@@ -3,7 +3,10 @@
 //! A dialer that wants encryption begins with TLS. Any other begins in plain text, and dials again with TLS if the acceptor asks for it.
 
 use super::{refusal::Refusal, socket};
-use crate::{cluster_state::VERSIONS_DIFFER, shared::Shared, transport::Transport};
+use crate::{
+    state::{Shared, cluster::VERSIONS_DIFFER},
+    system::transport::Transport,
+};
 use bytes::BytesMut;
 use clockwise_tls::peer::PeerTls;
 use clockwise_wire::peer::{

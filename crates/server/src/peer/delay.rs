@@ -6,8 +6,8 @@
 
 use crate::{
     limits::{DELAYED_BYTES, KEEP_BUFFER_BYTES, PEER_READ_BYTES},
-    shared::Shared,
-    transport::Transport,
+    state::Shared,
+    system::transport::Transport,
 };
 use bytes::{Buf, BytesMut};
 use clockwise_core::base::ids::MemberNumber;

@@ -2,7 +2,7 @@
 //!
 //! The other server dials too, but only when a connection has been missing for a while: it may itself have moved to an address
 //! that nobody else knows. A restarted server dials soon after its start, because the others dial it rarely by then, and its
-//! clients wait for a quorum. If both dial concurrently, [only one attempt succeeds](crate::cluster_state::link_claims). A later
+//! clients wait for a quorum. If both dial concurrently, [only one attempt succeeds](crate::state::cluster::link_claims). A later
 //! connection replaces an earlier one if its session number is higher.
 //!
 //! The `PeerBook` says where to dial. If another member answers there, that member is dialled next at the
@@ -20,11 +20,11 @@ use super::{
     refusal::Refusal,
 };
 use crate::{
-    cluster_state::{DialTarget, resolve},
     limits::{
         DIAL_AFTER_START_MS, DIAL_BACK_MS, HANDSHAKE_MS, LINK_LEAVES_MS, REDIAL_FIRST_MS, REDIAL_LAST_MS,
     },
-    shared::Shared,
+    state::Shared,
+    state::cluster::{DialTarget, resolve},
 };
 use clockwise_core::base::ids::{Epoch, MemberNumber};
 use clockwise_wire::peer::cluster_tag;

@@ -14,9 +14,9 @@
 use super::{channel::Channel, pairs::Pairing, refusal::Refusal, signing::Signing};
 use crate::{
     access::secrets::Authentication,
-    cluster_state::{CLUSTERS_DIFFER, Judged, SECRETS_DIFFER, link_claims::LinkClaim},
-    shared::Shared,
-    transport::Transport,
+    state::Shared,
+    state::cluster::{CLUSTERS_DIFFER, Judged, SECRETS_DIFFER, link_claims::LinkClaim},
+    system::transport::Transport,
 };
 use bytes::{Bytes, BytesMut};
 use clockwise_core::{
@@ -125,7 +125,7 @@ pub(super) async fn dial(
     }
 }
 
-/// Whether no handshake in the other direction has come further. See [`link_claims`](crate::cluster_state::link_claims).
+/// Whether no handshake in the other direction has come further. See [`link_claims`](crate::state::cluster::link_claims).
 fn claim(shared: &Shared, peer: MemberNumber, theirs: &Hello, is_dialled: bool) -> bool {
     let claim = LinkClaim { is_dialled, process: theirs.process, session: theirs.session };
     shared.link_claims.claim((peer, theirs.to_shard, theirs.shard), claim, shared.clock.read().now.mono_ms)

@@ -2,9 +2,8 @@
 
 use super::{channel::Channel, handshake, refusal::Refusal};
 use crate::{
-    cluster_state::resolve,
     limits::{HANDSHAKE_MS, JOIN_AGAIN_MS},
-    shared::Shared,
+    state::{Shared, cluster::resolve},
 };
 use clockwise_wire::peer::Hello;
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};

@@ -6,7 +6,7 @@ use crate::{
         KEEP_BUFFER_BYTES, LARGE_BYTES, LINK_ANSWER_BYTES, LINK_BYTES, LINK_NEXT_BYTES, LINK_PATIENCE,
         LINK_PUBSUB_BYTES, LINK_WRITE_BYTES,
     },
-    transport::{Output, WriteResult},
+    system::transport::{Output, WriteResult},
 };
 use bytes::Bytes;
 use clockwise_core::protocol::message::{Message, MessageRef};

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     driver::DriverRef,
-    transport::{Output, WriteResult},
+    system::transport::{Output, WriteResult},
 };
 use clockwise_core::{
     base::{ids::MemberNumber, small_map::SmallMap},

@@ -22,7 +22,7 @@
 //! message crosses between shards at most once, on the receiving server.
 //!
 //! **A message for another shard** than the one that received it crosses to that shard in a batch through its mailbox
-//! ([`receive`] and [`Crossing`](crate::threads::Crossing)), in both forms. The message names its slot, and the answer finds the shard that
+//! ([`receive`] and [`Crossing`](crate::state::queues::Crossing)), in both forms. The message names its slot, and the answer finds the shard that
 //! asked in the same way. When a link that carries such messages is lost, all shards are informed, because answers for
 //! any of them may be lost too.
 //!

@@ -10,8 +10,8 @@ use crate::{
     access::secrets::Authentication,
     driver::Driver,
     limits::{PEER_READ_BYTES, PEER_SPARE_BYTES, PREFETCH_KEYS, SLOW_PEER_MS},
-    threads::{Crossed, Handover, wait_for_gates},
-    transport::{Output, Transport},
+    state::queues::{Crossed, Handover, wait_for_gates},
+    system::transport::{Output, Transport},
 };
 use bytes::BytesMut;
 use clockwise_core::{base::ids::MemberNumber, protocol::message::Message};

@@ -10,9 +10,9 @@ use super::{
 };
 use crate::{
     access::secrets::{Authentication, Secret, SecretSet},
-    cluster_state::encryption::LinkReport,
     driver::Driver,
     limits::SECRET_GRACE_MS,
+    state::cluster::encryption::LinkReport,
 };
 use clockwise_core::base::ids::MemberNumber;
 use clockwise_wire::peer::{SecretProofs, Side};

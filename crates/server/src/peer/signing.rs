@@ -5,7 +5,7 @@
 use super::{channel::Channel, refusal::Refusal};
 use crate::{
     access::secrets::{Secret, SecretSet},
-    shared::Shared,
+    state::Shared,
 };
 use clockwise_wire::peer::{Handshake, Hello, MAC_BYTES, SecretProofs, Side, Transcript};
 use hmac::{Hmac, KeyInit, Mac};

@@ -1,6 +1,6 @@
 //! Options of the sockets of links between servers.
 
-use crate::transport::Transport;
+use crate::system::transport::Transport;
 use socket2::{SockRef, TcpKeepalive};
 use std::{io, time::Duration};
 use tokio::net::TcpStream;

@@ -7,6 +7,7 @@
 //!
 //! | folder | job |
 //! |---|---|
+//! | `sentinel` | which server the clients of a keyspace should use, and whether this one is cut off |
 //! | `session` | the user, the database, the levels and the queued transaction of a client |
 //! | `render` | the bytes of replies, made from outcomes and from the state of the server |
 //! | `routing` | which routing map a cluster client has |
@@ -26,6 +27,7 @@ mod pubsub;
 mod render;
 mod requests;
 mod routing;
+pub(crate) mod sentinel;
 mod serve;
 mod session;
 

@@ -3,10 +3,10 @@
 use super::http_memory::HttpMemory;
 use crate::{
     limits::PROVIDER_SEEDS,
-    report::Reports,
-    shared::Shared,
-    status::{health, snapshot, status},
-    threads::{
+    reports::cluster::Reports,
+    reports::status::{health, snapshot, status},
+    state::Shared,
+    state::queues::{
         Control, Exit, ExternalRequest, InstallError, InstallRequester, Proposal, ResourceGuard, ShardMessage,
     },
 };
@@ -157,7 +157,7 @@ impl ServerHandle {
 
     /// How this server logs in at other servers.
     pub(crate) fn credentials(&self) -> clockwise_admin::Credentials {
-        crate::shared::member_credentials(&self.shared)
+        crate::state::member_credentials(&self.shared)
     }
 
     /// The name of a data centre of the present layout.

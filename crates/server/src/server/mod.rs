@@ -8,17 +8,19 @@
 //! | `control` | the data folder's records (`control`) |
 //! | `supervisor` | the order in which all of them end (`start`) |
 
+pub mod autoscale;
 mod handle;
 mod http_memory;
 mod reload;
 mod scaling_view;
 mod served;
+pub mod service_manager;
 mod start;
 
 pub use crate::{
-    budgets::check_files,
+    access::budgets::check_files,
     shard::Listeners,
-    threads::{Exit, InstallError},
+    state::queues::{Exit, InstallError},
 };
 pub use handle::ServerHandle;
 pub use start::{Server, StartError};

@@ -1,6 +1,6 @@
 //! The thread that reads the files of certificates, cluster secrets and the password again: every few seconds, and when it is woken.
 
-use crate::{limits::RELOAD_FILES_MS, shared::Shared};
+use crate::{limits::RELOAD_FILES_MS, state::Shared};
 use std::{
     io,
     sync::Arc,

@@ -1,6 +1,6 @@
 //! What automatic scaling sees of the cluster.
 
-use crate::shared::Shared;
+use crate::state::Shared;
 use clockwise_core::{
     base::ids::MemberNumber,
     membership::layout_log::LayoutRecord,

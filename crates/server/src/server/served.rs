@@ -8,10 +8,9 @@ use crate::{
     },
     http::{self, BoxFuture, Check, Family, KeyService, LoginRefusal, Served},
     limits::UNCOUNTED_BYTES,
+    reports::status::{change, health, status},
     settings::Settings,
-    shared::Shared,
-    status::{change, health, status},
-    threads::ResourceGuard,
+    state::{Shared, queues::ResourceGuard},
 };
 use bytes::Bytes;
 use clockwise_commands::{ChangeResult, Failure};

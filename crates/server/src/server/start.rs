@@ -2,19 +2,19 @@
 
 use super::{ServerHandle, reload::start_reload_thread};
 use crate::{
-    cluster_state::{StartState, policy::PolicyEvent},
-    control::start_control_thread,
-    disk::{start_job_threads, start_log_thread, sync_and_rest},
-    eviction::start_eviction_thread,
+    background::control::start_control_thread,
+    background::disk::{start_job_threads, start_log_thread, sync_and_rest},
+    background::eviction::start_eviction_thread,
+    background::policy::start_policy_thread,
     folder::Folder,
-    policy_thread::start_policy_thread,
     settings::{
         Settings,
         run_time::{Effective, Texts},
     },
     shard::{Listeners, start_shard},
-    shared::Shared,
-    threads::{ControlQueue, Exit, ShardMessage},
+    state::Shared,
+    state::cluster::{StartState, policy::PolicyEvent},
+    state::queues::{ControlQueue, Exit, ShardMessage},
 };
 use clockwise_core::{limits::GRANT_MS, membership::witness::Process, records::storage::record_time};
 use clockwise_policy::PolicyRecord;
@@ -92,7 +92,7 @@ impl Server {
         // The size of log segments follows from the disk's reserve, and is fixed when the data is opened.
         let stored = folder.policy().document().map(|document| document.policy().settings.clone());
         let values = Effective::new(&settings.own, &Texts::new(), &stored.unwrap_or_default(), None).values;
-        crate::budgets::raise_limit(values.max_connections);
+        crate::access::budgets::raise_limit(values.max_connections);
         let mut options = settings.store_options(&values);
         options.allows_key_ranges = !folder.is_of_older_release();
         let opened = open(options, &folder)?;
@@ -122,8 +122,8 @@ impl Server {
         shared.metrics.recovered(&opened.report);
         load_policy(&shared, &folder);
         load_layout(&shared, &folder);
-        crate::shared::run_time::refresh(&shared);
-        crate::dns_cache::hold_clients_back(&shared).map_err(StartError::Machine)?;
+        crate::state::run_time::refresh(&shared);
+        crate::background::dns_cache::hold_clients_back(&shared).map_err(StartError::Machine)?;
         let threads =
             start_threads(&shared, opened, folder, listeners, steps).map_err(StartError::Machine)?;
         shared.tls.iter().for_each(|tls| tls.log_certificate());
@@ -151,7 +151,7 @@ fn load_layout(shared: &Shared, folder: &Folder) {
     shared.identity.confirm_if_enough();
     if folder.is_of_older_release() && !shared.identity.has_met_majority() {
         shared.lifecycle.set_awaits_upgrade(true);
-        tracing::warn!("{}", crate::status::health::AWAITS_UPGRADE);
+        tracing::warn!("{}", crate::reports::status::health::AWAITS_UPGRADE);
     }
 }
 
@@ -222,7 +222,7 @@ fn start_threads(
     opened: Opened,
     folder: Folder,
     listeners: Listeners,
-    steps: std::sync::mpsc::Receiver<crate::threads::Control>,
+    steps: std::sync::mpsc::Receiver<crate::state::queues::Control>,
 ) -> io::Result<Threads> {
     let disk = Arc::clone(&folder.disk);
     let control = start_control_thread(shared, folder, steps)?;

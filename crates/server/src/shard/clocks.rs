@@ -1,7 +1,7 @@
 //! Shard 0 judges the clocks of all servers: it passes the measurements of the other clocks to the server's clock, and
 //! sends the judgement to all shards.
 
-use crate::{driver::Driver, threads::ShardMessage};
+use crate::{driver::Driver, state::queues::ShardMessage};
 use clockwise_core::{
     base::ids::MemberNumber,
     protocol::outbox::Event,

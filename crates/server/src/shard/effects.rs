@@ -10,8 +10,8 @@ use crate::{
     driver::RequestPart,
     limits::FLUSH_ROUNDS,
     peer::Unsent,
-    threads::ConnectionId,
-    transport::{Output, WriteResult},
+    state::queues::ConnectionId,
+    system::transport::{Output, WriteResult},
 };
 use clockwise_core::base::ids::MemberNumber;
 use clockwise_kernel::BATCH_CALLS;

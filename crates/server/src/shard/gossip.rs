@@ -2,11 +2,11 @@
 //! publishes the state of the members.
 
 use crate::{
-    cluster_state::{MapUpdater, MembershipView, UnfitMembers},
     driver::Driver,
-    shared::Shared,
+    state::Shared,
+    state::cluster::{MapUpdater, MembershipView, UnfitMembers},
+    state::queues::ShardMessage,
     telemetry::{OwnLoad, condition::Condition, health::Peer},
-    threads::ShardMessage,
 };
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber},

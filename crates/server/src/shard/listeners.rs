@@ -1,7 +1,7 @@
 //! The listening sockets of the data path. Shard 0 accepts on them.
 
 use super::ShardThread;
-use crate::{peer, redis, threads::Port};
+use crate::{peer, redis, state::queues::Port};
 use std::{net::TcpListener, sync::Arc};
 use tokio::task::spawn_local;
 

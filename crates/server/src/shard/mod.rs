@@ -19,12 +19,10 @@ mod timer;
 use crate::{
     driver::{Driver, DriverRef},
     peer::{Links, LinksRef},
+    redis::sentinel::MasterMonitor,
     redis::{Clients, ClientsRef, pubsub_loop, watch_loop},
-    sched_policy::ThreadPolicy,
-    sentinel::MasterMonitor,
-    shared::Shared,
-    threads::ConnectionId,
-    transport::Ring,
+    state::{Shared, queues::ConnectionId},
+    system::{sched_policy::ThreadPolicy, transport::Ring},
 };
 use clockwise_core::base::ids::MemberNumber;
 use clockwise_store::Engine;

@@ -1,6 +1,6 @@
 //! Takes the place of `timer.rs` on systems without timerfd, and uses tokio's timers. Tests compile it on Linux too.
 
-use crate::process::monotonic_ns;
+use crate::system::process::monotonic_ns;
 use std::{cell::Cell, io, rc::Rc, time::Duration};
 use tokio::{sync::Notify, time::timeout};
 

@@ -1,7 +1,12 @@
 //! Dispatches the messages of other threads to the parts of a shard, in order.
 
 use super::ShardThread;
-use crate::{driver::Requester, limits::DRAIN_MS, peer, redis, shared::run_time, threads::ShardMessage};
+use crate::{
+    driver::Requester,
+    limits::DRAIN_MS,
+    peer, redis,
+    state::{queues::ShardMessage, run_time},
+};
 use clockwise_core::{
     base::ids::MemberNumber,
     membership::layout_log::LayoutRecord,

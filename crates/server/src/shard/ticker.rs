@@ -5,7 +5,7 @@
 use super::{EventLoop, ShardThread, clocks::judge_clocks, timer::Timer};
 use crate::{
     limits::{LATE_TICK_MS, PUBLISH_MS, REST_EARLY_MS, REST_MS, TICK_MS},
-    process::monotonic_ns as now_ns,
+    system::process::monotonic_ns as now_ns,
 };
 use std::{io, rc::Rc};
 use tokio::task::yield_now;

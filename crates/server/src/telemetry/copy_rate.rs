@@ -1,6 +1,6 @@
 //! Measures how fast this server's data grows while it copies or rebuilds slots. Plans count in the same unit: stored bytes.
 
-use crate::sync::Mutex;
+use crate::system::sync::Mutex;
 use std::collections::VecDeque;
 
 /// The rate is the mean of this many samples at most.

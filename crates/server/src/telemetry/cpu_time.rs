@@ -4,7 +4,7 @@
 //! input causes count too, and a thread that serves one keyspace reads no clock. The state is thread-local, because `core` applies
 //! changes through a plain function.
 
-use crate::process::{monotonic_ns, thread_cpu_ns};
+use crate::system::process::{monotonic_ns, thread_cpu_ns};
 use clockwise_core::{
     base::small_map::SmallMap,
     records::key::{self, Namespace},

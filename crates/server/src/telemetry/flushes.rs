@@ -1,7 +1,7 @@
 //! The latest flushes of this server's clients. They are also stored, because an operator may restart servers before looking for the
 //! cause of a loss.
 
-use crate::{limits::HISTORY_EVENTS, sync::Mutex};
+use crate::{limits::HISTORY_EVENTS, system::sync::Mutex};
 use clockwise_admin::view::FlushView;
 use std::{
     cmp::Reverse,

@@ -2,7 +2,7 @@
 //! detect a stalled shard.
 
 use super::condition::{Condition, Incomplete};
-use crate::{limits::PUBLISH_MS, sync::Mutex};
+use crate::{limits::PUBLISH_MS, system::sync::Mutex};
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
     protocol::message::{Fitness, FitnessReport},

@@ -4,7 +4,7 @@
 use super::{flushes::FlushLog, metrics::Metrics, space_events::SpaceEvents};
 use crate::{
     limits::{HISTORY_EVENTS, HISTORY_SAMPLES, HISTORY_STEP_MS},
-    sync::Mutex,
+    system::sync::Mutex,
 };
 use clockwise_admin::{
     change::summary,
@@ -218,7 +218,7 @@ mod tests {
 
     #[test]
     fn a_record_that_comes_twice_is_one_event() {
-        let (history, first) = (History::new(0), crate::cluster_state::book::tests::layout());
+        let (history, first) = (History::new(0), crate::state::cluster::book::tests::layout());
         let copy = first.begin(first.layout().spec().without(&[MemberNumber(3)]), Vec::new()).unwrap();
         let joint = copy.advance().unwrap();
         let done = joint.advance().unwrap();

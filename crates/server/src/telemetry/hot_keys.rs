@@ -6,7 +6,7 @@
 //! A table is a Space-Saving summary (Metwally, Agrawal and El Abbadi), divided into sets like a processor's cache: a sample visits
 //! eight entries instead of all. A key with more than an eighth of its set's samples is certainly in the table.
 
-use crate::sync::Mutex;
+use crate::system::sync::Mutex;
 use clockwise_core::{
     base::small_map::SmallMap,
     records::key::{self, Namespace},

@@ -13,7 +13,7 @@ pub(crate) use gauges::{Gauges, ServerLoad};
 pub(crate) use table::{Metric, NUMBERS};
 pub(super) use traffic::error_code;
 
-use crate::sync::Mutex;
+use crate::system::sync::Mutex;
 use clockwise_admin::view::Numbers;
 use clockwise_commands::{Access, Metric as CommandMetric, Weakening};
 use clockwise_core::protocol::outbox::Event;

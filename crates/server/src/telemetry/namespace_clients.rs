@@ -3,7 +3,7 @@
 //! Once a second, a server tells the others what it has counted since. So `INFO` covers all servers, and waits for none.
 
 use super::metrics::error_code;
-use crate::sync::Mutex;
+use crate::system::sync::Mutex;
 use clockwise_commands::{Access, COMMANDS, Metric};
 use clockwise_core::{
     base::{ids::MemberNumber, small_map::SmallMap},

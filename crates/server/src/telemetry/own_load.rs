@@ -5,7 +5,7 @@
 //! take all memory for caches, or the data fills the disk up to the reserve.
 
 use super::metrics::ServerLoad;
-use crate::{process::cpu_s, settings::machine_millicores};
+use crate::{settings::machine_millicores, system::process::cpu_s};
 use clockwise_core::{
     limits::SCALE_COOL_DOWN_MS,
     placement::scale::{self, Meter, Sample},

@@ -2,10 +2,9 @@
 //! counts too. Each entry has the name of the command and its key, but no value.
 
 use crate::{
-    clock::wall_ms,
     limits::{SLOW_ARGUMENT_BYTES, SLOW_COMMANDS},
     settings::RunTimeValues,
-    sync::Mutex,
+    system::{clock::wall_ms, sync::Mutex},
 };
 use clockwise_commands::{Metric, SlowLogCommand};
 use clockwise_core::{

@@ -1,7 +1,7 @@
 //! The use of namespaces, as the shards publish it once a second.
 
 use super::{fullness::Fullness, namespace_clients::ClientTotals};
-use crate::sync::Mutex;
+use crate::system::sync::Mutex;
 use clockwise_admin::view::NamespaceUsage;
 use clockwise_core::{
     base::{ids::MemberNumber, small_map::SmallMap},

@@ -3,7 +3,7 @@
 //! Some libraries wrap every pipeline in `MULTI`. So all cases are counted, but only a sample takes the lock.
 
 use super::metrics::ShardMetrics;
-use crate::{clock::Clock, sync::Mutex};
+use crate::system::{clock::Clock, sync::Mutex};
 use clockwise_admin::view::{FlushClient, WeakenedClient, WeakeningView};
 use clockwise_commands::Weakening;
 use std::{

@@ -13,7 +13,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clap::Args;
-use clockwise::stderr;
+use clockwise::system::stderr;
 use clockwise_admin::amounts::{size, span};
 use clockwise_core::records::key::Database;
 use clockwise_transfer::{

@@ -1,7 +1,7 @@
 //! `import --follow`: keeps up with a Redis until a signal.
 
 use crate::{cli::progress_line::ProgressLine, out};
-use clockwise::signals::{self, Hangup};
+use clockwise::system::signals::{self, Hangup};
 use clockwise_transfer::{
     Error, ErrorKind, Result,
     follow::{Mirror, Mirrored},

@@ -1,7 +1,7 @@
 //! `ACL LOG`: the latest refusals and failed logins of this server. Equal events within a minute share an entry, as in Redis.
 
 use super::{Actor, AuditContext};
-use crate::sync::Mutex;
+use crate::system::sync::Mutex;
 use clockwise_commands::Topic;
 use clockwise_core::limits::KEY_BYTES;
 use clockwise_policy::{KeyAccess, User};

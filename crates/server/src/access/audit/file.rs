@@ -5,7 +5,7 @@
 //! accept are kept and written again. A line that finds no room is lost: it is counted, and the file gets a line with the count.
 
 use super::{Actor, AuditEvent, AuditOutcome, text};
-use crate::sync::Mutex;
+use crate::system::sync::Mutex;
 use serde::Serialize;
 use std::{
     fs::{self, File, OpenOptions},

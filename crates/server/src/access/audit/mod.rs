@@ -104,7 +104,7 @@ impl Audit {
             }
         };
         counter.fetch_add(1, Relaxed);
-        self.acl_log.add(actor, reason, context, object, crate::clock::wall_ms());
+        self.acl_log.add(actor, reason, context, object, crate::system::clock::wall_ms());
     }
 
     pub(crate) fn counts(&self) -> AuditCounts {

@@ -7,7 +7,7 @@ pub(crate) use throttle::LoginTurn;
 
 use self::{password_file::PasswordFile, throttle::LoginThrottle};
 use super::audit::{Actor, Audit, AuditEvent};
-use crate::{clock::Clock, settings::Settings};
+use crate::{settings::Settings, system::clock::Clock};
 use clockwise_policy::{ClusterPolicy, DEFAULT_USER, PasswordHash, User, Users};
 use clockwise_wire::namespace::PASSWORD_PREFIX;
 use std::{

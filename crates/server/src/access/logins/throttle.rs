@@ -8,7 +8,7 @@
 //! - A wrong password that the address has just sent is no new guess. A client with an outdated password delays nobody.
 //! - Turns are given in order, so a correct client is not starved by one that retries faster.
 
-use crate::sync::Mutex;
+use crate::system::sync::Mutex;
 use clockwise_policy::PasswordHash;
 use std::{
     collections::{HashMap, VecDeque},

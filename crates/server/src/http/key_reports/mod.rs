@@ -11,7 +11,7 @@ use super::{
     guard::{self, Refusal, Viewer},
     keys::Failure,
 };
-use crate::key_reports::{Grouping, ReportRefusal};
+use crate::reports::keys::{Grouping, ReportRefusal};
 use axum::{
     Router,
     extract::State,

@@ -12,7 +12,7 @@ use crate::{
         guard::{self, Refusal, Viewer},
         keys::{Failure, complete},
     },
-    version_view::{self, VersionView},
+    reports::version_view::{self, VersionView},
 };
 use axum::{extract::State, http::request::Parts, response::Response};
 use clockwise_admin::view::KeyName;

@@ -1,6 +1,6 @@
 //! The beginning of a value, for `/v1/keys/key`.
 
-use crate::collection_view::{self, CollectionSummary};
+use crate::reports::collection_view::{self, CollectionSummary};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clockwise_admin::view::{CollectionView, Element};
 use clockwise_commands::collection::{Collection, ValueType};

@@ -6,11 +6,11 @@ use super::{
     reserve_memory,
 };
 use crate::{
-    collection_view,
     http::{ErrorBody, accept, connection::ConnectionState, readers::ResponseGuard},
     limits::{HTTP_ASIDE_BYTES, UNCOUNTED_BYTES},
-    threads::ResourceGuard,
-    version_view::{Viewer, bytes_of, collection_of, long_string_bytes, summary_of},
+    reports::collection_view,
+    reports::version_view::{Viewer, bytes_of, collection_of, long_string_bytes, summary_of},
+    state::queues::ResourceGuard,
 };
 use axum::{
     body::{Body, to_bytes},

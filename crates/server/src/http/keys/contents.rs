@@ -1,8 +1,8 @@
 //! Answers as JSON, with the fields of `CW.GET` and `CW.SET`.
 
 use crate::{
-    collection_view::{self, CollectionSummary},
-    version_view::{Viewer, collection_of, summary_of},
+    reports::collection_view::{self, CollectionSummary},
+    reports::version_view::{Viewer, collection_of, summary_of},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clockwise_commands::collection::{Collection, ValueType};

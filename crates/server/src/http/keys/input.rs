@@ -4,7 +4,7 @@ use super::{Failure, KeyService, reserve_memory};
 use crate::{
     http::connection::ConnectionState,
     limits::{HTTP_DROPPED_BYTES, HTTP_VALUE_MS, LINGER_MS},
-    threads::ResourceGuard,
+    state::queues::ResourceGuard,
 };
 use axum::{
     body::{Body, HttpBody},

@@ -5,7 +5,7 @@
 use super::{CONTEXT, Failure, Form, KeyService, Target, Verb};
 use crate::{
     http::{LoginRefusal, connection::ConnectionState, tls::CertificateName, web_pages},
-    shared::Levels,
+    state::Levels,
 };
 use axum::http::{HeaderMap, header, request::Parts};
 use base64::{Engine, engine::general_purpose::STANDARD};

@@ -29,7 +29,7 @@ pub(super) async fn reserve_memory(
 mod tests;
 
 use super::{KeyService, Served, connection::ConnectionState};
-use crate::{limits::SLOWED_MS, threads::ResourceGuard, version_view::has_collection};
+use crate::{limits::SLOWED_MS, reports::version_view::has_collection, state::queues::ResourceGuard};
 use answer::Form;
 pub(super) use answer::with_guard;
 use axum::{

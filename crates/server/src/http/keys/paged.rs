@@ -2,8 +2,8 @@
 
 use super::{Failure, KeyService};
 use crate::{
-    runs::run_to_end,
-    version_view::{put_whole, shown_root},
+    background::runs::run_to_end,
+    reports::version_view::{put_whole, shown_root},
 };
 use clockwise_commands::{Answer, Environment, Runner};
 use clockwise_core::protocol::request::{ReadAnswer, Request};

@@ -1,10 +1,10 @@
 //! Requests for keys over real sockets, answered by a server that says what it is told to.
 
 use crate::{
-    cluster_state::book::tests::{layout_spec, member},
     http::{BoxFuture, Check, ErrorBody, Family, HttpListener, KeyService, LoginRefusal, Served, tests::ask},
     settings::Settings,
-    threads::ResourceGuard,
+    state::cluster::book::tests::{layout_spec, member},
+    state::queues::ResourceGuard,
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;

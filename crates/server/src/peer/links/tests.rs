@@ -2,7 +2,7 @@
 //! a cluster of five servers, one in a cluster of six.
 
 use super::{LinkChange, LinkPlan, Links};
-use crate::transport::{Output, Transport};
+use crate::system::transport::{Output, Transport};
 use bytes::BytesMut;
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber},

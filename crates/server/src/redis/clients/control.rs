@@ -9,7 +9,7 @@ use crate::{
         connection::{Connection, Pending, PendingWork},
         requests::{Counted, blocking},
     },
-    threads::{ClientListQuery, ConnectionId, Lines, ListReceiver, Purpose, Seq, ShardMessage},
+    state::queues::{ClientListQuery, ConnectionId, Lines, ListReceiver, Purpose, Seq, ShardMessage},
 };
 use clockwise_commands::{ClientFilter, ClientKill};
 use clockwise_core::records::key::Namespace;

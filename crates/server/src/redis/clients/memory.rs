@@ -16,11 +16,11 @@
 
 use super::table::Clients;
 use crate::{
-    budgets::{ClientMemory, memory_accounts::MemoryUse},
+    access::budgets::{ClientMemory, memory_accounts::MemoryUse},
     driver::Driver,
     limits::{CLIENT_MEMORY_EXCESS, CONNECTION_REPLY_BYTES, READER_GRACE_MS, SENDING_PART, STALLED_MS},
     redis::connection::Connection,
-    threads::ConnectionId,
+    state::queues::ConnectionId,
 };
 use clockwise_core::records::key::Namespace;
 use std::sync::atomic::Ordering::Relaxed;

@@ -5,7 +5,7 @@ use crate::{
     driver::Driver,
     limits::PUBSUB_ANSWER_MS,
     redis::{pubsub::TimeSlice, requests::Counted},
-    threads::{ConnectionId, MessageBatch, ShardMessage},
+    state::queues::{ConnectionId, MessageBatch, ShardMessage},
 };
 use bytes::Bytes;
 use clockwise_core::{

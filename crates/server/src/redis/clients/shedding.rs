@@ -2,14 +2,14 @@
 
 use super::table::Clients;
 use crate::{
-    clock::wall_ms,
     driver::Driver,
     limits::UNAUTHENTICATED_KEEP_MS,
     redis::{
         connection::{ClosedKeyspaces, Connection, TOO_MANY},
         requests::blocking,
     },
-    threads::Port,
+    state::queues::Port,
+    system::clock::wall_ms,
 };
 use clockwise_core::records::key::Namespace;
 use std::{
@@ -55,7 +55,7 @@ impl Clients {
         if std::mem::replace(&mut self.refusals_seen, refused) == refused {
             return;
         }
-        let now_ms = crate::clock::wall_ms();
+        let now_ms = crate::system::clock::wall_ms();
         let is_stale = |client: &Connection| {
             !client.session.login.is_authenticated() && client.connected_ms + UNAUTHENTICATED_KEEP_MS < now_ms
         };

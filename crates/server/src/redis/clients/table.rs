@@ -8,10 +8,9 @@ use crate::{
         connection::{Connection, Queues, ReadBatcher},
         requests::{Handler, blocking},
     },
-    shared::RequestDefaults,
+    state::{RequestDefaults, queues::ConnectionId},
+    system::transport::{Output, WriteResult},
     telemetry::{cpu_time, namespace_clients::Total},
-    threads::ConnectionId,
-    transport::{Output, WriteResult},
 };
 use clockwise_commands::Metric;
 use clockwise_wire::resp::Reply;

@@ -4,7 +4,7 @@ use super::table::Clients;
 use crate::{
     driver::Driver,
     redis::{connection::Queues, requests::blocking},
-    threads::ConnectionId,
+    state::queues::ConnectionId,
 };
 
 impl Clients {

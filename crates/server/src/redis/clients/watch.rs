@@ -6,11 +6,11 @@
 
 use super::table::{Clients, ClientsRef};
 use crate::{
-    clock::wall_ms,
     driver::Driver,
     limits::{WATCH_AGAIN_MS, WATCH_READS, WATCH_TRIES},
     redis::session::environment,
-    threads::{ConnectionId, ExternalRequest, ShardMessage},
+    state::queues::{ConnectionId, ExternalRequest, ShardMessage},
+    system::clock::wall_ms,
 };
 use bytes::Bytes;
 use clockwise_commands::{Observation, Watch};

@@ -8,7 +8,7 @@ use super::state::Connection;
 use crate::{
     access::audit::{AuditContext, AuditEvent},
     driver::{Admission, Driver},
-    shared::Shared,
+    state::Shared,
     telemetry::namespace_clients::Total,
 };
 use clockwise_commands::{CommandSpec, Flag, resolve};

@@ -7,8 +7,8 @@ use super::{
 use crate::{
     access::audit::{Actor, Audit, AuditContext, AuditEvent, text},
     driver::Driver,
+    state::queues::Control,
     telemetry::{ClientDescription, namespace_clients::Total},
-    threads::Control,
 };
 use clockwise_admin::view::FlushView;
 use clockwise_commands::{ChangeResult, CommandSpec, Flag, FlushScope, resolve};

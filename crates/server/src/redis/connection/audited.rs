@@ -2,7 +2,7 @@
 
 use crate::{
     access::audit::{Actor, Audit, AuditEvent, AuditOutcome, text},
-    threads::Seq,
+    state::queues::Seq,
 };
 
 /// The audited commands of a connection that have no reply yet.

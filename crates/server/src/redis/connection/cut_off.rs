@@ -1,7 +1,7 @@
 //! Which connections a server closes while it is cut off or unfit. Those of operators stay: they are needed most at that time.
 
 use super::state::Connection;
-use crate::{shared::Shared, threads::Port};
+use crate::state::{Shared, queues::Port};
 use clockwise_commands::{Flag, Group, find};
 use clockwise_core::{protocol::request::Need, records::key::Namespace};
 use std::{collections::BTreeSet, sync::Arc};

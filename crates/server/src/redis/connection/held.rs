@@ -1,6 +1,6 @@
 //! The commands of a connection that wait for earlier commands on their slot.
 
-use crate::threads::Seq;
+use crate::state::queues::Seq;
 use clockwise_commands::Lanes;
 use clockwise_core::protocol::request::Level;
 use clockwise_core::{bug::Bug, records::slot::Slot};

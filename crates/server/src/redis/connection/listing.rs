@@ -4,7 +4,7 @@
 //! them, because clients' parsers expect every field.
 
 use super::state::Connection;
-use crate::clock::wall_ms;
+use crate::system::clock::wall_ms;
 use clockwise_commands::Topic;
 use std::fmt::Write;
 

@@ -4,9 +4,8 @@ use super::{pending::LeadingGets, state::Connection, wait::Written};
 use crate::{
     driver::{Admission, Driver},
     redis::session::Session,
-    shared::Shared,
-    threads::Port,
-    transport::Transport,
+    state::{Shared, queues::Port},
+    system::transport::Transport,
 };
 use std::net::SocketAddr;
 

@@ -6,10 +6,10 @@ use super::{
     state::Connection,
 };
 use crate::{
-    clock::Reading,
     driver::Driver,
     limits::CLIENT_READ_BYTES,
     redis::render::{RenderContext, ReplyKind, Verdict, draft_for_read, write_outcome},
+    system::clock::Reading,
 };
 use clockwise_commands::{Metric, collection::WRONG_TYPE};
 use clockwise_core::changes::change::Entry;

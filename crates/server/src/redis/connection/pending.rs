@@ -3,7 +3,7 @@
 use super::{pop::PendingPop, wait::PendingWait};
 use crate::{
     redis::render::{ReplyKind, Report, Verdict},
-    threads::{Lines, Purpose, Seq},
+    state::queues::{Lines, Purpose, Seq},
 };
 use bytes::Bytes;
 use clockwise_commands::{LaneId, Metric};

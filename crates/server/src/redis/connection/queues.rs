@@ -4,7 +4,7 @@ use crate::{
     driver::Driver,
     limits::{COLD_REPLY_BYTES, GATHER_WAIT_MS, REPLY_UNDERESTIMATE, SLOWED_MS},
     redis::pubsub::ShardPubSub,
-    threads::{ConnectionId, Seq},
+    state::queues::{ConnectionId, Seq},
 };
 use clockwise_commands::Metric;
 

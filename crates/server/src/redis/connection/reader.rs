@@ -1,6 +1,6 @@
 //! The reading side of a connection, and the list of the sockets that are ready.
 
-use crate::{threads::ConnectionId, transport::Input};
+use crate::{state::queues::ConnectionId, system::transport::Input};
 use clockwise_core::records::key::Database;
 use std::{
     collections::VecDeque,

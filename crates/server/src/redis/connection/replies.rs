@@ -4,7 +4,7 @@
 //! replies have been sent. The queue counts the
 //! bytes that its places hold or are expected to need. It does not render replies and does not use the socket.
 
-use crate::threads::Seq;
+use crate::state::queues::Seq;
 use std::collections::VecDeque;
 
 /// Places for which an empty queue keeps memory.

@@ -1,9 +1,9 @@
 //! The commands of a connection that the runner is executing, each under the place of its reply.
 
 use crate::{
-    budgets::SetAside,
+    access::budgets::SetAside,
     driver::RoundShare,
-    threads::{CountTargets, Seq},
+    state::queues::{CountTargets, Seq},
 };
 use clockwise_commands::{Arrival, Runner};
 use std::{collections::BTreeMap, sync::Arc};

@@ -1,6 +1,6 @@
 //! Restricts spare connections: they may log in, look at the server and change settings, for a few seconds.
 
-use crate::shared::Shared;
+use crate::state::Shared;
 use clockwise_commands::{Call, Command, ServerCommand};
 use std::sync::atomic::Ordering::Relaxed;
 

@@ -20,15 +20,11 @@ use super::{
     wait::Written,
 };
 use crate::{
-    access::logins::LoginTurn,
-    budgets::{
+    access::budgets::{
         ClientMemory,
         memory_accounts::{MemoryAccount, MemoryUse},
     },
-    cluster_state::{
-        map_fetches::Program,
-        sentinel::{NamedMaster, event_namespace},
-    },
+    access::logins::LoginTurn,
     driver::{Admission, Driver, ReplySize},
     limits::{
         COLD_REPLY_BYTES, CONNECTION_OPERATIONS, CONNECTION_READS, CONNECTION_REPLY_BYTES,
@@ -42,10 +38,14 @@ use crate::{
         routing::{ClientMap, RoutedClient},
         session::{ConnectionLifecycle, DueTransaction, Session, Tenancy},
     },
-    shared::Shared,
+    state::Shared,
+    state::cluster::{
+        map_fetches::Program,
+        sentinel::{NamedMaster, event_namespace},
+    },
+    state::queues::{Port, Seq},
+    system::transport::{Output, Transport},
     telemetry::ClientDescription,
-    threads::{Port, Seq},
-    transport::{Output, Transport},
 };
 use clockwise_commands::{Call, Weakening};
 use clockwise_commands::{CommandSpec, position_of};
@@ -140,7 +140,7 @@ impl Connection {
             accepted_on: port,
             port,
             remote,
-            connected_ms: crate::clock::wall_ms(),
+            connected_ms: crate::system::clock::wall_ms(),
             session,
             login_turn: None,
             named_master: None,

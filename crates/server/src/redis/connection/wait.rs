@@ -11,7 +11,7 @@
 use crate::{
     driver::Driver,
     limits::{WAIT_AGAIN_MS, WRITTEN_CONNECTION_BYTES, WRITTEN_SHARD_BYTES},
-    shared::Shared,
+    state::Shared,
 };
 use bytes::Bytes;
 use clockwise_commands::{Environment, Failure, Keys, Runner};

@@ -1,12 +1,12 @@
 //! Commands on scripts, and in a namespace those on clients and statistics, cover all servers that answer in time.
 
 use crate::{
-    client_state::server_call::{ServerCall, pairs},
     redis::{
         connection::{CallState, ClientList, PendingWork},
         requests::Handler,
     },
-    threads::{ClientListQuery, ListReceiver, Purpose, ShardMessage},
+    state::clients::server_call::{ServerCall, pairs},
+    state::queues::{ClientListQuery, ListReceiver, Purpose, ShardMessage},
 };
 use bytes::Bytes;
 use clockwise_commands::{

@@ -16,7 +16,7 @@ use crate::{
         requests::{Handler, blocking, held},
         session::random_cursor,
     },
-    threads::Port,
+    state::queues::Port,
 };
 use clockwise_commands::{
     Call, ClusterCommand, Command, ConnectionCommand, Cursor, Expiry, Flag, KeyspaceCommand, Metric,

@@ -11,8 +11,8 @@ use crate::{
         requests::{GET_POSITION, Handler, continuation, held, set_expire},
         session::Silence,
     },
+    state::queues::Seq,
     telemetry::{metrics::SlowReason, namespace_clients::Total},
-    threads::Seq,
 };
 use bytes::{Buf, Bytes, BytesMut};
 use clockwise_commands::{Call, Change, Command, LaneAccess, LaneUse, Metric};

@@ -8,7 +8,7 @@ use crate::{
         render::ReplyKind,
         requests::{Counted, Handler},
     },
-    threads::{InstallError, Port, ReplyTo, Seq},
+    state::queues::{InstallError, Port, ReplyTo, Seq},
 };
 use clockwise_commands::{PubSubCommand, Publication, Topic};
 use clockwise_core::protocol::request::Rejected;

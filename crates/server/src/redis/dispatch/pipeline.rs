@@ -12,8 +12,8 @@ use crate::{
         requests::Handler,
         session::environment,
     },
+    state::queues::Port,
     telemetry::namespace_clients::Total,
-    threads::Port,
 };
 use bytes::{Buf, Bytes, BytesMut};
 use clockwise_commands::{

@@ -1,9 +1,8 @@
 //! Checks and parses the commands of the Sentinel port. No other command gets past this module, whatever the user may do elsewhere.
 
 use crate::{
-    cluster_state::sentinel::NoMaster,
     redis::{connection::Connection, render::SentinelReplies},
-    shared::Shared,
+    state::{Shared, cluster::sentinel::NoMaster},
 };
 use clockwise_commands::{Call, Command, PubSubCommand, SENTINEL, SentinelQuery, resolve};
 use clockwise_core::records::key::Database;

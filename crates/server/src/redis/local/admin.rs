@@ -3,8 +3,8 @@
 use super::reply::LocalReply;
 use crate::{
     redis::session::Login,
-    shared::Shared,
-    threads::{Control, InstallError, InstallRequester, Proposal, ReplyTo, ShardMessage},
+    state::Shared,
+    state::queues::{Control, InstallError, InstallRequester, Proposal, ReplyTo, ShardMessage},
 };
 use bytes::Bytes;
 use clockwise_commands::{AdminCommand, LayoutCommand, ScaleCommand};
@@ -15,7 +15,7 @@ pub(crate) fn run(command: AdminCommand, login: &Login, shared: &Shared) -> Loca
         || login.user().check(&clockwise_wire::resp::Args::from_slices(&[b"client", b"list"])).is_err();
     match command {
         AdminCommand::Status => {
-            let mut status = crate::status::status(shared);
+            let mut status = crate::reports::status::status(shared);
             login.keys().filter_errors(&mut status.metrics.traffic);
             if hides_clients() {
                 status.weakenings.iter_mut().for_each(|weakening| weakening.hide_clients());
@@ -29,8 +29,8 @@ pub(crate) fn run(command: AdminCommand, login: &Login, shared: &Shared) -> Loca
             }
             LocalReply::json(&history)
         }
-        AdminCommand::Identify => LocalReply::json(&crate::status::identify(shared)),
-        AdminCommand::Policy => LocalReply::json(&crate::status::policy(shared)),
+        AdminCommand::Identify => LocalReply::json(&crate::reports::status::identify(shared)),
+        AdminCommand::Policy => LocalReply::json(&crate::reports::status::policy(shared)),
         AdminCommand::Install { layout, .. } => install(layout),
         AdminCommand::Layout(command) => change_layout(command, shared),
         AdminCommand::Scale(command) => scale(command, shared),
@@ -55,7 +55,7 @@ pub(crate) fn run(command: AdminCommand, login: &Login, shared: &Shared) -> Loca
 fn change_layout(command: LayoutCommand, shared: &Shared) -> LocalReply {
     match command {
         LayoutCommand::Status => {
-            let change = crate::status::change(shared);
+            let change = crate::reports::status::change(shared);
             LocalReply::json(&change)
         }
         LayoutCommand::Pace { bytes_per_s } => {
@@ -99,7 +99,7 @@ fn policy_for_backup(with_namespaces: bool, login: &Login, shared: &Shared) -> L
                 "ERR this backup would lack the namespaces: upgrade the program that makes it",
             );
         }
-        let mut namespaces = crate::status::namespaces(shared);
+        let mut namespaces = crate::reports::status::namespaces(shared);
         namespaces.retain(|it| it.staged_for.is_none());
         json["namespaces"] = serde_json::json!(namespaces);
     }

@@ -11,8 +11,7 @@ use crate::{
         connection::{Connection, TOO_MANY},
         session::{Entrance, Login},
     },
-    shared::Shared,
-    threads::Port,
+    state::{Shared, queues::Port},
 };
 use clockwise_commands::{Command, ConnectionCommand, Hello, NamespaceCommand, ServerCommand};
 use clockwise_policy::{DEFAULT_USER, PasswordHash};

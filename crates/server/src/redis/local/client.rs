@@ -7,8 +7,7 @@ use crate::{
         connection::Connection,
         session::{Session, Silence},
     },
-    shared::Levels,
-    threads::Purpose,
+    state::{Levels, queues::Purpose},
 };
 use clockwise_commands::{ClientCommand, Hello, HelloReply, ReplyMode, SessionChange};
 use clockwise_core::protocol::request::{Level, Rejected};

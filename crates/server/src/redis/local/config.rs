@@ -12,7 +12,7 @@ use crate::{
             Edit, Effective, Row, START_ONLY, SettingRefusal, find_row, redis_name, suggestion, unknown_name,
         },
     },
-    shared::{Shared, run_time},
+    state::{Shared, run_time},
 };
 use bytes::Bytes;
 use clockwise_admin::view::SettingSource;

@@ -4,11 +4,11 @@ use super::reply::LocalReply;
 use crate::{
     access::audit::AuditContext,
     driver::Driver,
-    key_reports::{KeyReports, ReportRefusal},
     redis::{
         connection::{Connection, access},
         session::Login,
     },
+    reports::keys::{KeyReports, ReportRefusal},
 };
 use bytes::Bytes;
 use clockwise_commands::{Failure, KeyQuery, find};

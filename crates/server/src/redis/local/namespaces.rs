@@ -6,7 +6,7 @@ use crate::{
         connection::Connection,
         session::{Entrance, Tenancy},
     },
-    shared::Shared,
+    state::Shared,
 };
 use bytes::Bytes;
 use clockwise_commands::{Failure, NamespaceCommand};
@@ -27,7 +27,7 @@ pub(super) fn run(
         words.map(|words| Rules::parse(&words, shared.logins.startup())).transpose()
     };
     let edit = match command {
-        NamespaceCommand::List => return Ok(LocalReply::json(&crate::status::namespaces(shared))),
+        NamespaceCommand::List => return Ok(LocalReply::json(&crate::reports::status::namespaces(shared))),
         NamespaceCommand::Use(name) => {
             return enter(name.as_deref(), client, shared).map(|()| LocalReply::ok());
         }

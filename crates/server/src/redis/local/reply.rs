@@ -2,8 +2,8 @@
 
 use crate::{
     redis::{render::Report, session::Login},
-    shared::Shared,
-    threads::{Purpose, ReplyTo, ShardMessage},
+    state::Shared,
+    state::queues::{Purpose, ReplyTo, ShardMessage},
 };
 use clockwise_commands::Failure;
 use clockwise_core::{protocol::request::Rejected, records::slot::Slot};

@@ -8,8 +8,10 @@
 //! evict them. The message between servers has no field for the kind: a loaded script is sent twice, any other script once.
 
 use crate::{
-    driver::Driver, limits::SCRIPTS_BYTES, redis::connection::Connection, shared::Shared,
-    threads::ShardMessage,
+    driver::Driver,
+    limits::SCRIPTS_BYTES,
+    redis::connection::Connection,
+    state::{Shared, queues::ShardMessage},
 };
 use bytes::Bytes;
 use clockwise_commands::{

@@ -4,15 +4,14 @@ use super::{config, namespaces, reply::LocalReply, scripts::ScriptRunner, users}
 use crate::{
     access::namespaces::may_enter,
     driver::Driver,
-    process,
     redis::{
         connection::Connection,
         render::{Report, cluster, role_reply},
     },
-    shared::Shared,
-    status::snapshot,
+    reports::status::snapshot,
+    state::{Shared, queues::Port},
+    system::process,
     telemetry::slow_log::SlowScope,
-    threads::Port,
 };
 use clockwise_commands::{ClusterCommand, ServerCommand, write_help};
 use clockwise_wire::resp::ReplyWriter;

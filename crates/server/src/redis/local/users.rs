@@ -1,7 +1,7 @@
 //! The `ACL` commands about users. Reads are answered from this server's copy of the policy; changes edit the policy.
 
 use super::reply::LocalReply;
-use crate::{clock::wall_ms, redis::session::Login, shared::Shared};
+use crate::{redis::session::Login, state::Shared, system::clock::wall_ms};
 use bytes::Bytes;
 use clockwise_commands::{CommandSpec, UserCommand, find, resolve};
 use clockwise_policy::{DEFAULT_USER, PolicyEdit, Rules, User, Users};

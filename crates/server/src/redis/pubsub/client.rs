@@ -5,12 +5,12 @@
 
 use super::{shard::ShardPubSub, subscriber::Subscriber, subscriptions::Subscription, time_slice::TimeSlice};
 use crate::{
-    cluster_state::sentinel::{NamedMaster, SWITCH_CHANNEL},
     driver::Driver,
     redis::session::{ConnectionLifecycle, Session},
+    state::cluster::sentinel::{NamedMaster, SWITCH_CHANNEL},
+    state::queues::{ConnectionId, Seq},
+    system::transport::Output,
     telemetry::metrics::ShardMetrics,
-    threads::{ConnectionId, Seq},
-    transport::Output,
 };
 use clockwise_commands::{Topic, resolve};
 use clockwise_core::records::key::Namespace;

@@ -8,9 +8,9 @@ use super::{
     time_slice::TimeSlice,
 };
 use crate::{
-    cluster_state::sentinel::has_bus,
     limits::SUBSCRIPTIONS_SHARE,
-    threads::{BusRequest, Port, Seq},
+    state::cluster::sentinel::has_bus,
+    state::queues::{BusRequest, Port, Seq},
 };
 use bytes::Bytes;
 use clockwise_commands::{PubSubCommand, Topic};

@@ -10,10 +10,10 @@ use super::{
     time_slice::TimeSlice,
 };
 use crate::{
-    cluster_state::sentinel::{event_for, event_namespace},
     limits::{COPIED_MESSAGE_BYTES, SUBSCRIBER_OUTPUT_BYTES, SUBSCRIBER_STEPS},
-    threads::MessageBatch,
-    transport::Output,
+    state::cluster::sentinel::{event_for, event_namespace},
+    state::queues::MessageBatch,
+    system::transport::Output,
 };
 use clockwise_commands::Publication;
 use clockwise_core::changes::events::notified_key;

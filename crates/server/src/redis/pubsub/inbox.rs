@@ -4,7 +4,7 @@ use super::{
     subscriptions::{Interest, SubscriptionIndex},
     time_slice::TimeSlice,
 };
-use crate::threads::{ConnectionId, MessageBatch};
+use crate::state::queues::{ConnectionId, MessageBatch};
 use std::{collections::VecDeque, ops::Range, sync::Arc};
 
 const RUN_BYTES: usize = 16 << 10;

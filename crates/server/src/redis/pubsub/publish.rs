@@ -6,7 +6,7 @@
 use crate::{
     driver::Driver,
     limits::{PUBLISHED_BATCH_BYTES, PUBLISHED_BATCH_MESSAGES, PUBLISHED_BYTES, PUBLISHERS_WAIT_BYTES},
-    threads::{BusRequest, ConnectionId, Publishers, Seq},
+    state::queues::{BusRequest, ConnectionId, Publishers, Seq},
 };
 use clockwise_commands::Publication;
 use clockwise_core::records::key::{Database, Namespace};

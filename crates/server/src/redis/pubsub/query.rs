@@ -5,11 +5,11 @@
 
 use super::time_slice::TimeSlice;
 use crate::{
-    client_state::pubsub::{ANSWER, PubSub, QUESTION, split_namespace, with_namespace},
     driver::Driver,
     limits::{GATHER_BYTES, PUBSUB_ANSWER_MS, PUBSUB_QUESTIONS},
     redis::session::Session,
-    threads::{ConnectionId, Port},
+    state::clients::pubsub::{ANSWER, PubSub, QUESTION, split_namespace, with_namespace},
+    state::queues::{ConnectionId, Port},
 };
 use bytes::Bytes;
 use clockwise_commands::{PubSubQuery, Topic, limits::CHANNEL_PATTERN_BYTES};

@@ -8,7 +8,7 @@ use super::{
     time_slice::TimeSlice,
     tracked::TrackedKeys,
 };
-use crate::{driver::Driver, threads::ConnectionId};
+use crate::{driver::Driver, state::queues::ConnectionId};
 use clockwise_core::{
     base::ids::MemberNumber,
     records::{key::Namespace, slot::Slot},

@@ -1,7 +1,7 @@
 //! What a connection keeps while it has subscriptions, or a command about them.
 
 use super::{query::RunningQuery, subscriptions::Subscriptions, tracker::Tracker};
-use crate::threads::Seq;
+use crate::state::queues::Seq;
 use bytes::Bytes;
 use clockwise_commands::{Publication, Topic};
 use clockwise_policy::User;

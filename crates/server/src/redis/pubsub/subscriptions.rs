@@ -4,9 +4,9 @@
 //! whose prefix begins its channel, however many others there are.
 
 use crate::{
-    cluster_state::sentinel::has_bus,
     driver::Driver,
-    threads::{BusRequest, ConnectionId},
+    state::cluster::sentinel::has_bus,
+    state::queues::{BusRequest, ConnectionId},
 };
 use bytes::Bytes;
 use clockwise_commands::{Publication, Topic};

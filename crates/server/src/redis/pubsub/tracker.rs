@@ -2,7 +2,7 @@
 
 use crate::{
     limits::{TRACKING_PREFIX_BYTES, WAITING_INVALIDATIONS},
-    threads::Seq,
+    state::queues::Seq,
 };
 use bytes::Bytes;
 use clockwise_commands::{ScriptKeys, TrackingMode, TrackingOptions};

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     limits::{SUBSCRIBER_OUTPUT_BYTES, TRACKED_KEYS},
-    threads::ShardMessage,
+    state::queues::ShardMessage,
 };
 use bytes::Bytes;
 use clockwise_commands::{Flag, Group, TrackingCommand, TrackingMode, TrackingOptions, resolve};

@@ -1,7 +1,7 @@
 //! The reply to `CW.DUMP`: what a backup keeps of a key.
 
 use super::values::is_root;
-use crate::version_view::kind_name;
+use crate::reports::version_view::kind_name;
 use bytes::Bytes;
 use clockwise_commands::{
     DumpDetail, WholeReply,

@@ -2,12 +2,14 @@
 
 use super::{dump, kind::ReplyKind, values::live_entry};
 use crate::{
-    clock::Reading,
-    collection_view,
     redis::session::next_seed,
-    shared::Shared,
+    reports::collection_view,
+    reports::version_view::{
+        VersionView, Viewer, bytes_of, collection_of, has_collection, summary_of, type_of,
+    },
+    state::Shared,
+    system::clock::Reading,
     telemetry::metrics::ShardMetrics,
-    version_view::{VersionView, Viewer, bytes_of, collection_of, has_collection, summary_of, type_of},
 };
 use bytes::Bytes;
 use clockwise_commands::{ChangeResult, Draft, Failure, Metric, Publication, collection::WRONG_TYPE};

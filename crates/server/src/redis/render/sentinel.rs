@@ -1,10 +1,10 @@
 //! The replies to `SENTINEL` and `ROLE`, and that to `INFO` on the Sentinel port.
 
 use crate::{
-    cluster_state::sentinel::{Endpoint, Master, MasterDirectory, NamedMaster, NoMaster},
     redis::session::Login,
-    shared::Shared,
-    threads::Port,
+    state::Shared,
+    state::cluster::sentinel::{Endpoint, Master, MasterDirectory, NamedMaster, NoMaster},
+    state::queues::Port,
 };
 use bytes::Bytes;
 use clockwise_commands::{REDIS_VERSION, SentinelQuery, SentinelTopic};

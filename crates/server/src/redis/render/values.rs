@@ -1,6 +1,6 @@
 //! Finds the values of a record that replies show.
 
-use crate::version_view::bytes_of;
+use crate::reports::version_view::bytes_of;
 use clockwise_core::{
     changes::{change::Entry, pages::ROOT_BIT},
     records::version::{Record, Version},

@@ -1,7 +1,7 @@
 //! The reply to `CW.READ` for a collection in pages, once its items are read.
 
 use super::outcome::versions;
-use crate::version_view::{Viewer, put_whole};
+use crate::reports::version_view::{Viewer, put_whole};
 use bytes::{Bytes, BytesMut};
 use clockwise_commands::WholeReply;
 use clockwise_core::{changes::change::Entry, placement::layout::Layout, protocol::request::ReadAnswer};

@@ -5,13 +5,13 @@
 
 use super::handler::{Counted, Handler};
 use crate::{
-    client_state::blocked::PopAddress,
     driver::{Driver, Requester},
     redis::{
         connection::{Connection, PendingPop, PendingRun, PendingWork, PopState, access},
         session::environment,
     },
-    threads::{Port, Seq},
+    state::clients::blocked::PopAddress,
+    state::queues::{Port, Seq},
 };
 use clockwise_commands::{
     Answer, CommandResult, Ending, Failure, Notice, Pop, PopFinding, PopTimeout, Runner, WaitList,

@@ -13,8 +13,8 @@ use crate::{
         render::{ReplyKind, WholeDump, WholeVersions, draft_for_read, dump, is_root, live_entry},
         session::environment,
     },
-    threads::Seq,
-    version_view::{long_string_bytes, shown_root},
+    reports::version_view::{long_string_bytes, shown_root},
+    state::queues::Seq,
 };
 use clockwise_commands::{
     ChangeResult, Command, DumpDetail, Flag, KeyRead, Runner,

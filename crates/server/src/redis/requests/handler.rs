@@ -7,8 +7,8 @@ use crate::{
         connection::{ClosedKeyspaces, Connection, Pending, PendingWork, Queues, Ready, render_replies},
         pubsub::{PubSubClient, SocketEffects},
     },
+    state::queues::{ConnectionId, Seq},
     telemetry::namespace_clients::Total,
-    threads::{ConnectionId, Seq},
 };
 use clockwise_commands::{Failure, Metric};
 use clockwise_core::{

@@ -12,7 +12,7 @@ use crate::{
         render::ReplyKind,
         session::environment,
     },
-    threads::Seq,
+    state::queues::Seq,
 };
 use clockwise_commands::{Call, Change, Command, Flag, LaneUse, Runner};
 use clockwise_core::{

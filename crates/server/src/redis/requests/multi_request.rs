@@ -10,7 +10,7 @@ use crate::{
         routing::{KeylessCommand, slots_of},
         session::environment,
     },
-    threads::{CountTargets, Port, Seq},
+    state::queues::{CountTargets, Port, Seq},
 };
 use bytes::Bytes;
 use clockwise_admin::reply_error::SNAPSHOT_HAS_NAMESPACES;

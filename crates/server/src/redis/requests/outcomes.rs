@@ -13,7 +13,7 @@ use crate::{
         connection::{PendingRun, PendingWork, PopState, Ready, Rendered, outcome_bytes},
         render::{Verdict, fail},
     },
-    threads::{RunEnd, Seq, WorkedRun},
+    state::queues::{RunEnd, Seq, WorkedRun},
 };
 use clockwise_commands::{Answer, Arrival, ChangeResult, CommandResult, Ending, Failure, Notice, Runner};
 use clockwise_core::protocol::request::{FastOutcome, Outcome};

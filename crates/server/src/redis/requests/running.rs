@@ -9,8 +9,8 @@ use crate::{
         PACED_REPLY_BYTES, WHOLE_REPLY_BYTES,
     },
     redis::connection::PendingRun,
+    state::queues::{RunEnd, Seq, ShardMessage, WorkedRun},
     telemetry::cpu_time,
-    threads::{RunEnd, Seq, ShardMessage, WorkedRun},
 };
 use clockwise_commands::{Answer, ChangeResult, Dispatch, Ending, Failure, RunState, RunThread, Runner};
 use clockwise_core::protocol::request::{Detail, Op, Rejected, Request};

@@ -6,7 +6,7 @@
 use crate::{
     driver::Driver,
     redis::connection::{Connection, Pending, Ready},
-    threads::Seq,
+    state::queues::Seq,
 };
 use bytes::{Bytes, BytesMut};
 use clockwise_commands::{Call, Change, Command};

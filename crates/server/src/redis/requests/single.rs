@@ -8,8 +8,7 @@ use crate::{
         render::ReplyKind,
         session::environment,
     },
-    shared::Levels,
-    threads::Seq,
+    state::{Levels, queues::Seq},
 };
 use bytes::Bytes;
 use clockwise_commands::{Change, Environment, LaneAccess, LaneUse, Metric, RequestOptions};

@@ -4,7 +4,7 @@
 //! connection's keys, can show that its map is older. A fetch on the connection itself, or its keys, can confirm a newer map.
 
 use super::evidence::{Finding, KeyEvidence};
-use crate::cluster_state::{
+use crate::state::cluster::{
     map_fetches::{Fetch, Program},
     map_history::MapHistory,
 };

@@ -5,8 +5,8 @@
 //! `MOVED` must never get it, so only overwhelming evidence counts.
 
 use crate::{
-    cluster_state::map_history::MapHistory,
     limits::{MAP_EVIDENCE_COMMANDS, MAP_REDIRECTS},
+    state::cluster::map_history::MapHistory,
 };
 use clockwise_core::{limits::SLOTS, records::slot::Slot};
 
@@ -179,7 +179,7 @@ impl KeyEvidence {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster_state::map_history::tests::history;
+    use crate::state::cluster::map_history::tests::history;
 
     /// The findings for the keys `key:0`, `key:1` and so on whose slots are below `end`.
     fn findings(end: u16, keys: impl Iterator<Item = u32>) -> Vec<Finding> {

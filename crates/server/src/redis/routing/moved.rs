@@ -7,7 +7,7 @@
 //!   alone is refused: clients do not repeat the commands of a pipeline, or not in their order.
 
 use super::{client_map::RoutedClient, evidence::Finding};
-use crate::{redis::render::cluster, shared::Shared};
+use crate::{redis::render::cluster, state::Shared};
 use clockwise_commands::ClusterCommand;
 use clockwise_core::records::slot::Slot;
 

@@ -8,7 +8,7 @@
 //! - A count must not include a slot twice, so every client gets the error once.
 
 use super::client_map::RoutedClient;
-use crate::{cluster_state::map_history::Ranges, driver::Driver};
+use crate::{driver::Driver, state::cluster::map_history::Ranges};
 use clockwise_commands::Failure;
 use clockwise_core::protocol::request::Rejected;
 

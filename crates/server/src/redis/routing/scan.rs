@@ -5,7 +5,7 @@
 //! server would have listed.
 
 use super::{client_map::RoutedClient, part::KeylessCommand};
-use crate::{cluster_state::map_history::Ranges, driver::Driver};
+use crate::{driver::Driver, state::cluster::map_history::Ranges};
 use clockwise_commands::{Cursor, ScanGoal};
 use clockwise_core::records::slot::Slot;
 

@@ -3,13 +3,12 @@
 
 use super::task::welcome;
 use crate::{
-    budgets::Refused,
+    access::budgets::Refused,
     limits::ACCEPT_PAUSE_MS,
     redis::{clients::ClientsRef, connection::TOO_MANY},
-    shared::Shared,
-    sockets,
-    threads::{Port, ShardMessage},
-    transport::Transport,
+    state::Shared,
+    state::queues::{Port, ShardMessage},
+    system::{sockets, transport::Transport},
 };
 use std::{sync::Arc, time::Duration};
 use tokio::{net::TcpListener, time::sleep};

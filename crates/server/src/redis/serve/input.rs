@@ -8,8 +8,8 @@ use super::reads::{Arrived, read_batched};
 use crate::{
     limits::{CLIENT_READ_BYTES, CLIENT_READ_MOST_BYTES},
     redis::{clients::ClientsRef, connection::ReadRequest},
-    threads::ConnectionId,
-    transport::Transport,
+    state::queues::ConnectionId,
+    system::transport::Transport,
 };
 use bytes::BytesMut;
 use std::{collections::VecDeque, io};

@@ -3,10 +3,10 @@
 use super::input::ClientInput;
 use crate::{
     access::PlainClient,
-    client_state::directory::Departure,
     redis::{clients::ClientsRef, connection::PortableState},
-    threads::{ConnectionId, Mailboxes, ShardMessage},
-    transport::Detached,
+    state::clients::directory::Departure,
+    state::queues::{ConnectionId, Mailboxes, ShardMessage},
+    system::transport::Detached,
 };
 use bytes::BytesMut;
 use std::io;

@@ -13,8 +13,8 @@ use crate::{
         dispatch::prefetch_keys,
         requests::Handler,
     },
-    threads::ConnectionId,
-    transport::{Input, Ring},
+    state::queues::ConnectionId,
+    system::transport::{Input, Ring},
 };
 use bytes::{Buf, BytesMut};
 use clockwise_core::records::key::Database;

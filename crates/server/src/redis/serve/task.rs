@@ -7,7 +7,6 @@
 use super::{input::ClientInput, migration::Migrant};
 use crate::{
     access::{ClientTls, PlainClient},
-    client_state::directory::ConnectionPlace,
     limits::{
         DRAIN_MS, INPUT_POLL_MS, LINGER_MS, READ_AHEAD_AFTER_MS, SLOW_WRITES_MS, UNAUTHENTICATED_COMMANDS,
         UNAUTHENTICATED_PAUSE_MS, UNAUTHENTICATED_RATE,
@@ -19,8 +18,9 @@ use crate::{
         requests::{Handler, blocking},
         session::{Session, Tenancy},
     },
-    threads::{ConnectionId, Port},
-    transport::{Detached, TLS_FIRST_BYTE},
+    state::clients::directory::ConnectionPlace,
+    state::queues::{ConnectionId, Port},
+    system::transport::{Detached, TLS_FIRST_BYTE},
 };
 use bytes::BytesMut;
 use clockwise_wire::resp::RequestParser;

@@ -10,9 +10,9 @@ use crate::{
         TLS_ANSWER_MS, TLS_HANDSHAKE_MS, TLS_LINGER_MS, TLS_LONG_HANDSHAKES, TLS_REFUSALS, UNCOUNTED_BYTES,
     },
     redis::connection::TOO_MANY,
-    shared::Shared,
-    threads::{Port, ShardMessage},
-    transport::{TLS_FIRST_BYTE, Transport},
+    state::Shared,
+    state::queues::{Port, ShardMessage},
+    system::transport::{TLS_FIRST_BYTE, Transport},
 };
 use std::{
     cell::{Cell, RefCell},

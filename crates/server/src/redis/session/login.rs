@@ -5,10 +5,10 @@
 
 use super::tenancy::{Entrance, Tenancy};
 use crate::{
-    cluster_state::policy::{EditAuthor, PolicyCopy},
-    shared::Shared,
-    threads::Port,
-    transport::Transport,
+    state::Shared,
+    state::cluster::policy::{EditAuthor, PolicyCopy},
+    state::queues::Port,
+    system::transport::Transport,
 };
 use bytes::Bytes;
 use clockwise_admin::view::Traffic;

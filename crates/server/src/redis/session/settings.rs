@@ -1,10 +1,7 @@
 //! The settings of a connection.
 
 use super::{login::Login, random::WriteNumbers, transaction::Transaction};
-use crate::{
-    shared::{Levels, RequestDefaults, Shared},
-    threads::Port,
-};
+use crate::state::{Levels, RequestDefaults, Shared, queues::Port};
 use bytes::Bytes;
 use clockwise_commands::{SessionChange, Watched};
 use clockwise_core::{

@@ -1,6 +1,6 @@
 //! The namespace of a connection, and how the connection got there.
 
-use crate::{shared::Shared, telemetry::namespace_clients::NamespaceClient};
+use crate::{state::Shared, telemetry::namespace_clients::NamespaceClient};
 use clockwise_core::records::key::Namespace;
 use clockwise_policy::ClusterPolicy;
 use clockwise_wire::namespace::unknown;

@@ -65,7 +65,7 @@ impl ShardMetrics {
         };
         ShardNumbers {
             shard,
-            // The same for all shards: [`crate::status::snapshot`] fills it in.
+            // The same for all shards: [`crate::reports::status::snapshot`] fills it in.
             own_clock_skewed: false,
             own: part(MetricGroup::Own),
             engine: part(MetricGroup::Engine),

@@ -1,7 +1,7 @@
 //! Statistics about clients for `INFO`: connections, keys that were found, errors, and rates per second.
 
 use super::{Metrics, counter::Counter};
-use crate::sync::Mutex;
+use crate::system::sync::Mutex;
 use crate::telemetry::copy_rate::CopySample;
 use clockwise_admin::view::{Rates, Traffic};
 use clockwise_core::records::counts::DatabaseCounts;

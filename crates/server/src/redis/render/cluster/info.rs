@@ -2,7 +2,7 @@
 //! reports itself if it is not.
 
 use super::members::shown;
-use crate::cluster_state::Topology;
+use crate::state::cluster::Topology;
 use clockwise_core::{base::ids::MemberNumber, limits::SLOTS};
 use std::{collections::BTreeSet, fmt::Write};
 

@@ -1,6 +1,6 @@
 //! The members of the cluster as clients see them.
 
-use crate::{cluster_state::Topology, shared::Shared};
+use crate::state::{Shared, cluster::Topology};
 use clockwise_core::{
     base::ids::MemberNumber,
     placement::layout::{Addresses, Member},

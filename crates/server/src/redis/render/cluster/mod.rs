@@ -16,7 +16,7 @@ mod nodes;
 mod shards;
 mod slots;
 
-use crate::{cluster_state::Topology, shared::Shared};
+use crate::state::{Shared, cluster::Topology};
 use clockwise_commands::{ClusterCommand, Failure};
 use clockwise_core::{base::ids::MemberNumber, protocol::request::Rejected};
 use clockwise_wire::resp::ReplyWriter;

@@ -2,7 +2,7 @@
 //! `fail`, without slots.
 
 use super::members::{NodeEntry, entry, entry_of, shown};
-use crate::{cluster_state::Topology, shared::Shared};
+use crate::state::{Shared, cluster::Topology};
 use clockwise_core::{base::ids::MemberNumber, placement::layout::MapRow};
 use std::fmt::Write;
 

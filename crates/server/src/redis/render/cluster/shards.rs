@@ -4,7 +4,7 @@ use super::{
     members::{NodeEntry, entry},
     nodes::ranges,
 };
-use crate::{cluster_state::Topology, shared::Shared};
+use crate::state::{Shared, cluster::Topology};
 use clockwise_core::base::ids::MemberNumber;
 use clockwise_wire::resp::ReplyWriter;
 use std::collections::BTreeSet;

@@ -1,7 +1,7 @@
 //! `CLUSTER SLOTS`: the range and the master of each row of the map.
 
 use super::members::entry;
-use crate::{cluster_state::Topology, shared::Shared};
+use crate::state::{Shared, cluster::Topology};
 use clockwise_wire::resp::ReplyWriter;
 
 pub(super) fn write(shared: &Shared, topology: &Topology, writer: &mut ReplyWriter<'_>) {

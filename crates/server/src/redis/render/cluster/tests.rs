@@ -6,11 +6,11 @@ use super::{
     nodes,
 };
 use crate::{
-    cluster_state::book::tests::{layout_spec, member},
-    cluster_state::{StartState, Topology},
     settings::Settings,
-    shared::Shared,
-    threads::Control,
+    state::Shared,
+    state::cluster::book::tests::{layout_spec, member},
+    state::cluster::{StartState, Topology},
+    state::queues::Control,
 };
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber, NodeId},

@@ -10,10 +10,10 @@ mod statistics;
 use super::sentinel::replica_of;
 use crate::{
     driver::Driver,
-    process,
     redis::session::Login,
-    status::{health, snapshot},
-    threads::Port,
+    reports::status::{health, snapshot},
+    state::queues::Port,
+    system::process,
 };
 use bytes::Bytes;
 use clockwise_admin::{hex::hex, view::MetricsSnapshot};

@@ -1,6 +1,6 @@
 //! The sections of `INFO` with totals over all shards, since the start or the last `CONFIG RESETSTAT`.
 
-use crate::client_state::pubsub::PubSub;
+use crate::state::clients::pubsub::PubSub;
 use clockwise_admin::view::{CommandCounts, MetricGroup, MetricsSnapshot};
 use clockwise_commands::Topic;
 use std::fmt::Write;
