@@ -61,9 +61,7 @@ fn config(at: usize) -> ShardConfig {
         anti_entropy: false,
         gc: false,
         allows_leases: false,
-        rmw: Rmw::Linearizable,
         apply: |change, old, conditions| apply(change, old, conditions, no_scripts),
-        snapshot_root: |_| None,
         bug: Bug::None,
     }
 }
@@ -88,7 +86,6 @@ impl Server {
         };
         let mut shard = Shard::new(config(at), Arc::clone(record));
         // As a server sets them when all servers are up and of this version.
-        shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::CURRENT));
         shard.set_routing_map(Arc::new(RoutingMap::new(record.layout(), "dc", &|_| true)));
         Ok(Server {
             at,

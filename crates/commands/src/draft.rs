@@ -3,7 +3,6 @@
 use crate::{
     SlotDraft,
     collection::{segments, wrong_type},
-    limits::ChangeLimits,
     reply::error,
 };
 use bytes::{Bytes, BytesMut};
@@ -168,11 +167,6 @@ impl<'a> Draft<'a> {
     /// Counts work that no other method of the draft sees.
     pub(crate) fn charge(&mut self, work: usize) {
         self.work += work;
-    }
-
-    /// Whether the commands together have written too much. If so, none of their writes may be stored.
-    pub(crate) fn is_too_large(&self) -> bool {
-        self.work() > self.place.map_or(&ChangeLimits::SMALL, |(slot, _)| slot.limits()).work
     }
 
     /// All work so far.

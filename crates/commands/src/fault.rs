@@ -61,7 +61,7 @@ pub enum Exceeded {
 }
 
 impl Exceeded {
-    /// How each text begins, in all releases.
+    /// How each text begins.
     pub(crate) const PREFIX: &str = "TOOLARGE one atomic change";
 
     /// The error for the client.

@@ -157,7 +157,7 @@ pub struct Lanes<T> {
 }
 
 impl<T> Lanes<T> {
-    /// With `rmw = available` no change has several keys, so the order of a slot would cost a round trip for each command.
+    /// No command has started.
     pub fn new(bug: Bug) -> Lanes<T> {
         Lanes {
             lanes: HashTable::new(),

@@ -78,15 +78,12 @@ impl Store {
     }
 
     fn apply(&mut self, key: &Bytes, change: &Bytes) -> Bytes {
+        crate::limits::ARE_SMALL.set(!self.has_large_limits);
         self.wall_ms += 1;
         let old = self.live(key);
         let target = Target { key, old: old.as_ref(), others: &*self };
-        let changed = crate::apply(
-            change,
-            target,
-            Conditions { level: self.env().level, ..Conditions::at(self.wall_ms) },
-            self.scripts.unwrap_or(no_scripts),
-        );
+        let changed =
+            crate::apply(change, target, Conditions::at(self.wall_ms), self.scripts.unwrap_or(no_scripts));
         for (key, effect) in changed.others.into_iter().chain([(key.clone(), changed.effect)]) {
             match effect {
                 Effect::None => {}

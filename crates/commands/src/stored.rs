@@ -4,7 +4,7 @@ use crate::{
     Exceeded,
     collection::{
         Collection, Entries, Item, Root, Tree, ValueType, build, is_costly_to_rewrite, needs_pages,
-        page_entry, too_large, wrong_type,
+        page_entry, wrong_type,
     },
     draft::Draft,
     limits::{COPIED_BYTES_PER_WORK, ChangeLimits, UNPAGED_BYTES},
@@ -182,7 +182,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Replaces the value and keeps the expiry. An empty collection deletes the key, and a large one gets pages if batches are allowed.
+    /// Replaces the value and keeps the expiry. An empty collection deletes the key, and a large one gets pages if the draft has a slot.
     #[inline]
     pub(crate) fn store(&mut self, collection: Collection) -> Result<(), WireError> {
         self.charge(collection.stored_bytes() / COPIED_BYTES_PER_WORK);
@@ -205,9 +205,6 @@ impl<'a> Draft<'a> {
     fn store_large(&mut self, collection: Collection) -> Result<(), WireError> {
         let (kind, bytes) = (collection.kind(), collection.stored_bytes());
         let Some((slot, key)) = self.place() else {
-            if bytes > UNPAGED_BYTES && !self.is_trial() {
-                return Err(too_large(kind));
-            }
             self.replace(collection.into_entry(self.expires_ms()));
             return Ok(());
         };

@@ -9,7 +9,7 @@ pub enum Bug {
     /// The unmodified code.
     #[default]
     None,
-    /// R105: a list of keys that becomes full with the last record of a page counts as complete, as in the releases up to 0.5.
+    /// R105: a list of keys that becomes full with the last record of a page counts as complete.
     FullListEnds,
     /// R105: the same, and the sender's audit is off.
     FullListEndsUnaudited,
@@ -151,8 +151,8 @@ pub enum Bug {
     TokenNotCompared,
     /// R31: a read-modify-write that changes nothing still replaces the siblings by one of them.
     SiblingsDecidedAway,
-    /// Any owner applies read-modify-writes that need no vote, not only the first live owner. See `docs/internals/paxos.md`.
-    ChangedAnywhere,
+    /// R68: a write that repeats a value names no origin.
+    OriginNotNamed,
     /// R34: a proposer that adopts another proposer's proposal drops the retry tokens in it.
     RetriesNotAdopted,
     /// R34: when a key has too many retry tokens, the oldest is dropped without a trace.
@@ -263,9 +263,6 @@ pub enum Bug {
     BatchOutcomeGuessed,
     /// R54: GC ignores held batches.
     CollectedUnderBatch,
-    /// `RENAME` across slots copies the value first, and takes the copy back by its digest if the source has gone. See
-    /// `docs/internals/runner.md`.
-    RenameRolledBack,
     /// R83: a read of the source of a `RENAME` across slots is answered before the value has reached its destination.
     RenameNotAwaited,
     /// `EXEC` goes on without its guard after a failed read of a watched key. See `docs/internals/runner.md`.
@@ -461,11 +458,11 @@ impl Bug {
         Bug::LostDiskKeepsName,
     ];
 
-    /// Other bugs in Paxos for read-modify-writes, which `core/tests/coordinator/paxos.rs` catches step by step.
+    /// Other bugs in Paxos for read-modify-writes, which the tests in `core/tests/coordinator` catch step by step.
     pub const OF_DECISIONS: [Bug; 6] = [
         Bug::PromiseNotKept,
         Bug::SiblingsDecidedAway,
-        Bug::ChangedAnywhere,
+        Bug::OriginNotNamed,
         Bug::RetryFloorStays,
         Bug::AnswersStay,
         Bug::DecisionsNotAwaited,

@@ -65,17 +65,14 @@ pub fn profile_against(bug: Bug) -> Profile {
             Profile::AppsFive
         }
         Bug::DeleteAnywhere | Bug::AllPromisesForgotten | Bug::RefusalLeavesDoubt => Profile::AppsHealthy,
-        Bug::BatchNeedsAllOwners | Bug::UnheardMemberIsOldest => Profile::BatchesThree,
+        Bug::BatchNeedsAllOwners => Profile::BatchesThree,
         _ if Bug::OF_LEASES.contains(&bug) || Bug::OF_SLOT_CHECKS.contains(&bug) => Profile::NamespacesLeases,
         Bug::SnapshotOfOneOwner => Profile::NamespacesThree,
         Bug::BatchSizeIgnored => Profile::NamespacesHealthy,
-        _ if Bug::OF_UPGRADES.contains(&bug) => Profile::Upgrade,
         _ if Bug::OF_EVICTION.contains(&bug) => Profile::Eviction,
-        Bug::RenameRolledBack
-        | Bug::RenameNotAwaited
-        | Bug::WavesIgnored
-        | Bug::SlotOrderIgnored
-        | Bug::PiecesUnchecked => Profile::CommandsHealthy,
+        Bug::RenameNotAwaited | Bug::WavesIgnored | Bug::SlotOrderIgnored | Bug::PiecesUnchecked => {
+            Profile::CommandsHealthy
+        }
         Bug::GuardDropped | Bug::PartRefused => Profile::CommandsThree,
         Bug::SourceReadSloppily => Profile::CommandsFive,
         _ if OF_NAMESPACES.contains(&bug) => Profile::NamespacesThree,
@@ -114,9 +111,8 @@ pub const BY_SCENARIO: [Bug; 23] = [
 ];
 
 /// The bugs in commands of several requests.
-pub const OF_COMMANDS: [Bug; 8] = [
+pub const OF_COMMANDS: [Bug; 7] = [
     Bug::PiecesUnchecked,
-    Bug::RenameRolledBack,
     Bug::RenameNotAwaited,
     Bug::GuardDropped,
     Bug::WavesIgnored,
@@ -129,9 +125,8 @@ pub const OF_COMMANDS: [Bug; 8] = [
 pub const OF_NAMESPACES: [Bug; 2] = [Bug::NamespaceReadsOverlap, Bug::RepeatRenumbered];
 
 /// Bugs that break no history of the usual clients, each with the checker that finds it.
-pub const OF_PROBES: [(Bug, &str); 4] = [
+pub const OF_PROBES: [(Bug, &str); 3] = [
     (Bug::BatchNeedsAllOwners, "progress"),
-    (Bug::UnheardMemberIsOldest, "upgrade"),
     (Bug::SnapshotOfOneOwner, "snapshot"),
     (Bug::BatchSizeIgnored, "size-limit"),
 ];

@@ -38,9 +38,7 @@ pub enum LastingFault {
 impl LastingFault {
     /// The fault that a run has beside those of its profile, and for how many microseconds.
     pub fn of(plan: &RunPlan) -> Option<(LastingFault, u64)> {
-        let allows_it = plan.profile.health() == Health::Faults
-            && plan.weights[FaultKind::Kill as usize] > 0
-            && plan.upgrade_from.is_none();
+        let allows_it = plan.profile.health() == Health::Faults && plan.weights[FaultKind::Kill as usize] > 0;
         if !allows_it || plan.seed <= LAST_PLAIN_SEED || plan.seed % 7 != 1 {
             return None;
         }

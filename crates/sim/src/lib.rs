@@ -18,7 +18,7 @@
 //! | `connection` | the server's side of a Redis connection |
 //! | [`apps`] | clients that use locks, counters, tokens, `WATCH` and pipelines, with their checkers |
 //! | [`batches`] | clients that use transactions on one slot and large collections, with their checkers |
-//! | `upgrade`, `eviction` | protocol levels and rolling upgrades; servers that evict the keys of a cache. Each has its checker |
+//! | `eviction` | servers that evict the keys of a cache, and their checker |
 //! | [`commands`] | clients that send Redis commands through the production runner, with their checkers |
 //! | `probes` | further clients that check progress, snapshots and size limits |
 //! | `event` | virtual time and the queue of events |

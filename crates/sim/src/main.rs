@@ -23,11 +23,11 @@ usage: cargo run -p clockwise-sim --example sim --
   --profile NAME calm, network, crash, clock, layout, members, data-centres, everything, stand-in, decide, long,
                  deletes, rot, storm, apps-three, apps-five, apps-healthy, apps-restarts;
                  defaults-healthy, defaults-faults, defaults-clocks, defaults-layout or defaults-storm;
-                 batches-healthy, batches-three, batches-five, batches-layout, batches-deletes, batches-storm,
-                 batches-members or batches-upgrade;
+                 batches-healthy, batches-three, batches-five, batches-layout, batches-deletes, batches-storm
+                 or batches-members;
                  commands-healthy, commands-three, commands-five, commands-slow or commands-members;
                  namespaces-healthy, namespaces-three, namespaces-five, namespaces-members,
-                 namespaces-moves, namespaces-calm-moves, namespaces-storm, namespaces-upgrade,
+                 namespaces-moves, namespaces-calm-moves, namespaces-storm,
                  namespaces-leases or namespaces-frozen;
                  `defaults`, `apps`, `batches`, `commands` and `namespaces` run the profiles that begin so in turn
                  (default: all, with namespaces in a third of the seeds)
@@ -99,11 +99,6 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
                 let name = value()?;
                 arguments.bugs = bugs(&name).ok_or(format!("there is no bug {name}"))?;
             }
-            // `--store` is accepted for compatibility and has no effect: all runs use the engine on a simulated disk.
-            "--store" => match value()?.as_str() {
-                "files" | "memory" => {}
-                name => return Err(format!("there is no store {name}")),
-            },
             "--operations" => arguments.operations = number(value()?)?,
             "--knobs" => {
                 arguments.knobs = value()?;

@@ -99,10 +99,6 @@ pub struct RunPlan {
     pub hints: HintBudget,
     /// The capacities of each shard's in-memory tables, such as operations and Paxos promises.
     pub capacity: Capacity,
-    /// How read-modify-writes take effect.
-    pub rmw: Rmw,
-    /// The level of the program with which the servers begin, if they are upgraded during the run.
-    pub upgrade_from: Option<ProtocolLevel>,
     /// Which keys servers evict. If any, the users of a cache take the place of the clients.
     pub eviction: Eviction,
     /// The size limit of a further namespace, which is written and backed up during the faults.
@@ -218,8 +214,6 @@ impl RunPlan {
             turn_us: if deletes { 12_000_000 } else { 0 },
             hints: budget(profile, seed),
             capacity: Capacity::default(),
-            rmw: Rmw::Linearizable,
-            upgrade_from: upgrade_from(profile),
             eviction: Eviction::None,
             quota: None,
             local_reads: profile == Profile::NamespacesLeases
@@ -275,11 +269,9 @@ impl RunPlan {
 /// Adapts a plan to the kind of clients that its profile has.
 fn for_its_clients(plan: RunPlan) -> RunPlan {
     match plan.profile {
-        Profile::Upgrade => RunPlan { gap_us: 2 * plan.gap_us, placement: Placement::Hashed, ..plan },
         Profile::Eviction => RunPlan {
             gap_us: 3 * plan.gap_us,
             eviction: if plan.seed.is_multiple_of(2) { Eviction::All } else { Eviction::Volatile },
-            rmw: if plan.seed.is_multiple_of(5) { Rmw::Available } else { Rmw::Linearizable },
             ..plan
         },
         profile if profile.has_defaults() => defaults::plan(apps::plan(plan)),
@@ -287,15 +279,6 @@ fn for_its_clients(plan: RunPlan) -> RunPlan {
         profile if profile.has_batches() => batches::plan(apps::plan(plan)),
         profile if profile.has_commands() => commands::plan(apps::plan(plan)),
         _ => plan,
-    }
-}
-
-/// The level of the release with which the servers begin, if the run upgrades them.
-fn upgrade_from(profile: Profile) -> Option<ProtocolLevel> {
-    match profile {
-        Profile::Upgrade | Profile::AppsUpgrade => Some(ProtocolLevel::V2),
-        Profile::BatchesUpgrade | Profile::NamespacesUpgrade => Some(ProtocolLevel::V10),
-        _ => None,
     }
 }
 

@@ -150,7 +150,6 @@ fn judge(world: &mut World) -> Vec<Violation> {
         world.stats.evicted = applications.evicted();
         violations.extend(applications.judge(world.largest_skew_us(), &mut |line| world.note(line)));
     }
-    violations.extend(world.releases.judge());
     for (checker, what) in [("audit", world.mismatch.take()), ("lease", world.leases.stale.take())] {
         violations.extend(what.map(|what| Violation { checker, key: String::new(), what }));
     }

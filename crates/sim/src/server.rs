@@ -106,8 +106,6 @@ pub struct SimServer {
     pub state: ProcessState,
     /// The number of its process, from 1 on; events for earlier processes are ignored.
     pub process_number: u64,
-    /// The level at which its shards work.
-    pub protocol: ClusterProtocol,
     /// The size limits of namespaces, for its next process.
     pub quotas: Vec<Quota>,
     /// Whether its next process grants leases.
@@ -128,7 +126,6 @@ pub struct SimServer {
     gc: bool,
     hints: HintBudget,
     capacity: Capacity,
-    rmw: Rmw,
     apply: Apply,
     map: Option<Arc<RoutingMap>>,
     /// Requests that its processes ended on the fast path.
@@ -170,8 +167,6 @@ pub struct ServerConfig {
     pub hints: HintBudget,
     /// The capacities of each shard's in-memory tables, such as operations and Paxos promises.
     pub capacity: Capacity,
-    /// How read-modify-writes take effect.
-    pub rmw: Rmw,
     /// Computes a read-modify-write.
     pub apply: Apply,
     /// The routing map, whose masters are the Paxos proposers.
@@ -204,7 +199,6 @@ impl SimServer {
             left_hints: 0,
             state: ProcessState::Down,
             process_number: 0,
-            protocol: ClusterProtocol::default(),
             quotas: Vec::new(),
             allows_leases: false,
             clock,
@@ -219,7 +213,6 @@ impl SimServer {
             gc: config.gc,
             hints: config.hints,
             capacity: config.capacity,
-            rmw: config.rmw,
             apply: config.apply,
             map: config.map,
             fast_replies: 0,
@@ -275,9 +268,7 @@ impl SimServer {
                     anti_entropy: self.anti_entropy,
                     gc: self.gc,
                     allows_leases: self.allows_leases,
-                    rmw: self.rmw,
                     apply: self.apply,
-                    snapshot_root: clockwise_commands::collection::Root::for_snapshot,
                     bug: self.bug,
                 };
                 let sketches = sketches(&self.quotas, &config);

@@ -32,7 +32,6 @@ use crate::{
     random::{span, stream},
     server::{MemberState, ProcessState, ShardInput, SimServer, Stop},
     trace::Trace,
-    upgrade::Releases,
     world::setup::{first_layout, new_server},
 };
 use clockwise_core::{
@@ -101,7 +100,6 @@ pub struct World {
     pub clients: Vec<Client>,
     /// In profiles with applications, these take the place of `clients`.
     pub apps: Option<Box<dyn Users>>,
-    pub releases: Releases,
     pub history: History,
     /// The newest layout record that a server has begun to work under.
     pub record: Arc<LayoutRecord>,
@@ -161,7 +159,6 @@ impl World {
             network: Network::new(count, plan.style, stream(plan.seed, "network", 0)),
             clients: Vec::new(),
             apps: setup::users(&plan),
-            releases: Releases::new(&plan),
             history: History::default(),
             record,
             trace: Trace::new(text),
@@ -312,12 +309,6 @@ impl World {
             self.inflict_lasting();
         }
         self.fault();
-        if self.plan.upgrade_from.is_some()
-            && self.fault_rng.bool()
-            && let Some(server) = self.releases.next_restart(self.queue.now_us())
-        {
-            self.begin_stop(server);
-        }
         let gap = span(&mut self.fault_rng, 10_000, self.plan.gap_us);
         self.queue.after(gap, Event::Fault);
     }
@@ -349,7 +340,6 @@ impl World {
     pub fn process_begins(&mut self, server: usize) {
         let process_number = self.servers[server].process_number;
         self.note(|| format!("s{} starts its process {process_number}", server + 1));
-        self.releases.on_start(server, &mut self.servers[server]);
         self.queue.after(TICK_US, Event::Tick { server, process_number });
         self.settle(server);
     }
@@ -395,7 +385,6 @@ impl World {
         self.servers[server].share_fitness();
         self.leases.on_tick(&mut self.servers[server]);
         self.drive_all(server, || ShardInput::Tick);
-        self.releases.on_tick(server, &mut self.servers[server], at_us);
         self.overload.look_at(&self.servers[server], at_us);
         self.tick_layout_log(server);
         if self.plan.turn_us > 0 && !self.healing && self.servers[server].is_in_round() {

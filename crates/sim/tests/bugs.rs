@@ -246,8 +246,7 @@ fn the_seeds_of_the_default_levels_find_an_expired_key_that_returns() {
 }
 
 #[test]
-fn the_checkers_of_upgrades_and_eviction_find_bugs() {
-    Bug::OF_UPGRADES.into_iter().for_each(|bug| catch_by_checker(bug, "upgrade"));
+fn the_checker_of_eviction_finds_bugs() {
     Bug::OF_EVICTION.into_iter().for_each(|bug| catch_by_checker(bug, "eviction"));
 }
 

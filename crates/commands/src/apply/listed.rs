@@ -1,7 +1,7 @@
 //! The commands on all keys of a namespace, inside one change. They see a [listing](crate::listing) from shortly before the change,
 //! corrected by the writes of the change itself.
 
-use super::{Abort, executor::Executor};
+use super::{Abort, state::Executor};
 use crate::{
     KeyspaceCommand, Scan,
     collection::ValueType,

@@ -12,6 +12,7 @@ mod piece;
 mod script;
 mod several;
 mod siblings;
+mod state;
 mod stream_reads;
 mod value;
 
@@ -40,7 +41,7 @@ use clockwise_core::{
     changes::change::{Changed, Conditions, Effect, READ_ONLY, Target},
     changes::{events::Messages, pages::generation_of},
 };
-use executor::Executor;
+use state::Executor;
 
 /// Applies an encoded change, for [`ShardConfig::apply`](clockwise_core::shard::ShardConfig).
 pub fn apply(change: &Bytes, target: Target<'_>, conditions: Conditions, run: RunScript) -> Changed {
@@ -89,7 +90,7 @@ fn ask_for_listing(change: &Bytes, query: &ListingQuery) -> ChangeResult {
     }
 }
 
-/// Bytes that are no change are a numbered write, a read or a piece in its envelope, or come from a later release.
+/// Bytes that are no change are a numbered write, a read or a piece in its envelope.
 #[inline(never)]
 fn apply_envelope(bytes: &Bytes, target: Target<'_>, conditions: Conditions, run: RunScript) -> Changed {
     if let Some((attempt, change)) = crate::change::numbered::Attempt::open(bytes) {
@@ -154,7 +155,7 @@ impl Abort {
         let limits = ChangeLimits::get();
         let answers = limits.change_bytes >> 20;
         let text = match self {
-            Abort::UnknownCommand => ChangeRefusal::UnknownCommand.text().into(),
+            Abort::UnknownCommand => "ERR the server that changes this key does not know the command".into(),
             Abort::NeedsListing(_) => {
                 "ERR a script with CW.ONCE cannot list keys; nothing was applied".into()
             }
@@ -253,7 +254,12 @@ impl Change {
 
     /// Applies the change to one value.
     #[cfg(test)]
-    pub(crate) fn apply(self, old: Option<&Entry>, wall_ms: u64, run: RunScript) -> (ChangeResult, Effect) {
+    pub(crate) fn apply(
+        self,
+        old: Option<&clockwise_core::changes::change::Entry>,
+        wall_ms: u64,
+        run: RunScript,
+    ) -> (ChangeResult, Effect) {
         let conditions = Conditions::at(wall_ms);
         match self.run(Target::alone(old), conditions, run) {
             Ok((result, effect, ..)) => (result, effect),

@@ -1,6 +1,6 @@
 //! Applies the changes with which a client's server reads and writes a collection in pages.
 
-use super::{Abort, executor::Executor, siblings::ValueUse};
+use super::{Abort, siblings::ValueUse, state::Executor};
 use crate::{
     Call, Change, ChangeResult, Command, Draft, Exceeded, Fault, PagedChange, SetReply, SlotDraft, Steps,
     args::is,

@@ -1,8 +1,6 @@
 //! What the commands of a script read and change. The crate `script` has the interpreter.
 
-use super::{
-    Abort, executor::Executor, key_uses::database_of, listed::ListedDatabase, notifications::Notifier,
-};
+use super::{Abort, key_uses::database_of, listed::ListedDatabase, notifications::Notifier, state::Executor};
 use crate::{
     Change, ChangeResult, Command, ConnectionCommand, Exceeded, Fault, ListingQuery, Script, ServerCommand,
     SlotDraft, Steps,
@@ -260,7 +258,7 @@ impl ScriptState {
             },
         };
         self.messages.append(take(&mut executor.messages));
-        let is_too_large = executor.own.is_too_large();
+        let is_too_large = executor.limit_work().is_err();
         (self.own, self.others) = (executor.own.park(), slot.swap_used_keys(None));
         match reply {
             Err(Abort::Fault(fault)) => Err(ScriptRefusal::End(ScriptEnd::Fault(fault))),

@@ -1,6 +1,6 @@
 //! The commands on several keys of a slot, inside one change: moves, and the commands that otherwise go in steps.
 
-use super::{Abort, executor::Executor, key_uses::database_of, siblings::ValueUse, value::change_value};
+use super::{Abort, key_uses::database_of, siblings::ValueUse, state::Executor, value::change_value};
 use crate::{
     Change, ChangeResult, Draft, Exceeded, Fault, Rename, Step, StepOutcome, Steps,
     collection::{Collection, ValueType, needs_pages, segments},

@@ -27,12 +27,8 @@ fn call(line: &str, database: Database) -> Call {
 impl Values {
     fn apply(&mut self, key: &Bytes, change: &Change) -> ChangeResult {
         let target = Target { key, old: self.0.get(key), others: &self.0 };
-        let changed = apply(
-            &change.encode(),
-            target,
-            Conditions { level: ProtocolLevel::V9, ..Conditions::at(1_000) },
-            no_scripts,
-        );
+        crate::limits::ARE_SMALL.set(true);
+        let changed = apply(&change.encode(), target, Conditions::at(1_000), no_scripts);
         assert!(changed.others.iter().all(|(other, _)| other != key));
         for (key, effect) in changed.others.into_iter().chain([(key.clone(), changed.effect)]) {
             match effect {

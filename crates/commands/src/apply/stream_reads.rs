@@ -1,6 +1,6 @@
 //! `XREAD` and `XREADGROUP` on the streams of one slot, inside one change. The request's key only names the database.
 
-use super::{Abort, executor::Executor, key_uses::database_of, siblings::ValueUse};
+use super::{Abort, key_uses::database_of, siblings::ValueUse, state::Executor};
 use crate::{
     compound::stream_read::StreamRead,
     limits::STREAM_REPLY_BYTES,

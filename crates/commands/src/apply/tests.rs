@@ -10,6 +10,7 @@ use crate::{
     *,
 };
 use alloc::{string::String, vec};
+use clockwise_core::changes::change::Entry;
 use clockwise_core::limits::STRING_BYTES;
 use clockwise_wire::resp::{Args, Reply};
 
@@ -140,28 +141,19 @@ fn atomic_in(lines: &[&str], env: Environment) -> Option<Change> {
 }
 
 #[test]
-fn every_read_joins_a_transaction_if_all_members_can_decode_it() {
+fn every_read_joins_a_transaction() {
     let change = atomic(&["setbit k 7 1", "getbit k 7", "getex k ex 0"]).unwrap();
     let refusal = Reply::Error("ERR invalid expire time in 'getex' command".into());
     let replies = Reply::Array(vec![Reply::Integer(0), Reply::Integer(1), refusal]);
     assert_eq!(change.apply(None, 1_000, no_scripts).0.into_reply(), replies);
-    let with_old_member = |read| {
-        atomic_in(
-            &["incr k", read],
-            Environment { allows_batches: false, has_command_code: false, ..Environment::with_defaults(0) },
-        )
-    };
-    assert!(with_old_member("getbit k 7").is_none() && with_old_member("strlen k").is_some());
     assert_eq!(atomic(&["incr k", "object idletime k"]), None, "a proposer knows no age");
 }
 
 #[test]
 fn reads_that_would_make_a_change_too_large_stay_apart() {
     let lines = |read, times| [vec!["incr k"], vec![read; times]].concat();
-    let env = Environment {
-        level: clockwise_core::protocol::message::ProtocolLevel::V9,
-        ..Environment::with_defaults(0)
-    };
+    crate::limits::ARE_SMALL.set(true);
+    let env = Environment::with_defaults(0);
     let (atomic, limits::ChangeLimits { scans, commands, .. }) =
         (|lines: &[&str]| atomic_in(lines, env), *env.limits());
     assert!(atomic(&lines("bitcount k", scans)).is_some());
@@ -172,10 +164,10 @@ fn reads_that_would_make_a_change_too_large_stay_apart() {
 
 #[test]
 fn the_dump_of_the_longest_value_fits_a_result() {
-    let old = Entry::string(vec![b'x'; Sizes::SMALL.string_bytes].into(), None);
+    let old = Entry::string(vec![b'x'; clockwise_core::limits::STRING_BYTES].into(), None);
     let (result, _) = command("dump k").apply(Some(&old), 1_000, no_scripts);
     let reply = ChangeResult::decode(&result.encode()).unwrap().into_reply();
-    assert!(matches!(reply, Reply::Bulk(bytes) if bytes.len() > Sizes::SMALL.string_bytes));
+    assert!(matches!(reply, Reply::Bulk(bytes) if bytes.len() > clockwise_core::limits::STRING_BYTES));
 }
 
 #[test]
@@ -300,19 +292,4 @@ fn what_would_take_too_long_is_refused_as_a_whole() {
     }
     let sets = vec![format!("set k {}", "x".repeat(long.len())); 5];
     assert_eq!(words(&Store::default().exec(Watched::new(), &sets, |_, _| {})), "OK OK OK OK OK");
-}
-
-#[test]
-fn a_proposer_that_has_not_heard_of_the_end_of_an_upgrade_asks_for_a_retry() {
-    let push = Change::Command(Args::from_slices(&[b"rpush", b"list", b"a"])).encode();
-    for (level, code) in [(ProtocolLevel::V5, "ERR "), (ProtocolLevel::V8Ready, "TRYAGAIN ")] {
-        let changed =
-            apply(&push, Target::alone(None), Conditions { level, ..Conditions::at(1_000) }, no_scripts);
-        assert_eq!(changed.effect, Effect::None);
-        assert!(String::from_utf8_lossy(&changed.reply).contains(code), "{level:?}");
-    }
-    assert!(matches!(
-        apply(&push, Target::alone(None), Conditions::at(1_000), no_scripts).effect,
-        Effect::Set(_)
-    ));
 }

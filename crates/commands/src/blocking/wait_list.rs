@@ -16,7 +16,7 @@ use bytes::Bytes;
 use clockwise_core::{
     Knob, knob,
     protocol::request::Outcome,
-    records::{key::StoredKey, slot::Slot},
+    records::{key::namespace_of, slot::Slot},
 };
 
 /// Time between two probes of a key, in milliseconds.
@@ -152,8 +152,6 @@ pub struct WaitList<A> {
     probes: BTreeSet<(u64, QueueId)>,
     /// When probes were last started, in monotonic milliseconds.
     probed_ms: u64,
-    /// Whether a request could name several keys when the latest client came.
-    joins_slots: bool,
     moment: Moment,
     notices: Vec<(A, Notice)>,
 }
@@ -166,7 +164,6 @@ impl<A> Default for WaitList<A> {
             deadlines: BTreeSet::new(),
             probes: BTreeSet::new(),
             probed_ms: 0,
-            joins_slots: false,
             moment: 0,
             notices: Vec::new(),
         }
@@ -194,7 +191,6 @@ impl<A: Copy> WaitList<A> {
 
     /// Adds a client that waits in a pop or a read of streams. Times are monotonic.
     pub fn add_pop(&mut self, address: A, pop: &Pop, deadline_ms: Option<u64>, now_ms: u64) -> WaiterId {
-        self.joins_slots = pop.spans.are_joined();
         let Some(read) = &pop.streams else {
             let interest = |_| Interest::Elements(pop.kind() as u8);
             let id = self.insert(address, pop.keys(), pop.spans.clone(), interest, deadline_ms);
@@ -203,12 +199,10 @@ impl<A: Copy> WaitList<A> {
         };
         let interest = |id| read.group.clone().map_or(Interest::Reader(id), Interest::Group);
         let id = self.insert(address, pop.keys(), pop.spans.clone(), interest, deadline_ms);
-        for (key, queue_id) in self.waiters[&id].queues.clone().iter().enumerate() {
+        for queue_id in &self.waiters[&id].queues.clone() {
             let queue = self.queues.entry(queue_id.clone()).or_default();
             queue.members += 1;
             if queue.members == 1 {
-                // Without spans, a proposer notes only the key of a request, so each further key needs a turn.
-                queue.woken = (key > 0 && !self.joins_slots).then_some(self.moment);
                 self.schedule_probe(queue_id, now_ms + PROBE_MS);
             }
         }
@@ -350,15 +344,10 @@ impl<A: Copy> WaitList<A> {
         self.probed_ms = self.probed_ms.max(now_ms);
         let due = self.probes.iter().take_while(|(at_ms, _)| *at_ms <= now_ms).take(POP_KEYS);
         let mut requests = BTreeMap::<_, Vec<QueueId>>::new();
-        for (at, (_, queue_id @ (key, interest))) in due.enumerate() {
+        for (_, queue_id @ (key, interest)) in due {
             let reader = (!matches!(interest, Interest::Elements(_)))
                 .then(|| self.queues[queue_id].idle.first().copied());
-            let request = match StoredKey::parse(key) {
-                StoredKey::Client(database, _) if self.joins_slots => {
-                    Ok((Slot::of(key), database.namespace(), reader))
-                }
-                _ => Err(at),
-            };
+            let request = (Slot::of(key), namespace_of(key), reader);
             if requests.len() == most as usize && !requests.contains_key(&request) {
                 break;
             }

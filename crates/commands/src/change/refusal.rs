@@ -1,4 +1,4 @@
-//! The errors of a proposer on which the client's server acts. Released servers send them as text, so this is their only decoder.
+//! The errors of a proposer on which the client's server acts. They travel as text, and this is their only decoder.
 
 use super::ChangeResult;
 use crate::{Exceeded, Fault, collection::WRONG_TYPE};
@@ -7,8 +7,6 @@ use clockwise_wire::resp::Reply;
 /// Why a change has applied nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ChangeRefusal {
-    /// The proposer cannot run the command.
-    UnknownCommand,
     /// The change exceeds the limits of a batch.
     TooLarge,
     /// A transaction on one inline value writes or answers too much.
@@ -22,7 +20,6 @@ impl ChangeRefusal {
     /// The error, up to the limit that it names.
     pub(crate) fn text(self) -> &'static str {
         match self {
-            ChangeRefusal::UnknownCommand => "ERR the server that changes this key does not know the command",
             ChangeRefusal::TooLarge => Exceeded::PREFIX,
             ChangeRefusal::TooManyBytes => "ERR the transaction writes or answers too many bytes",
             ChangeRefusal::Damaged => Fault::Damaged.text(),
@@ -31,14 +28,12 @@ impl ChangeRefusal {
     }
 
     pub(crate) fn of(result: &ChangeResult) -> Option<ChangeRefusal> {
-        use ChangeRefusal::{Damaged, TooLarge, TooManyBytes, UnknownCommand, WrongType};
+        use ChangeRefusal::{Damaged, TooLarge, TooManyBytes, WrongType};
         match result {
             ChangeResult::TooLarge(_) => Some(TooLarge),
-            ChangeResult::Reply(Reply::Error(text)) => {
-                [UnknownCommand, TooLarge, TooManyBytes, Damaged, WrongType]
-                    .into_iter()
-                    .find(|it| text.starts_with(it.text().as_bytes()))
-            }
+            ChangeResult::Reply(Reply::Error(text)) => [TooLarge, TooManyBytes, Damaged, WrongType]
+                .into_iter()
+                .find(|it| text.starts_with(it.text().as_bytes())),
             _ => None,
         }
     }

@@ -22,7 +22,6 @@ pub(crate) use node::Probe;
 pub use node::{page_entry, page_version};
 pub(crate) use order::member_sort_key;
 pub use order::{Score, member_order, score_order};
-pub(crate) use packed::too_large;
 pub use packed::{Collection, Item, Items};
 pub(crate) use reclaim::reclaim;
 pub(crate) use root::is_costly_to_rewrite;

@@ -1,7 +1,7 @@
 //! The stored form of a collection: `type · count · item …`; see `docs/internals/formats/collections.md`. Items are searched from the front.
 
 use super::{STREAM_HEAD_KEY, Score, ValueType, member_order, member_sort_key, score_order};
-use crate::limits::{ITEM_BYTES, SEGMENT_BYTES, UNPAGED_BYTES, WHOLE_BYTES};
+use crate::limits::{ITEM_BYTES, SEGMENT_BYTES, WHOLE_BYTES};
 use alloc::{format, string::String, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
@@ -382,15 +382,6 @@ impl<'a> IntoIterator for &'a Collection {
     fn into_iter(self) -> Items<'a> {
         self.iter()
     }
-}
-
-#[cold]
-pub(crate) fn too_large(kind: ValueType) -> WireError {
-    let (name, most) =
-        (if kind == ValueType::SortedSet { "sorted set" } else { kind.name() }, UNPAGED_BYTES >> 20);
-    answer(format!(
-        "ERR the {name} would exceed the limit of {most} MiB for a collection; nothing was applied"
-    ))
 }
 
 #[cold]

@@ -20,7 +20,7 @@ const INLINE_BYTES: Knob = knob!(INLINE_BYTES, 8 * 1024, 64..=512);
 /// ... and more than this many items.
 const INLINE_ITEMS: Knob = knob!(INLINE_ITEMS, 128, 2..=8);
 
-/// A collection with fewer items gets pages when it is changed and has more than this many bytes. Not a hash: release 0.3 promises
+/// A collection with fewer items gets pages when it is changed and has more than this many bytes. Not a hash: a small one keeps
 /// the order of its fields.
 const REWRITTEN_BYTES: Knob = knob!(REWRITTEN_BYTES, 20 * 1024, 512..=1_024);
 

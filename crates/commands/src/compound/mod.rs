@@ -105,7 +105,7 @@ impl Steps {
     pub(crate) fn extent(&self) -> Extent<'_> {
         match self {
             Steps::Derive(derivation) => derivation.extent(),
-            Steps::Copy { .. } | Steps::Rename(_) | Steps::Sort(_) => Extent::Whole,
+            Steps::Copy { .. } | Steps::Sort(_) => Extent::Whole,
             Steps::Combine { .. } => Extent::String,
             _ => Extent::Root,
         }
@@ -113,7 +113,7 @@ impl Steps {
 
     /// Whether the command may write under the condition that a key still has a value.
     pub(crate) fn compares_values(&self) -> bool {
-        matches!(self, Steps::Rename(_) | Steps::Derive(_)) && self.writes()
+        matches!(self, Steps::Derive(_)) && self.writes()
     }
 
     /// Whether the command stores what it makes of the values that it reads.
@@ -178,7 +178,7 @@ impl Steps {
                 }
                 StepOutcome::Changed(result) => Step::Reply(result.into_reply()),
             },
-            Steps::Rename(rename) => rename.next(answer),
+            Steps::Rename(_) => unreachable!("a rename is one change, or has a procedure of its own"),
             Steps::Combine { operation, to, from, read, result } => {
                 match answer {
                     StepOutcome::Begun => {}

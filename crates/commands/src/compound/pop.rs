@@ -44,10 +44,6 @@ pub(crate) enum Take {
 pub(crate) struct Spans(Vec<usize>);
 
 impl Spans {
-    pub(crate) fn are_joined(&self) -> bool {
-        !self.0.is_empty()
-    }
-
     /// The indices of the keys that share a request with this one.
     pub(crate) fn of(&self, key: usize) -> Range<usize> {
         let (before, after) = self.0.split_at(self.0.partition_point(|end| *end <= key));

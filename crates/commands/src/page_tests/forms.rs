@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     collection::{Item, Score, ValueType},
-    limits::{ChangeLimits, ITEM_BYTES, UNPAGED_BYTES},
+    limits::{ChangeLimits, ITEM_BYTES},
     reply::{bulk, integer, ok},
 };
 use alloc::{format, string::ToString, vec};
@@ -102,25 +102,6 @@ fn a_generation_is_not_used_twice_in_one_millisecond() {
         })
     });
     assert_eq!(generations, Ok([1 << 10, (1 << 10) + 1]));
-}
-
-#[test]
-fn without_batches_a_collection_stays_inline_up_to_the_size_of_a_value() {
-    let keys = BTreeMap::new();
-    let slot = SlotDraft::new(&KEY, &keys, Conditions { allows_batches: false, ..Conditions::at(1) });
-    let mut draft = Draft::new(None, 1).in_slot(&slot, &KEY);
-    // The type, the count, and lengths of three bytes and of one.
-    assert_eq!(
-        execute(
-            &args(&format!("rpush k {} {:26}", "e".repeat(UNPAGED_BYTES - 32), 10u128.pow(25))),
-            &mut draft
-        ),
-        integer(2)
-    );
-    assert_eq!(draft.entry().unwrap().bytes.len(), UNPAGED_BYTES);
-    let Reply::Error(text) = execute(&args("rpush k "), &mut draft) else { panic!("it is too large") };
-    assert!(text.starts_with(b"ERR the list would exceed the limit of 1 MiB"));
-    assert_eq!((slot.fault(), draft.len_of(ValueType::List)), (None, Ok(2)));
 }
 
 #[test]
@@ -261,9 +242,10 @@ fn random_picks_are_members_and_pops_remove_them() {
 
 #[test]
 fn a_large_removal_keeps_a_small_rest_or_goes_in_pieces() {
+    crate::limits::ARE_SMALL.set(true);
+
     let (list, ranking) = (numbered(ValueType::List, 400_000), numbered(ValueType::SortedSet, 400_000));
     let mut shelf = Shelf::with(&list);
-    shelf.level = Some(ProtocolLevel::V9);
     assert_eq!(shelf.try_run("ltrim k 200000 -1"), Err(Fault::TooLarge));
     assert!(shelf.reads.get() <= 1_024);
     shelf.removal_limit = Some(1_000);
@@ -281,7 +263,6 @@ fn a_large_removal_keeps_a_small_rest_or_goes_in_pieces() {
     );
 
     let mut shelf = Shelf::with(&ranking);
-    shelf.level = Some(ProtocolLevel::V9);
     for line in ["zremrangebyscore k 0 200000", "zremrangebyrank k 0 7999", "zrange k 0 -1"] {
         assert_eq!(shelf.try_run(line), Err(Fault::TooLarge), "{line}");
         assert!(shelf.reads.get() <= 1_200, "{line}");

@@ -57,7 +57,6 @@ struct Shelf {
     runs: usize,
     writes: usize,
     wall_ms: u64,
-    level: Option<ProtocolLevel>,
     removal_limit: Option<usize>,
 }
 
@@ -104,15 +103,7 @@ impl Shelf {
         loop {
             self.runs += 1;
             self.reads.set(0);
-            let slot = SlotDraft::new(
-                &KEY,
-                self,
-                Conditions {
-                    events: Default::default(),
-                    level: self.level.unwrap_or(ProtocolLevel::CURRENT),
-                    ..Conditions::at(self.wall_ms)
-                },
-            );
+            let slot = SlotDraft::new(&KEY, self, Conditions::at(self.wall_ms));
             let mut draft = Draft::new(self.entry(&KEY), self.wall_ms).in_slot(&slot, &KEY);
             if let Some(limit) = self.removal_limit {
                 draft = draft.with_removal_limit(limit);

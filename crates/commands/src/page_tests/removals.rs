@@ -8,18 +8,19 @@ use crate::{
 use alloc::{format, vec};
 use fastrand::Rng;
 
-/// The same collection twice: with detached pages, and at a protocol level without them.
-struct BothForms(Shelf, Shelf);
+/// The same collection twice: in pages, and as one value.
+struct BothForms(Shelf, Option<Entry>);
 
 impl BothForms {
     fn of(all: Collection) -> BothForms {
-        BothForms(Shelf::with(&all), Shelf { level: Some(ProtocolLevel::V11Ready), ..Shelf::with(&all) })
+        BothForms(Shelf::with(&all), Some(all.into_entry(None)))
     }
 
     fn run(&mut self, line: &str) -> Reply {
         let paged = self.0.change(|draft| execute_line(line, draft)).unwrap();
-        assert!(paged == self.1.change(|draft| execute_line(line, draft)).unwrap(), "{line:.80}");
-        assert!(!self.1.reclaim(), "release 0.4 knows no free list");
+        let mut draft = Draft::new(self.1.take(), self.0.wall_ms);
+        assert!(paged == execute_line(line, &mut draft), "{line:.80}");
+        self.1 = draft.entry().cloned();
         paged
     }
 
@@ -31,7 +32,7 @@ impl BothForms {
     }
 
     fn sweep_and_compare(&mut self) {
-        assert!(self.0.items() == self.1.items());
+        assert!(self.0.items() == self.1.as_ref().and_then(Collection::of));
     }
 }
 

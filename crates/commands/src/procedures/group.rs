@@ -183,8 +183,6 @@ pub(crate) struct CommandGroup {
     sent: usize,
     /// So many commands run by themselves, plain ones as plain requests.
     apart: usize,
-    /// The proposer knows [`Change::Overwrite`], as far as has been seen.
-    overwrites: bool,
     /// The first command is too large by itself, with this error.
     oversized: Option<Bytes>,
     checked: Option<CheckedPieces>,
@@ -195,7 +193,6 @@ pub(crate) struct CommandGroup {
 
 impl CommandGroup {
     pub(crate) fn new(members: Vec<GroupMember>, cohesion: Cohesion) -> CommandGroup {
-        let overwrites = matches!(cohesion, Cohesion::Slot | Cohesion::Pipeline);
         let is_one_request =
             matches!(&members[..], [only] if only.plain.as_ref().is_none_or(Command::has_one_key));
         CommandGroup {
@@ -204,8 +201,7 @@ impl CommandGroup {
             cohesion,
             size: None,
             sent: 0,
-            apart: usize::from(overwrites && is_one_request),
-            overwrites,
+            apart: usize::from(is_one_request && matches!(cohesion, Cohesion::Slot | Cohesion::Pipeline)),
             oversized: None,
             checked: None,
             restarts: 0,
@@ -345,7 +341,7 @@ impl CommandGroup {
         }
         if count == 0 {
             let plain = match &first.plain {
-                Some(plain) if self.apart > 0 => procedure_of(plain.clone(), &cx.env),
+                Some(plain) if self.apart > 0 => procedure_of(plain.clone()),
                 _ => None,
             };
             return Ok(match plain {
@@ -361,7 +357,8 @@ impl CommandGroup {
             });
         }
         // A namespace has no plain writes to rank, and a preview could not take an overwrite back.
-        self.overwrites &= !cx.env.is_namespaced();
+        let overwrites =
+            matches!(self.cohesion, Cohesion::Slot | Cohesion::Pipeline) && !cx.env.is_namespaced();
         let (mut used, mut has_used_all) = (BTreeSet::new(), false);
         let changes = self.rest.iter().take(count).map(|member| {
             // A write that a transaction has not seen must win over all that the transaction derives from the key.
@@ -372,7 +369,7 @@ impl CommandGroup {
                 }
                 change => matches!(change, Change::Eval(_)),
             };
-            let overwrite = (self.overwrites && is_blind).then(|| member.overwrite()).flatten();
+            let overwrite = (overwrites && is_blind).then(|| member.overwrite()).flatten();
             overwrite.unwrap_or_else(|| member.change.clone()).on(&member.key, &first.key)
         });
         let impact = self.rest.iter().take(count).find(|member| member.writes).unwrap_or(first).impact();

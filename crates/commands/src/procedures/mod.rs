@@ -55,7 +55,7 @@ impl Runner {
         };
         let procedure = match SlotKeys::runs(&command, &env) {
             true => Box::new(SlotKeys::new(command)),
-            false => procedure_of(command, &env)?,
+            false => procedure_of(command)?,
         };
         Some(Runner::new(procedure, env).accepting_lease(only_reads))
     }

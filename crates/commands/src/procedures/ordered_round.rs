@@ -78,7 +78,7 @@ impl OrderedRound {
         if self.sent == 1 {
             if !first.writes
                 && let Some(plain) = &first.plain
-                && let Some(procedure) = procedure_of(plain.clone(), &cx.env)
+                && let Some(procedure) = procedure_of(plain.clone())
             {
                 return Next::Ask(Query::Run(procedure));
             }

@@ -15,16 +15,16 @@ use crate::{
     apply::database_of,
     procedures::paged::{LongSearch, Pieces, StoreWhole},
     reply::ok,
-    runner::{Answer, Environment, Event, Failure, Impact, Next, Procedure, Query, ReadFor, RunContext},
+    runner::{Answer, Event, Failure, Impact, Next, Procedure, Query, ReadFor, RunContext},
     strings,
 };
 use alloc::boxed::Box;
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, records::key::is_namespaced};
+use clockwise_core::records::key::is_namespaced;
 use clockwise_wire::resp::Reply;
 
 /// The procedure of a command with stored keys. `None`: only a server can execute the command.
-pub(crate) fn procedure_of(command: Command, env: &Environment) -> Option<Box<dyn Procedure>> {
+pub(crate) fn procedure_of(command: Command) -> Option<Box<dyn Procedure>> {
     Some(match command {
         // It may find a long string.
         Command::Get { key } if is_namespaced(&key) => {
@@ -44,12 +44,9 @@ pub(crate) fn procedure_of(command: Command, env: &Environment) -> Option<Box<dy
         }
         Command::Steps(Steps::Watch { keys }) => Box::new(WatchKeys::new(keys)),
         Command::Steps(Steps::SetNew(new)) => Box::new(SetAllNew::new(new.pairs)),
-        Command::Steps(Steps::Rename(mut rename)) => {
-            rename.bug = env.bug;
-            match rename.crosses_slots() && !env.bug.is(Bug::RenameRolledBack) {
-                true => Box::new(Renaming::new(rename)),
-                false => Box::new(Stepwise::new(Steps::Rename(rename))),
-            }
+        Command::Steps(Steps::Rename(rename)) if rename.crosses_slots() => Box::new(Renaming::new(rename)),
+        Command::Steps(Steps::Rename(rename)) => {
+            Box::new(OneChange::new(rename.from.clone(), rename.change(), Impact::Write))
         }
         Command::Steps(Steps::Pop(pop)) if pop.streams.is_some() => {
             Box::new(StreamTurn::new(&pop, pop.streams.as_ref()?, None))
@@ -133,10 +130,9 @@ impl OneChange {
             return Ok(Next::run(pieces));
         }
         let mut command = Call::parse_in(&args, database_of(key))?.command;
-        // The cluster has accepted the same keys in the change.
         command.enter(database_of(key));
         match &mut command {
-            Command::Modify { .. } => return Ok(indivisible),
+            Command::Modify { .. } | Command::Steps(Steps::Rename(_)) => return Ok(indivisible),
             // Its keys would not be a consistent snapshot.
             command
                 if cx.env.is_namespaced()
@@ -152,7 +148,7 @@ impl OneChange {
             Command::Get { key: named } | Command::Read { key: named, .. } => named.clone_from(key),
             _ => {}
         }
-        Ok(procedure_of(command, &cx.env).map_or(indivisible, |procedure| Next::Ask(Query::Run(procedure))))
+        Ok(procedure_of(command).map_or(indivisible, |procedure| Next::Ask(Query::Run(procedure))))
     }
 }
 

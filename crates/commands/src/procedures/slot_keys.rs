@@ -87,7 +87,7 @@ impl SlotKeys {
             Weakening::KeyByKey
         })?;
         (self.bytes, cx.forecast.whole_bytes) = (0, 0);
-        Ok(Next::Ask(Query::Run(procedure_of(command, &cx.env).expect("it names its keys"))))
+        Ok(Next::Ask(Query::Run(procedure_of(command).expect("it names its keys"))))
     }
 }
 

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use clockwise_core::{Knob, changes::change::Entry, knob, protocol::request::Rejected};
 use clockwise_wire::resp::{Args, Reply};
 
-/// The longest command that is sent as one read. Every release takes a change of this size.
+/// The longest command that is sent as one read.
 const ONE_READ_BYTES: Knob = knob!(ONE_READ_BYTES, 2 * 1024 * 1024, 16..=256);
 
 #[derive(Debug)]

@@ -28,7 +28,7 @@ pub(super) struct StreamTurn {
     read: StreamRead,
     /// The proposers must wake this server.
     may_wait: bool,
-    /// The stored key of each source, if a request can await several keys.
+    /// The stored key of each source.
     awaited: Vec<Bytes>,
     /// The requests that are left. The first is under way.
     peeks: VecDeque<SourcePart>,
@@ -54,13 +54,8 @@ impl StreamTurn {
         {
             let key = &pop.keys[woken];
             let (_, all) = parts.remove(&Slot::of(key)).expect("each key has a source");
-            let own: Vec<usize> = all
-                .iter()
-                .copied()
-                .filter(|at| pop.spans.are_joined() || read.sources[*at].name == pop.names[woken])
-                .collect();
-            if in_group || own != all {
-                peeks.push_back((key.clone(), own));
+            if in_group {
+                peeks.push_back((key.clone(), all.clone()));
             }
             reads.push_back((key.clone(), all));
         } else {
@@ -75,11 +70,7 @@ impl StreamTurn {
         StreamTurn {
             read: read.clone(),
             may_wait: turn.is_some(),
-            awaited: if pop.spans.are_joined() {
-                read.sources.iter().map(|it| stored[&it.name].clone()).collect()
-            } else {
-                Vec::new()
-            },
+            awaited: read.sources.iter().map(|it| stored[&it.name].clone()).collect(),
             peeks,
             reads,
             is_due,
@@ -158,9 +149,7 @@ impl Procedure for StreamTurn {
             _ => return Ok(self.finish()),
         };
         let mut keys = vec![key.clone()];
-        keys.extend(
-            part.iter().filter_map(|at| self.awaited.get(*at)).filter(|other| *other != key).cloned(),
-        );
+        keys.extend(part.iter().map(|at| &self.awaited[*at]).filter(|other| *other != key).cloned());
         Ok(match (self.may_wait, self.writes()) {
             (true, true) => Next::Ask(Query::Await(keys, change, Impact::Write)),
             (true, false) => Next::Ask(Query::Await(keys, change, Impact::Read)),

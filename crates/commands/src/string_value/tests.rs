@@ -291,20 +291,14 @@ fn a_refusal_names_its_limit_and_changes_nothing() {
 }
 
 #[test]
-fn only_a_namespace_of_an_upgraded_cluster_has_long_strings() {
-    let conditions = Conditions { level: ProtocolLevel::V11Ready, ..Conditions::at(1) };
-    for mut slot in
-        [ColdSlot { database: Database::ZERO, ..ColdSlot::new() }, ColdSlot { conditions, ..ColdSlot::new() }]
-    {
-        slot.expect(
-            "SETBIT k 67108864 1 = ERR string exceeds\nBITFIELD k SET u8 67108864 1 = ERR bit offset",
-        );
-        assert!(slot.load(&segments::split_padded(b"", STRING_BYTES + 1)).unwrap().contains("at most 8 MiB"));
-        assert!(slot.keys.is_empty());
-    }
+fn only_a_namespace_has_long_strings() {
+    let mut slot = ColdSlot { database: Database::ZERO, ..ColdSlot::new() };
+    slot.expect("SETBIT k 67108864 1 = ERR string exceeds\nBITFIELD k SET u8 67108864 1 = ERR bit offset");
+    assert!(slot.load(&segments::split_padded(b"", STRING_BYTES + 1)).unwrap().contains("at most 8 MiB"));
+    assert!(slot.keys.is_empty());
     let mut slot = ColdSlot::new();
     slot.expect("SETBIT k 67108863 1 = 0");
-    assert!(slot.keys.values().all(|value| !value.typed), "release 0.4 reads a string of 8 MiB");
+    assert!(slot.keys.values().all(|value| !value.typed), "a string of 8 MiB is one value");
 }
 
 #[test]

@@ -285,7 +285,7 @@ fn stages(
             let cohesion =
                 if cohesion == Cohesion::Slot && unit.is_watched { Cohesion::Guarded } else { cohesion };
             let procedure = match unit.members.is_empty() {
-                true => procedure_of(calls[first].command.clone(), env).expect("other commands are barriers"),
+                true => procedure_of(calls[first].command.clone()).expect("other commands are barriers"),
                 false => Box::new(CommandGroup::new(unit.members, cohesion)),
             };
             list.push(WaveUnit { wave, number, after: unit.after, procedure: Some(procedure), results });

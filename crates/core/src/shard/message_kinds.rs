@@ -16,7 +16,6 @@ pub(super) fn is_for_client(body: &Body) -> bool {
             | Body::DirectRead { .. }
             | Body::Forward { .. }
             | Body::List { .. }
-            | Body::ListDatabase { .. }
             | Body::ListNames { .. }
     )
 }
@@ -48,7 +47,6 @@ pub(super) fn epoch_bound_request(body: &Body) -> Option<EpochBoundRequest> {
         | Body::Deliver { op, .. }
         | Body::Count { op, .. }
         | Body::List { op, .. }
-        | Body::ListDatabase { op, .. }
         | Body::ListNames { op, .. } => Some(*op),
         Body::Repair { op, .. } | Body::Hint { op, .. } => *op,
         _ => return None,

@@ -18,7 +18,7 @@ use crate::{
     protocol::task::{Attached, HintTask, KeyListRequest, Proposal, Requester, Task},
     records::storage::{LoadError, Refusal, SpaceUse, Storage},
     records::version::{Record, Write},
-    records::{counts::DatabaseCounts, key::Database, point::Point, slot::Slot},
+    records::{point::Point, slot::Slot},
     requests::coordinator::{Again, Origin, OwnerAnswer, ShortAnswer, count_live},
     time::hlc::{Hlc, Now},
     time::timekeeper::Pong,
@@ -326,18 +326,9 @@ impl Machines {
             Body::Rounds(steps) => self.gc.arrived(from, slot, steps, &mut self.hints, cx),
             Body::Count { op, ranges } => {
                 let keys = count_live(slot.cell(), &ranges, cx);
-                let answer = match keys.numbers() {
-                    [] | [_] => Body::CountAck { op, keys: keys[Database::ZERO] },
-                    _ => Body::DatabasesAck { op, keys },
-                };
-                cx.send(from, Some(slot), 0, answer);
+                cx.send(from, Some(slot), 0, Body::CountAck { op, keys });
             }
-            Body::List { op, from: point, wanted, ranges } if point.slot.cell() == slot.cell() => {
-                self.lister.asked(list(op, point, wanted, ranges, Some(Database::ZERO).into()), cx);
-            }
-            Body::ListDatabase { op, from: point, wanted, ranges, scope }
-                if point.slot.cell() == slot.cell() =>
-            {
+            Body::List { op, from: point, wanted, ranges, scope } if point.slot.cell() == slot.cell() => {
                 self.lister.asked(list(op, point, wanted, ranges, scope), cx);
             }
             Body::ListNames { op, database, names } => {
@@ -382,10 +373,7 @@ impl Machines {
                 let record = record.and_then(|bytes| Record::decode(bytes).ok());
                 self.coordinator.explained(op, from, record, probe, cx);
             }
-            Body::CountAck { op, keys } => {
-                self.coordinator.counted(op, Some(from), &DatabaseCounts::new(&[keys]), cx)
-            }
-            Body::DatabasesAck { op, keys } => self.coordinator.counted(op, Some(from), &keys, cx),
+            Body::CountAck { op, keys } => self.coordinator.counted(op, Some(from), &keys, cx),
             Body::ListAck { op, list } if Quotas::polled(op, from, list.as_ref(), cx) => {}
             Body::ListAck { op, list } => self.coordinator.listed(op, from, list, cx),
             Body::DeliverAck { op, verdicts, .. }
@@ -494,7 +482,6 @@ impl Machines {
             | Body::Probe { op, .. }
             | Body::Count { op, .. }
             | Body::List { op, .. }
-            | Body::ListDatabase { op, .. }
             | Body::ListNames { op, .. }
             | Body::Hint { op: Some(op), .. }
             | Body::Repair { op: Some(op), .. } => self.coordinator.member_failed(*op, peer, cx),

@@ -75,7 +75,6 @@ pub struct Cluster {
     answered: BTreeSet<Ticket>,
     /// How often a server has asked a peer for a newer layout.
     pub asked_for_layouts: usize,
-    protocol: ProtocolLevel,
     inputs: usize,
     pub next: u64,
 }
@@ -160,9 +159,7 @@ fn config(number: u32, bug: Bug) -> ShardConfig {
         anti_entropy: false,
         gc: false,
         allows_leases: false,
-        rmw: Rmw::Linearizable,
         apply,
-        snapshot_root: |_| None,
         bug,
     }
 }
@@ -197,24 +194,16 @@ impl Cluster {
             lost: None,
             ready: BTreeSet::new(),
             answered: BTreeSet::new(),
-            protocol: ProtocolLevel::CURRENT,
             inputs: 0,
             next: 0,
             asked_for_layouts: 0,
         };
-        cluster.speak(ProtocolLevel::CURRENT);
         for a in 1..=count {
             for b in (1..=count).filter(|&b| b != a) {
                 cluster.link(a, b, LinkState::Up);
             }
         }
         cluster
-    }
-
-    /// Sets the lowest level of the members, for all servers and their later processes.
-    pub fn speak(&mut self, level: ProtocolLevel) {
-        self.protocol = level;
-        self.servers.iter_mut().for_each(|server| server.shard.set_protocol(ClusterProtocol::exactly(level)));
     }
 
     fn now(&self, number: u32) -> Now {
@@ -325,7 +314,6 @@ impl Cluster {
         let record = server.shard.record().clone();
         server.config = config.clone();
         server.shard = Shard::new(config, record);
-        server.shard.set_protocol(ClusterProtocol::exactly(self.protocol));
         for peer in 1..=self.servers.len() as u32 {
             if peer != number && self.servers[peer as usize - 1].up {
                 self.link(number, peer, LinkState::Up);

@@ -2,7 +2,7 @@
 
 use super::{
     cluster::{Cluster, Sent, level},
-    paxos::{change, owners, rmw_reply, settle_without},
+    paxos::{UNATTACHED, change, owners, rmw_reply, settle_without},
 };
 use clockwise_core::{
     bug::Bug,
@@ -132,7 +132,7 @@ fn a_lock_is_taken_changed_and_deleted_in_one_round_trip_each() {
 }
 
 #[test]
-fn nothing_is_attached_for_older_members_at_level_all_or_without_a_write() {
+fn nothing_is_attached_at_level_all_by_data_centre_or_without_a_write() {
     let (mut scene, [a, ..]) = Scene::three(Bug::None);
     scene.warm_up();
     scene.first("?1");
@@ -141,9 +141,7 @@ fn nothing_is_attached_for_older_members_at_level_all_or_without_a_write() {
     assert_eq!(scene.messages(), ["Prepare", "Prepare", "Vote", "Vote"]);
     scene.cluster.begin(a, "k", change("+1"), level(3, false));
     assert_eq!(scene.messages()[0], "Prepare");
-    scene.cluster.speak(ProtocolLevel::V5);
-    scene.cluster.pass(1_100);
-    let ticket = scene.first("+1");
+    let ticket = scene.cluster.begin(a, "k", change("+1"), UNATTACHED);
     assert_eq!((&scene.messages()[0][..], &scene.reply(ticket)[..]), ("Prepare", "3"));
 }
 
@@ -402,10 +400,8 @@ fn a_doubled_proposal_is_not_accepted_after_it_was_declined() {
 
 #[test]
 fn a_duplicate_of_a_refused_proposal_does_not_apply_its_change_twice() {
-    let (mut scene, [_, b, c]) = Scene::three(Bug::None);
-    // Below V8Ready the proposal is a message of its own.
-    scene.cluster.speak(ProtocolLevel::V5);
-    let ticket = scene.first("+1");
+    let (mut scene, [a, b, c]) = Scene::three(Bug::None);
+    let ticket = scene.cluster.begin(a, "k", change("+1"), UNATTACHED);
     let is_accept = |body: &Body| matches!(body, Body::Accept { .. });
     while !scene.cluster.queue.iter().any(|(.., message)| is_accept(&message.body)) {
         scene.cluster.deliver();

@@ -68,12 +68,11 @@ fn ending(cluster: &Cluster, is_taken: bool, is_right: bool) -> Ending {
 }
 
 /// The only owner gets keys after the new one has copied the slot.
-fn move_slot(bug: Bug, level: ProtocolLevel, padding: usize, keys: usize) -> Ending {
+fn move_slot(bug: Bug, keys: usize) -> Ending {
     let mut change = Change::begin(&[1], &[2], (1, 1), bug);
-    change.cluster.speak(level);
     shorten_pages(&mut change.cluster);
     change.copy();
-    assert!((0..keys).all(|number| change.writes(1, &(key(number) + &" ".repeat(padding)), "v")));
+    assert!((0..keys).all(|number| change.writes(1, &key(number), "v")));
     change.join();
     change.cluster.pass_with_disks(500);
     ending(&change.cluster, change.is_ready(), held(&change.cluster) == [keys; 2])
@@ -82,22 +81,12 @@ fn move_slot(bug: Bug, level: ProtocolLevel, padding: usize, keys: usize) -> End
 #[test]
 #[ignore = "long: several seconds of CPU"]
 fn gate_a_move_ends_only_when_the_new_owner_has_all_keys() {
-    let moved = |bug| move_slot(bug, ProtocolLevel::CURRENT, 0, LIST + 1);
-    assert_eq!(moved(Bug::None), Ending::Right);
+    let moved = |bug| move_slot(bug, LIST + 1);
+    assert_eq!([moved(Bug::None), move_slot(Bug::None, LIST)], [Ending::Right, Ending::Right]);
     assert_eq!(moved(Bug::FullListEndsUnaudited), Ending::Wrong);
     for bug in [Bug::FullListEnds, Bug::CursorDropped, Bug::RecordNotStored] {
         assert_eq!(moved(bug), Ending::Stopped, "{bug:?}");
     }
-}
-
-#[test]
-#[ignore = "long: several seconds of CPU"]
-fn gate_a_full_list_of_an_older_release_is_continued() {
-    // With the long keys, 256 of them fill a list to its last byte.
-    for (padding, keys) in [(0, LIST + 1), (1_006, 257)] {
-        assert_eq!(move_slot(Bug::FullListEndsUnaudited, ProtocolLevel::V11, padding, keys), Ending::Right);
-    }
-    assert_eq!(move_slot(Bug::None, ProtocolLevel::V11, 0, LIST), Ending::Right);
 }
 
 /// Server 3 misses the deletes of the first keys, and only GC rounds bring them.
@@ -141,22 +130,6 @@ fn gate_the_ranges_of_a_large_slot_are_audited() {
     for bug in [Bug::RecordNotSent, Bug::CursorDropped, Bug::RecordNotStored] {
         assert_eq!(collect(bug, 128, 1_200, 90), Ending::Stopped, "{bug:?}");
     }
-}
-
-#[test]
-fn tombstones_stay_while_an_older_release_runs() {
-    let mut cluster = missed_deletes(Bug::None, u64::MAX, 2, 1);
-    // An older coordinator would begin rounds, so one owner that knows of it must be enough.
-    for aware in 0..3 {
-        cluster.speak(ProtocolLevel::CURRENT);
-        let older = clockwise_core::protocol::message::ClusterProtocol::exactly(ProtocolLevel::V11);
-        cluster.servers[aware].shard.set_protocol(older);
-        cluster.pass_with_disks(6_000);
-        assert_eq!(held(&cluster), [2; 3]);
-    }
-    cluster.speak(ProtocolLevel::CURRENT);
-    cluster.pass_with_disks(6_000);
-    assert_eq!(held(&cluster), [1; 3]);
 }
 
 /// Server 1 has lost the slot, and is about to ask for it.
@@ -274,8 +247,6 @@ fn lookups_that_outlast_the_timeout_do_not_end_a_source() {
     away(&mut cluster, 3);
     cluster.set(3, &key(9_000), "v", crate::cluster::BLIND, crate::cluster::level(1, false));
     back(&mut cluster, 3);
-    // At this level both owners send all their records.
-    cluster.speak(ProtocolLevel::V11);
     for _ in 0..30 {
         cluster.pass(10);
         (1..=2).for_each(|number| cluster.settle_with_disk(number));
@@ -305,15 +276,12 @@ fn fetched(cluster: &Cluster) -> usize {
 }
 
 #[test]
-fn an_older_release_gets_short_pages() {
-    for (level, page) in [(ProtocolLevel::V11, PAGE), (ProtocolLevel::CURRENT, REBUILD_RECORDS.real)] {
-        let mut cluster = rebuilding(Bug::None, REBUILD_RECORDS.real + 1);
-        cluster.servers.iter_mut().for_each(|server| server.store.most_page_records = None);
-        cluster.speak(level);
-        send_page(&mut cluster);
-        assert_eq!(fetched(&cluster), page);
-        assert_eq!(finish(&mut cluster), Ending::Right);
-    }
+fn a_complete_source_sends_long_pages() {
+    let mut cluster = rebuilding(Bug::None, REBUILD_RECORDS.real + 1);
+    cluster.servers.iter_mut().for_each(|server| server.store.most_page_records = None);
+    send_page(&mut cluster);
+    assert_eq!(fetched(&cluster), REBUILD_RECORDS.real);
+    assert_eq!(finish(&mut cluster), Ending::Right);
 }
 
 /// Rule R110. The write that only the second source has is recent, or older than what that source sends first.

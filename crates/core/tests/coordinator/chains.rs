@@ -2,7 +2,7 @@
 
 use super::{
     cluster::{Cluster, Sent},
-    commits::start_at,
+    commits::start_of,
     paxos::{change, rmw_reply, settle_without},
 };
 use clockwise_core::{
@@ -59,7 +59,7 @@ fn decide_unseen(cluster: &mut Cluster, [first, second, third]: [u32; 3], miss: 
 /// The reply to an increment whose proposer gets no vote, and then misses two proposals. If the third owner holds the increment, the
 /// second owner adopts it in an accept phase. Otherwise the second owner's attached proposal is accepted.
 fn reply_in_doubt(is_held: bool, miss: Miss, relay: Relay) -> String {
-    let (mut cluster, owners @ [first, second, third]) = start_at(ProtocolLevel::CURRENT, 5, Bug::None);
+    let (mut cluster, owners @ [first, second, third]) = start_of(5, Bug::None);
     cluster.cut = if is_held { vec![(first, second)] } else { vec![(first, second), (first, third)] };
     let ticket = cluster.begin(first, "k", change("+1"), Level::SLOPPY);
     settle_without(&mut cluster, |body| matches!(body, Body::AttachedAck { .. }));

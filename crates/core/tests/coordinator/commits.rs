@@ -4,7 +4,7 @@
 use super::{
     cluster::{BLIND, Cluster, Sent, level},
     lists::scan,
-    paxos::{change, owners, rmw_reply, settle_without},
+    paxos::{UNATTACHED, change, owners, rmw_reply, settle_without},
     values,
 };
 use bytes::Bytes;
@@ -21,16 +21,15 @@ use clockwise_core::{
 const DELETE: Op = Op::Delete { basis: Basis::Plain };
 
 /// A cluster with the owners of the key `k`, the proposer first.
-pub(super) fn start_at(protocol: ProtocolLevel, servers: u32, bug: Bug) -> (Cluster, [u32; 3]) {
+pub(super) fn start_of(servers: u32, bug: Bug) -> (Cluster, [u32; 3]) {
     let mut cluster = Cluster::new(servers, 3, bug);
-    cluster.speak(protocol);
     cluster.pass(4_000);
     let owners = owners(&cluster, "k").try_into().expect("three owners");
     (cluster, owners)
 }
 
 pub(super) fn start(bug: Bug) -> (Cluster, [u32; 3]) {
-    start_at(ProtocolLevel::CURRENT, 3, bug)
+    start_of(3, bug)
 }
 
 /// Runs a request for `k` until it is answered, and returns its commits, which are not delivered.
@@ -85,17 +84,15 @@ fn a_commit_has_no_value_no_answer_and_no_operation() {
 }
 
 #[test]
-fn older_members_and_the_level_all_get_the_write() {
-    for (protocol, level) in [(ProtocolLevel::V5, Level::SLOPPY), (ProtocolLevel::CURRENT, level(3, false))] {
-        let (mut cluster, owners) = start_at(protocol, 3, Bug::None);
-        let ticket = cluster.begin(owners[0], "k", change("+1"), level);
-        let held = settle_without(&mut cluster, |it| matches!(it, Body::Decided { .. } | Body::Write { .. }));
-        assert!(held.len() == 2 && held.iter().all(|sent| matches!(sent.2.body, Body::Write { .. })));
-        assert!(!cluster.replies.contains_key(&ticket), "a new key is not answered early");
-        deliver(&mut cluster, held);
-        assert_eq!(rmw_reply(&cluster, ticket), "1");
-        assert_settled(&cluster, owners, &["1"]);
-    }
+fn the_level_all_gets_the_write() {
+    let (mut cluster, owners) = start(Bug::None);
+    let ticket = cluster.begin(owners[0], "k", change("+1"), level(3, false));
+    let held = settle_without(&mut cluster, |it| matches!(it, Body::Decided { .. } | Body::Write { .. }));
+    assert!(held.len() == 2 && held.iter().all(|sent| matches!(sent.2.body, Body::Write { .. })));
+    assert!(!cluster.replies.contains_key(&ticket), "it is not answered early");
+    deliver(&mut cluster, held);
+    assert_eq!(rmw_reply(&cluster, ticket), "1");
+    assert_settled(&cluster, owners, &["1"]);
 }
 
 #[test]
@@ -142,7 +139,7 @@ fn an_owner_without_the_proposal_gets_the_write() {
 
 #[test]
 fn an_owner_that_is_down_gets_a_hint() {
-    let (mut cluster, owners) = start_at(ProtocolLevel::CURRENT, 5, Bug::None);
+    let (mut cluster, owners) = start_of(5, Bug::None);
     cluster.stop(owners[2]);
     cluster.run(owners[0], "k", change("+1"), Level::SLOPPY);
     cluster.start_again(owners[2], Bug::None);
@@ -247,7 +244,7 @@ fn a_delete_is_sent_whole_if_an_owner_may_lack_its_proposal() {
 
 #[test]
 fn a_read_waits_at_an_owner_that_has_promised_the_same_ballot_to_itself() {
-    let (mut cluster, [first, second, third]) = start_at(ProtocolLevel::V5, 3, Bug::None);
+    let (mut cluster, [first, second, third]) = start(Bug::None);
     cluster.set(first, "k", "1", Basis::Plain, level(3, false));
     cluster.link(second, first, LinkState::Down);
     cluster.pass(10);
@@ -256,15 +253,16 @@ fn a_read_waits_at_an_owner_that_has_promised_the_same_ballot_to_itself() {
             |sent: &Sent| if let Body::Prepare { number, .. } = sent.2.body { Some(number) } else { None };
         cluster.queue.iter().find_map(number).expect("it prepares")
     };
-    cluster.begin(second, "k", change("+10"), Level::SLOPPY);
+    cluster.begin(second, "k", change("+10"), UNATTACHED);
     let own_ballot = ballot(&cluster);
     cluster.queue.clear();
-    let ticket = cluster.begin(first, "k", change("+1"), Level::SLOPPY);
+    let ticket = cluster.begin(first, "k", change("+1"), UNATTACHED);
     assert_eq!(ballot(&cluster), own_ballot);
     let accepts = settle_without(&mut cluster, |body| matches!(body, Body::Accept { .. }));
     cluster.cut = vec![(first, third)];
     cluster.queue.extend(accepts);
-    let commits = settle_without(&mut cluster, |body| matches!(body, Body::Write { .. }));
+    let commits =
+        settle_without(&mut cluster, |body| matches!(body, Body::Decided { .. } | Body::Write { .. }));
     assert_eq!(rmw_reply(&cluster, ticket), "2");
     let read = cluster.begin(third, "k", Op::Get, level(2, true));
     cluster.settle();

@@ -14,17 +14,15 @@ use std::mem::discriminant;
 fn run(seed: u64, detail: Detail) -> (Vec<String>, usize) {
     let mut rng = fastrand::Rng::with_seed(seed);
     let members: Vec<u32> = (1..=3 + seed as u32 % 2).collect();
-    let protocol = if seed % 6 < 2 { ProtocolLevel::V2 } else { ProtocolLevel::CURRENT };
     let has_expired_values = seed % 6 >= 4;
     let expiries = if has_expired_values { 1_000_000..1_300_000 } else { 9_000_000..9_300_000 };
     let mut cluster = Cluster::new(members.len() as u32, 3, Bug::None);
-    cluster.speak(protocol);
     cluster.pass(10_000);
     let (mut seen, mut fast, mut epoch) = (Vec::new(), 0, 1);
     for step in 0..1_500 {
         let (at, key) = (members[rng.usize(..members.len())], ["a", "b", "c"][rng.usize(..3)]);
-        // From V8Ready on, new keys and values that expire have fast operations too.
-        let is_varied = protocol == ProtocolLevel::CURRENT;
+        // New keys and values that expire have fast operations too.
+        let is_varied = seed % 6 >= 2;
         let key = &if is_varied { format!("{key}{}", step / 100) } else { key.to_owned() };
         let expires_ms = (is_varied && rng.bool()).then(|| rng.u64(expiries.clone()));
         let set = Op::Set { basis: Basis::Plain, value: step.to_string().into(), expires_ms };

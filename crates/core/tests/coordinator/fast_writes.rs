@@ -21,12 +21,7 @@ fn cluster() -> Cluster {
 }
 
 fn cluster_with(bug: Bug) -> Cluster {
-    cluster_at(ProtocolLevel::CURRENT, bug)
-}
-
-fn cluster_at(protocol: ProtocolLevel, bug: Bug) -> Cluster {
     let mut cluster = Cluster::new(3, 3, bug);
-    cluster.speak(protocol);
     cluster.pass(10_000);
     cluster
 }
@@ -77,7 +72,7 @@ fn slow_replicas(cluster: &Cluster) -> u64 {
 
 #[test]
 fn new_deleted_and_expiring_keys_get_the_whole_record() {
-    let mut cluster = cluster_at(ProtocolLevel::CURRENT, Bug::None);
+    let mut cluster = cluster_with(Bug::None);
     let write = |cluster: &mut Cluster, at, op, value| {
         let slow = slow_replicas(cluster);
         assert_eq!((overwrites_sent(cluster, at, op), slow_replicas(cluster)), (2, slow), "{value}");
@@ -97,7 +92,7 @@ fn new_deleted_and_expiring_keys_get_the_whole_record() {
 
 #[test]
 fn a_write_of_a_new_key_does_not_replace_a_record_that_its_coordinator_lacks() {
-    let mut cluster = cluster_at(ProtocolLevel::CURRENT, Bug::None);
+    let mut cluster = cluster_with(Bug::None);
     cluster.begin(1, "k", expiring("late", 0), TWO);
     let late = cluster.hold(|body| matches!(body, Body::Overwrite { .. }));
     cluster.pass(10);
@@ -112,7 +107,7 @@ fn a_write_of_a_new_key_does_not_replace_a_record_that_its_coordinator_lacks() {
 #[test]
 fn a_write_that_claims_unused_counters_is_stored_whole_or_joined() {
     for gone in [0, 3, 7] {
-        let mut cluster = cluster_at(ProtocolLevel::CURRENT, Bug::None);
+        let mut cluster = cluster_with(Bug::None);
         let actor = Some(Actor { member: MemberNumber(1), incarnation: 1 });
         let mut meta = Vec::new();
         SlotMeta { actor, used: 7, gone, ..SlotMeta::default() }.encode(&mut meta);
@@ -130,15 +125,9 @@ fn a_write_that_claims_unused_counters_is_stored_whole_or_joined() {
 }
 
 #[test]
-fn with_older_servers_everything_else_is_sent_as_a_write() {
-    let mut cluster = cluster_at(ProtocolLevel::V2, Bug::None);
-    assert_eq!(overwrites_sent(&mut cluster, 1, plain("a")), 0, "there is no record to replace");
-    let expiring = Op::Set { basis: Basis::Plain, value: "b".into(), expires_ms: Some(2_000_000) };
-    assert_eq!(overwrites_sent(&mut cluster, 1, expiring), 0, "it expires");
-    assert_eq!(overwrites_sent(&mut cluster, 2, plain("c")), 0, "what it replaces expires");
-    assert_eq!(overwrites_sent(&mut cluster, 2, Op::Delete { basis: Basis::Plain }), 0);
-    assert_equal(&mut cluster, None);
-    assert_eq!(overwrites_sent(&mut cluster, 3, plain("d")), 0, "there is no value to replace");
+fn a_write_over_siblings_is_sent_as_a_write() {
+    let mut cluster = cluster_with(Bug::None);
+    overwrites_sent(&mut cluster, 3, plain("d"));
     cluster.run(1, "k", Op::Set { basis: BLIND, value: "e".into(), expires_ms: None }, TWO);
     assert_eq!(overwrites_sent(&mut cluster, 1, plain("f")), 0, "there are two values to replace");
     assert_eq!(overwrites_sent(&mut cluster, 1, plain("g")), 2);
@@ -283,15 +272,6 @@ fn an_owner_that_has_missed_a_value_joins_its_tombstone() {
 }
 
 #[test]
-fn older_servers_get_no_whole_tombstone() {
-    let mut cluster = cluster_at(ProtocolLevel::V11, Bug::None);
-    overwrites_sent(&mut cluster, 1, plain("v"));
-    cluster.lost = Some(|_, body| matches!(body, Body::Overwrite { .. }));
-    assert!(!flush(&mut cluster, 1));
-    assert_equal(&mut cluster, None);
-}
-
-#[test]
 fn only_the_proposer_of_a_delete_reads_from_its_disk() {
     let mut cluster = cluster();
     overwrites_sent(&mut cluster, 2, plain("v"));
@@ -317,14 +297,12 @@ fn an_owner_reads_if_its_sum_differs_or_is_unknown() {
 }
 
 #[test]
-fn proofs_are_sent_only_after_a_disk_read_and_not_to_older_servers() {
-    for (protocol, expected) in [(ProtocolLevel::V9, 2), (ProtocolLevel::V8, 0)] {
-        let mut cluster = cluster_at(protocol, Bug::None);
-        overwrites_sent(&mut cluster, 1, plain("a"));
-        disks_read(&mut cluster, plain("from the disk"));
-        overwrites_sent(&mut cluster, 1, plain("from memory, soon after"));
-        cluster.pass(1_000);
-        overwrites_sent(&mut cluster, 1, plain("later"));
-        assert_eq!(cluster.servers[1].shard.stats().writes_without_lookup, expected);
-    }
+fn proofs_are_sent_only_after_a_disk_read() {
+    let mut cluster = cluster_with(Bug::None);
+    overwrites_sent(&mut cluster, 1, plain("a"));
+    disks_read(&mut cluster, plain("from the disk"));
+    overwrites_sent(&mut cluster, 1, plain("from memory, soon after"));
+    cluster.pass(1_000);
+    overwrites_sent(&mut cluster, 1, plain("later"));
+    assert_eq!(cluster.servers[1].shard.stats().writes_without_lookup, 2);
 }

@@ -7,7 +7,7 @@ use super::{
 };
 use clockwise_core::{
     bug::Bug,
-    limits::STRING_BYTES,
+    limits::{RECORD_BYTES, SMALL_VALUE_BYTES, STRING_BYTES, VALUE_BYTES},
     protocol::request::{Basis, Op, Outcome, Rejected},
     records::storage::Refusal,
 };
@@ -65,9 +65,8 @@ fn a_repair_that_finds_the_own_disk_full_is_no_damage() {
 }
 
 #[test]
-fn values_and_siblings_keep_the_small_limits_during_an_upgrade() {
+fn values_and_siblings_have_limits() {
     let mut cluster = Cluster::new(2, 2, Bug::None);
-    cluster.speak(ProtocolLevel::V9);
     let mut set = |basis, bytes| {
         cluster.run(
             1,
@@ -76,17 +75,17 @@ fn values_and_siblings_keep_the_small_limits_during_an_upgrade() {
             level(2, false),
         )
     };
-    let most = Sizes::SMALL.string_bytes;
-    assert_eq!(set(Basis::Plain, most + 1), Outcome::Rejected(Rejected::BadRequest));
-    let refused = (0..9).position(|_| set(BLIND, most) == Outcome::Rejected(Rejected::RecordTooLarge));
-    assert_eq!(refused, Some(7));
+    assert_eq!(set(Basis::Plain, VALUE_BYTES + 1), Outcome::Rejected(Rejected::BadRequest));
+    let refused =
+        (0..9).position(|_| set(BLIND, STRING_BYTES) == Outcome::Rejected(Rejected::RecordTooLarge));
+    assert_eq!(refused, Some((RECORD_BYTES - 1) / STRING_BYTES));
 }
 
 #[test]
 fn a_long_value_has_a_longer_deadline() {
     let mut cluster = Cluster::new(2, 2, Bug::None);
     cluster.cut = vec![(1, 2), (2, 1)];
-    let tickets = [("short", 1), ("long", Sizes::SMALL.string_bytes + 1)].map(|(key, bytes)| {
+    let tickets = [("short", 1), ("long", SMALL_VALUE_BYTES + 1)].map(|(key, bytes)| {
         let set = Op::Set { basis: Basis::Plain, value: vec![0; bytes].into(), expires_ms: None };
         cluster.begin(1, key, set, level(2, true))
     });

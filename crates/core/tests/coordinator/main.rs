@@ -4,7 +4,6 @@
 mod cluster;
 
 mod anti_entropy;
-mod at_v2;
 mod attached;
 mod audits;
 mod batches;
@@ -53,9 +52,6 @@ use clockwise_core::{
     records::version::{Record, Value, Version, print_clock},
 };
 use cluster::{BLIND, Cluster, layout, level, plain};
-
-/// The level of the scenes that `at_v2` repeats.
-const PROTOCOL: ProtocolLevel = ProtocolLevel::CURRENT;
 
 /// The values of all versions, sorted.
 fn values(record: &Record) -> Vec<String> {

@@ -120,20 +120,15 @@ fn a_read_goes_on_after_a_lost_link_or_under_a_new_layout() {
 }
 
 #[test]
-fn only_a_server_that_asks_for_short_answers_gets_them() {
-    for (protocol, expected) in [(ProtocolLevel::V9, 3), (ProtocolLevel::V8, 0)] {
-        let (mut cluster, _, other) = start(Bug::None);
-        cluster.speak(protocol);
-        let ticket = cluster.begin(other, "k", plain("new"), Level::SLOPPY);
-        cluster.begin(other, "{k}2", Op::Get, Level::SLOPPY);
-        // The owners have not noticed a downgrade yet.
-        cluster.speak(ProtocolLevel::V9);
-        let is_short = |body: &&Body| matches!(body, Body::Written { .. } | Body::DirectReadAck { .. });
-        assert_eq!(exchange(&mut cluster).iter().filter(is_short).count(), expected);
-        let record = cluster.get(other, "k", Level::SLOPPY).record;
-        let Outcome::Written(written) = &cluster.replies[&ticket] else { panic!("{:?}", cluster.replies) };
-        assert_eq!((written.existed, written.time, written.reply.token()), (true, record.hi, record.token()));
-    }
+fn a_server_that_is_no_owner_gets_short_answers() {
+    let (mut cluster, _, other) = start(Bug::None);
+    let ticket = cluster.begin(other, "k", plain("new"), Level::SLOPPY);
+    cluster.begin(other, "{k}2", Op::Get, Level::SLOPPY);
+    let is_short = |body: &&Body| matches!(body, Body::Written { .. } | Body::DirectReadAck { .. });
+    assert_eq!(exchange(&mut cluster).iter().filter(is_short).count(), 3);
+    let record = cluster.get(other, "k", Level::SLOPPY).record;
+    let Outcome::Written(written) = &cluster.replies[&ticket] else { panic!("{:?}", cluster.replies) };
+    assert_eq!((written.existed, written.time, written.reply.token()), (true, record.hi, record.token()));
 }
 
 #[test]

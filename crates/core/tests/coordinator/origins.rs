@@ -1,4 +1,4 @@
-//! A value that is decided again stays the same value for clients (rule R68). Below V10 repeats name no origin, and the faults show.
+//! A value that is decided again stays the same value for clients (rule R68).
 
 use super::{
     cluster::{BLIND, Cluster, level},
@@ -8,15 +8,13 @@ use super::{
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    protocol::message::ProtocolLevel::{self, V9, V10},
     protocol::request::{Basis, Op, Outcome},
     records::version::{Record, RetryToken, Token, Version},
 };
 
 /// A key with the plain value 1, and the context of a client that has read it.
-fn start(protocol: ProtocolLevel) -> (Cluster, Token) {
-    let mut cluster = Cluster::new(3, 3, Bug::None);
-    cluster.speak(protocol);
+fn start(bug: Bug) -> (Cluster, Token) {
+    let mut cluster = Cluster::new(3, 3, bug);
     cluster.pass(100);
     cluster.set(1, "k", "1", Basis::Plain, level(3, false));
     let context = read(&mut cluster).token();
@@ -41,13 +39,13 @@ fn set(basis: Basis) -> Op {
 
 #[test]
 fn an_earlier_context_covers_the_repeats() {
-    let left = |protocol, op: fn(Token) -> Op| {
-        let (mut cluster, context) = start(protocol);
+    let left = |bug, op: fn(Token) -> Op| {
+        let (mut cluster, context) = start(bug);
         (1..=3).for_each(|number| repeat(&mut cluster, number));
         cluster.run(3, "k", op(context), level(3, false));
         values(&read(&mut cluster)).join(",")
     };
-    let both = |op| [V10, V9].map(|protocol| left(protocol, op));
+    let both = |op| [Bug::None, Bug::OriginNotNamed].map(|bug| left(bug, op));
     assert_eq!(both(|context| Op::Delete { basis: Basis::Causal(context) }), ["", "1"]);
     assert_eq!(both(|context| set(Basis::Causal(context))), ["new", "1,new"]);
     assert_eq!(both(|context| set(Basis::Checked(context))), ["new", "1"]);
@@ -55,8 +53,8 @@ fn an_earlier_context_covers_the_repeats() {
 
 #[test]
 fn a_concurrent_repeat_does_not_undo_a_delete() {
-    let left = |protocol| {
-        let (mut cluster, context) = start(protocol);
+    let left = |bug| {
+        let (mut cluster, context) = start(bug);
         let owners = owners(&cluster, "k");
         cluster.cut = owners[..2].iter().flat_map(|&it| [(it, owners[2]), (owners[2], it)]).collect();
         cluster.run(owners[2], "k", Op::Delete { basis: Basis::Causal(context) }, level(1, false));
@@ -64,12 +62,12 @@ fn a_concurrent_repeat_does_not_undo_a_delete() {
         cluster.cut.clear();
         values(&read(&mut cluster)).join(",")
     };
-    assert_eq!([V10, V9].map(left), ["", "1"]);
+    assert_eq!([Bug::None, Bug::OriginNotNamed].map(left), ["", "1"]);
 }
 
 #[test]
 fn an_earlier_context_does_not_cover_a_changed_value() {
-    let (mut cluster, context) = start(V10);
+    let (mut cluster, context) = start(Bug::None);
     repeat(&mut cluster, 1);
     cluster.run(1, "k", change("+1"), level(3, false));
     repeat(&mut cluster, 2);
@@ -80,11 +78,11 @@ fn an_earlier_context_does_not_cover_a_changed_value() {
 
 #[test]
 fn a_repeat_does_not_hide_a_later_sibling_from_get() {
-    let got = |protocol| {
-        let (mut cluster, _) = start(protocol);
+    let got = |bug| {
+        let (mut cluster, _) = start(bug);
         cluster.run(3, "k", set(BLIND), level(3, false));
         repeat(&mut cluster, 1);
         read(&mut cluster).plain(0).and_then(Version::entry).expect("it has values").bytes
     };
-    assert_eq!([V10, V9].map(got), ["new", "1"]);
+    assert_eq!([Bug::None, Bug::OriginNotNamed].map(got), ["new", "1"]);
 }

@@ -9,14 +9,16 @@ use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
     protocol::message::Body,
-    protocol::request::{Basis, Op, Outcome, Ticket},
+    protocol::request::{Basis, Level, Need, Op, Outcome, Ticket},
     records::{slot::Slot, version::Token},
     shard::LinkState,
 };
 
+/// A majority at which the proposal is a message of its own, also with three owners.
+pub(super) const UNATTACHED: Level = Level { need: Need::EachQuorum, strict: true };
+
 fn start(servers: u32, bug: Bug) -> Cluster {
     let mut cluster = Cluster::new(servers, 3, bug);
-    cluster.speak(PROTOCOL);
     cluster.pass(100);
     cluster
 }
@@ -125,7 +127,6 @@ fn a_proposal_without_its_proposer_is_decided_by_another_server() {
 fn compete(bug: Bug) -> [Option<String>; 2] {
     // With five owners each proposal follows its promises. `attached` has the scenes for three.
     let mut cluster = Cluster::new(5, 5, bug);
-    cluster.speak(PROTOCOL);
     cluster.pass(100);
     let owners = owners(&cluster, "k");
     let first = cluster.begin(owners[0], "k", change("?first"), level(2, false));
@@ -199,11 +200,10 @@ fn changes_that_wait_for_each_other_go_on_under_a_new_layout() {
 #[test]
 fn a_deadline_between_decision_and_record_holds_up_no_later_change() {
     let mut cluster = start(3, Bug::None);
-    // Above V5 this commit replaces the record without reading it.
-    cluster.speak(PROTOCOL.min(ProtocolLevel::V5));
     let owner = owners(&cluster, "k")[0];
     run(&mut cluster, owner, "k", "+1");
-    let ticket = cluster.begin(owner, "k", change("+1"), level(2, false));
+    // The commit of an attached proposal replaces the record without reading it.
+    let ticket = cluster.begin(owner, "k", change("+1"), UNATTACHED);
     let votes = settle_without(&mut cluster, is_acceptance);
     cluster.servers[owner as usize - 1].store.flush();
     cluster.queue.extend(votes);

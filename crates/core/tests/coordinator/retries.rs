@@ -11,7 +11,9 @@ use clockwise_core::{
     bug::Bug,
     limits::{RETRIES, RETRIES_IN_USE, RETRY_MS},
     protocol::request::{Basis, Op, Outcome, Ticket},
-    records::version::{RetryToken, Revision},
+    records::slot::Slot,
+    records::storage::{Mutation, Storage},
+    records::version::{Retries, Retry, RetryOutcome, RetryToken, Revision},
 };
 
 /// A change whose name was made this long after the start, in milliseconds.
@@ -134,10 +136,8 @@ fn an_answer_that_may_be_wrong_is_not_repeated() {
 /// Makes a key forget its first change, and sends that change again.
 fn repeated_after_many(bug: Bug) -> Option<String> {
     let mut cluster = Cluster::new(3, 3, bug);
-    // The first form of the tokens, which keeps only the newest names.
-    cluster.speak(ProtocolLevel::V2);
     cluster.pass(100);
-    for made_ms in 0..=RETRIES as u64 {
+    for made_ms in 0..=RETRIES_IN_USE as u64 {
         assert_eq!(run(&mut cluster, 1, made_ms, "+1"), Some((made_ms + 1).to_string()));
     }
     run(&mut cluster, 1, 0, "+1")
@@ -146,10 +146,14 @@ fn repeated_after_many(bug: Bug) -> Option<String> {
 #[test]
 fn what_is_forgotten_is_not_done_again() {
     assert_eq!(repeated_after_many(Bug::None), None);
-    assert_eq!(repeated_after_many(Bug::RetryFloorStays), Some((RETRIES + 2).to_string()), "the bug shows");
+    assert_eq!(
+        repeated_after_many(Bug::RetryFloorStays),
+        Some((RETRIES_IN_USE + 2).to_string()),
+        "the bug shows"
+    );
 }
 
-fn upgraded() -> Cluster {
+fn start() -> Cluster {
     let mut cluster = Cluster::new(5, 3, Bug::None);
     cluster.pass(100);
     cluster
@@ -161,7 +165,7 @@ fn count(cluster: &mut Cluster, made_ms: u64, number: u64) -> Option<String> {
 
 #[test]
 fn a_token_in_use_outlasts_any_number_of_others() {
-    let mut cluster = upgraded();
+    let mut cluster = start();
     let mut sum = 0;
     for number in 1..=RETRIES_IN_USE as u64 / 100 + 2 {
         sum += 1;
@@ -177,7 +181,7 @@ fn a_token_in_use_outlasts_any_number_of_others() {
 
 #[test]
 fn many_clients_count_on_one_key_in_any_order() {
-    let (mut cluster, clients) = (upgraded(), 3 * RETRIES as u64);
+    let (mut cluster, clients) = (start(), 3 * RETRIES as u64);
     for number in 0..2 {
         assert!((0..clients).rev().all(|made_ms| count(&mut cluster, made_ms, number).is_some()));
     }
@@ -186,7 +190,7 @@ fn many_clients_count_on_one_key_in_any_order() {
 
 #[test]
 fn a_token_in_use_outlasts_its_first_hour() {
-    let mut cluster = upgraded();
+    let mut cluster = start();
     cluster.collect(Bug::None);
     cluster.pass_with_disks(300);
     assert_eq!(count(&mut cluster, 1, 1).as_deref(), Some("1"));
@@ -203,21 +207,31 @@ fn a_token_in_use_outlasts_its_first_hour() {
 }
 
 #[test]
-fn the_second_form_waits_for_all_members_and_then_stays() {
+fn stored_tokens_of_the_first_form_count_and_then_get_the_second() {
     let mut cluster = Cluster::new(3, 3, Bug::None);
     cluster.pass(100);
-    for (number, all_can, by_use) in [(1, false, false), (2, true, true), (3, false, true)] {
-        cluster.speak(if all_can { ProtocolLevel::V5 } else { ProtocolLevel::V2 });
-        assert_eq!(count(&mut cluster, 0, number), Some(number.to_string()));
-        cluster.run(1, "k", numbered(1, number, "="), level(2, false));
-        let (_, retries) = cluster.get(2, "k", level(3, true)).record.retries.expect("it has names");
-        assert_eq!((retries.by_use, retries.repeated.is_some()), (by_use, all_can));
-    }
+    let token = RetryToken { name: 1_000_000 << 80 | 1, number: 1 };
+    let ended = RetryOutcome::Replied("7".into());
+    let list =
+        vec![Retry { name: token.name, number: token.number, ended, is_new: true, used_ms: 1_000_000 }];
+    assert_eq!(count(&mut cluster, 0, 0).as_deref(), Some("1"));
+    let mut record = cluster.get(2, "k", level(3, true)).record;
+    record.retries.as_mut().expect("it has a name").1 =
+        Retries { list, is_first_form: true, ..Retries::default() }.into();
+    let mut encoded = Vec::new();
+    record.encode(&mut encoded);
+    let put = Mutation::Put { key: b"k", record: &encoded, live: 0, sums: &[] };
+    cluster.servers.iter_mut().for_each(|server| _ = server.store.apply(Slot::of(b"k"), &[put]));
+    assert_eq!(count(&mut cluster, 0, 1).as_deref(), Some("7"));
+    assert_eq!(count(&mut cluster, 1, 1).as_deref(), Some("2"));
+    let (_, retries) = cluster.get(2, "k", level(3, true)).record.retries.expect("it has names");
+    assert_eq!((retries.is_first_form, retries.list.len()), (false, 2));
+    assert_eq!(count(&mut cluster, 0, 1).as_deref(), Some("7"));
 }
 
 #[test]
 fn only_writes_that_clients_can_notice_raise_the_revision() {
-    let mut cluster = upgraded();
+    let mut cluster = start();
     let writes: [(&str, &[Op]); 6] = [
         ("an absent key", &[]),
         ("a plain value", &[plain("1")]),

@@ -384,19 +384,8 @@ fn pins_are_few_expire_and_give_way_on_a_full_disk() {
 }
 
 #[test]
-fn a_member_that_may_be_older_gets_no_question() {
+fn a_flush_counts_although_an_owner_lacks_it() {
     let mut cluster = with_keys(&[]);
-    for (at_most, is_asked) in [(ProtocolLevel::V9, false), (ProtocolLevel::V10, true)] {
-        cluster.servers[0].shard.set_protocol(ClusterProtocol { at_least: ProtocolLevel::V2, at_most });
-        Tool::new(&mut cluster).begin(SnapshotQuestion::Take(50));
-        assert_eq!(cluster.queue.is_empty(), !is_asked);
-    }
-}
-
-#[test]
-fn a_reader_that_knows_no_flushes_gets_no_majority_while_an_owner_lacks_one() {
-    let mut cluster = with_keys(&[]);
-    cluster.speak(ProtocolLevel::V11);
     let key = key::stored(Database::ZERO.within(Namespace::new(1, slot().number())), "a".into());
     let run = |cluster: &mut Cluster, change: &'static str| {
         let op = Op::Rmw { change: change.into() };
@@ -408,21 +397,15 @@ fn a_reader_that_knows_no_flushes_gets_no_majority_while_an_owner_lacks_one() {
         Tool::new(cluster).answer(ticket);
         cluster.pass_with_disks(100);
     };
-    // Release 0.4 ignores what follows the last slot: here one position of two bytes, and a majority.
-    let read = |cluster: &mut Cluster, id, ignored_bytes: usize| {
-        let mut tool = Tool { id, ..Tool::new(cluster) };
-        let answer = tool.ask(SnapshotQuestion::Take(50));
-        tool.read(SnapshotSources::decode(answer.slice(..answer.len() - ignored_bytes)).expect("an answer"))
-    };
     run(&mut cluster, "+1");
     cluster.stop(3);
     run(&mut cluster, "~flush");
     cluster.start_again(3, Bug::None);
     (1..=3).for_each(|at| cluster.restart(at));
-    cluster.speak(ProtocolLevel::V11);
     cluster.pass_with_disks(100);
-    assert_eq!(read(&mut cluster, 1, 3), None);
-    assert_eq!(read(&mut cluster, 2, 0), Some(Vec::new()));
+    let mut tool = Tool::new(&mut cluster);
+    let sources = SnapshotSources::decode(tool.ask(SnapshotQuestion::Take(50))).expect("an answer");
+    assert_eq!(tool.read(sources), Some(Vec::new()));
 }
 
 fn reader_of(cluster: &mut Cluster) -> SnapshotReader<Tool<'_>> {
@@ -458,7 +441,6 @@ fn a_reader_of_all_owners_finds_a_write_that_only_one_has() {
 fn listed_values_need_no_lookup_unless_the_first_owner_has_missed_them() {
     for behind in 1..=3 {
         let mut cluster = Cluster::new(3, 3, Bug::None);
-        cluster.speak(ProtocolLevel::CURRENT);
         for key in ["{k}a", "{k}b"] {
             cluster.run(1, key, set(vec![1; 1_000]), Level::MAJORITY);
         }

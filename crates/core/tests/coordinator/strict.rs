@@ -2,9 +2,9 @@
 
 use super::{
     cluster::{BLIND, Cluster, Sent, kinds::*, plain},
-    commits::{start, start_at, without_commit},
+    commits::{start, start_of, without_commit},
     lists::page,
-    paxos::{change, rmw_reply, settle_without},
+    paxos::{UNATTACHED, change, rmw_reply, settle_without},
     values,
 };
 use clockwise_core::{
@@ -55,7 +55,7 @@ fn reads_and_writes_never_pass_a_proposal_that_may_be_answered() {
 
 #[test]
 fn no_stand_in_answers_a_read_phase() {
-    let (mut cluster, [first, second, third]) = start_at(ProtocolLevel::CURRENT, 5, Bug::None);
+    let (mut cluster, [first, second, third]) = start_of(5, Bug::None);
     cluster.run(first, "k", plain("old"), Level::DEFAULT);
     cluster.servers[first as usize - 1].store.flush();
     // The other owners go while the coordinator reads its own record.
@@ -110,8 +110,7 @@ fn no_read_returns_a_write_that_a_change_of_another_write_with_its_time_will_und
 fn a_proposer_holds_back_a_write_that_its_change_will_undo() {
     let (mut cluster, [first, low, high], sets, late) = with_tied_writes();
     // Without an attached proposal, the proposer votes first.
-    cluster.speak(ProtocolLevel::V5);
-    cluster.begin(first, "k", change("+1"), Level::DEFAULT);
+    cluster.begin(first, "k", change("+1"), UNATTACHED);
     let votes = settle_without(&mut cluster, is_acceptance);
     cluster.cut = vec![(low, high), (high, low)];
     cluster.queue.extend(late);
@@ -207,16 +206,6 @@ fn what_gc_may_collect_stays_gone_when_the_clocks_go_back() {
         cluster.pass_with_disks(200);
         assert_eq!(rmw_reply(&cluster, changed), reply, "{text}");
     }
-}
-
-/// A server that has just joined takes the lowest protocol level until it has heard from all members.
-#[test]
-fn a_new_member_has_an_expiry_decided() {
-    let (mut cluster, [first, _, third]) = start_at(ProtocolLevel::V2, 3, Bug::None);
-    expire(&mut cluster, Basis::Plain);
-    cluster.get(third, "k", Level::DEFAULT);
-    cluster.servers.iter_mut().for_each(|server| server.skew_ms = -60_000);
-    assert!(cluster.get(first, "k", Level::DEFAULT).record.is_tombstone());
 }
 
 #[test]

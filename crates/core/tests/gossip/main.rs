@@ -2,9 +2,9 @@
 
 mod world;
 
+mod contents;
 mod detection;
 mod input;
-mod older;
 mod partitions;
 mod size;
 mod witness;

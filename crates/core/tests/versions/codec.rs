@@ -55,13 +55,13 @@ fn some_record(rng: &mut fastrand::Rng) -> Record {
 }
 
 fn some_retries(rng: &mut fastrand::Rng) -> Arc<Retries> {
-    let mut retries = Retries { floor: rng.u128(..9), by_use: rng.bool(), ..Retries::default() };
-    if retries.by_use && rng.bool() {
+    let mut retries = Retries { floor: rng.u128(..9), is_first_form: !rng.bool(), ..Retries::default() };
+    if !retries.is_first_form && rng.bool() {
         let revision = Revision { hi: Hlc(rng.u64(..)), mark: some_mark(rng) };
         let origin = some_mark(rng).map(|(time, dot)| Origin { time, dot });
         retries.repeated = Some(Repeated { revision, undecided: rng.u64(..), origin });
     }
-    if retries.by_use && rng.bool() {
+    if !retries.is_first_form && rng.bool() {
         let mut record = Record::default();
         record.seen.add(some_dot(rng));
         retries.renewal = Some(record.renew(rng.bool().then(|| rng.u64(1..)), 0).0);
@@ -72,7 +72,7 @@ fn some_retries(rng: &mut fastrand::Rng) -> Arc<Retries> {
             [RetryOutcome::Replied(some_bytes(rng).slice(..0)), RetryOutcome::Done, RetryOutcome::Unclear]
                 [rng.usize(..3)]
             .clone();
-        let used_ms = RetryToken::made_ms(name) + if retries.by_use { rng.u64(..1 << 40) } else { 0 };
+        let used_ms = RetryToken::made_ms(name) + if retries.is_first_form { 0 } else { rng.u64(..1 << 40) };
         retries.list.push(Retry { name, number: rng.u64(..), ended, is_new: rng.bool(), used_ms });
     }
     Arc::new(retries)

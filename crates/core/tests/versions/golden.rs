@@ -3,6 +3,7 @@
 use super::Server;
 use bytes::Bytes;
 use clockwise_core::base::varint::Reader;
+use clockwise_core::bug::Bug;
 use clockwise_core::{
     base::ids::{Actor, Dot, Epoch},
     records::slot::Slot,
@@ -92,7 +93,8 @@ fn writes() {
 fn retries() {
     let list = [(5, 0, RetryOutcome::Replied("1".into()), false), (6, 300, RetryOutcome::Done, true)];
     let list = list.map(|(name, number, ended, is_new)| Retry { name, number, ended, is_new, used_ms: 0 });
-    let retries = Some(Arc::new(Retries { floor: 4, list: list.into(), ..Retries::default() }));
+    let retries =
+        Some(Arc::new(Retries { floor: 4, list: list.into(), is_first_form: true, ..Retries::default() }));
     let dot = Dot { actor: Actor::decider(Epoch(1)), counter: 32 };
     let write = Write { dot, lo: 32, retries, ..plain().1 };
     let names = "04000000000000000000000000000000020500000000000000000000000000000000\
@@ -112,7 +114,7 @@ fn retries_in_the_second_form() {
     let (before, write) = plain();
     let revision = Revision { hi: write.time, mark: Some((write.time, write.dot)) };
     let repeated = Some(Repeated { revision, undecided: 7, origin: None });
-    let retries = Some(Arc::new(Retries { floor: 9, list, by_use: true, repeated, renewal: None }));
+    let retries = Some(Arc::new(Retries { floor: 9, list, is_first_form: false, repeated, renewal: None }));
     let dot = Dot { actor: Actor::decider(Epoch(1)), counter: 32 };
     let write = Write { dot, lo: 32, retries, ..write };
     let names = "090000000000000000000000000000008101010500000000000000000000000000000002ac0205\
@@ -124,7 +126,7 @@ fn retries_in_the_second_form() {
     let record = "020907060504030201020401f9ffffff3f011f0001feffffff1f2001011bfeffffff1f2000e807010201010142feffffff1f20";
     assert_eq!(of_record(&write.delta()), format!("{record}{names}"));
     assert_eq!(
-        Repeated::of(&before.record, false).undecided,
+        Repeated::of(&before.record, Bug::None).undecided,
         5_078_832_384_509_297_035,
         "it is stored, so it never changes"
     );
@@ -133,8 +135,8 @@ fn retries_in_the_second_form() {
 #[test]
 fn a_repeat_with_its_origin() {
     let (before, write) = plain();
-    let repeated = Some(Repeated { undecided: 7, ..Repeated::of(&before.record, true) });
-    let retries = Some(Arc::new(Retries { by_use: true, repeated, ..Retries::default() }));
+    let repeated = Some(Repeated { undecided: 7, ..Repeated::of(&before.record, Bug::None) });
+    let retries = Some(Arc::new(Retries { repeated, ..Retries::default() }));
     let encoded = of_write(&Write { retries, ..write });
     assert!(encoded.ends_with("810100020907060504030201010401000700000000000000040100"), "{encoded}");
 }
@@ -144,7 +146,7 @@ fn a_renewal() {
     let (before, write) = plain();
     for (expires_ms, end) in [(Some(1_000), "e807"), (None, "00")] {
         let renewal = Some(before.record.renew(expires_ms, 0).0);
-        let retries = Some(Arc::new(Retries { by_use: true, renewal, ..Retries::default() }));
+        let retries = Some(Arc::new(Retries { renewal, ..Retries::default() }));
         let encoded = of_write(&Write { retries, ..write.clone() });
         assert!(encoded.ends_with(&format!("810100040204010401{end}")), "{encoded}");
     }

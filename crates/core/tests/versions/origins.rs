@@ -2,6 +2,7 @@
 
 use super::{Server, joined, value, values};
 use bytes::Bytes;
+use clockwise_core::bug::Bug;
 use clockwise_core::{
     base::ids::{Actor, Dot, Epoch},
     records::slot::Slot,
@@ -19,7 +20,7 @@ fn register(record: &Record) -> Option<&Version> {
 /// The write that Paxos decides over a record: of a new value, or without one a repeat.
 fn decided(record: &Record, number: u64, new: Option<u8>) -> Write {
     let dot = Dot { actor: Actor::decider(Epoch(1)), counter: number };
-    let repeated = new.is_none().then(|| Repeated::of(record));
+    let repeated = new.is_none().then(|| Repeated::of(record, Bug::None));
     let old = register(record).and_then(Version::entry).map_or(Payload::Delete, Payload::from);
     Write {
         key: KEY,
@@ -31,7 +32,7 @@ fn decided(record: &Record, number: u64, new: Option<u8>) -> Write {
         kind: Kind::Register,
         payload: new.map_or(old, value),
         epoch: Epoch(1),
-        retries: Some(Arc::new(Retries { by_use: true, repeated, ..Retries::default() })),
+        retries: Some(Arc::new(Retries { repeated, ..Retries::default() })),
     }
 }
 
@@ -147,8 +148,7 @@ fn renewals_give_the_same_expiries_in_any_order() {
             unseen.extract_if(.., |_| rng.bool()).for_each(|write| proposer.receive_write(&write));
             let (renewal, ctx) = proposer.record.renew(rng.bool().then_some(1_000 + clock), 0);
             expected.extend(proposer.record.versions.iter().map(|it| (it.dot, renewal.expires_ms)));
-            let retries =
-                Some(Arc::new(Retries { by_use: true, renewal: Some(renewal), ..Retries::default() }));
+            let retries = Some(Arc::new(Retries { renewal: Some(renewal), ..Retries::default() }));
             let write = Write { ctx, retries, ..decided(&proposer.record, clock, None) };
             proposer.receive_write(&write);
             writes.push(write);

@@ -4,10 +4,7 @@
 mod checker;
 mod world;
 
-use clockwise_core::base::ids::MemberNumber;
-use clockwise_policy::{
-    Document, EditError, Effect, Input, Keeper, PolicyEdit, PolicyPeer, PolicyRecord, Situation,
-};
+use clockwise_policy::{Document, EditError, PolicyRecord};
 use world::{Bug, SERVERS, World};
 
 const SEEDS: u64 = 100;
@@ -214,20 +211,4 @@ fn damaged_copies_heal_from_the_key_and_never_count_as_unedited() {
     assert!(world.servers.iter().all(|server| server.disk.version().number == 1));
     world.set_key_back(None);
     assert_eq!(damage_all(&mut world), 0);
-}
-
-#[test]
-fn beside_an_old_release_nothing_waits_nothing_is_sent_and_edits_are_refused() {
-    let peer = |number, is_upgraded| PolicyPeer { member: MemberNumber(number), is_live: true, is_upgraded };
-    let situation = Situation {
-        peers: vec![peer(2, Some(false)), peer(3, Some(true)), peer(4, None)],
-        owns_key: true,
-        key_refusal: Some("ERR upgrade s2".to_owned()),
-        now_ms: 60_000,
-        ..Situation::default()
-    };
-    let mut keeper = Keeper::new(PolicyRecord::Unedited, false, 5, situation.now_ms);
-    assert!(matches!(keeper.step(Input::Linked(MemberNumber(3)), &situation)[..], [Effect::Current]));
-    let edit = Input::Edit { ticket: 1, edit: PolicyEdit::DeleteUsers(Vec::new()), author: String::new() };
-    assert!(matches!(keeper.step(edit, &situation)[..], [Effect::Answer(1, Err(EditError::Refused(_)))]));
 }

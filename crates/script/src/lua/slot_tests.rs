@@ -3,7 +3,8 @@
 use crate::{begin, run};
 use bytes::Bytes;
 use clockwise_commands::{
-    Call, Change, ChangeResult, Command, Fault, Script, ScriptEnd, ScriptState, apply, limits::ChangeLimits,
+    Call, Change, ChangeResult, Command, Exceeded, Fault, Script, ScriptEnd, ScriptState, apply,
+    limits::ChangeLimits,
 };
 use clockwise_core::{
     changes::change::{Changed, Conditions, Effect, Entry, NoKeys, Target, View},
@@ -19,18 +20,12 @@ fn script(text: &str, keys: &[&str], database: Database) -> Script {
     let mut command = Call::parse(&Args::from_slices(&words)).unwrap().command;
     command.enter(database);
     let Command::Eval(eval) = command else { panic!("it is a script") };
-    eval.with_text(text.to_owned().into(), None, true, &ChangeLimits::LARGE).unwrap()
+    eval.with_text(text.to_owned().into(), None, &ChangeLimits::LARGE).unwrap()
 }
 
-/// With the small limits, which tests exceed quickly.
 fn changed(key: &Bytes, change: &Change, others: &dyn View) -> (Reply, Changed) {
     begin();
-    let changed = apply(
-        &change.encode(),
-        Target { key, old: None, others },
-        Conditions { level: ProtocolLevel::V9, ..Conditions::at(1_000) },
-        run,
-    );
+    let changed = apply(&change.encode(), Target { key, old: None, others }, Conditions::at(1_000), run);
     (ChangeResult::decode(&changed.reply).unwrap().into_reply(), changed)
 }
 
@@ -58,7 +53,7 @@ fn declared_and_undeclared_keys_are_written_together() {
 #[test]
 fn a_fault_drops_all_writes() {
     let other_slot = Fault::OtherSlot.text();
-    let too_many = "TOOLARGE one atomic change may use at most 1024 keys and pages; nothing was applied";
+    let too_many = &Exceeded::Keys(ChangeLimits::LARGE.batch_keys).text();
     let calls = [
         ("redis.pcall('get', 'other')", other_slot),
         ("redis.call('mset', '{t}x', 1, 'other', 2)", other_slot),
@@ -66,14 +61,17 @@ fn a_fault_drops_all_writes() {
             "coroutine.resume(coroutine.create(function() redis.pcall('rpoplpush', '{t}x', 'other') end))",
             other_slot,
         ),
-        ("for i = 1, 2000 do redis.pcall('set', '{t}' .. i, 1) end", too_many),
+        (
+            "for i = 0, 60 do local a = {} for j = 1, 3900 do a[j] = '{t}' .. i * 3900 + j end redis.pcall('del', unpack(a)) end",
+            too_many,
+        ),
     ];
     for (call, fault) in calls {
         let text = format!("redis.call('mset', KEYS[1], 1, '{{t}}b', 2) {call} return 1");
         let (reply, changed) = eval(&text, &["{t}a"], &values());
         assert_eq!(
             (reply, changed.effect, changed.others),
-            (Reply::Error(fault.into()), Effect::None, vec![]),
+            (Reply::Error(fault.to_owned().into()), Effect::None, vec![]),
             "{call}"
         );
         assert_eq!(eval("return redis.call('incr', '{t}b')", &["{t}a"], &values()).0, Reply::Integer(6));

@@ -14,9 +14,9 @@ fn script(text: &str) -> Script {
     Script { text: text.to_owned().into(), key: "k".into(), keys: 1, args, ..Script::default() }
 }
 
-/// Runs a script on one value, in a cluster without batches.
+/// Runs a script on one value.
 fn run(script: &Script, old: Option<&Entry>, wall_ms: u64) -> (ChangeResult, Effect) {
-    let conditions = Conditions { allows_batches: false, ..Conditions::at(wall_ms) };
+    let conditions = Conditions::at(wall_ms);
     let changed = apply(&Change::Eval(script.clone()).encode(), Target::alone(old), conditions, crate::run);
     (ChangeResult::decode(&changed.reply).expect("the result is whole"), changed.effect)
 }

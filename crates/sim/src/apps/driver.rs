@@ -176,8 +176,6 @@ impl<S: CallSource> CallDriver<S> {
         let mut env = Environment::with_defaults(self.rng.u64(..));
         env.read = Level { need: Need::Quorum, strict: submission.strict };
         env.write = env.read;
-        env.level = self.servers[server].level;
-        env.allows_batches = env.level >= ProtocolLevel::V8;
         // Most faults end before the default timeout.
         if self.health == Health::Faults && chance(&mut self.rng, 200) {
             env.timeout_ms = self.rng.u64(100..700);

@@ -37,8 +37,6 @@ pub struct Workload {
     pub shares_slots: bool,
     /// What goes wrong in the cluster.
     pub health: Health,
-    /// Whether the run begins with servers that refuse collections.
-    pub is_upgrade: bool,
     /// How often clients take a lock, count on a hot key, count on many keys, issue a token, watch a key, send a
     /// pipeline and use a mixed key.
     pub weights: [u32; WORKS],
@@ -161,17 +159,7 @@ impl CallSource for Applications {
         let call = &mut self.calls[call];
         let form = Form::of(call.key, self.keys.all[call.key].used_as);
         call.reply = match result {
-            CallResult::Replies(replies) => match protocol::reply(&call.command, form, replies)? {
-                // The proposer of an earlier try may have seen the end of the upgrade.
-                Reply::Rejected if delivery.repeats > 0 => Reply::Unknown,
-                reply => reply,
-            },
-            // During an upgrade, the forgotten reply may have been a refusal.
-            CallResult::Applied
-                if self.workload.is_upgrade && delivery.repeats > 0 && form != Form::String =>
-            {
-                Reply::Unknown
-            }
+            CallResult::Replies(replies) => protocol::reply(&call.command, form, replies)?,
             CallResult::Applied => Reply::Done,
             CallResult::Rejected => Reply::Rejected,
             CallResult::Unknown => Reply::Unknown,

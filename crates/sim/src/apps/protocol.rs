@@ -110,11 +110,8 @@ fn lua(templates: &[&str]) -> String {
 
 /// What the replies to [`lines`] say. `None`: no correct server gives them.
 pub fn reply(command: &Command, form: Form, replies: &[Resp]) -> Option<Reply> {
-    if let Some(error) = first_error(replies) {
-        // Collections are refused until all members are upgraded.
-        let awaits_upgrade =
-            error.starts_with(b"TRYAGAIN the upgrade") || error.ends_with(b"upgrade it first");
-        return awaits_upgrade.then_some(Reply::Rejected);
+    if first_error(replies).is_some() {
+        return None;
     }
     match (command, replies.last()?) {
         (Command::Set | Command::SetPx(_), Resp::Simple(_)) => Some(Reply::Done),

@@ -35,8 +35,6 @@ pub struct ServerView {
     pub process_number: Option<u64>,
     /// Its wall clock.
     pub wall_ms: u64,
-    /// No member is known to be below this level.
-    pub level: ProtocolLevel,
 }
 
 /// All clients of a run.

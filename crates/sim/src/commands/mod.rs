@@ -155,7 +155,6 @@ impl CommandClients {
             read: self.plan.level,
             write: self.plan.level,
             bug: self.plan.bug,
-            level: self.servers[server].level,
             ..Environment::with_defaults(self.rng.u64(..))
         };
         if let Errand::Visit { trial, .. } | Errand::LastRead { trial, .. } = errand {

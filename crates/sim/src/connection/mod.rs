@@ -122,7 +122,7 @@ impl SimConnection {
         {
             let script = eval
                 .clone()
-                .with_text(text.clone(), None, true, self.env.limits())
+                .with_text(text.clone(), None, self.env.limits())
                 .expect("its keys are in one slot");
             let (key, mut change) = (script.key.clone(), Change::Eval(script));
             if let Some(token) = eval.once {
@@ -392,9 +392,7 @@ impl SimConnection {
             Command::PubSub(_) => self.answer(place, Reply::Integer(0)),
             // The first turn, as a server takes it. These clients never wait.
             Command::Steps(clockwise_commands::Steps::Pop(mut pop))
-                if self.env.database.namespace().is_some()
-                    && pop.keys().len() > 1
-                    && self.env.level >= clockwise_core::protocol::message::ProtocolLevel::V11 =>
+                if self.env.database.namespace().is_some() && pop.keys().len() > 1 =>
             {
                 pop.join_slots();
                 let runner = Runner::of_turn(&pop, 0, self.environment());

@@ -51,7 +51,7 @@ enum CacheRequest {
 
 /// The clients of a run, and the eviction of its servers.
 pub struct Cache {
-    settings: (Eviction, Rmw),
+    eviction: Eviction,
     think_us: u64,
     rng: Rng,
     /// The keys of each client follow each other.
@@ -75,7 +75,7 @@ impl Cache {
             (first..).filter(|tag| slot(*tag).cell() == slot(first).cell()).take(TAGS).collect();
         let key = |key| (Bytes::from(format!("{{{}}}cache-{key}", tags[key % TAGS])), KeyModel::default());
         Cache {
-            settings: (plan.eviction, plan.rmw),
+            eviction: plan.eviction,
             think_us: plan.think_us,
             rng,
             keys: (0..plan.clients * KEYS).map(key).collect(),
@@ -91,7 +91,7 @@ impl Cache {
     /// A write whose value is the number of the next request.
     fn write(&mut self) -> Op {
         let value = value_of(self.sent, self.rng.usize(100..400));
-        if self.settings.1 == Rmw::Linearizable && chance(&mut self.rng, 200) {
+        if chance(&mut self.rng, 200) {
             let set =
                 Change::Set { value, expiry: None, keeps_expiry: false, only_if: None, reply: SetReply::Old };
             return Op::Rmw { change: set.encode() };
@@ -151,15 +151,14 @@ impl Users for Cache {
         if self.turns[index].0 != server.process_number {
             self.turns[index] = (server.process_number, Turns::new(Slot::of(&self.keys[0].0)));
         }
-        let deletes = match self.turns[index].1.step(server, self.settings, queue.now_us()) {
+        let deletes = match self.turns[index].1.step(server, self.eviction, queue.now_us()) {
             Ok(deletes) => deletes,
             Err(what) => return self.report(None, what),
         };
         for (request, record) in deletes {
             let key = self.keys.iter().position(|(key, _)| *key == request.key).expect("a client wrote it");
             record.versions.iter().filter_map(value_in).for_each(|it| self.keys[key].1.note_chosen(it));
-            if self.settings.0 == Eviction::Volatile
-                && record.versions.iter().any(|it| it.expires_ms.is_none())
+            if self.eviction == Eviction::Volatile && record.versions.iter().any(|it| it.expires_ms.is_none())
             {
                 self.report(Some(key), "volatile chooses a value without an expiry".to_owned());
             }

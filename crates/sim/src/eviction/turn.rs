@@ -35,7 +35,7 @@ impl Turns {
     pub fn step(
         &mut self,
         server: &mut SimServer,
-        (eviction, rmw): (Eviction, Rmw),
+        eviction: Eviction,
         at_us: u64,
     ) -> Result<Vec<(Request, Record)>, String> {
         let (shard, now_ms) = (server.shard_of(Some(self.of)), server.clock.now(at_us).wall_ms);
@@ -55,7 +55,7 @@ impl Turns {
                 for (key, record, _) in
                     tables.kept.keys().filter_map(|slot| read(server, *slot, at_us)).flatten()
                 {
-                    deletes.extend(order.delete(key, &record, cutoff, rmw).map(|delete| (delete, record)));
+                    deletes.extend(order.delete(key, &record, cutoff).map(|delete| (delete, record)));
                 }
                 TurnStage::Merge
             }

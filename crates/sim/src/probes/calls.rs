@@ -104,12 +104,10 @@ impl Calls {
 
     /// Sends commands, which `; ` divides. Returns the number of the call.
     pub fn send(&mut self, world: &mut World, to: ProbeTarget, pipeline: &str) -> u64 {
-        let host = &world.servers[to.server];
         let env = Environment {
             read: to.level,
             write: to.level,
             replicas: world.record.layout().replicas(),
-            level: host.protocol.at_most,
             bug: world.plan.bug,
             ..Environment::with_defaults(self.rng.u64(..))
         };
@@ -123,7 +121,7 @@ impl Calls {
         let open = OpenPipeline {
             connection,
             server: to.server,
-            process_number: host.process_number,
+            process_number: world.servers[to.server].process_number,
             lines,
             began_us: world.queue.now_us(),
             pages: BTreeSet::new(),

@@ -75,8 +75,7 @@ impl Probes {
         let mut rng = stream(plan.seed, "probes", 0);
         let has_batches = plan.profile.has_batches() || plan.profile.has_commands();
         // The small tables of promises that applications get have no room for a batch.
-        let allows_batches =
-            plan.rmw == Rmw::Linearizable && plan.capacity.promises == Capacity::default().promises;
+        let allows_batches = plan.capacity.promises == Capacity::default().promises;
         // An owner that has lost data or is being replaced would be a second fault.
         let has_all_owners = plan.spares == 0
             && !plan.profile.moves_namespaces()

@@ -38,8 +38,6 @@ pub enum Profile {
     Rot,
     /// All kinds of faults together, including disks that rot or get lost, on five or seven servers.
     Storm,
-    /// A rolling upgrade from release 0.2, under faults of servers and links.
-    Upgrade,
     /// Servers evict keys that clients keep writing, under faults of servers and links.
     Eviction,
     /// Applications at the sloppy level on three servers, under faults of servers and links.
@@ -50,8 +48,6 @@ pub enum Profile {
     AppsHealthy,
     /// Like `AppsHealthy`, during a rolling restart.
     AppsRestarts,
-    /// Applications during a rolling upgrade from release 0.2, under faults of servers and links.
-    AppsUpgrade,
     /// Applications at the default levels, with keys that expire, on 3 to 9 servers. No fault: no outcome may be unknown.
     DefaultsHealthy,
     /// Like `DefaultsHealthy`, under faults of servers and links.
@@ -76,8 +72,6 @@ pub enum Profile {
     BatchesStorm,
     /// Batches while servers join, leave and are replaced.
     BatchesMembers,
-    /// Batches during a rolling upgrade from release 0.4, under faults of servers and links.
-    BatchesUpgrade,
     /// Redis commands within and across slots, and no fault: no request may have an unknown outcome.
     CommandsHealthy,
     /// Redis commands on three servers, under partitions, reset links and crashes.
@@ -96,8 +90,6 @@ pub enum Profile {
     NamespacesFive,
     /// Namespaces while servers join, leave and are replaced, under faults.
     NamespacesMembers,
-    /// Namespaces during a rolling upgrade from release 0.4, under faults of servers and links.
-    NamespacesUpgrade,
     /// Namespaces move among seven servers, also to all new owners, under faults.
     NamespacesMoves,
     /// The same moves, and no fault: no outcome may be unknown.
@@ -112,7 +104,7 @@ pub enum Profile {
 
 /// How many seeds of each profile the tests run, from 1 on. `clock` has many because few of its seeds need
 /// the second round of a plain write.
-pub const TESTED: [(Profile, u64); 49] = [
+pub const TESTED: [(Profile, u64); 45] = [
     (Profile::Calm, 30),
     (Profile::Network, 100),
     (Profile::Crash, 100),
@@ -127,13 +119,11 @@ pub const TESTED: [(Profile, u64); 49] = [
     (Profile::Deletes, 30),
     (Profile::Rot, 20),
     (Profile::Storm, 188),
-    (Profile::Upgrade, 20),
     (Profile::Eviction, 30),
     (Profile::AppsThree, 150),
     (Profile::AppsFive, 100),
     (Profile::AppsHealthy, 100),
     (Profile::AppsRestarts, 40),
-    (Profile::AppsUpgrade, 20),
     (Profile::DefaultsHealthy, 20),
     (Profile::DefaultsFaults, 70),
     (Profile::DefaultsClocks, 60),
@@ -146,7 +136,6 @@ pub const TESTED: [(Profile, u64); 49] = [
     (Profile::BatchesDeletes, 10),
     (Profile::BatchesStorm, 40),
     (Profile::BatchesMembers, 20),
-    (Profile::BatchesUpgrade, 12),
     (Profile::CommandsHealthy, 40),
     (Profile::CommandsThree, 80),
     (Profile::CommandsFive, 80),
@@ -156,7 +145,6 @@ pub const TESTED: [(Profile, u64); 49] = [
     (Profile::NamespacesThree, 340),
     (Profile::NamespacesFive, 140),
     (Profile::NamespacesMembers, 40),
-    (Profile::NamespacesUpgrade, 66),
     (Profile::NamespacesMoves, 50),
     (Profile::NamespacesCalmMoves, 40),
     (Profile::NamespacesStorm, 140),
@@ -271,9 +259,7 @@ impl Profile {
             Profile::Rot => "rot",
             Profile::Storm => "storm",
             Profile::Deletes => "deletes",
-            Profile::Upgrade => "upgrade",
             Profile::Eviction => "eviction",
-            Profile::AppsUpgrade => "apps-upgrade",
             Profile::AppsThree => "apps-three",
             Profile::AppsFive => "apps-five",
             Profile::AppsHealthy => "apps-healthy",
@@ -290,7 +276,6 @@ impl Profile {
             Profile::BatchesDeletes => "batches-deletes",
             Profile::BatchesStorm => "batches-storm",
             Profile::BatchesMembers => "batches-members",
-            Profile::BatchesUpgrade => "batches-upgrade",
             Profile::CommandsHealthy => "commands-healthy",
             Profile::CommandsThree => "commands-three",
             Profile::CommandsFive => "commands-five",
@@ -300,7 +285,6 @@ impl Profile {
             Profile::NamespacesThree => "namespaces-three",
             Profile::NamespacesFive => "namespaces-five",
             Profile::NamespacesMembers => "namespaces-members",
-            Profile::NamespacesUpgrade => "namespaces-upgrade",
             Profile::NamespacesMoves => "namespaces-moves",
             Profile::NamespacesCalmMoves => "namespaces-calm-moves",
             Profile::NamespacesStorm => "namespaces-storm",

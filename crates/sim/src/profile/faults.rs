@@ -148,10 +148,6 @@ impl Profile {
             Profile::CommandsSlow => APPS_LINKS_STAY,
             Profile::CommandsMembers | Profile::NamespacesCalmMoves => &[(FaultKind::Operators, 1)],
             Profile::AppsRestarts => &[(FaultKind::Orderly, 1)],
-            Profile::Upgrade
-            | Profile::AppsUpgrade
-            | Profile::BatchesUpgrade
-            | Profile::NamespacesUpgrade => &APPS[..APPS.len() - OF_MORE_SERVERS],
             Profile::Eviction | Profile::NamespacesFive => APPS,
             Profile::Long => LONG,
             Profile::Storm | Profile::DefaultsStorm | Profile::BatchesStorm | Profile::NamespacesStorm => {

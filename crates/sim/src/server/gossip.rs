@@ -1,7 +1,7 @@
 //! A server's gossip and its timekeeper. As in production, the first shard runs both, and all shards learn their
 //! verdicts.
 
-use crate::server::{Process, SimServer};
+use crate::server::Process;
 use clockwise_core::{
     base::ids::MemberNumber,
     limits::{DOWN_AFTER_MS, GOSSIP_INTERVAL_MS},
@@ -22,20 +22,6 @@ pub fn new_gossip(me: MemberNumber, starts: u32, record: &LayoutRecord, now: Now
         seed: (at_us << 20) ^ (u64::from(me.0) << 10) ^ u64::from(starts),
     };
     Gossip::new(config, &Membership::of(record), now.mono_ms)
-}
-
-impl SimServer {
-    /// Announces the server's own level, and tells its shards that of the members. Older releases choose proposers without a map.
-    pub(crate) fn speak(&mut self, own: ProtocolLevel, members: ClusterProtocol) {
-        let Some(process) = &mut self.process else { return };
-        process.gossip.set_protocol(own);
-        self.protocol = members.limited_to(own);
-        let map = if self.protocol.at_most >= ProtocolLevel::V5 { self.map.as_ref() } else { None };
-        for unit in &mut process.units {
-            unit.shard.set_protocol(self.protocol);
-            unit.shard.set_routing_map(map.cloned());
-        }
-    }
 }
 
 impl Process {

@@ -59,7 +59,6 @@ impl SimServer {
         let identity =
             Identity { epoch: record.epoch(), clean: true, starts: self.starts.max(minted.starts), ..minted };
         self.disk.save_layout_record(record)?;
-        self.disk.format = self.disk.format.holding(record);
         self.disk.save_identity(&identity)?;
         self.start(at_us)?;
         self.member_state = MemberState::Joins;

@@ -6,8 +6,8 @@ use clockwise_core::{
     base::ids::{Epoch, Lsn, MemberNumber},
     base::transfers::WriteLoad,
     bug::Bug,
+    membership::identity::Identity,
     membership::layout_log::{LayoutRecord, Vote},
-    membership::{identity::Identity, upgrade::FormatVersion},
     records::storage::{
         CompactionFilter, ExpiryCursor, HashSelection, JobId, LoadError, Loaded, LoadedRecord, Lookup,
         Mutation, PageLimit, PinnedCell, PinnedWork, Pinning, Probe, Refusal, Similarity, SpaceUse, Storage,
@@ -30,10 +30,6 @@ const FIRST_COLD_JOB: u64 = 1 << 60;
 pub struct Disk {
     /// The files. Scenarios damage them.
     pub files: Files,
-    /// The format of the folder.
-    pub format: FormatVersion,
-    /// For the checker: the level of the newest release by whose rules a process has worked on this folder.
-    pub worked_at: ProtocolLevel,
     /// Fast paths find records in memory even if other lookups wait.
     pub has_fast_paths: bool,
     cold: bool,
@@ -79,14 +75,7 @@ pub enum DiskWork {
 impl Disk {
     /// An empty disk. `cold`: every lookup waits for the disk, even if the record is in memory.
     pub fn new(cold: bool, mut rng: Rng) -> Disk {
-        Disk {
-            files: Files::new(rng.u64(..)),
-            format: FormatVersion::OF_NEW,
-            worked_at: ProtocolLevel::V2,
-            has_fast_paths: !cold,
-            cold,
-            rng,
-        }
+        Disk { files: Files::new(rng.u64(..)), has_fast_paths: !cold, cold, rng }
     }
 
     /// Fills an empty folder as `clockwise rejoin` does for a lost one.
@@ -99,7 +88,6 @@ impl Disk {
             self.synced(stores.iter_mut())?;
         }
         self.close(stores, Stop::Clean)?;
-        self.format = self.format.holding(record);
         self.save_layout_record(record)
     }
 

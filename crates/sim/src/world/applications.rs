@@ -36,7 +36,6 @@ impl World {
             let serves = server.state != ProcessState::Down && server.member_state == MemberState::Member;
             ServerView {
                 process_number: serves.then_some(server.process_number),
-                level: server.protocol.at_most,
                 wall_ms: server.clock.steady_ms(self.queue.now_us()),
             }
         });

@@ -121,7 +121,6 @@ impl World {
             self.broken = Some("a frame does not come out as it went in".to_owned());
             return;
         };
-        self.releases.on_message(from, to, &message.body);
         let shard = self.servers[to].shard_of(message.slot);
         let from = self.servers[from].number;
         self.reach.note_message((to, from, shard), &message.body, self.queue.now_us());

@@ -28,8 +28,6 @@ const LONG_MS: u64 = 24 * 3_600_000;
 
 /// After how many operations clients change to new keys.
 const PHASE_OPERATIONS: u64 = 2_000;
-/// How many operations meet the data of the old program after an upgrade.
-const AFTER_UPGRADE_OPERATIONS: u64 = 150;
 
 /// Adds a key, with the next of the plan's hash tags.
 fn add_key(keys: &mut Vec<Key>, mut key: Key, plan: &RunPlan) {
@@ -329,9 +327,6 @@ impl World {
 
     /// Ends the faults if the run has had enough of them, and enough operations.
     pub fn heal_when_due(&mut self) {
-        if !self.releases.has_ended() {
-            self.plan.operations = self.plan.operations.max(self.stats.operations + AFTER_UPGRADE_OPERATIONS);
-        }
         let done = self.stats.operations >= self.plan.operations && self.stats.faults >= self.plan.faults;
         if done && !self.healing {
             self.heal();

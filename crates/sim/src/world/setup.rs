@@ -10,7 +10,6 @@ use crate::{
     profile::{Maps, RunPlan},
     random::stream,
     server::{ServerConfig, SimServer, storage::Disk},
-    upgrade::Releases,
     world::layout_log::WEIGHT,
 };
 use clockwise_core::{
@@ -86,7 +85,6 @@ pub fn new_server(plan: &RunPlan, index: usize, record: &LayoutRecord, rng: &mut
         gc: plan.gc,
         hints: plan.hints,
         capacity: capacity(plan),
-        rmw: plan.rmw,
         apply: if plan.apps.is_some() || plan.batches.is_some() || plan.eviction != Eviction::None {
             commands::with_lua
         } else if plan.profile.has_commands() {
@@ -113,7 +111,6 @@ pub fn new_server(plan: &RunPlan, index: usize, record: &LayoutRecord, rng: &mut
     server.disk.has_fast_paths |= plan.local_reads;
     server.quotas.extend(plan.quota.clone());
     if member.is_some() {
-        server.disk.format = Releases::first_format(plan);
         server.init(record).expect("an empty disk takes an identity and a layout");
     }
     server

@@ -35,9 +35,7 @@ impl World {
             }
             // Half of the operators who would move nearly everything convert the cluster instead.
             let seed = target.members[member].token_seed;
-            let converts = seed != present.spec().members[member].token_seed
-                && seed.is_multiple_of(2)
-                && self.plan.upgrade_from.is_none();
+            let converts = seed != present.spec().members[member].token_seed && seed.is_multiple_of(2);
             let placed = match present.spec().placement() {
                 Placement::Hashed if converts => target.placed(Placement::Allocated),
                 Placement::Allocated if converts => target.placed(Placement::Hashed),

@@ -237,18 +237,6 @@ fn everything() {
 
 #[test]
 #[ignore = "long: all seeds of the profile"]
-fn upgrade() {
-    pass(Profile::Upgrade);
-}
-
-#[test]
-#[ignore = "long: all seeds of the profile"]
-fn apps_upgrade() {
-    pass(Profile::AppsUpgrade);
-}
-
-#[test]
-#[ignore = "long: all seeds of the profile"]
 fn eviction() {
     pass(Profile::Eviction);
 }
@@ -329,12 +317,6 @@ fn batches_storm() {
 #[ignore = "long: all seeds of the profile"]
 fn batches_members() {
     pass(Profile::BatchesMembers);
-}
-
-#[test]
-#[ignore = "long: all seeds of the profile"]
-fn batches_upgrade() {
-    pass(Profile::BatchesUpgrade);
 }
 
 /// The longest profile, in parts that several cores share.

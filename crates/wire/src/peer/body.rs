@@ -30,7 +30,7 @@ use clockwise_core::{
 };
 use smallvec::SmallVec;
 
-// The number is the frame kind in the envelope. A number is never reused for another message. Kind 35 is a batch of messages, and 76 a fragment.
+// The number is the frame kind in the envelope.  Kind 35 is a batch of messages, and 76 a fragment.
 variants! {
     Body {
         1 => Write { op: OpId, write: Shared<Write> },
@@ -48,7 +48,7 @@ variants! {
         11 => StaleEpoch { op: Option<OpId> },
         12 => NeedLayout { op: Option<OpId> },
         14 => Count { op: OpId, ranges: List<(Slot, Slot), COUNT_RANGES> where are_ascending(&ranges) },
-        15 => CountAck { op: OpId, keys: u64 },
+        15 => CountAck { op: OpId, keys: DatabaseCounts },
         16 => Ping { sent_ms: u64 },
         17 => Pong { sent_ms: u64, wall_ms: u64 },
         18 => Hint {
@@ -74,6 +74,7 @@ variants! {
             from: Point,
             wanted: u32,
             ranges: List<(Slot, Slot), COUNT_RANGES> where are_ascending(&ranges),
+            scope: ListScope,
         },
         29 => ListAck { op: OpId, list: ListAnswer },
         30 => Prepare { op: OpId, number: u64, watermarks: Watermarks, key: Key },
@@ -94,14 +95,6 @@ variants! {
         52 => Wake { key: Key },
         53 => Batch { round: u64, request: Boxed<BatchRequest> },
         54 => BatchAck { round: u64, answer: Boxed<BatchAnswer> },
-        60 => DatabasesAck { op: OpId, keys: DatabaseCounts },
-        61 => ListDatabase {
-            op: OpId,
-            from: Point,
-            wanted: u32,
-            ranges: List<(Slot, Slot), COUNT_RANGES> where are_ascending(&ranges),
-            scope: ListScope,
-        },
         62 => ListNames { op: OpId, database: Database, names: Boxed<NameFilter> },
         83 => Snapshot(message: Rest<{ crate::limits::SNAPSHOT_MESSAGE_BYTES }>),
         95 => Uses(message: Rest<{ clockwise_core::limits::USES_MESSAGE_BYTES }>),

@@ -6,7 +6,7 @@
 //! ```text
 //! variants! {
 //!     Body {
-//!         15 => CountAck { op: OpId, keys: u64 },
+//!         42 => AttachedAck { op: OpId, number: u64 },
 //! ```
 //!
 //! Fields are written and read in the order of the list, not of the type. To add a field, add it to the type and to its

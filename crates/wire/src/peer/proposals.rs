@@ -68,7 +68,6 @@ variants! {
         1 => Accept(batch: Shared<Batch>),
         2 => Commit { origin: BatchId, dot: Dot, batch: Option<Shared<Batch>> },
         3 => Release { origin: BatchId, dot: Dot },
-        4 => Attached { question: Shared<KeysQuestion>, batch: Shared<Batch> },
         5 => Reserve { is_active: bool, extended: List<OpId, ALL_OPERATIONS> },
         6 => Offer { question: Option<Shared<KeysQuestion>>, batch: CompressedBatch, reports_check: bool },
         7 => Decided(origin: BatchId),

@@ -99,7 +99,7 @@ fn body(rng: &mut Rng, kind: u8) -> Body {
         11 => Body::NeedLayout { op: rng.bool().then_some(op) },
         12 => Body::LayoutLog(chain(rng)),
         13 => Body::Count { op, ranges: ranges(rng) },
-        14 => Body::CountAck { op, keys: number(rng) },
+        14 => Body::DirectRead { op, key: key(rng), is_whole: rng.bool() },
         15 => Body::Ping { sent_ms: number(rng) },
         16 => Body::Hint {
             op: rng.bool().then_some(op),
@@ -136,15 +136,14 @@ fn later_body(rng: &mut Rng, op: OpId, kind: u8) -> Body {
         43 => Body::Straggler(straggler(rng)),
         42 => Body::PubSub(bytes(rng, 200)),
         41 => Body::AttachedAck { op, number: number(rng) },
-        38 => Body::DatabasesAck { op, keys: DatabaseCounts::new(&[number(rng), 0, number(rng)]) },
-        39 | 45 => Body::ListDatabase {
+        38 => Body::CountAck { op, keys: DatabaseCounts::new(&[number(rng), 0, number(rng)]) },
+        26 | 39 | 45 => Body::List {
             op,
             from: point(rng),
             wanted: number(rng) as u32,
             ranges: ranges(rng),
             scope: if kind == 45 { list_scope(rng) } else { Database::new(rng.u8(..20)).into() },
         },
-        26 => Body::List { op, from: point(rng), wanted: number(rng) as u32, ranges: ranges(rng) },
         27 | 44 => Body::ListAck { op, list: rng.bool().then(|| key_list(rng, kind == 44)) },
         28 => {
             let watermarks = Watermarks { fence: hlc(rng), watermark: hlc(rng) };

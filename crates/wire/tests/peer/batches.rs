@@ -86,8 +86,9 @@ fn golden_forwarded_requests_and_their_answer() {
         durable,
     });
     let read = |is_whole| BodyRef::DirectReadAck { watermark: Hlc(5), is_whole, record: b"r" };
+    let ask = |is_whole| BodyRef::DirectRead { key: b"k", is_whole };
     let written = |existed| BodyRef::Written { acks, existed, head: b"h" };
-    let cases: [(u8, BodyRef<'_>, &[u8]); 10] = [
+    let cases: [(u8, BodyRef<'_>, &[u8]); 12] = [
         (32, BodyRef::Changed { reply: b"r", acks }, b"\x01\0\0\0\x01\x03\0\0\0\x03\x01\0r"),
         (33, forward(OpRef::Get), b"\x05\0\x07\0\0\0\x01\0\0\0k"),
         (34, forward(OpRef::Set(b"v", None)), b"\x05\0\x07\0\0\0\x01\0\x01\0kv"),
@@ -98,6 +99,8 @@ fn golden_forwarded_requests_and_their_answer() {
         (39, written(true), b"\x01\0\0\0\x01\x03\0\0\0\x03\x01\0h"),
         (40, read(false), b"\x05\0\0\0\0\0\0\0\x01\0r"),
         (41, read(true), b"\x05\0\0\0\0\0\0\0\x01\0r"),
+        (42, ask(false), b"\x01\0k"),
+        (43, ask(true), b"\x01\0k"),
     ];
     for (code, body, rest) in cases {
         let entry = [&[code], &golden()[0][1..], rest].concat();
@@ -105,9 +108,11 @@ fn golden_forwarded_requests_and_their_answer() {
         assert_eq!(feed([&envelope(&entry)[..]]), (vec![message(body)], None));
         assert!((1..entry.len()).all(|end| feed([&envelope(&entry[..end])[..]]).1.is_some()), "{code}");
     }
-    for (kind, body, end) in
-        [(70, read(true), &b"\x05\0\0\0\0\0\0\0\x01r"[..]), (71, written(true), b"\x02\x01\x01\x03\x03\x01h")]
-    {
+    for (kind, body, end) in [
+        (70, read(true), &b"\x05\0\0\0\0\0\0\0\x01r"[..]),
+        (79, ask(true), b"\x01k\x01"),
+        (71, written(true), b"\x02\x01\x01\x03\x03\x01h"),
+    ] {
         let bytes = super::frame(&message(body));
         assert!(bytes[5] == kind && bytes[..bytes.len() - 4].ends_with(end), "{bytes:?}");
         assert_eq!(feed([&bytes[..]]), (vec![message(body)], None));

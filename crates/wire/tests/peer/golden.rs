@@ -164,15 +164,16 @@ fn golden_lists() {
         let bytes = frame(&Message { body, slot: Some(first), deadline_ms: 0, ..ping() });
         (bytes[5], bytes[27..bytes.len() - 4].to_vec())
     };
-    let ask = Body::List { op: OpId(258), from, wanted: 300, ranges: vec![(first, last)] };
+    let ask =
+        Body::List { op: OpId(258), from, wanted: 300, ranges: vec![(first, last)], scope: None.into() };
     let (op, point) = ([2, 1, 0, 0, 0, 0, 0, 0], [0x96, 0x2f, 4, 3, 2, 1]);
-    let content = [&op[..], &point, &[0xac, 2, 1, 0x96, 0x2f, 0xa6, 0x2f]].concat();
+    let content = [&op[..], &point, &[0xac, 2, 1, 0x96, 0x2f, 0xa6, 0x2f, 0]].concat();
     assert_eq!(body(ask), (28, content));
     let (ranges, database) = (vec![], clockwise_core::records::key::Database::new(3));
-    let ask = Body::ListDatabase { op: OpId(258), from, wanted: 1, ranges, scope: database.into() };
-    assert_eq!(body(ask), (61, [&op[..], &point, &[1, 0, 1, 3]].concat()));
+    let ask = Body::List { op: OpId(258), from, wanted: 1, ranges, scope: database.into() };
+    assert_eq!(body(ask), (28, [&op[..], &point, &[1, 0, 1, 3]].concat()));
     let keys = clockwise_core::records::counts::DatabaseCounts::new(&[0, 300, 0]);
-    assert_eq!(body(Body::DatabasesAck { op: OpId(258), keys }), (60, [&op[..], &[2, 0, 0xac, 2]].concat()));
+    assert_eq!(body(Body::CountAck { op: OpId(258), keys }), (15, [&op[..], &[2, 0, 0xac, 2]].concat()));
     let list = KeyList {
         keys: vec![("ab".into(), 5)],
         end: ListEnd::More(KeyCursor::Before(from)),
@@ -189,8 +190,8 @@ fn golden_lists() {
         databases,
         kind: clockwise_core::protocol::request::ListKind::Tally,
     };
-    let ask = Body::ListDatabase { op: OpId(258), from, wanted: 1, ranges: vec![], scope };
-    assert_eq!(body(ask), (61, [&op[..], &point, &[1, 0, 10, 254, 1, 2, 0, 0, 0, 7, 0]].concat()));
+    let ask = Body::List { op: OpId(258), from, wanted: 1, ranges: vec![], scope };
+    assert_eq!(body(ask), (28, [&op[..], &point, &[1, 0, 10, 254, 1, 2, 0, 0, 0, 7, 0]].concat()));
     let names = clockwise_core::protocol::request::NameFilter {
         prefix: "p".into(),
         infix: "i".into(),
@@ -208,7 +209,7 @@ fn golden_lists() {
     );
     // A hash with more bits than there are.
     let beyond = Point { hash: 1 << POINT_HASH_BITS, ..from };
-    let ask = Body::List { op: OpId(1), from: beyond, wanted: 1, ranges: vec![] };
+    let ask = Body::List { op: OpId(1), from: beyond, wanted: 1, ranges: vec![], scope };
     assert!(feed([&frame(&Message { body: ask, ..ping() })[..]]).1.is_some());
 }
 

@@ -86,10 +86,6 @@ fn every_request_and_answer_is_read_back() {
         request(BatchRequest::Commit { origin: origin(), dot: dot(9), batch: None }),
         request(BatchRequest::Commit { origin: origin(), dot: dot(9), batch: Some(batch(&[9], 0)) }),
         request(BatchRequest::Release { origin: origin(), dot: dot(9) }),
-        request(BatchRequest::Attached {
-            question: question(Purpose::Prepare { ballot: 256 }),
-            batch: batch(&[257], 1),
-        }),
         request(BatchRequest::Reserve { is_active: true, extended: vec![OpId(5)] }),
         ask(Purpose::PrepareNext { ballot: 256, predecessor: origin() }),
         ask(Purpose::ReadBefore { undecided: origin() }),

@@ -1,5 +1,5 @@
-//! The encoding of read-modify-writes and their results, as in `docs/internals/formats/peer.md`. It is frozen: servers of different
-//! releases exchange it, and results are stored with retry tokens. A new command needs no edit here.
+//! The encoding of read-modify-writes and their results, as in `docs/internals/formats/peer.md`. That of results
+//! is frozen, because they are stored with retry tokens. A new command needs no edit here.
 
 use crate::{
     Change, ChangeResult, ExpireIf, Expiry, FieldOp, FieldStep, Listings, Overflow, PagedChange, Publication,
@@ -22,12 +22,9 @@ use clockwise_wire::{
 const HEAD_BYTES: usize = 24;
 /// The code of a command that travels as its arguments.
 const COMMAND_CODE: u8 = 18;
-/// The code of a script that carries the rights of its user.
-const LIMITED_SCRIPT_CODE: u8 = 19;
+const SCRIPT_CODE: u8 = 13;
 /// The code of a change of a named key.
 const ON_CODE: u8 = 21;
-/// The code of a script that declares different keys.
-const NAMES_SCRIPT_CODE: u8 = 22;
 const OVERWRITE_CODE: u8 = 23;
 const MOVE_CODE: u8 = 24;
 /// Only the changes of namespaces have these two codes: a change with listings, and a script with the source of an earlier one.
@@ -40,9 +37,7 @@ const SOURCES: usize = 16;
 const PEEK_CODE: u8 = 29;
 /// The code of a request of a command on a large collection.
 const PAGED_CODE: u8 = 30;
-///
 const MERGE_SKETCH_CODE: u8 = 34;
-///
 const UNWRITTEN_CODE: u8 = 40;
 const RESULTS_FIT_CODE: u8 = 41;
 /// The code of a result that repeats its change.
@@ -85,7 +80,7 @@ impl Change {
         out.0.into()
     }
 
-    /// Decodes a change. `None`: the bytes are malformed, or from a later release.
+    /// Decodes a change. `None`: the bytes are malformed.
     pub fn decode(bytes: &Bytes) -> Option<Change> {
         Decoder::all(bytes, |input| input.change(Within::Request))
     }
@@ -133,7 +128,7 @@ impl ChangeResult {
         bytes.first() == Some(&TOO_LARGE_CODE)
     }
 
-    /// Decodes a result. `None`: the bytes are malformed, or from a later release.
+    /// Decodes a result. `None`: the bytes are malformed.
     pub fn decode(bytes: &Bytes) -> Option<ChangeResult> {
         Decoder::all(bytes, |input| input.result(Within::Request))
     }
@@ -281,20 +276,17 @@ impl Encoder {
         let is_same = |source: &Bytes| source.as_ptr_range() == text.as_ptr_range() || source == text;
         let earlier = if is_namespaced(key) { self.1.iter().position(is_same) } else { None };
         match earlier {
-            Some(at) => _ = self.byte(SAME_SOURCE_CODE).byte(at as u8),
-            None if self.1.len() < SOURCES => self.1.push(text.clone()),
-            None => {}
-        }
-        match rights {
-            _ if *has_names => {
-                self.byte(NAMES_SCRIPT_CODE).option(rights.as_deref(), |out, rights| out.bytes(rights))
+            Some(at) => self.byte(SAME_SOURCE_CODE).byte(at as u8),
+            None => {
+                if self.1.len() < SOURCES {
+                    self.1.push(text.clone());
+                }
+                self.byte(SCRIPT_CODE).bytes(text)
             }
-            None => self.byte(13),
-            Some(rights) => self.byte(LIMITED_SCRIPT_CODE).bytes(rights),
         };
-        self.bytes(if earlier.is_some() { &[] } else { text }).bytes(key).varint(*keys);
+        self.option(rights.as_deref(), |out, rights| out.bytes(rights)).bytes(key).varint(*keys);
         self.list(args.iter(), |out, arg| out.bytes(arg))
-            .byte(u8::from(*reads_only) | u8::from(*reports_keys) << 1)
+            .byte(u8::from(*reads_only) | u8::from(*reports_keys) << 1 | u8::from(*has_names) << 2)
     }
 
     fn field_step(&mut self, step: &FieldStep) -> &mut Self {
@@ -437,9 +429,7 @@ impl Decoder {
             12 if matches!(within, Within::Request | Within::Once) => {
                 Change::Transaction(self.list(CHANGES, |input| input.change(Within::Transaction))?)
             }
-            code @ (13 | LIMITED_SCRIPT_CODE | NAMES_SCRIPT_CODE | SAME_SOURCE_CODE) => {
-                Change::Eval(self.script(code)?)
-            }
+            code @ (SCRIPT_CODE | SAME_SOURCE_CODE) => Change::Eval(self.script(code)?),
             LISTED_CODE if matches!(within, Within::Request | Within::Transaction) => Change::Listed {
                 listings: Listings::decode(&mut self.0)?.into(),
                 change: self.change(Within::Listed)?.into(),
@@ -485,30 +475,18 @@ impl Decoder {
     }
 
     fn script(&mut self, code: u8) -> Option<Script> {
-        let (earlier, code) =
-            if code == SAME_SOURCE_CODE { (Some(self.byte()?), self.byte()?) } else { (None, code) };
-        let rights = match code {
-            LIMITED_SCRIPT_CODE => Some(self.long_bytes()?),
-            NAMES_SCRIPT_CODE => self.option(Self::long_bytes)?,
-            13 => None,
-            _ => return None,
+        let text = if code == SAME_SOURCE_CODE {
+            let at = self.byte()?;
+            self.1.get(usize::from(at))?.clone()
+        } else {
+            self.long_bytes().inspect(|text| self.1.extend((self.1.len() < SOURCES).then(|| text.clone())))?
         };
-        let mut script = Script {
-            rights: rights.map(Arc::new),
-            has_names: code == NAMES_SCRIPT_CODE,
-            text: self.long_bytes()?,
-            key: self.value()?,
-            keys: self.0.u32().ok()?,
-            args: self.list(ARGUMENTS, Self::long_bytes)?.into(),
-            ..Script::default()
-        };
-        let flags = self.byte().filter(|flags| *flags < 4)?;
-        (script.reads_only, script.reports_keys) = (flags & 1 != 0, flags & 2 != 0);
-        match earlier {
-            Some(at) => script.text = self.1.get(usize::from(at))?.clone(),
-            None if self.1.len() < SOURCES => self.1.push(script.text.clone()),
-            None => {}
-        }
+        let (rights, key, keys) =
+            (self.option(Self::long_bytes)?.map(Arc::new), self.value()?, self.0.u32().ok()?);
+        let args = self.list(ARGUMENTS, Self::long_bytes)?.into();
+        let flags = self.byte().filter(|flags| *flags < 8)?;
+        let [reads_only, reports_keys, has_names] = [1, 2, 4].map(|bit| flags & bit != 0);
+        let script = Script { text, key, keys, has_names, args, reads_only, reports_keys, rights };
         (!script.has_names || script.keys as usize <= script.args.len()).then_some(script)
     }
 

@@ -51,7 +51,10 @@ fn only_reads_without_a_released_form_travel_as_arguments() {
     for (words, bytes) in cases {
         assert_eq!(command(words).encode(), bytes, "{words:?}");
         assert_eq!(Change::decode(&Bytes::from_static(bytes)).expect("it is whole").encode(), bytes);
-        assert_eq!(command(words).needs_command_code(), bytes[0] == COMMAND_CODE);
+        assert_eq!(
+            matches!(command(words), Change::Command(args) if Change::has_long_form(&args)),
+            bytes[0] == COMMAND_CODE
+        );
     }
 }
 
@@ -183,14 +186,14 @@ fn the_bytes_of_scripts_and_of_named_keys_are_golden() {
     let changes: [(Change, &[u8]); _] = [
         (
             Change::Eval(Script { has_names: true, ..limited.clone() }),
-            b"\x16\x01\x01r\x01x\x01k\x01\x01\x01a\x01",
+            b"\x0d\x01x\x01\x01r\x01k\x01\x01\x01a\x05",
         ),
         (
             Change::Transaction(vec![Change::On { key: "k".into(), change: Change::Delete.into() }]),
             b"\x0c\x01\x15\x01k\x0b",
         ),
-        (Change::Eval(limited), b"\x13\x01r\x01x\x01k\x01\x01\x01a\x01"),
-        (Change::Eval(script), b"\x0d\x01x\x01k\x01\x01\x01a\x01"),
+        (Change::Eval(limited), b"\x0d\x01x\x01\x01r\x01k\x01\x01\x01a\x01"),
+        (Change::Eval(script), b"\x0d\x01x\0\x01k\x01\x01\x01a\x01"),
     ];
     assert_golden(changes);
 }

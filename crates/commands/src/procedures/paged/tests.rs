@@ -6,8 +6,8 @@ mod refusals;
 mod searches;
 
 use crate::{
-    Call, Change, ChangeResult, Command, Draft, Environment, KeyRead, PagedChange, Restore, Runner, Step,
-    Steps, WholeReply,
+    Call, Change, ChangeResult, Command, Draft, KeyRead, PagedChange, Restore, Runner, Step, Steps,
+    WholeReply,
     collection::{Collection, Item, Root, ValueType},
     memory_store::{Store, args},
     rdb,
@@ -297,22 +297,6 @@ fn a_failure_after_the_first_piece_is_no_reason_to_retry() {
         }
     });
     assert!(text(&reply).starts_with("UNKNOWN a part of the command was applied, and then: WRONGTYPE"));
-}
-
-#[test]
-fn without_pages_a_result_must_fit_into_one_value() {
-    let first_write = |bytes: usize| {
-        let command = Call::parse(&args("SUNIONSTORE to a")).unwrap().command;
-        let members = ["x".repeat(bytes), "y".repeat(bytes)];
-        let set = Collection::pack(ValueType::Set, members.iter().map(|it| Item::member(it.as_bytes())));
-        let mut store =
-            Store { keys: [("a".into(), set.unwrap().into_entry(None))].into(), ..Store::default() };
-        let runner =
-            Runner::of_command(command, Environment { allows_batches: false, ..store.env() }).unwrap();
-        (store.steps(runner, |_, _| {}), store.keys.len())
-    };
-    assert_eq!(first_write(500_000), (integer(2), 2));
-    assert!(text(&first_write(600_000).0).contains("limit of 1 MiB"));
 }
 
 #[test]

@@ -22,7 +22,7 @@ impl HashedItem {
 
 impl Transfer {
     /// The key after which the answer to a request begins. If no audit has followed the transfer up to the request's cursor, as after
-    /// a restart, the transfer starts again. Peers of all releases go on from the end of the page that they get.
+    /// a restart, the transfer starts again. Peers go on from the end of the page that they get.
     pub(crate) fn resume(
         self,
         after: Option<Bytes>,

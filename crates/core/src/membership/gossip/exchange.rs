@@ -98,11 +98,6 @@ impl Gossip {
     ) {
         match message {
             GossipMessage::Digest { marks } => {
-                if let Some((own, at)) =
-                    marks.first().filter(|it| it.member == from).zip(self.index_of(from, 0))
-                {
-                    self.members[at].met_generation = own.beat.generation;
-                }
                 if let Some(news) = self.compare(from, &marks, now_ms, out) {
                     out.sends.push((smallvec![from], news));
                 }

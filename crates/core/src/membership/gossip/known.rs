@@ -27,8 +27,6 @@ pub(super) struct KnownMember {
     pub(super) written: Beat,
     /// In a box, so that the heartbeats of all members are close together in memory.
     pub(super) contents: Box<GossipState>,
-    /// The last process of the member that has sent a digest to this process; 0 if none has.
-    pub(super) met_generation: u32,
     /// When this server last saw the heartbeat increase, in monotonic milliseconds.
     pub(super) increased_ms: u64,
     /// Mean milliseconds between two increases, times 16.
@@ -45,7 +43,6 @@ impl KnownMember {
             beat: Beat::default(),
             written: Beat::default(),
             contents: Box::default(),
-            met_generation: 0,
             increased_ms: now_ms,
             mean_16ms: interval_ms * 16,
             agreed: None,

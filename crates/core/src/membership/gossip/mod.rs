@@ -32,7 +32,6 @@ use crate::{
 };
 use alloc::vec::Vec;
 use known::KnownMember;
-use siphasher::sip::SipHasher24;
 use smallvec::SmallVec;
 
 /// How many members a round contacts.
@@ -75,11 +74,7 @@ impl Membership {
     pub fn of(record: &LayoutRecord) -> Membership {
         Membership {
             epoch: record.epoch(),
-            // In the first epoch, all releases compare the hash of the layout, not of the record.
-            digest: match record.epoch() {
-                Epoch(1) => SipHasher24::new().hash(&record.layout().encode()),
-                _ => record.digest() as u64,
-            },
+            digest: record.digest() as u64,
             numbers: record.everyone().iter().map(|member| member.number).collect(),
         }
     }

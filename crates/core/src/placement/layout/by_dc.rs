@@ -46,8 +46,8 @@ impl LayoutSpec {
 impl Layout {
     /// Whether a slot has fewer owners in the next layout. If either layout has replica counts by data centre, also
     /// true if any data centre has fewer owners, or if the first owner moves to another data centre: the owners in the
-    /// first owner's data centre count as local for servers without a near owner. For layouts without such counts, the
-    /// result must equal that of older releases.
+    /// first owner's data centre count as local for servers without a near owner. Stored layout changes depend on the
+    /// result, so it must not change.
     pub(crate) fn loses_owners(&self, next: &Layout, slot: Slot) -> bool {
         let (before, after) = (self.owners(slot), next.owners(slot));
         if after.len() < before.len() {

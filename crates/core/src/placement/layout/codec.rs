@@ -17,9 +17,9 @@ use siphasher::sip::SipHasher24;
 
 /// The version byte and the ring algorithm of layouts whose owners are spread evenly.
 const EVEN: [u8; 2] = [1, ring::EVEN];
-/// The version byte and the ring algorithm of layouts with replica counts by data centre. Older releases cannot read them.
+/// The version byte and the ring algorithm of layouts with replica counts by data centre.
 const BY_DC: [u8; 2] = [2, ring::BY_DC];
-/// The version byte and the ring algorithm of layouts with allocated positions. Releases before 0.4 cannot read them.
+/// The version byte and the ring algorithm of layouts with allocated positions.
 const ALLOCATED: [u8; 2] = [3, ring::ALLOCATED];
 
 /// The shortest encoded member: number, node id, token seed, weight and six empty strings.
@@ -88,14 +88,6 @@ impl Layout {
         }
         // Reject non-canonical forms: overlong integers, and members or data centres out of order.
         if layout.encode() == bytes { Ok(layout) } else { Err(LayoutError::BadBytes) }
-    }
-
-    /// The epoch of a stored layout, without reading the rest.
-    pub fn epoch_of(bytes: &Bytes) -> Option<Epoch> {
-        let mut reader = Reader::new(bytes.clone());
-        read_header(&mut reader).ok()?;
-        reader.take(16).ok()?;
-        reader.u64().ok().map(Epoch)
     }
 }
 

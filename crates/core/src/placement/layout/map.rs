@@ -44,7 +44,6 @@ impl RoutingMap {
     pub fn new(layout: &Layout, dc: &str, live: &dyn Fn(MemberNumber) -> bool) -> RoutingMap {
         let choices = Choices::new(layout, dc, live);
         let fewest = segment::masters(&choices, MAP_ROWS);
-        // For a hashed layout, older releases must compute the same map.
         let masters =
             Balance::new(&choices, fewest, layout.spec.placement() == Placement::Allocated).run(MAP_ROWS);
         let mut rows: Vec<MapRow> = Vec::new();

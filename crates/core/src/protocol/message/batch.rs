@@ -260,13 +260,6 @@ pub enum BatchRequest {
         /// The dot under which it was decided.
         dot: Dot,
     },
-    /// Paxos prepare and accept in one (rule R57). Any answer but `Checked`, `Stored` and `Refused` says that the owner never accepts this proposal.
-    Attached {
-        /// The prepare.
-        question: Arc<KeysQuestion>,
-        /// Accepted only if the owner's report would confirm the question.
-        batch: Arc<Batch>,
-    },
     /// The sender has a large change for the slot (rule R58). Not acknowledged, and valid under any layout.
     Reserve {
         /// False ends the reservation.
@@ -274,9 +267,10 @@ pub enum BatchRequest {
         /// Requests that the receiver has forwarded, and whose deadlines the sender has extended.
         extended: Vec<OpId>,
     },
-    ///  `Attached`, or without a question `Accept`. An owner that lacks the base of a delta answers `NotHeld`.
+    /// An `Accept` that may have deltas. With a question it is prepare and accept in one (rule R57): then any answer but `Checked`,
+    /// `Stored` and `Refused` says that the owner never accepts this proposal. An owner that lacks the base of a delta answers `NotHeld`.
     Offer {
-        /// The prepare.
+        /// The prepare. The batch is accepted only if the owner's report would confirm it.
         question: Option<Arc<KeysQuestion>>,
         /// The proposal.
         batch: CompressedBatch,
@@ -293,7 +287,7 @@ impl BatchRequest {
     /// The batch that the request carries. Its values may be deltas.
     pub fn batch(&self) -> Option<&Arc<Batch>> {
         match self {
-            BatchRequest::Accept(batch) | BatchRequest::Attached { batch, .. } => Some(batch),
+            BatchRequest::Accept(batch) => Some(batch),
             BatchRequest::Commit { batch, .. } => batch.as_ref(),
             BatchRequest::Offer { batch, .. } => Some(&batch.outline),
             BatchRequest::Ask(_)

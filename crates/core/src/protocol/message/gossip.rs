@@ -50,8 +50,8 @@ pub struct GossipState {
     pub epoch: Epoch,
     /// A hash of that layout.
     pub layout: u64,
-    /// Bytes stored, bytes free on the disk, keys, [`GossipState::ready`],  [`GossipState::report`], hints, and
-    /// [`GossipState::condition`]. Servers pass on fields that they do not understand.
+    /// Bytes stored, bytes free on the disk, keys, [`GossipState::ready`], [`GossipState::report`], hints, and
+    /// [`GossipState::condition`].
     pub load: SmallVec<[u64; GOSSIP_LOADS]>,
     /// Its addresses.
     pub addresses: Addresses,

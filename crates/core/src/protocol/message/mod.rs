@@ -121,7 +121,6 @@ impl Message {
                 | Body::Written { .. }
                 | Body::ProbeAck { .. }
                 | Body::CountAck { .. }
-                | Body::DatabasesAck { .. }
                 | Body::ListAck { .. }
                 | Body::DeliverAck { .. }
                 | Body::Vote { .. }
@@ -338,22 +337,15 @@ pub enum Body {
         /// First and last slot of each range.
         ranges: Vec<(Slot, Slot)>,
     },
-    /// The answer to [`Body::Count`].
+    /// The answer to [`Body::Count`] .
     CountAck {
-        /// The operation.
-        op: OpId,
-        /// Live keys.
-        keys: u64,
-    },
-    /// The answer to [`Body::Count`] if other databases than 0 have keys.
-    DatabasesAck {
         /// The operation.
         op: OpId,
         /// Live keys.
         keys: DatabaseCounts,
     },
-    /// Like [`Body::List`], for other databases than 0.
-    ListDatabase {
+    /// Asks for the keys in ranges of slots, within the cell of the message's slot.
+    List {
         /// The operation.
         op: OpId,
         /// Only keys from here on.
@@ -373,17 +365,6 @@ pub enum Body {
         database: crate::records::key::Database,
         /// Only these keys.
         names: Box<crate::protocol::request::NameFilter>,
-    },
-    /// Asks for the live keys of database 0 in ranges of slots, within the cell of the message's slot.
-    List {
-        /// The operation.
-        op: OpId,
-        /// Only keys from here on.
-        from: Point,
-        /// The receiver begins no further slot once it has this many keys.
-        wanted: u32,
-        /// First and last slot of each range.
-        ranges: Vec<(Slot, Slot)>,
     },
     /// The answer to [`Body::List`].
     ListAck {

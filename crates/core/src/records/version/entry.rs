@@ -37,7 +37,7 @@ impl Entry {
         if self.has_siblings {
             hasher.write_u64(u64::MAX);
         }
-        // No expiry reaches the highest bit. Servers of all releases compare the digests of strings.
+        // No expiry reaches the highest bit. Servers compare the digests of strings.
         hasher.write_u64(self.expires_ms.unwrap_or(0) ^ u64::from(self.typed) << 63);
         hasher.write(&self.bytes);
         hasher.finish128().as_u128()

@@ -40,8 +40,8 @@ impl Repeat {
 
 impl Write {
     /// The retry tokens for a copy of this decided write under a new dot, which name the origin. `None`: the copy needs no other tokens.
-    pub(crate) fn retries_of_repeat(&self) -> Option<Arc<Retries>> {
-        let repeated = Some(Repeated::of(&self.delta())).filter(|it| it.origin.is_some())?;
+    pub(crate) fn retries_of_repeat(&self, bug: crate::bug::Bug) -> Option<Arc<Retries>> {
+        let repeated = Some(Repeated::of(&self.delta(), bug)).filter(|it| it.origin.is_some())?;
         let retries = self.retries.as_deref().cloned().unwrap_or_default();
         retries
             .repeated

@@ -5,6 +5,7 @@
 //! often enough to see a tombstone before GC removes it.
 
 use super::{Kind, Mark, Origin, Record};
+use crate::bug::Bug;
 use crate::{base::sip::Sip, time::hlc::Hlc};
 
 /// A key's position in its history of writes. Every write that changes what `GET` returns raises one of the two fields.
@@ -36,8 +37,9 @@ pub struct Repeated {
 
 impl Repeated {
     /// For a write that repeats the value of this record.
-    pub fn of(record: &Record) -> Repeated {
-        let plain = record.versions.iter().find(|version| version.kind == Kind::Register);
+    pub fn of(record: &Record, bug: Bug) -> Repeated {
+        let plain =
+            record.versions.iter().find(|it| it.kind == Kind::Register && !bug.is(Bug::OriginNotNamed));
         let origin = plain.map(|version| record.origin(version));
         Repeated { revision: record.revision(), undecided: undecided(record), origin }
     }

@@ -8,7 +8,7 @@ use crate::{
 
 /// A shorter absence is left to the regular exchanges, in milliseconds. Mere load can stall a shard for a second.
 pub(super) const ABSENCE_MS: u64 = 2_000;
-/// How long a resync waits for the remaining links , in milliseconds.
+/// How long a resync waits for the remaining links, in milliseconds.
 const LINKS_MS: u64 = 1_000;
 
 /// When an absence began.

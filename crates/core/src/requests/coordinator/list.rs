@@ -19,7 +19,7 @@ use crate::{
     protocol::message::{Body, KeyList, OpId},
     protocol::request::{KeyPage, Level, ListKind, ListRequest, Op, Outcome, Rejected, Request},
     protocol::task::{KeyListRequest, Members, Requester, Step},
-    records::key::{Database, Databases},
+    records::key::Databases,
     records::{point::Point, slot::Slot},
     requests::expiry::{asks_proposer, needs_tombstone},
     requests::lister::{NAMESPACE_PAGE_KEYS, OVERDUE_DIGEST, TYPED_MARK, following},
@@ -100,10 +100,7 @@ impl ListOp {
             return Body::ListNames { op, database, names };
         }
         let (wanted, ranges) = (u32::try_from(wanted).unwrap_or(u32::MAX), ranges.clone());
-        match scope == Some(Database::ZERO).into() {
-            true => Body::List { op, from, wanted, ranges },
-            false => Body::ListDatabase { op, from, wanted, ranges, scope },
-        }
+        Body::List { op, from, wanted, ranges, scope }
     }
 
     /// The request to resend to a member. `None` if the member has answered.

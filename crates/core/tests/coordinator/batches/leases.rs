@@ -162,6 +162,8 @@ fn a_decided_write_that_waits_for_the_disk_ends_the_lease() {
         let mut scene = scene(bug);
         scene.cluster.link(A, B, LinkState::Up);
         scene.request(&ALL, key('y'), plain("cold"));
+        // B misses a write. So its check of the slot fails, and it asks about the key.
+        scene.request(&[A, C], key('z'), plain("missed"));
         scene.cluster.servers[0].store.flush();
         scene.request(&ALL, key('x'), plain("old"));
         let write = begin(&mut scene, A, 'x', plain("new"));
@@ -171,8 +173,6 @@ fn a_decided_write_that_waits_for_the_disk_ends_the_lease() {
         // B's question about y waits for the disk of A, and the commit waits behind the question.
         let votes = std::mem::take(&mut scene.late);
         scene.cluster.link(B, C, LinkState::Down);
-        // An older member makes B ask about the key, and not about the slot.
-        scene.cluster.servers[1].shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V11));
         begin(&mut scene, B, 'y', read());
         scene.talk(&[A, B], &[]);
         scene.cluster.queue.extend(votes);
@@ -238,7 +238,7 @@ fn only_a_change_that_declares_itself_a_read_is_local() {
 }
 
 #[test]
-fn an_older_member_is_an_obstacle() {
+fn an_obstacle_is_named() {
     let mut scene = scene_of(Cluster::new(3, 3, Bug::None), Bug::None);
     let obstacle = |scene: &mut BatchScene| {
         scene
@@ -246,10 +246,10 @@ fn an_older_member_is_an_obstacle() {
             .with(A, |shard, now, store, out| shard.lease_obstacle(namespace().into(), now, store, out))
     };
     assert_eq!(obstacle(&mut scene), None);
-    scene.cluster.speak(ProtocolLevel::V11);
+    let mut scene = scene_of(Cluster::new(5, 5, Bug::None), Bug::None);
     local(&mut scene);
     scene.pass(100, &ALL, &[]);
-    assert_eq!((obstacle(&mut scene), local(&mut scene)), (Some(LeaseObstacle::OlderMember), None));
+    assert_eq!((obstacle(&mut scene), local(&mut scene)), (Some(LeaseObstacle::Owners), None));
 }
 
 #[test]

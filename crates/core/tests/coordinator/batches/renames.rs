@@ -19,17 +19,10 @@ use clockwise_core::{
 };
 use std::{collections::BTreeSet, mem::take, ops::Range};
 
-fn allow_batches(cluster: &mut Cluster) {
-    for server in &mut cluster.servers {
-        server.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V8));
-    }
-    cluster.pass_with_disks(4_000);
-}
-
 /// A cluster with the owners of the key `k`, the proposer first.
 fn start() -> (Cluster, [u32; 3]) {
     let mut cluster = Cluster::new(3, 3, Bug::None);
-    allow_batches(&mut cluster);
+    cluster.pass_with_disks(4_000);
     let owners = owners(&cluster, "k").try_into().expect("three owners");
     (cluster, owners)
 }
@@ -75,8 +68,6 @@ fn a_start_finds_an_intent_behind_deleted_ones_despite_a_disk_error() {
             cluster.servers[at as usize - 1].store.flush();
             cluster.servers[at as usize - 1].store.failing_pages = failing_pages;
             cluster.restart(at);
-            // Without batches there is no sweep that could take the error.
-            cluster.servers[at as usize - 1].shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V5));
         }
         assert_eq!(reports(&mut cluster, ms, owners), [1, 0, 0]);
         assert_eq!(RenameKey::Intent.id(&cluster.renames[0].1), Some(200));
@@ -91,7 +82,6 @@ fn reads_wait_for_a_rename_that_has_begun_before_a_start() {
     run(&mut cluster, first, "park-k", 0..1);
     cluster.pass_with_disks(100);
     ALL.into_iter().for_each(|at| cluster.restart(at));
-    cluster.speak(ProtocolLevel::V8);
     let reads = [Level::SLOPPY, Level::MAJORITY].map(|level| cluster.begin(first, "k", Op::Get, level));
     cluster.settle();
     cluster.pass(100);
@@ -134,7 +124,7 @@ fn a_read_that_began_before_a_rename_waits_for_it() {
 fn an_owner_that_loses_its_majority_does_not_end_the_wait_with_an_earlier_answer() {
     for servers in [3, 5] {
         let mut cluster = Cluster::new(servers, 3, Bug::None);
-        allow_batches(&mut cluster);
+        cluster.pass_with_disks(4_000);
         let [first, second, behind] = owners(&cluster, "k").try_into().expect("three owners");
         let links = |cluster: &mut Cluster, at, state| {
             for peer in (1..=servers).filter(|peer| *peer != at) {
@@ -159,7 +149,7 @@ fn an_owner_that_loses_its_majority_does_not_end_the_wait_with_an_earlier_answer
 fn reads_that_wait_for_a_stuck_rename_leave_room_for_other_requests() {
     let mut cluster = Cluster::new(3, 3, Bug::None);
     cluster.shrink(Capacity { operations: 4, ..Capacity::default() }, Bug::None);
-    allow_batches(&mut cluster);
+    cluster.pass_with_disks(4_000);
     let owners = owners(&cluster, "k");
     run(&mut cluster, owners[0], "park-k", 0..1);
     for level in [Level::SLOPPY, Level::MAJORITY] {
@@ -218,7 +208,7 @@ fn the_scrub_finds_an_intent_that_the_counts_have_lost() {
 #[test]
 fn a_parked_collection_moves_with_its_slot_and_is_neither_swept_nor_counted() {
     let mut change = Change::begin(&[1, 2, 3], &[2, 3, 4], (3, 3), Bug::None);
-    allow_batches(&mut change.cluster);
+    change.cluster.pass_with_disks(4_000);
     run(&mut change.cluster, A, "park-pages", 0..1);
     change.copy();
     change.catch_up();
@@ -261,7 +251,6 @@ fn slots_with_receipts_are_not_scanned() {
     }
     for at in ALL {
         cluster.restart(at);
-        cluster.servers[at as usize - 1].shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V8));
     }
     cluster.pass(6_000);
     for server in &cluster.servers {

@@ -41,9 +41,7 @@ fn step_of(body: &Body) -> Step {
         Body::Batch { request, .. } => match &**request {
             BatchRequest::Ask(question) if matches!(question.purpose, Purpose::Settle { .. }) => Step::Settle,
             BatchRequest::Ask(_) | BatchRequest::Check(_) | BatchRequest::Reserve { .. } => Step::Other,
-            BatchRequest::Accept(_) | BatchRequest::Attached { .. } | BatchRequest::Offer { .. } => {
-                Step::Accept
-            }
+            BatchRequest::Accept(_) | BatchRequest::Offer { .. } => Step::Accept,
             BatchRequest::Commit { .. } | BatchRequest::Decided(_) => Step::Commit,
             BatchRequest::Release { .. } => Step::Release,
         },

@@ -152,12 +152,11 @@ fn an_owner_that_may_have_lost_proposals_settles_its_batch_without_its_own_vote(
     assert_eq!(scene.end(), "1,1");
 }
 
-/// Rule R68. Below V10 the fault shows.
+/// Rule R68.
 #[test]
 fn a_context_still_covers_a_value_that_a_batch_has_sealed_or_proposed_again() {
-    let left = |protocol| {
-        let mut scene = BatchScene::new(3, Bug::None);
-        scene.cluster.speak(protocol);
+    let left = |bug| {
+        let mut scene = BatchScene::new(3, bug);
         scene.write(&ALL, "{k}x", Some("9"));
         let read = |scene: &mut BatchScene, key| scene.cluster.get(B, key, Level::MAJORITY).record.token();
         let x = read(&mut scene, "{k}x");
@@ -171,5 +170,5 @@ fn a_context_still_covers_a_value_that_a_batch_has_sealed_or_proposed_again() {
         }
         scene.end()
     };
-    assert_eq!([ProtocolLevel::V10, ProtocolLevel::V9].map(left), [",", "9,1"]);
+    assert_eq!([Bug::None, Bug::OriginNotNamed].map(left), [",", "9,1"]);
 }

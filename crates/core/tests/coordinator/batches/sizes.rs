@@ -144,7 +144,7 @@ fn the_counts_of_an_abandoned_poll_admit_no_write() {
         shard.on_request((Ticket(1), Detail::Full), request.slot(), request, now, store, out)
     });
     scene.pass(300, &[A], &[]);
-    assert!(scene.late.iter().any(|sent| matches!(sent.2.body, Body::ListDatabase { .. })), "A polls");
+    assert!(scene.late.iter().any(|sent| matches!(sent.2.body, Body::List { .. })), "A polls");
     assert!(matches!(scene.cluster.replies[&Ticket(1)], Outcome::Rejected(_)));
 
     set(&mut scene, &[B, A], 9);

@@ -5,10 +5,7 @@ use super::{
     scene::{A, ALL, B, BatchScene, C, Step},
     sizes::namespace,
 };
-use crate::{
-    cluster::{Cluster, plain},
-    paxos::change,
-};
+use crate::{cluster::plain, paxos::change};
 use bytes::Bytes;
 use clockwise_core::{
     base::ids::MemberNumber,
@@ -228,14 +225,11 @@ fn checks_succeed_at_every_step_of_a_chain() {
 }
 
 #[test]
-fn older_members_and_five_owners_get_no_check() {
-    let mut older = Cluster::new(3, 3, Bug::None);
-    older.speak(ProtocolLevel::V11);
-    for mut scene in [BatchScene::of(older), BatchScene::new(5, Bug::None)] {
-        let read = begin(&mut scene, A, 'x', Op::Get);
-        assert!(scene.cluster.hold(is_check).is_empty());
-        assert_eq!(scene.reply(read, &ALL), "");
-    }
+fn five_owners_get_no_check() {
+    let mut scene = BatchScene::new(5, Bug::None);
+    let read = begin(&mut scene, A, 'x', Op::Get);
+    assert!(scene.cluster.hold(is_check).is_empty());
+    assert_eq!(scene.reply(read, &ALL), "");
 }
 
 /// B is the proposer for all servers, and y has a value too.

@@ -9,7 +9,6 @@ use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
     local::eviction::{Eviction, Quota, UseOrder, UseScope, UseTracking},
-    protocol::message::Body,
     protocol::request::{Basis, Level},
     records::key::{self, Database},
     records::slot::Slot,
@@ -179,36 +178,21 @@ fn lfu_keeps_a_fresh_key_among_popular_ones_and_popular_ones_during_a_scan() {
 }
 
 #[test]
-fn all_owners_learn_of_a_read_that_one_has_answered_unless_a_member_is_old() {
-    for protocol in [ProtocolLevel::V10, ProtocolLevel::V11] {
-        let (mut cluster, slot) = (Cluster::new(5, 3, Bug::None), Slot::of(b"k"));
-        let tracking =
-            [UseTracking { scope: UseScope::Cell(slot.cell()), order: UseOrder::Recency, bytes: 1_024 }];
-        cluster.speak(protocol);
-        cluster.servers.iter_mut().for_each(|server| server.shard.track_uses(&tracking));
-        if protocol == ProtocolLevel::V10 {
-            cluster.lost = Some(|_, body| {
-                assert!(!matches!(body, Body::Uses(_)));
-                false
-            });
-        }
-        cluster.set(1, "k", "v", Basis::Plain, Level::SLOPPY);
-        let owners =
-            BTreeSet::from_iter(cluster.servers[0].shard.layout().owners(slot).iter().map(|it| it.0));
-        cluster.get(
-            (1..=5).find(|it| !owners.contains(it)).expect("two are no owners"),
-            "k",
-            level(1, false),
-        );
+fn all_owners_learn_of_a_read_that_one_has_answered() {
+    let (mut cluster, slot) = (Cluster::new(5, 3, Bug::None), Slot::of(b"k"));
+    let tracking =
+        [UseTracking { scope: UseScope::Cell(slot.cell()), order: UseOrder::Recency, bytes: 1_024 }];
+    cluster.servers.iter_mut().for_each(|server| server.shard.track_uses(&tracking));
+    cluster.set(1, "k", "v", Basis::Plain, Level::SLOPPY);
+    let owners = BTreeSet::from_iter(cluster.servers[0].shard.layout().owners(slot).iter().map(|it| it.0));
+    cluster.get((1..=5).find(|it| !owners.contains(it)).expect("two are no owners"), "k", level(1, false));
+    cluster.pass(200);
+    // Each gets back the scores of its own slots.
+    for server in 1..=5 {
+        cluster.restart(server);
+        cluster.servers[server as usize - 1].shard.track_uses(&tracking);
         cluster.pass(200);
-        // Each gets back the scores of its own slots.
-        for server in 1..=5 {
-            cluster.restart(server);
-            cluster.servers[server as usize - 1].shard.track_uses(&tracking);
-            cluster.pass(200);
-            let score =
-                cluster.servers[server as usize - 1].shard.uses_of_cell(slot.cell()).score(slot, b"k");
-            assert_eq!(score > 0, owners.contains(&server) && protocol == ProtocolLevel::V11, "s{server}");
-        }
+        let score = cluster.servers[server as usize - 1].shard.uses_of_cell(slot.cell()).score(slot, b"k");
+        assert_eq!(score > 0, owners.contains(&server), "s{server}");
     }
 }

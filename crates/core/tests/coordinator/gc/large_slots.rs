@@ -142,16 +142,12 @@ fn a_sweep_reads_only_what_is_due() {
 }
 
 #[test]
-fn range_sums_wait_for_the_new_format_and_go_with_the_keys() {
+fn range_sums_come_and_go_with_the_keys() {
     let mut cluster = empty(false);
-    cluster.speak(ProtocolLevel::V9);
+    assert!(!has_ranges(&cluster));
     (0..200).for_each(|number| set(&mut cluster, 1, &key(number), "v"));
     cluster.pass_with_disks(1_100);
-    assert!(!has_ranges(&cluster));
-    cluster.speak(ProtocolLevel::V10);
-    cluster.pass_with_disks(1_100);
     assert!(has_ranges(&cluster));
-    cluster.speak(ProtocolLevel::CURRENT);
     (0..200).for_each(|number| delete(&mut cluster, 1, &key(number)));
     cluster.pass_with_disks(COLLECTED_MS);
     assert!(!has_ranges(&cluster));

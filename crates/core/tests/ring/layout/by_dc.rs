@@ -3,7 +3,7 @@
 use super::{decode, golden_spec, members, spread};
 use crate::cluster::{self, member};
 use clockwise_core::{
-    base::ids::{Epoch, MemberNumber},
+    base::ids::MemberNumber,
     membership::layout_log::LayoutRecord,
     placement::layout::{Layout, LayoutError, LayoutSpec, Member},
     records::slot::Slot,
@@ -78,7 +78,6 @@ fn the_stored_form_is_the_golden_one() {
     let digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     assert_eq!(digits, GOLDEN);
     assert_eq!(decode(&bytes).unwrap().spec(), layout.spec());
-    assert_eq!(Layout::epoch_of(&bytes.clone().into()), Some(Epoch(300)));
     assert_eq!(layout.owners(Slot::new(0).unwrap()), [1, 6, 5].map(MemberNumber));
     assert_eq!(layout.owners(Slot::new(8191).unwrap()), [2, 5, 6].map(MemberNumber));
     // Names in another order, a name that occurs twice, an empty list, and the ring algorithm of the other form.

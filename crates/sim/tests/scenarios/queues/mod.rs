@@ -46,10 +46,9 @@ fn woken(plan: RunPlan, pushes: usize) -> usize {
 
 #[test]
 fn every_way_to_a_decision_wakes_the_waiting_servers() {
-    let ways = [(3, Rmw::Linearizable), (5, Rmw::Linearizable), (3, Rmw::Available)];
-    for (replicas, rmw) in ways {
-        let plan = |bug| RunPlan { replicas, rmw, ..RunPlan::quiet(5, bug) };
-        assert_eq!([1, 3, 9].map(|pushes| woken(plan(Bug::None), pushes)), [1, 3, 5], "{replicas} {rmw:?}");
+    for replicas in [3, 5] {
+        let plan = |bug| RunPlan { replicas, ..RunPlan::quiet(5, bug) };
+        assert_eq!([1, 3, 9].map(|pushes| woken(plan(Bug::None), pushes)), [1, 3, 5], "{replicas}");
         assert_eq!(woken(plan(Bug::WakeNotSent), 3), 0, "the bug shows");
     }
 }

@@ -26,7 +26,8 @@ fn a_command_gets_the_limit_that_its_proposer_has_found() {
 
 #[test]
 fn a_transaction_gets_the_limit_that_it_passes() {
-    let (env, limits) = (Environment { level: ProtocolLevel::V9, ..env() }, ChangeLimits::SMALL);
+    crate::limits::ARE_SMALL.set(true);
+    let (env, limits) = (env(), ChangeLimits::SMALL);
     let check = |count: usize, line: fn(usize) -> String, limit: Exceeded| {
         let command = |at| {
             let args = args(&line(at));

@@ -84,7 +84,7 @@ impl SizePoll {
             if *due_ms <= cx.now.mono_ms && cx.liveness.is_up(*owner) {
                 *due_ms = cx.now.mono_ms + PATIENCE_MS;
                 let (op, from, ranges) = (self.op, Point::first(slot), vec![(slot, slot)]);
-                cx.send(*owner, Some(slot), 0, Body::ListDatabase { op, from, wanted: 1, ranges, scope });
+                cx.send(*owner, Some(slot), 0, Body::List { op, from, wanted: 1, ranges, scope });
             }
         }
     }

@@ -131,7 +131,7 @@ impl Proposer<'_> {
             AttemptFate::Applied(attempt) if !cx.config.bug.is(Bug::AdoptionNotNoticed) => {
                 let results =
                     attempt.results.iter().map(|(op, result)| (*op, result.clone().by(&attempt.write)));
-                (repeat(results.collect(), &base.record), true)
+                (repeat(results.collect(), &base.record, cx), true)
             }
             AttemptFate::Unclear => {
                 self.fate_unclear(op, cx);
@@ -146,7 +146,7 @@ impl Proposer<'_> {
                     // An earlier proposal of the group must be ruled out first, by deciding the value again.
                     None if rmw.may_take_effect(cx) => {
                         let results = requests.iter().map(|(op, _)| (*op, RmwResult::NotApplied));
-                        (repeat(results.collect(), &base.record), false)
+                        (repeat(results.collect(), &base.record, cx), false)
                     }
                     None => {
                         self.move_to_slot(op, cx);

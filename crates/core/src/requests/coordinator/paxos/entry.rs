@@ -1,7 +1,4 @@
 //! Where a read-modify-write enters and leaves the proposer: routing, and requests that become a plain write or a read.
-//!
-//! With `rmw = available` there is no Paxos: the first owner that is up applies the request to its own record, and writes
-//! the result like a plain write. Nothing keeps another server from writing the key at the same time.
 
 use super::{
     Proposer,
@@ -9,7 +6,6 @@ use super::{
 };
 use crate::{
     base::ids::MemberNumber,
-    bug::Bug,
     changes::{change::READ_ONLY, pages::swept},
     local::replica::{Context, Current, Fate, Leases},
     protocol::message::{OpId, Vote},
@@ -94,10 +90,7 @@ impl Coordinator {
         if roles::is_ordered(&request.key, cx) {
             self.failover.watch();
         }
-        let is_from_client = matches!(origin, Origin::Client(_));
-        let proposes_anywhere = cx.config.bug.is(Bug::ChangedAnywhere) && cx.owns(slot);
-        if is_from_client
-            && !proposes_anywhere
+        if matches!(origin, Origin::Client(_))
             && proposer(&request, slot, &Members::new(), cx) != Some(cx.config.me)
         {
             if !self.proposer().try_read_without_proposer(origin, slot, &request, cx) {

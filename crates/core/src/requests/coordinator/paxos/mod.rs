@@ -13,7 +13,7 @@
 //!
 //! | file | owns |
 //! |---|---|
-//! | `entry` | how requests reach the proposer or leave it, and `rmw = available` |
+//! | `entry` | how requests reach the proposer or leave it |
 //! | `queues` | the requests of each key, in order |
 //! | `prepare`, `accept`, `commit` | the three phases |
 //! | `attach` | prepare and accept in one round trip |

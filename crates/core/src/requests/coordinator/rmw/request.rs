@@ -284,18 +284,18 @@ pub(crate) fn apply(
     watermark: Hlc,
     cx: &Context<'_>,
 ) -> Option<Applied> {
-    apply_each(requests, (key, base), watermark, cx).map(|applied| mark_repeat(applied, base))
+    apply_each(requests, (key, base), watermark, cx).map(|applied| mark_repeat(applied, base, cx))
 }
 
 /// Leaves the value of `base` as it is, and gives the requests these results.
-pub(crate) fn repeat(results: Results, base: &Record) -> Applied {
+pub(crate) fn repeat(results: Results, base: &Record, cx: &Context<'_>) -> Applied {
     let retries = base.retries.as_ref().map(|(_, retries)| Arc::clone(retries));
-    mark_repeat(Applied { results, payload: None, retries, has_new_token: false }, base)
+    mark_repeat(Applied { results, payload: None, retries, has_new_token: false }, base, cx)
 }
 
-fn mark_repeat(mut applied: Applied, base: &Record) -> Applied {
+fn mark_repeat(mut applied: Applied, base: &Record, cx: &Context<'_>) -> Applied {
     // Clients that watch the key must not mistake a write that repeats the value for a modification.
-    let repeated = applied.payload.is_none().then(|| Repeated::of(base));
+    let repeated = applied.payload.is_none().then(|| Repeated::of(base, cx.config.bug));
     if repeated != applied.retries.as_ref().and_then(|retries| retries.repeated) {
         Retries::to_change(&mut applied.retries).repeated = repeated;
     }

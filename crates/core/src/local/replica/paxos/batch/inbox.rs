@@ -49,9 +49,6 @@ impl Waiting {
             request if self.is_large && request.batch().is_some() && self.awaits_flush(cx) => {
                 Err(NotLoaded::Pending)
             }
-            BatchRequest::Attached { question, batch } => {
-                attached::check_and_vote(Asked { from, slot, question }, &batch.into(), &mut None, cx)
-            }
             BatchRequest::Offer { question: Some(question), batch, reports_check } => {
                 let mut checked = None;
                 let vote = attached::check_and_vote(Asked { from, slot, question }, batch, &mut checked, cx);
@@ -116,10 +113,7 @@ impl Inbox {
 /// The memory of a request. `None`: it names a key of another slot.
 fn size(slot: Slot, request: &BatchRequest) -> Option<usize> {
     let mut bytes = 1_024;
-    if let BatchRequest::Ask(question)
-    | BatchRequest::Attached { question, .. }
-    | BatchRequest::Offer { question: Some(question), .. } = request
-    {
+    if let BatchRequest::Ask(question) | BatchRequest::Offer { question: Some(question), .. } = request {
         for (key, _) in &question.keys {
             if Slot::of(key) != slot {
                 return None;

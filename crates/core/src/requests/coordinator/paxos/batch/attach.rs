@@ -55,16 +55,17 @@ impl BatchProposer<'_> {
         if others.is_empty() {
             return self.check_failed(job, Rerun::Now, cx);
         }
-        let request = BatchRequest::Attached { question: Arc::clone(&question), batch: Arc::clone(&batch) };
+        let offer = |batch, reports_check| BatchRequest::Offer {
+            question: Some(Arc::clone(&question)),
+            batch,
+            reports_check,
+        };
+        // A repeat has no deltas.
+        let request = offer((&batch).into(), false);
         let number = cx.next_request_id();
         let may_skip_vote =
             others.len() > 1 && others.iter().all(|it| self.paxos.deferred_votes.may_wait(*it, cx));
-        let first_request = BatchRequest::Offer {
-            question: Some(Arc::clone(&question)),
-            batch: run.compress(&batch),
-            reports_check: !may_skip_vote,
-        };
-        send(&others, (job.slot, number), first_request, cx);
+        send(&others, (job.slot, number), offer(run.compress(&batch), !may_skip_vote), cx);
         self.queue(job.slot).chain.note_proposal(job.slot, &batch, &run, Some(&question), cx);
         self.take_clients(&mut job, run, cx).is_unchecked = true;
         let votes = Votes::expect(others.clone(), Some(request), job.failures, cx);

@@ -99,7 +99,7 @@ fn report_overdue(cx: &mut Context<'_>) {
     }
 }
 
-/// How long this server waits before each report. All owners report, because the proposer may lack the intent .
+/// How long this server waits before each report. All owners report, because the proposer may lack the intent.
 /// Later candidates wait longer, so that they rarely compete.
 fn wait_ms(slot: Slot, cx: &Context<'_>) -> u64 {
     let ahead = candidates(slot, cx).take_while(|it| *it != cx.config.me).filter(|it| cx.is_live(*it));

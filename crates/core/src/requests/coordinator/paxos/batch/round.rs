@@ -379,7 +379,7 @@ impl Votes {
 
     /// The owners whose answers count or still may. For an attached batch this server votes last.
     fn possible(&self, cx: &Context<'_>) -> impl Iterator<Item = MemberNumber> + Clone {
-        let is_attached = matches!(self.request, Some(BatchRequest::Attached { .. }));
+        let is_attached = matches!(self.request, Some(BatchRequest::Offer { question: Some(_), .. }));
         let last = if is_attached { Some(cx.config.me) } else { None };
         self.counted.iter().chain(&self.outstanding).copied().chain(last)
     }
