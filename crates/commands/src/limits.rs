@@ -25,6 +25,8 @@ pub struct ChangeLimits {
     pub(crate) written_bytes: usize,
     /// `BITCOUNT`s and `BITPOS`s.
     pub(crate) scans: usize,
+    /// A large removal may leave its pages to the sweep (rule R93).
+    pub(crate) detaches: bool,
     /// Neighbouring items that one command copies from pages, ...
     pub(crate) slice_items: usize,
     /// ... and the bytes of the pages that hold them.
@@ -53,6 +55,7 @@ impl ChangeLimits {
         read_bytes: 24 << 20,
         written_bytes: 4 << 20,
         scans: 16,
+        detaches: false,
         slice_items: 65_536,
         slice_bytes: 4 << 20,
         named_items: 8_192,
@@ -73,6 +76,7 @@ impl ChangeLimits {
         read_bytes: USED_BYTES,
         written_bytes: USED_BYTES,
         scans: CHANGES,
+        detaches: true,
         slice_items: 262_144,
         slice_bytes: CHANGE_BYTES,
         named_items: 262_144,

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use clockwise_core::{
     base::ids::{Actor, Dot, Epoch},
     changes::awaited,
-    changes::change::{Conditions, Effect, Entry, Target, Unavailable, View},
+    changes::change::{Conditions, Effect, Entry, KeyHistory, Target, Unavailable, View},
     protocol::request::{Level, Op, Outcome, ReadAnswer, Receipt, Rejected, Request, RmwAnswer},
     records::version::{Kind, Record, Value, Version},
     time::hlc::Hlc,
@@ -20,6 +20,8 @@ use clockwise_wire::resp::{Args, Reply};
 #[derive(Default)]
 pub(crate) struct Store {
     pub(crate) keys: BTreeMap<Bytes, Entry>,
+    /// When a change has last written each key.
+    pub(crate) written: BTreeMap<Bytes, Hlc>,
     pub(crate) wall_ms: u64,
     /// How many changes were too large, and have gone on in a runner.
     pub(crate) divided: usize,
@@ -58,6 +60,10 @@ impl View for Store {
     fn get(&self, key: &Bytes) -> Result<Option<Entry>, Unavailable> {
         Ok(self.live(key))
     }
+
+    fn history(&self, key: &Bytes) -> Result<KeyHistory, Unavailable> {
+        Ok(KeyHistory::At(self.record(key).revision()))
+    }
 }
 
 impl Store {
@@ -85,6 +91,9 @@ impl Store {
         let changed =
             crate::apply(change, target, Conditions::at(self.wall_ms), self.scripts.unwrap_or(no_scripts));
         for (key, effect) in changed.others.into_iter().chain([(key.clone(), changed.effect)]) {
+            if effect != Effect::None {
+                self.written.insert(key.clone(), Hlc::from_wall_ms(self.wall_ms));
+            }
             match effect {
                 Effect::None => {}
                 Effect::Delete => drop(self.keys.remove(&key)),
@@ -107,7 +116,8 @@ impl Store {
             typed,
         });
         let copies = 1 + usize::from(self.live(key).is_some_and(|entry| entry.has_siblings));
-        Record { versions: version.iter().cycle().take(copies).cloned().collect(), ..Record::default() }
+        let hi = BTreeMap::get(&self.written, key).copied().unwrap_or(Hlc::ZERO);
+        Record { versions: version.iter().cycle().take(copies).cloned().collect(), hi, ..Record::default() }
     }
 
     fn request(

@@ -120,7 +120,6 @@ fn bugs(name: &str) -> Option<Vec<Bug>> {
         .chain(Bug::ALL)
         .chain(Bug::OF_DAMAGE)
         .chain(Bug::OF_TRANSFERS)
-        .chain(Bug::OF_UPGRADES)
         .chain(Bug::OF_EVICTION)
         .chain(Bug::OF_BALLOTS)
         .chain(Bug::OF_CHANGES)

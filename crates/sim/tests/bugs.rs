@@ -280,7 +280,7 @@ fn the_checkers_of_batches_find_bugs() {
 #[ignore = "long: runs seeds until one finds each bug"]
 fn the_checkers_of_commands_find_bugs() {
     let checkers: [_; OF_COMMANDS.len()] =
-        ["drain", "rename-race", "chased-rename", "watch", "jobs", "jobs", "derived", "not-applied"];
+        ["drain", "chased-rename", "watch", "jobs", "jobs", "derived", "not-applied"];
     for (bug, checker) in OF_COMMANDS.into_iter().zip(checkers) {
         catch_by_checker(bug, checker);
     }

@@ -97,8 +97,9 @@ fn probes_of_many_keys_have_a_limited_rate_and_reach_every_key() {
         let id = list.add(client, (ValueType::List, &[format!("{client}").into()]), None, 0);
         list.end_turn(id, PopFinding::Nothing, 0);
     }
-    let mut probed: Vec<_> = (101..=600).flat_map(|tick| list.due_probes(tick * 10)).collect();
-    assert!(probed.len() <= 10_064);
+    let probes: Vec<_> = (101..=600).flat_map(|tick| list.due_probes(tick * 10)).collect();
+    assert!(probes.len() <= 10_064);
+    let mut probed: Vec<_> = probes.into_iter().flat_map(|probe| probe.0).collect();
     probed.sort();
     probed.dedup();
     assert_eq!(probed.len(), 10_000);

@@ -430,7 +430,7 @@ impl<'a> Tree<'a> {
             .clamp(DETACHED_MEMBERS.get(), 8 * DETACHED_MEMBERS.get());
         let is_scattered = has_names && ranks.len().min(self.root.pages) > most_members;
         let most_bytes = if has_names { DETACHED_MEMBER_BYTES.get() } else { DETACHED_BYTES.get() };
-        if !is_scattered && self.is_within(&ranks, most_bytes)? {
+        if !self.draft.limits().detaches || !is_scattered && self.is_within(&ranks, most_bytes)? {
             return self.splice(ranks, &[]);
         }
         if has_names {
@@ -453,7 +453,7 @@ impl<'a> Tree<'a> {
             .min(self.items_in(REBUILT_BYTES.get()))
             .min(ChangeLimits::SMALL.slice_items / 2);
         let mut is_cheaper = kept.iter().map(Range::len).sum::<usize>() <= most;
-        for ranks in kept.iter() {
+        for ranks in kept.iter().filter(|_| self.draft.limits().detaches) {
             is_cheaper = is_cheaper && self.is_within(ranks, REBUILT_BYTES.get())?;
         }
         Ok(is_cheaper)
@@ -503,7 +503,7 @@ impl<'a> Tree<'a> {
     pub(crate) fn discard(mut self, deletes_header: bool) -> Result<(), WireError> {
         let tops = take(&mut self.tops);
         // The batch would read each page that it deletes.
-        let is_long = self.root.stored_bytes() > DETACHED_BYTES.get();
+        let is_long = self.draft.limits().detaches && self.root.stored_bytes() > DETACHED_BYTES.get();
         if is_long || self.root.pages > DELETED_PAGES.get() || self.root.detached.is_some() {
             return Ok(());
         }

@@ -120,6 +120,7 @@ fn results_beyond_the_limits_are_refused() {
 
 #[test]
 fn a_script_combines_only_its_own_key() {
+    crate::limits::ARE_SMALL.set(true);
     let draft = &mut Draft::default();
     run(draft, "zadd k 1 a 2 b 3 c");
     assert_eq!(run(draft, "zunionstore k 2 k k weights 2 0.5"), "3");
@@ -128,7 +129,9 @@ fn a_script_combines_only_its_own_key() {
         assert_eq!(run(draft, line), "OtherKey");
     }
     assert_eq!(run(draft, "zinter 1 k withscores"), "b=5 c=7.5");
-    run(draft, &format!("zadd k 1 {}", "x".repeat(500_000)));
+    let (member, score) = ("x".repeat(500_000), Score::new(1.0));
+    let long = Collection::pack(ValueType::SortedSet, [Item::scored(member.as_bytes(), &score)]).unwrap();
+    let draft = &mut Draft::new(Some(long.into_entry(None)), 0);
     assert_eq!(run(draft, &format!("zintercard 100{}", " k".repeat(100))), "TooLarge");
 }
 

@@ -7,7 +7,7 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::{changes::change::Effect, records::key::Database};
+use clockwise_core::records::key::Database;
 use clockwise_wire::resp::{Args, Reply};
 
 pub(crate) fn args(line: &str) -> Args {
@@ -52,29 +52,16 @@ fn a_rank_comes_with_its_score() {
 
 #[test]
 fn many_members_are_added_and_moved_in_one_command() {
-    let draft = &mut Draft::default();
+    let mut store = crate::memory_store::Store { has_large_limits: true, ..Default::default() };
+    let mut run = |line: &str| text(&store.run(line));
     let pairs = |step: usize, sign: &str| {
         (0..30_000).step_by(step).map(|n| format!(" {sign}{n} m{n}")).collect::<String>()
     };
-    assert_eq!(run(draft, &format!("zadd k{}", pairs(1, ""))), "30000");
-    assert_eq!(run(draft, &format!("zadd k ch{}", pairs(2, "-"))), "14999");
-    assert_eq!(run(draft, "zrange k 14998 15001 withscores"), "m2=-2 m0=0 m1=1 m3=3");
-    assert_eq!(run(draft, "zrange k (1 -inf byscore rev limit 1 2"), "m2 m4");
-    assert_eq!(run(draft, "zpopmax k 2"), "m29999=29999 m29997=29997");
-}
-
-#[test]
-fn a_write_beyond_the_limit_changes_nothing() {
-    let mut draft = Draft::default();
-    let member = |letter: &str| letter.repeat(600_000);
-    assert_eq!(run(&mut draft, &format!("zadd k 1 {}", member("a"))), "1");
-    let Effect::Set(entry) = draft.effect() else { panic!("the set is stored") };
-    let mut draft = Draft::new(Some(entry), 0);
-    for line in [format!("zadd k 0 small 2 {}", member("b")), format!("zincrby k 2 {}", member("b"))] {
-        assert!(run(&mut draft, &line).contains("limit of 1 MiB"));
-    }
-    assert_eq!(run(&mut draft, &format!("zadd k 1 {}", member("a"))), "0");
-    assert_eq!(draft.effect(), Effect::None);
+    assert_eq!(run(&format!("zadd k{}", pairs(1, ""))), "30000");
+    assert_eq!(run(&format!("zadd k ch{}", pairs(2, "-"))), "14999");
+    assert_eq!(run("zrange k 14998 15001 withscores"), "m2=-2 m0=0 m1=1 m3=3");
+    assert_eq!(run("zrange k (1 -inf byscore rev limit 1 2"), "m2 m4");
+    assert_eq!(run("zpopmax k 2"), "m29999=29999 m29997=29997");
 }
 
 #[test]

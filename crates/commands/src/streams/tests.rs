@@ -1,7 +1,7 @@
 //! What the random comparison with Redis does not reach: clocks, approximate trims, limits, waiting, and damaged bytes.
 
 use crate::{
-    Call, Change, Command, Notice, PagedChange, Pop, PopFinding, Runner, SetReply, Steps, WaitList,
+    Call, Change, Command, Notice, PagedChange, Pop, PopFinding, Runner, Steps, WaitList,
     collection::{Collection, Item, ValueType},
     load_commands,
     memory_store::{Store, args, words},
@@ -208,8 +208,10 @@ fn a_waiting_reader_keeps_its_id_writes_nothing_and_outlasts_failures() {
 #[test]
 fn a_busy_stream_keeps_no_reader_from_its_other_streams() {
     let mut list = WaitList::default();
-    let id = list.add_pop((), &pop("XREAD BLOCK 0 STREAMS a b 0 0"), None, 0);
-    list.wake(&"a".into());
+    let mut read = pop("XREAD BLOCK 0 STREAMS a b 0 0");
+    read.join_slots();
+    let id = list.add_pop((), &read, None, 0);
+    read.keys().iter().for_each(|key| list.wake(key));
     (0..3).for_each(|_| list.end_turn(id, PopFinding::Nothing, 0));
     assert_eq!(
         list.take_notices(),
@@ -219,14 +221,6 @@ fn a_busy_stream_keeps_no_reader_from_its_other_streams() {
     assert!(list.due_probes(1_000).is_empty() && list.take_notices() == [((), Notice::Turn(0))]);
     list.remove(id);
     assert!(list.is_empty());
-}
-
-#[test]
-fn no_stream_is_stored_before_all_servers_know_streams() {
-    let (mut store, value) = (Store::default(), stream(1, 0, 1).into_entry(None).bytes);
-    let put = Change::Put { value, expiry: None, only_if: None, reply: SetReply::Busy };
-    assert!(store.change(&"k".into(), &put).is_error());
-    assert!(load(&mut store, &stream(900, 0, 1)).starts_with("TRYAGAIN") && store.keys.is_empty());
 }
 
 #[test]

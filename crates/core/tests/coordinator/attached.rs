@@ -141,6 +141,7 @@ fn nothing_is_attached_at_level_all_by_data_centre_or_without_a_write() {
     assert_eq!(scene.messages(), ["Prepare", "Prepare", "Vote", "Vote"]);
     scene.cluster.begin(a, "k", change("+1"), level(3, false));
     assert_eq!(scene.messages()[0], "Prepare");
+    scene.cluster.pass(1_100);
     let ticket = scene.cluster.begin(a, "k", change("+1"), UNATTACHED);
     assert_eq!((&scene.messages()[0][..], &scene.reply(ticket)[..]), ("Prepare", "3"));
 }

@@ -263,11 +263,11 @@ fn a_read_waits_at_an_owner_that_has_promised_the_same_ballot_to_itself() {
     cluster.queue.extend(accepts);
     let commits =
         settle_without(&mut cluster, |body| matches!(body, Body::Decided { .. } | Body::Write { .. }));
-    assert_eq!(rmw_reply(&cluster, ticket), "2");
     let read = cluster.begin(third, "k", Op::Get, level(2, true));
     cluster.settle();
     assert_eq!(cluster.replies.get(&read), None);
     deliver(&mut cluster, commits);
+    assert_eq!(rmw_reply(&cluster, ticket), "2");
     assert!(matches!(&cluster.replies[&read], Outcome::Read(answer) if values(&answer.record) == ["2"]));
 }
 

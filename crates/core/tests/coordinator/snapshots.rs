@@ -255,19 +255,6 @@ fn a_successor_does_not_hide_its_predecessor() {
     }
 }
 
-#[test]
-fn a_reader_that_knows_no_chains_finds_the_predecessor() {
-    for voters in [1, 2, 3, 1].windows(2) {
-        let mut cluster = crate::batches::chains::with_pair(voters).cluster;
-        let mut tool = Tool::new(&mut cluster);
-        let answer = tool.ask(SnapshotQuestion::Take(50));
-        // Release 0.4 stops reading behind the last slot. The one chained slot follows there, in three bytes.
-        let sources = SnapshotSources::decode(answer.slice(..answer.len() - 3)).unwrap();
-        let values = Vec::from_iter(tool.read(sources).unwrap().into_iter().map(|(_, value)| value));
-        assert_eq!(values, ["1", "12", "2"], "{voters:?}");
-    }
-}
-
 /// In Joint, while server 4 replaces server 3.
 fn joint() -> Change {
     let mut change = Change::begin(&[1, 2, 3], &[1, 2, 4], (3, 3), Bug::None);

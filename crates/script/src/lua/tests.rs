@@ -17,7 +17,8 @@ fn script(text: &str) -> Script {
 /// Runs a script on one value.
 fn run(script: &Script, old: Option<&Entry>, wall_ms: u64) -> (ChangeResult, Effect) {
     let conditions = Conditions::at(wall_ms);
-    let changed = apply(&Change::Eval(script.clone()).encode(), Target::alone(old), conditions, crate::run);
+    let target = Target { others: &std::collections::BTreeMap::new(), ..Target::alone(old) };
+    let changed = apply(&Change::Eval(script.clone()).encode(), target, conditions, crate::run);
     (ChangeResult::decode(&changed.reply).expect("the result is whole"), changed.effect)
 }
 
@@ -189,10 +190,7 @@ fn a_script_sees_its_own_writes_and_they_take_effect_together() {
     let reads_only = Script { reads_only: true, ..release };
     let (reply, effect) = answer(&reads_only, Some(&entry("a1")));
     assert!(reply.starts_with("-ERR Write commands are not allowed") && effect == Effect::None, "{reply}");
-    replies(
-        "return redis.pcall('get', 'other')",
-        "-ERR a script may only use the key that it is called with in KEYS",
-    );
+    replies("return redis.pcall('get', 'other')", "-CROSSSLOT Keys in request don't hash to the same slot");
     replies("return redis.call('getbit', KEYS[1], 1)", ":1");
     replies("return redis.call('time')", "*2 $1 1 $1 0");
 }
@@ -447,10 +445,7 @@ fn commands_take_what_they_take_in_redis() {
         "redis.call('select', 0) redis.call('mset', 'k', 1, 'k', 2) return redis.call('get', 'k')",
         "$1 2",
     );
-    replies(
-        "return redis.pcall('mset', 'k', 1, 'other', 2).err ~= nil and redis.call('del', 'k', 'k')",
-        ":1",
-    );
+    replies("return not pcall(redis.call, 'mset', 'k', 1, 'other', 2) and redis.call('del', 'k', 'k')", ":1");
     replies("return redis.call('bitfield', 'k', 'get', 'u8', 4294967295)", "*1 :0");
     replies(
         "redis.call('setbit', 'k', 8e6, 1) for i = 1, 500 do redis.call('setbit', 'k', 100 + i, 1) end \

@@ -233,7 +233,8 @@ fn removals_in_pieces_remove_what_one_change_would() {
     let mut full = Store::default();
     full.run(&format!("ZADD z {}", words(0..9_000, |number| format!("{number} {}", name(number)))));
     for span in ranks {
-        let mut store = Store { keys: full.keys.clone(), failure: None, ..full };
+        let mut store =
+            Store { keys: full.keys.clone(), written: full.written.clone(), failure: None, ..full };
         assert_eq!(store.run_divided(&format!("ZREMRANGEBY{span}")), integer(3_000));
         assert!(store.run("ZRANGE z 0 -1") == Reply::Array(names((0..3_000).chain(6_000..9_000))));
     }

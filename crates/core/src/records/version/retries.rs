@@ -244,7 +244,7 @@ mod tests {
     #[test]
     fn what_is_forgotten_is_never_taken_for_new() {
         let mut retries = Retries::default();
-        for made_ms in 1..=RETRIES as u64 + 2 {
+        for made_ms in 1..=RETRIES_IN_USE as u64 + 2 {
             retries.note(token(made_ms, 0), &"x".into(), 0);
         }
         assert!(retries.is_well_formed());

@@ -11,7 +11,8 @@ fn filler(command: &str) -> impl Iterator<Item = String> {
 /// Runs a transaction once for each of its requests, with the `other` commands before that request.
 fn each_race(full: &Store, lines: &[String], other: &[&str], mut check: impl FnMut(&mut Store, &[Reply])) {
     for request in 1.. {
-        let (mut store, mut seen) = (Store { keys: full.keys.clone(), failure: None, ..*full }, 0);
+        let (mut store, mut seen) =
+            (Store { keys: full.keys.clone(), failure: None, written: Default::default(), ..*full }, 0);
         let reply = store.exec(Watched::new(), lines, |store, _| {
             seen += 1;
             if seen == request {

@@ -64,7 +64,8 @@ fn gate_the_last_step_of_a_search_does_what_one_change_would() {
         let (line, cursor) = (lines[seed as usize % lines.len()], SearchCursor::default());
         let mut step = Change::from(PagedChange::Search { budget_bytes: 25_000, args: args(line), cursor });
         loop {
-            let mut model = Store { keys: store.keys.clone(), failure: None, ..store };
+            let mut model =
+                Store { keys: store.keys.clone(), failure: None, written: Default::default(), ..store };
             let result = store.change(&key, &step);
             let ChangeResult::TooLarge(next) = result else {
                 assert_eq!(result, model.change(&key, &command(line)), "seed {seed}");
