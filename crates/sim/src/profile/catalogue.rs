@@ -142,7 +142,7 @@ pub const TESTED: [(Profile, u64); 45] = [
     (Profile::CommandsSlow, 20),
     (Profile::CommandsMembers, 10),
     (Profile::NamespacesHealthy, 200),
-    (Profile::NamespacesThree, 340),
+    (Profile::NamespacesThree, 406),
     (Profile::NamespacesFive, 140),
     (Profile::NamespacesMembers, 40),
     (Profile::NamespacesMoves, 50),

@@ -244,7 +244,8 @@ mod tests {
     #[test]
     fn what_is_forgotten_is_never_taken_for_new() {
         let mut retries = Retries::default();
-        for made_ms in 1..=RETRIES_IN_USE as u64 + 2 {
+        let last = RETRIES_IN_USE as u64 + 2;
+        for made_ms in 1..=last {
             retries.note(token(made_ms, 0), &"x".into(), 0);
         }
         assert!(retries.is_well_formed());
@@ -253,13 +254,13 @@ mod tests {
             [RetryStatus::Forgotten, RetryStatus::Forgotten]
         );
         assert_eq!((retries.look(token(3, 0)), retries.look(token(3, 1))), (replied("x"), RetryStatus::New));
-        retries.prepare_next_write(false, RETRY_MS + 6);
+        retries.prepare_next_write(false, RETRY_MS + last);
         assert_eq!(
-            (retries.look(token(5, 0)), retries.look(token(6, 0))),
+            (retries.look(token(last - 1, 0)), retries.look(token(last, 0))),
             (RetryStatus::Forgotten, replied("x"))
         );
         retries.prepare_next_write(false, 3 * RETRY_MS);
-        assert_eq!((retries.list.len(), retries.look(token(6, 0))), (0, RetryStatus::Forgotten));
+        assert_eq!((retries.list.len(), retries.look(token(last, 0))), (0, RetryStatus::Forgotten));
     }
 
     #[test]
