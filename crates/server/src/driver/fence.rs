@@ -52,7 +52,8 @@ impl RemovalFence {
 /// The slot also has sharded keys, and other messages name it only to reach a shard.
 #[cold]
 fn may_use_namespace(message: &Message) -> bool {
-    matches!(message.body, Body::Batch { .. } | Body::ListDatabase { .. } | Body::ListNames { .. })
+    matches!(message.body, Body::Batch { .. } | Body::ListNames { .. })
+        || matches!(&message.body, Body::List { scope, .. } if scope.databases.namespace().is_some())
         || message.looks_up().is_some_and(|(key, _)| {
             key::is_namespaced(key) || key::is_hidden(key) && matches!(message.body, Body::Forward { .. })
         })
