@@ -45,6 +45,21 @@ fn defaults_are_on_loopback() {
 }
 
 #[test]
+fn a_file_is_read_as_people_save_it() {
+    let read = |bytes: &[u8]| {
+        let saved = file("");
+        std::fs::write(&saved, bytes).unwrap();
+        let settings = load(flags(&[]), Some(saved.path())).unwrap().settings;
+        (settings.port, settings.rack)
+    };
+    let windows = "\u{feff}\r\nport = 7100\r\n\r\n \r\nrack = \"é\"\r\n\r\n";
+    let utf16 = Vec::from_iter(windows.encode_utf16().flat_map(u16::to_le_bytes));
+    for bytes in ["port = 7100\nrack = \"é\"\n".as_bytes(), windows.as_bytes(), &utf16] {
+        assert_eq!(read(bytes), (7100, "é".to_owned()));
+    }
+}
+
+#[test]
 fn flags_win_over_the_file() {
     let config = file(
         "port = 7100\nmemory = \"64MiB\"\ndisk_reserve = \"2GiB\"\ndurability = \"periodic\"\nread_level = \"2:strict\"\n",

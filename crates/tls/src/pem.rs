@@ -1,11 +1,11 @@
 //! Certificates and private keys in PEM files, as people save them.
 //!
-//! Only the sections count. Text around them, byte-order marks, indentation and line ends do not matter, and one file may hold
+//! Only the sections count. Text around them, byte-order marks, indentation and the kind of line end do not matter, and one file may hold
 //! both certificates and a key. An error names the file and the remedy, and never quotes the contents.
 
 use rustls::{
     RootCertStore,
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
+    pki_types::{CertificateDer, PrivateKeyDer, pem::{Error, PemObject}},
 };
 use std::{
     fmt,
@@ -16,9 +16,6 @@ use std::{
 
 /// The largest file. All public authorities together take a quarter of a megabyte.
 const FILE_BYTES: u64 = 4 * 1024 * 1024;
-/// The first byte of every DER file: the tag of a sequence.
-const DER_SEQUENCE: u8 = 0x30;
-const CERTIFICATE: &str = "CERTIFICATE";
 
 /// The contents of a file, read once.
 #[derive(Clone, PartialEq, Eq)]
@@ -30,23 +27,6 @@ pub struct PemFile {
 impl fmt::Debug for PemFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.path.fmt(f)
-    }
-}
-
-/// What stands between `-----BEGIN label-----` and `-----END label-----`.
-struct Section {
-    label: String,
-    body: String,
-}
-
-impl Section {
-    fn is_key(&self) -> bool {
-        self.label.ends_with("PRIVATE KEY")
-    }
-
-    fn decode<T: PemObject>(&self) -> Option<T> {
-        let (label, body) = (&self.label, self.body.split_whitespace().collect::<String>());
-        T::from_pem_slice(format!("-----BEGIN {label}-----\n{body}\n-----END {label}-----\n").as_bytes()).ok()
     }
 }
 
@@ -77,38 +57,38 @@ impl PemFile {
 
     /// All certificates, in the order of the file; at least one.
     pub fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
-        let sections = self.sections("openssl x509 -inform DER")?;
-        let certificates = sections.iter().filter(|section| section.label == CERTIFICATE);
-        let certificates: Option<Vec<_>> = certificates.map(Section::decode).collect();
-        match certificates {
-            None => Err(self.error("has a damaged certificate: it is not base64")),
-            Some(certificates) if !certificates.is_empty() => Ok(certificates),
-            Some(_) if sections.iter().any(Section::is_key) => {
+        let text = self.text("openssl x509 -inform DER")?;
+        match self.sections(&text, "certificate")? {
+            certificates if !certificates.is_empty() => Ok(certificates),
+            _ if text.contains("PRIVATE KEY-----") => {
                 Err(self.error("holds a private key and no certificate: are the two files swapped?"))
             }
-            Some(_) if sections.iter().any(|section| section.label.ends_with("CERTIFICATE REQUEST")) => {
+            _ if text.contains("CERTIFICATE REQUEST-----") => {
                 Err(self.error("holds a request for a certificate, which an authority has yet to sign"))
             }
-            Some(_) => Err(self.error("holds no certificate: no line says -----BEGIN CERTIFICATE-----")),
+            _ => Err(self.error("holds no certificate: no line says -----BEGIN CERTIFICATE-----")),
         }
     }
 
     /// The only private key: PKCS#8, PKCS#1 (RSA) or SEC1 (elliptic curves).
     pub fn private_key(&self) -> Result<PrivateKeyDer<'static>, String> {
-        let sections = self.sections("openssl pkey -inform DER")?;
-        let keys: Vec<_> = sections.iter().filter(|section| section.is_key()).collect();
-        match keys[..] {
-            [key] if key.label.starts_with("ENCRYPTED") || key.body.contains("Proc-Type:") => Err(self.error(
+        let text = self.text("openssl pkey -inform DER")?;
+        if text.contains("ENCRYPTED PRIVATE KEY-----") || text.contains("Proc-Type:") {
+            return Err(self.error(
                 "holds a key that is encrypted with a passphrase: decrypt it with `openssl pkey -in FILE -out NEW`",
-            )),
-            [key] => key.decode().ok_or_else(|| {
-                self.error("has a damaged key, or one in another format than PKCS#8, PKCS#1 and SEC1")
-            }),
-            [] if sections.iter().any(|section| section.label == CERTIFICATE) => {
+            ));
+        }
+        let mut keys = self.sections(&text, "key")?;
+        match keys.pop() {
+            Some(key) if keys.is_empty() => Ok(key),
+            Some(_) => Err(self.error("holds several private keys: keep only the key of the certificate")),
+            None if text.contains("PRIVATE KEY-----") => {
+                Err(self.error("has a key in another format than PKCS#8, PKCS#1 and SEC1"))
+            }
+            None if text.contains("CERTIFICATE-----") => {
                 Err(self.error("holds a certificate and no private key: are the two files swapped?"))
             }
-            [] => Err(self.error("holds no private key: no line says -----BEGIN PRIVATE KEY-----")),
-            _ => Err(self.error("holds several private keys: keep only the key of the certificate")),
+            None => Err(self.error("holds no private key: no line says -----BEGIN PRIVATE KEY-----")),
         }
     }
 
@@ -128,26 +108,28 @@ impl PemFile {
     }
 
     /// `convert` is the command that reads the same contents as DER.
-    fn sections(&self, convert: &str) -> Result<Vec<Section>, String> {
-        // Without its zeros and its byte-order mark, UTF-16 is ASCII.
-        let ascii = self.bytes.iter().filter(|byte| byte.is_ascii() && **byte != 0);
-        let text: String = ascii.map(|byte| char::from(*byte)).collect();
-        let mut sections = Vec::new();
-        for part in text.split("-----BEGIN ").skip(1) {
-            let section = part.split_once("-----").and_then(|(label, rest)| {
-                let (body, _) = rest.split_once(&format!("-----END {label}-----"))?;
-                Some(Section { label: label.to_owned(), body: body.to_owned() })
-            });
-            sections.push(section.ok_or_else(|| self.error("is cut off: a BEGIN line has no END line"))?);
-        }
+    fn text(&self, convert: &str) -> Result<String, String> {
+        // A broken character does no harm outside the sections, and within one it is no base64.
+        let (text, ..) = encoding_rs::UTF_8.decode(&self.bytes);
         if text.trim().is_empty() {
             return Err(self.error("is empty"));
         }
-        if sections.is_empty() && self.bytes.starts_with(&[DER_SEQUENCE]) && !self.bytes.is_ascii() {
+        if text.contains('\0') && !text.contains("-----BEGIN ") {
             return Err(self.error(format_args!(
-                "is binary (DER or PKCS#12), not PEM: convert it with `{convert} -in FILE -out NEW` or `openssl pkcs12`"
+                "is binary (DER, PKCS#12, or UTF-16 without a byte-order mark), not PEM: convert it with \
+                 `{convert} -in FILE -out NEW`, `openssl pkcs12` or an editor"
             )));
         }
-        Ok(sections)
+        // The parser silently skips a section that does not begin a line, as in files that were indented or joined.
+        Ok(text.replace("-----BEGIN ", "\n-----BEGIN ").replace("-----END ", "\n-----END "))
+    }
+
+    fn sections<T: PemObject>(&self, text: &str, what: &str) -> Result<Vec<T>, String> {
+        let sections = T::pem_slice_iter(text.as_bytes()).collect::<Result<_, _>>();
+        sections.map_err(|error| match error {
+            Error::MissingSectionEnd { .. } => self.error("is cut off: a BEGIN line has no END line"),
+            Error::IllegalSectionStart { .. } => self.error("has no line break after a BEGIN line"),
+            _ => self.error(format_args!("has a damaged {what}: it is not base64")),
+        })
     }
 }

@@ -43,12 +43,10 @@ fn facts_are_those_of_the_request() {
 fn files_work_however_they_were_saved() {
     let (authority, IssuedCertificate { certificate_pem: certificate, key_pem: key }) = issued();
     let serial = pair(&*certificate, &*key).unwrap().facts().serial.clone();
-    let savers: [fn(&str) -> Vec<u8>; 6] = [
+    let savers: [fn(&str) -> Vec<u8>; 4] = [
         |text| format!("\u{feff}{}\r\n", text.replace('\n', "\r\n")).into(),
         |text| format!("Bag Attributes\n  name: ü\n{}", text.trim_end()).into(),
         |text| text.replace('\n', "\n    ").into(),
-        |text| text.replace('\n', " ").into(),
-        |text| text.replace('\n', "").into(),
         |text| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
     ];
     let ca = authority.certificate_pem();
@@ -64,6 +62,7 @@ fn files_work_however_they_were_saved() {
 fn errors_name_the_file_and_the_cause_and_never_the_key() {
     let (_, IssuedCertificate { certificate_pem: certificate, key_pem: key }) = issued();
     let der = PemFile::new("", &*certificate).certificates().unwrap()[0].to_vec();
+    let unmarked = Vec::from_iter(certificate.encode_utf16().flat_map(u16::to_le_bytes));
     let old_encryption =
         key.replacen("-----\n", "-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00\n\n", 1);
     let section =
@@ -85,9 +84,11 @@ fn errors_name_the_file_and_the_cause_and_never_the_key() {
         (pair(&*certificate, section("PRIVATE KEY", "AAAA")), "a.key holds a key that cannot be used"),
         (
             pair(&*certificate, section("OPENSSH PRIVATE KEY", "AAAA")),
-            "a.key has a damaged key, or one in another format",
+            "a.key has a key in another format",
         ),
         (pair(der, &*key), "a.pem is binary (DER"),
+        (pair(unmarked, &*key), "a.pem is binary (DER, PKCS#12, or UTF-16 without a byte-order mark)"),
+        (pair(&*certificate, key.replace('\n', " ")), "a.key has no line break after a BEGIN line"),
         (pair("\n", &*key), "a.pem is empty"),
         (pair("0 text", &*key), "a.pem holds no certificate"),
         (pair(section("CERTIFICATE REQUEST", "AAAA"), &*key), "a.pem holds a request"),

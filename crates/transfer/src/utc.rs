@@ -1,7 +1,22 @@
 //! Times as text in the form of RFC 3339, and as milliseconds since 1970.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-use time::{Date, Month};
+use std::{
+    sync::LazyLock,
+    time::{SystemTime, UNIX_EPOCH},
+};
+use time::{
+    OffsetDateTime,
+    format_description::{OwnedFormatItem, parse_owned},
+    parsing::Parsed,
+};
+
+/// RFC 3339, in which the time of day, its seconds and its zone may be missing.
+static TIME: LazyLock<OwnedFormatItem> = LazyLock::new(|| {
+    let description = "[year]-[month padding:none]-[day padding:none][optional [[first [T][ ]]\
+        [hour padding:none]:[minute][optional [:[second][optional [.[subsecond]]]]]\
+        [optional [[first [Z][[offset_hour sign:mandatory padding:none]:[offset_minute]]]]]]]";
+    parse_owned::<2>(description).expect("the description is valid")
+});
 
 /// The milliseconds of a day.
 pub(crate) const DAY_MS: u64 = 86_400_000;
@@ -29,39 +44,10 @@ pub fn parse(text: &str) -> Result<u64, String> {
 }
 
 fn last_ms(text: &str) -> Option<u64> {
-    let Some((date, time)) = text.split_once(['T', ' ']) else {
-        return Some(midnight_ms(text)? + DAY_MS - 1);
-    };
-    let (time, ahead_s) = match time.find(['+', '-']) {
-        Some(at) => {
-            let [hours, minutes] = numbers(&time[at + 1..], ':', [23, 59])?;
-            let offset_s = (hours * 3_600 + minutes * 60).cast_signed();
-            (&time[..at], if time[at..].starts_with('+') { offset_s } else { -offset_s })
-        }
-        None => (time.strip_suffix('Z').unwrap_or(time), 0),
-    };
-    let (time, fraction) = time.split_once('.').unwrap_or((time, "999"));
-    if !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
-        return None;
-    }
-    let millis: u64 = format!("{fraction:0<3}")[..3].parse().ok()?;
-    let [hours, minutes, seconds] = numbers(time, ':', [23, 59, 59])
-        .or_else(|| numbers(time, ':', [23, 59]).map(|[hours, minutes]| [hours, minutes, 59]))?;
-    let local_ms = midnight_ms(date)? + (hours * 3_600 + minutes * 60 + seconds) * 1_000 + millis;
-    local_ms.checked_add_signed(-ahead_s * 1_000)
-}
-
-/// The first millisecond of a date. `None` before 1970.
-fn midnight_ms(date: &str) -> Option<u64> {
-    let [year, month, day] = numbers(date, '-', [9_999, 12, 31])?;
-    let date = Date::from_calendar_date(year as i32, Month::try_from(month as u8).ok()?, day as u8).ok()?;
-    u64::try_from(date.midnight().as_utc().unix_timestamp() * 1_000).ok()
-}
-
-fn numbers<const N: usize>(text: &str, separator: char, most: [u64; N]) -> Option<[u64; N]> {
-    let numbers: Vec<u64> = text.split(separator).map(|part| part.parse().ok()).collect::<Option<_>>()?;
-    let numbers: [u64; N] = numbers.try_into().ok()?;
-    numbers.iter().zip(most).all(|(number, most)| *number <= most).then_some(numbers)
+    let end_of_day = Parsed::new().with_hour_24(23)?.with_minute(59)?.with_second(59)?;
+    let mut parsed = end_of_day.with_subsecond(999_000_000)?.with_offset_hour(0)?;
+    parsed.parse_item(text.as_bytes(), &*TIME).ok().filter(|rest| rest.is_empty())?;
+    u64::try_from(OffsetDateTime::try_from(parsed).ok()?.unix_timestamp_nanos().div_euclid(1_000_000)).ok()
 }
 
 #[cfg(test)]
@@ -76,6 +62,7 @@ mod tests {
             ("2031-05-17 08:00", "2031-05-17T08:00:59Z"),
             ("2031-05-17t08:00:07z", "2031-05-17T08:00:07Z"),
             ("2031-01-01T01:00:00+02:00", "2030-12-31T23:00:00Z"),
+            ("2031-1-2T1:00-00:30", "2031-01-02T01:30:59Z"),
             ("2031-01-01T01:00:00-02:30", "2031-01-01T03:30:00Z"),
         ] {
             assert_eq!(parse(text).map(|ms| (format(ms), ms % 1_000)), Ok((last.to_owned(), 999)));
@@ -86,6 +73,7 @@ mod tests {
             "2031-02-29",
             "2031-00-01",
             "1969-12-31",
+            "2031-05-17T08",
             "2031-05-17T24:00",
             "2031-05-17T08:00:00.é",
         ] {

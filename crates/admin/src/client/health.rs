@@ -1,10 +1,6 @@
 //! Asks the HTTP listener of a server about its health. These routes answer without TLS and without a login on every server.
 
-use super::socket::Socket;
-use std::{
-    io::{self, Read},
-    time::Duration,
-};
+use std::{io, time::Duration};
 
 /// Longest answer that is read, in bytes.
 const ANSWER_BYTES: u64 = 64 * 1024;
@@ -31,14 +27,14 @@ pub fn is_safe_to_stop(http: &str, timeout: Duration) -> io::Result<Result<(), S
 }
 
 fn ask(http: &str, path: &str, timeout: Duration) -> io::Result<Result<(), String>> {
-    let mut stream = Socket::open(http, None, timeout)?;
-    stream.send(format!("GET {path} HTTP/1.1\r\nHost: {http}\r\nConnection: close\r\n\r\n").as_bytes())?;
-    let mut answer = String::new();
-    stream.take(ANSWER_BYTES).read_to_string(&mut answer)?;
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
-    if head.split(' ').nth(1) == Some("200") {
-        return Ok(Ok(()));
+    let config = ureq::config::Config::builder().timeout_global(Some(timeout)).http_status_as_error(false);
+    let agent = config.proxy(None).max_redirects(0).build().new_agent();
+    let mut response = agent.get(format!("http://{http}{path}")).call().map_err(ureq::Error::into_io)?;
+    let body = response.body_mut().with_config().limit(ANSWER_BYTES).read_to_string();
+    let body = body.map_err(ureq::Error::into_io)?;
+    match response.status().as_u16() {
+        200 => Ok(Ok(())),
+        503 => Ok(Err(serde_json::from_str(&body).map_or(body, |error: ErrorBody| error.message))),
+        status => Err(io::Error::other(format!("{http} answers a health check with the status {status}"))),
     }
-    let reason = serde_json::from_str::<ErrorBody>(body).map(|error| error.message);
-    Ok(Err(reason.unwrap_or_else(|_| head.lines().next().unwrap_or_default().to_owned())))
 }

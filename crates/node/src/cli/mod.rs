@@ -36,7 +36,6 @@ mod usage;
 mod user;
 mod verify;
 mod wait;
-mod wait_local;
 
 use crate::{dev, kubernetes, out};
 use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -118,9 +117,6 @@ enum Command {
     Check(check::Check),
     /// Print the script with which a shell completes commands and flags
     Completions(completions::Completions),
-    /// Print the candidates for the last word of a command line
-    #[command(hide = true)]
-    Complete,
     /// Write the man pages into a folder
     #[command(hide = true)]
     ManPages(man_pages::ManPages),
@@ -168,8 +164,7 @@ fn run_command(command: Command) -> out::CommandResult {
         Command::Export(export) => export.run(),
         Command::Import(import) => import.run(),
         Command::Check(check) => Ok(check.run()),
-        Command::Completions(completions) => completions.run(),
-        Command::Complete => completions::complete(Cli::command()),
+        Command::Completions(completions) => completions.run(Cli::command()),
         Command::ManPages(pages) => pages.run(Cli::command()),
     }
 }

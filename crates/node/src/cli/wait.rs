@@ -1,6 +1,6 @@
 //! `wait`: polls until a server or its cluster is in a state. It changes nothing.
 
-use super::{status_links, wait_local};
+use super::status_links;
 use crate::{
     flags::{DEFAULT_SERVER, ServerFlags},
     out::{self, CommandResult},
@@ -9,12 +9,13 @@ use clap::{Args, ValueEnum};
 use clockwise::settings::{listen_of_environment, parse_ms};
 use clockwise_admin::{
     Credentials,
+    client::is_ready,
     error::ErrorKind,
     findings::{no_quorum, not_ready, unhealthy, unsafe_to_stop, unstable},
     survey::{Survey, ask_first},
 };
 use std::{
-    net::{SocketAddr, ToSocketAddrs},
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs},
     process::ExitCode,
     sync::mpsc,
     thread,
@@ -23,6 +24,8 @@ use std::{
 
 /// Pause between two polls.
 const POLL: Duration = Duration::from_millis(200);
+/// Longest wait for the answer of the HTTP port.
+const HTTP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The exit code when the time is up.
 const TIMED_OUT: u8 = 3;
 
@@ -94,9 +97,9 @@ impl Wait {
         if let Some(listen) = listen.as_ref()
             && server.server == DEFAULT_SERVER
         {
-            server.server = wait_local::reachable(listen.cluster).to_string();
+            server.server = reachable(listen.cluster).to_string();
         }
-        let http = listen.map(|listen| wait_local::reachable(listen.http));
+        let http = listen.map(|listen| reachable(listen.http));
         // The pause comes first, because a state that was reached before it may be over afterwards.
         thread::sleep(Duration::from_millis(at_least_ms));
         let credentials = server.credentials()?;
@@ -138,9 +141,18 @@ fn is_unknown_name(name: &str) -> bool {
     (name, 0).to_socket_addrs().is_err_and(|error| error.to_string().contains("Name or service not known"))
 }
 
+/// The address at which this machine reaches a socket that may listen on all addresses.
+fn reachable(socket: SocketAddr) -> SocketAddr {
+    match socket {
+        _ if !socket.ip().is_unspecified() => socket,
+        SocketAddr::V4(_) => (Ipv4Addr::LOCALHOST, socket.port()).into(),
+        SocketAddr::V6(_) => (Ipv6Addr::LOCALHOST, socket.port()).into(),
+    }
+}
+
 /// `None` without an answer: a flag of the server may have moved the port.
 fn probe_http(http: SocketAddr) -> Option<Probe> {
-    Some(wait_local::not_ready(http).ok()?.map_or(Probe::Reached, Probe::NotYet))
+    Some(is_ready(&http.to_string(), HTTP_TIMEOUT).ok()?.map_or_else(Probe::NotYet, |()| Probe::Reached))
 }
 
 fn probe(state: Goal, server: &ServerFlags, credentials: &Credentials) -> Probe {

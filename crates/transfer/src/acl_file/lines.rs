@@ -23,12 +23,11 @@ impl AclFile {
     /// The error names the first wrong line.
     pub fn parse(text: &str) -> Result<AclFile, String> {
         let text = text.replace("\r\r\n", "\n").replace("\r\n", "\n");
-        let is_padding = |c: char| c.is_ascii_whitespace() || matches!(c, '\u{feff}' | '\x1a');
         let is_prompt = |line: &str| {
             !line.contains(" >")
                 && line.split(' ').next().is_some_and(|word| word.contains(':') && word.ends_with('>'))
         };
-        let lines = (1..).zip(text.split(['\n', '\r']).map(|line| line.trim_matches(is_padding)));
+        let lines = (1..).zip(text.split(['\n', '\r']).map(str::trim_ascii));
         let lines: Vec<(usize, &str)> = lines
             .filter(|(_, line)| !line.is_empty() && !line.starts_with('#') && !is_prompt(line))
             .collect();

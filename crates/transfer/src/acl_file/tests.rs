@@ -13,7 +13,7 @@ fn all_forms_give_the_same_user() {
     let expected = only("user a on >p\"é ~k:* &* +get");
     assert!(expected.rules.as_ref().unwrap().iter().all(|rule| !rule.starts_with('>')));
     for text in [
-        "\u{feff}# users\r\n\r\n  USER\ta  on >p\"é ~k:* &* +GET \r\n",
+        "# users\r\n\r\n  USER\ta  on >p\"é ~k:* &* +GET \r\n",
         "# users\ruser a on >p\"é ~k:* &* alldbs +get\r",
         "127.0.0.1:6379> acl list\n 1) \"user a on >p\\\"\\xc3\\xa9 ~k:* &* +get\"",
         "user a on >'p\"é' \"~k:*\" +get\nacl-pubsub-default allchannels\nhz 10\nsave \"\"",

@@ -10,7 +10,7 @@ const SECRET_BYTES: RangeInclusive<usize> = 32..=4_096;
 /// Encrypts objects and authenticates manifests.
 pub struct BackupKey {
     secret: hkdf::Prk,
-    /// For a file in UTF-16: the key of its text. It only reads, because release 0.3 encrypts with the bytes.
+    /// The key of the file's text, which differs if the file was saved again as UTF-16. It only reads.
     decoded: Option<Box<BackupKey>>,
 }
 
@@ -24,9 +24,9 @@ impl BackupKey {
         key.map_err(|why| format!("--key-file {}: {why}", path.display()))
     }
 
-    /// In a text, a byte-order mark and white space at the ends do not count.
     pub(super) fn new(file: &[u8]) -> Result<BackupKey, String> {
-        let decoded = ascii_of_utf16(file).and_then(|text| BackupKey::of_bytes(&text).ok()).map(Box::new);
+        let (text, _, is_binary) = encoding_rs::UTF_8.decode(file);
+        let decoded = BackupKey::of_bytes(text.as_bytes()).ok().filter(|_| !is_binary).map(Box::new);
         Ok(BackupKey { decoded, ..BackupKey::of_bytes(file)? })
     }
 
@@ -35,6 +35,7 @@ impl BackupKey {
         [self].into_iter().chain(self.decoded.as_deref()).find(|key| key.id() == id)
     }
 
+    /// Stored backups depend on these bytes: UTF-8 without byte-order marks and white space at its ends, any other file whole.
     pub(super) fn of_bytes(file: &[u8]) -> Result<BackupKey, String> {
         let secret = str::from_utf8(file)
             .map_or(file, |text| text.trim_start_matches('\u{feff}').trim_ascii().as_bytes());
@@ -72,12 +73,26 @@ impl BackupKey {
     }
 }
 
-/// Only ASCII counts, because random bytes may begin like a byte-order mark, and are mostly valid UTF-16.
-fn ascii_of_utf16(file: &[u8]) -> Option<Vec<u8>> {
-    let (mark, text) = file.split_first_chunk::<2>()?;
-    let character = |unit: &[u8]| match (mark, unit) {
-        ([0xff, 0xfe], &[byte @ ..0x80, 0]) | ([0xfe, 0xff], &[0, byte @ ..0x80]) => Some(byte),
-        _ => None,
-    };
-    text.chunks(2).map(character).collect()
+#[cfg(test)]
+mod tests {
+    use super::BackupKey;
+
+    /// Manifests hold these ids. They were computed with Python's `hmac`.
+    #[test]
+    fn key_files_give_the_keys_of_stored_backups() {
+        let (secret, id) = ("0123456789abcdef0123456789abcdef", "51f950233daf416c");
+        let windows = format!("\u{feff}{secret}\r\n");
+        let utf16 = |unit: fn(u16) -> [u8; 2]| Vec::from_iter(windows.encode_utf16().flat_map(unit));
+        for (file, writes_with, reads_as_text) in [
+            (secret.into(), id, true),
+            (windows.clone().into_bytes(), id, true),
+            (utf16(u16::to_le_bytes), "f45fc3ed2df1a047", true),
+            (utf16(u16::to_be_bytes), "79bf48802ab5dd5d", true),
+            (secret.encode_utf16().flat_map(u16::to_le_bytes).collect(), "b7c16373ef964825", false),
+            ([b"\xff\xfe", secret.as_bytes(), b" \n"].concat(), "90d6a233c8a65c04", false),
+        ] {
+            let key = BackupKey::new(&file).unwrap();
+            assert_eq!((&key.id()[..], key.with_id(id).is_some()), (writes_with, reads_as_text));
+        }
+    }
 }

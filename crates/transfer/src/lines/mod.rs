@@ -10,7 +10,7 @@ mod long;
 mod output;
 mod split;
 mod stream;
-mod utf16;
+mod utf8;
 
 #[cfg(test)]
 mod tests;
@@ -37,6 +37,7 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 );
 /// Most characters of a message of the JSON parser, which quotes its input.
 const MESSAGE_CHARACTERS: usize = 300;
+const ZERO_BYTES: &str = "it has zero bytes, as UTF-16 without a byte-order mark: save the file as UTF-8";
 
 /// The message of the JSON parser without its position: the parser counts lines too, but has seen only one.
 fn cause(error: &serde_json::Error) -> String {
@@ -147,7 +148,8 @@ impl<R: Read> LineReader<R> {
 
     fn read_line(&mut self) -> Result<Option<(Entry, PartNumber)>, String> {
         let Some(line) = self.lines.next_line(self.string_bytes)? else { return Ok(None) };
-        let (mut entry, number) = decode::parse_entry(line, &mut self.target, self.string_bytes)?;
+        let (mut entry, number) = decode::parse_entry(line, &mut self.target, self.string_bytes)
+            .map_err(|why| if line.contains('\0') { ZERO_BYTES.to_owned() } else { why })?;
         self.lines.take_moved().restore(&mut entry.siblings)?;
         Ok(Some((entry, number)))
     }

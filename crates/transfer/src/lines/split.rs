@@ -3,7 +3,7 @@
 use super::{
     decode::{JSON_ARRAY, check_start},
     long::MovedItems,
-    utf16::Utf8Reader,
+    utf8::Utf8Reader,
 };
 use clockwise_commands::limits::WHOLE_BYTES;
 use std::io::{self, BufRead, BufReader, Read};
@@ -15,11 +15,6 @@ const STRANGE_LINE_BYTES: usize = 32 * 1024 * 1024;
 const BUFFER_BYTES: usize = 64 * 1024;
 /// A line that grows beyond this length is parsed as far as it goes, to find a wrong one before it fills the memory.
 const PREVIEW_BYTES: usize = 16 * 1024 * 1024;
-
-/// Files that were joined have byte-order marks in the middle, and DOS ends a file with Ctrl-Z.
-fn is_blank(c: char) -> bool {
-    c.is_whitespace() || matches!(c, '\u{feff}' | '\u{1a}')
-}
 
 /// Returns the lines that are not blank. A line ends with LF, CRLF or CR.
 pub(super) struct LineSplitter<R> {
@@ -67,7 +62,7 @@ impl<R: Read> LineSplitter<R> {
     }
 
     fn text(&self) -> Result<&str, String> {
-        std::str::from_utf8(&self.line).map(|text| text.trim_matches(is_blank)).map_err(|error| {
+        std::str::from_utf8(&self.line).map(str::trim).map_err(|error| {
 format!(
                     "byte {} is not UTF-8: save the file as UTF-8, and give other bytes as `value_base64` or `key_base64`",
                     error.valid_up_to() + 1
@@ -111,7 +106,7 @@ format!(
             if self.line.len() > preview_bytes {
                 preview_bytes *= 4;
                 let valid = self.line.utf8_chunks().next().map_or("", |chunk| chunk.valid());
-                check_start(valid.trim_start_matches(is_blank))?;
+                check_start(valid.trim_start())?;
             }
             self.follows_return = end.is_some_and(|end| buffer[end] == b'\r');
             let taken = part.len() + usize::from(end.is_some());

@@ -88,11 +88,10 @@ fn files_are_read_as_people_save_them() {
         windows.clone().into_bytes(),
         GOLDEN.replace('\n', "\r").into_bytes(),
         GOLDEN.trim_end().into(),
-        format!("\n\n{}\u{1a}", GOLDEN.replace('\n', " \t\n\u{a0}\n  \u{feff}")).into_bytes(),
+        format!("\u{feff}\r\n\n{}", GOLDEN.replace('\n', " \t\r\n\r\n\u{a0}\n  ")).into_bytes(),
         GOLDEN.replace("1900000000000", "1.9e12").replace("==", "").replace("\":", "\" : ").into_bytes(),
         utf16(&windows, u16::to_le_bytes),
         utf16(&windows, u16::to_be_bytes),
-        utf16(GOLDEN, u16::to_le_bytes),
     ];
     for (at, form) in forms.iter().enumerate() {
         assert_eq!(read(&form[..]), Ok(golden_entries()), "form {at}");
@@ -217,6 +216,10 @@ fn other_encodings_and_endless_lines_are_named() {
     for (file, cause) in [
         (&b"\n{\"key\":\"Z\xfcrich\",\"value\":\"\"}"[..], "line 2: byte 10 is not UTF-8"),
         (&cut[..cut.len() - 2], "line 2: byte 9 is not UTF-8"),
+        (&[&cut[..cut.len() - 2], &utf16(r#"","value":""}"#, u16::to_le_bytes)].concat(), "line 2: byte 9 is not UTF-8"),
+        (b"\xef\xbb\xbf{\"key\":\"Z\xfcrich\",\"value\":\"\"}", "line 1: byte 10 is not UTF-8"),
+        (&utf16(GOLDEN, u16::to_le_bytes), "line 1: it has zero bytes, as UTF-16 without"),
+        (&utf16(GOLDEN, u16::to_be_bytes), "line 1: it has zero bytes, as UTF-16 without"),
     ] {
         let message = read(file).unwrap_err().message;
         assert!(message.starts_with(cause), "{message}");

@@ -124,7 +124,7 @@ impl ImportUsers {
         if input.take(FILE_BYTES + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES {
             return Err(format!("it has more than {FILE_BYTES} bytes").into());
         }
-        let mut file = AclFile::parse(&decode_text(bytes)?)?;
+        let mut file = AclFile::parse(&decode_text(&bytes)?)?;
         if file.users.is_empty() && file.left_out.is_empty() {
             return Err("it has no line `user NAME RULE ...`".into());
         }
@@ -227,5 +227,25 @@ impl ImportedUsers {
             out::counted(self.imported.len() as u64, "user"),
             self.imported.join(", ")
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{AclFile, decode_text};
+
+    #[test]
+    fn an_acl_file_is_read_as_people_save_it() {
+        let users = |bytes: &[u8]| {
+            let file = AclFile::parse(&decode_text(bytes).unwrap()).unwrap();
+            Vec::from_iter(file.users.into_iter().map(|(_, user)| user))
+        };
+        let clean = "user a on >pé ~k:* +get\nuser b on >q ~* +set\n";
+        assert_eq!(users(clean.as_bytes()).len(), 2);
+        let windows = format!("\u{feff}{}", clean.replace('\n', "\r\n\r\n \r\n"));
+        let utf16 = Vec::from_iter(windows.encode_utf16().flat_map(u16::to_le_bytes));
+        for bytes in [windows.as_bytes(), &utf16] {
+            assert_eq!(users(bytes), users(clean.as_bytes()));
+        }
     }
 }

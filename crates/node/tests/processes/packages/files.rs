@@ -191,7 +191,7 @@ fn bash_zsh_and_fish_complete_commands_flags_values_and_files() {
     for (typed, rest) in [
         ("clockwise star", "t"),
         ("clockwise wait --server db1:7001 --fo", "r"),
-        ("clockwise start --log-format=j", "son"),
+        ("clockwise start --log-format j", "son"),
         ("clockwise start --config sett", "ings.toml"),
     ] {
         let whole = format!("{typed}{rest}");

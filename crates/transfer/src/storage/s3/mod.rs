@@ -215,9 +215,9 @@ impl Bucket {
         if response.status != 200 {
             return Err(self.refusal(&response));
         }
-        let elements = xml::elements(&response.body).ok_or(STRANGE)?;
-        xml::find(&elements, "ListBucketResult").ok_or(STRANGE)?;
-        for fields in elements.split_inclusive(|(name, _)| *name == "Contents") {
+        let document = xml::parse(&response.body).ok_or(STRANGE)?;
+        let listing = document.descendants().find(|it| it.has_tag_name("ListBucketResult")).ok_or(STRANGE)?;
+        for fields in listing.children().filter(|it| it.has_tag_name("Contents")) {
             let name =
                 xml::find(fields, "Key").and_then(|key| key.strip_prefix(&self.prefix)?.split_once('/'));
             let Some((group, file)) = name.filter(|(_, file)| !file.is_empty() && !file.contains('/')) else {
@@ -229,8 +229,8 @@ impl Bucket {
             visit(Listed { group: group.to_owned(), file: file.to_owned(), bytes, modified_ms });
         }
         // With a part of the listing, a restore would take an older backup for the newest.
-        let is_truncated = xml::find(&elements, "IsTruncated").map(|it| it.trim().to_ascii_lowercase());
-        match (is_truncated.as_deref(), xml::find(&elements, "NextContinuationToken")) {
+        let is_truncated = xml::find(listing, "IsTruncated").map(|it| it.trim().to_ascii_lowercase());
+        match (is_truncated.as_deref(), xml::find(listing, "NextContinuationToken")) {
             (Some("false" | "0"), _) => Ok(NextPage::Complete),
             (_, Some(next)) if !next.is_empty() && Some(next) != token => Ok(NextPage::At(next.to_owned())),
             _ => Err(format!("a page says neither that it is the last nor which is the next, so {STRANGE}")),

@@ -67,10 +67,13 @@ impl Profile {
 }
 
 pub(super) fn read(path: &Path) -> Result<String, String> {
-    let mut text = String::new();
-    let read = File::open(path).and_then(|file| file.take(TEXT_BYTES).read_to_string(&mut text));
+    let mut bytes = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(TEXT_BYTES).read_to_end(&mut bytes));
     read.map_err(|error| format!("{} cannot be read: {error}", path.display()))?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    match encoding_rs::UTF_8.decode(&bytes) {
+        (text, _, false) => Ok(text.into_owned()),
+        (_, encoding, true) => Err(format!("{} is not {}", path.display(), encoding.name())),
+    }
 }
 
 fn section(file: &str, wanted: &str) -> Option<Section> {
