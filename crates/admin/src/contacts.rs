@@ -3,7 +3,7 @@
 use crate::{
     Credentials,
     client::{Client, connect},
-    error::{Error, Result, bail, ensure},
+    error::{Error, Result, bail, ensure, err},
     view::{Identified, StatusView},
 };
 use clockwise_core::{base::ids::NodeId, membership::layout_log::LayoutRecord};
@@ -69,8 +69,8 @@ fn check_members(contacts: &[Contact]) -> Result<()> {
         }
     }
     let records = contacts.iter().filter_map(|contact| contact.identified.decode_record());
-    // Older servers report no record.
-    let Some(newest) = records.max_by_key(LayoutRecord::epoch) else { return Ok(()) };
+    let unread = || err!(Incompatible, "no server gave a layout that this version can read");
+    let newest = records.max_by_key(LayoutRecord::epoch).ok_or_else(unread)?;
     for Contact { server, identified, .. } in contacts {
         if NodeId::parse(&identified.node).and_then(|node| newest.by_node(node)).is_none() {
             bail!(
@@ -92,8 +92,6 @@ pub(crate) fn introduce(contacts: &mut [Contact]) -> Result<(), (String, Error)>
         match contact.client.call_words(&command) {
             Ok(_) => {}
             Err(_) if command.len() == 1 => {}
-            // Older versions do not have this command. They use the addresses of the layout only.
-            Err(error) if error.reply().is_some_and(|reply| reply.starts_with("ERR unknown command")) => {}
             Err(error) => return Err((contact.server.clone(), error)),
         }
     }

@@ -18,17 +18,8 @@ pub struct Credentials {
     pub namespace: Option<String>,
     /// The database to select.
     pub database: u8,
-    /// What to try if the server has no TLS, or does not accept the secret.
-    pub fallbacks: Fallbacks,
-}
-
-/// Weaker ways to connect, for servers whose settings differ while they are changed one by one.
-#[derive(Clone, Copy, Default, Debug)]
-pub struct Fallbacks {
-    /// Use plain text if TLS fails.
-    pub plain_text: bool,
-    /// On a plain connection, log in with the password if the server refuses the proof, as older versions do.
-    pub password: bool,
+    /// Use plain text if TLS fails, for servers whose settings differ while they are changed one by one.
+    pub may_skip_tls: bool,
 }
 
 impl Credentials {

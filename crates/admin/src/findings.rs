@@ -1,4 +1,4 @@
-//! Finds what is wrong with a cluster. Older servers report less about their health, so their metrics are read too.
+//! Finds what is wrong with a cluster.
 
 use crate::{
     amounts::{first_names, size},
@@ -185,7 +185,7 @@ impl Findings {
                     {
                         all.push(found(Grade::Unavailable, Cause::NoQuorum, &why));
                     }
-                    let flaws = flaws(view, server.joins, survey.changes()).into_iter();
+                    let flaws = flaws(view, server.joins).into_iter();
                     all.extend(flaws.map(|(cause, why)| found(Grade::Degraded, cause, &why)));
                 }
             }
@@ -240,7 +240,7 @@ fn stopped_namespaces(survey: &Survey) -> Option<String> {
     let is_stopped = |it: &&NamespaceView| {
         2 * it.owners.iter().filter(|owner| able.contains(&owner.as_str())).count() <= it.owners.len()
     };
-    let all = survey.first.view.namespace_list.iter().flatten();
+    let all = survey.first.view.namespace_list.iter();
     let names = Vec::from_iter(all.filter(is_stopped).map(|it| it.name.clone()));
     (!names.is_empty())
         .then(|| format!("namespaces with too few owners that take writes: {}", first_names(&names)))
@@ -261,25 +261,7 @@ pub fn no_quorum(view: &StatusView) -> Option<String> {
 
 /// Why reads or writes at quorum fail through a server.
 fn refusal(view: &StatusView) -> Option<String> {
-    no_quorum(view).or_else(|| view.health.as_ref()?.no_write_quorum.clone())
-}
-
-/// Why a server is not ready.
-pub fn not_ready(view: &StatusView) -> Option<String> {
-    match &view.health {
-        Some(health) => health.not_ready.clone(),
-        None => view.waits_for.clone().or_else(|| view.clock_skewed.then(|| "its clock is wrong".to_owned())),
-    }
-}
-
-/// Owned slots that a server cannot serve reads from. 0 for an older server while the layout `changes`, as it counts incoming slots too.
-pub fn incomplete_slots(view: &StatusView, changes: bool) -> u64 {
-    let total = |name| view.metrics.total(MetricGroup::Fill, name);
-    match &view.health {
-        Some(health) => health.incomplete_slots,
-        None if changes => 0,
-        None => total("slots_salvaging") + total("slots_filling"),
-    }
+    no_quorum(view).or_else(|| view.health.no_write_quorum.clone())
 }
 
 /// A verdict, as the rest of a sentence about the server. `None` if it is fit.
@@ -294,21 +276,16 @@ pub fn unfitness(fitness: Fitness) -> Option<&'static str> {
 
 /// Why a server is unfit, unless its incomplete slots say it all.
 pub fn unfit(view: &StatusView) -> Option<String> {
-    let health = view.health.as_ref()?;
-    let rebuilds = health.incomplete_slots > 0 && health.fitness.as_deref() == Some(Fitness::Behind.name());
+    let health = &view.health;
+    let rebuilds = health.incomplete_slots > 0 && health.fitness == Fitness::Behind.name();
     if rebuilds { None } else { health.unfit.clone() }
 }
 
-/// Slots in which a server has yet to catch up. `None` for an older server.
-pub fn backlog_slots(view: &StatusView) -> Option<u64> {
-    view.health.as_ref()?.backlog_slots
-}
-
 /// What needs attention at a server.
-fn flaws(view: &StatusView, joins: bool, changes: bool) -> Vec<(Cause, String)> {
+fn flaws(view: &StatusView, joins: bool) -> Vec<(Cause, String)> {
     let mut flaws = Vec::new();
     if view.quorum && !joins {
-        flaws.extend(not_ready(view).or_else(|| view.waits_for.clone()).map(|why| (Cause::NotReady, why)));
+        flaws.extend(view.health.not_ready.clone().or_else(|| view.waits_for.clone()).map(|why| (Cause::NotReady, why)));
     }
     for member in view.members.iter().filter(|member| member.state() != "live") {
         flaws.push((
@@ -316,10 +293,10 @@ fn flaws(view: &StatusView, joins: bool, changes: bool) -> Vec<(Cause, String)> 
             format!("sees {} as {}", member.member, member.state()),
         ));
     }
-    let incomplete = incomplete_slots(view, changes);
+    let incomplete = view.health.incomplete_slots;
     flaws.extend((incomplete > 0).then(|| (Cause::Filling, format!("{incomplete} slots are being filled"))));
     // A server whose resync has stalled is fit.
-    let backlog = backlog_slots(view).filter(|slots| *slots > 0 && incomplete == 0);
+    let backlog = Some(view.health.backlog_slots).filter(|slots| *slots > 0 && incomplete == 0);
     let lacks = backlog.map(|slots| format!("{slots} slots may lack writes that this server has missed"));
     flaws.extend(unfit(view).or(lacks).map(|why| (Cause::Unfit, why)));
     let mismatches = view.metrics.total(MetricGroup::Exchange, "mismatches");
@@ -392,17 +369,8 @@ pub fn unsafe_to_stop(survey: &Survey) -> Option<String> {
 
 /// Why requests may fail without the server that has given this answer.
 pub fn unsafe_to_stop_of(survey: &Survey, server: &StatusView) -> Option<String> {
-    let Some(health) = &server.health else {
-        // An older server has no such health check. A healthy cluster can do without one of three owners.
-        let few = survey.record.as_ref().is_some_and(|record| record.layout().replicas() < 3);
-        return if few { Some("keys have fewer than 3 replicas".to_owned()) } else { unstable(survey) };
-    };
-    // Gossip does not show that an older server is rebuilding slots.
-    let mut older = survey.views().filter(|(_, view)| view.health.is_none());
-    let filling = older.find(|(_, view)| incomplete_slots(view, false) > 0);
-    let filling = filling.map(|(name, _)| format!("{name} has slots that are being filled"));
     // A server that has just started may reach this server, but not yet the others.
     let others = survey.views().filter(|(name, _)| Some(*name) != server.name());
     let mut unready = others.filter_map(|(name, view)| Some(format!("{name}: {}", no_quorum(view)?)));
-    health.not_safe_to_stop.clone().or(filling).or_else(|| unready.next())
+    server.health.not_safe_to_stop.clone().or_else(|| unready.next())
 }

@@ -40,8 +40,6 @@ pub(crate) fn identified(number: u32) -> Identified {
         dc: "dc1".to_owned(),
         rack: "rack1".to_owned(),
         weight: 1,
-        layout_format: 2,
-        folder_format: 3,
         ..Identified::default()
     }
 }

@@ -49,7 +49,7 @@ pub mod verify;
 pub mod view;
 mod weights;
 
-pub use credentials::{Credentials, Fallbacks};
+pub use credentials::Credentials;
 
 #[cfg(test)]
 mod fixtures;

@@ -64,13 +64,6 @@ impl Members {
         if identity.cluster.is_none() {
             bail!(NotFound, "{server} belongs to no cluster: name a member with --server");
         }
-        if identity.record.is_none() {
-            let version = status.release();
-            bail!(
-                Incompatible,
-                "{server} runs version {version}, which cannot change its cluster: upgrade it"
-            );
-        }
         let record = identity.decode_record();
         let record = record
             .ok_or_else(|| err!(Incompatible, "{server} gave a record that this version cannot read"))?;
@@ -193,9 +186,8 @@ impl Members {
             let announced = views.values().flatten().flat_map(|view| &view.new_nodes);
             let nodes: Vec<&String> =
                 announced.filter(|(_, at)| *at == address).map(|(node, _)| node).collect();
-            let found = || self.as_new(|credentials| identify(address, credentials)).ok();
-            // Older members do not report the node id.
-            nodes.is_empty() || found().is_none_or(|(_, found)| nodes.contains(&&found.node))
+            let found = self.as_new(|credentials| identify(address, credentials)).ok();
+            found.is_none_or(|(_, found)| nodes.contains(&&found.node))
         });
         addresses.into_iter().zip(is_there).filter(|(_, there)| *there).map(|(address, _)| address).collect()
     }

@@ -113,8 +113,7 @@ fn resolve(members: &Members, text: &str) -> Result<MemberNumber> {
 /// Counts the slots of `lost` without another owner that answers and is complete. A future owner may not have the slot yet.
 fn unconfirmed_slots(record: &LayoutRecord, lost: MemberNumber, answers: &Answers<StatusView>) -> usize {
     let is_complete = |owner: &MemberNumber| {
-        let health = answers.get(owner).and_then(|answer| answer.as_ref().ok()?.health.as_ref());
-        health.is_some_and(|health| health.incomplete_slots == 0)
+        matches!(answers.get(owner), Some(Ok(view)) if view.health.incomplete_slots == 0)
     };
     let held = Slot::all().filter(|slot| record.holders(*slot).contains(&lost));
     held.filter(|slot| !record.layout().owners(*slot).iter().any(is_complete)).count()

@@ -1,6 +1,6 @@
 //! Decodes the error replies of Clockwise servers, so that no caller acts on their text.
 //!
-//! The code of a reply decides. Releases have given some causes only the code `ERR` or `NOPERM`, so those texts must not change.
+//! The code of a reply decides. Some causes have only the code `ERR` or `NOPERM`, so those texts must not change.
 
 /// The refusal of `CW.BACKUP` while another backup uses the server's snapshot.
 pub const BACKUP_UNDER_WAY: &str = "a backup is being made already: wait until it is done";
@@ -25,14 +25,8 @@ pub enum ReplyError {
     NoPermission,
     /// [`SNAPSHOT_HAS_NAMESPACES`].
     SnapshotHasNamespaces,
-    /// [`NO_SNAPSHOTS`].
-    NoSnapshots,
     /// [`BACKUP_UNDER_WAY`].
     BackupUnderWay,
-    /// The server's release lacks the command.
-    UnknownCommand,
-    /// A server does not take these arguments. For a correct command, its release is too old.
-    UnknownArguments,
     /// The key exists.
     KeyExists,
     /// The request or its reply exceeds a limit.
@@ -45,7 +39,6 @@ impl ReplyError {
     /// Decodes a reply, which begins with its code.
     pub fn decode(reply: &str) -> ReplyError {
         match reply.split_once(' ').unwrap_or((reply, "")) {
-            _ if reply == NO_SNAPSHOTS => Self::NoSnapshots,
             _ if reply == SNAPSHOT_HAS_NAMESPACES => Self::SnapshotHasNamespaces,
             _ if reply.starts_with(TOO_MANY_CLIENTS) => Self::Transient,
             ("BUSY" | "CLUSTERDOWN" | "DAMAGED" | "LOADING" | "MOVED" | "READTIMEOUT" | "TRYAGAIN", _) => {
@@ -57,17 +50,6 @@ impl ReplyError {
             ("BUSYKEY", _) => Self::KeyExists,
             ("TOOLARGE", _) => Self::TooLarge,
             ("ERR", BACKUP_UNDER_WAY) => Self::BackupUnderWay,
-            ("ERR", "syntax error" | "this version does not understand the query") => Self::UnknownArguments,
-            ("ERR", "the server that changes this key does not know the command") => Self::UnknownArguments,
-            ("ERR", text) if text.ends_with("does not know this command: upgrade it first") => {
-                Self::UnknownArguments
-            }
-            ("ERR", text) if text.starts_with("key, value or level out of bounds") => Self::UnknownArguments,
-            ("ERR", text)
-                if text.starts_with("unknown command") || text.starts_with("unknown subcommand") =>
-            {
-                Self::UnknownCommand
-            }
             _ => Self::Other,
         }
     }
@@ -85,7 +67,6 @@ mod tests {
     #[test]
     fn released_texts_are_known_and_names_within_a_reply_decide_nothing() {
         for (reply, meaning) in [
-            ("ERR a member may run a version that has no snapshots", NoSnapshots),
             (
                 "NOPERM a snapshot includes the namespaces, so it needs the right to CW.BACKUP",
                 SnapshotHasNamespaces,
@@ -94,7 +75,6 @@ mod tests {
             ("ERR max number of clients reached", Transient),
             ("BUSYKEY Target key name already exists.", KeyExists),
             ("ERR the namespace 'TRYAGAIN' does not exist", Other),
-            ("ERR s2 runs a version that does not know this command: upgrade it first", UnknownArguments),
             ("UNKNOWNISH", Other),
             ("", Other),
         ] {

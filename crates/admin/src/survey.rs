@@ -54,7 +54,10 @@ pub fn ask_first(server: &str, credentials: &Credentials) -> Result<(String, Sta
 
 fn read_status(client: &mut Client) -> Result<StatusReply> {
     let json: Value = client.json(&[b"CW.STATUS"])?;
-    let view = serde_json::from_value(json.clone()).map_err(|error| err!(Unavailable, "{error}"))?;
+    let view = serde_json::from_value(json.clone()).map_err(|error| {
+        let (address, version) = (client.address(), &json["identity"]["version"]);
+        err!(Unavailable, "{address} runs version {version}, whose status this program cannot read ({error}): restart all servers together with one release")
+    })?;
     Ok(StatusReply { json, view })
 }
 

@@ -15,9 +15,7 @@ const NEAR: f64 = 0.125;
 type Resources = [f64; 3];
 
 fn parts(capacity: &Capacity) -> Resources {
-    let cores =
-        if capacity.millicores > 0 { capacity.millicores as f64 / 1e3 } else { capacity.cores as f64 };
-    [cores, capacity.memory_bytes as f64, capacity.disk_bytes as f64]
+    [capacity.millicores, capacity.memory_bytes, capacity.disk_bytes].map(|part| part as f64)
 }
 
 /// The size of a machine, in multiples of `unit`. `None` if none of its resources is known.
@@ -82,7 +80,7 @@ mod tests {
 
     const SMALL: Capacity = Capacity {
         cores: 4,
-        millicores: 0,
+        millicores: 4_000,
         memory_bytes: 8 << 30,
         disk_bytes: 100 << 30,
         disk_free_bytes: 1 << 30,
@@ -92,7 +90,7 @@ mod tests {
         let much = |part: u64| (part as f64 * factor) as u64;
         Capacity {
             cores: much(SMALL.cores),
-            millicores: 0,
+            millicores: much(SMALL.millicores),
             memory_bytes: much(SMALL.memory_bytes),
             disk_bytes: much(SMALL.disk_bytes),
             disk_free_bytes: 0,
@@ -127,8 +125,8 @@ mod tests {
     #[test]
     fn fractions_of_a_core_count() {
         let half = Capacity { cores: 1, millicores: 500, ..SMALL };
-        let older = Capacity { cores: 1, ..times(2.0) };
-        assert_eq!(of_new_cluster([server(Some(half), None), server(Some(older), None)].iter()), [1, 2]);
+        let whole = Capacity { cores: 1, millicores: 1_000, ..times(2.0) };
+        assert_eq!(of_new_cluster([server(Some(half), None), server(Some(whole), None)].iter()), [1, 2]);
     }
 
     #[test]
@@ -136,8 +134,8 @@ mod tests {
         let servers =
             [server(Some(times(8.0)), Some(3)), server(Some(SMALL), None), server(Some(times(1.5)), None)];
         assert_eq!(of_new_cluster(servers.iter()), [3, 1, 2]);
-        let older = [server(None, None), server(Some(SMALL), None)];
-        assert_eq!(of_new_cluster(older.iter()), [1, 1]);
+        let unknown = [server(None, None), server(Some(SMALL), None)];
+        assert_eq!(of_new_cluster(unknown.iter()), [1, 1]);
         assert_eq!(of_new_member(&server(Some(times(8.0)), Some(3)), &[(1, Some(SMALL))]), 3);
     }
 

@@ -1,7 +1,6 @@
 //! Keeps clients away from a restarted server while DNS may still give them its old address (rule R116).
 
-use crate::{folder::Folder, settings::Settings, shared::Shared};
-use clockwise_admin::survey::{Survey, ask_first};
+use crate::{settings::Settings, shared::Shared};
 use std::{
     io,
     net::{ToSocketAddrs, UdpSocket},
@@ -68,20 +67,4 @@ pub(crate) fn hold_clients_back(shared: &Arc<Shared>) -> io::Result<()> {
         shared.health.set_awaits_dns(false);
     };
     thread::Builder::new().name("dns".to_owned()).spawn(run).map(drop)
-}
-
-/// Servers up to release 0.5 send clients to every server that answers. Beside one of them, this waits before the server starts,
-/// and switches the later wait off.
-pub fn wait_beside_older_members(settings: &mut Settings, folder: &Folder, is_stopping: impl Fn() -> bool) {
-    let (Some(wait), Some(record)) = (NameWait::of(settings, true), &folder.record) else { return };
-    let others = record.everyone().into_iter().filter(|member| member.node != folder.identity.node);
-    let others = Vec::from_iter(others.map(|member| member.addresses.cluster.as_str())).join(",");
-    let credentials = settings.login(vec![settings.cluster_secret.clone()]);
-    let Ok((_, first)) = ask_first(&others, &credentials) else { return };
-    let survey = Survey::around(first, &credentials);
-    if survey.views().any(|(_, view)| view.health.as_ref().is_none_or(|health| health.fitness.is_none())) {
-        tracing::info!("other members run an older release: starting when DNS caches have expired");
-        wait.run(is_stopping);
-        settings.dns_cache_ms = 0;
-    }
 }

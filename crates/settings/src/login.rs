@@ -1,7 +1,7 @@
 //! How a server logs in at the Redis ports of the other servers of its cluster.
 
 use super::{Settings, TlsMode};
-use clockwise_admin::{Credentials, Fallbacks};
+use clockwise_admin::Credentials;
 use clockwise_tls::client::Connector;
 
 impl Settings {
@@ -12,7 +12,7 @@ impl Settings {
         Credentials {
             tls: (mode.is_some() && !secrets.is_empty()).then(Connector::unverified),
             secrets,
-            fallbacks: Fallbacks { plain_text: mode == Some(TlsMode::Optional), password: true },
+            may_skip_tls: mode == Some(TlsMode::Optional),
             ..Credentials::with_password(self.password.as_deref())
         }
     }

@@ -34,7 +34,7 @@ const BYTES_PER_S: usize = 256 * 1024;
 /// How long other servers are preferred to one that has failed, ...
 pub(crate) const AVOID_FAILED: Duration = Duration::from_secs(10);
 /// ... and to one that is unlikely to work soon, such as a server behind a firewall.
-pub(crate) const AVOID_UNFIT: Duration = Duration::from_secs(600);
+const AVOID_UNFIT: Duration = Duration::from_secs(600);
 /// Most servers that are remembered.
 const KNOWN_SERVERS: usize = 256;
 
@@ -58,7 +58,7 @@ pub struct Cluster {
     namespace: Option<Namespace>,
     /// The name of that namespace.
     namespace_name: Option<String>,
-    /// Its id, which rises when its keys are replaced. `None` also if a server of 0.4 has not told it.
+    /// Its id, which rises when its keys are replaced.
     namespace_id: Option<u32>,
     patience: Duration,
     known: Arc<Mutex<KnownServers>>,
@@ -83,7 +83,11 @@ impl Cluster {
                 let message = format!("{} belongs to no cluster yet: see `clockwise init`", client.address());
                 return Err(Error { kind: ErrorKind::NotFound, message });
             }
-            Ok(id) => id.unwrap_or_default(),
+            Ok(Some(id)) => id,
+            Ok(None) => {
+                let message = format!("{} is no server of Clockwise", client.address());
+                return Err(Error { kind: ErrorKind::WrongServer, message });
+            }
             Err(error) if error.is(ReplyError::NoPermission) => String::new(),
             Err(error) => return Err(error),
         };
@@ -156,8 +160,7 @@ impl Cluster {
 
     /// The longest string that the keyspace takes.
     pub fn string_bytes(&self) -> usize {
-        let version = || self.client().ok()?.info_field("clockwise_version").ok()?;
-        string_bytes(self.namespace.is_some() && version().is_none_or(|it| !it.starts_with("0.4.")))
+        string_bytes(self.namespace.is_some())
     }
 
     /// Whether the user or the port belongs to a namespace.
@@ -369,12 +372,7 @@ fn namespace_of(client: &mut Client, has_info: bool) -> Result<(Option<String>, 
         let id = field(&info, "namespace_id").and_then(|id| id.parse().ok());
         return Ok((field(&info, "namespace").map(str::to_owned), id));
     }
-    let reply = match client.call(&[b"HELLO", b"3", b"CW.NAMESPACE"]) {
-        // Release 0.4 lacks the option, and replaces no namespace.
-        Err(error) if error.decoded().is_some_and(|it| !it.may_pass()) => Reply::Null,
-        reply => reply?,
-    };
-    Ok(match reply.as_elements() {
+    Ok(match client.call(&[b"HELLO", b"3", b"CW.NAMESPACE"])?.as_elements() {
         Some([name, Reply::Integer(id)]) => (Some(text(name)), u32::try_from(*id).ok()),
         _ => (None, None),
     })

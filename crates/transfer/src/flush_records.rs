@@ -1,17 +1,11 @@
 //! What the servers tell of flushes. Keys that are gone prove none, because workers consume jobs and caches evict.
 
 use crate::{Cluster, ReplyError, Result, entry::now_ms, foreign::field};
-use clockwise_admin::{client::Client, view::FlushView};
+use clockwise_admin::{client::Client, view::{FlushView, HistoryView}};
 use std::{cell::Cell, collections::HashMap, thread, time::Duration};
 
 /// Servers exchange the counters of a namespace once a second.
 const EXCHANGE: Duration = Duration::from_millis(1_500);
-
-/// The answer to `CW.STATUS HISTORY`. That of release 0.3 lacks the field, which must not pass for an empty list.
-#[derive(serde::Deserialize)]
-struct FlushList {
-    flushes: Vec<FlushView>,
-}
 
 /// What one server tells.
 #[derive(PartialEq, Debug)]
@@ -58,7 +52,7 @@ impl FlushRecords {
 
     fn ask(&self, client: &mut Client) -> Result<FlushRecord> {
         if self.may_list.get() {
-            match client.json::<FlushList>(&[b"CW.STATUS", b"HISTORY"]) {
+            match client.json::<HistoryView>(&[b"CW.STATUS", b"HISTORY"]) {
                 Err(error) if error.is(ReplyError::NoPermission) => self.may_list.set(false),
                 history => return Ok(FlushRecord::Listed(history?.flushes)),
             }

@@ -16,7 +16,7 @@ pub(crate) struct NamespaceDefinition {
     pub(crate) place: Namespace,
     #[serde(flatten)]
     pub(crate) limits: SavedLimits,
-    /// `notify-keyspace-events`. Release 0.4 has neither this field nor the next.
+    /// `notify-keyspace-events`. A backup of 0.4 has neither this field nor the next.
     pub(crate) events: Option<String>,
     pub(crate) first_id: Option<u32>,
     #[serde(default)]

@@ -18,8 +18,6 @@ pub struct Progress {
     gaps: Arc<Mutex<Vec<String>>>,
     /// Set when a failure has caused one of them.
     failure: Arc<OnceLock<()>>,
-    /// Set when a server has refused to list digests.
-    no_digests: Arc<OnceLock<()>>,
 }
 
 /// The progress at one moment.
@@ -101,7 +99,7 @@ impl Progress {
         }
     }
 
-    /// Notes that a gap is due to a failure, and not to the user's rights or the servers' release.
+    /// Notes that a gap is due to a failure, and not to the user's rights.
     pub(crate) fn note_failure(&self) {
         let _ = self.failure.set(());
     }
@@ -109,14 +107,6 @@ impl Progress {
     /// Whether a failure may have hidden acknowledged writes from a reader. A warning says which.
     pub fn may_lack_writes(&self) -> bool {
         self.failure.get().is_some()
-    }
-
-    pub(crate) fn note_lack_of_digests(&self) {
-        let _ = self.no_digests.set(());
-    }
-
-    pub(crate) fn lacks_digests(&self) -> bool {
-        self.no_digests.get().is_some()
     }
 
     pub(crate) fn gaps(&self) -> Vec<String> {

@@ -4,7 +4,7 @@
 
 use crate::{
     Cluster, Error, ErrorKind, Progress, ReplyError, Result,
-    cluster::{AVOID_FAILED, AVOID_UNFIT},
+    cluster::AVOID_FAILED,
     error::within,
 };
 use clockwise_admin::{amounts::span, client::Client};
@@ -103,12 +103,12 @@ impl Retry {
     pub(crate) fn failed(&mut self, setback: Setback) -> Result<()> {
         let may_pass = setback.may_pass();
         let Setback { server, error } = setback;
-        match server {
-            Some(server) if error.is(ReplyError::UnknownCommand) => return self.avoid_outdated(&server),
-            _ if !may_pass => return Err(error),
-            // Other servers would pass the load on to the same owners.
-            Some(server) if !error.is(ReplyError::Overloaded) => self.cluster.avoid(&server, AVOID_FAILED),
-            _ => {}
+        if !may_pass {
+            return Err(error);
+        }
+        // Other servers would pass the load on to the same owners.
+        if let Some(server) = server.filter(|_| !error.is(ReplyError::Overloaded)) {
+            self.cluster.avoid(&server, AVOID_FAILED);
         }
         self.backoff.failed(error)?;
         self.cluster.refresh();
@@ -129,17 +129,5 @@ impl Retry {
                 }
             }
         }
-    }
-
-    /// During an upgrade, the servers that know the command serve all keys.
-    fn avoid_outdated(&self, server: &str) -> Result<()> {
-        self.cluster.avoid(server, AVOID_UNFIT);
-        if !self.cluster.preferred(None).is_empty() {
-            return Ok(());
-        }
-        let message = format!(
-            "{server} lacks CW.LIST and CW.DUMP, or CW.FETCH and CW.LOAD, and no other server answers them: upgrade the servers"
-        );
-        Err(Error { kind: ErrorKind::Incompatible, message })
     }
 }

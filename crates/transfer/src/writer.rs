@@ -443,7 +443,7 @@ impl Writer {
         );
         staged
             .map(Some)
-            .map_err(|error| within(format_args!("key {key} could not be written"), with_advice(error)))
+            .map_err(|error| within(format_args!("key {key} could not be written"), error))
     }
 
     /// Takes replies from the connections with the most entries, until no more than this weight is unacknowledged.
@@ -482,7 +482,7 @@ impl Writer {
         };
         let next = next.map_err(|Setback { server, error }| Setback {
             server,
-            error: within(format_args!("key {} could not be written", entry.key), with_advice(error)),
+            error: within(format_args!("key {} could not be written", entry.key), error),
         });
         if let Some(refusal) = next.as_ref().err().and_then(|it| it.error.decoded())
             && self.only_missing
@@ -559,16 +559,6 @@ impl Writer {
 
 fn is_busy(error: &Error) -> bool {
     error.is(crate::ReplyError::KeyExists)
-}
-
-/// Adds what to do to the refusal of an older server.
-fn with_advice(mut error: Error) -> Error {
-    if error.reply().is_some_and(|reply| reply.starts_with("ERR only strings can be restored")) {
-        error.message += ". For hashes, sets, sorted sets and lists, upgrade all servers";
-    } else if error.reply().is_some_and(|reply| reply.starts_with("ERR wrong number of arguments")) {
-        error.message += ". To write a collection of this size only if it is missing, upgrade all servers; `restore --merge` works without that";
-    }
-    error
 }
 
 /// The value of an entry that one command writes.

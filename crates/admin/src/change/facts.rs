@@ -76,7 +76,7 @@ impl ClusterFacts {
         let listed: Result<Vec<NamespaceView>> = members
             .connect_at(&members.entry, None)
             .and_then(|(mut it, _)| it.json(&[b"CW.NAMESPACE", b"LIST"]));
-        // The list only adds proposers and empty namespaces. Older releases lack it, and a user may lack the right.
+        // The list only adds proposers and empty namespaces. A user may lack the right.
         for view in listed.unwrap_or_default() {
             let Some(slot) = Slot::new(view.slot) else { continue };
             let proposer = view.proposer.and_then(|name| find_member(members.record.everyone(), &name));

@@ -40,7 +40,7 @@ pub fn follow<E: From<Error>>(
     loop {
         let views = members.refresh();
         let mut progress = ChangeProgress::of(&members.record, &views);
-        // Servers up to 0.5 measure no rate, and a small copy has none.
+        // Servers measure no rate for a small copy.
         if views.values().flatten().all(|view| view.copy_rate.is_none()) {
             speed.measure(&mut progress);
         }

@@ -49,7 +49,7 @@ pub(super) fn namespace_moves(facts: &ClusterFacts, next: &Layout) -> Vec<Namesp
             moves.push(NamespaceMove {
                 name: it.name.clone(),
                 bytes: it.bytes,
-                commands_per_s: it.steady_rate().round() as u64,
+                commands_per_s: it.mean_commands_per_s.round() as u64,
                 owners,
                 proposer,
             });

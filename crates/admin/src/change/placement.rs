@@ -34,19 +34,14 @@ const NEGLIGIBLE_SIZE: f64 = 0.05;
 const TOLERATED_FILL: f64 = 0.6;
 
 /// Why namespaces cannot have owners of their own in this layout.
-pub(super) fn obstacle(facts: &ClusterFacts, next: &LayoutSpec) -> Option<&'static str> {
-    let mut identities = facts.members.values().filter_map(|it| it.identity.as_ref());
-    // Servers of release 0.4 would choose other proposers.
-    if identities.any(|it| it.folder_format < 6) && facts.record.layout().spec().pins().is_empty() {
-        return Some("not all servers run release 0.5 yet: finish the upgrade first");
-    }
+pub(super) fn obstacle(next: &LayoutSpec) -> Option<&'static str> {
     (next.placement() == Placement::Hashed)
         .then_some("the cluster has hashed virtual nodes: convert it with `clockwise cluster plan --placement allocated`")
 }
 
 /// Pins the namespaces that the request moves, and those that matter for an even load.
 pub(super) fn place(facts: &ClusterFacts, request: &ChangeRequest, next: LayoutSpec) -> Result<LayoutSpec> {
-    if let Some(why) = obstacle(facts, &next) {
+    if let Some(why) = obstacle(&next) {
         ensure!(!request.concerns_namespaces(), Incompatible, "namespaces cannot move, because {why}");
         return Ok(next);
     }
@@ -221,11 +216,11 @@ impl<'a> PinPlanner<'a> {
         let (all, members) = (&self.facts.namespaces, &self.ring.spec().members);
         let total = |of: fn(&NamespaceUsage) -> f64| all.values().map(of).sum::<f64>();
         let bytes = total(|it| it.bytes as f64).max(NEGLIGIBLE_SIZE * self.disks.sharded_bytes).max(1.0);
-        let commands = total(NamespaceUsage::steady_rate).max(IDLE_COMMANDS_PER_S);
+        let commands = total(|it| it.mean_commands_per_s).max(IDLE_COMMANDS_PER_S);
         let cores = total(|it| it.cpu_cores);
         // CPU time shows what commands cost, but their rate is steadier. Small CPU figures are mostly noise.
         let load = |it: &NamespaceUsage| {
-            let by_rate = it.steady_rate() / commands;
+            let by_rate = it.mean_commands_per_s / commands;
             [by_rate, if cores < IDLE_CORES { by_rate } else { it.cpu_cores / cores }]
         };
         let shares = |it: &NamespaceUsage| (it.bytes as f64 / bytes, load(it));

@@ -22,6 +22,7 @@ fn teams(servers: u32, racks: u32, namespaces: &[[u64; 2]]) -> ClusterFacts {
             name: format!("n{at}"),
             bytes: mib << 20,
             commands_per_s: *rate,
+            mean_commands_per_s: *rate as f64,
             ..NamespaceUsage::default()
         };
         facts.namespaces.insert(Slot::new(at * 1_111).unwrap(), usage);
@@ -49,7 +50,7 @@ fn grow(facts: &mut ClusterFacts, by: u32, racks: u32) -> ChangePlan {
     facts.new.clear();
     let add = (0..by).map(|at| new_server(facts, 20 + at)).collect();
     for (at, (_, server)) in (0..).zip(&mut facts.new) {
-        (server.layout_format, server.rack) = (3, format!("rack{}", at % racks));
+        server.rack = format!("rack{}", at % racks);
     }
     planned(facts, ChangeRequest { add, ..ChangeRequest::default() }).unwrap()
 }

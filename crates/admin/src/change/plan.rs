@@ -85,9 +85,6 @@ pub(super) fn plan_from(
     random: FillRandom<'_>,
 ) -> Result<ChangePlan> {
     let target = target_layout(facts, request, random)?;
-    // The record of a change contains both layouts.
-    possible::check_versions(facts, facts.record.layout().spec())?;
-    possible::check_versions(facts, &target.spec)?;
     let copy = facts
         .record
         .begin(target.spec.clone(), target.dead.clone())

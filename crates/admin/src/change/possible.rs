@@ -8,49 +8,9 @@ use crate::{
 use clockwise_core::{
     base::ids::MemberNumber,
     membership::layout_log::LayoutRecord,
-    placement::layout::{LayoutSpec, Placement},
     records::slot::Slot,
 };
 use std::collections::BTreeSet;
-
-/// Fails if a server runs a version that cannot read the next layout.
-pub(super) fn check_versions(facts: &ClusterFacts, next: &LayoutSpec) -> Result<()> {
-    check_new_servers(facts)?;
-    let members = facts
-        .members
-        .iter()
-        .filter_map(|(member, state)| Some((member.to_string(), state.identity.as_ref()?)));
-    let new = facts.new.iter().map(|(server, identified)| (server.clone(), identified));
-    let old = members.chain(new).filter(|(_, identified)| !identified.can_read(next));
-    let old: Vec<String> = old.map(|(name, _)| name).collect();
-    if old.is_empty() {
-        return Ok(());
-    }
-    let lack = match next.placement() {
-        Placement::Allocated => "use allocated virtual nodes",
-        Placement::Hashed => "keep replicas by data centre",
-    };
-    Err(err!(Incompatible, "{} cannot {lack}, because the version is too old: upgrade first", listed(old)))
-}
-
-/// Fails if a new server runs a version that cannot hold the data of the cluster, unless members run such a version too.
-fn check_new_servers(facts: &ClusterFacts) -> Result<()> {
-    let members = facts.members.values().filter_map(|state| state.identity.as_ref());
-    let Some(lowest) = members.map(|identified| identified.folder_format).min() else { return Ok(()) };
-    // A release before 0.5 does not say what it reads, but its new folder has the newest of these formats that it knows.
-    for (format, lack) in [(1, "databases and users"), (3, "collections"), (6, "protocol of release 0.5")] {
-        let old = facts.new.iter().filter(|(_, it)| it.folder_format.max(it.newest_folder_format) < format);
-        let old: Vec<String> = old.map(|(server, _)| server.clone()).collect();
-        if lowest >= format && !old.is_empty() {
-            return Err(err!(
-                Incompatible,
-                "{} has no {lack}, because the version is too old: upgrade first",
-                listed(old)
-            ));
-        }
-    }
-    Ok(())
-}
 
 /// Fails if the change that begins with this record cannot complete.
 pub(super) fn check(facts: &ClusterFacts, copy: &LayoutRecord) -> Result<()> {

@@ -164,17 +164,14 @@ pub(super) fn change_command(verb: &str, on: Epoch, rest: impl IntoIterator<Item
 /// Sends a proposal to the server that was asked first, or to another member if that server cannot be the proposer.
 fn submit(members: &Members, command: &[String]) -> Result<()> {
     let staying = members.record.members().into_iter().filter(|member| !members.record.leaves(*member));
-    let others = staying.map(|member| (members.address(member), members.connect(member)));
-    let entry = (members.entry.as_str(), members.connect_at(&members.entry, None));
+    let others = staying.map(|member| members.connect(member));
+    let entry = members.connect_at(&members.entry, None);
     let mut refusal = None;
-    for (address, connected) in std::iter::once(entry).chain(others) {
+    for connected in std::iter::once(entry).chain(others) {
         let Err(error) = connected.and_then(|(mut client, _)| client.call_words(command)) else {
             return Ok(());
         };
         refusal = match error.reply() {
-            // Prefer an earlier refusal: a newer server names all members that run a version that is too old.
-            Some(reply) if reply.contains("unknown command") => refusal
-                .or(Some(err!(Incompatible, "{address} runs a version that cannot do this: upgrade it"))),
             // The server may be behind, or not a member. Another member may accept the proposal.
             Some(reply) => {
                 Some(Error { message: reply.strip_prefix("ERR ").unwrap_or(reply).to_owned(), ..error })

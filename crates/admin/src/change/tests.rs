@@ -417,15 +417,6 @@ fn data_centres_get_their_own_numbers_and_keep_them() {
     assert_eq!(plan.json()["replicas"]["after"], 4);
     assert!(plan.warnings.is_empty(), "{:?}", plan.warnings);
 
-    let one_is_old = |format| {
-        let identity = Identified { layout_format: format, ..identified(9) };
-        let mut facts = facts.clone();
-        facts.members.get_mut(&MemberNumber(2)).unwrap().identity = Some(identity);
-        planned(&facts, request_of("west=2,east=2"))
-    };
-    assert!(one_is_old(0).unwrap_err().starts_with("s2 cannot keep replicas by data centre"));
-    assert!(one_is_old(2).is_ok());
-
     facts.record = LayoutRecord::first(Arc::new(Layout::new(plan.target.spec).unwrap()));
     let fewer =
         planned(&facts, ChangeRequest { remove: names(&["s3"]), ..ChangeRequest::default() }).unwrap();
@@ -456,24 +447,6 @@ fn the_kind_of_an_error_says_what_helps() {
 }
 
 #[test]
-fn a_server_of_an_older_version_joins_only_its_like() {
-    let mut facts = cluster(3, 3);
-    let add = vec![new_server(&mut facts, 4)];
-    let mut joining = |new, folder_format| {
-        facts.new[0].1.folder_format = new;
-        let identity = Identified { folder_format, ..identified(2) };
-        facts.members.get_mut(&MemberNumber(2)).unwrap().identity = Some(identity);
-        planned(&facts, ChangeRequest { add: add.clone(), ..ChangeRequest::default() })
-    };
-    assert!(joining(0, 0).is_ok() && joining(2, 2).is_ok() && joining(3, 2).is_ok());
-    assert!(joining(0, 2).unwrap_err().contains("has no databases and users"));
-    assert!(joining(2, 3).unwrap_err().contains("has no collections"));
-    assert!(joining(3, 5).is_ok() && joining(3, 6).unwrap_err().contains("release 0.5"));
-    facts.new[0].1.newest_folder_format = 6;
-    assert!(planned(&facts, ChangeRequest { add, ..ChangeRequest::default() }).is_ok());
-}
-
-#[test]
 fn a_cluster_keeps_its_placement_until_a_plan_names_another() {
     let (mut facts, none) = (cluster(6, 3), ChangeRequest::default);
     let shrunk =
@@ -489,9 +462,6 @@ fn a_cluster_keeps_its_placement_until_a_plan_names_another() {
     // The two peers of s6 have its slots already, so they get their larger shares from the other group.
     assert!((8_192..=8_192 * 3 / 2).contains(&plan.total()[0]));
     let replace = ChangeRequest { replace: vec![("s2".to_owned(), new_server(&mut facts, 9))], ..none() };
-    facts.new[0].1.layout_format = 2;
-    assert!(planned(&facts, replace.clone()).unwrap_err().contains("cannot use allocated virtual nodes"));
-    facts.new[0].1.layout_format = 3;
     assert_eq!(planned(&facts, replace).unwrap().moves.len(), 1);
 }
 

@@ -80,7 +80,7 @@ pub(super) fn warnings(facts: &ClusterFacts, copy: &LayoutRecord, moves: &[Move]
 
 /// Warns if namespaces are left to the ring, or lose the servers that an operator has chosen.
 fn unplaced_namespaces(facts: &ClusterFacts, next: &LayoutSpec) -> Vec<String> {
-    if let Some(why) = obstacle(facts, next)
+    if let Some(why) = obstacle(next)
         && !facts.namespaces.is_empty()
     {
         return vec![format!("the plan ignores the size and load of namespaces, because {why}")];

@@ -37,7 +37,7 @@ struct Membership {
 
 type Greeting = Result<(Client, Membership)>;
 
-/// Asks with `INFO`, which the roles for keys may use too. Older servers tell their cluster only in `CW.IDENTIFY`.
+/// Asks with `INFO`, which the roles for keys may use too. A user without that right may have `CW.IDENTIFY`.
 fn greet(mut client: Client) -> Greeting {
     let info = match client.call(&[b"INFO", b"clockwise"]) {
         Ok(Reply::Bulk(text) | Reply::Verbatim { text, .. }) => String::from_utf8_lossy(&text).into_owned(),

@@ -34,7 +34,7 @@ pub(super) fn open(address: &str, credentials: &Credentials, timeout: Duration) 
         result = attempt(Some(&other));
     }
     match result {
-        Err(error) if credentials.fallbacks.plain_text && error.reply().is_none() => {
+        Err(error) if credentials.may_skip_tls && error.reply().is_none() => {
             attempt(None).map_err(|plain| if plain.reply().is_some() { plain } else { error })
         }
         result => result,
@@ -53,13 +53,8 @@ fn log_in(client: &mut Client, credentials: &Credentials) -> Result<()> {
     if credentials.secrets.is_empty() {
         return hello(client, credentials);
     }
-    // Over TLS the proof may be the only check of the server, so a server that refuses it gets no password.
-    let may_fall_back = credentials.fallbacks.password && client.socket.binding().is_none();
-    match prove(client, &credentials.secrets) {
-        Ok(()) => client.call(&[b"HELLO", b"3"]).map(drop),
-        Err(error) if may_fall_back && error.reply().is_some() => hello(client, credentials),
-        Err(error) => Err(error),
-    }
+    prove(client, &credentials.secrets)?;
+    client.call(&[b"HELLO", b"3"]).map(drop)
 }
 
 fn hello(client: &mut Client, Credentials { user, password, .. }: &Credentials) -> Result<()> {

@@ -75,7 +75,7 @@ impl Client {
         self.json(&[b"CW.IDENTIFY"])
     }
 
-    /// A field of `INFO clockwise`. Redis and older versions lack it.
+    /// A field of `INFO clockwise`. Redis lacks it.
     pub fn info_field(&mut self, name: &str) -> Result<Option<String>> {
         let info = self.call(&[b"INFO", b"clockwise"])?;
         let info = String::from_utf8_lossy(info.as_bytes().unwrap_or_default());
@@ -243,7 +243,7 @@ fn refused(reply: String) -> Error {
         "UNKNOWN" => format!("{reply}. Read the key to see whether the write was applied"),
         "DISKFULL" => format!("{reply}. Make room on the disks, or see --disk-reserve of `clockwise start`"),
         "ERR" if reply.contains("unknown command 'CW.") || reply.contains("unknown command 'cw.") => {
-            format!("{reply}. This is no server of Clockwise, or an older one")
+            format!("{reply}. This is no server of Clockwise")
         }
         _ => reply.clone(),
     };

@@ -1,7 +1,7 @@
 //! The client against a server of a few lines.
 
-use super::{Client, refused, to_json};
-use crate::{Credentials, Fallbacks, error::ErrorKind};
+use super::{Client, is_ready, refused, to_json};
+use crate::{Credentials, error::ErrorKind};
 use serde_json::json;
 use std::{
     io::{Read, Write},
@@ -47,19 +47,26 @@ fn answers_errors_and_json_are_told_apart() {
 }
 
 #[test]
-fn only_a_member_falls_back_from_the_secret_to_the_password() {
-    const OLDER: &[&str] = &["-ERR unknown command 'CW.PROVE'\r\n", "%1\r\n+proto\r\n:3\r\n"];
-    let strict = Credentials { secrets: vec![b"secret".to_vec()], ..Credentials::with_password(Some("pw")) };
-    assert!(Client::open(&server(OLDER), &strict, HANG).unwrap_err().message.contains("older"));
-    let member = Credentials { fallbacks: Fallbacks { plain_text: false, password: true }, ..strict };
-    Client::open(&server(OLDER), &member, HANG).unwrap();
+fn a_server_that_refuses_the_proof_gets_no_password() {
+    let address = server(&["-ERR unknown command 'CW.PROVE'\r\n", "%1\r\n+proto\r\n:3\r\n"]);
+    let member = Credentials { secrets: vec![b"secret".to_vec()], ..Credentials::with_password(Some("pw")) };
+    assert!(Client::open(&address, &member, HANG).unwrap_err().message.contains("no server of Clockwise"));
+}
+
+#[test]
+fn a_health_check_passes_gives_its_reason_or_is_none() {
+    let ask = |answer| is_ready(&server(answer), HANG).map_err(|error| error.to_string());
+    assert_eq!(ask(&["HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"]), Ok(Ok(())));
+    let loading = ask(&["HTTP/1.1 503 No\r\nContent-Length: 21\r\n\r\n{\"message\":\"loading\"}"]);
+    assert_eq!(loading, Ok(Err("loading".to_owned())));
+    assert!(ask(&["HTTP/1.1 404 No\r\nContent-Length: 0\r\n\r\n"]).unwrap_err().contains("404"));
+    assert!(ask(&["-ERR unknown command\r\n"]).is_err());
 }
 
 #[test]
 fn a_server_that_cannot_prove_the_secret_is_not_used() {
     const BLOCK: &str = "+0101010101010101010101010101010101010101010101010101010101010101\r\n";
-    let fallbacks = Fallbacks { plain_text: true, password: true };
-    let member = Credentials { secrets: vec![b"secret".to_vec()], fallbacks, ..Credentials::default() };
+    let member = Credentials { secrets: vec![b"secret".to_vec()], may_skip_tls: true, ..Credentials::default() };
     let refusal = Client::open(&server(&[BLOCK, BLOCK, "+OK\r\n"]), &member, HANG).unwrap_err();
     assert_eq!(refusal.kind, ErrorKind::WrongServer, "{refusal}");
 }

@@ -36,14 +36,9 @@ pub fn initialise(contacts: &mut [Contact], replicas: &Replicas) -> Result<First
         contacts.iter().map(|contact| (contact.server.clone(), contact.identified.clone())).collect();
     let first = plan(&servers, replicas, &mut os_random)?;
     let layout = hex(&first.layout.encode());
-    // With the format that all read, the cluster has its level from the start. Releases before 0.5 take no such argument.
-    let format = servers.iter().map(|(_, identified)| identified.newest_folder_format).min();
-    let names_all = servers.len() == first.layout.spec().members.len();
-    let format = format.filter(|format| names_all && *format > 0).map(|format| format.to_string());
-    let install: Vec<&str> = ["CW.INSTALL", &layout].into_iter().chain(format.as_deref()).collect();
     for at in &first.missing {
         let Contact { server, client, .. } = &mut contacts[*at];
-        client.call_words(&install).map_err(|error| naming(server, error))?;
+        client.call_words(&["CW.INSTALL", &layout]).map_err(|error| naming(server, error))?;
     }
     // The addresses in the layout may be outdated, or the servers may not reach each other there.
     introduce(contacts).map_err(|(server, error)| naming(&server, error))?;
@@ -101,14 +96,7 @@ fn plan(
             servers.iter().for_each(|(_, server)| *in_dcs.entry(server.dc.clone()).or_default() += 1);
             let numbers = replicas.numbers(&in_dcs)?;
             check_free(servers)?;
-            let layout = new_layout(servers, &nodes, numbers, random)?;
-            if let Some((server, _)) = servers.iter().find(|(_, server)| !server.can_read(layout.spec())) {
-                bail!(
-                    Incompatible,
-                    "{server} runs version 0.1, which knows no replicas by data centre: upgrade it first"
-                );
-            }
-            layout
+            new_layout(servers, &nodes, numbers, random)?
         }
     };
     Ok(FirstLayout { layout, missing })
@@ -220,11 +208,6 @@ fn new_layout(
         digest_key,
         members,
     };
-    // A cluster with servers of an older release can be converted after their upgrade.
-    let all_can_read = |it: &LayoutSpec| servers.iter().all(|(_, server)| server.can_read(it));
-    let placed = spec
-        .clone()
-        .placed(Placement::Allocated)
-        .map(|allocated| if all_can_read(&allocated) { allocated } else { spec });
+    let placed = spec.placed(Placement::Allocated);
     placed.and_then(Layout::new).map_err(|error| err!(Invalid, "these servers make no layout: {error}"))
 }

@@ -126,9 +126,6 @@ fn each_data_centre_may_have_its_own_number() {
     let warnings = too_few_servers(short.spec());
     let east = "east has too few servers for its replicas (servers 2, replicas 3)";
     assert!(warnings.len() == 1 && warnings[0].contains(east), "{warnings:?}");
-    servers[4].1.layout_format = 0;
-    assert!(by_dc(&servers, "west=2,east=1").unwrap_err().contains("upgrade it first"));
-    assert!(by_dc(&servers, "3").is_ok(), "an older server reads that");
     install(&mut servers[0], &planned);
     assert_eq!(by_dc(&servers, "east=1,west=2").unwrap().missing, [1, 2, 3, 4]);
     let other = by_dc(&servers, "3").unwrap_err();

@@ -128,13 +128,7 @@ impl<'a> OwnerClients<'a> {
 
     /// A sentence for each reason why some copies were not read.
     pub(super) fn gaps(&self) -> Vec<String> {
-        let mut gaps = Vec::new();
-        for (member, error) in &self.failed {
-            gaps.push(match error.is(ReplyError::UnknownCommand) {
-                true => format!("{member} runs a release before 0.6: upgrade it"),
-                false => format!("{member}: {error}"),
-            });
-        }
+        let mut gaps = Vec::from_iter(self.failed.iter().map(|(member, error)| format!("{member}: {error}")));
         for ((member, why), slots) in &self.unreadable {
             let why = match why {
                 Unreadable::NotOwner => "no longer owns",

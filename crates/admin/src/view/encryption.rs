@@ -8,8 +8,6 @@ use serde::{Deserialize, Serialize};
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
 #[serde(default)]
 pub struct EncryptionView {
-    /// The server encrypts its links to all servers that know TLS.
-    pub wanted: bool,
     /// The server neither dials nor accepts plain text.
     pub required: bool,
     /// The open links, by member; about a second old.

@@ -7,7 +7,7 @@ use crate::{
 use clockwise_core::{
     base::ids::{MemberNumber, NodeId},
     membership::layout_log::LayoutRecord,
-    placement::layout::{Addresses, Layout, LayoutSpec, Member},
+    placement::layout::{Addresses, Layout, Member},
 };
 use serde::{Deserialize, Serialize};
 
@@ -27,10 +27,8 @@ pub struct Identified {
     /// The weight that its settings give it; 1 if they give none.
     pub weight: u16,
     /// Whether its settings give it a weight.
-    #[serde(default)]
     pub weight_is_set: bool,
     /// The resources of its machine.
-    #[serde(default)]
     pub capacity: Option<Capacity>,
     /// Epoch of the installed layout; 0 for none.
     pub epoch: u64,
@@ -38,24 +36,11 @@ pub struct Identified {
     pub cluster: Option<String>,
     /// The installed layout as `CW.INSTALL` takes it, so that a second `init` can finish an interrupted one.
     pub layout: Option<String>,
-    /// The newest format of layouts that it reads; 0 for an older server, which reads the first one.
-    #[serde(default)]
-    pub layout_format: u8,
-    /// The format of its data folder: 2 if the folder may hold databases and users, 3 if also collections.
-    /// 0 for an older server, which knows only format 1.
-    #[serde(default)]
-    pub folder_format: u8,
-    /// The newest format of data folders that it reads; 0 for a release before 0.5.
-    #[serde(default)]
-    pub newest_folder_format: u8,
     /// The installed layout record in hex digits, including any change that is under way.
-    #[serde(default)]
     pub record: Option<String>,
     /// For a new server that waits to be added: the cluster port of a member of the cluster that it will join.
-    #[serde(default)]
     pub joins: Option<String>,
     /// For a server of no cluster: the member that a cluster misses at its address, such as `s2`.
-    #[serde(default)]
     pub missed_member: Option<String>,
     /// Why others cannot resolve the host name that the server advertises; `null` if they can.
     pub unresolved: Option<String>,
@@ -81,11 +66,6 @@ impl Identified {
             Some(other) if other != cluster => Some(Mismatch::OtherCluster(other)),
             Some(_) => (self.node != node).then_some(Mismatch::OtherNode),
         }
-    }
-
-    /// Whether its version can read a layout with these contents.
-    pub(crate) fn can_read(&self, layout: &LayoutSpec) -> bool {
-        self.layout_format.max(1) >= layout.format()
     }
 
     /// Its layout, if it has one that this version can read.
@@ -138,11 +118,10 @@ impl Identified {
 
 /// The resources that a machine offers to a server. Unknown values are 0.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[serde(default)]
 pub struct Capacity {
     /// Whole CPU cores that the server may use, at least one.
     pub cores: u64,
-    /// The cores in thousandths, for a fractional CPU quota. An older server does not report this.
+    /// The cores in thousandths, for a fractional CPU quota.
     pub millicores: u64,
     /// Memory of the machine, or the limit of the server's container.
     pub memory_bytes: u64,

@@ -117,8 +117,7 @@ pub struct FoundKeyView {
     /// The key.
     #[serde(flatten)]
     pub key: PlacedKey,
-    /// What `TYPE` answers. A server that does not send the type has only strings.
-    #[serde(default = "string_type")]
+    /// What `TYPE` answers.
     pub r#type: String,
     /// The length of all live values together.
     pub bytes: u64,
@@ -126,10 +125,6 @@ pub struct FoundKeyView {
     pub values: u32,
     /// The time to live of the value that `GET` returns. `None`: the value does not expire.
     pub ttl_ms: Option<u64>,
-}
-
-fn string_type() -> String {
-    "string".to_owned()
 }
 
 #[cfg(test)]

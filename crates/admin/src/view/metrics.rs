@@ -138,10 +138,10 @@ pub struct MetricsSnapshot {
     /// Statistics about clients.
     #[serde(skip_deserializing)]
     pub traffic: Traffic,
-    /// Keys that were read and existed; `None` for an older server, like the next two.
-    pub hits: Option<u64>,
+    /// Keys that were read and existed.
+    pub hits: u64,
     /// Keys that were read and did not exist.
-    pub misses: Option<u64>,
+    pub misses: u64,
     /// The resident memory of the process, if the system reports it.
     pub resident_bytes: Option<u64>,
     /// Refusals, failed logins, and lost lines of the audit log.
@@ -278,7 +278,7 @@ mod tests {
     use super::{Numbers, ShardNumbers};
 
     #[test]
-    fn shards_of_older_and_newer_servers_are_read() {
+    fn unknown_and_missing_numbers_of_a_shard_do_no_harm() {
         let newer =
             r#"{ "shard": 1, "live_keys": 7, "tables": [["a", 1]], "mode": "fast", "engine": [["new", 2]] }"#;
         let shard: ShardNumbers = serde_json::from_str(newer).unwrap();

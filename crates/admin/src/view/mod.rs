@@ -1,6 +1,6 @@
 //! What servers answer to the commands of operators. Servers write these types as JSON, and tools read them.
 //!
-//! Fields that an older server does not send have defaults. Unknown fields of a newer server are ignored.
+//! Unknown fields are ignored. A new field needs a default, because builds with the same peer protocol run side by side.
 
 mod change;
 mod collection;

@@ -16,7 +16,7 @@ pub struct NamespaceView {
     pub max_bytes: Option<u64>,
     /// Which keys go at that limit: `none`, `volatile`, `all`, or Redis' name for LRU or LFU.
     pub eviction: String,
-    /// Who answers its reads: `quorum` or `local`. Empty from a server of 0.5.
+    /// Who answers its reads: `quorum` or `local`.
     pub reads: String,
     /// The letters of `notify-keyspace-events`.
     pub events: String,

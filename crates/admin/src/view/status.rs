@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The cluster as one server sees it.
-#[derive(Serialize, Deserialize, Clone, Debug)]
+#[derive(Serialize, Deserialize, Clone, Debug, Default)]
 pub struct StatusView {
     /// Its identity.
     pub identity: Identified,
@@ -20,74 +20,56 @@ pub struct StatusView {
     /// Copies of each slot that the layout asks for; 0 without a layout.
     pub replicas: u8,
     /// The copies in each data centre; empty if they are spread evenly.
-    #[serde(default)]
     pub replicas_by_dc: BTreeMap<String, u8>,
     /// The clock of its machine is wrong: most of the others agree on another time.
-    #[serde(default)]
     pub clock_skewed: bool,
     /// The clock of its machine in detail.
-    #[serde(default)]
     pub clock: ClockView,
     /// Every slot has a quorum of owners that can serve.
     pub quorum: bool,
     /// Why requests at quorum are not served yet; `null` if they are.
     pub waits_for: Option<String>,
-    /// What its health checks answer; `null` for an older server.
-    #[serde(default)]
-    pub health: Option<HealthView>,
-    /// Encryption between servers, and the cluster secrets; `null` for an older server.
-    #[serde(default)]
-    pub encryption: Option<EncryptionView>,
+    /// What its health checks answer.
+    pub health: HealthView,
+    /// Encryption between servers, and the cluster secrets.
+    pub encryption: EncryptionView,
     /// All members of the layout.
     pub members: Vec<MemberView>,
     /// The hints that it holds for each member that is down.
-    #[serde(default)]
     pub hints: Vec<HintsView>,
-    /// It has just started, and holds further hints.
+    /// It has just started, and holds further hints. The default lets `status` show a server of 0.6 that is yet to be replaced.
     #[serde(default)]
     pub has_uncounted_hints: bool,
     /// Members for which the garbage collection of deletes waits.
-    #[serde(default)]
     pub collection_waits: Vec<WaitView>,
     /// TLS for clients; `null` without a certificate.
-    #[serde(default)]
     pub tls: Option<super::TlsView>,
     /// The version of its copy of the users and settings; 0 if they were never edited.
-    #[serde(default)]
     pub policy_version: u64,
     /// Numbers about that copy.
-    #[serde(default)]
     pub policy: super::PolicyCounts,
-    /// The rights of the user `default`; `null` for an older server.
-    #[serde(default)]
-    pub default_user: Option<DefaultUserView>,
+    /// The rights of the user `default`.
+    pub default_user: DefaultUserView,
     /// The password file holds another password than the one that the server has started with.
-    #[serde(default)]
     pub password_file_changed: bool,
     /// When the server was last told of a good backup, in milliseconds since 1970; `null` if never.
-    #[serde(default)]
     pub last_backup_ms: Option<u64>,
     /// The kinds of commands that have run with a weaker guarantee than in Redis.
-    #[serde(default)]
     pub weakenings: Vec<super::WeakeningView>,
     /// Its part of the use of namespaces. Those of which it has seen neither keys nor commands are left out.
-    #[serde(default)]
     pub namespaces: Vec<NamespaceUsage>,
     /// The slots of all namespaces, also of removed ones whose keys are not deleted yet.
-    #[serde(default)]
     pub namespace_slots: Vec<u16>,
-    /// All namespaces, without their users; `null` for an older server.
-    #[serde(default)]
-    pub namespace_list: Option<Vec<super::NamespaceView>>,
+    /// All namespaces, without their users.
+    pub namespace_list: Vec<super::NamespaceView>,
     /// `null` without a Sentinel port.
-    #[serde(default)]
     pub sentinel: Option<super::SentinelView>,
     /// All metrics.
     pub metrics: MetricsSnapshot,
 }
 
 /// What the user `default` may do, as one server sees it.
-#[derive(Serialize, Deserialize, Clone, Copy, Debug)]
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, Default)]
 pub struct DefaultUserView {
     /// The user is on, and may administer the cluster. `clockwise user secure` ends that.
     pub is_admin: bool,
@@ -99,8 +81,7 @@ pub struct DefaultUserView {
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
 pub struct ClockView {
     /// `right`; `wrong`: a majority agrees on another time, which the server uses instead; `apart`: clocks differ and no
-    /// majority agrees, so the server keeps the time that it had; `unknown`: the server has just started; empty for an
-    /// older server.
+    /// majority agrees, so the server keeps the time that it had; `unknown`: the server has just started.
     pub state: String,
     /// How far the machine's clock is ahead of the time that the server uses, in milliseconds.
     pub off_ms: i64,
@@ -126,7 +107,6 @@ pub struct HintsView {
     /// Its name.
     pub member: String,
     /// The number of hints.
-    #[serde(default)]
     pub hints: u64,
     /// The size of the hints in bytes.
     pub bytes: u64,
@@ -149,7 +129,6 @@ pub struct MemberView {
     /// not answered lately.
     pub clock_off_ms: Option<i64>,
     /// The round trip of the last ping to it, in milliseconds; `null` if it has not answered lately.
-    #[serde(default)]
     pub round_trip_ms: Option<u64>,
     /// What gossip knows of it; `null` for the server itself.
     pub gossip: Option<GossipView>,
@@ -166,10 +145,8 @@ pub struct MemberView {
     /// Slots for which the routing map names it.
     pub slots: u64,
     /// How many processes have started on the member's data folder, as far as the reporting server has seen.
-    #[serde(default)]
     pub starts: u32,
-    /// How much of its machine the member uses; `null` shortly after its start, or if its version does not report that.
-    #[serde(default)]
+    /// How much of its machine the member uses; `null` shortly after its start.
     pub load: Option<LoadView>,
 }
 
@@ -191,22 +168,19 @@ pub struct LoadView {
 }
 
 /// What gossip knows about a member.
-#[derive(Serialize, Deserialize, Clone, Debug)]
+#[derive(Serialize, Deserialize, Clone, Debug, Default)]
 pub struct GossipView {
     /// `up`; `stale`: the heartbeat has stalled for too long; `down`: another server confirms that, and the member does not answer.
     pub state: String,
     /// Other servers that have seen no newer heartbeat from the member either.
     pub said_by: Vec<String>,
     /// How many processes have started on its folder.
-    #[serde(default)]
     pub generation: u32,
     /// The heartbeat: the rounds of gossip of the member's latest process.
-    #[serde(default)]
     pub heartbeat: u64,
     /// Milliseconds since a newer heartbeat of it arrived.
     pub heartbeat_age_ms: u64,
     /// Milliseconds after which its heartbeat is stale.
-    #[serde(default)]
     pub window_ms: u64,
     /// Epoch of its layout, if it is known.
     pub epoch: Option<u64>,
@@ -217,7 +191,6 @@ pub struct GossipView {
     /// Live keys that it holds.
     pub live_keys: Option<u64>,
     /// Writes that it holds for other servers.
-    #[serde(default)]
     pub hints: Option<u64>,
 }
 
@@ -245,16 +218,6 @@ impl NamespaceUsage {
 }
 
 impl StatusView {
-    /// The server's version, for people. Releases 0.1 to 0.3 all report `0.1.0-dev`, but each added a field that it always sends.
-    pub fn release(&self) -> &str {
-        match self.identity.version.as_str() {
-            "0.1.0-dev" if self.encryption.is_some() => "0.3",
-            "0.1.0-dev" if !self.clock.state.is_empty() => "0.2",
-            "0.1.0-dev" => "0.1",
-            version => version,
-        }
-    }
-
     /// The member with this name, as this server sees it.
     pub fn member(&self, name: &str) -> Option<&MemberView> {
         self.members.iter().find(|member| member.member == name)
@@ -268,7 +231,6 @@ impl StatusView {
 
 /// What the health checks of one server answer. A reason is `null` while its check passes.
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
-#[serde(default)]
 pub struct HealthView {
     /// Why `/health/ready` fails.
     pub not_ready: Option<String>,
@@ -286,12 +248,12 @@ pub struct HealthView {
     pub slots_without_write_quorum: u64,
     /// Slots that the server owns but cannot serve reads from.
     pub incomplete_slots: u64,
-    /// `fit`, `behind`, `packet_loss` or `hung_disk`; `null` from an older server.
-    pub fitness: Option<String>,
+    /// `fit`, `behind`, `packet_loss` or `hung_disk`.
+    pub fitness: String,
     /// Why the server is not fit.
     pub unfit: Option<String>,
-    /// Slots in which the server has yet to catch up; `null` from an older server.
-    pub backlog_slots: Option<u64>,
+    /// Slots in which the server has yet to catch up.
+    pub backlog_slots: u64,
     /// The copies that each key lacks because servers have left the cluster.
     pub missing_copies: u64,
     /// For each shard the milliseconds since it last ran.

@@ -20,7 +20,7 @@ pub struct NamespaceUsage {
     pub commands: u64,
     /// Their rate in the last second.
     pub commands_per_s: u64,
-    /// Their rate over the last five seconds. Servers of 0.4 do not report it.
+    /// Their rate over the last five seconds. Plans count this one, because a single second may have a burst or a pause.
     pub mean_commands_per_s: f64,
     /// Keys that were evicted for the limit since the server has started.
     pub evicted_keys: u64,
@@ -42,11 +42,6 @@ pub struct NamespaceUsage {
 }
 
 impl NamespaceUsage {
-    /// The commands a second that a plan counts. A single second may have a burst, or a pause.
-    pub(crate) fn steady_rate(&self) -> f64 {
-        if self.mean_commands_per_s > 0.0 { self.mean_commands_per_s } else { self.commands_per_s as f64 }
-    }
-
     /// Adds the part of another server. Each owner has all keys, so the largest copy counts.
     pub(super) fn add(&mut self, part: &NamespaceUsage) {
         (self.keys, self.bytes) = (self.keys.max(part.keys), self.bytes.max(part.bytes));

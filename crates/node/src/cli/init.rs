@@ -14,7 +14,6 @@ use clockwise_admin::{
     client::connect,
     contacts::Contact,
     error::{Error, ErrorKind, Result},
-    findings::{incomplete_slots, not_ready},
     grow::{GrowStep, are_empty, check_covered, next_step},
     hex::hex,
     init::{FirstLayout, initialise, too_few_servers, wait_until_serving},
@@ -237,10 +236,10 @@ fn member_away(servers: &[String], credentials: &Credentials) -> Option<String> 
     survey.servers.iter().filter(|server| !server.joins).find_map(|server| {
         let why = match &server.answer {
             Err(error) => error.message.clone(),
-            Ok(reply) if incomplete_slots(&reply.view, survey.changes()) > 0 => {
+            Ok(reply) if reply.view.health.incomplete_slots > 0 => {
                 "it rebuilds slots".to_owned()
             }
-            Ok(reply) => not_ready(&reply.view)?,
+            Ok(reply) => reply.view.health.not_ready.clone()?,
         };
         Some(format!("{}: {why}", server.member.member))
     })

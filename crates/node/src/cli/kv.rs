@@ -119,7 +119,7 @@ impl Get {
         let mut command = vec!["CW.GET".to_owned(), self.key];
         self.request.options("R", self.r, &mut command);
         let reply = match client.call_words(&command) {
-            // `CW.GET` comes first, because older servers and some users have only that command. A namespace refuses it.
+            // `CW.GET` comes first, because some users have only that command. A namespace refuses it.
             Err(error)
                 if error
                     .reply()

@@ -182,11 +182,7 @@ fn edit(report: &ReportFlags, words: &[&str]) -> CommandResult<Client> {
             }
             // That reply quotes the password.
             reply if reply.starts_with("ERR unknown command") => {
-                return Err(format!(
-                    "{} runs a version that has no namespaces: upgrade it first",
-                    client.address()
-                )
-                .into());
+                return Err(format!("{} is no server of Clockwise", client.address()).into());
             }
             _ => return Err(error.into()),
         }
@@ -196,7 +192,7 @@ fn edit(report: &ReportFlags, words: &[&str]) -> CommandResult<Client> {
 
 /// A password protects nothing while `default` can enter and remove every namespace.
 fn warn_of_default(client: &mut Client) {
-    if client.status().is_ok_and(|status| status.default_user.is_some_and(|user| user.is_admin)) {
+    if client.status().is_ok_and(|status| status.default_user.is_admin) {
         out::complain(
             "warning: the user default administers this cluster, so whoever can connect as default can read and remove \
              this namespace. `clockwise user secure` ends that",
@@ -210,10 +206,7 @@ fn survey(report: &ReportFlags) -> CommandResult<Vec<(NamespaceView, Option<Name
     let credentials = report.server.credentials()?;
     let survey = Survey::around(ask_first(&report.server.server, &credentials)?.1, &credentials);
     // The role `monitor` gets the list from the status, without the users.
-    let all = listed.or_else(|error| match &survey.first.view.namespace_list {
-        Some(list) if error.reply().is_some() => Ok(list.clone()),
-        _ => Err(error),
-    })?;
+    let all = listed.or_else(|error| error.reply().map(|_| survey.first.view.namespace_list.clone()).ok_or(error))?;
     for server in survey.servers.iter().filter(|server| server.answer.is_err()) {
         out::complain(&format!("warning: {} does not answer, so its load is missing", server.member.member));
     }

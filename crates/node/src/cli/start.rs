@@ -8,7 +8,7 @@ use crate::{
 };
 use clap::Args;
 use clockwise::{
-    autoscale, dns_cache,
+    autoscale,
     folder::Folder,
     http::{HttpListener, Served},
     logging,
@@ -123,7 +123,6 @@ impl Start {
         // Loading the data may take long. HTTP answers meanwhile, so that liveness checks succeed.
         let listener = HttpListener::open_with(&settings, http, Arc::clone(&started) as Arc<dyn Served>)?;
         let is_stopping = || stop_requested.load(Ordering::SeqCst);
-        dns_cache::wait_beside_older_members(&mut settings, &folder, is_stopping);
         // A member has its rack in the layout, and so restarts without the API server.
         if let Some(domain) = self.zones_from.as_deref().filter(|_| folder.identity.epoch.0 == 0)
             && let Some(zone) = Zones::await_pod(domain, &settings.advertise.cluster, is_stopping)?

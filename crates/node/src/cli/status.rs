@@ -7,7 +7,7 @@ use crate::{
 use clap::Args;
 use clockwise_admin::{
     amounts::span,
-    findings::{Findings, Grade, backlog_slots, incomplete_slots, unfit, warnings},
+    findings::{Findings, Grade, unfit, warnings},
     names::find_member,
     replicas::shown,
     survey::{StatusReply, Survey, Surveyed, ask_first},
@@ -146,11 +146,10 @@ fn last_backup(survey: &Survey) -> String {
     newest_ms.map(line).unwrap_or_default()
 }
 
-/// The reminder of `user secure`. A cluster with older servers cannot have users yet, and one for development needs none.
+/// The reminder of `user secure`. A cluster for development needs none.
 fn default_user(survey: &Survey) -> &'static str {
     let users = || survey.views().map(|(_, view)| view.default_user);
-    let all_admin = users().all(|user| user.is_some_and(|user| user.is_admin));
-    if !all_admin || users().flatten().all(|user| user.is_local_and_open) {
+    if !users().all(|user| user.is_admin) || users().all(|user| user.is_local_and_open) {
         return "";
     }
     "\nthe user `default` may administer the cluster and delete all keys: run `clockwise user secure`"
@@ -197,7 +196,7 @@ fn certificate(name: &str, view: &StatusView) -> String {
 
 /// Why requests through a server fail, or why others avoid it.
 fn health(name: &str, view: &StatusView) -> String {
-    let Some(health) = &view.health else { return String::new() };
+    let health = &view.health;
     let no_writes = if health.no_quorum.is_some() { None } else { health.no_write_quorum.as_ref() };
     let not_ready = health.not_ready.as_ref().filter(|why| Some(*why) != health.no_quorum.as_ref());
     let unfit = unfit(view);
@@ -275,9 +274,7 @@ fn fill(name: &str, view: &StatusView) -> String {
     if salvaging + filling == 0 {
         return String::new();
     }
-    if incomplete_slots(view, false) == 0
-        && view.health.as_ref().is_some_and(|health| health.change_stage_ms.is_some())
-    {
+    if view.health.incomplete_slots == 0 && view.health.change_stage_ms.is_some() {
         return format!("\n{name}: copies {} slots for the change of the cluster", salvaging + filling);
     }
     let mut text = format!("\n{name}: INCOMPLETE, {salvaging} slots being salvaged, {filling} being filled");
@@ -341,13 +338,11 @@ fn row(server: &Surveyed, survey: &Survey) -> Vec<(&'static str, String)> {
         ("clients", own(|view| view.metrics.clients.to_string())),
         ("durability", own(|view| view.durability.clone())),
         ("up", own(|view| span(view.uptime_ms))),
-        ("version", own(|view| view.release().to_owned())),
+        ("version", own(|view| view.identity.version.clone())),
         ("owned slots", owned.map_or("?".to_owned(), |slots| slots.to_string())),
     ];
     cells.extend(has_policy.then(|| ("policy", own(|view| view.policy_version.to_string()))));
-    if survey.views().any(|(_, view)| backlog_slots(view).is_some()) {
-        cells.push(("backlog", own(|view| backlog_slots(view).map_or("?".to_owned(), |it| it.to_string()))));
-    }
+    cells.push(("backlog", own(|view| view.health.backlog_slots.to_string())));
     cells
 }
 
@@ -380,26 +375,26 @@ fn age(ms: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::StatusView;
-    use super::{Findings, Survey, Surveyed, page};
-    use super::{Grade, StatusReply};
-    use clockwise_admin::error::{Error, ErrorKind};
-    use serde_json::json;
+    use super::*;
+    use clockwise_admin::{
+        error::{Error, ErrorKind},
+        view::{ClockView, GossipView, HealthView, Identified, ServerAddresses, WaitView},
+    };
 
     fn view(own: &str, silent: &str) -> StatusView {
-        let members: Vec<_> = ["s1", "s2"]
-            .iter()
-            .map(|name| {
-                let address = format!("{name}:1");
-                json!({
-                    "member": name, "own": *name == own, "live": *name != silent, "dc": "dc1", "rack": "rack1",
-                    "gossip": (*name == silent)
-                        .then(|| json!({ "state": "down", "said_by": ["s3"], "heartbeat_age_ms": 4_250 })),
-                    "weight": 1, "slots": 8192, "node": "00",
-                    "addresses": { "peer": address, "cluster": address, "plain": address, "http": address },
-                })
-            })
-            .collect();
+        let down = GossipView { state: "down".into(), said_by: vec!["s3".into()], heartbeat_age_ms: 4_250, ..GossipView::default() };
+        let member = |name: &str| MemberView {
+            member: name.into(),
+            own: name == own,
+            live: name != silent,
+            dc: "dc1".into(),
+            rack: "rack1".into(),
+            gossip: (name == silent).then(|| down.clone()),
+            weight: 1,
+            slots: 8192,
+            addresses: ServerAddresses { cluster: format!("{name}:1"), plain: format!("{name}:2"), ..ServerAddresses::default() },
+            ..MemberView::default()
+        };
         let metrics = json!({ "clients": 4, "oldest_unreplicated_ms": 68_000, "shards": [
             { "live_keys": 3, "engine": [["disk_full", 1], ["disk_free_bytes", 3_145_728], ["disk_reserve_bytes", 104_857_600]],
               "exchange": [["round_age_ms", 7_000], ["slots_in_doubt", 2], ["oldest_doubt_ms", 61_000], ["mismatches", 2]],
@@ -407,17 +402,21 @@ mod tests {
               "collect": [["slots_waiting", 3], ["oldest_wait_ms", 62_000]] },
             { "live_keys": 4 },
         ] });
-        let addresses = json!({ "peer": "", "cluster": "", "plain": "", "http": "" });
-        let identity = json!({ "node": "00", "version": "0.1", "epoch": 1, "cluster": "abcd",
-                               "addresses": addresses, "dc": "dc1", "rack": "rack1", "weight": 1 });
-        serde_json::from_value(json!({
-            "identity": identity, "incarnation": 2, "durability": "sync", "shards": 2, "uptime_ms": 61_000,
-            "replicas": 3, "quorum": false, "members": members, "metrics": metrics,
-            "clock": { "state": "wrong", "off_ms": -2_000 },
-            "collection_waits": [{ "member": "s2", "slots": 3 }],
-            "hints": [{ "member": "s2", "bytes": 4_096, "oldest_age_ms": 7_250 }],
-        }))
-        .unwrap()
+        StatusView {
+            identity: Identified { version: "0.7".into(), epoch: 1, cluster: Some("abcd".into()), ..Identified::default() },
+            incarnation: 2,
+            durability: "sync".into(),
+            shards: 2,
+            uptime_ms: 61_000,
+            replicas: 3,
+            members: ["s1", "s2"].map(member).into(),
+            metrics: serde_json::from_value(metrics).unwrap(),
+            clock: ClockView { state: "wrong".into(), off_ms: -2_000 },
+            health: HealthView { incomplete_slots: 6, ..HealthView::default() },
+            collection_waits: vec![WaitView { member: "s2".into(), slots: 3 }],
+            hints: vec![HintsView { member: "s2".into(), hints: 1, bytes: 4_096, oldest_age_ms: 7_250 }],
+            ..StatusView::default()
+        }
     }
 
     fn survey(first: StatusView, other: Result<StatusView, String>) -> Survey {
@@ -432,20 +431,7 @@ mod tests {
     }
 
     #[test]
-    fn releases_that_report_the_same_version_are_told_apart() {
-        let mut view = view("s1", "s2");
-        view.identity.version = "0.1.0-dev".to_owned();
-        assert_eq!(view.release(), "0.2");
-        view.clock.state.clear();
-        assert_eq!(view.release(), "0.1");
-        view.encryption = Some(Default::default());
-        assert_eq!(view.release(), "0.3");
-        view.identity.version = "0.4.0".to_owned();
-        assert_eq!(view.release(), "0.4.0");
-    }
-
-    #[test]
-    fn a_check_reads_the_numbers_of_older_servers() {
+    fn a_check_names_each_flaw_and_the_worst_grade() {
         let lost = Findings::of(&survey(view("s1", "s2"), Err("s2:1: refused".to_owned())));
         let reasons = [
             "s1: not every slot has a quorum",
@@ -471,7 +457,7 @@ mod tests {
         assert!(page.contains("NOT every slot has a quorum"), "{page}");
         assert_eq!(cells(4)[..6], ["s1", "live", "nobody", "nobody", "-", "s1:1"]);
         assert_eq!(cells(4)[7..], ["8192", "2", "7", "4", "1m1s", "?"]);
-        let same = "\nall: dc dc1, rack rack1, weight 1, epoch 1, shards 2, durability sync, version 0.1\n";
+        let same = "\nall: dc dc1, rack rack1, weight 1, epoch 1, shards 2, durability sync, version 0.7, backlog 0\n";
         assert!(page.contains(same), "{page}");
         assert_eq!(cells(5)[..5], ["s2", "down", "nobody", "s1,s3", "4.2s"]);
         assert!(page.contains("s1: DISK FULL") && page.contains("3 MiB are free, 100 MiB must be"), "{page}");

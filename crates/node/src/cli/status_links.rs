@@ -21,7 +21,7 @@ pub(super) fn extra_secret_missing(survey: &Survey) -> Option<String> {
 }
 
 fn views(survey: &Survey) -> Vec<(&str, &EncryptionView)> {
-    survey.views().filter_map(|(name, view)| Some((name, view.encryption.as_ref()?))).collect()
+    survey.views().map(|(name, view)| (name, &view.encryption)).collect()
 }
 
 /// Names the members that have not proven the extra secret of the server `name`.
@@ -34,27 +34,15 @@ fn unproven(survey: &Survey, name: &str, view: &EncryptionView) -> Option<String
     })
 }
 
-fn encryption(views: &[(&str, &EncryptionView)]) -> Vec<String> {
-    let mut lines = Vec::new();
-    for (name, view) in views.iter().filter(|(_, view)| view.wanted) {
-        let plain = view.links.iter().filter(|links| links.plain > 0);
-        lines.extend(plain.map(|links| {
-            format!(
-                "{name}: PLAIN TEXT on the links to {}, whose version has no TLS: upgrade it",
-                links.member
-            )
-        }));
-    }
+fn encryption(views: &[(&str, &EncryptionView)]) -> Option<String> {
     let totals = views.iter().map(|(_, view)| view.totals());
-    match totals.fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1)) {
-        (0, _) => {}
-        (_, 0) if views.iter().all(|(_, view)| view.required) => {
-            lines.push("links between servers are encrypted, and plain text is refused".to_owned());
-        }
-        (_, 0) => lines.push("links between servers are encrypted".to_owned()),
-        _ => lines.push("only some links between servers are encrypted".to_owned()),
-    }
-    lines
+    let line = match totals.fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1)) {
+        (0, _) => return None,
+        (_, 0) if views.iter().all(|(_, view)| view.required) => "links between servers are encrypted, and plain text is refused",
+        (_, 0) => "links between servers are encrypted",
+        _ => "only some links between servers are encrypted",
+    };
+    Some(line.to_owned())
 }
 
 fn rotation(views: &[(&str, &EncryptionView)], survey: &Survey) -> Option<String> {

@@ -11,7 +11,7 @@ use clockwise_admin::{
     Credentials,
     client::is_ready,
     error::ErrorKind,
-    findings::{no_quorum, not_ready, unhealthy, unsafe_to_stop, unstable},
+    findings::{no_quorum, unhealthy, unsafe_to_stop, unstable},
     survey::{Survey, ask_first},
 };
 use std::{
@@ -163,8 +163,8 @@ fn probe(state: Goal, server: &ServerFlags, credentials: &Credentials) -> Probe 
         Err(error) => return Probe::Hopeless(error.message),
     };
     let why = match state {
-        Goal::Ready => not_ready(&first.view),
-        Goal::Quorum => not_ready(&first.view).or_else(|| no_quorum(&first.view)),
+        Goal::Ready => first.view.health.not_ready,
+        Goal::Quorum => first.view.health.not_ready.clone().or_else(|| no_quorum(&first.view)),
         Goal::Healthy => unhealthy(&Survey::around(first, credentials)),
         Goal::Stable => unstable(&Survey::around(first, credentials)),
         Goal::SafeToStop => unsafe_to_stop(&Survey::around(first, credentials)),

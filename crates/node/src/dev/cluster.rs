@@ -214,7 +214,7 @@ impl<'a> DevCluster<'a> {
     /// Whether the user `default` may administer the cluster, as the printed commands assume.
     pub(super) fn default_is_admin(&self) -> bool {
         let status = self.servers.iter().find_map(|server| connect(self.plan, server).ok()?.status().ok());
-        status.and_then(|status| status.default_user).is_none_or(|user| user.is_admin)
+        status.is_none_or(|status| status.default_user.is_admin)
     }
 
     /// The process id of each server; `None` for a server that has ended.

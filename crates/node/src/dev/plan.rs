@@ -12,7 +12,7 @@ use clockwise::{
     folder,
     settings::{Listen, Settings, default_shards, read_cluster_secret},
 };
-use clockwise_admin::{Credentials, Fallbacks};
+use clockwise_admin::Credentials;
 use clockwise_tls::client::Connector;
 use std::{
     ffi::{OsStr, OsString},
@@ -91,7 +91,7 @@ impl DevPlan {
     }
 
     /// How `dev` reaches its servers. It logs in by the cluster secret, which works whatever users there are. The files are
-    /// read each time, because the secret may be changed. A server that was started elsewhere may lack TLS, or be older.
+    /// read each time, because the secret may be changed. A server that was started elsewhere may lack TLS.
     pub(super) fn credentials(&self) -> Credentials {
         let flags = &self.members[0].flags;
         let files =
@@ -99,7 +99,7 @@ impl DevPlan {
         Credentials {
             secrets: files.iter().flatten().filter_map(|file| read_cluster_secret(file).ok()).collect(),
             tls: has_flag(flags, "--tls-cert-file").then(Connector::unverified),
-            fallbacks: Fallbacks { plain_text: true, password: true },
+            may_skip_tls: true,
             ..Credentials::with_password(self.password())
         }
     }

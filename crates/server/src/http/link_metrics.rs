@@ -4,7 +4,7 @@ use super::{Family, Sample, SampleValue};
 use clockwise_admin::view::StatusView;
 
 pub(super) fn families(status: &StatusView) -> Vec<Family> {
-    let Some(view) = &status.encryption else { return Vec::new() };
+    let view = &status.encryption;
     let gauge = |value: u64| SampleValue::Gauge(value as f64);
     let (encrypted, plain) = view.totals();
     let links = [("tls", encrypted), ("none", plain)];

@@ -244,7 +244,7 @@ fn convert(metric: &Metric, value: u64) -> SampleValue {
 
 /// For alerts: the answers of the health checks, the layout, and a change that is under way.
 fn health(status: &StatusView, change: &ChangeView) -> Vec<Family> {
-    let Some(health) = &status.health else { return Vec::new() };
+    let health = &status.health;
     let ages = health.tick_ages_ms.iter().enumerate();
     let ages = ages.map(|(shard, age_ms)| Sample::new([("shard", &shard.to_string())], seconds(*age_ms)));
     let awaited = if health.change_stage_ms.is_some() { change.waits_for.len() as u64 } else { 0 };
@@ -256,11 +256,11 @@ fn health(status: &StatusView, change: &ChangeView) -> Vec<Family> {
         gauge "slots_without_write_quorum" health.slots_without_write_quorum,
             "Slots that may have no quorum of owners that can serve and have disk space";
         gauge "incomplete_slots" health.incomplete_slots, "Slots that this server owns and cannot answer reads from";
-        gauge "backlog_slots" health.backlog_slots.unwrap_or(0), "Slots in which this server has yet to catch up";
+        gauge "backlog_slots" health.backlog_slots, "Slots in which this server has yet to catch up";
         gauge "missing_copies" health.missing_copies, "Copies that each key lacks because servers have left the cluster";
     });
     let is =
-        |it: Fitness| sample([("state", it.name())], u64::from(health.fitness.as_deref() == Some(it.name())));
+        |it: Fitness| sample([("state", it.name())], u64::from(health.fitness == it.name()));
     families.push(Family::new("fitness", "1 for the verdict on this server", Fitness::ALL.map(is)));
     families.push(Family::new("shard_tick_age", "Time since a shard last ran", ages).in_unit("seconds"));
     families.extend(singles! {

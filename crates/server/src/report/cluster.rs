@@ -47,7 +47,7 @@ pub(crate) fn cluster(snapshot: &Snapshot, may_list_clients: bool) -> Value {
         "traffic": traffic::series(snapshot),
         "last_backup_at_ms": known().filter_map(|(_, view)| view.last_backup_ms).max(),
         "certificate": expiry.map(|(time_ms, name)| json!({ "server": name, "expires_at_ms": time_ms })),
-        "default_is_admin": own.default_user.is_some_and(|user| user.is_admin && !user.is_local_and_open),
+        "default_is_admin": own.default_user.is_admin && !own.default_user.is_local_and_open,
     })
 }
 

@@ -6,7 +6,7 @@ use super::{
     traffic::{Throughput, rounded},
 };
 use clockwise_admin::{
-    findings::{backlog_slots, incomplete_slots, not_ready, unfit},
+    findings::unfit,
     survey::{Survey, Surveyed},
     view::{MemberView, MetricGroup, StatusView},
 };
@@ -32,7 +32,7 @@ pub(crate) fn servers(snapshot: &Snapshot) -> Value {
             "rack": member.rack,
             "weight": member.weight,
             "slots": shares.get(&member.member).unwrap_or(&0),
-            "numbers": last.map(|last| numbers(last, survey.changes())),
+            "numbers": last.map(numbers),
         })
     };
     let servers: Vec<Value> = survey.servers.iter().map(server).collect();
@@ -77,7 +77,7 @@ fn evicted_keys(view: &StatusView) -> u64 {
     for_limits.fold(view.metrics.total(MetricGroup::Own, "evicted_keys"), u64::saturating_add)
 }
 
-fn numbers(answer: &MemberAnswer, changes: bool) -> Value {
+fn numbers(answer: &MemberAnswer) -> Value {
     let (view, recent) = (&answer.status, Throughput::recent(&answer.history.samples));
     let disk = view.identity.capacity.filter(|capacity| capacity.disk_bytes > 0);
     let load = view.members.iter().find(|member| member.own).and_then(|member| member.load);
@@ -87,7 +87,7 @@ fn numbers(answer: &MemberAnswer, changes: bool) -> Value {
         "version": view.identity.version,
         "uptime_ms": view.uptime_ms,
         "epoch": view.identity.epoch,
-        "not_ready": not_ready(view),
+        "not_ready": view.health.not_ready,
         "keys": view.metrics.total(MetricGroup::Own, "live_keys"),
         "data_bytes": data_bytes(view),
         "disk_bytes": disk.map(|disk| disk.disk_bytes),
@@ -107,8 +107,8 @@ fn numbers(answer: &MemberAnswer, changes: bool) -> Value {
         "clock": { "state": clock, "off_ms": view.clock.off_ms },
         "hints": view.hints.iter().filter(|hints| hints.bytes > 0).collect::<Vec<_>>(),
         "repair_lag_ms": view.metrics.oldest_unreplicated_ms,
-        "incomplete_slots": incomplete_slots(view, changes),
-        "backlog_slots": backlog_slots(view),
+        "incomplete_slots": view.health.incomplete_slots,
+        "backlog_slots": view.health.backlog_slots,
         "unfit": unfit(view),
         "certificate_expires_at_ms": certificate_expiry_ms(view),
         "last_backup_at_ms": view.last_backup_ms,
@@ -117,7 +117,7 @@ fn numbers(answer: &MemberAnswer, changes: bool) -> Value {
 }
 
 fn link(view: &StatusView, to: &MemberView) -> Value {
-    let mut links = view.encryption.iter().flat_map(|encryption| &encryption.links);
+    let mut links = view.encryption.links.iter();
     let open = links.find(|links| links.member == to.member && links.encrypted + links.plain > 0);
     json!({
         "to": to.member,

@@ -16,7 +16,6 @@ pub(super) fn encryption(shared: &Shared) -> EncryptionView {
     });
     let file = shared.settings.cluster_secret_file.as_ref();
     EncryptionView {
-        wanted: shared.encryption.is_required(),
         required: shared.encryption.is_required(),
         links: members.collect(),
         has_extra_secret: shared.secrets.current().extra.is_some(),

@@ -208,9 +208,9 @@ pub(crate) fn view(shared: &Shared) -> HealthView {
     let changes = shared.record().is_some_and(|record| record.next().is_some());
     let report = board.fitness();
     HealthView {
-        fitness: Some(report.fitness.name().to_owned()),
+        fitness: report.fitness.name().to_owned(),
         unfit: unfit(shared, report),
-        backlog_slots: Some(report.backlog_slots.into()),
+        backlog_slots: report.backlog_slots.into(),
         not_ready: ready(shared).err(),
         not_serving: serving(shared).err(),
         not_safe_to_stop: safe_to_stop(shared).err(),

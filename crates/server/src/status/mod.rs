@@ -21,7 +21,6 @@ use clockwise_admin::{
     },
 };
 use clockwise_core::{
-    placement::layout::Layout,
     placement::scale::{Resource, ResourceLoad},
     time::timekeeper::Standing,
 };
@@ -43,9 +42,6 @@ pub(crate) fn identify(shared: &Shared) -> Identified {
         epoch: layout.as_ref().map_or(0, |layout| layout.epoch().0),
         cluster: layout.as_ref().map(|layout| hex(&layout.spec().cluster)),
         layout: layout.as_ref().map(|layout| hex(&layout.encode())),
-        layout_format: Layout::NEWEST_FORMAT,
-        folder_format: crate::folder::FormatVersion::CURRENT.0,
-        newest_folder_format: crate::folder::FormatVersion::CURRENT.0,
         record: shared.record().map(|record| hex(&record.encode())),
         joins: shared.joins(),
         missed_member: match shared.own_address.awaited_member() {
@@ -72,8 +68,8 @@ pub(crate) fn snapshot(shared: &Shared) -> MetricsSnapshot {
         clients: shared.clients.open() as u64,
         owned_slots: shared.topology().map_or(0, |topology| u64::from(topology.map.owned_slots)),
         audit: shared.audit.counts(),
-        hits: Some(counted.traffic.hits),
-        misses: Some(counted.traffic.misses),
+        hits: counted.traffic.hits,
+        misses: counted.traffic.misses,
         ..counted
     }
 }
@@ -110,8 +106,8 @@ pub(crate) fn status(shared: &Shared) -> StatusView {
         clock: shared.clock.status(),
         quorum: health.no_quorum.is_none(),
         waits_for: health::waits_for(shared, &health),
-        health: Some(health),
-        encryption: Some(encryption::encryption(shared)),
+        health,
+        encryption: encryption::encryption(shared),
         weakenings: shared.weakenings.view(own_name).into_iter().chain(cross_slot(&metrics)).collect(),
         members,
         hints: hints(shared),
@@ -120,14 +116,12 @@ pub(crate) fn status(shared: &Shared) -> StatusView {
         tls: shared.tls.as_ref().map(|tls| tls.view()),
         policy_version: shared.policy.current().version.number,
         policy: shared.policy.counts(shared.clock.read().now.mono_ms),
-        default_user: Some(default_user(shared)),
+        default_user: default_user(shared),
         password_file_changed: shared.logins.password_file.has_changed(),
         last_backup_ms: last_backup::time(&shared.settings.data_dir).map(|time| time.as_millis() as u64),
         namespace_slots: policy::namespace_slots(shared),
         namespaces: shared.admin.namespace_usage.of_server(&shared.policy.current().namespaces),
-        namespace_list: Some(
-            namespaces(shared).into_iter().map(|it| NamespaceView { users: Vec::new(), ..it }).collect(),
-        ),
+        namespace_list: namespaces(shared).into_iter().map(|it| NamespaceView { users: Vec::new(), ..it }).collect(),
         sentinel: shared.settings.sentinel_socket.map(|_| SentinelView {
             addresses: shared
                 .sentinel

@@ -76,7 +76,7 @@ pub(super) fn last_before_losses(
     });
     let mut named = BTreeSet::new();
     let mut found = Vec::from_iter(flushed.filter(|(it, _)| named.insert(it.id.clone())).take(NAMED));
-    // Release 0.3 notes no flush, and keys can be lost to `DEL` too.
+    // A backup of 0.3 notes no flush, and keys can be lost to `DEL` too.
     let larger =
         complete().find(|it| it.sequence < chosen.sequence && it.keys > 0 && it.keys / 2 >= chosen.keys);
     let larger = larger.filter(|it| only.is_none() && !named.contains(&it.id));

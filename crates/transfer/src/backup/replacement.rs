@@ -32,10 +32,7 @@ impl Replacement {
             edit(client, &["STAGE", name, &staging])?;
             namespaces::find(client, &staging)
         });
-        let staged = staged.map_err(|error| match error.is(ReplyError::UnknownCommand) {
-            true => "a server runs a version that cannot replace a namespace: upgrade it first".to_owned(),
-            false => error.message,
-        })?;
+        let staged = staged.map_err(|error| error.message)?;
         let inherited = cluster.client().and_then(|mut client| {
             let old = namespaces::find(&mut client, name)?.place;
             inherit_pin(&mut cluster.members(client.address())?, old.into(), staged.place.into())

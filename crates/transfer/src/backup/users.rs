@@ -15,20 +15,8 @@ use std::collections::BTreeMap;
 /// Asks a server for the content of the object `policy`.
 pub(super) fn read(cluster: &Cluster, progress: &Progress) -> Result<Vec<u8>> {
     let ask = |client: &mut Client| {
-        let reply = match client.call(&[b"CW.BACKUP", b"POLICY", b"NAMESPACES"]) {
-            Err(error) if error.is(ReplyError::UnknownArguments) => client.call(&[b"CW.BACKUP", b"POLICY"]),
-            reply => reply,
-        };
-        let address = client.address();
-        Ok(match reply {
-            Err(error) if error.is(ReplyError::UnknownArguments) => {
-                Err(format!("{address} runs a release without `backup --to`: upgrade it"))
-            }
-            reply => reply?
-                .as_bytes()
-                .map(<[u8]>::to_vec)
-                .ok_or_else(|| format!("{address} gave no users and settings")),
-        })
+        let reply = client.call(&[b"CW.BACKUP", b"POLICY", b"NAMESPACES"])?;
+        Ok(reply.as_bytes().map(<[u8]>::to_vec).ok_or_else(|| format!("{} gave no users and settings", client.address())))
     };
     Ok(Retry::new(cluster, progress).call(ask)??)
 }

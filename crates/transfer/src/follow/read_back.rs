@@ -123,9 +123,6 @@ impl ReadBack {
                 let paced_ms = bytes * 1_000 / sides.source.limits.pace.bytes_per_second();
                 self.due = asked_at + Duration::from_millis(paced_ms);
             } else if let Some(page) = listing.next() {
-                if sides.progress.lacks_digests() {
-                    sides.progress.warn_once("a server runs release 0.4, so all values are read back in the pause of the switch: upgrade all servers for a short pause".to_owned());
-                }
                 // A key without a digest is read at the end in any case.
                 self.page.extend(page?.into_iter().filter(|(_, digest)| digest.is_some()));
             } else {

@@ -36,8 +36,6 @@ const FIRST_WAIT_MS: u64 = SNAPSHOT_WAIT_MS / 16;
 const ATTEMPTS: usize = 3;
 /// Attempts to take the snapshots of all cells at one moment.
 const JOINT_ATTEMPTS: usize = 7;
-/// The one reason for separate snapshots that is no failure.
-const OLDER_SERVERS: &str = "not all servers are known to run release 0.5 or later";
 const CONSEQUENCE: &str = "so what moved between the keys of a slot may be there twice or may be missing";
 
 /// The databases whose keys are read. A snapshot lists those of all keyspaces.
@@ -63,9 +61,6 @@ fn why_no_snapshots(error: &crate::Error) -> Option<&'static str> {
             "the cluster has namespaces, which are left out, and with them CW.SNAPSHOT needs the role `backup`"
         }
         ReplyError::NoPermission => "this user may not run CW.SNAPSHOT, which reads all keys",
-        ReplyError::NoSnapshots | ReplyError::UnknownCommand => {
-            "not all servers are known to have these snapshots"
-        }
         _ => return None,
     })
 }
@@ -128,7 +123,7 @@ impl CellScan {
         (self.next_rank + 1).next_multiple_of(CELL_SLOTS).min(self.all.end)
     }
 
-    /// If the servers cannot do this, each cell gets a snapshot of its own.
+    /// If this fails, each cell gets a snapshot of its own.
     fn take_joint_snapshots(&mut self, baseline: &mut dyn Baseline) -> Result<()> {
         for attempt in 1..=JOINT_ATTEMPTS {
             let wait_ms = (FIRST_WAIT_MS << (attempt - 1)).min(SNAPSHOT_WAIT_MS);
@@ -138,15 +133,12 @@ impl CellScan {
                     break;
                 }
                 Ok(false) => {}
-                Err(setback) if !setback.may_pass() => {
-                    if !setback.error.is(ReplyError::UnknownArguments)
-                        && why_no_snapshots(&setback.error).is_none()
-                    {
-                        return Err(setback.error);
-                    }
-                    self.why_separate = Some(OLDER_SERVERS.to_owned());
+                // The first window meets this refusal too, and goes on key by key.
+                Err(setback) if why_no_snapshots(&setback.error).is_some() => {
+                    self.why_separate = Some(setback.error.message);
                     break;
                 }
+                Err(setback) if !setback.may_pass() => return Err(setback.error),
                 Err(Setback { server, error }) => {
                     server.inspect(|server| self.cluster.avoid(server, AVOID_FAILED));
                     self.why_separate = Some(error.message);
@@ -234,15 +226,10 @@ impl CellScan {
             snapshot.join_all_owners();
         }
         if let Some(why) = self.why_separate.take() {
-            let warning = format!(
+            self.options.progress.note_failure();
+            self.options.progress.warn_of_gap(format!(
                 "not all slots are read as of the same time: {why}. This can miss a value that is renamed across slots meanwhile"
-            );
-            if why == OLDER_SERVERS {
-                self.options.progress.warn(warning);
-            } else {
-                self.options.progress.note_failure();
-                self.options.progress.warn_of_gap(warning);
-            }
+            ));
         }
         Ok((WindowReader::new(snapshot, self.options.clone()), server))
     }

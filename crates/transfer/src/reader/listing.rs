@@ -5,7 +5,7 @@
 
 use super::ReadOptions;
 use crate::{
-    Cluster, Error, ErrorKind, Key, Progress, ReplyError, Result,
+    Cluster, Error, ErrorKind, Key, Result,
     entry::{Database, Namespace},
     error::{strange_reply, within},
     paging::NextPage,
@@ -25,7 +25,7 @@ const SORT_BYTES: usize = 32 * 1024 * 1024;
 /// Memory of a held key besides its name.
 const KEY_OVERHEAD_BYTES: usize = 96;
 
-/// Changes with every write of a key. `None`: its owners disagree, or the server does not tell.
+/// Changes with every write of a key. `None`: its owners disagree.
 pub(crate) type ListedDigest = Option<NonZeroI64>;
 
 /// One reply.
@@ -141,7 +141,6 @@ pub(super) struct Listing {
     pattern: Option<Bytes>,
     with_digests: bool,
     client: Option<Client>,
-    progress: Progress,
     retry: Retry,
     sorter: Sorter,
 }
@@ -153,7 +152,6 @@ impl Listing {
             pattern: options.pattern.clone(),
             with_digests: false,
             client: None,
-            progress: options.progress.clone(),
             retry: Retry::new(cluster, &options.progress),
             sorter: match cluster.namespace() {
                 Some(_) => Sorter { is_namespace: true, ..Sorter::new(super::ALL, SORT_BYTES) },
@@ -173,11 +171,6 @@ impl Listing {
                 Ok(page) => {
                     self.retry.succeeded();
                     return Ok(page);
-                }
-                // Release 0.4 has no digests.
-                Err(setback) if self.with_digests && setback.error.is(ReplyError::UnknownArguments) => {
-                    self.with_digests = false;
-                    self.progress.note_lack_of_digests();
                 }
                 Err(setback) => self.retry.failed(setback)?,
             }

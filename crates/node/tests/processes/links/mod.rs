@@ -23,7 +23,7 @@ fn status(cluster: &TestCluster, server: usize) -> StatusView {
 }
 
 fn encryption(cluster: &TestCluster, server: usize) -> EncryptionView {
-    status(cluster, server).encryption.expect("the server is of this version")
+    status(cluster, server).encryption
 }
 
 /// What `clockwise status` prints.
@@ -147,7 +147,7 @@ fn servers_join_leave_and_learn_of_lost_and_old_folders_inside_tls() {
     drop(stalled);
     done(&cluster, 0, &["plan", "--add", "waiting", "--commit", "--wait"]);
     wait_for_links(&cluster, 3, (3, 0));
-    assert!(!encryption(&cluster, 3).wanted && !cluster.log(0).contains("link down"), "{}", cluster.log(0));
+    assert!(!encryption(&cluster, 3).required && !cluster.log(0).contains("link down"), "{}", cluster.log(0));
 
     cluster.stop(3);
     eventually("s4 is removed while it is down", LIMIT, || {
