@@ -286,22 +286,6 @@ impl<'a> Executor<'a> {
         self.on(key, |draft| draft.set_expiry(Some(at_ms))).map(|()| result)
     }
 
-    /// `SET` with `IFEQ` or `CW.PLAIN`.
-    #[cold]
-    fn conditional_set(&mut self, key: &Bytes, args: &Args) -> Result<Reply, Abort> {
-        let Some((value, expiry)) = strings::plain_creation(args) else {
-            return self.on(key, |draft| unshared(strings::set_if_equal(args, draft), draft));
-        };
-        let entry = Entry::string(value, expiry.map(|expiry| expiry.at_ms(self.own.wall_ms())));
-        let reply = self.on_for(key, ValueUse::Test, |draft| {
-            strings::set(entry.clone(), Some(false), SetReply::Status, draft)
-        })?;
-        if reply == ok() && self.slot.conditions().allows_batches && !key::is_namespaced(key) {
-            self.slot.overwrite(key, Some(entry));
-        }
-        Ok(reply)
-    }
-
     /// Runs a command that was sent as its arguments. `key` is its first key, and names the database of the others.
     pub(super) fn args(&mut self, key: &Bytes, args: &Args) -> Result<Reply, Abort> {
         if self.notifies()
@@ -345,7 +329,7 @@ impl<'a> Executor<'a> {
                     ListedDatabase { executor: self, database: database_of(key) }.run(command)
                 }
                 Command::Modify { change: Change::Command(_), .. } if *spec == strings::SET => {
-                    self.conditional_set(key, args)
+                    self.on(key, |draft| unshared(strings::set_if_equal(args, draft), draft))
                 }
                 Command::PubSub(PubSubCommand::Publish(message)) if key::is_namespaced(key) => {
                     messages::publish(&message, key, self.slot.conditions(), self.slot, &mut self.messages)

@@ -74,30 +74,24 @@ pub(crate) static SET: CommandSpec = write("set", Group::String, &[DenyOom], Met
     .event(KeyEvent::Set);
 
 fn parse_set(args: &Args) -> Result<Command, WireError> {
-    let SetOptions { expiry, keeps_expiry, only_if, returns_old, expected, is_plain } = set_options(args)?;
+    let SetOptions { expiry, keeps_expiry, only_if, returns_old, expected } = set_options(args)?;
     let (key, value) = (args.key(1)?, args.value(2)?);
     if !keeps_expiry && only_if.is_none() && !returns_old {
         return Ok(Command::Set { key, value, expiry });
     }
-    if expected.is_some() || is_plain {
+    if expected.is_some() {
         return Ok(Command::Modify { key, change: Change::Command(args.clone()) });
     }
     let reply = if returns_old { SetReply::Old } else { SetReply::Status };
     Ok(Command::Modify { key, change: Change::Set { value, expiry, keeps_expiry, only_if, reply } })
 }
 
-/// Whether a `SET` has `IFEQ` or `CW.PLAIN`. No other travels as its arguments.
+/// Whether a `SET` has `IFEQ`. No other travels as its arguments.
 fn compares(command: &Command) -> bool {
     match command {
         Command::Modify { change: Change::Once { change, .. }, .. } => matches!(**change, Change::Command(_)),
         command => matches!(command, Command::Modify { change: Change::Command(_), .. }),
     }
-}
-
-/// The value and expiry of `SET … NX CW.PLAIN`.
-pub(crate) fn plain_creation(args: &Args) -> Option<(Bytes, Option<Expiry>)> {
-    let SetOptions { expiry, is_plain: true, .. } = set_options(args).ok()? else { return None };
-    Some((args.value(2).ok()?, expiry))
 }
 
 /// `SET … IFEQ`.
@@ -119,15 +113,13 @@ struct SetOptions<'a> {
     /// `XX` and `IFEQ`: true; `NX`: false.
     only_if: Option<bool>,
     returns_old: bool,
-    /// `CW.PLAIN`: the value counts as that of an unconditional `SET` (rule R77).
-    is_plain: bool,
 }
 
 /// Parses the options in the order of Redis: first all words, then the number of the last expiry. The same kind of
 /// expiry may be given twice, two kinds may not.
 fn set_options(args: &Args) -> Result<SetOptions<'_>, WireError> {
     let (mut clause, mut number, mut expected) = (None, None, None);
-    let (mut only_if, mut keeps_expiry, mut returns_old, mut is_plain) = (None, false, false, false);
+    let (mut only_if, mut keeps_expiry, mut returns_old) = (None, false, false);
     let mut params = Params::from(args, 3);
     while let Some(word) = params.next() {
         if !keeps_expiry && let Some(found) = Clause::of(word) {
@@ -142,20 +134,15 @@ fn set_options(args: &Args) -> Result<SetOptions<'_>, WireError> {
             returns_old = true;
         } else if is(word, "ifeq") && only_if.is_none() {
             (only_if, expected) = (Some(true), Some(params.value()?));
-        } else if is(word, "cw.plain") && only_if == Some(false) {
-            is_plain = true;
         } else {
             return Err(syntax());
         }
-    }
-    if is_plain && returns_old {
-        return Err(syntax());
     }
     let expiry = match (clause, number) {
         (Some(clause), Some(number)) => Some(clause.read(number, "set")?),
         _ => None,
     };
-    Ok(SetOptions { expected, expiry, keeps_expiry, only_if, returns_old, is_plain })
+    Ok(SetOptions { expected, expiry, keeps_expiry, only_if, returns_old })
 }
 
 /// `only_if`: true if the key must exist, false if it must not.

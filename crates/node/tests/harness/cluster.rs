@@ -96,11 +96,6 @@ impl TestCluster {
         finish(line.split(' ').chain(["--server", &self.cluster(server).to_string()]))
     }
 
-    /// Places all virtual nodes anew, and waits until the data has moved.
-    pub fn convert(&self, placement: &str) -> Finished {
-        self.operate(0, &format!("cluster plan --placement {placement} --commit --wait"))
-    }
-
     /// The `init` command for all servers.
     pub fn init_command(&self) -> Vec<String> {
         let mut command = vec!["init".to_owned(), "--accept-fewer-servers".to_owned()];

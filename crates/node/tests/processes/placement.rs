@@ -13,7 +13,9 @@ fn a_new_cluster_is_allocated_says_what_it_survives_and_refuses_wrong_positions(
         status["fault_tolerance"]["data"],
         json!({ "servers": 2, "racks": 0, "dcs": 0, "one_more_server": 0.9 })
     );
-    assert!(cluster.convert("allocated").err.contains("this changes nothing"));
+    let refusal = |placement| cluster.operate(0, &format!("cluster plan --placement {placement}")).err;
+    assert!(refusal("allocated").contains("this changes nothing"));
+    assert!(refusal("hashed").contains("leave --placement out"));
 
     let mut layout = unhex(status["status"]["identity"]["layout"].as_str().unwrap()).unwrap();
     let last_slot = layout.len() - 12;

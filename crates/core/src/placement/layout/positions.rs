@@ -24,18 +24,6 @@ impl fmt::Display for Placement {
     }
 }
 
-impl FromStr for Placement {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Placement, Self::Err> {
-        match text {
-            "hashed" => Ok(Placement::Hashed),
-            "allocated" => Ok(Placement::Allocated),
-            _ => Err("a placement is `allocated` or `hashed`"),
-        }
-    }
-}
-
 /// Where an allocated virtual node is on the ring.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Position {

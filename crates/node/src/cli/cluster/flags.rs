@@ -38,8 +38,8 @@ pub(super) struct ChangeFlags {
     /// Keep another number of copies of every key, or one for each data centre, like west=3,east=2
     #[arg(long, value_name = "N")]
     replicas: Option<Replicas>,
-    /// Place all virtual nodes anew, which moves most of the data: `allocated` as in a new cluster, or `hashed` as in release 0.3
-    #[arg(long, value_name = "KIND")]
+    /// Place all virtual nodes anew, as in a new cluster. That moves most of the data
+    #[arg(long, value_name = "allocated", value_parser = placed)]
     placement: Option<Placement>,
     /// Even out the size and load of namespaces, as every plan does that changes the shares of the servers
     #[arg(long)]
@@ -95,6 +95,14 @@ fn added(text: &str) -> Result<String, String> {
         return Ok(WAITING.to_owned());
     }
     Ok(ServerList::parse(text).map_err(|error| error.message)?.servers.join(","))
+}
+
+fn placed(text: &str) -> Result<Placement, &'static str> {
+    match text {
+        "allocated" => Ok(Placement::Allocated),
+        "hashed" => Err("`hashed` is gone: leave --placement out, which keeps the placement of the cluster, or give `allocated`"),
+        _ => Err("the only placement is `allocated`"),
+    }
 }
 
 fn replaced(text: &str) -> Result<(String, String), String> {

@@ -14,8 +14,8 @@ use super::{
     recorder::{Recorded, Recorder},
     several_keys::SlotClients,
 };
-use clockwise_admin::{client::Client, view::Identified};
-use clockwise_core::placement::layout::Layout;
+use clockwise_admin::{Credentials, change::{self, ChangeRequest}, client::Client, error::Error, members::Members, view::Identified};
+use clockwise_core::placement::layout::{Layout, Placement};
 use clockwise_sim::{
     checkers,
     history::{End, History},
@@ -112,7 +112,7 @@ impl Run {
         (0..SERVERS).for_each(|server| cluster.start(server, &[]));
         cluster.init();
         if plan.is_hashed {
-            cluster.convert("hashed").assert_ok();
+            hash_virtual_nodes(&cluster).map_err(|error| error.message)?;
         }
         let faults = Faults::new(cluster, between, disks, clocks, stream(plan.seed, "faults", 0));
         let cluster = &faults.cluster;
@@ -266,6 +266,15 @@ fn outcomes(history: &History) -> [u64; 3] {
         }
     }
     outcomes
+}
+
+/// The command line makes no such layout.
+fn hash_virtual_nodes(cluster: &TestCluster) -> Result<(), Error> {
+    let mut members = Members::of(&cluster.cluster(0).to_string(), Credentials::default())?;
+    let request = ChangeRequest { placement: Some(Placement::Hashed), ..ChangeRequest::default() };
+    let target = change::plan(&members, &request)?.target;
+    change::propose::begin(&mut members, &target)?;
+    change::follow(&mut members, Some(&target.spec), |_| Ok(()))
 }
 
 /// The layout of the cluster. The member number of each server must be its index plus one.
