@@ -285,7 +285,13 @@ pub fn unfit(view: &StatusView) -> Option<String> {
 fn flaws(view: &StatusView, joins: bool) -> Vec<(Cause, String)> {
     let mut flaws = Vec::new();
     if view.quorum && !joins {
-        flaws.extend(view.health.not_ready.clone().or_else(|| view.waits_for.clone()).map(|why| (Cause::NotReady, why)));
+        flaws.extend(
+            view.health
+                .not_ready
+                .clone()
+                .or_else(|| view.waits_for.clone())
+                .map(|why| (Cause::NotReady, why)),
+        );
     }
     for member in view.members.iter().filter(|member| member.state() != "live") {
         flaws.push((

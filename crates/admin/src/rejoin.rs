@@ -112,9 +112,7 @@ fn resolve(members: &Members, text: &str) -> Result<MemberNumber> {
 
 /// Counts the slots of `lost` without another owner that answers and is complete. A future owner may not have the slot yet.
 fn unconfirmed_slots(record: &LayoutRecord, lost: MemberNumber, answers: &Answers<StatusView>) -> usize {
-    let is_complete = |owner: &MemberNumber| {
-        matches!(answers.get(owner), Some(Ok(view)) if view.health.incomplete_slots == 0)
-    };
+    let is_complete = |owner: &MemberNumber| matches!(answers.get(owner), Some(Ok(view)) if view.health.incomplete_slots == 0);
     let held = Slot::all().filter(|slot| record.holders(*slot).contains(&lost));
     held.filter(|slot| !record.layout().owners(*slot).iter().any(is_complete)).count()
 }

@@ -62,7 +62,7 @@ use clockwise_core::{
     shard::{Durability, Rmw},
 };
 use clockwise_store::{Compression, Options};
-use run_time::{Row, Value};
+use run_time::Row;
 use serde::Deserialize;
 use std::{
     collections::BTreeMap,
@@ -70,7 +70,7 @@ use std::{
     net::{IpAddr, SocketAddr},
     path::PathBuf,
 };
-use syntax::{FromFile, Millis, Name, OrAuto, OrNone, Percent, Size, Syntax};
+use syntax::{FromFile, Millis, Name, OrAuto, OrNone, Percent, Size, Syntax, Value};
 
 /// The sockets of one server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -26,7 +26,9 @@ pub fn decode_text(bytes: &[u8]) -> Result<String, String> {
         return Err(format!("line {line} is not {}: save the file with the encoding UTF-8", encoding.name()));
     }
     if text.contains('\0') {
-        return Err("it has zero bytes, as UTF-16 without a byte-order mark: save it with the encoding UTF-8".into());
+        return Err(
+            "it has zero bytes, as UTF-16 without a byte-order mark: save it with the encoding UTF-8".into(),
+        );
     }
     Ok(text.into_owned())
 }

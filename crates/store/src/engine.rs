@@ -46,6 +46,7 @@ mod lookup;
 mod memory;
 pub(crate) mod memtable;
 mod merges;
+mod pages;
 pub mod pinned;
 mod plan;
 mod ranges;
@@ -64,7 +65,6 @@ mod storage;
 mod times;
 pub(crate) mod trees;
 
-pub(crate) use checkpoint::Noted;
 pub(crate) use remembered::Draft;
 pub use scan::{Scan, ScanRange, Scanned};
 pub(crate) use shrink::MergeGate;

@@ -82,10 +82,7 @@ fn errors_name_the_file_and_the_cause_and_never_the_key() {
         (pair(&*certificate, key.repeat(2)), "a.key holds several private keys"),
         (pair(&*certificate, &key[..100]), "a.key is cut off"),
         (pair(&*certificate, section("PRIVATE KEY", "AAAA")), "a.key holds a key that cannot be used"),
-        (
-            pair(&*certificate, section("OPENSSH PRIVATE KEY", "AAAA")),
-            "a.key has a key in another format",
-        ),
+        (pair(&*certificate, section("OPENSSH PRIVATE KEY", "AAAA")), "a.key has a key in another format"),
         (pair(der, &*key), "a.pem is binary (DER"),
         (pair(unmarked, &*key), "a.pem is binary (DER, PKCS#12, or UTF-16 without a byte-order mark)"),
         (pair(&*certificate, key.replace('\n', " ")), "a.key has no line break after a BEGIN line"),

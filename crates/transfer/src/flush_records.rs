@@ -1,7 +1,10 @@
 //! What the servers tell of flushes. Keys that are gone prove none, because workers consume jobs and caches evict.
 
 use crate::{Cluster, ReplyError, Result, entry::now_ms, foreign::field};
-use clockwise_admin::{client::Client, view::{FlushView, HistoryView}};
+use clockwise_admin::{
+    client::Client,
+    view::{FlushView, HistoryView},
+};
 use std::{cell::Cell, collections::HashMap, thread, time::Duration};
 
 /// Servers exchange the counters of a namespace once a second.

@@ -2,11 +2,7 @@
 //!
 //! Retries are safe: reads change nothing, and an entry replaces whatever an earlier attempt has left.
 
-use crate::{
-    Cluster, Error, ErrorKind, Progress, ReplyError, Result,
-    cluster::AVOID_FAILED,
-    error::within,
-};
+use crate::{Cluster, Error, ErrorKind, Progress, ReplyError, Result, cluster::AVOID_FAILED, error::within};
 use clockwise_admin::{amounts::span, client::Client};
 use std::{
     thread,

@@ -441,9 +441,7 @@ impl Writer {
             *expires_ms,
             self.only_missing,
         );
-        staged
-            .map(Some)
-            .map_err(|error| within(format_args!("key {key} could not be written"), error))
+        staged.map(Some).map_err(|error| within(format_args!("key {key} could not be written"), error))
     }
 
     /// Takes replies from the connections with the most entries, until no more than this weight is unacknowledged.

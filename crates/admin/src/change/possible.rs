@@ -5,11 +5,7 @@ use crate::{
     error::{Result, bail, err},
     names::{MOST_LISTED, listed},
 };
-use clockwise_core::{
-    base::ids::MemberNumber,
-    membership::layout_log::LayoutRecord,
-    records::slot::Slot,
-};
+use clockwise_core::{base::ids::MemberNumber, membership::layout_log::LayoutRecord, records::slot::Slot};
 use std::collections::BTreeSet;
 
 /// Fails if the change that begins with this record cannot complete.

@@ -66,7 +66,8 @@ fn a_health_check_passes_gives_its_reason_or_is_none() {
 #[test]
 fn a_server_that_cannot_prove_the_secret_is_not_used() {
     const BLOCK: &str = "+0101010101010101010101010101010101010101010101010101010101010101\r\n";
-    let member = Credentials { secrets: vec![b"secret".to_vec()], may_skip_tls: true, ..Credentials::default() };
+    let member =
+        Credentials { secrets: vec![b"secret".to_vec()], may_skip_tls: true, ..Credentials::default() };
     let refusal = Client::open(&server(&[BLOCK, BLOCK, "+OK\r\n"]), &member, HANG).unwrap_err();
     assert_eq!(refusal.kind, ErrorKind::WrongServer, "{refusal}");
 }

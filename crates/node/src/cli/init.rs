@@ -236,9 +236,7 @@ fn member_away(servers: &[String], credentials: &Credentials) -> Option<String> 
     survey.servers.iter().filter(|server| !server.joins).find_map(|server| {
         let why = match &server.answer {
             Err(error) => error.message.clone(),
-            Ok(reply) if reply.view.health.incomplete_slots > 0 => {
-                "it rebuilds slots".to_owned()
-            }
+            Ok(reply) if reply.view.health.incomplete_slots > 0 => "it rebuilds slots".to_owned(),
             Ok(reply) => reply.view.health.not_ready.clone()?,
         };
         Some(format!("{}: {why}", server.member.member))

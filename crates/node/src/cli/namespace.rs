@@ -206,7 +206,8 @@ fn survey(report: &ReportFlags) -> CommandResult<Vec<(NamespaceView, Option<Name
     let credentials = report.server.credentials()?;
     let survey = Survey::around(ask_first(&report.server.server, &credentials)?.1, &credentials);
     // The role `monitor` gets the list from the status, without the users.
-    let all = listed.or_else(|error| error.reply().map(|_| survey.first.view.namespace_list.clone()).ok_or(error))?;
+    let all = listed
+        .or_else(|error| error.reply().map(|_| survey.first.view.namespace_list.clone()).ok_or(error))?;
     for server in survey.servers.iter().filter(|server| server.answer.is_err()) {
         out::complain(&format!("warning: {} does not answer, so its load is missing", server.member.member));
     }

@@ -382,7 +382,12 @@ mod tests {
     };
 
     fn view(own: &str, silent: &str) -> StatusView {
-        let down = GossipView { state: "down".into(), said_by: vec!["s3".into()], heartbeat_age_ms: 4_250, ..GossipView::default() };
+        let down = GossipView {
+            state: "down".into(),
+            said_by: vec!["s3".into()],
+            heartbeat_age_ms: 4_250,
+            ..GossipView::default()
+        };
         let member = |name: &str| MemberView {
             member: name.into(),
             own: name == own,
@@ -392,7 +397,11 @@ mod tests {
             gossip: (name == silent).then(|| down.clone()),
             weight: 1,
             slots: 8192,
-            addresses: ServerAddresses { cluster: format!("{name}:1"), plain: format!("{name}:2"), ..ServerAddresses::default() },
+            addresses: ServerAddresses {
+                cluster: format!("{name}:1"),
+                plain: format!("{name}:2"),
+                ..ServerAddresses::default()
+            },
             ..MemberView::default()
         };
         let metrics = json!({ "clients": 4, "oldest_unreplicated_ms": 68_000, "shards": [
@@ -403,7 +412,12 @@ mod tests {
             { "live_keys": 4 },
         ] });
         StatusView {
-            identity: Identified { version: "0.7".into(), epoch: 1, cluster: Some("abcd".into()), ..Identified::default() },
+            identity: Identified {
+                version: "0.7".into(),
+                epoch: 1,
+                cluster: Some("abcd".into()),
+                ..Identified::default()
+            },
             incarnation: 2,
             durability: "sync".into(),
             shards: 2,

@@ -38,7 +38,9 @@ fn encryption(views: &[(&str, &EncryptionView)]) -> Option<String> {
     let totals = views.iter().map(|(_, view)| view.totals());
     let line = match totals.fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1)) {
         (0, _) => return None,
-        (_, 0) if views.iter().all(|(_, view)| view.required) => "links between servers are encrypted, and plain text is refused",
+        (_, 0) if views.iter().all(|(_, view)| view.required) => {
+            "links between servers are encrypted, and plain text is refused"
+        }
         (_, 0) => "links between servers are encrypted",
         _ => "only some links between servers are encrypted",
     };

@@ -4,8 +4,8 @@ use super::{
     State,
     budget::{Excess, converting},
     convert::{largest_object_bytes, to_lua},
-    native::raised,
     number,
+    raised::raised,
 };
 use crate::limits::STRING_BYTES;
 use bytes::Bytes;

@@ -1,6 +1,6 @@
 //! `redis.log`. A message is one line of the server's log. The scripts of one read-modify-write share a limited number of lines.
 
-use super::{native::raised, number};
+use super::{number, raised::raised};
 use crate::limits::{LOG_CHARS, LOG_LINES};
 use mlua::{Lua, MultiValue, Result};
 use std::cell::Cell;

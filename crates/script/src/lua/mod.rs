@@ -7,6 +7,7 @@
 //! | `guards.lua` | keeps the C functions of Lua within the budget |
 //! | `prelude.lua` | what scripts see: global functions, libraries, `redis` |
 //! | `native` | Rust functions that these two Lua files call |
+//! | `raised` | the errors of `redis.call` and the like |
 //! | `call` | `redis.call`: commands on the keys of the script |
 //! | `view` | lends the keys of the slot to the interpreter |
 //! | `convert` | replies as Lua values, and the other way round |
@@ -30,6 +31,7 @@ mod msgpack;
 mod native;
 mod number;
 mod pattern;
+mod raised;
 mod random;
 #[cfg(test)]
 mod slot_tests;

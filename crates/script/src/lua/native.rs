@@ -1,12 +1,15 @@
 //! The Rust functions that the guards and the prelude call.
 
 use super::{
-    NAME, State, bits, budget::Excess, call, first_line, json, log, message, msgpack, number, strings,
-    structs,
+    NAME, State, bits,
+    budget::Excess,
+    call, first_line, json, log, message, msgpack, number,
+    raised::{Raised, raised},
+    strings, structs,
 };
 use crate::{digest, limits::STRING_BYTES};
 use clockwise_commands::REDIS_VERSION;
-use mlua::{Error, Lua, MultiValue, Number, Result, Table, Value};
+use mlua::{Lua, MultiValue, Number, Result, Table, Value};
 use std::rc::Rc;
 
 /// How many stack frames are searched for the current line of the script.
@@ -73,22 +76,6 @@ fn sha1hex(lua: &Lua, _: &Rc<State>, mut texts: MultiValue) -> Result<String> {
 fn seed(_: &Lua, state: &Rc<State>, seed: Number) -> Result<()> {
     state.random.seed(seed as i32);
     Ok(())
-}
-
-/// An error of `redis.call` and the like, which scripts see with its code and without a line.
-#[derive(Debug)]
-struct Raised(String);
-
-impl std::fmt::Display for Raised {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for Raised {}
-
-pub(super) fn raised(text: &str) -> Error {
-    Error::external(Raised(text.to_owned()))
 }
 
 /// The text of an error that a Rust function has raised.

@@ -259,8 +259,7 @@ fn health(status: &StatusView, change: &ChangeView) -> Vec<Family> {
         gauge "backlog_slots" health.backlog_slots, "Slots in which this server has yet to catch up";
         gauge "missing_copies" health.missing_copies, "Copies that each key lacks because servers have left the cluster";
     });
-    let is =
-        |it: Fitness| sample([("state", it.name())], u64::from(health.fitness == it.name()));
+    let is = |it: Fitness| sample([("state", it.name())], u64::from(health.fitness == it.name()));
     families.push(Family::new("fitness", "1 for the verdict on this server", Fitness::ALL.map(is)));
     families.push(Family::new("shard_tick_age", "Time since a shard last ran", ages).in_unit("seconds"));
     families.extend(singles! {

@@ -32,7 +32,7 @@ pub(crate) fn servers(snapshot: &Snapshot) -> Value {
             "rack": member.rack,
             "weight": member.weight,
             "slots": shares.get(&member.member).unwrap_or(&0),
-            "numbers": last.map(numbers),
+            "numbers": last.map(|last| numbers(last)),
         })
     };
     let servers: Vec<Value> = survey.servers.iter().map(server).collect();

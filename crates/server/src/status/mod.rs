@@ -121,7 +121,10 @@ pub(crate) fn status(shared: &Shared) -> StatusView {
         last_backup_ms: last_backup::time(&shared.settings.data_dir).map(|time| time.as_millis() as u64),
         namespace_slots: policy::namespace_slots(shared),
         namespaces: shared.admin.namespace_usage.of_server(&shared.policy.current().namespaces),
-        namespace_list: namespaces(shared).into_iter().map(|it| NamespaceView { users: Vec::new(), ..it }).collect(),
+        namespace_list: namespaces(shared)
+            .into_iter()
+            .map(|it| NamespaceView { users: Vec::new(), ..it })
+            .collect(),
         sentinel: shared.settings.sentinel_socket.map(|_| SentinelView {
             addresses: shared
                 .sentinel

@@ -6,7 +6,6 @@
 mod edit;
 mod names;
 mod resolve;
-mod value;
 
 #[cfg(test)]
 mod tests;
@@ -14,7 +13,6 @@ mod tests;
 pub use edit::{Edit, SettingRefusal};
 pub use names::{START_ONLY, find_row, is_start_only, redis_name, suggestion, unknown_name};
 pub use resolve::{Effective, Texts};
-pub(super) use value::Value;
 
 use super::{OwnValues, RUN_TIME_ROWS, RunTimeValues};
 use clockwise_core::placement::scale::Policy;

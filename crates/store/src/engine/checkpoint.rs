@@ -6,10 +6,10 @@
 //!
 //! Each shard makes its part. [`crate::checkpoint::seal`] completes the folder when it has all parts.
 
-use super::{Draft, Engine, cell::Cell, replaced::PinnedTables};
+use super::{Draft, Engine, cell::Cell};
 use crate::{
     checkpoint::Part,
-    engine::job::{CheckpointJob, Job, Work},
+    engine::job::{CheckpointJob, Job, Noted, Work},
 };
 use clockwise_core::base::ids::Lsn;
 use std::{io, sync::Arc};
@@ -29,14 +29,6 @@ impl Making {
         let goal = making.and_then(|making| making.goals[at]);
         goal.map_or(durable, |goal| goal.min(durable))
     }
-}
-
-/// The manifest of a cell as the checkpoint needs it.
-pub(crate) struct Noted {
-    pub(crate) cell: u16,
-    pub(crate) manifest: Draft,
-    /// Other cells may have to merge before they can flush.
-    _pin: PinnedTables,
 }
 
 impl Engine {

@@ -29,7 +29,7 @@ mod read;
 mod remove;
 mod scan;
 
-pub(crate) use checkpoint::CheckpointJob;
+pub(crate) use checkpoint::{CheckpointJob, Noted};
 pub(crate) use compact::{CompactDone, CompactJob, CompactPlan};
 pub(crate) use expiry_page::ExpiryPageJob;
 pub(crate) use flush::{FlushDone, FlushJob, Flushing};

@@ -7,15 +7,13 @@
 use super::{
     Engine,
     cell::Frozen,
-    job::{ExpiryPageJob, HashPageJob, Job, ScanJob, Work},
-    listings::OpenListing,
     memtable::{FEW_ENTRIES, KeyCursor, Memtable, MemtableEntry},
     times::TimeFilter,
 };
 use crate::{
     damage::SlotRange,
     drops::Drops,
-    table::{Entries, ExpiringRecords, KeyRef, KeyStream, Merge, MergeError, Stream, Table, TableValue},
+    table::{Entries, KeyRef, KeyStream, Merge, MergeError, Stream, Table, TableValue},
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -23,7 +21,7 @@ use clockwise_core::{
     base::{copies::Copies, ids::Lsn},
     knob,
     records::slot::Slot,
-    records::storage::{ExpiryCursor, HashSelection, JobId, LoadError, PageLimit, without_values},
+    records::storage::{LoadError, PageLimit, without_values},
     time::hlc::Hlc,
 };
 use std::{sync::Arc, vec::IntoIter};
@@ -32,8 +30,6 @@ use std::{sync::Arc, vec::IntoIter};
 const SKIPPED_RECORDS: Knob = knob!(SKIPPED_RECORDS, 16_384, 1..=16);
 /// A shard searches at most so many entries of its memtable for newer records in one step.
 const FILTERED_ENTRIES: Knob = knob!(FILTERED_ENTRIES, 32_768, 1..=64);
-/// A bulk page takes at most so many records from the active memtable. Most of them would belong to later pages of a large slot.
-const BULK_COPIED_RECORDS: Knob = knob!(BULK_COPIED_RECORDS, 256, 1..=4);
 
 /// Which method of [`Storage`](clockwise_core::records::storage::Storage) a page is for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -119,74 +115,13 @@ enum State {
 }
 
 impl Engine {
-    /// See [`clockwise_core::records::storage::Storage::page_by_hash`].
-    pub(super) fn start_hash_page(
-        &mut self,
-        slot: Slot,
-        selection: HashSelection,
-        limit: PageLimit,
-        listing: Option<OpenListing>,
-    ) -> JobId {
-        let (id, at) = (JobId(self.next_job), self.place(slot));
-        self.next_job += 1;
-        self.stats.scans += 1;
-        self.freeze_if_slot_is_large(at, slot);
-        let job = HashPageJob::new(id, slot, selection, limit, listing, &self.cells[at]);
-        self.slices.push(Job::of(self.shard, Work::HashPage(Box::new(job))));
-        id
-    }
-
-    /// See [`clockwise_core::records::storage::Storage::page_expiring`].
-    pub(super) fn start_expiry_page(
-        &mut self,
-        slot: Slot,
-        second: u64,
-        from: Option<ExpiryCursor>,
-        limit: PageLimit,
-    ) -> JobId {
-        let (id, at) = (JobId(self.next_job), self.place(slot));
-        self.next_job += 1;
-        self.stats.scans += 1;
-        if from.is_none() {
-            self.freeze_if_slot_is_large(at, slot);
-        }
-        let page = ExpiringRecords::new(slot, second, self.settings.options.record_expiry, limit);
-        let job = ExpiryPageJob::new(id, page, from, &self.cells[at]);
-        self.slices.push(Job::of(self.shard, Work::ExpiryPage(Box::new(job))));
-        id
-    }
-
-    /// Begins to read a page of one slot.
-    pub(super) fn start_page(&mut self, range: ScanRange, kind: PageKind, limit: PageLimit) -> JobId {
-        let (id, slot) = (JobId(self.next_job), range.first);
-        self.next_job += 1;
-        let (at, mut records) = (self.place(slot), limit.records);
-        if matches!(kind, PageKind::Newer(_) | PageKind::Bulk) {
-            self.erasure.note_transfer();
-        }
-        if kind == PageKind::Bulk {
-            records = records.min(BULK_COPIED_RECORDS.get());
-            // Each page visits all entries of its slot in the active memtable, but only its own in a closed one.
-            if range.after.is_some()
-                && self.cells[at].active.count_of(slot) > 2 * BULK_COPIED_RECORDS.get()
-                && !std::mem::replace(&mut self.has_frozen_for_bulk, true)
-            {
-                self.freeze(at);
-            }
-        }
-        let scan = self.scan_for(range, kind, records);
-        let job = ScanJob { id, slot, scan, limit, is_bulk: kind == PageKind::Bulk };
-        self.slices.push(Job::of(self.shard, Work::Scan(Box::new(job))));
-        id
-    }
-
     /// Starts a scan of what is visible now. The slots must be of one cell of this shard, and the first must not be after the last.
     pub fn scan(&mut self, range: ScanRange) -> Scan {
         self.scan_for(range, PageKind::Plain, usize::MAX)
     }
 
     /// Like [`Engine::scan`], for one page with at most this many records of the active memtable.
-    fn scan_for(&mut self, range: ScanRange, kind: PageKind, records: usize) -> Scan {
+    pub(super) fn scan_for(&mut self, range: ScanRange, kind: PageKind, records: usize) -> Scan {
         let record_time = self.settings.builder.record_time;
         let filter =
             if let PageKind::Newer(since) = kind { Some(TimeFilter { since, record_time }) } else { None };

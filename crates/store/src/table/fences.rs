@@ -4,12 +4,23 @@
 //! Keys are spread evenly over slots, so the slot alone leads to a few neighbouring fences. The search compares these
 //! by numbers of eight bytes, and by whole keys only where the numbers are equal.
 
-use super::{IndexStep, KeyRef, key::slot_of};
+use super::{KeyRef, key::slot_of};
 use clockwise_core::base::prefetch::prefetch;
 use clockwise_core::{
     Knob, knob,
     limits::{CELLS, STORED_SLOTS},
 };
+
+/// The steps in which a search of an index is prefetched. Each reads what the one before it has prefetched.
+#[derive(Clone, Copy)]
+pub(crate) enum IndexStep {
+    /// Where the fences of the key's slot are.
+    Slots,
+    /// These fences, and the groups of blocks or the partitions that they begin.
+    Groups,
+    /// The blocks of the key's group.
+    Blocks,
+}
 
 /// From this many fences on, the list has an index by slot. Fewer fences are found about as fast by binary search alone.
 const BY_SLOT_FENCES: Knob = knob!(BY_SLOT_FENCES, 256, 1..=4);

@@ -7,7 +7,7 @@ use super::{
     HEADER_BYTES, KeyRef, Place,
     block::{self, BlockBuilder, Malformed, get_varint, put_varint},
     block_list::BlockList,
-    fences::Fences,
+    fences::{Fences, IndexStep},
 };
 use clockwise_core::{Knob, knob};
 use std::{borrow::Cow, convert::Infallible};
@@ -25,17 +25,6 @@ pub(super) enum Index {
     Flat(BlockList),
     /// Only the partitions are listed in memory.
     Partitioned(Partitioned),
-}
-
-/// The steps in which a search of an index is prefetched. Each reads what the one before it has prefetched.
-#[derive(Clone, Copy)]
-pub(crate) enum IndexStep {
-    /// Where the fences of the key's slot are.
-    Slots,
-    /// These fences, and the groups of blocks or the partitions that they begin.
-    Groups,
-    /// The blocks of the key's group.
-    Blocks,
 }
 
 /// The list of all partitions: the fence before each, and where it is.

@@ -16,7 +16,10 @@ use std::collections::BTreeMap;
 pub(super) fn read(cluster: &Cluster, progress: &Progress) -> Result<Vec<u8>> {
     let ask = |client: &mut Client| {
         let reply = client.call(&[b"CW.BACKUP", b"POLICY", b"NAMESPACES"])?;
-        Ok(reply.as_bytes().map(<[u8]>::to_vec).ok_or_else(|| format!("{} gave no users and settings", client.address())))
+        Ok(reply
+            .as_bytes()
+            .map(<[u8]>::to_vec)
+            .ok_or_else(|| format!("{} gave no users and settings", client.address())))
     };
     Ok(Retry::new(cluster, progress).call(ask)??)
 }

@@ -216,7 +216,10 @@ fn other_encodings_and_endless_lines_are_named() {
     for (file, cause) in [
         (&b"\n{\"key\":\"Z\xfcrich\",\"value\":\"\"}"[..], "line 2: byte 10 is not UTF-8"),
         (&cut[..cut.len() - 2], "line 2: byte 9 is not UTF-8"),
-        (&[&cut[..cut.len() - 2], &utf16(r#"","value":""}"#, u16::to_le_bytes)].concat(), "line 2: byte 9 is not UTF-8"),
+        (
+            &[&cut[..cut.len() - 2], &utf16(r#"","value":""}"#, u16::to_le_bytes)].concat(),
+            "line 2: byte 9 is not UTF-8",
+        ),
         (b"\xef\xbb\xbf{\"key\":\"Z\xfcrich\",\"value\":\"\"}", "line 1: byte 10 is not UTF-8"),
         (&utf16(GOLDEN, u16::to_le_bytes), "line 1: it has zero bytes, as UTF-16 without"),
         (&utf16(GOLDEN, u16::to_be_bytes), "line 1: it has zero bytes, as UTF-16 without"),

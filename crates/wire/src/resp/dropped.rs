@@ -1,6 +1,6 @@
 //! A command that is too large. It is read to its end to find the next command, but not kept.
 
-use super::request::{Header, expected_bulk, header, invalid_length};
+use super::header::{Header, expected_bulk, header, invalid_length};
 use crate::{
     error::{Text, WireError},
     limits::{COMMAND_BYTES, PAYLOAD_BYTES, REDIS_BULK_BYTES},

@@ -3,7 +3,7 @@
 //! Escapes in `"…"` are `\n \r \t \b \a \xHH \\ \"`, in `'…'` only `\'`. A closing quote ends its word, as in Redis. A
 //! line that starts like an HTTP request is refused, so that no web page can make a browser write to a local server.
 
-use super::request::{Args, Span, Spans};
+use super::args::{Args, Span, Spans};
 use crate::error::WireError;
 use alloc::vec::Vec;
 use bytes::Bytes;

@@ -4,7 +4,9 @@
 //! remember where they stopped, so that no byte is scanned twice if a command arrives in many pieces. Streamed strings
 //! and aggregates of RESP3 (`$?`, `*?`) are deliberately not supported, because Redis never sends them.
 
+mod args;
 mod dropped;
+mod header;
 mod inline;
 mod peek;
 mod reply;
@@ -15,8 +17,9 @@ mod writer;
 #[cfg(test)]
 mod tests;
 
+pub use args::Args;
 pub use peek::{peek_expire, peek_keys};
 pub use reply::Reply;
 pub use reply_parser::ReplyParser;
-pub use request::{Args, RequestParser};
+pub use request::RequestParser;
 pub use writer::{Protocol, ReplyWriter, encode_command};

@@ -1,7 +1,7 @@
 //! Guesses the keys of commands that are not parsed yet, so that their records can be prefetched. Nothing is checked: a wrong
 //! guess must only cost time.
 
-use super::request::{Header, header};
+use super::header::{Header, header};
 use clockwise_core::limits::KEY_BYTES;
 
 /// Peeking stops at a command with more arguments than this.

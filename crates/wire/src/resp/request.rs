@@ -1,4 +1,4 @@
-//! A parser for requests, and the arguments that it finds: `*2\r\n$3\r\nGET\r\n$1\r\na\r\n`, or a line of words.
+//! A parser for requests: `*2\r\n$3\r\nGET\r\n$1\r\na\r\n`, or a line of words.
 //!
 //! The parser remembers how much of the current command it has parsed, so that nothing is scanned twice. A count or
 //! length prefix alone allocates nothing. Error texts match Redis wherever Redis has the same error. Unlike in Redis,
@@ -6,110 +6,25 @@
 //! ([`dropped`](super::dropped)) and answered with an error; then the next command is served. Only the payload of
 //! `RESTORE` may be longer than other arguments.
 
-use super::{dropped::Dropped, inline};
+use super::{
+    args::{Args, Span, Spans},
+    dropped::Dropped,
+    header::{Header, expected_bulk, header, invalid_length},
+    inline,
+};
 use crate::{
-    decimal,
     error::WireError,
     limits::{
-        ARGUMENTS, BULK_BYTES, COMMAND_BYTES, HEADER_BYTES, INLINE_BYTES, PAYLOAD_BYTES, REDIS_BULK_BYTES,
+        ARGUMENTS, BULK_BYTES, COMMAND_BYTES, INLINE_BYTES, PAYLOAD_BYTES, REDIS_BULK_BYTES,
         SHARED_INPUT_BYTES, UNAUTHENTICATED_ARGUMENTS, UNAUTHENTICATED_BULK_BYTES,
         UNAUTHENTICATED_COMMAND_BYTES,
     },
 };
-use alloc::{borrow::Cow, format};
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, BytesMut};
 use clockwise_core::limits::KEY_BYTES;
-use smallvec::SmallVec;
 
 /// The index of the payload among the arguments of `RESTORE`.
 const PAYLOAD_INDEX: usize = 3;
-
-/// The position of an argument in the bytes of its command.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Span {
-    pub(super) start: u32,
-    pub(super) end: u32,
-}
-
-/// Spans of one command. Up to four need no allocation.
-pub(super) type Spans = SmallVec<[Span; 4]>;
-
-/// The arguments of one command: a slice of the connection's buffer with the position of each argument. Argument 0 is
-/// the command's name. Extracting an argument shares the buffer and copies nothing.
-#[derive(Clone, Debug)]
-pub struct Args {
-    frame: Bytes,
-    spans: Spans,
-}
-
-impl Args {
-    pub(super) fn new(frame: Bytes, spans: Spans) -> Args {
-        clockwise_core::slow_assert!(
-            spans.iter().all(|span| span.start <= span.end && span.end as usize <= frame.len())
-        );
-        Args { frame, spans }
-    }
-
-    /// Copies arguments that did not come from a socket into one buffer.
-    pub fn from_slices(arguments: &[&[u8]]) -> Args {
-        let mut frame = BytesMut::with_capacity(arguments.iter().map(|argument| argument.len()).sum());
-        let mut spans = Spans::new();
-        for argument in arguments {
-            let start = frame.len() as u32;
-            frame.extend_from_slice(argument);
-            spans.push(Span { start, end: frame.len() as u32 });
-        }
-        Args { frame: frame.freeze(), spans }
-    }
-
-    /// The number of arguments, including the command's name.
-    #[inline]
-    pub fn len(&self) -> usize {
-        self.spans.len()
-    }
-
-    /// Whether there are no arguments. Parsers never return such a value.
-    pub fn is_empty(&self) -> bool {
-        self.spans.is_empty()
-    }
-
-    /// The bytes of an argument.
-    #[inline]
-    pub fn get(&self, index: usize) -> Option<&[u8]> {
-        let span = self.spans.get(index)?;
-        self.frame.get(span.start as usize..span.end as usize)
-    }
-
-    /// The bytes of an argument, without a copy: they share the buffer.
-    #[inline]
-    pub fn bytes(&self, index: usize) -> Option<Bytes> {
-        let span = self.spans.get(index)?;
-        Some(self.frame.slice(span.start as usize..span.end as usize))
-    }
-
-    /// The arguments from index `at` on, as a command of their own.
-    pub fn tail(&self, at: usize) -> Args {
-        Args { frame: self.frame.clone(), spans: self.spans.iter().skip(at).copied().collect() }
-    }
-
-    /// All arguments in order.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = &[u8]> {
-        self.spans.iter().map(|span| &self.frame[span.start as usize..span.end as usize])
-    }
-
-    /// Length of the command in the connection's input, in bytes; for limits on memory.
-    pub fn frame_bytes(&self) -> usize {
-        self.frame.len()
-    }
-}
-
-impl PartialEq for Args {
-    fn eq(&self, other: &Args) -> bool {
-        self.iter().eq(other.iter())
-    }
-}
-
-impl Eq for Args {}
 
 /// Splits a connection's input into commands.
 #[derive(Debug)]
@@ -126,16 +41,6 @@ pub struct RequestParser {
     dropped: Option<Dropped>,
     /// The longest payload of `RESTORE`, in bytes.
     payload_bytes: usize,
-}
-
-/// A `*n\r\n` or `$n\r\n` line, without its first character.
-pub(super) enum Header {
-    /// The line is not complete.
-    Partial,
-    /// The line is too long.
-    Endless,
-    /// The number, `None` if it is invalid, and the position after the line.
-    Line(Option<i64>, usize),
 }
 
 impl RequestParser {
@@ -372,55 +277,9 @@ impl RequestParser {
     }
 }
 
-/// Reads the number after `*` or `$`. The result depends only on this line, not on the bytes after it.
-#[inline]
-pub(super) fn header(buf: &[u8], from: usize) -> Header {
-    let line = buf.get(from..).unwrap_or_default();
-    // Nearly all lengths have one to three digits.
-    match *line {
-        [a @ b'0'..=b'9', b'\r', b'\n', ..] => return Header::Line(Some(digit(a)), from + 3),
-        [a @ b'1'..=b'9', b @ b'0'..=b'9', b'\r', b'\n', ..] => {
-            return Header::Line(Some(digit(a) * 10 + digit(b)), from + 4);
-        }
-        [a @ b'1'..=b'9', b @ b'0'..=b'9', c @ b'0'..=b'9', b'\r', b'\n', ..] => {
-            return Header::Line(Some(digit(a) * 100 + digit(b) * 10 + digit(c)), from + 5);
-        }
-        _ => {}
-    }
-    long_header(line, from)
-}
-
-fn digit(letter: u8) -> i64 {
-    i64::from(letter - b'0')
-}
-
-fn long_header(line: &[u8], from: usize) -> Header {
-    let window = &line[..line.len().min(HEADER_BYTES)];
-    match window.iter().position(|&byte| byte == b'\r') {
-        None if window.len() == HEADER_BYTES => Header::Endless,
-        None => Header::Partial,
-        Some(end) => match line.get(end + 1) {
-            None => Header::Partial,
-            Some(b'\n') => Header::Line(decimal::parse_i64(&line[..end]), from + end + 2),
-            Some(_) => Header::Line(None, from + end + 1),
-        },
-    }
-}
-
 #[cold]
 fn invalid_count() -> WireError {
     WireError::close("ERR Protocol error: invalid multibulk length")
-}
-
-#[cold]
-pub(super) fn expected_bulk(got: u8) -> WireError {
-    let got = if got.is_ascii_graphic() { char::from(got) } else { ' ' };
-    WireError::Close(Cow::Owned(format!("ERR Protocol error: expected '$', got '{got}'")))
-}
-
-#[cold]
-pub(super) fn invalid_length() -> WireError {
-    WireError::close("ERR Protocol error: invalid bulk length")
 }
 
 #[cold]

@@ -4,7 +4,7 @@ use crate::{
     base::ids::MemberNumber,
     limits::{POSITIONS, SLOTS},
 };
-use core::{fmt, str::FromStr};
+use core::fmt;
 
 /// How the virtual nodes of a layout get their positions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -100,7 +100,9 @@ fn added(text: &str) -> Result<String, String> {
 fn placed(text: &str) -> Result<Placement, &'static str> {
     match text {
         "allocated" => Ok(Placement::Allocated),
-        "hashed" => Err("`hashed` is gone: leave --placement out, which keeps the placement of the cluster, or give `allocated`"),
+        "hashed" => Err(
+            "`hashed` is gone: leave --placement out, which keeps the placement of the cluster, or give `allocated`",
+        ),
         _ => Err("the only placement is `allocated`"),
     }
 }

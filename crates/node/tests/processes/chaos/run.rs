@@ -14,7 +14,14 @@ use super::{
     recorder::{Recorded, Recorder},
     several_keys::SlotClients,
 };
-use clockwise_admin::{Credentials, change::{self, ChangeRequest}, client::Client, error::Error, members::Members, view::Identified};
+use clockwise_admin::{
+    Credentials,
+    change::{self, ChangeRequest},
+    client::Client,
+    error::Error,
+    members::Members,
+    view::Identified,
+};
 use clockwise_core::placement::layout::{Layout, Placement};
 use clockwise_sim::{
     checkers,

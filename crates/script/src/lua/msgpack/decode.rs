@@ -3,7 +3,7 @@
 
 use crate::{
     limits::MSGPACK_UNPACK_DEPTH,
-    lua::{budget::Budget, native::raised},
+    lua::{budget::Budget, raised::raised},
 };
 use mlua::{Error, Lua, Number, Result, Table, Value};
 use std::rc::Rc;

@@ -3,10 +3,18 @@
 use crate::{
     checkpoint::Part,
     disk::{Disk, SubDisk},
-    engine::Noted,
+    engine::{Draft, replaced::PinnedTables},
     manifest, meta, table,
 };
 use std::io;
+
+/// The manifest of a cell as the checkpoint needs it.
+pub(crate) struct Noted {
+    pub(crate) cell: u16,
+    pub(crate) manifest: Draft,
+    /// Other cells may have to merge before they can flush.
+    pub(crate) _pin: PinnedTables,
+}
 
 pub(crate) struct CheckpointJob {
     pub(crate) dir: String,

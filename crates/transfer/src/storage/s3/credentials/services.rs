@@ -28,7 +28,9 @@ pub(super) fn web_identity(sts: HttpClient, token_file: PathBuf, role: &str, ses
         let headers = vec![("content-type", "application/x-www-form-urlencoded".to_owned())];
         let grant = ask(&sts, "POST", "/", &headers, &form).and_then(|body| {
             let document = xml::parse(&body);
-            Grant::of_fields(&|name| xml::find(document.as_ref()?.root(), name).map(|text| text.trim().to_owned()))
+            Grant::of_fields(&|name| {
+                xml::find(document.as_ref()?.root(), name).map(|text| text.trim().to_owned())
+            })
         });
         grant.map_err(|why| {
             format!("{} gave no session for the token in {}: {why}", sts.endpoint, token_file.display())
