@@ -5,8 +5,8 @@
 
 use crate::{
     cql::{self, CqlClient, Statements},
-    options::Options,
-    system::Data,
+    data::Data,
+    options::{CASSANDRA_VERSION, Options},
 };
 use anyhow::{Context, Result, ensure};
 use harness::{
@@ -22,8 +22,6 @@ use std::{
     time::Duration,
 };
 
-/// The version in `pom.xml`.
-pub const VERSION: &str = "5.0.9";
 /// Number of nodes, and of copies.
 pub const NODES: u8 = 3;
 const FILES: [(&str, &str); 4] = [
@@ -49,12 +47,6 @@ const FIRST_KEY: &str = "key:000000000000";
 const JEMALLOC: &str = "libjemalloc.so.2";
 const PROBE_PAUSE: Duration = Duration::from_millis(500);
 
-/// The JVM of `JAVA_HOME`, or the one in `PATH`.
-pub fn find_java() -> Option<PathBuf> {
-    let of_home = std::env::var_os("JAVA_HOME").map(|home| PathBuf::from(home).join("bin/java"));
-    of_home.or_else(|| find_program("java"))
-}
-
 /// The address at which a node takes clients.
 pub fn address(node: u8, port: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1 + node], port))
@@ -62,7 +54,7 @@ pub fn address(node: u8, port: u16) -> SocketAddr {
 
 /// Fetches the jars and writes the SSTable, unless the cache has them. Returns the folders of the cache and the SSTable.
 fn prepare(java: &Path, options: &Options, data: Data) -> Result<(PathBuf, PathBuf)> {
-    let cache = options.cache()?.join(format!("cassandra-{VERSION}"));
+    let cache = options.cache()?.join(format!("cassandra-{CASSANDRA_VERSION}"));
     fs::create_dir_all(&cache)?;
     FILES.iter().try_for_each(|(name, text)| fs::write(cache.join(name), text))?;
     make_once(&cache, "jars", |folder| {
@@ -165,7 +157,7 @@ fn settings(node: u8, port: u16) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{FILES, VERSION, settings};
+    use super::{CASSANDRA_VERSION, FILES, settings};
 
     #[test]
     fn nodes_are_on_loopback_and_the_pom_has_the_version() {
@@ -174,6 +166,6 @@ mod tests {
             assert!(text.contains(line), "{line}");
         }
         assert!(text.contains("initial_token: \"6148914691236517204\""));
-        assert!(FILES[0].1.contains(&format!("<version>{VERSION}</version>")));
+        assert!(FILES[0].1.contains(&format!("<version>{CASSANDRA_VERSION}</version>")));
     }
 }

@@ -5,6 +5,7 @@
 
 mod cassandra;
 mod cql;
+mod data;
 mod disk;
 mod load;
 mod options;

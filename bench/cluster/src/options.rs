@@ -1,9 +1,8 @@
 //! The command line, and the programs that a run needs.
 
 use crate::{
-    cassandra,
+    data::{Data, Size},
     load::Kind,
-    system::{Data, Size},
     topology::{Access, ClusterSize, Slowness},
 };
 use clap::{Parser, ValueEnum, value_parser};
@@ -13,6 +12,9 @@ use harness::{
     output,
 };
 use std::path::PathBuf;
+
+/// The version in `cassandra/pom.xml`.
+pub const CASSANDRA_VERSION: &str = "5.0.9";
 
 /// A part of the run that can be chosen alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -271,7 +273,7 @@ impl Programs {
             programs.absent.extend(programs.kvrocks.is_none().then(|| "kvrocks is absent".to_owned()));
         }
         if options.includes(Scenario::Cassandra) {
-            programs.java = cassandra::find_java();
+            programs.java = find_java();
             programs.absent.extend(programs.java.is_none().then(|| "cassandra: java is absent".to_owned()));
         }
         programs
@@ -285,9 +287,15 @@ impl Programs {
         serde_json::json!({
             "clockwise": version(&self.clockwise), "redis": version(&self.redis_server),
             "java": version(&self.java), "kvrocks": version(&self.kvrocks),
-            "cassandra": self.java.as_ref().map(|_| cassandra::VERSION),
+            "cassandra": self.java.as_ref().map(|_| CASSANDRA_VERSION),
         })
     }
+}
+
+/// The JVM of `JAVA_HOME`, or the one in `PATH`.
+fn find_java() -> Option<PathBuf> {
+    let of_home = std::env::var_os("JAVA_HOME").map(|home| PathBuf::from(home).join("bin/java"));
+    of_home.or_else(|| find_program("java"))
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
-//! The kinds of request that are measured, and the work that callgrind counts.
+//! The kinds of request that are measured.
 
-use crate::{cluster::Cluster, namespace::Senders, workload::Workload};
-use anyhow::Result;
+use crate::namespace::Senders;
 use clap::ValueEnum;
 use clockwise_core::protocol::request::{Level, Need};
 
@@ -76,12 +75,13 @@ impl Case {
         }
     }
 
-    fn is_forwarded(self) -> bool {
+    /// Whether the client talks to a server that does not own the keys.
+    pub fn is_forwarded(self) -> bool {
         matches!(self, Case::GetForwarded | Case::SetForwarded | Case::IncrForwarded)
     }
 
     /// `None` in the sharded keyspace.
-    fn senders(self) -> Option<Senders> {
+    pub fn senders(self) -> Option<Senders> {
         match self {
             Case::NamespaceSet | Case::NamespaceIncr => Some(Senders::Many),
             Case::NamespacePipeline => Some(Senders::One),
@@ -104,37 +104,12 @@ impl Case {
         2 * self.keys()
     }
 
-    fn level(self) -> Level {
+    /// The level of the counted requests.
+    pub fn level(self) -> Level {
         match self {
             Case::GetOne => Level { need: Need::One, strict: false },
             Case::SetSloppy | Case::GetSloppy => Level::SLOPPY,
             _ => Level::DEFAULT,
         }
-    }
-
-    /// Prepares all keys, then serves the requests that callgrind counts.
-    pub fn serve(self) -> Result<()> {
-        if self == Case::Node {
-            #[cfg(feature = "node")]
-            return crate::node::serve();
-            #[cfg(not(feature = "node"))]
-            anyhow::bail!("this case needs the feature `node`");
-        }
-        let _cache = clockwise_heap::ThreadCache::start();
-        let mut cluster = Cluster::new(1 + self.other_servers() as u32, self.senders())?;
-        let mut workload = Workload::new(self, |key| !self.is_forwarded() || !cluster.first_owns(key));
-        for first in (0..self.keys()).step_by(DEPTH as usize) {
-            let pipeline = workload.preparing(first);
-            pipeline.check(&cluster.serve(0, &pipeline.input, Level::DEFAULT))?;
-        }
-        if self == Case::GetCold {
-            cluster.move_to_tables();
-        }
-        for batch in 0..self.requests() / DEPTH {
-            let pipeline = workload.counted(batch * DEPTH);
-            let at = if self.is_forwarded() { 0 } else { batch as usize % 3 };
-            pipeline.check(&cluster.measured_requests(at, &pipeline.input, self.level()))?;
-        }
-        Ok(())
     }
 }

@@ -12,6 +12,7 @@ mod figures;
 mod namespace;
 #[cfg(feature = "node")]
 mod node;
+mod serve;
 mod server;
 mod workload;
 
@@ -43,7 +44,7 @@ struct Options {
 fn main() -> ExitCode {
     let options = Options::parse();
     let result = match options.serve {
-        Some(case) => case.serve(),
+        Some(case) => serve::serve(case),
         None => measure(&options),
     };
     exit_code("instructions", result)

@@ -3,8 +3,9 @@
 
 use super::comparison::{Comparison, Figure, Side};
 use crate::{
+    data::{Data, Size},
     load::Kind,
-    system::{Data, Durability, Setup, Size},
+    system::{Durability, Setup},
 };
 
 /// All rows. A transaction is one operation, and so are the three commands of a job.

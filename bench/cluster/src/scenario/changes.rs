@@ -2,9 +2,10 @@
 
 use super::comparison::{Comparison, Figure, Side};
 use crate::{
+    data::Data,
     load::Kind,
     options::Options,
-    system::{Data, Durability, Setup},
+    system::{Durability, Setup},
 };
 
 /// All rows. Each command is one operation, so a lock is two.

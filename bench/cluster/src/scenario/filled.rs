@@ -2,8 +2,9 @@
 
 use super::Bench;
 use crate::{
+    data::{Data, Size},
     load::Load,
-    system::{Data, Setup, Size, System},
+    system::{Setup, System},
     topology::Access,
 };
 use anyhow::{Result, ensure};

@@ -2,7 +2,7 @@
 
 use super::{
     Bench,
-    comparison::compare,
+    compare::compare,
     tables::{self, CLOCKWISE},
 };
 use crate::{

@@ -6,6 +6,7 @@
 mod applications;
 mod bullmq;
 mod changes;
+mod compare;
 mod comparison;
 mod filled;
 mod idle;
@@ -25,7 +26,8 @@ use crate::{
     system::{Setup, System},
 };
 use anyhow::Result;
-use comparison::{Comparison, compare};
+use compare::compare;
+use comparison::Comparison;
 use harness::output;
 use std::{path::PathBuf, rc::Rc, time::Duration};
 

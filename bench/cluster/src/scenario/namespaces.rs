@@ -3,8 +3,9 @@
 
 use super::comparison::{Comparison, Figure, Side};
 use crate::{
+    data::{Data, Size},
     load::Kind,
-    system::{Data, Durability, Setup, Size, Zoned},
+    system::{Durability, Setup, Zoned},
 };
 
 const fn data(keys: u64, kinds: &'static [Kind]) -> Data {

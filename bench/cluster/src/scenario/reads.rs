@@ -2,8 +2,9 @@
 
 use super::comparison::{Comparison, Figure, Side};
 use crate::{
+    data::{Data, Size},
     load::{Distribution, Kind, Workload},
-    system::{Data, Setup, Size, Zoned},
+    system::{Setup, Zoned},
 };
 
 const STRINGS: Data = Data { size: Size::Memory, keys: 20_000, value_bytes: 100, kinds: &[Kind::Set] };

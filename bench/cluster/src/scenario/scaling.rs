@@ -5,7 +5,8 @@
 
 use super::{
     Bench,
-    comparison::{Comparison, Figure, Side, compare},
+    compare::compare,
+    comparison::{Comparison, Figure, Side},
 };
 use crate::{
     load::Kind,

@@ -2,10 +2,11 @@
 
 use super::Bench;
 use crate::{
+    data::Data,
     load::{Kind, Stretch},
     options::word,
     report::Goal,
-    system::{Data, Setup, System},
+    system::{Setup, System},
     topology::{Access, ClusterSize, Software, Topology},
 };
 use anyhow::{Result, ensure};

@@ -4,9 +4,10 @@
 
 use super::comparison::{Comparison, Figure, Side};
 use crate::{
+    data::Data,
     load::{Distribution, Kind, Workload},
     options::Options,
-    system::{Data, Durability, Setup},
+    system::{Durability, Setup},
 };
 
 /// The servers that have the keys in tables.

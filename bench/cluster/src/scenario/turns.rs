@@ -9,9 +9,10 @@ use super::{
     warm_up,
 };
 use crate::{
+    data::Size,
     load::{Faults, Load, Stretch, Workload},
     options::Options,
-    system::{Setup, Size, System},
+    system::{Setup, System},
     topology::COPIES,
 };
 use anyhow::{Context, Result};

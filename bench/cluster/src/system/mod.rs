@@ -18,7 +18,8 @@ pub use zones::Zoned;
 use crate::{
     cassandra,
     cql::CqlClient,
-    load::{Dialect, Kind, Load, Socket},
+    data::{Data, Size},
+    load::{Dialect, Load, Socket},
     options::{Options, Programs, word},
     topology::{Software, Topology},
 };
@@ -63,30 +64,6 @@ pub enum Durability {
     Periodic,
     /// After its sync.
     Sync,
-}
-
-/// Where the keys of a system are.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Size {
-    /// In the memory of the servers.
-    Memory,
-    /// In tables, which the page cache holds.
-    PageCache,
-    /// In tables, which may be too large for the page cache.
-    Disk,
-}
-
-/// The keys of a system.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Data {
-    /// Where they are.
-    pub size: Size,
-    /// Their number, for each of `kinds`.
-    pub keys: u64,
-    /// Bytes of a value.
-    pub value_bytes: usize,
-    /// The requests that write them first.
-    pub kinds: &'static [Kind],
 }
 
 /// A program and its arrangement of servers.
