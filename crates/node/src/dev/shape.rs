@@ -15,7 +15,7 @@ const COPIES: u16 = 3;
 /// First cluster port.
 const PORT: u16 = 7001;
 
-/// The numbers that define a `dev` cluster, as stored in its folder. Fields that older versions lack are omitted at their defaults.
+/// The numbers that define a `dev` cluster, as stored in its folder. Older folders lack the last two.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Shape {
     /// How many servers, in all data centres.
@@ -25,23 +25,15 @@ pub(super) struct Shape {
     /// Copies of every key.
     pub(super) replicas: u8,
     /// How many data centres. All have the same number of servers.
-    #[serde(default = "one", skip_serializing_if = "is_one")]
+    #[serde(default = "one")]
     pub(super) data_centres: u16,
     /// Delay of messages between data centres, each way, in milliseconds.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default)]
     pub(super) delay_ms: u64,
 }
 
 fn one() -> u16 {
     1
-}
-
-fn is_one(number: &u16) -> bool {
-    *number == 1
-}
-
-fn is_zero(number: &u64) -> bool {
-    *number == 0
 }
 
 /// Data centres with the same number of servers each, written as `3x2`.
@@ -242,7 +234,6 @@ mod tests {
         let older = r#"{"servers":3,"port":7101,"replicas":3}"#;
         let shape: Shape = serde_json::from_str(older).unwrap();
         assert_eq!((shape.data_centres, shape.delay_ms), (1, 0));
-        assert_eq!(serde_json::to_string(&shape).unwrap(), older, "an older version can read it too");
         let newer = Shape { data_centres: 3, delay_ms: 40, ..shape };
         assert_eq!(serde_json::from_str::<Shape>(&serde_json::to_string(&newer).unwrap()).unwrap(), newer);
     }

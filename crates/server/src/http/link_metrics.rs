@@ -12,7 +12,11 @@ pub(super) fn families(status: &StatusView) -> Vec<Family> {
     let others = status.members.iter().filter(|member| !member.own && view.has_extra_secret);
     let lacking = others.filter(|member| !view.shares_extra_secret(&member.member)).count();
     let singles = [
-        ("peer_encryption_wanted", "1 if links to other servers should be encrypted", u64::from(view.required)),
+        (
+            "peer_encryption_wanted",
+            "1 if links to other servers should be encrypted",
+            u64::from(view.required),
+        ),
         ("peer_encryption_required", "1 if links in plain text are refused", u64::from(view.required)),
         (
             "cluster_secrets",
