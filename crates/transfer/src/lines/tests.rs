@@ -221,8 +221,14 @@ fn other_encodings_and_endless_lines_are_named() {
             "line 2: byte 9 is not UTF-8",
         ),
         (b"\xef\xbb\xbf{\"key\":\"Z\xfcrich\",\"value\":\"\"}", "line 1: byte 10 is not UTF-8"),
-        (&utf16(GOLDEN, u16::to_le_bytes), "line 1: it has zero bytes, as UTF-16 without"),
-        (&utf16(GOLDEN, u16::to_be_bytes), "line 1: it has zero bytes, as UTF-16 without"),
+        (
+            &utf16(r#"{"key":"a","value":""}"#, u16::to_le_bytes),
+            "line 1: it has zero bytes, as UTF-16 without",
+        ),
+        (
+            &utf16(r#"{"key":"a","value":""}"#, u16::to_be_bytes),
+            "line 1: it has zero bytes, as UTF-16 without",
+        ),
     ] {
         let message = read(file).unwrap_err().message;
         assert!(message.starts_with(cause), "{message}");
