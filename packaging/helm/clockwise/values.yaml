@@ -107,6 +107,10 @@ guard:
   # An upgrade is also refused while a member is down. Allow that only for the upgrade that repairs the member.
   allowMembersDown: false
 
+# An upgrade to another peer protocol, as from 0.6 to 0.7, restarts all pods together. Helm sees by itself when that is needed.
+# With tools that only render the chart, set true for that one upgrade.
+restartTogether: false
+
 # Any new number runs the job `init` again. For tools that render the chart and keep finished jobs.
 initRun: 0
 

@@ -1,4 +1,4 @@
-"""scenarios.py NAME FOLDER: runs one scenario in the rig. FOLDER has the source of release 0.5, and gets the plot."""
+"""scenarios.py NAME FOLDER: runs one scenario in the rig. FOLDER has the source of release 0.6, and gets the plot."""
 import json
 import sys
 import threading
@@ -10,13 +10,15 @@ import redis
 import load
 from clients import Writers
 from release import (
-    CHART, PASSWORD, SERVERS, application_login, attempt, await_stable, check_racks, clockwise, events, has_only, install, node_of, now,
-    pod_ids, print_state, read, ready_pods, replicas, run, say, until, upgrade,
+    CHART, PASSWORD, SERVERS, application_login, attempt, await_stable, check_racks, clockwise, events, has_only, install, items, node_of,
+    now, pod_ids, print_state, read, ready_pods, replicas, run, say, until, upgrade,
 )
 
 FOLDER = Path(sys.argv[2])
 # The longest pause of a client while single pods restart in order.
 MOST_PAUSE_S = 3
+# And while all restart together.
+MOST_PAUSE_TOGETHER_S = 30
 # Volumes share the disk of the machine, which may be full of other files.
 AUTOSCALE = "--set autoscale.enabled=true,autoscale.max=5,settings.autoscale-cool-down-ms=60s,settings.autoscale-disk=95"
 
@@ -129,16 +131,19 @@ def locked():
     assert client.get("precious") == b"value"
 
 
-def from_release():
-    """The chart of 0.5 is upgraded under load, with its values unchanged. Then automatic scaling is switched on."""
-    install(chart=FOLDER / "0.5/packaging/helm/clockwise")
+def from_release() -> None:
+    """The chart of 0.6 is upgraded under load, with its values unchanged. The next upgrade rolls, and switches automatic scaling on."""
+    install(chart=FOLDER / "0.6/packaging/helm/clockwise")
     writers, before = Writers(), pod_ids()
-    run(upgrade(""))
+    run(upgrade("--wait --wait-for-jobs"))
     read("kubectl rollout status statefulset/clockwise --timeout 10m")
     assert not before & pod_ids()
     await_stable()
-    writers.check_pauses(MOST_PAUSE_S)
+    writers.check_pauses(MOST_PAUSE_TOGETHER_S)
+    writers.check_writes()
     check_application_user()
+    assert not items("jobs,serviceaccounts,roles,rolebindings -l app.kubernetes.io/component=together")
+    assert "clockwise-together" not in read(upgrade("--set-string image.tag=later --dry-run=server"))
     switch_autoscale_on()
     run("helm rollback clockwise")
     assert replicas() == 4

@@ -98,6 +98,17 @@ impl Api {
         Err(self.keeps_changing())
     }
 
+    pub(super) fn pod(&self, ordinal: u32) -> Result<Option<Value>, ApiError> {
+        self.find(&self.pod_path(ordinal))
+    }
+
+    /// Kubernetes then restarts that container, and keeps the pod.
+    pub(super) fn set_image(&self, ordinal: u32, container: &str, image: &str) -> Result<(), ApiError> {
+        let patch = json!({ "spec": { "containers": [{ "name": container, "image": image }] } });
+        let body = Some(("application/strategic-merge-patch+json", patch));
+        self.connection.send("PATCH", &self.pod_path(ordinal), body).map(drop)
+    }
+
     fn keeps_changing(&self) -> ApiError {
         format!("others keep changing the StatefulSet {}", self.name).into()
     }
@@ -122,6 +133,10 @@ impl Api {
 
     fn core_path(&self, rest: &str) -> String {
         format!("/api/v1/namespaces/{}/{rest}", self.connection.namespace)
+    }
+
+    fn pod_path(&self, ordinal: u32) -> String {
+        self.core_path(&format!("pods/{}-{ordinal}", self.name))
     }
 
     fn claim_path(&self, ordinal: u32) -> String {
@@ -171,7 +186,7 @@ impl StatefulSet for Api {
 
     fn obstacle(&self, ordinal: u32) -> Option<String> {
         let name = format!("{}-{ordinal}", self.name);
-        let status = self.find(&self.core_path(&format!("pods/{name}"))).ok()??["status"].take();
+        let status = self.pod(ordinal).ok()??["status"].take();
         let mut conditions = status["conditions"].as_array()?.iter();
         let unscheduled = conditions.find(|it| it["type"] == "PodScheduled" && it["status"] == "False");
         let why =

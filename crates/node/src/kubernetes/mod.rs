@@ -5,11 +5,13 @@
 //! | `connection` | HTTPS to the API server, with the pod's service account |
 //! | `api` | the requests for one StatefulSet, its pods and its volume claims |
 //! | `provider` | the provider of automatic scaling |
+//! | `together` | the restart of all pods for another peer protocol |
 //! | `zones` | the zones of the pods, which become racks |
 
 mod api;
 mod connection;
 mod provider;
+mod together;
 pub mod zones;
 
 use crate::out::{self, CommandResult};
@@ -31,6 +33,9 @@ pub struct Kubernetes {
     /// For `grow`: the least number of pods
     #[arg(long, value_name = "N", default_value = "1")]
     at_least: u32,
+    /// For `restart-together`: the new image
+    #[arg(long, value_name = "IMAGE")]
+    image: Option<String>,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -41,6 +46,8 @@ enum Action {
     Grow,
     /// Become a manager of the number of pods, so that the number stays when a manifest leaves it out
     TakeOver,
+    /// Restart the pods of another peer protocol together, with a new image
+    RestartTogether,
 }
 
 impl Kubernetes {
@@ -55,6 +62,9 @@ impl Kubernetes {
             }
             Action::Grow => format!("{} has {} pods", self.statefulset, api.grow_to(self.at_least)?),
             Action::TakeOver => api.take_over_replicas()?,
+            Action::RestartTogether => {
+                together::restart(&api, self.image.as_deref().ok_or("restart-together needs --image")?)?
+            }
         })
     }
 }

@@ -51,7 +51,8 @@ labels:
 {{- $values := (first .).Values -}}
 labels:
   {{- merge (include "clockwise.selector" . | fromYaml) $values.podLabels | toYaml | nindent 2 }}
-{{- with $values.podAnnotations }}
+{{- $own := ternary (dict "clockwise/peer-protocol" (include "clockwise.peerProtocol" .)) dict (eq (last .) "server") }}
+{{- with merge $own $values.podAnnotations }}
 annotations:
   {{- toYaml . | nindent 2 }}
 {{- end }}
@@ -84,9 +85,18 @@ tolerations:
 {{- end }}
 {{- end -}}
 
+{{- define "clockwise.image" -}}
+{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- end -}}
+
+{{/* `PEER_VERSION` of the program. Pods with different versions do not link, and so must restart together. */}}
+{{- define "clockwise.peerProtocol" -}}
+2
+{{- end -}}
+
 {{/* What all containers share. */}}
 {{- define "clockwise.container" -}}
-image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+image: {{ include "clockwise.image" . | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 terminationMessagePolicy: FallbackToLogsOnError
 securityContext:
