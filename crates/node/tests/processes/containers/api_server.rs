@@ -170,7 +170,21 @@ fn an_api_server_accepts_the_chart_and_its_upgrades() {
         first.contains("-init-") && second.contains("-init-") && !second.contains(&first),
         "{first} {second}"
     );
+    check_another_protocol(&api);
     check_later_revisions(&api);
+}
+
+/// Helm adds the hook that restarts all pods only if the installed pods have another peer protocol.
+fn check_another_protocol(api: &ApiServer) {
+    let has_hook = || {
+        let words = ["upgrade", "--dry-run=server", RELEASE];
+        helm(api.home(), &words, &json!({ "initRun": 1 })).assert_ok().contains("restart-together")
+    };
+    assert!(!has_hook());
+    let patch =
+        r#"--patch={"spec":{"template":{"metadata":{"annotations":{"clockwise/peer-protocol":null}}}}}"#;
+    api.kubectl(&["patch", "statefulset/shop-clockwise", "--type=merge", patch], "").assert_ok();
+    assert!(has_hook());
 }
 
 /// Begins with a release whose jobs have never run.

@@ -2,6 +2,7 @@
 
 use super::{packaged, run, text, texts, tool};
 use crate::harness::{Finished, has_tools};
+use clockwise_wire::peer::PEER_VERSION;
 use serde_json::{Value, json};
 use std::{fs, path::Path};
 
@@ -15,6 +16,7 @@ pub fn all_options() -> Value {
         "servers": 5,
         "autoscale": { "enabled": true, "min": 4, "max": 7 },
         "existingSecret": "secrets",
+        "restartTogether": true,
         "settings": { "memory": "512MiB", "down-after-ms": 5_000, "hints": 2_000_000_000, "io-uring": false },
         "storage": { "size": "1Ti", "className": "fast" },
         "tls": { "existingSecret": "tls", "authClients": "yes", "clientSecret": "client" },
@@ -250,4 +252,28 @@ fn zones_are_read_wherever_servers_outnumber_copies() {
             None => assert!(chart.0.iter().all(|object| object["kind"] != "Role"), "{values}"),
         }
     }
+}
+
+#[test]
+#[ignore = "long: needs helm and kubectl"]
+fn the_restart_of_all_pods_follows_the_guard_and_has_rights_only_to_them() {
+    if !has_tools("the restart of all pods", &["helm", "kubectl"]) {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let chart = Manifests::render(home.path(), &json!({ "restartTogether": true }));
+    let pod = &chart.get("StatefulSet", "server")["spec"]["template"];
+    assert_eq!(pod["metadata"]["annotations"]["clockwise/peer-protocol"], PEER_VERSION.to_string());
+    let (role, job) = (chart.get("Role", "together"), chart.get("Job", "together"));
+    let image = text(&pod["spec"]["containers"][0]["image"]);
+    assert_eq!(
+        texts(&job["spec"]["template"]["spec"]["containers"][0]["args"]).join(" "),
+        format!("kubernetes restart-together --image {image} --statefulset shop-clockwise")
+    );
+    assert_eq!(
+        role["rules"][1]["resourceNames"],
+        json!(["shop-clockwise-0", "shop-clockwise-1", "shop-clockwise-2"])
+    );
+    let weight = |hook: &Value| hook["metadata"]["annotations"]["helm.sh/hook-weight"].clone();
+    assert_eq!([chart.get("Job", "guard"), role, job].map(weight), [Value::Null, json!("3"), json!("4")]);
 }
