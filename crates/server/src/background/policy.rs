@@ -110,7 +110,7 @@ impl PolicyThread {
         for input in inputs {
             let effects = keeper.step(input, &situation);
             // Before the answer to an edit, whose client may ask at once who has the new version.
-            shared.policy.set_peer_versions(keeper.peer_versions());
+            shared.policy.peer_versions.set(keeper.peer_versions());
             self.carry_out(effects, now_ms);
         }
         shared.policy.set_alone(situation.peers.is_empty(), now_ms);

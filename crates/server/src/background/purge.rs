@@ -51,7 +51,9 @@ pub(crate) async fn purge(shared: Arc<Shared>, shard: u16, removed: Vec<Namespac
 
 /// Whether all members are up and have this policy. Then none proposes a write that adds to a namespace which it lists as removed.
 fn all_know(shared: &Shared, version: PolicyVersion) -> bool {
-    let (Some(topology), versions) = (shared.topology(), shared.policy.peer_versions()) else { return false };
+    let (Some(topology), versions) = (shared.topology(), shared.policy.peer_versions.get()) else {
+        return false;
+    };
     let mut others = topology.layout.spec().members.iter().filter(|member| member.node != shared.node);
     others.all(|it| topology.is_live(it.number) && versions.get(&it.number) >= Some(&version))
 }

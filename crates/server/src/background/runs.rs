@@ -12,10 +12,7 @@ use clockwise_commands::{
 };
 use clockwise_core::protocol::request::{Outcome, Rejected, Request};
 use clockwise_wire::resp::Reply;
-use std::{
-    sync::{Arc, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 use tokio::sync::oneshot;
 
 /// The most renames that a server finishes at the same time. `core` reports the others again.
@@ -63,7 +60,7 @@ pub(super) async fn dispatch_to_end<F: Future<Output = Outcome>>(
 
 /// Finishes the `RENAME` of an intent, unless this server is doing so already.
 pub(crate) async fn finish_rename(shared: Arc<Shared>, shard: u16, intent: Bytes) {
-    let recoveries = || shared.admin.rename_recoveries.lock().unwrap_or_else(PoisonError::into_inner);
+    let recoveries = || shared.admin.rename_recoveries.lock();
     let Ok(seed) = getrandom::u64() else { return };
     if recoveries().len() >= RECOVERIES || !recoveries().insert(intent.clone()) {
         return;

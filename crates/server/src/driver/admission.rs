@@ -69,7 +69,7 @@ struct QueuedWrite {
 }
 
 /// The writes that wait, in order. Small ones never wait behind large ones.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct AdmissionControl {
     large: VecDeque<QueuedWrite>,
     small: VecDeque<QueuedWrite>,
@@ -86,19 +86,6 @@ pub(crate) struct AdmissionControl {
 }
 
 impl AdmissionControl {
-    pub(super) fn new() -> AdmissionControl {
-        AdmissionControl {
-            large: VecDeque::new(),
-            small: VecDeque::new(),
-            large_bytes: 0,
-            link_backlog: 0,
-            large_from_ms: 0,
-            small_ms: 0,
-            pace: Pace::new(),
-            rounds: RoundPace::new(),
-        }
-    }
-
     /// Notes that a request has ended. After a large value was written, the next large value is delayed if small
     /// requests are being served.
     pub(super) fn ended(&mut self, large: bool, took_ms: u64, now_ms: u64) {
@@ -265,7 +252,7 @@ mod tests {
 
     #[test]
     fn large_writes_pause_only_while_small_requests_are_served() {
-        let mut admission = AdmissionControl::new();
+        let mut admission = AdmissionControl::default();
         admission.ended(true, 20, 1_000);
         assert_eq!(admission.large_from_ms, 0, "there are no small requests");
         admission.ended(false, 1, 1_010);

@@ -61,10 +61,7 @@ impl<K: From<u64> + Into<u64>, T> Arena<K, T> {
 
     pub(crate) fn remove(&mut self, key: K) -> Option<T> {
         let (index, generation) = split(key);
-        let place = self.places.get_mut(index)?;
-        if place.generation != generation {
-            return None;
-        }
+        let place = self.places.get_mut(index).filter(|place| place.generation == generation)?;
         let value = place.value.take()?;
         place.generation = place.generation.wrapping_add(1);
         self.free.push(index as u32);

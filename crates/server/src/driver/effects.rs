@@ -161,7 +161,7 @@ impl Driver {
     pub(crate) fn post_messages(&mut self) {
         for (shard, outgoing) in self.outgoing.iter_mut().enumerate() {
             let mailbox = &self.shared.mailboxes[shard];
-            if !outgoing.crossing.is_empty() {
+            if !outgoing.crossing.messages.is_empty() {
                 mailbox.post(ShardMessage::Crossing(std::mem::take(&mut outgoing.crossing)));
             }
             if outgoing.requests.is_empty() && outgoing.answers.is_empty() {

@@ -229,7 +229,7 @@ impl Driver {
         );
         self.store.engine.set_cache_bytes(part);
         let was_full = std::mem::replace(&mut self.engine_work.disk_full, engine.disk_full);
-        self.metrics.set_gauges(Gauges {
+        let gauges = Gauges {
             epoch: core.record().epoch(),
             shard: core.stats(),
             engine,
@@ -237,7 +237,8 @@ impl Driver {
             hints_for: core.hints_held().collect(),
             collect_waits: core.collect_waits(),
             fill_waits: core.rebuilds_wait_for(),
-        });
+        };
+        *self.metrics.gauges() = gauges;
         self.tend_namespaces(applies);
         // All shards share one disk, so only one logs this.
         match (was_full, self.engine_work.disk_full) {

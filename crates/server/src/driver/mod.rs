@@ -89,8 +89,8 @@ pub(crate) struct Driver {
     outgoing: Vec<Outgoing>,
     flush_is_due: bool,
     flusher: Option<Waker>,
-    /// A peer has sent something since the last flush.
-    woken_by_peer: bool,
+    /// A peer has sent something since the last flush. A tick that is near may then share the wake-up.
+    pub(crate) woken_by_peer: bool,
     /// The shard accepts nothing new.
     stopping: bool,
     /// The number of the routing map that `core` has.
@@ -117,7 +117,7 @@ impl Driver {
             store: Store::new(engine, Arc::clone(&shared.log)),
             outbox: Outbox::default(),
             requests: Arena::new(),
-            admission: AdmissionControl::new(),
+            admission: AdmissionControl::default(),
             outgoing: (0..shared.shards).map(|_| Outgoing::default()).collect(),
             flush_is_due: false,
             flusher: None,

@@ -228,7 +228,7 @@ impl Driver {
                 == Some(&me)
         };
         // Before that, the clients of other servers could see some keys go.
-        let versions = self.shared.policy.peer_versions();
+        let versions = self.shared.policy.peer_versions.get();
         let is_fenced = |namespace: &Namespace| {
             let (slot, fence) = ((*namespace).into(), &self.namespaces.fence);
             let owners = topology.layout.owners(slot);

@@ -22,11 +22,13 @@ pub(crate) struct Pace {
     lowered_until_ms: u64,
 }
 
-impl Pace {
-    pub(crate) fn new() -> Pace {
+impl Default for Pace {
+    fn default() -> Pace {
         Pace::with(PACE_FIRST, PACE_LEAST, PACE_MS)
     }
+}
 
+impl Pace {
     pub(super) fn with(limit: usize, least: usize, slow_ms: u64) -> Pace {
         Pace { limit, least, slow_ms, was_limited: false, ended: 0, took_ms: 0, lowered_until_ms: 0 }
     }
@@ -76,7 +78,7 @@ mod tests {
     /// Serves this many requests per second to 20 connections that always want more. Returns how many are in flight at
     /// the end, and how long the last one took, in milliseconds.
     fn serve(rate: usize) -> (usize, u64) {
-        let (mut pace, mut in_flight) = (Pace::new(), std::collections::VecDeque::new());
+        let (mut pace, mut in_flight) = (Pace::default(), std::collections::VecDeque::new());
         let mut own = [0; 20];
         let mut took_ms = 0;
         for now_ms in (0..20_000).step_by(10) {

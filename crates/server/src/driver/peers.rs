@@ -61,7 +61,7 @@ impl Driver {
         let Some(core) = &mut self.core else { return };
         for message in messages {
             cpu_time::work_for(message.slot.and_then(|slot| self.namespaces.in_slot(slot)));
-            if !self.namespaces.fence.stops(from, &message, || self.shared.policy.peer_versions()) {
+            if !self.namespaces.fence.stops(from, &message, || self.shared.policy.peer_versions.get()) {
                 core.on_message(from, message, self.reading.now, &mut self.store, &mut self.outbox);
             }
         }
@@ -136,16 +136,6 @@ impl Driver {
             messages.chunk_by(|a, b| namespace_of(a) == namespace_of(b)).for_each(handle);
         }
         self.flush_later();
-    }
-
-    /// Notes that a peer's bytes were handled: see [`Driver::take_woken_by_peer`].
-    pub(crate) fn note_peer_input(&mut self) {
-        self.woken_by_peer = true;
-    }
-
-    /// Whether a peer has sent something since the last call. A tick that is near may then share the wake-up.
-    pub(crate) fn take_woken_by_peer(&mut self) -> bool {
-        std::mem::take(&mut self.woken_by_peer)
     }
 
     /// Whether messages wait for [`Driver::run_gossip`].

@@ -290,15 +290,7 @@ impl Driver {
                 Some(Requester::Shard(from, ticket)) => {
                     self.outgoing[usize::from(from)].answers.push(ShardMessage::FastReply { ticket, outcome })
                 }
-                Some(
-                    Requester::External(_)
-                    | Requester::Probe(_)
-                    | Requester::Policy
-                    | Requester::Eviction(_)
-                    | Requester::Purge(_),
-                ) => {
-                    unreachable!("only clients and shards ask for the short form")
-                }
+                Some(_) => unreachable!("only clients and shards ask for the short form"),
                 None => {}
             }
         }
@@ -356,8 +348,8 @@ impl Driver {
         match &mut self.core {
             None => self.outbox.replies.push((ticket, Outcome::Rejected(Rejected::NotReady))),
             Some(core) if owner == self.id && expiring => {
-                let (layout, me) = (core.layout(), self.shared.node);
-                let me = layout.by_node(me).map(|member| member.number);
+                let layout = core.layout();
+                let me = layout.by_node(self.shared.node).map(|member| member.number);
                 let ranges = targets.iter().flat_map(|(_, ranges)| ranges);
                 let slots = ranges.flat_map(|(first, last)| first.number()..=last.number());
                 let own = slots.filter_map(Slot::new).filter(|slot| {
@@ -370,13 +362,8 @@ impl Driver {
                 core.on_count(ticket, cell, targets, self.reading.now, &mut self.store, &mut self.outbox);
             }
             Some(_) => {
-                let message = ShardMessage::Count {
-                    from: self.id,
-                    ticket,
-                    cell,
-                    targets: Arc::clone(targets),
-                    expiring,
-                };
+                let targets = Arc::clone(targets);
+                let message = ShardMessage::Count { from: self.id, ticket, cell, targets, expiring };
                 self.outgoing[usize::from(owner)].requests.push(message);
             }
         }

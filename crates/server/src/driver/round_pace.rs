@@ -33,14 +33,14 @@ impl Drop for RoundShare {
     }
 }
 
-impl RoundPace {
-    pub(super) fn new() -> RoundPace {
-        RoundPace {
-            pace: Pace::with(ROUND_PACE_FIRST, ROUND_PACE_LEAST, ROUND_PACE_MS),
-            commands: Arc::default(),
-        }
+impl Default for RoundPace {
+    fn default() -> RoundPace {
+        let pace = Pace::with(ROUND_PACE_FIRST, ROUND_PACE_LEAST, ROUND_PACE_MS);
+        RoundPace { pace, commands: Arc::default() }
     }
+}
 
+impl RoundPace {
     /// The most commands of the next round: an equal share as far as it is free, and some in any case.
     pub(crate) fn share(&self) -> usize {
         let limit = self.pace.limit();
@@ -76,7 +76,7 @@ mod tests {
     /// A proposer serves so many commands a second to loaders that always want a thousand. Returns the longest wait after the first 20 s
     /// in milliseconds, and the commands that each loader has had.
     fn serve(rate: usize, loaders: usize) -> (u64, Vec<usize>) {
-        let (mut pace, mut queue) = (RoundPace::new(), VecDeque::<(usize, RoundShare)>::new());
+        let (mut pace, mut queue) = (RoundPace::default(), VecDeque::<(usize, RoundShare)>::new());
         let (mut idle, mut done) = (Vec::from_iter(0..loaders), vec![0; loaders]);
         let (mut credit, mut longest_ms) = (0, 0);
         for now_ms in (0..60_000).step_by(10) {

@@ -38,12 +38,7 @@ use clockwise_core::{
 };
 use clockwise_policy::PolicyRecord;
 use clockwise_store::{Disk, MetaError, RealDisk, is_full_or_read_only, meta, spare};
-use std::{
-    fmt, io,
-    path::Path,
-    sync::Arc,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::{fmt, io, path::Path, sync::Arc};
 
 /// The record with the server's identity.
 const IDENTITY: &str = "identity";
@@ -52,15 +47,15 @@ const LAYOUT: &str = "layout";
 /// The name of a layout record is this prefix and its epoch.
 const LAYOUT_RECORDS: &str = "layout-";
 /// What this server has voted on the next layout.
-const VOTE: &str = "vote";
+pub(crate) const VOTE: &str = "vote";
 /// The record of the processes of other servers that this one has met.
-const WITNESS: &str = "witness";
+pub(crate) const WITNESS: &str = "witness";
 /// The record with the addresses of the other servers.
 const ADDRESSES: &str = "addresses";
 /// The record with the rate limit for copying slots.
-const COPY_LIMIT: &str = "copy-limit";
+pub(crate) const COPY_LIMIT: &str = "copy-limit";
 const FLUSHES: &str = "flushes";
-const SCALE_PAUSED: &str = "scale-paused";
+pub(crate) const SCALE_PAUSED: &str = "scale-paused";
 /// The record that marks an outdated folder, on which no server may start again.
 const OUTLIVED: &str = "outlived";
 /// Present if the server refuses links in plain text.
@@ -233,11 +228,6 @@ impl Folder {
         meta::load(&*self.disk, VOTE)
     }
 
-    /// Makes a vote durable.
-    pub(crate) fn save_vote(&mut self, vote: &[u8]) -> io::Result<()> {
-        self.save_record(VOTE, vote)
-    }
-
     /// Notes that the server has left the cluster, so that no server starts on the folder again.
     pub(crate) fn mark_left(&mut self) -> io::Result<()> {
         self.save_record(LEFT, &[1])
@@ -248,19 +238,9 @@ impl Folder {
         self.save_record(OUTLIVED, &[1])
     }
 
-    /// Makes the record of the processes that this server has met durable.
-    pub fn save_witness(&mut self, witness: &[u8]) -> io::Result<()> {
-        self.save_record(WITNESS, witness)
-    }
-
     /// Stores the addresses of the other servers.
     pub(crate) fn save_addresses(&mut self, known: &KnownAddresses) -> io::Result<()> {
         meta::save(&*self.disk, ADDRESSES, &known.encode())
-    }
-
-    /// Stores the rate limit for copying slots.
-    pub(crate) fn save_copy_limit(&self, limit: &[u8]) -> io::Result<()> {
-        self.save_record(COPY_LIMIT, limit)
     }
 
     /// The stored rate limit for copying slots. A damaged record counts as no limit, because only performance depends on it.
@@ -288,11 +268,6 @@ impl Folder {
     /// The record of the latest flushes. Empty if it is missing or damaged.
     pub(crate) fn flushes(&self) -> bytes::Bytes {
         meta::load(&*self.disk, FLUSHES).ok().flatten().unwrap_or_default()
-    }
-
-    /// Stores whether automatic scaling is paused.
-    pub(crate) fn save_scaling_paused(&self, paused: bool) -> io::Result<()> {
-        self.save_record(SCALE_PAUSED, &[u8::from(paused)])
     }
 
     /// Whether automatic scaling is paused. A damaged record counts as paused, because an operator may have paused scaling.
@@ -347,7 +322,7 @@ impl Folder {
         Ok(())
     }
 
-    fn save_record(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+    pub(crate) fn save_record(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         spare::with_room(&*self.disk, || meta::save(&*self.disk, name, bytes))
     }
 }
@@ -422,8 +397,7 @@ fn random_node() -> io::Result<NodeId> {
 
 /// The wall clock. Nothing that a folder stores uses monotonic time.
 fn now() -> Now {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let wall_ms = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
+    let wall_ms = crate::system::clock::wall_ms();
     Now { mono_ms: 0, wall_ms, machine_ms: wall_ms }
 }
 

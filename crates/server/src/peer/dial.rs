@@ -19,6 +19,7 @@ use super::{
     receive::{LinkId, adopt},
     refusal::Refusal,
 };
+use crate::state::queues::Control;
 use crate::{
     limits::{
         DIAL_AFTER_START_MS, DIAL_BACK_MS, HANDSHAKE_MS, LINK_LEAVES_MS, REDIAL_FIRST_MS, REDIAL_LAST_MS,
@@ -223,7 +224,8 @@ async fn connect(
     let mut found = None;
     match refusal {
         Refusal::Outlived => shared.outlived(),
-        Refusal::Left => shared.left(peer),
+        // If the queue is full, the next attempt to reach a member repeats the report.
+        Refusal::Left => _ = shared.control.send(Control::Left(peer)),
         Refusal::Another(other) => {
             found = Some(other);
             let at = at.map_or_else(|| address.clone(), |at| at.to_string());

@@ -65,16 +65,17 @@ mod tests {
     fn long_frames_leave_in_fragments_and_do_not_fill_the_link_for_others() {
         let long = Bytes::from(vec![0; LINK_FRAGMENTED_BYTES / 32]);
         let mut queue = LargeFrames::default();
-        assert_eq!((0..40).filter(|_| queue.push(&long, false, Some(7))).count(), 32);
-        assert!(queue.push(&long, true, Some(7)), "answers have a higher limit");
-        assert!(queue.push(&long.slice(..FRAGMENTED_BYTES), false, Some(7)));
+        assert_eq!((0..40).filter(|_| queue.push(&long, false, 7)).count(), 32);
+        assert!(queue.push(&long, true, 7), "answers have a higher limit");
+        assert!(queue.push(&long.slice(..FRAGMENTED_BYTES), false, 7));
         let (before, mut out) = (queue.bytes(), Vec::new());
         queue.write_next(&mut out);
         assert_eq!(before - queue.bytes(), LINK_NEXT_BYTES);
 
-        let (mut to_older, mut out) = (LargeFrames::default(), Vec::new());
-        assert!(to_older.push(&long, false, None));
-        to_older.write_next(&mut out);
-        assert!(out == long && to_older.bytes() == 0);
+        let (mut queue, mut out, whole) =
+            (LargeFrames::default(), Vec::new(), long.slice(..FRAGMENTED_BYTES));
+        assert!(queue.push(&whole, false, 7));
+        queue.write_next(&mut out);
+        assert!(out == whole && queue.bytes() == 0);
     }
 }

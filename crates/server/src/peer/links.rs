@@ -88,7 +88,7 @@ impl LinksRef {
 }
 
 /// The connections of one shard to all peers.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Links {
     shard: u16,
     shards: u16,
@@ -104,15 +104,7 @@ pub(crate) struct Links {
 
 impl Links {
     pub(crate) fn new(shard: u16, shards: u16) -> Links {
-        Links {
-            shard,
-            shards,
-            cluster_tag: 0,
-            peers: SmallMap::new(),
-            departing: BTreeSet::new(),
-            frame: Encoded::default(),
-            may_have_large: false,
-        }
+        Links { shard, shards, ..Links::default() }
     }
 
     /// The part of the cluster's id that every frame carries.
@@ -187,16 +179,16 @@ impl Links {
 
     /// Whether there is a connection.
     pub(super) fn is_connected(&self, peer: MemberNumber, shard: u16) -> bool {
-        self.peers
-            .get(&peer)
-            .and_then(|peer| peer.remote_shards.get(&shard))
-            .is_some_and(|remote| remote.link.is_some())
+        self.find(peer, shard).is_some()
     }
 
     /// Whether this session is the link's current connection.
     pub(super) fn is_current(&self, peer: MemberNumber, shard: u16, session: u64) -> bool {
-        let remote = self.peers.get(&peer).and_then(|peer| peer.remote_shards.get(&shard));
-        remote.and_then(|remote| remote.link.as_ref()).is_some_and(|link| link.session == session)
+        self.find(peer, shard).is_some_and(|link| link.session == session)
+    }
+
+    fn find(&self, peer: MemberNumber, shard: u16) -> Option<&Link> {
+        self.peers.get(&peer)?.remote_shards.get(&shard)?.link.as_ref()
     }
 
     /// Adopts a new connection, unless it is not needed or a newer one exists. A connection that is replaced is
@@ -255,18 +247,17 @@ impl Links {
 
     /// The output of a link.
     pub(crate) fn output(&mut self, peer: MemberNumber, shard: u16) -> Option<&mut Output> {
-        Some(self.peers.get_mut(&peer)?.remote_shards.get_mut(&shard)?.link.as_mut()?.output())
+        self.link(peer, shard).map(Link::output)
     }
 
     /// See [`Link::framed_output`].
     pub(crate) fn framed_output(&self, peer: MemberNumber, shard: u16) -> Option<&Output> {
-        Some(self.peers.get(&peer)?.remote_shards.get(&shard)?.link.as_ref()?.framed_output())
+        self.find(peer, shard).map(Link::framed_output)
     }
 
     /// Writes the output of a connected link: see [`Link::write`].
     pub(crate) fn write(&mut self, peer: MemberNumber, shard: u16) -> (WriteResult, usize) {
-        let remote = self.peers.get_mut(&peer).and_then(|peer| peer.remote_shards.get_mut(&shard));
-        remote.and_then(|remote| remote.link.as_mut()).expect("the caller has seen its output").write()
+        self.link(peer, shard).expect("the caller has seen its output").write()
     }
 
     /// Appends a message to the link of each receiver. Adds links that were empty to `dirty`, and receivers whose link

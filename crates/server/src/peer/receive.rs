@@ -197,7 +197,7 @@ fn handle_all(
         }
     };
     driver.on_messages(peer, parsed.drain(..));
-    driver.note_peer_input();
+    driver.woken_by_peer = true;
     ended
 }
 

@@ -11,11 +11,11 @@ use crate::{
     },
 };
 use bytes::Bytes;
-use clockwise_admin::view::{MetricsSnapshot, ScaleView, StatusView};
+use clockwise_admin::view::{MetricsSnapshot, StatusView};
 use clockwise_core::{
     base::ids::MemberNumber,
     membership::layout_log::LayoutChange,
-    placement::{layout::Layout, scale::View},
+    placement::layout::Layout,
     protocol::request::{Outcome, Rejected, Request},
 };
 use std::{sync::Arc, thread::Thread, time::Duration};
@@ -130,14 +130,8 @@ impl ServerHandle {
         self.shared.lifecycle.stopping()
     }
 
-    /// Monotonic milliseconds.
     pub(crate) fn now_ms(&self) -> u64 {
-        self.shared.clock.read().now.mono_ms
-    }
-
-    /// The cluster as automatic scaling sees it, and this server's number. `None` while this server is not a member.
-    pub(crate) fn scale_view(&self) -> Option<(MemberNumber, View)> {
-        super::scaling_view::view(&self.shared)
+        self.shared.clock.mono_ms()
     }
 
     /// The current policy of automatic scaling. `None`: scaling is off.
@@ -145,19 +139,9 @@ impl ServerHandle {
         self.shared.run_time.current().values.autoscale()
     }
 
-    /// Publishes the state of automatic scaling. `acts`: the other servers must leave the next change to this server.
-    pub(crate) fn publish_scaling(&self, view: ScaleView, acts: bool) {
-        self.shared.scaling.publish(view, acts);
-    }
-
     /// Records a decision or action of automatic scaling as an event.
     pub(crate) fn note_scaling(&self, text: String) {
         self.shared.scaling.note(text, self.now_ms());
-    }
-
-    /// How this server logs in at other servers.
-    pub(crate) fn credentials(&self) -> clockwise_admin::Credentials {
-        crate::state::member_credentials(&self.shared)
     }
 
     /// The name of a data centre of the present layout.

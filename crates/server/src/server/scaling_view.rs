@@ -14,7 +14,7 @@ pub(super) fn view(shared: &Shared) -> Option<(MemberNumber, View)> {
     let record = shared.record()?;
     let layout = record.layout();
     let me = layout.by_node(shared.node)?.number;
-    let (membership, topology) = (shared.membership(), shared.topology()?);
+    let (membership, topology) = (shared.membership.get(), shared.topology()?);
     let is_down = |number| membership.member(number).is_some_and(|gossip| gossip.state == "down");
     let members = &layout.spec().members;
     let rack = |name: &str| members.iter().position(|member| member.rack == name).unwrap_or(0) as u16;

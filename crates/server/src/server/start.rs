@@ -1,6 +1,7 @@
 //! Starts a server: binds the sockets, recovers the data, starts the threads. Also stops them in order.
 
 use super::{ServerHandle, reload::start_reload_thread};
+use crate::state::queues::Control;
 use crate::{
     background::control::start_control_thread,
     background::disk::{start_job_threads, start_log_thread, sync_and_rest},
@@ -222,7 +223,7 @@ fn start_threads(
     opened: Opened,
     folder: Folder,
     listeners: Listeners,
-    steps: std::sync::mpsc::Receiver<crate::state::queues::Control>,
+    steps: std::sync::mpsc::Receiver<Control>,
 ) -> io::Result<Threads> {
     let disk = Arc::clone(&folder.disk);
     let control = start_control_thread(shared, folder, steps)?;
@@ -269,7 +270,7 @@ fn supervise(shared: &Arc<Shared>, threads: Threads) {
     shared.audit.file.close();
     shared.policy.send(PolicyEvent::End);
     joined(threads.policy);
-    shared.control.end();
+    shared.control.send_blocking(Control::End);
     let exit = match (shared.lifecycle.failure(), threads.control.join()) {
         (Some(why), _) if shared.lifecycle.is_retired() => Exit::Retired(why),
         (Some(why), _) => Exit::Failed(why),

@@ -87,7 +87,7 @@ impl EventLoop<'_> {
         if self.driver.has_gossip() {
             self.gossip.run(&mut self.driver, false);
         }
-        if self.driver.take_woken_by_peer() {
+        if std::mem::take(&mut self.driver.woken_by_peer) {
             self.tick_if_near();
         }
         self.clients.send_published(&mut self.driver);

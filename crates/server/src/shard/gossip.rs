@@ -103,9 +103,8 @@ impl GossipHost {
             // Members that have left must not count.
             return self.publish_membership(driver);
         }
-        let mut seed = [0; 8];
         // Without random bytes, gossip only chooses its partners less evenly.
-        let _ = getrandom::fill(&mut seed);
+        let seed = getrandom::u64().unwrap_or(0);
         let settings = &driver.shared.settings;
         let config = GossipConfig {
             me,
@@ -113,7 +112,7 @@ impl GossipHost {
             interval_ms: settings.gossip_interval_ms,
             down_after_ms: settings.down_after_ms,
             addresses: settings.advertise.clone(),
-            seed: u64::from_le_bytes(seed),
+            seed,
         };
         self.gossip = Some(Gossip::new(config, &membership, now_ms));
         self.publish_membership(driver);
@@ -223,6 +222,6 @@ impl GossipHost {
         let cool_down_ms = driver.shared.run_time.current().values.autoscale_cool_down_ms;
         self.own_load.measure(&load, cool_down_ms, driver.reading.now.mono_ms);
         gossip.set_report(driver.shared.scaling.report(self.own_load.load()));
-        driver.shared.set_membership(MembershipView::of(gossip, driver.reading.now.mono_ms));
+        driver.shared.membership.set(Arc::new(MembershipView::of(gossip, driver.reading.now.mono_ms)));
     }
 }

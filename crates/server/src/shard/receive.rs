@@ -10,7 +10,7 @@ use crate::{
 use clockwise_core::{
     base::ids::MemberNumber,
     membership::layout_log::LayoutRecord,
-    protocol::request::{Detail, Request},
+    protocol::request::Detail,
     shard::{LinkState, Shard},
 };
 use std::{
@@ -133,7 +133,10 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::LongSteps(slot) => driver().on_long_steps(slot),
         ShardMessage::Clocks(judgement) => with_core(shard, |core| core.on_clocks(judgement)),
         ShardMessage::PolicyMessages(sends) => driver().send_policy_messages(sends),
-        ShardMessage::PolicyRequest(request) => on_policy_request(shard, *request),
+        // Skips admission: an overloaded server must still be able to revoke a user.
+        ShardMessage::PolicyRequest(request) => {
+            _ = driver().submit(Detail::Full, Requester::Policy, *request)
+        }
         ShardMessage::PolicyChanged => on_policy_changed(shard),
         ShardMessage::Client(socket, port) => redis::welcome(&shard.clients, socket, port),
         ShardMessage::Link(handover) => peer::take_over(&shard.links, *handover),
@@ -224,11 +227,6 @@ fn on_link_lost(shard: &ShardThread, peer: MemberNumber) {
         driver.on_link(peer, LinkState::Down);
         driver.on_link(peer, LinkState::Up);
     }
-}
-
-/// Skips admission: an overloaded server must still be able to revoke a user.
-fn on_policy_request(shard: &ShardThread, request: Request) {
-    shard.driver.borrow_mut().submit(Detail::Full, Requester::Policy, request);
 }
 
 /// Runs `step` on `core`. A shard without a layout skips it: when `core` is created, it reads the current state.

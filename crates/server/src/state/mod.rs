@@ -35,7 +35,7 @@ use crate::{
 };
 use clockwise_commands::Failure;
 use clockwise_core::{
-    base::ids::{MemberNumber, NodeId},
+    base::ids::NodeId,
     membership::layout_log::LayoutRecord,
     membership::witness::{Process, Witness},
     placement::layout::Layout,
@@ -43,6 +43,7 @@ use clockwise_core::{
 };
 use clockwise_store::Options;
 use std::{
+    fmt,
     os::fd::RawFd,
     sync::{
         Arc,
@@ -52,7 +53,6 @@ use std::{
 };
 
 /// The objects that more than one thread of a server uses. Each guards its own state.
-#[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) settings: Settings,
     pub(crate) run_time: run_time::RunTime,
@@ -103,19 +103,25 @@ pub(crate) struct Shared {
     pub(crate) sentinel: sentinel::SentinelBoard,
     topology: Published<Option<Arc<Topology>>>,
     maps: AtomicU64,
-    membership: Published<Arc<MembershipView>>,
+    /// What gossip knows about the members, at most a second old.
+    pub(crate) membership: Published<Arc<MembershipView>>,
+}
+
+impl fmt::Debug for Shared {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Shared").field("node", &self.node).finish_non_exhaustive()
+    }
 }
 
 impl Shared {
     /// The error for a client, which also says why eviction has not kept the disk from filling.
     pub(crate) fn explain(&self, failure: &Failure) -> String {
-        let explained = match failure {
-            Failure::Rejected(Rejected::DiskFull) => {
-                self.explain_full_disk().map(|why| format!("{}; {why}", failure.text()))
-            }
-            _ => None,
-        };
-        explained.unwrap_or_else(|| failure.text())
+        if matches!(failure, Failure::Rejected(Rejected::DiskFull))
+            && let Some(why) = self.eviction.explain_full_disk(self.run_time.current().values.eviction)
+        {
+            return format!("{}; {why}", failure.text());
+        }
+        failure.text()
     }
 
     pub(crate) fn new(
@@ -238,15 +244,6 @@ impl Shared {
         self.maps.load(Relaxed)
     }
 
-    /// What gossip knows about the members, at most a second old.
-    pub(crate) fn membership(&self) -> Arc<MembershipView> {
-        self.membership.get()
-    }
-
-    pub(crate) fn set_membership(&self, view: MembershipView) {
-        self.membership.set(Arc::new(view));
-    }
-
     /// Whether connections and files suffice for one more client. `may_be_spare`: it may become a spare connection.
     pub(crate) fn has_room_for_client(&self, socket: RawFd, may_be_spare: bool) -> bool {
         self.clients.has_room(self.run_time.client_limit(), may_be_spare) && self.files.allow_client(socket)
@@ -283,22 +280,11 @@ impl Shared {
         true
     }
 
-    /// Why a disk is full although eviction is on. `None` if it is off.
-    pub(crate) fn explain_full_disk(&self) -> Option<&'static str> {
-        self.eviction.explain_full_disk(self.run_time.current().values.eviction)
-    }
-
     /// Marks the data folder as outdated and stops, because a peer has met a later process of this server.
     pub(crate) fn outlived(&self) {
         if !self.control.send(Control::Outlived) {
             self.lifecycle.end_outlived();
         }
-    }
-
-    /// Stops serving, because a member reports that this server has left the cluster.
-    pub(crate) fn left(&self, by: MemberNumber) {
-        // If the queue is full, the next attempt to reach a member repeats the report.
-        self.control.send(Control::Left(by));
     }
 
     /// Returns a guard that reports a failure if its thread panics.
@@ -308,7 +294,6 @@ impl Shared {
 }
 
 /// See [`Shared::panic_guard`].
-#[derive(Debug)]
 pub(crate) struct ThreadGuard {
     shared: Arc<Shared>,
     what: &'static str,

@@ -80,7 +80,7 @@ fn dropped_as_json(lines: u64) -> String {
     format!("{line}\n")
 }
 
-fn now() -> String {
+pub(crate) fn now() -> String {
     let mut text = String::new();
     // Writing to a string does not fail.
     let _ = SystemTime.format_time(&mut Writer::new(&mut text));

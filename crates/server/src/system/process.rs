@@ -1,5 +1,6 @@
 //! What the operating system reports about this process and the machine. Values that it does not report are 0 or empty.
 
+use rustix::time::{ClockId, clock_gettime};
 use std::fs::read_to_string;
 
 /// Memory of the process, in bytes.
@@ -47,19 +48,21 @@ pub(crate) fn cpu() -> Cpu {
 
 /// User plus system CPU time, in seconds. Takes one system call, where `cpu` takes nine.
 pub(crate) fn cpu_s() -> f64 {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
-    time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
+    read_ns(ClockId::ProcessCPUTime) as f64 / 1e9
 }
 
 /// The CPU time of the calling thread, in nanoseconds. Takes a system call.
 pub(crate) fn thread_cpu_ns() -> u64 {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
-    time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
+    read_ns(ClockId::ThreadCPUTime)
 }
 
 /// The system's monotonic clock, in nanoseconds.
 pub(crate) fn monotonic_ns() -> u64 {
-    let now = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
+    read_ns(ClockId::Monotonic)
+}
+
+fn read_ns(clock: ClockId) -> u64 {
+    let now = clock_gettime(clock);
     now.tv_sec as u64 * 1_000_000_000 + now.tv_nsec as u64
 }
 

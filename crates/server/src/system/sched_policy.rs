@@ -8,16 +8,16 @@
 //! batches formed but the wait was too long, a shard sleeps for a moment after each small batch instead. On a core of
 //! its own the policy changes nothing.
 
+use super::process::thread_cpu_ns;
 use crate::limits::{
     POLICY_ACTIVE_MS, POLICY_BATCH_TENTHS, POLICY_BUSY_PERCENT, POLICY_FULL_BATCH, POLICY_PAUSE_MS,
     POLICY_SAMPLE_MS, POLICY_SLEEP_US, POLICY_TRY_SAMPLES,
 };
 use clockwise_kernel::Policy;
-use rustix::time::{ClockId, clock_gettime};
 use std::time::Duration;
 
 /// The scheduling policy of one thread, and the measurements that choose it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ThreadPolicy {
     /// `None`: the policy is left as it is.
     present: Option<Policy>,
@@ -48,20 +48,7 @@ impl ThreadPolicy {
         let present = may_change.then(Policy::of_thread).flatten().filter(|it| *it == Policy::Normal);
         // Make the system call now: if a seccomp filter kills the process for it, that must not hit all servers at their first peak.
         let present = present.filter(|it| it.apply().is_ok());
-        ThreadPolicy {
-            present,
-            batches: 0,
-            requests: 0,
-            active_ms: 0,
-            last_ms: 0,
-            sampled_ms: 0,
-            used_us: 0,
-            normal_until_ms: 0,
-            pause_ms: 0,
-            is_crowded: false,
-            latest: 0,
-            unbatched_samples: 0,
-        }
+        ThreadPolicy { present, ..ThreadPolicy::default() }
     }
 
     /// Counts one batch. `requests`: the sockets or the requests of other shards that a shard read together, or
@@ -75,7 +62,7 @@ impl ThreadPolicy {
 
     /// Changes the policy if that is due. To be called after every wake-up.
     pub(crate) fn adapt(&mut self, now_ms: u64) {
-        if let Some(next) = self.next_policy(now_ms, used_us) {
+        if let Some(next) = self.next_policy(now_ms, || thread_cpu_ns() / 1_000) {
             let is_applied = Policy::of_thread() == self.present && next.apply().is_ok();
             self.present = if is_applied { Some(next) } else { None };
         }
@@ -119,12 +106,6 @@ impl ThreadPolicy {
         let batches = (are_batched || tries) && runs_often && now_ms >= self.normal_until_ms;
         Some(if batches { Policy::Batch } else { Policy::Normal }).filter(|next| *next != present)
     }
-}
-
-/// The CPU time of the calling thread, in microseconds.
-fn used_us() -> u64 {
-    let used = clock_gettime(ClockId::ThreadCPUTime);
-    used.tv_sec as u64 * 1_000_000 + used.tv_nsec as u64 / 1_000
 }
 
 #[cfg(test)]

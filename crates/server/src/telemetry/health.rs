@@ -11,7 +11,7 @@ use clockwise_core::{
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 /// The latest health reports of shards and peers. Times are monotonic milliseconds.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct HealthBoard {
     shards: Vec<ShardReport>,
     peer_reports: Mutex<PeerReports>,
@@ -78,9 +78,7 @@ impl HealthBoard {
     pub(crate) fn new(shards: u16) -> HealthBoard {
         HealthBoard {
             shards: (0..shards).map(|_| ShardReport::default()).collect(),
-            peer_reports: Mutex::default(),
-            record_ms: AtomicU64::new(0),
-            awaits_dns: AtomicBool::new(false),
+            ..HealthBoard::default()
         }
     }
 

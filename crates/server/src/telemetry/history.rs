@@ -23,7 +23,7 @@ use std::collections::VecDeque;
 const MISMATCH_QUIET_MS: u64 = 60_000;
 
 /// The recent traffic and events of this server.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct History {
     started_ms: u64,
     samples: Mutex<Samples>,
@@ -54,15 +54,7 @@ struct Totals {
 
 impl History {
     pub(crate) fn new(started_ms: u64) -> History {
-        History {
-            started_ms,
-            samples: Mutex::default(),
-            verdicts: Mutex::default(),
-            changes: Mutex::default(),
-            mismatches: Mutex::default(),
-            space: Mutex::default(),
-            flushes: FlushLog::default(),
-        }
+        History { started_ms, ..History::default() }
     }
 
     /// Looks at the disk, and closes the present interval if its time is up. Shard 0 calls this with a tick that it has anyway.
@@ -142,7 +134,7 @@ impl History {
 }
 
 /// Appends an item, and drops the oldest one if there are more than `most`.
-fn push<T>(items: &mut VecDeque<T>, item: T, most: usize) {
+pub(crate) fn push<T>(items: &mut VecDeque<T>, item: T, most: usize) {
     if items.len() >= most {
         items.pop_front();
     }

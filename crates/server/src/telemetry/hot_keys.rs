@@ -80,7 +80,7 @@ impl Sampler {
 #[derive(Clone, Debug, Default)]
 struct Periods(VecDeque<Period>);
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct Period {
     /// The monotonic time, divided by [`PERIOD_MS`].
     number: u64,
@@ -106,12 +106,7 @@ impl Periods {
         let number = now_ms / PERIOD_MS;
         if self.0.back().is_none_or(|last| last.number < number) {
             self.forget_old(now_ms);
-            self.0.push_back(Period {
-                number,
-                samples: 0,
-                of_namespaces: SmallMap::new(),
-                sets: vec![Default::default(); SETS],
-            });
+            self.0.push_back(Period { number, sets: vec![Default::default(); SETS], ..Period::default() });
         }
         self.0.back_mut().expect("a period was added if there was none")
     }

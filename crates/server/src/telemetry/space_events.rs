@@ -54,10 +54,8 @@ impl SpaceEvents {
 }
 
 fn push(events: &mut VecDeque<EventView>, kind: EventKind, summary: Option<String>, time_ms: u64) {
-    if events.len() == HISTORY_EVENTS {
-        events.pop_front();
-    }
-    events.push_back(EventView { time_ms, kind, member: None, epoch: None, summary });
+    let event = EventView { time_ms, kind, member: None, epoch: None, summary };
+    super::history::push(events, event, HISTORY_EVENTS);
 }
 
 #[cfg(test)]

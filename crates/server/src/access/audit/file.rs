@@ -5,6 +5,7 @@
 //! accept are kept and written again. A line that finds no room is lost: it is counted, and the file gets a line with the count.
 
 use super::{Actor, AuditEvent, AuditOutcome, text};
+use crate::system::logging;
 use crate::system::sync::Mutex;
 use serde::Serialize;
 use std::{
@@ -15,10 +16,6 @@ use std::{
     sync::{Arc, Condvar, OnceLock, PoisonError},
     thread,
     time::{Duration, Instant},
-};
-use tracing_subscriber::fmt::{
-    format::Writer,
-    time::{FormatTime, SystemTime},
 };
 
 /// The field `event` of each kind of line.
@@ -128,16 +125,10 @@ impl AuditFile {
     }
 }
 
-fn now_text() -> String {
-    let mut time = String::new();
-    SystemTime.format_time(&mut Writer::new(&mut time)).expect("writing to a string cannot fail");
-    time
-}
-
 /// The kind of an event, and its line.
 fn line(actor: &Actor, event: &AuditEvent) -> (usize, Vec<u8>) {
     let (address, protocol) = (actor.address.to_string(), actor.protocol);
-    let mut line = AuditLine { time: now_text(), address, protocol, ..AuditLine::default() };
+    let mut line = AuditLine { time: logging::now(), address, protocol, ..AuditLine::default() };
     (line.user, line.outcome) = (Some(actor.user.as_str()), "denied");
     let kind = match event {
         AuditEvent::Command { command, arguments, outcome } => {
@@ -191,7 +182,7 @@ impl WaitingLines {
         self.bytes = [0; 3];
         let mut text = std::mem::take(&mut self.text);
         if let lines @ 1.. = std::mem::take(&mut self.unreported) {
-            let line = format!("{{\"time\":\"{}\",\"event\":\"lost\",\"lines\":{lines}}}\n", now_text());
+            let line = format!("{{\"time\":\"{}\",\"event\":\"lost\",\"lines\":{lines}}}\n", logging::now());
             text.extend_from_slice(line.as_bytes());
         }
         text

@@ -14,7 +14,7 @@ use std::sync::{
 const ASSUMED_VALUE_BYTES: usize = 1024 * 1024;
 
 /// The memory budget of all clients.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ClientMemory {
     pub(crate) most: usize,
     namespace_share: AtomicUsize,
@@ -32,17 +32,7 @@ pub(crate) struct ClientMemory {
 
 impl ClientMemory {
     pub(crate) fn new(most: usize) -> ClientMemory {
-        let largest = [const { AtomicUsize::new(0) }; SHARDS];
-        ClientMemory {
-            most,
-            namespace_share: AtomicUsize::new(most),
-            accounts: MemoryAccounts::default(),
-            largest,
-            aside: Arc::default(),
-            turn: AtomicU64::new(0),
-            turn_ms: AtomicU64::new(0),
-            input_turn: InputTurn::default(),
-        }
+        ClientMemory { most, namespace_share: AtomicUsize::new(most), ..ClientMemory::default() }
     }
 
     /// The memory of all connections, in bytes.

@@ -21,7 +21,7 @@ pub(crate) const THROTTLED: &str =
     "ERR too many failed logins from this address: the password was not checked, try again in a few seconds";
 
 /// What a server needs besides the users to check logins.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Logins {
     /// The hash of `--password`.
     startup: Option<PasswordHash>,
@@ -45,12 +45,7 @@ impl Logins {
     pub(crate) fn new(settings: &Settings) -> Logins {
         let startup = settings.password.as_ref().map(|password| PasswordHash::of(password.as_bytes()));
         let is_protected = startup.is_some() && !settings.insecure;
-        Logins {
-            startup,
-            is_protected,
-            throttle: LoginThrottle::default(),
-            password_file: PasswordFile::default(),
-        }
+        Logins { startup, is_protected, ..Logins::default() }
     }
 
     /// The hash of the start-up password.

@@ -2,7 +2,7 @@
 //! work under a new record, and passes messages between `LayoutLog` and the peers.
 
 use crate::{
-    folder::Folder,
+    folder::{Folder, VOTE},
     limits::LINK_LEAVES_MS,
     state::{Shared, cluster::policy::PolicyEvent, queues::ShardMessage},
 };
@@ -20,7 +20,6 @@ use std::{
 };
 
 /// Runs the layout log of `core` against the data folder.
-#[derive(Debug)]
 pub(super) struct LayoutLogHost {
     shared: Arc<Shared>,
     /// `None` until the server has a layout.
@@ -216,7 +215,7 @@ impl LayoutLogHost {
 
     fn apply_effects(&mut self, out: LayoutLogOut, folder: &mut Folder) -> io::Result<()> {
         if let Some(vote) = out.vote {
-            folder.save_vote(&vote)?;
+            folder.save_record(VOTE, &vote)?;
         }
         if let Some(record) = out.enter {
             folder.save_layout_record(&record)?;

@@ -8,7 +8,7 @@ mod layout_log;
 mod proposal;
 
 use crate::{
-    folder::Folder,
+    folder::{COPY_LIMIT, Folder, SCALE_PAUSED, WITNESS},
     state::Shared,
     state::cluster::policy::PolicyEvent,
     state::queues::{Control, InstallError, InstallRequester, ShardMessage},
@@ -169,16 +169,18 @@ impl ControlThread {
                 self.shared.lifecycle.end_outlived();
                 ("note that the folder is old", result)
             }
-            Control::Witness(bytes) => ("remember a peer", self.folder.save_witness(&bytes)),
+            Control::Witness(bytes) => ("remember a peer", self.folder.save_record(WITNESS, &bytes)),
             Control::CopyLimit => {
                 let limit = self.shared.copy_limit.encode();
-                ("keep the limit for copying", self.folder.save_copy_limit(&limit))
+                ("keep the limit for copying", self.folder.save_record(COPY_LIMIT, &limit))
             }
             Control::ScalePause => {
                 let paused = self.shared.scaling.is_paused();
-                ("keep the pause of scaling", self.folder.save_scaling_paused(paused))
+                ("keep the pause of scaling", self.folder.save_record(SCALE_PAUSED, &[u8::from(paused)]))
             }
-            Control::Flushes => ("note a flush", self.store_flushes()),
+            Control::Flushes => {
+                ("note a flush", self.folder.save_flushes(&self.shared.history.flushes.take_record()))
+            }
             Control::Policy => ("store the users and settings", self.store_policy()),
             Control::Backup { release, to } => {
                 return self.backups.on_request(&self.shared, &self.folder, release, to);
@@ -255,11 +257,8 @@ impl ControlThread {
             // The requesting thread may have timed out.
             (InstallRequester::Thread(reply), result) => drop(reply.try_send(result)),
             (InstallRequester::Client { shard, connection, seq }, result) => {
-                self.shared.mailboxes[usize::from(shard)].post(ShardMessage::Installed {
-                    connection,
-                    seq,
-                    result,
-                });
+                let answer = ShardMessage::Installed { connection, seq, result };
+                self.shared.mailboxes[usize::from(shard)].post(answer);
             }
         }
     }
@@ -333,10 +332,6 @@ impl ControlThread {
         self.shared.mailboxes.broadcast(|| ShardMessage::Incarnation(incarnation));
         self.shared.identity.confirmed_alone();
         Ok(())
-    }
-
-    fn store_flushes(&self) -> io::Result<()> {
-        self.folder.save_flushes(&self.shared.history.flushes.take_record())
     }
 
     fn store_policy(&self) -> io::Result<()> {

@@ -43,7 +43,7 @@ pub(crate) fn start_log_thread(shared: &Arc<Shared>, mut log: Log) -> io::Result
         log.syncs_in_background();
     }
     log.removes_in_background();
-    shared.log.open(log);
+    *shared.log.log() = Some(log);
     let preparer = Preparer::start(&shared)?;
     let syncer = is_periodic.then(|| Syncer::start(&shared)).transpose()?;
     thread::Builder::new().name("log".to_owned()).spawn(move || {

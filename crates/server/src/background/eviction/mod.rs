@@ -153,7 +153,7 @@ impl<'a> Evictor<'a> {
 
     /// Looks at the disk, and takes a turn if space is short.
     fn step(&mut self) -> Result<Next, Interrupted> {
-        let disk = self.shards.measure()?;
+        let (disk, _) = self.shards.poll()?;
         self.shared.eviction.set_room_bytes(Some(disk.room_before_eviction()));
         let (looked, logged_before) = std::mem::replace(&mut self.last_look, (Instant::now(), disk.logged));
         self.most_own_bytes = self.most_own_bytes.max(disk.own());

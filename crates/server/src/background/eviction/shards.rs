@@ -132,12 +132,7 @@ impl<'a> ShardAccess<'a> {
         }
     }
 
-    /// The present use of the disk.
-    pub(super) fn measure(&mut self) -> Result<DiskUse, Interrupted> {
-        Ok(self.poll()?.0)
-    }
-
-    fn poll(&mut self) -> Result<(DiskUse, Vec<ShardUsage>), Interrupted> {
+    pub(super) fn poll(&mut self) -> Result<(DiskUse, Vec<ShardUsage>), Interrupted> {
         let ask = |shard| {
             let (reply, usage) = channel();
             self.send(shard, ShardMessage::Eviction(Box::new(EvictionRequest::Usage { reply })));

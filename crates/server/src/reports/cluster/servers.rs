@@ -81,7 +81,6 @@ fn numbers(answer: &MemberAnswer) -> Value {
     let (view, recent) = (&answer.status, Throughput::recent(&answer.history.samples));
     let disk = view.identity.capacity.filter(|capacity| capacity.disk_bytes > 0);
     let load = view.members.iter().find(|member| member.own).and_then(|member| member.load);
-    let clock = if view.clock.state.is_empty() { "unknown" } else { &view.clock.state };
     let others = view.members.iter().filter(|member| !member.own);
     json!({
         "version": view.identity.version,
@@ -104,7 +103,7 @@ fn numbers(answer: &MemberAnswer) -> Value {
         "errors": rounded(recent.errors),
         "p99_us": recent.latency.p99_us(),
         "sync_p99_us": recent.syncs.p99_us(),
-        "clock": { "state": clock, "off_ms": view.clock.off_ms },
+        "clock": { "state": view.clock.state, "off_ms": view.clock.off_ms },
         "hints": view.hints.iter().filter(|hints| hints.bytes > 0).collect::<Vec<_>>(),
         "repair_lag_ms": view.metrics.oldest_unreplicated_ms,
         "incomplete_slots": view.health.incomplete_slots,

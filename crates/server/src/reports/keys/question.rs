@@ -13,6 +13,7 @@ use clockwise_wire::glob::Pattern;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
+const VERSION: u32 = 1;
 /// The most slots in one question. A shard looks up the state of all its slots in one step.
 pub(super) const QUESTION_SLOTS: usize = 2_048;
 /// The highest `limit`: members are asked for more hot keys than the report has.
@@ -51,7 +52,7 @@ impl Question {
             |database: &Database| query.database.is_none_or(|asked| asked.number() == database.number());
         let databases = Database::all().filter(is_asked).filter(|database| may_select(user, *database));
         Question {
-            version: version_for(query.namespace, grouping.as_ref()),
+            version: VERSION,
             grouping,
             namespace: query.namespace.map(|it| (it.id(), it.slot_number())),
             node: String::new(),
@@ -76,7 +77,7 @@ impl Question {
             Some(_) => return None,
             None => None,
         };
-        if self.version != version_for(namespace, self.grouping.as_ref())
+        if self.version != VERSION
             || !self.grouping.iter().all(Grouping::is_valid)
             || self.limit > QUESTION_KEYS
             || self.slots.len() > QUESTION_SLOTS
@@ -97,15 +98,6 @@ impl Question {
             filter.users.push(Arc::new(User::from_line(&STANDARD.decode(rights).ok()?)?));
         }
         Some(filter)
-    }
-}
-
-/// A member that does not know namespaces or groupings would ignore the field, and answer another question.
-fn version_for(namespace: Option<Namespace>, grouping: Option<&Grouping>) -> u32 {
-    match (namespace, grouping) {
-        (None, None) => 1,
-        (Some(_), None) => 2,
-        (_, Some(_)) => 3,
     }
 }
 

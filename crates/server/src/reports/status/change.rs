@@ -22,7 +22,7 @@ pub(crate) fn change(shared: &Shared) -> ChangeView {
         new_servers: shared.new_servers(),
         new_nodes: shared.new_nodes(),
         room_bytes: room_bytes(shared),
-        disk_full: shared.metrics.snapshot().disk_full(),
+        disk_full: shared.metrics.disk_full(),
         ..ChangeView::default()
     };
     let Some(record) = shared.record() else { return limits };
@@ -117,7 +117,7 @@ fn work(shared: &Shared, record: &LayoutRecord, me: MemberNumber, slots: u64) ->
 /// The size of a replica of a slot, averaged over the members whose load gossip knows. For a server that has no slots
 /// itself yet.
 fn others_per_slot(shared: &Shared, record: &LayoutRecord) -> Option<u64> {
-    let membership = shared.membership();
+    let membership = shared.membership.get();
     let (mut bytes, mut slots) = (0, 0);
     for (number, owned) in record.layout().shares() {
         if let Some(kept) = membership.member(number).and_then(|member| member.kept_bytes) {

@@ -54,7 +54,7 @@ pub(crate) fn identify(shared: &Shared) -> Identified {
 
 /// A snapshot of all metrics.
 pub(crate) fn snapshot(shared: &Shared) -> MetricsSnapshot {
-    let membership = shared.membership();
+    let membership = shared.membership.get();
     let mut counted = shared.metrics.snapshot();
     let own_clock_skewed = shared.clock.judgement().standing == Standing::Wrong;
     counted.shards.iter_mut().for_each(|shard| shard.own_clock_skewed = own_clock_skewed);
@@ -62,7 +62,7 @@ pub(crate) fn snapshot(shared: &Shared) -> MetricsSnapshot {
         members: membership.counts().into(),
         heartbeat_ages: membership.ages(),
         eviction_blocked: shared.eviction.blocked().map(|blocked| blocked.text().to_owned()),
-        gossip_stalls: membership.stalls(),
+        gossip_stalls: membership.stalls,
         oldest_unreplicated_ms: shared.metrics.oldest_unreplicated_ms(shared.clock.read().now.wall_ms),
         log_backlog_bytes: shared.log.backlog_bytes() as u64,
         clients: shared.clients.open() as u64,
@@ -196,7 +196,7 @@ fn members(shared: &Shared) -> Vec<MemberView> {
     };
     let is_live = |number| topology.as_ref().is_some_and(|topology| topology.is_live(number));
     let members = layout.spec().members.iter();
-    let membership = shared.membership();
+    let membership = shared.membership.get();
     let clocks = shared.clock.off_ms();
     members
         .map(|member| {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 /// The version of each member's copy, and the last changes.
 pub(crate) fn policy(shared: &Shared) -> PolicyView {
     let (policy, versions, record) =
-        (shared.policy.current(), shared.policy.peer_versions(), shared.record());
+        (shared.policy.current(), shared.policy.peer_versions.get(), shared.record());
     let members = record.iter().flat_map(|record| record.everyone()).map(|member| {
         let is_own = member.node == shared.node;
         let version = if is_own { Some(policy.version) } else { versions.get(&member.number).copied() };

@@ -3,7 +3,8 @@
 //! A name alone does not identify a server: the provider may spell it differently, and an address may have passed to
 //! another server.
 
-use crate::{server::ServerHandle, settings::Settings};
+use crate::server::ServerHandle;
+use crate::state::member_credentials;
 use clockwise_admin::{
     change::{ChangePlan, ChangeRequest, plan},
     error::{Error, ErrorKind, Result},
@@ -30,26 +31,20 @@ enum Relation {
 
 /// How the autoscaler reaches the servers of its cluster.
 pub(super) struct ClusterAccess {
-    server: ServerHandle,
-    /// The cluster port that this server advertises.
-    address: String,
+    pub(super) server: ServerHandle,
 }
 
 impl ClusterAccess {
-    pub(super) fn new(settings: &Settings, server: ServerHandle) -> ClusterAccess {
-        ClusterAccess { server, address: settings.advertise.cluster.clone() }
-    }
-
     /// Connects to the members through this server's own cluster port, if the advertised address leads there.
     pub(super) fn members(&self, me: MemberNumber) -> Result<Members> {
-        let address = &self.address;
+        let address = &self.server.shared.settings.advertise.cluster;
         if self.relations(std::slice::from_ref(address)).pop().transpose()? != Some(Relation::Member(me)) {
             let message = format!(
                 "another server answers at {address}, which this one advertises: see --advertise-host"
             );
             return Err(Error { kind: ErrorKind::WrongServer, message });
         }
-        Members::of(address, self.server.credentials())
+        Members::of(address, member_credentials(&self.server.shared))
     }
 
     /// Plans a change, and returns the members to propose it to.
@@ -93,7 +88,7 @@ impl ClusterAccess {
 
     /// The new servers that this one reaches by their names. DNS may need a while for a new name.
     pub(super) fn reachable(&self, names: Vec<String>) -> Vec<String> {
-        let found = identify_each(&names, &self.server.credentials());
+        let found = identify_each(&names, &member_credentials(&self.server.shared));
         let is_usable = |server: &Result<Identified>| {
             server.as_ref().is_ok_and(|it| it.cluster.is_none() && it.unresolved.is_none())
         };
@@ -132,7 +127,7 @@ impl ClusterAccess {
                 Some(_) => member.map_or(Relation::Former, |member| Relation::Member(member.number)),
             }
         };
-        identify_each(addresses, &self.server.credentials())
+        identify_each(addresses, &member_credentials(&self.server.shared))
             .into_iter()
             .map(|server| server.map(relation))
             .collect()

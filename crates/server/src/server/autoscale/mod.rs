@@ -10,6 +10,7 @@ mod provider;
 mod stateful_set;
 mod text;
 
+use super::scaling_view;
 use crate::{server::ServerHandle, settings::Settings};
 use clockwise_admin::{
     change::{ChangePlan, ChangeRequest, propose},
@@ -50,9 +51,8 @@ pub fn start(settings: &Settings, server: ServerHandle) -> io::Result<()> {
         stateful_set: built_in.map(|program| StatefulSet::start(program, host.clone())).transpose()?,
         listing: PodList::default(),
         program,
-        timeout_ms: settings.autoscale_timeout_ms,
         host,
-        cluster: ClusterAccess::new(settings, server.clone()),
+        cluster: ClusterAccess { server: server.clone() },
         namespaces: LargestNamespaces::default(),
         next_search_ms: 0,
         waiting: Vec::new(),
@@ -74,7 +74,6 @@ struct Autoscaler {
     stateful_set: Option<StatefulSet>,
     /// Its last list.
     listing: PodList,
-    timeout_ms: u64,
     /// The host that this server advertises.
     host: String,
     cluster: ClusterAccess,
@@ -103,7 +102,7 @@ impl Autoscaler {
             sleep(EVERY);
             let wanted = self.server.scale_policy();
             let Some(policy) = wanted.or_else(|| self.wind_down()) else { continue };
-            let Some((me, mut view)) = self.server.scale_view() else { continue };
+            let Some((me, mut view)) = scaling_view::view(&self.server.shared) else { continue };
             if wanted.is_none() {
                 // As in a pause, the scaler begins nothing new.
                 view.servers
@@ -126,13 +125,13 @@ impl Autoscaler {
         }
         (self.scaler, self.logged) = (None, None);
         self.note("is switched off".to_owned());
-        self.server.publish_scaling(ScaleView::default(), false);
+        self.server.shared.scaling.publish(ScaleView::default(), false);
         None
     }
 
     fn step(&mut self, me: MemberNumber, policy: Policy, mut view: View) {
         let now_ms = self.server.now_ms();
-        let timeout_ms = self.program.as_ref().map(|_| self.timeout_ms);
+        let timeout_ms = self.program.as_ref().map(|_| self.server.shared.settings.autoscale_timeout_ms);
         let (_, mut scaler) = match self.scaler.take() {
             Some(known) if known.0 == me => known,
             _ => (me, Scaler::new(me, policy, timeout_ms, now_ms)),
@@ -458,6 +457,6 @@ impl Autoscaler {
             failures,
             ..ScaleView::default()
         };
-        self.server.publish_scaling(view, scaler.acts());
+        self.server.shared.scaling.publish(view, scaler.acts());
     }
 }

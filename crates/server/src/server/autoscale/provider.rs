@@ -4,6 +4,7 @@
 //! The program runs without a shell, and in a process group of its own, so that it can be killed with all its children
 //! if it hangs. The size of its captured output is limited.
 
+use crate::system::sync::Mutex;
 use crate::{limits::PROVIDER_BYTES, settings::Settings};
 use clockwise_admin::address::parse_server;
 use clockwise_core::limits::SCALE_HELD;
@@ -15,7 +16,7 @@ use std::{
     os::unix::process::CommandExt,
     path::PathBuf,
     process::{Child, Command, ExitStatus, Stdio},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     thread,
     time::{Duration, Instant},
 };
@@ -74,7 +75,7 @@ impl Capture {
             let mut chunk = [0; 4096];
             loop {
                 let read = from.read(&mut chunk);
-                let mut kept = shared.0.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut kept = shared.0.lock();
                 match read {
                     Ok(0) => break kept.1 = true,
                     Ok(bytes) => {
@@ -90,7 +91,7 @@ impl Capture {
     }
 
     fn text(&self) -> (String, bool) {
-        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let kept = self.0.lock();
         (String::from_utf8_lossy(&kept.0).trim().to_owned(), kept.1)
     }
 }

@@ -31,7 +31,7 @@ pub(crate) struct Admin {
     pub(crate) fetches: Fetches,
     pub(crate) look_ahead: clockwise_commands::Permits,
     /// The intents of the renames that this server is finishing.
-    pub(crate) rename_recoveries: std::sync::Mutex<std::collections::BTreeSet<bytes::Bytes>>,
+    pub(crate) rename_recoveries: Mutex<std::collections::BTreeSet<bytes::Bytes>>,
     since: Mutex<Arc<MetricsSnapshot>>,
 }
 

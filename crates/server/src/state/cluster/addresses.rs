@@ -15,8 +15,8 @@ pub(crate) struct OwnAddress {
     /// The advertised name for peers.
     name: String,
     data_dir: PathBuf,
-    /// Set if a cluster misses a member at this address, while this server belongs to no cluster.
-    awaited: Mutex<Option<Awaited>>,
+    /// The member that a cluster misses at the address of this empty server, and the cluster port of a server that says so.
+    awaited: Mutex<Option<(MemberNumber, String)>>,
     /// Why other servers cannot use the name that this server advertises.
     unresolved: Mutex<Option<String>>,
 }
@@ -36,11 +36,8 @@ impl OwnAddress {
 
     /// Notes that a cluster has met a member at this address before, where it now finds an empty data folder.
     pub(crate) fn awaited_as(&self, member: MemberNumber, by: Addresses) {
-        let new = Awaited { member, by: by.cluster };
-        let mut awaited = self.awaited.lock();
-        let is_news = awaited.as_ref().is_none_or(|known| known.member != member);
-        *awaited = Some(new);
-        drop(awaited);
+        let is_news =
+            self.awaited.lock().replace((member, by.cluster)).is_none_or(|(known, _)| known != member);
         if is_news && let Some(advice) = self.rejoin_advice() {
             tracing::warn!("{advice}");
         }
@@ -48,13 +45,12 @@ impl OwnAddress {
 
     /// The member that a cluster misses at this server's address, and the cluster port of a server that says so.
     pub(crate) fn awaited_member(&self) -> Option<(MemberNumber, String)> {
-        self.awaited.lock().clone().map(|Awaited { member, by }| (member, by))
+        self.awaited.lock().clone()
     }
 
     /// Advice for the case that the data folder of a member was lost. `None` if no member is missed here.
     pub(crate) fn rejoin_advice(&self) -> Option<String> {
-        let awaited = self.awaited.lock();
-        let Awaited { member, by } = awaited.as_ref()?;
+        let (member, by) = self.awaited_member()?;
         let data = self.data_dir.display().to_string();
         // Quoted for a shell.
         let data = match data.contains(|c: char| c.is_whitespace() || "'\"$&;()`\\".contains(c)) {
@@ -98,13 +94,4 @@ impl OwnAddress {
             sleep(RESOLVE_RETRY).await;
         }
     }
-}
-
-/// A member that a cluster misses at the address of this server, which belongs to no cluster.
-#[derive(Clone, Debug)]
-pub(crate) struct Awaited {
-    /// The missing member.
-    member: MemberNumber,
-    /// The cluster port of the server that reported the member as missing.
-    by: String,
 }

@@ -49,7 +49,6 @@ pub(crate) struct StartState {
 }
 
 /// The identity of this process, and what it knows of the processes of the other members.
-#[derive(Debug)]
 pub(crate) struct Identity {
     process: Process,
     start: Published<StartState>,

@@ -18,7 +18,6 @@ use std::sync::{
 };
 
 /// The control thread publishes records here, and the shards report their progress under them.
-#[derive(Debug)]
 pub(crate) struct Layouts {
     node: NodeId,
     record: Published<Option<Arc<LayoutRecord>>>,

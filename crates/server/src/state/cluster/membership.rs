@@ -4,7 +4,7 @@
 use clockwise_admin::view::GossipView;
 use clockwise_core::{
     base::ids::MemberNumber,
-    membership::gossip::{Gossip, MemberState, MemberView},
+    membership::gossip::{Gossip, MemberView},
     placement::scale::ScaleReport,
 };
 
@@ -14,15 +14,15 @@ const STATES: [&str; 3] = ["up", "stale", "down"];
 /// All members except this server, at one moment.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MembershipView {
-    members: Vec<(MemberNumber, MemberState, GossipView)>,
+    members: Vec<(MemberNumber, GossipView)>,
     /// What each member reports for automatic scaling, this server included.
     reports: Vec<(MemberNumber, ScaleReport)>,
-    stalls: u64,
+    pub(crate) stalls: u64,
 }
 
 impl MembershipView {
     pub(crate) fn of(gossip: &Gossip, now_ms: u64) -> MembershipView {
-        let members = gossip.views(now_ms).map(|view| (view.member, view.state, gossip_view(view))).collect();
+        let members = gossip.views(now_ms).map(|view| (view.member, gossip_view(view))).collect();
         let contents = gossip.reports().filter_map(|(member, _)| Some((member, gossip.contents(member)?)));
         let reports = contents.map(|(member, contents)| (member, contents.report())).collect();
         MembershipView { members, reports, stalls: gossip.stalls() }
@@ -47,11 +47,7 @@ impl MembershipView {
 
     /// Milliseconds since the last heartbeat of each member.
     pub(crate) fn ages(&self) -> Vec<(String, u64)> {
-        self.members.iter().map(|(member, _, status)| (member.to_string(), status.heartbeat_age_ms)).collect()
-    }
-
-    pub(crate) fn stalls(&self) -> u64 {
-        self.stalls
+        self.members.iter().map(|(member, status)| (member.to_string(), status.heartbeat_age_ms)).collect()
     }
 }
 

@@ -61,7 +61,6 @@ pub(crate) enum PolicyEvent {
 }
 
 /// This server's copy of the policy.
-#[derive(Debug)]
 pub(crate) struct PolicyCopy {
     record: Published<PolicyRecord>,
     policy: Published<Arc<ClusterPolicy>>,
@@ -70,7 +69,8 @@ pub(crate) struct PolicyCopy {
     joined_generation: AtomicU64,
     /// The end of the lease, in monotonic milliseconds. 0 during a check. The maximum on a server without peers.
     current_until_ms: AtomicU64,
-    peer_versions: Published<SmallMap<MemberNumber, PolicyVersion>>,
+    /// The version that each peer has reported last.
+    pub(crate) peer_versions: Published<SmallMap<MemberNumber, PolicyVersion>>,
     counts: Mutex<PolicyCounts>,
     events: Sender<PolicyEvent>,
     /// The other end of `events`, until the thread takes it.
@@ -241,15 +241,6 @@ impl PolicyCopy {
     /// The queue of events, for the one policy thread.
     pub(crate) fn take_queue(&self) -> Receiver<PolicyEvent> {
         self.queue.lock().take().expect("a server starts one policy thread")
-    }
-
-    /// The version that each peer has reported last.
-    pub(crate) fn peer_versions(&self) -> SmallMap<MemberNumber, PolicyVersion> {
-        self.peer_versions.get()
-    }
-
-    pub(crate) fn set_peer_versions(&self, versions: SmallMap<MemberNumber, PolicyVersion>) {
-        self.peer_versions.set(versions);
     }
 
     /// Changes the numbers for the metrics.

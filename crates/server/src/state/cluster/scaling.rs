@@ -1,6 +1,7 @@
 //! What automatic scaling shares with the rest of the server: an operator's pause, this server's scaling activity, and the
 //! cluster as the scaler sees it. The thread in `autoscale` decides and acts.
 
+use crate::telemetry::history;
 use crate::{
     state::queues::{Control, ControlQueue},
     system::{clock::Clock, sync::Mutex},
@@ -56,11 +57,7 @@ impl Scaling {
     }
 
     pub(crate) fn note(&self, text: String, now_ms: u64) {
-        let events = &mut self.state.lock().events;
-        if events.len() >= EVENTS {
-            events.pop_front();
-        }
-        events.push_back((now_ms, text));
+        history::push(&mut self.state.lock().events, (now_ms, text), EVENTS);
     }
 
     /// The answer to `CW.SCALE STATUS`.

@@ -27,6 +27,11 @@ pub(crate) struct Topology {
 }
 
 impl Topology {
+    /// Whether a member answers.
+    pub(crate) fn is_live(&self, number: MemberNumber) -> bool {
+        self.live.contains(&number)
+    }
+
     /// Fails if most owners of one of these slots do not answer. The others may then lack writes.
     pub(crate) fn reaches_majorities(&self, ranges: &[(Slot, Slot)]) -> Result<(), Rejected> {
         if self.layout.spec().members.iter().all(|member| self.live.contains(&member.number)) {
@@ -148,13 +153,6 @@ impl MapUpdater {
     fn has_settled(&mut self, number: MemberNumber, now_ms: u64) -> bool {
         let Some(since) = self.left.get_mut(&number) else { return true };
         now_ms.saturating_sub(*since.get_or_insert(now_ms)) >= MAP_RETURN_MS
-    }
-}
-
-impl Topology {
-    /// Whether a member answers.
-    pub(crate) fn is_live(&self, number: MemberNumber) -> bool {
-        self.live.contains(&number)
     }
 }
 

@@ -118,11 +118,6 @@ impl ControlQueue {
         // The thread may have ended. Then nobody waits for the step any more.
         let _ = self.steps.send(control);
     }
-
-    /// Ends the thread after all waiting steps.
-    pub(crate) fn end(&self) {
-        self.send_blocking(Control::End);
-    }
 }
 
 /// A layout change to propose, and who gets the answer: the proposal has begun, or why it cannot.

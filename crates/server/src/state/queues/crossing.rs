@@ -17,12 +17,6 @@ pub(crate) struct Crossing {
     pub(crate) bytes: usize,
 }
 
-impl Crossing {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.messages.is_empty()
-    }
-}
-
 /// The shards to which a connection's last messages were passed, as bits.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Crossed(pub(crate) u16);

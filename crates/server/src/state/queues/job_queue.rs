@@ -4,8 +4,6 @@ use crate::system::sync::Mutex;
 use clockwise_store::{Job, Lane as JobLane};
 use std::{
     collections::VecDeque,
-    fmt,
-    sync::MutexGuard,
     thread::{self, Thread},
 };
 
@@ -18,38 +16,11 @@ struct WaitingJobs {
     closed: bool,
 }
 
-#[derive(Default)]
-struct JobLaneQueue(Mutex<WaitingJobs>);
-
 /// The jobs that wait for threads. The engines limit how many there are.
 #[derive(Default)]
 pub(crate) struct JobQueue {
     /// In the order of [`JobLane::ALL`].
-    lanes: [JobLaneQueue; JobLane::ALL.len()],
-}
-
-impl fmt::Debug for JobQueue {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("JobQueue").finish_non_exhaustive()
-    }
-}
-
-impl JobLaneQueue {
-    /// Sleeps until there may be a job.
-    pub(crate) fn sleep<'a>(
-        &'a self,
-        mut waiting: MutexGuard<'a, WaitingJobs>,
-    ) -> MutexGuard<'a, WaitingJobs> {
-        let me = thread::current();
-        let id = me.id();
-        waiting.idle.push(me);
-        drop(waiting);
-        thread::park();
-        let mut waiting = self.0.lock();
-        // The wake-up may be spurious, so the thread may still be listed as idle.
-        waiting.idle.retain(|thread| thread.id() != id);
-        waiting
-    }
+    lanes: [Mutex<WaitingJobs>; JobLane::ALL.len()],
 }
 
 impl JobQueue {
@@ -58,7 +29,7 @@ impl JobQueue {
     pub(crate) fn run(&self, shard: u16, jobs: &mut Vec<Job>) {
         while let Some(first) = jobs.first() {
             let lane = first.kind().lane();
-            let mut waiting = self.lanes[lane as usize].0.lock();
+            let mut waiting = self.lanes[lane as usize].lock();
             let (mut needed, mut taken_along, mut last) = (0, 0, None);
             for job in jobs.extract_if(.., |job| job.kind().lane() == lane) {
                 let batching @ (_, most) = job.batching();
@@ -79,9 +50,16 @@ impl JobQueue {
     /// Waits for the next jobs of a lane. False: the queue is closed.
     pub(crate) fn take(&self, lane: JobLane, jobs: &mut Vec<(u16, Job)>) -> bool {
         let lane = &self.lanes[lane as usize];
-        let mut waiting = lane.0.lock();
+        let mut waiting = lane.lock();
         while waiting.jobs.is_empty() && !waiting.closed {
-            waiting = lane.sleep(waiting);
+            let me = thread::current();
+            let id = me.id();
+            waiting.idle.push(me);
+            drop(waiting);
+            thread::park();
+            waiting = lane.lock();
+            // The wake-up may be spurious, so the thread may still be listed as idle.
+            waiting.idle.retain(|thread| thread.id() != id);
         }
         if waiting.closed {
             return false;
@@ -98,7 +76,7 @@ impl JobQueue {
     /// Drops the jobs that have not started. That is safe: any job may also be lost in a power failure.
     pub(crate) fn close(&self) {
         for lane in &self.lanes {
-            let mut waiting = lane.0.lock();
+            let mut waiting = lane.lock();
             waiting.closed = true;
             waiting.jobs.clear();
             waiting.idle.drain(..).for_each(|thread| thread.unpark());

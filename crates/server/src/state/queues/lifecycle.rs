@@ -131,10 +131,7 @@ impl Lifecycle {
 
     /// Waits until somebody asks for a stop or reports a failure.
     pub(crate) fn wait_for_stop(&self) {
-        let mut phase = self.phase.lock();
-        while !phase.stop && phase.failure.is_none() {
-            phase = self.changed.wait(phase).unwrap_or_else(PoisonError::into_inner);
-        }
+        drop(self.changed.wait_while(self.phase.lock(), |phase| !phase.stop && phase.failure.is_none()));
     }
 
     /// Reports how the server ended.
@@ -145,12 +142,7 @@ impl Lifecycle {
 
     /// Waits for the end.
     pub(crate) fn wait_for_end(&self) -> Exit {
-        let mut phase = self.phase.lock();
-        loop {
-            if let Some(exit) = &phase.exit {
-                return exit.clone();
-            }
-            phase = self.changed.wait(phase).unwrap_or_else(PoisonError::into_inner);
-        }
+        let phase = self.changed.wait_while(self.phase.lock(), |phase| phase.exit.is_none());
+        phase.unwrap_or_else(PoisonError::into_inner).exit.clone().expect("the wait has ended")
     }
 }

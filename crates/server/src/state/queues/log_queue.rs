@@ -8,7 +8,6 @@ use crate::{
 use clockwise_core::base::ids::Lsn;
 use clockwise_store::{Log, LogBatch, TryWrite};
 use std::{
-    fmt,
     sync::{
         Condvar, MutexGuard, PoisonError,
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
@@ -39,12 +38,6 @@ pub(crate) struct LogQueue {
     backlog_bytes: AtomicUsize,
 }
 
-impl fmt::Debug for LogQueue {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LogQueue").field("backlog_bytes", &self.backlog_bytes()).finish_non_exhaustive()
-    }
-}
-
 impl LogQueue {
     /// Whether so many bytes are waiting that no write may be admitted.
     pub(crate) fn is_behind(&self) -> bool {
@@ -69,11 +62,6 @@ impl LogQueue {
 
     pub(crate) fn set_stalled(&self, stalled: bool) {
         self.stalled.store(stalled, Relaxed);
-    }
-
-    /// Sets the log, once it is open.
-    pub(crate) fn open(&self, log: Log) {
-        *self.log() = Some(log);
     }
 
     /// Locks the log for its thread, which must not hold the lock while it waits for the disk.

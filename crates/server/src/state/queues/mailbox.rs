@@ -3,7 +3,6 @@
 use super::message::ShardMessage;
 use crate::{limits::MAILBOX_REQUESTS, system::sync::Mutex};
 use std::{
-    fmt,
     ops::Deref,
     sync::{Arc, MutexGuard},
 };
@@ -25,14 +24,6 @@ struct MailboxContents<L> {
     requests: usize,
     takes_requests: bool,
     closed: bool,
-}
-
-impl<L> fmt::Debug for Mailbox<L> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Mailbox")
-            .field("waiting", &self.messages.lock().waiting.len())
-            .finish_non_exhaustive()
-    }
 }
 
 impl<L> Mailbox<L> {
@@ -118,7 +109,7 @@ impl<L> Mailbox<L> {
 }
 
 /// The mailboxes of all shards, by shard number.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Mailboxes(Arc<[Mailbox<ShardMessage>]>);
 
 impl Mailboxes {

@@ -1,7 +1,7 @@
 //! Threads for work on large values, which would hold up the other clients of a shard.
 
 use crate::{limits::WORKER_THREADS, system::sync::Mutex};
-use std::{collections::VecDeque, fmt, sync::Arc, thread};
+use std::{collections::VecDeque, sync::Arc, thread};
 
 type Work = Box<dyn FnOnce() + Send>;
 
@@ -15,12 +15,6 @@ struct WorkQueue {
 /// At most [`WORKER_THREADS`] threads, which exist only while there is work.
 #[derive(Default)]
 pub(crate) struct Workers(Arc<Mutex<WorkQueue>>);
-
-impl fmt::Debug for Workers {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Workers").finish_non_exhaustive()
-    }
-}
 
 impl Workers {
     /// Runs `work` on another thread. If the system has no thread left, the caller does the work.

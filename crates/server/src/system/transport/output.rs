@@ -241,11 +241,8 @@ impl Output {
     /// Closes the socket in both directions. The task that reads from it sees the end.
     pub(crate) fn shut_down(&mut self) {
         self.notify_close();
-        if let Some(sealed) = &mut self.sealed {
-            **sealed = SealedBytes::default();
-        }
-        self.bytes = Vec::new();
-        (self.ahead, self.sent, self.unreported) = (None, 0, 0);
+        self.discard();
+        self.unreported = 0;
         self.transport.shut_down(Shutdown::Both);
     }
 

@@ -43,12 +43,7 @@ pub(crate) struct ServerLoad {
 }
 
 impl ShardMetrics {
-    /// Takes a lock that readers share, so it must not be called for every request.
-    pub(crate) fn set_gauges(&self, gauges: Gauges) {
-        *self.gauges() = gauges;
-    }
-
-    pub(super) fn gauges(&self) -> MutexGuard<'_, Gauges> {
+    pub(crate) fn gauges(&self) -> MutexGuard<'_, Gauges> {
         self.gauges.lock()
     }
 }
