@@ -85,8 +85,6 @@ fn parse_set(args: &Args) -> Result<Command, WireError> {
     Ok(Command::Modify { key, change: Change::Set { value, expiry, keeps_expiry, only_if, reply } })
 }
 
-}
-
 /// `SET … IFEQ`.
 pub(crate) fn set_if_equal(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let SetOptions { expiry, keeps_expiry, returns_old, expected, .. } = set_options(args)?;
