@@ -24,14 +24,6 @@ pub fn size(bytes: u64) -> String {
     }
 }
 
-/// The first ten names, and how many more there are.
-pub fn first_names(names: &[String]) -> String {
-    match names.split_at_checked(10) {
-        Some((first, more @ [_, ..])) => format!("{} and {} more", first.join(", "), more.len()),
-        _ => names.join(", "),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::{size, span};

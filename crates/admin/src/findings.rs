@@ -1,7 +1,7 @@
 //! Finds what is wrong with a cluster.
 
 use crate::{
-    amounts::{first_names, size},
+    amounts::size,
     error::ErrorKind,
     survey::{StatusReply, Survey},
     tolerance::missing_copies,
@@ -243,7 +243,7 @@ fn stopped_namespaces(survey: &Survey) -> Option<String> {
     let all = survey.first.view.namespace_list.iter();
     let names = Vec::from_iter(all.filter(is_stopped).map(|it| it.name.clone()));
     (!names.is_empty())
-        .then(|| format!("namespaces with too few owners that take writes: {}", first_names(&names)))
+        .then(|| format!("namespaces with too few owners that take writes: {}", crate::names::listed(&names)))
 }
 
 fn usages(survey: &Survey) -> impl Iterator<Item = NamespaceUsage> {

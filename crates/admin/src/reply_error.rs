@@ -4,8 +4,6 @@
 
 /// The refusal of `CW.BACKUP` while another backup uses the server's snapshot.
 pub const BACKUP_UNDER_WAY: &str = "a backup is being made already: wait until it is done";
-/// The reply to `CW.SNAPSHOT` while a member may run release 0.3.
-pub const NO_SNAPSHOTS: &str = "ERR a member may run a version that has no snapshots";
 /// The reply to `CW.SNAPSHOT` for a user who may read only the sharded keyspace.
 pub const SNAPSHOT_HAS_NAMESPACES: &str =
     "NOPERM a snapshot includes the namespaces, so it needs the right to CW.BACKUP";

@@ -1,6 +1,5 @@
 //! Sizes in bytes as text: `64MiB`, `1GiB`, `500kB`, `1048576`.
 
-use serde::{Deserialize, Deserializer, de};
 use std::{fmt, str::FromStr};
 
 /// A number of bytes.
@@ -49,28 +48,6 @@ impl fmt::Display for ByteSize {
             Some((name, unit)) => write!(f, "{}{name}", self.0 / unit),
             None => write!(f, "{}", self.0),
         }
-    }
-}
-
-impl<'de> Deserialize<'de> for ByteSize {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<ByteSize, D::Error> {
-        struct Visitor;
-        impl de::Visitor<'_> for Visitor {
-            type Value = ByteSize;
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a size such as \"64MiB\", or a number of bytes")
-            }
-            fn visit_str<E: de::Error>(self, text: &str) -> Result<ByteSize, E> {
-                text.parse().map_err(E::custom)
-            }
-            fn visit_i64<E: de::Error>(self, bytes: i64) -> Result<ByteSize, E> {
-                usize::try_from(bytes).map(ByteSize).map_err(|_| E::custom("a size cannot be negative"))
-            }
-            fn visit_u64<E: de::Error>(self, bytes: u64) -> Result<ByteSize, E> {
-                usize::try_from(bytes).map(ByteSize).map_err(|_| E::custom("too large a size"))
-            }
-        }
-        deserializer.deserialize_any(Visitor)
     }
 }
 

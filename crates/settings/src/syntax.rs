@@ -74,9 +74,9 @@ syntaxes! {
     OrAuto<DiskReserve> => Option<DiskReserve>: <Self as Value>::parse, scalar(Self::parse);
     Millis => u64: parse_ms, scalar(parse_ms);
     Percent => u32: parse_percent, scalar(parse_percent);
-    ByteSize => ByteSize: value_parser!(ByteSize), ByteSize::deserialize;
-    Size<u64> => u64: parse_size::<u64>, size;
-    Size<usize> => usize: parse_size::<usize>, size;
+    ByteSize => ByteSize: value_parser!(ByteSize), scalar(ByteSize::from_str);
+    Size<u64> => u64: parse_size::<u64>, scalar(parse_size::<u64>);
+    Size<usize> => usize: parse_size::<usize>, scalar(parse_size::<usize>);
     Name => String: value_parser!(String), scalar(|text| Ok(text.to_owned()));
     String => String: value_parser!(String), String::deserialize;
     Vec<String> => Vec<String>: value_parser!(String), Vec::deserialize;
@@ -134,10 +134,6 @@ fn scalar<'de, D: Deserializer<'de>, T>(
     parse: fn(&str) -> Result<T, String>,
 ) -> impl Fn(D) -> Result<T, D::Error> {
     move |value| parse(&value.deserialize_any(Scalar)?).map_err(de::Error::custom)
-}
-
-fn size<'de, D: Deserializer<'de>, T: TryFrom<usize>>(value: D) -> Result<T, D::Error> {
-    T::try_from(ByteSize::deserialize(value)?.0).map_err(|_| de::Error::custom("too large a size"))
 }
 
 pub(super) fn parse_number<T: FromStr<Err = ParseIntError>>(text: &str) -> Result<T, String> {

@@ -368,7 +368,7 @@ impl Cluster {
 fn namespace_of(client: &mut Client, has_info: bool) -> Result<(Option<String>, Option<u32>)> {
     let text = |reply: &Reply| String::from_utf8_lossy(reply.as_bytes().unwrap_or_default()).into_owned();
     if has_info {
-        let info = text(&client.call(&[b"INFO", b"clockwise"])?);
+        let info = client.text(&["INFO", "clockwise"])?;
         let id = field(&info, "namespace_id").and_then(|id| id.parse().ok());
         return Ok((field(&info, "namespace").map(str::to_owned), id));
     }

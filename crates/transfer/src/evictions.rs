@@ -8,12 +8,12 @@ mod servers;
 use crate::{
     Cluster, Entry, Error, ErrorKind, Progress, ReplyError, Result,
     foreign::{free_bytes, may_evict, number},
-    retry::{Retry, Setback},
+    retry::Retry,
 };
 use clockwise_admin::client::Client;
 use clockwise_commands::{collection::ValueType, limits::UNPAGED_BYTES};
 use clockwise_wire::resp::Reply;
-use servers::{ServerWatch, WatchedCaches, info};
+use servers::{ServerWatch, WatchedCaches};
 use std::{
     collections::BTreeSet,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -54,7 +54,7 @@ impl EvictionWatch {
         progress: &Progress,
         is_allowed: bool,
     ) -> Result<Option<EvictionWatch>> {
-        let memory = match Retry::new(cluster, progress).call(|client| info(client, "memory")) {
+        let memory = match Retry::new(cluster, progress).call(|client| client.text(&["INFO", "memory"])) {
             Err(error) if error.is(ReplyError::NoPermission) => {
                 progress.warn_once(
                     "this user may not run INFO, so evictions in the cluster are not noticed".to_owned(),
@@ -154,7 +154,7 @@ impl EvictionWatch {
         if self.has_evicted || self.budget_bytes.is_none() {
             return Ok(());
         }
-        let memory = match self.ask(|client| info(client, "memory")) {
+        let memory = match self.ask(|client| client.text(&["INFO", "memory"])) {
             // The poll has warned.
             Err(error) if error.is(ReplyError::NoPermission) => String::new(),
             memory => memory?,
@@ -210,7 +210,7 @@ impl EvictionWatch {
                 let is_full = |memory: String| free_bytes(&memory) < number(&memory, "used_memory");
                 self.budget_bytes.is_some()
                     && !self.has_evicted
-                    && self.ask(|client| info(client, "memory")).map(is_full)?
+                    && self.ask(|client| client.text(&["INFO", "memory"])).map(is_full)?
             }
             WatchScope::Restore { has_caches } => has_caches,
             WatchScope::RestoredKeyspace => return Ok(self.has_evicted),
@@ -237,23 +237,7 @@ impl EvictionWatch {
 
     /// Keeps the connection, because a nearly full namespace is asked for each key.
     fn ask<T>(&mut self, question: impl Fn(&mut Client) -> Result<T>) -> Result<T> {
-        let mut retry = Retry::new(&self.cluster, &self.progress);
-        loop {
-            match self
-                .client
-                .take()
-                .map_or_else(|| self.cluster.client(), Ok)
-                .map(|mut it| (question(&mut it), it))
-            {
-                Ok((Ok(answer), client)) => {
-                    retry.succeeded();
-                    self.client = Some(client);
-                    return Ok(answer);
-                }
-                Ok((Err(error), client)) => retry.failed(Setback::at(client.address(), error))?,
-                Err(error) => retry.failed(error.into())?,
-            }
-        }
+        Retry::new(&self.cluster, &self.progress).call_on(&mut self.client, question)
     }
 }
 

@@ -60,8 +60,7 @@ impl FlushRecords {
                 history => return Ok(FlushRecord::Listed(history?.flushes)),
             }
         }
-        let reply = client.call_words(&["INFO", "commandstats", "stats", "server"])?;
-        let info = String::from_utf8_lossy(reply.as_bytes().unwrap_or_default());
+        let info = client.text(&["INFO", "commandstats", "stats", "server"])?;
         if self.has_namespaces && field(&info, "clockwise_flushes").is_none() {
             return Ok(FlushRecord::Partial);
         }

@@ -61,18 +61,12 @@ impl FlushWatch {
     /// Warns and returns true if written keys were flushed, or seem so. `has_clients`: the loss of a few keys is no sign by itself.
     pub fn finish(self, progress: &Progress, has_clients: bool, has_evicted: bool) -> Result<bool> {
         let (cluster, mut emptied) = (&self.cluster, Vec::new());
-        let mut retry = Retry::new(cluster, progress);
         for (database, sample) in &self.samples {
-            let is_gone = loop {
-                match sample.is_gone(cluster, *database) {
-                    // The user may only write.
-                    Err(error) if error.is(ReplyError::NoPermission) => break false,
-                    Err(error) => retry.failed(error.into())?,
-                    Ok(is_gone) => break is_gone,
-                }
-            };
-            if is_gone {
-                emptied.push(*database);
+            match are_gone(cluster, progress, *database, &sample.keys) {
+                Ok(true) => emptied.push(*database),
+                // The user may only write.
+                Err(error) if !error.is(ReplyError::NoPermission) => return Err(error),
+                _ => {}
             }
         }
         if emptied.is_empty() {
@@ -92,16 +86,25 @@ impl FlushWatch {
     }
 }
 
-impl KeySample {
-    fn is_gone(&self, cluster: &Cluster, database: u8) -> Result<bool> {
-        let mut client = cluster.open_any(None, |address| cluster.open(address, database))?;
-        require_strict_quorums(&mut client)?;
-        for name in self.keys.keys() {
-            if client.call(&[b"EXISTS", name])? != Reply::Integer(0) {
-                return Ok(false);
-            }
+/// Whether none of these keys exists, although not all have expired. Each name comes with its expiry.
+pub(crate) fn are_gone(
+    cluster: &Cluster,
+    progress: &Progress,
+    database: u8,
+    keys: &BTreeMap<Vec<u8>, u64>,
+) -> Result<bool> {
+    let is_any_left = Retry::new(cluster, progress).call(|client| {
+        require_strict_quorums(client)?;
+        if database > 0 {
+            client.call_words(&["SELECT", &database.to_string()])?;
         }
-        let offset_ms = cluster.clock_offset_ms();
-        Ok(self.keys.values().any(|expires_ms| *expires_ms > now_ms().saturating_add_signed(offset_ms)))
+        keys.keys().try_fold(false, |is_found, name| {
+            Ok(is_found || client.call(&[b"EXISTS", name])? != Reply::Integer(0))
+        })
+    })?;
+    if is_any_left {
+        return Ok(false);
     }
+    let cluster_ms = now_ms().saturating_add_signed(cluster.clock_offset_ms());
+    Ok(keys.values().any(|expires_ms| *expires_ms > cluster_ms))
 }

@@ -17,6 +17,14 @@ pub(crate) fn number(info: &str, name: &str) -> Option<u64> {
     field(info, name)?.parse().ok()
 }
 
+/// Each command in `INFO commandstats`, with its number of calls.
+pub(crate) fn command_calls(info: &str) -> impl Iterator<Item = (&str, u64)> {
+    info.lines().filter_map(|line| {
+        let (name, rest) = line.strip_prefix("cmdstat_")?.split_once(":calls=")?;
+        Some((name, rest.split(',').next()?.parse().ok()?))
+    })
+}
+
 /// The memory below `maxmemory`. `None`: there is no limit, or `INFO` does not tell.
 pub(crate) fn free_bytes(info: &str) -> Option<u64> {
     let uncounted = number(info, "mem_not_counted_for_evict").unwrap_or(0);

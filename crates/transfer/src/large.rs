@@ -11,7 +11,7 @@ use crate::{
     spooled::{regroup, sorted},
 };
 use bytes::Bytes;
-use clockwise_admin::random::os_random;
+use clockwise_admin::random::random_bytes;
 use clockwise_commands::{
     ChangeResult, LOAD_LOST, ReadProgress, WholeRead,
     collection::{Collection, ItemOrder, LeafWalk, Root, ValueType, segments},
@@ -123,9 +123,7 @@ impl<'a> LargeTransfer<'a> {
         expires_ms: Option<u64>,
         only_missing: bool,
     ) -> Result<Vec<Bytes>> {
-        let mut id = [0; size_of::<u64>()];
-        os_random(&mut id)?;
-        let (name, id, mut last) = (self.key.name(), u64::from_le_bytes(id), None);
+        let (name, id, mut last) = (self.key.name(), u64::from_le_bytes(random_bytes()?), None);
         let mut send = |mut next: Vec<Bytes>| {
             next.extend(only_missing.then(|| "NX".into()));
             last.replace(next).map_or(Ok(()), |command| self.call(&command).map(drop))

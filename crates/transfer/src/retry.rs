@@ -113,9 +113,21 @@ impl Retry {
 
     /// Repeats an idempotent request, each time on a new connection.
     pub(crate) fn call<T>(&mut self, request: impl Fn(&mut Client) -> Result<T>) -> Result<T> {
+        self.call_on(&mut None, request)
+    }
+
+    /// The same, but begins on the connection in `kept`, and leaves the one that has worked there.
+    pub(crate) fn call_on<T>(
+        &mut self,
+        kept: &mut Option<Client>,
+        request: impl Fn(&mut Client) -> Result<T>,
+    ) -> Result<T> {
         loop {
-            let answer = self.cluster.client().map_err(Setback::from).and_then(|mut client| {
-                request(&mut client).map_err(|error| Setback::at(client.address(), error))
+            let client = kept.take().map_or_else(|| self.cluster.client(), Ok);
+            let answer = client.map_err(Setback::from).and_then(|mut client| {
+                let answer = request(&mut client).map_err(|error| Setback::at(client.address(), error))?;
+                *kept = Some(client);
+                Ok(answer)
             });
             match answer {
                 Err(setback) if setback.may_pass() => self.failed(setback)?,

@@ -141,11 +141,6 @@ pub struct Writer {
     resumes: bool,
 }
 
-fn is_rmw_available(cluster: &Cluster) -> bool {
-    let answers = cluster.ask_each(|client| client.call_words(&["CONFIG", "GET", "cw-rmw"]));
-    answers.values().any(|it| it.field(b"cw-rmw").and_then(Reply::as_bytes) == Some(b"available"))
-}
-
 fn is_damaged_stream(sibling: &Sibling) -> bool {
     let Value::Collection(all) = &sibling.value else { return false };
     all.kind() == ValueType::Stream
@@ -157,8 +152,8 @@ fn is_damaged_stream(sibling: &Sibling) -> bool {
 
 impl Writer {
     /// A writer.
-    pub fn new(cluster: &Cluster, options: WriteOptions) -> Result<Writer> {
-        Ok(Writer {
+    pub fn new(cluster: &Cluster, options: WriteOptions) -> Writer {
+        Writer {
             cluster: cluster.clone(),
             pipelines: Pipelines::new(cluster),
             last_part: None,
@@ -179,18 +174,14 @@ impl Writer {
             evictions: None,
             resumes: false,
             options,
-        })
+        }
     }
 
     /// Whether keys that exist stay as they are, also those that clients create meanwhile.
     #[must_use]
-    pub fn only_missing(mut self, only_missing: bool) -> Writer {
+    pub fn only_missing(self, only_missing: bool) -> Writer {
         if only_missing && self.cluster.namespace().is_none() {
             await_delivery(&self.cluster, &self.options.progress);
-            if is_rmw_available(&self.cluster) {
-                self.options.progress.warn("with rmw = available, one owner alone checks that a key is missing, so a write that has not reached it can be overwritten".to_owned());
-                self.written.may_hide_writes = true;
-            }
         }
         Writer { only_missing, ..self }
     }

@@ -6,7 +6,6 @@ use crate::{
     error::{Error, ErrorKind, Result, bail, ensure, err},
     hex::hex,
     members::{Answers, Members},
-    view::AGAIN_SOON,
 };
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber, NodeId},
@@ -50,14 +49,7 @@ pub fn begin(members: &mut Members, target: &TargetLayout) -> Result<()> {
             command.push("DEAD".to_owned());
             command.extend(target.dead.iter().map(|member| member.0.to_string()));
         }
-        let end = Instant::now() + DECISION;
-        while let Err(why) = submit(members, &command) {
-            // Servers that have just started do not know all others yet.
-            if !why.message.ends_with(AGAIN_SOON) || Instant::now() > end {
-                return Err(why);
-            }
-            sleep(POLL);
-        }
+        submit(members, &command)?;
         await_decision(members, on)?;
     }
     ensure!(leads_to(&members.record, &target.spec), Conflict, "{PLAN_AGAIN}");

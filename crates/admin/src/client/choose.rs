@@ -5,7 +5,6 @@ use crate::{
     Credentials,
     error::{ErrorKind, Result, bail, err},
 };
-use clockwise_wire::resp::Reply;
 use std::{
     cmp::Reverse,
     sync::mpsc,
@@ -39,10 +38,9 @@ type Greeting = Result<(Client, Membership)>;
 
 /// Asks with `INFO`, which the roles for keys may use too. A user without that right may have `CW.IDENTIFY`.
 fn greet(mut client: Client) -> Greeting {
-    let info = match client.call(&[b"INFO", b"clockwise"]) {
-        Ok(Reply::Bulk(text) | Reply::Verbatim { text, .. }) => String::from_utf8_lossy(&text).into_owned(),
+    let info = match client.text(&["INFO", "clockwise"]) {
         Err(error) if error.reply().is_none() => return Err(error),
-        _ => String::new(),
+        info => info.unwrap_or_default(),
     };
     let field = |name: &str| info.lines().find_map(|line| line.strip_prefix(name));
     let (cluster, epoch) = match (field("cluster_id:"), field("epoch:").and_then(|epoch| epoch.parse().ok()))

@@ -64,8 +64,7 @@ fn hello(client: &mut Client, Credentials { user, password, .. }: &Credentials) 
     }
     client.call(&[b"HELLO", b"3"])?;
     if let Some(user) = user.as_ref().filter(|user| *user != "default") {
-        let found = client.call(&[b"ACL", b"WHOAMI"])?;
-        let found = String::from_utf8_lossy(found.as_bytes().unwrap_or_default());
+        let found = client.text(&["ACL", "WHOAMI"])?;
         ensure!(
             found == *user,
             Invalid,

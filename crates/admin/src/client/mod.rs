@@ -75,10 +75,14 @@ impl Client {
         self.json(&[b"CW.IDENTIFY"])
     }
 
+    /// Sends a command whose answer is text, such as `INFO`. Any other answer counts as empty.
+    pub fn text(&mut self, words: &[&str]) -> Result<String> {
+        Ok(String::from_utf8_lossy(self.call_words(words)?.as_bytes().unwrap_or_default()).into_owned())
+    }
+
     /// A field of `INFO clockwise`. Redis lacks it.
     pub fn info_field(&mut self, name: &str) -> Result<Option<String>> {
-        let info = self.call(&[b"INFO", b"clockwise"])?;
-        let info = String::from_utf8_lossy(info.as_bytes().unwrap_or_default());
+        let info = self.text(&["INFO", "clockwise"])?;
         Ok(info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::to_owned))
     }
 

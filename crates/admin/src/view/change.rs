@@ -3,9 +3,6 @@
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The suffix of an error that refuses a change only for a few seconds.
-pub const AGAIN_SOON: &str = "try again in a moment";
-
 /// A change of the layout as one server sees it.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(default)]

@@ -19,7 +19,7 @@ mod tls;
 mod usage;
 mod weakening;
 
-pub use change::{AGAIN_SOON, ChangeView, PartView, WorkView};
+pub use change::{ChangeView, PartView, WorkView};
 pub use collection::{CollectionView, Element, is_text};
 pub use encryption::{EncryptionView, LinksView};
 pub use history::{Durations, EventKind, EventView, FlushClient, FlushView, HistoryView, SampleView};

@@ -4,7 +4,7 @@ use crate::{
     flags::ReportFlags,
     out::{self, CommandResult, columns},
 };
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use clockwise_admin::{
     amounts::span,
     members::failures,
@@ -20,15 +20,9 @@ use std::{
 /// How many events `explain` shows.
 const SHOWN: usize = 40;
 
-/// Flags of `autoscale`.
-#[derive(Args)]
-pub struct Autoscale {
-    #[command(subcommand)]
-    command: AutoscaleCommand,
-}
-
+/// The subcommands of `autoscale`.
 #[derive(Subcommand)]
-enum AutoscaleCommand {
+pub enum AutoscaleCommand {
     /// Show the load of all servers, and what is decided
     Status(ReportFlags),
     /// Show why servers were added or removed lately, or why not
@@ -41,10 +35,10 @@ enum AutoscaleCommand {
 
 type Views = BTreeMap<MemberNumber, ScaleView>;
 
-impl Autoscale {
+impl AutoscaleCommand {
     /// Runs the command.
     pub fn run(self) -> CommandResult {
-        match self.command {
+        match self {
             AutoscaleCommand::Status(report) => status(&report)?,
             AutoscaleCommand::Explain(report) => explain(&report)?,
             AutoscaleCommand::Pause(report) => send_to_all(&report, "PAUSE", "paused")?,

@@ -59,38 +59,29 @@ pub struct Backup {
     server: ServerFlags,
 }
 
-impl Backup {
-    /// Backs up the cluster, or copies data folders.
-    pub fn run(self) -> CommandResult {
-        match self.dir {
-            Some(to) => LocalBackup { to, all: self.all, server: self.server }.run(&self.whole),
-            None => self.whole.run(&self.server),
-        }
-    }
-}
-
-/// `backup DIR`.
-struct LocalBackup {
-    to: PathBuf,
-    all: bool,
-    server: ServerFlags,
-}
-
 /// A server, and its snapshot or why there is none.
 type Taken = (BackupSource, CommandResult<Snapshot>);
 
-impl LocalBackup {
-    /// Backs up one server, or all.
-    fn run(self, flags: &BackupTo) -> CommandResult {
+impl Backup {
+    /// Backs up the cluster, or copies data folders.
+    pub fn run(self) -> CommandResult {
+        match &self.dir {
+            Some(to) => self.copy_folders(to),
+            None => self.whole.run(&self.server),
+        }
+    }
+
+    /// Copies one server, or all.
+    fn copy_folders(&self, to: &Path) -> CommandResult {
         if std::env::var_os("CLOCKWISE_BACKUP_KEY_FILE").is_some() {
             out::complain(
                 "warning: a local copy is not encrypted: CLOCKWISE_BACKUP_KEY_FILE is only for --to",
             );
         }
-        local_folder(&self.to)?;
+        local_folder(to)?;
         let credentials = self.server.credentials()?;
         // A hint that is delivered between two copies may be in neither.
-        let are_hints_delivered = flags.await_hints(&self.server);
+        let are_hints_delivered = self.whole.await_hints(&self.server);
         let taken = match self.all {
             true => self.take_all(&credentials)?,
             false => vec![take(
@@ -100,7 +91,7 @@ impl LocalBackup {
         };
         let (mut failed, mut newest) = (self.all && !are_hints_delivered, None::<Layout>);
         for (BackupSource { address, .. }, snapshot) in taken {
-            match snapshot.and_then(|snapshot| self.write(&address, &snapshot.copy)) {
+            match snapshot.and_then(|snapshot| Self::write(to, &address, &snapshot.copy)) {
                 Ok(layout) => newest = newest.into_iter().chain([layout]).max_by_key(Layout::epoch),
                 Err(why) => {
                     failed = true;
@@ -108,7 +99,7 @@ impl LocalBackup {
                 }
             }
         }
-        if let Some(why) = newest.and_then(|layout| lacks(&self.to, &layout)) {
+        if let Some(why) = newest.and_then(|layout| lacks(to, &layout)) {
             out::complain(&why);
             failed |= self.all;
         }
@@ -145,15 +136,15 @@ impl LocalBackup {
     }
 
     /// Writes and verifies the backup of one server. Returns its layout.
-    fn write(&self, address: &str, from: &Copied) -> CommandResult<Layout> {
+    fn write(to: &Path, address: &str, from: &Copied) -> CommandResult<Layout> {
         let is_kept =
             |folder: &Path| folder.canonicalize().is_ok_and(|folder| folder.starts_with(from.path()));
-        if self.to.ancestors().any(is_kept) {
+        if to.ancestors().any(is_kept) {
             return Err(
                 format!("the server itself uses {}: name another folder", from.path().display()).into()
             );
         }
-        let path = self.to.join(from.member().number.to_string());
+        let path = to.join(from.member().number.to_string());
         let mut folder = NewFolder::create(&path)?;
         let bytes = folder.fill(from)?;
         if let Some(damage) = damage(&folder.into_backup(from)?) {

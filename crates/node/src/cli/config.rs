@@ -4,7 +4,7 @@ use crate::{
     flags::ReportFlags,
     out::{self, CommandResult, columns},
 };
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use clockwise::settings::standard_name;
 use clockwise_admin::{
     members::failures,
@@ -17,15 +17,9 @@ use std::{collections::BTreeMap, process::ExitCode, time::Duration};
 /// Longer than a server takes to decide and spread a change.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Flags of `config`.
-#[derive(Args)]
-pub struct Config {
-    #[command(subcommand)]
-    command: ConfigCommand,
-}
-
+/// The subcommands of `config`.
 #[derive(Subcommand)]
-enum ConfigCommand {
+pub enum ConfigCommand {
     /// Show the cluster's values, and the servers that have other ones
     #[command(alias = "get")]
     Show {
@@ -54,10 +48,10 @@ enum ConfigCommand {
     },
 }
 
-impl Config {
+impl ConfigCommand {
     /// Runs the command.
     pub fn run(self) -> CommandResult {
-        match self.command {
+        match self {
             ConfigCommand::Show { names, report } => show(&report, &names)?,
             ConfigCommand::Set { words, report } => {
                 let words = names_and_values(words)?;

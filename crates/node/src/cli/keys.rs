@@ -6,7 +6,7 @@ use crate::{
 };
 use clap::{ArgGroup, Args, value_parser};
 use clockwise_admin::{
-    amounts::{first_names, size, span},
+    amounts::{size, span},
     client::Client,
     view::{FoundKeyView, FoundKeysView, HotKeysView, NamespaceView, PlacedKey, Unanswered},
 };
@@ -224,7 +224,7 @@ fn left_out(namespaces: &[String]) -> String {
         [] => String::new(),
         _ => format!(
             "namespaces left out: {}. See --all-namespaces and --namespace\n",
-            first_names(namespaces)
+            clockwise_admin::names::listed(namespaces)
         ),
     }
 }

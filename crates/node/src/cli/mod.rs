@@ -69,15 +69,20 @@ enum Command {
     #[command(hide = true)]
     Kubernetes(kubernetes::Kubernetes),
     /// Add, remove and replace servers, and change weights, while the cluster serves
-    Cluster(cluster::Cluster),
+    #[command(subcommand)]
+    Cluster(cluster::ClusterCommand),
     /// Show and change settings of the whole cluster while it runs
-    Config(config::Config),
+    #[command(subcommand)]
+    Config(config::ConfigCommand),
     /// Show, explain and pause how the cluster grows and shrinks by itself
-    Autoscale(autoscale::Autoscale),
+    #[command(subcommand)]
+    Autoscale(autoscale::AutoscaleCommand),
     /// Add, remove and show the users of the cluster, and change their passwords
-    User(user::UserCommands),
+    #[command(subcommand)]
+    User(user::UserCommand),
     /// Add, list, change and remove namespaces: one Redis for each application
-    Namespace(namespace::NamespaceCommands),
+    #[command(subcommand)]
+    Namespace(namespace::NamespaceAction),
     /// Show servers, layout and numbers of a cluster
     Status(status::Status),
     /// Wait until the cluster is healthy, or a server is ready or safe to stop
@@ -102,11 +107,13 @@ enum Command {
     /// Tell the servers of a cluster where the others are, after all have moved
     Meet(meet::Meet),
     /// Make a cluster secret or a backup key
-    Secret(secret::Secret),
+    #[command(subcommand)]
+    Secret(secret::SecretCommand),
     /// Back up a cluster to a folder or to S3
     Backup(Box<backup::Backup>),
     /// List, verify and prune backups
-    Backups(backups::Backups),
+    #[command(subcommand)]
+    Backups(backups::BackupsCommand),
     /// Restore a backup into a running cluster, or copies into new data folders
     Restore(Box<restore::Restore>),
     /// Write the keys of a cluster as JSON lines, or into a Redis

@@ -30,18 +30,12 @@ const EDIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long an edit is repeated after `TRYAGAIN`, which a new cluster answers for a few seconds.
 const RETRY_FOR: Duration = Duration::from_secs(10);
 
-/// Flags of `namespace`.
-#[derive(Args)]
+/// The subcommands of `namespace`.
+#[derive(Subcommand)]
 #[command(
     after_help = "Example:\n\n  clockwise namespace add jobs\n  clockwise namespace add cache --max-size 1GiB --eviction all"
 )]
-pub struct NamespaceCommands {
-    #[command(subcommand)]
-    command: NamespaceAction,
-}
-
-#[derive(Subcommand)]
-enum NamespaceAction {
+pub enum NamespaceAction {
     /// Create a namespace with a user of the same name, and print its URL
     Add(NamespaceFlags),
     /// Show all namespaces with their keys, size, load, errors and servers
@@ -71,7 +65,7 @@ enum NamespaceAction {
 }
 
 #[derive(Args)]
-struct NamespaceFlags {
+pub struct NamespaceFlags {
     /// The namespace
     #[arg(value_parser = parse_namespace)]
     name: String,
@@ -101,10 +95,10 @@ fn parse_limit(text: &str) -> Result<usize, String> {
     if text.eq_ignore_ascii_case("none") { Ok(0) } else { text.parse().map(|ByteSize(bytes)| bytes) }
 }
 
-impl NamespaceCommands {
+impl NamespaceAction {
     /// Runs the command.
     pub fn run(self) -> CommandResult {
-        match self.command {
+        match self {
             NamespaceAction::Add(flags) => warn_of_default(&mut flags.apply(("ADD", "added"), true)?),
             NamespaceAction::Set { new_password, flags } => {
                 _ = flags.apply(("SET", "changed"), new_password || flags.source.is_given())?

@@ -56,27 +56,14 @@ pub struct Restore {
 impl Restore {
     /// Writes a backup into a cluster, or makes data folders.
     pub fn run(self) -> CommandResult {
-        let Restore { copies, data, name, addresses, accept_loss, whole } = self;
-        match data {
-            Some(data) => LocalRestore { copies, data, name, addresses, accept_loss }.run(),
-            None => whole.run(),
+        match &self.data {
+            Some(data) => self.make_folders(data),
+            None => self.whole.run(),
         }
     }
-}
 
-/// `restore COPY…`.
-struct LocalRestore {
-    copies: Vec<PathBuf>,
-    data: PathBuf,
-    name: Option<String>,
-    addresses: Vec<NewAddress>,
-    accept_loss: bool,
-}
-
-impl LocalRestore {
-    /// Makes the data folders.
-    fn run(self) -> CommandResult {
-        local_folder(&self.data)?;
+    fn make_folders(&self, data: &Path) -> CommandResult {
+        local_folder(data)?;
         let request = RestoreRequest {
             name: self.name.as_deref(),
             addresses: &self.addresses,
@@ -93,7 +80,7 @@ impl LocalRestore {
         }
         let good = copies.iter().map(|copy| self.verify(copy)).collect::<Result<Vec<_>, _>>()?;
         Copied::share_newest_policy(&mut copies);
-        let create = |copy: &Copied| NewFolder::create(&self.data.join(copy.member().number.to_string()));
+        let create = |copy: &Copied| NewFolder::create(&data.join(copy.member().number.to_string()));
         let mut folders = copies.iter().map(create).collect::<Result<Vec<_>, _>>()?;
         let mut sizes = Vec::new();
         for ((copy, folder), good) in copies.iter_mut().zip(&mut folders).zip(good) {
@@ -107,7 +94,7 @@ impl LocalRestore {
         for ((copy, folder), bytes) in copies.iter().zip(folders).zip(sizes) {
             finish(copy, folder, bytes, &planned)?;
         }
-        self.print_next_steps(&copies, &planned)?;
+        self.print_next_steps(data, &copies, &planned)?;
         Ok(ExitCode::SUCCESS)
     }
 
@@ -127,7 +114,7 @@ impl LocalRestore {
         Ok(false)
     }
 
-    fn print_next_steps(&self, copies: &[Copied], planned: &RestorePlan) -> io::Result<()> {
+    fn print_next_steps(&self, data: &Path, copies: &[Copied], planned: &RestorePlan) -> io::Result<()> {
         if let Some(loss) = &planned.loss {
             out::complain(loss);
         }
@@ -151,7 +138,7 @@ impl LocalRestore {
         out::line(format!(
             "Start each server with --data and its folder, and with the address and the flags that it had: \
              `clockwise start --data {} …`. They are a cluster already; `clockwise status` shows when it serves",
-            self.data.join(first).display()
+            data.join(first).display()
         ))
     }
 }

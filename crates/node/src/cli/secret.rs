@@ -1,7 +1,7 @@
 //! `secret new`: makes a cluster secret or a backup key.
 
 use crate::out::{self, CommandResult};
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use clockwise_admin::hex::hex;
 use std::{
     fs::{self, OpenOptions},
@@ -13,15 +13,9 @@ use std::{
 /// Random bytes of a cluster secret.
 const SECRET_BYTES: usize = 32;
 
-/// Flags of `secret`.
-#[derive(Args)]
-pub struct Secret {
-    #[command(subcommand)]
-    command: SecretCommand,
-}
-
+/// The subcommands of `secret`.
 #[derive(Subcommand)]
-enum SecretCommand {
+pub enum SecretCommand {
     /// Make a random cluster secret or backup key
     New {
         /// New file for the secret, which only its owner can read [default: standard output]
@@ -29,10 +23,10 @@ enum SecretCommand {
     },
 }
 
-impl Secret {
+impl SecretCommand {
     /// Prints the secret, or writes it to a new file.
     pub fn run(self) -> CommandResult {
-        let SecretCommand::New { file } = self.command;
+        let SecretCommand::New { file } = self;
         let mut random = [0; SECRET_BYTES];
         getrandom::fill(&mut random).map_err(|error| format!("the machine has no random bytes: {error}"))?;
         let Some(file) = file else { return out::done(hex(&random)) };

@@ -255,10 +255,8 @@ fn lacks_master(plan: &DevPlan, sentinel: SocketAddr, name: &str) -> bool {
     let credentials = Credentials { secrets: Vec::new(), ..plan.credentials() };
     let client = Client::open(&sentinel.to_string(), &credentials, REQUEST_TIMEOUT);
     // Unlike `SENTINEL`, `INFO` causes no nomination (rule R85).
-    let info = client.and_then(|mut client| client.call_words(&["INFO", "sentinel"]));
-    info.is_ok_and(|info| {
-        !String::from_utf8_lossy(info.as_bytes().unwrap_or_default()).contains(&format!(":name={name},"))
-    })
+    let info = client.and_then(|mut client| client.text(&["INFO", "sentinel"]));
+    info.is_ok_and(|info| !info.contains(&format!(":name={name},")))
 }
 
 /// How a server ended, with the last error of its log.

@@ -2,7 +2,6 @@
 
 use clockwise::{settings::Listen, system::stderr};
 use clockwise_admin::{Credentials, client::Client};
-use clockwise_wire::resp::Reply;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::{
     ffi::OsString,
@@ -214,11 +213,7 @@ pub(super) fn find(member: &ServerSpec, credentials: &Credentials) -> Option<Pid
     if folder != std::fs::canonicalize(&member.folder).ok()? {
         return None;
     }
-    let (Reply::Bulk(info) | Reply::Verbatim { text: info, .. }) = client.call(&[b"INFO", b"server"]).ok()?
-    else {
-        return None;
-    };
-    let info = String::from_utf8(info.to_vec()).ok()?;
+    let info = client.text(&["INFO", "server"]).ok()?;
     let pid = info.lines().find_map(|line| line.strip_prefix("process_id:"))?;
     Pid::from_raw(pid.trim().parse().ok()?)
 }

@@ -199,8 +199,7 @@ impl StatefulSet for Api {
             "apiVersion": "apps/v1", "kind": "StatefulSet", "namespace": self.connection.namespace, "name": self.name,
             "uid": self.read_scale()?.1["uid"],
         });
-        let now = time::OffsetDateTime::now_utc();
-        let now = format!("{}T{:02}:{:02}:{:02}Z", now.date(), now.hour(), now.minute(), now.second());
+        let now = clockwise_tls::format_time(clockwise_tls::now_s());
         let event = json!({
             "metadata": { "generateName": format!("{}-", self.name) }, "involvedObject": set, "source": { "component": pod },
             "type": if is_warning { "Warning" } else { "Normal" }, "reason": if is_warning { "AutoscaleFailed" } else { "Autoscale" },

@@ -139,21 +139,6 @@ fn a_pipeline_of_checked_writes_keeps_its_order() {
 }
 
 #[test]
-fn without_votes_changes_work_and_checked_writes_are_refused() {
-    let cluster = Cluster::start_with(&[1, 2, 1], |settings| settings.rmw = Rmw::Available);
-    let mut counted = 0;
-    for server in &cluster.servers {
-        let mut client = server.plain_client();
-        for _ in 0..5 {
-            counted += 1;
-            assert_eq!(client.text("INCR n"), counted.to_string());
-        }
-        assert!(client.text("CW.SET n x IF").starts_with("ERR IF needs the setting rmw"));
-        assert_eq!(client.text("SET n x NX"), "(nil)");
-    }
-}
-
-#[test]
 fn a_change_with_a_token_takes_effect_once() {
     let cluster = Cluster::start([1, 2, 1]);
     let [mut a, mut b, mut c] = [0, 1, 2].map(|at| cluster.servers[at].plain_client());

@@ -2,7 +2,7 @@
 //! the distribution of random picks.
 
 use crate::harness::{Client, Cluster, text};
-use clockwise_core::{limits::VALUE_BYTES, shard::Durability};
+use clockwise_core::limits::VALUE_BYTES;
 use std::{collections::BTreeMap, time::Duration};
 
 const ITEM_TOO_LONG: &str =
@@ -19,37 +19,15 @@ fn numbers(count: usize) -> String {
 }
 
 #[test]
-fn without_paxos_a_write_beyond_the_size_limit_names_it_and_applies_nothing() {
-    let cluster = Cluster::start_with(&[1, 2, 1], |settings| {
-        (settings.durability, settings.rmw) = (Durability::Periodic, Rmw::Available);
-    });
-    let mut client = cluster.servers[0].plain_client();
+fn an_item_beyond_the_size_limit_names_it_and_applies_nothing() {
+    let (_cluster, mut client) = start(&[1, 2, 1]);
     let long = "x".repeat(VALUE_BYTES);
-    let (most, more) = ("x".repeat((1 << 20) - 100), "y".repeat(100));
-    for (kind, fill, length, writes) in [
-        (
-            "hash",
-            "HSET k f",
-            "HLEN k",
-            &["HSET k a 1 b #", "HMSET k # 1", "HSETNX k a #", "HINCRBY k # 1", "HINCRBYFLOAT k # 1"][..],
-        ),
-        ("list", "RPUSH k", "LLEN k", &["LPUSH k a #", "RPUSHX k #", "LINSERT k AFTER @ #"]),
-        ("set", "SADD k", "SCARD k", &["SADD k #", "SADD k a #"]),
-    ] {
-        assert_eq!(client.text(&format!("{fill} {most}")), "1");
-        let refusal =
-            format!("ERR the {kind} would exceed the limit of 1 MiB for a collection; nothing was applied");
-        for write in writes {
-            assert_eq!(client.text(&write.replace('#', &more).replace('@', &most)), refusal, "{write}");
-            assert_eq!(client.text(length), "1", "{write}");
-        }
-        assert_eq!(client.text("DEL k"), "1");
-        assert!(client.text(&format!("{fill} {long}")).starts_with(ITEM_TOO_LONG));
+    for fill in ["HSET k f", "RPUSH k", "SADD k"] {
+        assert!(client.text(&format!("{fill} {long}")).starts_with(ITEM_TOO_LONG), "{fill}");
         assert_eq!(client.text("EXISTS k"), "0");
     }
-    assert_eq!(client.text(&format!("RPUSH k {most}")), "1");
+    assert_eq!(client.text("RPUSH k short"), "1");
     assert!(client.text(&format!("LSET k 0 {long}")).starts_with(ITEM_TOO_LONG));
-    client.converse(&["SORT k ALPHA GET # GET # STORE to => ERR the list would exceed…", "EXISTS to => 0"]);
 }
 
 #[test]

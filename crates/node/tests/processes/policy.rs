@@ -177,7 +177,7 @@ fn users_count_on_all_servers_and_on_those_that_were_away() {
 #[test]
 #[ignore = "long: five servers, a recovery and a change of the layout"]
 fn the_policy_outlives_all_owners_of_its_key() {
-    let flags = [RESERVE, "--rmw=available", "--read-level=one", "--write-level=one"];
+    let flags = [RESERVE, "--read-level=one", "--write-level=one"];
     let mut cluster = TestCluster::ready(5, &flags);
     close(&cluster);
     wait_for_spread(&cluster, 0);

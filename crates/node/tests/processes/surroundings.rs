@@ -100,3 +100,17 @@ fn variables_that_kubernetes_sets_for_services_are_ignored() {
     assert!(made.contains("toml: shards 99"), "the port is taken from the file: {made}");
     assert!(start("70x").contains("70x"), "what a person wrote is checked");
 }
+
+#[test]
+fn the_variable_of_a_removed_setting_is_refused_with_its_upgrade_step() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    // Without the refusal, the wrong number of shards would end the server.
+    let mut command = clockwise();
+    command.args(["start", "--shards", "99", "--data"]).arg(&data).env("CLOCKWISE_RMW", "available");
+    let output = command.output().unwrap();
+    let error = String::from_utf8(output.stderr).unwrap();
+    assert!(error.contains("`rmw` (CLOCKWISE_RMW) is gone: delete it"), "{error}");
+    assert_eq!(output.status.code(), Some(1), "{error}");
+    assert!(!data.exists());
+}

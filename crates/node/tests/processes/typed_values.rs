@@ -70,13 +70,3 @@ fn missed_writes_a_rebuild_and_a_crash_keep_the_types() {
     }
     assert!(is_error(&cluster.call(1, &["GET", "key-0"]), "WRONGTYPE"));
 }
-
-#[test]
-#[ignore = "long: starts its own servers for a special case"]
-fn without_consensus_the_types_stay_too() {
-    let cluster = TestCluster::ready(4, &["--rmw", "available"]);
-    write_all(&cluster, 0);
-    for server in 0..4 {
-        eventually("each copy has its type", Duration::from_secs(30), || has_all(&cluster, server));
-    }
-}

@@ -12,7 +12,6 @@ use crate::{
     reader::{self, ReadOptions},
     retry::Retry,
 };
-use clockwise_admin::client::Client;
 use std::collections::BTreeMap;
 
 /// A keyspace as the backup has it. `None` is the sharded one.
@@ -142,8 +141,7 @@ impl<'a> Destinations<'a> {
         };
         let used_bytes = match mode {
             RestoreMode::Replace => 0,
-            _ => Retry::new(&cluster, &Progress::default())
-                .call(|it| info_number(it, "memory", "used_memory"))?,
+            _ => used_memory(&cluster)?,
         };
         Ok(Some(max_bytes.cast_signed().saturating_sub_unsigned(used_bytes)))
     }
@@ -158,9 +156,7 @@ impl<'a> Destinations<'a> {
             if let Some(max_bytes) = limits.max_bytes
                 && limits.evicts()
                 && let Some(staged) = self.cluster_of(Some(*place))
-                && Retry::new(&staged, &Progress::default())
-                    .call(|it| info_number(it, "memory", "used_memory"))?
-                    > max_bytes
+                && used_memory(&staged)? > max_bytes
             {
                 return Ok(true);
             }
@@ -243,9 +239,7 @@ impl<'a> Destinations<'a> {
     }
 }
 
-/// A number in a section of `INFO`; 0 if the server lacks it.
-fn info_number(client: &mut Client, section: &str, name: &str) -> crate::Result<u64> {
-    let reply = client.call_words(&["INFO", section])?;
-    let text = String::from_utf8_lossy(reply.as_bytes().unwrap_or_default());
-    Ok(text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.parse().ok()).unwrap_or(0))
+fn used_memory(cluster: &Cluster) -> crate::Result<u64> {
+    let info = Retry::new(cluster, &Progress::default()).call(|client| client.text(&["INFO", "memory"]))?;
+    Ok(crate::foreign::number(&info, "used_memory").unwrap_or(0))
 }

@@ -8,7 +8,7 @@ use super::{
 use crate::{storage::Storage, utc};
 use clockwise_admin::{
     hex::{hex, unhex},
-    random::os_random,
+    random::random_bytes,
 };
 use ring::hmac;
 use serde::{Deserialize, Serialize};
@@ -235,9 +235,7 @@ pub(super) fn id_time(time_ms: u64) -> String {
 }
 
 pub(super) fn new_id(time_ms: u64) -> Result<String> {
-    let mut random = [0; 4];
-    os_random(&mut random)?;
-    Ok(format!("{}-{}", id_time(time_ms), hex(&random)))
+    Ok(format!("{}-{}", id_time(time_ms), hex(&random_bytes::<4>()?)))
 }
 
 pub(super) fn is_id(text: &str) -> bool {

@@ -6,7 +6,9 @@ use crate::{
     namespaces::{self, EDIT_TIMEOUT, NamespaceDefinition},
     retry::Retry,
 };
-use clockwise_admin::{change::inherit_pin, client::Client, hex::hex, random::os_random, view::PolicyView};
+use clockwise_admin::{
+    change::inherit_pin, client::Client, hex::hex, random::random_bytes, view::PolicyView,
+};
 
 /// A staging namespace. It is removed when this is dropped before the switch.
 pub(super) struct Replacement {
@@ -25,9 +27,7 @@ fn edit(client: &mut Client, words: &[&str]) -> crate::Result<()> {
 impl Replacement {
     /// Also removes what an earlier run has staged. If that one still runs, it fails: no two runs have the same staging name.
     pub(super) fn stage(cluster: &Cluster, name: &str, progress: &Progress) -> Result<Replacement> {
-        let mut random = [0; 6];
-        os_random(&mut random)?;
-        let staging = format!("{name:.40}.restore-{}", hex(&random));
+        let staging = format!("{name:.40}.restore-{}", hex(&random_bytes::<6>()?));
         let staged = Retry::new(cluster, progress).call(|client| {
             edit(client, &["STAGE", name, &staging])?;
             namespaces::find(client, &staging)

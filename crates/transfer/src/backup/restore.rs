@@ -272,7 +272,7 @@ impl<'a> Restorable<'a> {
         );
         let open = |keyspace| {
             let cluster = destinations.cluster_of(keyspace).expect("the namespaces were created");
-            let writer = Writer::new(&cluster, writing.clone())?;
+            let writer = Writer::new(&cluster, writing.clone());
             let writer = match options.mode {
                 RestoreMode::Fill => writer.filling(resumes),
                 mode => writer.only_missing(mode == RestoreMode::OnlyMissing),

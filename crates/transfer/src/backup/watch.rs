@@ -2,15 +2,14 @@
 
 use super::{destinations::Destinations, error::Result};
 use crate::{
-    Cluster, Entry, Key, Progress,
-    cluster::require_strict_quorums,
-    entry::{Database, now_ms},
+    Cluster, Entry, Progress,
+    entry::Database,
     flush_records::{FlushRecords, FlushVerdict},
+    flush_watch::are_gone,
     namespaces,
     retry::Retry,
 };
 use clockwise_admin::view::FlushView;
-use clockwise_wire::resp::Reply;
 use std::collections::BTreeMap;
 
 /// How many of the first keys of each database are remembered.
@@ -21,7 +20,7 @@ pub(super) struct RestoreWatch<'a> {
     destinations: &'a Destinations<'a>,
     records: FlushRecords,
     /// Keys with their expiries, by their databases in the backup.
-    samples: BTreeMap<Database, Vec<(Key, u64)>>,
+    samples: BTreeMap<Database, BTreeMap<Vec<u8>, u64>>,
 }
 
 impl<'a> RestoreWatch<'a> {
@@ -40,7 +39,7 @@ impl<'a> RestoreWatch<'a> {
         let expires_ms = entry.siblings.last().and_then(|it| it.expires_ms).unwrap_or(u64::MAX);
         if sample.len() < SAMPLE_KEYS && expires_ms > self.records.began_ms {
             // A copy, because the name would keep a whole object in memory.
-            sample.push((Key::new(entry.key.database(), entry.key.name().to_vec().into()), expires_ms));
+            sample.insert(entry.key.name().to_vec(), expires_ms);
         }
     }
 
@@ -76,20 +75,10 @@ impl<'a> RestoreWatch<'a> {
 
     /// A flush at a server that cannot be asked shows in the keys that were written first.
     fn check_samples(&self, progress: &Progress) -> Result<()> {
-        let offset_ms = self.cluster.clock_offset_ms();
         for (database, sample) in &self.samples {
             let cluster =
                 self.destinations.cluster_of(database.namespace()).expect("keys were written to it");
-            let is_any_left = Retry::new(&cluster, progress).call(|client| {
-                require_strict_quorums(client)?;
-                if database.number() > 0 {
-                    client.call_words(&["SELECT", &database.number().to_string()])?;
-                }
-                sample.iter().try_fold(false, |is_found, (key, _)| {
-                    Ok(is_found || client.call(&[b"EXISTS", key.name()])? != Reply::Integer(0))
-                })
-            })?;
-            if !is_any_left && sample.iter().any(|it| it.1 > now_ms().saturating_add_signed(offset_ms)) {
+            if are_gone(&cluster, progress, database.number(), sample)? {
                 return Err(format!(
                     "restored keys were deleted meanwhile, in database {}. If workers have consumed them, a repeat runs their jobs twice",
                     database.number()

@@ -209,7 +209,7 @@ impl ServerWatch {
         if self.cluster.is_confined() {
             return Ok(());
         }
-        let memory = info(&mut client, "memory")?;
+        let memory = client.text(&["INFO", "memory"])?;
         server.may_evict = may_evict(&memory);
         if server.may_evict && self.checks_room {
             server.room_bytes = number(&memory, "clockwise_eviction_room");
@@ -232,10 +232,5 @@ impl ServerWatch {
 }
 
 fn evicted_keys(client: &mut Client) -> Result<u64> {
-    Ok(number(&info(client, "stats")?, "evicted_keys").unwrap_or(0))
-}
-
-pub(super) fn info(client: &mut Client, section: &str) -> Result<String> {
-    Ok(String::from_utf8_lossy(client.call_words(&["INFO", section])?.as_bytes().unwrap_or_default())
-        .into_owned())
+    Ok(number(&client.text(&["INFO", "stats"])?, "evicted_keys").unwrap_or(0))
 }

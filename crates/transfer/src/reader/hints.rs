@@ -7,7 +7,7 @@ use crate::{
 };
 use clockwise_admin::{
     client::Client,
-    view::{HintsView, MemberView},
+    view::{HintsView, MemberView, StatusView},
 };
 use std::{
     collections::BTreeSet,
@@ -18,13 +18,6 @@ use std::{
 const POLL: Duration = Duration::from_millis(500);
 /// Servers count their hints once a second.
 const PUBLICATION: Duration = Duration::from_millis(1_200);
-
-/// The parts of a server's status that tell of hints.
-struct HintStatus {
-    members: Vec<MemberView>,
-    hints: Vec<HintsView>,
-    has_uncounted_hints: bool,
-}
 
 /// What the servers have told in one round.
 #[derive(Default)]
@@ -96,21 +89,12 @@ fn ask_servers<T>(cluster: &Cluster, ask: impl Fn(&mut Client) -> Result<T>) -> 
 fn survey_by_status(cluster: &Cluster, age: Duration) -> Option<HintSurvey> {
     let views = ask_servers(cluster, Client::status)?;
     let has_stand_ins = views.iter().any(|it| it.members.len() > usize::from(it.replicas));
-    let statuses = Vec::from_iter(views.into_iter().map(|it| HintStatus {
-        members: it.members,
-        hints: it.hints,
-        has_uncounted_hints: it.has_uncounted_hints,
-    }));
-    Some(HintSurvey { has_stand_ins, down_members: down_members(&statuses), doubt: doubt(&statuses, age) })
+    Some(HintSurvey { has_stand_ins, down_members: down_members(&views), doubt: doubt(&views, age) })
 }
 
 /// `INFO` tells nothing of the hints of other servers, so each must be asked.
 fn survey_by_info(cluster: &Cluster) -> HintSurvey {
-    let info = |client: &mut Client| {
-        let reply = client.call(&[b"INFO", b"clockwise"])?;
-        Ok(String::from_utf8_lossy(reply.as_bytes().unwrap_or_default()).into_owned())
-    };
-    let infos = ask_servers(cluster, info).unwrap_or_default();
+    let infos = ask_servers(cluster, |client| client.text(&["INFO", "clockwise"])).unwrap_or_default();
     let most = |name| infos.iter().filter_map(|it| number(it, name)).max().unwrap_or(0) as usize;
     let asked = BTreeSet::from_iter(infos.iter().map(|it| field(it, "node_id"))).len();
     let (has_stand_ins, down_members) =
@@ -137,16 +121,16 @@ enum Doubt {
     Forbidden,
 }
 
-fn is_up(statuses: &[HintStatus], name: &str) -> bool {
+fn is_up(statuses: &[StatusView], name: &str) -> bool {
     statuses.iter().flat_map(|status| &status.members).any(|member| member.member == name && member.live)
 }
 
-fn down_members(statuses: &[HintStatus]) -> usize {
+fn down_members(statuses: &[StatusView]) -> usize {
     statuses.iter().take(1).flat_map(|it| &it.members).filter(|it| !is_up(statuses, &it.member)).count()
 }
 
 /// Judges the hints that are older than `age`, at the servers that are up.
-fn doubt(statuses: &[HintStatus], age: Duration) -> Option<Doubt> {
+fn doubt(statuses: &[StatusView], age: Duration) -> Option<Doubt> {
     let Some(first) = statuses.first() else {
         return Some(Doubt::Lasting("no server told whether it holds hints".to_owned()));
     };
@@ -178,25 +162,25 @@ fn doubt(statuses: &[HintStatus], age: Duration) -> Option<Doubt> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use clockwise_admin::view::GossipView;
     use serde_json::json;
 
     /// The status of `s1` of four servers. Gossip says that `s2` has `gossiped` hints, and the others none.
-    fn status(down: &[&str], gossiped: u64, held_for: Option<&str>) -> HintStatus {
+    fn status(down: &[&str], gossiped: u64, held_for: Option<&str>) -> StatusView {
         let member = |name: &str| {
             let hints = if name == "s2" { gossiped } else { 0 };
-            let gossip = json!({ "state": "up", "said_by": [], "heartbeat_age_ms": 0, "hints": hints });
-            let (member, gossip) = (name.to_owned(), serde_json::from_value(gossip).unwrap());
+            let gossip = GossipView { state: "up".to_owned(), hints: Some(hints), ..GossipView::default() };
             MemberView {
-                member,
+                member: name.to_owned(),
                 own: name == "s1",
                 live: !down.contains(&name),
-                gossip,
+                gossip: Some(gossip),
                 ..MemberView::default()
             }
         };
         let held = |name| json!({ "member": name, "hints": 1, "bytes": 9, "oldest_age_ms": 5_000 });
         let hints = serde_json::from_value(held_for.into_iter().map(held).collect()).unwrap();
-        HintStatus { members: ["s1", "s2", "s3", "s4"].map(member).into(), hints, has_uncounted_hints: false }
+        StatusView { members: ["s1", "s2", "s3", "s4"].map(member).into(), hints, ..StatusView::default() }
     }
 
     #[test]
@@ -212,7 +196,7 @@ mod tests {
         assert_eq!(judged(status(&[], 7, None), 0), "wait");
         assert_eq!(judged(status(&["s4"], 7, None), 0), "warn");
         assert_eq!(judged(status(&["s4"], 0, Some("s4")), 0), "go on");
-        assert_eq!(judged(HintStatus { has_uncounted_hints: true, ..status(&[], 0, None) }, 9), "wait");
+        assert_eq!(judged(StatusView { has_uncounted_hints: true, ..status(&[], 0, None) }, 9), "wait");
         let mut silent = status(&[], 0, None);
         silent.members[1].gossip.as_mut().unwrap().heartbeat_age_ms = 3_000;
         assert_eq!(judged(silent, 2), "wait", "gossip from before the start");

@@ -6,7 +6,7 @@ use crate::{
     retry::{Retry, Setback},
 };
 use bytes::Bytes;
-use clockwise_admin::{client::Client, random::os_random};
+use clockwise_admin::{client::Client, random::random_bytes};
 use clockwise_core::{
     limits::SNAPSHOT_IDLE_MS,
     records::slot::Slot,
@@ -86,8 +86,7 @@ impl SnapshotSession {
     }
 
     pub(super) fn new_id() -> Result<u64> {
-        let mut id = [0; size_of::<u64>()];
-        os_random(&mut id).map(|()| u64::from_le_bytes(id))
+        random_bytes().map(u64::from_le_bytes)
     }
 
     /// Connects, but pins nothing yet. Also returns the server.

@@ -256,10 +256,7 @@ fn require_master(server: &RedisServer) -> Result<()> {
 /// `None`: the server does not count commands.
 fn count_calls(server: &mut RedisServer) -> Result<Option<[u64; 3]>> {
     let text = server.optional_text(&[b"INFO", b"commandstats"])?;
-    let counts = Vec::from_iter(text.lines().filter_map(|line| {
-        let (name, rest) = line.strip_prefix("cmdstat_")?.split_once(":calls=")?;
-        Some((name, rest.split(',').next()?.parse::<u64>().ok()?))
-    }));
+    let counts = Vec::from_iter(crate::foreign::command_calls(&text));
     let sum = |names: &[&str]| {
         counts.iter().filter(|it| names.contains(&it.0)).map(|it| it.1).fold(0, u64::wrapping_add)
     };

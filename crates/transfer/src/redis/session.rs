@@ -136,7 +136,7 @@ impl SourceSession {
             let info = self.at(keys.master, |server| server.optional_text(&[b"INFO", b"replication"]))?;
             self.note_history(keys.master, &info, true)?;
         }
-        self.keep_limits(keys.master)?;
+        self.at(keys.master, RedisServer::keep_limits)?;
         // A `DUMP` is compressed, and the pace holds for the cluster too.
         self.source
             .limits
@@ -146,10 +146,6 @@ impl SourceSession {
             self.asked.push_front(keys);
         }
         Ok(Some(batch))
-    }
-
-    fn keep_limits(&mut self, master: usize) -> Result<()> {
-        self.at(master, RedisServer::keep_limits)
     }
 
     /// Notes how far a master's writes have been read, and fails if it has been a replica meanwhile.
@@ -177,7 +173,7 @@ impl SourceSession {
                 };
                 names.iter().map(exists).collect()
             })?;
-            self.keep_limits(master)?;
+            self.at(master, RedisServer::keep_limits)?;
             for (name, exists) in names.into_iter().zip(answers) {
                 if exists { &mut existing } else { &mut absent }.push(SourceKey { database, name });
             }

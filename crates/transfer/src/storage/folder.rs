@@ -6,6 +6,7 @@ use std::{
     fmt,
     fs::{self, DirBuilder, File, OpenOptions},
     io::{self, ErrorKind, Read, Write},
+    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
 };
 
@@ -19,7 +20,6 @@ impl Folder {
 
     /// A folder of root in the location of another user would make all later backups of that user fail.
     fn create_group(&self, folder: &Path) -> io::Result<()> {
-        use std::os::unix::fs::MetadataExt;
         if folder.is_dir() {
             return Ok(());
         }
@@ -136,18 +136,12 @@ fn create_folder(path: &Path) -> io::Result<()> {
     if !parent.exists() && parent != path {
         create_folder(parent)?;
     }
-    let mut builder = DirBuilder::new();
-    #[cfg(unix)]
-    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-    builder.recursive(true).create(path)?;
+    DirBuilder::new().mode(0o700).recursive(true).create(path)?;
     sync_folder(parent)
 }
 
 fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut options = OpenOptions::new();
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let mut file = options.write(true).create(true).truncate(true).open(path)?;
+    let mut file = OpenOptions::new().mode(0o600).write(true).create(true).truncate(true).open(path)?;
     file.write_all(bytes)?;
     file.sync_all()
 }

@@ -36,10 +36,6 @@ pub struct RedisTarget {
     pub(super) checks_room: bool,
 }
 
-fn info(client: &mut Client) -> Result<String> {
-    Ok(String::from_utf8_lossy(client.call(&[b"INFO"])?.as_bytes().unwrap_or_default()).into_owned())
-}
-
 impl RedisTarget {
     /// Logs in at `address`, and in a cluster at all masters. Without `allows_eviction`, a write fails if it could make one evict keys.
     pub fn connect(address: &str, credentials: Credentials, allows_eviction: bool) -> Result<RedisTarget> {
@@ -54,7 +50,7 @@ impl RedisTarget {
 
     fn discover(&mut self) -> Result<()> {
         let mut client = self.open(&self.address)?;
-        let first = info(&mut client)?;
+        let first = client.text(&["INFO"])?;
         let has = |name, value| field(&first, name) == Some(value);
         let unfit = |why| Err(Error { kind: ErrorKind::Invalid, message: format!("{} {why}", self.address) });
         if field(&first, "cluster_id").is_some() && field(&first, "epoch").is_some() {
@@ -68,7 +64,7 @@ impl RedisTarget {
         } else if has("role", "slave") {
             return unfit("is a replica: name the master");
         }
-        let ask = |master: &String| Ok((master.clone(), info(&mut self.open(master)?)?));
+        let ask = |master: &String| Ok((master.clone(), self.open(master)?.text(&["INFO"])?));
         self.infos = self.masters().iter().map(ask).collect::<Result<_>>()?;
         Ok(())
     }
@@ -102,7 +98,7 @@ impl RedisTarget {
     /// Why keys that were acknowledged since the start may be gone, for each master that gives a reason.
     pub(super) fn losses(&self) -> Vec<String> {
         let loss = |(master, before): &(String, String)| {
-            let after = self.open(master).and_then(|mut client| info(&mut client));
+            let after = self.open(master).and_then(|mut client| client.text(&["INFO"]));
             let what = match after.map(|after| move |name| field(before, name) != field(&after, name)) {
                 Err(_) => "stopped answering",
                 Ok(differs) if differs("run_id") || differs("role") => "restarted or failed over",

@@ -10,15 +10,10 @@ use crate::{
     entry::Database,
     error::within,
     foreign::code_of,
-    retry::Setback,
+    retry::{Backoff, Setback},
     skipped::{SkipReason, SkippedKey},
 };
-use clockwise_admin::amounts::span;
-use std::{
-    collections::BTreeMap,
-    io, thread,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, io};
 
 /// A batch ends when its commands have this size.
 const BATCH_BYTES: usize = 512 * 1024;
@@ -26,8 +21,6 @@ const BATCH_BYTES: usize = 512 * 1024;
 const CHECKED_BATCH_BYTES: usize = 32 * 1024;
 /// The largest collection that is written in one transaction.
 const TRANSACTION_BYTES: usize = 1024 * 1024;
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// Replies of Redis while a slot moves or a master changes, besides those that Clockwise has too.
 const PASSING: [&str; 4] = ["ASK", "MASTERDOWN", "NOREPLICAS", "READONLY"];
 
@@ -56,12 +49,11 @@ pub struct RedisWriter<'a> {
     target: RedisTarget,
     version: RedisVersion,
     database: Option<Database>,
-    patience: Duration,
+    backoff: Backoff,
     progress: Progress,
     skip: &'a mut dyn FnMut(SkippedKey) -> io::Result<()>,
     batch: Vec<(OutgoingKey, CommandBuffer)>,
     batch_bytes: usize,
-    failing_since: Option<Instant>,
     sent: SentToRedis,
 }
 
@@ -75,17 +67,17 @@ impl<'a> RedisWriter<'a> {
         progress: Progress,
         skip: &'a mut dyn FnMut(SkippedKey) -> io::Result<()>,
     ) -> Self {
-        let (version, patience, sent) = (target.version(), source.patience(), SentToRedis::default());
+        let (version, sent) = (target.version(), SentToRedis::default());
+        let backoff = Backoff::new(source.patience(), &progress);
         RedisWriter {
             target,
             version,
             database,
-            patience,
+            backoff,
             progress,
             skip,
             batch: Vec::new(),
             batch_bytes: 0,
-            failing_since: None,
             sent,
         }
     }
@@ -182,9 +174,7 @@ impl<'a> RedisWriter<'a> {
                 _ => return Err(within(format_args!("key {}", outgoing.key), self.target.explain(error))),
             },
         };
-        if self.failing_since.take().is_some() {
-            self.progress.set_obstacle(None);
-        }
+        self.backoff.succeeded();
         if let Some(reason) = reason {
             let (database, name) = (outgoing.source_database.into(), outgoing.key.name().clone());
             (self.skip)(SkippedKey { database, name, reason })
@@ -202,13 +192,7 @@ impl<'a> RedisWriter<'a> {
     }
 
     fn pause(&mut self, obstacle: Error) -> Result<()> {
-        let obstacle = self.target.explain(obstacle);
-        let waited = self.failing_since.get_or_insert_with(Instant::now).elapsed();
-        if waited >= self.patience {
-            return Err(within(format_args!("gave up after {}", span(waited.as_millis() as u64)), obstacle));
-        }
-        self.progress.set_obstacle(Some(obstacle.message));
-        thread::sleep(waited.clamp(FIRST_PAUSE, LONGEST_PAUSE));
+        self.backoff.failed(self.target.explain(obstacle))?;
         self.target.reset();
         Ok(())
     }

@@ -28,15 +28,8 @@ pub(super) fn without_variables(command: Command) -> Command {
         .mut_subcommand("restore", |sub| sub.mut_args(without))
 }
 
-/// Flags of `backups`.
 #[derive(Args)]
-pub struct Backups {
-    #[command(subcommand)]
-    command: BackupsCommand,
-}
-
-#[derive(Args)]
-struct Place {
+pub struct Place {
     /// The folder or the s3://BUCKET/PREFIX of `backup --to`
     #[arg(value_name = "LOCATION", env = "CLOCKWISE_BACKUP_TO")]
     location: String,
@@ -45,8 +38,9 @@ struct Place {
     json: bool,
 }
 
+/// The subcommands of `backups`.
 #[derive(Subcommand)]
-enum BackupsCommand {
+pub enum BackupsCommand {
     /// Show the backups, oldest first
     List {
         #[command(flatten)]
@@ -96,10 +90,10 @@ enum BackupsCommand {
     },
 }
 
-impl Backups {
+impl BackupsCommand {
     /// Runs the subcommand. It contacts no server of the cluster.
     pub fn run(self) -> CommandResult {
-        match self.command {
+        match self {
             BackupsCommand::List { place, storage, key_file } => {
                 let key = key_file.as_deref().map(BackupKey::read).transpose()?;
                 let location = Location { storage: storage.open(&place.location)?, key };

@@ -30,20 +30,14 @@ use recover::Recover;
 use serde_json::{Value, json};
 use std::process::ExitCode;
 
-/// Flags of `cluster`.
-#[derive(Args)]
+/// The subcommands of `cluster`.
+#[derive(Subcommand)]
 #[command(
     after_help = "Example: start a new server with the cluster's secret and --seeds 10.0.0.1:9001, then\n\n  \
                         clockwise cluster plan --add waiting --server 10.0.0.1:7001\n  \
                         clockwise cluster commit --wait --server 10.0.0.1:7001"
 )]
-pub struct Cluster {
-    #[command(subcommand)]
-    command: ClusterCommand,
-}
-
-#[derive(Subcommand)]
-enum ClusterCommand {
+pub enum ClusterCommand {
     /// Show what a change would do, and keep it for `commit`
     Plan(PlanFlags),
     /// Begin the change that `plan` has shown last
@@ -64,7 +58,7 @@ enum ClusterCommand {
 
 /// Flags of `cluster plan`.
 #[derive(Args)]
-struct PlanFlags {
+pub struct PlanFlags {
     #[command(flatten)]
     change: ChangeFlags,
     /// Begin the change at once, without `clockwise cluster commit`
@@ -81,7 +75,7 @@ struct PlanFlags {
 
 /// Flags of `namespace move`, which is a layout change too.
 #[derive(Args)]
-pub(super) struct NamespaceMoveFlags {
+pub struct NamespaceMoveFlags {
     /// The namespace
     #[arg(value_parser = parse_namespace)]
     name: String,
@@ -101,7 +95,7 @@ pub(super) struct NamespaceMoveFlags {
 
 /// Flags of `cluster commit`.
 #[derive(Args)]
-struct CommitFlags {
+pub struct CommitFlags {
     /// Return when the change is complete: exit code 0 if it is, 1 if it failed
     #[arg(long)]
     wait: bool,
@@ -113,7 +107,7 @@ struct CommitFlags {
 
 /// Flags of `cluster status`.
 #[derive(Args)]
-struct StatusFlags {
+pub struct StatusFlags {
     /// Go on until the change has ended
     #[arg(long)]
     watch: bool,
@@ -123,7 +117,7 @@ struct StatusFlags {
 
 /// Flags of `cluster pace`.
 #[derive(Args)]
-struct PaceFlags {
+pub struct PaceFlags {
     /// Bytes a second for each server, such as 20MiB; 0 pauses, `none` removes the limit
     #[arg(value_name = "BYTES", value_parser = parse_pace)]
     pace: PaceChange,
@@ -131,10 +125,10 @@ struct PaceFlags {
     report: ReportFlags,
 }
 
-impl Cluster {
+impl ClusterCommand {
     /// Runs the command.
     pub fn run(self) -> CommandResult {
-        match self.command {
+        match self {
             ClusterCommand::Plan(flags) => flags.run()?,
             ClusterCommand::Commit(flags) => flags.run()?,
             ClusterCommand::Status(flags) => flags.run()?,

@@ -19,7 +19,7 @@ const SHOWN: usize = 20;
                         are only out of reach, they go on without this server, and lose what they have taken when they meet \
                         it again: switch them off first."
 )]
-pub(super) struct Recover {
+pub struct Recover {
     /// Yes, the servers that do not answer are gone for good, with the writes that only they had
     #[arg(long)]
     accept_loss: bool,

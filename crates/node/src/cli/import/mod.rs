@@ -103,7 +103,7 @@ impl Import {
     fn writer(&self, cluster: &Cluster, progress: &Progress) -> CommandResult<Writer> {
         // A Redis is paced where it is read.
         let pace = if self.source.from.is_some() { Pace::default() } else { self.transfer.pace() };
-        Ok(Writer::new(cluster, WriteOptions { pace, progress: progress.clone() })?
+        Ok(Writer::new(cluster, WriteOptions { pace, progress: progress.clone() })
             .only_missing(self.only_missing)
             .watch_evictions(self.allow_eviction)?)
     }

@@ -24,7 +24,7 @@ const ALL_KEYS: &[&str] = &[];
     after_help = "Applications go on with their password, but may not run FLUSHALL, FLUSHDB or administration commands. Scripts \
                   that run `clockwise status` or `wait` need a user with the role `monitor`, and backups one with `backup`."
 )]
-pub(super) struct Secure {
+pub struct Secure {
     #[command(flatten)]
     source: PasswordSource,
     #[command(flatten)]
@@ -108,7 +108,7 @@ fn administrator_rules(password: &NewPassword) -> Vec<String> {
 #[command(
     after_help = "The user is created if it is missing. It gets all rights, and loses its other passwords."
 )]
-pub(super) struct ResetAdmin {
+pub struct ResetAdmin {
     /// The administrator
     #[arg(default_value = ADMIN, value_parser = parse_name)]
     name: String,

@@ -29,7 +29,7 @@ const FILE_BYTES: u64 = 16 * 1024 * 1024;
 #[derive(Args)]
 #[command(after_help = "Example:\n\n  redis-cli -h cache ACL LIST | clockwise user import\n\n\
                         Exit codes: 0 done, 1 failed, 2 wrong usage, 3 done, except for what is named.")]
-pub(super) struct ImportUsers {
+pub struct ImportUsers {
     /// An ACL file, a redis.conf or the output of ACL LIST; - is standard input [default: standard input]
     file: Option<PathBuf>,
     /// Put the users into this namespace for good

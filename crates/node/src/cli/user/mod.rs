@@ -26,18 +26,12 @@ use secret::PasswordSource;
 use set::{LevelFlags, SetUser};
 use std::process::ExitCode;
 
-/// Flags of `user`.
-#[derive(Args)]
+/// The subcommands of `user`.
+#[derive(Subcommand)]
 #[command(
     after_help = "Example:\n\n  clockwise user add shop --role write --keys 'cart:*'\n  clockwise user secure"
 )]
-pub struct UserCommands {
-    #[command(subcommand)]
-    command: UserCommand,
-}
-
-#[derive(Subcommand)]
-enum UserCommand {
+pub enum UserCommand {
     /// Create a user with a role, and print a generated password
     Add(Add),
     /// Create the users of a Redis from its ACL file, its redis.conf or the output of ACL LIST
@@ -59,7 +53,7 @@ enum UserCommand {
 }
 
 #[derive(Args)]
-struct Named {
+pub struct Named {
     /// The user
     #[arg(value_parser = parse_name)]
     name: String,
@@ -68,7 +62,7 @@ struct Named {
 }
 
 #[derive(Args)]
-struct Add {
+pub struct Add {
     /// read, write: keys. monitor: the state of the cluster. backup: that, and reading all keys. admin: everything
     #[arg(long, value_parser = role_parser(), ignore_case = true)]
     role: Role,
@@ -101,7 +95,7 @@ struct Add {
     after_help = "To change a password without a failed request: add one, move the applications to it, then run the command \
                   with --drop-old. Connections that have logged in with a dropped password are closed."
 )]
-struct Rotate {
+pub struct Rotate {
     /// Add no password, and keep only the newest one
     #[arg(long, conflicts_with_all = ["new_password_file", "replace"])]
     drop_old: bool,
@@ -158,10 +152,10 @@ fn parse_channels(text: &str) -> Result<String, &'static str> {
     }
 }
 
-impl UserCommands {
+impl UserCommand {
     /// Runs the command.
     pub fn run(self) -> CommandResult {
-        match self.command {
+        match self {
             UserCommand::Add(add) => add.run()?,
             UserCommand::Import(import) => return import.run(),
             UserCommand::Set(set) => set.run()?,

@@ -2,7 +2,7 @@
 
 use crate::{flags::read_secret_file, out::CommandResult};
 use clap::Args;
-use clockwise_admin::{hex::hex, random::os_random};
+use clockwise_admin::{hex::hex, random::random_bytes};
 use clockwise_policy::PasswordHash;
 use clockwise_wire::{limits::CREDENTIAL_BYTES, namespace::PASSWORD_PREFIX};
 use std::path::PathBuf;
@@ -39,9 +39,7 @@ impl PasswordSource {
 
     pub(in crate::cli) fn read(&self) -> CommandResult<NewPassword> {
         let Some(path) = &self.new_password_file else {
-            let mut bytes = [0; PASSWORD_BYTES];
-            os_random(&mut bytes)?;
-            return Ok(NewPassword { text: hex(&bytes), is_generated: true });
+            return Ok(NewPassword { text: hex(&random_bytes::<PASSWORD_BYTES>()?), is_generated: true });
         };
         let text = read_secret_file("--new-password-file", path)?;
         // The server sees only the hash, so it cannot refuse a password with which nobody could log in.

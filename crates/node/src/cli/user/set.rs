@@ -36,7 +36,7 @@ impl LevelFlags {
 
 #[derive(Args)]
 #[command(group = ArgGroup::new("change").args(["read_level", "write_level", "on", "off"]).required(true).multiple(true))]
-pub(super) struct SetUser {
+pub struct SetUser {
     #[command(flatten)]
     levels: LevelFlags,
     /// Forbid logins, and close the user's connections at all servers

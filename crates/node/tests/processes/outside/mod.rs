@@ -26,7 +26,6 @@ use crate::{
     },
     harness::setting,
 };
-use history::Workload;
 use run::Plan;
 use schedule::Menu;
 use std::{thread, time::Duration};
@@ -90,26 +89,24 @@ fn three_and_five_servers_at_default_and_sloppy_levels() {
     assert_eq!(failed, 0, "runs that failed");
 }
 
-/// With these settings both sides of a partition go on counting and locking. A short run may have no client on the
-/// smaller side, so there are several attempts.
+/// At these levels both sides of a partition go on reading and writing, which the judge of a strict cluster must notice. A short run
+/// may have no client on the smaller side, so there are several attempts.
 #[test]
 #[ignore = "long: a cluster under partitions for ten seconds"]
 fn a_cluster_that_promises_less_fails_the_check() {
     let fails = |seed| {
         let record = run::play(Plan {
             servers: 3,
-            flags: &["--rmw", "available", "--read-level", "one", "--write-level", "one"],
-            is_strict: false,
+            flags: &["--read-level", "one", "--write-level", "one"],
+            is_strict: true,
             menu: Menu { required: &[Split], more: &[], changes_layout: false },
             length: Duration::from_secs(10),
             seed,
         });
-        let decided =
-            record.histories.iter().filter(|it| matches!(it.workload, Workload::Counter | Workload::Lock));
-        let violations = decided.filter_map(|history| record.judge.check(history));
+        let violations = record.histories.iter().filter_map(|history| record.judge.check(history));
         let broken = violations.filter(|violation| violation.check == "linearizable").count();
-        println!("{broken} counters and locks are not linearizable");
+        println!("{broken} histories are not linearizable");
         broken > 0 && record.verdict().is_err()
     };
-    assert!((1..=5).any(fails), "the check has passed all counters and locks");
+    assert!((1..=5).any(fails), "the check has passed all histories");
 }

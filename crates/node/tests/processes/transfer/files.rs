@@ -179,7 +179,7 @@ fn an_address_in_the_map_that_leads_to_another_cluster_is_not_used() {
     cluster.kill(2);
     other.start(0, &["--port", &cluster.cluster(2).port().to_string()]);
     succeed(cluster.cluster(2), &["init", "--accept-fewer-servers", "--timeout-ms", "60s"]);
-    let mut writer = Writer::new(&target, WriteOptions::default()).unwrap();
+    let mut writer = Writer::new(&target, WriteOptions::default());
     for at in 0..100 {
         writer
             .write(Entry::plain(Key::new(Database::ZERO, format!("k{at}").into()), "v".into(), None))

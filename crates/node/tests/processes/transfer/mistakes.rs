@@ -94,7 +94,7 @@ fn restore_names_the_backup_before_a_flush_and_keeps_newer_values() {
 fn a_damaged_stream_is_not_counted_as_lost_siblings() {
     let cluster = TestCluster::ready(1, &FLAGS);
     let target = Cluster::connect(&cluster.cluster(0).to_string(), &Default::default()).unwrap();
-    let mut writer = Writer::new(&target, Default::default()).unwrap();
+    let mut writer = Writer::new(&target, Default::default());
     let headless =
         Collection::from_unordered(ValueType::Stream, vec![Item { key: &[0, 1, 0], value: b"\x01f\x01v" }]);
     let value = clockwise_transfer::Value::Collection(headless.unwrap());

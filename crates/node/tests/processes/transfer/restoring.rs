@@ -150,17 +150,6 @@ fn a_restore_tells_the_writes_of_clients_from_its_own() {
 }
 
 #[test]
-#[ignore = "long: starts its own servers for a special case"]
-fn with_rmw_available_a_restore_promises_nothing() {
-    let cluster = TestCluster::ready(1, &[&FLAGS[..], &["--rmw", "available"]].concat());
-    send(&cluster, "SET k v");
-    let location = back_up(&cluster, &[]).0;
-    send(&cluster, "FLUSHALL");
-    run(cluster.cluster(0), &["restore", "--from", &location]).assert_says(3, "rmw = available");
-    assert_eq!(send(&cluster, "GET k"), "v");
-}
-
-#[test]
 #[ignore = "long: writes strings of several MiB"]
 fn a_long_string_yields_to_a_client() {
     let cluster = TestCluster::ready(1, &FLAGS);

@@ -262,7 +262,7 @@ fn keys_beyond_the_ledger_are_compared_with_the_source() {
         say_all(&mut redis.pipe, "FLUSHALL;SELECT 0;SET first 1");
         let source =
             RedisSource::connect(&redis.address.to_string(), Default::default(), Default::default()).unwrap();
-        let (writer, progress) = (Writer::new(&target, Default::default()).unwrap(), Progress::default());
+        let (writer, progress) = (Writer::new(&target, Default::default()), Progress::default());
         let mut skip = |_| Ok(());
         let mut mirror = Mirror::start(&source, &target, writer, options, &progress, &mut skip)
             .unwrap()

@@ -82,20 +82,14 @@ impl SourceSurvey {
     }
 
     pub(super) fn add_calls(&mut self, statistics: &str) {
-        let parse = |line: &str| {
-            let (name, rest) = line.strip_prefix("cmdstat_")?.split_once(":calls=")?;
-            Some((
-                name.to_lowercase(),
-                rest.split(',').next()?.parse::<u64>().ok().filter(|calls| *calls > 0)?,
-            ))
-        };
-        let mut commands = statistics.lines().filter_map(parse).peekable();
+        let mut commands =
+            crate::foreign::command_calls(statistics).filter(|(_, calls)| *calls > 0).peekable();
         // A server that counts has at least the `INFO` of this connection.
         if commands.peek().is_none() {
             self.lacks("commands", "INFO commandstats is empty");
         }
         for (name, calls) in commands {
-            let sum = self.calls.entry(name).or_default();
+            let sum = self.calls.entry(name.to_lowercase()).or_default();
             *sum = sum.saturating_add(calls);
         }
     }

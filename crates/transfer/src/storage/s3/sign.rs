@@ -33,10 +33,6 @@ pub(super) fn encode(text: &str) -> String {
     utf8_percent_encode(text, RESERVED).to_string()
 }
 
-fn sha256(bytes: &[u8]) -> String {
-    hex(digest::digest(&digest::SHA256, bytes).as_ref())
-}
-
 /// The headers that authenticate a request.
 pub(super) fn headers(
     request: &Request<'_>,
@@ -61,7 +57,11 @@ pub(super) fn headers(
     }
     let canonical = [request.method, request.path, request.query, &lines, &names, &payload].join("\n");
     let scope = [&time[..8], region, "s3", "aws4_request"];
-    let signed = format!("AWS4-HMAC-SHA256\n{time}\n{}\n{}", scope.join("/"), sha256(canonical.as_bytes()));
+    let signed = format!(
+        "AWS4-HMAC-SHA256\n{time}\n{}\n{}",
+        scope.join("/"),
+        hex(digest::digest(&digest::SHA256, canonical.as_bytes()).as_ref())
+    );
     // Each part of the scope derives the next key, and the last key signs.
     let signature =
         scope.into_iter().chain([&*signed]).fold(format!("AWS4{}", key.secret).into_bytes(), |key, text| {
