@@ -121,7 +121,7 @@ impl Start {
             }
         })?;
         // Loading the data may take long. HTTP answers meanwhile, so that liveness checks succeed.
-        let listener = HttpListener::open_with(&settings, http, Arc::clone(&started) as Arc<dyn Served>)?;
+        let listener = HttpListener::open(&settings, http, Arc::clone(&started) as Arc<dyn Served>)?;
         let is_stopping = || stop_requested.load(Ordering::SeqCst);
         // A member has its rack in the layout, and so restarts without the API server.
         if let Some(domain) = self.zones_from.as_deref().filter(|_| folder.identity.epoch.0 == 0)

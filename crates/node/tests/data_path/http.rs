@@ -19,7 +19,7 @@ pub fn listen(server: &RunningServer) -> (HttpListener, SocketAddr) {
     let socket = TcpListener::bind(server.settings.listen.http).unwrap();
     let address = socket.local_addr().unwrap();
     let started = std::sync::OnceLock::from(server.handle().clone());
-    (HttpListener::open(socket, Arc::new(started)).unwrap(), address)
+    (HttpListener::open(&Default::default(), socket, Arc::new(started)).unwrap(), address)
 }
 
 fn send(address: SocketAddr, line: &str, context: Option<&str>, body: &str) -> Response {

@@ -119,9 +119,6 @@ async fn serve_requests(
         request.extensions_mut().insert(Arc::clone(&state));
         if let Some(security) = &security {
             request.extensions_mut().insert(Arc::clone(security));
-            if let Some(name) = &security.name {
-                request.extensions_mut().insert(name.clone());
-            }
         }
         hyper::service::Service::call(&routes, request)
     });

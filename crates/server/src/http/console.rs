@@ -1,7 +1,8 @@
 //! Serves the files of the console, which are compiled in from the folder `console` of this crate. They hold no data, so they
 //! need no login.
 
-use super::{ErrorBody, Served, accept::prefers, guard::refuse_host};
+use super::keys::Failure;
+use super::{Served, accept::prefers, guard::refuse_host};
 use axum::{
     Router,
     extract::State,
@@ -107,7 +108,7 @@ fn content_type(path: &str) -> &'static str {
     }
 }
 
-fn not_found(uri: &Uri) -> Response {
-    ErrorBody::rejected("not_found", format!("there is nothing at {}", uri.path()))
-        .with_status(StatusCode::NOT_FOUND)
+pub(super) fn not_found(uri: &Uri) -> Response {
+    let why = format!("there is nothing at {}", uri.path());
+    Failure::rejected(StatusCode::NOT_FOUND, "not_found", why).into_response()
 }

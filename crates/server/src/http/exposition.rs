@@ -1,10 +1,8 @@
 //! Metrics as text: OpenMetrics, or the older format of Prometheus.
 
+use axum::http::HeaderMap;
 use clockwise_core::base::small_sort::SmallSort;
-use std::fmt::{self, Write};
-
-/// Media type of OpenMetrics.
-pub const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+use std::fmt::{self};
 
 /// One number, or one histogram.
 #[derive(Clone, PartialEq, Debug)]
@@ -76,23 +74,34 @@ fn prefix(name: &str) -> &'static str {
     if name.starts_with("process_") { "" } else { "clockwise_" }
 }
 
-/// Encodes the families as OpenMetrics text, those of the process first.
-pub(super) fn encode(mut families: Vec<Family>) -> Result<String, fmt::Error> {
-    families.small_sort_by_key(|family| prefix(family.name));
-    Ok(TextFormat::OpenMetrics.encode(&families)? + "# EOF\n")
-}
-
 /// Samples have the same names in both formats. Comments, the form of numbers and the order in histograms differ.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum TextFormat {
     OpenMetrics,
     Prometheus,
 }
 
 impl TextFormat {
-    pub(super) fn encode(self, families: &[Family]) -> Result<String, fmt::Error> {
+    /// OpenMetrics, unless the client prefers the older format.
+    pub(super) fn requested(headers: &HeaderMap) -> TextFormat {
+        let is_older = super::accept::prefers(headers, "text/plain", "application/openmetrics-text");
+        if is_older { TextFormat::Prometheus } else { TextFormat::OpenMetrics }
+    }
+
+    pub(super) fn content_type(self) -> &'static str {
+        match self {
+            TextFormat::OpenMetrics => "application/openmetrics-text; version=1.0.0; charset=utf-8",
+            TextFormat::Prometheus => "text/plain; version=0.0.4; charset=utf-8",
+        }
+    }
+
+    /// In OpenMetrics, the families of the process come first.
+    pub(super) fn encode(self, mut families: Vec<Family>) -> String {
+        if self == TextFormat::OpenMetrics {
+            families.small_sort_by_key(|family| prefix(family.name));
+        }
         let mut text = String::new();
-        for Family { name, help, unit, samples } in families {
+        for Family { name, help, unit, samples } in &families {
             let (kind, total) = match samples.first().map(|sample| &sample.value) {
                 Some(SampleValue::Counter(_) | SampleValue::Seconds(_)) => ("counter", "_total"),
                 Some(SampleValue::Gauge(_)) => ("gauge", ""),
@@ -102,20 +111,16 @@ impl TextFormat {
             let suffix = unit.map(|unit| format!("_{unit}")).unwrap_or_default();
             let family = format!("{}{name}{suffix}", prefix(name));
             let name = format!("{family}{total}");
-            match self {
+            text += &match self {
                 TextFormat::OpenMetrics => {
-                    writeln!(text, "# HELP {family} {help}\n# TYPE {family} {kind}")?;
-                    if let Some(unit) = unit {
-                        writeln!(text, "# UNIT {family} {unit}")?;
-                    }
+                    let unit = unit.map(|unit| format!("# UNIT {family} {unit}\n")).unwrap_or_default();
+                    format!("# HELP {family} {help}\n# TYPE {family} {kind}\n{unit}")
                 }
-                TextFormat::Prometheus => {
-                    writeln!(text, "# HELP {name} {}.\n# TYPE {name} {kind}", escape(help))?;
-                }
-            }
+                TextFormat::Prometheus => format!("# HELP {name} {}.\n# TYPE {name} {kind}\n", escape(help)),
+            };
             text.extend(samples.iter().map(|sample| self.sample(&name, sample)));
         }
-        Ok(text)
+        if self == TextFormat::OpenMetrics { text + "# EOF\n" } else { text }
     }
 
     fn sample(self, name: &str, sample: &Sample) -> String {
@@ -179,7 +184,8 @@ mod tests {
     fn openmetrics_has_its_order_and_its_numbers() {
         let histogram = SampleValue::Histogram { sum: 4.0, buckets: vec![(1.0, 2), (f64::INFINITY, 1)] };
         let took = Family::new("took", "Times", [Sample::new([("of", "a\"")], histogram)]).in_unit("seconds");
-        let text = encode(vec![took, Family::one("process_reads", "Reads", SampleValue::Counter(7))]);
+        let text = TextFormat::OpenMetrics
+            .encode(vec![took, Family::one("process_reads", "Reads", SampleValue::Counter(7))]);
         let expected = r#"# HELP process_reads Reads
 # TYPE process_reads counter
 process_reads_total 7
@@ -192,6 +198,50 @@ clockwise_took_seconds_bucket{le="1.0",of="a\""} 2
 clockwise_took_seconds_bucket{le="+Inf",of="a\""} 3
 # EOF
 "#;
-        assert_eq!(text.unwrap(), expected);
+        assert_eq!(text, expected);
+    }
+
+    #[test]
+    fn only_who_asks_for_nothing_newer_gets_the_older_format() {
+        let is_plain = |accept: &str| {
+            let headers = HeaderMap::from_iter([(axum::http::header::ACCEPT, accept.parse().unwrap())]);
+            TextFormat::requested(&headers) == TextFormat::Prometheus
+        };
+        assert!(is_plain("text/plain") && is_plain("text/html, TEXT/plain;version=0.0.4;q=0.5, */*;q=0.1"));
+        assert!(!is_plain("") && !is_plain("*/*"));
+        assert!(!is_plain("application/openmetrics-text;version=1.0.0;q=0.8,text/plain;version=0.0.4;q=0.5"));
+    }
+
+    #[test]
+    fn names_carry_their_unit_and_kind() {
+        let labels = vec![("of", "a \"b\"\n".to_owned())];
+        let buckets = vec![(0.5, 2), (f64::INFINITY, 1)];
+        let text = TextFormat::Prometheus.encode(vec![
+            Family {
+                samples: vec![Sample { labels, value: SampleValue::Counter(7) }],
+                ..Family::one("reads", "Reads", SampleValue::Counter(0))
+            },
+            Family::one("empty", "Nothing", SampleValue::Gauge(0.0)).in_unit("bytes"),
+            Family::one("took", "Times", SampleValue::Histogram { sum: 1.5, buckets }).in_unit("seconds"),
+            Family::one("process_open_fds", "Files", SampleValue::Gauge(3.0)),
+        ]);
+        let expected = "\
+# HELP clockwise_reads_total Reads.
+# TYPE clockwise_reads_total counter
+clockwise_reads_total{of=\"a \\\"b\\\"\\n\"} 7
+# HELP clockwise_empty_bytes Nothing.
+# TYPE clockwise_empty_bytes gauge
+clockwise_empty_bytes 0
+# HELP clockwise_took_seconds Times.
+# TYPE clockwise_took_seconds histogram
+clockwise_took_seconds_bucket{le=\"0.5\"} 2
+clockwise_took_seconds_bucket{le=\"+Inf\"} 3
+clockwise_took_seconds_sum 1.5
+clockwise_took_seconds_count 3
+# HELP process_open_fds Files.
+# TYPE process_open_fds gauge
+process_open_fds 3
+";
+        assert_eq!(text, expected);
     }
 }

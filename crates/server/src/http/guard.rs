@@ -1,14 +1,14 @@
 //! Who may use the read-only routes: the login, the right to the matching command, and the check of `Host`.
 
 use super::{
-    ErrorBody, KeyService, Served,
+    KeyService, Served,
     connection::ConnectionState,
     keys::{self, Failure, Login},
     web_pages,
 };
 use crate::access::namespaces::may_list;
 use axum::{
-    http::{HeaderMap, HeaderValue, StatusCode, Uri, header, request::Parts},
+    http::{HeaderMap, Uri, header, request::Parts},
     response::{IntoResponse, Response},
 };
 use clockwise_core::{
@@ -17,34 +17,7 @@ use clockwise_core::{
 };
 use clockwise_policy::User;
 use clockwise_wire::resp::Args;
-use serde::Serialize;
 use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc};
-
-/// An error response whose 401 does not open the login dialog of a browser.
-#[derive(Debug)]
-pub(super) struct Refusal(Box<Response>);
-
-impl From<Failure> for Refusal {
-    fn from(failure: Failure) -> Refusal {
-        let mut response = failure.into_response();
-        if let Some(scheme) = response.headers_mut().get_mut(header::WWW_AUTHENTICATE) {
-            *scheme = HeaderValue::from_static("Bearer realm=\"clockwise\"");
-        }
-        Refusal(Box::new(response))
-    }
-}
-
-impl Refusal {
-    pub(super) fn new(status: StatusCode, code: &str, message: impl Into<String>) -> Refusal {
-        Refusal(Box::new(ErrorBody::rejected(code, message).with_status(status)))
-    }
-}
-
-impl IntoResponse for Refusal {
-    fn into_response(self) -> Response {
-        *self.0
-    }
-}
 
 /// The user of a request to a read-only route.
 pub(super) struct Viewer<'a> {
@@ -55,7 +28,7 @@ pub(super) struct Viewer<'a> {
 
 impl<'a> Viewer<'a> {
     /// Logs in as a request for a key does, checks `Host`, and counts the connection as a client. Refuses the user of a namespace.
-    pub(super) async fn of(served: &'a dyn Served, head: &'a Parts) -> Result<Viewer<'a>, Refusal> {
+    pub(super) async fn of(served: &'a dyn Served, head: &'a Parts) -> Result<Viewer<'a>, Failure> {
         Viewer::of_keys(served, head).await?.outside_namespaces()
     }
 
@@ -65,19 +38,19 @@ impl<'a> Viewer<'a> {
     }
 
     /// Like [`Viewer::of`] for any user. The route must show nothing outside of [`Viewer::namespace`].
-    pub(super) async fn of_keys(served: &'a dyn Served, head: &'a Parts) -> Result<Viewer<'a>, Refusal> {
+    pub(super) async fn of_keys(served: &'a dyn Served, head: &'a Parts) -> Result<Viewer<'a>, Failure> {
         let (service, state) = (served.keys().map_err(Failure::not_ready)?, connection(head));
         Viewer::admit(service, head, Login::of(service, head, state).await?)
     }
 
     /// Like [`Viewer::of`], but judges by this server's copy of the users even if that may be outdated, as `CW.STATUS`
     /// does. The status is needed most when the server cannot reach the others.
-    pub(super) async fn of_status(served: &'a dyn Served, head: &'a Parts) -> Result<Viewer<'a>, Refusal> {
+    pub(super) async fn of_status(served: &'a dyn Served, head: &'a Parts) -> Result<Viewer<'a>, Failure> {
         Viewer::of_session(served, head).await?.outside_namespaces()
     }
 
     /// Like [`Viewer::of_status`] for any user.
-    pub(super) async fn of_session(served: &'a dyn Served, head: &'a Parts) -> Result<Viewer<'a>, Refusal> {
+    pub(super) async fn of_session(served: &'a dyn Served, head: &'a Parts) -> Result<Viewer<'a>, Failure> {
         let service = served.keys().map_err(Failure::not_ready)?;
         Viewer::admit(
             service,
@@ -87,31 +60,27 @@ impl<'a> Viewer<'a> {
     }
 
     /// Such a user may run `CLIENT LIST` or `SLOWLOG`, but a route would show all clients.
-    fn outside_namespaces(self) -> Result<Viewer<'a>, Refusal> {
+    fn outside_namespaces(self) -> Result<Viewer<'a>, Failure> {
         let why = "the user of a namespace may use only /v1/kv, /v1/keys, /v1/namespaces and /v1/session";
-        if self.user().namespace().is_none() {
-            Ok(self)
-        } else {
-            Err(Failure::forbidden(why.to_owned()).into())
-        }
+        if self.user().namespace().is_none() { Ok(self) } else { Err(Failure::forbidden(why.to_owned())) }
     }
 
     /// See [`Login::namespace`].
-    pub(super) fn namespace(&self, chosen: Option<&[u8]>) -> Result<Option<Namespace>, Refusal> {
-        Ok(self.login.namespace(self.service, chosen)?)
+    pub(super) fn namespace(&self, chosen: Option<&[u8]>) -> Result<Option<Namespace>, Failure> {
+        self.login.namespace(self.service, chosen)
     }
 
-    fn admit(service: &'a dyn KeyService, head: &'a Parts, login: Login) -> Result<Viewer<'a>, Refusal> {
+    fn admit(service: &'a dyn KeyService, head: &'a Parts, login: Login) -> Result<Viewer<'a>, Failure> {
         let viewer = Viewer { service, state: connection(head), login };
         // Not "without `Authorization`": a user without a password accepts any.
         if viewer.needs_no_password() {
             check_host(service, &head.headers)?;
             if let Some(why) = web_pages::foreign_page(&head.headers) {
-                return Err(Failure::host_not_allowed(why).into());
+                return Err(Failure::host_not_allowed(why));
             }
         }
         if !viewer.state.become_client(service) {
-            return Err(Failure::too_many_clients().into());
+            return Err(Failure::too_many_clients());
         }
         Ok(viewer)
     }
@@ -135,18 +104,17 @@ impl<'a> Viewer<'a> {
     }
 
     /// Refuses and audits the request unless the user may run the command with these words.
-    pub(super) fn require(&self, words: &[&[u8]]) -> Result<(), Refusal> {
+    pub(super) fn require(&self, words: &[&[u8]]) -> Result<(), Failure> {
         self.user().check(&Args::from_slices(words)).map_err(|denial| {
             let command = String::from_utf8_lossy(words.first().copied().unwrap_or_default());
-            self.service().audit_refusal(self.user(), self.state.remote, &command, &denial);
-            Failure::forbidden(denial.explanation(self.user().name())).into()
+            self.login.refusal(self.service, &command, &denial)
         })
     }
 
-    /// Counts the `bytes` of a response as client memory until they are sent.
-    pub(super) async fn counted(&self, response: Response, bytes: usize) -> Result<Response, Refusal> {
-        let guard = keys::reserve_memory(self.service, self.state, bytes).await?;
-        Ok(keys::with_guard(guard, self.state, response).await)
+    /// A response with JSON text, which counts as client memory until it is sent.
+    pub(super) async fn counted(&self, json: String) -> Result<Response, Failure> {
+        let guard = keys::reserve_memory(self.service, self.state, json.len()).await?;
+        Ok(keys::with_guard(guard, self.state, json_text(json)).await)
     }
 }
 
@@ -156,7 +124,7 @@ pub(super) async fn may_list_namespaces(served: &dyn Served, head: &Parts) -> bo
     Login::optional(service, head, connection(head)).await.is_some_and(|user| may_list(&user))
 }
 
-fn connection(head: &Parts) -> &ConnectionState {
+pub(super) fn connection(head: &Parts) -> &ConnectionState {
     head.extensions.get::<Arc<ConnectionState>>().expect("every connection adds its own")
 }
 
@@ -167,16 +135,16 @@ pub(super) fn refuse_host(served: &dyn Served, headers: &HeaderMap) -> Option<Re
     check_host(service, headers).err().map(IntoResponse::into_response)
 }
 
-fn check_host(service: &dyn KeyService, headers: &HeaderMap) -> Result<(), Refusal> {
+fn check_host(service: &dyn KeyService, headers: &HeaderMap) -> Result<(), Failure> {
     let refusal = web_pages::foreign_host(headers, service.settings());
-    refusal.map_or(Ok(()), |why| Err(Failure::host_not_allowed(why).into()))
+    refusal.map_or(Ok(()), |why| Err(Failure::host_not_allowed(why)))
 }
 
 /// The decoded parameters of a query, in which `+` is a space. Unknown and repeated ones are refused, so that a misspelt one is not ignored.
 pub(super) fn parameters(
     uri: &Uri,
     known: &[&'static str],
-) -> Result<BTreeMap<&'static str, Vec<u8>>, Refusal> {
+) -> Result<BTreeMap<&'static str, Vec<u8>>, Failure> {
     let mut found = BTreeMap::new();
     for parameter in uri.query().unwrap_or_default().split('&').filter(|parameter| !parameter.is_empty()) {
         let (name, text) = parameter.split_once('=').unwrap_or((parameter, ""));
@@ -190,18 +158,13 @@ pub(super) fn parameters(
             ))
         })?;
         if found.insert(*name, value).is_some() {
-            return Err(Failure::bad_request(format!("`{name}` is there twice")).into());
+            return Err(Failure::bad_request(format!("`{name}` is there twice")));
         }
     }
     Ok(found)
 }
 
 /// A response in JSON that no cache keeps.
-pub(super) fn json(value: &impl Serialize) -> Response {
-    json_text(serde_json::to_string(value).expect("strings and numbers are JSON"))
-}
-
-/// The same for text that is JSON already.
 pub(super) fn json_text(text: String) -> Response {
     ([(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, "no-store")], text).into_response()
 }

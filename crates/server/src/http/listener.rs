@@ -22,25 +22,13 @@ pub struct HttpListener {
 }
 
 impl HttpListener {
-    /// Serves on a socket that is bound already.
-    pub fn open(listener: TcpListener, served: Arc<dyn Served>) -> io::Result<HttpListener> {
-        HttpListener::start(listener, served, None)
-    }
-
-    /// The same for a server that has yet to read its data. Until then connections get the certificate of the settings.
-    pub fn open_with(
+    /// Serves on a socket that is bound already. Until the server has read its data, connections get the certificate of the settings.
+    pub fn open(
         settings: &Settings,
         listener: TcpListener,
         served: Arc<dyn Served>,
     ) -> io::Result<HttpListener> {
-        HttpListener::start(listener, served, ClientTls::new(settings, None))
-    }
-
-    fn start(
-        listener: TcpListener,
-        served: Arc<dyn Served>,
-        first_tls: Option<Arc<ClientTls>>,
-    ) -> io::Result<HttpListener> {
+        let first_tls = ClientTls::new(settings, None);
         listener.set_nonblocking(true)?;
         // One blocking thread builds large responses.
         let runtime =

@@ -27,7 +27,7 @@ pub(crate) fn families(
     families.push(Family::one("last_backup_timestamp", backup_help, backup).in_unit("seconds"));
     families.extend(members(status));
     families.extend(status.tls.iter().flat_map(tls));
-    families.extend(super::link_metrics::families(status));
+    families.extend(links(status));
     families.extend(policy(status));
     families.extend(autoscale(scaling));
     families.extend(process_families(status.uptime_ms));
@@ -63,8 +63,7 @@ fn policy(status: &StatusView) -> [Family; 5] {
     let counts = status.policy;
     let edits =
         [("done", counts.edits_done), ("rejected", counts.edits_rejected), ("unknown", counts.edits_unknown)];
-    let edits =
-        edits.map(|(outcome, count)| Sample::new([("outcome", outcome)], SampleValue::Counter(count)));
+    let edits = counted("outcome", edits);
     [
         gauge(
             "policy_version",
@@ -139,13 +138,11 @@ fn server(numbers: &MetricsSnapshot) -> Vec<Family> {
     families
 }
 
+fn counted<const N: usize>(label: &'static str, counts: [(&str, u64); N]) -> [Sample; N] {
+    counts.map(|(name, count)| Sample::new([(label, name)], SampleValue::Counter(count)))
+}
+
 fn audit(counts: &AuditCounts) -> [Family; 2] {
-    let by = |label, counts: &[(&str, u64)]| {
-        counts
-            .iter()
-            .map(|&(name, count)| Sample::new([(label, name)], SampleValue::Counter(count)))
-            .collect::<Vec<_>>()
-    };
     let denied = [
         ("auth", counts.failed_logins),
         ("command", counts.refused_commands),
@@ -158,9 +155,9 @@ fn audit(counts: &AuditCounts) -> [Family; 2] {
         Family::new(
             "access_denied",
             "Failed logins, and requests refused for lack of a right",
-            by("reason", &denied),
+            counted("reason", denied),
         ),
-        Family::new("audit_lost_lines", "Events that the audit log lacks", by("event", &lost)),
+        Family::new("audit_lost_lines", "Events that the audit log lacks", counted("event", lost)),
     ]
 }
 
@@ -179,6 +176,27 @@ fn tls(view: &TlsView) -> Vec<Family> {
         counter "tls_plain_connections" view.plain_connections, "Connections of clients without TLS, served or refused";
     });
     families.push(expiry.in_unit("seconds"));
+    families
+}
+
+/// Encryption between servers, and the cluster secrets.
+fn links(status: &StatusView) -> Vec<Family> {
+    let view = &status.encryption;
+    let (encrypted, plain) = view.totals();
+    let links = [sample([("encryption", "tls")], encrypted), sample([("encryption", "none")], plain)];
+    let others = status.members.iter().filter(|member| !member.own && view.has_extra_secret);
+    let lacking = others.filter(|member| !view.shares_extra_secret(&member.member)).count();
+    let mut families = vec![Family::new("peer_links", "Open links to other servers, by encryption", links)];
+    families.extend(singles! {
+        gauge "peer_encryption_wanted" view.required, "1 if links to other servers should be encrypted";
+        gauge "peer_encryption_required" view.required, "1 if links in plain text are refused";
+        gauge "cluster_secrets" 1 + u64::from(view.has_extra_secret),
+            "Cluster secrets of this server: 2 during a rotation";
+        gauge "members_without_extra_secret" lacking as u64,
+            "Members that have not proven this server's extra secret";
+        gauge "ignored_secret_files" view.secret_problems.len() as u64,
+            "Files with a cluster secret that cannot be used";
+    });
     families
 }
 
@@ -354,12 +372,7 @@ fn process_families(uptime_ms: u64) -> Vec<Family> {
     let version = Sample::new([("version", env!("CARGO_PKG_VERSION"))], SampleValue::Gauge(1.0));
     vec![
         Family::new("build_info", "1, with the version of this program", [version]),
-        Family::one(
-            "process_resident_memory",
-            "Memory of the process",
-            SampleValue::Gauge(memory.resident as f64),
-        )
-        .in_unit("bytes"),
+        gauge("process_resident_memory", "Memory of the process", memory.resident).in_unit("bytes"),
         Family::one("process_cpu", "CPU time of the process", SampleValue::Seconds(cpu.user + cpu.system))
             .in_unit("seconds"),
         Family::one(
@@ -368,11 +381,7 @@ fn process_families(uptime_ms: u64) -> Vec<Family> {
             SampleValue::Gauge(started_s),
         )
         .in_unit("seconds"),
-        Family::one(
-            "process_open_fds",
-            "Open files and sockets",
-            SampleValue::Gauge(process::open_files() as f64),
-        ),
+        gauge("process_open_fds", "Open files and sockets", process::open_files() as u64),
         duration("uptime", "Time since this server started", uptime_ms),
         counter(
             "log_lines_dropped",
@@ -384,7 +393,7 @@ fn process_families(uptime_ms: u64) -> Vec<Family> {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::exposition, *};
+    use super::{super::exposition::TextFormat, *};
     use clockwise_admin::view::{CommandCounts, ShardNumbers};
     use std::{collections::BTreeSet, sync::Arc};
 
@@ -415,7 +424,7 @@ mod tests {
             ..Default::default()
         };
         numbers.read_latency.buckets[7] = 2;
-        let text = exposition::encode(server(&numbers)).unwrap();
+        let text = TextFormat::OpenMetrics.encode(server(&numbers));
         for line in [
             "clockwise_commands_total{command=\"get\",outcome=\"unknown\"} 1",
             "clockwise_read_latency_seconds_bucket{le=\"0.000128\"} 2",
@@ -468,7 +477,7 @@ mod tests {
         let held = HintsView { member: "s2".to_owned(), hints: 3, bytes: 600, oldest_age_ms: 4_100 };
         let [state, missed_by] = verdicts(&[("s2", &gossip)], &["up", "down"]);
         let waits = collection_waits(&[WaitView { member: "s2".to_owned(), slots: 5 }]);
-        let text = exposition::encode(vec![state, missed_by, hints_for(&[held]), waits]).unwrap();
+        let text = TextFormat::OpenMetrics.encode(vec![state, missed_by, hints_for(&[held]), waits]);
         for line in [
             "clockwise_member_state{member=\"s2\",state=\"up\"} 0.0",
             "clockwise_member_state{member=\"s2\",state=\"down\"} 1.0",
@@ -499,7 +508,7 @@ mod tests {
             failures: 1,
             ..ScaleView::default()
         };
-        let text = exposition::encode(autoscale(&scaling)).unwrap();
+        let text = TextFormat::OpenMetrics.encode(autoscale(&scaling));
         for line in [
             "clockwise_autoscale_load_ratio{dc=\"west\",resource=\"cpu\"} 1.25",
             "clockwise_autoscale_servers 4.0",

@@ -7,17 +7,14 @@
 mod accept;
 mod connection;
 mod console;
-mod error;
 mod exposition;
 mod guard;
 mod idle;
 mod key_reports;
 mod keys;
-mod link_metrics;
 mod listener;
 mod metrics;
 mod namespace_metrics;
-mod plain_text;
 mod readers;
 mod reports;
 mod routes;
@@ -34,7 +31,6 @@ pub use crate::{
     access::{ClientTls, logins::LoginRefusal},
     state::queues::ResourceGuard,
 };
-pub use error::ErrorBody;
 pub use exposition::{Family, Sample, SampleValue};
 pub use listener::HttpListener;
 pub(crate) use metrics::families;

@@ -3,7 +3,7 @@
 
 use super::{
     Served,
-    guard::{self, Refusal, Viewer},
+    guard::{self, Viewer},
     keys::Failure,
 };
 use crate::{
@@ -25,7 +25,7 @@ use std::sync::Arc;
 use tokio::task::spawn_blocking;
 
 type Backend = State<Arc<dyn Served>>;
-type Answer = Result<Response, Refusal>;
+type Answer = Result<Response, Failure>;
 
 const STATUS: &[&[u8]] = &[b"cw.status"];
 const CHANGE: &[&[u8]] = &[b"cw.change", b"status"];
@@ -40,10 +40,13 @@ pub(super) fn routes() -> Router<Arc<dyn Served>> {
         .route("/v1/openapi.json", get(openapi))
         .route("/v1/whoami", get(who_am_i))
         .route("/v1/session", get(session))
-        .route("/v1/cluster", get(|served, head| naming_clients(served, head, cluster::cluster)))
-        .route("/v1/servers", get(|served, head| surveyed(served, head, STATUS, cluster::servers)))
-        .route("/v1/events", get(|served, head| naming_clients(served, head, cluster::events)))
-        .route("/v1/change", get(|served, head| surveyed(served, head, CHANGE, cluster::change)))
+        .route("/v1/cluster", get(|served, head| surveyed(served, head, STATUS, cluster::cluster)))
+        .route(
+            "/v1/servers",
+            get(|served, head| surveyed(served, head, STATUS, |it, _| cluster::servers(it))),
+        )
+        .route("/v1/events", get(|served, head| surveyed(served, head, STATUS, cluster::events)))
+        .route("/v1/change", get(|served, head| surveyed(served, head, CHANGE, |it, _| cluster::change(it))))
         .route("/v1/ring", get(ring))
         .route("/v1/namespaces", get(namespaces))
         .route("/v1/users", get(|served, head| of_policy(served, head, USERS, Reports::users)))
@@ -73,7 +76,7 @@ fn describe(viewer: &Viewer<'_>, served: &dyn Served, head: &Parts) -> Answer {
     guard::parameters(&head.uri, &[])?;
     let user = viewer.user();
     let may = |words| user.namespace().is_none() && viewer.may(words);
-    Ok(guard::json(&json!({
+    let description = json!({
         "user": String::from_utf8_lossy(user.name()),
         "role": Role::of(user).map(Role::name),
         "has_password": !viewer.needs_no_password(),
@@ -92,29 +95,22 @@ fn describe(viewer: &Viewer<'_>, served: &dyn Served, head: &Parts) -> Answer {
             "slowlog": may(Listing::SlowLog.command()),
             "keys": viewer.may(&[b"cw.keys", b"search"]),
         },
-    })))
+    });
+    Ok(guard::json_text(description.to_string()))
 }
 
+/// `show` learns whether the user may list clients: a report names them to nobody else.
 async fn surveyed(
     State(served): Backend,
     head: Parts,
     right: &[&[u8]],
-    show: fn(&Snapshot) -> Value,
+    show: fn(&Snapshot, bool) -> Value,
 ) -> Answer {
     let viewer = Viewer::of_status(&*served, &head).await?;
     viewer.require(right)?;
     guard::parameters(&head.uri, &[])?;
     let snapshot = reports(&*served)?.snapshot().await.ok_or_else(stopping)?;
-    answer(&viewer, move || show(&snapshot)).await
-}
-
-/// A report that names clients only to a user who may list them.
-async fn naming_clients(State(served): Backend, head: Parts, show: fn(&Snapshot, bool) -> Value) -> Answer {
-    let viewer = Viewer::of_status(&*served, &head).await?;
-    viewer.require(STATUS)?;
-    guard::parameters(&head.uri, &[])?;
     let may_list_clients = viewer.may(Listing::Clients.command());
-    let snapshot = reports(&*served)?.snapshot().await.ok_or_else(stopping)?;
     answer(&viewer, move || show(&snapshot, may_list_clients)).await
 }
 
@@ -166,9 +162,9 @@ async fn listed(State(served): Backend, head: Parts, listing: Listing) -> Answer
     let reports = reports(&*served)?;
     let server = named.map(|name| String::from_utf8_lossy(&name).into_owned()).or_else(|| reports.own_name());
     let reply = reports.list(listing, server.as_deref()).await.map_err(|error| match error.kind {
-        ErrorKind::NotFound => Refusal::new(StatusCode::NOT_FOUND, "no_such_server", error.message),
-        ErrorKind::Local => Refusal::from(Failure::overloaded(error.message)),
-        _ => Refusal::new(StatusCode::BAD_GATEWAY, "server_unavailable", error.message),
+        ErrorKind::NotFound => Failure::rejected(StatusCode::NOT_FOUND, "no_such_server", error.message),
+        ErrorKind::Local => Failure::overloaded(error.message),
+        _ => Failure::rejected(StatusCode::BAD_GATEWAY, "server_unavailable", error.message),
     })?;
     let user = Arc::clone(viewer.user());
     answer(&viewer, move || listing.show(server, &reply, &user)).await
@@ -177,8 +173,7 @@ async fn listed(State(served): Backend, head: Parts, listing: Listing) -> Answer
 /// Builds the response on the thread for large responses, so that health checks do not wait.
 async fn answer(viewer: &Viewer<'_>, show: impl FnOnce() -> Value + Send + 'static) -> Answer {
     let text = spawn_blocking(move || show().to_string()).await.map_err(|_| stopping())?;
-    let bytes = text.len();
-    viewer.counted(guard::json_text(text), bytes).await
+    viewer.counted(text).await
 }
 
 fn reports(served: &dyn Served) -> Result<&Arc<Reports>, Failure> {

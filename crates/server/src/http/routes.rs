@@ -1,8 +1,8 @@
 //! The routes of the HTTP listener.
 
-use super::{
-    Check, ErrorBody, Served, console, exposition, guard, keys, namespace_metrics, plain_text, reports, tls,
-};
+use super::exposition::TextFormat;
+use super::keys::Failure;
+use super::{Check, Served, console, guard, keys, namespace_metrics, reports, tls};
 use axum::{
     Router,
     extract::{Request, State},
@@ -27,17 +27,24 @@ pub(super) fn router(served: Backend) -> Router {
         .merge(reports::routes())
         .merge(console::routes())
         .merge(super::key_reports::routes())
-        .fallback(no_such_path)
+        .fallback(async |uri: Uri| console::not_found(&uri))
         .method_not_allowed_fallback(no_such_method)
         .layer(middleware::from_fn(every_request))
         .with_state(served)
 }
 
-/// Middleware for all paths: refuses requests that lack TLS and unsupported transfer codings, and sets `nosniff`.
+/// Middleware for all paths: refuses requests that lack TLS and unsupported transfer codings, and sets common headers.
 async fn every_request(request: Request, next: Next) -> Response {
     // Only `chunked` is decoded. A value in another coding would be stored as it came.
     let mut codings = request.headers().get_all(header::TRANSFER_ENCODING).iter();
     let is_chunked = |coding: &HeaderValue| coding.as_bytes().trim_ascii().eq_ignore_ascii_case(b"chunked");
+    // `Basic` opens the login dialog of a browser, and the console has its own.
+    let is_for_key = request.uri().path().starts_with(keys::PATH);
+    let scheme = if is_for_key {
+        r#"Basic realm="clockwise", charset="UTF-8""#
+    } else {
+        r#"Bearer realm="clockwise""#
+    };
     let mut response = if let Some(refusal) = tls::refusal(&request) {
         keys::discard(request);
         refusal
@@ -45,12 +52,12 @@ async fn every_request(request: Request, next: Next) -> Response {
         next.run(request).await
     } else {
         keys::discard(request);
-        ErrorBody::rejected(
-            "not_implemented",
-            "the only `Transfer-Encoding` is `chunked`; nothing was written",
-        )
-        .with_status(StatusCode::NOT_IMPLEMENTED)
+        let why = "the only `Transfer-Encoding` is `chunked`; nothing was written";
+        Failure::rejected(StatusCode::NOT_IMPLEMENTED, "not_implemented", why).into_response()
     };
+    if response.status() == StatusCode::UNAUTHORIZED {
+        response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static(scheme));
+    }
     // Browsers must not run a stored value as a page or a script.
     response.headers_mut().insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     response
@@ -91,10 +98,14 @@ async fn safe_to_stop(State(served): State<Backend>) -> Response {
     verdict(served.check(Check::SafeToStop), "not_safe_to_stop", r#"{"status":"safe_to_stop"}"#)
 }
 
-fn verdict(answer: Result<(), String>, code: &str, yes: &'static str) -> Response {
+fn verdict(answer: Result<(), String>, code: &'static str, yes: &'static str) -> Response {
     match answer {
         Ok(()) => json(yes),
-        Err(reason) => ErrorBody::rejected(code, reason).with_status(StatusCode::SERVICE_UNAVAILABLE),
+        Err(reason) => {
+            let mut failure = Failure::rejected(StatusCode::SERVICE_UNAVAILABLE, code, reason);
+            failure.retry_after_s = None;
+            failure.into_response()
+        }
     }
 }
 
@@ -106,37 +117,16 @@ async fn metrics(State(served): State<Backend>, head: Parts) -> Response {
         if !usage.is_empty() && !guard::may_list_namespaces(&*served, &head).await {
             usage.retain(|it| reports.is_open_to_strangers(&it.name));
         }
-        if !usage.is_empty() {
-            families.extend(namespace_metrics::families(&usage));
-        }
+        families.extend(namespace_metrics::families(&usage));
     }
-    let (kind, text) = if plain_text::is_requested(&head.headers) {
-        (plain_text::CONTENT_TYPE, plain_text::encode(&families))
-    } else {
-        (exposition::CONTENT_TYPE, exposition::encode(families))
-    };
-    match text {
-        Ok(text) => ([(header::CONTENT_TYPE, kind)], text).into_response(),
-        Err(error) => {
-            tracing::error!(%error, "the metrics cannot be written");
-            ErrorBody::rejected("internal", "the metrics cannot be written")
-                .with_status(StatusCode::INTERNAL_SERVER_ERROR)
-        }
-    }
+    let format = TextFormat::requested(&head.headers);
+    ([(header::CONTENT_TYPE, format.content_type())], format.encode(families)).into_response()
 }
 
-async fn no_such_path(uri: Uri) -> Response {
-    ErrorBody::rejected("not_found", format!("there is nothing at {}", uri.path()))
-        .with_status(StatusCode::NOT_FOUND)
-}
-
-async fn no_such_method(method: Method, uri: Uri) -> Response {
-    let mut response =
-        ErrorBody::rejected("method_not_allowed", format!("{} does not take {method}", uri.path()))
-            .with_status(StatusCode::METHOD_NOT_ALLOWED);
+async fn no_such_method(method: Method, uri: Uri) -> impl IntoResponse {
+    let why = format!("{} does not take {method}", uri.path());
     let allowed = if uri.path().starts_with(keys::PATH) { "GET, HEAD, PUT, DELETE" } else { "GET, HEAD" };
-    response.headers_mut().insert(header::ALLOW, HeaderValue::from_static(allowed));
-    response
+    ([(header::ALLOW, allowed)], Failure::rejected(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", why))
 }
 
 fn json(text: &'static str) -> Response {

@@ -1,6 +1,6 @@
 //! The listener over real sockets.
 
-use super::{Check, ErrorBody, Family, HttpListener, KeyService, Sample, SampleValue, Served};
+use super::{Check, Family, HttpListener, KeyService, Sample, SampleValue, Served};
 use std::{
     io::{Read, Write},
     net::{SocketAddr, TcpListener, TcpStream},
@@ -58,7 +58,7 @@ fn listener() -> (HttpListener, SocketAddr, Arc<Pretend>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     let served = Arc::new(Pretend::default());
-    (HttpListener::open(listener, served.clone()).unwrap(), address, served)
+    (HttpListener::open(&Default::default(), listener, served.clone()).unwrap(), address, served)
 }
 
 /// Head and body of the answer.
@@ -77,10 +77,10 @@ fn health_tells_alive_from_ready() {
     assert!(ask(address, "GET /health/live").0.starts_with("http/1.1 200"));
     let (head, body) = ask(address, "GET /health/ready");
     assert!(head.starts_with("http/1.1 503"), "{head}");
-    let error: ErrorBody = serde_json::from_str(&body).unwrap();
-    assert_eq!((error.code.as_str(), error.applied.as_str()), ("not_ready", "no"));
-    assert_eq!(error.message, "no layout is installed");
-    assert!(head.contains(&format!("x-request-id: {}", error.request_id)), "{head}");
+    let error: serde_json::Value = serde_json::from_str(&body).unwrap();
+    assert_eq!((error["code"].as_str(), error["applied"].as_str()), (Some("not_ready"), Some("no")));
+    assert_eq!(error["message"], "no layout is installed");
+    assert!(head.contains(&format!("x-request-id: {}", error["request_id"].as_str().unwrap())), "{head}");
     served.ready.store(true, Ordering::SeqCst);
     assert!(ask(address, "GET /health/ready").0.starts_with("http/1.1 200"));
     let (head, body) = ask(address, "GET /health/quorum");
@@ -99,10 +99,10 @@ fn other_paths_and_methods_get_the_error_body() {
     let (listener, address, _) = listener();
     let (head, body) = ask(address, "GET /v2/nothing");
     assert!(head.starts_with("http/1.1 404"), "{head}");
-    assert_eq!(serde_json::from_str::<ErrorBody>(&body).unwrap().code, "not_found");
+    assert_eq!(serde_json::from_str::<serde_json::Value>(&body).unwrap()["code"], "not_found");
     let (head, body) = ask(address, "DELETE /metrics");
     assert!(head.starts_with("http/1.1 405") && head.contains("allow: get, head"), "{head}");
-    assert_eq!(serde_json::from_str::<ErrorBody>(&body).unwrap().code, "method_not_allowed");
+    assert_eq!(serde_json::from_str::<serde_json::Value>(&body).unwrap()["code"], "method_not_allowed");
     listener.close();
 }
 

@@ -3,15 +3,18 @@
 //! Health checks answer every client, because probes have no certificate and often no TLS. So the rules for the other routes
 //! are applied to each request, not to the connection.
 
-use super::{ErrorBody, readers::ClientProgress, stall::StallLimit};
+use super::keys::Failure;
+use super::{readers::ClientProgress, stall::StallLimit};
 use crate::{
     access::{ClientTls, PlainClient, unless_displaced},
     limits::HTTP_HEAD_MS,
     system::transport::TLS_FIRST_BYTE,
 };
+use axum::http::request::Parts;
+use axum::response::IntoResponse;
 use axum::{
     extract::Request,
-    http::{HeaderValue, StatusCode, header},
+    http::{StatusCode, header},
     response::Response,
 };
 use clockwise_tls::CertificateFacts;
@@ -23,17 +26,14 @@ use std::{
 use tokio::{net::TcpStream, time::timeout};
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
-/// The user that the client's certificate names. Requests have this extension only with `--tls-auth-clients-user`.
-#[derive(Clone, Debug)]
-pub(super) struct CertificateName(pub(super) Arc<str>);
-
 /// What a connection to a server with a certificate has shown. Each of its requests has this extension.
 #[derive(Debug)]
 pub(super) struct Security {
     tls: Arc<ClientTls>,
     is_encrypted: bool,
     has_certificate: bool,
-    pub(super) name: Option<CertificateName>,
+    /// The user that the client's certificate names, with `--tls-auth-clients-user`.
+    name: Option<String>,
     /// Set by the first request without TLS that is no health check.
     plain_client: OnceLock<PlainClient>,
 }
@@ -65,23 +65,36 @@ pub(super) async fn negotiate(
     let handshake = TlsAcceptor::from(tls.http_config()).accept(stream);
     let stream = Box::new(tls.handshake(remote, unless_displaced(handshake, &others_wait), || 0).await?);
     let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-    security.name =
-        tls.user_name(|| CertificateFacts::of(certificate?)).map(|name| CertificateName(name.into()));
+    security.name = tls.user_name(|| CertificateFacts::of(certificate?));
     (security.is_encrypted, security.has_certificate) = (true, certificate.is_some());
     Ok((Negotiated::Encrypted(stream), security))
 }
 
 impl Security {
-    fn refusal(&self) -> Option<ErrorBody> {
+    fn refusal(&self) -> Option<Failure> {
         if !self.is_encrypted {
             self.plain_client.get_or_init(|| self.tls.count_plain_client());
-            let refusal = || ErrorBody::rejected("tls_required", "this port requires TLS: use https://");
+            let refusal = || {
+                Failure::rejected(
+                    StatusCode::FORBIDDEN,
+                    "tls_required",
+                    "this port requires TLS: use https://",
+                )
+            };
             return self.tls.is_required().then(refusal);
         }
         (self.tls.requires_certificate() && !self.has_certificate).then(|| {
-            ErrorBody::rejected("client_certificate_required", "this port requires a TLS client certificate")
+            Failure::rejected(
+                StatusCode::FORBIDDEN,
+                "client_certificate_required",
+                "this port requires a TLS client certificate",
+            )
         })
     }
+}
+
+pub(super) fn certificate_name(head: &Parts) -> Option<&str> {
+    head.extensions.get::<Arc<Security>>()?.name.as_deref()
 }
 
 /// The answer to a request that lacks TLS or a client certificate, unless it is a health check.
@@ -90,8 +103,6 @@ pub(super) fn refusal(request: &Request) -> Option<Response> {
     if request.uri().path().starts_with("/health/") {
         return None;
     }
-    let mut response = security.refusal()?.with_status(StatusCode::FORBIDDEN);
     // The client needs another connection anyway, and this one holds a place of the health checks.
-    response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
-    Some(response)
+    Some(([(header::CONNECTION, "close")], security.refusal()?).into_response())
 }

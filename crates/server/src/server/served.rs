@@ -222,7 +222,9 @@ mod tests {
     fn a_server_that_reads_its_data_lives_and_is_not_ready() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
-        let listener = HttpListener::open(listener, Arc::new(OnceLock::<ServerHandle>::new())).unwrap();
+        let listener =
+            HttpListener::open(&Default::default(), listener, Arc::new(OnceLock::<ServerHandle>::new()))
+                .unwrap();
         assert!(ask(address, "GET /health/live").0.starts_with("http/1.1 200"));
         for path in ["/health/ready", "/health/quorum", "/health/safe-to-stop", "/v1/kv/key", "/v1/cluster"] {
             let (head, body) = ask(address, &format!("GET {path}"));

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     http::{
         Served,
-        guard::{self, Refusal, Viewer},
+        guard::{self, Viewer},
         keys::Failure,
     },
     limits::TICK_MS,
@@ -33,7 +33,7 @@ const MOST_GROUPS: usize = 100;
 /// A command whose reply is too large for one request reads the whole collection. It is given up above this size.
 const WHOLE_BYTES: usize = 2 * 1024 * 1024;
 
-pub(super) async fn serve(State(served): State<Arc<dyn Served>>, head: Parts) -> Result<Response, Refusal> {
+pub(super) async fn serve(State(served): State<Arc<dyn Served>>, head: Parts) -> Result<Response, Failure> {
     let viewer = Viewer::of_keys(&*served, &head).await?;
     let parameters = guard::parameters(&head.uri, &["key", "db", "namespace", "cursor", "limit"])?;
     let limit = number(&parameters, "limit", ELEMENTS, 1..=MOST_ELEMENTS)? as usize;
@@ -44,7 +44,7 @@ pub(super) async fn serve(State(served): State<Arc<dyn Served>>, head: Parts) ->
     let _permit = reports(&*served)?.permit().map_err(failure_of)?;
     let entry = match keys.request(key.request(&viewer, Op::Get), None, None).await {
         Outcome::Read(read) => read.record.plain(keys.wall_ms()).and_then(|version| version.entry()),
-        other => return Err(Failure::of(&other).into()),
+        other => return Err(Failure::of(&other)),
     };
     let (kind, query) = (entry.as_ref().map(ValueType::of), entry.and_then(|it| query_for(&it, from, limit)));
     let page = match query {
@@ -66,8 +66,7 @@ pub(super) async fn serve(State(served): State<Arc<dyn Served>>, head: Parts) ->
         "group_count": groups.map(<[_]>::len),
     })
     .to_string();
-    let bytes = json.len();
-    viewer.counted(guard::json_text(json), bytes).await
+    viewer.counted(json).await
 }
 
 /// `None` for a string. Large elements make a page shorter, so that few are cut.
@@ -85,21 +84,21 @@ async fn read_page(
     viewer: &Viewer<'_>,
     key: &NamedKey,
     mut query: PageQuery,
-) -> Result<ElementPage, Refusal> {
+) -> Result<ElementPage, Failure> {
     while query.count > 0 {
         let (command, options) = query.command();
         let mut words = vec![command.as_bytes(), &key.name];
         words.extend(options.split(' ').map(str::as_bytes));
         match run(viewer, key, &words).await? {
             Some(reply) => {
-                return Ok(query
+                return query
                     .page(&reply)
-                    .ok_or_else(|| Failure::not_ready("an owner's reply cannot be read"))?);
+                    .ok_or_else(|| Failure::not_ready("an owner's reply cannot be read"));
             }
             None => query.count /= 2,
         }
     }
-    Err(Failure::not_ready("these elements cannot be read in a page now: use a Redis client").into())
+    Err(Failure::not_ready("these elements cannot be read in a page now: use a Redis client"))
 }
 
 /// Runs a read of the key. `None`: the read would need all of a large collection.
@@ -107,7 +106,7 @@ pub(super) async fn run(
     viewer: &Viewer<'_>,
     key: &NamedKey,
     words: &[&[u8]],
-) -> Result<Option<Reply>, Refusal> {
+) -> Result<Option<Reply>, Failure> {
     viewer.require(words)?;
     let (keys, defaults) = (viewer.service(), viewer.service().request_defaults());
     let layout = keys.layout().ok_or_else(|| Failure::not_ready("this server is in no cluster yet"))?;
@@ -140,8 +139,8 @@ pub(super) async fn run(
     };
     match ending.and_then(Answer::into_result).map(ChangeResult::into_reply) {
         // Another client has replaced the key since its type was read.
-        Ok(Reply::Error(why)) => Err(Failure::not_ready(String::from_utf8_lossy(&why)).into()),
+        Ok(Reply::Error(why)) => Err(Failure::not_ready(String::from_utf8_lossy(&why))),
         Ok(reply) => Ok(Some(reply)),
-        Err(failure) => Err(Failure::of_read(&failure).into()),
+        Err(failure) => Err(Failure::of_read(&failure)),
     }
 }

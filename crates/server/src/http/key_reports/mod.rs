@@ -8,7 +8,7 @@ mod preview;
 
 use super::{
     KeyReports, Served,
-    guard::{self, Refusal, Viewer},
+    guard::{self, Viewer},
     keys::Failure,
 };
 use crate::reports::keys::{Grouping, ReportRefusal};
@@ -41,19 +41,15 @@ pub(super) fn routes() -> Router<Arc<dyn Served>> {
 
 fn route_of(report: KeyReport) -> MethodRouter<Arc<dyn Served>> {
     get(move |State(served): State<Arc<dyn Served>>, head: Parts| async move {
-        serve(&*served, &head, report).await
+        let viewer = Viewer::of_keys(&*served, &head).await?;
+        viewer.require(&[b"cw.keys", report.name().as_bytes()])?;
+        let parameters = guard::parameters(&head.uri, &[report.options(), &["namespace"]].concat())?;
+        answer(&*served, &viewer, KeyQuery::new(report), parameters, None).await
     })
 }
 
-async fn serve(served: &dyn Served, head: &Parts, report: KeyReport) -> Result<Response, Refusal> {
-    let viewer = Viewer::of_keys(served, head).await?;
-    viewer.require(&[b"cw.keys", report.name().as_bytes()])?;
-    let parameters = guard::parameters(&head.uri, &[report.options(), &["namespace"]].concat())?;
-    answer(served, &viewer, KeyQuery::new(report), parameters, None).await
-}
-
 /// The largest keys directly below a prefix, and sums of the others.
-async fn prefixes(State(served): State<Arc<dyn Served>>, head: Parts) -> Result<Response, Refusal> {
+async fn prefixes(State(served): State<Arc<dyn Served>>, head: Parts) -> Result<Response, Failure> {
     let (viewer, report) = (Viewer::of_keys(&*served, &head).await?, KeyReport::Largest);
     viewer.require(&[b"cw.keys", report.name().as_bytes()])?;
     let known = [report.options(), &["namespace", "prefix", "delimiter"]].concat();
@@ -62,12 +58,12 @@ async fn prefixes(State(served): State<Arc<dyn Served>>, head: Parts) -> Result<
         None => b':',
         Some(&[byte @ b' '..=b'~']) => byte,
         Some(_) => {
-            return Err(Failure::bad_request("`delimiter`: expected one printable ASCII character").into());
+            return Err(Failure::bad_request("`delimiter`: expected one printable ASCII character"));
         }
     };
     let grouping = Grouping { prefix: parameters.remove("prefix").unwrap_or_default(), delimiter };
     if !grouping.is_valid() {
-        return Err(Failure::bad_request(format!("`prefix`: expected at most {KEY_BYTES} bytes")).into());
+        return Err(Failure::bad_request(format!("`prefix`: expected at most {KEY_BYTES} bytes")));
     }
     answer(&*served, &viewer, KeyQuery::new(report), parameters, Some(grouping)).await
 }
@@ -78,7 +74,7 @@ async fn answer(
     mut query: KeyQuery,
     mut parameters: BTreeMap<&'static str, Vec<u8>>,
     grouping: Option<Grouping>,
-) -> Result<Response, Refusal> {
+) -> Result<Response, Failure> {
     query.namespace = viewer.namespace(parameters.remove("namespace").as_deref())?;
     for (name, value) in parameters {
         query.set(name, &value).map_err(|why| Failure::bad_request(format!("`{name}`: {why}")))?;
@@ -89,8 +85,7 @@ async fn answer(
     let done = move |json: String| drop(done.send(json));
     reports(served)?.begin(query, grouping, Arc::clone(viewer.user()), done).map_err(failure_of)?;
     let json = json.await.map_err(|_| failure_of(ReportRefusal::NotReady))?;
-    let bytes = json.len();
-    viewer.counted(guard::json_text(json), bytes).await
+    viewer.counted(json).await
 }
 
 fn reports(served: &dyn Served) -> Result<KeyReports, Failure> {
@@ -98,7 +93,7 @@ fn reports(served: &dyn Served) -> Result<KeyReports, Failure> {
 }
 
 /// Every user begins in database 0. Any other database needs the right to select it.
-fn require_database(viewer: &Viewer<'_>, database: Database) -> Result<(), Refusal> {
+fn require_database(viewer: &Viewer<'_>, database: Database) -> Result<(), Failure> {
     match database.number() {
         0 => Ok(()),
         _ => viewer.require(&[b"select", database.to_string().as_bytes()]),

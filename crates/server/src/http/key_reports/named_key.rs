@@ -1,10 +1,7 @@
 //! The parameters of the routes about one key.
 
 use super::require_database;
-use crate::http::{
-    guard::{Refusal, Viewer},
-    keys::Failure,
-};
+use crate::http::{guard::Viewer, keys::Failure};
 use bytes::Bytes;
 use clockwise_core::{
     limits::KEY_BYTES,
@@ -29,10 +26,10 @@ impl NamedKey {
         parameters: &Parameters,
         viewer: &Viewer<'_>,
         command: &[u8],
-    ) -> Result<NamedKey, Refusal> {
+    ) -> Result<NamedKey, Failure> {
         let name = parameters.get("key").ok_or_else(|| Failure::bad_request("`key` is missing"))?;
         if name.len() > KEY_BYTES {
-            return Err(Failure::bad_request(format!("`key`: expected at most {KEY_BYTES} bytes")).into());
+            return Err(Failure::bad_request(format!("`key`: expected at most {KEY_BYTES} bytes")));
         }
         let database =
             Database::new(number(parameters, "db", 0, 0..=Database::COUNT as u64 - 1)?).unwrap_or_default();

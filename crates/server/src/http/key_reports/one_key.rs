@@ -9,7 +9,7 @@ use super::{
 use crate::{
     http::{
         Served,
-        guard::{self, Refusal, Viewer},
+        guard::{self, Viewer},
         keys::{Failure, complete},
     },
     reports::version_view::{self, VersionView},
@@ -89,7 +89,7 @@ struct OwnerDetail {
     disk_reads: u16,
 }
 
-pub(super) async fn serve(State(served): State<Arc<dyn Served>>, head: Parts) -> Result<Response, Refusal> {
+pub(super) async fn serve(State(served): State<Arc<dyn Served>>, head: Parts) -> Result<Response, Failure> {
     let viewer = Viewer::of_keys(&*served, &head).await?;
     let parameters = guard::parameters(&head.uri, &["key", "db", "value_bytes", "namespace"])?;
     let value_bytes = number(&parameters, "value_bytes", VALUE_BYTES, 0..=MOST_VALUE_BYTES)? as usize;
@@ -103,7 +103,7 @@ pub(super) async fn serve(State(served): State<Arc<dyn Served>>, head: Parts) ->
         false => None,
         true => match keys.request(target.request(&viewer, Op::Explain), None, None).await {
             Outcome::Explained(explanation) => Some(explanation.holdings),
-            other => return Err(Failure::of(&other).into()),
+            other => return Err(Failure::of(&other)),
         },
     };
     let get = target.request(&viewer, Op::Get);
@@ -114,7 +114,7 @@ pub(super) async fn serve(State(served): State<Arc<dyn Served>>, head: Parts) ->
             (read.record, failure.map(|failure| failure.message))
         }
         (other, Some(holdings)) => (joined(holdings), Some(Failure::of(&other).message)),
-        (other, None) => return Err(Failure::of(&other).into()),
+        (other, None) => return Err(Failure::of(&other)),
     };
     let (clock_threshold, wall_ms) = (keys.settings().clock_threshold, keys.wall_ms());
     let versions = version_view::Viewer { layout: Some(&layout), clock_threshold, wall_ms };
@@ -143,8 +143,7 @@ pub(super) async fn serve(State(served): State<Arc<dyn Served>>, head: Parts) ->
         owners: holdings.as_ref().map(|holdings| holdings.iter().map(owner).collect()),
     };
     let json = serde_json::to_string(&detail).expect("strings and numbers are JSON");
-    let bytes = json.len();
-    viewer.counted(guard::json_text(json), bytes).await
+    viewer.counted(json).await
 }
 
 /// The bytes of a long string up to the offset `last`. `None`: they cannot be read, and the report goes without them.

@@ -6,7 +6,7 @@ use super::{
     reserve_memory,
 };
 use crate::{
-    http::{ErrorBody, accept, connection::ConnectionState, readers::ResponseGuard},
+    http::{accept, connection::ConnectionState, readers::ResponseGuard},
     limits::{HTTP_ASIDE_BYTES, UNCOUNTED_BYTES},
     reports::collection_view,
     reports::version_view::{Viewer, bytes_of, collection_of, long_string_bytes, summary_of},
@@ -114,8 +114,8 @@ impl ReadResult {
         let live = viewer.live(&self.read.record);
         let contents = || KeyView::of(&self.read, &live, &viewer, context);
         let response = match (live.as_slice(), form) {
-            ([], _) => ErrorBody::rejected("no_value", "the key has no value")
-                .with_more(StatusCode::NOT_FOUND, &contents()),
+            ([], _) => Failure::rejected(StatusCode::NOT_FOUND, "no_value", "the key has no value")
+                .with_more(&contents()),
             ([version], Form::Raw) => match (collection_of(version), &version.value) {
                 (Some(collection), _) => json(&collection_view::json(&collection)),
                 (None, Value::Bytes(bytes)) if !version.typed => {
@@ -131,7 +131,7 @@ impl ReadResult {
                     "the key has {} concurrent values: merge them and write the result with the context",
                     several.len()
                 );
-                ErrorBody::rejected("siblings", message).with_more(StatusCode::CONFLICT, &contents())
+                Failure::rejected(StatusCode::CONFLICT, "siblings", message).with_more(&contents())
             }
             (_, Form::Json) => json(&contents()),
         };
@@ -160,7 +160,7 @@ fn seal(keys: &dyn KeyService, token: &Token, key: &[u8]) -> Option<String> {
     token.seal(&layout.spec().token_key, key).ok().map(|sealed| context::to_text(&sealed))
 }
 
-fn json(contents: &impl Serialize) -> Response {
+pub(super) fn json(contents: &impl Serialize) -> Response {
     let text = serde_json::to_string(contents).expect("strings and numbers are JSON");
     with_type("application/json", text.into())
 }

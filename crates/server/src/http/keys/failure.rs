@@ -1,12 +1,11 @@
-//! The error responses to requests for keys.
+//! The error responses of the HTTP listener.
 //!
 //! The three outcomes are never confused. 503 always means that nothing was applied and that a retry may succeed, and
 //! `Retry-After` says when. A write that may have been applied gets 504, which HTTP clients do not repeat on their own.
 //! The field `applied` of the body tells these cases apart.
 
-use crate::http::ErrorBody;
 use axum::{
-    http::{HeaderValue, StatusCode, header},
+    http::{StatusCode, header},
     response::{IntoResponse, Response},
 };
 use clockwise_commands::ChangeResult;
@@ -15,30 +14,54 @@ use clockwise_core::{
     protocol::request::{Outcome, Rejected},
 };
 use clockwise_wire::resp::Reply;
+use serde::Serialize;
+use std::sync::{
+    OnceLock,
+    atomic::{AtomicU64, Ordering},
+};
 
 /// An error response: status, code, and whether the write was applied.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Serialize, Debug)]
 pub(in crate::http) struct Failure {
+    #[serde(skip)]
     pub(super) status: StatusCode,
     code: &'static str,
     pub(in crate::http) message: String,
-    /// Whether a write may have been applied.
-    maybe_applied: bool,
+    /// `no` or `maybe`.
+    applied: &'static str,
+    /// If there were too few answers: how many were needed, how many came, and how many servers answer at all.
+    #[serde(skip_serializing_if = "Option::is_none")]
     required: Option<u8>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     acked: Option<u8>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     alive: Option<u8>,
     /// When a retry may succeed, in seconds.
-    retry_after_s: Option<u16>,
+    #[serde(skip)]
+    pub(in crate::http) retry_after_s: Option<u16>,
+}
+
+#[derive(Serialize)]
+struct ErrorBody<'a, M> {
+    #[serde(flatten)]
+    failure: &'a Failure,
+    request_id: &'a str,
+    #[serde(flatten)]
+    more: &'a M,
 }
 
 impl Failure {
     /// Certainly not applied.
-    fn rejected(status: StatusCode, code: &'static str, message: impl Into<String>) -> Failure {
+    pub(in crate::http) fn rejected(
+        status: StatusCode,
+        code: &'static str,
+        message: impl Into<String>,
+    ) -> Failure {
         Failure {
             status,
             code,
             message: message.into(),
-            maybe_applied: false,
+            applied: "no",
             required: None,
             acked: None,
             alive: None,
@@ -132,26 +155,29 @@ impl Failure {
                 let message =
                     "the write may have been applied, now or later: read the key before you write it again";
                 Failure {
-                    maybe_applied: true,
+                    applied: "maybe",
                     required: Some(required),
                     acked: Some(acked),
                     ..Failure::rejected(StatusCode::GATEWAY_TIMEOUT, "unknown", message)
                 }
             }
-            Outcome::Read(_)
-            | Outcome::Written(_)
-            | Outcome::Changed(_)
-            | Outcome::Counted(_)
-            | Outcome::Listed(_)
-            | Outcome::Explained(_) => {
+            _ => {
                 let message = "an outcome that does not fit the request";
                 // The outcome is unknown, so it must not be reported as not applied.
                 Failure {
-                    maybe_applied: true,
+                    applied: "maybe",
                     ..Failure::rejected(StatusCode::INTERNAL_SERVER_ERROR, "internal", message)
                 }
             }
         }
+    }
+
+    /// The response, with the fields of `more` in its body.
+    pub(super) fn with_more(self, more: &impl Serialize) -> Response {
+        let request_id = &request_id();
+        let body = super::answer::json(&ErrorBody { failure: &self, request_id, more });
+        let retry_after = self.retry_after_s.map(|seconds| [(header::RETRY_AFTER, seconds)]);
+        (self.status, [("x-request-id", request_id)], retry_after, body).into_response()
     }
 
     fn of_rejected(why: Rejected) -> Failure {
@@ -214,24 +240,17 @@ impl Failure {
 
 impl IntoResponse for Failure {
     fn into_response(self) -> Response {
-        let body = ErrorBody {
-            applied: if self.maybe_applied { "maybe" } else { "no" }.to_owned(),
-            required: self.required,
-            acked: self.acked,
-            alive: self.alive,
-            ..ErrorBody::rejected(self.code, self.message)
-        };
-        let mut response = body.with_status(self.status);
-        let headers = response.headers_mut();
-        if let Some(seconds) = self.retry_after_s {
-            headers.insert(header::RETRY_AFTER, seconds.into());
-        }
-        if self.status == StatusCode::UNAUTHORIZED {
-            let scheme = HeaderValue::from_static("Basic realm=\"clockwise\", charset=\"UTF-8\"");
-            headers.insert(header::WWW_AUTHENTICATE, scheme);
-        }
-        response
+        self.with_more(&())
     }
+}
+
+/// A request id that is unique across processes: a random prefix for this process, then a counter.
+fn request_id() -> String {
+    static PROCESS: OnceLock<u32> = OnceLock::new();
+    static COUNT: AtomicU64 = AtomicU64::new(1);
+    // Ids only help to read logs, so the process id is good enough without a random source.
+    let process = PROCESS.get_or_init(|| getrandom::u32().unwrap_or_else(|_| std::process::id()));
+    format!("{process:08x}{:08x}", COUNT.fetch_add(1, Ordering::Relaxed))
 }
 
 #[cfg(test)]
@@ -255,12 +274,12 @@ mod tests {
         ];
         for why in rejections {
             let failure = Failure::of(&Outcome::Rejected(why));
-            assert!(!failure.maybe_applied, "{failure:?}");
+            assert_eq!(failure.applied, "no", "{failure:?}");
             let may_retry = failure.status == StatusCode::SERVICE_UNAVAILABLE;
             assert_eq!(failure.retry_after_s.is_some(), may_retry, "{failure:?}");
         }
         let unknown = Failure::of(&Outcome::Unknown { required: 2, acked: 1 });
-        assert!(unknown.maybe_applied && unknown.retry_after_s.is_none());
+        assert!(unknown.applied == "maybe" && unknown.retry_after_s.is_none());
         assert_eq!((unknown.status, unknown.required), (StatusCode::GATEWAY_TIMEOUT, Some(2)));
     }
 }

@@ -4,7 +4,7 @@
 
 use super::{CONTEXT, Failure, Form, KeyService, Target, Verb};
 use crate::{
-    http::{LoginRefusal, connection::ConnectionState, tls::CertificateName, web_pages},
+    http::{LoginRefusal, connection::ConnectionState, tls::certificate_name, web_pages},
     state::Levels,
 };
 use axum::http::{HeaderMap, header, request::Parts};
@@ -77,17 +77,16 @@ impl Login {
                     LoginRefusal::Throttled => Failure::too_many_logins(),
                 })?
             }
-            None => {
-                let certificate = head.extensions.get::<CertificateName>().map(|name| &*name.0);
-                keys.log_in_without_password(&policy.users, certificate, address).ok_or_else(|| {
+            None => keys.log_in_without_password(&policy.users, certificate_name(head), address).ok_or_else(
+                || {
                     Failure::unauthorized(match header {
                         Some(_) => {
                             "`Authorization` is neither `Basic USER:PASSWORD` in base64 nor `Bearer PASSWORD`"
                         }
                         None => "this server wants a password: send `Authorization: Basic` or `Bearer`",
                     })
-                })?
-            }
+                },
+            )?,
         };
         Ok(Login { user, address, policy })
     }
@@ -101,8 +100,7 @@ impl Login {
         let users = &keys.known_policy().users;
         let given =
             head.headers.get(header::AUTHORIZATION).and_then(|it| Authorization::parse(it.as_bytes()));
-        let certificate = head.extensions.get::<CertificateName>().map(|name| &*name.0);
-        let implied = keys.log_in_without_password(users, certificate, state.remote);
+        let implied = keys.log_in_without_password(users, certificate_name(head), state.remote);
         let (name, password) = match &given {
             Some(Authorization { name: Some(name), password }) if users.get(name).is_some() => {
                 (&name[..], password)
@@ -181,7 +179,7 @@ impl Login {
         self.user.check(&args).map_err(|denial| self.refusal(keys, "cw.read", &denial))
     }
 
-    fn refusal(&self, keys: &dyn KeyService, command: &str, denial: &Denial) -> Failure {
+    pub(in crate::http) fn refusal(&self, keys: &dyn KeyService, command: &str, denial: &Denial) -> Failure {
         keys.audit_refusal(&self.user, self.address, command, denial);
         Failure::forbidden(denial.explanation(self.user.name()))
     }

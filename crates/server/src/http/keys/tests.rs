@@ -1,7 +1,7 @@
 //! Requests for keys over real sockets, answered by a server that says what it is told to.
 
 use crate::{
-    http::{BoxFuture, Check, ErrorBody, Family, HttpListener, KeyService, LoginRefusal, Served, tests::ask},
+    http::{BoxFuture, Check, Family, HttpListener, KeyService, LoginRefusal, Served, tests::ask},
     settings::Settings,
     state::cluster::book::tests::{layout_spec, member},
     state::queues::ResourceGuard,
@@ -166,7 +166,8 @@ impl Test {
         });
         let socket = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = socket.local_addr().unwrap();
-        let listener = HttpListener::open(socket, Arc::clone(&server) as Arc<dyn Served>).unwrap();
+        let listener =
+            HttpListener::open(&Default::default(), socket, Arc::clone(&server) as Arc<dyn Served>).unwrap();
         Test { listener, address, server }
     }
 
@@ -333,9 +334,9 @@ fn every_failure_says_whether_the_write_was_applied() {
     let test = Test::new(None, cases.iter().map(|(outcome, ..)| outcome.clone()).collect());
     for (outcome, status, code, applied) in cases {
         let (head, body) = test.send("PUT /v1/kv/k", "", b"v");
-        let error: ErrorBody = serde_json::from_str(&body).unwrap();
+        let error: serde_json::Value = serde_json::from_str(&body).unwrap();
         assert!(head.starts_with(&format!("HTTP/1.1 {status}")), "{outcome:?}: {head}");
-        assert_eq!((&*error.code, &*error.applied), (code, applied));
+        assert_eq!((error["code"].as_str(), error["applied"].as_str()), (Some(code), Some(applied)));
         assert_eq!(head.contains("retry-after: "), status == "503", "{head}");
     }
     let (head, _) = test.send("POST /v1/kv/k", "", b"v");

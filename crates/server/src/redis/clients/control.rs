@@ -93,16 +93,12 @@ impl Clients {
                 && !(kill.spare_me && client.id == by)
         };
         let mut closed = Vec::new();
-        for key in self.connections.keys() {
-            let Some(client) = self.connections.get(key).filter(|client| is_target(client)) else { continue };
-            closed.push(client.id);
-            if client.id != by {
-                self.with(driver, key, |handler| {
-                    handler.client.held.kill();
-                    handler.disconnect();
-                });
+        self.with_each(driver, is_target, |handler| {
+            closed.push(handler.client.id);
+            if handler.client.id != by {
+                handler.kill();
             }
-        }
+        });
         closed
     }
 

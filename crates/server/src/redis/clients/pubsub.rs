@@ -1,6 +1,7 @@
 //! Passes the events of publish and subscribe to the connections of a shard, and runs their work in time slices.
 
 use super::table::{Clients, ClientsRef};
+use crate::redis::connection::Connection;
 use crate::{
     driver::Driver,
     limits::PUBSUB_ANSWER_MS,
@@ -59,12 +60,12 @@ impl Clients {
             }
         }
         // A few subscribers get their message without a turn of another task.
-        let is_first = self.queues.pubsub.inbox.is_empty();
-        self.queues.pubsub.inbox.push(batch);
+        let is_first = self.queues.pubsub.inbox.batches.is_empty();
+        self.queues.pubsub.inbox.batches.push_back(batch);
         if is_first {
             self.deliver(driver, TimeSlice(4 * TimeSlice::WRITE));
         }
-        if !self.queues.pubsub.inbox.is_empty() {
+        if !self.queues.pubsub.inbox.batches.is_empty() {
             self.queues.pubsub.has_work.notify_one();
         }
     }
@@ -116,17 +117,14 @@ impl Clients {
 
     pub(crate) fn on_message_gap(&mut self, driver: &mut Driver, namespace: Option<Namespace>) {
         namespace.into_iter().for_each(|namespace| self.invalidate(driver, namespace, &Bytes::new()));
-        let subscribers =
-            self.iter().filter(|(_, it)| it.is_subscribed() && it.session.database.namespace() == namespace);
+        let subscribes = |it: &Connection| it.is_subscribed() && it.session.database.namespace() == namespace;
         let mut closed = BTreeSet::new();
-        for connection in Vec::from_iter(subscribers.map(|(connection, _)| connection)) {
-            self.with(driver, connection, |handler| {
-                handler.pubsub(|it| it.on_gap());
-                if handler.client.lifecycle.is_disconnected() {
-                    closed.insert(handler.client.id);
-                }
-            });
-        }
+        self.with_each(driver, subscribes, |handler| {
+            handler.pubsub(|it| it.on_gap());
+            if handler.client.lifecycle.is_disconnected() {
+                closed.insert(handler.client.id);
+            }
+        });
         if !closed.is_empty() {
             let closed = Arc::new(closed);
             driver.shared.mailboxes.broadcast(|| ShardMessage::ListenersClosed(Arc::clone(&closed)));
@@ -134,10 +132,9 @@ impl Clients {
     }
 
     pub(crate) fn on_listeners_closed(&mut self, driver: &mut Driver, ids: &BTreeSet<u64>) {
-        let trackers = self.iter().filter(|(_, it)| it.is_tracking());
-        for connection in Vec::from_iter(trackers.map(|(connection, _)| connection)) {
-            self.with(driver, connection, |handler| handler.pubsub(|it| it.on_listeners_closed(ids)));
-        }
+        self.with_each(driver, Connection::is_tracking, |handler| {
+            handler.pubsub(|it| it.on_listeners_closed(ids))
+        });
     }
 
     /// A question or an answer of another server has arrived.
@@ -148,7 +145,8 @@ impl Clients {
         cell: Slot,
         bytes: Bytes,
     ) {
-        if let Some(connection) = self.queues.pubsub.on_peer_query(driver, from, cell, &bytes) {
+        self.queues.pubsub.has_work.notify_one();
+        if let Some(connection) = self.queues.pubsub.questions.receive(driver, from, cell, &bytes) {
             self.pass_answer(driver, connection, Some((from, bytes)));
         }
     }
@@ -183,7 +181,7 @@ impl Clients {
 
     /// Delivers messages until none is left or the time slice ends.
     fn deliver(&mut self, driver: &mut Driver, mut slice: TimeSlice) {
-        while let Some(batch) = self.queues.pubsub.inbox.first() {
+        while let Some(batch) = self.queues.pubsub.inbox.batches.front().cloned() {
             while let Some(recipient) = self.queues.pubsub.next_recipient(&mut slice) {
                 self.with(driver, recipient.connection, |handler| {
                     handler.pubsub(|it| it.deliver(&batch, &recipient, &mut slice));

@@ -5,7 +5,7 @@ use crate::{
     driver::Driver,
     limits::UNAUTHENTICATED_KEEP_MS,
     redis::{
-        connection::{ClosedKeyspaces, Connection, TOO_MANY},
+        connection::{Connection, TOO_MANY},
         requests::blocking,
     },
     state::queues::Port,
@@ -23,28 +23,23 @@ const KEEP_MS: u64 = 5_000;
 impl Clients {
     /// Sends clients to other servers. Subscribers of the Sentinel port would miss a switch, and are closed once.
     pub(crate) fn on_cut_off(&mut self, driver: &mut Driver, is_new: bool) {
-        let Some(closed) = ClosedKeyspaces::now(&driver.shared) else { return };
+        // Only a server that closes connections when it is cut off gets this input.
+        let closed = driver.shared.sentinel.cut_off.get();
         let leaves = |client: &Connection| {
             !client.lifecycle.is_disconnected()
-                && (closed.include(client)
+                && (client.must_leave(&closed)
                     || is_new && client.port == Port::Sentinel && client.is_subscribed())
         };
-        let leaving: Vec<_> =
-            self.iter().filter(|(_, client)| leaves(client)).map(|(connection, _)| connection).collect();
-        for connection in leaving {
-            self.with(driver, connection, |handler| handler.close_cut_off());
-        }
+        self.with_each(driver, leaves, |handler| handler.close_cut_off());
     }
 
     /// Sends the clients of these keyspaces to other servers. Commands that have begun still get their replies.
     pub(crate) fn on_unfit(&mut self, driver: &mut Driver, keyspaces: Arc<BTreeSet<Option<Namespace>>>) {
-        let closed = ClosedKeyspaces(keyspaces);
-        let leaving =
-            self.iter().filter(|(_, client)| !client.lifecycle.is_closing() && closed.include(client));
-        for connection in Vec::from_iter(leaving.map(|(connection, _)| connection)) {
-            driver.metrics.cut_off_clients.one();
-            self.with(driver, connection, blocking::send_away);
-        }
+        let leaves = |client: &Connection| !client.lifecycle.is_closing() && client.must_leave(&keyspaces);
+        self.with_each(driver, leaves, |handler| {
+            handler.driver.metrics.cut_off_clients.one();
+            blocking::send_away(handler);
+        });
         driver.flush_later();
     }
 
@@ -59,12 +54,8 @@ impl Clients {
         let is_stale = |client: &Connection| {
             !client.session.login.is_authenticated() && client.connected_ms + UNAUTHENTICATED_KEEP_MS < now_ms
         };
-        let stale: Vec<_> =
-            self.iter().filter(|(_, client)| is_stale(client)).map(|(connection, _)| connection).collect();
         let text = "NOAUTH the server is full, and this connection did not say the password";
-        for connection in stale {
-            self.with(driver, connection, |handler| handler.close_with_error(text));
-        }
+        self.with_each(driver, is_stale, |handler| handler.close_with_error(text));
     }
 
     /// Closes the newest connections of this shard if the server needs their file descriptors.
@@ -86,20 +77,15 @@ impl Clients {
         if !driver.shared.clients.has_spares() {
             return;
         }
-        let spares = self.iter().filter(|(_, client)| client.is_spare);
-        let spares: Vec<_> = spares.map(|(connection, _)| connection).collect();
-        for connection in spares {
-            self.with(driver, connection, |handler| {
-                let shared = &handler.driver.shared;
-                if shared.clients.promote(shared.run_time.client_limit()) {
-                    handler.client.is_spare = false;
-                } else if handler.client.connected_ms + KEEP_MS < wall_ms()
-                    && handler.client.barrier.is_none()
-                {
-                    handler.driver.shared.metrics.refused_clients.fetch_add(1, Relaxed);
-                    handler.close_with_error(TOO_MANY);
-                }
-            });
-        }
+        let is_spare = |client: &Connection| client.is_spare;
+        self.with_each(driver, is_spare, |handler| {
+            let shared = &handler.driver.shared;
+            if shared.clients.promote(shared.run_time.client_limit()) {
+                handler.client.is_spare = false;
+            } else if handler.client.connected_ms + KEEP_MS < wall_ms() && handler.client.barrier.is_none() {
+                handler.driver.shared.metrics.refused_clients.fetch_add(1, Relaxed);
+                handler.close_with_error(TOO_MANY);
+            }
+        });
     }
 }

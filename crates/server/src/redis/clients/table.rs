@@ -94,6 +94,18 @@ impl Clients {
         }
     }
 
+    /// Passes an input to the connections that `concerns` selects before the first one gets it.
+    pub(super) fn with_each(
+        &mut self,
+        driver: &mut Driver,
+        concerns: impl Fn(&Connection) -> bool,
+        mut input: impl FnMut(&mut Handler<'_>),
+    ) {
+        for connection in Vec::from_iter(self.iter().filter(|(_, it)| concerns(it)).map(|(key, _)| key)) {
+            self.with(driver, connection, &mut input);
+        }
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = (ConnectionId, &Connection)> {
         self.connections
             .keys()
@@ -159,9 +171,7 @@ impl Clients {
 
     /// The server stops: only commands that have begun may still start requests. Blocked clients must go to another server.
     pub(crate) fn stop(&mut self, driver: &mut Driver) {
-        for connection in self.connections.keys() {
-            self.with(driver, connection, blocking::on_stop);
-        }
+        self.with_each(driver, |_| true, blocking::on_stop);
     }
 
     /// Whether no command is in flight and every reply is written. A draining connection also gets the time to read its replies.

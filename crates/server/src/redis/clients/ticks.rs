@@ -84,7 +84,7 @@ impl Clients {
         // Clients whose memory is counted are checked with every tick.
         [waits, retries].iter().all(|queue| queue.is_empty())
             && [paused, next_tick, map_waits, leaving].iter().all(|queue| queue.is_empty())
-            && large_gathers.is_empty()
+            && large_gathers.waiting.is_empty()
             && self.queues.corked.is_empty()
             && self.queues.pops == 0
             && driver.shared.client_memory.held() == 0

@@ -25,36 +25,32 @@ const POLICY_WAIT_MS: u64 = 3_000;
 /// nothing and show no key. `CW.PROVE` repairs a server that lacks the policy.
 const PROBES: [&str; 7] = ["ping", "quit", "info", "cw.status", "cw.identify", "cw.policy", "cw.prove"];
 
-/// The result of the check of a command.
-#[derive(Debug)]
-pub(crate) enum AccessCheck {
-    Allowed,
-    /// It must be checked again when the connection is woken.
-    Wait,
-    /// Like `Wait`, and the caller has the connection woken with the next tick or the current policy.
-    WaitForPolicy,
-    Refused(WireError),
-}
-
-/// Checks a command of a connection that lacks some right.
+/// Checks a command of a connection that lacks some right. `Err(None)`: it must be checked again when the connection is woken.
+/// `await_policy` has the connection woken with the next tick or the current policy.
 #[inline(never)]
-pub(crate) fn check(client: &mut Connection, driver: &Driver, args: &Args) -> AccessCheck {
+pub(crate) fn check(
+    client: &mut Connection,
+    driver: &Driver,
+    args: &Args,
+    await_policy: impl FnOnce(),
+) -> Result<(), Option<WireError>> {
     let now_ms = driver.reading.now.mono_ms;
     let login = &mut client.session.login;
     if let Some(counted) = login.counters() {
         counted.add(Total::Commands, 1);
     }
     if login.allows_plain(args) {
-        return AccessCheck::Allowed;
+        return Ok(());
     }
     // The parser refuses the command.
-    let Ok(spec) = resolve(args) else { return AccessCheck::Allowed };
+    let Ok(spec) = resolve(args) else { return Ok(()) };
     let lacks_policy = login.awaits_policy() && !PROBES.contains(&spec.name);
     if lacks_policy && login.waited_ms(now_ms) < POLICY_WAIT_MS {
-        return AccessCheck::WaitForPolicy;
+        await_policy();
+        return Err(None);
     }
     if !lacks_policy && let Some(text) = login.namespace_error() {
-        return AccessCheck::Refused(WireError::Close(text.into()));
+        return Err(Some(WireError::Close(text.into())));
     }
     let refusal = match () {
         () if lacks_policy => {
@@ -62,14 +58,14 @@ pub(crate) fn check(client: &mut Connection, driver: &Driver, args: &Args) -> Ac
         }
         () if !login.is_authenticated() && !spec.has_flag(Flag::NoAuth) => Err(NOT_AUTHENTICATED.to_owned()),
         () => match login.user().check(args) {
-            Ok(()) => return AccessCheck::Allowed,
+            Ok(()) => return Ok(()),
             Err(denial) => Ok(denial),
         },
     };
     // An earlier command may still grant the right. And a write that was queued for admission must get the decision first,
     // or the next write would take it.
     if client.barrier.is_some() || client.admission == Admission::Queued {
-        return AccessCheck::Wait;
+        return Err(None);
     }
     (client.admission, client.last_command) = (Admission::None, spec.name);
     let mut text = refusal.map_or_else(std::convert::identity, |denial| {
@@ -83,7 +79,7 @@ pub(crate) fn check(client: &mut Connection, driver: &Driver, args: &Args) -> Ac
         client.session.watched.clear();
         text = format!("EXECABORT Transaction discarded because of: {text}");
     }
-    AccessCheck::Refused(WireError::Refuse(text.into()))
+    Err(Some(WireError::Refuse(text.into())))
 }
 
 /// Checks a held command again, because the login has changed. The error is its reply.

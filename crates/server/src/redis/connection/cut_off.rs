@@ -1,26 +1,19 @@
 //! Which connections a server closes while it is cut off or unfit. Those of operators stay: they are needed most at that time.
 
 use super::state::Connection;
-use crate::state::{Shared, queues::Port};
+use crate::state::queues::Port;
 use clockwise_commands::{Flag, Group, find};
 use clockwise_core::{protocol::request::Need, records::key::Namespace};
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
-/// The keyspaces whose clients should go to another server.
-pub(crate) struct ClosedKeyspaces(pub(crate) Arc<BTreeSet<Option<Namespace>>>);
-
-impl ClosedKeyspaces {
-    /// `None` if the server closes no connections.
-    pub(crate) fn now(shared: &Shared) -> Option<ClosedKeyspaces> {
-        shared.settings.closes_when_cut_off().then(|| ClosedKeyspaces(shared.sentinel.cut_off.get()))
-    }
-
-    pub(crate) fn include(&self, client: &Connection) -> bool {
-        let session = &client.session;
+impl Connection {
+    /// Whether the client should go to another server, if the clients of these keyspaces should.
+    pub(crate) fn must_leave(&self, keyspaces: &BTreeSet<Option<Namespace>>) -> bool {
+        let session = &self.session;
         match session.database.namespace() {
-            keyspace if !self.0.contains(&keyspace) => false,
+            keyspace if !keyspaces.contains(&keyspace) => false,
             Some(_) => session.login.is_confined(),
-            None => client.port == Port::Plain && uses_data(client) && !works_in_minority(client),
+            None => self.port == Port::Plain && uses_data(self) && !works_in_minority(self),
         }
     }
 }

@@ -31,6 +31,7 @@ pub(crate) struct HeldCommands {
     pub(crate) is_paused: bool,
     /// The next round waits until the replies of the last one are written.
     pub(crate) awaits_write: bool,
+    /// An operator has closed the connection: only the commands of a transaction may still start.
     pub(crate) is_killed: bool,
 }
 
@@ -51,11 +52,6 @@ impl HeldCommands {
         self.bytes == 0
     }
 
-    /// An operator has closed the connection: only the commands of a transaction may still start.
-    pub(crate) fn kill(&mut self) {
-        self.is_killed = true;
-    }
-
     pub(crate) fn clear(&mut self) {
         self.lanes.clear();
         self.bytes = 0;
@@ -65,10 +61,6 @@ impl HeldCommands {
     /// The place of the last held command.
     pub(crate) fn last(&self) -> Option<Seq> {
         self.lanes.held().map(|(_, held)| held.seq).max()
-    }
-
-    pub(crate) fn memory_bytes(&self) -> usize {
-        self.bytes
     }
 
     pub(crate) fn has_room(&self) -> bool {

@@ -16,7 +16,7 @@ impl Connection {
         let socket = self.output.transport();
         let local = socket.local_address().map_or_else(|_| String::new(), |local| local.to_string());
         let waiting = self.output.waiting();
-        let queued = session.transaction.as_ref().map(|transaction| transaction.len());
+        let queued = session.transaction.as_ref().map(|transaction| transaction.commands.len());
         let commands = queued.map_or(-1, |commands| i64::try_from(commands).unwrap_or(i64::MAX));
         let [channels, patterns, shard_channels] = [Topic::Channel, Topic::Pattern, Topic::ShardChannel]
             .map(|topic| self.subscriber.as_ref().map_or(0, |it| it.count(topic)));

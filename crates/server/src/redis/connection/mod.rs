@@ -20,8 +20,6 @@ pub(super) mod spare;
 mod state;
 mod wait;
 
-pub(super) use access::AccessCheck;
-pub(super) use cut_off::ClosedKeyspaces;
 pub(super) use held::Held;
 pub(super) use migration::PortableState;
 pub(super) use output::render_replies;

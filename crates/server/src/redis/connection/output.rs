@@ -8,7 +8,7 @@ use super::{
 use crate::{
     driver::Driver,
     limits::CLIENT_READ_BYTES,
-    redis::render::{RenderContext, ReplyKind, Verdict, draft_for_read, write_outcome},
+    redis::render::{ReplyKind, Verdict, draft_for_read, write_outcome},
     system::clock::Reading,
 };
 use clockwise_commands::{Metric, collection::WRONG_TYPE};
@@ -23,7 +23,6 @@ pub(crate) fn render_replies(
     driver: &Driver,
     queues: &mut Queues,
 ) {
-    let cx = render_context(driver);
     let protocol = client.session.protocol;
     let ended = &mut queues.ended;
     while let Some(mut ready) = next {
@@ -38,16 +37,25 @@ pub(crate) fn render_replies(
         let mut parts = 1;
         let writer = &mut ReplyWriter::new(out, protocol);
         let counted = match &ready {
-            Ready::Value(pending, _)
-            | Ready::Entry(pending, _)
-            | Ready::Done(pending)
-            | Ready::ExpirySet(pending) => {
-                fast_reply(&ready, &cx.reading, writer);
+            Ready::Value(pending, value) => {
+                writer.optional(value.as_deref());
+                Some((pending, Verdict::Done))
+            }
+            Ready::Entry(pending, entry) => {
+                entry_reply(pending, entry.as_deref(), &driver.reading, writer);
+                Some((pending, Verdict::Done))
+            }
+            Ready::Done(pending) => {
+                if pending.metric == Metric::Expire {
+                    writer.integer(1)
+                } else {
+                    writer.ok()
+                }
                 Some((pending, Verdict::Done))
             }
             Ready::One(pending @ Pending { work: PendingWork::One(kind), .. }, outcome) => {
                 let mut published = Vec::new();
-                let verdict = write_outcome(kind, outcome, &cx, &mut published, writer);
+                let verdict = write_outcome(kind, outcome, driver, &mut published, writer);
                 if !published.is_empty() {
                     client.subscriber.iter_mut().for_each(|it| it.on_script_result(&published));
                     queues.pubsub.outgoing.push_all(driver, client.session.database, &published);
@@ -67,19 +75,24 @@ pub(crate) fn render_replies(
         };
         driver.metrics.traffic.replied(&out[begin..]);
         if let Some(counters) = client.session.login.counters() {
-            let took_us = |it: &Pending| cx.reading.mono_us.saturating_sub(it.started_us);
+            let took_us = |it: &Pending| driver.reading.mono_us.saturating_sub(it.started_us);
             counters.count_reply(&out[begin..], counted.map(|(it, _)| (it.metric, it.command, took_us(it))));
         }
         if let Some((pending, verdict)) = counted {
             if begin == 0 {
                 client.cork.note_first(pending);
             }
-            cx.count(pending.metric, verdict);
+            let counters = &driver.metrics.commands[pending.metric];
+            match verdict {
+                Verdict::Done => counters.done.one(),
+                Verdict::Rejected => counters.rejected.one(),
+                Verdict::Unknown => counters.unknown.one(),
+            }
             if verdict == Verdict::Unknown && may_have_published(pending, client) {
                 queues.pubsub.outgoing.push_gap(driver);
             }
             ended.push((pending.metric, pending.started_us));
-            note_if_slow(pending, client, &cx);
+            note_if_slow(pending, client, driver);
         }
         // For a command over several keys, the size per key.
         let bytes = (client.output.buffer().len() - begin) / parts;
@@ -93,28 +106,17 @@ pub(crate) fn render_replies(
     }
 }
 
-#[inline(always)]
-fn render_context(driver: &Driver) -> RenderContext<'_> {
-    RenderContext {
-        shared: &driver.shared,
-        layout: driver.core().map(|core| &**core.layout()),
-        clock_threshold: driver.shared.settings.clock_threshold,
-        metrics: &driver.metrics,
-        reading: driver.reading,
-    }
-}
-
 /// Whether the result of a command would have had messages, which are lost with it.
 fn may_have_published(pending: &Pending, client: &Connection) -> bool {
     matches!(pending.metric, Metric::Eval | Metric::Exec) && client.results_carry_messages()
 }
 
 #[inline(always)]
-fn note_if_slow(pending: &Pending, client: &Connection, cx: &RenderContext<'_>) {
-    cx.shared.admin.slow_log.note(
+fn note_if_slow(pending: &Pending, client: &Connection, driver: &Driver) {
+    driver.shared.admin.slow_log.note(
         pending.metric,
         &pending.key,
-        cx.reading.mono_us.saturating_sub(pending.started_us),
+        driver.reading.mono_us.saturating_sub(pending.started_us),
         || {
             (
                 client.session.database.namespace().zip(client.session.login.namespace()),
@@ -133,20 +135,6 @@ fn make_room(out: &mut Vec<u8>, ready: &mut Ready, expected: usize) {
         Ready::Ran(_, reply) if out.is_empty() => std::mem::swap(out, &mut reply.bytes),
         // Reserved exactly: a buffer that grows by doubling takes up to twice the memory.
         _ => out.reserve_exact(expected + expected / 64),
-    }
-}
-
-/// Writes the reply to a command that has ended on the fast path.
-#[inline(always)]
-fn fast_reply(ready: &Ready, reading: &Reading, writer: &mut ReplyWriter<'_>) {
-    match ready {
-        Ready::Value(_, value) => writer.optional(value.as_deref()),
-        Ready::Entry(pending, entry) => entry_reply(pending, entry.as_deref(), reading, writer),
-        Ready::Done(_) => writer.ok(),
-        Ready::ExpirySet(_) => writer.integer(1),
-        Ready::One(..) | Ready::Ran(..) | Ready::Bytes(_) => {
-            unreachable!("the caller has matched the variant")
-        }
     }
 }
 

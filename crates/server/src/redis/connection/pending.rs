@@ -88,12 +88,6 @@ pub(crate) struct ClientList {
     pub(crate) lines: Lines,
 }
 
-impl ClientList {
-    pub(crate) fn new(purpose: Purpose, shards: u16) -> ClientList {
-        ClientList { purpose, left: shards, lines: Lines::new() }
-    }
-}
-
 /// A reply that waits for its turn.
 #[derive(Debug)]
 pub(crate) enum Ready {
@@ -103,10 +97,8 @@ pub(crate) enum Ready {
     Value(Pending, Option<Bytes>),
     /// Any other read on the fast path, with the value of its key.
     Entry(Pending, Option<Box<Entry>>),
-    /// A `SET` is done.
+    /// A `SET` is done, or an `EXPIRE` as a part of the `SET` before it.
     Done(Pending),
-    /// An `EXPIRE` is done, as a part of the `SET` before it.
-    ExpirySet(Pending),
     /// Rendered, and not counted yet.
     Ran(Pending, Box<Rendered>),
     /// Rendered already.
@@ -138,7 +130,7 @@ impl Ready {
             Ready::Ran(_, reply) => reply.bytes.len(),
             Ready::Value(_, value) => value.as_ref().map_or(0, Bytes::len),
             Ready::Entry(_, entry) => entry.as_ref().map_or(0, |entry| entry.bytes.len()),
-            Ready::Done(_) | Ready::ExpirySet(_) => 0,
+            Ready::Done(_) => 0,
             Ready::Bytes(bytes) => bytes.len(),
         }
     }

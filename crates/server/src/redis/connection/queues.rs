@@ -63,10 +63,6 @@ pub(crate) struct LargeGathers {
 }
 
 impl LargeGathers {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.waiting.is_empty()
-    }
-
     /// Whether a large reply, of which so many bytes are yet to come, need not wait for others. Checked with every answer and every tick.
     pub(crate) fn may_continue(&self, client: u64, rest_bytes: usize, driver: &Driver) -> bool {
         let now_ms = driver.reading.now.mono_ms;

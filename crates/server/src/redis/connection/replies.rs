@@ -162,10 +162,7 @@ impl<O, D> ReplyQueue<O, D> {
 
     /// The next reply whose turn it is.
     pub(crate) fn next(&mut self) -> Option<D> {
-        match self.places.front()?.state {
-            ReplyState::Done(_) => {}
-            _ => return None,
-        }
+        self.next_bytes()?;
         let place = self.pop()?;
         let ReplyState::Done(done) = place.state else { return None };
         self.finished_bytes -= place.bytes;

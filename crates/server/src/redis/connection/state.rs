@@ -323,12 +323,12 @@ impl Connection {
     /// The memory that the connection uses, in bytes.
     pub(crate) fn memory_bytes(&self) -> usize {
         let gathered = self.runs.memory_bytes() + self.blocking_pop().map_or(0, PendingPop::memory_bytes);
-        let queued = self.session.transaction.as_ref().map_or(0, |it| it.bytes())
+        let queued = self.session.transaction.as_ref().map_or(0, |it| it.bytes)
             + self.due.as_ref().map_or(0, |it| it.bytes());
         let watched = self.session.watched.memory_bytes();
         self.output.held()
             + self.replies.memory_bytes()
-            + self.held.memory_bytes()
+            + self.held.bytes
             + gathered
             + queued
             + watched
@@ -507,7 +507,7 @@ impl Connection {
     /// Whether the connection may read more. In the middle of a large command or transaction it may have to wait for others.
     #[inline]
     pub(crate) fn may_keep_reading(&self, driver: &Driver) -> bool {
-        self.input + self.session.transaction.as_ref().map_or(0, |it| it.bytes()) <= INPUT_LARGE_BYTES
+        self.input + self.session.transaction.as_ref().map_or(0, |it| it.bytes) <= INPUT_LARGE_BYTES
             || self.lifecycle.is_disconnected()
             || driver.shared.client_memory.may_keep_reading(self.id, &self.memory, driver.reading.now.mono_ms)
     }

@@ -76,7 +76,8 @@ pub(super) fn asks_for_clients(command: &Command) -> bool {
 pub(super) fn query_clients(handler: &mut Handler<'_>, purpose: Purpose) {
     let (shared, namespace) =
         (Arc::clone(&handler.driver.shared), handler.client.session.database.namespace());
-    let list = ClientList::new(purpose.clone(), shared.shards + u16::from(namespace.is_some()));
+    let left = shared.shards + u16::from(namespace.is_some());
+    let list = ClientList { purpose: purpose.clone(), left, lines: Vec::new() };
     let (shard, connection, seq) =
         (handler.driver.id, handler.connection, handler.begin(PendingWork::ClientList(list.into())));
     let query = ClientListQuery { to: ListReceiver::Client { shard, connection, seq }, purpose, namespace };

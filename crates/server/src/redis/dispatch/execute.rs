@@ -75,24 +75,7 @@ fn write_size(command: &Command) -> (usize, Option<u64>) {
         Command::Modify { change, .. } => (change.value_bytes(), None),
         Command::CausalSet { value, options, .. } => (value.len(), options.timeout_ms),
         Command::CausalDelete { options, .. } => (0, options.timeout_ms),
-        Command::Delete { .. } => (0, None),
-        Command::Get { .. }
-        | Command::Read { .. }
-        | Command::Exists { .. }
-        | Command::MultiGet { .. }
-        | Command::MultiSet { .. }
-        | Command::Lcs { .. }
-        | Command::CausalGet { .. }
-        | Command::Dump { .. }
-        | Command::Explain { .. }
-        | Command::Eval(_)
-        | Command::Steps(_)
-        | Command::Reply(_)
-        | Command::PubSub(_)
-        | Command::Keyspace(_)
-        | Command::Connection(_)
-        | Command::Server(_)
-        | Command::Admin(_) => (0, None),
+        _ => (0, None),
     }
 }
 
@@ -290,10 +273,6 @@ impl Handler<'_> {
                 let (key, op, kind) = ReplyKind::request_of(command, wall_ms);
                 self.start_one(key, op, None, kind);
             }
-            Command::Exists { .. }
-            | Command::MultiGet { .. }
-            | Command::Lcs { .. }
-            | Command::MultiSet { .. } => self.start_many(command),
             Command::CausalGet { key, options, any_type } => {
                 self.start_one(key.clone(), Op::Get, Some(options), ReplyKind::Versions { key, any_type });
             }
@@ -316,7 +295,11 @@ impl Handler<'_> {
             Command::Steps(Steps::Pop(pop)) if pop.timeout != PopTimeout::NoWait => {
                 blocking::begin(self, *pop)
             }
-            Command::Steps(_) => self.start_many(command),
+            Command::Steps(_)
+            | Command::Exists { .. }
+            | Command::MultiGet { .. }
+            | Command::Lcs { .. }
+            | Command::MultiSet { .. } => self.start_many(command),
             Command::Reply(reply) => self.reply_known(&reply),
             Command::PubSub(command) => self.pubsub_command(command),
             Command::Keyspace(command) => self.keyspace_command(command),
@@ -352,8 +335,10 @@ impl Handler<'_> {
 
     /// Answers input that cannot be parsed.
     pub(super) fn refuse_unparsable(&mut self, error: &WireError) {
-        if self.queue_error(error) {
-            return;
+        // An error for wrong arguments takes the place of its command in a transaction.
+        if error.can_wait() && self.client.session.transaction.is_some() {
+            // Stands for the memory of the error, and is no command that rights could refuse.
+            return self.queue(Call::failed(error), Args::from_slices(&[error.text().as_bytes()]));
         }
         let text = transaction::abort_exec_with_arguments(&mut self.client.session, error);
         transaction::abort(&mut self.client.session);
@@ -418,9 +403,10 @@ impl Handler<'_> {
                 self.close_if_cut_off();
             }
             ConnectionCommand::Auth { user, password } => {
-                self.run_local(|client, driver| {
-                    authentication::auth(user.as_deref(), &password, client, driver)
-                });
+                match authentication::log_in(user.as_deref(), &password, self.client, self.driver) {
+                    Ok(()) => self.reply(|writer| writer.ok()),
+                    Err(text) => self.reply(|writer| writer.error(text)),
+                }
                 self.close_if_cut_off();
             }
             ConnectionCommand::Prove(proof) => {
@@ -446,17 +432,6 @@ impl Handler<'_> {
             self.queues.next_tick.push(self.connection);
         }
         waits
-    }
-
-    /// Queues the error for wrong arguments in place of its command. False if the connection has no transaction, or the
-    /// error ends it.
-    fn queue_error(&mut self, error: &WireError) -> bool {
-        let queues = error.can_wait() && self.client.session.transaction.is_some();
-        if queues {
-            // Stands for the memory of the error, and is no command that rights could refuse.
-            self.queue(Call::failed(error), Args::from_slices(&[error.text().as_bytes()]));
-        }
-        queues
     }
 
     /// Queues a command of a transaction.

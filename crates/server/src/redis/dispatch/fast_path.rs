@@ -368,14 +368,7 @@ impl Handler<'_> {
         self.driver.count_for_hot_keys(&key, true);
         self.begin_request(request, uses, ReplyKind::Done, set_expire::PART);
         let started_us = self.driver.reading.mono_us;
-        let pending = Pending {
-            metric: Metric::Expire,
-            command: None,
-            started_us,
-            key,
-            lane: None,
-            work: PendingWork::One(ReplyKind::Done),
-        };
-        self.client.replies.start(pending);
+        let pending = Pending::new(Metric::Expire, started_us, PendingWork::One(ReplyKind::Done));
+        self.client.replies.start(Pending { key, ..pending });
     }
 }

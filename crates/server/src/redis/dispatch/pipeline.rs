@@ -8,7 +8,7 @@ use crate::{
         TURN_LEAST_US, TURN_MOST_US,
     },
     redis::{
-        connection::{AccessCheck, LeadingGets, PendingRun, PendingWork, access},
+        connection::{LeadingGets, PendingRun, PendingWork, access},
         requests::Handler,
         session::environment,
     },
@@ -308,15 +308,7 @@ fn join_namespace(call: &mut Call, args: &Args, driver: &Driver) -> Result<(), W
 
 #[inline(always)]
 fn check_rights(handler: &mut Handler<'_>, args: &Args) -> Result<(), Option<WireError>> {
-    match access::check(handler.client, handler.driver, args) {
-        AccessCheck::Allowed => Ok(()),
-        AccessCheck::Wait => Err(None),
-        AccessCheck::WaitForPolicy => {
-            handler.queues.paused.push(handler.connection);
-            Err(None)
-        }
-        AccessCheck::Refused(error) => Err(Some(error)),
-    }
+    access::check(handler.client, handler.driver, args, || handler.queues.paused.push(handler.connection))
 }
 
 /// Executes a command. The reply of an administration command goes to the audit log too.

@@ -4,9 +4,8 @@ use super::reply::LocalReply;
 use crate::{
     redis::session::Login,
     state::Shared,
-    state::queues::{Control, InstallError, InstallRequester, Proposal, ReplyTo, ShardMessage},
+    state::queues::{Control, InstallRequester, Proposal, ReplyTo, ShardMessage},
 };
-use bytes::Bytes;
 use clockwise_commands::{AdminCommand, LayoutCommand, ScaleCommand};
 use clockwise_core::records::key::Database;
 
@@ -31,7 +30,10 @@ pub(crate) fn run(command: AdminCommand, login: &Login, shared: &Shared) -> Loca
         }
         AdminCommand::Identify => LocalReply::json(&crate::reports::status::identify(shared)),
         AdminCommand::Policy => LocalReply::json(&crate::reports::status::policy(shared)),
-        AdminCommand::Install { layout, .. } => install(layout),
+        // Answered when the layout is durable and every shard has been informed.
+        AdminCommand::Install { layout, .. } => ask_control(|ReplyTo { shard, connection, seq }| {
+            Control::Layout { layout, asker: InstallRequester::Client { shard, connection, seq } }
+        }),
         AdminCommand::Layout(command) => change_layout(command, shared),
         AdminCommand::Scale(command) => scale(command, shared),
         AdminCommand::Backup { release } => ask_control(move |to| Control::Backup { release, to }),
@@ -54,10 +56,7 @@ pub(crate) fn run(command: AdminCommand, login: &Login, shared: &Shared) -> Loca
 /// `CW.CHANGE`: a proposal is answered when it has begun.
 fn change_layout(command: LayoutCommand, shared: &Shared) -> LocalReply {
     match command {
-        LayoutCommand::Status => {
-            let change = crate::reports::status::change(shared);
-            LocalReply::json(&change)
-        }
+        LayoutCommand::Status => LocalReply::json(&crate::reports::status::change(shared)),
         LayoutCommand::Pace { bytes_per_s } => {
             shared.copy_limit.set(bytes_per_s);
             shared.mailboxes.broadcast(|| ShardMessage::CopyLimit);
@@ -65,12 +64,7 @@ fn change_layout(command: LayoutCommand, shared: &Shared) -> LocalReply {
             let _kept = shared.control.send(Control::CopyLimit);
             LocalReply::ok()
         }
-        LayoutCommand::Begin { .. }
-        | LayoutCommand::Abort { .. }
-        | LayoutCommand::Recover { .. }
-        | LayoutCommand::Renew { .. } => {
-            ask_control(|to| Control::ChangeLayout(Proposal::Client(command, to)))
-        }
+        _ => ask_control(|to| Control::ChangeLayout(Proposal::Client(command, to))),
     }
 }
 
@@ -106,19 +100,11 @@ fn policy_for_backup(with_namespaces: bool, login: &Login, shared: &Shared) -> L
     LocalReply::json(&json)
 }
 
-/// `CW.INSTALL`: answered when the layout is durable and every shard has been informed.
-fn install(layout: Bytes) -> LocalReply {
-    LocalReply::later(move |shared, ReplyTo { shard, connection, seq }| {
-        let asker = InstallRequester::Client { shard, connection, seq };
-        let is_sent = shared.control.send(Control::Layout { layout, asker });
-        if is_sent { Ok(()) } else { Err(format!("ERR {}", InstallError::Unavailable)) }
-    })
-}
-
 /// Passes a command to the control thread, which answers later.
 fn ask_control(step: impl FnOnce(ReplyTo) -> Control + 'static) -> LocalReply {
-    LocalReply::later(|shared, to| {
+    let start = |shared: &std::sync::Arc<Shared>, to| {
         let is_sent = shared.control.send(step(to));
         if is_sent { Ok(()) } else { Err("ERR the server is stopping or busy".to_owned()) }
-    })
+    };
+    LocalReply::Later { is_barrier: false, start: Box::new(start) }
 }

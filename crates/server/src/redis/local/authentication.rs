@@ -1,6 +1,5 @@
 //! Logins of Redis connections with a password: `AUTH`, and the option `AUTH` of `HELLO`.
 
-use super::reply::LocalReply;
 use crate::{
     access::{
         audit::AuditEvent,
@@ -56,19 +55,9 @@ fn waits_for_turn(name: &[u8], password: &[u8], client: &mut Connection, driver:
     client.login_turn.as_ref().is_some_and(|turn| turn.due_ms > now_ms)
 }
 
-/// `AUTH`.
-pub(crate) fn auth(
-    name: Option<&[u8]>,
-    password: &[u8],
-    client: &mut Connection,
-    driver: &Driver,
-) -> LocalReply {
-    log_in(name, password, client, driver).map_or_else(LocalReply::error, |()| LocalReply::ok())
-}
-
 /// Makes the connection this user. After an error, which is the reply, the connection stays the user that it was. But it
 /// does not stay `default` without a login if it was meant for a namespace: its next commands may be on their way.
-pub(super) fn log_in(
+pub(crate) fn log_in(
     name: Option<&[u8]>,
     password: &[u8],
     client: &mut Connection,

@@ -36,7 +36,7 @@ pub(crate) fn hello(hello: Hello, client: &mut Connection, driver: &Driver) -> L
         let reply = session.login.namespace().zip(place).map_or(Reply::Null, |(name, place)| {
             Reply::Array(vec![Reply::Bulk(name.to_owned().into()), Reply::Integer(place.id().into())])
         });
-        return LocalReply::with(move |writer| writer.reply(&reply));
+        return LocalReply::of(reply);
     }
     let reply = HelloReply {
         has_tracking: client.session.login.tenancy().is_some(),
@@ -113,7 +113,7 @@ pub(crate) fn choose_levels(change: SessionChange, session: &mut Session, driver
         let replicas = replicas.unwrap_or_default();
         let required = level.need.of(replicas) as u8;
         let why = Rejected::AboveReplicas { required, replicas: replicas as u8 };
-        return LocalReply::refusal(why);
+        return LocalReply::error(clockwise_commands::Failure::Rejected(why).text());
     }
     session.chosen.merge(&change);
     let defaults = driver.shared.run_time.requests();

@@ -5,9 +5,9 @@ use crate::{
     state::Shared,
     state::queues::{Purpose, ReplyTo, ShardMessage},
 };
-use clockwise_commands::Failure;
-use clockwise_core::{protocol::request::Rejected, records::slot::Slot};
+use clockwise_core::records::slot::Slot;
 use clockwise_policy::{EditResult, PolicyEdit};
+use clockwise_wire::resp::Reply;
 use clockwise_wire::resp::ReplyWriter;
 use std::sync::Arc;
 
@@ -39,16 +39,16 @@ impl LocalReply {
         LocalReply::Now(Box::new(write))
     }
 
+    pub(super) fn of(reply: Reply) -> LocalReply {
+        LocalReply::with(move |writer| writer.reply(&reply))
+    }
+
     pub(crate) fn ok() -> LocalReply {
         LocalReply::with(|writer| writer.ok())
     }
 
     pub(crate) fn error(text: impl AsRef<str> + 'static) -> LocalReply {
         LocalReply::with(move |writer| writer.error(text.as_ref()))
-    }
-
-    pub(crate) fn refusal(why: Rejected) -> LocalReply {
-        LocalReply::error(Failure::Rejected(why).text())
     }
 
     pub(super) fn json(value: &impl serde::Serialize) -> LocalReply {
@@ -58,13 +58,7 @@ impl LocalReply {
         }
     }
 
-    pub(super) fn later(
-        start: impl FnOnce(&Arc<Shared>, ReplyTo) -> Result<(), String> + 'static,
-    ) -> LocalReply {
-        LocalReply::Later { is_barrier: false, start: Box::new(start) }
-    }
-
-    /// Like [`Self::later`], and later commands wait for the reply.
+    /// Another thread replies, and later commands wait for that.
     pub(super) fn awaited(
         start: impl FnOnce(&Arc<Shared>, ReplyTo) -> Result<(), String> + 'static,
     ) -> LocalReply {

@@ -34,18 +34,14 @@ pub(crate) fn run(command: ServerCommand, client: &mut Connection, driver: &Driv
                 report => LocalReply::with(move |writer| writer.verbatim(report.text.as_bytes())),
             }
         }
-        ServerCommand::Role => {
-            let reply = role_reply(&driver.shared, client.port, &client.session.login);
-            LocalReply::with(move |writer| writer.reply(&reply))
-        }
+        ServerCommand::Role => LocalReply::of(role_reply(&driver.shared, client.port, &client.session.login)),
         ServerCommand::LastSave => {
             let started_s = driver.reading.now.wall_ms.saturating_sub(driver.reading.now.mono_ms) / 1000;
             LocalReply::with(move |writer| writer.integer(started_s as i64))
         }
         ServerCommand::MemoryStats => memory_stats(&driver.shared, namespace.is_some()),
         ServerCommand::Script(command) => {
-            let reply = ScriptRunner::new(driver, client).administer(command);
-            LocalReply::with(move |writer| writer.reply(&reply))
+            LocalReply::of(ScriptRunner::new(driver, client).administer(command))
         }
         ServerCommand::SlowLog(command) => {
             let (shared, keys) = (Arc::clone(&driver.shared), client.session.login.keys());

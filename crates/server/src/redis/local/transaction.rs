@@ -66,8 +66,7 @@ pub(crate) fn queue(mut call: Call, args: Args, client: &mut Connection, driver:
     let refusal = refusal.or_else(|| client.moved(&driver.shared, &call));
     let transaction = client.session.transaction.as_mut().expect("only a transaction queues commands");
     let refusal = refusal.or_else(|| {
-        if transaction.bytes() > INPUT_LARGE_BYTES
-            && driver.shared.client_memory.is_nearly_full(&client.memory)
+        if transaction.bytes > INPUT_LARGE_BYTES && driver.shared.client_memory.is_nearly_full(&client.memory)
         {
             return Some(NO_MEMORY.to_owned());
         }

@@ -45,7 +45,7 @@ pub(crate) struct PubSubClient<'a> {
     pub(crate) subscriber: &'a mut Option<Box<Subscriber>>,
     pub(crate) shard: &'a mut ShardPubSub,
     pub(crate) driver: &'a mut Driver,
-    /// A copy. The connection's own state changes through `effects`.
+    /// A copy. The connection's own state changes through `must_disconnect`.
     pub(crate) lifecycle: ConnectionLifecycle,
     /// A transaction has begun, and has commands that have not started.
     pub(crate) is_executing: bool,
@@ -56,14 +56,9 @@ pub(crate) struct PubSubClient<'a> {
     pub(crate) is_publishing: bool,
     /// The places of the replies that it owes.
     pub(crate) places: std::ops::Range<Seq>,
-    pub(crate) effects: SocketEffects,
-}
-
-/// What the owner of the connection must do afterwards.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct SocketEffects {
-    pub(crate) flush: bool,
-    pub(crate) disconnect: bool,
+    /// The owner of the connection must flush its output afterwards.
+    pub(crate) must_flush: bool,
+    pub(crate) must_disconnect: bool,
 }
 
 impl PubSubClient<'_> {
@@ -148,7 +143,7 @@ impl PubSubClient<'_> {
         self.driver.metrics.pubsub.closed.one();
         self.leave();
         self.lifecycle.disconnect();
-        self.effects.disconnect = true;
+        self.must_disconnect = true;
     }
 
     /// Messages of the connection's keyspace may be lost. Redis clients learn that only from a closed connection.
@@ -206,7 +201,7 @@ impl PubSubClient<'_> {
         let expects_messages = is_subscribed || self.session.protocol == Protocol::Resp3;
         if !deferred.is_empty() && expects_messages && !self.lifecycle.is_closing() {
             self.output.buffer().extend_from_slice(&deferred);
-            self.effects.flush = true;
+            self.must_flush = true;
         }
         self.send_invalidations();
     }

@@ -60,7 +60,7 @@ impl PubSubClient<'_> {
     /// with its place.
     pub(crate) fn advance(&mut self, slice: &mut TimeSlice) -> Option<(Seq, Vec<u8>)> {
         let mut command = self.subscriber.as_mut()?.command.take()?;
-        self.effects.flush = true;
+        self.must_flush = true;
         while !self.lifecycle.is_disconnected() && self.step(&mut command, slice) {
             if slice.is_over() {
                 self.subscriber.as_mut().expect("no step removes it").command = Some(command);
@@ -90,7 +90,7 @@ impl PubSubClient<'_> {
         subscriber.tracker.iter_mut().for_each(|it| it.is_confirmed = true);
         if self.owes_replies {
             self.output.buffer().extend_from_slice(&confirmations);
-            self.effects.flush = true;
+            self.must_flush = true;
         }
         Some((command.seq, command.reply))
     }

@@ -124,7 +124,7 @@ impl PubSubClient<'_> {
         if copies > 0 {
             slice.spend(if self.output.dirty { 0 } else { TimeSlice::WRITE });
             self.driver.metrics.pubsub.delivered.add((copies * run.len()) as u64);
-            self.effects.flush = true;
+            self.must_flush = true;
         }
     }
 }

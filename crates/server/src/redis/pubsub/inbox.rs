@@ -12,7 +12,7 @@ const RUN_BYTES: usize = 16 << 10;
 /// The batches that a shard has yet to deliver. Their senders limit the memory.
 #[derive(Default)]
 pub(crate) struct Inbox {
-    batches: VecDeque<Arc<MessageBatch>>,
+    pub(crate) batches: VecDeque<Arc<MessageBatch>>,
     /// The messages of the first batch that were last looked up. Several have one channel, which no pattern matches.
     run: Range<usize>,
     /// A run in RESP2 and in RESP3, each with its number. It is rendered once for all subscribers.
@@ -34,18 +34,6 @@ pub(crate) struct Recipient {
 }
 
 impl Inbox {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.batches.is_empty()
-    }
-
-    pub(crate) fn push(&mut self, batch: Arc<MessageBatch>) {
-        self.batches.push_back(batch);
-    }
-
-    pub(crate) fn first(&self) -> Option<Arc<MessageBatch>> {
-        self.batches.front().cloned()
-    }
-
     /// Removes the first batch, which is delivered.
     pub(crate) fn pop(&mut self) {
         self.batches.pop_front();

@@ -29,7 +29,7 @@ mod tracked;
 mod tracker;
 mod tracking;
 
-pub(super) use client::{PubSubClient, SocketEffects};
+pub(super) use client::PubSubClient;
 pub(super) use shard::ShardPubSub;
 pub(super) use subscriber::Subscriber;
 pub(super) use time_slice::TimeSlice;

@@ -189,7 +189,7 @@ impl Questions {
     }
 
     /// Queues a question of another server. For an answer, returns the connection that waits for it.
-    pub(super) fn receive(
+    pub(crate) fn receive(
         &mut self,
         driver: &Driver,
         from: MemberNumber,

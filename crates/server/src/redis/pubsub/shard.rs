@@ -9,10 +9,7 @@ use super::{
     tracked::TrackedKeys,
 };
 use crate::{driver::Driver, state::queues::ConnectionId};
-use clockwise_core::{
-    base::ids::MemberNumber,
-    records::{key::Namespace, slot::Slot},
-};
+use clockwise_core::records::key::Namespace;
 use std::{collections::VecDeque, rc::Rc};
 use tokio::sync::Notify;
 
@@ -32,18 +29,6 @@ pub(crate) struct ShardPubSub {
 }
 
 impl ShardPubSub {
-    /// A question or an answer of another server has arrived. Returns the connection that waits for an answer.
-    pub(crate) fn on_peer_query(
-        &mut self,
-        driver: &Driver,
-        from: MemberNumber,
-        cell: Slot,
-        bytes: &[u8],
-    ) -> Option<ConnectionId> {
-        self.has_work.notify_one();
-        self.questions.receive(driver, from, cell, bytes)
-    }
-
     /// Who is next for the first batch of the inbox. `None`: the time slice is over, or else the batch is delivered.
     pub(crate) fn next_recipient(&mut self, slice: &mut TimeSlice) -> Option<Recipient> {
         self.inbox.next_recipient(&self.index, slice)
@@ -52,7 +37,7 @@ impl ShardPubSub {
     pub(crate) fn is_idle(&self) -> bool {
         self.ended.is_empty()
             && self.busy.is_empty()
-            && self.inbox.is_empty()
+            && self.inbox.batches.is_empty()
             && !self.questions.owes_answers()
     }
 

@@ -246,7 +246,7 @@ impl PubSubClient<'_> {
         writer.push(words.len() + 1);
         words.iter().for_each(|word| writer.bulk(word.as_bytes()));
         writer.reply(last);
-        self.effects.flush = true;
+        self.must_flush = true;
     }
 }
 

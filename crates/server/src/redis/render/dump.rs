@@ -15,10 +15,7 @@ use clockwise_core::{
     records::key,
     records::version::{Record, Version},
 };
-use clockwise_wire::{
-    context,
-    resp::{Reply, ReplyWriter},
-};
+use clockwise_wire::resp::{Reply, ReplyWriter};
 use sha2::{Digest, Sha256};
 
 const DIGEST_BYTES: usize = 16;
@@ -32,8 +29,7 @@ pub(crate) fn write(
     writer: &mut ReplyWriter<'_>,
 ) {
     if detail == DumpDetail::Context {
-        let sealed = layout.and_then(|layout| record.token().seal(&layout.spec().token_key, key).ok());
-        return writer.optional(sealed.map(|sealed| context::to_text(&sealed)).as_deref().map(str::as_bytes));
+        return super::outcome::context_of(&record.token(), key, layout, writer);
     }
     writer.reply(&values((key, record), detail, wall_ms, None));
 }

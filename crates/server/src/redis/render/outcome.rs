@@ -1,6 +1,7 @@
 //! Writes the reply to a command from the outcome of its request.
 
-use super::{dump, kind::ReplyKind, values::live_entry};
+use super::{dump, kind::ReplyKind};
+use crate::driver::Driver;
 use crate::{
     redis::session::next_seed,
     reports::collection_view,
@@ -9,10 +10,10 @@ use crate::{
     },
     state::Shared,
     system::clock::Reading,
-    telemetry::metrics::ShardMetrics,
 };
 use bytes::Bytes;
-use clockwise_commands::{ChangeResult, Draft, Failure, Metric, Publication, collection::WRONG_TYPE};
+use clockwise_commands::{ChangeResult, Draft, Failure, Publication, collection::WRONG_TYPE};
+use clockwise_core::records::version::Token;
 use clockwise_core::{
     changes::change::Entry,
     placement::layout::Layout,
@@ -22,39 +23,21 @@ use clockwise_core::{
 };
 use clockwise_wire::{context, resp::ReplyWriter};
 
-/// What is needed to render replies, besides the outcomes.
-#[derive(Debug)]
-pub(crate) struct RenderContext<'a> {
-    pub(crate) shared: &'a Shared,
-    pub(crate) layout: Option<&'a Layout>,
-    pub(crate) clock_threshold: usize,
-    pub(crate) metrics: &'a ShardMetrics,
-    pub(crate) reading: Reading,
+fn layout(driver: &Driver) -> Option<&Layout> {
+    driver.core().map(|core| &**core.layout())
 }
 
-impl RenderContext<'_> {
-    fn viewer(&self) -> Viewer<'_> {
-        let wall_ms = self.reading.now.wall_ms;
-        Viewer { layout: self.layout, clock_threshold: self.clock_threshold, wall_ms }
-    }
+fn viewer(driver: &Driver) -> Viewer<'_> {
+    let clock_threshold = driver.shared.settings.clock_threshold;
+    Viewer { layout: layout(driver), clock_threshold, wall_ms: driver.reading.now.wall_ms }
+}
 
-    fn show<'a>(&self, record: &Record, version: &'a Version) -> VersionView<'a> {
-        let shown = self.viewer().show(record, version);
-        if shown.clock_is_cut {
-            self.metrics.clock_cuts.one();
-        }
-        shown
+fn show<'a>(driver: &Driver, record: &Record, version: &'a Version) -> VersionView<'a> {
+    let shown = viewer(driver).show(record, version);
+    if shown.clock_is_cut {
+        driver.metrics.clock_cuts.one();
     }
-
-    #[inline]
-    pub(crate) fn count(&self, metric: Metric, verdict: Verdict) {
-        let counters = &self.metrics.commands[metric];
-        match verdict {
-            Verdict::Done => counters.done.one(),
-            Verdict::Rejected => counters.rejected.one(),
-            Verdict::Unknown => counters.unknown.one(),
-        }
-    }
+    shown
 }
 
 /// How a command ended, for metrics.
@@ -87,14 +70,14 @@ fn with_true_limit(failure: Failure, kind: &ReplyKind) -> Failure {
 pub(crate) fn write_outcome(
     kind: &ReplyKind,
     outcome: &Outcome,
-    cx: &RenderContext<'_>,
+    driver: &Driver,
     published: &mut Vec<Publication>,
     writer: &mut ReplyWriter<'_>,
 ) -> Verdict {
     if let Some(failure) = Failure::of(outcome) {
-        return fail(&with_true_limit(failure, kind), cx.shared, writer);
+        return fail(&with_true_limit(failure, kind), &driver.shared, writer);
     }
-    let wall_ms = cx.reading.now.wall_ms;
+    let wall_ms = driver.reading.now.wall_ms;
     match (kind, outcome) {
         (ReplyKind::Value, Outcome::Read(read)) => match read.record.plain(wall_ms) {
             Some(version) if version.typed => writer.error(WRONG_TYPE),
@@ -119,9 +102,8 @@ pub(crate) fn write_outcome(
                 .plain(wall_ms)
                 .map_or(0, |version| wall_ms.saturating_sub(version.time.wall_ms()));
             writer.reply(
-                &command.reply(
-                    &draft_for_read(live_entry(&read.record, wall_ms), &cx.reading).with_age_ms(age_ms),
-                ),
+                &command
+                    .reply(&draft_for_read(read.record.value(wall_ms), &driver.reading).with_age_ms(age_ms)),
             );
         }
         (ReplyKind::Versions { any_type: false, .. } | ReplyKind::Checked(_), Outcome::Read(read))
@@ -131,29 +113,41 @@ pub(crate) fn write_outcome(
         }
         (ReplyKind::Versions { key, any_type }, Outcome::Read(read)) => {
             writer.map(4);
-            versions((key, read), *any_type, cx.viewer(), &|version| cx.show(&read.record, version), writer);
+            versions(
+                (key, read),
+                *any_type,
+                viewer(driver),
+                &|version| show(driver, &read.record, version),
+                writer,
+            );
         }
         (ReplyKind::Context(key), Outcome::Written(written)) => {
             writer.map(2);
-            written_context(key, written, cx, writer);
+            written_context(key, written, driver, writer);
         }
         (ReplyKind::Checked(key), Outcome::Written(written)) => {
             writer.map(3);
             field("written", writer);
             writer.boolean(true);
-            written_context(key, written, cx, writer);
+            written_context(key, written, driver, writer);
         }
         (ReplyKind::Checked(key), Outcome::Read(read)) => {
             writer.map(5);
             field("written", writer);
             writer.boolean(false);
-            versions((key, read), false, cx.viewer(), &|version| cx.show(&read.record, version), writer);
+            versions(
+                (key, read),
+                false,
+                viewer(driver),
+                &|version| show(driver, &read.record, version),
+                writer,
+            );
         }
         (ReplyKind::Dump(key, detail), Outcome::Read(read)) => {
-            dump::write((key, &read.record), *detail, cx.layout, wall_ms, writer);
+            dump::write((key, &read.record), *detail, layout(driver), wall_ms, writer);
         }
         (ReplyKind::Explanation(key), Outcome::Explained(explanation)) => {
-            explain(key, explanation, cx, writer)
+            explain(key, explanation, driver, writer)
         }
         _ => writer.error("ERR internal: an outcome that does not fit its command"),
     }
@@ -180,7 +174,8 @@ fn number(value: u64, writer: &mut ReplyWriter<'_>) {
 }
 
 /// The context in its text form. Null without a layout, and for a read whose context is too long.
-fn context_of(sealed: Option<Vec<u8>>, writer: &mut ReplyWriter<'_>) {
+pub(super) fn context_of(token: &Token, key: &[u8], layout: Option<&Layout>, writer: &mut ReplyWriter<'_>) {
+    let sealed = layout.and_then(|it| token.seal(&it.spec().token_key, key).ok());
     writer.optional(sealed.map(|sealed| context::to_text(&sealed)).as_deref().map(str::as_bytes));
 }
 
@@ -213,8 +208,7 @@ pub(super) fn versions<'a>(
 ) {
     let live = viewer.live(&read.record);
     field("context", writer);
-    let token = read.record.token();
-    context_of(viewer.layout.and_then(|it| token.seal(&it.spec().token_key, key).ok()), writer);
+    context_of(&read.record.token(), key, viewer.layout, writer);
     field("values", writer);
     writer.array(live.len());
     for version in &live {
@@ -270,14 +264,14 @@ fn clock_and_time(shown: &VersionView<'_>, writer: &mut ReplyWriter<'_>) {
 }
 
 /// Two fields: `context`, `receipt`.
-fn written_context(key: &[u8], written: &WriteAnswer, cx: &RenderContext<'_>, writer: &mut ReplyWriter<'_>) {
+fn written_context(key: &[u8], written: &WriteAnswer, driver: &Driver, writer: &mut ReplyWriter<'_>) {
     field("context", writer);
-    context_of(cx.layout.and_then(|it| written.reply.token().seal(&it.spec().token_key, key).ok()), writer);
+    context_of(&written.reply.token(), key, layout(driver), writer);
     field("receipt", writer);
     receipt(&written.receipt, writer);
 }
 
-fn explain(key: &[u8], explanation: &Explanation, cx: &RenderContext<'_>, writer: &mut ReplyWriter<'_>) {
+fn explain(key: &[u8], explanation: &Explanation, driver: &Driver, writer: &mut ReplyWriter<'_>) {
     writer.map(4);
     field("key", writer);
     writer.bulk(clockwise_core::records::key::name(key));
@@ -288,22 +282,17 @@ fn explain(key: &[u8], explanation: &Explanation, cx: &RenderContext<'_>, writer
     field("owners", writer);
     writer.array(explanation.holdings.len());
     for holding in &explanation.holdings {
-        explain_one((explanation.slot, key), holding, cx, writer);
+        explain_one((explanation.slot, key), holding, driver, writer);
     }
 }
 
-fn explain_one(
-    (slot, key): (Slot, &[u8]),
-    holding: &Holding,
-    cx: &RenderContext<'_>,
-    writer: &mut ReplyWriter<'_>,
-) {
+fn explain_one((slot, key): (Slot, &[u8]), holding: &Holding, driver: &Driver, writer: &mut ReplyWriter<'_>) {
     writer.map(10);
     field("member", writer);
     writer.bulk(holding.member.to_string().as_bytes());
     field("node", writer);
     let node =
-        cx.layout.and_then(|layout| layout.member(holding.member)).map(|member| member.node.to_string());
+        layout(driver).and_then(|layout| layout.member(holding.member)).map(|member| member.node.to_string());
     writer.optional(node.as_deref().map(str::as_bytes));
     field("answered", writer);
     writer.boolean(holding.record.is_some());
@@ -311,7 +300,7 @@ fn explain_one(
     writer.boolean(holding.record.as_ref().is_some_and(Record::is_tombstone));
     // Owners with the same digest have the same copy. Anti-entropy compares the same digests.
     field("digest", writer);
-    let digest = |record| cx.layout.map(|layout| layout.spec().digest_key.digest(slot, key, record));
+    let digest = |record| layout(driver).map(|layout| layout.spec().digest_key.digest(slot, key, record));
     let digest = holding.record.as_ref().and_then(digest).map(|digest| format!("{digest:032x}"));
     writer.optional(digest.as_deref().map(str::as_bytes));
     field("versions", writer);
@@ -319,13 +308,13 @@ fn explain_one(
     let record = holding.record.as_ref().unwrap_or(&empty);
     writer.array(record.versions.len());
     for version in &record.versions {
-        let shown = cx.show(record, version);
+        let shown = show(driver, record, version);
         writer.map(8);
         field("bytes", writer);
         number(shown.bytes as u64, writer);
         name_and_kind(&shown, writer);
         field("expired", writer);
-        writer.boolean(version.expired(cx.reading.now.wall_ms));
+        writer.boolean(version.expired(driver.reading.now.wall_ms));
         clock_and_time(&shown, writer);
         type_field(version, writer);
     }

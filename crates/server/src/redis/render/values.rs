@@ -1,15 +1,7 @@
 //! Finds the values of a record that replies show.
 
 use crate::reports::version_view::bytes_of;
-use clockwise_core::{
-    changes::{change::Entry, pages::ROOT_BIT},
-    records::version::{Record, Version},
-};
-
-/// The value that `GET` returns.
-pub(crate) fn live_entry(record: &Record, wall_ms: u64) -> Option<Entry> {
-    record.value(wall_ms)
-}
+use clockwise_core::{changes::pages::ROOT_BIT, records::version::Version};
 
 #[inline]
 pub(crate) fn is_root(version: &Version) -> bool {

@@ -10,7 +10,7 @@ use crate::{
     limits::CONNECTION_REPLY_BYTES,
     redis::{
         connection::{Connection, Pending, PendingRun, PendingWork},
-        render::{ReplyKind, WholeDump, WholeVersions, draft_for_read, dump, is_root, live_entry},
+        render::{ReplyKind, WholeDump, WholeVersions, draft_for_read, dump, is_root},
         session::environment,
     },
     reports::version_view::{long_string_bytes, shown_root},
@@ -85,7 +85,9 @@ pub(super) fn try_continue(seq: Seq, outcome: &Outcome, handler: &mut Handler<'_
             Some(Runner::of_whole_reply(key, None, versions, env))
         }
         (_, Outcome::Read(read)) => {
-            return live_entry(&read.record, wall_ms)
+            return read
+                .record
+                .value(wall_ms)
                 .is_some_and(|root| try_read_pages(seq, root, &read.receipt.acks, handler));
         }
         (_, Outcome::Changed(changed)) => Runner::after_too_large(&key, &changed.reply, env),

@@ -4,8 +4,8 @@ use crate::{
     driver::{Admission, Driver, ReplySize, RequestPart, Requester, WriteIntent},
     limits::{CONNECTION_REPLY_BYTES, PACED_REPLY_BYTES},
     redis::{
-        connection::{ClosedKeyspaces, Connection, Pending, PendingWork, Queues, Ready, render_replies},
-        pubsub::{PubSubClient, SocketEffects},
+        connection::{Connection, Pending, PendingWork, Queues, Ready, render_replies},
+        pubsub::PubSubClient,
     },
     state::queues::{ConnectionId, Seq},
     telemetry::namespace_clients::Total,
@@ -137,7 +137,7 @@ impl Handler<'_> {
         render_replies(next, self.client, self.driver, self.queues);
         // The invalidation for a client's own write must arrive together with the reply.
         if self.client.subscriber.is_some() {
-            self.settle_subscriber();
+            self.pubsub(|it| it.settle());
         }
         // Many connections may get large replies before the next flush counts them.
         if self.client.output.buffer().len() > PACED_REPLY_BYTES {
@@ -146,18 +146,7 @@ impl Handler<'_> {
         self.mark_dirty();
     }
 
-    #[cold]
-    #[inline(never)]
-    fn settle_subscriber(&mut self) {
-        self.pubsub(|it| it.settle());
-    }
-
     /// Where the outcome of one request of the command at `seq` goes.
-    #[inline]
-    pub(super) fn requester(&self, seq: Seq, part: u32) -> Requester {
-        Requester::Client(self.request_part(seq, part))
-    }
-
     #[inline]
     pub(super) fn request_part(&self, seq: Seq, part: u32) -> RequestPart {
         RequestPart { connection: self.connection, seq, part, attempt: AttemptKind::Only }
@@ -252,7 +241,8 @@ impl Handler<'_> {
 
     /// Closes the connection if the server is cut off from its keyspace.
     pub(crate) fn close_if_cut_off(&mut self) {
-        if ClosedKeyspaces::now(&self.driver.shared).is_some_and(|closed| closed.include(self.client)) {
+        let shared = &self.driver.shared;
+        if shared.settings.closes_when_cut_off() && self.client.must_leave(&shared.sentinel.cut_off.get()) {
             self.close_cut_off();
         }
     }
@@ -260,7 +250,12 @@ impl Handler<'_> {
     /// Closes without an error: standalone clients reconnect after a close, but may exit after an error.
     pub(crate) fn close_cut_off(&mut self) {
         self.driver.metrics.cut_off_clients.one();
-        self.client.held.kill();
+        self.kill();
+    }
+
+    /// Like [`Self::disconnect`], and of the held commands only those of a transaction still start.
+    pub(crate) fn kill(&mut self) {
+        self.client.held.is_killed = true;
         self.disconnect();
     }
 
@@ -303,14 +298,15 @@ impl Handler<'_> {
             subscriber: &mut client.subscriber,
             shard: &mut self.queues.pubsub,
             driver: self.driver,
-            effects: SocketEffects::default(),
+            must_flush: false,
+            must_disconnect: false,
         };
         let result = step(&mut lent);
-        let SocketEffects { flush, disconnect } = lent.effects;
-        if disconnect {
+        let PubSubClient { must_flush, must_disconnect, .. } = lent;
+        if must_disconnect {
             self.disconnect();
         }
-        if flush {
+        if must_flush {
             self.mark_dirty();
         }
         result
@@ -332,8 +328,7 @@ impl Handler<'_> {
         let is_valid = client.session.login.update(&self.driver.shared, now_ms);
         // As after a failover, the client connects again, and drops what it has cached, watched or scanned.
         if client.session.login.tenancy().is_some_and(|it| it.is_replaced) {
-            client.held.kill();
-            return self.disconnect();
+            return self.kill();
         }
         if is_valid {
             client.follow_namespace(&self.driver.shared);

@@ -1,6 +1,7 @@
 //! Starts the commands that need several requests. Each is a barrier: later commands of the connection wait until it is finished.
 
 use super::handler::{Counted, Handler};
+use crate::driver::Requester;
 use crate::{
     limits::INFO_COUNT_MS,
     limits::{PREFETCH_KEYS, WATCHED_KEYS},
@@ -112,7 +113,7 @@ impl Handler<'_> {
         let Some(topology) = self.driver.shared.topology() else { return self.refuse(Rejected::NotReady) };
         let targets = Arc::new(vec![(topology.map.row(slot).master, vec![(slot, slot)])]);
         let seq = self.begin(PendingWork::One(ReplyKind::Count(self.client.session.database)));
-        self.driver.submit_count(self.requester(seq, 0), slot.cell(), &targets, false);
+        self.driver.submit_count(Requester::Client(self.request_part(seq, 0)), slot.cell(), &targets, false);
     }
 
     /// `CW.SNAPSHOT`.
@@ -126,7 +127,7 @@ impl Handler<'_> {
             return self.reply(|writer| writer.error(SNAPSHOT_HAS_NAMESPACES));
         }
         let seq = self.begin_barrier(PendingWork::One(ReplyKind::Snapshot));
-        self.driver.submit_snapshot(self.requester(seq, 0), query);
+        self.driver.submit_snapshot(Requester::Client(self.request_part(seq, 0)), query);
     }
 
     /// `SCAN`.

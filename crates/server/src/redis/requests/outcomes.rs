@@ -114,7 +114,7 @@ impl Handler<'_> {
                 (true, false) => runner.cancel_retries(),
             };
             if is_cancelled {
-                client.held.kill();
+                client.held.is_killed = true;
                 client.lifecycle.drain();
             }
             runner.wake();

@@ -5,7 +5,7 @@
 
 use crate::{
     driver::Driver,
-    redis::connection::{Connection, Pending, Ready},
+    redis::connection::{Connection, Ready},
     state::queues::Seq,
 };
 use bytes::{Bytes, BytesMut};
@@ -71,15 +71,11 @@ pub(super) fn on_outcome(client: &mut Connection, set: Seq, outcome: &Outcome) {
         }
         failure => failure.clone(),
     };
-    finish(client, set, |pending| Ready::One(pending, Box::new(failure)));
+    client.finish(set + 1, 0, |pending| Ready::One(pending, Box::new(failure)));
 }
 
 /// Finishes the `EXPIRE` behind the `SET` at `set`, whose write a majority of the owners has.
 pub(crate) fn on_written(client: &mut Connection, set: Seq) {
-    finish(client, set, Ready::ExpirySet);
-}
-
-/// The `SET` is still open, so the reply waits for its turn.
-fn finish(client: &mut Connection, set: Seq, reply: impl FnOnce(Pending) -> Ready) {
-    client.finish(set + 1, 0, reply);
+    // The `SET` is still open, so the reply waits for its turn.
+    client.finish(set + 1, 0, Ready::Done);
 }

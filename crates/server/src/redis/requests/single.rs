@@ -147,26 +147,23 @@ impl Handler<'_> {
 
     /// Starts a read-modify-write.
     pub(crate) fn modify(&mut self, key: Bytes, change: &Change) {
-        if let Some(op) = self.op_of(change) {
-            self.start_one(key, op, None, ReplyKind::Change);
-        }
-    }
-
-    /// The operation for a read-modify-write. `None`: the command was refused, and the error is already the reply.
-    fn op_of(&mut self, change: &Change) -> Option<Op> {
-        let Change::Once { token, change: inner } = change else {
-            return Some(Op::Rmw { change: change.encode() });
+        let op = match change {
+            Change::Once { token, .. }
+                if RetryToken::made_ms(token.name) > self.driver.reading.now.wall_ms + RETRY_AHEAD_MS =>
+            {
+                let text = "ERR the token is from a clock that is more than a minute ahead: use CW.TOKEN";
+                return self.reply(|writer| writer.error(text));
+            }
+            Change::Once { token, change: inner } => {
+                // A token covers one request. Inside `Once`, a command keeps the full limits of a change.
+                let is_namespaced = self.client.session.database.namespace().is_some();
+                let change =
+                    if matches!(**inner, Change::Command(_)) || is_namespaced { change } else { inner };
+                Op::Once { token: *token, change: change.encode() }
+            }
+            _ => Op::Rmw { change: change.encode() },
         };
-        let refusal = if RetryToken::made_ms(token.name) > self.driver.reading.now.wall_ms + RETRY_AHEAD_MS {
-            "ERR the token is from a clock that is more than a minute ahead: use CW.TOKEN"
-        } else {
-            // A token covers one request. Inside `Once`, a command keeps the full limits of a change.
-            let is_namespaced = self.client.session.database.namespace().is_some();
-            let change = if matches!(**inner, Change::Command(_)) || is_namespaced { change } else { inner };
-            return Some(Op::Once { token: *token, change: change.encode() });
-        };
-        self.reply(|writer| writer.error(refusal));
-        None
+        self.start_one(key, op, None, ReplyKind::Change);
     }
 
     /// Starts a write that replaces the versions that its context covers. `checked`: only if the key has no other versions.

@@ -11,7 +11,7 @@ use crate::state::cluster::{
 use clockwise_core::{base::ids::MemberNumber, records::slot::Slot};
 
 /// What is known of the routing map that a cluster client follows. The `u64` fields are version numbers of routing maps.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ClientMap {
     since: u64,
     /// The connection itself has shown that its client has map `since`.
@@ -30,15 +30,7 @@ pub(crate) struct ClientMap {
 impl ClientMap {
     /// For a connection that is opened under this map.
     pub(crate) fn new(since: u64) -> ClientMap {
-        ClientMap {
-            since,
-            is_confirmed: false,
-            warned: 0,
-            settled: None,
-            sent_members: None,
-            evidence: None,
-            is_followed: false,
-        }
+        ClientMap { since, ..ClientMap::default() }
     }
 
     /// Whether no command can get `MOVED` under this map.

@@ -81,7 +81,7 @@ pub(super) enum Finding {
 }
 
 /// What the keys of a connection show about its client's map. Valid only while this server's own map does not change.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct KeyEvidence {
     /// The number of this server's map.
     pub(super) number: u64,
@@ -108,13 +108,8 @@ impl KeyEvidence {
         (!candidates.is_empty()).then(|| KeyEvidence {
             number: history.number,
             candidates,
-            seen: SlotSet::default(),
-            seen_lately: SlotSet::default(),
-            has_strayed: false,
             has_fetched,
-            proven: None,
-            idle_keys: 0,
-            redirects: 0,
+            ..KeyEvidence::default()
         })
     }
 

@@ -29,15 +29,6 @@ pub(crate) enum KeylessCommand {
     Other,
 }
 
-/// The slots of a command.
-#[derive(Debug)]
-pub(crate) struct Part {
-    /// The slots for which the routing map names this server.
-    pub(crate) own: Ranges,
-    /// A superset of `own`, if the client's map may differ from the routing map.
-    pub(super) covering: Option<Ranges>,
-}
-
 impl RoutedClient<'_> {
     /// Returns the text of an error if refusing the command lets the client get an exact answer on its retry. Otherwise
     /// returns the number of the oldest map that the client may have.
@@ -74,13 +65,14 @@ impl RoutedClient<'_> {
         Ok(since)
     }
 
-    /// The slots of a command that goes through the keys, or the text of its error.
+    /// The slots for which the routing map names this server, after a superset of them if the client's map may differ. The error
+    /// is the reply.
     pub(super) fn slot_part(
         &mut self,
         driver: &Driver,
         command: KeylessCommand,
         may_overlap: bool,
-    ) -> Result<Part, String> {
+    ) -> Result<Vec<Ranges>, String> {
         let not_ready = || Failure::Rejected(Rejected::NotReady).text();
         let since = self.check_map(driver, command)?;
         let history = driver.shared.admin.maps.history().ok_or_else(not_ready)?;
@@ -89,6 +81,6 @@ impl RoutedClient<'_> {
             true => Some(history.scanned_slots(since, driver.reading.now.mono_ms)),
             false => history.has_newcomer(since).then(|| history.covering_slots(since)),
         };
-        Ok(Part { own, covering })
+        Ok(covering.into_iter().chain([own]).collect())
     }
 }

@@ -29,9 +29,8 @@ pub(crate) fn slots_of(
     let begins = from == Cursor::START || goal == ScanGoal::Random;
     let lists = begins && matches!(goal, ScanGoal::Some(..) | ScanGoal::All);
     let command = if lists { KeylessCommand::List } else { KeylessCommand::Other };
-    let part = client.slot_part(driver, command, !matches!(goal, ScanGoal::All | ScanGoal::Random))?;
-    let choices = part.covering.into_iter().chain([part.own]);
-    let mut choices = choices.map(|ranges| (part_of(&ranges), ranges));
+    let choices = client.slot_part(driver, command, !matches!(goal, ScanGoal::All | ScanGoal::Random))?;
+    let mut choices = choices.into_iter().map(|ranges| (part_of(&ranges), ranges));
     let found = choices.find(|(digest, _)| begins || *digest == from.part);
     Ok(found.map_or_else(all, |(digest, ranges)| (ranges, digest)))
 }

@@ -13,7 +13,6 @@ use std::{
     sync::Arc,
 };
 
-const HEAD: [u8; 1] = [ANNOUNCEMENT];
 /// The most items of each list. A cluster has fewer namespaces.
 pub(super) const ITEMS: usize = MEMBERS;
 
@@ -70,9 +69,9 @@ impl Announcement {
     }
 
     pub(super) fn encode(&self, nominations: &Nominations) -> Bytes {
-        let out = &mut HEAD.to_vec();
+        let out = &mut vec![ANNOUNCEMENT];
         put_u64(out, self.process.into());
-        out.push(self.takes_clients.into());
+        out.extend([self.takes_clients, self.is_replica].map(u8::from));
         put_bytes(out, self.host.as_bytes());
         out.extend([self.sentinel_port, self.plain_port].into_iter().flat_map(u16::to_le_bytes));
         put_u64(out, self.namespace_ports.len() as u64);
@@ -86,24 +85,20 @@ impl Announcement {
         for (&id, &Nomination { term, member }) in nominations {
             [id.into(), term, member.0.into()].into_iter().for_each(|number| put_u64(out, number));
         }
-        if self.is_replica {
-            out.push(1);
-        }
         std::mem::take(out).into()
     }
 
-    /// Ignores what a later release appends.
     pub(super) fn decode(bytes: Bytes) -> Result<(Announcement, Nominations), Malformed> {
         let input = &mut Reader::new(bytes);
-        if input.array()? != HEAD {
+        if input.u8()? != ANNOUNCEMENT {
             return Err(Malformed);
         }
         let port = |input: &mut Reader| input.array().map(u16::from_le_bytes);
         let member = |input: &mut Reader| input.u32().map(MemberNumber);
-        let mut announcement = Announcement {
+        let announcement = Announcement {
             process: input.u32()?,
             takes_clients: input.u8()? != 0,
-            is_replica: false,
+            is_replica: input.u8()? != 0,
             host: name(input)?,
             sentinel_port: port(input)?,
             plain_port: port(input)?,
@@ -113,9 +108,7 @@ impl Announcement {
         let nomination = |input: &mut Reader| {
             Ok((input.u32()?, Nomination { term: input.u64()?, member: member(input)? }))
         };
-        let nominations = list(input, nomination)?;
-        announcement.is_replica = input.u8() == Ok(1);
-        Ok((announcement, nominations))
+        Ok((announcement, list(input, nomination)?))
     }
 }
 
@@ -141,7 +134,8 @@ mod tests {
 
     #[test]
     fn an_announcement_has_golden_bytes_and_a_cut_one_is_refused() {
-        const GOLDEN: &[u8] = b"\x05\0\0\0\0\0\0\0\0\x01\x07\x01\x02db\x0b\x67\x71\x17\x01\x03app\x89\x13\x01\x03\x01\x09\x04\x02";
+        const GOLDEN: &[u8] =
+            b"\x05\x07\x01\x00\x02db\x0b\x67\x71\x17\x01\x03app\x89\x13\x01\x03\x01\x09\x04\x02";
         let announcement = Announcement {
             process: 7,
             takes_clients: true,
@@ -155,7 +149,7 @@ mod tests {
         let nominations = [(9, Nomination { term: 4, member: MemberNumber(2) })].into();
         assert_eq!(announcement.encode(&nominations), GOLDEN);
         let replica = Announcement { is_replica: true, ..announcement.clone() };
-        assert_eq!(replica.encode(&nominations), [GOLDEN, b"\x01"].concat());
+        assert_eq!(replica.encode(&nominations), [&GOLDEN[..3], b"\x01", &GOLDEN[4..]].concat());
         assert_eq!(Announcement::decode(replica.encode(&nominations)).unwrap().0, replica);
         assert_eq!(Announcement::decode(GOLDEN.into()), Ok((announcement, nominations)));
         assert!((0..GOLDEN.len()).all(|end| Announcement::decode(GOLDEN[..end].into()).is_err()));

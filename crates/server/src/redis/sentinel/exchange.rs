@@ -14,7 +14,7 @@ const REPEAT_PEERS: usize = 4;
 /// The announcements that were heard and sent.
 #[derive(Default)]
 pub(super) struct AnnouncementExchange {
-    known: SmallMap<MemberNumber, Announcement>,
+    pub(super) known: SmallMap<MemberNumber, Announcement>,
     sent: Bytes,
     /// The peers that have got `sent`.
     informed: Vec<MemberNumber>,
@@ -25,10 +25,6 @@ pub(super) struct AnnouncementExchange {
 }
 
 impl AnnouncementExchange {
-    pub(super) fn known(&self) -> &SmallMap<MemberNumber, Announcement> {
-        &self.known
-    }
-
     /// Takes the announcement of a peer, or of this server.
     pub(super) fn hear(&mut self, member: MemberNumber, announcement: Announcement, me: MemberNumber) {
         let link = |it: &Announcement| (it.process, it.unreached.contains(&me));

@@ -42,6 +42,7 @@ struct ReviewedKeyspace<'a> {
 }
 
 /// The state of this module.
+#[derive(Default)]
 pub(crate) struct MasterMonitor {
     unreached: BTreeSet<MemberNumber>,
     /// The unreached members that are known not to run.
@@ -57,15 +58,8 @@ pub(crate) struct MasterMonitor {
 impl MasterMonitor {
     pub(crate) fn new(shared: &Shared) -> MasterMonitor {
         let own = Announcement::first(&shared.settings, shared.identity.start_state().starts);
-        MasterMonitor {
-            unreached: BTreeSet::new(),
-            stopped: BTreeSet::new(),
-            outages: Outages::default(),
-            dismissals: Dismissals::default(),
-            review_at_ms: 0,
-            policy_generation: 0,
-            sentinel: own.map(|own| Sentinel { own, ..Sentinel::default() }),
-        }
+        let sentinel = own.map(|own| Sentinel { own, ..Sentinel::default() });
+        MasterMonitor { sentinel, ..MasterMonitor::default() }
     }
 
     /// `has_news`: an announcement or a policy has arrived, or the server stops.
@@ -180,7 +174,7 @@ impl Sentinel {
         self.listen(me, record, shared);
         let mut reached = record.members();
         reached.retain(|member| !self.own.unreached.contains(member));
-        let known = self.exchange.known();
+        let known = &self.exchange.known;
         if reached.iter().all(|member| known.get(member).is_some_and(|it| it.takes_clients)) {
             self.speaks_from_ms = Some(0);
         } else if self.own.takes_clients {
@@ -233,7 +227,7 @@ impl Sentinel {
         shared: &Shared,
         now_ms: u64,
     ) -> MasterDirectory {
-        let (own, announcements) = (&self.own, self.exchange.known());
+        let (own, announcements) = (&self.own, &self.exchange.known);
         let topology = if record.layout().has_one_dc() { shared.topology() } else { None };
         let endpoint = |member, announced: &Announcement, port| {
             Some(Endpoint { node: record.member(member)?.node, host: Arc::clone(&announced.host), port })

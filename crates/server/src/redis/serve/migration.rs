@@ -4,8 +4,7 @@ use super::input::ClientInput;
 use crate::{
     access::PlainClient,
     redis::{clients::ClientsRef, connection::PortableState},
-    state::clients::directory::Departure,
-    state::queues::{ConnectionId, Mailboxes, ShardMessage},
+    state::queues::ConnectionId,
     system::transport::Detached,
 };
 use bytes::BytesMut;
@@ -36,9 +35,5 @@ impl Migrant {
         client.release(&driver.shared.client_memory);
         let ((state, transport), input) = (PortableState::of(client), input.into_buffer());
         Migrant { socket: transport.detach(), state, input, plain_client }
-    }
-
-    pub(super) fn send(self, shard: u16, departure: Departure<'_>, mailboxes: &Mailboxes) {
-        departure.post(self.state.id, shard, mailboxes, ShardMessage::MovedClient(Box::new(self)));
     }
 }

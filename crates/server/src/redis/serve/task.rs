@@ -5,6 +5,7 @@
 //! does not write to the socket. It outlives its client until a command of several steps is finished.
 
 use super::{input::ClientInput, migration::Migrant};
+use crate::state::queues::ShardMessage;
 use crate::{
     access::{ClientTls, PlainClient},
     limits::{
@@ -139,7 +140,8 @@ impl ConnectionTask {
             let queries = self.shard.borrow_mut().queries;
             if let Some(departure) = shared.admin.connections.begin_move(queries) {
                 let migrant = Migrant::take(&self.shard, self.connection, input, plain_client);
-                return migrant.send(destination, departure, &shared.mailboxes);
+                let (id, message) = (migrant.state.id, ShardMessage::MovedClient(Box::new(migrant)));
+                return departure.post(id, destination, &shared.mailboxes, message);
             }
             yield_now().await;
             self.begin();

@@ -6,18 +6,11 @@
 
 use super::settings::Session;
 use clockwise_commands::Call;
-use clockwise_core::records::key::Database;
 
 impl Session {
-    /// Places a parsed command in its database.
+    /// Places a parsed command in its database. In a transaction, a queued `SELECT` counts for the commands after it.
     #[inline]
     pub(crate) fn enter_database(&self, call: &mut Call) {
-        call.command.enter(self.next_database());
-    }
-
-    /// The database of the next command. In a transaction, a queued `SELECT` counts for the commands after it.
-    #[inline]
-    fn next_database(&self) -> Database {
-        self.transaction.as_ref().and_then(|transaction| transaction.selected).unwrap_or(self.database)
+        call.command.enter(self.transaction.as_ref().and_then(|it| it.selected).unwrap_or(self.database));
     }
 }

@@ -3,20 +3,12 @@
 //! The socket and the commands end independently: a connection that starts no more commands may still send replies, and the
 //! commands of a client that has hung up still run. No transition is ever undone.
 
-#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-enum SocketState {
-    #[default]
-    Open,
-    HungUp,
-    Disconnected,
-    /// A transaction that is still running must go on skipping its reads, so the hang-up is not forgotten.
-    DisconnectedAfterHangUp,
-}
-
 /// The state of a connection's life. It begins open.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub(crate) struct ConnectionLifecycle {
-    socket: SocketState,
+    /// Stays set after a disconnect, because a transaction that is still running must go on skipping its reads.
+    has_hung_up: bool,
+    is_disconnected: bool,
     is_draining: bool,
     is_refused: bool,
 }
@@ -29,15 +21,12 @@ impl ConnectionLifecycle {
 
     /// The client has closed its socket. The commands that have arrived still run, and their replies are dropped.
     pub(crate) fn hang_up(&mut self) {
-        if self.socket == SocketState::Open {
-            self.socket = SocketState::HungUp;
-        }
+        self.has_hung_up |= !self.is_disconnected;
     }
 
     /// The server has closed the socket. Only the writes that have begun are finished.
     pub(crate) fn disconnect(&mut self) {
-        self.socket =
-            if self.has_hung_up() { SocketState::DisconnectedAfterHangUp } else { SocketState::Disconnected };
+        self.is_disconnected = true;
     }
 
     /// The namespace of a login has too many connections. This one closes after the error, without waiting for its client.
@@ -54,7 +43,7 @@ impl ConnectionLifecycle {
     /// Whether the socket still takes replies.
     #[inline]
     pub(crate) fn can_send(self) -> bool {
-        self.socket == SocketState::Open
+        !self.has_hung_up && !self.is_disconnected
     }
 
     /// Whether the connection takes no further command from its input.
@@ -69,12 +58,12 @@ impl ConnectionLifecycle {
 
     #[inline]
     pub(crate) fn has_hung_up(self) -> bool {
-        matches!(self.socket, SocketState::HungUp | SocketState::DisconnectedAfterHangUp)
+        self.has_hung_up
     }
 
     #[inline]
     pub(crate) fn is_disconnected(self) -> bool {
-        matches!(self.socket, SocketState::Disconnected | SocketState::DisconnectedAfterHangUp)
+        self.is_disconnected
     }
 
     pub(crate) fn is_refused(self) -> bool {

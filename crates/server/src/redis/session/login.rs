@@ -465,10 +465,6 @@ impl KeyRights {
         self.0.check_database(database.to_string().as_bytes()).is_ok()
     }
 
-    pub(crate) fn may_write(&self, key: &[u8]) -> bool {
-        self.0.may_use_key(key, KeyAccess::Write)
-    }
-
     pub(crate) fn reads_all(&self) -> bool {
         self.0.may_read_all_keys()
     }
@@ -482,7 +478,7 @@ impl KeyRights {
 
 impl KeyFilter for KeyRights {
     fn allows(&self, name: &[u8], deletes: bool) -> bool {
-        if deletes { self.may_write(name) } else { self.may_read(name) }
+        self.0.may_use_key(name, if deletes { KeyAccess::Write } else { KeyAccess::Read })
     }
 
     fn allows_database(&self, database: Database) -> bool {

@@ -37,16 +37,6 @@ impl DueTransaction {
 }
 
 impl Transaction {
-    /// The number of commands.
-    pub(crate) fn len(&self) -> usize {
-        self.commands.len()
-    }
-
-    /// About how much memory the commands hold, in bytes.
-    pub(crate) fn bytes(&self) -> usize {
-        self.bytes
-    }
-
     /// Drops the commands, because one was refused.
     pub(crate) fn abort(&mut self) {
         *self = Transaction { aborted: true, ..Transaction::default() };

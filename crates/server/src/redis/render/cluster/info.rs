@@ -4,7 +4,7 @@
 use super::members::shown;
 use crate::state::cluster::Topology;
 use clockwise_core::{base::ids::MemberNumber, limits::SLOTS};
-use std::{collections::BTreeSet, fmt::Write};
+use std::collections::BTreeSet;
 
 /// valkey-glide scans a server again if `cluster_my_epoch` has changed meanwhile, and otherwise takes all its slots as done. So the epoch
 /// rises with each map, not only with each layout.
@@ -14,20 +14,11 @@ pub(super) fn text(topology: Option<&Topology>, me: Option<MemberNumber>, map_nu
     let members = topology.map_or(1, |topology| shown(topology, me).len());
     let masters: BTreeSet<MemberNumber> =
         topology.iter().flat_map(|topology| topology.map.rows.iter().map(|row| row.master)).collect();
-    let lines = [
-        ("cluster_state", if topology.is_some() { "ok".to_owned() } else { "fail".to_owned() }),
-        ("cluster_slots_assigned", slots.to_string()),
-        ("cluster_slots_ok", slots.to_string()),
-        ("cluster_slots_pfail", "0".to_owned()),
-        ("cluster_slots_fail", "0".to_owned()),
-        ("cluster_known_nodes", members.to_string()),
-        ("cluster_size", masters.len().to_string()),
-        ("cluster_current_epoch", epoch.to_string()),
-        ("cluster_my_epoch", if me.is_some() { epoch.to_string() } else { "0".to_owned() }),
-    ];
-    let mut text = String::new();
-    for (name, value) in lines {
-        write!(text, "{name}:{value}\r\n").expect("writing to a string cannot fail");
-    }
-    text
+    let (state, size) = (if topology.is_some() { "ok" } else { "fail" }, masters.len());
+    let my_epoch = if me.is_some() { epoch } else { 0 };
+    format!(
+        "cluster_state:{state}\r\ncluster_slots_assigned:{slots}\r\ncluster_slots_ok:{slots}\r\n\
+         cluster_slots_pfail:0\r\ncluster_slots_fail:0\r\ncluster_known_nodes:{members}\r\ncluster_size:{size}\r\n\
+         cluster_current_epoch:{epoch}\r\ncluster_my_epoch:{my_epoch}\r\n"
+    )
 }

@@ -22,7 +22,6 @@ use clockwise_core::{
     limits::SLOTS,
     records::counts::{DatabaseCounts, KeyTally},
     records::{key::Database, slot::Slot},
-    shard::Durability,
 };
 use statistics::Lines;
 use std::fmt::Write;
@@ -219,10 +218,6 @@ fn clockwise(driver: &Driver) -> Lines {
     let members = layout.as_ref().map_or(0, |layout| layout.spec().members.len());
     let live = driver.shared.topology().map(|topology| topology.live.clone()).unwrap_or_default();
     let due = driver.shared.metrics.hints_by_target().into_values().filter(|it| live.contains(&it.target));
-    let durability = match driver.shared.settings.durability {
-        Durability::Sync => "sync",
-        Durability::Periodic => "periodic",
-    };
     vec![
         ("node_id", driver.shared.node.to_string()),
         ("cluster_id", layout.as_ref().map(|layout| hex(&layout.spec().cluster)).unwrap_or_default()),
@@ -235,7 +230,7 @@ fn clockwise(driver: &Driver) -> Lines {
         ("has_uncounted_hints", u8::from(driver.shared.metrics.has_uncounted_hints()).to_string()),
         ("incarnation", driver.shared.identity.start_state().incarnation.to_string()),
         ("shards", driver.shared.shards.to_string()),
-        ("durability", durability.to_owned()),
+        ("durability", crate::settings::durability_text(driver.shared.settings.durability).to_owned()),
         ("ready", u8::from(health::ready(&driver.shared).is_ok()).to_string()),
         ("quorum", u8::from(health::quorum(&driver.shared).is_ok()).to_string()),
     ]
