@@ -451,7 +451,7 @@ fn the_request_for_the_users_is_repeated_while_a_server_loads() {
                 while let Some(count) = lines.next().and_then(|line| line[1..].parse::<usize>().ok()) {
                     let answer = match Vec::from_iter(lines.by_ref().take(count * 2))[1].as_str() {
                         "CW.BACKUP" => answers.lock().unwrap().pop().unwrap(),
-                        "INFO" => "$0\r\n\r\n",
+                        "INFO" => "$12\r\ncluster_id:a\r\n",
                         _ => "+OK\r\n",
                     };
                     (&stream).write_all(answer.as_bytes()).unwrap();
