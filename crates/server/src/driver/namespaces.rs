@@ -2,8 +2,8 @@
 
 use super::{Driver, fence::RemovalFence};
 use crate::{
-    client_state::server_call::ServerCall,
-    purge::purge,
+    background::purge::purge,
+    state::clients::server_call::ServerCall,
     telemetry::{cpu_time, namespace_clients::Total},
 };
 use clockwise_commands::{Change, ChangeResult, Topic};
@@ -89,7 +89,6 @@ fn sketches(namespaces: &Namespaces, cluster: Eviction, memory_bytes: usize) -> 
 
 fn describe(obstacle: LeaseObstacle) -> &'static str {
     match obstacle {
-        LeaseObstacle::OlderMember => "a member runs a release before 0.6",
         LeaseObstacle::Owners => "it does not have three owners",
         LeaseObstacle::LayoutChange => "the layout is changing",
         LeaseObstacle::Distance => "no other owner answers its proposer within 60 ms",

@@ -2,10 +2,10 @@
 
 use super::{Driver, ReplySize, external::ExternalReply};
 use crate::{
-    cluster_state::policy::PolicyEvent,
     limits::LARGE_BYTES,
+    state::cluster::policy::PolicyEvent,
+    state::queues::{ConnectionId, CountTargets, Seq, ShardMessage},
     telemetry::cpu_time,
-    threads::{ConnectionId, CountTargets, Seq, ShardMessage},
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -14,7 +14,6 @@ use clockwise_core::{
         AttemptKind, Detail, FastOutcome, Level, ListRequest, Op, Outcome, ReadAnswer, Rejected, Request,
         Ticket,
     },
-    protocol::sizes::Sizes,
     records::slot::Slot,
     requests::snapshot::SnapshotQuery,
     shard::CheckedGets,
@@ -79,7 +78,9 @@ impl Driver {
         let large_bytes = match &request.op {
             Op::Set { value, .. } if value.len() >= LARGE_BYTES => value.len(),
             // Admission lets a shard have one such change in flight, which bounds their memory.
-            Op::Rmw { change } | Op::Once { change, .. } if change.len() > Sizes::SMALL.change_bytes => {
+            Op::Rmw { change } | Op::Once { change, .. }
+                if change.len() > clockwise_core::limits::SMALL_CHANGE_BYTES =>
+            {
                 change.len()
             }
             _ => 0,

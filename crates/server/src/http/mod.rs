@@ -28,11 +28,11 @@ mod web_pages;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub use crate::key_reports::KeyReports;
-pub use crate::report::Reports;
+pub use crate::reports::cluster::Reports;
+pub use crate::reports::keys::KeyReports;
 pub use crate::{
     access::{ClientTls, logins::LoginRefusal},
-    threads::ResourceGuard,
+    state::queues::ResourceGuard,
 };
 pub use error::ErrorBody;
 pub use exposition::{Family, Sample, SampleValue};
@@ -40,7 +40,7 @@ pub use listener::HttpListener;
 pub(crate) use metrics::families;
 
 use crate::settings::Settings;
-pub use crate::shared::RequestDefaults;
+pub use crate::state::RequestDefaults;
 use clockwise_core::{
     placement::layout::Layout,
     protocol::request::{Outcome, Request},
@@ -128,8 +128,6 @@ pub trait KeyService: Send + Sync {
     fn layout(&self) -> Option<Arc<Layout>>;
     /// The server's time, in milliseconds since 1970.
     fn wall_ms(&self) -> u64;
-    /// Whether all members know databases. The error is that for Redis clients.
-    fn allows_hidden_keys(&self) -> Result<(), String>;
     /// Counts a connection as a client. `None`: there are too many.
     fn count_client(&self, socket: RawFd) -> Option<ResourceGuard>;
     /// Reserves client memory. Waits until enough is free.

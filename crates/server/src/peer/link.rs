@@ -6,7 +6,7 @@ use crate::{
         KEEP_BUFFER_BYTES, LARGE_BYTES, LINK_ANSWER_BYTES, LINK_BYTES, LINK_NEXT_BYTES, LINK_PATIENCE,
         LINK_PUBSUB_BYTES, LINK_WRITE_BYTES,
     },
-    transport::{Output, WriteResult},
+    system::transport::{Output, WriteResult},
 };
 use bytes::Bytes;
 use clockwise_core::protocol::message::{Message, MessageRef};
@@ -143,18 +143,18 @@ impl Link {
         if self.output.waiting() < most { Ok(()) } else { Err(Unsent::Full) }
     }
 
-    /// Queues a frame for the socket. `fragment_tag`: see [`LargeFrames::push`].
+    /// Queues a frame for the socket.
     pub(super) fn append(
         &mut self,
         frame: &Encoded,
         is_answer: bool,
-        fragment_tag: Option<u64>,
+        cluster_tag: u64,
     ) -> Result<(), Unsent> {
         // A peer that was down comes back to a full link, and its requests must still be answered. So answers have a
         // higher limit.
         match &frame.large {
             Some(frame) => {
-                if !self.large.push(frame, is_answer, fragment_tag) {
+                if !self.large.push(frame, is_answer, cluster_tag) {
                     return Err(Unsent::Full);
                 }
             }

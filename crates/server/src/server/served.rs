@@ -8,10 +8,9 @@ use crate::{
     },
     http::{self, BoxFuture, Check, Family, KeyService, LoginRefusal, Served},
     limits::UNCOUNTED_BYTES,
+    reports::status::{change, health, status},
     settings::Settings,
-    shared::Shared,
-    status::{change, health, status},
-    threads::ResourceGuard,
+    state::{Shared, queues::ResourceGuard},
 };
 use bytes::Bytes;
 use clockwise_commands::{ChangeResult, Failure};
@@ -143,10 +142,6 @@ impl KeyService for ServerHandle {
 
     fn wall_ms(&self) -> u64 {
         self.shared.clock.read().now.wall_ms
-    }
-
-    fn allows_hidden_keys(&self) -> Result<(), String> {
-        self.shared.allows_hidden_keys()
     }
 
     fn count_client(&self, socket: RawFd) -> Option<ResourceGuard> {

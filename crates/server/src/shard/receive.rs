@@ -1,7 +1,12 @@
 //! Dispatches the messages of other threads to the parts of a shard, in order.
 
 use super::ShardThread;
-use crate::{driver::Requester, limits::DRAIN_MS, peer, redis, shared::run_time, threads::ShardMessage};
+use crate::{
+    driver::Requester,
+    limits::DRAIN_MS,
+    peer, redis,
+    state::{queues::ShardMessage, run_time},
+};
 use clockwise_core::{
     base::ids::MemberNumber,
     membership::layout_log::LayoutRecord,
@@ -120,7 +125,6 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::Joined(record) => on_record(shard, record, true),
         ShardMessage::Entered(record) => gossip().follow_layout(&driver(), &record),
         ShardMessage::Ready(epoch) => gossip().set_ready(epoch),
-        ShardMessage::VersionsKnown => gossip().learn_versions(&mut driver()),
         ShardMessage::Reported(member, epoch) => with_core(shard, |core| core.on_report(member, epoch)),
         ShardMessage::Incarnation(incarnation) => with_core(shard, |core| core.on_incarnation(incarnation)),
         ShardMessage::Confirmed => with_core(shard, |core| core.on_confirmed()),

@@ -6,7 +6,7 @@ use crate::{
         connection::Connection,
         session::{Entrance, Tenancy},
     },
-    shared::Shared,
+    state::Shared,
 };
 use bytes::Bytes;
 use clockwise_commands::{Failure, NamespaceCommand};
@@ -26,11 +26,8 @@ pub(super) fn run(
             .map(|password| [b"resetpass".to_vec(), [b">", &password[..]].concat(), b"revoke".to_vec()]);
         words.map(|words| Rules::parse(&words, shared.logins.startup())).transpose()
     };
-    if let NamespaceCommand::Add(.., limits) | NamespaceCommand::Set(.., limits) = &command {
-        shared.require_eviction(limits.eviction)?;
-    }
     let edit = match command {
-        NamespaceCommand::List => return Ok(LocalReply::json(&crate::status::namespaces(shared))),
+        NamespaceCommand::List => return Ok(LocalReply::json(&crate::reports::status::namespaces(shared))),
         NamespaceCommand::Use(name) => {
             return enter(name.as_deref(), client, shared).map(|()| LocalReply::ok());
         }

@@ -5,13 +5,13 @@
 
 use super::handler::{Counted, Handler};
 use crate::{
-    client_state::blocked::PopAddress,
     driver::{Driver, Requester},
     redis::{
         connection::{Connection, PendingPop, PendingRun, PendingWork, PopState, access},
         session::environment,
     },
-    threads::{Port, Seq},
+    state::clients::blocked::PopAddress,
+    state::queues::{Port, Seq},
 };
 use clockwise_commands::{
     Answer, CommandResult, Ending, Failure, Notice, Pop, PopFinding, PopTimeout, Runner, WaitList,
@@ -19,7 +19,6 @@ use clockwise_commands::{
 };
 use clockwise_core::{
     limits::DEFAULT_TIMEOUT_MS,
-    protocol::message::ProtocolLevel,
     protocol::request::{Detail, Level, Need, Rejected, Request},
 };
 use clockwise_wire::resp::Reply;
@@ -43,10 +42,7 @@ pub(crate) fn begin(handler: &mut Handler<'_>, mut pop: Pop) {
     if handler.driver.is_stopping() || handler.driver.core().is_none() {
         return handler.refuse(Rejected::NotReady);
     }
-    let shared = &handler.driver.shared;
-    if shared.allows_batches() && shared.membership().protocol().at_most >= ProtocolLevel::V11 {
-        pop.join_slots();
-    }
+    pop.join_slots();
     let (now_ms, seq) = (handler.driver.reading.now.mono_ms, handler.client.replies.next_seq());
     let deadline_ms =
         if let PopTimeout::AfterMs(timeout_ms) = pop.timeout { now_ms.checked_add(timeout_ms) } else { None };
