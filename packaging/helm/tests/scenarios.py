@@ -143,7 +143,7 @@ def from_release() -> None:
     writers.check_writes()
     check_application_user()
     assert not items("jobs,serviceaccounts,roles,rolebindings -l app.kubernetes.io/component=together")
-    assert "clockwise-together" not in read(upgrade("--set-string image.tag=later --dry-run=server"))
+    assert "restart-together" not in read(upgrade("--set-string image.tag=later --dry-run=server"))
     switch_autoscale_on()
     run("helm rollback clockwise")
     assert replicas() == 4
