@@ -35,6 +35,7 @@ const SEGMENTS_OF_A_NEW_BUDGET: usize = 64;
 const ADMIT_ONE_IN: u32 = 32;
 
 /// A shard's cache of records and blocks.
+#[derive(Default)]
 pub struct Cache {
     budget_bytes: usize,
     blocks: Blocks,
@@ -47,13 +48,7 @@ pub struct Cache {
 impl Cache {
     /// An empty cache of at most this many bytes.
     pub fn new(budget_bytes: usize) -> Cache {
-        Cache {
-            budget_bytes,
-            blocks: Blocks::new(),
-            records: Records::new(),
-            touched: Touched::new(),
-            unseen: 0,
-        }
+        Cache { budget_bytes, ..Cache::default() }
     }
 
     /// Bytes that the cache takes: blocks, records and its own lists.

@@ -24,12 +24,14 @@ pub(crate) struct LinearHashTable<T> {
     allocated: usize,
 }
 
-impl<T> LinearHashTable<T> {
+impl<T> Default for LinearHashTable<T> {
     /// An empty table. It has no memory except for a list with one part.
-    pub(crate) fn new() -> LinearHashTable<T> {
+    fn default() -> LinearHashTable<T> {
         LinearHashTable { parts: vec![HashTable::new()], mask: 0, len: 0, most: MEAN.get(), allocated: 0 }
     }
+}
 
+impl<T> LinearHashTable<T> {
     /// How many entries there are.
     pub(crate) fn len(&self) -> usize {
         self.len
@@ -128,7 +130,7 @@ impl<T> LinearHashTable<T> {
     #[cold]
     fn join(&mut self, hash_of: impl Fn(&T) -> u64) {
         if self.len == 0 {
-            *self = LinearHashTable::new();
+            *self = LinearHashTable::default();
             return;
         }
         let Some(last) = self.parts.pop() else { return };

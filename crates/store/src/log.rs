@@ -470,8 +470,11 @@ impl Log {
             manifests: manifests(&self.flushed),
             length: blank.length,
         };
-        blank.write_header(&header).map_err(LogError::unless_it_waits("writing a segment's header"))?;
-        blank.sync_header().map_err(LogError::of("syncing a segment's header"))
+        blank
+            .file
+            .write_at(&header.encode(), 0)
+            .map_err(LogError::unless_it_waits("writing a segment's header"))?;
+        blank.file.sync().map_err(LogError::of("syncing a segment's header"))
     }
 
     fn next_length(&self) -> u64 {

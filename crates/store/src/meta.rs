@@ -20,44 +20,28 @@ const HEADER_BYTES: usize = 16;
 /// Replaces the record of this name. When this returns without an error, the new record is durable. After an error the
 /// old or the new one may be found. The name is a path inside the data folder; its folder must exist.
 pub fn save(disk: &dyn Disk, name: &str, bytes: &[u8]) -> io::Result<()> {
-    save_all(disk, [(name, bytes)].into_iter())
+    prepare(disk, name, bytes)?;
+    replace_all(disk, std::iter::once(name))
 }
 
-/// Like `save`, for several records (name and bytes), with one sync for each folder. After an error each may be found in its
-/// old or its new form.
-pub fn save_all<'a>(
-    disk: &dyn Disk,
-    records: impl Iterator<Item = (&'a str, &'a [u8])> + Clone,
-) -> io::Result<()> {
-    prepare_all(disk, records.clone())?;
-    replace_all(disk, records.map(|(name, _)| name))
-}
-
-/// The first half of [`save_all`]: writes the new forms to temporary files beside the old ones. Readers still find the
-/// old ones.
-pub(crate) fn prepare_all<'a>(
-    disk: &dyn Disk,
-    records: impl Iterator<Item = (&'a str, &'a [u8])>,
-) -> io::Result<()> {
-    for (name, bytes) in records {
-        if bytes.len() > META_BYTES {
-            return Err(io::ErrorKind::FileTooLarge.into());
-        }
-        let temporary = temporary(name);
-        remove_if_there(disk, &temporary)?;
-        let file = disk.create(&temporary)?;
-        file.write_at(&encode(name, bytes), 0)?;
-        file.sync()?;
+/// The first half of [`save`]: writes the new form to a temporary file beside the old one, which readers still find.
+pub(crate) fn prepare(disk: &dyn Disk, name: &str, bytes: &[u8]) -> io::Result<()> {
+    if bytes.len() > META_BYTES {
+        return Err(io::ErrorKind::FileTooLarge.into());
     }
-    Ok(())
+    let temporary = temporary(name);
+    remove_if_there(disk, &temporary)?;
+    let file = disk.create(&temporary)?;
+    file.write_at(&encode(name, bytes), 0)?;
+    file.sync()
 }
 
-/// Frees the space that a failed [`prepare_all`] has taken for a record.
+/// Frees the space that a failed [`prepare`] has taken for a record.
 pub(crate) fn discard_prepared(disk: &dyn Disk, name: &str) {
     let _garbage_until_the_next_save = remove_if_there(disk, &temporary(name));
 }
 
-/// The second half of [`save_all`]. After an error either form may be found.
+/// The second half of [`save`], for several records, with one sync for each folder. After an error either form may be found.
 pub(crate) fn replace_all<'a>(
     disk: &dyn Disk,
     names: impl Iterator<Item = &'a str> + Clone,

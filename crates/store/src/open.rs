@@ -310,5 +310,3 @@ impl Replay for Replaying<'_> {
         if full { self.flush() } else { Ok(()) }
     }
 }
-
-const _: () = assert!(limits::SHARDS == CELLS as usize);

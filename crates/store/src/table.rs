@@ -163,17 +163,6 @@ pub enum Guess {
 }
 
 impl Table {
-    /// A table that the manifest lists, but of which nothing can be read.
-    pub(crate) fn broken(cell: u16, info: TableInfo, why: Broken) -> Table {
-        Table {
-            owner: owner(cell, info.number),
-            path: path(cell, info.number),
-            info,
-            body: Err(why),
-            markers: MarkerFacts::default(),
-        }
-    }
-
     /// The table's entry in the manifest.
     pub fn info(&self) -> &TableInfo {
         &self.info
@@ -372,7 +361,7 @@ impl Table {
     pub fn read_block(&self, place: Place) -> Result<Bytes, LoadError> {
         let mut sealed = Vec::new();
         self.read(place.offset, place.length as usize, &mut sealed)?;
-        self.open_block(place, &sealed)
+        envelope::open(self.owner, place.offset, &sealed, BLOCK_BYTES).ok_or(LoadError::Damaged)
     }
 
     /// Prefetches a block or a partition from the disk.
@@ -385,10 +374,6 @@ impl Table {
     /// Frees all but the open file.
     pub(crate) fn into_file(self) -> Option<Box<dyn DiskFile>> {
         self.body.ok().map(|body| body.file)
-    }
-
-    fn open_block(&self, place: Place, sealed: &[u8]) -> Result<Bytes, LoadError> {
-        envelope::open(self.owner, place.offset, sealed, BLOCK_BYTES).ok_or(LoadError::Damaged)
     }
 
     /// The blocks that a partition lists, each with the fence before it.

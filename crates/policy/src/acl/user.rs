@@ -27,7 +27,7 @@ const AFTER_ALL_CHANNELS: &str = "Adding a pattern after the * pattern (or the '
 /// A user with its passwords and rights.
 ///
 /// Methods with the argument `startup` answer for a server whose start-up password has this hash.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct User {
     name: Bytes,
     namespace: Option<Arc<str>>,
@@ -50,18 +50,7 @@ impl User {
 
     /// The user to which stored rules are applied.
     pub(super) fn without_flags(name: &[u8]) -> User {
-        User {
-            name: Bytes::copy_from_slice(name),
-            namespace: None,
-            enabled: false,
-            levels: ChosenLevels::default(),
-            revocations: 0,
-            sanitize_payload: None,
-            credentials: Credentials::default(),
-            keys: Patterns::default(),
-            channels: Patterns::default(),
-            commands: CommandRights::default(),
-        }
+        User { name: Bytes::copy_from_slice(name), ..User::default() }
     }
 
     /// A user with all rights and without a password, for a login that does not depend on the policy.

@@ -154,33 +154,18 @@ struct StoredEntry {
 impl From<Namespaces> for StoredList {
     fn from(namespaces: Namespaces) -> StoredList {
         let live = namespaces.iter().map(|entry| {
-            let NamespaceEntry {
-                name,
-                namespace,
-                max_bytes,
-                eviction,
-                reads,
-                events,
-                first_id,
-                staged_for,
-                later,
-            } = NamespaceEntry::clone(entry);
-            let (id, slot, eviction) = (namespace.id(), namespace.slot_number(), eviction.text().to_owned());
-            let first_id = Some(first_id).filter(|it| *it != id);
-            (
-                name.to_string(),
-                StoredEntry {
-                    id,
-                    slot,
-                    max_bytes,
-                    eviction,
-                    reads: (reads != ReadMode::default()).then(|| reads.text().to_owned()),
-                    events: events.text(),
-                    first_id,
-                    staged_for,
-                    later,
-                },
-            )
+            let stored = StoredEntry {
+                id: entry.namespace.id(),
+                slot: entry.namespace.slot_number(),
+                max_bytes: entry.max_bytes,
+                eviction: entry.eviction.text().to_owned(),
+                reads: (entry.reads != ReadMode::default()).then(|| entry.reads.text().to_owned()),
+                events: entry.events.text(),
+                first_id: Some(entry.first_id).filter(|it| *it != entry.namespace.id()),
+                staged_for: entry.staged_for.clone(),
+                later: entry.later.clone(),
+            };
+            (entry.name.to_string(), stored)
         });
         let removed =
             namespaces.removed.iter().map(|it| (it.namespace.id(), it.namespace.slot_number(), it.time_ms));

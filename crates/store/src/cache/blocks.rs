@@ -19,6 +19,7 @@ const FEW_CANDIDATES: Knob = knob!(FEW_CANDIDATES, 8, 1..=2);
 /// How many blocks one sweep step checks against the deleted tables.
 pub(super) const SWEEP_BATCH: Knob = knob!(SWEEP_BATCH, 256, 1..=4);
 
+#[derive(Default)]
 pub(super) struct Blocks {
     /// Bytes of the blocks with their allocations.
     pub(super) block_bytes: usize,
@@ -52,16 +53,6 @@ impl Cached {
 }
 
 impl Blocks {
-    pub(super) fn new() -> Blocks {
-        Blocks {
-            block_bytes: 0,
-            places: LinearHashTable::new(),
-            list: Pieces::new(),
-            hand: 0,
-            sweeps: VecDeque::new(),
-        }
-    }
-
     /// Bytes of the blocks and of the lists that are needed to find them.
     pub(super) fn used_bytes(&self) -> usize {
         self.block_bytes + self.list.allocation_bytes() + self.places.allocation_bytes()
@@ -180,16 +171,13 @@ const LEAST: usize = 64;
 
 /// Remembers which blocks and keys were read recently, in a table of tags without chains, where a newer block replaces an older one. It
 /// may forget a block and, very rarely, mistake one for another. Such an error only costs a little memory for a while.
+#[derive(Default)]
 pub(super) struct Touched {
     /// Empty before the first block, then a power of two.
     tags: Vec<u16>,
 }
 
 impl Touched {
-    pub(super) fn new() -> Touched {
-        Touched { tags: Vec::new() }
-    }
-
     pub(super) fn used_bytes(&self) -> usize {
         self.tags.capacity() * size_of::<u16>()
     }

@@ -10,12 +10,14 @@ pub(super) struct Pieces<T> {
     len: usize,
 }
 
-impl<T> Pieces<T> {
+impl<T> Default for Pieces<T> {
     /// An empty list, without memory.
-    pub(super) fn new() -> Pieces<T> {
+    fn default() -> Pieces<T> {
         Pieces { pieces: Vec::new(), len: 0 }
     }
+}
 
+impl<T> Pieces<T> {
     /// How many items there are.
     #[inline]
     pub(super) fn len(&self) -> usize {

@@ -34,6 +34,7 @@ const YOUNG_PART: usize = 8;
 /// Segments are compacted while dead entries take more than 1/`DEAD_PART` of them.
 const DEAD_PART: usize = 4;
 
+#[derive(Default)]
 pub(super) struct Records {
     places: LinearHashTable<u32>,
     segments: Pieces<Segment>,
@@ -90,9 +91,10 @@ struct CachedRecord {
     uses: u8,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
 enum SegmentKind {
     Young,
+    #[default]
     Old,
 }
 
@@ -147,21 +149,6 @@ pub(super) fn most_bytes(budget_bytes: usize) -> usize {
 }
 
 impl Records {
-    pub(super) fn new() -> Records {
-        Records {
-            places: LinearHashTable::new(),
-            segments: Pieces::new(),
-            free: Vec::new(),
-            young: VecDeque::new(),
-            old: VecDeque::new(),
-            filling_young: None,
-            filling_old: None,
-            segment_bytes: 0,
-            dead_bytes: 0,
-            compacted: SegmentKind::Old,
-        }
-    }
-
     /// Bytes of the records and of the lists that are needed to find them.
     pub(super) fn used_bytes(&self) -> usize {
         let queues = self.free.capacity() + self.young.capacity() + self.old.capacity();
@@ -258,7 +245,7 @@ impl Records {
         if let Some(place) = self.find(hash, key) {
             self.kill(hash, place);
             if self.places.len() == 0 {
-                *self = Records::new();
+                *self = Records::default();
             }
         }
     }
@@ -433,7 +420,7 @@ impl Records {
         }
         self.free.push(number);
         if self.places.len() == 0 && self.free.len() == self.segments.len() {
-            *self = Records::new();
+            *self = Records::default();
         }
     }
 

@@ -77,13 +77,7 @@ fn entries(table: &Arc<Table>, cell: u16, whole: bool, report: &mut CheckReport)
         raw_bytes +=
             (stored.len() + if let TableValue::Record(record) = value { record.len() } else { 0 }) as u64;
         wrong = wrong.or(wrong_with(table, cell, before.as_deref(), stored));
-        match &mut before {
-            Some(before) => {
-                before.clear();
-                before.extend_from_slice(stored);
-            }
-            None => before = Some(stored.to_vec()),
-        }
+        stored.clone_into(before.get_or_insert_default());
     });
     report.entries += entries;
     if wrong.is_some() || !whole {

@@ -66,7 +66,17 @@ impl RealDisk {
     /// Removes the access that other users have to the folder and everything in it, where it belongs to this process's user.
     /// Folders of earlier versions allow such access. Returns whether there was any.
     pub fn make_private(&self) -> io::Result<bool> {
-        make_private(&self.folder)
+        // Files that the system or a storage server has put into the folder are left alone,
+        // and the folder itself may be a volume that belongs to another user.
+        let mut any = close(&self.folder).unwrap_or(false);
+        for entry in fs::read_dir(&self.folder)? {
+            let entry = entry?;
+            let name = entry.file_name();
+            if name != "lost+found" && !name.as_encoded_bytes().starts_with(b".") {
+                any |= close_all(&entry.path())?;
+            }
+        }
+        Ok(any)
     }
 
     fn unless_read_only(&self) -> io::Result<()> {
@@ -91,20 +101,6 @@ fn make(folder: &Path) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::PermissionDenied => Err(error),
         _ => Ok(()),
     }
-}
-
-/// See [`RealDisk::make_private`]. Files that the system or a storage server has put into the folder are left alone,
-/// and the folder itself may be a volume that belongs to another user.
-fn make_private(folder: &Path) -> io::Result<bool> {
-    let mut any = close(folder).unwrap_or(false);
-    for entry in fs::read_dir(folder)? {
-        let entry = entry?;
-        let name = entry.file_name();
-        if name != "lost+found" && !name.as_encoded_bytes().starts_with(b".") {
-            any |= close_all(&entry.path())?;
-        }
-    }
-    Ok(any)
 }
 
 fn close_all(path: &Path) -> io::Result<bool> {

@@ -42,7 +42,7 @@ pub struct SimDisk {
     state: Arc<Mutex<DiskState>>,
 }
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 struct DiskState {
     random: SplitMix64,
     files: BTreeMap<u64, FileContents>,
@@ -98,25 +98,13 @@ impl SimDisk {
         let root = BTreeSet::from([String::new()]);
         let state = DiskState {
             random: SplitMix64(seed),
-            files: BTreeMap::new(),
-            names: BTreeMap::new(),
-            durable: BTreeMap::new(),
             dirs: root.clone(),
             durable_dirs: root,
-            unsynced: Vec::new(),
             next_file: 1,
             process: 1,
-            ops: 0,
-            mutations: 0,
-            fail_at: None,
-            syncs: 0,
-            fail_sync_at: None,
-            halt_at: None,
-            full: false,
             total_bytes: 1 << 40,
             page_cache: (0, SplitMix64(!seed)),
-            reads_started: 0,
-            traffic: DiskTraffic::default(),
+            ..DiskState::default()
         };
         SimDisk { state: Arc::new(Mutex::new(state)) }
     }
@@ -231,21 +219,13 @@ impl SimDisk {
     /// A copy of the disk without unsynced data, faults and open files. For tests that start many runs from one state.
     pub fn fork(&self, seed: u64) -> SimDisk {
         let fork = SimDisk::new(seed);
-        {
-            let state = self.state();
-            let mut copy = fork.state();
-            copy.dirs = state.dirs.clone();
-            copy.durable_dirs = state.dirs.clone();
-            for (path, id) in &state.names {
-                let number = copy.next_file;
-                copy.next_file += 1;
-                let bytes = state.files.get(id).map_or(&[][..], FileContents::bytes);
-                copy.files.insert(number, FileContents::durable(bytes));
-                copy.names.insert(path.clone(), number);
-                copy.durable.insert(path.clone(), number);
-            }
-            copy.total_bytes = state.total_bytes;
+        let state = self.state();
+        for (path, id) in &state.names {
+            fork.put(path, state.files.get(id).map_or(&[][..], FileContents::bytes));
         }
+        fork.state().dirs = state.dirs.clone();
+        fork.state().durable_dirs = state.dirs.clone();
+        fork.set_space(state.total_bytes);
         fork
     }
 
@@ -507,7 +487,7 @@ fn parent(path: &str) -> &str {
 }
 
 /// SplitMix64: small, and its output never changes with a library version.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 struct SplitMix64(u64);
 
 impl SplitMix64 {

@@ -4,7 +4,7 @@
 use super::{
     memtable::{self, HashOrders, KeyOrders, Memtable, MemtableEntry},
     ranges::KeyRanges,
-    remembered::{Draft, Remembered},
+    remembered::{Copied, Draft, Remembered},
     trees::Trees,
 };
 use crate::{
@@ -23,7 +23,6 @@ use clockwise_core::{
     records::{counts::HiddenCounts, key::is_hidden, slot::Slot, storage::Mutation, tree::Sum},
 };
 use std::{
-    borrow::Cow,
     collections::{BTreeMap, VecDeque},
     ops::Range,
     sync::Arc,
@@ -212,16 +211,6 @@ impl Cell {
         }
     }
 
-    /// The slot's sums, if they are known.
-    pub(crate) fn sums(&self, slot: Slot) -> Option<Cow<'_, [Sum]>> {
-        self.trees.get(place(slot))
-    }
-
-    /// See [`clockwise_core::records::storage::Storage::leaves_total`].
-    pub(crate) fn leaves_total(&self, slot: Slot) -> Option<u128> {
-        self.trees.leaves_total(place(slot))
-    }
-
     /// See [`clockwise_core::records::storage::Storage::next_special`].
     pub(crate) fn next_special(&self, from: Slot) -> Option<Slot> {
         let place = self.trees.next_special(place(from))?;
@@ -263,22 +252,10 @@ impl Cell {
         self.slot_at(live.into_iter().chain(has_watermarks).min()?)
     }
 
-    /// The depth of the slot's tree, if its sums are known.
-    #[inline]
-    pub(crate) fn tree_depth(&self, slot: Slot) -> Option<u8> {
-        self.trees.depth(place(slot))
-    }
-
     /// Prefetches the entry of the key with this hash. False if no memtable can have the key.
     #[inline]
     pub(crate) fn prefetch_entry(&self, hash: u64) -> bool {
         self.active.prefetch_entry(hash) || self.older().any(|older| older.prefetch_entry(hash))
-    }
-
-    /// Prefetches what a change of the slot needs besides the record.
-    #[inline]
-    pub(crate) fn prefetch_sums(&self, slot: Slot) {
-        self.trees.prefetch(place(slot));
     }
 
     /// Prefetches the number of live keys of a slot.
@@ -386,19 +363,10 @@ impl Cell {
         self.earlier.len()
     }
 
-    /// The dropped slots, with the positions of their last drops.
-    fn drops(&self) -> Drops {
-        Drops::new(self.dropped_slots().collect())
-    }
-
     /// The dropped slots from `first` to `last`.
     pub(crate) fn drops_between(&self, first: Slot, last: Slot) -> Drops {
         let between = self.dropped.range(place(first)..=place(last));
         Drops::new(between.filter_map(|(&at, &dropped)| Some((self.slot_at(at)?, dropped))).collect())
-    }
-
-    fn dropped_slots(&self) -> impl Iterator<Item = (Slot, Lsn)> {
-        self.dropped.iter().filter_map(|(&at, &dropped)| Some((self.slot_at(at)?, dropped)))
     }
 
     /// Whether there are drops that may still hide something.
@@ -421,7 +389,8 @@ impl Cell {
         if self.dropped.is_empty() {
             return;
         }
-        let drops = self.drops();
+        let dropped = self.dropped.iter().filter_map(|(&at, &dropped)| Some((self.slot_at(at)?, dropped)));
+        let drops = Drops::new(dropped.collect());
         let mut hiding = vec![false; self.live.len()];
         for table in self.tables.iter().filter(|table| drops.can_hide(table.info().newest)) {
             let newest = table.info().newest;
@@ -504,15 +473,14 @@ impl Cell {
     pub(crate) fn freeze(&mut self) -> usize {
         let memtable = std::mem::replace(&mut self.active, Memtable::new());
         let bytes = memtable.bytes();
-        let slots = Remembered::copy(
-            self.number,
-            &self.live,
-            &self.hidden,
-            &self.trees,
-            &self.slot_meta,
-            &self.dropped,
-        );
-        let slots = Arc::new(slots);
+        let slots = Arc::new(Remembered::Copied(Box::new(Copied {
+            cell: self.number,
+            live: self.live.clone(),
+            hidden: self.hidden.clone(),
+            trees: self.trees.as_kept(),
+            slot_meta: self.slot_meta.clone(),
+            dropped: self.dropped.clone(),
+        })));
         let ((by_hash, by_key), oldest_mark) = (Default::default(), self.oldest_mark);
         self.frozen.push_front(Arc::new(Frozen { memtable, by_hash, by_key, oldest_mark, slots }));
         bytes

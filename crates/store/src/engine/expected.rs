@@ -33,7 +33,7 @@ impl ExpectedKeys {
             let cell = &cells[place];
             cell.active.prefetch_bucket(hash);
             cell.older().for_each(|older| older.prefetch_bucket(hash));
-            changed.into_iter().for_each(|slot| cell.prefetch_sums(slot));
+            changed.into_iter().for_each(|slot| cell.trees.prefetch(super::cell::place(slot)));
         }
         for &(place, hash, _) in &self.0 {
             cells[place].prefetch_entry(hash);

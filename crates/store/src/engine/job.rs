@@ -38,7 +38,7 @@ pub(crate) use hash_page::HashPageJob;
 pub(crate) use install::{InstallJob, Installed, NextManifest};
 pub(crate) use markers::Markers;
 pub(crate) use output::Output;
-pub(crate) use read::{ReadDone, ReadJob};
+pub(crate) use read::{ReadDone, ReadJob, Reading};
 pub(crate) use remove::TruncateJob;
 pub(crate) use scan::ScanJob;
 

@@ -28,7 +28,7 @@ use super::{
     search::{Search, Searcher, Unread},
 };
 use crate::{
-    engine::job::{Job, ReadDone, ReadJob, Work},
+    engine::job::{Job, ReadDone, ReadJob, Reading, Work},
     limits::BUSY_READS,
     table::{self, Guess, KeyRef, Place},
 };
@@ -208,7 +208,8 @@ impl Engine {
 
     /// Takes the result of a lookup that needed the disk.
     pub(super) fn read_done(&mut self, done: ReadDone, loaded: &mut Vec<Loaded>) {
-        let ReadDone { job, result, probe, blocks, is_alone, false_blocks, damaged } = done;
+        let ReadDone { job, result, reading, damaged } = done;
+        let Reading { probe, blocks, is_alone, false_blocks, .. } = reading;
         self.reads_running -= 1;
         let place = self.place(job.slot);
         self.stats.blocks_read += blocks.len() as u64 + u64::from(is_alone);

@@ -291,15 +291,15 @@ impl Engine {
     }
 
     pub(super) fn compact_done(&mut self, done: CompactDone) {
-        let CompactDone { cell, inputs, drops, is_filtered, result, .. } = done;
+        let CompactPlan { output: Output { cell, .. }, inputs, drops, filters, .. } = done.plan;
         let at = usize::from(cell) / self.settings.shards;
-        match result {
+        match done.result {
             Ok(tables) => {
                 self.stats.compactions += 1;
                 self.stats.compacted_in_bytes += file_bytes(&inputs);
                 self.stats.compacted_out_bytes += file_bytes(&tables);
                 let inputs = inputs.iter().map(|table| table.info().number).collect();
-                let left_out = is_filtered || !drops.is_empty();
+                let left_out = !filters.is_empty() || !drops.is_empty();
                 self.cells[at].work.edits.push(Edit::Compacted { inputs, tables, left_out });
             }
             Err(failure) => {

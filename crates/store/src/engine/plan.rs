@@ -311,7 +311,7 @@ impl Engine {
                 }
             }
             Done::Compact(done) => {
-                self.table_memory.merged(done.promised_bytes, done.result.iter().flatten());
+                self.table_memory.merged(done.plan.promised_bytes, done.result.iter().flatten());
                 self.fit_cache();
                 self.compact_done(done);
             }

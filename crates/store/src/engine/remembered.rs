@@ -23,28 +23,15 @@ pub(crate) enum Remembered {
 
 /// A copy of the cell's own data, by the slot's index in the cell.
 pub(crate) struct Copied {
-    cell: u16,
-    live: Vec<i64>,
-    hidden: BTreeMap<usize, HiddenCounts>,
-    trees: Trees,
-    slot_meta: BTreeMap<usize, Bytes>,
-    dropped: BTreeMap<usize, Lsn>,
+    pub(super) cell: u16,
+    pub(super) live: Vec<i64>,
+    pub(super) hidden: BTreeMap<usize, HiddenCounts>,
+    pub(super) trees: Trees,
+    pub(super) slot_meta: BTreeMap<usize, Bytes>,
+    pub(super) dropped: BTreeMap<usize, Lsn>,
 }
 
 impl Remembered {
-    pub(crate) fn copy(
-        cell: u16,
-        live: &[i64],
-        hidden: &BTreeMap<usize, HiddenCounts>,
-        trees: &Trees,
-        slot_meta: &BTreeMap<usize, Bytes>,
-        dropped: &BTreeMap<usize, Lsn>,
-    ) -> Remembered {
-        let (live, hidden, trees) = (live.to_vec(), hidden.clone(), trees.as_kept());
-        let (slot_meta, dropped) = (slot_meta.clone(), dropped.clone());
-        Remembered::Copied(Box::new(Copied { cell, live, hidden, trees, slot_meta, dropped }))
-    }
-
     /// All slots that have any state, in order.
     pub(crate) fn slots(&self) -> Vec<SlotInfo> {
         match self {

@@ -195,12 +195,6 @@ impl ScanRange {
     }
 }
 
-fn stored(slot: Slot, key: &[u8]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(2 + key.len());
-    KeyRef { slot, key }.store(&mut out);
-    out
-}
-
 /// The entries of a memtable that are in the range, in no particular order. Records after the first so many may be left out.
 fn copied(
     memtable: &Memtable,
@@ -226,7 +220,7 @@ fn copied(
             }
             _ => entry.owned_record(&mut copies),
         };
-        (stored(key.slot, key.key), record.map_or(TableValue::Forgotten, TableValue::Record))
+        (key.to_stored(), record.map_or(TableValue::Forgotten, TableValue::Record))
     };
     match range.only_slot() {
         Some(slot) => {
@@ -255,7 +249,7 @@ fn few_newer(memtable: &Memtable, range: &ScanRange, filter: TimeFilter) -> Opti
         if heads.len() >= FEW_ENTRIES.get() || bytes > crate::limits::STREAM_BYTES.get() {
             return None;
         }
-        heads.push((stored(slot, entry.key().key), TableValue::Record(copies.of(record))));
+        heads.push((entry.key().to_stored(), TableValue::Record(copies.of(record))));
     }
     Some(heads)
 }

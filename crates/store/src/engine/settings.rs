@@ -8,7 +8,6 @@ use clockwise_core::limits::CELLS;
 pub(super) struct Settings {
     pub(super) shards: usize,
     pub(super) memtable_bytes: usize,
-    pub(super) headroom_bytes: usize,
     /// When the active memtables take this much memory, the largest one is flushed. The rest of the budget has space for the
     /// memtable of one cell.
     pub(super) flush_bytes: usize,
@@ -40,7 +39,6 @@ impl Settings {
         Settings {
             shards,
             memtable_bytes,
-            headroom_bytes: options.headroom_bytes,
             flush_bytes: ((memtable_bytes * cells / (cells + 1)) as u64).min(memtable::MOST_BYTES) as usize,
             cache_bytes: options.cache_bytes / shards,
             log_bytes: options.log_bytes / shards as u64,

@@ -1,6 +1,6 @@
 //! The engine as the [`Storage`] of a shard.
 
-use super::{Engine, ScanRange, memtable, scan::PageKind};
+use super::{Engine, ScanRange, cell, memtable, scan::PageKind};
 use crate::{limits::PENDING_LOG_BYTES, table::KeyRef};
 use bytes::Bytes;
 use clockwise_core::{
@@ -185,11 +185,11 @@ impl Storage for Engine {
     }
 
     fn sums(&self, slot: Slot) -> Option<Cow<'_, [Sum]>> {
-        self.cells[self.place(slot)].sums(slot)
+        self.cells[self.place(slot)].trees.get(cell::place(slot))
     }
 
     fn leaves_total(&self, slot: Slot) -> Option<u128> {
-        self.cells[self.place(slot)].leaves_total(slot)
+        self.cells[self.place(slot)].trees.leaves_total(cell::place(slot))
     }
 
     fn next_special(&self, from: Slot) -> Option<Slot> {
@@ -205,7 +205,7 @@ impl Storage for Engine {
     }
 
     fn tree_depth(&self, slot: Slot) -> Option<u8> {
-        self.cells[self.place(slot)].tree_depth(slot)
+        self.cells[self.place(slot)].trees.depth(cell::place(slot))
     }
 
     fn admits_for(&self, usage: SpaceUse) -> Result<(), Refusal> {
@@ -215,7 +215,8 @@ impl Storage for Engine {
         } else if !self.space.admits(usage) {
             Refusal::DiskFull
         } else if memory
-            > self.settings.memtable_bytes + self.settings.excess_bytes().max(self.settings.headroom_bytes)
+            > self.settings.memtable_bytes
+                + self.settings.excess_bytes().max(self.settings.options.headroom_bytes)
             || self.batch.bytes() > PENDING_LOG_BYTES.get()
         {
             Refusal::Backlog

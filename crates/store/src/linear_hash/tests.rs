@@ -19,7 +19,7 @@ fn allocated(table: &LinearHashTable<(u64, u64)>) -> usize {
 #[test]
 fn says_what_an_ordered_map_says() {
     let mut rng = fastrand::Rng::with_seed(1);
-    let (mut table, mut map) = (LinearHashTable::new(), BTreeMap::new());
+    let (mut table, mut map) = (LinearHashTable::default(), BTreeMap::new());
     for phase in 0..12 {
         // Sizes from a handful to some tens of parts.
         let (keys, removals) = ([50, 3_000, 60_000][phase % 3], [1, 3, 8][phase / 4]);
@@ -63,7 +63,7 @@ fn no_change_moves_many_entries() {
         moved.set(moved.get() + 1);
         hash_of(entry)
     };
-    let mut table = LinearHashTable::new();
+    let mut table = LinearHashTable::default();
     let (mut most, mut all, mut fullness, mut looks) = (0, 0, 0.0, 0);
     for key in 0..500_000 {
         moved.set(0);

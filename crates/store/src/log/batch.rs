@@ -231,12 +231,11 @@ pub(super) fn frame_bytes(payload_bytes: usize) -> u64 {
 impl FrameHeader {
     /// The header at `offset` of a segment's bytes, if its checksum is right and its payload ends within the bytes.
     pub(super) fn parse(segment: u64, bytes: &[u8], offset: usize) -> Option<FrameHeader> {
-        let raw: &[u8; FRAME_HEADER_BYTES] = bytes.get(offset..)?.first_chunk()?;
-        let word = |at: usize| u32::from_le_bytes([raw[at], raw[at + 1], raw[at + 2], raw[at + 3]]);
-        if word(0) != FRAME_MAGIC || word(4) != checksum::bound(segment, offset as u64, &raw[8..]) {
+        let header = FrameHeader::parse_unchecked(bytes, offset)?;
+        let raw = &bytes[offset..offset + FRAME_HEADER_BYTES];
+        if raw[4..8] != checksum::bound(segment, offset as u64, &raw[8..]).to_le_bytes() {
             return None;
         }
-        let header = FrameHeader::fields(raw);
         let length = header.payload_bytes as usize;
         (length <= FRAME_BYTES && length <= bytes.len() - offset - FRAME_HEADER_BYTES).then_some(header)
     }
@@ -246,17 +245,13 @@ impl FrameHeader {
         self.payload_sum == checksum::bound(segment, offset as u64, payload)
     }
 
-    /// The header at `offset`, checked for nothing but the magic number. Only for the injected bug that accepts a torn
-    /// tail.
+    /// The header at `offset`, checked for nothing but the magic number. Only the injected bug that accepts a torn
+    /// tail relies on that.
     pub(super) fn parse_unchecked(bytes: &[u8], offset: usize) -> Option<FrameHeader> {
         let raw: &[u8; FRAME_HEADER_BYTES] = bytes.get(offset..)?.first_chunk()?;
-        (raw[..4] == FRAME_MAGIC.to_le_bytes()).then(|| FrameHeader::fields(raw))
-    }
-
-    fn fields(raw: &[u8; FRAME_HEADER_BYTES]) -> FrameHeader {
         let word = |at: usize| u32::from_le_bytes([raw[at], raw[at + 1], raw[at + 2], raw[at + 3]]);
         let long = |at: usize| u64::from(word(at)) | u64::from(word(at + 4)) << 32;
-        FrameHeader {
+        (word(0) == FRAME_MAGIC).then(|| FrameHeader {
             payload_bytes: word(8),
             payload_sum: word(12),
             synced: long(16),
@@ -264,7 +259,7 @@ impl FrameHeader {
             last: Lsn(long(32)),
             cells: word(40) as u16,
             closed: (word(40) >> 16) as u16 & CLOSED != 0,
-        }
+        })
     }
 }
 

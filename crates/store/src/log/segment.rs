@@ -89,11 +89,9 @@ impl Header {
             if copy[0] != VERSION {
                 return Err(copy[0]);
             }
-            let mut fields = [0; 5];
-            for (field, bytes) in fields.iter_mut().zip(copy[8..].chunks_exact(8)) {
-                *field = bytes.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes));
-            }
-            let [own, previous, previous_end, floor, flags] = fields;
+            let fields = copy[8..].as_chunks().0;
+            let [own, previous, previous_end, floor, flags] =
+                std::array::from_fn(|at| u64::from_le_bytes(fields[at]));
             // A reused file has the header of its earlier use until the new one is written.
             if own == number {
                 let (recycled, manifests) = (flags & 1 == 1, (flags >> 16) as u16);
@@ -223,15 +221,7 @@ impl Blank {
     pub(super) fn begin(&mut self, header: &Header) -> io::Result<()> {
         assert!(self.is_whole());
         self.sync()?;
-        self.write_header(header)?;
-        self.sync_header()
-    }
-
-    pub(super) fn write_header(&self, header: &Header) -> io::Result<()> {
-        self.file.write_at(&header.encode(), 0)
-    }
-
-    pub(super) fn sync_header(&self) -> io::Result<()> {
+        self.file.write_at(&header.encode(), 0)?;
         self.file.sync()
     }
 }

@@ -288,10 +288,6 @@ pub(super) fn count(block: &[u8]) -> Result<usize, Malformed> {
     Ok(Shape::of(block)?.count)
 }
 
-pub(super) fn put_varint(out: &mut Vec<u8>, value: u64) {
-    clockwise_core::base::varint::put_u64(out, value);
-}
-
 /// Reads a LEB128 number from a slice. This is a hot path, so it avoids the shared buffer that the reader in `core` needs.
 #[inline]
 pub(super) fn get_varint(bytes: &[u8], at: &mut usize) -> Result<u64, Malformed> {

@@ -5,12 +5,8 @@
 //! For each block they hold, as varints: how many bytes its fence shares with the one before it in the group, the length of the
 //! rest of the fence, and the length of the block. The rest of the fence follows.
 
-use super::{
-    HEADER_BYTES, IndexStep, KeyRef, Place,
-    block::{get_varint, put_varint},
-    fences::Fences,
-};
-use clockwise_core::{Knob, base::prefetch::prefetch, knob};
+use super::{HEADER_BYTES, IndexStep, KeyRef, Place, block::get_varint, fences::Fences};
+use clockwise_core::{Knob, base::prefetch::prefetch, base::varint::put_u64, knob};
 
 /// How many blocks a group has. The bytes of a group are about two cache lines.
 const GROUP_BLOCKS: Knob = knob!(GROUP_BLOCKS, 16, 2..=4);
@@ -67,7 +63,7 @@ impl BlockList {
         }
         let shared = self.last_fence.iter().zip(fence).take_while(|(left, right)| left == right).count();
         for number in [shared as u64, (fence.len() - shared) as u64, length] {
-            put_varint(&mut self.packed, number);
+            put_u64(&mut self.packed, number);
         }
         self.packed.extend_from_slice(&fence[shared..]);
         fence.clone_into(&mut self.last_fence);

@@ -215,11 +215,6 @@ impl Builder {
         self.filter.fit(self.info.entries, self.options.bloom_bits_per_key);
     }
 
-    /// Whether nothing was added.
-    pub fn is_empty(&self) -> bool {
-        self.info.entries == 0
-    }
-
     fn end_block(&mut self) -> io::Result<()> {
         let raw = self.block.finish();
         let length = self.out.seal(raw, true)?;
@@ -270,7 +265,7 @@ impl Builder {
 
     /// Completes and syncs the table, which must not be empty.
     pub fn finish(mut self, span: LsnSpan) -> io::Result<Table> {
-        assert!(!self.is_empty(), "a table has entries");
+        assert!(self.info.entries > 0, "a table has entries");
         if !self.block.is_empty() {
             self.end_block()?;
         }
@@ -310,7 +305,7 @@ impl Builder {
         let (owner, end) = (out.owner, out.end());
         let footer =
             Footer { index: index_place, filter: filter_place, properties: (at, length), directory_bytes };
-        footer.encode(owner, VERSION, end, &mut out.bytes);
+        footer.encode(owner, end, &mut out.bytes);
         out.write(out.bytes.len())?;
         out.file.sync()?;
         let path = path(cell, info.number);

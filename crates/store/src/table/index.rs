@@ -5,11 +5,11 @@
 
 use super::{
     HEADER_BYTES, KeyRef, Place,
-    block::{self, BlockBuilder, Malformed, get_varint, put_varint},
+    block::{self, BlockBuilder, Malformed, get_varint},
     block_list::BlockList,
     fences::{Fences, IndexStep},
 };
-use clockwise_core::{Knob, knob};
+use clockwise_core::{Knob, base::varint::put_u64, knob};
 use std::{borrow::Cow, convert::Infallible};
 
 /// Raw size at which a partition ends, in bytes.
@@ -49,11 +49,11 @@ struct Partition {
 /// The stored form of a list of blocks.
 pub(super) fn encode_flat(blocks: &BlockList) -> Vec<u8> {
     let mut out = vec![FLAT];
-    put_varint(&mut out, blocks.blocks() as u64);
+    put_u64(&mut out, blocks.blocks() as u64);
     let Ok(()) = blocks.each(|fence, place| {
-        put_varint(&mut out, fence.len() as u64);
+        put_u64(&mut out, fence.len() as u64);
         out.extend_from_slice(fence);
-        put_varint(&mut out, u64::from(place.length));
+        put_u64(&mut out, u64::from(place.length));
         Ok::<(), Infallible>(())
     });
     out
@@ -75,8 +75,8 @@ impl Partitioned {
                 list.partitions.push(Partition { first_block: place.number, blocks_at, at: list.end });
             }
             value.clear();
-            put_varint(&mut value, place.offset - blocks_at);
-            put_varint(&mut value, u64::from(place.length));
+            put_u64(&mut value, place.offset - blocks_at);
+            put_u64(&mut value, u64::from(place.length));
             builder.add(KeyRef::parse(fence).expect("a fence has the slot of a key"), 0, Some(&value));
             if builder.is_full(PARTITION_BYTES.get()) || place.number + 1 == blocks {
                 list.end += write(builder.finish())?;
@@ -148,24 +148,19 @@ impl Partitioned {
         self.partitions.partition_point(|partition| partition.first_block <= block).saturating_sub(1) as u32
     }
 
-    /// The fence before a partition.
-    pub(super) fn fence(&self, partition: u32) -> &[u8] {
-        self.fences.get(partition as usize)
-    }
-
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = vec![PARTITIONED];
-        put_varint(&mut out, self.partitions.len() as u64);
+        put_u64(&mut out, self.partitions.len() as u64);
         for (at, (partition, fence)) in self.partitions.iter().zip(self.fences.iter()).enumerate() {
             let next = self.partitions.get(at + 1);
             // Only lengths are stored. The last block ends where the first partition begins.
             let blocks_end = next.map_or_else(|| self.partitions[0].at, |next| next.blocks_at);
-            put_varint(&mut out, fence.len() as u64);
+            put_u64(&mut out, fence.len() as u64);
             out.extend_from_slice(fence);
             let blocks = next.map_or(self.blocks, |next| next.first_block) - partition.first_block;
-            put_varint(&mut out, u64::from(blocks));
-            put_varint(&mut out, blocks_end - partition.blocks_at);
-            put_varint(&mut out, next.map_or(self.end, |next| next.at) - partition.at);
+            put_u64(&mut out, u64::from(blocks));
+            put_u64(&mut out, blocks_end - partition.blocks_at);
+            put_u64(&mut out, next.map_or(self.end, |next| next.at) - partition.at);
         }
         out
     }
@@ -221,7 +216,7 @@ impl Index {
     pub(super) fn fence(&self, number: u32) -> Cow<'_, [u8]> {
         match self {
             Index::Flat(flat) => flat.fence(number).into(),
-            Index::Partitioned(list) => list.fence(number).into(),
+            Index::Partitioned(list) => list.fences.get(number as usize).into(),
         }
     }
 

@@ -25,6 +25,11 @@ impl<'a> KeyRef<'a> {
         out.extend_from_slice(self.key);
     }
 
+    /// The key as tables store it.
+    pub(crate) fn to_stored(self) -> Vec<u8> {
+        [&self.slot.number().to_be_bytes()[..], self.key].concat()
+    }
+
     /// Compares with a stored key.
     #[inline]
     pub fn cmp_stored(self, stored: &[u8]) -> Ordering {

@@ -1,14 +1,11 @@
 //! The properties of a table, beyond its entry in the manifest. They are known without reading a data block, so they can help
 //! to decide what is merged or searched. The counts of each slot stay in their stored form, which takes a few bytes for each.
 
-use super::{
-    TableInfo,
-    block::{Malformed, put_varint},
-};
+use super::TableInfo;
 use bytes::Bytes;
 use clockwise_core::{
     base::ids::Lsn,
-    base::varint::{self, Reader},
+    base::varint::{Malformed, Reader, put_u64},
     limits::CELLS,
     records::slot::Slot,
 };
@@ -116,51 +113,48 @@ impl Properties {
             self.partitions,
             self.kinds,
         ];
-        fields.into_iter().for_each(|field| put_varint(out, field));
+        fields.into_iter().for_each(|field| put_u64(out, field));
         out.extend_from_slice(&self.slots);
     }
 
     /// Reads the section. The counts of all slots together must be those of the whole table.
     pub(super) fn decode(section: Bytes) -> Result<(TableInfo, Properties), Malformed> {
-        let decoded = decode(section).map_err(|varint::Malformed| Malformed)?;
-        let (info, properties) = &decoded;
-        let mut slots = Slots { reader: Reader::new(properties.slots.clone()), next: 0, left: 0 };
+        let mut reader = Reader::new(section);
+        let info = TableInfo::decode(&mut reader)?;
+        let mut fields = [0; FIELDS];
+        for field in &mut fields {
+            *field = reader.u64()?;
+        }
+        let [oldest, timed, earliest, latest, blocks, block_bytes, stored_bytes, partitions, kinds] = fields;
+        let times = match timed {
+            0 if earliest == 0 && latest == 0 => None,
+            1 if earliest <= latest => Some((earliest, latest)),
+            _ => return Err(Malformed),
+        };
+        let slots = Bytes::copy_from_slice(&reader.take(reader.remaining())?);
+        let oldest = Lsn(oldest);
+        let properties = Properties {
+            oldest,
+            times,
+            blocks,
+            block_bytes,
+            stored_bytes,
+            partitions,
+            kinds,
+            ..Properties::default()
+        };
         let (mut entries, mut raw_bytes) = (0u64, 0u64);
-        for count in slots.by_ref() {
-            let count = count.map_err(|varint::Malformed| Malformed)?;
+        for count in (Slots { reader: Reader::new(slots.clone()), next: 0, left: 0 }) {
+            let count = count?;
             entries = entries.saturating_add(count.entries);
             raw_bytes = raw_bytes.saturating_add(count.raw_bytes);
         }
-        if (entries, raw_bytes) == (info.entries, info.raw_bytes) { Ok(decoded) } else { Err(Malformed) }
+        if (entries, raw_bytes) == (info.entries, info.raw_bytes) {
+            Ok((info, properties.with_slots(slots)))
+        } else {
+            Err(Malformed)
+        }
     }
-}
-
-fn decode(section: Bytes) -> Result<(TableInfo, Properties), varint::Malformed> {
-    let mut reader = Reader::new(section);
-    let info = TableInfo::decode(&mut reader)?;
-    let mut fields = [0; FIELDS];
-    for field in &mut fields {
-        *field = reader.u64()?;
-    }
-    let [oldest, timed, earliest, latest, blocks, block_bytes, stored_bytes, partitions, kinds] = fields;
-    let times = match timed {
-        0 if earliest == 0 && latest == 0 => None,
-        1 if earliest <= latest => Some((earliest, latest)),
-        _ => return Err(varint::Malformed),
-    };
-    let slots = Bytes::copy_from_slice(&reader.take(reader.remaining())?);
-    let oldest = Lsn(oldest);
-    let properties = Properties {
-        oldest,
-        times,
-        blocks,
-        block_bytes,
-        stored_bytes,
-        partitions,
-        kinds,
-        ..Properties::default()
-    };
-    Ok((info, properties.with_slots(slots)))
 }
 
 /// The word and the bit of a slot in `slot_bits`.
@@ -179,20 +173,20 @@ struct Slots {
 }
 
 impl Iterator for Slots {
-    type Item = Result<SlotCount, varint::Malformed>;
+    type Item = Result<SlotCount, Malformed>;
 
     fn next(&mut self) -> Option<Self::Item> {
         (self.left > 0 || self.reader.remaining() > 0).then(|| {
             if self.left == 0 {
                 let first = self.reader.u64()?;
                 if first < self.next {
-                    return Err(varint::Malformed);
+                    return Err(Malformed);
                 }
                 (self.next, self.left) = (first, self.reader.u64()?);
             }
-            let slot = u16::try_from(self.next).ok().and_then(Slot::stored).ok_or(varint::Malformed)?;
+            let slot = u16::try_from(self.next).ok().and_then(Slot::stored).ok_or(Malformed)?;
             self.next += u64::from(CELLS);
-            self.left = self.left.checked_sub(1).ok_or(varint::Malformed)?;
+            self.left = self.left.checked_sub(1).ok_or(Malformed)?;
             Ok(SlotCount { slot, entries: self.reader.u64()?, raw_bytes: self.reader.u64()? })
         })
     }
@@ -220,11 +214,11 @@ impl SlotCounter {
         let mut out = Vec::new();
         let follows = |pair: [&SlotCount; 2]| pair[0].slot.number() + CELLS == pair[1].slot.number();
         for run in self.counts.chunk_by(|left, right| follows([left, right])) {
-            put_varint(&mut out, u64::from(run[0].slot.number()));
-            put_varint(&mut out, run.len() as u64);
+            put_u64(&mut out, u64::from(run[0].slot.number()));
+            put_u64(&mut out, run.len() as u64);
             for count in run {
-                put_varint(&mut out, count.entries);
-                put_varint(&mut out, count.raw_bytes);
+                put_u64(&mut out, count.entries);
+                put_u64(&mut out, count.raw_bytes);
             }
         }
         properties.with_slots(out.into())

@@ -41,7 +41,7 @@ pub(super) fn header(owner: u64, version: u8) -> [u8; HEADER_BYTES as usize] {
 
 impl Footer {
     /// Appends the footer. `offset` is its place in the file.
-    pub(super) fn encode(&self, owner: u64, version: u8, offset: u64, out: &mut Vec<u8>) {
+    pub(super) fn encode(&self, owner: u64, offset: u64, out: &mut Vec<u8>) {
         let start = out.len();
         for (at, length) in [self.index, self.filter, self.properties] {
             out.extend_from_slice(&at.to_le_bytes());
@@ -51,14 +51,14 @@ impl Footer {
         let sum = checksum::bound(owner, offset, &out[start..]);
         out.extend_from_slice(&sum.to_le_bytes());
         out.extend_from_slice(&MAGIC);
-        out.push(version);
+        out.push(VERSION);
         assert_eq!(out.len() - start, FOOTER_BYTES);
     }
 
-    fn decode(owner: u64, version: u8, offset: u64, bytes: &[u8; FOOTER_BYTES]) -> Option<Footer> {
+    fn decode(owner: u64, offset: u64, bytes: &[u8; FOOTER_BYTES]) -> Option<Footer> {
         let sum = u32::from_le_bytes(*bytes[52..].first_chunk()?);
         if bytes[56..63] != MAGIC
-            || bytes[63] != version
+            || bytes[63] != VERSION
             || sum != checksum::bound(owner, offset, &bytes[..52])
         {
             return None;
@@ -79,38 +79,18 @@ impl Footer {
 /// disk (no permission, too many open files) say nothing about the table, so they are returned. An unsupported format
 /// version and a compression that this build leaves out are errors too.
 pub fn open(disk: &dyn Disk, cell: u16, listed: TableInfo) -> Result<Table, OpenError> {
-    let path = path(cell, listed.number);
-    let owner = owner(cell, listed.number);
-    let why = match open_parts(disk, &path, owner, &listed) {
-        Ok(Some((file, Parts { index, filter, hash_index, directories, properties }))) => {
-            let needs_indexes = directories.is_err().into();
-            let (expiry_index, key_blocks) = directories.unwrap_or_default();
-            let body = TableBody {
-                read_ahead: Default::default(),
-                file,
-                index,
-                filter,
-                hash_index,
-                expiry_index,
-                key_blocks,
-                needs_indexes,
-                properties,
-            };
-            return Ok(Table { owner, path, info: listed, body: Ok(body), markers: Default::default() });
-        }
-        Ok(None) => Broken::Damaged,
-        Err(PartsError::Unsupported(version)) => return Err(OpenError::Unsupported { path, version }),
-        Err(PartsError::Zstd) => {
-            return Err(OpenError::Options("a table needs zstd, which this build leaves out"));
-        }
-        Err(PartsError::Io(error)) => match error.kind() {
+    let (path, owner) = (path(cell, listed.number), owner(cell, listed.number));
+    let body = match read_body(disk, &path, owner, &listed) {
+        Ok(body) => body.ok_or(Broken::Damaged),
+        Err(OpenError::Io(error)) => Err(match error.kind() {
             io::ErrorKind::NotFound => Broken::Missing,
             io::ErrorKind::UnexpectedEof => Broken::Damaged,
             _ if is_media_error(&error) => Broken::Unreadable,
             _ => return Err(error.into()),
-        },
+        }),
+        Err(error) => return Err(error),
     };
-    Ok(Table::broken(cell, listed, why))
+    Ok(Table { owner, path, info: listed, body, markers: Default::default() })
 }
 
 /// Whether an error means that data on the disk cannot be read. File systems return these errors if a sector is bad or
@@ -130,41 +110,14 @@ pub(crate) fn is_media_error(error: &io::Error) -> bool {
     Errno::from_io_error(error).is_some_and(|errno| OF_THE_MEDIUM.contains(&errno))
 }
 
-type Opened = (Box<dyn DiskFile>, Parts);
-
-fn open_parts(
+/// Reads the parts that stay in memory; `None` if the table cannot be used.
+fn read_body(
     disk: &dyn Disk,
     path: &str,
     owner: u64,
     listed: &TableInfo,
-) -> Result<Option<Opened>, PartsError> {
+) -> Result<Option<TableBody>, OpenError> {
     let file = disk.open(path)?;
-    Ok(read_parts(&*file, owner, listed)?.map(|parts| (file, parts)))
-}
-
-enum PartsError {
-    Unsupported(u8),
-    Zstd,
-    Io(io::Error),
-}
-
-impl From<io::Error> for PartsError {
-    fn from(error: io::Error) -> PartsError {
-        PartsError::Io(error)
-    }
-}
-
-/// The parts of a table that stay in memory.
-struct Parts {
-    index: Index,
-    filter: Option<Bloom>,
-    hash_index: Option<HashIndex>,
-    directories: Result<(Option<ExpiryIndex>, KeyBlocks), Malformed>,
-    properties: Properties,
-}
-
-/// Reads the parts that stay in memory; `None` if the table cannot be used.
-fn read_parts(file: &dyn DiskFile, owner: u64, listed: &TableInfo) -> Result<Option<Parts>, PartsError> {
     let length = file.len()?;
     if length != listed.file_bytes || length < HEADER_BYTES + FOOTER_BYTES as u64 {
         return Ok(None);
@@ -172,24 +125,24 @@ fn read_parts(file: &dyn DiskFile, owner: u64, listed: &TableInfo) -> Result<Opt
     let mut found = [0; HEADER_BYTES as usize];
     let mut footer = [0; FOOTER_BYTES];
     let footer_at = length - FOOTER_BYTES as u64;
-    read_exact_at(file, &mut found, 0)?;
+    read_exact_at(&*file, &mut found, 0)?;
     let version = found[0];
     if found != header(owner, version) {
         return Ok(None);
     }
     if version != VERSION {
-        return Err(PartsError::Unsupported(version));
+        return Err(OpenError::Unsupported { path: path.to_owned(), version });
     }
-    read_exact_at(file, &mut footer, footer_at)?;
-    let Some(footer) = Footer::decode(owner, version, footer_at, &footer) else { return Ok(None) };
-    let section = |place| read_section(file, owner, place, footer_at);
+    read_exact_at(&*file, &mut footer, footer_at)?;
+    let Some(footer) = Footer::decode(owner, footer_at, &footer) else { return Ok(None) };
+    let section = |place| read_section(&*file, owner, place, footer_at);
     let Some(properties) = section(footer.properties)? else { return Ok(None) };
     let Ok((info, properties)) = Properties::decode(properties) else { return Ok(None) };
     if info != *listed {
         return Ok(None);
     }
     if !compress::can_read(properties.kinds) {
-        return Err(PartsError::Zstd);
+        return Err(OpenError::Options("a table needs zstd, which this build leaves out"));
     }
     let Some(index) = section(footer.index)? else { return Ok(None) };
     let Ok(index) = Index::decode(&index, footer.index.0) else { return Ok(None) };
@@ -204,7 +157,19 @@ fn read_parts(file: &dyn DiskFile, owner: u64, listed: &TableInfo) -> Result<Opt
         0 => Ok(Default::default()),
         bytes => section((properties_end, bytes))?.ok_or(Malformed).and_then(decode_directories),
     };
-    Ok(Some(Parts { index, filter, hash_index, directories, properties }))
+    let needs_indexes = directories.is_err().into();
+    let (expiry_index, key_blocks) = directories.unwrap_or_default();
+    Ok(Some(TableBody {
+        read_ahead: Default::default(),
+        file,
+        index,
+        filter,
+        hash_index,
+        expiry_index,
+        key_blocks,
+        needs_indexes,
+        properties,
+    }))
 }
 
 /// The first byte of the section behind the properties, if the directory of the key blocks precedes that of the expiry index.

@@ -72,11 +72,6 @@ pub(super) struct Places {
 }
 
 impl Places {
-    /// Begins with the first block.
-    fn new(drops: Drops, last: Option<Slot>) -> Places {
-        Places { drops, last, next: 0, known: VecDeque::new() }
-    }
-
     /// Whether all keys after a fence are after the last slot.
     fn ends(&self, fence: &[u8]) -> bool {
         self.last.is_some_and(|last| KeyRef::parse(fence).is_some_and(|key| key.slot > last))
@@ -156,10 +151,6 @@ impl Places {
         Ok(self.known.front().copied())
     }
 
-    pub(super) fn skip(&mut self) {
-        self.known.pop_front();
-    }
-
     /// Skips the next partition of the index and returns its place. `None` if there is none, or if nothing of the table
     /// can be read.
     fn skip_partition(&mut self, table: &Table) -> Option<Place> {
@@ -227,13 +218,9 @@ impl Stream {
     ) -> Stream {
         // A key that is not after the first one of the table needs no search.
         let inside = |key: &KeyRef<'_>| key.cmp_stored(&table.info.first).is_gt();
-        let from = from.filter(inside).map(|key| {
-            let mut stored = Vec::new();
-            key.store(&mut stored);
-            stored
-        });
+        let from = from.filter(inside).map(KeyRef::to_stored);
         let piece_bytes = if from.is_some() { FIRST_PIECE_BYTES.get() } else { STREAM_BYTES.get() };
-        let places = Places::new(drops, last);
+        let places = Places { drops, last, next: 0, known: VecDeque::new() };
         Stream {
             table,
             reads_ahead: false,
@@ -308,7 +295,7 @@ impl Stream {
             }
             end += u64::from(place.length);
             self.closed.push_back(place);
-            self.places.skip();
+            self.places.known.pop_front();
         }
         self.piece_offset = first.offset;
         if self.table.read(first.offset, (end - first.offset) as usize, &mut self.piece).is_err() {

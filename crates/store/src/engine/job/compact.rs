@@ -92,32 +92,8 @@ impl Written {
 
 /// The result of a merge.
 pub(crate) struct CompactDone {
-    pub(crate) cell: u16,
-    /// Newest first.
-    pub(crate) inputs: Vec<Arc<Table>>,
-    /// The drops that the merge has applied.
-    pub(crate) drops: Drops,
-    pub(crate) is_filtered: bool,
-    pub(crate) promised_bytes: usize,
+    pub(crate) plan: CompactPlan,
     pub(crate) result: CompactResult,
-}
-
-/// What stopped a merge.
-enum Stopped {
-    Reading(MergeError),
-    Writing,
-}
-
-impl From<MergeError> for Stopped {
-    fn from(error: MergeError) -> Stopped {
-        Stopped::Reading(error)
-    }
-}
-
-impl From<io::Error> for Stopped {
-    fn from(_: io::Error) -> Stopped {
-        Stopped::Writing
-    }
 }
 
 impl CompactJob {
@@ -131,25 +107,19 @@ impl CompactJob {
     }
 
     pub(super) fn run(mut self, disk: &dyn Disk, pacer: &mut Pacer<'_>) -> Done {
-        let result: CompactResult = match self.slice(disk, pacer) {
+        let result = match self.slice(disk, pacer) {
             Ok(false) => return Done::Compacting(Box::new(self)),
-            Ok(true) => self.finish(disk),
+            Ok(true) => self.finish(disk).or(Err(None)),
             Err(stopped) => Err(stopped),
-        }
-        .map_err(|stopped| match stopped {
-            Stopped::Reading(error) => Some(error),
-            Stopped::Writing => None,
-        });
-        let CompactPlan { output, inputs, drops, filters, promised_bytes, .. } = self.plan;
+        };
         if result.is_err() {
-            output.discard(disk);
+            self.plan.output.discard(disk);
         }
-        let is_filtered = !filters.is_empty();
-        Done::Compact(CompactDone { cell: output.cell, inputs, drops, is_filtered, promised_bytes, result })
+        Done::Compact(CompactDone { plan: self.plan, result })
     }
 
     /// Runs one slice. True if the merge is complete.
-    fn slice(&mut self, disk: &dyn Disk, pacer: &mut Pacer<'_>) -> Result<bool, Stopped> {
+    fn slice(&mut self, disk: &dyn Disk, pacer: &mut Pacer<'_>) -> Result<bool, Option<MergeError>> {
         if self.plan.nothing_left {
             return Ok(true);
         }
@@ -173,9 +143,9 @@ impl CompactJob {
             if record.is_some() || self.written.markers.is_needed(key) {
                 let builder = match &mut self.written.open {
                     Some((builder, end)) if end.as_ref().is_none_or(|end| *stored < end[..]) => builder,
-                    _ => self.written.begin(disk, plan, stored)?,
+                    _ => self.written.begin(disk, plan, stored).or(Err(None))?,
                 };
-                builder.add(stored, record)?;
+                builder.add(stored, record).or(Err(None))?;
                 if record.is_none() {
                     self.written.markers.add(key);
                 }
@@ -184,7 +154,7 @@ impl CompactJob {
         Ok(false)
     }
 
-    fn finish(&mut self, disk: &dyn Disk) -> Result<Vec<Arc<Table>>, Stopped> {
+    fn finish(&mut self, disk: &dyn Disk) -> io::Result<Vec<Arc<Table>>> {
         self.written.complete(&self.plan)?;
         if !self.written.tables.is_empty() {
             disk.sync_dir(table::DIR)?;

@@ -40,7 +40,7 @@ impl NextManifest {
         let mut manifest = self.draft.manifest();
         let end = self.sum_log.save(disk, self.cell, || self.old_slots.slots(), &manifest)?;
         sum_log::strip(&mut manifest);
-        meta::prepare_all(disk, [(&*manifest::name(self.cell), &*manifest.encode())].into_iter())?;
+        meta::prepare(disk, &manifest::name(self.cell), &manifest.encode())?;
         Ok(end)
     }
 }

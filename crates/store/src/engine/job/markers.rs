@@ -40,9 +40,7 @@ impl Markers {
         if hash & self.mask != 0 {
             return;
         }
-        let mut stored = Vec::new();
-        key.store(&mut stored);
-        self.sample.push((stored, hash));
+        self.sample.push((key.to_stored(), hash));
         if self.sample.len() > SAMPLED_MARKERS.get() {
             self.mask = self.mask << 1 | 1;
             self.sample.retain(|(_, hash)| hash & self.mask == 0);

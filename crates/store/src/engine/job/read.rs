@@ -36,13 +36,7 @@ pub(crate) struct ReadDone {
     /// The job, without its tables.
     pub(crate) job: ReadJob,
     pub(crate) result: Result<Option<Bytes>, LoadError>,
-    pub(crate) probe: Probe,
-    /// For each block or partition that was read: [`Table::owner`], its number and its bytes.
-    pub(crate) blocks: Vec<(u64, u32, Bytes)>,
-    /// The record's own block was read too, but is not among `blocks`.
-    pub(crate) is_alone: bool,
-    /// How many blocks did not contain the key, although the filter had not excluded it.
-    pub(crate) false_blocks: u64,
+    pub(crate) reading: Reading,
     /// [`Table::owner`] of the damaged table at which the lookup stopped.
     pub(crate) damaged: Option<u64>,
 }
@@ -111,19 +105,21 @@ impl ReadJob {
     }
 
     pub(super) fn end(mut self, reading: Reading, result: Result<Option<Bytes>, LoadError>) -> ReadDone {
-        let Reading { probe, blocks, false_blocks, is_alone, .. } = reading;
         // The tables must not be kept until the engine takes the result.
         self.tables = Vec::new();
-        ReadDone { job: self, result, probe, blocks, is_alone, false_blocks, damaged: None }
+        ReadDone { job: self, result, reading, damaged: None }
     }
 }
 
-pub(super) struct Reading {
-    probe: Probe,
-    blocks: Vec<(u64, u32, Bytes)>,
-    false_blocks: u64,
+pub(crate) struct Reading {
+    pub(crate) probe: Probe,
+    /// For each block or partition that was read: [`Table::owner`], its number and its bytes.
+    pub(crate) blocks: Vec<(u64, u32, Bytes)>,
+    /// The record's own block was read too, but is not among `blocks`.
+    pub(crate) is_alone: bool,
+    /// How many blocks did not contain the key, although the filter had not excluded it.
+    pub(crate) false_blocks: u64,
     alone_bytes: usize,
-    is_alone: bool,
 }
 
 /// What is copied of a block.

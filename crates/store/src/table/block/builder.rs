@@ -1,8 +1,8 @@
 //! Collects the entries of one block and writes its raw form. The shared prefixes are known only when the last key is
 //! there, so keys and records are kept separately until then.
 
-use super::{FORGOTTEN, HEADER_BYTES, KeyRef, PLACE_BYTES, put_varint, shared::Sharing, tag};
-use clockwise_core::limits::CELLS;
+use super::{FORGOTTEN, HEADER_BYTES, KeyRef, PLACE_BYTES, shared::Sharing, tag};
+use clockwise_core::{base::varint::put_u64, limits::CELLS};
 
 /// With this many bytes of entries, counted without sharing, a block is full, because offsets have 16 bits.
 const MOST_BYTES: usize = 60_000;
@@ -65,14 +65,9 @@ impl BlockBuilder {
 
     /// Completes the raw block. [`BlockBuilder::clear`] begins the next one.
     pub(in super::super) fn finish(&mut self) -> &[u8] {
-        self.try_finish().expect("it was finished when it was full")
-    }
-
-    /// Like [`BlockBuilder::finish`], for a block that may have been filled further. `None` if it is too large.
-    pub(in super::super) fn try_finish(&mut self) -> Option<&[u8]> {
         let numbers = self.sharing.numbers();
         let first_slot = self.entries.first().map_or(0, |entry| entry.slot);
-        let count = u16::try_from(self.entries.len()).ok()?;
+        let count = u16::try_from(self.entries.len()).expect("it was finished when it was full");
         let raw = &mut self.raw;
         raw.clear();
         raw.extend_from_slice(&count.to_le_bytes());
@@ -82,20 +77,20 @@ impl BlockBuilder {
         self.sharing.write(&self.keys, raw);
         let (mut key_at, mut record_at) = (0, 0);
         for (at, entry) in self.entries.iter().enumerate() {
-            let start = u16::try_from(raw.len()).ok()?;
+            let start = u16::try_from(raw.len()).expect("it was finished when it was full");
             let place = HEADER_BYTES + PLACE_BYTES * at;
             raw[place..place + 2].copy_from_slice(&entry.tag.to_le_bytes());
             raw[place + 2..place + PLACE_BYTES].copy_from_slice(&start.to_le_bytes());
             let (number, shared) = numbers[usize::from(entry.group)];
             let rest = &self.keys[key_at + shared..entry.key_end as usize];
             raw.push(number | if entry.forgotten { FORGOTTEN } else { 0 });
-            put_varint(raw, u64::from((entry.slot - first_slot) / CELLS));
-            put_varint(raw, rest.len() as u64);
+            put_u64(raw, u64::from((entry.slot - first_slot) / CELLS));
+            put_u64(raw, rest.len() as u64);
             raw.extend_from_slice(rest);
             raw.extend_from_slice(&self.records[record_at..entry.record_end as usize]);
             (key_at, record_at) = (entry.key_end as usize, entry.record_end as usize);
         }
-        Some(raw)
+        raw
     }
 
     pub(in super::super) fn clear(&mut self) {
