@@ -391,12 +391,6 @@ pub const HOT_READS: Knob<u8> = knob!(HOT_READS, 32, 1..=2);
 pub const COPIES_BYTES: Knob = knob!(COPIES_BYTES, 4 * 1024, 16..=256);
 /// Keys of a shard whose reads are coalesced at a time.
 pub const COALESCED_KEYS: Knob = knob!(COALESCED_KEYS, 64, 1..=2);
-/// One of this many reads asks all owners although it need not, to sample for read repair.
-pub const REPAIR_SAMPLE_READS: u32 = 256;
-/// Sampled reads come in bursts of this many.
-pub const REPAIR_SAMPLE_BURST: u32 = 16;
-/// Sampled reads form a burst only if they would all be due within this time, in milliseconds.
-pub const REPAIR_SAMPLE_BURST_MS: u64 = 500;
 /// A strict read starts again at most this often because its read repair has found something newer.
 pub const READS_AGAIN: u8 = 16;
 /// Default timeout of a request, in milliseconds. It is below the default socket timeouts of common clients, which

@@ -4,8 +4,6 @@ use super::cluster::{BLIND, Cluster, level, plain};
 use clockwise_core::{
     base::ids::MemberNumber,
     bug::Bug,
-    limits::REPAIR_SAMPLE_READS,
-    protocol::message::Body,
     protocol::request::{Basis, Level, Need, Op, ReadAnswer},
     records::slot::Slot,
     time::timekeeper::{Judgement, Standing},
@@ -95,18 +93,4 @@ fn a_server_that_should_not_answer_does_not() {
         let answers = from_memory(&mut cluster, number, "k", ONE).is_some();
         assert_eq!(answers, owners.contains(&MemberNumber(number)), "only owners answer");
     }
-}
-
-#[test]
-fn some_of_them_ask_the_other_owners() {
-    let mut cluster = cluster();
-    cluster.set(1, "k", "v", Basis::Plain, level(3, true));
-    let mut asked = 0;
-    for _ in 0..2 * REPAIR_SAMPLE_READS {
-        if from_memory(&mut cluster, 1, "k", ONE).is_none() {
-            cluster.begin(1, "k", Op::Get, ONE);
-            asked += cluster.hold(|body| matches!(body, Body::Read { .. })).len();
-        }
-    }
-    assert_eq!(asked, 4, "two other owners, twice");
 }

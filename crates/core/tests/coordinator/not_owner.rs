@@ -78,19 +78,6 @@ fn a_read_finds_a_write_that_any_one_owner_has_missed() {
 }
 
 #[test]
-fn reads_repair_every_owner_also_the_one_that_they_do_not_need() {
-    for stale in 0..3 {
-        let (mut cluster, owners, other) = start(Bug::None);
-        write_without(&mut cluster, &owners, owners[stale], plain("new"));
-        for _ in 0..16 {
-            (0..16).for_each(|_| _ = cluster.get(other, "k", Level::SLOPPY));
-            cluster.pass(10);
-        }
-        assert_eq!(cluster.value(owners[stale], "k", level(1, false)).as_deref(), Some("new"));
-    }
-}
-
-#[test]
 fn an_owner_counts_once_and_the_third_replaces_a_silent_one() {
     for silent in 0..2 {
         let (mut cluster, _, other) = start(Bug::None);

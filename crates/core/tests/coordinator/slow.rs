@@ -4,7 +4,7 @@ use super::cluster::{Cluster, layout, level, plain};
 use clockwise_core::{
     base::ids::{Actor, MemberNumber},
     bug::Bug,
-    limits::{HEDGE_MS, REPAIR_SAMPLE_READS},
+    limits::HEDGE_MS,
     protocol::message::{Body, Message},
     protocol::request::{Basis, Level, Op, Outcome, Ticket},
     records::{slot::Slot, version::Value},
@@ -209,22 +209,4 @@ fn where_all_disks_hang_a_write_waits_for_one_of_them() {
     assert_eq!(asked, 1, "it is forwarded once");
     (0..3).for_each(|_| (1..=3).for_each(|number| cluster.settle_with_disk(number)));
     assert!(matches!(cluster.replies.get(&ticket), Some(Outcome::Written(_))));
-}
-
-#[test]
-fn one_of_many_reads_at_r_1_repairs_replicas_that_are_behind() {
-    let mut cluster = Cluster::new(3, 3, Bug::None);
-    cluster.cut = vec![(1, 3)];
-    cluster.set(1, "k", "v", Basis::Plain, Level::SLOPPY);
-    cluster.cut = vec![];
-    let one = level(1, false);
-    let stale = (1..=REPAIR_SAMPLE_READS).filter(|_| cluster.value(3, "k", one).is_none()).count();
-    assert_eq!(stale, REPAIR_SAMPLE_READS as usize, "no answer waits for the others");
-    assert_eq!(cluster.value(3, "k", one).as_deref(), Some("v"));
-    // The other way round: the server that reads knows more than the others.
-    cluster.cut = vec![(1, 2), (1, 3)];
-    cluster.set(1, "k", "w", Basis::Plain, one);
-    cluster.cut = vec![];
-    (0..REPAIR_SAMPLE_READS).for_each(|_| assert_eq!(cluster.value(1, "k", one).as_deref(), Some("w")));
-    assert_eq!(cluster.value(2, "k", one).as_deref(), Some("w"));
 }

@@ -3,7 +3,7 @@
 use super::cluster::{Cluster, level};
 use clockwise_core::{
     bug::Bug,
-    limits::{ASK_ALL_MS, ASK_LAST_MS, HEDGE_READ_MS, HEDGE_READ_SILENT_MS, REPAIR_SAMPLE_READS},
+    limits::{ASK_ALL_MS, ASK_LAST_MS, HEDGE_READ_MS, HEDGE_READ_SILENT_MS},
     protocol::message::Body,
     protocol::request::{Basis, Level, Op, Outcome, Ticket},
     records::slot::Slot,
@@ -36,17 +36,15 @@ fn is_read(cluster: &Cluster, ticket: Ticket) -> bool {
 }
 
 #[test]
-fn a_read_asks_one_of_two_others_and_now_and_then_both() {
+fn a_read_asks_one_of_two_others() {
     let mut cluster = cluster();
-    let (mut one, mut both) = (0, 0);
-    for _ in 0..REPAIR_SAMPLE_READS {
+    for _ in 0..300 {
         let (ticket, asked) = read(&mut cluster);
-        *(if asked == [2] { &mut one } else { &mut both }) += 1;
+        assert_eq!(asked, [2]);
         cluster.settle();
         assert!(is_read(&cluster, ticket));
         assert_eq!(cluster.servers[0].shard.stats().operations, 0);
     }
-    assert_eq!((one, both), (REPAIR_SAMPLE_READS - 1, 1));
     // A strict read waits for the repair of owners, so it needs to know which are behind.
     cluster.begin(1, "k", Op::Get, level(2, true));
     assert_eq!(cluster.queue.len(), 2);
@@ -56,8 +54,8 @@ fn a_read_asks_one_of_two_others_and_now_and_then_both() {
 fn an_owner_with_many_reads_to_answer_gets_more_time() {
     let mut cluster = cluster();
     cluster.cut = vec![(2, 1), (2, 3)];
-    // Keys of their own, so that the reads are not coalesced. Too few for one to be sampled.
-    let keys = (1..REPAIR_SAMPLE_READS.min(80)).map(|number| format!("k{number}"));
+    // Keys of their own, so that the reads are not coalesced.
+    let keys = (1..80).map(|number| format!("k{number}"));
     let tickets: Vec<Ticket> = keys.map(|key| cluster.begin(1, &key, Op::Get, Level::SLOPPY)).collect();
     cluster.settle();
     cluster.pass(10);

@@ -46,7 +46,7 @@ fn timed_plain_commands_take_the_fast_path_and_others_are_counted() {
     assert_eq!(client.text("SET k v NX"), "OK");
     wait_until("the change is counted", || total()[1] > 0);
 
-    // The first reads of an idle shard, reads beside a slow server and samples for read repair always count. If any command
+    // The first reads of an idle shard and reads beside a slow server always count. If any command
     // had no fast path, a round would count 100.
     let mut round = 0;
     wait_until("most commands of a round take the fast path", || {

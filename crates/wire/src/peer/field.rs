@@ -10,7 +10,7 @@
 //! ```
 //!
 //! Fields are written and read in the order of the list, not of the type. To add a field, add it to the type and to its
-//! list. Servers without the new field refuse the longer message and close the link.
+//! list, and raise [`PEER_VERSION`](super::PEER_VERSION).
 
 use alloc::vec::Vec;
 use clockwise_core::base::varint::{Malformed, Reader};

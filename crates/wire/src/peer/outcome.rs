@@ -145,41 +145,18 @@ impl Field for [Ack; 2] {
     }
 }
 
-/// Written by hand, because two reasons share a number.
-impl Field for Rejected {
-    type Value = Rejected;
-
-    fn put(rejected: &Rejected, out: &mut Vec<u8>) {
-        match *rejected {
-            Rejected::NoQuorum { required, alive } => out.extend_from_slice(&[1, required, alive]),
-            Rejected::Overloaded => out.push(2),
-            Rejected::DiskFull => out.push(3),
-            Rejected::TooManySiblings => out.push(4),
-            Rejected::RecordTooLarge => out.push(5),
-            Rejected::BadContext => out.push(6),
-            Rejected::NotReady => out.push(8),
-            Rejected::Damaged => out.push(9),
-            // `AboveReplicas` needs no number of its own: the forwarding server has already checked the level against
-            // the same layout, unless its release predates `AboveReplicas`.
-            Rejected::BadRequest | Rejected::AboveReplicas { .. } => out.push(10),
-            Rejected::ReadTimeout { required, acked } => out.extend_from_slice(&[11, required, acked]),
-        }
-    }
-
-    fn get(reader: &mut Reader) -> Result<Rejected, Malformed> {
-        Ok(match reader.u8()? {
-            1 => Rejected::NoQuorum { required: reader.u8()?, alive: reader.u8()? },
-            2 => Rejected::Overloaded,
-            3 => Rejected::DiskFull,
-            4 => Rejected::TooManySiblings,
-            5 => Rejected::RecordTooLarge,
-            6 => Rejected::BadContext,
-            // 7 is retired.
-            8 => Rejected::NotReady,
-            9 => Rejected::Damaged,
-            10 => Rejected::BadRequest,
-            11 => Rejected::ReadTimeout { required: reader.u8()?, acked: reader.u8()? },
-            _ => return Err(Malformed),
-        })
+variants! {
+    Rejected {
+        1 => NoQuorum { required: u8, alive: u8 },
+        2 => Overloaded,
+        3 => DiskFull,
+        4 => TooManySiblings,
+        5 => RecordTooLarge,
+        6 => BadContext,
+        7 => AboveReplicas { required: u8, replicas: u8 },
+        8 => NotReady,
+        9 => Damaged,
+        10 => BadRequest,
+        11 => ReadTimeout { required: u8, acked: u8 },
     }
 }

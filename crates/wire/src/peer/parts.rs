@@ -8,7 +8,7 @@ use clockwise_core::{
     base::varint::{Malformed, Reader, put_bytes, put_u64},
     limits::{NAME_BYTES, RECORD_BYTES, STORED_KEY_BYTES},
     placement::layout::Addresses,
-    protocol::message::{OpId, Stamp, StampedRecord, Watermarks},
+    protocol::message::{Batch, OpId, Stamp, StampedRecord, Watermarks},
     records::point::{POINT_HASH_BITS, Point},
     records::version::{Record, Token, Write},
     records::{counts::DatabaseCounts, key::Database, slot::Slot, storage::Probe},
@@ -110,7 +110,7 @@ macro_rules! encoded {
     )*};
 }
 
-encoded! { Token Write }
+encoded! { Batch Database Token Write }
 
 impl Field for bool {
     type Value = bool;
@@ -326,18 +326,6 @@ impl Field for Address {
             return Err(Malformed);
         }
         String::from_utf8(bytes.to_vec()).map_err(|_| Malformed)
-    }
-}
-
-impl Field for Database {
-    type Value = Database;
-
-    fn put(value: &Database, out: &mut Vec<u8>) {
-        value.encode(out);
-    }
-
-    fn get(reader: &mut Reader) -> Result<Database, Malformed> {
-        Database::decode(reader)
     }
 }
 

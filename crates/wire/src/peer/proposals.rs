@@ -87,15 +87,3 @@ variants! {
         7 => Compared { stamp: Stamp, verdict: SlotVerdict },
     }
 }
-
-impl Field for Batch {
-    type Value = Batch;
-
-    fn put(batch: &Batch, out: &mut Vec<u8>) {
-        batch.encode(out);
-    }
-
-    fn get(reader: &mut Reader) -> Result<Batch, Malformed> {
-        Batch::decode(reader)
-    }
-}

@@ -82,12 +82,6 @@ impl Context<'_> {
         }
     }
 
-    /// See [`Storage::note_similar`](crate::records::storage::Storage::note_similar).
-    #[inline(never)]
-    pub(super) fn note_similar(&mut self, similarity: Similarity) {
-        self.store.note_similar(similarity);
-    }
-
     /// Time passed: frees the buffer for records if a long one has enlarged it.
     pub(crate) fn shrink_scratch(&mut self) {
         if self.replica.scratch.capacity() > KEPT_SCRATCH_BYTES.get() {
@@ -135,7 +129,7 @@ impl Context<'_> {
                     && new.mark.is_none_or(|(_, dot)| dot.actor.decides())
                 {
                     let (part, key) = (0..encoded.len(), Bytes::copy_from_slice(key));
-                    self.note_similar(Similarity { mutation: 0, part, slot, key, from: 0 });
+                    self.store.note_similar(Similarity { mutation: 0, part, slot, key, from: 0 });
                 }
                 let put = Mutation::Put { key, record: &encoded, live, sums: &sums };
                 Ok(match size::changed(slot, key, (before.bytes, size::of_record(key, new)), self) {

@@ -22,8 +22,6 @@ pub enum SlowReason {
     Backpressure,
     /// The slot does not have exactly three owners, or one of them is down or slow.
     Owners,
-    /// The read is sampled for read repair.
-    RepairSample,
     /// The read may be coalesced with others.
     HotKey,
     /// Earlier work on the key is queued.
@@ -46,7 +44,6 @@ const LABELS: [&str; SlowReason::Record as usize + 1] = [
     "not_ready",
     "backpressure",
     "owners",
-    "repair_sample",
     "hot_key",
     "queued",
     "proposal",

@@ -174,16 +174,14 @@ impl ListOp {
                 ListStep::Finish(Outcome::Rejected(Rejected::NoQuorum { required, alive }))
             }
             Sources::Known { first_gap } => {
-                let Compared { keys, digests, strings, overdue, disputed, upto, last } =
-                    compare(self, level, first_gap, cx);
+                let (page, disputed) = compare(self, level, first_gap, cx);
                 let behind = || self.slots.last().and_then(|slot| following(*slot)).map(Point::first);
                 let tallies = self
                     .lists
                     .iter_mut()
                     .filter_map(|(member, list)| Some((*member, *list.tally.take()?)))
                     .collect();
-                self.page =
-                    KeyPage { keys, digests, strings, overdue, next: upto.or_else(behind), last, tallies };
+                self.page = KeyPage { next: page.next.or_else(behind), tallies, ..page };
                 (self.lists, self.reading, self.disputed) = (Vec::new(), disputed.len(), disputed);
                 let read = |key: &Bytes| Request {
                     key: key.clone(),
@@ -345,29 +343,12 @@ fn sources(list: &ListOp, level: Level, is_starting: bool, late: &LateListers, c
     if waits { Sources::Asked } else { Sources::Known { first_gap: gap } }
 }
 
-/// The result of comparing the lists of several servers.
-struct Compared {
-    /// Keys of which enough owners have the same record.
-    keys: Vec<Bytes>,
-    /// As in [`KeyPage`].
-    digests: Vec<u64>,
-    /// As in [`KeyPage`].
-    strings: usize,
-    /// As in [`KeyPage`].
-    overdue: Vec<Bytes>,
-    /// Keys that must be read.
-    disputed: Vec<Bytes>,
-    /// The result is complete before this point. `None`: it is complete for all slots of the page.
-    upto: Option<Point>,
-    /// As in [`KeyPage`].
-    last: Option<Bytes>,
-}
-
 /// The servers that have listed a key, each with the digest of its record.
 type Holders = SmallVec<[(MemberNumber, u64); 3]>;
 
-/// Compares the lists in all slots before `gap`.
-fn compare(list: &ListOp, level: Level, gap: Option<Slot>, cx: &Context<'_>) -> Compared {
+/// Compares the lists in all slots before `gap`. Returns the keys of which enough owners have the same record, and those that must be
+/// read. A page without `next` is complete for all its slots.
+fn compare(list: &ListOp, level: Level, gap: Option<Slot>, cx: &Context<'_>) -> (KeyPage, Vec<Bytes>) {
     let ends = list.lists.iter().filter_map(|(_, list)| list.upto());
     let mut upto = ends.chain(gap.map(Point::first)).min();
     let mut last = list.lists.iter().filter_map(|(_, list)| list.last()).min();
@@ -404,7 +385,10 @@ fn compare(list: &ListOp, level: Level, gap: Option<Slot>, cx: &Context<'_>) -> 
     }
     let strings = keys.len();
     let (keys, digests) = keys.into_iter().chain(marked).unzip();
-    Compared { keys, digests, strings, overdue, disputed, upto, last: last.cloned() }
+    (
+        KeyPage { keys, digests, strings, overdue, next: upto, last: last.cloned(), tallies: Vec::new() },
+        disputed,
+    )
 }
 
 /// The digest of a key's record, if enough owners have the same one.

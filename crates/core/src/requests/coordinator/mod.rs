@@ -12,7 +12,7 @@
 //! | `operation`, `rmw` | the state of the operations in flight, and their table |
 //! | `roles`, `proposer_rank` | which server proposes, which ones vote, and which ones stand in |
 //! | `fast` | the fast path of `GET` and `SET` |
-//! | `read`, `read_repair`, `repair_sampling` | quorum reads, and the repair of replicas that are behind |
+//! | `read`, `read_repair` | quorum reads, and the repair of replicas that are behind |
 //! | `speculative_read`, `coalesce` | reads that ask fewer owners, and reads of hot keys that share one operation |
 //! | `direct_read` | reads for which a server that is no owner asks the owners itself |
 //! | `write`, `mint`, `read_phase`, `second_round` | quorum writes |
@@ -44,7 +44,6 @@ mod read_phase;
 mod read_repair;
 mod read_result;
 mod relay;
-mod repair_sampling;
 mod resend;
 mod resent;
 mod rmw;
@@ -106,7 +105,6 @@ pub(crate) struct Coordinator {
     hedged_ms: u64,
     /// Counts hedged requests: sent or moved to another server because the first server was slow.
     hedged: u64,
-    sampler: repair_sampling::RepairSampler,
     /// Messages to send again at the next tick, because the receiver was not ready.
     resends: Vec<(OpId, MemberNumber)>,
     /// Writes that an owner has reported as beaten. Those that have ended are removed at the next tick.

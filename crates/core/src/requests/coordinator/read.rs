@@ -141,8 +141,7 @@ impl Coordinator {
         }
         let (slot, read) = (operation.slot, operation.kind.read());
         let alone = cx.tally(slot, operation.level, iter::once(me)) >= operation.required;
-        // A sampled read asks the other owners although one answer is enough. The client does not wait for them.
-        let more = !read.asked && (!alone || self.sampler.count_unless(cx.load.busy, cx.now.mono_ms));
+        let more = !read.asked && !alone;
         let digest = more.then(|| match ReadProof::of_lookup(slot, &operation.key, &encoded, cx) {
             Some(ReadProof(proof)) => proof,
             None => cx.layout.spec().digest_key.digest(slot, &operation.key, &record),
@@ -198,9 +197,7 @@ impl Coordinator {
         }
         let is_read_phase = matches!(operation.origin, Origin::ReadPhase(_));
         let reserve = match digest.is_some() && (!strict || is_read_phase) {
-            true => {
-                self.speculative.take_reserve((op, operation), needed, &mut others, &mut self.sampler, cx)
-            }
+            true => self.speculative.take_reserve((op, operation), needed, &mut others, cx),
             false => Members::new(),
         };
         let read = operation.kind.read();

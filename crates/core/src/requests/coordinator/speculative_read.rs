@@ -3,13 +3,10 @@
 //! - immediately, if an owner that was asked fails or refuses, or if the answers differ;
 //! - after [`HEDGE_READ_SILENT_MS`], if an owner that was asked is silent: it may be stalled. The time grows with the load;
 //! - after [`HEDGE_READ_MS`] in any case. The owner may wait for its disk, so reads then ask all owners for [`ASK_ALL_MS`].
-//!
-//! A read that `repair_sampling` chooses asks all owners.
 
 use super::{
     operation::{Operation, OperationKind, Operations},
     remaining_ms,
-    repair_sampling::RepairSampler,
 };
 use crate::{
     base::{ids::MemberNumber, small_sort::SmallSort},
@@ -48,18 +45,12 @@ impl SpeculativeReads {
         (op, operation): (OpId, &Operation),
         needed: usize,
         others: &mut Members,
-        sampler: &mut RepairSampler,
         cx: &Context<'_>,
     ) -> Members {
         // While two layouts are valid, the level must be met in both; some levels need owners in each data centre.
         let any_owner_counts = cx.layout_record.joint_owners(operation.slot).is_none()
             && operation.level.need != Need::EachQuorum;
-        if needed == 0
-            || others.len() <= needed
-            || !self.allows(cx)
-            || !any_owner_counts
-            || sampler.count(cx.now.mono_ms)
-        {
+        if needed == 0 || others.len() <= needed || !self.allows(cx) || !any_owner_counts {
             return Members::new();
         }
         others.small_sort_by_key(|&other| rank(other, cx));

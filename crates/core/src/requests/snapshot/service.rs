@@ -184,9 +184,11 @@ impl SnapshotService {
                     SnapshotQuery { question: SnapshotQuestion::End, ..round.query },
                     cx,
                 );
-                reply(round.ticket, round.reply(cx), cx);
+                reply(round.ticket, round.sources(cx).encode(), cx);
             }
-            SnapshotQuestion::Resume | SnapshotQuestion::Release => reply(round.ticket, round.reply(cx), cx),
+            SnapshotQuestion::Resume | SnapshotQuestion::Release => {
+                reply(round.ticket, round.sources(cx).encode(), cx)
+            }
             _ => reply(round.ticket, round.answers.into_values().next().unwrap_or_default(), cx),
         }
     }
@@ -200,10 +202,6 @@ impl SnapshotRound {
             true => _ = self.answers.remove(&from),
             false => _ = self.answers.entry(from).or_insert(answer),
         }
-    }
-
-    fn reply(&self, cx: &Context<'_>) -> Bytes {
-        self.sources(cx).encode()
     }
 
     fn sources(&self, cx: &Context<'_>) -> SnapshotSources {

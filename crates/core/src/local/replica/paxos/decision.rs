@@ -285,7 +285,7 @@ fn note_base(slot: Slot, write: &Write, part: Range<usize>, cx: &mut Context<'_>
         Some((name, offset)) => (slot.hints(), cx.replica.copies.of(&name), offset as usize),
         None => (slot, write.key.clone(), 0),
     };
-    cx.note_similar(Similarity { mutation: 0, part, slot, key, from });
+    cx.store.note_similar(Similarity { mutation: 0, part, slot, key, from });
 }
 
 /// Notes a write of a namespace, and returns what it does to the size. Fails if only the slow path can tell.

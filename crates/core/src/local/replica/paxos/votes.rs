@@ -391,7 +391,7 @@ impl Context<'_> {
             None => write.encode(&mut record),
         }
         if let Some(part) = write.long_part(0..record.len()) {
-            self.note_similar(Similarity { mutation: 0, part, slot, key: write.key.clone(), from: 0 });
+            self.store.note_similar(Similarity { mutation: 0, part, slot, key: write.key.clone(), from: 0 });
         }
         let lsn =
             self.store.apply(slot.hints(), &[Mutation::Put { key: name, record: &record, live, sums: &[] }]);

@@ -89,9 +89,8 @@ impl Coordinator {
         SlowReason::NotReady
             .unless(cx.config.confirmed && !cx.clocks.defers_to_peers() && self.deferred.is_over(cx.now))?;
         match access {
-            Access::LocalRead => SlowReason::RepairSample.unless(!self.sampler.is_due()),
+            Access::LocalRead => Ok(()),
             Access::QuorumRead => {
-                SlowReason::RepairSample.unless(!self.sampler.is_due())?;
                 SlowReason::Owners.unless(self.speculative.allows(cx))?;
                 SlowReason::HotKey.unless(self.coalesced.is_uncoalesced(slot))
             }
@@ -136,9 +135,7 @@ impl Coordinator {
     #[inline(always)]
     fn local_record(&mut self, slot: Slot, key: &[u8], level: Level, cx: &mut Context<'_>) -> Option<Bytes> {
         self.fast_guard(Access::LocalRead, (slot, key), level, cx).ok()?;
-        let stored = cx.fast_record(slot, key, RecordUse::Local).ok()?;
-        self.sampler.count(cx.now.mono_ms);
-        Some(stored)
+        cx.fast_record(slot, key, RecordUse::Local).ok()
     }
 
     /// Starts a client's request on the fast path. Returns false for the slow path: then only the reason's counter has changed.
@@ -188,7 +185,6 @@ impl Coordinator {
             Some(ReadProof(proof)) if RecordHeader::of(&record).is_some() => proof,
             _ => cx.fast_digest(slot, key, &record)?,
         });
-        self.sampler.count(cx.now.mono_ms);
         self.coalesced.count(slot);
         if rank(others[1], cx) < rank(others[0], cx) {
             others.reverse();
@@ -307,9 +303,6 @@ impl Coordinator {
         self.coalesced.count(slot);
         owners.small_sort_by_key(|owner| cx.is_slow(*owner) || cx.is_straggler(*owner));
         self.direct.begin(&mut self.operations, (origin, detail), (slot, request), owners, cx);
-        if self.sampler.count(cx.now.mono_ms) && !self.operations.is_crowded() {
-            self.begin_read(Origin::NoClient, slot, request.clone(), cx);
-        }
         Ok(())
     }
 

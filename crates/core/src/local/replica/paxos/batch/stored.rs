@@ -81,7 +81,13 @@ impl StoredBatch {
             if let Some(part) = write.long_part(start..whole.len()) {
                 value_offsets.resize(batch.writes.len(), 0);
                 value_offsets[at] = part.start as u32;
-                cx.note_similar(Similarity { mutation: 0, part, slot, key: write.key.clone(), from: 0 });
+                cx.store.note_similar(Similarity {
+                    mutation: 0,
+                    part,
+                    slot,
+                    key: write.key.clone(),
+                    from: 0,
+                });
             }
         }
         let new = old.unwrap_or_else(|| StoredBatch::of(slot, batch, 0, cx));
@@ -101,7 +107,7 @@ impl StoredBatch {
                 let part = PART_HEAD_BYTES + start.saturating_sub(offset)
                     ..PART_HEAD_BYTES + part_bytes.min(end - offset);
                 let (key, from) = (write.key.clone(), offset.saturating_sub(start));
-                cx.note_similar(Similarity { mutation, part, slot, key, from });
+                cx.store.note_similar(Similarity { mutation, part, slot, key, from });
             }
         }
         let parts = writer.finish();
