@@ -6,7 +6,6 @@
 use super::{
     field::{Field, Variants, fields, variants},
     gossip::Gossip,
-    lists::ListAnswer,
     parts::{Boxed, EncodedRecord, Key, LastRecord, List, Rest, Shared, Stamped},
 };
 use crate::limits::{
@@ -19,8 +18,8 @@ use clockwise_core::{
     base::varint::{Malformed, Reader},
     limits::{DELIVERED_WRITES, REPLICAS},
     protocol::message::{
-        BatchAnswer, BatchRequest, Body, Delivered, Exchange, Fitness, FitnessReport, LayoutMessage, OpId,
-        Reach, ReadVerdict, RepairVerdict, RoundStep, Stamp, StragglerMessage, Vote, Waits, Watermarks,
+        BatchAnswer, BatchRequest, Body, Delivered, Exchange, Fitness, FitnessReport, KeyList, LayoutMessage,
+        OpId, Reach, ReadVerdict, RepairVerdict, RoundStep, Stamp, StragglerMessage, Vote, Waits, Watermarks,
         WriteVerdict,
     },
     protocol::request::{Ack, ListScope, NameFilter, Outcome, Request},
@@ -76,7 +75,7 @@ variants! {
             ranges: List<(Slot, Slot), COUNT_RANGES> where are_ascending(&ranges),
             scope: ListScope,
         },
-        29 => ListAck { op: OpId, list: ListAnswer },
+        29 => ListAck { op: OpId, list: Option<KeyList> },
         30 => Prepare { op: OpId, number: u64, watermarks: Watermarks, key: Key },
         32 => Vote { op: OpId, number: u64, vote: Vote },
         33 => Script(text: Rest<CHANGE_BYTES>),
@@ -252,30 +251,11 @@ impl Field for WriteVerdict {
     }
 }
 
-/// Codes 0 and 1 both mean `Joined`. With 1 the record is also on disk.
-impl Field for RepairVerdict {
-    type Value = RepairVerdict;
-
-    fn put(verdict: &RepairVerdict, out: &mut Vec<u8>) {
-        match verdict {
-            RepairVerdict::Joined { durable } => out.push(u8::from(*durable)),
-            RepairVerdict::Again { fence, watermark } => {
-                out.push(2);
-                Hlc::put(fence, out);
-                Hlc::put(watermark, out);
-            }
-            RepairVerdict::Refused => out.push(3),
-            RepairVerdict::Newer => out.push(4),
-        }
-    }
-
-    fn get(reader: &mut Reader) -> Result<RepairVerdict, Malformed> {
-        Ok(match reader.u8()? {
-            flag @ 0..=1 => RepairVerdict::Joined { durable: flag == 1 },
-            2 => RepairVerdict::Again { fence: Hlc::get(reader)?, watermark: Hlc::get(reader)? },
-            3 => RepairVerdict::Refused,
-            4 => RepairVerdict::Newer,
-            _ => return Err(Malformed),
-        })
+variants! {
+    RepairVerdict {
+        0 => Joined,
+        2 => Again { fence: Hlc, watermark: Hlc },
+        3 => Refused,
+        4 => Newer,
     }
 }

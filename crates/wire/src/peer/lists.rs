@@ -1,11 +1,11 @@
 //! The scope of a list of keys, and the answer.
 
 use super::{
-    field::{Field, fields},
-    parts::{Fixed, Key, List},
+    field::{Field, Variants, fields, variants},
+    parts::{Boxed, Fixed, Key, List},
 };
 use crate::limits::{LIST_KEYS, LIST_SLOTS};
-use alloc::{boxed::Box, vec::Vec};
+use alloc::vec::Vec;
 use clockwise_core::{
     base::varint::{Malformed, Reader},
     protocol::message::{KeyCursor, KeyList, ListEnd},
@@ -47,40 +47,18 @@ fields! {
 
 fields! { NameFilter { prefix: Key, infix: Key, after: Key } }
 
-/// 0 for a refusal. Before a list 1, plus 1 if its tally follows, plus 2 if its last key does.
-pub(super) struct ListAnswer;
-
-type ListedKeys = List<(Key, Fixed<u64>), LIST_KEYS>;
-
-impl Field for ListAnswer {
-    type Value = Option<KeyList>;
-
-    fn put(list: &Option<KeyList>, out: &mut Vec<u8>) {
-        let Some(list @ KeyList { keys, lacking, tally, .. }) = list else { return out.push(0) };
-        let last = list.last();
-        out.push(1 + u8::from(tally.is_some()) + 2 * u8::from(last.is_some()));
-        ListedKeys::put(keys, out);
-        Option::<Point>::put(&list.upto(), out);
-        List::<Slot, LIST_SLOTS>::put(lacking, out);
-        tally.iter().for_each(|tally| KeyTally::put(tally, out));
-        last.iter().for_each(|last| Key::put(last, out));
+fields! {
+    KeyList {
+        keys: List<(Key, Fixed<u64>), LIST_KEYS>,
+        end: ListEnd<KeyCursor>,
+        lacking: List<Slot, LIST_SLOTS>,
+        tally: Option<Boxed<KeyTally>>,
     }
+}
 
-    fn get(reader: &mut Reader) -> Result<Option<KeyList>, Malformed> {
-        let form = match reader.u8()? {
-            0 => return Ok(None),
-            form @ 1..=4 => form,
-            _ => return Err(Malformed),
-        };
-        let (keys, upto) = (ListedKeys::get(reader)?, Option::<Point>::get(reader)?);
-        let lacking = List::<Slot, LIST_SLOTS>::get(reader)?;
-        let tally = (form % 2 == 0).then(|| KeyTally::get(reader).map(Box::new)).transpose()?;
-        let end = match (upto, form > 2) {
-            (None, false) => ListEnd::Complete,
-            (None, true) => ListEnd::More(KeyCursor::Last(Key::get(reader)?)),
-            (Some(point), false) => ListEnd::More(KeyCursor::Before(point)),
-            (Some(_), true) => return Err(Malformed),
-        };
-        Ok(Some(KeyList { keys, end, lacking, tally }))
+variants! {
+    KeyCursor {
+        0 => Before(point: Point),
+        1 => Last(key: Key),
     }
 }

@@ -15,24 +15,9 @@ use clockwise_core::{
         WriteAnswer,
     },
     records::version::{Record, Token},
-    records::{counts::DatabaseCounts, key::Database, point::Point, slot::Slot, storage::Probe},
+    records::{counts::DatabaseCounts, point::Point, slot::Slot, storage::Probe},
     time::hlc::Hlc,
 };
-
-/// The count of database 0 alone. Counts are never forwarded, so the other databases need no form here.
-struct FirstDatabase;
-
-impl Field for FirstDatabase {
-    type Value = DatabaseCounts;
-
-    fn put(value: &DatabaseCounts, out: &mut Vec<u8>) {
-        u64::put(&value[Database::ZERO], out);
-    }
-
-    fn get(reader: &mut Reader) -> Result<DatabaseCounts, Malformed> {
-        Ok(DatabaseCounts::new(&[reader.u64()?]))
-    }
-}
 
 variants! {
     Outcome {
@@ -41,7 +26,7 @@ variants! {
         2 => Explained(explanation: Explanation),
         3 => Rejected(rejected: Rejected),
         4 => Unknown { required: u8, acked: u8 },
-        5 => Counted(keys: FirstDatabase),
+        5 => Counted(keys: DatabaseCounts),
         6 => Listed(page: KeyPage),
         7 => Changed(answer: RmwAnswer),
     }
@@ -62,29 +47,7 @@ impl Field for KeyPage {
     }
 }
 
-/// Set in the number of required answers, if a flush may have deleted the value.
-const MAY_BE_FLUSHED: u8 = 0x80;
-
-impl Field for ReadAnswer {
-    type Value = ReadAnswer;
-
-    fn put(ReadAnswer { record, receipt, may_be_flushed }: &ReadAnswer, out: &mut Vec<u8>) {
-        match may_be_flushed {
-            true => {
-                Receipt::put(&Receipt { required: receipt.required | MAY_BE_FLUSHED, ..receipt.clone() }, out)
-            }
-            false => Receipt::put(receipt, out),
-        }
-        Record::put(record, out);
-    }
-
-    fn get(reader: &mut Reader) -> Result<ReadAnswer, Malformed> {
-        let mut receipt = Receipt::get(reader)?;
-        let may_be_flushed = receipt.required & MAY_BE_FLUSHED != 0;
-        receipt.required &= !MAY_BE_FLUSHED;
-        Ok(ReadAnswer { receipt, record: Record::get(reader)?, may_be_flushed })
-    }
-}
+fields! { ReadAnswer { receipt: Receipt, may_be_flushed: bool, record: Record } }
 
 fields! { WriteAnswer { receipt: Receipt, time: Hlc, existed: bool, reply: Reply } }
 fields! { RmwAnswer { receipt: Receipt, reply: Prefixed<CHANGE_BYTES> } }

@@ -438,7 +438,7 @@ fn read_verdict(rng: &mut Rng) -> ReadVerdict {
 
 fn repair_verdict(rng: &mut Rng) -> RepairVerdict {
     match rng.u8(..4) {
-        0 => RepairVerdict::Joined { durable: rng.bool() },
+        0 => RepairVerdict::Joined,
         1 => RepairVerdict::Again { fence: hlc(rng), watermark: hlc(rng) },
         2 => RepairVerdict::Newer,
         _ => RepairVerdict::Refused,

@@ -23,12 +23,12 @@ use fastrand::Rng;
 #[test]
 fn frames_of_every_kind_keep_their_bytes() {
     let expected: [u32; messages::KINDS as usize] = [
-        0x6339b45a, 0x24373db3, 0x4bec7400, 0x5cc7f414, 0x2440d757, 0x5bd710fc, 0x722f4969, 0x1090d47f,
-        0x4dfba288, 0x9eecb9c8, 0xa648158f, 0x91c4dbe7, 0x25212872, 0x8d74276d, 0x3569b971, 0x9836f60b,
+        0x6339b45a, 0x24373db3, 0x4bec7400, 0x5cc7f414, 0x2440d757, 0x95f9da27, 0x722f4969, 0x40f66b97,
+        0x4dfba288, 0x9eecb9c8, 0xa648158f, 0x91c4dbe7, 0x25212872, 0x8d74276d, 0x171b5330, 0x9836f60b,
         0xf82c84ae, 0xac504845, 0xe5245497, 0x0379e3b5, 0xcb270d84, 0xaa137c64, 0x348f2598, 0x28c856be,
-        0xbcb15d53, 0x448a1f19, 0x06badb62, 0x3e1acae0, 0xed32833d, 0x8778df63, 0x16b47dc6, 0xb058c9a9,
-        0x86972f89, 0x7bf9c237, 0x88ef5728, 0xe17a1c45, 0x4bab0810, 0x39e647d6, 0xfd00ba33, 0xeffd087b,
-        0x09add8e6, 0x13b669b0, 0x3cea6a98, 0x3da7326f, 0x4baf3e1c, 0xbf0fe98c,
+        0xbcb15d53, 0x448a1f19, 0x78e2b4d9, 0x308ff5de, 0xed32833d, 0x8778df63, 0x16b47dc6, 0xb058c9a9,
+        0x86972f89, 0x7bf9c237, 0x88ef5728, 0xe17a1c45, 0x4bab0810, 0x39e647d6, 0x093eb2a7, 0x78e2b4d9,
+        0x09add8e6, 0x13b669b0, 0x3cea6a98, 0x3da7326f, 0xe985cee3, 0xe1b9f542,
     ];
     let checksum = |kind| {
         let mut rng = Rng::with_seed(12);
@@ -181,7 +181,7 @@ fn golden_lists() {
         tally: None,
     };
     let keys = [1, 2, b'a', b'b', 5, 0, 0, 0, 0, 0, 0, 0];
-    let content = [&op[..], &[1], &keys, &[1], &point, &[1, 0xa6, 0x2f]].concat();
+    let content = [&op[..], &[1], &keys, &[1, 0], &point, &[1, 0xa6, 0x2f, 0]].concat();
     assert_eq!(body(Body::ListAck { op: OpId(258), list: Some(list) }), (29, content));
     assert_eq!(body(Body::ListAck { op: OpId(258), list: None }), (29, [&op[..], &[0]].concat()));
     let databases =
@@ -200,12 +200,15 @@ fn golden_lists() {
     let ask = Body::ListNames { op: OpId(258), database: database.unwrap(), names: names.into() };
     assert_eq!(body(ask), (62, [&op[..], b"\x03\x01p\x01i\x01a"].concat()));
     let list = Some(KeyList::empty(ListEnd::More(KeyCursor::Last("k".into()))));
-    assert_eq!(body(Body::ListAck { op: OpId(258), list }), (29, [&op[..], &[3, 0, 0, 0, 1, b'k']].concat()));
+    assert_eq!(
+        body(Body::ListAck { op: OpId(258), list }),
+        (29, [&op[..], &[1, 0, 1, 1, 1, b'k', 0, 0]].concat())
+    );
     let tally = clockwise_core::records::counts::KeyTally { bytes: 9, ..Default::default() };
     let list = Some(KeyList { tally: Some(tally.into()), ..KeyList::empty(ListEnd::Complete) });
     assert_eq!(
         body(Body::ListAck { op: OpId(258), list }),
-        (29, [&op[..], &[2, 0, 0, 0, 0, 0, 9, 0, 0]].concat())
+        (29, [&op[..], &[1, 0, 0, 0, 1, 0, 0, 9, 0, 0]].concat())
     );
     // A hash with more bits than there are.
     let beyond = Point { hash: 1 << POINT_HASH_BITS, ..from };

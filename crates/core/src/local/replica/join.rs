@@ -259,7 +259,7 @@ impl Context<'_> {
         } else if current.record.mark > highest {
             RepairVerdict::Newer
         } else {
-            RepairVerdict::Joined { durable: self.answers_are_durable() }
+            RepairVerdict::Joined
         };
         if !changed {
             return Ok((current.lsn, verdict));

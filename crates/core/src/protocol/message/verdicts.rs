@@ -79,10 +79,7 @@ pub enum ReadVerdict {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RepairVerdict {
     /// The owner has at least the records that were sent.
-    Joined {
-        /// Whether they are on its disk.
-        durable: bool,
-    },
+    Joined,
     /// Nothing was applied: a stamp has lower watermarks than the owner. The coordinator must raise the watermarks to these values and read
     /// again.
     Again {

@@ -532,7 +532,7 @@ impl Coordinator {
             RepairVerdict::Newer
                 if !self.reading(op).is_some_and(|read| read.gave_latest(from))
                     && self.read_again(op, cx) => {}
-            RepairVerdict::Joined { .. } | RepairVerdict::Newer => {
+            RepairVerdict::Joined | RepairVerdict::Newer => {
                 let Some(read) = self.reading(op) else { return };
                 if take(&mut read.repairing, from) {
                     read.fresh.push(from);
