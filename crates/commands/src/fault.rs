@@ -42,8 +42,6 @@ pub enum Exceeded {
     RecordBytes(usize),
     /// The commands and watched keys of a transaction.
     Commands(usize),
-    /// Its `BITCOUNT`s and `BITPOS`s.
-    Scans(usize),
     /// The items of one command.
     Items(usize),
     /// Their bytes.
@@ -77,7 +75,6 @@ impl Exceeded {
                 "use at most {} MiB of records, with their old values, siblings and retry tokens",
                 most >> 20
             ),
-            Exceeded::Scans(most) => format!("have at most {most} BITCOUNT and BITPOS commands"),
             Exceeded::Keys(most) => format!("use at most {most} keys and pages"),
             Exceeded::WrittenBytes(most) => format!("write at most {} MiB of keys and pages", most >> 20),
             Exceeded::ReadBytes(most) => format!("read at most {} MiB of keys and pages", most >> 20),

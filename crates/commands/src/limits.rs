@@ -23,8 +23,6 @@ pub struct ChangeLimits {
     pub(crate) read_bytes: usize,
     /// Bytes of the keys and pages that they write.
     pub(crate) written_bytes: usize,
-    /// `BITCOUNT`s and `BITPOS`s.
-    pub(crate) scans: usize,
     /// Neighbouring items that one command copies from pages, ...
     pub(crate) slice_items: usize,
     /// ... and the bytes of the pages that hold them.
@@ -37,8 +35,6 @@ pub struct ChangeLimits {
     pub(crate) sorted_items: usize,
     /// Portions of [`PORTION_WORK`] beyond the first. More makes the client's server run the steps.
     pub(crate) pauses: usize,
-    /// The same for a change that is only one command.
-    pub(crate) command_pauses: usize,
 }
 
 impl ChangeLimits {
@@ -52,14 +48,12 @@ impl ChangeLimits {
         published_bytes: 5 << 18,
         read_bytes: 24 << 20,
         written_bytes: 4 << 20,
-        scans: 16,
         slice_items: 65_536,
         slice_bytes: 4 << 20,
         named_items: 8_192,
         scattered_items: 1_024,
         sorted_items: 16_384,
         pauses: 10,
-        command_pauses: 6,
     };
 
     /// The limits of every other change.
@@ -72,14 +66,12 @@ impl ChangeLimits {
         published_bytes: 16 << 20,
         read_bytes: USED_BYTES,
         written_bytes: USED_BYTES,
-        scans: CHANGES,
         slice_items: 262_144,
         slice_bytes: CHANGE_BYTES,
         named_items: 262_144,
         scattered_items: 262_144,
         sorted_items: 262_144,
         pauses: 128,
-        command_pauses: 128,
     };
 
     /// The limits of a change.

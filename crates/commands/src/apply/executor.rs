@@ -206,7 +206,7 @@ impl Executor<'_> {
 
     /// Runs a parsed command with stored keys.
     pub(super) fn command(&mut self, mut command: Command) -> Result<Reply, Abort> {
-        if !command.has_one_key() && !matches!(&command, Command::Delete { keys } if keys.len() == 1) {
+        if !command.has_one_key() {
             self.slot.load(&command.stored_keys()).map_err(|_| self.fault())?;
         }
         Ok(match command {
@@ -254,17 +254,7 @@ impl Executor<'_> {
             }
             Command::Steps(steps) => self.steps(steps)?,
             Command::Reply(reply) => reply,
-            Command::CausalGet { .. }
-            | Command::CausalSet { .. }
-            | Command::CausalDelete { .. }
-            | Command::Dump { .. }
-            | Command::Explain { .. }
-            | Command::Eval(_)
-            | Command::PubSub(_)
-            | Command::Keyspace(_)
-            | Command::Connection(_)
-            | Command::Server(_)
-            | Command::Admin(_) => return Err(Abort::UnknownCommand),
+            _ => return Err(Abort::UnknownCommand),
         })
     }
 

@@ -5,7 +5,7 @@ use crate::{
     Change, ChangeResult, Command, ConnectionCommand, Exceeded, Fault, ListingQuery, Script, ServerCommand,
     SlotDraft, Steps,
     draft::ParkedDraft,
-    limits::{ChangeLimits, LONG_RUN_COMMANDS},
+    limits::LONG_RUN_COMMANDS,
     reply::{HAS_SIBLINGS, ok},
     slot_draft::UsedKeys,
 };
@@ -89,7 +89,7 @@ pub struct ScriptState {
 }
 
 impl ScriptState {
-    /// For a script that declares no key. If `conditions` allow batches, its first key ends it with [`ScriptEnd::NeedsKey`].
+    /// For a script that declares no key. Its first key ends it with [`ScriptEnd::NeedsKey`].
     pub fn without_slot(script: &Script, conditions: Conditions) -> ScriptState {
         let (own, others, database) = (ParkedDraft::new(None), None, database_of(&script.key));
         ScriptState {
@@ -128,11 +128,6 @@ impl ScriptState {
     pub(super) fn finish(self, slot: &SlotDraft) -> Result<Effect, WireError> {
         slot.merge(self.others)?;
         Ok(self.own.resume(self.conditions.wall_ms).effect())
-    }
-
-    /// The limits of the change.
-    pub fn limits(&self) -> &'static ChangeLimits {
-        ChangeLimits::get()
     }
 
     /// Takes a message for the proposer to send, and returns the reply to `PUBLISH`. `None`: the message belongs in the script's result.

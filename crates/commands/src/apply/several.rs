@@ -8,7 +8,6 @@ use crate::{
     items::moves::Move,
     limits::{COPIED_BYTES_PER_WORK, PORTION_WORK, SCRIPT_STEP_WORK, UNPAGED_BYTES},
     reply::{error, integer, ok},
-    slot_draft::ChangeScope,
     string_value::StringReader,
 };
 use alloc::{boxed::Box, vec::Vec};
@@ -34,9 +33,7 @@ impl Executor<'_> {
             return self.rename(rename);
         }
         let is_script = self.run.is_none();
-        let limits = self.slot.limits();
-        let most_pauses =
-            if self.slot.scope == ChangeScope::Write { limits.command_pauses } else { limits.pauses };
+        let most_pauses = self.slot.limits().pauses;
         let mut outcome = StepOutcome::Begun;
         let usage = if let Steps::SetNew(_) = steps {
             ValueUse::Test

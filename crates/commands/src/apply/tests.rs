@@ -154,12 +154,9 @@ fn reads_that_would_make_a_change_too_large_stay_apart() {
     let lines = |read, times| [vec!["incr k"], vec![read; times]].concat();
     crate::limits::ARE_SMALL.set(true);
     let env = Environment::with_defaults(0);
-    let (atomic, limits::ChangeLimits { scans, commands, .. }) =
-        (|lines: &[&str]| atomic_in(lines, env), *env.limits());
-    assert!(atomic(&lines("bitcount k", scans)).is_some());
-    for (read, times) in [("getbit k 7", commands), ("bitcount k", scans + 1), ("bitpos k 1", scans + 1)] {
-        assert_eq!(atomic(&lines(read, times)), None, "{read}");
-    }
+    let commands = env.limits().commands;
+    assert!(atomic_in(&lines("getbit k 7", commands - 1), env).is_some());
+    assert_eq!(atomic_in(&lines("getbit k 7", commands), env), None);
 }
 
 #[test]

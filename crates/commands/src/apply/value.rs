@@ -41,19 +41,6 @@ pub(super) fn change_value(change: Change, draft: &mut Draft) -> Reply {
         Change::Persist => expire::persist(draft),
         Change::Delete => integer(draft.delete()),
         Change::Error { error } => Reply::Error(error),
-        Change::Command(_)
-        | Change::On { .. }
-        | Change::Listed { .. }
-        | Change::PushBack { .. }
-        | Change::PeekStreams(_)
-        | Change::Paged(_)
-        | Change::MoveTo { .. }
-        | Change::Overwrite { .. }
-        | Change::Once { .. }
-        | Change::Transaction(_)
-        | Change::Eval(_)
-        | Change::IfUnwritten(_)
-        | Change::IfResultsFit { .. }
-        | Change::IfUnchanged { .. } => unreachable!("`Executor::change` applies these"),
+        _ => unreachable!("`Executor::change` applies the others"),
     }
 }

@@ -35,7 +35,7 @@ use clockwise_wire::resp::{Args, Reply, ReplyWriter};
 use resp3::{parse_pairs, parse_resp3, parse_streams, resp3_bytes};
 
 /// A read-modify-write of the key of its request, and perhaps of other keys of that slot. A new command needs no variant: it travels as [`Change::Command`]. The other variants
-/// have their own codes in the encoding, which released servers depend on.
+/// have their own codes in the encoding.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(missing_docs, reason = "fields such as `key` and `value` need no comment")]
 pub enum Change {

@@ -1,5 +1,6 @@
 //! The changes with which a client's server reads and writes a collection in pages, and their encoding.
 
+use super::codec::{Decoder, Encoder, SET_REPLIES};
 use crate::{
     Expiry, SetReply,
     collection::{SearchCursor, WhichTree},
@@ -8,18 +9,15 @@ use crate::{
 use alloc::vec::Vec;
 use bytes::Bytes;
 use clockwise_core::{
-    Knob,
-    base::varint::{Reader, put_bytes, put_u64},
-    knob,
-    limits::{BATCH_KEYS, STORED_KEY_BYTES, VALUE_BYTES},
+    Knob, knob,
+    limits::{BATCH_KEYS, STORED_KEY_BYTES},
 };
-use clockwise_wire::{limits::ARGUMENTS, resp::Args};
+use clockwise_wire::resp::Args;
 
 /// The most pages that one [`PagedChange::Fetch`] asks for.
 pub(crate) const WANTED_PAGES: Knob = knob!(WANTED_PAGES, 512, 1..=4);
 /// The most pages in a [`SearchCursor`]: leaves, and the pages above them.
 const CURSOR_PAGES: usize = 4 * MATCHED_PAGES.real;
-const REPLIES: [SetReply; 4] = [SetReply::Status, SetReply::Old, SetReply::Number, SetReply::Busy];
 const CONDITIONS: [Option<bool>; 3] = [None, Some(false), Some(true)];
 
 /// One request of a command on a large collection.
@@ -68,130 +66,107 @@ impl PagedChange {
         }
     }
 
-    pub(super) fn encode(&self, out: &mut Vec<u8>) {
-        let numbers = |out: &mut Vec<u8>, all: &[u64]| all.iter().for_each(|number| put_u64(out, *number));
-        let command = |out: &mut Vec<u8>, kind, number, args: &Args| {
-            numbers(out, &[kind, number, args.len() as u64]);
-            args.iter().for_each(|arg| put_bytes(out, arg));
+    pub(super) fn encode<'a>(&self, out: &'a mut Encoder) -> &'a mut Encoder {
+        let command = |out: &'a mut Encoder, kind: u8, number: u64, args: &Args| {
+            out.byte(kind).varint(number).list(args.iter(), Encoder::bytes)
         };
         match self {
             PagedChange::Read { seed, args } => command(out, 0, *seed, args),
             PagedChange::Fetch { generation, known_changes, wanted, tree } => {
                 let kind = if *tree == WhichTree::First { 1 } else { 7 };
-                numbers(out, &[kind, *generation, *known_changes, wanted.len() as u64]);
-                wanted.iter().for_each(|(number, version)| numbers(out, &[*number, *version]));
+                out.byte(kind)
+                    .varint(*generation)
+                    .varint(*known_changes)
+                    .list(wanted.iter().copied(), put_pair)
             }
             PagedChange::Load { root, is_first, pages } => {
-                numbers(out, &[2, u64::from(*is_first)]);
-                put_bytes(out, root);
-                put_u64(out, pages.len() as u64);
-                for (number, page) in pages {
-                    put_u64(out, *number);
-                    put_bytes(out, page);
-                }
+                out.byte(2).byte(*is_first).bytes(root);
+                out.list(pages.iter(), |out, (number, page)| out.varint(*number).bytes(page))
             }
             PagedChange::Adopt { temporary, expiry, only_if, reply } => {
-                let (kind, ms) = match *expiry {
+                let expiry = match *expiry {
                     None => (0, 0),
                     Some(Expiry::InMs(ms)) => (1, ms),
                     Some(Expiry::AtMs(ms)) => (2, ms),
                 };
-                numbers(out, &[3, kind, ms, index(&CONDITIONS, only_if), index(&REPLIES, reply)]);
-                put_bytes(out, temporary);
+                put_pair(out.byte(3), expiry).variant(&CONDITIONS, *only_if);
+                out.variant(&SET_REPLIES, *reply).bytes(temporary)
             }
             PagedChange::Select { args } => command(out, 8, 0, args),
             PagedChange::Remove { limit, args } => command(out, 4, u64::from(*limit), args),
             PagedChange::Search { budget_bytes, args, cursor } => {
-                command(out, 5, u64::from(*budget_bytes), args);
                 let SearchCursor { generation, changes, len, unsearched, matches } = cursor;
-                numbers(out, &[*generation, *changes, *len as u64, unsearched.len() as u64]);
-                unsearched.iter().for_each(|range| numbers(out, &[range.start as u64, range.end as u64]));
-                put_u64(out, matches.len() as u64);
-                matches.iter().for_each(|(number, count)| numbers(out, &[*number, *count as u64]));
+                let out = command(out, 5, u64::from(*budget_bytes), args);
+                out.varint(*generation).varint(*changes).varint(*len as u64);
+                out.list(unsearched.iter().map(|range| (range.start as u64, range.end as u64)), put_pair);
+                out.list(matches.iter().map(|(number, count)| (*number, *count as u64)), put_pair)
             }
             PagedChange::FetchHidden { root, wanted } => {
-                numbers(out, &[6, wanted.len() as u64]);
-                wanted.iter().for_each(|(number, version)| numbers(out, &[*number, *version]));
-                put_bytes(out, root);
+                out.byte(6).list(wanted.iter().copied(), put_pair).bytes(root)
             }
         }
     }
 
     /// `None`: the input is malformed, or over a limit.
-    pub(super) fn decode(input: &mut Reader) -> Option<PagedChange> {
-        let number = |input: &mut Reader| input.u64().ok();
-        let bytes = |input: &mut Reader, most| input.bytes().ok().filter(|bytes| bytes.len() <= most);
+    pub(super) fn decode(input: &mut Decoder) -> Option<PagedChange> {
+        let number = |input: &mut Decoder| input.0.u64().ok();
+        let pair = |input: &mut Decoder| Some((number(input)?, number(input)?));
         Some(match number(input)? {
-            0 => PagedChange::Read { seed: number(input)?, args: command(input)? },
+            0 => PagedChange::Read { seed: number(input)?, args: input.args()? },
             kind @ (1 | 7) => PagedChange::Fetch {
                 tree: if kind == 1 { WhichTree::First } else { WhichTree::Second },
                 generation: number(input)?,
                 known_changes: number(input)?,
-                wanted: list(input, WANTED_PAGES.real, |input| Some((number(input)?, number(input)?)))?,
+                wanted: input.list(WANTED_PAGES.real, pair)?,
             },
             2 => PagedChange::Load {
-                is_first: variant(input, &[false, true])?,
-                root: bytes(input, VALUE_BYTES)?,
-                pages: list(input, BATCH_KEYS, |input| {
-                    Some((number(input).filter(|number| *number > 0)?, bytes(input, VALUE_BYTES)?))
+                is_first: input.bool()?,
+                root: input.value()?,
+                pages: input.list(BATCH_KEYS, |input| {
+                    Some((number(input).filter(|number| *number > 0)?, input.value()?))
                 })?,
             },
             3 => PagedChange::Adopt {
-                expiry: match (number(input)?, number(input)?) {
+                expiry: match pair(input)? {
                     (0, 0) => None,
                     (1, ms) => Some(Expiry::InMs(ms)),
                     (2, ms) => Some(Expiry::AtMs(ms)),
                     _ => return None,
                 },
-                only_if: variant(input, &CONDITIONS)?,
-                reply: variant(input, &REPLIES)?,
-                temporary: bytes(input, STORED_KEY_BYTES)?,
+                only_if: input.variant(&CONDITIONS)?,
+                reply: input.variant(&SET_REPLIES)?,
+                temporary: input.value().filter(|key| key.len() <= STORED_KEY_BYTES)?,
             },
-            8 if number(input)? == 0 => PagedChange::Select { args: command(input)? },
-            4 => PagedChange::Remove { limit: input.u32().ok()?, args: command(input)? },
+            8 if number(input)? == 0 => PagedChange::Select { args: input.args()? },
+            4 => PagedChange::Remove { limit: input.0.u32().ok()?, args: input.args()? },
             5 => PagedChange::Search {
-                budget_bytes: input.u32().ok()?,
-                args: command(input)?,
+                budget_bytes: input.0.u32().ok()?,
+                args: input.args()?,
                 cursor: cursor(input)?,
             },
             6 => PagedChange::FetchHidden {
-                wanted: list(input, WANTED_PAGES.real, |input| Some((number(input)?, number(input)?)))?,
-                root: bytes(input, VALUE_BYTES)?,
+                wanted: input.list(WANTED_PAGES.real, pair)?,
+                root: input.value()?,
             },
             _ => return None,
         })
     }
 }
 
-fn cursor(input: &mut Reader) -> Option<SearchCursor> {
-    let size = |input: &mut Reader| usize::try_from(input.u64().ok().filter(|size| size >> 52 == 0)?).ok();
+fn put_pair(out: &mut Encoder, (first, second): (u64, u64)) -> &mut Encoder {
+    out.varint(first).varint(second)
+}
+
+fn cursor(input: &mut Decoder) -> Option<SearchCursor> {
+    let size = |input: &mut Decoder| usize::try_from(input.0.u64().ok().filter(|size| size >> 52 == 0)?).ok();
+    let matched = |input: &mut Decoder| Some((input.0.u64().ok()?, size(input)?));
     Some(SearchCursor {
-        generation: input.u64().ok()?,
-        changes: input.u64().ok()?,
+        generation: input.0.u64().ok()?,
+        changes: input.0.u64().ok()?,
         len: size(input)?,
-        unsearched: list(input, UNSEARCHED_RANGES.real, |input| Some(size(input)?..size(input)?))?,
-        matches: list(input, CURSOR_PAGES, |input| Some((input.u64().ok()?, size(input)?)))?
-            .into_iter()
-            .collect(),
+        unsearched: input.list(UNSEARCHED_RANGES.real, |input| Some(size(input)?..size(input)?))?,
+        matches: input.list(CURSOR_PAGES, matched)?.into_iter().collect(),
     })
-}
-
-fn index<T: PartialEq>(all: &[T], variant: &T) -> u64 {
-    all.iter().position(|other| other == variant).expect("every variant has a number") as u64
-}
-
-fn variant<T: Copy>(input: &mut Reader, all: &[T]) -> Option<T> {
-    all.get(usize::from(input.u8().ok()?)).copied()
-}
-
-fn list<T>(input: &mut Reader, most: usize, get: impl Fn(&mut Reader) -> Option<T>) -> Option<Vec<T>> {
-    let count = input.u64().ok().filter(|count| *count <= most as u64)?;
-    (0..count).map(|_| get(input)).collect()
-}
-
-fn command(input: &mut Reader) -> Option<Args> {
-    let args = list(input, ARGUMENTS, |input| input.bytes().ok())?;
-    Some(Args::from_slices(&args.iter().map(|arg| &arg[..]).collect::<Vec<_>>()))
 }
 
 #[cfg(test)]

@@ -136,6 +136,7 @@ from_subcommands! {
     connection::ClientCommand => Connection(ConnectionCommand::Client),
     server::CommandQuery => Server(ServerCommand::Command),
     server::ClusterCommand => Server(ServerCommand::Cluster),
+    server::ConfigCommand => Server(ServerCommand::Config),
     server::ScriptCommand => Server(ServerCommand::Script),
     server::SlowLogCommand => Server(ServerCommand::SlowLog),
     server::UserCommand => Server(ServerCommand::Users),
@@ -276,19 +277,7 @@ impl Command {
             | Command::Dump { key, .. }
             | Command::Explain { key } => Some(key),
             Command::Delete { keys } if keys.len() == 1 => keys.first(),
-            Command::Delete { .. }
-            | Command::Exists { .. }
-            | Command::MultiGet { .. }
-            | Command::MultiSet { .. }
-            | Command::Lcs { .. }
-            | Command::Eval(_)
-            | Command::Steps(_)
-            | Command::Reply(_)
-            | Command::PubSub(_)
-            | Command::Keyspace(_)
-            | Command::Connection(_)
-            | Command::Server(_)
-            | Command::Admin(_) => None,
+            _ => None,
         }
     }
 
@@ -354,25 +343,7 @@ impl Command {
             // The retry token is checked before anything is applied, so `CW.ONCE` cannot be part of another change.
             Command::Modify { change: Change::Once { .. }, .. } => return None,
             Command::Modify { change, .. } => change.clone(),
-            Command::Get { .. }
-            | Command::Read { .. }
-            | Command::Exists { .. }
-            | Command::MultiGet { .. }
-            | Command::MultiSet { .. }
-            | Command::Lcs { .. }
-            | Command::CausalGet { .. }
-            | Command::CausalSet { .. }
-            | Command::CausalDelete { .. }
-            | Command::Dump { .. }
-            | Command::Explain { .. }
-            | Command::Eval(_)
-            | Command::Steps(_)
-            | Command::Reply(_)
-            | Command::PubSub(_)
-            | Command::Keyspace(_)
-            | Command::Connection(_)
-            | Command::Server(_)
-            | Command::Admin(_) => return None,
+            _ => return None,
         };
         Some((self.key()?, change))
     }

@@ -94,12 +94,6 @@ pub enum ConfigCommand {
     Unset(Vec<Bytes>),
 }
 
-impl From<ConfigCommand> for crate::Command {
-    fn from(command: ConfigCommand) -> crate::Command {
-        crate::Command::Server(ServerCommand::Config(command))
-    }
-}
-
 /// One `CLUSTER` subcommand.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ClusterCommand {

@@ -83,8 +83,6 @@ pub struct Observation {
     pub asked_ms: u64,
     /// When the read ended, in wall-clock milliseconds.
     pub answered_ms: u64,
-    /// Less than a majority of the owners answered, so a later read may return older data.
-    pub is_sloppy: bool,
 }
 
 impl Observation {
@@ -93,14 +91,7 @@ impl Observation {
         let value = record.value(answered_ms);
         let digest = value.as_ref().map(|value| value.digest());
         let stable_digest = value.as_ref().filter(|it| it.typed).map(WatchedState::digest_of).or(digest);
-        Observation {
-            digest,
-            stable_digest,
-            revision: record.revision(),
-            asked_ms,
-            answered_ms,
-            is_sloppy: false,
-        }
+        Observation { digest, stable_digest, revision: record.revision(), asked_ms, answered_ms }
     }
 }
 
@@ -110,20 +101,18 @@ pub struct Watch {
     /// The read of `WATCH`. Later reads by a majority advance its `asked_ms`.
     last: Observation,
     is_broken: bool,
+    is_unread: bool,
 }
 
 impl Watch {
     /// Begins with the read of `WATCH`.
     pub fn new(first: Observation) -> Watch {
-        Watch { last: first, is_broken: false }
+        Watch { last: first, is_broken: false, is_unread: false }
     }
 
     /// The watch of a key that `WATCH` could not read. It never holds.
     pub(crate) fn unread() -> Watch {
-        Watch {
-            last: Observation { is_sloppy: true, ..Observation::of(&Record::default(), 0, 0) },
-            is_broken: true,
-        }
+        Watch { last: Observation::of(&Record::default(), 0, 0), is_broken: true, is_unread: true }
     }
 
     /// What the proposer compares.
@@ -138,9 +127,9 @@ impl Watch {
         kept_until(wall_ms.saturating_sub(CLOCK_SKEW_MS)).wall_ms()
     }
 
-    /// Whether the read of `WATCH` was answered by less than a majority of the owners.
+    /// Whether `WATCH` could not read the key from a majority of the owners.
     pub fn is_sloppy(&self) -> bool {
-        self.last.is_sloppy
+        self.is_unread
     }
 
     /// Whether no write of the key has been detected.
@@ -156,12 +145,8 @@ impl Watch {
             (now.stable_digest, now.revision) == (self.last.stable_digest, self.last.revision);
         self.is_broken |= now.digest != self.last.digest && !is_reorganized
             || now.revision.is_after(&self.last.revision)
-            || may_be_collected
-            // The client may have read anything while there was no majority.
-            || self.last.is_sloppy && !now.is_sloppy;
-        if !now.is_sloppy {
-            self.last.asked_ms = self.last.asked_ms.max(now.asked_ms);
-        }
+            || may_be_collected;
+        self.last.asked_ms = self.last.asked_ms.max(now.asked_ms);
     }
 
     /// Records a write of the key by the watching connection itself. At a low consistency level, later reads may miss the write.
@@ -175,7 +160,7 @@ impl Watch {
 
     /// When an absent key must be read again, so that GC removes no tombstone unseen. In wall-clock milliseconds; `None`: never.
     pub fn due_ms(&self) -> Option<u64> {
-        let is_needed = self.holds() && self.last.digest.is_none() && !self.is_sloppy();
+        let is_needed = self.holds() && self.last.digest.is_none();
         is_needed.then(|| Watch::next_due_ms(self.last.asked_ms))
     }
 
@@ -195,14 +180,7 @@ impl Observation {
     /// A read by a majority at `wall_ms`, of a record whose last write has the time `written`.
     pub(crate) fn at(wall_ms: u64, digest: Option<u128>, written: u64) -> Observation {
         let revision = Revision { hi: clockwise_core::time::hlc::Hlc(written), mark: None };
-        Observation {
-            digest,
-            stable_digest: digest,
-            revision,
-            asked_ms: wall_ms,
-            answered_ms: wall_ms,
-            is_sloppy: false,
-        }
+        Observation { digest, stable_digest: digest, revision, asked_ms: wall_ms, answered_ms: wall_ms }
     }
 }
 
@@ -222,7 +200,7 @@ mod tests {
         assert!(holds(first, &[Observation::at(900_000, Some(7), 5)]));
         assert!(!holds(first, &[Observation::at(1_001, Some(7), 6)]), "the same value again");
         assert!(!holds(first, &[Observation::at(1_001, None, 5)]), "it has expired");
-        assert!(!holds(Observation { is_sloppy: true, ..first }, &[first]));
+        assert!(!Watch::unread().holds());
     }
 
     #[test]

@@ -5,7 +5,7 @@ use super::{
     validation::Validation,
 };
 use crate::{
-    Call, Change, ChangeResult, Command, Exceeded, Flag, Metric, Weakening,
+    Call, Change, ChangeResult, Command, Exceeded, Flag, Weakening,
     apply::named_keys,
     change::{
         ChangeRefusal,
@@ -40,22 +40,13 @@ pub(crate) struct GroupMember {
     /// The command, if by itself it needs no majority.
     pub(crate) plain: Option<Command>,
     pub(crate) writes: bool,
-    /// The command may go through a whole value, bit by bit.
-    scans: bool,
 }
 
 impl GroupMember {
     /// `change`: the call as a change of `key`.
     pub(crate) fn new(call: &Call, key: Bytes, change: Change) -> GroupMember {
         let is_plain = !matches!(call.command, Command::Modify { .. } | Command::Steps(_));
-        let scans = matches!(call.spec.metric, Metric::Bitcount | Metric::Bitpos);
-        GroupMember {
-            key,
-            change,
-            plain: is_plain.then(|| call.command.clone()),
-            writes: call.may_write(),
-            scans,
-        }
+        GroupMember { key, change, plain: is_plain.then(|| call.command.clone()), writes: call.may_write() }
     }
 
     /// A part of a transaction on `anchor` that has come back because it was too large.
@@ -66,7 +57,7 @@ impl GroupMember {
             Change::Command(args) => !resolve(args).is_ok_and(|spec| spec.has_flag(Flag::ReadOnly)),
             change => !matches!(change, Change::Error { .. }),
         };
-        GroupMember { key, change, plain: None, writes, scans: false }
+        GroupMember { key, change, plain: None, writes }
     }
 
     /// The change of a plain write that keeps its rank among other plain writes.
@@ -111,15 +102,14 @@ pub(crate) fn fitting<'a>(
     let mut keys: BTreeSet<&Bytes> = guards.0.iter().map(|guard| &guard.key).collect();
     let has_few_keys = members.size_hint().1.is_some_and(|count| count + keys.len() < limits.batch_keys);
     let mut bytes: usize = guards.0.iter().map(|guard| guard.bytes() + ENCODING_BYTES).sum();
-    let (mut scans, mut anchor) = (0, None);
+    let mut anchor = None;
     let fits = |member: &&'a GroupMember| {
         let is_named = *anchor.get_or_insert(&member.key) != &member.key;
         bytes += member.change.value_bytes() + ENCODING_BYTES + if is_named { member.key.len() } else { 0 };
-        scans += usize::from(member.scans);
         if !has_few_keys {
             keys.insert(&member.key);
         }
-        bytes <= limits.echo_bytes() && scans <= limits.scans && keys.len() < limits.batch_keys
+        bytes <= limits.echo_bytes() && keys.len() < limits.batch_keys
     };
     members.take(limits.commands.saturating_sub(guards.0.len())).take_while(fits).count()
 }
@@ -135,8 +125,6 @@ pub(crate) fn passed_limit<'a>(
     with_any_keys.batch_keys = usize::MAX;
     if count + guards.0.len() >= limits.commands {
         Exceeded::Commands(limits.commands)
-    } else if members.clone().take(count + 1).filter(|member| member.scans).count() > limits.scans {
-        Exceeded::Scans(limits.scans)
     } else if fitting(members, guards, &with_any_keys) > count {
         Exceeded::Keys(limits.batch_keys)
     } else {

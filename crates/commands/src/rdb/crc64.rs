@@ -1,9 +1,5 @@
 //! The checksum of a payload: CRC-64 with the polynomial 0xad93d23594c935a9, reflected, start 0.
 
-pub(super) fn crc64(bytes: &[u8]) -> u64 {
-    extend(0, bytes)
-}
-
 /// The checksum after further bytes.
 ///
 /// Takes eight bytes in each step. Byte by byte, the longest payload would hold up a shard for over 5 ms.

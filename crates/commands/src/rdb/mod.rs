@@ -33,7 +33,6 @@ use alloc::{borrow::Cow, vec::Vec};
 use clockwise_core::{changes::change::Entry, limits::STRING_BYTES};
 use clockwise_wire::{decimal, limits::PAYLOAD_BYTES};
 use core::fmt;
-use crc64::crc64;
 
 /// The version of the format in Redis 7.0.
 const VERSION: u16 = 10;
@@ -166,7 +165,11 @@ pub fn bare_string(bytes: &[u8], most_bytes: usize) -> Result<Cow<'_, [u8]>, Pay
 fn checked(payload: &[u8]) -> Result<&[u8], PayloadError> {
     let end = payload.len().checked_sub(FOOTER_BYTES).ok_or(PayloadError::Checksum)?;
     let (signed, sum) = payload.split_at(end + size_of_val(&VERSION));
-    if sum == crc64(signed).to_le_bytes() { Ok(&payload[..end]) } else { Err(PayloadError::Checksum) }
+    if sum == extend_checksum(0, signed).to_le_bytes() {
+        Ok(&payload[..end])
+    } else {
+        Err(PayloadError::Checksum)
+    }
 }
 
 /// The payload of a string. A short one has the same bytes as in Redis; a long one is not compressed.
@@ -241,7 +244,7 @@ fn signed(out: Vec<u8>) -> Vec<u8> {
 
 fn signed_as(mut out: Vec<u8>, version: u16) -> Vec<u8> {
     out.extend_from_slice(&version.to_le_bytes());
-    let sum = crc64(&out);
+    let sum = extend_checksum(0, &out);
     out.extend_from_slice(&sum.to_le_bytes());
     out
 }

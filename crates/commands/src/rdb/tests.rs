@@ -128,7 +128,7 @@ fn collections_have_their_golden_bytes() {
 
 #[test]
 fn short_strings_are_dumped_as_by_redis() {
-    assert_eq!(crc64(b"123456789"), 0xe9c6_d914_c4b8_d9ca);
+    assert_eq!(extend_checksum(0, b"123456789"), 0xe9c6_d914_c4b8_d9ca);
     let cases: [(&[u8], &[u8]); 4] = [
         (b"hello world", b"\x00\x0bhello world\n\x00\x0b\xfcI\xb9\xa6\xc7\xa04"),
         (b"12345", b"\x00\xc190\n\x00\x9d\x94\xea'\x93\xfc\x08\xb9"),

@@ -62,7 +62,7 @@ pub(crate) enum ReadFor {
 }
 
 impl Environment {
-    /// The default settings, in a cluster in which all members run this build.
+    /// The default settings.
     pub fn with_defaults(seed: u64) -> Environment {
         Environment {
             read: Level::DEFAULT,

@@ -53,12 +53,7 @@ impl Failure {
         match *outcome {
             Outcome::Rejected(why) => Some(Failure::Rejected(why)),
             Outcome::Unknown { required, acked } => Some(Failure::Unknown { required, acked }),
-            Outcome::Read(_)
-            | Outcome::Written(_)
-            | Outcome::Changed(_)
-            | Outcome::Counted(_)
-            | Outcome::Listed(_)
-            | Outcome::Explained(_) => None,
+            _ => None,
         }
     }
 

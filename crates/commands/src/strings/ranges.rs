@@ -2,7 +2,7 @@
 
 use crate::{
     Change, Command, Draft,
-    args::{LimitedArgs, Params, integer_at},
+    args::{LimitedArgs, integer_at},
     command::row::*,
     reply::integer,
     string_value::{StringEdit, StringReader},
@@ -38,32 +38,20 @@ pub(crate) static SUBSTR: CommandSpec = readonly("substr", Group::String, &[], M
     .complexity("O(N) for N bytes answered")
     .read(get_range);
 
-/// The requested part of a value, as given by the client.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct ByteSpan {
-    /// The first byte; a negative number counts from the end.
-    start: i64,
-    /// The last byte, inclusive; a negative number counts from the end.
-    end: i64,
-}
-
-impl ByteSpan {
-    /// The indices in a value of this length; empty if the part lies outside.
-    fn within(self, length: usize) -> Range<usize> {
-        let length = i64::try_from(length).unwrap_or(i64::MAX);
-        let from_front = |at: i64| if at < 0 { at.saturating_add(length).max(0) } else { at };
-        // Two negative numbers in the wrong order select nothing, even if both would be clamped to the first byte.
-        let reversed = self.start < 0 && self.end < 0 && self.start > self.end;
-        let (start, end) = (from_front(self.start), from_front(self.end).min(length - 1));
-        if reversed || start > end { 0..0 } else { start as usize..end as usize + 1 }
-    }
+/// The indices from `start` to `end`, both included, in a value of this length. Negative numbers count from the end.
+fn byte_range(start: i64, end: i64, length: usize) -> Range<usize> {
+    let length = i64::try_from(length).unwrap_or(i64::MAX);
+    let from_front = |at: i64| if at < 0 { at.saturating_add(length).max(0) } else { at };
+    // Two negative numbers in the wrong order select nothing, even if both would be clamped to the first byte.
+    let reversed = start < 0 && end < 0 && start > end;
+    let (start, end) = (from_front(start), from_front(end).min(length - 1));
+    if reversed || start > end { 0..0 } else { start as usize..end as usize + 1 }
 }
 
 fn get_range(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
-    let mut numbers = Params::from(args, 2);
-    let span = ByteSpan { start: numbers.integer()?, end: numbers.integer()? };
+    let (start, end) = (integer_at(args, 2)?, integer_at(args, 3)?);
     let string = StringReader::of(draft)?;
-    string.bytes(span.within(string.length())).map(Reply::Bulk)
+    string.bytes(byte_range(start, end, string.length())).map(Reply::Bulk)
 }
 
 pub(crate) static APPEND: CommandSpec = write("append", Group::String, &[DenyOom, Fast], Metric::Append)
@@ -133,8 +121,8 @@ mod tests {
             ((i64::MIN, i64::MAX), 0..5),
         ];
         for ((start, end), range) in cases {
-            assert_eq!(ByteSpan { start, end }.within(5), range, "{start} {end}");
-            assert!(ByteSpan { start, end }.within(0).is_empty());
+            assert_eq!(byte_range(start, end, 5), range, "{start} {end}");
+            assert!(byte_range(start, end, 0).is_empty());
         }
     }
 }

@@ -220,7 +220,6 @@ fn work_is_handed_over_after_the_data_and_not_after_a_failure() {
 #[test]
 fn a_watch_is_exact_whatever_else_the_transaction_holds() {
     let many: String = (0..1_500).map(|key| format!("SET {{k}}{key} 1; ")).collect();
-    let scans = "BITCOUNT k; ".repeat(ChangeLimits::SMALL.scans + 1);
     let reads = "GETBIT k 1; ".repeat(ChangeLimits::SMALL.commands);
     for lines in [
         "DECR k",
@@ -233,7 +232,6 @@ fn a_watch_is_exact_whatever_else_the_transaction_holds() {
         "RENAME x k",
         "COPY x k REPLACE",
         "LCS k x; DECR k",
-        &format!("{scans}DECR k"),
         &format!("{reads}DECR k"),
         &format!("{many}DECR k"),
     ] {

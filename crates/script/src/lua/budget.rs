@@ -9,6 +9,7 @@ use crate::limits::{
     ANSWER_VALUES, COMMAND_TIME_MS, INLINE_OBJECT_BYTES, KEY_TIME_US, MEMORY_BYTES, SAMPLE_EVERY,
     STRING_BYTES, TIME_MS, UNPROTECTED_BYTES, UNWATCHED_BYTES,
 };
+use clockwise_commands::limits::ChangeLimits;
 use mlua::{Error, HookTriggers, Lua, Result, VmState};
 use rustix::time::{ClockId, clock_gettime};
 use std::{
@@ -22,10 +23,8 @@ use std::{
 pub(super) enum Excess {
     Time,
     Memory,
-    /// With the limit in bytes.
-    Writes(usize),
-    /// With the limit in bytes.
-    Answer(usize),
+    Writes,
+    Answer,
     /// An object is too large for the shard's thread. The script runs again on a worker.
     Inline,
     /// A command has ended the script, and has noted why.
@@ -40,10 +39,12 @@ impl Excess {
                 format!("took longer than {TIME_MS} ms, beside {COMMAND_TIME_MS} ms for its commands")
             }
             Excess::Memory => format!("needs more than {} MiB", MEMORY_BYTES >> 20),
-            Excess::Writes(most) => format!("writes too many bytes (at most {} MiB)", most >> 20),
+            Excess::Writes => {
+                format!("writes too many bytes (at most {} MiB)", ChangeLimits::LARGE.work >> 20)
+            }
             Excess::Ended => "was cut off".to_owned(),
-            Excess::Answer(most) => {
-                format!("answers too much (at most {} MiB and {ANSWER_VALUES} values)", most >> 20)
+            Excess::Answer => {
+                format!("answers too much (at most {} MiB and {ANSWER_VALUES} values)", STRING_BYTES >> 20)
             }
         };
         format!("ERR the script {what}; nothing of it was applied")

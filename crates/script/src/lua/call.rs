@@ -2,6 +2,7 @@
 
 use super::{
     State,
+    arguments::Text,
     budget::{Excess, converting},
     convert::{largest_object_bytes, to_lua},
     number,
@@ -16,7 +17,7 @@ use clockwise_commands::{
 use clockwise_core::{changes::change::View, limits::KEY_BYTES};
 use clockwise_policy::{Denial, User};
 use clockwise_wire::resp::{Args, Reply};
-use mlua::{BorrowedBytes, Error, Lua, MultiValue, Result, Value};
+use mlua::{Error, Lua, MultiValue, Result, Value};
 use std::rc::Rc;
 
 /// The significant digits of a number that is passed as an argument, as in Redis.
@@ -74,7 +75,7 @@ pub(super) fn invoke(lua: &Lua, state: &State, words: MultiValue, raises: bool) 
     let reply = match reply {
         Ok(reply) => reply,
         Err(Refusal::Error(text)) => Reply::Error(text),
-        Err(Refusal::Excess) => return Err(state.budget.exceed(Excess::Writes(running.keys.limits().work))),
+        Err(Refusal::Excess) => return Err(state.budget.exceed(Excess::Writes)),
         Err(Refusal::OtherSlot) if raises => Reply::Error(Fault::OtherSlot.text().into()),
         Err(Refusal::OtherSlot) => return Err(running.cut_off(ScriptEnd::Fault(Fault::OtherSlot), state)),
         Err(Refusal::End(end)) => return Err(running.cut_off(end, state)),
@@ -115,10 +116,6 @@ fn flat_bytes(reply: &Reply) -> usize {
 
 /// Copies the arguments out of the interpreter. One string may be passed many times, so the lengths are added up first.
 fn arguments(words: MultiValue) -> std::result::Result<Args, Refusal> {
-    enum Word {
-        Text(BorrowedBytes),
-        Number(String),
-    }
     if words.len() > WORDS {
         return Err(Refusal::Error(
             format!("ERR a command in a script may have at most {WORDS} arguments, including its name")
@@ -126,17 +123,13 @@ fn arguments(words: MultiValue) -> std::result::Result<Args, Refusal> {
         ));
     }
     let words = words.into_iter().map(|word| match word {
-        Value::String(text) => Ok(Word::Text(text.as_bytes())),
-        Value::Integer(number) => Ok(Word::Number(number.to_string())),
-        Value::Number(number) => Ok(Word::Number(number::text(number, DIGITS))),
+        Value::String(text) => Ok(Text::String(text.as_bytes())),
+        Value::Integer(number) => Ok(Text::Number(number.to_string())),
+        Value::Number(number) => Ok(Text::Number(number::text(number, DIGITS))),
         _ => refuse(b"ERR Lua redis lib command arguments must be strings or integers"),
     });
     let words = words.collect::<std::result::Result<Vec<_>, _>>()?;
-    let slices = words.iter().map(|word| match word {
-        Word::Text(text) => &text[..],
-        Word::Number(text) => text.as_bytes(),
-    });
-    let slices: Vec<&[u8]> = slices.collect();
+    let slices: Vec<&[u8]> = words.iter().map(|word| &word[..]).collect();
     if slices.iter().map(|slice| slice.len()).sum::<usize>() > STRING_BYTES {
         let text =
             format!("ERR the arguments of a command in a script may have at most {STRING_BYTES} bytes");
@@ -177,7 +170,7 @@ impl Running {
 
     /// Keeps a message until the script has ended.
     fn publish(&mut self, message: Publication, view: &dyn View) -> std::result::Result<Reply, Refusal> {
-        let ChangeLimits { commands: most, published_bytes, .. } = *self.keys.limits();
+        let ChangeLimits { commands: most, published_bytes, .. } = ChangeLimits::LARGE;
         let (count, bytes) = &mut self.published;
         if self.reads_only {
             return refuse(READS_ONLY);

@@ -4,7 +4,7 @@ use super::{
     budget::{Budget, Excess},
     number,
 };
-use crate::limits::{ANSWER_VALUES, ELEMENT_BYTES};
+use crate::limits::{ANSWER_VALUES, ELEMENT_BYTES, STRING_BYTES};
 use bytes::Bytes;
 use clockwise_commands::{ChangeResult, collection::Score, limits::ChangeLimits};
 use clockwise_wire::{
@@ -138,28 +138,17 @@ impl Names {
 }
 
 /// Makes the answer of a script from the value that it has returned.
-pub(super) fn answer(
-    lua: &Lua,
-    budget: &Budget,
-    value: &Value,
-    resp3: bool,
-    limits: &ChangeLimits,
-) -> Result<ChangeResult> {
+pub(super) fn answer(lua: &Lua, budget: &Budget, value: &Value, resp3: bool) -> Result<ChangeResult> {
     let names = value.is_table().then(|| Names::new(lua)).transpose()?;
-    let mut builder = ReplyBuilder {
-        budget,
-        names: names.as_ref(),
-        resp3,
-        values: ANSWER_VALUES,
-        bytes: limits.script_bytes,
-    };
+    let mut builder =
+        ReplyBuilder { budget, names: names.as_ref(), resp3, values: ANSWER_VALUES, bytes: STRING_BYTES };
     match budget.as_command(|| builder.reply(value, 0)).map(|reply| ChangeResult::resp3(&reply)) {
-        Ok(ChangeResult::Resp3(bytes)) if bytes.len() > limits.change_bytes => {
-            Err(budget.exceed(Excess::Answer(limits.script_bytes)))
+        Ok(ChangeResult::Resp3(bytes)) if bytes.len() > ChangeLimits::LARGE.change_bytes => {
+            Err(budget.exceed(Excess::Answer))
         }
         Ok(result) => Ok(result),
         Err(ConvertError::TooDeep) => Ok(ChangeResult::error("ERR reached lua stack limit")),
-        Err(ConvertError::TooLarge) => Err(budget.exceed(Excess::Answer(limits.script_bytes))),
+        Err(ConvertError::TooLarge) => Err(budget.exceed(Excess::Answer)),
         Err(ConvertError::Failed(error)) => Err(error),
     }
 }

@@ -52,7 +52,9 @@ use crate::{
 use budget::{Budget, Excess, TimeLeft, thread_cpu_time};
 use bytes::Bytes;
 use call::Running;
-use clockwise_commands::{ChangeResult, Exceeded, Fault, Script, ScriptEnd, ScriptState};
+use clockwise_commands::{
+    ChangeResult, Exceeded, Fault, Script, ScriptEnd, ScriptState, limits::ChangeLimits,
+};
 use clockwise_core::changes::change::View;
 use clockwise_policy::User;
 use header::Header;
@@ -356,9 +358,7 @@ impl Interpreter {
             return Ok(Err(end));
         }
         let result = match result {
-            Ok((true, answer)) => {
-                convert::answer(&self.lua, &self.state.budget, &answer, running.resp3, running.keys.limits())
-            }
+            Ok((true, answer)) => convert::answer(&self.lua, &self.state.budget, &answer, running.resp3),
             Ok((false, Value::Table(problem))) => match explained(&problem, &digest) {
                 text if text.starts_with(Fault::OtherSlot.text()) => {
                     return Ok(Err(ScriptEnd::Fault(Fault::OtherSlot)));
@@ -376,7 +376,7 @@ impl Interpreter {
         running.messages.extend(running.report.and_then(|it| it.into_message()));
         if !running.messages.is_empty() {
             result = ChangeResult::Published((running.messages, result).into());
-            let most = running.keys.limits().change_bytes;
+            let most = ChangeLimits::LARGE.change_bytes;
             if result.value_bytes() > most {
                 return Err(format!(
                     "ERR the answer and the messages of the script are too large (at most {} MiB); nothing was applied",

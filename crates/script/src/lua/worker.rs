@@ -17,7 +17,7 @@ use crate::{
 use clockwise_core::changes::change::{Unavailable, View};
 use std::{
     path::{Path, PathBuf},
-    sync::mpsc::{self, Receiver, RecvTimeoutError, Sender, SyncSender},
+    sync::mpsc::{self, RecvTimeoutError, Sender},
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
@@ -40,20 +40,6 @@ enum Progress<T> {
     Done(T),
 }
 
-/// The view of the waiting thread, as its worker sees it.
-struct RemoteView<T> {
-    progress: SyncSender<Progress<T>>,
-    answers: Receiver<Found>,
-}
-
-impl<T> RemoteView<T> {
-    /// An abandoned worker gets no keys.
-    fn ask(&self, lookup: Lookup) -> Found {
-        self.progress.send(Progress::Needs(lookup)).map_err(|_| Unavailable)?;
-        self.answers.recv().unwrap_or(Err(Unavailable))
-    }
-}
-
 impl Workers {
     /// Runs a job that should take at most this much CPU time. `None`: the worker was abandoned, or too many abandoned
     /// workers still run.
@@ -69,9 +55,12 @@ impl Workers {
             let stat = std::fs::read_link("/proc/thread-self").ok();
             let stat = stat.map(|task| Path::new("/proc").join(task).join("stat"));
             let _nobody_waits = sender.send(Progress::Began(thread_cpu_time(), stat));
-            let view = RemoteView { progress: sender, answers };
-            let _nobody_waits =
-                view.progress.send(Progress::Done(job(&ProxyView(|lookup| view.ask(lookup)))));
+            // An abandoned worker gets no keys.
+            let ask = |lookup| -> Found {
+                sender.send(Progress::Needs(lookup)).map_err(|_| Unavailable)?;
+                answers.recv().unwrap_or(Err(Unavailable))
+            };
+            let _nobody_waits = sender.send(Progress::Done(job(&ProxyView(ask))));
         };
         self.jobs()?.send(Box::new(job)).ok()?;
         let (sent, mut began, mut earned) = (Instant::now(), None, Duration::ZERO);

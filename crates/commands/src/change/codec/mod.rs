@@ -64,7 +64,8 @@ const READS: [(&str, &[u8]); 11] = [
 ];
 
 // The number of a variant is its index.
-const SET_REPLIES: [SetReply; 4] = [SetReply::Status, SetReply::Old, SetReply::Number, SetReply::Busy];
+pub(super) const SET_REPLIES: [SetReply; 4] =
+    [SetReply::Status, SetReply::Old, SetReply::Number, SetReply::Busy];
 const EXPIRE_CONDITIONS: [ExpireIf; 5] =
     [ExpireIf::None, ExpireIf::Some, ExpireIf::Later, ExpireIf::Earlier, ExpireIf::EarlierOfSome];
 const OVERFLOWS: [Overflow; 3] = [Overflow::Wrap, Overflow::Saturate, Overflow::Fail];
@@ -142,7 +143,7 @@ fn read_form(args: &Args) -> Option<&'static [u8]> {
 }
 
 /// The output, and the sources of the first scripts.
-struct Encoder(Vec<u8>, Vec<Bytes>);
+pub(super) struct Encoder(Vec<u8>, Vec<Bytes>);
 
 impl Encoder {
     fn new(out: Vec<u8>) -> Encoder {
@@ -154,12 +155,12 @@ impl Encoder {
         self
     }
 
-    fn byte(&mut self, byte: impl Into<u8>) -> &mut Self {
+    pub(super) fn byte(&mut self, byte: impl Into<u8>) -> &mut Self {
         self.0.push(byte.into());
         self
     }
 
-    fn varint(&mut self, number: impl Into<u64>) -> &mut Self {
+    pub(super) fn varint(&mut self, number: impl Into<u64>) -> &mut Self {
         put_u64(&mut self.0, number.into());
         self
     }
@@ -168,12 +169,12 @@ impl Encoder {
         self.raw(&number.to_le_bytes())
     }
 
-    fn bytes(&mut self, bytes: &[u8]) -> &mut Self {
+    pub(super) fn bytes(&mut self, bytes: &[u8]) -> &mut Self {
         put_bytes(&mut self.0, bytes);
         self
     }
 
-    fn variant<T: PartialEq>(&mut self, all: &[T], variant: T) -> &mut Self {
+    pub(super) fn variant<T: PartialEq>(&mut self, all: &[T], variant: T) -> &mut Self {
         self.byte(all.iter().position(|other| *other == variant).expect("every variant has a number") as u8)
     }
 
@@ -184,7 +185,7 @@ impl Encoder {
         }
     }
 
-    fn list<T>(
+    pub(super) fn list<T>(
         &mut self,
         items: impl ExactSizeIterator<Item = T>,
         put: impl Fn(&mut Self, T) -> &mut Self,
@@ -246,10 +247,7 @@ impl Encoder {
                 self.byte(16).raw(&token.name.to_le_bytes()).varint(token.number).change(change)
             }
             Change::Error { error } => self.byte(17).bytes(error),
-            Change::Paged(paged) => {
-                paged.encode(&mut self.byte(PAGED_CODE).0);
-                self
-            }
+            Change::Paged(paged) => paged.encode(self.byte(PAGED_CODE)),
             Change::Overwrite { value, expiry } => {
                 self.byte(OVERWRITE_CODE).option(value.as_deref(), Self::bytes).expiry(*expiry)
             }
@@ -348,7 +346,7 @@ enum Within {
 }
 
 /// Every method returns `None` for malformed input, and for input over a limit.
-struct Decoder(Reader, Vec<Bytes>);
+pub(super) struct Decoder(pub(super) Reader, Vec<Bytes>);
 
 impl Decoder {
     fn all<T>(bytes: &Bytes, get: impl FnOnce(&mut Self) -> Option<T>) -> Option<T> {
@@ -361,11 +359,11 @@ impl Decoder {
         self.0.u8().ok()
     }
 
-    fn variant<T: Copy>(&mut self, all: &[T]) -> Option<T> {
+    pub(super) fn variant<T: Copy>(&mut self, all: &[T]) -> Option<T> {
         all.get(usize::from(self.byte()?)).copied()
     }
 
-    fn bool(&mut self) -> Option<bool> {
+    pub(super) fn bool(&mut self) -> Option<bool> {
         self.variant(&[false, true])
     }
 
@@ -377,7 +375,7 @@ impl Decoder {
         self.0.array().ok().map(u128::from_le_bytes)
     }
 
-    fn value(&mut self) -> Option<Bytes> {
+    pub(super) fn value(&mut self) -> Option<Bytes> {
         self.0.bytes().ok().filter(|bytes| bytes.len() <= VALUE_BYTES)
     }
 
@@ -390,7 +388,7 @@ impl Decoder {
     }
 
     /// Allocates only for the items that are present, not for the count in the prefix.
-    fn list<T>(&mut self, limit: usize, get: impl Fn(&mut Self) -> Option<T>) -> Option<Vec<T>> {
+    pub(super) fn list<T>(&mut self, limit: usize, get: impl Fn(&mut Self) -> Option<T>) -> Option<Vec<T>> {
         let count = self.0.u64().ok().filter(|count| *count <= limit as u64)?;
         (0..count).map(|_| get(self)).collect()
     }
@@ -448,7 +446,7 @@ impl Decoder {
             },
             17 => Change::Error { error: self.value()? },
             MERGE_SKETCH_CODE => Change::MergeSketch(self.value()?),
-            PAGED_CODE => PagedChange::decode(&mut self.0)?.into(),
+            PAGED_CODE => PagedChange::decode(self)?.into(),
             OVERWRITE_CODE => Change::Overwrite { value: self.option(Self::value)?, expiry: self.expiry()? },
             MOVE_CODE => Change::MoveTo {
                 to: self.value()?,
@@ -469,7 +467,7 @@ impl Decoder {
         })
     }
 
-    fn args(&mut self) -> Option<Args> {
+    pub(super) fn args(&mut self) -> Option<Args> {
         let args = self.list(ARGUMENTS, Self::long_bytes)?;
         Some(Args::from_slices(&args.iter().map(|arg| &arg[..]).collect::<Vec<_>>()))
     }

@@ -51,26 +51,26 @@ pub enum ReadProgress {
 impl WholeRead {
     /// Begins with the value that a read of the key has found, which must be a root. Returns the first change.
     pub fn begin(root: &Entry) -> Result<(WholeRead, Change), WireError> {
-        WholeRead::with(Snapshot::new(Root::of(root).ok_or_else(damaged)?), None)
+        WholeRead::up_to(Snapshot::new(Root::of(root).ok_or_else(damaged)?), None, WHOLE_BYTES)
     }
 
     /// The same for a command that looks up only the arguments after its key.
     pub(super) fn begin_lookup(root: &Entry, args: &Args) -> Result<(WholeRead, Change), WireError> {
-        WholeRead::with(Snapshot::of_names(Root::of(root).ok_or_else(damaged)?, args.iter().skip(2)), None)
+        WholeRead::up_to(
+            Snapshot::of_names(Root::of(root).ok_or_else(damaged)?, args.iter().skip(2)),
+            None,
+            WHOLE_BYTES,
+        )
     }
 
     /// The same for a root that a newer sibling hides. No command changes its pages, and the sweep keeps them.
     pub(super) fn begin_hidden(root: &Entry) -> Result<(WholeRead, Change), WireError> {
-        WholeRead::with(Snapshot::new(Root::of(root).ok_or_else(damaged)?), Some(root.clone()))
+        WholeRead::up_to(Snapshot::new(Root::of(root).ok_or_else(damaged)?), Some(root.clone()), WHOLE_BYTES)
     }
 
     /// The same for a client, which uses its own memory and takes any size. It sends each change as a [`fetch_command`](crate::fetch_command).
     pub fn begin_in_client(root: &Entry) -> Result<(WholeRead, Change), WireError> {
         WholeRead::up_to(Snapshot::new(Root::of(root).ok_or_else(damaged)?), None, usize::MAX)
-    }
-
-    fn with(snapshot: Snapshot, hidden: Option<Entry>) -> Result<(WholeRead, Change), WireError> {
-        WholeRead::up_to(snapshot, hidden, WHOLE_BYTES)
     }
 
     fn up_to(
