@@ -10,7 +10,7 @@ use bytes::Bytes;
 use clockwise_core::{
     base::ids::{Actor, Dot, Epoch},
     changes::awaited,
-    changes::change::{Conditions, Effect, Entry, Target, Unavailable, View},
+    changes::change::{Conditions, Effect, Entry, KeyHistory, Target, Unavailable, View},
     protocol::request::{Level, Op, Outcome, ReadAnswer, Receipt, Rejected, Request, RmwAnswer},
     records::version::{Kind, Record, Value, Version},
     time::hlc::Hlc,
@@ -57,6 +57,10 @@ fn reply_of(ending: Ending) -> Reply {
 impl View for Store {
     fn get(&self, key: &Bytes) -> Result<Option<Entry>, Unavailable> {
         Ok(self.live(key))
+    }
+
+    fn history(&self, key: &Bytes) -> Result<KeyHistory, Unavailable> {
+        Ok(KeyHistory::At(self.record(key).revision()))
     }
 }
 
