@@ -99,12 +99,18 @@ impl Store {
     }
 
     fn record(&self, key: &[u8]) -> Record {
+        // `WATCH` compares a root by its revision, which must therefore rise with its changes.
+        let time = Hlc(self
+            .live(key)
+            .as_ref()
+            .and_then(crate::collection::Root::of)
+            .map_or(0, |root| root.changes()));
         let version = self.live(key).map(|Entry { bytes, expires_ms, typed, .. }| Version {
             is_found_alive: false,
             dot: Dot { actor: Actor::decider(Epoch(1)), counter: 1 },
             ctx: Default::default(),
             cmark: None,
-            time: Hlc::ZERO,
+            time,
             kind: Kind::Register,
             value: Value::Bytes(bytes),
             expires_ms,

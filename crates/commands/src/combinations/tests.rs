@@ -120,7 +120,6 @@ fn results_beyond_the_limits_are_refused() {
 
 #[test]
 fn a_script_combines_only_its_own_key() {
-    crate::limits::ARE_SMALL.set(true);
     let draft = &mut Draft::default();
     run(draft, "zadd k 1 a 2 b 3 c");
     assert_eq!(run(draft, "zunionstore k 2 k k weights 2 0.5"), "3");
