@@ -100,7 +100,7 @@ impl Store {
 
     fn record(&self, key: &[u8]) -> Record {
         // `WATCH` compares a root by its revision, which must therefore rise with its changes.
-        let time = Hlc(self
+        let hi = Hlc(self
             .live(key)
             .as_ref()
             .and_then(crate::collection::Root::of)
@@ -110,14 +110,14 @@ impl Store {
             dot: Dot { actor: Actor::decider(Epoch(1)), counter: 1 },
             ctx: Default::default(),
             cmark: None,
-            time,
+            time: Hlc::ZERO,
             kind: Kind::Register,
             value: Value::Bytes(bytes),
             expires_ms,
             typed,
         });
         let copies = 1 + usize::from(self.live(key).is_some_and(|entry| entry.has_siblings));
-        Record { versions: version.iter().cycle().take(copies).cloned().collect(), ..Record::default() }
+        Record { versions: version.iter().cycle().take(copies).cloned().collect(), hi, ..Record::default() }
     }
 
     fn request(
