@@ -47,17 +47,9 @@ impl Identity {
     /// so the new incarnation is one that none of them can have had. `met` is the highest start count of the lost server that any of a
     /// majority of the other members reports. That covers every process that a majority has confirmed.
     pub fn rejoin(node: NodeId, met: u32, epoch: Epoch, now: Now) -> Identity {
-        let starts = met.saturating_add(UNMET_STARTS);
-        Identity {
-            node,
-            // The number of starts keeps the incarnations distinct if two folders are lost within a second.
-            incarnation: lone_incarnation(0, now.wall_ms).saturating_add(starts),
-            starts,
-            reserved: reservation(Hlc::ZERO, now),
-            // So that the first process keeps this incarnation.
-            clean: true,
-            epoch,
-        }
+        let lost =
+            Identity { incarnation: 0, starts: met.saturating_add(UNMET_STARTS - 1), ..Identity::mint(node) };
+        lost.restore(node, epoch, now)
     }
 
     /// The identity of a folder that is restored from a copy of this one, in a cluster of its own. Other copies may
@@ -67,6 +59,7 @@ impl Identity {
         let starts = self.starts.saturating_add(1);
         Identity {
             node,
+            // The number of starts keeps the incarnations distinct if two folders are lost within a second.
             incarnation: lone_incarnation(self.incarnation, now.wall_ms).saturating_add(starts),
             starts,
             reserved: reservation(self.reserved, now),

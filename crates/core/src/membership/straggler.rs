@@ -46,29 +46,27 @@ fn lower_median(mut values: Vec<u64>) -> Option<u64> {
 
 /// The members that have asked to be avoided, each until a time in monotonic milliseconds. This server may be one of them.
 #[derive(Debug, Default)]
-pub(crate) struct Stragglers(Vec<(MemberNumber, u64)>);
+pub(crate) struct Stragglers(SmallMap<MemberNumber, u64>);
 
 impl Stragglers {
     #[inline]
     pub(crate) fn contains(&self, member: MemberNumber) -> bool {
-        self.0.iter().any(|(straggler, _)| *straggler == member)
+        self.0.contains_key(&member)
     }
 
     /// Several shards of a member may ask. The latest end counts.
     pub(crate) fn avoid(&mut self, member: MemberNumber, for_ms: u64, now_ms: u64) {
         let until_ms = now_ms + for_ms.min(HOLDS_MS[HOLDS_MS.len() - 1]);
-        match self.0.iter_mut().find(|(straggler, _)| *straggler == member) {
-            Some((_, known_ms)) => *known_ms = until_ms.max(*known_ms),
-            None => self.0.push((member, until_ms)),
-        }
+        let known_ms = self.0.entry(member).or_default();
+        *known_ms = until_ms.max(*known_ms);
     }
 
     pub(crate) fn forget(&mut self, member: MemberNumber) {
-        self.0.retain(|(straggler, _)| *straggler != member);
+        self.0.remove(&member);
     }
 
     pub(crate) fn expire(&mut self, now_ms: u64) {
-        self.0.retain(|(_, until_ms)| now_ms < *until_ms);
+        self.0.retain(|_, until_ms| now_ms < *until_ms);
     }
 }
 

@@ -27,7 +27,7 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use descent::{Descent, DescentStep};
+use descent::Descent;
 
 /// How often a strict fetch asks again for records whose stamp is below this server's watermarks.
 const RETRIES: u8 = 8;
@@ -212,10 +212,8 @@ impl Fetch {
             (Exchange::RangeSums { step, depth, sums, .. }, Unlisted::Searching(descent))
                 if step == self.step =>
             {
-                match descent.compare(cx.range_sums(self.slot), depth, &sums) {
-                    DescentStep::Continue => {}
-                    DescentStep::Found(spans) => self.unlisted = Unlisted::Spans(spans),
-                    DescentStep::Abandoned => self.unlisted = Unlisted::Keys { after: None },
+                if let Some(unlisted) = descent.compare(cx.range_sums(self.slot), depth, &sums) {
+                    self.unlisted = unlisted;
                 }
                 Vec::new()
             }

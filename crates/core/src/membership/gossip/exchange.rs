@@ -4,7 +4,10 @@
 //! and the next digest continues after that window. If not all entries fit into a message, a random subset is sent, and
 //! the receiver requests the rest again. So everything arrives eventually, however many members there are.
 
-use super::{Beat, FANOUT, Gossip, GossipEntry, GossipMessage, GossipOut, GossipState, MemberProgress};
+use super::{
+    Beat, FANOUT, Gossip, GossipEntry, GossipMessage, GossipOut, GossipState, MemberProgress,
+    known::KnownMember,
+};
 use crate::{
     base::ids::MemberNumber,
     limits::{GOSSIP_BYTES, GOSSIP_LOADS, GOSSIP_PULL_MS, GOSSIP_SUSPECTS, HEARTBEATS, NAME_BYTES},
@@ -43,31 +46,31 @@ impl Gossip {
                 _ => silent.push(known.member),
             }
         }
-        let mut to = SmallVec::new();
-        for place in 0..FANOUT.min(healthy.len()) {
-            let chosen = place + self.random.below(healthy.len() - place);
-            healthy.swap(place, chosen);
-            to.push(healthy[place]);
-        }
+        let mut to = SmallVec::from_slice(self.draw(&mut healthy, FANOUT));
         if !returning.is_empty() {
             to.push(returning[self.random.below(returning.len())]);
         }
         // A member that this server cannot hear may still hear this server. So members that do not answer fill the rest
         // of the fan-out.
         let spare = FANOUT.saturating_sub(to.len()).max(usize::from(self.random.below(RETRY_ROUNDS) == 0));
-        for place in 0..spare.min(silent.len()) {
-            let chosen = place + self.random.below(silent.len() - place);
-            silent.swap(place, chosen);
-            to.push(silent[place]);
-        }
+        to.extend_from_slice(self.draw(&mut silent, spare));
         to
+    }
+
+    /// Draws up to `count` different members at random.
+    fn draw<'a>(&mut self, members: &'a mut [MemberNumber], count: usize) -> &'a [MemberNumber] {
+        let count = count.min(members.len());
+        for place in 0..count {
+            members.swap(place, place + self.random.below(members.len() - place));
+        }
+        &members[..count]
     }
 
     /// The progress list of a digest: this server, and the next window of the other members.
     fn window(&mut self) -> Vec<MemberProgress> {
         let mut marks = Vec::new();
         let mut left = GOSSIP_BYTES.get() - FRAME_BYTES;
-        let own = self.index_of(self.config.me, 0);
+        let own = self.index_of(self.config.me);
         if let Some(own) = own {
             let mark = self.members[own].mark();
             left -= mark.bytes();
@@ -105,13 +108,7 @@ impl Gossip {
             GossipMessage::News { marks, entries, wants } => {
                 self.merge_marks(from, &marks, now_ms, out);
                 self.merge_entries(entries, now_ms, out);
-                let mut hint = 0;
-                let mut requested = Vec::new();
-                for member in wants {
-                    let Some(at) = self.index_of(member, hint) else { continue };
-                    hint = at + 1;
-                    requested.push(at);
-                }
+                let requested = Vec::from_iter(wants.into_iter().filter_map(|member| self.index_of(member)));
                 let entries = self.gather(&requested, GOSSIP_BYTES.get() - FRAME_BYTES);
                 if !entries.is_empty() {
                     out.sends.push((smallvec![from], GossipMessage::Entries { entries }));
@@ -130,10 +127,8 @@ impl Gossip {
         out: &mut GossipOut,
     ) -> Option<GossipMessage> {
         let (mut ahead, mut lacks, mut wants) = (Vec::new(), Vec::new(), Vec::new());
-        let mut hint = 0;
         for mark in marks.iter().filter(|mark| is_valid(mark)) {
-            let Some(at) = self.index_of(mark.member, hint) else { continue };
-            hint = at + 1;
+            let Some(at) = self.index_of(mark.member) else { continue };
             let known = &self.members[at];
             let held = Beat { generation: mark.beat.generation, heartbeat: mark.held };
             if known.beat > mark.beat {
@@ -181,22 +176,17 @@ impl Gossip {
 
     /// The entries of these members, as many as fit, beginning with a random one.
     fn gather(&mut self, places: &[usize], free_bytes: usize) -> Vec<GossipEntry> {
-        let start = if places.is_empty() { 0 } else { self.random.below(places.len()) };
-        let (behind, before) = places.split_at(start);
-        let (mut left, mut entries) = (free_bytes, Vec::new());
-        for &at in before.iter().chain(behind) {
-            let known = &self.members[at];
-            if known.written.generation == 0 {
-                continue;
-            }
-            let contents = GossipState::clone(&known.contents);
-            let entry = GossipEntry { member: known.member, written: known.written, contents };
-            if entry.bytes() <= left {
-                left -= entry.bytes();
-                entries.push(entry);
-            }
-        }
-        entries
+        let entry = |&at: &usize| {
+            let KnownMember { member, written, ref contents, .. } = self.members[at];
+            (written.generation > 0).then(|| GossipEntry {
+                member,
+                written,
+                contents: GossipState::clone(contents),
+            })
+        };
+        let all = Vec::from_iter(places.iter().map(entry));
+        let bytes = |entry: &Option<GossipEntry>| entry.as_ref().map_or(0, GossipEntry::bytes);
+        self.fitting_subset(&all, free_bytes, bytes).into_iter().flatten().collect()
     }
 
     fn merge_marks(
@@ -206,10 +196,8 @@ impl Gossip {
         now_ms: u64,
         out: &mut GossipOut,
     ) {
-        let mut hint = 0;
         for mark in marks.iter().filter(|mark| is_valid(mark)) {
-            let Some(at) = self.index_of(mark.member, hint) else { continue };
-            hint = at + 1;
+            let Some(at) = self.index_of(mark.member) else { continue };
             if mark.member == self.config.me {
                 self.on_own_beat(mark.beat, out);
                 continue;
@@ -226,7 +214,7 @@ impl Gossip {
 
     fn merge_entries(&mut self, entries: Vec<GossipEntry>, now_ms: u64, out: &mut GossipOut) {
         for entry in entries {
-            let Some(at) = self.index_of(entry.member, 0) else { continue };
+            let Some(at) = self.index_of(entry.member) else { continue };
             if entry.member == self.config.me {
                 self.on_own_beat(entry.written, out);
                 continue;
@@ -257,7 +245,7 @@ impl Gossip {
         if beat.generation > self.config.starts {
             out.outlived |= !core::mem::replace(&mut self.outlived, true);
         }
-        if let Some(own) = self.index_of(self.config.me, 0)
+        if let Some(own) = self.index_of(self.config.me)
             && beat.generation == self.members[own].beat.generation
             && beat.heartbeat <= HEARTBEATS
         {

@@ -50,7 +50,7 @@ impl Gossip {
         let known = &self.members[at];
         known.is_stale(self.config.down_after_ms, now_ms)
             && !answers(known.member)
-            && (known.agreed.is_some() || self.is_suspected_by_another(at, now_ms) || self.is_alone(now_ms))
+            && (known.agreed.is_some() || self.accusers(at, now_ms).next().is_some() || self.is_alone(now_ms))
     }
 
     fn has_returned(&mut self, at: usize, now_ms: u64, answers: bool) -> bool {
@@ -63,11 +63,6 @@ impl Gossip {
         }
         let since_ms = *down.answers_ms.get_or_insert(now_ms);
         known.beat > down.at || now_ms.saturating_sub(since_ms) >= window_ms
-    }
-
-    /// Whether the entry of another live server reports this member's heartbeat as stale.
-    fn is_suspected_by_another(&self, at: usize, now_ms: u64) -> bool {
-        self.accusers(at, now_ms).next().is_some()
     }
 
     /// The live servers whose entries report a member's heartbeat as stale, at or above the beat that this server

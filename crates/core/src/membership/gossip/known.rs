@@ -31,8 +31,8 @@ pub(super) struct KnownMember {
     pub(super) increased_ms: u64,
     /// Mean milliseconds between two increases, times 16.
     mean_16ms: u64,
-    /// A server that has confirmed the stale heartbeat, and when.
-    pub(super) agreed: Option<(MemberNumber, u64)>,
+    /// A server that has confirmed the stale heartbeat.
+    pub(super) agreed: Option<MemberNumber>,
     pub(super) down: Option<Down>,
 }
 
@@ -91,7 +91,7 @@ impl KnownMember {
     /// Another server confirms the stale heartbeat. This counts only after the local time limit has run out.
     pub(super) fn agree(&mut self, witness: MemberNumber, down_after_ms: u64, now_ms: u64) {
         if self.is_stale(down_after_ms, now_ms) {
-            self.agreed = Some((witness, now_ms));
+            self.agreed = Some(witness);
         }
     }
 

@@ -37,9 +37,6 @@ use smallvec::SmallVec;
 /// How many members a round contacts.
 pub const FANOUT: usize = 3;
 
-/// How many entries `index_of` scans from the expected position before it falls back to binary search.
-const NEAR: usize = 8;
-
 /// Settings, fixed at the start.
 #[derive(Clone, Debug)]
 pub struct GossipConfig {
@@ -214,7 +211,7 @@ impl Gossip {
         out: &mut GossipOut,
     ) {
         self.detect_own_stall(now_ms);
-        if from == self.config.me || self.index_of(from, 0).is_none() {
+        if from == self.config.me || self.index_of(from).is_none() {
             return;
         }
         self.merge(from, message, now_ms, out);
@@ -234,7 +231,7 @@ impl Gossip {
     fn beat(&mut self, now_ms: u64) {
         let suspects = self.suspicions(now_ms);
         let starts = self.config.starts;
-        let Some(own) = self.index_of(self.config.me, 0) else { return };
+        let Some(own) = self.index_of(self.config.me) else { return };
         let contents = &self.members[own].contents;
         let is_ready = contents.ready().0 != self.load[READY];
         let load_due = is_ready || now_ms >= self.load_due_ms && contents.load != self.load;
@@ -266,14 +263,8 @@ impl Gossip {
         own.written = own.beat;
     }
 
-    /// The index of a member in the list. Messages list members in the same order, with gaps. So a short scan from the
-    /// index `hint` comes first, and binary search is the fallback.
-    fn index_of(&self, member: MemberNumber, hint: usize) -> Option<usize> {
-        let near = self.members.iter().enumerate().skip(hint).take(NEAR);
-        let found = near.take_while(|(_, known)| known.member <= member).last();
-        match found {
-            Some((at, known)) if known.member == member => Some(at),
-            _ => self.members.binary_search_by_key(&member, |known| known.member).ok(),
-        }
+    /// The index of a member in the list.
+    fn index_of(&self, member: MemberNumber) -> Option<usize> {
+        self.members.binary_search_by_key(&member, |known| known.member).ok()
     }
 }

@@ -44,7 +44,7 @@ impl Gossip {
 
     /// One member.
     pub fn view(&self, member: MemberNumber, now_ms: u64) -> Option<MemberView> {
-        self.index_of(member, 0).map(|at| self.view_at(at, now_ms))
+        self.index_of(member).map(|at| self.view_at(at, now_ms))
     }
 
     fn view_at(&self, at: usize, now_ms: u64) -> MemberView {
@@ -53,7 +53,7 @@ impl Gossip {
         let stale = known.is_stale(down_after_ms, now_ms);
         let mut said_by: Vec<MemberNumber> =
             if stale { self.accusers(at, now_ms).collect() } else { Vec::new() };
-        said_by.extend(known.agreed.map(|(witness, _)| witness));
+        said_by.extend(known.agreed);
         said_by.sort_unstable();
         said_by.dedup();
         MemberView {
@@ -73,18 +73,18 @@ impl Gossip {
 
     /// The state that a member gossips; `None` if it has not arrived.
     pub fn contents(&self, member: MemberNumber) -> Option<&GossipState> {
-        let known = &self.members[self.index_of(member, 0)?];
+        let known = &self.members[self.index_of(member)?];
         (known.written.generation > 0).then_some(&known.contents)
     }
 
     /// Which process of a member wrote its [`Gossip::contents`], counted from 1; 0 if none have arrived.
     pub fn written_by(&self, member: MemberNumber) -> u32 {
-        self.index_of(member, 0).map_or(0, |at| self.members[at].written.generation)
+        self.index_of(member).map_or(0, |at| self.members[at].written.generation)
     }
 
     /// Whether a member is down.
     pub fn is_down(&self, member: MemberNumber) -> bool {
-        self.index_of(member, 0).is_some_and(|at| self.members[at].down.is_some())
+        self.index_of(member).is_some_and(|at| self.members[at].down.is_some())
     }
 
     /// How often this server stalled for so long that the time limits of all members were restarted.

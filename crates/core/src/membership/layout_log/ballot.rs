@@ -109,6 +109,13 @@ struct Proposal {
     retry_ms: u64,
 }
 
+/// What all steps of one call to a [`Ballot`] share.
+struct Call<'a> {
+    now_ms: u64,
+    is_valid: &'a dyn Fn(&Bytes) -> bool,
+    out: BallotOut,
+}
+
 /// One member's two roles in Paxos: acceptor and proposer.
 #[derive(Debug)]
 pub struct Ballot {
@@ -192,10 +199,10 @@ impl Ballot {
         now_ms: u64,
         is_valid: &dyn Fn(&Bytes) -> bool,
     ) -> BallotOut {
-        let mut out = BallotOut::default();
+        let mut call = Call { now_ms, is_valid, out: BallotOut::default() };
         let acceptors = self.members.iter().copied().filter(|member| Some(*member) != without).collect();
-        self.prepare(record, acceptors, now_ms, is_valid, &mut out);
-        out
+        self.prepare(record, acceptors, &mut call);
+        call.out
     }
 
     /// Handles a message of another member. `is_valid` tells whether a record may follow the newest one.
@@ -206,35 +213,28 @@ impl Ballot {
         now_ms: u64,
         is_valid: &dyn Fn(&Bytes) -> bool,
     ) -> BallotOut {
-        let mut out = BallotOut::default();
-        self.handle(from, message, now_ms, is_valid, &mut out);
-        out
+        let mut call = Call { now_ms, is_valid, out: BallotOut::default() };
+        self.handle(from, message, &mut call);
+        call.out
     }
 
     /// Time passed: retries this member's proposal, or takes over an abandoned one.
     pub fn on_tick(&mut self, now_ms: u64, is_valid: &dyn Fn(&Bytes) -> bool) -> BallotOut {
-        let mut out = BallotOut::default();
+        let mut call = Call { now_ms, is_valid, out: BallotOut::default() };
         if let Some(proposal) = self.proposal.take_if(|proposal| now_ms >= proposal.retry_ms) {
-            self.prepare(proposal.own_record, proposal.acceptors, now_ms, is_valid, &mut out);
+            self.prepare(proposal.own_record, proposal.acceptors, &mut call);
         }
         if self.proposal.is_none()
             && self.take_over_ms.is_some_and(|at_ms| now_ms >= at_ms)
             && let Some(accepted) = &self.vote.accepted
         {
             let record = accepted.record.clone();
-            self.prepare(record, self.members.clone(), now_ms, is_valid, &mut out);
+            self.prepare(record, self.members.clone(), &mut call);
         }
-        out
+        call.out
     }
 
-    fn prepare(
-        &mut self,
-        own_record: Bytes,
-        mut acceptors: Vec<MemberNumber>,
-        now_ms: u64,
-        is_valid: &dyn Fn(&Bytes) -> bool,
-        out: &mut BallotOut,
-    ) {
+    fn prepare(&mut self, own_record: Bytes, mut acceptors: Vec<MemberNumber>, call: &mut Call<'_>) {
         if self.abstains {
             return;
         }
@@ -253,9 +253,9 @@ impl Ballot {
             phase: BallotPhase::Prepare { highest_accepted: None },
             agreed: BTreeSet::new(),
             // Jitter, so that duelling proposers do not preempt each other for ever.
-            retry_ms: now_ms + BALLOT_TRY_MS + self.random.below(BALLOT_TRY_MS as usize) as u64,
+            retry_ms: call.now_ms + BALLOT_TRY_MS + self.random.below(BALLOT_TRY_MS as usize) as u64,
         });
-        self.broadcast(&acceptors, number, &BallotStep::Prepare, now_ms, is_valid, out);
+        self.broadcast(&acceptors, number, &BallotStep::Prepare, call);
     }
 
     /// Sends a step to all acceptors. This member's own acceptor handles it directly.
@@ -264,26 +264,17 @@ impl Ballot {
         acceptors: &[MemberNumber],
         number: ProposalNumber,
         step: &BallotStep,
-        now_ms: u64,
-        is_valid: &dyn Fn(&Bytes) -> bool,
-        out: &mut BallotOut,
+        call: &mut Call<'_>,
     ) {
         let message = BallotMessage { epoch: self.vote.epoch, number, step: step.clone() };
         let others = acceptors.iter().filter(|acceptor| **acceptor != self.me);
-        out.sends.extend(others.map(|acceptor| (*acceptor, message.clone())));
+        call.out.sends.extend(others.map(|acceptor| (*acceptor, message.clone())));
         if acceptors.contains(&self.me) {
-            self.handle(self.me, message, now_ms, is_valid, out);
+            self.handle(self.me, message, call);
         }
     }
 
-    fn handle(
-        &mut self,
-        from: MemberNumber,
-        message: BallotMessage,
-        now_ms: u64,
-        is_valid: &dyn Fn(&Bytes) -> bool,
-        out: &mut BallotOut,
-    ) {
+    fn handle(&mut self, from: MemberNumber, message: BallotMessage, call: &mut Call<'_>) {
         let BallotMessage { epoch, number, step } = message;
         if self.bug.is(Bug::VoteBeforeEntering) && epoch > self.vote.epoch {
             self.vote = Vote::none(epoch);
@@ -294,16 +285,16 @@ impl Ballot {
         self.highest_round = self.highest_round.max(number.round);
         let answer = match step {
             BallotStep::Prepare | BallotStep::Accept(_) if self.abstains => return,
-            BallotStep::Prepare => self.promise(number, out),
-            BallotStep::Accept(record) => match self.accept(number, record, now_ms, is_valid, out) {
+            BallotStep::Prepare => self.promise(number, &mut call.out),
+            BallotStep::Accept(record) => match self.accept(number, record, call) {
                 Some(answer) => answer,
                 None => return,
             },
-            answer => return self.count_reply(from, number, answer, now_ms, is_valid, out),
+            answer => return self.count_reply(from, number, answer, call),
         };
         match from == self.me {
-            true => self.count_reply(from, number, answer, now_ms, is_valid, out),
-            false => out.sends.push((from, BallotMessage { epoch, number, step: answer })),
+            true => self.count_reply(from, number, answer, call),
+            false => call.out.sends.push((from, BallotMessage { epoch, number, step: answer })),
         }
     }
 
@@ -320,26 +311,19 @@ impl Ballot {
     }
 
     /// `None`: the record may not follow the newest one, so there is no answer.
-    fn accept(
-        &mut self,
-        number: ProposalNumber,
-        record: Bytes,
-        now_ms: u64,
-        is_valid: &dyn Fn(&Bytes) -> bool,
-        out: &mut BallotOut,
-    ) -> Option<BallotStep> {
+    fn accept(&mut self, number: ProposalNumber, record: Bytes, call: &mut Call<'_>) -> Option<BallotStep> {
         if number < self.vote.promised && !self.bug.is(Bug::VoteBelowPromise) {
             return Some(BallotStep::Denied(self.vote.promised));
         }
-        if !is_valid(&record) {
+        if !(call.is_valid)(&record) {
             return None;
         }
         self.vote.promised = number;
         self.vote.accepted = Some(AcceptedRecord { number, record });
-        out.vote_changed = true;
+        call.out.vote_changed = true;
         // Jitter, so that the acceptors do not all take over at the same time.
         let wait_ms = BALLOT_FINISH_MS + self.random.below(BALLOT_FINISH_MS as usize) as u64;
-        self.take_over_ms = Some(now_ms + wait_ms);
+        self.take_over_ms = Some(call.now_ms + wait_ms);
         Some(BallotStep::Accepted)
     }
 
@@ -349,9 +333,7 @@ impl Ballot {
         from: MemberNumber,
         number: ProposalNumber,
         answer: BallotStep,
-        now_ms: u64,
-        is_valid: &dyn Fn(&Bytes) -> bool,
-        out: &mut BallotOut,
+        call: &mut Call<'_>,
     ) {
         let Some(proposal) = self.proposal.as_mut().filter(|proposal| proposal.number == number) else {
             return;
@@ -377,18 +359,18 @@ impl Ballot {
                 proposal.phase = BallotPhase::Accept { record: record.clone() };
                 proposal.agreed.clear();
                 let acceptors = proposal.acceptors.clone();
-                self.broadcast(&acceptors, number, &BallotStep::Accept(record), now_ms, is_valid, out);
+                self.broadcast(&acceptors, number, &BallotStep::Accept(record), call);
             }
             (BallotStep::Accepted, BallotPhase::Accept { record }) => {
                 proposal.agreed.insert(from);
                 if proposal.agreed.len() >= majority {
-                    out.decided = Some(record.clone());
+                    call.out.decided = Some(record.clone());
                     self.proposal = None;
                 }
             }
             (BallotStep::Denied(promised), _) => {
                 self.highest_round = self.highest_round.max(promised.round);
-                let soon_ms = now_ms + 1 + self.random.below(BALLOT_TRY_MS as usize) as u64;
+                let soon_ms = call.now_ms + 1 + self.random.below(BALLOT_TRY_MS as usize) as u64;
                 proposal.retry_ms = proposal.retry_ms.min(soon_ms);
             }
             _ => {}

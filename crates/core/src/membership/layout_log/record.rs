@@ -213,10 +213,8 @@ impl LayoutRecord {
 
     /// All members of the current and the next layout, by number.
     pub fn everyone(&self) -> Vec<&Member> {
-        let members =
-            |layout: &'_ Arc<Layout>| layout.spec().members.iter().map(|it| it.number).collect::<Vec<_>>();
-        let next = self.next.iter().flat_map(|next| members(&next.layout));
-        let numbers: BTreeSet<MemberNumber> = members(&self.layout).into_iter().chain(next).collect();
+        let members = self.layouts().flat_map(|layout| &layout.spec().members);
+        let numbers: BTreeSet<MemberNumber> = members.map(|member| member.number).collect();
         numbers.into_iter().filter_map(|number| self.member(number)).collect()
     }
 
@@ -253,24 +251,24 @@ impl LayoutRecord {
         let layout = Arc::new(Layout::like(LayoutSpec { epoch, ..target }, &[&*self.layout])?);
         let highest_number = self.highest_number.max(highest(&layout));
         let next = Some(NextLayout { layout, dead });
-        Ok(self.following(Stage::Copy, &self.layout, highest_number, next))
+        Ok(LayoutRecord { highest_number, ..self.following(Stage::Copy, &self.layout, next) })
     }
 
     /// The next record of the change that is under way.
     pub fn advance(&self) -> Option<LayoutRecord> {
         let NextLayout { layout, dead } = self.next.as_ref()?;
         Some(match self.stage {
-            Stage::Joint => self.following(Stage::Stable, layout, self.highest_number, None),
+            Stage::Joint => self.following(Stage::Stable, layout, None),
             _ => {
                 let next = NextLayout { layout: Arc::new(layout.at(self.next_epoch())), dead: dead.clone() };
-                self.following(Stage::Joint, &self.layout, self.highest_number, Some(next))
+                self.following(Stage::Joint, &self.layout, Some(next))
             }
         })
     }
 
     /// The record that aborts the change that is under way.
     pub fn give_up(&self) -> Option<LayoutRecord> {
-        self.next.is_some().then(|| self.following(Stage::Stable, &self.layout, self.highest_number, None))
+        self.next.is_some().then(|| self.following(Stage::Stable, &self.layout, None))
     }
 
     /// The layout from which a cluster recovers after losing half of its members (rule R28): the
@@ -286,7 +284,7 @@ impl LayoutRecord {
     /// The record under which the survivors continue without the lost members.
     pub fn recover(&self, lost: &[MemberNumber]) -> Result<LayoutRecord, LayoutError> {
         let spec = self.recovered_from(lost).spec().without(lost);
-        Ok(self.following(Stage::Stable, &Layout::new(spec)?, self.highest_number, None))
+        Ok(self.following(Stage::Stable, &Layout::new(spec)?, None))
     }
 
     /// The same record with a new node id for a member that has lost its disk (rule R22).
@@ -302,7 +300,12 @@ impl LayoutRecord {
             Ok::<_, LayoutError>(NextLayout { layout: renamed(&next.layout)?, dead: next.dead.clone() })
         });
         let layout = renamed(&self.layout)?;
-        Ok(self.following(self.stage, &layout, self.highest_number, next.transpose()?))
+        Ok(self.following(self.stage, &layout, next.transpose()?))
+    }
+
+    /// The present layout, and during a change the next one.
+    fn layouts(&self) -> impl Iterator<Item = &Layout> {
+        iter::once(&*self.layout).chain(self.next.as_ref().map(|next| &*next.layout))
     }
 
     fn next_epoch(&self) -> Epoch {
@@ -310,15 +313,9 @@ impl LayoutRecord {
     }
 
     /// A record after this one.
-    fn following(
-        &self,
-        stage: Stage,
-        layout: &Layout,
-        highest_number: MemberNumber,
-        next: Option<NextLayout>,
-    ) -> LayoutRecord {
+    fn following(&self, stage: Stage, layout: &Layout, next: Option<NextLayout>) -> LayoutRecord {
         let layout = Arc::new(layout.at(self.next_epoch()));
-        LayoutRecord::assemble(self.digest(), highest_number, layout, next, stage, Some(self))
+        LayoutRecord::assemble(self.digest(), self.highest_number, layout, next, stage, Some(self))
     }
 
     /// Checks whether `record` may follow this one. `is_ready` tells who has reported ready for this epoch.
@@ -333,7 +330,7 @@ impl LayoutRecord {
         let is_valid = match (self.stage, record.stage) {
             (Stage::Stable, Stage::Copy) => {
                 self.check_begin(record)?;
-                is_same(&self.layout, &record.layout)
+                self.layout.has_contents_of(record.layout.spec())
             }
             // A change advances, is completed, or is aborted.
             (Stage::Copy, Stage::Joint) | (Stage::Joint, Stage::Stable)
@@ -370,21 +367,17 @@ impl LayoutRecord {
 
     /// Whether `record` repeats this one with a new node id for one member.
     fn replaces_one_node(&self, record: &LayoutRecord) -> bool {
-        let layouts = |record: &LayoutRecord| {
-            let next = record.next.as_ref().map(|next| Arc::clone(&next.layout));
-            [Some(Arc::clone(&record.layout)), next].into_iter().flatten().collect::<Vec<_>>()
-        };
-        let changed: BTreeSet<(MemberNumber, NodeId)> = layouts(record)
-            .iter()
+        let changed: BTreeSet<(MemberNumber, NodeId)> = record
+            .layouts()
             .flat_map(|layout| layout.spec().members.iter().map(|member| (member.number, member.node)))
             .filter(|(number, node)| {
-                layouts(self).iter().all(|old| old.member(*number).is_none_or(|member| member.node != *node))
+                self.layouts().all(|old| old.member(*number).is_none_or(|member| member.node != *node))
             })
             .collect();
         let mut changed = changed.into_iter();
         match (changed.next(), changed.next()) {
             (Some((member, node)), None) => {
-                let is_new = layouts(self).iter().all(|old| old.by_node(node).is_none());
+                let is_new = self.layouts().all(|old| old.by_node(node).is_none());
                 is_new && self.with_node(member, node).is_ok_and(|target| target.is_same(record))
             }
             _ => false,
@@ -422,11 +415,7 @@ impl LayoutRecord {
 
     /// Like [`LayoutRecord::decode`], but reuses the placement tables of `newest` where they are equal.
     pub fn decode_after(bytes: Bytes, newest: Option<&LayoutRecord>) -> Result<LayoutRecord, Malformed> {
-        let known = newest.map(|newest| {
-            let next = newest.next.as_ref().map(|next| &next.layout);
-            iter::once(&newest.layout).chain(next).map(|layout| &**layout).collect::<Vec<_>>()
-        });
-        let known = known.unwrap_or_default();
+        let known = Vec::from_iter(newest.into_iter().flat_map(LayoutRecord::layouts));
         let mut reader = Reader::new(bytes);
         if reader.u8()? != VERSION {
             return Err(Malformed);
@@ -455,10 +444,7 @@ impl LayoutRecord {
 
 fn read_next(reader: &mut Reader, known: &[&Layout]) -> Result<NextLayout, Malformed> {
     let layout = Arc::new(Layout::decode_like(reader.bytes()?, known).or(Err(Malformed))?);
-    let count = usize::try_from(reader.u64()?).map_err(|_| Malformed)?;
-    if count > MEMBERS || count > reader.remaining() {
-        return Err(Malformed);
-    }
+    let count = Some(reader.u64()?).filter(|count| *count <= MEMBERS as u64).ok_or(Malformed)?;
     let dead = (0..count).map(|_| reader.u32().map(MemberNumber)).collect::<Result<_, _>>()?;
     Ok(NextLayout { layout, dead })
 }
@@ -491,10 +477,4 @@ fn fetchers<'a>(
 
 fn highest(layout: &Layout) -> MemberNumber {
     layout.spec().members.last().map_or(MemberNumber(0), |member| member.number)
-}
-
-/// Whether two layouts differ at most in their epochs.
-fn is_same(a: &Layout, b: &Layout) -> bool {
-    let spec = LayoutSpec { epoch: b.epoch(), ..a.spec().clone() };
-    spec == *b.spec()
 }

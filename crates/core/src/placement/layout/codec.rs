@@ -22,17 +22,7 @@ const BY_DC: [u8; 2] = [2, ring::BY_DC];
 /// The version byte and the ring algorithm of layouts with allocated positions.
 const ALLOCATED: [u8; 2] = [3, ring::ALLOCATED];
 
-/// The shortest encoded member: number, node id, token seed, weight and six empty strings.
-const LEAST_MEMBER_BYTES: usize = 1 + 20 + 8 + 1 + 6;
-/// The shortest entry of `replicas_by_dc`: an empty name and the count.
-const LEAST_DC_BYTES: usize = 1 + 1;
-
 impl LayoutSpec {
-    /// The version of its stored form, which every member must be able to read.
-    pub fn format(&self) -> u8 {
-        self.header()[0]
-    }
-
     fn header(&self) -> [u8; 2] {
         match self.placement() {
             Placement::Allocated => ALLOCATED,
@@ -43,9 +33,6 @@ impl LayoutSpec {
 }
 
 impl Layout {
-    /// The newest version of the stored form that this release can read.
-    pub const NEWEST_FORMAT: u8 = ALLOCATED[0];
-
     /// The stored form, with a version byte and the number of the ring algorithm.
     pub fn encode(&self) -> Vec<u8> {
         let spec = &self.spec;
@@ -118,6 +105,11 @@ fn read_header(reader: &mut Reader) -> Result<[u8; 2], Malformed> {
     Some(reader.array()?).filter(|header| [EVEN, BY_DC, ALLOCATED].contains(header)).ok_or(Malformed)
 }
 
+/// Reads the number of members or data centres.
+fn read_count(reader: &mut Reader) -> Result<u64, Malformed> {
+    Some(reader.u64()?).filter(|count| *count <= MEMBERS as u64).ok_or(Malformed)
+}
+
 fn read_spec(reader: &mut Reader) -> Result<LayoutSpec, Malformed> {
     let header = read_header(reader)?;
     let cluster = reader.array()?;
@@ -126,19 +118,13 @@ fn read_spec(reader: &mut Reader) -> Result<LayoutSpec, Malformed> {
     let replicas_by_dc = if header != EVEN { read_by_dc(reader)? } else { BTreeMap::new() };
     let token_key = TokenKey(reader.array()?);
     let digest_key = DigestKey(reader.array()?);
-    let count = usize::try_from(reader.u64()?).map_err(|_| Malformed)?;
-    if count > MEMBERS || count * LEAST_MEMBER_BYTES > reader.remaining() {
-        return Err(Malformed);
-    }
+    let count = read_count(reader)?;
     let members = (0..count).map(|_| read_member(reader, header == ALLOCATED)).collect::<Result<_, _>>()?;
     Ok(LayoutSpec { cluster, epoch, replicas, replicas_by_dc, token_key, digest_key, members })
 }
 
 fn read_by_dc(reader: &mut Reader) -> Result<BTreeMap<String, u8>, Malformed> {
-    let count = usize::try_from(reader.u64()?).map_err(|_| Malformed)?;
-    if count > MEMBERS || count * LEAST_DC_BYTES > reader.remaining() {
-        return Err(Malformed);
-    }
+    let count = read_count(reader)?;
     (0..count).map(|_| Ok((read_text(reader)?, reader.u8()?))).collect()
 }
 

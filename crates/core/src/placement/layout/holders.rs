@@ -7,30 +7,25 @@ use crate::{
     records::slot::Slot,
 };
 use alloc::{collections::BTreeMap, vec::Vec};
-use core::ops::Range;
 
 /// A list of servers for each slot. Slots with the same servers share one list. Lists may differ in length.
 #[derive(Clone, Debug, Default)]
 struct Lists {
-    members: Vec<MemberNumber>,
-    ranges: Vec<Range<u32>>,
+    lists: Vec<Vec<MemberNumber>>,
     /// For each slot, which list it has.
     index: Vec<u16>,
 }
 
 impl Lists {
     fn of(&self, slot: Slot) -> &[MemberNumber] {
-        let range = &self.ranges[usize::from(self.index[usize::from(slot.of_keys().number())])];
-        &self.members[range.start as usize..range.end as usize]
+        &self.lists[usize::from(self.index[usize::from(slot.of_keys().number())])]
     }
 
     /// Adds the next slot's list.
     fn push(&mut self, list: &[MemberNumber], known: &mut BTreeMap<Vec<MemberNumber>, u16>) {
         let next = known.len() as u16;
         let index = *known.entry(list.to_vec()).or_insert_with_key(|list| {
-            let start = self.members.len() as u32;
-            self.members.extend_from_slice(list);
-            self.ranges.push(start..self.members.len() as u32);
+            self.lists.push(list.clone());
             next
         });
         self.index.push(index);

@@ -10,15 +10,17 @@
 //! every server computes the same owners. The algorithms never change: a new algorithm would get a new number.
 //! `docs/internals/formats/layout.md` describes them for other programs, `docs/internals/ring.md` explains them.
 
-use super::{LayoutSpec, Member, spread::Spread};
+use super::{
+    LayoutSpec, Member,
+    spread::{List, Spread},
+};
 use crate::{
     base::ids::MemberNumber,
-    limits::{REPLICAS, SLOTS, VIRTUAL_NODES},
+    limits::{SLOTS, VIRTUAL_NODES},
     records::slot::Slot,
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 use siphasher::sip::SipHasher24;
-use smallvec::SmallVec;
 
 /// The number of the algorithm that spreads N owners over all data centres, in stored layouts.
 pub(super) const EVEN: u8 = 1;
@@ -51,9 +53,6 @@ impl Table {
         &self.sets[set * self.width..][..self.width]
     }
 }
-
-/// A list of servers, as indexes in the list of members.
-type List = SmallVec<[u16; REPLICAS]>;
 
 /// Builds a [`Table`].
 #[derive(Default)]
@@ -157,14 +156,8 @@ fn runs(members: &[Member]) -> Vec<VirtualNode> {
     }
     // Position and member are packed into one integer, so that the comparison needs no branch.
     ring.sort_unstable_by_key(|node| u128::from(node.position) << 16 | u128::from(node.member));
-    let mut kept = 0;
-    for at in 0..ring.len() {
-        if kept > 0 && ring[kept - 1].member == ring[at].member {
-            kept -= 1;
-        }
-        ring[kept] = ring[at];
-        kept += 1;
-    }
-    ring.truncate(kept);
+    ring.reverse();
+    ring.dedup_by_key(|node| node.member);
+    ring.reverse();
     ring
 }

@@ -5,7 +5,7 @@ use crate::{
     limits::{TREE_DEPTH, TREE_DEPTH_LEAST, TREE_SPLIT_KEYS},
     time::hlc::Hlc,
 };
-use alloc::vec::Vec;
+use alloc::{collections::BTreeMap, vec::Vec};
 use smallvec::SmallVec;
 
 /// A sum of items, or a change of one.
@@ -151,42 +151,18 @@ pub(crate) fn total_of(sums: &[Sum], names: &[u64]) -> Option<u128> {
 pub fn differing(own: &[Sum], theirs: &[Sum], watermark: Hlc) -> Vec<u64> {
     let depths = [own, theirs].into_iter().filter_map(depth_of_any);
     let depth = depths.min().unwrap_or(TREE_DEPTH_LEAST);
-    let (own, theirs) = (coarse(own, watermark, depth), coarse(theirs, watermark, depth));
-    let mut names = Vec::new();
-    let (mut left, mut right) = (own.iter().peekable(), theirs.iter().peekable());
-    loop {
-        let name = match (left.peek(), right.peek()) {
-            (Some(left), Some(right)) => left.name.min(right.name),
-            (Some(one), None) | (None, Some(one)) => one.name,
-            (None, None) => return names,
-        };
-        let mine = left.next_if(|sum| sum.name == name);
-        let other = right.next_if(|sum| sum.name == name);
-        if mine != other {
-            names.push(name);
-        }
+    let mut differences = BTreeMap::<u64, u128>::new();
+    let negated = counting(theirs, watermark).map(|sum| Sum { value: sum.value.wrapping_neg(), ..*sum });
+    for Sum { name, value } in counting(own, watermark).copied().chain(negated) {
+        let deeper = depth_of(name).map_or(0, |own| own.saturating_sub(depth));
+        let difference = differences.entry(name >> deeper).or_default();
+        *difference = difference.wrapping_add(value);
     }
+    differences.into_iter().filter(|(_, difference)| *difference != 0).map(|(name, _)| name).collect()
 }
 
 fn depth_of_any(sums: &[Sum]) -> Option<u8> {
     sums.first().and_then(|first| depth_of(first.name))
-}
-
-/// The sums that count, with leaves combined to this depth.
-fn coarse(sums: &[Sum], watermark: Hlc, depth: u8) -> Vec<Sum> {
-    let mut coarse: Vec<Sum> = Vec::new();
-    for sum in counting(sums, watermark) {
-        let name = match depth_of(sum.name) {
-            Some(own) => sum.name >> own.saturating_sub(depth),
-            None => sum.name,
-        };
-        match coarse.last_mut().filter(|last| last.name == name) {
-            Some(last) => last.value = last.value.wrapping_add(sum.value),
-            None => coarse.push(Sum { name, value: sum.value }),
-        }
-    }
-    coarse.retain(|sum| sum.value != 0);
-    coarse
 }
 
 /// The ends of all buckets of a slot, in no particular order.

@@ -42,28 +42,14 @@ pub enum SlotState {
     SetBack,
 }
 
-impl SlotState {
-    fn number(self) -> u8 {
-        match self {
-            SlotState::Complete => 0,
-            SlotState::Salvaging => 1,
-            SlotState::Rebuilding { has_watermarks: false } => 2,
-            SlotState::Rebuilding { has_watermarks: true } => 3,
-            SlotState::SetBack => 4,
-        }
-    }
-
-    fn from_number(number: u8) -> Result<SlotState, Malformed> {
-        Ok(match number {
-            0 => SlotState::Complete,
-            1 => SlotState::Salvaging,
-            2 => SlotState::Rebuilding { has_watermarks: false },
-            3 => SlotState::Rebuilding { has_watermarks: true },
-            4 => SlotState::SetBack,
-            _ => return Err(Malformed),
-        })
-    }
-}
+/// The stored number of a state is its index.
+const STATES: [SlotState; 5] = [
+    SlotState::Complete,
+    SlotState::Salvaging,
+    SlotState::Rebuilding { has_watermarks: false },
+    SlotState::Rebuilding { has_watermarks: true },
+    SlotState::SetBack,
+];
 
 /// What a replica remembers of a slot beside its records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -139,7 +125,7 @@ impl SlotMeta {
     /// Appends the stored form.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.push(FORMAT);
-        out.push(self.state.number());
+        out.push(STATES.iter().position(|state| *state == self.state).expect("all states are listed") as u8);
         put_time(out, self.fence);
         put_time(out, self.watermark);
         put_time(out, self.time_floor);
@@ -155,7 +141,7 @@ impl SlotMeta {
         if reader.u8()? != FORMAT {
             return Err(Malformed);
         }
-        let state = SlotState::from_number(reader.u8()?)?;
+        let state = *STATES.get(usize::from(reader.u8()?)).ok_or(Malformed)?;
         let fence = get_time(&mut reader)?;
         let watermark = get_time(&mut reader)?;
         let time_floor = get_time(&mut reader)?;

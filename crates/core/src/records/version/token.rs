@@ -97,7 +97,11 @@ impl Token {
             return self;
         }
         let by_importance = self.seen.by_importance(newest);
-        let keep = |count: usize| Token { seen: by_importance.first(count), mark: self.mark, hi: self.hi };
+        let keep = |count: usize| {
+            let mut seen = DotSet::EMPTY;
+            by_importance[..count].iter().for_each(|range| seen.add_range(range.actor, range.lo, range.hi));
+            Token { seen, mark: self.mark, hi: self.hi }
+        };
         // One range always fits. A range takes at least two bytes, so `too_many` ranges never fit.
         let (mut fits, mut too_many) = (1, ranges.min(TOKEN_BYTES / 2) + 1);
         while fits + 1 < too_many {

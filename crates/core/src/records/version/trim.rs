@@ -9,13 +9,10 @@ use super::{DotRange, DotSet};
 use crate::base::ids::Dot;
 use alloc::vec::Vec;
 
-/// The ranges of a set, the most important first.
-pub(super) struct ByImportance(Vec<DotRange>);
-
 impl DotSet {
-    /// First the range with `newest`, then the highest range of each actor, then the second highest of each, and so on.
+    /// The ranges, the most important first: the range with `newest`, then the highest range of each actor, then the second highest of each, and so on.
     /// Within each of these steps, higher counters come first.
-    pub(super) fn by_importance(&self, newest: Dot) -> ByImportance {
+    pub(super) fn by_importance(&self, newest: Dot) -> Vec<DotRange> {
         let holds =
             |range: &DotRange| range.actor == newest.actor && (range.lo..=range.hi).contains(&newest.counter);
         let groups = self.ranges().chunk_by(|a, b| a.actor == b.actor);
@@ -24,17 +21,6 @@ impl DotSet {
             .map(|(rank, range)| (!holds(range), rank, u64::MAX - range.hi, *range))
             .collect();
         ranked.sort_unstable();
-        ByImportance(ranked.into_iter().map(|(.., range)| range).collect())
-    }
-}
-
-impl ByImportance {
-    /// The set of the `count` most important ranges.
-    pub(super) fn first(&self, count: usize) -> DotSet {
-        let mut kept = DotSet::EMPTY;
-        for range in &self.0[..count] {
-            kept.add_range(range.actor, range.lo, range.hi);
-        }
-        kept
+        ranked.into_iter().map(|(.., range)| range).collect()
     }
 }

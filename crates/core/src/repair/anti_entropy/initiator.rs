@@ -3,6 +3,7 @@
 
 use super::{
     findings::SessionFindings,
+    responder::Responder,
     resync::Resync,
     session::{Session, SessionScope},
     shared_slots::SharedSlotTable,
@@ -14,7 +15,10 @@ use crate::{
         EXCHANGE_BUSY_PAUSE_MS, EXCHANGE_CHANGES_A_MS, EXCHANGE_GROUP, EXCHANGE_PAUSE_MS, EXCHANGE_QUIET,
         EXCHANGE_TIMEOUT_MS, EXCHANGE_WAIT_MS,
     },
-    local::{hints::Hints, replica::Context},
+    local::{
+        hints::Hints,
+        replica::{Context, Replica},
+    },
     protocol::message::Exchange,
     records::{slot::Slot, storage::Refusal},
     repair::fetch::FetchResult,
@@ -28,10 +32,11 @@ use alloc::{
 /// The scheduler is charged so many bytes for a listed key: both owners read its record.
 const LISTED_KEY_BYTES: usize = 256;
 
-/// The side of anti-entropy that starts exchanges.
+/// Compares slots with other owners, and answers their requests.
 #[derive(Debug, Default)]
-pub(super) struct Initiator {
+pub(crate) struct AntiEntropy {
     session: Option<Session>,
+    pub(super) responder: Responder,
     pub(super) shared: SharedSlotTable,
     /// The peers and cells still to compare in this round, used as a stack.
     round: Vec<(MemberNumber, u16)>,
@@ -48,21 +53,22 @@ pub(super) struct Initiator {
     returned: Hlc,
 }
 
-impl Initiator {
+impl AntiEntropy {
     /// The seed decides the order of owners and cells.
-    pub(super) fn new(seed: u64) -> Initiator {
-        Initiator { random: seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1, ..Initiator::default() }
+    pub(crate) fn new(seed: u64) -> AntiEntropy {
+        AntiEntropy { random: seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1, ..AntiEntropy::default() }
     }
 
     /// Whether a session needs ticks, or an urgent one is due.
-    pub(super) fn needs_ticks(&self) -> bool {
+    pub(crate) fn needs_ticks(&self) -> bool {
         self.session.as_ref().is_some_and(Session::needs_ticks)
             || !self.urgent.is_empty()
             || self.resync.needs_ticks()
+            || self.responder.needs_ticks()
     }
 
     /// Copies may differ from now on, so the next comparison begins soon.
-    pub(super) fn expect_differences(&mut self) {
+    pub(crate) fn expect_differences(&mut self) {
         self.quiet = 0;
         self.next_ms = self.next_ms.min(self.now_ms + EXCHANGE_PAUSE_MS);
     }
@@ -74,13 +80,14 @@ impl Initiator {
     }
 
     /// The layout has changed, so all comparisons start again.
-    pub(super) fn forget(&mut self) {
+    pub(crate) fn forget(&mut self) {
         self.expect_differences();
         self.session = None;
         self.round.clear();
         self.urgent.clear();
         self.findings.clear();
         self.resync.forget();
+        self.responder.forget();
     }
 
     /// Xorshift (Marsaglia 2003).
@@ -120,7 +127,7 @@ impl Initiator {
     }
 
     /// The copy of a slot is known to be behind. It is compared with each other owner before all other slots.
-    pub(super) fn slot_behind(&mut self, slot: Slot, cx: &Context<'_>) {
+    pub(crate) fn slot_behind(&mut self, slot: Slot, cx: &Context<'_>) {
         // A rebuild fetches the missed writes anyway.
         if slot.keeps_hints() || !cx.holds(slot) || !cx.config.is_in_shard(slot) || cx.is_partial(slot) {
             return;
@@ -129,12 +136,13 @@ impl Initiator {
         self.urgent.extend(cx.other_owners(slot).into_iter().map(|owner| (owner, slot)));
     }
 
-    pub(super) fn begin_resync(&mut self, since: Hlc, cx: &Context<'_>) {
+    /// Fetches the records that were written since this time, as after an absence.
+    pub(crate) fn begin_resync(&mut self, since: Hlc, cx: &Context<'_>) {
         self.resync.begin_since(since);
         self.start_over(cx);
     }
 
-    pub(super) fn is_resyncing(&self) -> bool {
+    pub(crate) fn is_resyncing(&self) -> bool {
         self.resync.is_running()
     }
 
@@ -147,7 +155,8 @@ impl Initiator {
     }
 
     /// Time passed: continues the session, or begins the next one if it is due.
-    pub(super) fn tick(&mut self, hints: &Hints, cx: &mut Context<'_>) {
+    pub(crate) fn tick(&mut self, hints: &Hints, cx: &mut Context<'_>) {
+        self.responder.read_newer_pages(cx);
         self.now_ms = cx.now.mono_ms;
         self.shared.update(cx);
         let now_ms = cx.now.mono_ms;
@@ -224,14 +233,14 @@ impl Initiator {
     }
 
     /// A peer cannot be reached.
-    pub(super) fn peer_lost(&mut self, peer: MemberNumber, cx: &mut Context<'_>) {
+    pub(crate) fn peer_lost(&mut self, peer: MemberNumber, cx: &mut Context<'_>) {
         if self.session.as_ref().is_some_and(|session| session.peer == peer) {
             self.abort_session(cx);
         }
     }
 
     /// Handles a peer's reply.
-    pub(super) fn answered(
+    pub(crate) fn answered(
         &mut self,
         from: MemberNumber,
         slot: Option<Slot>,
@@ -335,10 +344,16 @@ impl Initiator {
         }
     }
 
-    pub(super) fn stats(&self) -> AntiEntropyStats {
+    pub(crate) fn stats(&self, replica: &Replica) -> AntiEntropyStats {
+        let (slots_counted, trees_repaired, slots_to_count) = replica.counts();
+        let stats = self.findings.stats(&self.shared, self.now_ms);
         AntiEntropyStats {
-            slots_waiting: self.urgent.len() as u64,
-            ..self.findings.stats(&self.shared, self.now_ms)
+            sent_bytes: stats.sent_bytes + self.responder.sent_bytes,
+            slots_counted,
+            trees_repaired,
+            mismatches: replica.audits.mismatches() as u64,
+            slots_waiting: self.urgent.len() as u64 + slots_to_count,
+            ..stats
         }
     }
 }
@@ -349,7 +364,7 @@ mod tests {
 
     #[test]
     fn a_round_covers_all_cells_early_and_asks_a_straggler_last() {
-        let (mut initiator, straggler) = (Initiator::new(1), MemberNumber(2));
+        let (mut initiator, straggler) = (AntiEntropy::new(1), MemberNumber(2));
         let pairs = (1..=3).flat_map(|peer| (0..8).map(move |cell| (MemberNumber(peer), cell)));
         initiator.order_round(pairs.collect(), |peer| peer == straggler);
         let order = Vec::from_iter(initiator.round.into_iter().rev());

@@ -42,118 +42,42 @@ mod stats;
 mod window;
 
 pub use crate::protocol::message::{Exchange, Watermarks};
+pub(crate) use initiator::AntiEntropy;
 pub use stats::AntiEntropyStats;
 
 use crate::{
     base::ids::MemberNumber,
-    local::hints::Hints,
-    local::replica::{Context, Current, Replica},
+    local::replica::{Context, Current},
     protocol::task::ExchangeTask,
     records::slot::Slot,
     records::storage::{LoadError, Page, SpaceUse},
-    time::hlc::Hlc,
 };
 use bytes::Bytes;
-use initiator::Initiator;
-use responder::{Requester, Responder};
-
-/// Compares slots with other owners, and answers their requests.
-#[derive(Debug)]
-pub(crate) struct AntiEntropy {
-    initiator: Initiator,
-    responder: Responder,
-}
+use responder::Requester;
 
 impl AntiEntropy {
-    /// The seed decides the order of owners and cells.
-    pub(crate) fn new(seed: u64) -> AntiEntropy {
-        AntiEntropy { initiator: Initiator::new(seed), responder: Responder::default() }
-    }
-
-    /// The layout has changed, so all comparisons start again.
-    pub(crate) fn forget(&mut self) {
-        self.initiator.forget();
-        self.responder.forget();
-    }
-
-    /// Whether a comparison needs ticks, or an urgent one is due.
-    pub(crate) fn needs_ticks(&self) -> bool {
-        self.initiator.needs_ticks() || self.responder.needs_ticks()
-    }
-
-    /// Copies may differ from now on, so the next comparison begins soon.
-    pub(crate) fn expect_differences(&mut self) {
-        self.initiator.expect_differences();
-    }
-
     /// Notes that another owner's record was joined into a record of the slot.
     pub(crate) fn note_join(&mut self, slot: Slot) {
         self.responder.note_join(slot);
     }
 
-    pub(crate) fn slot_behind(&mut self, slot: Slot, cx: &Context<'_>) {
-        self.initiator.slot_behind(slot, cx);
-    }
-
-    /// Fetches the records that were written since this time, as after an absence.
-    pub(crate) fn begin_resync(&mut self, since: Hlc, cx: &Context<'_>) {
-        self.initiator.begin_resync(since, cx);
-    }
-
-    pub(crate) fn is_resyncing(&self) -> bool {
-        self.initiator.is_resyncing()
-    }
-
-    pub(crate) fn tick(&mut self, hints: &Hints, cx: &mut Context<'_>) {
-        self.responder.read_newer_pages(cx);
-        self.initiator.tick(hints, cx);
-    }
-
-    pub(crate) fn peer_lost(&mut self, peer: MemberNumber, cx: &mut Context<'_>) {
-        self.initiator.peer_lost(peer, cx);
-    }
-
     /// Handles a peer's request.
     pub(crate) fn asked(&mut self, from: MemberNumber, slot: Slot, request: Exchange, cx: &mut Context<'_>) {
-        self.initiator.shared.update(cx);
-        let shared = self.initiator.shared.get(from, slot.cell()).served;
+        self.shared.update(cx);
+        let shared = self.shared.get(from, slot.cell()).served;
         let requester = Requester { from, session: request.session(), slot };
         let Exchange::Roots { root, .. } = request else {
             return self.responder.asked(requester, shared, request, cx);
         };
         let differs = self.responder.compare_root(requester, shared, root, cx);
         if differs {
-            self.initiator.expect_differences();
+            self.expect_differences();
         }
-    }
-
-    /// Handles a peer's reply.
-    pub(crate) fn answered(
-        &mut self,
-        from: MemberNumber,
-        slot: Option<Slot>,
-        answer: Exchange,
-        cx: &mut Context<'_>,
-    ) {
-        self.initiator.answered(from, slot, answer, cx);
     }
 
     /// Returns false if the page was read for something else.
     pub(crate) fn listed_page(&mut self, page: Page, cx: &mut Context<'_>) -> bool {
         self.responder.listed_page(page, cx)
-    }
-
-    pub(crate) fn stats(&self, replica: &Replica) -> AntiEntropyStats {
-        let (slots_counted, trees_repaired, slots_to_count) = replica.counts();
-        let stats = self.initiator.stats();
-        AntiEntropyStats {
-            sent_bytes: stats.sent_bytes + self.responder.sent_bytes,
-            slots_counted,
-            trees_repaired,
-            mismatches: replica.audits.mismatches() as u64,
-            slots_waiting: stats.slots_waiting + slots_to_count,
-            ..stats
-        }
     }
 
     /// Runs a task with the record of its key.
@@ -167,13 +91,13 @@ impl AntiEntropy {
     ) {
         match task {
             ExchangeTask::Fetch(session, task) => {
-                let root = self.initiator.counts_new_records(session, slot, cx).then(|| cx.root(slot));
+                let root = self.counts_new_records(session, slot, cx).then(|| cx.root(slot));
                 let result = task.run(slot, &key, current, SpaceUse::Data, cx);
                 // A root of 0 may be unknown.
                 if root.is_some_and(|root| root == 0 || root != cx.root(slot)) {
-                    self.initiator.note_new_record(slot, cx);
+                    self.note_new_record(slot, cx);
                 }
-                self.initiator.task_ended(session, slot, result, cx);
+                self.task_ended(session, slot, result, cx);
             }
             ExchangeTask::AddToBatch(number) => {
                 self.responder.add_to_batch(number, Some((key, current.encoded)), cx)
@@ -184,9 +108,7 @@ impl AntiEntropy {
     /// The record cannot or must not be read, so the task fails.
     pub(crate) fn refused(&mut self, slot: Slot, task: ExchangeTask, error: LoadError, cx: &mut Context<'_>) {
         match task {
-            ExchangeTask::Fetch(session, task) => {
-                self.initiator.task_ended(session, slot, task.refused(error), cx)
-            }
+            ExchangeTask::Fetch(session, task) => self.task_ended(session, slot, task.refused(error), cx),
             ExchangeTask::AddToBatch(number) => self.responder.add_to_batch(number, None, cx),
         }
     }

@@ -183,12 +183,8 @@ const LIST_PAGES: Knob = knob!(LIST_PAGES, 16, 1..=4);
 impl Responder {
     /// The layout has changed. Requests under the old layout get no reply.
     pub(super) fn forget(&mut self) {
-        self.listings.clear();
-        self.range_lists.clear();
-        self.newer_pages.clear();
-        self.queued.clear();
-        self.batches.clear();
-        self.watched.clear();
+        *self =
+            Responder { last_batch: self.last_batch, sent_bytes: self.sent_bytes, ..Responder::default() };
     }
 
     fn watch(&mut self, requester: Requester) {

@@ -2,6 +2,7 @@
 //!
 //! A range whose sums are equal once is done: this server then has every record that the peer had in that range.
 
+use super::Unlisted;
 use crate::{
     Knob, knob,
     limits::{EXCHANGE_SUMS, RANGE_SHARE},
@@ -22,16 +23,6 @@ pub(super) struct Descent {
     differing: Vec<HashSpan>,
 }
 
-/// How a search goes on.
-pub(super) enum DescentStep {
-    /// More ranges must be compared.
-    Continue,
-    /// These spans differ.
-    Found(UnreadSpans),
-    /// Too much differs, or an owner lacks the sums.
-    Abandoned,
-}
-
 impl Descent {
     pub(super) fn new() -> Descent {
         Descent { open: BTreeMap::from([(1, 0)]), differing: Vec::new() }
@@ -43,16 +34,17 @@ impl Descent {
     }
 
     /// Takes the peer's sums for [`Descent::names`].
+    /// Returns what is left to list, once the search has ended or was abandoned.
     pub(super) fn compare(
         &mut self,
         own: Option<&RangeSums>,
         their_depth: u8,
         theirs: &[u64],
-    ) -> DescentStep {
+    ) -> Option<Unlisted> {
         let names = self.names();
-        let Some(own) = own else { return DescentStep::Abandoned };
+        let Some(own) = own else { return Some(Unlisted::Keys { after: None }) };
         if theirs.len() != names.len() {
-            return DescentStep::Abandoned;
+            return Some(Unlisted::Keys { after: None });
         }
         let depth = u32::from(own.depth().min(their_depth));
         for (name, theirs) in names.into_iter().zip(theirs) {
@@ -67,11 +59,11 @@ impl Descent {
             }
         }
         if self.differing.len() * RANGE_SHARE.get() > 1 << depth {
-            DescentStep::Abandoned
+            Some(Unlisted::Keys { after: None })
         } else if self.open.is_empty() {
-            DescentStep::Found(UnreadSpans::new(core::mem::take(&mut self.differing)))
+            Some(Unlisted::Spans(UnreadSpans::new(core::mem::take(&mut self.differing))))
         } else {
-            DescentStep::Continue
+            None
         }
     }
 }

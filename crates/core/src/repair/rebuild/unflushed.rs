@@ -21,9 +21,7 @@ pub(super) struct Unflushed {
 
 impl Unflushed {
     pub(super) fn note_records(&mut self, slot: Slot, now_ms: u64) {
-        if !self.cells.contains_key(&slot.cell()) {
-            self.cells.insert(slot.cell(), (slot, now_ms));
-        }
+        self.cells.entry(slot.cell()).or_insert((slot, now_ms));
     }
 
     pub(super) fn wait(&mut self, slot: Slot, lsn: Lsn) {

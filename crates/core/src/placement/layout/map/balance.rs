@@ -82,15 +82,13 @@ impl<'a> Balance<'a> {
     }
 
     fn rows(&self) -> Vec<Range<usize>> {
-        let slots = 0..self.masters.len();
-        let mut rows = Vec::new();
-        let mut start = 0;
-        for end in slots.clone().skip(1).filter(|&at| self.masters[at] != self.masters[at - 1]) {
-            rows.push(start..end);
-            start = end;
-        }
-        rows.push(start..slots.end);
-        rows
+        let mut end = 0;
+        let rows = self.masters.chunk_by(|left, right| left == right);
+        rows.map(|row| {
+            end += row.len();
+            end - row.len()..end
+        })
+        .collect()
     }
 
     /// Gives a row to the least loaded server that is eligible for at least as many of the row's slots as the current master.

@@ -2,7 +2,7 @@
 //! centre; failing that, all its live owners; failing that, its first owner.
 
 use super::super::Layout;
-use crate::{base::ids::MemberNumber, limits::SLOTS};
+use crate::base::ids::MemberNumber;
 use alloc::vec::Vec;
 
 /// The choices for all slots. Members are represented by their index in the layout's list.
@@ -41,10 +41,6 @@ impl<'a> Choices<'a> {
             sets.push(choices);
         }
         Choices { sets, index: &table.index, weights, near }
-    }
-
-    pub(super) fn slots(&self) -> u16 {
-        SLOTS
     }
 
     /// The members that may be master of a slot, at least one.

@@ -9,6 +9,7 @@
 //! members. So in that case this module lowers the worth of overloaded members.
 
 use super::choices::Choices;
+use crate::limits::SLOTS;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
@@ -69,7 +70,7 @@ pub(super) fn rows(masters: &[u16]) -> usize {
 fn lowest_price(choices: &Choices, worth: &[i32], most_rows: usize) -> i32 {
     let fits = |low| rows(&chain(choices, worth, Prices { low, raised: 0 })) <= most_rows;
     // At the highest price a second row never pays.
-    let highest = WORTH.end() * i32::from(choices.slots());
+    let highest = WORTH.end() * i32::from(SLOTS);
     let mut good = OWNED;
     while good < highest && !fits(good) {
         good *= 2;
@@ -116,11 +117,11 @@ struct Cell {
 /// with `m` as master, so they need no cells. A row of `m` never needs to begin at such a slot: it is at least as good
 /// to begin it later.
 fn chain(choices: &Choices, worth: &[i32], prices: Prices) -> Vec<u16> {
-    let mut cells: Vec<Cell> = Vec::with_capacity(usize::from(choices.slots()) * choices.width());
+    let mut cells: Vec<Cell> = Vec::with_capacity(usize::from(SLOTS) * choices.width());
     let mut last: Vec<Option<u32>> = alloc::vec![None; worth.len()];
     let mut best: Option<u32> = None;
     let value = |cells: &[Cell], at: u32| cells[at as usize].value;
-    for slot in 0..choices.slots() {
+    for slot in 0..SLOTS {
         let begin = best.map_or(0, |at| value(&cells, at) - prices.at(slot));
         let before = best;
         for &member in choices.of(slot) {
@@ -134,12 +135,12 @@ fn chain(choices: &Choices, worth: &[i32], prices: Prices) -> Vec<u16> {
             }
         }
     }
-    follow(&cells, best, choices.slots())
+    follow(&cells, best)
 }
 
 /// Follows the cells back from the last one. Slots between two cells get the master of the earlier cell.
-fn follow(cells: &[Cell], mut at: Option<u32>, slots: u16) -> Vec<u16> {
-    let mut masters = alloc::vec![0; usize::from(slots)];
+fn follow(cells: &[Cell], mut at: Option<u32>) -> Vec<u16> {
+    let mut masters = alloc::vec![0; usize::from(SLOTS)];
     let mut end = masters.len();
     while let Some(cell) = at.map(|at| cells[at as usize]) {
         masters[usize::from(cell.slot)..end].fill(cell.member);

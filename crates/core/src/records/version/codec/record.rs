@@ -122,32 +122,14 @@ impl Record {
 }
 
 impl Write {
-    /// Appends the stored form of a record that holds only this plain write, and has seen `seen`: the context of
-    /// the write and the counters that it claims, none of which is in the context.
-    pub(crate) fn encode_alone(&self, seen: &DotSet, out: &mut Vec<u8>) {
-        out.reserve(2 * VERSION_BYTES + self.value_bytes());
-        out.push(FORMAT);
-        put_time(out, self.time);
-        seen.encode(out);
-        put_mark(out, Some((self.time, self.dot)), self.time);
-        let Payload::Value { bytes, expires_ms, typed } = &self.payload else { return out.push(0) };
-        out.push(1);
-        let rest_of_seen = if self.lo == self.dot.counter { REST_OF_SEEN } else { 0 };
-        out.push(REGISTER | rest_of_seen | value_flags(*expires_ms, *typed));
-        put_dot(out, self.dot);
-        put_time_below(out, self.time, self.time);
-        if let Some(expires_ms) = expires_ms {
-            put_u64(out, *expires_ms);
-        }
-        if rest_of_seen == 0 {
-            self.ctx.encode(out);
-        }
-        put_bytes(out, bytes);
+    /// Like [`Write::encode_alone`], for a decided write.
+    pub(crate) fn encode_decided(&self, seen: &DotSet, out: &mut Vec<u8>) {
+        self.encode_alone(seen, out);
     }
 
-    /// Appends the stored form of a record that holds only this decided write without retry tokens, and has seen `seen`: the context of the
+    /// Appends the stored form of a record that holds only this plain or decided write without retry tokens, and has seen `seen`: the context of the
     /// write, and the counters from `lo` on, which the context lacks.
-    pub(crate) fn encode_decided(&self, seen: &DotSet, out: &mut Vec<u8>) {
+    pub(crate) fn encode_alone(&self, seen: &DotSet, out: &mut Vec<u8>) {
         out.reserve(3 * VERSION_BYTES + self.value_bytes());
         out.push(FORMAT);
         put_time(out, self.time);
@@ -155,7 +137,8 @@ impl Write {
         put_mark(out, Some(self.rank()), self.time);
         let Payload::Value { bytes, expires_ms, typed } = &self.payload else { return out.push(0) };
         let is_rest_of_seen = self.lo == self.dot.counter;
-        let flags = REGISTER | MARKED | if is_rest_of_seen { REST_OF_SEEN } else { 0 };
+        let marked = if self.dot.actor.decides() { MARKED } else { 0 };
+        let flags = REGISTER | marked | if is_rest_of_seen { REST_OF_SEEN } else { 0 };
         out.extend_from_slice(&[1, flags | value_flags(*expires_ms, *typed)]);
         put_dot(out, self.dot);
         put_time_below(out, self.time, self.time);
@@ -165,7 +148,9 @@ impl Write {
         if !is_rest_of_seen {
             self.ctx.encode(out);
         }
-        put_mark(out, self.cmark, self.time);
+        if marked != 0 {
+            put_mark(out, self.cmark, self.time);
+        }
         put_bytes(out, bytes);
     }
 }
