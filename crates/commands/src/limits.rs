@@ -23,8 +23,6 @@ pub struct ChangeLimits {
     pub(crate) read_bytes: usize,
     /// Bytes of the keys and pages that they write.
     pub(crate) written_bytes: usize,
-    /// `BITCOUNT`s and `BITPOS`s.
-    pub(crate) scans: usize,
     /// A large removal may leave its pages to the sweep (rule R93).
     pub(crate) detaches: bool,
     /// Neighbouring items that one command copies from pages, ...
@@ -39,8 +37,6 @@ pub struct ChangeLimits {
     pub(crate) sorted_items: usize,
     /// Portions of [`PORTION_WORK`] beyond the first. More makes the client's server run the steps.
     pub(crate) pauses: usize,
-    /// The same for a change that is only one command.
-    pub(crate) command_pauses: usize,
 }
 
 impl ChangeLimits {
@@ -54,7 +50,6 @@ impl ChangeLimits {
         published_bytes: 5 << 18,
         read_bytes: 24 << 20,
         written_bytes: 4 << 20,
-        scans: 16,
         detaches: false,
         slice_items: 65_536,
         slice_bytes: 4 << 20,
@@ -62,7 +57,6 @@ impl ChangeLimits {
         scattered_items: 1_024,
         sorted_items: 16_384,
         pauses: 10,
-        command_pauses: 6,
     };
 
     /// The limits of every other change.
@@ -75,7 +69,6 @@ impl ChangeLimits {
         published_bytes: 16 << 20,
         read_bytes: USED_BYTES,
         written_bytes: USED_BYTES,
-        scans: CHANGES,
         detaches: true,
         slice_items: 262_144,
         slice_bytes: CHANGE_BYTES,
@@ -83,7 +76,6 @@ impl ChangeLimits {
         scattered_items: 262_144,
         sorted_items: 262_144,
         pauses: 128,
-        command_pauses: 128,
     };
 
     /// The limits of a change.

@@ -141,11 +141,6 @@ pub struct Writer {
     resumes: bool,
 }
 
-fn is_rmw_available(cluster: &Cluster) -> bool {
-    let answers = cluster.ask_each(|client| client.call_words(&["CONFIG", "GET", "cw-rmw"]));
-    answers.values().any(|it| it.field(b"cw-rmw").and_then(Reply::as_bytes) == Some(b"available"))
-}
-
 fn is_damaged_stream(sibling: &Sibling) -> bool {
     let Value::Collection(all) = &sibling.value else { return false };
     all.kind() == ValueType::Stream
@@ -157,8 +152,8 @@ fn is_damaged_stream(sibling: &Sibling) -> bool {
 
 impl Writer {
     /// A writer.
-    pub fn new(cluster: &Cluster, options: WriteOptions) -> Result<Writer> {
-        Ok(Writer {
+    pub fn new(cluster: &Cluster, options: WriteOptions) -> Writer {
+        Writer {
             cluster: cluster.clone(),
             pipelines: Pipelines::new(cluster),
             last_part: None,
@@ -179,18 +174,14 @@ impl Writer {
             evictions: None,
             resumes: false,
             options,
-        })
+        }
     }
 
     /// Whether keys that exist stay as they are, also those that clients create meanwhile.
     #[must_use]
-    pub fn only_missing(mut self, only_missing: bool) -> Writer {
+    pub fn only_missing(self, only_missing: bool) -> Writer {
         if only_missing && self.cluster.namespace().is_none() {
             await_delivery(&self.cluster, &self.options.progress);
-            if is_rmw_available(&self.cluster) {
-                self.options.progress.warn("with rmw = available, one owner alone checks that a key is missing, so a write that has not reached it can be overwritten".to_owned());
-                self.written.may_hide_writes = true;
-            }
         }
         Writer { only_missing, ..self }
     }
@@ -441,9 +432,7 @@ impl Writer {
             *expires_ms,
             self.only_missing,
         );
-        staged
-            .map(Some)
-            .map_err(|error| within(format_args!("key {key} could not be written"), with_advice(error)))
+        staged.map(Some).map_err(|error| within(format_args!("key {key} could not be written"), error))
     }
 
     /// Takes replies from the connections with the most entries, until no more than this weight is unacknowledged.
@@ -482,7 +471,7 @@ impl Writer {
         };
         let next = next.map_err(|Setback { server, error }| Setback {
             server,
-            error: within(format_args!("key {} could not be written", entry.key), with_advice(error)),
+            error: within(format_args!("key {} could not be written", entry.key), error),
         });
         if let Some(refusal) = next.as_ref().err().and_then(|it| it.error.decoded())
             && self.only_missing
@@ -559,16 +548,6 @@ impl Writer {
 
 fn is_busy(error: &Error) -> bool {
     error.is(crate::ReplyError::KeyExists)
-}
-
-/// Adds what to do to the refusal of an older server.
-fn with_advice(mut error: Error) -> Error {
-    if error.reply().is_some_and(|reply| reply.starts_with("ERR only strings can be restored")) {
-        error.message += ". For hashes, sets, sorted sets and lists, upgrade all servers";
-    } else if error.reply().is_some_and(|reply| reply.starts_with("ERR wrong number of arguments")) {
-        error.message += ". To write a collection of this size only if it is missing, upgrade all servers; `restore --merge` works without that";
-    }
-    error
 }
 
 /// The value of an entry that one command writes.

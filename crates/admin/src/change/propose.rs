@@ -6,7 +6,6 @@ use crate::{
     error::{Error, ErrorKind, Result, bail, ensure, err},
     hex::hex,
     members::{Answers, Members},
-    view::AGAIN_SOON,
 };
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber, NodeId},
@@ -50,14 +49,7 @@ pub fn begin(members: &mut Members, target: &TargetLayout) -> Result<()> {
             command.push("DEAD".to_owned());
             command.extend(target.dead.iter().map(|member| member.0.to_string()));
         }
-        let end = Instant::now() + DECISION;
-        while let Err(why) = submit(members, &command) {
-            // Servers that have just started do not know all others yet.
-            if !why.message.ends_with(AGAIN_SOON) || Instant::now() > end {
-                return Err(why);
-            }
-            sleep(POLL);
-        }
+        submit(members, &command)?;
         await_decision(members, on)?;
     }
     ensure!(leads_to(&members.record, &target.spec), Conflict, "{PLAN_AGAIN}");
@@ -164,17 +156,14 @@ pub(super) fn change_command(verb: &str, on: Epoch, rest: impl IntoIterator<Item
 /// Sends a proposal to the server that was asked first, or to another member if that server cannot be the proposer.
 fn submit(members: &Members, command: &[String]) -> Result<()> {
     let staying = members.record.members().into_iter().filter(|member| !members.record.leaves(*member));
-    let others = staying.map(|member| (members.address(member), members.connect(member)));
-    let entry = (members.entry.as_str(), members.connect_at(&members.entry, None));
+    let others = staying.map(|member| members.connect(member));
+    let entry = members.connect_at(&members.entry, None);
     let mut refusal = None;
-    for (address, connected) in std::iter::once(entry).chain(others) {
+    for connected in std::iter::once(entry).chain(others) {
         let Err(error) = connected.and_then(|(mut client, _)| client.call_words(command)) else {
             return Ok(());
         };
         refusal = match error.reply() {
-            // Prefer an earlier refusal: a newer server names all members that run a version that is too old.
-            Some(reply) if reply.contains("unknown command") => refusal
-                .or(Some(err!(Incompatible, "{address} runs a version that cannot do this: upgrade it"))),
             // The server may be behind, or not a member. Another member may accept the proposal.
             Some(reply) => {
                 Some(Error { message: reply.strip_prefix("ERR ").unwrap_or(reply).to_owned(), ..error })

@@ -1,6 +1,6 @@
 //! What servers answer to the commands of operators. Servers write these types as JSON, and tools read them.
 //!
-//! Fields that an older server does not send have defaults. Unknown fields of a newer server are ignored.
+//! Unknown fields are ignored. A new field needs a default, because builds with the same peer protocol run side by side.
 
 mod change;
 mod collection;
@@ -19,7 +19,7 @@ mod tls;
 mod usage;
 mod weakening;
 
-pub use change::{AGAIN_SOON, ChangeView, PartView, WorkView};
+pub use change::{ChangeView, PartView, WorkView};
 pub use collection::{CollectionView, Element, is_text};
 pub use encryption::{EncryptionView, LinksView};
 pub use history::{Durations, EventKind, EventView, FlushClient, FlushView, HistoryView, SampleView};

@@ -144,22 +144,6 @@ impl Executor<'_> {
         self.on(key, |draft| draft.set_expiry(Some(at_ms))).map(|()| result)
     }
 
-    /// `SET` with `IFEQ` or `CW.PLAIN`.
-    #[cold]
-    fn conditional_set(&mut self, key: &Bytes, args: &Args) -> Result<Reply, Abort> {
-        let Some((value, expiry)) = strings::plain_creation(args) else {
-            return self.on(key, |draft| unshared(strings::set_if_equal(args, draft), draft));
-        };
-        let entry = Entry::string(value, expiry.map(|expiry| expiry.at_ms(self.own.wall_ms())));
-        let reply = self.on_for(key, ValueUse::Test, |draft| {
-            strings::set(entry.clone(), Some(false), SetReply::Status, draft)
-        })?;
-        if reply == ok() && !key::is_namespaced(key) {
-            self.slot.overwrite(key, Some(entry));
-        }
-        Ok(reply)
-    }
-
     /// Runs a command that was sent as its arguments. `key` is its first key, and names the database of the others.
     pub(super) fn args(&mut self, key: &Bytes, args: &Args) -> Result<Reply, Abort> {
         if self.notifies()
@@ -200,7 +184,7 @@ impl Executor<'_> {
                     ListedDatabase { executor: self, database: database_of(key) }.run(command)
                 }
                 Command::Modify { change: Change::Command(_), .. } if *spec == strings::SET => {
-                    self.conditional_set(key, args)
+                    self.on(key, |draft| unshared(strings::set_if_equal(args, draft), draft))
                 }
                 Command::PubSub(PubSubCommand::Publish(message)) if key::is_namespaced(key) => {
                     messages::publish(&message, key, self.slot, &mut self.messages)
@@ -222,7 +206,7 @@ impl Executor<'_> {
 
     /// Runs a parsed command with stored keys.
     pub(super) fn command(&mut self, mut command: Command) -> Result<Reply, Abort> {
-        if !command.has_one_key() && !matches!(&command, Command::Delete { keys } if keys.len() == 1) {
+        if !command.has_one_key() {
             self.slot.load(&command.stored_keys()).map_err(|_| self.fault())?;
         }
         Ok(match command {
@@ -270,17 +254,7 @@ impl Executor<'_> {
             }
             Command::Steps(steps) => self.steps(steps)?,
             Command::Reply(reply) => reply,
-            Command::CausalGet { .. }
-            | Command::CausalSet { .. }
-            | Command::CausalDelete { .. }
-            | Command::Dump { .. }
-            | Command::Explain { .. }
-            | Command::Eval(_)
-            | Command::PubSub(_)
-            | Command::Keyspace(_)
-            | Command::Connection(_)
-            | Command::Server(_)
-            | Command::Admin(_) => return Err(Abort::UnknownCommand),
+            _ => return Err(Abort::UnknownCommand),
         })
     }
 

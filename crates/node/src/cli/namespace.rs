@@ -30,18 +30,12 @@ const EDIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long an edit is repeated after `TRYAGAIN`, which a new cluster answers for a few seconds.
 const RETRY_FOR: Duration = Duration::from_secs(10);
 
-/// Flags of `namespace`.
-#[derive(Args)]
+/// The subcommands of `namespace`.
+#[derive(Subcommand)]
 #[command(
     after_help = "Example:\n\n  clockwise namespace add jobs\n  clockwise namespace add cache --max-size 1GiB --eviction all"
 )]
-pub struct NamespaceCommands {
-    #[command(subcommand)]
-    command: NamespaceAction,
-}
-
-#[derive(Subcommand)]
-enum NamespaceAction {
+pub enum NamespaceAction {
     /// Create a namespace with a user of the same name, and print its URL
     Add(NamespaceFlags),
     /// Show all namespaces with their keys, size, load, errors and servers
@@ -71,7 +65,7 @@ enum NamespaceAction {
 }
 
 #[derive(Args)]
-struct NamespaceFlags {
+pub struct NamespaceFlags {
     /// The namespace
     #[arg(value_parser = parse_namespace)]
     name: String,
@@ -101,10 +95,10 @@ fn parse_limit(text: &str) -> Result<usize, String> {
     if text.eq_ignore_ascii_case("none") { Ok(0) } else { text.parse().map(|ByteSize(bytes)| bytes) }
 }
 
-impl NamespaceCommands {
+impl NamespaceAction {
     /// Runs the command.
     pub fn run(self) -> CommandResult {
-        match self.command {
+        match self {
             NamespaceAction::Add(flags) => warn_of_default(&mut flags.apply(("ADD", "added"), true)?),
             NamespaceAction::Set { new_password, flags } => {
                 _ = flags.apply(("SET", "changed"), new_password || flags.source.is_given())?
@@ -182,11 +176,7 @@ fn edit(report: &ReportFlags, words: &[&str]) -> CommandResult<Client> {
             }
             // That reply quotes the password.
             reply if reply.starts_with("ERR unknown command") => {
-                return Err(format!(
-                    "{} runs a version that has no namespaces: upgrade it first",
-                    client.address()
-                )
-                .into());
+                return Err(format!("{} is no server of Clockwise", client.address()).into());
             }
             _ => return Err(error.into()),
         }
@@ -196,7 +186,7 @@ fn edit(report: &ReportFlags, words: &[&str]) -> CommandResult<Client> {
 
 /// A password protects nothing while `default` can enter and remove every namespace.
 fn warn_of_default(client: &mut Client) {
-    if client.status().is_ok_and(|status| status.default_user.is_some_and(|user| user.is_admin)) {
+    if client.status().is_ok_and(|status| status.default_user.is_admin) {
         out::complain(
             "warning: the user default administers this cluster, so whoever can connect as default can read and remove \
              this namespace. `clockwise user secure` ends that",
@@ -210,10 +200,8 @@ fn survey(report: &ReportFlags) -> CommandResult<Vec<(NamespaceView, Option<Name
     let credentials = report.server.credentials()?;
     let survey = Survey::around(ask_first(&report.server.server, &credentials)?.1, &credentials);
     // The role `monitor` gets the list from the status, without the users.
-    let all = listed.or_else(|error| match &survey.first.view.namespace_list {
-        Some(list) if error.reply().is_some() => Ok(list.clone()),
-        _ => Err(error),
-    })?;
+    let all = listed
+        .or_else(|error| error.reply().map(|_| survey.first.view.namespace_list.clone()).ok_or(error))?;
     for server in survey.servers.iter().filter(|server| server.answer.is_err()) {
         out::complain(&format!("warning: {} does not answer, so its load is missing", server.member.member));
     }

@@ -214,7 +214,7 @@ impl<'a> DevCluster<'a> {
     /// Whether the user `default` may administer the cluster, as the printed commands assume.
     pub(super) fn default_is_admin(&self) -> bool {
         let status = self.servers.iter().find_map(|server| connect(self.plan, server).ok()?.status().ok());
-        status.and_then(|status| status.default_user).is_none_or(|user| user.is_admin)
+        status.is_none_or(|status| status.default_user.is_admin)
     }
 
     /// The process id of each server; `None` for a server that has ended.
@@ -255,10 +255,8 @@ fn lacks_master(plan: &DevPlan, sentinel: SocketAddr, name: &str) -> bool {
     let credentials = Credentials { secrets: Vec::new(), ..plan.credentials() };
     let client = Client::open(&sentinel.to_string(), &credentials, REQUEST_TIMEOUT);
     // Unlike `SENTINEL`, `INFO` causes no nomination (rule R85).
-    let info = client.and_then(|mut client| client.call_words(&["INFO", "sentinel"]));
-    info.is_ok_and(|info| {
-        !String::from_utf8_lossy(info.as_bytes().unwrap_or_default()).contains(&format!(":name={name},"))
-    })
+    let info = client.and_then(|mut client| client.text(&["INFO", "sentinel"]));
+    info.is_ok_and(|info| !info.contains(&format!(":name={name},")))
 }
 
 /// How a server ended, with the last error of its log.

@@ -98,6 +98,17 @@ impl Api {
         Err(self.keeps_changing())
     }
 
+    pub(super) fn pod(&self, ordinal: u32) -> Result<Option<Value>, ApiError> {
+        self.find(&self.pod_path(ordinal))
+    }
+
+    /// Kubernetes then restarts that container, and keeps the pod.
+    pub(super) fn set_image(&self, ordinal: u32, container: &str, image: &str) -> Result<(), ApiError> {
+        let patch = json!({ "spec": { "containers": [{ "name": container, "image": image }] } });
+        let body = Some(("application/strategic-merge-patch+json", patch));
+        self.connection.send("PATCH", &self.pod_path(ordinal), body).map(drop)
+    }
+
     fn keeps_changing(&self) -> ApiError {
         format!("others keep changing the StatefulSet {}", self.name).into()
     }
@@ -122,6 +133,10 @@ impl Api {
 
     fn core_path(&self, rest: &str) -> String {
         format!("/api/v1/namespaces/{}/{rest}", self.connection.namespace)
+    }
+
+    fn pod_path(&self, ordinal: u32) -> String {
+        self.core_path(&format!("pods/{}-{ordinal}", self.name))
     }
 
     fn claim_path(&self, ordinal: u32) -> String {
@@ -171,7 +186,7 @@ impl StatefulSet for Api {
 
     fn obstacle(&self, ordinal: u32) -> Option<String> {
         let name = format!("{}-{ordinal}", self.name);
-        let status = self.find(&self.core_path(&format!("pods/{name}"))).ok()??["status"].take();
+        let status = self.pod(ordinal).ok()??["status"].take();
         let mut conditions = status["conditions"].as_array()?.iter();
         let unscheduled = conditions.find(|it| it["type"] == "PodScheduled" && it["status"] == "False");
         let why =
@@ -184,8 +199,7 @@ impl StatefulSet for Api {
             "apiVersion": "apps/v1", "kind": "StatefulSet", "namespace": self.connection.namespace, "name": self.name,
             "uid": self.read_scale()?.1["uid"],
         });
-        let now = time::OffsetDateTime::now_utc();
-        let now = format!("{}T{:02}:{:02}:{:02}Z", now.date(), now.hour(), now.minute(), now.second());
+        let now = clockwise_tls::format_time(clockwise_tls::now_s());
         let event = json!({
             "metadata": { "generateName": format!("{}-", self.name) }, "involvedObject": set, "source": { "component": pod },
             "type": if is_warning { "Warning" } else { "Normal" }, "reason": if is_warning { "AutoscaleFailed" } else { "Autoscale" },

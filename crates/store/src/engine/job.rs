@@ -29,7 +29,7 @@ mod read;
 mod remove;
 mod scan;
 
-pub(crate) use checkpoint::CheckpointJob;
+pub(crate) use checkpoint::{CheckpointJob, Noted};
 pub(crate) use compact::{CompactDone, CompactJob, CompactPlan};
 pub(crate) use expiry_page::ExpiryPageJob;
 pub(crate) use flush::{FlushDone, FlushJob, Flushing};
@@ -38,7 +38,7 @@ pub(crate) use hash_page::HashPageJob;
 pub(crate) use install::{InstallJob, Installed, NextManifest};
 pub(crate) use markers::Markers;
 pub(crate) use output::Output;
-pub(crate) use read::{ReadDone, ReadJob};
+pub(crate) use read::{ReadDone, ReadJob, Reading};
 pub(crate) use remove::TruncateJob;
 pub(crate) use scan::ScanJob;
 

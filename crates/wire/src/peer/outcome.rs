@@ -15,24 +15,9 @@ use clockwise_core::{
         WriteAnswer,
     },
     records::version::{Record, Token},
-    records::{counts::DatabaseCounts, key::Database, point::Point, slot::Slot, storage::Probe},
+    records::{counts::DatabaseCounts, point::Point, slot::Slot, storage::Probe},
     time::hlc::Hlc,
 };
-
-/// The count of database 0 alone. Counts are never forwarded, so the other databases need no form here.
-struct FirstDatabase;
-
-impl Field for FirstDatabase {
-    type Value = DatabaseCounts;
-
-    fn put(value: &DatabaseCounts, out: &mut Vec<u8>) {
-        u64::put(&value[Database::ZERO], out);
-    }
-
-    fn get(reader: &mut Reader) -> Result<DatabaseCounts, Malformed> {
-        Ok(DatabaseCounts::new(&[reader.u64()?]))
-    }
-}
 
 variants! {
     Outcome {
@@ -41,7 +26,7 @@ variants! {
         2 => Explained(explanation: Explanation),
         3 => Rejected(rejected: Rejected),
         4 => Unknown { required: u8, acked: u8 },
-        5 => Counted(keys: FirstDatabase),
+        5 => Counted(keys: DatabaseCounts),
         6 => Listed(page: KeyPage),
         7 => Changed(answer: RmwAnswer),
     }
@@ -62,29 +47,7 @@ impl Field for KeyPage {
     }
 }
 
-/// Set in the number of required answers, if a flush may have deleted the value.
-const MAY_BE_FLUSHED: u8 = 0x80;
-
-impl Field for ReadAnswer {
-    type Value = ReadAnswer;
-
-    fn put(ReadAnswer { record, receipt, may_be_flushed }: &ReadAnswer, out: &mut Vec<u8>) {
-        match may_be_flushed {
-            true => {
-                Receipt::put(&Receipt { required: receipt.required | MAY_BE_FLUSHED, ..receipt.clone() }, out)
-            }
-            false => Receipt::put(receipt, out),
-        }
-        Record::put(record, out);
-    }
-
-    fn get(reader: &mut Reader) -> Result<ReadAnswer, Malformed> {
-        let mut receipt = Receipt::get(reader)?;
-        let may_be_flushed = receipt.required & MAY_BE_FLUSHED != 0;
-        receipt.required &= !MAY_BE_FLUSHED;
-        Ok(ReadAnswer { receipt, record: Record::get(reader)?, may_be_flushed })
-    }
-}
+fields! { ReadAnswer { receipt: Receipt, may_be_flushed: bool, record: Record } }
 
 fields! { WriteAnswer { receipt: Receipt, time: Hlc, existed: bool, reply: Reply } }
 fields! { RmwAnswer { receipt: Receipt, reply: Prefixed<CHANGE_BYTES> } }
@@ -145,41 +108,18 @@ impl Field for [Ack; 2] {
     }
 }
 
-/// Written by hand, because two reasons share a number.
-impl Field for Rejected {
-    type Value = Rejected;
-
-    fn put(rejected: &Rejected, out: &mut Vec<u8>) {
-        match *rejected {
-            Rejected::NoQuorum { required, alive } => out.extend_from_slice(&[1, required, alive]),
-            Rejected::Overloaded => out.push(2),
-            Rejected::DiskFull => out.push(3),
-            Rejected::TooManySiblings => out.push(4),
-            Rejected::RecordTooLarge => out.push(5),
-            Rejected::BadContext => out.push(6),
-            Rejected::NotReady => out.push(8),
-            Rejected::Damaged => out.push(9),
-            // `AboveReplicas` needs no number of its own: the forwarding server has already checked the level against
-            // the same layout, unless its release predates `AboveReplicas`.
-            Rejected::BadRequest | Rejected::AboveReplicas { .. } => out.push(10),
-            Rejected::ReadTimeout { required, acked } => out.extend_from_slice(&[11, required, acked]),
-        }
-    }
-
-    fn get(reader: &mut Reader) -> Result<Rejected, Malformed> {
-        Ok(match reader.u8()? {
-            1 => Rejected::NoQuorum { required: reader.u8()?, alive: reader.u8()? },
-            2 => Rejected::Overloaded,
-            3 => Rejected::DiskFull,
-            4 => Rejected::TooManySiblings,
-            5 => Rejected::RecordTooLarge,
-            6 => Rejected::BadContext,
-            // 7 is retired.
-            8 => Rejected::NotReady,
-            9 => Rejected::Damaged,
-            10 => Rejected::BadRequest,
-            11 => Rejected::ReadTimeout { required: reader.u8()?, acked: reader.u8()? },
-            _ => return Err(Malformed),
-        })
+variants! {
+    Rejected {
+        1 => NoQuorum { required: u8, alive: u8 },
+        2 => Overloaded,
+        3 => DiskFull,
+        4 => TooManySiblings,
+        5 => RecordTooLarge,
+        6 => BadContext,
+        7 => AboveReplicas { required: u8, replicas: u8 },
+        8 => NotReady,
+        9 => Damaged,
+        10 => BadRequest,
+        11 => ReadTimeout { required: u8, acked: u8 },
     }
 }

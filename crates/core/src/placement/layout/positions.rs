@@ -4,7 +4,7 @@ use crate::{
     base::ids::MemberNumber,
     limits::{POSITIONS, SLOTS},
 };
-use core::{fmt, str::FromStr};
+use core::fmt;
 
 /// How the virtual nodes of a layout get their positions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -21,18 +21,6 @@ impl fmt::Display for Placement {
             Placement::Hashed => "hashed",
             Placement::Allocated => "allocated",
         })
-    }
-}
-
-impl FromStr for Placement {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Placement, Self::Err> {
-        match text {
-            "hashed" => Ok(Placement::Hashed),
-            "allocated" => Ok(Placement::Allocated),
-            _ => Err("a placement is `allocated` or `hashed`"),
-        }
     }
 }
 
