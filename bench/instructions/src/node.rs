@@ -9,7 +9,11 @@ use crate::{
     workload::{Pipeline, Workload},
 };
 use anyhow::{Context, Result, anyhow, ensure};
-use clockwise::{folder::Folder, server::{Exit, Server}, settings::{Listen, Settings}};
+use clockwise::{
+    folder::Folder,
+    server::{Exit, Server},
+    settings::{Listen, Settings},
+};
 use clockwise_core::{placement::layout::Member, shard::Durability};
 use harness::client::Client;
 use std::{

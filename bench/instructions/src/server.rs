@@ -5,7 +5,18 @@ use crate::namespace::{NamespaceClients, Senders};
 use anyhow::{Result, anyhow};
 use bytes::{Buf, Bytes, BytesMut};
 use clockwise_commands::{Call, ChangeResult, Command, apply, no_scripts};
-use clockwise_core::{base::ids::MemberNumber, bug::Bug, local::hints::HintBudget, membership::layout_log::LayoutRecord, placement::layout::RoutingMap, protocol::outbox::{Outbox, Send}, protocol::request::{Basis, Detail, FastKind, Level, Op, Outcome, Request, Ticket}, records::{slot::Slot, version::Value}, shard::{Durability, LinkState, Shard, ShardConfig}, time::hlc::{Hlc, Now}};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    bug::Bug,
+    local::hints::HintBudget,
+    membership::layout_log::LayoutRecord,
+    placement::layout::RoutingMap,
+    protocol::outbox::{Outbox, Send},
+    protocol::request::{Basis, Detail, FastKind, Level, Op, Outcome, Request, Ticket},
+    records::{slot::Slot, version::Value},
+    shard::{Durability, LinkState, Shard, ShardConfig},
+    time::hlc::{Hlc, Now},
+};
 use clockwise_store::{Engine, Options, SimDisk, open};
 use clockwise_wire::{
     peer::{BatchWriter, Frame, FrameParser, batchable, cluster_tag, encode_frame},

@@ -16,7 +16,7 @@ use clockwise_wire::{
 use smallvec::SmallVec;
 
 /// Keys of one command. A single key needs no allocation.
-pub type Keys = SmallVec<[Bytes; 1]>;
+pub type Keys = SmallVec<Bytes, 1>;
 
 /// Arguments with a length limit. A longer argument refuses its command early, while a transaction is still being queued.
 pub(crate) trait LimitedArgs {

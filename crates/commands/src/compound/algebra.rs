@@ -91,7 +91,7 @@ pub(crate) enum PortionEnd {
 }
 
 /// A copy of a member: a slice would keep its whole source in memory. A short member needs no allocation.
-type Member = SmallVec<[u8; 16]>;
+type Member = SmallVec<u8, 16>;
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 struct Tally {
@@ -266,7 +266,7 @@ impl Combination {
     }
 
     fn insert(&mut self, member: &[u8], score: f64) {
-        self.tallies.insert(Member::from_slice(member), Tally { score: nan_as_zero(score), sources: 1 });
+        self.tallies.insert(Member::from(member), Tally { score: nan_as_zero(score), sources: 1 });
         self.matched += 1;
         self.members += 1;
         self.member_bytes += member.len();

@@ -71,7 +71,8 @@ impl Sketch {
         if !self.is_dense() {
             return sparse::fold_into(body, registers).ok_or_else(corrupted);
         }
-        for (four, packed) in registers.chunks_exact_mut(4).zip(body.chunks_exact(3)) {
+        for (four, packed) in registers.as_chunks_mut::<4>().0.iter_mut().zip(body.as_chunks::<3>().0.iter())
+        {
             for (register, value) in four.iter_mut().zip(unpack(packed)) {
                 *register = value.max(*register);
             }
@@ -163,7 +164,7 @@ fn unpack(bytes: &[u8]) -> [u8; 4] {
     [bytes[0] & 63, (bytes[0] >> 6 | bytes[1] << 2) & 63, (bytes[1] >> 4 | bytes[2] << 4) & 63, bytes[2] >> 2]
 }
 
-fn pack(four: &[u8]) -> [u8; 3] {
+fn pack(four: &[u8; 4]) -> [u8; 3] {
     [four[0] | four[1] << 6, four[1] >> 2 | four[2] << 4, four[2] >> 4 | four[3] << 2]
 }
 
@@ -171,7 +172,7 @@ fn pack(four: &[u8]) -> [u8; 3] {
 fn dense(old: &[u8], registers: &[u8]) -> Vec<u8> {
     let mut bytes = old[..HEADER_BYTES].to_vec();
     bytes[ENCODING] = DENSE;
-    bytes.extend(registers.chunks_exact(4).flat_map(pack));
+    bytes.extend(registers.as_chunks::<4>().0.iter().flat_map(pack));
     bytes
 }
 

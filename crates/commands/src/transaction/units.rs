@@ -15,7 +15,7 @@ use alloc::{
 use bytes::Bytes;
 use clockwise_core::records::{key, slot::Slot};
 use clockwise_wire::resp::Args;
-use smallvec::smallvec;
+use smallvec::SmallVec;
 
 /// Where a result belongs: the position of its command, and the index of its key if the command is split.
 pub(super) type ResultPlace = (usize, Option<usize>);
@@ -152,7 +152,7 @@ impl Units {
         }
         for (index, key) in keys.iter().enumerate() {
             let read = || Change::Command(Args::from_slices(&[call.spec.name.as_bytes(), key::name(key)]));
-            let only = smallvec![key.clone()];
+            let only = SmallVec::from([key.clone()]);
             let (command, change) = match &call.command {
                 Command::MultiSet { pairs } => {
                     let value = pairs[index].1.clone();

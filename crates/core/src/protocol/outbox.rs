@@ -16,7 +16,7 @@ use smallvec::SmallVec;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Send {
     /// Receivers.
-    pub to: SmallVec<[MemberNumber; 4]>,
+    pub to: SmallVec<MemberNumber, 4>,
     /// The message.
     pub message: Message,
 }

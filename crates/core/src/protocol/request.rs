@@ -346,7 +346,7 @@ pub struct Ack {
 }
 
 /// Acknowledgements. Those of a quorum of three owners need no memory on the heap.
-pub type Acks = SmallVec<[Ack; 3]>;
+pub type Acks = SmallVec<Ack, 3>;
 
 /// Which servers acknowledged a request.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

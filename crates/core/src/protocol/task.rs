@@ -16,10 +16,10 @@ use bytes::Bytes;
 use smallvec::SmallVec;
 
 /// Members that an operation asks, or that have not answered yet.
-pub(crate) type Members = SmallVec<[MemberNumber; 4]>;
+pub(crate) type Members = SmallVec<MemberNumber, 4>;
 
 /// Owners that a hint is for.
-pub(crate) type Targets = SmallVec<[MemberNumber; 2]>;
+pub(crate) type Targets = SmallVec<MemberNumber, 2>;
 
 /// Steps that are not delivered yet.
 pub(crate) type Steps = VecDeque<Step>;

@@ -250,7 +250,7 @@ impl CatchUp {
 
 /// Rule R25: this server has the records of every old owner that is up, and of enough owners to intersect every quorum.
 fn has_caught_up(slot: Slot, fetched_from: &[MemberNumber], is_patient: bool, cx: &Context<'_>) -> bool {
-    let mut sources = Members::from_slice(fetched_from);
+    let mut sources = Members::from(fetched_from);
     if cx.owns(slot) {
         sources.push(cx.config.me);
     }

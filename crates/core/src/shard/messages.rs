@@ -191,6 +191,21 @@ impl Machines {
         self.coordinator.begin_forwarded(Origin::Peer(from, op, slot), request, cx);
     }
 
+    /// The slow path of an overwrite. Its record holds nothing but the write, which is joined like any other.
+    fn take_record(
+        &mut self,
+        from: MemberNumber,
+        op: OpId,
+        (slot, key): (Slot, Bytes),
+        record: Bytes,
+        cx: &mut Context<'_>,
+    ) {
+        match Write::from_record(key.clone(), record, cx.layout.epoch()) {
+            Some(write) => self.task(slot, key, Task::TakeWrite(from, op, Arc::new(write)), cx),
+            None => cx.send(from, Some(slot), 0, Body::WriteAck { op, verdict: WriteVerdict::Refused }),
+        }
+    }
+
     /// Handles a request of a peer, which waits for the answer until `until_ms`.
     fn question(&mut self, from: MemberNumber, slot: Slot, until_ms: u64, body: Body, cx: &mut Context<'_>) {
         match body {
@@ -200,13 +215,7 @@ impl Machines {
                     return;
                 };
                 cx.count_slow(reason);
-                // The record holds nothing but the write, which is joined like any other.
-                match Write::from_record(key.clone(), record, cx.layout.epoch()) {
-                    Some(write) => self.task(slot, key, Task::TakeWrite(from, op, Arc::new(write)), cx),
-                    None => {
-                        cx.send(from, Some(slot), 0, Body::WriteAck { op, verdict: WriteVerdict::Refused })
-                    }
-                }
+                self.take_record(from, op, (slot, key), record, cx);
             }
             Body::Write { op, write } => {
                 let Err(reason) = cx.try_fast_write(from, op, slot, &write) else { return };

@@ -121,10 +121,9 @@ fn what_is_deleted_everywhere_leaves_the_disk() {
     cluster.pass_with_disks(COLLECTED_MS);
     assert_eq!(held(&cluster), [1, 1, 1], "{:?}", cluster.servers[0].shard.stats().collect);
     assert_eq!(collected(&cluster), 6);
-    for number in 0..3 {
-        let store = &cluster.servers[number].store;
-        assert_eq!(store.sums(Slot::of(b"a")).as_deref(), Some(&[][..]));
-        assert_eq!(cluster.servers[number].shard.stats().collect.slots_waiting, 0);
+    for server in &cluster.servers {
+        assert_eq!(server.store.sums(Slot::of(b"a")).as_deref(), Some(&[][..]));
+        assert_eq!(server.shard.stats().collect.slots_waiting, 0);
     }
     // A collected key continues above the counters and times that it had.
     let after = cluster.set(1, "a", "2", Basis::Plain, ALL);

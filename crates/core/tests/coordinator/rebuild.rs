@@ -2,14 +2,14 @@
 //! meanwhile.
 
 use crate::{
-    cluster::{BLIND, Cluster, level, plain},
+    cluster::{BLIND, Cluster, Sent, level, plain},
     gc::{MAJORITY, set},
 };
 use bytes::Bytes;
 use clockwise_core::{
     base::ids::{Actor, Dot, Epoch, MemberNumber},
     bug::Bug,
-    limits::{EXCHANGE_BYTES, HEDGE_MS, REBUILD_REST_MS},
+    limits::{DELIVERED_WRITES, EXCHANGE_BYTES, HEDGE_MS, REBUILD_REST_MS, SALVAGE_PATIENCE_MS},
     protocol::message::{Body, ListEnd, Message, OpId, Watermarks, WriteVerdict},
     protocol::outbox::{Event, Outbox},
     protocol::request::{Basis, Level, Op, Outcome},
@@ -155,6 +155,39 @@ fn a_large_slot_is_fetched_at_the_same_pace_as_many_small_ones() {
     // What two ticks grant, and one page of each of the two owners beyond that.
     let bound = (200_000 + 2 * EXCHANGE_BYTES.real) / VALUE_BYTES;
     assert!(most as usize <= bound + 2, "{most} records in a tick, {bound} fit");
+}
+
+/// Lets time pass, and returns the answers to deliveries instead of passing them on.
+fn answers_within(cluster: &mut Cluster, ms: u64) -> Vec<Sent> {
+    let mut answers = Vec::new();
+    for _ in 0..ms / 10 {
+        cluster.mono_ms += 10;
+        for number in 1..=3 {
+            cluster.with(number, |shard, now, store, out| shard.on_tick(now, store, out));
+        }
+        while !cluster.queue.is_empty() || (1..=3).any(|number| cluster.load(number)) {
+            answers.extend(cluster.hold(|body| matches!(body, Body::DeliverAck { .. })));
+            cluster.deliver();
+        }
+    }
+    answers
+}
+
+#[test]
+fn a_late_answer_does_not_settle_the_next_salvaged_writes() {
+    let (mut cluster, batch) = (cluster(Bug::None), DELIVERED_WRITES.real);
+    (0..2 * batch).for_each(|number| set(&mut cluster, 1, &format!("{{tag}}{number}"), "v"));
+    damaged(&mut cluster, 1);
+    answers_within(&mut cluster, SALVAGE_PATIENCE_MS - 100);
+    let mut repeated = answers_within(&mut cluster, 2_000);
+    assert_eq!(repeated.len(), 2, "both owners have got the first writes again");
+    for _ in 0..2 {
+        cluster.queue.push_front(repeated.pop().unwrap());
+        cluster.deliver();
+        answers_within(&mut cluster, 100);
+    }
+    answers_within(&mut cluster, 2 * SALVAGE_PATIENCE_MS);
+    assert_eq!(cluster.servers[0].shard.stats().rebuild.writes_salvaged, batch as u64);
 }
 
 #[test]

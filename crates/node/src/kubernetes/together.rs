@@ -41,7 +41,8 @@ impl Pod {
             ordinal,
             name: pod["metadata"]["name"].as_str().unwrap_or_default().to_owned(),
             has_image: server_in(&pod["spec"]["containers"])["image"] == image,
-            has_protocol: pod["metadata"]["annotations"][PROTOCOL] == PEER_VERSION.to_string(),
+            has_protocol: pod["metadata"]["annotations"][PROTOCOL].as_str()
+                == Some(&PEER_VERSION.to_string()),
             container_id: status["containerID"].clone(),
             is_running: status["state"]["running"].is_object(),
             is_ready: status["ready"] == true,

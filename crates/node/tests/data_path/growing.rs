@@ -74,8 +74,8 @@ fn a_server_joins_and_another_leaves_while_clients_write() {
     assert!(written > 100, "{written}");
     let exit = cluster.servers[0].handle.take().unwrap().wait();
     assert_eq!(exit, Exit::Clean);
-    for server in 1..4 {
-        let mut client = cluster.servers[server].client();
+    for (server, running) in cluster.servers.iter().enumerate().skip(1) {
+        let mut client = running.client();
         for key in 0..500 {
             assert_eq!(client.text(&format!("GET old-{key}")), key.to_string(), "at server {server}");
         }

@@ -95,7 +95,7 @@ impl Driver {
             let body =
                 Body::ForwardAck { op: *op, outcome: Box::new(Outcome::Rejected(Rejected::Overloaded)) };
             let message = Message { body, deadline_ms: 0, ..message };
-            self.outbox.sends.push(Send { to: smallvec::smallvec![from], message });
+            self.outbox.sends.push(Send { to: smallvec::SmallVec::from([from]), message });
             return self.flush_later();
         }
         match message.slot.map_or(0, |slot| self.owner_of(slot)) {

@@ -381,7 +381,7 @@ fn process_families(uptime_ms: u64) -> Vec<Family> {
             SampleValue::Gauge(started_s),
         )
         .in_unit("seconds"),
-        gauge("process_open_fds", "Open files and sockets", process::open_files() as u64),
+        gauge("process_open_fds", "Open files and sockets", process::open_files()),
         duration("uptime", "Time since this server started", uptime_ms),
         counter(
             "log_lines_dropped",

@@ -215,7 +215,7 @@ fn handle_batch(
     batch: &Batch,
     crossed: &mut Crossed,
 ) -> Result<(), WireError> {
-    let mut parsed = SmallVec::<[_; PREFETCH_KEYS]>::new();
+    let mut parsed = SmallVec::<_, PREFETCH_KEYS>::new();
     for message in batch.messages() {
         let message = message?;
         driver.metrics.messages_in.one();

@@ -192,7 +192,7 @@ impl EventLoop<'_> {
     fn write_batches(&mut self, mut writers: impl Iterator<Item = Writer>) {
         while self.io.ring.is_available() {
             let has_bytes = |writer: &Writer| self.output(*writer).is_some_and(Output::prepare_batch);
-            let batch: SmallVec<[Writer; BATCH_CALLS]> =
+            let batch: SmallVec<Writer, BATCH_CALLS> =
                 writers.by_ref().filter(has_bytes).take(BATCH_CALLS).collect();
             if batch.len() < 2 {
                 return;

@@ -154,7 +154,7 @@ impl CaseSampler {
             let until_ms = until_ms.max(now_ms) + SAMPLE_INTERVAL_MS;
             (until_ms <= now_ms + SAMPLE_BURST * SAMPLE_INTERVAL_MS).then_some(until_ms)
         };
-        self.spent_until_ms.fetch_update(Relaxed, Relaxed, spend).is_ok()
+        self.spent_until_ms.try_update(Relaxed, Relaxed, spend).is_ok()
     }
 
     /// Returns whether a log line is due.

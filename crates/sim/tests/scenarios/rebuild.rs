@@ -21,8 +21,8 @@ impl Lab {
             self.use_key(key);
             self.set(1, ALL);
         }
-        for server in 0..3 {
-            self.world.servers[server].flush_all();
+        for server in &mut self.world.servers[..3] {
+            server.flush_all();
         }
         self.wait_ms(500);
     }

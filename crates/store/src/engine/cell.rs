@@ -244,9 +244,9 @@ impl Cell {
     pub(crate) fn next_kept(&self, from: Slot) -> Option<Slot> {
         let from = place(from);
         // Most slots of a small folder hold nothing: the search skips whole blocks.
-        let is_empty = |block: &&[i64]| block.iter().fold(0, |all, live| all | live) == 0;
-        let passed =
-            from + LIVE_BLOCK * self.live[from..].chunks_exact(LIVE_BLOCK).take_while(is_empty).count();
+        let is_empty = |block: &&[i64; LIVE_BLOCK]| block.iter().fold(0, |all, live| all | live) == 0;
+        let passed = from
+            + LIVE_BLOCK * self.live[from..].as_chunks::<LIVE_BLOCK>().0.iter().take_while(is_empty).count();
         let live = self.live[passed..].iter().position(|&live| live != 0).map(|at| passed + at);
         let has_watermarks = self.slot_meta.range(from..).next().map(|(&at, _)| at);
         self.slot_at(live.into_iter().chain(has_watermarks).min()?)

@@ -355,10 +355,10 @@ impl Places {
     /// Adds a range of places, which must not be empty.
     fn set_all(&mut self, places: Range<usize>) {
         let (first, last) = (places.start / 64, (places.end - 1) / 64);
-        for word in first..=last {
+        for (word, bits) in (first..).zip(&mut self.0[first..=last]) {
             let from = if word == first { u64::MAX << (places.start % 64) } else { u64::MAX };
             let until = if word == last { u64::MAX >> (63 - (places.end - 1) % 64) } else { u64::MAX };
-            self.0[word] |= from & until;
+            *bits |= from & until;
         }
     }
 

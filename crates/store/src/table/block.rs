@@ -223,10 +223,10 @@ pub(crate) fn find_value(block: &[u8], key: KeyRef<'_>, hash: u64) -> Result<Opt
     // zero by mistake, so the tags themselves are compared afterwards.
     const ONES: u64 = 0x0000_0001_0000_0001;
     let pattern = u64::from(wanted) * ONES;
-    let mut pairs = shape.places().chunks_exact(2 * PLACE_BYTES);
+    let (pairs, odd) = shape.places().as_chunks::<{ 2 * PLACE_BYTES }>();
     let mut entry = 0;
-    for pair in pairs.by_ref() {
-        let halves = (u64::from_le_bytes(*pair.first_chunk().ok_or(Malformed)?) ^ pattern) & (ONES * 0xffff);
+    for pair in pairs {
+        let halves = (u64::from_le_bytes(*pair) ^ pattern) & (ONES * 0xffff);
         if halves.wrapping_sub(ONES) & (ONES << 31) != 0 {
             for (entry, tag) in [(entry, halves as u32), (entry + 1, (halves >> 32) as u32)] {
                 if tag == 0
@@ -238,7 +238,7 @@ pub(crate) fn find_value(block: &[u8], key: KeyRef<'_>, hash: u64) -> Result<Opt
         }
         entry += 2;
     }
-    let last = pairs.remainder();
+    let last = odd;
     if last.first_chunk() == Some(&wanted.to_le_bytes()) { Ok(look(entry)?) } else { Ok(None) }
 }
 

@@ -52,7 +52,7 @@ variants! {
         17 => Pong { sent_ms: u64, wall_ms: u64 },
         18 => Hint {
             op: Option<OpId>,
-            targets: List<MemberNumber, REPLICAS, SmallVec<[MemberNumber; 2]>>,
+            targets: List<MemberNumber, REPLICAS, SmallVec<MemberNumber, 2>>,
             write: Shared<Write>,
         },
         19 => Deliver { op: OpId, writes: List<Write, { DELIVERED_WRITES.real }> },
@@ -64,7 +64,7 @@ variants! {
         25 => LayoutLog(message: LayoutMessage),
         26 => SharedWrite {
             op: OpId,
-            pass_to: List<MemberNumber, REPLICAS, SmallVec<[MemberNumber; 2]>>,
+            pass_to: List<MemberNumber, REPLICAS, SmallVec<MemberNumber, 2>>,
             write: Shared<Write>,
         },
         27 => PassedWrite { op: OpId, coordinator: MemberNumber, write: Shared<Write> },

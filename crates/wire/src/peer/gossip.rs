@@ -48,7 +48,7 @@ fields! {
     GossipState {
         epoch: Epoch,
         layout: Fixed<u64>,
-        load: List<u64, GOSSIP_LOADS, SmallVec<[u64; GOSSIP_LOADS]>>,
+        load: List<u64, GOSSIP_LOADS, SmallVec<u64, GOSSIP_LOADS>>,
         addresses: Addresses,
         suspects: List<Suspicion, GOSSIP_SUSPECTS>,
     }

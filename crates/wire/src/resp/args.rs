@@ -11,7 +11,7 @@ pub(super) struct Span {
 }
 
 /// Spans of one command. Up to four need no allocation.
-pub(super) type Spans = SmallVec<[Span; 4]>;
+pub(super) type Spans = SmallVec<Span, 4>;
 
 /// The arguments of one command: a slice of the connection's buffer with the position of each argument. Argument 0 is
 /// the command's name. Extracting an argument shares the buffer and copies nothing.

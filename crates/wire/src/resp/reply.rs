@@ -82,9 +82,12 @@ impl Reply {
             Reply::Map(pairs) => {
                 pairs.iter().find(|(key, _)| key.as_bytes() == Some(name)).map(|(_, value)| value)
             }
-            Reply::Array(flat) => {
-                flat.chunks_exact(2).find(|pair| pair[0].as_bytes() == Some(name)).map(|pair| &pair[1])
-            }
+            Reply::Array(flat) => flat
+                .as_chunks::<2>()
+                .0
+                .iter()
+                .find(|pair| pair[0].as_bytes() == Some(name))
+                .map(|pair| &pair[1]),
             _ => None,
         }
     }

@@ -389,7 +389,7 @@ fn ranges(rng: &mut Rng) -> Vec<(Slot, Slot)> {
     cuts.sort_unstable();
     cuts.dedup();
     let slot = |number| Slot::new(number).expect("in range");
-    cuts.chunks_exact(2).map(|pair| (slot(pair[0]), slot(pair[1]))).collect()
+    cuts.as_chunks::<2>().0.iter().map(|pair| (slot(pair[0]), slot(pair[1]))).collect()
 }
 
 fn point(rng: &mut Rng) -> Point {

@@ -16,7 +16,7 @@ use crate::{
 };
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
-use smallvec::smallvec;
+use smallvec::SmallVec;
 
 /// The hints for a key, as they were looked up.
 #[derive(Clone, Debug)]
@@ -161,7 +161,7 @@ impl Hints {
         let owners = cx.counted_owners(stored.slot);
         let mut targets: Targets = owners.iter().copied().filter(|&owner| !cx.is_live(owner)).collect();
         if targets.is_empty() {
-            targets.extend_from_slice(owners);
+            targets.extend(owners);
         }
         let mut after = stored.editable(cx);
         if !self.ledger.admits(cx.config.hints, &targets, write) || !after.add(write, &targets) {
@@ -179,7 +179,7 @@ impl Hints {
         write: &Write,
         cx: &mut Context<'_>,
     ) -> Option<Lsn> {
-        let targets: Targets = smallvec![cx.config.me];
+        let targets: Targets = SmallVec::from([cx.config.me]);
         let known = |hint: &Hint| hint.write.dot == write.dot && hint.targets.contains(&cx.config.me);
         if stored.held.hints.iter().any(known) {
             return Some(stored.lsn);

@@ -18,7 +18,7 @@ use crate::{
 };
 use alloc::{borrow::Cow, sync::Arc};
 use bytes::Bytes;
-use smallvec::smallvec;
+use smallvec::SmallVec;
 
 /// What a state machine may use while it handles one input: time, configuration, layout, replica and outbox.
 pub(crate) struct Context<'a> {
@@ -170,7 +170,7 @@ impl Context<'_> {
 
     /// Sends a message. `deadline_ms` is how much time the request behind it has left; 0 if there is no request.
     pub(crate) fn send(&mut self, to: MemberNumber, slot: Option<Slot>, deadline_ms: u32, body: Body) {
-        self.send_all(smallvec![to], slot, deadline_ms, body);
+        self.send_all(SmallVec::from([to]), slot, deadline_ms, body);
     }
 
     /// Sends a message to several servers.

@@ -138,8 +138,8 @@ impl Context<'_> {
     }
 
     /// The data centres in which a level needs a majority of the owners.
-    fn parts(&self, layout: &Layout, slot: Slot, need: Need) -> SmallVec<[DcPart; 4]> {
-        let mut parts = SmallVec::<[DcPart; 4]>::new();
+    fn parts(&self, layout: &Layout, slot: Slot, need: Need) -> SmallVec<DcPart, 4> {
+        let mut parts = SmallVec::<DcPart, 4>::new();
         for dc in layout.owners(slot).iter().filter_map(|owner| layout.dc(*owner)) {
             match parts.iter_mut().find(|part| part.dc == dc) {
                 Some(part) => part.needed += 1,

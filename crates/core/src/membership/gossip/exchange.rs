@@ -14,7 +14,7 @@ use crate::{
     protocol::message::{FRAME_BYTES, member_bytes},
 };
 use alloc::vec::Vec;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 /// One round in this many also contacts a member that does not answer, even if enough others do.
 const RETRY_ROUNDS: usize = 4;
@@ -37,7 +37,7 @@ impl Gossip {
 
     /// Chooses the members to contact: random ones that answer, one that is down but answers again, and now and then
     /// one that does not answer.
-    fn partners(&mut self, answers: &dyn Fn(MemberNumber) -> bool) -> SmallVec<[MemberNumber; 4]> {
+    fn partners(&mut self, answers: &dyn Fn(MemberNumber) -> bool) -> SmallVec<MemberNumber, 4> {
         let (mut healthy, mut returning, mut silent) = (Vec::new(), Vec::new(), Vec::new());
         for known in self.members.iter().filter(|known| known.member != self.config.me) {
             match (known.down.is_some(), answers(known.member)) {
@@ -46,14 +46,14 @@ impl Gossip {
                 _ => silent.push(known.member),
             }
         }
-        let mut to = SmallVec::from_slice(self.draw(&mut healthy, FANOUT));
+        let mut to = SmallVec::from(self.draw(&mut healthy, FANOUT));
         if !returning.is_empty() {
             to.push(returning[self.random.below(returning.len())]);
         }
         // A member that this server cannot hear may still hear this server. So members that do not answer fill the rest
         // of the fan-out.
         let spare = FANOUT.saturating_sub(to.len()).max(usize::from(self.random.below(RETRY_ROUNDS) == 0));
-        to.extend_from_slice(self.draw(&mut silent, spare));
+        to.extend(self.draw(&mut silent, spare));
         to
     }
 
@@ -102,7 +102,7 @@ impl Gossip {
         match message {
             GossipMessage::Digest { marks } => {
                 if let Some(news) = self.compare(from, &marks, now_ms, out) {
-                    out.sends.push((smallvec![from], news));
+                    out.sends.push((SmallVec::from([from]), news));
                 }
             }
             GossipMessage::News { marks, entries, wants } => {
@@ -111,7 +111,7 @@ impl Gossip {
                 let requested = Vec::from_iter(wants.into_iter().filter_map(|member| self.index_of(member)));
                 let entries = self.gather(&requested, GOSSIP_BYTES.get() - FRAME_BYTES);
                 if !entries.is_empty() {
-                    out.sends.push((smallvec![from], GossipMessage::Entries { entries }));
+                    out.sends.push((SmallVec::from([from]), GossipMessage::Entries { entries }));
                 }
             }
             GossipMessage::Entries { entries } => self.merge_entries(entries, now_ms, out),

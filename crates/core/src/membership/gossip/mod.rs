@@ -81,7 +81,7 @@ impl Membership {
 #[derive(Debug, Default)]
 pub struct GossipOut {
     /// Messages to send, each to some members.
-    pub sends: Vec<(SmallVec<[MemberNumber; 4]>, GossipMessage)>,
+    pub sends: Vec<(SmallVec<MemberNumber, 4>, GossipMessage)>,
     /// Changed verdicts, for every shard of this server.
     pub verdicts: Vec<(MemberNumber, Verdict)>,
     /// Members to ask for their newer layout.
@@ -103,7 +103,7 @@ pub struct Gossip {
     /// All members including this server, by number.
     members: Vec<KnownMember>,
     /// This server's load, as it will be gossiped: see [`GossipState::load`].
-    load: SmallVec<[u64; GOSSIP_LOADS]>,
+    load: SmallVec<u64, GOSSIP_LOADS>,
     load_due_ms: u64,
     pull_due_ms: u64,
     random: Random,

@@ -34,7 +34,7 @@ pub(super) struct Spread {
 }
 
 /// A list of servers, as indexes in the list of members.
-pub(super) type List = SmallVec<[u16; REPLICAS]>;
+pub(super) type List = SmallVec<u16, REPLICAS>;
 
 /// The data centre and rack of a server. Racks of different data centres have different numbers.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -53,7 +53,7 @@ struct Level {
 }
 
 /// The owners so far: for each the number of steps clockwise, and the server.
-type Picks = SmallVec<[(usize, u16); REPLICAS]>;
+type Picks = SmallVec<(usize, u16), REPLICAS>;
 
 impl Spread {
     /// Numbers the data centres and racks, and computes the levels.

@@ -11,7 +11,7 @@ use crate::{
     placement::{layout::Addresses, scale::ScaleReport},
 };
 use alloc::vec::Vec;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 /// A member's logical clock. Ordered by process first, then by heartbeat.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
@@ -52,7 +52,7 @@ pub struct GossipState {
     pub layout: u64,
     /// Bytes stored, bytes free on the disk, keys, [`GossipState::ready`], [`GossipState::report`], hints, and
     /// [`GossipState::condition`].
-    pub load: SmallVec<[u64; GOSSIP_LOADS]>,
+    pub load: SmallVec<u64, GOSSIP_LOADS>,
     /// Its addresses.
     pub addresses: Addresses,
     /// Heartbeats that have been stalled for too long, by member.
@@ -74,8 +74,8 @@ pub(crate) const CONDITION: usize = HINTS + 1;
 const _: () = assert!(CONDITION < GOSSIP_LOADS);
 
 /// The load of a server that has just started.
-pub(crate) fn first_load() -> SmallVec<[u64; GOSSIP_LOADS]> {
-    smallvec![0; HINTS + 1]
+pub(crate) fn first_load() -> SmallVec<u64, GOSSIP_LOADS> {
+    SmallVec::from([0; HINTS + 1])
 }
 
 impl GossipState {

@@ -163,7 +163,7 @@ pub enum Body {
         /// The operation.
         op: OpId,
         /// The owners to relay the write to.
-        pass_to: SmallVec<[MemberNumber; 2]>,
+        pass_to: SmallVec<MemberNumber, 2>,
         /// The write; holds the key.
         write: Arc<Write>,
     },
@@ -298,7 +298,7 @@ pub enum Body {
         /// The operation that waits for the answer; `None` if enough owners have the write.
         op: Option<OpId>,
         /// The owners that the hint is for.
-        targets: SmallVec<[MemberNumber; 2]>,
+        targets: SmallVec<MemberNumber, 2>,
         /// The write; holds the key.
         write: Arc<Write>,
     },

@@ -18,7 +18,7 @@ pub struct Sum {
 }
 
 /// How one changed record changes the sums of its slot: at most two of them.
-pub type Deltas = SmallVec<[Sum; 2]>;
+pub type Deltas = SmallVec<Sum, 2>;
 
 /// The sums of a slot.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -61,7 +61,7 @@ pub fn add(sums: &mut Vec<Sum>, delta: Sum) {
 
 /// Whether a list of sums is valid: valid names and no value 0.
 pub fn is_sound(sums: &[Sum]) -> bool {
-    let names: SmallVec<[u64; 32]> = sums.iter().map(|sum| sum.name).collect();
+    let names: SmallVec<u64, 32> = sums.iter().map(|sum| sum.name).collect();
     are_names(&names) && sums.iter().all(|sum| sum.value != 0)
 }
 

@@ -30,18 +30,18 @@ pub struct DotRange {
 
 /// A set of dots as sorted, disjoint, maximal ranges.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
-pub struct DotSet(SmallVec<[DotRange; INLINE_RANGES]>);
+pub struct DotSet(SmallVec<DotRange, INLINE_RANGES>);
 
 impl Clone for DotSet {
     fn clone(&self) -> DotSet {
         // `from_slice` copies as a block; the derived form would clone range by range.
-        DotSet(SmallVec::from_slice(&self.0))
+        DotSet(SmallVec::from(&self.0[..]))
     }
 }
 
 impl DotSet {
     /// The empty set.
-    pub const EMPTY: DotSet = DotSet(SmallVec::new_const());
+    pub const EMPTY: DotSet = DotSet(SmallVec::new());
 
     /// The ranges in order.
     pub fn ranges(&self) -> &[DotRange] {
@@ -160,7 +160,7 @@ impl DotSet {
 
 /// The union of two sorted lists of ranges, in one pass.
 fn merge<'a>(mut left: &'a [DotRange], mut right: &'a [DotRange]) -> DotSet {
-    let mut merged: SmallVec<[DotRange; INLINE_RANGES]> = SmallVec::with_capacity(left.len() + right.len());
+    let mut merged: SmallVec<DotRange, INLINE_RANGES> = SmallVec::with_capacity(left.len() + right.len());
     loop {
         let from_left = match (left.first(), right.first()) {
             (Some(a), Some(b)) => a <= b,

@@ -92,7 +92,7 @@ impl GarbageCollector {
         }
         let me = cx.config.me;
         let Some(floor) = hints.floor(slot, cx) else {
-            return self.note_blocked(slot, Members::from_slice(&[me]), cx);
+            return self.note_blocked(slot, Members::from(&[me]), cx);
         };
         let round = Round {
             id: cx.next_request_id(),
@@ -100,7 +100,7 @@ impl GarbageCollector {
             phase: RoundPhase::Asking,
             target,
             floor,
-            blockers: if floor <= target { Members::from_slice(&[me]) } else { Members::new() },
+            blockers: if floor <= target { Members::from(&[me]) } else { Members::new() },
             upto: Hlc::ZERO,
             incarnations: alloc::vec![(me, cx.actor().incarnation)],
             awaited: asked.clone(),
@@ -228,7 +228,7 @@ impl GarbageCollector {
         let state = self.rounds.get(&slot);
         if state.is_some_and(|state| state.id == round && state.owners().any(|owner| owner == from)) {
             self.void_round(slot, cx);
-            self.note_blocked(slot, Members::from_slice(&[from]), cx);
+            self.note_blocked(slot, Members::from(&[from]), cx);
         }
     }
 

@@ -96,6 +96,8 @@ impl Salvage {
                 self.next_batch(cx.now.mono_ms);
             }
             self.offer_batch(slot, awaited, pending, cx)?;
+            // A late answer must not settle the next batch.
+            pending.offers.retain(|_, (offered, _)| *offered != slot);
             self.offers.clear();
             counts.writes_salvaged += core::mem::take(&mut self.batch).len() as u64;
         }

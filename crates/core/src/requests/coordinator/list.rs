@@ -344,7 +344,7 @@ fn sources(list: &ListOp, level: Level, is_starting: bool, late: &LateListers, c
 }
 
 /// The servers that have listed a key, each with the digest of its record.
-type Holders = SmallVec<[(MemberNumber, u64); 3]>;
+type Holders = SmallVec<(MemberNumber, u64), 3>;
 
 /// Compares the lists in all slots before `gap`. Returns the keys of which enough owners have the same record, and those that must be
 /// read. A page without `next` is complete for all its slots.

@@ -30,7 +30,7 @@ struct PendingWrite {
     slot: Slot,
     write: Arc<Write>,
     /// (relay, target) for each target that has not answered yet.
-    routes: SmallVec<[(MemberNumber, MemberNumber); 2]>,
+    routes: SmallVec<(MemberNumber, MemberNumber), 2>,
     /// Relays that have not answered themselves.
     silent_relays: Members,
     since_ms: u64,
@@ -74,7 +74,8 @@ impl PendingRelays {
     /// Keeps an acknowledged write if a target of a relay has not answered yet.
     pub(super) fn keep(&mut self, op: OpId, slot: Slot, write: &WriteOp, cx: &mut Context<'_>) {
         let waits = |member: &MemberNumber| write.outstanding.contains(member);
-        let routes: SmallVec<_> = write.relays.0.iter().copied().filter(|(_, owner)| waits(owner)).collect();
+        let routes: SmallVec<_, _> =
+            write.relays.0.iter().copied().filter(|(_, owner)| waits(owner)).collect();
         if routes.is_empty() {
             return;
         }

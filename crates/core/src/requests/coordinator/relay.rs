@@ -16,7 +16,7 @@ use smallvec::SmallVec;
 
 /// (relay, target) for each owner that gets a write through a relay.
 #[derive(Debug, Default)]
-pub(crate) struct Relays(pub(super) SmallVec<[(MemberNumber, MemberNumber); 2]>);
+pub(crate) struct Relays(pub(super) SmallVec<(MemberNumber, MemberNumber), 2>);
 
 impl Relays {
     /// Sends a write to owners, through one relay for each other data centre where possible.
@@ -28,7 +28,7 @@ impl Relays {
         write: Arc<Write>,
         cx: &mut Context<'_>,
     ) -> Relays {
-        let mut routes = SmallVec::<[(MemberNumber, MemberNumber); 2]>::new();
+        let mut routes = SmallVec::<(MemberNumber, MemberNumber), 2>::new();
         let mut direct = to;
         if !cx.has_one_dc() {
             let far = |&member: &MemberNumber| !cx.is_near(member) && cx.liveness.is_live(member);

@@ -22,7 +22,7 @@ use crate::{
     records::{slot::Slot, storage::SpaceUse, version::Write},
 };
 use alloc::{collections::BTreeMap, sync::Arc};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 /// What this server knows about the stand-ins of its slots.
 #[derive(Debug, Default)]
@@ -131,7 +131,8 @@ impl Operation {
         for (stand_in, owner) in pairs(free, &without_hint, cx) {
             write.hinted.push((stand_in, owner));
             write.outstanding.push(stand_in);
-            let body = Body::Hint { op: Some(op), targets: smallvec![owner], write: body_write.clone() };
+            let body =
+                Body::Hint { op: Some(op), targets: SmallVec::from([owner]), write: body_write.clone() };
             cx.send(stand_in, Some(slot), left_ms, body);
         }
     }
@@ -180,7 +181,7 @@ pub(super) fn hint(
     }
     let free = healthy_stand_ins(slot, cx).filter(|&member| member != cx.config.me && !is_used(member));
     for (stand_in, owner) in pairs(free.collect(), down, cx) {
-        let body = Body::Hint { op: None, targets: smallvec![owner], write: write.clone() };
+        let body = Body::Hint { op: None, targets: SmallVec::from([owner]), write: write.clone() };
         cx.send(stand_in, Some(slot), 0, body);
     }
 }
@@ -191,7 +192,7 @@ fn pairs(
     mut stand_ins: Members,
     owners: &[MemberNumber],
     cx: &Context<'_>,
-) -> SmallVec<[(MemberNumber, MemberNumber); 4]> {
+) -> SmallVec<(MemberNumber, MemberNumber), 4> {
     let mut pairs = SmallVec::new();
     for &owner in owners.iter().take(stand_ins.len()) {
         let near = stand_ins.iter().position(|&stand_in| cx.has_one_dc() || cx.is_same_dc(stand_in, owner));

@@ -92,7 +92,7 @@ fn a_stand_in_takes_nothing_below_what_it_promised() {
     };
     cluster.pass_with_disks(1_000);
     let now = Hlc::from_wall_ms(1_000_000 + cluster.mono_ms);
-    let targets = [coordinator].into_iter().collect::<smallvec::SmallVec<[MemberNumber; 2]>>();
+    let targets = [coordinator].into_iter().collect::<smallvec::SmallVec<MemberNumber, 2>>();
     let offer = |cluster: &mut Cluster, time| {
         let body = Body::Hint { op: Some(OpId(9)), targets: targets.clone(), write: write(time).into() };
         cluster.with(stand_in.0, |shard, now, store, out| {

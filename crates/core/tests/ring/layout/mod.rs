@@ -61,7 +61,7 @@ const GOLDEN: &str = "0101000102030405060708090a0b0c0d0e0fac0202a0a0a0a0a0a0a0a0
 
 fn golden_bytes() -> Vec<u8> {
     let digit = |digit: &u8| char::from(*digit).to_digit(16).expect("hex digits") as u8;
-    GOLDEN.as_bytes().chunks_exact(2).map(|pair| (digit(&pair[0]) << 4) | digit(&pair[1])).collect()
+    GOLDEN.as_bytes().as_chunks::<2>().0.iter().map(|pair| (digit(&pair[0]) << 4) | digit(&pair[1])).collect()
 }
 
 fn decode(bytes: &[u8]) -> Result<Layout, LayoutError> {

@@ -123,7 +123,7 @@ impl KeyService for FakeServer {
 
     fn count_client(&self, _socket: RawFd) -> Option<ResourceGuard> {
         self.free_connections
-            .fetch_update(SeqCst, SeqCst, |free_connections| free_connections.checked_sub(1))
+            .try_update(SeqCst, SeqCst, |free_connections| free_connections.checked_sub(1))
             .ok()
             .map(|_| Box::new(()) as ResourceGuard)
     }

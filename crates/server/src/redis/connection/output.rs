@@ -24,7 +24,6 @@ pub(crate) fn render_replies(
     queues: &mut Queues,
 ) {
     let protocol = client.session.protocol;
-    let ended = &mut queues.ended;
     while let Some(mut ready) = next {
         if let Ready::One(Pending { metric: Metric::Eval | Metric::Exec, .. }, outcome) = &ready {
             client.audit_outcome(driver, outcome);
@@ -82,17 +81,7 @@ pub(crate) fn render_replies(
             if begin == 0 {
                 client.cork.note_first(pending);
             }
-            let counters = &driver.metrics.commands[pending.metric];
-            match verdict {
-                Verdict::Done => counters.done.one(),
-                Verdict::Rejected => counters.rejected.one(),
-                Verdict::Unknown => counters.unknown.one(),
-            }
-            if verdict == Verdict::Unknown && may_have_published(pending, client) {
-                queues.pubsub.outgoing.push_gap(driver);
-            }
-            ended.push((pending.metric, pending.started_us));
-            note_if_slow(pending, client, driver);
+            count_ended(pending, verdict, client, driver, queues);
         }
         // For a command over several keys, the size per key.
         let bytes = (client.output.buffer().len() - begin) / parts;
@@ -104,6 +93,27 @@ pub(crate) fn render_replies(
         raise_estimate(&mut queues.large_reply, bytes, is_get);
         next = client.next_reply();
     }
+}
+
+#[inline(always)]
+fn count_ended(
+    pending: &Pending,
+    verdict: Verdict,
+    client: &mut Connection,
+    driver: &Driver,
+    queues: &mut Queues,
+) {
+    let counters = &driver.metrics.commands[pending.metric];
+    match verdict {
+        Verdict::Done => counters.done.one(),
+        Verdict::Rejected => counters.rejected.one(),
+        Verdict::Unknown => counters.unknown.one(),
+    }
+    if verdict == Verdict::Unknown && may_have_published(pending, client) {
+        queues.pubsub.outgoing.push_gap(driver);
+    }
+    queues.ended.push((pending.metric, pending.started_us));
+    note_if_slow(pending, client, driver);
 }
 
 /// Whether the result of a command would have had messages, which are lost with it.

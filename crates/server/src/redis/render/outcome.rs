@@ -78,6 +78,15 @@ pub(crate) fn write_outcome(
         return fail(&with_true_limit(failure, kind), &driver.shared, writer);
     }
     let wall_ms = driver.reading.now.wall_ms;
+    let write_versions = |(key, read): (&Bytes, &ReadAnswer), any_type, writer: &mut ReplyWriter<'_>| {
+        versions(
+            (key, read),
+            any_type,
+            viewer(driver),
+            &|version| show(driver, &read.record, version),
+            writer,
+        )
+    };
     match (kind, outcome) {
         (ReplyKind::Value, Outcome::Read(read)) => match read.record.plain(wall_ms) {
             Some(version) if version.typed => writer.error(WRONG_TYPE),
@@ -113,13 +122,7 @@ pub(crate) fn write_outcome(
         }
         (ReplyKind::Versions { key, any_type }, Outcome::Read(read)) => {
             writer.map(4);
-            versions(
-                (key, read),
-                *any_type,
-                viewer(driver),
-                &|version| show(driver, &read.record, version),
-                writer,
-            );
+            write_versions((key, read), *any_type, writer);
         }
         (ReplyKind::Context(key), Outcome::Written(written)) => {
             writer.map(2);
@@ -135,13 +138,7 @@ pub(crate) fn write_outcome(
             writer.map(5);
             field("written", writer);
             writer.boolean(false);
-            versions(
-                (key, read),
-                false,
-                viewer(driver),
-                &|version| show(driver, &read.record, version),
-                writer,
-            );
+            write_versions((key, read), false, writer);
         }
         (ReplyKind::Dump(key, detail), Outcome::Read(read)) => {
             dump::write((key, &read.record), *detail, layout(driver), wall_ms, writer);

@@ -5,23 +5,23 @@
 //! |---|---|
 //! | `members` | a question to another member, on a thread of its own |
 //! | `surveyor` | the one survey of all members that all viewers share |
-//! | `cluster`, `servers`, `ring`, `change`, `events`, `traffic` | the reports that are made from a survey |
+//! | `overview`, `servers`, `ring`, `change`, `events`, `traffic` | the reports that are made from a survey |
 //! | `listings` | the clients, settings and slow commands of one server |
 
 mod change;
-mod cluster;
 mod events;
 mod listings;
 mod members;
+mod overview;
 mod ring;
 mod servers;
 mod surveyor;
 mod traffic;
 
 pub(crate) use change::change;
-pub(crate) use cluster::cluster;
 pub(crate) use events::events;
 pub(crate) use listings::Listing;
+pub(crate) use overview::cluster;
 pub(crate) use ring::ring;
 pub(crate) use servers::servers;
 pub(crate) use surveyor::Snapshot;

@@ -196,7 +196,7 @@ impl PolicyCopy {
 
     /// A server without peers cannot miss an edit, so its lease does not end.
     pub(crate) fn set_alone(&self, is_alone: bool, now_ms: u64) {
-        let _unchanged = self.current_until_ms.fetch_update(Release, Acquire, |until_ms| match until_ms {
+        let _unchanged = self.current_until_ms.try_update(Release, Acquire, |until_ms| match until_ms {
             u64::MAX if is_alone => None,
             u64::MAX => Some(now_ms + LEASE_MS),
             _ if is_alone && now_ms < until_ms => Some(u64::MAX),
@@ -213,8 +213,7 @@ impl PolicyCopy {
             _ if until_ms <= now_ms + LEASE_MS - LEASE_STEP_MS => Some(now_ms + LEASE_MS),
             _ => None,
         };
-        if self.current_until_ms.fetch_update(Release, Acquire, next).is_ok_and(|until_ms| until_ms <= now_ms)
-        {
+        if self.current_until_ms.try_update(Release, Acquire, next).is_ok_and(|until_ms| until_ms <= now_ms) {
             self.send(PolicyEvent::Wake);
         }
     }
@@ -228,7 +227,7 @@ impl PolicyCopy {
     pub(crate) fn on_peer(&self, peer: MemberNumber, message: Option<Bytes>) {
         let bytes = queued_bytes(message.as_ref());
         let add = |queued: usize| Some(queued + bytes).filter(|sum| *sum <= QUEUE_BYTES);
-        if self.queued_bytes.fetch_update(Relaxed, Relaxed, add).is_ok() {
+        if self.queued_bytes.try_update(Relaxed, Relaxed, add).is_ok() {
             self.send(PolicyEvent::Peer(peer, message));
         }
     }

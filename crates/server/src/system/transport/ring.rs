@@ -39,7 +39,7 @@ impl Ring {
     pub(crate) fn send<'a>(
         &mut self,
         outputs: impl Iterator<Item = &'a Output>,
-    ) -> SmallVec<[usize; BATCH_CALLS]> {
+    ) -> SmallVec<usize, BATCH_CALLS> {
         let Some(calls) = &mut self.calls else { return SmallVec::new() };
         let sends = outputs.map(|output| (output.transport().0.stream.as_fd(), output.unsent()));
         calls.send(sends).map(|result| result.unwrap_or(0)).collect()

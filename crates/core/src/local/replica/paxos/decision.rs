@@ -92,7 +92,7 @@ pub(crate) fn may_answer_early(slot: Slot, level: Level, cx: &Context<'_>) -> bo
 pub(crate) fn owners_to_notify(slot: Slot, write: &Write, level: Level, cx: &Context<'_>) -> Option<Members> {
     let is_usual = may_answer_early(slot, level, cx) && write.epoch == cx.layout.epoch();
     let others = cx.layout.two_other_owners(slot, cx.config.me)?;
-    (is_usual && others.iter().all(|other| cx.liveness.is_live(*other))).then(|| Members::from_slice(&others))
+    (is_usual && others.iter().all(|other| cx.liveness.is_live(*other))).then(|| Members::from(&others))
 }
 
 /// What the disk space for a write is used for.

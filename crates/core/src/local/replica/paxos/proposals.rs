@@ -115,7 +115,7 @@ impl Accepted {
 }
 
 /// The proposals of one slot, sorted by key. Never empty.
-type List = SmallVec<[Accepted; 1]>;
+type List = SmallVec<Accepted, 1>;
 
 /// At most one proposal for each key.
 #[derive(Debug, Default)]
@@ -199,7 +199,7 @@ impl Proposals {
     pub(super) fn insert(&mut self, slot: Slot, accepted: Accepted) {
         let Some(place) = self.place(slot) else {
             self.places.resize(usize::from(SLOTS), 0);
-            self.lists.push((slot, List::from_buf([accepted])));
+            self.lists.push((slot, List::from([accepted])));
             self.places[usize::from(slot.number())] = self.lists.len() as u16;
             self.len += 1;
             return;

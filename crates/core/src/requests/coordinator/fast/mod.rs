@@ -243,7 +243,7 @@ impl Coordinator {
             let state = FastState::Write { lsn: *lsn, existed: *existed, first: None };
             let (op, left_ms) = self.operations.insert_fast(client, record.clone(), others, state, cx);
             let body = Body::Overwrite { op, key: key.clone(), over, change, record };
-            cx.send_all(Members::from_slice(&others), Some(slot), left_ms, body);
+            cx.send_all(Members::from(&others), Some(slot), left_ms, body);
             return self.count_own(op, *lsn, cx);
         }
         self.slow_path.count(minted.as_ref().err().copied().or(others.err()).unwrap_or(SlowReason::Record));

@@ -258,7 +258,7 @@ pub(crate) struct WriteOp {
     /// The acknowledgements of the first round, once the second has begun. For a decided write: the owners that accepted the proposal.
     pub(crate) first_acks: Acks,
     /// Which stand-in keeps the write for which owner: (stand-in, owner).
-    pub(crate) hinted: SmallVec<[(MemberNumber, MemberNumber); 2]>,
+    pub(crate) hinted: SmallVec<(MemberNumber, MemberNumber), 2>,
     /// Stand-ins that have refused to keep the write.
     pub(crate) refused_stand_ins: Members,
     /// The owners are too slow: stand-ins are used for all owners that have not answered.
@@ -339,7 +339,7 @@ pub(crate) struct ReplicaRead {
 pub(crate) struct ReadOp {
     /// This server's record, once it has been read.
     pub(crate) own: Option<Record>,
-    pub(crate) answers: SmallVec<[ReplicaRead; 3]>,
+    pub(crate) answers: SmallVec<ReplicaRead, 3>,
     /// Members that have not answered yet.
     pub(crate) outstanding: Members,
     /// The other replicas have been asked.

@@ -216,7 +216,7 @@ impl Proposer<'_> {
             // The group is complete, and all of it had arrived when the proposal was sent.
             arrivals: self.paxos.arrivals,
             outstanding,
-            promised: Members::from_slice(&[cx.config.me]),
+            promised: Members::from(&[cx.config.me]),
             base: base.record,
             // This server's record may not be on disk yet, so no request is answered without a write.
             same: None,

@@ -149,7 +149,7 @@ impl Proposer<'_> {
             && !cx.acceptor().holds_proposal(slot, key)
             && !operation.is_late(cx.now.mono_ms)
             && self.paxos.queues.iter(key).nth(1).is_none();
-        is_usual.then(|| Members::from_slice(&others))
+        is_usual.then(|| Members::from(&others))
     }
 
     /// Prefetches what [`Self::fast_accepted`] needs. Only the second vote commits.

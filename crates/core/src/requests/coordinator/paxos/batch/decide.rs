@@ -85,8 +85,7 @@ impl Clients {
     /// Notes the owners under the present layout record.
     pub(super) fn note_owners(&mut self, slot: Slot, cx: &Context<'_>) {
         let present = cx.layout.owner_set(slot);
-        let owners =
-            [present, cx.layout_record.joint_owners(slot).unwrap_or(present)].map(Members::from_slice);
+        let owners = [present, cx.layout_record.joint_owners(slot).unwrap_or(present)].map(Members::from);
         if !self.owners.contains(&owners) {
             self.owners.push(owners);
         }

@@ -137,7 +137,7 @@ impl BatchProposer<'_> {
     fn begin_round(&mut self, job: Job, phase: RoundPhase, request: BatchRequest, cx: &mut Context<'_>) {
         let attaches = matches!(phase, RoundPhase::Check(Check { attaches: true, .. }));
         let number = cx.next_request_id();
-        let owners = if attaches { Members::from_slice(&[cx.config.me]) } else { voters(job.slot, cx) };
+        let owners = if attaches { Members::from(&[cx.config.me]) } else { voters(job.slot, cx) };
         send(&owners, (job.slot, number), request.clone(), cx);
         let mut votes = Votes::expect(owners, Some(request), job.failures, cx);
         if !attaches {

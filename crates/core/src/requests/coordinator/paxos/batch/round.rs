@@ -338,8 +338,7 @@ impl Votes {
             refusals.owners.push(owner);
             refusals.retry_ms = retry_ms;
         } else if let Some(request) = self.request.clone() {
-            self.refusals =
-                Some(Box::new(Refusals { request, owners: Members::from_slice(&[owner]), retry_ms }));
+            self.refusals = Some(Box::new(Refusals { request, owners: Members::from(&[owner]), retry_ms }));
         }
     }
 

@@ -176,7 +176,7 @@ impl SlotChecks {
             Leases::of(cx).asked(slot, number, sent_ms);
         }
         send(&[owner], (slot, number), BatchRequest::Check(check), cx);
-        let (asked, until_ms) = (Members::from_slice(&[owner]), sent_ms + patience_ms(owner, cx));
+        let (asked, until_ms) = (Members::from(&[owner]), sent_ms + patience_ms(owner, cx));
         self.open.entry(number).or_insert(OpenCheck {
             slot,
             reads: Vec::new(),
