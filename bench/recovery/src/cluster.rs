@@ -139,9 +139,8 @@ impl RecoveryCluster {
             let mut add = cluster.command(0, &["namespace", "add", NAMESPACE]);
             cluster.servers[0].administer(&mut add)?;
         }
-        for server in 0..members {
-            cluster.servers[server]
-                .retry(RETRY, || ports.connect(server, Listener::Namespace)?.must(&["DEL", "ready"]))?;
+        for (server, process) in cluster.servers[..members].iter_mut().enumerate() {
+            process.retry(RETRY, || ports.connect(server, Listener::Namespace)?.must(&["DEL", "ready"]))?;
         }
         Ok(cluster)
     }

@@ -10,6 +10,7 @@ mod one_slot;
 mod paged;
 mod piece;
 mod script;
+mod script_state;
 mod several;
 mod siblings;
 mod state;
@@ -24,7 +25,8 @@ mod slot_tests;
 mod tests;
 
 pub(crate) use key_uses::{database_of, named_keys};
-pub use script::{RunScript, ScriptEnd, ScriptRefusal, ScriptState, no_scripts};
+pub use script::ScriptRefusal;
+pub use script_state::{RunScript, ScriptEnd, ScriptState, no_scripts};
 
 use crate::{
     Change, ChangeResult, Draft, Exceeded, Fault, ListingQuery, PagedChange, SlotDraft,

@@ -1,18 +1,16 @@
 //! What the commands of a script read and change. The crate `script` has the interpreter.
 
-use super::{Abort, key_uses::database_of, listed::ListedDatabase, notifications::Notifier, state::Executor};
+use super::{
+    Abort, ScriptEnd, ScriptState, key_uses::database_of, listed::ListedDatabase, notifications::Notifier,
+    state::Executor,
+};
 use crate::{
-    Change, ChangeResult, Command, ConnectionCommand, Exceeded, Fault, ListingQuery, Script, ServerCommand,
-    SlotDraft, Steps,
+    Change, Command, ConnectionCommand, Script, ServerCommand, SlotDraft, Steps,
     draft::ParkedDraft,
     limits::LONG_RUN_COMMANDS,
     reply::{HAS_SIBLINGS, ok},
-    slot_draft::UsedKeys,
 };
-use alloc::{
-    boxed::Box,
-    string::{String, ToString},
-};
+use alloc::string::ToString;
 use bytes::Bytes;
 use clockwise_core::{
     changes::change::{Conditions, Effect, Entry, View},
@@ -24,33 +22,6 @@ use clockwise_wire::{
     resp::{Args, Reply},
 };
 use core::mem::take;
-
-/// Runs a script on a copy of the state, and returns its result with that copy.
-pub type RunScript = fn(&Script, &ScriptState, &dyn View) -> Result<(ChangeResult, ScriptState), ScriptEnd>;
-
-/// Refuses all scripts. For programs that run none.
-pub fn no_scripts(
-    _: &Script,
-    _: &ScriptState,
-    _: &dyn View,
-) -> Result<(ChangeResult, ScriptState), ScriptEnd> {
-    Err(ScriptEnd::Error("ERR the server that changes this key is built without scripts".into()))
-}
-
-/// Why nothing of a script is applied. The script cannot catch it.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ScriptEnd {
-    /// The script cannot be compiled, exceeds a limit of the interpreter, or would drop a sibling. With the error for the client.
-    Error(String),
-    /// A command cannot be a part of the change.
-    Fault(Fault),
-    /// The commands exceed a limit of one change.
-    Exceeds(Exceeded),
-    /// A script [without a slot](ScriptState::without_slot) uses this stored key, and must run in its slot.
-    NeedsKey(Bytes),
-    /// The client's server must list these keys first.
-    NeedsListing(Box<ListingQuery>),
-}
 
 /// Why a command of a script has no reply.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -67,25 +38,6 @@ pub enum ScriptRefusal {
     TooLarge,
     /// The script ends.
     End(ScriptEnd),
-}
-
-/// The keys as a script has left them so far. It borrows nothing, so a script can run on another thread.
-#[derive(Clone, Debug)]
-pub struct ScriptState {
-    /// The stored key of the request. `None`: the script runs at the client's server.
-    anchor: Option<Bytes>,
-    own: ParkedDraft,
-    others: Option<Box<UsedKeys>>,
-    conditions: Conditions,
-    database: Database,
-    declares_keys: bool,
-    is_in_transaction: bool,
-    counts_receivers: bool,
-    /// The script may use keys other than its anchor.
-    may_use_keys: bool,
-    pub(super) messages: Messages,
-    /// How many commands on keys the script has called.
-    calls: usize,
 }
 
 impl ScriptState {

@@ -1,6 +1,5 @@
-//! Scores, and the orders in which sets and sorted sets keep their members.
+//! Scores, and the order in which sets keep their members.
 
-use super::Item;
 use alloc::{format, string::String};
 use clockwise_wire::decimal;
 use core::cmp::Ordering;
@@ -50,11 +49,6 @@ pub fn member_order(a: &[u8], b: &[u8]) -> Ordering {
 #[inline]
 pub(crate) fn member_sort_key(member: &[u8]) -> Result<i64, &[u8]> {
     decimal::parse_i64(member).ok_or(member)
-}
-
-/// The order of a sorted set: by score, then by the bytes of the member. 0 and −0 are the same score.
-pub fn score_order(a: &Item<'_>, b: &Item<'_>) -> Ordering {
-    (a.score() + 0.0).total_cmp(&(b.score() + 0.0)).then_with(|| a.key.cmp(b.key))
 }
 
 #[cfg(test)]

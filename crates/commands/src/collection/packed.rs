@@ -1,6 +1,6 @@
 //! The stored form of a collection: `type · count · item …`; see `docs/internals/formats/collections.md`. Items are searched from the front.
 
-use super::{STREAM_HEAD_KEY, Score, ValueType, member_order, member_sort_key, score_order};
+use super::{STREAM_HEAD_KEY, Score, ValueType, member_order, member_sort_key};
 use crate::limits::{ITEM_BYTES, SEGMENT_BYTES, WHOLE_BYTES};
 use alloc::{format, string::String, vec::Vec};
 use bytes::Bytes;
@@ -10,7 +10,7 @@ use clockwise_core::{
     limits::VALUE_BYTES,
 };
 use clockwise_wire::{error::WireError, resp::Reply};
-use core::ops::Range;
+use core::{cmp::Ordering, ops::Range};
 
 /// The type byte, and a count of up to five bytes.
 const HEAD_BYTES: usize = 6;
@@ -49,6 +49,11 @@ impl<'a> Item<'a> {
             ValueType::Set | ValueType::List | ValueType::String => {}
         }
     }
+}
+
+/// The order of a sorted set: by score, then by the bytes of the member. 0 and −0 are the same score.
+pub fn score_order(a: &Item<'_>, b: &Item<'_>) -> Ordering {
+    (a.score() + 0.0).total_cmp(&(b.score() + 0.0)).then_with(|| a.key.cmp(b.key))
 }
 
 /// The items of a collection, in its order. Malformed bytes end the iteration.

@@ -216,13 +216,8 @@ pub enum AdminCommand {
     Identify,
     /// `CW.POLICY`.
     Policy,
-    /// `CW.INSTALL layout [format]`.
-    Install {
-        /// The newest format of data folders that all members read; 0 if it is not given.
-        format: u8,
-        /// The encoded layout, decoded from its hex digits.
-        layout: Bytes,
-    },
+    /// `CW.INSTALL layout`, with the layout decoded from its hex digits.
+    Install(Bytes),
     /// `CW.CHANGE …`: a change of the layout.
     Layout(LayoutCommand),
     /// `CW.SCALE …`: automatic scaling.

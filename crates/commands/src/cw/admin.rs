@@ -47,23 +47,11 @@ pub(crate) static CW_POLICY: CommandSpec = command("cw.policy", Group::Cluster, 
     .parse(|_| Ok(Command::Admin(AdminCommand::Policy)));
 
 pub(crate) static CW_INSTALL: CommandSpec = command("cw.install", Group::Cluster, ADMIN)
-    .args(-2, "layout-as-hex [folder-format]")
+    .args(2, "layout-as-hex")
     .docs("0.1.0", "Gives a server that has no layout its first one")
     .complexity("O(N) for N members")
     .metric(Metric::CwInstall)
-    .parse(parse_cw_install);
-
-fn parse_cw_install(args: &Args) -> Result<Command, WireError> {
-    let layout = layout(args.get(1).unwrap_or_default())?;
-    let format = match args.get(2) {
-        None => Some(0),
-        Some(text) if args.len() == 3 => str::from_utf8(text).ok().and_then(|text| text.parse().ok()),
-        Some(_) => None,
-    };
-    let format =
-        format.ok_or(WireError::answer("ERR invalid folder format: expected one number up to 255"))?;
-    Ok(Command::Admin(AdminCommand::Install { layout, format }))
-}
+    .parse(|args| Ok(Command::Admin(AdminCommand::Install(layout(args.get(1).unwrap_or_default())?))));
 
 fn layout(hex: &[u8]) -> Result<Bytes, WireError> {
     unhex(hex)

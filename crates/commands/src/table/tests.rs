@@ -439,7 +439,7 @@ fn admin_commands_are_parsed() {
     }
     assert_eq!(
         parse("cw.install 00fF"),
-        Ok(Command::Admin(AdminCommand::Install { layout: Bytes::from_static(&[0, 255]), format: 0 }))
+        Ok(Command::Admin(AdminCommand::Install(Bytes::from_static(&[0, 255]))))
     );
     let change = |line| match parse(line) {
         Ok(Command::Admin(AdminCommand::Layout(change))) => change,
@@ -527,7 +527,6 @@ fn causal_commands_refuse_wrong_options() {
         ("cw.change pace -1", "ERR invalid pace: expected bytes a second, or NONE"),
         ("cw.change go", "ERR unknown subcommand 'go'. Try CW.CHANGE HELP."),
         ("cw.install 0", "ERR invalid layout: expected an even number of hex digits"),
-        ("cw.install 00 x", "ERR invalid folder format: expected one number up to 255"),
         ("cw.install zz", "ERR invalid layout: expected an even number of hex digits"),
     ];
     for (line, text) in cases {

@@ -4,7 +4,7 @@
 use super::Bug;
 use crate::{
     base::ids::Dot,
-    records::version::{DotSet, Record, Token, Write},
+    records::version::{DotSet, Record, Repeated, Token, Write},
 };
 use alloc::borrow::Cow;
 
@@ -34,6 +34,12 @@ impl Bug {
         (write.dot, write.lo) = (wrong, 1);
         record.versions.iter_mut().filter(|version| version.dot == right).for_each(|it| it.dot = wrong);
         record.mark = record.mark.map(|(time, dot)| (time, if dot == right { wrong } else { dot }));
+    }
+
+    /// What a decided write carries if it only repeats the value.
+    #[inline]
+    pub(crate) fn spoil_repeated(self, repeated: Repeated) -> Repeated {
+        Repeated { origin: repeated.origin.filter(|_| !self.is(Bug::OriginNotNamed)), ..repeated }
     }
 
     /// The form in which a record is stored.

@@ -7,6 +7,7 @@ use crate::{
         BatchAnswer, Body, Delivered, KeyList, OpId, RepairVerdict, StampedRecord, Vote, Watermarks,
     },
     protocol::request::{Request, Ticket},
+    records::tree::Fingerprint,
     records::version::{Record, SlotMeta, Write},
     records::{point::Point, slot::Slot},
     time::hlc::Hlc,
@@ -157,7 +158,7 @@ pub(crate) enum Task {
     /// A write from another server.
     TakeWrite(MemberNumber, OpId, Arc<Write>),
     /// A read from another server: the digest of the sender's record, and whether only data on disk may be returned.
-    AnswerRead(Requester, Option<u128>, bool),
+    AnswerRead(Requester, Option<Fingerprint>, bool),
     /// A read repair from another server.
     TakeRepair(MemberNumber, Option<OpId>, Vec<StampedRecord>),
     /// An `explain` from another server.

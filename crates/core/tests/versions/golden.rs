@@ -3,7 +3,6 @@
 use super::Server;
 use bytes::Bytes;
 use clockwise_core::base::varint::Reader;
-use clockwise_core::bug::Bug;
 use clockwise_core::{
     base::ids::{Actor, Dot, Epoch},
     records::slot::Slot,
@@ -126,7 +125,7 @@ fn retries_in_the_second_form() {
     let record = "020907060504030201020401f9ffffff3f011f0001feffffff1f2001011bfeffffff1f2000e807010201010142feffffff1f20";
     assert_eq!(of_record(&write.delta()), format!("{record}{names}"));
     assert_eq!(
-        Repeated::of(&before.record, Bug::None).undecided,
+        Repeated::of(&before.record).undecided,
         5_078_832_384_509_297_035,
         "it is stored, so it never changes"
     );
@@ -135,7 +134,7 @@ fn retries_in_the_second_form() {
 #[test]
 fn a_repeat_with_its_origin() {
     let (before, write) = plain();
-    let repeated = Some(Repeated { undecided: 7, ..Repeated::of(&before.record, Bug::None) });
+    let repeated = Some(Repeated { undecided: 7, ..Repeated::of(&before.record) });
     let retries = Some(Arc::new(Retries { repeated, ..Retries::default() }));
     let encoded = of_write(&Write { retries, ..write });
     assert!(encoded.ends_with("810100020907060504030201010401000700000000000000040100"), "{encoded}");

@@ -2,7 +2,6 @@
 
 use super::{Server, joined, value, values};
 use bytes::Bytes;
-use clockwise_core::bug::Bug;
 use clockwise_core::{
     base::ids::{Actor, Dot, Epoch},
     records::slot::Slot,
@@ -20,7 +19,7 @@ fn register(record: &Record) -> Option<&Version> {
 /// The write that Paxos decides over a record: of a new value, or without one a repeat.
 fn decided(record: &Record, number: u64, new: Option<u8>) -> Write {
     let dot = Dot { actor: Actor::decider(Epoch(1)), counter: number };
-    let repeated = new.is_none().then(|| Repeated::of(record, Bug::None));
+    let repeated = new.is_none().then(|| Repeated::of(record));
     let old = register(record).and_then(Version::entry).map_or(Payload::Delete, Payload::from);
     Write {
         key: KEY,

@@ -3,19 +3,10 @@
 //! They have the limits of a client connection with one command at a time. A write passes admission, and the time that
 //! it waits there counts against a deadline that the client has set.
 
-use super::{Driver, Requester, WriteIntent, admission::Waiter};
+use super::{Driver, Requester, WriteIntent, admission::Waiter, requests::ExternalReply};
 use crate::state::queues::ExternalRequest;
 use clockwise_commands::Metric;
 use clockwise_core::protocol::request::{Detail, Op, Outcome, Rejected};
-use tokio::sync::oneshot;
-
-/// What is kept of an [`ExternalRequest`] until its outcome is known.
-#[derive(Debug)]
-pub(crate) struct ExternalReply {
-    metric: Metric,
-    started_us: u64,
-    reply: oneshot::Sender<Outcome>,
-}
 
 impl Driver {
     /// Starts a request, or queues it for admission.

@@ -1,6 +1,6 @@
 //! Sends requests to the shards that own their keys, remembers who made each request, and delivers the outcome.
 
-use super::{Driver, ReplySize, external::ExternalReply};
+use super::{Driver, ReplySize};
 use crate::{
     limits::LARGE_BYTES,
     state::cluster::policy::PolicyEvent,
@@ -8,6 +8,7 @@ use crate::{
     telemetry::cpu_time,
 };
 use bytes::Bytes;
+use clockwise_commands::Metric;
 use clockwise_core::{
     limits::OPERATIONS,
     protocol::request::{
@@ -19,6 +20,7 @@ use clockwise_core::{
     shard::CheckedGets,
 };
 use std::sync::Arc;
+use tokio::sync::oneshot;
 
 /// Names one request of a client's command.
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +49,15 @@ pub(crate) enum Requester {
     /// The eviction thread. Its requests do not count either.
     Eviction(std::sync::mpsc::Sender<Outcome>),
     /// The purge of a removed namespace.
-    Purge(tokio::sync::oneshot::Sender<Outcome>),
+    Purge(oneshot::Sender<Outcome>),
+}
+
+/// What is kept of an [`ExternalRequest`](crate::state::queues::ExternalRequest) until its outcome is known.
+#[derive(Debug)]
+pub(crate) struct ExternalReply {
+    pub(super) metric: Metric,
+    pub(super) started_us: u64,
+    pub(super) reply: oneshot::Sender<Outcome>,
 }
 
 /// A request without an outcome.

@@ -14,7 +14,7 @@ use crate::{
     state::queues::ResourceGuard,
     system::sync::Mutex,
 };
-use axum::{Router, extract::Request};
+use axum::{Router, extract::Request, http::request::Parts};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::{rt::TokioIo, service::TowerToHyperService};
 use std::{
@@ -49,6 +49,10 @@ enum Counts {
 }
 
 impl ConnectionState {
+    pub(super) fn of(head: &Parts) -> &ConnectionState {
+        head.extensions.get::<Arc<ConnectionState>>().expect("every connection adds its own")
+    }
+
     fn is_client(&self) -> bool {
         matches!(*self.counts.lock(), Counts::Client { .. })
     }

@@ -1,14 +1,17 @@
-//! Who may use the read-only routes: the login, the right to the matching command, and the check of `Host`.
+//! Who may use the read-only routes: the login, the right to the matching command, and the check of `Host`. Also which
+//! requests need TLS.
 
 use super::{
     KeyService, Served,
     connection::ConnectionState,
     keys::{self, Failure, Login},
+    tls::Security,
     web_pages,
 };
 use crate::access::namespaces::may_list;
 use axum::{
-    http::{HeaderMap, Uri, header, request::Parts},
+    extract::Request,
+    http::{HeaderMap, StatusCode, Uri, header, request::Parts},
     response::{IntoResponse, Response},
 };
 use clockwise_core::{
@@ -39,7 +42,7 @@ impl<'a> Viewer<'a> {
 
     /// Like [`Viewer::of`] for any user. The route must show nothing outside of [`Viewer::namespace`].
     pub(super) async fn of_keys(served: &'a dyn Served, head: &'a Parts) -> Result<Viewer<'a>, Failure> {
-        let (service, state) = (served.keys().map_err(Failure::not_ready)?, connection(head));
+        let (service, state) = (served.keys().map_err(Failure::not_ready)?, ConnectionState::of(head));
         Viewer::admit(service, head, Login::of(service, head, state).await?)
     }
 
@@ -55,7 +58,7 @@ impl<'a> Viewer<'a> {
         Viewer::admit(
             service,
             head,
-            Login::under(service.known_policy(), service, head, connection(head)).await?,
+            Login::under(service.known_policy(), service, head, ConnectionState::of(head)).await?,
         )
     }
 
@@ -71,7 +74,7 @@ impl<'a> Viewer<'a> {
     }
 
     fn admit(service: &'a dyn KeyService, head: &'a Parts, login: Login) -> Result<Viewer<'a>, Failure> {
-        let viewer = Viewer { service, state: connection(head), login };
+        let viewer = Viewer { service, state: ConnectionState::of(head), login };
         // Not "without `Authorization`": a user without a password accepts any.
         if viewer.needs_no_password() {
             check_host(service, &head.headers)?;
@@ -121,11 +124,40 @@ impl<'a> Viewer<'a> {
 /// Whether a request for the metrics, which needs no login, comes from a user who may list all namespaces.
 pub(super) async fn may_list_namespaces(served: &dyn Served, head: &Parts) -> bool {
     let Ok(service) = served.keys() else { return false };
-    Login::optional(service, head, connection(head)).await.is_some_and(|user| may_list(&user))
+    Login::optional(service, head, ConnectionState::of(head)).await.is_some_and(|user| may_list(&user))
 }
 
-pub(super) fn connection(head: &Parts) -> &ConnectionState {
-    head.extensions.get::<Arc<ConnectionState>>().expect("every connection adds its own")
+/// The answer to a request that lacks TLS or a client certificate, unless it is a health check.
+pub(super) fn refuse_insecure(request: &Request) -> Option<Response> {
+    let security = request.extensions().get::<Arc<Security>>()?;
+    if request.uri().path().starts_with("/health/") {
+        return None;
+    }
+    // The client needs another connection anyway, and this one holds a place of the health checks.
+    Some(([(header::CONNECTION, "close")], security.refusal()?).into_response())
+}
+
+impl Security {
+    fn refusal(&self) -> Option<Failure> {
+        if !self.is_encrypted {
+            self.plain_client.get_or_init(|| self.tls.count_plain_client());
+            let refusal = || {
+                Failure::rejected(
+                    StatusCode::FORBIDDEN,
+                    "tls_required",
+                    "this port requires TLS: use https://",
+                )
+            };
+            return self.tls.is_required().then(refusal);
+        }
+        (self.tls.requires_certificate() && !self.has_certificate).then(|| {
+            Failure::rejected(
+                StatusCode::FORBIDDEN,
+                "client_certificate_required",
+                "this port requires a TLS client certificate",
+            )
+        })
+    }
 }
 
 /// The check of `Host` for files that need no login. A server that is reading its data has nothing to reveal yet.

@@ -2,7 +2,7 @@
 
 use super::exposition::TextFormat;
 use super::keys::Failure;
-use super::{Check, Served, console, guard, keys, namespace_metrics, reports, tls};
+use super::{Check, Served, console, guard, keys, namespace_metrics, reports};
 use axum::{
     Router,
     extract::{Request, State},
@@ -45,7 +45,7 @@ async fn every_request(request: Request, next: Next) -> Response {
     } else {
         r#"Bearer realm="clockwise""#
     };
-    let mut response = if let Some(refusal) = tls::refusal(&request) {
+    let mut response = if let Some(refusal) = guard::refuse_insecure(&request) {
         keys::discard(request);
         refusal
     } else if codings.next().is_none_or(is_chunked) && codings.next().is_none() {

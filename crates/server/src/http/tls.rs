@@ -3,7 +3,6 @@
 //! Health checks answer every client, because probes have no certificate and often no TLS. So the rules for the other routes
 //! are applied to each request, not to the connection.
 
-use super::keys::Failure;
 use super::{readers::ClientProgress, stall::StallLimit};
 use crate::{
     access::{ClientTls, PlainClient, unless_displaced},
@@ -11,12 +10,6 @@ use crate::{
     system::transport::TLS_FIRST_BYTE,
 };
 use axum::http::request::Parts;
-use axum::response::IntoResponse;
-use axum::{
-    extract::Request,
-    http::{StatusCode, header},
-    response::Response,
-};
 use clockwise_tls::CertificateFacts;
 use std::{
     io,
@@ -29,13 +22,13 @@ use tokio_rustls::{TlsAcceptor, server::TlsStream};
 /// What a connection to a server with a certificate has shown. Each of its requests has this extension.
 #[derive(Debug)]
 pub(super) struct Security {
-    tls: Arc<ClientTls>,
-    is_encrypted: bool,
-    has_certificate: bool,
+    pub(super) tls: Arc<ClientTls>,
+    pub(super) is_encrypted: bool,
+    pub(super) has_certificate: bool,
     /// The user that the client's certificate names, with `--tls-auth-clients-user`.
     name: Option<String>,
     /// Set by the first request without TLS that is no health check.
-    plain_client: OnceLock<PlainClient>,
+    pub(super) plain_client: OnceLock<PlainClient>,
 }
 
 /// A connection to a server with a certificate.
@@ -70,39 +63,6 @@ pub(super) async fn negotiate(
     Ok((Negotiated::Encrypted(stream), security))
 }
 
-impl Security {
-    fn refusal(&self) -> Option<Failure> {
-        if !self.is_encrypted {
-            self.plain_client.get_or_init(|| self.tls.count_plain_client());
-            let refusal = || {
-                Failure::rejected(
-                    StatusCode::FORBIDDEN,
-                    "tls_required",
-                    "this port requires TLS: use https://",
-                )
-            };
-            return self.tls.is_required().then(refusal);
-        }
-        (self.tls.requires_certificate() && !self.has_certificate).then(|| {
-            Failure::rejected(
-                StatusCode::FORBIDDEN,
-                "client_certificate_required",
-                "this port requires a TLS client certificate",
-            )
-        })
-    }
-}
-
 pub(super) fn certificate_name(head: &Parts) -> Option<&str> {
     head.extensions.get::<Arc<Security>>()?.name.as_deref()
-}
-
-/// The answer to a request that lacks TLS or a client certificate, unless it is a health check.
-pub(super) fn refusal(request: &Request) -> Option<Response> {
-    let security = request.extensions().get::<Arc<Security>>()?;
-    if request.uri().path().starts_with("/health/") {
-        return None;
-    }
-    // The client needs another connection anyway, and this one holds a place of the health checks.
-    Some(([(header::CONNECTION, "close")], security.refusal()?).into_response())
 }

@@ -1,6 +1,6 @@
 //! The sending side of one connection to a peer: what waits for its socket, in which order, and how much may wait.
 
-use super::{large_frames::LargeFrames, rotation::Trust};
+use super::{large_frames::LargeFrames, trust::Trust};
 use crate::{
     limits::{
         KEEP_BUFFER_BYTES, LARGE_BYTES, LINK_ANSWER_BYTES, LINK_BYTES, LINK_NEXT_BYTES, LINK_PATIENCE,

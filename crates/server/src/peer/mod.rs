@@ -50,6 +50,7 @@ mod refusal;
 mod rotation;
 mod signing;
 mod socket;
+mod trust;
 
 pub(crate) use accept::accept;
 pub(crate) use dial::follow;

@@ -4,7 +4,7 @@ use super::{
     LinksRef,
     delay::{Incoming, delay_from},
     links::LinkChange,
-    rotation::Trust,
+    trust::Trust,
 };
 use crate::{
     access::secrets::Authentication,

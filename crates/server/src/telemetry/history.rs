@@ -1,7 +1,7 @@
 //! What a server remembers of the time since its start: its traffic, members that went down and came up, changes of
 //! the layout, lack of space, and flushes. All of it is bounded, and only the flushes survive a restart.
 
-use super::{flushes::FlushLog, metrics::Metrics, space_events::SpaceEvents};
+use super::{flushes::FlushLog, metrics::Metrics, recent::push, space_events::SpaceEvents};
 use crate::{
     limits::{HISTORY_EVENTS, HISTORY_SAMPLES, HISTORY_STEP_MS},
     system::sync::Mutex,
@@ -131,14 +131,6 @@ impl History {
             flushes: self.flushes.view(),
         }
     }
-}
-
-/// Appends an item, and drops the oldest one if there are more than `most`.
-pub(crate) fn push<T>(items: &mut VecDeque<T>, item: T, most: usize) {
-    if items.len() >= most {
-        items.pop_front();
-    }
-    items.push_back(item);
 }
 
 impl Totals {

@@ -11,6 +11,7 @@ pub(crate) mod hot_keys;
 pub(crate) mod metrics;
 pub(crate) mod namespace_clients;
 mod own_load;
+pub(crate) mod recent;
 pub(crate) mod slow_log;
 pub(crate) mod space_events;
 pub(crate) mod usage;

@@ -55,7 +55,7 @@ impl SpaceEvents {
 
 fn push(events: &mut VecDeque<EventView>, kind: EventKind, summary: Option<String>, time_ms: u64) {
     let event = EventView { time_ms, kind, member: None, epoch: None, summary };
-    super::history::push(events, event, HISTORY_EVENTS);
+    super::recent::push(events, event, HISTORY_EVENTS);
 }
 
 #[cfg(test)]

@@ -42,7 +42,7 @@ impl UsageRow {
         usage.cpu_cores = per_s(usage.cpu_us - cpu_us).round() / 1e6;
         usage.errors_per_s = (per_s(usage.errors.saturating_sub(errors)) * 10.0).round() / 10.0;
         usage.mean_commands_per_s = (per_s(usage.commands.saturating_sub(commands)) * 10.0).round() / 10.0;
-        super::history::push(reviews, (now_ms, usage.cpu_us, usage.errors, usage.commands), RATE_REVIEWS);
+        super::recent::push(reviews, (now_ms, usage.cpu_us, usage.errors, usage.commands), RATE_REVIEWS);
     }
 }
 

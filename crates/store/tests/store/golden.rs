@@ -42,8 +42,8 @@ fn folder() -> SimDisk {
 /// The files that are compared, by format and version.
 const FILES: [(&str, &str); 4] = [
     ("log.v2", "log/0000000000000001.log"),
-    ("sstable.v2-expiries", "cells/00-000000000001.sst"),
-    ("manifest.v3-expiries", "cells/00.manifest"),
+    ("sstable.v2-lz4-1", "cells/00-000000000001.sst"),
+    ("manifest.v3-lz4-1", "cells/00.manifest"),
     ("meta.v1", "identity.meta"),
 ];
 
@@ -88,8 +88,8 @@ fn golden_bytes_are_written() {
 
 #[test]
 fn golden_bytes_are_read() {
-    // Releases up to 0.5 wrote no expiry index.
-    for suffix in ["-expiries", ""] {
+    // Release 0.6 had a compressor that chose other matches, and earlier ones wrote no expiry index.
+    for suffix in ["-lz4-1", "-expiries", ""] {
         assert!(!read_golden(suffix).expect("they were written").is_empty());
     }
 }
@@ -100,7 +100,7 @@ fn read_golden(suffix: &str) -> Option<Vec<Sum>> {
     disk.create_dir("log").expect("no fault");
     disk.create_dir("cells").expect("no fault");
     for (name, path) in FILES {
-        let name = name.replace("-expiries", suffix);
+        let name = name.replace("-lz4-1", suffix);
         disk.put(path, &from_hex(&std::fs::read_to_string(golden(&name)).expect("it is in the repository")));
     }
     assert_eq!(meta::load(&disk, "identity.meta").expect("sound").as_deref(), Some(&b"who I am"[..]));

@@ -330,23 +330,24 @@ fn fixture_path(name: &str) -> PathBuf {
 /// `CLOCKWISE_BLESS=1` writes the fixtures again, which is right only for a new version of the format.
 #[test]
 fn version_2_opens_for_ever_with_partitions_and_zstd() {
-    for (name, compression) in
-        [("v2-partitions", Compression::Lz4), ("v2-zstd", Compression::Zstd { level: 3 })]
-    {
+    // A fixture that another version of a compressor has written is only read.
+    for (name, compression, is_written) in [
+        ("v2-partitions-lz4-1", Compression::Lz4, true),
+        ("v2-partitions", Compression::Lz4, false),
+        ("v2-zstd", Compression::Zstd { level: 3 }, false),
+    ] {
         let (disk, mut entries) = (disk(), fixture());
         // Long fences, and a block for each entry, make an index of several partitions.
         entries.extend((80..100).map(|n| (stored(CELL, &"longer".repeat(n)), Some(Vec::new()))));
         let written =
             write(&disk, 8, &entries, BuilderOptions { block_bytes: 1, ..options(compression, 100) });
         let bytes = disk.bytes(written.path()).expect("written");
-        if std::env::var_os("CLOCKWISE_BLESS").is_some() {
+        if is_written && std::env::var_os("CLOCKWISE_BLESS").is_some() {
             std::fs::write(fixture_path(name), &bytes).expect("writable");
         }
         let kept = std::fs::read(fixture_path(name)).expect("it is in the repository");
-        // Another version of the zstd library may compress differently. What this version has written can be read all
-        // the same.
         let is_zstd = compression != Compression::Lz4;
-        assert!(is_zstd || kept == bytes, "{name}: what is written has changed");
+        assert!(!is_written || kept == bytes, "{name}: what is written has changed");
         disk.put(written.path(), &kept);
         let table = reopen(&disk, &TableInfo { file_bytes: kept.len() as u64, ..written.info().clone() });
         let properties = table.properties().expect("sound");

@@ -17,6 +17,7 @@ use clockwise_core::{
     protocol::message::{BodyRef, Message, MessageRef, OpId, OpRef, Stamp, Watermarks},
     protocol::request::Ack,
     records::slot::Slot,
+    records::tree::{Fingerprint, ReadProof},
     time::hlc::Hlc,
 };
 
@@ -43,6 +44,7 @@ const HEAD: u8 = 40;
 const RECORD: u8 = 41;
 const READ_HEAD: u8 = 42;
 const READ_RECORD: u8 = 43;
+const READ_BY_PROOF: u8 = 44;
 
 /// Appends fixed-size integers, with one check of the buffer's capacity for all of them.
 macro_rules! put {
@@ -88,7 +90,8 @@ impl BatchWriter {
             BodyRef::Taken { durable: false } => TAKEN,
             BodyRef::Taken { durable: true } => TAKEN_DURABLY,
             BodyRef::Overwrite { .. } => OVERWRITE,
-            BodyRef::Read { .. } => READ,
+            BodyRef::Read { digest: Fingerprint::Digest(_), .. } => READ,
+            BodyRef::Read { digest: Fingerprint::Proof(_), .. } => READ_BY_PROOF,
             BodyRef::DirectRead { is_whole, .. } => READ_HEAD + u8::from(is_whole),
             BodyRef::Attached { .. } => ATTACHED,
             BodyRef::AttachedAck { .. } => ATTACHED_ACK,
@@ -106,7 +109,11 @@ impl BatchWriter {
                 put!(out, change, key.len() as u16, over.len() as u16, record.len() as u16);
                 [key, over, record].into_iter().for_each(|bytes| out.extend_from_slice(bytes));
             }
-            BodyRef::Read { key, digest } | BodyRef::Decided { key, digest } => {
+            BodyRef::Read {
+                key,
+                digest: Fingerprint::Digest(digest) | Fingerprint::Proof(ReadProof(digest)),
+            }
+            | BodyRef::Decided { key, digest } => {
                 put!(out, digest, key.len() as u16);
                 out.extend_from_slice(key);
             }
@@ -222,8 +229,10 @@ fn take_message<'a>(epoch: Epoch, rest: &mut &'a [u8]) -> Option<MessageRef<'a>>
             let mut bytes = |length| rest.split_off(..usize::from(length));
             BodyRef::Overwrite { change, key: bytes(key)?, over: bytes(over)?, record: bytes(record)? }
         }
-        READ => {
-            let (digest, length) = (take!(rest, u128), take!(rest, u16));
+        READ | READ_BY_PROOF => {
+            let (bits, length) = (take!(rest, u128), take!(rest, u16));
+            let digest =
+                if code == READ { Fingerprint::Digest(bits) } else { Fingerprint::Proof(ReadProof(bits)) };
             BodyRef::Read { digest, key: rest.split_off(..usize::from(length))? }
         }
         DECIDED => {

@@ -23,6 +23,7 @@ use clockwise_core::{
         WriteVerdict,
     },
     protocol::request::{Ack, ListScope, NameFilter, Outcome, Request},
+    records::tree::{Fingerprint, ReadProof},
     records::version::{Token, Write},
     records::{counts::DatabaseCounts, key::Database, point::Point, slot::Slot, storage::Probe},
     time::hlc::Hlc,
@@ -167,23 +168,28 @@ fn are_ascending(ranges: &[(Slot, Slot)]) -> bool {
     ranges.iter().all(|(first, last)| first <= last) && ranges.is_sorted_by(|left, right| left.1 < right.0)
 }
 
-/// Writes one byte of flags before the key: bit 0 is `durable`, bit 1 says that a digest follows the key.
-fn put_read(out: &mut Vec<u8>, op: &OpId, key: &Bytes, digest: &Option<u128>, durable: &bool) {
+/// Writes one byte of flags before the key: bit 0 is `durable`, bit 1 says that a digest follows the key, and bit 2 that a proof does.
+fn put_read(out: &mut Vec<u8>, op: &OpId, key: &Bytes, digest: &Option<Fingerprint>, durable: &bool) {
+    let (flag, bits) = match digest {
+        None => (0, None),
+        Some(Fingerprint::Digest(digest)) => (2, Some(digest)),
+        Some(Fingerprint::Proof(ReadProof(proof))) => (4, Some(proof)),
+    };
     OpId::put(op, out);
-    out.push(u8::from(*durable) | u8::from(digest.is_some()) << 1);
+    out.push(u8::from(*durable) | flag);
     Key::put(key, out);
-    if let Some(digest) = digest {
-        u128::put(digest, out);
-    }
+    bits.into_iter().for_each(|bits| u128::put(bits, out));
 }
 
 fn get_read(reader: &mut Reader) -> Result<Body, Malformed> {
     let (op, flags) = (OpId::get(reader)?, reader.u8()?);
-    if flags > 3 {
-        return Err(Malformed);
-    }
     let key = Key::get(reader)?;
-    let digest = if flags & 2 != 0 { Some(u128::get(reader)?) } else { None };
+    let digest = match flags & !1 {
+        0 => None,
+        2 => Some(Fingerprint::Digest(u128::get(reader)?)),
+        4 => Some(Fingerprint::Proof(ReadProof(u128::get(reader)?))),
+        _ => return Err(Malformed),
+    };
     Ok(Body::Read { op, key, digest, durable: flags & 1 != 0 })
 }
 

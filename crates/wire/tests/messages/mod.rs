@@ -20,6 +20,7 @@ use clockwise_core::{
     records::counts::{DatabaseCounts, KeyTally},
     records::key::{Database, Databases, Namespace},
     records::point::{POINT_HASH_BITS, Point},
+    records::tree::{Fingerprint, ReadProof},
     records::version::{DotSet, Kind, Payload, Record, RetryToken, Token, Write},
     records::{slot::Slot, storage::Probe, tree::Sum},
     repair::anti_entropy::{Exchange, Watermarks},
@@ -84,7 +85,12 @@ fn body(rng: &mut Rng, kind: u8) -> Body {
     match kind {
         0 => Body::Write { op, write: write(rng).into() },
         1 => Body::WriteAck { op, verdict: write_verdict(rng) },
-        2 => Body::Read { op, key: key(rng), digest: rng.bool().then(|| rng.u128(..)), durable: rng.bool() },
+        2 => Body::Read {
+            op,
+            key: key(rng),
+            digest: rng.bool().then(|| fingerprint(rng.u128(..))),
+            durable: rng.bool(),
+        },
         3 => Body::ReadAck { op, verdict: read_verdict(rng) },
         4 => {
             let records = (0..rng.usize(..4)).map(|_| stamped(rng)).collect();
@@ -505,4 +511,8 @@ fn rejected(rng: &mut Rng) -> Rejected {
         8 => Rejected::BadRequest,
         _ => Rejected::ReadTimeout { required: rng.u8(..), acked: rng.u8(..) },
     }
+}
+
+fn fingerprint(bits: u128) -> Fingerprint {
+    if bits.is_multiple_of(2) { Fingerprint::Digest(bits) } else { Fingerprint::Proof(ReadProof(bits)) }
 }

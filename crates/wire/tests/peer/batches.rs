@@ -6,6 +6,7 @@ use clockwise_core::{
     protocol::message::{Body, BodyRef, Message, MessageRef, OpId, OpRef, Stamp, Watermarks},
     protocol::request::{Ack, Level},
     records::slot::Slot,
+    records::tree::{Fingerprint, ReadProof},
     time::hlc::Hlc,
 };
 use clockwise_wire::{
@@ -17,11 +18,12 @@ use fastrand::Rng;
 
 const STAMP: Stamp =
     Stamp { epoch: Epoch(1), sender: MemberNumber(2), incarnation: 3, fence: Hlc(4), watermark: Hlc(5) };
-const BODIES: [BodyRef<'_>; 7] = [
+const BODIES: [BodyRef<'_>; 8] = [
     BodyRef::Taken { durable: false },
     BodyRef::Taken { durable: true },
     BodyRef::Overwrite { key: b"k", over: b"ov", change: 6, record: b"rec" },
-    BodyRef::Read { key: b"key", digest: 7 },
+    BodyRef::Read { key: b"key", digest: Fingerprint::Digest(7) },
+    BodyRef::Read { key: b"key", digest: Fingerprint::Proof(ReadProof(7)) },
     BodyRef::Same(STAMP),
     BodyRef::Attached {
         watermarks: Watermarks { fence: Hlc(4), watermark: Hlc(5) },
@@ -57,7 +59,7 @@ fn envelope(messages: &[u8]) -> Vec<u8> {
     [&bytes[..], &crc32c::crc32c(&bytes).to_le_bytes()].concat()
 }
 
-fn golden() -> [Vec<u8>; 7] {
+fn golden() -> [Vec<u8>; 8] {
     let entry = |code, rest: &[&[u8]]| {
         [&[code, 2, 1, 9, 0, 0, 0][..], &10u64.to_le_bytes(), &11u64.to_le_bytes(), &rest.concat()].concat()
     };
@@ -66,6 +68,7 @@ fn golden() -> [Vec<u8>; 7] {
         entry(1, &[]),
         entry(2, &[&6u128.to_le_bytes(), &[1, 0, 2, 0, 3, 0], b"kovrec"]),
         entry(3, &[&7u128.to_le_bytes(), &[3, 0], b"key"]),
+        entry(44, &[&7u128.to_le_bytes(), &[3, 0], b"key"]),
         entry(4, &[&1u64.to_le_bytes(), &[2, 0, 0, 0, 3, 0, 0, 0], &4u64.to_le_bytes(), &5u64.to_le_bytes()]),
         entry(5, &[&4u64.to_le_bytes(), &5u64.to_le_bytes(), &7u128.to_le_bytes(), &[5, 0], b"write"]),
         entry(6, &[&8u64.to_le_bytes()]),

@@ -10,6 +10,7 @@ use clockwise_core::{
     },
     protocol::request::{Level, Need, Op, Request},
     records::point::{POINT_HASH_BITS, Point},
+    records::tree::Fingerprint,
     records::{slot::Slot, tree::Sum},
     repair::anti_entropy::{Exchange, Watermarks},
     time::hlc::Hlc,
@@ -97,7 +98,8 @@ fn golden_frames() {
     assert_eq!(content, expected.concat());
     assert_eq!(checksum, crc32c::crc32c(content).to_le_bytes());
 
-    let read = Body::Read { op: OpId(258), key: "ab".into(), digest: Some(5), durable: true };
+    let read =
+        Body::Read { op: OpId(258), key: "ab".into(), digest: Some(Fingerprint::Digest(5)), durable: true };
     let bytes = frame(&Message { body: read, slot: Slot::new(12182), deadline_ms: 5000, ..ping() });
     let tail = [
         &[0x96, 0x2f, 0, 3, 0x88, 0x27][..],

@@ -1,6 +1,8 @@
 //! The encoding of read-modify-writes and their results, as in `docs/internals/formats/peer.md`. That of results
 //! is frozen, because they are stored with retry tokens. A new command needs no edit here.
 
+mod paged;
+
 use crate::{
     Change, ChangeResult, ExpireIf, Expiry, FieldOp, FieldStep, Listings, Overflow, PagedChange, Publication,
     Script, ScriptDenial, SetReply, WatchedState, args::is, limits::CHANGES, reply::ok,
@@ -64,8 +66,7 @@ const READS: [(&str, &[u8]); 11] = [
 ];
 
 // The number of a variant is its index.
-pub(super) const SET_REPLIES: [SetReply; 4] =
-    [SetReply::Status, SetReply::Old, SetReply::Number, SetReply::Busy];
+const SET_REPLIES: [SetReply; 4] = [SetReply::Status, SetReply::Old, SetReply::Number, SetReply::Busy];
 const EXPIRE_CONDITIONS: [ExpireIf; 5] =
     [ExpireIf::None, ExpireIf::Some, ExpireIf::Later, ExpireIf::Earlier, ExpireIf::EarlierOfSome];
 const OVERFLOWS: [Overflow; 3] = [Overflow::Wrap, Overflow::Saturate, Overflow::Fail];
@@ -143,7 +144,7 @@ fn read_form(args: &Args) -> Option<&'static [u8]> {
 }
 
 /// The output, and the sources of the first scripts.
-pub(super) struct Encoder(Vec<u8>, Vec<Bytes>);
+struct Encoder(Vec<u8>, Vec<Bytes>);
 
 impl Encoder {
     fn new(out: Vec<u8>) -> Encoder {
@@ -155,12 +156,12 @@ impl Encoder {
         self
     }
 
-    pub(super) fn byte(&mut self, byte: impl Into<u8>) -> &mut Self {
+    fn byte(&mut self, byte: impl Into<u8>) -> &mut Self {
         self.0.push(byte.into());
         self
     }
 
-    pub(super) fn varint(&mut self, number: impl Into<u64>) -> &mut Self {
+    fn varint(&mut self, number: impl Into<u64>) -> &mut Self {
         put_u64(&mut self.0, number.into());
         self
     }
@@ -169,12 +170,12 @@ impl Encoder {
         self.raw(&number.to_le_bytes())
     }
 
-    pub(super) fn bytes(&mut self, bytes: &[u8]) -> &mut Self {
+    fn bytes(&mut self, bytes: &[u8]) -> &mut Self {
         put_bytes(&mut self.0, bytes);
         self
     }
 
-    pub(super) fn variant<T: PartialEq>(&mut self, all: &[T], variant: T) -> &mut Self {
+    fn variant<T: PartialEq>(&mut self, all: &[T], variant: T) -> &mut Self {
         self.byte(all.iter().position(|other| *other == variant).expect("every variant has a number") as u8)
     }
 
@@ -185,7 +186,7 @@ impl Encoder {
         }
     }
 
-    pub(super) fn list<T>(
+    fn list<T>(
         &mut self,
         items: impl ExactSizeIterator<Item = T>,
         put: impl Fn(&mut Self, T) -> &mut Self,
@@ -346,7 +347,7 @@ enum Within {
 }
 
 /// Every method returns `None` for malformed input, and for input over a limit.
-pub(super) struct Decoder(pub(super) Reader, Vec<Bytes>);
+struct Decoder(Reader, Vec<Bytes>);
 
 impl Decoder {
     fn all<T>(bytes: &Bytes, get: impl FnOnce(&mut Self) -> Option<T>) -> Option<T> {
@@ -359,11 +360,11 @@ impl Decoder {
         self.0.u8().ok()
     }
 
-    pub(super) fn variant<T: Copy>(&mut self, all: &[T]) -> Option<T> {
+    fn variant<T: Copy>(&mut self, all: &[T]) -> Option<T> {
         all.get(usize::from(self.byte()?)).copied()
     }
 
-    pub(super) fn bool(&mut self) -> Option<bool> {
+    fn bool(&mut self) -> Option<bool> {
         self.variant(&[false, true])
     }
 
@@ -375,7 +376,7 @@ impl Decoder {
         self.0.array().ok().map(u128::from_le_bytes)
     }
 
-    pub(super) fn value(&mut self) -> Option<Bytes> {
+    fn value(&mut self) -> Option<Bytes> {
         self.0.bytes().ok().filter(|bytes| bytes.len() <= VALUE_BYTES)
     }
 
@@ -388,7 +389,7 @@ impl Decoder {
     }
 
     /// Allocates only for the items that are present, not for the count in the prefix.
-    pub(super) fn list<T>(&mut self, limit: usize, get: impl Fn(&mut Self) -> Option<T>) -> Option<Vec<T>> {
+    fn list<T>(&mut self, limit: usize, get: impl Fn(&mut Self) -> Option<T>) -> Option<Vec<T>> {
         let count = self.0.u64().ok().filter(|count| *count <= limit as u64)?;
         (0..count).map(|_| get(self)).collect()
     }
@@ -467,7 +468,7 @@ impl Decoder {
         })
     }
 
-    pub(super) fn args(&mut self) -> Option<Args> {
+    fn args(&mut self) -> Option<Args> {
         let args = self.list(ARGUMENTS, Self::long_bytes)?;
         Some(Args::from_slices(&args.iter().map(|arg| &arg[..]).collect::<Vec<_>>()))
     }

@@ -14,7 +14,7 @@ use crate::{
     bug::Bug,
     limits::{RECORD_BYTES, TREE_DEPTH},
     protocol::message::{Body, OpId, ReadVerdict, WriteVerdict},
-    records::tree::{self, Item, ReadProof, Sum, SumProof},
+    records::tree::{self, Fingerprint, Item, Sum, SumProof},
     records::version::{Record, RecordHeader, Write},
     records::{slot::Slot, storage::Mutation},
     time::hlc::Hlc,
@@ -113,19 +113,19 @@ impl Context<'_> {
         Ok(self.layout.spec().digest_key.digest_of(slot, key, seen, *mark, None))
     }
 
-    /// Answers another server's read if it is a direct read, or if this replica's record has the same digest.
+    /// Answers another server's read if this replica has the same record.
     pub(crate) fn try_fast_read(
         &mut self,
         from: MemberNumber,
         op: OpId,
         (slot, key): (Slot, &[u8]),
-        digest: u128,
+        digest: Fingerprint,
     ) -> Result<(), SlowReason> {
         if self.try_proven_read(from, op, (slot, key), digest, false) {
             return Ok(());
         }
         let stored = self.fast_record(slot, key, RecordUse::Read)?;
-        let is_same = self.fast_digest(slot, key, &stored)? == digest;
+        let is_same = Fingerprint::Digest(self.fast_digest(slot, key, &stored)?) == digest;
         SlowReason::Record.unless(is_same || self.config.bug.is(Bug::DigestNotCompared))?;
         let verdict = ReadVerdict::Same { stamp: self.stamp(slot) };
         self.send(from, Some(slot), 0, Body::ReadAck { op, verdict });
@@ -148,18 +148,18 @@ impl Context<'_> {
         Ok(())
     }
 
-    /// Answers another server's read without a lookup, if its digest is a proof that holds here.
+    /// Answers another server's read without a lookup, if it has a proof that holds here.
     #[inline]
     pub(crate) fn try_proven_read(
         &mut self,
         from: MemberNumber,
         op: OpId,
         (slot, key): (Slot, &[u8]),
-        digest: u128,
+        digest: Fingerprint,
         is_strict: bool,
     ) -> bool {
         let is_proven =
-            ReadProof::in_digest(digest).is_some_and(|it| it.confirms(slot, key, is_strict, self));
+            matches!(digest, Fingerprint::Proof(proof) if proof.confirms(slot, key, is_strict, self));
         if is_proven {
             let verdict = ReadVerdict::Same { stamp: self.stamp(slot) };
             self.send(from, Some(slot), 0, Body::ReadAck { op, verdict });

@@ -13,7 +13,7 @@ use crate::{
     protocol::task::{Requester, Step},
     records::slot::Slot,
     records::storage::{Refusal, SpaceUse},
-    records::tree::ReadProof,
+    records::tree::Fingerprint,
     records::version::{self, Mark, Record, SlotMeta, Token, Write},
     time::hlc::Hlc,
 };
@@ -149,15 +149,15 @@ impl Context<'_> {
         &mut self,
         requester: Requester,
         (slot, key): (Slot, &[u8]),
-        digest: Option<u128>,
+        digest: Option<Fingerprint>,
         durable: bool,
         current: Current,
     ) {
         let stamp = self.stamp(slot);
         let digest_key = &self.layout.spec().digest_key;
-        let is_same = digest.is_some_and(|theirs| {
-            theirs == digest_key.digest(slot, key, &current.record)
-                || ReadProof::in_digest(theirs).is_some_and(|proof| proof.holds(slot, key, self))
+        let is_same = digest.is_some_and(|theirs| match theirs {
+            Fingerprint::Digest(digest) => digest == digest_key.digest(slot, key, &current.record),
+            Fingerprint::Proof(proof) => proof.holds(slot, key, self),
         });
         let verdict = if KnownFlushes::may_cover(slot, key, &current.record, self) {
             ReadVerdict::MaybeFlushed { stamp, record: if is_same { None } else { Some(current.encoded) } }

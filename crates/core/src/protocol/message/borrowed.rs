@@ -5,6 +5,7 @@ use super::{Body, Message, OpId, ReadVerdict, Stamp, Watermarks, WriteVerdict};
 use crate::{
     base::ids::Epoch,
     protocol::request::{Ack, Basis, Level, Op, Outcome, Receipt, Request, RmwAnswer},
+    records::tree::Fingerprint,
     records::{slot::Slot, version::Write},
     time::hlc::Hlc,
 };
@@ -51,8 +52,8 @@ pub enum BodyRef<'a> {
     Read {
         /// The key.
         key: &'a [u8],
-        /// Digest of the coordinator's own record.
-        digest: u128,
+        /// Stands for the coordinator's own record.
+        digest: Fingerprint,
     },
     /// [`Body::Attached`].
     Attached {

@@ -35,6 +35,7 @@ use crate::{
     base::ids::{Epoch, MemberNumber},
     limits::{ALL_OPERATIONS, OPERATIONS},
     protocol::request::{Ack, ListScope, Outcome, Request},
+    records::tree::Fingerprint,
     records::{counts::DatabaseCounts, point::Point, slot::Slot, storage::Probe, version::Write},
     time::hlc::Hlc,
 };
@@ -203,8 +204,8 @@ pub enum Body {
         op: OpId,
         /// The key.
         key: Bytes,
-        /// Digest of the coordinator's own record, or a proof for it (rule R111). A replica with the same record does not send it.
-        digest: Option<u128>,
+        /// Stands for the coordinator's own record.
+        digest: Option<Fingerprint>,
         /// Whether the answer must be on disk.
         durable: bool,
     },

@@ -40,7 +40,7 @@ pub use name::{Item, collectable_from, die, kept_until, key_hash};
 pub(crate) use name::{is_collectable, stored_collectable_from};
 pub(crate) use proof::SumProof;
 pub use ranges::RangeSums;
-pub(crate) use read_proof::ReadProof;
+pub use read_proof::{Fingerprint, ReadProof};
 pub(crate) use spans::UnreadSpans;
 pub use spans::{HashSpan, POINT_HASH_BITS, point_hash};
 pub(crate) use sums::total_of;

@@ -7,12 +7,18 @@ use super::{
 };
 use crate::limits::{TREE_DEPTH, TREE_DEPTH_LEAST};
 
-/// Tells a proof from nearly all digests. One that is mistaken for a proof matches no sum, and is then compared as a digest.
-const TAG: u32 = 0x53_55_4d_00;
-
-/// From the highest bits: the 96 bits of digests in the record's sum, the tag, and a byte with the depth of its leaf, or 0 for a bucket.
+/// From the highest bits: the 96 bits of digests in the record's sum, and the depth of its leaf, or 0 for a bucket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct ReadProof(pub(crate) u128);
+pub struct ReadProof(pub u128);
+
+/// Tells an owner which record the coordinator of a read has. An owner with the same record does not send it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Fingerprint {
+    /// The digest of the record.
+    Digest(u128),
+    /// The sum that counts the record.
+    Proof(ReadProof),
+}
 
 fn digests(sum: u128) -> u128 {
     sum >> u32::BITS
@@ -22,14 +28,9 @@ impl ReadProof {
     /// The proof for a record that is counted in `sums`. `hash` is that of its key.
     pub(crate) fn new(item: Item, hash: u64, sums: &[Sum]) -> Option<ReadProof> {
         let name = item.name(hash, depth(sums));
-        let tag = TAG | u32::from(depth_of(name).unwrap_or(0));
-        ReadProof::in_digest(digests(value_of(sums, name)) << u32::BITS | u128::from(tag))
-    }
-
-    #[inline]
-    pub(crate) fn in_digest(digest: u128) -> Option<ReadProof> {
+        let (digests, depth) = (digests(value_of(sums, name)), depth_of(name).unwrap_or(0));
         // Two empty sums prove nothing about a record.
-        (digest as u32 & !0xff == TAG && digests(digest) != 0).then_some(ReadProof(digest))
+        (digests != 0).then_some(ReadProof(digests << u32::BITS | u128::from(depth)))
     }
 
     /// Whether a slot with these sums has the record. False also if its tree is too shallow to tell.
@@ -54,7 +55,7 @@ mod tests {
     #[test]
     fn a_proof_keeps_its_bits_and_holds_in_equal_and_deeper_trees() {
         let proof = ReadProof::new(Item::of_leaf(1), 0, &sums(&[(8, 7), (9, 3)])).unwrap();
-        assert_eq!(proof.0, 0x7_5355_4d03);
+        assert_eq!(proof.0, 0x7_0000_0003);
         let holds = |theirs: &[_]| proof.holds_for(0, &sums(theirs));
         assert!(holds(&[(8, 7)]) && holds(&[(16, 5), (17, 2), (18, 1)]));
         assert!(!holds(&[(8, 6), (9, 7)]) && !holds(&[(4, 7)]) && !holds(&[]));

@@ -2,8 +2,8 @@
 //! do, because their coordinator has seen what the replicas hold. Then the new record follows from
 //! the write alone, and the old record need not be decoded, joined and checked.
 
-use super::{COUNTER_MAX, DotSet, Kind, Mark, MintInput, Payload, Write, mint::time_above};
-use crate::{base::ids::Dot, records::key::StoredKey, time::hlc::Hlc};
+use super::{DotSet, Kind, Mark, Payload, Write};
+use crate::{records::key::StoredKey, time::hlc::Hlc};
 
 /// A record with at most one version, without its value.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -60,30 +60,6 @@ impl RecordHeader {
     /// Whether there is a value at this instant, and no read-modify-write has written it.
     pub(crate) fn has_plain_value(&self, wall_ms: u64) -> bool {
         self.has_value(wall_ms) && self.mark.is_none_or(|(_, dot)| !dot.actor.decides())
-    }
-
-    /// Creates the plain write that [`super::mint()`] would create over the record, without `learned`. `None`: no counter
-    /// is left.
-    pub(crate) fn mint(&self, input: MintInput<'_>) -> Option<Write> {
-        let MintInput { key, me, meta, clock, residue, intent: _, payload, epoch } = input;
-        let top = self.seen.top(me);
-        let counter = top.max(meta.used(me)) + 1;
-        if counter > COUNTER_MAX {
-            return None;
-        }
-        let marked = self.mark.map_or(Hlc::ZERO, |(time, _)| time);
-        Some(Write {
-            key: key.clone(),
-            dot: Dot { actor: me, counter },
-            lo: (top.max(meta.gone(me)) + 1).min(counter),
-            ctx: self.seen.clone(),
-            cmark: self.mark,
-            time: residue.round_up(time_above(clock, meta, [self.hi, marked])),
-            kind: Kind::Register,
-            payload,
-            epoch,
-            retries: None,
-        })
     }
 }
 

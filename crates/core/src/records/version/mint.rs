@@ -6,7 +6,7 @@
 //! Other modules decide whether this server may create writes at all, and make sure that it never uses a dot twice,
 //! even after a crash.
 
-use super::{COUNTER_MAX, DotSet, Kind, Payload, Record, SlotMeta, Token, Write};
+use super::{COUNTER_MAX, DotSet, Kind, Payload, Record, RecordHeader, SlotMeta, Token, Write};
 use crate::{
     base::ids::{Actor, Dot, Epoch},
     limits::SIBLINGS,
@@ -89,8 +89,34 @@ pub fn mint(record: &mut Record, input: MintInput<'_>) -> Result<Write, MintErro
     Ok(write)
 }
 
+impl RecordHeader {
+    /// Creates the plain write that [`mint()`] would create over the record, without `learned`. `None`: no counter
+    /// is left.
+    pub(crate) fn mint(&self, input: MintInput<'_>) -> Option<Write> {
+        let MintInput { key, me, meta, clock, residue, intent: _, payload, epoch } = input;
+        let top = self.seen.top(me);
+        let counter = top.max(meta.used(me)) + 1;
+        if counter > COUNTER_MAX {
+            return None;
+        }
+        let marked = self.mark.map_or(Hlc::ZERO, |(time, _)| time);
+        Some(Write {
+            key: key.clone(),
+            dot: Dot { actor: me, counter },
+            lo: (top.max(meta.gone(me)) + 1).min(counter),
+            ctx: self.seen.clone(),
+            cmark: self.mark,
+            time: residue.round_up(time_above(clock, meta, [self.hi, marked])),
+            kind: Kind::Register,
+            payload,
+            epoch,
+            retries: None,
+        })
+    }
+}
+
 /// The timestamp of a write: at least `clock`, and above the slot's floors and all `known` times.
-pub(super) fn time_above<const N: usize>(clock: Hlc, meta: &SlotMeta, known: [Hlc; N]) -> Hlc {
+fn time_above<const N: usize>(clock: Hlc, meta: &SlotMeta, known: [Hlc; N]) -> Hlc {
     let floors = [meta.fence, meta.watermark, meta.time_floor].into_iter().chain(known);
     floors.fold(clock, |time, floor| time.max(floor.next()))
 }

@@ -9,10 +9,12 @@
 //! | file | contents |
 //! |---|---|
 //! | `dots` | exact sets of dots |
-//! | `record` | what a replica keeps of a key, its invariants, and joining a record or a write into it |
-//! | `write` | a single write, as it is sent |
+//! | `mark` | the order of plain writes |
+//! | `record` | what a replica keeps of a key, its invariants, and joining a record into it |
+//! | `write` | a single write, as it is sent, and joining it into a record |
 //! | `header` | the fast path: plain writes that replace a whole record |
 //! | `retries` | retry tokens, which make read-modify-writes idempotent |
+//! | `repeated` | what a decided write carries if it only repeats the value |
 //! | `revision` | whether a key was written between two reads |
 //! | `origin` | the identity of a value that is decided again, or whose expiry changes |
 //! | `token` | a context, as clients have it |
@@ -35,9 +37,11 @@ mod digest;
 mod dots;
 mod entry;
 mod header;
+mod mark;
 mod mint;
 mod origin;
 mod record;
+mod repeated;
 mod retries;
 mod revision;
 mod slot_meta;
@@ -52,11 +56,11 @@ pub use digest::DigestKey;
 pub use dots::{COUNTER_MAX, DotRange, DotSet};
 pub use entry::Entry;
 pub(crate) use header::RecordHeader;
+pub use mark::Mark;
 pub use mint::{Intent, MintError, MintInput, amnesia, mint};
-pub use origin::Origin;
-pub use record::{Kind, Mark, Record, Value, Version};
+pub use record::{Kind, Record, Value, Version};
+pub use repeated::{Origin, Repeated, Revision};
 pub use retries::{Renewal, Retries, Retry, RetryOutcome, RetryStatus, RetryToken};
-pub use revision::{Repeated, Revision};
 pub use slot_meta::{SlotMeta, SlotState};
 pub use token::{Token, TokenError, TokenKey};
 pub use write::{Payload, Write};

@@ -6,18 +6,9 @@
 //! Causal versions keep even their dots when only the expiry changes (rule R120). The decided write carries a [`Renewal`], and each
 //! replica sets their expiry itself.
 
-use super::{DotSet, Entry, Kind, Mark, Record, Renewal, Repeated, Retries, Token, Version, Write};
+use super::{DotSet, Entry, Kind, Mark, Origin, Record, Renewal, Repeated, Retries, Token, Version, Write};
 use crate::{base::ids::Dot, time::hlc::Hlc};
 use alloc::sync::Arc;
-
-/// The write that has set the value of a version. Origins are ordered as `GET` orders siblings.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Origin {
-    /// The time of the write.
-    pub time: Hlc,
-    /// The dot of the write.
-    pub dot: Dot,
-}
 
 /// A version that repeats the value of an earlier one.
 #[derive(Clone, Copy, Debug)]
@@ -40,8 +31,8 @@ impl Repeat {
 
 impl Write {
     /// The retry tokens for a copy of this decided write under a new dot, which name the origin. `None`: the copy needs no other tokens.
-    pub(crate) fn retries_of_repeat(&self, bug: crate::bug::Bug) -> Option<Arc<Retries>> {
-        let repeated = Some(Repeated::of(&self.delta(), bug)).filter(|it| it.origin.is_some())?;
+    pub(crate) fn retries_of_repeat(&self) -> Option<Arc<Retries>> {
+        let repeated = Some(Repeated::of(&self.delta())).filter(|it| it.origin.is_some())?;
         let retries = self.retries.as_deref().cloned().unwrap_or_default();
         retries
             .repeated

@@ -5,16 +5,13 @@
 //! are compared only for the mark: the only plain version that stays is the mark. The order, grouping and repetition of joins make no
 //! difference, so a record depends only on which writes it includes. The module `origin` adds the rule for a value that is decided again.
 
-use super::{COUNTER_MAX, DotRange, DotSet, Entry, Retries, Token, Write};
+use super::{COUNTER_MAX, DotRange, DotSet, Entry, Mark, Retries, mark::rank};
 use crate::{
     base::{ids::Dot, small_sort::SmallSort},
     time::hlc::Hlc,
 };
 use alloc::{sync::Arc, vec::Vec};
 use bytes::Bytes;
-
-/// The highest (time, dot) of all plain writes that a record has ever included.
-pub type Mark = Option<(Hlc, Dot)>;
 
 /// What happens to a version beside concurrent ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -79,7 +76,7 @@ impl Version {
         [actor, self.dot.counter, self.time.0, self.expires_ms.unwrap_or(0)].map(u64::to_le_bytes)
     }
 
-    /// The version's order among plain writes: see [`Write::rank`].
+    /// The version's order among plain writes: see [`super::Write::rank`].
     pub(super) fn rank(&self) -> (Hlc, Dot) {
         rank(self.dot, self.time, self.cmark.flatten())
     }
@@ -111,11 +108,6 @@ impl Record {
     /// tombstone.
     pub fn is_tombstone(&self) -> bool {
         self.versions.is_empty() && !self.seen.is_empty()
-    }
-
-    /// The context of a client that has read this record.
-    pub fn token(&self) -> Token {
-        Token { seen: self.seen.clone(), mark: self.mark, hi: self.hi }
     }
 
     /// All dots that the record has ever included, except the dots of its current causal versions.
@@ -207,45 +199,13 @@ impl Record {
         self.seen.is_subset(&other.seen) && self.mark <= other.mark && by(self) <= by(other) && !drops_repeat
     }
 
-    /// Whether a decided write has retry tokens that this record lacks. That is possible even if
-    /// the record has seen the write's dot, in the context of another write.
-    pub(crate) fn lacks_retries(&self, write: &Write) -> bool {
-        write.retries.is_some() && self.retries.as_ref().is_none_or(|(by, _)| *by < write.dot)
-    }
-
-    /// Joins a write into this record. The result is the same as that of joining [`Write::delta`], but no second record
-    /// is built.
-    pub fn join_write(&mut self, write: &Write) {
-        let may_repeat = self.retries.is_some() || write.retries.is_some();
-        let replaced = may_repeat.then(|| [self.replaced_mark(), write.replaced_mark()]);
-        let fresh = if self.seen.contains(write.dot) { None } else { write.version() };
-        let has_value = write.has_value();
-        self.versions.retain(|mine| if mine.dot == write.dot { has_value } else { !write.covers(mine.dot) });
-        self.seen.union(&write.ctx);
-        self.seen.add_range(write.dot.actor, write.lo, write.dot.counter);
-        self.mark = self.mark.max(write.mark());
-        self.hi = self.hi.max(write.time);
-        if write.retries.is_some() {
-            self.join_retries(write.named_retries().as_ref());
-        }
-        if let Some(version) = fresh {
-            let at = self.versions.partition_point(|other| other.dot < version.dot);
-            self.versions.insert(at, version);
-        }
-        self.apply_renewal();
-        self.keep_winners();
-        if let Some(replaced) = replaced {
-            self.drop_replaced_repeat(replaced);
-        }
-    }
-
     /// The version with this dot.
     pub fn version(&self, dot: Dot) -> Option<&Version> {
         self.versions.binary_search_by_key(&dot, |version| version.dot).ok().map(|at| &self.versions[at])
     }
 
     /// Drops every plain version that is not the mark.
-    fn keep_winners(&mut self) {
+    pub(super) fn keep_winners(&mut self) {
         let mark = self.mark;
         self.versions.retain(|it| it.kind == Kind::Causal || mark == Some(it.rank()));
     }
@@ -285,14 +245,6 @@ impl Record {
             ensure(!replaced, "no version is in a context of this record")?;
         }
         Ok(())
-    }
-}
-
-/// The order of a plain write among plain writes.
-pub(super) fn rank(dot: Dot, time: Hlc, known: Mark) -> (Hlc, Dot) {
-    match dot.actor.decides() {
-        true => (known.map_or(Hlc::ZERO, |(time, _)| time), dot),
-        false => (time, dot),
     }
 }
 

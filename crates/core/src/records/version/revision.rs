@@ -4,42 +4,13 @@
 //! the record has that revision until anything else is written. A collected record has the revision of an empty one: callers must read
 //! often enough to see a tombstone before GC removes it.
 
-use super::{Kind, Mark, Origin, Record};
-use crate::bug::Bug;
-use crate::{base::sip::Sip, time::hlc::Hlc};
-
-/// A key's position in its history of writes. Every write that changes what `GET` returns raises one of the two fields.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Revision {
-    /// As in [`Record`].
-    pub hi: Hlc,
-    /// As in [`Record`].
-    pub mark: Mark,
-}
-
-impl Revision {
-    /// Whether this revision includes a write that `other` lacks.
-    pub fn is_after(&self, other: &Revision) -> bool {
-        self.hi > other.hi || self.mark > other.mark
-    }
-}
-
-/// What a decided write carries if it does not change the value.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Repeated {
-    /// The revision of the record from which the write was computed.
-    pub revision: Revision,
-    /// A digest of the dots of that record, without those of decided writes. It reveals later causal writes, which do not change the mark.
-    pub undecided: u64,
-    /// The write that has set the plain value. `None`: there is no such value.
-    pub origin: Option<Origin>,
-}
+use super::{Kind, Record, Repeated, Revision};
+use crate::base::sip::Sip;
 
 impl Repeated {
     /// For a write that repeats the value of this record.
-    pub fn of(record: &Record, bug: Bug) -> Repeated {
-        let plain =
-            record.versions.iter().find(|it| it.kind == Kind::Register && !bug.is(Bug::OriginNotNamed));
+    pub fn of(record: &Record) -> Repeated {
+        let plain = record.versions.iter().find(|it| it.kind == Kind::Register);
         let origin = plain.map(|version| record.origin(version));
         Repeated { revision: record.revision(), undecided: undecided(record), origin }
     }

@@ -4,7 +4,7 @@
 //! yet, and so hide values and force new incarnations. Tokens are not secret and do not expire; an old one only covers
 //! less.
 
-use super::{DotSet, Mark};
+use super::{DotSet, Mark, Record};
 use crate::{
     base::ids::Dot,
     base::varint::{Malformed, Reader},
@@ -65,6 +65,13 @@ impl TokenKey {
         hasher.write(key);
         hasher.write(sealed);
         hasher.finish().to_le_bytes()
+    }
+}
+
+impl Record {
+    /// The context of a client that has read this record.
+    pub fn token(&self) -> Token {
+        Token { seen: self.seen.clone(), mark: self.mark, hi: self.hi }
     }
 }
 

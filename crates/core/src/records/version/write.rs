@@ -3,7 +3,7 @@
 //! A replica that joins a write knows what the writer knew, and nothing more. If a write must be sent again, it is the
 //! same write with the same dot and time (rule R12).
 
-use super::{DotSet, Entry, Kind, Mark, Record, Retries, Token, Value, Version, record::rank};
+use super::{DotSet, Entry, Kind, Mark, Record, Retries, Token, Value, Version, mark::rank};
 use crate::{
     base::ids::{Dot, Epoch},
     time::hlc::Hlc,
@@ -244,5 +244,39 @@ impl Write {
             epoch,
             retries: record.retries_of(version.dot),
         })
+    }
+}
+
+impl Record {
+    /// Whether a decided write has retry tokens that this record lacks. That is possible even if
+    /// the record has seen the write's dot, in the context of another write.
+    pub(crate) fn lacks_retries(&self, write: &Write) -> bool {
+        write.retries.is_some() && self.retries.as_ref().is_none_or(|(by, _)| *by < write.dot)
+    }
+
+    /// Joins a write into this record. The result is the same as that of joining [`Write::delta`], but no second record
+    /// is built.
+    pub fn join_write(&mut self, write: &Write) {
+        let may_repeat = self.retries.is_some() || write.retries.is_some();
+        let replaced = may_repeat.then(|| [self.replaced_mark(), write.replaced_mark()]);
+        let fresh = if self.seen.contains(write.dot) { None } else { write.version() };
+        let has_value = write.has_value();
+        self.versions.retain(|mine| if mine.dot == write.dot { has_value } else { !write.covers(mine.dot) });
+        self.seen.union(&write.ctx);
+        self.seen.add_range(write.dot.actor, write.lo, write.dot.counter);
+        self.mark = self.mark.max(write.mark());
+        self.hi = self.hi.max(write.time);
+        if write.retries.is_some() {
+            self.join_retries(write.named_retries().as_ref());
+        }
+        if let Some(version) = fresh {
+            let at = self.versions.partition_point(|other| other.dot < version.dot);
+            self.versions.insert(at, version);
+        }
+        self.apply_renewal();
+        self.keep_winners();
+        if let Some(replaced) = replaced {
+            self.drop_replaced_repeat(replaced);
+        }
     }
 }

@@ -19,7 +19,7 @@ use crate::{
     protocol::message::{Body, OpId, ReadVerdict, RepairVerdict, StampedRecord, Watermarks},
     protocol::request::{Ack, Level, Need, Outcome, ReadAnswer, Rejected, Request},
     protocol::task::{HintTask, Members, Task, Waiter},
-    records::{slot::Slot, storage::SpaceUse, tree::ReadProof, version::Record},
+    records::{slot::Slot, storage::SpaceUse, tree::Fingerprint, tree::ReadProof, version::Record},
 };
 use alloc::boxed::Box;
 use bytes::Bytes;
@@ -143,8 +143,8 @@ impl Coordinator {
         let alone = cx.tally(slot, operation.level, iter::once(me)) >= operation.required;
         let more = !read.asked && !alone;
         let digest = more.then(|| match ReadProof::of_lookup(slot, &operation.key, &encoded, cx) {
-            Some(ReadProof(proof)) => proof,
-            None => cx.layout.spec().digest_key.digest(slot, &operation.key, &record),
+            Some(proof) => Fingerprint::Proof(proof),
+            None => Fingerprint::Digest(cx.layout.spec().digest_key.digest(slot, &operation.key, &record)),
         });
         let stamp = Some(cx.stamp(slot));
         if !take(&mut read.outstanding, me) {
@@ -172,7 +172,7 @@ impl Coordinator {
     }
 
     /// Asks the other replicas, unless they have been asked.
-    pub(super) fn ask_others(&mut self, op: OpId, digest: Option<u128>, cx: &mut Context<'_>) {
+    pub(super) fn ask_others(&mut self, op: OpId, digest: Option<Fingerprint>, cx: &mut Context<'_>) {
         let operation = self.operations.in_flight(op);
         let (slot, required, deadline_ms) = (operation.slot, operation.required, operation.deadline_ms);
         let (key, level) = (operation.key.clone(), operation.level);

@@ -14,6 +14,7 @@ use crate::{
     local::replica::Context,
     protocol::message::{Body, OpId},
     protocol::{request::Need, task::Members},
+    records::tree::Fingerprint,
 };
 use alloc::vec::Vec;
 
@@ -101,7 +102,10 @@ impl Operation {
         reserve.retain(|member| cx.liveness.is_up(*member));
         read.outstanding.extend(reserve.iter().copied());
         let (slot, key) = (self.slot, self.key.clone());
-        let digest = read.own.as_ref().map(|own| cx.layout.spec().digest_key.digest(slot, &key, own));
+        let digest = read
+            .own
+            .as_ref()
+            .map(|own| Fingerprint::Digest(cx.layout.spec().digest_key.digest(slot, &key, own)));
         let left_ms = remaining_ms(self.deadline_ms, cx.now.mono_ms);
         cx.send_all(reserve, Some(slot), left_ms, Body::Read { op, key, digest, durable: self.level.strict });
     }

@@ -59,12 +59,8 @@ fn the_removal_of_a_namespace_leaves_a_backup_complete() {
 fn an_unknown_error_fails_a_backup() {
     let cluster = TestCluster::ready(1, &FLAGS);
     let words = ["backup", "--to", &back_up(&cluster, &[]).0];
-    let strange = || ("CW.SNAPSHOT", Answer("-ERR strange\r\n"));
-    // The first 16 requests are for the joint snapshots.
-    let separate = (0..16).map(|_| ("CW.SNAPSHOT", Answer("-ERR syntax error\r\n"))).chain([strange()]);
-    for planned in [vec![strange()], separate.collect()] {
-        run_relayed(&cluster, &words, planned).assert_says(1, "no backup was made: ERR strange");
-    }
+    run_relayed(&cluster, &words, vec![("CW.SNAPSHOT", Answer("-ERR strange\r\n"))])
+        .assert_says(1, "no backup was made: ERR strange");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::{
     CONTEXT, Failure, KeyService, RECEIPT,
-    contents::{KeyView, ReceiptView, WrittenView},
+    contents::{KeyView, ReceiptView, WrittenView, json},
     reserve_memory,
 };
 use crate::{
@@ -24,7 +24,6 @@ use clockwise_core::{
     records::version::{Token, Value},
 };
 use clockwise_wire::context;
-use serde::Serialize;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
 
@@ -158,11 +157,6 @@ fn seal(keys: &dyn KeyService, token: &Token, key: &[u8]) -> Option<String> {
     }
     let layout = keys.layout()?;
     token.seal(&layout.spec().token_key, key).ok().map(|sealed| context::to_text(&sealed))
-}
-
-pub(super) fn json(contents: &impl Serialize) -> Response {
-    let text = serde_json::to_string(contents).expect("strings and numbers are JSON");
-    with_type("application/json", text.into())
 }
 
 fn with_type(kind: &'static str, body: Body) -> Response {

@@ -4,6 +4,11 @@ use crate::{
     reports::collection_view::{self, CollectionSummary},
     reports::version_view::{Viewer, collection_of, summary_of},
 };
+use axum::{
+    body::Body,
+    http::header,
+    response::{IntoResponse, Response},
+};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clockwise_commands::collection::{Collection, ValueType};
 use clockwise_core::{
@@ -118,4 +123,9 @@ impl<'a> ValueView<'a> {
             ttl_ms: shown.ttl_ms,
         }
     }
+}
+
+pub(super) fn json(contents: &impl Serialize) -> Response {
+    let text = serde_json::to_string(contents).expect("strings and numbers are JSON");
+    ([(header::CONTENT_TYPE, "application/json")], Body::from(text)).into_response()
 }

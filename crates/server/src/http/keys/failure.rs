@@ -175,7 +175,7 @@ impl Failure {
     /// The response, with the fields of `more` in its body.
     pub(super) fn with_more(self, more: &impl Serialize) -> Response {
         let request_id = &request_id();
-        let body = super::answer::json(&ErrorBody { failure: &self, request_id, more });
+        let body = super::contents::json(&ErrorBody { failure: &self, request_id, more });
         let retry_after = self.retry_after_s.map(|seconds| [(header::RETRY_AFTER, seconds)]);
         (self.status, [("x-request-id", request_id)], retry_after, body).into_response()
     }

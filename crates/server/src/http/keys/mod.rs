@@ -87,7 +87,7 @@ pub(super) fn discard(request: Request) {
 /// Validates the request, cheapest checks first, and carries it out.
 async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> Result<Response, Failure> {
     let keys = served.keys().map_err(Failure::not_ready)?;
-    let state = super::guard::connection(head);
+    let state = ConnectionState::of(head);
     let login = Login::of(keys, head, state).await?;
     login.check_browser(keys, &head.headers)?;
     if !state.become_client(keys) {

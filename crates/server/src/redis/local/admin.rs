@@ -31,8 +31,9 @@ pub(crate) fn run(command: AdminCommand, login: &Login, shared: &Shared) -> Loca
         AdminCommand::Identify => LocalReply::json(&crate::reports::status::identify(shared)),
         AdminCommand::Policy => LocalReply::json(&crate::reports::status::policy(shared)),
         // Answered when the layout is durable and every shard has been informed.
-        AdminCommand::Install { layout, .. } => ask_control(|ReplyTo { shard, connection, seq }| {
-            Control::Layout { layout, asker: InstallRequester::Client { shard, connection, seq } }
+        AdminCommand::Install(layout) => ask_control(|ReplyTo { shard, connection, seq }| Control::Layout {
+            layout,
+            asker: InstallRequester::Client { shard, connection, seq },
         }),
         AdminCommand::Layout(command) => change_layout(command, shared),
         AdminCommand::Scale(command) => scale(command, shared),

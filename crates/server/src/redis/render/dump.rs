@@ -1,6 +1,6 @@
 //! The reply to `CW.DUMP`: what a backup keeps of a key.
 
-use super::values::is_root;
+use super::values::{context_of, is_root};
 use crate::reports::version_view::kind_name;
 use bytes::Bytes;
 use clockwise_commands::{
@@ -29,7 +29,7 @@ pub(crate) fn write(
     writer: &mut ReplyWriter<'_>,
 ) {
     if detail == DumpDetail::Context {
-        return super::outcome::context_of(&record.token(), key, layout, writer);
+        return context_of(&record.token(), key, layout, writer);
     }
     writer.reply(&values((key, record), detail, wall_ms, None));
 }

@@ -1,6 +1,6 @@
 //! Writes the reply to a command from the outcome of its request.
 
-use super::{dump, kind::ReplyKind};
+use super::{dump, kind::ReplyKind, values::context_of};
 use crate::driver::Driver;
 use crate::{
     redis::session::next_seed,
@@ -13,7 +13,6 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{ChangeResult, Draft, Failure, Publication, collection::WRONG_TYPE};
-use clockwise_core::records::version::Token;
 use clockwise_core::{
     changes::change::Entry,
     placement::layout::Layout,
@@ -21,7 +20,7 @@ use clockwise_core::{
     records::slot::Slot,
     records::version::{Record, Version},
 };
-use clockwise_wire::{context, resp::ReplyWriter};
+use clockwise_wire::resp::ReplyWriter;
 
 fn layout(driver: &Driver) -> Option<&Layout> {
     driver.core().map(|core| &**core.layout())
@@ -106,14 +105,9 @@ pub(crate) fn write_outcome(
             writer.error("APPLIED the command took effect before, and its answer is not known any more");
         }
         (ReplyKind::Read(command), Outcome::Read(read)) => {
-            let age_ms = read
-                .record
-                .plain(wall_ms)
-                .map_or(0, |version| wall_ms.saturating_sub(version.time.wall_ms()));
-            writer.reply(
-                &command
-                    .reply(&draft_for_read(read.record.value(wall_ms), &driver.reading).with_age_ms(age_ms)),
-            );
+            let written_ms = read.record.plain(wall_ms).map_or(wall_ms, |version| version.time.wall_ms());
+            let draft = draft_for_read(read.record.value(wall_ms), &driver.reading);
+            writer.reply(&command.reply(&draft.with_age_ms(wall_ms.saturating_sub(written_ms))));
         }
         (ReplyKind::Versions { any_type: false, .. } | ReplyKind::Checked(_), Outcome::Read(read))
             if has_collection(&read.record, wall_ms) =>
@@ -168,12 +162,6 @@ fn field(name: &str, writer: &mut ReplyWriter<'_>) {
 
 fn number(value: u64, writer: &mut ReplyWriter<'_>) {
     writer.integer(i64::try_from(value).unwrap_or(i64::MAX));
-}
-
-/// The context in its text form. Null without a layout, and for a read whose context is too long.
-pub(super) fn context_of(token: &Token, key: &[u8], layout: Option<&Layout>, writer: &mut ReplyWriter<'_>) {
-    let sealed = layout.and_then(|it| token.seal(&it.spec().token_key, key).ok());
-    writer.optional(sealed.map(|sealed| context::to_text(&sealed)).as_deref().map(str::as_bytes));
 }
 
 fn receipt(receipt: &Receipt, writer: &mut ReplyWriter<'_>) {

@@ -1,7 +1,7 @@
 //! What automatic scaling shares with the rest of the server: an operator's pause, this server's scaling activity, and the
 //! cluster as the scaler sees it. The thread in `autoscale` decides and acts.
 
-use crate::telemetry::history;
+use crate::telemetry::recent;
 use crate::{
     state::queues::{Control, ControlQueue},
     system::{clock::Clock, sync::Mutex},
@@ -57,7 +57,7 @@ impl Scaling {
     }
 
     pub(crate) fn note(&self, text: String, now_ms: u64) {
-        history::push(&mut self.state.lock().events, (now_ms, text), EVENTS);
+        recent::push(&mut self.state.lock().events, (now_ms, text), EVENTS);
     }
 
     /// The answer to `CW.SCALE STATUS`.

@@ -225,7 +225,7 @@ fn checksums_can_be_left_out_until_the_bucket_requires_them() {
 
 #[test]
 fn an_error_names_the_proxy_without_its_password() {
-    let (url, _) = serve(&[(403, ""); 4]);
+    let (url, _) = serve(&[(0, ""); 4]);
     let proxy = ureq::Proxy::new(&url.replace("//", "//me:hidden@")).ok();
     let client = HttpClient::with_proxy(http::Endpoint::parse(&url).unwrap(), None, proxy).unwrap();
     let request = Request { method: "GET", path: "/", query: "", body: &[], most_bytes: 0 };

@@ -32,7 +32,7 @@ use crate::{
     },
     protocol::task::Members,
     records::version::{Intent, MintInput, Payload, Record, RecordHeader, Token, Write},
-    records::{slot::Slot, storage::SpaceUse, tree, tree::ReadProof},
+    records::{slot::Slot, storage::SpaceUse, tree, tree::Fingerprint, tree::ReadProof},
 };
 use alloc::sync::Arc;
 use bytes::Bytes;
@@ -182,8 +182,8 @@ impl Coordinator {
         let mut others = other_owners(client, cx)?;
         let record = cx.fast_record(slot, key, RecordUse::LocalQuorumRead)?;
         let digest = Some(match ReadProof::of_lookup(slot, key, &record, cx) {
-            Some(ReadProof(proof)) if RecordHeader::of(&record).is_some() => proof,
-            _ => cx.fast_digest(slot, key, &record)?,
+            Some(proof) if RecordHeader::of(&record).is_some() => Fingerprint::Proof(proof),
+            _ => Fingerprint::Digest(cx.fast_digest(slot, key, &record)?),
         });
         self.coalesced.count(slot);
         if rank(others[1], cx) < rank(others[0], cx) {

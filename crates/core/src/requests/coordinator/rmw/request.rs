@@ -295,7 +295,7 @@ pub(crate) fn repeat(results: Results, base: &Record, cx: &Context<'_>) -> Appli
 
 fn mark_repeat(mut applied: Applied, base: &Record, cx: &Context<'_>) -> Applied {
     // Clients that watch the key must not mistake a write that repeats the value for a modification.
-    let repeated = applied.payload.is_none().then(|| Repeated::of(base, cx.config.bug));
+    let repeated = applied.payload.is_none().then(|| cx.config.bug.spoil_repeated(Repeated::of(base)));
     if repeated != applied.retries.as_ref().and_then(|retries| retries.repeated) {
         Retries::to_change(&mut applied.retries).repeated = repeated;
     }

@@ -321,7 +321,8 @@ fn contents(state: &KeyState, time: Hlc, cx: &Context<'_>) -> (DotSet, Payload, 
     let KeyState { record, value, is_changed, .. } = state;
     let (mut retries, wall_ms) = (state.retries.clone(), state.read_ms);
     // Clients that watch the key must not mistake a seal for a modification.
-    let mut repeated = (!is_changed || state.is_reorganized).then(|| Repeated::of(record, cx.config.bug));
+    let mut repeated =
+        (!is_changed || state.is_reorganized).then(|| cx.config.bug.spoil_repeated(Repeated::of(record)));
     let (ctx, payload) = match value {
         Some(new) if repeated.is_none() && !state.is_overwritten && record.is_renewed_by(new, wall_ms) => {
             let (renewal, ctx) = record.renew(new.expires_ms, wall_ms);
@@ -331,7 +332,7 @@ fn contents(state: &KeyState, time: Hlc, cx: &Context<'_>) -> (DotSet, Payload, 
             Retries::to_change(&mut retries).renewal = Some(renewal);
             // The plain value keeps its origin, but the key gets a new revision.
             let revision = Revision { hi: time, mark: record.mark };
-            repeated = Some(Repeated { revision, ..Repeated::of(record, cx.config.bug) });
+            repeated = Some(Repeated { revision, ..cx.config.bug.spoil_repeated(Repeated::of(record)) });
             (ctx, payload)
         }
         _ if *is_changed || state.is_overdue => {

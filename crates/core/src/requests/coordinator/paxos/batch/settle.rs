@@ -396,7 +396,8 @@ fn renumbered(batch: &Batch, number: u64, earliest: Hlc, watermark: Hlc, cx: &Co
         let lo = (write.ctx.top(dot.actor) + 1).min(number);
         // Clients may have read the value under its first dot (rule R68). They have no contexts for pages, nor in a namespace.
         let has_contexts = StoredKey::parse(&write.key).database().is_some_and(|it| it.namespace().is_none());
-        let retries = if has_contexts { write.retries_of_repeat(cx.config.bug) } else { None };
+        let names_origin = has_contexts && !cx.config.bug.is(Bug::OriginNotNamed);
+        let retries = if names_origin { write.retries_of_repeat() } else { None };
         let retries = retries.or_else(|| write.retries.clone());
         Arc::new(Write { dot, lo, time, epoch, retries, ..Write::clone(write) })
     };
