@@ -43,8 +43,8 @@ fn collection_flags(case: Case) -> &'static [&'static str] {
     match case {
         // All tasks of the shard, without its ticks: their number depends on how long the run takes.
         Case::Node => &[
-            "--toggle-collect=tokio::runtime::task::raw::poll",
-            "--toggle-collect=clockwise::shard::*EventLoop*::tick",
+            "--toggle-collect=tokio::runtime::task::raw::poll::<*",
+            "--toggle-collect=<clockwise::shard::*EventLoop>::tick",
             "--zero-before=*node::counting_begins",
         ],
         _ => &["--toggle-collect=*cluster::counted*"],
@@ -71,7 +71,7 @@ fn finish(mut child: Child, file: &Path) -> Result<Counts> {
     let counts = read(&fs::read_to_string(file).context("read the output of callgrind")?)?;
     ensure!(!counts.own.is_empty(), "callgrind has counted nothing");
     // A renamed or inlined function switches nothing, and callgrind does not report that.
-    let has_ticks = counts.own.iter().any(|(name, own)| name.ends_with("Driver::on_tick") && *own > 0);
+    let has_ticks = counts.own.iter().any(|(name, own)| name.ends_with("Driver>::on_tick") && *own > 0);
     ensure!(!has_ticks, "ticks were counted: `collection_flags` does not name the tick of a shard");
     Ok(counts)
 }
@@ -98,13 +98,13 @@ fn read(text: &str) -> Result<Counts> {
     Ok(counts)
 }
 
-/// A function's name without the hash at its end and callgrind's mark of a recursion.
+/// A function's name without its type arguments and callgrind's mark of a recursion.
 fn plain(name: &str) -> String {
-    let name = name.split('\'').next().unwrap_or(name);
-    let hash = name
-        .rfind("::h")
-        .filter(|at| name.len() == at + 19 && name[at + 3..].bytes().all(|byte| byte.is_ascii_hexdigit()));
-    hash.map_or(name, |at| &name[..at]).to_owned()
+    let name = name.split("::<").next().unwrap_or(name);
+    name.rsplit_once('\'')
+        .filter(|(_, depth)| depth.parse::<u32>().is_ok())
+        .map_or(name, |it| it.0)
+        .to_owned()
 }
 
 #[cfg(test)]
@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn calls_are_no_cost_of_their_own() {
-        let text = "events: Ir\nfn=a::b::h0123456789abcdef\n0 10\ncfn=c\ncalls=2 0\n0 7\n0 5\nfn=c\n0 7\ntotals: 22\n";
+        let text = "events: Ir\nfn=a::b::<u8>\n0 10\ncfn=c\ncalls=2 0\n0 7\n0 5\nfn=c\n0 7\ntotals: 22\n";
         let counts = read(text).expect("valid");
         assert_eq!((counts.own["a::b"], counts.own["c"], counts.with_calls["c"]), (15, 7, 7));
     }
