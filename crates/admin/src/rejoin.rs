@@ -58,6 +58,7 @@ impl LostMember {
             client => client?,
         };
         let status = client.status()?;
+        status.identity.check_release(client.address())?;
         let members = Members::from_status(client.address(), &status, credentials)?;
         let number = resolve(&members, member)?;
         let name = number.to_string();

@@ -60,12 +60,16 @@ impl ClusterFacts {
     /// Asks all members and the new servers.
     pub(super) fn ask(members: &Members, new_servers: Vec<String>) -> Result<ClusterFacts> {
         let views = members.each(Client::status);
+        for (member, view) in &views {
+            view.iter().try_for_each(|it| it.identity.check_release(&member.to_string()))?;
+        }
         let changes = members.each(Client::change_status);
         let (mut new, mut new_free_bytes) = (Vec::new(), BTreeMap::new());
         for server in new_servers {
             let connected = members.as_new(|credentials| connect(&server, credentials)?.identified());
             let (mut client, identified) = connected
                 .map_err(|error| err!(Unavailable, "the new server {server} does not answer: {error}"))?;
+            identified.check_release(&server)?;
             let free_bytes = client.change_status().ok().and_then(|view| view.room_bytes);
             new_free_bytes.extend(free_bytes.map(|bytes| (identified.node.clone(), bytes)));
             new.push((server, identified));

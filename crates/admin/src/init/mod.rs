@@ -31,6 +31,7 @@ const RESOLVE: Duration = Duration::from_secs(5);
 
 /// Sends the layout to the servers that have none. `replicas` may exceed the number of servers.
 pub fn initialise(contacts: &mut [Contact], replicas: &Replicas) -> Result<FirstLayout> {
+    contacts.iter().try_for_each(|it| it.identified.check_release(&it.server))?;
     wait_for_names(contacts)?;
     let servers: Vec<(String, Identified)> =
         contacts.iter().map(|contact| (contact.server.clone(), contact.identified.clone())).collect();

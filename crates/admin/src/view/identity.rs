@@ -68,6 +68,18 @@ impl Identified {
         }
     }
 
+    /// Fails unless it runs the release of this program, with any patch number. Servers of two releases may get no link.
+    pub(crate) fn check_release(&self, server: &str) -> Result<()> {
+        let (theirs, own) = (&self.version, env!("CARGO_PKG_VERSION"));
+        if theirs.split('.').take(2).ne(own.split('.').take(2)) {
+            bail!(
+                Incompatible,
+                "{server} runs version {theirs}, and this program is {own}: use one release for both"
+            );
+        }
+        Ok(())
+    }
+
     /// Its layout, if it has one that this version can read.
     pub fn decode_layout(&self) -> Option<Layout> {
         Layout::decode(unhex(self.layout.as_deref()?)?.into()).ok()
@@ -153,5 +165,20 @@ impl From<ServerAddresses> for Addresses {
 impl From<Addresses> for ServerAddresses {
     fn from(Addresses { peer, cluster, plain, http }: Addresses) -> ServerAddresses {
         ServerAddresses { peer, cluster, plain, http }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_patch_number_may_differ() {
+        let check = |version: &str| {
+            Identified { version: version.to_owned(), ..Identified::default() }.check_release("s")
+        };
+        let own = env!("CARGO_PKG_VERSION");
+        assert!(check(own).is_ok() && check(&format!("{own}9")).is_ok());
+        assert!(check("0.6.0").unwrap_err().message.starts_with("s runs version 0.6.0"));
     }
 }

@@ -211,6 +211,10 @@ impl Init {
                     }
                     Some(_) => sleep(RETRY),
                 },
+                // The deployment may be the upgrade of such servers.
+                Err(error) if error.kind == ErrorKind::Incompatible => {
+                    return out::done(format!("nothing was checked: {error}"));
+                }
                 Err(error) if !matches!(error.kind, ErrorKind::Unavailable | ErrorKind::NotFound) => {
                     return Err(error.into());
                 }

@@ -278,7 +278,11 @@ fn keep_busy(mut client: Client, flushes: bool, stop: &AtomicBool) {
 #[test]
 #[ignore = "long: five servers under load, and a layout change"]
 fn a_busy_cluster_is_equal_but_not_during_a_layout_change() {
-    let cluster = TestCluster::ready_sharded(5, 2, &[]);
+    // One owner of each key is far away, so that writes are under way for a while.
+    let mut cluster = TestCluster::planned(5, 2, &["--delay-ms", "30"]);
+    (0..5).for_each(|server| cluster.start(server, &["--dc", if server < 3 { "near" } else { "far" }]));
+    finish(cluster.init_command()).assert_ok();
+    cluster.wait_until_ready();
     add_namespace(cluster.plain(0), "shop");
     let (stop, mut clients) = (Arc::new(AtomicBool::new(false)), Vec::new());
     for server in 0..4 {

@@ -37,7 +37,6 @@ impl Driver {
             Some(core) => core.on_record(record, now, &mut self.store, &mut self.outbox),
             None => {
                 let Some(me) = me else { return };
-                self.store.engine.allow_key_ranges();
                 let start = self.shared.identity.start_state();
                 let (hints, far_bytes_per_s) = shard_limits(
                     &self.shared.run_time.current().values,
@@ -85,6 +84,15 @@ impl Driver {
             }
         }
         self.report_entered();
+        self.flush_later();
+    }
+
+    /// The shard may create writes. So the folder will not go back to an older release.
+    pub(crate) fn on_confirmed(&mut self) {
+        self.store.engine.allow_key_ranges();
+        if let Some(core) = &mut self.core {
+            core.on_confirmed();
+        }
         self.flush_later();
     }
 

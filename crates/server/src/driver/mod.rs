@@ -211,7 +211,7 @@ impl Driver {
         core.set_fitness_of_other_shards(self.shared.health.fitness_without(self.id));
         core.on_tick(self.reading.now, &mut self.store, &mut self.outbox);
         self.shared.health.note_fitness(self.id, core.shard_fitness(), core.awaits_resync());
-        if core.wants_confirmation() {
+        if core.wants_confirmation() && !self.shared.lifecycle.awaits_upgrade() {
             self.shared.identity.confirm_alone(self.reading.now, true);
         }
         self.buses.on_tick(&self.shared, self.stopping, self.reading.now.mono_ms);

@@ -108,7 +108,8 @@ impl NewFolder {
         }
         let member = record.member(from.member().number).expect("the caller made the layout for this copy");
         self.save(from, record, &from.identity.restore(member.node, record.epoch(), now()))?;
-        format::mark(&*self.disk, from.format).map_err(self.failed("mark it"))?;
+        // No older server is a member of the new cluster, and a minority of the copies must be able to start.
+        format::mark(&*self.disk, format::FormatVersion::CURRENT).map_err(self.failed("mark it"))?;
         self.finished = true;
         Ok(())
     }

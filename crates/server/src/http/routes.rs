@@ -117,7 +117,9 @@ async fn metrics(State(served): State<Backend>, head: Parts) -> Response {
         if !usage.is_empty() && !guard::may_list_namespaces(&*served, &head).await {
             usage.retain(|it| reports.is_open_to_strangers(&it.name));
         }
-        families.extend(namespace_metrics::families(&usage));
+        if !usage.is_empty() {
+            families.extend(namespace_metrics::families(&usage));
+        }
     }
     let format = TextFormat::requested(&head.headers);
     ([(header::CONTENT_TYPE, format.content_type())], format.encode(families)).into_response()

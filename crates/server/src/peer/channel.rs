@@ -4,7 +4,7 @@
 
 use super::{refusal::Refusal, socket};
 use crate::{
-    state::{Shared, cluster::VERSIONS_DIFFER},
+    state::{Shared, cluster::RESTART_TOGETHER, cluster::VERSIONS_DIFFER},
     system::transport::Transport,
 };
 use bytes::BytesMut;
@@ -17,8 +17,6 @@ use tokio::net::TcpStream;
 
 /// How TLS begins. As the length of an envelope these bytes are far above the limit of a handshake step.
 const TLS_BEGINS: [u8; 3] = [0x16, 0x03, 0x01];
-
-const RESTART_TOGETHER: &str = "restart all servers together with the same program";
 
 /// A connection whose other side has proven nothing yet.
 #[derive(Debug)]

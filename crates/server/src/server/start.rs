@@ -139,7 +139,7 @@ impl Server {
 }
 
 /// Gives the shards their layout. On the folder of an older release they only open links, and leave the data alone until the control thread
-/// has raised the format. So a server that was replaced too early can go back.
+/// starts them. So a server that was replaced too early can go back.
 fn load_layout(shared: &Shared, folder: &Folder) {
     // An earlier process may have begun to work under a later record, and told others so.
     for record in folder.records() {

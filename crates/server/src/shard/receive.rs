@@ -127,7 +127,7 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::Ready(epoch) => gossip().set_ready(epoch),
         ShardMessage::Reported(member, epoch) => with_core(shard, |core| core.on_report(member, epoch)),
         ShardMessage::Incarnation(incarnation) => with_core(shard, |core| core.on_incarnation(incarnation)),
-        ShardMessage::Confirmed => with_core(shard, |core| core.on_confirmed()),
+        ShardMessage::Confirmed => driver().on_confirmed(),
         ShardMessage::ClockReserved(reserved) => with_core(shard, |core| core.on_hlc_reserved(reserved)),
         ShardMessage::Verdict(member, verdict) => with_core(shard, |core| core.on_verdict(member, verdict)),
         ShardMessage::LongSteps(slot) => driver().on_long_steps(slot),

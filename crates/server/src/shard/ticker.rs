@@ -126,7 +126,9 @@ impl EventLoop<'_> {
         }
         self.ticker.published_ms = now_ms.max(1);
         if driver.id == 0 {
-            driver.shared.identity.confirm_alone(driver.reading.now, false);
+            if !driver.shared.lifecycle.awaits_upgrade() {
+                driver.shared.identity.confirm_alone(driver.reading.now, false);
+            }
             driver.shared.metrics.measure_rates(now_ms);
             driver.shared.history.sample(&driver.shared.metrics, driver.reading.now);
         }

@@ -10,6 +10,14 @@ use clockwise_core::{base::ids::MemberNumber, placement::layout::Addresses, time
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Shared {
+    /// Whether each other member was dialled in vain, and none of them seems to run another release.
+    pub(crate) fn is_alone(&self) -> bool {
+        let is_away = |member| {
+            self.book.trouble(member).is_some_and(|why| !why.contains(super::cluster::RESTART_TOGETHER))
+        };
+        self.layouts.others().is_some_and(|others| others.into_iter().all(is_away))
+    }
+
     /// This server's condition. `None` until all shards have counted their incomplete slots.
     pub(crate) fn condition(&self, now_ms: u64) -> Option<Condition> {
         Some(Condition {

@@ -7,7 +7,7 @@
 //! expiries twice: those named `early:` are in tables, and those named `late:` in the log. Between them came 2,500 keys of
 //! 4,000 bytes.
 
-use super::{assert_undamaged, unpack};
+use super::{assert_undamaged, succeed, unpack};
 use crate::{
     clocks::Clocks,
     harness::{PATIENT, TestCluster, skipped},
@@ -54,6 +54,15 @@ fn the_data_folder_of_0_1_opens_without_loss() {
     cluster.stop(0);
     assert!(cluster.data(0).join("layout-1").exists(), "other servers may ask for the record of its layout");
     assert_undamaged(&cluster.data(0));
+}
+
+/// Otherwise one restored copy of a larger cluster would wait for a majority, and could not be recovered.
+#[test]
+fn a_restored_copy_awaits_no_upgrade() {
+    let cluster = unpacked("0.2");
+    let (copy, restored) = (cluster.data(0), cluster.folder.path().join("restored"));
+    succeed(&["restore", copy.to_str().unwrap(), "--data", restored.to_str().unwrap()]);
+    assert!(fs::read(restored.join("s1/format")).unwrap().ends_with(b"clockwise 7"));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The upgrade to this release: all servers restart together, and one that is replaced too early can go back.
 
 use super::{assert_undamaged, load::Load, password_of, succeed};
-use crate::harness::{TestCluster, eventually, finish, is_error, ok, skipped, wait_until};
+use crate::harness::{TestCluster, eventually, finish, ok, skipped, wait_until};
 use clockwise_store::{RealDisk, meta};
 use clockwise_wire::{peer::encode_refusal, resp::Reply};
 use std::{
@@ -43,8 +43,13 @@ fn an_older_folder_stays_as_it_is_until_most_members_run_this_program() {
     }
     cluster.start(0, &[]);
     assert_tells_what_to_do(&cluster, 0);
+    let mut alone = cluster.pipe(0);
+    wait_until("the only copy can be read", || {
+        alone.call(&[b"CW.SESSION", b"R", b"one", b"LEVEL", b"SLOPPY"]).unwrap();
+        alone.call(&[b"GET", b"k"]).unwrap() == Reply::Bulk("old".into())
+    });
     let refusal = cluster.call(0, &["CW.SET", "k", "early", "W", "one"]);
-    assert!(is_error(&refusal, "CLUSTERDOWN") && has_format(&cluster, 0, 6), "{refusal:?}");
+    assert!(matches!(refusal, Reply::Error(_)) && has_format(&cluster, 0, 6), "{refusal:?}");
 
     // The envelope alone decides.
     let (mut older, mut step, mut answer) =

@@ -113,8 +113,12 @@ fn an_orderly_stop_has_no_gap_and_a_killed_sequencer_disconnects_subscribers() {
 #[ignore = "long: starts its own servers for a special case"]
 fn messages_need_no_majority() {
     let (mut cluster, mut clients) = four_servers(&[]);
-    let mut subscriber = subscribe(&cluster, 0, "SUBSCRIBE c");
     (1..4).for_each(|server| cluster.kill(server));
-    expect(&mut clients[0], "PUBLISH c one => 1; EVAL return(redis.call('publish','c','two')) 0 => 1");
-    assert_eq!(receive(&mut subscriber, 2), ["one", "two"]);
+    // Each crash closes the subscribers, because messages may be lost with it.
+    wait_until("both messages arrive", || {
+        let mut subscriber = subscribe(&cluster, 0, "SUBSCRIBE c");
+        let replies =
+            ["PUBLISH c one", "EVAL return(redis.call('publish','c','two')) 0"].map(|it| clients[0].text(it));
+        replies == ["1", "1"] && receive(&mut subscriber, 2) == ["one", "two"]
+    });
 }

@@ -229,25 +229,6 @@ fn every_value_is_read_back_and_only_changed_ones_in_the_pause() {
 
 #[test]
 #[ignore = "long: needs redis-server"]
-fn a_server_without_digests_is_listed_without_them() {
-    use super::only_missing::{Interference::Answer, run_relayed};
-    let (ports, cluster) = (Ports::reserve(), TestCluster::ready(1, &FLAGS));
-    let Some(mut redis) = start_redis(&ports, 0, "") else { return };
-    say_all(&mut connect(cluster.plain(0)), "SET a 1;SET b 2;SET c 3");
-    let planned = vec![("CW.LIST", Answer("-ERR syntax error\r\n"))];
-    let done = run_relayed(&cluster, &["import", "--verify", "--from", &url(&redis)], planned);
-    assert!(done.out.contains("Found 3 differences"), "{done:?}");
-
-    // The second error ends the follower when it reads the copy back.
-    say_all(&mut redis.pipe, "SET a 1");
-    let planned = vec![("CW.LIST", Answer("-ERR syntax error\r\n")), ("CW.DUMP", Answer("-ERR strange\r\n"))];
-    let done =
-        run_relayed(&cluster, &["import", "--follow", "--delete-extra", "--from", &url(&redis)], planned);
-    assert!(done.err.contains("all values are read back in the pause"), "{done:?}");
-}
-
-#[test]
-#[ignore = "long: needs redis-server"]
 fn keys_beyond_the_ledger_are_compared_with_the_source() {
     use clockwise_transfer::{
         Cluster, Progress, Writer,

@@ -57,14 +57,15 @@ pub(crate) fn start_control_thread(
             backups,
             retries: Vec::new(),
             disk_full: false,
+            has_started_shards: false,
         };
         if !control.folder.is_of_older_release() {
             control.start_layout_log();
         }
         let mut heap = HeapTrimmer::new(Instant::now());
         loop {
-            if control.folder.is_of_older_release() && control.shared.identity.has_met_majority() {
-                control.end_upgrade();
+            if control.folder.is_of_older_release() {
+                control.follow_upgrade();
             }
             match steps.recv_timeout(control.longest_wait()) {
                 Ok(Control::End) | Err(RecvTimeoutError::Disconnected) => break,
@@ -90,6 +91,8 @@ struct ControlThread {
     retries: Vec<(Instant, Control)>,
     /// The last step failed on a full disk, and that was logged.
     disk_full: bool,
+    /// Only for the folder of an older release: the shards have got the layout.
+    has_started_shards: bool,
 }
 
 impl Control {
@@ -219,7 +222,24 @@ impl ControlThread {
         }
     }
 
-    /// Most members run this program, so this server need not go back to an older one. Its shards begin to serve.
+    /// A server that is alone may hold the only copy that is left, so it serves reads. It takes no writes, and can still go back.
+    fn follow_upgrade(&mut self) {
+        if self.shared.identity.has_met_majority() {
+            self.end_upgrade();
+        } else if self.shared.is_alone() {
+            self.start_shards();
+        }
+    }
+
+    fn start_shards(&mut self) {
+        if !std::mem::replace(&mut self.has_started_shards, true) {
+            for record in self.folder.records() {
+                self.shared.mailboxes.broadcast(|| ShardMessage::Record(Arc::clone(&record)));
+            }
+        }
+    }
+
+    /// Most members run this program, so this server need not go back to an older one.
     fn end_upgrade(&mut self) {
         if let Err(error) = self.folder.raise_format() {
             return self.handle_result("raise the format of the folder", Err(error), None);
@@ -229,9 +249,7 @@ impl ControlThread {
             "the data folder has a new format, which older releases refuse"
         );
         self.shared.lifecycle.set_awaits_upgrade(false);
-        for record in self.folder.records() {
-            self.shared.mailboxes.broadcast(|| ShardMessage::Record(Arc::clone(&record)));
-        }
+        self.start_shards();
         self.start_layout_log();
     }
 

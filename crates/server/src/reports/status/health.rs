@@ -112,7 +112,8 @@ fn ready_but_for_policy(shared: &Shared) -> Result<(), String> {
         return Err(no_layout(shared));
     }
     if shared.lifecycle.awaits_upgrade() {
-        return Err(AWAITS_UPGRADE.to_owned());
+        let serves_reads = shared.is_alone() && check_self(shared).is_ok() && shared.topology().is_some();
+        return if serves_reads { Ok(()) } else { Err(AWAITS_UPGRADE.to_owned()) };
     }
     clock_ready(shared)?;
     check_self(shared)?;
@@ -152,7 +153,8 @@ pub(crate) fn write_quorum(shared: &Shared) -> Result<(), String> {
 /// Why requests at quorum are not served yet.
 pub(crate) fn waits_for(shared: &Shared, health: &HealthView) -> Option<String> {
     let unconfirmed = || (!shared.identity.is_confirmed()).then(|| UNCONFIRMED.to_owned());
-    health.no_quorum.clone().or_else(unconfirmed).or_else(|| awaited_policy(shared))
+    let upgrade = shared.lifecycle.awaits_upgrade().then(|| AWAITS_UPGRADE.to_owned());
+    upgrade.or_else(|| health.no_quorum.clone()).or_else(unconfirmed).or_else(|| awaited_policy(shared))
 }
 
 /// Whether requests at quorum, and at this server's default levels, would succeed without this server.

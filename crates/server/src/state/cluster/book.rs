@@ -251,6 +251,8 @@ impl PeerEntry {
 pub(crate) const SECRETS_DIFFER: &str = "the cluster secrets differ";
 /// Why a server with another version of the protocol is refused.
 pub(crate) const VERSIONS_DIFFER: &str = "the versions of the protocol between servers differ";
+/// Ends every reason that names another version of the protocol as the certain or a possible cause.
+pub(crate) const RESTART_TOGETHER: &str = "restart all servers together with the same program";
 /// Why a server of another cluster is refused.
 pub(crate) const CLUSTERS_DIFFER: &str = "the clusters differ";
 

@@ -57,7 +57,7 @@ impl Layouts {
     }
 
     /// The other members of the newest layout. `None` without a layout.
-    pub(super) fn others(&self) -> Option<Vec<MemberNumber>> {
+    pub(crate) fn others(&self) -> Option<Vec<MemberNumber>> {
         let record = self.record()?;
         let members = record.layout().spec().members.iter();
         Some(members.filter(|member| member.node != self.node).map(|member| member.number).collect())

@@ -17,7 +17,9 @@ pub(crate) mod sentinel;
 mod topology;
 mod unfit;
 
-pub(crate) use book::{CLUSTERS_DIFFER, DialTarget, Refusals, SECRETS_DIFFER, VERSIONS_DIFFER};
+pub(crate) use book::{
+    CLUSTERS_DIFFER, DialTarget, RESTART_TOGETHER, Refusals, SECRETS_DIFFER, VERSIONS_DIFFER,
+};
 pub(crate) use identity::{Judged, StartState};
 pub(crate) use layouts::Layouts;
 pub(crate) use membership::MembershipView;

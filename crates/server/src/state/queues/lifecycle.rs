@@ -47,7 +47,7 @@ impl Lifecycle {
         self.changed.notify_all();
     }
 
-    /// Whether the server does not serve yet, because its data folder is that of an older release.
+    /// Whether the server takes no writes yet, because its data folder is that of an older release.
     pub(crate) fn awaits_upgrade(&self) -> bool {
         self.awaits_upgrade.load(Relaxed)
     }
