@@ -8,7 +8,7 @@ use clockwise_core::{
     placement::scale::ScaleReport,
 };
 
-/// Names of the states, in the order of [`MemberState`].
+/// Names of the states, in the order of `MemberState`.
 const STATES: [&str; 3] = ["up", "stale", "down"];
 
 /// All members except this server, at one moment.
