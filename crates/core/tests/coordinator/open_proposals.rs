@@ -120,6 +120,26 @@ fn an_owner_that_may_not_vote_gets_rid_of_a_proposal_that_only_it_has() {
 }
 
 #[test]
+fn an_owner_whose_promise_comes_after_a_majority_gets_rid_of_its_proposal() {
+    let mut cluster = Cluster::new(5, 5, Bug::None);
+    cluster.pass_with_disks(4_000);
+    let [first, .., last] = owners(&cluster, "k")[..] else { panic!("five owners") };
+    assert_eq!(increment(&mut cluster, first), "1");
+    cluster.begin(first, "k", change("+1"), Level::SLOPPY);
+    let commits = settle_without(&mut cluster, |body| matches!(body, Body::Write { .. }));
+    cluster.queue.extend(commits.into_iter().filter(|(_, to, _)| to.0 != last));
+    cluster.settle();
+    let open = |cluster: &Cluster| cluster.servers[last as usize - 1].shard.stats().proposals;
+    assert_eq!(open(&cluster), 1);
+    for _ in 0..600 {
+        // Its own promise waits for the disk, while the other owners answer from memory.
+        cluster.servers[last as usize - 1].store.flush();
+        cluster.pass_with_disks(10);
+    }
+    assert_eq!((open(&cluster), increment(&mut cluster, last)), (0, "3".to_owned()));
+}
+
+#[test]
 fn a_key_that_always_has_a_proposal_holds_up_no_rebuild() {
     let (mut cluster, [first, second, third]) = start(Bug::None);
     damage(&mut cluster, third);

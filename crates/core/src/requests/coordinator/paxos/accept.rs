@@ -167,8 +167,8 @@ impl Proposer<'_> {
             || matches!(applied.results[..], [(_, RmwResult::Outdated)]);
         let expires =
             || needs_tombstone(key, &base.record, cx) && has_space(*slot, *level, SpaceUse::Delete, cx);
-        // No promise shows the open proposal of an owner that may not vote. Only a later decision ends it.
-        let hides_proposal = || cx.acceptor().is_barred(*slot) && cx.acceptor().open_proposal(key).is_some();
+        // No promise shows this owner's open proposal if it may not vote, or votes after a majority. Only a later decision ends that.
+        let hides_proposal = || cx.acceptor().open_proposal(key).is_some();
         if applied.changes_nothing() && is_final && is_agreed && !expires() && !hides_proposal() {
             // A request that arrived after the prepare may have to see a write that the owners have stored since.
             let answered = if is_repeat { applied.results.len() } else { early };
