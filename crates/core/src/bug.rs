@@ -3,9 +3,20 @@
 
 mod versions;
 
-/// A bug that can be injected into a shard, or into a member's part in the ballot for the next layout.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Bug {
+/// Declares [`Bug`], and the names by which a command line chooses one.
+macro_rules! bugs {
+    ($($(#[$doc:meta])+ $name:ident,)*) => {
+        /// A bug that can be injected into a shard, or into a member's part in the ballot for the next layout.
+        #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+        pub enum Bug {
+            $($(#[$doc])+ $name,)*
+        }
+
+        const NAMES: &[(&str, Bug)] = &[$((stringify!($name), Bug::$name)),*];
+    };
+}
+
+bugs! {
     /// The unmodified code.
     #[default]
     None,
@@ -373,8 +384,12 @@ pub enum Bug {
 }
 
 impl Bug {
-    /// All bugs except those in the lists below. Most are caught by random runs, the rest by scripted
-    /// tests.
+    /// The bug with this name, in any case.
+    pub fn named(name: &str) -> Option<Bug> {
+        NAMES.iter().find(|(its, _)| its.eq_ignore_ascii_case(name)).map(|(_, bug)| *bug)
+    }
+
+    /// Bugs in versions, quorums, hints, repair and the fast path. Most are caught by random runs, the rest by scripted tests.
     pub const ALL: [Bug; 36] = [
         Bug::AckBeforeSync,
         Bug::AckAtWMinusOne,
@@ -431,60 +446,6 @@ impl Bug {
         Bug::VotersOfTheWish,
         Bug::LostDiskVotes,
         Bug::LostDiskWaitsOnce,
-    ];
-
-    /// Other bugs in layout changes, which tests in `core/tests` catch step by step.
-    pub const OF_CHANGES: [Bug; 21] = [
-        Bug::JointNeedsPresentOnly,
-        Bug::JointNeedsNextOnly,
-        Bug::JointNeedsQuorumOfAll,
-        Bug::CaughtUpFromOne,
-        Bug::ReadyBeforeSync,
-        Bug::LeavesWithHints,
-        Bug::HintsNotForNewOwners,
-        Bug::NewStandInTakesOldWrites,
-        Bug::OldReportCounts,
-        Bug::CopyNotAwaited,
-        Bug::RecordSkipped,
-        Bug::OldOwnerForgetsEarly,
-        Bug::OldAcksCount,
-        Bug::WriteCreatedAgain,
-        Bug::CaughtUpEarly,
-        Bug::CaughtUpFromEnough,
-        Bug::RestNotCaughtUp,
-        Bug::RecordNotKept,
-        Bug::NextOwnersNotRepaired,
-        Bug::AnsweredFromDisk,
-        Bug::LostDiskKeepsName,
-    ];
-
-    /// Other bugs in Paxos for read-modify-writes, which the tests in `core/tests/coordinator` catch step by step.
-    pub const OF_DECISIONS: [Bug; 6] = [
-        Bug::PromiseNotKept,
-        Bug::SiblingsDecidedAway,
-        Bug::OriginNotNamed,
-        Bug::RetryFloorStays,
-        Bug::AnswersStay,
-        Bug::DecisionsNotAwaited,
-    ];
-
-    /// Bugs in the commit without a value, which `commits.rs` and `open_proposals.rs` in `core/tests/coordinator` catch step by step.
-    pub const OF_COMMITS: [Bug; 5] = [
-        Bug::AnyProposalCommitted,
-        Bug::CommitOverChangedRecord,
-        Bug::MissingProposalIgnored,
-        Bug::ProposalsNotListed,
-        Bug::RebuildIgnoresProposals,
-    ];
-
-    /// Bugs in attached proposals, which `core/tests/coordinator/attached.rs` catches step by step.
-    pub const OF_ATTACHING: [Bug; 6] = [
-        Bug::AttachedWithFiveOwners,
-        Bug::AttachedWithoutPromise,
-        Bug::AttachedDigestIgnored,
-        Bug::AttachedOverProposal,
-        Bug::ProposerVotesFirst,
-        Bug::AttachedForgotten,
     ];
 
     /// Bugs that break the guarantees of the sloppy level. `core/tests/coordinator/defaults` catches each step by step.
@@ -559,15 +520,6 @@ impl Bug {
     /// Bugs in the flush of a namespace.
     pub const OF_FLUSHES: [Bug; 3] =
         [Bug::MarkerNotConfirmed, Bug::ProposedFlushIgnored, Bug::CutoffNotFixed];
-
-    /// Bugs in transfers between owners. Random runs catch them, and `core/tests/coordinator/audits.rs` does at real sizes.
-    pub const OF_TRANSFERS: [Bug; 5] = [
-        Bug::FullListEnds,
-        Bug::FullListEndsUnaudited,
-        Bug::RecordNotSent,
-        Bug::CursorDropped,
-        Bug::RecordNotStored,
-    ];
 
     pub(crate) fn ends_full_lists(self) -> bool {
         self.is(Bug::FullListEnds) || self.is(Bug::FullListEndsUnaudited)

@@ -4,9 +4,7 @@
 use clockwise_core::bug::Bug;
 use clockwise_sim::{
     Profile, RunOptions, RunReport,
-    catch::{
-        BY_SCENARIO, Catch, OF_COMMANDS, OF_NAMESPACES, OF_PROBES, catch_often, median, profile_against,
-    },
+    catch::{BY_SCENARIO, Catch, catch_often, median, profile_against},
     knobs::KnobChoice,
     probes::ProbeStats,
     run::run_with_knobs,
@@ -116,26 +114,7 @@ fn bugs(name: &str) -> Option<Vec<Bug>> {
     if name == "all" {
         return Some(Bug::ALL.to_vec());
     }
-    let all = std::iter::once(Bug::None)
-        .chain(Bug::ALL)
-        .chain(Bug::OF_DAMAGE)
-        .chain(Bug::OF_TRANSFERS)
-        .chain(Bug::OF_EVICTION)
-        .chain(Bug::OF_BALLOTS)
-        .chain(Bug::OF_CHANGES)
-        .chain(Bug::OF_DECISIONS)
-        .chain(Bug::OF_ATTACHING)
-        .chain(Bug::OF_BATCHES)
-        .chain(Bug::OF_WRITE_PATH)
-        .chain(Bug::OF_SLOT_CHECKS)
-        .chain(Bug::OF_LEASES)
-        .chain(Bug::OF_FLUSHES)
-        .chain(OF_COMMANDS)
-        .chain(OF_NAMESPACES)
-        .chain(OF_PROBES.map(|(bug, _)| bug))
-        .chain(Bug::OF_COMMITS)
-        .chain(Bug::OF_DEFAULTS);
-    all.into_iter().find(|bug| format!("{bug:?}").eq_ignore_ascii_case(name)).map(|bug| vec![bug])
+    Bug::named(name).map(|bug| vec![bug])
 }
 
 /// Catches each injected bug several times and prints the medians. True if every bug was caught each time.

@@ -1,4 +1,4 @@
-//! Proposals that travel with their prepare (rule R43). Each bug of [`Bug::OF_ATTACHING`] has a scene here that ends differently with it.
+//! Proposals that travel with their prepare (rule R43). Each of their injected bugs has a scene here that ends differently with it.
 
 use super::{
     cluster::{Cluster, Sent, level},

@@ -1,5 +1,5 @@
-//! The commit that names its proposal (rule R44), and what held proposals mean for other keys and for lists of keys. Each bug of
-//! [`Bug::OF_COMMITS`] has a scene here or in `open_proposals` that ends differently with it.
+//! The commit that names its proposal (rule R44), and what held proposals mean for other keys and for lists of keys. Each of their
+//! injected bugs has a scene here or in `open_proposals` that ends differently with it.
 
 use super::{
     cluster::{BLIND, Cluster, Sent, level},

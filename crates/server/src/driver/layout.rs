@@ -156,5 +156,5 @@ fn bug() -> Bug {
         return Bug::None;
     }
     let Some(name) = std::env::var_os("CLOCKWISE_CANARY") else { return Bug::None };
-    Bug::ALL.into_iter().find(|bug| *format!("{bug:?}") == *name).unwrap_or_default()
+    name.to_str().and_then(Bug::named).unwrap_or_default()
 }
