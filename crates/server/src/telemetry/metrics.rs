@@ -182,7 +182,6 @@ pub(crate) struct ShardMetrics {
     pub(crate) send_failures: Counter,
     pub(crate) messages_crossed: Counter,
     pub(crate) flushes: Counter,
-    pub(crate) clock_cuts: Counter,
     pub(crate) late_ticks: Counter,
     pub(crate) paused_ms: Counter,
     /// Lookups that a read through io_uring has ended.

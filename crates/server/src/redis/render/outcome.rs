@@ -16,6 +16,7 @@ use clockwise_commands::{ChangeResult, Draft, Failure, Publication, collection::
 use clockwise_core::{
     changes::change::Entry,
     placement::layout::Layout,
+    protocol::outbox::Event,
     protocol::request::{Explanation, Holding, Outcome, ReadAnswer, Receipt, Rejected, WriteAnswer},
     records::slot::Slot,
     records::version::{Record, Version},
@@ -34,7 +35,7 @@ fn viewer(driver: &Driver) -> Viewer<'_> {
 fn show<'a>(driver: &Driver, record: &Record, version: &'a Version) -> VersionView<'a> {
     let shown = viewer(driver).show(record, version);
     if shown.clock_is_cut {
-        driver.metrics.clock_cuts.one();
+        driver.metrics.event(Event::ClockCut);
     }
     shown
 }

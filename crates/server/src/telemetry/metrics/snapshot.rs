@@ -35,12 +35,9 @@ impl Metrics {
             total
         });
         all.commands = commands.collect();
-        let events = EVENTS.iter().enumerate().map(|(at, &event)| {
-            // Clocks are cut in two places: by `core`, which reports an event, and when a reply is written.
-            let cuts = |shard: &ShardMetrics| if event == "clock_cut" { shard.clock_cuts.get() } else { 0 };
-            (event, shards.iter().map(|shard| shard.events[at].get() + cuts(shard)).sum())
-        });
-        all.events = events.collect::<Vec<_>>().into();
+        let total = |at: usize| shards.iter().map(|shard| shard.events[at].get()).sum();
+        all.events =
+            EVENTS.iter().enumerate().map(|(at, &event)| (event, total(at))).collect::<Vec<_>>().into();
         all.slow_path = self.slow_path();
         all
     }

@@ -243,7 +243,7 @@ fn replace_record(
     }
     let mut record = core::mem::take(&mut cx.replica.scratch);
     record.clear();
-    write.encode_decided(seen, &mut record);
+    write.encode_alone(seen, &mut record);
     crate::slow_assert!(is_delta(write, &record), "the fast path gives the same record");
     let mut lsn = None;
     if record.len() <= RECORD_BYTES {

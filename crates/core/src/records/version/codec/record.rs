@@ -122,11 +122,6 @@ impl Record {
 }
 
 impl Write {
-    /// Like [`Write::encode_alone`], for a decided write.
-    pub(crate) fn encode_decided(&self, seen: &DotSet, out: &mut Vec<u8>) {
-        self.encode_alone(seen, out);
-    }
-
     /// Appends the stored form of a record that holds only this plain or decided write without retry tokens, and has seen `seen`: the context of the
     /// write, and the counters from `lo` on, which the context lacks.
     pub(crate) fn encode_alone(&self, seen: &DotSet, out: &mut Vec<u8>) {
