@@ -175,9 +175,9 @@ impl Folder {
         Ok(folder)
     }
 
-    /// Whether an older program may still use the folder.
+    /// Whether the folder is a member of a cluster that may still run an older program.
     pub(crate) fn is_of_older_release(&self) -> bool {
-        self.format < FormatVersion::CURRENT
+        self.format < FormatVersion::CURRENT && self.record.is_some()
     }
 
     /// Makes the current format durable, so that older programs refuse the folder.
@@ -195,6 +195,10 @@ impl Folder {
 
     /// Makes a record of a layout durable. The server does not work under it until [`Folder::enter`].
     pub(crate) fn save_layout_record(&mut self, record: &LayoutRecord) -> io::Result<()> {
+        // Only a cluster of this program can take a server in. Until then, a spare server can go back.
+        if self.format < FormatVersion::CURRENT && self.record.is_none() {
+            self.raise_format()?;
+        }
         self.save_record(&layout_record(record.epoch()), &record.encode())
     }
 

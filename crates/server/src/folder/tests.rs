@@ -1,6 +1,6 @@
 //! Starts on a data folder after clean and unclean stops and after damage, and on folders that are not the server's.
 
-use super::{BootError, Folder, Problem};
+use super::{BootError, Folder, FormatVersion, Problem};
 use crate::{
     settings::Settings,
     state::cluster::book::tests::{layout_spec, member},
@@ -152,6 +152,18 @@ fn a_layout_without_this_node_is_refused() {
     fs::remove_file(other.path().join("layout")).unwrap();
     let refused = open(other.path()).unwrap_err();
     assert!(matches!(refused.problem, Problem::LayoutLost { epoch: 1, found: 0 }), "{refused}");
+}
+
+#[test]
+fn a_spare_server_keeps_its_older_format_until_a_cluster_takes_it_in() {
+    let dir = tempfile::tempdir().unwrap();
+    clockwise_store::meta::save(&*open(dir.path()).unwrap().disk, "format", b"clockwise 6").unwrap();
+    let mut spare = open(dir.path()).unwrap();
+    assert!(!spare.is_of_older_release(), "no members have to be awaited");
+    assert_eq!(spare.format, FormatVersion(6));
+    spare.save_first(&LayoutRecord::first(layout(spare.identity.node, 1))).unwrap();
+    drop(spare);
+    assert_eq!(open(dir.path()).unwrap().format, FormatVersion::CURRENT);
 }
 
 #[test]
